@@ -6,11 +6,24 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/lease"
 )
 
 // Each sender has a circuit breaker. It opens when a call fails and the shard has not answered for
-// a while. Then calls fail at once. Now and then one of them sends a peek as a probe, without
-// waiting for it.
+// a while. Then calls fail at once. Now and then one of them sends a peek as a probe. It waits
+// for that only if the breaker is stale, and only briefly.
+
+// probeWait is enough for a healthy cluster to answer a probe.
+const probeWait = 100 * time.Millisecond
+
+// answered reports whether a probe is done in time, and has closed b.
+func answered(b *lease.Breaker, done <-chan struct{}) bool {
+	select {
+	case <-done:
+	case <-time.After(probeWait):
+	}
+	return !b.Open()
+}
 
 // breakerAfter is how long a shard must be silent before a failed call opens the breaker. It is
 // half the client's timeout if that is shorter.
@@ -23,11 +36,13 @@ func (s *sender) admit(it *item) error {
 	if !s.breaker.Open() {
 		return nil
 	}
-	if s.breaker.Go(s.c.now()) {
+	if stale := s.breaker.Stale(s.c.now()); s.breaker.Go(s.c.now()) {
 		if it.inline || it.Kind.OnHold() {
 			return nil // the item itself is the probe
 		}
-		s.probe(it.policy, it.Key)
+		if done := s.probe(it.policy, it.Key); stale && answered(&s.breaker, done) {
+			return nil
+		}
 	}
 	return s.c.dir.fail(ErrUnavailable, s.lastError(), errBreaker)
 }
@@ -70,14 +85,14 @@ func (s *sender) lastError() error {
 }
 
 // probe sends a peek to see whether the shard answers.
-func (s *sender) probe(policy, key string) {
+func (s *sender) probe(policy, key string) (done <-chan struct{}) {
 	w := s.c.calls.new(context.Background(), 1)
 	w.deadline.Store(s.c.now() + int64(min(attemptTimeout, s.c.timeout)))
 	deadline, err := s.push([]item{{call: w, policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}}, false, false)
-	if err != nil {
-		return
+	if err == nil {
+		s.c.calls.watch(deadline)
 	}
-	s.c.calls.watch(deadline)
+	return w.done
 }
 
 // admit is like sender.admit, for the time before the client knows the cluster.
@@ -85,8 +100,10 @@ func (d *directory) admit() error {
 	if !d.breaker.Open() {
 		return nil
 	}
-	if d.breaker.Go(d.c.now()) {
-		d.startRefresh()
+	if stale := d.breaker.Stale(d.c.now()); d.breaker.Go(d.c.now()) {
+		if r := d.startRefresh(); stale && r != nil && answered(&d.breaker, r.done) {
+			return nil
+		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

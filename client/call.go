@@ -32,10 +32,10 @@ const maxPolicyName = 139
 // caller's mistake could make the store refuse a batch of many callers.
 func (it *item) check() error {
 	if it.MaxWait != 0 && it.Kind != api.Take {
-		return refuse(api.NewProblem(api.InvalidRequest, "MaxWait is only for takes, not for a %s", it.Kind))
+		return refuse(api.NewProblem(api.InvalidRequest, "MaxWait is only for takes"))
 	}
 	if it.noHold {
-		return refuse(api.NewProblem(api.InvalidRequest, "TTL and CancelOnExpiry are only for reservations and permits, not for a %s", it.Kind))
+		return refuse(api.NewProblem(api.InvalidRequest, "TTL and CancelOnExpiry are only for reservations and permits"))
 	}
 	if err := it.Op.Check(); err != nil {
 		return refuseLocally(err)

@@ -409,11 +409,17 @@ func (d *directory) fail(kind, why, cause error) error {
 	d.mu.Lock()
 	lastErr := d.lastErr
 	d.mu.Unlock()
-	if silence := new(silenceError); errors.As(why, &silence) && errors.As(lastErr, &silence) {
-		why = silence // it names all nodes
+	r := d.routes.Load()
+	if silence := new(silenceError); errors.As(why, &silence) {
+		switch {
+		case errors.As(lastErr, &silence):
+			return fail(kind, silence, cause) // it names all nodes
+		case lastErr == nil: // other nodes respond
+			why = fmt.Errorf("the leader at %s is down, and the other nodes have not elected a new one", silence.nodes[0])
+		}
 	}
 	f := fail(kind, why, cause)
-	if r := d.routes.Load(); r != nil {
+	if r != nil {
 		f.silent = r.silent
 	}
 	return f

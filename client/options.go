@@ -77,8 +77,8 @@ func newTransport(t *tls.Config) *http.Transport {
 type TakeOption func(*item)
 
 // RequestID makes a call safe to repeat from another process: the store applies it once, and
-// returns the first response again for the same id. It remembers an id for five minutes, or until the shard
-// has got 262,144 newer ones. The client's own retries don't need it.
+// returns the first response again for the same id. It remembers an id for five minutes. The client's
+// own retries don't need it.
 func RequestID(id string) TakeOption { return func(it *item) { it.RequestID = id } }
 
 // MaxWait allows a take to reserve tokens that the bucket will have within d. They are charged

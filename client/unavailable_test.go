@@ -57,13 +57,8 @@ func TestBreakerFailsCallsAtOnce(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second) // nobody asks
 		store.SetOutage(rltest.Healthy)
-		back := time.Now()
-		poll(t, "the store", func() bool {
-			_, err := c.Take(t.Context(), "closed", "k", 1)
-			return err == nil
-		})
-		if d := time.Since(back); d > 3*time.Second {
-			t.Errorf("it took %v to find it", d)
+		if _, err := c.Take(t.Context(), "closed", "k", 1); err != nil {
+			t.Errorf("the first take after the outage: %v", err)
 		}
 	})
 }

@@ -42,6 +42,14 @@ func (b *Breaker) Since() int64 {
 	return b.opened
 }
 
+// Stale reports whether a probe has been due for a while, because there were no calls. The store may have
+// been back for a long time then.
+func (b *Breaker) Stale(now int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return now > b.probe+int64(time.Second)
+}
+
 // Go reports whether a call may go to the store. If so, the caller must report its outcome
 // with Success or Failure.
 func (b *Breaker) Go(now int64) bool {

@@ -21,7 +21,7 @@ func Example() {
 	defer store.Close()
 	c := store.Client() // in production: client.New(endpoints)
 
-	limit := rlgrpc.New(c, "api", rlgrpc.WithKey(rlgrpc.ByMetadata("x-api-key")))
+	limit := rlgrpc.New(c, "api", rlgrpc.WithKey(rlgrpc.Hashed(rlgrpc.ByMetadata("x-api-key"))))
 	server := grpc.NewServer(grpc.UnaryInterceptor(limit.Unary), grpc.StreamInterceptor(limit.Stream))
 	defer server.Stop()
 

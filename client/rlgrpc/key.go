@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
 // KeyFunc returns the key to charge for a call, or "" if the call has none. ctx has the call's metadata
@@ -34,4 +35,9 @@ func ByMetadata(name string) KeyFunc {
 		}
 		return v[0]
 	}
+}
+
+// Hashed keeps secret keys out of the store. It charges the first 32 hex digits of a key's SHA-256.
+func Hashed(f KeyFunc) KeyFunc {
+	return func(ctx context.Context, method string) string { return middleware.Hash(f(ctx, method)) }
 }

@@ -1,6 +1,6 @@
 // Package rlgrpc limits the calls of a gRPC server.
 //
-//	limit := rlgrpc.New(c, "api", rlgrpc.WithKey(rlgrpc.ByMetadata("x-api-key")))
+//	limit := rlgrpc.New(c, "api", rlgrpc.WithKey(rlgrpc.Hashed(rlgrpc.ByMetadata("x-api-key"))))
 //	grpc.NewServer(grpc.UnaryInterceptor(limit.Unary), grpc.StreamInterceptor(limit.Stream))
 //
 // Each call takes one token when it starts. The messages of a stream are free. If there is no
@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
 // Taker is implemented by [client.Client].
@@ -60,22 +61,24 @@ func WithCost(f func(ctx context.Context, method string) int64) Option {
 }
 
 // FailOpen serves calls without a limit while the store is unavailable or the policy does not exist.
-// Use [OnError] to notice this. By default, these calls fail with Unavailable and Internal.
+// By default, these calls fail with Unavailable and Internal.
 func FailOpen() Option { return func(i *Interceptor) { i.failOpen = true } }
 
-// OnError calls f for each call whose take failed, for example to count them.
+// OnError calls f for each call whose take failed, for example to count them. By default, one error
+// every 10 seconds is logged with [log/slog].
 func OnError(f func(ctx context.Context, method string, err error)) Option {
 	return func(i *Interceptor) { i.onError = f }
 }
 
 // New returns an interceptor that limits calls by a policy. A call waits for the store until its
-// deadline, or for at most [client.WithTimeout] if it has none.
+// deadline, but no longer than [client.WithTimeout].
 func New(t Taker, policy string, opts ...Option) *Interceptor {
+	var log middleware.ErrorLog
 	i := &Interceptor{
 		taker: t, policy: policy, key: ByPeer,
 		anonymous: func(context.Context, string) string { return "" },
 		cost:      func(context.Context, string) int64 { return 1 },
-		onError:   func(context.Context, string, error) {},
+		onError:   func(_ context.Context, _ string, err error) { log.Print(err) },
 	}
 	for _, o := range opts {
 		o(i)
@@ -113,9 +116,11 @@ func (i *Interceptor) take(ctx context.Context, method string, setHeader func(me
 	if key == "" {
 		return status.Error(codes.InvalidArgument, "cannot tell who made the call; its API key may be missing")
 	}
-	d, err := i.taker.Take(ctx, i.policy, key, cost, opts...)
+	d, err := i.taker.Take(middleware.ClientTimeout(ctx), i.policy, key, cost, opts...)
 	if err != nil {
-		i.onError(ctx, method, err)
+		if ctx.Err() != context.Canceled {
+			i.onError(ctx, method, err)
+		}
 		return i.statusOf(err)
 	}
 	_ = setHeader(header(&d)) // fails if another interceptor has already sent the header

@@ -57,7 +57,7 @@ limits: [{rate: 100, per: 1m}]
 	planOf := func(apiKey string) string { return map[string]string{"k1": "free", "k2": "pro"}[apiKey] }
 
 	limit := rlhttp.New(c, "",
-		rlhttp.WithKey(rlhttp.ByHeader("X-Api-Key")),
+		rlhttp.WithKey(rlhttp.Hashed(rlhttp.ByHeader("X-Api-Key"))),
 		rlhttp.WithPolicy(func(r *http.Request) string { return "plan/" + planOf(r.Header.Get("X-Api-Key")) }),
 		rlhttp.OnError(func(r *http.Request, err error) { log.Print(err) })) // such as a missing policy
 

@@ -7,10 +7,12 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
-// ByHeader charges the value of a header, for example an API key that has been checked before. A
-// request has no key if it does not have the header exactly once.
+// ByHeader uses a header's value as the key, for example a customer id that your gateway has set. A
+// request has no key unless it has the header exactly once. Operators can see keys, so pass secrets
+// such as API keys through [Hashed].
 func ByHeader(name string) KeyFunc {
 	return func(r *http.Request) string {
 		v := r.Header.Values(name)
@@ -19,6 +21,12 @@ func ByHeader(name string) KeyFunc {
 		}
 		return strings.TrimSpace(v[0])
 	}
+}
+
+// Hashed keeps secret keys out of the store. It replaces each key with the first 32 hex digits of
+// its SHA-256 hash.
+func Hashed(f KeyFunc) KeyFunc {
+	return func(r *http.Request) string { return middleware.Hash(f(r)) }
 }
 
 // ByIP charges the caller's IP address, for example "192.0.2.7". For IPv6, it charges the /64

@@ -1,10 +1,10 @@
 // Package rlhttp limits the requests of an HTTP server.
 //
-//	limit := rlhttp.New(c, "api", rlhttp.WithKey(rlhttp.ByHeader("X-Api-Key")))
+//	limit := rlhttp.New(c, "api", rlhttp.WithKey(rlhttp.Hashed(rlhttp.ByHeader("X-Api-Key"))))
 //	http.ListenAndServe(addr, limit(mux))
 //
 // Each request takes one token. If there is none, the request gets status 429 with Retry-After
-// and a problem document, and does not reach the handler. All responses have the headers
+// and a problem document, and does not reach the handler. Allowed and denied requests get the headers
 // RateLimit and RateLimit-Policy of draft-ietf-httpapi-ratelimit-headers.
 //
 // The package imports only the standard library and other packages of rlstore.
@@ -15,6 +15,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
 // Taker is implemented by [client.Client].
@@ -60,7 +61,7 @@ func WithPolicy(f func(*http.Request) string) Option { return func(c *config) { 
 func WithSkip(f func(*http.Request) bool) Option { return func(c *config) { c.skip = f } }
 
 // FailOpen serves requests without a limit while the store is unavailable or the policy does not
-// exist, for example because someone deleted it. Use [OnError] to notice this. By default, these
+// exist, for example because someone deleted it. By default, these
 // requests fail with 503 and 500.
 //
 // A cost above the burst is a 500 even with FailOpen. Otherwise, the most expensive requests would
@@ -68,7 +69,7 @@ func WithSkip(f func(*http.Request) bool) Option { return func(c *config) { c.sk
 func FailOpen() Option { return func(c *config) { c.failOpen = true } }
 
 // OnError calls f for each request whose take failed, for example to count them. It ignores requests
-// whose sender has disconnected.
+// whose sender has disconnected. By default, one error every 10 seconds is logged with [log/slog].
 func OnError(f func(*http.Request, error)) Option { return func(c *config) { c.onError = f } }
 
 // OnDenied sets the handler that responds to denied requests, instead of status 429 with a problem
@@ -78,22 +79,28 @@ func OnDenied(f func(http.ResponseWriter, *http.Request, client.Decision)) Optio
 }
 
 // New returns middleware that limits requests by a policy. policy is empty if [WithPolicy] chooses one
-// for each request.
+// for each request. New panics if there is neither.
 //
-// A request waits for the store until its context ends. If the context has no deadline, it waits
-// for at most [client.WithTimeout]; choose a timeout that your callers can accept.
+// A request waits for the store until its context ends, but no longer than [client.WithTimeout].
+// Choose a timeout that your callers can accept.
 func New(t Taker, policy string, opts ...Option) func(http.Handler) http.Handler {
+	var log middleware.ErrorLog
 	c := config{
-		policy:    func(*http.Request) string { return policy },
 		key:       ByIP(),
 		anonymous: func(*http.Request) string { return "" },
 		cost:      func(*http.Request) int64 { return 1 },
 		skip:      func(*http.Request) bool { return false },
-		onError:   func(*http.Request, error) {},
+		onError:   func(_ *http.Request, err error) { log.Print(err) },
 		onDenied:  respondDenied,
 	}
 	for _, o := range opts {
 		o(&c)
+	}
+	if c.policy == nil {
+		if policy == "" {
+			panic("rlhttp: New needs the name of a policy, or WithPolicy")
+		}
+		c.policy = func(*http.Request) string { return policy }
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -121,9 +128,9 @@ func (c *config) allow(t Taker, w http.ResponseWriter, r *http.Request) bool {
 		respondProblem(w, r, http.StatusBadRequest, "", "Cannot tell who sent the request; its API key may be missing", nil)
 		return false
 	}
-	d, err := t.Take(r.Context(), c.policy(r), key, cost, opts...)
+	d, err := t.Take(middleware.ClientTimeout(r.Context()), c.policy(r), key, cost, opts...)
 	if err != nil {
-		if r.Context().Err() == nil {
+		if r.Context().Err() != context.Canceled {
 			c.onError(r, err)
 		}
 		return c.allowAfterError(w, r, err)

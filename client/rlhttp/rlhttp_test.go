@@ -3,6 +3,7 @@ package rlhttp_test
 import (
 	"encoding/json"
 	"errors"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -230,4 +231,31 @@ func TestFailureRuleOfThePolicy(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestHashedKeepsSecretsOutOfTheStore(t *testing.T) {
+	c := rltest.New(t, policies).Client()
+	h := rlhttp.New(c, "api", rlhttp.WithKey(rlhttp.Hashed(rlhttp.ByHeader("X-Api-Key"))))(hello)
+	status(t, get(h), 400)
+	status(t, get(h, "X-Api-Key", "abc"), 200)
+	if s, err := c.Peek(t.Context(), "api", "ba7816bf8f01cfea414140de5dae2223"); err != nil || s.Remaining != 1 {
+		t.Errorf("the hash has the state %v (%v)", s, err)
+	}
+}
+
+func TestAnOutageIsLoggedOnceAndLeavesRequestsTheirTime(t *testing.T) {
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	synctest.Test(t, func(t *testing.T) {
+		s := rltest.New(t, policies)
+		s.SetOutage(rltest.NoLeader)
+		h := rlhttp.New(s.Client(client.WithTimeout(time.Second)), "api", rlhttp.FailOpen())(hello)
+		for range 3 {
+			status(t, get(http.TimeoutHandler(h, 4*time.Second, "")), 200)
+		}
+	})
+	if strings.Count(logged.String(), "cannot check a rate limit") != 1 {
+		t.Errorf("the log has:\n%s", &logged)
+	}
 }

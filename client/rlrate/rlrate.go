@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
 // Limiter limits one key by one policy. Some things differ from golang.org/x/time/rate:
@@ -23,8 +24,8 @@ import (
 //   - Methods ignore the time that they are passed: the store uses its own.
 //   - Wait and Reserve can reserve tokens up to a day ahead, with a single request. Waiting
 //     callers are served in turn.
-//   - If the store does not respond, nothing is allowed. To tell that from a denial, use
-//     [client.Client.Take].
+//   - If a take fails, nothing is allowed. Allow and Reserve log one such error every 10 seconds
+//     with [log/slog]. To handle errors yourself, use [client.Client.Take].
 //   - There is no SetLimit and no SetBurst: edit the policy instead.
 //
 // A Limiter has no state and is safe for concurrent use.
@@ -32,6 +33,8 @@ type Limiter struct {
 	c           *client.Client
 	policy, key string
 }
+
+var errorLog middleware.ErrorLog
 
 // New returns a limiter for a key. It does not use the network.
 func New(c *client.Client, policy, key string) *Limiter { return &Limiter{c, policy, key} }
@@ -45,6 +48,7 @@ func (l *Limiter) AllowN(_ time.Time, n int) bool {
 		return true
 	}
 	d, err := l.c.Take(context.Background(), l.policy, l.key, int64(n))
+	errorLog.Print(err)
 	return err == nil && d.Allowed
 }
 
@@ -98,6 +102,7 @@ func (l *Limiter) ReserveN(_ time.Time, n int) *Reservation {
 		return &Reservation{ok: true, cancel: func() {}}
 	}
 	d, err := l.c.Take(context.Background(), l.policy, l.key, int64(n), client.MaxWait(longestWait))
+	errorLog.Print(err)
 	return &Reservation{
 		ok: err == nil && d.Allowed, act: time.Now().Add(d.Wait),
 		cancel: sync.OnceFunc(func() { _ = l.c.Refund(context.Background(), d) }),

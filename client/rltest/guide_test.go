@@ -49,6 +49,10 @@ func Example_outcomes() {
 	defer store.Close()
 	ctx := context.Background()
 
+	_, err := c.PutPolicyYAML(ctx, "api", []byte("limits: [{rate: 100, per: 1s, burst: 200}]"))
+	if err != nil {
+		log.Fatal(err)
+	}
 	d, err := c.Take(ctx, "api", "user:42", 1)
 	switch {
 	case errors.Is(err, client.ErrUnavailable):

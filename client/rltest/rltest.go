@@ -55,7 +55,7 @@ type Option func(*node)
 func At(t time.Time) Option { return func(n *node) { n.start = t } }
 
 // Running makes the store's time follow [time.Now]. [Store.Advance] still adds to it. In a bubble of
-// [testing/synctest] this is the bubble's time, so waits such as [client.Limiter.Wait] end at once.
+// [testing/synctest] this is the bubble's time, so waits such as those of package rlrate end at once.
 func Running() Option { return func(n *node) { n.since = time.Now() } }
 
 // New returns a store with policies, which are YAML documents as for rlstore policy apply. The end of

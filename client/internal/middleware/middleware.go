@@ -1,0 +1,43 @@
+// Package middleware contains code shared by rlhttp, rlgrpc and rlrate.
+package middleware
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"log/slog"
+	"sync/atomic"
+	"time"
+)
+
+// ClientTimeout returns a context that ends with ctx, but hides its deadline. The client's timeout then
+// applies, too, so a take can't use up the time that a request needs for its work.
+func ClientTimeout(ctx context.Context) context.Context { return hiddenDeadline{ctx} }
+
+type hiddenDeadline struct{ context.Context }
+
+// Deadline implements [context.Context].
+func (hiddenDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
+
+// ErrorLog logs errors that nobody would see otherwise. In an outage, every request has one, so it logs
+// at most one every 10 seconds.
+type ErrorLog struct {
+	last atomic.Pointer[time.Time]
+}
+
+// Print logs err with [slog.Default], unless err is nil.
+func (l *ErrorLog) Print(err error) {
+	last := l.last.Load()
+	if err != nil && (last == nil || time.Since(*last) >= 10*time.Second) && l.last.CompareAndSwap(last, new(time.Now())) {
+		slog.Error("rlstore: cannot check a rate limit", "error", err)
+	}
+}
+
+// Hash returns the first 32 hex digits of a key's SHA-256, or "" for an empty key.
+func Hash(key string) string {
+	if key == "" {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(key))
+	return hex.EncodeToString(sum[:16])
+}
