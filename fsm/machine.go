@@ -424,7 +424,7 @@ func (m *Buckets) notOwned(slot uint16) opError {
 }
 
 func exceeds(cost, burst int64, s *set) opError {
-	return opError{api.CostExceedsBurst, fmt.Sprintf("the cost is %d; policy %q lets at most %d pass at once", cost, s.name, burst)}
+	return opError{api.CostExceedsBurst, fmt.Sprintf("the cost is %d, but policy %q has a burst of %d", cost, s.name, burst)}
 }
 
 // view unpacks a bucket into b, advanced to now and with the limits that decide; see [bucket].

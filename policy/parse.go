@@ -195,7 +195,7 @@ func (c *checker) policyName(n *yaml.Node, f map[string]*yaml.Node, p *api.Polic
 		}
 		p.Name = name
 	case p.Name == "":
-		c.add(n, "name", "name is required, such as api")
+		c.add(n, "name", "missing; add a name such as api")
 		return
 	}
 	c.problem(v, "name", CheckName(p.Name))
@@ -218,7 +218,7 @@ func (c *checker) allLimits(n *yaml.Node, path string, f map[string]*yaml.Node) 
 func (c *checker) requiredLimits(n *yaml.Node, path string, f map[string]*yaml.Node) []api.Limit {
 	v, ok := f["limits"]
 	if !ok {
-		c.add(n, join(path, "limits"), "limits are required, such as [{rate: 100, per: 1s}]")
+		c.add(n, join(path, "limits"), "missing; add a list such as [{rate: 100, per: 1s}]")
 	}
 	if v == nil {
 		return nil
@@ -306,7 +306,7 @@ func (c *checker) permits(n *yaml.Node, path string, f map[string]*yaml.Node, l 
 		}
 	}
 	if v, ok := f["max"]; !ok {
-		c.add(n, path+".max", "max is required: permits that can be held at the same time, such as 10")
+		c.add(n, path+".max", "missing; add the number of permits that can be held at the same time, such as 10")
 	} else if v != nil {
 		l.Max, _ = c.whole(v, path+".max", MaxBurst)
 	}
@@ -319,12 +319,12 @@ func (c *checker) tokens(n *yaml.Node, path string, f map[string]*yaml.Node, l *
 	}
 	rateOK, perOK := false, false
 	if v, ok := f["rate"]; !ok {
-		c.add(n, path+".rate", "rate is required: tokens per period, such as 100")
+		c.add(n, path+".rate", "missing; add the tokens per period, such as 100")
 	} else if v != nil {
 		l.Rate, rateOK = c.whole(v, path+".rate", MaxRate)
 	}
 	if v, ok := f["per"]; !ok {
-		c.add(n, path+".per", "per is required: the length of the period, such as 1s or 24h")
+		c.add(n, path+".per", "missing; add the length of the period, such as 1s or 24h")
 	} else if v != nil && l.Algorithm == fixedWindow && v.Kind == yaml.ScalarNode && v.Value == "month" {
 		l.Per = api.Month
 	} else if v != nil {

@@ -154,7 +154,7 @@ limits:
   burst: 99999999999999999999
 colour: blue
 `, "", `
-1 name: name is required, such as api
+1 name: missing; add a name such as api
 1 mode: invalid mode "fast"; use strict, leased, soft, auto
 2 on_unavailable: invalid on_unavailable "fail"; use closed, open, local
 3 enforcement: invalid enforcement "maybe"; use enforce, shadow, off
@@ -162,8 +162,8 @@ colour: blue
 6 limits[0].per: missing unit; write 60s or 60ms, for example
 7 limits[1].rate: must be a whole number such as 100, not "1.5"
 9 limits[1].burst: must be a whole number such as 100, not "true"
-10 limits[2].rate: rate is required: tokens per period, such as 100
-10 limits[2].per: per is required: the length of the period, such as 1s or 24h
+10 limits[2].rate: missing; add the tokens per period, such as 100
+10 limits[2].per: missing; add the length of the period, such as 1s or 24h
 11 limits[3]: must be a mapping such as {rate: 100, per: 1s}, not a number
 12 limits[4].rate: must be 1 to 9007199254740991, not 0
 13 limits[4].per: must be 1ms to 8784h, not 9000h
@@ -234,12 +234,12 @@ limits:
 7 limits[4].max: only concurrency limits have max; use rate and per
 7 limits[4].per: only fixed_window limits can use month; write a duration such as 24h
 7 limits[4].burst: only token_bucket limits have burst; remove it
-8 limits[5].rate: rate is required: tokens per period, such as 100
-8 limits[5].per: per is required: the length of the period, such as 1s or 24h
+8 limits[5].rate: missing; add the tokens per period, such as 100
+8 limits[5].per: missing; add the length of the period, such as 1s or 24h
 9 limits[6].rate: concurrency limits have no rate; remove it
 9 limits[6].per: concurrency limits have no per; remove it
 9 limits[6].burst: concurrency limits have no burst; remove it
-10 limits[7].max: max is required: permits that can be held at the same time, such as 10
+10 limits[7].max: missing; add the number of permits that can be held at the same time, such as 10
 11 limits[8].max: must be 1 to 9007199254740991, not 0
 12 limits[9].per: fixed windows can't last 7h; use a length that divides a day, such as 1m, 6h or 24h, or 168h for a week, or month
 `},
@@ -314,7 +314,7 @@ sync_interval: 5ms
 1 name: invalid policy name "ns/overrides": the word overrides is reserved
 `},
 		{"no limits", "name: a\n", "", `
-1 limits: limits are required, such as [{rate: 100, per: 1s}]
+1 limits: missing; add a list such as [{rate: 100, per: 1s}]
 `},
 		{"empty limits", "name: a\nlimits: []\n", "", `
 2 limits: the list is empty; add a limit such as {rate: 100, per: 1s}

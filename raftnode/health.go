@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -102,4 +103,20 @@ func (g *group) notReady() string {
 		return fmt.Sprintf("this node is %d entries behind", committed-applied)
 	}
 	return ""
+}
+
+// leaderlessAfter is longer than a few elections.
+const leaderlessAfter = 5 * time.Second
+
+// warnOfLostLeaders logs which groups can't elect a leader.
+func (n *Node) warnOfLostLeaders(context.Context) {
+	var lost []string
+	for _, g := range n.groupList() {
+		if g.Has(n.self.ID) && g.Leaderless() > leaderlessAfter {
+			lost = append(lost, groupLabel(g.ID))
+		}
+	}
+	if lost != nil && !n.Barred() {
+		n.logger.Warn("shards have no leader, so their requests fail; 'rlstore status' says why", "shards", lost)
+	}
 }

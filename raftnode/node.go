@@ -139,6 +139,7 @@ func (n *Node) run(ctx context.Context) {
 		}
 	})
 	every(time.Second, n.checkSpace)
+	every(leaderlessAfter, n.warnOfLostLeaders)
 	every(time.Second, n.requireAuth)
 	every(time.Second, n.groupList().catalog().saveAuth)
 	every(balanceEvery, func(ctx context.Context) {

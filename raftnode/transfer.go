@@ -47,7 +47,7 @@ func (g *group) transfer(ctx context.Context, to string) (leader disk.ID, err er
 	if to != "" {
 		m, ok := g.named(to)
 		if !ok {
-			return "", api.NewProblem(api.InvalidRequest, "to: node %.64s is not in %s; its voters are %s", to, g, names(g.Voters()))
+			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s", to, g, names(g.Voters()))
 		}
 		if m.ID == g.NodeID {
 			return m.ID, nil

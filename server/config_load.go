@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/internal/nearest"
 )
 
 // Setting is one setting of the configuration. Users set it with the flag --Name, the
@@ -201,11 +203,12 @@ func (c *Config) readYAML(path string, text []byte) []error {
 
 // hint suggests a setting for an unknown key that is spelled almost the same.
 func hint(key string) string {
-	fold := strings.NewReplacer("_", "", "-", "", ".", "", " ", "")
+	var names []string
 	for _, s := range Settings {
-		if strings.EqualFold(fold.Replace(s.Name), fold.Replace(key)) {
-			return fmt.Sprintf("; did you mean %q?", s.Name)
-		}
+		names = append(names, s.Name)
+	}
+	if meant := nearest.Word(key, names); meant != "" {
+		return fmt.Sprintf("; did you mean %q?", meant)
 	}
 	return ""
 }

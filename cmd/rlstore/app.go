@@ -18,6 +18,7 @@ type app struct {
 	in       io.Reader
 	out, err io.Writer // results; everything else
 	lookup   func(string) (string, bool)
+	environ  []string // as NAME=VALUE
 	cache    string   // directory for files that we can lose; "" is none
 	nodes    []string // that responded to connect
 	readOnly bool     // the command changes nothing, so its errors need not say that
@@ -35,6 +36,7 @@ func (a *app) run(args []string) int {
 		if a.readOnly {
 			text = strings.Replace(text, ", so nothing was applied", "", 1)
 		}
+		text = strings.Replace(text, "rlstore may or", "the cluster may or", 1) // each line begins with our name
 		var usage *usageError
 		if errors.As(err, &usage) && !strings.HasSuffix(text, "?") { // a suggestion is enough help
 			text += fmt.Sprintf("; see '%s --help'", cmd.CommandPath())
@@ -75,33 +77,42 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 	root.Flags().BoolVar(&version, "version", false, "print the version")
 	a.globals.register(root.PersistentFlags())
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		a.warnOfTypos(root)
 		return a.globals.complete(cmd, a.lookup)
 	}
 	root.SetFlagErrorFunc(flagError)
-	root.AddCommand(
-		newServe(a), newDev(a), newClusterStatus(a),
-		newTake(a), newPeek(a), newRefund(a), newReset(a), newExplain(a),
+	section := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title})
+		for _, c := range commands {
+			c.GroupID = title
+		}
+		root.AddCommand(commands...)
+	}
+	section("Run nodes:", newDev(a), newServe(a), group("config", "Show the configuration of a node", newConfigPrint(a)))
+	section("Use limits:",
+		newTake(a), newPeek(a), newExplain(a), newRefund(a), newReset(a),
 		group("policy", "Show and change policies",
 			newPolicyList(a), newPolicyGet(a), newPolicyApply(a), newPolicyDiff(a), newPolicyDelete(a), newPolicyLint(a),
 			newPolicyHistory(a), newPolicyRevert(a),
 			group("override", "Give keys their own limits",
-				newOverrideSet(a), newOverrideList(a), newOverrideRemove(a))),
+				newOverrideSet(a), newOverrideList(a), newOverrideRemove(a))))
+	section("See what is happening:", newClusterStatus(a), newTop(a), newWatch(a), newBench(a))
+	section("Manage a cluster:",
 		group("cluster", "Show and change nodes and leaders",
 			newClusterStatus(a), newClusterApprove(a), newClusterJoin(a), newClusterRemove(a), newClusterReplace(a),
 			newClusterTransfer(a), newClusterEnforcement(a), newClusterSet(a)),
 		group("node", "Manage a single node", newNodeHealth(a), newNodeDrain(a)),
 		group("snapshot", "Back up and restore policies and buckets", newSnapshotSave(a), newSnapshotInspect(a), newSnapshotRestore(a)),
+		newRecover(a))
+	section("Control access:",
 		group("token", "Manage access tokens", newTokenCreate(a), newTokenList(a), newTokenRevoke(a)),
 		group("auth", "Manage whether requests need an access token", newAuthEnable(a), newAuthDisable(a), newAuthStatus(a)),
-		group("cert", "Create certificates for a cluster", newCertCA(a), newCertNode(a)),
-		newRecover(a),
-		newTop(a), newWatch(a),
-		newBench(a),
-		group("config", "Show the configuration of a node", newConfigPrint(a)),
-		newVersion(a),
-	)
+		group("cert", "Create certificates for a cluster", newCertCA(a), newCertNode(a)))
+	root.AddCommand(newVersion(a))
 	root.SetHelpCommand(newHelp())
+	root.SetUsageFunc(usage(root.UsageFunc()))
 	addCompletion(root)
+	a.completePolicies(root)
 	return root
 }
 
@@ -129,6 +140,9 @@ func needsSubcommand(g *cobra.Command, subcommands []*cobra.Command) {
 func noSuchCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
+	}
+	if args[0] == "undrain" { // the nearest command does the opposite
+		return usagef("unknown command %q; to undo a drain, restart the node", args[0])
 	}
 	near := cmd.SuggestionsFor(args[0]) // without typos
 	if len(near) == 0 {
@@ -186,7 +200,7 @@ func flagError(cmd *cobra.Command, err error) error {
 // elsewhereCalled has names that other programs use for our flags.
 var elsewhereCalled = map[string]string{
 	"host": "endpoints", "server": "endpoints", "url": "endpoints", "json": "output", "format": "output",
-	"port": "http-port", "wait": "max-wait", "force": "yes",
+	"port": "http-port", "token": "token-file", "force": "yes",
 }
 
 func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
@@ -200,6 +214,9 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	name := err.GetSpecifiedName()
 	if slices.Contains(strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(cmd.Use)), strings.ToUpper(name)) {
 		return usagef("unknown flag --%s; write '%s'", name, strings.TrimSuffix(cmd.UseLine(), " [flags]"))
+	}
+	if name == "dry-run" && cmd.Name() == "apply" {
+		return usagef(`unknown flag --dry-run; did you mean "rlstore policy diff"?`)
 	}
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })

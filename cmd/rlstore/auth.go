@@ -187,11 +187,7 @@ func (a *app) rejectedBy(ctx context.Context, endpoint string) ([]api.RejectedCa
 func writeAuthStatus(w io.Writer, s *authStatus) {
 	fmt.Fprintln(w, authText(&s.Auth))
 	if len(s.Rejected) > 0 {
-		would := "were"
-		if !s.Enabled {
-			would = "would have been"
-		}
-		fmt.Fprintf(w, "\nIn the last hour, these requests %s rejected:\n\n", would)
+		fmt.Fprint(w, "\nIn the last hour, these requests had no token or the wrong one. They fail only while auth is enabled:\n\n")
 		row(w, "TOKEN", "ADDRESS", "NEEDS ROLE", "REASON", "REQUESTS", "LAST")
 	}
 	for _, r := range s.Rejected {

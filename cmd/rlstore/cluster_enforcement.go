@@ -56,6 +56,9 @@ func runClusterEnforcement(cmd *cobra.Command, a *app, o *editOptions, value str
 	if err != nil {
 		return err
 	}
+	if value != "" && value != api.EnforcementEnforce {
+		fmt.Fprintln(a.err, "warning: all takes are allowed until you run 'rlstore cluster enforcement enforce'")
+	}
 	return a.print(e, func(w io.Writer) {
 		fmt.Fprint(w, e.Enforcement)
 		for _, part := range []struct{ name, value string }{{"since", e.At}, {"by", e.Author}, {"because", e.Reason}} {

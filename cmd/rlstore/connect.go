@@ -102,10 +102,11 @@ func (a *app) unreachable(err error) error {
 	var dns *net.DNSError
 	var errno syscall.Errno
 	var outside *outsiderError
+	var answer *api.Problem
 	switch {
 	case errors.As(err, &outside):
 		why = outside.Error()
-	case telling(err):
+	case telling(err), errors.As(err, &answer):
 		return err
 	case errors.As(err, &dns):
 		why = fmt.Sprintf("looking up %s: %s", dns.Name, dns.Err)

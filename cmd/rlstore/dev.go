@@ -7,9 +7,11 @@ import (
 	"io"
 	"net"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
@@ -62,7 +64,11 @@ end.`,
 
 func runDev(ctx context.Context, a *app, o *devOptions) (err error) {
 	coarseTimers()
-	ctx, stop := untilSignal(ctx)
+	var hangup []os.Signal
+	if !signal.Ignored(syscall.SIGHUP) { // as it is under nohup
+		hangup = []os.Signal{syscall.SIGHUP}
+	}
+	ctx, stop := untilSignal(ctx, hangup...)
 	defer stop()
 	if o.dataDir == "" {
 		dir, err := os.MkdirTemp("", "rlstore-dev-")

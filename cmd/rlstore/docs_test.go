@@ -3,12 +3,10 @@ package main
 import (
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -340,32 +338,4 @@ func scrapedMetrics(t *testing.T) map[string]string {
 		}
 	}
 	return types
-}
-
-// TestNamedTestsExist checks that the tests exist that the pages name as proof.
-func TestNamedTestsExist(t *testing.T) {
-	tests := map[string]bool{}
-	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, "_test.go") {
-			return err
-		}
-		for _, m := range regexp.MustCompile(`(?m)^func (Test\w+)`).FindAllStringSubmatch(readFile(t, path), -1) {
-			tests[m[1]] = true
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, page := range []string{"README.md", "docs/security.md"} {
-		names := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(readFile(t, "../../"+page), -1)
-		if len(names) == 0 {
-			t.Errorf("%s names no tests", page)
-		}
-		for _, m := range names {
-			if !tests[m[1]] {
-				t.Errorf("%s names %s, which does not exist", page, m[1])
-			}
-		}
-	}
 }

@@ -113,7 +113,7 @@ func sentence(err error) string {
 	case api.Unauthorized:
 		text += "; commands read a token from RLSTORE_TOKEN or --token-file"
 	case api.UnknownPolicy:
-		text += "; 'rlstore policy list' shows them"
+		text += "; 'rlstore policy list' shows all policies"
 	case api.PermitRequired:
 		text += "; get one with POST /v1/permits, or with Acquire in Go"
 	}

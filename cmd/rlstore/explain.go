@@ -75,5 +75,5 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		leader = "leader " + *x.Leader
 	}
 	row(w, "shard", fmt.Sprintf("%d, %s, slot %d", x.Shard, leader, x.Slot))
-	row(w, "as of", fmt.Sprintf("index %d, cluster time %d ns", x.Commit.Index, x.Commit.TimeNS))
+	row(w, "as of", fmt.Sprintf("log entry %d", x.Commit.Index))
 }

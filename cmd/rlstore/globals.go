@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/nearest"
+	"github.com/rlstore/rlstore/server"
 )
 
 // globals are the flags of every command.
@@ -42,7 +44,7 @@ func (g *globals) register(flags *pflag.FlagSet) {
 func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool)) error {
 	var fault error
 	cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) {
-		name := "RLSTORE_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+		name := variable(f.Name)
 		if v, _ := lookup(name); v != "" && !f.Changed && fault == nil {
 			if err := f.Value.Set(v); err != nil {
 				fault = invalidValue(name, v, f, fmt.Errorf("%s: %w", name, err))
@@ -58,7 +60,7 @@ func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool
 	switch {
 	case fault != nil:
 		return fault
-	case g.output != "table" && g.output != "json":
+	case g.output != "table" && g.output != "json" && (g.output != "yaml" || cmd.CommandPath() != "rlstore policy get"):
 		return usagef("invalid --output %q; use table or json", g.output)
 	case g.timeout <= 0:
 		return usagef("invalid --timeout %s; it must be above 0", g.timeout)
@@ -68,6 +70,28 @@ func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool
 		return usagef("--tls-cert and --tls-key must be used together")
 	}
 	return nil
+}
+
+// variable returns the environment variable for a flag.
+func variable(flag string) string {
+	return "RLSTORE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// warnOfTypos warns about variables that look like misspellings of ours. Others are fine: Kubernetes
+// sets some for a service named rlstore.
+func (a *app) warnOfTypos(root *cobra.Command) {
+	known := []string{"token", "config"}
+	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
+	for _, s := range server.Settings {
+		known = append(known, s.Name)
+	}
+	for _, v := range a.environ {
+		name, _, _ := strings.Cut(v, "=")
+		rest, ours := strings.CutPrefix(name, "RLSTORE_")
+		if meant := nearest.Word(strings.ReplaceAll(rest, "_", "-"), known); ours && meant != "" && variable(meant) != name {
+			fmt.Fprintf(a.err, "warning: ignoring %s; did you mean %s?\n", name, variable(meant))
+		}
+	}
 }
 
 // json reports whether results are printed as JSON.

@@ -1,6 +1,28 @@
 package main
 
-import "github.com/spf13/cobra"
+import (
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+func init() { cobra.EnableCommandSorting = false } // the most useful commands come first
+
+// offline matches the commands that don't connect to a cluster.
+var offline = regexp.MustCompile(`^rlstore (serve|dev|config|cert|recover|version|completion|policy lint|snapshot inspect)\b`)
+
+// usage hides global flags from a command's help if the command doesn't use them.
+func usage(show func(*cobra.Command) error) func(*cobra.Command) error {
+	return func(cmd *cobra.Command) error {
+		if offline.MatchString(cmd.CommandPath()) {
+			cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "output" || cmd.Name() == "serve" })
+		}
+		return show(cmd)
+	}
+}
 
 // newHelp is cobra's own help, but unknown commands are errors.
 func newHelp() *cobra.Command {
@@ -35,4 +57,28 @@ func addCompletion(root *cobra.Command) {
 		shell.Args = between(0, 0)
 	}
 	needsSubcommand(c, shells)
+}
+
+// completePolicies lets shells complete the first argument of cmd and its subcommands, if that is a policy.
+func (a *app) completePolicies(cmd *cobra.Command) {
+	for _, c := range cmd.Commands() {
+		a.completePolicies(c)
+	}
+	if !strings.Contains(cmd.Use, " POLICY") && !(strings.Contains(cmd.Use, " NAME") && cmd.Parent().Name() == "policy") {
+		return
+	}
+	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		a.timeout = time.Second
+		if c, err := a.connect(cmd.Context()); err == nil {
+			defer c.Close()
+			list, _ := c.Policies(cmd.Context()) // a shell can't show errors
+			for _, p := range list.Policies {
+				names = append(names, p.Name)
+			}
+		}
+		return names, cobra.ShellCompDirectiveNoFileComp
+	}
 }

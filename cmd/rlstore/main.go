@@ -6,6 +6,6 @@ import "os"
 
 func main() {
 	cache, _ := os.UserCacheDir() // "" if there is none
-	a := &app{in: os.Stdin, out: os.Stdout, err: os.Stderr, lookup: os.LookupEnv, cache: cache}
+	a := &app{in: os.Stdin, out: os.Stdout, err: os.Stderr, lookup: os.LookupEnv, environ: os.Environ(), cache: cache}
 	os.Exit(a.run(os.Args[1:]))
 }

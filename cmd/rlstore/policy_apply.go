@@ -13,43 +13,39 @@ import (
 )
 
 func newPolicyApply(a *app) *cobra.Command {
-	var file string
+	var input policyFiles
 	var o editOptions
 	var sure confirmation
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE",
 		Short: "Create or replace policies from a file",
-		Long: `Create or replace the policies in a YAML or JSON file. Separate several policies with "---".
+		Long: `Create or replace the policies in YAML or JSON files. Separate several policies with "---".
 If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
 
 If you add a pool to a policy or remove it, the policy's buckets start full again, so the command asks first.`,
 		Example: `  rlstore policy apply -f api.yaml
+  rlstore policy apply -f policies/
   echo '{name: api, limits: [{rate: 100, per: 1s}]}' | rlstore policy apply -f -`,
 		SuggestFor: []string{"add", "create", "edit", "put", "set", "update"},
 		Args:       cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			file, err := oneFile(file, args)
+			files, err := input.list(args)
 			if err != nil {
 				return err
 			}
-			return runPolicyApply(cmd, a, &o, &sure, file)
+			return runPolicyApply(cmd, a, &o, &sure, files)
 		},
 	}
-	cmd.Flags().StringVarP(&file, "file", "f", "", "`file` with policies; - is standard input")
+	input.register(cmd)
 	o.register(cmd)
 	sure.register(cmd)
 	return cmd
 }
 
-func runPolicyApply(cmd *cobra.Command, a *app, o *editOptions, sure *confirmation, file string) error {
-	text, err := a.readFile(file)
-	if err != nil {
-		return err
-	}
-	docs, errs := policy.ParseAll(text)
-	if len(errs) > 0 {
-		a.explain(file, errs)
-		return errors.New("nothing was applied, because the file has errors")
+func runPolicyApply(cmd *cobra.Command, a *app, o *editOptions, sure *confirmation, files []string) error {
+	docs, ok := a.parseFiles(files)
+	if !ok {
+		return errors.New("nothing was applied, because a file has errors")
 	}
 	c, err := a.connect(cmd.Context())
 	if err != nil {

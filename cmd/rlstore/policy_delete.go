@@ -13,12 +13,12 @@ import (
 func newPolicyDelete(a *app) *cobra.Command {
 	var o confirmation
 	cmd := &cobra.Command{
-		Use:        "delete NAME",
-		Short:      "Delete a policy; later takes that use it will fail",
-		SuggestFor: []string{"remove", "rm"},
-		Example:    `  rlstore policy delete api`,
-		Args:       between(1, 1),
-		RunE:       func(cmd *cobra.Command, args []string) error { return runPolicyDelete(cmd, a, &o, args[0]) },
+		Use:     "delete NAME",
+		Short:   "Delete a policy; later takes that use it will fail",
+		Aliases: []string{"remove", "rm"},
+		Example: `  rlstore policy delete api`,
+		Args:    between(1, 1),
+		RunE:    func(cmd *cobra.Command, args []string) error { return runPolicyDelete(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)
 	return cmd

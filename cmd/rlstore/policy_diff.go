@@ -14,29 +14,28 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/policy"
 )
 
 func newPolicyDiff(a *app) *cobra.Command {
-	var file string
+	var input policyFiles
 	cmd := &cobra.Command{
 		Use:   "diff -f FILE",
 		Short: "Show what 'policy apply' would change",
-		Long: `Compare the policies in a file with the catalog. This changes nothing.
+		Long: `Compare the policies in files with those of the cluster. This changes nothing.
 
-Exit codes: 0 no differences, 1 there are differences, 2 the file has errors.`,
+Exit codes: 0 no differences, 1 there are differences, 2 a file has errors.`,
 		SuggestFor: []string{"plan"},
 		Example:    `  rlstore policy diff -f api.yaml`,
 		Args:       cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			file, err := oneFile(file, args)
+			files, err := input.list(args)
 			if err != nil {
 				return err
 			}
-			return runPolicyDiff(cmd, a, file)
+			return runPolicyDiff(cmd, a, files)
 		},
 	}
-	cmd.Flags().StringVarP(&file, "file", "f", "", "`file` with policies; - is standard input")
+	input.register(cmd)
 	return cmd
 }
 
@@ -54,15 +53,10 @@ type fieldChange struct {
 	New  any    `json:"new"`
 }
 
-func runPolicyDiff(cmd *cobra.Command, a *app, file string) error {
-	text, err := a.readFile(file)
-	if err != nil {
-		return &usageError{err}
-	}
-	docs, errs := policy.ParseAll(text)
-	if len(errs) > 0 {
-		a.explain(file, errs)
-		return usagef("the file has errors")
+func runPolicyDiff(cmd *cobra.Command, a *app, files []string) error {
+	docs, ok := a.parseFiles(files)
+	if !ok {
+		return usagef("a file has errors")
 	}
 	c, err := a.connect(cmd.Context())
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,28 +11,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/policy"
 )
-
-// readFile reads a file, or standard input for "-".
-func (a *app) readFile(path string) ([]byte, error) {
-	if path == "-" {
-		return io.ReadAll(a.in)
-	}
-	return os.ReadFile(path)
-}
-
-// oneFile returns the file that is given with -f, or as the only argument.
-func oneFile(flag string, args []string) (string, error) {
-	if flag != "" {
-		args = append([]string{flag}, args...)
-	}
-	switch len(args) {
-	case 0:
-		return "", usagef("missing -f FILE; use - to read standard input")
-	case 1:
-		return args[0], nil
-	}
-	return "", usagef("unexpected argument %q; use one file, with --- between policies", args[1])
-}
 
 // linted is the result for one file.
 type linted struct {
@@ -85,7 +62,7 @@ func (n *lintNote) String() string {
 }
 
 func newPolicyLint(a *app) *cobra.Command {
-	var files []string
+	var input policyFiles
 	cmd := &cobra.Command{
 		Use:        "lint FILE...",
 		Short:      "Check policy files without a server",
@@ -93,36 +70,28 @@ func newPolicyLint(a *app) *cobra.Command {
 		Example: `  rlstore policy lint api.yaml
   rlstore policy lint policies/*.yaml`,
 		RunE: func(_ *cobra.Command, args []string) error {
-			files = append(files, args...)
-			if len(files) == 0 {
-				return usagef("missing FILE; use - to read standard input")
+			files, err := input.list(args)
+			if err != nil {
+				return err
 			}
 			return runPolicyLint(a, files)
 		},
 	}
-	cmd.Flags().StringArrayVarP(&files, "file", "f", nil, "`file` with policies; can be repeated")
+	input.register(cmd)
 	return cmd
 }
 
 func runPolicyLint(a *app, files []string) error {
 	var answer []linted
-	faults := 0
+	faults, fileOf := 0, map[string]string{}
 	for _, path := range files {
-		// If a file can't be read, the others are still checked.
-		var docs []policy.Doc
-		var errs []api.FieldError
-		if text, err := a.readFile(path); err != nil {
-			errs = []api.FieldError{{Message: reason(err)}}
-		} else {
-			docs, errs = policy.ParseAll(text)
-		}
+		docs, errs := a.parseFile(path, fileOf)
 		l := linted{File: path, Policies: []string{}, Errors: []api.FieldError{}}
 		for _, d := range docs {
 			l.Policies = append(l.Policies, d.Policy.Name)
 			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
 		}
 		l.Errors = append(l.Errors, errs...)
-		a.explain(path, errs)
 		faults += len(errs)
 		answer = append(answer, l)
 	}
@@ -140,27 +109,4 @@ func runPolicyLint(a *app, files []string) error {
 		err = errors.Join(err, fmt.Errorf("%d %s", faults, plurals(faults, "error", "errors")))
 	}
 	return err
-}
-
-// reason says why a file can't be read, without repeating its name.
-func reason(err error) string {
-	var p *os.PathError
-	if errors.As(err, &p) {
-		err = p.Err
-	}
-	return "can't read the file: " + err.Error()
-}
-
-// explain prints the errors in a file as "file:line: path: message".
-func (a *app) explain(file string, errs []api.FieldError) {
-	for _, e := range errs {
-		place := file
-		if e.Line > 0 {
-			place = fmt.Sprintf("%s:%d", file, e.Line)
-		}
-		if e.Path != "" {
-			place += ": " + e.Path
-		}
-		fmt.Fprintf(a.err, "%s: %s\n", place, e.Message)
-	}
 }

@@ -14,9 +14,9 @@ import (
 
 func newPolicyList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use:        "list",
-		Short:      "List all policies",
-		SuggestFor: []string{"ls"},
+		Use:     "list",
+		Short:   "List all policies",
+		Aliases: []string{"ls"},
 		Example: `  rlstore policy list
   rlstore policy list -o json`,
 		Args: between(0, 0),

@@ -179,12 +179,12 @@ func warnOfMissingLimits(w io.Writer, p *api.Policy, overrides []api.Override) {
 
 func newOverrideList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use:        "list POLICY",
-		Short:      "List the overrides of a policy",
-		SuggestFor: []string{"ls"},
-		Example:    `  rlstore policy override list api`,
-		Args:       between(1, 1),
-		RunE:       func(cmd *cobra.Command, args []string) error { return runOverrideList(cmd, a, args[0]) },
+		Use:     "list POLICY",
+		Short:   "List the overrides of a policy",
+		Aliases: []string{"ls"},
+		Example: `  rlstore policy override list api`,
+		Args:    between(1, 1),
+		RunE:    func(cmd *cobra.Command, args []string) error { return runOverrideList(cmd, a, args[0]) },
 	}
 }
 
@@ -217,7 +217,8 @@ func newOverrideRemove(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "rm POLICY KEY",
 		Short:      "Remove an override",
-		SuggestFor: []string{"delete", "remove", "unset"},
+		Aliases:    []string{"delete", "remove"},
+		SuggestFor: []string{"unset"},
 		Example:    `  rlstore policy override rm api 'vip:*'`,
 		Args:       between(2, 2),
 		RunE:       func(cmd *cobra.Command, args []string) error { return runOverrideRemove(cmd, a, &o, args[0], args[1]) },

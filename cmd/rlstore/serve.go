@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"os"
 	"os/signal"
 	"syscall"
 
@@ -65,11 +66,6 @@ To see the result, run 'rlstore config print' with the same flags.`,
 		},
 	}
 	settings(cmd.Flags())
-	cmd.SetHelpFunc(func(cmd *cobra.Command, args []string) {
-		// The global flags are for clients.
-		cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
-		cmd.Root().HelpFunc()(cmd, args)
-	})
 	return cmd
 }
 
@@ -83,10 +79,10 @@ func runServe(ctx context.Context, cfg server.Config) error {
 	return s.Run(ctx)
 }
 
-// untilSignal ends the context at the first SIGTERM or SIGINT. A second signal ends the
-// process.
-func untilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
+// untilSignal ends the context at the first SIGTERM, SIGINT or one of the others. A second signal ends
+// the process.
+func untilSignal(ctx context.Context, others ...os.Signal) (context.Context, context.CancelFunc) {
+	ctx, stop := signal.NotifyContext(ctx, append(others, syscall.SIGTERM, syscall.SIGINT)...)
 	context.AfterFunc(ctx, stop)
 	return ctx, stop
 }

@@ -23,8 +23,8 @@ func newSnapshotSave(a *app) *cobra.Command {
 		Long: `Save all policies, overrides and buckets in a file, while the cluster keeps serving. The file also
 has open reservations and permits, but no access tokens.
 
-The command checks the file before it gives it its name. So if FILE exists, it is complete. If FILE is -,
-the snapshot goes to stdout, and isn't checked.`,
+FILE is created or replaced only after the whole snapshot has arrived and passed a check. If FILE is -,
+the snapshot goes to stdout and isn't checked.`,
 		Example: "  rlstore snapshot save backup.snap",
 		Args:    between(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -19,6 +19,7 @@ type takeOptions struct {
 	cost        int64
 	requestID   requestID
 	maxWait     time.Duration
+	sleep       bool // until the tokens are available
 	verbose     bool
 	anonymous   bool
 }
@@ -70,8 +71,11 @@ func parseCost(s string) (int64, error) {
 	if err != nil {
 		return 0, usagef("invalid COST %q; use a whole number", s)
 	}
-	if err := api.CheckCost(cost); err != nil {
-		return 0, usagef("COST must be 1 to %d, not %d", api.MaxCost, cost)
+	if cost < 1 {
+		return 0, usagef("COST must be at least 1, not %d", cost)
+	}
+	if cost > api.MaxCost {
+		return 0, usagef("COST must be at most %d", api.MaxCost)
 	}
 	return cost, nil
 }
@@ -103,16 +107,24 @@ If the cluster can't decide within --timeout, the policy's on_unavailable decide
 "closed", the command fails: exit code 11 means that nothing was taken, and 12 that tokens may
 have been taken.`,
 		Example: `  rlstore take demo user:42
-  rlstore take demo user:42 5 --max-wait 2s
-  rlstore take demo user:42 && ./send-mail.sh`,
+  rlstore take demo user:42 5
+  rlstore take demo user:42 && ./send-mail.sh
+  rlstore take demo user:42 --wait 1m && ./send-mail.sh   # waits for its turn`,
 		SuggestFor: []string{"acquire", "allow", "check", "hit", "limit"},
 		Args:       between(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err
 			}
+			flag := "--max-wait"
+			if o.sleep = cmd.Flags().Changed("wait"); o.sleep {
+				flag = "--wait"
+				if cmd.Flags().Changed("max-wait") {
+					return usagef("use --wait or --max-wait, not both")
+				}
+			}
 			if o.maxWait < 0 || o.maxWait > api.MaxWait*time.Millisecond {
-				return usagef("invalid --max-wait %v; use 0s to 24h", o.maxWait)
+				return usagef("invalid %s %v; use 0s to 24h", flag, o.maxWait)
 			}
 			return runTake(cmd, a, &o)
 		},
@@ -120,7 +132,8 @@ have been taken.`,
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)
 	cmd.Flags().Var(&o.requestID, "request-id", "`id` that makes retries safe: if you use it again, you get the first result")
-	cmd.Flags().DurationVar(&o.maxWait, "max-wait", 0, "allow the take if its tokens will be there within this `duration`; the output says how long to wait")
+	cmd.Flags().DurationVar(&o.maxWait, "max-wait", 0, "like --wait, but return at once, and print how long to wait")
+	cmd.Flags().DurationVar(&o.maxWait, "wait", 0, "wait for the tokens if they will be there within this `duration`")
 	return cmd
 }
 
@@ -145,6 +158,9 @@ func runTake(cmd *cobra.Command, a *app, o *takeOptions) error {
 	if err != nil {
 		return err
 	}
+	if o.sleep {
+		time.Sleep(d.Wait)
+	}
 	answer := api.Decision{
 		Allowed: d.Allowed, State: apiState(d.State),
 		WaitMS: api.Millis(d.Wait), Shadowed: d.Shadowed, Duplicate: d.Duplicate,
@@ -164,7 +180,7 @@ func runTake(cmd *cobra.Command, a *app, o *takeOptions) error {
 		if note := sources[d.Source]; note != "" {
 			notes = append(notes, note)
 		}
-		if d.Wait > 0 {
+		if d.Wait > 0 && !o.sleep {
 			notes = append(notes, "wait "+span(answer.WaitMS)+" first")
 		}
 		if notes != nil {

@@ -84,12 +84,12 @@ func runTokenCreate(cmd *cobra.Command, a *app, t api.NewToken) error {
 
 func newTokenList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use:        "list",
-		Short:      "List all access tokens, without their secrets",
-		SuggestFor: []string{"ls"},
-		Example:    `  rlstore token list`,
-		Args:       between(0, 0),
-		RunE:       func(cmd *cobra.Command, _ []string) error { return runTokenList(cmd, a) },
+		Use:     "list",
+		Short:   "List all access tokens, without their secrets",
+		Aliases: []string{"ls"},
+		Example: `  rlstore token list`,
+		Args:    between(0, 0),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return runTokenList(cmd, a) },
 	}
 }
 
@@ -140,22 +140,19 @@ func runTokenRevoke(cmd *cobra.Command, a *app, o *confirmation, name string) er
 		return err
 	}
 	defer c.Close()
-	if !o.yes {
-		tokens, err := c.Tokens(cmd.Context())
-		if err != nil {
-			return err
-		}
-		at := slices.IndexFunc(tokens, func(t api.Token) bool { return t.Name == name })
-		if at < 0 {
-			return fmt.Errorf("there is no token %q", name)
-		}
-		what := fmt.Sprintf("This revokes token %s with role %s. Requests with it will fail.", name, tokens[at].Role)
-		if admins := admins(tokens); len(admins) == 1 && admins[0].Name == name {
-			what += " It is the only admin token. Without another one, you need a node with --root-token-file to get back in."
-		}
-		if err := a.confirm(o, what); err != nil {
-			return err
-		}
+	tokens, err := c.Tokens(cmd.Context())
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(tokens, func(t api.Token) bool { return t.Name == name })
+	if at < 0 {
+		return fmt.Errorf("there is no token %q", name)
+	}
+	if admins := admins(tokens); len(admins) == 1 && admins[0].Name == name {
+		fmt.Fprintf(a.err, "warning: %s is the only admin token. If auth is on, you need a node with --root-token-file to get back in.\n", name)
+	}
+	if err := a.confirm(o, fmt.Sprintf("This revokes token %s with role %s. Requests with it will fail.", name, tokens[at].Role)); err != nil {
+		return err
 	}
 	if err := c.RevokeToken(cmd.Context(), name); err != nil {
 		return err

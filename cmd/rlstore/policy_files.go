@@ -1,0 +1,108 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
+)
+
+// policyFiles is the -f flag for commands that read policies.
+type policyFiles struct{ paths []string }
+
+func (p *policyFiles) register(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVarP(&p.paths, "file", "f", nil, "`file` or directory with policies, or - for standard input; can be repeated")
+}
+
+// list returns the files named by the flag and arguments. A directory stands for its YAML and JSON files.
+func (p *policyFiles) list(args []string) (files []string, err error) {
+	for _, path := range slices.Concat(p.paths, args) {
+		if info, err := os.Stat(path); err != nil || !info.IsDir() {
+			files = append(files, path)
+			continue
+		}
+		entries, err := os.ReadDir(path)
+		if err != nil {
+			return nil, &usageError{err}
+		}
+		before := len(files)
+		for _, e := range entries {
+			if !e.IsDir() && e.Name()[0] != '.' && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(e.Name())) {
+				files = append(files, filepath.Join(path, e.Name()))
+			}
+		}
+		if len(files) == before {
+			return nil, usagef("%s has no .yaml, .yml or .json files", path)
+		}
+	}
+	if len(files) == 0 {
+		return nil, usagef("missing -f FILE; use - to read standard input")
+	}
+	return files, nil
+}
+
+// parseFile returns the policies of a file and its errors, which it also prints. fileOf has the file of each
+// policy that was parsed before.
+func (a *app) parseFile(path string, fileOf map[string]string) (docs []policy.Doc, errs []api.FieldError) {
+	if text, err := a.readFile(path); err != nil {
+		errs = []api.FieldError{{Message: reason(err)}}
+	} else {
+		docs, errs = policy.ParseAll(text)
+	}
+	for _, d := range docs {
+		if other, ok := fileOf[d.Policy.Name]; ok && other != path {
+			errs = append(errs, api.FieldError{Line: d.Line, Message: fmt.Sprintf("policy %s is also in %s", d.Policy.Name, other)})
+		}
+		fileOf[d.Policy.Name] = path
+	}
+	a.explain(path, errs)
+	return docs, errs
+}
+
+// parseFiles returns the policies of all files. If ok is false, it has printed errors.
+func (a *app) parseFiles(paths []string) (all []policy.Doc, ok bool) {
+	fileOf, ok := map[string]string{}, true
+	for _, path := range paths {
+		docs, errs := a.parseFile(path, fileOf)
+		all, ok = append(all, docs...), ok && len(errs) == 0
+	}
+	return all, ok
+}
+
+// readFile reads a file, or standard input for "-".
+func (a *app) readFile(path string) ([]byte, error) {
+	if path == "-" {
+		return io.ReadAll(a.in)
+	}
+	return os.ReadFile(path)
+}
+
+// reason says why a file can't be read, without repeating its name.
+func reason(err error) string {
+	var p *os.PathError
+	if errors.As(err, &p) {
+		err = p.Err
+	}
+	return "can't read the file: " + err.Error()
+}
+
+// explain prints the errors in a file as "file:line: path: message".
+func (a *app) explain(file string, errs []api.FieldError) {
+	for _, e := range errs {
+		place := file
+		if e.Line > 0 {
+			place = fmt.Sprintf("%s:%d", file, e.Line)
+		}
+		if e.Path != "" {
+			place += ": " + e.Path
+		}
+		fmt.Fprintf(a.err, "%s: %s\n", place, e.Message)
+	}
+}
