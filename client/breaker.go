@@ -17,9 +17,10 @@ import (
 const probeWait = 100 * time.Millisecond
 
 // answered reports whether a probe is done in time, and has closed b.
-func answered(b *lease.Breaker, done <-chan struct{}) bool {
+func answered(ctx context.Context, b *lease.Breaker, done <-chan struct{}) bool {
 	select {
 	case <-done:
+	case <-ctx.Done():
 	case <-time.After(probeWait):
 	}
 	return !b.Open()
@@ -32,7 +33,7 @@ const breakerAfter = time.Second
 var errBreaker = errors.New("the shard does not respond; calls fail at once until it does")
 
 // admit returns an error if the item should fail at once.
-func (s *sender) admit(it *item) error {
+func (s *sender) admit(ctx context.Context, it *item) error {
 	if !s.breaker.Open() {
 		return nil
 	}
@@ -40,7 +41,7 @@ func (s *sender) admit(it *item) error {
 		if it.inline || it.Kind.OnHold() {
 			return nil // the item itself is the probe
 		}
-		if done := s.probe(it.policy, it.Key); stale && answered(&s.breaker, done) {
+		if done := s.probe(it.policy, it.Key); stale && it.Kind != api.Lease && it.Kind != api.Sync && answered(ctx, &s.breaker, done) {
 			return nil
 		}
 	}
@@ -96,12 +97,12 @@ func (s *sender) probe(policy, key string) (done <-chan struct{}) {
 }
 
 // admit is like sender.admit, for the time before the client knows the cluster.
-func (d *directory) admit() error {
+func (d *directory) admit(ctx context.Context) error {
 	if !d.breaker.Open() {
 		return nil
 	}
 	if stale := d.breaker.Stale(d.c.now()); d.breaker.Go(d.c.now()) {
-		if r := d.startRefresh(); stale && r != nil && answered(&d.breaker, r.done) {
+		if r := d.startRefresh(); stale && r != nil && answered(ctx, &d.breaker, r.done) {
 			return nil
 		}
 	}

@@ -372,7 +372,7 @@ func (d *directory) ready(ctx context.Context) (*routes, error) {
 	if r := d.routes.Load(); r != nil {
 		return r, nil
 	}
-	if err := d.admit(); err != nil {
+	if err := d.admit(ctx); err != nil {
 		return nil, err
 	}
 	start := d.c.now()
@@ -415,7 +415,7 @@ func (d *directory) fail(kind, why, cause error) error {
 		case errors.As(lastErr, &silence):
 			return fail(kind, silence, cause) // it names all nodes
 		case lastErr == nil: // other nodes respond
-			why = fmt.Errorf("the leader at %s is down, and the other nodes have not elected a new one", silence.nodes[0])
+			why = fmt.Errorf("the leader at %s does not respond, and no other node has taken over yet", silence.nodes[0])
 		}
 	}
 	f := fail(kind, why, cause)

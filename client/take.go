@@ -107,7 +107,7 @@ func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision
 		return d, x, err
 	}
 	s := r.sender(&it)
-	if err := s.admit(&it); err != nil {
+	if err := s.admit(ctx, &it); err != nil {
 		return d, x, err
 	}
 	w := c.calls.new(ctx, 1)
@@ -271,7 +271,7 @@ func (w *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg 
 		return w.out, nil
 	}
 	for _, p := range parts {
-		if err := p.sender.admit(&p.items[0]); err != nil {
+		if err := p.sender.admit(ctx, &p.items[0]); err != nil {
 			answerAll(p.items, err)
 			continue
 		}

@@ -181,7 +181,7 @@ func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, 
 			return true
 		}
 		if s.ClusterID != clusterID {
-			problem = api.NewProblem(api.Conflict, "the node at %s has not found this cluster yet; its --join needs the raft address of a member: %v", m.Raft, err)
+			problem = api.NewProblem(api.Conflict, "the node at %s has not found this cluster yet; its --join needs the raft address of a member", m.Raft)
 			return false
 		}
 		joiner = s.Member

@@ -160,6 +160,7 @@ func runTake(cmd *cobra.Command, a *app, o *takeOptions) error {
 	}
 	if o.sleep {
 		time.Sleep(d.Wait)
+		d.Wait = 0
 	}
 	answer := api.Decision{
 		Allowed: d.Allowed, State: apiState(d.State),
@@ -180,7 +181,7 @@ func runTake(cmd *cobra.Command, a *app, o *takeOptions) error {
 		if note := sources[d.Source]; note != "" {
 			notes = append(notes, note)
 		}
-		if d.Wait > 0 && !o.sleep {
+		if d.Wait > 0 {
 			notes = append(notes, "wait "+span(answer.WaitMS)+" first")
 		}
 		if notes != nil {
