@@ -41,7 +41,7 @@ func (s *sender) admit(ctx context.Context, it *item) error {
 		if it.inline || it.Kind.OnHold() {
 			return nil // the item itself is the probe
 		}
-		if done := s.probe(it.policy, it.Key); stale && it.Kind != api.Lease && it.Kind != api.Sync && answered(ctx, &s.breaker, done) {
+		if done := s.probe(it.policy, it.Key); stale && it.Kind != api.Lease && answered(ctx, &s.breaker, done) {
 			return nil
 		}
 	}

@@ -223,7 +223,7 @@ func (m *memory) send(a *lease.Request) {
 func (m *memory) push(a *lease.Request) error {
 	e := a.Entry()
 	s := m.c.dir.routes.Load().bySlot[api.Slot(e.Key())] // known, because the store has answered before
-	if err := s.admit(m.c.ctx, &item{policy: e.Policy(), Op: api.Op{Key: e.Key()}}); err != nil {
+	if err := s.admit(m.c.ctx, &item{policy: e.Policy(), Op: api.Op{Kind: api.Lease, Key: e.Key()}}); err != nil {
 		return err
 	}
 	w := m.c.calls.new(context.Background(), len(a.Ops))

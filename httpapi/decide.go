@@ -198,6 +198,7 @@ func (s *service) do(ctx context.Context, b *api.Batch, o limiter.Options) ([]by
 	c := callerOf(ctx)
 	c.restrict(b)
 	b.Caller, o.Caller = c.hash(), c.id()
+	o.InPieces = b.N > limiter.Piece && s.turns.shared()
 	defer c.rest()
 	return s.Limiter.Do(ctx, b, o)
 }

@@ -78,3 +78,10 @@ func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func()
 	}
 	return func() { c.work.Release(n); leave() }, nil
 }
+
+// shared reports whether the node has several callers.
+func (t *turns) shared() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Since(t.changed) <= aloneAfter
+}

@@ -118,7 +118,7 @@ func (q *leaseRequests) sendBatch(requests []*lease.Request) error {
 func (q *leaseRequests) attempt(b *api.Batch) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(q.m.life, requestTimeout)
 	defer cancel()
-	pl, err := q.m.l.plan(ctx, b, false)
+	pl, err := q.m.l.plan(ctx, b, false, Options{})
 	if err != nil {
 		return nil, err
 	}

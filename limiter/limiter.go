@@ -113,6 +113,9 @@ func New(c Config) *Limiter {
 // now returns the clock's time in nanoseconds. It is never 0.
 func (l *Limiter) now() int64 { return int64(l.clock.Now()) + 1 }
 
+// Piece is how many operations take about as long to apply as an entry takes to commit.
+const Piece = 128
+
 // Options are a caller's options for a batch.
 type Options struct {
 	// NoForward makes Do return [api.NotLeader], with the leader's address, instead of
@@ -121,6 +124,9 @@ type Options struct {
 	// Each makes Do report a failure as the result of each operation, even if the whole
 	// batch failed. [api.NotLeader] and the failure of an atomic batch are still errors.
 	Each bool
+	// InPieces puts at most [Piece] operations into each log entry, unless the batch must stay whole. That
+	// takes longer, but other callers wait for one piece instead of the whole batch.
+	InPieces bool
 	// Caller is who sent the batch, for [Limiter.Top]. If empty, nobody is counted.
 	Caller api.Caller
 }
@@ -157,7 +163,7 @@ func (l *Limiter) do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 	if err := l.awaitCatalog(ctx, b, o); err != nil {
 		return nil, err
 	}
-	pl, err := l.plan(ctx, b, true)
+	pl, err := l.plan(ctx, b, true, o)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +183,7 @@ func (l *Limiter) Forwarded(ctx context.Context, shard uint32, batch []byte) ([]
 	if err := l.awaitCatalog(ctx, b, o); err != nil {
 		return nil, err
 	}
-	pl, err := l.plan(ctx, b, false)
+	pl, err := l.plan(ctx, b, false, o)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func TestBatchWithOverridesIsNotSplit(t *testing.T) {
 	withOverrides(c, exceptions{vip: testSet("small", 8, 1000)})
 	n := c.nodes["n1"]
 	b := atomically(batchOf(take("small", keyIn(1, 1)), take("small", vip).cost(900), take("small", keyIn(1, 1))))
-	pl, err := n.plan(bg, b, true)
+	pl, err := n.plan(bg, b, true, Options{})
 	if err != nil || !pl.whole || len(pl.works[0].sets) != 2 || !pl.works[0].batch.Atomic {
 		t.Fatalf("%+v, %v", pl, err)
 	}
@@ -41,7 +41,7 @@ func TestBatchWithOverridesIsNotSplit(t *testing.T) {
 	if r.Commit.Index != 2 || all[1].OwnCommit || all[1].Limits[0].Remaining != 100 {
 		t.Errorf("%+v", all)
 	}
-	plain, err := n.plan(bg, batchOf(take("small", keyIn(1, 1)), take("small", keyIn(1, 2))), true)
+	plain, err := n.plan(bg, batchOf(take("small", keyIn(1, 1)), take("small", keyIn(1, 2))), true, Options{})
 	if err != nil || !plain.whole || plain.works[0].batch != plain.batch {
 		t.Errorf("a batch that meets no override was taken apart: %+v, %v", plain, err)
 	}

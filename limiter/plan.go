@@ -22,6 +22,7 @@ type plan struct {
 	whole bool            // works[0] is the entire batch, in order
 	spent []lease.Outcome // decisions from memory
 
+	inPieces bool // see Options
 	takes    bool // all operations are takes
 	resolved bool // some keys have other limits than their policy (overrides or hot keys), or holds need other ids
 }
@@ -74,8 +75,9 @@ type work struct {
 // plan checks b, decides from memory what it can, and splits the rest by shard. If it
 // returns an error, nothing was charged. mayDecide allows decisions from memory. It is
 // false for batches from other nodes, and for the leases of this one.
-func (l *Limiter) plan(ctx context.Context, b *api.Batch, mayDecide bool) (*plan, error) {
+func (l *Limiter) plan(ctx context.Context, b *api.Batch, mayDecide bool, o Options) (*plan, error) {
 	pl := newPlan(b)
+	pl.inPieces = o.InPieces && !pl.mustStayWhole()
 	l.resolver.check(pl)
 	if err := pl.refused(); err != nil {
 		return nil, err
@@ -177,7 +179,7 @@ func (pl *plan) split(slotMap uint64) error {
 			op.Hold.ID = op.Hold.ID.WithSlot(slotOf(&op, it.set))
 		}
 		w.batch.Add(op)
-		w.full = !pl.mustStayWhole() && len(w.batch.Ops)+w.limits >= maxWork
+		w.full = !pl.mustStayWhole() && len(w.batch.Ops)+w.limits >= maxWork || pl.inPieces && w.batch.N == Piece
 	}
 	if len(pl.works) > 1 && pl.mustStayWhole() {
 		p := pl.crossShard()
@@ -199,7 +201,7 @@ func (pl *plan) uniform() bool {
 			return false
 		}
 	}
-	if pl.resolved || slices.Contains(pl.sets, nil) {
+	if pl.resolved || pl.inPieces || slices.Contains(pl.sets, nil) {
 		return false
 	}
 	size := len(pl.batch.Ops) + 64 // for the entry's own fields

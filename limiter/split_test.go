@@ -25,10 +25,14 @@ func largeBatch(c *fakeCluster) *api.Batch {
 }
 
 func TestLargeBatchIsSplitIntoSeveralEntries(t *testing.T) {
-	for _, node := range []string{"n1", "n2"} { // n1 leads the shard, n2 forwards
+	for _, tt := range []struct {
+		node    string // n1 leads the shard, the others forward
+		options Options
+		largest int // bytes of an entry
+	}{{"n1", Options{}, api.MaxEntry}, {"n2", Options{}, api.MaxEntry}, {"n3", Options{InPieces: true}, Piece * 100}} {
 		c := newFake(t)
 		for try := range 2 {
-			reply, err := c.nodes[node].Do(bg, largeBatch(c), Options{})
+			reply, err := c.nodes[tt.node].Do(bg, largeBatch(c), tt.options)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -45,8 +49,8 @@ func TestLargeBatchIsSplitIntoSeveralEntries(t *testing.T) {
 				t.Errorf("%d results and %d charges; want %d of both", len(all), c.applied(1), api.MaxBatch)
 			}
 		}
-		if n := c.machines[1].largest; n > api.MaxEntry {
-			t.Errorf("through %s: an entry has %d bytes, more than %d", node, n, api.MaxEntry)
+		if n := c.machines[1].largest; n > tt.largest {
+			t.Errorf("through %s: an entry has %d bytes, more than %d", tt.node, n, tt.largest)
 		}
 	}
 }
