@@ -767,6 +767,17 @@ paths:
           content:
             application/json: {schema: {$ref: "#/components/schemas/Cluster"}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/cluster/finalize-upgrade:
+    post:
+      operationId: finalize-upgrade
+      tags: [cluster]
+      summary: "Switch to the newest format that all nodes know"
+      responses:
+        "200":
+          description: "The cluster with its new format"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Cluster"}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/shards/{id}/transfer:
     post:
       operationId: leader-transfer
@@ -1607,8 +1618,17 @@ components:
         shards: {type: array, items: {$ref: "#/components/schemas/Shard"}}
         slot_map: {$ref: "#/components/schemas/SlotMap"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
+        format: {$ref: "#/components/schemas/Format"}
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
         removed: {type: boolean, description: "the cluster has removed this node; ask another one"}
+    Format:
+      description: "The version of log entries, snapshots and messages between nodes"
+      type: object
+      additionalProperties: false
+      required: [active, newest]
+      properties:
+        active: {type: integer, minimum: 1, description: "the one that nodes write"}
+        newest: {type: integer, minimum: 1, description: "the newest that all nodes know; the active one while a node is unreachable"}
     Node:
       description: "A node"
       type: object

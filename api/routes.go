@@ -71,6 +71,7 @@ var Routes = []Route{
 	{"member-add", "POST", "/v1/cluster/members", RoleAdmin, clusterWide},
 	{"member-remove", "DELETE", "/v1/cluster/members/{id}", RoleAdmin, clusterWide},
 	{"member-replace", "POST", "/v1/cluster/members/{id}/replace", RoleAdmin, clusterWide},
+	{"finalize-upgrade", "POST", "/v1/cluster/finalize-upgrade", RoleAdmin, clusterWide},
 	{"leader-transfer", "POST", "/v1/cluster/shards/{id}/transfer", RoleAdmin, clusterWide},
 	{"node-drain", "POST", "/v1/node/drain", RoleAdmin, clusterWide},
 	{"snapshot-save", "GET", "/v1/snapshot", RoleAdmin, clusterWide},

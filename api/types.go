@@ -314,6 +314,8 @@ type Cluster struct {
 	Shards  []ShardStatus   `json:"shards"` // starts with the catalog, shard 0
 	SlotMap SlotMap         `json:"slot_map"`
 
+	Format Format `json:"format,omitzero"`
+
 	// Enforcement is the cluster-wide enforcement.
 	Enforcement string `json:"enforcement,omitempty"`
 
@@ -323,6 +325,12 @@ type Cluster struct {
 	// Removed is true if the cluster has removed the responding node. The rest may be out of date
 	// then, so ask another node.
 	Removed bool `json:"removed,omitempty"`
+}
+
+// Format is the version of a cluster's log entries, snapshots and messages between nodes.
+type Format struct {
+	Active uint8 `json:"active"` // the one that nodes write
+	Newest uint8 `json:"newest"` // the newest that all nodes know; Active while a node is unreachable
 }
 
 // ClusterNode is one node, as the responding node sees it.

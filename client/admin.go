@@ -94,6 +94,14 @@ func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, err
 	return requestJSON[api.Cluster](ctx, c, x)
 }
 
+// FinalizeUpgrade switches the cluster to the newest format that all nodes know. Versions of rlstore that
+// don't know it can't run in the cluster afterwards. It returns the cluster.
+func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
+	x := newExchange(http.MethodPost, "/v1/cluster/finalize-upgrade", nil)
+	x.timeout = changeTimeout
+	return requestJSON[api.Cluster](ctx, c, x)
+}
+
 // Tokens returns all tokens, sorted by name, without their secrets.
 func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
 	list, err := requestJSON[api.TokenList](ctx, c, newExchange(http.MethodGet, "/v1/tokens", nil))

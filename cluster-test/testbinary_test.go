@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/server"
 )
@@ -23,6 +24,7 @@ import (
 const (
 	nodeEnv      = "RLSTORE_CLUSTERTEST_NODE"      // if set, run as a node
 	clockEnv     = "RLSTORE_CLUSTERTEST_CLOCK"     // file with the clock's offset
+	formatEnv    = "RLSTORE_CLUSTERTEST_FORMAT"    // if set, support one more format than the real binary
 	snapshotsEnv = "RLSTORE_CLUSTERTEST_SNAPSHOTS" // log bytes between snapshots, and how many to keep: "65536,16384"
 )
 
@@ -41,6 +43,9 @@ func serve(args []string) int {
 		cfg, err := server.Load(server.Sources{Flags: process.Flags(args[1:])})
 		if err != nil {
 			return err
+		}
+		if os.Getenv(formatEnv) != "" {
+			header.Newest++
 		}
 		var opts []server.Option
 		if file := os.Getenv(clockEnv); file != "" {

@@ -84,7 +84,7 @@ type splitter struct {
 // newPart returns an empty machine with the time of the old one.
 func (s *splitter) newPart() *Buckets {
 	p := NewBuckets(0)
-	p.last, p.offset = s.from.last, s.from.offset
+	p.format, p.last, p.offset = s.from.format, s.from.last, s.from.offset
 	return p
 }
 

@@ -16,7 +16,6 @@ import (
 //     Together, they must not cost more than the burst.
 //   - The same is true for takes of a policy with a pool. A copy of the pool's bucket passes the levels from one
 //     take to the next.
-//     The same is true for takes that use the same pool.
 //   - If one take is denied, all are. The results have the limits' values from before the
 //     group. RetryAfter of the binding limit is the longest wait of the group. After that, the
 //     group passes if nobody else takes tokens.
@@ -244,6 +243,9 @@ func (a *atomicGroup) tryOp(op *api.Op, s *set) opError {
 		return s.refusal
 	}
 	t := a.copyOf(op.Key, key, s)
+	if !t.where.found && a.m.inlineIsFull(s) {
+		return inlineFull
+	}
 	if t.b.set.concurrency && !t.b.set.off {
 		return permitRequired(t.b.set)
 	}
@@ -325,7 +327,7 @@ func (a *atomicGroup) finish(dst []byte, g *group) ([]byte, error) {
 		}
 		overflow := t.key[0] == overflowMark
 		if overflow {
-			m.overflowed++
+			m.overflowed, m.crowded = m.overflowed+1, s.name
 		}
 		res.Set = m.reply.index(t.b.set, overflow)
 		dst = api.AppendResult(dst, res)

@@ -92,7 +92,7 @@ func (m *Buckets) restoreParts(body []byte) error {
 		}
 	}
 	l.state.index, l.state.owned, l.state.offset, l.state.maxMemory = m.index, m.owned, m.offset, m.maxMemory
-	l.state.loading = m.loading
+	l.state.format, l.state.loading = m.format, m.loading
 	m.state = l.state
 	return nil
 }
@@ -104,7 +104,7 @@ func (l *loader) part(part []byte, wall int64) error {
 		return err
 	}
 	h := sr.Header()
-	if err := h.Check(snapshot.Header{Kind: snapshot.KindBuckets, Version: contentVersion}); err != nil {
+	if err := h.Check(snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest)}); err != nil {
 		return err
 	}
 	typ, meta, err := sr.Next()

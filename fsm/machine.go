@@ -24,6 +24,7 @@ type Buckets struct {
 	dropped    uint64
 	expired    total
 	overflowed uint64
+	crowded    string
 	resets     [ResetReasons]uint64
 
 	stats atomic.Pointer[Stats] // may be read without mu
@@ -46,6 +47,7 @@ type Buckets struct {
 // state is what a snapshot has. It is equal on all replicas that have applied the same
 // entries, except for the layout of its tables in memory.
 type state struct {
+	format uint8  // the newest format of any applied entry
 	index  uint64 // of the last entry applied
 	last   uint64 // cluster time, nanoseconds
 	cursor uint64 // the next bucket hash that the sweep looks at
@@ -67,6 +69,7 @@ type state struct {
 func newState() state {
 	shared, records := &cow{}, &fair.Share{Total: MaxRecordBytes}
 	return state{
+		format:   1,
 		sets:     sets{byBytes: map[string]*set{}, usage: map[string]*usage{}},
 		table:    table{cow: shared},
 		dedup:    dedup{records: records},
@@ -116,7 +119,7 @@ func (m *Buckets) apply(index uint64, entry []byte) (*Applied, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.index, m.last = index, max(m.last, stamp)
+	m.format, m.index, m.last = max(m.format, header.Format(entry)), index, max(m.last, stamp)
 	m.at = m.moment()
 	m.made = 0
 	a := &Applied{}
@@ -328,11 +331,14 @@ func (m *Buckets) applyOp(l *located, offset uint32) opError {
 	where := m.fetch(b, hash, op.Key, l.set)
 	overflow := !where.found && op.Kind != api.Reset && !m.hasRoom(l.set, op.Key)
 	if overflow {
-		m.overflowed++
+		m.overflowed, m.crowded = m.overflowed+1, l.set.name
 		m.made++ // so that the sweep makes room
 		op.Key = l.set.overflowKey(l.key)
 		hash = l.set.bucketHash(api.Hash(op.Key))
 		where = m.fetch(b, hash, op.Key, l.set)
+	}
+	if !where.found && op.Kind.Charges() && m.inlineIsFull(l.set) {
+		return inlineFull
 	}
 	switch op.Kind {
 	case api.Take:
@@ -563,7 +569,7 @@ func (m *Buckets) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
 	var b bucket
 	where, _ := m.view(&b, s.bucketHash(key), op.Key, s, m.moment())
 	*sets = [][]byte{b.set.inReply}
-	if s.usage = m.sets.usage[s.policy]; s.usage == nil {
+	if s.usage = m.sets.usage[s.account()]; s.usage == nil {
 		s.usage = &usage{}
 	}
 	if !where.found && !m.hasRoom(s, op.Key) {

@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/rlstore/rlstore/api"
 
-// A policy can have a pool: limits for all its keys together. They are the last limits of its set. So
+// A policy can have a pool: limits that all its keys share. They come last in its set, so
 // an operation works on one bucket with all limits, and charges all or none.
 //
 //   - All keys are in the shard of the policy's name.
@@ -12,8 +12,8 @@ import "github.com/rlstore/rlstore/api"
 //   - The newest limits of the pool stay with its bucket. If an operation uses older ones, they decide only
 //     this operation. This happens when a reservation from before an edit is settled.
 //   - A reset doesn't change the pool.
-//   - With and without a pool, a policy has different buckets. Else, only the keys of this shard would keep
-//     theirs after an edit that adds or removes the pool.
+//   - A policy uses different buckets when it has a pool. Otherwise, only the keys of this shard would
+//     keep theirs after an edit that adds or removes the pool.
 
 const (
 	poolKey  = "\x01"         // callers can't use control characters
@@ -24,7 +24,7 @@ var poolKeyHash = api.Hash(poolKey)
 
 func (s *set) poolHash() uint64 { return s.bucketHash(poolKeyHash) }
 
-// join sets the pool's levels of b to those of from, another bucket of the policy as of the same moment.
+// join sets b's pool levels to those of from, another bucket of the policy as of the same moment.
 func (b *bucket) join(from *bucket) {
 	if b.set == from.set {
 		copy(b.lim[b.set.own:], from.lim[b.set.own:len(b.set.limits)])
@@ -35,7 +35,7 @@ func (b *bucket) join(from *bucket) {
 	}
 }
 
-// storePool stores the pool's levels of b.
+// storePool stores b's pool levels.
 func (m *Buckets) storePool(b *bucket) {
 	hash := b.set.poolHash()
 	where := m.fetch(&m.pool, hash, poolKey, b.set)

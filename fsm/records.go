@@ -4,7 +4,7 @@ import "github.com/rlstore/rlstore/api"
 
 // A shard keeps records for its callers: sessions with their answers, holds, and request ids. Without
 // its record, a retry could be charged twice. So none is removed before it expires. Instead, the shard
-// rejects new ones if the records of their caller need as much memory as is still free.
+// rejects new ones if their caller's records need as much memory as is still free.
 //
 // Replicas must agree, so the memory is estimated from what a record contains.
 const (

@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -21,11 +22,11 @@ func (m *Buckets) Restore(r io.Reader) error {
 		return err
 	}
 	h := sr.Header()
-	if err := h.Check(snapshot.Header{Kind: snapshot.KindBuckets, Version: contentVersion, Shard: m.shard}); err != nil {
+	if err := h.Check(snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest), Shard: m.shard}); err != nil {
 		return err
 	}
 	l := loader{state: newState()}
-	l.state.index, l.state.last = h.Index, h.TimeNS
+	l.state.format, l.state.index, l.state.last = uint8(h.Version), h.Index, h.TimeNS
 	l.state.records.Total = m.records.Total // tests lower it
 	if err := l.read(sr); err != nil {
 		return err

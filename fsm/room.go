@@ -3,32 +3,35 @@ package fsm
 import (
 	"encoding/binary"
 	"errors"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 )
 
-// Two limits bound the memory for buckets: the most keys of a policy (MaxKeys of its limits), and
-// the bucket memory of the cluster, which an entry sets. A shard has the same share of them as of
-// the slots.
+// Two limits bound the memory for buckets: a policy's maximum key count (MaxKeys of its limits), and
+// the bucket memory of the cluster, which an entry sets. A shard's share of each limit matches its
+// share of the slots.
 //
 //   - A policy may use at most as much bucket memory as is still free. So there is always room for
 //     other policies.
 //   - An operation on a key without a bucket needs room for a new one. If there is none, it uses an
-//     overflow bucket instead, which many keys share. A reset doesn't: it changes nothing then.
-//   - A policy has 1,024 overflow buckets for each different list of limits, because an override
+//     overflow bucket instead, which many keys share. In that case, a reset changes nothing.
+//   - A policy has 1,024 overflow buckets for each distinct list of limits, because an override
 //     must not change the limits of other keys. The hash of a key decides which one it uses.
 //   - If a policy has a pool, all its keys are in one shard, which may have all of MaxKeys.
 //   - Overflow buckets are ordinary buckets with a reserved key. They count as memory, but not as
 //     keys. They may exceed the limits.
-//   - Buckets that exist stay, also if a limit is lowered.
+//   - All inline limits count as one policy. Callers can invent any number of them, each with overflow
+//     buckets. So if they use three times as much as is free, they get no new buckets at all.
+//   - Existing buckets stay, even if a limit is lowered.
 //
 // The counters are part of the state. They follow from the buckets, so a snapshot doesn't need them.
 
 // usage counts the buckets of a policy.
 type usage struct {
 	sets  int // interned sets of the policy
-	keys  int // buckets, without overflow buckets
+	keys  int // buckets, excluding overflow buckets
 	bytes int // of all buckets, see bucketBytes
 }
 
@@ -52,7 +55,7 @@ func (t *table) count(u *usage, record int, first byte, by int) {
 	}
 }
 
-// share returns the shard's share of a limit of the cluster, rounded up.
+// share returns the shard's share of a cluster-wide limit, rounded up.
 func (o *ownership) share(limit int64) int {
 	return int((uint64(limit)*uint64(o.n) + api.Slots - 1) / api.Slots)
 }
@@ -73,6 +76,27 @@ func (m *Buckets) hasRoom(s *set, key string) bool {
 	return m.maxMemory == 0 || s.usage.bytes+size <= m.owned.share(m.maxMemory)-m.table.memory-size
 }
 
+// inlineAccount is the policy name prefix of all inline limits.
+const inlineAccount = "inline:"
+
+// account returns the name under which the set's usage is counted.
+func (s *set) account() string {
+	if strings.HasPrefix(s.policy, inlineAccount) {
+		return inlineAccount
+	}
+	return s.policy
+}
+
+// setBytes is roughly how much memory a set uses.
+const setBytes = 1 << 10
+
+var inlineFull = opError{api.TooManyRequests, "inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
+
+// inlineIsFull reports whether s has inline limits that must not get another bucket.
+func (m *Buckets) inlineIsFull(s *set) bool {
+	return m.maxMemory != 0 && s.account() == inlineAccount && s.usage.bytes+s.usage.sets*setBytes > 3*(m.owned.share(m.maxMemory)-m.table.memory)
+}
+
 // overflowMark is the first byte of the keys of overflow buckets. No other key has it, because
 // callers can't use control characters.
 const overflowMark = 0
@@ -85,17 +109,17 @@ func (s *set) overflowKey(key uint64) string {
 	return string(b[:])
 }
 
-// ofOverflow returns a set that says in a reply that an overflow bucket has decided.
+// ofOverflow returns a set whose replies say that an overflow bucket made the decision.
 func (s *set) ofOverflow() *set {
 	info, _, _ := api.CutSetInfo(s.inReply)
 	info.Source = api.FromOverflow
 	return &set{inReply: api.AppendSetInfo(nil, &info)}
 }
 
-// maxMemory is the highest limit of the bucket memory: 1 TiB.
+// maxMemory is the highest allowed limit on bucket memory: 1 TiB.
 const maxMemory = 1 << 40
 
-// EncodeMemory returns an entry that limits the memory for the buckets of the cluster, in bytes. 0
+// EncodeMemory returns an entry that limits the cluster's bucket memory, in bytes. 0
 // means no limit.
 func EncodeMemory(stamp uint64, limit int64) []byte {
 	e := header.Begin(nil, kindMemory)

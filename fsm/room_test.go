@@ -99,3 +99,19 @@ func TestBucketsStayWithinTheirMemory(t *testing.T) {
 		t.Errorf("the buckets use %d bytes; the limit is %d", got, limit)
 	}
 }
+
+func TestInventedInlineLimitsLeaveRoomForPolicies(t *testing.T) {
+	const limit = 1 << 20
+	r := newRig(t)
+	r.apply(EncodeMemory(0, limit))
+	for i := range 300 {
+		b := api.Batch{Atomic: i%2 == 0}
+		for key := range 300 {
+			b.Add(take(fmt.Sprint(key), 1))
+		}
+		r.do(1, &b, slow(fmt.Sprint("inline:", i), 0))
+	}
+	if _, source := r.source(1, slow("p", 0), take("k", 1)); source != api.SourceStore || r.m.Stats().Memory > limit {
+		t.Errorf("a policy got the source %s, and buckets use %d of %d bytes", source, r.m.Stats().Memory, limit)
+	}
+}

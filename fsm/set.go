@@ -162,7 +162,7 @@ type sets struct {
 	byID    []*set // nil if the id is free
 	byBytes map[string]*set
 	free    []uint32
-	usage   map[string]*usage // by policy
+	usage   map[string]*usage // by set.account
 	idle    []*set            // may have no references; collect checks them at the end of an entry
 }
 
@@ -184,9 +184,9 @@ func (t *sets) intern(encoded string) (*set, error) {
 		t.byID = append(t.byID, s)
 	}
 	t.byBytes[string(s.encoded)] = s
-	if s.usage = t.usage[s.policy]; s.usage == nil {
+	if s.usage = t.usage[s.account()]; s.usage == nil {
 		s.usage = &usage{}
-		t.usage[s.policy] = s.usage
+		t.usage[s.account()] = s.usage
 	}
 	s.usage.sets++
 	t.idle = append(t.idle, s)
@@ -215,7 +215,7 @@ func (t *sets) collect() {
 			t.byID[s.id] = nil
 			t.free = append(t.free, s.id)
 			if s.usage.sets--; s.usage.sets == 0 {
-				delete(t.usage, s.policy)
+				delete(t.usage, s.account())
 			}
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// A snapshot of a bucket shard, content version 1, is a file of package snapshot. Its header has
+// A snapshot of a bucket shard uses the snapshot package's file format. Its header has
 // the index and the stamp of the last entry. Equal states have equal snapshots. The records, in
 // this order:
 //
@@ -41,8 +41,6 @@ import (
 //	    uvarint id of the one in progress, or 0
 //	10 a part of the restore in progress
 const (
-	contentVersion = 1
-
 	recMeta    = 1
 	recSet     = 2
 	recBuckets = 3
@@ -85,7 +83,7 @@ func (m *Buckets) Capture() *Capture {
 	defer m.mu.Unlock()
 	c := &Capture{
 		m:        m,
-		st:       state{index: m.index, last: m.last, cursor: m.cursor, owned: m.owned, offset: m.offset, maxMemory: m.maxMemory, loading: m.loading},
+		st:       state{format: m.format, index: m.index, last: m.last, cursor: m.cursor, owned: m.owned, offset: m.offset, maxMemory: m.maxMemory, loading: m.loading},
 		broken:   m.broken,
 		sets:     slices.Clone(m.sets.byID),
 		pages:    m.table.pageList(),
@@ -117,7 +115,7 @@ func (c *Capture) Release() {
 // WriteTo writes the snapshot. It may run while the machine applies.
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	sw := snapshot.NewWriter(w, snapshot.Header{
-		Kind: snapshot.KindBuckets, Version: contentVersion,
+		Kind: snapshot.KindBuckets, Version: uint16(c.st.format),
 		Shard: c.m.shard, Index: c.st.index, TimeNS: c.st.last,
 	})
 	err := c.records(sw.Record)

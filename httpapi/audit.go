@@ -25,6 +25,7 @@ type change struct {
 
 	BucketMemory string `json:"bucket_memory,omitempty"`
 	Snapshot     string `json:"snapshot,omitempty"` // restored
+	Upgrade      string `json:"upgrade,omitempty"`  // finalized
 }
 
 // changeOf returns what a command changes.

@@ -98,7 +98,17 @@ func (s *service) changeMember(w http.ResponseWriter, r *http.Request, f func(ct
 	return s.cluster(w, r)
 }
 
+func (s *service) finalizeUpgrade(w http.ResponseWriter, r *http.Request) error {
+	callerOf(r.Context()).change = change{Upgrade: "finalized"}
+	return s.changeCluster(w, r, s.Members.FinalizeUpgrade)
+}
+
 func (s *service) nodeDrain(w http.ResponseWriter, r *http.Request) error {
+	return s.changeCluster(w, r, s.Members.StandDown)
+}
+
+// changeCluster serves a change without parameters.
+func (s *service) changeCluster(w http.ResponseWriter, r *http.Request, f func(context.Context) error) error {
 	if r.ContentLength != 0 { // the body is optional
 		if err := readJSON(r, &struct{}{}); err != nil {
 			return err
@@ -107,7 +117,7 @@ func (s *service) nodeDrain(w http.ResponseWriter, r *http.Request) error {
 	if err := s.recheck(r); err != nil {
 		return err
 	}
-	if err := s.Members.StandDown(r.Context()); err != nil {
+	if err := f(r.Context()); err != nil {
 		return err
 	}
 	return s.cluster(w, r)

@@ -82,6 +82,8 @@ func (w worldMembers) RemoveMember(_ context.Context, id string) error {
 	return api.NewProblem(api.NotFound, "there is no node %s", id)
 }
 
+func (w worldMembers) FinalizeUpgrade(context.Context) error { return nil }
+
 func (w worldMembers) ReplaceMember(_ context.Context, id string) error {
 	return api.NewProblem(api.Conflict, "node %s still runs", id)
 }

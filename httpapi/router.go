@@ -115,6 +115,7 @@ func (s *service) handlers() map[string]handler {
 		"member-add":         {s.memberAdd, bounded},
 		"member-remove":      {s.memberRemove, bounded},
 		"member-replace":     {s.memberReplace, bounded},
+		"finalize-upgrade":   {s.finalizeUpgrade, bounded},
 		"leader-transfer":    {s.leaderTransfer, bounded},
 		"node-drain":         {s.nodeDrain, bounded},
 		"snapshot-save":      {s.saveSnapshot, unbounded},

@@ -41,6 +41,8 @@ type Members interface {
 	RemoveMember(ctx context.Context, id string) error
 	// ReplaceMember replaces a node that has lost its disk by the one that waits with the same id.
 	ReplaceMember(ctx context.Context, id string) error
+	// FinalizeUpgrade switches the cluster to the newest format that all members know.
+	FinalizeUpgrade(ctx context.Context) error
 	// StandDown makes this node give up all leaderships until it restarts.
 	StandDown(ctx context.Context) error
 }

@@ -53,7 +53,7 @@ func (c *catalogGroup) FirstEntry(stamp uint64) ([]byte, error) {
 		return nil, nil
 	}
 	id := c.identity.Get()
-	init := &catalogfsm.Init{ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards))}
+	init := &catalogfsm.Init{ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.newestFormat(c.members())}
 	if id.Bootstrap != nil {
 		init.BucketMemory = id.Bootstrap.BucketMemory
 	}
@@ -124,7 +124,7 @@ func (c *catalogGroup) change(ctx context.Context, cmd catalogfsm.Command) (cata
 		}
 		return catalogAnswer{}, api.NewProblem(api.InvalidRequest, "%v", err)
 	}
-	f := c.Raft.Apply(entry, replica.EnqueueTimeout)
+	f := c.Apply(entry, replica.EnqueueTimeout)
 	if err := replica.Await(ctx, f); err != nil {
 		return catalogAnswer{}, replica.Outcome(0, err)
 	}

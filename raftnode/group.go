@@ -67,9 +67,14 @@ func openGroup(n *Node, id uint32, m fsm.Machine, first *raft.Configuration, com
 	r, err := replica.Open(replica.Config{
 		ID: id, NodeID: n.self.ID, Machine: m, Time: clustertime.NewTimekeeper(n.steady),
 		Disk: n.disk, Port: n.port, Addresses: n.peers,
-		Loss:            func() *disk.Loss { return n.identity.Loss(id) },
-		DiskFull:        n.space.full.Load,
-		OnApply:         func(l *raft.Log) { n.cfg.OnApply(id, l) },
+		Loss:     func() *disk.Loss { return n.identity.Loss(id) },
+		DiskFull: n.space.full.Load,
+		OnApply: func(l *raft.Log) {
+			if id == 0 {
+				n.saveFormat()
+			}
+			n.cfg.OnApply(id, l)
+		},
 		OnFatal:         func(err error) { n.fail(fmt.Errorf("%s: %w", n.cfg.DataDir, err)) },
 		ElectionTimeout: n.cfg.ElectionTimeout,
 		Metrics:         n.metrics.replicas, Logger: n.logger.With("shard", groupLabel(id)),

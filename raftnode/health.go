@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -101,6 +102,8 @@ func (g *group) notReady() string {
 		return "this node is the new leader and is not serving yet"
 	case applied+peers.MaxLag < committed:
 		return fmt.Sprintf("this node is %d entries behind", committed-applied)
+	case !slices.Contains(g.Voters(), g.NodeID): // a rolling restart must not go on yet
+		return "this node has no vote yet"
 	}
 	return ""
 }

@@ -73,6 +73,9 @@ func Open(cfg Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkFormat(id.Get(), cfg.DataDir); err != nil {
+		return nil, err
+	}
 	start.Self.ID = id.Get().NodeID
 	n := &Node{
 		environment: &environment{
@@ -82,7 +85,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}
 	n.metrics = newMetrics(n)
 	n.port = mesh.New(mesh.Config{
-		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Identity: n.identity.Hello,
+		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Identity: n.hello,
 		Dial: cfg.Dial, OnDisconnect: func(ctx context.Context, id string) { n.suspect(ctx, disk.ID(id)) }, Logger: n.logger,
 	})
 	n.Shards = &Shards{n.environment, n.port}
@@ -141,6 +144,7 @@ func (n *Node) run(ctx context.Context) {
 	every(time.Second, n.checkSpace)
 	every(leaderlessAfter, n.warnOfLostLeaders)
 	every(time.Second, n.requireAuth)
+	every(time.Second, func(context.Context) { n.saveFormat() }) // a snapshot can change it, too
 	every(time.Second, n.groupList().catalog().saveAuth)
 	every(balanceEvery, func(ctx context.Context) {
 		if n.standsBack() {

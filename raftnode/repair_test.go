@@ -164,7 +164,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 	}
 	refuses := func() {
 		t.Helper()
-		port := mesh.New(mesh.Config{Dial: mesh.DialTCP, Identity: c.nodes[0].identity.Hello})
+		port := mesh.New(mesh.Config{Dial: mesh.DialTCP, Identity: c.nodes[0].hello})
 		for _, g := range c.nodes[0].groupList() {
 			n1 := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: port.Group(g.ID), Timeout: time.Minute})
 			defer n1.Close()

@@ -30,13 +30,13 @@ import (
 const (
 	// restorePart is how many bytes of the catalog's snapshot are in one entry.
 	restorePart = 256 << 10
-	// restorePatience is how long a restore tries again to reach the leader of a group, and how long it
+	// restorePatience is how long a restore keeps trying to reach the leader of a group, and how long it
 	// waits until all shards have replaced their buckets.
 	restorePatience = time.Minute
 )
 
-// RestoreSnapshot replaces all policies and buckets with those of a snapshot, or changes nothing. by is who
-// asks for it, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
+// RestoreSnapshot replaces all policies and buckets with those of a snapshot, or changes nothing. by is the
+// requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
 // are *api.Problem.
 func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.Caller, finish catalogfsm.FinishRestore) (s api.Snapshot, err error) {
 	groups := n.groupList()
@@ -51,6 +51,9 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 	saved, err := readArchive(file, func(*fsm.Buckets) error { return nil })
 	if err != nil {
 		return s, api.NewProblem(api.InvalidRequest, "this snapshot can't be restored, so nothing was changed: %v", err)
+	}
+	if format := saved.catalog.View().Format; format > n.activeFormat() {
+		return s, api.NewProblem(api.Conflict, "the snapshot has format %d, but this cluster still uses %d, so nothing was changed; upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, n.activeFormat())
 	}
 	if !finish.Replace {
 		if err := groups.checkEmpty(ctx); err != nil {
@@ -85,7 +88,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 	return saved.describe(), nil
 }
 
-// store returns a temporary file with all that r has. The file has no name, so it vanishes with the process.
+// store returns a temporary file with the contents of r. The file has no name, so it vanishes with the process.
 func (n *Node) store(r io.Reader) (*os.File, error) {
 	file, err := os.CreateTemp(n.cfg.DataDir, "restore-*")
 	if err == nil {
@@ -164,8 +167,8 @@ func (n *Node) load(ctx context.Context, id uint64, file *os.File, catalog *cata
 	return nil
 }
 
-// persist repeats a step that can be repeated, even if its outcome is unknown. It gives up after
-// restorePatience. Then the outcome is unknown if that of any try was.
+// persist retries a step that is safe to repeat even if its outcome is unknown. It gives up after
+// restorePatience. The outcome is then unknown if any attempt had an unknown outcome.
 func persist(ctx context.Context, step func() error) (err error) {
 	trying, cancel := context.WithTimeout(ctx, restorePatience)
 	defer cancel()
@@ -216,7 +219,7 @@ func (g *group) load(ctx context.Context, p part) (none struct{}, err error) {
 		return none, api.NewProblem(api.DiskFull, "the disk of node %s has too little space for the snapshot", g.NodeID)
 	}
 	entry := fsm.EncodePart(s.Time.Now(), p.ID, p.Number, p.Data)
-	if err := replica.Await(ctx, s.Raft.Apply(entry, replica.EnqueueTimeout)); err != nil {
+	if err := replica.Await(ctx, s.Apply(entry, replica.EnqueueTimeout)); err != nil {
 		return none, replica.Outcome(g.ID, err)
 	}
 	if now := s.buckets.Stats(); now.Loading != p.ID || now.Parts < p.Number {
@@ -231,5 +234,5 @@ func (s *shard) finishRestore() {
 	if id == 0 || id > view.Revision || id == view.Restoring() { // it may be newer than this copy of the catalog
 		return
 	}
-	s.Raft.Apply(fsm.EncodeRestore(s.Time.Now(), id, id == view.Restored), replica.EnqueueTimeout)
+	s.Apply(fsm.EncodeRestore(s.Time.Now(), id, id == view.Restored), replica.EnqueueTimeout)
 }

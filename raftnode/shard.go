@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ func openShard(n *Node, id uint32, first *raft.Configuration, complete bool) (*g
 	b := fsm.NewBuckets(id)
 	g, err := openGroup(n, id, fsm.MachineOf(b), first, complete)
 	if err == nil {
-		g.Start(&shard{g, replica.NewCoalescer(id, g.Raft, g.Time, b.Stats, g.Metrics), b})
+		g.Start(&shard{g, replica.NewCoalescer(id, g, g.Time, b.Stats, g.Metrics), b})
 	}
 	return g, err
 }
@@ -64,6 +65,7 @@ func (s *shard) Serve(ctx context.Context) {
 		case <-settings:
 			s.limitMemory()
 			s.finishRestore()
+			s.raiseFormat()
 		}
 	}
 }
@@ -73,7 +75,7 @@ func (s *shard) Serve(ctx context.Context) {
 func (s *shard) limitMemory() {
 	limit := int64(s.catalog.View().Settings.BucketMemory)
 	if s.groupList().catalogCurrent() && limit != s.buckets.Stats().MaxMemory {
-		s.Raft.Apply(fsm.EncodeMemory(s.Time.Now(), limit), replica.EnqueueTimeout)
+		s.Apply(fsm.EncodeMemory(s.Time.Now(), limit), replica.EnqueueTimeout)
 	}
 }
 
@@ -91,7 +93,7 @@ func (gs groups) warnings() (list []string) {
 			list = append(list, fmt.Sprintf("shard %d rejects new sessions, reservations and request ids of a caller that has too many; see \"Greedy callers\" in docs/production.md", s.ID))
 		}
 		if stats.Overflow > 0 {
-			list = append(list, fmt.Sprintf("shard %d has no room for all keys of a policy, so new ones share overflow buckets; see \"Memory\" in docs/production.md", s.ID))
+			list = append(list, fmt.Sprintf("shard %d has no room for all keys of %s, so new ones share overflow buckets; see \"Memory\" in docs/production.md", s.ID, cmp.Or(stats.Crowded, "a policy")))
 		}
 	}
 	return list

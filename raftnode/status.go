@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
@@ -18,7 +19,7 @@ func (n *Node) status() peers.Status {
 		ClusterID: n.identity.Get().ClusterID, Version: n.cfg.Version, Clock: n.cfg.WallClock(),
 		Draining: n.standsBack(), Expect: n.cfg.BootstrapExpect, Shards: n.cfg.Shards, Memory: n.cfg.Memory,
 		Replicas: n.groupList().status(), Warnings: append(n.cfg.Warnings(), n.groupList().warnings()...),
-		Problem: cmp.Or(n.cfg.Problem(), n.space.warning()), RootToken: n.cfg.RootToken,
+		Problem: cmp.Or(n.cfg.Problem(), n.space.warning()), RootToken: n.cfg.RootToken, NewestFormat: header.Newest,
 	}
 }
 
@@ -52,6 +53,7 @@ func (n *Node) Cluster() api.Cluster {
 			}
 		}
 	}
+	d.Format = api.Format{Active: n.activeFormat(), Newest: n.newestFormat(members)}
 	for _, m := range members {
 		s, ok := n.peers.Status(m.ID)
 		if m.ID == n.self.ID {

@@ -46,6 +46,6 @@ func (s *shard) correctTimeOfDay() {
 	right := clustertime.Agree(current, clocks, members)
 	if by := time.Duration(right - current); by.Abs() > clockTolerance {
 		s.Logger.Info("setting the shard's time of day", "to", time.Unix(0, right).UTC())
-		s.Raft.Apply(fsm.EncodeClock(stamp, right), replica.EnqueueTimeout)
+		s.Apply(fsm.EncodeClock(stamp, right), replica.EnqueueTimeout)
 	}
 }

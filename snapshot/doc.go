@@ -23,7 +23,7 @@
 //	  8     2  format version, 1
 //	 10     1  kind: 1 buckets, 2 catalog, 3 archive
 //	 11     1  0
-//	 12     2  version of the content; each kind has its own
+//	 12     2  version of the content; for kinds 1 and 2, the cluster's format
 //	 14     2  0
 //	 16     4  shard: number of the Raft group
 //	 20     4  CRC of the rest of the header

@@ -42,14 +42,13 @@ type Header struct {
 	TimeNS  uint64 // last cluster time in this state, nanoseconds
 }
 
-// Check returns an error unless h has the kind, content version and shard of want. A state machine
-// calls it before it restores.
+// Check returns an error unless h has the kind and shard of want, and its content version or an older one.
 func (h Header) Check(want Header) error {
 	switch {
 	case h.Kind != want.Kind:
 		return fmt.Errorf("snapshot: the file has a state of kind %d, not %d", h.Kind, want.Kind)
-	case h.Version != want.Version:
-		return fmt.Errorf("%w: kind %d has content version %d, and this build reads only %d", ErrVersion, h.Kind, h.Version, want.Version)
+	case h.Version < 1 || h.Version > want.Version:
+		return fmt.Errorf("%w: kind %d has content version %d, and this build reads only versions up to %d", ErrVersion, h.Kind, h.Version, want.Version)
 	case h.Shard != want.Shard:
 		return fmt.Errorf("snapshot: the file has the state of shard %d, not %d", h.Shard, want.Shard)
 	}

@@ -215,6 +215,7 @@ var (
 func (alone) Transfer(context.Context, uint32, string, bool) (string, error) { return nodeID, nil }
 func (alone) AddMember(context.Context, string, string, string) error        { return errAlone }
 func (alone) RemoveMember(context.Context, string) error                     { return errAlone }
+func (alone) FinalizeUpgrade(context.Context) error                          { return errAlone }
 func (alone) ReplaceMember(context.Context, string) error                    { return errAlone }
 func (alone) StandDown(context.Context) error                                { return errAlone }
 func (alone) SaveSnapshot(context.Context, io.Writer) error                  { return errNoSnapshots }

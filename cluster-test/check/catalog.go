@@ -92,6 +92,7 @@ func newCatalog() *catalog {
 type catalogBody struct {
 	ClusterID string      `json:"cluster_id"`
 	SlotMap   api.SlotMap `json:"slot_map"`
+	Format    int         `json:"format"`
 	Policy    api.Policy  `json:"policy"`
 	Name      string      `json:"name"`
 	IfMatch   *uint64     `json:"if_match"`

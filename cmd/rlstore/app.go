@@ -100,7 +100,7 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 	section("Manage a cluster:",
 		group("cluster", "Show and change nodes and leaders",
 			newClusterStatus(a), newClusterApprove(a), newClusterJoin(a), newClusterRemove(a), newClusterReplace(a),
-			newClusterTransfer(a), newClusterEnforcement(a), newClusterSet(a)),
+			newClusterTransfer(a), newClusterEnforcement(a), newClusterSet(a), newClusterFinalize(a)),
 		group("node", "Manage a single node", newNodeHealth(a), newNodeDrain(a)),
 		group("snapshot", "Back up and restore policies and buckets", newSnapshotSave(a), newSnapshotInspect(a), newSnapshotRestore(a)),
 		newRecover(a))

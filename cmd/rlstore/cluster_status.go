@@ -342,6 +342,9 @@ func writeStatus(w io.Writer, h *health) {
 			fmt.Fprintf(w, "\nwarning from %s: %s\n", n.ID, warning)
 		}
 	}
+	if h.Format.Newest > h.Format.Active {
+		fmt.Fprintln(w, "\nAll nodes are upgraded. Once you no longer need to roll back, run 'rlstore cluster finalize-upgrade'.")
+	}
 	if h.Enforcement == api.EnforcementShadow || h.Enforcement == api.EnforcementOff {
 		fmt.Fprintf(w, "\n%s\n", enforcementNote(h.Enforcement))
 	}

@@ -77,6 +77,7 @@ func nameRole(command, text string) string {
 		"rlstore policy override set", "rlstore policy override rm":
 		role = api.RoleWrite
 	case "rlstore cluster approve", "rlstore cluster join", "rlstore cluster remove", "rlstore cluster transfer",
+		"rlstore cluster replace", "rlstore cluster finalize-upgrade", "rlstore snapshot save", "rlstore snapshot restore",
 		"rlstore node drain", "rlstore auth enable", "rlstore auth disable",
 		"rlstore token create", "rlstore token list", "rlstore token revoke":
 	case "rlstore status", "rlstore cluster status":

@@ -57,6 +57,9 @@ func (a *app) warnOfEnforcement(cmd *cobra.Command, c *client.Client) {
 // policyText describes all limits of a policy in one line.
 func policyText(p *api.Policy) string {
 	text := limitsText(slices.Concat(p.Limits, p.Pool))
+	if p.MaxKeys > 0 {
+		text += fmt.Sprint("; max_keys ", p.MaxKeys)
+	}
 	if a := p.Anonymous; a != nil {
 		text += "; anonymous: " + limitsText(slices.Concat(a.Limits, a.Pool))
 	}

@@ -61,7 +61,7 @@ func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Sna
 		return s, err
 	}
 	if s, err = server.InspectSnapshot(f); err != nil {
-		return s, fmt.Errorf("the snapshot was damaged on the way, so it was deleted; try again: %w", err)
+		return s, fmt.Errorf("the snapshot failed its check and was deleted; try again, with a command line as new as the cluster: %w", err)
 	}
 	return s, os.Rename(f.Name(), file)
 }

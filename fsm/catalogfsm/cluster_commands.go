@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 )
 
 // Init is the first command of a cluster. It changes nothing if the catalog already has a slot
@@ -16,6 +17,7 @@ type Init struct {
 	SlotMap   api.SlotMap `json:"slot_map"`
 
 	BucketMemory api.Bytes `json:"bucket_memory,omitempty"`
+	Format       uint8     `json:"format,omitempty"` // 0 means 1
 }
 
 func (cmd *Init) check() error {
@@ -40,8 +42,23 @@ func (cmd *Init) apply(v *View, _ uint64) (*Result, error) {
 		return nil, err
 	}
 	v.ClusterID, v.SlotMap, v.routes = cmd.ClusterID, cmd.SlotMap, routes
-	v.Settings.BucketMemory = cmd.BucketMemory
-	return &Result{}, nil
+	v.Settings.BucketMemory, v.Format = cmd.BucketMemory, max(1, cmd.Format)
+	return &Result{}, header.CheckFormat(v.Format)
+}
+
+// SetFormat raises the format of the cluster. A replica that doesn't know the format stops.
+type SetFormat struct {
+	Format uint8 `json:"format"`
+}
+
+func (cmd *SetFormat) check() error { return header.CheckFormat(cmd.Format) }
+
+func (cmd *SetFormat) apply(v *View, _ uint64) (*Result, error) {
+	if cmd.Format <= v.Format {
+		return &Result{Unchanged: true}, nil
+	}
+	v.Format = cmd.Format
+	return &Result{}, cmd.check()
 }
 
 // RemoveMember records that a node was removed from the cluster. Its data directory can never belong to

@@ -31,6 +31,7 @@ type Command struct {
 	RevokeToken    *RevokeToken    `json:"revoke_token,omitempty"`
 	SetAuth        *SetAuth        `json:"set_auth,omitempty"`
 	SetSettings    *SetSettings    `json:"set_settings,omitempty"`
+	SetFormat      *SetFormat      `json:"set_format,omitempty"`
 	BeginRestore   *BeginRestore   `json:"begin_restore,omitempty"`
 	LoadRestore    *LoadRestore    `json:"load_restore,omitempty"`
 	FinishRestore  *FinishRestore  `json:"finish_restore,omitempty"`

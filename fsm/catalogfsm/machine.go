@@ -43,6 +43,7 @@ type Machine struct {
 // View is the catalog as of one change. It is immutable, with all that it refers to.
 type View struct {
 	ClusterID string
+	Format    uint8  // the format that all nodes write; see [header.Newest]
 	Revision  uint64 // number of changes
 	Index     uint64 // Raft index of the last entry that changed something
 	Policies  map[string]*Policy
@@ -103,7 +104,7 @@ func (v *View) List() []api.Policy {
 // New returns the machine of a new, empty catalog.
 func New() *Machine {
 	m := &Machine{}
-	m.view.Store(&View{Policies: map[string]*Policy{}, tokens: map[[32]byte]*Token{}, Enforcement: api.Enforcement{Enforcement: api.EnforcementEnforce}})
+	m.view.Store(&View{Format: 1, Policies: map[string]*Policy{}, tokens: map[[32]byte]*Token{}, Enforcement: api.Enforcement{Enforcement: api.EnforcementEnforce}})
 	return m
 }
 

@@ -447,7 +447,7 @@ func TestAnUnknownEntryStopsTheMachine(t *testing.T) {
 		entry []byte
 		says  string
 	}{
-		"a newer version":     {sealed(2, 64, `{"delete_policy":{"name":"a"}}`), "version 2"},
+		"a newer version":     {sealed(2, 64, `{"delete_policy":{"name":"a"}}`), "format 2"},
 		"a newer kind":        {sealed(1, 75, `{}`), "kind 75"},
 		"a shard's entry":     {sealed(1, 3, ""), "kind 3"},
 		"a newer field":       {sealed(1, 64, `{"delete_policy":{"name":"a","if_unused":true}}`), "if_unused"},
@@ -591,7 +591,7 @@ func TestABadCatalogSnapshotChangesNothing(t *testing.T) {
 		}
 		return b.Bytes()
 	}
-	h := snapshot.Header{Kind: snapshot.KindCatalog, Version: contentVersion, Index: 9}
+	h := snapshot.Header{Kind: snapshot.KindCatalog, Version: 1, Index: 9}
 	other := func(change func(*snapshot.Header)) snapshot.Header {
 		o := h
 		change(&o)

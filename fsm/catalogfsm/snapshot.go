@@ -10,11 +10,12 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/policy"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// A snapshot of the catalog, content version 1, is a file of package snapshot. Equal catalogs
+// A snapshot of the catalog uses the snapshot package's file format. Equal catalogs
 // have equal snapshots. All records but 6 are JSON:
 //
 //	1 storedHead, once
@@ -25,8 +26,6 @@ import (
 //	  of overrides, oldest first
 //	4 storedOverride, for each override, sorted by key
 const (
-	contentVersion = 1
-
 	recHead   = 1
 	recPolicy = 2
 
@@ -89,7 +88,7 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 		return 0, c.broken
 	}
 	w := snapshot.NewWriter(out, snapshot.Header{
-		Kind: snapshot.KindCatalog, Version: contentVersion, Index: c.index, TimeNS: c.last,
+		Kind: snapshot.KindCatalog, Version: uint16(c.view.Format), Index: c.index, TimeNS: c.last,
 	})
 	var err error
 	record := func(typ uint8, v any) {
@@ -168,7 +167,7 @@ func read(r io.Reader) (h snapshot.Header, v *View, err error) {
 		return h, nil, err
 	}
 	h = in.Header()
-	if err := h.Check(snapshot.Header{Kind: snapshot.KindCatalog, Version: contentVersion}); err != nil {
+	if err := h.Check(snapshot.Header{Kind: snapshot.KindCatalog, Version: uint16(header.Newest)}); err != nil {
 		return h, nil, err
 	}
 	var p restoredPolicy // the current one
@@ -178,6 +177,7 @@ func read(r io.Reader) (h snapshot.Header, v *View, err error) {
 		switch {
 		case err == io.EOF && v != nil:
 			v.add(&p)
+			v.Format = uint8(h.Version)
 			return h, v, nil
 		case err == io.EOF:
 			return h, nil, errors.New("fsm: the catalog's snapshot is empty")

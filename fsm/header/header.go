@@ -1,14 +1,14 @@
 // Package header encodes the first 16 bytes of every log entry:
 //
 //	off  size  field (little-endian)
-//	  0     1  format version, 1
+//	  0     1  format, 1 to [Newest]
 //	  1     1  kind: below 64 for bucket shards, from 64 on for the catalog
 //	  2     2  0
 //	  4     4  CRC-32C of the rest of the entry
 //	  8     8  stamp: cluster time, nanoseconds
 //	 16        body; its layout depends on the kind
 //
-// If a machine gets an unknown version or kind, or a wrong checksum, its replica stops. It must
+// If a machine gets an unknown format or kind, or a wrong checksum, its replica stops. It must
 // never skip an entry.
 package header
 
@@ -21,13 +21,15 @@ import (
 // Size is the number of bytes of a header.
 const Size = 16
 
-const version = 1
+// Newest is the newest format of entries, snapshots and messages between nodes that this build knows. It
+// also reads all older ones. docs/decisions/0021-formats.md says how to add one. Only tests change it.
+var Newest uint8 = 1
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Begin appends a header to dst, which must be empty. Call [Seal] when the entry is complete.
 func Begin(dst []byte, kind uint8) []byte {
-	return append(dst, version, kind, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
+	return append(dst, 1, kind, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 }
 
 // Seal writes the stamp and the checksum to the header. The entry must not change afterwards.
@@ -36,7 +38,26 @@ func Seal(entry []byte, stamp uint64) {
 	binary.LittleEndian.PutUint32(entry[4:], checksum(entry))
 }
 
-// Open checks the version and the checksum of an entry, but not its kind. body aliases entry.
+// Format returns the format of an entry.
+func Format(entry []byte) uint8 { return entry[0] }
+
+// SetFormat changes the format of a sealed entry.
+func SetFormat(entry []byte, format uint8) {
+	if entry[0] != format {
+		entry[0] = format
+		binary.LittleEndian.PutUint32(entry[4:], checksum(entry))
+	}
+}
+
+// CheckFormat returns an error if this build doesn't know a format.
+func CheckFormat(format uint8) error {
+	if format < 1 || format > Newest {
+		return fmt.Errorf("fsm: the data has format %d, and this build knows only formats up to %d: it was written by a newer rlstore", format, Newest)
+	}
+	return nil
+}
+
+// Open checks the format and the checksum of an entry, but not its kind. body aliases entry.
 func Open(entry []byte) (kind uint8, stamp uint64, body []byte, err error) {
 	if len(entry) < Size {
 		return 0, 0, nil, fmt.Errorf("fsm: the entry has only %d bytes, fewer than a header", len(entry))
@@ -44,8 +65,8 @@ func Open(entry []byte) (kind uint8, stamp uint64, body []byte, err error) {
 	if got, want := binary.LittleEndian.Uint32(entry[4:]), checksum(entry); got != want {
 		return 0, 0, nil, fmt.Errorf("fsm: the entry's checksum is %08x, its bytes give %08x", got, want)
 	}
-	if entry[0] != version {
-		return 0, 0, nil, fmt.Errorf("fsm: the entry has version %d, and this build applies only %d: it was written by a newer rlstore", entry[0], version)
+	if err := CheckFormat(Format(entry)); err != nil {
+		return 0, 0, nil, err
 	}
 	if entry[2] != 0 || entry[3] != 0 {
 		return 0, 0, nil, fmt.Errorf("fsm: reserved bytes of the entry are %#02x %#02x, not 0", entry[2], entry[3])
@@ -54,9 +75,9 @@ func Open(entry []byte) (kind uint8, stamp uint64, body []byte, err error) {
 }
 
 // Stamp returns the stamp of an entry without checking the checksum. ok is false if the entry
-// is too short or has another version.
+// is too short or has an unknown format.
 func Stamp(entry []byte) (stamp uint64, ok bool) {
-	if len(entry) < Size || entry[0] != version {
+	if len(entry) < Size || CheckFormat(Format(entry)) != nil {
 		return 0, false
 	}
 	return binary.LittleEndian.Uint64(entry[8:]), true

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/rlstore/rlstore/raftnode/disk"
-	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
 // Identity is node.json, with a copy in memory.
@@ -81,10 +80,4 @@ func (i *Identity) SetLoss(group uint32, loss *disk.Loss) error {
 		}
 		return nil
 	})
-}
-
-// Hello is the part of the identity that nodes exchange when they connect.
-func (i *Identity) Hello() mesh.Identity {
-	id := i.Get()
-	return mesh.Identity{NodeID: string(id.NodeID), ClusterID: id.ClusterID}
 }

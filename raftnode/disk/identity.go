@@ -69,6 +69,8 @@ type Identity struct {
 	// Auth says that the cluster requires tokens. After a start, the node relies on it until it has
 	// the current catalog.
 	Auth bool `json:"auth,omitempty"`
+	// ClusterFormat is the format that the cluster has agreed on; 0 means 1.
+	ClusterFormat uint8 `json:"cluster_format,omitempty"`
 	// Sum is the CRC-32C, in hex, of the same document without it.
 	Sum string `json:"crc32c,omitempty"`
 }

@@ -17,8 +17,8 @@
 //	u8    protocol: 'R' is a stream of a Raft group, 'C' is calls
 //	u8    version
 //	u16   length of the JSON
-//	JSON  its cluster id and node id, the id of the node it wants to reach, and the Raft
-//	      group
+//	JSON  its cluster id, node id and formats, the id of the node it wants to reach, and
+//	      the Raft group
 //	u32   CRC-32C of all the above
 //
 // The other node answers:

@@ -19,6 +19,9 @@ import (
 type Identity struct {
 	ClusterID string `json:"cluster,omitempty"` // "" until the node is in a cluster
 	NodeID    string `json:"node"`              // at most maxNodeID bytes
+
+	Format       uint8 `json:"format,omitempty"`        // of the messages that it sends
+	NewestFormat uint8 `json:"newest_format,omitempty"` // the newest that it can read
 }
 
 // maxNodeID is the longest name of a node, and the digits of its data directory.

@@ -275,6 +275,10 @@ func (p *Port) admit(c *conn, h hello) error {
 	switch {
 	case foreign(self, h.From):
 		return &RefusedError{Reason: "belongs to another cluster"}
+	case self.Format > max(1, h.From.NewestFormat):
+		return &RefusedError{Reason: fmt.Sprintf("uses format %d, which needs a newer version of rlstore on this node", self.Format), Retryable: true}
+	case h.From.Format > self.NewestFormat:
+		return &RefusedError{Reason: fmt.Sprintf("needs a newer version of rlstore for format %d", h.From.Format), Retryable: true}
 	case h.To != "" && h.To != self.NodeID:
 		return &RefusedError{Reason: fmt.Sprintf("is %s, not %s", self.NodeID, printable(h.To)), Retryable: true}
 	case h.protocol == protocolCalls:

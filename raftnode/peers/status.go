@@ -21,6 +21,8 @@ type Status struct {
 	Shards    int       `json:"shards,omitempty"`     // --shards
 	Memory    int64     `json:"memory,omitempty"`     // that it may use, bytes; 0 if unknown
 	Replicas  []Replica `json:"groups,omitempty"`
+	// NewestFormat is the newest format that the node knows.
+	NewestFormat uint8 `json:"newest_format"`
 	// NewNodes are other nodes without a cluster that asked this one while it had none either.
 	NewNodes []disk.Member `json:"new_nodes,omitempty"`
 	// Process is random at each start. It tells apart two processes with the same node id.

@@ -39,6 +39,9 @@ func Open(cfg Config, first *raft.Configuration, complete bool) (_ *Replica, err
 		MaxRPCsInFlight:       1, // no pipelining, because it can get stuck while heartbeats work
 		Timeout:               transportTimeout,
 	}), r.refuse, r.Log)
+	r.trans.isNew = func(id raft.ServerID) bool {
+		return r.started.Load() != nil && !slices.Contains(r.Voters(), disk.ID(id))
+	}
 
 	// A failed write ends its goroutine, so startRaft needs its own.
 	var start sync.WaitGroup

@@ -211,6 +211,9 @@ type snapshotBudget struct {
 // if the last one is damaged. It keeps `trailing` bytes of log. The library would count entries, but
 // their sizes differ by a factor of 2,000.
 func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
+	if r.trans.copying() {
+		every *= 8
+	}
 	appended := r.Log.AppendedBytes()
 	damaged := r.Snapshots.DamagedCount()
 	if appended-r.budget.appended < every && damaged == r.budget.damaged || ctx.Err() != nil {

@@ -1,0 +1,102 @@
+package clustertest
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/snapshot"
+)
+
+func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
+	old, next := header.Newest, header.Newest+1
+	oldBuild := func(n *node) { n.bin, n.env = rlstore, nil }
+	newBuild := func(n *node) { useTestBinary(n, formatEnv+"=1", snapshotsEnv+"=4096,65536") }
+	c := start(t, nil)
+	p := c.nodes[0].put(t, unique("upgrade"), 1, year, 100_000_000)
+	h, cl := newHistory(p), c.client(t)
+	keys := []string{keyIn(1, "k"), keyIn(2, "k"), keyIn(3, "k")}
+	l := drive(t, cl, h, p.Name, keys, 6)
+	roll := func(build func(*node), nodes ...*node) {
+		t.Helper()
+		for _, n := range nodes {
+			n.terminate(t)
+			build(n)
+			n.start(t)
+			n.waitReady(t)
+			l.waitFor(t, 200)
+		}
+	}
+	finalize := func(want uint8) {
+		t.Helper()
+		if s, err := cl.FinalizeUpgrade(t.Context()); err != nil || s.Format.Active != want {
+			t.Fatalf("finalizing returned %+v (%v), want format %d", s.Format, err, want)
+		}
+	}
+
+	roll(newBuild, c.nodes[:2]...)
+	finalize(old) // one node is still old
+	n3 := c.nodes[2]
+	roll(newBuild, n3)
+	n3.awaitFormat(t, api.Format{Active: old, Newest: next})
+	roll(oldBuild, c.nodes...)
+	roll(newBuild, c.nodes...)
+
+	n3.terminate(t)
+	if _, err := cl.FinalizeUpgrade(t.Context()); !errors.Is(err, client.ErrConflict) {
+		t.Fatalf("finalizing while a node is down returned %v", err)
+	}
+	c.startAll(t)
+	finalize(next)
+	n3.awaitFormat(t, api.Format{Active: next, Newest: next})
+
+	n3.terminate(t)
+	from := n3.logSize()
+	oldBuild(n3)
+	n3.start(t)
+	if code := n3.exit(t); code == 0 || !strings.Contains(n3.logSince(t, from), fmt.Sprint("was upgraded to format ", next)) {
+		t.Errorf("the old build ended with exit code %d:\n%s", code, n3.logSince(t, from))
+	}
+	newBuild(n3)
+	c.startAll(t)
+
+	n4 := newNode(t, c.root, "n4", "--join="+n3.raft)
+	n4.start(t)
+	defer n4.end()
+	eventually(t, "an old build says why it can't join", func() error {
+		if log := n4.logSince(t, 0); !strings.Contains(log, "needs a newer version") {
+			return errors.New(log)
+		}
+		return nil
+	})
+
+	l.finish(t)
+	for _, key := range keys {
+		c.mustHaveSpent(t, h, p, key, h.allowed(p.Name, key))
+	}
+}
+
+// awaitFormat waits until n reports a format, and has written a snapshot of shard 1 in it.
+func (n *node) awaitFormat(t *testing.T, want api.Format) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%s has the format %+v", n.id, want), func() error {
+		if s, err := n.status(); err != nil || s.Format != want {
+			return fmt.Errorf("it has %+v (%v)", s.Format, err)
+		}
+		files, _ := filepath.Glob(filepath.Join(n.dir, "groups/001/snapshots/*[0-9]/state.bin"))
+		for _, file := range files {
+			b, _ := os.ReadFile(file) // the node may just have deleted it
+			if r, err := snapshot.NewReader(bytes.NewReader(b)); err == nil && r.Header().Version == uint16(want.Active) {
+				return nil
+			}
+		}
+		return errors.New("it has no such snapshot")
+	})
+}

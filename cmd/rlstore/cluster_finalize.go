@@ -1,0 +1,52 @@
+package main
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+)
+
+func newClusterFinalize(a *app) *cobra.Command {
+	var o confirmation
+	cmd := &cobra.Command{
+		Use:        "finalize-upgrade",
+		Short:      "Switch to the newest data format after an upgrade",
+		SuggestFor: []string{"upgrade"},
+		Long: `Switch the cluster to the newest data format that all nodes know. All nodes must be running.
+
+Until you run this command, upgraded nodes write the old format, so you can roll them back. Afterwards,
+versions that don't know the new format refuse to start.`,
+		Example: `  rlstore cluster finalize-upgrade`,
+		Args:    between(0, 0),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return runClusterFinalize(cmd, a, &o) },
+	}
+	o.register(cmd)
+	return cmd
+}
+
+func runClusterFinalize(cmd *cobra.Command, a *app, o *confirmation) error {
+	c, err := a.connect(cmd.Context())
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	before, err := c.Cluster(cmd.Context())
+	if err != nil {
+		return err
+	}
+	if err := a.confirm(o, "This switches the cluster to the newest format that all nodes know. You can't roll back to a version that doesn't know it."); err != nil {
+		return err
+	}
+	after, err := c.FinalizeUpgrade(cmd.Context())
+	if err != nil {
+		return err
+	}
+	return a.print(after, func(w io.Writer) {
+		if after.Format.Active == before.Format.Active {
+			fmt.Fprintf(w, "nothing changed: format %d is the newest that all nodes know; 'rlstore status' shows their versions\n", after.Format.Active)
+		} else {
+			fmt.Fprintf(w, "switched from format %d to %d\n", before.Format.Active, after.Format.Active)
+		}
+	})
+}

@@ -1,0 +1,77 @@
+package fsm
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"io"
+	"os"
+	"testing"
+
+	"github.com/rlstore/rlstore/snapshot"
+)
+
+var recordFormat = flag.Bool("record-format", false, "record testdata/format1.bin; never do this for a released format")
+
+// The records of a recorded log.
+const (
+	recordedEntry    = 1
+	recordedReplies  = 2 // to the previous entry
+	recordedSnapshot = 3 // after the previous entry
+)
+
+// During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
+// snapshots.
+func TestFormat1NeverChanges(t *testing.T) {
+	const path = "testdata/format1.bin"
+	if *recordFormat {
+		recordLog(t, path)
+	}
+	file, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	in, err := snapshot.NewReader(bytes.NewReader(file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newRig(t)
+	var replies []byte
+	for {
+		typ, recorded, err := in.Next()
+		switch {
+		case err == io.EOF:
+			return
+		case err != nil:
+			t.Fatal(err)
+		case typ == recordedEntry:
+			replies = bytes.Join(r.apply(recorded), nil)
+		case typ == recordedReplies && !bytes.Equal(replies, recorded):
+			t.Fatalf("entry %d now has the replies\n%q, not\n%q", r.index, replies, recorded)
+		case typ == recordedSnapshot:
+			if !bytes.Equal(takeSnapshot(t, r.m), recorded) {
+				t.Fatalf("the snapshot after entry %d has changed", r.index)
+			}
+			if err := r.m.Restore(bytes.NewReader(recorded)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+func recordLog(t *testing.T, path string) {
+	var file bytes.Buffer
+	out := snapshot.NewWriter(&file, snapshot.Header{})
+	r, l := newRig(t), newLogMaker(1, 8)
+	for i := range 400 {
+		entry := l.entry()
+		out.Record(recordedEntry, entry)
+		out.Record(recordedReplies, bytes.Join(r.apply(entry), nil))
+		if i%100 == 99 {
+			out.Record(recordedSnapshot, takeSnapshot(t, r.m))
+		}
+	}
+	if err := errors.Join(out.Close(), os.WriteFile(path, file.Bytes(), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,99 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// FinalizeUpgrade switches the cluster to the newest format that all members know. One entry of the catalog
+// decides this, and the shards follow automatically. Its errors are *api.Problem.
+func (n *Node) FinalizeUpgrade(ctx context.Context) error {
+	catalog, err := n.groupList().find(0)
+	if err != nil {
+		return err
+	}
+	if err := catalog.catchUp(ctx); err != nil { // so that it knows all members
+		return err
+	}
+	newest := header.Newest
+	for _, m := range catalog.members() {
+		if m.ID == n.self.ID {
+			continue
+		}
+		s, err := n.peers.Ask(ctx, m) // its last status may be from before a rollback
+		if err != nil {
+			return api.NewProblem(api.Conflict, "node %s does not respond and may still run an old version, so nothing was changed; start or remove it first", m.ID)
+		}
+		newest = min(newest, s.NewestFormat)
+	}
+	_, err = n.ChangeCatalog(ctx, catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: newest}}, false)
+	return err
+}
+
+// activeFormat returns the format that the cluster has agreed on. At startup, node.json is ahead of the
+// catalog.
+func (e *environment) activeFormat() uint8 {
+	return max(e.catalog.View().Format, e.identity.Get().ClusterFormat)
+}
+
+// newestFormat returns the newest format that all members are known to support.
+func (e *environment) newestFormat(members []Member) uint8 {
+	newest := header.Newest
+	for _, m := range members {
+		if s, ok := e.peers.Status(m.ID); ok {
+			newest = min(newest, s.NewestFormat)
+		} else if m.ID != e.self.ID {
+			newest = 0
+		}
+	}
+	return max(newest, e.activeFormat())
+}
+
+// Apply proposes an entry in the cluster's format.
+func (g *group) Apply(entry []byte, enqueue time.Duration) raft.ApplyFuture {
+	header.SetFormat(entry, g.activeFormat())
+	return g.Raft.Apply(entry, enqueue)
+}
+
+// raiseFormat switches an idle shard to the cluster's format. Any entry does that.
+func (s *shard) raiseFormat() {
+	if s.buckets.Stats().Format < s.activeFormat() {
+		s.Apply(fsm.EncodeTick(s.Time.Now()), replica.EnqueueTimeout)
+	}
+}
+
+// saveFormat writes the cluster's format to node.json, where older versions find it before they open
+// anything else.
+func (n *Node) saveFormat() {
+	if n.activeFormat() <= max(1, n.identity.Get().ClusterFormat) {
+		return
+	}
+	if err := n.identity.Update(func(id *disk.Identity) error { id.ClusterFormat = n.activeFormat(); return nil }); err != nil {
+		n.logger.Warn("could not save the cluster's format in node.json; trying again", "error", err)
+	}
+}
+
+// checkFormat returns an error if this build is too old for a data directory.
+func checkFormat(id disk.Identity, dir string) error {
+	if id.ClusterFormat > header.Newest {
+		return fmt.Errorf("the cluster of data directory %s was upgraded to format %d, but this version of rlstore knows only formats up to %d; run a newer version", dir, id.ClusterFormat, header.Newest)
+	}
+	return nil
+}
+
+// hello is what this node says about itself when it connects to another.
+func (n *Node) hello() mesh.Identity {
+	id := n.identity.Get()
+	return mesh.Identity{NodeID: string(id.NodeID), ClusterID: id.ClusterID, Format: n.activeFormat(), NewestFormat: header.Newest}
+}
