@@ -30,7 +30,7 @@ type caller struct {
 
 	service *service
 	holds   int    // bytes of memory
-	rest    func() // ends the caller's turn, if it has begun
+	endTurn func() // does nothing before begin
 }
 
 // id returns who the caller is for quotas and /v1/top.
@@ -62,18 +62,18 @@ func (c *caller) grow(n int) error {
 	return nil
 }
 
-// begin waits for the caller's turn. It ends with c.rest.
+// begin waits for the caller's turn. Call c.endTurn to end the turn.
 func (c *caller) begin(ctx context.Context) error {
 	end, err := c.service.turns.begin(ctx, c.hash(), c.holds)
 	if err == nil {
-		c.rest = sync.OnceFunc(end)
+		c.endTurn = sync.OnceFunc(end)
 	}
 	return err
 }
 
 // done ends the request.
 func (c *caller) done() {
-	c.rest()
+	c.endTurn()
 	c.service.inFlight.giveBack(c.hash(), c.holds)
 }
 
@@ -84,7 +84,7 @@ func callerOf(ctx context.Context) *caller { return ctx.Value(callerKey{}).(*cal
 
 // authorize finds out who sent a request, and returns an error if they must not use the route.
 func (s *service) authorize(r *http.Request, route *api.Route) (*caller, error) {
-	c := &caller{service: s, route: route, may: rootToken, address: host(r.RemoteAddr), rest: func() {}}
+	c := &caller{service: s, route: route, may: rootToken, address: host(r.RemoteAddr), endTurn: func() {}}
 	c.network = api.ClientKey(api.ParseIP(c.address))
 	if s.otherSites.Check(r) != nil {
 		return c, api.NewProblem(api.Forbidden, "a web page of another site sent this request; only pages of the same site can change anything")

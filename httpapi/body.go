@@ -17,20 +17,16 @@ func mediaType(r *http.Request, allowed ...string) (string, error) {
 		return "", api.NewProblem(api.UnsupportedMediaType, "content encoding %.80q is not supported; send the body uncompressed", enc)
 	}
 	given := r.Header.Get("Content-Type")
-	for _, a := range allowed {
-		if given == a { // the usual case, without parsing
-			return a, nil
-		}
+	if slices.Contains(allowed, given) { // the usual case, without parsing
+		return given, nil
 	}
 	media, params, err := mime.ParseMediaType(given)
 	if err == nil {
 		if cs, ok := params["charset"]; ok && !strings.EqualFold(cs, "utf-8") {
 			return "", api.NewProblem(api.UnsupportedMediaType, "charset %.80q is not supported; use UTF-8", cs)
 		}
-		for _, a := range allowed {
-			if media == a {
-				return media, nil
-			}
+		if slices.Contains(allowed, media) {
+			return media, nil
 		}
 	}
 	hint := "use " + strings.Join(allowed, ", ") + "; in curl, add -H 'Content-Type: " + allowed[0] + "'"

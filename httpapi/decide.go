@@ -199,7 +199,7 @@ func (s *service) do(ctx context.Context, b *api.Batch, o limiter.Options) ([]by
 	c.restrict(b)
 	b.Caller, o.Caller = c.hash(), c.id()
 	o.InPieces = b.N > limiter.Piece && s.turns.shared()
-	defer c.rest()
+	defer c.endTurn()
 	return s.Limiter.Do(ctx, b, o)
 }
 

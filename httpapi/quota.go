@@ -100,3 +100,11 @@ func (c *limitedConn) Close() error {
 	defer c.closed()
 	return c.Conn.Close()
 }
+
+// CloseWrite lets net/http deliver an early response before it closes the connection.
+func (c *limitedConn) CloseWrite() error {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		return tcp.CloseWrite()
+	}
+	return nil
+}

@@ -12,27 +12,27 @@ import (
 )
 
 const (
-	// smallTurns is how many small requests a node works on for one caller and processor, while there are
-	// other callers. They keep a processor busy even if each waits for slow disks. With more, the requests
-	// of others would wait longer for it.
+	// smallTurns is how many small requests a node works on per caller and processor, while there are
+	// other callers. They keep a processor busy even if each waits for slow disks. With more, other
+	// callers' requests would wait longer for it.
 	smallTurns = 32
 	// largeTurns is how many turns a large request takes for each requestBytes of its memory.
 	largeTurns = 8
-	// aloneAfter is how long a caller must have been the only one to have no such limit.
+	// aloneAfter is how long a caller must have been the only one before this limit is lifted.
 	aloneAfter = time.Second
 )
 
-// turns limits how much a node works for one caller at the same time. The caller's other requests wait.
+// turns limits how much work a node does for one caller at a time. The caller's other requests wait.
 type turns struct {
 	most int64 // for each caller
 
 	mu      sync.Mutex
 	callers map[uint64]*callerTurns
 	last    uint64    // who sent the last request
-	changed time.Time // when that was somebody else than before
+	changed time.Time // when the value of last changed
 }
 
-// callerTurns has the requests of a caller that are in work or wait.
+// callerTurns tracks a caller's running and waiting requests.
 type callerTurns struct {
 	work     *semaphore.Weighted // in turns
 	requests int
@@ -42,7 +42,8 @@ func newTurns() *turns {
 	return &turns{most: int64(runtime.GOMAXPROCS(0)) * smallTurns, callers: map[uint64]*callerTurns{}}
 }
 
-// begin waits until a request that needs so many bytes may begin. The caller must call end afterwards.
+// begin waits until a request that needs the given number of bytes may start. ctx must have a deadline.
+// Call end afterwards.
 func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func(), err error) {
 	t.mu.Lock()
 	now := time.Now()
@@ -61,10 +62,7 @@ func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func()
 	c.requests++
 	t.mu.Unlock()
 
-	n := int64(1)
-	if bytes > requestBytes {
-		n = min(int64(bytes)*largeTurns/requestBytes, t.most)
-	}
+	n := min(1+int64(bytes-requestBytes)*largeTurns/requestBytes, t.most)
 	leave := func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -72,11 +70,20 @@ func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func()
 			delete(t.callers, caller)
 		}
 	}
-	if c.work.Acquire(ctx, n) != nil {
+	if !c.work.TryAcquire(n) && c.wait(ctx, n) != nil {
 		leave()
-		return nil, api.NewProblem(api.TooManyRequests, "your other requests kept this node busy until the deadline; send fewer at the same time, or put several takes into a batch")
+		return nil, api.NewProblem(api.TooManyRequests, "your other requests kept this node busy for too long; send fewer at the same time, or put several takes into a batch")
 	}
 	return func() { c.work.Release(n); leave() }, nil
+}
+
+// wait waits for n turns, but leaves the request half of its time. Otherwise, a caller could cause timeouts
+// and bypass a limit whose failure rule is open.
+func (c *callerTurns) wait(ctx context.Context, n int64) error {
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
+	defer cancel()
+	return c.work.Acquire(ctx, n)
 }
 
 // shared reports whether the node has several callers.

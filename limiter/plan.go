@@ -179,7 +179,9 @@ func (pl *plan) split(slotMap uint64) error {
 			op.Hold.ID = op.Hold.ID.WithSlot(slotOf(&op, it.set))
 		}
 		w.batch.Add(op)
-		w.full = !pl.mustStayWhole() && len(w.batch.Ops)+w.limits >= maxWork || pl.inPieces && w.batch.N == Piece
+		// With a failure rule, pieces that run out of time would pass unchecked.
+		piece := pl.inPieces && !w.hasRule && w.batch.N == Piece
+		w.full = piece || !pl.mustStayWhole() && len(w.batch.Ops)+w.limits >= maxWork
 	}
 	if len(pl.works) > 1 && pl.mustStayWhole() {
 		p := pl.crossShard()

@@ -56,6 +56,9 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		next = fmt.Sprintf("in %s, unless others take tokens first", span(x.RetryAfterMS))
 	}
 	row(w, "next success", next)
+	if x.Source == api.SourceOverflow {
+		row(w, "overflow", sources[x.Source])
+	}
 	row(w, "policy", fmt.Sprintf("%s, revision %d", x.Policy, x.PolicyRevision))
 	if o := x.Override; o != nil {
 		row(w, "override", fmt.Sprintf("%s: %s", o.Key, limitsText(o.Limits)))

@@ -36,7 +36,11 @@ func runReset(cmd *cobra.Command, a *app, o *takeOptions) error {
 	if err := c.Reset(cmd.Context(), o.policy, o.key, o.options()...); err != nil {
 		return err
 	}
+	result := "it has all its tokens again"
+	if s, err := c.Peek(cmd.Context(), o.policy, o.key, o.options()...); err == nil && s.Source == api.SourceOverflow {
+		result = "but it shares an overflow bucket, which can't be reset. To give it its own, raise max_keys or bucket-memory"
+	}
 	return a.print(api.ResetResponse{Reset: true}, func(w io.Writer) {
-		fmt.Fprintf(w, "reset %s in policy %s; it has all its tokens again\n", o.key, o.policy)
+		fmt.Fprintf(w, "reset %s in policy %s; %s\n", o.key, o.policy, result)
 	})
 }
