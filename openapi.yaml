@@ -1189,6 +1189,7 @@ components:
         retryable: {type: boolean, description: "the same request may succeed later"}
         outcome: {enum: [not_applied, unknown]}
         request_id: {type: string}
+        trace_id: {type: string, description: "if the request is part of a trace"}
         errors: {type: array, items: {$ref: "#/components/schemas/FieldError"}, description: "for invalid-policy: all errors"}
         leader: {type: string, description: "for not-leader: base URL of the leader"}
         shard: {type: integer, minimum: 0}
@@ -1758,6 +1759,7 @@ components:
         retryable: {type: boolean, description: "the same request may succeed later"}
         outcome: {enum: [not_applied, unknown]}
         request_id: {type: string}
+        trace_id: {type: string, description: "if the request is part of a trace"}
         errors: {type: array, items: {$ref: "#/components/schemas/FieldError"}, description: "for invalid-policy: all errors"}
         leader: {type: string, description: "for not-leader: base URL of the leader"}
         shard: {type: integer, minimum: 0}

@@ -132,6 +132,7 @@ type Problem struct {
 	Retryable bool    `json:"retryable"`
 	Outcome   Outcome `json:"outcome"`
 	RequestID string  `json:"request_id,omitempty"`
+	TraceID   string  `json:"trace_id,omitempty"`
 
 	// For invalid-policy: all errors in the document.
 	Errors []FieldError `json:"errors,omitempty"`

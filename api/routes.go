@@ -33,7 +33,12 @@ const (
 	HeaderAuthor    = "X-Rlstore-Author"   // who edits a policy, for its history; not verified
 	HeaderTimeout   = "X-Rlstore-Timeout"  // how long the caller waits, such as "1500ms"; the node responds in time
 	HeaderSlotMap   = "X-Rlstore-Slot-Map" // slot map version, in all binary responses
+	HeaderTrace     = "Traceparent"        // W3C Trace Context
+	HeaderTraces    = "X-Rlstore-Traces"   // more traceparents of a batch, separated by commas
 )
+
+// MaxTraces is how many traces one request can be part of.
+const MaxTraces = 128
 
 // PolicyName matches a policy name in a path, with or without a namespace.
 const PolicyName = `{name:[^/]+(?:/[^/]+)?}`

@@ -98,6 +98,9 @@ func (a *attempt) post(ctx context.Context, c *Client, to target) *response {
 	if !to.forward {
 		h[api.HeaderForward] = forwardNever
 	}
+	if c.tracer != nil {
+		a.batch.setTraces(h)
+	}
 	body := a.guardedBody
 	if c.ownHTTP {
 		ctx, body = a.guardConnection(ctx, cancel), a.plainBody

@@ -72,8 +72,9 @@ func (it *item) size() int {
 // Calls are reused, so that a take allocates almost nothing. A failed call is not reused, because a
 // batch in flight may still refer to it.
 type call struct {
-	done     chan struct{} // gets one element when all items have a result
-	deadline atomic.Int64  // set if the client's timeout applies; by Client.now
+	done        chan struct{} // gets one element when all items have a result
+	deadline    atomic.Int64  // set if the client's timeout applies; by Client.now
+	traceparent string        // "" without a tracer
 
 	mu      sync.Mutex
 	failed  bool          // it takes no more results
@@ -141,7 +142,7 @@ func (s *calls) recycle(w *call) {
 		return
 	}
 	w.oneOut[0], w.onePlace[0] = BatchResult{}, place{}
-	w.out, w.places = nil, nil
+	w.out, w.places, w.traceparent = nil, nil, ""
 	w.details, w.request, w.memory = details{}, nil, nil
 	s.pool.Put(w)
 }

@@ -30,6 +30,7 @@ type config struct {
 	logger      *slog.Logger
 	maxInFlight int
 	clock       Clock
+	tracer      Tracer
 	unseen      Rule // for policies that the client does not know yet
 }
 

@@ -102,6 +102,8 @@ func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision
 	if c.closed.Load() {
 		return d, x, fail(ErrUnavailable, nil, ErrClosed)
 	}
+	traceparent, end := c.trace(ctx, it.Kind.String(), it.policy)
+	defer func() { end(err) }()
 	r, err := c.dir.ready(ctx)
 	if err != nil {
 		return d, x, err
@@ -114,7 +116,7 @@ func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision
 	if it.Kind == api.Take && c.memory.hasRule(it.policy) {
 		w.deadline.Store(c.now() + int64(c.timeout))
 	}
-	it.call = w
+	it.call, w.traceparent = w, traceparent
 	deadline, err := s.push([]item{it}, it.inline, false)
 	if err != nil {
 		return d, x, err
@@ -218,7 +220,16 @@ func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchCon
 }
 
 // dispatch sends the requests that have no answer in w yet to the store.
-func (w *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg batchConfig) ([]BatchResult, error) {
+func (w *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg batchConfig) (results []BatchResult, err error) {
+	traceparent, end := c.trace(ctx, "batch", requests[0].Policy)
+	defer func() {
+		failed := err
+		for i := 0; i < len(results) && failed == nil && traceparent != ""; i++ {
+			failed = results[i].Err
+		}
+		end(failed)
+	}()
+	w.traceparent = traceparent
 	r, err := c.dir.ready(ctx)
 	if err != nil {
 		return nil, err

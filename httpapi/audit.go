@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/tracing"
 )
 
 // change says what a request changes. Only one of the fields is set, or Policy and Override.
@@ -83,6 +84,7 @@ type auditLine struct {
 	Result    string `json:"result"` // done, not_applied or unknown
 	Error     string `json:"error,omitempty"`
 	RequestID string `json:"request_id,omitempty"`
+	TraceID   string `json:"trace_id,omitempty"`
 }
 
 func (l *AuditLog) write(line auditLine) {
@@ -105,13 +107,13 @@ func (l *AuditLog) Event(e api.Event) {
 }
 
 // audit writes a line about a request that changes something. err is the result of the request.
-func (s *service) audit(w http.ResponseWriter, c *caller, err error) {
+func (s *service) audit(w http.ResponseWriter, r *http.Request, c *caller, err error) {
 	if s.Audit == nil || c.change == (change{}) {
 		return
 	}
 	line := auditLine{
 		Time: s.Now().UTC().Format(time.RFC3339Nano), Address: c.address, Action: c.route.Name, change: c.change,
-		Result: "done", RequestID: w.Header().Get(api.HeaderRequestID),
+		Result: "done", RequestID: w.Header().Get(api.HeaderRequestID), TraceID: tracing.From(r.Context()).TraceID(),
 	}
 	if c.token != nil {
 		line.By = c.token.Name

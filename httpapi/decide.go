@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/tracing"
 )
 
 func (s *service) take(w http.ResponseWriter, r *http.Request) error {
@@ -67,6 +68,7 @@ func (s *service) takeBatch(w http.ResponseWriter, r *http.Request) error {
 	for i := range res.Results {
 		if p := res.Results[i].Error; p != nil {
 			p.Instance, p.RequestID = r.URL.EscapedPath(), w.Header().Get(api.HeaderRequestID)
+			p.TraceID = tracing.From(r.Context()).TraceID()
 		}
 	}
 	respond(w, http.StatusOK, api.MediaJSON, res)

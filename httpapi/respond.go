@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/tracing"
 )
 
 // wrap checks who may use a route. It also adds metrics, logs, and responses for errors and panics.
@@ -22,15 +23,19 @@ func (s *service) wrap(route *api.Route, h handler) http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		w := &recorder{ResponseWriter: rw}
 		start := time.Now()
+		r, spans := s.trace(r, route)
+		c, err := s.authorize(r, route)
 		defer func() {
+			if spans != nil {
+				endSpans(spans, route, w.status, err)
+			}
 			took := time.Since(start)
 			m.done(w.status, took)
 			if s.Logger.Enabled(r.Context(), slog.LevelDebug) {
-				s.Logger.Debug("request", "route", route.Name, "method", r.Method, "status", w.status, "took", took,
-					"remote", r.RemoteAddr, "request_id", w.Header().Get(api.HeaderRequestID))
+				s.log(w, r).Debug("request", "route", route.Name, "method", r.Method, "status", w.status, "took", took,
+					"remote", r.RemoteAddr)
 			}
 		}()
-		c, err := s.authorize(r, route)
 		if c.lacks != "" {
 			s.refused.add(c)
 		}
@@ -40,7 +45,7 @@ func (s *service) wrap(route *api.Route, h handler) http.Handler {
 		if err == nil {
 			err = s.serve(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, c)), h)
 		}
-		s.audit(w, c, err)
+		s.audit(w, r, c, err)
 		if err != nil {
 			s.fail(w, r, err)
 		}
@@ -56,8 +61,7 @@ func (s *service) serve(w *recorder, r *http.Request, h handler) (err error) {
 		case p == http.ErrAbortHandler:
 			panic(p)
 		default:
-			s.Logger.Error("request panicked", "path", r.URL.Path, "panic", fmt.Sprint(p),
-				"request_id", w.Header().Get(api.HeaderRequestID), "stack", string(debug.Stack()))
+			s.log(w, r).Error("request panicked", "path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			err = api.NewProblem(api.Internal, "a bug in the server; its log has details for this request_id")
 		}
 	}()
@@ -74,7 +78,7 @@ func (s *service) fail(w *recorder, r *http.Request, err error) {
 	}
 	p := *api.AsProblem(err)
 	if p.Code == api.Internal {
-		s.Logger.Error("request failed", "path", r.URL.Path, "err", err, "request_id", w.Header().Get(api.HeaderRequestID))
+		s.log(w, r).Error("request failed", "path", r.URL.Path, "err", err)
 	}
 	if p.Code == api.NoLeader && s.Node.Catalog().SlotMapVersion() == 0 {
 		if c := s.Cluster(); c.ClusterID == "" {
@@ -82,7 +86,7 @@ func (s *service) fail(w *recorder, r *http.Request, err error) {
 		}
 	}
 	p.Instance = r.URL.EscapedPath()
-	p.RequestID = w.Header().Get(api.HeaderRequestID)
+	p.RequestID, p.TraceID = w.Header().Get(api.HeaderRequestID), tracing.From(r.Context()).TraceID()
 	if (p.Status == http.StatusServiceUnavailable || p.Code == api.TooManyRequests) && p.RetryAfter == 0 {
 		p.RetryAfter = time.Second
 	}

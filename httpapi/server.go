@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/limiter"
@@ -79,6 +80,7 @@ type Config struct {
 
 	Metrics    prometheus.Gatherer   // served at /metrics; nil means an empty page
 	Registerer prometheus.Registerer // registers the metrics of this package; can be nil
+	Tracer     trace.TracerProvider  // nil records no spans
 	Logger     *slog.Logger          // nil means [slog.Default]
 
 	// RequestTimeout limits the time for a request. 0 means 5 s: enough for an election, and less

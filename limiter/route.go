@@ -6,7 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"go.opentelemetry.io/otel/attribute"
+
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/tracing"
 )
 
 const (
@@ -109,7 +112,10 @@ func (l *Limiter) attempt(ctx context.Context, w *work, o Options) (reply []byte
 	case !leader.Known:
 		return nil, api.NewProblem(api.NoLeader, "shard %d has no leader at the moment", w.shard)
 	case leader.Local:
-		reply, p = l.submit(ctx, w)
+		spans := tracing.From(ctx).Start("commit")
+		if reply, p = l.submit(ctx, w); spans != nil {
+			endCommit(spans, w, p)
+		}
 	case o.NoForward:
 		return nil, l.notLeader(w.shard)
 	default:
@@ -121,6 +127,14 @@ func (l *Limiter) attempt(ctx context.Context, w *work, o Options) (reply []byte
 		p.Retryable = false
 	}
 	return reply, p
+}
+
+func endCommit(spans tracing.Spans, w *work, p *api.Problem) {
+	var err error
+	if p != nil {
+		err = p
+	}
+	spans.End(err, attribute.Int("rlstore.shard", int(w.shard)), attribute.Int("rlstore.operations", w.batch.N))
 }
 
 // submit sends w to this node's own log.

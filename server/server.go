@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/certs"
@@ -58,6 +59,9 @@ type Server struct {
 	before   api.Cluster // later changes are events; see watchReady
 	catalog  catalogWatch
 	fatal    chan error // capacity 1
+
+	tracer     trace.TracerProvider // nil if no spans are exported
+	stopTracer func()
 }
 
 // Option is for tests. It changes what users can't configure.
@@ -141,7 +145,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 		dial = certs.Dial(dial, conf, cfg.TLSMigrate)
 	}
 
-	peers := &peerRequests{open: make(chan struct{})}
+	peers := &peerRequests{server: s, open: make(chan struct{})}
 	nc := raftnode.Config{
 		NodeID: cfg.NodeID, DataDir: cfg.DataDir,
 		RaftAdvertise: s.cfg.RaftAdvertise, HTTPAdvertise: s.cfg.HTTPAdvertise,
@@ -168,6 +172,9 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 	s.before = s.node.Cluster()
 
 	s.log = s.log.With("node", s.node.NodeID())
+	if err := s.openTracer(); err != nil {
+		return nil, errors.Join(err, s.node.Close())
+	}
 
 	registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), s.node.Metrics())
@@ -180,7 +187,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 	if s.certs != nil {
 		registry.MustRegister(s.certs)
 	}
-	s.limiter, peers.limiter = l, l
+	s.limiter = l
 	close(peers.open)
 	handler := httpapi.New(httpapi.Config{
 		Limiter: l, Node: s.node, Members: members{s.node, l}, Snapshots: s.node, Cluster: s.node.Cluster,
@@ -188,6 +195,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 		RootToken: rootToken, Audit: s.audit,
 		Metrics:     registry,
 		Registerer:  registry,
+		Tracer:      s.tracer,
 		Version:     Version(),
 		AllowInline: cfg.AllowInlineLimits, Logger: s.log,
 		Top: tops{s.node, l}.top,
@@ -221,14 +229,14 @@ func listen(what, addr string, keepAlive net.KeepAliveConfig) (net.Listener, err
 // peerRequests answers requests of other nodes. They can arrive before the limiter exists,
 // because it needs the node.
 type peerRequests struct {
-	open    chan struct{}
-	limiter *limiter.Limiter // set before open is closed
+	open   chan struct{}
+	server *Server // complete once open is closed
 }
 
 func (p *peerRequests) forwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
 	select {
 	case <-p.open:
-		return p.limiter.Forwarded(ctx, shard, batch)
+		return p.server.decideForwarded(ctx, shard, batch)
 	case <-ctx.Done():
 		return nil, api.NewProblem(api.NoLeader, "the node is still starting")
 	}
@@ -237,7 +245,7 @@ func (p *peerRequests) forwarded(ctx context.Context, shard uint32, batch []byte
 func (p *peerRequests) top(by string) (any, error) {
 	select {
 	case <-p.open:
-		return p.limiter.Top(by), nil
+		return p.server.limiter.Top(by), nil
 	default:
 		return nil, api.NewProblem(api.NoLeader, "the node is still starting")
 	}
@@ -261,6 +269,7 @@ func (s *Server) NodeID() string { return s.node.NodeID() }
 // Run serves until ctx ends. Then it hands over the leaderships, answers the open requests and
 // stops. After a fatal error it stops at once and returns the error.
 func (s *Server) Run(ctx context.Context) error {
+	defer s.stopTracer()
 	served := make(chan error, 1)
 	go func() { served <- s.http.Serve(s.listener) }()
 	s.log.Info("serving", "http", s.cfg.HTTPAdvertise, "raft", s.cfg.RaftAdvertise)

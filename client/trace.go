@@ -1,0 +1,45 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Tracer starts a span for a call that goes to the store. operation is a name such as "take". Tracer returns
+// the span as a W3C traceparent, and a function that ends it. Package rlotel has one for OpenTelemetry.
+type Tracer func(ctx context.Context, operation, policy string) (traceparent string, end func(error))
+
+// WithTracer makes calls part of their caller's trace.
+func WithTracer(t Tracer) Option { return func(c *config) { c.tracer = t } }
+
+// trace starts the span of a call.
+func (c *Client) trace(ctx context.Context, operation, policy string) (traceparent string, end func(error)) {
+	if c.tracer == nil {
+		return "", func(error) {}
+	}
+	return c.tracer(ctx, operation, policy)
+}
+
+// setTraces names the sampled traces of a batch in the headers of its request. If there are none, it names
+// one that isn't sampled, so that the node doesn't begin its own.
+func (b *batch) setTraces(h http.Header) {
+	var sampled []string
+	last := ""
+	for i := range b.items {
+		if w := b.items[i].call; w != nil && w.traceparent != "" && w.traceparent != last {
+			if last = w.traceparent; last[len(last)-1]&1 == 1 && len(sampled) < api.MaxTraces {
+				sampled = append(sampled, last)
+			}
+		}
+	}
+	switch {
+	case len(sampled) > 0:
+		h.Set(api.HeaderTrace, sampled[0])
+		h.Set(api.HeaderTraces, strings.Join(sampled[1:], ","))
+	case last != "":
+		h.Set(api.HeaderTrace, last)
+	}
+}

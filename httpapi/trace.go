@@ -1,0 +1,46 @@
+package httpapi
+
+import (
+	"log/slog"
+	"net/http"
+	"strings"
+
+	"go.opentelemetry.io/otel/attribute"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/tracing"
+)
+
+// trace starts the spans of a request. Probes and scrapes have none.
+func (s *service) trace(r *http.Request, route *api.Route) (*http.Request, tracing.Spans) {
+	parents := r.Header.Get(api.HeaderTrace)
+	if s.Tracer == nil && parents == "" || !strings.HasPrefix(route.Path, "/v1/") {
+		return r, nil
+	}
+	if more := r.Header.Get(api.HeaderTraces); more != "" {
+		parents += "," + more
+	}
+	ctx, spans := tracing.Serve(r.Context(), s.Tracer, route.Method+" "+template(route), parents)
+	return r.WithContext(ctx), spans
+}
+
+func template(route *api.Route) string {
+	return strings.Replace(route.Path, api.PolicyName, "{name}", 1)
+}
+
+func endSpans(spans tracing.Spans, route *api.Route, status int, err error) {
+	if status < http.StatusInternalServerError {
+		err = nil // by convention, a caller's mistake is not the server's error
+	}
+	spans.End(err, attribute.String("http.request.method", route.Method), attribute.String("http.route", template(route)),
+		attribute.Int("http.response.status_code", status))
+}
+
+// log returns a logger with the ids of a request.
+func (s *service) log(w http.ResponseWriter, r *http.Request) *slog.Logger {
+	log := s.Logger.With("request_id", w.Header().Get(api.HeaderRequestID))
+	if id := tracing.From(r.Context()).TraceID(); id != "" {
+		log = log.With("trace_id", id)
+	}
+	return log
+}

@@ -1,0 +1,48 @@
+package server
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/tracing"
+	"github.com/rlstore/rlstore/tracing/otlp"
+)
+
+// openTracer starts to export spans, if the environment asks for it.
+func (s *Server) openTracer() error {
+	protocol, err := otlp.Protocol()
+	if err == nil {
+		service := map[string]string{"service.name": "rlstore", "service.version": release, "service.instance.id": s.node.NodeID()}
+		s.tracer, s.stopTracer, err = otlp.Open(protocol, service, s.log)
+	}
+	return err
+}
+
+// tracedMark begins a forwarded batch that is part of traces. Their parents follow, then the batch, which
+// never begins with this byte.
+const tracedMark = 0
+
+// withParents adds the current traces to a batch that goes to another node.
+func withParents(ctx context.Context, batch []byte) []byte {
+	if parents := tracing.From(ctx).Parents(); parents != "" {
+		return append(api.AppendString([]byte{tracedMark}, parents), batch...)
+	}
+	return batch
+}
+
+// decideForwarded decides a batch from [withParents].
+func (s *Server) decideForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
+	batch, traced := bytes.CutPrefix(batch, []byte{tracedMark})
+	if !traced {
+		return s.limiter.Forwarded(ctx, shard, batch)
+	}
+	parents, batch, err := api.CutString(batch)
+	if err != nil {
+		return nil, api.NewProblem(api.InvalidRequest, "the traces of a forwarded batch are malformed")
+	}
+	ctx, spans := tracing.Serve(ctx, s.tracer, "leader", parents)
+	reply, err := s.limiter.Forwarded(ctx, shard, batch)
+	spans.End(err)
+	return reply, err
+}
