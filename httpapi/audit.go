@@ -68,7 +68,7 @@ type AuditLog struct {
 func NewAuditLog(w io.Writer, r prometheus.Registerer, logger *slog.Logger) *AuditLog {
 	l := &AuditLog{w, logger, prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "rlstore_audit_errors_total",
-		Help: "Changes that are missing in the audit log, because writing to it failed.",
+		Help: "Changes that are missing in the audit log, because writing to it failed. It should be 0.",
 	})}
 	r.MustRegister(l.errors)
 	return l

@@ -11,6 +11,7 @@ import (
 type metrics struct {
 	requests      *prometheus.CounterVec
 	seconds       *prometheus.HistogramVec
+	rejected      prometheus.Counter
 	streams       prometheus.Gauge
 	droppedEvents prometheus.Counter
 }
@@ -19,17 +20,21 @@ func newMetrics(r prometheus.Registerer, inFlight *quota) *metrics {
 	m := &metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_http_requests_total",
-			Help: "HTTP requests, by route and status.",
+			Help: "HTTP requests, by route and status. Worry if more than 1% are 5xx.",
 		}, []string{"route", "status"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "rlstore_http_request_duration_seconds",
-			Help: "Time to answer an HTTP request, by route.",
+			Help: "Time to answer an HTTP request, by route. Worry if the 99th percentile of take is above 0.1.",
 			// From an answer out of memory to the default request timeout.
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}, []string{"route"}),
+		rejected: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "rlstore_http_requests_rejected_total",
+			Help: "Requests that got too-many-requests. Any increase means a greedy caller.",
+		}),
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "rlstore_event_streams",
-			Help: "Open event streams.",
+			Help: "Open event streams. The maximum is 64.",
 		}),
 		droppedEvents: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_events_dropped_total",
@@ -37,10 +42,10 @@ func newMetrics(r prometheus.Registerer, inFlight *quota) *metrics {
 		}),
 	}
 	if r != nil {
-		r.MustRegister(m.requests, m.seconds, m.streams, m.droppedEvents,
+		r.MustRegister(m.requests, m.seconds, m.rejected, m.streams, m.droppedEvents,
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 				Name: "rlstore_http_request_bytes",
-				Help: "Estimated memory for requests in flight.",
+				Help: "Estimated memory for requests in flight. From 128 MiB, callers may be rejected.",
 			}, func() float64 { return float64(inFlight.used()) }))
 	}
 	return m

@@ -63,7 +63,7 @@ func LimitConns(l net.Listener, r prometheus.Registerer) net.Listener {
 	}
 	closed := prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "rlstore_http_connections_refused_total",
-		Help: "Connections closed at once, because their address had too many.",
+		Help: "Connections closed at once, because their address had too many. Any increase means a greedy caller.",
 	})
 	r.MustRegister(closed)
 	return &limitedListener{l, newQuota(total), closed}

@@ -77,6 +77,9 @@ func (s *service) fail(w *recorder, r *http.Request, err error) {
 		panic(http.ErrAbortHandler) // the response has begun, so closing the connection is the only way to report the error
 	}
 	p := *api.AsProblem(err)
+	if p.Code == api.TooManyRequests {
+		s.metrics.rejected.Inc()
+	}
 	if p.Code == api.Internal {
 		s.log(w, r).Error("request failed", "path", r.URL.Path, "err", err)
 	}

@@ -159,7 +159,7 @@ func TestRequestsAreCountedByRouteAndStatus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(families) != 5 {
+	if len(families) != 6 {
 		t.Errorf("%d metrics are registered", len(families))
 	}
 	for _, f := range families {

@@ -43,11 +43,11 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		}, []string{"policy", "source", "result"}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_operations_refused_total",
-			Help: "Operations that got an error as their result, by problem code.",
+			Help: "Operations that got an error as their result, by problem code. Watch no-leader, overloaded and outcome-unknown.",
 		}, []string{"code"}),
 		failed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_operations_failed_total",
-			Help: "Operations whose whole batch failed, by problem code.",
+			Help: "Operations whose whole batch failed, by problem code. Watch no-leader, overloaded and outcome-unknown.",
 		}, []string{"code"}),
 		forwarded: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_operations_forwarded_total",
@@ -55,13 +55,20 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		}),
 		retried: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_attempts_retried_total",
-			Help: "Attempts to reach a shard that failed and were repeated, by problem code.",
+			Help: "Attempts to reach a shard that failed and were repeated, by problem code. Worry if it rises for minutes.",
 		}, []string{"code"}),
 	}
 	if r != nil {
 		r.MustRegister(m.decisions, m.refused, m.failed, m.forwarded, m.retried)
 	}
 	return m
+}
+
+// Forget removes the series of a deleted policy. Otherwise, a team could add series without bound.
+func (l *Limiter) Forget(policy string) {
+	for _, name := range []string{policy, api.Anonymous(policy)} {
+		l.metrics.decisions.DeletePartialMatch(prometheus.Labels{"policy": name})
+	}
 }
 
 // count counts the results of a reply.
@@ -107,18 +114,18 @@ func (m *Metrics) count(reply []byte) (t tally) {
 // Metrics that are computed when Prometheus reads them.
 var (
 	descKeys = prometheus.NewDesc("rlstore_spent_from_memory_keys",
-		"Keys whose takes this node decides from memory.", nil, nil)
+		"Keys whose takes this node decides from memory. The maximum is 65536.", nil, nil)
 	descTokens = prometheus.NewDesc("rlstore_lease_tokens_total",
 		"Tokens of this node's leases: granted, and, once a lease has ended, spent or returned.", []string{"what"}, nil)
 	descBreaker = prometheus.NewDesc("rlstore_shard_breaker_open",
-		"1 while this node considers the shard unavailable, so that failure rules decide.", []string{"shard"}, nil)
+		"1 while this node considers the shard unavailable, so that failure rules decide. Worry about 1 for 10 s.", []string{"shard"}, nil)
 	descSoft = [...]*prometheus.Desc{
 		prometheus.NewDesc("rlstore_soft_instances",
 			"Processes that synced buckets of a soft policy with this node in the last minute.", []string{"policy"}, nil),
 		prometheus.NewDesc("rlstore_soft_bound_tokens",
 			"Most tokens by which this many processes can exceed a limit of the policy.", []string{"policy"}, nil),
 		prometheus.NewDesc("rlstore_soft_overshoot_tokens",
-			"Most tokens by which takes of one key exceeded a limit in the last minute.", []string{"policy"}, nil),
+			"Most tokens by which takes of one key exceeded a limit in the last minute. It should stay below the bound.", []string{"policy"}, nil),
 	}
 )
 

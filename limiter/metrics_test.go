@@ -38,13 +38,13 @@ rlstore_decisions_total{policy="api",result="allowed",source="store"} 3
 rlstore_decisions_total{policy="inline",result="allowed",source="store"} 1
 rlstore_decisions_total{policy="small",result="allowed",source="store"} 2
 rlstore_decisions_total{policy="small",result="denied",source="store"} 1
-# HELP rlstore_operations_failed_total Operations whose whole batch failed, by problem code.
+# HELP rlstore_operations_failed_total Operations whose whole batch failed, by problem code. Watch no-leader, overloaded and outcome-unknown.
 # TYPE rlstore_operations_failed_total counter
 rlstore_operations_failed_total{code="overloaded"} 2
 # HELP rlstore_operations_forwarded_total Operations that this node forwarded to the leader of their shard.
 # TYPE rlstore_operations_forwarded_total counter
 rlstore_operations_forwarded_total 7
-# HELP rlstore_operations_refused_total Operations that got an error as their result, by problem code.
+# HELP rlstore_operations_refused_total Operations that got an error as their result, by problem code. Watch no-leader, overloaded and outcome-unknown.
 # TYPE rlstore_operations_refused_total counter
 rlstore_operations_refused_total{code="unknown-policy"} 1
 `

@@ -19,33 +19,35 @@ type Metrics struct {
 
 // These are read from the groups at each scrape.
 var (
-	descLeader     = desc("leader", "1 if this node leads the shard and serves, else 0.")
+	descLeader     = desc("leader", "1 if this node leads the shard and serves, else 0. The sum over all nodes should be 1.")
 	descTerm       = desc("term", "Raft term.")
 	descCommit     = desc("commit_index", "Index of the last entry that this node knows is committed.")
 	descApplied    = desc("applied_index", "Index of the last applied entry.")
-	descLag        = desc("applied_lag_entries", "Committed entries not applied yet.")
+	descLag        = desc("applied_lag_entries", "Committed entries not applied yet. Worry about more than 16 for minutes.")
 	descQueue      = desc("queue_proposals", "Callers' batches that wait to be written to the log.")
-	descQueueBytes = desc("queue_bytes", "Bytes of operations that wait to be written to the log.")
+	descQueueBytes = desc("queue_bytes", "Bytes of operations that wait to be written to the log. Above 8 MiB, the shard is overloaded.")
 	descBuckets    = desc("buckets", "Live buckets.")
 	descBytes      = desc("bucket_bytes", "Memory of the buckets' tables, in bytes.")
-	descMemory     = desc("bucket_memory_bytes", "Memory of the buckets, as it counts for bucket-memory.")
+	descMemory     = desc("bucket_memory_bytes", "Memory of the buckets, as it counts for bucket-memory. One policy can use half of the limit.")
 	descMaxMemory  = desc("bucket_memory_limit_bytes", "The shard's share of bucket-memory; 0 if there is no limit.")
-	descOverflow   = desc("overflow_operations_total", "Operations that used an overflow bucket.")
+	descOverflow   = desc("overflow_operations_total", "Operations that used an overflow bucket. Any increase means too many keys.")
 	descDedup      = desc("dedup_ids", "Request ids in the de-duplication window.")
 	descSessions   = desc("sessions", "Client sessions.")
 	descHolds      = desc("holds", "Open reservations, permits and leases.")
 	descSettled    = desc("settled_holds", "Ended reservations and permits that are still remembered.")
-	descRecords    = desc("record_bytes", "Estimated memory for sessions, holds and request ids.")
+	descRecords    = desc("record_bytes", "Estimated memory for sessions, holds and request ids. From 128 MiB, callers may be rejected.")
 	descLeases     = desc("leases", "Open leases.")
 	descLeased     = desc("leased_tokens", "Tokens in open leases.")
-	descLeaseEnds  = desc("leased_tokens_expired_total", "Tokens of leases that expired before their holder returned them.")
+	descLeaseEnds  = desc("leased_tokens_expired_total", "Tokens of leases that expired before their holder returned them. An increase means that clients crash or lose their connection.")
 	descDropped    = desc("buckets_dropped_total", "Buckets deleted because they were full again.")
 	descLogBytes   = desc("log_appended_bytes_total", "Bytes appended to the log since the start.")
-	descRepairing  = desc("repairing", "1 while this node repairs its replica, whose files were damaged.")
-	descSetAside   = desc("damaged_snapshots_total", "Damaged snapshots since the start that this node could do without.")
-	descResets     = prometheus.NewDesc("rlstore_bucket_resets_total", "Buckets reset because their state was impossible, by reason.", []string{"shard", "reason"}, nil)
-	descReachable  = prometheus.NewDesc("rlstore_peer_reachable", "1 if the peer answered within the last 3 s.", []string{"peer"}, nil)
-	descJumps      = prometheus.NewDesc("rlstore_clock_jumps_total", "Jumps of this machine's clock that were ignored.", nil, nil)
+	descRepairing  = desc("repairing", "1 while this node repairs its replica, whose files were damaged. Worry if it lasts for many minutes.")
+	descSetAside   = desc("damaged_snapshots_total", "Damaged snapshots since the start that this node could do without. If there are any, check the disk.")
+	descResets     = prometheus.NewDesc("rlstore_bucket_resets_total", "Buckets reset because their state was impossible, by reason. Any means a bug or bad memory.", []string{"shard", "reason"}, nil)
+	descReachable  = prometheus.NewDesc("rlstore_peer_reachable", "1 if the peer answered within the last 3 s. Worry about 0 for a minute.", []string{"peer"}, nil)
+	descDiskFree   = prometheus.NewDesc("rlstore_disk_free_bytes", "Free space on the disk of the data directory. Worry below a fifth of its size.", nil, nil)
+	descDiskSize   = prometheus.NewDesc("rlstore_disk_size_bytes", "Size of the disk of the data directory.", nil, nil)
+	descJumps      = prometheus.NewDesc("rlstore_clock_jumps_total", "Jumps of this machine's clock that were ignored. If it keeps rising, check the clock.", nil, nil)
 )
 
 func desc(name, help string) *prometheus.Desc {
@@ -55,7 +57,7 @@ func desc(name, help string) *prometheus.Desc {
 func newMetrics(n *Node) *Metrics {
 	return &Metrics{
 		node: n, replicas: replica.NewMetrics(),
-		repairs: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_shard_repairs_total", Help: "Repairs of a replica whose files were damaged, since the start."}, []string{"shard"}),
+		repairs: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_shard_repairs_total", Help: "Repairs of a replica whose files were damaged, since the start. If there are any, check the disk."}, []string{"shard"}),
 	}
 }
 
@@ -71,7 +73,7 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 		descLeader, descTerm, descCommit, descApplied, descLag, descQueue, descQueueBytes, descBuckets,
 		descBytes, descDedup, descSessions, descHolds, descSettled, descRecords, descLeases, descLeased, descLeaseEnds,
 		descDropped, descLogBytes, descRepairing, descSetAside, descResets, descReachable, descJumps,
-		descMemory, descMaxMemory, descOverflow,
+		descMemory, descMaxMemory, descOverflow, descDiskFree, descDiskSize,
 	} {
 		ch <- d
 	}
@@ -85,6 +87,10 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		c.Collect(ch)
 	}
 	ch <- prometheus.MustNewConstMetric(descJumps, prometheus.CounterValue, float64(m.node.steady.Jumps()))
+	if free, size, err := m.node.disk.Space(); err == nil {
+		ch <- prometheus.MustNewConstMetric(descDiskFree, prometheus.GaugeValue, float64(free))
+		ch <- prometheus.MustNewConstMetric(descDiskSize, prometheus.GaugeValue, float64(size))
+	}
 	for _, p := range m.node.peers.Members() {
 		if p.ID != m.node.self.ID {
 			_, ok := m.node.peers.Status(p.ID)

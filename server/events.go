@@ -46,6 +46,9 @@ func (s *Server) report(events []api.Event) {
 		e.At = at
 		s.feed.Add(e)
 		s.audit.Event(e)
+		if e.Type == api.EventPolicy && e.Change == "deleted" {
+			s.limiter.Forget(e.Policy)
+		}
 	}
 }
 

@@ -176,7 +176,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 		return nil, errors.Join(err, s.node.Close())
 	}
 
-	registry.MustRegister(collectors.NewGoCollector(),
+	registry.MustRegister(buildInfo(), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), s.node.Metrics())
 	l := limiter.New(limiter.Config{
 		Catalog: catalog.Of{Node: s.node}, Log: shardLogs{s.node.Shards}, Replicas: shardLogs{s.node.Shards},

@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"runtime/debug"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rlstore/rlstore/api"
 )
 
@@ -21,4 +23,13 @@ func Version() api.Version {
 		}
 	}
 	return v
+}
+
+// buildInfo has the version as a metric.
+func buildInfo() prometheus.Collector {
+	v := Version()
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "rlstore_build_info", Help: "Always 1. The labels should be the same on all nodes, except during an upgrade.",
+		ConstLabels: prometheus.Labels{"version": v.Version, "revision": v.Revision, "goversion": v.GoVersion},
+	}, func() float64 { return 1 })
 }

@@ -331,8 +331,18 @@ func scrapedMetrics(t *testing.T) map[string]string {
 	}
 	call("PUT", "/v1/policies/api", `{"limits":[{"rate":1,"per":"1s"}]}`)
 	call("POST", "/v1/take", `{"policy":"api","key":"k"}`)
+	call("PUT", "/v1/policies/invented", `{"limits":[{"rate":1,"per":"1s"}]}`)
+	call("POST", "/v1/take/batch", `{"requests":[{"policy":"invented","key":"invented"},{"policy":"invented2","key":"k"},
+		{"limits":[{"name":"invented","rate":1,"per":"1s"}],"key":"k"}]}`)
+	call("DELETE", "/v1/policies/invented", "")
+	call("PUT", "/v1/policies/api", `{"limits":[{"rate":2,"per":"1s"}]}`) // waits until the node has dealt with the deletion
+	page := call("GET", "/metrics", "")
+	if strings.Contains(page, "invented") {
+		t.Errorf("callers can add series:\n%s", page)
+	}
+	t.Run("names follow the conventions", func(t *testing.T) { promtool(t, page, "check", "metrics") })
 	types := map[string]string{}
-	for line := range strings.Lines(call("GET", "/metrics", "")) {
+	for line := range strings.Lines(page) {
 		if f := strings.Fields(line); len(f) == 4 && f[1] == "TYPE" && strings.HasPrefix(f[2], "rlstore_") {
 			types[f[2]] = f[3]
 		}

@@ -21,6 +21,7 @@ type layer struct {
 var layers = []layer{
 	{dir: "cluster-test", level: 8},
 	{dir: "bench", level: 8},
+	{dir: "deploy", level: 8},
 	{dir: "examples", level: 8},
 	{dir: "cmd", level: 7, only: []string{"server", "bench/load", "certs", "client", "policy", "api"}},
 	{dir: "client/rltest", level: 7, only: []string{"server", "httpapi", "limiter", "fsm", "client", "policy", "access", "api"}},

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const (
+	alertRules       = "../../deploy/prometheus/alerts.yaml"
+	alertTests       = "../../deploy/prometheus/alerts_test.yaml"
+	grafanaDashboard = "../../deploy/grafana/rlstore.json"
+)
+
+func promtool(t *testing.T, stdin string, args ...string) {
+	t.Helper()
+	if _, err := exec.LookPath("promtool"); err != nil {
+		t.Skip("this needs promtool (apt-get install prometheus)")
+	}
+	cmd := exec.Command("promtool", args...)
+	cmd.Stdin = strings.NewReader(stdin)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("promtool %s: %v\n%s", args, err, out)
+	}
+}
+
+func TestEachAlertHasATestAndARunbook(t *testing.T) {
+	tests, runbooks := readFile(t, alertTests), readFile(t, "../../docs/runbooks.md")
+	for _, rule := range strings.Split(readFile(t, alertRules), "- alert: ")[1:] {
+		name, _, _ := strings.Cut(rule, "\n")
+		if !strings.Contains(tests, "- alertname: "+name+"\n") {
+			t.Errorf("%s has no test", name)
+		}
+		if !strings.Contains(rule, "/runbooks.md#"+strings.ToLower(name)+"\n") || !strings.Contains(runbooks, "## "+name+"\n") {
+			t.Errorf("%s doesn't link to its runbook", name)
+		}
+	}
+	promtool(t, "", "test", "rules", alertTests)
+}
+
+// TestReferenceHasEveryMetric shows that the page lists exactly the metrics that exist.
+func TestAlertsAndDashboardUseMetricsThatExist(t *testing.T) {
+	exists := map[string]bool{}
+	for _, row := range tables(t, metricsPage, "metric") {
+		name := row.code(0)[0]
+		if row[1] == "histogram" {
+			name += "_bucket"
+		}
+		exists[name] = true
+	}
+	for _, file := range []string{alertRules, grafanaDashboard} {
+		for _, name := range regexp.MustCompile(`rlstore_\w+`).FindAllString(readFile(t, file), -1) {
+			if !exists[name] {
+				t.Errorf("%s uses %s, which doesn't exist", file, name)
+			}
+		}
+	}
+}
+
+func TestDashboardQueriesAreValid(t *testing.T) {
+	var dashboard struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	if err := json.Unmarshal([]byte(readFile(t, grafanaDashboard)), &dashboard); err != nil {
+		t.Fatal(err)
+	}
+	rules := "groups:\n- name: dashboard\n  rules:\n"
+	for i, p := range dashboard.Panels {
+		for j, target := range p.Targets {
+			rules += fmt.Sprintf("  - {record: query_%d_%d, expr: %q}\n", i, j, strings.ReplaceAll(target.Expr, "$__rate_interval", "1m"))
+		}
+	}
+	file := filepath.Join(t.TempDir(), "rules.yaml")
+	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	promtool(t, "", "check", "rules", file)
+}

@@ -1,0 +1,118 @@
+# Alert rules for Prometheus. Give each cluster its own job, with "rlstore" in its name.
+groups:
+  - name: rlstore
+    rules:
+      - alert: RlstoreShardHasNoLeader
+        expr: >-
+          sum by (job, namespace, shard) (rlstore_shard_leader) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Shard {{ $labels.shard }} has no leader, so its requests fail."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreshardhasnoleader
+
+      - alert: RlstoreNodeDown
+        expr: >-
+          up{job=~".*rlstore.*"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus can't reach {{ $labels.instance }}."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
+
+      - alert: RlstoreNodeCutOff
+        expr: >-
+          min by (job, namespace, peer) (rlstore_peer_reachable) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Other nodes can't reach {{ $labels.peer }}."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodecutoff
+
+      - alert: RlstoreTakesFail
+        expr: >-
+          sum by (job, namespace) (rate(rlstore_operations_failed_total{code=~"no-leader|overloaded|outcome-unknown|disk-full|internal"}[2m])) > 0.1
+          or sum by (job, namespace) (rate(rlstore_operations_refused_total{code=~"no-leader|overloaded|outcome-unknown|disk-full|internal"}[2m])) > 0.1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Takes have been failing for five minutes."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoretakesfail
+
+      - alert: RlstoreLeadersKeepChanging
+        expr: >-
+          sum by (job, namespace, shard) (increase(rlstore_leadership_changes_total[15m])) > 20
+        labels: {severity: warning}
+        annotations:
+          summary: "Shard {{ $labels.shard }} changed its leader more than ten times in 15 minutes."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreleaderskeepchanging
+
+      - alert: RlstoreDiskSlow
+        expr: >-
+          histogram_quantile(0.99, sum by (job, namespace, instance, le) (rate(rlstore_log_write_seconds_bucket[5m]))) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes on {{ $labels.instance }} take more than 50 ms."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorediskslow
+
+      - alert: RlstoreDiskFillingUp
+        expr: >-
+          rlstore_disk_free_bytes / rlstore_disk_size_bytes < 0.2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is more than 80% full."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorediskfillingup
+
+      - alert: RlstoreDataDamaged
+        expr: >-
+          sum by (job, namespace, instance) (rlstore_shard_repairs_total > 0 or rlstore_shard_damaged_snapshots_total > 0 or rlstore_bucket_resets_total > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} found damaged data."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoredatadamaged
+
+      - alert: RlstoreTooManyKeys
+        expr: >-
+          sum by (job, namespace, policy) (rate(rlstore_decisions_total{source="overflow"}[5m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "New keys of policy {{ $labels.policy }} share overflow buckets."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoretoomanykeys
+
+      - alert: RlstoreCallerRejected
+        expr: >-
+          sum by (job, namespace) (rate(rlstore_operations_refused_total{code="too-many-requests"}[5m])
+          or rate(rlstore_http_requests_rejected_total[5m]) + rate(rlstore_http_connections_refused_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A caller has used up its share of the cluster."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecallerrejected
+
+      - alert: RlstoreCertificateExpiring
+        expr: >-
+          min by (job, namespace, instance) (rlstore_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within 14 days."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecertificateexpiring
+
+      - alert: RlstoreCertificateBroken
+        expr: >-
+          rlstore_certificates_broken == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can't use its new certificate."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecertificatebroken
+
+      - alert: RlstoreAuditLogIncomplete
+        expr: >-
+          increase(rlstore_audit_errors_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can't write its audit log."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreauditlogincomplete

@@ -1,0 +1,179 @@
+# Run with: promtool test rules alerts_test.yaml
+# In each test, all is well for 30 minutes, and then something goes wrong.
+rule_files: [alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_shard_leader{job="rlstore",instance="n1",shard="1"}', values: 1x30 0x60}
+    alert_rule_test:
+      - {alertname: RlstoreShardHasNoLeader, eval_time: 30m}
+      - alertname: RlstoreShardHasNoLeader
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rlstore, shard: 1}
+            exp_annotations:
+              summary: Shard 1 has no leader, so its requests fail.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreshardhasnoleader
+
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="rlstore",instance="n1"}', values: 1x30 0x60}
+    alert_rule_test:
+      - {alertname: RlstoreNodeDown, eval_time: 30m}
+      - alertname: RlstoreNodeDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: Prometheus can't reach n1.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_peer_reachable{job="rlstore",instance="n1",peer="n2"}', values: 1x30 0x60}
+    alert_rule_test:
+      - {alertname: RlstoreNodeCutOff, eval_time: 30m}
+      - alertname: RlstoreNodeCutOff
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, peer: n2}
+            exp_annotations:
+              summary: Other nodes can't reach n2.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodecutoff
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_operations_failed_total{job="rlstore",instance="n1",code="overloaded"}', values: 0x30 60+60x60}
+      - {series: 'rlstore_operations_refused_total{job="rlstore",instance="n1",code="unknown-policy"}', values: 0+600x90}
+    alert_rule_test:
+      - {alertname: RlstoreTakesFail, eval_time: 30m}
+      - alertname: RlstoreTakesFail
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rlstore}
+            exp_annotations:
+              summary: Takes have been failing for five minutes.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoretakesfail
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_leadership_changes_total{job="rlstore",instance="n1",shard="1"}', values: 0x20 8x9 10+4x60}
+    alert_rule_test:
+      - {alertname: RlstoreLeadersKeepChanging, eval_time: 30m}
+      - alertname: RlstoreLeadersKeepChanging
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, shard: 1}
+            exp_annotations:
+              summary: Shard 1 changed its leader more than ten times in 15 minutes.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreleaderskeepchanging
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_log_write_seconds_bucket{job="rlstore",instance="n1",le="0.01"}', values: 0+100x30 3050+50x60}
+      - {series: 'rlstore_log_write_seconds_bucket{job="rlstore",instance="n1",le="0.2"}', values: 0+100x90}
+      - {series: 'rlstore_log_write_seconds_bucket{job="rlstore",instance="n1",le="+Inf"}', values: 0+100x90}
+    alert_rule_test:
+      - {alertname: RlstoreDiskSlow, eval_time: 30m}
+      - alertname: RlstoreDiskSlow
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: Writes on n1 take more than 50 ms.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorediskslow
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_disk_free_bytes{job="rlstore",instance="n1"}', values: 25x30 15x60}
+      - {series: 'rlstore_disk_size_bytes{job="rlstore",instance="n1"}', values: 100x90}
+    alert_rule_test:
+      - {alertname: RlstoreDiskFillingUp, eval_time: 30m}
+      - alertname: RlstoreDiskFillingUp
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: The disk of n1 is more than 80% full.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorediskfillingup
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_shard_repairs_total{job="rlstore",instance="n1",shard="1"}', values: _x31 1x60}
+      - {series: 'rlstore_bucket_resets_total{job="rlstore",instance="n1",shard="1"}', values: 0x90}
+    alert_rule_test:
+      - {alertname: RlstoreDataDamaged, eval_time: 30m}
+      - alertname: RlstoreDataDamaged
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: n1 found damaged data.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoredatadamaged
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_decisions_total{job="rlstore",instance="n1",policy="api",source="overflow"}', values: 0x30 1+1x60}
+      - {series: 'rlstore_decisions_total{job="rlstore",instance="n1",policy="api",source="store"}', values: 0+9x90}
+    alert_rule_test:
+      - {alertname: RlstoreTooManyKeys, eval_time: 30m}
+      - alertname: RlstoreTooManyKeys
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, policy: api}
+            exp_annotations:
+              summary: New keys of policy api share overflow buckets.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoretoomanykeys
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_http_requests_rejected_total{job="rlstore",instance="n1"}', values: 0x30 1+1x60}
+      - {series: 'rlstore_http_connections_refused_total{job="rlstore",instance="n1"}', values: 0x90}
+    alert_rule_test:
+      - {alertname: RlstoreCallerRejected, eval_time: 30m}
+      - alertname: RlstoreCallerRejected
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore}
+            exp_annotations:
+              summary: A caller has used up its share of the cluster.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecallerrejected
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_certificate_expiry_timestamp_seconds{job="rlstore",instance="n1"}', values: 1212000x90}
+    alert_rule_test:
+      - {alertname: RlstoreCertificateExpiring, eval_time: 30m}
+      - alertname: RlstoreCertificateExpiring
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: A certificate of n1 expires within 14 days.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecertificateexpiring
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_certificates_broken{job="rlstore",instance="n1"}', values: 0x30 1x60}
+    alert_rule_test:
+      - {alertname: RlstoreCertificateBroken, eval_time: 30m}
+      - alertname: RlstoreCertificateBroken
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: n1 can't use its new certificate.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecertificatebroken
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_audit_errors_total{job="rlstore",instance="n1"}', values: 0x30 1x60}
+    alert_rule_test:
+      - {alertname: RlstoreAuditLogIncomplete, eval_time: 30m}
+      - alertname: RlstoreAuditLogIncomplete
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: n1 can't write its audit log.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreauditlogincomplete
