@@ -7,6 +7,7 @@ FAULTS_RUNS   ?= 1
 SIM_SEEDS   ?= 1-200
 BENCH       ?= .
 SCALE       ?=
+VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.go)
 
 # These packages use many goroutines, so their tests run with the race detector.
 RACE    = ./bench/load/... ./client/... ./httpapi/... ./lease/... ./limiter/... ./raftnode/... ./server/...
@@ -31,8 +32,13 @@ release: ## build reproducible binaries for Linux and macOS in dist/
 	done
 	cd dist && sha256sum rlstore-* >SHA256SUMS
 
+.PHONY: packages
+packages: release ## also build packages for Debian and Red Hat in dist/
+	for arch in amd64 arm64; do deploy/package/build.sh dist/rlstore-linux-$$arch $$arch $(VERSION) dist || exit; done
+	cd dist && sha256sum rlstore* >SHA256SUMS
+
 .PHONY: test
-test: build lint unit race cluster ## run all checks and tests that a change must pass
+test: build lint unit race cluster deployment ## run all checks and tests that a change must pass
 
 .PHONY: lint
 lint: ## check the formatting, and run go vet and staticcheck
@@ -52,6 +58,10 @@ race: ## test the other packages with the race detector
 .PHONY: cluster
 cluster: ## test real and simulated clusters with faults
 	$(GO) test -timeout 20m $(CLUSTER)
+
+.PHONY: deployment
+deployment: build ## test the Helm chart and the packages
+	cd deploy && $(GO) test -count 1 .
 
 .PHONY: sim
 sim: ## simulate clusters with random faults; SIM_SEEDS=1-1000 sets how many

@@ -1,0 +1,2 @@
+// Package deploy tests the Helm chart and the packages.
+package deploy

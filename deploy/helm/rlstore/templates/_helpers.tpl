@@ -1,0 +1,25 @@
+{{- define "rlstore.name" -}}
+{{ if contains "rlstore" .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-rlstore{{ end }}
+{{- end }}
+
+{{- define "rlstore.labels" -}}
+{app.kubernetes.io/name: rlstore, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}
+
+{{- define "rlstore.metadata" -}}
+namespace: {{ .Release.Namespace }}
+  labels: {{ include "rlstore.labels" . }}
+{{- end }}
+
+{{/* The name of the API, and the domain of the pods. */}}
+{{- define "rlstore.host" }}{{ include "rlstore.name" . }}.{{ .Release.Namespace }}.svc{{ end }}
+{{- define "rlstore.domain" }}{{ include "rlstore.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}{{ end }}
+
+{{/* It keeps apart clusters that share a CA. */}}
+{{- define "rlstore.cluster" }}{{ include "rlstore.name" . }}-{{ .Release.Namespace }}{{ end }}
+
+{{- define "rlstore.tlsSecret" -}}
+{{- if .Values.tls.certManager }}{{ include "rlstore.name" . }}-tls
+{{- else }}{{ required "the nodes need certificates; set tls.certManager=true or tls.secret" .Values.tls.secret }}
+{{- end }}
+{{- end }}

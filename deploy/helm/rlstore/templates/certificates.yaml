@@ -1,0 +1,50 @@
+{{- if .Values.tls.certManager }}
+{{- $name := include "rlstore.name" . }}
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: {{ include "rlstore.name" . }}
+  {{ include "rlstore.metadata" . }}
+spec:
+  secretName: {{ include "rlstore.tlsSecret" . }}
+  issuerRef: {{ .Values.tls.issuerRef | default (dict "name" (print $name "-ca")) | toJson }}
+  privateKey: {algorithm: ECDSA}
+  usages: [digital signature, server auth, client auth]
+  dnsNames:
+    - node.{{ include "rlstore.cluster" . }}
+    - "*.{{ include "rlstore.domain" . }}"
+    - {{ $name }}
+    - {{ include "rlstore.host" . }}
+    - {{ include "rlstore.host" . }}.{{ .Values.clusterDomain }}
+{{- if not .Values.tls.issuerRef }}
+---
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata:
+  name: {{ include "rlstore.name" . }}-self-signed
+  {{ include "rlstore.metadata" . }}
+spec:
+  selfSigned: {}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: {{ include "rlstore.name" . }}-ca
+  {{ include "rlstore.metadata" . }}
+spec:
+  isCA: true
+  commonName: rlstore CA
+  secretName: {{ $name }}-ca
+  duration: 87600h
+  privateKey: {algorithm: ECDSA, rotationPolicy: Never} # clients keep trusting it after a renewal
+  issuerRef: {name: {{ $name }}-self-signed}
+---
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata:
+  name: {{ include "rlstore.name" . }}-ca
+  {{ include "rlstore.metadata" . }}
+spec:
+  ca: {secretName: {{ $name }}-ca}
+{{- end }}
+{{- end }}

@@ -1,0 +1,18 @@
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "rlstore.name" . }}
+  {{ include "rlstore.metadata" . }}
+spec:
+  podSelector:
+    matchLabels: {{ include "rlstore.labels" . }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 8101}, {port: 9101}]
+      from:
+        - podSelector:
+            matchLabels: {{ include "rlstore.labels" . }}
+    - ports: [{port: 8101}]
+      from: {{ toJson .Values.networkPolicy.clients }}
+{{- end }}

@@ -1,0 +1,116 @@
+{{- $name := include "rlstore.name" . }}
+{{- $domain := include "rlstore.domain" . }}
+{{- $scheme := ternary "HTTP" "HTTPS" .Values.insecure }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "rlstore.name" . }}
+  {{ include "rlstore.metadata" . }}
+spec:
+  serviceName: {{ $name }}-nodes
+  replicas: {{ .Values.replicas }}
+  podManagementPolicy: Parallel # no pod is ready without the others; updates still go one by one
+  minReadySeconds: 10
+  selector:
+    matchLabels: {{ include "rlstore.labels" . }}
+  template:
+    metadata:
+      labels: {{ include "rlstore.labels" . }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 40
+      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      priorityClassName: {{ quote .Values.priorityClassName }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      {{- if .Values.antiAffinity }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{ include "rlstore.labels" . }}
+      {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{ include "rlstore.labels" . }}
+      containers:
+        - name: rlstore
+          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          args:
+            - serve
+            - --node-id=$(POD)
+            - --data-dir=/data/node
+            - --http-addr=:8101
+            - --raft-addr=:9101
+            - --http-advertise=$(POD).{{ $domain }}:8101
+            - --raft-advertise=$(POD).{{ $domain }}:9101
+            - --bootstrap-expect={{ .Values.replicas }}
+            - --join={{ range $i := until (int .Values.replicas) }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $domain }}:9101{{ end }}
+            - --shards={{ .Values.shards }}
+            - --log-format=json
+            {{- if .Values.insecure }}
+            - --insecure
+            {{- else }}
+            - --cluster-name={{ include "rlstore.cluster" . }}
+            - --certs-dir=/certs
+            - --root-token-file=/root-token/token
+            {{- end }}
+          env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            {{- if not .Values.insecure }}
+            # These are for kubectl exec.
+            - {name: RLSTORE_ENDPOINTS, value: "https://$(POD).{{ $domain }}:8101"}
+            - {name: RLSTORE_TLS_CA, value: /certs/ca.crt}
+            - {name: RLSTORE_TOKEN_FILE, value: /root-token/token}
+            {{- end }}
+            {{- range .Values.env }}
+            - {{ toJson . }}
+            {{- end }}
+          ports:
+            - {name: api, containerPort: 8101}
+            - {name: raft, containerPort: 9101}
+          startupProbe: # a node reads its snapshots before it responds
+            httpGet: {path: /livez, port: api, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /livez, port: api, scheme: {{ $scheme }}}
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /readyz, port: api, scheme: {{ $scheme }}}
+            periodSeconds: 3
+            timeoutSeconds: 2
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+      {{- if not .Values.insecure }}
+            - {name: certs, mountPath: /certs, readOnly: true}
+            - {name: root-token, mountPath: /root-token, readOnly: true}
+      volumes:
+        - {name: certs, secret: {secretName: {{ include "rlstore.tlsSecret" . }}}}
+        - {name: root-token, secret: {secretName: {{ .Values.rootTokenSecret }}}}
+      {{- end }}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources: {requests: {storage: {{ .Values.storage.size }}}}

@@ -1,0 +1,46 @@
+image:
+  repository: rlstore # build it from the Dockerfile, and push it to your registry
+  tag: ""             # default: the chart's appVersion
+  pullSecrets: []
+
+replicas: 3 # three survive the loss of one, and five of two
+shards: 3   # only for a new cluster
+
+# A secret with the key "token": a random admin token of at least 32 characters.
+rootTokenSecret: rlstore-root
+
+# Set one of these.
+tls:
+  certManager: false # cert-manager creates a CA for this cluster, unless you set issuerRef
+  issuerRef: {}      # such as {kind: ClusterIssuer, name: internal}; it must provide ca.crt
+  secret: ""         # your own secret with ca.crt, tls.crt and tls.key
+
+# No certificates and no tokens. Use this only for experiments.
+insecure: false
+
+storage:
+  size: 10Gi
+  className: "" # choose SSDs, because every take waits for a write
+
+# There is no CPU limit, because throttling delays takes and causes elections.
+resources:
+  requests: {cpu: "1", memory: 4Gi}
+  limits: {memory: 4Gi}
+
+antiAffinity: true # no two pods share a machine
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+clusterDomain: cluster.local
+
+env: [] # more RLSTORE_* or OTEL_* variables
+
+networkPolicy:
+  enabled: true
+  clients: [] # who may reach the API, including Prometheus, as NetworkPolicy peers; empty means everyone
+
+serviceMonitor:
+  enabled: false
+  labels: {}
+  tokenSecret: rlstore-metrics # a secret with the key "token": a token with the role metrics

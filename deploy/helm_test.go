@@ -1,0 +1,86 @@
+package deploy
+
+import (
+	"crypto/x509"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	certmanager "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
+	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
+	apps "k8s.io/api/apps/v1"
+	core "k8s.io/api/core/v1"
+	networking "k8s.io/api/networking/v1"
+	policy "k8s.io/api/policy/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer"
+)
+
+// render returns the chart's objects by kind. Unknown and repeated fields are errors.
+func render(t *testing.T, values string) map[string][]runtime.Object {
+	need(t, "helm")
+	scheme := runtime.NewScheme()
+	types := runtime.NewSchemeBuilder(apps.AddToScheme, core.AddToScheme, networking.AddToScheme, policy.AddToScheme,
+		certmanager.AddToScheme, monitoring.AddToScheme)
+	if err := types.AddToScheme(scheme); err != nil {
+		t.Fatal(err)
+	}
+	decoder := serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDeserializer()
+	objects := map[string][]runtime.Object{}
+	for _, doc := range strings.Split(run(t, "helm", "template", "rlstore", "helm/rlstore", "--namespace=limits", "--set="+values), "---\n")[1:] {
+		object, kind, err := decoder.Decode([]byte(doc), nil, nil)
+		if err != nil {
+			t.Fatalf("%v\n%s", err, doc)
+		}
+		objects[kind.Kind] = append(objects[kind.Kind], object)
+	}
+	return objects
+}
+
+// flags returns the flags of the first pod.
+func flags(objects map[string][]runtime.Object) []string {
+	args := objects["StatefulSet"][0].(*apps.StatefulSet).Spec.Template.Spec.Containers[0].Args
+	return strings.Fields(strings.ReplaceAll(strings.Join(args[1:], " "), "$(POD)", "rlstore-0"))
+}
+
+func TestKubernetesAndRlstoreAcceptTheChart(t *testing.T) {
+	for values, kinds := range map[string]int{
+		"tls.certManager=true,serviceMonitor.enabled=true":                              7,
+		"tls.certManager=true,tls.issuerRef.name=ours,replicas=5,storage.className=ssd": 5,
+		"tls.secret=ours,env[0].name=A,env[0].value=b,networkPolicy.enabled=false":      3,
+		"insecure=true,serviceMonitor.enabled=true,antiAffinity=false,replicas=1":       5,
+	} {
+		objects := render(t, values)
+		if len(objects) != kinds {
+			t.Errorf("with %s, there are %d kinds of objects, not %d", values, len(objects), kinds)
+		}
+		run(t, rlstore, slices.Concat([]string{"config", "print"}, flags(objects))...)
+	}
+}
+
+func TestTheCertificateHasAllNamesOfANode(t *testing.T) {
+	objects := render(t, "tls.certManager=true,tls.issuerRef.name=ours,serviceMonitor.enabled=true")
+	flag := map[string]string{}
+	for _, f := range flags(objects) {
+		name, value, _ := strings.Cut(f, "=")
+		flag[name] = value
+	}
+	cert := x509.Certificate{DNSNames: objects["Certificate"][0].(*certmanager.Certificate).Spec.DNSNames}
+	for _, name := range []string{
+		"node." + flag["--cluster-name"],
+		strings.TrimSuffix(flag["--http-advertise"], ":8101"),
+		*objects["ServiceMonitor"][0].(*monitoring.ServiceMonitor).Spec.Endpoints[0].TLSConfig.ServerName,
+	} {
+		if err := cert.VerifyHostname(name); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestTheChartAsksForCertificates(t *testing.T) {
+	need(t, "helm")
+	if out, err := exec.Command("helm", "template", "helm/rlstore").CombinedOutput(); err == nil || !strings.Contains(string(out), "tls.certManager") {
+		t.Errorf("without certificates, helm printed %s (%v)", out, err)
+	}
+}

@@ -1,0 +1,63 @@
+#!/usr/bin/env bash
+# Builds a .deb and an .rpm. It needs dpkg-deb and rpmbuild.
+# Usage: build.sh BINARY amd64|arm64 VERSION DIRECTORY
+set -euo pipefail
+binary=$1 arch=$2 version=$3 out=$(realpath "$4")
+here=$(dirname "$(realpath "$0")")
+summary="Replicated store for rate limits"
+url=https://github.com/rlstore/rlstore
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+root=$work/root
+install -D -m 755 "$binary" "$root/usr/bin/rlstore"
+install -D -m 644 -t "$root/usr/lib/systemd/system" "$here/rlstore.service"
+install -D -m 644 -t "$root/etc/rlstore" "$here/rlstore.yaml"
+install -D -m 644 "$here/../../LICENSE" "$root/usr/share/doc/rlstore/copyright"
+
+cat >"$work/rlstore.spec" <<END
+Name: rlstore
+Version: $version
+Release: 1
+Summary: $summary
+License: Apache-2.0
+URL: $url
+Requires(post): shadow-utils
+%define __os_install_post %{nil}
+%define _build_id_links none
+%define _binary_payload w6.gzdio
+%description
+$summary
+%install
+cp -a $root/. %{buildroot}
+%post
+$(cat "$here/after-install.sh")
+%preun
+$(cat "$here/before-remove.sh")
+%files
+%defattr(-, root, root)
+/usr/bin/rlstore
+/usr/lib/systemd/system/rlstore.service
+/usr/share/doc/rlstore
+%dir /etc/rlstore
+%config(noreplace) /etc/rlstore/rlstore.yaml
+END
+declare -A rpm_arch=([amd64]=x86_64 [arm64]=aarch64)
+rpmbuild --quiet -bb --target "${rpm_arch[$arch]}-linux" --define "_topdir $work/rpm" "$work/rlstore.spec"
+mv "$work"/rpm/RPMS/*/*.rpm "$out"
+
+install -D -m 755 "$here/after-install.sh" "$root/DEBIAN/postinst"
+install -m 755 "$here/before-remove.sh" "$root/DEBIAN/prerm"
+echo /etc/rlstore/rlstore.yaml >"$root/DEBIAN/conffiles"
+cat >"$root/DEBIAN/control" <<END
+Package: rlstore
+Version: $version
+Architecture: $arch
+Maintainer: The rlstore authors
+Homepage: $url
+Section: net
+Priority: optional
+Depends: passwd
+Description: $summary
+END
+dpkg-deb --root-owner-group -Zgzip -z6 --build "$root" "$out"

@@ -1,0 +1,15 @@
+# The settings of this node; 'rlstore serve --help' explains them.
+# Fill in your own names and addresses, then run: systemctl enable --now rlstore
+data-dir: /var/lib/rlstore
+
+#node-id: n1
+#http-addr: 10.0.0.1:8101
+#raft-addr: 10.0.0.1:9101
+#bootstrap-expect: 3
+#join: [10.0.0.1:9101, 10.0.0.2:9101, 10.0.0.3:9101]
+
+# The user rlstore must be able to read these.
+#certs-dir: /etc/rlstore/certs
+#root-token-file: /etc/rlstore/root-token
+
+#audit-log: /var/log/rlstore/audit.log

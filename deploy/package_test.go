@@ -1,0 +1,60 @@
+package deploy
+
+import (
+	"os"
+	"os/exec"
+	"runtime"
+	"testing"
+)
+
+// rlstore is what make build has built.
+const rlstore = "../bin/rlstore"
+
+func need(t *testing.T, programs ...string) {
+	for _, p := range programs {
+		if _, err := exec.LookPath(p); err != nil {
+			t.Skipf("this needs %s; .ci/run installs it", p)
+		}
+	}
+}
+
+func run(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	out, err := exec.Command(program, args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s %s: %v\n%s", program, args, err, out)
+	}
+	return string(out)
+}
+
+// inOverlay runs the script $2 on a copy of this machine's files that disappears afterwards. The directory
+// $1 is its /mnt.
+const inOverlay = `
+mkdir -p $1/overlay && mount -t tmpfs none $1/overlay && cd $1/overlay
+mkdir upper work root
+mount -t overlay none -o lowerdir=/,upperdir=upper,workdir=work root
+mount --bind $1 root/mnt; mount --rbind /dev root/dev; mount --rbind /proc root/proc
+chroot root sh -exc "$2"`
+
+func TestPackagesCanBeInstalledAndRemoved(t *testing.T) {
+	need(t, "dpkg-deb", "rpmbuild", "systemd-analyze")
+	if exec.Command("unshare", "--mount", "true").Run() != nil || os.Getuid() != 0 {
+		t.Skip("this needs root, and a mount namespace")
+	}
+	dir := t.TempDir()
+	run(t, "package/build.sh", rlstore, runtime.GOARCH, "1.2.3", dir)
+	for install, remove := range map[string]string{
+		"dpkg --install /mnt/*.deb":         "dpkg --purge rlstore",
+		"rpm --install --nodeps /mnt/*.rpm": "rpm --erase rlstore",
+	} {
+		run(t, "unshare", "--mount", "sh", "-ec", inOverlay, "sh", dir, install+`
+unit=/usr/lib/systemd/system/rlstore.service
+systemd-analyze verify $unit
+systemd-analyze security --offline=true --threshold=20 $unit
+sed -i 's/^#\([a-z]\)/\1/' /etc/rlstore/rlstore.yaml
+setpriv --reuid=rlstore /usr/bin/rlstore config print --config /etc/rlstore/rlstore.yaml
+mkdir -p /var/lib/rlstore/groups
+`+remove+`
+test ! -e /usr/bin/rlstore -a ! -e $unit -a -d /var/lib/rlstore/groups`)
+	}
+}
