@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/internal/nearest"
 )
 
@@ -249,20 +250,13 @@ func invalidValue(source, value string, f *pflag.Flag, err error) error {
 func between(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < least {
-			return usagef("missing %s", and(strings.Fields(cmd.Use)[1+len(args):1+least]))
+			return usagef("missing %s", describe.And(strings.Fields(cmd.Use)[1+len(args):1+least]))
 		}
 		if len(args) > most {
 			return usagef("unexpected argument %q", args[most])
 		}
 		return nil
 	}
-}
-
-func plurals(n int, one, several string) string {
-	if n == 1 {
-		return one
-	}
-	return several
 }
 
 // given returns the flags that were set, by name.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 func newAuthEnable(a *app) *cobra.Command {
@@ -194,6 +195,6 @@ func writeAuthStatus(w io.Writer, s *authStatus) {
 		row(w, cmp.Or(r.Token, "-"), r.Address, r.Needs, r.Reason, r.Requests, r.LastAt)
 	}
 	if len(s.Missing) > 0 {
-		fmt.Fprintf(w, "\nIncomplete: %s did not respond.\n", and(s.Missing))
+		fmt.Fprintf(w, "\nIncomplete: %s did not respond.\n", describe.And(s.Missing))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/bench/load"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 // benchPolicy is the policy that bench creates. It allows everything. Its buckets refill, and
@@ -144,6 +145,6 @@ func writeBench(w io.Writer, r *load.Result) {
 	l := r.Latency
 	row(w, "latency", fmt.Sprintf("p50 %g ms, p90 %g ms, p99 %g ms, p99.9 %g ms, max %g ms", l.P50, l.P90, l.P99, l.P999, l.Max))
 	row(w, "load", fmt.Sprintf("policy %s, cost %d, %s over %d %s (seed %d), %d %s, %d per call, %s",
-		r.Policy, r.Cost, r.Distribution, r.Keys, plurals(r.Keys, "key", "keys"), r.Seed,
-		r.Concurrency, plurals(r.Concurrency, "caller", "callers"), r.Batch, how))
+		r.Policy, r.Cost, r.Distribution, r.Keys, describe.Plural(r.Keys, "key", "keys"), r.Seed,
+		r.Concurrency, describe.Plural(r.Concurrency, "caller", "callers"), r.Batch, how))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 type removeOptions struct {
@@ -57,17 +58,17 @@ func runClusterRemove(cmd *cobra.Command, a *app, o *removeOptions, id string) e
 		return err
 	}
 	markStopped(&before)
-	if lostMajority(&before) {
+	if describe.LostMajority(&before) {
 		return client.ErrUnavailable // failure says which nodes are missing
 	}
 	// Removing a node that is gone already changes nothing.
 	if slices.ContainsFunc(before.Nodes, func(n api.ClusterNode) bool { return n.ID == id }) {
 		what := fmt.Sprintf("This removes %s from the cluster for good.", id)
-		if !survivesFailure(&before, id) {
+		if !describe.SurvivesFailure(&before, id) {
 			what += " The remaining cluster stops if it loses another node."
 			if !o.force {
 				for _, n := range before.Nodes {
-					if n.ID != id && awaitsVote(&before, n.ID) {
+					if n.ID != id && describe.AwaitsVote(&before, n.ID) {
 						return fmt.Errorf("nothing was changed: %s can't vote yet; try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
 					}
 				}
@@ -84,7 +85,7 @@ func runClusterRemove(cmd *cobra.Command, a *app, o *removeOptions, id string) e
 	}
 	return a.print(s, func(w io.Writer) {
 		fmt.Fprintf(w, "removed %s; %s\n", id, members(&s))
-		if reachable(&before, id) {
+		if describe.Reachable(&before, id) {
 			fmt.Fprintf(w, "The process of %s is still running; stop it.\n", id)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
 )
 
 func TestStatusShowsNoNumbersForUnreachableReplicas(t *testing.T) {
@@ -78,7 +79,7 @@ func TestStatusNamesWhatIsWrong(t *testing.T) {
 		{&api.Cluster{NodeID: "n9"}, "unhealthy: n9 is not in a cluster yet"},
 	} {
 		var out strings.Builder
-		writeStatus(&out, judge(tt.c))
+		writeStatus(&out, describe.Judge(tt.c))
 		if got := out.String(); !strings.HasPrefix(got, tt.want) {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}
@@ -88,7 +89,7 @@ func TestStatusNamesWhatIsWrong(t *testing.T) {
 		without string
 		want    bool
 	}{{cluster(3, true), "", true}, {cluster(3, true, "n3"), "", false}, {cluster(3, true), "n3", false}, {cluster(3, true, "n3"), "n3", false}} {
-		if got := survivesFailure(tt.c, tt.without); got != tt.want {
+		if got := describe.SurvivesFailure(tt.c, tt.without); got != tt.want {
 			t.Errorf("without %q, it survives a failure: %v", tt.without, got)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
 )
 
 func newClusterTransfer(a *app) *cobra.Command {
@@ -60,6 +61,6 @@ func runClusterTransfer(cmd *cobra.Command, a *app, shard uint32, to string) err
 		return err
 	}
 	return a.print(api.TransferResponse{Shard: shard, Leader: leader}, func(w io.Writer) {
-		fmt.Fprintf(w, "%s now leads %s\n", leader, shardName(shard))
+		fmt.Fprintf(w, "%s now leads %s\n", leader, describe.ShardName(shard))
 	})
 }

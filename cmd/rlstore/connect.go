@@ -18,6 +18,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 const (
@@ -85,7 +86,7 @@ func (a *app) failure(err error) string {
 	if err != nil || hidesState(&c) {
 		return text
 	}
-	if markStopped(&c); !lostMajority(&c) {
+	if markStopped(&c); !describe.LostMajority(&c) {
 		return text
 	}
 	outcome := strings.TrimPrefix(kind.Error(), "rlstore is ")
@@ -93,7 +94,7 @@ func (a *app) failure(err error) string {
 	if !found {
 		before = ""
 	}
-	return before + outcome + "; " + problems(&c)[0]
+	return before + outcome + "; " + describe.Problems(&c)[0]
 }
 
 // unreachable explains that no node responds.

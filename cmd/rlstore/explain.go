@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
 )
 
 func newExplain(a *app) *cobra.Command {
@@ -53,7 +54,7 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		fmt.Fprintf(w, "allowed: enforcement is shadow; otherwise it would be denied, because %s\n", why)
 	default:
 		fmt.Fprintf(w, "denied: %s\n", why)
-		next = fmt.Sprintf("in %s, unless others take tokens first", span(x.RetryAfterMS))
+		next = fmt.Sprintf("in %s, unless others take tokens first", describe.Millis(x.RetryAfterMS))
 	}
 	row(w, "next success", next)
 	if x.Source == api.SourceOverflow {

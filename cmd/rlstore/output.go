@@ -6,10 +6,10 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 // print writes v as a JSON object, or calls table, depending on --output.
@@ -79,38 +79,12 @@ func level(remaining, limit, retryMS, resetMS int64) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d of %d left", remaining, limit)
 	if retryMS > 0 {
-		fmt.Fprintf(&b, ", retry in %s", span(retryMS))
+		fmt.Fprintf(&b, ", retry in %s", describe.Millis(retryMS))
 	}
 	if resetMS > 0 {
-		fmt.Fprintf(&b, ", full in %s", span(resetMS))
+		fmt.Fprintf(&b, ", full in %s", describe.Millis(resetMS))
 	} else {
 		b.WriteString(", full")
 	}
 	return b.String()
-}
-
-// span writes a duration for people: with two units, such as "14d 9h", or "1.5s" below a minute.
-func span(ms int64) string {
-	d := time.Duration(ms) * time.Millisecond
-	switch {
-	case d < time.Minute:
-		return d.String()
-	case d < time.Hour:
-		d = d.Round(time.Second)
-	case d < 24*time.Hour:
-		d = d.Round(time.Minute)
-	default:
-		d = d.Round(time.Hour)
-	}
-	var parts []string
-	for _, u := range []struct {
-		name string
-		size time.Duration
-	}{{"d", 24 * time.Hour}, {"h", time.Hour}, {"m", time.Minute}, {"s", time.Second}} {
-		if n := d / u.size; n > 0 {
-			parts = append(parts, fmt.Sprintf("%d%s", n, u.name))
-		}
-		d %= u.size
-	}
-	return strings.Join(parts, " ")
 }

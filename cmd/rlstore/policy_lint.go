@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -58,7 +59,7 @@ func (n *lintNote) String() string {
 		return place + fmt.Sprintf("takes can exceed it by up to %d per additional process: %d with 3 processes, %d with 10",
 			n.ExceededBy, 2*n.ExceededBy, 9*n.ExceededBy)
 	}
-	return place + fmt.Sprintf("exact, but if processes crash, up to %d tokens are unavailable for up to %s", n.Stranded, span(n.StrandedForMS))
+	return place + fmt.Sprintf("exact, but if processes crash, up to %d tokens are unavailable for up to %s", n.Stranded, describe.Millis(n.StrandedForMS))
 }
 
 func newPolicyLint(a *app) *cobra.Command {
@@ -98,7 +99,7 @@ func runPolicyLint(a *app, files []string) error {
 	err := a.print(map[string]any{"files": answer}, func(w io.Writer) {
 		for _, l := range answer {
 			if len(l.Errors) == 0 {
-				row(w, l.File, fmt.Sprintf("%d valid %s", len(l.Policies), plurals(len(l.Policies), "policy", "policies")))
+				row(w, l.File, fmt.Sprintf("%d valid %s", len(l.Policies), describe.Plural(len(l.Policies), "policy", "policies")))
 				for i := range l.Notes {
 					fmt.Fprintln(w, &l.Notes[i])
 				}
@@ -106,7 +107,7 @@ func runPolicyLint(a *app, files []string) error {
 		}
 	})
 	if faults > 0 {
-		err = errors.Join(err, fmt.Errorf("%d %s", faults, plurals(faults, "error", "errors")))
+		err = errors.Join(err, fmt.Errorf("%d %s", faults, describe.Plural(faults, "error", "errors")))
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -172,7 +173,7 @@ func warnOfMissingLimits(w io.Writer, p *api.Policy, overrides []api.Override) {
 		}
 		if len(p.Limits) > 1 && len(missing) > 0 {
 			fmt.Fprintf(w, "warning: an override replaces all limits, so %s doesn't have the %s %s of %s\n",
-				o.Key, plurals(len(missing), "limit", "limits"), and(missing), p.Name)
+				o.Key, describe.Plural(len(missing), "limit", "limits"), describe.And(missing), p.Name)
 		}
 	}
 }
@@ -206,7 +207,7 @@ func writeOverrides(w io.Writer, list []api.Override) {
 	for _, o := range list {
 		expires := "never"
 		if o.ExpiresInMS > 0 {
-			expires = span(o.ExpiresInMS)
+			expires = describe.Millis(o.ExpiresInMS)
 		}
 		row(w, o.Key, limitsText(o.Limits), expires, o.Author, o.Reason)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/server"
 )
 
@@ -80,9 +81,9 @@ func runRecover(a *app, o server.RecoverOptions) error {
 }
 
 func writeRecovered(w io.Writer, g *server.RecoveredGroup) {
-	name, holds := "catalog", fmt.Sprintf("%d %s", g.Policies, plurals(g.Policies, "policy", "policies"))
+	name, holds := "catalog", fmt.Sprintf("%d %s", g.Policies, describe.Plural(g.Policies, "policy", "policies"))
 	if g.Shard > 0 {
-		name, holds = fmt.Sprint(g.Shard), fmt.Sprintf("%d %s", g.Buckets, plurals(g.Buckets, "bucket", "buckets"))
+		name, holds = fmt.Sprint(g.Shard), fmt.Sprintf("%d %s", g.Buckets, describe.Plural(g.Buckets, "bucket", "buckets"))
 	}
 	if g.Lost {
 		row(w, name, "-", "-", "-", "nothing", "everything")

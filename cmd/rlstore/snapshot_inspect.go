@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/server"
 )
 
@@ -51,7 +52,7 @@ func runSnapshotInspect(a *app, file string) error {
 	}
 	return a.print(s, func(w io.Writer) {
 		fmt.Fprintf(w, "saved %s UTC from cluster %s with %d %s\n",
-			s.SavedAt.UTC().Format(time.DateTime), s.ClusterID, s.Shards, plurals(s.Shards, "shard", "shards"))
+			s.SavedAt.UTC().Format(time.DateTime), s.ClusterID, s.Shards, describe.Plural(s.Shards, "shard", "shards"))
 		row(w, "POLICY", "BUCKETS")
 		for _, p := range s.Policies {
 			row(w, p.Name, p.Buckets)

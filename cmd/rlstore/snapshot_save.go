@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/server"
 )
 
@@ -72,5 +73,5 @@ func contents(s *api.Snapshot) string {
 	for _, p := range s.Policies {
 		buckets += p.Buckets
 	}
-	return fmt.Sprintf("%d %s and %d %s", len(s.Policies), plurals(len(s.Policies), "policy", "policies"), buckets, plurals(buckets, "bucket", "buckets"))
+	return fmt.Sprintf("%d %s and %d %s", len(s.Policies), describe.Plural(len(s.Policies), "policy", "policies"), buckets, describe.Plural(buckets, "bucket", "buckets"))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 type takeOptions struct {
@@ -182,7 +183,7 @@ func runTake(cmd *cobra.Command, a *app, o *takeOptions) error {
 			notes = append(notes, note)
 		}
 		if d.Wait > 0 {
-			notes = append(notes, "wait "+span(answer.WaitMS)+" first")
+			notes = append(notes, "wait "+describe.Millis(answer.WaitMS)+" first")
 		}
 		if notes != nil {
 			verdict += " (" + strings.Join(notes, "; ") + ")"

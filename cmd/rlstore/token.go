@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
 )
 
 type tokenOptions struct {
@@ -114,7 +115,7 @@ func writeTokens(w io.Writer, tokens []api.Token) {
 			namespaces = strings.Join(t.Namespaces, ", ")
 		}
 		if t.ExpiresInMS > 0 {
-			expires = span(t.ExpiresInMS)
+			expires = describe.Millis(t.ExpiresInMS)
 		}
 		row(w, t.Name, t.Role, namespaces, t.CreatedAt, expires)
 	}

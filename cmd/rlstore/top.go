@@ -17,6 +17,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 type topOptions struct {
@@ -166,6 +167,6 @@ func writeTop(w io.Writer, top *api.Top) {
 		fmt.Fprintf(w, "\nThere are very many keys, so these numbers can be off by up to %d.\n", off)
 	}
 	if len(top.Missing) > 0 {
-		fmt.Fprintf(w, "\nIncomplete: %s did not respond.\n", and(top.Missing))
+		fmt.Fprintf(w, "\nIncomplete: %s did not respond.\n", describe.And(top.Missing))
 	}
 }

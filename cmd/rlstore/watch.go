@@ -15,6 +15,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 type watchOptions struct {
@@ -95,37 +96,6 @@ func runWatch(ctx context.Context, a *app, o *watchOptions) error {
 	return nil
 }
 
-// writeEvent describes an event in one line.
 func writeEvent(w io.Writer, e *api.Event) {
-	var what string
-	switch e.Type {
-	case api.EventLeader:
-		var shard uint32
-		if e.Shard != nil {
-			shard = *e.Shard
-		}
-		what = shardName(shard) + " has no leader"
-		if e.Node != "" {
-			what = fmt.Sprintf("%s leads %s, term %d", e.Node, shardName(shard), e.Term)
-		}
-	case api.EventPolicy:
-		what = fmt.Sprintf("%s %s, revision %d", e.Policy, e.Change, e.Revision)
-		if e.Override != "" {
-			what = fmt.Sprintf("%s %s %s, revision %d", e.Policy, e.Change, e.Override, e.Revision)
-		}
-	case api.EventEnforcement:
-		what = fmt.Sprintf("%s for the whole cluster, revision %d", e.Change, e.Revision)
-	case api.EventDrain:
-		what = e.Node + " is draining"
-		if e.Change == "ended" {
-			what = e.Node + " is no longer draining"
-		}
-	case api.EventMember:
-		what = e.Node + " " + e.Change
-	case api.EventGap:
-		what = "events may be missing here"
-	case api.EventSlow:
-		what = "events are missing here, because this reader was too slow"
-	}
-	row(w, strings.TrimSpace(e.At+"  "+e.Type+"  "+what))
+	row(w, strings.TrimSpace(e.At+"  "+e.Type+"  "+describe.Event(*e)))
 }

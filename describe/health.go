@@ -1,0 +1,179 @@
+package describe
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Health is a cluster as one of its nodes sees it, with our verdict.
+type Health struct {
+	api.Cluster
+	Healthy  bool     `json:"healthy"`
+	Problems []string `json:"problems"` // each says what is wrong and what to do
+	Status   string   `json:"status"`   // healthy, degraded or unhealthy
+}
+
+// Judge says whether a cluster is healthy.
+func Judge(c *api.Cluster) *Health {
+	h := &Health{Cluster: *c, Status: "healthy", Problems: Problems(c)}
+	h.Healthy = len(h.Problems) == 0
+	switch {
+	case !works(c):
+		h.Status = "unhealthy"
+	case !h.Healthy:
+		h.Status = "degraded"
+	}
+	return h
+}
+
+// Reachable reports whether a node responds.
+func Reachable(c *api.Cluster, id string) bool {
+	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.ID == id && n.Reachable })
+}
+
+// Problems lists what is wrong with the cluster, the worst first.
+func Problems(c *api.Cluster) []string {
+	if len(c.Shards) == 0 { // it may know its cluster already, and be about to join
+		why := c.NoCluster
+		if !strings.HasPrefix(why, "waiting for ") {
+			why = "not in a cluster yet: " + cmp.Or(why, "it has just started")
+		}
+		return []string{fmt.Sprintf("%s is %s.", c.NodeID, why)}
+	}
+	list := []string{}
+	var down, silent, joining, repairing []string // silent nodes are down for an unknown reason
+	for _, n := range c.Nodes {
+		if !n.Reachable && n.Problem == "" && AwaitsVote(c, n.ID) {
+			joining = append(joining, n.ID) // the others have not heard from it yet
+			continue
+		}
+		if !n.Reachable {
+			down = append(down, n.ID)
+		}
+		if !n.Reachable && n.Problem == "" {
+			silent = append(silent, n.ID)
+		}
+	}
+	for _, s := range c.Shards {
+		for _, m := range s.Members {
+			if m.Repairing && !slices.Contains(repairing, m.ID) {
+				repairing = append(repairing, m.ID)
+			}
+		}
+	}
+	again := Plural(len(silent), "Start it again.", "Start them again.")
+	switch {
+	case LostMajority(c) && len(silent) < len(down):
+		list = append(list, fmt.Sprintf("the majority is lost: %s, so takes and changes fail.", notResponding(down)))
+	case LostMajority(c):
+		list = append(list, fmt.Sprintf("the majority is lost: %s, so takes and changes fail. %s "+
+			"If that is impossible, see 'rlstore recover --help'.", notResponding(down), again))
+	case len(silent) > 0:
+		machine, id := "the machine", silent[0]
+		if len(silent) > 1 {
+			machine, id = "a machine", "NODE"
+		}
+		list = append(list, fmt.Sprintf("%s. %s If %s is lost, start a node with the same --node-id and an empty data directory, then run 'rlstore cluster replace %s'.",
+			notResponding(silent), again, machine, id))
+	}
+	for _, id := range joining {
+		list = append(list, id+" has just joined and is copying the data. Wait until it can vote.")
+	}
+	for _, n := range c.Nodes {
+		switch {
+		case n.Problem == "":
+		case n.Reachable:
+			list = append(list, fmt.Sprintf("%s needs attention: %s.", n.ID, n.Problem))
+		default:
+			list = append(list, fmt.Sprintf("other nodes can't connect to %s: %s.", n.ID, n.Problem))
+		}
+	}
+	if shards := Leaderless(c); len(shards) > 0 {
+		list = append(list, fmt.Sprintf("no leader for %s. An election takes a few seconds; if it takes longer, see the nodes' logs.", And(shards)))
+	}
+	if len(repairing) > 0 {
+		list = append(list, fmt.Sprintf("%s had damaged files and is copying them from the other nodes. Check its disk.", And(repairing)))
+	}
+	if len(list) > 0 && works(c) && !SurvivesFailure(c, "") {
+		list = append(list, "the cluster still works, but stops if it loses another node.")
+	}
+	return list
+}
+
+func notResponding(nodes []string) string {
+	return And(nodes) + Plural(len(nodes), " does not respond", " do not respond")
+}
+
+// AwaitsVote reports whether a node has joined a shard, but can't vote there yet.
+func AwaitsVote(c *api.Cluster, id string) bool {
+	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == id && !m.Voter && !m.Repairing })
+	})
+}
+
+// works reports whether all shards can decide takes.
+func works(c *api.Cluster) bool {
+	return len(c.Shards) > 0 && !LostMajority(c) && len(Leaderless(c)) == 0 && !slices.ContainsFunc(c.Nodes, isFullLeader(c))
+}
+
+// isFullLeader returns whether a node rejects takes: its disk is full, and no other node can lead instead.
+func isFullLeader(c *api.Cluster) func(api.ClusterNode) bool {
+	return func(n api.ClusterNode) bool {
+		return n.Draining && n.Problem != "" &&
+			slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool { return s.ID != 0 && s.Leader != nil && *s.Leader == n.ID })
+	}
+}
+
+// LostMajority reports whether some shard can't elect a leader.
+func LostMajority(c *api.Cluster) bool {
+	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		voters, up := votes(c, &s, "")
+		return up <= voters/2
+	})
+}
+
+// Leaderless lists the shards that have no leader, though they have a majority.
+func Leaderless(c *api.Cluster) (shards []string) {
+	for _, s := range c.Shards {
+		if voters, up := votes(c, &s, ""); s.Leader == nil && up > voters/2 {
+			shards = append(shards, ShardName(s.ID))
+		}
+	}
+	return shards
+}
+
+// votes counts the voters of a shard, and those that respond. It leaves out one node.
+func votes(c *api.Cluster, s *api.ShardStatus, without string) (voters, up int) {
+	for _, m := range s.Members {
+		if !m.Voter || m.ID == without {
+			continue
+		}
+		voters++
+		if Reachable(c, m.ID) {
+			up++
+		}
+	}
+	return voters, up
+}
+
+// SurvivesFailure reports whether every shard keeps a majority if any node fails. It leaves
+// out one node, which may be "".
+func SurvivesFailure(c *api.Cluster, without string) bool {
+	return !slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		voters, up := votes(c, &s, without)
+		return up-1 <= voters/2
+	})
+}
+
+// Summary describes a healthy cluster.
+func (h *Health) Summary() string {
+	loss := "and the cluster can lose any one of them"
+	if !SurvivesFailure(&h.Cluster, "") {
+		loss = "but the cluster stops if it loses one"
+	}
+	return fmt.Sprintf("%d %s, %s", len(h.Nodes), Plural(len(h.Nodes), "node responds", "nodes respond"), loss)
+}

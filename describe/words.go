@@ -1,0 +1,95 @@
+// Package describe puts clusters, events and numbers into words, for the command line and the dashboard.
+package describe
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// And joins names: "n1, n2 and n3".
+func And(names []string) string {
+	if len(names) < 2 {
+		return strings.Join(names, "")
+	}
+	last := len(names) - 1
+	return strings.Join(names[:last], ", ") + " and " + names[last]
+}
+
+// ShardName is a shard within a sentence.
+func ShardName(id uint32) string {
+	if id == 0 {
+		return "the catalog"
+	}
+	return fmt.Sprintf("shard %d", id)
+}
+
+// Millis writes a duration for people: with two units, such as "14d 9h", or "1.5s" below a minute.
+func Millis(ms int64) string {
+	d := time.Duration(ms) * time.Millisecond
+	switch {
+	case d < time.Minute:
+		return d.String()
+	case d < time.Hour:
+		d = d.Round(time.Second)
+	case d < 24*time.Hour:
+		d = d.Round(time.Minute)
+	default:
+		d = d.Round(time.Hour)
+	}
+	var parts []string
+	for _, u := range []struct {
+		name string
+		size time.Duration
+	}{{"d", 24 * time.Hour}, {"h", time.Hour}, {"m", time.Minute}, {"s", time.Second}} {
+		if n := d / u.size; n > 0 {
+			parts = append(parts, fmt.Sprintf("%d%s", n, u.name))
+		}
+		d %= u.size
+	}
+	return strings.Join(parts, " ")
+}
+
+// Plural chooses a word for a number.
+func Plural(n int, one, several string) string {
+	if n == 1 {
+		return one
+	}
+	return several
+}
+
+// Event describes an event in one line.
+func Event(e api.Event) (what string) {
+	switch e.Type {
+	case api.EventLeader:
+		var shard uint32
+		if e.Shard != nil {
+			shard = *e.Shard
+		}
+		what = ShardName(shard) + " has no leader"
+		if e.Node != "" {
+			what = fmt.Sprintf("%s leads %s, term %d", e.Node, ShardName(shard), e.Term)
+		}
+	case api.EventPolicy:
+		what = fmt.Sprintf("%s %s, revision %d", e.Policy, e.Change, e.Revision)
+		if e.Override != "" {
+			what = fmt.Sprintf("%s %s %s, revision %d", e.Policy, e.Change, e.Override, e.Revision)
+		}
+	case api.EventEnforcement:
+		what = fmt.Sprintf("%s for the whole cluster, revision %d", e.Change, e.Revision)
+	case api.EventDrain:
+		what = e.Node + " is draining"
+		if e.Change == "ended" {
+			what = e.Node + " is no longer draining"
+		}
+	case api.EventMember:
+		what = e.Node + " " + e.Change
+	case api.EventGap:
+		what = "events may be missing here"
+	case api.EventSlow:
+		what = "events are missing here, because this reader was too slow"
+	}
+	return what
+}
