@@ -4,10 +4,12 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -ldflags=-s -o /out/rlstore ./cmd/rlstore && mkdir /out/data
+RUN CGO_ENABLED=0 go build -trimpath -ldflags=-s -o /out/rlstore ./cmd/rlstore && mkdir /out/data && \
+    cp /etc/ssl/certs/ca-certificates.crt /out
 
 FROM scratch
 COPY --from=build /out/rlstore /rlstore
+COPY --from=build /out/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532
 VOLUME /data

@@ -72,6 +72,8 @@ func Problems(c *api.Cluster) []string {
 	case LostMajority(c):
 		list = append(list, fmt.Sprintf("the majority is lost: %s, so takes and changes fail. %s "+
 			"If that is impossible, see 'rlstore recover --help'.", notResponding(down), again))
+	case len(silent) == 1 && slices.ContainsFunc(c.Waiting, func(m api.MemberRequest) bool { return m.ID == silent[0] }):
+		list = append(list, fmt.Sprintf("%s has lost its data. To let it copy the data from the others, run 'rlstore cluster replace %[1]s'.", silent[0]))
 	case len(silent) > 0:
 		machine, id := "the machine", silent[0]
 		if len(silent) > 1 {

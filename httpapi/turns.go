@@ -19,7 +19,7 @@ const (
 	// largeTurns is how many turns a large request takes for each requestBytes of its memory.
 	largeTurns = 8
 	// aloneAfter is how long a caller must have been the only one before this limit is lifted.
-	aloneAfter = time.Second
+	aloneAfter = time.Minute
 )
 
 // turns limits how much work a node does for one caller at a time. The caller's other requests wait.
@@ -48,7 +48,10 @@ func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func()
 	t.mu.Lock()
 	now := time.Now()
 	if caller != t.last {
-		t.last, t.changed = caller, now
+		if t.last != 0 { // the first caller is alone
+			t.changed = now
+		}
+		t.last = caller
 	}
 	if now.Sub(t.changed) > aloneAfter {
 		t.mu.Unlock()

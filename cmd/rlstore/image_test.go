@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"net"
 	"os"
 	"os/exec"
@@ -37,7 +38,7 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 		return out
 	}
 
-	if err := os.MkdirAll(dir+"/stage/out/data", 0o755); err != nil {
+	if err := errors.Join(os.MkdirAll(dir+"/stage/out/data", 0o755), os.WriteFile(dir+"/stage/out/ca-certificates.crt", nil, 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	compile := exec.Command("go", "build", "-o", dir+"/stage/out/rlstore", ".")

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds a .deb and an .rpm. It needs dpkg-deb and rpmbuild.
-# Usage: build.sh BINARY amd64|arm64 VERSION DIRECTORY
 set -euo pipefail
+(($# == 4)) || { echo "usage: $0 BINARY amd64|arm64 VERSION DIRECTORY" >&2; exit 2; }
 binary=$1 arch=$2 version=$3 out=$(realpath "$4")
 here=$(dirname "$(realpath "$0")")
 summary="Replicated store for rate limits"

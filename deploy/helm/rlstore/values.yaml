@@ -20,6 +20,7 @@ insecure: false
 
 storage:
   size: 10Gi
+  directory: /data/node # change it only after rlstore recover
   className: "" # choose SSDs, because every take waits for a write
 
 # There is no CPU limit, because throttling delays takes and causes elections.
@@ -35,6 +36,11 @@ podAnnotations: {}
 clusterDomain: cluster.local
 
 env: [] # more RLSTORE_* or OTEL_* variables
+
+service:
+  # While the majority is lost, no pod is ready. Set this if callers should still reach the pods, so that
+  # these can apply on_unavailable: open or local.
+  publishNotReadyAddresses: false
 
 networkPolicy:
   enabled: true

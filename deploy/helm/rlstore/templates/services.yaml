@@ -5,6 +5,7 @@ metadata:
   {{ include "rlstore.metadata" . }}
 spec:
   selector: {{ include "rlstore.labels" . }}
+  publishNotReadyAddresses: {{ .Values.service.publishNotReadyAddresses }}
   ports:
     - {name: api, port: 8101}
 ---

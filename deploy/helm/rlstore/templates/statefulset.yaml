@@ -1,5 +1,6 @@
 {{- $name := include "rlstore.name" . }}
 {{- $domain := include "rlstore.domain" . }}
+{{- if eq (int .Values.replicas) 2 }}{{ fail "two replicas can't survive the loss of one; use three" }}{{ end }}
 {{- $scheme := ternary "HTTP" "HTTPS" .Values.insecure }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -51,7 +52,7 @@ spec:
           args:
             - serve
             - --node-id=$(POD)
-            - --data-dir=/data/node
+            - --data-dir={{ .Values.storage.directory }}
             - --http-addr=:8101
             - --raft-addr=:9101
             - --http-advertise=$(POD).{{ $domain }}:8101
