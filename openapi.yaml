@@ -240,6 +240,36 @@ paths:
           content:
             application/json: {schema: {$ref: "#/components/schemas/Auth"}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/denials:
+    get:
+      operationId: denials
+      tags: [takes]
+      summary: "Search the record of denials"
+      parameters:
+        - {name: key, in: query, description: "only this key", schema: {type: string}}
+        - {name: policy, in: query, description: "only this policy", schema: {type: string}}
+        - {name: since, in: query, description: "RFC 3339, or a duration before now", schema: {type: string}}
+        - {name: until, in: query, description: "RFC 3339, or a duration before now", schema: {type: string}}
+        - {name: limit, in: query, description: "number of records", schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
+      responses:
+        "200":
+          description: "The records of all nodes, newest first"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/DenialList"}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/traffic:
+    get:
+      operationId: traffic
+      tags: [takes]
+      summary: "Count the takes of the last hour"
+      parameters:
+        - {name: policy, in: query, description: "only this policy", schema: {type: string}}
+      responses:
+        "200":
+          description: "The counts of all nodes"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Traffic"}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/top:
     get:
       operationId: top
@@ -1622,6 +1652,51 @@ components:
         format: {$ref: "#/components/schemas/Format"}
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
         removed: {type: boolean, description: "the cluster has removed this node; ask another one"}
+    DenialList:
+      description: "Records of denials"
+      type: object
+      additionalProperties: false
+      required: [denials, unrecorded, missing]
+      properties:
+        denials: {type: array, items: {$ref: "#/components/schemas/DenialRecord"}}
+        unrecorded: {type: integer, description: "denials that were only counted, because there were too many"}
+        deleted_before: {type: string, format: date-time, description: "set if older records were deleted"}
+        missing: {type: array, items: {type: string}, description: "nodes that did not respond, or keep no records"}
+    DenialRecord:
+      description: "Repeated denials of a key; cost, limit, remaining and commit describe the first"
+      type: object
+      additionalProperties: false
+      required: [first, last, count, policy, key, limit_name, cost, limit, remaining, commit]
+      properties:
+        first: {type: string, format: date-time}
+        last: {type: string, format: date-time}
+        count: {type: integer}
+        policy: {type: string}
+        key: {type: string}
+        limit_name: {type: string}
+        shadowed: {type: boolean}
+        cost: {type: integer}
+        limit: {type: integer}
+        remaining: {type: integer}
+        commit: {$ref: "#/components/schemas/Commit"}
+    Traffic:
+      description: "The takes of the last hour"
+      type: object
+      additionalProperties: false
+      required: [end, points, policies, missing]
+      properties:
+        end: {type: string, format: date-time}
+        points: {type: array, items: {$ref: "#/components/schemas/Counts"}, description: "one for every 5 seconds, oldest first"}
+        policies: {type: object, description: "by name: Counts for one minute, as now and hour_ago"}
+        missing: {type: array, items: {type: string}, description: "nodes that did not respond"}
+    Counts:
+      description: "Takes, and how many of them were denied or shadowed"
+      type: object
+      additionalProperties: false
+      required: [takes, denied]
+      properties:
+        takes: {type: integer}
+        denied: {type: integer}
     Format:
       description: "The version of log entries, snapshots and messages between nodes"
       type: object
@@ -1641,6 +1716,9 @@ components:
         raft: {type: string}
         reachable: {type: boolean}
         draining: {type: boolean}
+        disk_free_bytes: {type: integer}
+        disk_size_bytes: {type: integer}
+        certificate_expires_at: {type: string, format: date-time}
         version: {type: string}
         warnings:
           description: "what an operator must do soon, for example renew a certificate"

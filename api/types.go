@@ -345,6 +345,14 @@ type ClusterNode struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Problem says what is wrong with the node, and what to do, if the reason is a certificate or a full disk.
 	Problem string `json:"problem,omitempty"`
+	Machine
+}
+
+// Machine says how much disk space and time a node has left. Its fields are empty if that is unknown.
+type Machine struct {
+	DiskFree          uint64    `json:"disk_free_bytes,omitempty"`
+	DiskSize          uint64    `json:"disk_size_bytes,omitempty"`
+	CertificateExpiry time.Time `json:"certificate_expires_at,omitzero"`
 }
 
 // ShardStatus is the state of one shard.

@@ -197,6 +197,18 @@ func (s *Store) Node() *tls.Config {
 	}
 }
 
+// Expiry returns when the first certificate or CA expires, or the zero time if s is nil.
+func (s *Store) Expiry() time.Time {
+	if s == nil {
+		return time.Time{}
+	}
+	c := s.current.Load()
+	if c.node != nil && c.node.expires.Before(c.api.expires) {
+		return c.node.expires
+	}
+	return c.api.expires
+}
+
 var (
 	descExpiry = prometheus.NewDesc("rlstore_certificate_expiry_timestamp_seconds", "When the certificate or its CA expires, in seconds since 1970. Renew it 14 days before.", []string{"port"}, nil)
 	descBroken = prometheus.NewDesc("rlstore_certificates_broken", "1 if the newest certificate files can't be used, and the old ones stay in use. Worry about 1 for a minute.", nil, nil)

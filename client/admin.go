@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"time"
@@ -29,6 +30,17 @@ func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
 	x.query.Set("by", by)
 	x.query.Set("n", strconv.Itoa(n))
 	return requestJSON[api.Top](ctx, c, x)
+}
+
+// Denials searches the records of denials on all nodes.
+func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList, error) {
+	x := newExchange(http.MethodGet, "/v1/denials", nil)
+	x.timeout = changeTimeout
+	x.query = url.Values{"key": {q.Key}, "policy": {q.Policy}, "since": {q.Since.Format(time.RFC3339Nano)}, "until": {q.Until.Format(time.RFC3339Nano)}}
+	if q.Limit != 0 {
+		x.query.Set("limit", strconv.Itoa(q.Limit))
+	}
+	return requestJSON[api.DenialList](ctx, c, x)
 }
 
 // changeTimeout is the timeout of one attempt to change members or leaders. It is longer than

@@ -93,3 +93,17 @@ func Event(e api.Event) (what string) {
 	}
 	return what
 }
+
+// Gaps says what a search for denials may have missed.
+func Gaps(l api.DenialList) (list []string) {
+	if len(l.Missing) > 0 {
+		list = append(list, fmt.Sprintf("Incomplete: there are no records from %s.", And(l.Missing)))
+	}
+	if l.Unrecorded > 0 {
+		list = append(list, fmt.Sprintf("Incomplete: during floods, %d denials were counted but not recorded.", l.Unrecorded))
+	}
+	if !l.DeletedBefore.IsZero() {
+		list = append(list, fmt.Sprintf("Records before %s UTC were deleted to make room; see --denials-size.", l.DeletedBefore.UTC().Format(time.DateTime)))
+	}
+	return list
+}

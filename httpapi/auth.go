@@ -65,10 +65,12 @@ func (c *caller) grow(n int) error {
 // begin waits for the caller's turn. Call c.endTurn to end the turn.
 func (c *caller) begin(ctx context.Context) error {
 	end, err := c.service.turns.begin(ctx, c.hash(), c.holds)
-	if err == nil {
-		c.endTurn = sync.OnceFunc(end)
+	if err != nil {
+		c.service.Limiter.Rejected(c.id())
+		return err
 	}
-	return err
+	c.endTurn = sync.OnceFunc(end)
+	return nil
 }
 
 // done ends the request.
@@ -102,6 +104,15 @@ func (s *service) authorize(r *http.Request, route *api.Route) (*caller, error) 
 		return c, api.NewProblem(api.Forbidden, "without a valid token, requests from a web page or to a loopback address need an IP address or localhost as their host, not %.100q; this protects the node from web pages in your browser", r.Host)
 	}
 	return c, nil
+}
+
+// Reader implements [Handler].
+func (s *service) Reader(r *http.Request) (*api.Token, error) {
+	c, err := s.authorize(r, &api.Route{Role: api.RoleRead, Tenants: true})
+	if !s.Node.AuthEnabled() {
+		return nil, err
+	}
+	return c.token, err
 }
 
 // recheck checks the caller again. A request's body can take seconds to arrive, and this node's copy

@@ -88,6 +88,8 @@ func (w *world) request(r api.Route, policy string, headers ...string) response 
 	switch r.Name {
 	case "events":
 		path += "?follow=false"
+	case "traffic", "denials":
+		path += "?policy=" + policy
 	case "take-batch":
 		body = `{"requests":[` + body + `]}`
 	case "policy-post":

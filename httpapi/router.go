@@ -25,8 +25,16 @@ type service struct {
 	otherSites *http.CrossOriginProtection // finds changes that web pages of other sites ask for
 }
 
+// Handler serves the API.
+type Handler interface {
+	http.Handler
+	// Reader returns the token of a request, or a problem unless it has the role read. While auth is off,
+	// the token is nil.
+	Reader(*http.Request) (*api.Token, error)
+}
+
 // New returns a handler that serves the API.
-func New(c Config) http.Handler { return newService(c) }
+func New(c Config) Handler { return newService(c) }
 
 func newService(c Config) *service {
 	c = c.withDefaults()
@@ -126,6 +134,8 @@ func (s *service) handlers() map[string]handler {
 		"auth-get":           {s.getAuth, bounded},
 		"auth-put":           {s.putAuth, bounded},
 		"top":                {s.top, bounded},
+		"traffic":            {s.traffic, bounded},
+		"denials":            {s.denials, bounded},
 		"events":             {s.events, unbounded},
 		"livez":              {s.livez, unbounded},
 		"readyz":             {s.readyz, unbounded},

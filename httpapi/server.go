@@ -65,6 +65,10 @@ type Config struct {
 	Ready     func() []Check
 	// Top returns the n busiest keys and callers, of this node or of the whole cluster.
 	Top func(ctx context.Context, by string, n int, local bool) (api.Top, error)
+	// Traffic and Denials ask all nodes, about the given namespaces if there are any. If nil, their routes
+	// find nothing.
+	Traffic func(ctx context.Context, policy string, namespaces []string) api.Traffic
+	Denials func(ctx context.Context, q api.DenialQuery, namespaces []string) api.DenialList
 
 	// Now returns the time that is recorded with changes. Nil means [time.Now].
 	Now func() time.Time
@@ -103,6 +107,12 @@ func (c Config) withDefaults() Config {
 	}
 	if c.MaxRequestBytes == 0 {
 		c.MaxRequestBytes = maxRequestBytes
+	}
+	if c.Traffic == nil {
+		c.Traffic = func(context.Context, string, []string) api.Traffic { return api.Traffic{} }
+	}
+	if c.Denials == nil {
+		c.Denials = func(context.Context, api.DenialQuery, []string) api.DenialList { return api.DenialList{} }
 	}
 	if c.Events == nil {
 		c.Events = NewFeed()

@@ -9,6 +9,7 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
+	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/lease"
 	"github.com/rlstore/rlstore/policy"
@@ -64,6 +65,8 @@ type Config struct {
 	Metrics     *Metrics     // default: counted, but not registered
 	Clock       lease.Clock  // default: lease.MachineClock()
 
+	Denials *activity.Denials // if nil, none are recorded
+
 	// Waiting returns how many batches wait for the next log entry of a shard. In mode auto,
 	// keys become hot while many do. If nil, only the keys named by a policy are hot.
 	Waiting func(shard uint32) int
@@ -78,6 +81,7 @@ type Limiter struct {
 	logger   *slog.Logger
 	metrics  *Metrics
 	top      *top
+	denials  *activity.Denials
 	clock    lease.Clock
 	breakers sync.Map // shard id to *lease.Breaker
 	soft     softMetrics
@@ -94,7 +98,7 @@ func New(c Config) *Limiter {
 		catalog: c.Catalog, log: c.Log, replicas: c.Replicas,
 		resolver: resolver{c.Catalog, c.AllowInline, inline},
 		logger:   c.Logger, metrics: c.Metrics,
-		top:   newTop(),
+		top: newTop(), denials: c.Denials,
 		clock: c.Clock, waiting: c.Waiting,
 	}
 	if l.clock == nil {
@@ -155,7 +159,12 @@ func (l *Limiter) Do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 		}
 		return nil, err
 	}
-	l.top.count(time.Duration(l.now()), o.Caller, l.metrics.count(reply))
+	now := time.Now()
+	n := l.metrics.count(now, reply)
+	l.top.count(time.Duration(l.now()), o.Caller, n)
+	if n.denied > 0 && l.denials != nil {
+		l.denials.Add(now, b.N, n.denied, denials(b, reply))
+	}
 	return reply, nil
 }
 

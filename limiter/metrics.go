@@ -7,12 +7,18 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/lease"
 )
 
-// inlinePolicy is the name under which metrics count all inline limits.
-const inlinePolicy = "inline"
+// shownAs returns the name under which a policy is counted. All inline limits have the same.
+func shownAs(policy string) string {
+	if strings.HasPrefix(policy, "inline:") {
+		return "inline"
+	}
+	return policy
+}
 
 // The results of takes in metrics.
 const (
@@ -27,6 +33,8 @@ var resultNames = [...]string{"denied", "allowed", "shadowed", "off"}
 // Metrics counts what the limiter does. No metric has a label for keys, because callers would
 // decide how many there are.
 type Metrics struct {
+	Traffic activity.Traffic
+
 	decisions *prometheus.CounterVec
 	refused   *prometheus.CounterVec
 	failed    *prometheus.CounterVec
@@ -66,13 +74,14 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 
 // Forget removes the series of a deleted policy. Otherwise, a team could add series without bound.
 func (l *Limiter) Forget(policy string) {
+	l.metrics.Traffic.Forget(policy)
 	for _, name := range []string{policy, api.Anonymous(policy)} {
 		l.metrics.decisions.DeletePartialMatch(prometheus.Labels{"policy": name})
 	}
 }
 
 // count counts the results of a reply.
-func (m *Metrics) count(reply []byte) (t tally) {
+func (m *Metrics) count(now time.Time, reply []byte) (t tally) {
 	r := decodeNew(reply)
 	counts := make([][len(resultNames)]int, len(r.Sets))
 	var res api.Result
@@ -96,17 +105,15 @@ func (m *Metrics) count(reply []byte) (t tally) {
 		}
 	}
 	for i, c := range counts {
-		t.denied += uint64(c[resultDenied] + c[resultShadowed])
-		name := r.Sets[i].Policy
-		if strings.HasPrefix(name, inlinePolicy+":") {
-			name = inlinePolicy
-		}
+		name, sum := shownAs(r.Sets[i].Policy), api.Counts{Denied: uint64(c[resultDenied] + c[resultShadowed])}
 		for result, n := range c {
-			t.takes += uint64(n)
+			sum.Takes += uint64(n)
 			if n > 0 {
 				m.decisions.WithLabelValues(name, r.Sets[i].SourceName(), resultNames[result]).Add(float64(n))
 			}
 		}
+		t.takes, t.denied = t.takes+sum.Takes, t.denied+sum.Denied
+		m.Traffic.Add(now, name, sum)
 	}
 	return t
 }

@@ -29,3 +29,22 @@ func results(b *api.Batch, r *api.Reply) iter.Seq2[api.Op, *api.Result] {
 		}
 	}
 }
+
+// denials iterates over the denied and shadowed operations of b. They share the same memory.
+func denials(b *api.Batch, reply []byte) iter.Seq[*api.Denial] {
+	return func(yield func(*api.Denial) bool) {
+		r := decodeNew(reply)
+		var d api.Denial
+		for op, res := range results(b, r) {
+			if res.Duplicate || res.Status != api.StatusDenied && (!res.Shadowed || res.Status == api.StatusLeased) {
+				continue
+			}
+			set := &r.Sets[res.Set]
+			d.Policy, d.Key, d.Cost, d.Shadowed, d.Commit = shownAs(set.Policy), op.Key, op.Cost, res.Shadowed, res.Commit
+			d.LimitName, d.Limit, d.Remaining = set.Limits[res.Binding].Name, set.Limits[res.Binding].Burst, res.Limits[res.Binding].Remaining
+			if !yield(&d) {
+				return
+			}
+		}
+	}
+}

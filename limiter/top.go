@@ -6,7 +6,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,10 +55,7 @@ func (t *top) observe(now time.Duration, b *api.Batch, reply []byte) {
 		if res.Duplicate || res.Status != api.StatusDenied && res.Status != api.StatusAllowed && res.Status != api.StatusHeld {
 			continue
 		}
-		s := subject{r.Sets[res.Set].Policy, op.Key}
-		if strings.HasPrefix(s.policy, inlinePolicy+":") {
-			s.policy = inlinePolicy
-		}
+		s := subject{shownAs(r.Sets[res.Set].Policy), op.Key}
 		if res.Status == api.StatusDenied || res.Shadowed {
 			t.denied.add(s, uint64(weight))
 			t.taken.note(s, uint64(weight))

@@ -23,7 +23,7 @@ const (
 	methodApplied uint8 = 7 // index of the catalog's log -> nothing, once it is applied
 	methodAdd     uint8 = 8 // Member -> see add
 
-	methodTop uint8 = 9 // string -> the result of Config.OnTop
+	methodQuestion uint8 = 9 // see Config.OnQuestion
 
 	// Calls to the leader of a group. Each sends a groupCall of the given type.
 	methodTransfer     uint8 = 10 // name of a node, or "" for any -> id of the new leader
@@ -82,16 +82,11 @@ func (n *Node) handle() {
 	n.port.Handle(methodCatalog, onGroup(n, func(_ *group, ctx context.Context, c catalogfsm.Command) (catalogAnswer, error) {
 		return n.groupList().catalog().change(ctx, c)
 	}))
-	n.port.Handle(methodTop, func(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
+	n.port.Handle(methodQuestion, func(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
 		if _, ok := n.peers.Member(disk.ID(from.NodeID)); !ok {
 			return nil, api.NewProblem(api.Conflict, "node %s is not a member of this cluster", from.NodeID)
 		}
-		return jsonCall(func(_ context.Context, by *string) (any, error) {
-			if n.cfg.OnTop == nil {
-				return nil, api.NewProblem(api.NotFound, "node %s does not count keys", n.self.ID)
-			}
-			return n.cfg.OnTop(*by)
-		})(ctx, from, req)
+		return jsonCall(func(ctx context.Context, q *json.RawMessage) (any, error) { return n.cfg.OnQuestion(ctx, *q) })(ctx, from, req)
 	})
 	n.port.Handle(methodApplied, jsonCall(func(ctx context.Context, index *uint64) (any, error) {
 		return nil, awaitIndex(ctx, n.catalog, *index)
@@ -124,14 +119,9 @@ func jsonCall[T any](f func(context.Context, *T) (any, error)) mesh.Handler {
 	}
 }
 
-// topTimeout is how long to wait for a peer's answer.
-const topTimeout = time.Second
-
-// PeersTop asks every other member for the result of its Config.OnTop. It returns the answers
-// by node id, and the sorted ids of the nodes that did not answer.
-func (n *Node) PeersTop(ctx context.Context, by string) (answers map[string]json.RawMessage, missing []string) {
-	ctx, cancel := context.WithTimeout(ctx, topTimeout)
-	defer cancel()
+// AskPeers sends a question to Config.OnQuestion of every other member. It returns the answers by node id, and
+// the sorted ids of the nodes that did not answer before ctx ended.
+func (n *Node) AskPeers(ctx context.Context, question any) (answers map[string]json.RawMessage, missing []string) {
 	answers = map[string]json.RawMessage{}
 	var mu sync.Mutex // guards answers and missing
 	var wg sync.WaitGroup
@@ -141,7 +131,7 @@ func (n *Node) PeersTop(ctx context.Context, by string) (answers map[string]json
 		}
 		wg.Go(func() {
 			var answer json.RawMessage
-			err := n.peers.Call(ctx, m, methodTop, by, &answer)
+			err := n.peers.Call(ctx, m, methodQuestion, question, &answer)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {

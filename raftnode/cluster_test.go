@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
@@ -94,9 +95,9 @@ func (c *testCluster) config(i int) Config {
 		OnForward: func(context.Context, uint32, []byte) ([]byte, error) {
 			return nil, api.NewProblem(api.NotLeader, "not in this test")
 		},
-		OnTop:  func(string) (any, error) { return i, nil },
-		Dial:   c.dial,
-		Logger: slog.New(slog.NewTextHandler(cmp.Or(c.log, io.Discard), nil)),
+		OnQuestion: func(context.Context, json.RawMessage) (any, error) { return i, nil },
+		Dial:       c.dial,
+		Logger:     slog.New(slog.NewTextHandler(cmp.Or(c.log, io.Discard), nil)),
 	}
 	if c.wall != nil {
 		cfg.WallClock = c.wall(i)

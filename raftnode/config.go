@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
 	"net"
 	"time"
@@ -46,9 +47,10 @@ type Config struct {
 	Memory int64
 	// OnForward answers a binary batch that a peer has forwarded to this node.
 	OnForward func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)
-	// OnTop, if set, answers a peer that asks for this node's heaviest keys. The answer is
-	// sent as JSON.
-	OnTop func(by string) (any, error)
+	// OnQuestion answers [Node.AskPeers] of another node. The answer is sent as JSON.
+	OnQuestion func(ctx context.Context, question json.RawMessage) (any, error)
+	// CertificateExpiry, if set, returns when the first of this node's certificates expires.
+	CertificateExpiry func() time.Time
 	// Warnings, if set, returns what operators should see in the status of the cluster.
 	Warnings func() []string
 	// Problem, if set, returns what is wrong with this node, or "".
@@ -89,6 +91,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Problem == nil {
 		c.Problem = func() string { return "" }
+	}
+	if c.CertificateExpiry == nil {
+		c.CertificateExpiry = func() time.Time { return time.Time{} }
 	}
 	if c.OnApply == nil {
 		c.OnApply = func(uint32, *raft.Log) {}

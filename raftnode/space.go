@@ -22,6 +22,8 @@ func reserve(total uint64) uint64 { return min(total/10, 512<<20) }
 type diskSpace struct {
 	low  atomic.Pointer[string] // what operators should know; nil if there is enough
 	full atomic.Bool
+
+	free, size atomic.Uint64 // bytes
 }
 
 // warning returns what operators should know, or "".
@@ -39,6 +41,8 @@ func (n *Node) checkSpace(ctx context.Context) {
 		n.logger.Warn("can't find out how full the disk is", "error", err)
 		return
 	}
+	n.space.free.Store(free)
+	n.space.size.Store(total)
 	need, before := reserve(total), n.space.warning()
 	n.space.full.Store(free < need/2)
 	if free >= need {
@@ -58,5 +62,8 @@ func (n *Node) checkSpace(ctx context.Context) {
 	}
 }
 
+// DiskLow reports whether the disk is almost full.
+func (n *Node) DiskLow() bool { return n.space.low.Load() != nil }
+
 // standsBack reports whether this node should lead nothing.
-func (n *Node) standsBack() bool { return n.draining.Load() > 0 || n.space.low.Load() != nil }
+func (n *Node) standsBack() bool { return n.draining.Load() > 0 || n.DiskLow() }

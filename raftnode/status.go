@@ -20,6 +20,7 @@ func (n *Node) status() peers.Status {
 		Draining: n.standsBack(), Expect: n.cfg.BootstrapExpect, Shards: n.cfg.Shards, Memory: n.cfg.Memory,
 		Replicas: n.groupList().status(), Warnings: append(n.cfg.Warnings(), n.groupList().warnings()...),
 		Problem: cmp.Or(n.cfg.Problem(), n.space.warning()), RootToken: n.cfg.RootToken, NewestFormat: header.Newest,
+		Machine: api.Machine{DiskFree: n.space.free.Load(), DiskSize: n.space.size.Load(), CertificateExpiry: n.cfg.CertificateExpiry()},
 	}
 }
 
@@ -63,7 +64,7 @@ func (n *Node) Cluster() api.Cluster {
 			s.Warnings = append(slices.Clone(s.Warnings), fmt.Sprintf("its root token is not that of %s; use the same --root-token-file on all nodes", n.self.ID))
 		}
 		d.Nodes = append(d.Nodes, api.ClusterNode{
-			ID: m.ID.String(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.Draining, Version: s.Version, Warnings: s.Warnings, Problem: s.Problem,
+			ID: m.ID.String(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.Draining, Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Machine: s.Machine,
 		})
 	}
 	for _, g := range groups {

@@ -75,6 +75,11 @@ type Config struct {
 	// off by default, because callers could then choose any limits.
 	AllowInlineLimits bool
 
+	// DenialsSize is the disk space for the record of denials, or "off". Default: 256MiB.
+	DenialsSize string
+	// UIKeyLength is how many characters of a key the dashboard shows. Default: all.
+	UIKeyLength int
+
 	LogLevel  string // debug, info, warn or error; default: info
 	LogFormat string // text or json; default: text
 	// Logger replaces the logger that LogLevel and LogFormat describe.
@@ -94,6 +99,7 @@ func (c Config) WithDefaults() Config {
 	c.RaftAddr = cmp.Or(c.RaftAddr, "127.0.0.1:9101")
 	c.Shards = cmp.Or(c.Shards, 3)
 	c.ClusterName = cmp.Or(c.ClusterName, "rlstore")
+	c.DenialsSize = cmp.Or(c.DenialsSize, "256MiB")
 	c.LogLevel = cmp.Or(c.LogLevel, "info")
 	c.LogFormat = cmp.Or(c.LogFormat, "text")
 	return c.derive()
@@ -204,6 +210,11 @@ func (c Config) Validate() error {
 	if c.Shards < 1 || c.Shards > MaxShards {
 		bad("shards", "%d is out of range; use 1 to %d", c.Shards, MaxShards)
 	}
+	_, errSize := c.denialsSize()
+	check("denials-size", errSize)
+	if c.UIKeyLength < 0 {
+		bad("ui-key-length", "%d is negative; use 0 to show whole keys", c.UIKeyLength)
+	}
 	switch c.LogLevel {
 	case "debug", "info", "warn", "error":
 	default:
@@ -226,6 +237,14 @@ func (c Config) Validate() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// denialsSize returns 0 if no denials are recorded.
+func (c Config) denialsSize() (size api.Bytes, err error) {
+	if c.DenialsSize != "off" && (size.UnmarshalText([]byte(c.DenialsSize)) != nil || size < 16<<20) {
+		return 0, fmt.Errorf("%q is not off or a size of at least 16MiB", c.DenialsSize)
+	}
+	return size, nil
 }
 
 // checkNodeID is api.CheckNodeID without the title of the problem.

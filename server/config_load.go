@@ -45,6 +45,8 @@ var Settings = []Setting{
 	{Name: "root-token-file", About: "`file` with an admin token that always works; the whole cluster then requires tokens", field: func(c *Config) any { return &c.RootTokenFile }},
 	{Name: "audit-log", About: "`file` for a JSON line about each change to a policy, override, token or member; - is stdout", field: func(c *Config) any { return &c.AuditLog }},
 	{Name: "allow-inline-limits", Bool: true, About: "allow takes that include their own limits instead of a policy's name", field: func(c *Config) any { return &c.AllowInlineLimits }},
+	{Name: "denials-size", About: "`size` of the record of denials on this node's disk, or off", field: func(c *Config) any { return &c.DenialsSize }},
+	{Name: "ui-key-length", About: "show only this `number` of characters of each key in the dashboard; 0 shows all", field: func(c *Config) any { return &c.UIKeyLength }},
 	{Name: "log-level", About: "log `level`: debug, info, warn or error", field: func(c *Config) any { return &c.LogLevel }},
 	{Name: "log-format", About: "log `format`: text or json", field: func(c *Config) any { return &c.LogFormat }},
 }

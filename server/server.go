@@ -3,11 +3,13 @@ package server
 import (
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -16,8 +18,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/certs"
+	"github.com/rlstore/rlstore/dashboard"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/raftnode"
@@ -50,6 +54,8 @@ type Server struct {
 	log      *slog.Logger
 	node     *raftnode.Node
 	limiter  *limiter.Limiter
+	traffic  *activity.Traffic
+	denials  *activity.Denials // nil if none are recorded
 	http     *http.Server
 	feed     *httpapi.Feed
 	listener net.Listener
@@ -153,12 +159,13 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 		AutoApprove: s.certs.Node() != nil && !cfg.TLSMigrate, // then only nodes with a certificate can connect
 		RequireAuth: rootToken != nil,
 		Version:     Version().Version, Listener: raftListener, Dial: dial, Logger: s.log,
-		OnForward: peers.forwarded,
-		OnTop:     peers.top,
-		OnApply:   s.catalog.applied,
-		OnFatal:   s.Abort,
-		Warnings:  s.warnings,
-		Problem:   s.certs.Problem,
+		OnForward:         peers.forwarded,
+		OnQuestion:        peers.answer,
+		CertificateExpiry: s.certs.Expiry,
+		OnApply:           s.catalog.applied,
+		OnFatal:           s.Abort,
+		Warnings:          s.warnings,
+		Problem:           s.certs.Problem,
 	}
 	if rootToken != nil {
 		nc.RootToken = hex.EncodeToString(rootToken[:4])
@@ -178,9 +185,14 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 
 	registry.MustRegister(buildInfo(), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), s.node.Metrics())
+	if size, _ := cfg.denialsSize(); size > 0 {
+		s.denials = activity.NewDenials(filepath.Join(cfg.DataDir, "denials"), int64(size))
+	}
+	metrics := limiter.NewMetrics(registry)
+	s.traffic = &metrics.Traffic
 	l := limiter.New(limiter.Config{
 		Catalog: catalog.Of{Node: s.node}, Log: shardLogs{s.node.Shards}, Replicas: shardLogs{s.node.Shards},
-		AllowInline: cfg.AllowInlineLimits, Logger: s.log, Metrics: limiter.NewMetrics(registry),
+		AllowInline: cfg.AllowInlineLimits, Logger: s.log, Metrics: metrics, Denials: s.denials,
 		Waiting: s.node.Shards.Waiting,
 	})
 	registry.MustRegister(l)
@@ -198,9 +210,9 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 		Tracer:      s.tracer,
 		Version:     Version(),
 		AllowInline: cfg.AllowInlineLimits, Logger: s.log,
-		Top: tops{s.node, l}.top,
+		Top: s.top, Traffic: s.allTraffic, Denials: s.allDenials,
 	})
-	s.http = httpapi.Server(handler, cfg.HTTPAddr, s.log)
+	s.http = httpapi.Server(dashboard.Add(handler, cfg.UIKeyLength), cfg.HTTPAddr, s.log)
 	return s, nil
 }
 
@@ -242,10 +254,14 @@ func (p *peerRequests) forwarded(ctx context.Context, shard uint32, batch []byte
 	}
 }
 
-func (p *peerRequests) top(by string) (any, error) {
+func (p *peerRequests) answer(ctx context.Context, request json.RawMessage) (any, error) {
+	var q question
+	if err := json.Unmarshal(request, &q); err != nil {
+		return nil, err
+	}
 	select {
 	case <-p.open:
-		return p.server.limiter.Top(by), nil
+		return p.server.answer(ctx, q)
 	default:
 		return nil, api.NewProblem(api.NoLeader, "the node is still starting")
 	}
@@ -274,17 +290,20 @@ func (s *Server) Run(ctx context.Context) error {
 	go func() { served <- s.http.Serve(s.listener) }()
 	s.log.Info("serving", "http", s.cfg.HTTPAdvertise, "raft", s.cfg.RaftAdvertise)
 
-	wctx, stopWatch := context.WithCancel(ctx)
-	watched := make(chan struct{})
-	go func() { defer close(watched); s.watchReady(wctx) }()
-	ectx, stopEvents := context.WithCancel(context.Background())
-	told := make(chan struct{})
-	go func() { defer close(told); s.watchEvents(ectx) }()
-	var reloading sync.WaitGroup
+	var background sync.WaitGroup
+	defer background.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	running, stopped := context.WithCancel(context.Background()) // includes the shutdown
+	defer stopped()
+	background.Go(func() { s.watchReady(ctx) })
+	background.Go(func() { s.watchEvents(running) })
 	if s.certs != nil {
-		reloading.Go(func() { s.certs.Run(ectx) })
+		background.Go(func() { s.certs.Run(running) })
 	}
-	defer func() { stopWatch(); <-watched; stopEvents(); <-told; reloading.Wait() }()
+	if s.denials != nil {
+		background.Go(func() { s.denials.Run(running, s.node.DiskLow, s.log) })
+	}
 
 	select {
 	case err := <-s.fatal:

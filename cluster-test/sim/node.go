@@ -76,7 +76,7 @@ func (n *node) start() error {
 		return err
 	}
 	p.srv, err = server.New(server.Config{
-		NodeID: n.id, DataDir: "/" + n.id, HTTPAddr: n.http(), RaftAddr: n.raft(),
+		NodeID: n.id, DataDir: "/" + n.id, HTTPAddr: n.http(), RaftAddr: n.raft(), DenialsSize: "off",
 		BootstrapExpect: n.expect, Join: n.join, Shards: n.w.shards, Insecure: true, // the network is simulated
 		Logger: slog.New(slog.NewTextHandler(n.w.log, nil)).With("on", n.id),
 	}, server.WithListeners(api, nodes), server.WithNode(func(c *raftnode.Config) {

@@ -97,7 +97,7 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 			newPolicyHistory(a), newPolicyRevert(a),
 			group("override", "Give keys their own limits",
 				newOverrideSet(a), newOverrideList(a), newOverrideRemove(a))))
-	section("See what is happening:", newClusterStatus(a), newTop(a), newWatch(a), newBench(a))
+	section("See what is happening:", newClusterStatus(a), newTop(a), newDenials(a), newWatch(a), newBench(a))
 	section("Manage a cluster:",
 		group("cluster", "Show and change nodes and leaders",
 			newClusterStatus(a), newClusterApprove(a), newClusterJoin(a), newClusterRemove(a), newClusterReplace(a),

@@ -175,8 +175,9 @@ func (a *app) welcome(o *devOptions, nodes []*server.Server) error {
 		Curl      string   `json:"curl"`
 		Take      string   `json:"take"`
 	}{urls, o.dataDir, curl, take}
-	fmt.Fprintf(a.err, "The cluster is ready at %s. Its data is in %s. Press Ctrl-C to stop it.\n\n"+
-		"Take a token in another terminal, then see what else there is:\n\n", strings.Join(urls, ", "), o.dataDir)
+	fmt.Fprintf(a.err, "The cluster is ready at %s. Its data is in %s. Press Ctrl-C to stop it.\n"+
+		"The dashboard is at %s/ui/.\n\n"+
+		"Take a token in another terminal, then see what else there is:\n\n", strings.Join(urls, ", "), o.dataDir, urls[0])
 	return a.print(answer, func(w io.Writer) {
 		fmt.Fprintf(w, "%s\n%s\n%s status%s\n%[3]s --help\n", curl, take, self(), endpoints)
 	})

@@ -3,12 +3,10 @@ package main
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"net/http"
 	"os"
@@ -16,38 +14,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/server/servertest"
 )
 
 var rewritePages = flag.Bool("rewrite-pages", false, "write the answers and the output of commands into the pages")
 
 // startNode starts a cluster of one node and waits until it serves.
 func startNode(t *testing.T) *server.Server {
-	s, err := server.New(server.Config{
-		NodeID: "n1", DataDir: t.TempDir(), HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0",
-		BootstrapExpect: 1, Shards: 1, AllowInlineLimits: true, Logger: slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(ctx) }()
-	t.Cleanup(func() {
-		stop()
-		if err := <-ended; err != nil {
-			t.Errorf("the node ended with %v", err)
-		}
-	})
-	select {
-	case <-s.Ready():
-	case <-time.After(time.Minute):
-		t.Fatal("the node was not ready in a minute")
-	}
-	return s
+	return servertest.Start(t, 1, server.Config{Shards: 1, AllowInlineLimits: true})[0]
 }
 
 // exchange is one example: a block with a request, and a block with its response.

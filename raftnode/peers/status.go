@@ -4,12 +4,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
 // Status is what a node tells the others about itself.
 type Status struct {
 	disk.Member
+	api.Machine
 	ClusterID string    `json:"cluster_id,omitempty"` // hex; empty until the node is in a cluster
 	Version   string    `json:"version"`
 	Clock     int64     `json:"clock"` // its wall clock, nanoseconds since 1970

@@ -1,0 +1,109 @@
+package activity
+
+import (
+	"iter"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+const (
+	minute = int64(time.Minute / api.TrafficStep) // in steps
+	hour   = 60 * minute
+	steps  = hour + minute + 1
+)
+
+// Traffic counts takes by policy. The zero value is ready for concurrent use.
+type Traffic struct {
+	mu       sync.Mutex
+	policies map[string]*ring
+}
+
+// ring has the counts of step n at n%steps.
+type ring [steps]struct{ step, takes, denied uint32 }
+
+func stepOf(t time.Time) int64 { return max(steps, t.UnixNano()/int64(api.TrafficStep)) }
+
+// sum returns the counts of n steps, up to last.
+func (r *ring) sum(last, n int64) (c api.Counts) {
+	for step := last - n + 1; step <= last; step++ {
+		if p := r[step%steps]; p.step == uint32(step) {
+			c.Add(api.Counts{Takes: uint64(p.takes), Denied: uint64(p.denied)})
+		}
+	}
+	return c
+}
+
+// Add counts takes of a policy, or of its anonymous part.
+func (t *Traffic) Add(now time.Time, policy string, c api.Counts) {
+	policy, _ = api.CutAnonymous(policy)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.policies[policy]
+	if r == nil {
+		if t.policies == nil {
+			t.policies = map[string]*ring{}
+		}
+		r = new(ring)
+		t.policies[strings.Clone(policy)] = r
+	}
+	step := stepOf(now)
+	p := &r[step%steps]
+	if p.step != uint32(step) {
+		p.step, p.takes, p.denied = uint32(step), 0, 0
+	}
+	p.takes += uint32(c.Takes)
+	p.denied += uint32(c.Denied)
+}
+
+// Forget removes a deleted policy.
+func (t *Traffic) Forget(policy string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.policies, policy)
+}
+
+// Read returns the traffic of the policies that match.
+func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffic {
+	t.mu.Lock()
+	policies := maps.Clone(t.policies)
+	t.mu.Unlock()
+	out := api.Traffic{End: now.UTC().Truncate(api.TrafficStep), Points: make([]api.Counts, hour), Policies: map[string]api.PolicyTraffic{}}
+	step := stepOf(now)
+	for name, shared := range policies {
+		if !match(name) {
+			continue
+		}
+		t.mu.Lock() // briefly, because takes need it
+		r := *shared
+		t.mu.Unlock()
+		out.Policies[name] = api.PolicyTraffic{Now: r.sum(step-1, minute), HourAgo: r.sum(step-1-hour, minute)}
+		for i := range hour {
+			out.Points[i].Add(r.sum(step-hour+i, 1))
+		}
+	}
+	return out
+}
+
+// MergeTraffic adds up the results of [Traffic.Read]. The points begin with the first take.
+func MergeTraffic(parts iter.Seq[api.Traffic]) api.Traffic {
+	out := api.Traffic{Points: make([]api.Counts, hour), Policies: map[string]api.PolicyTraffic{}}
+	for part := range parts {
+		out.End = part.End
+		for i := range min(len(part.Points), len(out.Points)) {
+			out.Points[i].Add(part.Points[i])
+		}
+		for name, p := range part.Policies {
+			p.Now.Add(out.Policies[name].Now)
+			p.HourAgo.Add(out.Policies[name].HourAgo)
+			out.Policies[name] = p
+		}
+	}
+	for len(out.Points) > 0 && out.Points[0].Takes == 0 {
+		out.Points = out.Points[1:]
+	}
+	return out
+}

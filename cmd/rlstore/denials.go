@@ -1,0 +1,88 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
+)
+
+func newDenials(a *app) *cobra.Command {
+	var q api.DenialQuery
+	var since, until string
+	cmd := &cobra.Command{
+		Use:   "denials",
+		Short: "Show which keys were denied, when and why",
+		Long: `Search the records of denials on all nodes. Repeated denials of a key become one row, and the columns
+from LEFT on describe the first of them. Times are in this machine's time zone.`,
+		SuggestFor: []string{"blocked", "denied"},
+		Example: `  rlstore denials --key user:42 --since 24h
+  rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
+		Args: between(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {
+				return err
+			}
+			if q.Limit < 1 || q.Limit > api.MaxDenials {
+				return usagef("invalid --limit %d; use 1 to %d", q.Limit, api.MaxDenials)
+			}
+			return runDenials(cmd, a, q)
+		},
+	}
+	cmd.Flags().StringVar(&q.Key, "key", "", "only this `key`")
+	cmd.Flags().StringVar(&q.Policy, "policy", "", "only this `policy`")
+	cmd.Flags().StringVar(&since, "since", "24h", "earliest `time`, or how long ago that is")
+	cmd.Flags().StringVar(&until, "until", "", "latest `time`, or how long ago that is (default: now)")
+	cmd.Flags().IntVarP(&q.Limit, "limit", "n", 100, "`number` of rows")
+	return cmd
+}
+
+func parseTime(flag, text string, t *time.Time) (err error) {
+	if text == "" {
+		return nil
+	}
+	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
+		*t = time.Now().Add(-ago)
+		return nil
+	}
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+		if *t, err = time.ParseInLocation(layout, text, time.Local); err == nil {
+			return nil
+		}
+	}
+	return usagef("invalid --%s %q; use a duration such as 72h, or a time such as '2026-12-24 14:00'", flag, text)
+}
+
+func runDenials(cmd *cobra.Command, a *app, q api.DenialQuery) error {
+	a.readOnly = true
+	c, err := a.connect(cmd.Context())
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	list, err := c.Denials(cmd.Context(), q)
+	if err != nil {
+		return err
+	}
+	return a.print(list, func(w io.Writer) {
+		row(w, "FIRST", "LAST", "COUNT", "POLICY", "KEY", "LIMIT", "LEFT", "COST", "SHARD", "ENTRY")
+		for _, d := range list.Denials {
+			if d.Shadowed {
+				d.Policy += " (shadow)"
+			}
+			row(w, d.First.Local().Format(time.DateTime), d.Last.Local().Format(time.DateTime), d.Count, d.Policy, d.Key,
+				d.LimitName, fmt.Sprintf("%d of %d", d.Remaining, d.Limit), d.Cost, d.Commit.Shard, d.Commit.Index)
+		}
+		if len(list.Denials) == q.Limit {
+			fmt.Fprintln(w, "\nThere may be more. Raise --limit, or narrow the search.")
+		}
+		for _, gap := range describe.Gaps(list) {
+			fmt.Fprintf(w, "\n%s\n", gap)
+		}
+	})
+}

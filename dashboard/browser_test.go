@@ -1,0 +1,119 @@
+package dashboard_test
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+)
+
+// browser drives a headless Chromium with the WebDriver protocol.
+type browser struct {
+	t       *testing.T
+	session string // its URL
+}
+
+type object = map[string]any
+
+// Keys for press.
+const tab, enter = "\uE004", "\uE007"
+
+func newBrowser(t *testing.T) *browser {
+	driver := exec.Command("chromedriver", "--port=0")
+	if driver.Err != nil {
+		t.Skip("this needs chromedriver (apt-get install chromium-driver)")
+	}
+	out, err := driver.StdoutPipe()
+	must(t, err)
+	must(t, driver.Start())
+	t.Cleanup(func() { driver.Process.Kill(); driver.Wait() })
+	port := 0
+	for lines := bufio.NewScanner(out); port == 0 && lines.Scan(); {
+		fmt.Sscanf(lines.Text(), "ChromeDriver was started successfully on port %d", &port)
+	}
+	args := strings.Fields("--headless --disable-gpu --disable-quic --no-first-run --disable-background-networking --disable-component-update --disable-sync --hide-scrollbars")
+	if os.Geteuid() == 0 {
+		args = append(args, "--no-sandbox")
+	}
+	b := &browser{t, fmt.Sprintf("http://127.0.0.1:%d/session", port)}
+	session := b.do("", object{"capabilities": object{"alwaysMatch": object{"goog:chromeOptions": object{"args": args}}}})
+	b.session += "/" + session.(object)["sessionId"].(string)
+	t.Cleanup(func() { b.try("DELETE", "", nil) })
+	return b
+}
+
+func (b *browser) try(method, command string, parameters object) (value any, ok bool) {
+	body, _ := json.Marshal(parameters)
+	req, _ := http.NewRequest(method, b.session+command, bytes.NewReader(bytes.TrimPrefix(body, []byte("null"))))
+	resp, err := http.DefaultClient.Do(req)
+	must(b.t, err)
+	defer resp.Body.Close()
+	var answer struct{ Value any }
+	must(b.t, json.NewDecoder(resp.Body).Decode(&answer))
+	return answer.Value, resp.StatusCode == http.StatusOK
+}
+
+func (b *browser) do(command string, parameters object) any {
+	b.t.Helper()
+	value, ok := b.try("POST", command, parameters)
+	if !ok {
+		b.t.Fatalf("%s %v: %v", command, parameters, value)
+	}
+	return value
+}
+
+func (b *browser) open(url string) { b.do("/url", object{"url": url}) }
+
+func (b *browser) devTools(command string, parameters object) any {
+	return b.do("/goog/cdp/execute", object{"cmd": command, "params": parameters})
+}
+
+func (b *browser) resize(width, height int) {
+	b.devTools("Emulation.setDeviceMetricsOverride", object{"width": width, "height": height, "deviceScaleFactor": 1.5, "mobile": false})
+}
+
+// press types on the keyboard.
+func (b *browser) press(keys string) {
+	var actions []object
+	for _, k := range keys {
+		actions = append(actions, object{"type": "keyDown", "value": string(k)}, object{"type": "keyUp", "value": string(k)})
+	}
+	b.do("/actions", object{"actions": []object{{"type": "key", "id": "keyboard", "actions": actions}}})
+}
+
+func (b *browser) eval(expression string) any {
+	value, _ := b.try("POST", "/execute/sync", object{"script": "return " + expression, "args": []any{}}) // fails between pages
+	return value
+}
+
+// await waits until the page has loaded and an expression is true.
+func (b *browser) await(expression string) {
+	b.t.Helper()
+	for end := time.Now().Add(time.Minute); b.eval("document.readyState == 'complete' && !!("+expression+")") != true; time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			b.t.Fatalf("%s is not true on this page:\n%v", expression, b.eval("document.body.innerText"))
+		}
+	}
+}
+
+func (b *browser) see(text string) {
+	b.t.Helper()
+	b.await(fmt.Sprintf("document.body.innerText.includes(%q)", text))
+}
+
+// tabTo presses Tab until an element has the focus.
+func (b *browser) tabTo(selector string) {
+	b.t.Helper()
+	for range 50 {
+		if b.press(tab); b.eval(fmt.Sprintf("document.activeElement.matches(%q)", selector)) == true {
+			return
+		}
+	}
+	b.t.Fatalf("the keyboard can't reach %s", selector)
+}

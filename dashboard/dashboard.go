@@ -1,0 +1,112 @@
+// Package dashboard serves the web pages at /ui/.
+//
+// The pages are clients of the HTTP API. They call its handler with the token from the visitor's cookie, so
+// they can show and change only what that token allows, and changes appear in the audit log.
+package dashboard
+
+import (
+	"bytes"
+	"embed"
+	"html/template"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+//go:embed static templates
+var files embed.FS
+
+// API is an httpapi.Handler.
+type API interface {
+	http.Handler
+	Reader(*http.Request) (*api.Token, error)
+}
+
+type dashboard struct {
+	api       API
+	templates *template.Template
+}
+
+const maxForm = 16 << 10 // bytes
+
+// Add returns a handler that serves the dashboard next to the API. If keyLength is not 0, pages show only
+// that many characters of a key.
+func Add(to API, keyLength int) http.Handler {
+	d := &dashboard{to, template.Must(template.New("").Funcs(functions(keyLength)).ParseFS(files, "templates/*"))}
+	routes := http.NewServeMux()
+	routes.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
+	routes.Handle("GET /ui/static/", http.StripPrefix("/ui", http.FileServerFS(files)))
+	routes.Handle("GET /ui/{$}", d.page("overview", overview))
+	routes.Handle("GET /ui/policies/{name...}", d.page("policy", policy))
+	routes.Handle("GET /ui/key", d.page("key", key))
+	routes.Handle("POST /ui/key", d.page("key", changeKey))
+	routes.Handle("GET /ui/denials", d.page("denials", denials))
+	routes.Handle("GET /ui/cluster", d.page("cluster", cluster))
+	routes.HandleFunc("/ui/login", d.login)
+	routes.HandleFunc("POST /ui/logout", logout)
+	pages := http.MaxBytesHandler(http.NewCrossOriginProtection().Handler(routes), maxForm)
+
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		path := r.URL.Path
+		if path != "/ui" && !strings.HasPrefix(path, "/ui/") && (path != "/" || !strings.Contains(r.Header.Get("Accept"), "text/html")) {
+			to.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Security-Policy", "default-src 'self'; frame-ancestors 'none'; base-uri 'none'")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("Referrer-Policy", "same-origin")
+		pages.ServeHTTP(w, r)
+	})
+}
+
+// redirect is what a page returns to send the browser to another one.
+type redirect string
+
+// page serves a template with the data from load.
+func (d *dashboard) page(name string, load func(*visit) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		v := &visit{Request: r, Page: name, api: d.api}
+		if c, err := r.Cookie(cookieName); err == nil {
+			v.secret, _ = url.QueryUnescape(c.Value)
+		}
+		err := v.identify()
+		if err == nil {
+			v.Data, err = load(v)
+		}
+		switch to, ok := v.Data.(redirect); {
+		case err != nil && api.AsProblem(err).Code == api.Unauthorized:
+			seeOther(w, r, "/ui/login?next="+url.QueryEscape(r.URL.RequestURI()))
+		case err != nil:
+			v.Page, v.Problem = "error", api.AsProblem(err)
+			d.render(w, v)
+		case ok:
+			seeOther(w, r, string(to))
+		default:
+			d.render(w, v)
+		}
+	}
+}
+
+func seeOther(w http.ResponseWriter, r *http.Request, to string) {
+	if r.Header.Get("HX-Request") != "" { // htmx would put the other page inside this one
+		w.Header().Set("HX-Redirect", to)
+		return
+	}
+	http.Redirect(w, r, to, http.StatusSeeOther)
+}
+
+func (d *dashboard) render(w http.ResponseWriter, v *visit) {
+	var page bytes.Buffer
+	if err := d.templates.ExecuteTemplate(&page, v.Page+".html", v); err != nil {
+		http.Error(w, "a bug in the dashboard: "+err.Error(), http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.Header().Set("Cache-Control", "no-store")
+	if v.Problem != nil {
+		w.WriteHeader(v.Problem.Status)
+	}
+	page.WriteTo(w) // fails only if the visitor has gone
+}

@@ -1,0 +1,89 @@
+package dashboard
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"html/template"
+	"strings"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
+)
+
+// functions returns what templates can call.
+func functions(keyLength int) template.FuncMap {
+	short := func(key string) string {
+		if r := []rune(key); keyLength > 0 && len(r) > keyLength {
+			return string(r[:keyLength]) + "…"
+		}
+		return key
+	}
+	return template.FuncMap{
+		"short": short, "number": number, "perSecond": perSecond, "share": share, "total": total,
+		"limit": limit, "period": period, "policyOf": policyOf, "capital": capital,
+		"millis": describe.Millis, "list": describe.And, "gaps": describe.Gaps,
+		"event": func(e api.Event) string { e.Override = short(e.Override); return describe.Event(e) },
+		"gib":   func(bytes uint64) string { return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30)) },
+		"day":   func(fromToday int) string { return time.Now().UTC().AddDate(0, 0, fromToday).Format(time.DateOnly) },
+		"time":  func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },
+		"parse": func(s string) (time.Time, error) { return time.Parse(time.RFC3339, s) },
+		"json":  func(v any) (string, error) { b, err := json.Marshal(v); return string(b), err },
+	}
+}
+
+func policyOf(name string) string { name, _ = api.CutAnonymous(name); return name }
+
+func capital(s string) string { return strings.ToUpper(s[:min(1, len(s))]) + s[min(1, len(s)):] }
+
+// number writes a whole number with commas.
+func number(n any) string {
+	s := fmt.Sprint(n)
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+func perSecond(perMinute uint64) string {
+	if perMinute >= 600 {
+		return number(perMinute / 60)
+	}
+	return fmt.Sprintf("%.2g", float64(perMinute)/60)
+}
+
+// share returns the percentage of denied takes.
+func share(c api.Counts) string {
+	if c.Takes == 0 {
+		return "–"
+	}
+	return fmt.Sprintf("%.1f%%", 100*float64(c.Denied)/float64(c.Takes))
+}
+
+// total returns the takes of the last minute.
+func total(t api.Traffic) (sum api.Counts) {
+	for _, p := range t.Policies {
+		sum.Add(p.Now)
+	}
+	return sum
+}
+
+var periods = map[string]string{"1s": "second", "1m": "minute", "1h": "hour", "24h": "day", "168h": "week"}
+
+func period(d api.Duration) string { return cmp.Or(periods[d.String()], d.String()) }
+
+// limit says what a limit allows.
+func limit(l api.Limit) string {
+	switch {
+	case l.Algorithm == "concurrency":
+		return number(l.Max) + " at a time"
+	case l.Algorithm == "fixed_window":
+		return number(l.Rate) + " per calendar " + period(l.Per)
+	case l.Algorithm == "sliding_window":
+		return number(l.Rate) + " in any " + period(l.Per)
+	case l.Burst != l.Rate:
+		return fmt.Sprintf("%s per %s, in bursts of up to %s", number(l.Rate), period(l.Per), number(l.Burst))
+	}
+	return number(l.Rate) + " per " + period(l.Per)
+}

@@ -1,0 +1,51 @@
+// The pages work without this script. It adds charts, the "/" shortcut, and care around refreshes.
+
+const step = 5; // seconds between points
+let chart;
+
+function draw() {
+  chart?.destroy();
+  chart = null;
+  const box = document.querySelector(".chart");
+  if (!box) return;
+  const points = JSON.parse(box.dataset.points);
+  const color = name => getComputedStyle(box).getPropertyValue(name);
+  const line = (label, name) => ({label, stroke: color(name), fill: color(name) + "1c", width: 2, points: {show: false}});
+  const axis = {stroke: color("--muted"), font: "12px " + color("font-family"), ticks: {show: false}};
+  const clock = t => new Date(t * 1000).toISOString().slice(11, 19);
+  const compact = new Intl.NumberFormat("en", {notation: "compact"});
+  chart = new uPlot({
+    width: box.clientWidth,
+    height: box.clientHeight,
+    cursor: {y: false, drag: {x: false}},
+    scales: {y: {range: (_, min, max) => [0, max * 1.15 || 1]}},
+    series: [{label: "UTC", value: (_, t) => t ? clock(t) : ""}, line("Takes/s", "--accent"), line("Denials/s", "--bad")],
+    axes: [
+      {...axis, size: 28, space: 110, grid: {show: false}, values: (_, times) => times.map(clock)},
+      {...axis, size: 44, grid: {stroke: color("--line"), width: 1}, values: (_, rates) => rates.map(compact.format)},
+    ],
+  }, [
+    points.map((_, i) => box.dataset.end - (points.length - 1 - i) * step),
+    points.map(p => p.takes / step),
+    points.map(p => p.denied / step),
+  ], box);
+}
+
+draw();
+addEventListener("htmx:afterSwap", draw);
+addEventListener("resize", draw);
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);
+
+// A refresh keeps the keyboard's place, and waits while text is selected.
+let focused;
+addEventListener("htmx:beforeRequest", e => (document.hidden || String(getSelection())) && e.preventDefault());
+addEventListener("htmx:beforeSwap", () => focused = document.querySelector("#live a:focus")?.href);
+addEventListener("htmx:afterSwap", () => [...document.links].find(a => a.href === focused)?.focus({preventScroll: true}));
+addEventListener("htmx:afterRequest", e => document.getElementById("stale").hidden = !!e.detail.successful);
+
+addEventListener("keydown", e => {
+  if (e.key === "/" && !e.target.matches("input")) {
+    e.preventDefault();
+    document.getElementById("search")?.focus();
+  }
+});

@@ -1,0 +1,90 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/access"
+	"github.com/rlstore/rlstore/activity"
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/limiter"
+)
+
+// question asks a node for something that only it knows. One of the first three fields is set.
+type question struct {
+	Top     string           `json:"top,omitempty"` // what to rank by
+	Denials *api.DenialQuery `json:"denials,omitempty"`
+	Traffic bool             `json:"traffic,omitempty"`
+
+	Policy     string   `json:"policy,omitempty"`
+	Namespaces []string `json:"namespaces,omitempty"` // of the caller's token
+}
+
+func (q *question) matches(policy string) bool {
+	return (q.Policy == "" || q.Policy == policy) && access.Sees(&api.Token{Namespaces: q.Namespaces}, policy)
+}
+
+func (s *Server) answer(ctx context.Context, q question) (any, error) {
+	switch {
+	case q.Top != "":
+		return s.limiter.Top(q.Top), nil
+	case q.Traffic:
+		return s.traffic.Read(time.Now(), q.matches), nil
+	case q.Denials != nil && s.denials != nil:
+		return s.denials.Search(ctx, *q.Denials, q.matches)
+	}
+	return nil, api.NewProblem(api.NotFound, "this node keeps no such records")
+}
+
+// askAll returns the answers of all nodes by their ids, and the nodes that gave none in time.
+func askAll[T any](ctx context.Context, s *Server, timeout time.Duration, q question) (parts map[string]T, missing []string) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	parts, missing = map[string]T{}, []string{}
+	var own sync.WaitGroup
+	own.Go(func() {
+		if answer, err := s.answer(ctx, q); err == nil {
+			parts[s.NodeID()] = answer.(T)
+		} else {
+			missing = append(missing, s.NodeID())
+		}
+	})
+	answers, silent := s.node.AskPeers(ctx, q)
+	own.Wait()
+	for id, answer := range answers {
+		var part T
+		if json.Unmarshal(answer, &part) == nil {
+			parts[id] = part
+		} else {
+			silent = append(silent, id)
+		}
+	}
+	return parts, append(missing, silent...)
+}
+
+func (s *Server) top(ctx context.Context, by string, n int, local bool) (api.Top, error) {
+	if local {
+		return limiter.MergeTop(by, n, map[string]limiter.TopPart{s.NodeID(): s.limiter.Top(by)}), nil
+	}
+	parts, missing := askAll[limiter.TopPart](ctx, s, time.Second, question{Top: by})
+	top := limiter.MergeTop(by, n, parts)
+	top.Missing = missing
+	return top, nil
+}
+
+func (s *Server) allTraffic(ctx context.Context, policy string, namespaces []string) api.Traffic {
+	parts, missing := askAll[api.Traffic](ctx, s, time.Second, question{Traffic: true, Policy: policy, Namespaces: namespaces})
+	traffic := activity.MergeTraffic(maps.Values(parts))
+	traffic.Missing = missing
+	return traffic
+}
+
+func (s *Server) allDenials(ctx context.Context, q api.DenialQuery, namespaces []string) api.DenialList {
+	parts, missing := askAll[api.DenialList](ctx, s, 3*time.Second, question{Denials: &q, Policy: q.Policy, Namespaces: namespaces})
+	list := activity.MergeDenials(q.Limit, maps.Values(parts))
+	list.Missing = missing
+	return list
+}
