@@ -19,19 +19,19 @@ import (
 )
 
 const (
-	// flushEvery is how much a crash can lose.
+	// flushEvery limits how much a crash can lose.
 	flushEvery = 10 * time.Second
-	// fileBytes is the size at which a new file begins.
+	// fileBytes is the size at which a new file is started.
 	fileBytes = 256 << 10
 
-	// These bound the work between two flushes to a few thousandths of a processor. Denials beyond them are
+	// These bound the work between two flushes to a few thousandths of a CPU. Any further denials are
 	// only counted. Small batches are exempt from maxOps, because their requests cost far more than a record.
 	maxRecords = 5_000
 	maxOps     = 200_000
 	smallBatch = 16
 )
 
-// Denials keeps denials in a directory. Each file has a JSON line per record, and a number as its name. A
+// Denials keeps denials in a directory. Each file is numbered and has one JSON line per record. A
 // record without a key counts the denials that were not recorded. Denials is safe for concurrent use.
 type Denials struct {
 	dir      string
@@ -57,8 +57,8 @@ func NewDenials(dir string, maxBytes int64) *Denials {
 	return &Denials{dir: dir, maxBytes: maxBytes, pending: map[subject]*api.Denial{}}
 }
 
-// Add records the denials of a batch with ops operations, of which count were denied. It keeps no memory of
-// theirs.
+// Add records the denials of a batch with ops operations, of which count were denied. It does not retain
+// references to the caller's memory.
 func (l *Denials) Add(now time.Time, ops int, count uint64, denials iter.Seq[*api.Denial]) {
 	now = now.UTC().Truncate(time.Millisecond)
 	l.mu.Lock()
@@ -129,7 +129,7 @@ func (l *Denials) list() (files []file) {
 	return files
 }
 
-// flush appends the pending records to the newest file, after it has deleted old files to make room.
+// flush deletes old files to make room, then appends the pending records to the newest file.
 func (l *Denials) flush() error {
 	l.files.Lock()
 	defer l.files.Unlock()

@@ -1,3 +1,3 @@
-// Package activity remembers what a node has told its callers: the denials in files, and the number of takes
-// of the last hour in memory. None of it is replicated, so a query asks all nodes and merges their answers.
+// Package activity records what a node has told its callers. It keeps denials in files and the last hour's
+// take counts in memory. None of it is replicated, so a query asks all nodes and merges their answers.
 package activity

@@ -49,10 +49,10 @@ func (l *Denials) Search(ctx context.Context, q api.DenialQuery, match func(poli
 	return MergeDenials(q.Limit, slices.Values([]api.DenialList{out})), ctx.Err()
 }
 
-// scan passes on the records of a file that may match q, and skips damaged lines. It returns the time of the
+// scan yields the records in a file that may match q, and skips damaged lines. It returns the time of the
 // first record.
 func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (begins time.Time) {
-	// Looking for text is a hundred times faster than decoding.
+	// A text search is a hundred times faster than decoding.
 	wanted, _ := json.Marshal(cmp.Or(q.Key, q.Policy))
 	wanted = wanted[:len(wanted)-1]
 	for line := range bytes.Lines(text) {
@@ -71,7 +71,7 @@ func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (begins ti
 	return begins
 }
 
-// join turns records of the same subject into one if at most a minute lies between them.
+// join merges records with the same subject if they are at most a minute apart.
 func join(records []api.Denial) []api.Denial {
 	slices.SortFunc(records, func(a, b api.Denial) int { return a.First.Compare(b.First) })
 	joined, latest := []api.Denial{}, map[subject]int{}
@@ -89,7 +89,7 @@ func join(records []api.Denial) []api.Denial {
 	return joined
 }
 
-// MergeDenials returns the newest records of several nodes.
+// MergeDenials returns the newest records from several nodes.
 func MergeDenials(limit int, parts iter.Seq[api.DenialList]) (out api.DenialList) {
 	for part := range parts {
 		out.Denials = append(out.Denials, part.Denials...)

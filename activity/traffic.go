@@ -22,7 +22,7 @@ type Traffic struct {
 	policies map[string]*ring
 }
 
-// ring has the counts of step n at n%steps.
+// ring stores the counts for step n at index n%steps.
 type ring [steps]struct{ step, takes, denied uint32 }
 
 func stepOf(t time.Time) int64 { return max(steps, t.UnixNano()/int64(api.TrafficStep)) }

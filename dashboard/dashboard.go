@@ -31,7 +31,7 @@ type dashboard struct {
 
 const maxForm = 16 << 10 // bytes
 
-// Add returns a handler that serves the dashboard next to the API. If keyLength is not 0, pages show only
+// Add returns a handler that serves the dashboard alongside the API. If keyLength is not 0, pages show only
 // that many characters of a key.
 func Add(to API, keyLength int) http.Handler {
 	d := &dashboard{to, template.Must(template.New("").Funcs(functions(keyLength)).ParseFS(files, "templates/*"))}
@@ -61,7 +61,7 @@ func Add(to API, keyLength int) http.Handler {
 	})
 }
 
-// redirect is what a page returns to send the browser to another one.
+// redirect is what a page returns to send the browser to another page.
 type redirect string
 
 // page serves a template with the data from load.
@@ -108,5 +108,5 @@ func (d *dashboard) render(w http.ResponseWriter, v *visit) {
 	if v.Problem != nil {
 		w.WriteHeader(v.Problem.Status)
 	}
-	page.WriteTo(w) // fails only if the visitor has gone
+	page.WriteTo(w) // fails only if the visitor has disconnected
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/describe"
 )
 
-// functions returns what templates can call.
+// functions returns the functions that templates can call.
 func functions(keyLength int) template.FuncMap {
 	short := func(key string) string {
 		if r := []rune(key); keyLength > 0 && len(r) > keyLength {
@@ -37,7 +37,7 @@ func policyOf(name string) string { name, _ = api.CutAnonymous(name); return nam
 
 func capital(s string) string { return strings.ToUpper(s[:min(1, len(s))]) + s[min(1, len(s)):] }
 
-// number writes a whole number with commas.
+// number formats an integer with commas.
 func number(n any) string {
 	s := fmt.Sprint(n)
 	for i := len(s) - 3; i > 0; i -= 3 {
@@ -61,7 +61,7 @@ func share(c api.Counts) string {
 	return fmt.Sprintf("%.1f%%", 100*float64(c.Denied)/float64(c.Takes))
 }
 
-// total returns the takes of the last minute.
+// total returns the number of takes in the last minute.
 func total(t api.Traffic) (sum api.Counts) {
 	for _, p := range t.Policies {
 		sum.Add(p.Now)

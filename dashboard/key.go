@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// maxPolicies is in how many policies a page looks for a key. Each costs a peek.
+// maxPolicies limits how many policies a page searches for a key. Each costs a peek.
 const maxPolicies = 200
 
 // bucket is the state of a key in one policy.
@@ -24,7 +24,7 @@ type bucket struct {
 	Anonymous bool
 	Rules     []api.Limit // the key's limits, without a pool's
 	Problem   *api.Problem
-	RequestID string // so that a form that is sent twice refunds once
+	RequestID string // so that submitting a form twice refunds only once
 }
 
 func (b *bucket) explain(v *visit, key string) {
@@ -87,7 +87,7 @@ func key(v *visit) (any, error) {
 	return p, err
 }
 
-// changeKey carries out one of the forms of a key's page.
+// changeKey handles a form submitted from a key's page.
 func changeKey(v *visit) (any, error) {
 	name, k, anonymous := v.FormValue("policy"), v.FormValue("key"), v.FormValue("anonymous") == "true"
 	var err error
@@ -116,7 +116,7 @@ func (v *visit) number(field string) int64 {
 	return n
 }
 
-// override gives a key the limits that its form has shown, with the numbers that the visitor has entered.
+// override gives a key the limits shown in its form, with the numbers the visitor entered.
 func override(v *visit, policy, key string) error {
 	if _, pattern := api.CutPattern(key); pattern {
 		return api.NewProblem(api.InvalidRequest, "an override for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")

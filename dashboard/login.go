@@ -8,13 +8,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// The cookie holds the token itself. So nodes need no sessions, and revoking the token ends the login.
+// The cookie holds the token itself, so nodes need no sessions, and revoking the token ends the login.
 const cookieName = "rlstore_token"
 
 func cookie(r *http.Request, secret string) *http.Cookie {
 	return &http.Cookie{
 		Name: cookieName, Value: url.QueryEscape(secret), Path: "/ui/", HttpOnly: true, SameSite: http.SameSiteLaxMode,
-		Secure: r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https://"), // a proxy may end TLS
+		Secure: r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https://"), // a proxy may terminate TLS
 	}
 }
 

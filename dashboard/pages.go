@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/describe"
 )
 
-// rows is the length of lists that can be very long.
+// rows is the maximum number of rows shown in a long list.
 const rows = 10
 
 func overview(v *visit) (any, error) {
@@ -29,7 +29,7 @@ func overview(v *visit) (any, error) {
 	if v.SeesCluster() {
 		p.Health = describe.Judge(&c)
 	}
-	// Without a majority, there is no list. That is when the health matters most.
+	// Without a majority, there is no list. That is when cluster health matters most.
 	if err := v.get("/v1/policies", &p.PolicyList); err != nil && (p.Health == nil || p.Health.Healthy) {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func denials(v *visit) (any, error) {
 	return list, err
 }
 
-// node is a row of the cluster's page.
+// node is a row on the cluster page.
 type node struct {
 	api.ClusterNode
 	Leads []string

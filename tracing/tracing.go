@@ -1,7 +1,7 @@
 // Package tracing records OpenTelemetry spans for work that several traces share.
 //
 // A client sends the takes of many callers in one batch, but each caller wants a complete trace. So each
-// step of a batch gets one span per trace. If nobody traces a request, nothing here allocates.
+// step of a batch gets one span per trace. If a request is not traced, nothing here allocates.
 package tracing
 
 import (
@@ -17,7 +17,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Spans is one step of a request, in each of its traces.
+// Spans represents one step of a request, with one span per trace.
 type Spans []trace.Span
 
 type spansKey struct{}
@@ -59,7 +59,7 @@ func (s Spans) Start(name string) (children Spans) {
 	return children
 }
 
-// End ends the spans. If err is not nil, they have failed.
+// End ends the spans. If err is not nil, it marks them as failed.
 func (s Spans) End(err error, attributes ...attribute.KeyValue) {
 	for _, span := range s {
 		span.SetAttributes(attributes...)

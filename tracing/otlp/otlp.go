@@ -1,4 +1,4 @@
-// Package otlp sends spans to a collector, as the standard OTEL_* variables say.
+// Package otlp sends spans to a collector, as configured by the standard OTEL_* variables.
 package otlp
 
 import (

@@ -3,7 +3,7 @@ image:
   tag: ""             # default: the chart's appVersion
   pullSecrets: []
 
-replicas: 3 # three survive the loss of one, and five of two
+replicas: 3 # three nodes can survive losing one; five can survive losing two
 shards: 3   # only for a new cluster
 
 # A secret with the key "token": a random admin token of at least 32 characters.
@@ -38,8 +38,8 @@ clusterDomain: cluster.local
 env: [] # more RLSTORE_* or OTEL_* variables
 
 service:
-  # While the majority is lost, no pod is ready. Set this if callers should still reach the pods, so that
-  # these can apply on_unavailable: open or local.
+  # Without a majority, no pod is ready. Set this if callers should still reach the pods, so that
+  # the pods can apply on_unavailable: open or local.
   publishNotReadyAddresses: false
 
 networkPolicy:
@@ -49,4 +49,4 @@ networkPolicy:
 serviceMonitor:
   enabled: false
   labels: {}
-  tokenSecret: rlstore-metrics # a secret with the key "token": a token with the role metrics
+  tokenSecret: rlstore-metrics # a secret with the key "token": a token with the metrics role
