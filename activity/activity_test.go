@@ -56,7 +56,7 @@ func TestRepeatedDenialsAreOneRecordEvenAfterACrash(t *testing.T) {
 }
 
 func TestAFloodStaysWithinTheSizeAndSaysWhatIsMissing(t *testing.T) {
-	l := NewDenials(t.TempDir(), 4<<20)
+	l := NewDenials(t.TempDir(), 2<<20)
 	for round := range 10 {
 		for key := range maxRecords + 7 {
 			l.deny(time.Duration(round)*time.Hour, fmt.Sprint(key))

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fair"
 )
 
 const (
@@ -24,10 +25,10 @@ const (
 	// fileBytes is the size at which a new file is started.
 	fileBytes = 256 << 10
 
-	// These bound the work between two flushes to a few thousandths of a CPU. Any further denials are
-	// only counted. Small batches are exempt from maxOps, because their requests cost far more than a record.
-	maxRecords = 5_000
-	maxOps     = 200_000
+	// These bound the work between two flushes. Any further denials are only counted.
+	// Small batches are exempt from maxOps, because their requests cost far more than a record.
+	maxRecords = 2_000 // of one policy
+	maxOps     = 50_000
 	smallBatch = 16
 )
 
@@ -41,7 +42,8 @@ type Denials struct {
 
 	mu      sync.Mutex // guards the rest
 	pending map[subject]*api.Denial
-	ops     int // looked at since the last flush
+	shares  fair.Share // of pending, by policy
+	ops     int        // looked at since the last flush
 }
 
 // subject is what repeated denials have in common.
@@ -54,7 +56,7 @@ func subjectOf(d *api.Denial) subject { return subject{d.Policy, d.Key, d.LimitN
 
 // NewDenials returns a record that uses at most maxBytes in dir. Call Run to write it.
 func NewDenials(dir string, maxBytes int64) *Denials {
-	return &Denials{dir: dir, maxBytes: maxBytes, pending: map[subject]*api.Denial{}}
+	return &Denials{dir: dir, maxBytes: maxBytes, pending: map[subject]*api.Denial{}, shares: fair.Share{Total: 2 * maxRecords}}
 }
 
 // Add records the denials of a batch with ops operations, of which count were denied. It does not retain
@@ -79,9 +81,11 @@ func (l *Denials) Add(now time.Time, ops int, count uint64, denials iter.Seq[*ap
 func (l *Denials) add(now time.Time, d *api.Denial, count uint64) bool {
 	r := l.pending[subjectOf(d)]
 	if r == nil {
-		if len(l.pending) >= maxRecords && d.Key != "" {
+		policy := api.Hash(d.Policy)
+		if d.Key != "" && !l.shares.Fits(policy, 1) {
 			return false
 		}
+		l.shares.Add(policy, 1)
 		r = new(*d)
 		r.First, r.Policy, r.Key, r.LimitName = now, strings.Clone(d.Policy), strings.Clone(d.Key), strings.Clone(d.LimitName)
 		l.pending[subjectOf(r)] = r
@@ -135,7 +139,7 @@ func (l *Denials) flush() error {
 	defer l.files.Unlock()
 	l.mu.Lock()
 	records := l.pending
-	l.pending, l.ops = map[subject]*api.Denial{}, 0
+	l.pending, l.shares, l.ops = map[subject]*api.Denial{}, fair.Share{Total: l.shares.Total}, 0
 	l.mu.Unlock()
 	if len(records) == 0 {
 		return nil

@@ -154,7 +154,7 @@ func TestVisitorsSeeAndChangeOnlyWhatTheirTokenAllows(t *testing.T) {
 	if w.login("wrong") != "" || w.login(w.token(api.RoleTake)) != "" {
 		t.Error("a token that can't read got a cookie")
 	}
-	resp, _ := w.send("POST /ui/login", "next=//example.com&token="+url.QueryEscape(root), "Origin", "https://proxy", "Sec-Fetch-Site", "same-origin")
+	resp, _ := w.send("POST /ui/login", "next=/ui/%2523/../../%2509/example.com&token="+url.QueryEscape(root), "Origin", "https://proxy", "Sec-Fetch-Site", "same-origin")
 	if h := resp.Header; !strings.HasSuffix(h.Get("Set-Cookie"), "; Path=/ui/; HttpOnly; Secure; SameSite=Lax") || h.Get("Location") != "/ui/" ||
 		h.Get("Content-Security-Policy") != "default-src 'self'; frame-ancestors 'none'; base-uri 'none'" {
 		t.Errorf("a login got the headers %v", h)

@@ -71,6 +71,7 @@ func key(v *visit) (any, error) {
 		}
 	}
 	var calls errgroup.Group
+	calls.SetLimit(16)
 	for _, b := range all {
 		calls.Go(func() error { b.explain(v, p.Key); return nil })
 	}
@@ -121,12 +122,13 @@ func override(v *visit, policy, key string) error {
 	if _, pattern := api.CutPattern(key); pattern {
 		return api.NewProblem(api.InvalidRequest, "an override for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
 	}
-	day, err := time.Parse(time.DateOnly, v.FormValue("expires"))
-	ttl := time.Until(day.AddDate(0, 0, 1)).Round(time.Second)
-	if err != nil || ttl <= 0 {
-		return api.NewProblem(api.InvalidRequest, "the last day of the override must be today or later")
+	o := api.Override{Key: key, Reason: v.FormValue("reason")}
+	if expires := v.FormValue("expires"); expires != "" {
+		day, err := time.Parse(time.DateOnly, expires)
+		if o.TTL = api.Duration(time.Until(day.AddDate(0, 0, 1)).Round(time.Second)); err != nil || o.TTL <= 0 {
+			return api.NewProblem(api.InvalidRequest, "the last day of the override must be today or later")
+		}
 	}
-	o := api.Override{Key: key, Reason: v.FormValue("reason"), TTL: api.Duration(ttl)}
 	if err := json.Unmarshal([]byte(v.FormValue("limits")), &o.Limits); err != nil {
 		return api.NewProblem(api.InvalidRequest, "the form has no limits; reload the page")
 	}
@@ -134,6 +136,6 @@ func override(v *visit, policy, key string) error {
 		l := &o.Limits[i]
 		l.Rate, l.Burst, l.Max = v.number("rate."+l.Name), v.number("burst."+l.Name), v.number("max."+l.Name)
 	}
-	_, err = v.send(http.MethodPut, "/v1/policies/"+policy+"/overrides", o)
+	_, err := v.send(http.MethodPut, "/v1/policies/"+policy+"/overrides", o)
 	return err
 }

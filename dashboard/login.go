@@ -3,6 +3,7 @@ package dashboard
 import (
 	"net/http"
 	"net/url"
+	"path"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -29,12 +30,12 @@ func (d *dashboard) login(w http.ResponseWriter, r *http.Request) {
 		d.render(w, v)
 		return
 	}
-	next := r.FormValue("next")
-	if !strings.HasPrefix(next, "/ui/") || strings.Contains(next, `\`) {
-		next = "/ui/"
+	next := url.URL{Path: "/ui/"} // built from parts, so that it can't lead to another site
+	if u, err := url.Parse(r.FormValue("next")); err == nil && strings.HasPrefix(path.Clean(u.Path), "/ui/") {
+		next.Path, next.RawQuery = path.Clean(u.Path), u.RawQuery
 	}
 	http.SetCookie(w, cookie(r, v.secret))
-	seeOther(w, r, next)
+	seeOther(w, r, next.String())
 }
 
 func logout(w http.ResponseWriter, r *http.Request) {

@@ -3,8 +3,7 @@
 package fair
 
 // Share counts how much of a resource each caller holds. A caller may hold at most as much as is still
-// free. So a single caller can have half of everything, and there is always something left for a new
-// one.
+// free. So a single caller can have half of everything, and n greedy callers leave at least 1/2ⁿ for the others.
 //
 // A Share is not safe for concurrent use. Its results depend only on earlier calls, so state machines
 // can use it.

@@ -34,6 +34,9 @@ func Serve(ctx context.Context, provider trace.TracerProvider, name, parents str
 	var spans Spans
 	for parent := range strings.SplitSeq(parents, ",") {
 		remote := propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": parent})
+		if len(spans) > 0 && !trace.SpanContextFromContext(remote).IsValid() {
+			break
+		}
 		_, span := provider.Tracer("rlstore").Start(remote, name, trace.WithSpanKind(trace.SpanKindServer))
 		if spans = append(spans, span); len(spans) == api.MaxTraces {
 			break

@@ -28,6 +28,9 @@ from LEFT on describe the first of them. Times are in this machine's time zone.`
 			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {
 				return err
 			}
+			if until != "" && q.Until.Before(q.Since) {
+				return usagef("--until %s is earlier than --since %s", until, since)
+			}
 			if q.Limit < 1 || q.Limit > api.MaxDenials {
 				return usagef("invalid --limit %d; use 1 to %d", q.Limit, api.MaxDenials)
 			}
@@ -77,6 +80,9 @@ func runDenials(cmd *cobra.Command, a *app, q api.DenialQuery) error {
 			}
 			row(w, d.First.Local().Format(time.DateTime), d.Last.Local().Format(time.DateTime), d.Count, d.Policy, d.Key,
 				d.LimitName, fmt.Sprintf("%d of %d", d.Remaining, d.Limit), d.Cost, d.Commit.Shard, d.Commit.Index)
+		}
+		if len(list.Denials) == 0 && q.Key+q.Policy != "" {
+			fmt.Fprintln(w, "\nNothing was found. Keys and policies must match exactly.")
 		}
 		if len(list.Denials) == q.Limit {
 			fmt.Fprintln(w, "\nThere may be more. Raise --limit, or narrow the search.")
