@@ -1020,6 +1020,7 @@ components:
         cost: {$ref: "#/components/schemas/Cost"}
         request_id: {$ref: "#/components/schemas/RequestID"}
         max_wait_ms: {type: integer, minimum: 0, maximum: 86400000, description: "also allow the take if its tokens will be there within this time"}
+        overdraw: {type: boolean, description: "charge the take even if it is denied"}
     BatchRequest:
       description: "Takes"
       type: object

@@ -24,7 +24,7 @@ import (
 //	                    4 reserve, 5 commit, 6 cancel, 7 acquire, 8 renew,
 //	                    9 release, 10 lease, 11 sync
 //	                    bit 4: there is a request id; bit 5: a take with a
-//	                    maximum wait; bit 6: a peek with a cost; other bits are 0
+//	                    maximum wait; bit 6: a peek with a cost; bit 7: a take that overdraws
 //	           uvarint  index of the policy, except kinds 5, 6, 8 and 9
 //	           uvarint  cost, for kinds 0, 2, 4, 5, 7, 10 and 11, and with bit 6,
 //	                    where it is not 0; for kind 10 the most tokens wanted,
@@ -49,6 +49,7 @@ const (
 	opRequestID = 1 << 4
 	opMaxWait   = 1 << 5
 	opPeekCost  = 1 << 6
+	opOverdraw  = 1 << 7
 )
 
 // Kind is what an operation does.
@@ -100,6 +101,7 @@ func (k Kind) Charges() bool { return k == Take || k == Refund || k == Sync || k
 // Op is one operation of a batch.
 type Op struct {
 	Kind      Kind
+	Overdraw  bool   // for a Take: charge it even if it is denied
 	Policy    int    // index into Batch.Policies; 0 if OnHold
 	Cost      int64  // 1 to MaxCost, for Settle and Sync from 0; for a Peek, the cost of the take it asks about (0 means 1)
 	Key       string // "" if OnHold
@@ -194,6 +196,9 @@ func AppendOp(dst []byte, op Op) []byte {
 	if peekCost {
 		head |= opPeekCost
 	}
+	if op.Overdraw {
+		head |= opOverdraw
+	}
 	dst = append(dst, head)
 	if !onHold {
 		dst = binary.AppendUvarint(dst, uint64(op.Policy))
@@ -227,9 +232,8 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	}
 	head := b[0]
 	b = b[1:]
-	op.Kind = Kind(head & 0x0f)
-	if head&^(0x0f|opRequestID|opMaxWait|opPeekCost) != 0 || op.Kind > Sync || head&opMaxWait != 0 && op.Kind != Take ||
-		head&opPeekCost != 0 && op.Kind != Peek {
+	op.Kind, op.Overdraw = Kind(head&0x0f), head&opOverdraw != 0
+	if op.Kind > Sync || head&(opMaxWait|opOverdraw) != 0 && op.Kind != Take || head&opPeekCost != 0 && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
 	if op.Kind.OnHold() {
@@ -307,6 +311,9 @@ func (op *Op) Check() error {
 		if err := CheckCost(op.Cost); err != nil {
 			return err
 		}
+	}
+	if op.Overdraw && (op.Kind != Take || op.MaxWait != 0) {
+		return NewProblem(InvalidRequest, "overdraw is only for takes that don't wait")
 	}
 	if op.MaxWait != 0 {
 		if err := CheckMaxWait(op.MaxWait); err != nil {

@@ -127,6 +127,7 @@ type TakeRequest struct {
 	Cost      *int64  `json:"cost,omitempty"`      // nil means 1
 	RequestID string  `json:"request_id,omitempty"`
 	MaxWaitMS int64   `json:"max_wait_ms,omitempty"`
+	Overdraw  bool    `json:"overdraw,omitempty"` // charge the take even if it is denied
 }
 
 // BatchRequest is the body of POST /v1/take/batch.

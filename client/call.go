@@ -53,7 +53,9 @@ func (it *item) check() error {
 }
 
 // plain reports whether a take has no options except [MaxWait].
-func (it *item) plain() bool { return it.RequestID == "" && !it.inline && !it.both && !it.noHold }
+func (it *item) plain() bool {
+	return it.RequestID == "" && !it.Overdraw && !it.inline && !it.both && !it.noHold
+}
 
 // size returns an upper bound of the item's size in a batch, without the name of its policy.
 func (it *item) size() int {

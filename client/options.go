@@ -92,6 +92,10 @@ func MaxWait(d time.Duration) TakeOption {
 	return func(it *item) { it.MaxWait = wholeMillis(d) }
 }
 
+// Overdraw charges a take even if it is denied, for example because the work has already been done. The
+// bucket may go below zero, by at most its burst. The store decides such takes, whatever the policy's mode.
+func Overdraw() TakeOption { return func(it *item) { it.Overdraw = true } }
+
 // wholeMillis returns d in milliseconds, rounded down.
 func wholeMillis(d time.Duration) int64 { return max(0, int64(d/time.Millisecond)) }
 

@@ -16,6 +16,7 @@ type Request struct {
 	MaxWait   time.Duration // see [MaxWait]
 	Limits    []api.Limit   // inline limits instead of Policy; see [Inline]
 	Anonymous bool          // see [Anonymous]
+	Overdraw  bool          // see [Overdraw]
 }
 
 // State describes a bucket. If a policy has several limits, the fields from LimitName to Window
@@ -59,7 +60,7 @@ type LimitState struct {
 
 // Decision is the result of a take.
 type Decision struct {
-	Allowed bool // if false, nothing was charged
+	Allowed bool // if false, nothing was charged, except with [Overdraw]
 	State
 	Cost      int64         // tokens requested, and charged if allowed: 1
 	Wait      time.Duration // wait this long before you use the tokens; 0 without [MaxWait]

@@ -181,6 +181,10 @@ func (b *bucket) take(op *api.Op, res *api.Result) (changed bool, e opError) {
 		return false, opError{}
 	case b.set.concurrency:
 		return false, permitRequired(b.set)
+	case op.Overdraw && !b.passes(op.Cost):
+		b.overdraw(op.Cost)
+		b.refuse(res, min(op.Cost, b.set.minBurst), 0)
+		return true, opError{}
 	case op.Cost > b.set.minBurst && !b.set.shadow:
 		return false, exceeds(op.Cost, b.set.minBurst, b.set)
 	case op.Cost > b.set.minBurst: // no wait would help, so res has none
@@ -197,11 +201,29 @@ func (b *bucket) take(op *api.Op, res *api.Result) (changed bool, e opError) {
 		b.describe(res, 0)
 		return true, opError{}
 	}
+	b.refuse(res, op.Cost, op.MaxWait)
+	return false, opError{}
+}
+
+// refuse denies a take. In shadow mode, it only marks it.
+func (b *bucket) refuse(res *api.Result, cost, maxWait int64) {
 	if res.Shadowed = b.set.shadow; !res.Shadowed {
 		res.Status = api.StatusDenied
 	}
-	b.deny(res, op.Cost, op.MaxWait)
-	return false, opError{}
+	b.deny(res, cost, maxWait)
+}
+
+// overdraw charges a denied take to each limit, up to a debt of one burst. A fixed window stops at zero, so
+// that the next one starts full.
+func (b *bucket) overdraw(cost int64) {
+	for i := range b.set.limits {
+		l, v := &b.set.limits[i], &b.lim[i]
+		most := l.credit(*v, b.at.now)
+		if l.algorithm == api.FixedWindow {
+			most = max(0, v.tokens)
+		}
+		l.charge(v, b.at, min(cost, most), 0)
+	}
 }
 
 // peek describes the bucket in res, for a take of op.Cost.

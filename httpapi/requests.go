@@ -25,6 +25,7 @@ type refundRequest struct {
 type takeRequest struct {
 	refundRequest
 	MaxWaitMS int64 `json:"max_wait_ms"`
+	Overdraw  bool  `json:"overdraw"`
 }
 
 type batchRequest struct {
@@ -69,7 +70,7 @@ func (b *batch) add(kind api.Kind, t *takeRequest) error {
 	if err := api.CheckMaxWait(t.MaxWaitMS); err != nil {
 		return err
 	}
-	op := api.Op{Kind: kind, Key: *t.Key, MaxWait: t.MaxWaitMS}
+	op := api.Op{Kind: kind, Key: *t.Key, MaxWait: t.MaxWaitMS, Overdraw: t.Overdraw}
 	if kind == api.Take || kind == api.Refund || kind.MakesHold() {
 		op.Cost = 1
 	}

@@ -73,6 +73,7 @@ type logOp struct {
 	set       *numbers
 	cost      int64
 	maxWait   int64 // milliseconds that a take may wait
+	overdraw  bool
 	key       string
 	requestID string
 	caller    uint64   // each has its own request ids
@@ -283,7 +284,7 @@ func decodeGroup(c *cutter, table []*numbers) (g logGroup, err error) {
 func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
 	head := c.fixed(1)
 	kind := head & 0x0f
-	if head&0x80 != 0 || kind >= uint64(len(kinds)) || head&0x40 != 0 && kinds[kind] != peek || head&0x20 != 0 && kinds[kind] != take {
+	if kind >= uint64(len(kinds)) || head&0x40 != 0 && kinds[kind] != peek || head&0xa0 != 0 && kinds[kind] != take {
 		return op, fmt.Errorf("its first byte is %#x", head)
 	}
 	if op.kind = kinds[kind]; op.acts() {
@@ -293,7 +294,7 @@ func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
 	if at >= uint64(len(sets)) {
 		return op, fmt.Errorf("it names policy %d of %d", at, len(sets))
 	}
-	op.set = sets[at]
+	op.set, op.overdraw = sets[at], head&0x80 != 0
 	if op.kind != peek && op.kind != reset || head&0x40 != 0 {
 		op.cost = c.positive()
 	}

@@ -36,6 +36,7 @@ type Op struct {
 	Cost      int64  `json:"cost,omitempty"` // for a lease, how many tokens the caller wants
 	RequestID string `json:"request_id,omitempty"`
 	MaxWaitMS int64  `json:"max_wait_ms,omitempty"` // of a take
+	Overdraw  bool   `json:"overdraw,omitempty"`
 	// Hold is the 16-byte id of the hold. It is nil if the store chose it; then the answer has it.
 	Hold           []byte `json:"hold,omitempty"`
 	Need           int64  `json:"need,omitempty"`             // of a lease: the minimum number of tokens

@@ -107,6 +107,9 @@ func (c *checker) linearSet(policy string, ops []int, edited bool) (set *numbers
 	unknown := int64(0) // tokens that may have moved unseen
 	for _, at := range ops {
 		op := &c.h.Ops[at]
+		if op.Overdraw { // the replay checks debts
+			return nil
+		}
 		if op.Outcome == Unknown {
 			unknown += op.cost()
 			if edited {

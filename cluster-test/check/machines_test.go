@@ -551,7 +551,7 @@ func forgetAll(t testing.TB, entry []byte) []byte {
 		g.atomic = false
 		anonymous(g)
 		for i := range g.ops {
-			g.ops[i].kind, g.ops[i].maxWait = reset, 0
+			g.ops[i].kind, g.ops[i].maxWait, g.ops[i].overdraw = reset, 0, false
 		}
 	})
 }
@@ -632,7 +632,7 @@ func rebuild(t testing.TB, entry []byte, f func(g *logGroup)) []byte {
 		b := api.Batch{Atomic: g.atomic, Session: api.Session{ID: g.session, Seq: g.seq, Acked: g.acked}}
 		var sets []*policy.Set
 		for _, op := range g.ops {
-			o := api.Op{Kind: api.Kind(slices.Index(kinds[:], op.kind)), Policy: len(sets), Cost: op.cost, Key: op.key, RequestID: op.requestID, MaxWait: op.maxWait, Instance: op.instance}
+			o := api.Op{Kind: api.Kind(slices.Index(kinds[:], op.kind)), Policy: len(sets), Cost: op.cost, Key: op.key, RequestID: op.requestID, MaxWait: op.maxWait, Overdraw: op.overdraw, Instance: op.instance}
 			if op.makes() || op.acts() {
 				o.Hold = &api.Hold{ID: op.hold, TTL: op.ttl, Need: op.need, CancelOnExpiry: op.rule == 1}
 			}

@@ -188,13 +188,13 @@ func (o *oracle) apply(op *logOp) []way {
 				ways = append(ways, one(fail(api.RequestIDReused))...)
 			}
 		}
-		ways = o.ways(ways, op, name)
+		ways = append(ways, o.ways(op, name)...)
 	}
 	return ways
 }
 
-// ways adds the results for each possible state of the bucket.
-func (o *oracle) ways(ways []way, op *logOp, name bucketName) []way {
+// ways returns the results for each possible state of the bucket.
+func (o *oracle) ways(op *logOp, name bucketName) (ways []way) {
 	ends := []*ending{nil}
 	if op.makes() {
 		ends = o.ends.recall(op.hold, o.now)
@@ -320,6 +320,9 @@ func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		if b.set.permits { // since an edit: "used through permits only"
 			return fail(api.PermitRequired), false
 		}
+		if op.overdraw && b.overdraw(op.cost) {
+			return b.refuse(min(op.cost, b.set.smallest), 0), true
+		}
 		// "cost-exceeds-burst: could never pass"
 		if op.cost > b.set.smallest && b.set.shadow {
 			a := b.describe(b.scarcest(), 0)
@@ -333,11 +336,7 @@ func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		// and changes nothing."
 		wait, ok := b.borrow(op.cost, op.maxWait)
 		if !ok {
-			out := outcome{verdict: denied, answer: b.deny(op.cost, op.maxWait)}
-			if b.set.shadow { // "a denial becomes allowed, shadowed"
-				out.verdict, out.answer.Allowed, out.answer.Shadowed = allowed, true, true
-			}
-			return out, false
+			return b.refuse(op.cost, op.maxWait), false
 		}
 		a := b.describe(b.scarcest(), 0)
 		a.Allowed, a.WaitMS = true, millis(wait)
@@ -364,4 +363,32 @@ func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 	default: // "forget the bucket"
 		return outcome{verdict: forgot}, true
 	}
+}
+
+// refuse answers a take that exceeds a limit.
+func (b *bucket) refuse(cost, maxWait int64) outcome {
+	out := outcome{verdict: denied, answer: b.deny(cost, maxWait)}
+	if b.set.shadow { // "a denial becomes allowed, shadowed"
+		out.verdict, out.answer.Allowed, out.answer.Shadowed = allowed, true, true
+	}
+	return out
+}
+
+// overdraw charges a take only if it exceeds a limit, and reports whether it does. "The bucket may go below
+// zero, by at most its burst", but "a fixed window stops at zero".
+func (b *bucket) overdraw(cost int64) (over bool) {
+	for i := range b.levels {
+		over = over || b.left(i) < cost
+	}
+	for i := 0; over && i < len(b.levels); i++ {
+		l := &b.set.limits[i]
+		floor := max(-l.burst, l.burst-maxNumber)
+		if l.algorithm == api.FixedWindow {
+			floor = 0
+		}
+		if room := b.left(i) - floor; room > 0 {
+			l.spend(b.levels[i], b.at, min(cost, room), 0)
+		}
+	}
+	return over
 }

@@ -183,6 +183,9 @@ func (rp *replay) settle(places []*place, ways []way) {
 			}
 		}
 		for _, w := range agree[1:] {
+			if a := w.outcomes[i].answer; a != nil {
+				p.granted = max(p.granted, a.Granted)
+			}
 			p.back = max(p.back, w.outcomes[i].back)
 			p.maybe = p.maybe || w.outcomes[i].verdict.decided() != out.verdict.decided()
 		}

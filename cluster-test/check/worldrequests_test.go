@@ -165,9 +165,12 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 	var most int64 // how long it may wait
 	if w.windows && op.Kind == take && w.chance(30) {
 		most = w.rnd.Int64N(10_000)
+		if op.Overdraw = most%4 == 0 && op.Atomic == 0 && op.RequestID == ""; op.Overdraw {
+			most = 0
+		}
 		op.MaxWaitMS = most
 	}
-	o := api.Op{Kind: api.Kind(slices.Index(kinds[:], op.Kind)), Policy: at, Cost: op.Cost, Key: op.Key, RequestID: op.RequestID, MaxWait: most}
+	o := api.Op{Kind: api.Kind(slices.Index(kinds[:], op.Kind)), Policy: at, Cost: op.Cost, Key: op.Key, RequestID: op.RequestID, MaxWait: most, Overdraw: op.Overdraw}
 	if op.Kind == leases {
 		w.last++
 		o.Hold = &api.Hold{ID: api.NewHoldID(op.Key, [14]byte{byte(w.last), byte(w.last >> 8), byte(w.last >> 16)}), TTL: 1 + w.rnd.Int64N(3000), Need: op.Need}

@@ -138,7 +138,11 @@ func (c *caller) take() {
 	op := c.begin("take")
 	most := c.mostWait()
 	op.MaxWaitMS = most.Milliseconds()
-	d, err := c.cl.Take(ctx, op.Policy, op.Key, op.Cost, append(withID(op.RequestID), client.MaxWait(most))...)
+	option := client.MaxWait(most)
+	if op.MaxWaitMS%4 == 1 {
+		op.MaxWaitMS, op.Overdraw, option = 0, true, client.Overdraw()
+	}
+	d, err := c.cl.Take(ctx, op.Policy, op.Key, op.Cost, append(withID(op.RequestID), option)...)
 	c.end(op, record.Decision(&d), err)
 }
 
