@@ -1,4 +1,5 @@
 # docker build -t rlstore .
+# docker build -t rlstore-ratelimit --target rlstore-ratelimit .
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
@@ -6,6 +7,14 @@ RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -ldflags=-s -o /out/rlstore ./cmd/rlstore && mkdir /out/data && \
     cp /etc/ssl/certs/ca-certificates.crt /out
+
+FROM scratch AS rlstore-ratelimit
+COPY --from=build /out/rlstore /bin/ratelimit
+COPY --from=build /out/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build --chown=65532:65532 /out/data /rlstore-data
+USER 65532:65532
+EXPOSE 8080 8081 6070
+CMD ["/bin/ratelimit"]
 
 FROM scratch
 COPY --from=build /out/rlstore /rlstore

@@ -226,7 +226,7 @@ func TestSetInfoLayout(t *testing.T) {
 		{1, 'p', 0, 0x80, 4, 0},                    // a zone without clock changes
 		{1, 'p', 0, 0x80, 4, 1, 1, 0},              // a first clock change that is not at 0
 		{1, 'p', 0, 0x80, 4, 2, 0, 0, 0, 0},        // two clock changes at the same time
-		{1, 'p', 0, 0x80, 4, 1, 0, 0xc2, 0xb6, 11}, // an offset of 26 hours and a second
+		{1, 'p', 0, 0x80, 4, 1, 0, 0x82, 0x98, 42}, // an offset of 4 days and a second
 	} {
 		if s, _, err := CutSetInfo(bad); err == nil {
 			t.Errorf("%v was accepted as %+v", bad, s)

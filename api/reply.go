@@ -98,6 +98,14 @@ type Result struct {
 	Detail    string       // only for StatusError
 }
 
+// Allowed reports whether a take or hold was granted. For a peek, it reports whether a take would be.
+func (r *Result) Allowed(set *SetInfo) bool {
+	if r.Status == StatusState {
+		return r.Limits[r.Binding].RetryAfter == 0 || set.Enforcement != Enforce
+	}
+	return r.Status == StatusAllowed || r.Status == StatusHeld
+}
+
 // Reply is a reply whose results are still encoded. [Reply.Next] decodes them.
 type Reply struct {
 	Replayed bool

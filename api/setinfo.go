@@ -166,8 +166,8 @@ func (z ZoneShift) Offset() int64 { return z[1] }
 // Maximum values of clock changes.
 const (
 	MaxZoneShifts = 128
-	maxZoneAt     = 1 << 33   // the year 2242, which still fits into 64 bits as nanoseconds
-	maxZoneOffset = 26 * 3600 // more than any time zone ever had
+	maxZoneAt     = 1 << 33       // the year 2242, which still fits into 64 bits as nanoseconds
+	maxZoneOffset = 4 * 24 * 3600 // enough to count windows from 1970-01-01 instead of a Monday
 )
 
 // CheckZone returns an error if a list of clock changes is invalid.

@@ -99,7 +99,7 @@ func FuzzReply(f *testing.F) {
 				t.Errorf("operation %d: %+v", i, d)
 			}
 			allowed := want[i] == api.StatusAllowed || want[i] == api.StatusHeld
-			if d.Allowed != allowed || (d.Err != nil) != (want[i] == api.StatusError) {
+			if d.Allowed != allowed && want[i] != api.StatusState || (d.Err != nil) != (want[i] == api.StatusError) {
 				t.Errorf("operation %d has the status %d, and has the result %+v", i, want[i], d)
 			}
 		}

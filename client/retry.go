@@ -377,7 +377,7 @@ func (d *decoder) setResult(it *item, r *api.Result, err error) {
 		return
 	}
 	set := &d.sets[r.Set]
-	out.Allowed = r.Status == api.StatusAllowed || r.Status == api.StatusHeld
+	out.Allowed = r.Allowed(set) && (r.Status != api.StatusState || it.Kind == api.Peek)
 	out.Wait, out.Shadowed = micros(r.Wait), r.Shadowed
 	d.state(r, it.Kind == api.Peek, &out.State)
 	d.memory.learn(it, set, r)

@@ -303,7 +303,7 @@ func (r *Request) policy() string {
 
 // item returns the operation for a request.
 func (r *Request) item() item {
-	it := item{policy: r.policy(), Op: api.Op{Kind: api.Take, Key: r.Key, Cost: r.Cost, RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw}}
+	it := item{policy: r.policy(), Op: api.Op{Kind: r.kind, Key: r.Key, Cost: r.Cost, RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw}}
 	if it.Cost == 0 {
 		it.Cost = 1
 	}

@@ -17,6 +17,8 @@ type Request struct {
 	Limits    []api.Limit   // inline limits instead of Policy; see [Inline]
 	Anonymous bool          // see [Anonymous]
 	Overdraw  bool          // see [Overdraw]
+
+	kind api.Kind // a take, unless it comes from Decide
 }
 
 // State describes a bucket. If a policy has several limits, the fields from LimitName to Window

@@ -127,7 +127,7 @@ func (m *memory) decideAll(ctx context.Context, requests []Request, w *call, res
 	}
 	for i := range results {
 		r, res := &requests[i], &results[i]
-		if res.Err != nil && r.Limits == nil && m.decide(ctx, r.policy(), r.Key, max(1, r.Cost), res.Err, &res.Decision) {
+		if res.Err != nil && r.kind <= api.Peek && r.Limits == nil && m.decide(ctx, r.policy(), r.Key, max(1, r.Cost), res.Err, &res.Decision) {
 			res.Err, decided = nil, true
 		}
 	}

@@ -58,7 +58,7 @@ func (b *batch) add(kind api.Kind, t *takeRequest) error {
 		return api.NewProblem(api.InvalidRequest, "set either policy or limits, not both")
 	case t.Policy == nil && t.Limits == nil:
 		return api.NewProblem(api.InvalidRequest, "policy is required")
-	case t.Limits != nil && !b.inline:
+	case !b.inline && (t.Limits != nil || api.IsExternal(*t.Policy)):
 		return api.NewProblem(api.InvalidRequest, "this server does not accept limits in requests; use a policy, or start the server with --allow-inline-limits")
 	case t.Limits != nil && t.Anonymous:
 		return api.NewProblem(api.InvalidRequest, "anonymous only works with a policy, not with limits; remove it")

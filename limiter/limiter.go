@@ -94,9 +94,10 @@ type Limiter struct {
 // them with GiveBack or Abandon.
 func New(c Config) *Limiter {
 	inline, _ := lru.New[string, *policy.Set](inlineCache) // fails only for a size of 0
+	external, _ := lru.New[string, *policy.Set](inlineCache)
 	l := &Limiter{
 		catalog: c.Catalog, log: c.Log, replicas: c.Replicas,
-		resolver: resolver{c.Catalog, c.AllowInline, inline},
+		resolver: resolver{c.Catalog, c.AllowInline, inline, external},
 		logger:   c.Logger, metrics: c.Metrics,
 		top: newTop(), denials: c.Denials,
 		clock: c.Clock, waiting: c.Waiting,

@@ -1,6 +1,8 @@
 package limiter
 
 import (
+	"strings"
+
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/rlstore/rlstore/api"
@@ -18,6 +20,7 @@ type resolver struct {
 	catalog     Catalog
 	allowInline bool
 	inline      *lru.Cache[string, *policy.Set] // parsed limits by their JSON
+	external    *lru.Cache[string, *policy.Set] // by the results of api.External
 }
 
 // check finds the limits and the shard of each operation, or what is wrong with it.
@@ -85,6 +88,9 @@ func (r *resolver) one(ref *api.PolicyRef) (*policy.Set, *api.Problem) {
 	if ref.Denied != nil {
 		return nil, ref.Denied
 	}
+	if api.IsExternal(ref.Name) {
+		return cached(r.external, ref.Name, policy.ParseExternal)
+	}
 	if ref.Inline == nil {
 		if s, ok := r.catalog.Policy(ref.Name); ok {
 			return s, nil
@@ -99,15 +105,19 @@ func (r *resolver) one(ref *api.PolicyRef) (*policy.Set, *api.Problem) {
 	if !r.allowInline {
 		return nil, api.NewProblem(api.InvalidRequest, "this server does not allow limits inside a request; name a policy, or start the server with --allow-inline-limits")
 	}
-	if s, ok := r.inline.Get(string(ref.Inline)); ok {
+	return cached(r.inline, ref.Inline, policy.ParseInline)
+}
+
+func cached[T string | []byte](cache *lru.Cache[string, *policy.Set], text T, parse func(T) (*policy.Set, error)) (*policy.Set, *api.Problem) {
+	if s, ok := cache.Get(string(text)); ok {
 		return s, nil
 	}
-	s, err := policy.ParseInline(ref.Inline)
+	s, err := parse(text)
 	if err != nil {
 		return nil, api.AsProblem(err)
 	}
-	if len(ref.Inline) <= inlineCacheMax {
-		r.inline.Add(string(ref.Inline), s)
+	if len(text) <= inlineCacheMax {
+		cache.Add(strings.Clone(string(text)), s)
 	}
 	return s, nil
 }

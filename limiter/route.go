@@ -53,7 +53,7 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *api.Batch, o Options) err
 
 func (l *Limiter) knowsPolicies(b *api.Batch) bool {
 	for i := range b.Policies {
-		if p := &b.Policies[i]; p.Inline == nil && p.Denied == nil {
+		if p := &b.Policies[i]; p.Inline == nil && p.Denied == nil && !api.IsExternal(p.Name) {
 			if _, ok := l.catalog.Policy(p.Name); !ok {
 				return false
 			}

@@ -2,8 +2,10 @@ package policy
 
 import (
 	"encoding/json"
+	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -65,4 +67,21 @@ func inlineName(limits []api.Limit) string {
 		}
 	}
 	return b.String()
+}
+
+// ParseExternal returns the limits for a name that [api.External] made.
+func ParseExternal(name string) (*Set, error) {
+	info := api.SetInfo{Limits: []api.LimitInfo{{Name: "limit"}}}
+	l := &info.Limits[0]
+	_, err := fmt.Sscan(name, &info.Policy, &l.Algorithm, &l.Rate, &l.Per, &l.Burst)
+	const day = 24 * time.Hour
+	if per := time.Duration(l.Per); err != nil || l.Algorithm > api.FixedWindow || min(l.Rate, l.Burst) < 1 ||
+		max(l.Rate, l.Burst) > api.MaxCost || per < time.Millisecond || per > 366*day {
+		return nil, api.NewProblem(api.InvalidRequest, "the rate and the burst must be 1 to %d, and the period 1 ms to 366 days", api.MaxCost)
+	}
+	if l.Algorithm == api.FixedWindow && l.Per > int64(day) {
+		// Envoy counts windows from 1970-01-01, four days before the Monday where our calendar starts.
+		info.Zone = []api.ZoneShift{{0, int64(4 * day / time.Second)}}
+	}
+	return NewSet(info), nil
 }

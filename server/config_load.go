@@ -130,6 +130,9 @@ func Load(src Sources) (Config, error) {
 	return c, c.Validate()
 }
 
+// IsSet reports whether [Load] found a setting.
+func (c Config) IsSet(name string) bool { return c.origins[name] != origin{} }
+
 // set parses the text of a setting and stores it.
 func (c *Config) set(s Setting, text string, o origin) error {
 	c.origins[s.Name] = o

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
@@ -270,6 +271,9 @@ func (p *peerRequests) answer(ctx context.Context, request json.RawMessage) (any
 // Ready returns a channel that is closed when the node is ready: all shards have a leader.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
+// Store returns direct access to the buckets, without any check of tokens.
+func (s *Server) Store() api.Store { return s.limiter }
+
 // HTTPURL returns the URL of the node's API.
 func (s *Server) HTTPURL() string { return s.cfg.HTTPAdvertise }
 
@@ -317,6 +321,24 @@ func (s *Server) Run(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	return s.shutdown()
+}
+
+// RunWith is like Run, but also runs a service that needs the node. The service starts once the node is ready,
+// and stops first.
+func (s *Server) RunWith(ctx context.Context, service func(context.Context) error) error {
+	needed, release := context.WithCancel(context.Background())
+	both, ctx := errgroup.WithContext(ctx)
+	both.Go(func() error { return s.Run(needed) })
+	both.Go(func() error {
+		defer release()
+		select {
+		case <-s.ready:
+			return service(ctx)
+		case <-ctx.Done():
+			return nil
+		}
+	})
+	return both.Wait()
 }
 
 // Abort makes Run stop at once and return err. Only the first call has an effect.

@@ -91,3 +91,9 @@ func (s Spans) TraceID() string {
 	}
 	return s[0].SpanContext().TraceID().String()
 }
+
+// Client is a tracer for the Go client that continues the current spans in the store.
+func Client(ctx context.Context, _, _ string) (traceparent string, end func(error)) {
+	first, _, _ := strings.Cut(From(ctx).Parents(), ",")
+	return first, func(error) {}
+}

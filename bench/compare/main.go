@@ -23,6 +23,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -33,6 +34,8 @@ func main() {
 	log.SetFlags(0)
 	var r run
 	flag.StringVar(&r.rlstore, "rlstore", "bin/rlstore", "the program to measure")
+	flag.StringVar(&r.ratelimit, "ratelimit", "", "the `program` of envoyproxy/ratelimit; without it, that is not measured")
+	flag.StringVar(&r.only, "only", "", "measure only the parts whose name contains this `text`")
 	flag.IntVar(&r.keys, "keys", 100_000, "`number` of keys")
 	flag.DurationVar(&r.duration, "duration", 5*time.Second, "`duration` of each measurement; there is also a warm-up of a fifth of it")
 	flag.BoolVar(&r.growth, "growth", false, "instead, measure how rlstore's cost grows with keys, batches, callers, shards, nodes, and fsync")
@@ -61,11 +64,13 @@ func main() {
 
 // run is one run of everything.
 type run struct {
-	rlstore  string
-	keys     int
-	duration time.Duration
-	growth   bool
-	greedy   string
+	rlstore   string
+	keys      int
+	duration  time.Duration
+	growth    bool
+	greedy    string
+	ratelimit string
+	only      string
 
 	lab
 	figures figures
@@ -116,7 +121,11 @@ func (r *run) all(dir string, rounds int) (err error) {
 			{"the bare handler", r.bare},
 			{"rlstore", r.ours},
 			{"rlstore with certificates and tokens", r.secure},
+			{"envoy's service", r.envoy},
 		} {
+			if !strings.Contains(part.name, r.only) {
+				continue
+			}
 			log.Printf("round %d of %d: %s", i+1, rounds, part.name)
 			err := part.f(ctx)
 			r.stop()

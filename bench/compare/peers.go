@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log"
 	"net"
@@ -34,21 +35,8 @@ const (
 )
 
 func (r *run) redis(ctx context.Context, name string, args ...string) error {
-	addrs, err := freePorts(1)
+	s, err := r.startRedis(ctx, args...)
 	if err != nil {
-		return err
-	}
-	dir, err := r.folder(name)
-	if err != nil {
-		return err
-	}
-	_, port, _ := net.SplitHostPort(addrs[0])
-	args = append(args, "--port", port, "--bind", "127.0.0.1", "--dir", dir, "--save", "")
-	if err := r.start("redis-server", args...); err != nil {
-		return err
-	}
-	var s *redisStore
-	if err := eventually(ctx, "redis", func() bool { s, err = dialRedis(addrs[0]); return err == nil }); err != nil {
 		return err
 	}
 	defer s.Close()
@@ -59,6 +47,20 @@ func (r *run) redis(ctx context.Context, name string, args ...string) error {
 		return err
 	}
 	return r.drive(ctx, name+" pipelined", s, r.load(redisCallers, batch))
+}
+
+func (r *run) startRedis(ctx context.Context, args ...string) (s *redisStore, err error) {
+	addrs, errPort := freePorts(1)
+	dir, err := r.folder("redis")
+	if err := errors.Join(errPort, err); err != nil {
+		return nil, err
+	}
+	_, port, _ := net.SplitHostPort(addrs[0])
+	if err := r.start("redis-server", append(args, "--port", port, "--bind", "127.0.0.1", "--dir", dir, "--save", "")...); err != nil {
+		return nil, err
+	}
+	err = eventually(ctx, "redis", func() bool { s, err = dialRedis(addrs[0]); return err == nil })
+	return s, err
 }
 
 func (r *run) etcd(ctx context.Context) error {

@@ -44,6 +44,8 @@ var comparisons = []struct{ what, ours, other, theirs string }{
 	{"one caller, p50 in ms", "rlstore 1 p50", "one entry of hashicorp/raft", "engine p50"},
 	{"takes/s with certificates and tokens, batches of 1,000", "secure batches", "without them", "rlstore batches"},
 	{"takes/s with certificates and tokens, 64 callers", "secure 64", "without them", "rlstore 64"},
+	{"calls/s of Envoy's service, 64 callers", "rlstore envoy", "envoyproxy/ratelimit with Redis", "original envoy"},
+	{"the same, p99 in ms", "rlstore envoy p99", "envoyproxy/ratelimit with Redis", "original envoy p99"},
 
 	// The Go client decides these from memory, except for the first take of each key.
 	{"takes/s, mode leased, 64 callers", "rlstore leased", "Redis, 64 connections", "redis 64"},
@@ -68,13 +70,21 @@ var peers = []struct{ what, name, caveat string }{
 func (r *run) print(ctx context.Context, out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 1, ' ', tabwriter.Debug)
 	line := func(cells ...string) { fmt.Fprintf(w, "\t %s \t\n", strings.Join(cells, " \t ")) }
-	median := func(name string) string { return amount(r.figures.median(name)) }
+	median := func(name string) string {
+		if r.figures[name] == nil {
+			return "not measured"
+		}
+		return amount(r.figures.median(name))
+	}
 
 	line("what", "rlstore", "compared with", "its figure", "ratio")
 	line("---", "---", "---", "---", "---")
 	for _, c := range comparisons {
-		ratio := r.figures.median(c.ours) / r.figures.median(c.theirs)
-		line(c.what, median(c.ours), c.other, median(c.theirs), fmt.Sprintf("%.2f", ratio))
+		ratio := ""
+		if ours, theirs := r.figures.median(c.ours), r.figures.median(c.theirs); ours > 0 && theirs > 0 {
+			ratio = fmt.Sprintf("%.2f", ours/theirs)
+		}
+		line(c.what, median(c.ours), c.other, median(c.theirs), ratio)
 	}
 	for _, p := range []string{"p99", "p99.9"} {
 		line("batches of 1,000 at half of the highest rate, "+p+" in ms", median("rlstore half "+p), "", "", "")

@@ -89,7 +89,7 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 		}
 		root.AddCommand(commands...)
 	}
-	section("Run nodes:", newDev(a), newServe(a), group("config", "Show the configuration of a node", newConfigPrint(a)))
+	section("Run nodes:", newDev(a), newServe(a), newRatelimit(a), group("config", "Show the configuration of a node", newConfigPrint(a)))
 	section("Use limits:",
 		newTake(a), newPeek(a), newExplain(a), newRefund(a), newReset(a),
 		group("policy", "Show and change policies",

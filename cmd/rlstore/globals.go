@@ -80,7 +80,7 @@ func variable(flag string) string {
 // warnOfTypos warns about variables that look like misspellings of ours. Others are fine: Kubernetes
 // sets some for a service named rlstore.
 func (a *app) warnOfTypos(root *cobra.Command) {
-	known := []string{"token", "config"}
+	known := []string{"token", "config", "standalone"}
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
 	for _, s := range server.Settings {
 		known = append(known, s.Name)

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// The first stage of the Dockerfile needs a registry. So this builds only the last stage,
+// The first stage of the Dockerfile needs a registry. So this builds only the others,
 // with a program compiled here, and runs it as its user on its own /data.
 func TestTheImageRunsAHealthyNode(t *testing.T) {
 	if _, err := exec.LookPath("buildah"); err != nil || os.Getuid() != 0 {
@@ -44,15 +44,20 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	compile := exec.Command("go", "build", "-o", dir+"/stage/out/rlstore", ".")
 	compile.Env = append(os.Environ(), "CGO_ENABLED=0")
 	must(compile)
-	_, last, ok := strings.Cut(readFile(t, "../../Dockerfile"), "\nFROM scratch\n")
+	_, last, ok := strings.Cut(readFile(t, "../../Dockerfile"), "\nFROM scratch")
 	if !ok {
 		t.Fatal("the Dockerfile's last stage is not FROM scratch")
 	}
 	file := filepath.Join(dir, "Dockerfile")
-	if err := os.WriteFile(file, []byte("FROM scratch\n"+last), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("FROM scratch"+last), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	must(buildah("build", "--format=docker", "--build-context=build="+dir+"/stage", "--tag=rlstore", "--file="+file, dir+"/stage"))
+	must(buildah("build", "--build-context=build="+dir+"/stage", "--target=rlstore-ratelimit", "--tag=ratelimit", "--file="+file, dir+"/stage"))
+	must(buildah("from", "--name=service", "ratelimit"))
+	if help := must(buildah("run", "service", "--", "/bin/ratelimit", "--help")); !bytes.HasPrefix(help, []byte("Run a replacement")) {
+		t.Errorf("/bin/ratelimit is another command:\n%s", help)
+	}
 	must(buildah("from", "--name=node", "rlstore"))
 	var image struct {
 		Docker struct {

@@ -30,6 +30,7 @@ func TestPagesShowWhatHappens(t *testing.T) {
 	for _, page := range []string{
 		"README.md", "docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
+		"docs/envoy.md",
 	} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
@@ -53,8 +54,9 @@ func testPage(t *testing.T, file string) {
 	http, raft := fmt.Sprint(freePorts(t)/10), fmt.Sprint(freePorts(t)/10)
 	const mark = "\x01"
 	script := fmt.Sprintf(`
+export PORT=%[1]s9 GRPC_PORT=0 DEBUG_PORT=0
 start_dev() {
-	rlstore dev --http-port %s1 --raft-port %s1 >dev.log 2>&1 &
+	rlstore dev --http-port %[1]s1 --raft-port %[2]s1 >dev.log 2>&1 &
 	dev=$!
 	until grep -q http dev.log; do sleep 0.1; done
 	sleep 0.1

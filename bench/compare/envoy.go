@@ -1,0 +1,76 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+
+	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/rlstore/rlstore/client"
+)
+
+// single is a store without batches.
+type single func(ctx context.Context, key string) (allowed bool, err error)
+
+func (s single) Take(ctx context.Context, _, key string, _ int64, _ ...client.TakeOption) (d client.Decision, err error) {
+	d.Allowed, err = s(ctx, key)
+	return d, err
+}
+
+func (single) TakeBatch(context.Context, []client.Request, ...client.BatchOption) ([]client.BatchResult, error) {
+	return nil, errors.ErrUnsupported
+}
+
+// envoy measures rlstore ratelimit in front of three nodes, and then the original if it is installed.
+func (r *run) envoy(ctx context.Context) error {
+	urls, err := r.cluster(ctx, 3)
+	if err != nil {
+		return err
+	}
+	if err := r.driveEnvoy(ctx, "rlstore envoy", "RLSTORE_ENDPOINTS="+urls[0], r.rlstore, "ratelimit"); err != nil || r.ratelimit == "" {
+		return err
+	}
+	r.stop()
+	redis, err := r.startRedis(ctx)
+	if err != nil {
+		return err
+	}
+	defer redis.Close()
+	return r.driveEnvoy(ctx, "original envoy", "REDIS_SOCKET_TYPE=tcp", "REDIS_URL="+redis.addr, r.ratelimit)
+}
+
+func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) error {
+	addrs, errPort := freePorts(1)
+	dir, err := r.folder("envoy")
+	if err := errors.Join(errPort, err); err != nil {
+		return err
+	}
+	_, port, _ := net.SplitHostPort(addrs[0])
+	config := fmt.Appendf(nil, "{domain: d, descriptors: [{key: k, rate_limit: {unit: hour, requests_per_unit: %d}}]}", burst)
+	env := []string{"RUNTIME_ROOT=" + dir, "RUNTIME_SUBDIRECTORY=r", "RUNTIME_WATCH_ROOT=false", "DISABLE_STATS=true", "PORT=0", "DEBUG_PORT=0", "GRPC_PORT=" + port}
+	err = errors.Join(os.MkdirAll(dir+"/r/config", 0o700), os.WriteFile(dir+"/r/config/d.yaml", config, 0o600), r.start("env", append(env, command...)...))
+	if err != nil {
+		return err
+	}
+	conn, err := grpc.NewClient(addrs[0], grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticConnWindowSize(1<<20))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	service := rls.NewRateLimitServiceClient(conn)
+	take := single(func(ctx context.Context, key string) (bool, error) {
+		entries := []*common.RateLimitDescriptor_Entry{{Key: "k", Value: key}}
+		resp, err := service.ShouldRateLimit(ctx, &rls.RateLimitRequest{Domain: "d", Descriptors: []*common.RateLimitDescriptor{{Entries: entries}}})
+		return err == nil && resp.Statuses[0].LimitRemaining > 0, err
+	})
+	if err := eventually(ctx, name, func() bool { ok, _ := take(ctx, "first"); return ok }); err != nil {
+		return err
+	}
+	return r.drive(ctx, name, take, r.load(callers, 1))
+}

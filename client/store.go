@@ -1,0 +1,36 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Decide implements [api.Store], for adapters such as rlstore ratelimit. Applications use [Client.TakeBatch].
+func (c *Client) Decide(ctx context.Context, calls []api.Call) []api.Answer {
+	requests := make([]Request, len(calls))
+	for i, call := range calls {
+		requests[i] = Request{
+			kind: call.Kind, Policy: call.Policy, Key: call.Key, Cost: call.Cost, RequestID: call.RequestID,
+			MaxWait: time.Duration(call.MaxWait) * time.Millisecond, Overdraw: call.Overdraw,
+		}
+	}
+	var results []BatchResult
+	var err error
+	if len(calls) == 1 && api.IsExternal(calls[0].Policy) { // the usual case, and much cheaper than a batch
+		d, _, err := c.do(ctx, requests[0].item(), nil)
+		results = []BatchResult{{d, err}}
+	} else {
+		results, err = c.TakeBatch(ctx, requests)
+	}
+	answers := slices.Repeat([]api.Answer{{Err: err}}, len(calls))
+	for i, r := range results {
+		answers[i] = api.Answer{
+			Allowed: r.Allowed, Shadowed: r.Shadowed, Limit: r.Limit, Remaining: r.Remaining,
+			RetryAfter: r.RetryAfter, ResetAfter: r.ResetAfter, Window: r.Window, Wait: r.Wait, Err: r.Err,
+		}
+	}
+	return answers
+}

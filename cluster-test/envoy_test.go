@@ -1,0 +1,114 @@
+package clustertest
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+)
+
+// asRatelimit makes a node run Envoy's service with a limit of 100 per user, and returns its HTTP address.
+func asRatelimit(t *testing.T, n *node) string {
+	dir, addr := t.TempDir(), freeAddr(t)
+	const config = "{domain: shop, descriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 100}}]}"
+	if err := os.WriteFile(dir+"/shop.yaml", []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n.args[0] = "ratelimit"
+	n.env = append(n.env, "RUNTIME_ROOT="+dir, "RUNTIME_APPDIRECTORY=.", "PORT="+port(addr), "GRPC_PORT=0", "DEBUG_PORT=0")
+	return addr
+}
+
+// startRatelimit runs the service without any flags.
+func startRatelimit(t *testing.T, env ...string) (*node, string) {
+	n := newNode(t, t.TempDir(), "ratelimit")
+	n.args, n.env = n.args[:1], append([]string{"KUBERNETES_SERVICE_HOST="}, env...)
+	addr := asRatelimit(t, n)
+	n.start(t)
+	t.Cleanup(n.end)
+	return n, addr
+}
+
+func hit(addr, user string, hits int) (allowed bool, err error) {
+	body := fmt.Sprintf(`{"domain": "shop", "descriptors": [{"hits_addend": %d, "entries": [{"key": "user", "value": %q}]}]}`, hits, user)
+	req, _ := http.NewRequest(http.MethodPost, "http://"+addr+"/json", strings.NewReader(body))
+	req.Header.Set("Traceparent", "00-"+someTrace+"-"+someSpan+"-01")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return false, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusBadRequest {
+		return false, errors.New(resp.Header.Get("Rlstore-Error"))
+	}
+	return resp.StatusCode == http.StatusOK, nil
+}
+
+func mustHit(t *testing.T, addr string, hits int, want bool) {
+	t.Helper()
+	eventually(t, "the service responds", func() error { _, err := hit(addr, "ann", 0); return err })
+	if allowed, err := hit(addr, "ann", hits); err != nil || allowed != want {
+		t.Fatalf("%d hits: allowed is %v (%v)", hits, allowed, err)
+	}
+}
+
+func TestEnvoyReplicasAdmitExactlyTheLimitWhileTheLeaderIsKilled(t *testing.T) {
+	c, user := shared(t), unique("user")
+	var replicas [2]string
+	for i := range replicas {
+		_, replicas[i] = startRatelimit(t, "RLSTORE_ENDPOINTS="+c.nodes[i].url(), "RLSTORE_TIMEOUT=1m")
+		mustHit(t, replicas[i], 0, true)
+	}
+	var admitted atomic.Int64
+	c.whileTheLeaderIsKilled(t, "shop user="+user+" year", 4, 10, func(i int, progress func()) error {
+		for range 100 {
+			if allowed, err := hit(replicas[i%2], user, 1); err != nil {
+				return err
+			} else if allowed {
+				admitted.Add(1)
+			}
+			progress()
+		}
+		return nil
+	})
+	if admitted.Load() != 100 {
+		t.Errorf("%d requests were admitted", admitted.Load())
+	}
+}
+
+func TestEnvoyReplicasFormACluster(t *testing.T) {
+	var replicas []string
+	start(t, func(n *node) { replicas = append(replicas, asRatelimit(t, n)) })
+	for i, addr := range replicas {
+		mustHit(t, addr, 50, i < 2)
+	}
+}
+
+func TestASingleEnvoyServiceKeepsItsCounts(t *testing.T) {
+	t.Chdir(t.TempDir())
+	pod, _ := startRatelimit(t, "KUBERNETES_SERVICE_HOST=10.0.0.1")
+	if pod.exit(t) == 0 || !strings.Contains(pod.logSince(t, 0), "RLSTORE_STANDALONE") {
+		t.Errorf("on Kubernetes, the service said: %s", pod.logSince(t, 0))
+	}
+	spans, env := newCollector(t)
+	n, addr := startRatelimit(t, append(env, "TRACING_ENABLED=true")...)
+	mustHit(t, addr, 99, true)
+	spans.await(t, someSpan, "ShouldRateLimit Execution")
+	n.signal(t, syscall.SIGHUP)
+	if code := n.exit(t); code != 0 {
+		t.Errorf("the exit code is %d", code)
+	}
+	n.start(t)
+	mustHit(t, addr, 2, false)
+
+	other, addr := startRatelimit(t) // the directory is taken
+	mustHit(t, addr, 100, true)
+	mustHit(t, addr, 1, false)
+	if log := other.logSince(t, 0); !strings.Contains(log, "in memory") {
+		t.Errorf("without a directory, the service said: %s", log)
+	}
+}

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"runtime/debug"
+	"strconv"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/rlsapi"
+	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/tracing"
+)
+
+func newRatelimit(a *app) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "ratelimit",
+		Short: "Run Envoy's rate-limit service, without Redis",
+		Long: `Run a replacement for envoyproxy/ratelimit. It uses the same environment variables, files and
+ports; see docs/envoy.md.
+
+With RLSTORE_ENDPOINTS, it keeps its counts in that cluster, and you can run any number of replicas.
+Otherwise, it runs its own node, with the flags of 'rlstore serve'. That node picks free loopback
+ports unless you choose addresses. Without --join or --bootstrap-expect, it counts alone.`,
+		Example: `  # Reads the files in ./config
+  RUNTIME_ROOT=. RLSTORE_ENDPOINTS=127.0.0.1:8101 rlstore ratelimit`,
+		SuggestFor: []string{"envoy", "rls"},
+		Args:       between(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			coarseTimers() // first, because it may restart the program
+			s, err := rlsapi.ReadSettings(a.getenv, a.err)
+			if err != nil {
+				return err
+			}
+			ctx, stop := untilSignal(cmd.Context(), syscall.SIGHUP)
+			defer stop()
+			if a.getenv("RLSTORE_ENDPOINTS") == "" && !cmd.Flags().Changed("endpoints") {
+				return a.ratelimitWithNode(ctx, cmd, s)
+			}
+			if a.getenv("GOGC") == "" {
+				debug.SetGCPercent(800) // the heap is tiny, so the default would collect many times a second
+			}
+			opts, err := a.globals.options()
+			if err != nil {
+				return err
+			}
+			c, err := client.New(a.globals.endpoints, append(opts, client.WithLogger(s.Log), client.WithTracer(tracing.Client))...)
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			return rlsapi.Run(ctx, s, c)
+		},
+	}
+	settings(cmd.Flags())
+	return cmd
+}
+
+func (a *app) getenv(name string) string {
+	value, _ := a.lookup(name)
+	return value
+}
+
+func (a *app) ratelimitWithNode(ctx context.Context, cmd *cobra.Command, s *rlsapi.Settings) error {
+	cfg, err := a.loadConfig(cmd.Flags())
+	if err != nil {
+		return err
+	}
+	if !cfg.IsSet("log-level") && !cfg.IsSet("log-format") {
+		cfg.Logger = s.Log
+	}
+	if !cfg.IsSet("http-addr") && !cfg.IsSet("http-advertise") {
+		cfg.HTTPAddr, cfg.HTTPAdvertise = "127.0.0.1:0", ""
+	}
+	if !cfg.IsSet("raft-addr") && !cfg.IsSet("raft-advertise") {
+		cfg.RaftAddr, cfg.RaftAdvertise = "127.0.0.1:0", ""
+	}
+	alone := !cfg.IsSet("join") && !cfg.IsSet("bootstrap-expect")
+	if alone {
+		cfg.BootstrapExpect = 1
+		if intended, _ := strconv.ParseBool(a.getenv("RLSTORE_STANDALONE")); !intended && a.getenv("KUBERNETES_SERVICE_HOST") != "" {
+			return errors.New("each replica would count separately; set RLSTORE_ENDPOINTS to a cluster, or RLSTORE_STANDALONE=true if there is only one replica")
+		}
+	}
+	node, err := server.New(cfg)
+	if alone && !cfg.IsSet("data-dir") && server.CannotWrite(err) {
+		s.Log.Warn("keeping counts in memory, so a restart loses them; set RLSTORE_ENDPOINTS or RLSTORE_DATA_DIR", "reason", err)
+		store, err := server.InMemory()
+		if err != nil {
+			return err
+		}
+		return rlsapi.Run(ctx, s, store)
+	}
+	if err != nil {
+		return err
+	}
+	return node.RunWith(ctx, func(ctx context.Context) error { return rlsapi.Run(ctx, s, node.Store()) })
+}

@@ -1,0 +1,36 @@
+package rlsapi
+
+// The groups of counters.
+const (
+	serviceStats = "ratelimit.service"
+	callStats    = serviceStats + ".call.should_rate_limit"
+	limitStats   = serviceStats + ".rate_limit." // followed by a rule
+	grpcStats    = "ratelimit_server.ShouldRateLimit"
+)
+
+// count adds a descriptor's hits to the stats of its rule.
+func (s *service) count(d *descriptor) {
+	c := d.tightest
+	if c == nil {
+		return
+	}
+	group := limitStats + d.Path
+	if d.Stat != d.Path {
+		group = s.stats.Admit(limitStats+d.Stat, group)
+	}
+	within := c.Allowed && !c.Shadowed
+	used := c.Limit - c.Remaining
+	if !within && c.Remaining >= 0 { // only counters say how far they are over
+		used = c.Limit + d.hits
+	}
+	hitsAbove := func(level int64) int64 { return min(d.hits, max(0, used-level)) }
+	over := hitsAbove(c.Limit)
+	s.stats.Add(group, "total_hits", d.hits)
+	s.stats.Add(group, "near_limit", hitsAbove(int64(float32(c.Limit)*float32(s.nearRatio)))-over)
+	s.stats.Add(group, "over_limit", over)
+	if within {
+		s.stats.Add(group, "within_limit", d.hits)
+	} else if !d.isOver() {
+		s.stats.Add(group, "shadow_mode", over)
+	}
+}

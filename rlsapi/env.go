@@ -1,0 +1,64 @@
+package rlsapi
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// env reads variables and collects their errors. An empty variable counts as not set.
+type env struct {
+	get  func(string) string
+	errs []error
+}
+
+func (e *env) failf(format string, args ...any) { e.errs = append(e.errs, fmt.Errorf(format, args...)) }
+
+func parse[T any](e *env, name, fallback, want string, convert func(string) (T, error)) T {
+	v, err := convert(e.text(name, fallback))
+	if err != nil {
+		e.failf("%s: %q is not %s", name, e.get(name), want)
+	}
+	return v
+}
+
+func (e *env) text(name, fallback string) string { return cmp.Or(e.get(name), fallback) }
+
+func (e *env) bool(name string, fallback bool) bool {
+	return parse(e, name, strconv.FormatBool(fallback), "true or false", strconv.ParseBool)
+}
+
+func (e *env) int(name, fallback string) int {
+	return parse(e, name, fallback, "a whole number", strconv.Atoi)
+}
+
+func (e *env) float(name, fallback string) float64 {
+	return parse(e, name, fallback, "a number", func(s string) (float64, error) { return strconv.ParseFloat(s, 64) })
+}
+
+func (e *env) duration(name, fallback string) time.Duration {
+	return parse(e, name, fallback, "a duration such as 10s", time.ParseDuration)
+}
+
+// addr reads the variables HOST and PORT with a prefix.
+func (e *env) addr(prefix, host, port string) string {
+	return net.JoinHostPort(e.text(prefix+"HOST", host), strconv.Itoa(e.int(prefix+"PORT", port)))
+}
+
+func (e *env) list(name string) []string {
+	return strings.FieldsFunc(e.get(name), func(r rune) bool { return r == ',' })
+}
+
+func (e *env) pairs(name, separator string) map[string]string {
+	pairs := map[string]string{}
+	for _, pair := range e.list(name) {
+		key, value, ok := strings.Cut(pair, separator)
+		if pairs[key] = value; !ok {
+			e.failf("%s: each item must look like key%svalue", name, separator)
+		}
+	}
+	return pairs
+}

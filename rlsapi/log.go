@@ -1,0 +1,36 @@
+package rlsapi
+
+import (
+	"io"
+	"log/slog"
+	"strings"
+)
+
+var levels = map[string]slog.Level{
+	"trace": slog.LevelDebug, "debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "warning": slog.LevelWarn,
+	"error": slog.LevelError, "fatal": slog.LevelError + 1, "panic": slog.LevelError + 1,
+}
+
+// logger returns a logger with the original's names for levels and fields.
+func (e *env) logger(w io.Writer) *slog.Logger {
+	level, ok := levels[strings.ToLower(e.text("LOG_LEVEL", "warn"))]
+	if !ok {
+		e.failf("LOG_LEVEL: %q is not debug, info, warn or error", e.get("LOG_LEVEL"))
+	}
+	json := strings.EqualFold(e.get("LOG_FORMAT"), "json")
+	opts := &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		switch {
+		case a.Key == slog.LevelKey:
+			a.Value = slog.StringValue(strings.ToLower(strings.Replace(a.Value.String(), "WARN", "WARNING", 1)))
+		case a.Key == slog.TimeKey && json:
+			a.Key = "@timestamp"
+		case a.Key == slog.MessageKey && json:
+			a.Key = "@message"
+		}
+		return a
+	}}
+	if json {
+		return slog.New(slog.NewJSONHandler(w, opts))
+	}
+	return slog.New(slog.NewTextHandler(w, opts))
+}

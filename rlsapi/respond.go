@@ -1,0 +1,109 @@
+package rlsapi
+
+import (
+	"maps"
+	"math"
+	"strconv"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/rlstore/rlstore/rlsapi/rules"
+)
+
+func (s *service) respond(req *rls.RateLimitRequest, descriptors []descriptor, over bool) (resp *rls.RateLimitResponse, err error) {
+	resp = &rls.RateLimitResponse{OverallCode: code(over)}
+	var shown *rls.RateLimitResponse_DescriptorStatus // in the headers
+	for _, d := range descriptors {
+		status := d.status()
+		resp.Statuses = append(resp.Statuses, status)
+		if d.tightest != nil && (shown == nil || d.isOver() || status.LimitRemaining < shown.LimitRemaining) {
+			shown = status
+		}
+	}
+	if s.sendHeaders && shown != nil {
+		for i, n := range []int64{int64(shown.CurrentLimit.RequestsPerUnit), int64(shown.LimitRemaining), shown.DurationUntilReset.Seconds} {
+			resp.ResponseHeadersToAdd = append(resp.ResponseHeadersToAdd, &core.HeaderValue{Key: s.headers[i], Value: strconv.FormatInt(n, 10)})
+		}
+	}
+	if s.sendMetadata {
+		resp.DynamicMetadata, err = structpb.NewStruct(dynamicMetadata(req, descriptors))
+	}
+	return resp, err
+}
+
+func code(over bool) rls.RateLimitResponse_Code {
+	if over {
+		return rls.RateLimitResponse_OVER_LIMIT
+	}
+	return rls.RateLimitResponse_OK
+}
+
+func (d *descriptor) status() *rls.RateLimitResponse_DescriptorStatus {
+	status := &rls.RateLimitResponse_DescriptorStatus{Code: code(d.isOver())}
+	c := d.tightest
+	switch {
+	case c == nil && d.unlimited:
+		status.LimitRemaining = math.MaxUint32
+		return status
+	case c == nil:
+		return status
+	case c.limit != nil:
+		status.CurrentLimit = c.limit.Current
+	default:
+		status.CurrentLimit = &rls.RateLimitResponse_RateLimit{
+			Name: d.Policy, RequestsPerUnit: uint32(min(c.Limit, math.MaxUint32)), Unit: rules.UnitOf(c.Window),
+		}
+	}
+	if c.Allowed {
+		status.LimitRemaining = uint32(min(c.Remaining, math.MaxUint32))
+	}
+	status.DurationUntilReset = &durationpb.Duration{Seconds: max(1, int64(math.Ceil(c.ResetAfter.Seconds())))}
+	return status
+}
+
+func dynamicMetadata(req *rls.RateLimitRequest, descriptors []descriptor) map[string]any {
+	var list []any
+	var metadata map[string]any
+	for i, sent := range req.Descriptors {
+		var entries []any
+		for _, e := range sent.Entries {
+			entries = append(entries, e.Key+"="+e.Value)
+		}
+		fields := map[string]any{"entries": entries}
+		if sent.Limit != nil {
+			fields["limit"] = sent.Limit.String()
+		}
+		if sent.HitsAddend != nil {
+			fields["hitsAddend"] = sent.HitsAddend.Value
+		}
+		list = append(list, fields)
+		if d := &descriptors[i]; d.tightest != nil && !d.isOver() {
+			metadata = merged(metadata, d.Metadata)
+		}
+	}
+	all := map[string]any{"domain": req.Domain, "descriptors": list}
+	if req.HitsAddend != 0 {
+		all["hitsAddend"] = req.HitsAddend
+	}
+	if len(metadata) > 0 {
+		all["metadata"] = metadata
+	}
+	return all
+}
+
+// merged returns the fields of two objects, without changing either. The first one wins.
+func merged(first, second map[string]any) map[string]any {
+	both := map[string]any{}
+	maps.Copy(both, second)
+	for name, value := range first {
+		if object, ok := value.(map[string]any); ok {
+			other, _ := second[name].(map[string]any)
+			value = merged(object, other)
+		}
+		both[name] = value
+	}
+	return both
+}

@@ -1,0 +1,115 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// Source delivers configurations.
+type Source interface {
+	// Watch calls load with the first configuration and after each change, until ctx ends.
+	Watch(ctx context.Context, log *slog.Logger, load Loader)
+}
+
+// Loader receives documents, or the reason why they can't be read. It returns an error if it rejects them.
+type Loader func([]Document, error) error
+
+// pollEvery is how often files are checked. Unlike inotify, polling works on all file systems.
+const pollEvery = 100 * time.Millisecond
+
+// Files is a [Source] that reads a directory.
+type Files struct {
+	Root, Dir      string // Dir is inside Root
+	WatchRoot      bool   // reload only when Root is replaced
+	IgnoreDotFiles bool
+}
+
+// Watch implements [Source].
+func (f *Files) Watch(ctx context.Context, log *slog.Logger, load Loader) {
+	loaded := f.version()
+	if _, err := os.Stat(f.Dir); errors.Is(err, fs.ErrNotExist) {
+		log.Warn("the directory of the configuration doesn't exist, so all requests are allowed; check RUNTIME_ROOT", "dir", f.Dir)
+		_ = load(nil, nil)
+	} else {
+		_ = load(f.read()) // load reports its errors
+	}
+	for last := loaded; sleep(ctx, pollEvery); {
+		now := f.version()
+		if now != loaded && now == last { // the writer seems to be done
+			loaded = now
+			_ = load(f.read())
+		}
+		last = now
+	}
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// version returns a text that changes when the files must be read again.
+func (f *Files) version() string {
+	if f.WatchRoot {
+		root := filepath.Clean(f.Root)
+		target, errLink := os.Readlink(root)
+		link, err := os.Lstat(root)
+		if err != nil || errLink != nil {
+			return fmt.Sprint(err)
+		}
+		return fmt.Sprint(target, link.ModTime())
+	}
+	var text strings.Builder
+	err := f.walk("", func(name string, file fs.FileInfo) error {
+		fmt.Fprintln(&text, name, file.Size(), file.Mode(), file.ModTime().UnixNano())
+		return nil
+	})
+	configMap, _ := os.Readlink(filepath.Join(f.Dir, "..data"))
+	return fmt.Sprint(text.String(), configMap, err)
+}
+
+func (f *Files) read() (docs []Document, err error) {
+	err = f.walk("", func(name string, _ fs.FileInfo) error {
+		text, err := os.ReadFile(filepath.Join(f.Dir, name))
+		if err != nil {
+			return err
+		}
+		d, err := Parse(name, text)
+		docs = append(docs, d)
+		return err
+	})
+	return docs, err
+}
+
+// walk follows links, because a ConfigMap consists of links into directories whose names start with "..".
+func (f *Files) walk(dir string, visit func(name string, file fs.FileInfo) error) error {
+	entries, err := os.ReadDir(filepath.Join(f.Dir, dir))
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), "..") || f.IgnoreDotFiles && strings.HasPrefix(e.Name(), ".") {
+			continue
+		}
+		name := filepath.Join(dir, e.Name())
+		file, err := os.Stat(filepath.Join(f.Dir, name))
+		if err == nil && file.IsDir() {
+			err = f.walk(name, visit)
+		} else if err == nil && file.Mode().IsRegular() {
+			err = visit(name, file)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return err
+}

@@ -1,0 +1,98 @@
+package rules
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Unit is a unit of time. All of Envoy's messages number the units alike.
+type Unit = rls.RateLimitResponse_RateLimit_Unit
+
+const day = 24 * time.Hour
+
+var lengths = map[Unit]time.Duration{
+	rls.RateLimitResponse_RateLimit_SECOND: time.Second,
+	rls.RateLimitResponse_RateLimit_MINUTE: time.Minute,
+	rls.RateLimitResponse_RateLimit_HOUR:   time.Hour,
+	rls.RateLimitResponse_RateLimit_DAY:    day,
+	rls.RateLimitResponse_RateLimit_WEEK:   7 * day,
+	rls.RateLimitResponse_RateLimit_MONTH:  30 * day,
+	rls.RateLimitResponse_RateLimit_YEAR:   365 * day,
+}
+
+// UnitOf returns the unit that is as long as a window, or UNKNOWN.
+func UnitOf(window time.Duration) Unit {
+	for unit, length := range lengths {
+		if length == window || length == 30*day && window == 31*day {
+			return unit
+		}
+	}
+	return rls.RateLimitResponse_RateLimit_UNKNOWN
+}
+
+// Limit is a rate_limit.
+type Limit struct {
+	Name, Unit, Algorithm string
+	Requests              uint32 `yaml:"requests_per_unit"`
+	Burst                 uint32
+	Unlimited             bool
+	Replaces              []struct{ Name string }
+
+	// Prepare sets these.
+	Current *rls.RateLimitResponse_RateLimit `yaml:"-"`
+	Policy  string                           `yaml:"-"` // for the store
+	Suffix  string                           `yaml:"-"` // of its buckets' keys
+}
+
+// IsCounter reports whether l is a fixed window. For those, the store only counts, down from [api.MaxCost],
+// and the service compares. So the count stays exact far above the limit, and when the limit changes.
+func (l *Limit) IsCounter() bool { return l.Algorithm != "token_bucket" }
+
+// Prepare checks l and sets its remaining fields.
+func (l *Limit) Prepare() error {
+	unit := Unit(rls.RateLimitResponse_RateLimit_Unit_value[strings.ToUpper(l.Unit)])
+	info := api.LimitInfo{Algorithm: api.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, Per: int64(lengths[unit])}
+	l.Suffix = " " + strings.ToLower(l.Unit)
+	switch {
+	case l.Unlimited && info.Per != 0:
+		return errors.New("should not specify rate limit unit when unlimited")
+	case !l.Unlimited && info.Per == 0:
+		return fmt.Errorf("invalid rate limit unit '%s'", l.Unit)
+	case !l.IsCounter() && l.Requests == 0:
+		return errors.New("a token_bucket needs requests_per_unit above 0")
+	case !l.IsCounter():
+		l.Burst, l.Suffix = cmp.Or(l.Burst, l.Requests), l.Suffix+" bucket"
+		info.Algorithm, info.Rate, info.Burst = api.TokenBucket, int64(l.Requests), int64(l.Burst)
+	case l.Algorithm != "" && l.Algorithm != "fixed_window":
+		return fmt.Errorf("invalid algorithm '%s'; use fixed_window or token_bucket", l.Algorithm)
+	case l.Burst != 0:
+		return errors.New("burst needs 'algorithm: token_bucket'")
+	}
+	for _, other := range l.Replaces {
+		switch other.Name {
+		case "":
+			return errors.New("should not have an empty replaces entry")
+		case l.Name:
+			return errors.New("replaces should not contain name of same descriptor")
+		}
+	}
+	l.Policy = api.External(api.EnvoyPolicy, info)
+	l.Current = &rls.RateLimitResponse_RateLimit{Name: l.Name, RequestsPerUnit: l.Requests, Unit: unit}
+	return nil
+}
+
+// String returns the text for /rlconfig.
+func (l *Limit) String() string {
+	text := fmt.Sprintf("unit=%s requests_per_unit=%d", l.Current.Unit, l.Requests)
+	if !l.IsCounter() {
+		text += fmt.Sprintf(" burst=%d", l.Burst)
+	}
+	return text
+}

@@ -1,0 +1,71 @@
+package rules
+
+import (
+	"strings"
+
+	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+)
+
+// Match is the rule that applies to a descriptor.
+type Match struct {
+	*Rule         // nil if there is none
+	Bucket string // identifies what is counted
+	Stat   string // Path, with the request's values where the rules ask for them
+}
+
+// Match finds the rule for a descriptor. r is the root of a domain.
+func (r *Rule) Match(d *common.RateLimitDescriptor) (Match, error) {
+	path := make([]*Rule, 0, 8) // one rule per entry
+	rule := r
+	if own := d.GetLimit(); own != nil {
+		limit := &Limit{Unit: Unit(own.Unit).String(), Requests: own.RequestsPerUnit}
+		if err := limit.Prepare(); err != nil {
+			return Match{}, err
+		}
+		rule = &Rule{Path: r.Path + ".other", Limits: []*Limit{limit}, DetailedMetric: true}
+	}
+	for _, e := range d.GetEntries() {
+		if d.Limit == nil {
+			if rule = rule.child(e.Key, e.Value); rule == nil {
+				return Match{}, nil
+			}
+		}
+		path = append(path, rule)
+	}
+	bucket, stat := append(make([]string, 0, 8), escape(r.Path)), append(make([]string, 0, 8), r.Path)
+	for i, e := range d.GetEntries() {
+		value, shown := e.Value, path[i].Value
+		if path[i].ShareThreshold {
+			value = shown
+		}
+		if rule.DetailedMetric || path[i].ValueToMetric {
+			shown = value
+		}
+		stat = append(stat, composite(e.Key, shown))
+		if rule.Policy == "" {
+			value = escape(e.Key) + "=" + escape(value)
+		} else if len(path) > 1 {
+			value = escape(value)
+		}
+		bucket = append(bucket, value)
+	}
+	if rule.Policy != "" { // only the values, as other callers of the policy would send them
+		bucket = bucket[1:]
+	}
+	return Match{rule, strings.Join(bucket, " "), strings.Join(stat, ".")}, nil
+}
+
+// escape keeps a value from imitating the bucket of other entries.
+var escape = strings.NewReplacer("%", "%25", " ", "%20", "=", "%3D").Replace
+
+func (r *Rule) child(key, value string) *Rule {
+	if exact := r.children[[2]string{key, value}]; exact != nil && value != "" {
+		return exact
+	}
+	for _, child := range r.patterns {
+		if child.Key == key && child.pattern.MatchString(value) {
+			return child
+		}
+	}
+	return r.children[[2]string{key}]
+}

@@ -1,0 +1,141 @@
+// Package rules reads the configuration of envoyproxy/ratelimit, from files or over xDS, and finds the rule
+// for a descriptor. Its error messages are those of the original, because people search logs for them.
+package rules
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Config has the root rule of each domain. It never changes once it is built.
+type Config map[string]*Rule
+
+// Document is a file or an xDS resource.
+type Document struct {
+	Name        string `yaml:"-"`
+	Domain      string
+	Descriptors []*Rule
+}
+
+// Rule matches one entry of a descriptor.
+type Rule struct {
+	Key, Value     string
+	Limit          *Limit   `yaml:"rate_limit"` // [Build] moves it to Limits
+	Limits         []*Limit `yaml:"rate_limits"`
+	Policy         string
+	ShadowMode     bool `yaml:"shadow_mode"`
+	QuotaMode      bool `yaml:"quota_mode"`
+	DetailedMetric bool `yaml:"detailed_metric"`
+	ValueToMetric  bool `yaml:"value_to_metric"`
+	ShareThreshold bool `yaml:"share_threshold"`
+	Metadata       Metadata
+	Descriptors    []*Rule
+
+	Path string `yaml:"-"` // such as shop.user_vip*.action
+
+	pattern  *regexp.Regexp      // nil if Value has no *
+	children map[[2]string]*Rule // by key and value
+	patterns []*Rule             // the children that have one, in order
+}
+
+// Build checks documents and takes ownership of them. With merge, several may have the same domain.
+func Build(docs []Document, merge bool) (Config, error) {
+	c := Config{}
+	for _, d := range docs {
+		switch {
+		case d.Domain == "":
+			return nil, fmt.Errorf("%s: config file cannot have empty domain", d.Name)
+		case c[d.Domain] == nil:
+			c[d.Domain] = &Rule{Path: d.Domain}
+		case !merge:
+			return nil, fmt.Errorf("%s: duplicate domain '%s' in config file", d.Name, d.Domain)
+		}
+		if err := c[d.Domain].add(d.Descriptors); err != nil {
+			return nil, fmt.Errorf("%s: %w", d.Name, err)
+		}
+	}
+	return c, nil
+}
+
+func (r *Rule) add(children []*Rule) error {
+	if r.children == nil {
+		r.children = map[[2]string]*Rule{}
+	}
+	for _, child := range children {
+		id := [2]string{child.Key, child.Value}
+		if child.Path = r.Path + "." + composite(child.Key, child.Value); r.children[id] != nil {
+			return fmt.Errorf("duplicate descriptor composite key '%s'", child.Path)
+		}
+		r.children[id] = child
+		if err := child.prepare(); err != nil {
+			return err
+		}
+		if child.pattern != nil {
+			r.patterns = append(r.patterns, child)
+		}
+	}
+	return nil
+}
+
+func (r *Rule) prepare() (err error) {
+	if r.Limit != nil {
+		r.Limits, r.Limit = slices.Insert(r.Limits, 0, r.Limit), nil
+	}
+	switch {
+	case r.Key == "":
+		return errors.New("descriptor has empty key")
+	case r.Policy != "" && len(r.Limits) > 0:
+		return fmt.Errorf("'%s' has both a policy and a rate limit; remove one of them", r.Path)
+	case strings.Contains(r.Value, "*"):
+		if r.pattern, err = regexp.Compile(`(?s)^` + strings.ReplaceAll(regexp.QuoteMeta(r.Value), `\*`, `.*`) + `$`); err != nil {
+			return err
+		}
+	case r.ShareThreshold:
+		return fmt.Errorf("share_threshold can only be used with wildcard values (containing '*'), but found key '%s'", composite(r.Key, r.Value))
+	}
+	taken := map[string]bool{}
+	for _, l := range r.Limits {
+		if err := l.Prepare(); err != nil {
+			return err
+		}
+		for taken[l.Suffix] { // two limits of the same kind must not charge one bucket twice
+			l.Suffix += "+"
+		}
+		taken[l.Suffix] = true
+	}
+	return r.add(r.Descriptors)
+}
+
+func composite(key, value string) string {
+	if value == "" {
+		return key
+	}
+	return key + "_" + value
+}
+
+// Print writes one line per limit.
+func (c Config) Print(w io.Writer) {
+	for _, domain := range slices.Sorted(maps.Keys(c)) {
+		c[domain].print(w)
+	}
+}
+
+func (r *Rule) print(w io.Writer) {
+	line := func(limit string) {
+		fmt.Fprintf(w, "%s: %s, shadow_mode: %t, quota_mode: %t\n", r.Path, limit, r.ShadowMode, r.QuotaMode)
+	}
+	for _, l := range r.Limits {
+		line(l.String())
+	}
+	if r.Policy != "" {
+		line("policy=" + r.Policy)
+	}
+	for _, child := range slices.SortedFunc(maps.Values(r.children), func(a, b *Rule) int { return strings.Compare(a.Path, b.Path) }) {
+		child.print(w)
+	}
+}

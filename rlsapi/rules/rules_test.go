@@ -1,0 +1,36 @@
+package rules
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestErrorsAreThoseOfTheOriginal(t *testing.T) {
+	rule := func(text string) string { return "{domain: d, descriptors: [" + text + "]}" }
+	limit := func(text string) string { return rule("{key: k, rate_limit: {" + text + "}}") }
+	for text, want := range map[string]string{
+		"":                             "config file cannot have empty domain",
+		"domain: first":                "duplicate domain 'first' in config file",
+		"{":                            "error loading config file: ",
+		limit("requests_per_unit: -1"): "error loading config file: ",
+		limit("units: day"):            "config error, unknown key 'units'",
+		"0.25: x":                      "config error, key is not of type string: 0.25",
+		rule("x"):                      "config error, yaml file contains list of type other than map: x",
+		rule("{value: v}"):             "descriptor has empty key",
+		rule("{key: k, value: v}, {key: k, value: v}"):     "duplicate descriptor composite key 'd.k_v'",
+		limit("unit: ages"):                                "invalid rate limit unit 'ages'",
+		limit("unit: day, unlimited: true"):                "should not specify rate limit unit when unlimited",
+		limit("unit: day, replaces: [{}]"):                 "should not have an empty replaces entry",
+		limit("unit: day, name: x, replaces: [{name: x}]"): "replaces should not contain name of same descriptor",
+		rule("{key: k, share_threshold: true}"):            "share_threshold can only be used with wildcard values (containing '*'), but found key 'k'",
+		limit("unit: day, burst: 3"):                       "burst needs",
+	} {
+		d, err := Parse("f.yaml", []byte(text))
+		if err == nil {
+			_, err = Build([]Document{{Domain: "first"}, d}, false)
+		}
+		if err == nil || !strings.HasPrefix(err.Error(), "f.yaml: "+want) {
+			t.Errorf("%s: got %v, want %s", text, err, want)
+		}
+	}
+}

@@ -1,0 +1,123 @@
+package rules
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"time"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	conf "github.com/envoyproxy/go-control-plane/ratelimit/config/ratelimit/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// TypeURL is the type of the xDS resources.
+const TypeURL = "type.googleapis.com/ratelimit.config.ratelimit.v3.RateLimitConfig"
+
+// XDS is a [Source] that asks a control plane, with the state-of-the-world protocol.
+type XDS struct {
+	URL     string
+	Node    *core.Node
+	Headers map[string]string
+	Dial    func() ([]grpc.DialOption, error) // called for each connection, because certificates change
+
+	// The wait before a new connection doubles from MinWait to MaxWait, and varies by the fraction Jitter.
+	MinWait, MaxWait time.Duration
+	Jitter           float64
+
+	accepted string // version
+	wait     time.Duration
+}
+
+// Watch implements [Source].
+func (x *XDS) Watch(ctx context.Context, log *slog.Logger, load Loader) {
+	for ctx.Err() == nil {
+		if err := x.follow(ctx, load); ctx.Err() == nil {
+			log.Warn("no connection to the xDS server; keeping the configuration and trying again", "server", x.URL, "error", err)
+		}
+		x.wait = min(max(2*x.wait, x.MinWait), x.MaxWait)
+		sleep(ctx, max(pollEvery, time.Duration(float64(x.wait)*(1-x.Jitter*rand.Float64()))))
+	}
+}
+
+// follow serves one connection until it fails.
+func (x *XDS) follow(ctx context.Context, load Loader) error {
+	opts, err := x.Dial()
+	if err != nil {
+		return err
+	}
+	conn, err := grpc.NewClient(x.URL, opts...)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	stream, err := discovery.NewAggregatedDiscoveryServiceClient(conn).StreamAggregatedResources(metadata.NewOutgoingContext(ctx, metadata.New(x.Headers)))
+	if err != nil {
+		return err
+	}
+	// The first request has no version. A restarted control plane may reuse ours for other content.
+	req := &discovery.DiscoveryRequest{Node: x.Node, TypeUrl: TypeURL}
+	for previous := ""; ; {
+		_ = stream.Send(req) // Recv returns the reason
+		resp, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		x.wait = 0
+		rejection := req.ErrorDetail
+		if rejection != nil && resp.VersionInfo == previous {
+			sleep(ctx, time.Second) // control planes answer a rejection with the same version, at once
+		} else if err := load(documents(resp)); err != nil {
+			rejection = status.New(codes.InvalidArgument, err.Error()).Proto()
+		} else {
+			rejection, x.accepted = nil, resp.VersionInfo
+		}
+		previous = resp.VersionInfo
+		req = &discovery.DiscoveryRequest{Node: x.Node, TypeUrl: TypeURL, VersionInfo: x.accepted, ResponseNonce: resp.Nonce, ErrorDetail: rejection}
+	}
+}
+
+func documents(resp *discovery.DiscoveryResponse) (docs []Document, err error) {
+	for i, resource := range resp.Resources {
+		var c conf.RateLimitConfig
+		if err := resource.UnmarshalTo(&c); err != nil {
+			return nil, fmt.Errorf("resource %d: %w", i, err)
+		}
+		docs = append(docs, Document{c.Name, c.Domain, fromProto(c.Descriptors)})
+	}
+	return docs, nil
+}
+
+func fromProto(descriptors []*conf.RateLimitDescriptor) (list []*Rule) {
+	for _, d := range descriptors {
+		r := &Rule{
+			Key: d.Key, Value: d.Value, ShadowMode: d.ShadowMode, QuotaMode: quotaMode(d), DetailedMetric: d.DetailedMetric,
+			Descriptors: fromProto(d.Descriptors),
+		}
+		if l := d.RateLimit; l != nil {
+			r.Limit = &Limit{Name: l.Name, Unit: Unit(l.Unit).String(), Requests: l.RequestsPerUnit, Unlimited: l.Unlimited}
+			for _, other := range l.Replaces {
+				r.Limit.Replaces = append(r.Limit.Replaces, struct{ Name string }{other.Name})
+			}
+		}
+		list = append(list, r)
+	}
+	return list
+}
+
+// quotaMode reads field 7, which is newer than the last release of the generated code.
+func quotaMode(d *conf.RateLimitDescriptor) bool {
+	for rest := d.ProtoReflect().GetUnknown(); ; {
+		field, _, size := protowire.ConsumeField(rest)
+		if size < 0 || field == 7 {
+			return size > 0 && rest[size-1] != 0
+		}
+		rest = rest[size:]
+	}
+}

@@ -1,0 +1,112 @@
+// Package rlsapi is Envoy's rate-limit service (RLS), with the settings, ports and responses of
+// envoyproxy/ratelimit. It keeps its counts in an [api.Store]. Start reading in decide.go.
+package rlsapi
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"go.opentelemetry.io/otel/attribute"
+	sdk "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/rlsapi/rules"
+	"github.com/rlstore/rlstore/rlsapi/stats"
+	"github.com/rlstore/rlstore/tracing"
+	"github.com/rlstore/rlstore/tracing/otlp"
+)
+
+type service struct {
+	*Settings
+	store  api.Store
+	config atomic.Pointer[rules.Config] // nil until a good one arrives
+	stats  *stats.Stats
+	health *health.Server
+	tracer trace.TracerProvider // may be nil
+	rarely rate.Sometimes       // for errors that every request would log
+}
+
+// Run serves until ctx ends and the calls in progress have finished.
+func Run(ctx context.Context, settings *Settings, store api.Store) error {
+	tracer, stopTracer, err := otlp.Open(settings.traceProtocol, settings.traceService, settings.Log,
+		sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(settings.traceRate))))
+	if err != nil {
+		return err
+	}
+	defer stopTracer()
+	s := &service{
+		Settings: settings, store: store, stats: stats.New(settings.sink), health: health.NewServer(), tracer: tracer,
+		rarely: rate.Sometimes{Interval: 10 * time.Second},
+	}
+	s.setHealth(nil)
+
+	var background sync.WaitGroup
+	defer background.Wait()
+	running, stop := context.WithCancel(context.Background()) // includes the shutdown
+	defer stop()
+	background.Go(func() { s.stats.Run(running, s.flushEvery, s.Log) })
+	waiting, arrived := context.WithCancel(ctx)
+	defer arrived()
+	background.Go(func() {
+		s.source.Watch(running, s.Log, func(docs []rules.Document, err error) error {
+			defer arrived()
+			return s.load(docs, err)
+		})
+	})
+	if !s.startWithoutConfig {
+		<-waiting.Done()
+	}
+	return s.serve(ctx)
+}
+
+// load is a [rules.Loader].
+func (s *service) load(docs []rules.Document, err error) error {
+	var config rules.Config
+	if err == nil {
+		config, err = rules.Build(docs, s.mergeDomains)
+	}
+	if err != nil {
+		s.Log.Error("Error loading new configuration: " + err.Error())
+		s.stats.Add(serviceStats, "config_load_error", 1)
+		return err
+	}
+	s.config.Store(&config)
+	s.setHealth(config)
+	s.Log.Info("loaded the configuration", "domains", len(config))
+	s.stats.Add(serviceStats, "config_load_success", 1)
+	return nil
+}
+
+func (s *service) setHealth(config rules.Config) {
+	status := healthpb.HealthCheckResponse_SERVING
+	if s.needsDomain && len(config) == 0 {
+		status = healthpb.HealthCheckResponse_NOT_SERVING
+	}
+	s.health.SetServingStatus("", status)
+	s.health.SetServingStatus("ratelimit", status)
+}
+
+// ShouldRateLimit implements the gRPC service.
+func (s *service) ShouldRateLimit(ctx context.Context, req *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
+	s.stats.Add(grpcStats, "total_requests", 1)
+	defer s.stats.Time(time.Now())
+	return s.traced(ctx, req, metadata.ValueFromIncomingContext(ctx, "traceparent"))
+}
+
+func (s *service) traced(ctx context.Context, req *rls.RateLimitRequest, parents []string) (*rls.RateLimitResponse, error) {
+	ctx, spans := tracing.Serve(ctx, s.tracer, "ShouldRateLimit Execution", strings.Join(parents, ","))
+	resp, err := s.decide(ctx, req)
+	if spans != nil {
+		spans.End(err, attribute.String("domain", req.Domain), attribute.Stringer("code", resp.GetOverallCode()))
+	}
+	return resp, err
+}

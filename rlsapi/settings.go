@@ -1,0 +1,173 @@
+package rlsapi
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/rlstore/rlstore/rlsapi/rules"
+	"github.com/rlstore/rlstore/rlsapi/stats"
+)
+
+// Settings configure one call of [Run]. docs/envoy-reference.md explains them.
+type Settings struct {
+	Log *slog.Logger
+
+	httpAddr, grpcAddr, grpcSocket, debugAddr string
+	keepalive                                 keepalive.ServerParameters
+	tls                                       *tls.Config // may be nil
+
+	source                                        rules.Source
+	mergeDomains, startWithoutConfig, needsDomain bool
+
+	shadowMode, quotaMode, freeDenials bool
+	sendHeaders, sendMetadata          bool
+	headers                            [3]string // limit, remaining, reset
+
+	sink                     stats.Sink // may be nil
+	flushEvery               time.Duration
+	nearRatio                float64
+	metrics                  http.Handler // may be nil
+	metricsAddr, metricsPath string
+
+	traceProtocol string // "" means off
+	traceService  map[string]string
+	traceRate     float64
+}
+
+// ReadSettings reads the environment variables of envoyproxy/ratelimit, and reports all their errors.
+func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, error) {
+	e := &env{get: getenv}
+	s := &Settings{
+		Log: e.logger(stderr),
+
+		httpAddr:   e.addr("", "0.0.0.0", "8080"),
+		grpcAddr:   e.addr("GRPC_", "0.0.0.0", "8081"),
+		debugAddr:  e.addr("DEBUG_", "0.0.0.0", "6070"),
+		grpcSocket: e.get("GRPC_UDS"),
+		keepalive: keepalive.ServerParameters{
+			MaxConnectionAge:      e.duration("GRPC_MAX_CONNECTION_AGE", "24h"),
+			MaxConnectionAgeGrace: e.duration("GRPC_MAX_CONNECTION_AGE_GRACE", "1h"),
+		},
+
+		mergeDomains: e.bool("MERGE_DOMAIN_CONFIG", false),
+		needsDomain:  e.bool("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false),
+		shadowMode:   e.bool("SHADOW_MODE", false),
+		quotaMode:    e.bool("QUOTA_MODE", false),
+		freeDenials:  e.bool("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false),
+		sendMetadata: e.bool("RESPONSE_DYNAMIC_METADATA", false),
+		sendHeaders:  e.bool("LIMIT_RESPONSE_HEADERS_ENABLED", false),
+		headers: [3]string{
+			e.text("LIMIT_LIMIT_HEADER", "RateLimit-Limit"),
+			e.text("LIMIT_REMAINING_HEADER", "RateLimit-Remaining"),
+			e.text("LIMIT_RESET_HEADER", "RateLimit-Reset"),
+		},
+
+		flushEvery: e.duration("STATS_FLUSH_INTERVAL", "10s"),
+		nearRatio:  e.float("NEAR_LIMIT_RATIO", "0.8"),
+		traceRate:  e.float("TRACING_SAMPLING_RATE", "1"),
+		traceService: map[string]string{
+			"service.name":        e.text("TRACING_SERVICE_NAME", "RateLimit"),
+			"service.namespace":   e.get("TRACING_SERVICE_NAMESPACE"),
+			"service.instance.id": e.text("TRACING_SERVICE_INSTANCE_ID", rand.Text()),
+		},
+	}
+	if e.bool("TRACING_ENABLED", false) {
+		s.traceProtocol = e.text("TRACING_EXPORTER_PROTOCOL", "http")
+	}
+	if e.bool("GRPC_SERVER_USE_TLS", false) {
+		s.tls = e.serverTLS(s.Log)
+	}
+	force := e.bool("FORCE_START_WITHOUT_INITIAL_CONFIG", false)
+	switch kind := e.text("CONFIG_TYPE", "FILE"); kind {
+	case "FILE":
+		s.source = e.files()
+	case "GRPC_XDS_SOTW":
+		s.source, s.startWithoutConfig = e.xds(), force
+	default:
+		e.failf("CONFIG_TYPE: %q is not FILE or GRPC_XDS_SOTW", kind)
+	}
+	s.readSink(e, stderr)
+	return s, errors.Join(e.errs...)
+}
+
+func (e *env) files() *rules.Files {
+	root := e.text("RUNTIME_ROOT", "/srv/runtime_data/current")
+	return &rules.Files{
+		Root: root, Dir: filepath.Join(root, e.get("RUNTIME_SUBDIRECTORY"), e.text("RUNTIME_APPDIRECTORY", "config")),
+		WatchRoot: e.bool("RUNTIME_WATCH_ROOT", true), IgnoreDotFiles: e.bool("RUNTIME_IGNOREDOTFILES", false),
+	}
+}
+
+func (e *env) xds() *rules.XDS {
+	fields := map[string]*structpb.Value{}
+	for key, value := range e.pairs("CONFIG_GRPC_XDS_NODE_METADATA", "=") {
+		fields[key] = structpb.NewStringValue(value)
+	}
+	useTLS := e.bool("CONFIG_GRPC_XDS_SERVER_USE_TLS", false)
+	maxSize := grpc.MaxCallRecvMsgSize(cmp.Or(e.int("XDS_CLIENT_MAX_MSG_SIZE_IN_BYTES", "0"), 4<<20))
+	x := &rules.XDS{
+		URL:     e.text("CONFIG_GRPC_XDS_SERVER_URL", "localhost:18000"),
+		Node:    &core.Node{Id: e.text("CONFIG_GRPC_XDS_NODE_ID", "default"), Metadata: &structpb.Struct{Fields: fields}},
+		Headers: e.pairs("CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS", ":"),
+		MinWait: min(e.duration("CONFIG_GRPC_XDS_SERVER_CONNECT_RETRY_INTERVAL", "3s"), e.duration("XDS_CLIENT_BACKOFF_INITIAL_INTERVAL", "10s")),
+		MaxWait: e.duration("XDS_CLIENT_BACKOFF_MAX_INTERVAL", "60s"),
+		Dial: func() ([]grpc.DialOption, error) {
+			creds, err := e.xdsCredentials(useTLS)
+			return []grpc.DialOption{grpc.WithTransportCredentials(creds), grpc.WithDefaultCallOptions(maxSize)}, err
+		},
+	}
+	if e.bool("XDS_CLIENT_BACKOFF_JITTER", true) {
+		x.Jitter = e.float("XDS_CLIENT_BACKOFF_RANDOM_FACTOR", "0.5")
+	}
+	if _, err := x.Dial(); err != nil {
+		e.failf("cannot use the certificates for xDS: %w", err)
+	}
+	return x
+}
+
+func (s *Settings) readSink(e *env, stderr io.Writer) {
+	statsd, dog, prometheus := e.bool("USE_STATSD", true), e.bool("USE_DOG_STATSD", false), e.bool("USE_PROMETHEUS", false)
+	addr, tags := e.addr("STATSD_", "localhost", "8125"), e.pairs("EXTRA_TAGS", ":")
+	switch {
+	case s.flushEvery <= 0:
+		e.failf("STATS_FLUSH_INTERVAL must be above 0")
+	case e.bool("DISABLE_STATS", false):
+	case statsd && (dog || prometheus) || dog && prometheus:
+		e.failf("only one of USE_STATSD, USE_DOG_STATSD and USE_PROMETHEUS may be true; USE_STATSD is true unless you set it to false")
+	case statsd:
+		s.sink = stats.Statsd(addr, tags)
+	case dog:
+		var mappings []stats.Mapping
+		for _, name := range e.list("USE_DOG_STATSD_MOGRIFIERS") {
+			prefix := "DOG_STATSD_MOGRIFIER_" + strings.ToUpper(name)
+			if e.get(prefix+"_PATTERN") == "" || e.get(prefix+"_NAME") == "" {
+				e.failf("%s_PATTERN and %[1]s_NAME must be set", prefix)
+			}
+			pattern := parse(e, prefix+"_PATTERN", "", "a regular expression", regexp.Compile)
+			mappings = append(mappings, stats.Mapping{Pattern: pattern, Name: e.get(prefix + "_NAME"), Labels: e.pairs(prefix+"_TAGS", ":")})
+		}
+		s.sink = stats.DogStatsd(addr, tags, mappings)
+	case prometheus:
+		p, err := stats.NewPrometheus(e.get("PROMETHEUS_MAPPER_YAML"), tags, e.bool("PROMETHEUS_RESPONSE_TIME_AS_MILLISECONDS", false))
+		if err != nil {
+			e.failf("PROMETHEUS_MAPPER_YAML: %w", err)
+		}
+		s.sink, s.metrics, s.metricsAddr, s.metricsPath = p, p, e.text("PROMETHEUS_ADDR", ":9090"), e.text("PROMETHEUS_PATH", "/metrics")
+	default:
+		s.sink = stats.JSON(stderr, tags)
+	}
+}

@@ -1,0 +1,135 @@
+package stats
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	maxSamples  = 1000 // response times per flush
+	packetBytes = 1400
+	sendTimeout = 2 * time.Second
+)
+
+// lines is a sink that sends a line of text per value.
+type lines struct {
+	format func(name, value, kind string) string
+	send   func(lines []string) error
+
+	mu      sync.Mutex // guards the rest
+	samples []float64  // a random choice
+	calls   int
+}
+
+func (l *lines) observe(ms float64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.calls++; l.calls <= maxSamples {
+		l.samples = append(l.samples, ms)
+	} else if i := rand.IntN(l.calls); i < maxSamples {
+		l.samples[i] = ms
+	}
+}
+
+func (l *lines) flush(growth map[string]int64) error {
+	l.mu.Lock()
+	samples, calls := l.samples, l.calls
+	l.samples, l.calls = nil, 0
+	l.mu.Unlock()
+	var out []string
+	for name, n := range growth {
+		if n > 0 {
+			out = append(out, l.format(name, strconv.FormatInt(n, 10), "c"))
+		}
+	}
+	kind := "ms"
+	if calls > maxSamples {
+		kind = fmt.Sprintf("ms|@%f", maxSamples/float64(calls))
+	}
+	for _, ms := range samples {
+		out = append(out, l.format(timerName, strconv.FormatFloat(ms, 'f', 3, 64), kind))
+	}
+	return l.send(out)
+}
+
+// Statsd returns a sink for statsd over TCP.
+func Statsd(addr string, tags map[string]string) Sink {
+	suffix := join(tags, ".__", "=")
+	return &lines{send: sender("tcp", addr), format: func(name, value, kind string) string {
+		return name + suffix + ":" + value + "|" + kind + "\n"
+	}}
+}
+
+// DogStatsd returns a sink for DogStatsD over UDP.
+func DogStatsd(addr string, tags map[string]string, mappings []Mapping) Sink {
+	return &lines{send: sender("udp", addr), format: func(name, value, kind string) string {
+		m := apply(mappings, name, tags)
+		return m.Name + ":" + value + "|" + kind + strings.Replace(join(m.Labels, ",", ":"), ",", "|#", 1) + "\n"
+	}}
+}
+
+// JSON returns a sink that writes JSON lines.
+func JSON(w io.Writer, tags map[string]string) Sink {
+	suffix := join(tags, ".__", "=")
+	return &lines{
+		send: func(lines []string) error { return write(w, lines) },
+		format: func(name, value, kind string) string {
+			what := "timer"
+			if kind == "c" {
+				what = "counter"
+			}
+			line, _ := json.Marshal(map[string]any{
+				"level": "debug", "ts": time.Now().Unix(), "logger": "gostats.loggingsink",
+				"msg": "flushing " + what + " " + name + suffix, "json": map[string]string{"type": what, "value": value},
+			})
+			return string(line) + "\n"
+		},
+	}
+}
+
+// join lists tags in order, each after a prefix.
+func join(tags map[string]string, prefix, equals string) (text string) {
+	for _, name := range slices.Sorted(maps.Keys(tags)) {
+		text += prefix + name + equals + strings.ReplaceAll(separators.ReplaceAllString(tags[name], "_"), prefix[:1], "_")
+	}
+	return text
+}
+
+// sender connects for each flush, so it follows a receiver that restarts or moves.
+func sender(network, addr string) func([]string) error {
+	return func(lines []string) error {
+		conn, err := net.DialTimeout(network, addr, sendTimeout)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		if err := conn.SetDeadline(time.Now().Add(sendTimeout)); err != nil {
+			return err
+		}
+		return write(conn, lines)
+	}
+}
+
+// write never splits a line between two packets.
+func write(w io.Writer, lines []string) error {
+	var packet []byte
+	for i, line := range lines {
+		packet = append(packet, line...)
+		if i+1 == len(lines) || len(packet)+len(lines[i+1]) > packetBytes {
+			if _, err := w.Write(packet); err != nil {
+				return err
+			}
+			packet = packet[:0]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package stats
+
+import (
+	"cmp"
+	_ "embed"
+	"fmt"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+)
+
+//go:embed mappings.yaml
+var defaultMappings []byte
+
+var notInNames = regexp.MustCompile(`\W`)
+
+// Prometheus is a sink that serves its stats over HTTP.
+type Prometheus struct {
+	http.Handler
+	mappings []Mapping
+	tags     map[string]string
+	timer    prometheus.Histogram
+	scale    float64 // from milliseconds to the timer's unit
+
+	mu     sync.Mutex
+	series map[string]prometheus.Counter // by name and labels; several stats may share one
+}
+
+// NewPrometheus returns a sink with the mappings in a file, or with the default ones if file is "".
+func NewPrometheus(file string, tags map[string]string, milliseconds bool) (p *Prometheus, err error) {
+	p = &Prometheus{tags: tags, scale: 1}
+	text := defaultMappings
+	if file != "" {
+		if text, err = os.ReadFile(file); err != nil {
+			return nil, err
+		}
+	}
+	if p.mappings, err = parseMappings(text); err != nil {
+		return nil, err
+	}
+	m := apply(p.mappings, timerName, tags)
+	if !milliseconds {
+		p.scale = cmp.Or(m.Scale, 0.001)
+	}
+	p.timer = prometheus.NewHistogram(prometheus.HistogramOpts{
+		Name: notInNames.ReplaceAllString(m.Name, "_"), Help: "Time to answer a gRPC call.", ConstLabels: m.Labels,
+		Buckets: slices.Compact(slices.Sorted(slices.Values(m.Histogram.Buckets))),
+	})
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(p, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	p.Handler = promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
+	if m.Action == "drop" {
+		return p, nil
+	}
+	return p, registry.Register(p.timer)
+}
+
+func (p *Prometheus) observe(ms float64) { p.timer.Observe(ms * p.scale) }
+
+// flush also removes the series whose stats are gone.
+func (p *Prometheus) flush(growth map[string]int64) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	series := map[string]prometheus.Counter{}
+	for stat, n := range growth {
+		m := apply(p.mappings, stat, p.tags)
+		if m.Action == "drop" {
+			continue
+		}
+		name := notInNames.ReplaceAllString(m.Name, "_")
+		id := fmt.Sprintf("%s %q", name, m.Labels)
+		if series[id] = cmp.Or(series[id], p.series[id]); series[id] == nil {
+			series[id] = prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: "A counter of the rate-limit service.", ConstLabels: m.Labels})
+		}
+		series[id].Add(float64(n))
+	}
+	p.series = series
+	return nil
+}
+
+// Describe implements [prometheus.Collector]. The series are not known in advance.
+func (p *Prometheus) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements [prometheus.Collector].
+func (p *Prometheus) Collect(out chan<- prometheus.Metric) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range p.series {
+		out <- c
+	}
+}

@@ -1,0 +1,73 @@
+package rlsapi
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestPrometheusCountsHitsUnderTheOriginalNames(t *testing.T) {
+	w := start(t, "{key: a, value: 'v*', descriptors: [{key: b, value_to_metric: true, shadow_mode: true, "+hourly(10)+"}]}, {key: p, policy: missing}", vars{"USE_PROMETHEUS": "1"})
+	w.play("a=v1,b=10.0.0.1:80,+9 a=v1,b=10.0.0.1:80,+4 z=1,5/DAY -> OK 1/10 0/10 4/5")
+	w.ask("")
+	w.ask("p=1")
+	const labels = `{domain="shop",key1="a_v*",key2="b_10_0_0_1_80"} `
+	w.await(w.page("19090/metrics"), "\nratelimit_service_rate_limit_total_hits"+labels+"13\n", "_within_limit"+labels+"9\n",
+		"_near_limit"+labels+"2\n", "_over_limit"+labels+"3\n", "_shadow_mode"+labels+"3\n", `_total_hits{domain="shop",key1="z_1"} 1`,
+		`ratelimit_service_should_rate_limit_error{err_type="service_error"} 1`, `{err_type="redis_error"} 1`, "ratelimit_service_config_load_success 1",
+		`ratelimit_service_total_requests{grpc_method="ShouldRateLimit"} 3`, `ratelimit_service_response_time_seconds_count{grpc_method="ShouldRateLimit"} 3`)
+}
+
+func TestCallersCannotCreateStatsWithoutEnd(t *testing.T) {
+	mapper := t.TempDir() + "/conf.yaml"
+	must(t, os.WriteFile(mapper, []byte(`mappings:
+- {match: ., match_type: regex, action: drop, name: dropped}
+- {match: "ratelimit.service.rate_limit.*.*.total_hits", name: $1_hits, timer_type: histogram, labels: {rule: $2}}`), 0o600))
+	w := start(t, "{key: a, detailed_metric: true, "+hourly(9)+"}", vars{"USE_PROMETHEUS": "1", "PROMETHEUS_MAPPER_YAML": mapper})
+	for i := range 700 {
+		w.ask(fmt.Sprint("a=", i))
+	}
+	text := w.page("19090/metrics")()
+	if strings.Count(text, "shop_hits{") != 501 || !strings.Contains(text, `shop_hits{rule="a"} 200`) || strings.Contains(text, "within") {
+		t.Error(text)
+	}
+}
+
+func TestStatsAreSentAsLines(t *testing.T) {
+	tcp, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer tcp.Close()
+	udp, err := net.ListenPacket("udp", "127.0.0.1:0")
+	must(t, err)
+	defer udp.Close()
+	file, err := os.Create(t.TempDir() + "/received")
+	must(t, err)
+	defer file.Close()
+	go io.Copy(file, udp.(net.Conn))
+	go func() {
+		for conn, err := tcp.Accept(); err == nil; conn, err = tcp.Accept() {
+			io.Copy(file, conn)
+			conn.Close()
+		}
+	}()
+	for _, c := range []struct {
+		setting string
+		addr    net.Addr
+		want    []string
+	}{
+		{"USE_STATSD", tcp.Addr(), []string{"ratelimit.service.rate_limit.shop.a.total_hits.__az=b.__env=prod:3|c\n", "|ms\n"}},
+		{"USE_DOG_STATSD", udp.LocalAddr(), []string{"limit.total_hits:3|c|#az:b,env:prod,rule:a\n", "|ms|#az:b,env:prod\n"}},
+		{"", tcp.Addr(), []string{`"flushing counter ratelimit.service.rate_limit.shop.a.total_hits`}},
+	} {
+		host, port, _ := net.SplitHostPort(c.addr.String())
+		w := start(t, "{key: a, "+hourly(9)+"}", vars{
+			c.setting: "1", "STATSD_HOST": host, "STATSD_PORT": port, "STATS_FLUSH_INTERVAL": "20ms", "EXTRA_TAGS": "env:prod,az:b", "USE_DOG_STATSD_MOGRIFIERS": "M",
+			"DOG_STATSD_MOGRIFIER_M_PATTERN": `shop\.(.*)\.(.*)$`, "DOG_STATSD_MOGRIFIER_M_NAME": "limit.$2", "DOG_STATSD_MOGRIFIER_M_TAGS": "rule:$1",
+		})
+		w.play("a=1,+3 -> OK 6/9")
+		w.await(func() string { text, _ := os.ReadFile(file.Name()); return string(text) + w.log() }, c.want...)
+	}
+}

@@ -1,0 +1,88 @@
+package rlsapi
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync/atomic"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+)
+
+// serverTLS reads the files again for each connection. Envoy opens few.
+func (e *env) serverTLS(log *slog.Logger) *tls.Config {
+	var current atomic.Pointer[tls.Config]
+	first, err := e.readServerTLS()
+	if err != nil {
+		e.failf("cannot use the certificates for gRPC: %w", err)
+	}
+	current.Store(first)
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		if conf, err := e.readServerTLS(); err != nil {
+			log.Warn("cannot use the new certificates; keeping the old ones", "error", err)
+		} else {
+			current.Store(conf)
+		}
+		return current.Load(), nil
+	}}
+}
+
+func (e *env) readServerTLS() (*tls.Config, error) {
+	conf, err := e.keyPair("GRPC_SERVER_TLS")
+	if err != nil {
+		return nil, err
+	}
+	if conf.ClientCAs, err = e.authorities("GRPC_CLIENT_TLS_CACERT"); err != nil {
+		return nil, err
+	}
+	name := e.get("GRPC_CLIENT_TLS_SAN")
+	if conf.ClientCAs != nil || name != "" {
+		conf.ClientAuth = tls.RequireAndVerifyClientCert
+	}
+	if name != "" {
+		conf.VerifyConnection = func(c tls.ConnectionState) error { return c.PeerCertificates[0].VerifyHostname(name) }
+	}
+	return conf, nil
+}
+
+func (e *env) xdsCredentials(useTLS bool) (_ credentials.TransportCredentials, err error) {
+	if !useTLS {
+		return insecure.NewCredentials(), nil
+	}
+	conf := &tls.Config{}
+	if e.get("CONFIG_GRPC_XDS_CLIENT_TLS_CERT") != "" {
+		if conf, err = e.keyPair("CONFIG_GRPC_XDS_CLIENT_TLS"); err != nil {
+			return nil, err
+		}
+	}
+	conf.ServerName = e.get("CONFIG_GRPC_XDS_SERVER_TLS_SAN")
+	conf.RootCAs, err = e.authorities("CONFIG_GRPC_XDS_SERVER_TLS_CACERT")
+	return credentials.NewTLS(conf), err
+}
+
+func (e *env) keyPair(prefix string) (*tls.Config, error) {
+	cert, err := tls.LoadX509KeyPair(e.get(prefix+"_CERT"), e.get(prefix+"_KEY"))
+	if err != nil {
+		return nil, fmt.Errorf("%s_CERT and %s_KEY: %w", prefix, prefix, err)
+	}
+	return &tls.Config{Certificates: []tls.Certificate{cert}}, nil
+}
+
+// authorities returns nil if the variable is not set.
+func (e *env) authorities(name string) (*x509.CertPool, error) {
+	if e.get(name) == "" {
+		return nil, nil
+	}
+	pem, err := os.ReadFile(e.get(name))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("%s: no certificate in %s", name, e.get(name))
+	}
+	return pool, nil
+}

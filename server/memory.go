@@ -1,0 +1,77 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/raftnode/disk"
+)
+
+// CannotWrite reports whether [New] failed because this process may not write to the data directory.
+func CannotWrite(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOTDIR) ||
+		errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrInUse)
+}
+
+// InMemory returns a store without a disk, other nodes or policies. It only knows [api.External] limits.
+func InMemory() (api.Store, error) {
+	m := &memory{start: time.Now(), buckets: fsm.NewBuckets(1)}
+	slots := api.EvenSlotMap(1)
+	for _, entry := range [][]byte{
+		fsm.EncodeOwn(0, slots.Version, slots.Ranges), fsm.EncodeClock(0, m.start.UnixNano()), fsm.EncodeMemory(0, 256<<20),
+	} {
+		if _, err := m.apply(entry); err != nil {
+			return nil, err
+		}
+	}
+	return limiter.New(limiter.Config{Catalog: m, Log: m}), nil
+}
+
+// memory is an empty catalog and a single shard that applies entries at once.
+type memory struct {
+	start time.Time
+
+	mu      sync.Mutex // guards the rest
+	buckets *fsm.Buckets
+	index   uint64
+}
+
+func (m *memory) apply(entry []byte) (*fsm.Applied, error) {
+	m.index++
+	return m.buckets.Apply(m.index, entry)
+}
+
+func (m *memory) Submit(_ uint32, p *limiter.Proposal) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !p.Claim() {
+		return
+	}
+	var e fsm.EntryWriter
+	e.Add(p.Batch(), p.Sets())
+	applied, err := m.apply(e.Seal(uint64(time.Since(m.start))))
+	if err != nil {
+		p.Done(nil, err)
+		return
+	}
+	p.Done(applied.Replies[0], nil)
+}
+
+func (*memory) Forward(context.Context, string, uint32, []byte) ([]byte, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (*memory) Leader(uint32) limiter.Leader      { return limiter.Leader{Local: true, Known: true} }
+func (*memory) Current() bool                     { return true }
+func (*memory) Removed() bool                     { return false }
+func (*memory) Policy(string) (*policy.Set, bool) { return nil, false }
+func (*memory) Route(uint16) uint32               { return 1 }
+func (*memory) SlotMapVersion() uint64            { return 1 }
