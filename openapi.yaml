@@ -376,6 +376,26 @@ paths:
             application/json: {schema: {$ref: "#/components/schemas/SettleResponse"}}
             application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/reservations/{id}/renew:
+    post:
+      operationId: reservation-renew
+      tags: [holds]
+      summary: "Extend a reservation"
+      parameters:
+        - {$ref: "#/components/parameters/ReservationID"}
+        - {$ref: "#/components/parameters/Forward"}
+        - {$ref: "#/components/parameters/Timeout"}
+      requestBody:
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RenewRequest"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+      responses:
+        "200":
+          description: "The reservation was extended"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/RenewResponse"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/permits:
     post:
       operationId: acquire
@@ -1000,6 +1020,7 @@ components:
     Key: {type: string, description: "who or what to charge: 1 to 512 bytes of UTF-8 without control characters", minLength: 1, maxLength: 512}
     IsAnonymous: {type: boolean, description: "the key has no identity, for example an address; use the policy's anonymous limits"}
     Cost: {type: integer, minimum: 1, maximum: 9007199254740991, default: 1}
+    Costs: {type: object, additionalProperties: {type: integer, minimum: 0, maximum: 9007199254740991}, description: "instead of cost, for the limits with these names"}
     RequestID: {type: string, description: retries with the same id are charged only once, minLength: 1, maxLength: 64}
     ReservationID: {type: string, pattern: "^rsv_[0-9a-f]{32}$"}
     PermitID: {type: string, pattern: "^pmt_[0-9a-f]{32}$"}
@@ -1018,6 +1039,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         cost: {$ref: "#/components/schemas/Cost"}
+        costs: {$ref: "#/components/schemas/Costs"}
         request_id: {$ref: "#/components/schemas/RequestID"}
         max_wait_ms: {type: integer, minimum: 0, maximum: 86400000, description: "also allow the take if its tokens will be there within this time"}
         overdraw: {type: boolean, description: "charge the take even if it is denied"}
@@ -1050,6 +1072,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         cost: {$ref: "#/components/schemas/Cost"}
+        costs: {$ref: "#/components/schemas/Costs"}
         request_id: {$ref: "#/components/schemas/RequestID"}
     Decision:
       description: "The response to a take"
@@ -1083,6 +1106,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         cost: {$ref: "#/components/schemas/Cost"}
+        costs: {$ref: "#/components/schemas/Costs"}
         ttl: {$ref: "#/components/schemas/TTL"}
         on_expiry: {enum: [commit, cancel], description: "what happens after the ttl: the tokens stay charged (commit, the default) or go back (cancel)"}
         request_id: {$ref: "#/components/schemas/RequestID"}
@@ -1097,6 +1121,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         cost: {$ref: "#/components/schemas/Cost"}
+        costs: {$ref: "#/components/schemas/Costs"}
         ttl: {$ref: "#/components/schemas/TTL"}
         request_id: {$ref: "#/components/schemas/RequestID"}
     ReservationResponse:
@@ -1144,11 +1169,11 @@ components:
         duplicate: {type: boolean, description: "this is the first result again, because the request id was used before"}
         permit_id: {$ref: "#/components/schemas/PermitID"}
     SettleRequest:
-      description: "The actual cost of a reservation"
+      description: "The actual cost of a reservation. Set cost or costs."
       type: object
       additionalProperties: false
-      required: [cost]
       properties:
+        costs: {$ref: "#/components/schemas/Costs"}
         cost: {type: integer, minimum: 0, maximum: 9007199254740991}
     SettleResponse:
       description: "The final cost of a reservation, in tokens"
@@ -1251,6 +1276,7 @@ components:
         remaining: {type: integer, minimum: 0}
         retry_after_ms: {type: integer, minimum: 0}
         reset_after_ms: {type: integer, minimum: 0}
+        unit: {type: string}
     Commit:
       description: "The log entry behind a decision"
       type: object
@@ -1366,6 +1392,7 @@ components:
         taken: {type: integer, minimum: 0, description: tokens}
         denied: {type: integer, minimum: 0, description: takes}
         error_bound: {type: integer, minimum: 0, description: "the count can be off by this much"}
+        unit: {type: string, description: of taken}
     TopCaller:
       description: "What a caller sent: a token or, without one, an address"
       type: object
@@ -1388,6 +1415,8 @@ components:
         per: {$ref: "#/components/schemas/Duration"}
         burst: {type: integer, minimum: 1, maximum: 9007199254740991, description: only for token_bucket; same as rate by default}
         max: {type: integer, minimum: 1, maximum: 9007199254740991, description: "only for concurrency: permits held at the same time"}
+        unit: {type: string, description: "what a token stands for"}
+        warn_at: {type: string, description: "such as 80%: send a warning event when a key has used this much"}
     Pool: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 4, description: "limits for all keys together"}
     MaxKeys: {type: integer, minimum: 1, maximum: 2147483647, description: "how many keys can have buckets of their own; others share overflow buckets. No limit by default"}
     AnonymousPolicy:
@@ -1773,7 +1802,7 @@ components:
       additionalProperties: false
       required: [type]
       properties:
-        type: {type: string, enum: [leader, policy, enforcement, drain, member, gap, slow]}
+        type: {type: string, enum: [leader, policy, enforcement, drain, member, warning, gap, slow]}
         at: {type: string, format: date-time, description: "time on this node; not for gap and slow"}
         shard: {type: integer, minimum: 0, description: "for leader"}
         node: {type: string, description: "for leader, drain and member; missing if a shard has no leader"}
@@ -1782,6 +1811,11 @@ components:
         change: {type: string, description: "for policy: deleted, or a change as in the schema PolicyRevision; for member: joined or removed; for drain: begun or ended; for enforcement: the new value"}
         override: {type: string, description: "for policy: key or pattern of the changed override"}
         revision: {type: integer, minimum: 0, description: "for policy and enforcement"}
+        key: {type: string, description: "for warning"}
+        limit_name: {type: string, description: "for warning"}
+        used: {type: integer, description: "for warning"}
+        limit: {type: integer, description: "for warning"}
+        unit: {type: string, description: "for warning"}
     MemberRequest:
       description: "The node to add. For a waiting node, the id is enough"
       type: object

@@ -22,11 +22,13 @@ import (
 //	uvarint  number of operations, 1 to 10,000; each
 //	           u8       bits 0-3 kind: 0 take, 1 peek, 2 refund, 3 reset,
 //	                    4 reserve, 5 commit, 6 cancel, 7 acquire, 8 renew,
-//	                    9 release, 10 lease, 11 sync
+//	                    9 release, 10 lease, 11 sync, 12 extend, which is encoded like 8
 //	                    bit 4: there is a request id; bit 5: a take with a
-//	                    maximum wait; bit 6: a peek with a cost; bit 7: a take that overdraws
+//	                    maximum wait; bit 6: a peek with a cost, or another kind with
+//	                    costs per limit; bit 7: a take that overdraws
+//	           uvarint  length of the [Costs], then their bytes, if there are any
 //	           uvarint  index of the policy, except kinds 5, 6, 8 and 9
-//	           uvarint  cost, for kinds 0, 2, 4, 5, 7, 10 and 11, and with bit 6,
+//	           uvarint  cost, for kinds 0, 2, 4, 5, 7, 10 and 11, and 1 with bit 6,
 //	                    where it is not 0; for kind 10 the most tokens wanted,
 //	                    for kind 11 the tokens spent
 //	           uvarint  maximum wait in milliseconds, not 0, with bit 5
@@ -34,7 +36,7 @@ import (
 //	           uvarint  length of the request id, then the id, with bit 4
 //	           16 bytes id of the hold, for kinds 4 to 10
 //	           uvarint  time to live in milliseconds, for kinds 4, 7, 8 and 10
-//	           u8       on expiry: 0 commit, 1 cancel, for kind 4
+//	           u8       flags for kind 4: 1 cancel on expiry, 2 hold slots
 //	           uvarint  fewest tokens that are useful, for kind 10
 //	           u64      instance, little-endian, for kind 11
 //
@@ -48,7 +50,7 @@ const (
 
 	opRequestID = 1 << 4
 	opMaxWait   = 1 << 5
-	opPeekCost  = 1 << 6
+	opCost      = 1 << 6
 	opOverdraw  = 1 << 7
 )
 
@@ -66,6 +68,7 @@ const (
 	Reserve Kind = 4
 	Settle  Kind = 5
 	Cancel  Kind = 6
+	Extend  Kind = 12
 
 	// Permits count towards each concurrency limit for a limited time.
 	Acquire Kind = 7
@@ -79,7 +82,7 @@ const (
 	Sync  Kind = 11
 )
 
-var kindNames = [...]string{"take", "peek", "refund", "reset", "reserve", "commit", "cancel", "acquire", "renew", "release", "lease", "sync"}
+var kindNames = [...]string{"take", "peek", "refund", "reset", "reserve", "commit", "cancel", "acquire", "renew", "release", "lease", "sync", "extend"}
 
 // String returns the kind's name in routes, metrics and messages.
 func (k Kind) String() string {
@@ -104,6 +107,7 @@ type Op struct {
 	Overdraw  bool   // for a Take: charge it even if it is denied
 	Policy    int    // index into Batch.Policies; 0 if OnHold
 	Cost      int64  // 1 to MaxCost, for Settle and Sync from 0; for a Peek, the cost of the take it asks about (0 means 1)
+	Costs     Costs  // replace Cost for the limits that they name; a Settle then keeps the estimate of the others
 	Key       string // "" if OnHold
 	RequestID string // "" if there is none
 	MaxWait   int64  // for a Take: longest wait in milliseconds, 0 to [MaxWait]
@@ -193,13 +197,16 @@ func AppendOp(dst []byte, op Op) []byte {
 	if op.MaxWait != 0 {
 		head |= opMaxWait
 	}
-	if peekCost {
-		head |= opPeekCost
+	if peekCost || op.Costs != "" {
+		head |= opCost
 	}
 	if op.Overdraw {
 		head |= opOverdraw
 	}
 	dst = append(dst, head)
+	if op.Costs != "" {
+		dst = AppendString(dst, string(op.Costs))
+	}
 	if !onHold {
 		dst = binary.AppendUvarint(dst, uint64(op.Policy))
 	}
@@ -233,7 +240,14 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	head := b[0]
 	b = b[1:]
 	op.Kind, op.Overdraw = Kind(head&0x0f), head&opOverdraw != 0
-	if op.Kind > Sync || head&(opMaxWait|opOverdraw) != 0 && op.Kind != Take || head&opPeekCost != 0 && op.Kind != Peek {
+	if head&opCost != 0 && op.Kind.takesCosts() {
+		var costs string
+		if costs, b, err = CutString(b); err != nil || costs == "" {
+			return op, nil, errShort
+		}
+		op.Costs, head = Costs(costs), head&^opCost
+	}
+	if op.Kind > Extend || head&(opMaxWait|opOverdraw) != 0 && op.Kind != Take || head&opCost != 0 && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
 	if op.Kind.OnHold() {
@@ -253,9 +267,9 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	}
 	op.Policy = int(v)
 	b = b[n:]
-	if op.Kind.hasCost() || head&opPeekCost != 0 {
+	if op.Kind.hasCost() || head&opCost != 0 {
 		v, n = uvarint(b)
-		if n <= 0 || v > 1<<62 || v == 0 && head&opPeekCost != 0 {
+		if n <= 0 || v > 1<<62 || v == 0 && head&opCost != 0 {
 			return op, nil, errShort
 		}
 		op.Cost = int64(v)
@@ -296,6 +310,11 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 
 // Check returns an [InvalidRequest] problem if a value of the operation is invalid.
 func (op *Op) Check() error {
+	if op.Costs != "" {
+		if err := op.checkCosts(); err != nil {
+			return err
+		}
+	}
 	if op.Kind.OnHold() {
 		return op.checkOnHold()
 	}

@@ -7,6 +7,7 @@ const (
 	EventEnforcement = "enforcement" // cluster-wide enforcement changed
 	EventDrain       = "drain"       // a node started or stopped draining
 	EventMember      = "member"      // a node joined or was removed
+	EventWarning     = "warning"     // a key has reached the warn_at of a limit
 
 	EventGap  = "gap"  // events before this one may be missing
 	EventSlow = "slow" // the stream ends because the reader was too slow
@@ -21,7 +22,7 @@ type Event struct {
 	Shard  *uint32 `json:"shard,omitempty"`  // leader
 	Node   string  `json:"node,omitempty"`   // leader (empty if there is none), drain, member
 	Term   uint64  `json:"term,omitempty"`   // leader
-	Policy string  `json:"policy,omitempty"` // policy
+	Policy string  `json:"policy,omitempty"` // policy, warning
 
 	// Change is "deleted" or a value of [PolicyRevision.Change] for a policy, "joined" or "removed"
 	// for a member, "begun" or "ended" for drain, and the new value for enforcement.
@@ -29,4 +30,11 @@ type Event struct {
 
 	Override string `json:"override,omitempty"` // policy: key or pattern of the changed override
 	Revision uint64 `json:"revision,omitempty"` // policy, enforcement
+
+	// For a warning. Key is empty if the limit belongs to a pool.
+	Key       string `json:"key,omitempty"`
+	LimitName string `json:"limit_name,omitempty"`
+	Used      int64  `json:"used,omitempty"`
+	Limit     int64  `json:"limit,omitempty"`
+	Unit      string `json:"unit,omitempty"`
 }

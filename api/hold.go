@@ -68,8 +68,9 @@ func parseHoldID(what, prefix, s string) (id HoldID, err error) {
 // Hold is the part of an operation about a hold.
 type Hold struct {
 	ID             HoldID
-	TTL            int64 // for Reserve, Acquire, Lease and Renew: milliseconds from now, 1 to MaxTTL
+	TTL            int64 // for Reserve, Acquire, Lease, Renew and Extend: milliseconds from now, 1 to MaxTTL
 	CancelOnExpiry bool  // for a Reserve: if it expires, return its tokens instead of keeping the charge
+	Slots          bool  // for a Reserve: hold a slot of each concurrency limit; only old log entries lack it
 	Need           int64 // for a Lease: fewest tokens that are useful, 1 to the cost
 }
 
@@ -79,9 +80,11 @@ func (k Kind) MakesHold() bool { return k == Reserve || k == Acquire || k == Lea
 
 // OnHold reports whether operations of this kind act on an existing hold. They have its id instead
 // of a policy and a key.
-func (k Kind) OnHold() bool { return k == Settle || k == Cancel || k == Renew || k == Release }
+func (k Kind) OnHold() bool {
+	return k == Settle || k == Cancel || k == Extend || k == Renew || k == Release
+}
 
-func (k Kind) setsTTL() bool { return k.MakesHold() || k == Renew }
+func (k Kind) setsTTL() bool { return k.MakesHold() || k == Renew || k == Extend }
 
 // appendHold appends the encoding of op.Hold.
 func appendHold(dst []byte, op *Op) []byte {
@@ -99,6 +102,9 @@ func appendHold(dst []byte, op *Op) []byte {
 		if h.CancelOnExpiry {
 			rule = 1
 		}
+		if h.Slots {
+			rule |= 2
+		}
 		dst = append(dst, rule)
 	case Lease:
 		dst = binary.AppendUvarint(dst, uint64(h.Need))
@@ -115,7 +121,8 @@ func (r *reader) hold(kind Kind) *Hold {
 	}
 	switch kind {
 	case Reserve:
-		h.CancelOnExpiry = r.number(0, 1) == 1
+		flags := r.number(0, 3)
+		h.CancelOnExpiry, h.Slots = flags&1 != 0, flags&2 != 0
 	case Lease:
 		h.Need = r.number(0, maxNumber)
 	}
@@ -144,6 +151,8 @@ func (op *Op) checkOnHold() error {
 	switch {
 	case op.Key != "" || op.RequestID != "":
 		return NewProblem(InvalidRequest, "a %s can't have a key or a request_id", op.Kind)
+	case op.Costs != "" && op.Cost != 0:
+		return NewProblem(InvalidRequest, "a commit has either cost or costs, not both")
 	case op.Kind == Settle && (op.Cost < 0 || op.Cost > MaxCost):
 		return NewProblem(InvalidRequest, "cost is %d; it must be 0 to %d", op.Cost, MaxCost)
 	}
@@ -161,7 +170,7 @@ func (op *Op) Slot() uint16 {
 // Subject returns op's key, or else the id of its hold, for messages.
 func (op *Op) Subject() string {
 	switch op.Kind {
-	case Settle, Cancel:
+	case Settle, Cancel, Extend:
 		return op.Hold.ID.Reservation()
 	case Renew, Release:
 		return op.Hold.ID.Permit()

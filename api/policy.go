@@ -71,6 +71,8 @@ type Limit struct {
 	Per       Duration `json:"per,omitempty"`       // not for concurrency
 	Burst     int64    `json:"burst,omitempty"`     // only for token_bucket; 0 means Rate
 	Max       int64    `json:"max,omitempty"`       // only for concurrency: permits held at the same time
+	Unit      string   `json:"unit,omitempty"`      // what a token stands for, such as "microdollars"
+	WarnAt    string   `json:"warn_at,omitempty"`   // such as "80%"; see [EventWarning]
 }
 
 // Duration is a duration that is written as a string, such as "1s" or "month".

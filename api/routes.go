@@ -54,6 +54,7 @@ var Routes = []Route{
 	{"reserve", "POST", "/v1/reservations", RoleTake, tenants},
 	{"reservation-commit", "POST", "/v1/reservations/{id}/commit", RoleTake, tenants},
 	{"reservation-cancel", "POST", "/v1/reservations/{id}/cancel", RoleTake, tenants},
+	{"reservation-renew", "POST", "/v1/reservations/{id}/renew", RoleTake, tenants},
 	{"acquire", "POST", "/v1/permits", RoleTake, tenants},
 	{"permit-renew", "POST", "/v1/permits/{id}/renew", RoleTake, tenants},
 	{"permit-release", "POST", "/v1/permits/{id}/release", RoleTake, tenants},

@@ -70,9 +70,11 @@ const (
 type LimitInfo struct {
 	Name      string
 	Algorithm uint8
-	Rate      int64 // tokens per Per; 0 for a concurrency limit
-	Per       int64 // nanoseconds; 0 for a month and for a concurrency limit
-	Burst     int64 // most tokens at once; for a window its rate, for a concurrency limit its max
+	Rate      int64  // tokens per Per; 0 for a concurrency limit
+	Per       int64  // nanoseconds; 0 for a month and for a concurrency limit
+	Burst     int64  // most tokens at once; for a window its rate, for a concurrency limit its max
+	Unit      string // what its tokens stand for; may be ""
+	WarnAt    uint8  // percent; 0 means never
 }
 
 // Window returns how long a window lasts, or how long an empty token bucket takes to fill. A
@@ -123,7 +125,8 @@ func (s *SetInfo) Clone() *SetInfo {
 	c := *s
 	c.Policy, c.Limits = strings.Clone(s.Policy), slices.Clone(s.Limits)
 	for i := range c.Limits {
-		c.Limits[i].Name = strings.Clone(c.Limits[i].Name)
+		l := &c.Limits[i]
+		l.Name, l.Unit = strings.Clone(l.Name), strings.Clone(l.Unit)
 	}
 	return &c
 }
@@ -139,6 +142,11 @@ func (s *SetInfo) Tightest() (limit int) {
 		}
 	}
 	return limit
+}
+
+// Main returns the limit that stands for a key's usage: the first one with a unit, or else the first one.
+func (s *SetInfo) Main() *LimitInfo {
+	return &s.Limits[max(0, slices.IndexFunc(s.Limits, func(l LimitInfo) bool { return l.Unit != "" }))]
 }
 
 // ModeName returns the value of [State.Mode].
@@ -189,7 +197,7 @@ func CheckZone(zone []ZoneShift) error {
 //	uvarint length, policy; uvarint revision
 //	uvarint number of limits, at most 64, plus 128 times the flags:
 //	        1 shadow, 2 off, 4 has a zone, 8 has modes, 16 has a source,
-//	        32 has a maximum number of keys, 64 has a pool
+//	        32 has a maximum number of keys, 64 has a pool, 128 has units
 //	limits: each uvarint length, name; u8 algorithm: 0 token bucket, 1 fixed
 //	        window, 2 sliding window, 3 concurrency; uvarint rate;
 //	        uvarint per in nanoseconds, 0 for a month; uvarint burst
@@ -205,6 +213,7 @@ func CheckZone(zone []ZoneShift) error {
 //	        3 on_unavailable open, 4 on_unavailable local, 5 an overflow bucket
 //	keys:   uvarint the most live buckets, from 1
 //	pool:   u8 how many of the last limits belong to the pool, from 1, but not all
+//	units:  for each limit: uvarint length, unit; u8 warn_at in percent
 //
 // Only log entries have a zone or a maximum number of keys, and only replies have a source.
 const (
@@ -218,6 +227,7 @@ const (
 	setSource = 1 << 11
 	setKeys   = 1 << 12
 	setPool   = 1 << 13
+	setUnits  = 1 << 14
 
 	maxSetMillis = 1 << 40
 )
@@ -248,6 +258,9 @@ func AppendSetInfo(dst []byte, s *SetInfo) []byte {
 	if s.Pool != 0 {
 		n |= setPool
 	}
+	if slices.ContainsFunc(s.Limits, func(l LimitInfo) bool { return l.Unit != "" || l.WarnAt != 0 }) {
+		n |= setUnits
+	}
 	dst = binary.AppendUvarint(dst, n)
 	for i := range s.Limits {
 		l := &s.Limits[i]
@@ -271,6 +284,11 @@ func AppendSetInfo(dst []byte, s *SetInfo) []byte {
 	}
 	if n&setPool != 0 {
 		dst = append(dst, byte(s.Pool))
+	}
+	if n&setUnits != 0 {
+		for _, l := range s.Limits {
+			dst = append(AppendString(dst, l.Unit), l.WarnAt)
+		}
 	}
 	return dst
 }
@@ -312,7 +330,7 @@ func (r *reader) setInfo() (s SetInfo) {
 	s.Policy, s.Revision = r.string(), r.uvarint()
 	n := r.uvarint()
 	flags := n &^ setCount
-	switch flags &^ (setZone | setModes | setSource | setKeys | setPool) {
+	switch flags &^ (setZone | setModes | setSource | setKeys | setPool | setUnits) {
 	case 0:
 	case setShadow:
 		s.Enforcement = Shadow
@@ -349,6 +367,11 @@ func (r *reader) setInfo() (s SetInfo) {
 	if flags&setPool != 0 {
 		if s.Pool = int(r.byte()); s.Pool < 1 || s.Pool >= len(s.Limits) {
 			r.fail(errShort)
+		}
+	}
+	if flags&setUnits != 0 {
+		for i := range s.Limits {
+			s.Limits[i].Unit, s.Limits[i].WarnAt = r.string(), r.byte()
 		}
 	}
 	return s

@@ -120,14 +120,15 @@ func printableASCII(s string) bool {
 
 // TakeRequest is the body of POST /v1/take, and one element of a batch.
 type TakeRequest struct {
-	Policy    string  `json:"policy,omitempty"`
-	Limits    []Limit `json:"limits,omitempty"` // instead of Policy
-	Key       string  `json:"key"`
-	Anonymous bool    `json:"anonymous,omitempty"` // the key has no identity, for example an address
-	Cost      *int64  `json:"cost,omitempty"`      // nil means 1
-	RequestID string  `json:"request_id,omitempty"`
-	MaxWaitMS int64   `json:"max_wait_ms,omitempty"`
-	Overdraw  bool    `json:"overdraw,omitempty"` // charge the take even if it is denied
+	Policy    string           `json:"policy,omitempty"`
+	Limits    []Limit          `json:"limits,omitempty"` // instead of Policy
+	Key       string           `json:"key"`
+	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Cost      *int64           `json:"cost,omitempty"`      // nil means 1
+	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
+	RequestID string           `json:"request_id,omitempty"`
+	MaxWaitMS int64            `json:"max_wait_ms,omitempty"`
+	Overdraw  bool             `json:"overdraw,omitempty"` // charge the take even if it is denied
 }
 
 // BatchRequest is the body of POST /v1/take/batch.
@@ -146,12 +147,13 @@ type KeyRequest struct {
 
 // RefundRequest is the body of POST /v1/refund.
 type RefundRequest struct {
-	Policy    string  `json:"policy,omitempty"`
-	Limits    []Limit `json:"limits,omitempty"`
-	Key       string  `json:"key"`
-	Anonymous bool    `json:"anonymous,omitempty"` // the key has no identity, for example an address
-	Cost      *int64  `json:"cost,omitempty"`      // nil means 1
-	RequestID string  `json:"request_id,omitempty"`
+	Policy    string           `json:"policy,omitempty"`
+	Limits    []Limit          `json:"limits,omitempty"`
+	Key       string           `json:"key"`
+	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Cost      *int64           `json:"cost,omitempty"`      // nil means 1
+	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
+	RequestID string           `json:"request_id,omitempty"`
 }
 
 // State is the state of a bucket. Limit, Remaining, RetryAfterMS and ResetAfterMS describe the
@@ -179,6 +181,7 @@ type LimitState struct {
 	Remaining    int64  `json:"remaining"`
 	RetryAfterMS int64  `json:"retry_after_ms"`
 	ResetAfterMS int64  `json:"reset_after_ms"`
+	Unit         string `json:"unit,omitempty"`
 }
 
 // Commit identifies the log entry behind a decision. To check the decision, replay the log up to
@@ -230,14 +233,15 @@ type ResetResponse struct {
 
 // ReservationRequest is the body of POST /v1/reservations.
 type ReservationRequest struct {
-	Policy    string   `json:"policy,omitempty"`
-	Limits    []Limit  `json:"limits,omitempty"`
-	Key       string   `json:"key"`
-	Anonymous bool     `json:"anonymous,omitempty"` // the key has no identity, for example an address
-	Cost      *int64   `json:"cost,omitempty"`      // estimate; nil means 1
-	TTL       Duration `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
-	OnExpiry  string   `json:"on_expiry,omitempty"` // commit or cancel; "" means commit
-	RequestID string   `json:"request_id,omitempty"`
+	Policy    string           `json:"policy,omitempty"`
+	Limits    []Limit          `json:"limits,omitempty"`
+	Key       string           `json:"key"`
+	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Cost      *int64           `json:"cost,omitempty"`      // estimate; nil means 1
+	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
+	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
+	OnExpiry  string           `json:"on_expiry,omitempty"` // commit or cancel; "" means commit
+	RequestID string           `json:"request_id,omitempty"`
 }
 
 // ReservationResponse answers a [ReservationRequest].
@@ -248,7 +252,8 @@ type ReservationResponse struct {
 
 // SettleRequest is the body of POST /v1/reservations/{id}/commit.
 type SettleRequest struct {
-	Cost int64 `json:"cost"` // actual cost, from 0
+	Cost  int64            `json:"cost"`            // actual cost, from 0
+	Costs map[string]int64 `json:"costs,omitempty"` // instead of Cost, for the limits with these names
 }
 
 // SettleResponse answers the commit or cancellation of a reservation.
@@ -262,13 +267,14 @@ type SettleResponse struct {
 
 // PermitRequest is the body of POST /v1/permits.
 type PermitRequest struct {
-	Policy    string   `json:"policy,omitempty"`
-	Limits    []Limit  `json:"limits,omitempty"`
-	Key       string   `json:"key"`
-	Anonymous bool     `json:"anonymous,omitempty"` // the key has no identity, for example an address
-	Cost      *int64   `json:"cost,omitempty"`      // for the policy's other limits; nil means 1
-	TTL       Duration `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
-	RequestID string   `json:"request_id,omitempty"`
+	Policy    string           `json:"policy,omitempty"`
+	Limits    []Limit          `json:"limits,omitempty"`
+	Key       string           `json:"key"`
+	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Cost      *int64           `json:"cost,omitempty"`      // for the policy's other limits; nil means 1
+	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
+	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
+	RequestID string           `json:"request_id,omitempty"`
 }
 
 // PermitResponse answers a [PermitRequest].
@@ -277,7 +283,7 @@ type PermitResponse struct {
 	PermitID string `json:"permit_id,omitempty"` // "" if denied
 }
 
-// RenewRequest is the body of POST /v1/permits/{id}/renew.
+// RenewRequest is the body of a request that extends a permit or a reservation.
 type RenewRequest struct {
 	TTL Duration `json:"ttl,omitempty"` // from now; 0 means 30s
 }

@@ -54,12 +54,12 @@ func (it *item) check() error {
 
 // plain reports whether a take has no options except [MaxWait].
 func (it *item) plain() bool {
-	return it.RequestID == "" && !it.Overdraw && !it.inline && !it.both && !it.noHold
+	return it.RequestID == "" && !it.Overdraw && it.Costs == "" && !it.inline && !it.both && !it.noHold
 }
 
 // size returns an upper bound of the item's size in a batch, without the name of its policy.
 func (it *item) size() int {
-	n := len(it.Key) + len(it.RequestID) + 16
+	n := len(it.Key) + len(it.RequestID) + len(it.Costs) + 16
 	if it.Hold != nil {
 		n += 32
 	}

@@ -53,7 +53,8 @@ type Settlement struct {
 
 // Reserve charges cost tokens to key as an estimate. Settle it with [Reservation.Commit] or
 // [Reservation.Cancel]. If there are too few tokens, the reservation has Allowed false; that is not an
-// error. The options are [TTL], [CancelOnExpiry], [RequestID] and [Inline].
+// error. Until it is settled, it also holds a slot of each concurrency limit. The options are [Costs],
+// [TTL], [CancelOnExpiry], [RequestID] and [Inline].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (*Reservation, error) {
 	d, x, err := c.do(ctx, item{policy: policy, Op: api.Op{Kind: api.Reserve, Key: key, Cost: cost, Hold: newHold(key)}}, opts)
 	if err != nil {
@@ -81,19 +82,38 @@ func (c *Client) Reservation(id string) (*Reservation, error) {
 // repeat. It fails with [ErrAlreadySettled] if the reservation was settled at another cost,
 // and with [ErrNotFound] if the store does not know it, or no longer does.
 func (r *Reservation) Commit(ctx context.Context, cost int64) (Settlement, error) {
-	return r.settle(ctx, api.Settle, cost)
+	return r.settle(ctx, api.Op{Kind: api.Settle, Cost: cost})
+}
+
+// CommitCosts is like [Reservation.Commit], with a cost per limit. Limits that it doesn't name keep their
+// estimates. The result describes the limit with the highest estimate.
+func (r *Reservation) CommitCosts(ctx context.Context, costs map[string]int64) (Settlement, error) {
+	if len(costs) == 0 {
+		return Settlement{}, refuse(api.NewProblem(api.InvalidRequest, "costs must name at least one limit"))
+	}
+	return r.settle(ctx, api.Op{Kind: api.Settle, Costs: api.NewCosts(costs)})
+}
+
+// Renew extends the reservation to ttl from now. It fails like [Permit.Renew].
+func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
+	if !r.Allowed {
+		return refuse(api.NewProblem(api.InvalidRequest, "the reservation was denied, so there is nothing to renew"))
+	}
+	_, _, err := r.c.do(ctx, item{Op: api.Op{Kind: api.Extend, Hold: &api.Hold{ID: r.id, TTL: api.Millis(ttl)}}}, nil)
+	return err
 }
 
 // Cancel returns all tokens of the reservation. It fails like [Reservation.Commit].
 func (r *Reservation) Cancel(ctx context.Context) (Settlement, error) {
-	return r.settle(ctx, api.Cancel, 0)
+	return r.settle(ctx, api.Op{Kind: api.Cancel})
 }
 
-func (r *Reservation) settle(ctx context.Context, kind api.Kind, cost int64) (Settlement, error) {
+func (r *Reservation) settle(ctx context.Context, op api.Op) (Settlement, error) {
 	if !r.Allowed {
 		return Settlement{}, refuse(api.NewProblem(api.InvalidRequest, "the reservation was denied, so there is nothing to commit or cancel"))
 	}
-	d, x, err := r.c.do(ctx, item{Op: api.Op{Kind: kind, Cost: cost, Hold: &api.Hold{ID: r.id}}}, nil)
+	op.Hold = &api.Hold{ID: r.id}
+	d, x, err := r.c.do(ctx, item{Op: op}, nil)
 	if err != nil {
 		return Settlement{}, err
 	}
@@ -220,5 +240,5 @@ func (p *Permit) renewAll(ctx context.Context) (why error) {
 func newHold(key string) *api.Hold {
 	var random [14]byte
 	rand.Read(random[:]) // never fails
-	return &api.Hold{ID: api.NewHoldID(key, random), TTL: api.DefaultTTL}
+	return &api.Hold{ID: api.NewHoldID(key, random), TTL: api.DefaultTTL, Slots: true}
 }

@@ -92,7 +92,7 @@ func (m *memory) takeAll(requests []Request, w *call) bool {
 	}
 	for i := range requests {
 		r := &requests[i]
-		if r.RequestID != "" || r.MaxWait != 0 || r.Overdraw || r.kind != api.Take || r.Limits != nil || r.Cost < 0 {
+		if r.RequestID != "" || r.MaxWait != 0 || r.Overdraw || r.Costs != nil || r.kind != api.Take || r.Limits != nil || r.Cost < 0 {
 			continue
 		}
 		if m.takeNow(r.policy(), r.Key, max(1, r.Cost), &w.out[i].Decision) {

@@ -96,6 +96,12 @@ func MaxWait(d time.Duration) TakeOption {
 // bucket may go below zero, by at most its burst. The store decides such takes, whatever the policy's mode.
 func Overdraw() TakeOption { return func(it *item) { it.Overdraw = true } }
 
+// Costs gives limits their own costs, by name. The cost of the call applies to the other limits. The store
+// decides such calls, whatever the policy's mode.
+func Costs(costs map[string]int64) TakeOption {
+	return func(it *item) { it.Costs = api.NewCosts(costs) }
+}
+
 // wholeMillis returns d in milliseconds, rounded down.
 func wholeMillis(d time.Duration) int64 { return max(0, int64(d/time.Millisecond)) }
 

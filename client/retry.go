@@ -362,7 +362,7 @@ func (d *decoder) setResult(it *item, r *api.Result, err error) {
 	}
 	out := &w.out[it.at].Decision
 	out.Key, out.Commit, out.Cost, out.Duplicate = it.Key, r.Commit, it.Cost, r.Duplicate
-	if it.inline {
+	if out.costs = it.Costs; it.inline {
 		out.inline = it.policy
 	} else {
 		out.Policy = it.policy

@@ -67,7 +67,7 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 	if d.Source == api.SourceLease || d.Source == api.SourceSoft {
 		id = "" // many takes share this commit
 	}
-	it := item{policy: d.Policy, Op: api.Op{Kind: api.Refund, Key: d.Key, Cost: d.Cost, RequestID: id}}
+	it := item{policy: d.Policy, Op: api.Op{Kind: api.Refund, Key: d.Key, Cost: d.Cost, Costs: d.costs, RequestID: id}}
 	if d.inline != "" {
 		it.policy, it.inline = d.inline, true
 	}
@@ -183,7 +183,7 @@ func fitting(requests []Request) int {
 	size := 0
 	for i := range requests {
 		r := &requests[i]
-		size += len(r.Key) + len(r.RequestID) + 16 + 64*len(r.Limits)
+		size += len(r.Key) + len(r.RequestID) + 16 + 64*(len(r.Limits)+len(r.Costs))
 		if i == api.MaxBatch || i > 0 && size > batchBytes {
 			return i
 		}
@@ -304,7 +304,7 @@ func (r *Request) policy() string {
 // item returns the operation for a request.
 func (r *Request) item() item {
 	it := item{policy: r.policy(), Op: api.Op{Kind: r.kind, Key: r.Key, Cost: r.Cost, RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw}}
-	if it.Cost == 0 {
+	if it.Costs = api.NewCosts(r.Costs); it.Cost == 0 {
 		it.Cost = 1
 	}
 	if r.Limits != nil {

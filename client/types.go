@@ -9,14 +9,15 @@ import (
 
 // Request is one take of a batch.
 type Request struct {
-	Policy    string        // "api"; empty with Limits
-	Key       string        // who is charged: "user:42"
-	Cost      int64         // tokens: 5; 0 means 1
-	RequestID string        // see [RequestID]; usually empty
-	MaxWait   time.Duration // see [MaxWait]
-	Limits    []api.Limit   // inline limits instead of Policy; see [Inline]
-	Anonymous bool          // see [Anonymous]
-	Overdraw  bool          // see [Overdraw]
+	Policy    string           // "api"; empty with Limits
+	Key       string           // who is charged: "user:42"
+	Cost      int64            // tokens: 5; 0 means 1
+	RequestID string           // see [RequestID]; usually empty
+	MaxWait   time.Duration    // see [MaxWait]
+	Limits    []api.Limit      // inline limits instead of Policy; see [Inline]
+	Anonymous bool             // see [Anonymous]
+	Overdraw  bool             // see [Overdraw]
+	Costs     map[string]int64 // see [Costs]
 
 	kind api.Kind // a take, unless it comes from Decide
 }
@@ -69,7 +70,8 @@ type Decision struct {
 	Shadowed  bool          // the take exceeds a limit that is not enforced; nothing was charged
 	Duplicate bool          // this is the first response to the same request id
 
-	inline string // JSON of inline limits, for Refund
+	inline string    // JSON of inline limits, for Refund
+	costs  api.Costs // for Refund
 }
 
 // BatchResult is the result of one request of a batch. If Err is not nil, ignore the Decision.

@@ -23,8 +23,11 @@ func functions(keyLength int) template.FuncMap {
 	return template.FuncMap{
 		"short": short, "number": number, "perSecond": perSecond, "share": share, "total": total,
 		"limit": limit, "period": period, "policyOf": policyOf, "capital": capital,
-		"millis": describe.Millis, "list": describe.And, "gaps": describe.Gaps,
-		"event": func(e api.Event) string { e.Override = short(e.Override); return describe.Event(e) },
+		"amounts": describe.Amounts, "millis": describe.Millis, "list": describe.And, "gaps": describe.Gaps,
+		"event": func(e api.Event) string {
+			e.Override, e.Key = short(e.Override), short(e.Key)
+			return describe.Event(e)
+		},
 		"gib":   func(bytes uint64) string { return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30)) },
 		"day":   func(fromToday int) string { return time.Now().UTC().AddDate(0, 0, fromToday).Format(time.DateOnly) },
 		"time":  func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },

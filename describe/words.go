@@ -2,6 +2,7 @@
 package describe
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -86,6 +87,8 @@ func Event(e api.Event) (what string) {
 		}
 	case api.EventMember:
 		what = e.Node + " " + e.Change
+	case api.EventWarning:
+		what = fmt.Sprintf("%s has used %s (policy %s, limit %s)", cmp.Or(e.Key, "the pool"), Amounts(e.Unit, e.Used, e.Limit), e.Policy, e.LimitName)
 	case api.EventGap:
 		what = "events may be missing here"
 	case api.EventSlow:
@@ -106,4 +109,19 @@ func Gaps(l api.DenialList) (list []string) {
 		list = append(list, fmt.Sprintf("Records before %s UTC were deleted to make room; see --denials-size.", l.DeletedBefore.UTC().Format(time.DateTime)))
 	}
 	return list
+}
+
+// Amounts returns a text such as "5 tokens" or "5 of 20 tokens". Costs are whole numbers, so people count
+// money in millionths. Those are converted: 1500000 microdollars become "1.50 dollars".
+func Amounts(unit string, amounts ...int64) string {
+	whole, micro := strings.CutPrefix(unit, "micro")
+	var numbers []string
+	for _, n := range amounts {
+		text := fmt.Sprint(n)
+		if micro {
+			text = fmt.Sprintf("%d.%02d", n/1e6, n%1e6/1e4) + strings.TrimRight(fmt.Sprintf("%04d", n%1e4), "0")
+		}
+		numbers = append(numbers, text)
+	}
+	return strings.TrimSpace(strings.Join(numbers, " of ") + " " + whole)
 }

@@ -268,12 +268,12 @@ func (t *tentative) take(op *api.Op) (wait uint64, ok bool) {
 	if total, burst := t.tooMuch(op.Cost); total > burst && t.b.set.shadow {
 		return 0, false
 	}
-	if wait, ok = t.b.borrow(op.Cost, op.MaxWait); !ok {
-		retry := t.b.retryAfter(wait, op.Cost, op.MaxWait)
+	if wait, ok = t.b.borrow(flat(op.Cost), op.MaxWait); !ok {
+		retry := t.b.retryAfter(wait, flat(op.Cost), op.MaxWait)
 		if t.b.set.shadow {
 			return retry, false
 		}
-		t.b.charge(op.Cost, wait)
+		t.b.charge(flat(op.Cost), wait)
 		wait = retry
 	}
 	t.spent += op.Cost
@@ -321,7 +321,7 @@ func (a *atomicGroup) finish(dst []byte, g *group) ([]byte, error) {
 				if res.Shadowed = true; op.Cost > t.b.set.minBurst {
 					t.b.describe(res, 0)
 				} else {
-					t.b.deny(res, op.Cost, op.MaxWait)
+					t.b.deny(res, flat(op.Cost), op.MaxWait)
 				}
 			}
 		}
@@ -359,7 +359,7 @@ func (t *tentative) deny(res *api.Result, op *api.Op) {
 	if op.Cost > t.b.set.minBurst { // only in shadow mode; no wait would help
 		t.b.describe(res, 0)
 	} else {
-		t.b.deny(res, op.Cost, op.MaxWait)
+		t.b.deny(res, flat(op.Cost), op.MaxWait)
 	}
 	b := &t.before
 	for i := range b.set.limits {

@@ -196,10 +196,10 @@ func BenchmarkTokenBucketTake(b *testing.B) {
 	res := api.Result{Limits: make([]api.LimitValues, 0, 1)}
 	for i := range b.N {
 		u.advance(moment{now: uint64(i) * 10_000_000})
-		if !u.passes(1) {
+		if !u.passes(flat(1)) {
 			b.Fatal("denied")
 		}
-		u.charge(1, 0)
+		u.charge(flat(1), 0)
 		u.describe(&res, 0)
 	}
 }

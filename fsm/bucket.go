@@ -95,9 +95,9 @@ func (b *bucket) edited(s *set, i int) level {
 }
 
 // passes reports whether every limit has cost tokens.
-func (b *bucket) passes(cost int64) bool {
+func (b *bucket) passes(cost price) bool {
 	for i := range b.set.limits {
-		if b.set.limits[i].left(b.lim[i], b.at.now) < cost {
+		if n := cost.needs(b.set, i); n > 0 && b.set.limits[i].left(b.lim[i], b.at.now) < n {
 			return false
 		}
 	}
@@ -106,15 +106,15 @@ func (b *bucket) passes(cost int64) bool {
 
 // charge takes cost tokens from every limit, for a caller that acts after wait. It returns
 // false if a limit can't lend that much. Then b is invalid.
-func (b *bucket) charge(cost int64, wait uint64) bool {
+func (b *bucket) charge(cost price, wait uint64) bool {
 	ok := true
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.lim[i]
-		if l.algorithm == api.TokenBucket { // for speed; limit.charge does the same
-			v.tokens -= cost
+		if n := cost.of(b.set, i); l.algorithm == api.TokenBucket { // for speed; limit.charge does the same
+			v.tokens -= n
 			ok = ok && v.tokens >= l.burst-maxBurst
-		} else {
-			ok = l.charge(v, b.at, cost, wait) && ok
+		} else if n > 0 {
+			ok = l.charge(v, b.at, n, wait) && ok
 		}
 	}
 	return ok
@@ -123,7 +123,7 @@ func (b *bucket) charge(cost int64, wait uint64) bool {
 // borrow charges a take that may wait for up to maxWait milliseconds, into debt if necessary.
 // It returns how long the take must wait, in nanoseconds. If ok is false, the take is denied,
 // and b is unchanged.
-func (b *bucket) borrow(cost, maxWait int64) (wait uint64, ok bool) {
+func (b *bucket) borrow(cost price, maxWait int64) (wait uint64, ok bool) {
 	wait = b.wait(cost)
 	if wait > uint64(maxWait)*1_000_000 || wait > 0 && !b.lends(cost) {
 		return wait, false
@@ -136,9 +136,9 @@ func (b *bucket) borrow(cost, maxWait int64) (wait uint64, ok bool) {
 }
 
 // wait returns the nanoseconds until a take of cost passes.
-func (b *bucket) wait(cost int64) (longest uint64) {
+func (b *bucket) wait(cost price) (longest uint64) {
 	for i := range b.set.limits {
-		longest = max(longest, b.limitWait(i, cost))
+		longest = max(longest, b.limitWait(i, cost.of(b.set, i)))
 	}
 	return longest
 }
@@ -146,7 +146,7 @@ func (b *bucket) wait(cost int64) (longest uint64) {
 // retryAfter returns after how many nanoseconds a denied take should be sent again. If it may
 // wait for up to maxWait milliseconds, that is so much earlier than its tokens are there,
 // unless a limit doesn't lend that early. wait is b.wait(cost).
-func (b *bucket) retryAfter(wait uint64, cost, maxWait int64) uint64 {
+func (b *bucket) retryAfter(wait uint64, cost price, maxWait int64) uint64 {
 	then := b.at.now + wait
 	if maxWait == 0 || wait > maxWall || then < wait || !b.lends(cost) {
 		return wait
@@ -175,38 +175,39 @@ func (b *bucket) retryAfter(wait uint64, cost, maxWait int64) uint64 {
 // take applies a take and describes the bucket in res. It reports whether b has changed.
 func (b *bucket) take(op *api.Op, res *api.Result) (changed bool, e opError) {
 	res.Status = api.StatusAllowed
-	switch {
+	cost := priceOf(op)
+	switch tooHigh := cost.tooHigh(b.set); {
 	case b.set.off:
 		b.describe(res, 0)
 		return false, opError{}
 	case b.set.concurrency:
 		return false, permitRequired(b.set)
-	case op.Overdraw && !b.passes(op.Cost):
-		b.overdraw(op.Cost)
-		b.refuse(res, min(op.Cost, b.set.minBurst), 0)
+	case op.Overdraw && !b.passes(cost):
+		b.overdraw(cost)
+		b.refuse(res, price{min(op.Cost, b.set.minBurst), op.Costs}, 0)
 		return true, opError{}
-	case op.Cost > b.set.minBurst && !b.set.shadow:
-		return false, exceeds(op.Cost, b.set.minBurst, b.set)
-	case op.Cost > b.set.minBurst: // no wait would help, so res has none
+	case tooHigh.code != "" && !b.set.shadow:
+		return false, tooHigh
+	case tooHigh.code != "": // no wait would help, so res has none
 		res.Shadowed = true
 		b.describe(res, 0)
 		return false, opError{}
 	}
-	wait, ok := uint64(0), b.passes(op.Cost) && b.charge(op.Cost, 0)
+	wait, ok := uint64(0), b.passes(cost) && b.charge(cost, 0)
 	if !ok && op.MaxWait != 0 {
-		wait, ok = b.borrow(op.Cost, op.MaxWait)
+		wait, ok = b.borrow(cost, op.MaxWait)
 	}
 	if ok {
 		res.Wait = micros(wait)
 		b.describe(res, 0)
 		return true, opError{}
 	}
-	b.refuse(res, op.Cost, op.MaxWait)
+	b.refuse(res, cost, op.MaxWait)
 	return false, opError{}
 }
 
 // refuse denies a take. In shadow mode, it only marks it.
-func (b *bucket) refuse(res *api.Result, cost, maxWait int64) {
+func (b *bucket) refuse(res *api.Result, cost price, maxWait int64) {
 	if res.Shadowed = b.set.shadow; !res.Shadowed {
 		res.Status = api.StatusDenied
 	}
@@ -215,14 +216,14 @@ func (b *bucket) refuse(res *api.Result, cost, maxWait int64) {
 
 // overdraw charges a denied take to each limit, up to a debt of one burst. A fixed window stops at zero, so
 // that the next one starts full.
-func (b *bucket) overdraw(cost int64) {
+func (b *bucket) overdraw(cost price) {
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.lim[i]
 		most := l.credit(*v, b.at.now)
 		if l.algorithm == api.FixedWindow {
 			most = max(0, v.tokens)
 		}
-		l.charge(v, b.at, min(cost, most), 0)
+		l.charge(v, b.at, min(cost.of(b.set, i), most), 0)
 	}
 }
 
@@ -234,8 +235,8 @@ func (b *bucket) peek(op *api.Op, res *api.Result) opError {
 		return exceeds(op.Cost, b.set.minBurst, b.set)
 	case op.Cost > b.set.minBurst: // the take would pass
 		b.describe(res, 0)
-	case op.Cost > 0 && !b.passes(op.Cost):
-		b.deny(res, op.Cost, 0)
+	case op.Cost > 0 && !b.passes(flat(op.Cost)):
+		b.deny(res, flat(op.Cost), 0)
 	default:
 		b.describe(res, max(1, op.Cost))
 	}
@@ -244,11 +245,11 @@ func (b *bucket) peek(op *api.Op, res *api.Result) opError {
 
 // refund gives cost tokens back to every limit, and describes the bucket in res. It returns
 // false if every limit was full.
-func (b *bucket) refund(res *api.Result, cost int64) (changed bool) {
+func (b *bucket) refund(res *api.Result, cost price) (changed bool) {
 	var given [maxLimits]int64
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.lim[i]
-		given[i] = l.refund(v, cost)
+		given[i] = l.refund(v, cost.of(b.set, i))
 		if b.leasedTokens != 0 {
 			given[i] -= l.clamp(v, b.leasedTokens)
 		}
@@ -259,22 +260,18 @@ func (b *bucket) refund(res *api.Result, cost int64) (changed bool) {
 	return changed
 }
 
-// giveBack undoes an earlier charge of cost tokens, as far as it still counts; see
-// limit.giveBack. The set was had then. It returns the most that any limit took back.
-func (b *bucket) giveBack(cost int64, had *set, made uint64) (most int64) {
-	for i := range b.set.limits {
-		l := &b.set.limits[i]
-		j := had.named(b.set.names[i])
-		if j < 0 {
-			continue
-		}
-		given := l.giveBack(&b.lim[i], b.at, cost, &had.limits[j], made)
-		if b.leasedTokens != 0 {
-			given -= l.clamp(&b.lim[i], b.leasedTokens)
-		}
-		most = max(most, given)
+// giveBack undoes a part of what h has charged to limit i, as far as it still counts; see
+// limit.giveBack. It returns how much the limit took back.
+func (b *bucket) giveBack(i int, tokens int64, h *hold) (given int64) {
+	l, j := &b.set.limits[i], h.set.named(b.set.names[i])
+	if j < 0 {
+		return 0
 	}
-	return most
+	given = l.giveBack(&b.lim[i], b.at, tokens, &h.set.limits[j], h.made)
+	if b.leasedTokens != 0 {
+		given -= l.clamp(&b.lim[i], b.leasedTokens)
+	}
+	return given
 }
 
 // credit returns how many tokens can be charged to all limits, into debt. Concurrency limits
@@ -327,17 +324,18 @@ func (b *bucket) describe(res *api.Result, next int64) {
 
 // deny describes the bucket for a denied take of cost that may wait for up to maxWait
 // milliseconds. The binding limit is the one with the longest wait.
-func (b *bucket) deny(res *api.Result, cost, maxWait int64) {
-	b.describe(res, cost)
+func (b *bucket) deny(res *api.Result, cost price, maxWait int64) {
+	b.describe(res, 0)
 	var longest uint64
 	for i := range b.set.limits {
-		w := b.limitWait(i, cost)
+		w := b.limitWait(i, min(cost.needs(b.set, i), b.set.limits[i].burst))
 		if w > longest {
 			longest, res.Binding = w, i
 		}
-		if maxWait != 0 && w != never {
-			res.Limits[i].RetryAfter = micros(w - min(w, uint64(maxWait)*1_000_000))
+		if w != never {
+			w -= min(w, uint64(maxWait)*1_000_000)
 		}
+		res.Limits[i].RetryAfter = micros(w)
 	}
 	if maxWait != 0 {
 		res.Limits[res.Binding].RetryAfter = micros(b.retryAfter(longest, cost, maxWait))

@@ -3,7 +3,7 @@ package fsm
 import "github.com/rlstore/rlstore/api"
 
 // The concurrency limit allows at most burst live permits. A permit takes one slot, whatever
-// its cost, until it is released or expires; see [hold].
+// its cost, until it is released or expires; see [hold]. A reservation counts as a permit.
 //
 // A stored level is always fresh, because the permits themselves are counted. In memory, the
 // tokens of a level are the free slots. If there are none, extra is the stamp at which the next
@@ -44,20 +44,6 @@ func (b *bucket) withoutPermits() {
 			b.lim[i] = level{tokens: l.burst}
 		}
 	}
-}
-
-// admits reports whether every limit has cost tokens, or a slot if it is a concurrency limit.
-func (b *bucket) admits(cost int64) bool {
-	for i := range b.set.limits {
-		l, want := &b.set.limits[i], cost
-		if l.algorithm == api.Concurrency {
-			want = 1
-		}
-		if l.left(b.lim[i], b.at.now) < want {
-			return false
-		}
-	}
-	return true
 }
 
 // describePermits adds ResetAfter of the concurrency limits, whose slots are all free when the

@@ -65,7 +65,7 @@ func hashID(id string, caller uint64) uint64 { return api.Hash(id) ^ caller }
 // between.
 func fingerprint(op *api.Op, s *set, key uint64) uint64 {
 	f := mix(s.hash + uint64(op.Kind))
-	return mix(mix(f^key) ^ uint64(op.Cost))
+	return mix(mix(f^key) ^ uint64(priceOf(op).id()))
 }
 
 func expired(stamp, now, window uint64) bool { return now-stamp >= window }

@@ -14,34 +14,35 @@ import (
 // also if the hold has ended. It is answered as a duplicate, with the current state of the
 // bucket.
 func (m *Buckets) makeHold(op *api.Op, key uint64, hash uint64, where place) opError {
-	b, res := &m.b, &m.res
+	b, res, cost := &m.b, &m.res, priceOf(op)
+	tooHigh := cost.tooHigh(b.set)
 	known, e := m.holds.known(op, fingerprint(op, b.set, key), m.last)
 	switch {
 	case e.code != "":
 		return e
 	case known: // even if the policy has changed
 		res.Duplicate = true
-	case op.Kind == api.Reserve && b.set.concurrency && !b.set.off:
+	case op.Kind == api.Reserve && !op.Hold.Slots && b.set.concurrency && !b.set.off:
 		return permitRequired(b.set)
 	case op.Kind == api.Acquire && !b.set.concurrency:
 		return opError{api.InvalidRequest, fmt.Sprintf("policy %q has no concurrency limit, so it has no permits", b.set.name)}
-	case !b.set.off && !b.set.shadow && op.Cost > b.set.minBurst:
-		return exceeds(op.Cost, b.set.minBurst, b.set)
-	case !b.set.off && !b.set.shadow && !b.admits(op.Cost):
+	case !b.set.off && !b.set.shadow && tooHigh.code != "":
+		return tooHigh
+	case !b.set.off && !b.set.shadow && !b.passes(cost):
 		res.Status = api.StatusDenied
-		b.deny(res, op.Cost, 0)
+		b.deny(res, cost, 0)
 		return opError{}
-	case !m.records.Fits(m.caller, holdBytes+len(op.Key)):
+	case !m.records.Fits(m.caller, holdBytes+len(op.Key)+len(op.Costs)):
 		return overQuota
 	default:
 		h := &hold{
 			id: op.Hold.ID, kind: op.Kind, cancel: op.Hold.CancelOnExpiry,
-			free: b.set.off || !b.admits(op.Cost),
-			set:  b.set, key: strings.Clone(op.Key), asked: key, cost: op.Cost,
+			free: b.set.off || !b.passes(cost),
+			set:  b.set, key: strings.Clone(op.Key), asked: key, cost: op.Cost, costs: api.Costs(strings.Clone(string(op.Costs))),
 			made: m.last, expires: m.expiry(op.Hold.TTL), caller: m.caller,
 		}
 		if m.holds.add(h); !h.free {
-			b.charge(op.Cost, 0)
+			b.charge(cost, 0)
 			m.store(hash, where, op.Key, b)
 			m.holds.countPermits(b, op.Key)
 		} else if b.set.shadow {
@@ -51,8 +52,8 @@ func (m *Buckets) makeHold(op *api.Op, key uint64, hash uint64, where place) opE
 	res.Status = api.StatusHeld
 	m.held = api.HoldOutcome{ID: op.Hold.ID}
 	res.Hold = &m.held
-	if res.Shadowed && op.Cost <= b.set.minBurst {
-		b.deny(res, op.Cost, 0)
+	if res.Shadowed && tooHigh.code == "" {
+		b.deny(res, cost, 0)
 	} else {
 		b.describe(res, 0)
 	}
@@ -112,15 +113,20 @@ func (m *Buckets) applyOnHold(op *api.Op) opError {
 		return m.applyOnEnd(op)
 	}
 	switch {
-	case (n.kind == api.Acquire) != ofPermit(op.Kind):
+	case (n.kind == api.Acquire) != ofPermit(op.Kind), n.kind == api.Lease && (op.Kind == api.Extend || op.Costs != ""):
 		return unknownHold(op)
-	case op.Kind == api.Renew:
+	case op.Kind == api.Renew, op.Kind == api.Extend:
 		m.holds.renew(n, m.expiry(op.Hold.TTL))
 		m.res.Status = api.StatusRenewed
 	case n.kind == api.Lease:
 		m.answerEnd(m.settleLease(n, op.Cost))
+	case n.costs != "" && op.Cost != 0:
+		return opError{api.InvalidRequest, "the reservation has a cost per limit, so commit it with costs"}
 	default:
-		m.answerEnd(m.settle(n, op.Kind, op.Cost))
+		if e := n.set.checkNames(op.Costs, n.costs); e.code != "" {
+			return e
+		}
+		m.answerEnd(m.settle(n, op.Kind, priceOf(op)))
 	}
 	return opError{}
 }
@@ -132,7 +138,7 @@ func (m *Buckets) applyOnEnd(op *api.Op) opError {
 	switch {
 	case r == nil || r.permit != ofPermit(op.Kind):
 		return unknownHold(op)
-	case r.by != op.Kind || op.Kind == api.Settle && r.cost != op.Cost:
+	case r.by != op.Kind || op.Kind == api.Settle && r.cost != priceOf(op).id():
 		return opError{api.AlreadySettled, r.String()}
 	}
 	m.answerEnd(r)
@@ -157,6 +163,10 @@ func (r *ending) String() string {
 		return "the reservation has expired and was cancelled"
 	case r.by == api.Cancel:
 		return "the reservation was cancelled"
+	case r.cost < 0 && r.expiry:
+		return "the reservation has expired and was committed with its costs"
+	case r.cost < 0:
+		return "the reservation was committed with other costs"
 	case r.expiry:
 		return fmt.Sprintf("the reservation has expired and was committed with its cost of %d", r.cost)
 	}
@@ -175,36 +185,50 @@ func (m *Buckets) answerEnd(r *ending) {
 }
 
 // settle ends a hold, and returns what is remembered of it. cost is that of a Settle operation.
-func (m *Buckets) settle(n *holdNode, by api.Kind, cost int64) *ending {
-	r := ending{id: n.id, by: by, permit: n.kind == api.Acquire, print: n.print(), cost: cost, at: m.last, caller: n.caller}
+func (m *Buckets) settle(n *holdNode, by api.Kind, cost price) *ending {
+	r := ending{id: n.id, by: by, permit: n.kind == api.Acquire, print: n.print(), cost: cost.id(), at: m.last, caller: n.caller}
 	if n.kind == api.Reserve && !n.free {
-		m.settleReservation(n.hold, &r)
+		m.settleReservation(n.hold, cost, &r)
 	}
 	m.holds.remove(n, &m.sets)
 	m.holds.ends.add(r)
 	return m.holds.ends.get(m.holds.ends.tail - 1)
 }
 
-// settleReservation changes the charge of h to r.cost, or to 0 for a Cancel. It may charge the
-// bucket into debt, at most one burst. r says how much was really charged.
-func (m *Buckets) settleReservation(h *hold, r *ending) {
+// settleReservation changes the charge of h to final. It may charge each limit into debt, by at most one
+// burst. r gets what was really charged. With costs per limit, that is for the limit with the highest estimate.
+func (m *Buckets) settleReservation(h *hold, final price, r *ending) {
 	r.committed = h.cost
-	if r.cost == h.cost && r.by == api.Settle {
+	same := h.costs == "" && final.named == "" // for all limits
+	if same && final.rest == h.cost {
 		return
 	}
 	b, hash := &m.b, h.bucketHash()
 	where := m.fetch(b, hash, h.key, h.set)
-	if r.cost < h.cost {
-		if r.refunded = b.giveBack(h.cost-r.cost, h.set, h.made); r.refunded == 0 {
-			return // the charge no longer counts
-		}
-	} else if r.charged = min(r.cost-h.cost, b.credit()); r.charged > 0 {
-		b.charge(r.charged, 0)
-	} else {
-		return
+	if same {
+		final.rest = min(final.rest, h.cost+b.credit())
 	}
-	r.committed += r.charged - r.refunded
-	m.store(hash, where, h.key, b)
+	changed, highest := false, int64(-1)
+	for i := range b.set.limits {
+		l, estimate, cost := &b.set.limits[i], h.price().of(b.set, i), final.rest
+		if final.named != "" {
+			cost = final.named.Of(b.set.names[i], estimate)
+		}
+		var refunded, charged int64
+		if cost < estimate {
+			refunded = b.giveBack(i, estimate-cost, h)
+		} else if charged = cost - estimate; l.algorithm != api.Concurrency {
+			charged = min(charged, l.credit(b.lim[i], b.at.now))
+			l.charge(&b.lim[i], b.at, charged, 0)
+		}
+		changed = changed || refunded+charged > 0
+		if estimate > highest || estimate == highest && refunded+charged > r.refunded+r.charged {
+			highest, r.refunded, r.charged, r.committed = estimate, refunded, charged, estimate+charged-refunded
+		}
+	}
+	if changed {
+		m.store(hash, where, h.key, b)
+	}
 }
 
 // expireHold settles an expired hold.
@@ -213,13 +237,13 @@ func (m *Buckets) expireHold(n *holdNode) {
 		m.expireLease(n)
 		return
 	}
-	by, cost := api.Release, int64(0)
+	by, cost := api.Release, price{}
 	switch {
 	case n.kind == api.Acquire:
 	case n.cancel:
 		by = api.Cancel
 	default:
-		by, cost = api.Settle, n.cost
+		by, cost = api.Settle, n.price()
 	}
 	m.settle(n, by, cost).expiry = true
 }

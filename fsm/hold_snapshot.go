@@ -14,7 +14,8 @@ import (
 //	16 bytes id
 //	u8       flags: 1 a permit, 2 a reservation that is cancelled when it
 //	         expires, 4 free, 8 a lease, 16 of an overflow bucket, 32 it has a
-//	         caller; other bits are 0
+//	         caller, 64 it has costs; other bits are 0
+//	uvarint  length of the costs, and their bytes, if it has any
 //	uvarint  number of its set
 //	uvarint  length of the key, and its bytes
 //	u64      hash of the key that the caller asked for, if of an overflow bucket
@@ -38,6 +39,7 @@ const (
 	holdLease    = 8
 	holdOverflow = 16
 	holdCaller   = 32
+	holdCosts    = 64
 
 	endExpiry = 1 << 4
 	endCaller = 1 << 5
@@ -74,7 +76,11 @@ func (c *Capture) holdRecords(number []uint32, f *filler) error {
 		if h.caller != 0 {
 			flags |= holdCaller
 		}
-		f.buf = append(append(f.buf, h.id[:]...), flags)
+		if f.buf = append(f.buf, h.id[:]...); h.costs == "" {
+			f.buf = append(f.buf, flags)
+		} else {
+			f.buf = api.AppendString(append(f.buf, flags|holdCosts), string(h.costs))
+		}
 		f.buf = binary.AppendUvarint(f.buf, uint64(number[h.set.id]))
 		f.buf = api.AppendString(f.buf, h.key)
 		if h.key[0] == overflowMark {
@@ -136,6 +142,9 @@ func (l *loader) hold(r *reader) {
 		h.kind = api.Lease
 	}
 	h.cancel, h.free = flags&holdCancel != 0, flags&holdFree != 0
+	if flags&holdCosts != 0 {
+		h.costs = api.Costs(strings.Clone(r.text()))
+	}
 	h.set = l.set(r.uvarint())
 	h.key = strings.Clone(r.text())
 	if h.asked = api.Hash(h.key); flags&holdOverflow != 0 {

@@ -16,7 +16,7 @@ const SettledWindow = 5 * 60 * 1_000_000_000
 
 // A hold lasts until it is settled or expires. There are three kinds. A reservation has charged
 // tokens that may be given back. A permit takes one slot of every concurrency limit of its
-// bucket. For leases, see lease_ops.go.
+// bucket, and so does a reservation. For leases, see lease_ops.go.
 //
 //   - A hold is settled once, by an operation or when it expires. An expired reservation counts
 //     as committed or as cancelled, as its maker chose. An expired permit counts as released.
@@ -35,21 +35,24 @@ const SettledWindow = 5 * 60 * 1_000_000_000
 // A hold is never changed, only replaced, because a capture shares it.
 type hold struct {
 	id      api.HoldID
-	kind    api.Kind // of the operation that made it: Reserve, Acquire, or Lease
-	cancel  bool     // a reservation that is cancelled when it expires
-	set     *set     // the limits that it was charged to
-	key     string   // of the bucket
-	asked   uint64   // api.Hash of the key that the caller asked for, which may have no bucket
-	cost    int64    // charged to each limit, except concurrency limits
-	free    bool     // nothing was charged, because the policy was not enforced
-	made    uint64   // stamp
-	expires uint64   // the first stamp at which it is expired
-	caller  uint64   // who made it
+	kind    api.Kind  // of the operation that made it: Reserve, Acquire, or Lease
+	cancel  bool      // a reservation that is cancelled when it expires
+	set     *set      // the limits that it was charged to
+	key     string    // of the bucket
+	asked   uint64    // api.Hash of the key that the caller asked for, which may have no bucket
+	cost    int64     // charged to each limit, except concurrency limits
+	costs   api.Costs // instead of cost
+	free    bool      // nothing was charged, because the policy was not enforced
+	made    uint64    // stamp
+	expires uint64    // the first stamp at which it is expired
+	caller  uint64    // who made it
 }
+
+func (h *hold) price() price { return price{h.cost, h.costs} }
 
 // print is the fingerprint of the operation that made h.
 func (h *hold) print() uint64 {
-	op := api.Op{Kind: h.kind, Cost: h.cost}
+	op := api.Op{Kind: h.kind, Cost: h.cost, Costs: h.costs}
 	if h.kind == api.Lease { // its cost may be less than it asked for
 		op.Cost = 0
 	}
@@ -91,7 +94,7 @@ type bucketHolds struct {
 func (b *bucketHolds) ordered(n *holdNode) *[]*holdNode {
 	switch {
 	case n.free:
-	case n.kind == api.Acquire:
+	case n.kind == api.Acquire, n.kind == api.Reserve && n.set.concurrency:
 		return &b.permits
 	case n.kind == api.Lease:
 		return &b.leases
@@ -149,7 +152,7 @@ func expiredHolds(holds []*holdNode, now uint64) int {
 // add adds a hold, and a reference to its set.
 func (t *holds) add(h *hold) *holdNode {
 	h.set.refs++
-	t.records.Add(h.caller, holdBytes+len(h.key))
+	t.records.Add(h.caller, holdBytes+len(h.key)+len(h.costs))
 	b := t.byBucket[bucketName{h.set.policy, h.key}]
 	if b == nil {
 		b = &bucketHolds{name: bucketName{strings.Clone(h.set.policy), h.key}}
@@ -175,7 +178,7 @@ func (t *holds) add(h *hold) *holdNode {
 // remove removes a hold.
 func (t *holds) remove(n *holdNode, sets *sets) {
 	delete(t.byID, n.id)
-	t.records.Add(n.caller, -holdBytes-len(n.key))
+	t.records.Add(n.caller, -holdBytes-len(n.key)-len(n.costs))
 	heap.Remove(&t.due, n.due)
 	if n.kind == api.Lease {
 		t.countLease(n, -1)
@@ -212,7 +215,7 @@ func (t *holds) countLease(n *holdNode, by int) {
 	}
 }
 
-// renew changes the expiry of a permit.
+// renew changes the expiry of a permit or a reservation.
 func (t *holds) renew(n *holdNode, expires uint64) {
 	h := *n.hold
 	h.expires = expires

@@ -53,12 +53,12 @@ func (b *bucket) clamp() {
 }
 
 // lends reports whether a take of cost may wait for its tokens.
-func (b *bucket) lends(cost int64) bool {
+func (b *bucket) lends(cost price) bool {
 	if b.leasedTokens == 0 {
 		return true
 	}
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.algorithm != api.TokenBucket || cost > l.burst-b.leasedTokens {
+		if l := &b.set.limits[i]; l.algorithm != api.TokenBucket || cost.of(b.set, i) > l.burst-b.leasedTokens {
 			return false
 		}
 	}

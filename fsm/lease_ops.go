@@ -47,7 +47,7 @@ func (m *Buckets) makeLease(op *api.Op, s *set, key, hash uint64, where place) o
 		return exceeds(need, b.set.minBurst, b.set)
 	case !b.set.off && !b.set.shadow && need > available:
 		res.Status = api.StatusDenied
-		b.deny(res, need, 0)
+		b.deny(res, flat(need), 0)
 		return opError{}
 	case !m.records.Fits(m.caller, holdBytes+len(op.Key)):
 		return overQuota
@@ -69,7 +69,7 @@ func (m *Buckets) makeLease(op *api.Op, s *set, key, hash uint64, where place) o
 			made: m.last, expires: m.expiry(ttl), caller: m.caller,
 		})
 		if !free {
-			b.charge(m.held.Granted, 0)
+			b.charge(flat(m.held.Granted), 0)
 			m.holds.countLeases(b, hash, op.Key)
 			m.store(hash, where, op.Key, b)
 		} else if b.set.shadow {
@@ -79,7 +79,7 @@ func (m *Buckets) makeLease(op *api.Op, s *set, key, hash uint64, where place) o
 	res.Status = api.StatusLeased
 	res.Hold = &m.held
 	if res.Shadowed {
-		b.deny(res, need, 0)
+		b.deny(res, flat(need), 0)
 	} else {
 		b.describe(res, 0)
 	}
@@ -101,7 +101,7 @@ func (m *Buckets) settleLease(n *holdNode, spent int64) *ending {
 		r.refunded = h.cost - spent
 		b.unlease(r.refunded)
 	} else if r.charged = min(spent-h.cost, b.credit()); r.charged > 0 {
-		b.charge(r.charged, 0)
+		b.charge(flat(r.charged), 0)
 	}
 	r.committed = h.cost + r.charged - r.refunded
 	m.store(hash, where, h.key, b)

@@ -41,6 +41,7 @@ type Buckets struct {
 	held    api.HoldOutcome // of res
 	reply   replySets
 	swept   []uint64
+	events  []api.Event
 	atomic  atomicGroup
 }
 
@@ -83,6 +84,8 @@ func newState() state {
 type Applied struct {
 	// Replies has the encoded reply of each group, in order.
 	Replies [][]byte
+	// Events are the same on all replicas.
+	Events []api.Event
 }
 
 // NewBuckets returns the machine of a new shard. It owns no slots before an entry of
@@ -162,6 +165,7 @@ func (m *Buckets) apply(index uint64, entry []byte) (*Applied, error) {
 	default:
 		return nil, fmt.Errorf("fsm: unknown entry kind %d: a newer rlstore wrote the entry", kind)
 	}
+	a.Events, m.events = m.events, nil
 	m.sets.collect()
 	clear(m.takes.groups)
 	m.located = located{}
@@ -328,6 +332,11 @@ func (m *Buckets) applyOp(l *located, offset uint32) opError {
 	if l.set.refusal.code != "" { // after recall, because a repetition gets its first answer
 		return l.set.refusal
 	}
+	if op.Costs != "" && !l.set.off {
+		if e := l.set.checkNames(op.Costs, ""); e.code != "" {
+			return e
+		}
+	}
 	where := m.fetch(b, hash, op.Key, l.set)
 	overflow := !where.found && op.Kind != api.Reset && !m.hasRoom(l.set, op.Key)
 	if overflow {
@@ -355,7 +364,7 @@ func (m *Buckets) applyOp(l *located, offset uint32) opError {
 		}
 	case api.Refund:
 		res.Status = api.StatusRefunded
-		if b.refund(res, op.Cost) {
+		if b.refund(res, priceOf(op)) {
 			m.store(hash, where, op.Key, b)
 		}
 	case api.Reset:
@@ -408,7 +417,7 @@ func (s *set) hashes(key string) (hash uint64, slot uint16) {
 func (m *Buckets) refuse(op *api.Op, slot uint16) opError {
 	charges := op.Kind.Charges()
 	switch {
-	case op.Kind.MakesHold() && op.Check() != nil,
+	case (op.Kind.MakesHold() || op.Costs != "") && op.Check() != nil,
 		len(op.Key) < 1 || len(op.Key) > api.MaxKey,
 		charges && (op.Cost < 1 && op.Kind != api.Sync || op.Cost < 0 || op.Cost > api.MaxCost),
 		op.MaxWait < 0 || op.MaxWait > api.MaxWait,
@@ -497,14 +506,17 @@ func (m *Buckets) storeKey(hash uint64, where place, key string, b *bucket) {
 	}
 	if !b.set.pooled {
 		m.table.put(hash, where, key, b, &m.sets)
-		return
+	} else {
+		all := b.lim
+		for i := b.set.own; i < len(b.set.limits); i++ {
+			b.lim[i] = b.set.limits[i].fresh(b.at)
+		}
+		m.table.put(hash, where, key, b, &m.sets)
+		b.lim = all
 	}
-	all := b.lim
-	for i := b.set.own; i < len(b.set.limits); i++ {
-		b.lim[i] = b.set.limits[i].fresh(b.at)
+	for i := range b.set.warnings {
+		m.warn(&b.set.warnings[i], key, b)
 	}
-	m.table.put(hash, where, key, b, &m.sets)
-	b.lim = all
 }
 
 // replySets numbers the sets of one reply in the order of their first use.

@@ -21,6 +21,7 @@ type set struct {
 	revision uint64
 	names    []string
 	limits   []limit
+	warnings []warning
 	words    int // of their levels in a record
 	encoded  []byte
 	inReply  []byte // encoded, without what only log entries have
@@ -65,6 +66,7 @@ func newSet(encoded string) (*set, error) {
 		name: info.Policy, policy: info.Policy, own: len(info.Limits) - info.Pool, revision: info.Revision, encoded: own, inReply: own, refusal: refusal(&info),
 		shadow: info.Enforcement == api.Shadow, off: info.Enforcement == api.Off, leaseTTL: info.LeaseTTL, maxKeys: info.MaxKeys,
 	}
+	s.warnings = warningsOf(&info)
 	z := newZone(info.Zone)
 	if z != nil || s.maxKeys != 0 {
 		info.Zone, info.MaxKeys = nil, 0

@@ -34,7 +34,7 @@ func (a *answer) state(always bool) api.State {
 	if always || len(a.set.Limits) > 1 {
 		for i, l := range a.res.Limits {
 			s.Limits = append(s.Limits, api.LimitState{
-				Name: a.set.Limits[i].Name, Limit: a.set.Limits[i].Burst, Remaining: l.Remaining,
+				Name: a.set.Limits[i].Name, Limit: a.set.Limits[i].Burst, Remaining: l.Remaining, Unit: a.set.Limits[i].Unit,
 				RetryAfterMS: ceil(l.RetryAfter, 1e3), ResetAfterMS: ceil(l.ResetAfter, 1e3),
 			})
 		}

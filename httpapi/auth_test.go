@@ -77,7 +77,7 @@ var enough = map[api.Role][]api.Role{
 // check what the lists among them contain.
 var withoutPolicy = []string{
 	"policy-list", "top", "events", "metrics", "cluster", "openapi",
-	"reservation-commit", "reservation-cancel", "permit-renew", "permit-release",
+	"reservation-commit", "reservation-cancel", "reservation-renew", "permit-renew", "permit-release",
 }
 
 // request sends a valid request about a policy.

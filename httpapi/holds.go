@@ -12,7 +12,8 @@ import (
 )
 
 type settleRequest struct {
-	Cost *int64 `json:"cost"`
+	Cost  *int64           `json:"cost"`
+	Costs map[string]int64 `json:"costs"`
 }
 
 type renewRequest struct {
@@ -51,7 +52,7 @@ func (s *service) acquire(w http.ResponseWriter, r *http.Request) error {
 // fills in the hold and returns the take.
 func (s *service) makeHold(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, take func(*api.Hold) (*takeRequest, error)) error {
 	return s.decision(w, r, kind, req, func(opts limiter.Options) (*answer, error) {
-		hold := &api.Hold{}
+		hold := &api.Hold{Slots: true}
 		t, err := take(hold)
 		if err != nil {
 			return nil, err
@@ -87,10 +88,11 @@ func (a *answer) withHold(d *api.Decision) any {
 func (s *service) reservationCommit(w http.ResponseWriter, r *http.Request) error {
 	var req settleRequest
 	a, err := s.onHold(w, r, api.Settle, &req, func(op *api.Op) error {
-		if req.Cost == nil {
-			return api.NewProblem(api.InvalidRequest, "cost is required")
+		if op.Costs = api.NewCosts(req.Costs); req.Cost != nil {
+			op.Cost = *req.Cost
+		} else if op.Costs == "" {
+			return api.NewProblem(api.InvalidRequest, "cost is required, or costs")
 		}
-		op.Cost = *req.Cost
 		return nil
 	})
 	return respondSettled(w, a, err)
@@ -112,10 +114,18 @@ func respondSettled(w http.ResponseWriter, a *answer, err error) error {
 	return nil
 }
 
+func (s *service) reservationRenew(w http.ResponseWriter, r *http.Request) error {
+	return s.renew(w, r, api.Extend)
+}
+
 func (s *service) permitRenew(w http.ResponseWriter, r *http.Request) error {
+	return s.renew(w, r, api.Renew)
+}
+
+func (s *service) renew(w http.ResponseWriter, r *http.Request, kind api.Kind) error {
 	var req renewRequest
 	var ms int64
-	a, err := s.onHold(w, r, api.Renew, &req, func(op *api.Op) (err error) {
+	a, err := s.onHold(w, r, kind, &req, func(op *api.Op) (err error) {
 		ms, err = ttl(req.TTL)
 		op.Hold.TTL = ms
 		return err

@@ -18,8 +18,9 @@ type keyRequest struct {
 
 type refundRequest struct {
 	keyRequest
-	Cost      *int64  `json:"cost"`
-	RequestID *string `json:"request_id"`
+	Cost      *int64           `json:"cost"`
+	Costs     map[string]int64 `json:"costs"`
+	RequestID *string          `json:"request_id"`
 }
 
 type takeRequest struct {
@@ -70,7 +71,7 @@ func (b *batch) add(kind api.Kind, t *takeRequest) error {
 	if err := api.CheckMaxWait(t.MaxWaitMS); err != nil {
 		return err
 	}
-	op := api.Op{Kind: kind, Key: *t.Key, MaxWait: t.MaxWaitMS, Overdraw: t.Overdraw}
+	op := api.Op{Kind: kind, Key: *t.Key, Costs: api.NewCosts(t.Costs), MaxWait: t.MaxWaitMS, Overdraw: t.Overdraw}
 	if kind == api.Take || kind == api.Refund || kind.MakesHold() {
 		op.Cost = 1
 	}

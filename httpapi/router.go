@@ -102,6 +102,7 @@ func (s *service) handlers() map[string]handler {
 		"reserve":            {s.reserve, bounded},
 		"reservation-commit": {s.reservationCommit, bounded},
 		"reservation-cancel": {s.reservationCancel, bounded},
+		"reservation-renew":  {s.reservationRenew, bounded},
 		"acquire":            {s.acquire, bounded},
 		"permit-renew":       {s.permitRenew, bounded},
 		"permit-release":     {s.permitRelease, bounded},

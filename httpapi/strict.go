@@ -170,7 +170,7 @@ func surrogate(s []byte) (first, second bool) {
 func isSecond(s []byte) bool { _, second := surrogate(s); return second }
 
 var kindNames = map[reflect.Kind]string{
-	reflect.Struct: "an object", reflect.Slice: "an array", reflect.String: "a string",
+	reflect.Struct: "an object", reflect.Map: "an object", reflect.Slice: "an array", reflect.String: "a string",
 	reflect.Bool: "true or false", reflect.Int64: "a whole number below 2^63",
 }
 
@@ -197,6 +197,18 @@ func checkFields(dec *json.Decoder, t reflect.Type, path string) error {
 	case token == json.Delim('['):
 		for i := 0; dec.More(); i++ {
 			if err := checkFields(dec, t.Elem(), fmt.Sprintf("%s[%d]", path, i)); err != nil {
+				return err
+			}
+		}
+	case t.Kind() == reflect.Map:
+		for seen := map[json.Token]bool{}; dec.More(); {
+			key, _ := dec.Token() // the next call returns the error, too
+			at := fmt.Sprintf("%s.%.80s", path, key)
+			if seen[key] {
+				return fmt.Errorf("duplicate field %s", at)
+			}
+			seen[key] = true
+			if err := checkFields(dec, t.Elem(), at); err != nil {
 				return err
 			}
 		}

@@ -76,7 +76,7 @@ func (l *Limiter) spend(ctx context.Context, pl *plan) {
 		}
 		set := it.set
 		it.hasRule = set.Unavailable != api.FailClosed
-		if it.local = spendable(set) && op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw; !it.local {
+		if it.local = spendable(set) && op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw && op.Costs == ""; !it.local {
 			continue
 		}
 		e, made := l.memory.entry(now, set, op.Key)

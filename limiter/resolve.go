@@ -140,13 +140,15 @@ func check(op *api.Op, b *api.Batch, set *policy.Set, override bool, unknown *ap
 		return api.NewProblem(api.InvalidRequest, "an atomic batch holds takes only, not a %s", op.Kind)
 	case b.Atomic && op.Overdraw:
 		return api.NewProblem(api.InvalidRequest, "an atomic batch charges all takes or none, so they can't overdraw")
+	case b.Atomic && op.Costs != "":
+		return api.NewProblem(api.InvalidRequest, "takes in an atomic batch can't have costs; use cost")
 	case b.NoReset && op.Kind == api.Reset:
 		return api.NewProblem(api.Forbidden, "a reset needs the role %s", api.RoleWrite)
 	case op.Kind.OnHold():
 		return nil
 	case unknown != nil && (!mayRepeat || set == nil):
 		return unknown
-	case (op.Kind == api.Take || op.Kind == api.Peek) && set.Enforcement == api.Enforce && op.Cost > set.MinBurst && !op.Overdraw && !mayRepeat:
+	case (op.Kind == api.Take || op.Kind == api.Peek) && set.Enforcement == api.Enforce && op.Cost > set.MinBurst && !op.Overdraw && op.Costs == "" && !mayRepeat:
 		source := "the policy"
 		if override {
 			source = "the key's override"

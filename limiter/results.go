@@ -40,9 +40,9 @@ func denials(b *api.Batch, reply []byte) iter.Seq[*api.Denial] {
 				continue
 			}
 			set := &r.Sets[res.Set]
-			d.Policy, d.Key, d.Cost, d.Shadowed, d.Commit = shownAs(set.Policy), op.Key, op.Cost, res.Shadowed, res.Commit
+			d.Policy, d.Key, d.Shadowed, d.Commit = shownAs(set.Policy), op.Key, res.Shadowed, res.Commit
 			d.LimitName, d.Limit, d.Remaining = set.Limits[res.Binding].Name, set.Limits[res.Binding].Burst, res.Limits[res.Binding].Remaining
-			if !yield(&d) {
+			if d.Cost = op.Costs.Of(d.LimitName, op.Cost); !yield(&d) {
 				return
 			}
 		}

@@ -60,7 +60,7 @@ func (t *top) observe(now time.Duration, b *api.Batch, reply []byte) {
 			t.denied.add(s, uint64(weight))
 			t.taken.note(s, uint64(weight))
 		} else {
-			n := min(uint64(op.Cost), maxCount/uint64(weight)) * uint64(weight)
+			n := min(uint64(op.Costs.Of(r.Sets[res.Set].Main().Name, op.Cost)), maxCount/uint64(weight)) * uint64(weight)
 			t.taken.add(s, n)
 			t.denied.note(s, n)
 		}
@@ -122,7 +122,15 @@ type TopPart struct {
 }
 
 // Top returns this node's counts. by is [api.TopDenied] or [api.TopTaken].
-func (l *Limiter) Top(by string) TopPart { return l.top.part(time.Duration(l.now()), by) }
+func (l *Limiter) Top(by string) TopPart {
+	p := l.top.part(time.Duration(l.now()), by)
+	for i, k := range p.Keys {
+		if set, ok := l.catalog.Policy(k.Policy); ok {
+			p.Keys[i].Unit = limitsOf(set, k.Key).Main().Unit
+		}
+	}
+	return p
+}
 
 func (t *top) part(now time.Duration, by string) TopPart {
 	t.mu.Lock()
@@ -177,7 +185,7 @@ func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
 			m := sum[s]
 			if m == nil {
 				// Any node that doesn't list the key may have up to its floor.
-				m = &api.TopKey{Policy: k.Policy, Key: k.Key, ErrorBound: floors}
+				m = &api.TopKey{Policy: k.Policy, Key: k.Key, Unit: k.Unit, ErrorBound: floors}
 				sum[s] = m
 			}
 			m.Taken += k.Taken

@@ -31,7 +31,7 @@ const (
 var (
 	policyFields    = []string{"name", "limits", "mode", "lease_ttl", "sync_interval", "hot_keys", "on_unavailable", "on_unavailable_for", "enforcement", "time_zone", "headers", "pool", "max_keys", "anonymous", "revision", "time_zone_rules"}
 	anonymousFields = []string{"limits", "pool", "max_keys"}
-	limitFields     = []string{"name", "algorithm", "rate", "per", "burst", "max"}
+	limitFields     = []string{"name", "algorithm", "rate", "per", "burst", "max", "unit", "warn_at"}
 
 	headers = choice{XRateLimit}
 
@@ -290,6 +290,16 @@ func (c *checker) limit(n *yaml.Node, path string) api.Limit {
 	if v := f["algorithm"]; v != nil {
 		l.Algorithm = c.pick(v, path+".algorithm", algorithms)
 	}
+	if v := f["unit"]; v != nil {
+		if l.Unit, ok = c.text(v, path+".unit"); ok && !validPart(strings.ToLower(l.Unit)) {
+			c.add(v, path+".unit", "invalid unit %s; use one word, such as tokens or microdollars", quote(l.Unit))
+		}
+	}
+	if v := f["warn_at"]; v != nil {
+		if l.WarnAt = v.Value; percent(l.WarnAt) == 0 {
+			c.add(v, path+".warn_at", "must be a whole percentage from 1%% to 100%%, such as 80%%")
+		}
+	}
 	if l.Algorithm == concurrency {
 		c.permits(n, path, f, &l)
 	} else {
@@ -298,9 +308,18 @@ func (c *checker) limit(n *yaml.Node, path string) api.Limit {
 	return l
 }
 
+// percent parses a text such as "80%". It returns 0 if the text is invalid.
+func percent(text string) uint8 {
+	digits, ok := strings.CutSuffix(text, "%")
+	if n, err := strconv.ParseUint(digits, 10, 8); ok && err == nil && n <= 100 {
+		return uint8(n)
+	}
+	return 0
+}
+
 // permits reads the numbers of a concurrency limit.
 func (c *checker) permits(n *yaml.Node, path string, f map[string]*yaml.Node, l *api.Limit) {
-	for _, name := range []string{"rate", "per", "burst"} {
+	for _, name := range []string{"rate", "per", "burst", "warn_at"} {
 		if v := f[name]; v != nil {
 			c.add(v, path+"."+name, "concurrency limits have no %s; remove it", name)
 		}

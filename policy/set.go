@@ -63,7 +63,7 @@ func Resolve(p *api.Policy) *Set {
 	for _, l := range slices.Concat(p.Limits, p.Pool) {
 		n := api.LimitInfo{
 			Name: l.Name, Algorithm: uint8(max(0, slices.Index(algorithms, l.Algorithm))),
-			Rate: l.Rate, Per: int64(time.Duration(l.Per)), Burst: l.Burst,
+			Rate: l.Rate, Per: int64(time.Duration(l.Per)), Burst: l.Burst, Unit: l.Unit, WarnAt: percent(l.WarnAt),
 		}
 		switch n.Algorithm {
 		case api.FixedWindow:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -38,6 +39,8 @@ type Config struct {
 	// OnApply, if set, gets every command after this node has applied it, in the order of the
 	// group's log. Applying continues when it returns. It must not keep the entry.
 	OnApply func(group uint32, l *raft.Log)
+	// OnEvents, if set, gets the events of the shards. It must not block.
+	OnEvents func([]api.Event)
 	// Clock is the source of cluster time. The default is clustertime.MonotonicClock.
 	Clock clustertime.Clock
 	// WallClock is the source of the time of day. The default is clustertime.WallClock.

@@ -75,6 +75,7 @@ func openGroup(n *Node, id uint32, m fsm.Machine, first *raft.Configuration, com
 			}
 			n.cfg.OnApply(id, l)
 		},
+		OnEvents:        n.cfg.OnEvents,
 		OnFatal:         func(err error) { n.fail(fmt.Errorf("%s: %w", n.cfg.DataDir, err)) },
 		ElectionTimeout: n.cfg.ElectionTimeout,
 		Metrics:         n.metrics.replicas, Logger: n.logger.With("shard", groupLabel(id)),

@@ -40,6 +40,15 @@ func (s *Server) watchEvents(ctx context.Context) {
 	}
 }
 
+// reportIfReady drops the events of old entries, which a node applies again when it starts.
+func (s *Server) reportIfReady(events []api.Event) {
+	select {
+	case <-s.ready:
+		s.report(events)
+	default:
+	}
+}
+
 func (s *Server) report(events []api.Event) {
 	at := time.Now().UTC().Format("2006-01-02T15:04:05.000Z07:00")
 	for _, e := range events {

@@ -164,6 +164,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 		OnQuestion:        peers.answer,
 		CertificateExpiry: s.certs.Expiry,
 		OnApply:           s.catalog.applied,
+		OnEvents:          s.reportIfReady,
 		OnFatal:           s.Abort,
 		Warnings:          s.warnings,
 		Problem:           s.certs.Problem,

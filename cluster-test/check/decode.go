@@ -73,6 +73,7 @@ type logOp struct {
 	set       *numbers
 	cost      int64
 	maxWait   int64 // milliseconds that a take may wait
+	slots     bool  // a reservation may hold them
 	overdraw  bool
 	key       string
 	requestID string
@@ -315,7 +316,8 @@ func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
 	}
 	switch op.kind {
 	case reserve:
-		op.rule = byte(c.fixed(1))
+		flags := byte(c.fixed(1))
+		op.rule, op.slots = flags&^2, flags&2 != 0
 		c.bad = c.bad || op.rule > 1
 	case leases:
 		op.need = c.positive()

@@ -133,7 +133,7 @@ func chargedLeases(holds []hold) (n int) {
 // count."
 func (b *bucket) permits() (expiries []uint64) {
 	for i := range b.holds {
-		if h := &b.holds[i]; h.kind == acquire && !h.free && h.lives(b.at.now) {
+		if h := &b.holds[i]; (h.kind == acquire || h.kind == reserve && h.set.permits) && !h.free && h.lives(b.at.now) {
 			expiries = append(expiries, h.expires)
 		}
 	}
@@ -205,7 +205,7 @@ func decideHold(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		return fail(code), false
 	case known: // "answered as a duplicate, with the bucket as it is now"
 		return held(again), false
-	case op.kind == reserve && b.set.permits && !b.set.off:
+	case op.kind == reserve && !op.slots && b.set.permits && !b.set.off:
 		return fail(api.PermitRequired), false
 	case op.kind == acquire && !b.set.permits: // "Under a policy without a concurrency limit"
 		return fail(api.InvalidRequest), false

@@ -43,7 +43,13 @@ func runExplain(cmd *cobra.Command, a *app, o *takeOptions) error {
 }
 
 func writeExplanation(w io.Writer, x *api.Explanation) {
-	why := fmt.Sprintf("limit %s has %d of %d left, and the take costs %d", x.Binding, x.Remaining, x.Limit, x.Cost)
+	var unit string
+	for _, l := range x.Limits {
+		if l.Name == x.Binding {
+			unit = l.Unit
+		}
+	}
+	why := fmt.Sprintf("limit %s has %s left, and the take costs %s", x.Binding, describe.Amounts(unit, x.Remaining, x.Limit), describe.Amounts(unit, x.Cost))
 	next := "now"
 	switch {
 	case x.Enforcement == api.EnforcementOff:
@@ -72,7 +78,7 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	}
 	row(w, "enforcement", enforcement)
 	for _, l := range x.Limits {
-		row(w, "limit "+l.Name, level(l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
+		row(w, "limit "+l.Name, level(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
 	}
 	leader := "no leader"
 	if x.Leader != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 func newPolicyList(a *app) *cobra.Command {
@@ -87,11 +88,11 @@ func limitsText(limits []api.Limit) string {
 	for _, l := range limits {
 		switch l.Algorithm {
 		case "token_bucket":
-			list = append(list, fmt.Sprintf("%s: %d per %s, burst %d", l.Name, l.Rate, l.Per, l.Burst))
+			list = append(list, fmt.Sprintf("%s: %s per %s, burst %d", l.Name, describe.Amounts(l.Unit, l.Rate), l.Per, l.Burst))
 		case "concurrency":
 			list = append(list, fmt.Sprintf("%s: %d at a time", l.Name, l.Max))
 		default:
-			list = append(list, fmt.Sprintf("%s: %d per %s, %s", l.Name, l.Rate, l.Per, l.Algorithm))
+			list = append(list, fmt.Sprintf("%s: %s per %s, %s", l.Name, describe.Amounts(l.Unit, l.Rate), l.Per, l.Algorithm))
 		}
 	}
 	return strings.Join(list, "; ")

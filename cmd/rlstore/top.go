@@ -149,7 +149,7 @@ func writeTop(w io.Writer, top *api.Top) {
 	row(w, "POLICY", "KEY", "DENIED", "TAKEN")
 	var off uint64
 	for _, k := range top.Keys {
-		row(w, k.Policy, k.Key, k.Denied, k.Taken)
+		row(w, k.Policy, k.Key, k.Denied, describe.Amounts(k.Unit, int64(k.Taken)))
 		off = max(off, k.ErrorBound)
 	}
 	if len(top.Keys) == 0 && top.By == api.TopDenied {

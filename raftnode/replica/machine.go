@@ -44,6 +44,9 @@ func (m *machine) Apply(l *raft.Log) any {
 		return m.broken
 	}
 	m.replica.OnApply(l)
+	if a, ok := res.(*fsm.Applied); ok && len(a.Events) > 0 && m.replica.OnEvents != nil {
+		m.replica.OnEvents(a.Events)
+	}
 	return res
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
@@ -34,6 +35,8 @@ type Config struct {
 	DiskFull func() bool
 	// OnApply gets every command after the replica has applied it.
 	OnApply func(*raft.Log)
+	// OnEvents, if set, gets the events that a command has caused.
+	OnEvents func([]api.Event)
 	// OnFatal gets an error after which the process must end.
 	OnFatal func(error)
 	// ElectionTimeout is how long a follower waits for its leader.

@@ -1,0 +1,75 @@
+package fsm
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// price is what an operation costs each limit. A limit whose cost is 0 is neither checked nor charged.
+type price struct {
+	rest  int64 // for the limits that are not named
+	named api.Costs
+}
+
+func priceOf(op *api.Op) price { return price{op.Cost, op.Costs} }
+
+// flat returns the same cost for all limits.
+func flat(cost int64) price { return price{rest: cost} }
+
+// of returns the cost for limit i.
+func (p price) of(s *set, i int) int64 {
+	if p.named == "" {
+		return p.rest
+	}
+	return p.named.Of(s.names[i], p.rest)
+}
+
+// needs is like of, but a concurrency limit always needs one slot.
+func (p price) needs(s *set, i int) int64 {
+	if s.limits[i].algorithm == api.Concurrency {
+		return 1
+	}
+	return p.of(s, i)
+}
+
+// id identifies a price. It is the cost of a flat one, and negative for others.
+func (p price) id() int64 {
+	if p.named == "" {
+		return p.rest
+	}
+	return int64(mix(api.Hash(string(p.named))+uint64(p.rest)) | 1<<63)
+}
+
+// tooHigh returns an error if no wait would let the price pass.
+func (p price) tooHigh(s *set) opError {
+	if p.named == "" {
+		if p.rest > s.minBurst {
+			return exceeds(p.rest, s.minBurst, s)
+		}
+		return opError{}
+	}
+	for i, l := range s.limits {
+		if cost := p.needs(s, i); cost > l.burst {
+			return opError{api.CostExceedsBurst, fmt.Sprintf("the cost for %q is %d, but that limit allows at most %d at once", s.names[i], cost, l.burst)}
+		}
+	}
+	return opError{}
+}
+
+// checkNames catches typos. An unknown name is harmless if every limit has its cost, for example because an
+// override has fewer limits than its policy. The names in checked have passed before.
+func (s *set) checkNames(costs, checked api.Costs) opError {
+	for name := range costs.All() {
+		if s.named(name) >= 0 || checked.Of(name, -1) >= 0 {
+			continue
+		}
+		for i, l := range s.limits {
+			if l.algorithm != api.Concurrency && costs.Of(s.names[i], -1) < 0 {
+				return opError{api.InvalidRequest, fmt.Sprintf("policy %q has no limit %q for this key; its limits are %s", s.name, name, strings.Join(s.names, ", "))}
+			}
+		}
+	}
+	return opError{}
+}

@@ -1,0 +1,60 @@
+package fsm
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// warning is the warn_at of a limit. Warnings are rate-limited like anything else: each takes the only token
+// of a hidden bucket that has the limit's window. So a key gets one per window, even if its level goes up and
+// down, or if the leader changes.
+type warning struct {
+	limit int
+	used  int64 // the threshold
+	unit  string
+	set   string // of the hidden buckets, encoded
+}
+
+func warningsOf(info *api.SetInfo) (list []warning) {
+	for i, l := range info.Limits {
+		if l.WarnAt == 0 || l.Algorithm == api.Concurrency {
+			continue
+		}
+		// The name includes the size, so that a raised budget warns again.
+		once := api.SetInfo{Policy: fmt.Sprintf("%s warns of %s %d", info.Policy, l.Name, l.Burst), Limits: []api.LimitInfo{{Rate: 1, Burst: 1, Per: l.Per}}}
+		if l.Algorithm == api.FixedWindow {
+			once.Limits[0].Algorithm, once.Zone = api.FixedWindow, info.Zone
+		}
+		list = append(list, warning{i, (l.Burst*int64(l.WarnAt) + 99) / 100, l.Unit, string(api.AppendSetInfo(nil, &once))})
+	}
+	return list
+}
+
+// warn adds an event to the entry's result if b has reached the threshold of w.
+func (m *Buckets) warn(w *warning, key string, b *bucket) {
+	l := &b.set.limits[w.limit]
+	used := l.burst - l.left(b.lim[w.limit], b.at.now)
+	shown := key
+	if w.limit >= b.set.own {
+		key, _ = api.CutAnonymous(b.set.name) // which has the slot of the pool
+		shown = ""
+	}
+	if used < w.used || key[0] == overflowMark {
+		return
+	}
+	s, _ := m.sets.intern(w.set) // made from a valid set
+	var once bucket
+	hash := s.bucketHash(api.Hash(key))
+	where := m.fetch(&once, hash, key, s)
+	if !once.passes(flat(1)) || !where.found && !m.hasRoom(s, key) {
+		return
+	}
+	once.charge(flat(1), 0)
+	m.storeKey(hash, where, key, &once)
+	m.events = append(m.events, api.Event{
+		Type: api.EventWarning, Policy: b.set.name, Key: strings.Clone(shown),
+		LimitName: b.set.names[w.limit], Used: used, Limit: l.burst, Unit: w.unit,
+	})
+}
