@@ -122,6 +122,7 @@ func (r *run) all(dir string, rounds int) (err error) {
 			{"rlstore", r.ours},
 			{"rlstore with certificates and tokens", r.secure},
 			{"envoy's service", r.envoy},
+			{"the gateway for language models", r.gateway},
 		} {
 			if !strings.Contains(part.name, r.only) {
 				continue

@@ -1,0 +1,62 @@
+package rlcost
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"time"
+
+	"github.com/rlstore/rlstore/client"
+)
+
+// Denied is the error for a request that exceeds a limit.
+type Denied struct {
+	client.LimitState                     // the one with the longest wait
+	Limits            []client.LimitState // all of them
+}
+
+// Error implements error.
+func (d *Denied) Error() string {
+	return fmt.Sprintf("the limit %q is used up; try again in %v", d.Name, d.RetryAfter.Round(time.Millisecond))
+}
+
+func denied(s client.State) *Denied {
+	d := &Denied{Limits: s.Limits}
+	if len(d.Limits) == 0 {
+		d.Limits = []client.LimitState{{Name: s.LimitName, Limit: s.Limit, Remaining: s.Remaining, RetryAfter: s.RetryAfter, ResetAfter: s.ResetAfter, Window: s.Window}}
+	}
+	for _, l := range d.Limits {
+		if l.Window == 0 { // a slot is usually free long before its reservation would expire
+			l.RetryAfter = min(l.RetryAfter, time.Second)
+		}
+		if l.RetryAfter > d.RetryAfter {
+			d.LimitState = l
+		}
+	}
+	return d
+}
+
+// Handler returns an [http.Handler] that passes requests to upstream and charges them. It answers denials with
+// 429. Replace its ErrorHandler to send other responses.
+func (t *Transport) Handler(upstream *url.URL) *httputil.ReverseProxy {
+	return &httputil.ReverseProxy{
+		Transport: t,
+		Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(upstream) },
+		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
+			if d, ok := errors.AsType[*Denied](err); ok {
+				w.Header().Set("Retry-After", fmt.Sprintf("%.0f", math.Ceil(d.RetryAfter.Seconds())))
+				http.Error(w, d.Error(), http.StatusTooManyRequests)
+			} else if errors.Is(err, client.ErrCostExceedsBurst) {
+				http.Error(w, "the request costs more than a limit can ever allow", http.StatusBadRequest)
+			} else if r.Context().Err() == nil {
+				cmp.Or(t.Log, slog.Default()).Error("could not pass a request on", "error", err)
+				w.WriteHeader(http.StatusBadGateway)
+			}
+		},
+	}
+}

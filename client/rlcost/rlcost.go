@@ -1,0 +1,201 @@
+// Package rlcost enforces budgets for HTTP APIs whose cost is known only after the response, such as language
+// models. It reserves an estimate, passes the request on, reads the real cost from the response, and settles.
+//
+//   - If the request never reaches the upstream, or the status is not 2xx, nothing is charged.
+//   - If the caller hangs up, the response is read for up to 30 more seconds.
+//   - If the cost stays unknown, the estimate is charged. That also happens if this process dies.
+//
+// examples/llm-gateway is a complete program.
+package rlcost
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptrace"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rlstore/rlstore/client"
+)
+
+const (
+	linger = 30 * time.Second // after the caller has hung up
+	ttl    = 30 * time.Second // of a reservation, which is renewed while its request runs
+)
+
+// Costs has a cost per limit, by name.
+type Costs = map[string]int64
+
+// Charge says who pays for a request, and how much.
+type Charge struct {
+	Policy, Key string
+	// Estimate must name at least one limit. The others are charged 1.
+	Estimate Costs
+	// Relay copies the body of a successful response to w, and returns the real costs, or nil if they are unknown.
+	// It may change what it copies. Writes to w never fail.
+	Relay func(w io.Writer, resp *http.Response) (Costs, error)
+}
+
+// Transport is an [http.RoundTripper] that charges each request. If a budget is used up, it returns a [*Denied].
+type Transport struct {
+	Client *client.Client
+	// Price gets a copy of each request, and may change it. An error rejects the request.
+	Price func(*http.Request) (Charge, error)
+	Base  http.RoundTripper // default: http.DefaultTransport
+	Log   *slog.Logger      // for settlements that fail; default: slog.Default()
+
+	open sync.WaitGroup
+}
+
+// Wait returns once all requests are settled. Call it before closing the client.
+func (t *Transport) Wait() { t.open.Wait() }
+
+// RoundTrip implements [http.RoundTripper].
+func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	out := r.Clone(r.Context())
+	out.Header.Del("Accept-Encoding") // so that Base decompresses the body for Relay
+	out.Header.Del("Upgrade")
+	charge, held, err := t.reserve(out)
+	if err != nil {
+		if out.Body != nil {
+			out.Body.Close()
+		}
+		return nil, err
+	}
+	x := &exchange{Transport: t, Charge: charge, held: held, head: make(chan head)}
+	x.caller, x.hangUp = context.WithCancel(r.Context())
+	t.open.Go(func() { x.run(out) })
+	select {
+	case h := <-x.head:
+		return h.resp, h.err
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	}
+}
+
+func (t *Transport) reserve(r *http.Request) (c Charge, held *client.Reservation, err error) {
+	if c, err = t.Price(r); err != nil {
+		return c, nil, err
+	}
+	if len(c.Estimate) == 0 || c.Relay == nil {
+		return c, nil, errors.New("rlcost: a Charge needs Estimate and Relay")
+	}
+	// If the caller could interrupt this, we might never learn of a reservation.
+	held, err = t.Client.Reserve(context.WithoutCancel(r.Context()), c.Policy, c.Key, 1, client.Costs(c.Estimate), client.TTL(ttl))
+	if err == nil && !held.Allowed {
+		err = denied(held.State)
+	}
+	return c, held, err
+}
+
+// exchange is a request with a reservation. It can outlive its caller.
+type exchange struct {
+	*Transport
+	Charge
+	held   *client.Reservation
+	head   chan head
+	caller context.Context // ends when nobody wants the response any more
+	hangUp context.CancelFunc
+}
+
+// head is the result of RoundTrip.
+type head struct {
+	resp *http.Response
+	err  error
+}
+
+func (x *exchange) run(r *http.Request) {
+	defer x.hangUp()
+	detached := context.WithoutCancel(r.Context())
+	upstream, stop := context.WithCancel(detached)
+	go x.watch(upstream, stop)
+	costs := x.forward(r.WithContext(upstream))
+	stop()
+
+	ctx, cancel := context.WithTimeout(detached, ttl)
+	defer cancel()
+	var err error
+	if costs == nil {
+		_, err = x.held.Cancel(ctx)
+	} else {
+		_, err = x.held.CommitCosts(ctx, costs)
+	}
+	if err != nil {
+		cmp.Or(x.Log, slog.Default()).Error("could not settle a reservation; its estimate may stay charged", "policy", x.Policy, "key", x.Key, "error", err)
+	}
+}
+
+// watch renews the reservation until ctx ends. It calls stop if the caller has been gone for too long.
+func (x *exchange) watch(ctx context.Context, stop func()) {
+	for renew, gone := time.Tick(ttl/3), x.caller.Done(); ctx.Err() == nil; {
+		select {
+		case <-ctx.Done():
+		case <-renew:
+			_ = x.held.Renew(ctx, ttl) // there is time for another try
+		case <-gone:
+			gone = nil
+			defer time.AfterFunc(linger, stop).Stop()
+		}
+	}
+}
+
+// forward returns what to charge, or nil for nothing.
+func (x *exchange) forward(r *http.Request) Costs {
+	var unsent atomic.Bool
+	trace := &httptrace.ClientTrace{GetConn: func(string) { unsent.Store(true) }, GotConn: func(httptrace.GotConnInfo) { unsent.Store(false) }}
+	base := x.Base
+	if base == nil {
+		base = http.DefaultTransport
+	}
+	resp, err := base.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
+	if err != nil {
+		if x.answer(head{err: err}); unsent.Load() {
+			return nil
+		}
+		return x.Estimate
+	}
+	defer resp.Body.Close()
+	reader, writer := io.Pipe()
+	defer context.AfterFunc(x.caller, func() { writer.CloseWithError(x.caller.Err()) })()
+	shown := *resp
+	shown.Body, shown.Header, shown.ContentLength = body{reader, x.hangUp}, resp.Header.Clone(), -1
+	shown.Header.Del("Content-Length")
+	x.answer(head{resp: &shown})
+	if resp.StatusCode/100 != 2 {
+		_, err := io.Copy(writer, resp.Body)
+		writer.CloseWithError(err)
+		return nil
+	}
+	costs, err := x.Relay(patient{writer}, resp)
+	if writer.CloseWithError(err); len(costs) == 0 {
+		return x.Estimate
+	}
+	return costs
+}
+
+func (x *exchange) answer(h head) {
+	select {
+	case x.head <- h:
+	case <-x.caller.Done():
+	}
+}
+
+type body struct {
+	io.Reader
+	hangUp func()
+}
+
+func (b body) Close() error { b.hangUp(); return nil }
+
+// patient discards what nobody reads.
+type patient struct{ io.Writer }
+
+func (p patient) Write(b []byte) (int, error) {
+	_, _ = p.Writer.Write(b)
+	return len(b), nil
+}

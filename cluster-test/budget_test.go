@@ -1,0 +1,96 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Each request is estimated at 100 tokens, and costs 103.
+func TestAHundredParallelRequestsKeepABudgetForFortyWhileTheLeaderIsKilled(t *testing.T) {
+	c := shared(t)
+	p := c.nodes[0].putPolicy(t, api.Policy{Name: unique("llm"), Limits: []api.Limit{
+		{Name: "dollars", Algorithm: "fixed_window", Rate: 4000, Per: api.Month, WarnAt: "80%"},
+		{Name: "tokens", Algorithm: "fixed_window", Rate: 10000, Per: api.Month},
+		{Algorithm: "concurrency", Max: 100},
+	}})
+	var inFlight, denied atomic.Int64
+	respond, release := context.WithCancel(t.Context())
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		inFlight.Add(1)
+		<-respond.Done()
+		io.WriteString(w, `{"usage":{"prompt_tokens":10,"completion_tokens":93}}`)
+	}))
+	t.Cleanup(provider.Close)
+	gateway := startGateway(t, fmt.Sprintf("endpoints: [%s]\nopenai: %s\ncustomers: {key: {name: acme, policy: %s}}\nmodels: {m: {input: 1, output: 1}}",
+		c.nodes[0].url(), provider.URL, p.Name))
+	ask := func(int) error {
+		req, _ := http.NewRequest(http.MethodPost, gateway.url()+"/v1/chat/completions", strings.NewReader(`{"model":"m","max_tokens":93}`))
+		req.Header.Set("X-Api-Key", "key")
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			return err
+		}
+		if resp.StatusCode == http.StatusTooManyRequests {
+			denied.Add(1)
+		}
+		return resp.Body.Close()
+	}
+	decided := func(n int64) {
+		eventually(t, "the requests are decided", func() error {
+			if inFlight.Load()+denied.Load() < n {
+				return errNotYet
+			}
+			return nil
+		})
+	}
+	leader := c.leaderOf(t, "acme")
+	early := crowd(t, 35, ask)
+	decided(20)
+	leader.kill(t)
+	late := crowd(t, 65, ask)
+	leader.start(t)
+	decided(100)
+	release()
+	early()
+	late()
+	gateway.terminate(t)
+	leader.waitReady(t)
+
+	other := c.others(leader)[0]
+	if l := other.mustPeek(t, p.Name, "acme").Limits; inFlight.Load() != 40 || l[1].Remaining != 10000-40*103 || l[2].Remaining != 100 {
+		t.Errorf("%d requests were in flight, and the limits are %+v", inFlight.Load(), l)
+	}
+	resp, err := http.Get(other.url() + "/v1/events?follow=false")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if events, _ := io.ReadAll(resp.Body); strings.Count(string(events), p.Name+`","key":"acme"`) != 1 {
+		t.Errorf("want one warning in:\n%s", events)
+	}
+}
+
+func startGateway(t *testing.T, config string) *node {
+	dir := t.TempDir()
+	n := newNode(t, dir, "gateway")
+	n.bin, n.args = dir+"/llm-gateway", []string{"-config", dir + "/config"}
+	out, err := exec.Command("go", "build", "-o", n.bin, "../examples/llm-gateway").CombinedOutput()
+	if err := errors.Join(err, os.WriteFile(dir+"/config", []byte(config+"\nlisten: "+n.http), 0o600)); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	n.start(t)
+	t.Cleanup(n.end)
+	eventually(t, "the gateway listens", func() error { _, err := http.Head(n.url()); return err })
+	return n
+}

@@ -1,0 +1,66 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"net/http"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rlcost"
+)
+
+// writeError responds as the provider would, so that its client libraries do the right thing.
+func writeError(w http.ResponseWriter, r *http.Request, err error) {
+	status, kind, code, message := http.StatusBadRequest, "invalid_request_error", any(nil), err.Error()
+	switch d, isDenied := errors.AsType[*rlcost.Denied](err); {
+	case isDenied:
+		status, kind, code = http.StatusTooManyRequests, d.Name, "rate_limit_exceeded"
+		if isAnthropic(r) {
+			kind = "rate_limit_error"
+		} else if d.Name == "dollars" {
+			kind, code = "insufficient_quota", "insufficient_quota"
+		}
+		setLimitHeaders(w.Header(), d, isAnthropic(r))
+	case errors.Is(err, errAPIKey):
+		status, kind, code = http.StatusUnauthorized, "authentication_error", "invalid_api_key"
+	case errors.Is(err, client.ErrCostExceedsBurst):
+		message = "the request is too large for your plan; shorten the prompt or lower max_tokens"
+	case r.Context().Err() != nil:
+		return
+	case !errors.Is(err, errRequest):
+		log.Print(err)
+		status, kind, message = http.StatusBadGateway, "api_error", "the gateway could not handle the request; try again"
+	}
+	body := map[string]any{"error": map[string]any{"type": kind, "message": message, "code": code, "param": nil}}
+	if isAnthropic(r) {
+		body = map[string]any{"type": "error", "error": map[string]any{"type": kind, "message": message}}
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	json.NewEncoder(w).Encode(body)
+}
+
+func setLimitHeaders(h http.Header, d *rlcost.Denied, anthropic bool) {
+	set := func(name string, value any) { h.Set(name, fmt.Sprint(value)) }
+	ms := api.Millis(d.RetryAfter)
+	set("retry-after-ms", ms)
+	set("retry-after", (ms+999)/1000)
+	set("x-should-retry", d.RetryAfter <= time.Minute) // the libraries ignore longer waits, and would retry too soon
+	for _, l := range d.Limits {
+		switch {
+		case l.Name != "requests" && l.Name != "tokens":
+		case anthropic:
+			set("anthropic-ratelimit-"+l.Name+"-limit", l.Limit)
+			set("anthropic-ratelimit-"+l.Name+"-remaining", l.Remaining)
+			set("anthropic-ratelimit-"+l.Name+"-reset", time.Now().Add(l.ResetAfter).UTC().Format(time.RFC3339))
+		default:
+			set("x-ratelimit-limit-"+l.Name, l.Limit)
+			set("x-ratelimit-remaining-"+l.Name, l.Remaining)
+			set("x-ratelimit-reset-"+l.Name, l.ResetAfter.Round(time.Millisecond))
+		}
+	}
+}

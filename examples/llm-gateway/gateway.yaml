@@ -1,0 +1,16 @@
+listen: 127.0.0.1:8080
+endpoints: [http://127.0.0.1:8101]   # of rlstore; its token is in RLSTORE_TOKEN
+
+# Your own keys for these are in OPENAI_API_KEY and ANTHROPIC_API_KEY.
+openai: https://api.openai.com
+anthropic: https://api.anthropic.com
+
+# By the API key that you gave them.
+customers:
+  sk-change-me: {name: acme, policy: llm-pro}
+
+# Dollars per million tokens. These are examples; look up the current prices.
+# max_tokens applies to requests that don't set their own.
+models:
+  gpt-4o: {input: 2.50, cache_read: 1.25, output: 10, max_tokens: 4096}
+  claude-sonnet-4-5: {input: 3, cache_read: 0.30, cache_write: 3.75, output: 15, max_tokens: 4096}

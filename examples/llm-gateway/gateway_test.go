@@ -1,0 +1,89 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/client/rlcost"
+	"github.com/rlstore/rlstore/client/rltest"
+)
+
+// gateway has a provider that always sends reply. call returns the response, and the tokens and microdollars
+// that have been charged.
+func gateway(t *testing.T, reply string) (call func(path, body string) (*httptest.ResponseRecorder, string)) {
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		dump, _ := httputil.DumpRequest(r, true)
+		stream := strings.Contains(reply, "data:")
+		if text := string(dump); strings.Contains(text, "sk-change-me") || strings.Contains(text, `"include_usage":true`) != (stream && !isAnthropic(r)) {
+			t.Errorf("the provider got %s", dump)
+		}
+		if stream {
+			w.Header().Set("Content-Type", "text/event-stream")
+		}
+		io.WriteString(w, reply)
+	}))
+	t.Cleanup(provider.Close)
+	cfg, err := readConfig("gateway.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.OpenAI, cfg.Anthropic = provider.URL, provider.URL
+	store := rltest.New(t, `{name: llm-pro, limits: [{name: tokens, rate: 6000, per: 1m}, {name: dollars, algorithm: fixed_window, rate: 100000, per: month}]}`).Client()
+	meter := &rlcost.Transport{Client: store, Price: cfg.price}
+	routes, _ := cfg.routes(meter)
+	return func(path, body string) (*httptest.ResponseRecorder, string) {
+		w, r := httptest.NewRecorder(), httptest.NewRequest("POST", path, strings.NewReader(body))
+		r.Header.Set("Authorization", "Bearer sk-change-me")
+		routes.ServeHTTP(w, r)
+		meter.Wait()
+		s, _ := store.Peek(t.Context(), "llm-pro", "acme")
+		return w, fmt.Sprint(6000-s.Limits[0].Remaining, 100000-s.Limits[1].Remaining)
+	}
+}
+
+func TestUsageOfBothStylesIsCharged(t *testing.T) {
+	const (
+		gpt, claude = `{"model":"gpt-4o"`, `{"model":"claude-sonnet-4-5","max_tokens":100,"stream":true}`
+		usage       = `{"choices":[],"usage":{"prompt_tokens":100,"completion_tokens":10,"prompt_tokens_details":{"cached_tokens":80}}}`
+		last        = "data: " + usage + "\n\n"
+		chunks      = `data: {"choices":[{}],"usage":null}` + "\n\n" + last + "data: [DONE]\n\n"
+		start       = "event: message_start\r\n" + `data: {"message":{"usage":{"input_tokens":10,"cache_read_input_tokens":100,"cache_creation_input_tokens":4,"output_tokens":1}}}` + "\r\n\r\n"
+	)
+	for _, c := range []struct{ path, request, reply, hidden, want string }{
+		{openAIPath, gpt + `,"Model":"claude-sonnet-4-5"}`, usage, "", "110 250"},
+		{openAIPath, gpt + `,"stream":true,"stream_options":null}`, chunks, last, "110 250"},
+		{openAIPath, gpt + `,"stream":true,"stream_options":{"include_usage":true}}`, chunks, "", "110 250"},
+		{anthropicPath, claude, start + `data: {"usage":{"input_tokens":null,"output_tokens":20}}` + "\n\n", "", "134 375"},
+		{anthropicPath, claude, start, "", "115 1545"}, // cut short, so the estimate
+	} {
+		w, charged := gateway(t, c.reply)(c.path, c.request)
+		if charged != c.want || w.Body.String() != strings.Replace(c.reply, c.hidden, "", 1) {
+			t.Errorf("%s was charged %s, want %s, and got %s", c.request, charged, c.want, w.Body)
+		}
+	}
+}
+
+func TestErrorsLookLikeTheProviders(t *testing.T) {
+	call := gateway(t, `{"usage":{"prompt_tokens":1,"completion_tokens":5999}}`)
+	for _, c := range [][]string{
+		{openAIPath, "7000", "400 Bad", "too large for your plan"},
+		{openAIPath, "-1", "400 Bad", "max_tokens"},
+		{openAIPath, "1", "200 OK"},
+		{openAIPath, "142", "429 Too", "Retry-After: 2\r", "Retry-After-Ms: 1500", "X-Should-Retry: true", "X-Ratelimit-Remaining-Tokens: 0", `"code":"rate_limit_exceeded"`},
+		{anthropicPath, "142", "Anthropic-Ratelimit-Tokens-Limit: 6000", `"type":"rate_limit_error"},"type":"error"`},
+		{openAIPath, "5000", "X-Should-Retry: false", "insufficient_quota"},
+	} {
+		w, _ := call(c[0], `{"model":"gpt-4o","max_tokens":`+c[1]+`}`)
+		dump, _ := httputil.DumpResponse(w.Result(), true)
+		for _, want := range c[2:] {
+			if !strings.Contains(string(dump), want) {
+				t.Errorf("%q is not in %s", want, dump)
+			}
+		}
+	}
+}

@@ -1,0 +1,108 @@
+// Command llm-gateway is a reverse proxy for the APIs of OpenAI and Anthropic that gives each customer a budget.
+// docs/llm-budgets.md explains it.
+//
+//	go run ./examples/llm-gateway -config examples/llm-gateway/gateway.yaml
+package main
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"log"
+	"net/http"
+	"net/url"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rlcost"
+)
+
+// config is explained in gateway.yaml.
+type config struct {
+	Listen, OpenAI, Anthropic string
+	Endpoints                 []string
+	Customers                 map[string]struct{ Name, Policy string }
+	Models                    map[string]model
+}
+
+const openAIPath, anthropicPath = "/v1/chat/completions", "/v1/messages"
+
+func isAnthropic(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, anthropicPath) }
+
+func main() {
+	file := flag.String("config", "gateway.yaml", "configuration `file`")
+	flag.Parse()
+	if err := run(*file); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(file string) error {
+	cfg, err := readConfig(file)
+	if err != nil {
+		return err
+	}
+	store, err := client.New(cfg.Endpoints, client.WithToken(os.Getenv("RLSTORE_TOKEN")), client.WithTimeout(15*time.Second))
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	base := http.DefaultTransport.(*http.Transport).Clone()
+	base.MaxIdleConnsPerHost = 100
+	meter := &rlcost.Transport{Client: store, Price: cfg.price, Base: base}
+	defer meter.Wait()
+	routes, err := cfg.routes(meter)
+	if err != nil {
+		return err
+	}
+
+	server := &http.Server{Addr: cfg.Listen, Handler: routes, ReadHeaderTimeout: 10 * time.Second}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	failed := make(chan error, 1)
+	go func() { failed <- server.ListenAndServe() }()
+	log.Print("listening on ", cfg.Listen)
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+		stop() // a second signal doesn't wait
+		return server.Shutdown(context.Background())
+	}
+}
+
+func readConfig(file string) (*config, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	var cfg config
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	decoder.KnownFields(true)
+	if err := decoder.Decode(&cfg); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return &cfg, nil
+}
+
+// routes serves only the paths whose costs we know.
+func (c *config) routes(meter *rlcost.Transport) (http.Handler, error) {
+	mux := http.NewServeMux()
+	for path, address := range map[string]string{openAIPath: c.OpenAI, anthropicPath: c.Anthropic} {
+		upstream, err := url.Parse(address)
+		if err != nil {
+			return nil, err
+		}
+		proxy := meter.Handler(upstream)
+		proxy.ErrorHandler = writeError
+		mux.Handle("POST "+path, http.MaxBytesHandler(proxy, 32<<20))
+	}
+	return mux, nil
+}
