@@ -63,6 +63,13 @@ func TestEnvoyReplicasAdmitExactlyTheLimitWhileTheLeaderIsKilled(t *testing.T) {
 		_, replicas[i] = startRatelimit(t, "RLSTORE_ENDPOINTS="+c.nodes[i].url(), "RLSTORE_TIMEOUT=1m")
 		mustHit(t, replicas[i], 0, true)
 	}
+	lost, _ := startRatelimit(t, "RLSTORE_ENDPOINTS=127.0.0.1:1", "RLSTORE_TIMEOUT=10ms")
+	eventually(t, "a wrong address is reported", func() error {
+		if !strings.Contains(lost.logSince(t, 0), "the ports stay closed") {
+			return errNotYet
+		}
+		return nil
+	})
 	var admitted atomic.Int64
 	c.whileTheLeaderIsKilled(t, "shop user="+user+" year", 4, 10, func(i int, progress func()) error {
 		for range 100 {

@@ -25,12 +25,17 @@ func (s *service) count(d *descriptor) {
 	}
 	hitsAbove := func(level int64) int64 { return min(d.hits, max(0, used-level)) }
 	over := hitsAbove(c.Limit)
-	s.stats.Add(group, "total_hits", d.hits)
-	s.stats.Add(group, "near_limit", hitsAbove(int64(float32(c.Limit)*float32(s.nearRatio)))-over)
-	s.stats.Add(group, "over_limit", over)
+	add := func(suffix string, n int64) {
+		if n > 0 {
+			s.stats.Add(group, suffix, n)
+		}
+	}
+	add("total_hits", d.hits)
+	add("near_limit", hitsAbove(int64(float32(c.Limit)*float32(s.nearRatio)))-over)
+	add("over_limit", over)
 	if within {
-		s.stats.Add(group, "within_limit", d.hits)
+		add("within_limit", d.hits)
 	} else if !d.isOver() {
-		s.stats.Add(group, "shadow_mode", over)
+		add("shadow_mode", over)
 	}
 }

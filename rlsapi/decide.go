@@ -1,6 +1,7 @@
 package rlsapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,42 +32,58 @@ func (d *descriptor) isOver() bool { return d.tightest != nil && !d.tightest.All
 type check struct {
 	of         *descriptor
 	limit      *rules.Limit // nil for a policy
+	call       api.Call     // as a peek
 	api.Answer              // Remaining is negative if a counter is over its limit
 	charged    bool
 }
 
 func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
 	descriptors, err := s.match(req)
-	checks, calls := s.plan(descriptors)
-	if len(calls) > api.MaxBatch {
-		err = fmt.Errorf("the request matches %d limits; the maximum is %d", len(calls), api.MaxBatch)
+	checks := s.plan(descriptors)
+	if len(checks) > api.MaxBatch {
+		err = fmt.Errorf("the request matches %d limits; the maximum is %d", len(checks), api.MaxBatch)
 	}
 	if err != nil {
 		s.stats.Add(callStats, "service_error", 1)
 		return nil, err
 	}
-	began := time.Now()
-	if len(calls) > 0 {
-		for i, a := range s.store.Decide(ctx, calls) {
-			if err := checks[i].compare(a); err != nil {
-				s.stats.Add(callStats, "redis_error", 1) // the name that alerts know
-				s.rarely.Do(func() { s.Log.Error("the store could not decide a request", "error", err) })
-				return nil, err
-			}
-		}
+	if s.freeDenials {
+		err = s.chargeIfAllowed(ctx, descriptors, checks)
+	} else {
+		err = s.ask(ctx, api.Take, checks)
 	}
-	over := s.isOver(descriptors)
+	if err != nil {
+		s.stats.Add(callStats, "redis_error", 1) // the name that alerts know
+		s.rarely.Do(func() { s.Log.Error("the store could not decide a request", "error", err) })
+		return nil, err
+	}
 	for i := range descriptors {
 		s.count(&descriptors[i])
 	}
-	if over && s.freeDenials {
-		s.refund(ctx, began, checks, calls)
-	}
+	over := s.isOver(descriptors)
 	if over && s.shadowMode {
 		s.stats.Add(serviceStats, "global_shadow_mode", 1)
 		over = false
 	}
 	return s.respond(req, descriptors, over)
+}
+
+// ask runs the checks as takes or as peeks.
+func (s *service) ask(ctx context.Context, kind api.Kind, checks []check) (err error) {
+	if len(checks) == 0 {
+		return nil
+	}
+	calls := make([]api.Call, len(checks))
+	for i, c := range checks {
+		calls[i], c.of.tightest = c.call, nil
+		if c.call.Cost > 0 && kind == api.Take {
+			calls[i].Kind, calls[i].Overdraw = api.Take, !s.freeDenials
+		}
+	}
+	for i, a := range s.store.Decide(ctx, calls) {
+		err = cmp.Or(checks[i].compare(calls[i].Kind, a), err)
+	}
+	return err
 }
 
 func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, err error) {
@@ -101,14 +118,11 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 	return descriptors, nil
 }
 
-// plan returns the limits that apply, and a call for each.
-func (s *service) plan(descriptors []descriptor) (checks []check, calls []api.Call) {
+// plan returns the limits that apply.
+func (s *service) plan(descriptors []descriptor) (checks []check) {
 	add := func(d *descriptor, l *rules.Limit, policy, key string) {
-		op := api.Op{Kind: api.Peek, Key: api.FitKey(key)}
-		if d.hits > 0 {
-			op.Kind, op.Cost, op.Overdraw = api.Take, d.hits, !s.freeDenials
-		}
-		checks, calls = append(checks, check{of: d, limit: l}), append(calls, api.Call{Policy: policy, Op: op})
+		call := api.Call{Policy: policy, Op: api.Op{Kind: api.Peek, Key: api.FitKey(key), Cost: d.hits}}
+		checks = append(checks, check{of: d, limit: l, call: call})
 	}
 	replaced := replacedNames(descriptors)
 	for i := range descriptors {
@@ -127,7 +141,7 @@ func (s *service) plan(descriptors []descriptor) (checks []check, calls []api.Ca
 			}
 		}
 	}
-	return checks, calls
+	return checks
 }
 
 func replacedNames(descriptors []descriptor) (names []string) {
@@ -147,14 +161,17 @@ func replacedNames(descriptors []descriptor) (names []string) {
 }
 
 // compare records the store's answer.
-func (c *check) compare(a api.Answer) error {
+func (c *check) compare(kind api.Kind, a api.Answer) error {
 	if a.Err != nil && api.AsProblem(a.Err).Code != api.CostExceedsBurst { // that is just a denial
 		return a.Err
 	}
-	c.Answer, c.charged = a, a.Allowed && !a.Shadowed && c.of.hits > 0
+	c.Answer, c.charged = a, a.Allowed && !a.Shadowed && kind == api.Take
 	if c.limit != nil && c.limit.IsCounter() {
 		c.Limit = int64(c.limit.Requests)
 		c.Remaining = c.Limit - (a.Limit - a.Remaining)
+		if kind == api.Peek && c.Remaining < c.of.hits {
+			c.Remaining -= c.of.hits
+		}
 		c.Allowed = c.Remaining >= 0
 		if c.ResetAfter == 0 { // nothing has been counted
 			c.ResetAfter = a.Window - time.Duration(time.Now().UnixNano())%a.Window
@@ -172,7 +189,7 @@ func (c *check) tighter(other *check) bool {
 	switch {
 	case c.Allowed != other.Allowed:
 		return other.Allowed
-	case c.Allowed:
+	case c.Allowed && c.Remaining != other.Remaining:
 		return c.Remaining < other.Remaining
 	}
 	return c.ResetAfter > other.ResetAfter
@@ -193,21 +210,33 @@ func (s *service) isOver(descriptors []descriptor) bool {
 	return quotaOver && !quotaLeft
 }
 
-// refundMargin is how long a refund may take. A window that ends sooner gets none, because the next
+// refundTimeout is how long a refund may take. A window that ends sooner gets none, because the next
 // window might receive it.
-const refundMargin = 50 * time.Millisecond
+const refundTimeout = 100 * time.Millisecond
 
-// refund gives back the hits of a denied request. If that fails, they stay charged.
-func (s *service) refund(ctx context.Context, began time.Time, checks []check, calls []api.Call) {
+// chargeIfAllowed charges all checks or none. Their keys may be in different shards, so it looks first. If
+// another request then wins the race, it gives the hits back. If that fails, they stay charged.
+func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor, checks []check) error {
+	if err := s.ask(ctx, api.Peek, checks); err != nil || s.isOver(descriptors) {
+		return err
+	}
+	began := time.Now()
+	err := s.ask(ctx, api.Take, checks)
+	if err == nil && !s.isOver(descriptors) {
+		return nil
+	}
 	var refunds []api.Call
-	for i, call := range calls {
-		if c := &checks[i]; c.charged && c.ResetAfter-time.Since(began) > refundMargin {
-			call.Kind = api.Refund
-			refunds = append(refunds, call)
-			c.Remaining += call.Cost
+	for _, c := range checks {
+		isBucket := c.limit != nil && !c.limit.IsCounter()
+		if c.charged && (isBucket || c.ResetAfter-time.Since(began) > refundTimeout) {
+			c.call.Kind = api.Refund
+			refunds = append(refunds, c.call)
 		}
 	}
 	if len(refunds) > 0 {
-		s.store.Decide(context.WithoutCancel(ctx), refunds)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), refundTimeout)
+		defer cancel()
+		s.store.Decide(ctx, refunds)
 	}
+	return err
 }

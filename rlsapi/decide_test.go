@@ -31,7 +31,7 @@ func TestDecisions(t *testing.T) {
 		"quota rule": {"{key: q, quota_mode: true, " + hourly(1) + "}," + a2, "",
 			"q=1,+2 q=2 -> OK !0/1 0/1; q=1 q=2 a=1 -> OVER_LIMIT !0/1 !0/1 1/2; q=3 a=1,+2 -> OVER_LIMIT 0/1 !0/2"},
 		"quota service": {a2, "QUOTA_MODE", "a=1,+3 a=2 -> OK !0/2 1/2; a=1 z=1 -> OVER_LIMIT !0/2 0/0"},
-		"free denials":  {a2 + b5, "STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", "a=1,+3 b=1 -> OVER_LIMIT !0/2 5/5; a=1,+2 b=1 -> OK 0/2 4/5"},
+		"free denials":  {a2 + b5, "STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", "a=1,+3 b=1 -> OVER_LIMIT !0/2 5/5; a=1,+2 b=1 -> OK 0/2 4/5; b=1 a=1 -> OVER_LIMIT 4/5 !0/2"},
 		"token bucket": {"{key: a, rate_limit: {algorithm: token_bucket, unit: second, requests_per_unit: 1, burst: 3}}", "",
 			"a=1,+3 -> OK 0/1; 2s; a=1 -> OK 1/1; a=1,+99 a=1,+0 -> OVER_LIMIT !0/1 !0/1; 5s; a=1 -> OK 1/1"},
 		"several limits": {"{key: a, rate_limits: [{unit: second, requests_per_unit: 2}, {unit: day, requests_per_unit: 4}, {unit: day, requests_per_unit: 5}]}", "",

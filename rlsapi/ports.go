@@ -10,13 +10,13 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"os"
+	"strings"
 	"time"
 
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/reflection"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/rlstore/rlstore/api"
@@ -92,7 +92,6 @@ func (s *service) grpcServer() *grpc.Server {
 	server := grpc.NewServer(opts...)
 	rls.RegisterRateLimitServiceServer(server, s)
 	healthpb.RegisterHealthServer(server, s.health)
-	reflection.Register(server)
 	return server
 }
 
@@ -100,7 +99,7 @@ func (s *service) httpRoutes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/json", func(w http.ResponseWriter, r *http.Request) {
 		if err := s.serveJSON(w, r); err != nil {
-			w.Header().Set("Rlstore-Error", fmt.Sprintf("%+.300q", err)) // the body must stay the original's
+			w.Header().Set("Rlstore-Error", fmt.Sprintf("%.300q", strings.Join(strings.Fields(err.Error()), " "))) // the body must stay the original's
 			http.Error(w, "Bad Request", http.StatusBadRequest)
 		}
 	})

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/rlsapi/rules"
 	"github.com/rlstore/rlstore/rlsapi/stats"
 	"github.com/rlstore/rlstore/tracing"
@@ -48,6 +49,10 @@ func Run(ctx context.Context, settings *Settings, store api.Store) error {
 		rarely: rate.Sometimes{Interval: 10 * time.Second},
 	}
 	s.setHealth(nil)
+	// An alert would miss the first error of a counter that doesn't exist yet.
+	s.stats.Add(serviceStats, "config_load_error", 0)
+	s.stats.Add(callStats, "service_error", 0)
+	s.stats.Add(callStats, "redis_error", 0)
 
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -65,7 +70,24 @@ func Run(ctx context.Context, settings *Settings, store api.Store) error {
 	if !s.startWithoutConfig {
 		<-waiting.Done()
 	}
+	if s.awaitStore(ctx); ctx.Err() != nil {
+		return nil
+	}
 	return s.serve(ctx)
+}
+
+// awaitStore stops a rollout with a wrong address or token. Otherwise, Envoy would quietly allow everything.
+func (s *service) awaitStore(ctx context.Context) {
+	policy := api.External(api.EnvoyPolicy, api.LimitInfo{Rate: 1, Per: int64(time.Second), Burst: 1})
+	_ = poll.Until(ctx, time.Second, func() bool {
+		err := s.store.Decide(ctx, []api.Call{{Policy: policy, Op: api.Op{Kind: api.Peek, Key: "probe"}}})[0].Err
+		if err != nil && ctx.Err() == nil {
+			s.rarely.Do(func() {
+				s.Log.Error("the ports stay closed until the cluster works; check RLSTORE_ENDPOINTS, RLSTORE_TOKEN and RLSTORE_TLS_CA", "error", err)
+			})
+		}
+		return err == nil
+	})
 }
 
 // load is a [rules.Loader].

@@ -3,6 +3,7 @@ package rlsapi
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -39,8 +40,10 @@ func (e *env) readServerTLS() (*tls.Config, error) {
 		return nil, err
 	}
 	name := e.get("GRPC_CLIENT_TLS_SAN")
-	if conf.ClientCAs != nil || name != "" {
+	if conf.ClientCAs != nil {
 		conf.ClientAuth = tls.RequireAndVerifyClientCert
+	} else if name != "" {
+		return nil, errors.New("GRPC_CLIENT_TLS_SAN needs GRPC_CLIENT_TLS_CACERT")
 	}
 	if name != "" {
 		conf.VerifyConnection = func(c tls.ConnectionState) error { return c.PeerCertificates[0].VerifyHostname(name) }

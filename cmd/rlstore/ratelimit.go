@@ -97,5 +97,8 @@ func (a *app) ratelimitWithNode(ctx context.Context, cmd *cobra.Command, s *rlsa
 	if err != nil {
 		return err
 	}
+	if alone {
+		s.Log.Warn("this process counts alone; to share counts, set RLSTORE_ENDPOINTS", "data", cfg.DataDir, "api", node.HTTPURL())
+	}
 	return node.RunWith(ctx, func(ctx context.Context) error { return rlsapi.Run(ctx, s, node.Store()) })
 }

@@ -107,7 +107,7 @@ func (f *Files) walk(dir string, visit func(name string, file fs.FileInfo) error
 		} else if err == nil && file.Mode().IsRegular() {
 			err = visit(name, file)
 		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
 )
 
 // Config has the root rule of each domain. It never changes once it is built.
@@ -91,6 +94,8 @@ func (r *Rule) prepare() (err error) {
 		return errors.New("descriptor has empty key")
 	case r.Policy != "" && len(r.Limits) > 0:
 		return fmt.Errorf("'%s' has both a policy and a rate limit; remove one of them", r.Path)
+	case r.Policy != "" && policy.CheckName(strings.TrimSuffix(r.Policy, api.Anonymous(""))) != nil:
+		return fmt.Errorf("invalid policy name '%s'", r.Policy)
 	case strings.Contains(r.Value, "*"):
 		if r.pattern, err = regexp.Compile(`(?s)^` + strings.ReplaceAll(regexp.QuoteMeta(r.Value), `\*`, `.*`) + `$`); err != nil {
 			return err

@@ -1,10 +1,12 @@
 package rules
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -63,7 +65,8 @@ func (x *XDS) follow(ctx context.Context, load Loader) error {
 	}
 	// The first request has no version. A restarted control plane may reuse ours for other content.
 	req := &discovery.DiscoveryRequest{Node: x.Node, TypeUrl: TypeURL}
-	for previous := ""; ; {
+	var previous [][]byte
+	for {
 		_ = stream.Send(req) // Recv returns the reason
 		resp, err := stream.Recv()
 		if err != nil {
@@ -71,16 +74,25 @@ func (x *XDS) follow(ctx context.Context, load Loader) error {
 		}
 		x.wait = 0
 		rejection := req.ErrorDetail
-		if rejection != nil && resp.VersionInfo == previous {
+		if rejection != nil && slices.EqualFunc(sorted(resp), previous, bytes.Equal) {
 			sleep(ctx, time.Second) // control planes answer a rejection with the same version, at once
 		} else if err := load(documents(resp)); err != nil {
 			rejection = status.New(codes.InvalidArgument, err.Error()).Proto()
 		} else {
 			rejection, x.accepted = nil, resp.VersionInfo
 		}
-		previous = resp.VersionInfo
+		previous = sorted(resp)
 		req = &discovery.DiscoveryRequest{Node: x.Node, TypeUrl: TypeURL, VersionInfo: x.accepted, ResponseNonce: resp.Nonce, ErrorDetail: rejection}
 	}
+}
+
+// sorted returns the content of a response, in an order that doesn't depend on the control plane.
+func sorted(resp *discovery.DiscoveryResponse) (content [][]byte) {
+	for _, resource := range resp.Resources {
+		content = append(content, resource.Value)
+	}
+	slices.SortFunc(content, bytes.Compare)
+	return content
 }
 
 func documents(resp *discovery.DiscoveryResponse) (docs []Document, err error) {

@@ -64,9 +64,6 @@ func (s *Stats) Admit(name, fallback string) string {
 
 // Add adds to a counter.
 func (s *Stats) Add(name, suffix string, n int64) {
-	if n <= 0 {
-		return
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.groups[name]
