@@ -115,6 +115,19 @@ func (s *service) Reader(r *http.Request) (*api.Token, error) {
 	return c.token, err
 }
 
+// Taker implements [Handler].
+func (s *service) Taker(secret, remoteAddr string) (*api.Token, api.Caller, error) {
+	r := &http.Request{Method: http.MethodGet, RemoteAddr: remoteAddr}
+	if secret != "" {
+		r.Header = http.Header{"Authorization": {"Bearer " + secret}}
+	}
+	c, err := s.authorize(r, &api.Route{Role: api.RoleTake, Tenants: true})
+	if c.lacks != "" {
+		s.refused.add(c)
+	}
+	return c.may, c.id(), err
+}
+
 // recheck checks the caller again. A request's body can take seconds to arrive, and this node's copy
 // of the catalog can be old, so auth may be on by now, or the token revoked. The catalog's log rejects
 // such changes by itself. Call recheck right before all others, and before saving a snapshot.

@@ -53,9 +53,9 @@ func (q *quota) used() int {
 	return q.share.Used()
 }
 
-// LimitConns returns a listener that closes a new connection if its client address has as many as are
-// still free.
-func LimitConns(l net.Listener, r prometheus.Registerer) net.Listener {
+// LimitConns returns a wrapper for listeners that share one limit. They close a new connection if its client
+// address has as many as are still free.
+func LimitConns(r prometheus.Registerer) func(net.Listener) net.Listener {
 	total := maxConns
 	var files syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil {
@@ -66,7 +66,8 @@ func LimitConns(l net.Listener, r prometheus.Registerer) net.Listener {
 		Help: "Connections closed at once, because their address had too many. Any increase means a greedy caller.",
 	})
 	r.MustRegister(closed)
-	return &limitedListener{l, newQuota(total), closed}
+	conns := newQuota(total)
+	return func(l net.Listener) net.Listener { return &limitedListener{l, conns, closed} }
 }
 
 type limitedListener struct {

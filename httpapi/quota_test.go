@@ -106,7 +106,7 @@ func (c clients) Close() error              { return nil }
 func TestConnectionsOfOneAddressStopNobodyElse(t *testing.T) {
 	next := make(clients, 10)
 	registry := prometheus.NewRegistry()
-	l := LimitConns(next, registry).(*limitedListener)
+	l := LimitConns(registry)(next).(*limitedListener)
 	l.conns = newQuota(10)
 	accept := func(want string, addresses ...string) net.Conn {
 		t.Helper()

@@ -11,12 +11,17 @@ import (
 
 // Decide implements [api.Store], for at most [api.MaxBatch] calls.
 func (l *Limiter) Decide(ctx context.Context, calls []api.Call) []api.Answer {
-	var b api.Batch
+	return l.DecideFor(ctx, api.Caller{}, calls)
+}
+
+// DecideFor is like Decide, but counts against a caller's quotas.
+func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []api.Call) []api.Answer {
+	b := api.Batch{Caller: api.Hash(caller.Token + caller.Address)}
 	for _, c := range calls {
 		c.Op.Policy = b.Ref(c.Policy)
 		b.Add(c.Op)
 	}
-	encoded, err := l.Do(ctx, &b, Options{})
+	encoded, err := l.Do(ctx, &b, Options{Each: true, InPieces: true, Caller: caller})
 	var reply *api.Reply
 	if err == nil {
 		reply, err = api.DecodeReply(encoded)

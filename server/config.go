@@ -39,6 +39,8 @@ type Config struct {
 	RaftAddr string
 	// RaftAdvertise is the host:port where other nodes reach this one. Default: RaftAddr.
 	RaftAdvertise string
+	// RedisAddr is the host:port for Redis clients. Default: no such port.
+	RedisAddr string
 
 	// BootstrapExpect is the number of nodes that start a new cluster together. It must be
 	// the same on all of them. With 0, the node continues with what is in DataDir, or joins
@@ -179,6 +181,9 @@ func (c Config) Validate() error {
 	errHTTP, errRaft := checkAddr(c.HTTPAddr, httpExample), checkAddr(c.RaftAddr, raftExample)
 	check("http-addr", errHTTP)
 	check("raft-addr", errRaft)
+	if c.RedisAddr != "" {
+		check("redis-addr", checkAddr(c.RedisAddr, "127.0.0.1:6379"))
+	}
 	if errHTTP == nil && errRaft == nil && clash(c.HTTPAddr, c.RaftAddr) {
 		bad("raft-addr", "%s conflicts with http-addr, which is %s; they need different ports", c.RaftAddr, c.HTTPAddr)
 	}
@@ -227,11 +232,15 @@ func (c Config) Validate() error {
 	}
 	if len(errs) == 0 && !c.Insecure {
 		const exposed = "other machines can reach %s, but it has no certificate. Create one with 'rlstore cert' and set --certs-dir, or set --insecure if only trusted machines can connect"
+		name, addr := "http-addr", c.HTTPAddr
+		if loopback(addr) && c.RedisAddr != "" {
+			name, addr = "redis-addr", c.RedisAddr
+		}
 		switch {
-		case !loopback(c.HTTPAddr) && !c.httpTLS():
-			bad("http-addr", exposed, c.HTTPAddr)
-		case !loopback(c.HTTPAddr) && c.RootTokenFile == "" && !disk.RequiresTokens(c.DataDir):
-			bad("http-addr", "other machines can reach %s, but requests need no token. Write a random admin token to a file and set --root-token-file, or set --insecure if only trusted machines can connect", c.HTTPAddr)
+		case !loopback(addr) && !c.httpTLS():
+			bad(name, exposed, addr)
+		case !loopback(addr) && c.RootTokenFile == "" && !disk.RequiresTokens(c.DataDir):
+			bad(name, "other machines can reach %s, but requests need no token. Write a random admin token to a file and set --root-token-file, or set --insecure if only trusted machines can connect", addr)
 		case !loopback(c.RaftAddr) && c.CertsDir == "":
 			bad("raft-addr", exposed, c.RaftAddr)
 		}

@@ -33,6 +33,7 @@ var Settings = []Setting{
 	{Name: "http-advertise", About: "`host:port` or URL where clients and nodes reach the API (default: --http-addr)", field: func(c *Config) any { return &c.HTTPAdvertise }},
 	{Name: "raft-addr", About: "`host:port` where this node listens for other nodes", field: func(c *Config) any { return &c.RaftAddr }},
 	{Name: "raft-advertise", About: "`host:port` where other nodes reach this one (default: --raft-addr)", field: func(c *Config) any { return &c.RaftAdvertise }},
+	{Name: "redis-addr", About: "`host:port` where this node listens for Redis clients (default: off)", field: func(c *Config) any { return &c.RedisAddr }},
 	{Name: "bootstrap-expect", About: "create a cluster once this `number` of nodes have found each other; with 0, only join an existing one", field: func(c *Config) any { return &c.BootstrapExpect }},
 	{Name: "join", About: "comma-separated raft `addresses` of other nodes; can include this node's own", field: func(c *Config) any { return &c.Join }},
 	{Name: "shards", About: "`number` of shards of a new cluster, 1 to 16", field: func(c *Config) any { return &c.Shards }},

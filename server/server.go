@@ -27,6 +27,7 @@ import (
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/respapi"
 	"github.com/rlstore/rlstore/server/catalog"
 )
 
@@ -60,7 +61,8 @@ type Server struct {
 	http     *http.Server
 	feed     *httpapi.Feed
 	listener net.Listener
-	certs    *certs.Store // nil without TLS
+	redis    *respapi.Server // nil without its port
+	certs    *certs.Store    // nil without TLS
 	ready    chan struct{}
 	audit    *httpapi.AuditLog
 	before   api.Cluster // later changes are events; see watchReady
@@ -143,10 +145,14 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 	dial := mesh.DialTCP
 	registry := prometheus.NewRegistry()
 	s.audit = httpapi.NewAuditLog(auditFile, registry, s.log)
-	s.listener = httpapi.LimitConns(s.listener, registry)
-	if conf := s.certs.API(); conf != nil {
-		s.listener = certs.Listen(s.listener, conf, cfg.TLSMigrate)
+	limit := httpapi.LimitConns(registry)
+	forClients := func(l net.Listener) net.Listener {
+		if conf := s.certs.API(); conf != nil {
+			return certs.Listen(limit(l), conf, cfg.TLSMigrate)
+		}
+		return limit(l)
 	}
+	s.listener = forClients(s.listener)
 	if conf := s.certs.Node(); conf != nil {
 		raftListener = certs.Listen(raftListener, conf, cfg.TLSMigrate)
 		dial = certs.Dial(dial, conf, cfg.TLSMigrate)
@@ -215,6 +221,14 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 		Top: s.top, Traffic: s.allTraffic, Denials: s.allDenials,
 	})
 	s.http = httpapi.Server(dashboard.Add(handler, cfg.UIKeyLength), cfg.HTTPAddr, s.log)
+	if cfg.RedisAddr != "" {
+		port, err := listen("redis", cfg.RedisAddr, net.KeepAliveConfig{})
+		if err != nil {
+			return nil, errors.Join(err, s.node.Close())
+		}
+		s.cfg.RedisAddr = port.Addr().String()
+		s.redis = &respapi.Server{Listener: forClients(port), Authorize: handler.Taker, Decide: l.DecideFor}
+	}
 	return s, nil
 }
 
@@ -281,6 +295,9 @@ func (s *Server) HTTPURL() string { return s.cfg.HTTPAdvertise }
 // RaftAddr returns the address where other nodes reach this one.
 func (s *Server) RaftAddr() string { return s.cfg.RaftAdvertise }
 
+// RedisAddr returns the address of the Redis port, or "".
+func (s *Server) RedisAddr() string { return s.cfg.RedisAddr }
+
 // Cluster returns the state of the cluster as this node knows it.
 func (s *Server) Cluster() api.Cluster { return s.node.Cluster() }
 
@@ -309,6 +326,10 @@ func (s *Server) Run(ctx context.Context) error {
 	if s.denials != nil {
 		background.Go(func() { s.denials.Run(running, s.node.DiskLow, s.log) })
 	}
+	var redis sync.WaitGroup
+	if s.redis != nil {
+		redis.Go(func() { s.redis.Serve(ctx) })
+	}
 
 	select {
 	case err := <-s.fatal:
@@ -321,6 +342,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return errors.Join(fmt.Errorf("the API stopped listening: %w", err), closeWithin(closeTimeout, s.node.Close))
 	case <-ctx.Done():
 	}
+	redis.Wait()
 	return s.shutdown()
 }
 

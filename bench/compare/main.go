@@ -73,9 +73,10 @@ type run struct {
 	only      string
 
 	lab
-	figures figures
-	fsync   fsyncs
-	steal   float64 // share of the processors that the host took
+	redisAddr string // of the first node of the last cluster
+	figures   figures
+	fsync     fsyncs
+	steal     float64 // share of the processors that the host took
 }
 
 func (r *run) all(dir string, rounds int) (err error) {
@@ -122,6 +123,7 @@ func (r *run) all(dir string, rounds int) (err error) {
 			{"rlstore", r.ours},
 			{"rlstore with certificates and tokens", r.secure},
 			{"envoy's service", r.envoy},
+			{"redis_rate", r.redisRate},
 			{"the gateway for language models", r.gateway},
 		} {
 			if !strings.Contains(part.name, r.only) {

@@ -164,10 +164,11 @@ func answers(ctx context.Context, url string) bool {
 
 // cluster starts nodes with default settings except flags, and returns their URLs.
 func (r *run) cluster(ctx context.Context, nodes int, flags ...string) ([]string, error) {
-	addrs, err := freePorts(2 * nodes)
+	addrs, err := freePorts(3 * nodes)
 	if err != nil {
 		return nil, err
 	}
+	r.redisAddr = addrs[2*nodes]
 	scheme := "http://"
 	if slices.Contains(flags, "--certs-dir") {
 		scheme = "https://"
@@ -180,7 +181,7 @@ func (r *run) cluster(ctx context.Context, nodes int, flags ...string) ([]string
 		}
 		args := append([]string{"serve", "--node-id", fmt.Sprintf("n%d", i+1), "--data-dir", dir,
 			"--http-addr", addrs[i], "--raft-addr", addrs[nodes+i], "--bootstrap-expect", strconv.Itoa(nodes),
-			"--join", strings.Join(addrs[nodes:], ",")}, flags...)
+			"--join", strings.Join(addrs[nodes:2*nodes], ","), "--redis-addr", addrs[2*nodes+i]}, flags...)
 		if err := r.start(r.rlstore, args...); err != nil {
 			return nil, err
 		}

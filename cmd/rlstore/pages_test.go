@@ -30,7 +30,7 @@ func TestPagesShowWhatHappens(t *testing.T) {
 	for _, page := range []string{
 		"README.md", "docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
-		"docs/envoy.md", "docs/llm-budgets.md",
+		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md",
 	} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
@@ -43,7 +43,7 @@ var (
 	fence    = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 	fileName = regexp.MustCompile(`^(?:#|//) ([\w-]+\.\w+)\n`)
 	// Programs that a machine may lack.
-	interpreter = regexp.MustCompile(`(?m)^(python3|node|nginx)\b`)
+	interpreter = regexp.MustCompile(`(?m)^(python3|node|nginx|redis-cli)\b`)
 )
 
 func testPage(t *testing.T, file string) {

@@ -29,6 +29,7 @@ var layers = []layer{
 	{dir: "bench/load", level: 6, only: []string{"client", "api"}},
 	{dir: "raftnode/rescue", level: 5, only: []string{"raftnode/disk", "fsm", "snapshot", "api"}},
 	{dir: "rlsapi", level: 5, only: []string{"policy", "tracing", "api"}},
+	{dir: "respapi", level: 5, only: []string{"access", "api"}},
 	{dir: "dashboard", level: 5, only: []string{"describe", "access", "api"}},
 	{dir: "httpapi", level: 5, only: []string{"limiter", "fsm", "policy", "access", "tracing", "fair", "api"}},
 	{dir: "raftnode", level: 5, only: []string{"raftnode/clustertime", "raftnode/disk", "raftnode/mesh", "raftnode/peers", "raftnode/replica", "raftnode/bootstrap", "fsm", "policy", "snapshot", "api"}},

@@ -35,6 +35,7 @@ priorityClassName: ""
 podAnnotations: {}
 clusterDomain: cluster.local
 
+redis: false # also serve Redis clients, on port 6379
 env: [] # more RLSTORE_* or OTEL_* variables
 
 service:

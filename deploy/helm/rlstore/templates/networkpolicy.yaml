@@ -13,6 +13,6 @@ spec:
       from:
         - podSelector:
             matchLabels: {{ include "rlstore.labels" . }}
-    - ports: [{port: 8101}]
+    - ports: [{port: 8101}{{ if .Values.redis }}, {port: 6379}{{ end }}]
       from: {{ toJson .Values.networkPolicy.clients }}
 {{- end }}

@@ -8,6 +8,9 @@ spec:
   publishNotReadyAddresses: {{ .Values.service.publishNotReadyAddresses }}
   ports:
     - {name: api, port: 8101}
+    {{- if .Values.redis }}
+    - {name: tcp-redis, port: 6379}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

@@ -56,6 +56,9 @@ spec:
             - --data-dir={{ .Values.storage.directory }}
             - --http-addr=:8101
             - --raft-addr=:9101
+            {{- if .Values.redis }}
+            - --redis-addr=:6379
+            {{- end }}
             - --http-advertise=$(POD).{{ $domain }}:8101
             - --raft-advertise=$(POD).{{ $domain }}:9101
             - --bootstrap-expect={{ .Values.replicas }}

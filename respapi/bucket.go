@@ -1,0 +1,65 @@
+package respapi
+
+import (
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// parser reads numbers and keeps the last error.
+type parser struct{ err error }
+
+func (p *parser) whole(name, text string) int64 {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || n < 0 {
+		p.err = api.NewProblem(api.InvalidRequest, "%s must be a whole number and not negative, but is %.40q", name, text)
+	}
+	return n
+}
+
+func (p *parser) positive(name, text string) float64 {
+	n, err := strconv.ParseFloat(text, 64)
+	if err != nil || !(n > 0) || math.IsInf(n, 0) {
+		p.err = api.NewProblem(api.InvalidRequest, "%s must be a number above 0, but is %.40q", name, text)
+	}
+	return n
+}
+
+// bucket is a token bucket with a caller's own limit.
+type bucket struct {
+	policy, key string
+	burst       int64   // may be 0, which denies everything
+	interval    float64 // seconds per token
+}
+
+// newBucket returns a bucket that gets rate tokens in period seconds.
+func newBucket(key string, burst int64, rate, period float64) bucket {
+	const year = 366 * 24 * 3600
+	if rate != math.Trunc(rate) || rate > 1e15 || period < 0.001 || period > year {
+		// The store needs whole tokens and nanoseconds. Over a second or more, rounding is harmless.
+		interval := min(max(period/rate, 1e-15), year)
+		rate = math.Ceil(1 / interval)
+		period = rate * interval
+	}
+	burst = min(burst, api.MaxCost)
+	limit := api.LimitInfo{Rate: int64(rate), Per: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
+	return bucket{api.External(api.RedisPolicy, limit), api.FitKey(key), burst, time.Duration(limit.Per).Seconds() / rate}
+}
+
+// call returns a take, or a peek if there is nothing to charge.
+func (b bucket) call(cost int64) api.Call {
+	if cost == 0 || cost > b.burst {
+		return api.Call{Policy: b.policy, Op: api.Op{Kind: api.Peek, Key: b.key}}
+	}
+	return api.Call{Policy: b.policy, Op: api.Op{Kind: api.Take, Key: b.key, Cost: cost}}
+}
+
+// result interprets the answer to b.call(cost). wait is the seconds until the cost would fit, even above the burst.
+func (b bucket) result(cost int64, a api.Answer) (allowed bool, left int64, wait float64) {
+	if cost > b.burst {
+		return false, min(a.Remaining, b.burst), a.ResetAfter.Seconds() + float64(cost-b.burst)*b.interval
+	}
+	return a.Allowed || cost == 0, min(a.Remaining, b.burst), a.RetryAfter.Seconds()
+}

@@ -1,0 +1,75 @@
+package respapi
+
+import (
+	"math"
+
+	"github.com/rlstore/rlstore/access"
+	"github.com/rlstore/rlstore/api"
+)
+
+// take is RL.TAKE policy key [cost [request_id]].
+func (c *conn) take(args []string) any {
+	if problem := access.Policy(c.token, args[0]); problem != nil {
+		return problem
+	}
+	var p parser
+	call := api.Call{Policy: args[0], Op: api.Op{Kind: api.Take, Key: args[1], Cost: 1}}
+	if len(args) > 2 {
+		if call.Cost = p.whole("cost", args[2]); p.err != nil {
+			return p.err
+		}
+	}
+	if len(args) > 3 {
+		call.RequestID = args[3]
+	}
+	return c.queue(call, func(a api.Answer) any {
+		if a.Allowed {
+			a.RetryAfter = 0 // shadow enforcement has one
+		}
+		return array{a.Allowed, a.Limit, a.Remaining, api.Millis(a.RetryAfter), api.Millis(a.ResetAfter)}
+	})
+}
+
+// throttle is CL.THROTTLE key max_burst count period [quantity].
+func (c *conn) throttle(args []string) any {
+	var p parser
+	b := newBucket(args[0], min(p.whole("max_burst", args[1]), api.MaxCost)+1, p.positive("count", args[2]), p.positive("period", args[3]))
+	cost := p.whole("quantity", append(args, "1")[4])
+	if p.err != nil {
+		return p.err
+	}
+	return c.queue(b.call(cost), func(a api.Answer) any {
+		allowed, left, wait := b.result(cost, a)
+		if allowed || cost > b.burst {
+			wait = -1
+		}
+		return array{!allowed, b.burst, left, int64(math.Ceil(wait)), int64(math.Ceil(a.ResetAfter.Seconds()))}
+	})
+}
+
+// del resets buckets, and returns how many were not full.
+func (c *conn) del(keys []string) any {
+	if !access.Has(c.token, api.RoleWrite) {
+		return api.NewProblem(api.Forbidden, "DEL resets a bucket, which needs the role %s", api.RoleWrite)
+	}
+	var calls []api.Call
+	for _, key := range keys {
+		peek := newBucket(key, 1, 1, 1).call(0) // any limit finds the key's bucket
+		reset := peek
+		reset.Kind = api.Reset
+		calls = append(calls, peek, reset)
+	}
+	c.finish()
+	used := 0
+	for _, a := range c.decide(calls...) {
+		switch {
+		case a.Err != nil && len(keys) > 1:
+			return api.NewProblem(api.OutcomeUnknown, "some keys may have been reset: %v", a.Err)
+		case a.Err != nil:
+			return a.Err
+		case a.ResetAfter > 0:
+			used++
+		}
+	}
+	return used
+}

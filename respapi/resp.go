@@ -1,0 +1,126 @@
+package respapi
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// These leave room for the text of a script.
+const (
+	maxWords        = 1024
+	maxCommandBytes = 64 << 10
+)
+
+var errProtocol = errors.New("ERR Protocol error: send an array of at most 1024 bulk strings and 64 KiB")
+
+// readCommand reads an array of bulk strings, or a line of words as typed into telnet.
+func readCommand(r *bufio.Reader) ([]string, error) {
+	first, err := r.Peek(1)
+	if err != nil {
+		return nil, err
+	}
+	if first[0] != '*' {
+		line, err := r.ReadSlice('\n')
+		return strings.Fields(string(line)), err
+	}
+	n, err := readLength(r, '*', maxWords)
+	if err != nil {
+		return nil, err
+	}
+	words, room := make([]string, n), maxCommandBytes
+	for i := range words {
+		size, err := readLength(r, '$', room)
+		if err != nil {
+			return nil, err
+		}
+		word := make([]byte, size+2)
+		if _, err := io.ReadFull(r, word); err != nil {
+			return nil, err
+		}
+		if string(word[size:]) != "\r\n" {
+			return nil, errProtocol
+		}
+		words[i], room = string(word[:size]), room-size
+	}
+	return words, nil
+}
+
+func readLength(r *bufio.Reader, kind byte, most int) (int, error) {
+	line, err := r.ReadSlice('\n')
+	if err != nil {
+		return 0, err
+	}
+	n, err := strconv.Atoi(strings.TrimSuffix(string(line[1:]), "\r\n"))
+	if line[0] != kind || err != nil || n < 0 || n > most {
+		return 0, errProtocol
+	}
+	return n, nil
+}
+
+// A reply is one of these types, an error, an integer, a string or nil. A bool is sent as 1 or 0.
+type (
+	status string
+	array  []any
+	pairs  []any // keys and values
+)
+
+const ok = status("OK")
+
+var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
+
+func appendReply(b []byte, reply any, resp3 bool) []byte {
+	var items []any
+	switch v := reply.(type) {
+	case nil:
+		if resp3 {
+			return append(b, "_\r\n"...)
+		}
+		return append(b, "$-1\r\n"...)
+	case status:
+		return fmt.Appendf(b, "+%s\r\n", v)
+	case error:
+		return fmt.Appendf(b, "-%s\r\n", oneLine.Replace(errorText(v)))
+	case string:
+		return fmt.Appendf(b, "$%d\r\n%s\r\n", len(v), v)
+	case bool:
+		if v {
+			return append(b, ":1\r\n"...)
+		}
+		return append(b, ":0\r\n"...)
+	case array:
+		b, items = fmt.Appendf(b, "*%d\r\n", len(v)), v
+	case pairs:
+		if !resp3 {
+			return appendReply(b, array(v), false)
+		}
+		b, items = fmt.Appendf(b, "%%%d\r\n", len(v)/2), v
+	default:
+		return fmt.Appendf(b, ":%d\r\n", v)
+	}
+	for _, item := range items {
+		b = appendReply(b, item, resp3)
+	}
+	return b
+}
+
+// errorText starts with the word that tells clients whether to retry.
+func errorText(err error) string {
+	switch p, isProblem := errors.AsType[*api.Problem](err); {
+	case !isProblem:
+		return err.Error()
+	case p.Code == api.Unauthorized:
+		return "NOAUTH Authentication required; use a valid rlstore token as the password"
+	case p.Outcome == api.Unknown:
+		return fmt.Sprint("ERR ", api.OutcomeUnknown, " ", p.Detail)
+	case p.Retryable:
+		return fmt.Sprint("TRYAGAIN ", p.Code, " ", p.Detail)
+	default:
+		return fmt.Sprint("ERR ", p.Code, " ", p.Detail)
+	}
+}

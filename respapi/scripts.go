@@ -1,0 +1,161 @@
+package respapi
+
+import (
+	"crypto/sha1"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// scripts are the Lua scripts that we imitate, by SHA-1. The first key names the bucket.
+var scripts = map[string]struct {
+	keys, args int
+	run        func(c *conn, key string, args []string) any
+}{
+	"f52a5b566060d79fd321d695df55bc918339c4aa": {1, 4, (*conn).allowN},
+	"054143318f521948424aa25df61d7f7ba835a9d7": {1, 4, (*conn).allowAtMost},
+	"0ad5736ed1c04aae6ec194376c784b89b8c08a7a": {2, 4, (*conn).spring},  // 4.3.0 to 5.0.3
+	"775635cca91092477cbcee85fd800accb6adc4b2": {2, 4, (*conn).spring},  // from 4.0.1
+	"76a566c51f92d8f643d16e0ef0101663d5380dba": {2, 4, (*conn).spring},  // from 3.0.6
+	"9d491aea731237273f4274f9ed9660b432b23791": {2, 4, (*conn).spring},  // from 2.2.3
+	"eec77786d43c65f7fd568900b5d2b63b692318dc": {2, 4, (*conn).spring},  // from 2.0.0.M3
+	"3d93177e9b9a18f241edddc8d7e7fa1c47ae4eb6": {1, 5, (*conn).traefik}, // from 3.6.22 and 3.7.6
+	"a82138cfb0cc9aa6e05d666c1f912744aefbe711": {1, 5, (*conn).traefik}, // from 3.4.0
+}
+
+var errScript = errors.New("ERR rlstore runs no Lua. It only knows the scripts of redis_rate v9.1.2 and v10, " +
+	"Spring Cloud Gateway 2.0.0 to 5.0.3, and Traefik 3.4.0 and later; otherwise, use RL.TAKE or CL.THROTTLE")
+
+func identify(text string) (sha string, known bool) {
+	sha = fmt.Sprintf("%x", sha1.Sum([]byte(text)))
+	return sha, scripts[sha].run != nil
+}
+
+func (c *conn) eval(args []string) any {
+	var known bool
+	if args[0], known = identify(args[0]); !known {
+		return errScript
+	}
+	return c.evalSHA(args)
+}
+
+func (c *conn) evalSHA(args []string) any {
+	s, known := scripts[strings.ToLower(args[0])]
+	switch {
+	case !known:
+		return errors.New("NOSCRIPT No matching script")
+	case args[1] != strconv.Itoa(s.keys) || len(args) != 2+s.keys+s.args:
+		return api.NewProblem(api.InvalidRequest, "wrong number of keys or arguments; this script needs %d and %d", s.keys, s.args)
+	}
+	return s.run(c, args[2], args[2+s.keys:])
+}
+
+func (*conn) script(args []string) any {
+	switch strings.ToUpper(args[0]) {
+	case "LOAD":
+		if sha, known := identify(args[1]); known {
+			return sha
+		}
+		return errScript
+	case "EXISTS":
+		var found array
+		for _, sha := range args[1:] {
+			found = append(found, scripts[strings.ToLower(sha)].run != nil)
+		}
+		return found
+	}
+	return errors.New("ERR unknown subcommand; rlstore supports SCRIPT LOAD and SCRIPT EXISTS")
+}
+
+func text(n float64) string { return strconv.FormatFloat(n, 'f', -1, 64) }
+
+// redisRate reads the arguments of both scripts of redis_rate.
+func redisRate(key string, args []string) (b bucket, cost int64, err error) {
+	var p parser
+	b = newBucket(key, p.whole("burst", args[0]), p.positive("rate", args[1]), p.positive("period", args[2]))
+	cost = p.whole("cost", args[3])
+	return b, cost, p.err
+}
+
+func redisRateReply(b bucket, cost int64, a api.Answer) any {
+	allowed, left, wait := b.result(cost, a)
+	if !allowed {
+		return array{0, 0, text(wait), text(a.ResetAfter.Seconds())}
+	}
+	return array{cost, left, "-1", text(a.ResetAfter.Seconds())}
+}
+
+func (c *conn) allowN(key string, args []string) any {
+	b, cost, err := redisRate(key, args)
+	if err != nil {
+		return err
+	}
+	return c.queue(b.call(cost), func(a api.Answer) any { return redisRateReply(b, cost, a) })
+}
+
+// allowAtMost tries again with what is left until that works. A denied try charges nothing.
+func (c *conn) allowAtMost(key string, args []string) any {
+	b, cost, err := redisRate(key, args)
+	if err != nil {
+		return err
+	}
+	c.finish()
+	for cost = min(cost, max(1, b.burst)); ; {
+		switch a := c.decide(b.call(cost))[0]; {
+		case a.Err != nil:
+			return a.Err
+		case a.Allowed:
+			return redisRateReply(b, cost, a)
+		case cost <= 1:
+			return redisRateReply(b, 1, a)
+		default:
+			cost = max(1, a.Remaining)
+		}
+	}
+}
+
+// spring ignores the caller's clock in args[2].
+func (c *conn) spring(key string, args []string) any {
+	var p parser
+	b, cost := newBucket(key, p.whole("capacity", args[1]), p.positive("rate", args[0]), 1), p.whole("cost", args[3])
+	if p.err != nil {
+		return p.err
+	}
+	return c.queue(b.call(cost), func(a api.Answer) any {
+		allowed, left, _ := b.result(cost, a)
+		return array{allowed, left}
+	})
+}
+
+// traefik counts in microseconds. It ignores the TTL and the caller's clock in args[2:4].
+func (c *conn) traefik(key string, args []string) any {
+	var p parser
+	rate, longest := p.positive("rate", args[0]), p.whole("the longest wait", args[4])
+	b := newBucket(key, p.whole("burst", args[1]), rate, 1e-6)
+	if p.err != nil {
+		return p.err
+	}
+	if rate > 1e100 { // how Traefik says "no limit"
+		return array{"true", "0", args[1]}
+	}
+	call := b.call(1)
+	if call.Kind == api.Take {
+		call.MaxWait = min(longest/1000, api.MaxWait)
+	}
+	return c.queue(call, func(a api.Answer) any {
+		wait := float64(a.Wait.Microseconds())
+		if allowed, _, retry := b.result(1, a); !allowed {
+			// The store lends by the millisecond. Only a wait above the longest one makes Traefik deny.
+			wait = max(math.Round(retry*1e6)+float64(call.MaxWait*1000), float64(longest)+1)
+		}
+		left := float64(b.burst) - a.ResetAfter.Seconds()/b.interval
+		if wait == 0 {
+			left = max(left, float64(a.Remaining)) // ResetAfter is rounded up
+		}
+		return array{"true", text(wait), text(left)}
+	})
+}
