@@ -34,7 +34,7 @@ func (p price) needs(s *set, i int) int64 {
 	return p.of(s, i)
 }
 
-// id identifies a price. It is the cost of a flat one, and negative for others.
+// id identifies a price. It is the cost if the price is flat, and negative otherwise.
 func (p price) id() int64 {
 	if p.named == "" {
 		return p.rest
@@ -42,7 +42,7 @@ func (p price) id() int64 {
 	return int64(mix(api.Hash(string(p.named))+uint64(p.rest)) | 1<<63)
 }
 
-// tooHigh returns an error if no wait would let the price pass.
+// tooHigh returns an error if the price would be denied no matter how long the caller waits.
 func (p price) tooHigh(s *set) opError {
 	if p.named == "" {
 		if p.rest > s.minBurst {
@@ -58,8 +58,8 @@ func (p price) tooHigh(s *set) opError {
 	return opError{}
 }
 
-// checkNames catches typos. An unknown name is harmless if every limit has its cost, for example because an
-// override has fewer limits than its policy. The names in checked have passed before.
+// checkNames catches typos. An unknown name is harmless if every limit has its own cost, for example because an
+// override has fewer limits than its policy. The names in checked have already been validated.
 func (s *set) checkNames(costs, checked api.Costs) opError {
 	for name := range costs.All() {
 		if s.named(name) >= 0 || checked.Of(name, -1) >= 0 {

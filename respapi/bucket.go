@@ -56,7 +56,8 @@ func (b bucket) call(cost int64) api.Call {
 	return api.Call{Policy: b.policy, Op: api.Op{Kind: api.Take, Key: b.key, Cost: cost}}
 }
 
-// result interprets the answer to b.call(cost). wait is the seconds until the cost would fit, even above the burst.
+// result interprets the answer to b.call(cost). wait is the number of seconds until the cost would fit,
+// even if it exceeds the burst.
 func (b bucket) result(cost int64, a api.Answer) (allowed bool, left int64, wait float64) {
 	if cost > b.burst {
 		return false, min(a.Remaining, b.burst), a.ResetAfter.Seconds() + float64(cost-b.burst)*b.interval

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// version is the Redis whose replies we copy.
+// version is the Redis version whose replies we copy.
 const version = "7.0.15"
 
 // need is what a command requires of the caller.
@@ -153,7 +153,7 @@ func (c *conn) client(args []string) any {
 	return errors.New("ERR unknown subcommand; rlstore supports CLIENT SETNAME, GETNAME, SETINFO and ID")
 }
 
-// command describes no commands. Clients only ask in order to offer hints.
+// command answers COMMAND without listing any commands. Clients only ask in order to offer hints.
 func (*conn) command(args []string) any {
 	if len(args) > 0 && strings.EqualFold(args[0], "DOCS") {
 		return pairs{}

@@ -97,7 +97,7 @@ func (c *conn) allowN(key string, args []string) any {
 	return c.queue(b.call(cost), func(a api.Answer) any { return redisRateReply(b, cost, a) })
 }
 
-// allowAtMost tries again with what is left until that works. A denied try charges nothing.
+// allowAtMost tries again with what is left until that works. A denied attempt charges nothing.
 func (c *conn) allowAtMost(key string, args []string) any {
 	b, cost, err := redisRate(key, args)
 	if err != nil {
@@ -149,7 +149,7 @@ func (c *conn) traefik(key string, args []string) any {
 	return c.queue(call, func(a api.Answer) any {
 		wait := float64(a.Wait.Microseconds())
 		if allowed, _, retry := b.result(1, a); !allowed {
-			// The store lends by the millisecond. Only a wait above the longest one makes Traefik deny.
+			// The store lends by the millisecond. Traefik denies only if the wait exceeds its maximum.
 			wait = max(math.Round(retry*1e6)+float64(call.MaxWait*1000), float64(longest)+1)
 		}
 		left := float64(b.burst) - a.ResetAfter.Seconds()/b.interval

@@ -23,7 +23,7 @@ const (
 // Server is the Redis port of a node.
 type Server struct {
 	Listener net.Listener
-	// Authorize returns what a caller may do, or a problem unless it may take.
+	// Authorize returns what a caller may do, or a problem if it is not allowed to take.
 	Authorize func(secret, remoteAddr string) (*api.Token, api.Caller, error)
 	// Decide is like the method of [api.Store].
 	Decide func(context.Context, api.Caller, []api.Call) []api.Answer
@@ -85,7 +85,7 @@ func (c *conn) serve() {
 	}
 }
 
-// Read answers the commands so far before it waits for more.
+// Read answers the commands received so far before it waits for more.
 func (c *conn) Read(p []byte) (int, error) {
 	if err := c.flush(); err != nil {
 		return 0, err

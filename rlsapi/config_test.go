@@ -117,7 +117,7 @@ func TestTLSChecksClientsAndReloads(t *testing.T) {
 	must(t, call("envoy", "new"))
 }
 
-// The control plane is made of the same library as Envoy Gateway's.
+// The control plane is built from the same library as Envoy Gateway's.
 func TestXDS(t *testing.T) {
 	dir, mutual := certify(t, "gateway", "ratelimit")
 	snapshots := cache.NewSnapshotCache(false, cache.IDHash{}, nil)

@@ -214,7 +214,7 @@ func (s *service) isOver(descriptors []descriptor) bool {
 // window might receive it.
 const refundTimeout = 100 * time.Millisecond
 
-// chargeIfAllowed charges all checks or none. Their keys may be in different shards, so it looks first. If
+// chargeIfAllowed charges all checks or none. Their keys may be in different shards, so it peeks first. If
 // another request then wins the race, it gives the hits back. If that fails, they stay charged.
 func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor, checks []check) error {
 	if err := s.ask(ctx, api.Peek, checks); err != nil || s.isOver(descriptors) {

@@ -94,7 +94,7 @@ func dynamicMetadata(req *rls.RateLimitRequest, descriptors []descriptor) map[st
 	return all
 }
 
-// merged returns the fields of two objects, without changing either. The first one wins.
+// merged returns the fields of two objects, without changing either. If both have a field, the first wins.
 func merged(first, second map[string]any) map[string]any {
 	both := map[string]any{}
 	maps.Copy(both, second)

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// serverTLS reads the files again for each connection. Envoy opens few.
+// serverTLS reads the files again for each connection. Envoy opens few connections.
 func (e *env) serverTLS(log *slog.Logger) *tls.Config {
 	var current atomic.Pointer[tls.Config]
 	first, err := e.readServerTLS()

@@ -46,7 +46,7 @@ const policies = `
 // start runs a service with these descriptors in the domain shop.
 func start(t *testing.T, descriptors string, env vars) *world {
 	w := &world{T: t, dir: t.TempDir(), Store: rltest.New(t, policies, rltest.At(time.Unix(1_800_000_010, 5e8)))}
-	// On an address of its own, no other test can take a port between now and the start.
+	// The service gets its own address, so no other test can take its ports before it starts.
 	host := fmt.Sprintf("127.%d.%d.1", 1+os.Getpid()%250, worlds.Add(1)%250)
 	w.env = vars{
 		"HOST": host, "GRPC_HOST": host, "DEBUG_HOST": host, "PORT": "18080", "GRPC_PORT": "18081", "DEBUG_PORT": "16070", "PROMETHEUS_ADDR": host + ":19090",

@@ -28,7 +28,7 @@ const (
 	ttl    = 30 * time.Second // of a reservation, which is renewed while its request runs
 )
 
-// Costs has a cost per limit, by name.
+// Costs maps limit names to costs.
 type Costs = map[string]int64
 
 // Charge says who pays for a request, and how much.

@@ -5,7 +5,7 @@ endpoints: [http://127.0.0.1:8101]   # of rlstore; its token is in RLSTORE_TOKEN
 openai: https://api.openai.com
 anthropic: https://api.anthropic.com
 
-# By the API key that you gave them.
+# Customers are listed by the API key that you gave them.
 customers:
   sk-change-me: {name: acme, policy: llm-pro}
 

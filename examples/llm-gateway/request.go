@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/client/rlcost"
 )
 
-// bytesPerToken is typical for English text. Images count as far more than they cost.
+// bytesPerToken is typical for English text. It greatly overestimates the cost of images.
 const bytesPerToken = 4
 
 var (

@@ -23,7 +23,7 @@ type model struct {
 
 // usage has the fields of both providers.
 type usage struct {
-	// Anthropic's don't overlap.
+	// Anthropic's counts don't overlap.
 	Input      int64 `json:"input_tokens"`
 	Output     int64 `json:"output_tokens"`
 	CacheRead  int64 `json:"cache_read_input_tokens"`

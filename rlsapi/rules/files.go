@@ -60,7 +60,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// version returns a text that changes when the files must be read again.
+// version returns a string that changes when the files must be read again.
 func (f *Files) version() string {
 	if f.WatchRoot {
 		root := filepath.Clean(f.Root)

@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Unit is a unit of time. All of Envoy's messages number the units alike.
+// Unit is a unit of time. All of Envoy's messages use the same numbers for the units.
 type Unit = rls.RateLimitResponse_RateLimit_Unit
 
 const day = 24 * time.Hour

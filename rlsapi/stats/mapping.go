@@ -26,7 +26,7 @@ type Mapping struct {
 
 var reference = regexp.MustCompile(`\$(\d+)`)
 
-// apply returns the first mapping that matches, with its references filled in and with tags as more labels.
+// apply returns the first mapping that matches, with its references filled in and with tags as extra labels.
 func apply(mappings []Mapping, name string, tags map[string]string) Mapping {
 	for _, m := range mappings {
 		groups := m.Pattern.FindStringSubmatchIndex(name)
