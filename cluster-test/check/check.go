@@ -26,6 +26,9 @@ type Input struct {
 	// OverQuota has the places of operations that a shard rejected because the records of their caller need too
 	// much memory. Times are left out.
 	OverQuota map[api.Commit]bool
+	// Sources may say whether an overflow bucket decided an operation whose answer is not in the history, such as a
+	// client's request for a lease. Otherwise, each of those doubles the possible states, and only some are tried.
+	Sources map[api.Commit]string
 	// StrictPolicies reports operations that used an old revision of a policy. Set it if all nodes could always
 	// reach the catalog.
 	StrictPolicies bool

@@ -100,6 +100,7 @@ func (rp *replay) group(g *logGroup, index uint64, offset uint32) {
 		places[i] = &place{shard: rp.o.shard, index: index, offset: offset + uint32(i), time: rp.o.now, at: rp.o.instant(), op: &g.ops[i], late: Forever, owner: -1}
 	}
 	for _, p := range places {
+		p.op.source = rp.c.in.Sources[api.Commit{Shard: p.shard, Index: p.index, Offset: p.offset}]
 		for _, at := range rp.c.byPlace[commitKey{p.shard, p.index, p.offset}] {
 			p.op.source = sourceOf(rp.c.h.Ops[at].Answer)
 		}

@@ -50,10 +50,9 @@ func (c *caller) random() (b [16]byte) {
 	return b
 }
 
-// overQuota returns the operations that a shard rejected because their caller had too many records. It
-// finds them with a replay of the logs.
-func (w *world) overQuota(replicas []*check.Replica) map[api.Commit]bool {
-	over := map[api.Commit]bool{}
+// room replays the logs to find where a shard ran out of memory. See [check.Input] for the results.
+func (w *world) room(replicas []*check.Replica) (over map[api.Commit]bool, sources map[api.Commit]string) {
+	over, sources = map[api.Commit]bool{}, map[api.Commit]string{}
 	for group := uint32(1); group <= uint32(w.shards); group++ {
 		m := fsm.NewBuckets(group)
 		for _, e := range entriesOf(replicas, group) {
@@ -74,11 +73,13 @@ func (w *world) overQuota(replicas []*check.Replica) map[api.Commit]bool {
 					}
 					if res.Status == api.StatusError && res.Code == api.TooManyRequests {
 						over[at] = true
+					} else if !res.Status.Bare() {
+						sources[at] = r.Sets[res.Set].SourceName()
 					}
 					at.Offset++
 				}
 			}
 		}
 	}
-	return over
+	return over, sources
 }

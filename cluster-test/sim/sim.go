@@ -57,10 +57,11 @@ func Run(t *testing.T, seed uint64) *Result {
 	}
 	r.Digest = r.digest()
 	virtual := time.Duration(r.VirtualMS) * time.Millisecond
+	overQuota, sources := w.room(r.Replicas)
 	report := check.Check(check.Input{
 		History: r.History, Replicas: r.Replicas, Slack: w.slack(virtual),
 		// Callers and nodes can be cut off for the whole simulation.
-		Instances: w.callers + w.starts, Silence: virtual, OverQuota: w.overQuota(r.Replicas),
+		Instances: w.callers + w.starts, Silence: virtual, OverQuota: overQuota, Sources: sources,
 	})
 	if err := report.Err(); err != nil {
 		r.Violations = append(r.Violations, err.Error())
