@@ -71,14 +71,17 @@ func TestAHundredParallelRequestsKeepABudgetForFortyWhileTheLeaderIsKilled(t *te
 	if l := other.mustPeek(t, p.Name, "acme").Limits; inFlight.Load() != 40 || l[1].Remaining != 10000-40*103 || l[2].Remaining != 100 {
 		t.Errorf("%d requests were in flight, and the limits are %+v", inFlight.Load(), l)
 	}
-	resp, err := http.Get(other.url() + "/v1/events?follow=false")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if events, _ := io.ReadAll(resp.Body); strings.Count(string(events), p.Name+`","key":"acme"`) != 1 {
-		t.Errorf("want one warning in:\n%s", events)
-	}
+	eventually(t, "there is exactly one warning", func() error {
+		resp, err := http.Get(other.url() + "/v1/events?follow=false")
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		if events, _ := io.ReadAll(resp.Body); strings.Count(string(events), p.Name+`","key":"acme"`) != 1 {
+			return fmt.Errorf("the events are:\n%s", events)
+		}
+		return nil
+	})
 }
 
 func startGateway(t *testing.T, config string) *node {

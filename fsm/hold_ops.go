@@ -187,10 +187,10 @@ func (m *Buckets) answerEnd(r *ending) {
 // settle ends a hold, and returns what is remembered of it. cost is that of a Settle operation.
 func (m *Buckets) settle(n *holdNode, by api.Kind, cost price) *ending {
 	r := ending{id: n.id, by: by, permit: n.kind == api.Acquire, print: n.print(), cost: cost.id(), at: m.last, caller: n.caller}
+	m.holds.remove(n, &m.sets)
 	if n.kind == api.Reserve && !n.free {
 		m.settleReservation(n.hold, cost, &r)
 	}
-	m.holds.remove(n, &m.sets)
 	m.holds.ends.add(r)
 	return m.holds.ends.get(m.holds.ends.tail - 1)
 }
@@ -200,7 +200,7 @@ func (m *Buckets) settle(n *holdNode, by api.Kind, cost price) *ending {
 func (m *Buckets) settleReservation(h *hold, final price, r *ending) {
 	r.committed = h.cost
 	same := h.costs == "" && final.named == "" // for all limits
-	if same && final.rest == h.cost {
+	if same && final.rest == h.cost && h.set.warnings == nil {
 		return
 	}
 	b, hash := &m.b, h.bucketHash()
@@ -226,7 +226,7 @@ func (m *Buckets) settleReservation(h *hold, final price, r *ending) {
 			highest, r.refunded, r.charged, r.committed = estimate, refunded, charged, estimate+charged-refunded
 		}
 	}
-	if changed {
+	if changed || h.set.warnings != nil {
 		m.store(hash, where, h.key, b)
 	}
 }

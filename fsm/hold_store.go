@@ -113,13 +113,15 @@ type holds struct {
 	allLeases    int            // number of leases, with free ones
 	leasedTokens total          // of all leases that are not free
 
+	estimates map[estimateKey]int64 // sums of open reservations, for limits with a warning
+
 	records *fair.Share
 }
 
 func newHolds(records *fair.Share) holds {
 	return holds{
-		records: records,
-		byID:    map[api.HoldID]*holdNode{}, byBucket: map[bucketName]*bucketHolds{}, leaseCount: map[uint64]int{},
+		records: records, estimates: map[estimateKey]int64{},
+		byID: map[api.HoldID]*holdNode{}, byBucket: map[bucketName]*bucketHolds{}, leaseCount: map[uint64]int{},
 		ends: ends{byID: map[api.HoldID]uint64{}, records: records},
 	}
 }
@@ -152,6 +154,7 @@ func expiredHolds(holds []*holdNode, now uint64) int {
 // add adds a hold, and a reference to its set.
 func (t *holds) add(h *hold) *holdNode {
 	h.set.refs++
+	t.countEstimates(h, 1)
 	t.records.Add(h.caller, holdBytes+len(h.key)+len(h.costs))
 	b := t.byBucket[bucketName{h.set.policy, h.key}]
 	if b == nil {
@@ -178,6 +181,7 @@ func (t *holds) add(h *hold) *holdNode {
 // remove removes a hold.
 func (t *holds) remove(n *holdNode, sets *sets) {
 	delete(t.byID, n.id)
+	t.countEstimates(n.hold, -1)
 	t.records.Add(n.caller, -holdBytes-len(n.key)-len(n.costs))
 	heap.Remove(&t.due, n.due)
 	if n.kind == api.Lease {

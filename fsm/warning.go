@@ -35,7 +35,7 @@ func warningsOf(info *api.SetInfo) (list []warning) {
 // warn adds an event to the entry's result if b has reached the threshold of w.
 func (m *Buckets) warn(w *warning, key string, b *bucket) {
 	l := &b.set.limits[w.limit]
-	used := l.burst - l.left(b.lim[w.limit], b.at.now)
+	used := l.burst - l.left(b.lim[w.limit], b.at.now) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
 	shown := key
 	if w.limit >= b.set.own {
 		key, _ = api.CutAnonymous(b.set.name) // which has the slot of the pool
@@ -57,4 +57,28 @@ func (m *Buckets) warn(w *warning, key string, b *bucket) {
 		Type: api.EventWarning, Policy: b.set.name, Key: strings.Clone(shown),
 		LimitName: b.set.names[w.limit], Used: used, Limit: l.burst, Unit: w.unit,
 	})
+}
+
+// estimateKey names a limit of a bucket or of a pool.
+type estimateKey struct{ policy, key, limit string }
+
+func (s *set) estimateKey(key string, limit int) estimateKey {
+	if limit >= s.own {
+		key = poolKey
+	}
+	return estimateKey{s.policy, key, s.names[limit]}
+}
+
+// countEstimates adds or subtracts a reservation. Warnings leave estimates out, because a generous one would use
+// up the window's only warning.
+func (t *holds) countEstimates(h *hold, sign int64) {
+	if h.kind != api.Reserve || h.free {
+		return
+	}
+	for _, w := range h.set.warnings {
+		key := h.set.estimateKey(h.key, w.limit)
+		if t.estimates[key] += sign * h.price().of(h.set, w.limit); t.estimates[key] == 0 {
+			delete(t.estimates, key)
+		}
+	}
 }
