@@ -9,8 +9,8 @@ BENCH       ?= .
 SCALE       ?=
 VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.go)
 
-# These packages use many goroutines, so their tests run with the race detector.
-RACE    = ./bench/load/... ./client/... ./httpapi/... ./lease/... ./limiter/... ./raftnode/... ./server/...
+# These packages use many goroutines, so their tests run with the race detector. The slowest one starts first.
+RACE    = ./raftnode/... ./bench/load/... ./client/... ./httpapi/... ./lease/... ./limiter/... ./respapi/... ./rlsapi/... ./server/...
 CLUSTER = ./cluster-test/...
 
 .DEFAULT_GOAL := help
