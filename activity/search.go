@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Search returns the newest records that match q and whose policy passes match. It ignores q.Policy.
+// Search returns the newest records that match q and whose policy passes match.
 func (l *Denials) Search(ctx context.Context, q api.DenialQuery, match func(policy string) bool) (out api.DenialList, err error) {
 	consider := func(d *api.Denial) {
 		switch policy, _ := api.CutAnonymous(d.Policy); {

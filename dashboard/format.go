@@ -78,15 +78,19 @@ func period(d api.Duration) string { return cmp.Or(periods[d.String()], d.String
 
 // limit says what a limit allows.
 func limit(l api.Limit) string {
+	rate := number(l.Rate)
+	if l.Unit != "" {
+		rate = describe.Amounts(l.Unit, l.Rate)
+	}
 	switch {
 	case l.Algorithm == "concurrency":
 		return number(l.Max) + " at a time"
 	case l.Algorithm == "fixed_window":
-		return number(l.Rate) + " per calendar " + period(l.Per)
+		return rate + " per calendar " + period(l.Per)
 	case l.Algorithm == "sliding_window":
-		return number(l.Rate) + " in any " + period(l.Per)
+		return rate + " in any " + period(l.Per)
 	case l.Burst != l.Rate:
-		return fmt.Sprintf("%s per %s, in bursts of up to %s", number(l.Rate), period(l.Per), number(l.Burst))
+		return fmt.Sprintf("%s per %s, in bursts of up to %s", rate, period(l.Per), number(l.Burst))
 	}
-	return number(l.Rate) + " per " + period(l.Per)
+	return rate + " per " + period(l.Per)
 }

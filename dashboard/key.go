@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -119,6 +120,9 @@ func (v *visit) number(field string) int64 {
 
 // override gives a key the limits shown in its form, with the numbers the visitor entered.
 func override(v *visit, policy, key string) error {
+	if strings.Contains(policy, "?") {
+		return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", policy)
+	}
 	if _, pattern := api.CutPattern(key); pattern {
 		return api.NewProblem(api.InvalidRequest, "an override for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
 	}

@@ -22,7 +22,7 @@ type Denied struct {
 
 // Error implements error.
 func (d *Denied) Error() string {
-	return fmt.Sprintf("the limit %q is used up; try again in %v", d.Name, d.RetryAfter.Round(time.Millisecond))
+	return fmt.Sprintf("too little is left of the limit %q for this request; send a smaller one, or try again in %v", d.Name, d.RetryAfter.Round(time.Millisecond))
 }
 
 func denied(s client.State) *Denied {

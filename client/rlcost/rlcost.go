@@ -146,6 +146,12 @@ func (x *exchange) watch(ctx context.Context, stop func()) {
 
 // forward returns what to charge, or nil for nothing.
 func (x *exchange) forward(r *http.Request) Costs {
+	if x.caller.Err() != nil {
+		if r.Body != nil {
+			r.Body.Close()
+		}
+		return nil
+	}
 	var unsent atomic.Bool
 	trace := &httptrace.ClientTrace{GetConn: func(string) { unsent.Store(true) }, GotConn: func(httptrace.GotConnInfo) { unsent.Store(false) }}
 	base := x.Base

@@ -56,10 +56,11 @@ func TestEveryRequestIsSettled(t *testing.T) {
 		patience time.Duration
 		want     string
 	}{
-		"longer than the TTL":   {upstream{200, 5 * time.Minute}, time.Hour, "970 1"},
-		"rejected":              {upstream{500, 0}, time.Hour, "1000 1"},
-		"caller hangs up":       {upstream{200, 30 * time.Second}, time.Second, "970 1"},
-		"and the usage is late": {upstream{200, 32 * time.Second}, time.Second, "400 1"},
+		"longer than the TTL":     {upstream{200, 5 * time.Minute}, time.Hour, "970 1"},
+		"rejected":                {upstream{500, 0}, time.Hour, "1000 1"},
+		"caller has already left": {upstream{200, time.Second}, 0, "1000 1"},
+		"caller hangs up":         {upstream{200, 30 * time.Second}, time.Second, "970 1"},
+		"and the usage is late":   {upstream{200, 32 * time.Second}, time.Second, "400 1"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			transport, left := newTransport(t, c.upstream)

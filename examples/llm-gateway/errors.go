@@ -29,6 +29,10 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 		status, kind, code = http.StatusUnauthorized, "authentication_error", "invalid_api_key"
 	case errors.Is(err, client.ErrCostExceedsBurst):
 		message = "the request is too large for your plan; shorten the prompt or lower max_tokens"
+	case errors.Is(err, client.ErrUnknownPolicy), errors.Is(err, client.ErrInvalidRequest):
+		log.Print(err)
+		w.Header().Set("x-should-retry", "false")
+		status, kind, message = http.StatusInternalServerError, "api_error", "your plan is not set up correctly; contact support"
 	case r.Context().Err() != nil:
 		return
 	case !errors.Is(err, errRequest):

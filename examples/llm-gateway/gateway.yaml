@@ -13,4 +13,4 @@ customers:
 # max_tokens applies to requests that don't set their own.
 models:
   gpt-4o: {input: 2.50, cache_read: 1.25, output: 10, max_tokens: 4096}
-  claude-sonnet-4-5: {input: 3, cache_read: 0.30, cache_write: 3.75, output: 15, max_tokens: 4096}
+  claude-sonnet-4-5: {input: 3, cache_read: 0.30, cache_write: 3.75, output: 15}

@@ -34,6 +34,9 @@ type config struct {
 
 const openAIPath, anthropicPath = "/v1/chat/completions", "/v1/messages"
 
+// maxDuration frees the reservation of a request whose provider or customer is stuck.
+const maxDuration = 30 * time.Minute
+
 func isAnthropic(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, anthropicPath) }
 
 func main() {
@@ -63,7 +66,7 @@ func run(file string) error {
 		return err
 	}
 
-	server := &http.Server{Addr: cfg.Listen, Handler: routes, ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Addr: cfg.Listen, Handler: routes, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: maxDuration}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	failed := make(chan error, 1)
@@ -89,6 +92,11 @@ func readConfig(file string) (*config, error) {
 	if err := decoder.Decode(&cfg); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
+	for name, m := range cfg.Models {
+		if min(m.Input, m.Output) <= 0 || min(m.CacheRead, m.CacheWrite) < 0 {
+			return nil, fmt.Errorf("%s: %s needs input and output prices above 0, and no negative ones", file, name)
+		}
+	}
 	return &cfg, nil
 }
 
@@ -102,7 +110,17 @@ func (c *config) routes(meter *rlcost.Transport) (http.Handler, error) {
 		}
 		proxy := meter.Handler(upstream)
 		proxy.ErrorHandler = writeError
-		mux.Handle("POST "+path, http.MaxBytesHandler(proxy, 32<<20))
+		proxy.ModifyResponse = func(resp *http.Response) error {
+			if resp.StatusCode == http.StatusUnauthorized { // about our key, not the customer's
+				return fmt.Errorf("%s rejects the gateway's API key", upstream.Host)
+			}
+			return nil
+		}
+		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
+			ctx, cancel := context.WithTimeout(r.Context(), maxDuration)
+			defer cancel()
+			http.MaxBytesHandler(proxy, 32<<20).ServeHTTP(w, r.WithContext(ctx))
+		})
 	}
 	return mux, nil
 }
