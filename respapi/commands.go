@@ -31,7 +31,7 @@ var commands = map[string]struct {
 	"CL.THROTTLE": {noNamespaces, 4, 5, (*conn).throttle},
 	"EVALSHA":     {noNamespaces, 2, maxWords, (*conn).evalSHA},
 	"EVAL":        {noNamespaces, 2, maxWords, (*conn).eval},
-	"SCRIPT":      {anyToken, 2, maxWords, (*conn).script},
+	"SCRIPT":      {anyToken, 1, maxWords, (*conn).script},
 	"DEL":         {noNamespaces, 1, maxWords, (*conn).del},
 
 	"AUTH":    {nothing, 1, 2, func(c *conn, args []string) any { return c.auth(args[len(args)-1]) }},
@@ -54,7 +54,8 @@ func (c *conn) run(words []string) any {
 	cmd, known := commands[name]
 	switch {
 	case !known:
-		c.quit = name == "POST" || name == "HOST:" // a web page could put commands into the body
+		// A web page could put commands into an HTTP body.
+		c.quit = name == "POST" || name == "HOST:"
 		return fmt.Errorf("ERR unknown command '%.40s'; rlstore supports %s", words[0], supported)
 	case len(args) < cmd.least || len(args) > cmd.most:
 		return fmt.Errorf("ERR wrong number of arguments for '%s' command", strings.ToLower(name))

@@ -102,6 +102,7 @@ func TestReplies(t *testing.T) {
 			CL.THROTTLE user 0 1 2 1 -> [1,1,0,2,2]
 			CL.THROTTLE five 4 1 1 6 -> [1,5,5,-1,0]
 			CL.THROTTLE five 4 1 1 -1 -> ERR invalid-request quantity
+			CL.THROTTLE five 4 1 99999999999 -> ERR invalid-request
 			CL.THROTTLE five 4 NaN 1 -> ERR invalid-request count
 			CL.THROTTLE five 4 1 1 5 -> [0,5,0,-1,5]
 			ALLOW a 10 10 60 3 -> [3,7,"-1","18"]

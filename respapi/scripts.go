@@ -57,7 +57,7 @@ func (c *conn) evalSHA(args []string) any {
 func (*conn) script(args []string) any {
 	switch strings.ToUpper(args[0]) {
 	case "LOAD":
-		if sha, known := identify(args[1]); known {
+		if sha, known := identify(args[len(args)-1]); known {
 			return sha
 		}
 		return errScript
