@@ -29,14 +29,19 @@ func (single) TakeBatch(context.Context, []client.Request, ...client.BatchOption
 
 // envoy measures rlstore ratelimit in front of three nodes, and then the original if it is installed.
 func (r *run) envoy(ctx context.Context) error {
-	urls, err := r.cluster(ctx, 3)
-	if err != nil {
-		return err
+	for name, shards := range map[string]string{"rlstore envoy": "3", "one shard envoy": "1"} {
+		urls, err := r.cluster(ctx, 3, "--shards", shards)
+		if err != nil {
+			return err
+		}
+		if err := r.driveEnvoy(ctx, name, "RLSTORE_ENDPOINTS="+urls[0], r.rlstore, "ratelimit"); err != nil {
+			return err
+		}
+		r.stop()
 	}
-	if err := r.driveEnvoy(ctx, "rlstore envoy", "RLSTORE_ENDPOINTS="+urls[0], r.rlstore, "ratelimit"); err != nil || r.ratelimit == "" {
-		return err
+	if r.ratelimit == "" {
+		return nil
 	}
-	r.stop()
 	redis, err := r.startRedis(ctx)
 	if err != nil {
 		return err

@@ -46,6 +46,8 @@ var comparisons = []struct{ what, ours, other, theirs string }{
 	{"takes/s with certificates and tokens, 64 callers", "secure 64", "without them", "rlstore 64"},
 	{"calls/s of Envoy's service, 64 callers", "rlstore envoy", "envoyproxy/ratelimit with Redis", "original envoy"},
 	{"the same, p99 in ms", "rlstore envoy p99", "envoyproxy/ratelimit with Redis", "original envoy p99"},
+	{"calls/s of Envoy's service with --shards 1", "one shard envoy", "envoyproxy/ratelimit with Redis", "original envoy"},
+	{"the same, p99 in ms", "one shard envoy p99", "envoyproxy/ratelimit with Redis", "original envoy p99"},
 	{"takes/s with redis_rate, 64 connections", "rlstore redis_rate", "redis_rate with Redis", "redis redis_rate"},
 	{"one caller through examples/llm-gateway, p50 in ms", "gateway p50", "calling the fake provider directly", "provider p50"},
 

@@ -80,7 +80,9 @@ func (a *app) ratelimitWithNode(ctx context.Context, cmd *cobra.Command, s *rlsa
 	}
 	alone := !cfg.IsSet("join") && !cfg.IsSet("bootstrap-expect")
 	if alone {
-		cfg.BootstrapExpect = 1
+		if cfg.BootstrapExpect = 1; !cfg.IsSet("shards") {
+			cfg.Shards = 1 // more would only add writes to the same disk
+		}
 		if intended, _ := strconv.ParseBool(a.getenv("RLSTORE_STANDALONE")); !intended && a.getenv("KUBERNETES_SERVICE_HOST") != "" {
 			return errors.New("each replica would count separately; set RLSTORE_ENDPOINTS to a cluster, or RLSTORE_STANDALONE=true if there is only one replica")
 		}
