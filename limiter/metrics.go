@@ -130,9 +130,9 @@ var (
 		prometheus.NewDesc("rlstore_soft_instances",
 			"Processes that synced buckets of a soft policy with this node in the last minute.", []string{"policy"}, nil),
 		prometheus.NewDesc("rlstore_soft_bound_tokens",
-			"Most tokens by which this many processes can exceed a limit of the policy.", []string{"policy"}, nil),
+			"How far the current number of processes can exceed a limit of the policy, in tokens.", []string{"policy"}, nil),
 		prometheus.NewDesc("rlstore_soft_overshoot_tokens",
-			"Most tokens by which takes of one key exceeded a limit in the last minute. It should stay below the bound.", []string{"policy"}, nil),
+			"The largest overshoot of any key in the last minute, in tokens. It should stay below the bound.", []string{"policy"}, nil),
 	}
 )
 

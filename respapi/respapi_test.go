@@ -156,7 +156,7 @@ func TestRedisRateGetsTheSameResultsAsWithRedis(t *testing.T) {
 	socket := t.TempDir() + "/s"
 	process := exec.CommandContext(t.Context(), "redis-server", "--port", "0", "--unixsocket", socket, "--save", "")
 	if err := process.Start(); err != nil {
-		t.Skip(err)
+		t.Skip("this needs redis-server (apt-get install redis-server): ", err)
 	}
 	t.Cleanup(func() { process.Wait() })
 	must(t, poll.Until(t.Context(), 10*time.Millisecond, func() bool { _, err := os.Stat(socket); return err == nil }))

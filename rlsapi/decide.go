@@ -53,7 +53,7 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 		err = s.ask(ctx, api.Take, checks)
 	}
 	if err != nil {
-		s.stats.Add(callStats, "redis_error", 1) // the name that alerts know
+		s.stats.Add(callStats, "redis_error", 1) // existing alerts use this name
 		s.rarely.Do(func() { s.Log.Error("the store could not decide a request", "error", err) })
 		return nil, err
 	}
@@ -169,7 +169,7 @@ func (c *check) compare(kind api.Kind, a api.Answer) error {
 	if c.limit != nil && c.limit.IsCounter() {
 		c.Limit = int64(c.limit.Requests)
 		c.Remaining = c.Limit - (a.Limit - a.Remaining)
-		if kind == api.Peek && c.Remaining < c.of.hits {
+		if kind == api.Peek && c.Remaining < c.of.hits { // a take would go over the limit
 			c.Remaining -= c.of.hits
 		}
 		c.Allowed = c.Remaining >= 0

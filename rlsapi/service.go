@@ -76,7 +76,8 @@ func Run(ctx context.Context, settings *Settings, store api.Store) error {
 	return s.serve(ctx)
 }
 
-// awaitStore stops a rollout with a wrong address or token. Otherwise, Envoy would quietly allow everything.
+// awaitStore waits until the store responds. A wrong address or token must stall the rollout, because Envoy
+// allows everything while it gets errors.
 func (s *service) awaitStore(ctx context.Context) {
 	policy := api.External(api.EnvoyPolicy, api.LimitInfo{Rate: 1, Per: int64(time.Second), Burst: 1})
 	_ = poll.Until(ctx, time.Second, func() bool {

@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
-// CannotWrite reports whether [New] failed because this process may not write to the data directory.
+// CannotWrite reports whether [New] failed because the data directory is not writable, or is in use.
 func CannotWrite(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOTDIR) ||
 		errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrInUse)
