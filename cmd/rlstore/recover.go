@@ -63,7 +63,8 @@ func runRecover(a *app, o server.RecoverOptions) error {
 			"https://github.com/rlstore/rlstore/blob/main/docs/repair.md#use-files-that-were-set-aside")
 	}
 	if r.Groups[0].Lost {
-		fmt.Fprintln(a.err, "The catalog is lost: apply all policies and overrides again. The buckets keep their counts.")
+		fmt.Fprintln(a.err, "The catalog is lost: apply all policies and overrides again. The buckets keep their counts.\n"+
+			"If auth was on, it stays on: start the nodes with --root-token-file, and create new tokens.")
 	}
 	fmt.Fprintln(a.err, "Changes that only other nodes had are missing.")
 	if o.Write {

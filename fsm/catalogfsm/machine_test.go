@@ -638,11 +638,11 @@ func TestABadCatalogSnapshotChangesNothing(t *testing.T) {
 }
 
 // A refounded catalog keeps its policies, and the remaining node may be a member again.
-func TestRefound(t *testing.T) {
+func TestResetClusterKeepsThePolicies(t *testing.T) {
 	c, _ := testLog(t)
 	before := c.View()
 	removed := before.Removed[0]
-	if err := c.Refound("new", before.SlotMap, before.Revision+100, removed); err != nil {
+	if err := c.ResetCluster(NewCluster{ID: "new", Revision: before.Revision + 100, Node: removed}); err != nil {
 		t.Fatal(err)
 	}
 	v := restored(t, snapshotOf(t, c)).View()

@@ -141,22 +141,32 @@ func (m *Machine) Restore(r io.Reader) error {
 	return nil
 }
 
-// Refound turns a restored catalog into that of a new cluster, before it is used. slots is used
-// only if the catalog has no slot map. The new revision is at least revision, because shards
-// may have newer policies than the catalog. node may be a member again even if it was removed.
-func (m *Machine) Refound(clusterID string, slots api.SlotMap, revision uint64, node string) error {
+// NewCluster describes the cluster that is recovered from the files of an old one.
+type NewCluster struct {
+	ID       string
+	Node     string // its only member, even if the old cluster had removed it
+	Revision uint64 // the newest in any shard, which may be ahead of the catalog
+	Auth     bool   // from node.json, because the catalog may have lost the entry that enabled it
+
+	// These only apply if the whole catalog was lost.
+	SlotMap  api.SlotMap
+	Settings api.Settings
+}
+
+// ResetCluster turns a restored catalog into that of a new cluster. Call it before the catalog is used.
+func (m *Machine) ResetCluster(c NewCluster) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v := *m.view.Load()
 	if v.SlotMap.Version == 0 {
-		routes, err := slots.Table()
+		routes, err := c.SlotMap.Table()
 		if err != nil {
 			return err
 		}
-		v.SlotMap, v.routes = slots, routes
+		v.SlotMap, v.routes, v.Settings = c.SlotMap, routes, c.Settings
 	}
-	v.ClusterID, v.Revision = clusterID, max(v.Revision, revision)
-	v.Removed = slices.DeleteFunc(slices.Clone(v.Removed), func(id string) bool { return id == node })
+	v.ClusterID, v.Revision, v.Auth = c.ID, max(v.Revision, c.Revision), v.Auth || c.Auth
+	v.Removed = slices.DeleteFunc(slices.Clone(v.Removed), func(id string) bool { return id == c.Node })
 	m.view.Store(&v)
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
@@ -190,11 +191,15 @@ func (r *Report) write(sources []*source, path string) error {
 	if i := slices.IndexFunc(old.Members, func(m disk.Member) bool { return m.ID == old.NodeID }); i >= 0 {
 		self = old.Members[i]
 	}
-	var revision uint64
+	cluster := catalogfsm.NewCluster{
+		ID: r.NewClusterID, Node: string(self.ID), Auth: old.Auth,
+		SlotMap: api.EvenSlotMap(uint32(old.Shards)),
+	}
 	err = r.read(sources, func(s *state) error {
 		if s.buckets != nil {
-			revision = max(revision, s.buckets.Revision())
-		} else if err := s.catalog.Refound(r.NewClusterID, api.EvenSlotMap(uint32(old.Shards)), revision, string(self.ID)); err != nil {
+			cluster.Revision = max(cluster.Revision, s.buckets.Revision())
+			cluster.Settings.BucketMemory = cmp.Or(api.Bytes(s.buckets.Stats().MaxMemory), cluster.Settings.BucketMemory)
+		} else if err := s.catalog.ResetCluster(cluster); err != nil {
 			return err
 		}
 		if err := s.save(dir, self); err != nil {
@@ -207,6 +212,7 @@ func (r *Report) write(sources []*source, path string) error {
 	}
 	syscall.Sync() // for the names of the new directories
 	return disk.WriteIdentity(dir, disk.Identity{
-		NodeID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []disk.Member{self}, Complete: true, Auth: old.Auth,
+		NodeID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []disk.Member{self},
+		Complete: true, Auth: old.Auth, ClusterFormat: old.ClusterFormat,
 	})
 }

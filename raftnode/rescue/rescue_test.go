@@ -21,7 +21,7 @@ import (
 
 const oldCluster = "0123456789abcdef0123456789abcdef"
 
-// shardLog describes a node's files of a shard. Entry 1 is Raft's, entry 2 assigns the shard's
+// shardLog describes a node's files of a shard. Entry 1 limits its memory, entry 2 assigns the shard's
 // slots, and each later entry adds a bucket.
 type shardLog struct {
 	snapshots []uint64 // their indexes, oldest first
@@ -74,7 +74,7 @@ func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
 			t.Fatal(err)
 		}
 	}
-	id := disk.Identity{NodeID: disk.ID(name), ClusterID: cluster, Shards: len(shards), Members: []disk.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, Complete: true}
+	id := disk.Identity{NodeID: disk.ID(name), ClusterID: cluster, Shards: len(shards), Members: []disk.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, Complete: true, Auth: true}
 	if err := errors.Join(disk.WriteIdentity(d, id), d.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -90,8 +90,10 @@ func entry(t *testing.T, group uint32, index uint64) *raft.Log {
 	}
 	var err error
 	switch {
-	case index == 1:
+	case group == 0 && index == 1:
 		l.Type = raft.LogConfiguration
+	case index == 1:
+		l.Data = fsm.EncodeMemory(index, 1<<30)
 	case group == 0 && index == 2:
 		l.Data, err = catalogfsm.Encode(index, catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: oldCluster, SlotMap: api.EvenSlotMap(2)}})
 	case group == 0:
@@ -226,11 +228,12 @@ func TestEachShardIsReadFromTheDirectoryWithItsNewestEntries(t *testing.T) {
 	}
 }
 
-func TestTheRecoveredCatalogContinuesAfterEveryKnownRevision(t *testing.T) {
+func TestALostCatalogKeepsAuthTheMemoryLimitAndItsRevision(t *testing.T) {
 	dir := writeNode(t, "n1", oldCluster, shardLog{first: 1, last: 5, term: 1})
+	flip(t, filepath.Join(dir, "groups/000/wal/segments.json"), "BaseIndex")
 	report, err := Recover(Options{DataDir: dir, Write: true})
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || !report.Groups[0].Lost {
+		t.Fatalf("got %+v, %v; want a lost catalog", report, err)
 	}
 	d, err := disk.Open(report.NewDataDir)
 	if err != nil {
@@ -238,7 +241,10 @@ func TestTheRecoveredCatalogContinuesAfterEveryKnownRevision(t *testing.T) {
 	}
 	defer d.Close()
 	s := newState(0)
-	if _, err := s.load(&source{Dir: d}); err != nil || s.catalog.View().Revision < 40 {
-		t.Errorf("revision %d: %v", s.catalog.View().Revision, err)
+	if _, err := s.load(&source{Dir: d}); err != nil {
+		t.Fatal(err)
+	}
+	if v := s.catalog.View(); v.Revision < 40 || !v.Auth || v.Settings.BucketMemory != 1<<30 {
+		t.Errorf("the catalog has revision %d, auth %v and a memory limit of %d", v.Revision, v.Auth, v.Settings.BucketMemory)
 	}
 }
