@@ -23,8 +23,6 @@ func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
 		}
 		if err != nil {
 			line, message := syntaxError(text, err)
-			// If the text ends too early, the library reports the line after the last one.
-			line = min(line, lastLine(text))
 			c.add(&yaml.Node{Line: line}, "", "invalid YAML or JSON: %s", message)
 			return
 		}
@@ -86,7 +84,7 @@ func syntaxError(text []byte, err error) (line int, message string) {
 	message = yamlLine.ReplaceAllString(err.Error(), "")
 	if m := noAnchor.FindStringSubmatch(message); m != nil {
 		before, _, _ := strings.Cut(string(text), "*"+m[1])
-		return 1 + strings.Count(before, "\n"), "alias *" + clip(m[1]) + " has no anchor; write out the value"
+		return min(1+strings.Count(before, "\n"), lastLine(text)), "alias *" + clip(m[1]) + " has no anchor; write out the value"
 	}
 	line = 1
 	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil && m[1] != "" {
@@ -95,6 +93,7 @@ func syntaxError(text []byte, err error) (line int, message string) {
 			line++
 		}
 	}
+	line = min(line, lastLine(text)) // if the text ends too early, the library reports the line after it
 	if noToken.MatchString(message) && strings.Contains(strings.Split(lineBreaks.Replace(string(text)), "\n")[line-1], "\t") {
 		message = "indent with spaces, not tabs"
 	}

@@ -10,6 +10,7 @@ import (
 func FuzzParse(f *testing.F) {
 	f.Add([]byte("name: api\nlimits:\n  - {name: burst, rate: 100, per: 1s, burst: 200}\nmode: strict\n"), "api")
 	f.Add([]byte(`{"name":"a","limits":[{"rate":5,"per":"1m"},{"rate":1,"per":"24h"}],"revision":4}`), "")
+	f.Add([]byte("\xff\xfe\x28\x20\x28\x20@\x00"), "x") // UTF-16, with two line breaks
 	f.Add([]byte("limits: &a [*a]\n---\n<<: !!x 1\n"), "x")
 	f.Add([]byte("%TAG ! tag:x,2000:\n--- !t\nname: \"\\u0041\"\n"), "")
 	f.Fuzz(func(t *testing.T, doc []byte, name string) {

@@ -169,6 +169,9 @@ func (c *checker) headers(n *yaml.Node, path string) []string {
 	var list []string
 	for i, v := range n.Content {
 		at := fmt.Sprintf("%s[%d]", path, i)
+		if !c.plain(v, at) {
+			continue
+		}
 		s := c.pick(v, at, headers)
 		if slices.Contains(list, s) {
 			c.add(v, at, "duplicate value %s", quote(s))
