@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -29,6 +30,7 @@ type hot struct {
 	keys   map[subject]*hotKey
 	counts *sketch // takes since second, while the log was the bottleneck
 	second int64
+	swept  int64 // when expired keys were last deleted
 }
 
 type hotKey struct {
@@ -62,6 +64,10 @@ func (h *hot) has(now int64, s subject) bool {
 
 // mark makes a key hot. It copies s. h.mu is held.
 func (h *hot) mark(now int64, s subject) {
+	if now-h.swept >= int64(hotFor) { // keys that have gone silent must not fill the table
+		maps.DeleteFunc(h.keys, func(_ subject, k *hotKey) bool { return now-k.until >= int64(time.Second) })
+		h.swept = now
+	}
 	if h.keys[s] != nil || len(h.keys) >= maxHot {
 		return
 	}

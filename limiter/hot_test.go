@@ -107,6 +107,11 @@ func TestNumberOfHotKeysIsLimited(t *testing.T) {
 		h.mark(1, subject{"p", string(rune('a' + i))})
 	}
 	if n := len(h.keys); n != maxHot {
-		t.Errorf("%d keys", n)
+		t.Errorf("%d keys are hot, want %d", n, maxHot)
+	}
+	later, next := 2*int64(hotFor), subject{"p", "next"}
+	h.mark(later, next)
+	if !h.has(later, next) {
+		t.Error("keys that have gone silent leave no room for new ones")
 	}
 }

@@ -90,10 +90,10 @@ func (l *Limiter) Rejected(c api.Caller) { l.top.count(time.Duration(l.now()), c
 func (t *top) pace(now time.Duration, n uint64) {
 	seen := t.seen.Add(n)
 	last := t.second.Load()
-	if passed := uint64(now) - uint64(last); passed >= uint64(time.Second) && t.second.CompareAndSwap(last, int64(now)) {
+	if passed := now - time.Duration(last); passed >= time.Second && t.second.CompareAndSwap(last, int64(now)) {
 		t.seen.Store(0)
 		oneIn := uint32(1)
-		for seen*uint64(time.Second)/passed/uint64(oneIn) > topBudget {
+		for seen*uint64(time.Second)/uint64(passed)/uint64(oneIn) > topBudget {
 			oneIn *= 2
 		}
 		t.oneIn.Store(oneIn)
