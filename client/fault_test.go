@@ -186,7 +186,7 @@ func TestEditWithoutLeaderIsNotApplied(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			_, err = c.PutPolicy(t.Context(), api.Policy{Name: "p"})
+			_, err = c.PutPolicy(t.Context(), api.Policy{Name: "p"}, client.IfMatch(1))
 			if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("within %v: %v", timeout, err)
 			}
@@ -320,4 +320,29 @@ func TestChargesAddUpUnderFaults(t *testing.T) {
 	}
 	wg.Wait()
 	poll(t, "the last batches", func() bool { return client.Waiting(c) == 0 })
+}
+
+func TestEditStaysUnknownIfItsSecondRoundFindsNoLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		codes := []api.Code{api.OutcomeUnknown, api.RevisionConflict, api.NoLeader}
+		puts := 0
+		node := roundTripper(func(r *http.Request) (*http.Response, error) {
+			w := httptest.NewRecorder()
+			if r.Method == http.MethodGet {
+				w.WriteString(`{"revision":1}`)
+			} else {
+				writeProblem(w, api.NewProblem(codes[min(puts, len(codes)-1)], "failed"))
+				puts++
+			}
+			return w.Result(), nil
+		})
+		c, err := client.New([]string{"http://n1"}, client.WithHTTPClient(&http.Client{Transport: node}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := c.PutPolicy(t.Context(), api.Policy{Name: "p"}); !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("got %v, but the first attempt may have been applied", err)
+		}
+	})
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -141,29 +142,45 @@ func (m *memory) refund(d *Decision) bool {
 	return d.Source == api.SourceOpen
 }
 
-// learnPolicies remembers the policies in an answer, and reports whether any was new. It
-// ignores older revisions, which may come from a follower that lags.
-func (m *memory) learnPolicies(sets []api.SetInfo) (news bool) {
+// learnPolicies remembers the policies in a response, and reports whether any was new.
+func (m *memory) learnPolicies(sets []api.SetInfo) (changed bool) {
 	for i := range sets {
 		set := &sets[i]
 		m.mu.RLock()
-		known := m.policies[set.Policy]
+		isNew := m.isNew(set)
 		m.mu.RUnlock()
-		if set.Policy == "" || len(set.Limits) == 0 || known != nil && known.Revision >= set.Revision {
+		if !isNew {
 			continue
 		}
 		m.mu.Lock()
-		known = m.policies[set.Policy]
-		if known == nil && len(m.policies) < maxPolicies || known != nil && known.Revision < set.Revision {
+		if m.isNew(set) {
 			set = set.Clone()
-			m.policies[set.Policy], news = set, true
+			m.policies[set.Policy], changed = set, true
 			if set.Pool > 0 {
 				m.pools.Store(true)
 			}
 		}
 		m.mu.Unlock()
 	}
-	return news
+	return changed
+}
+
+// isNew reports whether set should replace what the client knows about its policy. m.mu is held.
+func (m *memory) isNew(set *api.SetInfo) bool {
+	known := m.policies[set.Policy]
+	switch {
+	case set.Policy == "" || len(set.Limits) == 0:
+		return false
+	case known == nil:
+		return len(m.policies) < maxPolicies
+	case set.Revision != known.Revision:
+		return set.Revision > known.Revision // a follower that lags may send an older one
+	case set.Unavailable == api.FailClosed && set.Mode != api.Soft:
+		return false // the client never decides by these limits
+	}
+	// Overrides and the cluster's enforcement don't show in the revision. The latest set wins, because in an
+	// outage, nodes send the policy's own limits with their errors.
+	return set.Enforcement != known.Enforcement || !slices.Equal(set.Limits, known.Limits)
 }
 
 // policy returns the newest known revision of a policy, or nil. A policy may have no anonymous part.

@@ -119,7 +119,7 @@ func (c *Client) edit(ctx context.Context, x *exchange, creates bool, unclear ..
 			// this revision.
 			x.ifMatch, x.ifNew = math.MaxUint64, false
 		default:
-			return orUnknown(maybeApplied, err, ErrUnavailable)
+			return orUnknown(maybeApplied, err)
 		}
 		again, err := c.request(ctx, x)
 		maybeApplied = maybeApplied || again
@@ -127,18 +127,19 @@ func (c *Client) edit(ctx context.Context, x *exchange, creates bool, unclear ..
 		case !errors.Is(err, ErrRevisionConflict):
 			return orUnknown(maybeApplied, err, unclear...)
 		case sleep(ctx, wait.next(0)) != nil:
-			return orUnknown(maybeApplied, fail(ErrUnavailable, withoutKind(err), c.ended(ctx)), ErrUnavailable)
+			return orUnknown(maybeApplied, fail(ErrUnavailable, withoutKind(err), c.ended(ctx)))
 		}
 	}
 }
 
-// orUnknown returns [ErrOutcomeUnknown] instead of an error that an earlier attempt of the same
-// call may have caused, because it was applied.
+// orUnknown turns err into [ErrOutcomeUnknown] if an earlier attempt may have been applied, and err says
+// nothing about that attempt. This is true of [ErrUnavailable], and of the kinds that the attempt may have
+// caused.
 func orUnknown(maybeApplied bool, err error, kinds ...error) error {
 	if !maybeApplied {
 		return err
 	}
-	for _, kind := range kinds {
+	for _, kind := range append(kinds, ErrUnavailable) {
 		if errors.Is(err, kind) {
 			return fail(ErrOutcomeUnknown, withoutKind(err), nil)
 		}

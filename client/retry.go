@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -134,6 +135,9 @@ func (s *sender) giveUp(b *batch) {
 // hasMoved reports whether an item of the batch now belongs to another shard.
 func (s *sender) hasMoved(b *batch) bool {
 	r := s.c.dir.routes.Load()
+	if b.atomic { // it goes to the shard of its first item
+		return r.sender(&b.items[0]) != s
+	}
 	for i := range b.items {
 		if r.sender(&b.items[i]) != s {
 			return true
@@ -168,7 +172,8 @@ func (s *sender) requeue(ctx context.Context, items []item, refresh bool) {
 		parts[to] = append(parts[to], it)
 	}
 	for to, part := range parts {
-		to.pushOrFail(part, atomic, atomic)
+		hasInline := slices.ContainsFunc(part, func(it item) bool { return it.inline })
+		to.pushOrFail(part, atomic || hasInline, atomic)
 	}
 }
 

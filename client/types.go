@@ -59,6 +59,7 @@ type LimitState struct {
 	RetryAfter time.Duration // 10ms
 	ResetAfter time.Duration // 2s
 	Window     time.Duration // 2s
+	Unit       string        // what a token stands for; usually empty
 }
 
 // Decision is the result of a take.
@@ -98,7 +99,7 @@ func newDecoder(m *memory, sets []api.SetInfo) decoder {
 	for _, set := range sets {
 		for i := range set.Limits {
 			l := &set.Limits[i]
-			l.Name = unique.Make(l.Name).Value() // because the reply's buffer is reused
+			l.Name, l.Unit = unique.Make(l.Name).Value(), unique.Make(l.Unit).Value() // because the reply's buffer is reused
 		}
 	}
 	return decoder{sets: sets, memory: m}
@@ -130,7 +131,7 @@ func (s *State) setLimit(l LimitState) {
 
 func limitState(l *api.LimitInfo, v api.LimitValues) LimitState {
 	return LimitState{
-		Name: l.Name, Limit: l.Burst, Remaining: v.Remaining,
+		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining,
 		RetryAfter: micros(v.RetryAfter), ResetAfter: micros(v.ResetAfter), Window: l.Window(),
 	}
 }

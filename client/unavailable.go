@@ -66,7 +66,7 @@ func (m *memory) decide(ctx context.Context, policy, key string, cost int64, err
 			return true
 		}
 	}
-	out, source := m.ByRule(m.silence(key), key, cost, set)
+	out, source := m.ByRule(m.silence(key), policy, key, cost, set)
 	if source == api.FromOpen {
 		*d = open
 		d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
@@ -127,7 +127,14 @@ func (m *memory) decideAll(ctx context.Context, requests []Request, w *call, res
 	}
 	for i := range results {
 		r, res := &requests[i], &results[i]
-		if res.Err != nil && r.kind <= api.Peek && r.Limits == nil && m.decide(ctx, r.policy(), r.Key, max(1, r.Cost), res.Err, &res.Decision) {
+		if res.Err == nil || r.Limits != nil || r.kind != api.Take && r.kind != api.Peek {
+			continue
+		}
+		cost := max(1, r.Cost)
+		if r.kind == api.Peek {
+			cost = 0
+		}
+		if m.decide(ctx, r.policy(), r.Key, cost, res.Err, &res.Decision) {
 			res.Err, decided = nil, true
 		}
 	}

@@ -226,3 +226,30 @@ func TestWithUnavailable(t *testing.T) {
 		}
 	})
 }
+
+func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := rltest.New(t, "{name: local, limits: [{rate: 10, per: 24h}], on_unavailable: local}", rltest.Running())
+		defer store.Close()
+		c, ctx := store.Client(), t.Context()
+		// The client's first reply has neither the policy's limits nor its enforcement.
+		_, err1 := c.PutOverride(ctx, "local", api.Override{Key: "vip", Limits: []api.Limit{{Rate: 1000, Per: api.Duration(time.Second)}}})
+		_, err2 := c.SetEnforcement(ctx, api.EnforcementShadow)
+		_, err3 := c.Take(ctx, "local", "vip", 1)
+		_, err4 := c.SetEnforcement(ctx, api.EnforcementEnforce)
+		_, err5 := c.Take(ctx, "local", "ordinary", 1)
+		if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
+			t.Fatal(err)
+		}
+
+		store.SetOutage(rltest.NoLeader)
+		if a := c.Decide(ctx, []api.Call{{Policy: "local", Op: api.Op{Kind: api.Peek, Key: "peeked"}}})[0]; !a.Allowed {
+			t.Errorf("a peek: %+v", a)
+		}
+		for key, opts := range map[string][]client.TakeOption{"new": nil, "peeked": nil, "anonymous": {client.Anonymous()}} {
+			if d, err := c.Take(ctx, "local", key, 1, opts...); err != nil || d.Source != api.SourceLocal || d.Remaining != 9 {
+				t.Errorf("key %s has %d left from %q (%v), want 9 from a local bucket", key, d.Remaining, d.Source, err)
+			}
+		}
+	})
+}

@@ -9,7 +9,7 @@ type demand struct {
 	tokens int64 // requested since then, at most api.MaxCost
 }
 
-// add records requested tokens.
+// add records requested tokens. A refund is negative.
 func (d *demand) add(now, horizon, tokens int64) {
 	if d.since == 0 {
 		d.since = now
@@ -18,7 +18,7 @@ func (d *demand) add(now, horizon, tokens int64) {
 		d.tokens = scale(d.tokens, horizon, elapsed)
 		d.since = now - horizon
 	}
-	d.tokens = min(d.tokens+tokens, api.MaxCost)
+	d.tokens = min(max(0, d.tokens+tokens), api.MaxCost)
 }
 
 // expect returns the tokens that callers will request within the next horizon if the rate

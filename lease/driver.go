@@ -119,7 +119,7 @@ func (d *Driver) Await(ctx context.Context, e *Entry, cost int64, r *Request) (O
 // ByRule applies the policy's failure rule to a take. outage is how long the store has not
 // answered. If the verdict is neither Allowed nor Denied, the take fails. source says which
 // rule decided, as in [api.SetInfo]. An outcome of the rule open has no State.
-func (d *Driver) ByRule(outage time.Duration, key string, cost int64, set *api.SetInfo) (out Outcome, source uint8) {
+func (d *Driver) ByRule(outage time.Duration, policy, key string, cost int64, set *api.SetInfo) (out Outcome, source uint8) {
 	switch {
 	case set.Unavailable == api.FailClosed,
 		set.UnavailableFor > 0 && outage >= time.Duration(set.UnavailableFor)*time.Millisecond:
@@ -127,7 +127,7 @@ func (d *Driver) ByRule(outage time.Duration, key string, cost int64, set *api.S
 	case set.Unavailable == api.FailOpen || set.Enforcement != api.Enforce:
 		return Outcome{Verdict: Allowed}, api.FromOpen
 	}
-	e := d.Put(d.Now(), set.Policy, key, set, nil)
+	e := d.Put(d.Now(), policy, key, set, nil)
 	if e == nil {
 		return Outcome{}, api.FromStore // the table is full
 	}

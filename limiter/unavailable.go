@@ -3,10 +3,12 @@ package limiter
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/lease"
+	"github.com/rlstore/rlstore/policy"
 )
 
 // A policy can have a failure rule. It decides takes while their shard is unavailable.
@@ -81,22 +83,22 @@ func (l *Limiter) sendWithRule(ctx context.Context, w *work, o Options) ([]byte,
 	in, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	reply, err := l.send(in, w, o)
-	switch p := api.AsProblem(err); {
-	case err == nil:
+	if err == nil {
 		b.Success()
-		l.remember(w, reply)
+		if slices.ContainsFunc(w.sets, func(s *policy.Set) bool { return s.Unavailable == api.FailLocal }) {
+			l.learn(w.batch, w.sets, reply) // local buckets start from the last known state
+		}
 		return reply, nil
-	case !unavailable(p.Code) || errors.Is(ctx.Err(), context.Canceled):
-		return nil, err
-	default:
-		if in.Err() != nil && patience < minRuleTimeout {
-			return l.applyRules(w, b, p)
-		}
-		if b.Failure(l.now()) {
-			l.logger.Warn("a shard does not respond; the on_unavailable of each policy decides its takes", "shard", w.shard, "problem", p.Code, "detail", p.Detail)
-		}
-		return l.applyRules(w, b, p)
 	}
+	p := api.AsProblem(err)
+	if !unavailable(p.Code) || errors.Is(ctx.Err(), context.Canceled) {
+		return nil, err
+	}
+	gaveUpEarly := in.Err() != nil && patience < minRuleTimeout
+	if !gaveUpEarly && b.Failure(l.now()) {
+		l.logger.Warn("a shard does not respond; the on_unavailable of each policy decides its takes", "shard", w.shard, "problem", p.Code, "detail", p.Detail)
+	}
+	return l.applyRules(w, b, p)
 }
 
 // ruleTimeout returns how long to wait for the shard, so that there is time left to answer.
@@ -146,7 +148,7 @@ func (l *Limiter) applyRules(w *work, b *lease.Breaker, why *api.Problem) ([]byt
 	closed := 0
 	for _, op := range w.batch.All() {
 		set := w.sets[op.Policy]
-		switch out, source := l.memory.ByRule(away, op.Key, op.Cost, &set.SetInfo); {
+		switch out, source := l.memory.ByRule(away, set.Policy, op.Key, op.Cost, &set.SetInfo); {
 		case out.Verdict == lease.Store:
 			closed++
 			dst = appendError(dst, why)
@@ -160,16 +162,4 @@ func (l *Limiter) applyRules(w *work, b *lease.Breaker, why *api.Problem) ([]byt
 		return nil, why
 	}
 	return api.FinishReply(dst, 0, a.sets), nil
-}
-
-// remember stores the state of keys whose rule is local. If the shard becomes unavailable,
-// their local buckets start from there.
-func (l *Limiter) remember(w *work, reply []byte) {
-	keep := false
-	for _, s := range w.sets {
-		keep = keep || s.Unavailable == api.FailLocal
-	}
-	if keep {
-		l.learn(w.batch, w.sets, reply)
-	}
 }
