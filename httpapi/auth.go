@@ -115,13 +115,18 @@ func (s *service) Reader(r *http.Request) (*api.Token, error) {
 	return c.token, err
 }
 
-// Taker implements [Handler].
-func (s *service) Taker(secret, remoteAddr string) (*api.Token, api.Caller, error) {
+// AuthorizeToken implements [Handler].
+func (s *service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error) {
+	if role != api.RoleTake { // an old copy of the catalog may still have a revoked token
+		if _, err := s.current(); err != nil {
+			return nil, api.Caller{}, err
+		}
+	}
 	r := &http.Request{Method: http.MethodGet, RemoteAddr: remoteAddr}
 	if secret != "" {
 		r.Header = http.Header{"Authorization": {"Bearer " + secret}}
 	}
-	c, err := s.authorize(r, &api.Route{Role: api.RoleTake, Tenants: true})
+	c, err := s.authorize(r, &api.Route{Role: role, Tenants: true})
 	if c.lacks != "" {
 		s.refused.add(c)
 	}

@@ -34,7 +34,7 @@ func newMetrics(r prometheus.Registerer, inFlight *quota) *metrics {
 		}),
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "rlstore_event_streams",
-			Help: "Open event streams. The maximum is 64.",
+			Help: "Open event streams.",
 		}),
 		droppedEvents: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_events_dropped_total",

@@ -54,13 +54,18 @@ func TestRequestsWithoutABodyStopNobodyElse(t *testing.T) {
 	}
 }
 
-// A node needs at most as much memory for a body as it counts.
+// The bound includes garbage, so it is higher than what a node charges for a body.
 func TestNoBodyNeedsFarMoreMemoryThanItsSize(t *testing.T) {
 	w := newWorld(t)
 	fill := func(start, repeat, end string) string {
 		return start + strings.Repeat(repeat, (api.MaxBody-len(start)-len(end))/len(repeat)) + end
 	}
+	var costs strings.Builder
+	for i := range 350_000 {
+		fmt.Fprintf(&costs, `"%x":1,`, i)
+	}
 	for name, body := range map[string]string{
+		"costs":            `{"requests":[{"costs":{` + costs.String() + `"x":1}}]}`,
 		"empty requests":   fill(`{"requests":[`, `{},`, `{}]}`),
 		"wrong types":      fill(`{"requests":[`, `1,`, `1]}`),
 		"escapes":          fill(`{"policy":"api","key":"`, `\\`, `"}`),

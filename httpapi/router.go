@@ -31,9 +31,9 @@ type Handler interface {
 	// Reader returns the token of a request, or a problem unless it has the role read. While auth is off,
 	// the token is nil.
 	Reader(*http.Request) (*api.Token, error)
-	// Taker checks a token that came through another port, for the role take. It returns what the caller
+	// AuthorizeToken checks that a token from another port has a role. It returns what the caller
 	// may do, which is everything while auth is off.
-	Taker(secret, remoteAddr string) (*api.Token, api.Caller, error)
+	AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error)
 }
 
 // New returns a handler that serves the API.

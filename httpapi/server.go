@@ -91,7 +91,7 @@ type Config struct {
 	// than most callers wait.
 	RequestTimeout time.Duration
 	// MaxRequestBytes limits the memory for requests in flight. Others fail with [api.TooManyRequests]
-	// at once. Probes, metrics, events and the version don't count. 0 means 256 MiB.
+	// at once. Probes, metrics and the version don't count. 0 means 256 MiB.
 	MaxRequestBytes int
 }
 

@@ -39,7 +39,7 @@ func decodeStrictly(body []byte, v any) error {
 	if !utf8.Valid(body) {
 		return api.NewProblem(api.InvalidRequest, "the body is not valid UTF-8")
 	}
-	if n := elements(body); n > api.MaxBatch {
+	if n := longestList(body); n > api.MaxBatch {
 		return api.NewProblem(api.InvalidRequest, "the body has a list of %d values; the maximum is %d", n, api.MaxBatch)
 	}
 	var syntax *json.SyntaxError
@@ -118,26 +118,30 @@ func parseTake(body []byte, t *takeRequest) bool {
 // Unlike our JSON fields, they have capital letters.
 var embedded = regexp.MustCompile(`\w*[A-Z]\w*\.`)
 
-// elements returns the number of values in the lists and objects inside the outermost object. A short
-// body can have so many that they need a hundred times its memory when they are decoded.
-func elements(body []byte) int {
-	n, depth, text := 1, 0, false
+// longestList returns the number of values in the longest list or object. A short body can have so many that
+// they need a hundred times its memory when they are decoded.
+func longestList(body []byte) int {
+	var commas [8]int // by depth; valid bodies are less deep
+	most, depth, inString := 0, 0, false
 	for i := 0; i < len(body); i++ {
+		n := &commas[min(max(0, depth), len(commas)-1)]
 		switch c := body[i]; {
 		case c == '\\':
 			i++ // part of a string
 		case c == '"':
-			text = !text
-		case text:
+			inString = !inString
+		case inString:
 		case c == '{' || c == '[':
 			depth++
 		case c == '}' || c == ']':
+			*n = 0
 			depth--
-		case c == ',' && depth == 2:
-			n++
+		case c == ',':
+			*n++
+			most = max(most, *n)
 		}
 	}
-	return n
+	return most + 1
 }
 
 // halfSurrogate returns the first escaped half of a surrogate pair in valid JSON, or nil.

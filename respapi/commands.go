@@ -73,7 +73,7 @@ func (c *conn) run(words []string) any {
 // authorize checks the token once per batch, because it may expire or be revoked.
 func (c *conn) authorize() (err error) {
 	if c.token == nil {
-		if c.token, c.caller, err = c.Authorize(c.secret, c.addr); err != nil {
+		if c.token, c.caller, err = c.Authorize(c.secret, c.addr, api.RoleTake); err != nil {
 			c.token = nil
 		}
 	}
@@ -81,7 +81,7 @@ func (c *conn) authorize() (err error) {
 }
 
 func (c *conn) auth(secret string) any {
-	if _, _, err := c.Authorize(secret, c.addr); err != nil && api.AsProblem(err).Code == api.Unauthorized {
+	if _, _, err := c.Authorize(secret, c.addr, api.RoleTake); err != nil && api.AsProblem(err).Code == api.Unauthorized {
 		return errors.New("WRONGPASS the password must be a valid rlstore token")
 	} else if err != nil {
 		return err

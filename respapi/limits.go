@@ -49,8 +49,8 @@ func (c *conn) throttle(args []string) any {
 
 // del resets buckets, and returns how many were not full.
 func (c *conn) del(keys []string) any {
-	if !access.Has(c.token, api.RoleWrite) {
-		return api.NewProblem(api.Forbidden, "DEL resets a bucket, which needs the role %s", api.RoleWrite)
+	if _, _, err := c.Authorize(c.secret, c.addr, api.RoleWrite); err != nil {
+		return err
 	}
 	var calls []api.Call
 	for _, key := range keys {

@@ -44,7 +44,7 @@ func frozen(t *testing.T) (*rltest.Store, string) {
 	c := store.Client()
 	go (&respapi.Server{
 		Listener: l,
-		Authorize: func(string, string) (*api.Token, api.Caller, error) {
+		Authorize: func(string, string, api.Role) (*api.Token, api.Caller, error) {
 			return &api.Token{Role: api.RoleAdmin}, api.Caller{}, nil
 		},
 		Decide: func(_ context.Context, _ api.Caller, calls []api.Call) []api.Answer {

@@ -23,8 +23,8 @@ const (
 // Server is the Redis port of a node.
 type Server struct {
 	Listener net.Listener
-	// Authorize returns what a caller may do, or a problem if it is not allowed to take.
-	Authorize func(secret, remoteAddr string) (*api.Token, api.Caller, error)
+	// Authorize returns what a caller may do, or a problem if it lacks the role.
+	Authorize func(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error)
 	// Decide is like the method of [api.Store].
 	Decide func(context.Context, api.Caller, []api.Call) []api.Answer
 }

@@ -227,7 +227,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 			return nil, errors.Join(err, s.node.Close())
 		}
 		s.cfg.RedisAddr = port.Addr().String()
-		s.redis = &respapi.Server{Listener: forClients(port), Authorize: handler.Taker, Decide: l.DecideFor}
+		s.redis = &respapi.Server{Listener: forClients(port), Authorize: handler.AuthorizeToken, Decide: l.DecideFor}
 	}
 	return s, nil
 }
