@@ -29,7 +29,7 @@ func functions(keyLength int) template.FuncMap {
 			return describe.Event(e)
 		},
 		"gib":   func(bytes uint64) string { return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30)) },
-		"day":   func(fromToday int) string { return time.Now().UTC().AddDate(0, 0, fromToday).Format(time.DateOnly) },
+		"today": func() string { return time.Now().UTC().Format(time.DateOnly) },
 		"time":  func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },
 		"parse": func(s string) (time.Time, error) { return time.Parse(time.RFC3339, s) },
 		"json":  func(v any) (string, error) { b, err := json.Marshal(v); return string(b), err },

@@ -38,6 +38,19 @@ func (b *bucket) explain(v *visit, key string) {
 	b.RequestID = rand.Text()
 }
 
+// LastDay returns the expiry date that the form for an override starts with, or "" for none.
+func (b *bucket) LastDay() string {
+	left := 7 * 24 * time.Hour
+	if b.Override != nil {
+		left = time.Duration(b.Override.ExpiresInMS) * time.Millisecond
+	}
+	if left == 0 {
+		return ""
+	}
+	// An override that ends at midnight belongs to the day before.
+	return time.Now().UTC().Add(max(0, left-time.Minute)).Format(time.DateOnly)
+}
+
 // isNew reports whether the key has left no trace in the bucket.
 func (b *bucket) isNew() bool {
 	own := b.Limits[:min(len(b.Limits), len(b.Rules))]

@@ -51,7 +51,9 @@ func onLeader[Req, Resp any](ctx context.Context, g *group, noForward bool, meth
 			return resp, p
 		}
 		if time.Now().After(deadline) || ctx.Err() != nil {
-			p = api.NewProblem(api.NoLeader, "%s has no leader that responds; last error: %s", g, p.Detail)
+			if p.Code != api.DiskFull && p.Code != api.Overloaded { // these come from a leader that responds
+				p = api.NewProblem(api.NoLeader, "%s has no leader that responds; last error: %s", g, p.Detail)
+			}
 			p.RetryAfter = time.Second
 			return resp, p
 		}

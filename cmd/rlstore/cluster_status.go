@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -82,20 +81,25 @@ func hidesState(c *api.Cluster) bool {
 // markStopped corrects what a node says about the others: it takes 3 s to notice that one has
 // stopped. A node that refuses connections is certainly down.
 func markStopped(c *api.Cluster) {
+	nodes := slices.Clone(c.Nodes)
 	var dials sync.WaitGroup
-	for i := range c.Nodes {
-		n := &c.Nodes[i]
+	for i := range nodes {
+		n := &nodes[i]
 		if u, err := url.Parse(n.HTTP); err == nil && n.Reachable {
 			dials.Go(func() {
 				conn, err := net.DialTimeout("tcp", u.Host, settle)
 				if err == nil {
 					conn.Close()
 				}
-				n.Reachable = !errors.Is(err, syscall.ECONNREFUSED)
+				n.Reachable = !refused(err)
 			})
 		}
 	}
 	dials.Wait()
+	if slices.ContainsFunc(nodes, func(n api.ClusterNode) bool { return n.ID == c.NodeID && !n.Reachable }) {
+		return // that node has just responded, so a tunnel or a firewall is in the way
+	}
+	c.Nodes = nodes
 	for i := range c.Shards {
 		if s := &c.Shards[i]; s.Leader != nil && !describe.Reachable(c, *s.Leader) {
 			s.Leader = nil

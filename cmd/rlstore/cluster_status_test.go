@@ -94,3 +94,11 @@ func TestStatusNamesWhatIsWrong(t *testing.T) {
 		}
 	}
 }
+
+func TestNodesBehindATunnelDoNotCountAsStopped(t *testing.T) {
+	c := &api.Cluster{NodeID: "n1", Nodes: []api.ClusterNode{{ID: "n1", HTTP: "http://127.0.0.1:1", Reachable: true}}}
+	markStopped(c)
+	if !c.Nodes[0].Reachable {
+		t.Error("the node that has responded counts as stopped")
+	}
+}

@@ -44,7 +44,7 @@ func apiState(s client.State) api.State {
 	}
 	for _, l := range s.Limits {
 		out.Limits = append(out.Limits, api.LimitState{
-			Name: l.Name, Limit: l.Limit, Remaining: l.Remaining,
+			Name: l.Name, Unit: l.Unit, Limit: l.Limit, Remaining: l.Remaining,
 			RetryAfterMS: api.Millis(l.RetryAfter), ResetAfterMS: api.Millis(l.ResetAfter),
 		})
 	}

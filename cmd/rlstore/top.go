@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -80,7 +79,7 @@ func runTop(ctx context.Context, a *app, o *topOptions) error {
 // watchTop updates the tables until q or Ctrl-C is pressed, or ctx ends. It shows errors in place
 // of the table, and tries again.
 func watchTop(ctx context.Context, a *app, out *os.File, c *client.Client, o *topOptions) error {
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt)
+	ctx, stop := untilSignal(ctx)
 	defer stop()
 	go func() { // ends with the process, because a read from a terminal can't be interrupted
 		key := make([]byte, 1)

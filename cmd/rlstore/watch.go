@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -65,7 +62,7 @@ func runWatch(ctx context.Context, a *app, o *watchOptions) error {
 		return err
 	}
 	defer c.Close()
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	ctx, stop := untilSignal(ctx)
 	defer stop()
 	watching, left := false, o.events
 	opts := []client.EventsOption{client.OnStream(func(endpoint string) {

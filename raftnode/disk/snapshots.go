@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -54,12 +55,12 @@ func (d *Dir) OpenSnapshots(group uint32, log hclog.Logger) (Snapshots, error) {
 		return nil, err
 	}
 	// A crash may leave a part of a snapshot. Raft ignores it, however large it is.
-	parts, err := filepath.Glob(filepath.Join(path, "*"+unfinished))
+	parts, err := fs.Glob(os.DirFS(path), "*"+unfinished)
 	if err != nil {
 		return nil, err
 	}
 	for _, part := range parts {
-		if err := os.RemoveAll(part); err != nil {
+		if err := os.RemoveAll(filepath.Join(path, part)); err != nil {
 			return nil, fmt.Errorf("remove an unfinished snapshot: %w", err)
 		}
 	}
