@@ -38,7 +38,7 @@ type Denials struct {
 	dir      string
 	maxBytes int64
 
-	files sync.Mutex // held while pending records move to a file
+	flushMu sync.Mutex // held while pending records move to a file
 
 	mu      sync.Mutex // guards the rest
 	pending map[subject]*api.Denial
@@ -135,8 +135,8 @@ func (l *Denials) list() (files []file) {
 
 // flush deletes old files to make room, then appends the pending records to the newest file.
 func (l *Denials) flush() error {
-	l.files.Lock()
-	defer l.files.Unlock()
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
 	l.mu.Lock()
 	records := l.pending
 	l.pending, l.shares, l.ops = map[subject]*api.Denial{}, fair.Share{Total: l.shares.Total}, 0

@@ -24,14 +24,14 @@ func (l *Denials) Search(ctx context.Context, q api.DenialQuery, match func(poli
 			out.Denials = append(out.Denials, *d)
 		}
 	}
-	l.files.Lock()
+	l.flushMu.Lock()
 	files := l.list()
 	l.mu.Lock()
 	for _, d := range l.pending {
 		consider(d)
 	}
 	l.mu.Unlock()
-	l.files.Unlock()
+	l.flushMu.Unlock()
 
 	for i, f := range slices.Backward(files) {
 		if out.Denials = join(out.Denials); len(out.Denials) > q.Limit || ctx.Err() != nil {

@@ -19,26 +19,7 @@ import (
 //	           u8       0 a policy name, for anonymous takes with ":anonymous"
 //	                    after it; 1 inline limits as a JSON array
 //	           uvarint  length, then the bytes
-//	uvarint  number of operations, 1 to 10,000; each
-//	           u8       bits 0-3 kind: 0 take, 1 peek, 2 refund, 3 reset,
-//	                    4 reserve, 5 commit, 6 cancel, 7 acquire, 8 renew,
-//	                    9 release, 10 lease, 11 sync, 12 extend, which is encoded like 8
-//	                    bit 4: there is a request id; bit 5: a take with a
-//	                    maximum wait; bit 6: a peek with a cost, or another kind with
-//	                    costs per limit; bit 7: a take that overdraws
-//	           uvarint  length of the [Costs], then their bytes, if there are any
-//	           uvarint  index of the policy, except kinds 5, 6, 8 and 9
-//	           uvarint  cost, for kinds 0, 2, 4, 5, 7, 10 and 11, and 1 with bit 6,
-//	                    where it is not 0; for kind 10 the most tokens wanted,
-//	                    for kind 11 the tokens spent
-//	           uvarint  maximum wait in milliseconds, not 0, with bit 5
-//	           uvarint  length of the key, then the key, except kinds 5, 6, 8 and 9
-//	           uvarint  length of the request id, then the id, with bit 4
-//	           16 bytes id of the hold, for kinds 4 to 10
-//	           uvarint  time to live in milliseconds, for kinds 4, 7, 8 and 10
-//	           u8       flags for kind 4: 1 cancel on expiry, 2 hold slots
-//	           uvarint  fewest tokens that are useful, for kind 10
-//	           u64      instance, little-endian, for kind 11
+//	uvarint  number of operations, 1 to 10,000; then each as written by [AppendOp]
 //
 // A uvarint is encoded as in encoding/binary. Nothing follows the last operation.
 const batchVersion = 1
@@ -111,7 +92,7 @@ type Op struct {
 	Key       string // "" if OnHold
 	RequestID string // "" if there is none
 	MaxWait   int64  // for a Take: longest wait in milliseconds, 0 to [MaxWait]
-	Hold      *Hold  // for the kinds from Reserve to Lease, else nil
+	Hold      *Hold  // for the kinds that make a hold or act on one, else nil
 	Instance  uint64 // for a Sync: identifies the process that spent the tokens
 }
 
@@ -169,7 +150,7 @@ func (b *Batch) Ref(name string) int {
 	return len(b.Policies) - 1
 }
 
-// All iterates over the operations, without allocating. It panics if an operation is malformed,
+// All iterates over the operations. It panics if an operation is malformed,
 // which can't happen after [DecodeBatch] or [Batch.Add].
 func (b *Batch) All() iter.Seq2[int, Op] {
 	return func(yield func(int, Op) bool) {
@@ -186,7 +167,34 @@ func (b *Batch) All() iter.Seq2[int, Op] {
 	}
 }
 
-// AppendOp appends op's encoding to dst.
+// AppendOp appends op's encoding to dst. The first byte has the kind in bits 0-3. Its other bits say which
+// optional fields are present: 4 request id, 5 wait, 6 costs (for a peek: cost). Bit 7 marks a take that
+// overdraws. The fields follow:
+//
+//	 0 take     [costs] policy cost [wait] key [request id]
+//	 1 peek     policy [cost] key
+//	 2 refund   [costs] policy cost key [request id]
+//	 3 reset    policy key
+//	 4 reserve  [costs] policy cost key [request id] hold ttl flags
+//	 5 commit   [costs] cost hold
+//	 6 cancel   hold
+//	 7 acquire  [costs] policy cost key [request id] hold ttl
+//	 8 renew    hold ttl
+//	 9 release  hold
+//	10 lease    policy cost key hold ttl need
+//	11 sync     policy cost key [request id] instance
+//	12 extend   hold ttl
+//
+// They are encoded like this:
+//
+//	costs, key, request id  uvarint length, then the bytes
+//	policy                  uvarint index into the batch's policies
+//	cost                    uvarint; a lease's most tokens, or a sync's spent tokens
+//	need                    uvarint, the fewest tokens that are useful
+//	wait, ttl               uvarint milliseconds
+//	hold                    16 bytes id
+//	flags                   u8: 1 cancel on expiry, 2 hold slots
+//	instance                u64, little-endian
 func AppendOp(dst []byte, op Op) []byte {
 	onHold := op.Kind.OnHold()
 	peekCost := op.Kind == Peek && op.Cost != 0
@@ -269,7 +277,7 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	b = b[n:]
 	if op.Kind.hasCost() || head&opCost != 0 {
 		v, n = uvarint(b)
-		if n <= 0 || v > 1<<62 || v == 0 && head&opCost != 0 {
+		if n <= 0 || v > maxNumber || v == 0 && head&opCost != 0 {
 			return op, nil, errShort
 		}
 		op.Cost = int64(v)
@@ -277,7 +285,7 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	}
 	if head&opMaxWait != 0 {
 		v, n = uvarint(b)
-		if n <= 0 || v == 0 || v > 1<<62 {
+		if n <= 0 || v == 0 || v > maxNumber {
 			return op, nil, errShort
 		}
 		op.MaxWait = int64(v)

@@ -128,7 +128,7 @@ func FuzzCutSetInfo(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if len(s.Limits) > maxReplyLimit || !bytes.HasSuffix(b, rest) {
+		if len(s.Limits) > maxSetLimits || !bytes.HasSuffix(b, rest) {
 			t.Fatalf("%d limits, and %x is left of %x", len(s.Limits), rest, b)
 		}
 		again, none, err := CutSetInfo(AppendSetInfo(nil, &s))

@@ -328,7 +328,7 @@ func (r *Reply) decodeResult(res *Result) (err error) {
 	for range r.Sets[set].Limits {
 		var v LimitValues
 		var rem uint64
-		if rem, b, err = CutUvarint(b); err != nil || rem > 1<<62 {
+		if rem, b, err = CutUvarint(b); err != nil || rem > maxNumber {
 			return errShort
 		}
 		v.Remaining = int64(rem)
@@ -343,7 +343,7 @@ func (r *Reply) decodeResult(res *Result) (err error) {
 	switch res.Status {
 	case StatusRefunded:
 		var v uint64
-		if v, b, err = CutUvarint(b); err != nil || v > 1<<62 {
+		if v, b, err = CutUvarint(b); err != nil || v > maxNumber {
 			return errShort
 		}
 		res.Refunded = int64(v)

@@ -131,10 +131,10 @@ func (s *SetInfo) Clone() *SetInfo {
 	return &c
 }
 
-// Tightest returns the index of the limit with the smallest burst. Takes with a higher cost can
+// SmallestBurst returns the index of the limit with the smallest burst. Takes with a higher cost can
 // never be allowed. It ignores concurrency limits, where cost doesn't matter, and returns -1 if
 // there are no others.
-func (s *SetInfo) Tightest() (limit int) {
+func (s *SetInfo) SmallestBurst() (limit int) {
 	limit = -1
 	for i := range s.Limits {
 		if l := &s.Limits[i]; l.Algorithm != Concurrency && (limit < 0 || l.Burst < s.Limits[limit].Burst) {
@@ -217,7 +217,7 @@ func CheckZone(zone []ZoneShift) error {
 //
 // Only log entries have a zone or a maximum number of keys, and only replies have a source.
 const (
-	maxReplyLimit = 64
+	maxSetLimits = 64
 
 	setCount  = 1<<7 - 1
 	setShadow = 1 << 7
@@ -339,7 +339,7 @@ func (r *reader) setInfo() (s SetInfo) {
 	default:
 		r.fail(fmt.Errorf("unknown flags %#x", flags))
 	}
-	if n &= setCount; n > maxReplyLimit {
+	if n &= setCount; n > maxSetLimits {
 		r.fail(fmt.Errorf("too many limits: %d", n))
 		return s
 	}

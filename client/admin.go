@@ -65,7 +65,7 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	}
 	at := slices.IndexFunc(before.Nodes, func(n api.ClusterNode) bool { return n.ID == id })
 	if at < 0 {
-		return before, refuse(api.NewProblem(api.NotFound, "there is no node %.64q in this cluster", id))
+		return before, problemError(api.NewProblem(api.NotFound, "there is no node %.64q in this cluster", id))
 	}
 	c.dir.mu.Lock()
 	to, err := c.dir.learn(before.Nodes[at].HTTP)
@@ -73,10 +73,10 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	if err != nil {
 		return before, err
 	}
-	if to.barred != nil {
-		return before, fail(ErrInvalidRequest, to.barred, nil)
+	if to.tokenErr != nil {
+		return before, newError(ErrInvalidRequest, to.tokenErr, nil)
 	}
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var after api.Cluster
 	err = (&exchange{method: http.MethodPost, path: "/v1/node/drain", answer: &after}).send(ctx, c, to)
@@ -87,14 +87,14 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 // gets a vote once it has caught up.
 func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluster, error) {
 	x := newExchange(http.MethodPost, "/v1/cluster/members", nil)
-	x.body, x.timeout, x.err = m, changeTimeout, refuseLocally(m.Check())
+	x.body, x.timeout, x.err = m, changeTimeout, checkError(m.Check())
 	return requestJSON[api.Cluster](ctx, c, x)
 }
 
 // RemoveMember removes a node from the cluster for good. It returns the remaining cluster.
 func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
 	x := newExchange(http.MethodDelete, "/v1/cluster/members/"+id, nil)
-	x.timeout, x.err = changeTimeout, refuseLocally(api.CheckNodeID(id))
+	x.timeout, x.err = changeTimeout, checkError(api.CheckNodeID(id))
 	return requestJSON[api.Cluster](ctx, c, x)
 }
 
@@ -102,7 +102,7 @@ func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, erro
 // empty data directory. It returns the cluster.
 func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, error) {
 	x := newExchange(http.MethodPost, "/v1/cluster/members/"+id+"/replace", nil)
-	x.timeout, x.err = changeTimeout, refuseLocally(api.CheckNodeID(id))
+	x.timeout, x.err = changeTimeout, checkError(api.CheckNodeID(id))
 	return requestJSON[api.Cluster](ctx, c, x)
 }
 
@@ -124,7 +124,7 @@ func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
 // token before you create it again.
 func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.CreatedToken, err error) {
 	x := newExchange(http.MethodPost, "/v1/tokens", nil)
-	x.body, x.answer, x.err = t, &created, refuseLocally(t.Check())
+	x.body, x.answer, x.err = t, &created, checkError(t.Check())
 	maybeApplied, err := c.request(ctx, x)
 	return created, orUnknown(maybeApplied, err, ErrConflict)
 }
@@ -132,7 +132,7 @@ func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.C
 // RevokeToken revokes a token. Requests with it then fail with [ErrUnauthorized].
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	x := newExchange(http.MethodDelete, "/v1/tokens/"+name, nil)
-	x.err = refuseLocally(api.CheckTokenName(name))
+	x.err = checkError(api.CheckTokenName(name))
 	maybeApplied, err := c.request(ctx, x)
 	return orUnknown(maybeApplied, err, ErrNotFound)
 }

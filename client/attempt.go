@@ -124,7 +124,7 @@ func (a *attempt) post(ctx context.Context, c *Client, to target) *response {
 	}
 	r := &response{buf: buffers.Get().(*bytes.Buffer)}
 	r.buf.Reset()
-	if err := read(r.buf, resp); err != nil {
+	if err := readBody(r.buf, resp); err != nil {
 		r.err = err
 		return r
 	}

@@ -34,10 +34,10 @@ type batch struct {
 	cancel   context.CancelFunc // stops the worker's retries
 	lastErr  error
 
-	attempt *attempt // in flight, or nil
-	session api.Session
-	body    []byte // encoded
-	stale   bool   // it has no sequence number and body yet, or callers have left since
+	attempt       *attempt // in flight, or nil
+	session       api.Session
+	body          []byte // encoded
+	needsEncoding bool   // the body must be encoded before the next attempt
 }
 
 // progress says whether the store may have applied a batch. Callers who leave get an error that depends
@@ -47,18 +47,20 @@ type batch struct {
 //	queued    a worker takes the batch       unsent
 //	unsent    an attempt begins to send it   sent
 //	sent      the store refuses it           unsent
-//	sent      it needs another attempt       doubtful
+//	sent      it needs another attempt       outcomeUnknown
 type progress int
 
 const (
-	queued   progress = iota // callers can add items
-	unsent                   // the store has not applied it, and won't
-	sent                     // the current attempt may have reached the store
-	doubtful                 // so may an earlier one; only the store's reply can clear the doubt
+	queued         progress = iota // callers can add items
+	unsent                         // the store has not applied it, and won't
+	sent                           // the current attempt may have reached the store
+	outcomeUnknown                 // an earlier attempt may have been applied; only a reply can tell
 )
 
 // seal gives the batch to a worker. s.mu is held.
-func (b *batch) seal(cancel context.CancelFunc) { b.progress, b.stale, b.cancel = unsent, true, cancel }
+func (b *batch) seal(cancel context.CancelFunc) {
+	b.progress, b.needsEncoding, b.cancel = unsent, true, cancel
+}
 
 // nextAttempt returns the next attempt to send the batch, or nil if nobody waits for it.
 func (b *batch) nextAttempt() *attempt {
@@ -69,9 +71,9 @@ func (b *batch) nextAttempt() *attempt {
 		return nil
 	}
 	if b.progress == sent {
-		b.progress = doubtful
+		b.progress = outcomeUnknown
 	}
-	encode := b.stale && b.progress == unsent
+	encode := b.needsEncoding && b.progress == unsent
 	if encode {
 		b.assignSeq()
 	}
@@ -121,17 +123,17 @@ func (b *batch) recordError(err error) {
 
 // leave removes the items of a failed call. It reports whether they may have been applied, or may still
 // be, and returns the last error of the batch.
-func (b *batch) leave(w *call) (maybeApplied bool, lastErr error) {
+func (b *batch) leave(cl *call) (maybeApplied bool, lastErr error) {
 	s := b.sender
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range b.items {
-		if b.items[i].call == w {
+		if b.items[i].call == cl {
 			b.waiting--
 		}
 	}
 	if b.progress == queued {
-		b.remove(func(it *item) bool { return it.call == w })
+		b.remove(func(it *item) bool { return it.call == cl })
 		if len(b.items) == 0 {
 			s.queue = slices.DeleteFunc(s.queue, func(q *batch) bool { return q == b })
 		}
@@ -140,10 +142,10 @@ func (b *batch) leave(w *call) (maybeApplied bool, lastErr error) {
 	if b.left == nil {
 		b.left = map[*call]bool{}
 	}
-	b.left[w] = true
+	b.left[cl] = true
 	if b.progress == unsent {
-		// Stop the current attempt before it sends anything. The next one goes without w.
-		b.stale = true
+		// Stop the current attempt before it sends anything. The next one goes without cl.
+		b.needsEncoding = true
 		if b.attempt != nil {
 			b.attempt.stopped = true
 		}
@@ -180,7 +182,7 @@ func (b *batch) assignSeq() {
 	}
 	s.seq++
 	b.session = api.Session{ID: s.session, Seq: s.seq}
-	b.stale = false
+	b.needsEncoding = false
 	// Acked lets the store forget the answers up to that number. It will never apply those batches
 	// again, even if a copy arrives late. So it must be below all numbers in flight.
 	acked := s.seq - 1

@@ -16,14 +16,14 @@ import (
 // probeWait is enough for a healthy cluster to answer a probe.
 const probeWait = 100 * time.Millisecond
 
-// answered reports whether a probe is done in time, and has closed b.
-func answered(ctx context.Context, b *lease.Breaker, done <-chan struct{}) bool {
+// awaitProbe reports whether a probe is done in time, and has closed b.
+func awaitProbe(ctx context.Context, b *lease.Breaker, done <-chan struct{}) bool {
 	select {
 	case <-done:
 	case <-ctx.Done():
 	case <-time.After(probeWait):
 	}
-	return !b.Open()
+	return !b.IsOpen()
 }
 
 // breakerAfter is how long a shard must be silent before a failed call opens the breaker. It is
@@ -34,18 +34,18 @@ var errBreaker = errors.New("the shard does not respond; calls fail at once unti
 
 // admit returns an error if the item should fail at once.
 func (s *sender) admit(ctx context.Context, it *item) error {
-	if !s.breaker.Open() {
+	if !s.breaker.IsOpen() {
 		return nil
 	}
-	if stale := s.breaker.Stale(s.c.now()); s.breaker.Go(s.c.now()) {
+	if stale := s.breaker.IsStale(s.c.now()); s.breaker.Allow(s.c.now()) {
 		if it.inline || it.Kind.OnHold() {
 			return nil // the item itself is the probe
 		}
-		if done := s.probe(it.policy, it.Key); stale && it.Kind != api.Lease && answered(ctx, &s.breaker, done) {
+		if done := s.probe(it.policy, it.Key); stale && it.Kind != api.Lease && awaitProbe(ctx, &s.breaker, done) {
 			return nil
 		}
 	}
-	return s.c.dir.fail(ErrUnavailable, s.lastError(), errBreaker)
+	return s.c.dir.newError(ErrUnavailable, s.lastError(), errBreaker)
 }
 
 // recordAnswer records that the shard has answered.
@@ -87,28 +87,28 @@ func (s *sender) lastError() error {
 
 // probe sends a peek to see whether the shard answers.
 func (s *sender) probe(policy, key string) (done <-chan struct{}) {
-	w := s.c.calls.new(context.Background(), 1)
-	w.deadline.Store(s.c.now() + int64(min(attemptTimeout, s.c.timeout)))
-	deadline, err := s.push([]item{{call: w, policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}}, false, false)
+	cl := s.c.calls.new(context.Background(), 1)
+	cl.deadline.Store(s.c.now() + int64(min(attemptTimeout, s.c.timeout)))
+	deadline, err := s.push([]item{{call: cl, policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}}, false, false)
 	if err == nil {
 		s.c.calls.watch(deadline)
 	}
-	return w.done
+	return cl.done
 }
 
 // admit is like sender.admit, for the time before the client knows the cluster.
 func (d *directory) admit(ctx context.Context) error {
-	if !d.breaker.Open() {
+	if !d.breaker.IsOpen() {
 		return nil
 	}
-	if stale := d.breaker.Stale(d.c.now()); d.breaker.Go(d.c.now()) {
-		if r := d.startRefresh(); stale && r != nil && answered(ctx, &d.breaker, r.done) {
+	if stale := d.breaker.IsStale(d.c.now()); d.breaker.Allow(d.c.now()) {
+		if r := d.startRefresh(); stale && r != nil && awaitProbe(ctx, &d.breaker, r.done) {
 			return nil
 		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return fail(ErrUnavailable, withoutKind(d.lastErr), errNoNode)
+	return newError(ErrUnavailable, withoutKind(d.lastErr), errNoNode)
 }
 
 var errNoNode = errors.New("no node responds; calls fail at once until one does")

@@ -17,12 +17,12 @@ type item struct {
 	call *call // nil once it has a result
 	at   int   // index in call.out
 
-	policy string // a name, or a JSON array of limits
-	inline bool   // policy is JSON
-	both   bool   // the caller gave limits and a policy, which is an error
-	noHold bool   // the caller gave TTL or CancelOnExpiry for another kind of call, which is an error
-	atomic bool   // it belongs to an atomic batch
-	api.Op        // without its Policy
+	policy             string // a name, or a JSON array of limits
+	inline             bool   // policy is JSON
+	hasPolicyAndLimits bool   // the caller gave limits and a policy, which is an error
+	hasStrayTTL        bool   // the caller gave TTL or CancelOnExpiry for another kind of call, which is an error
+	atomic             bool   // it belongs to an atomic batch
+	api.Op                    // without its Policy
 }
 
 // maxPolicyName is the length of namespace/name, with 64 bytes each, in [api.Anonymous].
@@ -32,29 +32,29 @@ const maxPolicyName = 139
 // caller's mistake could make the store refuse a batch of many callers.
 func (it *item) check() error {
 	if it.MaxWait != 0 && it.Kind != api.Take {
-		return refuse(api.NewProblem(api.InvalidRequest, "MaxWait is only for takes"))
+		return problemError(api.NewProblem(api.InvalidRequest, "MaxWait is only for takes"))
 	}
-	if it.noHold {
-		return refuse(api.NewProblem(api.InvalidRequest, "TTL and CancelOnExpiry are only for reservations and permits"))
+	if it.hasStrayTTL {
+		return problemError(api.NewProblem(api.InvalidRequest, "TTL and CancelOnExpiry are only for reservations and permits"))
 	}
 	if err := it.Op.Check(); err != nil {
-		return refuseLocally(err)
+		return checkError(err)
 	}
 	if it.Kind.OnHold() {
 		return nil
 	}
-	if it.policy == "" || it.both {
-		return refuse(api.NewProblem(api.InvalidRequest, "a request needs either a policy or limits"))
+	if it.policy == "" || it.hasPolicyAndLimits {
+		return problemError(api.NewProblem(api.InvalidRequest, "a request needs either a policy or limits"))
 	}
 	if len(it.policy) > maxPolicyName && !it.inline {
-		return refuse(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", it.policy))
+		return problemError(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", it.policy))
 	}
 	return nil
 }
 
-// plain reports whether a take has no options except [MaxWait].
-func (it *item) plain() bool {
-	return it.RequestID == "" && !it.Overdraw && it.Costs == "" && !it.inline && !it.both && !it.noHold
+// isPlain reports whether a take has no options except [MaxWait].
+func (it *item) isPlain() bool {
+	return it.RequestID == "" && !it.Overdraw && it.Costs == "" && !it.inline && !it.hasPolicyAndLimits && !it.hasStrayTTL
 }
 
 // size returns an upper bound of the item's size in a batch, without the name of its policy.
@@ -105,9 +105,9 @@ type place struct {
 	batch    *batch // that has the item; nil if it was certainly not applied
 }
 
-// calls creates calls, and applies the client's timeout to them. All these calls have the same
+// callPool creates calls, and applies the client's timeout to them. All these calls have the same
 // timeout, so one timer is enough: it is set to the earliest deadline.
-type calls struct {
+type callPool struct {
 	c    *Client
 	pool sync.Pool // of *call; not shared with other clients, whose batches may still refer to a call
 
@@ -117,147 +117,147 @@ type calls struct {
 }
 
 // new returns a call with n items. If ctx has no deadline, the client's timeout applies.
-func (s *calls) new(ctx context.Context, n int) *call {
-	w, _ := s.pool.Get().(*call)
-	if w == nil {
-		w = &call{done: make(chan struct{}, 1)}
+func (p *callPool) new(ctx context.Context, n int) *call {
+	cl, _ := p.pool.Get().(*call)
+	if cl == nil {
+		cl = &call{done: make(chan struct{}, 1)}
 	}
-	w.mu.Lock() // failOverdue may have seen w before it was reused
-	defer w.mu.Unlock()
-	w.missing = n
+	cl.mu.Lock() // failOverdue may have seen cl before it was reused
+	defer cl.mu.Unlock()
+	cl.missing = n
 	if n == 1 {
-		w.out, w.places = w.oneOut[:], w.onePlace[:]
+		cl.out, cl.places = cl.oneOut[:], cl.onePlace[:]
 	} else {
-		w.out, w.places = make([]BatchResult, n), make([]place, n)
+		cl.out, cl.places = make([]BatchResult, n), make([]place, n)
 	}
 	if _, ok := ctx.Deadline(); !ok {
-		w.deadline.Store(s.c.now() + int64(s.c.timeout))
+		cl.deadline.Store(p.c.now() + int64(p.c.timeout))
 	} else {
-		w.deadline.Store(0)
+		cl.deadline.Store(0)
 	}
-	return w
+	return cl
 }
 
 // recycle makes a call available again. Nobody may use its results any more.
-func (s *calls) recycle(w *call) {
-	if w.failed {
+func (p *callPool) recycle(cl *call) {
+	if cl.failed {
 		return
 	}
-	w.oneOut[0], w.onePlace[0] = BatchResult{}, place{}
-	w.out, w.places, w.traceparent = nil, nil, ""
-	w.details, w.request, w.memory = details{}, nil, nil
-	s.pool.Put(w)
+	cl.oneOut[0], cl.onePlace[0] = BatchResult{}, place{}
+	cl.out, cl.places, cl.traceparent = nil, nil, ""
+	cl.details, cl.request, cl.memory = details{}, nil, nil
+	p.pool.Put(cl)
 }
 
 // watch makes sure that failOverdue runs at the deadline, if it is not 0.
-func (s *calls) watch(deadline int64) {
-	isSet := func() bool { next := s.next.Load(); return next != 0 && next <= deadline }
+func (p *callPool) watch(deadline int64) {
+	isSet := func() bool { next := p.next.Load(); return next != 0 && next <= deadline }
 	if deadline == 0 || isSet() {
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if isSet() || s.c.closed.Load() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if isSet() || p.c.closed.Load() {
 		return
 	}
-	s.next.Store(deadline)
-	d := time.Duration(max(deadline-s.c.now(), 0))
-	if s.timer == nil {
-		s.timer = time.AfterFunc(d, s.failOverdue)
+	p.next.Store(deadline)
+	d := time.Duration(max(deadline-p.c.now(), 0))
+	if p.timer == nil {
+		p.timer = time.AfterFunc(d, p.failOverdue)
 	} else {
-		s.timer.Reset(d)
+		p.timer.Reset(d)
 	}
 }
 
 // failOverdue fails the calls whose deadline has passed, and sets the timer for the others.
-func (s *calls) failOverdue() {
-	s.next.Store(0) // first, so that calls that are queued from now on set the timer again
-	now, next := s.c.now(), int64(0)
+func (p *callPool) failOverdue() {
+	p.next.Store(0) // first, so that calls that are queued from now on set the timer again
+	now, next := p.c.now(), int64(0)
 	var due []*call
-	for _, sender := range s.c.dir.allSenders() {
+	for _, sender := range p.c.dir.allSenders() {
 		due, next = sender.overdue(now, due, next)
 	}
-	cause := fmt.Errorf("no response within the client's timeout of %v: %w", s.c.timeout, context.DeadlineExceeded)
-	for _, w := range due {
-		w.abort(cause, now)
+	cause := fmt.Errorf("no response within the client's timeout of %v: %w", p.c.timeout, context.DeadlineExceeded)
+	for _, cl := range due {
+		cl.abort(cause, now)
 	}
-	s.watch(next)
+	p.watch(next)
 }
 
 // stop stops the timer of a closed client.
-func (s *calls) stop() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.timer != nil {
-		s.timer.Stop()
+func (p *callPool) stop() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.timer != nil {
+		p.timer.Stop()
 	}
 }
 
 // wait waits until every item has a result. If ctx ends first, the others fail.
-func (w *call) wait(ctx context.Context) {
+func (cl *call) wait(ctx context.Context) {
 	select {
-	case <-w.done:
+	case <-cl.done:
 	case <-ctx.Done():
-		w.abort(ctx.Err(), 0)
-		<-w.done
+		cl.abort(ctx.Err(), 0)
+		<-cl.done
 	}
 }
 
-// answer records that item i has its result in w.out. w.mu is held. The caller may reuse w after the
+// answer records that item i has its result in cl.out. cl.mu is held. The caller may reuse cl after the
 // last result, so do nothing with it afterwards except unlock it.
-func (w *call) answer(i int) {
-	w.places[i].answered = true
-	if w.missing--; w.missing > 0 {
+func (cl *call) answer(i int) {
+	cl.places[i].answered = true
+	if cl.missing--; cl.missing > 0 {
 		return
 	}
-	if w.request == nil {
-		w.done <- struct{}{}
+	if cl.request == nil {
+		cl.done <- struct{}{}
 		return
 	}
-	w.memory.c.running.Go(func() { w.memory.end(w) }) // later, because it needs locks that are held here
+	cl.memory.c.running.Go(func() { cl.memory.end(cl) }) // later, because it needs locks that are held here
 }
 
 // abort ends the call: items without a result get an error that says whether they may have been
 // applied. If now is not 0, it does nothing unless the deadline has passed.
-func (w *call) abort(cause error, now int64) {
-	w.mu.Lock()
-	if d := w.deadline.Load(); now != 0 && (d == 0 || d > now) || w.failed || w.missing == 0 {
-		w.mu.Unlock()
+func (cl *call) abort(cause error, now int64) {
+	cl.mu.Lock()
+	if d := cl.deadline.Load(); now != 0 && (d == 0 || d > now) || cl.failed || cl.missing == 0 {
+		cl.mu.Unlock()
 		return
 	}
-	w.failed = true // from now on, nobody else changes out and places
-	w.mu.Unlock()
+	cl.failed = true // from now on, nobody else changes out and places
+	cl.mu.Unlock()
 
 	errs := map[*batch]error{}
-	for i, p := range w.places {
+	for i, p := range cl.places {
 		if p.answered {
 			continue
 		}
 		b := p.batch
 		if errs[b] == nil {
-			errs[b] = w.leave(b, cause)
+			errs[b] = cl.leave(b, cause)
 		}
-		w.out[i].Err = errs[b]
+		cl.out[i].Err = errs[b]
 	}
-	if w.request != nil {
-		w.memory.end(w)
+	if cl.request != nil {
+		cl.memory.end(cl)
 		return
 	}
-	w.done <- struct{}{}
+	cl.done <- struct{}{}
 }
 
 // leave removes the call's items from a batch, and returns their error. If b is nil, they are in no
 // batch and were not applied.
-func (w *call) leave(b *batch, cause error) error {
+func (cl *call) leave(b *batch, cause error) error {
 	if b == nil {
-		return fail(ErrUnavailable, nil, cause)
+		return newError(ErrUnavailable, nil, cause)
 	}
-	maybeApplied, lastErr := b.leave(w)
+	maybeApplied, lastErr := b.leave(cl)
 	if !errors.Is(cause, ErrClosed) {
 		b.sender.recordNoAnswer(lastErr)
 	}
 	if maybeApplied {
-		return b.sender.c.dir.fail(ErrOutcomeUnknown, lastErr, cause)
+		return b.sender.c.dir.newError(ErrOutcomeUnknown, lastErr, cause)
 	}
-	return b.sender.c.dir.fail(ErrUnavailable, lastErr, cause)
+	return b.sender.c.dir.newError(ErrUnavailable, lastErr, cause)
 }

@@ -13,11 +13,11 @@ import (
 // Client is a client of a cluster. It is safe for concurrent use; create one per process.
 type Client struct {
 	config
-	ownHTTP       bool                     // New created http
+	ownHTTP       bool                     // the client created its HTTP transport, so Close closes it
 	authorization atomic.Pointer[[]string] // value of the header; nil without a token
 	start         time.Time
 	dir           *directory
-	calls         calls
+	calls         callPool
 	memory        *memory
 
 	ctx     context.Context // ends with Close
@@ -35,11 +35,11 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	}
 	switch {
 	case cfg.timeout <= 0:
-		return nil, fail(ErrInvalidRequest, errors.New("the timeout must be positive"), nil)
+		return nil, newError(ErrInvalidRequest, errors.New("the timeout must be positive"), nil)
 	case cfg.maxInFlight < 1:
-		return nil, fail(ErrInvalidRequest, errors.New("WithMaxInFlight must be at least 1"), nil)
+		return nil, newError(ErrInvalidRequest, errors.New("WithMaxInFlight must be at least 1"), nil)
 	case cfg.http != nil && cfg.tls != nil:
-		return nil, fail(ErrInvalidRequest, errors.New("WithTLS and WithHTTPClient can't be combined"), nil)
+		return nil, newError(ErrInvalidRequest, errors.New("WithTLS and WithHTTPClient can't be combined"), nil)
 	}
 	c := &Client{config: cfg, start: time.Now()}
 	c.calls.c, c.memory = c, newMemory(c, cfg.clock)
@@ -52,7 +52,7 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	c.http = noRedirects(*c.http)
 	err := c.setToken()
 	if err != nil {
-		return nil, fail(ErrInvalidRequest, err, nil)
+		return nil, newError(ErrInvalidRequest, err, nil)
 	}
 	if c.dir, err = newDirectory(c, endpoints); err != nil {
 		return nil, err
@@ -76,8 +76,8 @@ func (c *Client) Close() error {
 	for _, s := range c.dir.close() {
 		waiting = append(waiting, s.close()...)
 	}
-	for _, w := range waiting {
-		w.abort(ErrClosed, 0)
+	for _, cl := range waiting {
+		cl.abort(ErrClosed, 0)
 	}
 	c.cancel()
 	c.calls.stop()
@@ -91,9 +91,9 @@ func (c *Client) Close() error {
 // now returns the nanoseconds since the client was created. It is never 0.
 func (c *Client) now() int64 { return int64(time.Since(c.start)) + 1 }
 
-// bounded returns a context that ends with ctx or with the client. If ctx has no deadline, the
+// withTimeout returns a context that ends with ctx or with the client. If ctx has no deadline, the
 // client's timeout applies.
-func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+func (c *Client) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	cancel := context.CancelFunc(func() {})
 	if _, ok := ctx.Deadline(); !ok {
 		ctx, cancel = context.WithTimeout(ctx, c.timeout)
@@ -107,8 +107,8 @@ func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFu
 	}
 }
 
-// ended returns the reason why a context from bounded has ended.
-func (c *Client) ended(ctx context.Context) error {
+// stopReason returns the reason why a context from bounded has ended.
+func (c *Client) stopReason(ctx context.Context) error {
 	if c.closed.Load() {
 		return ErrClosed
 	}

@@ -71,7 +71,7 @@ func (c *Client) roundTrip(req *http.Request) (*http.Response, error) {
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return nil, explain(req.URL, err)
+		return nil, connectionError(req.URL, err)
 	}
 	if resp.StatusCode != http.StatusUnauthorized || !c.tokenChanged(token) {
 		return resp, nil

@@ -31,7 +31,7 @@ type endpoint struct {
 	base  *url.URL // without a trailing slash
 	batch *url.URL // for binary batches; shared by requests, never changed
 
-	barred error // why the token must not be sent there, or nil. Other nodes forward takes to it
+	tokenErr error // why the token must not be sent there, or nil. Other nodes forward takes to it
 
 	unhealthyUntil atomic.Int64 // by Client.now
 }
@@ -39,7 +39,9 @@ type endpoint struct {
 // String returns the base URL without a password.
 func (e *endpoint) String() string { return e.base.Redacted() }
 
-func (e *endpoint) healthy(now int64) bool { return e.barred == nil && e.unhealthyUntil.Load() <= now }
+func (e *endpoint) healthy(now int64) bool {
+	return e.tokenErr == nil && e.unhealthyUntil.Load() <= now
+}
 
 // parseEndpoint parses a base URL. Without a scheme, it is http.
 func parseEndpoint(s string) (*endpoint, error) {
@@ -49,9 +51,9 @@ func parseEndpoint(s string) (*endpoint, error) {
 	u, err := url.Parse(strings.TrimSuffix(s, "/"))
 	switch {
 	case err != nil:
-		return nil, fail(ErrInvalidRequest, fmt.Errorf("endpoint %q is not a base URL such as http://127.0.0.1:8101: %w", s, errors.Unwrap(err)), nil)
+		return nil, newError(ErrInvalidRequest, fmt.Errorf("endpoint %q is not a base URL such as http://127.0.0.1:8101: %w", s, errors.Unwrap(err)), nil)
 	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "":
-		return nil, fail(ErrInvalidRequest, fmt.Errorf("endpoint %q is not a base URL such as http://127.0.0.1:8101", s), nil)
+		return nil, newError(ErrInvalidRequest, fmt.Errorf("endpoint %q is not a base URL such as http://127.0.0.1:8101", s), nil)
 	}
 	batch := u.JoinPath("/v1/take/batch")
 	if !strings.HasPrefix(batch.Path, "/") { // JoinPath returns a relative path if u has none
@@ -114,15 +116,15 @@ type refresh struct {
 func newDirectory(c *Client, seeds []string) (*directory, error) {
 	d := &directory{c: c, senders: map[uint32]*sender{}}
 	if len(seeds) == 0 {
-		return nil, fail(ErrInvalidRequest, errors.New("no endpoints"), nil)
+		return nil, newError(ErrInvalidRequest, errors.New("no endpoints"), nil)
 	}
 	for _, s := range seeds {
 		e, err := d.node(s)
 		if err != nil {
 			return nil, err
 		}
-		if e.barred != nil {
-			return nil, fail(ErrInvalidRequest, e.barred, nil)
+		if e.tokenErr != nil {
+			return nil, newError(ErrInvalidRequest, e.tokenErr, nil)
 		}
 		d.secure = d.secure || e.base.Scheme == "https"
 	}
@@ -143,7 +145,7 @@ func (d *directory) node(address string) (*endpoint, error) {
 			return known, nil
 		}
 	}
-	e.barred = d.c.checkToken(e.base)
+	e.tokenErr = d.c.checkToken(e.base)
 	d.nodes = append(slices.Clip(d.nodes), e)
 	return e, nil
 }
@@ -169,7 +171,7 @@ func (d *directory) all() []*endpoint {
 		switch e := nodes[(first+i)%len(nodes)]; {
 		case e.healthy(now):
 			healthy = append(healthy, e)
-		case e.barred == nil:
+		case e.tokenErr == nil:
 			unhealthy = append(unhealthy, e)
 		}
 	}
@@ -233,7 +235,7 @@ func (d *directory) sawVersion(version uint64) {
 func (d *directory) refresh(ctx context.Context) error {
 	r := d.startRefresh()
 	if r == nil {
-		return fail(ErrUnavailable, nil, ErrClosed)
+		return newError(ErrUnavailable, nil, ErrClosed)
 	}
 	select {
 	case <-r.done:
@@ -256,7 +258,7 @@ func (d *directory) startRefresh() *refresh {
 		r.err = d.askNodes(d.c.ctx)
 		if r.err == nil || errors.Is(r.err, ErrUnauthorized) { // either way, a node has answered
 			d.breaker.Success()
-		} else if d.breaker.Open() {
+		} else if d.breaker.IsOpen() {
 			d.breaker.Failure(d.c.now())
 		}
 		d.mu.Lock()
@@ -270,7 +272,7 @@ func (d *directory) startRefresh() *refresh {
 // askNodes asks one node after the other for the state of the cluster, until one answers.
 func (d *directory) askNodes(ctx context.Context) error {
 	var last error
-	var silence *silenceError
+	var noResponse *noResponseError
 	var silent []string
 	for _, e := range d.all() {
 		var cluster api.Cluster
@@ -286,16 +288,16 @@ func (d *directory) askNodes(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if errors.As(err, &silence) {
+		if errors.As(err, &noResponse) {
 			silent = append(silent, e.String())
 		}
 		var answer *api.Problem // says more than a connection error
-		if answered := errors.As(last, &answer) && answer.Retryable; last == nil || !permanent(err) && !answered {
+		if answered := errors.As(last, &answer) && answer.Retryable; last == nil || !isPermanent(err) && !answered {
 			last = err // a permanent error concerns only this node
 		}
 	}
-	if errors.As(last, &silence) {
-		silence.nodes = silent
+	if errors.As(last, &noResponse) {
+		noResponse.nodes = silent
 	}
 	return last
 }
@@ -304,7 +306,7 @@ func (d *directory) askNodes(ctx context.Context) error {
 // terms, because that node may lag behind.
 func (d *directory) update(cluster *api.Cluster, from string) error {
 	if cluster.NodeID == "" {
-		return fail(ErrInvalidRequest, &foreignError{from, errors.New("the response has no node id")}, nil)
+		return newError(ErrInvalidRequest, &notANodeError{from, errors.New("the response has no node id")}, nil)
 	}
 	if cluster.SlotMap.Version == 0 {
 		return api.NewProblem(api.NoLeader, "%s is not in a cluster yet; 'rlstore status' says why", cluster.NodeID)
@@ -376,7 +378,7 @@ func (d *directory) ready(ctx context.Context) (*routes, error) {
 		return nil, err
 	}
 	start := d.c.now()
-	ctx, cancel := d.c.bounded(ctx)
+	ctx, cancel := d.c.withTimeout(ctx)
 	defer cancel()
 	var wait backoff
 	var last error
@@ -386,9 +388,9 @@ func (d *directory) ready(ctx context.Context) (*routes, error) {
 			return r, nil
 		}
 		if errors.Is(err, ErrClosed) || d.c.closed.Load() {
-			return nil, fail(ErrUnavailable, nil, ErrClosed)
+			return nil, newError(ErrUnavailable, nil, ErrClosed)
 		}
-		if permanent(err) { // at all nodes
+		if isPermanent(err) { // at all nodes
 			return nil, err
 		}
 		if ctx.Err() == nil {
@@ -400,25 +402,25 @@ func (d *directory) ready(ctx context.Context) (*routes, error) {
 		if now := d.c.now(); !d.c.closed.Load() && now-start >= int64(min(breakerAfter, d.c.timeout/2)) {
 			d.breaker.Failure(now)
 		}
-		return nil, fail(ErrUnavailable, withoutKind(last), d.c.ended(ctx))
+		return nil, newError(ErrUnavailable, withoutKind(last), d.c.stopReason(ctx))
 	}
 }
 
-// fail is like the function fail, and adds which nodes don't answer.
-func (d *directory) fail(kind, why, cause error) error {
+// newError is like the function fail, and adds which nodes don't answer.
+func (d *directory) newError(kind, why, cause error) error {
 	d.mu.Lock()
 	lastErr := d.lastErr
 	d.mu.Unlock()
 	r := d.routes.Load()
-	if silence := new(silenceError); errors.As(why, &silence) {
+	if noResponse := new(noResponseError); errors.As(why, &noResponse) {
 		switch {
-		case errors.As(lastErr, &silence):
-			return fail(kind, silence, cause) // it names all nodes
+		case errors.As(lastErr, &noResponse):
+			return newError(kind, noResponse, cause) // it names all nodes
 		case lastErr == nil: // other nodes respond
-			why = fmt.Errorf("the leader at %s does not respond, and no other node has taken over yet", silence.nodes[0])
+			why = fmt.Errorf("the leader at %s does not respond, and no other node has taken over yet", noResponse.nodes[0])
 		}
 	}
-	f := fail(kind, why, cause)
+	f := newError(kind, why, cause)
 	if r != nil {
 		f.silent = r.silent
 	}

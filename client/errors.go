@@ -60,11 +60,10 @@ type failure struct {
 	silent  []string     // nodes that don't answer
 }
 
-// Error says what went wrong. If the store has explained it, that is enough: the text omits a kind that
-// says the same, and that the client stopped trying.
+// Error prefers the store's explanation, and omits what would repeat it.
 func (f *failure) Error() string {
 	text, cause := f.kind.Error(), f.cause
-	var silence *silenceError
+	var noResponse *noResponseError
 	switch {
 	case f.problem != nil:
 		detail := cmp.Or(f.problem.Detail, f.problem.Title)
@@ -79,11 +78,11 @@ func (f *failure) Error() string {
 		return ErrClosed.Error() + "; nothing was applied"
 	case f.kind == ErrUnavailable && errors.Is(cause, context.Canceled):
 		return "the call was canceled, so nothing was applied"
-	case errors.As(cause, &silence):
+	case errors.As(cause, &noResponse):
 		if f.kind == ErrUnavailable {
-			return silence.Error() + ", so nothing was applied"
+			return noResponse.Error() + ", so nothing was applied"
 		}
-		cause = silence
+		cause = noResponse
 	}
 	if cause != nil {
 		text += ": " + cause.Error()
@@ -106,8 +105,8 @@ func (f *failure) Unwrap() []error {
 	return errs
 }
 
-// fail returns an error of the given kind. why and cause say what went wrong, and may be nil.
-func fail(kind, why, cause error) *failure {
+// newError returns an error of the given kind. why and cause say what went wrong, and may be nil.
+func newError(kind, why, cause error) *failure {
 	f := &failure{kind: kind, cause: cause}
 	if errors.As(why, &f.problem) || why == nil {
 		return f
@@ -120,28 +119,28 @@ func fail(kind, why, cause error) *failure {
 	return f
 }
 
-// foreignError means that the endpoint is not the base URL of a node.
-type foreignError struct {
+// notANodeError means that the endpoint is not the base URL of a node.
+type notANodeError struct {
 	at  string
 	err error
 }
 
 // Error says which endpoint answered, and how.
-func (e *foreignError) Error() string {
+func (e *notANodeError) Error() string {
 	return e.at + " is not the base URL of an rlstore node: " + e.err.Error()
 }
 
 // Unwrap returns the reason.
-func (e *foreignError) Unwrap() error { return e.err }
+func (e *notANodeError) Unwrap() error { return e.err }
 
-// silenceError means that nodes did not respond.
-type silenceError struct {
+// noResponseError means that nodes did not respond.
+type noResponseError struct {
 	nodes []string // base URLs
 	err   error    // of one of them
 }
 
 // Error says why in plain words. The errors of package net repeat the address, and name functions.
-func (e *silenceError) Error() string {
+func (e *noResponseError) Error() string {
 	why := e.err
 	var dns *net.DNSError
 	var errno syscall.Errno
@@ -160,21 +159,21 @@ func (e *silenceError) Error() string {
 }
 
 // Unwrap returns the reason.
-func (e *silenceError) Unwrap() error { return e.err }
+func (e *noResponseError) Unwrap() error { return e.err }
 
-// permanent reports whether a retry at the same node would fail, too.
-func permanent(err error) bool {
+// isPermanent reports whether a retry at the same node would fail, too.
+func isPermanent(err error) bool {
 	var p *api.Problem
 	if errors.As(err, &p) {
 		return p.Outcome == api.NotApplied && !p.Retryable
 	}
-	var f *foreignError
+	var f *notANodeError
 	var t *tlsError
 	return errors.As(err, &f) || errors.As(err, &t)
 }
 
-// refuse returns the error for a problem.
-func refuse(p *api.Problem) error {
+// problemError returns the error for a problem.
+func problemError(p *api.Problem) error {
 	kind := kinds[p.Code]
 	switch {
 	case kind != nil:
@@ -186,12 +185,12 @@ func refuse(p *api.Problem) error {
 	return &failure{kind: kind, problem: p}
 }
 
-// refuseLocally returns the error for a failed check of package api.
-func refuseLocally(err error) error {
+// checkError returns the error for a failed check of package api.
+func checkError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return refuse(api.AsProblem(err))
+	return problemError(api.AsProblem(err))
 }
 
 // kinds maps problem codes to errors. Other codes only say whether the call was applied.

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// silence is how long a stream may be silent. Nodes send a comment every 15 s.
-	silence = 45 * time.Second
+	// streamIdleTimeout is how long a stream may be silent. Nodes send a comment every 15 s.
+	streamIdleTimeout = 45 * time.Second
 	// maxEventLine bounds a line of a stream. Events are much shorter.
 	maxEventLine = 64 << 10
 )
@@ -49,7 +49,7 @@ func OnStream(f func(endpoint string)) EventsOption { return func(s *eventStream
 func (c *Client) Events(ctx context.Context, opts ...EventsOption) iter.Seq2[api.Event, error] {
 	return func(yield func(api.Event, error) bool) {
 		if c.closed.Load() {
-			yield(api.Event{}, fail(ErrUnavailable, nil, ErrClosed))
+			yield(api.Event{}, newError(ErrUnavailable, nil, ErrClosed))
 			return
 		}
 		ctx, cancel := context.WithCancel(ctx)
@@ -97,7 +97,7 @@ func (s *eventStream) run(ctx context.Context) {
 				return
 			}
 			s.c.logger.Debug("rlstore: no stream of events", "node", e.String(), "error", err)
-			foreign = foreign && permanent(err) && !errors.Is(err, ErrUnavailable)
+			foreign = foreign && isPermanent(err) && !errors.Is(err, ErrUnavailable)
 		}
 		switch {
 		case foreign:
@@ -105,7 +105,7 @@ func (s *eventStream) run(ctx context.Context) {
 			return
 		case time.Since(lost) >= s.c.timeout:
 			lost = time.Now()
-			if !s.yield(api.Event{}, fail(ErrUnavailable, withoutKind(err), nil)) {
+			if !s.yield(api.Event{}, newError(ErrUnavailable, withoutKind(err), nil)) {
 				return
 			}
 		}
@@ -134,20 +134,20 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (lasted bool, err
 	resp, err := s.open(ctx, e)
 	if err != nil {
 		s.c.dir.markUnhealthy(e, err)
-		return false, fail(ErrUnavailable, err, nil)
+		return false, newError(ErrUnavailable, err, nil)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		var buf bytes.Buffer
-		if err := read(&buf, resp); err != nil {
+		if err := readBody(&buf, resp); err != nil {
 			return false, err
 		}
-		return false, refuse(problemOf(resp, buf.Bytes()))
+		return false, problemError(problemOf(resp, buf.Bytes()))
 	}
 	if media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); media != api.MediaEvents {
-		return false, fail(ErrInvalidRequest, &foreignError{e.String(), fmt.Errorf("it sent %.40q instead of events", media)}, nil)
+		return false, newError(ErrInvalidRequest, &notANodeError{e.String(), fmt.Errorf("it sent %.40q instead of events", media)}, nil)
 	}
-	watchdog.Reset(silence)
+	watchdog.Reset(streamIdleTimeout)
 	if s.c.dir.routes.Load() == nil {
 		s.c.dir.startRefresh() // to learn about the other nodes
 	}
@@ -163,12 +163,12 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (lasted bool, err
 	}
 	alive := func() {
 		s.wait = backoff{} // not earlier: a proxy may end each stream at once
-		watchdog.Reset(silence)
+		watchdog.Reset(streamIdleTimeout)
 	}
 	err = readEvents(resp.Body, alive, func(id string, ev api.Event) bool {
 		s.last = cmp.Or(id, s.last)
 		watchdog.Stop() // the loop's body may take its time
-		defer watchdog.Reset(silence)
+		defer watchdog.Reset(streamIdleTimeout)
 		return s.give(ev)
 	})
 	s.c.logger.Debug("rlstore: a stream of events has ended", "node", e.String(), "error", err)
@@ -188,7 +188,7 @@ func (s *eventStream) open(ctx context.Context, e *endpoint) (*http.Response, er
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at.String(), nil)
 	if err != nil {
-		return nil, fail(ErrInvalidRequest, err, nil)
+		return nil, newError(ErrInvalidRequest, err, nil)
 	}
 	req.Header.Set("Accept", api.MediaEvents)
 	if s.at == e && s.last != "" {

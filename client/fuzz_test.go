@@ -68,7 +68,7 @@ func FuzzReply(f *testing.F) {
 	f.Add(reply(allowed))
 
 	f.Fuzz(func(t *testing.T, answer []byte) {
-		b := &batch{sender: s, waiting: len(kinds), progress: doubtful, session: api.Session{ID: s.session, Seq: 1}}
+		b := &batch{sender: s, waiting: len(kinds), progress: outcomeUnknown, session: api.Session{ID: s.session, Seq: 1}}
 		both := c.calls.new(t.Context(), 2)
 		calls := make([]*call, len(kinds))
 		for i, k := range kinds {
@@ -86,15 +86,15 @@ func FuzzReply(f *testing.F) {
 		to.node.unhealthyUntil.Store(0)
 		open := 0
 		for i := range b.items {
-			w, at := calls[i], places[i]
-			if !w.places[at].answered {
+			cl, at := calls[i], places[i]
+			if !cl.places[at].answered {
 				open++
 				continue
 			}
 			if i >= len(want) {
 				t.Fatalf("operation %d has a result that is not in the reply", i)
 			}
-			d := w.out[at]
+			d := cl.out[at]
 			if d.Err == nil && (d.Key != "k" || d.Remaining < 0 || d.RetryAfter < 0 || d.ResetAfter < 0) {
 				t.Errorf("operation %d: %+v", i, d)
 			}
@@ -147,7 +147,7 @@ func FuzzProblem(f *testing.F) {
 		if foreign := !strings.HasPrefix(strings.ToLower(strings.TrimSpace(media)), api.MediaProblem); foreign && status >= 500 && p.Outcome != api.Unknown {
 			t.Fatalf("status %d without a problem document became %+v", status, p)
 		}
-		err := refuse(p)
+		err := problemError(p)
 		var f *failure
 		if !errors.As(err, &f) || f.kind == nil || err.Error() == "" {
 			t.Fatalf("%v is not an error of this package", err)
@@ -204,7 +204,7 @@ func FuzzCluster(f *testing.F) {
 // The kind of an error must always agree with the outcome of the problem.
 func TestErrorKindsMatchOutcomes(t *testing.T) {
 	for _, info := range api.Codes {
-		if err := refuse(api.NewProblem(info.Code, "no")); errors.Is(err, ErrOutcomeUnknown) != (info.Outcome == api.Unknown) {
+		if err := problemError(api.NewProblem(info.Code, "no")); errors.Is(err, ErrOutcomeUnknown) != (info.Outcome == api.Unknown) {
 			t.Errorf("%s with outcome %s became %v", info.Code, info.Outcome, err)
 		}
 	}

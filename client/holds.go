@@ -16,7 +16,7 @@ import (
 // milliseconds. The default is 30 seconds.
 func TTL(d time.Duration) TakeOption {
 	return func(it *item) {
-		if it.noHold = it.Hold == nil; !it.noHold {
+		if it.hasStrayTTL = it.Hold == nil; !it.hasStrayTTL {
 			it.Hold.TTL = api.Millis(d)
 		}
 	}
@@ -26,7 +26,7 @@ func TTL(d time.Duration) TakeOption {
 // default, they stay charged.
 func CancelOnExpiry() TakeOption {
 	return func(it *item) {
-		if it.noHold = it.Hold == nil; !it.noHold {
+		if it.hasStrayTTL = it.Hold == nil; !it.hasStrayTTL {
 			it.Hold.CancelOnExpiry = true
 		}
 	}
@@ -44,8 +44,8 @@ type Reservation struct {
 
 // Settlement is how a reservation ended.
 type Settlement struct {
-	Committed int64      // the final cost: 70
-	Refunded  int64      // tokens returned: 30
+	Committed int64      // the final cost
+	Refunded  int64      // tokens returned
 	Charged   int64      // tokens charged beyond the reservation: 0; less than the difference if the debt would get too large
 	Duplicate bool       // it was already settled in the same way
 	Commit    api.Commit // the log entry of the settlement
@@ -72,7 +72,7 @@ func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64, op
 func (c *Client) Reservation(id string) (*Reservation, error) {
 	parsed, err := api.ParseReservation(id)
 	if err != nil {
-		return nil, refuseLocally(err)
+		return nil, checkError(err)
 	}
 	return &Reservation{Decision: Decision{Allowed: true}, ID: id, c: c, id: parsed}, nil
 }
@@ -89,7 +89,7 @@ func (r *Reservation) Commit(ctx context.Context, cost int64) (Settlement, error
 // estimates. The result describes the limit with the highest estimate.
 func (r *Reservation) CommitCosts(ctx context.Context, costs map[string]int64) (Settlement, error) {
 	if len(costs) == 0 {
-		return Settlement{}, refuse(api.NewProblem(api.InvalidRequest, "costs must name at least one limit"))
+		return Settlement{}, problemError(api.NewProblem(api.InvalidRequest, "costs must name at least one limit"))
 	}
 	return r.settle(ctx, api.Op{Kind: api.Settle, Costs: api.NewCosts(costs)})
 }
@@ -97,7 +97,7 @@ func (r *Reservation) CommitCosts(ctx context.Context, costs map[string]int64) (
 // Renew extends the reservation to ttl from now. It fails like [Permit.Renew].
 func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
 	if !r.Allowed {
-		return refuse(api.NewProblem(api.InvalidRequest, "the reservation was denied, so there is nothing to renew"))
+		return problemError(api.NewProblem(api.InvalidRequest, "the reservation was denied, so there is nothing to renew"))
 	}
 	_, _, err := r.c.do(ctx, item{Op: api.Op{Kind: api.Extend, Hold: &api.Hold{ID: r.id, TTL: api.Millis(ttl)}}}, nil)
 	return err
@@ -110,7 +110,7 @@ func (r *Reservation) Cancel(ctx context.Context) (Settlement, error) {
 
 func (r *Reservation) settle(ctx context.Context, op api.Op) (Settlement, error) {
 	if !r.Allowed {
-		return Settlement{}, refuse(api.NewProblem(api.InvalidRequest, "the reservation was denied, so there is nothing to commit or cancel"))
+		return Settlement{}, problemError(api.NewProblem(api.InvalidRequest, "the reservation was denied, so there is nothing to commit or cancel"))
 	}
 	op.Hold = &api.Hold{ID: r.id}
 	d, x, err := r.c.do(ctx, item{Op: op}, nil)
@@ -190,7 +190,7 @@ func (p *Permit) Release(ctx context.Context) error {
 }
 
 func deniedPermit() error {
-	return refuse(api.NewProblem(api.InvalidRequest, "the permit was denied, so there is nothing to renew or release"))
+	return problemError(api.NewProblem(api.InvalidRequest, "the permit was denied, so there is nothing to renew or release"))
 }
 
 // ErrPermitLost is the cause of the context of [Permit.KeepAlive] if the permit may have expired.
@@ -206,15 +206,15 @@ func (p *Permit) KeepAlive(ctx context.Context) (held context.Context, stop cont
 		lose(deniedPermit())
 	} else if !p.c.dir.spawn(func() {
 		defer context.AfterFunc(p.c.ctx, func() { lose(ErrClosed) })()
-		lose(p.renewAll(held))
+		lose(p.renewLoop(held))
 	}) {
 		lose(ErrClosed)
 	}
 	return held, func() { cancel(context.Canceled) }
 }
 
-// renewAll renews the permit until ctx ends or the permit may have expired. It returns the reason.
-func (p *Permit) renewAll(ctx context.Context) (why error) {
+// renewLoop renews the permit until ctx ends or the permit may have expired. It returns the reason.
+func (p *Permit) renewLoop(ctx context.Context) (why error) {
 	for {
 		p.mu.Lock()
 		until := p.until

@@ -28,8 +28,8 @@ const (
 	minAttempt = 100 * time.Millisecond
 )
 
-// read reads the body of a response.
-func read(buf *bytes.Buffer, resp *http.Response) error {
+// readBody reads the body of a response.
+func readBody(buf *bytes.Buffer, resp *http.Response) error {
 	if n := resp.ContentLength; n > 0 && n <= maxAnswer {
 		buf.Grow(int(n) + bytes.MinRead)
 	}
@@ -115,22 +115,22 @@ func (x *exchange) send(ctx context.Context, c *Client, to *endpoint) error {
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	req, err := x.newRequest(ctx, to)
 	if err != nil {
-		return fail(ErrInvalidRequest, err, nil)
+		return newError(ErrInvalidRequest, err, nil)
 	}
 	resp, err := c.roundTrip(req)
 	if err != nil && !connected.Load() {
-		return fail(ErrUnavailable, err, nil)
+		return newError(ErrUnavailable, err, nil)
 	}
 	if err != nil {
-		return fail(ErrOutcomeUnknown, err, nil)
+		return newError(ErrOutcomeUnknown, err, nil)
 	}
 	defer resp.Body.Close()
 	var buf bytes.Buffer
-	if err := read(&buf, resp); err != nil {
-		return fail(ErrOutcomeUnknown, err, nil)
+	if err := readBody(&buf, resp); err != nil {
+		return newError(ErrOutcomeUnknown, err, nil)
 	}
 	if resp.StatusCode >= 300 {
-		return refuse(problemOf(resp, buf.Bytes()))
+		return problemError(problemOf(resp, buf.Bytes()))
 	}
 	if x.answer == nil {
 		return nil
@@ -140,7 +140,7 @@ func (x *exchange) send(ctx context.Context, c *Client, to *endpoint) error {
 		if x.changesNothing() {
 			kind = ErrInvalidRequest // the endpoint is wrong
 		}
-		return fail(kind, &foreignError{req.URL.Redacted(), err}, nil)
+		return newError(kind, &notANodeError{req.URL.Redacted(), err}, nil)
 	}
 	return nil
 }
@@ -198,12 +198,12 @@ func requestJSON[T any](ctx context.Context, c *Client, x *exchange) (answer T, 
 // applied. maybeApplied says that this is possible.
 func (c *Client) request(ctx context.Context, x *exchange) (maybeApplied bool, err error) {
 	if c.closed.Load() {
-		return false, fail(ErrUnavailable, nil, ErrClosed)
+		return false, newError(ErrUnavailable, nil, ErrClosed)
 	}
 	if x.err != nil {
 		return false, x.err
 	}
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	timeUp := func() bool {
 		d, ok := ctx.Deadline()
@@ -237,11 +237,11 @@ func (c *Client) request(ctx context.Context, x *exchange) (maybeApplied bool, e
 				c.dir.markUnhealthy(e, err)
 				silent = append(silent, e.String())
 			}
-			foreign = foreign && permanent(err)
+			foreign = foreign && isPermanent(err)
 			if !x.changesNothing() {
 				maybeApplied = maybeApplied || errors.Is(err, ErrOutcomeUnknown)
 			} else if !foreign {
-				err = fail(ErrUnavailable, withoutKind(err), nil)
+				err = newError(ErrUnavailable, withoutKind(err), nil)
 			}
 			if timeUp() {
 				break
@@ -255,9 +255,9 @@ func (c *Client) request(ctx context.Context, x *exchange) (maybeApplied bool, e
 			if maybeApplied {
 				kind = ErrOutcomeUnknown
 			}
-			f := fail(kind, withoutKind(cmp.Or(refusal, err)), cmp.Or(c.ended(ctx), context.DeadlineExceeded))
-			if silence := new(silenceError); errors.As(f.cause, &silence) {
-				silence.nodes = append(silence.nodes, silent...)
+			f := newError(kind, withoutKind(cmp.Or(refusal, err)), cmp.Or(c.stopReason(ctx), context.DeadlineExceeded))
+			if noResponse := new(noResponseError); errors.As(f.cause, &noResponse) {
+				noResponse.nodes = append(noResponse.nodes, silent...)
 			} else {
 				f.silent = silent
 			}

@@ -45,10 +45,10 @@ func newMemory(c *Client, clock Clock) *memory {
 }
 
 // limitsOf returns the state of each limit. All decisions of a lease share it.
-func limitsOf(t *lease.StoreState) any {
-	limits := make([]LimitState, len(t.Set.Limits))
-	for i, l := range t.Set.Limits {
-		limits[i] = limitState(&l, t.Values[i])
+func limitsOf(state *lease.StoreState) any {
+	limits := make([]LimitState, len(state.Set.Limits))
+	for i, l := range state.Set.Limits {
+		limits[i] = limitState(&l, state.Values[i])
 	}
 	return limits
 }
@@ -66,13 +66,13 @@ func (m *memory) take(ctx context.Context, policy, key string, cost int64, d *De
 	}
 	switch {
 	case err != nil && err == ctx.Err():
-		return fail(ErrUnavailable, nil, err), true
-	case err != nil && unavailable(err): // even if the lease was granted, the take was not applied
-		return fail(ErrUnavailable, withoutKind(err), nil), true
+		return newError(ErrUnavailable, nil, err), true
+	case err != nil && isUnavailable(err): // even if the lease was granted, the take was not applied
+		return newError(ErrUnavailable, withoutKind(err), nil), true
 	case err != nil:
 		return err, true
 	}
-	return nil, d.decided(e, &out, cost)
+	return nil, d.setOutcome(e, &out, cost)
 }
 
 // takeNow is like take, but does not wait for a lease.
@@ -82,12 +82,12 @@ func (m *memory) takeNow(policy, key string, cost int64, d *Decision) (ok bool) 
 		return false
 	}
 	out := e.Take(m.Now(), cost)
-	return d.decided(e, &out, cost)
+	return d.setOutcome(e, &out, cost)
 }
 
 // takeAll decides from memory what it can of a batch. It reports whether nothing is left for
 // the store.
-func (m *memory) takeAll(requests []Request, w *call) bool {
+func (m *memory) takeAll(requests []Request, cl *call) bool {
 	if m.Len() == 0 {
 		return false
 	}
@@ -96,17 +96,17 @@ func (m *memory) takeAll(requests []Request, w *call) bool {
 		if r.RequestID != "" || r.MaxWait != 0 || r.Overdraw || r.Costs != nil || r.kind != api.Take || r.Limits != nil || r.Cost < 0 {
 			continue
 		}
-		if m.takeNow(r.policy(), r.Key, max(1, r.Cost), &w.out[i].Decision) {
-			w.places[i].answered = true
-			w.missing--
+		if m.takeNow(r.policy(), r.Key, max(1, r.Cost), &cl.out[i].Decision) {
+			cl.places[i].answered = true
+			cl.missing--
 		}
 	}
-	return w.missing == 0
+	return cl.missing == 0
 }
 
-// decided sets d to the decision of a lease or a soft bucket. It returns false if the outcome
+// setOutcome sets d to the decision of a lease or a soft bucket. It returns false if the outcome
 // is not a decision.
-func (d *Decision) decided(e *lease.Entry, out *lease.Outcome, cost int64) bool {
+func (d *Decision) setOutcome(e *lease.Entry, out *lease.Outcome, cost int64) bool {
 	if out.Verdict != lease.Allowed && out.Verdict != lease.Denied {
 		return false
 	}
@@ -222,37 +222,37 @@ func (m *memory) learn(it *item, set *api.SetInfo, res *api.Result) {
 	}
 }
 
-// forgive records that the store has returned tokens to a bucket.
-func (m *memory) forgive(it *item) {
+// forgetDenial records that the store has returned tokens to a bucket.
+func (m *memory) forgetDenial(it *item) {
 	if e := m.Get(it.policy, it.Key); e != nil && !it.inline {
 		e.ForgetDenial()
 	}
 }
 
 // send sends a request to the store. If that is impossible now, the request ends at once.
-func (m *memory) send(a *lease.Request) {
-	if err := m.push(a); err != nil {
-		a.End(m.Now(), err)
+func (m *memory) send(req *lease.Request) {
+	if err := m.push(req); err != nil {
+		req.End(m.Now(), err)
 	}
 }
 
 // push queues a request in the shard of its key.
-func (m *memory) push(a *lease.Request) error {
-	e := a.Entry()
+func (m *memory) push(req *lease.Request) error {
+	e := req.Entry()
 	s := m.c.dir.routes.Load().bySlot[api.Slot(e.Key())] // known, because the store has answered before
 	if err := s.admit(m.c.ctx, &item{policy: e.Policy(), Op: api.Op{Kind: api.Lease, Key: e.Key()}}); err != nil {
 		return err
 	}
-	w := m.c.calls.new(context.Background(), len(a.Ops))
-	w.request, w.memory = a, m
-	items := make([]item, len(a.Ops))
-	for i, op := range a.Ops {
-		items[i] = item{call: w, at: i, policy: e.Policy(), Op: op}
+	cl := m.c.calls.new(context.Background(), len(req.Ops))
+	cl.request, cl.memory = req, m
+	items := make([]item, len(req.Ops))
+	for i, op := range req.Ops {
+		items[i] = item{call: cl, at: i, policy: e.Policy(), Op: op}
 	}
-	if a.Ops[len(a.Ops)-1].Kind == api.Sync {
+	if req.Ops[len(req.Ops)-1].Kind == api.Sync {
 		// After a timeout, the next sync would charge the same tokens again. So wait for as
 		// long as the batch is retried.
-		w.deadline.Store(m.c.now() + int64(retryTime))
+		cl.deadline.Store(m.c.now() + int64(retryTime))
 	}
 	deadline, err := s.push(items, false, false)
 	if err == nil {
@@ -262,18 +262,18 @@ func (m *memory) push(a *lease.Request) error {
 }
 
 // end ends the request of a call. The caller must not hold a lock, because this may send more requests.
-func (m *memory) end(w *call) {
+func (m *memory) end(cl *call) {
 	var why error
-	a := w.request
-	for i := range w.out {
-		if w.out[i].Err == nil {
+	req := cl.request
+	for i := range cl.out {
+		if cl.out[i].Err == nil {
 			continue
 		}
-		why = w.out[i].Err
-		if rejected(why) { // so that later takes ask the store, and get the same error
-			a.Result(i, nil, &api.Result{Status: api.StatusError})
+		why = cl.out[i].Err
+		if isAuthError(why) { // so that later takes ask the store, and get the same error
+			req.Result(i, nil, &api.Result{Status: api.StatusError})
 		}
 	}
-	m.c.calls.recycle(w)
-	a.End(m.Now(), why)
+	m.c.calls.recycle(cl)
+	req.End(m.Now(), why)
 }

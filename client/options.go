@@ -31,7 +31,7 @@ type config struct {
 	maxInFlight int
 	clock       Clock
 	tracer      Tracer
-	unseen      Rule // for policies that the client does not know yet
+	defaultRule Rule // for policies that the client does not know yet
 }
 
 // Option configures a [Client].
@@ -115,7 +115,7 @@ func Inline(limits ...api.Limit) TakeOption {
 // part, that has its own limits, and [State.Policy] is "api:anonymous" instead of "api".
 func Anonymous() TakeOption {
 	return func(it *item) {
-		it.both = it.both || it.inline
+		it.hasPolicyAndLimits = it.hasPolicyAndLimits || it.inline
 		it.policy = api.Anonymous(it.policy)
 	}
 }
@@ -157,7 +157,7 @@ func (it *item) setInline(limits []api.Limit) {
 		panic(err)
 	}
 	if it.policy != "" {
-		it.both = true
+		it.hasPolicyAndLimits = true
 	}
 	it.policy, it.inline = string(doc), true
 }

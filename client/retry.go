@@ -111,7 +111,7 @@ var (
 // have applied them, they fail instead: the new one would charge them again.
 func (s *sender) sendElsewhere(ctx context.Context, b *batch) {
 	if b.progress >= sent {
-		answerAll(b.items, fail(ErrOutcomeUnknown, b.lastErr, errMoved))
+		answerAll(b.items, newError(ErrOutcomeUnknown, b.lastErr, errMoved))
 		return
 	}
 	s.requeue(ctx, b.unanswered(), false)
@@ -126,7 +126,7 @@ func (s *sender) giveUp(b *batch) {
 	switch {
 	case abandoned:
 	case b.progress >= sent:
-		answerAll(b.items, fail(ErrOutcomeUnknown, b.lastErr, errTooLong))
+		answerAll(b.items, newError(ErrOutcomeUnknown, b.lastErr, errTooLong))
 	default:
 		s.requeue(s.c.ctx, b.unanswered(), false)
 	}
@@ -150,12 +150,12 @@ func (s *sender) hasMoved(b *batch) bool {
 // refresh is true, it first gets a new slot map.
 func (s *sender) requeue(ctx context.Context, items []item, refresh bool) {
 	for i := range items {
-		w := items[i].call
-		w.mu.Lock()
-		if !w.failed {
-			w.places[items[i].at].batch = nil
+		cl := items[i].call
+		cl.mu.Lock()
+		if !cl.failed {
+			cl.places[items[i].at].batch = nil
 		}
-		w.mu.Unlock()
+		cl.mu.Unlock()
 	}
 	if refresh {
 		s.c.dir.refresh(ctx)
@@ -188,7 +188,7 @@ func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response)
 		err := r.err
 		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 			// Callers must not take this for the end of their own context.
-			err = &silenceError{[]string{to.node.String()}, fmt.Errorf("no response within %v", attemptTimeout)}
+			err = &noResponseError{[]string{to.node.String()}, fmt.Errorf("no response within %v", attemptTimeout)}
 		}
 		a.end(false, err)
 		s.c.dir.markUnhealthy(to.node, r.err)
@@ -232,14 +232,14 @@ func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *ap
 		s.replaceSession(b)
 	}
 	switch {
-	case b.progress == doubtful: // this answer does not say what became of an earlier attempt
-		answerAll(b.items, fail(ErrOutcomeUnknown, p, nil))
+	case b.progress == outcomeUnknown: // this answer does not say what became of an earlier attempt
+		answerAll(b.items, newError(ErrOutcomeUnknown, p, nil))
 	case p.Code == api.SessionStale:
 		s.requeue(ctx, b.unanswered(), false)
 	case p.Code == api.CrossShard && !b.atomic: // the client's slot map is outdated
 		s.requeue(ctx, b.unanswered(), true)
 	default:
-		answerAll(b.items, refuse(p))
+		answerAll(b.items, problemError(p))
 	}
 	return done, 0
 }
@@ -281,9 +281,9 @@ func (s *sender) handleReply(ctx context.Context, a *attempt, r *api.Reply) (nex
 		d            = newDecoder(s.c.memory, r.Sets)
 		res          api.Result
 		malformed    error
-		open         []int                                   // items to send again
-		lastErr      error                                   // why
-		maybeApplied = b.progress == doubtful && !r.Replayed // a replayed reply is final
+		open         []int                                         // items to send again
+		lastErr      error                                         // why
+		maybeApplied = b.progress == outcomeUnknown && !r.Replayed // a replayed reply is final
 		sessionStale bool
 		locked       *call // consecutive items often have the same call, so keep it locked
 	)
@@ -302,11 +302,11 @@ func (s *sender) handleReply(ctx context.Context, a *attempt, r *api.Reply) (nex
 		var err error
 		if res.Status == api.StatusError {
 			p := api.NewProblem(res.Code, "%s", res.Detail)
-			err = refuse(p)
+			err = problemError(p)
 			retry := p.Retryable || p.Outcome != api.NotApplied
 			if p.Code == api.SessionStale {
 				sessionStale = true
-				err, retry = fail(ErrOutcomeUnknown, p, nil), b.progress != doubtful
+				err, retry = newError(ErrOutcomeUnknown, p, nil), b.progress != outcomeUnknown
 			} else if p.Outcome != api.NotApplied {
 				maybeApplied = true
 			}
@@ -351,21 +351,21 @@ func (s *sender) handleReply(ctx context.Context, a *attempt, r *api.Reply) (nex
 
 // setResult sets the result of an item, or its error. The lock of the item's call is held.
 func (d *decoder) setResult(it *item, r *api.Result, err error) {
-	w := it.call
-	if w.request != nil {
+	cl := it.call
+	if cl.request != nil {
 		var set *api.SetInfo
 		if !r.Status.Bare() {
 			set = &d.sets[r.Set]
 		}
 		if r.Code != api.SessionStale {
-			w.request.Result(it.at, set, r)
+			cl.request.Result(it.at, set, r)
 		}
 	}
-	w.out[it.at].Err = err
-	if err != nil || w.request != nil {
+	cl.out[it.at].Err = err
+	if err != nil || cl.request != nil {
 		return
 	}
-	out := &w.out[it.at].Decision
+	out := &cl.out[it.at].Decision
 	out.Key, out.Commit, out.Cost, out.Duplicate = it.Key, r.Commit, it.Cost, r.Duplicate
 	if out.costs = it.Costs; it.inline {
 		out.inline = it.policy
@@ -373,10 +373,10 @@ func (d *decoder) setResult(it *item, r *api.Result, err error) {
 		out.Policy = it.policy
 	}
 	if r.Hold != nil {
-		w.hold = *r.Hold
+		cl.hold = *r.Hold
 	}
 	if it.Kind == api.Refund || it.Kind == api.Reset {
-		d.memory.forgive(it)
+		d.memory.forgetDenial(it)
 	}
 	if r.Status.Bare() {
 		return
@@ -390,21 +390,21 @@ func (d *decoder) setResult(it *item, r *api.Result, err error) {
 		out.Source = set.SourceName()
 		return
 	}
-	w.refunded = r.Refunded
+	cl.refunded = r.Refunded
 }
 
 // answerAll gives all items without an answer the same error.
 func answerAll(items []item, err error) {
 	for i := range items {
-		w := items[i].call
-		if w == nil {
+		cl := items[i].call
+		if cl == nil {
 			continue
 		}
-		w.mu.Lock()
-		if !w.failed {
-			w.out[items[i].at].Err = err
-			w.answer(items[i].at)
+		cl.mu.Lock()
+		if !cl.failed {
+			cl.out[items[i].at].Err = err
+			cl.answer(items[i].at)
 		}
-		w.mu.Unlock()
+		cl.mu.Unlock()
 	}
 }

@@ -65,7 +65,7 @@ func (s *sender) push(items []item, alone, atomic bool) (deadline int64, err err
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return 0, fail(ErrUnavailable, nil, ErrClosed)
+		return 0, newError(ErrUnavailable, nil, ErrClosed)
 	}
 	if len(s.queue) == 0 && len(s.inFlight) == 0 {
 		s.silentSince = s.c.now()
@@ -79,21 +79,21 @@ func (s *sender) push(items []item, alone, atomic bool) (deadline int64, err err
 		s.queue = append(s.queue, b)
 	}
 	for i := 0; i < len(items); {
-		w := items[i].call
-		w.mu.Lock()
-		for ; i < len(items) && items[i].call == w; i++ {
-			if w.failed {
+		cl := items[i].call
+		cl.mu.Lock()
+		for ; i < len(items) && items[i].call == cl; i++ {
+			if cl.failed {
 				continue
 			}
-			w.places[items[i].at] = place{batch: b}
+			cl.places[items[i].at] = place{batch: b}
 			b.items = append(b.items, items[i])
 			b.bytes += items[i].size()
 			b.waiting++
 		}
-		if d := w.deadline.Load(); d != 0 && (deadline == 0 || d < deadline) {
+		if d := cl.deadline.Load(); d != 0 && (deadline == 0 || d < deadline) {
 			deadline = d
 		}
-		w.mu.Unlock()
+		cl.mu.Unlock()
 	}
 	if b.waiting == 0 { // it is new, and all its calls have failed
 		s.queue = s.queue[:len(s.queue)-1]
@@ -170,11 +170,11 @@ func (s *sender) work() {
 // overdue appends the calls whose deadline has passed to due. It returns the earliest deadline among
 // next and the other calls.
 func (s *sender) overdue(now int64, due []*call, next int64) ([]*call, int64) {
-	for _, w := range s.waitingCalls() {
-		switch d := w.deadline.Load(); {
+	for _, cl := range s.waitingCalls() {
+		switch d := cl.deadline.Load(); {
 		case d == 0:
 		case d <= now:
-			due = append(due, w)
+			due = append(due, cl)
 		case next == 0 || d < next:
 			next = d
 		}
@@ -196,8 +196,8 @@ func (s *sender) waitingCalls() (waiting []*call) {
 	defer s.mu.Unlock()
 	for _, b := range slices.Concat(s.inFlight, s.queue) {
 		for i := range b.items {
-			if w := b.items[i].call; w != nil && (len(waiting) == 0 || waiting[len(waiting)-1] != w) {
-				waiting = append(waiting, w)
+			if cl := b.items[i].call; cl != nil && (len(waiting) == 0 || waiting[len(waiting)-1] != cl) {
+				waiting = append(waiting, cl)
 			}
 		}
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// snapshotSilence is how long a node may send nothing of a snapshot.
-const snapshotSilence = time.Minute
+// snapshotIdleTimeout is how long a node may send nothing of a snapshot.
+const snapshotIdleTimeout = time.Minute
 
 // SaveSnapshot writes a snapshot of the cluster to w: its policies and buckets. The client's timeout does
 // not apply. If SaveSnapshot fails, w may have a part of the snapshot, which can't be restored.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if c.closed.Load() {
-		return fail(ErrClosed, nil, ErrUnavailable)
+		return newError(ErrClosed, nil, ErrUnavailable)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -38,31 +38,31 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 func (c *Client) saveSnapshot(ctx context.Context, from *endpoint, w io.Writer) (begun bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watchdog := time.AfterFunc(snapshotSilence, cancel)
+	watchdog := time.AfterFunc(snapshotIdleTimeout, cancel)
 	defer watchdog.Stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from.base.JoinPath("/v1/snapshot").String(), nil)
 	if err != nil {
-		return false, fail(ErrInvalidRequest, err, nil)
+		return false, newError(ErrInvalidRequest, err, nil)
 	}
 	resp, err := c.roundTrip(req)
 	if err != nil {
-		return false, fail(ErrUnavailable, err, nil)
+		return false, newError(ErrUnavailable, err, nil)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		var buf bytes.Buffer
-		if err := read(&buf, resp); err != nil {
-			return false, fail(ErrUnavailable, err, nil)
+		if err := readBody(&buf, resp); err != nil {
+			return false, newError(ErrUnavailable, err, nil)
 		}
-		return false, refuse(problemOf(resp, buf.Bytes()))
+		return false, problemError(problemOf(resp, buf.Bytes()))
 	}
 	if media := resp.Header.Get("Content-Type"); media != api.MediaSnapshot {
-		return false, fail(ErrInvalidRequest, &foreignError{req.URL.Redacted(), fmt.Errorf("the response is %q", media)}, nil)
+		return false, newError(ErrInvalidRequest, &notANodeError{req.URL.Redacted(), fmt.Errorf("the response is %q", media)}, nil)
 	}
 	body := &watchedReader{r: resp.Body, watchdog: watchdog}
 	_, err = io.Copy(w, body)
 	if body.err != nil {
-		return true, fail(ErrUnavailable, fmt.Errorf("the snapshot is incomplete: %w", body.err), nil)
+		return true, newError(ErrUnavailable, fmt.Errorf("the snapshot is incomplete: %w", body.err), nil)
 	}
 	return true, err
 }
@@ -75,7 +75,7 @@ type watchedReader struct {
 }
 
 func (w *watchedReader) Read(p []byte) (int, error) {
-	w.watchdog.Reset(snapshotSilence)
+	w.watchdog.Reset(snapshotIdleTimeout)
 	n, err := w.r.Read(p)
 	if err != io.EOF {
 		w.err = err
@@ -88,7 +88,7 @@ func (w *watchedReader) Read(p []byte) (int, error) {
 // not apply.
 func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt, size int64, force bool) (restored api.Snapshot, err error) {
 	if c.closed.Load() {
-		return restored, fail(ErrClosed, nil, ErrUnavailable)
+		return restored, newError(ErrClosed, nil, ErrUnavailable)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -19,18 +19,18 @@ import (
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
 	it := item{policy: policy, Op: api.Op{Kind: api.Take, Key: key, Cost: cost}}
 	if len(opts) > 0 {
-		if it = with(it, opts); !it.inline {
+		if it = applyOptions(it, opts); !it.inline {
 			policy = it.policy
 		}
 	}
 	decided := false
-	if c.memory.Len() > 0 && cost > 0 && it.plain() && ctx.Err() == nil {
+	if c.memory.Len() > 0 && cost > 0 && it.isPlain() && ctx.Err() == nil {
 		err, decided = c.memory.take(ctx, policy, key, cost, &d)
 	}
 	if !decided || err == nil && !d.Allowed && it.MaxWait > 0 { // only the store can reserve tokens
 		d, _, err = c.do(ctx, it, nil)
 	}
-	if err != nil && c.memory.decide(ctx, policy, key, cost, err, &d) {
+	if err != nil && c.memory.applyRule(ctx, policy, key, cost, err, &d) {
 		return d, nil
 	}
 	return d, err
@@ -47,7 +47,7 @@ func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOptio
 // [Anonymous].
 func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (api.Explanation, error) {
 	x := newExchange(http.MethodPost, "/v1/explain", nil)
-	name, anonymous := api.CutAnonymous(with(item{policy: policy}, opts).policy)
+	name, anonymous := api.CutAnonymous(applyOptions(item{policy: policy}, opts).policy)
 	x.body, x.readOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
 	return requestJSON[api.Explanation](ctx, c, x)
 }
@@ -91,16 +91,16 @@ func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOpti
 // do sends one item to the store and waits for the answer.
 func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision, x details, err error) {
 	if len(opts) > 0 {
-		it = with(it, opts)
+		it = applyOptions(it, opts)
 	}
 	if err := it.check(); err != nil {
 		return d, x, err
 	}
 	if err := ctx.Err(); err != nil {
-		return d, x, fail(ErrUnavailable, nil, err)
+		return d, x, newError(ErrUnavailable, nil, err)
 	}
 	if c.closed.Load() {
-		return d, x, fail(ErrUnavailable, nil, ErrClosed)
+		return d, x, newError(ErrUnavailable, nil, ErrClosed)
 	}
 	traceparent, end := c.trace(ctx, it.Kind.String(), it.policy)
 	defer func() { end(err) }()
@@ -112,25 +112,25 @@ func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision
 	if err := s.admit(ctx, &it); err != nil {
 		return d, x, err
 	}
-	w := c.calls.new(ctx, 1)
+	cl := c.calls.new(ctx, 1)
 	if it.Kind == api.Take && c.memory.hasRule(it.policy) {
-		w.deadline.Store(c.now() + int64(c.timeout))
+		cl.deadline.Store(c.now() + int64(c.timeout))
 	}
-	it.call, w.traceparent = w, traceparent
+	it.call, cl.traceparent = cl, traceparent
 	deadline, err := s.push([]item{it}, it.inline, false)
 	if err != nil {
 		return d, x, err
 	}
 	c.calls.watch(deadline)
-	w.wait(ctx)
-	d, x, err = w.out[0].Decision, w.details, w.out[0].Err
-	c.calls.recycle(w)
+	cl.wait(ctx)
+	d, x, err = cl.out[0].Decision, cl.details, cl.out[0].Err
+	c.calls.recycle(cl)
 	return d, x, err
 }
 
-// with returns a copy of the item with options applied. A separate function keeps the item of a
+// applyOptions returns a copy of the item with options applied. A separate function keeps the item of a
 // take without options off the heap.
-func with(it item, opts []TakeOption) item {
+func applyOptions(it item, opts []TakeOption) item {
 	for _, o := range opts {
 		o(&it)
 	}
@@ -151,17 +151,17 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 		o(&cfg)
 	}
 	if cfg.atomic && len(requests) > api.MaxBatch {
-		return nil, refuse(api.NewProblem(api.InvalidRequest, "an atomic batch has at most %d requests", api.MaxBatch))
+		return nil, problemError(api.NewProblem(api.InvalidRequest, "an atomic batch has at most %d requests", api.MaxBatch))
 	}
-	if cfg.atomic || fitting(requests) == len(requests) {
+	if cfg.atomic || countFitting(requests) == len(requests) {
 		return c.takeBatch(ctx, requests, cfg)
 	}
 	// All parts share one timeout.
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	results := make([]BatchResult, 0, len(requests))
 	for len(requests) > 0 {
-		part := requests[:fitting(requests)]
+		part := requests[:countFitting(requests)]
 		requests = requests[len(part):]
 		rs, err := c.takeBatch(ctx, part, cfg)
 		if err != nil && len(results) == 0 {
@@ -178,8 +178,8 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	return results, nil
 }
 
-// fitting returns how many of the requests fit in one batch.
-func fitting(requests []Request) int {
+// countFitting returns how many of the requests fit in one batch.
+func countFitting(requests []Request) int {
 	size := 0
 	for i := range requests {
 		r := &requests[i]
@@ -197,30 +197,30 @@ func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchCon
 		return nil, nil
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, fail(ErrUnavailable, nil, err)
+		return nil, newError(ErrUnavailable, nil, err)
 	}
 	if c.closed.Load() {
-		return nil, fail(ErrUnavailable, nil, ErrClosed)
+		return nil, newError(ErrUnavailable, nil, ErrClosed)
 	}
-	w := c.calls.new(ctx, len(requests))
+	cl := c.calls.new(ctx, len(requests))
 	if cfg.atomic {
-		results, err := w.dispatch(ctx, c, requests, cfg)
+		results, err := cl.dispatch(ctx, c, requests, cfg)
 		if err == nil && errors.Is(results[0].Err, ErrCrossShard) { // it concerns the whole batch
 			return nil, results[0].Err
 		}
 		return results, err
 	}
-	if c.memory.takeAll(requests, w) {
-		return w.out, nil
+	if c.memory.takeAll(requests, cl) {
+		return cl.out, nil
 	}
-	bounded, cancel := c.bounded(ctx)
+	bounded, cancel := c.withTimeout(ctx)
 	defer cancel()
-	results, err := w.dispatch(ctx, c, requests, cfg)
-	return c.memory.decideAll(bounded, requests, w, results, err)
+	results, err := cl.dispatch(ctx, c, requests, cfg)
+	return c.memory.applyRules(bounded, requests, cl, results, err)
 }
 
-// dispatch sends the requests that have no answer in w yet to the store.
-func (w *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg batchConfig) (results []BatchResult, err error) {
+// dispatch sends the requests that have no answer in cl yet to the store.
+func (cl *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg batchConfig) (results []BatchResult, err error) {
 	traceparent, end := c.trace(ctx, "batch", requests[0].Policy)
 	defer func() {
 		failed := err
@@ -229,7 +229,7 @@ func (w *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg 
 		}
 		end(failed)
 	}()
-	w.traceparent = traceparent
+	cl.traceparent = traceparent
 	r, err := c.dir.ready(ctx)
 	if err != nil {
 		return nil, err
@@ -237,21 +237,21 @@ func (w *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg 
 	parts := make([]part, 0, 8)
 	at := 0 // index of the last part used
 	for i := range requests {
-		if w.places[i].answered {
+		if cl.places[i].answered {
 			continue
 		}
 		it := requests[i].item()
-		it.call, it.at, it.atomic = w, i, cfg.atomic
-		if !cfg.atomic && w.deadline.Load() == 0 && c.memory.hasRule(it.policy) {
-			w.deadline.Store(c.now() + int64(c.timeout))
+		it.call, it.at, it.atomic = cl, i, cfg.atomic
+		if !cfg.atomic && cl.deadline.Load() == 0 && c.memory.hasRule(it.policy) {
+			cl.deadline.Store(c.now() + int64(c.timeout))
 		}
 		if err := it.check(); err != nil {
 			if cfg.atomic {
 				return nil, fmt.Errorf("request %d: %w", i, err)
 			}
-			w.out[i].Err = err
-			w.places[i].answered = true
-			w.missing--
+			cl.out[i].Err = err
+			cl.places[i].answered = true
+			cl.missing--
 			continue
 		}
 		s := r.sender(&it)
@@ -275,11 +275,11 @@ func (w *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg 
 			size += parts[0].items[i].size()
 		}
 		if size > atomicBytes {
-			return nil, refuse(api.NewProblem(api.PayloadTooLarge, "the atomic batch is too large: %d bytes, of at most %d", size, atomicBytes))
+			return nil, problemError(api.NewProblem(api.PayloadTooLarge, "the atomic batch is too large: %d bytes, of at most %d", size, atomicBytes))
 		}
 	}
 	if len(parts) == 0 { // every request was invalid
-		return w.out, nil
+		return cl.out, nil
 	}
 	for _, p := range parts {
 		if err := p.sender.admit(ctx, &p.items[0]); err != nil {
@@ -289,8 +289,8 @@ func (w *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg 
 		p.sender.pushOrFail(p.items, p.alone || cfg.atomic, cfg.atomic)
 		freeItems(p.items)
 	}
-	w.wait(ctx)
-	return w.out, nil
+	cl.wait(ctx)
+	return cl.out, nil
 }
 
 // policy returns the name for an item's policy.

@@ -22,9 +22,9 @@ func (e *tlsError) Error() string { return e.text }
 // Unwrap returns the error of the handshake.
 func (e *tlsError) Unwrap() error { return e.err }
 
-// explain returns a [tlsError] for the usual mistakes with certificates, and a [silenceError] if the
+// connectionError returns a [tlsError] for the usual mistakes with certificates, and a [noResponseError] if the
 // node doesn't respond.
-func explain(at *url.URL, err error) error {
+func connectionError(at *url.URL, err error) error {
 	var (
 		unknown x509.UnknownAuthorityError
 		name    x509.HostnameError
@@ -40,16 +40,16 @@ func explain(at *url.URL, err error) error {
 		text = fmt.Sprintf("has a certificate for %s, not for %s. Use a name from the certificate, or create one for this name", namesOf(name.Certificate), at.Hostname())
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		text = fmt.Sprintf("has a certificate that is valid from %s to %s, but it is now %s. Renew the certificate, or correct this machine's clock",
-			day(invalid.Cert.NotBefore), day(invalid.Cert.NotAfter), day(time.Now()))
+			formatUTC(invalid.Cert.NotBefore), formatUTC(invalid.Cert.NotAfter), formatUTC(time.Now()))
 	case errors.Is(err, context.Canceled):
 		return err // the node may be fine
 	default:
-		return &silenceError{[]string{at.Scheme + "://" + at.Host}, err}
+		return &noResponseError{[]string{at.Scheme + "://" + at.Host}, err}
 	}
 	return &tlsError{at.Scheme + "://" + at.Host + " " + text, err}
 }
 
-func day(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" }
+func formatUTC(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" }
 
 // namesOf lists the names and addresses that a certificate is for.
 func namesOf(c *x509.Certificate) string {

@@ -29,8 +29,8 @@ func (b *batch) setTraces(h http.Header) {
 	var sampled []string
 	last := ""
 	for i := range b.items {
-		if w := b.items[i].call; w != nil && w.traceparent != "" && w.traceparent != last {
-			if last = w.traceparent; last[len(last)-1]&1 == 1 && len(sampled) < api.MaxTraces {
+		if cl := b.items[i].call; cl != nil && cl.traceparent != "" && cl.traceparent != last {
+			if last = cl.traceparent; last[len(last)-1]&1 == 1 && len(sampled) < api.MaxTraces {
 				sampled = append(sampled, last)
 			}
 		}

@@ -9,9 +9,9 @@ import (
 
 // Request is one take of a batch.
 type Request struct {
-	Policy    string           // "api"; empty with Limits
-	Key       string           // who is charged: "user:42"
-	Cost      int64            // tokens: 5; 0 means 1
+	Policy    string           // empty with Limits
+	Key       string           // who is charged, such as "user:42"
+	Cost      int64            // 0 means 1
 	RequestID string           // see [RequestID]; usually empty
 	MaxWait   time.Duration    // see [MaxWait]
 	Limits    []api.Limit      // inline limits instead of Policy; see [Inline]
@@ -26,18 +26,18 @@ type Request struct {
 // describe the tightest one: the one with the fewest tokens left relative to its burst, or after
 // a denial the one with the longest wait.
 type State struct {
-	Policy     string        // "api", or "api:anonymous" with [Anonymous]; empty with inline limits
-	Key        string        // "user:42"
-	LimitName  string        // "burst"
-	Limit      int64         // the burst: 200
-	Remaining  int64         // whole tokens left: 199
-	RetryAfter time.Duration // 10ms: the same take succeeds after this time if nobody else takes tokens; 0 if it succeeds now
-	ResetAfter time.Duration // time until the bucket is full: 2s
-	Window     time.Duration // length of the window, or time in which an empty bucket gets full: 2s; 0 for a concurrency limit
+	Policy     string // "api", or "api:anonymous" with [Anonymous]; empty with inline limits
+	Key        string
+	LimitName  string
+	Limit      int64         // the burst
+	Remaining  int64         // whole tokens left
+	RetryAfter time.Duration // the same take succeeds after this time if nobody else takes tokens; 0 if it succeeds now
+	ResetAfter time.Duration // time until the bucket is full
+	Window     time.Duration // length of the window, or time in which an empty bucket gets full; 0 for a concurrency limit
 
 	// Mode is the policy's mode: "strict", "leased" or "soft".
 	Mode string
-	// Source says who decided: "store", or this client with a "lease" or a "soft" bucket. If the
+	// Source says who decided: "store", its "overflow" bucket, or this client with a "lease" or a "soft" bucket. If the
 	// store did not respond, it is the failure rule, "open" or "local". "off" means that the
 	// policy is not enforced.
 	Source string
@@ -53,20 +53,20 @@ type State struct {
 
 // LimitState describes one of several limits in a [State].
 type LimitState struct {
-	Name       string        // "burst"
-	Limit      int64         // 200
-	Remaining  int64         // 199
-	RetryAfter time.Duration // 10ms
-	ResetAfter time.Duration // 2s
-	Window     time.Duration // 2s
-	Unit       string        // what a token stands for; usually empty
+	Name       string
+	Limit      int64
+	Remaining  int64
+	RetryAfter time.Duration
+	ResetAfter time.Duration
+	Window     time.Duration
+	Unit       string // what a token stands for; usually empty
 }
 
 // Decision is the result of a take.
 type Decision struct {
 	Allowed bool // if false, nothing was charged, except with [Overdraw]
 	State
-	Cost      int64         // tokens requested, and charged if allowed: 1
+	Cost      int64         // tokens requested, and charged if allowed
 	Wait      time.Duration // wait this long before you use the tokens; 0 without [MaxWait]
 	Shadowed  bool          // the take exceeds a limit that is not enforced; nothing was charged
 	Duplicate bool          // this is the first response to the same request id
@@ -84,7 +84,7 @@ type BatchResult struct {
 // RefundResult is the state after a refund.
 type RefundResult struct {
 	State
-	Refunded  int64 // tokens returned to the tightest limit: 5, or fewer if the bucket got full
+	Refunded  int64 // tokens returned to the tightest limit; fewer than requested if the bucket got full
 	Duplicate bool  // this is the first response to the same request id
 }
 

@@ -27,25 +27,25 @@ const (
 // default is Closed. Known policies use their own on_unavailable. During an outage, the client asks
 // all nodes for a policy that it does not know, so this option only matters if it gets no response.
 // Local is the same as Closed here, because the client does not know the limits.
-func WithUnavailable(r Rule) Option { return func(c *config) { c.unseen = r } }
+func WithUnavailable(r Rule) Option { return func(c *config) { c.defaultRule = r } }
 
-// unavailable reports whether err means that the store did not answer or could not decide. It
+// isUnavailable reports whether err means that the store did not answer or could not decide. It
 // is false if the caller has canceled the call, or if the store has rejected the token.
-func unavailable(err error) bool {
+func isUnavailable(err error) bool {
 	return (errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown)) &&
-		!errors.Is(err, context.Canceled) && !errors.Is(err, ErrClosed) && !rejected(err)
+		!errors.Is(err, context.Canceled) && !errors.Is(err, ErrClosed) && !isAuthError(err)
 }
 
-// rejected reports whether the store has rejected the token. Failure rules must not hide this.
-func rejected(err error) bool {
+// isAuthError reports whether the store has rejected the token. Failure rules must not hide this.
+func isAuthError(err error) bool {
 	var p *api.Problem
 	return errors.As(err, &p) && (p.Code == api.Unauthorized || p.Code == api.Forbidden)
 }
 
-// decide applies the failure rule of a policy to a take that failed with err. It returns false
+// applyRule applies the failure rule of a policy to a take that failed with err. It returns false
 // if the take fails with that error.
-func (m *memory) decide(ctx context.Context, policy, key string, cost int64, err error, d *Decision) bool {
-	if !unavailable(err) || policy == "" {
+func (m *memory) applyRule(ctx context.Context, policy, key string, cost int64, err error, d *Decision) bool {
+	if !isUnavailable(err) || policy == "" {
 		return false
 	}
 	set := m.policy(policy)
@@ -55,10 +55,10 @@ func (m *memory) decide(ctx context.Context, policy, key string, cost int64, err
 	}
 	open := Decision{Allowed: true, Cost: cost, State: State{Policy: policy, Key: key, Source: api.SourceOpen}}
 	if set == nil {
-		if m.c.unseen == Open {
+		if m.c.defaultRule == Open {
 			*d = open
 		}
-		return m.c.unseen == Open
+		return m.c.defaultRule == Open
 	}
 	if set.Mode == api.Soft && set.Enforcement == api.Enforce {
 		// A soft bucket in this process can decide without the store.
@@ -66,13 +66,13 @@ func (m *memory) decide(ctx context.Context, policy, key string, cost int64, err
 			return true
 		}
 	}
-	out, source := m.ByRule(m.silence(key), policy, key, cost, set)
+	out, source := m.ApplyFailureRule(m.sinceLastAnswer(key), policy, key, cost, set)
 	if source == api.FromOpen {
 		*d = open
 		d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 		return true
 	}
-	if e := m.Get(policy, key); e == nil || !d.decided(e, &out, cost) {
+	if e := m.Get(policy, key); e == nil || !d.setOutcome(e, &out, cost) {
 		return false
 	}
 	d.Source, d.Commit = api.SourceLocal, api.Commit{}
@@ -84,7 +84,7 @@ func (m *memory) decide(ctx context.Context, policy, key string, cost int64, err
 //
 // In each outage, only the first takes of a policy wait for this. Later, the breaker's probes ask.
 func (m *memory) askPolicy(ctx context.Context, policy, key string) {
-	ctx, cancel := m.c.bounded(ctx)
+	ctx, cancel := m.c.withTimeout(ctx)
 	defer cancel()
 	done := make(chan struct{})
 	if first, asked := m.asked.LoadOrStore(policy, done); asked {
@@ -111,14 +111,14 @@ func (m *memory) askPolicy(ctx context.Context, policy, key string) {
 	asking.Wait()
 }
 
-// decideAll applies failure rules to the failed requests of a batch. If err is not nil, these are
+// applyRules applies failure rules to the failed requests of a batch. If err is not nil, these are
 // all that were not decided from memory.
-func (m *memory) decideAll(ctx context.Context, requests []Request, w *call, results []BatchResult, err error) ([]BatchResult, error) {
+func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call, results []BatchResult, err error) ([]BatchResult, error) {
 	decided := err == nil
 	if err != nil {
-		results = w.out
+		results = cl.out
 		for i := range results {
-			if w.places[i].answered {
+			if cl.places[i].answered {
 				decided = true
 			} else {
 				results[i].Err = err
@@ -134,7 +134,7 @@ func (m *memory) decideAll(ctx context.Context, requests []Request, w *call, res
 		if r.kind == api.Peek {
 			cost = 0
 		}
-		if m.decide(ctx, r.policy(), r.Key, cost, res.Err, &res.Decision) {
+		if m.applyRule(ctx, r.policy(), r.Key, cost, res.Err, &res.Decision) {
 			res.Err, decided = nil, true
 		}
 	}
@@ -148,11 +148,11 @@ func (m *memory) decideAll(ctx context.Context, requests []Request, w *call, res
 // applies even if the context has a later deadline.
 func (m *memory) hasRule(policy string) bool {
 	set := m.policy(policy)
-	return set != nil && set.Unavailable != api.FailClosed || set == nil && m.c.unseen != Closed
+	return set != nil && set.Unavailable != api.FailClosed || set == nil && m.c.defaultRule != Closed
 }
 
-// silence returns how long ago the shard of key last answered.
-func (m *memory) silence(key string) time.Duration {
+// sinceLastAnswer returns how long ago the shard of key last answered.
+func (m *memory) sinceLastAnswer(key string) time.Duration {
 	r := m.c.dir.routes.Load()
 	if r == nil {
 		return 0

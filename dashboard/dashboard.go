@@ -21,7 +21,7 @@ var files embed.FS
 // API is an httpapi.Handler.
 type API interface {
 	http.Handler
-	Reader(*http.Request) (*api.Token, error)
+	AuthorizeRead(*http.Request) (*api.Token, error)
 }
 
 type dashboard struct {
@@ -31,16 +31,16 @@ type dashboard struct {
 
 const maxForm = 16 << 10 // bytes
 
-// Add returns a handler that serves the dashboard alongside the API. If keyLength is not 0, pages show only
+// Wrap returns a handler that serves the dashboard alongside the API. If keyLength is not 0, pages show only
 // that many characters of a key.
-func Add(to API, keyLength int) http.Handler {
+func Wrap(to API, keyLength int) http.Handler {
 	d := &dashboard{to, template.Must(template.New("").Funcs(functions(keyLength)).ParseFS(files, "templates/*"))}
 	routes := http.NewServeMux()
 	routes.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
 	routes.Handle("GET /ui/static/", http.StripPrefix("/ui", http.FileServerFS(files)))
 	routes.Handle("GET /ui/{$}", d.page("overview", overview))
 	routes.Handle("GET /ui/policies/{name...}", d.page("policy", policy))
-	routes.Handle("GET /ui/key", d.page("key", key))
+	routes.Handle("GET /ui/key", d.page("key", keyPage))
 	routes.Handle("POST /ui/key", d.page("key", changeKey))
 	routes.Handle("GET /ui/denials", d.page("denials", denials))
 	routes.Handle("GET /ui/cluster", d.page("cluster", cluster))

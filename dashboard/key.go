@@ -58,7 +58,7 @@ func (b *bucket) isNew() bool {
 		!slices.ContainsFunc(own, func(l api.LimitState) bool { return l.Remaining < l.Limit })
 }
 
-func key(v *visit) (any, error) {
+func keyPage(v *visit) (any, error) {
 	p := struct {
 		Key             string
 		Buckets         []*bucket
@@ -114,13 +114,13 @@ func changeKey(v *visit) (any, error) {
 		refund := api.RefundRequest{Policy: name, Key: k, Anonymous: anonymous, Cost: new(v.number("cost")), RequestID: v.FormValue("request_id")}
 		_, err = v.send(http.MethodPost, "/v1/refund", refund)
 	case "override":
-		err = override(v, name, k)
+		err = saveOverride(v, name, k)
 	default:
 		err = api.NewProblem(api.InvalidRequest, "the form has no action; reload the page")
 	}
 	if err != nil {
 		v.Problem = api.AsProblem(err)
-		return key(v)
+		return keyPage(v)
 	}
 	return redirect("/ui/key?" + url.Values{"key": {k}, "policy": {name}, "done": {action}}.Encode()), nil
 }
@@ -131,8 +131,8 @@ func (v *visit) number(field string) int64 {
 	return n
 }
 
-// override gives a key the limits shown in its form, with the numbers the visitor entered.
-func override(v *visit, policy, key string) error {
+// saveOverride gives a key the limits shown in its form, with the numbers the visitor entered.
+func saveOverride(v *visit, policy, key string) error {
 	if strings.Contains(policy, "?") {
 		return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", policy)
 	}

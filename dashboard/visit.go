@@ -33,7 +33,7 @@ func (v *visit) SeesCluster() bool { return v.Token == nil || len(v.Token.Namesp
 
 // identify sets Token, or returns why the visitor can't use the dashboard.
 func (v *visit) identify() (err error) {
-	v.Token, err = v.api.Reader(v.request())
+	v.Token, err = v.api.AuthorizeRead(v.request())
 	return err
 }
 

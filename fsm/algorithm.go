@@ -178,17 +178,17 @@ func (l *limit) refund(v *level, tokens int64) int64 {
 // was made at the cluster time made, when the limit was had. A token bucket takes back all that
 // it has room for. A window takes back only what was charged to itself: nothing if it is over,
 // or if the limit has changed.
-func (l *limit) giveBack(v *level, at moment, tokens int64, had *limit, made uint64) int64 {
-	if l.algorithm != had.algorithm || l.algorithm != api.TokenBucket && (l.per != had.per || !l.zone.same(had.zone)) {
+func (l *limit) giveBack(v *level, at moment, tokens int64, oldLimit *limit, chargedAt uint64) int64 {
+	if l.algorithm != oldLimit.algorithm || l.algorithm != api.TokenBucket && (l.per != oldLimit.per || !l.zone.same(oldLimit.zone)) {
 		return 0
 	}
 	switch l.algorithm {
 	case api.FixedWindow:
-		if l.calendar().start(at.to(made).wall) != l.lastWindow(*v, at.wall) {
+		if l.calendar().start(at.to(chargedAt).wall) != l.lastWindow(*v, at.wall) {
 			return 0
 		}
 	case api.SlidingWindow:
-		return l.giveBackSliding(v, at.now, tokens, made)
+		return l.giveBackSliding(v, at.now, tokens, chargedAt)
 	}
 	return l.refund(v, tokens)
 }

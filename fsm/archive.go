@@ -10,7 +10,7 @@ import (
 // ForArchive removes what an archive must not contain: request ids, sessions, settled holds and
 // unfinished restores. Call it before [Capture.WriteTo]. It returns c.
 func (c *Capture) ForArchive() *Capture {
-	c.dedupIDs, c.sessions, c.endsKept, c.st.loading = 0, nil, 0, loading{}
+	c.dedupIDs, c.sessions, c.settledCount, c.st.loading = 0, nil, 0, loading{}
 	return c
 }
 
@@ -84,20 +84,20 @@ type splitter struct {
 // newPart returns an empty machine with the time of the old one.
 func (s *splitter) newPart() *Buckets {
 	p := NewBuckets(0)
-	p.format, p.last, p.offset = s.from.format, s.from.last, s.from.offset
+	p.format, p.stamp, p.offset = s.from.format, s.from.stamp, s.from.offset
 	return p
 }
 
 func (s *splitter) bucket(table *[api.Slots]uint32, r []byte) error {
 	m, b, key := s.from, &s.from.b, string(recordKey(r))
-	if b.load(r, &m.sets, m.last) != ResetNone {
+	if b.load(r, &m.sets, m.stamp) != ResetNone {
 		return nil // it would start anew
 	}
 	keyHash, slot := b.set.hashes(key)
 	hash := b.set.bucketHash(keyHash)
 	m.advanceLeased(b, hash, key, m.moment())
 	for i := range b.set.limits {
-		if l, v := &b.set.limits[i], &b.lim[i]; l.algorithm == api.SlidingWindow {
+		if l, v := &b.set.limits[i], &b.levels[i]; l.algorithm == api.SlidingWindow {
 			_, _, next := v.windows()
 			*v = slidingLevel(0, uint64(min(l.slidingUsed(*v, b.at.now)-int64(next), maxBurst)), next)
 		}
@@ -127,22 +127,22 @@ func (s *splitter) hold(shard uint32, old *hold) (err error) {
 	if h.set, err = p.sets.intern(string(old.set.encoded)); err != nil {
 		return err
 	}
-	h.expires = max(h.expires, s.from.last)
-	age := s.from.last - h.made
+	h.expires = max(h.expires, s.from.stamp)
+	age := s.from.stamp - h.createdAt
 	for _, l := range h.set.limits {
 		// Of a charge to the previous window, only a part counts as used. Make it so old that nothing
 		// is given back.
-		if l.algorithm == api.SlidingWindow && s.from.last/l.per != old.made/l.per {
+		if l.algorithm == api.SlidingWindow && s.from.stamp/l.per != old.createdAt/l.per {
 			age = max(age, 2*l.per)
 		}
 	}
-	h.made = s.from.last - age // may be before cluster time began
+	h.createdAt = s.from.stamp - age // may be before cluster time began
 	p.holds.add(&h)
 	return s.flushIfFull(shard)
 }
 
 func (s *splitter) flushIfFull(shard uint32) error {
-	if p := s.parts[shard]; p.table.bytes+p.records.Used() < partBytes {
+	if p := s.parts[shard]; p.table.bytes+p.quota.Used() < partBytes {
 		return nil
 	}
 	return s.flush(shard)

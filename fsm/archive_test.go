@@ -85,7 +85,7 @@ func keyIn(table *[api.Slots]uint32, shard int) string {
 // peeked returns the state of a bucket.
 func peeked(t testing.TB, m *Buckets, s *policy.Set, key string) api.Result {
 	t.Helper()
-	res, _ := decodeReply(t, m.PeekStale(api.Op{Kind: api.Peek, Key: key}, s))
+	res, _ := decodeReply(t, m.StalePeek(api.Op{Kind: api.Peek, Key: key}, s))
 	return res[0]
 }
 
@@ -117,18 +117,18 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 			for _, s := range log.sets {
 				for k := range log.keys {
 					key := fmt.Sprint("key", k)
-					own := &set{policy: s.Policy}
+					own := &set{keyspace: s.Policy}
 					if known, err := newSet(string(s.Encoded)); err == nil {
 						own = known
 					}
 					hash := own.bucketHash(api.Hash(key))
-					at := original.table.find(hash, own.policy, key, &original.sets)
+					at := original.table.find(hash, own.keyspace, key, &original.sets)
 					if !at.found {
 						continue // it may be a new key, or use an overflow bucket
 					}
 					var b bucket
 					record := original.table.stripes[stripeOf(hash)].record(at.loc)
-					if b.load(record, &original.sets, original.last) != ResetNone {
+					if b.load(record, &original.sets, original.stamp) != ResetNone {
 						continue
 					}
 					leased := original.holds.leaseCount[hash] > 0

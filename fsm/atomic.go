@@ -7,31 +7,31 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// atomicGroup decides an atomic group on copies of its buckets, in two passes. The first pass
-// charges the copies, into debt if necessary, and decides whether the group passes. The second
-// one starts again and writes the results. The copies are stored only if the group passes.
+// atomicBatch decides an atomic batch on copies of its buckets, in two passes. The first pass
+// charges the copies, into debt if necessary, and decides whether the batch passes. The second
+// one starts again and writes the results. The copies are stored only if the batch passes.
 //
-//   - A group has only takes.
+//   - A batch has only takes.
 //   - If several takes use the same bucket, each sees the charges of the earlier ones.
 //     Together, they must not cost more than the burst.
 //   - The same is true for takes of a policy with a pool. A copy of the pool's bucket passes the levels from one
 //     take to the next.
 //   - If one take is denied, all are. The results have the limits' values from before the
-//     group. RetryAfter of the binding limit is the longest wait of the group. After that, the
-//     group passes if nobody else takes tokens.
+//     batch. RetryAfter of the binding limit is the longest wait of the batch. After that, the
+//     batch passes if nobody else takes tokens.
 //   - If one operation fails, all do. An operation without an error of its own gets the first
 //     one. If the shard doesn't own one of the slots, all get that error, so that the caller
-//     sends the whole group elsewhere.
+//     sends the whole batch elsewhere.
 //   - Request ids are remembered with the results. If all operations are repetitions, they get
-//     their first results. If only some are, or an id occurs twice, the group fails.
+//     their first results. If only some are, or an id occurs twice, the batch fails.
 //
-// Between groups, an atomicGroup keeps only its memory.
-type atomicGroup struct {
+// Between batches, an atomicBatch keeps only its memory.
+type atomicBatch struct {
 	m *Buckets
 
 	copies []tentative
 	byHash map[uint64]int32     // the last copy with this hash
-	pools  map[string]*poolCopy // by set.policy
+	pools  map[string]*poolCopy // by set.keyspace
 	ids    map[string]struct{}
 	bytes  int // of the records for ids
 
@@ -50,23 +50,23 @@ type atomicError struct {
 // tentative is the copy of a bucket. It aliases the entry.
 type tentative struct {
 	b      bucket
-	before bucket // b without the charges of the group
+	before bucket // b without the charges of the batch
 	hash   uint64
 	key    string
 	where  place
-	spent  int64     // by the group so far, and charged to b
+	spent  int64     // by the batch so far, and charged to b
 	pool   *poolCopy // nil if b has none
 	room   *set      // counted as a new bucket with these limits; nil if it isn't new
 	next   int32     // an earlier copy with the same hash, or -1
 }
 
-// poolCopy has the levels of a pool after the last take of the group that uses it.
+// poolCopy has the levels of a pool after the last take of the batch that uses it.
 type poolCopy struct {
 	b     bucket
 	spent int64
 }
 
-func (a *atomicGroup) reset() {
+func (a *atomicBatch) reset() {
 	for i := range a.copies {
 		a.copies[i].count(a.m, -1)
 	}
@@ -81,7 +81,7 @@ func (a *atomicGroup) reset() {
 	clear(a.ids)
 }
 
-// count adds by, which is 1 or -1, to the counters for a new bucket. So the group itself doesn't
+// count adds by, which is 1 or -1, to the counters for a new bucket. So the batch itself doesn't
 // exceed them.
 func (t *tentative) count(m *Buckets, by int) {
 	if t.room != nil {
@@ -89,16 +89,16 @@ func (t *tentative) count(m *Buckets, by int) {
 	}
 }
 
-// copyOf returns the group's copy of a bucket. It makes one if there is none yet. If there is no
+// copyOf returns the batch's copy of a bucket. It makes one if there is none yet. If there is no
 // room for a new bucket, it returns that of an overflow bucket.
-func (a *atomicGroup) copyOf(key string, keyHash uint64, s *set) *tentative {
+func (a *atomicBatch) copyOf(key string, keyHash uint64, s *set) *tentative {
 	hash := s.bucketHash(keyHash)
 	last, ok := a.byHash[hash]
 	if !ok {
 		last = -1
 	}
 	for i := last; i >= 0; i = a.copies[i].next {
-		if t := &a.copies[i]; t.key == key && t.b.set.policy == s.policy {
+		if t := &a.copies[i]; t.key == key && t.b.set.keyspace == s.keyspace {
 			t.b.adopt(s)
 			t.before.adopt(s)
 			a.join(t)
@@ -110,7 +110,7 @@ func (a *atomicGroup) copyOf(key string, keyHash uint64, s *set) *tentative {
 	if t.where = a.m.fetch(&t.b, hash, key, s); !t.where.found {
 		if key[0] != overflowMark && !a.m.hasRoom(s, key) {
 			a.copies = a.copies[:len(a.copies)-1]
-			a.m.made++
+			a.m.newBuckets++
 			key = s.overflowKey(keyHash)
 			return a.copyOf(key, api.Hash(key), s)
 		}
@@ -127,11 +127,11 @@ func (a *atomicGroup) copyOf(key string, keyHash uint64, s *set) *tentative {
 }
 
 // join gives t the current levels of its pool.
-func (a *atomicGroup) join(t *tentative) {
+func (a *atomicBatch) join(t *tentative) {
 	if !t.b.set.pooled {
 		return
 	}
-	if t.pool = a.pools[t.b.set.policy]; t.pool != nil {
+	if t.pool = a.pools[t.b.set.keyspace]; t.pool != nil {
 		t.b.join(&t.pool.b)
 		return
 	}
@@ -139,35 +139,35 @@ func (a *atomicGroup) join(t *tentative) {
 		a.pools = map[string]*poolCopy{}
 	}
 	t.pool = &poolCopy{b: t.b}
-	a.pools[t.b.set.policy] = t.pool
+	a.pools[t.b.set.keyspace] = t.pool
 }
 
-// tooMuch returns what the group takes from a limit of t, with a take of cost, and that limit's burst. The take can
+// totalAndBurst returns what the batch takes from a limit of t, with a take of cost, and that limit's burst. The take can
 // never pass if the first is larger.
-func (t *tentative) tooMuch(cost int64) (total, burst int64) {
+func (t *tentative) totalAndBurst(cost int64) (total, burst int64) {
 	if t.pool != nil && t.pool.spent+cost > t.b.set.poolBurst {
 		return t.pool.spent + cost, t.b.set.poolBurst
 	}
 	return t.spent + cost, t.b.set.minBurst
 }
 
-// apply appends the results of an atomic group.
-func (a *atomicGroup) apply(dst []byte, g *group) ([]byte, error) {
+// apply appends the results of an atomic batch.
+func (a *atomicBatch) apply(dst []byte, in *batch) ([]byte, error) {
 	m := a.m
 	defer a.reset()
-	if err := a.try(g); err != nil {
+	if err := a.try(in); err != nil {
 		return nil, err
 	}
 	m.reply.begin() // the first pass may have added sets
 	switch {
 	case a.notOwned.code != "":
-		for range g.n {
+		for range in.n {
 			dst = m.appendError(dst, a.notOwned)
 		}
 		return dst, nil
 	case len(a.errs) > 0:
 		errs := a.errs
-		for i := range g.n {
+		for i := range in.n {
 			e := a.errs[0].opError
 			if len(errs) > 0 && errs[0].op == i {
 				e, errs = errs[0].opError, errs[1:]
@@ -175,23 +175,23 @@ func (a *atomicGroup) apply(dst []byte, g *group) ([]byte, error) {
 			dst = m.appendError(dst, e)
 		}
 		return dst, nil
-	case a.known > 0 && a.known < g.n:
+	case a.known > 0 && a.known < in.n:
 		e := opError{api.RequestIDReused, "some operations of the atomic batch repeat a request_id and others do not"}
-		for range g.n {
+		for range in.n {
 			dst = m.appendError(dst, e)
 		}
 		return dst, nil
 	}
-	return a.finish(dst, g)
+	return a.finish(dst, in)
 }
 
 // try is the first pass.
-func (a *atomicGroup) try(g *group) error {
+func (a *atomicBatch) try(in *batch) error {
 	a.errs, a.notOwned, a.known, a.longest, a.denied = a.errs[:0], opError{}, 0, 0, false
 	a.bytes = 0
-	ops := g.ops
-	for i := range g.n {
-		op, s, rest, err := g.next(ops)
+	ops := in.ops
+	for i := range in.n {
+		op, s, rest, err := in.next(ops)
 		if err != nil {
 			return fmt.Errorf("operation %d: %w", i, err)
 		}
@@ -210,12 +210,12 @@ func (a *atomicGroup) try(g *group) error {
 	return nil
 }
 
-func (a *atomicGroup) tryOp(op *api.Op, s *set) opError {
+func (a *atomicBatch) tryOp(op *api.Op, s *set) opError {
 	if op.Kind != api.Take {
 		return opError{api.InvalidRequest, "an atomic batch holds takes only, not a " + op.Kind.String()}
 	}
-	key, slot := s.hashes(op.Key)
-	if e := a.m.refuse(op, slot); e.code != "" {
+	keyHash, slot := s.hashes(op.Key)
+	if e := a.m.checkOp(op, slot); e.code != "" {
 		return e
 	}
 	if op.RequestID != "" {
@@ -226,7 +226,7 @@ func (a *atomicGroup) tryOp(op *api.Op, s *set) opError {
 			a.ids = map[string]struct{}{}
 		}
 		a.ids[op.RequestID] = struct{}{}
-		found, e := a.m.recall(op.RequestID, hashID(op.RequestID, a.m.caller), fingerprint(op, s, key))
+		found, e := a.m.recall(op.RequestID, hashID(op.RequestID, a.m.caller), fingerprint(op, s, keyHash))
 		if e.code != "" {
 			return e
 		}
@@ -235,21 +235,21 @@ func (a *atomicGroup) tryOp(op *api.Op, s *set) opError {
 			return opError{}
 		}
 		a.bytes += requestIDBytes + len(op.RequestID)
-		if !a.m.records.Fits(a.m.caller, a.bytes) {
+		if !a.m.quota.Fits(a.m.caller, a.bytes) {
 			return overQuota
 		}
 	}
 	if s.refusal.code != "" {
 		return s.refusal
 	}
-	t := a.copyOf(op.Key, key, s)
+	t := a.copyOf(op.Key, keyHash, s)
 	if !t.where.found && a.m.inlineIsFull(s) {
 		return inlineFull
 	}
 	if t.b.set.concurrency && !t.b.set.off {
 		return permitRequired(t.b.set)
 	}
-	if total, burst := t.tooMuch(op.Cost); total > burst && !t.b.set.off && !t.b.set.shadow {
+	if total, burst := t.totalAndBurst(op.Cost); total > burst && !t.b.set.off && !t.b.set.shadow {
 		return exceeds(total, burst, t.b.set)
 	}
 	if w, ok := t.take(op); !ok && !t.b.set.shadow {
@@ -258,14 +258,14 @@ func (a *atomicGroup) tryOp(op *api.Op, s *set) opError {
 	return opError{}
 }
 
-// take charges a take of the group to the copy. If ok is false, the take is denied, and would
-// pass after wait. It is charged nevertheless, so that later takes of the group wait for
+// take charges a take of the batch to the copy. If ok is false, the take is denied, and would
+// pass after wait. It is charged nevertheless, so that later takes of the batch wait for
 // longer. In shadow mode, it is not, because nothing is denied.
 func (t *tentative) take(op *api.Op) (wait uint64, ok bool) {
 	if t.b.set.off {
 		return 0, true
 	}
-	if total, burst := t.tooMuch(op.Cost); total > burst && t.b.set.shadow {
+	if total, burst := t.totalAndBurst(op.Cost); total > burst && t.b.set.shadow {
 		return 0, false
 	}
 	if wait, ok = t.b.borrow(flat(op.Cost), op.MaxWait); !ok {
@@ -284,29 +284,29 @@ func (t *tentative) take(op *api.Op) (wait uint64, ok bool) {
 	return wait, ok
 }
 
-// finish is the second pass, for a group without errors.
-func (a *atomicGroup) finish(dst []byte, g *group) ([]byte, error) {
+// finish is the second pass, for a batch without errors.
+func (a *atomicBatch) finish(dst []byte, in *batch) ([]byte, error) {
 	m, res := a.m, &a.m.res
 	a.reset()
-	ops := g.ops
-	for i := range g.n {
-		op, s, rest, err := g.next(ops)
+	ops := in.ops
+	for i := range in.n {
+		op, s, rest, err := in.next(ops)
 		if err != nil {
 			return nil, err
 		}
 		ops = rest
-		key := api.Hash(op.Key)
+		keyHash := api.Hash(op.Key)
 		*res = api.Result{Limits: res.Limits[:0]}
-		var id, print uint64
+		var id, fp uint64
 		if op.RequestID != "" {
-			id, print = hashID(op.RequestID, m.caller), fingerprint(&op, s, key)
+			id, fp = hashID(op.RequestID, m.caller), fingerprint(&op, s, keyHash)
 		}
 		if a.known > 0 {
-			m.recall(op.RequestID, id, print)
+			m.recall(op.RequestID, id, fp)
 			dst = api.AppendResult(dst, res)
 			continue
 		}
-		t := a.copyOf(op.Key, key, s)
+		t := a.copyOf(op.Key, keyHash, s)
 		if a.denied {
 			res.Status = api.StatusDenied
 			t.deny(res, &op)
@@ -321,18 +321,18 @@ func (a *atomicGroup) finish(dst []byte, g *group) ([]byte, error) {
 				if res.Shadowed = true; op.Cost > t.b.set.minBurst {
 					t.b.describe(res, 0)
 				} else {
-					t.b.deny(res, flat(op.Cost), op.MaxWait)
+					t.b.describeDenial(res, flat(op.Cost), op.MaxWait)
 				}
 			}
 		}
 		overflow := t.key[0] == overflowMark
 		if overflow {
-			m.overflowed, m.crowded = m.overflowed+1, s.name
+			m.overflowed, m.overflowPolicy = m.overflowed+1, s.name
 		}
 		res.Set = m.reply.index(t.b.set, overflow)
 		dst = api.AppendResult(dst, res)
 		if op.RequestID != "" {
-			m.dedup.add(op.RequestID, m.caller, id, print, t.b.set, overflow, res, m.commit(g.offset+uint32(i)), &m.sets)
+			m.dedup.add(op.RequestID, m.caller, id, fp, t.b.set, overflow, res, m.commit(in.offset+uint32(i)), &m.sets)
 		}
 	}
 	if !a.denied {
@@ -340,7 +340,7 @@ func (a *atomicGroup) finish(dst []byte, g *group) ([]byte, error) {
 			t := &a.copies[i]
 			// Storing the copies before this one may have moved its record.
 			if t.spent > 0 {
-				t.where = m.table.find(t.hash, t.b.set.policy, t.key, &m.sets)
+				t.where = m.table.find(t.hash, t.b.set.keyspace, t.key, &m.sets)
 				m.storeKey(t.hash, t.where, t.key, &t.b)
 			}
 		}
@@ -353,17 +353,17 @@ func (a *atomicGroup) finish(dst []byte, g *group) ([]byte, error) {
 	return dst, nil
 }
 
-// deny describes the bucket as it was before the group, but with the waits after the earlier
-// takes of the group.
+// deny describes the bucket as it was before the batch, but with the waits after the earlier
+// takes of the batch.
 func (t *tentative) deny(res *api.Result, op *api.Op) {
 	if op.Cost > t.b.set.minBurst { // only in shadow mode; no wait would help
 		t.b.describe(res, 0)
 	} else {
-		t.b.deny(res, flat(op.Cost), op.MaxWait)
+		t.b.describeDenial(res, flat(op.Cost), op.MaxWait)
 	}
 	b := &t.before
 	for i := range b.set.limits {
-		l, v := &b.set.limits[i], b.lim[i]
+		l, v := &b.set.limits[i], b.levels[i]
 		res.Limits[i].Remaining = max(0, l.left(v, b.at.now))
 		res.Limits[i].ResetAfter = micros(b.untilFresh(i))
 	}

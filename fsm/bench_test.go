@@ -60,9 +60,9 @@ func TestATakeAllocatesNothing(t *testing.T) {
 	if few != many || few > 4 {
 		t.Fatalf("an entry of 10 takes allocates %v times, one of 100 %v times; want the same, at most 4", few, many)
 	}
-	// Many groups don't allocate more, because their replies share one buffer.
-	if groups := allocs(10_000); groups > few+1 {
-		t.Fatalf("an entry of 100 groups allocates %v times, one of 1 group %v times", groups, few)
+	// Many batches don't allocate more, because their replies share one buffer.
+	if batches := allocs(10_000); batches > few+1 {
+		t.Fatalf("an entry of 100 groups allocates %v times, one of 1 group %v times", batches, few)
 	}
 }
 

@@ -21,9 +21,9 @@ import "github.com/rlstore/rlstore/api"
 //   - The result is stored only if the operation changes the bucket. A peek, a denied take
 //     and a refund to a full bucket don't.
 type bucket struct {
-	set *set
-	at  moment           // in a record only its cluster time
-	lim [maxLimits]level // the first len(set.limits) count
+	set    *set
+	at     moment           // in a record only its cluster time
+	levels [maxLimits]level // the first len(set.limits) count
 
 	// The live permits, the next to expire first. Only if set.concurrency. It aliases the
 	// machine's holds.
@@ -40,7 +40,7 @@ type bucket struct {
 func (b *bucket) fresh(s *set, at moment) {
 	b.set, b.at, b.leases, b.leasedTokens = s, at, nil, 0
 	for i := range s.limits {
-		b.lim[i] = s.limits[i].fresh(at)
+		b.levels[i] = s.limits[i].fresh(at)
 	}
 }
 
@@ -49,9 +49,9 @@ func (b *bucket) advance(at moment) {
 	dt := at.now - b.at.now
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.algorithm != api.TokenBucket {
-			l.advance(&b.lim[i], b.at.now, at, b.leasedTokens)
+			l.advance(&b.levels[i], b.at.now, at, b.leasedTokens)
 		} else if dt != 0 { // for speed; limit.advance does the same
-			l.refill(&b.lim[i], dt)
+			l.refill(&b.levels[i], dt)
 		}
 	}
 	b.at = at
@@ -63,7 +63,7 @@ func (b *bucket) advance(at moment) {
 // isFresh reports whether b decides like a new bucket at the moment at, unless it has holds.
 func (b *bucket) isFresh(at moment) bool {
 	for i := range b.set.limits {
-		if !b.set.limits[i].isFresh(b.lim[i], b.at.now, at) {
+		if !b.set.limits[i].isFresh(b.levels[i], b.at.now, at) {
 			return false
 		}
 	}
@@ -78,7 +78,7 @@ func (b *bucket) adopt(s *set) {
 	}
 	old := *b
 	for i := range s.limits {
-		b.lim[i] = old.edited(s, i)
+		b.levels[i] = old.edited(s, i)
 	}
 	b.set = s
 	if b.leasedTokens != 0 {
@@ -88,8 +88,8 @@ func (b *bucket) adopt(s *set) {
 
 // edited returns the level of limit i of s after an edit of b's limits to those of s.
 func (b *bucket) edited(s *set, i int) level {
-	if j := b.set.named(s.names[i]); j >= 0 {
-		return b.set.limits[j].edit(b.lim[j], b.at, &s.limits[i])
+	if j := b.set.indexOf(s.names[i]); j >= 0 {
+		return b.set.limits[j].edit(b.levels[j], b.at, &s.limits[i])
 	}
 	return s.limits[i].fresh(b.at)
 }
@@ -97,7 +97,7 @@ func (b *bucket) edited(s *set, i int) level {
 // passes reports whether every limit has cost tokens.
 func (b *bucket) passes(cost price) bool {
 	for i := range b.set.limits {
-		if n := cost.needs(b.set, i); n > 0 && b.set.limits[i].left(b.lim[i], b.at.now) < n {
+		if n := cost.needs(b.set, i); n > 0 && b.set.limits[i].left(b.levels[i], b.at.now) < n {
 			return false
 		}
 	}
@@ -109,7 +109,7 @@ func (b *bucket) passes(cost price) bool {
 func (b *bucket) charge(cost price, wait uint64) bool {
 	ok := true
 	for i := range b.set.limits {
-		l, v := &b.set.limits[i], &b.lim[i]
+		l, v := &b.set.limits[i], &b.levels[i]
 		if n := cost.of(b.set, i); l.algorithm == api.TokenBucket { // for speed; limit.charge does the same
 			v.tokens -= n
 			ok = ok && v.tokens >= l.burst-maxBurst
@@ -128,9 +128,9 @@ func (b *bucket) borrow(cost price, maxWait int64) (wait uint64, ok bool) {
 	if wait > uint64(maxWait)*1_000_000 || wait > 0 && !b.lends(cost) {
 		return wait, false
 	}
-	before := b.lim
+	before := b.levels
 	if ok = b.charge(cost, wait); !ok {
-		b.lim = before
+		b.levels = before
 	}
 	return wait, ok
 }
@@ -143,9 +143,8 @@ func (b *bucket) wait(cost price) (longest uint64) {
 	return longest
 }
 
-// retryAfter returns after how many nanoseconds a denied take should be sent again. If it may
-// wait for up to maxWait milliseconds, that is so much earlier than its tokens are there,
-// unless a limit doesn't lend that early. wait is b.wait(cost).
+// retryAfter returns the nanoseconds until a denied take should be retried. That is wait minus maxWait (in
+// milliseconds), or later if a limit can't lend yet. wait is b.wait(cost).
 func (b *bucket) retryAfter(wait uint64, cost price, maxWait int64) uint64 {
 	then := b.at.now + wait
 	if maxWait == 0 || wait > maxWall || then < wait || !b.lends(cost) {
@@ -184,7 +183,7 @@ func (b *bucket) take(op *api.Op, res *api.Result) (changed bool, e opError) {
 		return false, permitRequired(b.set)
 	case op.Overdraw && !b.passes(cost):
 		b.overdraw(cost)
-		b.refuse(res, price{min(op.Cost, b.set.minBurst), op.Costs}, 0)
+		b.deny(res, price{min(op.Cost, b.set.minBurst), op.Costs}, 0)
 		return true, opError{}
 	case tooHigh.code != "" && !b.set.shadow:
 		return false, tooHigh
@@ -202,23 +201,23 @@ func (b *bucket) take(op *api.Op, res *api.Result) (changed bool, e opError) {
 		b.describe(res, 0)
 		return true, opError{}
 	}
-	b.refuse(res, cost, op.MaxWait)
+	b.deny(res, cost, op.MaxWait)
 	return false, opError{}
 }
 
-// refuse denies a take. In shadow mode, it only marks it.
-func (b *bucket) refuse(res *api.Result, cost price, maxWait int64) {
+// deny denies a take. In shadow mode, it only marks it.
+func (b *bucket) deny(res *api.Result, cost price, maxWait int64) {
 	if res.Shadowed = b.set.shadow; !res.Shadowed {
 		res.Status = api.StatusDenied
 	}
-	b.deny(res, cost, maxWait)
+	b.describeDenial(res, cost, maxWait)
 }
 
 // overdraw charges a denied take to each limit, up to a debt of one burst. A fixed window stops at zero, so
 // that the next one starts full.
 func (b *bucket) overdraw(cost price) {
 	for i := range b.set.limits {
-		l, v := &b.set.limits[i], &b.lim[i]
+		l, v := &b.set.limits[i], &b.levels[i]
 		most := l.credit(*v, b.at.now)
 		if l.algorithm == api.FixedWindow {
 			most = max(0, v.tokens)
@@ -236,7 +235,7 @@ func (b *bucket) peek(op *api.Op, res *api.Result) opError {
 	case op.Cost > b.set.minBurst: // the take would pass
 		b.describe(res, 0)
 	case op.Cost > 0 && !b.passes(flat(op.Cost)):
-		b.deny(res, flat(op.Cost), 0)
+		b.describeDenial(res, flat(op.Cost), 0)
 	default:
 		b.describe(res, max(1, op.Cost))
 	}
@@ -248,7 +247,7 @@ func (b *bucket) peek(op *api.Op, res *api.Result) opError {
 func (b *bucket) refund(res *api.Result, cost price) (changed bool) {
 	var given [maxLimits]int64
 	for i := range b.set.limits {
-		l, v := &b.set.limits[i], &b.lim[i]
+		l, v := &b.set.limits[i], &b.levels[i]
 		given[i] = l.refund(v, cost.of(b.set, i))
 		if b.leasedTokens != 0 {
 			given[i] -= l.clamp(v, b.leasedTokens)
@@ -263,13 +262,13 @@ func (b *bucket) refund(res *api.Result, cost price) (changed bool) {
 // giveBack undoes a part of what h has charged to limit i, as far as it still counts; see
 // limit.giveBack. It returns how much the limit took back.
 func (b *bucket) giveBack(i int, tokens int64, h *hold) (given int64) {
-	l, j := &b.set.limits[i], h.set.named(b.set.names[i])
+	l, j := &b.set.limits[i], h.set.indexOf(b.set.names[i])
 	if j < 0 {
 		return 0
 	}
-	given = l.giveBack(&b.lim[i], b.at, tokens, &h.set.limits[j], h.made)
+	given = l.giveBack(&b.levels[i], b.at, tokens, &h.set.limits[j], h.createdAt)
 	if b.leasedTokens != 0 {
-		given -= l.clamp(&b.lim[i], b.leasedTokens)
+		given -= l.clamp(&b.levels[i], b.leasedTokens)
 	}
 	return given
 }
@@ -280,7 +279,7 @@ func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.algorithm != api.Concurrency {
-			least = min(least, l.credit(b.lim[i], b.at.now))
+			least = min(least, l.credit(b.levels[i], b.at.now))
 		}
 	}
 	return least
@@ -294,7 +293,7 @@ func (b *bucket) describe(res *api.Result, next int64) {
 	var least int64 // tokens left of the binding limit
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
-		v := b.lim[i]
+		v := b.levels[i]
 		left := l.left(v, b.at.now)
 		var retry, reset uint64
 		if l.algorithm == api.TokenBucket { // for speed; the other branch does the same
@@ -322,9 +321,9 @@ func (b *bucket) describe(res *api.Result, next int64) {
 	}
 }
 
-// deny describes the bucket for a denied take of cost that may wait for up to maxWait
+// describeDenial describes the bucket for a denied take of cost that may wait for up to maxWait
 // milliseconds. The binding limit is the one with the longest wait.
-func (b *bucket) deny(res *api.Result, cost price, maxWait int64) {
+func (b *bucket) describeDenial(res *api.Result, cost price, maxWait int64) {
 	b.describe(res, 0)
 	var longest uint64
 	for i := range b.set.limits {

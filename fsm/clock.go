@@ -20,7 +20,7 @@ const (
 
 // moment returns the moment of the last entry.
 func (s *state) moment() moment {
-	return moment{s.last, clampWall(int64(min(s.last, maxWall)) + s.offset)}
+	return moment{s.stamp, clampWall(int64(min(s.stamp, maxWall)) + s.offset)}
 }
 
 // to returns the moment of another cluster time, as if the clock had never been corrected.

@@ -84,7 +84,7 @@ func TestNoReplyHasAZone(t *testing.T) {
 	if reply.Sets[0].Zone != nil {
 		t.Fatalf("the reply has %+v", reply.Sets[0])
 	}
-	if res, stale := decodeReply(t, r.m.PeekStale(api.Op{Kind: api.Peek, Key: "k"}, s)); res[0].Limits[0].Remaining != 1 || stale.Sets[0].Zone != nil {
+	if res, stale := decodeReply(t, r.m.StalePeek(api.Op{Kind: api.Peek, Key: "k"}, s)); res[0].Limits[0].Remaining != 1 || stale.Sets[0].Zone != nil {
 		t.Fatalf("a stale peek sees %+v", res[0])
 	}
 }

@@ -22,7 +22,7 @@ func (t *holds) countPermits(b *bucket, key string) {
 	if !b.set.concurrency {
 		return
 	}
-	b.permits = t.permits(b.set.policy, key, b.at.now)
+	b.permits = t.permits(b.set.keyspace, key, b.at.now)
 	held := int64(len(b.permits))
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
@@ -33,7 +33,7 @@ func (t *holds) countPermits(b *bucket, key string) {
 		if v.tokens < 1 {
 			v.extra = b.permits[held-l.burst].expires
 		}
-		b.lim[i] = v
+		b.levels[i] = v
 	}
 }
 
@@ -41,7 +41,7 @@ func (t *holds) countPermits(b *bucket, key string) {
 func (b *bucket) withoutPermits() {
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.algorithm == api.Concurrency {
-			b.lim[i] = level{tokens: l.burst}
+			b.levels[i] = level{tokens: l.burst}
 		}
 	}
 }

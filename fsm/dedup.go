@@ -37,7 +37,7 @@ type dedup struct {
 	first  uint32 // number of chunks[0]
 
 	scratch []byte
-	records *fair.Share
+	quota   *fair.Share
 }
 
 // remembered is the position of a record, and what find and expire need of it.
@@ -63,9 +63,9 @@ func hashID(id string, caller uint64) uint64 { return api.Hash(id) ^ caller }
 
 // fingerprint is equal for repetitions of an operation, also if the policy was edited in
 // between.
-func fingerprint(op *api.Op, s *set, key uint64) uint64 {
+func fingerprint(op *api.Op, s *set, keyHash uint64) uint64 {
 	f := mix(s.hash + uint64(op.Kind))
-	return mix(mix(f^key) ^ uint64(priceOf(op).id()))
+	return mix(mix(f^keyHash) ^ uint64(priceOf(op).id()))
 }
 
 func expired(stamp, now, window uint64) bool { return now-stamp >= window }
@@ -94,11 +94,11 @@ func (d *dedup) find(id string, hash, now uint64) []byte {
 }
 
 // add remembers a result. find must have returned nil for its id.
-func (d *dedup) add(id string, caller, hash, print uint64, s *set, overflow bool, res *api.Result, c api.Commit, sets *sets) {
+func (d *dedup) add(id string, caller, hash, fp uint64, s *set, overflow bool, res *api.Result, c api.Commit, sets *sets) {
 	s.refs++
 	r := d.scratch[:0]
 	r = binary.LittleEndian.AppendUint32(r, s.id)
-	r = binary.LittleEndian.AppendUint64(r, print)
+	r = binary.LittleEndian.AppendUint64(r, fp)
 	r = append(r, byte(len(id)))
 	r = append(r, id...)
 	status := byte(res.Status)
@@ -147,7 +147,7 @@ func callerOf(rec []byte) uint64 {
 
 // count adds the memory of a record to what its caller holds, or subtracts it if by is -1.
 func (d *dedup) count(rec []byte, by int) {
-	d.records.Add(callerOf(rec), by*(requestIDBytes+int(rec[dedupHead])))
+	d.quota.Add(callerOf(rec), by*(requestIDBytes+int(rec[dedupHead])))
 }
 
 // append adds a copy of a whole record.
@@ -198,7 +198,7 @@ func (d *dedup) forget(sets *sets) {
 	d.head = (d.head + 1) & (len(d.ring) - 1)
 	d.n--
 	if d.n == 0 {
-		*d = dedup{scratch: d.scratch, records: d.records}
+		*d = dedup{scratch: d.scratch, quota: d.quota}
 		return
 	}
 	for d.ring[d.head].chunk != d.first {
@@ -210,12 +210,12 @@ func (d *dedup) forget(sets *sets) {
 
 // recall looks up a request id. If it finds it, the first result is in m.res, marked as a
 // duplicate.
-func (m *Buckets) recall(id string, hash, print uint64) (found bool, e opError) {
-	rec := m.dedup.find(id, hash, m.last)
+func (m *Buckets) recall(id string, hash, fp uint64) (found bool, e opError) {
+	rec := m.dedup.find(id, hash, m.stamp)
 	if rec == nil {
 		return false, opError{}
 	}
-	if binary.LittleEndian.Uint64(rec[4:]) != print {
+	if binary.LittleEndian.Uint64(rec[4:]) != fp {
 		return false, opError{api.RequestIDReused, "the request_id " + id + " was used for another operation, policy, key or cost"}
 	}
 	s := m.sets.get(binary.LittleEndian.Uint32(rec))

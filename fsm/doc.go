@@ -8,9 +8,8 @@
 //
 // The caller must do this:
 //
-//  1. Make entries with [EntryWriter] (operations), [EncodeOwn] (the slots of the shard),
-//     [EncodeClock] (the time of day) or [EncodeTick] (only time). Stamp them with cluster
-//     time, and have Raft commit them.
+//  1. Make entries with [EntryWriter] for operations, or with an Encode function for the other
+//     kinds in entry.go. Stamp them with cluster time, and have Raft commit them.
 //  2. Pass each committed entry to [Buckets.Apply] once, in the order of the log, from one
 //     goroutine. Apply keeps none of the entry's bytes. Applied.Replies has one encoded reply
 //     for each call of [EntryWriter.Add], in the same order. The caller owns the replies.
@@ -22,7 +21,7 @@
 //     run at the same time: it copies the pages that it changes.
 //  5. To restore a snapshot, call [Buckets.Restore]. It replaces the whole state, or nothing
 //     if it fails.
-//  6. [Buckets.PeekStale] and [Buckets.Stats] may be called from any goroutine.
+//  6. [Buckets.StalePeek] and [Buckets.Stats] may be called from any goroutine.
 //  7. Propose a tick now and then while no operations arrive, but Stats shows buckets, request
 //     ids, sessions or holds. Ticks remove what has expired.
 //
@@ -35,9 +34,9 @@
 //     limits change.
 //  3. A take is charged to all limits of its bucket, or to none. A denied take, a peek and a
 //     failed operation change nothing.
-//  4. An atomic group is charged as a whole, or not at all.
+//  4. An atomic batch is charged as a whole, or not at all.
 //  5. An operation fails if the shard doesn't own its slot.
-//  6. An operation with a request id is applied only once within [DedupWindow]. A group of a
+//  6. An operation with a request id is applied only once within [DedupWindow]. A batch of a
 //     session is applied only once within [SessionWindow] after the last use of the session.
 //     A repetition gets the first answer.
 //  7. A hold is a reservation, a permit or a lease. It is made once under its id and settled

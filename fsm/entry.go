@@ -13,11 +13,11 @@ import (
 // The entries of a bucket shard. Each begins with the header of package header, followed by one
 // of these bodies. A uvarint is that of encoding/binary. Other integers are little-endian.
 //
-// Kind 1, takes: operations of any number of callers. Each caller has a group.
+// Kind 1, takes: operations of any number of callers. Each caller has a batch.
 //
 //	uvarint  number of distinct sets of limits; each
 //	           uvarint  length, and the bytes of api.AppendSetInfo
-//	groups, at least 1, until the end of the entry; each
+//	batches, at least 1, until the end of the entry; each
 //	  u8       flags: 1 atomic, 2 session, 4 caller; other bits are 0
 //	           if session: 16 bytes id, uvarint seq, uvarint acked
 //	           if caller: u64
@@ -41,11 +41,11 @@ import (
 //
 //	i64      time of day minus the stamp of the header, nanoseconds
 //
-// Kinds 6 and 7, part and restore: see loading.go.
-//
 // Kind 5, memory: limits the memory for the buckets of the cluster.
 //
 //	uvarint  bytes; 0 means no limit
+//
+// Kinds 6 and 7, part and restore: see loading.go.
 const (
 	kindTakes  = 1
 	kindOwn    = 2
@@ -66,10 +66,10 @@ const (
 // EntryWriter builds an entry of operations. Call Reset before you build another one. It is not
 // safe for concurrent use.
 type EntryWriter struct {
-	sets   []byte // the table of sets, without their number
-	groups []byte
-	n      int // sets in the table
-	ops    int
+	sets    []byte // the table of sets, without their number
+	batches []byte
+	n       int // sets in the table
+	ops     int
 
 	bySet   map[*policy.Set]int
 	byBytes map[string]int // keys are the sets' Encoded
@@ -77,12 +77,12 @@ type EntryWriter struct {
 
 // Reset removes everything that was added.
 func (w *EntryWriter) Reset() {
-	w.sets, w.groups, w.n, w.ops = w.sets[:0], w.groups[:0], 0, 0
+	w.sets, w.batches, w.n, w.ops = w.sets[:0], w.batches[:0], 0, 0
 	clear(w.bySet)
 	clear(w.byBytes)
 }
 
-// Add adds b as a group. sets has one set for each of b's policies. Add copies b and doesn't
+// Add adds b as a batch. sets has one set for each of b's policies. Add copies b and doesn't
 // check it: b must come from api.DecodeBatch or have the same form. A malformed entry stops all
 // replicas of the shard.
 func (w *EntryWriter) Add(b *api.Batch, sets []*policy.Set) {
@@ -96,21 +96,21 @@ func (w *EntryWriter) Add(b *api.Batch, sets []*policy.Set) {
 	if b.Caller != 0 {
 		flags |= groupCaller
 	}
-	w.groups = append(w.groups, flags)
+	w.batches = append(w.batches, flags)
 	if b.Session.Seq != 0 {
-		w.groups = append(w.groups, b.Session.ID[:]...)
-		w.groups = binary.AppendUvarint(w.groups, b.Session.Seq)
-		w.groups = binary.AppendUvarint(w.groups, b.Session.Acked)
+		w.batches = append(w.batches, b.Session.ID[:]...)
+		w.batches = binary.AppendUvarint(w.batches, b.Session.Seq)
+		w.batches = binary.AppendUvarint(w.batches, b.Session.Acked)
 	}
 	if b.Caller != 0 {
-		w.groups = binary.LittleEndian.AppendUint64(w.groups, b.Caller)
+		w.batches = binary.LittleEndian.AppendUint64(w.batches, b.Caller)
 	}
-	w.groups = binary.AppendUvarint(w.groups, uint64(len(sets)))
+	w.batches = binary.AppendUvarint(w.batches, uint64(len(sets)))
 	for _, s := range sets {
-		w.groups = binary.AppendUvarint(w.groups, uint64(w.ref(s)))
+		w.batches = binary.AppendUvarint(w.batches, uint64(w.ref(s)))
 	}
-	w.groups = binary.AppendUvarint(w.groups, uint64(b.N))
-	w.groups = api.AppendBytes(w.groups, b.Ops)
+	w.batches = binary.AppendUvarint(w.batches, uint64(b.N))
+	w.batches = api.AppendBytes(w.batches, b.Ops)
 	w.ops += b.N
 }
 
@@ -134,18 +134,18 @@ func (w *EntryWriter) ref(s *policy.Set) int {
 }
 
 // Size returns how many bytes Seal would return now, or up to 3 more.
-func (w *EntryWriter) Size() int { return header.Size + 3 + len(w.sets) + len(w.groups) }
+func (w *EntryWriter) Size() int { return header.Size + 3 + len(w.sets) + len(w.batches) }
 
 // Ops returns the number of operations added.
 func (w *EntryWriter) Ops() int { return w.ops }
 
-// Seal returns the entry with its stamp. The caller owns it. At least one group must have been
+// Seal returns the entry with its stamp. The caller owns it. At least one batch must have been
 // added.
 func (w *EntryWriter) Seal(stamp uint64) []byte {
 	e := header.Begin(make([]byte, 0, w.Size()), kindTakes)
 	e = binary.AppendUvarint(e, uint64(w.n))
 	e = append(e, w.sets...)
-	e = append(e, w.groups...)
+	e = append(e, w.batches...)
 	header.Seal(e, stamp)
 	return e
 }
@@ -182,8 +182,8 @@ func EncodeClock(stamp uint64, wall int64) []byte {
 	return e
 }
 
-// group is a decoded group of an entry. Its operations are still encoded.
-type group struct {
+// batch is a decoded batch of an entry. Its operations are still encoded.
+type batch struct {
 	atomic  bool
 	session api.Session
 	caller  uint64 // see api.Batch
@@ -193,19 +193,19 @@ type group struct {
 	offset  uint32 // number of its first operation in the entry
 }
 
-// takes is a decoded entry of operations.
-type takes struct {
+// opsEntry is a decoded entry of operations.
+type opsEntry struct {
 	sets      []*set // the table of the entry
-	groupSets []*set // memory for group.sets
-	groups    []group
+	groupSets []*set // memory for batch.sets
+	batches   []batch
 	ops       int
 }
 
-// decode reads the body of an entry, except the operations of the groups. It interns the sets.
+// decode reads the body of an entry, except the operations of the batches. It interns the sets.
 // It allocates no more than a constant times len(body).
-func (t *takes) decode(body []byte, sets *sets) error {
+func (t *opsEntry) decode(body []byte, sets *sets) error {
 	r := reader{b: body}
-	t.sets, t.groupSets, t.groups, t.ops = t.sets[:0], t.groupSets[:0], t.groups[:0], 0
+	t.sets, t.groupSets, t.batches, t.ops = t.sets[:0], t.groupSets[:0], t.batches[:0], 0
 	for n := r.uvarint(); uint64(len(t.sets)) < n; {
 		encoded := r.text()
 		if r.bad {
@@ -218,66 +218,66 @@ func (t *takes) decode(body []byte, sets *sets) error {
 		t.sets = append(t.sets, s)
 	}
 	for len(r.b) > 0 {
-		g, err := t.group(&r)
+		in, err := t.group(&r)
 		if err != nil {
-			return fmt.Errorf("group %d: %w", len(t.groups), err)
+			return fmt.Errorf("batch %d: %w", len(t.batches), err)
 		}
-		t.groups = append(t.groups, g)
-		t.ops += g.n
+		t.batches = append(t.batches, in)
+		t.ops += in.n
 	}
-	if len(t.groups) == 0 {
-		return errors.New("there are no groups")
+	if len(t.batches) == 0 {
+		return errors.New("there are no batches")
 	}
 	return nil
 }
 
-func (t *takes) group(r *reader) (g group, err error) {
+func (t *opsEntry) group(r *reader) (in batch, err error) {
 	flags := r.fixed(1)
 	if flags&^(groupAtomic|groupSession|groupCaller) != 0 {
-		return g, fmt.Errorf("unknown flags %#02x", flags)
+		return in, fmt.Errorf("unknown flags %#02x", flags)
 	}
-	g.atomic, g.offset = flags&groupAtomic != 0, uint32(t.ops)
+	in.atomic, in.offset = flags&groupAtomic != 0, uint32(t.ops)
 	if flags&groupSession != 0 {
-		copy(g.session.ID[:], r.bytes(16))
-		g.session.Seq, g.session.Acked = r.uvarint(), r.uvarint()
-		if g.session.Acked >= g.session.Seq {
-			return g, fmt.Errorf("session sequence %d with %d acknowledged", g.session.Seq, g.session.Acked)
+		copy(in.session.ID[:], r.bytes(16))
+		in.session.Seq, in.session.Acked = r.uvarint(), r.uvarint()
+		if in.session.Acked >= in.session.Seq {
+			return in, fmt.Errorf("session sequence %d with %d acknowledged", in.session.Seq, in.session.Acked)
 		}
 	}
 	if flags&groupCaller != 0 {
-		g.caller = r.fixed(8)
+		in.caller = r.fixed(8)
 	}
 	first := len(t.groupSets)
 	for n := r.uvarint(); n > 0; n-- {
 		i := r.uvarint()
 		if r.bad || i >= uint64(len(t.sets)) {
-			return g, fmt.Errorf("set %d of %d", i, len(t.sets))
+			return in, fmt.Errorf("set %d of %d", i, len(t.sets))
 		}
 		t.groupSets = append(t.groupSets, t.sets[i])
 	}
-	g.sets = t.groupSets[first:len(t.groupSets):len(t.groupSets)]
+	in.sets = t.groupSets[first:len(t.groupSets):len(t.groupSets)]
 	n := r.uvarint()
 	if n == 0 || n > api.MaxBatch {
-		return g, fmt.Errorf("%d operations, not 1 to %d", n, api.MaxBatch)
+		return in, fmt.Errorf("%d operations, not 1 to %d", n, api.MaxBatch)
 	}
-	g.n, g.ops = int(n), r.bytes(r.uvarint())
-	if r.bad || g.n > len(g.ops)/3 { // the shortest operation has 3 bytes
-		return g, errShort
+	in.n, in.ops = int(n), r.bytes(r.uvarint())
+	if r.bad || in.n > len(in.ops)/3 { // the shortest operation has 3 bytes
+		return in, errShort
 	}
-	return g, nil
+	return in, nil
 }
 
 // next decodes the first operation of ops, and returns the rest of ops. s is the operation's
 // set, or nil if it acts on a hold.
-func (g *group) next(ops []byte) (op api.Op, s *set, rest []byte, err error) {
+func (in *batch) next(ops []byte) (op api.Op, s *set, rest []byte, err error) {
 	if op, rest, err = api.DecodeOp(ops); err != nil {
 		return op, nil, nil, err
 	}
 	if op.Kind.OnHold() {
 		return op, nil, rest, nil
 	}
-	if op.Policy >= len(g.sets) {
-		return op, nil, nil, fmt.Errorf("policy %d of %d", op.Policy, len(g.sets))
+	if op.Policy >= len(in.sets) {
+		return op, nil, nil, fmt.Errorf("policy %d of %d", op.Policy, len(in.sets))
 	}
-	return op, g.sets[op.Policy], rest, nil
+	return op, in.sets[op.Policy], rest, nil
 }

@@ -47,7 +47,7 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 		{"a newer version", withByte(0, 2), "format 2"},
 		{"an unknown kind", withByte(1, 63), "unknown entry kind 63"},
 		{"a catalog's kind", withByte(1, 64), "unknown entry kind 64"},
-		{"no groups", bodyEntry(kindTakes, []byte{0}), "no groups"},
+		{"no batches", bodyEntry(kindTakes, []byte{0}), "no batches"},
 		{"more sets than bytes", bodyEntry(kindTakes, []byte{200, 1}), "malformed"},
 		{"a set that is not canonical", bodyEntry(kindTakes, notCanonical), "canonical"},
 		{"unknown flags", bodyEntry(kindTakes, []byte{0, 8}), "flags"},

@@ -13,10 +13,10 @@ import (
 // The caller chose the id of the hold. So the same operation with the same id is a repetition,
 // also if the hold has ended. It is answered as a duplicate, with the current state of the
 // bucket.
-func (m *Buckets) makeHold(op *api.Op, key uint64, hash uint64, where place) opError {
+func (m *Buckets) makeHold(op *api.Op, keyHash uint64, hash uint64, where place) opError {
 	b, res, cost := &m.b, &m.res, priceOf(op)
 	tooHigh := cost.tooHigh(b.set)
-	known, e := m.holds.known(op, fingerprint(op, b.set, key), m.last)
+	known, e := m.holds.known(op, fingerprint(op, b.set, keyHash), m.stamp)
 	switch {
 	case e.code != "":
 		return e
@@ -30,16 +30,16 @@ func (m *Buckets) makeHold(op *api.Op, key uint64, hash uint64, where place) opE
 		return tooHigh
 	case !b.set.off && !b.set.shadow && !b.passes(cost):
 		res.Status = api.StatusDenied
-		b.deny(res, cost, 0)
+		b.describeDenial(res, cost, 0)
 		return opError{}
-	case !m.records.Fits(m.caller, holdBytes+len(op.Key)+len(op.Costs)):
+	case !m.quota.Fits(m.caller, holdBytes+len(op.Key)+len(op.Costs)):
 		return overQuota
 	default:
 		h := &hold{
 			id: op.Hold.ID, kind: op.Kind, cancel: op.Hold.CancelOnExpiry,
 			free: b.set.off || !b.passes(cost),
-			set:  b.set, key: strings.Clone(op.Key), asked: key, cost: op.Cost, costs: api.Costs(strings.Clone(string(op.Costs))),
-			made: m.last, expires: m.expiry(op.Hold.TTL), caller: m.caller,
+			set:  b.set, key: strings.Clone(op.Key), keyHash: keyHash, cost: op.Cost, costs: api.Costs(strings.Clone(string(op.Costs))),
+			createdAt: m.stamp, expires: m.expiry(op.Hold.TTL), caller: m.caller,
 		}
 		if m.holds.add(h); !h.free {
 			b.charge(cost, 0)
@@ -53,7 +53,7 @@ func (m *Buckets) makeHold(op *api.Op, key uint64, hash uint64, where place) opE
 	m.held = api.HoldOutcome{ID: op.Hold.ID}
 	res.Hold = &m.held
 	if res.Shadowed && tooHigh.code == "" {
-		b.deny(res, cost, 0)
+		b.describeDenial(res, cost, 0)
 	} else {
 		b.describe(res, 0)
 	}
@@ -62,14 +62,14 @@ func (m *Buckets) makeHold(op *api.Op, key uint64, hash uint64, where place) opE
 
 // expiry returns when a hold expires that is made or renewed now for ttl milliseconds.
 func (m *Buckets) expiry(ttl int64) uint64 {
-	return m.last + min(uint64(ttl)*1_000_000, math.MaxUint64-m.last)
+	return m.stamp + min(uint64(ttl)*1_000_000, math.MaxUint64-m.stamp)
 }
 
 func permitRequired(s *set) opError {
 	return opError{api.PermitRequired, fmt.Sprintf("policy %q limits concurrency, so it needs a permit", s.name)}
 }
 
-// notFromMemory is for limits of which only the store knows how much is left.
+// notFromMemory returns the error for a lease or sync on a policy with a pool or a concurrency limit.
 func notFromMemory(s *set) opError {
 	if s.concurrency {
 		return permitRequired(s)
@@ -79,12 +79,12 @@ func notFromMemory(s *set) opError {
 
 // known reports whether op repeats the operation that made the hold with its id. It fails if
 // another operation made it. print is the fingerprint of op.
-func (t *holds) known(op *api.Op, print, now uint64) (known bool, e opError) {
+func (t *holds) known(op *api.Op, fp, now uint64) (known bool, e opError) {
 	var same bool // also compares the kinds, because somebody may craft equal fingerprints
 	if n := t.byID[op.Hold.ID]; n != nil {
-		same = n.kind == op.Kind && n.print() == print
-	} else if r := t.ends.find(op.Hold.ID, now); r != nil {
-		same = op.Kind != api.Lease && r.print == print // r is not the end of a lease
+		same = n.kind == op.Kind && n.print() == fp
+	} else if r := t.settled.find(op.Hold.ID, now); r != nil {
+		same = op.Kind != api.Lease && r.fingerprint == fp // r is not the end of a lease
 	} else {
 		return false, opError{}
 	}
@@ -105,7 +105,7 @@ func (m *Buckets) applyOnHold(op *api.Op) opError {
 	}
 	m.res = api.Result{Limits: m.res.Limits[:0]}
 	n := m.holds.byID[op.Hold.ID]
-	if n != nil && n.expires <= m.last {
+	if n != nil && n.expires <= m.stamp {
 		m.expireHold(n)
 		n = nil
 	}
@@ -134,7 +134,7 @@ func (m *Buckets) applyOnHold(op *api.Op) opError {
 // applyOnEnd applies an operation on a hold that has ended. It succeeds only if it repeats the
 // operation that ended the hold.
 func (m *Buckets) applyOnEnd(op *api.Op) opError {
-	r := m.holds.ends.find(op.Hold.ID, m.last)
+	r := m.holds.settled.find(op.Hold.ID, m.stamp)
 	switch {
 	case r == nil || r.permit != ofPermit(op.Kind):
 		return unknownHold(op)
@@ -153,7 +153,7 @@ func unknownHold(op *api.Op) opError {
 }
 
 // String says how the hold ended.
-func (r *ending) String() string {
+func (r *settledHold) String() string {
 	switch {
 	case r.permit && r.expiry:
 		return "the permit has expired"
@@ -174,7 +174,7 @@ func (r *ending) String() string {
 }
 
 // answerEnd makes the end of a hold the result.
-func (m *Buckets) answerEnd(r *ending) {
+func (m *Buckets) answerEnd(r *settledHold) {
 	if r.permit {
 		m.res.Status = api.StatusReleased
 		return
@@ -185,19 +185,19 @@ func (m *Buckets) answerEnd(r *ending) {
 }
 
 // settle ends a hold, and returns what is remembered of it. cost is that of a Settle operation.
-func (m *Buckets) settle(n *holdNode, by api.Kind, cost price) *ending {
-	r := ending{id: n.id, by: by, permit: n.kind == api.Acquire, print: n.print(), cost: cost.id(), at: m.last, caller: n.caller}
+func (m *Buckets) settle(n *holdNode, by api.Kind, cost price) *settledHold {
+	r := settledHold{id: n.id, by: by, permit: n.kind == api.Acquire, fingerprint: n.print(), cost: cost.id(), at: m.stamp, caller: n.caller}
 	m.holds.remove(n, &m.sets)
 	if n.kind == api.Reserve && !n.free {
 		m.settleReservation(n.hold, cost, &r)
 	}
-	m.holds.ends.add(r)
-	return m.holds.ends.get(m.holds.ends.tail - 1)
+	m.holds.settled.add(r)
+	return m.holds.settled.get(m.holds.settled.tail - 1)
 }
 
 // settleReservation changes the charge of h to final. It may charge each limit into debt, by at most one
 // burst. r gets what was really charged. With costs per limit, that is for the limit with the highest estimate.
-func (m *Buckets) settleReservation(h *hold, final price, r *ending) {
+func (m *Buckets) settleReservation(h *hold, final price, r *settledHold) {
 	r.committed = h.cost
 	same := h.costs == "" && final.named == "" // for all limits
 	if same && final.rest == h.cost && h.set.warnings == nil {
@@ -218,8 +218,8 @@ func (m *Buckets) settleReservation(h *hold, final price, r *ending) {
 		if cost < estimate {
 			refunded = b.giveBack(i, estimate-cost, h)
 		} else if charged = cost - estimate; l.algorithm != api.Concurrency {
-			charged = min(charged, l.credit(b.lim[i], b.at.now))
-			l.charge(&b.lim[i], b.at, charged, 0)
+			charged = min(charged, l.credit(b.levels[i], b.at.now))
+			l.charge(&b.levels[i], b.at, charged, 0)
 		}
 		changed = changed || refunded+charged > 0
 		if estimate > highest || estimate == highest && refunded+charged > r.refunded+r.charged {
@@ -250,7 +250,7 @@ func (m *Buckets) expireHold(n *holdNode) {
 
 // expireHolds settles at most budget expired holds, the oldest first.
 func (m *Buckets) expireHolds(budget int) {
-	for ; budget > 0 && len(m.holds.due) > 0 && m.holds.due[0].expires <= m.last; budget-- {
+	for ; budget > 0 && len(m.holds.due) > 0 && m.holds.due[0].expires <= m.stamp; budget-- {
 		m.expireHold(m.holds.due[0])
 	}
 }

@@ -41,8 +41,8 @@ const (
 	holdCaller   = 32
 	holdCosts    = 64
 
-	endExpiry = 1 << 4
-	endCaller = 1 << 5
+	settledByExpiry  = 1 << 4
+	settledHasCaller = 1 << 5
 )
 
 // list returns all holds, in no particular order.
@@ -54,7 +54,7 @@ func (t *holds) list() []*hold {
 	return l
 }
 
-func (c *Capture) holdRecords(number []uint32, f *filler) error {
+func (c *Capture) holdRecords(number []uint32, f *itemWriter) error {
 	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
 	for _, h := range c.holds {
 		flags := byte(0)
@@ -84,11 +84,11 @@ func (c *Capture) holdRecords(number []uint32, f *filler) error {
 		f.buf = binary.AppendUvarint(f.buf, uint64(number[h.set.id]))
 		f.buf = api.AppendString(f.buf, h.key)
 		if h.key[0] == overflowMark {
-			f.buf = binary.LittleEndian.AppendUint64(f.buf, h.asked)
+			f.buf = binary.LittleEndian.AppendUint64(f.buf, h.keyHash)
 		}
 		f.buf = binary.AppendUvarint(f.buf, uint64(h.cost))
-		f.buf = binary.AppendUvarint(f.buf, c.st.last-h.made)
-		f.buf = binary.AppendUvarint(f.buf, h.expires-h.made)
+		f.buf = binary.AppendUvarint(f.buf, c.st.stamp-h.createdAt)
+		f.buf = binary.AppendUvarint(f.buf, h.expires-h.createdAt)
 		if h.caller != 0 {
 			f.buf = binary.LittleEndian.AppendUint64(f.buf, h.caller)
 		}
@@ -99,9 +99,9 @@ func (c *Capture) holdRecords(number []uint32, f *filler) error {
 	return f.done(true)
 }
 
-func (c *Capture) endRecords(f *filler) error {
-	left, from := c.endsKept, c.endsFrom
-	for _, chunk := range c.ends {
+func (c *Capture) settledRecords(f *itemWriter) error {
+	left, from := c.settledCount, c.settledFrom
+	for _, chunk := range c.settled {
 		for _, e := range chunk[from:] {
 			if left == 0 {
 				break
@@ -109,14 +109,14 @@ func (c *Capture) endRecords(f *filler) error {
 			left--
 			how := byte(e.by)
 			if e.expiry {
-				how |= endExpiry
+				how |= settledByExpiry
 			}
 			if e.caller != 0 {
-				how |= endCaller
+				how |= settledHasCaller
 			}
 			f.buf = append(append(f.buf, e.id[:]...), how)
-			f.buf = binary.LittleEndian.AppendUint64(f.buf, e.print)
-			for _, v := range [...]uint64{c.st.last - e.at, uint64(e.cost), uint64(e.committed), uint64(e.refunded), uint64(e.charged)} {
+			f.buf = binary.LittleEndian.AppendUint64(f.buf, e.fingerprint)
+			for _, v := range [...]uint64{c.st.stamp - e.at, uint64(e.cost), uint64(e.committed), uint64(e.refunded), uint64(e.charged)} {
 				f.buf = binary.AppendUvarint(f.buf, v)
 			}
 			if e.caller != 0 {
@@ -131,7 +131,7 @@ func (c *Capture) endRecords(f *filler) error {
 	return f.done(true)
 }
 
-func (l *loader) hold(r *reader) {
+func (l *snapshotReader) hold(r *reader) {
 	h := &hold{kind: api.Reserve}
 	copy(h.id[:], r.bytes(16))
 	flags := r.fixed(1)
@@ -147,13 +147,13 @@ func (l *loader) hold(r *reader) {
 	}
 	h.set = l.set(r.uvarint())
 	h.key = strings.Clone(r.text())
-	if h.asked = api.Hash(h.key); flags&holdOverflow != 0 {
-		h.asked = r.fixed(8)
+	if h.keyHash = api.Hash(h.key); flags&holdOverflow != 0 {
+		h.keyHash = r.fixed(8)
 	}
 	h.cost = int64(r.uvarint())
-	h.made = l.state.last - r.uvarint()
-	h.expires = h.made + r.uvarint()
-	h.made -= l.paused
+	h.createdAt = l.state.stamp - r.uvarint()
+	h.expires = h.createdAt + r.uvarint()
+	h.createdAt -= l.paused
 	if flags&holdCaller != 0 {
 		h.caller = r.fixed(8)
 	}
@@ -164,18 +164,18 @@ func (l *loader) hold(r *reader) {
 	l.state.holds.add(h)
 }
 
-func (l *loader) ending(r *reader) {
-	e := ending{}
+func (l *snapshotReader) settledHold(r *reader) {
+	e := settledHold{}
 	copy(e.id[:], r.bytes(16))
 	how := r.fixed(1)
-	e.by, e.expiry = api.Kind(how&^(endExpiry|endCaller)), how&endExpiry != 0
-	e.permit, e.print = e.by == api.Release, r.fixed(8)
-	e.at = l.state.last - r.uvarint()
+	e.by, e.expiry = api.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
+	e.permit, e.fingerprint = e.by == api.Release, r.fixed(8)
+	e.at = l.state.stamp - r.uvarint()
 	e.cost, e.committed, e.refunded, e.charged = int64(r.uvarint()), int64(r.uvarint()), int64(r.uvarint()), int64(r.uvarint())
-	if how&endCaller != 0 {
+	if how&settledHasCaller != 0 {
 		e.caller = r.fixed(8)
 	}
 	if !r.bad {
-		l.state.holds.ends.add(e)
+		l.state.holds.settled.add(e)
 	}
 }

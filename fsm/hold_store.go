@@ -34,18 +34,18 @@ const SettledWindow = 5 * 60 * 1_000_000_000
 //
 // A hold is never changed, only replaced, because a capture shares it.
 type hold struct {
-	id      api.HoldID
-	kind    api.Kind  // of the operation that made it: Reserve, Acquire, or Lease
-	cancel  bool      // a reservation that is cancelled when it expires
-	set     *set      // the limits that it was charged to
-	key     string    // of the bucket
-	asked   uint64    // api.Hash of the key that the caller asked for, which may have no bucket
-	cost    int64     // charged to each limit, except concurrency limits
-	costs   api.Costs // instead of cost
-	free    bool      // nothing was charged, because the policy was not enforced
-	made    uint64    // stamp
-	expires uint64    // the first stamp at which it is expired
-	caller  uint64    // who made it
+	id        api.HoldID
+	kind      api.Kind  // of the operation that made it: Reserve, Acquire, or Lease
+	cancel    bool      // a reservation that is cancelled when it expires
+	set       *set      // the limits that it was charged to
+	key       string    // of the bucket
+	keyHash   uint64    // api.Hash of the key that the caller asked for, which may have no bucket
+	cost      int64     // charged to each limit, except concurrency limits
+	costs     api.Costs // instead of cost
+	free      bool      // nothing was charged, because the policy was not enforced
+	createdAt uint64    // stamp
+	expires   uint64    // the first stamp at which it is expired
+	caller    uint64    // who made it
 }
 
 func (h *hold) price() price { return price{h.cost, h.costs} }
@@ -56,7 +56,7 @@ func (h *hold) print() uint64 {
 	if h.kind == api.Lease { // its cost may be less than it asked for
 		op.Cost = 0
 	}
-	return fingerprint(&op, h.set, h.asked)
+	return fingerprint(&op, h.set, h.keyHash)
 }
 
 // bucketHash returns the hash of the bucket; see set.bucketHash.
@@ -107,7 +107,7 @@ type holds struct {
 	byID     map[api.HoldID]*holdNode
 	byBucket map[bucketName]*bucketHolds
 	due      dueHolds
-	ends     ends
+	settled  settledHolds
 
 	leaseCount   map[uint64]int // number of leases by the hash of their bucket, without free ones
 	allLeases    int            // number of leases, with free ones
@@ -115,14 +115,14 @@ type holds struct {
 
 	estimates map[estimateKey]int64 // sums of open reservations, for limits with a warning
 
-	records *fair.Share
+	quota *fair.Share
 }
 
-func newHolds(records *fair.Share) holds {
+func newHolds(quota *fair.Share) holds {
 	return holds{
-		records: records, estimates: map[estimateKey]int64{},
+		quota: quota, estimates: map[estimateKey]int64{},
 		byID: map[api.HoldID]*holdNode{}, byBucket: map[bucketName]*bucketHolds{}, leaseCount: map[uint64]int{},
-		ends: ends{byID: map[api.HoldID]uint64{}, records: records},
+		settled: settledHolds{byID: map[api.HoldID]uint64{}, quota: quota},
 	}
 }
 
@@ -155,10 +155,10 @@ func expiredHolds(holds []*holdNode, now uint64) int {
 func (t *holds) add(h *hold) *holdNode {
 	h.set.refs++
 	t.countEstimates(h, 1)
-	t.records.Add(h.caller, holdBytes+len(h.key)+len(h.costs))
-	b := t.byBucket[bucketName{h.set.policy, h.key}]
+	t.quota.Add(h.caller, holdBytes+len(h.key)+len(h.costs))
+	b := t.byBucket[bucketName{h.set.keyspace, h.key}]
 	if b == nil {
-		b = &bucketHolds{name: bucketName{strings.Clone(h.set.policy), h.key}}
+		b = &bucketHolds{name: bucketName{strings.Clone(h.set.keyspace), h.key}}
 		t.byBucket[b.name] = b
 	}
 	n := &holdNode{hold: h, of: b}
@@ -182,7 +182,7 @@ func (t *holds) add(h *hold) *holdNode {
 func (t *holds) remove(n *holdNode, sets *sets) {
 	delete(t.byID, n.id)
 	t.countEstimates(n.hold, -1)
-	t.records.Add(n.caller, -holdBytes-len(n.key)-len(n.costs))
+	t.quota.Add(n.caller, -holdBytes-len(n.key)-len(n.costs))
 	heap.Remove(&t.due, n.due)
 	if n.kind == api.Lease {
 		t.countLease(n, -1)

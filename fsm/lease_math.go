@@ -48,7 +48,7 @@ func (l *limit) clamp(v *level, leasedTokens int64) int64 {
 // clamp does the same for every limit.
 func (b *bucket) clamp() {
 	for i := range b.set.limits {
-		b.set.limits[i].clamp(&b.lim[i], b.leasedTokens)
+		b.set.limits[i].clamp(&b.levels[i], b.leasedTokens)
 	}
 }
 
@@ -70,7 +70,7 @@ func (b *bucket) available() int64 {
 	least := int64(maxBurst)
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.algorithm != api.Concurrency {
-			least = min(least, l.left(b.lim[i], b.at.now))
+			least = min(least, l.left(b.levels[i], b.at.now))
 		}
 	}
 	return least
@@ -79,7 +79,7 @@ func (b *bucket) available() int64 {
 // owe charges cost tokens that were spent already. The debt may be as large as a level can store.
 func (b *bucket) owe(cost int64) {
 	for i := range b.set.limits {
-		l, v := &b.set.limits[i], &b.lim[i]
+		l, v := &b.set.limits[i], &b.levels[i]
 		switch l.algorithm {
 		case api.Concurrency:
 		case api.SlidingWindow:
@@ -93,7 +93,7 @@ func (b *bucket) owe(cost int64) {
 // unlease gives back tokens of a lease that has just been removed.
 func (b *bucket) unlease(tokens int64) {
 	for i := range b.set.limits {
-		l, v := &b.set.limits[i], &b.lim[i]
+		l, v := &b.set.limits[i], &b.levels[i]
 		switch l.algorithm {
 		case api.Concurrency:
 		case api.SlidingWindow:
@@ -111,7 +111,7 @@ func (t *holds) countLeases(b *bucket, hash uint64, key string) {
 	if t.leaseCount[hash] == 0 {
 		return
 	}
-	of := t.byBucket[bucketName{b.set.policy, key}]
+	of := t.byBucket[bucketName{b.set.keyspace, key}]
 	if of == nil {
 		return
 	}
@@ -134,7 +134,7 @@ func (b *bucket) endLeases() {
 // advanceLeased advances a stored bucket to at, from one expiry of a lease to the next.
 func (m *Buckets) advanceLeased(b *bucket, hash uint64, key string, at moment) {
 	if m.holds.leaseCount[hash] != 0 {
-		if t := m.holds.byBucket[bucketName{b.set.policy, key}]; t != nil {
+		if t := m.holds.byBucket[bucketName{b.set.keyspace, key}]; t != nil {
 			b.leases, b.leasedTokens = t.leases, t.leasedTokens
 			for b.endLeases(); b.leasedTokens != 0 && b.leases[0].expires <= at.now; b.endLeases() {
 				b.advance(at.to(b.leases[0].expires))
@@ -154,7 +154,7 @@ type forecast struct {
 }
 
 func (b *bucket) forecast(i int) forecast {
-	return forecast{&b.set.limits[i], b.lim[i], b.at, b.leasedTokens}
+	return forecast{&b.set.limits[i], b.levels[i], b.at, b.leasedTokens}
 }
 
 // expire advances the level to the expiry of n, the next lease to expire, and removes n.
@@ -185,7 +185,7 @@ func (f *forecast) wait(cost int64) uint64 {
 func (b *bucket) limitWait(i int, cost int64) uint64 {
 	l := &b.set.limits[i]
 	if b.leasedTokens == 0 || cost == 0 || l.algorithm == api.Concurrency {
-		return l.wait(b.lim[i], b.at, cost)
+		return l.wait(b.levels[i], b.at, cost)
 	}
 	f := b.forecast(i)
 	for _, n := range b.leases {
@@ -205,7 +205,7 @@ func (b *bucket) limitWait(i int, cost int64) uint64 {
 func (b *bucket) untilFresh(i int) uint64 {
 	l := &b.set.limits[i]
 	if b.leasedTokens == 0 || l.algorithm == api.Concurrency {
-		return l.untilFresh(b.lim[i], b.at)
+		return l.untilFresh(b.levels[i], b.at)
 	}
 	f := b.forecast(i)
 	for _, n := range b.leases {

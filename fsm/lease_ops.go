@@ -23,15 +23,15 @@ const maxLeases = 4096
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
 
 // makeLease applies a lease operation. fetch has read the bucket into m.b.
-func (m *Buckets) makeLease(op *api.Op, s *set, key, hash uint64, where place) opError {
+func (m *Buckets) makeLease(op *api.Op, s *set, keyHash, hash uint64, where place) opError {
 	b, res := &m.b, &m.res
-	if n := m.holds.byID[op.Hold.ID]; n != nil && n.kind == api.Lease && n.expires <= m.last {
+	if n := m.holds.byID[op.Hold.ID]; n != nil && n.kind == api.Lease && n.expires <= m.stamp {
 		m.expireLease(n)
 		where = m.fetch(b, hash, op.Key, s)
 	}
 	asked := *op
 	asked.Cost = 0 // see hold.print
-	known, e := m.holds.known(op, fingerprint(&asked, b.set, key), m.last)
+	known, e := m.holds.known(op, fingerprint(&asked, b.set, keyHash), m.stamp)
 	if e.code != "" {
 		return e
 	}
@@ -47,9 +47,9 @@ func (m *Buckets) makeLease(op *api.Op, s *set, key, hash uint64, where place) o
 		return exceeds(need, b.set.minBurst, b.set)
 	case !b.set.off && !b.set.shadow && need > available:
 		res.Status = api.StatusDenied
-		b.deny(res, flat(need), 0)
+		b.describeDenial(res, flat(need), 0)
 		return opError{}
-	case !m.records.Fits(m.caller, holdBytes+len(op.Key)):
+	case !m.quota.Fits(m.caller, holdBytes+len(op.Key)):
 		return overQuota
 	case len(b.leases) >= maxLeases:
 		return opError{api.Overloaded, "the bucket has as many leases as it can store"}
@@ -65,8 +65,8 @@ func (m *Buckets) makeLease(op *api.Op, s *set, key, hash uint64, where place) o
 		}
 		m.holds.add(&hold{
 			id: op.Hold.ID, kind: api.Lease, free: free,
-			set: b.set, key: strings.Clone(op.Key), asked: key, cost: m.held.Granted,
-			made: m.last, expires: m.expiry(ttl), caller: m.caller,
+			set: b.set, key: strings.Clone(op.Key), keyHash: keyHash, cost: m.held.Granted,
+			createdAt: m.stamp, expires: m.expiry(ttl), caller: m.caller,
 		})
 		if !free {
 			b.charge(flat(m.held.Granted), 0)
@@ -79,7 +79,7 @@ func (m *Buckets) makeLease(op *api.Op, s *set, key, hash uint64, where place) o
 	res.Status = api.StatusLeased
 	res.Hold = &m.held
 	if res.Shadowed {
-		b.deny(res, flat(need), 0)
+		b.describeDenial(res, flat(need), 0)
 	} else {
 		b.describe(res, 0)
 	}
@@ -87,8 +87,8 @@ func (m *Buckets) makeLease(op *api.Op, s *set, key, hash uint64, where place) o
 }
 
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
-func (m *Buckets) settleLease(n *holdNode, spent int64) *ending {
-	h, r := n.hold, &ending{by: api.Settle}
+func (m *Buckets) settleLease(n *holdNode, spent int64) *settledHold {
+	h, r := n.hold, &settledHold{by: api.Settle}
 	if h.free {
 		m.holds.remove(n, &m.sets)
 		return r
@@ -114,8 +114,8 @@ func (m *Buckets) expireLease(n *holdNode) {
 	if h := n.hold; !h.free {
 		m.expired.add(h.cost)
 		b, hash := &m.b, h.bucketHash()
-		where := m.table.find(hash, h.set.policy, h.key, &m.sets)
-		if where.found && b.load(m.table.stripes[stripeOf(hash)].record(where.loc), &m.sets, m.last) == ResetNone {
+		where := m.table.find(hash, h.set.keyspace, h.key, &m.sets)
+		if where.found && b.load(m.table.stripes[stripeOf(hash)].record(where.loc), &m.sets, m.stamp) == ResetNone {
 			m.advanceLeased(b, hash, h.key, m.at)
 			m.store(hash, where, h.key, b)
 		}

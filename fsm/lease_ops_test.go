@@ -36,7 +36,7 @@ func TestALeaseIsNoRepetitionOfAReservation(t *testing.T) {
 	r.one(0, s, reserve("k", 1, 1, 60_000))
 	r.one(0, s, onHold(api.Settle, "k", 1, 1))
 	for _, set := range r.m.sets.byBytes {
-		r.m.holds.ends.get(0).print = fingerprint(&api.Op{Kind: api.Lease}, set, api.Hash("k"))
+		r.m.holds.settled.get(0).fingerprint = fingerprint(&api.Op{Kind: api.Lease}, set, api.Hash("k"))
 	}
 	want(t, "lease", r.one(0, s, lease("k", 1, 1, 1, 60_000)), "error request-id-reused")
 }

@@ -84,8 +84,8 @@ func (m *Buckets) restoreParts(body []byte) error {
 		return nil
 	}
 	m.loading.restored = id
-	l := loader{state: newState()}
-	l.state.records.Total, l.state.last = m.records.Total, m.last
+	l := snapshotReader{state: newState()}
+	l.state.quota.Total, l.state.stamp = m.quota.Total, m.stamp
 	for _, part := range parts {
 		if err := l.part(part, m.at.wall); err != nil {
 			return err
@@ -98,7 +98,7 @@ func (m *Buckets) restoreParts(body []byte) error {
 }
 
 // part loads a part of a restore. wall is the time of day.
-func (l *loader) part(part []byte, wall int64) error {
+func (l *snapshotReader) part(part []byte, wall int64) error {
 	sr, err := snapshot.NewReader(bytes.NewReader(part))
 	if err != nil {
 		return err
@@ -122,19 +122,19 @@ func (l *loader) part(part []byte, wall int64) error {
 
 // merge returns the place of a bucket in the new state. Several parts may have the same overflow bucket.
 // Then b gets the fewest tokens of each limit.
-func (l *loader) merge(b *bucket, hash uint64, key string) place {
+func (l *snapshotReader) merge(b *bucket, hash uint64, key string) place {
 	if key[0] != overflowMark {
 		return place{}
 	}
 	st := &l.state
-	where := st.table.find(hash, b.set.policy, key, &st.sets)
+	where := st.table.find(hash, b.set.keyspace, key, &st.sets)
 	var old bucket
-	if !where.found || old.load(st.table.stripes[stripeOf(hash)].record(where.loc), &st.sets, st.last) != ResetNone {
+	if !where.found || old.load(st.table.stripes[stripeOf(hash)].record(where.loc), &st.sets, st.stamp) != ResetNone {
 		return where
 	}
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.left(old.lim[i], b.at.now) < l.left(b.lim[i], b.at.now) {
-			b.lim[i] = old.lim[i]
+		if l := &b.set.limits[i]; l.left(old.levels[i], b.at.now) < l.left(b.levels[i], b.at.now) {
+			b.levels[i] = old.levels[i]
 		}
 	}
 	return where

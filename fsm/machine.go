@@ -21,28 +21,28 @@ type Buckets struct {
 	broken error // what Apply returned; nothing is applied after it
 
 	// Counted since the process started; see [Stats].
-	dropped    uint64
-	expired    total
-	overflowed uint64
-	crowded    string
-	resets     [ResetReasons]uint64
+	dropped        uint64
+	expired        total
+	overflowed     uint64
+	overflowPolicy string
+	resets         [ResetReasons]uint64
 
 	stats atomic.Pointer[Stats] // may be read without mu
 
 	// Only for the entry that is being applied. The memory is reused.
-	at      moment
-	takes   takes
-	caller  uint64 // of the group
-	made    int    // new buckets, and operations that found no room for one
-	located located
-	b       bucket
-	pool    bucket
-	res     api.Result
-	held    api.HoldOutcome // of res
-	reply   replySets
-	swept   []uint64
-	events  []api.Event
-	atomic  atomicGroup
+	at         moment
+	entry      opsEntry
+	caller     uint64 // of the batch
+	newBuckets int    // new buckets, and operations that found no room for one
+	located    located
+	b          bucket
+	pool       bucket
+	res        api.Result
+	held       api.HoldOutcome // of res
+	reply      replySets
+	swept      []uint64
+	events     []api.Event
+	atomic     atomicBatch
 }
 
 // state is what a snapshot has. It is equal on all replicas that have applied the same
@@ -50,7 +50,7 @@ type Buckets struct {
 type state struct {
 	format uint8  // the newest format of any applied entry
 	index  uint64 // of the last entry applied
-	last   uint64 // cluster time, nanoseconds
+	stamp  uint64 // cluster time, nanoseconds
 	cursor uint64 // the next bucket hash that the sweep looks at
 	owned  ownership
 	offset int64 // of the time of day, see moment
@@ -64,25 +64,25 @@ type state struct {
 	dedup    dedup
 	sessions sessions
 	holds    holds
-	records  *fair.Share // memory of the last three; see records.go
+	quota    *fair.Share // memory of the last three; see records.go
 }
 
 func newState() state {
-	shared, records := &cow{}, &fair.Share{Total: MaxRecordBytes}
+	shared, quota := &cow{}, &fair.Share{Total: MaxRecordBytes}
 	return state{
 		format:   1,
 		sets:     sets{byBytes: map[string]*set{}, usage: map[string]*usage{}},
 		table:    table{cow: shared},
-		dedup:    dedup{records: records},
-		sessions: sessions{byID: map[[16]byte]*sessionNode{}, cow: shared, records: records},
-		holds:    newHolds(records),
-		records:  records,
+		dedup:    dedup{quota: quota},
+		sessions: sessions{byID: map[[16]byte]*sessionNode{}, cow: shared, quota: quota},
+		holds:    newHolds(quota),
+		quota:    quota,
 	}
 }
 
 // Applied is the result of an entry.
 type Applied struct {
-	// Replies has the encoded reply of each group, in order.
+	// Replies has the encoded reply of each batch, in order.
 	Replies [][]byte
 	// Events are the same on all replicas.
 	Events []api.Event
@@ -122,20 +122,20 @@ func (m *Buckets) apply(index uint64, entry []byte) (*Applied, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.format, m.index, m.last = max(m.format, header.Format(entry)), index, max(m.last, stamp)
+	m.format, m.index, m.stamp = max(m.format, header.Format(entry)), index, max(m.stamp, stamp)
 	m.at = m.moment()
-	m.made = 0
+	m.newBuckets = 0
 	a := &Applied{}
 	switch kind {
 	case kindTakes:
-		if err := m.takes.decode(body, &m.sets); err != nil {
+		if err := m.entry.decode(body, &m.sets); err != nil {
 			return nil, malformed(err)
 		}
-		m.expire(sweepAlways + 2*m.takes.ops)
-		if a.Replies, err = m.applyGroups(); err != nil {
+		m.expire(sweepAlways + 2*m.entry.ops)
+		if a.Replies, err = m.applyBatches(); err != nil {
 			return nil, malformed(err)
 		}
-		m.sweep(sweepAlways + m.takes.ops/sweepOps + m.made*sweepMade)
+		m.sweep(sweepAlways + m.entry.ops/sweepOps + m.newBuckets*sweepPerNew)
 	case kindOwn:
 		if m.owned, err = decodeOwn(body, m.shard); err != nil {
 			return nil, malformed(err)
@@ -167,7 +167,7 @@ func (m *Buckets) apply(index uint64, entry []byte) (*Applied, error) {
 	}
 	a.Events, m.events = m.events, nil
 	m.sets.collect()
-	clear(m.takes.groups)
+	clear(m.entry.batches)
 	m.located = located{}
 	return a, nil
 }
@@ -178,34 +178,34 @@ func malformed(err error) error { return fmt.Errorf("fsm: the entry is malformed
 func (m *Buckets) expire(budget int) {
 	m.expireHolds(budget)
 	budget += forgetAlways
-	m.dedup.expire(m.last, budget, &m.sets)
-	m.sessions.expire(m.last, budget)
-	m.holds.ends.expire(m.last, budget)
+	m.dedup.expire(m.stamp, budget, &m.sets)
+	m.sessions.expire(m.stamp, budget)
+	m.holds.settled.expire(m.stamp, budget)
 }
 
-// applyGroups returns the reply of every group. They share one buffer, but a caller may append
+// applyBatches returns the reply of every batch. They share one buffer, but a caller may append
 // to each.
-func (m *Buckets) applyGroups() ([][]byte, error) {
+func (m *Buckets) applyBatches() ([][]byte, error) {
 	size := 0
-	groups := m.takes.groups
-	for i := range groups {
-		g := &groups[i]
+	batches := m.entry.batches
+	for i := range batches {
+		in := &batches[i]
 		size += 64
 		perOp := 0
-		for _, s := range g.sets {
+		for _, s := range in.sets {
 			size += len(s.inReply)
 			perOp = max(perOp, 3+12*len(s.limits))
 		}
-		size += g.n * perOp
+		size += in.n * perOp
 	}
 	// This is an estimate, so that the buffer rarely grows.
 	buf := make([]byte, 0, min(size, 1<<20))
-	replies := make([][]byte, len(groups))
+	replies := make([][]byte, len(batches))
 	ends := 0
-	for i := range groups {
+	for i := range batches {
 		var err error
-		if buf, err = m.applyGroup(buf, &groups[i]); err != nil {
-			return nil, fmt.Errorf("group %d: %w", i, err)
+		if buf, err = m.applyBatch(buf, &batches[i]); err != nil {
+			return nil, fmt.Errorf("batch %d: %w", i, err)
 		}
 		replies[i] = buf[ends:len(buf):len(buf)]
 		ends = len(buf)
@@ -213,15 +213,15 @@ func (m *Buckets) applyGroups() ([][]byte, error) {
 	return replies, nil
 }
 
-// applyGroup appends a group's reply to dst.
-func (m *Buckets) applyGroup(dst []byte, g *group) ([]byte, error) {
-	m.caller = g.caller
+// applyBatch appends a batch's reply to dst.
+func (m *Buckets) applyBatch(dst []byte, in *batch) ([]byte, error) {
+	m.caller = in.caller
 	var s *session
-	if g.session.Seq != 0 {
+	if in.session.Seq != 0 {
 		var stored []byte
 		var e opError
-		if s, stored, e = m.sessions.begin(&g.session, g.caller, m.last); e.code != "" {
-			return m.failGroup(dst, g, e), nil
+		if s, stored, e = m.sessions.begin(&in.session, in.caller, m.stamp); e.code != "" {
+			return m.failBatch(dst, in, e), nil
 		}
 		if stored != nil {
 			start := len(dst)
@@ -231,20 +231,20 @@ func (m *Buckets) applyGroup(dst []byte, g *group) ([]byte, error) {
 		}
 	}
 	start := len(dst)
-	dst = api.BeginReply(dst, g.n, m.commit(g.offset))
+	dst = api.BeginReply(dst, in.n, m.commit(in.offset))
 	m.reply.begin()
 	var err error
-	if g.atomic {
-		dst, err = m.atomic.apply(dst, g)
+	if in.atomic {
+		dst, err = m.atomic.apply(dst, in)
 	} else {
-		dst, err = m.applyEach(dst, g)
+		dst, err = m.applyEach(dst, in)
 	}
 	if err != nil {
 		return nil, err
 	}
 	dst = api.FinishReply(dst, start, m.reply.encoded)
 	if s != nil {
-		m.sessions.store(s, g.session.Seq, dst[start:])
+		m.sessions.store(s, in.session.Seq, dst[start:])
 	}
 	return dst, nil
 }
@@ -255,11 +255,11 @@ type opError struct {
 	detail string
 }
 
-// failGroup answers all operations of a group with the same error.
-func (m *Buckets) failGroup(dst []byte, g *group, e opError) []byte {
+// failBatch answers all operations of a batch with the same error.
+func (m *Buckets) failBatch(dst []byte, in *batch, e opError) []byte {
 	start := len(dst)
-	dst = api.BeginReply(dst, g.n, m.commit(g.offset))
-	for range g.n {
+	dst = api.BeginReply(dst, in.n, m.commit(in.offset))
+	for range in.n {
 		dst = m.appendError(dst, e)
 	}
 	return api.FinishReply(dst, start, nil)
@@ -272,31 +272,31 @@ func (m *Buckets) appendError(dst []byte, e opError) []byte {
 
 // commit returns the position of an operation in the log. offset is its number in the entry.
 func (m *Buckets) commit(offset uint32) api.Commit {
-	return api.Commit{Shard: m.shard, Index: m.index, Offset: offset, TimeNS: m.last}
+	return api.Commit{Shard: m.shard, Index: m.index, Offset: offset, TimeNS: m.stamp}
 }
 
 // located is an operation and the place of its bucket.
 type located struct {
-	op   api.Op // aliases the entry
-	set  *set   // nil for an operation on a hold, which knows its bucket
-	key  uint64 // api.Hash of the key
-	hash uint64 // of the bucket
-	slot uint16
+	op      api.Op // aliases the entry
+	set     *set   // nil for an operation on a hold, which knows its bucket
+	keyHash uint64 // api.Hash of the key
+	hash    uint64 // of the bucket
+	slot    uint16
 }
 
-// applyEach applies the operations of a group one by one.
-func (m *Buckets) applyEach(dst []byte, g *group) ([]byte, error) {
-	ops, l := g.ops, &m.located
-	for i := range g.n {
+// applyEach applies the operations of a batch one by one.
+func (m *Buckets) applyEach(dst []byte, in *batch) ([]byte, error) {
+	ops, l := in.ops, &m.located
+	for i := range in.n {
 		var err error
-		if l.op, l.set, ops, err = g.next(ops); err != nil {
+		if l.op, l.set, ops, err = in.next(ops); err != nil {
 			return nil, fmt.Errorf("operation %d: %w", i, err)
 		}
 		if l.set != nil {
-			l.key, l.slot = l.set.hashes(l.op.Key)
-			l.hash = l.set.bucketHash(l.key)
+			l.keyHash, l.slot = l.set.hashes(l.op.Key)
+			l.hash = l.set.bucketHash(l.keyHash)
 		}
-		if e := m.applyOp(l, g.offset+uint32(i)); e.code != "" {
+		if e := m.applyOp(l, in.offset+uint32(i)); e.code != "" {
 			dst = m.appendError(dst, e)
 		} else {
 			dst = api.AppendResult(dst, &m.res)
@@ -308,24 +308,24 @@ func (m *Buckets) applyEach(dst []byte, g *group) ([]byte, error) {
 	return dst, nil
 }
 
-// applyOp applies an operation that is not in an atomic group. The result is in m.res.
+// applyOp applies an operation that is not in an atomic batch. The result is in m.res.
 func (m *Buckets) applyOp(l *located, offset uint32) opError {
 	op, hash, b := &l.op, l.hash, &m.b
 	if l.set == nil {
 		return m.applyOnHold(op)
 	}
-	if e := m.refuse(op, l.slot); e.code != "" {
+	if e := m.checkOp(op, l.slot); e.code != "" {
 		return e
 	}
 	res := &m.res
 	*res = api.Result{Limits: res.Limits[:0]}
-	var id, print uint64
+	var id, fp uint64
 	if op.RequestID != "" {
-		id, print = hashID(op.RequestID, m.caller), fingerprint(op, l.set, l.key)
-		if found, e := m.recall(op.RequestID, id, print); found || e.code != "" {
+		id, fp = hashID(op.RequestID, m.caller), fingerprint(op, l.set, l.keyHash)
+		if found, e := m.recall(op.RequestID, id, fp); found || e.code != "" {
 			return e
 		}
-		if !m.records.Fits(m.caller, requestIDBytes+len(op.RequestID)) {
+		if !m.quota.Fits(m.caller, requestIDBytes+len(op.RequestID)) {
 			return overQuota
 		}
 	}
@@ -340,9 +340,9 @@ func (m *Buckets) applyOp(l *located, offset uint32) opError {
 	where := m.fetch(b, hash, op.Key, l.set)
 	overflow := !where.found && op.Kind != api.Reset && !m.hasRoom(l.set, op.Key)
 	if overflow {
-		m.overflowed, m.crowded = m.overflowed+1, l.set.name
-		m.made++ // so that the sweep makes room
-		op.Key = l.set.overflowKey(l.key)
+		m.overflowed, m.overflowPolicy = m.overflowed+1, l.set.name
+		m.newBuckets++ // so that the sweep makes room
+		op.Key = l.set.overflowKey(l.keyHash)
 		hash = l.set.bucketHash(api.Hash(op.Key))
 		where = m.fetch(b, hash, op.Key, l.set)
 	}
@@ -372,14 +372,14 @@ func (m *Buckets) applyOp(l *located, offset uint32) opError {
 		if where.found {
 			m.table.drop(hash, where.loc, &m.sets)
 		}
-		m.holds.drop(l.set.policy, op.Key, &m.sets)
+		m.holds.drop(l.set.keyspace, op.Key, &m.sets)
 		return opError{}
 	case api.Reserve, api.Acquire:
-		if e := m.makeHold(op, l.key, hash, where); e.code != "" {
+		if e := m.makeHold(op, l.keyHash, hash, where); e.code != "" {
 			return e
 		}
 	case api.Lease:
-		if e := m.makeLease(op, l.set, l.key, hash, where); e.code != "" {
+		if e := m.makeLease(op, l.set, l.keyHash, hash, where); e.code != "" {
 			return e
 		}
 	case api.Sync:
@@ -395,7 +395,7 @@ func (m *Buckets) applyOp(l *located, offset uint32) opError {
 	}
 	res.Set = m.reply.index(b.set, overflow)
 	if op.RequestID != "" {
-		m.dedup.add(op.RequestID, m.caller, id, print, b.set, overflow, res, m.commit(offset), &m.sets)
+		m.dedup.add(op.RequestID, m.caller, id, fp, b.set, overflow, res, m.commit(offset), &m.sets)
 	}
 	return opError{}
 }
@@ -412,9 +412,9 @@ func (s *set) hashes(key string) (hash uint64, slot uint16) {
 	return hash, uint16(hash % api.Slots)
 }
 
-// refuse returns an error for an operation that fails whatever the state of its bucket. It
+// checkOp returns an error for an operation that fails whatever the state of its bucket. It
 // checks only what the machine relies on. The node that made the entry has checked the rest.
-func (m *Buckets) refuse(op *api.Op, slot uint16) opError {
+func (m *Buckets) checkOp(op *api.Op, slot uint16) opError {
 	charges := op.Kind.Charges()
 	switch {
 	case (op.Kind.MakesHold() || op.Costs != "") && op.Check() != nil,
@@ -442,13 +442,12 @@ func exceeds(cost, burst int64, s *set) opError {
 	return opError{api.CostExceedsBurst, fmt.Sprintf("the cost is %d, but policy %q has a burst of %d", cost, s.name, burst)}
 }
 
-// view unpacks a bucket into b, advanced to now and with the limits that decide; see [bucket].
-// If there is no bucket, b is a new one. So it is if the stored one is impossible, and view
-// returns the reason. It changes nothing in m.
+// view unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket]. If the bucket
+// is missing or damaged, b starts fresh, and reason names the damage. view changes nothing in m.
 func (m *Buckets) view(b *bucket, hash uint64, key string, s *set, now moment) (where place, reason ResetReason) {
-	where = m.table.find(hash, s.policy, key, &m.sets)
+	where = m.table.find(hash, s.keyspace, key, &m.sets)
 	if where.found {
-		reason = b.load(m.table.stripes[stripeOf(hash)].record(where.loc), &m.sets, m.last)
+		reason = b.load(m.table.stripes[stripeOf(hash)].record(where.loc), &m.sets, m.stamp)
 	}
 	leases := len(m.holds.leaseCount) != 0
 	if !where.found || reason != ResetNone {
@@ -499,7 +498,7 @@ func (m *Buckets) store(hash uint64, where place, key string, b *bucket) {
 // storeKey does the same without the levels of the pool.
 func (m *Buckets) storeKey(hash uint64, where place, key string, b *bucket) {
 	if !where.found {
-		m.made++
+		m.newBuckets++
 	}
 	if b.set.concurrency {
 		b.withoutPermits()
@@ -507,12 +506,12 @@ func (m *Buckets) storeKey(hash uint64, where place, key string, b *bucket) {
 	if !b.set.pooled {
 		m.table.put(hash, where, key, b, &m.sets)
 	} else {
-		all := b.lim
-		for i := b.set.own; i < len(b.set.limits); i++ {
-			b.lim[i] = b.set.limits[i].fresh(b.at)
+		all := b.levels
+		for i := b.set.keyLimits; i < len(b.set.limits); i++ {
+			b.levels[i] = b.set.limits[i].fresh(b.at)
 		}
 		m.table.put(hash, where, key, b, &m.sets)
-		b.lim = all
+		b.levels = all
 	}
 	for i := range b.set.warnings {
 		m.warn(&b.set.warnings[i], key, b)
@@ -546,10 +545,10 @@ func (r *replySets) index(s *set, overflow bool) int {
 	return s.index
 }
 
-// PeekStale answers a peek without the log. The answer is as of the last entry that this
+// StalePeek answers a peek without the log. The answer is as of the last entry that this
 // replica has applied. ps has the limits that the caller knows. It may be called from any
 // goroutine, and returns a reply with one result.
-func (m *Buckets) PeekStale(op api.Op, ps *policy.Set) []byte {
+func (m *Buckets) StalePeek(op api.Op, ps *policy.Set) []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	var sets [][]byte
@@ -571,21 +570,21 @@ func (m *Buckets) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
 	case op.Kind != api.Peek:
 		return fail(opError{api.InvalidRequest, "a " + op.Kind.String() + " needs the log"})
 	}
-	key, slot := s.hashes(op.Key)
-	if e := m.refuse(op, slot); e.code != "" {
+	keyHash, slot := s.hashes(op.Key)
+	if e := m.checkOp(op, slot); e.code != "" {
 		return fail(e)
 	}
 	if s.refusal.code != "" {
 		return fail(s.refusal)
 	}
 	var b bucket
-	where, _ := m.view(&b, s.bucketHash(key), op.Key, s, m.moment())
+	where, _ := m.view(&b, s.bucketHash(keyHash), op.Key, s, m.moment())
 	*sets = [][]byte{b.set.inReply}
 	if s.usage = m.sets.usage[s.account()]; s.usage == nil {
 		s.usage = &usage{}
 	}
 	if !where.found && !m.hasRoom(s, op.Key) {
-		shared := s.overflowKey(key)
+		shared := s.overflowKey(keyHash)
 		m.view(&b, s.bucketHash(api.Hash(shared)), shared, s, m.moment())
 		*sets = [][]byte{b.set.ofOverflow().inReply}
 	}

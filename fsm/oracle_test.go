@@ -46,7 +46,7 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			if entry := log.entry(); entry[1] != kindClock { // corrections change when a window begins
 				r.apply(entry)
 			}
-			now := max(log.now, r.m.last)
+			now := max(log.now, r.m.stamp)
 			set, op := log.sets[log.IntN(pooledSet)], take(fmt.Sprint("key", log.IntN(3)), 1+log.Int64N(8))
 			if log.IntN(2) == 0 {
 				op.MaxWait = log.Int64N(5000)

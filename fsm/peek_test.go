@@ -23,7 +23,7 @@ func TestStalePeeksWhileEntriesAreApplied(t *testing.T) {
 		go func() {
 			defer looking.Done()
 			for !done.Load() {
-				res, _ := decodeReply(t, r.m.PeekStale(api.Op{Kind: api.Peek, Key: "k"}, set))
+				res, _ := decodeReply(t, r.m.StalePeek(api.Op{Kind: api.Peek, Key: "k"}, set))
 				if res[0].Limits[0].Remaining%2 != 0 {
 					t.Error("a peek saw half an entry")
 					return
@@ -46,7 +46,7 @@ func TestAStalePeekRejectsOtherOperations(t *testing.T) {
 	r := newRig(t)
 	set := testSet("p", 1, 1, second, 5)
 	for _, op := range []api.Op{take("k", 1), {Kind: api.Refund, Key: "k", Cost: 1}, {Kind: api.Reset, Key: "k"}, {Kind: api.Peek}} {
-		if res, _ := decodeReply(t, r.m.PeekStale(op, set)); res[0].Code != api.InvalidRequest {
+		if res, _ := decodeReply(t, r.m.StalePeek(op, set)); res[0].Code != api.InvalidRequest {
 			t.Errorf("%v of %q: %+v", op.Kind, op.Key, res[0])
 		}
 	}

@@ -27,11 +27,11 @@ func (s *set) poolHash() uint64 { return s.bucketHash(poolKeyHash) }
 // join sets b's pool levels to those of from, another bucket of the policy as of the same moment.
 func (b *bucket) join(from *bucket) {
 	if b.set == from.set {
-		copy(b.lim[b.set.own:], from.lim[b.set.own:len(b.set.limits)])
+		copy(b.levels[b.set.keyLimits:], from.levels[b.set.keyLimits:len(b.set.limits)])
 		return
 	}
-	for i := b.set.own; i < len(b.set.limits); i++ {
-		b.lim[i] = from.edited(b.set, i)
+	for i := b.set.keyLimits; i < len(b.set.limits); i++ {
+		b.levels[i] = from.edited(b.set, i)
 	}
 }
 

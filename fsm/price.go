@@ -62,7 +62,7 @@ func (p price) tooHigh(s *set) opError {
 // override has fewer limits than its policy. The names in checked have already been validated.
 func (s *set) checkNames(costs, checked api.Costs) opError {
 	for name := range costs.All() {
-		if s.named(name) >= 0 || checked.Of(name, -1) >= 0 {
+		if s.indexOf(name) >= 0 || checked.Of(name, -1) >= 0 {
 			continue
 		}
 		for i, l := range s.limits {

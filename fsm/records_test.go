@@ -58,7 +58,7 @@ func TestACallerWithTooManyRecordsDisturbsNoOther(t *testing.T) {
 	for name, batch := range greedy {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			r.m.records.Total = total
+			r.m.quota.Total = total
 			send := func(caller uint64, stamp uint64, b *api.Batch) api.Result {
 				b.Caller = caller
 				res, _ := r.do(stamp, b, set)
@@ -79,7 +79,7 @@ func TestACallerWithTooManyRecordsDisturbsNoOther(t *testing.T) {
 			if res := send(1, 0, batch(n)); res.Code != api.TooManyRequests {
 				t.Errorf("beyond the limit: %s %s", res.Code, res.Detail)
 			}
-			if used := r.m.records.Used(); used < total*2/5 || used > total*3/5 {
+			if used := r.m.quota.Used(); used < total*2/5 || used > total*3/5 {
 				t.Errorf("one caller made the shard use %d of %d bytes", used, total)
 			}
 			if res := send(2, 0, first()); !res.Duplicate {
@@ -91,9 +91,9 @@ func TestACallerWithTooManyRecordsDisturbsNoOther(t *testing.T) {
 				}
 			}
 			for range 2 { // the first tick settles the reservations, and the second forgets them
-				r.apply(EncodeTick(r.m.last + SessionWindow))
+				r.apply(EncodeTick(r.m.stamp + SessionWindow))
 			}
-			if used := r.m.records.Used(); used != 0 {
+			if used := r.m.quota.Used(); used != 0 {
 				t.Errorf("%d bytes are still used after everything has expired", used)
 			}
 			if res := send(1, 2*SessionWindow, batch(n)); res.Status == api.StatusError {

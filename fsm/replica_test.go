@@ -14,7 +14,7 @@ import (
 )
 
 // logMaker makes random logs with all kinds of entries and operations, edits of policies,
-// request ids, sessions, atomic groups, jumps of time, changes of slots, and invalid limits.
+// request ids, sessions, atomic batches, jumps of time, changes of slots, and invalid limits.
 type logMaker struct {
 	*rand.Rand
 	now      uint64
@@ -197,7 +197,7 @@ func (l *logMaker) batch() (*api.Batch, []*policy.Set) {
 
 // small lowers the bounds of a machine, so that a test reaches them.
 func small(m *Buckets) *Buckets {
-	m.records.Total = 30_000
+	m.quota.Total = 30_000
 	return m
 }
 

@@ -25,9 +25,9 @@ func (m *Buckets) Restore(r io.Reader) error {
 	if err := h.Check(snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest), Shard: m.shard}); err != nil {
 		return err
 	}
-	l := loader{state: newState()}
-	l.state.format, l.state.index, l.state.last = uint8(h.Version), h.Index, h.TimeNS
-	l.state.records.Total = m.records.Total // tests lower it
+	l := snapshotReader{state: newState()}
+	l.state.format, l.state.index, l.state.stamp = uint8(h.Version), h.Index, h.TimeNS
+	l.state.quota.Total = m.quota.Total // tests lower it
 	if err := l.read(sr); err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (m *Buckets) Restore(r io.Reader) error {
 }
 
 // read reads all records.
-func (l *loader) read(sr *snapshot.Reader) error {
+func (l *snapshotReader) read(sr *snapshot.Reader) error {
 	for {
 		typ, payload, err := sr.Next()
 		if err == io.EOF {
@@ -56,8 +56,8 @@ func (l *loader) read(sr *snapshot.Reader) error {
 	}
 }
 
-// loader builds a state from the records of a snapshot.
-type loader struct {
+// snapshotReader builds a state from the records of a snapshot.
+type snapshotReader struct {
 	state   state
 	sets    []*set   // by number
 	session *session // of the next answers
@@ -65,7 +65,7 @@ type loader struct {
 	paused  uint64 // nanoseconds between the save and the restore of a part
 }
 
-func (l *loader) record(typ uint8, payload []byte) error {
+func (l *snapshotReader) record(typ uint8, payload []byte) error {
 	r := reader{b: payload}
 	var item func(*reader)
 	switch typ {
@@ -101,8 +101,8 @@ func (l *loader) record(typ uint8, payload []byte) error {
 		item = l.requestID
 	case recHolds:
 		item = l.hold
-	case recEnds:
-		item = l.ending
+	case recSettled:
+		item = l.settledHold
 	default:
 		return errors.New("the type is unknown")
 	}
@@ -112,7 +112,7 @@ func (l *loader) record(typ uint8, payload []byte) error {
 	return r.end()
 }
 
-func (l *loader) meta(r *reader) error {
+func (l *snapshotReader) meta(r *reader) error {
 	st := &l.state
 	st.cursor, st.owned.version = r.uvarint(), r.uvarint()
 	for n := r.uvarint(); n > 0 && !r.bad; n-- {
@@ -128,25 +128,25 @@ func (l *loader) meta(r *reader) error {
 }
 
 // set returns the set with number n, or nil if there is none.
-func (l *loader) set(n uint64) *set {
+func (l *snapshotReader) set(n uint64) *set {
 	if n >= uint64(len(l.sets)) {
 		return nil
 	}
 	return l.sets[n]
 }
 
-func (l *loader) bucket(r *reader) {
+func (l *snapshotReader) bucket(r *reader) {
 	b := bucket{set: l.set(r.uvarint())}
 	if b.set == nil {
 		r.fail()
 		return
 	}
-	b.at.now = l.state.last - r.uvarint()
+	b.at.now = l.state.stamp - r.uvarint()
 	key := r.text()
 	for i := range b.set.limits {
-		b.lim[i] = level{tokens: r.varint(), extra: r.uvarint()}
+		b.levels[i] = level{tokens: r.varint(), extra: r.uvarint()}
 		if b.set.limits[i].algorithm == api.SlidingWindow {
-			b.lim[i].next = r.uvarint()
+			b.levels[i].next = r.uvarint()
 		}
 	}
 	if !r.bad {
@@ -155,7 +155,7 @@ func (l *loader) bucket(r *reader) {
 	}
 }
 
-func (l *loader) requestID(r *reader) {
+func (l *snapshotReader) requestID(r *reader) {
 	size := decodeRemembered(r.b, &l.res)
 	rec := bytes.Clone(r.bytes(uint64(size)))
 	if size == 0 {

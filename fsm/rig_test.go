@@ -40,7 +40,7 @@ func (r *rig) apply(entry []byte) [][]byte {
 	return a.Replies
 }
 
-// do applies an entry of one group and decodes its reply.
+// do applies an entry of one batch and decodes its reply.
 func (r *rig) do(stamp uint64, b *api.Batch, sets ...*policy.Set) ([]api.Result, *api.Reply) {
 	r.t.Helper()
 	r.w.Reset()

@@ -81,10 +81,10 @@ const inlineAccount = "inline:"
 
 // account returns the name under which the set's usage is counted.
 func (s *set) account() string {
-	if strings.HasPrefix(s.policy, inlineAccount) {
+	if strings.HasPrefix(s.keyspace, inlineAccount) {
 		return inlineAccount
 	}
-	return s.policy
+	return s.keyspace
 }
 
 // setBytes is roughly how much memory a set uses.
@@ -102,9 +102,9 @@ func (m *Buckets) inlineIsFull(s *set) bool {
 const overflowMark = 0
 
 // overflowKey returns the key of the overflow bucket for a key with this hash.
-func (s *set) overflowKey(key uint64) string {
+func (s *set) overflowKey(keyHash uint64) string {
 	b := [11]byte{overflowMark}
-	binary.BigEndian.PutUint16(b[1:], uint16(key%api.Slots/4))
+	binary.BigEndian.PutUint16(b[1:], uint16(keyHash%api.Slots/4))
 	binary.BigEndian.PutUint64(b[3:], s.limitsHash)
 	return string(b[:])
 }

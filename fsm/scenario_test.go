@@ -22,7 +22,7 @@ import (
 //	                                     The last limit may be named pool
 //	advance DURATION                     of cluster time; may be negative
 //	take|peek|refund|reset POLICY KEY [COST] [id=ID]
-//	group [atomic] [session=ID:SEQ:ACKED]   lines: operations as above
+//	batch [atomic] [session=ID:SEQ:ACKED]   lines: operations as above
 //	peek-stale POLICY KEY
 //	own VERSION FROM-TO...
 //	tick [N]
@@ -68,7 +68,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 	case "peek-stale":
 		op, set := s.op(d, d.FullCmd())
 		op.Kind = api.Peek
-		res, reply := decodeReply(s.t, s.m.PeekStale(op, set))
+		res, reply := decodeReply(s.t, s.m.StalePeek(op, set))
 		return describe(&res[0], reply)
 	case "own":
 		version, _ := strconv.ParseUint(d.CmdArgs[0].Key, 10, 64)

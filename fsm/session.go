@@ -30,7 +30,7 @@ type session struct {
 	replies []storedReply
 }
 
-// storedReply is the answer to one group. Its bytes never change.
+// storedReply is the answer to one batch. Its bytes never change.
 type storedReply struct {
 	seq   uint64
 	reply []byte
@@ -41,7 +41,7 @@ type sessions struct {
 	byID     map[[16]byte]*sessionNode
 	old, new *sessionNode // least and most recently used
 	cow      *cow
-	records  *fair.Share
+	quota    *fair.Share
 }
 
 type sessionNode struct {
@@ -49,8 +49,8 @@ type sessionNode struct {
 	older, newer *sessionNode
 }
 
-// begin finds or makes the session of a group. It returns one of three things: the stored answer
-// of a repeated group, an error, or the session, in which to store the answer.
+// begin finds or makes the session of a batch. It returns one of three things: the stored answer
+// of a repeated batch, an error, or the session, in which to store the answer.
 func (t *sessions) begin(g *api.Session, caller, now uint64) (*session, []byte, opError) {
 	n := t.byID[g.ID]
 	if n != nil && expired(n.last, now, SessionWindow) {
@@ -58,7 +58,7 @@ func (t *sessions) begin(g *api.Session, caller, now uint64) (*session, []byte, 
 		n = nil
 	}
 	if n == nil {
-		if !t.records.Fits(caller, sessionBytes) {
+		if !t.quota.Fits(caller, sessionBytes) {
 			return nil, nil, overQuota
 		}
 		n = t.add(&session{epoch: t.cow.epoch, id: g.ID, caller: caller})
@@ -80,7 +80,7 @@ func (t *sessions) begin(g *api.Session, caller, now uint64) (*session, []byte, 
 	if len(s.replies) >= MaxSessionReplies {
 		return nil, nil, opError{api.TooManyRequests, "the client has not acknowledged the results of too many earlier batches"}
 	}
-	if !t.records.Fits(s.caller, answerBytes) { // the last answer may need more
+	if !t.quota.Fits(s.caller, answerBytes) { // the last answer may need more
 		return nil, nil, overQuota
 	}
 	return s, nil, opError{}
@@ -90,7 +90,7 @@ func (t *sessions) begin(g *api.Session, caller, now uint64) (*session, []byte, 
 func (t *sessions) add(s *session) *sessionNode {
 	n := &sessionNode{session: s}
 	t.byID[s.id] = n
-	t.records.Add(s.caller, sessionBytes)
+	t.quota.Add(s.caller, sessionBytes)
 	t.link(n)
 	return n
 }
@@ -99,7 +99,7 @@ func (t *sessions) add(s *session) *sessionNode {
 func (t *sessions) store(s *session, seq uint64, reply []byte) {
 	i, _ := s.search(seq)
 	s.replies = slices.Insert(s.replies, i, storedReply{seq, bytes.Clone(reply)})
-	t.records.Add(s.caller, answerBytes+len(reply))
+	t.quota.Add(s.caller, answerBytes+len(reply))
 }
 
 func (s *session) search(seq uint64) (int, bool) {
@@ -119,7 +119,7 @@ func (t *sessions) ack(s *session, acked uint64) {
 	s.acked = max(s.acked, acked)
 	n := 0
 	for n < len(s.replies) && s.replies[n].seq <= s.acked {
-		t.records.Add(s.caller, -answerBytes-len(s.replies[n].reply))
+		t.quota.Add(s.caller, -answerBytes-len(s.replies[n].reply))
 		n++
 	}
 	s.replies = slices.Delete(s.replies, 0, n)
@@ -135,9 +135,9 @@ func (t *sessions) expire(now uint64, budget int) {
 func (t *sessions) drop(n *sessionNode) {
 	t.unlink(n)
 	delete(t.byID, n.id)
-	t.records.Add(n.caller, -sessionBytes)
+	t.quota.Add(n.caller, -sessionBytes)
 	for _, r := range n.replies {
-		t.records.Add(n.caller, -answerBytes-len(r.reply))
+		t.quota.Add(n.caller, -answerBytes-len(r.reply))
 	}
 }
 

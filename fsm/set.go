@@ -17,7 +17,7 @@ type set struct {
 	// These never change. A capture reads them while Apply runs.
 	id       uint32 // only on this replica; not in replies and snapshots
 	name     string // of the policy
-	policy   string // the same, but different with a pool; see pool.go
+	keyspace string // the same, but different with a pool; see pool.go
 	revision uint64
 	names    []string
 	limits   []limit
@@ -35,7 +35,7 @@ type set struct {
 
 	concurrency bool // it has a concurrency limit, so it must be used through permits
 
-	own       int    // how many limits are for single keys; the others are the pool's
+	keyLimits int    // how many limits are for single keys; the others are the pool's
 	pooled    bool   // there are others
 	slot      uint16 // of all keys, if pooled
 	poolBurst int64  // the largest cost that can pass the pool
@@ -63,7 +63,7 @@ func newSet(encoded string) (*set, error) {
 		return nil, fmt.Errorf("it is not encoded in the canonical form")
 	}
 	s := &set{
-		name: info.Policy, policy: info.Policy, own: len(info.Limits) - info.Pool, revision: info.Revision, encoded: own, inReply: own, refusal: refusal(&info),
+		name: info.Policy, keyspace: info.Policy, keyLimits: len(info.Limits) - info.Pool, revision: info.Revision, encoded: own, inReply: own, refusal: refusal(&info),
 		shadow: info.Enforcement == api.Shadow, off: info.Enforcement == api.Off, leaseTTL: info.LeaseTTL, maxKeys: info.MaxKeys,
 	}
 	s.warnings = warningsOf(&info)
@@ -75,7 +75,7 @@ func newSet(encoded string) (*set, error) {
 	s.limitsHash = api.Hash(string(api.AppendSetInfo(nil, &api.SetInfo{Limits: info.Limits})))
 	s.hash = bits.RotateLeft64(api.Hash(info.Policy), 31) * 0x9e3779b97f4a7c15
 	if info.Pool > 0 {
-		s.pooled, s.slot, s.policy = true, info.Slot(""), info.Policy+poolMark
+		s.pooled, s.slot, s.keyspace = true, info.Slot(""), info.Policy+poolMark
 	}
 	s.minBurst, s.poolBurst = api.MaxCost, api.MaxCost
 	for i, l := range info.Limits {
@@ -91,7 +91,7 @@ func newSet(encoded string) (*set, error) {
 		} else {
 			s.minBurst = min(s.minBurst, l.Burst)
 		}
-		if i >= s.own {
+		if i >= s.keyLimits {
 			s.poolBurst = min(s.poolBurst, l.Burst)
 		}
 	}
@@ -134,8 +134,8 @@ func broken(info *api.SetInfo) string {
 	return ""
 }
 
-// named returns the index of the limit with this name, or -1.
-func (s *set) named(name string) int {
+// indexOf returns the index of the limit with this name, or -1.
+func (s *set) indexOf(name string) int {
 	for i, n := range s.names {
 		if n == name {
 			return i
@@ -148,7 +148,7 @@ func (s *set) named(name string) int {
 // sweep looks at it. It has 40 bits; the top 8 are the stripe. key is api.Hash of the bucket's
 // key. mix is needed because a shard has only the keys of its slots, and their hashes have
 // equal low bits.
-func (s *set) bucketHash(key uint64) uint64 { return mix(key^s.hash) >> 24 }
+func (s *set) bucketHash(keyHash uint64) uint64 { return mix(keyHash^s.hash) >> 24 }
 
 // mix is the last step of MurmurHash3. It is a bijection, so it adds no collisions.
 func mix(x uint64) uint64 {

@@ -72,9 +72,9 @@ func (l *limit) slidingLeft(v level, now uint64) int64 {
 	return left
 }
 
-// room returns after how much of a window a take of cost passes. It returns false if the window
+// earliestPass returns after how much of a window a take of cost passes. It returns false if the window
 // never admits it.
-func (l *limit) room(previous, current, cost uint64) (e uint64, ok bool) {
+func (l *limit) earliestPass(previous, current, cost uint64) (e uint64, ok bool) {
 	if current+cost > l.rate {
 		return 0, false
 	}
@@ -91,17 +91,17 @@ func (l *limit) slidingWait(v level, now uint64, cost, leasedTokens int64) uint6
 	previous, current, next := v.windows()
 	e, c, lent := now%l.per, uint64(cost), uint64(leasedTokens)
 	if next == 0 {
-		if first, ok := l.room(previous, current, c); ok {
+		if first, ok := l.earliestPass(previous, current, c); ok {
 			return max(first, e) - e
 		}
 	}
 	// The same for the next windows, as slide makes them.
 	wait := l.per - e
-	if first, ok := l.room(current-lent, next+lent, c); ok {
+	if first, ok := l.earliestPass(current-lent, next+lent, c); ok {
 		return wait + first
 	}
 	wait += l.per
-	if first, ok := l.room(next, lent, c); ok {
+	if first, ok := l.earliestPass(next, lent, c); ok {
 		return wait + first
 	}
 	if c+lent > l.rate {
@@ -158,9 +158,9 @@ func (l *limit) refundSliding(v *level, tokens int64) (given int64) {
 }
 
 // giveBackSliding gives back tokens that were charged to the window of the stamp made.
-func (l *limit) giveBackSliding(v *level, now uint64, tokens int64, made uint64) (given int64) {
+func (l *limit) giveBackSliding(v *level, now uint64, tokens int64, chargedAt uint64) (given int64) {
 	previous, current, next := v.windows()
-	switch now/l.per - made/l.per {
+	switch now/l.per - chargedAt/l.per {
 	case 0:
 		given = min(tokens, int64(current))
 		current -= uint64(given)

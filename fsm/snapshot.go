@@ -48,7 +48,7 @@ const (
 	recSession = 5
 	recAnswer  = 6
 	recHolds   = 7
-	recEnds    = 8
+	recSettled = 8
 	recLoading = 9
 	recPart    = 10
 
@@ -62,18 +62,18 @@ type Capture struct {
 	st     state // without tables
 	broken error
 
-	sets      []*set
-	pages     [][]*page
-	buckets   int
-	chunks    [][]byte
-	dedupFrom uint32 // offset of the first record in chunks[0]
-	dedupIDs  int
-	sessions  []*session
-	holds     []*hold
-	ends      [][]ending
-	endsFrom  int // index of the oldest ending in ends[0]
-	endsKept  int
-	cow       *cow
+	sets         []*set
+	pages        [][]*page
+	buckets      int
+	chunks       [][]byte
+	dedupFrom    uint32 // offset of the first record in chunks[0]
+	dedupIDs     int
+	sessions     []*session
+	holds        []*hold
+	settled      [][]settledHold
+	settledFrom  int // index of the oldest settled hold in ends[0]
+	settledCount int
+	cow          *cow
 }
 
 // Capture returns the current state, for [Capture.WriteTo]. Call it on the goroutine that applies.
@@ -82,20 +82,20 @@ func (m *Buckets) Capture() *Capture {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &Capture{
-		m:        m,
-		st:       state{format: m.format, index: m.index, last: m.last, cursor: m.cursor, owned: m.owned, offset: m.offset, maxMemory: m.maxMemory, loading: m.loading},
-		broken:   m.broken,
-		sets:     slices.Clone(m.sets.byID),
-		pages:    m.table.pageList(),
-		buckets:  m.table.n,
-		chunks:   slices.Clone(m.dedup.chunks),
-		dedupIDs: m.dedup.n,
-		sessions: m.sessions.list(),
-		holds:    m.holds.list(),
-		ends:     slices.Clone(m.holds.ends.chunks),
-		endsFrom: int(m.holds.ends.head % endChunk),
-		endsKept: m.holds.ends.len(),
-		cow:      m.table.cow,
+		m:            m,
+		st:           state{format: m.format, index: m.index, stamp: m.stamp, cursor: m.cursor, owned: m.owned, offset: m.offset, maxMemory: m.maxMemory, loading: m.loading},
+		broken:       m.broken,
+		sets:         slices.Clone(m.sets.byID),
+		pages:        m.table.pageList(),
+		buckets:      m.table.n,
+		chunks:       slices.Clone(m.dedup.chunks),
+		dedupIDs:     m.dedup.n,
+		sessions:     m.sessions.list(),
+		holds:        m.holds.list(),
+		settled:      slices.Clone(m.holds.settled.chunks),
+		settledFrom:  int(m.holds.settled.head % settledChunk),
+		settledCount: m.holds.settled.len(),
+		cow:          m.table.cow,
 	}
 	if m.dedup.n > 0 {
 		c.dedupFrom = m.dedup.ring[m.dedup.head].off
@@ -109,14 +109,14 @@ func (c *Capture) Release() {
 	c.m.mu.Lock()
 	defer c.m.mu.Unlock()
 	c.cow.release()
-	c.pages, c.chunks, c.sessions, c.holds, c.ends = nil, nil, nil, nil, nil
+	c.pages, c.chunks, c.sessions, c.holds, c.settled = nil, nil, nil, nil, nil
 }
 
 // WriteTo writes the snapshot. It may run while the machine applies.
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	sw := snapshot.NewWriter(w, snapshot.Header{
 		Kind: snapshot.KindBuckets, Version: uint16(c.st.format),
-		Shard: c.m.shard, Index: c.st.index, TimeNS: c.st.last,
+		Shard: c.m.shard, Index: c.st.index, TimeNS: c.st.stamp,
 	})
 	err := c.records(sw.Record)
 	if err == nil {
@@ -138,7 +138,7 @@ func (m *Buckets) Digest() ([32]byte, error) {
 		return nil
 	})
 	var sum [32]byte
-	binary.LittleEndian.PutUint64(sum[:], c.st.last)
+	binary.LittleEndian.PutUint64(sum[:], c.st.stamp)
 	h.Write(sum[:8])
 	return [32]byte(h.Sum(nil)), err
 }
@@ -175,33 +175,33 @@ func (c *Capture) records(emit func(typ uint8, payload []byte) error) error {
 			return err
 		}
 	}
-	if err := c.bucketRecords(number, &filler{typ: recBuckets, emit: emit}); err != nil {
+	if err := c.bucketRecords(number, &itemWriter{typ: recBuckets, emit: emit}); err != nil {
 		return err
 	}
-	if err := c.dedupRecords(number, &filler{typ: recDedup, emit: emit}); err != nil {
+	if err := c.dedupRecords(number, &itemWriter{typ: recDedup, emit: emit}); err != nil {
 		return err
 	}
 	if err := c.sessionRecords(emit); err != nil {
 		return err
 	}
-	if err := c.holdRecords(number, &filler{typ: recHolds, emit: emit}); err != nil {
+	if err := c.holdRecords(number, &itemWriter{typ: recHolds, emit: emit}); err != nil {
 		return err
 	}
-	if err := c.endRecords(&filler{typ: recEnds, emit: emit}); err != nil {
+	if err := c.settledRecords(&itemWriter{typ: recSettled, emit: emit}); err != nil {
 		return err
 	}
 	return c.loadingRecords(emit)
 }
 
-// filler puts many small items into each record.
-type filler struct {
+// itemWriter puts many small items into each record.
+type itemWriter struct {
 	typ  uint8
 	buf  []byte
 	emit func(uint8, []byte) error
 }
 
 // done ends an item, or the record if last is true.
-func (f *filler) done(last bool) error {
+func (f *itemWriter) done(last bool) error {
 	if len(f.buf) == 0 || !last && len(f.buf) < recordFill {
 		return nil
 	}
@@ -210,7 +210,7 @@ func (f *filler) done(last bool) error {
 	return err
 }
 
-func (c *Capture) bucketRecords(number []uint32, f *filler) error {
+func (c *Capture) bucketRecords(number []uint32, f *itemWriter) error {
 	type item struct {
 		hash uint64
 		set  *set
@@ -224,26 +224,26 @@ func (c *Capture) bucketRecords(number []uint32, f *filler) error {
 		items = items[:0]
 		for _, p := range pages {
 			for r := range p.records {
-				if b.load(r, &view, c.st.last) == ResetNone {
+				if b.load(r, &view, c.st.stamp) == ResetNone {
 					items = append(items, item{b.set.bucketHash(api.Hash(string(recordKey(r)))), b.set, r})
 				}
 			}
 		}
 		slices.SortFunc(items, func(x, y item) int {
-			return cmp.Or(cmp.Compare(x.hash, y.hash), cmp.Compare(x.set.policy, y.set.policy),
+			return cmp.Or(cmp.Compare(x.hash, y.hash), cmp.Compare(x.set.keyspace, y.set.keyspace),
 				bytes.Compare(recordKey(x.rec), recordKey(y.rec)))
 		})
 		n += len(items)
 		for _, it := range items {
-			b.load(it.rec, &view, c.st.last)
+			b.load(it.rec, &view, c.st.stamp)
 			f.buf = binary.AppendUvarint(f.buf, uint64(number[it.set.id]))
-			f.buf = binary.AppendUvarint(f.buf, c.st.last-b.at.now)
+			f.buf = binary.AppendUvarint(f.buf, c.st.stamp-b.at.now)
 			f.buf = api.AppendBytes(f.buf, recordKey(it.rec))
 			for i := range it.set.limits {
-				f.buf = binary.AppendVarint(f.buf, b.lim[i].tokens)
-				f.buf = binary.AppendUvarint(f.buf, b.lim[i].extra)
+				f.buf = binary.AppendVarint(f.buf, b.levels[i].tokens)
+				f.buf = binary.AppendUvarint(f.buf, b.levels[i].extra)
 				if it.set.limits[i].algorithm == api.SlidingWindow {
-					f.buf = binary.AppendUvarint(f.buf, b.lim[i].next)
+					f.buf = binary.AppendUvarint(f.buf, b.levels[i].next)
 				}
 			}
 			if err := f.done(false); err != nil {
@@ -257,7 +257,7 @@ func (c *Capture) bucketRecords(number []uint32, f *filler) error {
 	return f.done(true)
 }
 
-func (c *Capture) dedupRecords(number []uint32, f *filler) error {
+func (c *Capture) dedupRecords(number []uint32, f *itemWriter) error {
 	var res api.Result
 	left := c.dedupIDs
 	from := c.dedupFrom

@@ -50,24 +50,24 @@ type Stats struct {
 	DayOffset      int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
 	// Counted since this process started; not part of the state.
-	Dropped    uint64               // full buckets that were deleted
-	Expired    uint64               // tokens of expired leases, at most 2^64-1
-	Overflowed uint64               // operations that used an overflow bucket
-	Crowded    string               // policy of the last of these
-	Resets     [ResetReasons]uint64 // impossible buckets that were replaced
+	Dropped        uint64               // full buckets that were deleted
+	Expired        uint64               // tokens of expired leases, at most 2^64-1
+	Overflowed     uint64               // operations that used an overflow bucket
+	OverflowPolicy string               // policy of the last of these
+	Resets         [ResetReasons]uint64 // impossible buckets that were replaced
 }
 
 // publish makes the state after an entry available to Stats.
 func (m *Buckets) publish() {
 	m.stats.Store(&Stats{
-		Format: m.format, Index: m.index, Stamp: m.last,
+		Format: m.format, Index: m.index, Stamp: m.stamp,
 		Buckets: m.table.n, Overflow: m.table.overflow, Bytes: m.table.bytes,
 		Memory: m.table.memory, MaxMemory: m.maxMemory, MaxShare: m.owned.share(m.maxMemory),
 		Sets: len(m.sets.byBytes), DedupIDs: m.dedup.n, Sessions: len(m.sessions.byID),
-		Holds: len(m.holds.byID), Settled: m.holds.ends.len(), RecordBytes: m.records.Used(), Leases: m.holds.allLeases, Leased: m.holds.leasedTokens.capped(),
+		Holds: len(m.holds.byID), Settled: m.holds.settled.len(), RecordBytes: m.quota.Used(), Leases: m.holds.allLeases, Leased: m.holds.leasedTokens.capped(),
 		Restored: m.loading.restored, Loading: m.loading.id, Parts: len(m.loading.parts),
 		SlotMapVersion: m.owned.version, DayOffset: m.offset,
-		Dropped: m.dropped, Expired: m.expired.capped(), Overflowed: m.overflowed, Crowded: m.crowded, Resets: m.resets,
+		Dropped: m.dropped, Expired: m.expired.capped(), Overflowed: m.overflowed, OverflowPolicy: m.overflowPolicy, Resets: m.resets,
 	})
 }
 

@@ -13,14 +13,14 @@ import "slices"
 // operations.
 const (
 	sweepAlways  = 4       // buckets checked for an entry of operations
-	sweepMade    = 4       // and for each new bucket
+	sweepPerNew  = 4       // and for each new bucket
 	sweepOps     = 8       // and one for so many operations
 	sweepTick    = 4096    // buckets checked for a tick
 	sweepMaximum = 1 << 20 // so that the product in sweep fits 64 bits
 )
 
-// sweep checks up to budget buckets from the cursor on. It stops earlier after a part of the hash
-// space that has so many on average. It checks more only if hashes are equal.
+// sweep checks about budget buckets from the cursor on. With n buckets, it covers at most budget/n of the
+// hash space. It never stops between equal hashes.
 func (m *Buckets) sweep(budget int) {
 	if m.table.n == 0 {
 		return
@@ -41,7 +41,7 @@ func (m *Buckets) sweep(budget int) {
 
 // sweepStripe deletes the full buckets among the first budget ones with tags from lo to lo+span. It
 // returns how many it checked and how far it came.
-func (m *Buckets) sweepStripe(stripe uint8, lo, span uint64, budget int) (checked int, came uint64) {
+func (m *Buckets) sweepStripe(stripe uint8, lo, span uint64, budget int) (checked int, covered uint64) {
 	s := &m.table.stripes[stripe]
 	m.swept = s.index.appendRange(m.swept[:0], uint32(lo), uint32(lo+span-1))
 	if len(m.swept) > budget { // stop after a whole tag, because all replicas must delete the same buckets
@@ -57,9 +57,9 @@ func (m *Buckets) sweepStripe(stripe uint8, lo, span uint64, budget int) (checke
 	gone := m.swept[:0]
 	for _, e := range m.swept {
 		b := &m.b
-		reason := b.load(s.record(slotValue(e)), &m.sets, m.last)
+		reason := b.load(s.record(slotValue(e)), &m.sets, m.stamp)
 		if reason == ResetNone {
-			if !b.isFresh(m.at) || m.holds.has(b.set.policy, string(recordKey(s.record(slotValue(e))))) {
+			if !b.isFresh(m.at) || m.holds.has(b.set.keyspace, string(recordKey(s.record(slotValue(e))))) {
 				continue
 			}
 			m.dropped++

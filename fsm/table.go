@@ -130,7 +130,7 @@ func (t *table) find(hash uint64, policy, key string, sets *sets) place {
 		if string(recordKey(r)) != key {
 			continue
 		}
-		if own := sets.get(binary.LittleEndian.Uint32(r)); own == nil || own.policy == policy {
+		if own := sets.get(binary.LittleEndian.Uint32(r)); own == nil || own.keyspace == policy {
 			return place{loc, true}
 		}
 	}
@@ -152,7 +152,7 @@ func (b *bucket) load(r []byte, sets *sets, now uint64) ResetReason {
 	}
 	r = r[levels:]
 	for i := range s.limits {
-		l, v := &s.limits[i], &b.lim[i]
+		l, v := &s.limits[i], &b.levels[i]
 		*v = level{tokens: int64(binary.LittleEndian.Uint64(r)), extra: binary.LittleEndian.Uint64(r[wordSize:])}
 		r = r[2*wordSize:]
 		if l.algorithm == api.SlidingWindow {
@@ -174,7 +174,7 @@ func (b *bucket) pack(r []byte, key int) {
 	r[14] = uint8(b.set.words)
 	r = r[recordHead+key:]
 	for i := range b.set.limits {
-		v := &b.lim[i]
+		v := &b.levels[i]
 		binary.LittleEndian.PutUint64(r, uint64(v.tokens))
 		binary.LittleEndian.PutUint64(r[wordSize:], v.extra)
 		r = r[2*wordSize:]

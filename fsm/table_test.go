@@ -147,7 +147,7 @@ func TestADamagedBucketIsReplaced(t *testing.T) {
 					r.apply(EncodeTick(1))
 				case "by a stale peek":
 					want = ResetNone // it only reads
-					res, _ := decodeReply(t, r.m.PeekStale(api.Op{Kind: api.Peek, Key: key}, set))
+					res, _ := decodeReply(t, r.m.StalePeek(api.Op{Kind: api.Peek, Key: key}, set))
 					if res[0].Limits[0].Remaining != 5 {
 						t.Fatalf("got %+v", res[0])
 					}

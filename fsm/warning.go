@@ -35,9 +35,9 @@ func warningsOf(info *api.SetInfo) (list []warning) {
 // warn adds an event to the entry's result if b has reached the threshold of w.
 func (m *Buckets) warn(w *warning, key string, b *bucket) {
 	l := &b.set.limits[w.limit]
-	used := l.burst - l.left(b.lim[w.limit], b.at.now) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
+	used := l.burst - l.left(b.levels[w.limit], b.at.now) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
 	shown := key
-	if w.limit >= b.set.own {
+	if w.limit >= b.set.keyLimits {
 		key, _ = api.CutAnonymous(b.set.name) // which has the slot of the pool
 		shown = ""
 	}
@@ -63,10 +63,10 @@ func (m *Buckets) warn(w *warning, key string, b *bucket) {
 type estimateKey struct{ policy, key, limit string }
 
 func (s *set) estimateKey(key string, limit int) estimateKey {
-	if limit >= s.own {
+	if limit >= s.keyLimits {
 		key = poolKey
 	}
-	return estimateKey{s.policy, key, s.names[limit]}
+	return estimateKey{s.keyspace, key, s.names[limit]}
 }
 
 // countEstimates adds or subtracts a reservation. Warnings leave estimates out, because a generous one would use

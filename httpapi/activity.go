@@ -15,7 +15,7 @@ func (s *service) traffic(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, s.Traffic(r.Context(), policy, callerOf(r.Context()).may.Namespaces))
+	respond(w, http.StatusOK, api.MediaJSON, s.Traffic(r.Context(), policy, callerOf(r.Context()).effective.Namespaces))
 	return nil
 }
 
@@ -30,7 +30,7 @@ func (s *service) denials(w http.ResponseWriter, r *http.Request) error {
 	if err := cmp.Or(errs[:]...); err != nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, s.Denials(r.Context(), q, callerOf(r.Context()).may.Namespaces))
+	respond(w, http.StatusOK, api.MediaJSON, s.Denials(r.Context(), q, callerOf(r.Context()).effective.Namespaces))
 	return nil
 }
 

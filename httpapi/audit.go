@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/tracing"
 )
 
-// change says what a request changes. Only one of the fields is set, or Policy and Override.
+// change describes a request for the audit log.
 type change struct {
 	Policy      string `json:"policy,omitempty"`
 	Override    string `json:"override,omitempty"` // key or pattern

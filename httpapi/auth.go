@@ -19,18 +19,18 @@ var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
 
 // caller is who sent a request, and what they may do.
 type caller struct {
-	route   *api.Route
-	token   *api.Token        // nil if there is no valid token
-	may     *api.Token        // says what the caller may do: token, or rootToken if auth is off
-	lacks   string            // why auth rejects the request, or would if it were on; empty if it doesn't
-	sent    catalogfsm.Caller // the token for the catalog's log, valid or not
-	address string            // IP address
-	network string            // see [api.ClientKey]
-	change  change            // for the audit log; empty if the request changes nothing
+	route        *api.Route
+	token        *api.Token        // nil if there is no valid token
+	effective    *api.Token        // says what the caller may do: token, or rootToken if auth is off
+	rejectReason string            // why auth rejects the request, or would if it were on; empty if it doesn't
+	credential   catalogfsm.Caller // the token for the catalog's log, valid or not
+	address      string            // IP address
+	network      string            // see [api.ClientKey]
+	change       change            // for the audit log; empty if the request changes nothing
 
-	service *service
-	holds   int    // bytes of memory
-	endTurn func() // does nothing before begin
+	service       *service
+	reservedBytes int    // bytes of memory
+	endTurn       func() // does nothing before awaitTurn
 }
 
 // id returns who the caller is for quotas and /v1/top.
@@ -52,19 +52,19 @@ func host(address string) string {
 	return address
 }
 
-// grow counts n more bytes of memory for the request, or returns an error if the caller has too many.
-func (c *caller) grow(n int) error {
+// reserve counts n more bytes of memory for the request, or returns an error if the caller has too many.
+func (c *caller) reserve(n int) error {
 	if !c.service.inFlight.take(c.hash(), n) {
 		c.service.Limiter.Rejected(c.id())
 		return api.NewProblem(api.TooManyRequests, "your requests have used up your share of this node's memory; wait for some responses, or use another node")
 	}
-	c.holds += n
+	c.reservedBytes += n
 	return nil
 }
 
-// begin waits for the caller's turn. Call c.endTurn to end the turn.
-func (c *caller) begin(ctx context.Context) error {
-	end, err := c.service.turns.begin(ctx, c.hash(), c.holds)
+// awaitTurn waits for the caller's turn. Call c.endTurn to end the turn.
+func (c *caller) awaitTurn(ctx context.Context) error {
+	end, err := c.service.turns.begin(ctx, c.hash(), c.reservedBytes)
 	if err != nil {
 		c.service.Limiter.Rejected(c.id())
 		return err
@@ -76,7 +76,7 @@ func (c *caller) begin(ctx context.Context) error {
 // done ends the request.
 func (c *caller) done() {
 	c.endTurn()
-	c.service.inFlight.giveBack(c.hash(), c.holds)
+	c.service.inFlight.giveBack(c.hash(), c.reservedBytes)
 }
 
 type callerKey struct{}
@@ -86,7 +86,7 @@ func callerOf(ctx context.Context) *caller { return ctx.Value(callerKey{}).(*cal
 
 // authorize finds out who sent a request, and returns an error if they must not use the route.
 func (s *service) authorize(r *http.Request, route *api.Route) (*caller, error) {
-	c := &caller{service: s, route: route, may: rootToken, address: host(r.RemoteAddr), endTurn: func() {}}
+	c := &caller{service: s, route: route, effective: rootToken, address: host(r.RemoteAddr), endTurn: func() {}}
 	c.network = api.ClientKey(api.ParseIP(c.address))
 	if s.otherSites.Check(r) != nil {
 		return c, api.NewProblem(api.Forbidden, "a web page of another site sent this request; only pages of the same site can change anything")
@@ -95,10 +95,10 @@ func (s *service) authorize(r *http.Request, route *api.Route) (*caller, error) 
 		return c, nil
 	}
 	var denied error
-	c.lacks, denied = s.findToken(r, c)
+	c.rejectReason, denied = s.findToken(r, c)
 	switch {
 	case s.Node.AuthEnabled():
-		c.may = c.token
+		c.effective = c.token
 		return c, denied
 	case c.token == nil && !trustedHost(r):
 		return c, api.NewProblem(api.Forbidden, "without a valid token, requests from a web page or to a loopback address need an IP address or localhost as their host, not %.100q; this protects the node from web pages in your browser", r.Host)
@@ -106,8 +106,8 @@ func (s *service) authorize(r *http.Request, route *api.Route) (*caller, error) 
 	return c, nil
 }
 
-// Reader implements [Handler].
-func (s *service) Reader(r *http.Request) (*api.Token, error) {
+// AuthorizeRead implements [Handler].
+func (s *service) AuthorizeRead(r *http.Request) (*api.Token, error) {
 	c, err := s.authorize(r, &api.Route{Role: api.RoleRead, Tenants: true})
 	if !s.Node.AuthEnabled() {
 		return nil, err
@@ -118,7 +118,7 @@ func (s *service) Reader(r *http.Request) (*api.Token, error) {
 // AuthorizeToken implements [Handler].
 func (s *service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error) {
 	if role != api.RoleTake { // an old copy of the catalog may still have a revoked token
-		if _, err := s.current(); err != nil {
+		if _, err := s.currentCatalog(); err != nil {
 			return nil, api.Caller{}, err
 		}
 	}
@@ -127,17 +127,16 @@ func (s *service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api
 		r.Header = http.Header{"Authorization": {"Bearer " + secret}}
 	}
 	c, err := s.authorize(r, &api.Route{Role: role, Tenants: true})
-	if c.lacks != "" {
-		s.refused.add(c)
+	if c.rejectReason != "" {
+		s.rejections.add(c)
 	}
-	return c.may, c.id(), err
+	return c.effective, c.id(), err
 }
 
-// recheck checks the caller again. A request's body can take seconds to arrive, and this node's copy
-// of the catalog can be old, so auth may be on by now, or the token revoked. The catalog's log rejects
-// such changes by itself. Call recheck right before all others, and before saving a snapshot.
+// recheck authorizes the caller again, because the token may have been revoked while the body arrived. Call
+// it before a snapshot, and before any change outside the catalog. The catalog checks its own changes.
 func (s *service) recheck(r *http.Request) error {
-	if _, err := s.current(); err != nil {
+	if _, err := s.currentCatalog(); err != nil {
 		return err
 	}
 	_, err := s.authorize(r, callerOf(r.Context()).route)
@@ -148,7 +147,7 @@ var invalidToken = api.NewProblem(api.Unauthorized, "the token is not valid; it 
 
 // findToken sets the fields of c for its token. It returns what the request lacks, and the error that
 // applies if auth is on.
-func (s *service) findToken(r *http.Request, c *caller) (lacks string, denied error) {
+func (s *service) findToken(r *http.Request, c *caller) (rejectReason string, denied error) {
 	h := r.Header["Authorization"]
 	if h == nil {
 		return "no token", s.noToken[c.route.Role]
@@ -159,13 +158,13 @@ func (s *service) findToken(r *http.Request, c *caller) (lacks string, denied er
 	}
 	hash := access.Hash(secret)
 	if s.RootToken != nil && subtle.ConstantTimeCompare(hash[:], s.RootToken[:]) == 1 {
-		c.token, c.sent.Root = rootToken, true
+		c.token, c.credential.Root = rootToken, true
 		return "", nil
 	}
-	c.sent.Token = hash[:]
+	c.credential.Token = hash[:]
 	t := s.Node.Catalog().Token(hash)
 	if t == nil {
-		view, err := s.current()
+		view, err := s.currentCatalog()
 		if err != nil { // the token may be new
 			return "", err
 		}
@@ -179,11 +178,11 @@ func (s *service) findToken(r *http.Request, c *caller) (lacks string, denied er
 	}
 	c.token = &t.Token
 	if p := access.Route(c.token, c.route); p != nil {
-		lacks = "role " + string(t.Role)
+		rejectReason = "role " + string(t.Role)
 		if len(t.Namespaces) > 0 {
-			lacks += ", with namespaces"
+			rejectReason += ", with namespaces"
 		}
-		return lacks, p
+		return rejectReason, p
 	}
 	return "", nil
 }
@@ -202,24 +201,24 @@ func trustedHost(r *http.Request) bool {
 }
 
 // sees reports whether the caller may see a policy.
-func (c *caller) sees(policy string) bool { return access.Sees(c.may, policy) }
+func (c *caller) sees(policy string) bool { return access.Sees(c.effective, policy) }
 
 // seesAll reports whether the caller may see all policies.
-func (c *caller) seesAll() bool { return len(c.may.Namespaces) == 0 }
+func (c *caller) seesAll() bool { return len(c.effective.Namespaces) == 0 }
 
-// policy returns a problem if the caller must not use a policy.
-func (c *caller) policy(name string) *api.Problem {
-	if c.token != nil && c.lacks == "" && !access.Sees(c.token, name) {
-		c.lacks = "outside its namespaces"
-		c.service.refused.add(c)
+// checkPolicy returns a problem if the caller must not use a policy.
+func (c *caller) checkPolicy(name string) *api.Problem {
+	if c.token != nil && c.rejectReason == "" && !access.Sees(c.token, name) {
+		c.rejectReason = "outside its namespaces"
+		c.service.rejections.add(c)
 	}
-	return access.Policy(c.may, name)
+	return access.Policy(c.effective, name)
 }
 
 // restrict marks what the caller must not do in a batch, so that only those operations fail.
 func (c *caller) restrict(b *api.Batch) {
-	b.NoReset = !access.Has(c.may, api.RoleWrite)
+	b.NoReset = !access.Has(c.effective, api.RoleWrite)
 	for i := range b.Policies {
-		b.Policies[i].Denied = c.policy(b.Policies[i].Name)
+		b.Policies[i].Denied = c.checkPolicy(b.Policies[i].Name)
 	}
 }

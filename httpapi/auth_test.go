@@ -275,7 +275,7 @@ func TestAStreamOfEventsIsOneRejectedRequest(t *testing.T) {
 	}
 	feed.Close()
 	<-ended
-	if list := w.service.refused.recent(); len(list) != 1 || list[0].Requests != 1 {
+	if list := w.service.rejections.recent(); len(list) != 1 || list[0].Requests != 1 {
 		t.Errorf("%+v", list)
 	}
 }
@@ -342,7 +342,7 @@ func TestRejectedCallersAreBounded(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	r := newRejections(func() time.Time { return now })
 	for i := range 2 * maxRejections {
-		r.add(&caller{address: fmt.Sprint(i), route: noRoute, lacks: "no token"})
+		r.add(&caller{address: fmt.Sprint(i), route: noRoute, rejectReason: "no token"})
 	}
 	if list := r.recent(); len(list) != maxRejections || list[0].Address != fmt.Sprint(2*maxRejections-1) {
 		t.Errorf("%d callers, starting with %+v", len(list), list[0])

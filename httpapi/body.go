@@ -50,7 +50,7 @@ func readBody(r *http.Request) ([]byte, error) {
 	body := make([]byte, 0, first)
 	for {
 		if len(body) == cap(body) {
-			if err := callerOf(r.Context()).grow(bodyFactor * cap(body)); err != nil {
+			if err := callerOf(r.Context()).reserve(bodyFactor * cap(body)); err != nil {
 				return nil, err
 			}
 			body = slices.Grow(body, cap(body))

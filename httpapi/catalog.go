@@ -25,19 +25,19 @@ type Node interface {
 	CatalogTime() uint64
 	// AuthEnabled reports whether requests need a token.
 	AuthEnabled() bool
-	// Barred reports whether this node was removed from the cluster, or is being removed. Its copy
+	// RemovalStarted reports whether this node was removed from the cluster, or is being removed. Its copy
 	// no longer gets changes then.
-	Barred() bool
+	RemovalStarted() bool
 	// ChangeCatalog applies a command, and returns when all reachable nodes have it. With
 	// noForward, it fails with [api.NotLeader] unless this node leads the catalog. Errors are
 	// problems.
 	ChangeCatalog(ctx context.Context, cmd catalogfsm.Command, noForward bool) (catalogfsm.Result, error)
 }
 
-// current returns the copy of the catalog, or an error if it may be out of date.
-func (s *service) current() (*catalogfsm.View, error) {
+// currentCatalog returns the copy of the catalog, or an error if it may be out of date.
+func (s *service) currentCatalog() (*catalogfsm.View, error) {
 	switch {
-	case s.Node.Barred():
+	case s.Node.RemovalStarted():
 		return nil, api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 	case !s.Node.CatalogCurrent():
 		return nil, api.NewProblem(api.NoLeader, "this node does not know all policies and tokens yet, because it is starting or has lost contact with the catalog's leader")
@@ -47,8 +47,8 @@ func (s *service) current() (*catalogfsm.View, error) {
 
 // policy returns a policy. If the copy is out of date, it returns the policies that it has.
 func (s *service) policy(name string) (*catalogfsm.Policy, error) {
-	_, err := s.current() // check this first: the copy may catch up during the lookup
-	if p, ok := s.Node.Catalog().Policies[name]; ok && !s.Node.Barred() {
+	_, err := s.currentCatalog() // check this first: the copy may catch up during the lookup
+	if p, ok := s.Node.Catalog().Policies[name]; ok && !s.Node.RemovalStarted() {
 		return p, nil
 	}
 	if err != nil {
@@ -67,7 +67,7 @@ func (s *service) policyOf(r *http.Request) (*catalogfsm.Policy, error) {
 }
 
 func (s *service) listPolicies(w http.ResponseWriter, r *http.Request) error {
-	view, err := s.current()
+	view, err := s.currentCatalog()
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (s *service) listOverrides(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *service) getEnforcement(w http.ResponseWriter, _ *http.Request) error {
-	view, err := s.current()
+	view, err := s.currentCatalog()
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (s *service) edit(command commandReader) serveFunc {
 			if err := cond.guard(&cmd); err != nil {
 				return err
 			}
-			res, err = s.change(r, cmd)
+			res, err = s.changeCatalog(r, cmd)
 			if err == nil || api.AsProblem(err).Code != api.RevisionConflict {
 				break
 			}
@@ -342,7 +342,7 @@ func countParameter(r *http.Request, name string, missing, most int) (int, error
 
 // checkPolicy returns an error if the caller must not use a policy.
 func checkPolicy(r *http.Request, name string) error {
-	if denied := callerOf(r.Context()).policy(name); denied != nil {
+	if denied := callerOf(r.Context()).checkPolicy(name); denied != nil {
 		return denied
 	}
 	return nil

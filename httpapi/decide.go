@@ -15,26 +15,26 @@ import (
 
 func (s *service) take(w http.ResponseWriter, r *http.Request) error {
 	var req takeRequest
-	return s.decision(w, r, api.Take, &req, func(opts limiter.Options) (*answer, error) {
-		return s.decide(r.Context(), api.Take, &req, nil, opts)
+	return s.serveDecision(w, r, api.Take, &req, func(opts limiter.Options) (*answer, error) {
+		return s.runOne(r.Context(), api.Take, &req, nil, opts)
 	})
 }
 
-// decision serves operations that can be denied. It decodes a JSON body into req, then calls decide.
+// serveDecision serves operations that can be denied. It decodes a JSON body into req, then calls decide.
 // A binary body can only have operations of this kind.
-func (s *service) decision(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, decide func(limiter.Options) (*answer, error)) error {
+func (s *service) serveDecision(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, decide func(limiter.Options) (*answer, error)) error {
 	denied, err := denyStatus(r)
 	if err != nil {
 		return err
 	}
-	body, opts, err := open(r, req)
+	body, opts, err := readAndAwaitTurn(r, req)
 	switch {
 	case err != nil:
 		return err
 	case body != nil && denied != http.StatusOK:
 		return api.NewProblem(api.InvalidRequest, "deny_status does not work with binary batches")
 	case body != nil:
-		return s.binary(w, r, body, opts, kind)
+		return s.serveBinary(w, r, body, opts, kind)
 	}
 	a, err := decide(opts)
 	if err != nil {
@@ -49,7 +49,7 @@ func (s *service) decision(w http.ResponseWriter, r *http.Request, kind api.Kind
 
 func (s *service) takeBatch(w http.ResponseWriter, r *http.Request) error {
 	var req batchRequest
-	body, opts, err := open(r, &req)
+	body, opts, err := readAndAwaitTurn(r, &req)
 	if err != nil {
 		return err
 	}
@@ -59,9 +59,9 @@ func (s *service) takeBatch(w http.ResponseWriter, r *http.Request) error {
 				return err
 			}
 		}
-		return s.binary(w, r, body, opts, anyKind)
+		return s.serveBinary(w, r, body, opts, anyKind)
 	}
-	res, err := s.decideBatch(r.Context(), &req, opts)
+	res, err := s.runJSONBatch(r.Context(), &req, opts)
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (s *service) peek(w http.ResponseWriter, r *http.Request) error {
 		return s.operation(api.Peek, bucketFields, peekResponse)(w, r)
 	}
 	var req takeRequest
-	body, _, err := open(r, bucketFields(&req))
+	body, _, err := readAndAwaitTurn(r, bucketFields(&req))
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func refundResponse(a *answer) any {
 func (s *service) operation(kind api.Kind, fields func(*takeRequest) any, response func(*answer) any) serveFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		var req takeRequest
-		binary, opts, err := open(r, fields(&req))
+		binary, opts, err := readAndAwaitTurn(r, fields(&req))
 		if err != nil {
 			return err
 		}
@@ -133,9 +133,9 @@ func (s *service) operation(kind api.Kind, fields func(*takeRequest) any, respon
 			}
 		}
 		if binary != nil {
-			return s.binary(w, r, binary, opts, kind)
+			return s.serveBinary(w, r, binary, opts, kind)
 		}
-		a, err := s.decide(r.Context(), kind, &req, nil, opts)
+		a, err := s.runOne(r.Context(), kind, &req, nil, opts)
 		if err != nil {
 			return err
 		}
@@ -144,9 +144,9 @@ func (s *service) operation(kind api.Kind, fields func(*takeRequest) any, respon
 	}
 }
 
-// open reads the options and the body of a request. It decodes JSON into v, and returns a binary
+// readAndAwaitTurn reads the options and the body of a request. It decodes JSON into v, and returns a binary
 // batch.
-func open(r *http.Request, v any) (binary *api.Batch, o limiter.Options, err error) {
+func readAndAwaitTurn(r *http.Request, v any) (binary *api.Batch, o limiter.Options, err error) {
 	if o.NoForward, err = forwardingDisabled(r); err != nil {
 		return nil, o, err
 	}
@@ -158,7 +158,7 @@ func open(r *http.Request, v any) (binary *api.Batch, o limiter.Options, err err
 	if err != nil {
 		return nil, o, err
 	}
-	if err := callerOf(r.Context()).begin(r.Context()); err != nil {
+	if err := callerOf(r.Context()).awaitTurn(r.Context()); err != nil {
 		return nil, o, err
 	}
 	if media == api.MediaBatch {
@@ -180,13 +180,13 @@ func forwardingDisabled(r *http.Request) (bool, error) {
 	}
 }
 
-// decide runs a single operation. h is its hold, if it creates one.
-func (s *service) decide(ctx context.Context, kind api.Kind, t *takeRequest, h *api.Hold, o limiter.Options) (*answer, error) {
+// runOne runs a single operation. h is its hold, if it creates one.
+func (s *service) runOne(ctx context.Context, kind api.Kind, t *takeRequest, h *api.Hold, o limiter.Options) (*answer, error) {
 	b := batch{inline: s.AllowInline, hold: h}
 	if err := b.add(kind, t); err != nil {
 		return nil, err
 	}
-	reply, err := s.do(ctx, &b.Batch, o)
+	reply, err := s.runBatch(ctx, &b.Batch, o)
 	if err != nil {
 		return nil, err
 	}
@@ -194,9 +194,9 @@ func (s *service) decide(ctx context.Context, kind api.Kind, t *takeRequest, h *
 	return a, withErrors(err, t)
 }
 
-// do runs a batch. Operations that the caller must not do fail. The caller's turn ends here, because a
+// runBatch runs a batch. Operations that the caller must not do fail. The caller's turn ends here, because a
 // slow reader of the response must not keep the caller's other requests waiting.
-func (s *service) do(ctx context.Context, b *api.Batch, o limiter.Options) ([]byte, error) {
+func (s *service) runBatch(ctx context.Context, b *api.Batch, o limiter.Options) ([]byte, error) {
 	c := callerOf(ctx)
 	c.restrict(b)
 	b.Caller, o.Caller = c.hash(), c.id()
@@ -246,8 +246,8 @@ func (a *answer) decodeNext(rep *api.Reply) error {
 	return nil
 }
 
-// decideBatch runs a JSON batch. The caller can change the problems in the results.
-func (s *service) decideBatch(ctx context.Context, req *batchRequest, o limiter.Options) (*api.BatchResponse, error) {
+// runJSONBatch runs a JSON batch. The caller can change the problems in the results.
+func (s *service) runJSONBatch(ctx context.Context, req *batchRequest, o limiter.Options) (*api.BatchResponse, error) {
 	n := len(req.Requests)
 	if n == 0 || n > api.MaxBatch {
 		return nil, api.NewProblem(api.InvalidRequest, "the batch has %d requests; it must have 1 to %d", n, api.MaxBatch)
@@ -266,8 +266,8 @@ func (s *service) decideBatch(ctx context.Context, req *batchRequest, o limiter.
 	if b.N == 0 {
 		return out, nil
 	}
-	o.Each = true
-	reply, err := s.do(ctx, &b.Batch, o)
+	o.ErrorsAsResults = true
+	reply, err := s.runBatch(ctx, &b.Batch, o)
 	if err != nil {
 		return nil, err
 	}
@@ -301,15 +301,15 @@ func (s *service) decideBatch(ctx context.Context, req *batchRequest, o limiter.
 // anyKind allows all kinds of operations in a binary batch.
 const anyKind api.Kind = 0xff
 
-// binary runs a binary batch and sends a binary reply.
-func (s *service) binary(w http.ResponseWriter, r *http.Request, b *api.Batch, o limiter.Options, kind api.Kind) error {
+// serveBinary runs a binary batch and sends a binary reply.
+func (s *service) serveBinary(w http.ResponseWriter, r *http.Request, b *api.Batch, o limiter.Options, kind api.Kind) error {
 	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(s.Node.Catalog().SlotMapVersion(), 10))
 	if kind != anyKind {
-		if err := onlyKind(b, kind); err != nil {
+		if err := checkKind(b, kind); err != nil {
 			return err
 		}
 	}
-	reply, err := s.do(r.Context(), b, o)
+	reply, err := s.runBatch(r.Context(), b, o)
 	if err != nil {
 		return s.Limiter.AddPolicies(b, err)
 	}
@@ -326,7 +326,7 @@ func hasReset(b *api.Batch) bool {
 	return false
 }
 
-func onlyKind(b *api.Batch, kind api.Kind) error {
+func checkKind(b *api.Batch, kind api.Kind) error {
 	for i, op := range b.All() {
 		if op.Kind != kind {
 			return api.NewProblem(api.InvalidRequest, "operation %d is a %s, but this route only accepts %s; use /v1/take/batch", i, op.Kind, kind)

@@ -112,7 +112,7 @@ func (s *service) events(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	c := callerOf(r.Context())
-	if err := c.grow(requestBytes); err != nil {
+	if err := c.reserve(requestBytes); err != nil {
 		return err
 	}
 	defer c.done()

@@ -45,7 +45,7 @@ func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 	if !strings.Contains(late.body, "event: gap") || strings.Count(late.body, "event: drain") != feedSize {
 		t.Errorf("after a dropped event: %.200s", late.body)
 	}
-	if _, _, _, fell, _ := f.since(1, &caller{may: rootToken}); !fell {
+	if _, _, _, fell, _ := f.since(1, &caller{effective: rootToken}); !fell {
 		t.Error("a reader of a dropped event is not late")
 	}
 	wantProblem(t, w.do("GET", "/v1/events?follow=maybe", ""), api.InvalidRequest, "follow")

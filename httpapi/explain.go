@@ -33,7 +33,7 @@ func (s *service) explain(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	t := takeRequest{refundRequest: refundRequest{keyRequest: keyRequest{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}, Cost: &cost}}
-	a, err := s.decide(r.Context(), api.Peek, &t, nil, limiter.Options{NoForward: noForward})
+	a, err := s.runOne(r.Context(), api.Peek, &t, nil, limiter.Options{NoForward: noForward})
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (s *service) explain(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	cluster := s.Node.Catalog().Enforcement.Enforcement
-	tightest := a.set.Tightest()
+	tightest := a.set.SmallestBurst()
 	// Without enforcement, this is not an error.
 	never := tightest >= 0 && cost > a.set.Limits[tightest].Burst
 	if never {

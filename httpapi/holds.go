@@ -26,7 +26,7 @@ type emptyRequest struct{}
 func (s *service) reserve(w http.ResponseWriter, r *http.Request) error {
 	var req reservationRequest
 	return s.makeHold(w, r, api.Reserve, &req, func(h *api.Hold) (t *takeRequest, err error) {
-		if h.TTL, err = ttl(req.TTL); err != nil {
+		if h.TTL, err = parseTTL(req.TTL); err != nil {
 			return nil, err
 		}
 		if req.OnExpiry != nil {
@@ -41,7 +41,7 @@ func (s *service) reserve(w http.ResponseWriter, r *http.Request) error {
 func (s *service) acquire(w http.ResponseWriter, r *http.Request) error {
 	var req permitRequest
 	return s.makeHold(w, r, api.Acquire, &req, func(h *api.Hold) (t *takeRequest, err error) {
-		if h.TTL, err = ttl(req.TTL); err != nil {
+		if h.TTL, err = parseTTL(req.TTL); err != nil {
 			return nil, err
 		}
 		return &takeRequest{refundRequest: req.refundRequest}, nil
@@ -51,13 +51,13 @@ func (s *service) acquire(w http.ResponseWriter, r *http.Request) error {
 // makeHold serves reservations and permits. It decodes the body into req, then calls take, which
 // fills in the hold and returns the take.
 func (s *service) makeHold(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, take func(*api.Hold) (*takeRequest, error)) error {
-	return s.decision(w, r, kind, req, func(opts limiter.Options) (*answer, error) {
+	return s.serveDecision(w, r, kind, req, func(opts limiter.Options) (*answer, error) {
 		hold := &api.Hold{Slots: true}
 		t, err := take(hold)
 		if err != nil {
 			return nil, err
 		}
-		a, err := s.decide(r.Context(), kind, t, hold, opts)
+		a, err := s.runOne(r.Context(), kind, t, hold, opts)
 		if err != nil {
 			return nil, err
 		}
@@ -126,7 +126,7 @@ func (s *service) renew(w http.ResponseWriter, r *http.Request, kind api.Kind) e
 	var req renewRequest
 	var ms int64
 	a, err := s.onHold(w, r, kind, &req, func(op *api.Op) (err error) {
-		ms, err = ttl(req.TTL)
+		ms, err = parseTTL(req.TTL)
 		op.Hold.TTL = ms
 		return err
 	})
@@ -158,15 +158,15 @@ func (s *service) onHold(w http.ResponseWriter, r *http.Request, kind api.Kind, 
 	if err != nil {
 		return nil, err
 	}
-	body, opts, err := openOnHold(r, req)
+	body, opts, err := readOptionalBody(r, req)
 	if err != nil {
 		return nil, err
 	}
 	if body != nil {
-		if err := onlyHold(body, id); err != nil {
+		if err := checkHoldID(body, id); err != nil {
 			return nil, err
 		}
-		return nil, s.binary(w, r, body, opts, kind)
+		return nil, s.serveBinary(w, r, body, opts, kind)
 	}
 	op := api.Op{Kind: kind, Hold: &api.Hold{ID: id}}
 	if fill != nil {
@@ -179,24 +179,24 @@ func (s *service) onHold(w http.ResponseWriter, r *http.Request, kind api.Kind, 
 	}
 	var b api.Batch
 	b.Add(op)
-	reply, err := s.do(r.Context(), &b, opts)
+	reply, err := s.runBatch(r.Context(), &b, opts)
 	if err != nil {
 		return nil, err
 	}
 	return onlyAnswer(reply, "")
 }
 
-// openOnHold is like open, but the body is optional.
-func openOnHold(r *http.Request, req any) (binary *api.Batch, o limiter.Options, err error) {
+// readOptionalBody is like readAndAwaitTurn, but the body is optional.
+func readOptionalBody(r *http.Request, req any) (binary *api.Batch, o limiter.Options, err error) {
 	if r.ContentLength != 0 {
-		return open(r, req)
+		return readAndAwaitTurn(r, req)
 	}
 	o.NoForward, err = forwardingDisabled(r)
 	return nil, o, err
 }
 
-// onlyHold checks that all operations of a binary batch are about the hold in the URL.
-func onlyHold(b *api.Batch, id api.HoldID) error {
+// checkHoldID checks that all operations of a binary batch are about the hold in the URL.
+func checkHoldID(b *api.Batch, id api.HoldID) error {
 	for i, op := range b.All() {
 		if op.Hold == nil || op.Hold.ID != id {
 			return api.NewProblem(api.InvalidRequest, "operation %d has a different id than the URL", i)
@@ -205,8 +205,8 @@ func onlyHold(b *api.Batch, id api.HoldID) error {
 	return nil
 }
 
-// ttl parses a time to live. It returns milliseconds, rounded up.
-func ttl(s *string) (ms int64, err error) {
+// parseTTL parses a time to live. It returns milliseconds, rounded up.
+func parseTTL(s *string) (ms int64, err error) {
 	if s == nil {
 		return api.DefaultTTL, nil
 	}

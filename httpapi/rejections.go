@@ -34,7 +34,7 @@ func newRejections(now func() time.Time) *rejections {
 
 // add counts a rejected request.
 func (r *rejections) add(c *caller) {
-	key := api.RejectedCaller{Address: c.address, Reason: c.lacks, Needs: c.route.Role}
+	key := api.RejectedCaller{Address: c.address, Reason: c.rejectReason, Needs: c.route.Role}
 	if c.token != nil {
 		key.Token = c.token.Name
 	}

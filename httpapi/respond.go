@@ -36,8 +36,8 @@ func (s *service) wrap(route *api.Route, h handler) http.Handler {
 					"remote", r.RemoteAddr)
 			}
 		}()
-		if c.lacks != "" {
-			s.refused.add(c)
+		if c.rejectReason != "" {
+			s.rejections.add(c)
 		}
 		if err == nil {
 			err = checkQuery(route.Name, r)
@@ -47,7 +47,7 @@ func (s *service) wrap(route *api.Route, h handler) http.Handler {
 		}
 		s.audit(w, r, c, err)
 		if err != nil {
-			s.fail(w, r, err)
+			s.respondError(w, r, err)
 		}
 	})
 }
@@ -66,13 +66,13 @@ func (s *service) serve(w *recorder, r *http.Request, h handler) (err error) {
 		}
 	}()
 	if h.bounded {
-		return s.bound(w, r, h.serve)
+		return s.serveBounded(w, r, h.serve)
 	}
 	return h.serve(w, r)
 }
 
-// fail answers with err as a problem document.
-func (s *service) fail(w *recorder, r *http.Request, err error) {
+// respondError answers with err as a problem document.
+func (s *service) respondError(w *recorder, r *http.Request, err error) {
 	if w.status != 0 {
 		panic(http.ErrAbortHandler) // the response has begun, so closing the connection is the only way to report the error
 	}

@@ -14,13 +14,13 @@ import (
 // service serves all routes.
 type service struct {
 	Config
-	metrics  *metrics
-	refused  *rejections
-	router   *mux.Router
-	exact    map[exactRoute]http.Handler // routes without variables, which are faster without the router
-	inFlight *quota                      // bytes for requests in flight
-	turns    *turns
-	noToken  map[api.Role]error // for requests without a token; made in advance, because they are frequent while auth is off
+	metrics    *metrics
+	rejections *rejections
+	router     *mux.Router
+	exact      map[exactRoute]http.Handler // routes without variables, which are faster without the router
+	inFlight   *quota                      // bytes for requests in flight
+	turns      *turns
+	noToken    map[api.Role]error // for requests without a token; made in advance, because they are frequent while auth is off
 
 	otherSites *http.CrossOriginProtection // finds changes that web pages of other sites ask for
 }
@@ -28,9 +28,9 @@ type service struct {
 // Handler serves the API.
 type Handler interface {
 	http.Handler
-	// Reader returns the token of a request, or a problem unless it has the role read. While auth is off,
+	// AuthorizeRead returns the token of a request, or a problem unless it has the role read. While auth is off,
 	// the token is nil.
-	Reader(*http.Request) (*api.Token, error)
+	AuthorizeRead(*http.Request) (*api.Token, error)
 	// AuthorizeToken checks that a token from another port has a role. It returns what the caller
 	// may do, which is everything while auth is off.
 	AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error)
@@ -43,7 +43,7 @@ func newService(c Config) *service {
 	c = c.withDefaults()
 	inFlight := newQuota(c.MaxRequestBytes)
 	s := &service{
-		Config: c, metrics: newMetrics(c.Registerer, inFlight), refused: newRejections(c.Now), otherSites: http.NewCrossOriginProtection(),
+		Config: c, metrics: newMetrics(c.Registerer, inFlight), rejections: newRejections(c.Now), otherSites: http.NewCrossOriginProtection(),
 		// Cleaning paths would answer a POST with a redirect.
 		router:   mux.NewRouter().SkipClean(true),
 		exact:    make(map[exactRoute]http.Handler),
@@ -163,10 +163,10 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.router.ServeHTTP(w, r)
 }
 
-// bound runs serve as one of the requests in flight, with a deadline.
-func (s *service) bound(w http.ResponseWriter, r *http.Request, serve serveFunc) error {
+// serveBounded runs serve as one of the requests in flight, with a deadline.
+func (s *service) serveBounded(w http.ResponseWriter, r *http.Request, serve serveFunc) error {
 	c := callerOf(r.Context())
-	if err := c.grow(requestBytes); err != nil {
+	if err := c.reserve(requestBytes); err != nil {
 		return err
 	}
 	defer c.done()

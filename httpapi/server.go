@@ -123,9 +123,9 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Server returns an HTTP server for handler, with timeouts that close slow and half-open connections
+// NewServer returns an HTTP server for handler, with timeouts that close slow and half-open connections
 // within two minutes.
-func Server(handler http.Handler, addr string, logger *slog.Logger) *http.Server {
+func NewServer(handler http.Handler, addr string, logger *slog.Logger) *http.Server {
 	return &http.Server{
 		Addr:    addr,
 		Handler: handler,

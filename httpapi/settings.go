@@ -8,7 +8,7 @@ import (
 )
 
 func (s *service) getSettings(w http.ResponseWriter, _ *http.Request) error {
-	view, err := s.current()
+	view, err := s.currentCatalog()
 	if err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (s *service) putSettings(w http.ResponseWriter, r *http.Request) error {
 		return api.NewProblem(api.InvalidRequest, "bucket_memory is required, such as 1GiB")
 	}
 	settings := api.Settings{BucketMemory: *req.BucketMemory}
-	if _, err := s.change(r, catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: settings}}); err != nil {
+	if _, err := s.changeCatalog(r, catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: settings}}); err != nil {
 		return err
 	}
 	respond(w, http.StatusOK, api.MediaJSON, settings)

@@ -68,7 +68,7 @@ func (s *service) restoreSnapshot(w http.ResponseWriter, r *http.Request) error 
 	rc.SetWriteDeadline(time.Time{})
 	by := callerOf(r.Context())
 	by.change = change{Snapshot: "restored"}
-	restored, err := s.Snapshots.RestoreSnapshot(r.Context(), stallReader{r.Body, rc}, &by.sent, catalogfsm.FinishRestore{Replace: force, Note: note})
+	restored, err := s.Snapshots.RestoreSnapshot(r.Context(), stallReader{r.Body, rc}, &by.credential, catalogfsm.FinishRestore{Replace: force, Note: note})
 	if err != nil {
 		return err
 	}

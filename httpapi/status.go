@@ -85,7 +85,7 @@ func (s *service) cluster(w http.ResponseWriter, r *http.Request) error {
 	if c.Shards == nil {
 		c.Shards = []api.ShardStatus{}
 	}
-	if by := callerOf(r.Context()); !by.seesAll() || !access.Has(by.may, api.RoleRead) {
+	if by := callerOf(r.Context()); !by.seesAll() || !access.Has(by.effective, api.RoleRead) {
 		c = whereLeadersAre(&c)
 	}
 	respond(w, http.StatusOK, api.MediaJSON, c)

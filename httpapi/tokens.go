@@ -12,7 +12,7 @@ import (
 )
 
 func (s *service) listTokens(w http.ResponseWriter, _ *http.Request) error {
-	view, err := s.current()
+	view, err := s.currentCatalog()
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (s *service) createToken(w http.ResponseWriter, r *http.Request) error {
 	if req.TTL != nil {
 		cmd.TTL = *req.TTL
 	}
-	res, err := s.change(r, catalogfsm.Command{PutToken: &cmd})
+	res, err := s.changeCatalog(r, catalogfsm.Command{PutToken: &cmd})
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (s *service) revokeToken(w http.ResponseWriter, r *http.Request) error {
 	if err := api.CheckTokenName(name); err != nil {
 		return err
 	}
-	if _, err := s.change(r, catalogfsm.Command{RevokeToken: &catalogfsm.RevokeToken{Name: name}}); err != nil {
+	if _, err := s.changeCatalog(r, catalogfsm.Command{RevokeToken: &catalogfsm.RevokeToken{Name: name}}); err != nil {
 		return err
 	}
 	w.WriteHeader(http.StatusNoContent)
@@ -71,7 +71,7 @@ func (s *service) revokeToken(w http.ResponseWriter, r *http.Request) error {
 
 func (s *service) getAuth(w http.ResponseWriter, _ *http.Request) error {
 	respond(w, http.StatusOK, api.MediaJSON, api.Auth{
-		Enabled: s.Node.AuthEnabled(), RootToken: s.RootToken != nil, Rejected: s.refused.recent(),
+		Enabled: s.Node.AuthEnabled(), RootToken: s.RootToken != nil, Rejected: s.rejections.recent(),
 	})
 	return nil
 }
@@ -97,19 +97,19 @@ func (s *service) putAuth(w http.ResponseWriter, r *http.Request) error {
 	case !*req.Enabled && s.RootToken != nil:
 		return api.NewProblem(api.Conflict, "auth can't be disabled, because this node has a root token; restart all nodes without --root-token-file first")
 	}
-	if _, err := s.change(r, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: *req.Enabled}}); err != nil {
+	if _, err := s.changeCatalog(r, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: *req.Enabled}}); err != nil {
 		return err
 	}
 	return s.getAuth(w, r)
 }
 
-// change applies a command, if the caller may still make the change then.
-func (s *service) change(r *http.Request, cmd catalogfsm.Command) (res catalogfsm.Result, err error) {
+// changeCatalog applies a command, if the caller may still make the change then.
+func (s *service) changeCatalog(r *http.Request, cmd catalogfsm.Command) (res catalogfsm.Result, err error) {
 	noForward, err := forwardingDisabled(r)
 	if err != nil {
 		return res, err
 	}
 	by := callerOf(r.Context())
-	by.change, cmd.By = changeOf(&cmd), &by.sent
+	by.change, cmd.By = changeOf(&cmd), &by.credential
 	return s.Node.ChangeCatalog(r.Context(), cmd, noForward)
 }

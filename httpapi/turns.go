@@ -12,9 +12,8 @@ import (
 )
 
 const (
-	// smallTurns is how many small requests a node works on per caller and processor, while there are
-	// other callers. They keep a processor busy even if each waits for slow disks. With more, other
-	// callers' requests would wait longer for it.
+	// smallTurns limits one caller's concurrent small requests per processor. This many keep a processor
+	// busy during disk waits; more would delay other callers.
 	smallTurns = 32
 	// largeTurns is how many turns a large request takes for each requestBytes of its memory.
 	largeTurns = 8

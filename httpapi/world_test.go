@@ -114,7 +114,7 @@ func (w *world) Catalog() *catalogfsm.View {
 
 func (w *world) CatalogCurrent() bool { w.mu.Lock(); defer w.mu.Unlock(); return w.old == nil }
 func (w *world) AuthEnabled() bool    { return w.Catalog().Auth }
-func (w *world) Barred() bool         { return false }
+func (w *world) RemovalStarted() bool { return false }
 func (w *world) CatalogTime() uint64  { now, _ := w.catalog.Last(); return now }
 
 func (w *world) Leader(shard uint32) limiter.Leader {
@@ -155,7 +155,7 @@ func (w *world) Forward(context.Context, string, uint32, []byte) ([]byte, error)
 }
 
 func (w *world) StalePeek(shard uint32, op api.Op, set *policy.Set) ([]byte, time.Duration, error) {
-	return w.shards[shard].PeekStale(op, set), 1500 * time.Microsecond, nil
+	return w.shards[shard].StalePeek(op, set), 1500 * time.Microsecond, nil
 }
 
 // more adds policies.

@@ -32,8 +32,8 @@ const (
 	lostProbe = int64(10 * time.Second)
 )
 
-// Open reports whether the breaker is open.
-func (b *Breaker) Open() bool { return b.open.Load() }
+// IsOpen reports whether the breaker is open.
+func (b *Breaker) IsOpen() bool { return b.open.Load() }
 
 // Since returns when the breaker opened. It is valid only while the breaker is open.
 func (b *Breaker) Since() int64 {
@@ -42,17 +42,17 @@ func (b *Breaker) Since() int64 {
 	return b.opened
 }
 
-// Stale reports whether a probe has been due for a while, because there were no calls. The store may have
+// IsStale reports whether a probe has been due for a while, because there were no calls. The store may have
 // been back for a long time then.
-func (b *Breaker) Stale(now int64) bool {
+func (b *Breaker) IsStale(now int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return now > b.probe+int64(time.Second)
 }
 
-// Go reports whether a call may go to the store. If so, the caller must report its outcome
+// Allow reports whether a call may go to the store. If so, the caller must report its outcome
 // with Success or Failure.
-func (b *Breaker) Go(now int64) bool {
+func (b *Breaker) Allow(now int64) bool {
 	if !b.open.Load() {
 		return true
 	}

@@ -45,7 +45,7 @@ func (b *bucket) take(now, cost int64) Outcome {
 		return out
 	}
 	if b.ended || cost > b.state.minBurst {
-		return Outcome{Verdict: Store} // which rejects it with an explanation
+		return Outcome{Verdict: AskStore} // which rejects it with an explanation
 	}
 	b.used = true
 	b.advance(now)

@@ -9,7 +9,7 @@
 //  2. Create a key's entry with [Table.Put] once you know its limits, for example from the
 //     answer to its first take. [Table.Get] finds the entry without a lock or an allocation.
 //  3. Call [Entry.Take] for each take, and do what its [Verdict] says. If the verdict is
-//     Wait, call [Driver.Await]. If the store does not answer, call [Driver.ByRule]: it
+//     Wait, call [Driver.Await]. If the store does not answer, call [Driver.ApplyFailureRule]: it
 //     applies the policy's failure rule.
 //  4. Send the operations of a request in order, in one batch, to the shard of the entry's
 //     key, under the policy [Entry.Policy]. Pass each final result to [Request.Result], then

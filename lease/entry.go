@@ -12,10 +12,10 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	Store   Verdict = iota // send the take to the store: a lease would not pay, or the cost is too high
-	Allowed                // the tokens were spent
-	Denied                 // there were too few tokens
-	Wait                   // a lease was requested; call Take again once Outcome.Wait is done
+	AskStore Verdict = iota // send the take to the store: a lease would not pay, or the cost is too high
+	Allowed                 // the tokens were spent
+	Denied                  // there were too few tokens
+	Wait                    // a lease was requested; call Take again once Outcome.Wait is done
 )
 
 // Outcome is the result of a take.
@@ -100,7 +100,7 @@ func (e *Entry) Take(now, cost int64) Outcome {
 	case api.Leased:
 		return e.takeLeased(now, cost)
 	}
-	return Outcome{Verdict: Store}
+	return Outcome{Verdict: AskStore}
 }
 
 // TakeLocal decides a take by the failure rule local: from a bucket that only this process

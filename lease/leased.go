@@ -38,7 +38,7 @@ type endedLease struct {
 const longestDenial = int64(time.Second)
 
 // ttl returns the life of a lease in nanoseconds.
-func (e *Entry) ttl() int64 { return millis(e.state.Set.LeaseTTL) }
+func (e *Entry) ttl() int64 { return fromMillis(e.state.Set.LeaseTTL) }
 
 // quarter returns a quarter of a lease's life. An entry is checked that often.
 func (e *Entry) quarter() int64 { return e.ttl() / 4 }
@@ -51,13 +51,13 @@ func (e *Entry) takeLeased(now, cost int64) Outcome {
 		return out
 	}
 	if e.ending || cost > e.state.minBurst {
-		return Outcome{Verdict: Store}
+		return Outcome{Verdict: AskStore}
 	}
 	e.usedAt = now
 	e.countDemand(now, cost)
 	if e.pending == nil {
 		if e.pot.Load() == nil && e.demand.expect(now, e.quarter()) < 2*cost {
-			return Outcome{Verdict: Store} // a lease would hardly serve a second take
+			return Outcome{Verdict: AskStore} // a lease would hardly serve a second take
 		}
 		e.closeLease(now)
 		e.requestLease(now, cost)
@@ -141,7 +141,7 @@ func (e *Entry) closeLease(now int64) {
 // leaseAnswered handles the answer to a request for a lease. e.mu is held.
 func (e *Entry) leaseAnswered(now int64, r *Request) {
 	hold := r.Ops[r.main].Hold
-	ttl := millis(hold.TTL)
+	ttl := fromMillis(hold.TTL)
 	until := r.createdAt + ttl/4*3
 	failed := !r.answered[r.main]
 	usable := r.granted > 0 && now < until && !e.ending && e.fits(r.state.Set)
@@ -172,7 +172,7 @@ func (e *Entry) startLease(now int64, r *Request, until int64) {
 	p := &pot{
 		id: r.Ops[r.main].Hold.ID, requestedAt: r.createdAt, until: until,
 		granted: r.granted, low: r.granted / 4, extra: v.Remaining,
-		state: r.state, binding: r.state.Binding, resetAt: now + nanos(v.ResetAfter),
+		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfter),
 	}
 	p.tokens.Store(r.granted)
 	e.lastLeft = r.granted
@@ -184,13 +184,13 @@ func (e *Entry) startLease(now int64, r *Request, until int64) {
 // leaseDenied remembers that the store has denied a lease, and so any take of its size.
 func (e *Entry) leaseDenied(now int64, r *Request) {
 	v := r.state.Values[r.state.Binding]
-	retry := max(1, nanos(v.RetryAfter))
+	retry := max(1, fromMicros(v.RetryAfter))
 	e.denial.Store(&denial{
 		minCost: r.need, maxCost: r.state.minBurst,
 		state: r.state, binding: r.state.Binding, left: v.Remaining,
 		perToken: perToken(&r.state.Set.Limits[r.state.Binding]),
 		retryAt:  now + retry, until: now + min(retry, longestDenial),
-		resetAt: now + nanos(v.ResetAfter),
+		resetAt: now + fromMicros(v.ResetAfter),
 	})
 }
 

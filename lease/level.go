@@ -106,7 +106,7 @@ func (v *level) wait(l *api.LimitInfo, now, want int64) int64 {
 // setTo sets v to the level that an answer of the store describes, as of now. It is never
 // fuller than the store's bucket, because the store rounds against the caller.
 func (v *level) setTo(l *api.LimitInfo, now int64, a api.LimitValues) {
-	retry, reset := nanos(a.RetryAfter), nanos(a.ResetAfter)
+	retry, reset := fromMicros(a.RetryAfter), fromMicros(a.ResetAfter)
 	if !isWindow(l) {
 		*v = fullAfter(l, reset)
 		// If rounding moved the level across a whole token, the whole tokens are right.
@@ -139,8 +139,8 @@ func fullAfter(l *api.LimitInfo, reset int64) level {
 	return level{tokens: l.Burst - int64(tokens), frac: frac}
 }
 
-// millis converts milliseconds to nanoseconds.
-func millis(ms int64) int64 { return ms * int64(time.Millisecond) }
+// fromMillis converts milliseconds to nanoseconds.
+func fromMillis(ms int64) int64 { return ms * int64(time.Millisecond) }
 
-// nanos converts microseconds to nanoseconds, at most forever.
-func nanos(us uint64) int64 { return int64(min(us, uint64(forever)/1000) * 1000) }
+// fromMicros converts microseconds to nanoseconds, at most forever.
+func fromMicros(us uint64) int64 { return int64(min(us, uint64(forever)/1000) * 1000) }

@@ -34,7 +34,7 @@ type softState struct {
 // tokens only at a sync. Until then its bucket may be full, and a full bucket gains no
 // tokens: callers would lose them at every sync if the interval were longer.
 func (e *Entry) interval() int64 {
-	d := millis(e.state.Set.SyncInterval)
+	d := fromMillis(e.state.Set.SyncInterval)
 	for i := range e.state.Set.Limits {
 		if l := &e.state.Set.Limits[i]; !isWindow(l) {
 			d = min(d, max(shortestSync, l.Burst*perToken(l)/2))
@@ -67,7 +67,7 @@ func (e *Entry) checkSoft(now int64) int64 {
 		e.nextCheck = now + e.interval()/4
 		return e.nextCheck
 	}
-	quiet := now-e.usedAt >= quietSyncs*millis(e.state.Set.SyncInterval)
+	quiet := now-e.usedAt >= quietSyncs*fromMillis(e.state.Set.SyncInterval)
 	e.resting.Store(quiet) // before takeSpent, so that any later take ends the rest
 	spent, used := e.soft.takeSpent(now)
 	switch {
@@ -115,7 +115,7 @@ func (e *Entry) syncAnswered(now int64, r *Request) {
 	switch {
 	case e.ended:
 		if !r.final {
-			e.syncRest(now)
+			e.finalSync(now)
 		}
 	case r.rejected || r.state != nil && !e.fits(r.state.Set):
 		e.end(now)
@@ -129,12 +129,12 @@ func (e *Entry) syncAnswered(now int64, r *Request) {
 func (e *Entry) endSoft(now int64) {
 	e.soft.end(now)
 	if e.pending == nil {
-		e.syncRest(now)
+		e.finalSync(now)
 	}
 }
 
-// syncRest charges what an ended bucket has spent since the last sync. e.mu is held.
-func (e *Entry) syncRest(now int64) {
+// finalSync charges what an ended bucket has spent since the last sync. e.mu is held.
+func (e *Entry) finalSync(now int64) {
 	if spent, _ := e.soft.takeSpent(now); spent > 0 {
 		e.sync(now, spent)
 	}

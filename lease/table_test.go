@@ -59,7 +59,7 @@ func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
 	set := leasedSet(10, 10)
 	set.Mode, set.Unavailable = api.Strict, api.FailLocal
 	e := table.Put(1, "p", "local", &set, nil)
-	if e == nil || e.Take(2, 1).Verdict != Store {
+	if e == nil || e.Take(2, 1).Verdict != AskStore {
 		t.Fatal("a strict policy with the rule local is not decided by the store")
 	}
 	for i := range 12 {
@@ -141,7 +141,7 @@ func TestADenialIsRemembered(t *testing.T) {
 	if out := e.Take(second, 2); out.Verdict != Denied || out.RetryAfter != 5*second+second/10-second {
 		t.Errorf("%+v", out)
 	}
-	if out := e.Take(second, 11); out.Verdict != Store {
+	if out := e.Take(second, 11); out.Verdict != AskStore {
 		t.Errorf("the store should explain that this exceeds the burst: %+v", out)
 	}
 	if out := e.Take(second+second/10, 2); out.Verdict != Wait {

@@ -6,15 +6,15 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// answers builds the parts of a reply that results share: the limits they refer to.
-type answers struct {
+// replyBuilder builds the parts of a reply that results share: the limits they refer to.
+type replyBuilder struct {
 	sets  [][]byte
 	known map[string]int
 	res   api.Result // scratch
 }
 
 // number returns the index of an encoded set in the reply. It adds the set if it is new.
-func (a *answers) number(enc []byte) int {
+func (a *replyBuilder) number(enc []byte) int {
 	at, ok := a.known[string(enc)]
 	if !ok {
 		if a.known == nil {
@@ -29,7 +29,7 @@ func (a *answers) number(enc []byte) int {
 
 // appendUntouched appends the result of a take that passes without being charged: because
 // its policy is off, or the store is unavailable and the failure rule says open.
-func (a *answers) appendUntouched(dst []byte, s *policy.Set, source uint8) []byte {
+func (a *replyBuilder) appendUntouched(dst []byte, s *policy.Set, source uint8) []byte {
 	a.res = api.Result{Status: api.StatusAllowed, Set: a.number(encodeSet(&s.SetInfo, source)), OwnCommit: true, Limits: a.res.Limits[:0]}
 	for _, l := range s.Limits {
 		a.res.Limits = append(a.res.Limits, api.LimitValues{Remaining: l.Burst})
@@ -40,7 +40,7 @@ func (a *answers) appendUntouched(dst []byte, s *policy.Set, source uint8) []byt
 // appendOutcome appends a decision that this node made from memory. It knows the state of
 // the limit that binds. For the other limits it repeats what the store said last. local says
 // that the failure rule local decided, and not a lease or a soft bucket.
-func (a *answers) appendOutcome(dst []byte, out *lease.Outcome, local bool) []byte {
+func (a *replyBuilder) appendOutcome(dst []byte, out *lease.Outcome, local bool) []byte {
 	state := out.State
 	a.res = api.Result{Status: api.StatusDenied, Binding: out.Binding, OwnCommit: true, Limits: a.res.Limits[:0]}
 	if out.Verdict == lease.Allowed {
@@ -83,21 +83,21 @@ func microsUp(ns int64) uint64 { return (uint64(max(0, ns)) + 999) / 1000 }
 // merge builds the reply of a batch from the results of its shards and of this node, in
 // the order of the operations.
 func merge(pl *plan) []byte {
-	replies := make([]*api.Reply, len(pl.works))
-	renumbered := make([][]int, len(pl.works)) // for each reply, the new indexes of its sets
-	var a answers
+	replies := make([]*api.Reply, len(pl.parts))
+	renumbered := make([][]int, len(pl.parts)) // for each reply, the new indexes of its sets
+	var a replyBuilder
 	size, replayed := 0, false
-	for n, w := range pl.works {
-		if w.err != nil {
+	for n, part := range pl.parts {
+		if part.err != nil {
 			continue
 		}
-		r, err := api.DecodeReply(w.reply)
+		r, err := api.DecodeReply(part.reply)
 		if err != nil {
-			w.err = api.NewProblem(api.OutcomeUnknown, "shard %d: %v", w.shard, err)
+			part.err = api.NewProblem(api.OutcomeUnknown, "shard %d: %v", part.shard, err)
 			continue
 		}
 		replies[n] = r
-		size += len(w.reply)
+		size += len(part.reply)
 		replayed = replayed || r.Replayed
 		for i := range r.Sets {
 			renumbered[n] = append(renumbered[n], a.number(api.AppendSetInfo(nil, &r.Sets[i])))
@@ -109,21 +109,21 @@ func merge(pl *plan) []byte {
 	for i := range pl.items {
 		it := &pl.items[i]
 		switch {
-		case it.bad != nil:
-			dst = appendError(dst, it.bad)
+		case it.problem != nil:
+			dst = appendError(dst, it.problem)
 		case it.off:
 			dst = a.appendUntouched(dst, it.set, api.FromStore)
-		case it.local:
+		case it.fromMemory:
 			dst = a.appendOutcome(dst, &pl.spent[it.at], false)
 		default:
-			w := pl.works[it.at]
-			if w.err == nil {
+			part := pl.parts[it.at]
+			if part.err == nil {
 				if _, err := replies[it.at].Next(&res); err != nil {
-					w.err = api.NewProblem(api.OutcomeUnknown, "shard %d: its response is malformed: %v", w.shard, err)
+					part.err = api.NewProblem(api.OutcomeUnknown, "shard %d: its response is malformed: %v", part.shard, err)
 				}
 			}
-			if w.err != nil {
-				dst = appendError(dst, w.err)
+			if part.err != nil {
+				dst = appendError(dst, part.err)
 				continue
 			}
 			res.OwnCommit = true

@@ -23,9 +23,9 @@ const (
 	maxHot = 1024
 )
 
-// hot knows the hot keys of policies in mode auto. Takes of hot keys are leased. The leader
+// hotKeys knows the hot keys of policies in mode auto. Takes of hot keys are leased. The leader
 // of a shard finds them, and other nodes learn them from its answers.
-type hot struct {
+type hotKeys struct {
 	mu     sync.Mutex // guards the fields below
 	keys   map[subject]*hotKey
 	counts *sketch // takes since second, while the log was the bottleneck
@@ -44,7 +44,7 @@ func (l *Limiter) isHot(set *policy.Set, key string) bool {
 }
 
 // has reports whether a key is hot, and counts a take of it.
-func (h *hot) has(now int64, s subject) bool {
+func (h *hotKeys) has(now int64, s subject) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	k := h.keys[s]
@@ -63,7 +63,7 @@ func (h *hot) has(now int64, s subject) bool {
 }
 
 // mark makes a key hot. It copies s. h.mu is held.
-func (h *hot) mark(now int64, s subject) {
+func (h *hotKeys) mark(now int64, s subject) {
 	if now-h.swept >= int64(hotFor) { // keys that have gone silent must not fill the table
 		maps.DeleteFunc(h.keys, func(_ subject, k *hotKey) bool { return now-k.until >= int64(time.Second) })
 		h.swept = now
@@ -79,31 +79,31 @@ func (h *hot) mark(now int64, s subject) {
 
 // count counts the takes of each key, and makes those with many takes hot. The leader of a
 // shard calls it while many batches wait.
-func (h *hot) count(now int64, w *work) {
+func (h *hotKeys) count(now int64, part *shardBatch) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.counts == nil || now-h.second >= int64(time.Second) {
 		h.counts, h.second = newSketch(), now
 	}
-	for _, op := range w.batch.All() {
-		if op.Kind != api.Take || !isAuto(w.sets[op.Policy]) {
+	for _, op := range part.batch.All() {
+		if op.Kind != api.Take || !isAuto(part.sets[op.Policy]) {
 			continue
 		}
-		s := subject{w.sets[op.Policy].Policy, op.Key}
+		s := subject{part.sets[op.Policy].Policy, op.Key}
 		h.counts.add(s, 1)
-		if c := h.counts.keys[s]; c.count-c.over >= hotTakes {
+		if c := h.counts.keys[s]; c.count-c.maxError >= hotTakes {
 			h.mark(now, s)
 		}
 	}
 }
 
 // learn marks the keys that are hot at the leader, which sent the reply.
-func (h *hot) learn(now int64, w *work, reply []byte) {
-	r := decodeNew(reply)
-	for op, res := range results(w.batch, r) {
-		if op.Kind == api.Take && !res.Status.Bare() && isAuto(w.sets[op.Policy]) && r.Sets[res.Set].Mode == api.Leased {
+func (h *hotKeys) learn(now int64, part *shardBatch, reply []byte) {
+	r := decodeUnlessReplayed(reply)
+	for op, res := range results(part.batch, r) {
+		if op.Kind == api.Take && !res.Status.Bare() && isAuto(part.sets[op.Policy]) && r.Sets[res.Set].Mode == api.Leased {
 			h.mu.Lock()
-			h.mark(now, subject{w.sets[op.Policy].Policy, op.Key})
+			h.mark(now, subject{part.sets[op.Policy].Policy, op.Key})
 			h.mu.Unlock()
 		}
 	}

@@ -102,7 +102,7 @@ func TestKeysNamedByPolicyAreHotAtOnce(t *testing.T) {
 }
 
 func TestNumberOfHotKeysIsLimited(t *testing.T) {
-	var h hot
+	var h hotKeys
 	for i := range 2 * maxHot {
 		h.mark(1, subject{"p", string(rune('a' + i))})
 	}

@@ -13,7 +13,7 @@ import (
 // one batch at a time with all that waits. Each shard has its own session, so a retry never
 // applies a batch twice. The goroutine ends when nothing waits.
 type leaseRequests struct {
-	m       *memory
+	m       *localBuckets
 	shard   uint32
 	session api.Session
 
@@ -35,7 +35,7 @@ const (
 )
 
 // send is [lease.Config.Send].
-func (m *memory) send(r *lease.Request) {
+func (m *localBuckets) send(r *lease.Request) {
 	shard := m.l.catalog.Route(api.Slot(r.Entry().Key()))
 	if m.life.Err() != nil {
 		r.End(m.l.now(), m.life.Err())
@@ -105,7 +105,7 @@ func (q *leaseRequests) sendBatch(requests []*lease.Request) error {
 			return deliver(requests, reply)
 		}
 		p := api.AsProblem(err)
-		if unavailable(p.Code) {
+		if isUnavailable(p.Code) {
 			breaker.Failure(q.m.l.now())
 		}
 		maybeApplied = maybeApplied || p.Outcome != api.NotApplied

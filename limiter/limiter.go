@@ -86,8 +86,8 @@ type Limiter struct {
 	breakers sync.Map // shard id to *lease.Breaker
 	soft     softMetrics
 	waiting  func(shard uint32) int
-	hot      hot
-	memory   *memory
+	hot      hotKeys
+	memory   *localBuckets
 }
 
 // New returns a limiter. It has goroutines only while it holds leases or soft buckets. Stop
@@ -105,7 +105,7 @@ func New(c Config) *Limiter {
 	if l.clock == nil {
 		l.clock = lease.MachineClock()
 	}
-	l.memory = newMemory(l)
+	l.memory = newLocalBuckets(l)
 	if l.logger == nil {
 		l.logger = slog.Default()
 	}
@@ -118,7 +118,8 @@ func New(c Config) *Limiter {
 // now returns the clock's time in nanoseconds. It is never 0.
 func (l *Limiter) now() int64 { return int64(l.clock.Now()) + 1 }
 
-// Piece is how many operations take about as long to apply as an entry takes to commit.
+// Piece is the maximum number of operations per entry with [Options.InPieces]. Applying them takes about as
+// long as one commit.
 const Piece = 128
 
 // Options are a caller's options for a batch.
@@ -126,9 +127,9 @@ type Options struct {
 	// NoForward makes Do return [api.NotLeader], with the leader's address, instead of
 	// forwarding the batch. If there is no leader, Do returns [api.NoLeader] at once.
 	NoForward bool
-	// Each makes Do report a failure as the result of each operation, even if the whole
+	// ErrorsAsResults makes Do report a failure as the result of each operation, even if the whole
 	// batch failed. [api.NotLeader] and the failure of an atomic batch are still errors.
-	Each bool
+	ErrorsAsResults bool
 	// InPieces puts at most [Piece] operations into each log entry, unless the batch must stay whole. That
 	// takes longer, but other callers wait for one piece instead of the whole batch.
 	InPieces bool
@@ -144,7 +145,7 @@ type Options struct {
 // must not reuse its memory.
 //
 // If a batch fits in one log entry of one shard and fails there, Do returns that failure
-// as its error, unless Options.Each is set. If a batch needs several entries, or if some
+// as its error, unless Options.ErrorsAsResults is set. If a batch needs several entries, or if some
 // of its takes were charged from memory, a failure is the result of the operations that
 // it affects, so a caller never repeats what was charged. A batch that is atomic or
 // belongs to a session always goes into one entry.
@@ -197,46 +198,47 @@ func (l *Limiter) Forwarded(ctx context.Context, shard uint32, batch []byte) ([]
 	if err != nil {
 		return nil, err
 	}
-	if !l.log.Leader(shard).Local || slices.ContainsFunc(pl.works, func(w *work) bool { return w.shard != shard }) {
+	if !l.log.Leader(shard).Local || slices.ContainsFunc(pl.parts, func(part *shardBatch) bool { return part.shard != shard }) {
 		return nil, l.notLeader(shard)
 	}
 	return l.decide(ctx, pl, o)
 }
 
-// decide sends the plan's works to their shards and merges the answers. It frees the plan.
+// decide sends the plan's parts to their shards and merges the answers. It frees the plan.
 func (l *Limiter) decide(ctx context.Context, pl *plan, o Options) ([]byte, error) {
 	defer pl.free()
 	ctx, cancel := withTimeout(ctx)
 	defer cancel()
-	if len(pl.works) > 1 {
-		l.dispatchAll(ctx, pl.works, o)
-	} else if len(pl.works) == 1 {
-		w := pl.works[0]
-		l.dispatch(ctx, w, o)
-		each := len(pl.spent) > 0 || o.Each && !w.batch.Atomic && w.err != nil && w.err.Code != api.NotLeader
-		if w.err != nil && !each {
-			return nil, w.err
+	if len(pl.parts) > 1 {
+		l.dispatchAll(ctx, pl.parts, o)
+	} else if len(pl.parts) == 1 {
+		part := pl.parts[0]
+		l.dispatch(ctx, part, o)
+		// Takes that were charged from memory must not be reported as failed.
+		asResults := len(pl.spent) > 0 || o.ErrorsAsResults && !part.batch.Atomic && part.err != nil && part.err.Code != api.NotLeader
+		if part.err != nil && !asResults {
+			return nil, part.err
 		}
-		if w.err == nil && pl.whole {
-			return w.reply, nil
+		if part.err == nil && pl.whole {
+			return part.reply, nil
 		}
 	}
 	return merge(pl), nil
 }
 
-// dispatchAll sends works to all shards at the same time. A shard with several works gets
+// dispatchAll sends parts to all shards at the same time. A shard with several parts gets
 // them one after the other, so that the operations on a key keep their order.
-func (l *Limiter) dispatchAll(ctx context.Context, works []*work, o Options) {
+func (l *Limiter) dispatchAll(ctx context.Context, parts []*shardBatch, o Options) {
 	var wg sync.WaitGroup
-	for i, first := range works {
-		follows := func(w *work) bool { return w.shard == first.shard && w.hasRule == first.hasRule }
-		if slices.ContainsFunc(works[:i], follows) {
+	for i, first := range parts {
+		follows := func(part *shardBatch) bool { return part.shard == first.shard && part.hasRule == first.hasRule }
+		if slices.ContainsFunc(parts[:i], follows) {
 			continue
 		}
 		wg.Go(func() {
-			for _, w := range works[i:] {
-				if follows(w) {
-					l.dispatch(ctx, w, o)
+			for _, part := range parts[i:] {
+				if follows(part) {
+					l.dispatch(ctx, part, o)
 				}
 			}
 		})
@@ -244,18 +246,18 @@ func (l *Limiter) dispatchAll(ctx context.Context, works []*work, o Options) {
 	wg.Wait()
 }
 
-// dispatch sends w to its shard and stores the outcome in it.
-func (l *Limiter) dispatch(ctx context.Context, w *work, o Options) {
+// dispatch sends a part to its shard and stores the outcome in it.
+func (l *Limiter) dispatch(ctx context.Context, part *shardBatch, o Options) {
 	send := l.send
-	if w.hasRule {
+	if part.hasRule {
 		send = l.sendWithRule
 	}
-	reply, err := send(ctx, w, o)
-	if err == nil && w.batch.Atomic {
+	reply, err := send(ctx, part, o)
+	if err == nil && part.batch.Atomic {
 		err = atomicError(reply)
 	}
-	if w.reply = reply; err != nil {
-		w.err = api.AsProblem(err)
+	if part.reply = reply; err != nil {
+		part.err = api.AsProblem(err)
 	}
 }
 

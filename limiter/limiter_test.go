@@ -18,7 +18,7 @@ func TestBatchOfOneShardIsSentUnchanged(t *testing.T) {
 	b := batchOf(take("api", k), take("two", k).cost(2), take("api", k).as(api.Peek).cost(0))
 	before := append([]byte(nil), b.Ops...)
 	pl, err := c.nodes["n1"].plan(bg, b, true, Options{})
-	if err != nil || !pl.whole || pl.works[0].batch != b {
+	if err != nil || !pl.whole || pl.parts[0].batch != b {
 		t.Fatalf("the batch was taken apart: %+v, %v", pl, err)
 	}
 	reply, err := c.nodes["n1"].Do(bg, b, Options{})

@@ -11,9 +11,9 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// memory holds this node's leases and soft buckets. They serve callers without a session,
+// localBuckets holds this node's leases and soft buckets. They serve callers without a session,
 // for example those that use HTTP directly. The Go client has its own.
-type memory struct {
+type localBuckets struct {
 	*lease.Driver
 	l *Limiter
 
@@ -24,8 +24,8 @@ type memory struct {
 	requests map[uint32]*leaseRequests // by shard
 }
 
-func newMemory(l *Limiter) *memory {
-	m := &memory{l: l, requests: map[uint32]*leaseRequests{}}
+func newLocalBuckets(l *Limiter) *localBuckets {
+	m := &localBuckets{l: l, requests: map[uint32]*leaseRequests{}}
 	m.life, m.end = context.WithCancel(context.Background())
 	m.Driver = lease.NewDriver(l.clock, lease.Config{
 		Send: m.send, Random: randomBits, Instance: randomBits(), Derive: encodeState,
@@ -57,7 +57,7 @@ func (l *Limiter) Abandon() {
 
 // entry returns the entry of a key. It creates one if there is none, or returns nil if there
 // are too many.
-func (m *memory) entry(now int64, set *policy.Set, key string) (e *lease.Entry, made bool) {
+func (m *localBuckets) entry(now int64, set *policy.Set, key string) (e *lease.Entry, made bool) {
 	if e = m.Get(set.Policy, key); e != nil && e.Mode() == set.Mode {
 		return e, false
 	}
@@ -76,12 +76,12 @@ func (l *Limiter) spend(ctx context.Context, pl *plan) {
 		}
 		set := it.set
 		it.hasRule = set.Unavailable != api.FailClosed
-		if it.local = spendable(set) && op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw && op.Costs == ""; !it.local {
+		if it.fromMemory = spendable(set) && op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw && op.Costs == ""; !it.fromMemory {
 			continue
 		}
 		e, made := l.memory.entry(now, set, op.Key)
 		if e == nil || made && set.Mode == api.Leased {
-			it.local = false // a key's first take needs no lease; there may be no second one
+			it.fromMemory = false // a key's first take needs no lease; there may be no second one
 			continue
 		}
 		out := e.Take(now, op.Cost)
@@ -105,17 +105,17 @@ type waiter struct {
 
 // awaitLeases decides takes that wait for leases. All leases have been requested already.
 func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
-	patience := l.ruleTimeout(ctx)
-	in, cancel := context.WithTimeout(ctx, patience)
+	timeout := l.ruleTimeout(ctx)
+	in, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, w := range waiting {
 		b := l.breaker(w.it.shard)
-		if b.Open() {
-			w.it.local = false
+		if b.IsOpen() {
+			w.it.fromMemory = false
 			continue
 		}
 		out, err := l.memory.Await(in, w.e, w.cost, w.ask)
-		if err != nil && in.Err() != nil && ctx.Err() == nil && patience >= minRuleTimeout {
+		if err != nil && in.Err() != nil && ctx.Err() == nil && timeout >= minRuleTimeout {
 			b.Failure(l.now())
 		}
 		pl.recordSpent(w.it, out)
@@ -130,22 +130,22 @@ func (pl *plan) recordSpent(it *item, out lease.Outcome) {
 		it.at = uint16(len(pl.spent))
 		pl.spent = append(pl.spent, out)
 	default:
-		it.local = false
+		it.fromMemory = false
 	}
 }
 
 // learn updates this node's leases and soft buckets from an answer of the store.
 func (l *Limiter) learn(b *api.Batch, sets []*policy.Set, reply []byte) {
-	r, now := decodeNew(reply), l.now()
+	r, now := decodeUnlessReplayed(reply), l.now()
 	for op, res := range results(b, r) {
 		if res.Status.Bare() || res.Duplicate || op.Kind.OnHold() {
 			continue
 		}
-		told := &r.Sets[res.Set]
-		if e := l.memory.Get(told.Policy, op.Key); e != nil {
-			e.Learn(now, told, res)
+		info := &r.Sets[res.Set]
+		if e := l.memory.Get(info.Policy, op.Key); e != nil {
+			e.Learn(now, info, res)
 		} else if sets[op.Policy].Unavailable == api.FailLocal {
-			l.memory.Put(now, told.Policy, op.Key, told, res)
+			l.memory.Put(now, info.Policy, op.Key, info, res)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func soft(s *api.SetInfo) {
 func (c *fakeCluster) left(shard uint32, policy, key string) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r, err := api.DecodeReply(c.machines[shard].PeekStale(api.Op{Kind: api.Peek, Key: key}, c.nodes["n1"].sets[policy]))
+	r, err := api.DecodeReply(c.machines[shard].StalePeek(api.Op{Kind: api.Peek, Key: key}, c.nodes["n1"].sets[policy]))
 	if err != nil {
 		panic(err)
 	}

@@ -82,7 +82,7 @@ func (l *Limiter) Forget(policy string) {
 
 // count counts the results of a reply.
 func (m *Metrics) count(now time.Time, reply []byte) (t tally) {
-	r := decodeNew(reply)
+	r := decodeUnlessReplayed(reply)
 	counts := make([][len(resultNames)]int, len(r.Sets))
 	var res api.Result
 	for ok, err := r.Next(&res); ok && err == nil; ok, err = r.Next(&res) {
@@ -152,13 +152,13 @@ func (l *Limiter) Collect(to chan<- prometheus.Metric) {
 	}
 	l.breakers.Range(func(shard, b any) bool {
 		open := 0.0
-		if b.(*lease.Breaker).Open() {
+		if b.(*lease.Breaker).IsOpen() {
 			open = 1
 		}
 		to <- prometheus.MustNewConstMetric(descBreaker, prometheus.GaugeValue, open, fmt.Sprint(shard))
 		return true
 	})
-	for name, values := range l.soft.values(time.Duration(l.now())) { // order-free: they are metrics
+	for name, values := range l.soft.values(time.Duration(l.now())) {
 		for i, v := range values {
 			to <- prometheus.MustNewConstMetric(descSoft[i], prometheus.GaugeValue, float64(v), name)
 		}

@@ -33,12 +33,12 @@ func TestTakesOfDisabledPoliciesSkipTheLog(t *testing.T) {
 	// Atomic batches and those of sessions go to the log whole.
 	for _, whole := range []*api.Batch{atomically(batchOf(take("api", k), take("small", k))), session(b(), 1)} {
 		pl, err := c.nodes["n1"].plan(bg, whole, true, Options{})
-		if err != nil || len(pl.works) != 1 || pl.works[0].batch.N != whole.N {
+		if err != nil || len(pl.parts) != 1 || pl.parts[0].batch.N != whole.N {
 			t.Errorf("a batch that must stay whole was taken apart: %+v, %v", pl, err)
 		}
 	}
 	// If all policies are off, even a session's batch skips the log.
-	if pl, err := c.nodes["n1"].plan(bg, session(batchOf(take("small", k)), 2), true, Options{}); err != nil || len(pl.works) != 0 {
+	if pl, err := c.nodes["n1"].plan(bg, session(batchOf(take("small", k)), 2), true, Options{}); err != nil || len(pl.parts) != 0 {
 		t.Errorf("%+v, %v", pl, err)
 	}
 }

@@ -30,7 +30,7 @@ func TestBatchWithOverridesIsNotSplit(t *testing.T) {
 	n := c.nodes["n1"]
 	b := atomically(batchOf(take("small", keyIn(1, 1)), take("small", vip).cost(900), take("small", keyIn(1, 1))))
 	pl, err := n.plan(bg, b, true, Options{})
-	if err != nil || !pl.whole || len(pl.works[0].sets) != 2 || !pl.works[0].batch.Atomic {
+	if err != nil || !pl.whole || len(pl.parts[0].sets) != 2 || !pl.parts[0].batch.Atomic {
 		t.Fatalf("%+v, %v", pl, err)
 	}
 	reply, err := n.Do(bg, b, Options{})
@@ -42,7 +42,7 @@ func TestBatchWithOverridesIsNotSplit(t *testing.T) {
 		t.Errorf("%+v", all)
 	}
 	plain, err := n.plan(bg, batchOf(take("small", keyIn(1, 1)), take("small", keyIn(1, 2))), true, Options{})
-	if err != nil || !plain.whole || plain.works[0].batch != plain.batch {
+	if err != nil || !plain.whole || plain.parts[0].batch != plain.batch {
 		t.Errorf("a batch that meets no override was taken apart: %+v, %v", plain, err)
 	}
 	_, err = n.Do(bg, atomically(batchOf(take("small", vip).cost(1001))), Options{})

@@ -18,13 +18,13 @@ type plan struct {
 	sets  []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
 	items []item        // one for each operation
 
-	works []*work         // for the shards
-	whole bool            // works[0] is the entire batch, in order
+	parts []*shardBatch   // for the shards
+	whole bool            // parts[0] is the entire batch, in order
 	spent []lease.Outcome // decisions from memory
 
-	inPieces bool // see Options
-	takes    bool // all operations are takes
-	resolved bool // some keys have other limits than their policy (overrides or hot keys), or holds need other ids
+	inPieces     bool // see Options
+	onlyTakes    bool // all operations are takes
+	needsRewrite bool // some keys have other limits than their policy (overrides or hot keys), or holds need other ids
 }
 
 // plans are reused. Without that, planning took about a quarter longer.
@@ -32,7 +32,7 @@ var plans = sync.Pool{New: func() any { return new(plan) }}
 
 func newPlan(b *api.Batch) *plan {
 	pl := plans.Get().(*plan)
-	pl.batch, pl.items, pl.takes = b, slices.Grow(pl.items, b.N)[:b.N], true
+	pl.batch, pl.items, pl.onlyTakes = b, slices.Grow(pl.items, b.N)[:b.N], true
 	return pl
 }
 
@@ -43,22 +43,22 @@ func (pl *plan) free() {
 	plans.Put(pl)
 }
 
-// item is one operation of a plan. If none of bad, off and local is set, a shard decides.
+// item is one operation of a plan. If none of problem, off and fromMemory is set, a shard decides.
 type item struct {
-	set     *policy.Set  // its limits; nil if it acts on a hold
-	bad     *api.Problem // if it is invalid
-	shard   uint32
-	at      uint16 // index in plan.spent if local, else in plan.works
-	kind    api.Kind
-	off     bool // it passes, because its policy is off
-	local   bool // this node decides it from memory
-	hasRule bool // the policy's failure rule decides if the shard can't
+	set        *policy.Set  // its limits; nil if it acts on a hold
+	problem    *api.Problem // if it is invalid
+	shard      uint32
+	at         uint16 // index in plan.spent if fromMemory, else in plan.parts
+	kind       api.Kind
+	off        bool // it passes, because its policy is off
+	fromMemory bool // this node decides it from memory
+	hasRule    bool // the policy's failure rule decides if the shard can't
 }
 
-func (it *item) forShard() bool { return it.bad == nil && !it.off && !it.local }
+func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }
 
-// work is the part of a batch that one shard decides in one log entry.
-type work struct {
+// shardBatch is the part of a batch that one shard decides in one log entry.
+type shardBatch struct {
 	shard   uint32
 	batch   *api.Batch
 	sets    []*policy.Set
@@ -79,28 +79,28 @@ func (l *Limiter) plan(ctx context.Context, b *api.Batch, mayDecide bool, o Opti
 	pl := newPlan(b)
 	pl.inPieces = o.InPieces && !pl.mustStayWhole()
 	l.resolver.check(pl)
-	if err := pl.refused(); err != nil {
+	if err := pl.checkAtomic(); err != nil {
 		return nil, err
 	}
-	pl.passOff()
-	if slices.ContainsFunc(pl.sets, special) {
+	pl.allowUnenforced()
+	if slices.ContainsFunc(pl.sets, mayDecideLocally) {
 		l.leaseHotKeys(pl)
 		// A peek or a refund in the same batch must see the takes before it, so the shard
 		// decides all of them.
-		if mayDecide && pl.takes && !pl.mustStayWhole() {
+		if mayDecide && pl.onlyTakes && !pl.mustStayWhole() {
 			l.spend(ctx, pl)
 		}
 	}
 	return pl, pl.split(l.catalog.SlotMapVersion())
 }
 
-// refused returns an error if the batch is atomic and has an invalid operation.
-func (pl *plan) refused() error {
+// checkAtomic returns an error if the batch is atomic and has an invalid operation.
+func (pl *plan) checkAtomic() error {
 	if !pl.batch.Atomic {
 		return nil
 	}
 	for i := range pl.items {
-		if bad := pl.items[i].bad; bad != nil {
+		if bad := pl.items[i].problem; bad != nil {
 			p := *bad
 			p.Detail = fmt.Sprintf("request %d: %s", i, cmp.Or(p.Detail, p.Title))
 			return &p
@@ -109,10 +109,10 @@ func (pl *plan) refused() error {
 	return nil
 }
 
-// passOff lets takes pass if their policy is off. If the batch must stay whole, either all
+// allowUnenforced lets takes pass if their policy is off. If the batch must stay whole, either all
 // of it passes or all of it goes to its shard.
-func (pl *plan) passOff() {
-	off := func(it item) bool { return it.kind == api.Take && it.bad == nil && it.set.Enforcement == api.Off }
+func (pl *plan) allowUnenforced() {
+	off := func(it item) bool { return it.kind == api.Take && it.problem == nil && it.set.Enforcement == api.Off }
 	if !slices.ContainsFunc(pl.sets, isOff) {
 		return
 	}
@@ -132,25 +132,25 @@ func (l *Limiter) leaseHotKeys(pl *plan) {
 	for i, op := range pl.batch.All() {
 		it := &pl.items[i]
 		if it.forShard() && it.set != nil && isAuto(it.set) && (op.Kind == api.Lease || l.isHot(it.set, op.Key)) {
-			it.set, pl.resolved = it.set.Hot, true
+			it.set, pl.needsRewrite = it.set.Hot, true
 		}
 	}
 }
 
-// maxWork is the size in bytes at which a work is full. The last operation can exceed it,
-// but with its limits it has less than 8 KiB, so the work still fits in a log entry.
-const maxWork = api.MaxEntry - 8<<10
+// maxShardBatch is the size in bytes at which a part is full. The last operation can exceed it,
+// but with its limits it has less than 8 KiB, so the part still fits in a log entry.
+const maxShardBatch = api.MaxEntry - 8<<10
 
 // limitsSize returns how many bytes a set needs in a log entry: its encoding, length and
 // index.
 func limitsSize(s *policy.Set) int { return len(s.Encoded) + 6 }
 
-// split creates the works for the shards. Each has only the limits that its operations
-// need, and fits in one log entry. Most batches need a single work and stay as they are.
+// split creates the parts for the shards. Each has only the limits that its operations
+// need, and fits in one log entry. Most batches need a single part and stay as they are.
 func (pl *plan) split(slotMap uint64) error {
 	b := pl.batch
-	if pl.whole = pl.uniform(); pl.whole {
-		pl.works = []*work{{shard: pl.items[0].shard, hasRule: pl.items[0].hasRule, batch: b, sets: pl.sets}}
+	if pl.whole = pl.isUniform(); pl.whole {
+		pl.parts = []*shardBatch{{shard: pl.items[0].shard, hasRule: pl.items[0].hasRule, batch: b, sets: pl.sets}}
 		return nil
 	}
 	for i, op := range b.All() {
@@ -158,52 +158,52 @@ func (pl *plan) split(slotMap uint64) error {
 		if !it.forShard() {
 			continue
 		}
-		n := slices.IndexFunc(pl.works, func(w *work) bool { return w.shard == it.shard && w.hasRule == it.hasRule && !w.full })
+		n := slices.IndexFunc(pl.parts, func(part *shardBatch) bool { return part.shard == it.shard && part.hasRule == it.hasRule && !part.full })
 		if n < 0 {
-			n = len(pl.works)
-			pl.works = append(pl.works, &work{shard: it.shard, hasRule: it.hasRule, batch: &api.Batch{
+			n = len(pl.parts)
+			pl.parts = append(pl.parts, &shardBatch{shard: it.shard, hasRule: it.hasRule, batch: &api.Batch{
 				Atomic: b.Atomic, Session: b.Session, Caller: b.Caller, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 			}})
 		}
 		it.at = uint16(n)
-		w := pl.works[n]
+		part := pl.parts[n]
 		if !op.Kind.OnHold() {
 			ref := b.Policies[op.Policy]
-			if op.Policy = slices.Index(w.sets, it.set); op.Policy < 0 {
-				op.Policy = len(w.sets)
-				w.sets, w.batch.Policies = append(w.sets, it.set), append(w.batch.Policies, ref)
-				w.limits += limitsSize(it.set)
+			if op.Policy = slices.Index(part.sets, it.set); op.Policy < 0 {
+				op.Policy = len(part.sets)
+				part.sets, part.batch.Policies = append(part.sets, it.set), append(part.batch.Policies, ref)
+				part.limits += limitsSize(it.set)
 			}
 		}
 		if op.Kind.MakesHold() {
 			op.Hold.ID = op.Hold.ID.WithSlot(slotOf(&op, it.set))
 		}
-		w.batch.Add(op)
+		part.batch.Add(op)
 		// With a failure rule, pieces that run out of time would pass unchecked.
-		piece := pl.inPieces && !w.hasRule && w.batch.N == Piece
-		w.full = piece || !pl.mustStayWhole() && len(w.batch.Ops)+w.limits >= maxWork
+		piece := pl.inPieces && !part.hasRule && part.batch.N == Piece
+		part.full = piece || !pl.mustStayWhole() && len(part.batch.Ops)+part.limits >= maxShardBatch
 	}
-	if len(pl.works) > 1 && pl.mustStayWhole() {
+	if len(pl.parts) > 1 && pl.mustStayWhole() {
 		p := pl.crossShard()
 		p.SlotMapVersion = slotMap
 		return p
 	}
-	pl.whole = len(pl.works) == 1 && pl.works[0].batch.N == b.N
+	pl.whole = len(pl.parts) == 1 && pl.parts[0].batch.N == b.N
 	return nil
 }
 
 // mustStayWhole reports whether the batch must be in a single log entry.
 func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Session.Seq != 0 }
 
-// uniform reports whether the batch can be a single work as it is.
-func (pl *plan) uniform() bool {
+// isUniform reports whether the batch can be a single part as it is.
+func (pl *plan) isUniform() bool {
 	first := &pl.items[0]
 	for i := range pl.items {
 		if it := &pl.items[i]; !it.forShard() || it.shard != first.shard || it.hasRule != first.hasRule {
 			return false
 		}
 	}
-	if pl.resolved || pl.inPieces || slices.Contains(pl.sets, nil) {
+	if pl.needsRewrite || pl.inPieces || slices.Contains(pl.sets, nil) {
 		return false
 	}
 	size := len(pl.batch.Ops) + 64 // for the entry's own fields
@@ -221,20 +221,20 @@ func (pl *plan) crossShard() *api.Problem {
 	if !pl.batch.Atomic {
 		what = "a batch of a session"
 	}
-	first := func(w *work) string {
-		for _, op := range w.batch.All() {
+	first := func(part *shardBatch) string {
+		for _, op := range part.batch.All() {
 			return op.Subject()
 		}
 		return ""
 	}
-	a, b := pl.works[0], pl.works[1]
+	a, b := pl.parts[0], pl.parts[1]
 	return api.NewProblem(api.CrossShard,
 		"%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; the same {tag} inside both keys puts them together, unless a policy has a pool",
 		what, first(a), a.shard, first(b), b.shard)
 }
 
-// special reports whether a policy needs more than a decision in the log.
-func special(s *policy.Set) bool {
+// mayDecideLocally reports whether a policy needs more than a decision in the log.
+func mayDecideLocally(s *policy.Set) bool {
 	return s != nil && (s.Mode != api.Strict || s.Unavailable != api.FailClosed || isAuto(s))
 }
 

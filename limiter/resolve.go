@@ -36,17 +36,17 @@ func (r *resolver) check(pl *plan) {
 		if !op.Kind.OnHold() {
 			set = pl.sets[op.Policy]
 			it.set = limitsOf(set, op.Key)
-			pl.resolved = pl.resolved || it.set != set
+			pl.needsRewrite = pl.needsRewrite || it.set != set
 			if unresolved != nil {
 				unknown = unresolved[op.Policy]
 			}
 		}
-		if it.bad = check(&op, b, it.set, it.set != set, unknown); it.bad == nil {
+		if it.problem = check(&op, b, it.set, it.set != set, unknown); it.problem == nil {
 			slot := slotOf(&op, it.set)
 			it.shard = r.catalog.Route(slot)
-			pl.resolved = pl.resolved || op.Kind.MakesHold() && op.Hold.ID.Slot() != slot
+			pl.needsRewrite = pl.needsRewrite || op.Kind.MakesHold() && op.Hold.ID.Slot() != slot
 		}
-		pl.takes = pl.takes && op.Kind == api.Take
+		pl.onlyTakes = pl.onlyTakes && op.Kind == api.Take
 	}
 }
 

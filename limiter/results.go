@@ -6,10 +6,10 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// decodeNew decodes a reply for code that learns from its results, such as metrics. It returns
+// decodeUnlessReplayed decodes a reply for code that learns from its results, such as metrics. It returns
 // an empty reply if a shard repeated an earlier one for a session, because its results are not
 // new, or if the reply is malformed.
-func decodeNew(reply []byte) *api.Reply {
+func decodeUnlessReplayed(reply []byte) *api.Reply {
 	r, err := api.DecodeReply(reply)
 	if err != nil || r.Replayed {
 		return new(api.Reply)
@@ -33,7 +33,7 @@ func results(b *api.Batch, r *api.Reply) iter.Seq2[api.Op, *api.Result] {
 // denials iterates over the denied and shadowed operations of b. They share the same memory.
 func denials(b *api.Batch, reply []byte) iter.Seq[*api.Denial] {
 	return func(yield func(*api.Denial) bool) {
-		r := decodeNew(reply)
+		r := decodeUnlessReplayed(reply)
 		var d api.Denial
 		for op, res := range results(b, r) {
 			if res.Duplicate || res.Status != api.StatusDenied && (!res.Shadowed || res.Status == api.StatusLeased) {

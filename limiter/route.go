@@ -62,14 +62,14 @@ func (l *Limiter) knowsPolicies(b *api.Batch) bool {
 	return l.catalog.SlotMapVersion() > 0
 }
 
-// send sends w to its shard's leader. If that fails, it tries again until the deadline, as
+// send sends a part to its shard's leader. If that fails, it tries again until the deadline, as
 // long as a retry is safe.
-func (l *Limiter) send(ctx context.Context, w *work, o Options) ([]byte, error) {
+func (l *Limiter) send(ctx context.Context, part *shardBatch, o Options) ([]byte, error) {
 	var unknown *api.Problem // the last attempt that may have been applied
 	for wait := minRetryWait; ; wait = min(2*wait, maxRetryWait) {
-		reply, p := l.attempt(ctx, w, o)
+		reply, p := l.attempt(ctx, part, o)
 		if p == nil {
-			if unknown != nil && refusesRetry(w.batch, reply) {
+			if unknown != nil && refusesRetry(part.batch, reply) {
 				return nil, unknown
 			}
 			return reply, nil
@@ -78,13 +78,13 @@ func (l *Limiter) send(ctx context.Context, w *work, o Options) ([]byte, error) 
 		switch p.Code {
 		case api.NotLeader, api.NoLeader:
 			// With NoForward, the caller looks for the leader itself.
-			leader := l.log.Leader(w.shard)
+			leader := l.log.Leader(part.shard)
 			again = p.Outcome == api.NotApplied && (!o.NoForward || leader.Local) && leader.Missing < defaultTimeout
 		case api.Draining:
 			again = p.Outcome == api.NotApplied
 		case api.OutcomeUnknown:
 			unknown = p
-			again = p.Retryable && repeatable(w.batch)
+			again = p.Retryable && repeatable(part.batch)
 		}
 		if again && pause(ctx, wait) {
 			l.metrics.retried.WithLabelValues(string(p.Code)).Inc()
@@ -94,9 +94,9 @@ func (l *Limiter) send(ctx context.Context, w *work, o Options) ([]byte, error) 
 		case unknown != nil:
 			return nil, unknown
 		case p.Code == api.NotLeader && o.NoForward:
-			return nil, l.notLeader(w.shard)
+			return nil, l.notLeader(part.shard)
 		case p.Code == api.NotLeader:
-			p = api.NewProblem(api.NoLeader, "shard %d lost its leader, and did not get a new one in time", w.shard)
+			p = api.NewProblem(api.NoLeader, "shard %d lost its leader, and did not get a new one in time", part.shard)
 		}
 		if p.Code == api.NoLeader && p.RetryAfter == 0 {
 			p.RetryAfter = retryAfter
@@ -105,80 +105,80 @@ func (l *Limiter) send(ctx context.Context, w *work, o Options) ([]byte, error) 
 	}
 }
 
-// attempt sends w once, to the node that seems to lead its shard.
-func (l *Limiter) attempt(ctx context.Context, w *work, o Options) (reply []byte, p *api.Problem) {
-	leader := l.log.Leader(w.shard)
+// attempt sends a part once, to the node that seems to lead its shard.
+func (l *Limiter) attempt(ctx context.Context, part *shardBatch, o Options) (reply []byte, p *api.Problem) {
+	leader := l.log.Leader(part.shard)
 	switch {
 	case !leader.Known:
-		return nil, api.NewProblem(api.NoLeader, "shard %d has no leader at the moment", w.shard)
+		return nil, api.NewProblem(api.NoLeader, "shard %d has no leader at the moment", part.shard)
 	case leader.Local:
 		spans := tracing.From(ctx).Start("commit")
-		if reply, p = l.submit(ctx, w); spans != nil {
-			endCommit(spans, w, p)
+		if reply, p = l.submit(ctx, part); spans != nil {
+			endCommit(spans, part, p)
 		}
 	case o.NoForward:
-		return nil, l.notLeader(w.shard)
+		return nil, l.notLeader(part.shard)
 	default:
-		reply, p = l.forward(ctx, leader.ID, w)
+		reply, p = l.forward(ctx, leader.ID, part)
 	}
-	if p == nil && api.ReplyLen(reply) != w.batch.N {
+	if p == nil && api.ReplyLen(reply) != part.batch.N {
 		// The caller used this session number for two batches, and got the answer to the first.
-		p = api.NewProblem(api.OutcomeUnknown, "shard %d returned the wrong number of results", w.shard)
+		p = api.NewProblem(api.OutcomeUnknown, "shard %d returned the wrong number of results", part.shard)
 		p.Retryable = false
 	}
 	return reply, p
 }
 
-func endCommit(spans tracing.Spans, w *work, p *api.Problem) {
+func endCommit(spans tracing.Spans, part *shardBatch, p *api.Problem) {
 	var err error
 	if p != nil {
 		err = p
 	}
-	spans.End(err, attribute.Int("rlstore.shard", int(w.shard)), attribute.Int("rlstore.operations", w.batch.N))
+	spans.End(err, attribute.Int("rlstore.shard", int(part.shard)), attribute.Int("rlstore.operations", part.batch.N))
 }
 
-// submit sends w to this node's own log.
-func (l *Limiter) submit(ctx context.Context, w *work) ([]byte, *api.Problem) {
-	p := newProposal(w.batch, w.sets)
-	l.log.Submit(w.shard, p)
-	if l.waiting != nil && slices.ContainsFunc(w.sets, isAuto) && l.waiting(w.shard) >= busyQueue {
-		l.hot.count(l.now(), w)
+// submit sends a part to this node's own log.
+func (l *Limiter) submit(ctx context.Context, part *shardBatch) ([]byte, *api.Problem) {
+	p := newProposal(part.batch, part.sets)
+	l.log.Submit(part.shard, p)
+	if l.waiting != nil && slices.ContainsFunc(part.sets, isAuto) && l.waiting(part.shard) >= busyQueue {
+		l.hot.count(l.now(), part)
 	}
 	select {
 	case <-p.signal:
 	case <-ctx.Done():
 		if p.withdraw() {
-			late := api.NewProblem(api.Overloaded, "the deadline passed while the batch was waiting for shard %d", w.shard)
+			late := api.NewProblem(api.Overloaded, "the deadline passed while the batch was waiting for shard %d", part.shard)
 			late.RetryAfter = retryAfter
 			return nil, late
 		}
 		select {
 		case <-p.signal: // the answer came at the last moment
 		default:
-			return nil, api.NewProblem(api.OutcomeUnknown, "the deadline passed while shard %d was committing the batch", w.shard)
+			return nil, api.NewProblem(api.OutcomeUnknown, "the deadline passed while shard %d was committing the batch", part.shard)
 		}
 	}
 	if p.err != nil {
 		return nil, asProblem(p.err)
 	}
 	now := time.Duration(l.now())
-	l.top.observe(now, w.batch, p.reply)
-	if slices.ContainsFunc(w.sets, isSoft) {
-		l.soft.observe(now, w.batch, w.sets, p.reply)
+	l.top.observe(now, part.batch, p.reply)
+	if slices.ContainsFunc(part.sets, isSoft) {
+		l.soft.observe(now, part.batch, part.sets, p.reply)
 	}
 	return p.reply, nil
 }
 
-// forward sends w to the node that leads its shard.
-func (l *Limiter) forward(ctx context.Context, node string, w *work) ([]byte, *api.Problem) {
-	l.metrics.forwarded.Add(float64(w.batch.N))
-	body := api.AppendBatch(make([]byte, 0, len(w.batch.Ops)+128), w.batch)
-	reply, err := l.log.Forward(ctx, node, w.shard, body)
+// forward sends a part to the node that leads its shard.
+func (l *Limiter) forward(ctx context.Context, node string, part *shardBatch) ([]byte, *api.Problem) {
+	l.metrics.forwarded.Add(float64(part.batch.N))
+	body := api.AppendBatch(make([]byte, 0, len(part.batch.Ops)+128), part.batch)
+	reply, err := l.log.Forward(ctx, node, part.shard, body)
 	if err != nil {
 		return nil, asProblem(err)
 	}
-	if slices.ContainsFunc(w.sets, isAuto) {
-		l.hot.learn(l.now(), w, reply)
+	if slices.ContainsFunc(part.sets, isAuto) {
+		l.hot.learn(l.now(), part, reply)
 	}
 	return reply, nil
 }
@@ -200,7 +200,7 @@ func refusesRetry(b *api.Batch, reply []byte) bool {
 	if b.Session.Seq != 0 {
 		return false
 	}
-	for op, res := range results(b, decodeNew(reply)) {
+	for op, res := range results(b, decodeUnlessReplayed(reply)) {
 		if res.Status == api.StatusError && op.RequestID == "" && op.Hold != nil {
 			return true
 		}

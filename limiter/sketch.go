@@ -17,10 +17,10 @@ const maxCount = 1<<53 - 1
 // counter is one key of a sketch. Its counts stop at maxCount.
 type counter struct {
 	subject
-	count uint64    // at least the true number; the sketch keeps the keys with the most
-	over  uint64    // how much of count may belong to other keys
-	other [2]uint64 // further numbers, see note
-	at    int       // index in the heap
+	count    uint64    // at least the true number; the sketch keeps the keys with the most
+	maxError uint64    // how much of count may belong to other keys
+	other    [2]uint64 // further numbers, see note
+	index    int       // index in the heap
 }
 
 // sketch finds the keys with the highest counts in bounded memory. It is the space-saving
@@ -32,7 +32,7 @@ type counter struct {
 // if the key has no counter. Rounding in decay can be off by one.
 type sketch struct {
 	keys  map[subject]*counter
-	least counters // a heap
+	heap  counters // a heap
 	floor uint64   // the highest count that a key was replaced with
 }
 
@@ -42,21 +42,21 @@ func newSketch() *sketch { return &sketch{keys: make(map[subject]*counter)} }
 func (h *sketch) add(s subject, n uint64) {
 	if c := h.keys[s]; c != nil {
 		c.count = min(c.count+n, maxCount)
-		heap.Fix(&h.least, c.at)
+		heap.Fix(&h.heap, c.index)
 		return
 	}
-	if len(h.least) == sketchKeys {
-		c := h.least[0]
+	if len(h.heap) == sketchKeys {
+		c := h.heap[0]
 		h.floor = c.count
 		delete(h.keys, c.subject)
-		heap.Pop(&h.least)
+		heap.Pop(&h.heap)
 	}
 	c := &counter{
 		subject: subject{strings.Clone(s.policy), strings.Clone(s.key)},
-		count:   min(h.floor+n, maxCount), over: h.floor,
+		count:   min(h.floor+n, maxCount), maxError: h.floor,
 	}
 	h.keys[c.subject] = c
-	heap.Push(&h.least, c)
+	heap.Push(&h.heap, c)
 }
 
 // note adds to the further numbers of a key, if the sketch has it. For example, the sketch
@@ -75,19 +75,19 @@ func (h *sketch) empty() bool { return len(h.keys) == 0 && h.floor == 0 }
 // decay halves all counts, and drops the keys that reach 0.
 func (h *sketch) decay() {
 	h.floor /= 2
-	kept := h.least[:0]
-	for _, c := range h.least {
-		c.count, c.over, c.other = c.count/2, c.over/2, [...]uint64{c.other[0] / 2, c.other[1] / 2}
+	kept := h.heap[:0]
+	for _, c := range h.heap {
+		c.count, c.maxError, c.other = c.count/2, c.maxError/2, [...]uint64{c.other[0] / 2, c.other[1] / 2}
 		if c.count == 0 {
 			delete(h.keys, c.subject)
 			continue
 		}
-		c.at = len(kept)
+		c.index = len(kept)
 		kept = append(kept, c)
 	}
-	clear(h.least[len(kept):])
-	h.least = kept
-	heap.Init(&h.least)
+	clear(h.heap[len(kept):])
+	h.heap = kept
+	heap.Init(&h.heap)
 }
 
 // counters implements heap.Interface; the lowest count comes first.
@@ -97,11 +97,11 @@ func (q counters) Len() int           { return len(q) }
 func (q counters) Less(i, j int) bool { return q[i].count < q[j].count }
 func (q counters) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
-	q[i].at, q[j].at = i, j
+	q[i].index, q[j].index = i, j
 }
 func (q *counters) Push(x any) {
 	c := x.(*counter)
-	c.at = len(*q)
+	c.index = len(*q)
 	*q = append(*q, c)
 }
 func (q *counters) Pop() any {

@@ -37,7 +37,7 @@ const (
 func (s *softMetrics) observe(now time.Duration, b *api.Batch, sets []*policy.Set, reply []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := decodeNew(reply)
+	r := decodeUnlessReplayed(reply)
 	for op, res := range results(b, r) {
 		if op.Kind != api.Sync || res.Status.Bare() || !isSoft(sets[op.Policy]) {
 			continue
@@ -84,7 +84,7 @@ func (s *softMetrics) values(now time.Duration) map[string][len(descSoft)]int64 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := map[string][len(descSoft)]int64{}
-	for name, p := range s.policies { // order-free: each is handled alone
+	for name, p := range s.policies {
 		maps.DeleteFunc(p.instances, func(_ uint64, last time.Duration) bool { return now-last > softKept })
 		if len(p.instances) == 0 {
 			delete(s.policies, name)

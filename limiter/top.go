@@ -42,12 +42,12 @@ func newTop() *top {
 
 // observe counts the operations of a batch by its reply. It keeps neither.
 func (t *top) observe(now time.Duration, b *api.Batch, reply []byte) {
-	t.pace(now, uint64(b.N))
+	t.adjustSampling(now, uint64(b.N))
 	weight := t.oneIn.Load()
 	if weight > 1 && rand.Uint32N(weight) != 0 {
 		return
 	}
-	r := decodeNew(reply)
+	r := decodeUnlessReplayed(reply)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.decay(now)
@@ -86,8 +86,8 @@ func (t *top) count(now time.Duration, c api.Caller, n tally) {
 // Rejected counts a request that the node rejected because its caller has too many.
 func (l *Limiter) Rejected(c api.Caller) { l.top.count(time.Duration(l.now()), c, tally{rejected: 1}) }
 
-// pace adds n operations. Each second, it sets oneIn by the load of the last second.
-func (t *top) pace(now time.Duration, n uint64) {
+// adjustSampling adds n operations. Each second, it sets oneIn by the load of the last second.
+func (t *top) adjustSampling(now time.Duration, n uint64) {
 	seen := t.seen.Add(n)
 	last := t.second.Load()
 	if passed := now - time.Duration(last); passed >= time.Second && t.second.CompareAndSwap(last, int64(now)) {
@@ -140,14 +140,14 @@ func (t *top) part(now time.Duration, by string) TopPart {
 	if by == api.TopDenied {
 		h, others = t.denied, t.taken
 	}
-	p := TopPart{OneIn: t.oneIn.Load(), Floor: h.floor, Keys: make([]api.TopKey, 0, len(h.least))}
-	for _, c := range h.least {
+	p := TopPart{OneIn: t.oneIn.Load(), Floor: h.floor, Keys: make([]api.TopKey, 0, len(h.heap))}
+	for _, c := range h.heap {
 		// The other ranking may know the key for longer than this one does.
 		other := c.other[0]
 		if o := others.keys[c.subject]; o != nil {
-			other = max(other, o.count-o.over)
+			other = max(other, o.count-o.maxError)
 		}
-		k := api.TopKey{Policy: c.policy, Key: c.key, Taken: c.count, Denied: other, ErrorBound: c.over}
+		k := api.TopKey{Policy: c.policy, Key: c.key, Taken: c.count, Denied: other, ErrorBound: c.maxError}
 		if by == api.TopDenied {
 			k.Taken, k.Denied = other, c.count
 		}
@@ -155,10 +155,10 @@ func (t *top) part(now time.Duration, by string) TopPart {
 	}
 	// At a steady rate, the counts are halved to what came in during topHalf.
 	seconds := (topHalf + now - t.halved).Seconds()
-	for _, c := range t.callers.least {
+	for _, c := range t.callers.heap {
 		p.Callers = append(p.Callers, api.TopCaller{
 			Caller:         api.Caller{Token: c.policy, Address: c.key},
-			TakesPerSecond: float64(c.count-c.over-c.other[1]) / seconds, Denied: c.other[0], Rejected: c.other[1],
+			TakesPerSecond: float64(c.count-c.maxError-c.other[1]) / seconds, Denied: c.other[0], Rejected: c.other[1],
 		})
 	}
 	return p
@@ -211,7 +211,7 @@ func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
 
 func mergeCallers(by string, n int, parts map[string]TopPart) []api.TopCaller {
 	sum := map[api.Caller]api.TopCaller{}
-	for _, p := range parts { // order-free: a sum
+	for _, p := range parts {
 		for _, c := range p.Callers {
 			c.TakesPerSecond += sum[c.Caller].TakesPerSecond
 			c.Denied += sum[c.Caller].Denied

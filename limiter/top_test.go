@@ -34,8 +34,8 @@ func TestSketchKeepsItsBounds(t *testing.T) {
 			total /= 2
 		}
 	}
-	if len(h.keys) != sketchKeys || len(h.least) != sketchKeys {
-		t.Fatalf("the sketch has %d keys and %d counters, of %d", len(h.keys), len(h.least), sketchKeys)
+	if len(h.keys) != sketchKeys || len(h.heap) != sketchKeys {
+		t.Fatalf("the sketch has %d keys and %d counters, of %d", len(h.keys), len(h.heap), sketchKeys)
 	}
 	for s, want := range exact {
 		c := h.keys[s]
@@ -44,14 +44,14 @@ func TestSketchKeepsItsBounds(t *testing.T) {
 			t.Fatalf("%v has %g, and no counter, and the floor is %d", s, want, h.floor)
 		case c == nil && want > total/sketchKeys+1:
 			t.Fatalf("%v has %g of %g, and no counter", s, want, total)
-		case c != nil && (want > float64(c.count)+1 || want < float64(c.count-c.over)-1):
-			t.Fatalf("%v has %g, and the sketch says %d, %d too high at most", s, want, c.count, c.over)
+		case c != nil && (want > float64(c.count)+1 || want < float64(c.count-c.maxError)-1):
+			t.Fatalf("%v has %g, and the sketch says %d, %d too high at most", s, want, c.count, c.maxError)
 		}
 	}
 	for range 64 {
 		h.decay()
 	}
-	if len(h.keys)+len(h.least) > 0 || h.floor > 0 {
+	if len(h.keys)+len(h.heap) > 0 || h.floor > 0 {
 		t.Errorf("%d keys are left for ever, with a floor of %d", len(h.keys), h.floor)
 	}
 }

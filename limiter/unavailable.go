@@ -31,8 +31,8 @@ func (l *Limiter) breaker(shard uint32) *lease.Breaker {
 	return b.(*lease.Breaker)
 }
 
-// unavailable reports whether an error means that the store could not decide.
-func unavailable(c api.Code) bool {
+// isUnavailable reports whether an error means that the store could not decide.
+func isUnavailable(c api.Code) bool {
 	switch c {
 	case api.NoLeader, api.Overloaded, api.Draining, api.DiskFull, api.OutcomeUnknown:
 		return true
@@ -47,58 +47,58 @@ const maxPolicyBytes = 16 << 10
 // clients that apply failure rules themselves and need to know which policies have a pool.
 func (l *Limiter) AddPolicies(b *api.Batch, err error) error {
 	p := api.AsProblem(err)
-	if !unavailable(p.Code) && p.Code != api.NotLeader && p.Code != api.CrossShard {
+	if !isUnavailable(p.Code) && p.Code != api.NotLeader && p.Code != api.CrossShard {
 		return err
 	}
-	var told []byte
+	var encoded []byte
 	for i := range b.Policies {
 		// The client uses it for all keys, so overrides and hot keys don't matter here.
 		s, ok := l.catalog.Policy(b.Policies[i].Name)
-		if !ok || b.Policies[i].Inline != nil || b.Policies[i].Denied != nil || len(told)+len(s.Encoded) > maxPolicyBytes {
+		if !ok || b.Policies[i].Inline != nil || b.Policies[i].Denied != nil || len(encoded)+len(s.Encoded) > maxPolicyBytes {
 			continue
 		}
 		info := s.SetInfo
 		info.Zone, info.MaxKeys = nil, 0 // as in replies
-		told = api.AppendSetInfo(told, &info)
+		encoded = api.AppendSetInfo(encoded, &info)
 	}
-	if told == nil {
+	if encoded == nil {
 		return err
 	}
 	own := *p // other callers may have got the same error
-	own.Policies = told
+	own.Policies = encoded
 	return &own
 }
 
 // sendWithRule is send for takes that have a failure rule. If the shard doesn't answer in
 // time, the rules decide.
-func (l *Limiter) sendWithRule(ctx context.Context, w *work, o Options) ([]byte, error) {
-	b := l.breaker(w.shard)
-	if b.Open() {
-		if now := l.now(); b.Go(now) {
-			l.probe(b, w)
+func (l *Limiter) sendWithRule(ctx context.Context, part *shardBatch, o Options) ([]byte, error) {
+	b := l.breaker(part.shard)
+	if b.IsOpen() {
+		if now := l.now(); b.Allow(now) {
+			l.probe(b, part)
 		}
-		return l.applyRules(w, b, nil)
+		return l.applyRules(part, b, nil)
 	}
-	patience := l.ruleTimeout(ctx)
-	in, cancel := context.WithTimeout(ctx, patience)
+	timeout := l.ruleTimeout(ctx)
+	in, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reply, err := l.send(in, w, o)
+	reply, err := l.send(in, part, o)
 	if err == nil {
 		b.Success()
-		if slices.ContainsFunc(w.sets, func(s *policy.Set) bool { return s.Unavailable == api.FailLocal }) {
-			l.learn(w.batch, w.sets, reply) // local buckets start from the last known state
+		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.Unavailable == api.FailLocal }) {
+			l.learn(part.batch, part.sets, reply) // local buckets start from the last known state
 		}
 		return reply, nil
 	}
 	p := api.AsProblem(err)
-	if !unavailable(p.Code) || errors.Is(ctx.Err(), context.Canceled) {
+	if !isUnavailable(p.Code) || errors.Is(ctx.Err(), context.Canceled) {
 		return nil, err
 	}
-	gaveUpEarly := in.Err() != nil && patience < minRuleTimeout
+	gaveUpEarly := in.Err() != nil && timeout < minRuleTimeout
 	if !gaveUpEarly && b.Failure(l.now()) {
-		l.logger.Warn("a shard does not respond; the on_unavailable of each policy decides its takes", "shard", w.shard, "problem", p.Code, "detail", p.Detail)
+		l.logger.Warn("a shard does not respond; the on_unavailable of each policy decides its takes", "shard", part.shard, "problem", p.Code, "detail", p.Detail)
 	}
-	return l.applyRules(w, b, p)
+	return l.applyRules(part, b, p)
 }
 
 // ruleTimeout returns how long to wait for the shard, so that there is time left to answer.
@@ -111,18 +111,18 @@ func (l *Limiter) ruleTimeout(ctx context.Context) time.Duration {
 
 // probe sends a peek in the background to find out whether the shard answers again, so that
 // no caller has to wait for it.
-func (l *Limiter) probe(b *lease.Breaker, w *work) {
-	op, _, err := api.DecodeOp(w.batch.Ops)
+func (l *Limiter) probe(b *lease.Breaker, part *shardBatch) {
+	op, _, err := api.DecodeOp(part.batch.Ops)
 	if err != nil {
 		return
 	}
-	peek := &api.Batch{Policies: w.batch.Policies[op.Policy : op.Policy+1]}
+	peek := &api.Batch{Policies: part.batch.Policies[op.Policy : op.Policy+1]}
 	peek.Add(api.Op{Kind: api.Peek, Key: string([]byte(op.Key))})
-	q := &work{shard: w.shard, batch: peek, sets: w.sets[op.Policy : op.Policy+1]}
+	q := &shardBatch{shard: part.shard, batch: peek, sets: part.sets[op.Policy : op.Policy+1]}
 	go func() {
 		ctx, cancel := context.WithTimeout(l.memory.life, ruleTimeout)
 		defer cancel()
-		if _, err := l.send(ctx, q, Options{}); err != nil && unavailable(api.AsProblem(err).Code) {
+		if _, err := l.send(ctx, q, Options{}); err != nil && isUnavailable(api.AsProblem(err).Code) {
 			b.Failure(l.now())
 			return
 		}
@@ -134,22 +134,22 @@ func (l *Limiter) probe(b *lease.Breaker, w *work) {
 
 // applyRules answers takes by their policies' failure rules. why is the shard's error, or nil
 // if this node didn't ask the shard.
-func (l *Limiter) applyRules(w *work, b *lease.Breaker, why *api.Problem) ([]byte, error) {
-	away := time.Duration(0)
-	if b.Open() {
-		away = time.Duration(l.now() - b.Since())
+func (l *Limiter) applyRules(part *shardBatch, b *lease.Breaker, why *api.Problem) ([]byte, error) {
+	outage := time.Duration(0)
+	if b.IsOpen() {
+		outage = time.Duration(l.now() - b.Since())
 	}
 	if why == nil {
-		why = api.NewProblem(api.NoLeader, "shard %d has not responded for %v; this node tries it again soon", w.shard, away.Round(time.Millisecond))
+		why = api.NewProblem(api.NoLeader, "shard %d has not responded for %v; this node tries it again soon", part.shard, outage.Round(time.Millisecond))
 		why.RetryAfter = retryAfter
 	}
-	a := answers{}
-	dst := api.BeginReply(nil, w.batch.N, api.Commit{})
+	a := replyBuilder{}
+	dst := api.BeginReply(nil, part.batch.N, api.Commit{})
 	closed := 0
-	for _, op := range w.batch.All() {
-		set := w.sets[op.Policy]
-		switch out, source := l.memory.ByRule(away, set.Policy, op.Key, op.Cost, &set.SetInfo); {
-		case out.Verdict == lease.Store:
+	for _, op := range part.batch.All() {
+		set := part.sets[op.Policy]
+		switch out, source := l.memory.ApplyFailureRule(outage, set.Policy, op.Key, op.Cost, &set.SetInfo); {
+		case out.Verdict == lease.AskStore:
 			closed++
 			dst = appendError(dst, why)
 		case source == api.FromOpen:
@@ -158,7 +158,7 @@ func (l *Limiter) applyRules(w *work, b *lease.Breaker, why *api.Problem) ([]byt
 			dst = a.appendOutcome(dst, &out, true)
 		}
 	}
-	if closed == w.batch.N {
+	if closed == part.batch.N {
 		return nil, why
 	}
 	return api.FinishReply(dst, 0, a.sets), nil

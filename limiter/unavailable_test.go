@@ -270,7 +270,7 @@ func TestEachShardHasItsOwnBreaker(t *testing.T) {
 			}
 		}
 		for id := uint32(1); id <= 3; id++ {
-			if open := n.breaker(id).Open(); open != (id == 2) {
+			if open := n.breaker(id).IsOpen(); open != (id == 2) {
 				t.Errorf("the breaker of shard %d is open: %v", id, open)
 			}
 		}

@@ -229,8 +229,7 @@ func (c *checker) requiredLimits(n *yaml.Node, path string, f map[string]*yaml.N
 	return c.limits(v, join(path, "limits"), MaxLimits)
 }
 
-// poolName begins the names of a pool's limits, and of no others. So they differ from those of keys, even if
-// an override replaces these.
+// poolName begins the names of pool limits and no others, so they never collide with names in an override.
 const poolName = "pool"
 
 // limits reads a list of limits.

@@ -43,7 +43,7 @@ func NewSet(info api.SetInfo) *Set {
 	if len(info.Limits) > 0 {
 		s.MinBurst = api.MaxCost
 	}
-	if i := info.Tightest(); i >= 0 {
+	if i := info.SmallestBurst(); i >= 0 {
 		s.MinBurst = min(s.MinBurst, info.Limits[i].Burst)
 	}
 	return s

@@ -36,7 +36,7 @@ func remaining(t *testing.T, b *fsm.Buckets, key string) int64 {
 	t.Helper()
 	var res api.Result
 	eventually(t, "the replica knows its slots", func() bool {
-		r, err := api.DecodeReply(b.PeekStale(api.Op{Kind: api.Peek, Key: key}, testSet))
+		r, err := api.DecodeReply(b.StalePeek(api.Op{Kind: api.Peek, Key: key}, testSet))
 		if err != nil {
 			t.Fatal(err)
 		}

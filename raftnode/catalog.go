@@ -86,7 +86,7 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForwar
 	if _, err := n.groupList().find(0); err != nil {
 		return catalogfsm.Result{}, err
 	}
-	if n.Barred() {
+	if n.RemovalStarted() {
 		return catalogfsm.Result{}, api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 	}
 	if c.SetAuth != nil && !c.SetAuth.Enabled {
@@ -104,7 +104,7 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForwar
 	case answer.Result.Err != nil:
 		return answer.Result, answer.Result.Err
 	}
-	catalog.spread(ctx, answer.Index)
+	catalog.awaitAppliedEverywhere(ctx, answer.Index)
 	return answer.Result, nil
 }
 
@@ -134,8 +134,8 @@ func (c *catalogGroup) change(ctx context.Context, cmd catalogfsm.Command) (cata
 	return catalogAnswer{f.Index(), *f.Response().(*catalogfsm.Result)}, nil
 }
 
-// spread waits until every reachable node has applied the catalog up to index.
-func (c *catalogGroup) spread(ctx context.Context, index uint64) {
+// awaitAppliedEverywhere waits until every reachable node has applied the catalog up to index.
+func (c *catalogGroup) awaitAppliedEverywhere(ctx context.Context, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	var wg sync.WaitGroup

@@ -20,9 +20,9 @@ import (
 //
 // In ten pairs of measurements, a group had no leader for 1.0 s after a crash instead of 2.4 s.
 
-// suspect runs after a connection from a peer has closed. If the peer's process has ended, the
+// onDisconnect runs after a connection from a peer has closed. If the peer's process has ended, the
 // groups that it led elect a new leader sooner.
-func (n *Node) suspect(ctx context.Context, id disk.ID) {
+func (n *Node) onDisconnect(ctx context.Context, id disk.ID) {
 	m, ok := n.peers.Member(id)
 	if !ok || id == n.self.ID || !mesh.PortRefuses(ctx, n.cfg.Dial, m.Raft) {
 		return

@@ -40,7 +40,7 @@ func TestFollowersElectSoonerIfTheLeadersProcessHasEnded(t *testing.T) {
 	}
 	for _, n := range followers {
 		eventually(t, "a follower halves its timeouts", func() bool { return n.groupList()[1].hasTimeouts(slowTimeout / 2) })
-		n.suspect(t.Context(), gone)
+		n.onDisconnect(t.Context(), gone)
 	}
 	c.close(at)
 	c.mustTake(1)
@@ -62,7 +62,7 @@ func TestFollowersKeepTheirTimeoutsWhileTheLeadersPortIsOpen(t *testing.T) {
 	c, at := slowElections(t)
 	n := c.nodes[(at+1)%3]
 	g := n.groupList()[1]
-	n.suspect(t.Context(), c.nodes[at].self.ID)
+	n.onDisconnect(t.Context(), c.nodes[at].self.ID)
 	if !g.hasTimeouts(slowTimeout) {
 		t.Error("the leader is alive, but its follower has other timeouts")
 	}
@@ -83,12 +83,12 @@ func TestNobodyWaitsForAPeerWhoseProcessHasEnded(t *testing.T) {
 	n := &Node{environment: &environment{cfg: Config{NodeID: "a", Dial: mesh.DialTCP}, peers: peers.New(peers.Config{
 		Port: mesh.New(mesh.Config{}), Members: []Member{{ID: "b", Raft: l.Addr().String()}},
 	})}}
-	n.suspect(t.Context(), "b")
+	n.onDisconnect(t.Context(), "b")
 	if n.peers.IsSilent("b") {
 		t.Error("a peer with an open port counts as silent")
 	}
 	l.Close()
-	n.suspect(t.Context(), "b")
+	n.onDisconnect(t.Context(), "b")
 	if !n.peers.IsSilent("b") {
 		t.Error("a peer with a closed port does not count as silent")
 	}

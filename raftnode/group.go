@@ -130,8 +130,8 @@ func (g *group) members() []Member {
 	return list
 }
 
-// named returns the member with this name.
-func (g *group) named(name string) (m Member, ok bool) {
+// memberNamed returns the member with this name.
+func (g *group) memberNamed(name string) (m Member, ok bool) {
 	for _, m := range g.members() {
 		if m.ID.String() == name {
 			return m, true

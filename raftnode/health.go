@@ -16,8 +16,8 @@ const notInCluster = "this node is not in a cluster yet; 'rlstore status' says w
 // Removed reports whether the cluster has removed this node.
 func (n *Node) Removed() bool { return n.identity.Get().Removed }
 
-// Barred reports whether the cluster has removed this node or is removing it.
-func (n *Node) Barred() bool { return n.Removed() || n.isRemoved(n.self.ID) }
+// RemovalStarted reports whether the cluster has removed this node or is removing it.
+func (n *Node) RemovalStarted() bool { return n.Removed() || n.isRemoved(n.self.ID) }
 
 // CatalogCurrent reports whether this node's copy of the catalog is up to date. If not, the node
 // may lack recent policies, so it must not answer that a policy does not exist.
@@ -51,8 +51,8 @@ func (c *catalogGroup) age() time.Duration {
 	return replica.Never
 }
 
-// waits reports whether this node can't join its cluster before an operator approves it.
-func (n *Node) waits() bool { return n.unapproved.Load() && !n.groupList()[0].Has(n.self.ID) }
+// awaitsApproval reports whether this node can't join its cluster before an operator approves it.
+func (n *Node) awaitsApproval() bool { return n.unapproved.Load() && !n.groupList()[0].Has(n.self.ID) }
 
 // Check is one of the conditions for being ready.
 type Check struct {
@@ -66,8 +66,8 @@ func (n *Node) Ready() []Check {
 	notMember := ""
 	if n.Removed() {
 		notMember = removedMessage
-	} else if n.waits() {
-		notMember = n.waitsMessage()
+	} else if n.awaitsApproval() {
+		notMember = n.approvalMessage()
 	}
 	checks := []Check{
 		{"cluster", n.groups.Load() != nil, notInCluster},
@@ -119,7 +119,7 @@ func (n *Node) warnOfLostLeaders(context.Context) {
 			lost = append(lost, groupLabel(g.ID))
 		}
 	}
-	if lost != nil && !n.Barred() {
+	if lost != nil && !n.RemovalStarted() {
 		n.logger.Warn("shards have no leader, so their requests fail; 'rlstore status' says why", "shards", lost)
 	}
 }

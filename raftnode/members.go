@@ -80,13 +80,13 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 	if _, err := n.groupList().find(0); err != nil {
 		return err
 	}
-	old, isMember := n.groupList()[0].named(name)
+	old, isMember := n.groupList()[0].memberNamed(name)
 	if isMember {
 		if _, err := n.peers.Ask(ctx, old); err == nil {
 			return api.NewProblem(api.Conflict, "node %s is a member and responds at %s; to replace it, stop it first", name, old.Raft)
 		}
 	}
-	m, err := awaitWaiting(ctx, n.peers, name)
+	m, err := awaitJoinRequest(ctx, n.peers, name)
 	if err != nil {
 		return err
 	}
@@ -111,8 +111,8 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 	m := Member{Raft: raftAddr, HTTP: httpURL}
 	if m == (Member{}) {
 		var err error
-		if m, err = awaitWaiting(ctx, n.peers, name); err != nil {
-			if _, ok := n.groupList()[0].named(name); ok {
+		if m, err = awaitJoinRequest(ctx, n.peers, name); err != nil {
+			if _, ok := n.groupList()[0].memberNamed(name); ok {
 				return nil // it is a member already
 			}
 			return err
@@ -140,8 +140,8 @@ func (n *Node) addMember(ctx context.Context, m Member) error {
 	return nil
 }
 
-// awaitWaiting returns the node with this name that asks to join. It waits for its first question.
-func awaitWaiting(ctx context.Context, book *peers.Book, name string) (m Member, problem error) {
+// awaitJoinRequest returns the node with this name that asks to join. It waits for its first question.
+func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m Member, problem error) {
 	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
 	defer cancel()
 	_ = poll.Until(ctx, 50*time.Millisecond, func() bool {
@@ -236,7 +236,7 @@ func (g *group) addMember(ctx context.Context, m Member) (none struct{}, err err
 	if g.isRemoved(m.ID) {
 		return none, removedProblem(m.ID)
 	}
-	if _, ok := g.named(m.ID.String()); ok {
+	if _, ok := g.memberNamed(m.ID.String()); ok {
 		return none, api.NewProblem(api.Conflict, "there already is a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'", m.ID)
 	}
 	g.Logger.Info("a new node joins", "peer", m.ID, "raft", m.Raft)
@@ -275,7 +275,7 @@ func (g *group) checkRemoval(ctx context.Context, name string) (id disk.ID, err 
 	if !g.leading.Load() {
 		return "", replica.NotLeader(g.ID)
 	}
-	member, _ := g.named(name)
+	member, _ := g.memberNamed(name)
 	id = member.ID
 	voters := g.Voters()
 	if !slices.Contains(voters, id) {
@@ -330,14 +330,14 @@ func (n *Node) joinGroups(ctx context.Context) bool {
 		cancel()
 		n.peers.Learn(members)
 		if len(members) > 0 && !n.unapproved.Swap(true) {
-			n.logger.Warn(n.waitsMessage())
+			n.logger.Warn(n.approvalMessage())
 		}
 	}
 	return false
 }
 
-// waitsMessage is what a node says that an operator has to approve.
-func (n *Node) waitsMessage() string {
+// approvalMessage tells the operator how to approve this node.
+func (n *Node) approvalMessage() string {
 	if slices.ContainsFunc(n.peers.Members(), func(m Member) bool { return m.ID != n.self.ID && m.ID.String() == n.self.ID.String() }) {
 		return fmt.Sprintf("there already is a node %s in this cluster, and the data directory of this one was empty; if this node replaces it, run 'rlstore cluster replace %[1]s'", n.self.ID)
 	}
@@ -347,7 +347,7 @@ func (n *Node) waitsMessage() string {
 // needsApproval reports whether an operator has to let a new node join. If there is a member with its
 // name, that one may have lost its disk, or only be down.
 func (g *group) needsApproval(m Member) bool {
-	_, taken := g.named(m.ID.String())
+	_, taken := g.memberNamed(m.ID.String())
 	return !g.cfg.AutoApprove || taken
 }
 
@@ -407,7 +407,7 @@ const removedMessage = "this node was removed from the cluster; " + bootstrap.St
 // The node keeps running, so that it can say so and redirect clients.
 func (n *Node) checkRemoved(context.Context) {
 	saysSo := func(m Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
-	if !n.Removed() && (n.Barred() || slices.ContainsFunc(n.peers.Members(), saysSo)) {
+	if !n.Removed() && (n.RemovalStarted() || slices.ContainsFunc(n.peers.Members(), saysSo)) {
 		n.logger.Error(removedMessage)
 		if err := n.identity.Update(func(id *disk.Identity) error { id.Removed = true; return nil }); err != nil {
 			n.logger.Warn("could not save that this node was removed; trying again", "error", err)

@@ -73,7 +73,7 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 	// The hardest case: the leader removes itself.
 	id, name := leader.self.ID, leader.NodeID()
 	insist(t, func() error { return leader.RemoveMember(request(t), name) })
-	if !leader.Barred() {
+	if !leader.RemovalStarted() {
 		t.Error("a removed node counts as a member")
 	}
 	rest := []int{(at + 1) % 3, (at + 2) % 3}
@@ -231,7 +231,7 @@ func TestAddMemberChecksTheNode(t *testing.T) {
 	}
 	insist(t, func() error { return second.AddMember(request(t), want.ID, want.Raft, want.HTTP) })
 	for _, g := range c.nodes[1].groupList() {
-		eventually(t, "the node is in every group", func() bool { _, ok := g.named("n3"); return ok })
+		eventually(t, "the node is in every group", func() bool { _, ok := g.memberNamed("n3"); return ok })
 	}
 	if got := memberIDs(c.nodes[1]); !slices.Equal(got, []string{"n1", "n2", "n3"}) {
 		t.Errorf("the members are %v", got)

@@ -86,7 +86,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	n.metrics = newMetrics(n)
 	n.port = mesh.New(mesh.Config{
 		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Identity: n.hello,
-		Dial: cfg.Dial, OnDisconnect: func(ctx context.Context, id string) { n.suspect(ctx, disk.ID(id)) }, Logger: n.logger,
+		Dial: cfg.Dial, OnDisconnect: func(ctx context.Context, id string) { n.onDisconnect(ctx, disk.ID(id)) }, Logger: n.logger,
 	})
 	n.Shards = &Shards{n.environment, n.port}
 	n.peers = peers.New(peers.Config{
@@ -147,7 +147,7 @@ func (n *Node) run(ctx context.Context) {
 	every(time.Second, func(context.Context) { n.saveFormat() }) // a snapshot can change it, too
 	every(time.Second, n.groupList().catalog().saveAuth)
 	every(balanceEvery, func(ctx context.Context) {
-		if n.standsBack() {
+		if n.mustNotLead() {
 			n.groupList().giveUpLeaderships(ctx)
 		} else {
 			n.groupList().balance(ctx)

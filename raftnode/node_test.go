@@ -126,7 +126,7 @@ func TestACatalogWriteWaitsForTheNodesOwnCopy(t *testing.T) {
 	n.peers.Ended(n.self.ID) // as 3 s after the start: a node has no status from itself
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	n.groupList().catalog().spread(ctx, 1<<40)
+	n.groupList().catalog().awaitAppliedEverywhere(ctx, 1<<40)
 	if ctx.Err() == nil {
 		t.Error("the write returned before the node had applied it")
 	}
@@ -400,7 +400,7 @@ func TestANewNodeWithTheAddressOfAMemberWaitsForItsRemoval(t *testing.T) {
 		return strings.Contains(c.nodes[3].Cluster().NoCluster, "is the raft address of its member n3")
 	})
 	c.mustTake(1)
-	if _, ok := c.nodes[0].groupList()[0].named("n4"); ok {
+	if _, ok := c.nodes[0].groupList()[0].memberNamed("n4"); ok {
 		t.Error("it joined before the removal")
 	}
 	insist(t, func() error { return c.nodes[0].RemoveMember(request(t), "n3") })

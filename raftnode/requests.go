@@ -92,5 +92,5 @@ func (s *Shards) StalePeek(shard uint32, op api.Op, set *policy.Set) (reply []by
 		}
 		age = time.Since(heard)
 	}
-	return g.buckets.PeekStale(op, set), age, nil
+	return g.buckets.StalePeek(op, set), age, nil
 }

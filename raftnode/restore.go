@@ -43,7 +43,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 	if _, err := groups.find(0); err != nil {
 		return s, err
 	}
-	file, err := n.store(r)
+	file, err := n.spoolToFile(r)
 	if err != nil {
 		return s, err
 	}
@@ -69,7 +69,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 		return s, notRestored(err)
 	}
 	finish.ID = id
-	err = persist(ctx, func() error {
+	err = retryStep(ctx, func() error {
 		_, err := n.ChangeCatalog(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}, false)
 		return err
 	})
@@ -88,8 +88,8 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 	return saved.describe(), nil
 }
 
-// store returns a temporary file with the contents of r. The file has no name, so it vanishes with the process.
-func (n *Node) store(r io.Reader) (*os.File, error) {
+// spoolToFile returns a temporary file with the contents of r. The file has no name, so it vanishes with the process.
+func (n *Node) spoolToFile(r io.Reader) (*os.File, error) {
 	file, err := os.CreateTemp(n.cfg.DataDir, "restore-*")
 	if err == nil {
 		err = os.Remove(file.Name())
@@ -134,7 +134,7 @@ func (n *Node) load(ctx context.Context, id uint64, file *os.File, catalog *cata
 	send := func(shard uint32, data []byte) error {
 		g, p := groups[shard], part{id, next[shard], data}
 		next[shard]++
-		return persist(ctx, func() error {
+		return retryStep(ctx, func() error {
 			_, err := onLeader(ctx, g, false, methodLoad, p, g.load)
 			return err
 		})
@@ -156,7 +156,7 @@ func (n *Node) load(ctx context.Context, id uint64, file *os.File, catalog *cata
 	}
 	for number := 0; policies.Len() > 0; number++ {
 		cmd := &catalogfsm.LoadRestore{ID: id, Number: number, Data: policies.Next(restorePart)}
-		err := persist(ctx, func() error {
+		err := retryStep(ctx, func() error {
 			_, err := n.ChangeCatalog(ctx, catalogfsm.Command{By: by, LoadRestore: cmd}, false)
 			return err
 		})
@@ -167,9 +167,9 @@ func (n *Node) load(ctx context.Context, id uint64, file *os.File, catalog *cata
 	return nil
 }
 
-// persist retries a step that is safe to repeat even if its outcome is unknown. It gives up after
+// retryStep retries a step that is safe to repeat even if its outcome is unknown. It gives up after
 // restorePatience. The outcome is then unknown if any attempt had an unknown outcome.
-func persist(ctx context.Context, step func() error) (err error) {
+func retryStep(ctx context.Context, step func() error) (err error) {
 	trying, cancel := context.WithTimeout(ctx, restorePatience)
 	defer cancel()
 	var unknown error

@@ -93,7 +93,7 @@ func (gs groups) warnings() (list []string) {
 			list = append(list, fmt.Sprintf("shard %d rejects new sessions, reservations and request ids of a caller that has too many; see \"Greedy callers\" in docs/production.md", s.ID))
 		}
 		if stats.Overflow > 0 {
-			list = append(list, fmt.Sprintf("shard %d has no room for all keys of %s, so new ones share overflow buckets; see \"Memory\" in docs/production.md", s.ID, cmp.Or(stats.Crowded, "a policy")))
+			list = append(list, fmt.Sprintf("shard %d has no room for all keys of %s, so new ones share overflow buckets; see \"Memory\" in docs/production.md", s.ID, cmp.Or(stats.OverflowPolicy, "a policy")))
 		}
 	}
 	return list

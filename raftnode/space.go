@@ -65,5 +65,5 @@ func (n *Node) checkSpace(ctx context.Context) {
 // DiskLow reports whether the disk is almost full.
 func (n *Node) DiskLow() bool { return n.space.low.Load() != nil }
 
-// standsBack reports whether this node should lead nothing.
-func (n *Node) standsBack() bool { return n.draining.Load() > 0 || n.DiskLow() }
+// mustNotLead reports whether this node should lead nothing.
+func (n *Node) mustNotLead() bool { return n.draining.Load() > 0 || n.DiskLow() }

@@ -17,7 +17,7 @@ import (
 func (n *Node) status() peers.Status {
 	return peers.Status{
 		ClusterID: n.identity.Get().ClusterID, Version: n.cfg.Version, Clock: n.cfg.WallClock(),
-		Draining: n.standsBack(), Expect: n.cfg.BootstrapExpect, Shards: n.cfg.Shards, Memory: n.cfg.Memory,
+		Draining: n.mustNotLead(), Expect: n.cfg.BootstrapExpect, Shards: n.cfg.Shards, Memory: n.cfg.Memory,
 		Replicas: n.groupList().status(), Warnings: append(n.cfg.Warnings(), n.groupList().warnings()...),
 		Problem: cmp.Or(n.cfg.Problem(), n.space.warning()), RootToken: n.cfg.RootToken, NewestFormat: header.Newest,
 		Machine: api.Machine{DiskFree: n.space.free.Load(), DiskSize: n.space.size.Load(), CertificateExpiry: n.cfg.CertificateExpiry()},
@@ -31,7 +31,7 @@ func (n *Node) Cluster() api.Cluster {
 	d := api.Cluster{
 		ClusterID: n.identity.Get().ClusterID, NodeID: n.self.ID.String(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
-		Enforcement: view.Enforcement.Enforcement, Removed: n.Barred(),
+		Enforcement: view.Enforcement.Enforcement, Removed: n.RemovalStarted(),
 	}
 	if d.SlotMap.Ranges == nil {
 		d.SlotMap.Ranges = []api.SlotRange{}
@@ -44,7 +44,7 @@ func (n *Node) Cluster() api.Cluster {
 		members = groups[0].members()
 	}
 	switch {
-	case n.waits():
+	case n.awaitsApproval():
 		d.Waiting = []api.MemberRequest{n.self.Request()}
 		members = slices.DeleteFunc(n.peers.Members(), func(m Member) bool { return m.ID == n.self.ID })
 	case groups != nil:

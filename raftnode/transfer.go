@@ -45,7 +45,7 @@ func (g *group) transfer(ctx context.Context, to string) (leader disk.ID, err er
 	}
 	candidates := g.successors()
 	if to != "" {
-		m, ok := g.named(to)
+		m, ok := g.memberNamed(to)
 		if !ok {
 			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s", to, g, names(g.Voters()))
 		}

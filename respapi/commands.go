@@ -36,7 +36,7 @@ var commands = map[string]struct {
 
 	"AUTH":    {nothing, 1, 2, func(c *conn, args []string) any { return c.auth(args[len(args)-1]) }},
 	"HELLO":   {nothing, 0, 6, (*conn).hello},
-	"QUIT":    {nothing, 0, 0, func(c *conn, _ []string) any { c.quit = true; return ok }},
+	"QUIT":    {nothing, 0, 0, func(c *conn, _ []string) any { c.quit = true; return replyOK }},
 	"PING":    {anyToken, 0, 1, (*conn).ping},
 	"ECHO":    {anyToken, 1, 1, (*conn).ping},
 	"SELECT":  {anyToken, 1, 1, (*conn).selectDB},
@@ -88,7 +88,7 @@ func (c *conn) auth(secret string) any {
 	}
 	c.finish() // as the previous caller
 	c.secret, c.token = secret, nil
-	return ok
+	return replyOK
 }
 
 func (c *conn) hello(args []string) any {
@@ -102,7 +102,7 @@ func (c *conn) hello(args []string) any {
 	for len(args) > 0 {
 		switch option := strings.ToUpper(args[0]); {
 		case option == "AUTH" && len(args) >= 3:
-			if reply := c.auth(args[2]); reply != ok {
+			if reply := c.auth(args[2]); reply != replyOK {
 				return reply
 			}
 			args = args[3:]
@@ -134,20 +134,20 @@ func (*conn) selectDB(args []string) any {
 	if args[0] != "0" {
 		return errors.New("ERR DB index is out of range; rlstore only has database 0")
 	}
-	return ok
+	return replyOK
 }
 
 func (c *conn) client(args []string) any {
 	switch sub := strings.ToUpper(args[0]); {
 	case sub == "SETNAME" && len(args) == 2:
 		c.name = fmt.Sprintf("%.128s", args[1])
-		return ok
+		return replyOK
 	case sub == "GETNAME" && c.name == "":
 		return nil
 	case sub == "GETNAME":
 		return c.name
 	case sub == "SETINFO":
-		return ok
+		return replyOK
 	case sub == "ID":
 		return c.id
 	}

@@ -70,7 +70,7 @@ type (
 	pairs  []any // keys and values
 )
 
-const ok = status("OK")
+const replyOK = status("OK")
 
 var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
 

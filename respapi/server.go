@@ -65,8 +65,8 @@ type conn struct {
 	out      []byte
 }
 
-// later makes a reply from the answer to a call.
-type later func(api.Answer) any
+// pendingReply makes a reply from the answer to a call.
+type pendingReply func(api.Answer) any
 
 func (c *conn) serve() {
 	defer c.flush()
@@ -108,7 +108,7 @@ func (c *conn) flush() error {
 }
 
 // queue adds a call to the batch. The command must return the result.
-func (c *conn) queue(call api.Call, reply later) any {
+func (c *conn) queue(call api.Call, reply pendingReply) any {
 	if err := call.Check(); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (c *conn) finish() {
 		answers = c.decide(c.calls...)
 	}
 	for _, reply := range c.replies {
-		if f, waits := reply.(later); waits {
+		if f, waits := reply.(pendingReply); waits {
 			if reply = answers[0].Err; reply == nil {
 				reply = f(answers[0])
 			}

@@ -81,7 +81,7 @@ func (s *service) ask(ctx context.Context, kind api.Kind, checks []check) (err e
 		}
 	}
 	for i, a := range s.store.Decide(ctx, calls) {
-		err = cmp.Or(checks[i].compare(calls[i].Kind, a), err)
+		err = cmp.Or(checks[i].record(calls[i].Kind, a), err)
 	}
 	return err
 }
@@ -160,8 +160,8 @@ func replacedNames(descriptors []descriptor) (names []string) {
 	return names
 }
 
-// compare records the store's answer.
-func (c *check) compare(kind api.Kind, a api.Answer) error {
+// record records the store's answer.
+func (c *check) record(kind api.Kind, a api.Answer) error {
 	if a.Err != nil && api.AsProblem(a.Err).Code != api.CostExceedsBurst { // that is just a denial
 		return a.Err
 	}

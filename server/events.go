@@ -135,7 +135,7 @@ func clusterEvents(a, b api.Cluster) (events []api.Event) {
 
 // catalogEvents returns the differences between a and b, in the order of revisions.
 func catalogEvents(a, b *catalogfsm.View) (events []api.Event) {
-	for name, p := range b.Policies { // order-free: sorted below
+	for name, p := range b.Policies {
 		var since uint64
 		if old := a.Policies[name]; old != nil {
 			since = old.Doc.Revision
@@ -153,7 +153,7 @@ func catalogEvents(a, b *catalogfsm.View) (events []api.Event) {
 			}
 		}
 	}
-	for name := range a.Policies { // order-free: sorted below
+	for name := range a.Policies {
 		if b.Policies[name] == nil {
 			events = append(events, api.Event{Type: api.EventPolicy, Policy: name, Change: "deleted", Revision: b.Revision})
 		}

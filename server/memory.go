@@ -23,7 +23,7 @@ func CannotWrite(err error) bool {
 
 // InMemory returns a store without a disk, other nodes or policies. It only knows [api.External] limits.
 func InMemory() (api.Store, error) {
-	m := &memory{start: time.Now(), buckets: fsm.NewBuckets(1)}
+	m := &memoryShard{start: time.Now(), buckets: fsm.NewBuckets(1)}
 	slots := api.EvenSlotMap(1)
 	for _, entry := range [][]byte{
 		fsm.EncodeOwn(0, slots.Version, slots.Ranges), fsm.EncodeClock(0, m.start.UnixNano()), fsm.EncodeMemory(0, 256<<20),
@@ -35,8 +35,8 @@ func InMemory() (api.Store, error) {
 	return limiter.New(limiter.Config{Catalog: m, Log: m}), nil
 }
 
-// memory is an empty catalog and a single shard that applies entries at once.
-type memory struct {
+// memoryShard is an empty catalog and a single shard that applies entries at once.
+type memoryShard struct {
 	start time.Time
 
 	mu      sync.Mutex // guards the rest
@@ -44,12 +44,12 @@ type memory struct {
 	index   uint64
 }
 
-func (m *memory) apply(entry []byte) (*fsm.Applied, error) {
+func (m *memoryShard) apply(entry []byte) (*fsm.Applied, error) {
 	m.index++
 	return m.buckets.Apply(m.index, entry)
 }
 
-func (m *memory) Submit(_ uint32, p *limiter.Proposal) {
+func (m *memoryShard) Submit(_ uint32, p *limiter.Proposal) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !p.Claim() {
@@ -65,13 +65,13 @@ func (m *memory) Submit(_ uint32, p *limiter.Proposal) {
 	p.Done(applied.Replies[0], nil)
 }
 
-func (*memory) Forward(context.Context, string, uint32, []byte) ([]byte, error) {
+func (*memoryShard) Forward(context.Context, string, uint32, []byte) ([]byte, error) {
 	return nil, errors.ErrUnsupported
 }
 
-func (*memory) Leader(uint32) limiter.Leader      { return limiter.Leader{Local: true, Known: true} }
-func (*memory) Current() bool                     { return true }
-func (*memory) Removed() bool                     { return false }
-func (*memory) Policy(string) (*policy.Set, bool) { return nil, false }
-func (*memory) Route(uint16) uint32               { return 1 }
-func (*memory) SlotMapVersion() uint64            { return 1 }
+func (*memoryShard) Leader(uint32) limiter.Leader      { return limiter.Leader{Local: true, Known: true} }
+func (*memoryShard) Current() bool                     { return true }
+func (*memoryShard) Removed() bool                     { return false }
+func (*memoryShard) Policy(string) (*policy.Set, bool) { return nil, false }
+func (*memoryShard) Route(uint16) uint32               { return 1 }
+func (*memoryShard) SlotMapVersion() uint64            { return 1 }

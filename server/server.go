@@ -74,9 +74,9 @@ type Server struct {
 }
 
 // Option is for tests. It changes what users can't configure.
-type Option func(*seams)
+type Option func(*options)
 
-type seams struct {
+type options struct {
 	api, nodes net.Listener
 	node       []func(*raftnode.Config)
 }
@@ -84,13 +84,13 @@ type seams struct {
 // WithListeners replaces the listeners of the API and of the traffic between nodes. The server
 // closes them.
 func WithListeners(api, nodes net.Listener) Option {
-	return func(s *seams) { s.api, s.nodes = api, nodes }
+	return func(s *options) { s.api, s.nodes = api, nodes }
 }
 
 // WithNode changes the configuration of package raftnode, for example the clock, the disk or
 // the network.
 func WithNode(change func(*raftnode.Config)) Option {
-	return func(s *seams) { s.node = append(s.node, change) }
+	return func(s *options) { s.node = append(s.node, change) }
 }
 
 // New opens the node's listeners and its data directory. It doesn't wait for the cluster.
@@ -99,9 +99,9 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	var with seams
+	var opt options
 	for _, o := range opts {
-		o(&with)
+		o(&opt)
 	}
 	s := &Server{cfg: cfg, log: cfg.Logger, feed: httpapi.NewFeed(), ready: make(chan struct{}), fatal: make(chan error, 1)}
 	s.catalog.server = s
@@ -119,7 +119,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.listener = with.api; s.listener == nil {
+	if s.listener = opt.api; s.listener == nil {
 		if s.listener, err = listen("http", cfg.HTTPAddr, net.KeepAliveConfig{}); err != nil {
 			return nil, err
 		}
@@ -129,7 +129,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 			s.listener.Close()
 		}
 	}()
-	raftListener := with.nodes
+	raftListener := opt.nodes
 	if raftListener == nil {
 		if raftListener, err = listen("raft", cfg.RaftAddr, mesh.KeepAlive); err != nil {
 			return nil, err
@@ -178,7 +178,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 	if rootToken != nil {
 		nc.RootToken = hex.EncodeToString(rootToken[:4])
 	}
-	for _, change := range with.node {
+	for _, change := range opt.node {
 		change(&nc)
 	}
 	if s.node, err = raftnode.Open(nc); err != nil {
@@ -199,7 +199,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 	metrics := limiter.NewMetrics(registry)
 	s.traffic = &metrics.Traffic
 	l := limiter.New(limiter.Config{
-		Catalog: catalog.Of{Node: s.node}, Log: shardLogs{s.node.Shards}, Replicas: shardLogs{s.node.Shards},
+		Catalog: catalog.Adapter{Node: s.node}, Log: shardLogs{s.node.Shards}, Replicas: shardLogs{s.node.Shards},
 		AllowInline: cfg.AllowInlineLimits, Logger: s.log, Metrics: metrics, Denials: s.denials,
 		Waiting: s.node.Shards.Waiting,
 	})
@@ -220,7 +220,7 @@ func New(cfg Config, opts ...Option) (_ *Server, err error) {
 		AllowInline: cfg.AllowInlineLimits, Logger: s.log,
 		Top: s.top, Traffic: s.allTraffic, Denials: s.allDenials,
 	})
-	s.http = httpapi.Server(dashboard.Add(handler, cfg.UIKeyLength), cfg.HTTPAddr, s.log)
+	s.http = httpapi.NewServer(dashboard.Wrap(handler, cfg.UIKeyLength), cfg.HTTPAddr, s.log)
 	if cfg.RedisAddr != "" {
 		port, err := listen("redis", cfg.RedisAddr, net.KeepAliveConfig{})
 		if err != nil {
@@ -427,7 +427,7 @@ func (s *Server) watchReady(ctx context.Context) {
 			if len(s.before.Shards) == 0 { // the node is new
 				s.before = now
 			}
-			s.before.Shards = now.Shards // of the members, it also reports what changed while it was down
+			s.before.Shards = now.Shards // keep the old members, so that changes during the downtime become events
 			s.catalog.start()
 			close(s.ready)
 			s.log.Info("ready")

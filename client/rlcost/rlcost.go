@@ -177,7 +177,7 @@ func (x *exchange) forward(r *http.Request) Costs {
 		writer.CloseWithError(err)
 		return nil
 	}
-	costs, err := x.Relay(patient{writer}, resp)
+	costs, err := x.Relay(ignoreErrorsWriter{writer}, resp)
 	if writer.CloseWithError(err); len(costs) == 0 {
 		return x.Estimate
 	}
@@ -198,10 +198,10 @@ type body struct {
 
 func (b body) Close() error { b.hangUp(); return nil }
 
-// patient discards what nobody reads.
-type patient struct{ io.Writer }
+// ignoreErrorsWriter discards what nobody reads.
+type ignoreErrorsWriter struct{ io.Writer }
 
-func (p patient) Write(b []byte) (int, error) {
+func (p ignoreErrorsWriter) Write(b []byte) (int, error) {
 	_, _ = p.Writer.Write(b)
 	return len(b), nil
 }

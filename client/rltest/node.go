@@ -113,8 +113,8 @@ func (n *node) tick() {
 // Catalog returns the catalog.
 func (n *node) Catalog() *catalogfsm.View { return n.catalog.View() }
 
-// Barred returns false.
-func (n *node) Barred() bool { return false }
+// RemovalStarted returns false.
+func (n *node) RemovalStarted() bool { return false }
 
 // CatalogCurrent returns true.
 func (n *node) CatalogCurrent() bool { return true }
@@ -182,7 +182,7 @@ func (n *node) Forward(context.Context, string, uint32, []byte) ([]byte, error) 
 
 // StalePeek returns the current state.
 func (n *node) StalePeek(shard uint32, op api.Op, set *policy.Set) ([]byte, time.Duration, error) {
-	return n.shards[shard].PeekStale(op, set), 0, nil
+	return n.shards[shard].StalePeek(op, set), 0, nil
 }
 
 // cluster returns the answer to GET /v1/cluster.

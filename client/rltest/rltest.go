@@ -78,7 +78,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		return nil, err
 	}
 	clock := &clock{node: n}
-	l := limiter.New(limiter.Config{Catalog: catalog.Of{Node: n}, Log: n, Replicas: n, AllowInline: true, Clock: clock})
+	l := limiter.New(limiter.Config{Catalog: catalog.Adapter{Node: n}, Log: n, Replicas: n, AllowInline: true, Clock: clock})
 	s := &Store{node: n, clock: clock, limiter: l, handler: httpapi.New(httpapi.Config{
 		Limiter: l, Node: n, Now: n.Now, Members: alone{}, Snapshots: alone{}, Cluster: n.cluster,
 		Ready: func() []httpapi.Check { return nil },

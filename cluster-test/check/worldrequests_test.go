@@ -256,7 +256,7 @@ func (w *world) peekStale(client int, tag string) {
 	}
 	w.h.Ops = append(w.h.Ops, Op{Client: client, Call: w.now, Kind: peek, Policy: "two", Key: tag + "0", Stale: true})
 	b := &sent{ops: []int{len(w.h.Ops) - 1}}
-	w.answer(b, m.PeekStale(api.Op{Kind: api.Peek, Key: tag + "0"}, set))
+	w.answer(b, m.StalePeek(api.Op{Kind: api.Peek, Key: tag + "0"}, set))
 }
 
 // fails ends a batch without an answer.

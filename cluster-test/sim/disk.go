@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
@@ -336,8 +337,8 @@ type snapshotStore struct {
 // snapshotsKept is the same as in raftnode.
 const snapshotsKept = 2
 
-// Mend implements disk.Snapshots.
-func (s *snapshotStore) Mend(_, _ uint64) error { return nil }
+// Repair implements disk.Snapshots.
+func (s *snapshotStore) Repair(_, _ uint64) error { return nil }
 
 // DamagedCount implements disk.Snapshots.
 func (s *snapshotStore) DamagedCount() uint64 { return 0 }

@@ -33,7 +33,7 @@ func (a *app) run(args []string) int {
 	root.SetArgs(args)
 	cmd, err := root.ExecuteC()
 	if err != nil && !errors.Is(err, errDenied) && !errors.Is(err, errReported) {
-		text := nameRole(cmd.CommandPath(), a.failure(err))
+		text := nameRole(cmd.CommandPath(), a.diagnose(err))
 		if a.readOnly {
 			text = strings.Replace(text, ", so nothing was applied", "", 1)
 		}
@@ -147,7 +147,7 @@ func noSuchCommand(cmd *cobra.Command, args []string) error {
 	}
 	near := cmd.SuggestionsFor(args[0]) // without typos
 	if len(near) == 0 {
-		if other := elsewhere(cmd, args[0]); other != "" {
+		if other := findInOtherGroups(cmd, args[0]); other != "" {
 			return usagef("unknown command %q; did you mean %q?", args[0], other)
 		}
 		cmd.SuggestionsMinimumDistance = min(2, len(args[0])/2)
@@ -162,9 +162,9 @@ func noSuchCommand(cmd *cobra.Command, args []string) error {
 	return usagef("unknown command %q; did you mean %s?", args[0], strings.Join(near, " or "))
 }
 
-// elsewhere returns the command that someone meant who looked for it in the wrong group, or "". That
-// is one with the same name, or one that has the whole command in SuggestFor, such as "rlstore node list".
-func elsewhere(group *cobra.Command, name string) (best string) {
+// findInOtherGroups searches all groups for a command with this name, or with a matching SuggestFor such as
+// "rlstore node list". It returns the shortest path, or "".
+func findInOtherGroups(group *cobra.Command, name string) (best string) {
 	typed := group.CommandPath() + " " + name
 	var search func(*cobra.Command)
 	search = func(c *cobra.Command) {
@@ -198,8 +198,8 @@ func flagError(cmd *cobra.Command, err error) error {
 	return &usageError{err}
 }
 
-// elsewhereCalled has names that other programs use for our flags.
-var elsewhereCalled = map[string]string{
+// flagSynonyms has names that other programs use for our flags.
+var flagSynonyms = map[string]string{
 	"host": "endpoints", "server": "endpoints", "url": "endpoints", "json": "output", "format": "output",
 	"port": "http-port", "token": "token-file", "force": "yes",
 }
@@ -221,7 +221,7 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	}
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
-	meant := elsewhereCalled[name]
+	meant := flagSynonyms[name]
 	if !slices.Contains(known, meant) {
 		meant = nearest.Word(name, known)
 	}
@@ -245,9 +245,9 @@ func invalidValue(source, value string, f *pflag.Flag, err error) error {
 	return &usageError{err}
 }
 
-// between checks the number of arguments. The command's Use must name all of them, the required ones
+// argsBetween checks the number of arguments. The command's Use must name all of them, the required ones
 // first.
-func between(least, most int) cobra.PositionalArgs {
+func argsBetween(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < least {
 			return usagef("missing %s", describe.And(strings.Fields(cmd.Use)[1+len(args):1+least]))
@@ -259,8 +259,8 @@ func between(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// given returns the flags that were set, by name.
-func given(flags *pflag.FlagSet) map[string]string {
+// flagsSet returns the flags that were set, by name.
+func flagsSet(flags *pflag.FlagSet) map[string]string {
 	set := map[string]string{}
 	flags.Visit(func(f *pflag.Flag) { set[f.Name] = f.Value.String() })
 	return set

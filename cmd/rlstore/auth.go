@@ -28,7 +28,7 @@ To see who would be rejected, run 'rlstore auth status' first.
 Until you run this command, anyone can create tokens. So it lists all admin tokens. Revoke those that
 you don't know, and check the others with 'rlstore token list'.`,
 		Example: `  rlstore auth enable`,
-		Args:    between(0, 0),
+		Args:    argsBetween(0, 0),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runAuthEnable(cmd, a, &o) },
 	}
 	o.register(cmd)
@@ -83,7 +83,7 @@ func newAuthDisable(a *app) *cobra.Command {
 		Use:     "disable",
 		Short:   "Accept all requests, with or without an access token",
 		Example: `  rlstore auth disable`,
-		Args:    between(0, 0),
+		Args:    argsBetween(0, 0),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runAuthDisable(cmd, a, &o) },
 	}
 	o.register(cmd)
@@ -124,7 +124,7 @@ func newAuthStatus(a *app) *cobra.Command {
 		Long: `Show whether requests need a token, and whose requests were rejected in the last hour. Before
 'rlstore auth enable', these are the requests that would have been rejected.`,
 		Example: `  rlstore auth status`,
-		Args:    between(0, 0),
+		Args:    argsBetween(0, 0),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runAuthStatus(cmd, a) },
 	}
 }

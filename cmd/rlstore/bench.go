@@ -43,7 +43,7 @@ even if all were denied.`,
 		Example: `  rlstore bench --duration 30s
   rlstore bench --policy api --rate 10000 --distribution zipf`,
 		SuggestFor: []string{"benchmark", "load", "perf"},
-		Args:       between(0, 0),
+		Args:       argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.Check(); err != nil {
 				return usagef("--%w", err)

@@ -21,7 +21,7 @@ func newCertCA(a *app) *cobra.Command {
 
 Nodes and clients only need ca.crt. Whoever has ca.key can create nodes, so keep it off the nodes.`,
 		Example: `  rlstore cert ca`,
-		Args:    between(0, 0),
+		Args:    argsBetween(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			if err := certs.CreateCA(dir); err != nil {
 				return err
@@ -46,7 +46,7 @@ The certificate is valid for two years. To renew it, move the directory away, ru
 and replace the files on the node. A running node notices this within 10 s.`,
 		Example: `  rlstore cert ca
   rlstore cert node n1 --host 10.0.0.1 --host n1.example.com`,
-		Args: between(1, 1),
+		Args: argsBetween(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			name := args[0]
 			if err := api.CheckNodeID(name); err != nil {

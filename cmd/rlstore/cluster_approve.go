@@ -16,7 +16,7 @@ that the address belongs to your node, because a member can read and change ever
 
 Nodes don't need approval if they have certificates (--certs-dir), or if they started the cluster.`,
 		Example: `  rlstore cluster approve n4`,
-		Args:    between(1, 1),
+		Args:    argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := api.CheckNodeID(args[0]); err != nil {
 				return &usageError{err}

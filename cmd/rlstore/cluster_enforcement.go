@@ -26,7 +26,7 @@ func newClusterEnforcement(a *app) *cobra.Command {
 This has no effect on policies that are already more relaxed.`,
 		Example: `  rlstore cluster enforcement
   rlstore cluster enforcement shadow --reason "investigating wrong denials"`,
-		Args: between(0, 1),
+		Args: argsBetween(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			value := ""
 			if len(args) == 1 {

@@ -18,7 +18,7 @@ func newClusterFinalize(a *app) *cobra.Command {
 Until you run this command, upgraded nodes write the old format, so you can roll them back. Afterwards,
 versions that don't know the new format refuse to start.`,
 		Example: `  rlstore cluster finalize-upgrade`,
-		Args:    between(0, 0),
+		Args:    argsBetween(0, 0),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runClusterFinalize(cmd, a, &o) },
 	}
 	o.register(cmd)

@@ -20,7 +20,7 @@ You rarely need this command: nodes with certificates add themselves, and for ot
 'rlstore cluster approve NODE' is shorter. The new node gets a vote once it has copied all data.`,
 		SuggestFor: []string{"add"},
 		Example:    `  rlstore cluster join n4 10.0.0.4:9101 http://10.0.0.4:8101`,
-		Args:       between(3, 3),
+		Args:       argsBetween(3, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m := api.MemberRequest{ID: args[0], Raft: args[1], HTTP: args[2]}
 			if err := m.Check(); err != nil {

@@ -34,7 +34,7 @@ empty data directory.
 To replace a node, add the new one first. If the remaining cluster can't survive another
 failure, this command needs --force.`,
 		Example: `  rlstore cluster remove n3`,
-		Args:    between(1, 1),
+		Args:    argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := api.CheckNodeID(args[0]); err != nil {
 				return &usageError{err}

@@ -20,7 +20,7 @@ one with an empty data directory. It copies all data from the other nodes.
 
 The old node can't come back, even if its disk reappears. While it still runs, the command fails.`,
 		Example: `  rlstore cluster replace n3`,
-		Args:    between(1, 1),
+		Args:    argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := api.CheckNodeID(args[0]); err != nil {
 				return &usageError{err}

@@ -18,7 +18,7 @@ func newClusterSet(a *app) *cobra.Command {
   bucket-memory  limits the memory for buckets on each node, such as 1GiB. Beyond that, new keys
                  share overflow buckets`,
 		Example: "  rlstore cluster set bucket-memory 1GiB",
-		Args:    between(0, 2),
+		Args:    argsBetween(0, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return runClusterSet(cmd, a, nil)

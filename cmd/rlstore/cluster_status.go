@@ -31,7 +31,7 @@ is unhealthy if takes fail.
 Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds.`,
 		Example: `  rlstore status
   rlstore status -o json`,
-		Args: between(0, 0),
+		Args: argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return runClusterStatus(cmd, a, verbose) },
 	}
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "also show each shard's replicas")
@@ -87,11 +87,11 @@ func markStopped(c *api.Cluster) {
 		n := &nodes[i]
 		if u, err := url.Parse(n.HTTP); err == nil && n.Reachable {
 			dials.Go(func() {
-				conn, err := net.DialTimeout("tcp", u.Host, settle)
+				conn, err := net.DialTimeout("tcp", u.Host, stragglerWait)
 				if err == nil {
 					conn.Close()
 				}
-				n.Reachable = !refused(err)
+				n.Reachable = !isRefused(err)
 			})
 		}
 	}

@@ -21,7 +21,7 @@ spread the load.`,
 		SuggestFor: []string{"leader", "move", "move-leader"},
 		Example: `  rlstore cluster transfer 2
   rlstore cluster transfer catalog n3`,
-		Args: between(1, 2),
+		Args: argsBetween(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			shard, err := parseShard(args[0])
 			if err != nil {

@@ -11,7 +11,7 @@ func newConfigPrint(a *app) *cobra.Command {
 		Use:     "print",
 		Short:   "Show the settings that 'serve' would use and where each comes from",
 		Example: `  rlstore config print --config node.yaml`,
-		Args:    between(0, 0),
+		Args:    argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := a.loadConfig(cmd.Flags())
 			if err != nil {
@@ -20,7 +20,7 @@ func newConfigPrint(a *app) *cobra.Command {
 			return runConfigPrint(a, cfg)
 		},
 	}
-	settings(cmd.Flags())
+	registerSettings(cmd.Flags())
 	return cmd
 }
 

@@ -25,8 +25,8 @@ const (
 	// firstTry is how long the endpoints have to respond before we try the addresses that we
 	// remember. It is also how long an endpoint may refuse connections: its node may be starting.
 	firstTry = 500 * time.Millisecond
-	// settle is how long we wait for more nodes once one has responded.
-	settle = 100 * time.Millisecond
+	// stragglerWait is how long we wait for more nodes once one has responded.
+	stragglerWait = 100 * time.Millisecond
 )
 
 // connect returns a client of the nodes that respond. The caller closes it.
@@ -37,39 +37,39 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	known := a.recall()
-	up, cluster, err := responding(ctx, firstTry, a.endpoints, opts)
+	known := a.loadCache()
+	up, cluster, err := probeEndpoints(ctx, firstTry, a.endpoints, opts)
 	why := strings.Join(a.endpoints, ", ") + " does not respond"
 	var outside *outsiderError
 	if errors.As(err, &outside) {
-		why, known = outside.Error(), a.remembered(&outside.cluster)
+		why, known = outside.Error(), a.cacheEntry(&outside.cluster)
 	}
 	if errors.Is(err, client.ErrUnavailable) && len(known.Nodes) > 0 {
 		// Only the same cluster will do: the addresses may belong to another one by now.
-		if others, c, err := responding(ctx, a.timeout/2, known.Nodes, opts); err == nil && c.ClusterID == known.ClusterID {
+		if others, c, err := probeEndpoints(ctx, a.timeout/2, known.Nodes, opts); err == nil && c.ClusterID == known.ClusterID {
 			fmt.Fprintf(a.err, "%s; using %s of the same cluster\n", why, others[0])
 			a.nodes = others
 			return client.New(others, opts...)
 		}
 	}
-	if err != nil && !telling(err) && !refused(err) && ctx.Err() == nil {
+	if err != nil && !isSpecific(err) && !isRefused(err) && ctx.Err() == nil {
 		if isTerminal(a.err) {
 			fmt.Fprintf(a.err, "no node responds at %s yet; trying for %s\n", strings.Join(a.endpoints, ", "), a.timeout)
 		}
-		up, cluster, err = responding(ctx, a.timeout, a.endpoints, opts)
+		up, cluster, err = probeEndpoints(ctx, a.timeout, a.endpoints, opts)
 	}
 	if err != nil {
 		return nil, a.unreachable(err)
 	}
-	a.remember(known, &cluster)
+	a.saveCache(known, &cluster)
 	a.nodes = up
 	return client.New(up, opts...)
 }
 
-// failure returns the text of an error. If a command failed because the cluster has lost its
+// diagnose returns the text of an error. If a command failed because the cluster has lost its
 // majority, the text says that instead of what happened at single nodes.
-func (a *app) failure(err error) string {
-	text := sentence(err)
+func (a *app) diagnose(err error) string {
+	text := errorText(err)
 	kind := client.ErrUnavailable
 	switch exitCode(err) {
 	case exitUnavailable:
@@ -82,7 +82,7 @@ func (a *app) failure(err error) string {
 	if err != nil || len(a.nodes) == 0 {
 		return text
 	}
-	_, c, err := responding(context.Background(), 4*firstTry, a.nodes, opts)
+	_, c, err := probeEndpoints(context.Background(), 4*firstTry, a.nodes, opts)
 	if err != nil || hidesState(&c) {
 		return text
 	}
@@ -107,14 +107,14 @@ func (a *app) unreachable(err error) error {
 	switch {
 	case errors.As(err, &outside):
 		why = outside.Error()
-	case telling(err), errors.As(err, &answer):
+	case isSpecific(err), errors.As(err, &answer):
 		return err
 	case errors.As(err, &dns):
 		why = fmt.Sprintf("looking up %s: %s", dns.Name, dns.Err)
 	case errors.As(err, &errno):
 		why = errno.Error()
 	}
-	return &worded{fmt.Sprintf("no node responds at %s (%s), so nothing was applied. "+
+	return &messageError{fmt.Sprintf("no node responds at %s (%s), so nothing was applied. "+
 		"Start the cluster, or name its nodes with --endpoints", strings.Join(a.endpoints, ", "), why), err}
 }
 
@@ -129,19 +129,19 @@ func (e *outsiderError) Error() string {
 }
 func (e *outsiderError) Unwrap() error { return client.ErrUnavailable }
 
-// telling reports whether an error says more than that a node doesn't respond.
-func telling(err error) bool {
+// isSpecific reports whether an error says more than that a node doesn't respond.
+func isSpecific(err error) bool {
 	var outside *outsiderError
 	var untrusted *tls.CertificateVerificationError
 	return !errors.Is(err, client.ErrUnavailable) || errors.As(err, &outside) || errors.As(err, &untrusted) || errors.Is(err, http.ErrSchemeMismatch)
 }
 
-func refused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
+func isRefused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
 
-// responding asks all endpoints at the same time, and returns those that respond, with the
-// first answer. If none does, it returns the most telling error. That is a refused connection only
+// probeEndpoints asks all endpoints at the same time, and returns those that respond, with the
+// first answer. If none does, it returns the most specific error. That is a refused connection only
 // if all endpoints refuse them.
-func responding(ctx context.Context, within time.Duration, endpoints []string, opts []client.Option) (up []string, first api.Cluster, err error) {
+func probeEndpoints(ctx context.Context, within time.Duration, endpoints []string, opts []client.Option) (up []string, first api.Cluster, err error) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	type answer struct {
@@ -160,7 +160,7 @@ func responding(ctx context.Context, within time.Duration, endpoints []string, o
 			try, stop := context.WithTimeout(ctx, firstTry)
 			defer stop()
 			cluster, err := c.Cluster(try)
-			if err != nil && !telling(err) && !refused(err) && ctx.Err() == nil {
+			if err != nil && !isSpecific(err) && !isRefused(err) && ctx.Err() == nil {
 				cluster, err = c.Cluster(ctx)
 			}
 			if cluster.Removed || slices.ContainsFunc(cluster.Waiting, func(m api.MemberRequest) bool { return m.ID == cluster.NodeID }) {
@@ -171,12 +171,12 @@ func responding(ctx context.Context, within time.Duration, endpoints []string, o
 	}
 	for range endpoints {
 		switch got := <-answers; {
-		case err != nil && got.err != nil && (telling(err) || refused(got.err)):
+		case err != nil && got.err != nil && (isSpecific(err) || isRefused(got.err)): // keep the more specific error
 		case got.err != nil:
 			err = got.err
 		case up == nil:
 			first = got.cluster
-			time.AfterFunc(settle, cancel)
+			time.AfterFunc(stragglerWait, cancel)
 			fallthrough
 		default:
 			up = append(up, got.endpoint)
@@ -188,16 +188,16 @@ func responding(ctx context.Context, within time.Duration, endpoints []string, o
 	return up, first, err
 }
 
-// memory is what a file in the user's cache directory knows about a cluster: if one node doesn't
+// cachedCluster is what a file in the user's cache directory knows about a cluster: if one node doesn't
 // respond, the others may.
-type memory struct {
+type cachedCluster struct {
 	ClusterID string   `json:"cluster_id"`
 	Endpoints []string `json:"endpoints"` // as the user wrote them; nodes may call themselves something else
 	Nodes     []string `json:"nodes"`
 }
 
-// memoryFile returns the path for the current endpoints, or "" if there is no cache.
-func (a *app) memoryFile() string {
+// cacheFile returns the path for the current endpoints, or "" if there is no cache.
+func (a *app) cacheFile() string {
 	if a.cache == "" {
 		return ""
 	}
@@ -205,8 +205,8 @@ func (a *app) memoryFile() string {
 	return filepath.Join(a.cache, "rlstore", fmt.Sprintf("cluster-%x.json", key[:8]))
 }
 
-// recall returns the cluster that was last seen at any of the endpoints.
-func (a *app) recall() (last memory) {
+// loadCache returns the cluster that was last seen at any of the endpoints.
+func (a *app) loadCache() (last cachedCluster) {
 	if a.plainToken || a.cache == "" {
 		return last // another program may have an old address by now, and must not get the token
 	}
@@ -214,7 +214,7 @@ func (a *app) recall() (last memory) {
 	files, _ := os.ReadDir(dir)
 	var newest time.Time
 	for _, f := range files {
-		var m memory
+		var m cachedCluster
 		text, err := os.ReadFile(filepath.Join(dir, f.Name()))
 		info, gone := f.Info()
 		if errors.Join(err, gone) != nil || json.Unmarshal(text, &m) != nil || !info.ModTime().After(newest) {
@@ -227,8 +227,8 @@ func (a *app) recall() (last memory) {
 	return last
 }
 
-func (a *app) remembered(c *api.Cluster) memory {
-	return memory{ClusterID: c.ClusterID, Endpoints: a.endpoints, Nodes: a.addresses(c)}
+func (a *app) cacheEntry(c *api.Cluster) cachedCluster {
+	return cachedCluster{ClusterID: c.ClusterID, Endpoints: a.endpoints, Nodes: a.addresses(c)}
 }
 
 // addresses returns the base URLs of all nodes. Like the client, it uses https for all of them if the
@@ -243,10 +243,10 @@ func (a *app) addresses(c *api.Cluster) (urls []string) {
 	return urls
 }
 
-// remember replaces the file if something has changed. It can fail without harm.
-func (a *app) remember(known memory, c *api.Cluster) {
-	now := a.remembered(c)
-	path := a.memoryFile()
+// saveCache replaces the file if something has changed. It can fail without harm.
+func (a *app) saveCache(known cachedCluster, c *api.Cluster) {
+	now := a.cacheEntry(c)
+	path := a.cacheFile()
 	if path == "" || c.ClusterID == "" || now.ClusterID == known.ClusterID && slices.Equal(now.Nodes, known.Nodes) {
 		return
 	}

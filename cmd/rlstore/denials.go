@@ -23,7 +23,7 @@ from LEFT on describe the first of them. Times are in this machine's time zone.`
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
-		Args: between(0, 0),
+		Args: argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {
 				return err

@@ -44,7 +44,7 @@ end.`,
 		SuggestFor: []string{"demo", "quickstart", "try"},
 		Example: `  rlstore dev
   rlstore dev --data-dir data`,
-		Args: between(0, 0),
+		Args: argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, port := range []int{o.httpPort, o.raftPort} {
 				if port < 1 || port > 1<<16-devNodes {
@@ -88,7 +88,7 @@ func runDev(ctx context.Context, a *app, o *devOptions) (err error) {
 		s, err := server.New(cfg)
 		if err != nil {
 			ours := strings.NewReplacer("--http-addr", "--http-port", "--raft-addr", "--raft-port")
-			return &worded{ours.Replace(err.Error()), err}
+			return &messageError{ours.Replace(err.Error()), err}
 		}
 		nodes = append(nodes, s)
 	}
@@ -149,8 +149,8 @@ func createDemo(ctx context.Context, nodes []*server.Server) error {
 	return err
 }
 
-// self returns how to call this program: it may not be installed.
-func self() string {
+// commandName returns how to call this program: it may not be installed.
+func commandName() string {
 	if path, err := os.Executable(); err == nil && strings.Contains(path, "go-build") {
 		return "go run ./cmd/rlstore"
 	}
@@ -168,7 +168,7 @@ func (a *app) welcome(o *devOptions, nodes []*server.Server) error {
 	if urls[0] != "http://127.0.0.1:8101" {
 		endpoints = " --endpoints " + strings.Join(urls, ",")
 	}
-	take := self() + " take demo user:42" + endpoints
+	take := commandName() + " take demo user:42" + endpoints
 	answer := struct {
 		Endpoints []string `json:"endpoints"`
 		DataDir   string   `json:"data_dir"`
@@ -179,6 +179,6 @@ func (a *app) welcome(o *devOptions, nodes []*server.Server) error {
 		"The dashboard is at %s/ui/.\n\n"+
 		"Take a token in another terminal, then see what else there is:\n\n", strings.Join(urls, ", "), o.dataDir, urls[0])
 	return a.print(answer, func(w io.Writer) {
-		fmt.Fprintf(w, "%s\n%s\n%s status%s\n%[3]s --help\n", curl, take, self(), endpoints)
+		fmt.Fprintf(w, "%s\n%s\n%s status%s\n%[3]s --help\n", curl, take, commandName(), endpoints)
 	})
 }

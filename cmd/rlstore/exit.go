@@ -37,17 +37,19 @@ func usagef(format string, args ...any) error {
 	return &usageError{fmt.Errorf(format, args...)}
 }
 
-// worded is an error with a text of our own.
-type worded struct {
+// messageError is an error with a text of our own.
+type messageError struct {
 	text string
 	err  error
 }
 
-func (e *worded) Error() string { return e.text }
-func (e *worded) Unwrap() error { return e.err }
+func (e *messageError) Error() string { return e.text }
+func (e *messageError) Unwrap() error { return e.err }
 
-// about says which of several things an error is about.
-func about(what string, err error) error { return &worded{what + ": " + sentence(err), err} }
+// prefixError says which of several things an error is about.
+func prefixError(what string, err error) error {
+	return &messageError{what + ": " + errorText(err), err}
+}
 
 func exitCode(err error) int {
 	var usage *usageError
@@ -90,10 +92,10 @@ func nameRole(command, text string) string {
 
 var neededRole = regexp.MustCompile(`^(this needs (?:a token with )?the role )(?:take or read|read)`)
 
-// sentence returns the text of an error for people: the server's own if the server refused a
+// errorText returns the text of an error for people: the server's own if the server refused a
 // request, or else the client's.
-func sentence(err error) string {
-	var w *worded
+func errorText(err error) string {
+	var w *messageError
 	if errors.As(err, &w) {
 		return w.text
 	}

@@ -25,8 +25,8 @@ func TestEachKindOfFailureHasItsExitCode(t *testing.T) {
 		{"some unknown, some not applied", errors.Join(client.ErrUnavailable, client.ErrOutcomeUnknown), 12, "unavailable, so nothing was applied; rlstore may or may not have applied this"},
 		{"usage", usagef("no"), 2, "no"},
 		{"refused", fmt.Errorf("%w: %w", client.ErrUnknownPolicy, refused), 1, `there is no policy "x"; 'rlstore policy list' shows all policies`},
-		{"refused one of several", about("policy x", refused), 1, `policy x: there is no policy "x"; 'rlstore policy list' shows all policies`},
-		{"unavailable for one of several", about("policy x", client.ErrUnavailable), 11, "policy x: unavailable, so nothing was applied"},
+		{"refused one of several", prefixError("policy x", refused), 1, `policy x: there is no policy "x"; 'rlstore policy list' shows all policies`},
+		{"unavailable for one of several", prefixError("policy x", client.ErrUnavailable), 11, "policy x: unavailable, so nothing was applied"},
 		{"without details", api.NewProblem(api.NotFound, ""), 1, "Not found"},
 		{"with several faults", &api.Problem{Detail: "2 errors", Errors: []api.FieldError{{Line: 3, Path: "mode", Message: "no"}}}, 1, "2 errors\nline 3: mode: no"},
 		{"anything else", errors.New("boom"), 1, "boom"},
@@ -35,8 +35,8 @@ func TestEachKindOfFailureHasItsExitCode(t *testing.T) {
 			if got := exitCode(tt.err); got != tt.code {
 				t.Errorf("exit code %d, want %d", got, tt.code)
 			}
-			if tt.err != nil && sentence(tt.err) != tt.says {
-				t.Errorf("says %q, want %q", sentence(tt.err), tt.says)
+			if tt.err != nil && errorText(tt.err) != tt.says {
+				t.Errorf("says %q, want %q", errorText(tt.err), tt.says)
 			}
 		})
 	}

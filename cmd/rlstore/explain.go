@@ -17,7 +17,7 @@ func newExplain(a *app) *cobra.Command {
 		Short: "Show why a take would be allowed or denied, without taking tokens",
 		Example: `  rlstore explain demo user:42
   rlstore explain demo user:42 15`,
-		Args: between(2, 3),
+		Args: argsBetween(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err
@@ -78,7 +78,7 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	}
 	row(w, "enforcement", enforcement)
 	for _, l := range x.Limits {
-		row(w, "limit "+l.Name, level(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
+		row(w, "limit "+l.Name, levelText(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
 	}
 	leader := "no leader"
 	if x.Leader != nil {

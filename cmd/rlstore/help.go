@@ -54,7 +54,7 @@ func addCompletion(root *cobra.Command) {
 	}
 	shells := c.Commands()
 	for _, shell := range shells {
-		shell.Args = between(0, 0)
+		shell.Args = argsBetween(0, 0)
 	}
 	needsSubcommand(c, shells)
 }

@@ -21,7 +21,7 @@ answers requests and replicates data. The command fails if no other node can tak
 
 You don't need this command to stop a node: SIGTERM does the same.`,
 		Example: `  rlstore node drain n2`,
-		Args:    between(1, 1),
+		Args:    argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := api.CheckNodeID(args[0]); err != nil {
 				return &usageError{err}

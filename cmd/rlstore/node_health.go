@@ -20,7 +20,7 @@ node is ready, and 1 if not. To check the whole cluster, run 'rlstore status'.
 
 This also works if the node only speaks HTTPS. On the same machine, it needs no --tls-ca.`,
 		Example: `  rlstore node health --endpoints http://127.0.0.1:8102`,
-		Args:    between(0, 0),
+		Args:    argsBetween(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			if len(a.endpoints) != 1 {
 				return usagef("--endpoints has %d addresses; use the one of the node", len(a.endpoints))

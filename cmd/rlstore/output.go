@@ -57,7 +57,7 @@ func apiState(s client.State) api.State {
 func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 	fmt.Fprint(w, verdict)
 	if s.Limit > 0 { // it is 0 if on_unavailable is open: nothing was counted
-		fmt.Fprintf(w, "  %s", level("", s.Remaining, s.Limit, s.RetryAfterMS, s.ResetAfterMS))
+		fmt.Fprintf(w, "  %s", levelText("", s.Remaining, s.Limit, s.RetryAfterMS, s.ResetAfterMS))
 	}
 	if verbose {
 		fmt.Fprintf(w, " (policy %s, revision %d", s.Policy, s.PolicyRevision)
@@ -71,11 +71,11 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 		return
 	}
 	for _, l := range s.Limits {
-		row(w, "  "+l.Name, level(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
+		row(w, "  "+l.Name, levelText(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
 	}
 }
 
-func level(unit string, remaining, limit, retryMS, resetMS int64) string {
+func levelText(unit string, remaining, limit, retryMS, resetMS int64) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s left", describe.Amounts(unit, remaining, limit))
 	if retryMS > 0 {

@@ -14,7 +14,7 @@ func newPeek(a *app) *cobra.Command {
 		Use:     "peek POLICY KEY",
 		Short:   "Show a key's tokens without taking any",
 		Example: `  rlstore peek demo user:42`,
-		Args:    between(2, 2),
+		Args:    argsBetween(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err

@@ -56,7 +56,7 @@ func runPolicyApply(cmd *cobra.Command, a *app, o *editOptions, sure *confirmati
 	for i, d := range docs {
 		olds[i], err = c.Policy(cmd.Context(), d.Policy.Name)
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
-			return about("policy "+d.Policy.Name, err)
+			return prefixError("policy "+d.Policy.Name, err)
 		}
 		if resetsBuckets(&olds[i], &d.Policy) {
 			resets = append(resets, d.Policy.Name)
@@ -72,7 +72,7 @@ func runPolicyApply(cmd *cobra.Command, a *app, o *editOptions, sure *confirmati
 	for i, d := range docs {
 		p, perr := c.PutPolicy(cmd.Context(), d.Policy, o.options()...)
 		if perr != nil {
-			err = about("policy "+d.Policy.Name, perr)
+			err = prefixError("policy "+d.Policy.Name, perr)
 			break
 		}
 		change := "changed"

@@ -17,7 +17,7 @@ func newPolicyDelete(a *app) *cobra.Command {
 		Short:   "Delete a policy; later takes that use it will fail",
 		Aliases: []string{"remove", "rm"},
 		Example: `  rlstore policy delete api`,
-		Args:    between(1, 1),
+		Args:    argsBetween(1, 1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return runPolicyDelete(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)

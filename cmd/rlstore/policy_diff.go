@@ -68,7 +68,7 @@ func runPolicyDiff(cmd *cobra.Command, a *app, files []string) error {
 	for _, d := range docs {
 		old, err := c.Policy(cmd.Context(), d.Policy.Name)
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
-			return about("policy "+d.Policy.Name, err)
+			return prefixError("policy "+d.Policy.Name, err)
 		}
 		one := policyDiff{Policy: d.Policy.Name, Created: err != nil, Changes: changes(old, d.Policy)}
 		differs = differs || len(one.Changes) > 0

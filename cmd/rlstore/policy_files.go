@@ -62,7 +62,7 @@ func (a *app) parseFile(path string, fileOf map[string]string) (docs []policy.Do
 		}
 		fileOf[d.Policy.Name] = path
 	}
-	a.explain(path, errs)
+	a.printFieldErrors(path, errs)
 	return docs, errs
 }
 
@@ -93,8 +93,8 @@ func reason(err error) string {
 	return "can't read the file: " + err.Error()
 }
 
-// explain prints the errors in a file as "file:line: path: message".
-func (a *app) explain(file string, errs []api.FieldError) {
+// printFieldErrors prints the errors in a file as "file:line: path: message".
+func (a *app) printFieldErrors(file string, errs []api.FieldError) {
 	for _, e := range errs {
 		place := file
 		if e.Line > 0 {

@@ -15,7 +15,7 @@ func newPolicyGet(a *app) *cobra.Command {
 		Short:      "Print a policy as YAML, ready for 'policy apply'",
 		SuggestFor: []string{"cat", "describe", "export", "show"},
 		Example:    `  rlstore policy get api > api.yaml`,
-		Args:       between(1, 1),
+		Args:       argsBetween(1, 1),
 		RunE:       func(cmd *cobra.Command, args []string) error { return runPolicyGet(cmd, a, args[0]) },
 	}
 }

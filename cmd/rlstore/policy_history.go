@@ -15,7 +15,7 @@ func newPolicyHistory(a *app) *cobra.Command {
 		Use:     "history NAME",
 		Short:   "Show recent changes to a policy and its overrides",
 		Example: `  rlstore policy history api`,
-		Args:    between(1, 1),
+		Args:    argsBetween(1, 1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return runPolicyHistory(cmd, a, args[0]) },
 	}
 }
@@ -60,7 +60,7 @@ func newPolicyRevert(a *app) *cobra.Command {
 revision and doesn't change overrides.`,
 		SuggestFor: []string{"restore", "rollback", "undo"},
 		Example:    `  rlstore policy revert api 12`,
-		Args:       between(2, 2),
+		Args:       argsBetween(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			revision, err := strconv.ParseUint(args[1], 10, 63)
 			if err != nil || revision == 0 {

@@ -20,7 +20,7 @@ func newPolicyList(a *app) *cobra.Command {
 		Aliases: []string{"ls"},
 		Example: `  rlstore policy list
   rlstore policy list -o json`,
-		Args: between(0, 0),
+		Args: argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return runPolicyList(cmd, a) },
 	}
 }

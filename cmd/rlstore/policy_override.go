@@ -49,7 +49,7 @@ With -f, the overrides come from a YAML file with the fields key, limits, reason
 Separate several overrides with "---".`,
 		Example:    `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h`,
 		SuggestFor: []string{"add", "apply", "create", "put"},
-		Args:       between(1, 2),
+		Args:       argsBetween(1, 2),
 		RunE:       func(cmd *cobra.Command, args []string) error { return runOverrideSet(cmd, a, &o, args) },
 	}
 	o.register(cmd)
@@ -71,7 +71,7 @@ func (o *overrideSet) overrides(a *app, args []string) ([]api.Override, error) {
 		}
 		list, errs := policy.ParseOverrides(text)
 		if len(errs) > 0 {
-			a.explain(o.file, errs)
+			a.printFieldErrors(o.file, errs)
 			return nil, errors.New("nothing was changed, because the file has errors")
 		}
 		return list, nil
@@ -146,7 +146,7 @@ func runOverrideSet(cmd *cobra.Command, a *app, o *overrideSet, args []string) e
 	for _, one := range list {
 		s, perr := c.PutOverride(cmd.Context(), args[0], one, o.options()...)
 		if perr != nil {
-			err = about("override "+one.Key, perr)
+			err = prefixError("override "+one.Key, perr)
 			break
 		}
 		stored = append(stored, s)
@@ -184,7 +184,7 @@ func newOverrideList(a *app) *cobra.Command {
 		Short:   "List the overrides of a policy",
 		Aliases: []string{"ls"},
 		Example: `  rlstore policy override list api`,
-		Args:    between(1, 1),
+		Args:    argsBetween(1, 1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return runOverrideList(cmd, a, args[0]) },
 	}
 }
@@ -221,7 +221,7 @@ func newOverrideRemove(a *app) *cobra.Command {
 		Aliases:    []string{"delete", "remove"},
 		SuggestFor: []string{"unset"},
 		Example:    `  rlstore policy override rm api 'vip:*'`,
-		Args:       between(2, 2),
+		Args:       argsBetween(2, 2),
 		RunE:       func(cmd *cobra.Command, args []string) error { return runOverrideRemove(cmd, a, &o, args[0], args[1]) },
 	}
 	o.register(cmd)

@@ -28,7 +28,7 @@ ports unless you choose addresses. Without --join or --bootstrap-expect, it coun
 		Example: `  # Reads the files in ./config
   RUNTIME_ROOT=. RLSTORE_ENDPOINTS=127.0.0.1:8101 rlstore ratelimit`,
 		SuggestFor: []string{"envoy", "rls"},
-		Args:       between(0, 0),
+		Args:       argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			coarseTimers() // first, because it may restart the program
 			s, err := rlsapi.ReadSettings(a.getenv, a.err)
@@ -55,7 +55,7 @@ ports unless you choose addresses. Without --join or --bootstrap-expect, it coun
 			return rlsapi.Run(ctx, s, c)
 		},
 	}
-	settings(cmd.Flags())
+	registerSettings(cmd.Flags())
 	return cmd
 }
 

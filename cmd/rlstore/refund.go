@@ -16,7 +16,7 @@ func newRefund(a *app) *cobra.Command {
 		Short: "Give tokens back",
 		Example: `  rlstore refund demo user:42
   rlstore refund demo user:42 5 --request-id order-1234`,
-		Args: between(2, 3),
+		Args: argsBetween(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err

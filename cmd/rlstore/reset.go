@@ -15,7 +15,7 @@ func newReset(a *app) *cobra.Command {
 		Use:     "reset POLICY KEY",
 		Short:   "Give a key all its tokens back",
 		Example: `  rlstore reset demo user:42`,
-		Args:    between(2, 2),
+		Args:    argsBetween(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err

@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/server"
 )
 
-// settings registers a flag for each setting of a node.
-func settings(flags *pflag.FlagSet) {
+// registerSettings registers a flag for each setting of a node.
+func registerSettings(flags *pflag.FlagSet) {
 	flags.String("config", "", "YAML `file` with these settings, named like the flags")
 	for _, s := range server.Settings {
 		if s.Bool {
@@ -26,7 +26,7 @@ func settings(flags *pflag.FlagSet) {
 
 // loadConfig reads a node's settings. The order is flag, environment, file, default.
 func (a *app) loadConfig(flags *pflag.FlagSet) (server.Config, error) {
-	set := given(flags)
+	set := flagsSet(flags)
 	file, ok := set["config"]
 	if !ok {
 		file, _ = a.lookup("RLSTORE_CONFIG")
@@ -55,7 +55,7 @@ To see the result, run 'rlstore config print' with the same flags.`,
   rlstore serve --node-id n1 --data-dir /var/lib/rlstore --bootstrap-expect 3 \
     --http-addr 10.0.0.1:8101 --raft-addr 10.0.0.1:9101 --join 10.0.0.1:9101,10.0.0.2:9101`,
 		SuggestFor: []string{"agent", "run", "server", "start"},
-		Args:       between(0, 0),
+		Args:       argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			coarseTimers() // first, because it may restart the program
 			cfg, err := a.loadConfig(cmd.Flags())
@@ -65,7 +65,7 @@ To see the result, run 'rlstore config print' with the same flags.`,
 			return runServe(cmd.Context(), cfg)
 		},
 	}
-	settings(cmd.Flags())
+	registerSettings(cmd.Flags())
 	return cmd
 }
 

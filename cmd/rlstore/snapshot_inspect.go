@@ -20,7 +20,7 @@ func newSnapshotInspect(a *app) *cobra.Command {
 		Short:      "Check a snapshot, and show its policies and their number of buckets",
 		SuggestFor: []string{"check", "list", "show", "verify"},
 		Example:    "  rlstore snapshot inspect backup.snap",
-		Args:       between(1, 1),
+		Args:       argsBetween(1, 1),
 		RunE:       func(_ *cobra.Command, args []string) error { return runSnapshotInspect(a, args[0]) },
 	}
 }
@@ -37,7 +37,7 @@ func inspectSnapshot(f *os.File) (api.Snapshot, error) {
 	case damage.Offset == 0:
 		return s, fmt.Errorf("%s is not an rlstore snapshot", f.Name())
 	}
-	return s, &worded{fmt.Sprintf("%s is damaged at byte %d. Use another backup.", f.Name(), damage.Offset), err}
+	return s, &messageError{fmt.Sprintf("%s is damaged at byte %d. Use another backup.", f.Name(), damage.Offset), err}
 }
 
 func runSnapshotInspect(a *app, file string) error {

@@ -26,7 +26,7 @@ With --force, this replaces all policies and buckets of a cluster in use. Access
 stay as they are. If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
 		Example: `  rlstore snapshot restore backup.snap
   rlstore snapshot restore backup.snap --force`,
-		Args: between(1, 1),
+		Args: argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error { return runSnapshotRestore(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)

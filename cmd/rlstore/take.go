@@ -56,7 +56,7 @@ func (id *requestID) Type() string { return "id" }
 func (o *takeOptions) parse(args []string) error {
 	o.policy, o.key, o.cost = args[0], args[1], 1
 	if err := api.CheckKey(o.key); err != nil {
-		return usagef("%s", sentence(err))
+		return usagef("%s", errorText(err))
 	}
 	if len(args) < 3 {
 		return nil
@@ -112,7 +112,7 @@ have been taken.`,
   rlstore take demo user:42 && ./send-mail.sh
   rlstore take demo user:42 --wait 1m && ./send-mail.sh   # waits for its turn`,
 		SuggestFor: []string{"acquire", "allow", "check", "hit", "limit"},
-		Args:       between(2, 3),
+		Args:       argsBetween(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err

@@ -34,7 +34,7 @@ func coarseTimers() {
 	if slack() != defaultSlack {
 		return
 	}
-	program, err := itself()
+	program, err := executablePath()
 	if err != nil {
 		return
 	}
@@ -51,9 +51,9 @@ func coarseTimers() {
 	_ = syscall.Exec(program, os.Args, os.Environ()) // returns only if it fails
 }
 
-// itself returns the path of this program. It prefers the name that the program was called by,
+// executablePath returns the path of this program. It prefers the name that the program was called by,
 // because Exec names the process after the path.
-func itself() (string, error) {
+func executablePath() (string, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return "", err

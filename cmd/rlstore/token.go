@@ -37,7 +37,7 @@ With --namespace, the token can only use and see policies whose names begin with
 		Example: `  rlstore token create checkout --role take --namespace shop > checkout.token
   rlstore token create me --role admin > me.token`,
 		SuggestFor: []string{"add", "new"},
-		Args:       between(1, 1),
+		Args:       argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.role == "" {
 				return usagef("missing --role; use one of %s", roles())
@@ -50,7 +50,7 @@ With --namespace, the token can only use and see policies whose names begin with
 			}
 			t := api.NewToken{Name: args[0], Role: api.Role(o.role), Namespaces: o.namespaces, TTL: api.Duration(o.ttl)}
 			if err := t.Check(); err != nil {
-				return &usageError{&worded{sentence(err), err}}
+				return &usageError{&messageError{errorText(err), err}}
 			}
 			return runTokenCreate(cmd, a, t)
 		},
@@ -89,7 +89,7 @@ func newTokenList(a *app) *cobra.Command {
 		Short:   "List all access tokens, without their secrets",
 		Aliases: []string{"ls"},
 		Example: `  rlstore token list`,
-		Args:    between(0, 0),
+		Args:    argsBetween(0, 0),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runTokenList(cmd, a) },
 	}
 }
@@ -128,7 +128,7 @@ func newTokenRevoke(a *app) *cobra.Command {
 		Short:      "Revoke an access token; requests with it will fail",
 		SuggestFor: []string{"delete", "remove", "rm"},
 		Example:    `  rlstore token revoke checkout`,
-		Args:       between(1, 1),
+		Args:       argsBetween(1, 1),
 		RunE:       func(cmd *cobra.Command, args []string) error { return runTokenRevoke(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)

@@ -38,7 +38,7 @@ On a terminal, the tables update until you press q. Otherwise, and with -o json,
 printed once.`,
 		Example: `  rlstore top
   rlstore top --by taken -n 5`,
-		Args: between(0, 0),
+		Args: argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case o.by != api.TopDenied && o.by != api.TopTaken:
@@ -132,7 +132,7 @@ const (
 func drawTop(w io.Writer, o *topOptions, top *api.Top, failed error) error {
 	var text strings.Builder
 	if failed != nil {
-		fmt.Fprintf(&text, "%s\n", sentence(failed))
+		fmt.Fprintf(&text, "%s\n", errorText(failed))
 	} else {
 		fmt.Fprintf(&text, "Top keys and callers by %s in the last 1-2 minutes. Updates every %v; press q to quit.\n\n", o.by, o.every)
 		table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)

@@ -14,7 +14,7 @@ func newVersion(a *app) *cobra.Command {
 		Use:     "version",
 		Short:   "Print the version",
 		Example: `  rlstore version`,
-		Args:    between(0, 0),
+		Args:    argsBetween(0, 0),
 		RunE:    func(*cobra.Command, []string) error { return runVersion(a) },
 	}
 }

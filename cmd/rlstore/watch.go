@@ -34,7 +34,7 @@ The events come from one node. If it stops, the command continues with another o
 		Example: `  rlstore watch --type leader,member
   rlstore watch --past -o json`,
 		SuggestFor: []string{"events", "logs", "monitor", "tail"},
-		Args:       between(0, 0),
+		Args:       argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, t := range o.types {
 				if !slices.Contains(eventTypes, t) {
@@ -75,7 +75,7 @@ func runWatch(ctx context.Context, a *app, o *watchOptions) error {
 	for e, err := range c.Events(ctx, opts...) {
 		switch {
 		case errors.Is(err, client.ErrUnavailable) && watching:
-			fmt.Fprintf(a.err, "rlstore: still trying; %s\n", sentence(err))
+			fmt.Fprintf(a.err, "rlstore: still trying; %s\n", errorText(err))
 			continue
 		case err != nil:
 			return err

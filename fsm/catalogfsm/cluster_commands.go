@@ -135,7 +135,7 @@ func (cmd *SetEnforcement) apply(v *View, _ uint64) (*Result, error) {
 	}
 	v.Policies = maps.Clone(v.Policies)
 	for name, p := range v.Policies { // order-free: each on its own
-		v.Policies[name] = v.resolved(p.Doc, p.exceptions(), p.history)
+		v.Policies[name] = v.resolved(p.Doc, p.overridesOrEmpty(), p.history)
 	}
 	return &Result{}, nil
 }

@@ -53,7 +53,7 @@ func (cmd *PutOverride) apply(v *View, now uint64) (*Result, error) {
 	if old == nil {
 		return unknownPolicy(cmd.Policy), nil
 	}
-	all := old.exceptions()
+	all := old.overridesOrEmpty()
 	had := all.get(o.doc.Key)
 	switch {
 	case had != nil && o.doc.TTL == 0 && had.expires == 0 &&
@@ -98,7 +98,7 @@ func (cmd *DeleteOverride) apply(v *View, now uint64) (*Result, error) {
 	if old == nil {
 		return unknownPolicy(cmd.Policy), nil
 	}
-	if old.exceptions().get(cmd.Key) == nil {
+	if old.overridesOrEmpty().get(cmd.Key) == nil {
 		return &Result{Err: api.NewProblem(api.NotFound, "the policy %s has no override of %.140q", cmd.Policy, cmd.Key)}, nil
 	}
 	v.store(old.Doc, old.overrides.without(cmd.Key), old.history.with(&api.PolicyRevision{
@@ -123,7 +123,7 @@ func (*Expire) apply(v *View, now uint64) (*Result, error) {
 	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expires != 0 && t.Expires <= now })
 	v.Policies = maps.Clone(v.Policies)
 	for _, old := range v.Policies { // order-free: each on its own, and none is added
-		if rest, n := old.exceptions().expire(now); n > 0 {
+		if rest, n := old.overridesOrEmpty().expire(now); n > 0 {
 			v.set(old.Doc, rest, old.history.with(&api.PolicyRevision{
 				Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: n,
 			}))

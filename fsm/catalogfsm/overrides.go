@@ -29,14 +29,14 @@ type override struct {
 	doc     api.Override // as written: with TTL, without ExpiresInMS
 	expires uint64       // cluster time, nanoseconds; 0 is never
 
-	// made caches the resolved limits. Each edit of the policy invalidates those of all its
+	// cached caches the resolved limits. Each edit of the policy invalidates those of all its
 	// overrides, so they are made when they are first needed.
-	made atomic.Pointer[madeSet]
+	cached atomic.Pointer[cachedSet]
 }
 
-type madeSet struct {
-	at  uint64 // Policy.made of its policy
-	set *policy.Set
+type cachedSet struct {
+	generation uint64 // Policy.generation of its policy
+	set        *policy.Set
 }
 
 // overrides has the overrides of one policy. It is immutable. An edit makes a new one, which

@@ -19,7 +19,7 @@ type Policy struct {
 	overrides   *overrides // nil if there are none
 	history     history
 	enforcement string  // that of Set
-	made        uint64  // unique
+	generation  uint64  // identifies this version: even for a policy, odd for its anonymous part
 	anonymous   *Policy // its anonymous part, or nil; has only what [View.Policy] needs
 
 	sets sync.Map // resolved limits of overrides, by their encoding, so that equal ones are shared
@@ -31,7 +31,7 @@ func (p *Policy) Override(key string) *policy.Set {
 	if o == nil {
 		return nil
 	}
-	if m := o.made.Load(); m != nil && m.at == p.made {
+	if m := o.cached.Load(); m != nil && m.generation == p.generation {
 		return m.set
 	}
 	doc := p.Doc
@@ -39,13 +39,13 @@ func (p *Policy) Override(key string) *policy.Set {
 	set := policy.ResolveOverride(&doc, o.doc.Limits)
 	shared, _ := p.sets.LoadOrStore(string(set.Encoded), set)
 	set = shared.(*policy.Set)
-	o.made.Store(&madeSet{p.made, set})
+	o.cached.Store(&cachedSet{p.generation, set})
 	return set
 }
 
 // Matching returns the override that applies to key. now is the catalog's cluster time.
 func (p *Policy) Matching(key string, now uint64) (api.Override, bool) {
-	o := p.exceptions().match(key)
+	o := p.overridesOrEmpty().match(key)
 	if o == nil {
 		return api.Override{}, false
 	}
@@ -55,7 +55,7 @@ func (p *Policy) Matching(key string, now uint64) (api.Override, bool) {
 // Overrides returns up to limit overrides with keys after the key after, sorted by key, and how
 // many the policy has in total.
 func (p *Policy) Overrides(after string, limit int, now uint64) (page []api.Override, total int) {
-	list := p.exceptions().list()
+	list := p.overridesOrEmpty().list()
 	i, found := slices.BinarySearchFunc(list, after, func(o *override, key string) int { return strings.Compare(o.doc.Key, key) })
 	if found {
 		i++
@@ -80,16 +80,16 @@ func (p *Policy) Revisions() []api.PolicyRevision { return p.history.list() }
 // At returns the document as of a revision of the policy, or nil if that is not kept any more.
 func (p *Policy) At(revision uint64) *api.Policy { return p.history.at(revision) }
 
-// exceptions returns the overrides of p, which may be nil.
-func (p *Policy) exceptions() *overrides {
+// overridesOrEmpty accepts a nil p.
+func (p *Policy) overridesOrEmpty() *overrides {
 	if p == nil || p.overrides == nil {
 		return noOverrides
 	}
 	return p.overrides
 }
 
-// past returns the history of p, which may be nil.
-func (p *Policy) past() history {
+// historyOrEmpty accepts a nil p.
+func (p *Policy) historyOrEmpty() history {
 	if p == nil {
 		return history{}
 	}
@@ -105,15 +105,15 @@ func (v *View) store(doc api.Policy, o *overrides, h history) {
 // set does the same as store, but v.Policies must be a copy already.
 func (v *View) set(doc api.Policy, o *overrides, h history) {
 	doc.Revision = v.Revision
-	v.overrides += o.n - v.Policies[doc.Name].exceptions().n
+	v.overrides += o.n - v.Policies[doc.Name].overridesOrEmpty().n
 	v.Policies[doc.Name] = v.resolved(doc, o, h)
 }
 
 func (v *View) resolved(doc api.Policy, o *overrides, h history) *Policy {
-	p := &Policy{Doc: doc, history: h, made: 2 * v.Revision}
+	p := &Policy{Doc: doc, history: h, generation: 2 * v.Revision}
 	if part := policy.Anonymous(&doc); part != nil {
 		p.anonymous = v.resolved(*part, o, history{})
-		p.anonymous.made++
+		p.anonymous.generation++
 	}
 	p.enforcement = api.Milder(doc.Enforcement, v.Enforcement.Enforcement)
 	doc.Enforcement = p.enforcement
@@ -132,7 +132,7 @@ func (v *View) NextExpiry() uint64 {
 		next = v.restoring.expires
 	}
 	for _, p := range v.Policies { // order-free: a minimum
-		next = min(next, p.exceptions().nextExpiry())
+		next = min(next, p.overridesOrEmpty().nextExpiry())
 	}
 	for _, t := range v.tokens { // order-free: a minimum
 		if t.Expires != 0 {

@@ -69,7 +69,7 @@ func (cmd *PutPolicy) apply(v *View, now uint64) (*Result, error) {
 		change = api.PolicyReverted
 	}
 	doc.Revision = v.Revision
-	v.store(doc, old.exceptions(), old.past().with(&api.PolicyRevision{
+	v.store(doc, old.overridesOrEmpty(), old.historyOrEmpty().with(&api.PolicyRevision{
 		Revision: v.Revision, Change: change, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		Document: &doc, RevertedTo: cmd.RevertedTo,
 	}))
@@ -94,7 +94,7 @@ func (cmd *DeletePolicy) apply(v *View, _ uint64) (*Result, error) {
 		return unknownPolicy(cmd.Name), nil
 	}
 	v.Policies = maps.Clone(v.Policies)
-	v.overrides -= old.exceptions().n
+	v.overrides -= old.overridesOrEmpty().n
 	delete(v.Policies, cmd.Name)
 	return &Result{}, nil
 }

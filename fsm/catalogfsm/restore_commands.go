@@ -104,7 +104,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) (*Result, error) {
 // restoredOverrides returns the overrides of a policy from a snapshot with the header h. They last as long
 // as they still did then.
 func restoredOverrides(p *Policy, h snapshot.Header, now uint64) (list []*override) {
-	for _, old := range p.exceptions().list() {
+	for _, old := range p.overridesOrEmpty().list() {
 		o := &override{doc: old.doc, expires: old.expires}
 		if o.expires != 0 {
 			o.expires = now + max(old.expires, h.TimeNS) - h.TimeNS

@@ -19,7 +19,7 @@ type Identity struct {
 	current atomic.Pointer[disk.Identity] // replaced, never changed
 }
 
-// StartAnew is how a node comes back that can't go on with its id.
+// StartAnew tells the operator how to reuse a removed node.
 const StartAnew = "to use it again, start it with an empty data directory"
 
 // Load reads node.json and checks it against cfg. On the first start it writes the file.

@@ -44,11 +44,11 @@ var KeyTerm = []byte("CurrentTerm")
 // Snapshots are those of one group.
 type Snapshots interface {
 	raft.SnapshotStore
-	// Mend moves damaged snapshots aside and falls back to the newest intact one. It fails
+	// Repair moves damaged snapshots aside and falls back to the newest intact one. It fails
 	// with [ErrDamaged] and changes nothing if data is lost: the log, whose first and last
 	// index are given (0 if it is empty), has to continue from there and reach beyond the
 	// damaged snapshot. Call it before any other method.
-	Mend(first, last uint64) error
+	Repair(first, last uint64) error
 	// DamagedCount counts the damaged snapshots since the store was opened that the node can do
 	// without.
 	DamagedCount() uint64

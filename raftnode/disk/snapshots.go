@@ -32,7 +32,7 @@ import (
 //
 // If a snapshot turns out to be damaged while the node runs, List leaves it out, and the group
 // soon takes another one, because its state in memory is intact. The damaged one stays until
-// then. So if the node stops earlier, Mend finds the damage at the next start.
+// then. So if the node stops earlier, Repair finds the damage at the next start.
 type snapshots struct {
 	raft.SnapshotStore
 	dir     *Dir
@@ -161,8 +161,8 @@ func (s *snapshots) setAside(index uint64) {
 // DamagedCount implements Snapshots.
 func (s *snapshots) DamagedCount() uint64 { return s.damaged.Load() }
 
-// Mend implements Snapshots. It reads the state of the newest intact snapshot only.
-func (s *snapshots) Mend(first, last uint64) error {
+// Repair implements Snapshots. It reads the state of the newest intact snapshot only.
+func (s *snapshots) Repair(first, last uint64) error {
 	all, err := findSnapshots(s.path)
 	if err != nil {
 		return err

@@ -72,14 +72,14 @@ func TestAFlippedBitInASnapshotIsFoundAtTheStart(t *testing.T) {
 			if err := os.WriteFile(path, damaged, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := s.Mend(0, 0); !errors.Is(err, ErrDamaged) {
+			if err := s.Repair(0, 0); !errors.Is(err, ErrDamaged) {
 				t.Errorf("%s, byte %d: %v", name, at, err)
 			}
 		}
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Mend(0, 0); err != nil {
+		if err := s.Repair(0, 0); err != nil {
 			t.Errorf("the intact %s: %v", name, err)
 		}
 	}
@@ -114,11 +114,11 @@ func TestADamagedSnapshotStaysUntilItIsReplaced(t *testing.T) {
 	if got := indexes(t, s); len(got) > 0 || s.DamagedCount() != 1 {
 		t.Errorf("snapshots %v are listed, and %d are damaged", got, s.DamagedCount())
 	}
-	if err := openSnapshots(t, dir).Mend(0, 0); !errors.Is(err, ErrDamaged) {
+	if err := openSnapshots(t, dir).Repair(0, 0); !errors.Is(err, ErrDamaged) {
 		t.Errorf("a restart does not notice that the data is lost: %v", err)
 	}
 	take(t, s, 100)
-	if err := openSnapshots(t, dir).Mend(0, 0); err != nil {
+	if err := openSnapshots(t, dir).Repair(0, 0); err != nil {
 		t.Errorf("a restart with the new snapshot: %v", err)
 	}
 	if moved, _ := filepath.Glob(filepath.Join(dir, "damaged", "*", "groups", "001", "snapshots", id)); len(moved) != 1 {
@@ -153,7 +153,7 @@ func TestAnOlderSnapshotIsEnoughIfTheLogContinuesFromIt(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			err := s.Mend(test.first, test.last)
+			err := s.Repair(test.first, test.last)
 			if lost := errors.Is(err, ErrDamaged); lost != (test.want == nil) || !lost && err != nil {
 				t.Fatal(err)
 			}

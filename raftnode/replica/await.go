@@ -6,12 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// answered returns a channel for f's error. It includes the error of a state machine that has
+// errorChan returns a channel for f's error. It includes the error of a state machine that has
 // not applied the entry.
 //
 // Workaround "lost answers": after a shutdown, the library may never answer f. So the reader of
 // the channel must be able to give up, and the goroutine that waits for f may stay forever.
-func answered(f raft.Future) <-chan error {
+func errorChan(f raft.Future) <-chan error {
 	ch := make(chan error, 1)
 	go func() {
 		err := f.Error()
@@ -26,7 +26,7 @@ func answered(f raft.Future) <-chan error {
 // Await returns f's error, or ctx's error if ctx ends first.
 func Await(ctx context.Context, f raft.Future) error {
 	select {
-	case err := <-answered(f):
+	case err := <-errorChan(f):
 		return err
 	case <-ctx.Done():
 		return ctx.Err()

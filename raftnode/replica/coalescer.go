@@ -335,7 +335,7 @@ func (c *Coalescer) complete() {
 // Workaround "lost answers": Raft never answers an entry that was committed but not applied
 // when it shut down. So a closing coalescer stops waiting.
 func (c *Coalescer) settle(f raft.ApplyFuture) error {
-	settled := answered(f)
+	settled := errorChan(f)
 	select {
 	case err := <-settled:
 		return err

@@ -19,7 +19,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Raft may never answer a call that it gets while it shuts down; see answered.
+	// Raft may never answer a call that it gets while it shuts down; see errorChan.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.answered.func1"))
 }
 

@@ -28,7 +28,7 @@ func newLibraryLogger(l *slog.Logger) *slog.Logger {
 	return slog.New(libraryLogger{l.Handler(), &seenMessages{last: map[string]time.Time{}}})
 }
 
-// isNew reports whether a message may appear at time t, and remembers it if so.
+// isNonvoter reports whether a message may appear at time t, and remembers it if so.
 func (s *seenMessages) isNew(text string, t time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -39,7 +39,7 @@ func Open(cfg Config, first *raft.Configuration, complete bool) (_ *Replica, err
 		MaxRPCsInFlight:       1, // no pipelining, because it can get stuck while heartbeats work
 		Timeout:               transportTimeout,
 	}), r.refuse, r.Log)
-	r.trans.isNew = func(id raft.ServerID) bool {
+	r.trans.isNonvoter = func(id raft.ServerID) bool {
 		return r.started.Load() != nil && !slices.Contains(r.Voters(), disk.ID(id))
 	}
 
@@ -89,7 +89,7 @@ func (r *Replica) openFiles(create bool, hlog hclog.Logger) error {
 
 // startRaft writes the first members of a new group, and starts the group's Raft.
 func (r *Replica) startRaft(first *raft.Configuration, hlog hclog.Logger) error {
-	if err := mendSnapshots(r.Log, r.Snapshots); err != nil {
+	if err := repairSnapshots(r.Log, r.Snapshots); err != nil {
 		return fmt.Errorf("read the snapshots: %w", err)
 	}
 	if err := dropOldLog(r.Log, r.Snapshots); err != nil {
@@ -138,9 +138,9 @@ func hasMembers(store *disk.LogStore, snaps disk.Snapshots) (bool, error) {
 	return false, store.SetUint64(disk.KeyTerm, 0)
 }
 
-// mendSnapshots checks the newest snapshot. If it is damaged, it goes back to an older one. It
+// repairSnapshots checks the newest snapshot. If it is damaged, it goes back to an older one. It
 // fails if the log does not continue from there, because the library would panic.
-func mendSnapshots(store *disk.LogStore, snaps disk.Snapshots) error {
+func repairSnapshots(store *disk.LogStore, snaps disk.Snapshots) error {
 	first, err := store.FirstIndex()
 	if err != nil {
 		return err
@@ -149,7 +149,7 @@ func mendSnapshots(store *disk.LogStore, snaps disk.Snapshots) error {
 	if err != nil {
 		return err
 	}
-	return snaps.Mend(first, last)
+	return snaps.Repair(first, last)
 }
 
 // dropOldLog empties a log that ends before the newest snapshot, because later entries would
@@ -175,7 +175,7 @@ func (r *Replica) config(hlog hclog.Logger) *raft.Config {
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout/2
 	c.CommitTimeout = 200 * time.Millisecond
 	c.MaxAppendEntries = 16
-	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see snapshotIfDue
+	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see SnapshotIfDue
 	c.TrailingLogs = trailingMax
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true

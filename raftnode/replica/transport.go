@@ -23,8 +23,8 @@ type transport struct {
 	refuse func(command any) error // returns why the replica must not answer a call, or nil
 	store  storedLog
 
-	// isNew reports whether a node has no vote yet. If nil, every node has a vote.
-	isNew        func(raft.ServerID) bool
+	// isNonvoter reports whether a node has no vote yet. If nil, every node has a vote.
+	isNonvoter   func(raft.ServerID) bool
 	copyingUntil atomic.Pointer[time.Time] // see copying
 
 	rpcs     chan raft.RPC // incoming calls for the group's Raft
@@ -84,7 +84,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 
 // InstallSnapshot implements raft.Transport.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if t.isNew != nil && t.isNew(id) {
+	if t.isNonvoter != nil && t.isNonvoter(id) {
 		data = t.slowly(data, args.Size)
 	}
 	return t.NetworkTransport.InstallSnapshot(id, named(id, target), args, resp, data)

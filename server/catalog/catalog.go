@@ -14,11 +14,11 @@ type Node interface {
 	Removed() bool
 }
 
-// Of implements limiter.Catalog, which documents the methods.
-type Of struct{ Node Node }
+// Adapter implements limiter.Catalog, which documents the methods.
+type Adapter struct{ Node Node }
 
-func (c Of) Removed() bool                          { return c.Node.Removed() }
-func (c Of) Current() bool                          { return c.Node.CatalogCurrent() }
-func (c Of) Policy(name string) (*policy.Set, bool) { return c.Node.Catalog().Policy(name) }
-func (c Of) Route(slot uint16) uint32               { return c.Node.Catalog().Route(slot) }
-func (c Of) SlotMapVersion() uint64                 { return c.Node.Catalog().SlotMapVersion() }
+func (c Adapter) Removed() bool                          { return c.Node.Removed() }
+func (c Adapter) Current() bool                          { return c.Node.CatalogCurrent() }
+func (c Adapter) Policy(name string) (*policy.Set, bool) { return c.Node.Catalog().Policy(name) }
+func (c Adapter) Route(slot uint16) uint32               { return c.Node.Catalog().Route(slot) }
+func (c Adapter) SlotMapVersion() uint64                 { return c.Node.Catalog().SlotMapVersion() }
