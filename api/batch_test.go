@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func sampleBatch(r *rand.Rand) (*Batch, []Op) {
@@ -57,8 +59,7 @@ func sampleBatch(r *rand.Rand) (*Batch, []Op) {
 }
 
 func TestBatchRoundTrip(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 500 {
 		want, ops := sampleBatch(r)
@@ -250,7 +251,7 @@ func BenchmarkDecodeBatch(b *testing.B) {
 }
 
 func TestUvarintMatchesEncodingBinary(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testutil.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 50_000 {
 		b := binary.AppendUvarint(nil, r.Uint64()>>r.IntN(64))
@@ -270,7 +271,7 @@ func TestUvarintMatchesEncodingBinary(t *testing.T) {
 }
 
 func TestPrintableASCII(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testutil.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 50_000 {
 		b := make([]byte, r.IntN(20))

@@ -5,11 +5,12 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestHoldIDs(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		key := strings.Repeat("k", 1+r.IntN(40))

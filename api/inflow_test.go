@@ -5,12 +5,13 @@ import (
 	"math/big"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // TestInflowIsExact compares the results with math/big.
 func TestInflowIsExact(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	number := func(most uint64) uint64 { return 1 + rng.Uint64()>>rng.IntN(64)%most }
 	n := func(x uint64) *big.Int { return new(big.Int).SetUint64(x) }
@@ -42,8 +43,7 @@ func TestInflowIsExact(t *testing.T) {
 }
 
 func TestTighterIsExact(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 100_000 {
 		burst, other := 1+rng.Int64N(MaxCost)>>rng.IntN(53), 1+rng.Int64N(MaxCost)>>rng.IntN(53)

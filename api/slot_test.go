@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestHashIsXXHash64(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for n := range 600 {
 		b := make([]byte, n)

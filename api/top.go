@@ -51,3 +51,6 @@ type Caller struct {
 	Token   string `json:"token,omitempty"`   // name
 	Address string `json:"address,omitempty"` // for IPv6, the /64 network
 }
+
+// Hash returns the value of [Batch.Caller].
+func (c Caller) Hash() uint64 { return Hash(c.Token + c.Address) }

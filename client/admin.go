@@ -15,18 +15,18 @@ import (
 // Cluster returns the nodes, shards, leaders and slot map of the cluster, as one node knows
 // them.
 func (c *Client) Cluster(ctx context.Context) (api.Cluster, error) {
-	return requestJSON[api.Cluster](ctx, c, newExchange(http.MethodGet, "/v1/cluster", nil))
+	return getJSON[api.Cluster](ctx, c, "/v1/cluster")
 }
 
 // Version returns the version of a node.
 func (c *Client) Version(ctx context.Context) (api.Version, error) {
-	return requestJSON[api.Version](ctx, c, newExchange(http.MethodGet, "/v1/version", nil))
+	return getJSON[api.Version](ctx, c, "/v1/version")
 }
 
 // Top returns the n busiest keys and the n busiest callers, sorted by [api.TopDenied] or
 // [api.TopTaken].
 func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
-	x := newExchange(http.MethodGet, "/v1/top", nil)
+	x := newExchange(http.MethodGet, "/v1/top")
 	x.query.Set("by", by)
 	x.query.Set("n", strconv.Itoa(n))
 	return requestJSON[api.Top](ctx, c, x)
@@ -34,7 +34,7 @@ func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
 
 // Denials searches the records of denials on all nodes.
 func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList, error) {
-	x := newExchange(http.MethodGet, "/v1/denials", nil)
+	x := newExchange(http.MethodGet, "/v1/denials")
 	x.timeout = changeTimeout
 	x.query = url.Values{"key": {q.Key}, "policy": {q.Policy}, "since": {q.Since.Format(time.RFC3339Nano)}, "until": {q.Until.Format(time.RFC3339Nano)}}
 	if q.Limit != 0 {
@@ -50,7 +50,7 @@ const changeTimeout = 6 * time.Second
 // Transfer moves the leadership of a shard to the node to, or to the least loaded node if to is
 // empty. Shard 0 is the catalog. It returns the new leader once it is ready.
 func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
-	x := newExchange(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard), nil)
+	x := newExchange(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard))
 	x.body, x.timeout = api.TransferRequest{To: to}, changeTimeout
 	answer, err := requestJSON[api.TransferResponse](ctx, c, x)
 	return answer.Leader, err
@@ -86,14 +86,14 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 // AddMember adds a running node to the cluster. It returns the cluster with the new node, which
 // gets a vote once it has caught up.
 func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluster, error) {
-	x := newExchange(http.MethodPost, "/v1/cluster/members", nil)
+	x := newExchange(http.MethodPost, "/v1/cluster/members")
 	x.body, x.timeout, x.err = m, changeTimeout, checkError(m.Check())
 	return requestJSON[api.Cluster](ctx, c, x)
 }
 
 // RemoveMember removes a node from the cluster for good. It returns the remaining cluster.
 func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
-	x := newExchange(http.MethodDelete, "/v1/cluster/members/"+id, nil)
+	x := newExchange(http.MethodDelete, "/v1/cluster/members/"+id)
 	x.timeout, x.err = changeTimeout, checkError(api.CheckNodeID(id))
 	return requestJSON[api.Cluster](ctx, c, x)
 }
@@ -101,7 +101,7 @@ func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, erro
 // ReplaceMember replaces a node that has lost its data with one that has started with the same id and an
 // empty data directory. It returns the cluster.
 func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, error) {
-	x := newExchange(http.MethodPost, "/v1/cluster/members/"+id+"/replace", nil)
+	x := newExchange(http.MethodPost, "/v1/cluster/members/"+id+"/replace")
 	x.timeout, x.err = changeTimeout, checkError(api.CheckNodeID(id))
 	return requestJSON[api.Cluster](ctx, c, x)
 }
@@ -109,21 +109,21 @@ func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, err
 // FinalizeUpgrade switches the cluster to the newest format that all nodes know. Versions of rlstore that
 // don't know it can't run in the cluster afterwards. It returns the cluster.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
-	x := newExchange(http.MethodPost, "/v1/cluster/finalize-upgrade", nil)
+	x := newExchange(http.MethodPost, "/v1/cluster/finalize-upgrade")
 	x.timeout = changeTimeout
 	return requestJSON[api.Cluster](ctx, c, x)
 }
 
 // Tokens returns all tokens, sorted by name, without their secrets.
 func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
-	list, err := requestJSON[api.TokenList](ctx, c, newExchange(http.MethodGet, "/v1/tokens", nil))
+	list, err := getJSON[api.TokenList](ctx, c, "/v1/tokens")
 	return list.Tokens, err
 }
 
 // CreateToken creates a token. Only this response has its secret. After [ErrOutcomeUnknown], revoke the
 // token before you create it again.
 func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.CreatedToken, err error) {
-	x := newExchange(http.MethodPost, "/v1/tokens", nil)
+	x := newExchange(http.MethodPost, "/v1/tokens")
 	x.body, x.answer, x.err = t, &created, checkError(t.Check())
 	maybeApplied, err := c.request(ctx, x)
 	return created, orUnknown(maybeApplied, err, ErrConflict)
@@ -131,7 +131,7 @@ func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.C
 
 // RevokeToken revokes a token. Requests with it then fail with [ErrUnauthorized].
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
-	x := newExchange(http.MethodDelete, "/v1/tokens/"+name, nil)
+	x := newExchange(http.MethodDelete, "/v1/tokens/"+name)
 	x.err = checkError(api.CheckTokenName(name))
 	maybeApplied, err := c.request(ctx, x)
 	return orUnknown(maybeApplied, err, ErrNotFound)
@@ -139,12 +139,12 @@ func (c *Client) RevokeToken(ctx context.Context, name string) error {
 
 // Auth says whether requests need a token, and which callers a node has rejected or would have.
 func (c *Client) Auth(ctx context.Context) (api.Auth, error) {
-	return requestJSON[api.Auth](ctx, c, newExchange(http.MethodGet, "/v1/auth", nil))
+	return getJSON[api.Auth](ctx, c, "/v1/auth")
 }
 
 // SetAuth makes requests need a token, or not.
 func (c *Client) SetAuth(ctx context.Context, enabled bool) (api.Auth, error) {
-	x := newExchange(http.MethodPut, "/v1/auth", nil)
+	x := newExchange(http.MethodPut, "/v1/auth")
 	x.body = map[string]bool{"enabled": enabled}
 	return requestJSON[api.Auth](ctx, c, x)
 }

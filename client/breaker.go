@@ -89,10 +89,7 @@ func (s *sender) lastError() error {
 func (s *sender) probe(policy, key string) (done <-chan struct{}) {
 	cl := s.c.calls.new(context.Background(), 1)
 	cl.deadline.Store(s.c.now() + int64(min(attemptTimeout, s.c.timeout)))
-	deadline, err := s.push([]item{{call: cl, policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}}, false, false)
-	if err == nil {
-		s.c.calls.watch(deadline)
-	}
+	s.pushOrFail([]item{{call: cl, policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}}, false, false)
 	return cl.done
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // This needs synctest: on a busy machine, a real deadline may pass before anything was sent.
@@ -80,7 +81,7 @@ func inFlight(t *testing.T, wg *sync.WaitGroup) (f *fake, c *client.Client, gate
 	f.inject(func(int, *api.Batch) *fault { return &fault{wait: gate} })
 	before := f.count()
 	wg.Go(func() { mustTake(t, c, "first") })
-	poll(t, "a batch in flight", func() bool { return f.count() == before+1 })
+	testutil.Eventually(t, "a batch in flight", func() bool { return f.count() == before+1 })
 	return f, c, gate
 }
 
@@ -97,9 +98,9 @@ func TestCanceledTakeLeavesQueue(t *testing.T) {
 		}
 	})
 	wg.Go(func() { mustTake(t, c, "other") })
-	poll(t, "three takes", func() bool { return client.Waiting(c) == 3 })
+	testutil.Eventually(t, "three takes", func() bool { return client.Waiting(c) == 3 })
 	cancel()
-	poll(t, "one to leave", func() bool { return client.Waiting(c) == 2 })
+	testutil.Eventually(t, "one to leave", func() bool { return client.Waiting(c) == 2 })
 	close(gate)
 	wg.Wait()
 	if f.spent("canceled") != 0 || f.spent("other") != 1 || f.spent("first") != 2 {
@@ -121,7 +122,7 @@ func TestCanceledTakeLeavesBatchBetweenAttempts(t *testing.T) {
 		}
 	})
 	wg.Go(func() { mustTake(t, c, "other") })
-	poll(t, "three takes", func() bool { return client.Waiting(c) == 3 })
+	testutil.Eventually(t, "three takes", func() bool { return client.Waiting(c) == 3 })
 
 	// Both are in one batch, which the store rejects until the first caller is gone.
 	var refused atomic.Int32
@@ -139,9 +140,9 @@ func TestCanceledTakeLeavesBatchBetweenAttempts(t *testing.T) {
 		return &fault{problem: p}
 	})
 	close(gate)
-	poll(t, "the batch of two to be refused", func() bool { return refused.Load() > 0 })
+	testutil.Eventually(t, "the batch of two to be refused", func() bool { return refused.Load() > 0 })
 	// The outcome is only known between two attempts.
-	poll(t, "the answer", func() bool { return !client.Sending(c) })
+	testutil.Eventually(t, "the answer", func() bool { return !client.Sending(c) })
 	cancel()
 	wg.Wait()
 	if f.spent("canceled") != 0 || f.spent("other") != 1 {
@@ -173,7 +174,7 @@ func TestStoppedAttemptSendsNothing(t *testing.T) {
 	}
 }
 
-func TestWithTimeout(t *testing.T) {
+func TestTimeoutAppliesOnlyWithoutDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newBubbleFake(1, 1)
 		const timeout = 80 * time.Millisecond
@@ -221,9 +222,9 @@ func TestCloseEndsWaitingCalls(t *testing.T) {
 		errs <- err
 	}
 	go take()
-	poll(t, "a batch in flight", func() bool { return f.count() == before+1 })
+	testutil.Eventually(t, "a batch in flight", func() bool { return f.count() == before+1 })
 	go take()
-	poll(t, "the queue", func() bool { return client.Waiting(c) == 2 })
+	testutil.Eventually(t, "the queue", func() bool { return client.Waiting(c) == 2 })
 	c.Close()
 	c.Close()
 	var unknown, unavailable int

@@ -29,7 +29,7 @@ type Client struct {
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such
 // as http://127.0.0.1:8101 or just 127.0.0.1:8101; the client finds the others. New does not use the network.
 func New(endpoints []string, opts ...Option) (*Client, error) {
-	cfg := config{timeout: defaultTimeout, maxInFlight: defaultInFlight, logger: slog.New(slog.DiscardHandler)}
+	cfg := config{timeout: defaultTimeout, maxInFlight: defaultInFlight}
 	for _, o := range opts {
 		o(&cfg)
 	}

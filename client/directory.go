@@ -235,7 +235,7 @@ func (d *directory) sawVersion(version uint64) {
 func (d *directory) refresh(ctx context.Context) error {
 	r := d.startRefresh()
 	if r == nil {
-		return newError(ErrUnavailable, nil, ErrClosed)
+		return errClientClosed
 	}
 	select {
 	case <-r.done:
@@ -388,7 +388,7 @@ func (d *directory) ready(ctx context.Context) (*routes, error) {
 			return r, nil
 		}
 		if errors.Is(err, ErrClosed) || d.c.closed.Load() {
-			return nil, newError(ErrUnavailable, nil, ErrClosed)
+			return nil, errClientClosed
 		}
 		if isPermanent(err) { // at all nodes
 			return nil, err

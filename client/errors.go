@@ -52,6 +52,9 @@ var (
 	ErrClosed = errors.New("the client is closed")
 )
 
+// errClientClosed is the error of calls that start after [Client.Close].
+var errClientClosed error = newError(ErrUnavailable, nil, ErrClosed)
+
 // failure is the type of all errors of this package.
 type failure struct {
 	kind    error        // one of the errors above

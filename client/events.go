@@ -2,7 +2,6 @@ package client
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -49,7 +48,7 @@ func OnStream(f func(endpoint string)) EventsOption { return func(s *eventStream
 func (c *Client) Events(ctx context.Context, opts ...EventsOption) iter.Seq2[api.Event, error] {
 	return func(yield func(api.Event, error) bool) {
 		if c.closed.Load() {
-			yield(api.Event{}, newError(ErrUnavailable, nil, ErrClosed))
+			yield(api.Event{}, errClientClosed)
 			return
 		}
 		ctx, cancel := context.WithCancel(ctx)
@@ -138,11 +137,7 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (lasted bool, err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		var buf bytes.Buffer
-		if err := readBody(&buf, resp); err != nil {
-			return false, err
-		}
-		return false, problemError(problemOf(resp, buf.Bytes()))
+		return false, errorOf(resp)
 	}
 	if media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); media != api.MediaEvents {
 		return false, newError(ErrInvalidRequest, &notANodeError{e.String(), fmt.Errorf("it sent %.40q instead of events", media)}, nil)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // mustTake takes a token, and fails the test if that is denied.
@@ -56,7 +57,7 @@ func TestWithoutLeaderNothingIsForwarded(t *testing.T) {
 		d, _ := c.Take(context.Background(), "api", "k", 1)
 		done <- d
 	}()
-	poll(t, "some attempts", func() bool { return f.count() >= 3 })
+	testutil.Eventually(t, "some attempts", func() bool { return f.count() >= 3 })
 	f.with(func() {
 		if f.direct != f.batches {
 			t.Errorf("%d of %d attempts left it to a node to wait for a leader", f.batches-f.direct, f.batches)
@@ -235,7 +236,7 @@ func TestFailingBatchDoesNotBlockOthers(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	poll(t, "the refusal", func() bool { return refused.Load() == 1 && !client.Sending(c) })
+	testutil.Eventually(t, "the refusal", func() bool { return refused.Load() == 1 && !client.Sending(c) })
 	for range 10 {
 		mustTake(t, c, "k")
 	}
@@ -246,8 +247,7 @@ func TestFailingBatchDoesNotBlockOthers(t *testing.T) {
 // Under many kinds of faults, each allowed take is charged once. Of the failed ones, only those with
 // an unknown outcome may be charged.
 func TestChargesAddUpUnderFaults(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	f := newFake(t, 3, 4)
 	f.with(func() { f.policy("api", 1<<40) })
 	c := f.client(t, client.WithTimeout(2*time.Second))
@@ -319,7 +319,7 @@ func TestChargesAddUpUnderFaults(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	poll(t, "the last batches", func() bool { return client.Waiting(c) == 0 })
+	testutil.Eventually(t, "the last batches", func() bool { return client.Waiting(c) == 0 })
 }
 
 func TestEditStaysUnknownIfItsSecondRoundFindsNoLeader(t *testing.T) {

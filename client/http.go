@@ -40,6 +40,15 @@ func readBody(buf *bytes.Buffer, resp *http.Response) error {
 	return err
 }
 
+// errorOf reads a response that is not a success.
+func errorOf(resp *http.Response) error {
+	var buf bytes.Buffer
+	if err := readBody(&buf, resp); err != nil {
+		return newError(ErrUnavailable, err, nil)
+	}
+	return problemError(problemOf(resp, buf.Bytes()))
+}
+
 // problemOf returns the problem of a response that is not a success. If it has no problem document,
 // it comes from something in between, for example a proxy. Then the outcome is only known if the
 // status blames the request.
@@ -96,7 +105,7 @@ type exchange struct {
 	err      error         // an invalid argument; fail with this error instead of sending
 }
 
-func newExchange(method, path string, opts []PolicyOption) *exchange {
+func newExchange(method, path string, opts ...PolicyOption) *exchange {
 	x := &exchange{method: method, path: path, query: url.Values{}}
 	for _, o := range opts {
 		o(x)
@@ -185,6 +194,10 @@ func (x *exchange) newRequest(ctx context.Context, to *endpoint) (*http.Request,
 	return req, nil
 }
 
+func getJSON[T any](ctx context.Context, c *Client, path string) (T, error) {
+	return requestJSON[T](ctx, c, newExchange(http.MethodGet, path))
+}
+
 // requestJSON is like [Client.request], and returns an answer of type T.
 func requestJSON[T any](ctx context.Context, c *Client, x *exchange) (answer T, err error) {
 	x.answer = &answer
@@ -198,7 +211,7 @@ func requestJSON[T any](ctx context.Context, c *Client, x *exchange) (answer T, 
 // applied. maybeApplied says that this is possible.
 func (c *Client) request(ctx context.Context, x *exchange) (maybeApplied bool, err error) {
 	if c.closed.Load() {
-		return false, newError(ErrUnavailable, nil, ErrClosed)
+		return false, errClientClosed
 	}
 	if x.err != nil {
 		return false, x.err

@@ -254,11 +254,7 @@ func (m *memory) push(req *lease.Request) error {
 		// long as the batch is retried.
 		cl.deadline.Store(m.c.now() + int64(retryTime))
 	}
-	deadline, err := s.push(items, false, false)
-	if err == nil {
-		m.c.calls.watch(deadline)
-	}
-	return err
+	return s.push(items, false, false)
 }
 
 // end ends the request of a call. The caller must not hold a lock, because this may send more requests.

@@ -15,19 +15,19 @@ import (
 
 // Policies returns all policies, sorted by name.
 func (c *Client) Policies(ctx context.Context) (api.PolicyList, error) {
-	return requestJSON[api.PolicyList](ctx, c, newExchange(http.MethodGet, "/v1/policies", nil))
+	return getJSON[api.PolicyList](ctx, c, "/v1/policies")
 }
 
 // Policy returns a policy.
 func (c *Client) Policy(ctx context.Context, name string) (api.Policy, error) {
-	return requestJSON[api.Policy](ctx, c, policyExchange(http.MethodGet, name, "", nil))
+	return requestJSON[api.Policy](ctx, c, policyExchange(http.MethodGet, name, ""))
 }
 
 // PutPolicy creates or replaces a policy, and returns it with all defaults and its revision. It
 // returns once every reachable node applies the policy.
 func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOption) (api.Policy, error) {
 	p.Revision = 0 // set by the server
-	x := policyExchange(http.MethodPut, p.Name, "", opts)
+	x := policyExchange(http.MethodPut, p.Name, "", opts...)
 	x.body = p
 	return c.editPolicy(ctx, x, true)
 }
@@ -35,51 +35,51 @@ func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOpti
 // PutPolicyYAML is like [Client.PutPolicy], for a YAML document. If it is invalid,
 // [api.Problem.Errors] has the lines of the mistakes.
 func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opts ...PolicyOption) (api.Policy, error) {
-	x := policyExchange(http.MethodPut, name, "", opts)
+	x := policyExchange(http.MethodPut, name, "", opts...)
 	x.yaml = append([]byte{}, doc...) // not nil
 	return c.editPolicy(ctx, x, true)
 }
 
 // DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy].
 func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
-	return c.edit(ctx, policyExchange(http.MethodDelete, name, "", opts), false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
+	return c.edit(ctx, policyExchange(http.MethodDelete, name, "", opts...), false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
 }
 
 // Revisions returns the latest changes of a policy and its overrides, newest first.
 func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, error) {
-	return requestJSON[api.RevisionList](ctx, c, policyExchange(http.MethodGet, name, "/revisions", nil))
+	return requestJSON[api.RevisionList](ctx, c, policyExchange(http.MethodGet, name, "/revisions"))
 }
 
 // Revert restores a policy as it was at an earlier revision. This creates a new revision.
 // Overrides don't change.
 func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts ...PolicyOption) (api.Policy, error) {
-	x := policyExchange(http.MethodPost, name, "/revert", opts)
+	x := policyExchange(http.MethodPost, name, "/revert", opts...)
 	x.body = api.RevertRequest{Revision: revision}
 	return c.editPolicy(ctx, x, false)
 }
 
 // Enforcement returns the cluster-wide enforcement.
 func (c *Client) Enforcement(ctx context.Context) (api.Enforcement, error) {
-	return requestJSON[api.Enforcement](ctx, c, newExchange(http.MethodGet, "/v1/cluster/enforcement", nil))
+	return getJSON[api.Enforcement](ctx, c, "/v1/cluster/enforcement")
 }
 
 // SetEnforcement sets the cluster-wide enforcement. [api.EnforcementShadow] and
 // [api.EnforcementOff] make stricter policies milder; [api.EnforcementEnforce] leaves each
 // policy as written. It ignores [IfMatch].
 func (c *Client) SetEnforcement(ctx context.Context, value string, opts ...PolicyOption) (api.Enforcement, error) {
-	x := newExchange(http.MethodPut, "/v1/cluster/enforcement", opts)
+	x := newExchange(http.MethodPut, "/v1/cluster/enforcement", opts...)
 	x.body, x.ifMatch = api.Enforcement{Enforcement: value}, 0
 	return requestJSON[api.Enforcement](ctx, c, x)
 }
 
 // Settings returns the settings of the cluster.
 func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
-	return requestJSON[api.Settings](ctx, c, newExchange(http.MethodGet, "/v1/cluster/settings", nil))
+	return getJSON[api.Settings](ctx, c, "/v1/cluster/settings")
 }
 
 // SetSettings changes the settings of the cluster. Nodes apply them within seconds.
 func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings, error) {
-	x := newExchange(http.MethodPut, "/v1/cluster/settings", nil)
+	x := newExchange(http.MethodPut, "/v1/cluster/settings")
 	x.body, x.err = s, checkError(s.Check())
 	return requestJSON[api.Settings](ctx, c, x)
 }
@@ -108,7 +108,7 @@ func (c *Client) edit(ctx context.Context, x *exchange, creates bool, unclear ..
 	defer cancel()
 	var wait backoff
 	for maybeApplied := false; ; {
-		now, err := requestJSON[api.Policy](ctx, c, newExchange(http.MethodGet, x.policy, nil))
+		now, err := getJSON[api.Policy](ctx, c, x.policy)
 		switch {
 		case err == nil:
 			x.ifMatch, x.ifNew = now.Revision, false
@@ -148,8 +148,8 @@ func orUnknown(maybeApplied bool, err error, kinds ...error) error {
 }
 
 // policyExchange returns a request for a policy, or for a path below it.
-func policyExchange(method, name, part string, opts []PolicyOption) *exchange {
-	x := newExchange(method, "", opts)
+func policyExchange(method, name, part string, opts ...PolicyOption) *exchange {
+	x := newExchange(method, "", opts...)
 	parts := strings.Split(name, "/")
 	for i, p := range parts {
 		if p == "" || p == "." || p == ".." || len(parts) > 2 {
@@ -166,7 +166,7 @@ func policyExchange(method, name, part string, opts []PolicyOption) *exchange {
 // may miss changes that are made in the meantime.
 func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, error) {
 	all := []api.Override{}
-	for x := policyExchange(http.MethodGet, policy, "/overrides", nil); ; {
+	for x := policyExchange(http.MethodGet, policy, "/overrides"); ; {
 		page, err := requestJSON[api.OverrideList](ctx, c, x)
 		if err != nil {
 			return nil, err
@@ -183,7 +183,7 @@ func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, 
 // limits. [IfMatch] compares the policy's revision. [Reason] replaces o.Reason.
 func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override, opts ...PolicyOption) (api.Override, error) {
 	var stored api.Override
-	x := policyExchange(http.MethodPut, policy, "/overrides", opts)
+	x := policyExchange(http.MethodPut, policy, "/overrides", opts...)
 	o.ExpiresInMS, o.Reason = 0, cmp.Or(x.query.Get("reason"), o.Reason)
 	x.query.Del("reason")
 	x.body, x.answer = o, &stored
@@ -194,7 +194,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 // DeleteOverride deletes the override with exactly this key or pattern. If there is none, it
 // fails with [ErrNotFound].
 func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
-	x := policyExchange(http.MethodDelete, policy, "/overrides", opts)
+	x := policyExchange(http.MethodDelete, policy, "/overrides", opts...)
 	x.query.Set("key", key)
 	return c.edit(ctx, x, false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
 }

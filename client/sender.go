@@ -59,13 +59,13 @@ func (s *sender) newSession() {
 
 // push appends items to the queue, in order. It skips items whose call has already failed. If alone
 // is true, the items get their own batch.
-//
-// It returns the earliest deadline of the calls, or 0. The caller must pass it to calls.watch.
-func (s *sender) push(items []item, alone, atomic bool) (deadline int64, err error) {
+func (s *sender) push(items []item, alone, atomic bool) error {
+	var deadline int64 // the earliest of the calls
+	defer func() { s.c.calls.watch(deadline) }()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return 0, newError(ErrUnavailable, nil, ErrClosed)
+		return errClientClosed
 	}
 	if len(s.queue) == 0 && len(s.inFlight) == 0 {
 		s.silentSince = s.c.now()
@@ -97,20 +97,17 @@ func (s *sender) push(items []item, alone, atomic bool) (deadline int64, err err
 	}
 	if b.waiting == 0 { // it is new, and all its calls have failed
 		s.queue = s.queue[:len(s.queue)-1]
-		return deadline, nil
+		return nil
 	}
 	s.startWorker()
-	return deadline, nil
+	return nil
 }
 
-// pushOrFail is like push, but passes an error to the callers, and watches the deadline.
+// pushOrFail is like push, but passes an error to the callers.
 func (s *sender) pushOrFail(items []item, alone, atomic bool) {
-	deadline, err := s.push(items, alone, atomic)
-	if err != nil {
+	if err := s.push(items, alone, atomic); err != nil {
 		answerAll(items, err)
-		return
 	}
-	s.c.calls.watch(deadline)
 }
 
 // startWorker starts a worker if one is needed. s.mu is held.

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +18,7 @@ const snapshotIdleTimeout = time.Minute
 // not apply. If SaveSnapshot fails, w may have a part of the snapshot, which can't be restored.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if c.closed.Load() {
-		return newError(ErrClosed, nil, ErrUnavailable)
+		return errClientClosed
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -27,7 +26,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	var err error
 	for _, e := range c.dir.all() {
 		var begun bool
-		if begun, err = c.saveSnapshot(ctx, e, w); err == nil || begun || !errors.Is(err, ErrUnavailable) {
+		if begun, err = c.saveSnapshot(ctx, e, w); begun || !errors.Is(err, ErrUnavailable) {
 			return err
 		}
 	}
@@ -50,11 +49,7 @@ func (c *Client) saveSnapshot(ctx context.Context, from *endpoint, w io.Writer) 
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		var buf bytes.Buffer
-		if err := readBody(&buf, resp); err != nil {
-			return false, newError(ErrUnavailable, err, nil)
-		}
-		return false, problemError(problemOf(resp, buf.Bytes()))
+		return false, errorOf(resp)
 	}
 	if media := resp.Header.Get("Content-Type"); media != api.MediaSnapshot {
 		return false, newError(ErrInvalidRequest, &notANodeError{req.URL.Redacted(), fmt.Errorf("the response is %q", media)}, nil)
@@ -88,18 +83,18 @@ func (w *watchedReader) Read(p []byte) (int, error) {
 // not apply.
 func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt, size int64, force bool) (restored api.Snapshot, err error) {
 	if c.closed.Load() {
-		return restored, newError(ErrClosed, nil, ErrUnavailable)
+		return restored, errClientClosed
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
-	x := newExchange(http.MethodPut, "/v1/snapshot", nil)
+	x := newExchange(http.MethodPut, "/v1/snapshot")
 	x.answer, x.snapshot, x.size = &restored, snapshot, size
 	if force {
 		x.query.Set("force", "true")
 	}
 	for _, e := range c.dir.all() {
-		if err = x.send(ctx, c, e); err == nil || !errors.Is(err, ErrUnavailable) {
+		if err = x.send(ctx, c, e); !errors.Is(err, ErrUnavailable) {
 			return restored, err
 		}
 	}

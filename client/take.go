@@ -46,7 +46,7 @@ func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOptio
 // Explain returns whether a take would be allowed now, and why. It changes nothing. The only useful option is
 // [Anonymous].
 func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (api.Explanation, error) {
-	x := newExchange(http.MethodPost, "/v1/explain", nil)
+	x := newExchange(http.MethodPost, "/v1/explain")
 	name, anonymous := api.CutAnonymous(applyOptions(item{policy: policy}, opts).policy)
 	x.body, x.readOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
 	return requestJSON[api.Explanation](ctx, c, x)
@@ -100,7 +100,7 @@ func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision
 		return d, x, newError(ErrUnavailable, nil, err)
 	}
 	if c.closed.Load() {
-		return d, x, newError(ErrUnavailable, nil, ErrClosed)
+		return d, x, errClientClosed
 	}
 	traceparent, end := c.trace(ctx, it.Kind.String(), it.policy)
 	defer func() { end(err) }()
@@ -117,11 +117,9 @@ func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision
 		cl.deadline.Store(c.now() + int64(c.timeout))
 	}
 	it.call, cl.traceparent = cl, traceparent
-	deadline, err := s.push([]item{it}, it.inline, false)
-	if err != nil {
+	if err := s.push([]item{it}, it.inline, false); err != nil {
 		return d, x, err
 	}
-	c.calls.watch(deadline)
 	cl.wait(ctx)
 	d, x, err = cl.out[0].Decision, cl.details, cl.out[0].Err
 	c.calls.recycle(cl)
@@ -200,11 +198,11 @@ func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchCon
 		return nil, newError(ErrUnavailable, nil, err)
 	}
 	if c.closed.Load() {
-		return nil, newError(ErrUnavailable, nil, ErrClosed)
+		return nil, errClientClosed
 	}
 	cl := c.calls.new(ctx, len(requests))
 	if cfg.atomic {
-		results, err := cl.dispatch(ctx, c, requests, cfg)
+		results, err := c.dispatch(ctx, cl, requests, cfg)
 		if err == nil && errors.Is(results[0].Err, ErrCrossShard) { // it concerns the whole batch
 			return nil, results[0].Err
 		}
@@ -215,12 +213,12 @@ func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchCon
 	}
 	bounded, cancel := c.withTimeout(ctx)
 	defer cancel()
-	results, err := cl.dispatch(ctx, c, requests, cfg)
+	results, err := c.dispatch(ctx, cl, requests, cfg)
 	return c.memory.applyRules(bounded, requests, cl, results, err)
 }
 
 // dispatch sends the requests that have no answer in cl yet to the store.
-func (cl *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg batchConfig) (results []BatchResult, err error) {
+func (c *Client) dispatch(ctx context.Context, cl *call, requests []Request, cfg batchConfig) (results []BatchResult, err error) {
 	traceparent, end := c.trace(ctx, "batch", requests[0].Policy)
 	defer func() {
 		failed := err
@@ -234,6 +232,27 @@ func (cl *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg
 	if err != nil {
 		return nil, err
 	}
+	parts, err := c.splitByShard(r, cl, requests, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if len(parts) == 0 { // every request was invalid
+		return cl.out, nil
+	}
+	for _, p := range parts {
+		if err := p.sender.admit(ctx, &p.items[0]); err != nil {
+			answerAll(p.items, err)
+			continue
+		}
+		p.sender.pushOrFail(p.items, p.alone || cfg.atomic, cfg.atomic)
+		freeItems(p.items)
+	}
+	cl.wait(ctx)
+	return cl.out, nil
+}
+
+// splitByShard groups the open requests of a call. Invalid ones get their error as a result.
+func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batchConfig) ([]part, error) {
 	parts := make([]part, 0, 8)
 	at := 0 // index of the last part used
 	for i := range requests {
@@ -278,19 +297,7 @@ func (cl *call) dispatch(ctx context.Context, c *Client, requests []Request, cfg
 			return nil, problemError(api.NewProblem(api.PayloadTooLarge, "the atomic batch is too large: %d bytes, of at most %d", size, atomicBytes))
 		}
 	}
-	if len(parts) == 0 { // every request was invalid
-		return cl.out, nil
-	}
-	for _, p := range parts {
-		if err := p.sender.admit(ctx, &p.items[0]); err != nil {
-			answerAll(p.items, err)
-			continue
-		}
-		p.sender.pushOrFail(p.items, p.alone || cfg.atomic, cfg.atomic)
-		freeItems(p.items)
-	}
-	cl.wait(ctx)
-	return cl.out, nil
+	return parts, nil
 }
 
 // policy returns the name for an item's policy.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -238,7 +239,7 @@ func TestConcurrentTakesShareABatch(t *testing.T) {
 	for range 500 {
 		wg.Go(take)
 	}
-	poll(t, "500 takes to queue", func() bool { return client.Waiting(c) == 500+1 })
+	testutil.Eventually(t, "500 takes to queue", func() bool { return client.Waiting(c) == 500+1 })
 	close(gate)
 	wg.Wait()
 	f.inject(nil)
@@ -253,16 +254,5 @@ func TestConcurrentTakesShareABatch(t *testing.T) {
 	}
 	if n := f.spent("k"); n != 502 {
 		t.Errorf("spent %d, want 502", n)
-	}
-}
-
-// poll waits for a condition.
-func poll(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(10 * time.Second); !ok(); {
-		if time.Now().After(end) {
-			t.Fatalf("gave up waiting for %s", what)
-		}
-		time.Sleep(time.Millisecond)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // shards is the default number of shards, without the catalog.
@@ -247,15 +248,9 @@ func (c *cluster) spread(t testing.TB) {
 	})
 }
 
-// seeded returns a random source and logs its seed. RLSTORE_CLUSTERTEST_SEED sets the seed.
+// seeded returns a random source and logs its seed. TEST_SEED sets the seed.
 func seeded(t testing.TB) *rand.Rand {
 	t.Helper()
-	seed := rand.Uint64()
-	if s := os.Getenv("RLSTORE_CLUSTERTEST_SEED"); s != "" {
-		if _, err := fmt.Sscan(s, &seed); err != nil {
-			t.Fatalf("RLSTORE_CLUSTERTEST_SEED: %v", err)
-		}
-	}
-	t.Logf("seed %d; repeat with RLSTORE_CLUSTERTEST_SEED=%d", seed, seed)
+	seed := testutil.Seed(t)
 	return rand.New(rand.NewPCG(seed, 0))
 }

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -92,8 +92,7 @@ func peeked(t testing.TB, m *Buckets, s *policy.Set, key string) api.Result {
 // TestARestoredBucketDecidesLikeTheOriginal makes a random state, and restores it into clusters with other
 // shards. The original stands still meanwhile.
 func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	compared := 0
 	for round := range uint64(30) {
 		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])

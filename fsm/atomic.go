@@ -332,7 +332,7 @@ func (a *atomicBatch) finish(dst []byte, in *batch) ([]byte, error) {
 		res.Set = m.reply.index(t.b.set, overflow)
 		dst = api.AppendResult(dst, res)
 		if op.RequestID != "" {
-			m.dedup.add(op.RequestID, m.caller, id, fp, t.b.set, overflow, res, m.commit(in.offset+uint32(i)), &m.sets)
+			m.dedup.add(op.RequestID, m.caller, id, fp, t.b.set, overflow, res, m.commit(in.offset+uint32(i)))
 		}
 	}
 	if !a.denied {

@@ -46,13 +46,8 @@ func (b *bucket) fresh(s *set, at moment) {
 
 // advance brings b to at, which is not earlier than b.at.
 func (b *bucket) advance(at moment) {
-	dt := at.now - b.at.now
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.algorithm != api.TokenBucket {
-			l.advance(&b.levels[i], b.at.now, at, b.leasedTokens)
-		} else if dt != 0 { // for speed; limit.advance does the same
-			l.refill(&b.levels[i], dt)
-		}
+		b.set.limits[i].advance(&b.levels[i], b.at.now, at, b.leasedTokens)
 	}
 	b.at = at
 	if b.leasedTokens != 0 {
@@ -110,10 +105,7 @@ func (b *bucket) charge(cost price, wait uint64) bool {
 	ok := true
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
-		if n := cost.of(b.set, i); l.algorithm == api.TokenBucket { // for speed; limit.charge does the same
-			v.tokens -= n
-			ok = ok && v.tokens >= l.burst-maxBurst
-		} else if n > 0 {
+		if n := cost.of(b.set, i); n > 0 {
 			ok = l.charge(v, b.at, n, wait) && ok
 		}
 	}
@@ -295,15 +287,7 @@ func (b *bucket) describe(res *api.Result, next int64) {
 		l := &b.set.limits[i]
 		v := b.levels[i]
 		left := l.left(v, b.at.now)
-		var retry, reset uint64
-		if l.algorithm == api.TokenBucket { // for speed; the other branch does the same
-			if next > 0 {
-				retry = l.untilTokens(v, next)
-			}
-			reset = l.untilTokens(v, l.burst)
-		} else {
-			retry, reset = l.wait(v, b.at, next), l.untilFresh(v, b.at)
-		}
+		retry, reset := l.wait(v, b.at, next), l.untilFresh(v, b.at)
 		if b.leasedTokens != 0 {
 			retry, reset = b.limitWait(i, next), b.untilFresh(i)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -43,8 +44,7 @@ func windowAround(per int64, loc *time.Location, t int64) (start, end int64) {
 // TestWindowsAreThoseOfTheCalendar compares a calendar with Go's time package, window by
 // window. Half of the tests begin just before a clock change.
 func TestWindowsAreThoseOfTheCalendar(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for _, name := range zones {
 		loc, err := time.LoadLocation(name)

@@ -94,7 +94,7 @@ func (d *dedup) find(id string, hash, now uint64) []byte {
 }
 
 // add remembers a result. find must have returned nil for its id.
-func (d *dedup) add(id string, caller, hash, fp uint64, s *set, overflow bool, res *api.Result, c api.Commit, sets *sets) {
+func (d *dedup) add(id string, caller, hash, fp uint64, s *set, overflow bool, res *api.Result, c api.Commit) {
 	s.refs++
 	r := d.scratch[:0]
 	r = binary.LittleEndian.AppendUint32(r, s.id)

@@ -146,8 +146,7 @@ func (w *EntryWriter) Seal(stamp uint64) []byte {
 	e = binary.AppendUvarint(e, uint64(w.n))
 	e = append(e, w.sets...)
 	e = append(e, w.batches...)
-	header.Seal(e, stamp)
-	return e
+	return header.Seal(e, stamp)
 }
 
 // EncodeOwn returns an entry that sets which slots the shard owns: those of the ranges with its
@@ -161,15 +160,13 @@ func EncodeOwn(stamp, version uint64, ranges []api.SlotRange) []byte {
 		e = binary.LittleEndian.AppendUint16(e, r.To)
 		e = binary.LittleEndian.AppendUint32(e, r.Shard)
 	}
-	header.Seal(e, stamp)
-	return e
+	return header.Seal(e, stamp)
 }
 
 // EncodeTick returns an entry that has only a stamp.
 func EncodeTick(stamp uint64) []byte {
 	e := header.Begin(nil, kindTick)
-	header.Seal(e, stamp)
-	return e
+	return header.Seal(e, stamp)
 }
 
 // EncodeClock returns an entry that sets the time of day to wall, in nanoseconds since
@@ -178,8 +175,7 @@ func EncodeClock(stamp uint64, wall int64) []byte {
 	offset := min(max(wall, 0), maxWall) - int64(min(stamp, maxWall))
 	e := header.Begin(nil, kindClock)
 	e = binary.LittleEndian.AppendUint64(e, uint64(min(max(offset, -maxOffset), maxOffset)))
-	header.Seal(e, stamp)
-	return e
+	return header.Seal(e, stamp)
 }
 
 // batch is a decoded batch of an entry. Its operations are still encoded.

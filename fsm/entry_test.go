@@ -107,8 +107,8 @@ func TestTheEntryWriterKeepsEqualSetsOnce(t *testing.T) {
 		if n := w.Size() - len(e); n < 0 || n > 3 {
 			t.Fatalf("Size is %d, the entry has %d bytes", w.Size(), len(e))
 		}
-		if stamp, ok := header.Stamp(e); !ok || stamp != 42 {
-			t.Fatalf("stamp %d, %v", stamp, ok)
+		if _, stamp, _, err := header.Open(e); err != nil || stamp != 42 {
+			t.Fatalf("stamp %d, %v", stamp, err)
 		}
 		keep := bytes.Clone(e)
 		w.Reset()
@@ -117,9 +117,6 @@ func TestTheEntryWriterKeepsEqualSetsOnce(t *testing.T) {
 		if !bytes.Equal(e, keep) {
 			t.Fatal("a sealed entry changed")
 		}
-	}
-	if _, ok := header.Stamp([]byte("short")); ok {
-		t.Fatal("five bytes have a stamp")
 	}
 }
 

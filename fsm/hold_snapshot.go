@@ -54,7 +54,7 @@ func (t *holds) list() []*hold {
 	return l
 }
 
-func (c *Capture) holdRecords(number []uint32, f *itemWriter) error {
+func (c *Capture) holdRecords(number []uint32, f *itemWriter) {
 	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
 	for _, h := range c.holds {
 		flags := byte(0)
@@ -92,14 +92,12 @@ func (c *Capture) holdRecords(number []uint32, f *itemWriter) error {
 		if h.caller != 0 {
 			f.buf = binary.LittleEndian.AppendUint64(f.buf, h.caller)
 		}
-		if err := f.done(false); err != nil {
-			return err
-		}
+		f.endItem()
 	}
-	return f.done(true)
+	f.flush()
 }
 
-func (c *Capture) settledRecords(f *itemWriter) error {
+func (c *Capture) settledRecords(f *itemWriter) {
 	left, from := c.settledCount, c.settledFrom
 	for _, chunk := range c.settled {
 		for _, e := range chunk[from:] {
@@ -122,13 +120,11 @@ func (c *Capture) settledRecords(f *itemWriter) error {
 			if e.caller != 0 {
 				f.buf = binary.LittleEndian.AppendUint64(f.buf, e.caller)
 			}
-			if err := f.done(false); err != nil {
-				return err
-			}
+			f.endItem()
 		}
 		from = 0
 	}
-	return f.done(true)
+	f.flush()
 }
 
 func (l *snapshotReader) hold(r *reader) {

@@ -15,6 +15,8 @@ const minIndex = 8 // slots; a power of two, as every size is
 
 func (x *index) home(tag uint32) int { return int(tag >> x.shift) }
 
+func makeSlot(tag, value uint32) uint64 { return uint64(tag)<<32 | uint64(value+1) }
+
 func slotTag(s uint64) uint32   { return uint32(s >> 32) }
 func slotValue(s uint64) uint32 { return uint32(s) - 1 }
 
@@ -23,7 +25,7 @@ func (x *index) add(tag, value uint32) {
 	if (x.n+1)*5 > len(x.slots)*4 {
 		x.resize(max(minIndex, 2*len(x.slots)))
 	}
-	x.place(uint64(tag)<<32 | uint64(value) + 1)
+	x.place(makeSlot(tag, value))
 	x.n++
 }
 
@@ -55,7 +57,7 @@ func (x *index) find(tag, value uint32) int {
 	if x.n == 0 {
 		return -1
 	}
-	want, mask := uint64(tag)<<32|uint64(value)+1, len(x.slots)-1
+	want, mask := makeSlot(tag, value), len(x.slots)-1
 	for i := x.home(tag); x.slots[i] != 0; i = (i + 1) & mask {
 		if x.slots[i] == want {
 			return i
@@ -66,7 +68,7 @@ func (x *index) find(tag, value uint32) int {
 
 // replace changes the value of an entry.
 func (x *index) replace(tag, from, to uint32) {
-	x.slots[x.find(tag, from)] = uint64(tag)<<32 | uint64(to) + 1
+	x.slots[x.find(tag, from)] = makeSlot(tag, to)
 }
 
 // remove removes an entry and closes the gap. It may move other entries.

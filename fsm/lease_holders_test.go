@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -125,8 +126,7 @@ func (h *holders) conserved() {
 // crash, during hours of cluster time. No token may get lost or be used twice, and the limit
 // must hold over every interval.
 func TestHoldersNeverExceedALimit(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	for _, l := range []api.LimitInfo{
 		{Algorithm: api.TokenBucket, Rate: 49_000, Per: 7 * second, Burst: 20_000},
 		{Algorithm: api.TokenBucket, Rate: 100, Per: second, Burst: 300},

@@ -115,7 +115,7 @@ func (m *Buckets) expireLease(n *holdNode) {
 		m.expired.add(h.cost)
 		b, hash := &m.b, h.bucketHash()
 		where := m.table.find(hash, h.set.keyspace, h.key, &m.sets)
-		if where.found && b.load(m.table.stripes[stripeOf(hash)].record(where.loc), &m.sets, m.stamp) == ResetNone {
+		if where.found && b.load(m.table.record(hash, where), &m.sets, m.stamp) == ResetNone {
 			m.advanceLeased(b, hash, h.key, m.at)
 			m.store(hash, where, h.key, b)
 		}

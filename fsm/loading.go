@@ -32,8 +32,7 @@ func EncodePart(stamp, id uint64, number int, part []byte) []byte {
 	e = binary.AppendUvarint(e, id)
 	e = binary.AppendUvarint(e, uint64(number))
 	e = append(e, part...)
-	header.Seal(e, stamp)
-	return e
+	return header.Seal(e, stamp)
 }
 
 // EncodeRestore returns an entry that ends a restore. If replace is true, its parts become the state of the
@@ -46,8 +45,7 @@ func EncodeRestore(stamp, id uint64, replace bool) []byte {
 	} else {
 		e = append(e, 0)
 	}
-	header.Seal(e, stamp)
-	return e
+	return header.Seal(e, stamp)
 }
 
 // loading is the restore in progress.
@@ -129,7 +127,7 @@ func (l *snapshotReader) merge(b *bucket, hash uint64, key string) place {
 	st := &l.state
 	where := st.table.find(hash, b.set.keyspace, key, &st.sets)
 	var old bucket
-	if !where.found || old.load(st.table.stripes[stripeOf(hash)].record(where.loc), &st.sets, st.stamp) != ResetNone {
+	if !where.found || old.load(st.table.record(hash, where), &st.sets, st.stamp) != ResetNone {
 		return where
 	}
 	for i := range b.set.limits {
@@ -140,18 +138,13 @@ func (l *snapshotReader) merge(b *bucket, hash uint64, key string) place {
 	return where
 }
 
-func (c *Capture) loadingRecords(emit func(uint8, []byte) error) error {
+func (c *Capture) loadingRecords(w *snapshot.Writer) {
 	l := &c.st.loading
 	if l.id == 0 && l.restored == 0 {
-		return nil
+		return
 	}
-	if err := emit(recLoading, binary.AppendUvarint(binary.AppendUvarint(nil, l.restored), l.id)); err != nil {
-		return err
-	}
+	w.Record(recLoading, binary.AppendUvarint(binary.AppendUvarint(nil, l.restored), l.id))
 	for _, part := range l.parts {
-		if err := emit(recPart, part); err != nil {
-			return err
-		}
+		w.Record(recPart, part)
 	}
-	return nil
 }

@@ -128,42 +128,24 @@ func (m *Buckets) apply(index uint64, entry []byte) (*Applied, error) {
 	a := &Applied{}
 	switch kind {
 	case kindTakes:
-		if err := m.entry.decode(body, &m.sets); err != nil {
-			return nil, malformed(err)
-		}
-		m.expire(sweepAlways + 2*m.entry.ops)
-		if a.Replies, err = m.applyBatches(); err != nil {
-			return nil, malformed(err)
-		}
-		m.sweep(sweepAlways + m.entry.ops/sweepOps + m.newBuckets*sweepPerNew)
+		a.Replies, err = m.applyOps(body)
 	case kindOwn:
-		if m.owned, err = decodeOwn(body, m.shard); err != nil {
-			return nil, malformed(err)
-		}
+		m.owned, err = decodeOwn(body, m.shard)
 	case kindTick:
-		if len(body) != 0 {
-			return nil, malformed(errors.New("a tick must have no body"))
-		}
-		m.expire(sweepTick)
-		m.sweep(sweepTick)
+		err = m.applyTick(body)
 	case kindClock:
-		if m.offset, err = decodeClock(body); err != nil {
-			return nil, malformed(err)
-		}
+		m.offset, err = decodeClock(body)
 	case kindMemory:
-		if m.maxMemory, err = decodeMemory(body); err != nil {
-			return nil, malformed(err)
-		}
+		m.maxMemory, err = decodeMemory(body)
 	case kindPart:
-		if err := m.loading.add(body); err != nil {
-			return nil, malformed(err)
-		}
+		err = m.loading.add(body)
 	case kindRestore:
-		if err := m.restoreParts(body); err != nil {
-			return nil, malformed(err)
-		}
+		err = m.restoreParts(body)
 	default:
 		return nil, fmt.Errorf("fsm: unknown entry kind %d: a newer rlstore wrote the entry", kind)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("fsm: the entry is malformed: %w", err)
 	}
 	a.Events, m.events = m.events, nil
 	m.sets.collect()
@@ -172,7 +154,26 @@ func (m *Buckets) apply(index uint64, entry []byte) (*Applied, error) {
 	return a, nil
 }
 
-func malformed(err error) error { return fmt.Errorf("fsm: the entry is malformed: %w", err) }
+func (m *Buckets) applyOps(body []byte) (replies [][]byte, err error) {
+	if err := m.entry.decode(body, &m.sets); err != nil {
+		return nil, err
+	}
+	m.expire(sweepAlways + 2*m.entry.ops)
+	if replies, err = m.applyBatches(); err != nil {
+		return nil, err
+	}
+	m.sweep(sweepAlways + m.entry.ops/sweepOps + m.newBuckets*sweepPerNew)
+	return replies, nil
+}
+
+func (m *Buckets) applyTick(body []byte) error {
+	if len(body) != 0 {
+		return errors.New("a tick must have no body")
+	}
+	m.expire(sweepTick)
+	m.sweep(sweepTick)
+	return nil
+}
 
 // expire settles at most budget expired holds, and removes expired records.
 func (m *Buckets) expire(budget int) {
@@ -395,7 +396,7 @@ func (m *Buckets) applyOp(l *located, offset uint32) opError {
 	}
 	res.Set = m.reply.index(b.set, overflow)
 	if op.RequestID != "" {
-		m.dedup.add(op.RequestID, m.caller, id, fp, b.set, overflow, res, m.commit(offset), &m.sets)
+		m.dedup.add(op.RequestID, m.caller, id, fp, b.set, overflow, res, m.commit(offset))
 	}
 	return opError{}
 }
@@ -447,7 +448,7 @@ func exceeds(cost, burst int64, s *set) opError {
 func (m *Buckets) view(b *bucket, hash uint64, key string, s *set, now moment) (where place, reason ResetReason) {
 	where = m.table.find(hash, s.keyspace, key, &m.sets)
 	if where.found {
-		reason = b.load(m.table.stripes[stripeOf(hash)].record(where.loc), &m.sets, m.stamp)
+		reason = b.load(m.table.record(hash, where), &m.sets, m.stamp)
 	}
 	leases := len(m.holds.leaseCount) != 0
 	if !where.found || reason != ResetNone {

@@ -4,17 +4,16 @@ import (
 	"bytes"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // TestTheOracleAgrees compares each reply to random logs with the oracle of package check,
 // which shares no code with this package. The machine is sometimes restarted.
 func TestTheOracleAgrees(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	for round := range uint64(40) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
@@ -36,8 +35,7 @@ func TestTheOracleAgrees(t *testing.T) {
 // A denied take passes after RetryAfter, but not a microsecond earlier, if nobody else takes
 // tokens. Policies with a pool are left out, because the test needs syncs.
 func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	denials := 0
 	for round := range uint64(20) {
 		log := newLogMaker(seed+round, 3)

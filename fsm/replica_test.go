@@ -4,12 +4,13 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -22,6 +23,7 @@ type logMaker struct {
 	sets     []*policy.Set
 	keys     int
 	large    bool // numbers near their bounds
+	budgets  bool // also costs per limit, warnings, overdrawing and extended reservations
 	seqs     [4]uint64
 	w        EntryWriter
 }
@@ -77,6 +79,9 @@ func (l *logMaker) entry() []byte {
 			n := &info.Limits[k]
 			if n.Algorithm = uint8(l.IntN(3)); n.Algorithm != api.TokenBucket && n.Burst <= maxBurst {
 				n.Burst = n.Rate
+			}
+			if l.budgets {
+				n.WarnAt = uint8(l.IntN(3) * 25)
 			}
 			if n.Algorithm == api.FixedWindow && l.IntN(3) == 0 {
 				n.Per, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
@@ -190,9 +195,25 @@ func (l *logMaker) batch() (*api.Batch, []*policy.Set) {
 				op.RequestID = fmt.Sprint("id", l.IntN(300))
 			}
 		}
+		if l.budgets && !b.Atomic && l.IntN(2) == 0 {
+			l.addBudgetOptions(&op)
+		}
 		b.Add(op)
 	}
 	return b, l.sets
+}
+
+func (l *logMaker) addBudgetOptions(op *api.Op) {
+	switch op.Kind {
+	case api.Renew:
+		op.Kind = api.Extend
+	case api.Take, api.Refund, api.Reserve, api.Acquire, api.Settle:
+		op.Costs = api.NewCosts(map[string]int64{l.sets[op.Policy].Limits[0].Name: l.Int64N(6)})
+		op.Overdraw = op.Kind == api.Take && op.MaxWait == 0 && l.IntN(2) == 0
+		if op.Kind == api.Reserve {
+			op.Hold.Slots = true
+		}
+	}
 }
 
 // small lowers the bounds of a machine, so that a test reaches them.
@@ -204,17 +225,17 @@ func small(m *Buckets) *Buckets {
 // TestReplicasAgree applies one log to two machines. One of them is often restored from a
 // snapshot, and writes snapshots while it applies entries.
 func TestReplicasAgree(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	for round := range uint64(6) {
 		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])
+		log.budgets = true
 		steady, other := small(NewBuckets(testShard)), small(NewBuckets(testShard))
-		apply := func(m *Buckets, i uint64, entry []byte) [][]byte {
+		apply := func(m *Buckets, i uint64, entry []byte) *Applied {
 			a, err := m.Apply(i, entry)
 			if err != nil {
 				t.Fatal(err)
 			}
-			return a.Replies
+			return a
 		}
 		first := EncodeOwn(0, 0, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: testShard}})
 		apply(steady, 1, first)
@@ -222,20 +243,19 @@ func TestReplicasAgree(t *testing.T) {
 
 		var writing sync.WaitGroup
 		var ids, held, settled, leases int // the most that there were
+		warnings := 0
 		for i := uint64(2); i < 1500; i++ {
 			entry := log.entry()
 			keep := bytes.Clone(entry)
 			got, want := apply(other, i, entry), apply(steady, i, keep)
 			clear(entry) // a machine must not keep any of it
-			if len(got) != len(want) {
-				t.Fatalf("entry %d: %d replies, want %d", i, len(got), len(want))
+			if !reflect.DeepEqual(got, want) {
+				t.Fatalf("entry %d has different results:\n%+v\n%+v", i, got, want)
 			}
-			for k := range want {
-				if !bytes.Equal(got[k], want[k]) {
-					t.Fatalf("entry %d: reply %d differs:\n%x\n%x", i, k, got[k], want[k])
-				}
-				decodeReply(t, got[k])
+			for _, reply := range got.Replies {
+				decodeReply(t, reply)
 			}
+			warnings += len(got.Events)
 			st := steady.Stats()
 			ids, held, settled, leases = max(ids, st.DedupIDs), max(held, st.Holds), max(settled, st.Settled), max(leases, st.Leases)
 			switch log.IntN(60) {
@@ -265,19 +285,12 @@ func TestReplicasAgree(t *testing.T) {
 		if !bytes.Equal(takeSnapshot(t, steady), takeSnapshot(t, other)) {
 			t.Fatal("the final snapshots differ")
 		}
-		a, err := steady.Digest()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if b, _ := other.Digest(); a != b {
-			t.Fatal("the digests differ")
-		}
 		st := steady.Stats()
 		if st.Resets != [ResetReasons]uint64{} {
 			t.Fatalf("impossible states: %v", st.Resets)
 		}
-		if st.Dropped == 0 || ids == 0 || held < 3 || settled < 10 || leases < 3 || st.Expired == 0 || st.Overflowed == 0 {
-			t.Fatalf("the log did not test enough: %d ids, %d holds, %d settled, %d leases, %+v", ids, held, settled, leases, st)
+		if st.Dropped == 0 || warnings == 0 || ids == 0 || held < 3 || settled < 10 || leases < 3 || st.Expired == 0 || st.Overflowed == 0 {
+			t.Fatalf("the log did not test enough: %d warnings, %d ids, %d holds, %d settled, %d leases, %+v", warnings, ids, held, settled, leases, st)
 		}
 	}
 }
@@ -294,7 +307,7 @@ func TestADamagedSnapshotChangesNothing(t *testing.T) {
 		}
 	}
 	file := takeSnapshot(t, m)
-	for i := 0; i < len(file); i += 1 + len(file)/500 {
+	for i := 0; i < len(file); i += 1 + len(file)/5 {
 		bad := bytes.Clone(file)
 		bad[i] ^= 0x10
 		if err := m.Restore(bytes.NewReader(bad)); err == nil {

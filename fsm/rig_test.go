@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"testing"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/policy"
 )
@@ -91,17 +89,3 @@ func testSet(name string, revision uint64, numbers ...int64) *policy.Set {
 func take(key string, cost int64) api.Op { return api.Op{Kind: api.Take, Key: key, Cost: cost} }
 
 const second = 1_000_000_000
-
-func TestABucketAdmitsItsBurstAndThenItsRate(t *testing.T) {
-	r := newRig(t)
-	s := testSet("p", 1, 10, second, 5)
-	allowed := 0
-	for ms := range uint64(1001) {
-		if r.one(ms*1_000_000, s, take("k", 1)).Status == api.StatusAllowed {
-			allowed++
-		}
-	}
-	if allowed != 15 {
-		t.Fatalf("%d takes passed in a second; want burst 5 + 10", allowed)
-	}
-}

@@ -124,8 +124,7 @@ const maxMemory = 1 << 40
 func EncodeMemory(stamp uint64, limit int64) []byte {
 	e := header.Begin(nil, kindMemory)
 	e = binary.AppendUvarint(e, uint64(min(max(limit, 0), maxMemory)))
-	header.Seal(e, stamp)
-	return e
+	return header.Seal(e, stamp)
 }
 
 // decodeMemory reads the body of an entry made by [EncodeMemory].

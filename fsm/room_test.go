@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -66,8 +66,7 @@ func TestKeysBeyondTheMaximumShareOverflowBuckets(t *testing.T) {
 
 // TestBucketsStayWithinTheirMemory floods a shard with random keys of several policies.
 func TestBucketsStayWithinTheirMemory(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	const limit = 4 << 20
 	r := newRig(t)

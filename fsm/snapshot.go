@@ -3,7 +3,6 @@ package fsm
 import (
 	"bytes"
 	"cmp"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -118,33 +117,12 @@ func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 		Kind: snapshot.KindBuckets, Version: uint16(c.st.format),
 		Shard: c.m.shard, Index: c.st.index, TimeNS: c.st.stamp,
 	})
-	err := c.records(sw.Record)
-	if err == nil {
-		err = sw.Close()
-	}
+	err := c.write(sw)
 	return sw.Size(), err
 }
 
-// Digest returns a hash of the state. Replicas that have applied the same entries have equal
-// digests.
-func (m *Buckets) Digest() ([32]byte, error) {
-	c := m.Capture()
-	defer c.Release()
-	h := sha256.New()
-	err := c.records(func(typ uint8, payload []byte) error {
-		head := binary.LittleEndian.AppendUint64([]byte{typ}, uint64(len(payload)))
-		h.Write(head)
-		h.Write(payload)
-		return nil
-	})
-	var sum [32]byte
-	binary.LittleEndian.PutUint64(sum[:], c.st.stamp)
-	h.Write(sum[:8])
-	return [32]byte(h.Sum(nil)), err
-}
-
-// records passes each record of the snapshot to emit.
-func (c *Capture) records(emit func(typ uint8, payload []byte) error) error {
+// write writes all records. w keeps its first error, so only Close needs a check.
+func (c *Capture) write(w *snapshot.Writer) error {
 	if c.broken != nil {
 		return fmt.Errorf("fsm: there is no snapshot of a machine that has failed: %w", c.broken)
 	}
@@ -167,47 +145,41 @@ func (c *Capture) records(emit func(typ uint8, payload []byte) error) error {
 	if c.st.maxMemory != 0 {
 		meta = binary.AppendUvarint(meta, uint64(c.st.maxMemory))
 	}
-	if err := emit(recMeta, meta); err != nil {
-		return err
-	}
+	w.Record(recMeta, meta)
 	for _, s := range sorted {
-		if err := emit(recSet, s.encoded); err != nil {
-			return err
-		}
+		w.Record(recSet, s.encoded)
 	}
-	if err := c.bucketRecords(number, &itemWriter{typ: recBuckets, emit: emit}); err != nil {
+	if err := c.bucketRecords(number, &itemWriter{typ: recBuckets, w: w}); err != nil {
 		return err
 	}
-	if err := c.dedupRecords(number, &itemWriter{typ: recDedup, emit: emit}); err != nil {
+	if err := c.dedupRecords(number, &itemWriter{typ: recDedup, w: w}); err != nil {
 		return err
 	}
-	if err := c.sessionRecords(emit); err != nil {
-		return err
-	}
-	if err := c.holdRecords(number, &itemWriter{typ: recHolds, emit: emit}); err != nil {
-		return err
-	}
-	if err := c.settledRecords(&itemWriter{typ: recSettled, emit: emit}); err != nil {
-		return err
-	}
-	return c.loadingRecords(emit)
+	c.sessionRecords(w)
+	c.holdRecords(number, &itemWriter{typ: recHolds, w: w})
+	c.settledRecords(&itemWriter{typ: recSettled, w: w})
+	c.loadingRecords(w)
+	return w.Close()
 }
 
 // itemWriter puts many small items into each record.
 type itemWriter struct {
-	typ  uint8
-	buf  []byte
-	emit func(uint8, []byte) error
+	typ uint8
+	buf []byte
+	w   *snapshot.Writer
 }
 
-// done ends an item, or the record if last is true.
-func (f *itemWriter) done(last bool) error {
-	if len(f.buf) == 0 || !last && len(f.buf) < recordFill {
-		return nil
+func (f *itemWriter) endItem() {
+	if len(f.buf) >= recordFill {
+		f.flush()
 	}
-	err := f.emit(f.typ, f.buf)
-	f.buf = f.buf[:0]
-	return err
+}
+
+func (f *itemWriter) flush() {
+	if len(f.buf) > 0 {
+		f.w.Record(f.typ, f.buf)
+		f.buf = f.buf[:0]
+	}
 }
 
 func (c *Capture) bucketRecords(number []uint32, f *itemWriter) error {
@@ -246,15 +218,14 @@ func (c *Capture) bucketRecords(number []uint32, f *itemWriter) error {
 					f.buf = binary.AppendUvarint(f.buf, b.levels[i].next)
 				}
 			}
-			if err := f.done(false); err != nil {
-				return err
-			}
+			f.endItem()
 		}
 	}
 	if n != c.buckets {
 		return fmt.Errorf("fsm: %d of %d buckets are damaged, so there is no snapshot", c.buckets-n, c.buckets)
 	}
-	return f.done(true)
+	f.flush()
+	return nil
 }
 
 func (c *Capture) dedupRecords(number []uint32, f *itemWriter) error {
@@ -270,16 +241,15 @@ func (c *Capture) dedupRecords(number []uint32, f *itemWriter) error {
 			f.buf = binary.LittleEndian.AppendUint32(f.buf, number[binary.LittleEndian.Uint32(rest)])
 			f.buf = append(f.buf, rest[4:size]...)
 			rest = rest[size:]
-			if err := f.done(false); err != nil {
-				return err
-			}
+			f.endItem()
 		}
 		from = 0
 	}
-	return f.done(true)
+	f.flush()
+	return nil
 }
 
-func (c *Capture) sessionRecords(emit func(uint8, []byte) error) error {
+func (c *Capture) sessionRecords(w *snapshot.Writer) {
 	var buf []byte
 	for _, s := range c.sessions {
 		buf = append(buf[:0], s.id[:]...)
@@ -288,16 +258,11 @@ func (c *Capture) sessionRecords(emit func(uint8, []byte) error) error {
 		if s.caller != 0 {
 			buf = binary.LittleEndian.AppendUint64(buf, s.caller)
 		}
-		if err := emit(recSession, buf); err != nil {
-			return err
-		}
+		w.Record(recSession, buf)
 		for _, r := range s.replies {
 			buf = binary.AppendUvarint(buf[:0], r.seq)
 			buf = append(buf, r.reply...)
-			if err := emit(recAnswer, buf); err != nil {
-				return err
-			}
+			w.Record(recAnswer, buf)
 		}
 	}
-	return nil
 }

@@ -109,6 +109,19 @@ func recordKey(r []byte) []byte {
 
 func recordSize(key, words int) int { return recordHead + key + words*wordSize }
 
+// sizeOf returns the size of the record at the start of r.
+func sizeOf(r []byte) int {
+	return recordSize(int(binary.LittleEndian.Uint16(r[12:])), int(r[14]&^recordDead))
+}
+
+// The largest record must fit into a page. If it doesn't, this won't compile.
+const _ = uint(pageSize - (recordHead + api.MaxKey + maxLimits*3*wordSize))
+
+// record returns the record that find has found.
+func (t *table) record(hash uint64, where place) []byte {
+	return t.stripes[stripeOf(hash)].record(where.loc)
+}
+
 // find looks up a bucket by policy and key. If the set of a record is unknown, the key decides,
 // and load will find the damage.
 func (t *table) find(hash uint64, policy, key string, sets *sets) place {
@@ -207,7 +220,7 @@ func (t *table) put(hash uint64, where place, key string, b *bucket, sets *sets)
 
 // drop removes the record at loc, which may be impossible.
 func (t *table) drop(hash uint64, loc uint32, sets *sets) {
-	t.dropAll(stripeOf(hash), []uint64{uint64(tagOf(hash))<<32 | uint64(loc) + 1}, sets)
+	t.dropAll(stripeOf(hash), []uint64{makeSlot(tagOf(hash), loc)}, sets)
 }
 
 // dropAll removes entries from the index of a stripe, with their records. It compacts the stripe
@@ -225,7 +238,7 @@ func (t *table) dropAll(stripe uint8, entries []uint64, sets *sets) {
 // kill marks a record as dead, and removes its reference to the set.
 func (t *table) kill(s *stripe, loc uint32, sets *sets) {
 	r := t.writable(s, loc)
-	size := recordSize(int(binary.LittleEndian.Uint16(r[12:])), int(r[14]))
+	size := sizeOf(r)
 	if own := sets.get(binary.LittleEndian.Uint32(r)); own != nil {
 		t.count(own.usage, size, r[recordHead], -1)
 		sets.unref(own)
@@ -283,14 +296,14 @@ func (t *table) compact(s *stripe) {
 			continue
 		}
 		r := old.record(slotValue(e))
-		size := recordSize(int(binary.LittleEndian.Uint16(r[12:])), int(r[14]))
+		size := sizeOf(r)
 		n := len(s.pages)
 		if n == 0 || s.pages[n-1].used+uint64(size) > pageSize {
 			s.pages = append(s.pages, &page{epoch: t.cow.epoch})
 			n++
 		}
 		p := s.pages[n-1]
-		s.index.slots[i] = uint64(slotTag(e))<<32 | uint64(uint32(n-1)<<pageShift|uint32(p.used)) + 1
+		s.index.slots[i] = makeSlot(slotTag(e), uint32(n-1)<<pageShift|uint32(p.used))
 		p.used += uint64(copy(p.buf[p.used:], r[:size]))
 	}
 	t.bytes -= s.dead
@@ -311,7 +324,7 @@ func (t *table) pageList() [][]*page {
 func (p *page) records(yield func(r []byte) bool) {
 	for off := uint64(0); off+recordHead <= p.used; {
 		r := p.buf[off:p.used]
-		size := recordSize(int(binary.LittleEndian.Uint16(r[12:])), int(r[14]&^recordDead))
+		size := sizeOf(r)
 		if size > len(r) {
 			return // the record is damaged, so nobody knows where the next one begins
 		}

@@ -3,18 +3,18 @@ package fsm
 import (
 	"encoding/binary"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestTheIndexIsAMap(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	for _, spread := range []uint32{1, 1 << 8, 1 << 24} { // tags in few homes, and in many
 		var x index
@@ -133,7 +133,7 @@ func TestADamagedBucketIsReplaced(t *testing.T) {
 					}
 				}
 				c := r.m.Capture()
-				if err := c.records(func(uint8, []byte) error { return nil }); err == nil {
+				if _, err := c.WriteTo(io.Discard); err == nil {
 					t.Fatal("there is a snapshot with a damaged bucket")
 				}
 				c.Release()

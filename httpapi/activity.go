@@ -15,8 +15,7 @@ func (s *service) traffic(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, s.Traffic(r.Context(), policy, callerOf(r.Context()).effective.Namespaces))
-	return nil
+	return respondOK(w, s.Traffic(r.Context(), policy, callerOf(r.Context()).effective.Namespaces))
 }
 
 func (s *service) denials(w http.ResponseWriter, r *http.Request) error {
@@ -30,8 +29,7 @@ func (s *service) denials(w http.ResponseWriter, r *http.Request) error {
 	if err := cmp.Or(errs[:]...); err != nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, s.Denials(r.Context(), q, callerOf(r.Context()).effective.Namespaces))
-	return nil
+	return respondOK(w, s.Denials(r.Context(), q, callerOf(r.Context()).effective.Namespaces))
 }
 
 // policyParameter returns the policy in the query, or "".

@@ -66,8 +66,7 @@ func (a *answer) respondTake(w http.ResponseWriter, r *http.Request, denied int)
 	d := a.decision()
 	a.setRateLimit(w.Header())
 	if d.Allowed || denied == http.StatusOK {
-		respond(w, http.StatusOK, api.MediaJSON, a.withHold(&d))
-		return nil
+		return respondOK(w, a.withHold(&d))
 	}
 	w.Header().Set("Retry-After", decimal(a.waitSeconds(a.res.Binding)))
 	if denied != http.StatusTooManyRequests {

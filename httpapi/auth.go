@@ -41,9 +41,6 @@ func (c *caller) id() api.Caller {
 	return api.Caller{Address: c.network}
 }
 
-// hash identifies a caller for quotas.
-func (c *caller) hash() uint64 { id := c.id(); return api.Hash(id.Token + id.Address) }
-
 // host returns an address without its port.
 func host(address string) string {
 	if host, _, err := net.SplitHostPort(address); err == nil {
@@ -54,7 +51,7 @@ func host(address string) string {
 
 // reserve counts n more bytes of memory for the request, or returns an error if the caller has too many.
 func (c *caller) reserve(n int) error {
-	if !c.service.inFlight.take(c.hash(), n) {
+	if !c.service.inFlight.take(c.id().Hash(), n) {
 		c.service.Limiter.Rejected(c.id())
 		return api.NewProblem(api.TooManyRequests, "your requests have used up your share of this node's memory; wait for some responses, or use another node")
 	}
@@ -64,7 +61,7 @@ func (c *caller) reserve(n int) error {
 
 // awaitTurn waits for the caller's turn. Call c.endTurn to end the turn.
 func (c *caller) awaitTurn(ctx context.Context) error {
-	end, err := c.service.turns.begin(ctx, c.hash(), c.reservedBytes)
+	end, err := c.service.turns.begin(ctx, c.id().Hash(), c.reservedBytes)
 	if err != nil {
 		c.service.Limiter.Rejected(c.id())
 		return err
@@ -76,7 +73,7 @@ func (c *caller) awaitTurn(ctx context.Context) error {
 // done ends the request.
 func (c *caller) done() {
 	c.endTurn()
-	c.service.inFlight.giveBack(c.hash(), c.reservedBytes)
+	c.service.inFlight.giveBack(c.id().Hash(), c.reservedBytes)
 }
 
 type callerKey struct{}

@@ -122,8 +122,7 @@ func (s *service) listOverrides(w http.ResponseWriter, r *http.Request) error {
 		list.After = list.Overrides[limit-1].Key
 	}
 	w.Header()["ETag"] = []string{etag(p.Doc.Revision)}
-	respond(w, http.StatusOK, api.MediaJSON, list)
-	return nil
+	return respondOK(w, list)
 }
 
 func (s *service) getEnforcement(w http.ResponseWriter, _ *http.Request) error {
@@ -131,8 +130,7 @@ func (s *service) getEnforcement(w http.ResponseWriter, _ *http.Request) error {
 	if err != nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, view.Enforcement)
-	return nil
+	return respondOK(w, view.Enforcement)
 }
 
 // commandReader reads a change from a request. name is the policy in the URL, if any.

@@ -71,8 +71,7 @@ func (s *service) takeBatch(w http.ResponseWriter, r *http.Request) error {
 			p.TraceID = tracing.From(r.Context()).TraceID()
 		}
 	}
-	respond(w, http.StatusOK, api.MediaJSON, res)
-	return nil
+	return respondOK(w, res)
 }
 
 func (s *service) peek(w http.ResponseWriter, r *http.Request) error {
@@ -105,8 +104,7 @@ func (s *service) peek(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	ms := api.Millis(max(age, 0))
-	respond(w, http.StatusOK, api.MediaJSON, api.PeekResponse{State: a.state(true), AgeMS: &ms})
-	return nil
+	return respondOK(w, api.PeekResponse{State: a.state(true), AgeMS: &ms})
 }
 
 // These return the part of a take request that a route accepts.
@@ -139,8 +137,7 @@ func (s *service) operation(kind api.Kind, fields func(*takeRequest) any, respon
 		if err != nil {
 			return err
 		}
-		respond(w, http.StatusOK, api.MediaJSON, response(a))
-		return nil
+		return respondOK(w, response(a))
 	}
 }
 
@@ -191,7 +188,11 @@ func (s *service) runOne(ctx context.Context, kind api.Kind, t *takeRequest, h *
 		return nil, err
 	}
 	a, err := onlyAnswer(reply, *t.Key)
-	return a, withErrors(err, t)
+	if err != nil {
+		return nil, withErrors(err, t)
+	}
+	a.kind = kind
+	return a, nil
 }
 
 // runBatch runs a batch. Operations that the caller must not do fail. The caller's turn ends here, because a
@@ -199,7 +200,7 @@ func (s *service) runOne(ctx context.Context, kind api.Kind, t *takeRequest, h *
 func (s *service) runBatch(ctx context.Context, b *api.Batch, o limiter.Options) ([]byte, error) {
 	c := callerOf(ctx)
 	c.restrict(b)
-	b.Caller, o.Caller = c.hash(), c.id()
+	b.Caller, o.Caller = c.id().Hash(), c.id()
 	o.InPieces = b.N > limiter.Piece && s.turns.shared()
 	defer c.endTurn()
 	return s.Limiter.Do(ctx, b, o)

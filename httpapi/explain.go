@@ -63,6 +63,5 @@ func (s *service) explain(w http.ResponseWriter, r *http.Request) error {
 			x.Leader = shard.Leader
 		}
 	}
-	respond(w, http.StatusOK, api.MediaJSON, x)
-	return nil
+	return respondOK(w, x)
 }

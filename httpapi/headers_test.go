@@ -10,12 +10,12 @@ import (
 	"github.com/dunglas/httpsfv"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // The headers are written by hand. A library for structured fields must produce the same bytes.
 func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
 		a := answer{set: &api.SetInfo{}, res: api.Result{Status: api.StatusAllowed}}

@@ -23,47 +23,31 @@ type renewRequest struct {
 // emptyRequest is the optional body of an operation that needs only the id in the URL.
 type emptyRequest struct{}
 
-func (s *service) reserve(w http.ResponseWriter, r *http.Request) error {
-	var req reservationRequest
-	return s.makeHold(w, r, api.Reserve, &req, func(h *api.Hold) (t *takeRequest, err error) {
-		if h.TTL, err = parseTTL(req.TTL); err != nil {
-			return nil, err
+// makeHold serves new reservations or permits.
+func (s *service) makeHold(kind api.Kind) serveFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		var req reservationRequest
+		var fields any = &req
+		if kind == api.Acquire {
+			fields = &req.permitRequest
 		}
-		if req.OnExpiry != nil {
-			if h.CancelOnExpiry, err = parseOnExpiry(*req.OnExpiry); err != nil {
+		return s.serveDecision(w, r, kind, fields, func(opts limiter.Options) (*answer, error) {
+			hold, err := req.hold()
+			if err != nil {
 				return nil, err
 			}
-		}
-		return &takeRequest{refundRequest: req.refundRequest}, nil
-	})
+			return s.runOne(r.Context(), kind, &takeRequest{refundRequest: req.refundRequest}, hold, opts)
+		})
+	}
 }
 
-func (s *service) acquire(w http.ResponseWriter, r *http.Request) error {
-	var req permitRequest
-	return s.makeHold(w, r, api.Acquire, &req, func(h *api.Hold) (t *takeRequest, err error) {
-		if h.TTL, err = parseTTL(req.TTL); err != nil {
-			return nil, err
-		}
-		return &takeRequest{refundRequest: req.refundRequest}, nil
-	})
-}
-
-// makeHold serves reservations and permits. It decodes the body into req, then calls take, which
-// fills in the hold and returns the take.
-func (s *service) makeHold(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, take func(*api.Hold) (*takeRequest, error)) error {
-	return s.serveDecision(w, r, kind, req, func(opts limiter.Options) (*answer, error) {
-		hold := &api.Hold{Slots: true}
-		t, err := take(hold)
-		if err != nil {
-			return nil, err
-		}
-		a, err := s.runOne(r.Context(), kind, t, hold, opts)
-		if err != nil {
-			return nil, err
-		}
-		a.kind = kind
-		return a, nil
-	})
+func (req *reservationRequest) hold() (h *api.Hold, err error) {
+	h = &api.Hold{Slots: true}
+	h.TTL, err = parseTTL(req.TTL)
+	if err == nil && req.OnExpiry != nil {
+		h.CancelOnExpiry, err = parseOnExpiry(*req.OnExpiry)
+	}
+	return h, err
 }
 
 // withHold adds the id of a reservation or permit to a decision.
@@ -107,11 +91,10 @@ func respondSettled(w http.ResponseWriter, a *answer, err error) error {
 	if a == nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, api.SettleResponse{
+	return respondOK(w, api.SettleResponse{
 		Committed: a.res.Hold.Committed, Refunded: a.res.Hold.Refunded, Charged: a.res.Hold.Charged,
 		Duplicate: a.res.Duplicate, Commit: a.res.Commit,
 	})
-	return nil
 }
 
 func (s *service) reservationRenew(w http.ResponseWriter, r *http.Request) error {
@@ -133,8 +116,7 @@ func (s *service) renew(w http.ResponseWriter, r *http.Request, kind api.Kind) e
 	if a == nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, api.RenewResponse{Renewed: true, TTLMS: ms, Commit: a.res.Commit})
-	return nil
+	return respondOK(w, api.RenewResponse{Renewed: true, TTLMS: ms, Commit: a.res.Commit})
 }
 
 func (s *service) permitRelease(w http.ResponseWriter, r *http.Request) error {
@@ -142,8 +124,7 @@ func (s *service) permitRelease(w http.ResponseWriter, r *http.Request) error {
 	if a == nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, api.ReleaseResponse{Released: true, Duplicate: a.res.Duplicate, Commit: a.res.Commit})
-	return nil
+	return respondOK(w, api.ReleaseResponse{Released: true, Duplicate: a.res.Duplicate, Commit: a.res.Commit})
 }
 
 // onHold applies an operation to the hold in the URL. It decodes the body into req, then calls fill

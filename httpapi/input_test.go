@@ -269,7 +269,7 @@ func TestRequestTypesHaveTheSameFieldsAsInPackageAPI(t *testing.T) {
 
 func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 	w := newWorld(t)
-	srv := NewServer(w.service, "", w.service.Logger)
+	srv := NewServer(w.service, w.service.Logger)
 	if srv.ReadHeaderTimeout == 0 || srv.ReadTimeout == 0 || srv.WriteTimeout == 0 || srv.IdleTimeout == 0 || srv.MaxHeaderBytes == 0 {
 		t.Fatal("a limit is not set")
 	}
@@ -312,7 +312,7 @@ func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 
 func TestOnlyMalformedRequestsAreAnsweredByNetHTTP(t *testing.T) {
 	w := newWorld(t)
-	srv := NewServer(w.service, "", w.service.Logger)
+	srv := NewServer(w.service, w.service.Logger)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

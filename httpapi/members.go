@@ -43,8 +43,7 @@ func (s *service) leaderTransfer(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, api.TransferResponse{Shard: uint32(shard), Leader: leader})
-	return nil
+	return respondOK(w, api.TransferResponse{Shard: uint32(shard), Leader: leader})
 }
 
 type memberRequest struct {

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -108,6 +109,12 @@ func wholeSeconds(d time.Duration) string {
 	return strconv.FormatInt(int64((d+time.Second-1)/time.Second), 10)
 }
 
+// respondOK writes v as JSON with status 200. It returns nil, so that handlers can end with it.
+func respondOK(w http.ResponseWriter, v any) error {
+	respond(w, http.StatusOK, api.MediaJSON, v)
+	return nil
+}
+
 // respond writes v as JSON.
 func respond(w http.ResponseWriter, status int, media string, v any) {
 	respondBytes(w, status, media, encode(v))
@@ -176,13 +183,7 @@ func validRequestID(id string) bool {
 // newID returns 128 random bits as text. Don't use it for secrets.
 func newID() string {
 	var b [16]byte
-	for i := 0; i < len(b); i += 8 {
-		v := rand.Uint64()
-		for j := range 8 {
-			b[i+j] = byte(v >> (8 * j))
-		}
-	}
-	var text [2 * len(b)]byte
-	hex.Encode(text[:], b[:])
-	return string(text[:])
+	binary.LittleEndian.PutUint64(b[:], rand.Uint64())
+	binary.LittleEndian.PutUint64(b[8:], rand.Uint64())
+	return hex.EncodeToString(b[:])
 }

@@ -64,7 +64,7 @@ type Config struct {
 	Cluster   func() api.Cluster
 	Ready     func() []Check
 	// Top returns the n busiest keys and callers, of this node or of the whole cluster.
-	Top func(ctx context.Context, by string, n int, local bool) (api.Top, error)
+	Top func(ctx context.Context, by string, n int, local bool) api.Top
 	// Traffic and Denials ask all nodes, about the given namespaces if there are any. If nil, their routes
 	// find nothing.
 	Traffic func(ctx context.Context, policy string, namespaces []string) api.Traffic
@@ -125,9 +125,8 @@ func (c Config) withDefaults() Config {
 
 // NewServer returns an HTTP server for handler, with timeouts that close slow and half-open connections
 // within two minutes.
-func NewServer(handler http.Handler, addr string, logger *slog.Logger) *http.Server {
+func NewServer(handler http.Handler, logger *slog.Logger) *http.Server {
 	return &http.Server{
-		Addr:    addr,
 		Handler: handler,
 		// Headers fit into one or two packets.
 		ReadHeaderTimeout: 5 * time.Second,

@@ -12,8 +12,7 @@ func (s *service) getSettings(w http.ResponseWriter, _ *http.Request) error {
 	if err != nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, view.Settings)
-	return nil
+	return respondOK(w, view.Settings)
 }
 
 func (s *service) putSettings(w http.ResponseWriter, r *http.Request) error {
@@ -30,6 +29,5 @@ func (s *service) putSettings(w http.ResponseWriter, r *http.Request) error {
 	if _, err := s.changeCatalog(r, catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: settings}}); err != nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, settings)
-	return nil
+	return respondOK(w, settings)
 }

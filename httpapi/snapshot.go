@@ -72,8 +72,7 @@ func (s *service) restoreSnapshot(w http.ResponseWriter, r *http.Request) error 
 	if err != nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, restored)
-	return nil
+	return respondOK(w, restored)
 }
 
 // stallReader gives each read its own deadline.

@@ -72,8 +72,7 @@ func (c *caller) metrics(all prometheus.Gatherer) ([]*dto.MetricFamily, error) {
 }
 
 func (s *service) version(w http.ResponseWriter, _ *http.Request) error {
-	respond(w, http.StatusOK, api.MediaJSON, s.Version)
-	return nil
+	return respondOK(w, s.Version)
 }
 
 func (s *service) cluster(w http.ResponseWriter, r *http.Request) error {
@@ -88,8 +87,7 @@ func (s *service) cluster(w http.ResponseWriter, r *http.Request) error {
 	if by := callerOf(r.Context()); !by.seesAll() || !access.Has(by.effective, api.RoleRead) {
 		c = whereLeadersAre(&c)
 	}
-	respond(w, http.StatusOK, api.MediaJSON, c)
-	return nil
+	return respondOK(w, c)
 }
 
 // whereLeadersAre returns the part of c that every client needs.

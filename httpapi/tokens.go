@@ -16,8 +16,7 @@ func (s *service) listTokens(w http.ResponseWriter, _ *http.Request) error {
 	if err != nil {
 		return err
 	}
-	respond(w, http.StatusOK, api.MediaJSON, api.TokenList{Tokens: view.Tokens(s.Node.CatalogTime())})
-	return nil
+	return respondOK(w, api.TokenList{Tokens: view.Tokens(s.Node.CatalogTime())})
 }
 
 type tokenRequest struct {
@@ -70,10 +69,9 @@ func (s *service) revokeToken(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *service) getAuth(w http.ResponseWriter, _ *http.Request) error {
-	respond(w, http.StatusOK, api.MediaJSON, api.Auth{
+	return respondOK(w, api.Auth{
 		Enabled: s.Node.AuthEnabled(), RootToken: s.RootToken != nil, Rejected: s.rejections.recent(),
 	})
-	return nil
 }
 
 func (s *service) putAuth(w http.ResponseWriter, r *http.Request) error {

@@ -37,15 +37,11 @@ func (s *service) top(w http.ResponseWriter, r *http.Request) error {
 	if !c.seesAll() {
 		search = api.MaxTop
 	}
-	top, err := s.Top(r.Context(), by, search, node == "local")
-	if err != nil {
-		return err
-	}
+	top := s.Top(r.Context(), by, search, node == "local")
 	if !c.seesAll() {
 		top.Keys = slices.DeleteFunc(top.Keys, func(k api.TopKey) bool { return !c.sees(k.Policy) })
 		top.Keys = top.Keys[:min(n, len(top.Keys))]
 		top.Callers = slices.DeleteFunc(top.Callers, func(other api.TopCaller) bool { return other.Caller != c.id() })
 	}
-	respond(w, http.StatusOK, api.MediaJSON, top)
-	return nil
+	return respondOK(w, top)
 }

@@ -78,12 +78,12 @@ func newWorld(t testing.TB, change ...func(*Config)) *world {
 		Now:     func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster: func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
 		Ready:   func() []Check { w.mu.Lock(); defer w.mu.Unlock(); return w.checks },
-		Top: func(_ context.Context, by string, n int, local bool) (api.Top, error) {
+		Top: func(_ context.Context, by string, n int, local bool) api.Top {
 			top := limiter.MergeTop(by, n, map[string]limiter.TopPart{"n1": l.Top(by)})
 			if !local {
 				top.Missing = append(top.Missing, "n2")
 			}
-			return top, nil
+			return top
 		},
 		Version: api.Version{Version: "v0.0.1", GoVersion: "go1"},
 		Logger:  logger, Registerer: w.registry, Metrics: w.registry, AllowInline: true,

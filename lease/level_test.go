@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // A local bucket never admits more than burst and rate allow. Under constant demand, it
 // admits not much less, unless the bucket is tiny.
 func TestALocalBucketIsExact(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 50 {
 		rate, per, burst := 1+rng.Int64N(1000), 1+rng.Int64N(10*second), 1+rng.Int64N(1000)
@@ -110,8 +110,7 @@ func TestALocalWindow(t *testing.T) {
 // A level computed from an answer of the store is never fuller than the store's bucket, even
 // one in debt. It lacks at most a token and the refill of a microsecond.
 func TestALevelFromTheStoreIsNeverTooFull(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
 		l := api.LimitInfo{Rate: 1 + rng.Int64N(1_000_000), Per: 1_000_000 + rng.Int64N(1000*second), Burst: 1 + rng.Int64N(1_000_000)}

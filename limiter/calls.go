@@ -16,7 +16,7 @@ func (l *Limiter) Decide(ctx context.Context, calls []api.Call) []api.Answer {
 
 // DecideFor is like Decide, but counts against a caller's quotas.
 func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []api.Call) []api.Answer {
-	b := api.Batch{Caller: api.Hash(caller.Token + caller.Address)}
+	b := api.Batch{Caller: caller.Hash()}
 	for _, c := range calls {
 		c.Op.Policy = b.Ref(c.Policy)
 		b.Add(c.Op)

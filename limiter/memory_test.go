@@ -33,7 +33,7 @@ func (c *fakeCluster) left(shard uint32, policy, key string) int64 {
 	return res.Limits[0].Remaining
 }
 
-func TestLeasesNeverExceedTheBurst(t *testing.T) {
+func TestLeasesSaveProposalsAndReturnUnusedTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFake(t)
 		c.policy("l", 10_000, leased)

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // TestSketchKeepsItsBounds compares a sketch with exact counts.
 func TestSketchKeepsItsBounds(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	zipf := rand.NewZipf(rnd, 1.1, 1, 20*sketchKeys)
 	h := newSketch()

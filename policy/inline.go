@@ -3,7 +3,6 @@ package policy
 import (
 	"encoding/json"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -42,31 +41,18 @@ func ParseInline(jsonLimits []byte) (*Set, error) {
 // "name=rate/per/burst", a window "name=algorithm:rate/per", and a concurrency limit
 // "name=concurrency:max". This is unambiguous, since no part can contain a separator.
 func inlineName(limits []api.Limit) string {
-	var b strings.Builder
-	b.WriteString("inline:")
+	parts := make([]string, len(limits))
 	for i, l := range limits {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		b.WriteString(l.Name)
-		b.WriteByte('=')
-		if l.Algorithm != tokenBucket {
-			b.WriteString(l.Algorithm)
-			b.WriteByte(':')
-		}
-		if l.Algorithm == concurrency {
-			b.WriteString(strconv.FormatInt(l.Max, 10))
-			continue
-		}
-		b.WriteString(strconv.FormatInt(l.Rate, 10))
-		b.WriteByte('/')
-		b.WriteString(l.Per.String())
-		if l.Algorithm == tokenBucket {
-			b.WriteByte('/')
-			b.WriteString(strconv.FormatInt(l.Burst, 10))
+		switch l.Algorithm {
+		case tokenBucket:
+			parts[i] = fmt.Sprintf("%s=%d/%s/%d", l.Name, l.Rate, l.Per, l.Burst)
+		case concurrency:
+			parts[i] = fmt.Sprintf("%s=%s:%d", l.Name, l.Algorithm, l.Max)
+		default:
+			parts[i] = fmt.Sprintf("%s=%s:%d/%s", l.Name, l.Algorithm, l.Rate, l.Per)
 		}
 	}
-	return b.String()
+	return "inline:" + strings.Join(parts, ",")
 }
 
 // ParseExternal returns the limits for a name that [api.External] made.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestASnapshotHasEveryConfirmedTake(t *testing.T) {
@@ -35,7 +36,7 @@ func TestASnapshotHasEveryConfirmedTake(t *testing.T) {
 func remaining(t *testing.T, b *fsm.Buckets, key string) int64 {
 	t.Helper()
 	var res api.Result
-	eventually(t, "the replica knows its slots", func() bool {
+	testutil.Eventually(t, "the replica knows its slots", func() bool {
 		r, err := api.DecodeReply(b.StalePeek(api.Op{Kind: api.Peek, Key: key}, testSet))
 		if err != nil {
 			t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
@@ -33,7 +34,7 @@ func TestANewNodeSaysWhichAddressesDoNotAnswer(t *testing.T) {
 	}
 	n := c.open(cfg, l)
 	defer n.Close()
-	eventually(t, "it has asked", func() bool { return n.Cluster().NoCluster != "" })
+	testutil.Eventually(t, "it has asked", func() bool { return n.Cluster().NoCluster != "" })
 	want := regexp.MustCompile(`^waiting for 3 more nodes: a:1 and b:1 refuse connections; d:1 is an HTTP port; use that node's raft port in --join, by default 9101; no response from c:1 \(.*no route\)\. Start them, or correct --join$`)
 	if got := n.Cluster().NoCluster; !want.MatchString(got) {
 		t.Errorf("got %s", got)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestAnOverrideExpiresOnEveryNodeAfterAChangeOfLeader(t *testing.T) {
@@ -38,7 +39,7 @@ func TestAnOverrideExpiresOnEveryNodeAfterAChangeOfLeader(t *testing.T) {
 		if next := n.Catalog().NextExpiry(); next != math.MaxUint64 && next > put+2e9 {
 			t.Fatalf("node %d expects it to expire at %d", i+1, next)
 		}
-		eventually(t, "the override expires", func() bool { return n.Catalog().NextExpiry() == math.MaxUint64 })
+		testutil.Eventually(t, "the override expires", func() bool { return n.Catalog().NextExpiry() == math.MaxUint64 })
 		if list, _ := n.Catalog().Policies["p"].Overrides("", 10, 0); len(list) != 1 || list[0].Key != "k" {
 			t.Errorf("node %d has %+v", i+1, list)
 		}
@@ -49,14 +50,14 @@ func TestTheCatalogsTimeAdvancesWithoutEntries(t *testing.T) {
 	c := startCluster(t, 3)
 	for _, n := range c.nodes {
 		before := n.CatalogTime()
-		eventually(t, "time advances", func() bool { return n.CatalogTime() > before+1e6 })
+		testutil.Eventually(t, "time advances", func() bool { return n.CatalogTime() > before+1e6 })
 	}
 }
 
 func TestAClosedNodeDoesNotChangeTheCatalog(t *testing.T) {
 	c := startCluster(t, 1)
 	catalog := c.nodes[0].groupList().catalog()
-	eventually(t, "it leads the catalog", catalog.leading.Load)
+	testutil.Eventually(t, "it leads the catalog", catalog.leading.Load)
 	c.close(0)
 	_, err := catalog.change(t.Context(), catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: "n9"}})
 	if err == nil || api.AsProblem(err).Outcome != api.NotApplied {
@@ -74,7 +75,7 @@ func TestARestartedNodeStillRequiresTokens(t *testing.T) {
 	if _, err := n.ChangeCatalog(t.Context(), catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "node.json has it", func() bool { return n.identity.Get().Auth })
+	testutil.Eventually(t, "node.json has it", func() bool { return n.identity.Get().Auth })
 	for i := range c.nodes {
 		c.close(i)
 	}
@@ -92,14 +93,14 @@ func TestANodeWithARootTokenEnablesAuthEverywhere(t *testing.T) {
 	cfg.RequireAuth, cfg.RootToken = true, "0a"
 	c.nodes[0] = c.open(cfg, c.listen(0))
 	for _, n := range c.nodes {
-		eventually(t, "it requires tokens", n.AuthEnabled)
+		testutil.Eventually(t, "it requires tokens", n.AuthEnabled)
 	}
 	off := catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{}}
-	eventually(t, "no node disables them", func() bool {
+	testutil.Eventually(t, "no node disables them", func() bool {
 		_, err := c.nodes[1].ChangeCatalog(t.Context(), off, false)
 		return api.AsProblem(err).Code == api.Conflict
 	})
-	eventually(t, "it warns that another node has no root token", func() bool {
+	testutil.Eventually(t, "it warns that another node has no root token", func() bool {
 		return slices.ContainsFunc(c.nodes[0].Cluster().Nodes, func(n api.ClusterNode) bool {
 			return n.ID != c.nodes[0].NodeID() && slices.ContainsFunc(n.Warnings, func(w string) bool { return strings.Contains(w, "--root-token-file") })
 		})

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -27,16 +28,6 @@ import (
 func TestMain(m *testing.M) {
 	// Raft may never answer a call that it gets while it shuts down; see replica.Await.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.answered.func1"))
-}
-
-// eventually polls cond until it holds.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-	}
 }
 
 // testCluster runs nodes in this process, with real disks and connections.
@@ -186,7 +177,7 @@ func (c *testCluster) close(i int) {
 // ready waits until every running node passes its checks.
 func (c *testCluster) ready() {
 	c.t.Helper()
-	eventually(c.t, "every node is ready", func() bool {
+	testutil.Eventually(c.t, "every node is ready", func() bool {
 		for _, n := range c.nodes {
 			if n == nil {
 				continue
@@ -205,7 +196,7 @@ func (c *testCluster) ready() {
 func (c *testCluster) leader(shard uint32) (int, *Node) {
 	c.t.Helper()
 	var at int
-	eventually(c.t, fmt.Sprintf("shard %d has a leader", shard), func() bool {
+	testutil.Eventually(c.t, fmt.Sprintf("shard %d has a leader", shard), func() bool {
 		for i, n := range c.nodes {
 			if n != nil {
 				if _, local, _ := n.Shards.Leader(shard); local {
@@ -278,7 +269,7 @@ func (c *testCluster) mustTake(shard uint32) (res api.Result) {
 	c.t.Helper()
 	c.takes++
 	id := fmt.Sprintf("take-%d", c.takes)
-	eventually(c.t, "a take is decided", func() bool {
+	testutil.Eventually(c.t, "a take is decided", func() bool {
 		_, n := c.leader(shard)
 		var err error
 		res, err = take(c.t, n, shard, id)
@@ -295,7 +286,7 @@ func (c *testCluster) mustTake(shard uint32) (res api.Result) {
 // command.
 func (c *testCluster) mustSnapshot(i int, group uint32) {
 	c.t.Helper()
-	eventually(c.t, "a snapshot is written", func() bool {
+	testutil.Eventually(c.t, "a snapshot is written", func() bool {
 		return c.nodes[i].groupList()[group].Snapshot(c.t.Context(), 0) == nil
 	})
 }

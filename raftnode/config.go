@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"log/slog"
@@ -80,9 +81,7 @@ func (c *Config) setDefaults() {
 	if c.WallClock == nil {
 		c.WallClock = clustertime.WallClock
 	}
-	if c.Memory == 0 {
-		c.Memory = bootstrap.MachineMemory()
-	}
+	c.Memory = cmp.Or(c.Memory, bootstrap.MachineMemory())
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
@@ -104,13 +103,7 @@ func (c *Config) setDefaults() {
 	if c.OpenDisk == nil {
 		c.OpenDisk = func() (disk.Disk, error) { return disk.Open(c.DataDir) }
 	}
-	if c.ElectionTimeout == 0 {
-		c.ElectionTimeout = time.Second
-	}
-	if c.SnapshotBytes == 0 {
-		c.SnapshotBytes = 64 << 20
-	}
-	if c.TrailingBytes == 0 {
-		c.TrailingBytes = 16 << 20
-	}
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
+	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, 64<<20)
+	c.TrailingBytes = cmp.Or(c.TrailingBytes, 16<<20)
 }

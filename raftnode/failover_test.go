@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
@@ -39,14 +40,14 @@ func TestFollowersElectSoonerIfTheLeadersProcessHasEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range followers {
-		eventually(t, "a follower halves its timeouts", func() bool { return n.groupList()[1].hasTimeouts(slowTimeout / 2) })
+		testutil.Eventually(t, "a follower halves its timeouts", func() bool { return n.groupList()[1].hasTimeouts(slowTimeout / 2) })
 		n.onDisconnect(t.Context(), gone)
 	}
 	c.close(at)
 	c.mustTake(1)
 	for _, n := range followers {
 		for _, g := range n.groupList() {
-			eventually(t, "the normal timeouts are back", func() bool {
+			testutil.Eventually(t, "the normal timeouts are back", func() bool {
 				return g.Leader() != "" && g.Leader() != gone && g.hasTimeouts(slowTimeout)
 			})
 		}

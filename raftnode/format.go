@@ -3,9 +3,6 @@ package raftnode
 import (
 	"context"
 	"fmt"
-	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
@@ -58,12 +55,6 @@ func (e *environment) newestFormat(members []Member) uint8 {
 		}
 	}
 	return max(newest, e.activeFormat())
-}
-
-// Apply proposes an entry in the cluster's format.
-func (g *group) Apply(entry []byte, enqueue time.Duration) raft.ApplyFuture {
-	header.SetFormat(entry, g.activeFormat())
-	return g.Raft.Apply(entry, enqueue)
 }
 
 // raiseFormat switches an idle shard to the cluster's format. Any entry does that.

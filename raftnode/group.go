@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -208,4 +210,18 @@ func (gs groups) joined() (list []Member) {
 		}
 	}
 	return list
+}
+
+// Apply proposes an entry in the cluster's format.
+func (g *group) Apply(entry []byte, enqueue time.Duration) raft.ApplyFuture {
+	header.SetFormat(entry, g.activeFormat())
+	return g.Raft.Apply(entry, enqueue)
+}
+
+// commit waits for an entry. Its error says whether the entry may have been applied.
+func (g *group) commit(ctx context.Context, f raft.Future) error {
+	if err := replica.Await(ctx, f); err != nil {
+		return replica.Outcome(g.ID, err)
+	}
+	return nil
 }

@@ -240,8 +240,8 @@ func (g *group) addMember(ctx context.Context, m Member) (none struct{}, err err
 		return none, api.NewProblem(api.Conflict, "there already is a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'", m.ID)
 	}
 	g.Logger.Info("a new node joins", "peer", m.ID, "raft", m.Raft)
-	if err := replica.Await(ctx, g.Raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.Raft), 0, replica.EnqueueTimeout)); err != nil {
-		return none, replica.Outcome(g.ID, err)
+	if err := g.commit(ctx, g.Raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.Raft), 0, replica.EnqueueTimeout)); err != nil {
+		return none, err
 	}
 	return none, nil
 }
@@ -262,8 +262,8 @@ func (g *group) removeMember(ctx context.Context, id disk.ID) (none struct{}, er
 		}
 		return none, replica.NotLeader(g.ID) // so that the caller asks the next leader
 	}
-	if err := replica.Await(ctx, g.Raft.RemoveServer(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
-		return none, replica.Outcome(g.ID, err)
+	if err := g.commit(ctx, g.Raft.RemoveServer(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
+		return none, err
 	}
 	g.Logger.Info("removed a node", "removed", id)
 	return none, nil

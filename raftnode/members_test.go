@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -45,7 +46,7 @@ func (c *testCluster) knows(i int, name string) bool {
 // refusal repeats f while its error is retryable, and returns the last error.
 func refusal(t *testing.T, f func() error) (p *api.Problem) {
 	t.Helper()
-	eventually(t, "a final answer", func() bool {
+	testutil.Eventually(t, "a final answer", func() bool {
 		p = &api.Problem{}
 		err := f()
 		if err != nil {
@@ -77,7 +78,7 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 		t.Error("a removed node counts as a member")
 	}
 	rest := []int{(at + 1) % 3, (at + 2) % 3}
-	eventually(t, "every node knows", func() bool {
+	testutil.Eventually(t, "every node knows", func() bool {
 		for _, i := range rest {
 			if slices.Contains(memberIDs(c.nodes[i]), name) || c.knows(i, name) {
 				return false
@@ -93,7 +94,7 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 	if s := failing(leader, "member"); !strings.Contains(s, "was removed") || !strings.Contains(s, "empty data directory") {
 		t.Errorf("its check says %q", s)
 	}
-	eventually(t, "the removed node knows the new leader", func() bool {
+	testutil.Eventually(t, "the removed node knows the new leader", func() bool {
 		m, _, known := leader.Shards.Leader(1)
 		_, next := c.leader(1)
 		return known && m.ID == next.self.ID
@@ -110,7 +111,7 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 			}
 		}
 	}
-	eventually(t, "the removed node asks for no vote", func() bool {
+	testutil.Eventually(t, "the removed node asks for no vote", func() bool {
 		for _, g := range leader.groupList() {
 			if g.Raft.ReloadableConfig().HeartbeatTimeout != replica.Never {
 				return false
@@ -130,7 +131,7 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 func TestANodeThatWasRemovedWhileItWasDownCannotComeBack(t *testing.T) {
 	c := startCluster(t, 3)
 	c.close(2)
-	eventually(t, "the others notice", func() bool {
+	testutil.Eventually(t, "the others notice", func() bool {
 		_, one := c.nodes[0].peers.Status(c.ids[2])
 		_, two := c.nodes[1].peers.Status(c.ids[2])
 		return !one && !two
@@ -144,12 +145,12 @@ func TestANodeThatWasRemovedWhileItWasDownCannotComeBack(t *testing.T) {
 	}
 	insist(t, func() error { return c.nodes[0].RemoveMember(request(t), "n3") })
 	c.nodes[2] = c.open(c.config(2), c.listen(2))
-	eventually(t, "the node says that it was removed", func() bool { return failing(c.nodes[2], "member") != "" })
+	testutil.Eventually(t, "the node says that it was removed", func() bool { return failing(c.nodes[2], "member") != "" })
 	for _, i := range []int{0, 1} {
 		if got := memberIDs(c.nodes[i]); !slices.Equal(got, []string{"n1", "n2"}) {
 			t.Errorf("n%d lists %v", i+1, got)
 		}
-		eventually(t, "its address is forgotten", func() bool { return !c.knows(i, "n3") })
+		testutil.Eventually(t, "its address is forgotten", func() bool { return !c.knows(i, "n3") })
 	}
 	c.close(2)
 
@@ -187,7 +188,7 @@ func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 		t.Fatalf("n3 is not in %v before its removal is complete", got)
 	}
 	insist(t, func() error { return c.nodes[1].RemoveMember(request(t), "n3") })
-	eventually(t, "it is in no group", func() bool { return !c.knows(0, "n3") && !c.knows(1, "n3") })
+	testutil.Eventually(t, "it is in no group", func() bool { return !c.knows(0, "n3") && !c.knows(1, "n3") })
 	if p := refusal(t, func() error { return c.nodes[1].RemoveMember(request(t), "n9") }); p.Code != api.NotFound {
 		t.Errorf("an unknown node: %v", p)
 	}
@@ -197,7 +198,7 @@ func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 	cfg := c.config(3)
 	cfg.Join = c.addrs[:1]
 	c.nodes = append(c.nodes, c.open(cfg, l))
-	eventually(t, "the new node votes in every group", func() bool {
+	testutil.Eventually(t, "the new node votes in every group", func() bool {
 		for _, g := range c.nodes[0].groupList() {
 			if names(g.Voters()) != "n1, n2, n4" {
 				return false
@@ -231,12 +232,12 @@ func TestAddMemberChecksTheNode(t *testing.T) {
 	}
 	insist(t, func() error { return second.AddMember(request(t), want.ID, want.Raft, want.HTTP) })
 	for _, g := range c.nodes[1].groupList() {
-		eventually(t, "the node is in every group", func() bool { _, ok := g.memberNamed("n3"); return ok })
+		testutil.Eventually(t, "the node is in every group", func() bool { _, ok := g.memberNamed("n3"); return ok })
 	}
 	if got := memberIDs(c.nodes[1]); !slices.Equal(got, []string{"n1", "n2", "n3"}) {
 		t.Errorf("the members are %v", got)
 	}
-	eventually(t, "the others have saved its addresses", func() bool {
+	testutil.Eventually(t, "the others have saved its addresses", func() bool {
 		added := c.nodes[2].self
 		return slices.Contains(c.nodes[0].identity.Get().Members, added) && slices.Contains(c.nodes[1].identity.Get().Members, added)
 	})
@@ -272,11 +273,11 @@ func TestANodeWaitsUntilItIsApproved(t *testing.T) {
 			return slices.ContainsFunc(c.nodes[at].Cluster().Waiting, func(m api.MemberRequest) bool { return m.ID == id })
 		}
 	}
-	eventually(t, "both wait", func() bool { return waits(0, "n2")() && waits(0, "n3")() && waits(1, "n2")() && waits(2, "n3")() })
+	testutil.Eventually(t, "both wait", func() bool { return waits(0, "n2")() && waits(0, "n3")() && waits(1, "n2")() && waits(2, "n3")() })
 	insist(t, func() error { return c.nodes[0].AddMember(request(t), "n2", "", "") })
 	c.close(1) // perhaps before it has its vote
 	c.nodes[1] = c.open(c.config(1), c.listen(1))
-	eventually(t, "n2 votes", func() bool {
+	testutil.Eventually(t, "n2 votes", func() bool {
 		for _, g := range c.nodes[0].groupList() {
 			if names(g.Voters()) != "n1, n2" {
 				return false
@@ -311,10 +312,10 @@ func TestANodeThatLostItsDiskIsReplaced(t *testing.T) {
 	next := lost
 	next.DataDir, next.Join = t.TempDir(), c.addrs[:2]
 	c.nodes[2] = c.open(next, c.listen(2))
-	eventually(t, "the node waits", func() bool { return len(c.nodes[1].Cluster().Waiting) == 1 })
+	testutil.Eventually(t, "the node waits", func() bool { return len(c.nodes[1].Cluster().Waiting) == 1 })
 	c.close(2)
 	c.nodes[2] = c.open(next, c.listen(2)) // it can restart while it waits
-	eventually(t, "the node waits again", func() bool { return failing(c.nodes[2], "member") != "" })
+	testutil.Eventually(t, "the node waits again", func() bool { return failing(c.nodes[2], "member") != "" })
 	if s := failing(c.nodes[2], "member"); !strings.Contains(s, "rlstore cluster replace n3") {
 		t.Errorf("the node says %q", s)
 	}
@@ -327,7 +328,7 @@ func TestANodeThatLostItsDiskIsReplaced(t *testing.T) {
 	insist(t, func() error { return c.nodes[0].ReplaceMember(request(t), "n3") })
 	<-second // it may say that n3 responds again
 	c.ready()
-	eventually(t, "it votes", func() bool {
+	testutil.Eventually(t, "it votes", func() bool {
 		for _, g := range c.nodes[0].groupList() {
 			if names(g.Voters()) != "n1, n2, n3" {
 				return false
@@ -342,7 +343,7 @@ func TestANodeThatLostItsDiskIsReplaced(t *testing.T) {
 	// The old disk reappears.
 	c.close(2)
 	c.nodes[2] = c.open(lost, c.listen(2))
-	eventually(t, "the old disk is refused", func() bool { return strings.Contains(failing(c.nodes[2], "member"), "was removed") })
+	testutil.Eventually(t, "the old disk is refused", func() bool { return strings.Contains(failing(c.nodes[2], "member"), "was removed") })
 	if s := c.nodes[0].groupList()[1].Voters(); slices.Contains(s, c.nodes[2].self.ID) {
 		t.Errorf("the old disk votes: %q", s)
 	}

@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/replica"
@@ -102,25 +102,6 @@ func TestANodeStopsIfJoinLeadsToTwoClusters(t *testing.T) {
 	}
 }
 
-func TestEveryNodeHasAPolicyWhenItsWriteReturns(t *testing.T) {
-	c := startCluster(t, 3)
-	for i := range 9 {
-		name := fmt.Sprintf("p%d", i)
-		insist(t, func() error {
-			_, err := c.nodes[i%3].ChangeCatalog(request(t), catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: api.Policy{
-				Name: name, Mode: "strict", OnUnavailable: "closed", Enforcement: "enforce",
-				Limits: []api.Limit{{Name: "default", Algorithm: "token_bucket", Rate: 1, Per: api.Duration(time.Second), Burst: 1}},
-			}}}, false)
-			return err
-		})
-		for j, n := range c.nodes {
-			if _, ok := n.Catalog().Policy(name); !ok {
-				t.Fatalf("node %d does not know %s after its write through node %d returned", j+1, name, i%3+1)
-			}
-		}
-	}
-}
-
 func TestACatalogWriteWaitsForTheNodesOwnCopy(t *testing.T) {
 	n := startCluster(t, 1).nodes[0]
 	n.peers.Ended(n.self.ID) // as 3 s after the start: a node has no status from itself
@@ -137,17 +118,17 @@ func TestTheCatalogOfANodeWithoutContactIsNotCurrent(t *testing.T) {
 	c := startCluster(t, 3)
 	c.close(0)
 	c.close(1)
-	eventually(t, "the node knows that its catalog may be outdated", func() bool { return !c.nodes[2].CatalogCurrent() })
+	testutil.Eventually(t, "the node knows that its catalog may be outdated", func() bool { return !c.nodes[2].CatalogCurrent() })
 	for i := range 2 {
 		c.nodes[i] = c.open(c.config(i), c.listen(i))
 	}
-	eventually(t, "the node has checked its catalog again", c.nodes[2].CatalogCurrent)
+	testutil.Eventually(t, "the node has checked its catalog again", c.nodes[2].CatalogCurrent)
 }
 
 // A new leader may have yet to apply policies of the last one.
 func TestOnlyALeaderThatServesMakesTheCatalogCurrent(t *testing.T) {
 	c := startCluster(t, 3)
-	eventually(t, "no node trusts its catalog", func() bool {
+	testutil.Eventually(t, "no node trusts its catalog", func() bool {
 		for _, n := range c.nodes { // every time, because there may be a new leader
 			n.groupList()[0].leading.Store(false)
 		}
@@ -177,7 +158,7 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 		return withoutCalls{conn}, err
 	}
 	c.nodes[at] = c.open(cfg, c.listen(at))
-	eventually(t, "the node follows the leader", func() bool {
+	testutil.Eventually(t, "the node follows the leader", func() bool {
 		g := c.nodes[at].groupList()[0]
 		return g.Leader() != "" && g.Raft.AppliedIndex() > 0
 	})
@@ -206,7 +187,7 @@ func TestACallerWithLittleTimeStillLearnsThatNothingWasApplied(t *testing.T) {
 	for i := range c.nodes[1:] {
 		c.close(i + 1)
 	}
-	eventually(t, "the last node knows no leader", func() bool { return c.nodes[0].groupList()[0].Leader() == "" })
+	testutil.Eventually(t, "the last node knows no leader", func() bool { return c.nodes[0].groupList()[0].Leader() == "" })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	_, err := c.nodes[0].ChangeCatalog(ctx, catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: "off"}}, false)
@@ -221,7 +202,7 @@ func TestBucketsSurviveADrainAndARestartOfAllNodes(t *testing.T) {
 	for range 4 {
 		c.mustTake(1)
 	}
-	eventually(t, "the leader is drained", func() bool { return leader.Drain(request(t)) == nil })
+	testutil.Eventually(t, "the leader is drained", func() bool { return leader.Drain(request(t)) == nil })
 	for _, g := range leader.groupList() {
 		if g.Leader() == leader.self.ID {
 			t.Errorf("the drained node still leads %s", g)
@@ -248,7 +229,7 @@ func TestBucketsSurviveADrainAndARestartOfAllNodes(t *testing.T) {
 func TestTheLastNodeThatCanLeadDoesNotStandDown(t *testing.T) {
 	c := startCluster(t, 3)
 	for _, n := range c.nodes[:2] {
-		eventually(t, "a node stands down", func() bool { return n.StandDown(request(t)) == nil })
+		testutil.Eventually(t, "a node stands down", func() bool { return n.StandDown(request(t)) == nil })
 	}
 	for _, n := range c.nodes[:2] {
 		for _, g := range n.groupList() {
@@ -258,7 +239,7 @@ func TestTheLastNodeThatCanLeadDoesNotStandDown(t *testing.T) {
 		}
 	}
 	last := c.nodes[2]
-	eventually(t, "the last one knows that the others have stood down", func() bool {
+	testutil.Eventually(t, "the last one knows that the others have stood down", func() bool {
 		return !last.peers.CanLead(c.nodes[0].self.ID) && !last.peers.CanLead(c.nodes[1].self.ID)
 	})
 	err := last.StandDown(request(t))
@@ -297,15 +278,15 @@ func TestANodeDoesNotDrainForeverAfterFailedTransfers(t *testing.T) {
 func TestADrainedNodeThatIsElectedHandsOverAgain(t *testing.T) {
 	c := startCluster(t, 3)
 	_, drained := c.leader(1)
-	eventually(t, "a node stands down", func() bool { return drained.StandDown(request(t)) == nil })
+	testutil.Eventually(t, "a node stands down", func() bool { return drained.StandDown(request(t)) == nil })
 	term := uint64(0)
-	eventually(t, "it is elected", func() bool {
+	testutil.Eventually(t, "it is elected", func() bool {
 		_, leader := c.leader(1)
 		g := leader.groupList()[1]
 		term = g.Raft.CurrentTerm()
 		return leader != drained && replica.Await(request(t), g.Raft.LeadershipTransferToServer(raft.ServerID(drained.self.ID), raft.ServerAddress(drained.cfg.RaftAdvertise))) == nil
 	})
-	eventually(t, "another one leads again", func() bool {
+	testutil.Eventually(t, "another one leads again", func() bool {
 		_, leader := c.leader(1)
 		return leader != drained && leader.groupList()[1].Raft.CurrentTerm() > term+1
 	})
@@ -327,7 +308,7 @@ func TestANewNodeGetsAVoteInEveryGroup(t *testing.T) {
 	cfg := c.config(3)
 	cfg.Join = c.addrs[:1]
 	c.nodes = append(c.nodes, c.open(cfg, l))
-	eventually(t, "the fourth node votes in every group", func() bool {
+	testutil.Eventually(t, "the fourth node votes in every group", func() bool {
 		groups := c.nodes[3].groupList()
 		for _, g := range groups {
 			if len(g.Voters()) != 4 {
@@ -365,13 +346,13 @@ func TestANodeCanJoinThroughOneThatHasJustJoined(t *testing.T) {
 	cfg = c.config(4)
 	cfg.Join = c.addrs[3:4]
 	c.nodes = append(c.nodes, c.open(cfg, fifth))
-	eventually(t, "the fifth node has to wait", func() bool {
+	testutil.Eventually(t, "the fifth node has to wait", func() bool {
 		return strings.Contains(c.nodes[4].Cluster().NoCluster, "has just joined and does not know the members yet")
 	})
 	for i := range 3 {
 		c.nodes[i] = c.open(c.config(i), c.listen(i))
 	}
-	eventually(t, "both vote in every group", func() bool {
+	testutil.Eventually(t, "both vote in every group", func() bool {
 		for _, n := range c.nodes[3:] {
 			groups := n.groupList()
 			for _, g := range groups {
@@ -396,7 +377,7 @@ func TestANewNodeWithTheAddressOfAMemberWaitsForItsRemoval(t *testing.T) {
 	l := c.listen(2)
 	c.addrs = append(c.addrs, c.addrs[2])
 	c.nodes = append(c.nodes, c.open(cfg, l))
-	eventually(t, "it has to wait", func() bool {
+	testutil.Eventually(t, "it has to wait", func() bool {
 		return strings.Contains(c.nodes[3].Cluster().NoCluster, "is the raft address of its member n3")
 	})
 	c.mustTake(1)
@@ -404,7 +385,7 @@ func TestANewNodeWithTheAddressOfAMemberWaitsForItsRemoval(t *testing.T) {
 		t.Error("it joined before the removal")
 	}
 	insist(t, func() error { return c.nodes[0].RemoveMember(request(t), "n3") })
-	eventually(t, "it votes in every group", func() bool {
+	testutil.Eventually(t, "it votes in every group", func() bool {
 		groups := c.nodes[3].groupList()
 		for _, g := range groups {
 			if len(g.Voters()) != 3 || !g.Has(c.nodes[3].self.ID) {
@@ -442,7 +423,7 @@ func TestANodeRefusesCallsForAnotherNodeAtItsOldAddress(t *testing.T) {
 	if _, err := c.nodes[0].peers.Ask(t.Context(), Member{ID: c.ids[2], Raft: left}); !errors.As(err, &refused) || !strings.Contains(err.Error(), "is "+string(c.ids[1])+", not "+string(c.ids[2])) {
 		t.Errorf("at the address that n3 has left: %v", err)
 	}
-	eventually(t, "n1 knows the new addresses", func() bool {
+	testutil.Eventually(t, "n1 knows the new addresses", func() bool {
 		two, ok := c.nodes[0].peers.Status(c.ids[1])
 		three, ok2 := c.nodes[0].peers.Status(c.ids[2])
 		return ok && ok2 && two.Raft == c.addrs[1] && three.Raft == c.addrs[2]

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
@@ -79,7 +80,7 @@ func TestGroupsOpenConcurrently(t *testing.T) {
 			t.Errorf("group %d has index %d", g.ID, i)
 		}
 	}
-	eventually(t, "the node serves", func() bool {
+	testutil.Eventually(t, "the node serves", func() bool {
 		return !slices.ContainsFunc(n.Ready(), func(c Check) bool { return !c.OK })
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
@@ -56,13 +57,13 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 	held[i].Lock()
 	first := leader.Raft.LastIndex() + 1
 	result := submit(n, 1, "slow")
-	eventually(t, "the library counts it as committed", func() bool { return leader.Raft.CommitIndex() >= first })
+	testutil.Eventually(t, "the library counts it as committed", func() bool { return leader.Raft.CommitIndex() >= first })
 	// What is sent from now on could tell of it.
 	second := leader.Raft.LastIndex() + 1
 	leader.Raft.Apply(fsm.EncodeTick(leader.Time.Now()), time.Minute)
 	for _, n := range c.nodes {
 		g := n.groupList().shard(1)
-		eventually(t, "every node has the next entry", func() bool { return g.Raft.LastIndex() >= second })
+		testutil.Eventually(t, "every node has the next entry", func() bool { return g.Raft.LastIndex() >= second })
 		if _, applied := g.Machine.Last(); applied >= first {
 			t.Errorf("a node has applied entry %d, and its leader might lose %d", applied, first)
 		}
@@ -81,6 +82,6 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 		t.Error(r.err)
 	}
 	for _, n := range c.nodes {
-		eventually(t, "every node has applied it", func() bool { _, applied := n.groupList().shard(1).Machine.Last(); return applied >= second })
+		testutil.Eventually(t, "every node has applied it", func() bool { _, applied := n.groupList().shard(1).Machine.Last(); return applied >= second })
 	}
 }

@@ -133,13 +133,13 @@ func (g *group) demote(ctx context.Context, id disk.ID) (l disk.Loss, err error)
 	term := g.Raft.CurrentTerm()
 	if slices.Contains(g.Voters(), id) {
 		g.Logger.Warn("a node has lost its replica; it must not vote until it is repaired", "peer", id)
-		if err := replica.Await(ctx, g.Raft.DemoteVoter(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
-			return l, replica.Outcome(g.ID, err)
+		if err := g.commit(ctx, g.Raft.DemoteVoter(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
+			return l, err
 		}
 	}
 	// After the barrier, a majority has the new configuration on disk.
-	if err := replica.Await(ctx, g.Raft.Barrier(replica.EnqueueTimeout)); err != nil {
-		return l, replica.Outcome(g.ID, err)
+	if err := g.commit(ctx, g.Raft.Barrier(replica.EnqueueTimeout)); err != nil {
+		return l, err
 	}
 	index := g.Committed()
 	// If the term has changed, another leader may have changed the members meanwhile.

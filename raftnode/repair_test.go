@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/replica"
@@ -73,7 +74,7 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 	dir := c.config(damaged).DataDir
 	for range 2 { // so that the log starts after both snapshots
 		_, leader := c.leader(1)
-		eventually(t, "the node has caught up", func() bool {
+		testutil.Eventually(t, "the node has caught up", func() bool {
 			return c.nodes[damaged].groupList().shard(1).Raft.AppliedIndex() >= leader.groupList().shard(1).Raft.AppliedIndex()
 		})
 		c.mustSnapshot(damaged, 1)
@@ -114,7 +115,7 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 			if !slices.Equal(lost, []uint32{k.group}) {
 				t.Errorf("the groups %v are lost, want %d", lost, k.group)
 			}
-			eventually(t, "it is repaired, and votes again", func() bool {
+			testutil.Eventually(t, "it is repaired, and votes again", func() bool {
 				for _, g := range n.groupList() {
 					if g.repair.inProgress() || !slices.Contains(g.Voters(), c.ids[2]) {
 						return false
@@ -131,13 +132,8 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 			}
 			c.mustTake(1)
 			leader, _ := c.leader(1)
-			eventually(t, "its state is the leader's", func() bool {
-				want, err := c.nodes[leader].groupList().shard(1).buckets.Digest()
-				if err != nil {
-					t.Fatal(err)
-				}
-				got, err := n.groupList().shard(1).buckets.Digest()
-				return err == nil && got == want
+			testutil.Eventually(t, "its state is the leader's", func() bool {
+				return bytes.Equal(shardState(t, n), shardState(t, c.nodes[leader]))
 			})
 		})
 	}
@@ -182,7 +178,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 					return n1.InstallSnapshot(id, at, &raft.InstallSnapshotRequest{RPCHeader: head, Term: 1000, Size: 3}, &raft.InstallSnapshotResponse{}, strings.NewReader("abc"))
 				},
 			} {
-				eventually(t, "it rejects "+what, func() bool {
+				testutil.Eventually(t, "it rejects "+what, func() bool {
 					err := call()
 					if err == nil {
 						t.Fatalf("it accepts %s", what)
@@ -191,12 +187,12 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 				})
 			}
 		}
-		eventually(t, "its check says that there is no leader", func() bool {
+		testutil.Eventually(t, "its check says that there is no leader", func() bool {
 			return strings.Contains(failing(c.nodes[2], "shard-1"), "there is no leader")
 		})
 	}
 	open()
-	eventually(t, "the other node has lost its majority", func() bool {
+	testutil.Eventually(t, "the other node has lost its majority", func() bool {
 		return !slices.ContainsFunc(c.nodes[0].groupList(), func(g *group) bool { return g.Raft.State() == raft.Leader })
 	})
 	refuses()
@@ -204,7 +200,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 	open() // it must not forget that its data is lost
 	refuses()
 	c.nodes[1] = c.open(c.config(1), c.listen(1))
-	eventually(t, "it votes again", func() bool {
+	testutil.Eventually(t, "it votes again", func() bool {
 		return !slices.ContainsFunc(c.nodes[2].groupList(), func(g *group) bool { return g.repair.inProgress() })
 	})
 	c.ready()
@@ -241,7 +237,7 @@ func TestARunningNodeReplacesADamagedSnapshot(t *testing.T) {
 	if _, _, err := g.Snapshots.Open(list[0].ID); !errors.Is(err, disk.ErrDamaged) {
 		t.Errorf("it is opened: %v", err)
 	}
-	eventually(t, "there is another snapshot", func() bool {
+	testutil.Eventually(t, "there is another snapshot", func() bool {
 		list, err := g.Snapshots.List()
 		if err != nil || len(list) == 0 {
 			return false
@@ -254,7 +250,19 @@ func TestARunningNodeReplacesADamagedSnapshot(t *testing.T) {
 		_, err = io.Copy(io.Discard, state)
 		return err == nil
 	})
-	eventually(t, "the damaged one is moved aside", func() bool {
+	testutil.Eventually(t, "the damaged one is moved aside", func() bool {
 		return slices.ContainsFunc(setAside(t, dir), func(f string) bool { return strings.HasSuffix(f, "state.bin") })
 	})
+}
+
+// shardState returns a snapshot of a node's first shard.
+func shardState(t *testing.T, n *Node) []byte {
+	t.Helper()
+	c := n.groupList().shard(1).buckets.Capture()
+	defer c.Release()
+	var file bytes.Buffer
+	if _, err := c.WriteTo(&file); err != nil {
+		t.Fatal(err)
+	}
+	return file.Bytes()
 }

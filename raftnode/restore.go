@@ -212,15 +212,18 @@ func (g *group) load(ctx context.Context, p part) (none struct{}, err error) {
 	if !ok || !g.leading.Load() {
 		return none, replica.NotLeader(g.ID)
 	}
-	if view := g.catalog.View(); view.Revision < p.ID || s.buckets.Stats().Loading == view.Restored && view.Restored != 0 {
+	view := g.catalog.View()
+	catalogIsBehind := view.Revision < p.ID
+	finishingLastRestore := view.Restored != 0 && s.buckets.Stats().Loading == view.Restored
+	if catalogIsBehind || finishingLastRestore {
 		return none, api.NewProblem(api.NoLeader, "%s is not ready for a restore yet", g)
 	}
 	if g.DiskFull() {
 		return none, api.NewProblem(api.DiskFull, "the disk of node %s has too little space for the snapshot", g.NodeID)
 	}
 	entry := fsm.EncodePart(s.Time.Now(), p.ID, p.Number, p.Data)
-	if err := replica.Await(ctx, s.Apply(entry, replica.EnqueueTimeout)); err != nil {
-		return none, replica.Outcome(g.ID, err)
+	if err := g.commit(ctx, s.Apply(entry, replica.EnqueueTimeout)); err != nil {
+		return none, err
 	}
 	if now := s.buckets.Stats(); now.Loading != p.ID || now.Parts < p.Number {
 		return none, catalogfsm.ErrRestoreEnded

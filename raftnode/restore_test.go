@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -125,7 +126,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 
 	// loading returns when node 0 has loaded a part.
 	loading := func() {
-		eventually(t, "a part is loaded", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().Parts > 0 })
+		testutil.Eventually(t, "a part is loaded", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().Parts > 0 })
 	}
 	ctx, cancel := context.WithCancel(request(t))
 	var wg sync.WaitGroup
@@ -136,7 +137,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	// The next restore succeeds although a leader dies.
 	before := c.nodes[0].groupList().shard(1).buckets.Stats().Loading
 	wg.Go(func() {
-		eventually(t, "the second restore has begun", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().Loading > before })
+		testutil.Eventually(t, "the second restore has begun", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().Loading > before })
 		loading()
 		for shard := uint32(1); shard <= 2; shard++ {
 			if at, _ := c.leader(shard); at != 0 {
@@ -174,11 +175,11 @@ func TestASaveUnderLoadRestoresIntoAnotherCluster(t *testing.T) {
 			charged.Add(1)
 		}
 	})
-	eventually(t, "the caller takes", func() bool { return charged.Load() >= 100 })
+	testutil.Eventually(t, "the caller takes", func() bool { return charged.Load() >= 100 })
 	before := int(charged.Load())
 	var file bytes.Buffer
 	insist(t, func() error { file.Reset(); return c.nodes[0].SaveSnapshot(t.Context(), &file) })
-	eventually(t, "the caller continues", func() bool { return charged.Load() >= int64(before)+100 })
+	testutil.Eventually(t, "the caller continues", func() bool { return charged.Load() >= int64(before)+100 })
 
 	other := &testCluster{t: t, dir: t.TempDir(), shards: 5}
 	other.start(1, joinAll)

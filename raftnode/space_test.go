@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
@@ -37,7 +38,7 @@ func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 
 	first, n := c.leader(1)
 	free[first].Store(full)
-	eventually(t, "the node leads nothing", func() bool {
+	testutil.Eventually(t, "the node leads nothing", func() bool {
 		for _, g := range n.groupList() {
 			if g.Leader() == n.self.ID || g.Leader() == "" {
 				return false
@@ -57,7 +58,7 @@ func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 	}
 
 	set(low)
-	eventually(t, "takes are rejected", func() bool {
+	testutil.Eventually(t, "takes are rejected", func() bool {
 		_, n := c.leader(1)
 		_, err := take(t, n, 1, "rejected")
 		return err != nil && api.AsProblem(err).Code == api.DiskFull

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 )
 
@@ -23,7 +24,7 @@ func TestALeaderWithAWrongClockDoesNotChangeTheTimeOfDay(t *testing.T) {
 		})
 		c.mustTake(1) // after the new leader has checked the time
 		for _, n := range c.nodes {
-			eventually(t, "the shard has the time of the majority", func() bool {
+			testutil.Eventually(t, "the shard has the time of the majority", func() bool {
 				s := n.groupList().shard(1).buckets.Stats()
 				off := time.Duration(int64(s.Stamp) + s.DayOffset - time.Now().UnixNano())
 				return off.Abs() < time.Hour

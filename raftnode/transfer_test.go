@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -63,7 +64,7 @@ func insist(t *testing.T, f func() error) {
 // preferredLeads waits until the node that balance prefers leads a shard.
 func (c *testCluster) preferredLeads(shard uint32) (at int) {
 	c.t.Helper()
-	eventually(c.t, "the preferred node leads", func() bool {
+	testutil.Eventually(c.t, "the preferred node leads", func() bool {
 		var leader *Node
 		at, leader = c.leader(shard)
 		return leader.groupList()[shard].preferred() == leader.self.ID
@@ -82,7 +83,7 @@ func TestBalanceMovesOnlyLeadershipsThatAreNotPinned(t *testing.T) {
 		})
 	}
 	away[1].groupList()[1].pin(0)
-	eventually(t, "shard 1 is back where balance wants it", func() bool {
+	testutil.Eventually(t, "shard 1 is back where balance wants it", func() bool {
 		at, leader := c.leader(1)
 		return c.nodes[at] != away[1] && leader.groupList()[1].preferred() == leader.self.ID
 	})
@@ -117,7 +118,7 @@ func TestTransferExplainsWhyItIsImpossible(t *testing.T) {
 	gone := (at + 2) % 3
 	id := c.nodes[gone].NodeID()
 	c.close(gone)
-	eventually(t, "the leader notices that the node is down", func() bool { _, ok := leader.peers.Status(c.ids[2]); return !ok })
+	testutil.Eventually(t, "the leader notices that the node is down", func() bool { _, ok := leader.peers.Status(c.ids[2]); return !ok })
 	refused("a node that is down", transfer(1, id), api.Conflict)
 	insist(t, func() error {
 		got, err := other.Transfer(request(t), 1, "", false)
@@ -140,7 +141,7 @@ func TestTheOutcomeOfAnInterruptedTransferIsUnknown(t *testing.T) {
 		_, err := leader.Transfer(ctx, 1, target.NodeID(), false)
 		result <- err
 	}()
-	eventually(t, "the transfer has begun", func() bool {
+	testutil.Eventually(t, "the transfer has begun", func() bool {
 		return errors.Is(leader.groupList()[1].Raft.Barrier(0).Error(), raft.ErrLeadershipTransferInProgress)
 	})
 	cancel()

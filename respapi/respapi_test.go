@@ -24,6 +24,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/respapi"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/servertest"
@@ -163,8 +164,7 @@ func TestRedisRateGetsTheSameResultsAsWithRedis(t *testing.T) {
 	node := servertest.Start(t, 3, server.Config{RedisAddr: "127.0.0.1:0"})[0]
 	ours := redis_rate.NewLimiter(connect(t, redis.Options{Addr: node.RedisAddr()}))
 	theirs := redis_rate.NewLimiter(connect(t, redis.Options{Network: "unix", Addr: socket}))
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := testutil.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	limit := redis_rate.Limit{Rate: 24, Period: 24 * time.Hour, Burst: 10}
 	for i := range 300 {

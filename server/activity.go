@@ -65,14 +65,14 @@ func askAll[T any](ctx context.Context, s *Server, timeout time.Duration, q ques
 	return parts, append(missing, silent...)
 }
 
-func (s *Server) top(ctx context.Context, by string, n int, local bool) (api.Top, error) {
+func (s *Server) top(ctx context.Context, by string, n int, local bool) api.Top {
 	if local {
-		return limiter.MergeTop(by, n, map[string]limiter.TopPart{s.NodeID(): s.limiter.Top(by)}), nil
+		return limiter.MergeTop(by, n, map[string]limiter.TopPart{s.NodeID(): s.limiter.Top(by)})
 	}
 	parts, missing := askAll[limiter.TopPart](ctx, s, time.Second, question{Top: by})
 	top := limiter.MergeTop(by, n, parts)
 	top.Missing = missing
-	return top, nil
+	return top
 }
 
 func (s *Server) allTraffic(ctx context.Context, policy string, namespaces []string) api.Traffic {

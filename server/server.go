@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -10,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -24,6 +27,7 @@ import (
 	"github.com/rlstore/rlstore/certs"
 	"github.com/rlstore/rlstore/dashboard"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/mesh"
@@ -74,162 +78,183 @@ type Server struct {
 }
 
 // Option is for tests. It changes what users can't configure.
-type Option func(*options)
+type Option func(*opening)
 
-type options struct {
-	api, nodes net.Listener
-	node       []func(*raftnode.Config)
+// opening is a server under construction, with what only [New] needs.
+type opening struct {
+	*Server
+	httpPort, raftPort, redisPort net.Listener
+
+	nodeChanges []func(*raftnode.Config)
+	rootToken   *[sha256.Size]byte
+	registry    *prometheus.Registry
+	peers       *peerRequests
 }
 
 // WithListeners replaces the listeners of the API and of the traffic between nodes. The server
 // closes them.
 func WithListeners(api, nodes net.Listener) Option {
-	return func(s *options) { s.api, s.nodes = api, nodes }
+	return func(o *opening) { o.httpPort, o.raftPort = api, nodes }
 }
 
 // WithNode changes the configuration of package raftnode, for example the clock, the disk or
 // the network.
 func WithNode(change func(*raftnode.Config)) Option {
-	return func(s *options) { s.node = append(s.node, change) }
+	return func(o *opening) { o.nodeChanges = append(o.nodeChanges, change) }
 }
 
 // New opens the node's listeners and its data directory. It doesn't wait for the cluster.
-func New(cfg Config, opts ...Option) (_ *Server, err error) {
+func New(cfg Config, opts ...Option) (*Server, error) {
 	cfg = cfg.WithDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	var opt options
-	for _, o := range opts {
-		o(&opt)
-	}
 	s := &Server{cfg: cfg, log: cfg.Logger, feed: httpapi.NewFeed(), ready: make(chan struct{}), fatal: make(chan error, 1)}
 	s.catalog.server = s
-	if cfg.httpTLS() {
-		files := certs.Files{Dir: cfg.CertsDir, ClusterName: cfg.ClusterName, HTTPCert: cfg.HTTPTLSCert, HTTPKey: cfg.HTTPTLSKey, Host: cfg.httpHost()}
-		if s.certs, err = certs.Open(files, s.log); err != nil {
-			return nil, fmt.Errorf("cannot use the certificates: %w", err)
+	o := &opening{Server: s, registry: prometheus.NewRegistry(), peers: &peerRequests{server: s, open: make(chan struct{})}}
+	for _, opt := range opts {
+		opt(o)
+	}
+	for _, step := range []func() error{o.openFiles, o.openPorts, o.openNode, o.openTracer} {
+		if err := step(); err != nil {
+			o.undo()
+			return nil, err
 		}
 	}
-	rootToken, err := readRootToken(cfg.RootTokenFile)
-	if err != nil {
-		return nil, err
+	o.addLimiter()
+	o.addAPI()
+	return s, nil
+}
+
+// openFiles opens the files that the configuration names.
+func (o *opening) openFiles() (err error) {
+	cfg := &o.cfg
+	if cfg.httpTLS() {
+		files := certs.Files{Dir: cfg.CertsDir, ClusterName: cfg.ClusterName, HTTPCert: cfg.HTTPTLSCert, HTTPKey: cfg.HTTPTLSKey, Host: cfg.httpHost()}
+		if o.certs, err = certs.Open(files, o.log); err != nil {
+			return fmt.Errorf("cannot use the certificates: %w", err)
+		}
+		o.registry.MustRegister(o.certs)
+	}
+	if o.rootToken, err = readRootToken(cfg.RootTokenFile); err != nil {
+		return err
 	}
 	auditFile, err := openAuditLog(cfg.AuditLog)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if s.listener = opt.api; s.listener == nil {
-		if s.listener, err = listen("http", cfg.HTTPAddr, net.KeepAliveConfig{}); err != nil {
-			return nil, err
-		}
-	}
-	defer func() {
-		if err != nil {
-			s.listener.Close()
-		}
-	}()
-	raftListener := opt.nodes
-	if raftListener == nil {
-		if raftListener, err = listen("raft", cfg.RaftAddr, mesh.KeepAlive); err != nil {
-			return nil, err
-		}
-	}
-	if s.cfg.HTTPAdvertise == "" {
-		s.cfg.HTTPAdvertise = cfg.scheme() + s.listener.Addr().String()
-	}
-	if s.cfg.RaftAdvertise == "" {
-		s.cfg.RaftAdvertise = raftListener.Addr().String()
-	}
+	o.audit = httpapi.NewAuditLog(auditFile, o.registry, o.log)
+	return nil
+}
 
-	dial := mesh.DialTCP
-	registry := prometheus.NewRegistry()
-	s.audit = httpapi.NewAuditLog(auditFile, registry, s.log)
-	limit := httpapi.LimitConns(registry)
+// openPorts listens on all ports, and puts their actual addresses into the configuration.
+func (o *opening) openPorts() (err error) {
+	cfg := &o.cfg
+	if o.httpPort == nil {
+		if o.httpPort, err = listen("http", cfg.HTTPAddr, net.KeepAliveConfig{}); err != nil {
+			return err
+		}
+	}
+	if o.raftPort == nil {
+		if o.raftPort, err = listen("raft", cfg.RaftAddr, mesh.KeepAlive); err != nil {
+			return err
+		}
+	}
+	if cfg.RedisAddr != "" {
+		if o.redisPort, err = listen("redis", cfg.RedisAddr, net.KeepAliveConfig{}); err != nil {
+			return err
+		}
+		cfg.RedisAddr = o.redisPort.Addr().String()
+	}
+	cfg.HTTPAdvertise = cmp.Or(cfg.HTTPAdvertise, cfg.scheme()+o.httpPort.Addr().String())
+	cfg.RaftAdvertise = cmp.Or(cfg.RaftAdvertise, o.raftPort.Addr().String())
+	return nil
+}
+
+func (o *opening) openNode() (err error) {
+	cfg := &o.cfg
+	nc := raftnode.Config{
+		NodeID: cfg.NodeID, DataDir: cfg.DataDir,
+		RaftAdvertise: cfg.RaftAdvertise, HTTPAdvertise: cfg.HTTPAdvertise,
+		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards,
+		Version: Version().Version, Listener: o.raftPort, Dial: mesh.DialTCP, Logger: o.log,
+
+		OnForward:         o.peers.forwarded,
+		OnQuestion:        o.peers.answer,
+		OnApply:           o.catalog.applied,
+		OnEvents:          o.reportIfReady,
+		OnFatal:           o.Abort,
+		Warnings:          o.warnings,
+		Problem:           o.certs.Problem,
+		CertificateExpiry: o.certs.Expiry,
+	}
+	if conf := o.certs.Node(); conf != nil {
+		nc.Listener = certs.Listen(o.raftPort, conf, cfg.TLSMigrate)
+		nc.Dial = certs.Dial(mesh.DialTCP, conf, cfg.TLSMigrate)
+		nc.AutoApprove = !cfg.TLSMigrate // only nodes with a certificate can connect
+	}
+	if o.rootToken != nil {
+		nc.RequireAuth, nc.RootToken = true, hex.EncodeToString(o.rootToken[:4])
+	}
+	for _, change := range o.nodeChanges {
+		change(&nc)
+	}
+	if o.node, err = raftnode.Open(nc); err != nil {
+		return err
+	}
+	o.before = o.node.Cluster()
+	o.log = o.log.With("node", o.node.NodeID())
+	return nil
+}
+
+// undo closes what a failed [New] has opened.
+func (o *opening) undo() {
+	if o.node != nil {
+		o.node.Close()
+	}
+	for _, l := range []net.Listener{o.httpPort, o.raftPort, o.redisPort} {
+		if l != nil {
+			l.Close()
+		}
+	}
+}
+
+func (o *opening) addLimiter() {
+	if size, _ := o.cfg.denialsSize(); size > 0 {
+		o.denials = activity.NewDenials(filepath.Join(o.cfg.DataDir, "denials"), int64(size))
+	}
+	metrics, shards := limiter.NewMetrics(o.registry), shardLogs{o.node.Shards}
+	o.traffic = &metrics.Traffic
+	o.limiter = limiter.New(limiter.Config{
+		Catalog: catalog.Adapter{Node: o.node}, Log: shards, Replicas: shards, Waiting: shards.Waiting,
+		AllowInline: o.cfg.AllowInlineLimits, Logger: o.log, Metrics: metrics, Denials: o.denials,
+	})
+	close(o.peers.open)
+}
+
+// addAPI sets up the ports for HTTP and Redis clients.
+func (o *opening) addAPI() {
+	o.registry.MustRegister(o.limiter, o.node.Metrics(), o.node.GroupMetrics(), buildInfo(),
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	handler := httpapi.New(httpapi.Config{
+		Limiter: o.limiter, Node: o.node, Members: members{o.node, o.limiter}, Snapshots: o.node,
+		Cluster: o.node.Cluster, Ready: o.checks, Events: o.feed, Version: Version(),
+		Top: o.top, Traffic: o.allTraffic, Denials: o.allDenials,
+		RootToken: o.rootToken, Audit: o.audit, AllowInline: o.cfg.AllowInlineLimits,
+		Metrics: o.registry, Registerer: o.registry, Tracer: o.tracer, Logger: o.log,
+	})
+	limit := httpapi.LimitConns(o.registry)
 	forClients := func(l net.Listener) net.Listener {
-		if conf := s.certs.API(); conf != nil {
-			return certs.Listen(limit(l), conf, cfg.TLSMigrate)
+		if conf := o.certs.API(); conf != nil {
+			return certs.Listen(limit(l), conf, o.cfg.TLSMigrate)
 		}
 		return limit(l)
 	}
-	s.listener = forClients(s.listener)
-	if conf := s.certs.Node(); conf != nil {
-		raftListener = certs.Listen(raftListener, conf, cfg.TLSMigrate)
-		dial = certs.Dial(dial, conf, cfg.TLSMigrate)
+	o.listener = forClients(o.httpPort)
+	o.http = httpapi.NewServer(dashboard.Wrap(handler, o.cfg.UIKeyLength), o.log)
+	if o.redisPort != nil {
+		o.redis = &respapi.Server{Listener: forClients(o.redisPort), Authorize: handler.AuthorizeToken, Decide: o.limiter.DecideFor}
 	}
-
-	peers := &peerRequests{server: s, open: make(chan struct{})}
-	nc := raftnode.Config{
-		NodeID: cfg.NodeID, DataDir: cfg.DataDir,
-		RaftAdvertise: s.cfg.RaftAdvertise, HTTPAdvertise: s.cfg.HTTPAdvertise,
-		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards,
-		AutoApprove: s.certs.Node() != nil && !cfg.TLSMigrate, // then only nodes with a certificate can connect
-		RequireAuth: rootToken != nil,
-		Version:     Version().Version, Listener: raftListener, Dial: dial, Logger: s.log,
-		OnForward:         peers.forwarded,
-		OnQuestion:        peers.answer,
-		CertificateExpiry: s.certs.Expiry,
-		OnApply:           s.catalog.applied,
-		OnEvents:          s.reportIfReady,
-		OnFatal:           s.Abort,
-		Warnings:          s.warnings,
-		Problem:           s.certs.Problem,
-	}
-	if rootToken != nil {
-		nc.RootToken = hex.EncodeToString(rootToken[:4])
-	}
-	for _, change := range opt.node {
-		change(&nc)
-	}
-	if s.node, err = raftnode.Open(nc); err != nil {
-		return nil, err
-	}
-	s.before = s.node.Cluster()
-
-	s.log = s.log.With("node", s.node.NodeID())
-	if err := s.openTracer(); err != nil {
-		return nil, errors.Join(err, s.node.Close())
-	}
-
-	registry.MustRegister(buildInfo(), collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), s.node.Metrics())
-	if size, _ := cfg.denialsSize(); size > 0 {
-		s.denials = activity.NewDenials(filepath.Join(cfg.DataDir, "denials"), int64(size))
-	}
-	metrics := limiter.NewMetrics(registry)
-	s.traffic = &metrics.Traffic
-	l := limiter.New(limiter.Config{
-		Catalog: catalog.Adapter{Node: s.node}, Log: shardLogs{s.node.Shards}, Replicas: shardLogs{s.node.Shards},
-		AllowInline: cfg.AllowInlineLimits, Logger: s.log, Metrics: metrics, Denials: s.denials,
-		Waiting: s.node.Shards.Waiting,
-	})
-	registry.MustRegister(l)
-	if s.certs != nil {
-		registry.MustRegister(s.certs)
-	}
-	s.limiter = l
-	close(peers.open)
-	handler := httpapi.New(httpapi.Config{
-		Limiter: l, Node: s.node, Members: members{s.node, l}, Snapshots: s.node, Cluster: s.node.Cluster,
-		Ready: s.checks, Events: s.feed,
-		RootToken: rootToken, Audit: s.audit,
-		Metrics:     registry,
-		Registerer:  registry,
-		Tracer:      s.tracer,
-		Version:     Version(),
-		AllowInline: cfg.AllowInlineLimits, Logger: s.log,
-		Top: s.top, Traffic: s.allTraffic, Denials: s.allDenials,
-	})
-	s.http = httpapi.NewServer(dashboard.Wrap(handler, cfg.UIKeyLength), cfg.HTTPAddr, s.log)
-	if cfg.RedisAddr != "" {
-		port, err := listen("redis", cfg.RedisAddr, net.KeepAliveConfig{})
-		if err != nil {
-			return nil, errors.Join(err, s.node.Close())
-		}
-		s.cfg.RedisAddr = port.Addr().String()
-		s.redis = &respapi.Server{Listener: forClients(port), Authorize: handler.AuthorizeToken, Decide: l.DecideFor}
-	}
-	return s, nil
 }
 
 // warnings says what an operator must do soon.
@@ -308,8 +333,11 @@ func (s *Server) NodeID() string { return s.node.NodeID() }
 // stops. After a fatal error it stops at once and returns the error.
 func (s *Server) Run(ctx context.Context) error {
 	defer s.stopTracer()
-	served := make(chan error, 1)
-	go func() { served <- s.http.Serve(s.listener) }()
+	go func() {
+		if err := s.http.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
+			s.Abort(fmt.Errorf("the API stopped listening: %w", err))
+		}
+	}()
 	s.log.Info("serving", "http", s.cfg.HTTPAdvertise, "raft", s.cfg.RaftAdvertise)
 
 	var background sync.WaitGroup
@@ -336,10 +364,6 @@ func (s *Server) Run(ctx context.Context) error {
 		s.http.Close()
 		s.limiter.Abandon()
 		return errors.Join(err, closeWithin(closeTimeout, s.node.Close))
-	case err := <-served:
-		s.http.Close()
-		s.limiter.Abandon()
-		return errors.Join(fmt.Errorf("the API stopped listening: %w", err), closeWithin(closeTimeout, s.node.Close))
 	case <-ctx.Done():
 	}
 	redis.Wait()
@@ -415,30 +439,18 @@ func closeWithin(d time.Duration, closeNode func() error) error {
 
 // watchReady closes ready when all checks pass.
 func (s *Server) watchReady(ctx context.Context) {
-	tick := time.NewTicker(readyEvery)
-	defer tick.Stop()
-	for {
-		ok := true
-		for _, c := range s.node.Ready() {
-			ok = ok && c.OK
-		}
-		if ok {
-			now := s.node.Cluster()
-			if len(s.before.Shards) == 0 { // the node is new
-				s.before = now
-			}
-			s.before.Shards = now.Shards // keep the old members, so that changes during the downtime become events
-			s.catalog.start()
-			close(s.ready)
-			s.log.Info("ready")
-			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	fails := func(c raftnode.Check) bool { return !c.OK }
+	if poll.Until(ctx, readyEvery, func() bool { return !slices.ContainsFunc(s.node.Ready(), fails) }) != nil {
+		return
 	}
+	now := s.node.Cluster()
+	if len(s.before.Shards) == 0 { // the node is new
+		s.before = now
+	}
+	s.before.Shards = now.Shards // keep the old members, so that changes during the downtime become events
+	s.catalog.start()
+	close(s.ready)
+	s.log.Info("ready")
 }
 
 // checks returns the node's readiness checks for the API.

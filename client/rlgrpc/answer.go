@@ -3,7 +3,6 @@ package rlgrpc
 import (
 	"errors"
 	"strconv"
-	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
 // header returns metadata about the tightest limit. ratelimit-reset is the number of seconds until
@@ -24,14 +24,10 @@ func header(d *client.Decision) metadata.MD {
 	if !d.Allowed {
 		wait = d.RetryAfter
 	}
-	s := wait / time.Second
-	if wait%time.Second > 0 {
-		s++
-	}
 	return metadata.Pairs(
 		"ratelimit-limit", strconv.FormatInt(d.Limit, 10),
 		"ratelimit-remaining", strconv.FormatInt(d.Remaining, 10),
-		"ratelimit-reset", strconv.FormatInt(int64(s), 10))
+		"ratelimit-reset", middleware.Seconds(wait))
 }
 
 // denied returns the error of a denied call.

@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
 // quotaExceeded is the problem type of a denial in draft-ietf-httpapi-ratelimit-headers.
@@ -87,14 +87,14 @@ func setHeaders(h http.Header, d *client.Decision) {
 	for _, l := range limits(d) {
 		quota := fmt.Sprintf(`"%s";q=%d`, l.Name, min(l.Limit, maxField)) // names need no escaping
 		if l.Window > 0 {
-			quota += ";w=" + seconds(l.Window)
+			quota += ";w=" + middleware.Seconds(l.Window)
 		}
 		wait := l.ResetAfter
 		if !d.Allowed && l.RetryAfter > 0 {
 			wait = l.RetryAfter
 		}
 		policies = append(policies, quota)
-		states = append(states, fmt.Sprintf(`"%s";r=%d;t=%s`, l.Name, min(l.Remaining, maxField), seconds(wait)))
+		states = append(states, fmt.Sprintf(`"%s";r=%d;t=%s`, l.Name, min(l.Remaining, maxField), middleware.Seconds(wait)))
 	}
 	// Set would write "Ratelimit".
 	h["RateLimit-Policy"], h["RateLimit"] = []string{strings.Join(policies, ", ")}, []string{strings.Join(states, ", ")}
@@ -102,12 +102,3 @@ func setHeaders(h http.Header, d *client.Decision) {
 
 // maxField is the largest integer of a structured field (RFC 9651, 3.3.1).
 const maxField = 999_999_999_999_999
-
-// seconds returns d in whole seconds, rounded up.
-func seconds(d time.Duration) string {
-	s := d / time.Second
-	if d%time.Second > 0 {
-		s++
-	}
-	return strconv.FormatInt(int64(s), 10)
-}

@@ -139,7 +139,7 @@ func (c *config) allow(t Taker, w http.ResponseWriter, r *http.Request) bool {
 	if d.Allowed {
 		return true
 	}
-	w.Header().Set("Retry-After", seconds(d.RetryAfter))
+	w.Header().Set("Retry-After", middleware.Seconds(d.RetryAfter))
 	c.onDenied(w, r, d)
 	return false
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // slowly adds network latency to a store.
@@ -30,8 +31,7 @@ func (s slowly) RoundTrip(r *http.Request) (*http.Response, error) {
 // Without faults, every leased token is either spent or returned, even with short leases and irregular
 // takes.
 func TestLeasesLoseNoTokens(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	synctest.Test(t, func(t *testing.T) {
 		const burst = 100_000 // refills by one token a day
 		store, err := rltest.Open(`

@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const modes = `
@@ -43,15 +44,6 @@ func left(t *testing.T, c *client.Client, policy string) int64 {
 	return s.Remaining
 }
 
-func poll(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("gave up waiting for %s", what)
-		}
-	}
-}
-
 func TestLeasesUseTheStoresTime(t *testing.T) {
 	store := rltest.New(t, modes)
 	c := store.Client()
@@ -79,7 +71,7 @@ func TestLeasesUseTheStoresTime(t *testing.T) {
 			t.Fatalf("50 tokens have come back: %+v, %v", d, err)
 		}
 	}
-	poll(t, "the lease to be given back", func() bool {
+	testutil.Eventually(t, "the lease to be given back", func() bool {
 		store.Advance(time.Second) // without takes
 		return left(t, c, "leased") == 100
 	})

@@ -82,8 +82,8 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	s := &Store{node: n, clock: clock, limiter: l, handler: httpapi.New(httpapi.Config{
 		Limiter: l, Node: n, Now: n.Now, Members: alone{}, Snapshots: alone{}, Cluster: n.cluster,
 		Ready: func() []httpapi.Check { return nil },
-		Top: func(_ context.Context, by string, count int, _ bool) (api.Top, error) {
-			return limiter.MergeTop(by, count, map[string]limiter.TopPart{n.cluster().NodeID: l.Top(by)}), nil
+		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
+			return limiter.MergeTop(by, count, map[string]limiter.TopPart{n.cluster().NodeID: l.Top(by)})
 		},
 		AllowInline: true,
 	})}

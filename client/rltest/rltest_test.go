@@ -37,7 +37,7 @@ func take(t *testing.T, c *client.Client, policy, key string, cost int64) client
 	return d
 }
 
-func TestAdvance(t *testing.T) {
+func TestAdvanceRefillsBuckets(t *testing.T) {
 	s := rltest.New(t, policies)
 	c := s.Client()
 	if d := take(t, c, "api", "k", 10); !d.Allowed || d.Remaining != 0 {
@@ -75,7 +75,7 @@ func TestCalendarWindows(t *testing.T) {
 	}
 }
 
-func TestRunning(t *testing.T) {
+func TestRunningStoreFollowsTheClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := rltest.New(t, policies, rltest.Running())
 		l := rlrate.New(s.Client(), "api", "k")

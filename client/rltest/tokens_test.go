@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestTokens(t *testing.T) {
@@ -54,11 +55,11 @@ func TestRevokedTokenEndsDecisionsFromMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 			c := store.Client(client.WithToken(created.Secret))
-			poll(t, "a decision from memory", func() bool { return take(t, c, "p", "k", 1).Source != api.SourceStore })
+			testutil.Eventually(t, "a decision from memory", func() bool { return take(t, c, "p", "k", 1).Source != api.SourceStore })
 			if err := admin.RevokeToken(t.Context(), "app"); err != nil {
 				t.Fatal(err)
 			}
-			poll(t, "an error", func() bool {
+			testutil.Eventually(t, "an error", func() bool {
 				store.Advance(10 * time.Millisecond)
 				_, err := c.Take(t.Context(), "p", "k", 1)
 				return errors.Is(err, client.ErrUnauthorized)

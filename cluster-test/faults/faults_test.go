@@ -1,8 +1,6 @@
 package main
 
 import (
-	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -13,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // TestMain makes the test binary work as a node or as callers.
@@ -23,9 +22,9 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(process.Spawner))
 }
 
-// A short run with random faults. RLSTORE_FAULTS_SEED sets the seed.
+// A short run with random faults. TEST_SEED sets the seed.
 func TestEveryAnswerFollowsFromTheLog(t *testing.T) {
-	seed := seedOf(t)
+	seed := testutil.Seed(t)
 	dir := t.TempDir()
 	log := &lines{t: t}
 	r, err := oneRun(t.Context(), newPlan(seed, 25*time.Second), options{dir: filepath.Join(dir, "run"), log: log})
@@ -41,18 +40,6 @@ func TestEveryAnswerFollowsFromTheLog(t *testing.T) {
 	}
 }
 
-// seedOf returns a random seed, or RLSTORE_FAULTS_SEED, and logs it.
-func seedOf(t *testing.T) uint64 {
-	seed := rand.Uint64() >> 1
-	if s := os.Getenv("RLSTORE_FAULTS_SEED"); s != "" {
-		if _, err := fmt.Sscan(s, &seed); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("seed %d; repeat with RLSTORE_FAULTS_SEED=%d", seed, seed)
-	return seed
-}
-
 // lines writes to the test's log.
 type lines struct{ t *testing.T }
 
@@ -62,7 +49,7 @@ func (l *lines) Write(b []byte) (int, error) {
 }
 
 func TestTheSameSeedGivesTheSamePlan(t *testing.T) {
-	seed := seedOf(t)
+	seed := testutil.Seed(t)
 	a, b := newPlan(seed, 2*time.Minute), newPlan(seed, 2*time.Minute)
 	if !reflect.DeepEqual(a, b) {
 		t.Errorf("the same seed gives two plans:\n%+v\n%+v", a, b)

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/internal/nearest"
 )
@@ -19,10 +20,10 @@ type app struct {
 	in       io.Reader
 	out, err io.Writer // results; everything else
 	lookup   func(string) (string, bool)
-	environ  []string // as NAME=VALUE
-	cache    string   // directory for files that we can lose; "" is none
-	nodes    []string // that responded to connect
-	readOnly bool     // the command changes nothing, so its errors need not say that
+	environ  []string       // as NAME=VALUE
+	cache    string         // directory for files that we can lose; "" is none
+	nodes    []string       // that responded to connect
+	client   *client.Client // from connect, or nil
 
 	globals
 }
@@ -32,19 +33,11 @@ func (a *app) run(args []string) int {
 	root := a.command()
 	root.SetArgs(args)
 	cmd, err := root.ExecuteC()
+	if a.client != nil {
+		a.client.Close()
+	}
 	if err != nil && !errors.Is(err, errDenied) && !errors.Is(err, errReported) {
-		text := nameRole(cmd.CommandPath(), a.diagnose(err))
-		if a.readOnly {
-			text = strings.Replace(text, ", so nothing was applied", "", 1)
-		}
-		text = strings.Replace(text, "rlstore may or", "the cluster may or", 1) // each line begins with our name
-		var usage *usageError
-		if errors.As(err, &usage) && !strings.HasSuffix(text, "?") { // a suggestion is enough help
-			text += fmt.Sprintf("; see '%s --help'", cmd.CommandPath())
-		}
-		for line := range strings.Lines(text) {
-			fmt.Fprintf(a.err, "rlstore: %s\n", strings.TrimSuffix(line, "\n"))
-		}
+		a.printError(cmd, err)
 	}
 	return exitCode(err)
 }
@@ -122,6 +115,9 @@ func group(use, short string, subcommands ...*cobra.Command) *cobra.Command {
 	g := &cobra.Command{Use: use, Short: short}
 	needsSubcommand(g, subcommands)
 	g.AddCommand(subcommands...)
+	if !slices.ContainsFunc(subcommands, func(c *cobra.Command) bool { return annotation(c, keyOffline) == "" }) {
+		g.Annotations = offline
+	}
 	return g
 }
 

@@ -27,9 +27,10 @@ To see who would be rejected, run 'rlstore auth status' first.
 
 Until you run this command, anyone can create tokens. So it lists all admin tokens. Revoke those that
 you don't know, and check the others with 'rlstore token list'.`,
-		Example: `  rlstore auth enable`,
-		Args:    argsBetween(0, 0),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return runAuthEnable(cmd, a, &o) },
+		Example:     `  rlstore auth enable`,
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(0, 0),
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runAuthEnable(cmd, a, &o) },
 	}
 	o.register(cmd)
 	return cmd
@@ -43,7 +44,6 @@ func runAuthEnable(cmd *cobra.Command, a *app, o *confirmation) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	known, err := a.showAdmins(cmd.Context(), c, nil)
 	if err != nil {
 		return err
@@ -80,11 +80,12 @@ func (a *app) showAdmins(ctx context.Context, c *client.Client, known []api.Toke
 func newAuthDisable(a *app) *cobra.Command {
 	var o confirmation
 	cmd := &cobra.Command{
-		Use:     "disable",
-		Short:   "Accept all requests, with or without an access token",
-		Example: `  rlstore auth disable`,
-		Args:    argsBetween(0, 0),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return runAuthDisable(cmd, a, &o) },
+		Use:         "disable",
+		Short:       "Accept all requests, with or without an access token",
+		Example:     `  rlstore auth disable`,
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(0, 0),
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runAuthDisable(cmd, a, &o) },
 	}
 	o.register(cmd)
 	return cmd
@@ -95,7 +96,6 @@ func runAuthDisable(cmd *cobra.Command, a *app, o *confirmation) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	if err := a.confirm(o, "Anyone who can reach a node can then read and change everything."); err != nil {
 		return err
 	}
@@ -123,9 +123,10 @@ func newAuthStatus(a *app) *cobra.Command {
 		Short: "Show whether requests need an access token, and which callers have none",
 		Long: `Show whether requests need a token, and whose requests were rejected in the last hour. Before
 'rlstore auth enable', these are the requests that would have been rejected.`,
-		Example: `  rlstore auth status`,
-		Args:    argsBetween(0, 0),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return runAuthStatus(cmd, a) },
+		Example:     `  rlstore auth status`,
+		Annotations: reads(""),
+		Args:        argsBetween(0, 0),
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runAuthStatus(cmd, a) },
 	}
 }
 
@@ -140,7 +141,6 @@ func runAuthStatus(cmd *cobra.Command, a *app) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	var s authStatus
 	if s.Auth, err = c.Auth(cmd.Context()); err != nil {
 		return err

@@ -85,7 +85,6 @@ func runBench(ctx context.Context, a *app, o *benchOptions) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	if o.Policy, err = a.findBenchPolicy(ctx, c, o.Policy); err != nil {
 		return err
 	}

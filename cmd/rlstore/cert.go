@@ -20,8 +20,9 @@ func newCertCA(a *app) *cobra.Command {
 		Long: `Create a CA for the certificates of a cluster, in the directory ca. It is valid for ten years.
 
 Nodes and clients only need ca.crt. Whoever has ca.key can create nodes, so keep it off the nodes.`,
-		Example: `  rlstore cert ca`,
-		Args:    argsBetween(0, 0),
+		Example:     `  rlstore cert ca`,
+		Annotations: offline,
+		Args:        argsBetween(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			if err := certs.CreateCA(dir); err != nil {
 				return err
@@ -46,7 +47,8 @@ The certificate is valid for two years. To renew it, move the directory away, ru
 and replace the files on the node. A running node notices this within 10 s.`,
 		Example: `  rlstore cert ca
   rlstore cert node n1 --host 10.0.0.1 --host n1.example.com`,
-		Args: argsBetween(1, 1),
+		Annotations: offline,
+		Args:        argsBetween(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			name := args[0]
 			if err := api.CheckNodeID(name); err != nil {

@@ -15,8 +15,9 @@ func newClusterApprove(a *app) *cobra.Command {
 that the address belongs to your node, because a member can read and change everything.
 
 Nodes don't need approval if they have certificates (--certs-dir), or if they started the cluster.`,
-		Example: `  rlstore cluster approve n4`,
-		Args:    argsBetween(1, 1),
+		Example:     `  rlstore cluster approve n4`,
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := api.CheckNodeID(args[0]); err != nil {
 				return &usageError{err}

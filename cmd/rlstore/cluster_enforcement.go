@@ -46,7 +46,6 @@ func runClusterEnforcement(cmd *cobra.Command, a *app, o *editOptions, value str
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	var e api.Enforcement
 	if value == "" {
 		e, err = c.Enforcement(cmd.Context())

@@ -5,6 +5,8 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 func newClusterFinalize(a *app) *cobra.Command {
@@ -17,9 +19,10 @@ func newClusterFinalize(a *app) *cobra.Command {
 
 Until you run this command, upgraded nodes write the old format, so you can roll them back. Afterwards,
 versions that don't know the new format refuse to start.`,
-		Example: `  rlstore cluster finalize-upgrade`,
-		Args:    argsBetween(0, 0),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return runClusterFinalize(cmd, a, &o) },
+		Example:     `  rlstore cluster finalize-upgrade`,
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(0, 0),
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runClusterFinalize(cmd, a, &o) },
 	}
 	o.register(cmd)
 	return cmd
@@ -30,7 +33,6 @@ func runClusterFinalize(cmd *cobra.Command, a *app, o *confirmation) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	before, err := c.Cluster(cmd.Context())
 	if err != nil {
 		return err

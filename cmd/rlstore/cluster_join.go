@@ -18,9 +18,10 @@ func newClusterJoin(a *app) *cobra.Command {
 
 You rarely need this command: nodes with certificates add themselves, and for others,
 'rlstore cluster approve NODE' is shorter. The new node gets a vote once it has copied all data.`,
-		SuggestFor: []string{"add"},
-		Example:    `  rlstore cluster join n4 10.0.0.4:9101 http://10.0.0.4:8101`,
-		Args:       argsBetween(3, 3),
+		SuggestFor:  []string{"add"},
+		Example:     `  rlstore cluster join n4 10.0.0.4:9101 http://10.0.0.4:8101`,
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(3, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m := api.MemberRequest{ID: args[0], Raft: args[1], HTTP: args[2]}
 			if err := m.Check(); err != nil {
@@ -36,7 +37,6 @@ func runClusterJoin(cmd *cobra.Command, a *app, m api.MemberRequest) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	s, err := c.AddMember(cmd.Context(), m)
 	if err != nil {
 		return err

@@ -33,8 +33,9 @@ empty data directory.
 
 To replace a node, add the new one first. If the remaining cluster can't survive another
 failure, this command needs --force.`,
-		Example: `  rlstore cluster remove n3`,
-		Args:    argsBetween(1, 1),
+		Example:     `  rlstore cluster remove n3`,
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := api.CheckNodeID(args[0]); err != nil {
 				return &usageError{err}
@@ -52,7 +53,6 @@ func runClusterRemove(cmd *cobra.Command, a *app, o *removeOptions, id string) e
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	before, err := c.Cluster(cmd.Context())
 	if err != nil {
 		return err

@@ -19,8 +19,9 @@ func newClusterReplace(a *app) *cobra.Command {
 one with an empty data directory. It copies all data from the other nodes.
 
 The old node can't come back, even if its disk reappears. While it still runs, the command fails.`,
-		Example: `  rlstore cluster replace n3`,
-		Args:    argsBetween(1, 1),
+		Example:     `  rlstore cluster replace n3`,
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := api.CheckNodeID(args[0]); err != nil {
 				return &usageError{err}
@@ -37,7 +38,6 @@ func runClusterReplace(cmd *cobra.Command, a *app, o *confirmation, id string) e
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	what := fmt.Sprintf("This replaces %s with the node that is waiting under the same id. The old data directory of %[1]s can't be used again.", id)
 	if err := a.confirm(o, what); err != nil {
 		return err

@@ -44,7 +44,6 @@ func runClusterSet(cmd *cobra.Command, a *app, s *api.Settings) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	var now api.Settings
 	if s == nil {
 		now, err = c.Settings(cmd.Context())

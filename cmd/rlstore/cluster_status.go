@@ -31,20 +31,19 @@ is unhealthy if takes fail.
 Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds.`,
 		Example: `  rlstore status
   rlstore status -o json`,
-		Args: argsBetween(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error { return runClusterStatus(cmd, a, verbose) },
+		Annotations: reads(api.RoleRead),
+		Args:        argsBetween(0, 0),
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runClusterStatus(cmd, a, verbose) },
 	}
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "also show each shard's replicas")
 	return cmd
 }
 
 func runClusterStatus(cmd *cobra.Command, a *app, verbose bool) error {
-	a.readOnly = true
 	c, err := a.connect(cmd.Context())
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	var cluster api.Cluster
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		if cluster, err = c.Cluster(cmd.Context()); err != nil {

@@ -21,7 +21,8 @@ spread the load.`,
 		SuggestFor: []string{"leader", "move", "move-leader"},
 		Example: `  rlstore cluster transfer 2
   rlstore cluster transfer catalog n3`,
-		Args: argsBetween(1, 2),
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			shard, err := parseShard(args[0])
 			if err != nil {
@@ -55,7 +56,6 @@ func runClusterTransfer(cmd *cobra.Command, a *app, shard uint32, to string) err
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	leader, err := c.Transfer(cmd.Context(), shard, to)
 	if err != nil {
 		return err

@@ -8,10 +8,11 @@ import (
 
 func newConfigPrint(a *app) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "print",
-		Short:   "Show the settings that 'serve' would use and where each comes from",
-		Example: `  rlstore config print --config node.yaml`,
-		Args:    argsBetween(0, 0),
+		Use:         "print",
+		Short:       "Show the settings that 'serve' would use and where each comes from",
+		Example:     `  rlstore config print --config node.yaml`,
+		Annotations: offline,
+		Args:        argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := a.loadConfig(cmd.Flags())
 			if err != nil {

@@ -29,7 +29,7 @@ const (
 	stragglerWait = 100 * time.Millisecond
 )
 
-// connect returns a client of the nodes that respond. The caller closes it.
+// connect returns a client of the nodes that respond. It is closed when the command ends.
 func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	opts, err := a.options()
 	if err != nil {
@@ -48,8 +48,7 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 		// Only the same cluster will do: the addresses may belong to another one by now.
 		if others, c, err := probeEndpoints(ctx, a.timeout/2, known.Nodes, opts); err == nil && c.ClusterID == known.ClusterID {
 			fmt.Fprintf(a.err, "%s; using %s of the same cluster\n", why, others[0])
-			a.nodes = others
-			return client.New(others, opts...)
+			return a.newClient(others, opts)
 		}
 	}
 	if err != nil && !isSpecific(err) && !isRefused(err) && ctx.Err() == nil {
@@ -62,8 +61,13 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 		return nil, a.unreachable(err)
 	}
 	a.saveCache(known, &cluster)
-	a.nodes = up
-	return client.New(up, opts...)
+	return a.newClient(up, opts)
+}
+
+func (a *app) newClient(nodes []string, opts []client.Option) (_ *client.Client, err error) {
+	a.nodes = nodes
+	a.client, err = client.New(nodes, opts...)
+	return a.client, err
 }
 
 // diagnose returns the text of an error. If a command failed because the cluster has lost its

@@ -23,7 +23,8 @@ from LEFT on describe the first of them. Times are in this machine's time zone.`
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
-		Args: argsBetween(0, 0),
+		Annotations: reads(api.RoleRead),
+		Args:        argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {
 				return err
@@ -62,12 +63,10 @@ func parseTime(flag, text string, t *time.Time) (err error) {
 }
 
 func runDenials(cmd *cobra.Command, a *app, q api.DenialQuery) error {
-	a.readOnly = true
 	c, err := a.connect(cmd.Context())
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	list, err := c.Denials(cmd.Context(), q)
 	if err != nil {
 		return err

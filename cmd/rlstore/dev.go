@@ -44,7 +44,8 @@ end.`,
 		SuggestFor: []string{"demo", "quickstart", "try"},
 		Example: `  rlstore dev
   rlstore dev --data-dir data`,
-		Args: argsBetween(0, 0),
+		Annotations: offline,
+		Args:        argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, port := range []int{o.httpPort, o.raftPort} {
 				if port < 1 || port > 1<<16-devNodes {

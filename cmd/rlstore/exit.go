@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 )
@@ -68,26 +70,23 @@ func exitCode(err error) int {
 	return exitFailed
 }
 
-// nameRole corrects an error about a token. Most commands read something first, so the server only names
-// the role for that.
-func nameRole(command, text string) string {
-	role := api.RoleAdmin
-	switch command {
-	case "rlstore take", "rlstore refund":
-		role = api.RoleTake
-	case "rlstore reset", "rlstore policy apply", "rlstore policy delete", "rlstore policy revert",
-		"rlstore policy override set", "rlstore policy override rm":
-		role = api.RoleWrite
-	case "rlstore cluster approve", "rlstore cluster join", "rlstore cluster remove", "rlstore cluster transfer",
-		"rlstore cluster replace", "rlstore cluster finalize-upgrade", "rlstore snapshot save", "rlstore snapshot restore",
-		"rlstore node drain", "rlstore auth enable", "rlstore auth disable",
-		"rlstore token create", "rlstore token list", "rlstore token revoke":
-	case "rlstore status", "rlstore cluster status":
-		role = api.RoleRead
-	default:
-		return text
+// printError tells the user why a command has failed.
+func (a *app) printError(cmd *cobra.Command, err error) {
+	text := a.diagnose(err)
+	if role := annotation(cmd, keyRole); role != "" { // most commands read first, so the server names the role for that
+		text = neededRole.ReplaceAllString(text, "${1}"+role)
 	}
-	return neededRole.ReplaceAllString(text, "${1}"+string(role))
+	if annotation(cmd, keyReadOnly) != "" {
+		text = strings.Replace(text, ", so nothing was applied", "", 1)
+	}
+	text = strings.Replace(text, "rlstore may or", "the cluster may or", 1) // each line begins with our name
+	var usage *usageError
+	if errors.As(err, &usage) && !strings.HasSuffix(text, "?") { // a suggestion is enough help
+		text += fmt.Sprintf("; see '%s --help'", cmd.CommandPath())
+	}
+	for line := range strings.Lines(text) {
+		fmt.Fprintf(a.err, "rlstore: %s\n", strings.TrimSuffix(line, "\n"))
+	}
 }
 
 var neededRole = regexp.MustCompile(`^(this needs (?:a token with )?the role )(?:take or read|read)`)

@@ -17,7 +17,8 @@ func newExplain(a *app) *cobra.Command {
 		Short: "Show why a take would be allowed or denied, without taking tokens",
 		Example: `  rlstore explain demo user:42
   rlstore explain demo user:42 15`,
-		Args: argsBetween(2, 3),
+		Annotations: reads(""),
+		Args:        argsBetween(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err
@@ -34,7 +35,6 @@ func runExplain(cmd *cobra.Command, a *app, o *takeOptions) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	x, err := c.Explain(cmd.Context(), o.policy, o.key, o.cost, o.options()...)
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"regexp"
 	"strings"
 	"time"
 
@@ -11,13 +10,10 @@ import (
 
 func init() { cobra.EnableCommandSorting = false } // the most useful commands come first
 
-// offline matches the commands that don't connect to a cluster.
-var offline = regexp.MustCompile(`^rlstore (serve|dev|config|cert|recover|version|completion|policy lint|snapshot inspect)\b`)
-
 // usage hides global flags from a command's help if the command doesn't use them.
 func usage(show func(*cobra.Command) error) func(*cobra.Command) error {
 	return func(cmd *cobra.Command) error {
-		if offline.MatchString(cmd.CommandPath()) {
+		if annotation(cmd, keyOffline) != "" {
 			cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "output" || cmd.Name() == "serve" })
 		}
 		return show(cmd)
@@ -52,6 +48,7 @@ func addCompletion(root *cobra.Command) {
 	if err != nil {
 		panic(err) // cobra has just added it
 	}
+	c.Annotations = offline
 	shells := c.Commands()
 	for _, shell := range shells {
 		shell.Args = argsBetween(0, 0)
@@ -73,7 +70,6 @@ func (a *app) completePolicies(cmd *cobra.Command) {
 		}
 		a.timeout = time.Second
 		if c, err := a.connect(cmd.Context()); err == nil {
-			defer c.Close()
 			list, _ := c.Policies(cmd.Context()) // a shell can't show errors
 			for _, p := range list.Policies {
 				names = append(names, p.Name)

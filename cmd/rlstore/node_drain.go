@@ -20,8 +20,9 @@ func newNodeDrain(a *app) *cobra.Command {
 answers requests and replicates data. The command fails if no other node can take over.
 
 You don't need this command to stop a node: SIGTERM does the same.`,
-		Example: `  rlstore node drain n2`,
-		Args:    argsBetween(1, 1),
+		Example:     `  rlstore node drain n2`,
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := api.CheckNodeID(args[0]); err != nil {
 				return &usageError{err}
@@ -38,7 +39,6 @@ func runNodeDrain(cmd *cobra.Command, a *app, o *confirmation, id string) error 
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	cluster, err := c.Cluster(cmd.Context())
 	if err != nil {
 		return err

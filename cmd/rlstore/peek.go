@@ -11,10 +11,11 @@ import (
 func newPeek(a *app) *cobra.Command {
 	var o takeOptions
 	cmd := &cobra.Command{
-		Use:     "peek POLICY KEY",
-		Short:   "Show a key's tokens without taking any",
-		Example: `  rlstore peek demo user:42`,
-		Args:    argsBetween(2, 2),
+		Use:         "peek POLICY KEY",
+		Short:       "Show a key's tokens without taking any",
+		Example:     `  rlstore peek demo user:42`,
+		Annotations: reads(""),
+		Args:        argsBetween(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err
@@ -32,7 +33,6 @@ func runPeek(cmd *cobra.Command, a *app, o *takeOptions) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	s, err := c.Peek(cmd.Context(), o.policy, o.key, o.options()...)
 	if err != nil {
 		return err

@@ -26,8 +26,9 @@ If you add a pool to a policy or remove it, the policy's buckets start full agai
 		Example: `  rlstore policy apply -f api.yaml
   rlstore policy apply -f policies/
   echo '{name: api, limits: [{rate: 100, per: 1s}]}' | rlstore policy apply -f -`,
-		SuggestFor: []string{"add", "create", "edit", "put", "set", "update"},
-		Args:       cobra.ArbitraryArgs,
+		SuggestFor:  []string{"add", "create", "edit", "put", "set", "update"},
+		Annotations: writes(api.RoleWrite),
+		Args:        cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			files, err := input.list(args)
 			if err != nil {
@@ -51,7 +52,6 @@ func runPolicyApply(cmd *cobra.Command, a *app, o *editOptions, sure *confirmati
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	olds, resets := make([]api.Policy, len(docs)), []string{}
 	for i, d := range docs {
 		olds[i], err = c.Policy(cmd.Context(), d.Policy.Name)

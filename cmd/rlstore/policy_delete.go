@@ -13,12 +13,13 @@ import (
 func newPolicyDelete(a *app) *cobra.Command {
 	var o confirmation
 	cmd := &cobra.Command{
-		Use:     "delete NAME",
-		Short:   "Delete a policy; later takes that use it will fail",
-		Aliases: []string{"remove", "rm"},
-		Example: `  rlstore policy delete api`,
-		Args:    argsBetween(1, 1),
-		RunE:    func(cmd *cobra.Command, args []string) error { return runPolicyDelete(cmd, a, &o, args[0]) },
+		Use:         "delete NAME",
+		Short:       "Delete a policy; later takes that use it will fail",
+		Aliases:     []string{"remove", "rm"},
+		Example:     `  rlstore policy delete api`,
+		Annotations: writes(api.RoleWrite),
+		Args:        argsBetween(1, 1),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runPolicyDelete(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)
 	return cmd
@@ -29,7 +30,6 @@ func runPolicyDelete(cmd *cobra.Command, a *app, o *confirmation, name string) e
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	if !o.yes {
 		if _, err := c.Policy(cmd.Context(), name); err != nil {
 			return err

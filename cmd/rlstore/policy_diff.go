@@ -24,9 +24,10 @@ func newPolicyDiff(a *app) *cobra.Command {
 		Long: `Compare the policies in files with those of the cluster. This changes nothing.
 
 Exit codes: 0 no differences, 1 there are differences, 2 a file has errors.`,
-		SuggestFor: []string{"plan"},
-		Example:    `  rlstore policy diff -f api.yaml`,
-		Args:       cobra.ArbitraryArgs,
+		SuggestFor:  []string{"plan"},
+		Example:     `  rlstore policy diff -f api.yaml`,
+		Annotations: reads(""),
+		Args:        cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			files, err := input.list(args)
 			if err != nil {
@@ -62,7 +63,6 @@ func runPolicyDiff(cmd *cobra.Command, a *app, files []string) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	diffs := []policyDiff{}
 	differs := false
 	for _, d := range docs {

@@ -11,12 +11,13 @@ import (
 
 func newPolicyGet(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use:        "get NAME",
-		Short:      "Print a policy as YAML, ready for 'policy apply'",
-		SuggestFor: []string{"cat", "describe", "export", "show"},
-		Example:    `  rlstore policy get api > api.yaml`,
-		Args:       argsBetween(1, 1),
-		RunE:       func(cmd *cobra.Command, args []string) error { return runPolicyGet(cmd, a, args[0]) },
+		Use:         "get NAME",
+		Short:       "Print a policy as YAML, ready for 'policy apply'",
+		SuggestFor:  []string{"cat", "describe", "export", "show"},
+		Example:     `  rlstore policy get api > api.yaml`,
+		Annotations: reads(""),
+		Args:        argsBetween(1, 1),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runPolicyGet(cmd, a, args[0]) },
 	}
 }
 
@@ -25,7 +26,6 @@ func runPolicyGet(cmd *cobra.Command, a *app, name string) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	p, err := c.Policy(cmd.Context(), name)
 	if err != nil {
 		return err

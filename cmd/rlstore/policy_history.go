@@ -12,11 +12,12 @@ import (
 
 func newPolicyHistory(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use:     "history NAME",
-		Short:   "Show recent changes to a policy and its overrides",
-		Example: `  rlstore policy history api`,
-		Args:    argsBetween(1, 1),
-		RunE:    func(cmd *cobra.Command, args []string) error { return runPolicyHistory(cmd, a, args[0]) },
+		Use:         "history NAME",
+		Short:       "Show recent changes to a policy and its overrides",
+		Example:     `  rlstore policy history api`,
+		Annotations: reads(""),
+		Args:        argsBetween(1, 1),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runPolicyHistory(cmd, a, args[0]) },
 	}
 }
 
@@ -25,7 +26,6 @@ func runPolicyHistory(cmd *cobra.Command, a *app, name string) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	list, err := c.Revisions(cmd.Context(), name)
 	if err != nil {
 		return err
@@ -58,9 +58,10 @@ func newPolicyRevert(a *app) *cobra.Command {
 		Short: "Restore an earlier revision of a policy",
 		Long: `Restore a policy as it was at an earlier revision, which 'policy history' lists. This creates a new
 revision and doesn't change overrides.`,
-		SuggestFor: []string{"restore", "rollback", "undo"},
-		Example:    `  rlstore policy revert api 12`,
-		Args:       argsBetween(2, 2),
+		SuggestFor:  []string{"restore", "rollback", "undo"},
+		Example:     `  rlstore policy revert api 12`,
+		Annotations: writes(api.RoleWrite),
+		Args:        argsBetween(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			revision, err := strconv.ParseUint(args[1], 10, 63)
 			if err != nil || revision == 0 {
@@ -78,7 +79,6 @@ func runPolicyRevert(cmd *cobra.Command, a *app, o *editOptions, name string, re
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	p, err := c.Revert(cmd.Context(), name, revision, o.options()...)
 	if err != nil {
 		return err

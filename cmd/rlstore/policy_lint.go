@@ -70,6 +70,7 @@ func newPolicyLint(a *app) *cobra.Command {
 		SuggestFor: []string{"check", "test", "validate", "verify"},
 		Example: `  rlstore policy lint api.yaml
   rlstore policy lint policies/*.yaml`,
+		Annotations: offline,
 		RunE: func(_ *cobra.Command, args []string) error {
 			files, err := input.list(args)
 			if err != nil {

@@ -20,8 +20,9 @@ func newPolicyList(a *app) *cobra.Command {
 		Aliases: []string{"ls"},
 		Example: `  rlstore policy list
   rlstore policy list -o json`,
-		Args: argsBetween(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error { return runPolicyList(cmd, a) },
+		Annotations: reads(""),
+		Args:        argsBetween(0, 0),
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runPolicyList(cmd, a) },
 	}
 }
 
@@ -30,7 +31,6 @@ func runPolicyList(cmd *cobra.Command, a *app) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	list, err := c.Policies(cmd.Context())
 	if err != nil {
 		return err

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -47,10 +50,11 @@ over a shorter one. A limit looks like this: --limit name=burst,rate=100,per=1s,
 
 With -f, the overrides come from a YAML file with the fields key, limits, reason and ttl.
 Separate several overrides with "---".`,
-		Example:    `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h`,
-		SuggestFor: []string{"add", "apply", "create", "put"},
-		Args:       argsBetween(1, 2),
-		RunE:       func(cmd *cobra.Command, args []string) error { return runOverrideSet(cmd, a, &o, args) },
+		Example:     `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h`,
+		SuggestFor:  []string{"add", "apply", "create", "put"},
+		Annotations: writes(api.RoleWrite),
+		Args:        argsBetween(1, 2),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideSet(cmd, a, &o, args) },
 	}
 	o.register(cmd)
 	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
@@ -79,38 +83,26 @@ func (o *overrideSet) overrides(a *app, args []string) ([]api.Override, error) {
 	switch {
 	case len(args) < 2:
 		return nil, usagef("missing KEY and --limit, or -f FILE")
+	case !utf8.ValidString(args[1]): // JSON would turn it into another key
+		return nil, usagef("KEY is not valid UTF-8")
 	case len(o.limits) == 0:
 		return nil, usagef("missing --limit, such as --limit rate=100,per=1s")
 	}
 	// Turn the flags into a document, so that the same rules and errors apply.
-	doc := &strings.Builder{}
-	fmt.Fprintf(doc, "{key: %s, limits: [", yamlText(args[1]))
-	for i, l := range o.limits {
-		if i > 0 {
-			doc.WriteString(", ")
+	var limits []map[string]any
+	for _, text := range o.limits {
+		limit, err := parseLimitFlag(text)
+		if err != nil {
+			return nil, err
 		}
-		doc.WriteString("{")
-		for j, field := range strings.Split(l, ",") {
-			name, value, ok := strings.Cut(field, "=")
-			if !ok {
-				return nil, usagef("invalid --limit %q: %q is not name=value", l, field)
-			}
-			if j > 0 {
-				doc.WriteString(", ")
-			}
-			fmt.Fprintf(doc, "%s: %s", yamlText(name), yamlScalar(value))
-		}
-		doc.WriteString("}")
+		limits = append(limits, limit)
 	}
-	doc.WriteString("]")
-	if o.reason != "" {
-		fmt.Fprintf(doc, ", reason: %s", yamlText(o.reason))
-	}
+	doc := map[string]any{"key": args[1], "limits": limits, "reason": o.reason}
 	if o.ttl != "" {
-		fmt.Fprintf(doc, ", ttl: %s", yamlText(o.ttl))
+		doc["ttl"] = o.ttl
 	}
-	doc.WriteString("}")
-	one, errs := policy.ParseOverride([]byte(doc.String()))
+	encoded, _ := json.Marshal(doc) // only strings and numbers
+	one, errs := policy.ParseOverride(encoded)
 	if len(errs) > 0 {
 		var text []string
 		for _, e := range errs {
@@ -121,15 +113,23 @@ func (o *overrideSet) overrides(a *app, args []string) ([]api.Override, error) {
 	return []api.Override{one}, nil
 }
 
-// yamlText quotes text for YAML.
-func yamlText(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
-
-// yamlScalar quotes text unless it is a number.
-func yamlScalar(s string) string {
-	if s != "" && strings.Trim(s, "0123456789") == "" {
-		return s
+// parseLimitFlag returns the fields of a text such as "rate=100,per=1s".
+func parseLimitFlag(text string) (map[string]any, error) {
+	fields := map[string]any{}
+	for field := range strings.SplitSeq(text, ",") {
+		name, value, ok := strings.Cut(field, "=")
+		if !ok {
+			return nil, usagef("invalid --limit %q: %q is not name=value", text, field)
+		}
+		if fields[name] != nil {
+			return nil, usagef("invalid --limit %q: duplicate field %s", text, name)
+		}
+		fields[name] = value
+		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
+			fields[name] = n
+		}
 	}
-	return yamlText(s)
+	return fields, nil
 }
 
 func runOverrideSet(cmd *cobra.Command, a *app, o *overrideSet, args []string) error {
@@ -141,7 +141,6 @@ func runOverrideSet(cmd *cobra.Command, a *app, o *overrideSet, args []string) e
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	stored := []api.Override{}
 	for _, one := range list {
 		s, perr := c.PutOverride(cmd.Context(), args[0], one, o.options()...)
@@ -180,12 +179,13 @@ func warnOfMissingLimits(w io.Writer, p *api.Policy, overrides []api.Override) {
 
 func newOverrideList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use:     "list POLICY",
-		Short:   "List the overrides of a policy",
-		Aliases: []string{"ls"},
-		Example: `  rlstore policy override list api`,
-		Args:    argsBetween(1, 1),
-		RunE:    func(cmd *cobra.Command, args []string) error { return runOverrideList(cmd, a, args[0]) },
+		Use:         "list POLICY",
+		Short:       "List the overrides of a policy",
+		Aliases:     []string{"ls"},
+		Example:     `  rlstore policy override list api`,
+		Annotations: reads(""),
+		Args:        argsBetween(1, 1),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideList(cmd, a, args[0]) },
 	}
 }
 
@@ -194,7 +194,6 @@ func runOverrideList(cmd *cobra.Command, a *app, name string) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	list, err := c.Overrides(cmd.Context(), name)
 	if err != nil {
 		return err
@@ -216,13 +215,14 @@ func writeOverrides(w io.Writer, list []api.Override) {
 func newOverrideRemove(a *app) *cobra.Command {
 	var o editOptions
 	cmd := &cobra.Command{
-		Use:        "rm POLICY KEY",
-		Short:      "Remove an override",
-		Aliases:    []string{"delete", "remove"},
-		SuggestFor: []string{"unset"},
-		Example:    `  rlstore policy override rm api 'vip:*'`,
-		Args:       argsBetween(2, 2),
-		RunE:       func(cmd *cobra.Command, args []string) error { return runOverrideRemove(cmd, a, &o, args[0], args[1]) },
+		Use:         "rm POLICY KEY",
+		Short:       "Remove an override",
+		Aliases:     []string{"delete", "remove"},
+		SuggestFor:  []string{"unset"},
+		Example:     `  rlstore policy override rm api 'vip:*'`,
+		Annotations: writes(api.RoleWrite),
+		Args:        argsBetween(2, 2),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideRemove(cmd, a, &o, args[0], args[1]) },
 	}
 	o.register(cmd)
 	return cmd
@@ -233,7 +233,6 @@ func runOverrideRemove(cmd *cobra.Command, a *app, o *editOptions, name, key str
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	if err := c.DeleteOverride(cmd.Context(), name, key, o.options()...); err != nil {
 		return err
 	}

@@ -29,7 +29,8 @@ The old directory is never changed. For all steps, see
 https://github.com/rlstore/rlstore/blob/main/docs/production.md#lost-majority`,
 		Example: `  rlstore recover --data-dir data
   rlstore recover --data-dir data --yes`,
-		Args: argsBetween(0, 0),
+		Annotations: offline,
+		Args:        argsBetween(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			if o.DataDir == "" {
 				return usagef("recover needs --data-dir")

@@ -16,7 +16,8 @@ func newRefund(a *app) *cobra.Command {
 		Short: "Give tokens back",
 		Example: `  rlstore refund demo user:42
   rlstore refund demo user:42 5 --request-id order-1234`,
-		Args: argsBetween(2, 3),
+		Annotations: writes(api.RoleTake),
+		Args:        argsBetween(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err
@@ -35,7 +36,6 @@ func runRefund(cmd *cobra.Command, a *app, o *takeOptions) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	r, err := c.RefundN(cmd.Context(), o.policy, o.key, o.cost, o.options()...)
 	if err != nil {
 		return err

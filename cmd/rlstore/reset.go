@@ -12,10 +12,11 @@ import (
 func newReset(a *app) *cobra.Command {
 	var o takeOptions
 	cmd := &cobra.Command{
-		Use:     "reset POLICY KEY",
-		Short:   "Give a key all its tokens back",
-		Example: `  rlstore reset demo user:42`,
-		Args:    argsBetween(2, 2),
+		Use:         "reset POLICY KEY",
+		Short:       "Give a key all its tokens back",
+		Example:     `  rlstore reset demo user:42`,
+		Annotations: writes(api.RoleWrite),
+		Args:        argsBetween(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err
@@ -32,7 +33,6 @@ func runReset(cmd *cobra.Command, a *app, o *takeOptions) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	if err := c.Reset(cmd.Context(), o.policy, o.key, o.options()...); err != nil {
 		return err
 	}

@@ -54,8 +54,9 @@ To see the result, run 'rlstore config print' with the same flags.`,
   # The first of three nodes. Start the others the same way, with their own ids and addresses.
   rlstore serve --node-id n1 --data-dir /var/lib/rlstore --bootstrap-expect 3 \
     --http-addr 10.0.0.1:8101 --raft-addr 10.0.0.1:9101 --join 10.0.0.1:9101,10.0.0.2:9101`,
-		SuggestFor: []string{"agent", "run", "server", "start"},
-		Args:       argsBetween(0, 0),
+		SuggestFor:  []string{"agent", "run", "server", "start"},
+		Annotations: offline,
+		Args:        argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			coarseTimers() // first, because it may restart the program
 			cfg, err := a.loadConfig(cmd.Flags())

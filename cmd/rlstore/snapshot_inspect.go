@@ -16,12 +16,13 @@ import (
 
 func newSnapshotInspect(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use:        "inspect FILE",
-		Short:      "Check a snapshot, and show its policies and their number of buckets",
-		SuggestFor: []string{"check", "list", "show", "verify"},
-		Example:    "  rlstore snapshot inspect backup.snap",
-		Args:       argsBetween(1, 1),
-		RunE:       func(_ *cobra.Command, args []string) error { return runSnapshotInspect(a, args[0]) },
+		Use:         "inspect FILE",
+		Short:       "Check a snapshot, and show its policies and their number of buckets",
+		SuggestFor:  []string{"check", "list", "show", "verify"},
+		Example:     "  rlstore snapshot inspect backup.snap",
+		Annotations: offline,
+		Args:        argsBetween(1, 1),
+		RunE:        func(_ *cobra.Command, args []string) error { return runSnapshotInspect(a, args[0]) },
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 type restoreOptions struct {
@@ -26,8 +28,9 @@ With --force, this replaces all policies and buckets of a cluster in use. Access
 stay as they are. If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
 		Example: `  rlstore snapshot restore backup.snap
   rlstore snapshot restore backup.snap --force`,
-		Args: argsBetween(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error { return runSnapshotRestore(cmd, a, &o, args[0]) },
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(1, 1),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runSnapshotRestore(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)
 	cmd.Flags().BoolVar(&o.force, "force", false, "replace all policies and buckets that the cluster has")
@@ -52,7 +55,6 @@ func runSnapshotRestore(cmd *cobra.Command, a *app, o *restoreOptions, file stri
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	if o.force {
 		what := fmt.Sprintf("This replaces all policies and buckets of the cluster with %s, saved %s UTC.", contents(&s), s.SavedAt.UTC().Format(time.DateTime))
 		if err := a.confirm(&o.confirmation, what); err != nil {

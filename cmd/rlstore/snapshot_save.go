@@ -26,15 +26,14 @@ has open reservations and permits, but no access tokens.
 
 FILE is created or replaced only after the whole snapshot has arrived and passed a check. If FILE is -,
 the snapshot goes to stdout and isn't checked.`,
-		Example: "  rlstore snapshot save backup.snap",
-		Args:    argsBetween(1, 1),
+		Example:     "  rlstore snapshot save backup.snap",
+		Annotations: reads(api.RoleAdmin),
+		Args:        argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.readOnly = true
 			c, err := a.connect(cmd.Context())
 			if err != nil {
 				return err
 			}
-			defer c.Close()
 			if args[0] == "-" {
 				return c.SaveSnapshot(cmd.Context(), a.out)
 			}

@@ -111,8 +111,9 @@ have been taken.`,
   rlstore take demo user:42 5
   rlstore take demo user:42 && ./send-mail.sh
   rlstore take demo user:42 --wait 1m && ./send-mail.sh   # waits for its turn`,
-		SuggestFor: []string{"acquire", "allow", "check", "hit", "limit"},
-		Args:       argsBetween(2, 3),
+		SuggestFor:  []string{"acquire", "allow", "check", "hit", "limit"},
+		Annotations: writes(api.RoleTake),
+		Args:        argsBetween(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(args); err != nil {
 				return err
@@ -154,7 +155,6 @@ func runTake(cmd *cobra.Command, a *app, o *takeOptions) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	d, err := c.Take(cmd.Context(), o.policy, o.key, o.cost, o.options()...)
 	if err != nil {
 		return err

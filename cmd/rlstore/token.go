@@ -36,8 +36,9 @@ again. The roles are:
 With --namespace, the token can only use and see policies whose names begin with NS/.`,
 		Example: `  rlstore token create checkout --role take --namespace shop > checkout.token
   rlstore token create me --role admin > me.token`,
-		SuggestFor: []string{"add", "new"},
-		Args:       argsBetween(1, 1),
+		SuggestFor:  []string{"add", "new"},
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.role == "" {
 				return usagef("missing --role; use one of %s", roles())
@@ -74,7 +75,6 @@ func runTokenCreate(cmd *cobra.Command, a *app, t api.NewToken) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	created, err := c.CreateToken(cmd.Context(), t)
 	if err != nil {
 		return err
@@ -85,12 +85,13 @@ func runTokenCreate(cmd *cobra.Command, a *app, t api.NewToken) error {
 
 func newTokenList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use:     "list",
-		Short:   "List all access tokens, without their secrets",
-		Aliases: []string{"ls"},
-		Example: `  rlstore token list`,
-		Args:    argsBetween(0, 0),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return runTokenList(cmd, a) },
+		Use:         "list",
+		Short:       "List all access tokens, without their secrets",
+		Aliases:     []string{"ls"},
+		Example:     `  rlstore token list`,
+		Annotations: reads(api.RoleAdmin),
+		Args:        argsBetween(0, 0),
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runTokenList(cmd, a) },
 	}
 }
 
@@ -99,7 +100,6 @@ func runTokenList(cmd *cobra.Command, a *app) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	tokens, err := c.Tokens(cmd.Context())
 	if err != nil {
 		return err
@@ -124,12 +124,13 @@ func writeTokens(w io.Writer, tokens []api.Token) {
 func newTokenRevoke(a *app) *cobra.Command {
 	var o confirmation
 	cmd := &cobra.Command{
-		Use:        "revoke NAME",
-		Short:      "Revoke an access token; requests with it will fail",
-		SuggestFor: []string{"delete", "remove", "rm"},
-		Example:    `  rlstore token revoke checkout`,
-		Args:       argsBetween(1, 1),
-		RunE:       func(cmd *cobra.Command, args []string) error { return runTokenRevoke(cmd, a, &o, args[0]) },
+		Use:         "revoke NAME",
+		Short:       "Revoke an access token; requests with it will fail",
+		SuggestFor:  []string{"delete", "remove", "rm"},
+		Example:     `  rlstore token revoke checkout`,
+		Annotations: writes(api.RoleAdmin),
+		Args:        argsBetween(1, 1),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runTokenRevoke(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)
 	return cmd
@@ -140,7 +141,6 @@ func runTokenRevoke(cmd *cobra.Command, a *app, o *confirmation, name string) er
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	tokens, err := c.Tokens(cmd.Context())
 	if err != nil {
 		return err

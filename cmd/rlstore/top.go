@@ -38,7 +38,8 @@ On a terminal, the tables update until you press q. Otherwise, and with -o json,
 printed once.`,
 		Example: `  rlstore top
   rlstore top --by taken -n 5`,
-		Args: argsBetween(0, 0),
+		Annotations: reads(api.RoleRead),
+		Args:        argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case o.by != api.TopDenied && o.by != api.TopTaken:
@@ -62,7 +63,6 @@ func runTop(ctx context.Context, a *app, o *topOptions) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	if out, ok := a.out.(*os.File); ok && !a.json() {
 		if restore, err := readKeys(out); err == nil {
 			defer restore()

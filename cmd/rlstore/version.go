@@ -11,11 +11,12 @@ import (
 
 func newVersion(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use:     "version",
-		Short:   "Print the version",
-		Example: `  rlstore version`,
-		Args:    argsBetween(0, 0),
-		RunE:    func(*cobra.Command, []string) error { return runVersion(a) },
+		Use:         "version",
+		Short:       "Print the version",
+		Example:     `  rlstore version`,
+		Annotations: offline,
+		Args:        argsBetween(0, 0),
+		RunE:        func(*cobra.Command, []string) error { return runVersion(a) },
 	}
 }
 

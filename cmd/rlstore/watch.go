@@ -33,8 +33,9 @@ The events come from one node. If it stops, the command continues with another o
 "gap", because events may be missing.`,
 		Example: `  rlstore watch --type leader,member
   rlstore watch --past -o json`,
-		SuggestFor: []string{"events", "logs", "monitor", "tail"},
-		Args:       argsBetween(0, 0),
+		SuggestFor:  []string{"events", "logs", "monitor", "tail"},
+		Annotations: reads(api.RoleRead),
+		Args:        argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, t := range o.types {
 				if !slices.Contains(eventTypes, t) {
@@ -61,7 +62,6 @@ func runWatch(ctx context.Context, a *app, o *watchOptions) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
 	ctx, stop := untilSignal(ctx)
 	defer stop()
 	watching, left := false, o.events

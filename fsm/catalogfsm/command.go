@@ -77,8 +77,7 @@ func Encode(stamp uint64, c Command) ([]byte, error) {
 		return nil, err
 	}
 	e := append(header.Begin(make([]byte, 0, header.Size+len(b)), kind), b...)
-	header.Seal(e, stamp)
-	return e, nil
+	return header.Seal(e, stamp), nil
 }
 
 // decode is the inverse of [Encode]. It doesn't check the values of the fields.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -344,8 +345,7 @@ func randomCommand(t testing.TB, rng *rand.Rand) Command {
 }
 
 func TestCatalogsWithTheSameLogAreEqual(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	a, b := New(), New()
 	var views []*View        // as they were published,
@@ -411,26 +411,6 @@ func testLog(t testing.TB) (*Machine, [][]byte) {
 		}
 	}
 	return c, entries
-}
-
-func TestAFlippedBitInAnEntryStopsTheMachine(t *testing.T) {
-	_, entries := testLog(t)
-	for n, entry := range entries {
-		for i := range entry {
-			for bit := range 8 {
-				bad := bytes.Clone(entry)
-				bad[i] ^= 1 << bit
-				if _, err := New().Apply(1, bad); err == nil {
-					t.Fatalf("entry %d was applied with bit %d of byte %d flipped", n, bit, i)
-				}
-			}
-		}
-		for i := range entry {
-			if _, err := New().Apply(1, entry[:i]); err == nil {
-				t.Fatalf("entry %d was applied with only %d bytes", n, i)
-			}
-		}
-	}
 }
 
 // sealed returns an entry with a valid checksum and any content.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -29,8 +30,7 @@ func randomPattern(rng *rand.Rand) string {
 }
 
 func TestTheLongestMatchDecides(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	all, list := noOverrides, map[string]*override{}
 	for step := range 3000 {

@@ -32,10 +32,11 @@ func Begin(dst []byte, kind uint8) []byte {
 	return append(dst, 1, kind, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 }
 
-// Seal writes the stamp and the checksum to the header. The entry must not change afterwards.
-func Seal(entry []byte, stamp uint64) {
+// Seal writes the stamp and the checksum to the header, and returns the entry. It must not change afterwards.
+func Seal(entry []byte, stamp uint64) []byte {
 	binary.LittleEndian.PutUint64(entry[8:], stamp)
 	binary.LittleEndian.PutUint32(entry[4:], checksum(entry))
+	return entry
 }
 
 // Format returns the format of an entry.
@@ -72,15 +73,6 @@ func Open(entry []byte) (kind uint8, stamp uint64, body []byte, err error) {
 		return 0, 0, nil, fmt.Errorf("fsm: reserved bytes of the entry are %#02x %#02x, not 0", entry[2], entry[3])
 	}
 	return entry[1], binary.LittleEndian.Uint64(entry[8:]), entry[Size:], nil
-}
-
-// Stamp returns the stamp of an entry without checking the checksum. ok is false if the entry
-// is too short or has an unknown format.
-func Stamp(entry []byte) (stamp uint64, ok bool) {
-	if len(entry) < Size || CheckFormat(Format(entry)) != nil {
-		return 0, false
-	}
-	return binary.LittleEndian.Uint64(entry[8:]), true
 }
 
 // checksum skips the four bytes of the checksum itself.

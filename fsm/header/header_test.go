@@ -5,30 +5,19 @@ import (
 	"testing"
 )
 
-// FuzzHeader checks that Open and Stamp agree on the stamp of an entry.
-func FuzzHeader(f *testing.F) {
-	for _, body := range []string{"", "a body"} {
-		e := append(Begin(nil, 3), body...)
-		Seal(e, 7)
-		f.Add(e)
+func TestOpenDetectsEveryFlippedBitAndTruncation(t *testing.T) {
+	entry := Seal(append(Begin(nil, 3), "a body"...), 7)
+	if kind, stamp, body, err := Open(entry); kind != 3 || stamp != 7 || string(body) != "a body" {
+		t.Fatalf("got kind %d, stamp %d, body %q: %v", kind, stamp, body, err)
 	}
-	f.Add([]byte("short"))
-	f.Fuzz(func(t *testing.T, entry []byte) {
-		early, ok := Stamp(entry)
-		if _, _, _, err := Open(entry); err == nil && !ok {
-			t.Fatal("Open accepted an entry without a stamp")
+	for bit := range 8 * len(entry) {
+		bad := bytes.Clone(entry)
+		bad[bit/8] ^= 1 << (bit % 8)
+		if _, _, _, err := Open(bad); err == nil {
+			t.Errorf("Open accepts the entry with bit %d flipped", bit)
 		}
-		if len(entry) < Size {
-			return
+		if _, _, _, err := Open(entry[:bit/8]); err == nil {
+			t.Errorf("Open accepts the first %d bytes", bit/8)
 		}
-		entry = bytes.Clone(entry)
-		Seal(entry, early)
-		kind, stamp, body, err := Open(entry)
-		if err != nil {
-			return
-		}
-		if !ok || stamp != early || kind != entry[1] || len(body) != len(entry)-Size {
-			t.Fatalf("kind %d, stamp %d and %d, %d bytes of %d", kind, early, stamp, len(body), len(entry))
-		}
-	})
+	}
 }

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestANewLeaderContinuesTheTime(t *testing.T) {
@@ -177,7 +179,7 @@ func (c *simCluster) elect(i int) {
 }
 
 func TestClusterTimeIsNeverFasterThanRealTimeAndNeverGoesBack(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testutil.Seed(t)
 	for round := range uint64(300) {
 		t.Run(fmt.Sprintf("seed=%d,%d", seed, round), func(t *testing.T) { simulate(t, rand.New(rand.NewPCG(seed, round))) })
 		if t.Failed() {

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestMain(m *testing.M) {
@@ -33,8 +35,7 @@ func smallSegments(t *testing.T) {
 }
 
 func random(t *testing.T) *rand.Rand {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	return rand.New(rand.NewPCG(seed, 0))
 }
 

@@ -17,17 +17,9 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
-)
 
-// eventually polls cond until it holds.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
+	"github.com/rlstore/rlstore/internal/testutil"
+)
 
 // testPort is a started port on the loopback interface.
 type testPort struct {
@@ -193,7 +185,7 @@ func TestAClosedGroupLeavesNoConnection(t *testing.T) {
 		}
 	}
 	ga.Close()
-	eventually(t, "no connection is left", func() bool { return a.openConns() == 0 && b.openConns() == 0 })
+	testutil.Eventually(t, "no connection is left", func() bool { return a.openConns() == 0 && b.openConns() == 0 })
 	if _, err := ga.Dial(raft.ServerAddress(b.addr), time.Minute); err == nil {
 		t.Error("a closed group dials")
 	}
@@ -333,7 +325,7 @@ func TestUnfinishedHandshakesKeepNoNodeOut(t *testing.T) {
 	if _, err := p.Call(t.Context(), p.addr, 1, nil); err != nil {
 		t.Error(err)
 	}
-	eventually(t, "only the newest stay open", func() bool { return p.openConns() <= maxHandshakes+2 }) // 2 are the call's
+	testutil.Eventually(t, "only the newest stay open", func() bool { return p.openConns() <= maxHandshakes+2 }) // 2 are the call's
 }
 
 func TestStrangersCannotInterruptAHandshake(t *testing.T) {
@@ -345,7 +337,7 @@ func TestStrangersCannotInterruptAHandshake(t *testing.T) {
 	defer node.Close()
 	good := hello{protocol: protocolCalls, From: Identity{ClusterID: "c1", NodeID: "n1"}}.encode()
 	node.Write(good[:5])
-	eventually(t, "the port has accepted it", func() bool { return p.openConns() == 1 })
+	testutil.Eventually(t, "the port has accepted it", func() bool { return p.openConns() == 1 })
 
 	elsewhere := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
 	for range 3000 {
@@ -355,7 +347,7 @@ func TestStrangersCannotInterruptAHandshake(t *testing.T) {
 		}
 		defer conn.Close()
 	}
-	eventually(t, "most strangers are gone", func() bool { return strings.Contains(p.logged(), "closed") && p.openConns() == maxHandshakes })
+	testutil.Eventually(t, "most strangers are gone", func() bool { return strings.Contains(p.logged(), "closed") && p.openConns() == maxHandshakes })
 	node.Write(good[5:])
 	if err := readAnswer(node); err != nil {
 		t.Errorf("the node %v", err)

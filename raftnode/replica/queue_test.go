@@ -3,9 +3,9 @@ package replica
 import (
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // sized returns a proposal with so many bytes of operations.
@@ -14,8 +14,7 @@ func sized(caller uint64, bytes int) *fakeProposal {
 }
 
 func TestCallersTakeTurns(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testutil.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	q := newQueue()
 	const large = 10_000

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -16,7 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -53,15 +52,6 @@ func openTransports(t *testing.T, ids ...string) (list []testTransport) {
 		tr.peers.Learn(members)
 	}
 	return list
-}
-
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if poll.Until(ctx, time.Millisecond, cond) != nil {
-		t.Fatalf("never: %s", what)
-	}
 }
 
 func noServers() []raft.Server { return nil }
@@ -358,7 +348,7 @@ func TestASnapshotWithoutNewEntriesIsNotInstalled(t *testing.T) {
 		t.Errorf("the log starts at %d", first)
 	}
 	f.append(21, 22, 22) // panics if the log is empty
-	eventually(t, "all is applied", func() bool { return f.applied.applied.Load() == 21 })
+	testutil.Eventually(t, "all is applied", func() bool { return f.applied.applied.Load() == 21 })
 	if f.applied.restored.Load() != 0 {
 		t.Error("the snapshot was restored")
 	}
@@ -368,7 +358,7 @@ func TestASnapshotWithoutNewEntriesIsNotInstalled(t *testing.T) {
 	}
 	f.install(12, 2)
 	f.append(23, 23, 23)
-	eventually(t, "the next one is applied", func() bool { return f.applied.applied.Load() == 22 })
+	testutil.Eventually(t, "the next one is applied", func() bool { return f.applied.applied.Load() == 22 })
 }
 
 func TestADeposedLeaderThatSendsASnapshotLearnsTheNewTerm(t *testing.T) {
@@ -385,7 +375,7 @@ func TestASnapshotWithNewEntriesIsInstalled(t *testing.T) {
 			f := startFollower(t)
 			f.append(2, 6, 3)
 			f.install(index, 3)
-			eventually(t, "it is restored", func() bool { return f.applied.restored.Load() == 1 })
+			testutil.Eventually(t, "it is restored", func() bool { return f.applied.restored.Load() == 1 })
 			if first := f.first(); first != 0 {
 				t.Errorf("the log still starts at %d", first)
 			}

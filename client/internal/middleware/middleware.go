@@ -6,8 +6,11 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"log/slog"
+	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 // ClientTimeout returns a context that ends with ctx, but hides its deadline. The client's timeout then
@@ -41,3 +44,6 @@ func Hash(key string) string {
 	sum := sha256.Sum256([]byte(key))
 	return hex.EncodeToString(sum[:16])
 }
+
+// Seconds returns d in whole seconds, rounded up.
+func Seconds(d time.Duration) string { return strconv.FormatInt((api.Millis(d)+999)/1000, 10) }
