@@ -65,7 +65,8 @@ func (l *Denials) Add(now time.Time, ops int, count uint64, denials iter.Seq[*ap
 	now = now.UTC().Truncate(time.Millisecond)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.ops += ops; ops <= smallBatch || l.ops <= maxOps {
+	l.ops += ops
+	if ops <= smallBatch || l.ops <= maxOps {
 		for d := range denials {
 			if l.add(now, d, 1) {
 				count--

@@ -34,7 +34,8 @@ func (l *Denials) Search(ctx context.Context, q api.DenialQuery, match func(poli
 	l.flushMu.Unlock()
 
 	for i, f := range slices.Backward(files) {
-		if out.Denials = join(out.Denials); len(out.Denials) > q.Limit || ctx.Err() != nil {
+		out.Denials = join(out.Denials)
+		if len(out.Denials) > q.Limit || ctx.Err() != nil {
 			break
 		}
 		text, _ := os.ReadFile(l.path(f)) // it may just have been deleted
@@ -63,7 +64,8 @@ func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (begins ti
 		if json.Unmarshal(line, &d) != nil {
 			continue
 		}
-		if begins = cmp.Or(begins, d.First); !q.Until.IsZero() && d.First.Sub(q.Until) > time.Minute {
+		begins = cmp.Or(begins, d.First)
+		if !q.Until.IsZero() && d.First.Sub(q.Until) > time.Minute {
 			break
 		}
 		consider(&d)
@@ -82,7 +84,8 @@ func join(records []api.Denial) []api.Denial {
 			joined = append(joined, d)
 			continue
 		}
-		if joined[i].Count += d.Count; d.Last.After(joined[i].Last) {
+		joined[i].Count += d.Count
+		if d.Last.After(joined[i].Last) {
 			joined[i].Last = d.Last
 		}
 	}

@@ -160,7 +160,8 @@ func (b *Batch) All() iter.Seq2[int, Op] {
 			if err != nil {
 				panic(err)
 			}
-			if rest = after; !yield(i, op) {
+			rest = after
+			if !yield(i, op) {
 				return
 			}
 		}

@@ -65,7 +65,8 @@ func (op *Op) checkCosts() error {
 	}
 	n := 0
 	for name, cost := range op.Costs.All() {
-		if n++; n > maxCosts || name == "" || len(name) > 64 {
+		n++
+		if n > maxCosts || name == "" || len(name) > 64 {
 			return NewProblem(InvalidRequest, "costs can have up to %d names of limits, each with 1 to 64 bytes", maxCosts)
 		}
 		if cost < 0 || cost > MaxCost {

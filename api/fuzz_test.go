@@ -109,7 +109,8 @@ func FuzzDecodeReply(f *testing.F) {
 			}
 			twice = AppendResult(twice, &second)
 		}
-		if twice = FinishReply(twice, 0, sets); !bytes.Equal(once, twice) {
+		twice = FinishReply(twice, 0, sets)
+		if !bytes.Equal(once, twice) {
 			t.Fatalf("the reply changed after encoding it again:\n%x\n%x", once, twice)
 		}
 	})

@@ -12,7 +12,8 @@ import (
 func Inflow(rate, per, nanos, frac uint64) (tokens, left uint64) {
 	hi, lo := bits.Mul64(rate, nanos)
 	lo, carry := bits.Add64(lo, frac, 0)
-	if hi += carry; hi >= per {
+	hi += carry
+	if hi >= per {
 		return math.MaxUint64, 0
 	}
 	return bits.Div64(hi, lo, per)
@@ -25,7 +26,8 @@ func InflowTime(rate, per, tokens, frac uint64) uint64 {
 	hi, lo := bits.Mul64(tokens, per)
 	lo, borrow := bits.Sub64(lo, frac, 0)
 	lo, carry := bits.Add64(lo, rate-1, 0) // round up
-	if hi = hi - borrow + carry; rate == 0 || hi >= rate {
+	hi = hi - borrow + carry
+	if rate == 0 || hi >= rate {
 		return math.MaxUint64
 	}
 	nanos, _ := bits.Div64(hi, lo, rate)

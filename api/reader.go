@@ -55,7 +55,8 @@ func (r *reader) byte() byte {
 
 func (r *reader) uvarint() uint64 {
 	v, rest, err := CutUvarint(r.b)
-	if r.b = rest; err != nil {
+	r.b = rest
+	if err != nil {
 		r.fail(err)
 	}
 	return v
@@ -74,7 +75,8 @@ func (r *reader) number(least, most uint64) int64 {
 // string decodes what [AppendString] wrote. The result shares b's memory.
 func (r *reader) string() string {
 	s, rest, err := CutString(r.b)
-	if r.b = rest; err != nil {
+	r.b = rest
+	if err != nil {
 		r.fail(err)
 	}
 	return s

@@ -350,7 +350,8 @@ func (r *Reply) decodeResult(res *Result) (err error) {
 	case StatusHeld, StatusLeased:
 		h := reader{b: b}
 		res.Hold = h.holdOutcome(res.Status)
-		if b = h.b; h.err != nil {
+		b = h.b
+		if h.err != nil {
 			return h.err
 		}
 	}

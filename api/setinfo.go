@@ -357,7 +357,8 @@ func (r *reader) setInfo() (s SetInfo) {
 		r.modes(&s)
 	}
 	if flags&setSource != 0 {
-		if s.Source = r.byte(); s.Source == FromStore || s.Source > FromOverflow {
+		s.Source = r.byte()
+		if s.Source == FromStore || s.Source > FromOverflow {
 			r.fail(errShort)
 		}
 	}
@@ -365,7 +366,8 @@ func (r *reader) setInfo() (s SetInfo) {
 		s.MaxKeys = r.number(1, maxNumber)
 	}
 	if flags&setPool != 0 {
-		if s.Pool = int(r.byte()); s.Pool < 1 || s.Pool >= len(s.Limits) {
+		s.Pool = int(r.byte())
+		if s.Pool < 1 || s.Pool >= len(s.Limits) {
 			r.fail(errShort)
 		}
 	}

@@ -78,7 +78,8 @@ const tlsHandshake = 0x16
 func (c *anyConn) conn() (net.Conn, error) {
 	c.decide.Do(func() {
 		first := make([]byte, 1)
-		if _, c.failed = io.ReadFull(c.Conn, first); c.failed != nil {
+		_, c.failed = io.ReadFull(c.Conn, first)
+		if c.failed != nil {
 			return
 		}
 		conn := replay(c.Conn, first)

@@ -207,7 +207,8 @@ func (cl *call) wait(ctx context.Context) {
 // last result, so do nothing with it afterwards except unlock it.
 func (cl *call) answer(i int) {
 	cl.places[i].answered = true
-	if cl.missing--; cl.missing > 0 {
+	cl.missing--
+	if cl.missing > 0 {
 		return
 	}
 	if cl.request == nil {

@@ -150,7 +150,8 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (lasted bool, err
 		s.opened(e.String())
 	}
 	moved := s.at != nil && s.at != e
-	if s.at = e; moved {
+	s.at = e
+	if moved {
 		s.last = ""
 		if !s.give(api.Event{Type: api.EventGap}) {
 			return true, nil

@@ -16,7 +16,8 @@ import (
 // milliseconds. The default is 30 seconds.
 func TTL(d time.Duration) TakeOption {
 	return func(it *item) {
-		if it.hasStrayTTL = it.Hold == nil; !it.hasStrayTTL {
+		it.hasStrayTTL = it.Hold == nil
+		if !it.hasStrayTTL {
 			it.Hold.TTL = api.Millis(d)
 		}
 	}
@@ -26,7 +27,8 @@ func TTL(d time.Duration) TakeOption {
 // default, they stay charged.
 func CancelOnExpiry() TakeOption {
 	return func(it *item) {
-		if it.hasStrayTTL = it.Hold == nil; !it.hasStrayTTL {
+		it.hasStrayTTL = it.Hold == nil
+		if !it.hasStrayTTL {
 			it.Hold.CancelOnExpiry = true
 		}
 	}

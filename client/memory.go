@@ -118,7 +118,8 @@ func (d *Decision) setOutcome(e *lease.Entry, out *lease.Outcome, cost int64) bo
 	d.LimitName, d.Limit, d.Window, d.Remaining = tightest.Name, tightest.Limit, tightest.Window, out.Left
 	d.RetryAfter, d.ResetAfter = time.Duration(out.RetryAfter), time.Duration(out.ResetAfter)
 	d.Mode, d.PolicyRevision, d.Commit = set.ModeName(), set.Revision, out.State.Commit
-	if d.Source = api.SourceLease; e.Mode() == api.Soft {
+	d.Source = api.SourceLease
+	if e.Mode() == api.Soft {
 		d.Source = api.SourceSoft
 	}
 	if len(limits) > 1 {

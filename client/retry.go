@@ -367,7 +367,8 @@ func (d *decoder) setResult(it *item, r *api.Result, err error) {
 	}
 	out := &cl.out[it.at].Decision
 	out.Key, out.Commit, out.Cost, out.Duplicate = it.Key, r.Commit, it.Cost, r.Duplicate
-	if out.costs = it.Costs; it.inline {
+	out.costs = it.Costs
+	if it.inline {
 		out.inline = it.policy
 	} else {
 		out.Policy = it.policy

@@ -19,7 +19,8 @@ import (
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
 	it := item{policy: policy, Op: api.Op{Kind: api.Take, Key: key, Cost: cost}}
 	if len(opts) > 0 {
-		if it = applyOptions(it, opts); !it.inline {
+		it = applyOptions(it, opts)
+		if !it.inline {
 			policy = it.policy
 		}
 	}
@@ -311,7 +312,8 @@ func (r *Request) policy() string {
 // item returns the operation for a request.
 func (r *Request) item() item {
 	it := item{policy: r.policy(), Op: api.Op{Kind: r.kind, Key: r.Key, Cost: r.Cost, RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw}}
-	if it.Costs = api.NewCosts(r.Costs); it.Cost == 0 {
+	it.Costs = api.NewCosts(r.Costs)
+	if it.Cost == 0 {
 		it.Cost = 1
 	}
 	if r.Limits != nil {

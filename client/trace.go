@@ -30,7 +30,8 @@ func (b *batch) setTraces(h http.Header) {
 	last := ""
 	for i := range b.items {
 		if cl := b.items[i].call; cl != nil && cl.traceparent != "" && cl.traceparent != last {
-			if last = cl.traceparent; last[len(last)-1]&1 == 1 && len(sampled) < api.MaxTraces {
+			last = cl.traceparent
+			if last[len(last)-1]&1 == 1 && len(sampled) < api.MaxTraces {
 				sampled = append(sampled, last)
 			}
 		}

@@ -27,7 +27,8 @@ func oneSentence(t testing.TB, output string, want ...string) {
 	t.Helper()
 	var lines []string
 	for line := range strings.Lines(output) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "time=") {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "time=") {
 			lines = append(lines, line)
 		}
 	}

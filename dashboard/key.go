@@ -142,7 +142,8 @@ func saveOverride(v *visit, policy, key string) error {
 	o := api.Override{Key: key, Reason: v.FormValue("reason")}
 	if expires := v.FormValue("expires"); expires != "" {
 		day, err := time.Parse(time.DateOnly, expires)
-		if o.TTL = api.Duration(time.Until(day.AddDate(0, 0, 1)).Round(time.Second)); err != nil || o.TTL <= 0 {
+		o.TTL = api.Duration(time.Until(day.AddDate(0, 0, 1)).Round(time.Second))
+		if err != nil || o.TTL <= 0 {
 			return api.NewProblem(api.InvalidRequest, "the last day of the override must be today or later")
 		}
 	}

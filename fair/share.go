@@ -20,7 +20,8 @@ func (s *Share) Fits(caller uint64, n int) bool { return s.held[caller]+n <= s.T
 // Add adds n to what a caller holds, even if it doesn't fit. n is negative to give something back.
 func (s *Share) Add(caller uint64, n int) {
 	s.used += n
-	if n += s.held[caller]; n == 0 {
+	n += s.held[caller]
+	if n == 0 {
 		delete(s.held, caller)
 		return
 	}

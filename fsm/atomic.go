@@ -107,7 +107,8 @@ func (a *atomicBatch) copyOf(key string, keyHash uint64, s *set) *tentative {
 	}
 	a.copies = append(a.copies, tentative{hash: hash, key: key, next: last})
 	t := &a.copies[len(a.copies)-1]
-	if t.where = a.m.fetch(&t.b, hash, key, s); !t.where.found {
+	t.where = a.m.fetch(&t.b, hash, key, s)
+	if !t.where.found {
 		if key[0] != overflowMark && !a.m.hasRoom(s, key) {
 			a.copies = a.copies[:len(a.copies)-1]
 			a.m.newBuckets++
@@ -131,7 +132,8 @@ func (a *atomicBatch) join(t *tentative) {
 	if !t.b.set.pooled {
 		return
 	}
-	if t.pool = a.pools[t.b.set.keyspace]; t.pool != nil {
+	t.pool = a.pools[t.b.set.keyspace]
+	if t.pool != nil {
 		t.b.join(&t.pool.b)
 		return
 	}
@@ -318,7 +320,8 @@ func (a *atomicBatch) finish(dst []byte, in *batch) ([]byte, error) {
 				res.Wait = micros(wait)
 				t.b.describe(res, 0)
 			} else {
-				if res.Shadowed = true; op.Cost > t.b.set.minBurst {
+				res.Shadowed = true
+				if op.Cost > t.b.set.minBurst {
 					t.b.describe(res, 0)
 				} else {
 					t.b.describeDenial(res, flat(op.Cost), op.MaxWait)

@@ -199,7 +199,8 @@ func (b *bucket) take(op *api.Op, res *api.Result) (changed bool, e opError) {
 
 // deny denies a take. In shadow mode, it only marks it.
 func (b *bucket) deny(res *api.Result, cost price, maxWait int64) {
-	if res.Shadowed = b.set.shadow; !res.Shadowed {
+	res.Shadowed = b.set.shadow
+	if !res.Shadowed {
 		res.Status = api.StatusDenied
 	}
 	b.describeDenial(res, cost, maxWait)

@@ -144,7 +144,8 @@ func (c calendar) nth(t, n int64) (start int64, ok bool) {
 			if here := c.label(to-1+offset) - c.label(t+offset); n > here {
 				n -= here
 				if c.startsAt(i + 1) {
-					if n--; n == 0 {
+					n--
+					if n == 0 {
 						return to, true
 					}
 				}

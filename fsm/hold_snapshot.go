@@ -76,7 +76,8 @@ func (c *Capture) holdRecords(number []uint32, f *itemWriter) {
 		if h.caller != 0 {
 			flags |= holdCaller
 		}
-		if f.buf = append(f.buf, h.id[:]...); h.costs == "" {
+		f.buf = append(f.buf, h.id[:]...)
+		if h.costs == "" {
 			f.buf = append(f.buf, flags)
 		} else {
 			f.buf = api.AppendString(append(f.buf, flags|holdCosts), string(h.costs))
@@ -143,7 +144,8 @@ func (l *snapshotReader) hold(r *reader) {
 	}
 	h.set = l.set(r.uvarint())
 	h.key = strings.Clone(r.text())
-	if h.keyHash = api.Hash(h.key); flags&holdOverflow != 0 {
+	h.keyHash = api.Hash(h.key)
+	if flags&holdOverflow != 0 {
 		h.keyHash = r.fixed(8)
 	}
 	h.cost = int64(r.uvarint())

@@ -171,7 +171,8 @@ func (t *holds) add(h *hold) *holdNode {
 		insert(l, n)
 		return n
 	}
-	if n.older = b.others; n.older != nil {
+	n.older = b.others
+	if n.older != nil {
 		n.older.newer = n
 	}
 	b.others = n
@@ -214,7 +215,8 @@ func (t *holds) countLease(n *holdNode, by int) {
 	cost, hash := int64(by)*n.cost, n.bucketHash()
 	t.leasedTokens.add(cost)
 	n.of.leasedTokens += cost
-	if t.leaseCount[hash] += by; t.leaseCount[hash] == 0 {
+	t.leaseCount[hash] += by
+	if t.leaseCount[hash] == 0 {
 		delete(t.leaseCount, hash)
 	}
 }

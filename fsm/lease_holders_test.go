@@ -216,7 +216,8 @@ func (h *holders) checkWindows(l api.LimitInfo) {
 	most := int64(0)
 	for _, a := range h.admitted {
 		w := a.at / uint64(l.Per)
-		if passed[w] += a.tokens; passed[w] > l.Rate {
+		passed[w] += a.tokens
+		if passed[w] > l.Rate {
 			h.t.Fatalf("%d tokens passed in the window that begins at %d ns", passed[w], w*uint64(l.Per))
 		}
 		most = max(most, passed[w])

@@ -221,7 +221,8 @@ func (m *Buckets) applyBatch(dst []byte, in *batch) ([]byte, error) {
 	if in.session.Seq != 0 {
 		var stored []byte
 		var e opError
-		if s, stored, e = m.sessions.begin(&in.session, in.caller, m.stamp); e.code != "" {
+		s, stored, e = m.sessions.begin(&in.session, in.caller, m.stamp)
+		if e.code != "" {
 			return m.failBatch(dst, in, e), nil
 		}
 		if stored != nil {
@@ -581,7 +582,8 @@ func (m *Buckets) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
 	var b bucket
 	where, _ := m.view(&b, s.bucketHash(keyHash), op.Key, s, m.moment())
 	*sets = [][]byte{b.set.inReply}
-	if s.usage = m.sets.usage[s.account()]; s.usage == nil {
+	s.usage = m.sets.usage[s.account()]
+	if s.usage == nil {
 		s.usage = &usage{}
 	}
 	if !where.found && !m.hasRoom(s, op.Key) {

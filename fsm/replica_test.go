@@ -77,7 +77,8 @@ func (l *logMaker) entry() []byte {
 		}
 		for k := range info.Limits {
 			n := &info.Limits[k]
-			if n.Algorithm = uint8(l.IntN(3)); n.Algorithm != api.TokenBucket && n.Burst <= maxBurst {
+			n.Algorithm = uint8(l.IntN(3))
+			if n.Algorithm != api.TokenBucket && n.Burst <= maxBurst {
 				n.Burst = n.Rate
 			}
 			if l.budgets {

@@ -130,7 +130,8 @@ func EncodeMemory(stamp uint64, limit int64) []byte {
 // decodeMemory reads the body of an entry made by [EncodeMemory].
 func decodeMemory(body []byte) (limit int64, err error) {
 	r := reader{b: body}
-	if limit = int64(r.uvarint()); limit < 0 || limit > maxMemory {
+	limit = int64(r.uvarint())
+	if limit < 0 || limit > maxMemory {
 		return 0, errors.New("the limit of the memory is out of range")
 	}
 	return limit, r.end()

@@ -186,7 +186,8 @@ func (t *sets) intern(encoded string) (*set, error) {
 		t.byID = append(t.byID, s)
 	}
 	t.byBytes[string(s.encoded)] = s
-	if s.usage = t.usage[s.account()]; s.usage == nil {
+	s.usage = t.usage[s.account()]
+	if s.usage == nil {
 		s.usage = &usage{}
 		t.usage[s.account()] = s.usage
 	}
@@ -204,7 +205,8 @@ func (t *sets) get(id uint32) *set {
 }
 
 func (t *sets) unref(s *set) {
-	if s.refs--; s.refs == 0 {
+	s.refs--
+	if s.refs == 0 {
 		t.idle = append(t.idle, s)
 	}
 }
@@ -216,7 +218,8 @@ func (t *sets) collect() {
 			delete(t.byBytes, string(s.encoded))
 			t.byID[s.id] = nil
 			t.free = append(t.free, s.id)
-			if s.usage.sets--; s.usage.sets == 0 {
+			s.usage.sets--
+			if s.usage.sets == 0 {
 				delete(t.usage, s.account())
 			}
 		}

@@ -63,7 +63,8 @@ func (c *cow) capture() {
 
 // release ends one capture. When the last one ends, nothing is shared any more.
 func (c *cow) release() {
-	if c.open--; c.open == 0 {
+	c.open--
+	if c.open == 0 {
 		c.shared = 0
 	}
 }

@@ -77,7 +77,8 @@ func (t *holds) countEstimates(h *hold, sign int64) {
 	}
 	for _, w := range h.set.warnings {
 		key := h.set.estimateKey(h.key, w.limit)
-		if t.estimates[key] += sign * h.price().of(h.set, w.limit); t.estimates[key] == 0 {
+		t.estimates[key] += sign * h.price().of(h.set, w.limit)
+		if t.estimates[key] == 0 {
 			delete(t.estimates, key)
 		}
 	}

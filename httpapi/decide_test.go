@@ -158,7 +158,8 @@ func TestAtomicBatchChargesAllOrNone(t *testing.T) {
 	if strings.Count(r.body, `"allowed":false`) != 2 {
 		t.Error(r.body)
 	}
-	if r = w.post("/v1/peek", `{"policy":"slow","key":"b{t}"}`); !strings.Contains(r.body, `"remaining":1,`) {
+	r = w.post("/v1/peek", `{"policy":"slow","key":"b{t}"}`)
+	if !strings.Contains(r.body, `"remaining":1,`) {
 		t.Error("a denied atomic batch charged tokens: ", r.body)
 	}
 	wantProblem(t, w.post("/v1/take/batch", `{"atomic":true,"requests":[{"policy":"api","key":"user:42"},{"policy":"api","key":"`+keyOf(2)+`"}]}`),

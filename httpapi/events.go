@@ -69,7 +69,8 @@ func (f *Feed) Close() {
 func (f *Feed) since(at uint64, c *caller) (text []byte, next uint64, more <-chan struct{}, late, ended bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if late = at+feedSize < f.next; late {
+	late = at+feedSize < f.next
+	if late {
 		return nil, f.next, f.more, true, f.closed
 	}
 	for ; at < f.next; at++ {
@@ -153,7 +154,8 @@ func (s *service) events(w http.ResponseWriter, r *http.Request) error {
 			s.metrics.droppedEvents.Add(float64(next - at))
 			return nil
 		}
-		if at = next; ended || !follow {
+		at = next
+		if ended || !follow {
 			return nil
 		}
 		select {

@@ -72,7 +72,8 @@ func (a *answer) withHold(d *api.Decision) any {
 func (s *service) reservationCommit(w http.ResponseWriter, r *http.Request) error {
 	var req settleRequest
 	a, err := s.onHold(w, r, api.Settle, &req, func(op *api.Op) error {
-		if op.Costs = api.NewCosts(req.Costs); req.Cost != nil {
+		op.Costs = api.NewCosts(req.Costs)
+		if req.Cost != nil {
 			op.Cost = *req.Cost
 		} else if op.Costs == "" {
 			return api.NewProblem(api.InvalidRequest, "cost is required, or costs")

@@ -32,7 +32,8 @@ func (s *service) leaderTransfer(w http.ResponseWriter, r *http.Request) error {
 	}
 	to := ""
 	if req.To != nil {
-		if to = *req.To; to == "" {
+		to = *req.To
+		if to == "" {
 			return api.NewProblem(api.InvalidRequest, "to is empty; set a node id or remove the field")
 		}
 	}

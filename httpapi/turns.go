@@ -68,7 +68,8 @@ func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func()
 	leave := func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if c.requests--; c.requests == 0 {
+		c.requests--
+		if c.requests == 0 {
 			delete(t.callers, caller)
 		}
 	}

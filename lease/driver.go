@@ -69,7 +69,8 @@ func (d *Driver) begin() {
 func (d *Driver) end() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.busy--; d.busy == 0 && d.closed {
+	d.busy--
+	if d.busy == 0 && d.closed {
 		d.idle()
 	}
 }

@@ -80,7 +80,8 @@ func (v *level) charge(l *api.LimitInfo, now, tokens int64) {
 
 // refund adds tokens, up to the burst.
 func (v *level) refund(l *api.LimitInfo, tokens int64) {
-	if v.tokens += tokens; v.tokens >= l.Burst {
+	v.tokens += tokens
+	if v.tokens >= l.Burst {
 		v.tokens, v.frac = l.Burst, 0
 	}
 }

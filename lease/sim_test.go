@@ -91,14 +91,16 @@ func (s *store) do(now int64, op *api.Op) *api.Result {
 	}
 	switch op.Kind {
 	case api.Take:
-		if res.Status = api.StatusDenied; have >= cost {
+		res.Status = api.StatusDenied
+		if have >= cost {
 			res.Status = api.StatusAllowed
 			s.level -= cost * s.per
 			cost = 0
 		}
 	case api.Lease:
 		cost = op.Hold.Need
-		if res.Status = api.StatusDenied; have >= cost {
+		res.Status = api.StatusDenied
+		if have >= cost {
 			granted := max(cost, min(op.Cost, have/int64(len(s.leases)+2)))
 			l := &modelLease{granted: granted, expires: now + op.Hold.TTL*1_000_000}
 			s.next = min(s.next, l.expires)
@@ -387,7 +389,8 @@ func (p *peer) admit(out Outcome, cost int64) {
 		return
 	}
 	l := w.store.byIndex[out.State.Commit.Index]
-	if l.admitted += cost; l.settled || l.admitted > l.granted {
+	l.admitted += cost
+	if l.settled || l.admitted > l.granted {
 		w.store.t.Fatalf("spending from a lease of %d, of which %d are spent; settled: %v", l.granted, l.admitted, l.settled)
 	}
 }

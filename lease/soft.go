@@ -96,7 +96,8 @@ func (e *Entry) sync(now, spent int64) {
 	for {
 		n := min(spent, api.MaxCost)
 		r.Ops = append(r.Ops, api.Op{Kind: api.Sync, Key: e.key, Cost: n, Instance: e.t.cfg.Instance})
-		if spent -= n; spent == 0 {
+		spent -= n
+		if spent == 0 {
 			break
 		}
 	}

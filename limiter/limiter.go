@@ -256,7 +256,8 @@ func (l *Limiter) dispatch(ctx context.Context, part *shardBatch, o Options) {
 	if err == nil && part.batch.Atomic {
 		err = atomicError(reply)
 	}
-	if part.reply = reply; err != nil {
+	part.reply = reply
+	if err != nil {
 		part.err = api.AsProblem(err)
 	}
 }

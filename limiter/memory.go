@@ -58,7 +58,8 @@ func (l *Limiter) Abandon() {
 // entry returns the entry of a key. It creates one if there is none, or returns nil if there
 // are too many.
 func (m *localBuckets) entry(now int64, set *policy.Set, key string) (e *lease.Entry, made bool) {
-	if e = m.Get(set.Policy, key); e != nil && e.Mode() == set.Mode {
+	e = m.Get(set.Policy, key)
+	if e != nil && e.Mode() == set.Mode {
 		return e, false
 	}
 	return m.Put(now, set.Policy, key, &set.SetInfo, nil), true
@@ -76,7 +77,8 @@ func (l *Limiter) spend(ctx context.Context, pl *plan) {
 		}
 		set := it.set
 		it.hasRule = set.Unavailable != api.FailClosed
-		if it.fromMemory = spendable(set) && op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw && op.Costs == ""; !it.fromMemory {
+		it.fromMemory = spendable(set) && op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw && op.Costs == ""
+		if !it.fromMemory {
 			continue
 		}
 		e, made := l.memory.entry(now, set, op.Key)

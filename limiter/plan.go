@@ -149,7 +149,8 @@ func limitsSize(s *policy.Set) int { return len(s.Encoded) + 6 }
 // need, and fits in one log entry. Most batches need a single part and stay as they are.
 func (pl *plan) split(slotMap uint64) error {
 	b := pl.batch
-	if pl.whole = pl.isUniform(); pl.whole {
+	pl.whole = pl.isUniform()
+	if pl.whole {
 		pl.parts = []*shardBatch{{shard: pl.items[0].shard, hasRule: pl.items[0].hasRule, batch: b, sets: pl.sets}}
 		return nil
 	}
@@ -169,7 +170,8 @@ func (pl *plan) split(slotMap uint64) error {
 		part := pl.parts[n]
 		if !op.Kind.OnHold() {
 			ref := b.Policies[op.Policy]
-			if op.Policy = slices.Index(part.sets, it.set); op.Policy < 0 {
+			op.Policy = slices.Index(part.sets, it.set)
+			if op.Policy < 0 {
 				op.Policy = len(part.sets)
 				part.sets, part.batch.Policies = append(part.sets, it.set), append(part.batch.Policies, ref)
 				part.limits += limitsSize(it.set)

@@ -74,7 +74,8 @@ func (r *resolver) resolve(refs []api.PolicyRef) (sets []*policy.Set, bad []*api
 	sets = make([]*policy.Set, len(refs))
 	for i := range refs {
 		var p *api.Problem
-		if sets[i], p = r.one(&refs[i]); p != nil {
+		sets[i], p = r.one(&refs[i])
+		if p != nil {
 			if bad == nil {
 				bad = make([]*api.Problem, len(refs))
 			}

@@ -42,7 +42,8 @@ func denials(b *api.Batch, reply []byte) iter.Seq[*api.Denial] {
 			set := &r.Sets[res.Set]
 			d.Policy, d.Key, d.Shadowed, d.Commit = shownAs(set.Policy), op.Key, res.Shadowed, res.Commit
 			d.LimitName, d.Limit, d.Remaining = set.Limits[res.Binding].Name, set.Limits[res.Binding].Burst, res.Limits[res.Binding].Remaining
-			if d.Cost = op.Costs.Of(d.LimitName, op.Cost); !yield(&d) {
+			d.Cost = op.Costs.Of(d.LimitName, op.Cost)
+			if !yield(&d) {
 				return
 			}
 		}

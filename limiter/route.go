@@ -113,7 +113,8 @@ func (l *Limiter) attempt(ctx context.Context, part *shardBatch, o Options) (rep
 		return nil, api.NewProblem(api.NoLeader, "shard %d has no leader at the moment", part.shard)
 	case leader.Local:
 		spans := tracing.From(ctx).Start("commit")
-		if reply, p = l.submit(ctx, part); spans != nil {
+		reply, p = l.submit(ctx, part)
+		if spans != nil {
 			endCommit(spans, part, p)
 		}
 	case o.NoForward:

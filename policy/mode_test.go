@@ -58,7 +58,8 @@ func TestOverridesWithConcurrencyLimitsIgnoreTheMode(t *testing.T) {
 		if s.Mode != api.Strict || s.Unavailable != api.FailClosed || s.Hot != nil {
 			t.Errorf("%s: %+v", mode, s.SetInfo)
 		}
-		if s = ResolveOverride(&p, []api.Limit{{Name: "d", Algorithm: tokenBucket, Rate: 1, Per: minute, Burst: 1}}); s.Unavailable != api.FailOpen {
+		s = ResolveOverride(&p, []api.Limit{{Name: "d", Algorithm: tokenBucket, Rate: 1, Per: minute, Burst: 1}})
+		if s.Unavailable != api.FailOpen {
 			t.Errorf("%s: an override lost on_unavailable: %+v", mode, s.SetInfo)
 		}
 	}

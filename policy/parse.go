@@ -298,7 +298,8 @@ func (c *checker) limit(n *yaml.Node, path string) api.Limit {
 		}
 	}
 	if v := f["warn_at"]; v != nil {
-		if l.WarnAt = v.Value; percent(l.WarnAt) == 0 {
+		l.WarnAt = v.Value
+		if percent(l.WarnAt) == 0 {
 			c.add(v, path+".warn_at", "must be a whole percentage from 1%% to 100%%, such as 80%%")
 		}
 	}

@@ -69,7 +69,8 @@ func (gs groups) giveUpLeaderships(ctx context.Context) (left, stuck int) {
 				continue
 			}
 			err := g.TransferTo(ctx, id)
-			if hope = hope || !errors.Is(err, replica.ErrCantLead); err == nil {
+			hope = hope || !errors.Is(err, replica.ErrCantLead)
+			if err == nil {
 				break
 			}
 			g.Logger.Debug("could not hand over the leadership", "to", id, "error", err)

@@ -117,7 +117,8 @@ func (c *conn) hello(args []string) any {
 	}
 	c.finish() // in the previous protocol
 	proto := 2
-	if c.resp3 = resp3; resp3 {
+	c.resp3 = resp3
+	if resp3 {
 		proto = 3
 	}
 	return pairs{"server", "redis", "version", version, "proto", proto, "id", c.id, "mode", "standalone", "role", "master", "modules", array{}}

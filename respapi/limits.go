@@ -15,7 +15,8 @@ func (c *conn) take(args []string) any {
 	var p parser
 	call := api.Call{Policy: args[0], Op: api.Op{Kind: api.Take, Key: args[1], Cost: 1}}
 	if len(args) > 2 {
-		if call.Cost = p.whole("cost", args[2]); p.err != nil {
+		call.Cost = p.whole("cost", args[2])
+		if p.err != nil {
 			return p.err
 		}
 	}

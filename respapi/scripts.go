@@ -37,7 +37,8 @@ func identify(text string) (sha string, known bool) {
 
 func (c *conn) eval(args []string) any {
 	var known bool
-	if args[0], known = identify(args[0]); !known {
+	args[0], known = identify(args[0])
+	if !known {
 		return errScript
 	}
 	return c.evalSHA(args)

@@ -101,7 +101,8 @@ func (c *conn) flush() error {
 	}
 	c.socket.SetWriteDeadline(time.Now().Add(writeTimeout))
 	_, err := c.socket.Write(c.out)
-	if c.out = c.out[:0]; cap(c.out) > readBuffer {
+	c.out = c.out[:0]
+	if cap(c.out) > readBuffer {
 		c.out = nil
 	}
 	return err
@@ -124,7 +125,8 @@ func (c *conn) finish() {
 	}
 	for _, reply := range c.replies {
 		if f, waits := reply.(pendingReply); waits {
-			if reply = answers[0].Err; reply == nil {
+			reply = answers[0].Err
+			if reply == nil {
 				reply = f(answers[0])
 			}
 			answers = answers[1:]

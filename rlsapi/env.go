@@ -56,7 +56,8 @@ func (e *env) pairs(name, separator string) map[string]string {
 	pairs := map[string]string{}
 	for _, pair := range e.list(name) {
 		key, value, ok := strings.Cut(pair, separator)
-		if pairs[key] = value; !ok {
+		pairs[key] = value
+		if !ok {
 			e.failf("%s: each item must look like key%svalue", name, separator)
 		}
 	}

@@ -155,7 +155,8 @@ func (c *Config) set(s Setting, text string, o origin) error {
 	case *[]string:
 		*p = nil
 		for v := range strings.SplitSeq(text, ",") {
-			if v = strings.TrimSpace(v); v != "" {
+			v = strings.TrimSpace(v)
+			if v != "" {
 				*p = append(*p, v)
 			}
 		}

@@ -210,7 +210,8 @@ type failAfter struct{ n int }
 var errDisk = errors.New("disk full")
 
 func (f *failAfter) Write(p []byte) (int, error) {
-	if f.n -= len(p); f.n < 0 {
+	f.n -= len(p)
+	if f.n < 0 {
 		return 0, errDisk
 	}
 	return len(p), nil

@@ -38,7 +38,8 @@ func Serve(ctx context.Context, provider trace.TracerProvider, name, parents str
 			break
 		}
 		_, span := provider.Tracer("rlstore").Start(remote, name, trace.WithSpanKind(trace.SpanKindServer))
-		if spans = append(spans, span); len(spans) == api.MaxTraces {
+		spans = append(spans, span)
+		if len(spans) == api.MaxTraces {
 			break
 		}
 	}

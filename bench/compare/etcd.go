@@ -63,7 +63,8 @@ func (s *etcdStore) Take(ctx context.Context, _, key string, cost int64, _ ...cl
 		if err != nil {
 			return client.Decision{}, err
 		}
-		if is.revision = revision; !swapped {
+		is.revision = revision
+		if !swapped {
 			is = found
 		}
 		s.mu.Lock()

@@ -88,7 +88,8 @@ func Run(ctx context.Context, s Store, c Config, progress func(Progress)) (*Resu
 	if r.Takes == 0 {
 		return nil, p.record.lastError()
 	}
-	if r.Interrupted = ctx.Err() != nil; !r.Interrupted {
+	r.Interrupted = ctx.Err() != nil
+	if !r.Interrupted {
 		r.Unsent = p.unsent()
 	}
 	return r, nil

@@ -34,7 +34,8 @@ func (o *oracle) applyAtomic(ops []logOp) []way {
 			wrong[i] = api.RequestIDReused
 		default:
 			ids[op.requestID] = true
-			if first[i], wrong[i] = o.ids.recall(op, o.now); first[i] != nil {
+			first[i], wrong[i] = o.ids.recall(op, o.now)
+			if first[i] != nil {
 				known++
 			} else if wrong[i] == "" {
 				wrong[i] = op.set.refusal

@@ -203,7 +203,8 @@ func (c *catalog) put(body *catalogBody) {
 		return
 	}
 	if old != nil {
-		if doc.Revision = old.Revision; reflect.DeepEqual(&doc, old) {
+		doc.Revision = old.Revision
+		if reflect.DeepEqual(&doc, old) {
 			return // "all was as the command wants it already"
 		}
 	}

@@ -288,7 +288,8 @@ func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
 	if kind >= uint64(len(kinds)) || head&0x40 != 0 && kinds[kind] != peek || head&0xa0 != 0 && kinds[kind] != take {
 		return op, fmt.Errorf("its first byte is %#x", head)
 	}
-	if op.kind = kinds[kind]; op.acts() {
+	op.kind = kinds[kind]
+	if op.acts() {
 		return decodeActs(c, head, op.kind)
 	}
 	at := c.uvarint()
@@ -300,13 +301,15 @@ func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
 		op.cost = c.positive()
 	}
 	if head&0x20 != 0 {
-		if op.maxWait = c.positive(); op.maxWait == 0 {
+		op.maxWait = c.positive()
+		if op.maxWait == 0 {
 			return op, errCut
 		}
 	}
 	op.key = c.text()
 	if head&0x10 != 0 {
-		if op.requestID = c.text(); op.requestID == "" {
+		op.requestID = c.text()
+		if op.requestID == "" {
 			return op, errCut
 		}
 	}
@@ -418,7 +421,8 @@ func decodeModes(c *cutter, s *numbers) {
 	if both == 0 || mode > 2 || unavailable > 2 {
 		c.bad = true
 	}
-	if s.mode = uint8(mode); mode > 0 {
+	s.mode = uint8(mode)
+	if mode > 0 {
 		ms := c.positive()
 		c.bad = c.bad || ms == 0
 		if mode == 1 {

@@ -246,7 +246,8 @@ func (b *bucket) settle(name bucketName, id [16]byte, by string, cost int64) (e 
 	case cost < h.cost:
 		e.given = b.undo(&h, h.cost-cost)
 	case cost > h.cost:
-		if e.charged = min(cost-h.cost, b.credit()); e.charged > 0 {
+		e.charged = min(cost-h.cost, b.credit())
+		if e.charged > 0 {
 			b.charge(e.charged, 0)
 		}
 	}
@@ -371,7 +372,8 @@ func (o *oracle) actOnHold(op *logOp, name bucketName, stored, b *bucket) way {
 		var e *ending
 		e, changed = b.lapse(name, op.hold)
 		out = repeat(op, e)
-		if out.ended = e; e != nil {
+		out.ended = e
+		if e != nil {
 			out.back = e.given
 		}
 	case (h.kind == acquire) != ofPermit:

@@ -247,7 +247,8 @@ func settleLease(op *logOp, b *bucket) (out outcome, changed bool) {
 		return out, false
 	}
 	back, more := max(0, h.cost-op.cost), max(0, op.cost-h.cost)
-	if more = min(more, b.credit()); more > 0 {
+	more = min(more, b.credit())
+	if more > 0 {
 		b.charge(more, 0)
 	}
 	for i, v := range b.levels { // "was counted in the window that runs [...], so there it goes"
@@ -273,7 +274,8 @@ func decideSync(op *logOp, b *bucket) (out outcome, changed bool) {
 	case b.set.pool > 0 && !b.set.off:
 		return fail(api.InvalidRequest), false
 	}
-	if changed = op.cost > 0 && !b.set.off; changed {
+	changed = op.cost > 0 && !b.set.off
+	if changed {
 		for i, v := range b.levels {
 			l := &b.set.limits[i]
 			if l.algorithm != api.TokenBucket {

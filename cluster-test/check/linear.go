@@ -347,7 +347,8 @@ func (r *levels) tokens(n int64) {
 		r.lo, r.hi = 1, 0
 		return
 	}
-	if r.hi = min(r.hi, (n+1)*r.l.per-1); n > 0 {
+	r.hi = min(r.hi, (n+1)*r.l.per-1)
+	if n > 0 {
 		r.lo = max(r.lo, n*r.l.per)
 	}
 }

@@ -240,7 +240,8 @@ func TestBugsInTheStateMachineAreFound(t *testing.T) {
 			}}},
 		{name: "sometimes loses the charges of an entry", want: []Kind{WrongAnswer}, m: brokenMachine{
 			before: func(m *brokenMachine, _ uint64, entry []byte) {
-				if m.kept = nil; sometimes(m, entry) {
+				m.kept = nil
+				if sometimes(m, entry) {
 					m.kept = m.snapshot()
 				}
 			},

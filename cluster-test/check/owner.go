@@ -100,7 +100,8 @@ func (p *place) unowned() []*place {
 	}
 	ps := []*place{p}
 	if p.group != nil {
-		if ps = p.group; ps[0] != p {
+		ps = p.group
+		if ps[0] != p {
 			return nil
 		}
 	}

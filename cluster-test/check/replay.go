@@ -274,7 +274,8 @@ func (rp *replay) differsStale(op *Op) string {
 			for _, b := range rp.o.join(b) {
 				out, _ := decide(&logOp{kind: peek, set: set, key: op.Key}, b, nil)
 				out.answer.Source = op.Answer.Source
-				if diff = op.Answer.differs(out.answer, rp.o.now, true); diff == "" {
+				diff = op.Answer.differs(out.answer, rp.o.now, true)
+				if diff == "" {
 					return ""
 				}
 			}

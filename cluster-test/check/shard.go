@@ -59,7 +59,8 @@ func (s *Shard) group(g *logGroup, places []*place, encoded []byte) error {
 			}
 			return nil
 		}
-		if refused = code; code == "" {
+		refused = code
+		if code == "" {
 			state.first[g.seq] = places[0]
 			s.replies[places[0]] = encoded
 		}

@@ -234,7 +234,8 @@ func (c *checker) within(p promise, ops []*Op) {
 			if op.Call < first.Call {
 				continue
 			}
-			if sum += op.cost(); sum <= p.limit.burst {
+			sum += op.cost()
+			if sum <= p.limit.burst {
 				continue // in however short a time
 			}
 			ns := acts(op) - first.Call
@@ -260,7 +261,8 @@ func (l *limit) admits(ns int64) int64 {
 func (l *limit) flows(ns int64) int64 {
 	high, low := bits.Mul64(uint64(l.rate), uint64(max(0, ns)))
 	low, carry := bits.Add64(low, uint64(l.per)-1, 0)
-	if high += carry; high >= uint64(l.per) {
+	high += carry
+	if high >= uint64(l.per) {
 		return math.MaxInt64
 	}
 	tokens, _ := bits.Div64(high, low, uint64(l.per))

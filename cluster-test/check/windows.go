@@ -82,7 +82,8 @@ func (l *limit) windowAfter(t, n int64) (start int64, ok bool) {
 			return l.labelled(min(label+n, l.label(maxWall)+1)) - offset, label+n <= l.label(maxWall)+1
 		}
 		n -= l.label(end-1+offset) - label
-		if t = end; l.windowOf(end) == end {
+		t = end
+		if l.windowOf(end) == end {
 			n--
 		}
 	}
@@ -97,7 +98,8 @@ func (l *limit) windowsUntil(a, b int64) (n int64) {
 			return n + l.label(b+offset) - l.label(a+offset)
 		}
 		n += l.label(end-1+offset) - l.label(a+offset)
-		if a = end; l.windowOf(end) == end {
+		a = end
+		if l.windowOf(end) == end {
 			n++
 		}
 	}

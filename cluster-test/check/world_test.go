@@ -259,7 +259,8 @@ func (w *world) seal(s *worldShard, percent int) {
 	entry := e.Seal(w.stamp(s))
 	for i, reply := range w.append(s, entry) {
 		b := sealed[i]
-		if b.copies--; b.copies > 0 {
+		b.copies--
+		if b.copies > 0 {
 			b.twice = true
 			w.pending = append(w.pending, b)
 		} else if b.heard {

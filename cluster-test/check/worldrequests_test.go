@@ -165,7 +165,8 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 	var most int64 // how long it may wait
 	if w.windows && op.Kind == take && w.chance(30) {
 		most = w.rnd.Int64N(10_000)
-		if op.Overdraw = most%4 == 0 && op.Atomic == 0 && op.RequestID == ""; op.Overdraw {
+		op.Overdraw = most%4 == 0 && op.Atomic == 0 && op.RequestID == ""
+		if op.Overdraw {
 			most = 0
 		}
 		op.MaxWaitMS = most
@@ -178,13 +179,15 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 	}
 	if op.Kind == reserve || op.Kind == acquire {
 		w.last++
-		if op.TTLMS = 1 + w.rnd.Int64N(3000); w.chance(10) {
+		op.TTLMS = 1 + w.rnd.Int64N(3000)
+		if w.chance(10) {
 			op.TTLMS = 30_000
 		}
 		id := api.NewHoldID(op.Key, [14]byte{byte(w.last), byte(w.last >> 8), byte(w.last >> 16), 1})
 		if len(w.holds) > 0 && w.chance(5) { // an id that was used
 			l := w.holds[w.rnd.IntN(len(w.holds))]
-			if id = l.id; l.key != op.Key {
+			id = l.id
+			if l.key != op.Key {
 				id = api.NewHoldID(op.Key, [14]byte(id[2:]))
 			}
 		}

@@ -73,7 +73,8 @@ func put(j *journal, cl *client.Client, p api.Policy) error {
 	e := &check.Edit{Name: p.Name}
 	returned := j.edit(e)
 	stored, err := cl.PutPolicy(context.Background(), p)
-	if e.Outcome = editOutcome(err); e.Outcome == check.Done {
+	e.Outcome = editOutcome(err)
+	if e.Outcome == check.Done {
 		e.Policy = &stored
 	}
 	returned()

@@ -106,11 +106,13 @@ func (c *caller) once(op check.Op, node, path string, body any) (a *check.Answer
 		var answer wireAnswer
 		var p *api.Problem
 		// A node needs two seconds until a failure rule decides.
-		if op.Outcome, p = c.attempt(node, path, encode(body), &answer, patience); p != nil {
+		op.Outcome, p = c.attempt(node, path, encode(body), &answer, patience)
+		if p != nil {
 			op.Code = p.Code
 		}
 		if op.Outcome == check.Done {
-			if a = answer.check(); op.Kind == "reset" {
+			a = answer.check()
+			if op.Kind == "reset" {
 				a = &check.Answer{}
 			}
 			op.Answer = a

@@ -49,7 +49,8 @@ func (l *links) sever(which []link) (mend func() error, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, k := range which {
-		if l.cut[k]++; l.cut[k] == 1 {
+		l.cut[k]++
+		if l.cut[k] == 1 {
 			if err := l.net.setLink(k.from, k.to, false); err != nil {
 				return nil, fmt.Errorf("cut the link from %d to %d, after %v: %w", k.from, k.to, which[:i], err)
 			}
@@ -59,7 +60,8 @@ func (l *links) sever(which []link) (mend func() error, err error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for _, k := range which {
-			if l.cut[k]--; l.cut[k] == 0 {
+			l.cut[k]--
+			if l.cut[k] == 0 {
 				if err := l.net.setLink(k.from, k.to, true); err != nil {
 					return fmt.Errorf("restore the link from %d to %d: %w", k.from, k.to, err)
 				}

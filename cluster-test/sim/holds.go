@@ -42,7 +42,8 @@ func (c *caller) hold() {
 			op.Policy = "jobs"
 		}
 	}
-	if op.TTLMS = 1 + c.rng.Int64N(4000); c.rng.IntN(8) == 0 {
+	op.TTLMS = 1 + c.rng.Int64N(4000)
+	if c.rng.IntN(8) == 0 {
 		op.TTLMS = 24 * 3600 * 1000
 	}
 	switch c.rng.IntN(3) {

@@ -30,7 +30,8 @@ This has no effect on policies that are already more relaxed.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			value := ""
 			if len(args) == 1 {
-				if value = args[0]; !slices.Contains(values, value) {
+				value = args[0]
+				if !slices.Contains(values, value) {
 					return usagef("invalid VALUE %q; use %s", value, strings.Join(values, ", "))
 				}
 			}

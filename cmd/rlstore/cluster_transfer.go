@@ -30,7 +30,8 @@ spread the load.`,
 			}
 			to := ""
 			if len(args) == 2 {
-				if to = args[1]; to == "" {
+				to = args[1]
+				if to == "" {
 					return usagef("NODE is empty; use a node's id, or leave it out")
 				}
 			}

@@ -53,7 +53,8 @@ func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool
 	})
 	g.token, _ = lookup("RLSTORE_TOKEN")
 	for i, e := range g.endpoints {
-		if g.endpoints[i] = strings.TrimSpace(e); !strings.Contains(e, "://") {
+		g.endpoints[i] = strings.TrimSpace(e)
+		if !strings.Contains(e, "://") {
 			g.endpoints[i] = "http://" + g.endpoints[i]
 		}
 	}

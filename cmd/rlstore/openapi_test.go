@@ -178,7 +178,8 @@ func TestOpenAPIHasEveryField(t *testing.T) {
 		}
 		documented := slices.Sorted(maps.Keys(o.at("components", "schemas", name, "properties")))
 		slices.Sort(have)
-		if have = slices.Compact(have); !slices.Equal(have, documented) {
+		have = slices.Compact(have)
+		if !slices.Equal(have, documented) {
 			t.Errorf("%s has the fields %v, and openapi.yaml %v", name, have, documented)
 		}
 	}

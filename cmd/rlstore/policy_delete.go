@@ -57,7 +57,8 @@ func recentUse(cmd *cobra.Command, c *client.Client, name string) string {
 	n, heaviest := 0, ""
 	for _, k := range top.Keys {
 		if k.Policy == name {
-			if n++; n == 1 {
+			n++
+			if n == 1 {
 				heaviest = k.Key
 			}
 		}

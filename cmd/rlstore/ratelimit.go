@@ -80,7 +80,8 @@ func (a *app) ratelimitWithNode(ctx context.Context, cmd *cobra.Command, s *rlsa
 	}
 	alone := !cfg.IsSet("join") && !cfg.IsSet("bootstrap-expect")
 	if alone {
-		if cfg.BootstrapExpect = 1; !cfg.IsSet("shards") {
+		cfg.BootstrapExpect = 1
+		if !cfg.IsSet("shards") {
 			cfg.Shards = 1 // more would only add writes to the same disk
 		}
 		if intended, _ := strconv.ParseBool(a.getenv("RLSTORE_STANDALONE")); !intended && a.getenv("KUBERNETES_SERVICE_HOST") != "" {

@@ -119,7 +119,8 @@ have been taken.`,
 				return err
 			}
 			flag := "--max-wait"
-			if o.sleep = cmd.Flags().Changed("wait"); o.sleep {
+			o.sleep = cmd.Flags().Changed("wait")
+			if o.sleep {
 				flag = "--wait"
 				if cmd.Flags().Changed("max-wait") {
 					return usagef("use --wait or --max-wait, not both")

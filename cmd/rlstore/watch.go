@@ -86,7 +86,8 @@ func runWatch(ctx context.Context, a *app, o *watchOptions) error {
 		if err := a.print(e, func(w io.Writer) { writeEvent(w, &e) }); err != nil {
 			return err
 		}
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			break
 		}
 	}

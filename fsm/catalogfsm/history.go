@@ -48,7 +48,8 @@ func (h history) with(r *api.PolicyRevision) history {
 	docs := append(slices.Clone(h.documents), r)
 	past, first := 0, len(docs)-1
 	for first > 0 && len(docs)-first < MaxRevisions {
-		if past += len(docs[first-1].Document.Limits); past > MaxPastLimits {
+		past += len(docs[first-1].Document.Limits)
+		if past > MaxPastLimits {
 			break
 		}
 		first--

@@ -138,7 +138,8 @@ func (t *overrides) edit(key string, change func(m map[string]*override, text st
 	if pattern {
 		m = &part.prefixes
 	}
-	if *m = maps.Clone(*m); *m == nil {
+	*m = maps.Clone(*m)
+	if *m == nil {
 		*m = map[string]*override{}
 	}
 	change(*m, text)
@@ -158,7 +159,8 @@ func (t *overrides) count(key string, by int) {
 	if !found {
 		t.lengths = slices.Insert(t.lengths, i, prefixLength{bytes: len(prefix)})
 	}
-	if t.lengths[i].patterns += by; t.lengths[i].patterns == 0 {
+	t.lengths[i].patterns += by
+	if t.lengths[i].patterns == 0 {
 		t.lengths = slices.Delete(t.lengths, i, i+1)
 	}
 }

@@ -53,7 +53,8 @@ func TestTheLongestMatchDecides(t *testing.T) {
 				}
 			}
 			var n int
-			if all, n = all.expire(now); n != had-len(list) {
+			all, n = all.expire(now)
+			if n != had-len(list) {
 				t.Fatalf("step %d: %d expired, want %d", step, n, had-len(list))
 			}
 		}

@@ -58,7 +58,8 @@ func (cmd *PutPolicy) apply(v *View, now uint64) (*Result, error) {
 	}
 	change := api.PolicyCreated
 	if old != nil {
-		if doc.Revision = old.Doc.Revision; reflect.DeepEqual(&doc, &old.Doc) {
+		doc.Revision = old.Doc.Revision
+		if reflect.DeepEqual(&doc, &old.Doc) {
 			return &Result{Policy: &old.Doc, Unchanged: true}, nil
 		}
 		change = api.PolicyEdited

@@ -24,7 +24,8 @@ func (r *restoringCatalog) do(stamp uint64, cmd Command) *Result {
 		r.t.Fatal(err)
 	}
 	file := snapshotOf(r.t, r.m)
-	if r.m = restored(r.t, file); !bytes.Equal(snapshotOf(r.t, r.m), file) {
+	r.m = restored(r.t, file)
+	if !bytes.Equal(snapshotOf(r.t, r.m), file) {
 		r.t.Fatal("the snapshot of the restored catalog differs")
 	}
 	return res

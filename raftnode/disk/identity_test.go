@@ -78,7 +78,8 @@ func FuzzIdentity(f *testing.F) {
 		// The checksum is right: what is wrong was written so.
 		if v := (Identity{}); json.Unmarshal(b, &v) == nil {
 			v.Sum = v.sum()
-			if b, _ = json.Marshal(v); len(b) == 0 {
+			b, _ = json.Marshal(v)
+			if len(b) == 0 {
 				t.Fatalf("%+v can't be written", v)
 			}
 		}

@@ -202,7 +202,8 @@ func (s *snapshots) newestIntact(all []found) (index uint64, err error) {
 		if err == nil {
 			return f.index, state.Close()
 		}
-		if f.damage = asDamage(err); !errors.Is(f.damage, ErrDamaged) {
+		f.damage = asDamage(err)
+		if !errors.Is(f.damage, ErrDamaged) {
 			return 0, fmt.Errorf("read snapshot %s: %w", f.id, err)
 		}
 	}

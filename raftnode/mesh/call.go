@@ -191,7 +191,8 @@ func (c *client) read(conn net.Conn, timeout time.Duration) error {
 			if pinged {
 				return fmt.Errorf("the node sent nothing for %v and did not answer a ping", 2*timeout)
 			}
-			if pinged = c.busy(); pinged {
+			pinged = c.busy()
+			if pinged {
 				c.out.send(frame{method: methodPing})
 			}
 			continue

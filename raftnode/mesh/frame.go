@@ -143,7 +143,8 @@ func (w *frameWriter) run(done <-chan struct{}) {
 				return
 			}
 		}
-		if spare = b; cap(b) > 1<<20 {
+		spare = b
+		if cap(b) > 1<<20 {
 			spare = nil // large frames are rare, so don't keep their memory
 		}
 	}

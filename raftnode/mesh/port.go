@@ -290,7 +290,8 @@ func (p *Port) admit(c *conn, h hello) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c.group = p.groups[h.Group]; c.group == nil {
+	c.group = p.groups[h.Group]
+	if c.group == nil {
 		return &RefusedError{Reason: fmt.Sprintf("does not know shard %d yet", h.Group), Retryable: true}
 	}
 	return nil

@@ -95,7 +95,8 @@ func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frame
 				if err == nil && len(b) > maxPayload {
 					err = api.NewProblem(api.Internal, "the reply has %d bytes; the limit is %d", len(b), maxPayload)
 				}
-				if reply.payload = b; err != nil {
+				reply.payload = b
+				if err != nil {
 					reply.refuse(err)
 				}
 				if !out.send(reply) {

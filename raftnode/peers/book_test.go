@@ -162,7 +162,8 @@ func TestMembersAreSavedOnceItWorks(t *testing.T) {
 	a := serve(t, "a", "c1", listen(t), Config{
 		Joined: func() []disk.Member { return nil },
 		Save: func([]disk.Member) error {
-			if saves++; saves < 3 {
+			saves++
+			if saves < 3 {
 				return errors.New("the disk is full")
 			}
 			return nil

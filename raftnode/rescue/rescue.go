@@ -106,7 +106,8 @@ type source struct {
 func openSources(dataDir string, from []string) (all []*source, err error) {
 	paths := []string{filepath.Clean(dataDir)}
 	for _, path := range from {
-		if path = filepath.Clean(path); !slices.Contains(paths, path) {
+		path = filepath.Clean(path)
+		if !slices.Contains(paths, path) {
 			paths = append(paths, path)
 		}
 	}

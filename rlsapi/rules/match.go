@@ -26,7 +26,8 @@ func (r *Rule) Match(d *common.RateLimitDescriptor) (Match, error) {
 	}
 	for _, e := range d.GetEntries() {
 		if d.Limit == nil {
-			if rule = rule.child(e.Key, e.Value); rule == nil {
+			rule = rule.child(e.Key, e.Value)
+			if rule == nil {
 				return Match{}, nil
 			}
 		}

@@ -71,7 +71,8 @@ func (r *Rule) add(children []*Rule) error {
 	}
 	for _, child := range children {
 		id := [2]string{child.Key, child.Value}
-		if child.Path = r.Path + "." + composite(child.Key, child.Value); r.children[id] != nil {
+		child.Path = r.Path + "." + composite(child.Key, child.Value)
+		if r.children[id] != nil {
 			return fmt.Errorf("duplicate descriptor composite key '%s'", child.Path)
 		}
 		r.children[id] = child

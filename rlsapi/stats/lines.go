@@ -33,7 +33,8 @@ type lines struct {
 func (l *lines) observe(ms float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.calls++; l.calls <= maxSamples {
+	l.calls++
+	if l.calls <= maxSamples {
 		l.samples = append(l.samples, ms)
 	} else if i := rand.IntN(l.calls); i < maxSamples {
 		l.samples[i] = ms

@@ -75,7 +75,8 @@ func (p *Prometheus) flush(growth map[string]int64) error {
 		}
 		name := notInNames.ReplaceAllString(m.Name, "_")
 		id := fmt.Sprintf("%s %q", name, m.Labels)
-		if series[id] = cmp.Or(series[id], p.series[id]); series[id] == nil {
+		series[id] = cmp.Or(series[id], p.series[id])
+		if series[id] == nil {
 			series[id] = prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: "A counter of the rate-limit service.", ConstLabels: m.Labels})
 		}
 		series[id].Add(float64(n))
