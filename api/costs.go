@@ -54,11 +54,6 @@ func (c Costs) Of(limit string, fallback int64) int64 {
 	return fallback
 }
 
-// takesCosts reports whether operations of this kind can have [Costs].
-func (k Kind) takesCosts() bool {
-	return k == Take || k == Refund || k == Reserve || k == Acquire || k == Settle
-}
-
 func (op *Op) checkCosts() error {
 	if !op.Kind.takesCosts() {
 		return NewProblem(InvalidRequest, "a %s can't have costs", op.Kind)

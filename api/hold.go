@@ -74,18 +74,6 @@ type Hold struct {
 	Need           int64 // for a Lease: fewest tokens that are useful, 1 to the cost
 }
 
-// MakesHold reports whether operations of this kind create a hold. Like a take, they have a
-// policy and a key.
-func (k Kind) MakesHold() bool { return k == Reserve || k == Acquire || k == Lease }
-
-// OnHold reports whether operations of this kind act on an existing hold. They have its id instead
-// of a policy and a key.
-func (k Kind) OnHold() bool {
-	return k == Settle || k == Cancel || k == Extend || k == Renew || k == Release
-}
-
-func (k Kind) setsTTL() bool { return k.MakesHold() || k == Renew || k == Extend }
-
 // appendHold appends the encoding of op.Hold.
 func appendHold(dst []byte, op *Op) []byte {
 	h := op.Hold

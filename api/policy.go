@@ -116,3 +116,9 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	*d = Duration(v)
 	return nil
 }
+
+// PolicyList answers GET /v1/policies, sorted by name.
+type PolicyList struct {
+	Policies []Policy `json:"policies"`
+	Revision uint64   `json:"revision"` // of the catalog
+}

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -50,47 +49,5 @@ func TestProblemsAsErrors(t *testing.T) {
 	}
 	if c := Code("from-the-future").Info(); c.Outcome != Unknown || c.Code != "from-the-future" {
 		t.Errorf("an unknown code has the details %+v", c)
-	}
-}
-
-func TestDurationUsesTheShortestString(t *testing.T) {
-	for in, want := range map[string]string{
-		"1s": "1s", "60s": "1m", "24h": "24h", "90m": "1h30m", "1500ms": "1.5s", "8784h": "8784h", "61s": "1m1s",
-	} {
-		var d Duration
-		if err := json.Unmarshal([]byte(`"`+in+`"`), &d); err != nil {
-			t.Fatal(err)
-		}
-		if d.String() != want {
-			t.Errorf("%s became %s, want %s", in, d, want)
-		}
-	}
-	for _, bad := range []string{`1`, `"1"`, `"abc"`, `null1`, `{}`} {
-		var d Duration
-		if err := json.Unmarshal([]byte(bad), &d); err == nil {
-			t.Errorf("%s was accepted as %s", bad, d)
-		}
-	}
-}
-
-func TestCheckKeyAndCost(t *testing.T) {
-	long := make([]byte, MaxKey+1)
-	for i := range long {
-		long[i] = 'k'
-	}
-	for _, key := range []string{"", string(long), "a\x00b", "a\nb", "\x7f", "\u0085", "a\xffb", "\xed\xa0\x80"} {
-		if CheckKey(key) == nil {
-			t.Errorf("the key %.20q was accepted", key)
-		}
-	}
-	for _, key := range []string{"a", string(long[1:]), "ü", "日本", "a b", "\ufffd", "{}"} {
-		if err := CheckKey(key); err != nil {
-			t.Errorf("the key %.20q: %v", key, err)
-		}
-	}
-	for cost, ok := range map[int64]bool{1: true, MaxCost: true, 0: false, -1: false, MaxCost + 1: false} {
-		if (CheckCost(cost) == nil) != ok {
-			t.Errorf("cost %d: %v", cost, CheckCost(cost))
-		}
 	}
 }

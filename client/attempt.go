@@ -29,41 +29,6 @@ type attempt struct {
 
 var errStopped = errors.New("the callers have left")
 
-// encode encodes the request. Only the worker that sends the batch calls it.
-func (b *batch) encode() []byte {
-	out := api.Batch{Atomic: b.atomic, Session: b.session, Ops: make([]byte, 0, b.bytes)}
-	indexes := map[string]int{} // of policies; inline limits are JSON, so they never equal a name
-	var last *item              // the last one with a policy
-	policy := 0                 // index of its policy
-	for i := range b.items {
-		it := &b.items[i]
-		op := it.Op
-		if !it.Kind.OnHold() {
-			if last == nil || last.policy != it.policy || last.inline != it.inline {
-				policy = addPolicy(&out, it, indexes)
-			}
-			last, op.Policy = it, policy
-		}
-		out.Add(op)
-	}
-	return api.AppendBatch(make([]byte, 0, len(out.Ops)+64+32*len(out.Policies)), &out)
-}
-
-// addPolicy returns the index of an item's policy in the batch. It adds the policy if it is new.
-func addPolicy(out *api.Batch, it *item, indexes map[string]int) int {
-	if i, ok := indexes[it.policy]; ok {
-		return i
-	}
-	p := api.PolicyRef{Name: it.policy}
-	if it.inline {
-		p = api.PolicyRef{Inline: []byte(it.policy)}
-	}
-	i := len(out.Policies)
-	indexes[it.policy] = i
-	out.Policies = append(out.Policies, p)
-	return i
-}
-
 // response is the result of an attempt. One of reply, problem and err is set.
 type response struct {
 	reply   *api.Reply // uses the memory of buf
@@ -182,3 +147,29 @@ func (b *guardedBody) Read(p []byte) (int, error) {
 
 // Close implements [io.Closer].
 func (b *guardedBody) Close() error { return nil }
+
+// start reports whether the attempt may send the batch now.
+func (a *attempt) start() bool {
+	b := a.batch
+	b.sender.mu.Lock()
+	defer b.sender.mu.Unlock()
+	if !a.stopped && b.progress == unsent {
+		b.progress = sent
+	}
+	return !a.stopped
+}
+
+// end ends an attempt. refused means that the store says that it has not applied the batch. If err is
+// not nil, it is what went wrong.
+func (a *attempt) end(refused bool, err error) {
+	b := a.batch
+	b.sender.mu.Lock()
+	a.stopped, b.attempt = true, nil
+	if refused && b.progress == sent {
+		b.progress = unsent
+	}
+	b.sender.mu.Unlock()
+	if err != nil {
+		b.recordError(err)
+	}
+}

@@ -215,3 +215,16 @@ var kinds = map[api.Code]error{
 	api.AlreadySettled:       ErrAlreadySettled,
 	api.PermitRequired:       ErrPermitRequired,
 }
+
+// withoutKind removes the kind from an error, for example [ErrOutcomeUnknown] if a request that
+// changes nothing got no answer.
+func withoutKind(err error) error {
+	var f *failure
+	if !errors.As(err, &f) {
+		return err
+	}
+	if f.problem != nil {
+		return f.problem
+	}
+	return f.cause
+}

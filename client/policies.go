@@ -58,32 +58,6 @@ func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts 
 	return c.editPolicy(ctx, x, false)
 }
 
-// Enforcement returns the cluster-wide enforcement.
-func (c *Client) Enforcement(ctx context.Context) (api.Enforcement, error) {
-	return getJSON[api.Enforcement](ctx, c, "/v1/cluster/enforcement")
-}
-
-// SetEnforcement sets the cluster-wide enforcement. [api.EnforcementShadow] and
-// [api.EnforcementOff] make stricter policies milder; [api.EnforcementEnforce] leaves each
-// policy as written. It ignores [IfMatch].
-func (c *Client) SetEnforcement(ctx context.Context, value string, opts ...PolicyOption) (api.Enforcement, error) {
-	x := newExchange(http.MethodPut, "/v1/cluster/enforcement", opts...)
-	x.body, x.ifMatch = api.Enforcement{Enforcement: value}, 0
-	return requestJSON[api.Enforcement](ctx, c, x)
-}
-
-// Settings returns the settings of the cluster.
-func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
-	return getJSON[api.Settings](ctx, c, "/v1/cluster/settings")
-}
-
-// SetSettings changes the settings of the cluster. Nodes apply them within seconds.
-func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings, error) {
-	x := newExchange(http.MethodPut, "/v1/cluster/settings")
-	x.body, x.err = s, checkError(s.Check())
-	return requestJSON[api.Settings](ctx, c, x)
-}
-
 // editPolicy is like edit, for a request whose answer is the policy.
 func (c *Client) editPolicy(ctx context.Context, x *exchange, creates bool) (stored api.Policy, err error) {
 	x.answer = &stored

@@ -45,7 +45,7 @@ import (
 //
 //	uvarint  bytes; 0 means no limit
 //
-// Kinds 6 and 7, part and restore: see loading.go.
+// Kinds 6 and 7, part and restore: see archive_restore.go.
 const (
 	kindTakes  = 1
 	kindOwn    = 2

@@ -227,3 +227,15 @@ func (t *sets) collect() {
 	clear(t.idle)
 	t.idle = t.idle[:0]
 }
+
+// hashes returns the hash of a key and its slot.
+func (s *set) hashes(key string) (hash uint64, slot uint16) {
+	hash = api.Hash(key)
+	if s.pooled {
+		return hash, s.slot
+	}
+	if tag := api.Tag(key); len(tag) != len(key) {
+		return hash, api.Slot(key)
+	}
+	return hash, uint16(hash % api.Slots)
+}

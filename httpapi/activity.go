@@ -3,7 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"net/http"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -30,29 +29,4 @@ func (s *service) denials(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return respondOK(w, s.Denials(r.Context(), q, callerOf(r.Context()).effective.Namespaces))
-}
-
-// policyParameter returns the policy in the query, or "".
-func policyParameter(r *http.Request) (string, error) {
-	name, err := parameter(r, "policy")
-	if err != nil || name == "" {
-		return "", err
-	}
-	return name, checkPolicy(r, name)
-}
-
-// timeParameter returns a time, which the query can also give as a duration before now.
-func (s *service) timeParameter(r *http.Request, name string) (time.Time, error) {
-	text, err := parameter(r, name)
-	if err != nil || text == "" {
-		return time.Time{}, err
-	}
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
-		return s.Now().Add(-ago), nil
-	}
-	t, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return t, api.NewProblem(api.InvalidRequest, "invalid %s %.40q; use a duration such as 24h, or a time such as 2026-12-24T14:00:00Z", name, text)
-	}
-	return t, nil
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/limiter"
 )
 
 // mediaType returns the request's content type, which must be one of allowed.
@@ -83,4 +84,48 @@ func drain(r *http.Request) {
 
 func tooLarge() error {
 	return api.NewProblem(api.PayloadTooLarge, "the body has more than %d bytes; split the request", api.MaxBody)
+}
+
+// readJSON decodes a body that must be JSON into v.
+func readJSON(r *http.Request, v any) error {
+	if _, err := mediaType(r, api.MediaJSON); err != nil {
+		return err
+	}
+	body, err := readBody(r)
+	if err != nil {
+		return err
+	}
+	return decodeJSON(body, v)
+}
+
+// readDocument reads a JSON or YAML body.
+func readDocument(r *http.Request) ([]byte, error) {
+	if _, err := mediaType(r, api.MediaJSON, api.MediaYAML, "text/yaml", "application/x-yaml"); err != nil {
+		return nil, err
+	}
+	return readBody(r)
+}
+
+// readAndAwaitTurn reads the options and the body of a request. It decodes JSON into v, and returns a binary
+// batch.
+func readAndAwaitTurn(r *http.Request, v any) (binary *api.Batch, o limiter.Options, err error) {
+	if o.NoForward, err = forwardingDisabled(r); err != nil {
+		return nil, o, err
+	}
+	media, err := mediaType(r, api.MediaJSON, api.MediaBatch)
+	if err != nil {
+		return nil, o, err
+	}
+	body, err := readBody(r)
+	if err != nil {
+		return nil, o, err
+	}
+	if err := callerOf(r.Context()).awaitTurn(r.Context()); err != nil {
+		return nil, o, err
+	}
+	if media == api.MediaBatch {
+		binary, err = api.DecodeBatch(body)
+		return binary, o, err
+	}
+	return nil, o, decodeJSON(body, v)
 }

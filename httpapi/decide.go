@@ -141,42 +141,6 @@ func (s *service) operation(kind api.Kind, fields func(*takeRequest) any, respon
 	}
 }
 
-// readAndAwaitTurn reads the options and the body of a request. It decodes JSON into v, and returns a binary
-// batch.
-func readAndAwaitTurn(r *http.Request, v any) (binary *api.Batch, o limiter.Options, err error) {
-	if o.NoForward, err = forwardingDisabled(r); err != nil {
-		return nil, o, err
-	}
-	media, err := mediaType(r, api.MediaJSON, api.MediaBatch)
-	if err != nil {
-		return nil, o, err
-	}
-	body, err := readBody(r)
-	if err != nil {
-		return nil, o, err
-	}
-	if err := callerOf(r.Context()).awaitTurn(r.Context()); err != nil {
-		return nil, o, err
-	}
-	if media == api.MediaBatch {
-		binary, err = api.DecodeBatch(body)
-		return binary, o, err
-	}
-	return nil, o, decodeJSON(body, v)
-}
-
-// forwardingDisabled reports whether the node must not forward the request to the leader.
-func forwardingDisabled(r *http.Request) (bool, error) {
-	switch h := r.Header.Get(api.HeaderForward); h {
-	case "":
-		return false, nil
-	case "never":
-		return true, nil
-	default:
-		return false, api.NewProblem(api.InvalidRequest, "%s is %.80q; the only valid value is never", api.HeaderForward, h)
-	}
-}
-
 // runOne runs a single operation. h is its hold, if it creates one.
 func (s *service) runOne(ctx context.Context, kind api.Kind, t *takeRequest, h *api.Hold, o limiter.Options) (*answer, error) {
 	b := batch{inline: s.AllowInline, hold: h}
@@ -334,33 +298,4 @@ func checkKind(b *api.Batch, kind api.Kind) error {
 		}
 	}
 	return nil
-}
-
-// denyStatus returns the status that the caller wants for denials.
-func denyStatus(r *http.Request) (int, error) {
-	if r.URL.RawQuery == "" {
-		return http.StatusOK, nil
-	}
-	v, ok := r.URL.Query()["deny_status"]
-	switch {
-	case !ok:
-		return http.StatusOK, nil
-	case len(v) == 1 && v[0] == "429":
-		return http.StatusTooManyRequests, nil
-	case len(v) == 1 && v[0] == "403":
-		return http.StatusForbidden, nil
-	}
-	return 0, api.NewProblem(api.InvalidRequest, "deny_status must be 429 or 403")
-}
-
-// wantsStale reports whether the caller accepts an answer from this node's own replica.
-func wantsStale(r *http.Request) (bool, error) {
-	v, ok := r.URL.Query()["consistency"]
-	switch {
-	case !ok, len(v) == 1 && v[0] == "linearizable":
-		return false, nil
-	case len(v) == 1 && v[0] == "stale":
-		return true, nil
-	}
-	return false, api.NewProblem(api.InvalidRequest, "consistency must be linearizable (the default) or stale")
 }

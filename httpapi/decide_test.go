@@ -12,18 +12,6 @@ import (
 	"github.com/rlstore/rlstore/limiter"
 )
 
-// same compares JSON. It ignores indentation and line breaks in want.
-func same(t *testing.T, got, want string) {
-	t.Helper()
-	var squeezed strings.Builder
-	for line := range strings.Lines(want) {
-		squeezed.WriteString(strings.TrimSpace(line))
-	}
-	if strings.TrimSpace(got) != squeezed.String() {
-		t.Errorf("got\n%s\nwant\n%s", got, squeezed.String())
-	}
-}
-
 func TestMaxWait(t *testing.T) {
 	w := newWorld(t)
 	w.post("/v1/take", `{"policy":"slow","key":"k","cost":2}`)
@@ -168,41 +156,6 @@ func TestAtomicBatchChargesAllOrNone(t *testing.T) {
 		api.InvalidRequest, "request 1: ")
 	wantProblem(t, w.post("/v1/take/batch", `{"atomic":true,"requests":[{"policy":"api","key":"k"},{"policy":"nope","key":"k"}]}`),
 		api.UnknownPolicy, "request 1: ")
-}
-
-// keyOf returns a key that belongs to a shard.
-func keyOf(shard uint32) string {
-	for i := 0; ; i++ {
-		if key := fmt.Sprint(i); uint32(api.Slot(key))/(api.Slots/2)+1 == shard {
-			return key
-		}
-	}
-}
-
-func wantProblem(t *testing.T, r response, code api.Code, says string) *api.Problem {
-	t.Helper()
-	var p api.Problem
-	if err := json.Unmarshal([]byte(r.body), &p); err != nil {
-		t.Fatalf("%s: %q: %v", r.Status, r.body, err)
-	}
-	info := code.Info()
-	switch {
-	case p.Code != code || r.StatusCode != info.Status || p.Status != info.Status:
-		t.Errorf("%s: %s; want %s", r.Status, r.body, code)
-	case r.Header.Get("Content-Type") != api.MediaProblem:
-		t.Errorf("content type %s", r.Header.Get("Content-Type"))
-	case p.Type != "urn:rlstore:problem:"+string(code) || p.Title != info.Title || p.Outcome != info.Outcome:
-		t.Errorf("incomplete: %s", r.body)
-	case p.RequestID == "" || p.RequestID != r.Header.Get("X-Request-Id"):
-		t.Errorf("the request id is %q in the body and %q in the header", p.RequestID, r.Header.Get("X-Request-Id"))
-	case r.Request != nil && p.Instance != r.Request.URL.EscapedPath():
-		t.Errorf("the instance is %q", p.Instance)
-	case !strings.Contains(p.Detail, says):
-		t.Errorf("the detail %q does not say %q", p.Detail, says)
-	case (r.StatusCode == 503 || code == api.TooManyRequests) != (r.Header.Get("Retry-After") != ""):
-		t.Errorf("%s with Retry-After %q", r.Status, r.Header.Get("Retry-After"))
-	}
-	return &p
 }
 
 func TestInlineLimits(t *testing.T) {

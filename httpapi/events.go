@@ -170,21 +170,6 @@ func (s *service) events(w http.ResponseWriter, r *http.Request) error {
 	}
 }
 
-// boolParameter returns a query parameter that is true or false. Without a value, as in ?past, it
-// is true.
-func boolParameter(r *http.Request, name string, unset bool) (bool, error) {
-	switch v, err := parameter(r, name); {
-	case err != nil:
-		return false, err
-	case v == "" && !r.URL.Query().Has(name):
-		return unset, nil
-	case v == "", v == "true", v == "false":
-		return v != "false", nil
-	default:
-		return false, api.NewProblem(api.InvalidRequest, "query parameter %s must be true or false, not %.40q", name, v)
-	}
-}
-
 // streamEvent returns an event about the stream itself. It has no id.
 func streamEvent(kind string) []byte {
 	return fmt.Appendf(nil, "event: %s\ndata: %s\n", kind, encode(api.Event{Type: kind}))

@@ -122,15 +122,3 @@ func (s *service) changeCluster(w http.ResponseWriter, r *http.Request, f func(c
 	}
 	return s.cluster(w, r)
 }
-
-// readJSON decodes a body that must be JSON into v.
-func readJSON(r *http.Request, v any) error {
-	if _, err := mediaType(r, api.MediaJSON); err != nil {
-		return err
-	}
-	body, err := readBody(r)
-	if err != nil {
-		return err
-	}
-	return decodeJSON(body, v)
-}

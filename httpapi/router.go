@@ -1,10 +1,8 @@
 package httpapi
 
 import (
-	"context"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/gorilla/mux"
 
@@ -161,36 +159,6 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.router.ServeHTTP(w, r)
-}
-
-// serveBounded runs serve as one of the requests in flight, with a deadline.
-func (s *service) serveBounded(w http.ResponseWriter, r *http.Request, serve serveFunc) error {
-	c := callerOf(r.Context())
-	if err := c.reserve(requestBytes); err != nil {
-		return err
-	}
-	defer c.done()
-	timeout, err := timeoutOf(r, s.RequestTimeout)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), timeout)
-	defer cancel()
-	return serve(w, r.WithContext(ctx))
-}
-
-// timeoutOf returns the timeout for a request: a bit less than the caller waits, so that the answer
-// arrives in time, and at most the node's own timeout.
-func timeoutOf(r *http.Request, most time.Duration) (time.Duration, error) {
-	h := r.Header[api.HeaderTimeout]
-	if h == nil {
-		return most, nil
-	}
-	d, err := time.ParseDuration(h[0])
-	if err != nil || d <= 0 || len(h) > 1 {
-		return 0, api.NewProblem(api.InvalidRequest, `invalid %s %.80q; use one duration above 0, such as "1500ms"`, api.HeaderTimeout, h)
-	}
-	return min(d-min(d/10, 100*time.Millisecond), most), nil
 }
 
 func (s *service) notFound(_ http.ResponseWriter, r *http.Request) error {

@@ -100,14 +100,3 @@ func (s *service) putAuth(w http.ResponseWriter, r *http.Request) error {
 	}
 	return s.getAuth(w, r)
 }
-
-// changeCatalog applies a command, if the caller may still make the change then.
-func (s *service) changeCatalog(r *http.Request, cmd catalogfsm.Command) (res catalogfsm.Result, err error) {
-	noForward, err := forwardingDisabled(r)
-	if err != nil {
-		return res, err
-	}
-	by := callerOf(r.Context())
-	by.change, cmd.By = changeOf(&cmd), &by.credential
-	return s.Node.ChangeCatalog(r.Context(), cmd, noForward)
-}

@@ -4,15 +4,16 @@
 //
 //  1. It looks up the policies (resolve.go), checks each operation, and finds its shard
 //     (plan.go). Some takes need no shard: this node decides them from memory (memory.go).
-//  2. It sends each shard its operations (route.go). If this node leads the shard, they
+//  2. It sends each shard its operations (send.go). If this node leads the shard, they
 //     go to its own log (proposal.go). Otherwise it forwards them to the leader.
-//  3. It merges the answers (answers.go).
+//  3. It merges the answers (reply.go).
 //
 // The other files:
 //
 //   - lease_requests.go gets the tokens for memory.go. hot.go finds the keys that need them
 //     in mode auto.
 //   - unavailable.go applies failure rules while a shard has no leader.
+//   - store.go implements [api.Store], for Envoy and Redis clients.
 //   - stale.go reads this node's own replica.
 //   - metrics.go, soft_metrics.go and top.go learn from the results (results.go). top.go
 //     ranks the busiest keys and callers, which it counts with sketch.go.

@@ -1,11 +1,7 @@
 package limiter
 
 import (
-	"cmp"
-	"maps"
-	"math"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -162,73 +158,4 @@ func (t *top) part(now time.Duration, by string) TopPart {
 		})
 	}
 	return p
-}
-
-// MergeTop adds up the counts of several nodes and returns the n highest. parts has the counts
-// by node id. If a shard's leader has changed, two nodes have counts for its keys. Each request
-// is counted by the node that got it.
-func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
-	out := api.Top{By: by, WindowMS: api.Millis(api.TopWindow), OneIn: 1, Keys: []api.TopKey{}, Nodes: []string{}, Missing: []string{}}
-	out.Callers = mergeCallers(by, n, parts)
-	floors := uint64(0)
-	for id, p := range parts {
-		out.Nodes = append(out.Nodes, id)
-		out.OneIn = max(out.OneIn, int(p.OneIn))
-		floors += p.Floor
-	}
-	slices.Sort(out.Nodes)
-	sum := map[subject]*api.TopKey{}
-	for _, id := range out.Nodes {
-		p := parts[id]
-		for _, k := range p.Keys {
-			s := subject{k.Policy, k.Key}
-			m := sum[s]
-			if m == nil {
-				// Any node that doesn't list the key may have up to its floor.
-				m = &api.TopKey{Policy: k.Policy, Key: k.Key, Unit: k.Unit, ErrorBound: floors}
-				sum[s] = m
-			}
-			m.Taken += k.Taken
-			m.Denied += k.Denied
-			m.ErrorBound = m.ErrorBound - p.Floor + k.ErrorBound
-		}
-	}
-	for _, k := range sum {
-		out.Keys = append(out.Keys, *k)
-	}
-	rank := func(k *api.TopKey) uint64 {
-		if by == api.TopDenied {
-			return k.Denied
-		}
-		return k.Taken
-	}
-	slices.SortFunc(out.Keys, func(a, b api.TopKey) int {
-		return cmp.Or(cmp.Compare(rank(&b), rank(&a)), cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Key, b.Key))
-	})
-	out.Keys = out.Keys[:min(n, len(out.Keys))]
-	return out
-}
-
-func mergeCallers(by string, n int, parts map[string]TopPart) []api.TopCaller {
-	sum := map[api.Caller]api.TopCaller{}
-	for _, p := range parts {
-		for _, c := range p.Callers {
-			c.TakesPerSecond += sum[c.Caller].TakesPerSecond
-			c.Denied += sum[c.Caller].Denied
-			c.Rejected += sum[c.Caller].Rejected
-			sum[c.Caller] = c
-		}
-	}
-	callers := slices.SortedFunc(maps.Values(sum), func(a, b api.TopCaller) int {
-		turnedAway := 0
-		if by == api.TopDenied {
-			turnedAway = cmp.Compare(b.Denied+b.Rejected, a.Denied+a.Rejected)
-		}
-		return cmp.Or(turnedAway, cmp.Compare(b.TakesPerSecond, a.TakesPerSecond), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Address, b.Address))
-	})
-	callers = append([]api.TopCaller{}, callers[:min(n, len(callers))]...)
-	for i := range callers {
-		callers[i].TakesPerSecond = math.Round(callers[i].TakesPerSecond*100) / 100
-	}
-	return callers
 }

@@ -92,3 +92,24 @@ func Resolve(p *api.Policy) *Set {
 	}
 	return s
 }
+
+// resolveModes fills in the fields of mode and on_unavailable. They stay zero with a
+// concurrency limit, which an override can add to any policy: then only the store decides.
+func resolveModes(p *api.Policy, info *api.SetInfo) {
+	for _, l := range info.Limits {
+		if l.Algorithm == api.Concurrency {
+			return
+		}
+	}
+	millis := func(d api.Duration) int64 { return time.Duration(d).Milliseconds() }
+	switch p.Mode {
+	case leased:
+		info.Mode, info.LeaseTTL = api.Leased, millis(p.LeaseTTL)
+	case soft:
+		info.Mode, info.SyncInterval = api.Soft, millis(p.SyncInterval)
+	}
+	info.Unavailable = uint8(max(0, slices.Index(unavailables, p.OnUnavailable)))
+	if info.Unavailable != api.FailClosed {
+		info.UnavailableFor = millis(p.OnUnavailableFor)
+	}
+}

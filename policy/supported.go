@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -56,6 +57,30 @@ func Supported(p *api.Policy) error {
 	}
 	if part := Anonymous(p); part != nil {
 		return Supported(part)
+	}
+	return nil
+}
+
+// supportedModes is the part of [Supported] about mode and on_unavailable.
+func supportedModes(p *api.Policy) error {
+	if (uses(p, concurrency) || len(p.Pool) > 0) && (p.Mode != strict || p.OnUnavailable != closed) {
+		return fmt.Errorf("policy %q: concurrency limits and pools don't work with mode %q and on_unavailable %q", p.Name, p.Mode, p.OnUnavailable)
+	}
+	leases := p.Mode == leased || p.Mode == Auto
+	for _, f := range []struct {
+		field string
+		value api.Duration
+		want  bool
+	}{{"lease_ttl", p.LeaseTTL, leases}, {"sync_interval", p.SyncInterval, p.Mode == soft}} {
+		if f.want && f.value < api.Duration(time.Millisecond) || !f.want && f.value != 0 {
+			return fmt.Errorf("policy %q: invalid %s %s for mode %q", p.Name, f.field, f.value, p.Mode)
+		}
+	}
+	if p.OnUnavailableFor < 0 || p.OnUnavailableFor != 0 && p.OnUnavailable == closed {
+		return fmt.Errorf("policy %q: invalid on_unavailable_for %s for on_unavailable %q", p.Name, p.OnUnavailableFor, p.OnUnavailable)
+	}
+	if len(p.HotKeys) > 0 && p.Mode != Auto {
+		return fmt.Errorf("policy %q: hot_keys don't work with mode %q", p.Name, p.Mode)
 	}
 	return nil
 }

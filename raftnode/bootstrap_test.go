@@ -7,11 +7,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
@@ -99,5 +102,86 @@ func TestANodeWhoseOwnPlanWasTooLateJoinsTheOthers(t *testing.T) {
 	c.ready()
 	if got, want := c.nodes[2].Cluster().ClusterID, c.nodes[0].Cluster().ClusterID; got != want {
 		t.Errorf("it is in cluster %s, want %s", got, want)
+	}
+}
+
+func TestThreeNodesFormOneCluster(t *testing.T) {
+	c := startCluster(t, 3)
+	id := c.nodes[0].Cluster().ClusterID
+	for _, n := range c.nodes {
+		if n.Cluster().ClusterID != id || id == "" {
+			t.Fatalf("cluster ids %q and %q", n.Cluster().ClusterID, id)
+		}
+		if got := n.Catalog().ClusterID; got != id {
+			t.Errorf("the catalog says cluster %q, want %q", got, id)
+		}
+	}
+	for shard := uint32(1); shard <= 2; shard++ {
+		for want := int64(9); want >= 0; want-- {
+			res := c.mustTake(shard)
+			if res.Status != api.StatusAllowed || res.Limits[0].Remaining != want {
+				t.Fatalf("shard %d: %+v, want allowed with %d left", shard, res, want)
+			}
+		}
+		if res := c.mustTake(shard); res.Status != api.StatusDenied {
+			t.Fatalf("shard %d: %+v, want denied", shard, res)
+		}
+		at, _ := c.leader(shard)
+		_, err := take(t, c.nodes[(at+1)%3], shard, "")
+		if p := api.AsProblem(err); err == nil || p.Code != api.NotLeader || p.Outcome != api.NotApplied {
+			t.Errorf("a follower of shard %d said %v", shard, err)
+		}
+	}
+}
+
+func TestNodesFindEachOtherThroughASharedJoinAddress(t *testing.T) {
+	for name, join := range map[string]func(i int, addrs []string) []string{
+		"all join the last": func(i int, addrs []string) []string {
+			if i == 2 {
+				return nil
+			}
+			return addrs[2:]
+		},
+		"all join the first": func(_ int, addrs []string) []string { return addrs[:1] },
+		"each joins the next": func(i int, addrs []string) []string {
+			if i == 2 {
+				return nil
+			}
+			return addrs[i+1 : i+2]
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startJoined(t, 3, join)
+			for _, n := range c.nodes {
+				if got := len(n.Cluster().Nodes); got != 3 || n.Cluster().ClusterID != c.nodes[0].Cluster().ClusterID {
+					t.Errorf("%s is in cluster %s with %d nodes", n.NodeID(), n.Cluster().ClusterID, got)
+				}
+			}
+		})
+	}
+}
+
+func TestANodeStopsIfJoinLeadsToTwoClusters(t *testing.T) {
+	a, b := startCluster(t, 1), startCluster(t, 1)
+	log := countLines("leads to two clusters")
+	a.log = log
+	fatal := make(chan error, 1)
+	l := a.listen(1)
+	cfg := a.config(1)
+	cfg.Join = []string{a.addrs[0], b.addrs[0]}
+	cfg.OnFatal = func(err error) { fatal <- err }
+	a.nodes = append(a.nodes, a.open(cfg, l))
+	select {
+	case err := <-fatal:
+		if !strings.Contains(err.Error(), "two clusters") {
+			t.Fatal(err)
+		}
+		for rest, times := range log.counts() {
+			if times != 1 {
+				t.Errorf("logged %d times: %s", times, rest)
+			}
+		}
+	case <-time.After(20 * time.Second):
+		t.Fatal("it was not refused")
 	}
 }

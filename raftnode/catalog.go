@@ -15,7 +15,6 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/poll"
-	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -161,36 +160,6 @@ func awaitIndex(ctx context.Context, catalog *catalogfsm.Machine, index uint64) 
 	return poll.Until(ctx, time.Millisecond, func() bool { _, applied := catalog.Last(); return applied >= index })
 }
 
-// AuthEnabled reports whether requests need a token. A node that has just started, or was removed,
-// may have an old copy of the catalog, so node.json counts, too.
-func (n *Node) AuthEnabled() bool {
-	return n.cfg.RequireAuth || n.catalog.View().Auth || n.identity.Get().Auth && !n.CatalogCurrent()
-}
-
-// requireAuth enables auth for [Config.RequireAuth]. Otherwise, anyone could create an admin token at
-// a node without a root token, and use it here.
-func (n *Node) requireAuth(ctx context.Context) {
-	if !n.cfg.RequireAuth || n.catalog.View().Auth {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false); err != nil {
-		n.logger.Debug("could not enable auth; trying again", "error", err)
-	}
-}
-
-// saveAuth keeps node.json up to date for [Node.AuthEnabled].
-func (c *catalogGroup) saveAuth(context.Context) {
-	auth := c.catalog.View().Auth
-	if c.identity.Get().Auth == auth || c.age() > peerTimeout {
-		return
-	}
-	if err := c.identity.Update(func(id *disk.Identity) error { id.Auth = auth; return nil }); err != nil {
-		c.Logger.Warn("could not save in node.json whether requests need a token; trying again", "error", err)
-	}
-}
-
 const (
 	// expireEvery is how often the leader looks for expired overrides and tokens.
 	expireEvery = time.Second
@@ -224,4 +193,36 @@ func (c *catalogGroup) expire(ctx context.Context) {
 	if _, err := c.change(ctx, catalogfsm.Command{Expire: &catalogfsm.Expire{}}); err != nil {
 		c.Logger.Debug("could not remove expired overrides and tokens; trying again", "error", err)
 	}
+}
+
+// CatalogCurrent reports whether this node's copy of the catalog is up to date. If not, the node
+// may lack recent policies, so it must not answer that a policy does not exist.
+//
+// A change of the catalog waits for this node for peerTimeout, unless others have not heard from it
+// for longer than that. So if the copy was up to date once, it counts as such for peerTimeout.
+func (n *Node) CatalogCurrent() bool { return n.groupList().catalogCurrent() }
+
+// catalogCurrent is [Node.CatalogCurrent].
+func (gs groups) catalogCurrent() bool { return gs != nil && gs.catalog().age() < peerTimeout }
+
+// age returns how long ago this node's copy of the catalog was last known to be up to date.
+func (c *catalogGroup) age() time.Duration {
+	if c.identity.Get().Removed || c.catalog.View().SlotMapVersion() == 0 {
+		return replica.Never
+	}
+	if c.leading.Load() {
+		now := time.Now()
+		c.currentAt.Store(&now)
+		return 0
+	}
+	// A leader that serves has applied every change from before this node asked.
+	s, _ := c.peers.Status(c.Leader())
+	r, ok := s.Replica(0)
+	if _, command := c.catalog.Last(); ok && r.Serving && command >= r.Command {
+		c.currentAt.Store(&s.Asked)
+	}
+	if at := c.currentAt.Load(); at != nil {
+		return time.Since(*at)
+	}
+	return replica.Never
 }

@@ -2,7 +2,9 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"math"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
 func TestAnOverrideExpiresOnEveryNodeAfterAChangeOfLeader(t *testing.T) {
@@ -116,5 +119,99 @@ func TestAFailedPauseOfTheCatalogCannotBeResumed(t *testing.T) {
 	end()
 	if resume, err := c.Pause(ended); err == nil || resume != nil {
 		t.Errorf("Pause returned error %v, and a resume: %v", err, resume != nil)
+	}
+}
+
+func TestACatalogWriteWaitsForTheNodesOwnCopy(t *testing.T) {
+	n := startCluster(t, 1).nodes[0]
+	n.peers.Ended(n.self.ID) // as 3 s after the start: a node has no status from itself
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer cancel()
+	n.groupList().catalog().awaitAppliedEverywhere(ctx, 1<<40)
+	if ctx.Err() == nil {
+		t.Error("the write returned before the node had applied it")
+	}
+}
+
+// A policy may be created without waiting for a node that is cut off.
+func TestTheCatalogOfANodeWithoutContactIsNotCurrent(t *testing.T) {
+	c := startCluster(t, 3)
+	c.close(0)
+	c.close(1)
+	testutil.Eventually(t, "the node knows that its catalog may be outdated", func() bool { return !c.nodes[2].CatalogCurrent() })
+	for i := range 2 {
+		c.nodes[i] = c.open(c.config(i), c.listen(i))
+	}
+	testutil.Eventually(t, "the node has checked its catalog again", c.nodes[2].CatalogCurrent)
+}
+
+// A new leader may have yet to apply policies of the last one.
+func TestOnlyALeaderThatServesMakesTheCatalogCurrent(t *testing.T) {
+	c := startCluster(t, 3)
+	testutil.Eventually(t, "no node trusts its catalog", func() bool {
+		for _, n := range c.nodes { // every time, because there may be a new leader
+			n.groupList()[0].leading.Store(false)
+		}
+		return !slices.ContainsFunc(c.nodes, (*Node).CatalogCurrent)
+	})
+}
+
+// withoutCalls is a connection that refuses to call another node.
+type withoutCalls struct{ net.Conn }
+
+func (c withoutCalls) Write(b []byte) (int, error) {
+	if b[0] == 'C' { // see package mesh
+		return 0, errors.New("no calls in this test")
+	}
+	return c.Conn.Write(b)
+}
+
+// The leader's own messages may have waited while the node was frozen.
+func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
+	c := startCluster(t, 3)
+	leader := c.nodes[0].groupList()[0].Leader()
+	at := slices.IndexFunc(c.nodes, func(n *Node) bool { return n.self.ID != leader })
+	c.close(at)
+	cfg := c.config(at)
+	cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := mesh.DialTCP(ctx, addr)
+		return withoutCalls{conn}, err
+	}
+	c.nodes[at] = c.open(cfg, c.listen(at))
+	testutil.Eventually(t, "the node follows the leader", func() bool {
+		g := c.nodes[at].groupList()[0]
+		return g.Leader() != "" && g.Raft.AppliedIndex() > 0
+	})
+	for _, n := range c.nodes {
+		if n != c.nodes[at] {
+			if _, err := n.peers.Ask(t.Context(), c.nodes[at].self); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+	if c.nodes[at].CatalogCurrent() {
+		t.Error("the node trusts a message that it did not ask for")
+	}
+}
+
+func TestAnInvalidCatalogWriteReturnsItsProblem(t *testing.T) {
+	c := startCluster(t, 1)
+	_, err := c.nodes[0].ChangeCatalog(request(t), catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: "on"}}, false)
+	if p := api.AsProblem(err); err == nil || p.Code != api.InvalidRequest || !strings.HasPrefix(p.Detail, "enforcement: ") {
+		t.Fatalf("%v", err)
+	}
+}
+
+func TestACallerWithLittleTimeStillLearnsThatNothingWasApplied(t *testing.T) {
+	c := startCluster(t, 3)
+	for i := range c.nodes[1:] {
+		c.close(i + 1)
+	}
+	testutil.Eventually(t, "the last node knows no leader", func() bool { return c.nodes[0].groupList()[0].Leader() == "" })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_, err := c.nodes[0].ChangeCatalog(ctx, catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: "off"}}, false)
+	if p := api.AsProblem(err); err == nil || p.Code != api.NoLeader || p.Outcome != api.NotApplied || ctx.Err() != nil {
+		t.Errorf("%v; %v", err, ctx.Err())
 	}
 }

@@ -9,9 +9,10 @@
 //   - group.go, shard.go, catalog.go: what a group adds to its replica.
 //   - requests.go: takes, which go to the leader of their shard.
 //   - callleader.go, balance.go, transfer.go, drain.go, failover.go: which node leads a group.
-//   - members.go, repair.go: which nodes belong to a group and may vote.
+//   - join.go, remove.go, repair.go: which nodes belong to a group and may vote.
 //   - timeofday.go: the time of day of a shard, for calendar windows.
 //   - archive.go, restore.go: backups of the whole cluster.
+//   - format.go, space.go, auth.go: upgrades, full disks, and whether requests need a token.
 //   - calls.go: how this node answers the others.
 //   - status.go, health.go, metrics.go: what operators see.
 //

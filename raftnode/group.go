@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -224,4 +225,23 @@ func (g *group) commit(ctx context.Context, f raft.Future) error {
 		return replica.Outcome(g.ID, err)
 	}
 	return nil
+}
+
+// waitApplied waits up to a second until this node has applied a change that a leader has made.
+func waitApplied(ctx context.Context, applied func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = poll.Until(ctx, 10*time.Millisecond, applied)
+}
+
+// lockMembers lets the leader of g change its members, one change at a time.
+func (g *group) lockMembers(ctx context.Context) (unlock func(), err error) {
+	if err := g.changing.Acquire(ctx, 1); err != nil {
+		return nil, api.NewProblem(api.Overloaded, "the members of %s are already being changed; try again", g)
+	}
+	if !g.leading.Load() {
+		g.changing.Release(1)
+		return nil, replica.NotLeader(g.ID)
+	}
+	return func() { g.changing.Release(1) }, nil
 }

@@ -7,49 +7,10 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/raftnode/peers"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // notInCluster says why a new node can't do anything yet.
 const notInCluster = "this node is not in a cluster yet; 'rlstore status' says why"
-
-// Removed reports whether the cluster has removed this node.
-func (n *Node) Removed() bool { return n.identity.Get().Removed }
-
-// RemovalStarted reports whether the cluster has removed this node or is removing it.
-func (n *Node) RemovalStarted() bool { return n.Removed() || n.isRemoved(n.self.ID) }
-
-// CatalogCurrent reports whether this node's copy of the catalog is up to date. If not, the node
-// may lack recent policies, so it must not answer that a policy does not exist.
-//
-// A change of the catalog waits for this node for peerTimeout, unless others have not heard from it
-// for longer than that. So if the copy was up to date once, it counts as such for peerTimeout.
-func (n *Node) CatalogCurrent() bool { return n.groupList().catalogCurrent() }
-
-// catalogCurrent is [Node.CatalogCurrent].
-func (gs groups) catalogCurrent() bool { return gs != nil && gs.catalog().age() < peerTimeout }
-
-// age returns how long ago this node's copy of the catalog was last known to be up to date.
-func (c *catalogGroup) age() time.Duration {
-	if c.identity.Get().Removed || c.catalog.View().SlotMapVersion() == 0 {
-		return replica.Never
-	}
-	if c.leading.Load() {
-		now := time.Now()
-		c.currentAt.Store(&now)
-		return 0
-	}
-	// A leader that serves has applied every change from before this node asked.
-	s, _ := c.peers.Status(c.Leader())
-	r, ok := s.Replica(0)
-	if _, command := c.catalog.Last(); ok && r.Serving && command >= r.Command {
-		c.currentAt.Store(&s.Asked)
-	}
-	if at := c.currentAt.Load(); at != nil {
-		return time.Since(*at)
-	}
-	return replica.Never
-}
 
 // awaitsApproval reports whether this node can't join its cluster before an operator approves it.
 func (n *Node) awaitsApproval() bool { return n.unapproved.Load() && !n.groupList()[0].Has(n.self.ID) }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -138,4 +140,71 @@ func TestANodeCanStopWhileItStartsItsCluster(t *testing.T) {
 	defer c.close(0)
 	c.ready()
 	c.mustTake(1)
+}
+
+func TestOpenExplainsProblemsOfTheDataDirectory(t *testing.T) {
+	c := &testCluster{t: t, dir: t.TempDir()}
+	l := c.listen(0)
+	cfg := c.config(0)
+	unconfigured := cfg // without --bootstrap-expect and --join
+	cfg.BootstrapExpect = 1
+	c.nodes = []*Node{c.open(cfg, l)}
+	<-c.nodes[0].Formed()
+
+	try := func(cfg Config, want string) {
+		t.Helper()
+		other, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg.Listener = other
+		n, err := Open(cfg)
+		if err == nil {
+			n.Close()
+			t.Fatalf("it started; want %q", want)
+		}
+		if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("it said %q; want one line with %q", err, want)
+		}
+		if _, err := other.Accept(); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("the listener was left open: %v", err)
+		}
+	}
+	try(cfg, "in use by another process")
+	unconfigured.DataDir = t.TempDir()
+	try(unconfigured, "is not in a cluster yet")
+	c.close(0)
+	renamed := cfg
+	renamed.NodeID = "n2"
+	try(renamed, "belongs to node n1, but --node-id is n2; use --node-id n1 or an empty directory")
+
+	file := filepath.Join(cfg.DataDir, "node.json")
+	b, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	write := func(s string) {
+		if err := os.WriteFile(file, []byte(s), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(strings.Replace(string(b), `"format": 4`, `"format": 2`, 1))
+	try(cfg, "has format 2, but this version of rlstore uses format 4")
+	for _, torn := range []string{
+		string(b[:len(b)/2]),
+		`{"format": 4}`,
+		strings.Replace(string(b), `"node_id": "n1`, `"node_id": "n2`, 1),
+	} {
+		write(torn)
+		try(cfg, "node.json is damaged")
+	}
+	if err := os.Remove(file); err != nil {
+		t.Fatal(err)
+	}
+	try(cfg, "no node.json")
+	write(string(b))
+	if err := os.Remove(filepath.Join(cfg.DataDir, "groups", "001", "votes.db")); err != nil {
+		t.Fatal(err)
+	}
+	try(cfg, "votes.db is missing")
 }

@@ -3,23 +3,14 @@ package server
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/policy"
-	"github.com/rlstore/rlstore/raftnode/disk"
 )
-
-// CannotWrite reports whether [New] failed because the data directory is not writable, or is in use.
-func CannotWrite(err error) bool {
-	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOTDIR) ||
-		errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrInUse)
-}
 
 // InMemory returns a store without a disk, other nodes or policies. It only knows [api.External] limits.
 func InMemory() (api.Store, error) {

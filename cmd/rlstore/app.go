@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/describe"
-	"github.com/rlstore/rlstore/internal/nearest"
 )
 
 // app is one run of the program.
@@ -131,114 +129,6 @@ func needsSubcommand(g *cobra.Command, subcommands []*cobra.Command) {
 		}
 		return usagef("missing command: %s", strings.Join(names, ", "))
 	}
-}
-
-// noSuchCommand reports the first argument as an unknown command, and suggests others.
-func noSuchCommand(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	if args[0] == "undrain" { // the nearest command does the opposite
-		return usagef("unknown command %q; to undo a drain, restart the node", args[0])
-	}
-	near := cmd.SuggestionsFor(args[0]) // without typos
-	if len(near) == 0 {
-		if other := findInOtherGroups(cmd, args[0]); other != "" {
-			return usagef("unknown command %q; did you mean %q?", args[0], other)
-		}
-		cmd.SuggestionsMinimumDistance = min(2, len(args[0])/2)
-		near = cmd.SuggestionsFor(args[0])
-	}
-	if len(near) == 0 {
-		return usagef("unknown command %q", args[0])
-	}
-	for i, name := range near {
-		near[i] = fmt.Sprintf("%q", cmd.CommandPath()+" "+name)
-	}
-	return usagef("unknown command %q; did you mean %s?", args[0], strings.Join(near, " or "))
-}
-
-// findInOtherGroups searches all groups for a command with this name, or with a matching SuggestFor such as
-// "rlstore node list". It returns the shortest path, or "".
-func findInOtherGroups(group *cobra.Command, name string) (best string) {
-	typed := group.CommandPath() + " " + name
-	var search func(*cobra.Command)
-	search = func(c *cobra.Command) {
-		path := c.CommandPath()
-		if (c.Name() == name || slices.Contains(c.SuggestFor, typed)) && (best == "" || len(path) < len(best)) {
-			best = path
-		}
-		for _, child := range c.Commands() {
-			search(child)
-		}
-	}
-	search(group.Root())
-	return best
-}
-
-// flagError turns an error about flags into a usage error. No flag starts with a digit, so "-1"
-// is a wrong COST if the command has one. A flag after an unknown command is unknown, too, so the
-// error is about the command.
-func flagError(cmd *cobra.Command, err error) error {
-	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
-		return noSuchCommand(cmd, args)
-	}
-	var unknown *pflag.NotExistError
-	if errors.As(err, &unknown) {
-		return unknownFlag(cmd, unknown)
-	}
-	var invalid *pflag.InvalidValueError
-	if errors.As(err, &invalid) {
-		return invalidValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), err)
-	}
-	return &usageError{err}
-}
-
-// flagSynonyms has names that other programs use for our flags.
-var flagSynonyms = map[string]string{
-	"host": "endpoints", "server": "endpoints", "url": "endpoints", "json": "output", "format": "output",
-	"port": "http-port", "token": "token-file", "force": "yes",
-}
-
-func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
-	if s := err.GetSpecifiedShortnames(); s != "" {
-		if strings.Contains(cmd.Use, "COST") && s[0] >= '0' && s[0] <= '9' {
-			_, err := parseCost("-" + s)
-			return err
-		}
-		return usagef("unknown flag -%s", err.GetSpecifiedName())
-	}
-	name := err.GetSpecifiedName()
-	if slices.Contains(strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(cmd.Use)), strings.ToUpper(name)) {
-		return usagef("unknown flag --%s; write '%s'", name, strings.TrimSuffix(cmd.UseLine(), " [flags]"))
-	}
-	if name == "dry-run" && cmd.Name() == "apply" {
-		return usagef(`unknown flag --dry-run; did you mean "rlstore policy diff"?`)
-	}
-	var known []string
-	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
-	meant := flagSynonyms[name]
-	if !slices.Contains(known, meant) {
-		meant = nearest.Word(name, known)
-	}
-	if meant != "" {
-		return usagef("unknown flag --%s; did you mean --%s?", name, meant)
-	}
-	return usagef("unknown flag --%s", name)
-}
-
-// invalidValue returns the error for a value that f doesn't accept. source is the flag or the
-// variable that has the value.
-func invalidValue(source, value string, f *pflag.Flag, err error) error {
-	// The errors of these types name functions of Go.
-	wanted := map[string]string{
-		"bool": "true or false", "duration": "a duration such as 5s or 72h",
-		"int": "a whole number", "int64": "a whole number", "uint64": "a whole number",
-	}
-	if want := wanted[f.Value.Type()]; want != "" {
-		return usagef("invalid %s %q; use %s", source, value, want)
-	}
-	return &usageError{err}
 }
 
 // argsBetween checks the number of arguments. The command's Use must name all of them, the required ones

@@ -41,6 +41,14 @@ func TestStatusShowsNoNumbersForUnreachableReplicas(t *testing.T) {
 	}
 }
 
+func TestNodesBehindATunnelDoNotCountAsStopped(t *testing.T) {
+	c := &api.Cluster{NodeID: "n1", Nodes: []api.ClusterNode{{ID: "n1", HTTP: "http://127.0.0.1:1", Reachable: true}}}
+	markStopped(c)
+	if !c.Nodes[0].Reachable {
+		t.Error("the node that has responded counts as stopped")
+	}
+}
+
 func TestStatusNamesWhatIsWrong(t *testing.T) {
 	leader := "n1"
 	cluster := func(nodes int, led bool, down ...string) *api.Cluster {
@@ -92,13 +100,5 @@ func TestStatusNamesWhatIsWrong(t *testing.T) {
 		if got := describe.SurvivesFailure(tt.c, tt.without); got != tt.want {
 			t.Errorf("without %q, it survives a failure: %v", tt.without, got)
 		}
-	}
-}
-
-func TestNodesBehindATunnelDoNotCountAsStopped(t *testing.T) {
-	c := &api.Cluster{NodeID: "n1", Nodes: []api.ClusterNode{{ID: "n1", HTTP: "http://127.0.0.1:1", Reachable: true}}}
-	markStopped(c)
-	if !c.Nodes[0].Reachable {
-		t.Error("the node that has responded counts as stopped")
 	}
 }

@@ -3,7 +3,8 @@
 //
 // Call [Open], then [Replica.Start] with what the group is for, and [Replica.Close] at the end.
 //
-//   - replica.go: what the replica needs from its node, its state, its election timeouts and snapshots.
+//   - replica.go: what the replica needs from its node, and its state.
+//   - elections.go, snapshots.go: when it stands for election, and when it takes a snapshot.
 //   - open.go: its files, and the settings of the Raft library.
 //   - leadership.go: begins to serve as a leader, and hands the leadership over.
 //   - coalescer.go, queue.go, outcome.go: takes, on their way into the log and back.

@@ -1,8 +1,6 @@
 package replica
 
 import (
-	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -14,7 +12,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
-	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/mesh"
@@ -125,108 +122,4 @@ func (r *Replica) Servers() []raft.Server {
 // Has reports whether a node is a member of the group.
 func (r *Replica) Has(id disk.ID) bool {
 	return slices.ContainsFunc(r.Servers(), func(s raft.Server) bool { return disk.ID(s.ID) == id })
-}
-
-// Never is an election timeout that doesn't pass in practice.
-const Never = 10_000 * time.Hour
-
-// electSoonerFor is the number of election timeouts after which a group returns to its
-// normal timeouts, even if nobody has won.
-const electSoonerFor = 10
-
-// ElectSooner halves the election timeouts until the group has a leader in another term.
-func (r *Replica) ElectSooner(ctx context.Context, term uint64) {
-	timeout := r.ElectionTimeout
-	r.setTimeouts(timeout, timeout/2)
-	defer r.setTimeouts(timeout/2, timeout)
-	ctx, cancel := context.WithTimeout(ctx, electSoonerFor*timeout)
-	defer cancel()
-	_ = poll.Until(ctx, timeout/10, func() bool { return r.Leader() != "" && r.Raft.CurrentTerm() != term })
-}
-
-// AllowElections lets a repaired replica stand for election.
-func (r *Replica) AllowElections() { r.setTimeouts(Never, r.ElectionTimeout) }
-
-// StopElections keeps the replica from asking for votes.
-func (r *Replica) StopElections() {
-	if r.Raft.State() == raft.Leader {
-		return // it needs the timeout for its heartbeats, and hands over soon
-	}
-	err := r.reload(func(rc *raft.ReloadableConfig) { rc.HeartbeatTimeout, rc.ElectionTimeout = Never, Never })
-	if err != nil {
-		r.Logger.Warn("this removed node still asks for votes", "error", err)
-	}
-}
-
-// setTimeouts changes the election timeouts, unless they differ from the expected value.
-func (r *Replica) setTimeouts(from, to time.Duration) {
-	err := r.reload(func(rc *raft.ReloadableConfig) {
-		if rc.HeartbeatTimeout == from {
-			rc.HeartbeatTimeout, rc.ElectionTimeout = to, to
-		}
-	})
-	if err != nil {
-		r.Logger.Warn("could not change the election timeouts", "timeout", to, "error", err)
-	}
-}
-
-// reload changes settings of the library while it runs.
-func (r *Replica) reload(change func(*raft.ReloadableConfig)) error {
-	r.reloading.Lock()
-	defer r.reloading.Unlock()
-	was := r.Raft.ReloadableConfig()
-	rc := was
-	if change(&rc); rc == was {
-		return nil
-	}
-	return r.Raft.ReloadConfig(rc)
-}
-
-// Snapshot writes the group's state to disk, and truncates its log to the given number of bytes.
-func (r *Replica) Snapshot(ctx context.Context, trailing uint64) error {
-	err := r.reload(func(rc *raft.ReloadableConfig) {
-		rc.TrailingLogs = r.Log.TrailingFor(trailing, TrailingMin, trailingMax)
-	})
-	if err != nil {
-		return err
-	}
-	if err := Await(ctx, r.Raft.Snapshot()); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return err
-	}
-	return nil
-}
-
-const (
-	// TrailingMin and trailingMax bound how many entries a group keeps behind a snapshot,
-	// whatever their size: enough for a follower that was away for a moment, but few enough to
-	// read in a second.
-	TrailingMin = 64
-	trailingMax = 10_240
-)
-
-// snapshotBudget is the state of a group's counters at its last snapshot.
-type snapshotBudget struct {
-	appended uint64 // LogStore.AppendedBytes
-	damaged  uint64 // Snapshots.DamagedCount
-}
-
-// SnapshotIfDue takes a snapshot if the group has written `every` bytes of log since the last one, or
-// if the last one is damaged. It keeps `trailing` bytes of log. The library would count entries, but
-// their sizes differ by a factor of 2,000.
-func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
-	if r.trans.copying() {
-		every *= 8
-	}
-	appended := r.Log.AppendedBytes()
-	damaged := r.Snapshots.DamagedCount()
-	if appended-r.budget.appended < every && damaged == r.budget.damaged || ctx.Err() != nil {
-		return
-	}
-	start := time.Now()
-	if err := r.Snapshot(ctx, trailing); err != nil {
-		r.Logger.Warn("could not take a snapshot; the log keeps growing until one succeeds", "error", err)
-		return
-	}
-	r.budget = snapshotBudget{appended, damaged}
-	r.Logger.Info("snapshot taken", "log_bytes", appended, "took", time.Since(start).Round(time.Millisecond))
 }

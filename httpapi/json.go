@@ -5,9 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"net/http"
-	"net/url"
 	"reflect"
 	"regexp"
 	"slices"
@@ -281,26 +278,4 @@ func fieldNames(fields []reflect.StructField) (names []string) {
 		names = append(names, f.Name)
 	}
 	return names
-}
-
-// checkQuery rejects unknown query parameters. Otherwise, nobody would notice a typo.
-func checkQuery(route string, r *http.Request) error {
-	if r.URL.RawQuery == "" || route == noRoute.Name {
-		return nil
-	}
-	given, err := url.ParseQuery(r.URL.RawQuery)
-	if err != nil {
-		return api.NewProblem(api.InvalidRequest, "invalid query: %v", err)
-	}
-	known := api.Queries[route]
-	for _, name := range slices.Sorted(maps.Keys(given)) {
-		switch {
-		case slices.Contains(known, name):
-		case len(known) == 0:
-			return api.NewProblem(api.InvalidRequest, "unknown query parameter %.40q; this route has none", name)
-		default:
-			return api.NewProblem(api.InvalidRequest, "unknown query parameter %.40q; use %s", name, strings.Join(known, ", "))
-		}
-	}
-	return nil
 }

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"encoding/binary"
 	"errors"
+	"math/bits"
 	"unsafe"
 )
 
@@ -89,4 +91,35 @@ func (r *reader) fixed(dst []byte) {
 		return
 	}
 	r.b = r.b[copy(dst, r.b):]
+}
+
+// uvarint is a faster [binary.Uvarint]: it reads up to 8 bytes at once. The first byte whose
+// highest bit is 0 ends the number. Three shifts then join the lower 7 bits of each byte.
+func uvarint(b []byte) (uint64, int) {
+	if len(b) > 0 && b[0] < 0x80 {
+		return uint64(b[0]), 1
+	}
+	if len(b) >= 8 {
+		x := binary.LittleEndian.Uint64(b)
+		if stop := ^x & 0x8080808080808080; stop != 0 {
+			x &= (stop ^ (stop - 1)) & 0x7f7f7f7f7f7f7f7f
+			x = x&0x007f007f007f007f | x&0x7f007f007f007f00>>1
+			x = x&0x00003fff00003fff | x&0x3fff00003fff0000>>2
+			x = x&0x000000000fffffff | x&0x0fffffff00000000>>4
+			return x, bits.TrailingZeros64(stop)/8 + 1
+		}
+	}
+	return binary.Uvarint(b)
+}
+
+// AppendString appends the length of s as a uvarint, then s.
+func AppendString(dst []byte, s string) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(s)))
+	return append(dst, s...)
+}
+
+// AppendBytes appends the length of s as a uvarint, then s.
+func AppendBytes(dst, s []byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(s)))
+	return append(dst, s...)
 }

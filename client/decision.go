@@ -2,7 +2,6 @@ package client
 
 import (
 	"time"
-	"unique"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -86,57 +85,4 @@ type RefundResult struct {
 	State
 	Refunded  int64 // tokens returned to the tightest limit; fewer than requested if the bucket got full
 	Duplicate bool  // this is the first response to the same request id
-}
-
-// decoder converts the results of a reply.
-type decoder struct {
-	sets   []api.SetInfo
-	memory *memory
-}
-
-func newDecoder(m *memory, sets []api.SetInfo) decoder {
-	m.learnPolicies(sets)
-	for _, set := range sets {
-		for i := range set.Limits {
-			l := &set.Limits[i]
-			l.Name, l.Unit = unique.Make(l.Name).Value(), unique.Make(l.Unit).Value() // because the reply's buffer is reused
-		}
-	}
-	return decoder{sets: sets, memory: m}
-}
-
-// state sets the fields of s except Policy and Key.
-func (d *decoder) state(r *api.Result, peek bool, s *State) {
-	set := &d.sets[r.Set]
-	s.setLimit(limitState(&set.Limits[r.Binding], r.Limits[r.Binding]))
-	s.Mode, s.Source = set.ModeName(), api.SourceStore
-	if set.Source == api.FromOverflow {
-		s.Source = api.SourceOverflow
-	}
-	s.PolicyRevision = set.Revision
-	if len(r.Limits) == 1 && !peek {
-		return
-	}
-	s.Limits = make([]LimitState, len(r.Limits))
-	for i, v := range r.Limits {
-		s.Limits[i] = limitState(&set.Limits[i], v)
-	}
-}
-
-// setLimit sets the fields that describe the tightest limit.
-func (s *State) setLimit(l LimitState) {
-	s.LimitName, s.Limit, s.Remaining = l.Name, l.Limit, l.Remaining
-	s.RetryAfter, s.ResetAfter, s.Window = l.RetryAfter, l.ResetAfter, l.Window
-}
-
-func limitState(l *api.LimitInfo, v api.LimitValues) LimitState {
-	return LimitState{
-		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining,
-		RetryAfter: micros(v.RetryAfter), ResetAfter: micros(v.ResetAfter), Window: l.Window(),
-	}
-}
-
-func micros(us uint64) time.Duration {
-	const most = uint64(1<<63-1) / uint64(time.Microsecond)
-	return time.Duration(min(us, most)) * time.Microsecond
 }

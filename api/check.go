@@ -1,0 +1,119 @@
+package api
+
+import (
+	"time"
+	"unicode/utf8"
+)
+
+// Maximum values in requests.
+const (
+	MaxKey       = 512        // bytes
+	MaxCost      = 1<<53 - 1  // tokens, also for a rate and a burst; JSON numbers are exact up to here
+	MaxRequestID = 64         // bytes
+	MaxWait      = 86_400_000 // milliseconds; a day
+	MaxNodeID    = 64         // bytes
+	MaxBatch     = 10_000     // requests
+	MaxBody      = 4 << 20    // bytes of an HTTP body
+)
+
+// MaxEntry is the size of a log entry in bytes, with the limits that its operations need.
+// Larger entries gain nothing and delay the next one. Only a batch that must stay whole may
+// exceed it: one that is atomic or belongs to a session.
+const MaxEntry = 256 << 10
+
+// Millis returns d in milliseconds, rounded up.
+func Millis(d time.Duration) int64 {
+	ms := int64(d / time.Millisecond)
+	if d%time.Millisecond > 0 { // adding 999 µs first could overflow
+		ms++
+	}
+	return ms
+}
+
+// The Check functions return an [InvalidRequest] problem if a value is invalid.
+
+// CheckKey checks a key.
+func CheckKey(key string) error {
+	if len(key) == 0 || len(key) > MaxKey {
+		return NewProblem(InvalidRequest, "key has %d bytes; it must have 1 to %d", len(key), MaxKey)
+	}
+	return checkText("key", key)
+}
+
+// CheckRequestID checks a request id, which can be empty.
+func CheckRequestID(id string) error {
+	if len(id) > MaxRequestID {
+		return NewProblem(InvalidRequest, "request_id has %d bytes; the maximum is %d", len(id), MaxRequestID)
+	}
+	return checkText("request_id", id)
+}
+
+// CheckCost checks the cost of a take.
+func CheckCost(cost int64) error {
+	if cost < 1 || cost > MaxCost {
+		return NewProblem(InvalidRequest, "cost is %d; it must be 1 to %d", cost, MaxCost)
+	}
+	return nil
+}
+
+// CheckMaxWait checks the longest wait of a take.
+func CheckMaxWait(ms int64) error {
+	if ms < 0 || ms > MaxWait {
+		return NewProblem(InvalidRequest, "max_wait_ms is %d; it must be 0 to %d (one day)", ms, MaxWait)
+	}
+	return nil
+}
+
+// CheckNodeID checks a node id. Ids must work without quotes in file names, URLs, metric labels
+// and logs.
+func CheckNodeID(id string) error {
+	if !plainName(id, MaxNodeID) {
+		return NewProblem(InvalidRequest, "invalid node id %.80q; use 1 to %d of A-Z, a-z, 0-9, '.', '_' and '-'", id, MaxNodeID)
+	}
+	return nil
+}
+
+// plainName reports whether s has 1 to most characters, all of them A-Z, a-z, 0-9, '.', '_' or '-'.
+func plainName(s string, most int) bool {
+	ok := len(s) >= 1 && len(s) <= most
+	for _, r := range s {
+		ok = ok && (r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-')
+	}
+	return ok
+}
+
+// checkText rejects invalid UTF-8 and control characters.
+func checkText(what, s string) error {
+	if printableASCII(s) {
+		return nil
+	}
+	for i, r := range s {
+		switch {
+		case r < 0x20 || r >= 0x7f && r <= 0x9f:
+			return NewProblem(InvalidRequest, "%s has the control character %U at byte %d; remove it", what, r, i)
+		case r == utf8.RuneError:
+			if _, n := utf8.DecodeRuneInString(s[i:]); n == 1 {
+				return NewProblem(InvalidRequest, "%s is not valid UTF-8 at byte %d", what, i)
+			}
+		}
+	}
+	return nil
+}
+
+// printableASCII reports whether all bytes of s are 0x20 to 0x7e. It checks eight at a time: adding
+// 1 or subtracting 0x20 sets the highest bit of a byte that is out of range. A carry or borrow can
+// spoil the next byte, but only if a byte is out of range anyway.
+func printableASCII(s string) bool {
+	const ones, high = 0x0101010101010101, 0x8080808080808080
+	for ; len(s) >= 8; s = s[8:] {
+		if x := le64(s); (x|(x+ones)|(x-0x20*ones))&high != 0 {
+			return false
+		}
+	}
+	for i := range len(s) {
+		if s[i] < 0x20 || s[i] > 0x7e {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,132 @@
+package api
+
+import (
+	"net"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Cluster answers GET /v1/cluster with what the responding node knows. A token with namespaces or the
+// role take only gets what a client needs to find the leaders: the ids and HTTP addresses of the nodes,
+// whether they are reachable, the leaders and the slot map. The other fields are empty.
+type Cluster struct {
+	ClusterID string        `json:"cluster_id"`
+	NodeID    string        `json:"node_id"` // the responding node
+	Nodes     []ClusterNode `json:"nodes"`
+	// Waiting are nodes that can't join before an operator approves them. Each entry can be the body
+	// of POST /v1/cluster/members.
+	Waiting []MemberRequest `json:"waiting,omitempty"`
+	Shards  []ShardStatus   `json:"shards"` // starts with the catalog, shard 0
+	SlotMap SlotMap         `json:"slot_map"`
+
+	Format Format `json:"format,omitzero"`
+
+	// Enforcement is the cluster-wide enforcement.
+	Enforcement string `json:"enforcement,omitempty"`
+
+	// NoCluster says why the responding node is not in a cluster yet.
+	NoCluster string `json:"no_cluster,omitempty"`
+
+	// Removed is true if the cluster has removed the responding node. The rest may be out of date
+	// then, so ask another node.
+	Removed bool `json:"removed,omitempty"`
+}
+
+// Format is the version of a cluster's log entries, snapshots and messages between nodes.
+type Format struct {
+	Active uint8 `json:"active"` // the one that nodes write
+	Newest uint8 `json:"newest"` // the newest that all nodes know; Active while a node is unreachable
+}
+
+// ClusterNode is one node, as the responding node sees it.
+type ClusterNode struct {
+	ID        string `json:"id"`
+	HTTP      string `json:"http"` // base URL
+	Raft      string `json:"raft"` // host:port
+	Reachable bool   `json:"reachable"`
+	Draining  bool   `json:"draining"`
+	Version   string `json:"version"`
+	// Warnings say what an operator must do soon, for example renew a certificate.
+	Warnings []string `json:"warnings,omitempty"`
+	// Problem says what is wrong with the node, and what to do, if the reason is a certificate or a full disk.
+	Problem string `json:"problem,omitempty"`
+	Machine
+}
+
+// Machine says how much disk space and time a node has left. Its fields are empty if that is unknown.
+type Machine struct {
+	DiskFree          uint64    `json:"disk_free_bytes,omitempty"`
+	DiskSize          uint64    `json:"disk_size_bytes,omitempty"`
+	CertificateExpiry time.Time `json:"certificate_expires_at,omitzero"`
+}
+
+// ShardStatus is the state of one shard.
+type ShardStatus struct {
+	ID      uint32         `json:"id"`
+	Leader  *string        `json:"leader"` // node id, or null if there is no leader
+	Term    uint64         `json:"term"`
+	Members []MemberStatus `json:"members"`
+}
+
+// MemberStatus is the state of one replica of a shard.
+type MemberStatus struct {
+	ID           string `json:"id"` // node id
+	Voter        bool   `json:"voter"`
+	CommitIndex  uint64 `json:"commit_index"`
+	AppliedIndex uint64 `json:"applied_index"`
+	Lag          uint64 `json:"lag"` // committed entries that it has not applied yet
+	// Repairing is true if the replica's files were damaged. It can't vote until the leader has
+	// sent it a new copy.
+	Repairing bool `json:"repairing,omitempty"`
+}
+
+// MemberRequest is the body of POST /v1/cluster/members. It describes the node to add. If the node is
+// in [Cluster.Waiting], the id is enough.
+type MemberRequest struct {
+	ID   string `json:"id"`
+	Raft string `json:"raft,omitempty"` // host:port
+	HTTP string `json:"http,omitempty"` // base URL
+}
+
+// TransferRequest is the optional body of POST /v1/cluster/shards/{id}/transfer.
+type TransferRequest struct {
+	To string `json:"to,omitempty"` // node id; "" picks the least loaded voter
+}
+
+// TransferResponse answers a [TransferRequest] as soon as the new leader serves.
+type TransferResponse struct {
+	Shard  uint32 `json:"shard"`
+	Leader string `json:"leader"`
+}
+
+// Version answers GET /v1/version.
+type Version struct {
+	Version   string `json:"version"`
+	GoVersion string `json:"go_version"`
+	Revision  string `json:"revision,omitempty"` // Git commit
+}
+
+// Check returns an [InvalidRequest] problem if the id or an address is malformed. It accepts a request
+// that has only an id.
+func (m *MemberRequest) Check() error {
+	if err := CheckNodeID(m.ID); err != nil || *m == (MemberRequest{ID: m.ID}) {
+		return err
+	}
+	host, port, err := net.SplitHostPort(m.Raft)
+	if n, perr := strconv.ParseUint(port, 10, 16); err != nil || perr != nil || n == 0 || host == "" || !isPlain(m.Raft) {
+		return NewProblem(InvalidRequest, "raft: invalid address %.140q; use host:port, such as 10.0.0.4:9101", m.Raft)
+	}
+	u, err := url.Parse(m.HTTP)
+	if err != nil || !isPlain(m.HTTP) || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || *u != (url.URL{Scheme: u.Scheme, Host: u.Host}) {
+		return NewProblem(InvalidRequest, "http: invalid URL %.140q; use a base URL such as http://10.0.0.4:8101", m.HTTP)
+	}
+	return nil
+}
+
+// isPlain reports whether an address is no longer than one with the longest host name, and can be
+// printed on a terminal. A node that nobody knows may have sent it.
+func isPlain(addr string) bool {
+	return len(addr) <= len("https://:65535")+253 && !strings.ContainsFunc(addr, func(r rune) bool { return r <= ' ' || r > '~' })
+}

@@ -1,0 +1,284 @@
+package api
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+)
+
+// Kind is what an operation does.
+type Kind uint8
+
+// The kinds of operations.
+const (
+	Take   Kind = 0
+	Peek   Kind = 1
+	Refund Kind = 2
+	Reset  Kind = 3
+
+	// Reservations charge an estimate first. Settle commits the actual cost.
+	Reserve Kind = 4
+	Settle  Kind = 5
+	Cancel  Kind = 6
+	Extend  Kind = 12
+
+	// Permits count towards each concurrency limit for a limited time.
+	Acquire Kind = 7
+	Renew   Kind = 8
+	Release Kind = 9
+
+	// Clients and nodes that spend tokens from memory use these, only in binary batches.
+	// A Lease charges tokens before they are spent; Settle returns the rest. A Sync charges
+	// tokens that were spent already, even if the bucket goes into debt.
+	Lease Kind = 10
+	Sync  Kind = 11
+)
+
+var kindNames = [...]string{"take", "peek", "refund", "reset", "reserve", "commit", "cancel", "acquire", "renew", "release", "lease", "sync", "extend"}
+
+// String returns the kind's name in routes, metrics and messages.
+func (k Kind) String() string {
+	if int(k) < len(kindNames) {
+		return kindNames[k]
+	}
+	return fmt.Sprintf("kind %d", uint8(k))
+}
+
+// hasCost reports whether operations of this kind always have a cost.
+func (k Kind) hasCost() bool {
+	return k == Settle || k.Charges()
+}
+
+// Charges reports whether operations of this kind take tokens from a key's bucket or return
+// tokens to it. They have a cost, and all but a Lease can have a request id.
+func (k Kind) Charges() bool { return k == Take || k == Refund || k == Sync || k.MakesHold() }
+
+// MakesHold reports whether operations of this kind create a hold. Like a take, they have a
+// policy and a key.
+func (k Kind) MakesHold() bool { return k == Reserve || k == Acquire || k == Lease }
+
+// OnHold reports whether operations of this kind act on an existing hold. They have its id instead
+// of a policy and a key.
+func (k Kind) OnHold() bool {
+	return k == Settle || k == Cancel || k == Extend || k == Renew || k == Release
+}
+
+func (k Kind) setsTTL() bool { return k.MakesHold() || k == Renew || k == Extend }
+
+// takesCosts reports whether operations of this kind can have [Costs].
+func (k Kind) takesCosts() bool {
+	return k == Take || k == Refund || k == Reserve || k == Acquire || k == Settle
+}
+
+// Op is one operation of a batch.
+type Op struct {
+	Kind      Kind
+	Overdraw  bool   // for a Take: charge it even if it is denied
+	Policy    int    // index into Batch.Policies; 0 if OnHold
+	Cost      int64  // 1 to MaxCost, for Settle and Sync from 0; for a Peek, the cost of the take it asks about (0 means 1)
+	Costs     Costs  // replace Cost for the limits that they name; a Settle then keeps the estimate of the others
+	Key       string // "" if OnHold
+	RequestID string // "" if there is none
+	MaxWait   int64  // for a Take: longest wait in milliseconds, 0 to [MaxWait]
+	Hold      *Hold  // for the kinds that make a hold or act on one, else nil
+	Instance  uint64 // for a Sync: identifies the process that spent the tokens
+}
+
+// Flags in the first byte of an operation.
+const (
+	opRequestID = 1 << 4
+	opMaxWait   = 1 << 5
+	opCost      = 1 << 6
+	opOverdraw  = 1 << 7
+)
+
+// AppendOp appends op's encoding to dst. The first byte has the kind in bits 0-3. Its other bits say which
+// optional fields are present: 4 request id, 5 wait, 6 costs (for a peek: cost). Bit 7 marks a take that
+// overdraws. The fields follow:
+//
+//	 0 take     [costs] policy cost [wait] key [request id]
+//	 1 peek     policy [cost] key
+//	 2 refund   [costs] policy cost key [request id]
+//	 3 reset    policy key
+//	 4 reserve  [costs] policy cost key [request id] hold ttl flags
+//	 5 commit   [costs] cost hold
+//	 6 cancel   hold
+//	 7 acquire  [costs] policy cost key [request id] hold ttl
+//	 8 renew    hold ttl
+//	 9 release  hold
+//	10 lease    policy cost key hold ttl need
+//	11 sync     policy cost key [request id] instance
+//	12 extend   hold ttl
+//
+// They are encoded like this:
+//
+//	costs, key, request id  uvarint length, then the bytes
+//	policy                  uvarint index into the batch's policies
+//	cost                    uvarint; a lease's most tokens, or a sync's spent tokens
+//	need                    uvarint, the fewest tokens that are useful
+//	wait, ttl               uvarint milliseconds
+//	hold                    16 bytes id
+//	flags                   u8: 1 cancel on expiry, 2 hold slots
+//	instance                u64, little-endian
+func AppendOp(dst []byte, op Op) []byte {
+	onHold := op.Kind.OnHold()
+	peekCost := op.Kind == Peek && op.Cost != 0
+	head := byte(op.Kind)
+	if op.RequestID != "" && !onHold {
+		head |= opRequestID
+	}
+	if op.MaxWait != 0 {
+		head |= opMaxWait
+	}
+	if peekCost || op.Costs != "" {
+		head |= opCost
+	}
+	if op.Overdraw {
+		head |= opOverdraw
+	}
+	dst = append(dst, head)
+	if op.Costs != "" {
+		dst = AppendString(dst, string(op.Costs))
+	}
+	if !onHold {
+		dst = binary.AppendUvarint(dst, uint64(op.Policy))
+	}
+	if op.Kind.hasCost() || peekCost {
+		dst = binary.AppendUvarint(dst, uint64(op.Cost))
+	}
+	if op.MaxWait != 0 {
+		dst = binary.AppendUvarint(dst, uint64(op.MaxWait))
+	}
+	if !onHold {
+		dst = AppendString(dst, op.Key)
+	}
+	if head&opRequestID != 0 {
+		dst = AppendString(dst, op.RequestID)
+	}
+	if op.Kind == Sync {
+		return binary.LittleEndian.AppendUint64(dst, op.Instance)
+	}
+	if onHold || op.Kind.MakesHold() {
+		dst = appendHold(dst, &op)
+	}
+	return dst
+}
+
+// DecodeOp decodes the first operation in b and returns the bytes after it. Key and RequestID
+// share b's memory. DecodeOp checks only the encoding; use [Op.Check] to check the values.
+func DecodeOp(b []byte) (op Op, rest []byte, err error) {
+	if len(b) == 0 {
+		return op, nil, errShort
+	}
+	head := b[0]
+	b = b[1:]
+	op.Kind, op.Overdraw = Kind(head&0x0f), head&opOverdraw != 0
+	if head&opCost != 0 && op.Kind.takesCosts() {
+		var costs string
+		if costs, b, err = CutString(b); err != nil || costs == "" {
+			return op, nil, errShort
+		}
+		op.Costs, head = Costs(costs), head&^opCost
+	}
+	if op.Kind > Extend || head&(opMaxWait|opOverdraw) != 0 && op.Kind != Take || head&opCost != 0 && op.Kind != Peek {
+		return op, nil, fmt.Errorf("unknown operation %#02x", head)
+	}
+	if op.Kind.OnHold() {
+		if head != byte(op.Kind) {
+			return op, nil, fmt.Errorf("invalid flags %#02x for a %s", head, op.Kind)
+		}
+		r := reader{b: b}
+		if op.Kind.hasCost() {
+			op.Cost = r.number(0, maxNumber)
+		}
+		op.Hold = r.hold(op.Kind)
+		return op, r.b, r.err
+	}
+	v, n := uvarint(b)
+	if n <= 0 || v > MaxBatch {
+		return op, nil, errShort
+	}
+	op.Policy = int(v)
+	b = b[n:]
+	if op.Kind.hasCost() || head&opCost != 0 {
+		v, n = uvarint(b)
+		if n <= 0 || v > maxNumber || v == 0 && head&opCost != 0 {
+			return op, nil, errShort
+		}
+		op.Cost = int64(v)
+		b = b[n:]
+	}
+	if head&opMaxWait != 0 {
+		v, n = uvarint(b)
+		if n <= 0 || v == 0 || v > maxNumber {
+			return op, nil, errShort
+		}
+		op.MaxWait = int64(v)
+		b = b[n:]
+	}
+	if op.Key, b, err = CutString(b); err != nil {
+		return op, nil, err
+	}
+	if head&opRequestID != 0 {
+		if op.RequestID, b, err = CutString(b); err != nil {
+			return op, nil, err
+		}
+		if op.RequestID == "" {
+			return op, nil, errors.New("empty request id")
+		}
+	}
+	switch {
+	case op.Kind.MakesHold():
+		r := reader{b: b}
+		op.Hold = r.hold(op.Kind)
+		b, err = r.b, r.err
+	case op.Kind == Sync:
+		if len(b) < 8 {
+			return op, nil, errShort
+		}
+		op.Instance, b = binary.LittleEndian.Uint64(b), b[8:]
+	}
+	return op, b, err
+}
+
+// Check returns an [InvalidRequest] problem if a value of the operation is invalid.
+func (op *Op) Check() error {
+	if op.Costs != "" {
+		if err := op.checkCosts(); err != nil {
+			return err
+		}
+	}
+	if op.Kind.OnHold() {
+		return op.checkOnHold()
+	}
+	if err := CheckKey(op.Key); err != nil {
+		return err
+	}
+	switch {
+	case op.Kind == Sync:
+		if op.Cost < 0 || op.Cost > MaxCost {
+			return NewProblem(InvalidRequest, "cost is %d; the cost of a sync must be 0 to %d", op.Cost, MaxCost)
+		}
+	case op.Kind.hasCost() || op.Kind == Peek && op.Cost != 0:
+		if err := CheckCost(op.Cost); err != nil {
+			return err
+		}
+	}
+	if op.Overdraw && (op.Kind != Take || op.MaxWait != 0) {
+		return NewProblem(InvalidRequest, "overdraw is only for takes that don't wait")
+	}
+	if op.MaxWait != 0 {
+		if err := CheckMaxWait(op.MaxWait); err != nil {
+			return err
+		}
+	}
+	if op.Kind.MakesHold() {
+		if err := op.checkHold(); err != nil {
+			return err
+		}
+	}
+	if op.RequestID != "" {
+		return CheckRequestID(op.RequestID)
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package api
+
+import (
+	"bytes"
+	"reflect"
+	"testing"
+)
+
+// This pins the layout described in setinfo.go.
+func TestSetInfoLayout(t *testing.T) {
+	for _, tt := range []struct {
+		set  SetInfo
+		want []byte
+	}{
+		{SetInfo{Policy: "p", Revision: 300, Limits: []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3}, {Name: "b", Algorithm: SlidingWindow, Rate: 4, Per: 5, Burst: 4}}},
+			[]byte{1, 'p', 0xac, 2, 2, 1, 'a', 0, 1, 2, 3, 1, 'b', 2, 4, 5, 4}},
+		{SetInfo{Policy: "p", Enforcement: Shadow, Limits: []LimitInfo{{Name: "a", Algorithm: Concurrency, Burst: 9}}},
+			[]byte{1, 'p', 0, 0x81, 1, 1, 'a', 3, 0, 0, 9}},
+		{SetInfo{Policy: "p", Mode: Leased, Unavailable: FailLocal, LeaseTTL: 5000, UnavailableFor: 300, Limits: []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3}}},
+			[]byte{1, 'p', 0, 0x81, 8, 1, 'a', 0, 1, 2, 3, 0x21, 0x88, 0x27, 0xac, 2}},
+		{SetInfo{Policy: "p", Enforcement: Shadow, Mode: Soft, SyncInterval: 1000, Source: FromSoft, Limits: []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3}}},
+			[]byte{1, 'p', 0, 0x81, 25, 1, 'a', 0, 1, 2, 3, 2, 0xe8, 7, 2}},
+		{SetInfo{Policy: "p", Unavailable: FailOpen, Source: FromOpen, Limits: []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3}}},
+			[]byte{1, 'p', 0, 0x81, 24, 1, 'a', 0, 1, 2, 3, 0x10, 0, 3}},
+		{SetInfo{Policy: "p", MaxKeys: 300, Limits: []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3}}},
+			[]byte{1, 'p', 0, 0x81, 32, 1, 'a', 0, 1, 2, 3, 0xac, 2}},
+		{SetInfo{Policy: "p", Pool: 1, Limits: []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3}, {Name: "pool", Rate: 4, Per: 5, Burst: 6}}},
+			[]byte{1, 'p', 0, 0x82, 64, 1, 'a', 0, 1, 2, 3, 4, 'p', 'o', 'o', 'l', 0, 4, 5, 6, 1}},
+		{SetInfo{Policy: "p", Enforcement: Off, Limits: []LimitInfo{{Name: "a", Algorithm: FixedWindow, Rate: 9, Burst: 9}}, Zone: []ZoneShift{{0, 3600}, {300, -1}}},
+			[]byte{1, 'p', 0, 0x81, 6, 1, 'a', 1, 9, 0, 9, 2, 0, 0xa0, 0x38, 0xac, 2, 1}},
+	} {
+		got := AppendSetInfo(nil, &tt.set)
+		if !bytes.Equal(got, tt.want) {
+			t.Errorf("%+v\ngot  %v\nwant %v", tt.set, got, tt.want)
+		}
+		back, rest, err := CutSetInfo(got)
+		if err != nil || len(rest) != 0 || !reflect.DeepEqual(back, tt.set) {
+			t.Errorf("%+v came back as %+v, %v, %v", tt.set, back, rest, err)
+		}
+		for cut := range len(got) {
+			if _, _, err := CutSetInfo(got[:cut]); err == nil {
+				t.Errorf("%+v cut to %d bytes was accepted", tt.set, cut)
+			}
+		}
+	}
+	for _, bad := range [][]byte{
+		{1, 'p', 0, 0x80, 3},                       // shadow and off
+		{1, 'p', 0, 0x80, 64},                      // an unknown flag
+		{1, 'p', 0, 0x80, 8, 0},                    // strict and closed, which are not encoded
+		{1, 'p', 0, 0x80, 8, 3, 1},                 // an unknown mode
+		{1, 'p', 0, 0x80, 8, 0x30, 1},              // an unknown on_unavailable
+		{1, 'p', 0, 0x80, 8, 1, 0},                 // a lease TTL of 0
+		{1, 'p', 0, 0x80, 16, 0},                   // the source store, which is not encoded
+		{1, 'p', 0, 0x80, 16, 6},                   // an unknown source
+		{1, 'p', 0, 0x80, 32, 0},                   // at most 0 keys, which is not encoded
+		{1, 'p', 0, 0x80, 4, 0},                    // a zone without clock changes
+		{1, 'p', 0, 0x80, 4, 1, 1, 0},              // a first clock change that is not at 0
+		{1, 'p', 0, 0x80, 4, 2, 0, 0, 0, 0},        // two clock changes at the same time
+		{1, 'p', 0, 0x80, 4, 1, 0, 0x82, 0x98, 42}, // an offset of 4 days and a second
+	} {
+		if s, _, err := CutSetInfo(bad); err == nil {
+			t.Errorf("%v was accepted as %+v", bad, s)
+		}
+	}
+}

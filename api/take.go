@@ -1,0 +1,185 @@
+package api
+
+// TakeRequest is the body of POST /v1/take, and one element of a batch.
+type TakeRequest struct {
+	Policy    string           `json:"policy,omitempty"`
+	Limits    []Limit          `json:"limits,omitempty"` // instead of Policy
+	Key       string           `json:"key"`
+	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Cost      *int64           `json:"cost,omitempty"`      // nil means 1
+	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
+	RequestID string           `json:"request_id,omitempty"`
+	MaxWaitMS int64            `json:"max_wait_ms,omitempty"`
+	Overdraw  bool             `json:"overdraw,omitempty"` // charge the take even if it is denied
+}
+
+// BatchRequest is the body of POST /v1/take/batch.
+type BatchRequest struct {
+	Atomic   bool          `json:"atomic,omitempty"`
+	Requests []TakeRequest `json:"requests"`
+}
+
+// KeyRequest is the body of POST /v1/peek and POST /v1/reset.
+type KeyRequest struct {
+	Policy    string  `json:"policy,omitempty"`
+	Limits    []Limit `json:"limits,omitempty"`
+	Key       string  `json:"key"`
+	Anonymous bool    `json:"anonymous,omitempty"` // the key has no identity, for example an address
+}
+
+// RefundRequest is the body of POST /v1/refund.
+type RefundRequest struct {
+	Policy    string           `json:"policy,omitempty"`
+	Limits    []Limit          `json:"limits,omitempty"`
+	Key       string           `json:"key"`
+	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Cost      *int64           `json:"cost,omitempty"`      // nil means 1
+	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
+	RequestID string           `json:"request_id,omitempty"`
+}
+
+// State is the state of a bucket. Limit, Remaining, RetryAfterMS and ResetAfterMS describe the
+// limit that binds: after a denial, the one with the longest wait; otherwise, the one with the
+// smallest part of its burst left.
+type State struct {
+	Policy       string `json:"policy"`
+	Key          string `json:"key"`
+	Limit        int64  `json:"limit"`          // the burst
+	Remaining    int64  `json:"remaining"`      // whole tokens left, rounded down; never negative
+	RetryAfterMS int64  `json:"retry_after_ms"` // when to retry a denied take, rounded up; 0 if it would be allowed now
+	ResetAfterMS int64  `json:"reset_after_ms"` // time until the bucket is full, rounded up
+
+	Mode           string       `json:"mode"`   // strict, leased or soft
+	Source         string       `json:"source"` // what made the decision, such as [SourceStore]
+	PolicyRevision uint64       `json:"policy_revision"`
+	Limits         []LimitState `json:"limits,omitempty"` // all limits, if there are several; always in a peek
+	Commit         Commit       `json:"commit"`
+}
+
+// LimitState is the state of one limit of a bucket.
+type LimitState struct {
+	Name         string `json:"name"`
+	Limit        int64  `json:"limit"`
+	Remaining    int64  `json:"remaining"`
+	RetryAfterMS int64  `json:"retry_after_ms"`
+	ResetAfterMS int64  `json:"reset_after_ms"`
+	Unit         string `json:"unit,omitempty"`
+}
+
+// Commit identifies the log entry behind a decision. To check the decision, replay the log up to
+// this entry.
+type Commit struct {
+	Shard  uint32 `json:"shard"`
+	Index  uint64 `json:"index"`   // of the log entry
+	Offset uint32 `json:"offset"`  // of the operation in the entry, from 0
+	TimeNS uint64 `json:"time_ns"` // cluster time of the shard in nanoseconds
+}
+
+// Decision is the result of a take.
+type Decision struct {
+	Allowed bool `json:"allowed"`
+	State
+	WaitMS    int64 `json:"wait_ms"`   // wait this long before you proceed
+	Shadowed  bool  `json:"shadowed"`  // allowed only because enforcement is shadow
+	Duplicate bool  `json:"duplicate"` // this repeats the first decision for the same request id
+}
+
+// BatchResult is one result of a batch: a decision or an error.
+type BatchResult struct {
+	*Decision
+	Error *Problem `json:"error,omitempty"`
+}
+
+// BatchResponse answers a [BatchRequest], in the same order.
+type BatchResponse struct {
+	Results []BatchResult `json:"results"`
+}
+
+// PeekResponse answers POST /v1/peek.
+type PeekResponse struct {
+	State
+	AgeMS *int64 `json:"age_ms,omitempty"` // with ?consistency=stale: time since the node last heard from the leader
+}
+
+// RefundResponse answers POST /v1/refund with the state after the refund.
+type RefundResponse struct {
+	State
+	Refunded  int64 `json:"refunded"` // tokens returned to the limit that binds; a bucket never exceeds its burst
+	Duplicate bool  `json:"duplicate"`
+}
+
+// ResetResponse answers POST /v1/reset.
+type ResetResponse struct {
+	Reset bool `json:"reset"`
+}
+
+// ReservationRequest is the body of POST /v1/reservations.
+type ReservationRequest struct {
+	Policy    string           `json:"policy,omitempty"`
+	Limits    []Limit          `json:"limits,omitempty"`
+	Key       string           `json:"key"`
+	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Cost      *int64           `json:"cost,omitempty"`      // estimate; nil means 1
+	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
+	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
+	OnExpiry  string           `json:"on_expiry,omitempty"` // commit or cancel; "" means commit
+	RequestID string           `json:"request_id,omitempty"`
+}
+
+// ReservationResponse answers a [ReservationRequest].
+type ReservationResponse struct {
+	Decision
+	ReservationID string `json:"reservation_id,omitempty"` // "" if denied
+}
+
+// SettleRequest is the body of POST /v1/reservations/{id}/commit.
+type SettleRequest struct {
+	Cost  int64            `json:"cost"`            // actual cost, from 0
+	Costs map[string]int64 `json:"costs,omitempty"` // instead of Cost, for the limits with these names
+}
+
+// SettleResponse answers the commit or cancellation of a reservation.
+type SettleResponse struct {
+	Committed int64  `json:"committed"` // final cost: the reserved amount, minus Refunded, plus Charged
+	Refunded  int64  `json:"refunded"`
+	Charged   int64  `json:"charged"`
+	Duplicate bool   `json:"duplicate"` // the reservation had already been settled this way
+	Commit    Commit `json:"commit"`
+}
+
+// PermitRequest is the body of POST /v1/permits.
+type PermitRequest struct {
+	Policy    string           `json:"policy,omitempty"`
+	Limits    []Limit          `json:"limits,omitempty"`
+	Key       string           `json:"key"`
+	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Cost      *int64           `json:"cost,omitempty"`      // for the policy's other limits; nil means 1
+	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
+	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
+	RequestID string           `json:"request_id,omitempty"`
+}
+
+// PermitResponse answers a [PermitRequest].
+type PermitResponse struct {
+	Decision
+	PermitID string `json:"permit_id,omitempty"` // "" if denied
+}
+
+// RenewRequest is the body of a request that extends a permit or a reservation.
+type RenewRequest struct {
+	TTL Duration `json:"ttl,omitempty"` // from now; 0 means 30s
+}
+
+// RenewResponse answers a [RenewRequest].
+type RenewResponse struct {
+	Renewed bool   `json:"renewed"`
+	TTLMS   int64  `json:"ttl_ms"`
+	Commit  Commit `json:"commit"`
+}
+
+// ReleaseResponse answers POST /v1/permits/{id}/release.
+type ReleaseResponse struct {
+	Released  bool   `json:"released"`
+	Duplicate bool   `json:"duplicate"` // the permit had already been released or had expired
+	Commit    Commit `json:"commit"`
+}

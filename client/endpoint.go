@@ -1,0 +1,45 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+	"sync/atomic"
+)
+
+// endpoint is a node.
+type endpoint struct {
+	base  *url.URL // without a trailing slash
+	batch *url.URL // for binary batches; shared by requests, never changed
+
+	tokenErr error // why the token must not be sent there, or nil. Other nodes forward takes to it
+
+	unhealthyUntil atomic.Int64 // by Client.now
+}
+
+// String returns the base URL without a password.
+func (e *endpoint) String() string { return e.base.Redacted() }
+
+func (e *endpoint) healthy(now int64) bool {
+	return e.tokenErr == nil && e.unhealthyUntil.Load() <= now
+}
+
+// parseEndpoint parses a base URL. Without a scheme, it is http.
+func parseEndpoint(s string) (*endpoint, error) {
+	if !strings.Contains(s, "://") {
+		s = "http://" + s
+	}
+	u, err := url.Parse(strings.TrimSuffix(s, "/"))
+	switch {
+	case err != nil:
+		return nil, newError(ErrInvalidRequest, fmt.Errorf("endpoint %q is not a base URL such as http://127.0.0.1:8101: %w", s, errors.Unwrap(err)), nil)
+	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "":
+		return nil, newError(ErrInvalidRequest, fmt.Errorf("endpoint %q is not a base URL such as http://127.0.0.1:8101", s), nil)
+	}
+	batch := u.JoinPath("/v1/take/batch")
+	if !strings.HasPrefix(batch.Path, "/") { // JoinPath returns a relative path if u has none
+		batch.Path = "/" + batch.Path
+	}
+	return &endpoint{base: u, batch: batch}, nil
+}

@@ -1,0 +1,200 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// refresh is a request for the state of the cluster. Everyone who needs it waits for the same one.
+type refresh struct {
+	done chan struct{}
+	err  error // valid after done
+}
+
+// sawVersion starts a refresh if a node has a newer slot map.
+func (d *directory) sawVersion(version uint64) {
+	if d.routes.Load().version < version {
+		d.startRefresh()
+	}
+}
+
+// refresh gets the state of the cluster from a node.
+func (d *directory) refresh(ctx context.Context) error {
+	r := d.startRefresh()
+	if r == nil {
+		return errClientClosed
+	}
+	select {
+	case <-r.done:
+		return r.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// startRefresh returns the running refresh, or starts one. It returns nil if the client is closed.
+func (d *directory) startRefresh() *refresh {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.refreshing != nil || d.closed {
+		return d.refreshing
+	}
+	r := &refresh{done: make(chan struct{})}
+	d.refreshing = r
+	d.c.running.Go(func() {
+		r.err = d.askNodes(d.c.ctx)
+		if r.err == nil || errors.Is(r.err, ErrUnauthorized) { // either way, a node has answered
+			d.breaker.Success()
+		} else if d.breaker.IsOpen() {
+			d.breaker.Failure(d.c.now())
+		}
+		d.mu.Lock()
+		d.refreshing, d.lastErr = nil, r.err
+		d.mu.Unlock()
+		close(r.done)
+	})
+	return r
+}
+
+// askNodes asks one node after the other for the state of the cluster, until one answers.
+func (d *directory) askNodes(ctx context.Context) error {
+	var last error
+	var noResponse *noResponseError
+	var silent []string
+	for _, e := range d.all() {
+		var cluster api.Cluster
+		attempt, cancel := context.WithTimeout(ctx, refreshTimeout)
+		err := (&exchange{method: http.MethodGet, path: "/v1/cluster", answer: &cluster}).send(attempt, d.c, e)
+		cancel()
+		if err == nil {
+			err = d.update(&cluster, e.String())
+		}
+		if err == nil || errors.Is(err, ErrUnauthorized) {
+			return err
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if errors.As(err, &noResponse) {
+			silent = append(silent, e.String())
+		}
+		var answer *api.Problem // says more than a connection error
+		if answered := errors.As(last, &answer) && answer.Retryable; last == nil || !isPermanent(err) && !answered {
+			last = err // a permanent error concerns only this node
+		}
+	}
+	if errors.As(last, &noResponse) {
+		noResponse.nodes = silent
+	}
+	return last
+}
+
+// update applies the state of the cluster as one node sees it. It ignores older slot maps and
+// terms, because that node may lag behind.
+func (d *directory) update(cluster *api.Cluster, from string) error {
+	if cluster.NodeID == "" {
+		return newError(ErrInvalidRequest, &notANodeError{from, errors.New("the response has no node id")}, nil)
+	}
+	if cluster.SlotMap.Version == 0 {
+		return api.NewProblem(api.NoLeader, "%s is not in a cluster yet; 'rlstore status' says why", cluster.NodeID)
+	}
+	table, err := cluster.SlotMap.Table()
+	if err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		return nil
+	}
+	nodes, reachable := slices.Clone(d.seeds), map[string]*endpoint{}
+	r := &routes{memory: d.c.memory, leaders: map[uint32]leader{}}
+	for _, n := range cluster.Nodes {
+		e, err := d.learn(n.HTTP)
+		if err != nil {
+			continue
+		}
+		if !slices.Contains(nodes, e) {
+			nodes = append(nodes, e)
+		}
+		if n.Reachable || n.ID == cluster.NodeID {
+			reachable[n.ID] = e
+		} else {
+			r.silent = append(r.silent, e.String())
+		}
+	}
+	d.nodes = nodes
+
+	if old := d.routes.Load(); old != nil {
+		r.version, r.bySlot, r.leaders = old.version, old.bySlot, maps.Clone(old.leaders)
+	}
+	if r.bySlot == nil || cluster.SlotMap.Version > r.version {
+		r.version, r.bySlot = cluster.SlotMap.Version, new([api.Slots]*sender)
+		for slot, shard := range table {
+			if d.senders[shard] == nil {
+				d.senders[shard] = newSender(d.c, shard)
+			}
+			r.bySlot[slot] = d.senders[shard]
+		}
+	}
+	for _, s := range cluster.Shards {
+		old := r.leaders[s.ID]
+		if s.Term < old.term {
+			continue
+		}
+		l := leader{term: s.Term}
+		if s.Leader != nil {
+			l.node = reachable[*s.Leader]
+		}
+		if l.node != old.node {
+			d.c.logger.LogAttrs(context.Background(), slog.LevelDebug, "rlstore: a shard has another leader",
+				slog.Uint64("shard", uint64(s.ID)), slog.Uint64("term", s.Term), slog.Bool("known", l.node != nil))
+		}
+		r.leaders[s.ID] = l
+	}
+	d.routes.Store(r)
+	return nil
+}
+
+// ready returns the routes. It waits until a node has answered.
+func (d *directory) ready(ctx context.Context) (*routes, error) {
+	if r := d.routes.Load(); r != nil {
+		return r, nil
+	}
+	if err := d.admit(ctx); err != nil {
+		return nil, err
+	}
+	start := d.c.now()
+	ctx, cancel := d.c.withTimeout(ctx)
+	defer cancel()
+	var wait backoff
+	var last error
+	for {
+		err := d.refresh(ctx)
+		if r := d.routes.Load(); r != nil {
+			return r, nil
+		}
+		if errors.Is(err, ErrClosed) || d.c.closed.Load() {
+			return nil, errClientClosed
+		}
+		if isPermanent(err) { // at all nodes
+			return nil, err
+		}
+		if ctx.Err() == nil {
+			last = err
+			if sleep(ctx, wait.next(0)) == nil {
+				continue
+			}
+		}
+		if now := d.c.now(); !d.c.closed.Load() && now-start >= int64(min(breakerAfter, d.c.timeout/2)) {
+			d.breaker.Failure(now)
+		}
+		return nil, newError(ErrUnavailable, withoutKind(last), d.c.stopReason(ctx))
+	}
+}

@@ -1,0 +1,203 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// TakeBatch decides many takes and returns their results in order. Requests for the same shard
+// are decided in order; different shards work in parallel.
+//
+// Each result has its own error. If TakeBatch itself returns an error, no request was applied.
+//
+// The client sends more than 10,000 requests, or more than about 200 kB, as several batches, one
+// after the other. It never splits an [Atomic] batch, so more than 10,000 requests or 2 MiB are
+// an error.
+func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...BatchOption) ([]BatchResult, error) {
+	var cfg batchConfig
+	for _, o := range opts {
+		o(&cfg)
+	}
+	if cfg.atomic && len(requests) > api.MaxBatch {
+		return nil, problemError(api.NewProblem(api.InvalidRequest, "an atomic batch has at most %d requests", api.MaxBatch))
+	}
+	if cfg.atomic || countFitting(requests) == len(requests) {
+		return c.takeBatch(ctx, requests, cfg)
+	}
+	// All parts share one timeout.
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	results := make([]BatchResult, 0, len(requests))
+	for len(requests) > 0 {
+		part := requests[:countFitting(requests)]
+		requests = requests[len(part):]
+		rs, err := c.takeBatch(ctx, part, cfg)
+		if err != nil && len(results) == 0 {
+			return nil, err
+		}
+		if err != nil {
+			for range part {
+				results = append(results, BatchResult{Err: err})
+			}
+			continue
+		}
+		results = append(results, rs...)
+	}
+	return results, nil
+}
+
+// countFitting returns how many of the requests fit in one batch.
+func countFitting(requests []Request) int {
+	size := 0
+	for i := range requests {
+		r := &requests[i]
+		size += len(r.Key) + len(r.RequestID) + 16 + 64*(len(r.Limits)+len(r.Costs))
+		if i == api.MaxBatch || i > 0 && size > batchBytes {
+			return i
+		}
+	}
+	return len(requests)
+}
+
+// takeBatch is like TakeBatch, for requests that fit in one batch.
+func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchConfig) ([]BatchResult, error) {
+	if len(requests) == 0 {
+		return nil, nil
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, newError(ErrUnavailable, nil, err)
+	}
+	if c.closed.Load() {
+		return nil, errClientClosed
+	}
+	cl := c.calls.new(ctx, len(requests))
+	if cfg.atomic {
+		results, err := c.dispatch(ctx, cl, requests, cfg)
+		if err == nil && errors.Is(results[0].Err, ErrCrossShard) { // it concerns the whole batch
+			return nil, results[0].Err
+		}
+		return results, err
+	}
+	if c.memory.takeAll(requests, cl) {
+		return cl.out, nil
+	}
+	bounded, cancel := c.withTimeout(ctx)
+	defer cancel()
+	results, err := c.dispatch(ctx, cl, requests, cfg)
+	return c.memory.applyRules(bounded, requests, cl, results, err)
+}
+
+// dispatch sends the requests that have no answer in cl yet to the store.
+func (c *Client) dispatch(ctx context.Context, cl *call, requests []Request, cfg batchConfig) (results []BatchResult, err error) {
+	traceparent, end := c.trace(ctx, "batch", requests[0].Policy)
+	defer func() {
+		failed := err
+		for i := 0; i < len(results) && failed == nil && traceparent != ""; i++ {
+			failed = results[i].Err
+		}
+		end(failed)
+	}()
+	cl.traceparent = traceparent
+	r, err := c.dir.ready(ctx)
+	if err != nil {
+		return nil, err
+	}
+	parts, err := c.splitByShard(r, cl, requests, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if len(parts) == 0 { // every request was invalid
+		return cl.out, nil
+	}
+	for _, p := range parts {
+		if err := p.sender.admit(ctx, &p.items[0]); err != nil {
+			answerAll(p.items, err)
+			continue
+		}
+		p.sender.pushOrFail(p.items, p.alone || cfg.atomic, cfg.atomic)
+		freeItems(p.items)
+	}
+	cl.wait(ctx)
+	return cl.out, nil
+}
+
+// splitByShard groups the open requests of a call. Invalid ones get their error as a result.
+func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batchConfig) ([]part, error) {
+	parts := make([]part, 0, 8)
+	at := 0 // index of the last part used
+	for i := range requests {
+		if cl.places[i].answered {
+			continue
+		}
+		it := requests[i].item()
+		it.call, it.at, it.atomic = cl, i, cfg.atomic
+		if !cfg.atomic && cl.deadline.Load() == 0 && c.memory.hasRule(it.policy) {
+			cl.deadline.Store(c.now() + int64(c.timeout))
+		}
+		if err := it.check(); err != nil {
+			if cfg.atomic {
+				return nil, fmt.Errorf("request %d: %w", i, err)
+			}
+			cl.out[i].Err = err
+			cl.places[i].answered = true
+			cl.missing--
+			continue
+		}
+		s := r.sender(&it)
+		if cfg.atomic && len(parts) > 0 {
+			s = parts[0].sender // the store says whether all keys are in the same shard
+		}
+		if len(parts) == 0 || parts[at].sender != s {
+			at = slices.IndexFunc(parts, func(p part) bool { return p.sender == s })
+			if at < 0 {
+				at = len(parts)
+				parts = append(parts, part{sender: s, items: newItems()})
+			}
+		}
+		p := &parts[at]
+		p.items = append(p.items, it)
+		p.alone = p.alone || it.inline
+	}
+	if cfg.atomic {
+		size := 0
+		for i := range parts[0].items {
+			size += parts[0].items[i].size()
+		}
+		if size > atomicBytes {
+			return nil, problemError(api.NewProblem(api.PayloadTooLarge, "the atomic batch is too large: %d bytes, of at most %d", size, atomicBytes))
+		}
+	}
+	return parts, nil
+}
+
+// policy returns the name for an item's policy.
+func (r *Request) policy() string {
+	if r.Anonymous {
+		return api.Anonymous(r.Policy)
+	}
+	return r.Policy
+}
+
+// item returns the operation for a request.
+func (r *Request) item() item {
+	it := item{policy: r.policy(), Op: api.Op{Kind: r.kind, Key: r.Key, Cost: r.Cost, RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw}}
+	it.Costs = api.NewCosts(r.Costs)
+	if it.Cost == 0 {
+		it.Cost = 1
+	}
+	if r.Limits != nil {
+		it.setInline(r.Limits)
+	}
+	return it
+}
+
+// part is the part of a batch that goes to one shard.
+type part struct {
+	sender *sender
+	items  []item
+	alone  bool // don't batch with other callers' items
+}

@@ -1,0 +1,216 @@
+package catalogfsm
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+type scenario struct {
+	t            *testing.T
+	c            *Machine
+	stamp, index uint64
+	by           *Caller
+}
+
+func (s *scenario) run(d *datadriven.TestData) string {
+	arg := func(i int) string { return d.CmdArgs[i].Key }
+	number := func(i int) uint64 {
+		n, err := strconv.ParseUint(arg(i), 10, 64)
+		if err != nil {
+			d.Fatalf(s.t, "%v", err)
+		}
+		return n
+	}
+	var match *uint64
+	var condition string
+	if d.HasArg("match") {
+		d.ScanArgs(s.t, "match", &condition)
+		if n, err := strconv.ParseUint(condition, 10, 64); err == nil {
+			match = &n
+		}
+	}
+	var ttl api.Duration
+	if d.HasArg("ttl") {
+		var text string
+		d.ScanArgs(s.t, "ttl", &text)
+		parsed, err := time.ParseDuration(text)
+		if err != nil {
+			d.Fatalf(s.t, "%v", err)
+		}
+		ttl = api.Duration(parsed)
+	}
+	note := Note{Author: "ann"}
+	switch d.Cmd {
+	case "stamp":
+		by, err := time.ParseDuration(arg(0))
+		if err != nil {
+			d.Fatalf(s.t, "%v", err)
+		}
+		s.stamp = uint64(by)
+		return ""
+	case "init":
+		m := api.EvenSlotMap(uint32(number(2)))
+		m.Version = number(1)
+		return s.apply(Command{Init: &Init{ClusterID: arg(0), SlotMap: m}})
+	case "put":
+		return s.apply(Command{PutPolicy: &PutPolicy{
+			Policy: parsed(s.t, arg(0), int(number(1))), IfMatch: match, AnyMatch: condition == "any", NoneMatch: condition == "none", Note: note,
+		}})
+	case "delete":
+		return s.apply(Command{DeletePolicy: &DeletePolicy{Name: arg(0), IfMatch: match, AnyMatch: condition == "any"}})
+	case "remove":
+		return s.apply(Command{RemoveMember: &RemoveMember{ID: arg(0)}})
+	case "override":
+		o := api.Override{Key: arg(1), Limits: parsed(s.t, "p", int(number(2))).Limits, TTL: ttl}
+		return s.apply(Command{PutOverride: &PutOverride{Policy: arg(0), Override: o, IfMatch: match, AnyMatch: condition == "any", Note: note}})
+	case "clear":
+		return s.apply(Command{DeleteOverride: &DeleteOverride{Policy: arg(0), Key: arg(1), IfMatch: match, Note: note}})
+	case "token":
+		t := token(arg(0), api.Role(arg(1)), arg(2))
+		if d.HasArg("namespace") {
+			t.Namespaces = make([]string, 1)
+			d.ScanArgs(s.t, "namespace", &t.Namespaces[0])
+		}
+		return s.apply(Command{PutToken: &PutToken{Token: t, TTL: ttl}})
+	case "by":
+		switch arg(0) {
+		case "node":
+			s.by = nil
+		case "root":
+			s.by = &Caller{Root: true}
+		case "nobody":
+			s.by = &Caller{}
+		default:
+			s.by = &Caller{Token: token("", "", arg(0)).Hash}
+		}
+		return ""
+	case "revoke":
+		return s.apply(Command{RevokeToken: &RevokeToken{Name: arg(0)}})
+	case "auth":
+		return s.apply(Command{SetAuth: &SetAuth{Enabled: arg(0) == "on"}})
+	case "tokens":
+		v := s.c.View()
+		now, _ := s.c.Last()
+		var b strings.Builder
+		fmt.Fprintf(&b, "auth: %v\n", v.Auth)
+		for _, t := range v.Tokens(now) {
+			fmt.Fprintf(&b, "%s: %s for %d ms\n", t.Name, t.Role, t.ExpiresInMS)
+		}
+		return b.String()
+	case "expire":
+		return s.apply(Command{Expire: &Expire{}})
+	case "enforce":
+		return s.apply(Command{SetEnforcement: &SetEnforcement{Enforcement: arg(0), Note: note}})
+	case "sets":
+		var b strings.Builder
+		for i := range d.CmdArgs[1:] {
+			set, _ := s.c.View().Policy(arg(0))
+			if set.Overrides != nil {
+				if o := set.Overrides.Override(arg(1 + i)); o != nil {
+					set = o
+				}
+			}
+			fmt.Fprintf(&b, "%s: %s@%d: %d/s\n", arg(1+i), set.Policy, set.Revision, set.Limits[0].Rate)
+		}
+		return b.String()
+	case "overrides":
+		var b strings.Builder
+		v := s.c.View()
+		now, _ := s.c.Last()
+		page, total := v.Policies[arg(0)].Overrides("", 3, now)
+		if len(page) == 3 {
+			more, _ := v.Policies[arg(0)].Overrides(page[2].Key, 1000, now)
+			page = append(page, more...)
+		}
+		for _, o := range page {
+			fmt.Fprintf(&b, "%s@%d: %d/s", o.Key, o.Revision, o.Limits[0].Rate)
+			if o.ExpiresInMS != 0 {
+				fmt.Fprintf(&b, " for %d ms", o.ExpiresInMS)
+			}
+			b.WriteByte('\n')
+		}
+		next := "never"
+		if n := v.NextExpiry(); n != math.MaxUint64 {
+			next = time.Duration(n).String()
+		}
+		fmt.Fprintf(&b, "%d in all, the next expires %s\n", total, next)
+		return b.String()
+	case "history":
+		var b strings.Builder
+		for _, r := range s.c.View().Policies[arg(0)].Revisions() {
+			fmt.Fprintf(&b, "%d %s at %v by %s", r.Revision, r.Change, time.Duration(r.TimeNS), r.Author)
+			switch {
+			case r.Document != nil:
+				fmt.Fprintf(&b, ": %d/s", r.Document.Limits[0].Rate)
+			case r.Override != "":
+				fmt.Fprintf(&b, ": %s", r.Override)
+			case r.Expired > 0:
+				fmt.Fprintf(&b, ": %d", r.Expired)
+			}
+			b.WriteByte('\n')
+		}
+		return b.String()
+	case "at":
+		doc := s.c.View().Policies[arg(0)].At(number(1))
+		if doc == nil {
+			return "nothing is remembered\n"
+		}
+		return fmt.Sprintf("%d/s\n", doc.Limits[0].Rate)
+	case "route":
+		var b strings.Builder
+		for i := range d.CmdArgs {
+			fmt.Fprintf(&b, "slot %d: shard %d\n", number(i), s.c.View().Route(uint16(number(i))))
+		}
+		return b.String()
+	case "list":
+		v := s.c.View()
+		stamp, index := s.c.Last()
+		var b strings.Builder
+		fmt.Fprintf(&b, "cluster %q, revision %d, changed at %d, slot map %d; last entry %d at %v\n",
+			v.ClusterID, v.Revision, v.Index, v.SlotMapVersion(), index, time.Duration(stamp))
+		for _, p := range v.List() {
+			set, _ := v.Policy(p.Name)
+			fmt.Fprintf(&b, "%s@%d: %d/s\n", set.Policy, set.Revision, set.Limits[0].Rate)
+		}
+		if len(v.Removed) > 0 {
+			fmt.Fprintf(&b, "removed: %s\n", strings.Join(v.Removed, ", "))
+		}
+		return b.String()
+	case "restart":
+		s.c = restored(s.t, snapshotOf(s.t, s.c))
+		return ""
+	}
+	d.Fatalf(s.t, "unknown command")
+	return ""
+}
+
+func (s *scenario) apply(cmd Command) string {
+	s.index++
+	cmd.By = s.by
+	res, err := s.c.Apply(s.index, encode(s.t, s.stamp, cmd))
+	if err != nil {
+		return fmt.Sprintf("halt: %v\n", err)
+	}
+	if res.Err != nil {
+		return fmt.Sprintf("%d %v\ncatalog at revision %d\n", res.Err.Status, res.Err, res.Revision)
+	}
+	word := "done"
+	switch {
+	case res.Unchanged:
+		word = "unchanged"
+	case res.Created:
+		word = "created"
+	}
+	if res.Policy != nil {
+		word += fmt.Sprintf(" %s@%d", res.Policy.Name, res.Policy.Revision)
+	}
+	return fmt.Sprintf("%s; catalog at revision %d\n", word, res.Revision)
+}

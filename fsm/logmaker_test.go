@@ -1,0 +1,213 @@
+package fsm
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
+)
+
+// logMaker makes random logs with all kinds of entries and operations, edits of policies,
+// request ids, sessions, atomic batches, jumps of time, changes of slots, and invalid limits.
+type logMaker struct {
+	*rand.Rand
+	now      uint64
+	revision uint64
+	sets     []*policy.Set
+	keys     int
+	large    bool // numbers near their bounds
+	budgets  bool // also costs per limit, warnings, overdrawing and extended reservations
+	seqs     [4]uint64
+	w        EntryWriter
+}
+
+// pooledSet is the policy that has a pool.
+const pooledSet = 2
+
+func newLogMaker(seed uint64, keys int) *logMaker {
+	l := &logMaker{Rand: rand.New(rand.NewPCG(seed, 0)), keys: keys, revision: 1}
+	for i := range 4 {
+		l.sets = append(l.sets, testSet(fmt.Sprint("p", i), 1, 10, second, 5, 100, 60*second, 20))
+	}
+	l.sets[pooledSet] = withPool(l.sets[pooledSet], 15, second, 25)
+	l.sets[3] = withSlots(l.sets[3], 3)
+	return l
+}
+
+func (l *logMaker) entry() []byte {
+	l.now += uint64(l.Int64N(200_000_000))
+	if l.large && l.IntN(4) == 0 {
+		l.now += uint64(l.Int64N(maxPer / 100))
+	}
+	switch l.IntN(40) {
+	case 0:
+		l.now += uint64(l.Int64N(400 * second))
+	case 1:
+		if l.now > second {
+			return EncodeTick(l.now - second) // a stamp that goes back
+		}
+	case 2:
+		return EncodeTick(l.now)
+	case 6:
+		return EncodeMemory(l.now, l.Int64N(4)*500)
+	case 3:
+		l.revision++
+		i := l.IntN(len(l.sets))
+		numbers := l.limit()
+		if l.IntN(2) == 0 {
+			numbers = append(numbers, l.limit()...)
+		}
+		if l.IntN(10) == 0 {
+			numbers[2] = maxBurst + 1 // out of bounds
+		}
+		info := testSet(l.sets[i].Policy, l.revision-uint64(l.IntN(3)), numbers...).SetInfo
+		info.Enforcement = uint8(max(0, l.IntN(8)-5))
+		if l.IntN(4) == 0 {
+			info.MaxKeys = 1 + l.Int64N(3)
+		}
+		if l.IntN(4) == 0 {
+			info.Mode, info.LeaseTTL = api.Leased, 1+l.Int64N(2000)
+		}
+		for k := range info.Limits {
+			n := &info.Limits[k]
+			n.Algorithm = uint8(l.IntN(3))
+			if n.Algorithm != api.TokenBucket && n.Burst <= maxBurst {
+				n.Burst = n.Rate
+			}
+			if l.budgets {
+				n.WarnAt = uint8(l.IntN(3) * 25)
+			}
+			if n.Algorithm == api.FixedWindow && l.IntN(3) == 0 {
+				n.Per, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
+			}
+		}
+		l.sets[i] = policy.NewSet(info)
+		if (l.IntN(4) == 0) != (i == 3) {
+			l.sets[i] = withSlots(l.sets[i], 1+l.Int64N(5))
+		}
+		if i == pooledSet {
+			l.sets[i] = withPool(l.sets[i], l.limit()...)
+		}
+	case 5:
+		return EncodeClock(l.now, zoneRulesFrom.UnixNano()+int64(l.now)+l.Int64N(100*second))
+	case 4:
+		from := uint16(l.IntN(api.Slots))
+		return EncodeOwn(l.now, l.Uint64N(9), []api.SlotRange{
+			{From: 0, To: from, Shard: testShard}, {From: min(from+100, api.Slots-1), To: api.Slots - 1, Shard: testShard}})
+	}
+	l.w.Reset()
+	for range 1 + l.IntN(3) {
+		l.w.Add(l.batch())
+	}
+	return l.w.Seal(l.now)
+}
+
+// limit returns a random rate, per and burst.
+func (l *logMaker) limit() []int64 {
+	if l.large {
+		return []int64{l.edge(maxRate), max(minPer, l.edge(maxPer)), l.edge(maxBurst)}
+	}
+	return []int64{l.Int64N(20) + 1, l.Int64N(5*second) + minPer, l.Int64N(30) + 1}
+}
+
+// edge returns a random number from 1 to most. Usually it is near most, and sometimes near a power
+// of two.
+func (l *logMaker) edge(most int64) int64 {
+	switch l.IntN(6) {
+	case 0:
+		return most - l.Int64N(3)
+	case 1:
+		return min(most, 1<<l.IntN(54)+l.Int64N(2))
+	}
+	return most - l.Int64N(most/2)
+}
+
+// cost returns the random cost of an operation.
+func (l *logMaker) cost() int64 {
+	if l.large {
+		return max(1, l.edge(maxBurst)>>l.IntN(4))
+	}
+	return 1 + l.Int64N(4)
+}
+
+// withSlots adds a concurrency limit to a set. At another revision, its name may be that of another
+// kind of limit.
+func withSlots(s *policy.Set, slots int64) *policy.Set {
+	info := s.SetInfo
+	name := []string{"", "b", "slots"}[min(len(info.Limits), 2)]
+	info.Limits = append(slices.Clip(info.Limits), api.LimitInfo{Name: name, Algorithm: api.Concurrency, Burst: slots})
+	return policy.NewSet(info)
+}
+
+// withPool adds a pool with the rate, per and burst in numbers.
+func withPool(s *policy.Set, numbers ...int64) *policy.Set {
+	info := s.SetInfo
+	info.Pool = 1
+	info.Limits = append(slices.Clip(info.Limits), api.LimitInfo{Name: "pool", Rate: numbers[0], Per: numbers[1], Burst: numbers[2]})
+	return policy.NewSet(info)
+}
+
+func (l *logMaker) batch() (*api.Batch, []*policy.Set) {
+	b := &api.Batch{Atomic: l.IntN(5) == 0, Caller: l.Uint64N(4)}
+	if l.IntN(4) == 0 {
+		i := l.IntN(len(l.seqs))
+		if l.IntN(3) > 0 {
+			l.seqs[i]++
+		}
+		seq := max(1, l.seqs[i])
+		b.Session = api.Session{ID: [16]byte{byte(i)}, Seq: seq, Acked: l.Uint64N(seq)}
+	}
+	for range 1 + l.IntN(6) {
+		op := api.Op{Kind: api.Take, Policy: l.IntN(len(l.sets)), Key: fmt.Sprint("key", l.IntN(l.keys))}
+		if !b.Atomic {
+			op.Kind = []api.Kind{api.Take, api.Take, api.Take, api.Peek, api.Refund, api.Reset,
+				api.Reserve, api.Settle, api.Cancel, api.Acquire, api.Renew, api.Release, api.Lease, api.Lease, api.Sync}[l.IntN(15)]
+		}
+		if op.Kind >= api.Reserve && op.Kind != api.Sync {
+			op.Hold = &api.Hold{ID: api.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(l.sets[op.Policy].Slot(op.Key)), CancelOnExpiry: op.Kind == api.Reserve && l.IntN(2) == 0}
+			if op.Kind.MakesHold() || op.Kind == api.Renew {
+				op.Hold.TTL = 1 + l.Int64N(3000)
+			}
+		}
+		if op.Kind.OnHold() {
+			op.Policy, op.Key = 0, ""
+		}
+		if op.Kind == api.Settle {
+			op.Cost = l.cost() * l.Int64N(3)
+		}
+		if op.Kind.Charges() {
+			op.Cost = l.cost()
+			if op.Kind == api.Lease {
+				op.Hold.Need = 1 + l.Int64N(op.Cost)
+				b.Add(op)
+				continue
+			}
+			if op.Kind == api.Take && l.IntN(3) == 0 {
+				op.MaxWait = 1 + l.Int64N(20_000)
+			}
+			if l.IntN(3) == 0 {
+				op.RequestID = fmt.Sprint("id", l.IntN(300))
+			}
+		}
+		if l.budgets && !b.Atomic && l.IntN(2) == 0 {
+			l.addBudgetOptions(&op)
+		}
+		b.Add(op)
+	}
+	return b, l.sets
+}
+
+func (l *logMaker) addBudgetOptions(op *api.Op) {
+	switch op.Kind {
+	case api.Renew:
+		op.Kind = api.Extend
+	case api.Take, api.Refund, api.Reserve, api.Acquire, api.Settle:
+		op.Costs = api.NewCosts(map[string]int64{l.sets[op.Policy].Limits[0].Name: l.Int64N(6)})
+		op.Overdraw = op.Kind == api.Take && op.MaxWait == 0 && l.IntN(2) == 0
+		if op.Kind == api.Reserve {
+			op.Hold.Slots = true
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package fsm
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
+)
+
+// StalePeek answers a peek without the log. The answer is as of the last entry that this
+// replica has applied. ps has the limits that the caller knows. It may be called from any
+// goroutine, and returns a reply with one result.
+func (m *Buckets) StalePeek(op api.Op, ps *policy.Set) []byte {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	var sets [][]byte
+	res := m.peek(&op, ps, &sets)
+	reply := api.BeginReply(nil, 1, m.commit(0))
+	reply = api.AppendResult(reply, &res)
+	return api.FinishReply(reply, 0, sets)
+}
+
+// peek changes nothing, not even reused memory, because others may read at the same time.
+func (m *Buckets) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
+	fail := func(e opError) api.Result {
+		return api.Result{Status: api.StatusError, Code: e.code, Detail: e.detail}
+	}
+	s, err := newSet(string(ps.Encoded))
+	switch {
+	case err != nil:
+		return fail(opError{api.InvalidRequest, err.Error()})
+	case op.Kind != api.Peek:
+		return fail(opError{api.InvalidRequest, "a " + op.Kind.String() + " needs the log"})
+	}
+	keyHash, slot := s.hashes(op.Key)
+	if e := m.checkOp(op, slot); e.code != "" {
+		return fail(e)
+	}
+	if s.refusal.code != "" {
+		return fail(s.refusal)
+	}
+	var b bucket
+	where, _ := m.view(&b, s.bucketHash(keyHash), op.Key, s, m.moment())
+	*sets = [][]byte{b.set.inReply}
+	s.usage = m.sets.usage[s.account()]
+	if s.usage == nil {
+		s.usage = &usage{}
+	}
+	if !where.found && !m.hasRoom(s, op.Key) {
+		shared := s.overflowKey(keyHash)
+		m.view(&b, s.bucketHash(api.Hash(shared)), shared, s, m.moment())
+		*sets = [][]byte{b.set.ofOverflow().inReply}
+	}
+	res := api.Result{Status: api.StatusState}
+	b.describe(&res, 1)
+	return res
+}

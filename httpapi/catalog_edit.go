@@ -1,0 +1,182 @@
+package httpapi
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/policy"
+)
+
+// commandReader reads a change from a request. name is the policy in the URL, if any.
+type commandReader func(r *http.Request, name string, by catalogfsm.Note) (catalogfsm.Command, error)
+
+// edit serves a change to the catalog.
+func (s *service) edit(command commandReader) serveFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		name, err := policyName(r)
+		if err != nil {
+			return err
+		}
+		conditions, err := readConditions(r)
+		if err != nil {
+			return err
+		}
+		by, err := s.note(r)
+		if err != nil {
+			return err
+		}
+		cmd, err := command(r, name, by)
+		if err != nil {
+			return err
+		}
+		if p := cmd.PutPolicy; p != nil {
+			if p.Policy.ZoneRules, err = policy.ZoneRules(p.Policy.TimeZone, s.Now()); err != nil {
+				return err
+			}
+		}
+		var res catalogfsm.Result
+		for _, cond := range conditions { // one of them must be true
+			if err := cond.guard(&cmd); err != nil {
+				return err
+			}
+			res, err = s.changeCatalog(r, cmd)
+			if err == nil || api.AsProblem(err).Code != api.RevisionConflict {
+				break
+			}
+		}
+		if err != nil {
+			return err
+		}
+		s.respondEdit(w, &cmd, &res, name)
+		return nil
+	}
+}
+
+// respondEdit answers with the new state, or with 204 after a deletion.
+func (s *service) respondEdit(w http.ResponseWriter, cmd *catalogfsm.Command, res *catalogfsm.Result, name string) {
+	var stored any
+	revision := res.PolicyRevision
+	switch {
+	case cmd.PutPolicy != nil:
+		stored, revision = res.Policy, res.Policy.Revision
+	case cmd.PutOverride != nil:
+		stored = res.Override
+	case cmd.SetEnforcement != nil:
+		stored = s.Node.Catalog().Enforcement
+	}
+	if revision > 0 {
+		w.Header()["ETag"] = []string{etag(revision)}
+	}
+	status := http.StatusOK
+	if res.Created {
+		status = http.StatusCreated
+		if name == "" {
+			w.Header().Set("Location", "/v1/policies/"+res.Policy.Name) // names need no escaping
+		}
+	}
+	if stored == nil {
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	respond(w, status, api.MediaJSON, stored)
+}
+
+func putPolicy(r *http.Request, name string, by catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+	body, err := readDocument(r)
+	if err != nil {
+		return cmd, err
+	}
+	doc, wrong := policy.Parse(body, name)
+	if len(wrong) > 0 {
+		return cmd, policy.Problem(wrong)
+	}
+	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: doc, Note: by}
+	return cmd, checkPolicy(r, doc.Name) // the URL may have no name
+}
+
+// revert restores the document of an earlier revision. Reading it from this node's copy is fine,
+// because the document of a revision never changes.
+func (s *service) revert(r *http.Request, name string, by catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+	var req struct {
+		Revision *int64 `json:"revision"`
+	}
+	if err := readJSON(r, &req); err != nil {
+		return cmd, err
+	}
+	switch {
+	case req.Revision == nil:
+		return cmd, api.NewProblem(api.InvalidRequest, "revision is required")
+	case *req.Revision < 1:
+		return cmd, api.NewProblem(api.InvalidRequest, "revision is %d; it must be 1 or more", *req.Revision)
+	}
+	p, err := s.policy(name)
+	if err != nil {
+		return cmd, err
+	}
+	doc := p.At(uint64(*req.Revision))
+	if doc == nil {
+		return cmd, api.NewProblem(api.NotFound, "policy %s has no revision %d in its history", name, *req.Revision)
+	}
+	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: *doc, Note: by, RevertedTo: doc.Revision}
+	return cmd, nil
+}
+
+func deletePolicy(_ *http.Request, name string, _ catalogfsm.Note) (catalogfsm.Command, error) {
+	return catalogfsm.Command{DeletePolicy: &catalogfsm.DeletePolicy{Name: name}}, nil
+}
+
+func putOverride(r *http.Request, name string, by catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+	body, err := readDocument(r)
+	if err != nil {
+		return cmd, err
+	}
+	o, wrong := policy.ParseOverride(body)
+	if len(wrong) > 0 {
+		return cmd, policy.Problem(wrong)
+	}
+	cmd.PutOverride = &catalogfsm.PutOverride{Policy: name, Override: o, Note: by}
+	return cmd, nil
+}
+
+func deleteOverride(r *http.Request, name string, by catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+	key, err := parameter(r, "key")
+	if err != nil {
+		return cmd, err
+	}
+	if key == "" {
+		return cmd, api.NewProblem(api.InvalidRequest, "key is required: the override to delete, as in ?key=vip:*")
+	}
+	cmd.DeleteOverride = &catalogfsm.DeleteOverride{Policy: name, Key: key, Note: by}
+	return cmd, api.CheckKey(key)
+}
+
+func setEnforcement(r *http.Request, _ string, by catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+	var req struct {
+		Enforcement *string `json:"enforcement"`
+	}
+	if err := readJSON(r, &req); err != nil {
+		return cmd, err
+	}
+	if req.Enforcement == nil {
+		return cmd, api.NewProblem(api.InvalidRequest, "enforcement is required; use enforce, shadow or off")
+	}
+	cmd.SetEnforcement = &catalogfsm.SetEnforcement{Enforcement: *req.Enforcement, Note: by}
+	return cmd, nil
+}
+
+// note reads who makes a change, and why.
+func (s *service) note(r *http.Request) (n catalogfsm.Note, err error) {
+	n.Author, n.At = r.Header.Get(api.HeaderAuthor), s.Now().UTC().Format(time.RFC3339)
+	if t := callerOf(r.Context()).token; t != nil {
+		n.Author = t.Name
+	}
+	if err := api.CheckNote(api.HeaderAuthor, n.Author); err != nil {
+		return n, err
+	}
+	if n.Reason, err = parameter(r, "reason"); err != nil {
+		return n, err
+	}
+	return n, api.CheckNote("reason", n.Reason)
+}

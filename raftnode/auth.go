@@ -1,0 +1,38 @@
+package raftnode
+
+import (
+	"context"
+
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/raftnode/disk"
+)
+
+// AuthEnabled reports whether requests need a token. A node that has just started, or was removed,
+// may have an old copy of the catalog, so node.json counts, too.
+func (n *Node) AuthEnabled() bool {
+	return n.cfg.RequireAuth || n.catalog.View().Auth || n.identity.Get().Auth && !n.CatalogCurrent()
+}
+
+// requireAuth enables auth for [Config.RequireAuth]. Otherwise, anyone could create an admin token at
+// a node without a root token, and use it here.
+func (n *Node) requireAuth(ctx context.Context) {
+	if !n.cfg.RequireAuth || n.catalog.View().Auth {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false); err != nil {
+		n.logger.Debug("could not enable auth; trying again", "error", err)
+	}
+}
+
+// saveAuth keeps node.json up to date for [Node.AuthEnabled].
+func (c *catalogGroup) saveAuth(context.Context) {
+	auth := c.catalog.View().Auth
+	if c.identity.Get().Auth == auth || c.age() > peerTimeout {
+		return
+	}
+	if err := c.identity.Update(func(id *disk.Identity) error { id.Auth = auth; return nil }); err != nil {
+		c.Logger.Warn("could not save in node.json whether requests need a token; trying again", "error", err)
+	}
+}

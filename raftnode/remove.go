@@ -1,0 +1,183 @@
+package raftnode
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/raftnode/bootstrap"
+	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// How a node is removed for good. The node that gets the request coordinates:
+//
+//  1. It asks the leader of every group whether the group keeps a majority without the node.
+//  2. It records in the catalog that the node is removed. From then on, the node can't join
+//     again, get a vote or become leader. The node itself learns it from the catalog, or from
+//     the next status of a peer.
+//  3. It asks each group's leader to remove the node from the group, the catalog last. If the
+//     node itself is the leader, it hands over first.
+//
+// Each step can be repeated, so a new request completes an interrupted removal.
+
+// RemoveMember removes a node from every group for good. Its errors are *api.Problem.
+func (n *Node) RemoveMember(ctx context.Context, name string) error {
+	return n.remove(ctx, name, "")
+}
+
+// remove is RemoveMember. If only is set, it does nothing if another member has the name by now.
+func (n *Node) remove(ctx context.Context, name string, only disk.ID) error {
+	catalog, err := n.groupList().find(0)
+	if err != nil {
+		return err
+	}
+	var id disk.ID
+	for _, g := range n.groupList() {
+		member, err := onLeader(ctx, g, false, methodCheckRemoval, name, g.checkRemoval)
+		if err != nil {
+			return err
+		}
+		id = cmp.Or(member, id)
+	}
+	if id == "" {
+		if slices.ContainsFunc(n.catalog.View().Removed, func(id string) bool { return disk.ID(id).String() == name }) {
+			return nil
+		}
+		return api.NewProblem(api.NotFound, "there is no node %s in this cluster", name)
+	}
+	if only != "" && id != only {
+		return nil
+	}
+	if !n.isRemoved(id) {
+		if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}}, false); err != nil {
+			return err
+		}
+	}
+	for _, g := range append(slices.Clone(n.groupList()[1:]), catalog) {
+		if _, err := onLeader(ctx, g, false, methodRemove, id, g.removeMember); err != nil {
+			return err
+		}
+	}
+	n.logger.Info("the cluster has removed a node", "removed", id)
+	waitApplied(ctx, func() bool { return !catalog.Has(id) })
+	return nil
+}
+
+// ReplaceMember removes a node that has lost its disk, and adds the node that has started with the
+// same name and an empty data directory. Its errors are *api.Problem.
+func (n *Node) ReplaceMember(ctx context.Context, name string) error {
+	if _, err := n.groupList().find(0); err != nil {
+		return err
+	}
+	old, isMember := n.groupList()[0].memberNamed(name)
+	if isMember {
+		if _, err := n.peers.Ask(ctx, old); err == nil {
+			return api.NewProblem(api.Conflict, "node %s is a member and responds at %s; to replace it, stop it first", name, old.Raft)
+		}
+	}
+	m, err := awaitJoinRequest(ctx, n.peers, name)
+	if err != nil {
+		return err
+	}
+	if isMember {
+		if err := n.remove(ctx, name, old.ID); err != nil {
+			return err
+		}
+	}
+	return n.addMember(ctx, m)
+}
+
+// removeMember removes a node from g, which this node leads.
+func (g *group) removeMember(ctx context.Context, id disk.ID) (none struct{}, err error) {
+	unlock, err := g.lockMembers(ctx)
+	if err != nil {
+		return none, err
+	}
+	defer unlock()
+	if member, err := g.checkRemoval(ctx, id.String()); err != nil || member != id {
+		return none, err
+	}
+	if id == g.NodeID {
+		if _, err := g.transfer(ctx, ""); err != nil {
+			return none, err
+		}
+		return none, replica.NotLeader(g.ID) // so that the caller asks the next leader
+	}
+	if err := g.commit(ctx, g.Raft.RemoveServer(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
+		return none, err
+	}
+	g.Logger.Info("removed a node", "removed", id)
+	return none, nil
+}
+
+// checkRemoval returns an error unless g, which this node leads, has a majority that answers
+// without a node. It returns the id of the node, or "" if it is not a member.
+func (g *group) checkRemoval(ctx context.Context, name string) (id disk.ID, err error) {
+	if !g.leading.Load() {
+		return "", replica.NotLeader(g.ID)
+	}
+	member, _ := g.memberNamed(name)
+	id = member.ID
+	voters := g.Voters()
+	if !slices.Contains(voters, id) {
+		return id, nil
+	}
+	left := slices.DeleteFunc(voters, func(v disk.ID) bool { return v == id })
+	answers := func(voter disk.ID) bool {
+		if voter == g.NodeID {
+			return true
+		}
+		m, known := g.peers.Member(voter)
+		if !known || g.peers.IsSilent(voter) {
+			return false
+		}
+		s, err := g.peers.Ask(ctx, m) // its last status may be 3 s old
+		r, ok := s.Replica(g.ID)
+		return err == nil && ok && !r.Lost
+	}
+	down := slices.DeleteFunc(slices.Clone(left), answers)
+	switch {
+	case len(left) == 0:
+		return id, api.NewProblem(api.Conflict, "node %s is the only voter of %s", id, g)
+	case len(left)-len(down) <= len(left)/2:
+		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: of the other %d voters, these do not respond: %s; start or remove them first",
+			id, g, len(left), names(down))
+	}
+	return id, nil
+}
+
+// removedProblem is the error for a change that would bring a removed node back.
+func removedProblem(id disk.ID) error {
+	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id, bootstrap.StartAnew)
+}
+
+// removedMessage is what a removed node logs, and its answer to whether it is ready.
+const removedMessage = "this node was removed from the cluster; " + bootstrap.StartAnew
+
+// checkRemoved records that the cluster has removed this node, if the catalog or a peer says so.
+// The node keeps running, so that it can say so and redirect clients.
+func (n *Node) checkRemoved(context.Context) {
+	saysSo := func(m Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
+	if !n.Removed() && (n.RemovalStarted() || slices.ContainsFunc(n.peers.Members(), saysSo)) {
+		n.logger.Error(removedMessage)
+		if err := n.identity.Update(func(id *disk.Identity) error { id.Removed = true; return nil }); err != nil {
+			n.logger.Warn("could not save that this node was removed; trying again", "error", err)
+		}
+	}
+	if n.Removed() {
+		for _, g := range n.groupList() {
+			g.StopElections()
+		}
+	}
+}
+
+// Removed reports whether the cluster has removed this node.
+func (n *Node) Removed() bool { return n.identity.Get().Removed }
+
+// RemovalStarted reports whether the cluster has removed this node or is removing it.
+func (n *Node) RemovalStarted() bool { return n.Removed() || n.isRemoved(n.self.ID) }

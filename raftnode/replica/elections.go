@@ -1,0 +1,65 @@
+package replica
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/internal/poll"
+)
+
+// Never is an election timeout that doesn't pass in practice.
+const Never = 10_000 * time.Hour
+
+// electSoonerFor is the number of election timeouts after which a group returns to its
+// normal timeouts, even if nobody has won.
+const electSoonerFor = 10
+
+// ElectSooner halves the election timeouts until the group has a leader in another term.
+func (r *Replica) ElectSooner(ctx context.Context, term uint64) {
+	timeout := r.ElectionTimeout
+	r.setTimeouts(timeout, timeout/2)
+	defer r.setTimeouts(timeout/2, timeout)
+	ctx, cancel := context.WithTimeout(ctx, electSoonerFor*timeout)
+	defer cancel()
+	_ = poll.Until(ctx, timeout/10, func() bool { return r.Leader() != "" && r.Raft.CurrentTerm() != term })
+}
+
+// AllowElections lets a repaired replica stand for election.
+func (r *Replica) AllowElections() { r.setTimeouts(Never, r.ElectionTimeout) }
+
+// StopElections keeps the replica from asking for votes.
+func (r *Replica) StopElections() {
+	if r.Raft.State() == raft.Leader {
+		return // it needs the timeout for its heartbeats, and hands over soon
+	}
+	err := r.reload(func(rc *raft.ReloadableConfig) { rc.HeartbeatTimeout, rc.ElectionTimeout = Never, Never })
+	if err != nil {
+		r.Logger.Warn("this removed node still asks for votes", "error", err)
+	}
+}
+
+// setTimeouts changes the election timeouts, unless they differ from the expected value.
+func (r *Replica) setTimeouts(from, to time.Duration) {
+	err := r.reload(func(rc *raft.ReloadableConfig) {
+		if rc.HeartbeatTimeout == from {
+			rc.HeartbeatTimeout, rc.ElectionTimeout = to, to
+		}
+	})
+	if err != nil {
+		r.Logger.Warn("could not change the election timeouts", "timeout", to, "error", err)
+	}
+}
+
+// reload changes settings of the library while it runs.
+func (r *Replica) reload(change func(*raft.ReloadableConfig)) error {
+	r.reloading.Lock()
+	defer r.reloading.Unlock()
+	was := r.Raft.ReloadableConfig()
+	rc := was
+	if change(&rc); rc == was {
+		return nil
+	}
+	return r.Raft.ReloadConfig(rc)
+}
