@@ -108,3 +108,15 @@ func (x *index) appendRange(dst []uint64, lo, hi uint32) []uint64 {
 	}
 	return dst
 }
+
+// first returns the first entry with a tag, or 0.
+func (x *index) first(tag uint32) uint64 {
+	if x.n == 0 {
+		return 0
+	}
+	i := x.home(tag)
+	for x.slots[i] != 0 && slotTag(x.slots[i]) != tag {
+		i = (i + 1) & (len(x.slots) - 1)
+	}
+	return x.slots[i]
+}

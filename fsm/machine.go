@@ -33,7 +33,7 @@ type Buckets struct {
 	entry      opsEntry
 	caller     uint64 // of the batch
 	newBuckets int    // new buckets, and operations that found no room for one
-	located    located
+	located    [lookahead]located
 	b          bucket
 	pool       bucket
 	res        api.Result
@@ -149,7 +149,6 @@ func (m *Buckets) apply(index uint64, entry []byte) (*Applied, error) {
 	a.Events, m.events = m.events, nil
 	m.sets.collect()
 	clear(m.entry.batches)
-	m.located = located{}
 	return a, nil
 }
 

@@ -16,23 +16,30 @@ type located struct {
 	slot    uint16
 }
 
-// applyEach applies the operations of a batch one by one.
-func (m *Buckets) applyEach(dst []byte, in *batch) ([]byte, error) {
-	ops, l := in.ops, &m.located
-	for i := range in.n {
-		var err error
-		if l.op, l.set, ops, err = in.next(ops); err != nil {
-			return nil, fmt.Errorf("operation %d: %w", i, err)
+// applyEach applies the operations of a batch in order.
+func (m *Buckets) applyEach(dst []byte, in *batch) (_ []byte, err error) {
+	ops := in.ops
+	for first := 0; first < in.n; first += lookahead {
+		next := m.located[:min(lookahead, in.n-first)]
+		for i := range next {
+			l := &next[i]
+			if l.op, l.set, ops, err = in.next(ops); err != nil {
+				return nil, fmt.Errorf("operation %d: %w", first+i, err)
+			}
+			if l.set != nil {
+				l.keyHash, l.slot = l.set.hashes(l.op.Key)
+				l.hash = l.set.bucketHash(l.keyHash)
+			}
 		}
-		if l.set != nil {
-			l.keyHash, l.slot = l.set.hashes(l.op.Key)
-			l.hash = l.set.bucketHash(l.keyHash)
+		m.table.prefetch(next)
+		for i := range next {
+			if e := m.applyOp(&next[i], in.offset+uint32(first+i)); e.code != "" {
+				dst = m.appendError(dst, e)
+			} else {
+				dst = api.AppendResult(dst, &m.res)
+			}
 		}
-		if e := m.applyOp(l, in.offset+uint32(i)); e.code != "" {
-			dst = m.appendError(dst, e)
-		} else {
-			dst = api.AppendResult(dst, &m.res)
-		}
+		clear(next) // so that the entry can be freed
 	}
 	if len(ops) != 0 {
 		return nil, errors.New("there are bytes after its last operation")
