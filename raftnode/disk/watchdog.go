@@ -28,8 +28,9 @@ func (w *watchdog) write(verb string, f func() error) error {
 		return err
 	}
 	done := make(chan struct{})
-	go w.watch(verb, w.tick, done)
+	slow := time.AfterFunc(w.tick, func() { w.watch(verb, done) }) // most writes need no goroutine
 	err := f()
+	slow.Stop()
 	close(done)
 	if err != nil {
 		return w.fail(verb, err)
@@ -37,17 +38,18 @@ func (w *watchdog) write(verb string, f func() error) error {
 	return nil
 }
 
-func (w *watchdog) watch(verb string, tick time.Duration, done <-chan struct{}) {
-	ticker := time.NewTicker(tick)
+// watch waits for a write that has already taken one tick.
+func (w *watchdog) watch(verb string, done <-chan struct{}) {
+	ticker := time.NewTicker(w.tick)
 	defer ticker.Stop()
-	for range stuckTicks {
+	for range stuckTicks - 1 {
 		select {
 		case <-done:
 			return
 		case <-ticker.C:
 		}
 	}
-	w.fail(verb, fmt.Errorf("stuck for %v", stuckTicks*tick))
+	w.fail(verb, fmt.Errorf("stuck for %v", stuckTicks*w.tick))
 }
 
 // fail returns err with a description, and reports it if it is the first.
