@@ -8,6 +8,7 @@
 //   - open.go: its files, and the settings of the Raft library.
 //   - leadership.go: begins to serve as a leader, and hands the leadership over.
 //   - coalescer.go, queue.go, outcome.go: takes, on their way into the log and back.
+//   - spare.go: sends entries less often to followers that the majority doesn't need.
 //   - machine.go: applies entries to the state machine.
 //   - transport.go, await.go: workarounds for the Raft library (docs/raft.md).
 package replica

@@ -42,6 +42,14 @@ func Open(cfg Config, first *raft.Configuration, complete bool) (_ *Replica, err
 	r.trans.isNonvoter = func(id raft.ServerID) bool {
 		return r.started.Load() != nil && !slices.Contains(r.Voters(), disk.ID(id))
 	}
+	if r.ID != 0 { // a change of the catalog waits for all followers
+		r.trans.committed = func() uint64 {
+			if started := r.started.Load(); started != nil {
+				return started.CommitIndex()
+			}
+			return 0
+		}
+	}
 
 	// A failed write ends its goroutine, so startRaft needs its own.
 	var start sync.WaitGroup

@@ -23,6 +23,9 @@ type transport struct {
 	refuse func(command any) error // returns why the replica must not answer a call, or nil
 	store  storedLog
 
+	// committed returns the commit index, for [pauseIfSpare]. If nil, no follower pauses.
+	committed func() uint64
+
 	// isNonvoter reports whether a node has no vote yet. If nil, every node has a vote.
 	isNonvoter   func(raft.ServerID) bool
 	copyingUntil atomic.Pointer[time.Time] // see copying
@@ -79,7 +82,11 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // So the follower only learns of commits up to the last entry of the call.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	args.LeaderCommitIndex = min(t.store.Durable(args.LeaderCommitIndex), args.PrevLogEntry+uint64(len(args.Entries)))
-	return t.NetworkTransport.AppendEntries(id, named(id, target), args, resp)
+	err := t.NetworkTransport.AppendEntries(id, named(id, target), args, resp)
+	if n := len(args.Entries); err == nil && resp.Success && n > 0 && t.committed != nil {
+		pauseIfSpare(args.Entries[n-1].Index, t.committed)
+	}
+	return err
 }
 
 // InstallSnapshot implements raft.Transport.
