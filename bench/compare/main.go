@@ -75,7 +75,6 @@ type run struct {
 	lab
 	redisAddr string // of the first node of the last cluster
 	figures   figures
-	fsync     fsyncs
 	steal     float64 // share of the processors that the host took
 }
 
@@ -105,9 +104,6 @@ func (r *run) all(dir string, rounds int) (err error) {
 		return err
 	}
 	steal := startSteal()
-	if r.fsync, err = measureFsync(r.lab.dir); err != nil {
-		return err
-	}
 	for i := range rounds {
 		for _, part := range []struct {
 			name string
@@ -120,6 +116,7 @@ func (r *run) all(dir string, rounds int) (err error) {
 			{"etcd", r.etcd},
 			{"the bare engine", func(ctx context.Context) error { return r.engine(ctx, engine) }},
 			{"the bare handler", r.bare},
+			{"the disk", r.disk},
 			{"rlstore", r.ours},
 			{"rlstore with certificates and tokens", r.secure},
 			{"envoy's service", r.envoy},

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/poll"
 )
 
 // lab has the files and processes of the servers.
@@ -90,14 +92,8 @@ func freePorts(n int) ([]string, error) {
 func eventually(ctx context.Context, what string, ready func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for !ready() {
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%s was not ready: %w", what, ctx.Err())
-		case <-tick.C:
-		}
+	if err := poll.Until(ctx, 50*time.Millisecond, ready); err != nil {
+		return fmt.Errorf("%s was not ready: %w", what, err)
 	}
 	return nil
 }

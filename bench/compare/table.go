@@ -1,19 +1,12 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
-	"syscall"
 	"text/tabwriter"
-	"time"
 )
 
 // figures holds what was measured: one value per round, by name.
@@ -39,9 +32,11 @@ var comparisons = []struct{ what, ours, other, theirs string }{
 	{"takes/s, 64 callers, batches of 1,000", "rlstore batches", "Redis, pipelines of 1,000", "redis pipelined"},
 	{"takes/s, 4,000 callers", "rlstore many", "Redis, pipelines of 1,000", "redis pipelined"},
 	{"takes/s, 64 callers", "rlstore 64", "Redis, 64 connections", "redis 64"},
+	{"takes/s, 64 callers", "rlstore 64", "Redis with fsync, 64 connections", "redis-fsync 64"},
 	{"takes/s, one hot key, batches of 1,000", "rlstore hot", "Redis, pipelines of 1,000", "redis pipelined"},
 	{"takes/s over HTTP and JSON, 64 connections", "rlstore json", "an HTTP handler that only parses the request", "bare"},
 	{"one caller, p50 in ms", "rlstore 1 p50", "one entry of hashicorp/raft", "engine p50"},
+	{"one caller, p50 in ms", "rlstore 1 p50", "two disk syncs in parallel", "2 syncs p50"},
 	{"takes/s with certificates and tokens, batches of 1,000", "secure batches", "without them", "rlstore batches"},
 	{"takes/s with certificates and tokens, 64 callers", "secure 64", "without them", "rlstore 64"},
 	{"calls/s of Envoy's service, 64 callers", "rlstore envoy", "envoyproxy/ratelimit with Redis", "original envoy"},
@@ -116,91 +111,4 @@ func amount(v float64) string {
 		s = s[:i] + "," + s[i:]
 	}
 	return s
-}
-
-// conditions describes the machine and the versions.
-func (r *run) conditions(ctx context.Context) string {
-	var kernel syscall.Utsname
-	_ = syscall.Uname(&kernel) // if it fails, the version is blank
-	var release strings.Builder
-	for _, c := range kernel.Release {
-		if c != 0 {
-			release.WriteByte(byte(c))
-		}
-	}
-	version := func(name string, args ...string) string {
-		out, _ := exec.CommandContext(ctx, name, args...).CombinedOutput() // wrk -v ends with 1
-		first, _, _ := strings.Cut(string(out), "\n")
-		return strings.TrimSpace(first)
-	}
-	return strings.Join([]string{
-		fmt.Sprintf("%s, %d processors (%s), Linux %s, steal time %.0f %%",
-			time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), processor(), release.String(), 100*r.steal),
-		fmt.Sprintf("fdatasync of 4 KiB: p50 %.2f ms, p99 %.2f ms", ms(r.fsync.p50), ms(r.fsync.p99)),
-		fmt.Sprintf("%d keys, %s per measurement", r.keys, r.duration),
-		runtime.Version(), version(r.rlstore, "version"), version("redis-server", "--version"), version("etcd", "--version"), version("wrk", "-v"),
-	}, "\n")
-}
-
-func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
-
-// processor returns the name of the processor's model.
-func processor() string {
-	text, _ := os.ReadFile("/proc/cpuinfo")
-	for line := range strings.Lines(string(text)) {
-		if name, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == "model name" {
-			return strings.TrimSpace(value)
-		}
-	}
-	return runtime.GOARCH
-}
-
-// startSteal starts to measure the share of processor time that the host of a virtual
-// machine uses for others.
-func startSteal() (share func() float64) {
-	read := func() (steal, all float64) {
-		f, err := os.Open("/proc/stat")
-		if err != nil {
-			return 0, 1
-		}
-		defer f.Close()
-		var n [8]float64 // user, nice, system, idle, iowait, irq, softirq, steal
-		var cpu string
-		_, _ = fmt.Fscan(bufio.NewReader(f), &cpu, &n[0], &n[1], &n[2], &n[3], &n[4], &n[5], &n[6], &n[7])
-		for _, v := range n {
-			all += v
-		}
-		return n[7], all
-	}
-	s0, a0 := read()
-	return func() float64 {
-		s, a := read()
-		return (s - s0) / max(a-a0, 1)
-	}
-}
-
-// fsyncs is how long the disk takes for an fdatasync.
-type fsyncs struct{ p50, p99 time.Duration }
-
-// measureFsync appends to a file and syncs it, again and again for a second.
-func measureFsync(dir string) (fsyncs, error) {
-	f, err := os.Create(filepath.Join(dir, "fsync"))
-	if err != nil {
-		return fsyncs{}, err
-	}
-	defer f.Close()
-	var all []time.Duration
-	page := make([]byte, 4096)
-	for end := time.Now().Add(time.Second); time.Now().Before(end); {
-		start := time.Now()
-		if _, err := f.Write(page); err != nil {
-			return fsyncs{}, err
-		}
-		if err := syscall.Fdatasync(int(f.Fd())); err != nil {
-			return fsyncs{}, err
-		}
-		all = append(all, time.Since(start))
-	}
-	slices.Sort(all)
-	return fsyncs{all[len(all)/2], all[len(all)*99/100]}, nil
 }

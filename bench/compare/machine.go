@@ -1,0 +1,116 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// conditions describes the machine and the versions.
+func (r *run) conditions(ctx context.Context) string {
+	var kernel syscall.Utsname
+	_ = syscall.Uname(&kernel) // if it fails, the version is blank
+	var release strings.Builder
+	for _, c := range kernel.Release {
+		if c != 0 {
+			release.WriteByte(byte(c))
+		}
+	}
+	version := func(name string, args ...string) string {
+		out, _ := exec.CommandContext(ctx, name, args...).CombinedOutput() // wrk -v ends with 1
+		first, _, _ := strings.Cut(string(out), "\n")
+		return strings.TrimSpace(first)
+	}
+	return strings.Join([]string{
+		fmt.Sprintf("%s, %d processors (%s), Linux %s, steal time %.0f %%",
+			time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), processor(), release.String(), 100*r.steal),
+		fmt.Sprintf("fdatasync of 4 KiB: p50 %.2f ms; with 9 files in parallel, %s a second", r.figures.median("1 syncs p50"), amount(r.figures.median("9 syncs"))),
+		fmt.Sprintf("%d keys, %s per measurement", r.keys, r.duration),
+		runtime.Version(), version(r.rlstore, "version"), version("redis-server", "--version"), version("etcd", "--version"), version("wrk", "-v"),
+	}, "\n")
+}
+
+func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
+
+// processor returns the name of the processor's model.
+func processor() string {
+	text, _ := os.ReadFile("/proc/cpuinfo")
+	for line := range strings.Lines(string(text)) {
+		if name, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == "model name" {
+			return strings.TrimSpace(value)
+		}
+	}
+	return runtime.GOARCH
+}
+
+// startSteal starts to measure the share of processor time that the host of a virtual
+// machine uses for others.
+func startSteal() (share func() float64) {
+	read := func() (steal, all float64) {
+		f, err := os.Open("/proc/stat")
+		if err != nil {
+			return 0, 1
+		}
+		defer f.Close()
+		var n [8]float64 // user, nice, system, idle, iowait, irq, softirq, steal
+		var cpu string
+		_, _ = fmt.Fscan(bufio.NewReader(f), &cpu, &n[0], &n[1], &n[2], &n[3], &n[4], &n[5], &n[6], &n[7])
+		for _, v := range n {
+			all += v
+		}
+		return n[7], all
+	}
+	s0, a0 := read()
+	return func() float64 {
+		s, a := read()
+		return (s - s0) / max(a-a0, 1)
+	}
+}
+
+// disk measures syncs of one file, of the two that a commit needs, and of the nine logs of three nodes.
+func (r *run) disk(context.Context) error {
+	return errors.Join(r.measureSyncs(1), r.measureSyncs(2), r.measureSyncs(9))
+}
+
+// measureSyncs appends to n files and syncs them in parallel, again and again for a second.
+func (r *run) measureSyncs(n int) error {
+	var files []*os.File
+	for range n {
+		f, err := os.CreateTemp(r.lab.dir, "sync")
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		files = append(files, f)
+	}
+	var times []time.Duration
+	page := make([]byte, 4096)
+	for end := time.Now().Add(time.Second); time.Now().Before(end); {
+		start := time.Now()
+		var round errgroup.Group
+		for _, f := range files {
+			round.Go(func() error {
+				_, err := f.Write(page)
+				return errors.Join(err, syscall.Fdatasync(int(f.Fd())))
+			})
+		}
+		if err := round.Wait(); err != nil {
+			return err
+		}
+		times = append(times, time.Since(start))
+	}
+	slices.Sort(times)
+	r.figures.add(fmt.Sprint(n, " syncs"), float64(n*len(times)))
+	r.figures.add(fmt.Sprint(n, " syncs p50"), ms(times[len(times)/2]))
+	return nil
+}
