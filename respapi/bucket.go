@@ -2,32 +2,12 @@ package respapi
 
 import (
 	"math"
-	"strconv"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
 
-// parser reads numbers and keeps the last error.
-type parser struct{ err error }
-
-func (p *parser) whole(name, text string) int64 {
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || n < 0 {
-		p.err = api.NewProblem(api.InvalidRequest, "%s must be a whole number and not negative, but is %.40q", name, text)
-	}
-	return n
-}
-
-func (p *parser) positive(name, text string) float64 {
-	n, err := strconv.ParseFloat(text, 64)
-	if err != nil || !(n > 0) || math.IsInf(n, 0) {
-		p.err = api.NewProblem(api.InvalidRequest, "%s must be a number above 0, but is %.40q", name, text)
-	}
-	return n
-}
-
-// bucket is a token bucket with a caller's own limit.
+// bucket is a token bucket whose limit comes from the command instead of a policy.
 type bucket struct {
 	policy, key string
 	burst       int64   // may be 0, which denies everything
@@ -45,10 +25,15 @@ func newBucket(key string, burst int64, rate, period float64) bucket {
 	}
 	burst = min(burst, api.MaxCost)
 	limit := api.LimitInfo{Rate: int64(rate), Per: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
-	return bucket{api.External(api.RedisPolicy, limit), api.FitKey(key), burst, time.Duration(limit.Per).Seconds() / rate}
+	return bucket{
+		policy:   api.External(api.RedisPolicy, limit),
+		key:      api.FitKey(key),
+		burst:    burst,
+		interval: time.Duration(limit.Per).Seconds() / rate,
+	}
 }
 
-// call returns a take, or a peek if there is nothing to charge.
+// call returns a take, or a peek if the cost is 0 or can never be allowed.
 func (b bucket) call(cost int64) api.Call {
 	if cost == 0 || cost > b.burst {
 		return api.Call{Policy: b.policy, Op: api.Op{Kind: api.Peek, Key: b.key}}

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
 )
 
-// These leave room for the text of a script.
+// Limits on the size of a command. They leave room for the source of a script.
 const (
 	maxWords        = 1024
 	maxCommandBytes = 64 << 10
@@ -51,13 +52,14 @@ func readCommand(r *bufio.Reader) ([]string, error) {
 	return words, nil
 }
 
-func readLength(r *bufio.Reader, kind byte, most int) (int, error) {
+// readLength reads a line such as "*3" or "$5".
+func readLength(r *bufio.Reader, prefix byte, limit int) (int, error) {
 	line, err := r.ReadSlice('\n')
 	if err != nil {
 		return 0, err
 	}
 	n, err := strconv.Atoi(strings.TrimSuffix(string(line[1:]), "\r\n"))
-	if line[0] != kind || err != nil || n < 0 || n > most {
+	if line[0] != prefix || err != nil || n < 0 || n > limit {
 		return 0, errProtocol
 	}
 	return n, nil
@@ -67,13 +69,14 @@ func readLength(r *bufio.Reader, kind byte, most int) (int, error) {
 type (
 	status string
 	array  []any
-	pairs  []any // keys and values
+	pairs  []any // a map, as alternating keys and values
 )
 
 const replyOK = status("OK")
 
 var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
 
+// appendReply encodes a reply in RESP2 or RESP3.
 func appendReply(b []byte, reply any, resp3 bool) []byte {
 	var items []any
 	switch v := reply.(type) {
@@ -109,7 +112,7 @@ func appendReply(b []byte, reply any, resp3 bool) []byte {
 	return b
 }
 
-// errorText starts with the word that tells clients whether to retry.
+// errorText formats an error reply. Its first word tells clients whether to retry.
 func errorText(err error) string {
 	switch p, isProblem := errors.AsType[*api.Problem](err); {
 	case !isProblem:
@@ -123,4 +126,23 @@ func errorText(err error) string {
 	default:
 		return fmt.Sprint("ERR ", p.Code, " ", p.Detail)
 	}
+}
+
+// argParser parses numeric arguments. It keeps the last error, so callers need to check only once.
+type argParser struct{ err error }
+
+func (p *argParser) whole(name, text string) int64 {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || n < 0 {
+		p.err = api.NewProblem(api.InvalidRequest, "%s must be a whole number and not negative, but is %.40q", name, text)
+	}
+	return n
+}
+
+func (p *argParser) positive(name, text string) float64 {
+	n, err := strconv.ParseFloat(text, 64)
+	if err != nil || n <= 0 || math.IsNaN(n) || math.IsInf(n, 0) {
+		p.err = api.NewProblem(api.InvalidRequest, "%s must be a number above 0, but is %.40q", name, text)
+	}
+	return n
 }

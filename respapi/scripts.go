@@ -13,7 +13,7 @@ import (
 
 // scripts are the Lua scripts that we imitate, by SHA-1. The first key names the bucket.
 var scripts = map[string]struct {
-	keys, args int
+	keys, args int // how many the script expects
 	run        func(c *conn, key string, args []string) any
 }{
 	"f52a5b566060d79fd321d695df55bc918339c4aa": {1, 4, (*conn).allowN},
@@ -27,23 +27,25 @@ var scripts = map[string]struct {
 	"a82138cfb0cc9aa6e05d666c1f912744aefbe711": {1, 5, (*conn).traefik}, // from 3.4.0
 }
 
-var errScript = errors.New("ERR rlstore runs no Lua. It only knows the scripts of redis_rate v9.1.2 and v10, " +
+var errUnknownScript = errors.New("ERR rlstore runs no Lua. It only knows the scripts of redis_rate v9.1.2 and v10, " +
 	"Spring Cloud Gateway 2.0.0 to 5.0.3, and Traefik 3.4.0 and later; otherwise, use RL.TAKE or CL.THROTTLE")
 
-func identify(text string) (sha string, known bool) {
+func hashScript(text string) (sha string, known bool) {
 	sha = fmt.Sprintf("%x", sha1.Sum([]byte(text)))
 	return sha, scripts[sha].run != nil
 }
 
+// eval handles EVAL source numkeys [key ...] [arg ...].
 func (c *conn) eval(args []string) any {
 	var known bool
-	args[0], known = identify(args[0])
+	args[0], known = hashScript(args[0])
 	if !known {
-		return errScript
+		return errUnknownScript
 	}
 	return c.evalSHA(args)
 }
 
+// evalSHA handles EVALSHA sha numkeys [key ...] [arg ...].
 func (c *conn) evalSHA(args []string) any {
 	s, known := scripts[strings.ToLower(args[0])]
 	switch {
@@ -58,10 +60,10 @@ func (c *conn) evalSHA(args []string) any {
 func (*conn) script(args []string) any {
 	switch strings.ToUpper(args[0]) {
 	case "LOAD":
-		if sha, known := identify(args[len(args)-1]); known {
+		if sha, known := hashScript(args[len(args)-1]); known {
 			return sha
 		}
-		return errScript
+		return errUnknownScript
 	case "EXISTS":
 		var found array
 		for _, sha := range args[1:] {
@@ -72,40 +74,45 @@ func (*conn) script(args []string) any {
 	return errors.New("ERR unknown subcommand; rlstore supports SCRIPT LOAD and SCRIPT EXISTS")
 }
 
-func text(n float64) string { return strconv.FormatFloat(n, 'f', -1, 64) }
+func formatFloat(n float64) string { return strconv.FormatFloat(n, 'f', -1, 64) }
 
-// redisRate reads the arguments of both scripts of redis_rate.
-func redisRate(key string, args []string) (b bucket, cost int64, err error) {
-	var p parser
+// parseRedisRate parses the arguments that both redis_rate scripts take: burst, rate, period and cost.
+func parseRedisRate(key string, args []string) (b bucket, cost int64, err error) {
+	var p argParser
 	b = newBucket(key, p.whole("burst", args[0]), p.positive("rate", args[1]), p.positive("period", args[2]))
 	cost = p.whole("cost", args[3])
 	return b, cost, p.err
 }
 
+// redisRateReply returns the tokens granted, the tokens left, and the seconds until a retry and until a
+// reset.
 func redisRateReply(b bucket, cost int64, a api.Answer) any {
 	allowed, left, wait := b.result(cost, a)
 	if !allowed {
-		return array{0, 0, text(wait), text(a.ResetAfter.Seconds())}
+		return array{0, 0, formatFloat(wait), formatFloat(a.ResetAfter.Seconds())}
 	}
-	return array{cost, left, "-1", text(a.ResetAfter.Seconds())}
+	return array{cost, left, "-1", formatFloat(a.ResetAfter.Seconds())}
 }
 
+// allowN imitates redis_rate's AllowN, which takes the whole cost or nothing.
 func (c *conn) allowN(key string, args []string) any {
-	b, cost, err := redisRate(key, args)
+	b, cost, err := parseRedisRate(key, args)
 	if err != nil {
 		return err
 	}
 	return c.queue(b.call(cost), func(a api.Answer) any { return redisRateReply(b, cost, a) })
 }
 
-// allowAtMost tries again with what is left until that works. A denied attempt charges nothing.
+// allowAtMost imitates redis_rate's AllowAtMost. After a denial, which charges nothing, it retries with the
+// tokens that are left.
 func (c *conn) allowAtMost(key string, args []string) any {
-	b, cost, err := redisRate(key, args)
+	b, cost, err := parseRedisRate(key, args)
 	if err != nil {
 		return err
 	}
-	c.finish()
-	for cost = min(cost, max(1, b.burst)); ; {
+	c.finishBatch()
+	cost = min(cost, max(1, b.burst))
+	for {
 		switch a := c.decide(b.call(cost))[0]; {
 		case a.Err != nil:
 			return a.Err
@@ -119,10 +126,12 @@ func (c *conn) allowAtMost(key string, args []string) any {
 	}
 }
 
-// spring ignores the caller's clock in args[2].
+// spring imitates Spring Cloud Gateway's script. Its arguments are the rate per second, the capacity, the
+// caller's clock (ignored) and the cost.
 func (c *conn) spring(key string, args []string) any {
-	var p parser
-	b, cost := newBucket(key, p.whole("capacity", args[1]), p.positive("rate", args[0]), 1), p.whole("cost", args[3])
+	var p argParser
+	b := newBucket(key, p.whole("capacity", args[1]), p.positive("rate", args[0]), 1)
+	cost := p.whole("cost", args[3])
 	if p.err != nil {
 		return p.err
 	}
@@ -132,10 +141,12 @@ func (c *conn) spring(key string, args []string) any {
 	})
 }
 
-// traefik counts in microseconds. It ignores the TTL and the caller's clock in args[2:4].
+// traefik imitates Traefik's script, which measures time in microseconds. Its arguments are the rate, the
+// burst, a TTL (ignored), the caller's clock (ignored) and the longest wait. It replies with the wait and the
+// tokens left.
 func (c *conn) traefik(key string, args []string) any {
-	var p parser
-	rate, longest := p.positive("rate", args[0]), p.whole("the longest wait", args[4])
+	var p argParser
+	rate, maxWait := p.positive("rate", args[0]), p.whole("the longest wait", args[4])
 	b := newBucket(key, p.whole("burst", args[1]), rate, 1e-6)
 	if p.err != nil {
 		return p.err
@@ -145,18 +156,18 @@ func (c *conn) traefik(key string, args []string) any {
 	}
 	call := b.call(1)
 	if call.Kind == api.Take {
-		call.MaxWait = min(longest/1000, api.MaxWait)
+		call.MaxWait = min(maxWait/1000, api.MaxWait)
 	}
 	return c.queue(call, func(a api.Answer) any {
 		wait := float64(a.Wait.Microseconds())
 		if allowed, _, retry := b.result(1, a); !allowed {
-			// The store lends by the millisecond. Traefik denies only if the wait exceeds its maximum.
-			wait = max(math.Round(retry*1e6)+float64(call.MaxWait*1000), float64(longest)+1)
+			// Traefik denies only if the wait exceeds maxWait, which we rounded down to milliseconds.
+			wait = max(math.Round(retry*1e6)+float64(call.MaxWait*1000), float64(maxWait)+1)
 		}
 		left := float64(b.burst) - a.ResetAfter.Seconds()/b.interval
 		if wait == 0 {
 			left = max(left, float64(a.Remaining)) // ResetAfter is rounded up
 		}
-		return array{"true", text(wait), text(left)}
+		return array{"true", formatFloat(wait), formatFloat(left)}
 	})
 }

@@ -7,12 +7,12 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// take is RL.TAKE policy key [cost [request_id]].
+// take handles RL.TAKE policy key [cost [request_id]].
 func (c *conn) take(args []string) any {
 	if problem := access.Policy(c.token, args[0]); problem != nil {
 		return problem
 	}
-	var p parser
+	var p argParser
 	call := api.Call{Policy: args[0], Op: api.Op{Kind: api.Take, Key: args[1], Cost: 1}}
 	if len(args) > 2 {
 		call.Cost = p.whole("cost", args[2])
@@ -25,24 +25,28 @@ func (c *conn) take(args []string) any {
 	}
 	return c.queue(call, func(a api.Answer) any {
 		if a.Allowed {
-			a.RetryAfter = 0 // shadow enforcement has one
+			a.RetryAfter = 0 // a shadowed denial is allowed, but still carries a wait
 		}
 		return array{a.Allowed, a.Limit, a.Remaining, api.Millis(a.RetryAfter), api.Millis(a.ResetAfter)}
 	})
 }
 
-// throttle is CL.THROTTLE key max_burst count period [quantity].
+// throttle handles redis-cell's CL.THROTTLE key max_burst count period [quantity].
 func (c *conn) throttle(args []string) any {
-	var p parser
-	b := newBucket(args[0], min(p.whole("max_burst", args[1]), api.MaxCost)+1, p.positive("count", args[2]), p.positive("period", args[3]))
-	cost := p.whole("quantity", append(args, "1")[4])
+	var p argParser
+	burst := min(p.whole("max_burst", args[1]), api.MaxCost) + 1 // max_burst doesn't count the first token
+	b := newBucket(args[0], burst, p.positive("count", args[2]), p.positive("period", args[3]))
+	cost := int64(1)
+	if len(args) > 4 {
+		cost = p.whole("quantity", args[4])
+	}
 	if p.err != nil {
 		return p.err
 	}
 	return c.queue(b.call(cost), func(a api.Answer) any {
 		allowed, left, wait := b.result(cost, a)
 		if allowed || cost > b.burst {
-			wait = -1
+			wait = -1 // there is nothing to wait for
 		}
 		return array{!allowed, b.burst, left, int64(math.Ceil(wait)), int64(math.Ceil(a.ResetAfter.Seconds()))}
 	})
@@ -60,7 +64,7 @@ func (c *conn) del(keys []string) any {
 		reset.Kind = api.Reset
 		calls = append(calls, peek, reset)
 	}
-	c.finish()
+	c.finishBatch()
 	used := 0
 	for _, a := range c.decide(calls...) {
 		switch {

@@ -1,0 +1,111 @@
+package respapi
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// conn is a client's connection. Commands that arrive together are decided in one batch.
+type conn struct {
+	*Server
+	socket  net.Conn
+	addr    string // the client's address
+	id      int
+	name    string // set by CLIENT SETNAME
+	secret  string // set by AUTH
+	resp3   bool   // set by HELLO
+	closing bool   // ignore further commands
+	out     []byte // encoded replies that have not been sent yet
+
+	// The current batch.
+	token    *api.Token // nil until authorize has checked the secret
+	caller   api.Caller
+	deadline time.Time
+	calls    []api.Call
+	replies  []any // in command order, with one pendingReply per call
+}
+
+// pendingReply makes a reply from the answer to a call.
+type pendingReply func(api.Answer) any
+
+func (c *conn) serve() {
+	defer c.flush()
+	in := bufio.NewReaderSize(c, readBuffer)
+	for !c.closing {
+		words, err := readCommand(in)
+		if errors.Is(err, errProtocol) || errors.Is(err, bufio.ErrBufferFull) {
+			c.replies = append(c.replies, errProtocol)
+		}
+		if err != nil {
+			return
+		}
+		if len(words) > 0 {
+			reply := c.run(words) // may empty c.replies
+			c.replies = append(c.replies, reply)
+		}
+	}
+}
+
+// Read ends the current batch and sends its replies before it waits for more input. The buffered reader calls
+// it only when it runs dry, so pipelined commands share a batch.
+func (c *conn) Read(p []byte) (int, error) {
+	if err := c.flush(); err != nil {
+		return 0, err
+	}
+	n, err := c.socket.Read(p)
+	c.token, c.deadline = nil, time.Now().Add(decideTimeout)
+	return n, err
+}
+
+func (c *conn) flush() error {
+	c.finishBatch()
+	if len(c.out) == 0 {
+		return nil
+	}
+	c.socket.SetWriteDeadline(time.Now().Add(writeTimeout))
+	_, err := c.socket.Write(c.out)
+	c.out = c.out[:0]
+	if cap(c.out) > readBuffer { // don't let an idle connection pin a large buffer
+		c.out = nil
+	}
+	return err
+}
+
+// queue adds a call to the batch. The command must return queue's result as its reply.
+func (c *conn) queue(call api.Call, reply pendingReply) any {
+	if err := call.Check(); err != nil {
+		return err
+	}
+	c.calls = append(c.calls, call)
+	return reply
+}
+
+// finishBatch decides the batch and encodes all replies so far.
+func (c *conn) finishBatch() {
+	var answers []api.Answer
+	if len(c.calls) > 0 {
+		answers = c.decide(c.calls...)
+	}
+	for _, reply := range c.replies {
+		if build, ok := reply.(pendingReply); ok {
+			reply = answers[0].Err
+			if reply == nil {
+				reply = build(answers[0])
+			}
+			answers = answers[1:]
+		}
+		c.out = appendReply(c.out, reply, c.resp3)
+	}
+	c.calls, c.replies = nil, nil
+}
+
+func (c *conn) decide(calls ...api.Call) []api.Answer {
+	ctx, cancel := context.WithDeadline(context.Background(), c.deadline)
+	defer cancel()
+	return c.Decide(ctx, c.caller, calls)
+}

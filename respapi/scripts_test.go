@@ -1,0 +1,92 @@
+package respapi_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/go-redis/redis_rate/v10"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/server/servertest"
+)
+
+// The reply is [granted, remaining, retry after, reset after].
+func TestRedisRateScriptsGrantAllOrWhatIsLeft(t *testing.T) {
+	playInBothProtocols(t, `
+		ALLOW a 10 10 60 3 -> [3,7,"-1","18"]
+		ALLOW a 10 10 60 1000 -> [0,0,"5958","18"]
+		ALLOW b 1 1 0.5 1 -> [1,0,"-1","0.5"]
+	`, `
+		ATMOST a 10 10 60 99 -> [7,0,"-1","57"]
+		ATMOST a 10 10 60 99 -> [0,0,"3","57"]
+	`)
+}
+
+// The reply is [allowed, remaining].
+func TestSpringScriptIgnoresTheCallersClock(t *testing.T) {
+	playInBothProtocols(t, `
+		SPRING s t 2 10 1700000000 9 -> [1,1]
+		SPRING s t 2 10 1800000000 2 -> [0,1]
+		SPRING s t 2 10 0 11 -> [0,1]
+		SPRING z t 2 0 0 1 -> [0,0]
+	`)
+}
+
+// The reply is ["true", wait, remaining].
+func TestTraefikScriptBorrowsOnlyWithinTheLongestWait(t *testing.T) {
+	playInBothProtocols(t, `
+		TRAEFIK m 0.000000016666666666666667 1 2 0 500000 -> ["true","0","0"]
+		TRAEFIK m 0.000000016666666666666667 1 2 0 500000 -> ["true","60000000","0"]
+		TRAEFIK m 0.000000016666666666666667 1 2 0 60000000 -> ["true","60000000","-1"]
+	`)
+}
+
+func TestUnknownScriptsAreRejected(t *testing.T) {
+	playInBothProtocols(t, `
+		EVALSHA abc 0 -> NOSCRIPT
+		EVAL return 0 -> ERR rlstore runs no Lua
+		SCRIPT EXISTS abc eec77786d43c65f7fd568900b5d2b63b692318dc -> [0,1]
+	`)
+}
+
+func TestRedisRateGetsTheSameResultsAsWithRedis(t *testing.T) {
+	socket := t.TempDir() + "/s"
+	process := exec.CommandContext(t.Context(), "redis-server", "--port", "0", "--unixsocket", socket, "--save", "")
+	if err := process.Start(); err != nil {
+		t.Skip("this needs redis-server (apt-get install redis-server): ", err)
+	}
+	t.Cleanup(func() { process.Wait() })
+	testutil.Eventually(t, "Redis listens", func() bool {
+		_, err := os.Stat(socket)
+		return err == nil
+	})
+	node := servertest.Start(t, 3, server.Config{RedisAddr: "127.0.0.1:0"})[0]
+	ours := redis_rate.NewLimiter(connect(t, redis.Options{Addr: node.RedisAddr()}))
+	theirs := redis_rate.NewLimiter(connect(t, redis.Options{Network: "unix", Addr: socket}))
+	seed := testutil.Seed(t)
+	random := rand.New(rand.NewPCG(seed, 0))
+	limit := redis_rate.Limit{Rate: 24, Period: 24 * time.Hour, Burst: 10}
+	for i := range 300 {
+		key, n, op := fmt.Sprint("\x00", random.IntN(5)), random.IntN(13), random.IntN(5)
+		run := func(l *redis_rate.Limiter) string {
+			allow := l.AllowN
+			if op == 0 {
+				must(t, l.Reset(t.Context(), key))
+			} else if op == 1 {
+				allow = l.AllowAtMost
+			}
+			r, err := allow(t.Context(), key, limit, n)
+			must(t, err)
+			return fmt.Sprint(r.Allowed, r.Remaining, r.RetryAfter == -1, r.RetryAfter.Round(time.Hour), r.ResetAfter.Round(time.Hour))
+		}
+		if got, want := run(ours), run(theirs); got != want {
+			t.Fatalf("step %d, operation %d with cost %d: got %s, but Redis says %s", i, op, n, got, want)
+		}
+	}
+}

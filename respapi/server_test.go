@@ -1,0 +1,93 @@
+package respapi_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/certs"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/server/servertest"
+)
+
+func TestUnsupportedCommandsLeaveTheConnectionUsable(t *testing.T) {
+	playInBothProtocols(t, `
+		HELLO 4 -> NOPROTO
+		SELECT 1 -> ERR
+		GET k -> ERR unknown command 'GET'; rlstore supports AUTH, CL.THROTTLE
+		CLIENT GETNAME -> "x"
+	`)
+}
+
+func TestBadInputEndsTheConnection(t *testing.T) {
+	_, addr := startServer(t)
+	for sent, want := range map[string]string{
+		"QUIT":            "+OK",
+		"*99999999":       "-ERR Protocol",
+		"*1\r\n$99999999": "-ERR Protocol",
+		"*1\r\n$-1":       "-ERR Protocol",
+		"POST / HTTP/1.1": "-ERR unknown",
+	} {
+		conn, err := net.Dial("tcp", addr)
+		must(t, err)
+		fmt.Fprintf(conn, "PING\r\n%s\r\nECHO late\r\n", sent)
+		if got, _ := io.ReadAll(conn); !strings.HasPrefix(string(got), "+PONG\r\n"+want) || strings.Contains(string(got), "late") {
+			t.Errorf("%q: got %q, want +PONG, %s and no further reply", sent, got, want)
+		}
+		conn.Close()
+	}
+}
+
+func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
+	dir, root := t.TempDir(), strings.Repeat("secret", 8)
+	must(t, certs.CreateCA(dir))
+	must(t, certs.CreateNode(dir, "n", "rlstore", []string{"127.0.0.1"}))
+	must(t, os.WriteFile(dir+"/root", []byte(root), 0o600))
+	ca, err := os.ReadFile(dir + "/ca/ca.crt")
+	must(t, err)
+	conf := &tls.Config{RootCAs: x509.NewCertPool()}
+	conf.RootCAs.AppendCertsFromPEM(ca)
+	node := servertest.Start(t, 1, server.Config{RedisAddr: "127.0.0.1:0", CertsDir: dir + "/n", RootTokenFile: dir + "/root"})[0]
+	admin := servertest.Client(t, node, client.WithTLS(conf.Clone()), client.WithToken(root))
+	connectAs := func(t *testing.T, name string, namespaces ...string) *redis.Client {
+		token, err := admin.CreateToken(t.Context(), api.NewToken{Name: name, Role: api.RoleTake, Namespaces: namespaces})
+		must(t, err)
+		return connect(t, redis.Options{Addr: node.RedisAddr(), TLSConfig: conf, Password: token.Secret})
+	}
+	t.Run("no token", func(t *testing.T) {
+		play(t, connect(t, redis.Options{Addr: node.RedisAddr(), TLSConfig: conf}), `
+			PING -> NOAUTH
+			AUTH x -> WRONGPASS
+			AUTH me `+root+` -> "OK"
+			DEL k -> 0`)
+	})
+	t.Run("token with a namespace", func(t *testing.T) {
+		play(t, connectAs(t, "team", "shop"), `
+			RL.TAKE shop/a k -> ERR unknown-policy
+			RL.TAKE bank/a k -> ERR forbidden
+			ALLOW a 1 1 1 1 -> ERR forbidden`)
+	})
+	t.Run("token that gets revoked", func(t *testing.T) {
+		app := connectAs(t, "app")
+		play(t, app, `
+			ALLOW a 1 1 1 1 -> [1
+			DEL a -> ERR forbidden`)
+		must(t, admin.RevokeToken(t.Context(), "app"))
+		play(t, app, "ALLOW a 1 1 1 1 -> NOAUTH")
+	})
+}
+
+func TestAPublicPortNeedsACertificate(t *testing.T) {
+	if _, err := server.New(server.Config{RedisAddr: "0.0.0.0:6379"}); err == nil || !strings.Contains(err.Error(), "redis-addr: other machines") {
+		t.Errorf("got %v, want an error about redis-addr", err)
+	}
+}

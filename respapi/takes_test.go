@@ -1,0 +1,48 @@
+package respapi_test
+
+import (
+	"testing"
+)
+
+// The reply is [denied, limit, remaining, retry after, reset after].
+func TestThrottleRepliesLikeRedisCell(t *testing.T) {
+	playInBothProtocols(t, `
+		CL.THROTTLE five 4 1 1 6 -> [1,5,5,-1,0]
+		CL.THROTTLE five 4 1 1 5 -> [0,5,0,-1,5]
+	`, `
+		CL.THROTTLE five 4 1 1 -> [0,5,2,-1,3]
+		CL.THROTTLE five 4 1 1 0 -> [0,5,2,-1,3]
+		CL.THROTTLE five 4 1 1 5 -> [1,5,2,3,3]
+	`)
+}
+
+func TestThrottleRejectsInvalidNumbersInMidPipeline(t *testing.T) {
+	playInBothProtocols(t, `
+		CL.THROTTLE five 4 1 1 6 -> [1,5,5,-1,0]
+		CL.THROTTLE five 4 1 1 -1 -> ERR invalid-request quantity
+		CL.THROTTLE five 4 1 99999999999 -> ERR invalid-request
+		CL.THROTTLE five 4 NaN 1 -> ERR invalid-request count
+		CL.THROTTLE five 4 1 1 5 -> [0,5,0,-1,5]
+	`)
+}
+
+func TestUsageSurvivesANewLimitButNotDel(t *testing.T) {
+	playInBothProtocols(t, `
+		CL.THROTTLE user 15 30 60 -> [0,16,15,-1,2]
+		cl.throttle user 99 30 60 -> [0,100,98,-1,4]
+		DEL user nobody -> 1
+		CL.THROTTLE user 0 1 2 1 -> [0,1,0,-1,2]
+		CL.THROTTLE user 0 1 2 1 -> [1,1,0,2,2]
+	`)
+}
+
+// The reply is [allowed, limit, remaining, retry after, reset after].
+func TestTakeChargesAPolicyOncePerRequestID(t *testing.T) {
+	playInBothProtocols(t, `
+		RL.TAKE api k 8 id -> [1,10,2,0,800]
+		RL.TAKE api k 8 id -> [1,10,2,0,800]
+		RL.TAKE api k 3 -> [0,10,2,100,800]
+		RL.TAKE nope k -> ERR unknown-policy
+		RL.TAKE api -> ERR wrong number
+	`)
+}
