@@ -4,7 +4,7 @@ package rlsapi
 const (
 	serviceStats = "ratelimit.service"
 	callStats    = serviceStats + ".call.should_rate_limit"
-	limitStats   = serviceStats + ".rate_limit." // followed by a rule
+	limitStats   = serviceStats + ".rate_limit." // followed by a rule's path
 	grpcStats    = "ratelimit_server.ShouldRateLimit"
 )
 
@@ -15,7 +15,7 @@ func (s *service) count(d *descriptor) {
 		return
 	}
 	group := limitStats + d.Path
-	if d.Stat != d.Path {
+	if d.Stat != d.Path { // the name contains values from the request
 		group = s.stats.Admit(limitStats+d.Stat, group)
 	}
 	within := c.Allowed && !c.Shadowed
@@ -25,13 +25,15 @@ func (s *service) count(d *descriptor) {
 	}
 	hitsAbove := func(level int64) int64 { return min(d.hits, max(0, used-level)) }
 	over := hitsAbove(c.Limit)
+	// envoyproxy/ratelimit computes this threshold in float32, and our counts must round the same way.
+	nearLimit := int64(float32(c.Limit) * float32(s.nearRatio))
 	add := func(suffix string, n int64) {
 		if n > 0 {
 			s.stats.Add(group, suffix, n)
 		}
 	}
 	add("total_hits", d.hits)
-	add("near_limit", hitsAbove(int64(float32(c.Limit)*float32(s.nearRatio)))-over)
+	add("near_limit", hitsAbove(nearLimit)-over)
 	add("over_limit", over)
 	if within {
 		add("within_limit", d.hits)

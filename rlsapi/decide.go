@@ -17,29 +17,10 @@ import (
 // maxHits is above any limit, and far below what a counter can hold.
 const maxHits = 1 << 33
 
-// descriptor is what is known about one descriptor of a request.
-type descriptor struct {
-	rules.Match
-	hits      int64
-	unlimited bool
-	tightest  *check // nil if no limit applies
-}
-
-// isOver reports whether the descriptor's code is OVER_LIMIT.
-func (d *descriptor) isOver() bool { return d.tightest != nil && !d.tightest.Allowed && !d.ShadowMode }
-
-// check is one limit of a descriptor.
-type check struct {
-	of         *descriptor
-	limit      *rules.Limit // nil for a policy
-	call       api.Call     // as a peek
-	api.Answer              // Remaining is negative if a counter is over its limit
-	charged    bool
-}
-
+// decide matches a request against the rules, charges the limits that apply, and builds the response.
 func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
 	descriptors, err := s.match(req)
-	checks := s.plan(descriptors)
+	checks := s.planChecks(descriptors)
 	if len(checks) > api.MaxBatch {
 		err = fmt.Errorf("the request matches %d limits; the maximum is %d", len(checks), api.MaxBatch)
 	}
@@ -50,17 +31,17 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 	if s.freeDenials {
 		err = s.chargeIfAllowed(ctx, descriptors, checks)
 	} else {
-		err = s.ask(ctx, api.Take, checks)
+		err = s.askStore(ctx, api.Take, checks)
 	}
 	if err != nil {
 		s.stats.Add(callStats, "redis_error", 1) // existing alerts use this name
-		s.rarely.Do(func() { s.Log.Error("the store could not decide a request", "error", err) })
+		s.logThrottle.Do(func() { s.Log.Error("the store could not decide a request", "error", err) })
 		return nil, err
 	}
 	for i := range descriptors {
 		s.count(&descriptors[i])
 	}
-	over := s.isOver(descriptors)
+	over := s.denies(descriptors)
 	if over && s.shadowMode {
 		s.stats.Add(serviceStats, "global_shadow_mode", 1)
 		over = false
@@ -68,24 +49,7 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 	return s.respond(req, descriptors, over)
 }
 
-// ask runs the checks as takes or as peeks.
-func (s *service) ask(ctx context.Context, kind api.Kind, checks []check) (err error) {
-	if len(checks) == 0 {
-		return nil
-	}
-	calls := make([]api.Call, len(checks))
-	for i, c := range checks {
-		calls[i], c.of.tightest = c.call, nil
-		if c.call.Cost > 0 && kind == api.Take {
-			calls[i].Kind, calls[i].Overdraw = api.Take, !s.freeDenials
-		}
-	}
-	for i, a := range s.store.Decide(ctx, calls) {
-		err = cmp.Or(checks[i].record(calls[i].Kind, a), err)
-	}
-	return err
-}
-
+// match finds the rule and the number of hits for each descriptor.
 func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, err error) {
 	config := s.config.Load()
 	switch {
@@ -118,11 +82,11 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 	return descriptors, nil
 }
 
-// plan returns the limits that apply.
-func (s *service) plan(descriptors []descriptor) (checks []check) {
+// planChecks returns one check for each limit that applies.
+func (s *service) planChecks(descriptors []descriptor) (checks []check) {
 	add := func(d *descriptor, l *rules.Limit, policy, key string) {
 		call := api.Call{Policy: policy, Op: api.Op{Kind: api.Peek, Key: api.FitKey(key), Cost: d.hits}}
-		checks = append(checks, check{of: d, limit: l, call: call})
+		checks = append(checks, check{descriptor: d, limit: l, call: call})
 	}
 	replaced := replacedNames(descriptors)
 	for i := range descriptors {
@@ -144,6 +108,7 @@ func (s *service) plan(descriptors []descriptor) (checks []check) {
 	return checks
 }
 
+// replacedNames returns the names of the limits that the matched rules switch off with "replaces".
 func replacedNames(descriptors []descriptor) (names []string) {
 	for _, d := range descriptors {
 		if d.Rule == nil {
@@ -160,43 +125,27 @@ func replacedNames(descriptors []descriptor) (names []string) {
 	return names
 }
 
-// record records the store's answer.
-func (c *check) record(kind api.Kind, a api.Answer) error {
-	if a.Err != nil && api.AsProblem(a.Err).Code != api.CostExceedsBurst { // that is just a denial
-		return a.Err
+// askStore sends the checks to the store as takes or as peeks, and records the answers.
+func (s *service) askStore(ctx context.Context, kind api.Kind, checks []check) (err error) {
+	if len(checks) == 0 {
+		return nil
 	}
-	c.Answer, c.charged = a, a.Allowed && !a.Shadowed && kind == api.Take
-	if c.limit != nil && c.limit.IsCounter() {
-		c.Limit = int64(c.limit.Requests)
-		c.Remaining = c.Limit - (a.Limit - a.Remaining)
-		if kind == api.Peek && c.Remaining < c.of.hits { // a take would go over the limit
-			c.Remaining -= c.of.hits
+	calls := make([]api.Call, len(checks))
+	for i, c := range checks {
+		c.descriptor.tightest = nil // record picks it again
+		calls[i] = c.call
+		if c.call.Cost > 0 && kind == api.Take {
+			calls[i].Kind, calls[i].Overdraw = api.Take, !s.freeDenials
 		}
-		c.Allowed = c.Remaining >= 0
-		if c.ResetAfter == 0 { // nothing has been counted
-			c.ResetAfter = a.Window - time.Duration(time.Now().UnixNano())%a.Window
-		}
-	} else if !c.Allowed {
-		c.ResetAfter = a.RetryAfter
 	}
-	if c.of.tightest == nil || c.tighter(c.of.tightest) {
-		c.of.tightest = c
+	for i, a := range s.store.Decide(ctx, calls) {
+		err = cmp.Or(checks[i].record(calls[i].Kind, a), err)
 	}
-	return nil
+	return err
 }
 
-func (c *check) tighter(other *check) bool {
-	switch {
-	case c.Allowed != other.Allowed:
-		return other.Allowed
-	case c.Allowed && c.Remaining != other.Remaining:
-		return c.Remaining < other.Remaining
-	}
-	return c.ResetAfter > other.ResetAfter
-}
-
-// isOver reports whether any ordinary descriptor is over its limit, or all quotas are.
-func (s *service) isOver(descriptors []descriptor) bool {
+// denies reports whether any ordinary descriptor is over its limit, or all quotas are.
+func (s *service) denies(descriptors []descriptor) bool {
 	var quotaOver, quotaLeft bool
 	for _, d := range descriptors {
 		switch {
@@ -210,25 +159,26 @@ func (s *service) isOver(descriptors []descriptor) bool {
 	return quotaOver && !quotaLeft
 }
 
-// refundTimeout is how long a refund may take. A window that ends sooner gets none, because the next
-// window might receive it.
+// refundTimeout is how long a refund may take. We don't refund to a window that ends sooner, because the
+// refund might land in the next window.
 const refundTimeout = 100 * time.Millisecond
 
 // chargeIfAllowed charges all checks or none. Their keys may be in different shards, so it peeks first. If
 // another request then wins the race, it gives the hits back. If that fails, they stay charged.
 func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor, checks []check) error {
-	if err := s.ask(ctx, api.Peek, checks); err != nil || s.isOver(descriptors) {
+	if err := s.askStore(ctx, api.Peek, checks); err != nil || s.denies(descriptors) {
 		return err
 	}
 	began := time.Now()
-	err := s.ask(ctx, api.Take, checks)
-	if err == nil && !s.isOver(descriptors) {
+	err := s.askStore(ctx, api.Take, checks)
+	if err == nil && !s.denies(descriptors) {
 		return nil
 	}
 	var refunds []api.Call
 	for _, c := range checks {
 		isBucket := c.limit != nil && !c.limit.IsCounter()
-		if c.charged && (isBucket || c.ResetAfter-time.Since(began) > refundTimeout) {
+		inSameWindow := c.ResetAfter-time.Since(began) > refundTimeout
+		if c.charged && (isBucket || inSameWindow) {
 			c.call.Kind = api.Refund
 			refunds = append(refunds, c.call)
 		}

@@ -17,6 +17,7 @@ type env struct {
 
 func (e *env) failf(format string, args ...any) { e.errs = append(e.errs, fmt.Errorf(format, args...)) }
 
+// parse converts the variable name, or fallback if it is not set. want describes a valid value for the error.
 func parse[T any](e *env, name, fallback, want string, convert func(string) (T, error)) T {
 	v, err := convert(e.text(name, fallback))
 	if err != nil {

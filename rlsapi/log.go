@@ -11,7 +11,7 @@ var levels = map[string]slog.Level{
 	"error": slog.LevelError, "fatal": slog.LevelError + 1, "panic": slog.LevelError + 1,
 }
 
-// logger returns a logger with the original's names for levels and fields.
+// logger returns a logger that names levels and fields as envoyproxy/ratelimit does.
 func (e *env) logger(w io.Writer) *slog.Logger {
 	level, ok := levels[strings.ToLower(e.text("LOG_LEVEL", "warn"))]
 	if !ok {

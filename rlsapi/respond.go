@@ -15,7 +15,7 @@ import (
 
 func (s *service) respond(req *rls.RateLimitRequest, descriptors []descriptor, over bool) (resp *rls.RateLimitResponse, err error) {
 	resp = &rls.RateLimitResponse{OverallCode: code(over)}
-	var shown *rls.RateLimitResponse_DescriptorStatus // in the headers
+	var shown *rls.RateLimitResponse_DescriptorStatus // the status that the headers describe
 	for _, d := range descriptors {
 		status := d.status()
 		resp.Statuses = append(resp.Statuses, status)
@@ -24,14 +24,20 @@ func (s *service) respond(req *rls.RateLimitRequest, descriptors []descriptor, o
 		}
 	}
 	if s.sendHeaders && shown != nil {
-		for i, n := range []int64{int64(shown.CurrentLimit.RequestsPerUnit), int64(shown.LimitRemaining), shown.DurationUntilReset.Seconds} {
-			resp.ResponseHeadersToAdd = append(resp.ResponseHeadersToAdd, &core.HeaderValue{Key: s.headers[i], Value: strconv.FormatInt(n, 10)})
+		resp.ResponseHeadersToAdd = []*core.HeaderValue{
+			header(s.limitHeader, int64(shown.CurrentLimit.RequestsPerUnit)),
+			header(s.remainingHeader, int64(shown.LimitRemaining)),
+			header(s.resetHeader, shown.DurationUntilReset.Seconds),
 		}
 	}
 	if s.sendMetadata {
 		resp.DynamicMetadata, err = structpb.NewStruct(dynamicMetadata(req, descriptors))
 	}
 	return resp, err
+}
+
+func header(name string, n int64) *core.HeaderValue {
+	return &core.HeaderValue{Key: name, Value: strconv.FormatInt(n, 10)}
 }
 
 func code(over bool) rls.RateLimitResponse_Code {
@@ -64,6 +70,8 @@ func (d *descriptor) status() *rls.RateLimitResponse_DescriptorStatus {
 	return status
 }
 
+// dynamicMetadata echoes the request for Envoy's later filters, and adds the metadata of the rules that
+// allowed it.
 func dynamicMetadata(req *rls.RateLimitRequest, descriptors []descriptor) map[string]any {
 	var list []any
 	var metadata map[string]any
@@ -81,7 +89,7 @@ func dynamicMetadata(req *rls.RateLimitRequest, descriptors []descriptor) map[st
 		}
 		list = append(list, fields)
 		if d := &descriptors[i]; d.tightest != nil && !d.isOver() {
-			metadata = merged(metadata, d.Metadata)
+			metadata = mergeObjects(metadata, d.Metadata)
 		}
 	}
 	all := map[string]any{"domain": req.Domain, "descriptors": list}
@@ -94,14 +102,14 @@ func dynamicMetadata(req *rls.RateLimitRequest, descriptors []descriptor) map[st
 	return all
 }
 
-// merged returns the fields of two objects, without changing either. If both have a field, the first wins.
-func merged(first, second map[string]any) map[string]any {
+// mergeObjects returns the fields of two objects, without changing either. If both have a field, the first wins.
+func mergeObjects(first, second map[string]any) map[string]any {
 	both := map[string]any{}
 	maps.Copy(both, second)
 	for name, value := range first {
 		if object, ok := value.(map[string]any); ok {
 			other, _ := second[name].(map[string]any)
-			value = merged(object, other)
+			value = mergeObjects(object, other)
 		}
 		both[name] = value
 	}

@@ -28,12 +28,12 @@ import (
 
 type service struct {
 	*Settings
-	store  api.Store
-	config atomic.Pointer[rules.Config] // nil until a good one arrives
-	stats  *stats.Stats
-	health *health.Server
-	tracer trace.TracerProvider // may be nil
-	rarely rate.Sometimes       // for errors that every request would log
+	store       api.Store
+	config      atomic.Pointer[rules.Config] // nil until a valid configuration is loaded
+	stats       *stats.Stats
+	health      *health.Server
+	tracer      trace.TracerProvider // may be nil
+	logThrottle rate.Sometimes       // throttles errors that every request would log
 }
 
 // Run serves until ctx ends and the calls in progress have finished.
@@ -46,7 +46,7 @@ func Run(ctx context.Context, settings *Settings, store api.Store) error {
 	defer stopTracer()
 	s := &service{
 		Settings: settings, store: store, stats: stats.New(settings.sink), health: health.NewServer(), tracer: tracer,
-		rarely: rate.Sometimes{Interval: 10 * time.Second},
+		logThrottle: rate.Sometimes{Interval: 10 * time.Second},
 	}
 	s.setHealth(nil)
 	// An alert would miss the first error of a counter that doesn't exist yet.
@@ -56,21 +56,22 @@ func Run(ctx context.Context, settings *Settings, store api.Store) error {
 
 	var background sync.WaitGroup
 	defer background.Wait()
-	running, stop := context.WithCancel(context.Background()) // includes the shutdown
+	running, stop := context.WithCancel(context.Background()) // outlives ctx, so the last calls are counted
 	defer stop()
 	background.Go(func() { s.stats.Run(running, s.flushEvery, s.Log) })
-	waiting, arrived := context.WithCancel(ctx)
-	defer arrived()
+	firstConfig, configArrived := context.WithCancel(ctx)
+	defer configArrived()
 	background.Go(func() {
 		s.source.Watch(running, s.Log, func(docs []rules.Document, err error) error {
-			defer arrived()
+			defer configArrived()
 			return s.load(docs, err)
 		})
 	})
 	if !s.startWithoutConfig {
-		<-waiting.Done()
+		<-firstConfig.Done()
 	}
-	if s.awaitStore(ctx); ctx.Err() != nil {
+	s.awaitStore(ctx)
+	if ctx.Err() != nil {
 		return nil
 	}
 	return s.serve(ctx)
@@ -83,7 +84,7 @@ func (s *service) awaitStore(ctx context.Context) {
 	_ = poll.Until(ctx, time.Second, func() bool {
 		err := s.store.Decide(ctx, []api.Call{{Policy: policy, Op: api.Op{Kind: api.Peek, Key: "probe"}}})[0].Err
 		if err != nil && ctx.Err() == nil {
-			s.rarely.Do(func() {
+			s.logThrottle.Do(func() {
 				s.Log.Error("the ports stay closed until the cluster works; check RLSTORE_ENDPOINTS, RLSTORE_TOKEN and RLSTORE_TLS_CA", "error", err)
 			})
 		}
@@ -91,7 +92,7 @@ func (s *service) awaitStore(ctx context.Context) {
 	})
 }
 
-// load is a [rules.Loader].
+// load activates a new configuration, or keeps the old one if it is invalid. It is a [rules.Loader].
 func (s *service) load(docs []rules.Document, err error) error {
 	var config rules.Config
 	if err == nil {
@@ -122,10 +123,11 @@ func (s *service) setHealth(config rules.Config) {
 func (s *service) ShouldRateLimit(ctx context.Context, req *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
 	s.stats.Add(grpcStats, "total_requests", 1)
 	defer s.stats.Time(time.Now())
-	return s.traced(ctx, req, metadata.ValueFromIncomingContext(ctx, "traceparent"))
+	return s.decideTraced(ctx, req, metadata.ValueFromIncomingContext(ctx, "traceparent"))
 }
 
-func (s *service) traced(ctx context.Context, req *rls.RateLimitRequest, parents []string) (*rls.RateLimitResponse, error) {
+// decideTraced runs decide in a span. parents are the caller's traceparent headers.
+func (s *service) decideTraced(ctx context.Context, req *rls.RateLimitRequest, parents []string) (*rls.RateLimitResponse, error) {
 	ctx, spans := tracing.Serve(ctx, s.tracer, "ShouldRateLimit Execution", strings.Join(parents, ","))
 	resp, err := s.decide(ctx, req)
 	if spans != nil {

@@ -26,23 +26,33 @@ import (
 type Settings struct {
 	Log *slog.Logger
 
-	httpAddr, grpcAddr, grpcSocket, debugAddr string
-	keepalive                                 keepalive.ServerParameters
-	tls                                       *tls.Config // may be nil
+	// Ports.
+	httpAddr, grpcAddr, debugAddr string
+	grpcSocket                    string // a Unix socket that replaces grpcAddr
+	keepalive                     keepalive.ServerParameters
+	tls                           *tls.Config // nil means plaintext
 
-	source                                        rules.Source
-	mergeDomains, startWithoutConfig, needsDomain bool
+	// Rules.
+	source             rules.Source
+	mergeDomains       bool // several documents may define the same domain
+	startWithoutConfig bool
+	needsDomain        bool // the service is unhealthy until a domain is configured
 
-	shadowMode, quotaMode, freeDenials bool
-	sendHeaders, sendMetadata          bool
-	headers                            [3]string // limit, remaining, reset
+	// Decisions and responses.
+	shadowMode                                bool // count hits, but allow every request
+	quotaMode                                 bool // deny a request only if all its descriptors are over their limits
+	freeDenials                               bool // don't charge denied requests
+	sendHeaders, sendMetadata                 bool
+	limitHeader, remainingHeader, resetHeader string
 
-	sink                     stats.Sink // may be nil
+	// Stats.
+	sink                     stats.Sink // nil if stats are disabled
 	flushEvery               time.Duration
-	nearRatio                float64
-	metrics                  http.Handler // may be nil
+	nearRatio                float64      // hits above this fraction of a limit count as near_limit
+	metrics                  http.Handler // nil without Prometheus
 	metricsAddr, metricsPath string
 
+	// Tracing.
 	traceProtocol string // "" means off
 	traceService  map[string]string
 	traceRate     float64
@@ -63,18 +73,16 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 			MaxConnectionAgeGrace: e.duration("GRPC_MAX_CONNECTION_AGE_GRACE", "1h"),
 		},
 
-		mergeDomains: e.bool("MERGE_DOMAIN_CONFIG", false),
-		needsDomain:  e.bool("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false),
-		shadowMode:   e.bool("SHADOW_MODE", false),
-		quotaMode:    e.bool("QUOTA_MODE", false),
-		freeDenials:  e.bool("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false),
-		sendMetadata: e.bool("RESPONSE_DYNAMIC_METADATA", false),
-		sendHeaders:  e.bool("LIMIT_RESPONSE_HEADERS_ENABLED", false),
-		headers: [3]string{
-			e.text("LIMIT_LIMIT_HEADER", "RateLimit-Limit"),
-			e.text("LIMIT_REMAINING_HEADER", "RateLimit-Remaining"),
-			e.text("LIMIT_RESET_HEADER", "RateLimit-Reset"),
-		},
+		mergeDomains:    e.bool("MERGE_DOMAIN_CONFIG", false),
+		needsDomain:     e.bool("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false),
+		shadowMode:      e.bool("SHADOW_MODE", false),
+		quotaMode:       e.bool("QUOTA_MODE", false),
+		freeDenials:     e.bool("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false),
+		sendMetadata:    e.bool("RESPONSE_DYNAMIC_METADATA", false),
+		sendHeaders:     e.bool("LIMIT_RESPONSE_HEADERS_ENABLED", false),
+		limitHeader:     e.text("LIMIT_LIMIT_HEADER", "RateLimit-Limit"),
+		remainingHeader: e.text("LIMIT_REMAINING_HEADER", "RateLimit-Remaining"),
+		resetHeader:     e.text("LIMIT_RESET_HEADER", "RateLimit-Reset"),
 
 		flushEvery: e.duration("STATS_FLUSH_INTERVAL", "10s"),
 		nearRatio:  e.float("NEAR_LIMIT_RATIO", "0.8"),
@@ -94,9 +102,9 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 	force := e.bool("FORCE_START_WITHOUT_INITIAL_CONFIG", false)
 	switch kind := e.text("CONFIG_TYPE", "FILE"); kind {
 	case "FILE":
-		s.source = e.files()
+		s.source = e.fileSource()
 	case "GRPC_XDS_SOTW":
-		s.source, s.startWithoutConfig = e.xds(), force
+		s.source, s.startWithoutConfig = e.xdsSource(), force
 	default:
 		e.failf("CONFIG_TYPE: %q is not FILE or GRPC_XDS_SOTW", kind)
 	}
@@ -104,15 +112,17 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 	return s, errors.Join(e.errs...)
 }
 
-func (e *env) files() *rules.Files {
+func (e *env) fileSource() *rules.Files {
 	root := e.text("RUNTIME_ROOT", "/srv/runtime_data/current")
 	return &rules.Files{
-		Root: root, Dir: filepath.Join(root, e.get("RUNTIME_SUBDIRECTORY"), e.text("RUNTIME_APPDIRECTORY", "config")),
-		WatchRoot: e.bool("RUNTIME_WATCH_ROOT", true), IgnoreDotFiles: e.bool("RUNTIME_IGNOREDOTFILES", false),
+		Root:           root,
+		Dir:            filepath.Join(root, e.get("RUNTIME_SUBDIRECTORY"), e.text("RUNTIME_APPDIRECTORY", "config")),
+		WatchRoot:      e.bool("RUNTIME_WATCH_ROOT", true),
+		IgnoreDotFiles: e.bool("RUNTIME_IGNOREDOTFILES", false),
 	}
 }
 
-func (e *env) xds() *rules.XDS {
+func (e *env) xdsSource() *rules.XDS {
 	fields := map[string]*structpb.Value{}
 	for key, value := range e.pairs("CONFIG_GRPC_XDS_NODE_METADATA", "=") {
 		fields[key] = structpb.NewStringValue(value)
@@ -123,7 +133,8 @@ func (e *env) xds() *rules.XDS {
 		URL:     e.text("CONFIG_GRPC_XDS_SERVER_URL", "localhost:18000"),
 		Node:    &core.Node{Id: e.text("CONFIG_GRPC_XDS_NODE_ID", "default"), Metadata: &structpb.Struct{Fields: fields}},
 		Headers: e.pairs("CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS", ":"),
-		MinWait: min(e.duration("CONFIG_GRPC_XDS_SERVER_CONNECT_RETRY_INTERVAL", "3s"), e.duration("XDS_CLIENT_BACKOFF_INITIAL_INTERVAL", "10s")),
+		MinWait: min(e.duration("CONFIG_GRPC_XDS_SERVER_CONNECT_RETRY_INTERVAL", "3s"),
+			e.duration("XDS_CLIENT_BACKOFF_INITIAL_INTERVAL", "10s")),
 		MaxWait: e.duration("XDS_CLIENT_BACKOFF_MAX_INTERVAL", "60s"),
 		Dial: func() ([]grpc.DialOption, error) {
 			creds, err := e.xdsCredentials(useTLS)
@@ -139,6 +150,7 @@ func (e *env) xds() *rules.XDS {
 	return x
 }
 
+// readSink chooses where the stats go.
 func (s *Settings) readSink(e *env, stderr io.Writer) {
 	statsd, dog, prometheus := e.bool("USE_STATSD", true), e.bool("USE_DOG_STATSD", false), e.bool("USE_PROMETHEUS", false)
 	addr, tags := e.addr("STATSD_", "localhost", "8125"), e.pairs("EXTRA_TAGS", ":")
@@ -151,23 +163,28 @@ func (s *Settings) readSink(e *env, stderr io.Writer) {
 	case statsd:
 		s.sink = stats.Statsd(addr, tags)
 	case dog:
-		var mappings []stats.Mapping
-		for _, name := range e.list("USE_DOG_STATSD_MOGRIFIERS") {
-			prefix := "DOG_STATSD_MOGRIFIER_" + strings.ToUpper(name)
-			if e.get(prefix+"_PATTERN") == "" || e.get(prefix+"_NAME") == "" {
-				e.failf("%s_PATTERN and %[1]s_NAME must be set", prefix)
-			}
-			pattern := parse(e, prefix+"_PATTERN", "", "a regular expression", regexp.Compile)
-			mappings = append(mappings, stats.Mapping{Pattern: pattern, Name: e.get(prefix + "_NAME"), Labels: e.pairs(prefix+"_TAGS", ":")})
-		}
-		s.sink = stats.DogStatsd(addr, tags, mappings)
+		s.sink = stats.DogStatsd(addr, tags, e.mogrifiers())
 	case prometheus:
 		p, err := stats.NewPrometheus(e.get("PROMETHEUS_MAPPER_YAML"), tags, e.bool("PROMETHEUS_RESPONSE_TIME_AS_MILLISECONDS", false))
 		if err != nil {
 			e.failf("PROMETHEUS_MAPPER_YAML: %w", err)
 		}
-		s.sink, s.metrics, s.metricsAddr, s.metricsPath = p, p, e.text("PROMETHEUS_ADDR", ":9090"), e.text("PROMETHEUS_PATH", "/metrics")
+		s.sink, s.metrics = p, p
+		s.metricsAddr, s.metricsPath = e.text("PROMETHEUS_ADDR", ":9090"), e.text("PROMETHEUS_PATH", "/metrics")
 	default:
 		s.sink = stats.JSON(stderr, tags)
 	}
+}
+
+// mogrifiers reads the rules that rename and tag stats for DogStatsD.
+func (e *env) mogrifiers() (mappings []stats.Mapping) {
+	for _, name := range e.list("USE_DOG_STATSD_MOGRIFIERS") {
+		prefix := "DOG_STATSD_MOGRIFIER_" + strings.ToUpper(name)
+		if e.get(prefix+"_PATTERN") == "" || e.get(prefix+"_NAME") == "" {
+			e.failf("%s_PATTERN and %[1]s_NAME must be set", prefix)
+		}
+		pattern := parse(e, prefix+"_PATTERN", "", "a regular expression", regexp.Compile)
+		mappings = append(mappings, stats.Mapping{Pattern: pattern, Name: e.get(prefix + "_NAME"), Labels: e.pairs(prefix+"_TAGS", ":")})
+	}
+	return mappings
 }

@@ -10,29 +10,42 @@ import (
 )
 
 func TestPrometheusCountsHitsUnderTheOriginalNames(t *testing.T) {
-	w := start(t, "{key: a, value: 'v*', descriptors: [{key: b, value_to_metric: true, shadow_mode: true, "+hourly(10)+"}]}, {key: p, policy: missing}", vars{"USE_PROMETHEUS": "1"})
-	w.play("a=v1,b=10.0.0.1:80,+9 a=v1,b=10.0.0.1:80,+4 z=1,5/DAY -> OK 1/10 0/10 4/5")
-	w.ask("")
-	w.ask("p=1")
+	f := start(t, "{key: a, value: 'v*', descriptors: [{key: b, value_to_metric: true, shadow_mode: true, "+hourly(10)+"}]}, {key: p, policy: missing}", vars{
+		"USE_PROMETHEUS": "1",
+	})
+	f.play("a=v1,b=10.0.0.1:80,+9 a=v1,b=10.0.0.1:80,+4 z=1,5/DAY -> OK 1/10 0/10 4/5")
+	f.ask("")    // a service_error
+	f.ask("p=1") // a redis_error, because the policy doesn't exist
 	const labels = `{domain="shop",key1="a_v*",key2="b_10_0_0_1_80"} `
-	w.await(w.page("19090/metrics"), "\nratelimit_service_rate_limit_total_hits"+labels+"13\n", "_within_limit"+labels+"9\n",
-		"_near_limit"+labels+"2\n", "_over_limit"+labels+"3\n", "_shadow_mode"+labels+"3\n", `_total_hits{domain="shop",key1="z_1"} 1`,
-		`ratelimit_service_should_rate_limit_error{err_type="service_error"} 1`, `{err_type="redis_error"} 1`, "ratelimit_service_config_load_success 1",
-		`ratelimit_service_total_requests{grpc_method="ShouldRateLimit"} 3`, `ratelimit_service_response_time_seconds_count{grpc_method="ShouldRateLimit"} 3`)
+	f.await(f.fetcher(metricsPort+"/metrics"),
+		"\nratelimit_service_rate_limit_total_hits"+labels+"13\n",
+		"_within_limit"+labels+"9\n",
+		"_near_limit"+labels+"2\n",
+		"_over_limit"+labels+"3\n",
+		"_shadow_mode"+labels+"3\n",
+		`_total_hits{domain="shop",key1="z_1"} 1`,
+		`ratelimit_service_should_rate_limit_error{err_type="service_error"} 1`,
+		`{err_type="redis_error"} 1`,
+		"ratelimit_service_config_load_success 1",
+		`ratelimit_service_total_requests{grpc_method="ShouldRateLimit"} 3`,
+		`ratelimit_service_response_time_seconds_count{grpc_method="ShouldRateLimit"} 3`)
 }
 
-func TestCallersCannotCreateStatsWithoutEnd(t *testing.T) {
+func TestCallersCannotCreateUnboundedStats(t *testing.T) {
 	mapper := t.TempDir() + "/conf.yaml"
 	must(t, os.WriteFile(mapper, []byte(`mappings:
 - {match: ., match_type: regex, action: drop, name: dropped}
 - {match: "ratelimit.service.rate_limit.*.*.total_hits", name: $1_hits, timer_type: histogram, labels: {rule: $2}}`), 0o600))
-	w := start(t, "{key: a, detailed_metric: true, "+hourly(9)+"}", vars{"USE_PROMETHEUS": "1", "PROMETHEUS_MAPPER_YAML": mapper})
+	f := start(t, "{key: a, detailed_metric: true, "+hourly(9)+"}", vars{
+		"USE_PROMETHEUS":         "1",
+		"PROMETHEUS_MAPPER_YAML": mapper,
+	})
 	for i := range 700 {
-		w.ask(fmt.Sprint("a=", i))
+		f.ask(fmt.Sprint("a=", i))
 	}
-	text := w.page("19090/metrics")()
+	text := f.fetcher(metricsPort + "/metrics")()
 	if strings.Count(text, "shop_hits{") != 501 || !strings.Contains(text, `shop_hits{rule="a"} 200`) || strings.Contains(text, "within") {
-		t.Error(text)
+		t.Errorf("want 500 detailed series, 200 hits under the plain rule, and nothing else; got:\n%s", text)
 	}
 }
 
@@ -63,11 +76,18 @@ func TestStatsAreSentAsLines(t *testing.T) {
 		{"", tcp.Addr(), []string{`"flushing counter ratelimit.service.rate_limit.shop.a.total_hits`}},
 	} {
 		host, port, _ := net.SplitHostPort(c.addr.String())
-		w := start(t, "{key: a, "+hourly(9)+"}", vars{
-			c.setting: "1", "STATSD_HOST": host, "STATSD_PORT": port, "STATS_FLUSH_INTERVAL": "20ms", "EXTRA_TAGS": "env:prod,az:b", "USE_DOG_STATSD_MOGRIFIERS": "M",
-			"DOG_STATSD_MOGRIFIER_M_PATTERN": `shop\.(.*)\.(.*)$`, "DOG_STATSD_MOGRIFIER_M_NAME": "limit.$2", "DOG_STATSD_MOGRIFIER_M_TAGS": "rule:$1",
+		f := start(t, "{key: a, "+hourly(9)+"}", vars{
+			c.setting:                        "1",
+			"STATSD_HOST":                    host,
+			"STATSD_PORT":                    port,
+			"STATS_FLUSH_INTERVAL":           "20ms",
+			"EXTRA_TAGS":                     "env:prod,az:b",
+			"USE_DOG_STATSD_MOGRIFIERS":      "M",
+			"DOG_STATSD_MOGRIFIER_M_PATTERN": `shop\.(.*)\.(.*)$`,
+			"DOG_STATSD_MOGRIFIER_M_NAME":    "limit.$2",
+			"DOG_STATSD_MOGRIFIER_M_TAGS":    "rule:$1",
 		})
-		w.play("a=1,+3 -> OK 6/9")
-		w.await(func() string { text, _ := os.ReadFile(file.Name()); return string(text) + w.log() }, c.want...)
+		f.play("a=1,+3 -> OK 6/9")
+		f.await(func() string { text, _ := os.ReadFile(file.Name()); return string(text) + f.log() }, c.want...)
 	}
 }

@@ -13,7 +13,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// serverTLS reads the files again for each connection. Envoy opens few connections.
+// serverTLS returns a configuration that reloads the certificates for each connection. That is cheap enough,
+// because Envoy opens few connections.
 func (e *env) serverTLS(log *slog.Logger) *tls.Config {
 	var current atomic.Pointer[tls.Config]
 	first, err := e.readServerTLS()
@@ -36,7 +37,7 @@ func (e *env) readServerTLS() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if conf.ClientCAs, err = e.authorities("GRPC_CLIENT_TLS_CACERT"); err != nil {
+	if conf.ClientCAs, err = e.certPool("GRPC_CLIENT_TLS_CACERT"); err != nil {
 		return nil, err
 	}
 	name := e.get("GRPC_CLIENT_TLS_SAN")
@@ -62,7 +63,7 @@ func (e *env) xdsCredentials(useTLS bool) (_ credentials.TransportCredentials, e
 		}
 	}
 	conf.ServerName = e.get("CONFIG_GRPC_XDS_SERVER_TLS_SAN")
-	conf.RootCAs, err = e.authorities("CONFIG_GRPC_XDS_SERVER_TLS_CACERT")
+	conf.RootCAs, err = e.certPool("CONFIG_GRPC_XDS_SERVER_TLS_CACERT")
 	return credentials.NewTLS(conf), err
 }
 
@@ -74,8 +75,8 @@ func (e *env) keyPair(prefix string) (*tls.Config, error) {
 	return &tls.Config{Certificates: []tls.Certificate{cert}}, nil
 }
 
-// authorities returns nil if the variable is not set.
-func (e *env) authorities(name string) (*x509.CertPool, error) {
+// certPool loads the CA file that a variable names. It returns nil if the variable is not set.
+func (e *env) certPool(name string) (*x509.CertPool, error) {
 	if e.get(name) == "" {
 		return nil, nil
 	}

@@ -33,15 +33,16 @@ type Files struct {
 
 // Watch implements [Source].
 func (f *Files) Watch(ctx context.Context, log *slog.Logger, load Loader) {
-	loaded := f.version()
+	loaded := f.fingerprint()
 	if _, err := os.Stat(f.Dir); errors.Is(err, fs.ErrNotExist) {
 		log.Warn("the directory of the configuration doesn't exist, so all requests are allowed; check RUNTIME_ROOT", "dir", f.Dir)
 		_ = load(nil, nil)
 	} else {
 		_ = load(f.read()) // load reports its errors
 	}
-	for last := loaded; sleep(ctx, pollEvery); {
-		now := f.version()
+	last := loaded
+	for sleep(ctx, pollEvery) {
+		now := f.fingerprint()
 		if now != loaded && now == last { // the writer seems to be done
 			loaded = now
 			_ = load(f.read())
@@ -60,8 +61,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// version returns a string that changes when the files must be read again.
-func (f *Files) version() string {
+// fingerprint returns a string that changes when the files must be read again.
+func (f *Files) fingerprint() string {
 	if f.WatchRoot {
 		root := filepath.Clean(f.Root)
 		target, errLink := os.Readlink(root)
@@ -93,7 +94,8 @@ func (f *Files) read() (docs []Document, err error) {
 	return docs, err
 }
 
-// walk follows links, because a ConfigMap consists of links into directories whose names start with "..".
+// walk visits the files below dir. A mounted ConfigMap consists of links into directories whose names start
+// with "..", so walk follows links and skips those directories.
 func (f *Files) walk(dir string, visit func(name string, file fs.FileInfo) error) error {
 	entries, err := os.ReadDir(filepath.Join(f.Dir, dir))
 	for _, e := range entries {

@@ -17,7 +17,7 @@ type Unit = rls.RateLimitResponse_RateLimit_Unit
 
 const day = 24 * time.Hour
 
-var lengths = map[Unit]time.Duration{
+var unitLengths = map[Unit]time.Duration{
 	rls.RateLimitResponse_RateLimit_SECOND: time.Second,
 	rls.RateLimitResponse_RateLimit_MINUTE: time.Minute,
 	rls.RateLimitResponse_RateLimit_HOUR:   time.Hour,
@@ -29,15 +29,15 @@ var lengths = map[Unit]time.Duration{
 
 // UnitOf returns the unit that is as long as a window, or UNKNOWN.
 func UnitOf(window time.Duration) Unit {
-	for unit, length := range lengths {
-		if length == window || length == 30*day && window == 31*day {
+	for unit, length := range unitLengths {
+		if length == window || length == 30*day && window == 31*day { // the store counts a month as 31 days
 			return unit
 		}
 	}
 	return rls.RateLimitResponse_RateLimit_UNKNOWN
 }
 
-// Limit is a rate_limit.
+// Limit is the rate_limit block of a rule.
 type Limit struct {
 	Name, Unit, Algorithm string
 	Requests              uint32 `yaml:"requests_per_unit"`
@@ -46,19 +46,20 @@ type Limit struct {
 	Replaces              []struct{ Name string }
 
 	// Prepare sets these.
-	Current *rls.RateLimitResponse_RateLimit `yaml:"-"`
-	Policy  string                           `yaml:"-"` // for the store
-	Suffix  string                           `yaml:"-"` // of its buckets' keys
+	Current *rls.RateLimitResponse_RateLimit `yaml:"-"` // the limit as responses report it
+	Policy  string                           `yaml:"-"` // the name that the store knows the limit by
+	Suffix  string                           `yaml:"-"` // appended to keys, so that each limit gets its own bucket
 }
 
-// IsCounter reports whether l is a fixed window. For those, the store only counts, down from [api.MaxCost],
-// and the service compares. So the count stays exact far above the limit, and when the limit changes.
+// IsCounter reports whether l is a fixed window. The store only counts the hits of such a limit, down from
+// [api.MaxCost], and the service compares the count with the limit. This keeps the count exact far above the
+// limit, and when the limit changes.
 func (l *Limit) IsCounter() bool { return l.Algorithm != "token_bucket" }
 
 // Prepare checks l and sets its remaining fields.
 func (l *Limit) Prepare() error {
 	unit := Unit(rls.RateLimitResponse_RateLimit_Unit_value[strings.ToUpper(l.Unit)])
-	info := api.LimitInfo{Algorithm: api.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, Per: int64(lengths[unit])}
+	info := api.LimitInfo{Algorithm: api.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, Per: int64(unitLengths[unit])}
 	l.Suffix = " " + strings.ToLower(l.Unit)
 	switch {
 	case l.Unlimited && info.Per != 0:

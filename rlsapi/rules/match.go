@@ -17,7 +17,7 @@ type Match struct {
 func (r *Rule) Match(d *common.RateLimitDescriptor) (Match, error) {
 	path := make([]*Rule, 0, 8) // one rule per entry
 	rule := r
-	if own := d.GetLimit(); own != nil {
+	if own := d.GetLimit(); own != nil { // a limit in the request replaces the rules
 		limit := &Limit{Unit: Unit(own.Unit).String(), Requests: own.RequestsPerUnit}
 		if err := limit.Prepare(); err != nil {
 			return Match{}, err
@@ -26,14 +26,17 @@ func (r *Rule) Match(d *common.RateLimitDescriptor) (Match, error) {
 	}
 	for _, e := range d.GetEntries() {
 		if d.Limit == nil {
-			rule = rule.child(e.Key, e.Value)
+			rule = rule.findChild(e.Key, e.Value)
 			if rule == nil {
 				return Match{}, nil
 			}
 		}
 		path = append(path, rule)
 	}
-	bucket, stat := append(make([]string, 0, 8), escape(r.Path)), append(make([]string, 0, 8), r.Path)
+
+	// Name the bucket and the stat after the domain and the entries.
+	bucket := append(make([]string, 0, 8), escape(r.Path))
+	stat := append(make([]string, 0, 8), r.Path)
 	for i, e := range d.GetEntries() {
 		value, shown := e.Value, path[i].Value
 		if path[i].ShareThreshold {
@@ -42,7 +45,7 @@ func (r *Rule) Match(d *common.RateLimitDescriptor) (Match, error) {
 		if rule.DetailedMetric || path[i].ValueToMetric {
 			shown = value
 		}
-		stat = append(stat, composite(e.Key, shown))
+		stat = append(stat, compositeKey(e.Key, shown))
 		if rule.Policy == "" {
 			value = escape(e.Key) + "=" + escape(value)
 		} else if len(path) > 1 {
@@ -53,14 +56,16 @@ func (r *Rule) Match(d *common.RateLimitDescriptor) (Match, error) {
 	if rule.Policy != "" { // only the values, as other callers of the policy would send them
 		bucket = bucket[1:]
 	}
-	return Match{rule, strings.Join(bucket, " "), strings.Join(stat, ".")}, nil
+	return Match{Rule: rule, Bucket: strings.Join(bucket, " "), Stat: strings.Join(stat, ".")}, nil
 }
 
-// escape keeps a value from imitating the bucket of other entries.
+// escape encodes the separators in a bucket's name, so that a crafted value can't reach another bucket.
 var escape = strings.NewReplacer("%", "%25", " ", "%20", "=", "%3D").Replace
 
-func (r *Rule) child(key, value string) *Rule {
-	if exact := r.children[[2]string{key, value}]; exact != nil && value != "" {
+// findChild returns the rule for an entry, or nil. An exact value wins over a pattern, and a pattern over a
+// rule without a value.
+func (r *Rule) findChild(key, value string) *Rule {
+	if exact := r.children[entry{key, value}]; exact != nil && value != "" {
 		return exact
 	}
 	for _, child := range r.patterns {
@@ -68,5 +73,5 @@ func (r *Rule) child(key, value string) *Rule {
 			return child
 		}
 	}
-	return r.children[[2]string{key}]
+	return r.children[entry{key: key}]
 }

@@ -1,5 +1,5 @@
 // Package rules reads the configuration of envoyproxy/ratelimit, from files or over xDS, and finds the rule
-// for a descriptor. Its error messages are those of the original, because people search logs for them.
+// for a descriptor. It keeps that service's error messages, because people search logs for them.
 package rules
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// Config has the root rule of each domain. It never changes once it is built.
+// Config maps each domain to its root rule. It never changes once it is built.
 type Config map[string]*Rule
 
 // Document is a file or an xDS resource.
@@ -41,10 +41,13 @@ type Rule struct {
 
 	Path string `yaml:"-"` // such as shop.user_vip*.action
 
-	pattern  *regexp.Regexp      // nil if Value has no *
-	children map[[2]string]*Rule // by key and value
-	patterns []*Rule             // the children that have one, in order
+	pattern  *regexp.Regexp // nil if Value has no *
+	children map[entry]*Rule
+	patterns []*Rule // the children with a pattern, in file order
 }
+
+// entry is one key and value of a descriptor. An empty value matches any value.
+type entry struct{ key, value string }
 
 // Build checks documents and takes ownership of them. With merge, several may have the same domain.
 func Build(docs []Document, merge bool) (Config, error) {
@@ -67,11 +70,11 @@ func Build(docs []Document, merge bool) (Config, error) {
 
 func (r *Rule) add(children []*Rule) error {
 	if r.children == nil {
-		r.children = map[[2]string]*Rule{}
+		r.children = map[entry]*Rule{}
 	}
 	for _, child := range children {
-		id := [2]string{child.Key, child.Value}
-		child.Path = r.Path + "." + composite(child.Key, child.Value)
+		id := entry{child.Key, child.Value}
+		child.Path = r.Path + "." + compositeKey(child.Key, child.Value)
 		if r.children[id] != nil {
 			return fmt.Errorf("duplicate descriptor composite key '%s'", child.Path)
 		}
@@ -86,6 +89,7 @@ func (r *Rule) add(children []*Rule) error {
 	return nil
 }
 
+// prepare checks r and its descendants, and fills in their derived fields.
 func (r *Rule) prepare() (err error) {
 	if r.Limit != nil {
 		r.Limits, r.Limit = slices.Insert(r.Limits, 0, r.Limit), nil
@@ -102,7 +106,7 @@ func (r *Rule) prepare() (err error) {
 			return err
 		}
 	case r.ShareThreshold:
-		return fmt.Errorf("share_threshold can only be used with wildcard values (containing '*'), but found key '%s'", composite(r.Key, r.Value))
+		return fmt.Errorf("share_threshold can only be used with wildcard values (containing '*'), but found key '%s'", compositeKey(r.Key, r.Value))
 	}
 	taken := map[string]bool{}
 	for _, l := range r.Limits {
@@ -117,7 +121,7 @@ func (r *Rule) prepare() (err error) {
 	return r.add(r.Descriptors)
 }
 
-func composite(key, value string) string {
+func compositeKey(key, value string) string {
 	if value == "" {
 		return key
 	}
@@ -141,7 +145,8 @@ func (r *Rule) print(w io.Writer) {
 	if r.Policy != "" {
 		line("policy=" + r.Policy)
 	}
-	for _, child := range slices.SortedFunc(maps.Values(r.children), func(a, b *Rule) int { return strings.Compare(a.Path, b.Path) }) {
+	byPath := func(a, b *Rule) int { return strings.Compare(a.Path, b.Path) }
+	for _, child := range slices.SortedFunc(maps.Values(r.children), byPath) {
 		child.print(w)
 	}
 }

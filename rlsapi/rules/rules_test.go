@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestErrorsAreThoseOfTheOriginal(t *testing.T) {
+func TestErrorsMatchEnvoyproxyRatelimit(t *testing.T) {
 	rule := func(text string) string { return "{domain: d, descriptors: [" + text + "]}" }
 	limit := func(text string) string { return rule("{key: k, rate_limit: {" + text + "}}") }
 	for text, want := range map[string]string{

@@ -33,7 +33,7 @@ type XDS struct {
 	MinWait, MaxWait time.Duration
 	Jitter           float64
 
-	accepted string // version
+	accepted string // the last version that loaded
 	wait     time.Duration
 }
 
@@ -44,11 +44,12 @@ func (x *XDS) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 			log.Warn("no connection to the xDS server; keeping the configuration and trying again", "server", x.URL, "error", err)
 		}
 		x.wait = min(max(2*x.wait, x.MinWait), x.MaxWait)
-		sleep(ctx, max(pollEvery, time.Duration(float64(x.wait)*(1-x.Jitter*rand.Float64()))))
+		jittered := time.Duration(float64(x.wait) * (1 - x.Jitter*rand.Float64()))
+		sleep(ctx, max(pollEvery, jittered))
 	}
 }
 
-// follow serves one connection until it fails.
+// follow receives configurations over one connection until it fails, and acknowledges or rejects each.
 func (x *XDS) follow(ctx context.Context, load Loader) error {
 	opts, err := x.Dial()
 	if err != nil {
@@ -59,7 +60,8 @@ func (x *XDS) follow(ctx context.Context, load Loader) error {
 		return err
 	}
 	defer conn.Close()
-	stream, err := discovery.NewAggregatedDiscoveryServiceClient(conn).StreamAggregatedResources(metadata.NewOutgoingContext(ctx, metadata.New(x.Headers)))
+	ctx = metadata.NewOutgoingContext(ctx, metadata.New(x.Headers))
+	stream, err := discovery.NewAggregatedDiscoveryServiceClient(conn).StreamAggregatedResources(ctx)
 	if err != nil {
 		return err
 	}
@@ -73,21 +75,21 @@ func (x *XDS) follow(ctx context.Context, load Loader) error {
 			return err
 		}
 		x.wait = 0
-		rejection := req.ErrorDetail
-		if rejection != nil && slices.EqualFunc(sorted(resp), previous, bytes.Equal) {
-			sleep(ctx, time.Second) // control planes answer a rejection with the same version, at once
-		} else if err := load(documents(resp)); err != nil {
+		content, rejection := sortedResources(resp), req.ErrorDetail
+		if rejection != nil && slices.EqualFunc(content, previous, bytes.Equal) {
+			sleep(ctx, time.Second) // control planes resend a rejected version immediately
+		} else if err := load(decodeDocuments(resp)); err != nil {
 			rejection = status.New(codes.InvalidArgument, err.Error()).Proto()
 		} else {
 			rejection, x.accepted = nil, resp.VersionInfo
 		}
-		previous = sorted(resp)
+		previous = content
 		req = &discovery.DiscoveryRequest{Node: x.Node, TypeUrl: TypeURL, VersionInfo: x.accepted, ResponseNonce: resp.Nonce, ErrorDetail: rejection}
 	}
 }
 
-// sorted returns the content of a response, in an order that doesn't depend on the control plane.
-func sorted(resp *discovery.DiscoveryResponse) (content [][]byte) {
+// sortedResources returns the content of a response, in an order that doesn't depend on the control plane.
+func sortedResources(resp *discovery.DiscoveryResponse) (content [][]byte) {
 	for _, resource := range resp.Resources {
 		content = append(content, resource.Value)
 	}
@@ -95,7 +97,7 @@ func sorted(resp *discovery.DiscoveryResponse) (content [][]byte) {
 	return content
 }
 
-func documents(resp *discovery.DiscoveryResponse) (docs []Document, err error) {
+func decodeDocuments(resp *discovery.DiscoveryResponse) (docs []Document, err error) {
 	for i, resource := range resp.Resources {
 		var c conf.RateLimitConfig
 		if err := resource.UnmarshalTo(&c); err != nil {
@@ -128,7 +130,7 @@ func quotaMode(d *conf.RateLimitDescriptor) bool {
 	for rest := d.ProtoReflect().GetUnknown(); ; {
 		field, _, size := protowire.ConsumeField(rest)
 		if size < 0 || field == 7 {
-			return size > 0 && rest[size-1] != 0
+			return size > 0 && rest[size-1] != 0 // a bool's value is the field's last byte
 		}
 		rest = rest[size:]
 	}

@@ -8,8 +8,8 @@ import (
 	"go.yaml.in/yaml/v2" // as in the original; v3 rejects some files that it accepts
 )
 
-// The original accepts each of its keys at any level.
-var keys = strings.Fields(`domain descriptors key value rate_limit unit requests_per_unit unlimited name replaces
+// knownKeys are accepted at any level of a file, as in envoyproxy/ratelimit. The last line is our extension.
+var knownKeys = strings.Fields(`domain descriptors key value rate_limit unit requests_per_unit unlimited name replaces
 	shadow_mode quota_mode detailed_metric value_to_metric share_threshold metadata
 	rate_limits policy algorithm burst`)
 
@@ -37,7 +37,7 @@ func checkKeys(node any) error {
 			switch name, ok := key.(string); {
 			case !ok:
 				return fmt.Errorf("key is not of type string: %v", key)
-			case !slices.Contains(keys, name):
+			case !slices.Contains(knownKeys, name):
 				return fmt.Errorf("unknown key '%s'", name)
 			case name != "metadata":
 				if err := checkKeys(value); err != nil {
@@ -69,6 +69,7 @@ func (m *Metadata) UnmarshalYAML(unmarshal func(any) error) error {
 	return err
 }
 
+// withStringKeys converts YAML mappings to JSON objects.
 func withStringKeys(node any) any {
 	switch node := node.(type) {
 	case map[any]any:

@@ -20,17 +20,17 @@ const (
 	sendTimeout = 2 * time.Second
 )
 
-// lines is a sink that sends a line of text per value.
-type lines struct {
+// lineSink is a sink that sends a line of text per value.
+type lineSink struct {
 	format func(name, value, kind string) string
 	send   func(lines []string) error
 
 	mu      sync.Mutex // guards the rest
-	samples []float64  // a random choice
+	samples []float64  // a uniform sample of the response times since the last flush
 	calls   int
 }
 
-func (l *lines) observe(ms float64) {
+func (l *lineSink) observe(ms float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.calls++
@@ -41,7 +41,7 @@ func (l *lines) observe(ms float64) {
 	}
 }
 
-func (l *lines) flush(growth map[string]int64) error {
+func (l *lineSink) flush(growth map[string]int64) error {
 	l.mu.Lock()
 	samples, calls := l.samples, l.calls
 	l.samples, l.calls = nil, 0
@@ -64,25 +64,26 @@ func (l *lines) flush(growth map[string]int64) error {
 
 // Statsd returns a sink for statsd over TCP.
 func Statsd(addr string, tags map[string]string) Sink {
-	suffix := join(tags, ".__", "=")
-	return &lines{send: sender("tcp", addr), format: func(name, value, kind string) string {
+	suffix := formatTags(tags, ".__", "=")
+	return &lineSink{send: sender("tcp", addr), format: func(name, value, kind string) string {
 		return name + suffix + ":" + value + "|" + kind + "\n"
 	}}
 }
 
 // DogStatsd returns a sink for DogStatsD over UDP.
 func DogStatsd(addr string, tags map[string]string, mappings []Mapping) Sink {
-	return &lines{send: sender("udp", addr), format: func(name, value, kind string) string {
-		m := apply(mappings, name, tags)
-		return m.Name + ":" + value + "|" + kind + strings.Replace(join(m.Labels, ",", ":"), ",", "|#", 1) + "\n"
+	return &lineSink{send: sender("udp", addr), format: func(name, value, kind string) string {
+		m := applyMappings(mappings, name, tags)
+		labels := strings.Replace(formatTags(m.Labels, ",", ":"), ",", "|#", 1) // as in |#a:1,b:2
+		return m.Name + ":" + value + "|" + kind + labels + "\n"
 	}}
 }
 
 // JSON returns a sink that writes JSON lines.
 func JSON(w io.Writer, tags map[string]string) Sink {
-	suffix := join(tags, ".__", "=")
-	return &lines{
-		send: func(lines []string) error { return write(w, lines) },
+	suffix := formatTags(tags, ".__", "=")
+	return &lineSink{
+		send: func(lines []string) error { return writePackets(w, lines) },
 		format: func(name, value, kind string) string {
 			what := "timer"
 			if kind == "c" {
@@ -97,15 +98,15 @@ func JSON(w io.Writer, tags map[string]string) Sink {
 	}
 }
 
-// join lists tags in order, each after a prefix.
-func join(tags map[string]string, prefix, equals string) (text string) {
+// formatTags lists tags in order, each after a prefix.
+func formatTags(tags map[string]string, prefix, equals string) (text string) {
 	for _, name := range slices.Sorted(maps.Keys(tags)) {
 		text += prefix + name + equals + strings.ReplaceAll(separators.ReplaceAllString(tags[name], "_"), prefix[:1], "_")
 	}
 	return text
 }
 
-// sender connects for each flush, so it follows a receiver that restarts or moves.
+// sender returns a function that reconnects for each flush, in case the receiver has restarted or moved.
 func sender(network, addr string) func([]string) error {
 	return func(lines []string) error {
 		conn, err := net.DialTimeout(network, addr, sendTimeout)
@@ -116,12 +117,12 @@ func sender(network, addr string) func([]string) error {
 		if err := conn.SetDeadline(time.Now().Add(sendTimeout)); err != nil {
 			return err
 		}
-		return write(conn, lines)
+		return writePackets(conn, lines)
 	}
 }
 
-// write never splits a line between two packets.
-func write(w io.Writer, lines []string) error {
+// writePackets packs lines into writes of up to packetBytes. It never splits a line.
+func writePackets(w io.Writer, lines []string) error {
 	var packet []byte
 	for i, line := range lines {
 		packet = append(packet, line...)

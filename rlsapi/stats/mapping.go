@@ -26,8 +26,8 @@ type Mapping struct {
 
 var reference = regexp.MustCompile(`\$(\d+)`)
 
-// apply returns the first mapping that matches, with its references filled in and with tags as extra labels.
-func apply(mappings []Mapping, name string, tags map[string]string) Mapping {
+// applyMappings returns the first mapping that matches, with its references filled in and with tags as extra labels.
+func applyMappings(mappings []Mapping, name string, tags map[string]string) Mapping {
 	for _, m := range mappings {
 		groups := m.Pattern.FindStringSubmatchIndex(name)
 		if groups == nil {
@@ -73,5 +73,5 @@ func parseMappings(text []byte) (_ []Mapping, err error) {
 		}
 		*list = append(*list, m)
 	}
-	return append(globs, expressions...), nil
+	return append(globs, expressions...), nil // globs take precedence
 }

@@ -18,7 +18,7 @@ import (
 //go:embed mappings.yaml
 var defaultMappings []byte
 
-var notInNames = regexp.MustCompile(`\W`)
+var invalidInName = regexp.MustCompile(`\W`)
 
 // Prometheus is a sink that serves its stats over HTTP.
 type Prometheus struct {
@@ -44,12 +44,12 @@ func NewPrometheus(file string, tags map[string]string, milliseconds bool) (p *P
 	if p.mappings, err = parseMappings(text); err != nil {
 		return nil, err
 	}
-	m := apply(p.mappings, timerName, tags)
+	m := applyMappings(p.mappings, timerName, tags)
 	if !milliseconds {
 		p.scale = cmp.Or(m.Scale, 0.001)
 	}
 	p.timer = prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: notInNames.ReplaceAllString(m.Name, "_"), Help: "Time to answer a gRPC call.", ConstLabels: m.Labels,
+		Name: invalidInName.ReplaceAllString(m.Name, "_"), Help: "Time to answer a gRPC call.", ConstLabels: m.Labels,
 		Buckets: slices.Compact(slices.Sorted(slices.Values(m.Histogram.Buckets))),
 	})
 	registry := prometheus.NewRegistry()
@@ -63,17 +63,17 @@ func NewPrometheus(file string, tags map[string]string, milliseconds bool) (p *P
 
 func (p *Prometheus) observe(ms float64) { p.timer.Observe(ms * p.scale) }
 
-// flush also removes the series whose stats are gone.
+// flush adds the growth to the series, and drops the series whose stats are gone.
 func (p *Prometheus) flush(growth map[string]int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	series := map[string]prometheus.Counter{}
 	for stat, n := range growth {
-		m := apply(p.mappings, stat, p.tags)
+		m := applyMappings(p.mappings, stat, p.tags)
 		if m.Action == "drop" {
 			continue
 		}
-		name := notInNames.ReplaceAllString(m.Name, "_")
+		name := invalidInName.ReplaceAllString(m.Name, "_")
 		id := fmt.Sprintf("%s %q", name, m.Labels)
 		series[id] = cmp.Or(series[id], p.series[id])
 		if series[id] == nil {

@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// These bound the groups whose names come from requests.
+// A group is dynamic if its name comes from a request. These limits keep callers from exhausting memory.
 const (
-	maxDynamic  = 500
-	maxName     = 400
-	forgetAfter = time.Hour
+	maxDynamicGroups = 500
+	maxNameBytes     = 400
+	forgetAfter      = time.Hour
 )
 
 // timerName is the name of the only timer.
@@ -31,7 +31,7 @@ type Sink interface {
 	flush(growth map[string]int64) error
 }
 
-// Stats has counters, each named by a group and a suffix. It is safe for concurrent use.
+// Stats holds counters, each named by a group and a suffix. It is safe for concurrent use.
 type Stats struct {
 	sink     Sink // may be nil
 	flushing sync.Mutex
@@ -51,11 +51,12 @@ func New(sink Sink) *Stats {
 	return &Stats{sink: sink, groups: map[string]*group{}, dynamic: map[string]time.Time{}}
 }
 
-// Admit returns the name of a group that comes from a request, or fallback if there are too many of those.
+// Admit registers a dynamic group and returns its name. It returns fallback instead if the name is too long
+// or there are too many dynamic groups.
 func (s *Stats) Admit(name, fallback string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, known := s.dynamic[name]; !known && (len(s.dynamic) >= maxDynamic || len(name) > maxName) {
+	if _, known := s.dynamic[name]; !known && (len(s.dynamic) >= maxDynamicGroups || len(name) > maxNameBytes) {
 		return fallback
 	}
 	s.dynamic[name] = time.Now()
@@ -68,7 +69,7 @@ func (s *Stats) Add(name, suffix string, n int64) {
 	defer s.mu.Unlock()
 	g := s.groups[name]
 	if g == nil {
-		g = &group{clean(name), map[string]int64{}, map[string]int64{}}
+		g = &group{name: sanitize(name), total: map[string]int64{}, sent: map[string]int64{}}
 		s.groups[name] = g
 	}
 	g.total[suffix] += n
@@ -79,7 +80,8 @@ var (
 	ipv4       = regexp.MustCompile(`(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})`)
 )
 
-func clean(name string) string {
+// sanitize replaces statsd's separators, and the dots in IPv4 addresses, which would split the name.
+func sanitize(name string) string {
 	return ipv4.ReplaceAllString(separators.ReplaceAllString(name, "_"), "${1}_${2}_${3}_${4}")
 }
 
@@ -92,11 +94,13 @@ func (s *Stats) Time(began time.Time) {
 
 // Run flushes regularly, and once more when ctx ends.
 func (s *Stats) Run(ctx context.Context, every time.Duration, log *slog.Logger) {
-	for tick, failing, last := time.Tick(every), false, false; !last; {
+	tick := time.Tick(every)
+	var failing, stopping bool
+	for !stopping {
 		select {
 		case <-tick:
 		case <-ctx.Done():
-			last = true
+			stopping = true
 		}
 		err := s.Flush()
 		if err != nil && !failing {

@@ -1,0 +1,67 @@
+package rlsapi
+
+import (
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/rlsapi/rules"
+)
+
+// descriptor tracks one descriptor of a request while the request is decided.
+type descriptor struct {
+	rules.Match
+	hits      int64
+	unlimited bool
+	tightest  *check // nil if no limit applies
+}
+
+// isOver reports whether the descriptor's code is OVER_LIMIT.
+func (d *descriptor) isOver() bool { return d.tightest != nil && !d.tightest.Allowed && !d.ShadowMode }
+
+// check is one limit that applies to a descriptor, with the store's answer.
+type check struct {
+	descriptor *descriptor
+	limit      *rules.Limit // nil for a policy
+	call       api.Call     // always a peek; askStore turns a copy into a take
+	api.Answer              // Remaining is negative if a counter is over its limit
+	charged    bool         // the store has taken the hits
+}
+
+// record translates the store's answer into Envoy's terms, and updates the descriptor's tightest check.
+func (c *check) record(kind api.Kind, a api.Answer) error {
+	if a.Err != nil && api.AsProblem(a.Err).Code != api.CostExceedsBurst { // which counts as a denial
+		return a.Err
+	}
+	c.Answer = a
+	c.charged = a.Allowed && !a.Shadowed && kind == api.Take
+	if c.limit != nil && c.limit.IsCounter() {
+		used := a.Limit - a.Remaining
+		c.Limit = int64(c.limit.Requests)
+		c.Remaining = c.Limit - used
+		if kind == api.Peek && c.Remaining < c.descriptor.hits { // a take would go over the limit
+			c.Remaining -= c.descriptor.hits
+		}
+		c.Allowed = c.Remaining >= 0
+		if c.ResetAfter == 0 { // the store has no bucket yet, so work out when the window ends
+			c.ResetAfter = a.Window - time.Duration(time.Now().UnixNano())%a.Window
+		}
+	} else if !c.Allowed {
+		c.ResetAfter = a.RetryAfter
+	}
+	if c.descriptor.tightest == nil || c.tighterThan(c.descriptor.tightest) {
+		c.descriptor.tightest = c
+	}
+	return nil
+}
+
+// tighterThan reports whether c restricts the caller more than other. It compares the verdicts first, then
+// the tokens left, then the time until the reset.
+func (c *check) tighterThan(other *check) bool {
+	switch {
+	case c.Allowed != other.Allowed:
+		return other.Allowed
+	case c.Allowed && c.Remaining != other.Remaining:
+		return c.Remaining < other.Remaining
+	}
+	return c.ResetAfter > other.ResetAfter
+}

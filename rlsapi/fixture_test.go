@@ -1,0 +1,183 @@
+package rlsapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	types "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/poll"
+)
+
+const httpPort, grpcPort, debugPort, metricsPort = "18080", "18081", "16070", "19090"
+
+// vars are environment variables.
+type vars = map[string]string
+
+// fixture is a running service on a store with a fake clock.
+type fixture struct {
+	*testing.T
+	*rltest.Store
+	env  vars
+	dir  string
+	conn *grpc.ClientConn
+}
+
+const policies = `
+{name: plan, limits: [{rate: 2, per: 1h}]}
+---
+{name: trial, enforcement: shadow, limits: [{rate: 1, per: 1h}]}`
+
+// start runs a service with these descriptors in the domain shop.
+func start(t *testing.T, descriptors string, env vars) *fixture {
+	f := &fixture{T: t, dir: t.TempDir(), Store: rltest.New(t, policies, rltest.At(time.Unix(1_800_000_010, 5e8)))}
+	// The service gets its own address, so no other test can take its ports before it starts.
+	host := fmt.Sprintf("127.%d.%d.1", 1+os.Getpid()%250, fixtureCount.Add(1)%250)
+	f.env = vars{
+		"HOST":            host,
+		"GRPC_HOST":       host,
+		"DEBUG_HOST":      host,
+		"PORT":            httpPort,
+		"GRPC_PORT":       grpcPort,
+		"DEBUG_PORT":      debugPort,
+		"PROMETHEUS_ADDR": host + ":" + metricsPort,
+		"RUNTIME_ROOT":    f.dir + "/current", "RUNTIME_WATCH_ROOT": "false", "USE_STATSD": "false",
+	}
+	maps.Copy(f.env, env)
+	f.write("v1/config/shop.yaml", "{domain: shop, descriptors: ["+descriptors+"]}")
+	f.link("v1", "current")
+	log, err := os.Create(f.dir + "/log")
+	must(t, err)
+	s, err := ReadSettings(func(name string) string { return f.env[name] }, log)
+	must(t, err)
+	ended := make(chan error)
+	go func() { ended <- Run(t.Context(), s, f.Client(client.WithTimeout(time.Minute))) }()
+	t.Cleanup(func() { must(t, <-ended); log.Close() })
+	f.dial(s.grpcAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if env["CONFIG_TYPE"] == "" {
+		f.await(f.fetcher(debugPort+"/"), "/rlconfig")
+	}
+	return f
+}
+
+var fixtureCount atomic.Int32
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (f *fixture) dial(addr string, opt grpc.DialOption) {
+	conn, err := grpc.NewClient(addr, opt)
+	must(f.T, err)
+	f.Cleanup(func() { conn.Close() })
+	f.conn = conn
+}
+
+func (f *fixture) write(name, text string) {
+	name = filepath.Join(f.dir, name)
+	must(f.T, errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, []byte(text), 0o600)))
+}
+
+// link creates or replaces a symbolic link atomically.
+func (f *fixture) link(target, name string) {
+	must(f.T, errors.Join(os.Symlink(target, f.dir+"/new"), os.Rename(f.dir+"/new", filepath.Join(f.dir, name))))
+}
+
+func (f *fixture) log() string {
+	text, _ := os.ReadFile(f.dir + "/log")
+	return string(text)
+}
+
+// fetcher returns a function that requests "port/path" and returns "status body".
+func (f *fixture) fetcher(path string, body ...string) func() string {
+	return func() string {
+		resp, err := http.Post("http://"+f.env["HOST"]+":"+path, "", strings.NewReader(strings.Join(body, "")))
+		if err != nil {
+			return err.Error()
+		}
+		defer resp.Body.Close()
+		text, _ := io.ReadAll(resp.Body)
+		return fmt.Sprintf("%d %s", resp.StatusCode, text)
+	}
+}
+
+// await polls text until it has contained each of the parts.
+func (f *fixture) await(text func() string, parts ...string) {
+	f.Helper()
+	ctx, cancel := context.WithTimeout(f.Context(), time.Minute)
+	defer cancel()
+	for _, want := range parts {
+		if poll.Until(ctx, 5*time.Millisecond, func() bool { return strings.Contains(text(), want) }) != nil {
+			f.Fatalf("timed out waiting for %q in:\n%s", want, text())
+		}
+	}
+}
+
+// ask sends descriptors such as "a=1,b=2 c=3,+5,2/HOUR". +5 is an addend, and 2/HOUR a limit.
+func (f *fixture) ask(descriptors string) (*rls.RateLimitResponse, error) {
+	req := &rls.RateLimitRequest{Domain: "shop"}
+	for text := range strings.FieldsSeq(descriptors) {
+		d := &common.RateLimitDescriptor{}
+		for part := range strings.SplitSeq(text, ",") {
+			number, unit, isLimit := strings.Cut(strings.TrimPrefix(part, "+"), "/")
+			n, _ := strconv.ParseUint(number, 10, 64)
+			if key, value, ok := strings.Cut(part, "="); ok {
+				d.Entries = append(d.Entries, &common.RateLimitDescriptor_Entry{Key: key, Value: value})
+			} else if isLimit {
+				d.Limit = &common.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: uint32(n), Unit: types.RateLimitUnit(types.RateLimitUnit_value[unit])}
+			} else {
+				d.HitsAddend = wrapperspb.UInt64(n)
+			}
+		}
+		req.Descriptors = append(req.Descriptors, d)
+	}
+	return rls.NewRateLimitServiceClient(f.conn).ShouldRateLimit(f.Context(), req)
+}
+
+// play runs steps such as "a=1 b=2 -> OVER_LIMIT 4/5 !0/1". testdata/decisions.txt explains the notation.
+func (f *fixture) play(steps ...string) {
+	f.Helper()
+	for _, step := range steps {
+		request, want, _ := strings.Cut(step, "-> ")
+		if d, err := time.ParseDuration(request); err == nil {
+			f.Advance(d)
+			continue
+		}
+		resp, err := f.ask(request)
+		got := resp.GetOverallCode().String()
+		for _, s := range resp.GetStatuses() {
+			got += fmt.Sprintf(" %s%d/%d", codeMarks[s.Code], s.LimitRemaining, s.CurrentLimit.GetRequestsPerUnit())
+		}
+		if err != nil {
+			got = strings.TrimPrefix(err.Error(), "rpc error: code = Unknown desc = ")
+		}
+		if got != want {
+			f.Errorf("%.200s, but got %s", step, got)
+		}
+	}
+}
+
+var codeMarks = map[rls.RateLimitResponse_Code]string{rls.RateLimitResponse_UNKNOWN: "?", rls.RateLimitResponse_OVER_LIMIT: "!"}
+
+func hourly(n int) string { return fmt.Sprintf("rate_limit: {unit: hour, requests_per_unit: %d}", n) }

@@ -1,0 +1,98 @@
+package rlsapi
+
+import (
+	"fmt"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	discovery "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	"github.com/envoyproxy/go-control-plane/pkg/cache/types"
+	"github.com/envoyproxy/go-control-plane/pkg/cache/v3"
+	xds "github.com/envoyproxy/go-control-plane/pkg/server/v3"
+	conf "github.com/envoyproxy/go-control-plane/ratelimit/config/ratelimit/v3"
+	"google.golang.org/grpc"
+
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/rlsapi/rules"
+)
+
+// The control plane is built from the same library as Envoy Gateway's.
+func TestRulesFollowTheXDSServer(t *testing.T) {
+	dir, mutual := createCerts(t, "gateway", "ratelimit")
+	snapshots := cache.NewSnapshotCache(false, cache.IDHash{}, nil)
+	publish := func(limit uint32, unit conf.RateLimitUnit) {
+		rule := &conf.RateLimitDescriptor{Key: "a", RateLimit: &conf.RateLimitPolicy{Unit: unit, RequestsPerUnit: limit}}
+		rule.ProtoReflect().SetUnknown([]byte{7 << 3, 1}) // quota_mode: true
+		s, err := cache.NewSnapshot(fmt.Sprint(limit), map[string][]types.Resource{
+			rules.TypeURL: {&conf.RateLimitConfig{Name: "web", Domain: "shop", Descriptors: []*conf.RateLimitDescriptor{rule}}},
+		})
+		must(t, err)
+		must(t, snapshots.SetSnapshot(t.Context(), "envoy-ratelimit", s))
+	}
+	var last atomic.Pointer[discovery.DiscoveryRequest]
+	var requests atomic.Int64
+	lastAck := func() string {
+		return "version " + last.Load().GetVersionInfo() + ", " + last.Load().GetErrorDetail().GetMessage()
+	}
+	serve := func() (stop func()) {
+		l, err := net.Listen("unix", dir+"xds")
+		must(t, err)
+		server := grpc.NewServer(grpc.Creds(mutual("gateway", "")))
+		discovery.RegisterAggregatedDiscoveryServiceServer(server, xds.NewServer(t.Context(), snapshots, xds.CallbackFuncs{
+			StreamRequestFunc: func(_ int64, r *discovery.DiscoveryRequest) error {
+				last.Store(r)
+				requests.Add(1)
+				return nil
+			},
+		}))
+		go server.Serve(l)
+		return server.Stop
+	}
+	stop := serve()
+	f := start(t, "", vars{
+		"CONFIG_TYPE":                       "GRPC_XDS_SOTW",
+		"CONFIG_GRPC_XDS_SERVER_URL":        "unix://" + dir + "xds",
+		"CONFIG_GRPC_XDS_NODE_ID":           "envoy-ratelimit",
+		"CONFIG_GRPC_XDS_SERVER_USE_TLS":    "true",
+		"CONFIG_GRPC_XDS_SERVER_TLS_CACERT": dir + "ca/ca.crt",
+		"CONFIG_GRPC_XDS_SERVER_TLS_SAN":    "gateway",
+		"CONFIG_GRPC_XDS_CLIENT_TLS_CERT":   dir + "ratelimit/tls.crt",
+		"CONFIG_GRPC_XDS_CLIENT_TLS_KEY":    dir + "ratelimit/tls.key",
+		"CONFIG_GRPC_XDS_NODE_METADATA":     "zone=west", "XDS_CLIENT_BACKOFF_MAX_INTERVAL": "100ms",
+	})
+	f.await(func() string { return last.Load().GetNode().String() }, "west")
+	f.await(f.fetcher(httpPort+"/healthcheck"), "connection refused")
+
+	// The ports open with the first configuration.
+	const year = 6 // the unit's number on the wire
+	publish(5, year)
+	f.await(f.fetcher(debugPort+"/rlconfig"), "unit=YEAR requests_per_unit=5, shadow_mode: false, quota_mode: true")
+	f.play("a=1 -> OK 4/5")
+
+	// An invalid configuration is rejected, without a busy loop.
+	began := time.Now()
+	publish(6, conf.RateLimitUnit_UNKNOWN)
+	f.await(lastAck, "version 5, web: invalid rate limit unit 'UNKNOWN'")
+	testutil.Eventually(t, "a second rejection", func() bool { return requests.Load() >= 4 })
+	if time.Since(began) < time.Second {
+		t.Error("a rejected configuration was requested again at once")
+	}
+	publish(7, year)
+	f.await(lastAck, "version 7")
+
+	// The configuration survives an outage of the control plane.
+	stop()
+	f.await(f.log, "no connection to the xDS server")
+	f.play("a=1 -> OK 5/7")
+	publish(8, year)
+	defer serve()()
+	f.await(lastAck, "version 8")
+	f.play("a=1 -> OK 5/8")
+}
+
+func TestAForcedStartDoesNotWaitForXDS(t *testing.T) {
+	f := start(t, "", vars{"CONFIG_TYPE": "GRPC_XDS_SOTW", "FORCE_START_WITHOUT_INITIAL_CONFIG": "true"})
+	f.await(f.fetcher(httpPort+"/healthcheck"), "200 OK")
+}
