@@ -14,37 +14,40 @@ import (
 )
 
 // Search returns the newest records that match q and whose policy passes match.
-func (l *Denials) Search(ctx context.Context, q api.DenialQuery, match func(policy string) bool) (out api.DenialList, err error) {
+func (ds *Denials) Search(ctx context.Context, q api.DenialQuery, match func(policy string) bool) (out api.DenialList, err error) {
 	consider := func(d *api.Denial) {
 		switch policy, _ := api.CutAnonymous(d.Policy); {
-		case d.Last.Before(q.Since), !q.Until.IsZero() && d.First.After(q.Until):
+		case d.Last.Before(q.Since), !q.Until.IsZero() && d.First.After(q.Until): // outside the time range
 		case d.Key == "":
 			out.Unrecorded += d.Count
 		case (q.Key == "" || d.Key == q.Key) && match(policy):
 			out.Denials = append(out.Denials, *d)
 		}
 	}
-	l.flushMu.Lock()
-	files := l.list()
-	l.mu.Lock()
-	for _, d := range l.pending {
+
+	// Note the file sizes together with the pending records, so a later flush can't make one count twice.
+	ds.flushMu.Lock()
+	files := ds.listFiles()
+	ds.mu.Lock()
+	for _, d := range ds.pending {
 		consider(d)
 	}
-	l.mu.Unlock()
-	l.flushMu.Unlock()
+	ds.mu.Unlock()
+	ds.flushMu.Unlock()
 
 	for i, f := range slices.Backward(files) {
-		out.Denials = join(out.Denials)
+		out.Denials = mergeRepeats(out.Denials)
 		if len(out.Denials) > q.Limit || ctx.Err() != nil {
 			break
 		}
-		text, _ := os.ReadFile(l.path(f)) // it may just have been deleted
-		begins := scan(text[:min(int64(len(text)), f.size)], q, consider)
-		if !begins.IsZero() && begins.Before(q.Since) {
+		text, _ := os.ReadFile(ds.path(f)) // it may just have been deleted
+		text = text[:min(int64(len(text)), f.size)]
+		oldest := scan(text, q, consider)
+		if !oldest.IsZero() && oldest.Before(q.Since) {
 			break
 		}
-		if i == 0 && f.number > 0 {
-			out.DeletedBefore = begins
+		if i == 0 && f.number > 0 { // older files have been deleted
+			out.DeletedBefore = oldest
 		}
 	}
 	return MergeDenials(q.Limit, slices.Values([]api.DenialList{out})), ctx.Err()
@@ -52,31 +55,33 @@ func (l *Denials) Search(ctx context.Context, q api.DenialQuery, match func(poli
 
 // scan yields the records in a file that may match q, and skips damaged lines. It returns the time of the
 // first record.
-func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (begins time.Time) {
+func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (oldest time.Time) {
 	// A text search is a hundred times faster than decoding.
 	wanted, _ := json.Marshal(cmp.Or(q.Key, q.Policy))
-	wanted = wanted[:len(wanted)-1]
+	wanted = wanted[:len(wanted)-1] // without the closing quote, it also matches a policy's anonymous part
 	for line := range bytes.Lines(text) {
-		if !begins.IsZero() && !bytes.Contains(line, wanted) && !bytes.Contains(line, []byte(`"key":""`)) {
+		mayMatch := bytes.Contains(line, wanted) || bytes.Contains(line, []byte(`"key":""`))
+		if !mayMatch && !oldest.IsZero() {
 			continue
 		}
 		var d api.Denial
 		if json.Unmarshal(line, &d) != nil {
 			continue
 		}
-		begins = cmp.Or(begins, d.First)
-		if !q.Until.IsZero() && d.First.Sub(q.Until) > time.Minute {
+		oldest = cmp.Or(oldest, d.First)
+		if !q.Until.IsZero() && d.First.Sub(q.Until) > time.Minute { // records are only roughly in order
 			break
 		}
 		consider(&d)
 	}
-	return begins
+	return oldest
 }
 
-// join merges records with the same subject if they are at most a minute apart.
-func join(records []api.Denial) []api.Denial {
+// mergeRepeats merges records with the same subject if they are at most a minute apart.
+func mergeRepeats(records []api.Denial) []api.Denial {
 	slices.SortFunc(records, func(a, b api.Denial) int { return a.First.Compare(b.First) })
-	joined, latest := []api.Denial{}, map[subject]int{}
+	joined := []api.Denial{}
+	latest := map[subject]int{} // index in joined
 	for _, d := range records {
 		i, ok := latest[subjectOf(&d)]
 		if !ok || d.First.Sub(joined[i].Last) > time.Minute {
@@ -101,7 +106,7 @@ func MergeDenials(limit int, parts iter.Seq[api.DenialList]) (out api.DenialList
 			out.DeletedBefore = part.DeletedBefore
 		}
 	}
-	out.Denials = join(out.Denials)
+	out.Denials = mergeRepeats(out.Denials)
 	slices.SortStableFunc(out.Denials, func(a, b api.Denial) int { return b.Last.Compare(a.Last) })
 	out.Denials = out.Denials[:min(limit, len(out.Denials))]
 	return out

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	minute = int64(time.Minute / api.TrafficStep) // in steps
-	hour   = 60 * minute
-	steps  = hour + minute + 1
+	stepsPerMinute = int64(time.Minute / api.TrafficStep)
+	stepsPerHour   = 60 * stepsPerMinute
+	ringSize       = stepsPerHour + stepsPerMinute + 1 // back to the minute an hour ago, plus the unfinished step
 )
 
 // Traffic counts takes by policy. The zero value is ready for concurrent use.
@@ -22,15 +22,17 @@ type Traffic struct {
 	policies map[string]*ring
 }
 
-// ring stores the counts for step n at index n%steps.
-type ring [steps]struct{ step, takes, denied uint32 }
+// ring stores the counts for step n at index n%ringSize.
+type ring [ringSize]struct{ step, takes, denied uint32 }
 
-func stepOf(t time.Time) int64 { return max(steps, t.UnixNano()/int64(api.TrafficStep)) }
+// stepOf numbers the step that contains t. The result is at least ringSize, so looking back never makes it
+// negative.
+func stepOf(t time.Time) int64 { return max(ringSize, t.UnixNano()/int64(api.TrafficStep)) }
 
 // sum returns the counts of n steps, up to last.
 func (r *ring) sum(last, n int64) (c api.Counts) {
 	for step := last - n + 1; step <= last; step++ {
-		if p := r[step%steps]; p.step == uint32(step) {
+		if p := r[step%ringSize]; p.step == uint32(step) {
 			c.Add(api.Counts{Takes: uint64(p.takes), Denied: uint64(p.denied)})
 		}
 	}
@@ -51,8 +53,8 @@ func (t *Traffic) Add(now time.Time, policy string, c api.Counts) {
 		t.policies[strings.Clone(policy)] = r
 	}
 	step := stepOf(now)
-	p := &r[step%steps]
-	if p.step != uint32(step) {
+	p := &r[step%ringSize]
+	if p.step != uint32(step) { // left over from an earlier lap
 		p.step, p.takes, p.denied = uint32(step), 0, 0
 	}
 	p.takes += uint32(c.Takes)
@@ -71,7 +73,7 @@ func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffi
 	t.mu.Lock()
 	policies := maps.Clone(t.policies)
 	t.mu.Unlock()
-	out := api.Traffic{End: now.UTC().Truncate(api.TrafficStep), Points: make([]api.Counts, hour), Policies: map[string]api.PolicyTraffic{}}
+	out := api.Traffic{End: now.UTC().Truncate(api.TrafficStep), Points: make([]api.Counts, stepsPerHour), Policies: map[string]api.PolicyTraffic{}}
 	step := stepOf(now)
 	for name, shared := range policies {
 		if !match(name) {
@@ -80,9 +82,9 @@ func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffi
 		t.mu.Lock() // briefly, because takes need it
 		r := *shared
 		t.mu.Unlock()
-		out.Policies[name] = api.PolicyTraffic{Now: r.sum(step-1, minute), HourAgo: r.sum(step-1-hour, minute)}
-		for i := range hour {
-			out.Points[i].Add(r.sum(step-hour+i, 1))
+		out.Policies[name] = api.PolicyTraffic{Now: r.sum(step-1, stepsPerMinute), HourAgo: r.sum(step-1-stepsPerHour, stepsPerMinute)}
+		for i := range stepsPerHour {
+			out.Points[i].Add(r.sum(step-stepsPerHour+i, 1))
 		}
 	}
 	return out
@@ -90,7 +92,7 @@ func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffi
 
 // MergeTraffic adds up the results of [Traffic.Read]. The points begin with the first take.
 func MergeTraffic(parts iter.Seq[api.Traffic]) api.Traffic {
-	out := api.Traffic{Points: make([]api.Counts, hour), Policies: map[string]api.PolicyTraffic{}}
+	out := api.Traffic{Points: make([]api.Counts, stepsPerHour), Policies: map[string]api.PolicyTraffic{}}
 	for part := range parts {
 		out.End = part.End
 		for i := range min(len(part.Points), len(out.Points)) {

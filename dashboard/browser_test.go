@@ -3,6 +3,7 @@ package dashboard_test
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -11,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/poll"
 )
 
 // browser drives a headless Chromium with the WebDriver protocol.
@@ -95,14 +98,15 @@ func (b *browser) eval(expression string) any {
 // await waits until the page has loaded and an expression is true.
 func (b *browser) await(expression string) {
 	b.t.Helper()
-	for end := time.Now().Add(time.Minute); b.eval("document.readyState == 'complete' && !!("+expression+")") != true; time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			b.t.Fatalf("%s is not true on this page:\n%v", expression, b.eval("document.body.innerText"))
-		}
+	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
+	defer cancel()
+	holds := func() bool { return b.eval("document.readyState == 'complete' && !!("+expression+")") == true }
+	if poll.Until(ctx, 50*time.Millisecond, holds) != nil {
+		b.t.Fatalf("%s is not true on this page:\n%v", expression, b.eval("document.body.innerText"))
 	}
 }
 
-func (b *browser) see(text string) {
+func (b *browser) awaitText(text string) {
 	b.t.Helper()
 	b.await(fmt.Sprintf("document.body.innerText.includes(%q)", text))
 }
@@ -111,7 +115,8 @@ func (b *browser) see(text string) {
 func (b *browser) tabTo(selector string) {
 	b.t.Helper()
 	for range 50 {
-		if b.press(tab); b.eval(fmt.Sprintf("document.activeElement.matches(%q)", selector)) == true {
+		b.press(tab)
+		if b.eval(fmt.Sprintf("document.activeElement.matches(%q)", selector)) == true {
 			return
 		}
 	}

@@ -18,7 +18,7 @@ import (
 //go:embed static templates
 var files embed.FS
 
-// API is an httpapi.Handler.
+// API is what the dashboard needs from httpapi.Handler.
 type API interface {
 	http.Handler
 	AuthorizeRead(*http.Request) (*api.Token, error)
@@ -29,29 +29,29 @@ type dashboard struct {
 	templates *template.Template
 }
 
-const maxForm = 16 << 10 // bytes
+const maxFormBytes = 16 << 10
 
 // Wrap returns a handler that serves the dashboard alongside the API. If keyLength is not 0, pages show only
 // that many characters of a key.
-func Wrap(to API, keyLength int) http.Handler {
-	d := &dashboard{to, template.Must(template.New("").Funcs(functions(keyLength)).ParseFS(files, "templates/*"))}
+func Wrap(next API, keyLength int) http.Handler {
+	templates := template.Must(template.New("").Funcs(templateFuncs(keyLength)).ParseFS(files, "templates/*"))
+	d := &dashboard{api: next, templates: templates}
 	routes := http.NewServeMux()
 	routes.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
 	routes.Handle("GET /ui/static/", http.StripPrefix("/ui", http.FileServerFS(files)))
-	routes.Handle("GET /ui/{$}", d.page("overview", overview))
-	routes.Handle("GET /ui/policies/{name...}", d.page("policy", policy))
+	routes.Handle("GET /ui/{$}", d.page("overview", overviewPage))
+	routes.Handle("GET /ui/policies/{name...}", d.page("policy", policyPage))
 	routes.Handle("GET /ui/key", d.page("key", keyPage))
 	routes.Handle("POST /ui/key", d.page("key", changeKey))
-	routes.Handle("GET /ui/denials", d.page("denials", denials))
-	routes.Handle("GET /ui/cluster", d.page("cluster", cluster))
+	routes.Handle("GET /ui/denials", d.page("denials", denialsPage))
+	routes.Handle("GET /ui/cluster", d.page("cluster", clusterPage))
 	routes.HandleFunc("/ui/login", d.login)
 	routes.HandleFunc("POST /ui/logout", logout)
-	pages := http.MaxBytesHandler(http.NewCrossOriginProtection().Handler(routes), maxForm)
+	pages := http.MaxBytesHandler(http.NewCrossOriginProtection().Handler(routes), maxFormBytes)
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		path := r.URL.Path
-		if path != "/ui" && !strings.HasPrefix(path, "/ui/") && (path != "/" || !strings.Contains(r.Header.Get("Accept"), "text/html")) {
-			to.ServeHTTP(w, r)
+		if !wantsDashboard(r) {
+			next.ServeHTTP(w, r)
 			return
 		}
 		w.Header().Set("Content-Security-Policy", "default-src 'self'; frame-ancestors 'none'; base-uri 'none'")
@@ -59,6 +59,14 @@ func Wrap(to API, keyLength int) http.Handler {
 		w.Header().Set("Referrer-Policy", "same-origin")
 		pages.ServeHTTP(w, r)
 	})
+}
+
+// wantsDashboard reports whether r asks for a page, or is a browser's request for the root.
+func wantsDashboard(r *http.Request) bool {
+	if r.URL.Path == "/" {
+		return strings.Contains(r.Header.Get("Accept"), "text/html")
+	}
+	return r.URL.Path == "/ui" || strings.HasPrefix(r.URL.Path, "/ui/")
 }
 
 // redirect is what a page returns to send the browser to another page.
@@ -71,17 +79,18 @@ func (d *dashboard) page(name string, load func(*visit) (any, error)) http.Handl
 		if c, err := r.Cookie(cookieName); err == nil {
 			v.secret, _ = url.QueryUnescape(c.Value)
 		}
-		err := v.identify()
+		err := v.authorize()
 		if err == nil {
 			v.Data, err = load(v)
 		}
-		switch to, ok := v.Data.(redirect); {
+		to, redirected := v.Data.(redirect)
+		switch {
 		case err != nil && api.AsProblem(err).Code == api.Unauthorized:
 			seeOther(w, r, "/ui/login?next="+url.QueryEscape(r.URL.RequestURI()))
 		case err != nil:
 			v.Page, v.Problem = "error", api.AsProblem(err)
 			d.render(w, v)
-		case ok:
+		case redirected:
 			seeOther(w, r, string(to))
 		default:
 			d.render(w, v)

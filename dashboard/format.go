@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/describe"
 )
 
-// functions returns the functions that templates can call.
-func functions(keyLength int) template.FuncMap {
+// templateFuncs returns the functions that templates can call.
+func templateFuncs(keyLength int) template.FuncMap {
 	short := func(key string) string {
 		if r := []rune(key); keyLength > 0 && len(r) > keyLength {
 			return string(r[:keyLength]) + "…"
@@ -21,8 +21,8 @@ func functions(keyLength int) template.FuncMap {
 		return key
 	}
 	return template.FuncMap{
-		"short": short, "number": number, "perSecond": perSecond, "share": share, "total": total,
-		"limit": limit, "period": period, "policyOf": policyOf, "capital": capital,
+		"short": short, "number": formatNumber, "perSecond": perSecond, "share": deniedShare, "total": totalTakes,
+		"limit": describeLimit, "period": periodName, "policyOf": policyOf, "capital": capitalize,
 		"amounts": describe.Amounts, "millis": describe.Millis, "list": describe.And, "gaps": describe.Gaps,
 		"event": func(e api.Event) string {
 			e.Override, e.Key = short(e.Override), short(e.Key)
@@ -32,16 +32,25 @@ func functions(keyLength int) template.FuncMap {
 		"today": func() string { return time.Now().UTC().Format(time.DateOnly) },
 		"time":  func(t time.Time) string { return t.UTC().Format("Jan 2, 15:04:05") },
 		"parse": func(s string) (time.Time, error) { return time.Parse(time.RFC3339, s) },
-		"json":  func(v any) (string, error) { b, err := json.Marshal(v); return string(b), err },
+		"json": func(v any) (string, error) {
+			b, err := json.Marshal(v)
+			return string(b), err
+		},
 	}
 }
 
-func policyOf(name string) string { name, _ = api.CutAnonymous(name); return name }
+func policyOf(name string) string {
+	policy, _ := api.CutAnonymous(name)
+	return policy
+}
 
-func capital(s string) string { return strings.ToUpper(s[:min(1, len(s))]) + s[min(1, len(s)):] }
+func capitalize(s string) string {
+	n := min(1, len(s))
+	return strings.ToUpper(s[:n]) + s[n:]
+}
 
-// number formats an integer with commas.
-func number(n any) string {
+// formatNumber formats an integer with commas.
+func formatNumber(n any) string {
 	s := fmt.Sprint(n)
 	for i := len(s) - 3; i > 0; i -= 3 {
 		s = s[:i] + "," + s[i:]
@@ -51,21 +60,21 @@ func number(n any) string {
 
 func perSecond(perMinute uint64) string {
 	if perMinute >= 600 {
-		return number(perMinute / 60)
+		return formatNumber(perMinute / 60)
 	}
 	return fmt.Sprintf("%.2g", float64(perMinute)/60)
 }
 
-// share returns the percentage of denied takes.
-func share(c api.Counts) string {
+// deniedShare returns the percentage of denied takes.
+func deniedShare(c api.Counts) string {
 	if c.Takes == 0 {
 		return "–"
 	}
 	return fmt.Sprintf("%.1f%%", 100*float64(c.Denied)/float64(c.Takes))
 }
 
-// total returns the number of takes in the last minute.
-func total(t api.Traffic) (sum api.Counts) {
+// totalTakes returns the number of takes in the last minute.
+func totalTakes(t api.Traffic) (sum api.Counts) {
 	for _, p := range t.Policies {
 		sum.Add(p.Now)
 	}
@@ -74,23 +83,23 @@ func total(t api.Traffic) (sum api.Counts) {
 
 var periods = map[string]string{"1s": "second", "1m": "minute", "1h": "hour", "24h": "day", "168h": "week"}
 
-func period(d api.Duration) string { return cmp.Or(periods[d.String()], d.String()) }
+func periodName(d api.Duration) string { return cmp.Or(periods[d.String()], d.String()) }
 
-// limit says what a limit allows.
-func limit(l api.Limit) string {
-	rate := number(l.Rate)
+// describeLimit says what a limit allows.
+func describeLimit(l api.Limit) string {
+	rate := formatNumber(l.Rate)
 	if l.Unit != "" {
 		rate = describe.Amounts(l.Unit, l.Rate)
 	}
 	switch {
 	case l.Algorithm == "concurrency":
-		return number(l.Max) + " at a time"
+		return formatNumber(l.Max) + " at a time"
 	case l.Algorithm == "fixed_window":
-		return rate + " per calendar " + period(l.Per)
+		return rate + " per calendar " + periodName(l.Per)
 	case l.Algorithm == "sliding_window":
-		return rate + " in any " + period(l.Per)
+		return rate + " in any " + periodName(l.Per)
 	case l.Burst != l.Rate:
-		return fmt.Sprintf("%s per %s, in bursts of up to %s", rate, period(l.Per), number(l.Burst))
+		return fmt.Sprintf("%s per %s, in bursts of up to %s", rate, periodName(l.Per), formatNumber(l.Burst))
 	}
-	return rate + " per " + period(l.Per)
+	return rate + " per " + periodName(l.Per)
 }

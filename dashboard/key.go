@@ -2,12 +2,9 @@ package dashboard
 
 import (
 	"crypto/rand"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -28,6 +25,8 @@ type bucket struct {
 	RequestID string // so that submitting a form twice refunds only once
 }
 
+// explain asks the API for the key's state. An error goes into b.Problem, so the other buckets are still
+// shown.
 func (b *bucket) explain(v *visit, key string) {
 	err := v.call(http.MethodPost, "/v1/explain", api.ExplainRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}, &b.Explanation)
 	if err != nil {
@@ -38,7 +37,8 @@ func (b *bucket) explain(v *visit, key string) {
 	b.RequestID = rand.Text()
 }
 
-// LastDay returns the expiry date that the form for an override starts with, or "" for none.
+// LastDay returns the date to prefill in the override form: the current override's last day, "" if it never
+// expires, or a week from today if there is no override.
 func (b *bucket) LastDay() string {
 	left := 7 * 24 * time.Hour
 	if b.Override != nil {
@@ -51,109 +51,72 @@ func (b *bucket) LastDay() string {
 	return time.Now().UTC().Add(max(0, left-time.Minute)).Format(time.DateOnly)
 }
 
-// isNew reports whether the key has left no trace in the bucket.
-func (b *bucket) isNew() bool {
-	own := b.Limits[:min(len(b.Limits), len(b.Rules))]
-	return b.Problem == nil && b.Passes && (b.Override == nil || b.Anonymous) &&
-		!slices.ContainsFunc(own, func(l api.LimitState) bool { return l.Remaining < l.Limit })
+// isUnused reports whether the bucket is full and has nothing else to show, such as an override.
+func (b *bucket) isUnused() bool {
+	ownLimits := b.Limits[:min(len(b.Limits), len(b.Rules))] // the rest belong to the pool
+	spent := slices.ContainsFunc(ownLimits, func(l api.LimitState) bool { return l.Remaining < l.Limit })
+	overridden := b.Override != nil && !b.Anonymous
+	return b.Problem == nil && b.Passes && !spent && !overridden
 }
 
+// keyData is what the key page shows.
+type keyData struct {
+	Key       string
+	Buckets   []*bucket // the buckets that the key has used, and the one the visitor asked for
+	Full      []string  // policies in which the key has all its tokens
+	Unchecked []string  // policies beyond maxPolicies
+	Denials   api.DenialList
+}
+
+// keyPage looks a key up in every policy.
 func keyPage(v *visit) (any, error) {
-	p := struct {
-		Key             string
-		Buckets         []*bucket
-		Full, Unchecked []string // policies
-		Denials         api.DenialList
-	}{Key: v.FormValue("key")}
-	var list api.PolicyList
-	if err := api.CheckKey(p.Key); err != nil {
+	data := keyData{Key: v.FormValue("key")}
+	if err := api.CheckKey(data.Key); err != nil {
 		return nil, err
 	}
+	var list api.PolicyList
 	if err := v.get("/v1/policies", &list); err != nil {
 		return nil, err
 	}
 	chosen := v.FormValue("policy")
-	var all []*bucket
-	for i, doc := range list.Policies {
-		if i >= maxPolicies && doc.Name != chosen {
-			p.Unchecked = append(p.Unchecked, doc.Name)
-			continue
-		}
-		all = append(all, &bucket{Name: doc.Name, Rules: doc.Limits})
-		if doc.Anonymous != nil {
-			all = append(all, &bucket{Name: doc.Name, Anonymous: true, Rules: doc.Anonymous.Limits})
-		}
-	}
+	var buckets []*bucket
+	buckets, data.Unchecked = bucketsToCheck(list.Policies, chosen)
+
 	var calls errgroup.Group
 	calls.SetLimit(16)
-	for _, b := range all {
-		calls.Go(func() error { b.explain(v, p.Key); return nil })
+	for _, b := range buckets {
+		calls.Go(func() error {
+			b.explain(v, data.Key)
+			return nil
+		})
 	}
-	calls.Go(func() error { return v.get("/v1/denials?since=168h&limit=20&key="+url.QueryEscape(p.Key), &p.Denials) })
+	calls.Go(func() error {
+		return v.get("/v1/denials?since=168h&limit=20&key="+url.QueryEscape(data.Key), &data.Denials)
+	})
 	err := calls.Wait()
-	for _, b := range all {
+
+	for _, b := range buckets {
 		switch {
-		case !b.isNew() || b.Name == chosen && !b.Anonymous:
-			p.Buckets = append(p.Buckets, b)
+		case !b.isUnused(), b.Name == chosen && !b.Anonymous:
+			data.Buckets = append(data.Buckets, b)
 		case !b.Anonymous:
-			p.Full = append(p.Full, b.Name)
+			data.Full = append(data.Full, b.Name)
 		}
 	}
-	return p, err
+	return data, err
 }
 
-// changeKey handles a form submitted from a key's page.
-func changeKey(v *visit) (any, error) {
-	name, k, anonymous := v.FormValue("policy"), v.FormValue("key"), v.FormValue("anonymous") == "true"
-	var err error
-	action := v.FormValue("action")
-	switch action {
-	case "reset":
-		_, err = v.send(http.MethodPost, "/v1/reset", api.KeyRequest{Policy: name, Key: k, Anonymous: anonymous})
-	case "refund":
-		refund := api.RefundRequest{Policy: name, Key: k, Anonymous: anonymous, Cost: new(v.number("cost")), RequestID: v.FormValue("request_id")}
-		_, err = v.send(http.MethodPost, "/v1/refund", refund)
-	case "override":
-		err = saveOverride(v, name, k)
-	default:
-		err = api.NewProblem(api.InvalidRequest, "the form has no action; reload the page")
-	}
-	if err != nil {
-		v.Problem = api.AsProblem(err)
-		return keyPage(v)
-	}
-	return redirect("/ui/key?" + url.Values{"key": {k}, "policy": {name}, "done": {action}}.Encode()), nil
-}
-
-// number returns a field of the form, or 0.
-func (v *visit) number(field string) int64 {
-	n, _ := strconv.ParseInt(v.FormValue(field), 10, 64)
-	return n
-}
-
-// saveOverride gives a key the limits shown in its form, with the numbers the visitor entered.
-func saveOverride(v *visit, policy, key string) error {
-	if strings.Contains(policy, "?") {
-		return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", policy)
-	}
-	if _, pattern := api.CutPattern(key); pattern {
-		return api.NewProblem(api.InvalidRequest, "an override for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
-	}
-	o := api.Override{Key: key, Reason: v.FormValue("reason")}
-	if expires := v.FormValue("expires"); expires != "" {
-		day, err := time.Parse(time.DateOnly, expires)
-		o.TTL = api.Duration(time.Until(day.AddDate(0, 0, 1)).Round(time.Second))
-		if err != nil || o.TTL <= 0 {
-			return api.NewProblem(api.InvalidRequest, "the last day of the override must be today or later")
+// bucketsToCheck returns buckets for the first maxPolicies policies and the chosen one, and the names of the rest.
+func bucketsToCheck(policies []api.Policy, chosen string) (buckets []*bucket, unchecked []string) {
+	for i, p := range policies {
+		if i >= maxPolicies && p.Name != chosen {
+			unchecked = append(unchecked, p.Name)
+			continue
+		}
+		buckets = append(buckets, &bucket{Name: p.Name, Rules: p.Limits})
+		if p.Anonymous != nil {
+			buckets = append(buckets, &bucket{Name: p.Name, Anonymous: true, Rules: p.Anonymous.Limits})
 		}
 	}
-	if err := json.Unmarshal([]byte(v.FormValue("limits")), &o.Limits); err != nil {
-		return api.NewProblem(api.InvalidRequest, "the form has no limits; reload the page")
-	}
-	for i := range o.Limits {
-		l := &o.Limits[i]
-		l.Rate, l.Burst, l.Max = v.number("rate."+l.Name), v.number("burst."+l.Name), v.number("max."+l.Name)
-	}
-	_, err := v.send(http.MethodPut, "/v1/policies/"+policy+"/overrides", o)
-	return err
+	return buckets, unchecked
 }

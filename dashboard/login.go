@@ -12,7 +12,7 @@ import (
 // The cookie holds the token itself, so nodes need no sessions, and revoking the token ends the login.
 const cookieName = "rlstore_token"
 
-func cookie(r *http.Request, secret string) *http.Cookie {
+func newCookie(r *http.Request, secret string) *http.Cookie {
 	return &http.Cookie{
 		Name: cookieName, Value: url.QueryEscape(secret), Path: "/ui/", HttpOnly: true, SameSite: http.SameSiteLaxMode,
 		Secure: r.TLS != nil || strings.HasPrefix(r.Header.Get("Origin"), "https://"), // a proxy may terminate TLS
@@ -25,7 +25,7 @@ func (d *dashboard) login(w http.ResponseWriter, r *http.Request) {
 		d.render(w, v)
 		return
 	}
-	if err := v.identify(); err != nil {
+	if err := v.authorize(); err != nil {
 		v.Problem = api.AsProblem(err)
 		d.render(w, v)
 		return
@@ -34,12 +34,12 @@ func (d *dashboard) login(w http.ResponseWriter, r *http.Request) {
 	if u, err := url.Parse(r.FormValue("next")); err == nil && strings.HasPrefix(path.Clean(u.Path), "/ui/") {
 		next.Path, next.RawQuery = path.Clean(u.Path), u.RawQuery
 	}
-	http.SetCookie(w, cookie(r, v.secret))
+	http.SetCookie(w, newCookie(r, v.secret))
 	seeOther(w, r, next.String())
 }
 
 func logout(w http.ResponseWriter, r *http.Request) {
-	c := cookie(r, "")
+	c := newCookie(r, "")
 	c.MaxAge = -1
 	http.SetCookie(w, c)
 	seeOther(w, r, "/ui/")

@@ -12,51 +12,56 @@ import (
 	"github.com/rlstore/rlstore/describe"
 )
 
-// rows is the maximum number of rows shown in a long list.
-const rows = 10
+// maxRows is the maximum number of rows shown in a long list.
+const maxRows = 10
 
-func overview(v *visit) (any, error) {
-	var p struct {
+func overviewPage(v *visit) (any, error) {
+	var data struct {
 		Health  *describe.Health
 		Traffic api.Traffic
 		Top     api.Top
 		api.PolicyList
 	}
 	var c api.Cluster
-	if err := cmp.Or(v.get("/v1/cluster", &c), v.get("/v1/traffic", &p.Traffic), v.get("/v1/top", &p.Top)); err != nil {
+	if err := cmp.Or(v.get("/v1/cluster", &c), v.get("/v1/traffic", &data.Traffic), v.get("/v1/top", &data.Top)); err != nil {
 		return nil, err
 	}
 	if v.SeesCluster() {
-		p.Health = describe.Judge(&c)
+		data.Health = describe.Judge(&c)
 	}
-	// Without a majority, there is no list. That is when cluster health matters most.
-	if err := v.get("/v1/policies", &p.PolicyList); err != nil && (p.Health == nil || p.Health.Healthy) {
+	// Listing policies needs a majority. Show the page without them if the cluster is unhealthy, because
+	// that is when it matters most.
+	if err := v.get("/v1/policies", &data.PolicyList); err != nil && (data.Health == nil || data.Health.Healthy) {
 		return nil, err
 	}
-	p.Top.Keys = p.Top.Keys[:min(rows, len(p.Top.Keys))]
-	return p, nil
+	data.Top.Keys = data.Top.Keys[:min(maxRows, len(data.Top.Keys))]
+	return data, nil
 }
 
-func policy(v *visit) (any, error) {
-	var p struct {
+func policyPage(v *visit) (any, error) {
+	var data struct {
 		api.Policy
 		Traffic   api.Traffic
 		Overrides api.OverrideList
 		Top       api.Top
 	}
 	name := v.PathValue("name")
-	err := cmp.Or(v.get("/v1/policies/"+name, &p.Policy), v.get("/v1/policies/"+name+"/overrides?limit=20", &p.Overrides),
-		v.get("/v1/traffic?policy="+url.QueryEscape(name), &p.Traffic), v.get("/v1/top?by=taken&n=1000", &p.Top))
-	p.Top.Keys = slices.DeleteFunc(p.Top.Keys, func(k api.TopKey) bool { return policyOf(k.Policy) != name })
-	p.Top.Keys = p.Top.Keys[:min(rows, len(p.Top.Keys))]
-	return p, err
+	err := cmp.Or(
+		v.get("/v1/policies/"+name, &data.Policy),
+		v.get("/v1/policies/"+name+"/overrides?limit=20", &data.Overrides),
+		v.get("/v1/traffic?policy="+url.QueryEscape(name), &data.Traffic),
+		v.get("/v1/top?by=taken&n=1000", &data.Top),
+	)
+	data.Top.Keys = slices.DeleteFunc(data.Top.Keys, func(k api.TopKey) bool { return policyOf(k.Policy) != name })
+	data.Top.Keys = data.Top.Keys[:min(maxRows, len(data.Top.Keys))]
+	return data, err
 }
 
-func denials(v *visit) (any, error) {
+func denialsPage(v *visit) (any, error) {
 	query := url.Values{"key": {v.FormValue("key")}, "policy": {v.FormValue("policy")}}
 	for _, name := range []string{"since", "until"} {
 		if minute := v.FormValue(name); minute != "" {
-			query.Set(name, minute+":00Z")
+			query.Set(name, minute+":00Z") // the form's times have no seconds or zone
 		}
 	}
 	var list api.DenialList
@@ -64,14 +69,14 @@ func denials(v *visit) (any, error) {
 	return list, err
 }
 
-// node is a row on the cluster page.
-type node struct {
+// nodeRow is a row on the cluster page.
+type nodeRow struct {
 	api.ClusterNode
-	Leads []string
-	Lag   uint64 // of the replica that is furthest behind
+	Leads []string // names of shards
+	Lag   uint64   // of the replica that is furthest behind
 }
 
-func cluster(v *visit) (any, error) {
+func clusterPage(v *visit) (any, error) {
 	if !v.SeesCluster() {
 		return nil, api.NewProblem(api.Forbidden, "this page needs a token without namespaces")
 	}
@@ -80,25 +85,19 @@ func cluster(v *visit) (any, error) {
 	if err := cmp.Or(err, v.get("/v1/cluster", &c)); err != nil {
 		return nil, err
 	}
-	p := struct {
+	data := struct {
 		Health *describe.Health
-		Nodes  []node
+		Nodes  []nodeRow
 		Events []api.Event
-	}{Health: describe.Judge(&c)}
+	}{Health: describe.Judge(&c), Events: latestEvents(stream, 2*maxRows)}
 	for _, n := range c.Nodes {
-		p.Nodes = append(p.Nodes, nodeOf(&c, n))
+		data.Nodes = append(data.Nodes, newNodeRow(&c, n))
 	}
-	for _, line := range slices.Backward(bytes.Split(stream, []byte("\n"))) {
-		var e api.Event
-		if data, ok := bytes.CutPrefix(line, []byte("data: ")); ok && len(p.Events) < 2*rows && json.Unmarshal(data, &e) == nil {
-			p.Events = append(p.Events, e)
-		}
-	}
-	return p, nil
+	return data, nil
 }
 
-func nodeOf(c *api.Cluster, member api.ClusterNode) node {
-	n := node{ClusterNode: member}
+func newNodeRow(c *api.Cluster, member api.ClusterNode) nodeRow {
+	n := nodeRow{ClusterNode: member}
 	for _, s := range c.Shards {
 		if s.Leader != nil && *s.Leader == n.ID {
 			n.Leads = append(n.Leads, describe.ShardName(s.ID))
@@ -110,4 +109,16 @@ func nodeOf(c *api.Cluster, member api.ClusterNode) node {
 		}
 	}
 	return n
+}
+
+// latestEvents returns the last n events in a stream of server-sent events, newest first.
+func latestEvents(stream []byte, n int) (events []api.Event) {
+	for _, line := range slices.Backward(bytes.Split(stream, []byte("\n"))) {
+		var e api.Event
+		text, isData := bytes.CutPrefix(line, []byte("data: "))
+		if isData && len(events) < n && json.Unmarshal(text, &e) == nil {
+			events = append(events, e)
+		}
+	}
+	return events
 }

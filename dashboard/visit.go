@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/rlstore/rlstore/access"
@@ -31,15 +32,15 @@ func (v *visit) CanWrite() bool { return v.Token == nil || access.Has(v.Token, a
 // SeesCluster reports whether the visitor may see the state of the nodes.
 func (v *visit) SeesCluster() bool { return v.Token == nil || len(v.Token.Namespaces) == 0 }
 
-// identify sets Token, or returns why the visitor can't use the dashboard.
-func (v *visit) identify() (err error) {
-	v.Token, err = v.api.AuthorizeRead(v.request())
+// authorize sets Token, or returns why the visitor can't use the dashboard.
+func (v *visit) authorize() (err error) {
+	v.Token, err = v.api.AuthorizeRead(v.apiRequest())
 	return err
 }
 
-// request returns a request to the API with the visitor's address, host and token.
-func (v *visit) request() *http.Request {
-	r := v.WithContext(v.Context())
+// apiRequest returns a request to the API with the visitor's address, host and token.
+func (v *visit) apiRequest() *http.Request {
+	r := v.WithContext(v.Context()) // a shallow copy
 	r.Header = http.Header{"Content-Type": {api.MediaJSON}, "Origin": v.Header["Origin"], "Sec-Fetch-Site": {"same-origin"}}
 	if v.secret != "" {
 		r.Header.Set("Authorization", "Bearer "+v.secret)
@@ -47,17 +48,18 @@ func (v *visit) request() *http.Request {
 	return r
 }
 
-// send calls the API, and returns the body of its response.
+// send calls the API's handler in this process, and returns the response body or the problem.
 func (v *visit) send(method, target string, body any) ([]byte, error) {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
 	}
-	r, w := v.request(), httptest.NewRecorder()
+	r, w := v.apiRequest(), httptest.NewRecorder()
 	path, query, _ := strings.Cut(target, "?")
 	r.Method, r.URL = method, &url.URL{Path: path, RawQuery: query}
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
-	if v.api.ServeHTTP(w, r); w.Code < 300 {
+	v.api.ServeHTTP(w, r)
+	if w.Code < 300 {
 		return w.Body.Bytes(), nil
 	}
 	problem := new(api.Problem)
@@ -78,4 +80,10 @@ func (v *visit) call(method, target string, body, answer any) error {
 
 func (v *visit) get(target string, answer any) error {
 	return v.call(http.MethodGet, target, nil, answer)
+}
+
+// formInt returns a field of the form, or 0.
+func (v *visit) formInt(field string) int64 {
+	n, _ := strconv.ParseInt(v.FormValue(field), 10, 64)
+	return n
 }

@@ -17,22 +17,17 @@ type Health struct {
 	Status   string   `json:"status"`   // healthy, degraded or unhealthy
 }
 
-// Judge says whether a cluster is healthy.
+// Judge assesses a cluster's health.
 func Judge(c *api.Cluster) *Health {
 	h := &Health{Cluster: *c, Status: "healthy", Problems: Problems(c)}
 	h.Healthy = len(h.Problems) == 0
 	switch {
-	case !works(c):
+	case !servesTakes(c):
 		h.Status = "unhealthy"
 	case !h.Healthy:
 		h.Status = "degraded"
 	}
 	return h
-}
-
-// Reachable reports whether a node responds.
-func Reachable(c *api.Cluster, id string) bool {
-	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.ID == id && n.Reachable })
 }
 
 // Problems lists what is wrong with the cluster, the worst first.
@@ -44,25 +39,40 @@ func Problems(c *api.Cluster) []string {
 		}
 		return []string{fmt.Sprintf("%s is %s.", c.NodeID, why)}
 	}
-	list := []string{}
-	var down, silent, joining, repairing []string // silent nodes are down for an unknown reason
+	list := append([]string{}, outages(c)...) // never null in JSON
 	for _, n := range c.Nodes {
-		if !n.Reachable && n.Problem == "" && AwaitsVote(c, n.ID) {
-			joining = append(joining, n.ID) // the others have not heard from it yet
-			continue
-		}
-		if !n.Reachable {
-			down = append(down, n.ID)
-		}
-		if !n.Reachable && n.Problem == "" {
-			silent = append(silent, n.ID)
+		switch {
+		case n.Problem == "":
+		case n.Reachable:
+			list = append(list, fmt.Sprintf("%s needs attention: %s.", n.ID, n.Problem))
+		default:
+			list = append(list, fmt.Sprintf("other nodes can't connect to %s: %s.", n.ID, n.Problem))
 		}
 	}
-	for _, s := range c.Shards {
-		for _, m := range s.Members {
-			if m.Repairing && !slices.Contains(repairing, m.ID) {
-				repairing = append(repairing, m.ID)
-			}
+	if shards := Leaderless(c); len(shards) > 0 {
+		list = append(list, fmt.Sprintf("no leader for %s. An election takes a few seconds; if it takes longer, see the nodes' logs.", And(shards)))
+	}
+	if repairing := repairingNodes(c); len(repairing) > 0 {
+		list = append(list, fmt.Sprintf("%s had damaged files and is copying them from the other nodes. Check its disk.", And(repairing)))
+	}
+	if len(list) > 0 && servesTakes(c) && !SurvivesFailure(c, "") {
+		list = append(list, "the cluster still works, but stops if it loses another node.")
+	}
+	return list
+}
+
+// outages describes the nodes that don't respond.
+func outages(c *api.Cluster) (list []string) {
+	var down, silent, joining []string // silent nodes are down for an unknown reason
+	for _, n := range c.Nodes {
+		switch {
+		case n.Reachable:
+		case n.Problem != "":
+			down = append(down, n.ID)
+		case AwaitsVote(c, n.ID):
+			joining = append(joining, n.ID) // the others have not heard from it yet
+		default:
+			down, silent = append(down, n.ID), append(silent, n.ID)
 		}
 	}
 	again := Plural(len(silent), "Start it again.", "Start them again.")
@@ -85,90 +95,22 @@ func Problems(c *api.Cluster) []string {
 	for _, id := range joining {
 		list = append(list, id+" has just joined and is copying the data. Wait until it can vote.")
 	}
-	for _, n := range c.Nodes {
-		switch {
-		case n.Problem == "":
-		case n.Reachable:
-			list = append(list, fmt.Sprintf("%s needs attention: %s.", n.ID, n.Problem))
-		default:
-			list = append(list, fmt.Sprintf("other nodes can't connect to %s: %s.", n.ID, n.Problem))
+	return list
+}
+
+func repairingNodes(c *api.Cluster) (repairing []string) {
+	for _, s := range c.Shards {
+		for _, m := range s.Members {
+			if m.Repairing && !slices.Contains(repairing, m.ID) {
+				repairing = append(repairing, m.ID)
+			}
 		}
 	}
-	if shards := Leaderless(c); len(shards) > 0 {
-		list = append(list, fmt.Sprintf("no leader for %s. An election takes a few seconds; if it takes longer, see the nodes' logs.", And(shards)))
-	}
-	if len(repairing) > 0 {
-		list = append(list, fmt.Sprintf("%s had damaged files and is copying them from the other nodes. Check its disk.", And(repairing)))
-	}
-	if len(list) > 0 && works(c) && !SurvivesFailure(c, "") {
-		list = append(list, "the cluster still works, but stops if it loses another node.")
-	}
-	return list
+	return repairing
 }
 
 func notResponding(nodes []string) string {
 	return And(nodes) + Plural(len(nodes), " does not respond", " do not respond")
-}
-
-// AwaitsVote reports whether a node has joined a shard, but can't vote there yet.
-func AwaitsVote(c *api.Cluster, id string) bool {
-	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
-		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == id && !m.Voter && !m.Repairing })
-	})
-}
-
-// works reports whether all shards can decide takes.
-func works(c *api.Cluster) bool {
-	return len(c.Shards) > 0 && !LostMajority(c) && len(Leaderless(c)) == 0 && !slices.ContainsFunc(c.Nodes, isFullLeader(c))
-}
-
-// isFullLeader returns whether a node rejects takes: its disk is full, and no other node can lead instead.
-func isFullLeader(c *api.Cluster) func(api.ClusterNode) bool {
-	return func(n api.ClusterNode) bool {
-		return n.Draining && n.Problem != "" &&
-			slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool { return s.ID != 0 && s.Leader != nil && *s.Leader == n.ID })
-	}
-}
-
-// LostMajority reports whether some shard can't elect a leader.
-func LostMajority(c *api.Cluster) bool {
-	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
-		voters, up := votes(c, &s, "")
-		return up <= voters/2
-	})
-}
-
-// Leaderless lists the shards that have no leader, though they have a majority.
-func Leaderless(c *api.Cluster) (shards []string) {
-	for _, s := range c.Shards {
-		if voters, up := votes(c, &s, ""); s.Leader == nil && up > voters/2 {
-			shards = append(shards, ShardName(s.ID))
-		}
-	}
-	return shards
-}
-
-// votes counts the voters of a shard, and those that respond. It leaves out one node.
-func votes(c *api.Cluster, s *api.ShardStatus, without string) (voters, up int) {
-	for _, m := range s.Members {
-		if !m.Voter || m.ID == without {
-			continue
-		}
-		voters++
-		if Reachable(c, m.ID) {
-			up++
-		}
-	}
-	return voters, up
-}
-
-// SurvivesFailure reports whether every shard keeps a majority if any node fails. It leaves
-// out one node, which may be "".
-func SurvivesFailure(c *api.Cluster, without string) bool {
-	return !slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
-		voters, up := votes(c, &s, without)
-		return up-1 <= voters/2
-	})
 }
 
 // Summary describes a healthy cluster.

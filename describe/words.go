@@ -19,7 +19,7 @@ func And(names []string) string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// ShardName is a shard within a sentence.
+// ShardName returns "the catalog" or a name such as "shard 3".
 func ShardName(id uint32) string {
 	if id == 0 {
 		return "the catalog"
@@ -27,7 +27,8 @@ func ShardName(id uint32) string {
 	return fmt.Sprintf("shard %d", id)
 }
 
-// Millis writes a duration for people: with two units, such as "14d 9h", or "1.5s" below a minute.
+// Millis formats a duration with at most two units, such as "14d 9h". Below a minute it is exact, such as
+// "1.5s".
 func Millis(ms int64) string {
 	d := time.Duration(ms) * time.Millisecond
 	switch {
@@ -53,7 +54,7 @@ func Millis(ms int64) string {
 	return strings.Join(parts, " ")
 }
 
-// Plural chooses a word for a number.
+// Plural returns one if n is 1, and several otherwise.
 func Plural(n int, one, several string) string {
 	if n == 1 {
 		return one
@@ -118,7 +119,7 @@ func Amounts(unit string, amounts ...int64) string {
 	var numbers []string
 	for _, n := range amounts {
 		text := fmt.Sprint(n)
-		if micro {
+		if micro { // at least two decimals, and more if needed
 			text = fmt.Sprintf("%d.%02d", n/1e6, n%1e6/1e4) + strings.TrimRight(fmt.Sprintf("%04d", n%1e4), "0")
 		}
 		numbers = append(numbers, text)

@@ -12,3 +12,21 @@ func TestDurationsHaveTwoUnits(t *testing.T) {
 		}
 	}
 }
+
+func TestAmountsConvertMillionthsWithoutRounding(t *testing.T) {
+	for _, tt := range []struct {
+		unit    string
+		amounts []int64
+		want    string
+	}{
+		{"", []int64{5}, "5"},
+		{"tokens", []int64{5, 20}, "5 of 20 tokens"},
+		{"microdollars", []int64{0, 1_500_000}, "0.00 of 1.50 dollars"},
+		{"microdollars", []int64{1}, "0.000001 dollars"},
+		{"microdollars", []int64{10_012_300}, "10.0123 dollars"},
+	} {
+		if got := Amounts(tt.unit, tt.amounts...); got != tt.want {
+			t.Errorf("Amounts(%q, %v) = %q, want %q", tt.unit, tt.amounts, got, tt.want)
+		}
+	}
+}

@@ -1,0 +1,91 @@
+package activity
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+var noon = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
+
+func anyPolicy(string) bool { return true }
+
+func (ds *Denials) deny(after time.Duration, key string) {
+	ds.Add(noon.Add(after), 1, 1, slices.Values([]*api.Denial{{Policy: "api", Key: key}}))
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRepeatedDenialsAreOneRecordEvenAfterACrash(t *testing.T) {
+	const key = `a<"b`
+	ds := NewDenials(t.TempDir(), 1<<20)
+	for _, second := range []time.Duration{0, 30, 60, 600} {
+		ds.deny(second*time.Second, key)
+		ds.deny(second*time.Second, key+"2")
+		must(t, ds.flush())
+		// Crash in the middle of a line, and restart.
+		text, err := os.ReadFile(ds.path(file{}))
+		must(t, err)
+		must(t, os.WriteFile(ds.path(file{}), append(text, `{"first":"20`...), 0o600))
+		ds = NewDenials(ds.dir, ds.maxBytes)
+	}
+	ds.deny(601*time.Second, key)
+	for _, tt := range []struct {
+		name  string
+		query api.DenialQuery
+		want  []uint64
+	}{
+		{"one key", api.DenialQuery{Key: key, Limit: 9}, []uint64{2, 3}},
+		{"since", api.DenialQuery{Key: key, Limit: 9, Since: noon.Add(5 * time.Minute)}, []uint64{2}},
+		{"until", api.DenialQuery{Key: key, Limit: 9, Until: noon.Add(5 * time.Minute)}, []uint64{3}},
+		{"the newest three", api.DenialQuery{Limit: 3}, []uint64{2, 1, 3}},
+	} {
+		list, err := ds.Search(t.Context(), tt.query, anyPolicy)
+		must(t, err)
+		var counts []uint64
+		for _, d := range list.Denials {
+			counts = append(counts, d.Count)
+		}
+		if !slices.Equal(counts, tt.want) {
+			t.Errorf("%s: got the counts %v, want %v", tt.name, counts, tt.want)
+		}
+	}
+}
+
+func TestAFloodStaysWithinTheSizeAndSaysWhatIsMissing(t *testing.T) {
+	ds := NewDenials(t.TempDir(), 2<<20)
+	for round := range 10 {
+		for key := range maxRecords + 7 {
+			ds.deny(time.Duration(round)*time.Hour, fmt.Sprint(key))
+		}
+		must(t, ds.flush())
+	}
+	var size int64
+	for _, f := range ds.listFiles() {
+		size += f.size
+	}
+	list, err := ds.Search(t.Context(), api.DenialQuery{Key: "1", Limit: 100}, anyPolicy)
+	must(t, err)
+	if size > ds.maxBytes {
+		t.Errorf("the files take %d bytes, want at most %d", size, ds.maxBytes)
+	}
+	kept := len(list.Denials) // one per round
+	if kept < 2 {
+		t.Fatalf("found %d records, want at least 2", kept)
+	}
+	if want := uint64(7 * kept); list.Unrecorded != want {
+		t.Errorf("Unrecorded = %d, want %d", list.Unrecorded, want)
+	}
+	if want := list.Denials[kept-1].First; !list.DeletedBefore.Equal(want) {
+		t.Errorf("DeletedBefore = %v, want %v", list.DeletedBefore, want)
+	}
+}

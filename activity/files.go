@@ -1,0 +1,91 @@
+package activity
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fair"
+)
+
+// file identifies a file of records, with its size when it was listed.
+type file struct {
+	number int
+	size   int64
+}
+
+func (ds *Denials) path(f file) string {
+	return filepath.Join(ds.dir, fmt.Sprintf("%09d.jsonl", f.number))
+}
+
+// listFiles returns the files, oldest first.
+func (ds *Denials) listFiles() (files []file) {
+	entries, _ := os.ReadDir(ds.dir) // it doesn't exist before the first denial
+	for _, e := range entries {
+		number, errName := strconv.Atoi(strings.TrimSuffix(e.Name(), ".jsonl"))
+		if info, err := e.Info(); err == nil && errName == nil {
+			files = append(files, file{number, info.Size()})
+		}
+	}
+	return files
+}
+
+// flush deletes old files to make room, then appends the pending records to the newest file.
+func (ds *Denials) flush() error {
+	ds.flushMu.Lock()
+	defer ds.flushMu.Unlock()
+	ds.mu.Lock()
+	records := ds.pending
+	ds.pending, ds.shares, ds.ops = map[subject]*api.Denial{}, fair.Share{Total: ds.shares.Total}, 0
+	ds.mu.Unlock()
+	if len(records) == 0 {
+		return nil
+	}
+	lines := bytes.NewBufferString("\n") // ends a line that a crash has cut short
+	for _, r := range records {
+		if err := json.NewEncoder(lines).Encode(r); err != nil {
+			return err
+		}
+	}
+	newest, err := ds.makeRoom(int64(lines.Len()))
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(ds.dir, 0o700); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(ds.path(newest), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = lines.WriteTo(f)
+	return errors.Join(err, f.Close())
+}
+
+// makeRoom deletes the oldest files until n more bytes fit, and returns the file to append them to.
+func (ds *Denials) makeRoom(n int64) (newest file, err error) {
+	files, total := ds.listFiles(), n
+	for _, f := range files {
+		total += f.size
+		newest = f
+	}
+	for _, f := range files {
+		if total <= ds.maxBytes {
+			break
+		}
+		if err := os.Remove(ds.path(f)); err != nil {
+			return file{}, err
+		}
+		total -= f.size
+	}
+	if newest.size >= fileBytes {
+		newest.number++
+	}
+	return newest, nil
+}

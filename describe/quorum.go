@@ -1,0 +1,73 @@
+package describe
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Reachable reports whether a node responds.
+func Reachable(c *api.Cluster, id string) bool {
+	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.ID == id && n.Reachable })
+}
+
+// AwaitsVote reports whether a node has joined a shard, but can't vote there yet.
+func AwaitsVote(c *api.Cluster, id string) bool {
+	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == id && !m.Voter && !m.Repairing })
+	})
+}
+
+// servesTakes reports whether all shards can decide takes.
+func servesTakes(c *api.Cluster) bool {
+	return len(c.Shards) > 0 && !LostMajority(c) && len(Leaderless(c)) == 0 && !hasFullLeader(c)
+}
+
+// hasFullLeader reports whether a node rejects takes because its disk is full and no other node can take over.
+func hasFullLeader(c *api.Cluster) bool {
+	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool {
+		leads := func(s api.ShardStatus) bool { return s.ID != 0 && s.Leader != nil && *s.Leader == n.ID }
+		return n.Draining && n.Problem != "" && slices.ContainsFunc(c.Shards, leads)
+	})
+}
+
+// LostMajority reports whether some shard can't elect a leader.
+func LostMajority(c *api.Cluster) bool {
+	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		voters, up := countVoters(c, &s, "")
+		return up <= voters/2
+	})
+}
+
+// Leaderless lists the shards that have no leader, though they have a majority.
+func Leaderless(c *api.Cluster) (shards []string) {
+	for _, s := range c.Shards {
+		if voters, up := countVoters(c, &s, ""); s.Leader == nil && up > voters/2 {
+			shards = append(shards, ShardName(s.ID))
+		}
+	}
+	return shards
+}
+
+// countVoters counts a shard's voters, and how many of them respond. It ignores the node named by without.
+func countVoters(c *api.Cluster, s *api.ShardStatus, without string) (voters, up int) {
+	for _, m := range s.Members {
+		if !m.Voter || m.ID == without {
+			continue
+		}
+		voters++
+		if Reachable(c, m.ID) {
+			up++
+		}
+	}
+	return voters, up
+}
+
+// SurvivesFailure reports whether every shard keeps a majority if any one node fails. If without names a
+// node, it assumes that this node has been removed.
+func SurvivesFailure(c *api.Cluster, without string) bool {
+	return !slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		voters, up := countVoters(c, &s, without)
+		return up-1 <= voters/2
+	})
+}
