@@ -5,17 +5,17 @@ import "time"
 // MaxDenials is the maximum number of records in a [DenialList].
 const MaxDenials = 1000
 
-// DenialQuery has the parameters of GET /v1/denials. Empty fields match everything.
+// DenialQuery holds the parameters of GET /v1/denials. Empty fields match everything.
 type DenialQuery struct {
 	Key, Policy  string
 	Since, Until time.Time
-	Limit        int // of records; 0 means 100
+	Limit        int // maximum number of records; 0 means 100
 }
 
-// DenialList answers GET /v1/denials.
+// DenialList is the response to GET /v1/denials.
 type DenialList struct {
 	Denials []Denial `json:"denials"` // newest first
-	// Unrecorded is how many denials of that time were only counted, because there were too many. Some of them
+	// Unrecorded counts the denials in the time range that were dropped during a flood. Some of them
 	// may match the query.
 	Unrecorded uint64 `json:"unrecorded"`
 	// DeletedBefore is set if a node has deleted records that the query asks for.
@@ -23,8 +23,8 @@ type DenialList struct {
 	Missing       []string  `json:"missing"` // nodes that did not respond, or keep no records
 }
 
-// Denial stands for denials of one key by one limit, each within a minute of the one before. The fields
-// from Cost on describe the first of them.
+// Denial summarizes a run of denials of one key by one limit, each within a minute of the previous one. Cost
+// and the fields after it describe the first denial.
 type Denial struct {
 	First     time.Time `json:"first"` // by the clock of the node that was asked
 	Last      time.Time `json:"last"`
@@ -43,7 +43,7 @@ type Denial struct {
 // TrafficStep is the time between two points of [Traffic].
 const TrafficStep = 5 * time.Second
 
-// Traffic answers GET /v1/traffic.
+// Traffic is the response to GET /v1/traffic.
 type Traffic struct {
 	End      time.Time                `json:"end"`    // of the last point
 	Points   []Counts                 `json:"points"` // one per [TrafficStep] for up to an hour, oldest first
@@ -51,7 +51,7 @@ type Traffic struct {
 	Missing  []string                 `json:"missing"` // nodes that did not respond
 }
 
-// PolicyTraffic has the takes of a policy during one minute.
+// PolicyTraffic counts a policy's takes during one minute.
 type PolicyTraffic struct {
 	Now     Counts `json:"now"`
 	HourAgo Counts `json:"hour_ago"`

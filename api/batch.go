@@ -12,7 +12,7 @@ import (
 //	u8       version, 1
 //	u8       flags: 1 atomic, 2 session, 4 caller; other bits are 0
 //	         if session: 16 bytes id, uvarint seq, uvarint acked
-//	         if caller: u64, little-endian; nodes ignore that of a client
+//	         if caller: u64, little-endian; ignored if a client sends it
 //	uvarint  number of policies, 0 if no operation needs one; each
 //	           u8       0 a policy name, for anonymous takes with ":anonymous"
 //	                    after it; 1 inline limits as a JSON array
@@ -175,7 +175,7 @@ func decodeBatch(body []byte) (*Batch, error) {
 		s := r.string()
 		switch {
 		case r.err != nil || inline > 1:
-			return nil, errShort
+			return nil, errMalformed
 		case inline == 1:
 			b.Policies = append(b.Policies, PolicyRef{Inline: []byte(s)})
 		default:

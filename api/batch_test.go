@@ -2,7 +2,6 @@ package api
 
 import (
 	"bytes"
-	"encoding/binary"
 	"math/rand/v2"
 	"reflect"
 	"testing"
@@ -10,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-func sampleBatch(r *rand.Rand) (*Batch, []Op) {
+func randomBatch(r *rand.Rand) (*Batch, []Op) {
 	b := &Batch{Atomic: r.IntN(2) == 0, Caller: r.Uint64N(3)}
 	if r.IntN(2) == 0 {
 		b.Session.Seq = 1 + r.Uint64N(1000)
@@ -26,7 +25,7 @@ func sampleBatch(r *rand.Rand) (*Batch, []Op) {
 	}
 	var ops []Op
 	for range 1 + r.IntN(20) {
-		op := Op{Kind: Kind(r.IntN(int(Sync) + 1))}
+		op := Op{Kind: Kind(r.IntN(len(kindNames)))}
 		if op.Kind.hasCost() {
 			op.Cost = 1 + r.Int64N(MaxCost)
 		}
@@ -44,6 +43,7 @@ func sampleBatch(r *rand.Rand) (*Batch, []Op) {
 			if op.Kind.setsTTL() {
 				op.Hold.TTL = 1 + r.Int64N(MaxTTL)
 			}
+			op.Hold.Slots = op.Kind == Reserve && r.IntN(2) == 0
 			op.Hold.CancelOnExpiry = op.Kind == Reserve && r.IntN(2) == 0
 			if op.Kind == Lease {
 				op.Hold.Need = 1 + r.Int64N(op.Cost)
@@ -52,6 +52,10 @@ func sampleBatch(r *rand.Rand) (*Batch, []Op) {
 		if op.Kind == Take && r.IntN(3) == 0 {
 			op.MaxWait = 1 + r.Int64N(MaxWait)
 		}
+		op.Overdraw = op.Kind == Take && op.MaxWait == 0 && r.IntN(3) == 0
+		if op.Kind.allowsCosts() && r.IntN(3) == 0 {
+			op.Costs = NewCosts(map[string]int64{"in": r.Int64N(MaxCost), "out": 0})
+		}
 		ops = append(ops, op)
 		b.Add(op)
 	}
@@ -59,10 +63,9 @@ func sampleBatch(r *rand.Rand) (*Batch, []Op) {
 }
 
 func TestBatchRoundTrip(t *testing.T) {
-	seed := testutil.Seed(t)
-	r := rand.New(rand.NewPCG(seed, 0))
+	r := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	for range 500 {
-		want, ops := sampleBatch(r)
+		want, ops := randomBatch(r)
 		body := AppendBatch(nil, want)
 		got, err := DecodeBatch(body)
 		if err != nil {
@@ -88,7 +91,7 @@ func TestBatchRoundTrip(t *testing.T) {
 }
 
 // This pins the layout described in batch.go.
-func TestBatchLayout(t *testing.T) {
+func TestBatchesKeepTheirLayout(t *testing.T) {
 	b := &Batch{Atomic: true, Session: Session{ID: [16]byte{0: 0xaa, 15: 0xbb}, Seq: 300, Acked: 2}}
 	b.Add(Op{Kind: Take, Policy: b.Ref("api"), Cost: 5, Key: "k1", RequestID: "r"})
 	b.Add(Op{Kind: Peek, Policy: b.Ref("api"), Key: "k2"})
@@ -120,24 +123,4 @@ func BenchmarkDecodeBatch(b *testing.B) {
 		}
 	}
 	b.ReportMetric(float64(b.N)*1000/b.Elapsed().Seconds(), "takes/s")
-}
-
-func TestUvarintMatchesEncodingBinary(t *testing.T) {
-	seed := testutil.Seed(t)
-	r := rand.New(rand.NewPCG(seed, 0))
-	for range 50_000 {
-		b := binary.AppendUvarint(nil, r.Uint64()>>r.IntN(64))
-		if r.IntN(4) == 0 { // a longer encoding of the same number
-			b[len(b)-1] |= 0x80
-			b = append(b, 0)
-		}
-		for range r.IntN(12) {
-			b = append(b, byte(r.Uint32()))
-		}
-		b = b[:len(b)-r.IntN(min(len(b), 4))]
-		v, n := uvarint(b)
-		if wantV, wantN := binary.Uvarint(b); v != wantV || n != wantN {
-			t.Fatalf("seed %d: % x is %d in %d bytes, want %d in %d", seed, b, v, n, wantV, wantN)
-		}
-	}
 }

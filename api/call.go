@@ -18,12 +18,12 @@ type Store interface {
 // Call is a take, peek, refund or reset.
 type Call struct {
 	Policy string // a name, or the result of [External]
-	Op            // without its Policy
+	Op            // Op.Policy is ignored
 }
 
 // Answer describes the tightest limit after a [Call]. If Err is not nil, ignore the rest.
 type Answer struct {
-	Allowed          bool // after a peek: a take of one token would be
+	Allowed          bool // for a peek: whether a take would be allowed
 	Shadowed         bool // allowed only because the limit is not enforced
 	Limit, Remaining int64
 

@@ -16,9 +16,9 @@ const (
 	MaxBody      = 4 << 20    // bytes of an HTTP body
 )
 
-// MaxEntry is the size of a log entry in bytes, with the limits that its operations need.
-// Larger entries gain nothing and delay the next one. Only a batch that must stay whole may
-// exceed it: one that is atomic or belongs to a session.
+// MaxEntry is the maximum size of a log entry in bytes, including the limits that its operations need. Larger
+// entries gain nothing and delay the next one. Only atomic batches and session batches may exceed it, because
+// they can't be split.
 const MaxEntry = 256 << 10
 
 // Millis returns d in milliseconds, rounded up.
@@ -67,15 +67,15 @@ func CheckMaxWait(ms int64) error {
 // CheckNodeID checks a node id. Ids must work without quotes in file names, URLs, metric labels
 // and logs.
 func CheckNodeID(id string) error {
-	if !plainName(id, MaxNodeID) {
+	if !isPlainName(id, MaxNodeID) {
 		return NewProblem(InvalidRequest, "invalid node id %.80q; use 1 to %d of A-Z, a-z, 0-9, '.', '_' and '-'", id, MaxNodeID)
 	}
 	return nil
 }
 
-// plainName reports whether s has 1 to most characters, all of them A-Z, a-z, 0-9, '.', '_' or '-'.
-func plainName(s string, most int) bool {
-	ok := len(s) >= 1 && len(s) <= most
+// isPlainName reports whether s has 1 to maxLen characters, all of them A-Z, a-z, 0-9, '.', '_' or '-'.
+func isPlainName(s string, maxLen int) bool {
+	ok := len(s) >= 1 && len(s) <= maxLen
 	for _, r := range s {
 		ok = ok && (r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-')
 	}

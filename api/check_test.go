@@ -3,6 +3,7 @@ package api
 import (
 	"math"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,9 +20,8 @@ func TestMillisecondsAreRoundedUp(t *testing.T) {
 	}
 }
 
-func TestPrintableASCII(t *testing.T) {
-	seed := testutil.Seed(t)
-	r := rand.New(rand.NewPCG(seed, 0))
+func TestPrintableASCIIMatchesASimpleLoop(t *testing.T) {
+	r := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	for range 50_000 {
 		b := make([]byte, r.IntN(20))
 		for i := range b {
@@ -35,29 +35,29 @@ func TestPrintableASCII(t *testing.T) {
 			want = want && c >= 0x20 && c <= 0x7e
 		}
 		if got := printableASCII(string(b)); got != want {
-			t.Fatalf("seed %d: %q: %v", seed, b, got)
+			t.Fatalf("printableASCII(%q) = %t, want %t", b, got, want)
 		}
 	}
 }
 
-func TestCheckKeyAndCost(t *testing.T) {
-	long := make([]byte, MaxKey+1)
-	for i := range long {
-		long[i] = 'k'
-	}
-	for _, key := range []string{"", string(long), "a\x00b", "a\nb", "\x7f", "\u0085", "a\xffb", "\xed\xa0\x80"} {
+func TestAKeyMustBeShortPrintableUTF8(t *testing.T) {
+	long := strings.Repeat("k", MaxKey+1)
+	for _, key := range []string{"", long, "a\x00b", "a\nb", "\x7f", "\u0085", "a\xffb", "\xed\xa0\x80"} {
 		if CheckKey(key) == nil {
 			t.Errorf("the key %.20q was accepted", key)
 		}
 	}
-	for _, key := range []string{"a", string(long[1:]), "ü", "日本", "a b", "\ufffd", "{}"} {
+	for _, key := range []string{"a", long[1:], "ü", "日本", "a b", "\ufffd", "{}"} {
 		if err := CheckKey(key); err != nil {
 			t.Errorf("the key %.20q: %v", key, err)
 		}
 	}
+}
+
+func TestACostMustBePositiveAndExactInJSON(t *testing.T) {
 	for cost, ok := range map[int64]bool{1: true, MaxCost: true, 0: false, -1: false, MaxCost + 1: false} {
 		if (CheckCost(cost) == nil) != ok {
-			t.Errorf("cost %d: %v", cost, CheckCost(cost))
+			t.Errorf("cost %d: got %v, want valid = %t", cost, CheckCost(cost), ok)
 		}
 	}
 }

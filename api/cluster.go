@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Cluster answers GET /v1/cluster with what the responding node knows. A token with namespaces or the
+// Cluster is the response to GET /v1/cluster with what the responding node knows. A token with namespaces or the
 // role take only gets what a client needs to find the leaders: the ids and HTTP addresses of the nodes,
 // whether they are reachable, the leaders and the slot map. The other fields are empty.
 type Cluster struct {
@@ -36,8 +36,8 @@ type Cluster struct {
 
 // Format is the version of a cluster's log entries, snapshots and messages between nodes.
 type Format struct {
-	Active uint8 `json:"active"` // the one that nodes write
-	Newest uint8 `json:"newest"` // the newest that all nodes know; Active while a node is unreachable
+	Active uint8 `json:"active"` // the version that nodes write
+	Newest uint8 `json:"newest"` // the newest version that all nodes support; equals Active while a node is unreachable
 }
 
 // ClusterNode is one node, as the responding node sees it.
@@ -55,7 +55,7 @@ type ClusterNode struct {
 	Machine
 }
 
-// Machine says how much disk space and time a node has left. Its fields are empty if that is unknown.
+// Machine reports a node's disk space and when its certificate expires. Unknown values are zero.
 type Machine struct {
 	DiskFree          uint64    `json:"disk_free_bytes,omitempty"`
 	DiskSize          uint64    `json:"disk_size_bytes,omitempty"`
@@ -95,13 +95,13 @@ type TransferRequest struct {
 	To string `json:"to,omitempty"` // node id; "" picks the least loaded voter
 }
 
-// TransferResponse answers a [TransferRequest] as soon as the new leader serves.
+// TransferResponse is the response to a [TransferRequest] as soon as the new leader serves.
 type TransferResponse struct {
 	Shard  uint32 `json:"shard"`
 	Leader string `json:"leader"`
 }
 
-// Version answers GET /v1/version.
+// Version is the response to GET /v1/version.
 type Version struct {
 	Version   string `json:"version"`
 	GoVersion string `json:"go_version"`
@@ -115,18 +115,23 @@ func (m *MemberRequest) Check() error {
 		return err
 	}
 	host, port, err := net.SplitHostPort(m.Raft)
-	if n, perr := strconv.ParseUint(port, 10, 16); err != nil || perr != nil || n == 0 || host == "" || !isPlain(m.Raft) {
+	n, errPort := strconv.ParseUint(port, 10, 16)
+	if err != nil || errPort != nil || n == 0 || host == "" || !isPrintableAddr(m.Raft) {
 		return NewProblem(InvalidRequest, "raft: invalid address %.140q; use host:port, such as 10.0.0.4:9101", m.Raft)
 	}
-	u, err := url.Parse(m.HTTP)
-	if err != nil || !isPlain(m.HTTP) || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || *u != (url.URL{Scheme: u.Scheme, Host: u.Host}) {
+	if u, err := url.Parse(m.HTTP); err != nil || !isPrintableAddr(m.HTTP) || !isBaseURL(u) {
 		return NewProblem(InvalidRequest, "http: invalid URL %.140q; use a base URL such as http://10.0.0.4:8101", m.HTTP)
 	}
 	return nil
 }
 
-// isPlain reports whether an address is no longer than one with the longest host name, and can be
-// printed on a terminal. A node that nobody knows may have sent it.
-func isPlain(addr string) bool {
+// isBaseURL reports whether u consists of an HTTP scheme, a host and nothing else.
+func isBaseURL(u *url.URL) bool {
+	return (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && *u == url.URL{Scheme: u.Scheme, Host: u.Host}
+}
+
+// isPrintableAddr reports whether an address has a plausible length and is safe to print on a terminal. It
+// may come from an untrusted node.
+func isPrintableAddr(addr string) bool {
 	return len(addr) <= len("https://:65535")+253 && !strings.ContainsFunc(addr, func(r rune) bool { return r <= ' ' || r > '~' })
 }

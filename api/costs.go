@@ -7,14 +7,14 @@ import (
 	"slices"
 )
 
-// Costs has a cost per limit. For each limit, sorted by name, it holds the name's length, the name and the
+// Costs gives each limit a cost. For each limit, sorted by name, it holds the name's length, the name and the
 // cost, with both numbers as uvarints. So equal costs are equal strings, and decoding allocates nothing.
 type Costs string
 
-// maxCosts is more than a policy with a pool can have limits.
+// maxCosts exceeds the number of limits in any policy, including its pool.
 const maxCosts = 32
 
-// NewCosts encodes costs by the names of limits.
+// NewCosts encodes a map from limit names to costs.
 func NewCosts(costs map[string]int64) Costs {
 	if len(costs) == 0 {
 		return ""
@@ -55,7 +55,7 @@ func (c Costs) Of(limit string, fallback int64) int64 {
 }
 
 func (op *Op) checkCosts() error {
-	if !op.Kind.takesCosts() {
+	if !op.Kind.allowsCosts() {
 		return NewProblem(InvalidRequest, "a %s can't have costs", op.Kind)
 	}
 	n := 0

@@ -7,7 +7,7 @@ import (
 	"unsafe"
 )
 
-var errShort = errors.New("unexpected end, or a number is out of range")
+var errMalformed = errors.New("unexpected end, or a number is out of range")
 
 // maxNumber is the largest number that is decoded into an int64.
 const maxNumber = 1 << 62
@@ -16,7 +16,7 @@ const maxNumber = 1 << 62
 func CutUvarint(b []byte) (v uint64, rest []byte, err error) {
 	v, n := uvarint(b)
 	if n <= 0 {
-		return 0, nil, errShort
+		return 0, nil, errMalformed
 	}
 	return v, b[n:], nil
 }
@@ -26,7 +26,7 @@ func CutUvarint(b []byte) (v uint64, rest []byte, err error) {
 func CutString(b []byte) (s string, rest []byte, err error) {
 	v, n := uvarint(b)
 	if n <= 0 || v > uint64(len(b)-n) {
-		return "", nil, errShort
+		return "", nil, errMalformed
 	}
 	b = b[n:]
 	return unsafe.String(unsafe.SliceData(b), int(v)), b[v:], nil
@@ -47,7 +47,7 @@ func (r *reader) fail(err error) {
 
 func (r *reader) byte() byte {
 	if len(r.b) == 0 {
-		r.fail(errShort)
+		r.fail(errMalformed)
 		return 0
 	}
 	v := r.b[0]
@@ -64,11 +64,11 @@ func (r *reader) uvarint() uint64 {
 	return v
 }
 
-// number decodes a uvarint, which must be least to most. most is at most maxNumber.
-func (r *reader) number(least, most uint64) int64 {
+// number decodes a uvarint between low and high, inclusive. high must not exceed maxNumber.
+func (r *reader) number(low, high uint64) int64 {
 	v := r.uvarint()
-	if v < least || v > most {
-		r.fail(errShort)
+	if v < low || v > high {
+		r.fail(errMalformed)
 		return 0
 	}
 	return int64(v)
@@ -87,7 +87,7 @@ func (r *reader) string() string {
 // fixed copies the next len(dst) bytes to dst.
 func (r *reader) fixed(dst []byte) {
 	if len(r.b) < len(dst) {
-		r.fail(errShort)
+		r.fail(errMalformed)
 		return
 	}
 	r.b = r.b[copy(dst, r.b):]

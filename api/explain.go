@@ -8,12 +8,12 @@ type ExplainRequest struct {
 	Anonymous bool   `json:"anonymous,omitempty"`
 }
 
-// Explanation answers an [ExplainRequest]. It says whether the take would be allowed now, and why.
+// Explanation is the response to an [ExplainRequest]. It says whether the take would be allowed now, and why.
 type Explanation struct {
 	Passes  bool   `json:"passes"` // the limits allow the take, whatever the enforcement
 	Cost    int64  `json:"cost"`
 	State          // always lists all limits; RetryAfterMS is 0 if the take can never be allowed
-	Binding string `json:"binding"` // name of the limit that binds
+	Binding string `json:"binding"` // name of the binding limit
 
 	Override *Override `json:"override"` // the override that applies to the key, or null
 

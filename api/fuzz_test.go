@@ -12,7 +12,7 @@ import (
 func FuzzDecodeBatch(f *testing.F) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 20 {
-		b, _ := sampleBatch(r)
+		b, _ := randomBatch(r)
 		f.Add(AppendBatch(nil, b))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
@@ -72,48 +72,40 @@ func FuzzDecodeReply(f *testing.F) {
 		if r.N > MaxBatch {
 			t.Fatalf("%d results, more than a batch can have", r.N)
 		}
-		var sets [][]byte
-		for i := range r.Sets {
-			sets = append(sets, AppendSetInfo(nil, &r.Sets[i]))
+		once, err := reencode(t, r)
+		if err != nil {
+			return
 		}
-		once := BeginReply(nil, r.N, r.Commit)
-		var res Result
-		n := 0
-		for ; ; n++ {
-			ok, err := r.Next(&res)
-			if err != nil {
-				return
-			}
-			if !ok {
-				break
-			}
-			once = AppendResult(once, &res)
-		}
-		if n != r.N {
-			t.Fatalf("%d results of %d", n, r.N)
-		}
-		once = FinishReply(once, 0, sets)
 		again, err := DecodeReply(once)
 		if err != nil {
 			t.Fatalf("can't decode the reply after encoding it again: %v", err)
 		}
-		var second Result
-		twice := BeginReply(nil, again.N, again.Commit)
-		for {
-			ok, err := again.Next(&second)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if !ok {
-				break
-			}
-			twice = AppendResult(twice, &second)
-		}
-		twice = FinishReply(twice, 0, sets)
-		if !bytes.Equal(once, twice) {
-			t.Fatalf("the reply changed after encoding it again:\n%x\n%x", once, twice)
+		if twice, err := reencode(t, again); err != nil || !bytes.Equal(once, twice) {
+			t.Fatalf("%x came back as %x, %v", once, twice, err)
 		}
 	})
+}
+
+// reencode decodes all results of a reply, and encodes the reply again.
+func reencode(t *testing.T, r *Reply) ([]byte, error) {
+	var sets [][]byte
+	for i := range r.Sets {
+		sets = append(sets, AppendSetInfo(nil, &r.Sets[i]))
+	}
+	b := BeginReply(nil, r.N, r.Commit)
+	var res Result
+	for n := 0; ; n++ {
+		switch ok, err := r.Next(&res); {
+		case err != nil:
+			return nil, err
+		case ok:
+			b = AppendResult(b, &res)
+		case n != r.N:
+			t.Fatalf("got %d results, want %d", n, r.N)
+		default:
+			return FinishReply(b, 0, sets), nil
+		}
+	}
 }
 
 func FuzzCutSetInfo(f *testing.F) {
@@ -133,7 +125,7 @@ func FuzzCutSetInfo(f *testing.F) {
 			t.Fatalf("%d limits, and %x is left of %x", len(s.Limits), rest, b)
 		}
 		again, none, err := CutSetInfo(AppendSetInfo(nil, &s))
-		if err != nil || len(none) != 0 || again.Policy != s.Policy || !reflect.DeepEqual(again, s) {
+		if err != nil || len(none) != 0 || !reflect.DeepEqual(again, s) {
 			t.Fatalf("%+v came back as %+v, %v", s, again, err)
 		}
 	})

@@ -1,6 +1,6 @@
 package api
 
-// The kinds of changes of a policy.
+// Values of [PolicyRevision.Change].
 const (
 	PolicyCreated    = "created"
 	PolicyEdited     = "edited"
@@ -26,7 +26,7 @@ type PolicyRevision struct {
 	Expired    int     `json:"expired,omitempty"`     // number of overrides that expired
 }
 
-// RevisionList answers GET /v1/policies/{name}/revisions, newest first.
+// RevisionList is the response to GET /v1/policies/{name}/revisions, newest first.
 type RevisionList struct {
 	Policy    string           `json:"policy"`
 	Revision  uint64           `json:"revision"` // current revision

@@ -65,7 +65,7 @@ func parseHoldID(what, prefix, s string) (id HoldID, err error) {
 	return HoldID(raw), nil
 }
 
-// Hold is the part of an operation about a hold.
+// Hold contains the arguments of an operation that creates or changes a hold.
 type Hold struct {
 	ID             HoldID
 	TTL            int64 // for Reserve, Acquire, Lease, Renew and Extend: milliseconds from now, 1 to MaxTTL
@@ -73,6 +73,12 @@ type Hold struct {
 	Slots          bool  // for a Reserve: hold a slot of each concurrency limit; only old log entries lack it
 	Need           int64 // for a Lease: fewest tokens that are useful, 1 to the cost
 }
+
+// Flags in the encoding of a Reserve.
+const (
+	holdCancelOnExpiry = 1
+	holdSlots          = 2
+)
 
 // appendHold appends the encoding of op.Hold.
 func appendHold(dst []byte, op *Op) []byte {
@@ -86,14 +92,14 @@ func appendHold(dst []byte, op *Op) []byte {
 	}
 	switch op.Kind {
 	case Reserve:
-		rule := byte(0)
+		var flags byte
 		if h.CancelOnExpiry {
-			rule = 1
+			flags |= holdCancelOnExpiry
 		}
 		if h.Slots {
-			rule |= 2
+			flags |= holdSlots
 		}
-		dst = append(dst, rule)
+		dst = append(dst, flags)
 	case Lease:
 		dst = binary.AppendUvarint(dst, uint64(h.Need))
 	}
@@ -109,8 +115,8 @@ func (r *reader) hold(kind Kind) *Hold {
 	}
 	switch kind {
 	case Reserve:
-		flags := r.number(0, 3)
-		h.CancelOnExpiry, h.Slots = flags&1 != 0, flags&2 != 0
+		flags := r.number(0, holdCancelOnExpiry|holdSlots)
+		h.CancelOnExpiry, h.Slots = flags&holdCancelOnExpiry != 0, flags&holdSlots != 0
 	case Lease:
 		h.Need = r.number(0, maxNumber)
 	}
@@ -134,7 +140,7 @@ func (op *Op) checkHold() error {
 	return nil
 }
 
-// checkOnHold is Check for the kinds of [Kind.OnHold].
+// checkOnHold checks an operation that acts on an existing hold.
 func (op *Op) checkOnHold() error {
 	switch {
 	case op.Key != "" || op.RequestID != "":
@@ -147,26 +153,7 @@ func (op *Op) checkOnHold() error {
 	return op.checkHold()
 }
 
-// Slot returns the slot of op's key.
-func (op *Op) Slot() uint16 {
-	if op.Kind.OnHold() {
-		return op.Hold.ID.Slot()
-	}
-	return Slot(op.Key)
-}
-
-// Subject returns op's key, or else the id of its hold, for messages.
-func (op *Op) Subject() string {
-	switch op.Kind {
-	case Settle, Cancel, Extend:
-		return op.Hold.ID.Reservation()
-	case Renew, Release:
-		return op.Hold.ID.Permit()
-	}
-	return op.Key
-}
-
-// HoldOutcome is the part of a result about a hold.
+// HoldOutcome is the result of creating or settling a hold.
 type HoldOutcome struct {
 	ID HoldID // for StatusHeld and StatusLeased
 
@@ -207,9 +194,3 @@ func (r *reader) holdOutcome(s Status) *HoldOutcome {
 	}
 	return o
 }
-
-// Values of on_expiry: what happens to a reservation that is not settled in time.
-const (
-	ExpiryCommits = "commit" // the reserved tokens stay charged
-	ExpiryCancels = "cancel" // the reserved tokens are returned
-)

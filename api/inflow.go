@@ -19,9 +19,8 @@ func Inflow(rate, per, nanos, frac uint64) (tokens, left uint64) {
 	return bits.Div64(hi, lo, per)
 }
 
-// InflowTime returns the shortest time, in nanoseconds, in which [Inflow] returns this many tokens,
-// of which there must be at least 1. It returns [math.MaxUint64] if the rate is 0 or the time does
-// not fit into 64 bits.
+// InflowTime returns the shortest time, in nanoseconds, in which [Inflow] yields this many tokens. tokens
+// must be at least 1. The result is [math.MaxUint64] if the rate is 0 or the time overflows.
 func InflowTime(rate, per, tokens, frac uint64) uint64 {
 	hi, lo := bits.Mul64(tokens, per)
 	lo, borrow := bits.Sub64(lo, frac, 0)
@@ -34,8 +33,8 @@ func InflowTime(rate, per, tokens, frac uint64) uint64 {
 	return nanos
 }
 
-// Tighter reports whether a limit with tokens left of its burst has a smaller part of them left than
-// one with otherTokens of otherBurst. Negative tokens are a debt. Bursts are positive.
+// Tighter reports whether tokens/burst < otherTokens/otherBurst, without rounding. Negative tokens are a
+// debt. Bursts must be positive.
 func Tighter(tokens, burst, otherTokens, otherBurst int64) bool {
 	hi, lo := mulSigned(tokens, otherBurst)
 	otherHi, otherLo := mulSigned(otherTokens, burst)

@@ -11,8 +11,7 @@ import (
 
 // TestInflowIsExact compares the results with math/big.
 func TestInflowIsExact(t *testing.T) {
-	seed := testutil.Seed(t)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	number := func(most uint64) uint64 { return 1 + rng.Uint64()>>rng.IntN(64)%most }
 	n := func(x uint64) *big.Int { return new(big.Int).SetUint64(x) }
 	saturated := func(x *big.Int) uint64 {
@@ -43,8 +42,7 @@ func TestInflowIsExact(t *testing.T) {
 }
 
 func TestTighterIsExact(t *testing.T) {
-	seed := testutil.Seed(t)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	for range 100_000 {
 		burst, other := 1+rng.Int64N(MaxCost)>>rng.IntN(53), 1+rng.Int64N(MaxCost)>>rng.IntN(53)
 		tokens := burst - rng.Int64N(2*MaxCost)>>rng.IntN(54)
@@ -53,7 +51,7 @@ func TestTighterIsExact(t *testing.T) {
 		for _, otherTokens := range []int64{down - 1, down, down + 1, -down} {
 			want := left.Cmp(big.NewRat(otherTokens, 1)) < 0
 			if got := Tighter(tokens, burst, otherTokens, other); got != want {
-				t.Fatalf("%d of %d and %d of %d: got %v", tokens, burst, otherTokens, other, got)
+				t.Fatalf("Tighter(%d, %d, %d, %d) = %t, want %t", tokens, burst, otherTokens, other, got, want)
 			}
 		}
 	}

@@ -65,8 +65,8 @@ func (k Kind) OnHold() bool {
 
 func (k Kind) setsTTL() bool { return k.MakesHold() || k == Renew || k == Extend }
 
-// takesCosts reports whether operations of this kind can have [Costs].
-func (k Kind) takesCosts() bool {
+// allowsCosts reports whether operations of this kind can have [Costs].
+func (k Kind) allowsCosts() bool {
 	return k == Take || k == Refund || k == Reserve || k == Acquire || k == Settle
 }
 
@@ -75,8 +75,8 @@ type Op struct {
 	Kind      Kind
 	Overdraw  bool   // for a Take: charge it even if it is denied
 	Policy    int    // index into Batch.Policies; 0 if OnHold
-	Cost      int64  // 1 to MaxCost, for Settle and Sync from 0; for a Peek, the cost of the take it asks about (0 means 1)
-	Costs     Costs  // replace Cost for the limits that they name; a Settle then keeps the estimate of the others
+	Cost      int64  // 1 to MaxCost; may be 0 for Settle and Sync, and for a Peek, where 0 means 1
+	Costs     Costs  // overrides Cost for the named limits; a Settle keeps the estimate for the rest
 	Key       string // "" if OnHold
 	RequestID string // "" if there is none
 	MaxWait   int64  // for a Take: longest wait in milliseconds, 0 to [MaxWait]
@@ -114,7 +114,7 @@ const (
 //
 //	costs, key, request id  uvarint length, then the bytes
 //	policy                  uvarint index into the batch's policies
-//	cost                    uvarint; a lease's most tokens, or a sync's spent tokens
+//	cost                    uvarint; the maximum for a lease, the tokens spent for a sync
 //	need                    uvarint, the fewest tokens that are useful
 //	wait, ttl               uvarint milliseconds
 //	hold                    16 bytes id
@@ -168,19 +168,20 @@ func AppendOp(dst []byte, op Op) []byte {
 // share b's memory. DecodeOp checks only the encoding; use [Op.Check] to check the values.
 func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	if len(b) == 0 {
-		return op, nil, errShort
+		return op, nil, errMalformed
 	}
 	head := b[0]
 	b = b[1:]
 	op.Kind, op.Overdraw = Kind(head&0x0f), head&opOverdraw != 0
-	if head&opCost != 0 && op.Kind.takesCosts() {
+	if head&opCost != 0 && op.Kind.allowsCosts() {
 		var costs string
 		if costs, b, err = CutString(b); err != nil || costs == "" {
-			return op, nil, errShort
+			return op, nil, errMalformed
 		}
 		op.Costs, head = Costs(costs), head&^opCost
 	}
-	if op.Kind > Extend || head&(opMaxWait|opOverdraw) != 0 && op.Kind != Take || head&opCost != 0 && op.Kind != Peek {
+	onlyForTake, onlyForPeek := head&(opMaxWait|opOverdraw) != 0, head&opCost != 0
+	if op.Kind > Extend || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
 	if op.Kind.OnHold() {
@@ -196,14 +197,14 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	}
 	v, n := uvarint(b)
 	if n <= 0 || v > MaxBatch {
-		return op, nil, errShort
+		return op, nil, errMalformed
 	}
 	op.Policy = int(v)
 	b = b[n:]
 	if op.Kind.hasCost() || head&opCost != 0 {
 		v, n = uvarint(b)
 		if n <= 0 || v > maxNumber || v == 0 && head&opCost != 0 {
-			return op, nil, errShort
+			return op, nil, errMalformed
 		}
 		op.Cost = int64(v)
 		b = b[n:]
@@ -211,7 +212,7 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	if head&opMaxWait != 0 {
 		v, n = uvarint(b)
 		if n <= 0 || v == 0 || v > maxNumber {
-			return op, nil, errShort
+			return op, nil, errMalformed
 		}
 		op.MaxWait = int64(v)
 		b = b[n:]
@@ -234,7 +235,7 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 		b, err = r.b, r.err
 	case op.Kind == Sync:
 		if len(b) < 8 {
-			return op, nil, errShort
+			return op, nil, errMalformed
 		}
 		op.Instance, b = binary.LittleEndian.Uint64(b), b[8:]
 	}
@@ -281,4 +282,23 @@ func (op *Op) Check() error {
 		return CheckRequestID(op.RequestID)
 	}
 	return nil
+}
+
+// Slot returns the slot of op's key.
+func (op *Op) Slot() uint16 {
+	if op.Kind.OnHold() {
+		return op.Hold.ID.Slot()
+	}
+	return Slot(op.Key)
+}
+
+// Subject returns op's key, or else the id of its hold, for messages.
+func (op *Op) Subject() string {
+	switch op.Kind {
+	case Settle, Cancel, Extend:
+		return op.Hold.ID.Reservation()
+	case Renew, Release:
+		return op.Hold.ID.Permit()
+	}
+	return op.Key
 }

@@ -26,7 +26,7 @@ type Override struct {
 // CutPattern reports whether key is a pattern, and returns its prefix.
 func CutPattern(key string) (prefix string, pattern bool) { return strings.CutSuffix(key, "*") }
 
-// OverrideList answers GET /v1/policies/{name}/overrides with one page, sorted by key.
+// OverrideList is the response to GET /v1/policies/{name}/overrides with one page, sorted by key.
 type OverrideList struct {
 	Policy    string     `json:"policy"`
 	Revision  uint64     `json:"revision"` // of the policy

@@ -36,7 +36,7 @@ type Policy struct {
 	// MaxKeys limits how many keys can have a bucket of their own. 0 means no limit.
 	MaxKeys int64 `json:"max_keys,omitempty"`
 
-	// Anonymous replaces Limits, Pool and MaxKeys for anonymous takes. If nil, they are like others.
+	// Anonymous replaces Limits, Pool and MaxKeys for anonymous takes. If nil, they use the normal limits.
 	Anonymous *AnonymousPolicy `json:"anonymous,omitempty"`
 
 	// ZoneRules are the clock changes of the time zone for about twenty years. The server stores
@@ -55,7 +55,7 @@ type AnonymousPolicy struct {
 const anonymousSuffix = ":anonymous"
 
 // Anonymous returns the name under which requests charge the anonymous part of a policy, such as
-// "api:anonymous". Responses have it, too, if the policy has such a part.
+// "api:anonymous". Responses use this name too, if the policy has such a part.
 func Anonymous(policy string) string { return policy + anonymousSuffix }
 
 // CutAnonymous returns the name of the policy, and whether name stands for its anonymous part.
@@ -117,7 +117,7 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// PolicyList answers GET /v1/policies, sorted by name.
+// PolicyList is the response to GET /v1/policies, sorted by name.
 type PolicyList struct {
 	Policies []Policy `json:"policies"`
 	Revision uint64   `json:"revision"` // of the catalog

@@ -17,6 +17,9 @@ func TestDurationUsesTheShortestString(t *testing.T) {
 			t.Errorf("%s became %s, want %s", in, d, want)
 		}
 	}
+}
+
+func TestMalformedDurationsAreRejected(t *testing.T) {
 	for _, bad := range []string{`1`, `"1"`, `"abc"`, `null1`, `{}`} {
 		var d Duration
 		if err := json.Unmarshal([]byte(bad), &d); err == nil {

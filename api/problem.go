@@ -102,8 +102,7 @@ func init() {
 	}
 }
 
-// Info returns the details of c. An unknown code, which a newer server may send, gets those of
-// [Internal].
+// Info returns the details of c. An unknown code, which a newer server may send, is treated like [Internal].
 func (c Code) Info() CodeInfo {
 	if i, ok := codeByName[c]; ok {
 		return i
@@ -143,7 +142,7 @@ type Problem struct {
 	Shard          *uint32 `json:"shard,omitempty"`
 	SlotMapVersion uint64  `json:"slot_map_version,omitempty"`
 
-	// Policies has the policies of a binary batch whose shard is unavailable. The client needs them
+	// Policies holds the policies of a binary batch whose shard is unavailable. The client needs them
 	// to follow on_unavailable. See [Problem.PolicySets].
 	Policies []byte `json:"policies,omitempty"`
 

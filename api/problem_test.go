@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestProblemCodes(t *testing.T) {
+func TestProblemCodesAreUniqueAndComplete(t *testing.T) {
 	numbers, codes := map[uint8]bool{}, map[Code]bool{}
 	for _, c := range Codes {
 		if c.Number == 0 || numbers[c.Number] || codes[c.Code] {
@@ -24,6 +24,9 @@ func TestProblemCodes(t *testing.T) {
 			t.Errorf("%s: NewProblem returned %+v", c.Code, p)
 		}
 	}
+}
+
+func TestProblemCodesKeepTheirStatuses(t *testing.T) {
 	for code, status := range map[Code]int{ // clients rely on these
 		InvalidRequest: 400, Unauthorized: 401, Forbidden: 403, UnknownPolicy: 404, NotFound: 404,
 		RevisionConflict: 412, PayloadTooLarge: 413, UnsupportedMediaType: 415, InvalidPolicy: 422,
@@ -36,14 +39,17 @@ func TestProblemCodes(t *testing.T) {
 	}
 }
 
-func TestProblemsAsErrors(t *testing.T) {
+func TestWrappedProblemsAreFoundByCode(t *testing.T) {
 	err := fmt.Errorf("take: %w", NewProblem(NoLeader, "shard %d", 3))
 	if !errors.Is(err, &Problem{Code: NoLeader}) || errors.Is(err, &Problem{Code: NotLeader}) {
 		t.Error("errors.Is does not compare codes")
 	}
 	if p := AsProblem(err); p.Code != NoLeader || p.Outcome != NotApplied || !p.Retryable {
-		t.Errorf("%+v", p)
+		t.Errorf("got %+v, want the wrapped no-leader problem", p)
 	}
+}
+
+func TestUnknownErrorsHaveAnUnknownOutcome(t *testing.T) {
 	if p := AsProblem(errors.New("boom")); p.Code != Internal || p.Outcome != Unknown {
 		t.Errorf("an unknown error became %+v", p)
 	}

@@ -42,13 +42,13 @@ import (
 const replyVersion = 1
 
 const (
-	replyHeader  = 40
-	flagReplayed = 1
-	statusMask   = 0x0f
-	resultDup    = 1 << 4
-	resultCommit = 1 << 5
-	resultWait   = 1 << 6
-	resultShadow = 1 << 7
+	replyHeaderSize = 40
+	flagReplayed    = 1
+	statusMask      = 0x0f
+	resultDup       = 1 << 4
+	resultCommit    = 1 << 5
+	resultWait      = 1 << 6
+	resultShadow    = 1 << 7
 )
 
 // Status is the result of an operation.
@@ -65,7 +65,7 @@ const (
 	StatusHeld     // a reservation or permit was granted
 	StatusSettled  // a reservation or lease was committed or cancelled
 	StatusReleased // a permit was released
-	StatusRenewed  // a permit was renewed
+	StatusRenewed  // a permit was renewed, or a reservation extended
 	StatusLeased   // a lease of HoldOutcome.Granted tokens was granted
 )
 
@@ -89,7 +89,7 @@ type Result struct {
 	OwnCommit bool   // encode Commit with this result
 	Commit    Commit // always set after decoding
 	Set       int    // index into Reply.Sets
-	Binding   int    // index into Limits of the limit that binds
+	Binding   int    // index into Limits of the binding limit
 	Limits    []LimitValues
 	Refunded  int64
 	Wait      uint64       // how long an allowed take must wait, in microseconds, rounded up
@@ -120,7 +120,7 @@ type Reply struct {
 // BeginReply appends the header of a reply with n results to dst. Then call [AppendResult] for each
 // result, and [FinishReply].
 func BeginReply(dst []byte, n int, c Commit) []byte {
-	var h [replyHeader]byte
+	var h [replyHeaderSize]byte
 	h[0] = replyVersion
 	binary.LittleEndian.PutUint32(h[4:], uint32(n))
 	binary.LittleEndian.PutUint32(h[12:], c.Shard)
@@ -182,7 +182,7 @@ func AppendResult(dst []byte, r *Result) []byte {
 
 // FinishReply completes the reply that begins at dst[start]. sets are encoded by [AppendSetInfo].
 func FinishReply(dst []byte, start int, sets [][]byte) []byte {
-	binary.LittleEndian.PutUint32(dst[start+8:], uint32(len(dst)-start-replyHeader))
+	binary.LittleEndian.PutUint32(dst[start+8:], uint32(len(dst)-start-replyHeaderSize))
 	dst = binary.AppendUvarint(dst, uint64(len(sets)))
 	for _, s := range sets {
 		dst = append(dst, s...)
@@ -192,7 +192,7 @@ func FinishReply(dst []byte, start int, sets [][]byte) []byte {
 
 // ReplyLen returns the number of results in an encoded reply, or -1 if it is malformed or empty.
 func ReplyLen(reply []byte) int {
-	if len(reply) <= replyHeader || reply[0] != replyVersion {
+	if len(reply) <= replyHeaderSize || reply[0] != replyVersion {
 		return -1
 	}
 	return int(binary.LittleEndian.Uint32(reply[4:]))
@@ -211,15 +211,15 @@ func DecodeReply(b []byte) (*Reply, error) {
 }
 
 func decodeReply(b []byte) (*Reply, error) {
-	if len(b) < replyHeader {
-		return nil, errShort
+	if len(b) < replyHeaderSize {
+		return nil, errMalformed
 	}
 	if b[0] != replyVersion {
 		return nil, fmt.Errorf("unsupported version %d; this client uses version %d", b[0], replyVersion)
 	}
 	size := uint64(binary.LittleEndian.Uint32(b[8:]))
-	if size > uint64(len(b)-replyHeader) {
-		return nil, errShort
+	if size > uint64(len(b)-replyHeaderSize) {
+		return nil, errMalformed
 	}
 	r := &Reply{
 		Replayed: b[1]&flagReplayed != 0,
@@ -230,12 +230,12 @@ func decodeReply(b []byte) (*Reply, error) {
 			TimeNS: binary.LittleEndian.Uint64(b[24:]),
 			Offset: binary.LittleEndian.Uint32(b[32:]),
 		},
-		results: b[replyHeader : replyHeader+size],
+		results: b[replyHeaderSize : replyHeaderSize+size],
 	}
 	if r.N > MaxBatch {
 		return nil, fmt.Errorf("too many results: %d", r.N)
 	}
-	rest := reader{b: b[replyHeader+size:]}
+	rest := reader{b: b[replyHeaderSize+size:]}
 	for range rest.number(0, MaxBatch) {
 		r.Sets = append(r.Sets, rest.setInfo())
 		if rest.err != nil {
@@ -264,10 +264,12 @@ func (r *Reply) Next(res *Result) (bool, error) {
 	return true, nil
 }
 
+// decodeResult decodes one result. It runs once per take, so it avoids the slower [reader] for the common
+// statuses.
 func (r *Reply) decodeResult(res *Result) (err error) {
 	b := r.results
 	if len(b) == 0 {
-		return errShort
+		return errMalformed
 	}
 	head := b[0]
 	b = b[1:]
@@ -300,7 +302,7 @@ func (r *Reply) decodeResult(res *Result) (err error) {
 	switch res.Status {
 	case StatusError:
 		if len(b) == 0 {
-			return errShort
+			return errMalformed
 		}
 		res.Code = CodeNumber(b[0])
 		res.Detail, r.results, err = CutString(b[1:])
@@ -329,7 +331,7 @@ func (r *Reply) decodeResult(res *Result) (err error) {
 		var v LimitValues
 		var rem uint64
 		if rem, b, err = CutUvarint(b); err != nil || rem > maxNumber {
-			return errShort
+			return errMalformed
 		}
 		v.Remaining = int64(rem)
 		if v.RetryAfter, b, err = CutUvarint(b); err != nil {
@@ -344,7 +346,7 @@ func (r *Reply) decodeResult(res *Result) (err error) {
 	case StatusRefunded:
 		var v uint64
 		if v, b, err = CutUvarint(b); err != nil || v > maxNumber {
-			return errShort
+			return errMalformed
 		}
 		res.Refunded = int64(v)
 	case StatusHeld, StatusLeased:
@@ -357,7 +359,7 @@ func (r *Reply) decodeResult(res *Result) (err error) {
 	}
 	if head&resultWait != 0 {
 		if res.Wait, b, err = CutUvarint(b); err != nil || res.Wait == 0 {
-			return errShort
+			return errMalformed
 		}
 	}
 	r.results = b

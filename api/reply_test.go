@@ -32,14 +32,14 @@ func TestReplyRoundTrip(t *testing.T) {
 	b = b[len("before"):]
 	MarkReplayed(b)
 	if n := ReplyLen(b); n != len(results) {
-		t.Errorf("ReplyLen returned %d", n)
+		t.Errorf("ReplyLen = %d, want %d", n, len(results))
 	}
 	r, err := DecodeReply(b)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !r.Replayed || r.N != len(results) || r.Commit != at || !reflect.DeepEqual(r.Sets, []SetInfo{set}) {
-		t.Fatalf("head %+v", r)
+		t.Fatalf("got %+v, want a replayed reply with %d results, commit %+v and set %+v", r, len(results), at, set)
 	}
 	var got Result
 	for i, want := range results {

@@ -5,8 +5,8 @@ type Route struct {
 	Name   string
 	Method string
 	Path   string // gorilla/mux template
-	Role   Role   // that a token needs for it
-	// Tenants says that tokens with namespaces can use the route, too. Then its handler must hide
+	Role   Role   // the role that a token needs
+	// Tenants means that tokens with namespaces can use the route, too. Then its handler must hide
 	// other policies from them.
 	Tenants bool
 }

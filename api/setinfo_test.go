@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// This pins the layout described in setinfo.go.
-func TestSetInfoLayout(t *testing.T) {
+// This pins the layout described in setinfo_encoding.go.
+func TestSetsKeepTheirLayout(t *testing.T) {
 	for _, tt := range []struct {
 		set  SetInfo
 		want []byte
@@ -22,6 +22,8 @@ func TestSetInfoLayout(t *testing.T) {
 			[]byte{1, 'p', 0, 0x81, 25, 1, 'a', 0, 1, 2, 3, 2, 0xe8, 7, 2}},
 		{SetInfo{Policy: "p", Unavailable: FailOpen, Source: FromOpen, Limits: []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3}}},
 			[]byte{1, 'p', 0, 0x81, 24, 1, 'a', 0, 1, 2, 3, 0x10, 0, 3}},
+		{SetInfo{Policy: "p", Limits: []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3, Unit: "u", WarnAt: 80}}},
+			[]byte{1, 'p', 0, 0x81, 0x80, 1, 1, 'a', 0, 1, 2, 3, 1, 'u', 80}},
 		{SetInfo{Policy: "p", MaxKeys: 300, Limits: []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3}}},
 			[]byte{1, 'p', 0, 0x81, 32, 1, 'a', 0, 1, 2, 3, 0xac, 2}},
 		{SetInfo{Policy: "p", Pool: 1, Limits: []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3}, {Name: "pool", Rate: 4, Per: 5, Burst: 6}}},
@@ -43,9 +45,13 @@ func TestSetInfoLayout(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestMalformedSetsAreRejected(t *testing.T) {
 	for _, bad := range [][]byte{
 		{1, 'p', 0, 0x80, 3},                       // shadow and off
-		{1, 'p', 0, 0x80, 64},                      // an unknown flag
+		{1, 'p', 0, 0x80, 64},                      // a pool without its size
+		{1, 'p', 0, 0x80, 0x80, 2},                 // an unknown flag
 		{1, 'p', 0, 0x80, 8, 0},                    // strict and closed, which are not encoded
 		{1, 'p', 0, 0x80, 8, 3, 1},                 // an unknown mode
 		{1, 'p', 0, 0x80, 8, 0x30, 1},              // an unknown on_unavailable

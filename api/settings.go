@@ -49,41 +49,13 @@ func (b Bytes) MarshalText() ([]byte, error) { return []byte(b.String()), nil }
 func (b *Bytes) UnmarshalText(text []byte) error {
 	s := string(text)
 	digits := strings.TrimRight(s, "BKMGTi")
+	const maxSize = 1 << 43 // 8 TiB, so the shift below can't overflow
 	n, err := strconv.ParseInt(digits, 10, 44)
 	for unit, name := range byteUnits {
-		if err == nil && n >= 0 && s[len(digits):] == name && n <= 1<<43>>(10*unit) {
+		if err == nil && n >= 0 && s[len(digits):] == name && n <= maxSize>>(10*unit) {
 			*b = Bytes(n << (10 * unit))
 			return nil
 		}
 	}
 	return fmt.Errorf("invalid size %.40q; write one such as 512MiB or 1GiB", s)
-}
-
-// Values of enforcement, from mildest to strictest.
-const (
-	EnforcementOff     = "off"     // allow every take and count nothing
-	EnforcementShadow  = "shadow"  // count tokens, but allow every take
-	EnforcementEnforce = "enforce" // deny takes that exceed a limit
-)
-
-// Enforcement is the cluster-wide enforcement. GET and PUT /v1/cluster/enforcement use it.
-// It can make policies milder, but not stricter.
-type Enforcement struct {
-	Enforcement string `json:"enforcement"`
-
-	// The server sets these for the last change.
-	Author   string `json:"author,omitempty"`
-	Reason   string `json:"reason,omitempty"`
-	At       string `json:"at,omitempty"`       // RFC 3339, by the clock of the node that received the request
-	Revision uint64 `json:"revision,omitempty"` // of the catalog
-}
-
-// Milder returns the milder of two enforcements. Unknown values count as [EnforcementEnforce].
-func Milder(a, b string) string {
-	for _, e := range []string{EnforcementOff, EnforcementShadow} {
-		if a == e || b == e {
-			return e
-		}
-	}
-	return EnforcementEnforce
 }

@@ -1,30 +1,13 @@
 package api
 
 import (
-	"math/rand/v2"
 	"strings"
 	"testing"
 
 	"github.com/cespare/xxhash/v2"
-
-	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-func TestHashIsXXHash64(t *testing.T) {
-	seed := testutil.Seed(t)
-	r := rand.New(rand.NewPCG(seed, 0))
-	for n := range 600 {
-		b := make([]byte, n)
-		for i := range b {
-			b[i] = byte(r.Uint32())
-		}
-		if got, want := Hash(string(b)), xxhash.Sum64(b); got != want {
-			t.Fatalf("Hash of %x = %#x, want %#x", b, got, want)
-		}
-	}
-}
-
-func TestTag(t *testing.T) {
+func TestTheTagIsInsideTheFirstBraces(t *testing.T) {
 	for key, want := range map[string]string{
 		"user:42":       "user:42",
 		"{user:42}:get": "user:42",
@@ -57,7 +40,7 @@ func TestSlotsAreFixed(t *testing.T) {
 	}
 }
 
-func TestEvenSlotMap(t *testing.T) {
+func TestANewSlotMapIsBalanced(t *testing.T) {
 	for shards := uint32(1); shards <= 64; shards++ {
 		table, err := EvenSlotMap(shards).Table()
 		if err != nil {
@@ -88,11 +71,5 @@ func TestSlotMapMustCoverAllSlotsOnce(t *testing.T) {
 		if _, err := (SlotMap{Version: 1, Ranges: ranges}).Table(); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
-	}
-}
-
-func BenchmarkHash(b *testing.B) {
-	for b.Loop() {
-		Hash("bench:key:000012345")
 	}
 }

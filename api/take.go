@@ -5,7 +5,7 @@ type TakeRequest struct {
 	Policy    string           `json:"policy,omitempty"`
 	Limits    []Limit          `json:"limits,omitempty"` // instead of Policy
 	Key       string           `json:"key"`
-	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Anonymous bool             `json:"anonymous,omitempty"` // the caller is unidentified; the key may be its IP address
 	Cost      *int64           `json:"cost,omitempty"`      // nil means 1
 	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
 	RequestID string           `json:"request_id,omitempty"`
@@ -24,7 +24,7 @@ type KeyRequest struct {
 	Policy    string  `json:"policy,omitempty"`
 	Limits    []Limit `json:"limits,omitempty"`
 	Key       string  `json:"key"`
-	Anonymous bool    `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Anonymous bool    `json:"anonymous,omitempty"` // the caller is unidentified; the key may be its IP address
 }
 
 // RefundRequest is the body of POST /v1/refund.
@@ -32,7 +32,7 @@ type RefundRequest struct {
 	Policy    string           `json:"policy,omitempty"`
 	Limits    []Limit          `json:"limits,omitempty"`
 	Key       string           `json:"key"`
-	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
+	Anonymous bool             `json:"anonymous,omitempty"` // the caller is unidentified; the key may be its IP address
 	Cost      *int64           `json:"cost,omitempty"`      // nil means 1
 	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
 	RequestID string           `json:"request_id,omitempty"`
@@ -40,7 +40,7 @@ type RefundRequest struct {
 
 // State is the state of a bucket. Limit, Remaining, RetryAfterMS and ResetAfterMS describe the
 // limit that binds: after a denial, the one with the longest wait; otherwise, the one with the
-// smallest part of its burst left.
+// smallest fraction of its burst left.
 type State struct {
 	Policy       string `json:"policy"`
 	Key          string `json:"key"`
@@ -90,96 +90,25 @@ type BatchResult struct {
 	Error *Problem `json:"error,omitempty"`
 }
 
-// BatchResponse answers a [BatchRequest], in the same order.
+// BatchResponse is the response to a [BatchRequest], in the same order.
 type BatchResponse struct {
 	Results []BatchResult `json:"results"`
 }
 
-// PeekResponse answers POST /v1/peek.
+// PeekResponse is the response to POST /v1/peek.
 type PeekResponse struct {
 	State
 	AgeMS *int64 `json:"age_ms,omitempty"` // with ?consistency=stale: time since the node last heard from the leader
 }
 
-// RefundResponse answers POST /v1/refund with the state after the refund.
+// RefundResponse is the response to POST /v1/refund with the state after the refund.
 type RefundResponse struct {
 	State
-	Refunded  int64 `json:"refunded"` // tokens returned to the limit that binds; a bucket never exceeds its burst
+	Refunded  int64 `json:"refunded"` // tokens returned to the binding limit; a bucket never exceeds its burst
 	Duplicate bool  `json:"duplicate"`
 }
 
-// ResetResponse answers POST /v1/reset.
+// ResetResponse is the response to POST /v1/reset.
 type ResetResponse struct {
 	Reset bool `json:"reset"`
-}
-
-// ReservationRequest is the body of POST /v1/reservations.
-type ReservationRequest struct {
-	Policy    string           `json:"policy,omitempty"`
-	Limits    []Limit          `json:"limits,omitempty"`
-	Key       string           `json:"key"`
-	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
-	Cost      *int64           `json:"cost,omitempty"`      // estimate; nil means 1
-	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
-	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
-	OnExpiry  string           `json:"on_expiry,omitempty"` // commit or cancel; "" means commit
-	RequestID string           `json:"request_id,omitempty"`
-}
-
-// ReservationResponse answers a [ReservationRequest].
-type ReservationResponse struct {
-	Decision
-	ReservationID string `json:"reservation_id,omitempty"` // "" if denied
-}
-
-// SettleRequest is the body of POST /v1/reservations/{id}/commit.
-type SettleRequest struct {
-	Cost  int64            `json:"cost"`            // actual cost, from 0
-	Costs map[string]int64 `json:"costs,omitempty"` // instead of Cost, for the limits with these names
-}
-
-// SettleResponse answers the commit or cancellation of a reservation.
-type SettleResponse struct {
-	Committed int64  `json:"committed"` // final cost: the reserved amount, minus Refunded, plus Charged
-	Refunded  int64  `json:"refunded"`
-	Charged   int64  `json:"charged"`
-	Duplicate bool   `json:"duplicate"` // the reservation had already been settled this way
-	Commit    Commit `json:"commit"`
-}
-
-// PermitRequest is the body of POST /v1/permits.
-type PermitRequest struct {
-	Policy    string           `json:"policy,omitempty"`
-	Limits    []Limit          `json:"limits,omitempty"`
-	Key       string           `json:"key"`
-	Anonymous bool             `json:"anonymous,omitempty"` // the key has no identity, for example an address
-	Cost      *int64           `json:"cost,omitempty"`      // for the policy's other limits; nil means 1
-	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
-	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
-	RequestID string           `json:"request_id,omitempty"`
-}
-
-// PermitResponse answers a [PermitRequest].
-type PermitResponse struct {
-	Decision
-	PermitID string `json:"permit_id,omitempty"` // "" if denied
-}
-
-// RenewRequest is the body of a request that extends a permit or a reservation.
-type RenewRequest struct {
-	TTL Duration `json:"ttl,omitempty"` // from now; 0 means 30s
-}
-
-// RenewResponse answers a [RenewRequest].
-type RenewResponse struct {
-	Renewed bool   `json:"renewed"`
-	TTLMS   int64  `json:"ttl_ms"`
-	Commit  Commit `json:"commit"`
-}
-
-// ReleaseResponse answers POST /v1/permits/{id}/release.
-type ReleaseResponse struct {
-	Released  bool   `json:"released"`
-	Duplicate bool   `json:"duplicate"` // the permit had already been released or had expired
-	Commit    Commit `json:"commit"`
 }

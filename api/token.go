@@ -17,7 +17,7 @@ const (
 // These are only for routes. No token has them.
 const (
 	RoleNone       Role = "none"         // the route never needs a token
-	RoleTakeOrRead Role = "take or read" // each of the two is enough
+	RoleTakeOrRead Role = "take or read" // either role is enough
 )
 
 // Roles lists the roles that a token can have.
@@ -35,7 +35,7 @@ type Token struct {
 	ExpiresInMS int64    `json:"expires_in_ms,omitempty"` // 0 means never
 }
 
-// TokenList answers GET /v1/tokens, sorted by name.
+// TokenList is the response to GET /v1/tokens, sorted by name.
 type TokenList struct {
 	Tokens []Token `json:"tokens"`
 }
@@ -48,7 +48,7 @@ type NewToken struct {
 	TTL        Duration `json:"ttl,omitempty"`        // 0 means that it never expires
 }
 
-// CreatedToken answers POST /v1/tokens. No other response has the secret.
+// CreatedToken is the response to POST /v1/tokens. No other response has the secret.
 type CreatedToken struct {
 	Token
 	Secret string `json:"token"` // send it as "Authorization: Bearer rls_…"
@@ -70,13 +70,13 @@ func (t *NewToken) Check() error {
 
 // CheckTokenName checks the name of a token. Names must work without quotes in URLs and logs.
 func CheckTokenName(name string) error {
-	if !plainName(name, MaxTokenName) {
+	if !isPlainName(name, MaxTokenName) {
 		return NewProblem(InvalidRequest, "invalid token name %.80q; use 1 to %d of A-Z, a-z, 0-9, '.', '_' and '-'", name, MaxTokenName)
 	}
 	return nil
 }
 
-// Auth answers GET /v1/auth. PUT /v1/auth accepts only Enabled.
+// Auth is the response to GET /v1/auth. PUT /v1/auth accepts only Enabled.
 type Auth struct {
 	Enabled bool `json:"enabled"` // the responding node rejects requests without a sufficient token
 	// RootToken is true if the responding node has a root token. Then auth can't be disabled.

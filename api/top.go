@@ -8,14 +8,14 @@ const (
 	TopTaken  = "taken"  // by tokens taken
 )
 
-// TopWindow is the period that the counts cover, at most. They are halved every TopWindow/2, so at
-// a steady rate they show what came in during the last one to two minutes.
+// TopWindow is the longest period that the counts cover. They are halved every TopWindow/2, so at a steady
+// rate they reflect the last one to two minutes.
 const TopWindow = 2 * time.Minute
 
 // MaxTop is the maximum number of keys, and of callers, in a response.
 const MaxTop = 1000
 
-// Top answers GET /v1/top with the busiest keys and callers.
+// Top is the response to GET /v1/top with the busiest keys and callers.
 type Top struct {
 	By       string      `json:"by"`
 	WindowMS int64       `json:"window_ms"` // see [TopWindow]
@@ -46,7 +46,7 @@ type TopCaller struct {
 	Rejected       uint64  `json:"rejected"`         // requests that got [TooManyRequests]
 }
 
-// Caller is who sends requests: a token or, without one, an address.
+// Caller identifies the sender of a request by its token or, if it has none, by its address.
 type Caller struct {
 	Token   string `json:"token,omitempty"`   // name
 	Address string `json:"address,omitempty"` // for IPv6, the /64 network

@@ -37,6 +37,8 @@
 //	burst              same as rate      1 to 2^53-1; only with token_bucket
 //	max                required          1 to 2^53-1; only with concurrency, which has no rate
 //	                                     and per
+//	unit               none              one word that says what a token is, such as microdollars
+//	warn_at            never             1% to 100%; not with concurrency
 //
 // Policies with a concurrency limit or a pool must use mode strict and on_unavailable closed.
 //

@@ -23,7 +23,7 @@ func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
 		}
 		if err != nil {
 			line, message := syntaxError(text, err)
-			c.add(&yaml.Node{Line: line}, "", "invalid YAML or JSON: %s", message)
+			c.errorf(&yaml.Node{Line: line}, "", "invalid YAML or JSON: %s", message)
 			return
 		}
 		if len(doc.Content) == 1 && !isEmpty(doc.Content[0]) {
@@ -32,11 +32,11 @@ func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
 	}
 }
 
-// readFile calls read with each document of a file. read returns the document's name, which
-// must be unique in the file; field is where the document has it.
+// readFile calls read with each document in a file. read returns the value of the given field, which
+// identifies the document and must be unique in the file.
 func (c *checker) readFile(file []byte, field string, read func(*yaml.Node) (name string)) {
-	if len(file) > MaxFile {
-		c.add(firstLine, "", "the file has %d bytes; the maximum is %d", len(file), MaxFile)
+	if len(file) > maxFileBytes {
+		c.errorf(firstLine, "", "the file has %d bytes; the maximum is %d", len(file), maxFileBytes)
 		return
 	}
 	lines := map[string]int{} // by name
@@ -47,13 +47,13 @@ func (c *checker) readFile(file []byte, field string, read func(*yaml.Node) (nam
 			return
 		}
 		if first, ok := lines[name]; ok {
-			c.add(n, field, "duplicate %s %s, also defined on line %d", field, quote(name), first)
+			c.errorf(n, field, "duplicate %s %s, also defined on line %d", field, quote(name), first)
 			return
 		}
 		lines[name] = n.Line
 	})
 	if len(lines) == 0 && len(c.errs) == 0 {
-		c.add(firstLine, "", "the file is empty")
+		c.errorf(firstLine, "", "the file is empty")
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -15,15 +14,15 @@ import (
 // a policy's limits. Errors are [api.InvalidPolicy] problems without line numbers.
 //
 // The set has revision 0. Its policy is "inline:" and the normalized limits, so two requests
-// share a bucket exactly if their limits mean the same. No policy can have such a name.
+// share a bucket only if their limits are equivalent. No policy can have such a name.
 func ParseInline(jsonLimits []byte) (*Set, error) {
 	c := checker{inline: true}
 	var limits []api.Limit
 	switch {
-	case len(jsonLimits) > MaxDocument:
-		c.add(nil, "limits", "limits have %d bytes; the maximum is %d", len(jsonLimits), MaxDocument)
+	case len(jsonLimits) > maxDocumentBytes:
+		c.errorf(nil, "limits", "limits have %d bytes; the maximum is %d", len(jsonLimits), maxDocumentBytes)
 	case !json.Valid(jsonLimits):
-		c.add(nil, "limits", "invalid JSON")
+		c.errorf(nil, "limits", "invalid JSON")
 	default:
 		c.eachDocument(jsonLimits, func(n *yaml.Node) { limits = c.limits(n, "limits", MaxLimits) })
 	}
@@ -60,14 +59,14 @@ func ParseExternal(name string) (*Set, error) {
 	info := api.SetInfo{Limits: []api.LimitInfo{{Name: "limit"}}}
 	l := &info.Limits[0]
 	_, err := fmt.Sscan(name, &info.Policy, &l.Algorithm, &l.Rate, &l.Per, &l.Burst)
-	const day = 24 * time.Hour
-	if per := time.Duration(l.Per); err != nil || l.Algorithm > api.FixedWindow || min(l.Rate, l.Burst) < 1 ||
-		max(l.Rate, l.Burst) > api.MaxCost || per < time.Millisecond || per > 366*day {
+	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost
+	periodOK := l.Per >= int64(minPer) && l.Per <= int64(maxPer)
+	if err != nil || l.Algorithm > api.FixedWindow || !amountsOK || !periodOK {
 		return nil, api.NewProblem(api.InvalidRequest, "the rate and the burst must be 1 to %d, and the period 1 ms to 366 days", api.MaxCost)
 	}
 	if l.Algorithm == api.FixedWindow && l.Per > int64(day) {
 		// Envoy counts windows from 1970-01-01, four days before the Monday where our calendar starts.
-		info.Zone = []api.ZoneShift{{0, int64(4 * day / time.Second)}}
+		info.Zone = []api.ZoneShift{{0, 4 * 24 * 3600}}
 	}
 	return NewSet(info), nil
 }

@@ -45,7 +45,7 @@ func TestEqualInlineLimitsShareBuckets(t *testing.T) {
 	}
 }
 
-func TestInlineName(t *testing.T) {
+func TestAnInlineNameListsTheNormalizedLimits(t *testing.T) {
 	set, err := ParseInline([]byte(`[{"rate":1,"per":"3600s"},{"name":"x","rate":2,"per":"1.5s","burst":7}]`))
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +58,7 @@ func TestInlineName(t *testing.T) {
 	}
 }
 
-func TestInvalidInlineLimits(t *testing.T) {
+func TestInvalidInlineLimitsAreExplained(t *testing.T) {
 	cases := map[string]string{
 		``:                                   "0 limits: invalid JSON\n",
 		`- {rate: 5, per: 1m}`:               "0 limits: invalid JSON\n",
@@ -74,8 +74,8 @@ func TestInvalidInlineLimits(t *testing.T) {
 		_, err := ParseInline([]byte(text))
 		var p *api.Problem
 		if !errors.As(err, &p) || p.Code != api.InvalidPolicy {
-			t.Errorf("%s: error %v", text, err)
-		} else if got := lines(p.Errors); got != want {
+			t.Errorf("%s: got %v, want an invalid-policy problem", text, err)
+		} else if got := formatErrors(p.Errors); got != want {
 			t.Errorf("%s: got\n%swant\n%s", text, got, want)
 		}
 	}

@@ -8,16 +8,16 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-func resolved(t *testing.T, doc string) *Set {
+func mustResolve(t *testing.T, doc string) *Set {
 	t.Helper()
 	p, errs := Parse([]byte(doc), "")
 	if len(errs) > 0 {
-		t.Fatal(lines(errs))
+		t.Fatal(formatErrors(errs))
 	}
 	return Resolve(&p)
 }
 
-func TestResolveModes(t *testing.T) {
+func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 	const limits = "name: a\nlimits: [{rate: 5, per: 1m}]\n"
 	type numbers struct {
 		mode, unavailable uint8
@@ -30,7 +30,7 @@ func TestResolveModes(t *testing.T) {
 		limits + "mode: soft\nsync_interval: 250ms\non_unavailable: local\non_unavailable_for: 1m": {mode: api.Soft, sync: 250, unavailable: api.FailLocal, atMost: 60000},
 		limits + "mode: auto\nlease_ttl: 2s\nhot_keys: [x]":                                        {hot: true},
 	} {
-		s := resolved(t, doc)
+		s := mustResolve(t, doc)
 		got := numbers{s.Mode, s.Unavailable, s.LeaseTTL, s.SyncInterval, s.UnavailableFor, s.Hot != nil}
 		if got != want {
 			t.Errorf("%s\ngot  %+v\nwant %+v", doc, got, want)
@@ -42,9 +42,9 @@ func TestResolveModes(t *testing.T) {
 }
 
 func TestDefaultModesAreNotEncoded(t *testing.T) {
-	s := resolved(t, "name: a\nlimits: [{rate: 5, per: 1ms}]")
+	s := mustResolve(t, "name: a\nlimits: [{rate: 5, per: 1ms}]")
 	if want := "\x01a\x00\x01\x07default\x00\x05\xc0\x84\x3d\x05"; string(s.Encoded) != want {
-		t.Errorf("encoded as %q", s.Encoded)
+		t.Errorf("encoded as %q, want %q", s.Encoded, want)
 	}
 }
 
@@ -52,11 +52,11 @@ func TestOverridesWithConcurrencyLimitsIgnoreTheMode(t *testing.T) {
 	for _, mode := range []string{"leased", "soft", "auto"} {
 		p, errs := Parse([]byte("name: a\nlimits: [{rate: 5, per: 1m}]\non_unavailable: open\nmode: "+mode), "")
 		if len(errs) > 0 {
-			t.Fatal(lines(errs))
+			t.Fatal(formatErrors(errs))
 		}
 		s := ResolveOverride(&p, []api.Limit{{Name: "c", Algorithm: concurrency, Max: 3}})
 		if s.Mode != api.Strict || s.Unavailable != api.FailClosed || s.Hot != nil {
-			t.Errorf("%s: %+v", mode, s.SetInfo)
+			t.Errorf("%s: got %+v, want strict and closed", mode, s.SetInfo)
 		}
 		s = ResolveOverride(&p, []api.Limit{{Name: "d", Algorithm: tokenBucket, Rate: 1, Per: minute, Burst: 1}})
 		if s.Unavailable != api.FailOpen {
@@ -65,7 +65,7 @@ func TestOverridesWithConcurrencyLimitsIgnoreTheMode(t *testing.T) {
 	}
 }
 
-func TestSoftBound(t *testing.T) {
+func TestSoftBoundGrowsWithInstancesAndSyncInterval(t *testing.T) {
 	bucket := api.LimitInfo{Rate: 10, Per: int64(time.Second), Burst: 100}
 	for _, c := range []struct {
 		limit     api.LimitInfo
@@ -78,7 +78,7 @@ func TestSoftBound(t *testing.T) {
 		{bucket, time.Second, 3, 2 * (100 + 20)},
 		{bucket, 10 * time.Millisecond, 2, 100 + 1}, // 0.2 tokens flow in, rounded up
 		{api.LimitInfo{Algorithm: api.FixedWindow, Rate: 7, Burst: 7}, time.Second, 4, 21},
-		{api.LimitInfo{Rate: MaxRate, Per: int64(3 * time.Second), Burst: MaxBurst}, time.Minute, 1 << 40, math.MaxInt64},
+		{api.LimitInfo{Rate: maxRate, Per: int64(3 * time.Second), Burst: maxBurst}, time.Minute, 1 << 40, math.MaxInt64},
 	} {
 		if got := SoftBound(&c.limit, c.sync, c.instances); got != c.want {
 			t.Errorf("%+v, %v, %d instances: got %d, want %d", c.limit, c.sync, c.instances, got, c.want)

@@ -20,14 +20,14 @@ func CheckName(name string) error {
 	switch {
 	case ok && slices.Contains(reserved, rest):
 		return api.NewProblem(api.InvalidRequest, "invalid policy name %s: the word %s is reserved", quote(name), rest)
-	case !validPart(ns) || ok && !validPart(rest):
+	case !validNamePart(ns) || ok && !validNamePart(rest):
 		return api.NewProblem(api.InvalidRequest, "invalid policy name %s: %s; you can add a namespace, as in team/api", quote(name), nameRule)
 	}
 	return nil
 }
 
-// validPart matches [a-z0-9][a-z0-9._-]{0,63}.
-func validPart(s string) bool {
+// validNamePart matches [a-z0-9][a-z0-9._-]{0,63}.
+func validNamePart(s string) bool {
 	if len(s) == 0 || len(s) > 64 {
 		return false
 	}

@@ -11,8 +11,8 @@ import (
 
 // Bounds of an override's time to live.
 const (
-	MinTTL = api.Duration(time.Second)
-	MaxTTL = api.Duration(8784 * time.Hour)
+	minOverrideTTL = api.Duration(time.Second)
+	maxOverrideTTL = api.Duration(8784 * time.Hour)
 )
 
 // overrideFields are the fields that a document may have. The server sets the last four.
@@ -53,35 +53,28 @@ func (c *checker) override(n *yaml.Node) (o api.Override) {
 		return o
 	}
 	if v, ok := f["key"]; !ok {
-		c.add(n, "key", "key is required; write a key, or a pattern such as vip:*")
+		c.errorf(n, "key", "key is required; write a key, or a pattern such as vip:*")
 	} else if v != nil {
 		if o.Key, ok = c.text(v, "key"); ok {
-			c.problem(v, "key", api.CheckKey(o.Key))
+			c.addProblem(v, "key", api.CheckKey(o.Key))
 			if strings.Contains(strings.TrimSuffix(o.Key, "*"), "*") {
-				c.add(v, "key", "invalid pattern %s: * is only allowed at the end, as in vip:*", quote(o.Key))
+				c.errorf(v, "key", "invalid pattern %s: * is only allowed at the end, as in vip:*", quote(o.Key))
 			}
 		}
 	}
 	o.Limits = c.requiredLimits(n, "", f)
 	if v := f["reason"]; v != nil {
 		if o.Reason, ok = c.text(v, "reason"); ok {
-			c.problem(v, "reason", api.CheckNote("reason", o.Reason))
+			c.addProblem(v, "reason", api.CheckNote("reason", o.Reason))
 		}
 	}
 	if v := f["ttl"]; v != nil {
-		o.TTL, _ = c.duration(v, "ttl", MinTTL, MaxTTL)
+		o.TTL, _ = c.duration(v, "ttl", minOverrideTTL, maxOverrideTTL)
 	}
 	if v := f["expires_in_ms"]; v != nil {
-		c.add(v, "expires_in_ms", "only the server sets this field; use ttl, such as 720h")
+		c.errorf(v, "expires_in_ms", "only the server sets this field; use ttl, such as 720h")
 	}
 	return o
-}
-
-// problem adds err, which is an [*api.Problem] or nil.
-func (c *checker) problem(n *yaml.Node, path string, err error) {
-	if err != nil {
-		c.add(n, path, "%s", api.AsProblem(err).Detail)
-	}
 }
 
 // Overrides holds the overrides of one policy.
@@ -100,6 +93,6 @@ func ResolveOverride(p *api.Policy, limits []api.Limit) *Set {
 // SupportedOverride is like [Supported], but for an override.
 func SupportedOverride(o *api.Override) error {
 	return Supported(&api.Policy{
-		Name: o.Key, Limits: o.Limits, Mode: modes.byDefault(), OnUnavailable: unavailables.byDefault(), Enforcement: enforcements.byDefault(),
+		Name: o.Key, Limits: o.Limits, Mode: modes.defaultValue(), OnUnavailable: fallbacks.defaultValue(), Enforcement: enforcements.defaultValue(),
 	})
 }

@@ -12,32 +12,35 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Bounds of documents.
+// Bounds on documents and their values.
 const (
-	MaxDocument = 64 << 10 // bytes of one document
-	MaxFile     = 16 << 20 // bytes of a file with several documents
-	MaxLimits   = 16       // of each key
-	MaxPool     = 4        // limits of a pool
-	MaxRate     = api.MaxCost
-	MaxBurst    = api.MaxCost
-	MaxKeys     = 1<<31 - 1
+	maxDocumentBytes = 64 << 10
+	maxFileBytes     = 16 << 20 // a file may contain several documents
+	MaxLimits        = 16       // per key
+	maxPoolLimits    = 4
+	maxRate          = api.MaxCost
+	maxBurst         = api.MaxCost
+	maxKeyCount      = 1<<31 - 1 // the highest max_keys
 
-	MinPer = api.Duration(time.Millisecond)
-	MaxPer = api.Duration(8784 * time.Hour)
+	minPer = api.Duration(time.Millisecond)
+	maxPer = api.Duration(8784 * time.Hour)
 
 	day = api.Duration(24 * time.Hour)
 )
 
 var (
-	policyFields    = []string{"name", "limits", "mode", "lease_ttl", "sync_interval", "hot_keys", "on_unavailable", "on_unavailable_for", "enforcement", "time_zone", "headers", "pool", "max_keys", "anonymous", "revision", "time_zone_rules"}
+	policyFields = []string{
+		"name", "limits", "mode", "lease_ttl", "sync_interval", "hot_keys", "on_unavailable", "on_unavailable_for",
+		"enforcement", "time_zone", "headers", "pool", "max_keys", "anonymous", "revision", "time_zone_rules",
+	}
 	anonymousFields = []string{"limits", "pool", "max_keys"}
 	limitFields     = []string{"name", "algorithm", "rate", "per", "burst", "max", "unit", "warn_at"}
 
 	headers = choice{XRateLimit}
 
-	// In the order of their numbers in package api, where auto has none.
-	modes        = choice{strict, leased, soft, Auto}
-	unavailables = choice{"closed", "open", "local"}
+	// A value's index is its number in package api. Mode auto has no number there.
+	modes        = choice{strict, leased, soft, auto}
+	fallbacks    = choice{"closed", "open", "local"}
 	enforcements = choice{"enforce", "shadow", "off"}
 	algorithms   = choice{tokenBucket, fixedWindow, slidingWindow, concurrency}
 )
@@ -59,21 +62,22 @@ const (
 // but can't have a different one.
 func Parse(doc []byte, name string) (api.Policy, []api.FieldError) {
 	var c checker
-	if len(doc) > MaxDocument {
-		c.add(firstLine, "", "the document has %d bytes; the maximum is %d", len(doc), MaxDocument)
+	if len(doc) > maxDocumentBytes {
+		c.errorf(firstLine, "", "the document has %d bytes; the maximum is %d", len(doc), maxDocumentBytes)
 		return api.Policy{}, c.errors()
 	}
 	var nodes []*yaml.Node
-	if c.eachDocument(doc, func(n *yaml.Node) { nodes = append(nodes, n) }); len(c.errs) > 0 {
+	c.eachDocument(doc, func(n *yaml.Node) { nodes = append(nodes, n) })
+	if len(c.errs) > 0 {
 		return api.Policy{}, c.errors()
 	}
 	if len(nodes) == 0 {
-		c.add(firstLine, "", "the document is empty; a policy needs at least a name and limits")
+		c.errorf(firstLine, "", "the document is empty; a policy needs at least a name and limits")
 		return api.Policy{}, c.errors()
 	}
 	p := c.policy(nodes[0], name)
 	for _, n := range nodes[1:] {
-		c.add(n, "", "only one policy is allowed here")
+		c.errorf(n, "", "only one policy is allowed here")
 	}
 	if len(c.errs) > 0 {
 		return api.Policy{}, c.errors()
@@ -103,7 +107,7 @@ func ParseAll(file []byte) ([]Doc, []api.FieldError) {
 	return docs, nil
 }
 
-// Problem returns an [api.InvalidPolicy] problem with errs, of which there must be at least one.
+// Problem wraps errs, which must not be empty, in an [api.InvalidPolicy] problem.
 func Problem(errs []api.FieldError) *api.Problem {
 	first := errs[0]
 	var place []string
@@ -127,12 +131,12 @@ func Problem(errs []api.FieldError) *api.Problem {
 
 // policy reads a whole document. The result is valid only if there were no errors.
 func (c *checker) policy(n *yaml.Node, name string) api.Policy {
-	p := api.Policy{Name: name, Mode: modes.byDefault(), OnUnavailable: unavailables.byDefault(), Enforcement: enforcements.byDefault()}
+	p := api.Policy{Name: name, Mode: modes.defaultValue(), OnUnavailable: fallbacks.defaultValue(), Enforcement: enforcements.defaultValue()}
 	f, ok := c.mapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", policyFields)
 	if !ok {
 		return p
 	}
-	c.policyName(n, f, &p)
+	c.readName(n, f, &p)
 	p.Limits, p.Pool, p.MaxKeys = c.allLimits(n, "", f)
 	if v := f["anonymous"]; v != nil {
 		p.Anonymous = &api.AnonymousPolicy{}
@@ -140,8 +144,8 @@ func (c *checker) policy(n *yaml.Node, name string) api.Policy {
 			p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys = c.allLimits(v, "anonymous", f)
 		}
 	}
-	c.mode(f, &p)
-	c.unavailable(f, &p)
+	c.readMode(f, &p)
+	c.readOnUnavailable(f, &p)
 	if v := f["enforcement"]; v != nil {
 		p.Enforcement = c.pick(v, "enforcement", enforcements)
 	}
@@ -154,7 +158,7 @@ func (c *checker) policy(n *yaml.Node, name string) api.Policy {
 	if v := f["revision"]; v != nil {
 		_, err := strconv.ParseUint(v.Value, 10, 64)
 		if v.Kind != yaml.ScalarNode || v.Style&quotedStyle != 0 || err != nil {
-			c.add(v, "revision", "must be a whole number; the server sets it, so you can remove the field")
+			c.errorf(v, "revision", "must be a whole number; the server sets it, so you can remove the field")
 		}
 	}
 	return p
@@ -163,26 +167,26 @@ func (c *checker) policy(n *yaml.Node, name string) api.Policy {
 // headers reads a list of additional response headers. It returns nil for an empty list.
 func (c *checker) headers(n *yaml.Node, path string) []string {
 	if n.Kind != yaml.SequenceNode {
-		c.add(n, path, "must be a list such as [%s], not %s", XRateLimit, kindOf(n))
+		c.errorf(n, path, "must be a list such as [%s], not %s", XRateLimit, kindOf(n))
 		return nil
 	}
 	var list []string
 	for i, v := range n.Content {
 		at := fmt.Sprintf("%s[%d]", path, i)
-		if !c.plain(v, at) {
+		if !c.checkPlain(v, at) {
 			continue
 		}
 		s := c.pick(v, at, headers)
 		if slices.Contains(list, s) {
-			c.add(v, at, "duplicate value %s", quote(s))
+			c.errorf(v, at, "duplicate value %s", quote(s))
 		}
 		list = append(list, s)
 	}
 	return list
 }
 
-// policyName reads the name into p.Name, which holds the name from the URL, if any.
-func (c *checker) policyName(n *yaml.Node, f map[string]*yaml.Node, p *api.Policy) {
+// readName reads the name into p.Name, which holds the name from the URL, if any.
+func (c *checker) readName(n *yaml.Node, f fieldMap, p *api.Policy) {
 	v, ok := f["name"]
 	switch {
 	case ok && v == nil:
@@ -193,13 +197,13 @@ func (c *checker) policyName(n *yaml.Node, f map[string]*yaml.Node, p *api.Polic
 			return
 		}
 		if p.Name != "" && p.Name != name {
-			c.add(v, "name", "the document has the name %s, but the URL has %s; use the same name", quote(name), quote(p.Name))
+			c.errorf(v, "name", "the document has the name %s, but the URL has %s; use the same name", quote(name), quote(p.Name))
 			return
 		}
 		p.Name = name
 	case p.Name == "":
-		c.add(n, "name", "missing; add a name such as api")
+		c.errorf(n, "name", "missing; add a name such as api")
 		return
 	}
-	c.problem(v, "name", CheckName(p.Name))
+	c.addProblem(v, "name", CheckName(p.Name))
 }

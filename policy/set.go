@@ -17,7 +17,7 @@ type Set struct {
 	Encoded []byte
 	// MinBurst is the smallest burst of all limits. A higher cost can never be allowed.
 	MinBurst int64
-	// Overrides has the policy's overrides; nil if there are none. It is not encoded.
+	// Overrides is nil if the policy has no overrides. It is not encoded.
 	Overrides Overrides
 
 	// With mode auto, hot keys use the set Hot, whose mode is leased. HotKeys are the ones
@@ -63,7 +63,7 @@ func Resolve(p *api.Policy) *Set {
 	for _, l := range slices.Concat(p.Limits, p.Pool) {
 		n := api.LimitInfo{
 			Name: l.Name, Algorithm: uint8(max(0, slices.Index(algorithms, l.Algorithm))),
-			Rate: l.Rate, Per: int64(time.Duration(l.Per)), Burst: l.Burst, Unit: l.Unit, WarnAt: percent(l.WarnAt),
+			Rate: l.Rate, Per: int64(l.Per), Burst: l.Burst, Unit: l.Unit, WarnAt: parsePercent(l.WarnAt),
 		}
 		switch n.Algorithm {
 		case api.FixedWindow:
@@ -80,10 +80,10 @@ func Resolve(p *api.Policy) *Set {
 	}
 	resolveModes(p, &info)
 	s := NewSet(info)
-	if p.Mode == Auto {
+	if p.Mode == auto {
 		q := *p
 		q.Mode = leased
-		if hot := Resolve(&q); hot.Mode == api.Leased { // not with concurrency limits
+		if hot := Resolve(&q); hot.Mode == api.Leased { // a concurrency limit keeps it strict
 			s.Hot, s.HotKeys = hot, make(map[string]bool, len(p.HotKeys))
 			for _, k := range p.HotKeys {
 				s.HotKeys[k] = true
@@ -108,7 +108,7 @@ func resolveModes(p *api.Policy, info *api.SetInfo) {
 	case soft:
 		info.Mode, info.SyncInterval = api.Soft, millis(p.SyncInterval)
 	}
-	info.Unavailable = uint8(max(0, slices.Index(unavailables, p.OnUnavailable)))
+	info.Unavailable = uint8(max(0, slices.Index(fallbacks, p.OnUnavailable)))
 	if info.Unavailable != api.FailClosed {
 		info.UnavailableFor = millis(p.OnUnavailableFor)
 	}

@@ -19,7 +19,7 @@ func Supported(p *api.Policy) error {
 	for _, f := range []struct {
 		field, value string
 		ch           choice
-	}{{"mode", p.Mode, modes}, {"on_unavailable", p.OnUnavailable, unavailables}, {"enforcement", p.Enforcement, enforcements}} {
+	}{{"mode", p.Mode, modes}, {"on_unavailable", p.OnUnavailable, fallbacks}, {"enforcement", p.Enforcement, enforcements}} {
 		if !slices.Contains(f.ch, f.value) {
 			return fmt.Errorf("policy %q: unsupported %s %q; this version knows %s", p.Name, f.field, f.value, strings.Join(f.ch, ", "))
 		}
@@ -63,10 +63,10 @@ func Supported(p *api.Policy) error {
 
 // supportedModes is the part of [Supported] about mode and on_unavailable.
 func supportedModes(p *api.Policy) error {
-	if (uses(p, concurrency) || len(p.Pool) > 0) && (p.Mode != strict || p.OnUnavailable != closed) {
+	if (usesAlgorithm(p, concurrency) || len(p.Pool) > 0) && (p.Mode != strict || p.OnUnavailable != closed) {
 		return fmt.Errorf("policy %q: concurrency limits and pools don't work with mode %q and on_unavailable %q", p.Name, p.Mode, p.OnUnavailable)
 	}
-	leases := p.Mode == leased || p.Mode == Auto
+	leases := p.Mode == leased || p.Mode == auto
 	for _, f := range []struct {
 		field string
 		value api.Duration
@@ -79,7 +79,7 @@ func supportedModes(p *api.Policy) error {
 	if p.OnUnavailableFor < 0 || p.OnUnavailableFor != 0 && p.OnUnavailable == closed {
 		return fmt.Errorf("policy %q: invalid on_unavailable_for %s for on_unavailable %q", p.Name, p.OnUnavailableFor, p.OnUnavailable)
 	}
-	if len(p.HotKeys) > 0 && p.Mode != Auto {
+	if len(p.HotKeys) > 0 && p.Mode != auto {
 		return fmt.Errorf("policy %q: hot_keys don't work with mode %q", p.Name, p.Mode)
 	}
 	return nil

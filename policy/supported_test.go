@@ -10,7 +10,7 @@ func TestSupportedAcceptsOnlyWhatThisVersionKnows(t *testing.T) {
 	valid := func() api.Policy {
 		p, errs := Parse([]byte("name: a\nlimits: [{rate: 5, per: 1m}]"), "")
 		if len(errs) > 0 {
-			t.Fatal(lines(errs))
+			t.Fatal(formatErrors(errs))
 		}
 		return p
 	}
@@ -21,8 +21,8 @@ func TestSupportedAcceptsOnlyWhatThisVersionKnows(t *testing.T) {
 		"mode":           func(p *api.Policy) { p.Mode = "fast" },
 		"no lease_ttl":   func(p *api.Policy) { p.Mode = "leased" },
 		"no interval":    func(p *api.Policy) { p.Mode = "soft" },
-		"lease_ttl":      func(p *api.Policy) { p.LeaseTTL = MinLeaseTTL },
-		"sync_interval":  func(p *api.Policy) { p.SyncInterval = MinSyncInterval },
+		"lease_ttl":      func(p *api.Policy) { p.LeaseTTL = minLeaseTTL },
+		"sync_interval":  func(p *api.Policy) { p.SyncInterval = minSyncInterval },
 		"hot_keys":       func(p *api.Policy) { p.HotKeys = []string{"k"} },
 		"unavailability": func(p *api.Policy) { p.OnUnavailableFor = minute },
 		"open permits": func(p *api.Policy) {

@@ -21,21 +21,21 @@ func (c *checker) timeZone(n *yaml.Node, path string, p *api.Policy) string {
 	if !ok {
 		return ""
 	}
-	if _, err := location(name); err != nil {
-		c.add(n, path, "unknown time zone %s; use an IANA name such as UTC or Europe/Berlin", quote(name))
+	if _, err := loadLocation(name); err != nil {
+		c.errorf(n, path, "unknown time zone %s; use an IANA name such as UTC or Europe/Berlin", quote(name))
 		return ""
 	}
-	if uses(p, fixedWindow) {
+	if usesAlgorithm(p, fixedWindow) {
 		return name
 	}
 	if len(c.errs) == 0 {
-		c.add(n, path, "time_zone only works with fixed_window limits; remove it")
+		c.errorf(n, path, "time_zone only works with fixed_window limits; remove it")
 	}
 	return ""
 }
 
-// location is like [time.LoadLocation], but rejects "Local", which depends on the machine.
-func location(name string) (*time.Location, error) {
+// loadLocation is like [time.LoadLocation], but rejects "Local", which depends on the machine.
+func loadLocation(name string) (*time.Location, error) {
 	if name == "" || name == "Local" {
 		return nil, errors.New("not a time zone")
 	}
@@ -45,32 +45,32 @@ func location(name string) (*time.Location, error) {
 // ZoneRules returns the clock changes of a time zone, from last year on for about twenty years.
 // It returns nil for UTC and "".
 //
-// Releases of rlstore may have different time zone data. So the node that takes an edit looks up
+// Releases of rlstore may have different time zone data. So the node that receives an edit looks up
 // the rules, and stores them with the policy; see [api.Policy.ZoneRules]. The result depends only
 // on the year, so saving the same policy again changes nothing.
 func ZoneRules(name string, now time.Time) ([]api.ZoneShift, error) {
 	if name == "" {
 		return nil, nil
 	}
-	loc, err := location(name)
+	loc, err := loadLocation(name)
 	if err != nil {
 		return nil, api.NewProblem(api.InvalidPolicy, "unknown time zone %q", name)
 	}
-	at := func(unix int64) int64 {
+	offsetAt := func(unix int64) int64 {
 		_, offset := time.Unix(unix, 0).In(loc).Zone()
 		return int64(offset)
 	}
 	first := time.Date(now.UTC().Year()-1, 1, 1, 0, 0, 0, 0, time.UTC)
-	offset := at(first.Unix())
+	offset := offsetAt(first.Unix())
 	rules := []api.ZoneShift{{0, offset}}
 	// Time.ZoneBounds misses changes of some zones. No zone changes twice in six hours.
 	const step = 6 * 3600
 	for t, end := first.Unix(), first.AddDate(zoneYears+1, 0, 0).Unix(); t < end && len(rules) < api.MaxZoneShifts; t += step {
-		if at(t+step) == offset {
+		if offsetAt(t+step) == offset {
 			continue
 		}
-		shift := t + 1 + int64(sort.Search(step-1, func(i int) bool { return at(t+1+int64(i)) != offset }))
-		offset = at(shift)
+		shift := t + 1 + int64(sort.Search(step-1, func(i int) bool { return offsetAt(t+1+int64(i)) != offset }))
+		offset = offsetAt(shift)
 		rules = append(rules, api.ZoneShift{shift, offset})
 	}
 	if len(rules) == 1 && offset == 0 {

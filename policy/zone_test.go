@@ -16,7 +16,7 @@ func TestZoneRulesMatchTheTimeZoneDatabase(t *testing.T) {
 		}
 		rules, err := ZoneRules(name, now)
 		if err != nil || api.CheckZone(rules) != nil || len(rules) == 0 {
-			t.Fatalf("%s: %v, %v", name, rules, err)
+			t.Fatalf("%s: got %v, %v; want valid rules", name, rules, err)
 		}
 		i := 0
 		for at := time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC); at.Year() < 2046; at = at.Add(time.Hour / 2) {
@@ -33,10 +33,13 @@ func TestZoneRulesMatchTheTimeZoneDatabase(t *testing.T) {
 func TestUTCHasNoRules(t *testing.T) {
 	for _, name := range []string{"", "UTC", "Etc/UTC"} {
 		if rules, err := ZoneRules(name, time.Now()); err != nil || rules != nil {
-			t.Errorf("%q: %v, %v", name, rules, err)
+			t.Errorf("%q: got %v, %v; want no rules", name, rules, err)
 		}
 	}
+}
+
+func TestAnUnknownZoneIsAnInvalidPolicy(t *testing.T) {
 	if _, err := ZoneRules("Mars/Olympus", time.Now()); api.AsProblem(err).Code != api.InvalidPolicy {
-		t.Errorf("an unknown zone: %v", err)
+		t.Errorf("got %v, want an invalid-policy problem", err)
 	}
 }

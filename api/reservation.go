@@ -1,0 +1,41 @@
+package api
+
+// ReservationRequest is the body of POST /v1/reservations.
+type ReservationRequest struct {
+	Policy    string           `json:"policy,omitempty"`
+	Limits    []Limit          `json:"limits,omitempty"`
+	Key       string           `json:"key"`
+	Anonymous bool             `json:"anonymous,omitempty"` // the caller is unidentified; the key may be its IP address
+	Cost      *int64           `json:"cost,omitempty"`      // estimate; nil means 1
+	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
+	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
+	OnExpiry  string           `json:"on_expiry,omitempty"` // commit or cancel; "" means commit
+	RequestID string           `json:"request_id,omitempty"`
+}
+
+// Values of on_expiry: what happens to a reservation that is not settled in time.
+const (
+	ExpiryCommits = "commit" // the reserved tokens stay charged
+	ExpiryCancels = "cancel" // the reserved tokens are returned
+)
+
+// ReservationResponse is the response to a [ReservationRequest].
+type ReservationResponse struct {
+	Decision
+	ReservationID string `json:"reservation_id,omitempty"` // "" if denied
+}
+
+// SettleRequest is the body of POST /v1/reservations/{id}/commit.
+type SettleRequest struct {
+	Cost  int64            `json:"cost"`            // the actual cost; may be 0
+	Costs map[string]int64 `json:"costs,omitempty"` // instead of Cost, for the limits with these names
+}
+
+// SettleResponse is the response to the commit or cancellation of a reservation.
+type SettleResponse struct {
+	Committed int64  `json:"committed"` // final cost: the reserved amount, minus Refunded, plus Charged
+	Refunded  int64  `json:"refunded"`
+	Charged   int64  `json:"charged"`
+	Duplicate bool   `json:"duplicate"` // the reservation had already been settled this way
+	Commit    Commit `json:"commit"`
+}

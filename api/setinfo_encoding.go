@@ -1,0 +1,231 @@
+package api
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+)
+
+// The encoding of a SetInfo:
+//
+//	uvarint length, policy; uvarint revision
+//	uvarint number of limits, at most 64, plus 128 times the flags:
+//	        1 shadow, 2 off, 4 has a zone, 8 has modes, 16 has a source,
+//	        32 has a maximum number of keys, 64 has a pool, 128 has units
+//	limits: each uvarint length, name; u8 algorithm: 0 token bucket, 1 fixed
+//	        window, 2 sliding window, 3 concurrency; uvarint rate;
+//	        uvarint per in nanoseconds, 0 for a month; uvarint burst
+//	zone:   uvarint number of clock changes, 1 to 128; each uvarint seconds since
+//	        the previous one, 0 for the first; varint offset in seconds
+//	modes:  u8 bits 0-3 mode: 0 strict, 1 leased, 2 soft; bits 4-7 on_unavailable:
+//	        0 closed, 1 open, 2 local; they can't both be 0. Then in milliseconds,
+//	        at most 2^40:
+//	        if leased: uvarint lease TTL, from 1
+//	        if soft: uvarint sync interval, from 1
+//	        if open or local: uvarint on_unavailable_for, 0 for no limit
+//	source: u8 what made the decision: 1 a lease, 2 a soft bucket,
+//	        3 on_unavailable open, 4 on_unavailable local, 5 an overflow bucket
+//	keys:   uvarint maximum number of live buckets, from 1
+//	pool:   u8 how many of the last limits belong to the pool, from 1, but not all
+//	units:  for each limit: uvarint length, unit; u8 warn_at in percent
+//
+// Only log entries have a zone or a maximum number of keys, and only replies have a source.
+const (
+	maxSetLimits = 64
+
+	setCountMask = 1<<7 - 1
+	setShadow    = 1 << 7
+	setOff       = 1 << 8
+	setZone      = 1 << 9
+	setModes     = 1 << 10
+	setSource    = 1 << 11
+	setKeys      = 1 << 12
+	setPool      = 1 << 13
+	setUnits     = 1 << 14
+
+	maxSetMillis = 1 << 40
+)
+
+// AppendSetInfo appends the encoding of s.
+func AppendSetInfo(dst []byte, s *SetInfo) []byte {
+	dst = AppendString(dst, s.Policy)
+	dst = binary.AppendUvarint(dst, s.Revision)
+	n := uint64(len(s.Limits))
+	switch s.Enforcement {
+	case Shadow:
+		n |= setShadow
+	case Off:
+		n |= setOff
+	}
+	if len(s.Zone) > 0 {
+		n |= setZone
+	}
+	if s.Mode != Strict || s.Unavailable != FailClosed {
+		n |= setModes
+	}
+	if s.Source != FromStore {
+		n |= setSource
+	}
+	if s.MaxKeys != 0 {
+		n |= setKeys
+	}
+	if s.Pool != 0 {
+		n |= setPool
+	}
+	if slices.ContainsFunc(s.Limits, func(l LimitInfo) bool { return l.Unit != "" || l.WarnAt != 0 }) {
+		n |= setUnits
+	}
+	dst = binary.AppendUvarint(dst, n)
+	for i := range s.Limits {
+		l := &s.Limits[i]
+		dst = AppendString(dst, l.Name)
+		dst = append(dst, l.Algorithm)
+		dst = binary.AppendUvarint(dst, uint64(l.Rate))
+		dst = binary.AppendUvarint(dst, uint64(l.Per))
+		dst = binary.AppendUvarint(dst, uint64(l.Burst))
+	}
+	if len(s.Zone) > 0 {
+		dst = appendZone(dst, s.Zone)
+	}
+	if n&setModes != 0 {
+		dst = appendModes(dst, s)
+	}
+	if n&setSource != 0 {
+		dst = append(dst, s.Source)
+	}
+	if n&setKeys != 0 {
+		dst = binary.AppendUvarint(dst, uint64(s.MaxKeys))
+	}
+	if n&setPool != 0 {
+		dst = append(dst, byte(s.Pool))
+	}
+	if n&setUnits != 0 {
+		for _, l := range s.Limits {
+			dst = append(AppendString(dst, l.Unit), l.WarnAt)
+		}
+	}
+	return dst
+}
+
+func appendModes(dst []byte, s *SetInfo) []byte {
+	dst = append(dst, s.Mode|s.Unavailable<<4)
+	switch s.Mode {
+	case Leased:
+		dst = binary.AppendUvarint(dst, uint64(s.LeaseTTL))
+	case Soft:
+		dst = binary.AppendUvarint(dst, uint64(s.SyncInterval))
+	}
+	if s.Unavailable != FailClosed {
+		dst = binary.AppendUvarint(dst, uint64(s.UnavailableFor))
+	}
+	return dst
+}
+
+func appendZone(dst []byte, zone []ZoneShift) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(zone)))
+	before := int64(0)
+	for _, z := range zone {
+		dst = binary.AppendUvarint(dst, uint64(z.At()-before))
+		dst = binary.AppendVarint(dst, z.Offset())
+		before = z.At()
+	}
+	return dst
+}
+
+// CutSetInfo decodes the set at the start of b, encoded by [AppendSetInfo]. The result shares b's
+// memory.
+func CutSetInfo(b []byte) (s SetInfo, rest []byte, err error) {
+	r := reader{b: b}
+	s = r.setInfo()
+	return s, r.b, r.err
+}
+
+func (r *reader) setInfo() (s SetInfo) {
+	s.Policy, s.Revision = r.string(), r.uvarint()
+	n := r.uvarint()
+	flags := n &^ setCountMask
+	switch flags &^ (setZone | setModes | setSource | setKeys | setPool | setUnits) {
+	case 0:
+	case setShadow:
+		s.Enforcement = Shadow
+	case setOff:
+		s.Enforcement = Off
+	default:
+		r.fail(fmt.Errorf("unknown flags %#x", flags))
+	}
+	n &= setCountMask
+	if n > maxSetLimits {
+		r.fail(fmt.Errorf("too many limits: %d", n))
+		return s
+	}
+	s.Limits = make([]LimitInfo, n)
+	for i := range s.Limits {
+		s.Limits[i] = LimitInfo{
+			Name: r.string(), Algorithm: r.byte(),
+			Rate: r.number(0, maxNumber), Per: r.number(0, maxNumber), Burst: r.number(0, maxNumber),
+		}
+	}
+	if flags&setZone != 0 {
+		s.Zone = r.zone()
+	}
+	if flags&setModes != 0 {
+		r.modes(&s)
+	}
+	if flags&setSource != 0 {
+		s.Source = r.byte()
+		if s.Source == FromStore || s.Source > FromOverflow {
+			r.fail(errMalformed)
+		}
+	}
+	if flags&setKeys != 0 {
+		s.MaxKeys = r.number(1, maxNumber)
+	}
+	if flags&setPool != 0 {
+		s.Pool = int(r.byte())
+		if s.Pool < 1 || s.Pool >= len(s.Limits) {
+			r.fail(errMalformed)
+		}
+	}
+	if flags&setUnits != 0 {
+		for i := range s.Limits {
+			s.Limits[i].Unit, s.Limits[i].WarnAt = r.string(), r.byte()
+		}
+	}
+	return s
+}
+
+func (r *reader) modes(s *SetInfo) {
+	b := r.byte()
+	s.Mode, s.Unavailable = b&0x0f, b>>4
+	if s.Mode > Soft || s.Unavailable > FailLocal || s.Mode == Strict && s.Unavailable == FailClosed {
+		r.fail(fmt.Errorf("invalid mode %d with on_unavailable %d", s.Mode, s.Unavailable))
+	}
+	switch s.Mode {
+	case Leased:
+		s.LeaseTTL = r.number(1, maxSetMillis)
+	case Soft:
+		s.SyncInterval = r.number(1, maxSetMillis)
+	}
+	if s.Unavailable != FailClosed {
+		s.UnavailableFor = r.number(0, maxSetMillis)
+	}
+}
+
+func (r *reader) zone() []ZoneShift {
+	zone := make([]ZoneShift, r.number(1, MaxZoneShifts))
+	at := int64(0)
+	for i := range zone {
+		at += r.number(0, maxZoneAt)
+		offset, n := binary.Varint(r.b)
+		if n <= 0 {
+			r.fail(errMalformed)
+			return nil
+		}
+		r.b = r.b[n:]
+		zone[i] = ZoneShift{at, offset}
+	}
+	if err := CheckZone(zone); err != nil {
+		r.fail(err)
+	}
+	return zone
+}

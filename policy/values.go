@@ -1,0 +1,115 @@
+package policy
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// text returns the string in n.
+func (c *checker) text(n *yaml.Node, path string) (string, bool) {
+	switch {
+	case n.Kind != yaml.ScalarNode:
+		c.errorf(n, path, "must be text, not %s", kindOf(n))
+	case n.ShortTag() == "!!null":
+		c.errorf(n, path, noValue)
+	case n.ShortTag() != "!!str":
+		c.errorf(n, path, "must be text, not %s; put it in quotes", kindOf(n))
+	default:
+		return n.Value, true
+	}
+	return "", false
+}
+
+const noValue = "missing value; add one or remove the field"
+
+var (
+	digits = regexp.MustCompile(`^-?(0|[1-9][0-9]*)$`)
+	days   = regexp.MustCompile(`^[0-9]+d$`)
+)
+
+const quotedStyle = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
+
+// wholeNumber returns the whole number in n, which must be 1 to limit.
+func (c *checker) wholeNumber(n *yaml.Node, path string, limit int64) (int64, bool) {
+	switch {
+	case n.Kind != yaml.ScalarNode:
+		c.errorf(n, path, "must be a whole number, not %s", kindOf(n))
+	case n.Style&quotedStyle != 0 && digits.MatchString(n.Value):
+		c.errorf(n, path, "must be a number, not text; remove the quotes")
+	case n.ShortTag() == "!!null":
+		c.errorf(n, path, noValue)
+	case n.Style&quotedStyle != 0 || !digits.MatchString(n.Value):
+		c.errorf(n, path, "must be a whole number such as 100, not %s", quote(n.Value))
+	default:
+		v, err := strconv.ParseInt(n.Value, 10, 64)
+		if err == nil && v >= 1 && v <= limit {
+			return v, true
+		}
+		c.errorf(n, path, "must be 1 to %d, not %s", limit, clip(n.Value))
+	}
+	return 0, false
+}
+
+// duration returns the duration in n, which must be low to high.
+func (c *checker) duration(n *yaml.Node, path string, low, high api.Duration) (api.Duration, bool) {
+	switch {
+	case n.Kind != yaml.ScalarNode:
+		c.errorf(n, path, "must be a duration such as 1s or 24h, not %s", kindOf(n))
+	case n.ShortTag() == "!!null":
+		c.errorf(n, path, noValue)
+	case digits.MatchString(n.Value):
+		c.errorf(n, path, "missing unit; write %ss or %sms, for example", clip(n.Value), clip(n.Value))
+	case days.MatchString(n.Value):
+		c.errorf(n, path, "days aren't supported; write hours, such as 24h")
+	case n.Value == "month":
+		c.errorf(n, path, "only fixed_window limits can use month; write a duration such as 24h")
+	default:
+		v, err := time.ParseDuration(n.Value)
+		if err != nil {
+			c.errorf(n, path, "invalid duration %s; write one such as 500ms, 1m30s or 24h", quote(n.Value))
+		} else if d := api.Duration(v); d < low || d > high {
+			c.errorf(n, path, "must be %s to %s, not %s", low, high, d)
+		} else {
+			return d, true
+		}
+	}
+	return 0, false
+}
+
+// choice lists the values of a field. The first is the default.
+type choice []string
+
+func (ch choice) defaultValue() string { return ch[0] }
+
+// pick returns the value in n, or the default if it is invalid.
+func (c *checker) pick(n *yaml.Node, path string, ch choice) string {
+	s, ok := n.Value, true // skip c.text for numbers and booleans: its advice to add quotes would not help
+	if n.Kind != yaml.ScalarNode || n.ShortTag() == "!!null" {
+		s, ok = c.text(n, path)
+	}
+	switch {
+	case !ok:
+	case slices.Contains(ch, s):
+		return s
+	default:
+		c.errorf(n, path, "invalid %s %s; use %s", path[strings.LastIndexByte(path, '.')+1:], quote(s), strings.Join(ch, ", "))
+	}
+	return ch.defaultValue()
+}
+
+// millis is like duration, but accepts only whole milliseconds, which log entries store.
+func (c *checker) millis(n *yaml.Node, path string, low, high api.Duration) (api.Duration, bool) {
+	d, ok := c.duration(n, path, low, high)
+	if ok && time.Duration(d)%time.Millisecond != 0 {
+		c.errorf(n, path, "must be a whole number of milliseconds, not %s", d)
+		return 0, false
+	}
+	return d, ok
+}
