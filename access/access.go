@@ -1,5 +1,5 @@
-// Package access decides what a caller may do with a token. It only knows tokens, routes and names of
-// policies, so that every entry point can use it.
+// Package access decides what a caller may do with a token. It knows only tokens, routes and policy
+// names, so every entry point can use it.
 //
 // Call [Route] once per request. It checks the role, and whether the route allows tokens with
 // namespaces. If the request is about policies, also call [Policy] for each. To filter lists, use

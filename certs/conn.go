@@ -29,8 +29,7 @@ func Dial(dial Dialer, conf *tls.Config, migrate bool) Dialer {
 			return conn, nil
 		}
 		plain.Close()
-		var stranger *tls.CertificateVerificationError
-		if migrate && !errors.As(err, &stranger) {
+		if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); migrate && !untrusted {
 			return dial(ctx, addr)
 		}
 		return nil, fmt.Errorf("cannot connect to the node at %s with TLS: %w", addr, err)
@@ -40,63 +39,63 @@ func Dial(dial Dialer, conf *tls.Config, migrate bool) Dialer {
 // Listen adds TLS to a listener. With migrate, it also accepts plaintext connections.
 func Listen(l net.Listener, conf *tls.Config, migrate bool) net.Listener {
 	if migrate {
-		return &anyListener{l, conf}
+		return &sniffingListener{l, conf}
 	}
 	return tls.NewListener(l, conf)
 }
 
-type anyListener struct {
+type sniffingListener struct {
 	net.Listener
 	tls *tls.Config
 }
 
 // Accept implements net.Listener.
-func (l *anyListener) Accept() (net.Conn, error) {
+func (l *sniffingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &anyConn{Conn: c, tls: l.tls}, nil
+	return &sniffingConn{Conn: c, tls: l.tls}, nil
 }
 
-// anyConn is an accepted connection that may be TLS or plaintext. Its first byte decides. Clients
+// sniffingConn is an accepted connection that may be TLS or plaintext. Its first byte decides. Clients
 // send first in both protocols, so there is a read before any write.
-type anyConn struct {
+type sniffingConn struct {
 	net.Conn // the plaintext connection
 	tls      *tls.Config
 
-	decide  sync.Once
-	decided atomic.Pointer[net.Conn] // nil before the first byte
-	failed  error                    // why the first byte did not arrive
+	once     sync.Once
+	sniffed  atomic.Pointer[net.Conn] // nil before the first byte
+	sniffErr error                    // why the first byte did not arrive
 }
 
 // tlsHandshake is the first byte of a TLS connection. Neither HTTP nor the protocol between nodes
 // begins with it.
 const tlsHandshake = 0x16
 
-// conn waits for the first byte.
-func (c *anyConn) conn() (net.Conn, error) {
-	c.decide.Do(func() {
+// sniff waits for the first byte, and returns the TLS or plaintext connection to use.
+func (c *sniffingConn) sniff() (net.Conn, error) {
+	c.once.Do(func() {
 		first := make([]byte, 1)
-		_, c.failed = io.ReadFull(c.Conn, first)
-		if c.failed != nil {
+		_, c.sniffErr = io.ReadFull(c.Conn, first)
+		if c.sniffErr != nil {
 			return
 		}
 		conn := replay(c.Conn, first)
 		if first[0] == tlsHandshake {
 			conn = tls.Server(conn, c.tls)
 		}
-		c.decided.Store(&conn)
+		c.sniffed.Store(&conn)
 	})
-	if c.failed != nil {
-		return nil, c.failed
+	if c.sniffErr != nil {
+		return nil, c.sniffErr
 	}
-	return *c.decided.Load(), nil
+	return *c.sniffed.Load(), nil
 }
 
 // Read implements net.Conn.
-func (c *anyConn) Read(b []byte) (int, error) {
-	conn, err := c.conn()
+func (c *sniffingConn) Read(b []byte) (int, error) {
+	conn, err := c.sniff()
 	if err != nil {
 		return 0, err
 	}
@@ -104,8 +103,8 @@ func (c *anyConn) Read(b []byte) (int, error) {
 }
 
 // Write implements net.Conn.
-func (c *anyConn) Write(b []byte) (int, error) {
-	conn, err := c.conn()
+func (c *sniffingConn) Write(b []byte) (int, error) {
+	conn, err := c.sniff()
 	if err != nil {
 		return 0, err
 	}
@@ -113,8 +112,8 @@ func (c *anyConn) Write(b []byte) (int, error) {
 }
 
 // Close implements net.Conn. A TLS client then learns that the connection has ended on purpose.
-func (c *anyConn) Close() error {
-	if conn := c.decided.Load(); conn != nil {
+func (c *sniffingConn) Close() error {
+	if conn := c.sniffed.Load(); conn != nil {
 		return (*conn).Close()
 	}
 	return c.Conn.Close()
@@ -122,13 +121,13 @@ func (c *anyConn) Close() error {
 
 // replay returns a connection that first returns bytes that were already read from c.
 func replay(c net.Conn, first []byte) net.Conn {
-	return &replayed{c, io.MultiReader(bytes.NewReader(first), c)}
+	return &replayConn{c, io.MultiReader(bytes.NewReader(first), c)}
 }
 
-type replayed struct {
+type replayConn struct {
 	net.Conn
 	all io.Reader
 }
 
 // Read implements net.Conn.
-func (c *replayed) Read(b []byte) (int, error) { return c.all.Read(b) }
+func (c *replayConn) Read(b []byte) (int, error) { return c.all.Read(b) }

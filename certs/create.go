@@ -35,7 +35,7 @@ func CheckCluster(name string) error {
 // CreateCA creates a CA in dir/ca. It never replaces one.
 func CreateCA(dir string) error {
 	dir = filepath.Join(dir, "ca")
-	t := template("rlstore CA", caLifetime)
+	t := newTemplate("rlstore CA", caLifetime)
 	t.IsCA, t.BasicConstraintsValid, t.MaxPathLenZero = true, true, true
 	t.KeyUsage = x509.KeyUsageCertSign
 	return create(dir, "ca", t, nil)
@@ -52,7 +52,7 @@ func CreateNode(dir, name, cluster string, hosts []string) error {
 	if err != nil {
 		return fmt.Errorf("cannot use the CA in %s: %w", filepath.Dir(caPath), err)
 	}
-	t := template(name, nodeLifetime)
+	t := newTemplate(name, nodeLifetime)
 	t.KeyUsage = x509.KeyUsageDigitalSignature
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	t.DNSNames = []string{nodeName(cluster)}
@@ -67,14 +67,14 @@ func CreateNode(dir, name, cluster string, hosts []string) error {
 	if err := create(dir, "tls", t, &ca); err != nil {
 		return err
 	}
-	trusted, err := os.ReadFile(caPath + ".crt") // all of them, because the CA may be about to change
+	trusted, err := os.ReadFile(caPath + ".crt") // the whole file: it lists two CAs during a rotation
 	if err != nil {
 		return err
 	}
 	return os.WriteFile(filepath.Join(dir, caFile), trusted, 0o644)
 }
 
-func template(name string, lifetime time.Duration) *x509.Certificate {
+func newTemplate(name string, lifetime time.Duration) *x509.Certificate {
 	now := time.Now()
 	return &x509.Certificate{
 		Subject:   pkix.Name{CommonName: name},
@@ -112,12 +112,12 @@ func create(dir, base string, t *x509.Certificate, ca *tls.Certificate) error {
 		return err
 	}
 	return errors.Join(
-		write(filepath.Join(dir, base+".key"), 0o600, "PRIVATE KEY", private),
-		write(filepath.Join(dir, base+".crt"), 0o644, "CERTIFICATE", cert),
+		writePEM(filepath.Join(dir, base+".key"), 0o600, "PRIVATE KEY", private),
+		writePEM(filepath.Join(dir, base+".crt"), 0o644, "CERTIFICATE", cert),
 	)
 }
 
-// write writes a PEM file.
-func write(path string, mode fs.FileMode, kind string, der []byte) error {
+// writePEM writes a PEM file.
+func writePEM(path string, mode fs.FileMode, kind string, der []byte) error {
 	return os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), mode)
 }

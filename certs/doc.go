@@ -5,13 +5,3 @@
 // certificate needs the DNS name node.<cluster name>. Only nodes have such a certificate, so nobody
 // else can use the port for nodes. Nodes of different clusters can't connect, even if they share a CA.
 package certs
-
-// The files of a directory.
-const (
-	caFile   = "ca.crt"
-	certFile = "tls.crt"
-	keyFile  = "tls.key"
-)
-
-// nodeName returns the DNS name that all nodes of a cluster have in their certificates.
-func nodeName(cluster string) string { return "node." + cluster }

@@ -13,18 +13,28 @@ import (
 	"time"
 )
 
+// The files in a node's directory.
+const (
+	caFile   = "ca.crt"
+	certFile = "tls.crt"
+	keyFile  = "tls.key"
+)
+
+// nodeName returns the DNS name that all nodes of a cluster have in their certificates.
+func nodeName(cluster string) string { return "node." + cluster }
+
 // Files names the certificates of a node. Dir or HTTPCert must be set.
 type Files struct {
 	Dir         string // for both ports
 	ClusterName string
-	// HTTPCert and HTTPKey are for the API instead of those in Dir, if set.
+	// HTTPCert and HTTPKey, if set, replace the certificate in Dir for the API port.
 	HTTPCert, HTTPKey string
 	// Host is the name or IP address at which clients reach the node.
 	Host string
 }
 
-// set is what the files contain. It is never changed.
-type set struct {
+// bundle holds the parsed certificates. It is immutable.
+type bundle struct {
 	api, node *certificate   // may be the same; node is nil without Files.Dir
 	roots     *x509.CertPool // nil if node is nil
 }
@@ -35,18 +45,18 @@ type certificate struct {
 	expires time.Time // when it or its CA expires, whichever is first
 }
 
-// content is that of each file, by path. Files that can't be read are missing.
+// content maps the path of each readable file to its bytes.
 type content map[string][]byte
 
 func (c content) equal(other content) bool { return maps.EqualFunc(c, other, bytes.Equal) }
 
-// in returns the path of a file in Dir.
-func (f Files) in(name string) string { return filepath.Join(f.Dir, name) }
+// path returns the path of a file in Dir.
+func (f Files) path(name string) string { return filepath.Join(f.Dir, name) }
 
 func (f Files) read() (c content, err error) {
 	var paths []string
 	if f.Dir != "" {
-		paths = append(paths, f.in(caFile), f.in(certFile), f.in(keyFile))
+		paths = append(paths, f.path(caFile), f.path(certFile), f.path(keyFile))
 	}
 	if f.HTTPCert != "" {
 		paths = append(paths, f.HTTPCert, f.HTTPKey)
@@ -63,14 +73,14 @@ func (f Files) read() (c content, err error) {
 }
 
 // parse returns an error if the node could not use the files.
-func (f Files) parse(c content) (s *set, err error) {
-	s = &set{}
+func (f Files) parse(c content) (s *bundle, err error) {
+	s = &bundle{}
 	if f.Dir != "" {
 		s.roots = x509.NewCertPool()
-		if !s.roots.AppendCertsFromPEM(c[f.in(caFile)]) {
-			return nil, fmt.Errorf("%s has no certificate in PEM format", f.in(caFile))
+		if !s.roots.AppendCertsFromPEM(c[f.path(caFile)]) {
+			return nil, fmt.Errorf("%s has no certificate in PEM format", f.path(caFile))
 		}
-		if s.node, err = c.certificate(f.in(certFile), f.in(keyFile)); err != nil {
+		if s.node, err = c.certificate(f.path(certFile), f.path(keyFile)); err != nil {
 			return nil, err
 		}
 		chains, err := verify(s.node.chain(), s.roots, f.ClusterName)
@@ -106,15 +116,15 @@ func (c *certificate) chain() (list []*x509.Certificate) {
 	return list
 }
 
-// verify checks that a certificate is from a node of the cluster. Nodes are servers and clients, so
-// a certificate for either is enough. The error text follows the file's name.
+// verify checks that a certificate belongs to a node of the cluster. It accepts any key usage, because nodes
+// are both servers and clients. The error reads as a sentence when you put the file's name in front.
 func verify(chain []*x509.Certificate, roots *x509.CertPool, cluster string) ([][]*x509.Certificate, error) {
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
 	chains, err := chain[0].Verify(x509.VerifyOptions{
-		DNSName: nodeName(cluster), Roots: roots, Intermediates: between,
+		DNSName: nodeName(cluster), Roots: roots, Intermediates: intermediates,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
 	var unknown x509.UnknownAuthorityError
@@ -127,13 +137,13 @@ func verify(chain []*x509.Certificate, roots *x509.CertPool, cluster string) ([]
 		return nil, fmt.Errorf("is not from a CA in %s", caFile)
 	case errors.As(err, &name):
 		return nil, fmt.Errorf("does not have the DNS name %s", name.Host)
-	case errors.As(err, &invalid) && invalid.Reason == x509.Expired: // the text of err has the current time
-		return nil, fmt.Errorf("or its CA is only valid from %s to %s", minute(invalid.Cert.NotBefore), minute(invalid.Cert.NotAfter))
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired: // err's text changes with the time, so it would be logged at every poll
+		return nil, fmt.Errorf("or its CA is only valid from %s to %s", formatTime(invalid.Cert.NotBefore), formatTime(invalid.Cert.NotAfter))
 	}
 	return nil, fmt.Errorf("cannot be used: %w", err)
 }
 
-func minute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
 
 // expiry returns when the last of the chains stops being valid.
 func expiry(chains [][]*x509.Certificate) (last time.Time) {

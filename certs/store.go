@@ -9,8 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 const (
@@ -20,16 +18,16 @@ const (
 	warnBefore = 14 * 24 * time.Hour
 )
 
-// Store has the current certificates of a node.
+// Store holds a node's current certificates. A nil Store stands for a node without TLS.
 type Store struct {
 	files   Files
 	logger  *slog.Logger
-	current atomic.Pointer[set]
+	current atomic.Pointer[bundle]
 
 	// Only Run uses these, after Open.
-	seen   content  // by the last poll
+	seen   content  // what the last poll read
 	loaded content  // what current was read from
-	logged []string // the warnings in the log
+	logged []string // warnings that need not be logged again
 
 	mu     sync.Mutex
 	broken error // why the newest files are not in use
@@ -65,8 +63,8 @@ func (s *Store) Run(ctx context.Context) {
 	}
 }
 
-// poll reads the files. It uses new ones once they are the same in two polls: before that,
-// somebody may still be writing them.
+// poll reads the files. It loads changed files only after two polls agree, in case they are still being
+// written.
 func (s *Store) poll() {
 	content, err := s.files.read()
 	stable := content.equal(s.seen)
@@ -74,19 +72,8 @@ func (s *Store) poll() {
 	if !stable {
 		return
 	}
-	if !content.equal(s.loaded) {
-		var next *set
-		if err == nil {
-			next, err = s.files.parse(content)
-		}
-		if err == nil {
-			err = s.check(next)
-		}
-		if err == nil {
-			s.current.Store(next)
-			s.loaded = content
-			s.logger.Info("loaded new certificates")
-		}
+	if err == nil && !content.equal(s.loaded) {
+		err = s.reload(content)
 	}
 	s.mu.Lock()
 	s.broken = err
@@ -100,21 +87,37 @@ func (s *Store) poll() {
 	s.logged = warnings
 }
 
-// check returns an error if new certificates would be rejected where the current ones are not.
-func (s *Store) check(next *set) error {
-	now := s.current.Load()
-	if now.node != nil && time.Now().Before(now.node.expires) {
-		if _, err := verify(next.node.chain(), now.roots, s.files.ClusterName); err != nil {
+// reload switches to the certificates in c if they are usable.
+func (s *Store) reload(c content) error {
+	next, err := s.files.parse(c)
+	if err != nil {
+		return err
+	}
+	if err := s.checkReplacement(next); err != nil {
+		return err
+	}
+	s.current.Store(next)
+	s.loaded = c
+	s.logger.Info("loaded new certificates")
+	return nil
+}
+
+// checkReplacement returns an error if nodes or clients that accept the current certificates would reject
+// next.
+func (s *Store) checkReplacement(next *bundle) error {
+	old := s.current.Load()
+	if old.node != nil && time.Now().Before(old.node.expires) {
+		if _, err := verify(next.node.chain(), old.roots, s.files.ClusterName); err != nil {
 			return fmt.Errorf("%s is from another CA than before, so the other nodes would reject it. To change the CA, first add the new one to %s on all nodes", next.node.file, caFile)
 		}
 	}
-	if now.api.Leaf.VerifyHostname(s.files.Host) == nil && next.api.Leaf.VerifyHostname(s.files.Host) != nil {
-		return s.wrongHost(next)
+	if old.api.Leaf.VerifyHostname(s.files.Host) == nil && next.api.Leaf.VerifyHostname(s.files.Host) != nil {
+		return s.wrongHostError(next)
 	}
 	return nil
 }
 
-func (s *Store) wrongHost(c *set) error {
+func (s *Store) wrongHostError(c *bundle) error {
 	return fmt.Errorf("%s is not valid for %s (--http-advertise), so clients would reject it", c.api.file, s.files.Host)
 }
 
@@ -126,7 +129,7 @@ func (s *Store) Problem() string {
 	current := s.current.Load()
 	for _, c := range []*certificate{current.node, current.api} {
 		if c != nil && time.Now().After(c.expires) {
-			return fmt.Sprintf("%s or its CA expired at %s, so new connections fail. Replace it now", c.file, minute(c.expires))
+			return fmt.Sprintf("%s or its CA expired at %s, so new connections fail. Replace it now", c.file, formatTime(c.expires))
 		}
 	}
 	return ""
@@ -145,11 +148,11 @@ func (s *Store) Warnings() (list []string) {
 	}
 	current := s.current.Load()
 	if current.api.Leaf.VerifyHostname(s.files.Host) != nil {
-		list = append(list, s.wrongHost(current).Error())
+		list = append(list, s.wrongHostError(current).Error())
 	}
 	for _, c := range slices.Compact([]*certificate{current.node, current.api}) {
 		if c != nil && time.Now().Before(c.expires) && time.Until(c.expires) < warnBefore {
-			list = append(list, fmt.Sprintf("%s or its CA expires at %s; replace it before then", c.file, minute(c.expires)))
+			list = append(list, fmt.Sprintf("%s or its CA expires at %s; replace it before then", c.file, formatTime(c.expires)))
 		}
 	}
 	return list
@@ -207,29 +210,4 @@ func (s *Store) Expiry() time.Time {
 		return c.node.expires
 	}
 	return c.api.expires
-}
-
-var (
-	descExpiry = prometheus.NewDesc("rlstore_certificate_expiry_timestamp_seconds", "When the certificate or its CA expires, in seconds since 1970. Renew it 14 days before.", []string{"port"}, nil)
-	descBroken = prometheus.NewDesc("rlstore_certificates_broken", "1 if the newest certificate files can't be used, and the old ones stay in use. Worry about 1 for a minute.", nil, nil)
-)
-
-// Describe implements prometheus.Collector.
-func (s *Store) Describe(ch chan<- *prometheus.Desc) { ch <- descExpiry; ch <- descBroken }
-
-// Collect implements prometheus.Collector.
-func (s *Store) Collect(ch chan<- prometheus.Metric) {
-	current := s.current.Load()
-	for port, c := range map[string]*certificate{"http": current.api, "raft": current.node} {
-		if c != nil {
-			ch <- prometheus.MustNewConstMetric(descExpiry, prometheus.GaugeValue, float64(c.expires.Unix()), port)
-		}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	broken := 0.0
-	if s.broken != nil {
-		broken = 1
-	}
-	ch <- prometheus.MustNewConstMetric(descBroken, prometheus.GaugeValue, broken)
 }

@@ -11,7 +11,7 @@ type Share struct {
 	Total int
 
 	used int
-	held map[uint64]int // by caller, without zeros
+	held map[uint64]int // by caller; callers that hold nothing have no entry
 }
 
 // Fits reports whether a caller may take n more.
@@ -31,7 +31,7 @@ func (s *Share) Add(caller uint64, n int) {
 	s.held[caller] = n
 }
 
-// Take adds n to what a caller holds if it fits.
+// Take is like Add, but only if n fits. It reports whether it did.
 func (s *Share) Take(caller uint64, n int) bool {
 	if !s.Fits(caller, n) {
 		return false
@@ -40,5 +40,5 @@ func (s *Share) Take(caller uint64, n int) bool {
 	return true
 }
 
-// Used returns what all callers hold together.
+// Used returns the total that all callers hold.
 func (s *Share) Used() int { return s.used }

@@ -14,7 +14,7 @@ import (
 	"strings"
 )
 
-// bannedImports has packages that can make replicas differ, and the reason or what to do instead.
+// bannedImports maps packages that can make replicas diverge to the advice in the finding.
 var bannedImports = map[string]string{
 	"time":         "use the cluster time in the entry",
 	"math/rand":    "use random values from the entry",
@@ -26,7 +26,7 @@ var bannedImports = map[string]string{
 	"runtime":      "its results are different on each node",
 }
 
-// mapWalks has functions that iterate over a map. They are allowed inside slices.Sorted and similar
+// mapWalks lists functions that iterate over a map. They are allowed inside slices.Sorted and similar
 // functions.
 var mapWalks = map[string]bool{
 	"maps.Keys": true, "maps.Values": true, "maps.All": true,
@@ -37,9 +37,9 @@ var mapWalks = map[string]bool{
 // orderFree matches the comment that allows a range over a map.
 var orderFree = regexp.MustCompile(`order-free:\s*\S+`)
 
-// nondeterministic finds code that can make replicas with the same log differ.
-func nondeterministic(t *tree, p *pkg) ([]string, error) {
-	imp, err := exports(t, p.dir)
+// findNondeterminism finds code that can make replicas with the same log differ.
+func findNondeterminism(t *tree, p *pkg) ([]string, error) {
+	imp, err := newImporter(t, p.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -49,58 +49,64 @@ func nondeterministic(t *tree, p *pkg) ([]string, error) {
 		return nil, err
 	}
 	var found []string
-	report := func(pos token.Pos, format string, args ...any) {
-		found = append(found, t.finding(pos, format, args...))
-	}
 	for _, f := range p.files {
-		for _, spec := range f.Imports {
-			path, _ := strconv.Unquote(spec.Path.Value)
-			if why, banned := bannedImports[path]; banned {
-				report(spec.Pos(), "a state machine imports %s: %s", path, why)
-			}
-		}
-		defended := map[int]bool{} // lines with an order-free comment, and the next ones
-		for _, group := range f.Comments {
-			if orderFree.MatchString(group.Text()) {
-				end := t.fset.Position(group.End()).Line
-				defended[end], defended[end+1] = true, true
-			}
-		}
-		floats := map[int]bool{}      // lines that were reported
-		sorted := map[ast.Expr]bool{} // calls whose result is sorted
-		ast.Inspect(f, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.GoStmt:
-				report(n.Pos(), "a state machine starts a goroutine: do the work in Apply")
-			case *ast.SelectStmt:
-				report(n.Pos(), "a state machine uses select, which chooses at random: don't use channels")
-			case *ast.RangeStmt:
-				if tv := info.Types[n.X]; tv.Type != nil && hasMap(tv.Type) && !defended[t.fset.Position(n.Pos()).Line] {
-					report(n.Pos(), "a state machine ranges over a map, "+byChance)
-				}
-			case *ast.CallExpr:
-				name := callee(info, n)
-				if strings.HasPrefix(name, "slices.Sorted") && len(n.Args) > 0 {
-					sorted[n.Args[0]] = true
-				}
-				if mapWalks[name] && !sorted[n] && !defended[t.fset.Position(n.Pos()).Line] {
-					report(n.Pos(), "a state machine calls %s, "+byChance, name)
-				}
-			}
-			if e, ok := n.(ast.Expr); ok {
-				line := t.fset.Position(e.Pos()).Line
-				if tv := info.Types[e]; tv.Type != nil && isFloat(tv.Type) && !floats[line] {
-					floats[line] = true
-					report(e.Pos(), "a state machine uses a %s, which rounds: use integers, and math/bits for large products", tv.Type)
-				}
-			}
-			return true
-		})
+		found = append(found, checkFile(t, f, info)...)
 	}
 	return found, nil
 }
 
-const byChance = "whose order is random: use slices.Sorted(maps.Keys(m)), or explain why the order doesn't matter with \"// order-free: why\""
+// checkFile finds the nondeterministic code in one file.
+func checkFile(t *tree, f *ast.File, info *types.Info) (found []string) {
+	report := func(pos token.Pos, format string, args ...any) {
+		found = append(found, t.finding(pos, format, args...))
+	}
+	for _, spec := range f.Imports {
+		path, _ := strconv.Unquote(spec.Path.Value)
+		if why, banned := bannedImports[path]; banned {
+			report(spec.Pos(), "a state machine imports %s: %s", path, why)
+		}
+	}
+	exempted := map[int]bool{} // lines with an order-free comment, and the next ones
+	for _, group := range f.Comments {
+		if orderFree.MatchString(group.Text()) {
+			end := t.fset.Position(group.End()).Line
+			exempted[end], exempted[end+1] = true, true
+		}
+	}
+	floats := map[int]bool{}      // lines that were reported
+	sorted := map[ast.Expr]bool{} // calls whose result is sorted
+	ast.Inspect(f, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.GoStmt:
+			report(n.Pos(), "a state machine starts a goroutine: do the work in Apply")
+		case *ast.SelectStmt:
+			report(n.Pos(), "a state machine uses select, which chooses at random: don't use channels")
+		case *ast.RangeStmt:
+			if tv := info.Types[n.X]; tv.Type != nil && mayBeMap(tv.Type) && !exempted[t.fset.Position(n.Pos()).Line] {
+				report(n.Pos(), "a state machine ranges over a map, "+randomOrderAdvice)
+			}
+		case *ast.CallExpr:
+			name := callee(info, n)
+			if strings.HasPrefix(name, "slices.Sorted") && len(n.Args) > 0 {
+				sorted[n.Args[0]] = true
+			}
+			if mapWalks[name] && !sorted[n] && !exempted[t.fset.Position(n.Pos()).Line] {
+				report(n.Pos(), "a state machine calls %s, "+randomOrderAdvice, name)
+			}
+		}
+		if e, ok := n.(ast.Expr); ok {
+			line := t.fset.Position(e.Pos()).Line
+			if tv := info.Types[e]; tv.Type != nil && isFloat(tv.Type) && !floats[line] {
+				floats[line] = true
+				report(e.Pos(), "a state machine uses a %s, which rounds: use integers, and math/bits for large products", tv.Type)
+			}
+		}
+		return true
+	})
+	return found
+}
+
+const randomOrderAdvice = "whose order is random: use slices.Sorted(maps.Keys(m)), or explain why the order doesn't matter with \"// order-free: why\""
 
 // callee returns the full name of the called function, or "".
 func callee(info *types.Info, call *ast.CallExpr) string {
@@ -125,7 +131,7 @@ func callee(info *types.Info, call *ast.CallExpr) string {
 	return ""
 }
 
-func hasMap(t types.Type) bool {
+func mayBeMap(t types.Type) bool {
 	switch t := t.Underlying().(type) {
 	case *types.Map:
 		return true
@@ -133,7 +139,7 @@ func hasMap(t types.Type) bool {
 		for i := range t.NumEmbeddeds() {
 			if u, ok := t.EmbeddedType(i).(*types.Union); ok {
 				for j := range u.Len() {
-					if hasMap(u.Term(j).Type()) {
+					if mayBeMap(u.Term(j).Type()) {
 						return true
 					}
 				}
@@ -148,8 +154,8 @@ func isFloat(t types.Type) bool {
 	return ok && b.Info()&(types.IsFloat|types.IsComplex) != 0
 }
 
-// exports returns an importer for the packages that dir imports.
-func exports(t *tree, dir string) (types.Importer, error) {
+// newImporter returns an importer for the packages that dir imports.
+func newImporter(t *tree, dir string) (types.Importer, error) {
 	cmd := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}", "./"+dir)
 	cmd.Dir = t.root
 	cmd.Stderr = os.Stderr

@@ -11,12 +11,12 @@ import (
 // their own layer.
 type layer struct {
 	dir   string
-	level int      // of imports, must be lower
+	level int      // it may import only lower levels
 	only  []string // the only directories that it may import; nil means all lower ones
 	std   bool     // outside this module, only the standard library
 }
 
-// layers has every directory except those in internal/, which import nothing from the others. Layers
+// layers lists every directory except those in internal/, which import nothing from the others. Layers
 // with std must not import internal/.
 var layers = []layer{
 	{dir: "cluster-test", level: 8},
@@ -68,8 +68,8 @@ func layerOf(dir string) (layer, bool) {
 	return best, best.dir != ""
 }
 
-// upward finds imports that the layers don't allow. Tests may import anything.
-func upward(t *tree) (found []string) {
+// findBadImports finds imports that the layers don't allow. Tests may import anything.
+func findBadImports(t *tree) (found []string) {
 	for _, p := range t.pkgs {
 		from, known := layerOf(p.dir)
 		internal := strings.HasPrefix(p.dir, "internal/")
@@ -84,7 +84,7 @@ func upward(t *tree) (found []string) {
 				if err != nil {
 					continue // the compiler reports it
 				}
-				why := refusal(p.dir, from, internal, path)
+				why := whyForbidden(p.dir, from, internal, path)
 				if why != "" {
 					found = append(found, t.finding(spec.Pos(), "%s imports %s: %s", p.dir, path, why))
 				}
@@ -94,8 +94,8 @@ func upward(t *tree) (found []string) {
 	return found
 }
 
-// refusal returns the reason why a directory must not import path, or "".
-func refusal(dir string, from layer, internal bool, path string) string {
+// whyForbidden returns the reason why a directory must not import path, or "".
+func whyForbidden(dir string, from layer, internal bool, path string) string {
 	to, ours := strings.CutPrefix(path, module+"/")
 	switch {
 	case !ours:
@@ -120,7 +120,7 @@ func refusal(dir string, from layer, internal bool, path string) string {
 		return ""
 	case target.level >= from.level:
 		return "imports must point down; declare a small interface here, and connect the two in " +
-			cmp.Or(above(from, target), "a higher package")
+			cmp.Or(commonImporter(from, target), "a higher package")
 	case from.only != nil && !slices.Contains(from.only, target.dir):
 		return "it may only import " + strings.Join(from.only, ", ") +
 			"; declare a small interface here, and connect the two in server"
@@ -128,8 +128,8 @@ func refusal(dir string, from layer, internal bool, path string) string {
 	return ""
 }
 
-// above returns the lowest package that may import both.
-func above(a, b layer) string {
+// commonImporter returns the lowest package that may import both.
+func commonImporter(a, b layer) string {
 	for _, p := range slices.Backward(layers) {
 		if p.level > max(a.level, b.level) && p.only == nil {
 			return p.dir

@@ -9,7 +9,7 @@ import (
 
 const root = "../.."
 
-func this(t *testing.T) *tree {
+func loadRepo(t *testing.T) *tree {
 	t.Helper()
 	tr, err := load(root)
 	if err != nil {
@@ -22,25 +22,25 @@ func this(t *testing.T) *tree {
 }
 
 func TestImportsPointDown(t *testing.T) {
-	for _, f := range upward(this(t)) {
+	for _, f := range findBadImports(loadRepo(t)) {
 		t.Error(f)
 	}
 }
 
 func TestEveryPackageHasAComment(t *testing.T) {
-	for _, f := range undocumented(this(t)) {
+	for _, f := range findUndocumented(loadRepo(t)) {
 		t.Error(f)
 	}
 }
 
 func TestStateMachinesAreDeterministic(t *testing.T) {
-	tr, checked := this(t), 0
+	tr, checked := loadRepo(t), 0
 	for _, p := range tr.pkgs {
 		if p.dir != "fsm" && !strings.HasPrefix(p.dir, "fsm/") {
 			continue
 		}
 		checked++
-		found, err := nondeterministic(tr, p)
+		found, err := findNondeterminism(tr, p)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,8 +53,8 @@ func TestStateMachinesAreDeterministic(t *testing.T) {
 	}
 }
 
-// write creates a module with these files.
-func write(t *testing.T, files map[string]string) *tree {
+// writeModule creates a module with these files.
+func writeModule(t *testing.T, files map[string]string) *tree {
 	t.Helper()
 	dir := t.TempDir()
 	files["go.mod"] = "module " + module + "\n\ngo 1.26\n"
@@ -74,8 +74,8 @@ func write(t *testing.T, files map[string]string) *tree {
 	return tr
 }
 
-// expect wants one finding that contains want, or none if want is "".
-func expect(t *testing.T, found []string, want string) {
+// expectFinding checks that there is one finding that contains want, or none if want is "".
+func expectFinding(t *testing.T, found []string, want string) {
 	t.Helper()
 	if want == "" && len(found) != 0 {
 		t.Errorf("found %q, want nothing", found)
@@ -118,12 +118,12 @@ func TestWrongImportsAreFound(t *testing.T) {
 		{"server", ours + "attic", "that directory has no layer"},
 	} {
 		t.Run(tt.dir+" imports "+tt.imports, func(t *testing.T) {
-			tr := write(t, map[string]string{tt.dir + "/x.go": "package x\n\nimport _ \"" + tt.imports + "\"\n"})
-			expect(t, upward(tr), tt.want)
+			tr := writeModule(t, map[string]string{tt.dir + "/x.go": "package x\n\nimport _ \"" + tt.imports + "\"\n"})
+			expectFinding(t, findBadImports(tr), tt.want)
 		})
 	}
-	tr := write(t, map[string]string{"api/x_test.go": "package x\n\nimport _ \"" + ours + "server\"\n"})
-	expect(t, upward(tr), "")
+	tr := writeModule(t, map[string]string{"api/x_test.go": "package x\n\nimport _ \"" + ours + "server\"\n"})
+	expectFinding(t, findBadImports(tr), "")
 }
 
 func TestMissingPackageCommentsAreFound(t *testing.T) {
@@ -132,14 +132,14 @@ func TestMissingPackageCommentsAreFound(t *testing.T) {
 		files map[string]string
 		want  string
 	}{
-		{"silent", map[string]string{"api/a.go": "package api\n"}, "api/a.go:1: package api has no comment"},
-		{"one file speaks", map[string]string{"api/a.go": "package api\n", "api/b.go": "// Package api is.\npackage api\n"}, ""},
-		{"only a test speaks", map[string]string{"api/a.go": "package api\n", "api/b_test.go": "// Package api is.\npackage api\n"}, "has no comment"},
+		{"no comment", map[string]string{"api/a.go": "package api\n"}, "api/a.go:1: package api has no comment"},
+		{"a comment in one file", map[string]string{"api/a.go": "package api\n", "api/b.go": "// Package api is.\npackage api\n"}, ""},
+		{"a comment only in a test", map[string]string{"api/a.go": "package api\n", "api/b_test.go": "// Package api is.\npackage api\n"}, "has no comment"},
 		{"only a directive", map[string]string{"api/a.go": "//go:build linux\npackage api\n"}, "has no comment"},
 		{"only tests", map[string]string{"api/a_test.go": "// Package api is.\npackage api\n"}, ""},
 		{"test data", map[string]string{"api/testdata/a.go": "package a\n"}, ""},
 	} {
-		t.Run(tt.name, func(t *testing.T) { expect(t, undocumented(write(t, tt.files)), tt.want) })
+		t.Run(tt.name, func(t *testing.T) { expectFinding(t, findUndocumented(writeModule(t, tt.files)), tt.want) })
 	}
 }
 
@@ -147,7 +147,7 @@ func TestNondeterministicCodeIsFound(t *testing.T) {
 	for _, tt := range []struct{ name, text, want string }{
 		{"integers and slices", "func f(s []int) (n int) { for _, v := range s { n += v }; return n }", ""},
 		{"clock", "import \"time\"\nvar _ = time.Now", "imports time: use the cluster time in the entry"},
-		{"chance", "import \"math/rand/v2\"\nvar _ = rand.Int", "imports math/rand/v2"},
+		{"random numbers", "import \"math/rand/v2\"\nvar _ = rand.Int", "imports math/rand/v2"},
 		{"environment", "import \"os\"\nvar _ = os.Getenv", "imports os"},
 		{"float variable", "var x float64", "uses a float64, which rounds"},
 		{"float by inference", "func f() int { x := 0.5; return int(x) }", "uses a float64"},
@@ -162,17 +162,17 @@ func TestNondeterministicCodeIsFound(t *testing.T) {
 		{"sorted map iterator", "import (\n\"maps\"\n\"slices\"\n)\nfunc f(m map[int]int) []int { return slices.Sorted(maps.Keys(m)) }", ""},
 		{"clone of a map", "import \"maps\"\nfunc f(m map[int]int) map[int]int { return maps.Clone(m) }", ""},
 		{"map by reflection", "import \"reflect\"\nfunc f(v reflect.Value) { v.MapKeys() }", "calls (reflect.Value).MapKeys"},
-		{"defended map", "func f(m map[int]int) (n int) {\n\tfor _, v := range m { // order-free: a sum\n\t\tn += v\n\t}\n\treturn n\n}", ""},
-		{"defended from above", "func f(m map[int]int) (n int) {\n\t// order-free: a sum\n\tfor _, v := range m {\n\t\tn += v\n\t}\n\treturn n\n}", ""},
-		{"defence without a reason", "func f(m map[int]int) {\n\tfor range m { // order-free:\n\t}\n}", "ranges over a map"},
+		{"exempted map", "func f(m map[int]int) (n int) {\n\tfor _, v := range m { // order-free: a sum\n\t\tn += v\n\t}\n\treturn n\n}", ""},
+		{"exempted from above", "func f(m map[int]int) (n int) {\n\t// order-free: a sum\n\tfor _, v := range m {\n\t\tn += v\n\t}\n\treturn n\n}", ""},
+		{"exemption without a reason", "func f(m map[int]int) {\n\tfor range m { // order-free:\n\t}\n}", "ranges over a map"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			tr := write(t, map[string]string{"fsm/x.go": "package fsm\n\n" + tt.text + "\n"})
-			found, err := nondeterministic(tr, tr.pkgs[0])
+			tr := writeModule(t, map[string]string{"fsm/x.go": "package fsm\n\n" + tt.text + "\n"})
+			found, err := findNondeterminism(tr, tr.pkgs[0])
 			if err != nil {
 				t.Fatal(err)
 			}
-			expect(t, found, tt.want)
+			expectFinding(t, found, tt.want)
 		})
 	}
 }

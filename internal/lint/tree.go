@@ -20,7 +20,7 @@ type pkg struct {
 	tests []*ast.File // _test.go
 }
 
-// tree has all Go files of a module.
+// tree holds all Go files of a module.
 type tree struct {
 	fset *token.FileSet
 	root string
@@ -80,8 +80,8 @@ func (t *tree) finding(pos token.Pos, format string, args ...any) string {
 	return fmt.Sprintf("%s:%d: %s", p.Filename, p.Line, fmt.Sprintf(format, args...))
 }
 
-// undocumented finds packages without a package comment.
-func undocumented(t *tree) (found []string) {
+// findUndocumented finds packages without a package comment.
+func findUndocumented(t *tree) (found []string) {
 	for _, p := range t.pkgs {
 		files := p.files
 		if len(files) == 0 {

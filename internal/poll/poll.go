@@ -16,7 +16,7 @@ func Until(ctx context.Context, interval time.Duration, done func() bool) error 
 		case <-ctx.Done():
 		case <-tick.C:
 		}
-		if ctx.Err() != nil { // also if both were ready
+		if ctx.Err() != nil { // select may pick the tick even though ctx has ended
 			return ctx.Err()
 		}
 	}

@@ -18,7 +18,7 @@ func TestPollStopsWhenItsContextEnds(t *testing.T) {
 			return false
 		})
 		if err == nil || calls != 1 {
-			t.Fatalf("%d calls, %v", calls, err)
+			t.Fatalf("got %d calls and error %v, want 1 call and the context's error", calls, err)
 		}
 	}
 }

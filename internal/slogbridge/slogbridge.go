@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// LevelTrace is the slog level for hclog's Trace.
-const LevelTrace = slog.LevelDebug - 4
+// levelTrace is the slog level for hclog's Trace.
+const levelTrace = slog.LevelDebug - 4
 
 // New returns a logger that writes to l. The logger's name becomes the attribute "logger". l's handler
 // decides the level, and SetLevel does nothing.
@@ -26,7 +26,7 @@ type logger struct {
 	base *slog.Logger // as given to New
 	out  *slog.Logger // base with name and args
 	name string
-	args []any // of With, for ImpliedArgs
+	args []any // from With, kept for ImpliedArgs
 }
 
 func (l *logger) derive(name string, args []any) *logger {
@@ -34,7 +34,7 @@ func (l *logger) derive(name string, args []any) *logger {
 	if name != "" {
 		out = out.With("logger", name)
 	}
-	return &logger{base: l.base, out: out.With(pairs(args)...), name: name, args: args}
+	return &logger{base: l.base, out: out.With(toSlogArgs(args)...), name: name, args: args}
 }
 
 // With returns a logger that adds args to every record.
@@ -61,8 +61,8 @@ func (l *logger) Log(level hclog.Level, msg string, args ...any) {
 		return
 	}
 	ctx, to := context.Background(), toSlog(level)
-	if l.out.Enabled(ctx, to) { // pairs can be slow
-		l.out.Log(ctx, to, msg, pairs(args)...)
+	if l.out.Enabled(ctx, to) { // converting the arguments can be slow
+		l.out.Log(ctx, to, msg, toSlogArgs(args)...)
 	}
 }
 
@@ -100,21 +100,21 @@ func (l *logger) StandardLogger(opts *hclog.StandardLoggerOptions) *log.Logger {
 	return log.New(l.StandardWriter(opts), "", 0)
 }
 
-// StandardWriter returns a writer that makes one record of each Write. Its level is the forced one, the one
-// in the text if levels are inferred, or Info.
+// StandardWriter returns a writer that turns each Write into a record. The level is Info, unless opts forces
+// a level or asks to infer it from the text.
 func (l *logger) StandardWriter(opts *hclog.StandardLoggerOptions) io.Writer {
 	if opts == nil {
 		opts = &hclog.StandardLoggerOptions{}
 	}
-	return &lines{to: l, opts: *opts}
+	return &lineWriter{to: l, opts: *opts}
 }
 
-type lines struct {
+type lineWriter struct {
 	to   *logger
 	opts hclog.StandardLoggerOptions
 }
 
-func (w *lines) Write(b []byte) (int, error) {
+func (w *lineWriter) Write(b []byte) (int, error) {
 	text := strings.TrimRight(string(b), "\r\n")
 	level := hclog.Info
 	if w.opts.InferLevels || w.opts.InferLevelsWithTimestamp || w.opts.ForceLevel != hclog.NoLevel {
@@ -127,8 +127,8 @@ func (w *lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// cutLevel removes a level such as "[WARN]" from the start of text, and with timestamp, also everything
-// before it.
+// cutLevel removes a level such as "[WARN]" from the start of text. If timestamp is true, other text may
+// precede the level, and is removed too.
 func cutLevel(text string, timestamp bool) (hclog.Level, string) {
 	open := strings.IndexByte(text, '[')
 	if open < 0 || open > 0 && !timestamp {
@@ -149,7 +149,7 @@ func cutLevel(text string, timestamp bool) (hclog.Level, string) {
 func toSlog(level hclog.Level) slog.Level {
 	switch level {
 	case hclog.Trace:
-		return LevelTrace
+		return levelTrace
 	case hclog.Debug:
 		return slog.LevelDebug
 	case hclog.Warn:
@@ -160,9 +160,9 @@ func toSlog(level hclog.Level) slog.Level {
 	return slog.LevelInfo
 }
 
-// pairs converts arguments from hclog to slog. Keys become strings, and values with an hclog format become
+// toSlogArgs converts arguments from hclog to slog. Keys become strings, and values with an hclog format become
 // text.
-func pairs(args []any) []any {
+func toSlogArgs(args []any) []any {
 	out := make([]any, 0, len(args)+1)
 	if len(args)%2 != 0 {
 		args = slices.Concat(args[:len(args)-1], []any{hclog.MissingKey, args[len(args)-1]})
@@ -172,12 +172,12 @@ func pairs(args []any) []any {
 		if !ok {
 			key = fmt.Sprint(args[i])
 		}
-		out = append(out, key, value(args[i+1]))
+		out = append(out, key, toSlogValue(args[i+1]))
 	}
 	return out
 }
 
-func value(v any) any {
+func toSlogValue(v any) any {
 	switch v := v.(type) {
 	case raft.Server:
 		return string(v.ID)

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// record returns a logger and what it has written, without the times.
-func record(level slog.Level) (hclog.Logger, func() string) {
+// newRecorder returns a logger and what it has written, without the times.
+func newRecorder(level slog.Level) (hclog.Logger, func() string) {
 	var out bytes.Buffer
 	h := slog.NewTextHandler(&out, &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey {
@@ -24,7 +24,7 @@ func record(level slog.Level) (hclog.Logger, func() string) {
 }
 
 func TestARecordKeepsItsLevelMessageAndPairs(t *testing.T) {
-	l, written := record(LevelTrace)
+	l, written := newRecorder(levelTrace)
 	for _, tt := range []struct {
 		name string
 		log  func()
@@ -38,7 +38,7 @@ func TestARecordKeepsItsLevelMessageAndPairs(t *testing.T) {
 		{"no level", func() { l.Log(hclog.NoLevel, "m") }, "level=INFO msg=m\n"},
 		{"off", func() { l.Log(hclog.Off, "m") }, ""},
 		{"value without a key", func() { l.Info("m", "k", 1, "left") }, "level=INFO msg=m k=1 " + hclog.MissingKey + "=left\n"},
-		{"key that is no string", func() { l.Info("m", 7, "v") }, "level=INFO msg=m 7=v\n"},
+		{"non-string key", func() { l.Info("m", 7, "v") }, "level=INFO msg=m 7=v\n"},
 		{"server", func() { l.Info("m", "peer", raft.Server{ID: "n2", Address: "n2:7000"}) }, "level=INFO msg=m peer=n2\n"},
 		{"formats", func() { l.Info("m", "f", hclog.Fmt("%d-%d", 1, 2), "h", hclog.Hex(16), "q", hclog.Quote("x")) }, `level=INFO msg=m f=1-2 h=0x10 q="\"x\""` + "\n"},
 	} {
@@ -50,14 +50,14 @@ func TestARecordKeepsItsLevelMessageAndPairs(t *testing.T) {
 }
 
 func TestNamesAndImpliedPairsStayWithTheLogger(t *testing.T) {
-	l, written := record(slog.LevelInfo)
+	l, written := newRecorder(slog.LevelInfo)
 	sub := l.Named("raft").With("shard", 3).Named("snapshot")
 	sub.Info("m")
 	if got, want := written(), "level=INFO msg=m logger=raft.snapshot shard=3\n"; got != want {
 		t.Errorf("wrote %q, want %q", got, want)
 	}
 	if sub.Name() != "raft.snapshot" || len(sub.ImpliedArgs()) != 2 {
-		t.Errorf("name %q, args %v", sub.Name(), sub.ImpliedArgs())
+		t.Errorf("got name %q and args %v, want raft.snapshot and [shard 3]", sub.Name(), sub.ImpliedArgs())
 	}
 	sub.ResetNamed("x").Info("m")
 	if got, want := written(), "level=INFO msg=m logger=x shard=3\n"; got != want {
@@ -70,22 +70,22 @@ func TestNamesAndImpliedPairsStayWithTheLogger(t *testing.T) {
 }
 
 func TestTheHandlerDecidesTheLevel(t *testing.T) {
-	l, written := record(slog.LevelWarn)
+	l, written := newRecorder(slog.LevelWarn)
 	l.SetLevel(hclog.Trace)
 	if l.IsTrace() || l.IsDebug() || l.IsInfo() || !l.IsWarn() || !l.IsError() || l.GetLevel() != hclog.Warn {
-		t.Errorf("level %v", l.GetLevel())
+		t.Errorf("got level %v, want only warn and above enabled", l.GetLevel())
 	}
 	l.Info("quiet")
 	if got := written(); got != "" {
-		t.Errorf("wrote %q", got)
+		t.Errorf("wrote %q, want nothing", got)
 	}
-	if silent, _ := record(slog.LevelError + 1); silent.GetLevel() != hclog.Off {
+	if silent, _ := newRecorder(slog.LevelError + 1); silent.GetLevel() != hclog.Off {
 		t.Errorf("a silent logger has level %v", silent.GetLevel())
 	}
 }
 
 func TestLinesOfAStandardLoggerBecomeRecords(t *testing.T) {
-	l, written := record(LevelTrace)
+	l, written := newRecorder(levelTrace)
 	for _, tt := range []struct {
 		name, line, want string
 		opts             *hclog.StandardLoggerOptions

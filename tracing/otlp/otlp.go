@@ -60,12 +60,12 @@ func Open(protocol string, service map[string]string, log *slog.Logger, opts ...
 			attributes = append(attributes, attribute.String(name, value))
 		}
 	}
-	about, err := resource.New(ctx, resource.WithAttributes(attributes...), resource.WithFromEnv())
+	res, err := resource.New(ctx, resource.WithAttributes(attributes...), resource.WithFromEnv())
 	if err != nil {
 		return nil, nil, fmt.Errorf("invalid OTEL_RESOURCE_ATTRIBUTES: %w", err)
 	}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("could not export traces", "error", err) }))
-	provider := sdk.NewTracerProvider(append(opts, sdk.WithBatcher(exporter), sdk.WithResource(about))...)
+	provider := sdk.NewTracerProvider(append(opts, sdk.WithBatcher(exporter), sdk.WithResource(res))...)
 	return provider, func() {
 		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 		defer cancel()

@@ -11,7 +11,7 @@ import (
 
 func TestTestsNamedInTheDocumentationExist(t *testing.T) {
 	exists := map[string]bool{}
-	pages := map[string][]string{} // that name each test
+	pages := map[string][]string{} // by the test that they name
 	defined := regexp.MustCompile(`(?m)^func (Test[A-Z]\w*)\(`)
 	named := regexp.MustCompile("`(Test[A-Z]\\w*)`")
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {

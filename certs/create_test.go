@@ -1,0 +1,47 @@
+package certs
+
+import (
+	"encoding/pem"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestKeysAreSecretAndNeverOverwritten(t *testing.T) {
+	dir := newCA(t, "c", "n1")
+	for _, key := range []string{"/ca/ca.key", "/n1/tls.key"} {
+		info, err := os.Stat(dir + key)
+		must(t, err)
+		if info.Mode().Perm() != 0o600 {
+			t.Errorf("%s has mode %v, want 0600", key, info.Mode())
+		}
+	}
+	before, err := os.ReadFile(dir + "/n1/tls.key")
+	must(t, err)
+	if err := CreateNode(dir, "n1", "c", nil); err == nil || !strings.Contains(err.Error(), "exists already") {
+		t.Errorf("a second key for n1: %v", err)
+	}
+	after, err := os.ReadFile(dir + "/n1/tls.key")
+	must(t, err)
+	if !slices.Equal(before, after) {
+		t.Error("the key has changed")
+	}
+	if b, _ := pem.Decode(after); b == nil || b.Type != "PRIVATE KEY" {
+		t.Errorf("the key is %q", b)
+	}
+}
+
+func TestACAWithoutItsKeyIsNotReplaced(t *testing.T) {
+	dir := newCA(t, "c")
+	must(t, os.Remove(dir+"/ca/ca.key")) // as if it was moved to a safe place
+	if err := CreateCA(dir); err == nil {
+		t.Error("a second CA was created")
+	}
+	if err := CreateNode(dir, "n2", "c", nil); err == nil || !strings.HasPrefix(err.Error(), "cannot use the CA") || !strings.Contains(err.Error(), "ca.key") {
+		t.Errorf("without the CA's key: %v", err)
+	}
+	if _, err := os.Stat(dir + "/ca/ca.key"); err == nil {
+		t.Error("the CA got another key")
+	}
+}

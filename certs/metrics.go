@@ -1,0 +1,30 @@
+package certs
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+var (
+	descExpiry = prometheus.NewDesc("rlstore_certificate_expiry_timestamp_seconds", "When the certificate or its CA expires, in seconds since 1970. Renew it 14 days before.", []string{"port"}, nil)
+	descBroken = prometheus.NewDesc("rlstore_certificates_broken", "1 if the newest certificate files can't be used, and the old ones stay in use. Worry about 1 for a minute.", nil, nil)
+)
+
+// Describe implements prometheus.Collector.
+func (s *Store) Describe(ch chan<- *prometheus.Desc) { ch <- descExpiry; ch <- descBroken }
+
+// Collect implements prometheus.Collector.
+func (s *Store) Collect(ch chan<- prometheus.Metric) {
+	current := s.current.Load()
+	for port, c := range map[string]*certificate{"http": current.api, "raft": current.node} {
+		if c != nil {
+			ch <- prometheus.MustNewConstMetric(descExpiry, prometheus.GaugeValue, float64(c.expires.Unix()), port)
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	broken := 0.0
+	if s.broken != nil {
+		broken = 1
+	}
+	ch <- prometheus.MustNewConstMetric(descBroken, prometheus.GaugeValue, broken)
+}

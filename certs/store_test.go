@@ -1,0 +1,173 @@
+package certs
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"net"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Kubernetes mounts a secret as links to ..data/tls.crt and so on. ..data is itself a link, which moves to
+// a new directory when cert-manager has renewed the certificate.
+func TestNewCertificatesAreUsedWithoutARestart(t *testing.T) {
+	first, second := newCA(t, "c", "n1"), newCA(t, "c", "n1", "n2")
+	mount := t.TempDir()
+	for _, name := range []string{"ca.crt", "tls.crt", "tls.key"} {
+		must(t, os.Symlink("..data/"+name, mount+"/"+name))
+	}
+	use := func(dir string) {
+		t.Helper()
+		must(t, os.Symlink(dir, mount+"/..data_tmp"))
+		must(t, os.Rename(mount+"/..data_tmp", mount+"/..data"))
+	}
+	use(first + "/n1")
+	var log bytes.Buffer
+	s, err := Open(Files{Dir: mount, ClusterName: "c", Host: "n1"}, slog.New(slog.NewTextHandler(&log, nil)))
+	must(t, err)
+	connects := func(dir string) bool {
+		other := open(t, dir+"/n1", "c")
+		return exchange(t, func(a string) (net.Conn, error) { return tls.Dial("tcp", a, other.Node()) },
+			func(l net.Listener) net.Listener { return Listen(l, s.Node(), false) }) == nil
+	}
+	trustBoth := func(dir string) string {
+		node := t.TempDir()
+		must(t, os.CopyFS(node, os.DirFS(dir)))
+		a, err := os.ReadFile(first + "/ca/ca.crt")
+		must(t, err)
+		b, err := os.ReadFile(second + "/ca/ca.crt")
+		must(t, err)
+		must(t, os.WriteFile(node+"/ca.crt", append(a, b...), 0o600))
+		return node
+	}
+	for i, dir := range []string{trustBoth(first + "/n1"), trustBoth(second + "/n1"), second + "/n1"} {
+		use(dir)
+		s.poll()
+		s.poll()
+		if w := s.Warnings(); len(w) != 0 {
+			t.Errorf("step %d to a new CA: got warnings %q, want none", i+1, w)
+		}
+	}
+	if connects(first) || !connects(second) {
+		t.Error("it uses the old certificates or CA")
+	}
+
+	for want, dir := range map[string]string{
+		"tls.crt: no such file": t.TempDir(),
+		"from another CA":       first + "/n1",
+		"not valid for n1":      second + "/n2",
+	} {
+		log.Reset()
+		use(dir)
+		for range 4 {
+			s.poll()
+		}
+		if w := s.Warnings(); len(w) != 1 || !strings.Contains(w[0], "old certificates stay in use") || !strings.Contains(w[0], want) {
+			t.Errorf("warnings %q, want %q", w, want)
+		}
+		if n := strings.Count(log.String(), "level=WARN"); n != 1 {
+			t.Errorf("logged %d warnings, want 1:\n%s", n, &log)
+		}
+		if !connects(second) {
+			t.Errorf("%s: it no longer uses the old certificates", want)
+		}
+	}
+	use(second + "/n1")
+	s.poll()
+	s.poll()
+	if w := s.Warnings(); len(w) != 0 {
+		t.Errorf("after a repair: got warnings %q, want none", w)
+	}
+}
+
+func TestExpiryIsAnnounced(t *testing.T) {
+	dir := newCA(t, "c", "n1")
+	s := open(t, dir+"/n1", "c")
+	for left, want := range map[time.Duration]string{15 * 24 * time.Hour: "", 13 * 24 * time.Hour: "expires at", -time.Hour: "expired at"} {
+		s.current.Load().node.expires = time.Now().Add(left)
+		got := strings.Join(append(s.Warnings(), s.Problem()), "")
+		if want == "" && got != "" || !strings.Contains(got, want) {
+			t.Errorf("%v before expiry: got %q, want %q", left, got, want)
+		}
+	}
+}
+
+// cert-manager writes keys in several formats, and leaves out the extended key usage by default.
+func TestCommonKeyFormatsWork(t *testing.T) {
+	dir := newCA(t, "c")
+	ca, err := tls.LoadX509KeyPair(dir+"/ca/ca.crt", dir+"/ca/ca.key")
+	must(t, err)
+	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
+	must(t, err)
+	ecKey, err := ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
+	must(t, err)
+	_, edKey, err := ed25519.GenerateKey(rand.Reader)
+	must(t, err)
+	ec, err := x509.MarshalECPrivateKey(ecKey)
+	must(t, err)
+	pkcs8 := func(key any) []byte {
+		b, err := x509.MarshalPKCS8PrivateKey(key)
+		must(t, err)
+		return b
+	}
+	for name, c := range map[string]struct {
+		public any
+		kind   string
+		der    []byte
+	}{
+		"RSA PKCS#1":     {rsaKey.Public(), "RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(rsaKey)},
+		"RSA PKCS#8":     {rsaKey.Public(), "PRIVATE KEY", pkcs8(rsaKey)},
+		"ECDSA":          {ecKey.Public(), "EC PRIVATE KEY", ec},
+		"ECDSA PKCS#8":   {ecKey.Public(), "PRIVATE KEY", pkcs8(ecKey)},
+		"Ed25519 PKCS#8": {edKey.Public(), "PRIVATE KEY", pkcs8(edKey)},
+	} {
+		node := t.TempDir()
+		tmpl := newTemplate("", time.Hour)
+		tmpl.DNSNames = []string{"node.c"}
+		tmpl.KeyUsage = x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment
+		cert, err := x509.CreateCertificate(rand.Reader, tmpl, ca.Leaf, c.public, ca.PrivateKey)
+		must(t, err)
+		must(t, writePEM(node+"/tls.crt", 0o644, "CERTIFICATE", cert))
+		must(t, writePEM(node+"/tls.key", 0o600, c.kind, c.der))
+		must(t, writePEM(node+"/ca.crt", 0o644, "CERTIFICATE", ca.Certificate[0]))
+		s := open(t, node, "c")
+		err = exchange(t, func(a string) (net.Conn, error) { return tls.Dial("tcp", a, s.Node()) },
+			func(l net.Listener) net.Listener { return Listen(l, s.Node(), false) })
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestUnusableFilesAreExplained(t *testing.T) {
+	dir, other := newCA(t, "c", "n1", "n2"), newCA(t, "c")
+	for name, c := range map[string]struct {
+		file, from string
+		want       string
+	}{
+		"the key of another node": {"tls.key", dir + "/n2/tls.key", "private key does not match"},
+		"another CA":              {"ca.crt", other + "/ca/ca.crt", "a CA in"},
+		"no CA":                   {"ca.crt", dir + "/n1/tls.key", "no certificate in PEM format"},
+	} {
+		node := t.TempDir()
+		must(t, os.CopyFS(node, os.DirFS(dir+"/n1")))
+		b, err := os.ReadFile(c.from)
+		must(t, err)
+		must(t, os.WriteFile(node+"/"+c.file, b, 0o600))
+		if _, err := Open(Files{Dir: node, ClusterName: "c"}, nil); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: got %v, want an error with %q", name, err, c.want)
+		}
+	}
+	if _, err := Open(Files{Dir: dir + "/n1", ClusterName: "other"}, nil); err == nil || !strings.Contains(err.Error(), "DNS name node.other") {
+		t.Errorf("another cluster name: %v", err)
+	}
+}
