@@ -14,13 +14,15 @@ func (c *Capture) ForArchive() *Capture {
 	return c
 }
 
-// CountKeys returns how many buckets each policy has.
+// CountKeys returns how many buckets each policy has, excluding overflow, pool and warning buckets.
 func (m *Buckets) CountKeys() map[string]int {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	keys := map[string]int{}
 	for policy, u := range m.sets.usage { // order-free: a map
-		keys[strings.TrimSuffix(policy, poolMark)] += u.keys
+		if !strings.Contains(policy, warningMark) {
+			keys[strings.TrimSuffix(policy, poolMark)] += u.keys
+		}
 	}
 	return keys
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"testing"
 
@@ -192,5 +193,16 @@ func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 		if got := peeked(t, m.m, daily, "k").Limits[0].Remaining; got != tc.afterCancel {
 			t.Errorf("%s: %d tokens are left after the reservation was cancelled, want %d", tc.name, got, tc.afterCancel)
 		}
+	}
+}
+
+func TestCountKeysIgnoresWarningBuckets(t *testing.T) {
+	r := newRig(t)
+	r.one(0, limitSet(api.LimitInfo{Name: "a", Rate: 10, Per: day, Burst: 10, WarnAt: 50}), take("k", 9))
+	if got := r.m.Stats().Buckets; got != 2 {
+		t.Fatalf("got %d buckets, want one for the key and one for its warning", got)
+	}
+	if got, want := r.m.CountKeys(), map[string]int{"p": 1}; !maps.Equal(got, want) {
+		t.Errorf("CountKeys() = %v, want %v", got, want)
 	}
 }

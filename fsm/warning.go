@@ -17,13 +17,17 @@ type warning struct {
 	set   string // of the hidden buckets, encoded
 }
 
+// warningMark is part of the policy name of every hidden warning bucket. No real name contains it.
+const warningMark = " warns of "
+
 func warningsOf(info *api.SetInfo) (list []warning) {
 	for i, l := range info.Limits {
 		if l.WarnAt == 0 || l.Algorithm == api.Concurrency {
 			continue
 		}
 		// The name includes the size, so that a raised budget warns again.
-		once := api.SetInfo{Policy: fmt.Sprintf("%s warns of %s %d", info.Policy, l.Name, l.Burst), Limits: []api.LimitInfo{{Rate: 1, Burst: 1, Per: l.Per}}}
+		name := fmt.Sprintf("%s%s%s %d", info.Policy, warningMark, l.Name, l.Burst)
+		once := api.SetInfo{Policy: name, Limits: []api.LimitInfo{{Rate: 1, Burst: 1, Per: l.Per}}}
 		if l.Algorithm == api.FixedWindow {
 			once.Limits[0].Algorithm, once.Zone = api.FixedWindow, info.Zone
 		}
