@@ -14,7 +14,7 @@ type Machine struct {
 	Restore func(io.Reader) error
 }
 
-// MachineOf returns the methods of m.
+// MachineOf adapts a concrete state machine to [Machine].
 func MachineOf[R any, S snapshot.State](m interface {
 	Apply(index uint64, entry []byte) (R, error)
 	Last() (stamp, index uint64)
@@ -27,10 +27,4 @@ func MachineOf[R any, S snapshot.State](m interface {
 		Capture: func() snapshot.State { return m.Capture() },
 		Restore: m.Restore,
 	}
-}
-
-// Last returns the stamp and the index of the last applied entry.
-func (m *Buckets) Last() (stamp, index uint64) {
-	s := m.Stats()
-	return s.Stamp, s.Index
 }

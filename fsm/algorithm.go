@@ -10,13 +10,13 @@ import (
 const (
 	maxLimits = 20 // 16 of a key and 4 of the pool
 	maxRate   = api.MaxCost
-	maxBurst  = api.MaxCost                     // sums of a few hundred still fit 64 bits
-	minPer    = 1_000_000                       // 1 ms, in nanoseconds
-	maxPer    = 366 * 24 * 3600 * 1_000_000_000 // 366 days, in nanoseconds
+	maxBurst  = api.MaxCost // sums of a few hundred still fit 64 bits
+	minPer    = millisecond
+	maxPer    = 366 * day
 )
 
-// limit has the numbers of one limit. The methods in this file choose by its algorithm. Each
-// algorithm has a file of its own.
+// limit holds the parameters of one limit. The methods in this file dispatch on its algorithm, and each
+// algorithm has its own file.
 type limit struct {
 	rate, per uint64
 	burst     int64 // the most that may pass at once
@@ -24,7 +24,7 @@ type limit struct {
 	zone      *zone // only for a fixed window
 }
 
-// level is the state of one limit at some moment. Its numbers mean:
+// level is the state of one limit at some moment. Its fields depend on the algorithm:
 //
 //	                 tokens                       extra
 //	token bucket     left                         fraction of a token, in units of 1/per
@@ -32,14 +32,14 @@ type limit struct {
 //	sliding window   used in the current window   used in the previous window
 //	concurrency      free slots                   when the next permit expires, see slotWait
 //
-// Fewer than 0 tokens left are a debt. It is never larger than maxBurst-burst.
+// A negative number of tokens left is a debt, which never exceeds maxBurst-burst.
 type level struct {
 	tokens int64
 	extra  uint64
 	next   uint64 // only for a sliding window: charged to the next window
 }
 
-// words returns how many numbers of a level must be stored.
+// words returns how many 64-bit words a level occupies in a record.
 func (l *limit) words() int {
 	if l.algorithm == api.SlidingWindow {
 		return 3
@@ -61,7 +61,7 @@ func (l *limit) fresh(at moment) level {
 	return level{tokens: l.burst}
 }
 
-// check returns which invariant of a level is broken.
+// check returns the invariant that v violates, or ResetNone.
 func (l *limit) check(v level) ResetReason {
 	switch l.algorithm {
 	case api.TokenBucket:
@@ -72,12 +72,13 @@ func (l *limit) check(v level) ResetReason {
 		return l.checkSliding(v)
 	}
 	if v != (level{tokens: l.burst}) {
-		return ResetBadTokens
+		return resetBadTokens
 	}
 	return ResetNone
 }
 
-// advance brings a level from the cluster time from to at. For leasedTokens, see lease_math.go.
+// advance moves a level that was last updated at cluster time from forward to the given moment. For
+// leasedTokens, see lease_math.go.
 func (l *limit) advance(v *level, from uint64, at moment, leasedTokens int64) {
 	switch l.algorithm {
 	case api.TokenBucket:
@@ -89,7 +90,8 @@ func (l *limit) advance(v *level, from uint64, at moment, leasedTokens int64) {
 	}
 }
 
-// isFresh reports whether a level of the cluster time from decides like a fresh one at at.
+// isFresh reports whether a level that was last updated at cluster time from has fully recovered by the given
+// moment.
 func (l *limit) isFresh(v level, from uint64, at moment) bool {
 	if l.algorithm == api.FixedWindow {
 		return l.isFreshWindow(v, at.now-from)
@@ -101,7 +103,7 @@ func (l *limit) isFresh(v level, from uint64, at moment) bool {
 	return v.tokens == l.burst
 }
 
-// left returns how many whole tokens are left. Below 0, it is a debt.
+// left returns how many whole tokens are left. A negative result is a debt.
 func (l *limit) left(v level, now uint64) int64 {
 	if l.algorithm == api.SlidingWindow {
 		return l.slidingLeft(v, now)
@@ -110,8 +112,8 @@ func (l *limit) left(v level, now uint64) int64 {
 }
 
 // wait returns the nanoseconds until a take of cost passes, if nobody else takes tokens.
-// cost is at most the burst. The take passes at any later time, too, so the wait of a bucket
-// is the longest of its limits.
+// cost is at most the burst. The take passes at any later time, too, so a bucket's wait is the longest wait
+// among its limits.
 func (l *limit) wait(v level, at moment, cost int64) uint64 {
 	if cost == 0 {
 		return 0
@@ -174,17 +176,18 @@ func (l *limit) refund(v *level, tokens int64) int64 {
 	return tokens
 }
 
-// giveBack undoes an earlier charge of tokens, and returns how many it gave back. The charge
-// was made at the cluster time made, when the limit was had. A token bucket takes back all that
-// it has room for. A window takes back only what was charged to itself: nothing if it is over,
-// or if the limit has changed.
+// giveBack undoes part of a charge that was made under oldLimit at cluster time chargedAt. It returns how
+// many tokens it restored.
+//
+// A token bucket accepts as many tokens as it has room for. A window accepts only tokens that were charged to
+// it, so nothing is restored if that window has ended or an edit has moved its boundaries.
 func (l *limit) giveBack(v *level, at moment, tokens int64, oldLimit *limit, chargedAt uint64) int64 {
-	if l.algorithm != oldLimit.algorithm || l.algorithm != api.TokenBucket && (l.per != oldLimit.per || !l.zone.same(oldLimit.zone)) {
+	if !l.compatible(oldLimit) {
 		return 0
 	}
 	switch l.algorithm {
 	case api.FixedWindow:
-		if l.calendar().start(at.to(chargedAt).wall) != l.lastWindow(*v, at.wall) {
+		if l.calendar().start(at.shiftTo(chargedAt).wall) != l.lastWindow(*v, at.wall) {
 			return 0
 		}
 	case api.SlidingWindow:
@@ -193,21 +196,27 @@ func (l *limit) giveBack(v *level, at moment, tokens int64, oldLimit *limit, cha
 	return l.refund(v, tokens)
 }
 
-// credit returns how many tokens can be charged until the debt is one burst, or as large as
-// a level can store.
+// credit returns how many tokens can be charged before the debt reaches one burst, or the most that a level
+// can store.
 func (l *limit) credit(v level, now uint64) int64 {
 	return max(0, l.left(v, now)-max(-l.burst, l.burst-maxBurst))
 }
 
-// edit converts a level of l to the limit to. What was used stays used; see [bucket]. The
-// level is advanced to at.
-func (l *limit) edit(v level, at moment, to *limit) level {
+// compatible reports whether two limits use the same algorithm and the same windows, if they have any.
+func (l *limit) compatible(other *limit) bool {
+	return l.algorithm == other.algorithm &&
+		(l.algorithm == api.TokenBucket || l.per == other.per && l.zone.same(other.zone))
+}
+
+// convert translates a level of l into a level of another limit after a policy edit. Used tokens stay used;
+// see [bucket]. v must already be advanced to the given moment.
+func (l *limit) convert(v level, at moment, to *limit) level {
 	switch {
-	case l.algorithm == api.TokenBucket && to.algorithm == api.TokenBucket:
-		return l.editBucket(v, to)
-	case l.algorithm == api.SlidingWindow && to.algorithm == api.SlidingWindow && l.per == to.per:
+	case l.algorithm == api.TokenBucket && l.compatible(to):
+		return l.convertBucket(v, to)
+	case l.algorithm == api.SlidingWindow && l.compatible(to):
 		return v // the windows stay the same
-	case l.algorithm == api.FixedWindow && to.algorithm == api.FixedWindow && l.per == to.per && l.zone.same(to.zone):
+	case l.algorithm == api.FixedWindow && l.compatible(to):
 		v.tokens += to.burst - l.burst
 		return v
 	}

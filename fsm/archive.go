@@ -10,7 +10,7 @@ import (
 // ForArchive removes what an archive must not contain: request ids, sessions, settled holds and
 // unfinished restores. Call it before [Capture.WriteTo]. It returns c.
 func (c *Capture) ForArchive() *Capture {
-	c.dedupIDs, c.sessions, c.settledCount, c.st.loading = 0, nil, 0, loading{}
+	c.dedupIDs, c.sessions, c.settledCount, c.state.backup = 0, nil, 0, backupRestore{}
 	return c
 }
 
@@ -19,35 +19,35 @@ func (m *Buckets) CountKeys() map[string]int {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	keys := map[string]int{}
-	for policy, u := range m.sets.usage { // order-free: a map
-		if !strings.Contains(policy, warningMark) {
-			keys[strings.TrimSuffix(policy, poolMark)] += u.keys
+	for keyspace, u := range m.sets.usage { // order-free: sums
+		if !strings.Contains(keyspace, warningMark) {
+			keys[strings.TrimSuffix(keyspace, poolMark)] += u.keys
 		}
 	}
 	return keys
 }
 
-// partBytes is the size of a part, without large keys at its end. A part is an entry of the log.
+// partBytes is the size at which a part is sent; its last item may exceed it. Each part becomes one log
+// entry.
 const partBytes = 256 << 10
 
-// Split divides a restored machine for the shards of another cluster. It passes the buckets and holds to
-// send, in parts for [EncodePart]. table has the shard of each slot.
+// Split distributes the buckets and holds of a backed-up shard among the shards of another cluster. It
+// passes them to send in parts for [EncodePart]. routes maps each slot to its new shard.
 //
-// The shards of the other cluster have their own cluster times. So the parts have all buckets as of the
-// last entry:
+// The shards of the other cluster have their own cluster times. So Split advances every bucket to the last
+// entry, and the restore resumes from there:
 //
-//   - A token bucket has only tokens.
+//   - A token bucket keeps its tokens.
 //   - Fixed windows keep their time of day, so none is granted twice.
-//   - The windows of a sliding window begin at other times in the other shard. What counts as used is
-//     charged to the current one, as if it were taken at the restore. What waits for the next window
-//     stays there.
-//   - Leased tokens are spent.
+//   - Sliding windows have different boundaries in the new shard. Used tokens are charged to the current
+//     window, as if taken during the restore. Charges to the next window stay there.
+//   - Leased tokens count as spent.
 //   - Keys without a bucket of their own may now be in any shard, so each gets all overflow buckets.
-func (m *Buckets) Split(table *[api.Slots]uint32, send func(shard uint32, part []byte) error) error {
+func (m *Buckets) Split(routes *[api.Slots]uint32, send func(shard uint32, part []byte) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := splitter{from: m, send: send}
-	for _, shard := range table {
+	for _, shard := range routes {
 		for int(shard) >= len(s.parts) {
 			s.parts = append(s.parts, s.newPart())
 		}
@@ -55,15 +55,15 @@ func (m *Buckets) Split(table *[api.Slots]uint32, send func(shard uint32, part [
 	for i := range m.table.stripes {
 		for _, p := range m.table.stripes[i].pages {
 			for r := range p.records {
-				if err := s.bucket(table, r); err != nil {
+				if err := s.addBucket(routes, r); err != nil {
 					return err
 				}
 			}
 		}
 	}
-	for _, n := range m.holds.due {
+	for _, n := range m.holds.byExpiry {
 		if n.kind != api.Lease {
-			if err := s.hold(table[n.id.Slot()], n.hold); err != nil {
+			if err := s.addHold(routes[n.id.Slot()], n.hold); err != nil {
 				return err
 			}
 		}
@@ -76,26 +76,27 @@ func (m *Buckets) Split(table *[api.Slots]uint32, send func(shard uint32, part [
 	return nil
 }
 
-// splitter is one call of [Buckets.Split].
+// splitter holds the state of one call to [Buckets.Split].
 type splitter struct {
 	from  *Buckets
 	parts []*Buckets // by shard; the first is unused
 	send  func(shard uint32, part []byte) error
 }
 
-// newPart returns an empty machine with the time of the old one.
+// newPart returns an empty machine with the same format and time as the source.
 func (s *splitter) newPart() *Buckets {
 	p := NewBuckets(0)
-	p.format, p.stamp, p.offset = s.from.format, s.from.stamp, s.from.offset
+	p.format, p.stamp, p.wallOffset = s.from.format, s.from.stamp, s.from.wallOffset
 	return p
 }
 
-func (s *splitter) bucket(table *[api.Slots]uint32, r []byte) error {
-	m, b, key := s.from, &s.from.b, string(recordKey(r))
+// addBucket copies the bucket in record r to the part for its new shard.
+func (s *splitter) addBucket(routes *[api.Slots]uint32, r []byte) error {
+	m, b, key := s.from, &s.from.current, string(recordKey(r))
 	if b.load(r, &m.sets, m.stamp) != ResetNone {
-		return nil // it would start anew
+		return nil // corrupt, so the key gets a fresh bucket
 	}
-	keyHash, slot := b.set.hashes(key)
+	keyHash, slot := b.set.hashAndSlot(key)
 	hash := b.set.bucketHash(keyHash)
 	m.advanceLeased(b, hash, key, m.moment())
 	for i := range b.set.limits {
@@ -104,8 +105,8 @@ func (s *splitter) bucket(table *[api.Slots]uint32, r []byte) error {
 			*v = slidingLevel(0, uint64(min(l.slidingUsed(*v, b.at.now)-int64(next), maxBurst)), next)
 		}
 	}
-	if key[0] != overflowMark || b.set.pooled {
-		return s.put(table[slot], hash, key, *b)
+	if !isOverflowKey(key) || b.set.pooled {
+		return s.put(routes[slot], hash, key, *b)
 	}
 	for shard := range s.parts[1:] {
 		if err := s.put(uint32(shard+1), hash, key, *b); err != nil {
@@ -124,7 +125,8 @@ func (s *splitter) put(shard uint32, hash uint64, key string, b bucket) (err err
 	return s.flushIfFull(shard)
 }
 
-func (s *splitter) hold(shard uint32, old *hold) (err error) {
+// addHold copies a reservation or permit to the part for a shard.
+func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 	p, h := s.parts[shard], *old
 	if h.set, err = p.sets.intern(string(old.set.encoded)); err != nil {
 		return err
@@ -132,8 +134,8 @@ func (s *splitter) hold(shard uint32, old *hold) (err error) {
 	h.expires = max(h.expires, s.from.stamp)
 	age := s.from.stamp - h.createdAt
 	for _, l := range h.set.limits {
-		// Of a charge to the previous window, only a part counts as used. Make it so old that nothing
-		// is given back.
+		// Only a fraction of a charge to the previous window still counts as used. Backdate the hold, so that
+		// settling it refunds nothing.
 		if l.algorithm == api.SlidingWindow && s.from.stamp/l.per != old.createdAt/l.per {
 			age = max(age, 2*l.per)
 		}
@@ -153,7 +155,7 @@ func (s *splitter) flushIfFull(shard uint32) error {
 // flush sends what has been collected for a shard.
 func (s *splitter) flush(shard uint32) error {
 	p := s.parts[shard]
-	if p.table.n == 0 && len(p.holds.due) == 0 {
+	if p.table.n == 0 && len(p.holds.byExpiry) == 0 {
 		return nil
 	}
 	s.parts[shard] = s.newPart()

@@ -9,10 +9,11 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// A restore first loads its parts into the log of each shard. They change nothing until another entry
-// replaces all buckets, which are then as of that entry: they don't refill while the parts are loaded.
+// Restoring a backup takes two steps. First, its parts are appended to each shard's log, where they have no
+// effect yet. Then one entry replaces all buckets. They resume from that entry's stamp, so they don't
+// refill during the upload.
 //
-// Restores have ids that increase. A newer one replaces the parts of an older one.
+// Restore ids increase. A newer restore discards the parts of an older one.
 //
 // Kind 6, part:
 //
@@ -23,7 +24,7 @@ import (
 // Kind 7, restore: ends the restore in progress, if it has this id.
 //
 //	uvarint  id of the restore
-//	u8       1 replaces all buckets, 0 only forgets the parts
+//	u8       1 replaces all buckets, 0 discards the parts
 
 // EncodePart returns an entry with a part of a restore. Nothing happens if the part is loaded already, or
 // if one before it is missing; see Stats.Parts.
@@ -48,103 +49,105 @@ func EncodeRestore(stamp, id uint64, replace bool) []byte {
 	return header.Seal(e, stamp)
 }
 
-// loading is the restore in progress.
-type loading struct {
-	restored uint64 // id of the last one that replaced the buckets
-	id       uint64 // 0 if there is none
+// backupRestore tracks restores from a backup. It is unrelated to [Buckets.Restore], which loads a Raft
+// snapshot.
+type backupRestore struct {
+	restored uint64 // id of the last restore that replaced the buckets
+	id       uint64 // of the restore in progress, or 0
 	parts    [][]byte
 }
 
-func (l *loading) add(body []byte) error {
+// addPart applies an entry made by [EncodePart].
+func (br *backupRestore) addPart(body []byte) error {
 	r := reader{b: body}
 	id, number := r.uvarint(), r.uvarint()
 	switch {
 	case r.bad:
 		return errShort
-	case number == 0 && id > max(l.id, l.restored):
-		l.id, l.parts = id, nil
-	case number == uint64(len(l.parts))+1 && id == l.id:
-		l.parts = append(l.parts, bytes.Clone(r.b))
+	case number == 0 && id > max(br.id, br.restored):
+		br.id, br.parts = id, nil
+	case number == uint64(len(br.parts))+1 && id == br.id:
+		br.parts = append(br.parts, bytes.Clone(r.b))
 	}
 	return nil
 }
 
-// restoreParts applies an entry of [EncodeRestore].
-func (m *Buckets) restoreParts(body []byte) error {
+// finishRestore applies an entry made by [EncodeRestore].
+func (m *Buckets) finishRestore(body []byte) error {
 	r := reader{b: body}
 	id, replace := r.uvarint(), r.fixed(1) != 0
-	if err := r.end(); err != nil || id != m.loading.id || id == 0 {
+	if err := r.end(); err != nil || id != m.backup.id || id == 0 {
 		return err
 	}
-	parts := m.loading.parts
-	m.loading.id, m.loading.parts = 0, nil
+	parts := m.backup.parts
+	m.backup.id, m.backup.parts = 0, nil
 	if !replace {
 		return nil
 	}
-	m.loading.restored = id
-	l := snapshotReader{state: newState()}
-	l.state.quota.Total, l.state.stamp = m.quota.Total, m.stamp
+	m.backup.restored = id
+	sr := snapshotReader{state: newState()}
+	sr.state.quota.Total, sr.state.stamp = m.quota.Total, m.stamp
 	for _, part := range parts {
-		if err := l.part(part, m.at.wall); err != nil {
+		if err := sr.readPart(part, m.now.wall); err != nil {
 			return err
 		}
 	}
-	l.state.index, l.state.owned, l.state.offset, l.state.maxMemory = m.index, m.owned, m.offset, m.maxMemory
-	l.state.format, l.state.loading = m.format, m.loading
-	m.state = l.state
+	sr.state.index, sr.state.owned, sr.state.wallOffset, sr.state.maxMemory = m.index, m.owned, m.wallOffset, m.maxMemory
+	sr.state.format, sr.state.backup = m.format, m.backup
+	m.state = sr.state
 	return nil
 }
 
-// part loads a part of a restore. wall is the time of day.
-func (l *snapshotReader) part(part []byte, wall int64) error {
-	sr, err := snapshot.NewReader(bytes.NewReader(part))
+// readPart adds one part of a backup to the new state. wall is the current time of day.
+func (sr *snapshotReader) readPart(readPart []byte, wall int64) error {
+	in, err := snapshot.NewReader(bytes.NewReader(readPart))
 	if err != nil {
 		return err
 	}
-	h := sr.Header()
+	h := in.Header()
 	if err := h.Check(snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest)}); err != nil {
 		return err
 	}
-	typ, meta, err := sr.Next()
+	typ, meta, err := in.Next()
 	if err != nil || typ != recMeta {
 		return errors.Join(err, errors.New("a part doesn't begin with its time"))
 	}
-	if err := l.record(typ, meta); err != nil {
+	if err := sr.readRecord(typ, meta); err != nil {
 		return err
 	}
-	// A reservation must not give back tokens to a window that began after the save.
-	saved := moment{now: h.TimeNS, wall: clampWall(int64(min(h.TimeNS, maxWall)) + l.state.offset)}
-	l.paused, l.sets = uint64(max(0, wall-saved.wall)), nil
-	return l.read(sr)
+	// A reservation must not give back tokens to a window that began after the backup was saved.
+	saved := moment{now: h.TimeNS, wall: clampWall(int64(min(h.TimeNS, maxWall)) + sr.state.wallOffset)}
+	sr.backupAge, sr.sets = uint64(max(0, wall-saved.wall)), nil
+	return sr.readAll(in)
 }
 
-// merge returns the place of a bucket in the new state. Several parts may have the same overflow bucket.
-// Then b gets the fewest tokens of each limit.
-func (l *snapshotReader) merge(b *bucket, hash uint64, key string) place {
-	if key[0] != overflowMark {
+// mergeOverflow returns where to store b in the new state. If an earlier part contained the same overflow
+// bucket, b keeps the lower level of each limit.
+func (sr *snapshotReader) mergeOverflow(b *bucket, hash uint64, key string) place {
+	if !isOverflowKey(key) {
 		return place{}
 	}
-	st := &l.state
+	st := &sr.state
 	where := st.table.find(hash, b.set.keyspace, key, &st.sets)
 	var old bucket
 	if !where.found || old.load(st.table.record(hash, where), &st.sets, st.stamp) != ResetNone {
 		return where
 	}
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.left(old.levels[i], b.at.now) < l.left(b.levels[i], b.at.now) {
+		if lim := &b.set.limits[i]; lim.left(old.levels[i], b.at.now) < lim.left(b.levels[i], b.at.now) {
 			b.levels[i] = old.levels[i]
 		}
 	}
 	return where
 }
 
-func (c *Capture) loadingRecords(w *snapshot.Writer) {
-	l := &c.st.loading
-	if l.id == 0 && l.restored == 0 {
+func (c *Capture) writeBackupRestore(w *snapshot.Writer) {
+	br := &c.state.backup
+	if br.id == 0 && br.restored == 0 {
 		return
 	}
-	w.Record(recLoading, binary.AppendUvarint(binary.AppendUvarint(nil, l.restored), l.id))
-	for _, part := range l.parts {
+	w.Record(recRestore, binary.AppendUvarint(binary.AppendUvarint(nil, br.restored), br.id))
+	for _, part := range br.parts {
 		w.Record(recPart, part)
 	}
 }

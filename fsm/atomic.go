@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
@@ -11,35 +10,35 @@ import (
 // charges the copies, into debt if necessary, and decides whether the batch passes. The second
 // one starts again and writes the results. The copies are stored only if the batch passes.
 //
-//   - A batch has only takes.
+//   - A batch may contain only takes.
 //   - If several takes use the same bucket, each sees the charges of the earlier ones.
 //     Together, they must not cost more than the burst.
 //   - The same is true for takes of a policy with a pool. A copy of the pool's bucket passes the levels from one
 //     take to the next.
-//   - If one take is denied, all are. The results have the limits' values from before the
+//   - If one take is denied, all are. The results show the limits' values from before the
 //     batch. RetryAfter of the binding limit is the longest wait of the batch. After that, the
 //     batch passes if nobody else takes tokens.
-//   - If one operation fails, all do. An operation without an error of its own gets the first
-//     one. If the shard doesn't own one of the slots, all get that error, so that the caller
-//     sends the whole batch elsewhere.
+//   - If one operation fails, all do. An operation without an error of its own gets the batch's first
+//     error. If the shard doesn't own one of the slots, all get that error, so that the caller sends the
+//     whole batch elsewhere.
 //   - Request ids are remembered with the results. If all operations are repetitions, they get
 //     their first results. If only some are, or an id occurs twice, the batch fails.
 //
-// Between batches, an atomicBatch keeps only its memory.
+// Between batches, only the buffers are kept, for reuse.
 type atomicBatch struct {
 	m *Buckets
 
-	copies []tentative
-	byHash map[uint64]int32     // the last copy with this hash
-	pools  map[string]*poolCopy // by set.keyspace
-	ids    map[string]struct{}
-	bytes  int // of the records for ids
+	copies  []bucketCopy
+	byHash  map[uint64]int32     // the last copy with this hash
+	pools   map[string]*poolCopy // by set.keyspace
+	ids     map[string]struct{}
+	idBytes int // memory needed to remember ids
 
-	errs     []atomicError
-	notOwned opError
-	known    int    // operations whose request id is remembered
-	longest  uint64 // wait
-	denied   bool
+	errs        []atomicError
+	notOwned    opError
+	duplicates  int    // operations whose request id is remembered
+	longestWait uint64 // among the denied takes
+	denied      bool
 }
 
 type atomicError struct {
@@ -47,20 +46,20 @@ type atomicError struct {
 	opError
 }
 
-// tentative is the copy of a bucket. It aliases the entry.
-type tentative struct {
-	b      bucket
-	before bucket // b without the charges of the batch
-	hash   uint64
-	key    string
-	where  place
-	spent  int64     // by the batch so far, and charged to b
-	pool   *poolCopy // nil if b has none
-	room   *set      // counted as a new bucket with these limits; nil if it isn't new
-	next   int32     // an earlier copy with the same hash, or -1
+// bucketCopy is a batch's working copy of a bucket. Its key aliases the entry.
+type bucketCopy struct {
+	b         bucket
+	before    bucket // b without the charges of the batch
+	hash      uint64
+	key       string
+	where     place
+	spent     int64     // by the batch so far, and charged to b
+	pool      *poolCopy // nil if b has none
+	countedAs *set      // the limits under which a new bucket was counted; nil if it isn't new
+	sameHash  int32     // an earlier copy with the same hash, or -1
 }
 
-// poolCopy has the levels of a pool after the last take of the batch that uses it.
+// poolCopy holds the levels of a pool after the last take of the batch that uses it.
 type poolCopy struct {
 	b     bucket
 	spent int64
@@ -70,7 +69,7 @@ func (a *atomicBatch) reset() {
 	for i := range a.copies {
 		a.copies[i].count(a.m, -1)
 	}
-	const keep = 1024
+	const keep = 1024 // don't pin the memory of an unusually large batch
 	if cap(a.copies) > keep {
 		a.copies, a.byHash = nil, nil
 	}
@@ -81,76 +80,76 @@ func (a *atomicBatch) reset() {
 	clear(a.ids)
 }
 
-// count adds by, which is 1 or -1, to the counters for a new bucket. So the batch itself doesn't
-// exceed them.
-func (t *tentative) count(m *Buckets, by int) {
-	if t.room != nil {
-		m.table.count(t.room.usage, recordSize(len(t.key), t.room.words), t.key[0], by)
+// count adds delta, 1 or -1, to the usage counters if the bucket is new. This stops a single batch from
+// exceeding the key and memory limits.
+func (c *bucketCopy) count(m *Buckets, delta int) {
+	if c.countedAs != nil {
+		m.table.count(c.countedAs.usage, recordSize(len(c.key), c.countedAs.words), c.key[0], delta)
 	}
 }
 
-// copyOf returns the batch's copy of a bucket. It makes one if there is none yet. If there is no
-// room for a new bucket, it returns that of an overflow bucket.
-func (a *atomicBatch) copyOf(key string, keyHash uint64, s *set) *tentative {
+// copyOf returns the batch's copy of a bucket, creating it on first use. If there is no room for a new
+// bucket, it returns a copy of the key's overflow bucket.
+func (a *atomicBatch) copyOf(key string, keyHash uint64, s *set) *bucketCopy {
 	hash := s.bucketHash(keyHash)
 	last, ok := a.byHash[hash]
 	if !ok {
 		last = -1
 	}
-	for i := last; i >= 0; i = a.copies[i].next {
-		if t := &a.copies[i]; t.key == key && t.b.set.keyspace == s.keyspace {
-			t.b.adopt(s)
-			t.before.adopt(s)
-			a.join(t)
-			return t
+	for i := last; i >= 0; i = a.copies[i].sameHash {
+		if c := &a.copies[i]; c.key == key && c.b.set.keyspace == s.keyspace {
+			c.b.adopt(s)
+			c.before.adopt(s)
+			a.joinPool(c)
+			return c
 		}
 	}
-	a.copies = append(a.copies, tentative{hash: hash, key: key, next: last})
-	t := &a.copies[len(a.copies)-1]
-	t.where = a.m.fetch(&t.b, hash, key, s)
-	if !t.where.found {
-		if key[0] != overflowMark && !a.m.hasRoom(s, key) {
+	a.copies = append(a.copies, bucketCopy{hash: hash, key: key, sameHash: last})
+	c := &a.copies[len(a.copies)-1]
+	c.where = a.m.fetch(&c.b, hash, key, s)
+	if !c.where.found {
+		if !isOverflowKey(key) && !a.m.hasRoom(s, key) {
 			a.copies = a.copies[:len(a.copies)-1]
 			a.m.newBuckets++
 			key = s.overflowKey(keyHash)
 			return a.copyOf(key, api.Hash(key), s)
 		}
-		t.room = s
-		t.count(a.m, 1)
+		c.countedAs = s
+		c.count(a.m, 1)
 	}
-	t.before = t.b
+	c.before = c.b
 	if a.byHash == nil {
 		a.byHash = map[uint64]int32{}
 	}
 	a.byHash[hash] = int32(len(a.copies) - 1)
-	a.join(t)
-	return t
+	a.joinPool(c)
+	return c
 }
 
-// join gives t the current levels of its pool.
-func (a *atomicBatch) join(t *tentative) {
-	if !t.b.set.pooled {
+// joinPool updates a copy with the current levels of its pool.
+func (a *atomicBatch) joinPool(c *bucketCopy) {
+	if !c.b.set.pooled {
 		return
 	}
-	t.pool = a.pools[t.b.set.keyspace]
-	if t.pool != nil {
-		t.b.join(&t.pool.b)
+	c.pool = a.pools[c.b.set.keyspace]
+	if c.pool != nil {
+		c.b.joinPool(&c.pool.b)
 		return
 	}
 	if a.pools == nil {
 		a.pools = map[string]*poolCopy{}
 	}
-	t.pool = &poolCopy{b: t.b}
-	a.pools[t.b.set.keyspace] = t.pool
+	c.pool = &poolCopy{b: c.b}
+	a.pools[c.b.set.keyspace] = c.pool
 }
 
-// totalAndBurst returns what the batch takes from a limit of t, with a take of cost, and that limit's burst. The take can
-// never pass if the first is larger.
-func (t *tentative) totalAndBurst(cost int64) (total, burst int64) {
-	if t.pool != nil && t.pool.spent+cost > t.b.set.poolBurst {
-		return t.pool.spent + cost, t.b.set.poolBurst
+// totalAndBurst returns the batch's total charge including cost, and the burst that it must fit into. They
+// refer to the pool if its burst is exceeded, and otherwise to the key.
+func (c *bucketCopy) totalAndBurst(cost int64) (total, burst int64) {
+	if c.pool != nil && c.pool.spent+cost > c.b.set.poolBurst {
+		return c.pool.spent + cost, c.b.set.poolBurst
 	}
-	return t.spent + cost, t.b.set.minBurst
+	return c.spent + cost, c.b.set.minBurst
 }
 
 // apply appends the results of an atomic batch.
@@ -162,11 +161,8 @@ func (a *atomicBatch) apply(dst []byte, in *batch) ([]byte, error) {
 	}
 	m.reply.begin() // the first pass may have added sets
 	switch {
-	case a.notOwned.code != "":
-		for range in.n {
-			dst = m.appendError(dst, a.notOwned)
-		}
-		return dst, nil
+	case a.notOwned.failed():
+		return m.appendErrors(dst, a.notOwned, in.n), nil
 	case len(a.errs) > 0:
 		errs := a.errs
 		for i := range in.n {
@@ -177,37 +173,34 @@ func (a *atomicBatch) apply(dst []byte, in *batch) ([]byte, error) {
 			dst = m.appendError(dst, e)
 		}
 		return dst, nil
-	case a.known > 0 && a.known < in.n:
+	case a.duplicates > 0 && a.duplicates < in.n:
 		e := opError{api.RequestIDReused, "some operations of the atomic batch repeat a request_id and others do not"}
-		for range in.n {
-			dst = m.appendError(dst, e)
-		}
-		return dst, nil
+		return m.appendErrors(dst, e, in.n), nil
 	}
 	return a.finish(dst, in)
 }
 
-// try is the first pass.
+// try is the first pass. It collects errors and decides whether the batch is denied.
 func (a *atomicBatch) try(in *batch) error {
-	a.errs, a.notOwned, a.known, a.longest, a.denied = a.errs[:0], opError{}, 0, 0, false
-	a.bytes = 0
+	a.errs, a.notOwned, a.duplicates, a.longestWait, a.denied = a.errs[:0], opError{}, 0, 0, false
+	a.idBytes = 0
 	ops := in.ops
 	for i := range in.n {
-		op, s, rest, err := in.next(ops)
+		op, s, rest, err := in.decodeOp(ops)
 		if err != nil {
 			return fmt.Errorf("operation %d: %w", i, err)
 		}
 		ops = rest
 		if e := a.tryOp(&op, s); e.code == api.NotLeader {
-			if a.notOwned.code == "" {
+			if !a.notOwned.failed() {
 				a.notOwned = e
 			}
-		} else if e.code != "" {
+		} else if e.failed() {
 			a.errs = append(a.errs, atomicError{i, e})
 		}
 	}
 	if len(ops) != 0 {
-		return errors.New("bytes follow its last operation")
+		return errTrailingBytes
 	}
 	return nil
 }
@@ -216,8 +209,8 @@ func (a *atomicBatch) tryOp(op *api.Op, s *set) opError {
 	if op.Kind != api.Take {
 		return opError{api.InvalidRequest, "an atomic batch holds takes only, not a " + op.Kind.String()}
 	}
-	keyHash, slot := s.hashes(op.Key)
-	if e := a.m.checkOp(op, slot); e.code != "" {
+	keyHash, slot := s.hashAndSlot(op.Key)
+	if e := a.m.checkOp(op, slot); e.failed() {
 		return e
 	}
 	if op.RequestID != "" {
@@ -229,59 +222,59 @@ func (a *atomicBatch) tryOp(op *api.Op, s *set) opError {
 		}
 		a.ids[op.RequestID] = struct{}{}
 		found, e := a.m.recall(op.RequestID, hashID(op.RequestID, a.m.caller), fingerprint(op, s, keyHash))
-		if e.code != "" {
+		if e.failed() {
 			return e
 		}
 		if found {
-			a.known++
+			a.duplicates++
 			return opError{}
 		}
-		a.bytes += requestIDBytes + len(op.RequestID)
-		if !a.m.quota.Fits(a.m.caller, a.bytes) {
-			return overQuota
+		a.idBytes += requestIDBytes + len(op.RequestID)
+		if !a.m.quota.Fits(a.m.caller, a.idBytes) {
+			return errOverQuota
 		}
 	}
-	if s.refusal.code != "" {
-		return s.refusal
+	if s.err.failed() {
+		return s.err
 	}
-	t := a.copyOf(op.Key, keyHash, s)
-	if !t.where.found && a.m.inlineIsFull(s) {
-		return inlineFull
+	c := a.copyOf(op.Key, keyHash, s)
+	if !c.where.found && a.m.inlineIsFull(s) {
+		return errInlineFull
 	}
-	if t.b.set.concurrency && !t.b.set.off {
-		return permitRequired(t.b.set)
+	if c.b.set.concurrency && !c.b.set.off {
+		return errPermitRequired(c.b.set)
 	}
-	if total, burst := t.totalAndBurst(op.Cost); total > burst && !t.b.set.off && !t.b.set.shadow {
-		return exceeds(total, burst, t.b.set)
+	if total, burst := c.totalAndBurst(op.Cost); total > burst && c.b.set.enforced() {
+		return errExceedsBurst(total, burst, c.b.set)
 	}
-	if w, ok := t.take(op); !ok && !t.b.set.shadow {
-		a.denied, a.longest = true, max(a.longest, w)
+	if w, ok := c.take(op); !ok && !c.b.set.shadow {
+		a.denied, a.longestWait = true, max(a.longestWait, w)
 	}
 	return opError{}
 }
 
 // take charges a take of the batch to the copy. If ok is false, the take is denied, and would
-// pass after wait. It is charged nevertheless, so that later takes of the batch wait for
-// longer. In shadow mode, it is not, because nothing is denied.
-func (t *tentative) take(op *api.Op) (wait uint64, ok bool) {
-	if t.b.set.off {
+// pass after wait. It is charged anyway, so that later takes in the batch report longer waits. Shadow mode
+// skips that charge, because it denies nothing.
+func (c *bucketCopy) take(op *api.Op) (wait uint64, ok bool) {
+	if c.b.set.off {
 		return 0, true
 	}
-	if total, burst := t.totalAndBurst(op.Cost); total > burst && t.b.set.shadow {
+	if total, burst := c.totalAndBurst(op.Cost); total > burst && c.b.set.shadow {
 		return 0, false
 	}
-	if wait, ok = t.b.borrow(flat(op.Cost), op.MaxWait); !ok {
-		retry := t.b.retryAfter(wait, flat(op.Cost), op.MaxWait)
-		if t.b.set.shadow {
+	if wait, ok = c.b.borrow(flat(op.Cost), op.MaxWait); !ok {
+		retry := c.b.retryAfter(wait, flat(op.Cost), op.MaxWait)
+		if c.b.set.shadow {
 			return retry, false
 		}
-		t.b.charge(flat(op.Cost), wait)
+		c.b.charge(flat(op.Cost), wait)
 		wait = retry
 	}
-	t.spent += op.Cost
-	if t.pool != nil {
-		t.pool.b = t.b
-		t.pool.spent += op.Cost
+	c.spent += op.Cost
+	if c.pool != nil {
+		c.pool.b = c.b
+		c.pool.spent += op.Cost
 	}
 	return wait, ok
 }
@@ -292,7 +285,7 @@ func (a *atomicBatch) finish(dst []byte, in *batch) ([]byte, error) {
 	a.reset()
 	ops := in.ops
 	for i := range in.n {
-		op, s, rest, err := in.next(ops)
+		op, s, rest, err := in.decodeOp(ops)
 		if err != nil {
 			return nil, err
 		}
@@ -303,68 +296,71 @@ func (a *atomicBatch) finish(dst []byte, in *batch) ([]byte, error) {
 		if op.RequestID != "" {
 			id, fp = hashID(op.RequestID, m.caller), fingerprint(&op, s, keyHash)
 		}
-		if a.known > 0 {
+		if a.duplicates > 0 {
 			m.recall(op.RequestID, id, fp)
 			dst = api.AppendResult(dst, res)
 			continue
 		}
-		t := a.copyOf(op.Key, keyHash, s)
+		c := a.copyOf(op.Key, keyHash, s)
 		if a.denied {
 			res.Status = api.StatusDenied
-			t.deny(res, &op)
-			res.Limits[res.Binding].RetryAfter = micros(a.longest)
-			t.take(&op)
+			c.deny(res, &op)
+			res.Limits[res.Binding].RetryAfter = micros(a.longestWait)
+			c.take(&op)
 		} else {
-			res.Status = api.StatusAllowed
-			if wait, ok := t.take(&op); ok {
-				res.Wait = micros(wait)
-				t.b.describe(res, 0)
-			} else {
-				res.Shadowed = true
-				if op.Cost > t.b.set.minBurst {
-					t.b.describe(res, 0)
-				} else {
-					t.b.describeDenial(res, flat(op.Cost), op.MaxWait)
-				}
-			}
+			c.allow(res, &op)
 		}
-		overflow := t.key[0] == overflowMark
+		overflow := isOverflowKey(c.key)
 		if overflow {
 			m.overflowed, m.overflowPolicy = m.overflowed+1, s.name
 		}
-		res.Set = m.reply.index(t.b.set, overflow)
+		res.Set = m.reply.index(c.b.set, overflow)
 		dst = api.AppendResult(dst, res)
 		if op.RequestID != "" {
-			m.dedup.add(op.RequestID, m.caller, id, fp, t.b.set, overflow, res, m.commit(in.offset+uint32(i)))
+			m.dedup.add(op.RequestID, m.caller, id, fp, c.b.set, overflow, res, m.commit(in.offset+uint32(i)))
 		}
 	}
 	if !a.denied {
-		for i := range a.copies {
-			t := &a.copies[i]
-			// Storing the copies before this one may have moved its record.
-			if t.spent > 0 {
-				t.where = m.table.find(t.hash, t.b.set.keyspace, t.key, &m.sets)
-				m.storeKey(t.hash, t.where, t.key, &t.b)
-			}
-		}
-		for _, p := range a.pools { // order-free: they have different buckets
-			if p.spent > 0 {
-				m.storePool(&p.b)
-			}
-		}
+		a.store()
 	}
 	return dst, nil
 }
 
+// store writes the charged copies back to the table.
+func (a *atomicBatch) store() {
+	m := a.m
+	for i := range a.copies {
+		c := &a.copies[i]
+		// Storing the copies before this one may have moved its record.
+		if c.spent > 0 {
+			c.where = m.table.find(c.hash, c.b.set.keyspace, c.key, &m.sets)
+			m.storeKey(c.hash, c.where, c.key, &c.b)
+		}
+	}
+	for _, p := range a.pools { // order-free: they have different buckets
+		if p.spent > 0 {
+			m.storePool(&p.b)
+		}
+	}
+}
+
+// allow charges and describes a take of a batch that passes.
+func (c *bucketCopy) allow(res *api.Result, op *api.Op) {
+	res.Status = api.StatusAllowed
+	if wait, ok := c.take(op); ok {
+		res.Wait = micros(wait)
+		c.b.describe(res, 0)
+	} else {
+		res.Shadowed = true
+		c.describeDenial(res, op)
+	}
+}
+
 // deny describes the bucket as it was before the batch, but with the waits after the earlier
 // takes of the batch.
-func (t *tentative) deny(res *api.Result, op *api.Op) {
-	if op.Cost > t.b.set.minBurst { // only in shadow mode; no wait would help
-		t.b.describe(res, 0)
-	} else {
-		t.b.describeDenial(res, flat(op.Cost), op.MaxWait)
-	}
-	b := &t.before
+func (c *bucketCopy) deny(res *api.Result, op *api.Op) {
+	c.describeDenial(res, op)
+	b := &c.before
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], b.levels[i]
 		res.Limits[i].Remaining = max(0, l.left(v, b.at.now))
@@ -372,5 +368,13 @@ func (t *tentative) deny(res *api.Result, op *api.Op) {
 	}
 	if b.set.concurrency {
 		b.describePermits(res)
+	}
+}
+
+func (c *bucketCopy) describeDenial(res *api.Result, op *api.Op) {
+	if op.Cost > c.b.set.minBurst { // only in shadow mode; no wait would help
+		c.b.describe(res, 0)
+	} else {
+		c.b.describeDenial(res, flat(op.Cost), op.MaxWait)
 	}
 }

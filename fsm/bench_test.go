@@ -192,7 +192,7 @@ func BenchmarkTokenBucketTake(b *testing.B) {
 		b.Fatal(err)
 	}
 	var u bucket
-	u.fresh(s, moment{})
+	u.init(s, moment{})
 	res := api.Result{Limits: make([]api.LimitValues, 0, 1)}
 	for i := range b.N {
 		u.advance(moment{now: uint64(i) * 10_000_000})

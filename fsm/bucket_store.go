@@ -1,42 +1,42 @@
 package fsm
 
 // view unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket]. If the bucket
-// is missing or damaged, b starts fresh, and reason names the damage. view changes nothing in m.
+// is missing or corrupt, b starts fresh. reason says what was corrupt. view changes nothing in m.
 func (m *Buckets) view(b *bucket, hash uint64, key string, s *set, now moment) (where place, reason ResetReason) {
 	where = m.table.find(hash, s.keyspace, key, &m.sets)
 	if where.found {
 		reason = b.load(m.table.record(hash, where), &m.sets, m.stamp)
 	}
-	leases := len(m.holds.leaseCount) != 0
+	anyLeases := len(m.holds.leaseCount) != 0
 	if !where.found || reason != ResetNone {
-		b.fresh(s, now)
-		m.holds.countPermits(b, key)
-		if leases {
-			m.holds.countLeases(b, hash, key)
+		b.init(s, now)
+		m.holds.attachPermits(b, key)
+		if anyLeases {
+			m.holds.attachLeases(b, hash, key)
 		}
 	} else {
-		if leases {
+		if anyLeases {
 			m.advanceLeased(b, hash, key, now)
 		} else {
 			b.advance(now)
 		}
-		m.holds.countPermits(b, key)
+		m.holds.attachPermits(b, key)
 		if b.set != s {
 			b.adopt(s)
-			m.holds.countPermits(b, key)
+			m.holds.attachPermits(b, key)
 		}
 	}
 	if b.set.pooled && key != poolKey {
 		var pool bucket
 		m.view(&pool, b.set.poolHash(), poolKey, b.set, now)
-		b.join(&pool)
+		b.joinPool(&pool)
 	}
 	return where, reason
 }
 
-// fetch is view for an operation that may change the bucket. It deletes an impossible one.
+// fetch is like view, but for an operation that may change the bucket. It deletes a corrupt record.
 func (m *Buckets) fetch(b *bucket, hash uint64, key string, s *set) place {
-	where, reason := m.view(b, hash, key, s, m.at)
+	where, reason := m.view(b, hash, key, s, m.now)
 	if reason != ResetNone {
 		m.resets[reason]++
 		m.table.drop(hash, where.loc, &m.sets)
@@ -53,13 +53,13 @@ func (m *Buckets) store(hash uint64, where place, key string, b *bucket) {
 	}
 }
 
-// storeKey does the same without the levels of the pool.
+// storeKey stores the key's own levels, but not the pool's, and emits any warnings that are due.
 func (m *Buckets) storeKey(hash uint64, where place, key string, b *bucket) {
 	if !where.found {
 		m.newBuckets++
 	}
 	if b.set.concurrency {
-		b.withoutPermits()
+		b.clearPermits()
 	}
 	if !b.set.pooled {
 		m.table.put(hash, where, key, b, &m.sets)

@@ -15,7 +15,7 @@ import (
 // long as local time stays inside it. Otherwise, a new window begins. So a day may have 23
 // or 25 hours, and the hour that occurs twice in autumn is two windows.
 //
-// A window is named by its start, in nanoseconds of UTC since 1970.
+// A window is identified by its start, in nanoseconds of UTC since 1970.
 type calendar struct {
 	length int64
 	zone   *zone
@@ -52,8 +52,8 @@ func (z *zone) same(o *zone) bool {
 	return slices.Equal(z.from, o.from) && slices.Equal(z.offset, o.offset)
 }
 
-// at returns the number of the offset that is valid at t.
-func (z *zone) at(t int64) int {
+// spanAt returns the index of the offset in effect at t.
+func (z *zone) spanAt(t int64) int {
 	if z == nil {
 		return 0
 	}
@@ -64,7 +64,7 @@ func (z *zone) at(t int64) int {
 	return i - 1
 }
 
-// span returns the offset with this number, and the time from when until when it is valid.
+// span returns offset i and the interval during which it is in effect.
 func (z *zone) span(i int) (offset, from, to int64) {
 	if z == nil {
 		return 0, math.MinInt64, math.MaxInt64
@@ -76,8 +76,8 @@ func (z *zone) span(i int) (offset, from, to int64) {
 	return z.offset[i], z.from[i], to
 }
 
-// label returns the number of the window of a local time.
-func (c calendar) label(local int64) int64 {
+// windowNumber returns the number of the window that contains a local time.
+func (c calendar) windowNumber(local int64) int64 {
 	if c.length != 0 {
 		return floorDiv(local-monday, c.length)
 	}
@@ -85,26 +85,26 @@ func (c calendar) label(local int64) int64 {
 	return year*12 + month - 1
 }
 
-// begin returns the local time at which the window with this label begins.
-func (c calendar) begin(label int64) int64 {
+// localStart returns the local time at which the window with this number begins.
+func (c calendar) localStart(number int64) int64 {
 	if c.length != 0 {
-		return monday + label*c.length
+		return monday + number*c.length
 	}
-	year := floorDiv(label, 12)
-	return daysUntil(year, label-year*12+1) * day
+	year := floorDiv(number, 12)
+	return daysUntil(year, number-year*12+1) * day
 }
 
-// start returns the start of the window of t.
+// start returns the start of the window that contains t.
 func (c calendar) start(t int64) int64 {
-	for i := c.zone.at(t); ; i-- {
+	for i := c.zone.spanAt(t); ; i-- {
 		offset, from, _ := c.zone.span(i)
-		label := c.label(t + offset)
-		if s := c.begin(label) - offset; s >= from {
+		number := c.windowNumber(t + offset)
+		if s := c.localStart(number) - offset; s >= from {
 			return s
 		}
 		// The window began before the offset changed, unless another one ended there.
 		before, _, _ := c.zone.span(i - 1)
-		if c.label(from-1+before) != label {
+		if c.windowNumber(from-1+before) != number {
 			return from
 		}
 		t = from - 1
@@ -115,18 +115,18 @@ func (c calendar) start(t int64) int64 {
 func (c calendar) startsAt(i int) bool {
 	offset, from, _ := c.zone.span(i)
 	before, _, _ := c.zone.span(i - 1)
-	label := c.label(from + offset)
-	return c.begin(label)-offset == from || c.label(from-1+before) != label
+	number := c.windowNumber(from + offset)
+	return c.localStart(number)-offset == from || c.windowNumber(from-1+before) != number
 }
 
-// count returns how many windows begin after a, up to b.
+// count returns how many windows begin in the interval (a, b].
 func (c calendar) count(a, b int64) (n int64) {
-	for i := c.zone.at(a); a < b; i++ {
+	for i := c.zone.spanAt(a); a < b; i++ {
 		offset, _, to := c.zone.span(i)
 		if b < to {
-			return n + c.label(b+offset) - c.label(a+offset)
+			return n + c.windowNumber(b+offset) - c.windowNumber(a+offset)
 		}
-		n += c.label(to-1+offset) - c.label(a+offset)
+		n += c.windowNumber(to-1+offset) - c.windowNumber(a+offset)
 		if c.startsAt(i + 1) {
 			n++
 		}
@@ -135,13 +135,12 @@ func (c calendar) count(a, b int64) (n int64) {
 	return n
 }
 
-// nth returns the start of the n-th window after t, with n >= 1. ok is false if that is
-// after maxWall.
-func (c calendar) nth(t, n int64) (start int64, ok bool) {
-	for i := c.zone.at(t); ; i++ {
+// nthStart returns the start of the nth window after t, for n >= 1. ok is false if it is beyond maxWall.
+func (c calendar) nthStart(t, n int64) (start int64, ok bool) {
+	for i := c.zone.spanAt(t); ; i++ {
 		offset, _, to := c.zone.span(i)
 		if to != math.MaxInt64 {
-			if here := c.label(to-1+offset) - c.label(t+offset); n > here {
+			if here := c.windowNumber(to-1+offset) - c.windowNumber(t+offset); n > here {
 				n -= here
 				if c.startsAt(i + 1) {
 					n--
@@ -153,11 +152,11 @@ func (c calendar) nth(t, n int64) (start int64, ok bool) {
 				continue
 			}
 		}
-		label := c.label(t+offset) + n
-		if last := c.label(maxWall) + 1; label > last {
+		number := c.windowNumber(t+offset) + n
+		if last := c.windowNumber(maxWall) + 1; number > last {
 			return 0, false
 		}
-		return c.begin(label) - offset, true
+		return c.localStart(number) - offset, true
 	}
 }
 
@@ -182,10 +181,10 @@ func floorDiv(a, b int64) int64 {
 func yearAndMonth(days int64) (year, month int64) {
 	days += 719_468
 	era := floorDiv(days, 146_097)
-	doe := days - era*146_097
-	yoe := (doe - doe/1460 + doe/36_524 - doe/146_096) / 365
-	doy := doe - (365*yoe + yoe/4 - yoe/100)
-	mp := (5*doy + 2) / 153
+	doe := days - era*146_097                                // day of era
+	yoe := (doe - doe/1460 + doe/36_524 - doe/146_096) / 365 // year of era
+	doy := doe - (365*yoe + yoe/4 - yoe/100)                 // day of year
+	mp := (5*doy + 2) / 153                                  // month, counted from March
 	year = yoe + era*400
 	if mp < 10 {
 		return year, mp + 3

@@ -72,7 +72,7 @@ func TestWindowsAreThoseOfTheCalendar(t *testing.T) {
 					if got := c.count(first, inside); got != n {
 						t.Fatalf("%s, per %d: %d windows begin between %v and %v, want %d", name, per, got, time.Unix(0, first).In(loc), time.Unix(0, inside).In(loc), n)
 					}
-					if got, ok := c.nth(first, n+1); !ok || got != end {
+					if got, ok := c.nthStart(first, n+1); !ok || got != end {
 						t.Fatalf("%s, per %d: window %d after %v begins at %v, %v, want %v", name, per, n+1, time.Unix(0, first).In(loc), time.Unix(0, got).In(loc), ok, time.Unix(0, end).In(loc))
 					}
 					start, end = windowAround(per, loc, end)
@@ -110,7 +110,7 @@ func TestWindowsAroundClockChanges(t *testing.T) {
 		at, _ := time.Parse(time.RFC3339, tt.at)
 		c := calendar{tt.per, newZone(rules)}
 		start := c.start(at.UnixNano())
-		end, _ := c.nth(start, 1)
+		end, _ := c.nthStart(start, 1)
 		if got := time.Unix(0, start).UTC().Format(time.RFC3339); got != tt.start || end-start != tt.length {
 			t.Errorf("%s in %s, per %v: the window begins at %s and lasts %v; want %s, %v",
 				tt.at, tt.zone, time.Duration(tt.per), got, time.Duration(end-start), tt.start, time.Duration(tt.length))

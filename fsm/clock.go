@@ -1,10 +1,5 @@
 package fsm
 
-import (
-	"encoding/binary"
-	"errors"
-)
-
 // moment is a cluster time with the time of day, both in nanoseconds. Only fixed windows use
 // the time of day. It is cluster time plus an offset, which the leader corrects, forward or
 // back, when a majority of the members' clocks disagrees with it.
@@ -18,26 +13,27 @@ const (
 	maxOffset = 1<<62 - 1 // so that its sum with a stamp fits 64 bits
 )
 
+const millisecond = 1_000_000 // in nanoseconds
+
 // moment returns the moment of the last entry.
 func (s *state) moment() moment {
-	return moment{s.stamp, clampWall(int64(min(s.stamp, maxWall)) + s.offset)}
+	return moment{s.stamp, clampWall(int64(min(s.stamp, maxWall)) + s.wallOffset)}
 }
 
-// to returns the moment of another cluster time, as if the clock had never been corrected.
-func (m moment) to(now uint64) moment {
+// shiftTo returns the moment at another cluster time, assuming no clock correction in between.
+func (m moment) shiftTo(now uint64) moment {
 	return moment{now, clampWall(m.wall + int64(now-m.now))}
 }
 
 func clampWall(wall int64) int64 { return min(max(wall, 0), maxWall) }
 
-// decodeClock reads the body of an entry made by [EncodeClock].
-func decodeClock(body []byte) (offset int64, err error) {
-	if len(body) != 8 {
-		return 0, errors.New("the offset of the clock does not have 8 bytes")
+// micros rounds nanoseconds up to microseconds.
+func micros(ns uint64) uint64 {
+	us := ns / 1000
+	if ns%1000 != 0 {
+		us++
 	}
-	offset = int64(binary.LittleEndian.Uint64(body))
-	if offset < -maxOffset || offset > maxOffset {
-		return 0, errors.New("the offset of the clock is out of range")
-	}
-	return offset, nil
+	return us
 }
+
+func expired(stamp, now, window uint64) bool { return now-stamp >= window }

@@ -17,12 +17,12 @@ func (v level) slotWait(now uint64) uint64 {
 	return v.extra - now
 }
 
-// countPermits adds the live permits to b.
-func (t *holds) countPermits(b *bucket, key string) {
+// attachPermits sets b's live permits, and derives the levels of its concurrency limits from them.
+func (hs *holdStore) attachPermits(b *bucket, key string) {
 	if !b.set.concurrency {
 		return
 	}
-	b.permits = t.permits(b.set.keyspace, key, b.at.now)
+	b.permits = hs.permits(b.set.keyspace, key, b.at.now)
 	held := int64(len(b.permits))
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
@@ -37,8 +37,8 @@ func (t *holds) countPermits(b *bucket, key string) {
 	}
 }
 
-// withoutPermits turns the levels of b into those that are stored.
-func (b *bucket) withoutPermits() {
+// clearPermits resets the concurrency levels to fresh, which is how they are stored.
+func (b *bucket) clearPermits() {
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.algorithm == api.Concurrency {
 			b.levels[i] = level{tokens: l.burst}
@@ -46,7 +46,7 @@ func (b *bucket) withoutPermits() {
 	}
 }
 
-// describePermits adds ResetAfter of the concurrency limits, whose slots are all free when the
+// describePermits sets ResetAfter for the concurrency limits, whose slots are all free when the
 // last permit has expired.
 func (b *bucket) describePermits(res *api.Result) {
 	var last uint64

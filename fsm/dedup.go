@@ -13,7 +13,7 @@ const DedupWindow = 5 * 60 * 1_000_000_000
 // dedup remembers the results of operations with a request id, in the order in which they were
 // applied. It doesn't remember errors, because nothing was applied then. Each caller has its own ids.
 //
-// The records are in chunks that are only appended to, so a capture can share them. A record is
+// The records live in append-only chunks, so a capture can share them. A record is
 //
 //	u32      id of its set, or the number of the set in a snapshot
 //	u64      fingerprint
@@ -28,7 +28,7 @@ const DedupWindow = 5 * 60 * 1_000_000_000
 //	         for each limit: uvarint remaining, retry-after, reset-after
 //	16 bytes id of the hold, if the operation made one
 type dedup struct {
-	ring  []remembered // n records from head on, oldest first; the length is a power of two
+	ring  []dedupEntry // n records from head on, oldest first; the length is a power of two
 	head  int
 	n     int
 	index index // tag: high bits of hash; value: position in ring
@@ -40,8 +40,8 @@ type dedup struct {
 	quota   *fair.Share
 }
 
-// remembered is the position of a record, and what find and expire need of it.
-type remembered struct {
+// dedupEntry locates a record, and caches the fields that find and expire need.
+type dedupEntry struct {
 	hash  uint64 // see hashID
 	stamp uint64
 	chunk uint32 // number of the chunk; chunks[0] is number first
@@ -52,25 +52,23 @@ const (
 	dedupChunk = 64 << 10
 	dedupHead  = 12 // bytes before the length of the id
 
-	rememberedOverflow = 1 << 5
-	rememberedWait     = 1 << 6
-	rememberedShadow   = 1 << 7
-	rememberedCaller   = 1 << 7
+	dedupOverflow  = 1 << 5
+	dedupHasWait   = 1 << 6
+	dedupShadowed  = 1 << 7
+	dedupHasCaller = 1 << 7
 )
 
-// hashID returns the hash of a request id. For equal ids, it differs if the callers do.
+// hashID hashes a request id together with its caller, so that callers don't share ids.
 func hashID(id string, caller uint64) uint64 { return api.Hash(id) ^ caller }
 
-// fingerprint is equal for repetitions of an operation, also if the policy was edited in
+// fingerprint identifies an operation. A retry has the same fingerprint, even if the policy was edited in
 // between.
 func fingerprint(op *api.Op, s *set, keyHash uint64) uint64 {
-	f := mix(s.hash + uint64(op.Kind))
+	f := mix(s.nameHash + uint64(op.Kind))
 	return mix(mix(f^keyHash) ^ uint64(priceOf(op).id()))
 }
 
-func expired(stamp, now, window uint64) bool { return now-stamp >= window }
-
-func (d *dedup) record(r *remembered) []byte { return d.chunks[r.chunk-d.first][r.off:] }
+func (d *dedup) record(r *dedupEntry) []byte { return d.chunks[r.chunk-d.first][r.off:] }
 
 // find returns the record of a request id with this hash, or nil if there is none or it has expired.
 func (d *dedup) find(id string, hash, now uint64) []byte {
@@ -86,7 +84,7 @@ func (d *dedup) find(id string, hash, now uint64) []byte {
 		if r.hash != hash || expired(r.stamp, now, DedupWindow) {
 			continue
 		}
-		if rec := d.record(r); string(rec[dedupHead+1:dedupHead+1+int(rec[dedupHead])]) == id {
+		if rec := d.record(r); string(requestIDOf(rec)) == id {
 			return rec
 		}
 	}
@@ -103,17 +101,17 @@ func (d *dedup) add(id string, caller, hash, fp uint64, s *set, overflow bool, r
 	r = append(r, id...)
 	status := byte(res.Status)
 	if overflow {
-		status |= rememberedOverflow
+		status |= dedupOverflow
 	}
 	if res.Wait != 0 {
-		status |= rememberedWait
+		status |= dedupHasWait
 	}
 	if res.Shadowed {
-		status |= rememberedShadow
+		status |= dedupShadowed
 	}
 	r = append(r, status, byte(res.Binding), byte(len(res.Limits)))
 	if caller != 0 {
-		r[len(r)-1] |= rememberedCaller
+		r[len(r)-1] |= dedupHasCaller
 		r = binary.LittleEndian.AppendUint64(r, caller)
 	}
 	r = binary.LittleEndian.AppendUint32(r, c.Shard)
@@ -133,25 +131,28 @@ func (d *dedup) add(id string, caller, hash, fp uint64, s *set, overflow bool, r
 		r = append(r, res.Hold.ID[:]...)
 	}
 	d.scratch = r
-	d.append(r, hash, c.TimeNS)
+	d.appendRecord(r, hash, c.TimeNS)
 }
+
+// requestIDOf returns the request id in a record.
+func requestIDOf(rec []byte) []byte { return rec[dedupHead+1:][:rec[dedupHead]] }
 
 // callerOf returns the caller in a record.
 func callerOf(rec []byte) uint64 {
-	limits := dedupHead + 1 + int(rec[dedupHead]) + 2
-	if rec[limits]&rememberedCaller == 0 {
+	limits := dedupHead + 1 + len(requestIDOf(rec)) + 2 // skip the status and the binding limit
+	if rec[limits]&dedupHasCaller == 0 {
 		return 0
 	}
 	return binary.LittleEndian.Uint64(rec[limits+1:])
 }
 
-// count adds the memory of a record to what its caller holds, or subtracts it if by is -1.
-func (d *dedup) count(rec []byte, by int) {
-	d.quota.Add(callerOf(rec), by*(requestIDBytes+int(rec[dedupHead])))
+// count charges a record to its caller's quota if delta is 1, and releases it if delta is -1.
+func (d *dedup) count(rec []byte, delta int) {
+	d.quota.Add(callerOf(rec), delta*(requestIDBytes+len(requestIDOf(rec))))
 }
 
-// append adds a copy of a whole record.
-func (d *dedup) append(rec []byte, hash, stamp uint64) {
+// appendRecord adds a copy of a whole record.
+func (d *dedup) appendRecord(rec []byte, hash, stamp uint64) {
 	d.count(rec, 1)
 	n := len(d.chunks)
 	if n == 0 || cap(d.chunks[n-1])-len(d.chunks[n-1]) < len(rec) {
@@ -159,14 +160,14 @@ func (d *dedup) append(rec []byte, hash, stamp uint64) {
 		n++
 	}
 	chunk := &d.chunks[n-1]
-	d.push(remembered{hash: hash, stamp: stamp, chunk: d.first + uint32(n-1), off: uint32(len(*chunk))})
+	d.push(dedupEntry{hash: hash, stamp: stamp, chunk: d.first + uint32(n-1), off: uint32(len(*chunk))})
 	*chunk = append(*chunk, rec...)
 }
 
 // push adds r to the ring and the index.
-func (d *dedup) push(r remembered) {
+func (d *dedup) push(r dedupEntry) {
 	if d.n == len(d.ring) {
-		bigger := make([]remembered, max(16, 2*len(d.ring)))
+		bigger := make([]dedupEntry, max(16, 2*len(d.ring)))
 		d.index = index{}
 		for i := range d.n {
 			bigger[i] = d.ring[(d.head+i)&(len(d.ring)-1)]
@@ -181,14 +182,14 @@ func (d *dedup) push(r remembered) {
 }
 
 // expire forgets at most budget records that have expired.
-func (d *dedup) expire(now uint64, budget int, sets *sets) {
+func (d *dedup) expire(now uint64, budget int, sets *setStore) {
 	for ; budget > 0 && d.n > 0 && expired(d.ring[d.head].stamp, now, DedupWindow); budget-- {
-		d.forget(sets)
+		d.dropOldest(sets)
 	}
 }
 
-// forget removes the oldest record, and its chunk if it was the last one there.
-func (d *dedup) forget(sets *sets) {
+// dropOldest removes the oldest record, and its chunk if it was the last one there.
+func (d *dedup) dropOldest(sets *setStore) {
 	r := &d.ring[d.head]
 	d.count(d.record(r), -1)
 	if s := sets.get(binary.LittleEndian.Uint32(d.record(r))); s != nil {
@@ -208,7 +209,7 @@ func (d *dedup) forget(sets *sets) {
 	}
 }
 
-// recall looks up a request id. If it finds it, the first result is in m.res, marked as a
+// recall looks up a request id. If the id is known, recall puts the original result in m.res, marked as a
 // duplicate.
 func (m *Buckets) recall(id string, hash, fp uint64) (found bool, e opError) {
 	rec := m.dedup.find(id, hash, m.stamp)
@@ -220,32 +221,32 @@ func (m *Buckets) recall(id string, hash, fp uint64) (found bool, e opError) {
 	}
 	s := m.sets.get(binary.LittleEndian.Uint32(rec))
 	// A damaged record must not look like a new request, which would be charged twice.
-	if s == nil || decodeRemembered(rec, &m.res) == 0 || len(m.res.Limits) != len(s.limits) || m.res.Binding >= len(s.limits) {
+	if s == nil || decodeDedupRecord(rec, &m.res) == 0 || len(m.res.Limits) != len(s.limits) || m.res.Binding >= len(s.limits) {
 		return false, opError{api.Internal, "the stored result of the request_id " + id + " is damaged; this request was not applied"}
 	}
 	status := rec[dedupHead+1+len(id)]
-	m.res.Set = m.reply.index(s, status&rememberedOverflow != 0)
+	m.res.Set = m.reply.index(s, status&dedupOverflow != 0)
 	return true, opError{}
 }
 
-// decodeRemembered reads the result of a record into res. It returns the size of the record, or
-// 0 if it is not complete.
-func decodeRemembered(rec []byte, res *api.Result) int {
+// decodeDedupRecord reads a record's result into res. It returns the record's size, or 0 if the record is
+// truncated.
+func decodeDedupRecord(rec []byte, res *api.Result) int {
 	r := reader{b: rec}
 	r.bytes(dedupHead)
 	r.bytes(r.fixed(1)) // the id
 	status, binding, limits := r.fixed(1), r.fixed(1), r.fixed(1)
-	if limits&rememberedCaller != 0 {
-		limits &^= rememberedCaller
+	if limits&dedupHasCaller != 0 {
+		limits &^= dedupHasCaller
 		r.bytes(8)
 	}
 	*res = api.Result{
-		Status: api.Status(status &^ (rememberedOverflow | rememberedWait | rememberedShadow)), Binding: int(binding), Limits: res.Limits[:0],
-		Duplicate: true, OwnCommit: true, Shadowed: status&rememberedShadow != 0,
+		Status: api.Status(status &^ (dedupOverflow | dedupHasWait | dedupShadowed)), Binding: int(binding), Limits: res.Limits[:0],
+		Duplicate: true, OwnCommit: true, Shadowed: status&dedupShadowed != 0,
 		Commit:   api.Commit{Shard: uint32(r.fixed(4)), Index: r.fixed(8), Offset: uint32(r.fixed(4)), TimeNS: r.fixed(8)},
 		Refunded: int64(r.uvarint()),
 	}
-	if status&rememberedWait != 0 {
+	if status&dedupHasWait != 0 {
 		res.Wait = r.uvarint()
 	}
 	for range limits {

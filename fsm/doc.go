@@ -1,5 +1,5 @@
-// Package fsm holds the replicated state machines of rlstore. [Buckets] is the machine of
-// one shard, which decides every take. This page is its contract.
+// Package fsm implements [Buckets], the replicated state machine that decides every take in one shard. This
+// page is its contract. The catalog's state machine is in package catalogfsm.
 //
 // The machine is deterministic: its state and its answers depend only on the entries that it
 // has applied. It uses no clock, no floats, no random numbers and no goroutines, and the
@@ -22,14 +22,14 @@
 //  5. To restore a snapshot, call [Buckets.Restore]. It replaces the whole state, or nothing
 //     if it fails.
 //  6. [Buckets.StalePeek] and [Buckets.Stats] may be called from any goroutine.
-//  7. Propose a tick now and then while no operations arrive, but Stats shows buckets, request
+//  7. Propose a tick periodically while the shard is idle and Stats still shows buckets, request
 //     ids, sessions or holds. Ticks remove what has expired.
 //
 // The machine promises this:
 //
 //  1. Its time comes from the entries and never goes back. If a stamp is older than the last
-//     one, the last one counts.
-//  2. An operation brings its limits, as a [policy.Set]. The machine knows no policies. The
+//     one, the machine uses the last one.
+//  2. An operation carries its limits, as a [policy.Set]. The machine knows no policies. The
 //     name of a policy and a key identify a bucket. See bucket.go for what happens when the
 //     limits change.
 //  3. A take is charged to all limits of its bucket, or to none. A denied take, a peek and a
@@ -41,11 +41,15 @@
 //     A repetition gets the first answer.
 //  7. A hold is a reservation, a permit or a lease. It is made once under its id and settled
 //     once; see hold_store.go. A bucket never has more permits than its concurrency limit allows.
-//     All that passes through a bucket or is spent by holders of its leases stays within the
+//     Together, a bucket's takes and the tokens spent from its leases stay within the
 //     limits; see lease_math.go.
 //  8. All memory is bounded by constants, except for the buckets. A full bucket without holds
-//     is deleted, because it decides like a new one. The work for an entry depends on its
+//     is deleted, because it is equivalent to a new one. The work for an entry depends on its
 //     size, not on the size of the state.
-//  9. If the machine finds a bucket in an impossible state, it starts a new one, and [Stats]
+//  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
 //     counts that by [ResetReason].
+//
+// To follow a take through the code, read machine.go, operation.go, bucket.go, algorithm.go and
+// tokenbucket.go, in that order. Buckets are stored in table.go. The snapshot_* files handle Raft
+// snapshots, and the archive* files handle backups.
 package fsm

@@ -7,10 +7,10 @@ package fsm
 // window first pays the debt. A take that waits is charged to the window in which its wait
 // ends, and what is left of earlier windows is lost, so no later take overtakes it.
 //
-// A level has the start of the last window that added its tokens. If the clock was set back since,
-// that may be in the future. If it is the next window, it doesn't add its tokens again when it
-// begins. If it is a later one, the next window adds tokens as usual. Otherwise, there would be none
-// for days.
+// A level records the start of the last window that refilled it. After the clock is set back, that window
+// may lie in the future. If it is the very next window, it doesn't refill the level a second time. If it is
+// further ahead, refills resume with the next window, because the key could otherwise go without tokens for
+// days.
 
 // windowStart returns the time of day at which the window of v started. It may be before 1970.
 func (v level) windowStart() int64 { return int64(v.extra) }
@@ -22,29 +22,28 @@ func (l *limit) freshWindow(at moment) level {
 func (l *limit) checkWindow(v level) ResetReason {
 	switch start := v.windowStart(); {
 	case v.tokens > l.burst || v.tokens < l.burst-maxBurst:
-		return ResetBadTokens
+		return resetBadTokens
 	case start < -2*maxPer || start > maxWall:
-		return ResetBadFraction
+		return resetBadFraction
 	}
 	return ResetNone
 }
 
-// lastWindow returns the start of the last window that adds no more tokens to v, as of a time of
-// day: that of v, or the current one if that of v is later than the next.
+// lastWindow returns the start of the last window that counts as having refilled v, at the time of day wall.
+// This is normally v's own window. If that lies beyond the next window, it is the current one.
 func (l *limit) lastWindow(v level, wall int64) int64 {
 	if start := v.windowStart(); start > wall {
-		if next, _ := l.calendar().nth(wall, 1); start > next {
+		if next, _ := l.calendar().nthStart(wall, 1); start > next {
 			return l.calendar().start(wall)
 		}
 	}
 	return v.windowStart()
 }
 
-// advanceWindow adds the tokens of the windows that began between the cluster time from and at, by
-// the clock as it is now. Each adds those that are not leased. If all are leased, a debt stays as it
-// is.
+// advanceWindow refills v once for each window that has begun since cluster time from, according to the
+// current clock. A refill excludes leased tokens, so a debt doesn't shrink while all tokens are leased.
 func (l *limit) advanceWindow(v *level, from uint64, at moment, leasedTokens int64) {
-	last, start := l.lastWindow(*v, at.to(from).wall), l.calendar().start(at.wall)
+	last, start := l.lastWindow(*v, at.shiftTo(from).wall), l.calendar().start(at.wall)
 	if start <= last {
 		return
 	}
@@ -57,18 +56,18 @@ func (l *limit) advanceWindow(v *level, from uint64, at moment, leasedTokens int
 	v.extra = uint64(start)
 }
 
-// isFreshWindow reports whether a level that has been unused for so many nanoseconds of cluster time
-// is full, however the clock is corrected. That takes one more window than usual, because the next
-// one may have added its tokens already.
-func (l *limit) isFreshWindow(v level, unused uint64) bool {
+// isFreshWindow reports whether v is certain to be full after idle nanoseconds of cluster time, regardless of
+// clock corrections. It allows one extra window, because the next window may already have refilled v.
+func (l *limit) isFreshWindow(v level, idle uint64) bool {
 	per := l.per
-	if per == 0 {
+	if per == 0 { // a month
 		per = 31 * day
 	}
 	windows := (l.burst-v.tokens+l.burst-1)/l.burst + 1
-	return int64(unused/per) >= windows
+	return int64(idle/per) >= windows
 }
 
+// windowWait returns the nanoseconds until a window begins in which cost tokens are available.
 func (l *limit) windowWait(v level, wall, cost, leasedTokens int64) uint64 {
 	if v.tokens >= cost {
 		return 0
@@ -78,19 +77,20 @@ func (l *limit) windowWait(v level, wall, cost, leasedTokens int64) uint64 {
 		return never
 	}
 	windows := (cost - v.tokens + refill - 1) / refill
-	start, ok := l.calendar().nth(l.lastWindow(v, wall), windows)
+	start, ok := l.calendar().nthStart(l.lastWindow(v, wall), windows)
 	if !ok {
 		return never
 	}
 	return uint64(start - wall)
 }
 
+// chargeWindow charges cost to the window in which wait ends; see [limit.charge].
 func (l *limit) chargeWindow(v *level, wall, cost int64, wait uint64) bool {
 	if wait > maxWall-uint64(wall) {
 		return false
 	}
-	windows := l.calendar().count(l.lastWindow(*v, wall), wall+int64(wait)) // that begin until then
-	if windows > 0 {                                                        // all but the last end with nothing left
+	windows := l.calendar().count(l.lastWindow(*v, wall), wall+int64(wait))
+	if windows > 0 { // the tokens of the skipped windows are forfeited
 		if windows-1 > maxBurst/l.burst {
 			return false
 		}

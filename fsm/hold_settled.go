@@ -1,16 +1,18 @@
 package fsm
 
 import (
+	"fmt"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fair"
 )
 
-// settledHold is what is remembered of a settled hold.
+// readSettledHold records how a hold ended, so that a retry gets the same result.
 type settledHold struct {
 	id          api.HoldID
-	by          api.Kind // Settle, Cancel or Release, also if it expired
+	by          api.Kind // Settle, Cancel or Release, even if it expired
 	permit      bool
-	expiry      bool   // it expired
+	expired     bool
 	fingerprint uint64 // fingerprint of the operation that made it
 	cost        int64  // of the Settle operation
 	at          uint64 // stamp
@@ -19,10 +21,10 @@ type settledHold struct {
 	committed, refunded, charged int64 // see api.HoldOutcome
 }
 
-// settledHolds has the settled holds that are remembered, the oldest first. They are in chunks that are
-// only appended to, so a capture can share them.
+// settledHolds is a queue of recently settled holds, oldest first. Its chunks are append-only, so a capture
+// can share them.
 type settledHolds struct {
-	chunks     [][]settledHold // of settledChunk each
+	chunks     [][]settledHold // each has capacity settledChunk
 	first      uint64          // number of chunks[0]
 	head, tail uint64          // numbers of the oldest settled hold and of the next new one
 	byID       map[api.HoldID]uint64
@@ -31,60 +33,81 @@ type settledHolds struct {
 
 const settledChunk = 256
 
-func (e *settledHolds) len() int { return int(e.tail - e.head) }
+func (q *settledHolds) len() int { return int(q.tail - q.head) }
 
-func (e *settledHolds) get(n uint64) *settledHold {
-	return &e.chunks[n/settledChunk-e.first][n%settledChunk]
+func (q *settledHolds) get(n uint64) *settledHold {
+	return &q.chunks[n/settledChunk-q.first][n%settledChunk]
 }
 
 // find returns how a hold ended, or nil if that is not remembered.
-func (e *settledHolds) find(id api.HoldID, now uint64) *settledHold {
-	n, ok := e.byID[id]
+func (q *settledHolds) find(id api.HoldID, now uint64) *settledHold {
+	n, ok := q.byID[id]
 	if !ok {
 		return nil
 	}
-	if r := e.get(n); !expired(r.at, now, SettledWindow) {
+	if r := q.get(n); !expired(r.at, now, settledWindow) {
 		return r
 	}
 	return nil
 }
 
-func (e *settledHolds) add(r settledHold) {
-	e.quota.Add(r.caller, endingBytes)
-	if n := len(e.chunks); n == 0 || len(e.chunks[n-1]) == settledChunk {
+func (q *settledHolds) add(r settledHold) {
+	q.quota.Add(r.caller, settledBytes)
+	if n := len(q.chunks); n == 0 || len(q.chunks[n-1]) == settledChunk {
 		if n == 0 { // continue with the next whole chunk
-			e.first = (e.tail + settledChunk - 1) / settledChunk
-			e.head, e.tail = e.first*settledChunk, e.first*settledChunk
+			q.first = (q.tail + settledChunk - 1) / settledChunk
+			q.head, q.tail = q.first*settledChunk, q.first*settledChunk
 		}
-		e.chunks = append(e.chunks, make([]settledHold, 0, settledChunk))
+		q.chunks = append(q.chunks, make([]settledHold, 0, settledChunk))
 	}
-	last := &e.chunks[len(e.chunks)-1]
+	last := &q.chunks[len(q.chunks)-1]
 	*last = append(*last, r)
-	e.byID[r.id] = e.tail
-	e.tail++
+	q.byID[r.id] = q.tail
+	q.tail++
 }
 
-// forget removes the oldest settled hold, and its chunk if it was the last one there.
-func (e *settledHolds) forget() {
-	r := e.get(e.head)
-	if e.byID[r.id] == e.head { // otherwise, the id was used again
-		delete(e.byID, r.id)
+// dropOldest removes the oldest settled hold, and its chunk if it was the last one there.
+func (q *settledHolds) dropOldest() {
+	r := q.get(q.head)
+	if q.byID[r.id] == q.head { // otherwise, the id was used again
+		delete(q.byID, r.id)
 	}
-	e.quota.Add(r.caller, -endingBytes)
-	e.head++
+	q.quota.Add(r.caller, -settledBytes)
+	q.head++
 	switch {
-	case e.head == e.tail:
-		e.chunks = nil
-	case e.head%settledChunk == 0:
-		e.chunks[0] = nil
-		e.chunks = e.chunks[1:]
-		e.first++
+	case q.head == q.tail:
+		q.chunks = nil
+	case q.head%settledChunk == 0:
+		q.chunks[0] = nil
+		q.chunks = q.chunks[1:]
+		q.first++
 	}
 }
 
-// expire forgets at most budget settled holds that are older than [SettledWindow].
-func (e *settledHolds) expire(now uint64, budget int) {
-	for ; budget > 0 && e.len() > 0 && expired(e.get(e.head).at, now, SettledWindow); budget-- {
-		e.forget()
+// expire forgets at most budget settled holds that are older than [settledWindow].
+func (q *settledHolds) expire(now uint64, budget int) {
+	for ; budget > 0 && q.len() > 0 && expired(q.get(q.head).at, now, settledWindow); budget-- {
+		q.dropOldest()
 	}
+}
+
+// String says how the hold ended.
+func (r *settledHold) String() string {
+	switch {
+	case r.permit && r.expired:
+		return "the permit has expired"
+	case r.permit:
+		return "the permit was released"
+	case r.by == api.Cancel && r.expired:
+		return "the reservation has expired and was cancelled"
+	case r.by == api.Cancel:
+		return "the reservation was cancelled"
+	case r.cost < 0 && r.expired:
+		return "the reservation has expired and was committed with its costs"
+	case r.cost < 0:
+		return "the reservation was committed with other costs"
+	case r.expired:
+		return fmt.Sprintf("the reservation has expired and was committed with its cost of %d", r.cost)
+	}
+	return fmt.Sprintf("the reservation was committed with a cost of %d", r.cost)
 }

@@ -13,14 +13,14 @@ import (
 //
 //	16 bytes id
 //	u8       flags: 1 a permit, 2 a reservation that is cancelled when it
-//	         expires, 4 free, 8 a lease, 16 of an overflow bucket, 32 it has a
+//	         expires, 4 uncharged, 8 a lease, 16 of an overflow bucket, 32 it has a
 //	         caller, 64 it has costs; other bits are 0
 //	uvarint  length of the costs, and their bytes, if it has any
 //	uvarint  number of its set
 //	uvarint  length of the key, and its bytes
 //	u64      hash of the key that the caller asked for, if of an overflow bucket
 //	uvarint  cost
-//	uvarint  age: the stamp of the header minus the one when it was made
+//	uvarint  age: the stamp of the header minus createdAt
 //	uvarint  time from then until it expires, nanoseconds
 //	u64      caller, if it has one
 //
@@ -33,28 +33,28 @@ import (
 //	uvarint  age; uvarint cost asked for; uvarint committed, refunded, charged
 //	u64      caller, if it has one
 const (
-	holdPermit   = 1
-	holdCancel   = 2
-	holdFree     = 4
-	holdLease    = 8
-	holdOverflow = 16
-	holdCaller   = 32
-	holdCosts    = 64
+	holdPermit    = 1
+	holdCancel    = 2
+	holdUncharged = 4
+	holdLease     = 8
+	holdOverflow  = 16
+	holdCaller    = 32
+	holdCosts     = 64
 
 	settledByExpiry  = 1 << 4
 	settledHasCaller = 1 << 5
 )
 
 // list returns all holds, in no particular order.
-func (t *holds) list() []*hold {
-	l := make([]*hold, len(t.due))
-	for i, n := range t.due {
+func (hs *holdStore) list() []*hold {
+	l := make([]*hold, len(hs.byExpiry))
+	for i, n := range hs.byExpiry {
 		l[i] = n.hold
 	}
 	return l
 }
 
-func (c *Capture) holdRecords(number []uint32, f *itemWriter) {
+func (c *Capture) writeHolds(setNumbers []uint32, out *itemWriter) {
 	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
 	for _, h := range c.holds {
 		flags := byte(0)
@@ -64,71 +64,71 @@ func (c *Capture) holdRecords(number []uint32, f *itemWriter) {
 		case api.Lease:
 			flags |= holdLease
 		}
-		if h.cancel {
+		if h.cancelOnExpiry {
 			flags |= holdCancel
 		}
-		if h.free {
-			flags |= holdFree
+		if h.uncharged {
+			flags |= holdUncharged
 		}
-		if h.key[0] == overflowMark {
+		if isOverflowKey(h.key) {
 			flags |= holdOverflow
 		}
 		if h.caller != 0 {
 			flags |= holdCaller
 		}
-		f.buf = append(f.buf, h.id[:]...)
+		out.buf = append(out.buf, h.id[:]...)
 		if h.costs == "" {
-			f.buf = append(f.buf, flags)
+			out.buf = append(out.buf, flags)
 		} else {
-			f.buf = api.AppendString(append(f.buf, flags|holdCosts), string(h.costs))
+			out.buf = api.AppendString(append(out.buf, flags|holdCosts), string(h.costs))
 		}
-		f.buf = binary.AppendUvarint(f.buf, uint64(number[h.set.id]))
-		f.buf = api.AppendString(f.buf, h.key)
-		if h.key[0] == overflowMark {
-			f.buf = binary.LittleEndian.AppendUint64(f.buf, h.keyHash)
+		out.buf = binary.AppendUvarint(out.buf, uint64(setNumbers[h.set.id]))
+		out.buf = api.AppendString(out.buf, h.key)
+		if isOverflowKey(h.key) {
+			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.keyHash)
 		}
-		f.buf = binary.AppendUvarint(f.buf, uint64(h.cost))
-		f.buf = binary.AppendUvarint(f.buf, c.st.stamp-h.createdAt)
-		f.buf = binary.AppendUvarint(f.buf, h.expires-h.createdAt)
+		out.buf = binary.AppendUvarint(out.buf, uint64(h.cost))
+		out.buf = binary.AppendUvarint(out.buf, c.state.stamp-h.createdAt)
+		out.buf = binary.AppendUvarint(out.buf, h.expires-h.createdAt)
 		if h.caller != 0 {
-			f.buf = binary.LittleEndian.AppendUint64(f.buf, h.caller)
+			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.caller)
 		}
-		f.endItem()
+		out.endItem()
 	}
-	f.flush()
+	out.flush()
 }
 
-func (c *Capture) settledRecords(f *itemWriter) {
+func (c *Capture) writeSettledHolds(out *itemWriter) {
 	left, from := c.settledCount, c.settledFrom
 	for _, chunk := range c.settled {
-		for _, e := range chunk[from:] {
+		for _, h := range chunk[from:] {
 			if left == 0 {
 				break
 			}
 			left--
-			how := byte(e.by)
-			if e.expiry {
+			how := byte(h.by)
+			if h.expired {
 				how |= settledByExpiry
 			}
-			if e.caller != 0 {
+			if h.caller != 0 {
 				how |= settledHasCaller
 			}
-			f.buf = append(append(f.buf, e.id[:]...), how)
-			f.buf = binary.LittleEndian.AppendUint64(f.buf, e.fingerprint)
-			for _, v := range [...]uint64{c.st.stamp - e.at, uint64(e.cost), uint64(e.committed), uint64(e.refunded), uint64(e.charged)} {
-				f.buf = binary.AppendUvarint(f.buf, v)
+			out.buf = append(append(out.buf, h.id[:]...), how)
+			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.fingerprint)
+			for _, v := range [...]uint64{c.state.stamp - h.at, uint64(h.cost), uint64(h.committed), uint64(h.refunded), uint64(h.charged)} {
+				out.buf = binary.AppendUvarint(out.buf, v)
 			}
-			if e.caller != 0 {
-				f.buf = binary.LittleEndian.AppendUint64(f.buf, e.caller)
+			if h.caller != 0 {
+				out.buf = binary.LittleEndian.AppendUint64(out.buf, h.caller)
 			}
-			f.endItem()
+			out.endItem()
 		}
 		from = 0
 	}
-	f.flush()
+	out.flush()
 }
 
-func (l *snapshotReader) hold(r *reader) {
+func (sr *snapshotReader) readHold(r *reader) {
 	h := &hold{kind: api.Reserve}
 	copy(h.id[:], r.bytes(16))
 	flags := r.fixed(1)
@@ -138,20 +138,20 @@ func (l *snapshotReader) hold(r *reader) {
 	case flags&holdLease != 0:
 		h.kind = api.Lease
 	}
-	h.cancel, h.free = flags&holdCancel != 0, flags&holdFree != 0
+	h.cancelOnExpiry, h.uncharged = flags&holdCancel != 0, flags&holdUncharged != 0
 	if flags&holdCosts != 0 {
 		h.costs = api.Costs(strings.Clone(r.text()))
 	}
-	h.set = l.set(r.uvarint())
+	h.set = sr.set(r.uvarint())
 	h.key = strings.Clone(r.text())
 	h.keyHash = api.Hash(h.key)
 	if flags&holdOverflow != 0 {
 		h.keyHash = r.fixed(8)
 	}
 	h.cost = int64(r.uvarint())
-	h.createdAt = l.state.stamp - r.uvarint()
+	h.createdAt = sr.state.stamp - r.uvarint()
 	h.expires = h.createdAt + r.uvarint()
-	h.createdAt -= l.paused
+	h.createdAt -= sr.backupAge
 	if flags&holdCaller != 0 {
 		h.caller = r.fixed(8)
 	}
@@ -159,21 +159,21 @@ func (l *snapshotReader) hold(r *reader) {
 		r.fail()
 		return
 	}
-	l.state.holds.add(h)
+	sr.state.holds.add(h)
 }
 
-func (l *snapshotReader) settledHold(r *reader) {
-	e := settledHold{}
-	copy(e.id[:], r.bytes(16))
+func (sr *snapshotReader) readSettledHold(r *reader) {
+	h := settledHold{}
+	copy(h.id[:], r.bytes(16))
 	how := r.fixed(1)
-	e.by, e.expiry = api.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
-	e.permit, e.fingerprint = e.by == api.Release, r.fixed(8)
-	e.at = l.state.stamp - r.uvarint()
-	e.cost, e.committed, e.refunded, e.charged = int64(r.uvarint()), int64(r.uvarint()), int64(r.uvarint()), int64(r.uvarint())
+	h.by, h.expired = api.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
+	h.permit, h.fingerprint = h.by == api.Release, r.fixed(8)
+	h.at = sr.state.stamp - r.uvarint()
+	h.cost, h.committed, h.refunded, h.charged = int64(r.uvarint()), int64(r.uvarint()), int64(r.uvarint()), int64(r.uvarint())
 	if how&settledHasCaller != 0 {
-		e.caller = r.fixed(8)
+		h.caller = r.fixed(8)
 	}
 	if !r.bad {
-		l.state.holds.settled.add(e)
+		sr.state.holds.settled.add(h)
 	}
 }

@@ -1,17 +1,19 @@
 package fsm
 
+import "math/bits"
+
 // index is a hash index from 32-bit tags to 32-bit values, with open addressing and linear
-// probing. It has no pointers. Several entries may have the same tag.
+// probing. It contains no pointers. Several entries may have the same tag.
 //
 // The home slot of a tag is its high bits, so the entries are nearly sorted by tag. That is why
 // the sweep can go through a range of tags.
 type index struct {
 	slots []uint64 // tag<<32 | value+1; 0 is empty
 	shift uint8    // home = tag >> shift
-	n     int      // slots in use, at most 4 in 5
+	n     int      // slots in use, at most 80%
 }
 
-const minIndex = 8 // slots; a power of two, as every size is
+const minIndex = 8 // slots; all sizes are powers of two
 
 func (x *index) home(tag uint32) int { return int(tag >> x.shift) }
 
@@ -41,10 +43,7 @@ func (x *index) place(s uint64) {
 func (x *index) resize(size int) {
 	old := x.slots
 	x.slots = make([]uint64, size)
-	x.shift = 32
-	for s := size; s > 1; s >>= 1 {
-		x.shift--
-	}
+	x.shift = uint8(32 - bits.TrailingZeros(uint(size)))
 	for _, s := range old {
 		if s != 0 {
 			x.place(s)

@@ -59,7 +59,7 @@ func (h *holders) ask(want, need, ttlMS int64) {
 	l := &holderLease{id: api.NewHoldID("k", [14]byte{1, byte(h.next), byte(h.next >> 8), byte(h.next >> 16)})}
 	res := h.r.one(h.now, h.s, api.Op{Kind: api.Lease, Key: "k", Cost: want, Hold: &api.Hold{ID: l.id, TTL: ttlMS, Need: need}})
 	if res.Status == api.StatusLeased {
-		l.granted, l.expires = res.Hold.Granted, h.now+uint64(ttlMS)*1_000_000
+		l.granted, l.expires = res.Hold.Granted, h.now+uint64(ttlMS)*millisecond
 		h.charged += l.granted
 		h.live = append(h.live, l)
 		if l.granted < need || l.granted > want {

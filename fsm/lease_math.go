@@ -5,12 +5,12 @@ import "github.com/rlstore/rlstore/api"
 // How leases change the levels of their bucket.
 //
 // A lease is charged like a take. Its tokens may be spent at any moment until it ends, so they
-// also count against the burst until then. So the bucket and the holders of its leases together
-// never let more pass at once than the burst, and over any interval never more than the burst
-// and the refill. If leasedTokens is the sum of the live leases:
+// also count against the burst until then. Together, the bucket and its lease holders never admit more than
+// the burst at once, or more than the burst plus the refill over any interval. If leasedTokens is the sum
+// of the live leases:
 //
 //   - A token bucket fills up to burst-leasedTokens.
-//   - A new fixed window has burst-leasedTokens tokens, also to pay a debt.
+//   - A new fixed window has burst-leasedTokens tokens, from which any debt is paid first.
 //   - In a sliding window, leased tokens count as used in the current window. When the next one
 //     begins, they move there.
 //
@@ -21,44 +21,43 @@ import "github.com/rlstore/rlstore/api"
 // advanced from one expiry to the next.
 //
 // If a bucket has leases, no take can wait for its windows, because nobody knows yet what will
-// be leased then. A token bucket still lends, but no more than it fills up to.
+// be leased then. A token bucket still lends, but at most burst-leasedTokens per take.
 
-// clamp lowers the tokens left so that together with leasedTokens they are at most the burst. It
-// returns by how many.
+// clamp caps the tokens left at burst-leasedTokens, and returns how many it removed.
 func (l *limit) clamp(v *level, leasedTokens int64) int64 {
 	switch l.algorithm {
 	case api.Concurrency:
 		return 0
 	case api.SlidingWindow:
-		by := max(0, leasedTokens-v.tokens)
-		v.tokens += by
-		return by
+		excess := max(0, leasedTokens-v.tokens)
+		v.tokens += excess
+		return excess
 	}
-	by := v.tokens - (l.burst - leasedTokens)
-	if by < 0 {
+	excess := v.tokens - (l.burst - leasedTokens)
+	if excess < 0 {
 		return 0
 	}
-	v.tokens -= by
+	v.tokens -= excess
 	if l.algorithm == api.TokenBucket {
 		v.extra = 0 // the fraction of a token
 	}
-	return by
+	return excess
 }
 
-// clamp does the same for every limit.
+// clamp applies [limit.clamp] to every limit.
 func (b *bucket) clamp() {
 	for i := range b.set.limits {
 		b.set.limits[i].clamp(&b.levels[i], b.leasedTokens)
 	}
 }
 
-// lends reports whether a take of cost may wait for its tokens.
-func (b *bucket) lends(cost price) bool {
+// canLend reports whether a take of cost may wait for its tokens.
+func (b *bucket) canLend(cost price) bool {
 	if b.leasedTokens == 0 {
 		return true
 	}
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.algorithm != api.TokenBucket || cost.of(b.set, i) > l.burst-b.leasedTokens {
+		if l := &b.set.limits[i]; l.algorithm != api.TokenBucket || cost.forLimit(b.set, i) > l.burst-b.leasedTokens {
 			return false
 		}
 	}
@@ -76,8 +75,8 @@ func (b *bucket) available() int64 {
 	return least
 }
 
-// owe charges cost tokens that were spent already. The debt may be as large as a level can store.
-func (b *bucket) owe(cost int64) {
+// chargeSpent charges tokens that were already spent. The debt may grow as large as a level can store.
+func (b *bucket) chargeSpent(cost int64) {
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
 		switch l.algorithm {
@@ -90,8 +89,8 @@ func (b *bucket) owe(cost int64) {
 	}
 }
 
-// unlease gives back tokens of a lease that has just been removed.
-func (b *bucket) unlease(tokens int64) {
+// returnLeased gives back the unspent tokens of a lease that has just been removed.
+func (b *bucket) returnLeased(tokens int64) {
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
 		switch l.algorithm {
@@ -105,39 +104,39 @@ func (b *bucket) unlease(tokens int64) {
 	b.clamp()
 }
 
-// countLeases gives b its live leases.
-func (t *holds) countLeases(b *bucket, hash uint64, key string) {
+// attachLeases sets b's live leases, and clamps its levels accordingly.
+func (hs *holdStore) attachLeases(b *bucket, hash uint64, key string) {
 	b.leases, b.leasedTokens = nil, 0
-	if t.leaseCount[hash] == 0 {
+	if hs.leaseCount[hash] == 0 {
 		return
 	}
-	of := t.byBucket[bucketName{b.set.keyspace, key}]
-	if of == nil {
+	holds := hs.byBucket[bucketName{b.set.keyspace, key}]
+	if holds == nil {
 		return
 	}
-	b.leases, b.leasedTokens = of.leases, of.leasedTokens
-	b.endLeases()
+	b.leases, b.leasedTokens = holds.leases, holds.leasedTokens
+	b.dropExpiredLeases()
 	if b.leasedTokens != 0 {
 		b.clamp()
 	}
 }
 
-// endLeases removes the leases from b that have expired by b.at.
-func (b *bucket) endLeases() {
-	n := expiredHolds(b.leases, b.at.now)
-	for _, gone := range b.leases[:n] {
-		b.leasedTokens -= gone.cost
+// dropExpiredLeases removes the leases that have expired by b.at from b.
+func (b *bucket) dropExpiredLeases() {
+	n := countExpired(b.leases, b.at.now)
+	for _, dead := range b.leases[:n] {
+		b.leasedTokens -= dead.cost
 	}
 	b.leases = b.leases[n:]
 }
 
-// advanceLeased advances a stored bucket to at, from one expiry of a lease to the next.
+// advanceLeased advances a stored bucket to the given moment, stopping at each lease's expiry.
 func (m *Buckets) advanceLeased(b *bucket, hash uint64, key string, at moment) {
 	if m.holds.leaseCount[hash] != 0 {
-		if t := m.holds.byBucket[bucketName{b.set.keyspace, key}]; t != nil {
-			b.leases, b.leasedTokens = t.leases, t.leasedTokens
-			for b.endLeases(); b.leasedTokens != 0 && b.leases[0].expires <= at.now; b.endLeases() {
-				b.advance(at.to(b.leases[0].expires))
+		if holds := m.holds.byBucket[bucketName{b.set.keyspace, key}]; holds != nil {
+			b.leases, b.leasedTokens = holds.leases, holds.leasedTokens
+			for b.dropExpiredLeases(); b.leasedTokens != 0 && b.leases[0].expires <= at.now; b.dropExpiredLeases() {
+				b.advance(at.shiftTo(b.leases[0].expires))
 			}
 		}
 	}
@@ -147,8 +146,8 @@ func (m *Buckets) advanceLeased(b *bucket, hash uint64, key string, at moment) {
 // forecast is the future of one level if nobody takes tokens and all leases run until they
 // expire.
 type forecast struct {
-	l            *limit
-	v            level
+	limit        *limit
+	level        level
 	at           moment
 	leasedTokens int64
 }
@@ -159,25 +158,25 @@ func (b *bucket) forecast(i int) forecast {
 
 // expire advances the level to the expiry of n, the next lease to expire, and removes n.
 func (f *forecast) expire(n *holdNode) {
-	at := f.at.to(n.expires)
-	f.l.advance(&f.v, f.at.now, at, f.leasedTokens)
-	f.l.clamp(&f.v, f.leasedTokens)
+	at := f.at.shiftTo(n.expires)
+	f.limit.advance(&f.level, f.at.now, at, f.leasedTokens)
+	f.limit.clamp(&f.level, f.leasedTokens)
 	f.at = at
 	f.leasedTokens -= n.cost
 }
 
-// wait is limit.wait if all leases stay.
+// wait is like [limit.wait], but assumes that no more leases expire.
 func (f *forecast) wait(cost int64) uint64 {
-	switch f.l.algorithm {
+	switch f.limit.algorithm {
 	case api.FixedWindow:
-		return f.l.windowWait(f.v, f.at.wall, cost, f.leasedTokens)
+		return f.limit.windowWait(f.level, f.at.wall, cost, f.leasedTokens)
 	case api.SlidingWindow:
-		return f.l.slidingWait(f.v, f.at.now, cost, f.leasedTokens)
+		return f.limit.slidingWait(f.level, f.at.now, cost, f.leasedTokens)
 	}
-	if cost > f.l.burst-f.leasedTokens {
+	if cost > f.limit.burst-f.leasedTokens {
 		return never
 	}
-	return f.l.untilTokens(f.v, cost)
+	return f.limit.untilTokens(f.level, cost)
 }
 
 // limitWait returns how long a take of cost has to wait for limit i; see limit.wait. It assumes
@@ -194,7 +193,7 @@ func (b *bucket) limitWait(i int, cost int64) uint64 {
 		}
 		f.expire(n)
 	}
-	if w := l.wait(f.v, f.at, cost); w != never {
+	if w := l.wait(f.level, f.at, cost); w != never {
 		return f.at.now - b.at.now + w
 	}
 	return never
@@ -211,7 +210,7 @@ func (b *bucket) untilFresh(i int) uint64 {
 	for _, n := range b.leases {
 		f.expire(n)
 	}
-	if w := l.untilFresh(f.v, f.at); w != never {
+	if w := l.untilFresh(f.level, f.at); w != never {
 		return f.at.now - b.at.now + w
 	}
 	return never

@@ -6,15 +6,15 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// maxLeases is how many leases one bucket may have. Then a new one fails as overloaded. To
-// describe a bucket, the machine looks at each of its leases.
+// maxLeases is how many leases one bucket may have; further requests fail as overloaded. The bound matters
+// because describing a bucket visits each of its leases.
 const maxLeases = 4096
 
 // A lease is a hold whose holder spends the tokens from its own memory. lease_math.go explains how
 // this stays within the limits. Leases differ from other holds (see [hold]):
 //
 //   - The caller says how many tokens it wants and how many it needs. It gets what it wants, but
-//     at most a fair share: the available tokens divided by the number of leases and 2. So some
+//     at most a fair share: the available tokens divided by (number of leases + 2). So some
 //     are left for later callers. If it can't get what it needs, it is denied.
 //   - A lease is settled with the number of tokens spent, and the rest is given back. When it
 //     expires, all of them count as spent. The end of a lease is not remembered.
@@ -22,62 +22,62 @@ const maxLeases = 4096
 //   - A repeated request gets the same tokens again while the lease lives.
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
 
-// makeLease applies a lease operation. fetch has read the bucket into m.b.
+// makeLease applies a lease operation. fetch has read the bucket into m.current.
 func (m *Buckets) makeLease(op *api.Op, s *set, keyHash, hash uint64, where place) opError {
-	b, res := &m.b, &m.res
+	b, res := &m.current, &m.res
 	if n := m.holds.byID[op.Hold.ID]; n != nil && n.kind == api.Lease && n.expires <= m.stamp {
 		m.expireLease(n)
 		where = m.fetch(b, hash, op.Key, s)
 	}
 	asked := *op
-	asked.Cost = 0 // see hold.print
-	known, e := m.holds.known(op, fingerprint(&asked, b.set, keyHash), m.stamp)
-	if e.code != "" {
+	asked.Cost = 0 // see hold.fingerprint
+	known, e := m.holds.isRetry(op, fingerprint(&asked, b.set, keyHash), m.stamp)
+	if e.failed() {
 		return e
 	}
 	need, want := op.Hold.Need, op.Cost
-	m.held = api.HoldOutcome{ID: op.Hold.ID, Granted: want}
+	m.outcome = api.HoldOutcome{ID: op.Hold.ID, Granted: want}
 	switch available := b.available(); {
 	case known:
 		res.Duplicate = true
-		m.held.Granted = m.holds.byID[op.Hold.ID].cost
+		m.outcome.Granted = m.holds.byID[op.Hold.ID].cost
 	case !b.set.off && (b.set.concurrency || b.set.pooled):
-		return notFromMemory(b.set)
+		return errNotFromMemory(b.set)
 	case !b.set.off && need > b.set.minBurst:
-		return exceeds(need, b.set.minBurst, b.set)
-	case !b.set.off && !b.set.shadow && need > available:
+		return errExceedsBurst(need, b.set.minBurst, b.set)
+	case b.set.enforced() && need > available:
 		res.Status = api.StatusDenied
 		b.describeDenial(res, flat(need), 0)
 		return opError{}
 	case !m.quota.Fits(m.caller, holdBytes+len(op.Key)):
-		return overQuota
+		return errOverQuota
 	case len(b.leases) >= maxLeases:
 		return opError{api.Overloaded, "the bucket has as many leases as it can store"}
 	default:
-		free := b.set.off || need > available
-		if !free {
+		uncharged := b.set.off || need > available
+		if !uncharged {
 			share := available / int64(len(b.leases)+2)
-			m.held.Granted = max(need, min(want, share))
+			m.outcome.Granted = max(need, min(want, share))
 		}
 		ttl := op.Hold.TTL
 		if b.set.leaseTTL != 0 {
 			ttl = min(ttl, b.set.leaseTTL)
 		}
 		m.holds.add(&hold{
-			id: op.Hold.ID, kind: api.Lease, free: free,
-			set: b.set, key: strings.Clone(op.Key), keyHash: keyHash, cost: m.held.Granted,
+			id: op.Hold.ID, kind: api.Lease, uncharged: uncharged,
+			set: b.set, key: strings.Clone(op.Key), keyHash: keyHash, cost: m.outcome.Granted,
 			createdAt: m.stamp, expires: m.expiry(ttl), caller: m.caller,
 		})
-		if !free {
-			b.charge(flat(m.held.Granted), 0)
-			m.holds.countLeases(b, hash, op.Key)
+		if !uncharged {
+			b.charge(flat(m.outcome.Granted), 0)
+			m.holds.attachLeases(b, hash, op.Key)
 			m.store(hash, where, op.Key, b)
 		} else if b.set.shadow {
 			res.Shadowed = true
 		}
 	}
 	res.Status = api.StatusLeased
-	res.Hold = &m.held
+	res.Hold = &m.outcome
 	if res.Shadowed {
 		b.describeDenial(res, flat(need), 0)
 	} else {
@@ -89,17 +89,17 @@ func (m *Buckets) makeLease(op *api.Op, s *set, keyHash, hash uint64, where plac
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
 func (m *Buckets) settleLease(n *holdNode, spent int64) *settledHold {
 	h, r := n.hold, &settledHold{by: api.Settle}
-	if h.free {
+	if h.uncharged {
 		m.holds.remove(n, &m.sets)
 		return r
 	}
-	b, hash := &m.b, h.bucketHash()
+	b, hash := &m.current, h.bucketHash()
 	where := m.fetch(b, hash, h.key, h.set)
 	m.holds.remove(n, &m.sets)
-	m.holds.countLeases(b, hash, h.key)
+	m.holds.attachLeases(b, hash, h.key)
 	if spent < h.cost {
 		r.refunded = h.cost - spent
-		b.unlease(r.refunded)
+		b.returnLeased(r.refunded)
 	} else if r.charged = min(spent-h.cost, b.credit()); r.charged > 0 {
 		b.charge(flat(r.charged), 0)
 	}
@@ -108,15 +108,15 @@ func (m *Buckets) settleLease(n *holdNode, spent int64) *settledHold {
 	return r
 }
 
-// expireLease removes an expired lease. It also advances the stored bucket, which can't take the
-// lease into account any more.
+// expireLease removes an expired lease. It first advances the stored bucket past the expiry, because the
+// lease's effect on the refill can't be computed once it is gone.
 func (m *Buckets) expireLease(n *holdNode) {
-	if h := n.hold; !h.free {
-		m.expired.add(h.cost)
-		b, hash := &m.b, h.bucketHash()
+	if h := n.hold; !h.uncharged {
+		m.expiredTokens.add(h.cost)
+		b, hash := &m.current, h.bucketHash()
 		where := m.table.find(hash, h.set.keyspace, h.key, &m.sets)
 		if where.found && b.load(m.table.record(hash, where), &m.sets, m.stamp) == ResetNone {
-			m.advanceLeased(b, hash, h.key, m.at)
+			m.advanceLeased(b, hash, h.key, m.now)
 			m.store(hash, where, h.key, b)
 		}
 	}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -11,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/header"
 )
 
-// Buckets is the machine of one shard. The package comment has its contract.
+// Buckets is the machine of one shard. The package comment describes its contract.
 type Buckets struct {
 	shard uint32
 
@@ -21,59 +22,59 @@ type Buckets struct {
 
 	// Counted since the process started; see [Stats].
 	dropped        uint64
-	expired        total
+	expiredTokens  sum128
 	overflowed     uint64
 	overflowPolicy string
 	resets         [ResetReasons]uint64
 
 	stats atomic.Pointer[Stats] // may be read without mu
 
-	// Only for the entry that is being applied. The memory is reused.
-	at         moment
+	// Scratch space for the entry being applied, reused to avoid allocations.
+	now        moment
 	entry      opsEntry
 	caller     uint64 // of the batch
 	newBuckets int    // new buckets, and operations that found no room for one
-	located    [lookahead]located
-	b          bucket
+	upcoming   [lookahead]hashedOp
+	current    bucket
 	pool       bucket
 	res        api.Result
-	held       api.HoldOutcome // of res
+	outcome    api.HoldOutcome // res.Hold points here
 	reply      replySets
 	swept      []uint64
 	events     []api.Event
 	atomic     atomicBatch
 }
 
-// state is what a snapshot has. It is equal on all replicas that have applied the same
+// state is everything that a snapshot contains. It is identical on all replicas that have applied the same
 // entries, except for the layout of its tables in memory.
 type state struct {
-	format uint8  // the newest format of any applied entry
-	index  uint64 // of the last entry applied
-	stamp  uint64 // cluster time, nanoseconds
-	cursor uint64 // the next bucket hash that the sweep looks at
-	owned  ownership
-	offset int64 // of the time of day, see moment
+	format      uint8  // the newest format of any applied entry
+	index       uint64 // of the last entry applied
+	stamp       uint64 // cluster time, nanoseconds
+	sweepCursor uint64 // the next bucket hash that the sweep looks at
+	owned       ownership
+	wallOffset  int64 // time of day minus cluster time; see moment
 
 	maxMemory int64 // for the buckets of all shards, in bytes; 0 means no limit
 
-	loading loading
+	backup backupRestore
 
-	sets     sets
+	sets     setStore
 	table    table
 	dedup    dedup
-	sessions sessions
-	holds    holds
-	quota    *fair.Share // memory of the last three; see quota.go
+	sessions sessionStore
+	holds    holdStore
+	quota    *fair.Share // memory used by dedup, sessions and holds; see quota.go
 }
 
 func newState() state {
 	shared, quota := &cow{}, &fair.Share{Total: MaxRecordBytes}
 	return state{
 		format:   1,
-		sets:     sets{byBytes: map[string]*set{}, usage: map[string]*usage{}},
+		sets:     setStore{byBytes: map[string]*set{}, usage: map[string]*usage{}},
 		table:    table{cow: shared},
 		dedup:    dedup{quota: quota},
-		sessions: sessions{byID: map[[16]byte]*sessionNode{}, cow: shared, quota: quota},
+		sessions: sessionStore{byID: map[[16]byte]*sessionNode{}, cow: shared, quota: quota},
 		holds:    newHolds(quota),
 		quota:    quota,
 	}
@@ -81,13 +82,13 @@ func newState() state {
 
 // Applied is the result of an entry.
 type Applied struct {
-	// Replies has the encoded reply of each batch, in order.
+	// Replies holds the encoded reply of each batch, in order.
 	Replies [][]byte
 	// Events are the same on all replicas.
 	Events []api.Event
 }
 
-// NewBuckets returns the machine of a new shard. It owns no slots before an entry of
+// NewBuckets returns the machine of a new shard. It owns no slots until it applies an entry made by
 // [EncodeOwn].
 func NewBuckets(shard uint32) *Buckets {
 	m := &Buckets{shard: shard, state: newState()}
@@ -122,24 +123,24 @@ func (m *Buckets) apply(index uint64, entry []byte) (*Applied, error) {
 		return nil, err
 	}
 	m.format, m.index, m.stamp = max(m.format, header.Format(entry)), index, max(m.stamp, stamp)
-	m.at = m.moment()
+	m.now = m.moment()
 	m.newBuckets = 0
 	a := &Applied{}
 	switch kind {
-	case kindTakes:
+	case kindOps:
 		a.Replies, err = m.applyOps(body)
 	case kindOwn:
 		m.owned, err = decodeOwn(body, m.shard)
 	case kindTick:
 		err = m.applyTick(body)
 	case kindClock:
-		m.offset, err = decodeClock(body)
+		m.wallOffset, err = decodeClock(body)
 	case kindMemory:
 		m.maxMemory, err = decodeMemory(body)
 	case kindPart:
-		err = m.loading.add(body)
+		err = m.backup.addPart(body)
 	case kindRestore:
-		err = m.restoreParts(body)
+		err = m.finishRestore(body)
 	default:
 		return nil, fmt.Errorf("fsm: unknown entry kind %d: a newer rlstore wrote the entry", kind)
 	}
@@ -160,7 +161,7 @@ func (m *Buckets) applyOps(body []byte) (replies [][]byte, err error) {
 	if replies, err = m.applyBatches(); err != nil {
 		return nil, err
 	}
-	m.sweep(sweepAlways + m.entry.ops/sweepOps + m.newBuckets*sweepPerNew)
+	m.sweep(sweepAlways + m.entry.ops/opsPerSweep + m.newBuckets*sweepPerNew)
 	return replies, nil
 }
 
@@ -185,29 +186,16 @@ func (m *Buckets) expire(budget int) {
 // applyBatches returns the reply of every batch. They share one buffer, but a caller may append
 // to each.
 func (m *Buckets) applyBatches() ([][]byte, error) {
-	size := 0
 	batches := m.entry.batches
-	for i := range batches {
-		in := &batches[i]
-		size += 64
-		perOp := 0
-		for _, s := range in.sets {
-			size += len(s.inReply)
-			perOp = max(perOp, 3+12*len(s.limits))
-		}
-		size += in.n * perOp
-	}
-	// This is an estimate, so that the buffer rarely grows.
-	buf := make([]byte, 0, min(size, 1<<20))
+	buf := make([]byte, 0, estimateReplyBytes(batches))
 	replies := make([][]byte, len(batches))
-	ends := 0
 	for i := range batches {
+		start := len(buf)
 		var err error
 		if buf, err = m.applyBatch(buf, &batches[i]); err != nil {
 			return nil, fmt.Errorf("batch %d: %w", i, err)
 		}
-		replies[i] = buf[ends:len(buf):len(buf)]
-		ends = len(buf)
+		replies[i] = slices.Clip(buf[start:])
 	}
 	return replies, nil
 }
@@ -220,7 +208,7 @@ func (m *Buckets) applyBatch(dst []byte, in *batch) ([]byte, error) {
 		var stored []byte
 		var e opError
 		s, stored, e = m.sessions.begin(&in.session, in.caller, m.stamp)
-		if e.code != "" {
+		if e.failed() {
 			return m.failBatch(dst, in, e), nil
 		}
 		if stored != nil {

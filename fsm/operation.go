@@ -7,8 +7,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// located is an operation and the place of its bucket.
-type located struct {
+// hashedOp is an operation with the hashes that locate its bucket.
+type hashedOp struct {
 	op      api.Op // aliases the entry
 	set     *set   // nil for an operation on a hold, which knows its bucket
 	keyHash uint64 // api.Hash of the key
@@ -16,24 +16,26 @@ type located struct {
 	slot    uint16
 }
 
+var errTrailingBytes = errors.New("there are bytes after its last operation")
+
 // applyEach applies the operations of a batch in order.
 func (m *Buckets) applyEach(dst []byte, in *batch) (_ []byte, err error) {
 	ops := in.ops
 	for first := 0; first < in.n; first += lookahead {
-		next := m.located[:min(lookahead, in.n-first)]
+		next := m.upcoming[:min(lookahead, in.n-first)]
 		for i := range next {
-			l := &next[i]
-			if l.op, l.set, ops, err = in.next(ops); err != nil {
+			h := &next[i]
+			if h.op, h.set, ops, err = in.decodeOp(ops); err != nil {
 				return nil, fmt.Errorf("operation %d: %w", first+i, err)
 			}
-			if l.set != nil {
-				l.keyHash, l.slot = l.set.hashes(l.op.Key)
-				l.hash = l.set.bucketHash(l.keyHash)
+			if h.set != nil {
+				h.keyHash, h.slot = h.set.hashAndSlot(h.op.Key)
+				h.hash = h.set.bucketHash(h.keyHash)
 			}
 		}
 		m.table.prefetch(next)
 		for i := range next {
-			if e := m.applyOp(&next[i], in.offset+uint32(first+i)); e.code != "" {
+			if e := m.applyOp(&next[i], in.offset+uint32(first+i)); e.failed() {
 				dst = m.appendError(dst, e)
 			} else {
 				dst = api.AppendResult(dst, &m.res)
@@ -42,101 +44,96 @@ func (m *Buckets) applyEach(dst []byte, in *batch) (_ []byte, err error) {
 		clear(next) // so that the entry can be freed
 	}
 	if len(ops) != 0 {
-		return nil, errors.New("there are bytes after its last operation")
+		return nil, errTrailingBytes
 	}
 	return dst, nil
 }
 
 // applyOp applies an operation that is not in an atomic batch. The result is in m.res.
-func (m *Buckets) applyOp(l *located, offset uint32) opError {
-	op, hash, b := &l.op, l.hash, &m.b
-	if l.set == nil {
+func (m *Buckets) applyOp(h *hashedOp, offset uint32) opError {
+	op := &h.op
+	if h.set == nil {
 		return m.applyOnHold(op)
 	}
-	if e := m.checkOp(op, l.slot); e.code != "" {
+	if e := m.checkOp(op, h.slot); e.failed() {
 		return e
 	}
 	res := &m.res
 	*res = api.Result{Limits: res.Limits[:0]}
 	var id, fp uint64
 	if op.RequestID != "" {
-		id, fp = hashID(op.RequestID, m.caller), fingerprint(op, l.set, l.keyHash)
-		if found, e := m.recall(op.RequestID, id, fp); found || e.code != "" {
+		id, fp = hashID(op.RequestID, m.caller), fingerprint(op, h.set, h.keyHash)
+		if found, e := m.recall(op.RequestID, id, fp); found || e.failed() {
 			return e
 		}
 		if !m.quota.Fits(m.caller, requestIDBytes+len(op.RequestID)) {
-			return overQuota
+			return errOverQuota
 		}
 	}
-	if l.set.refusal.code != "" { // after recall, because a repetition gets its first answer
-		return l.set.refusal
+	if h.set.err.failed() { // after recall, because a repetition gets its first answer
+		return h.set.err
 	}
-	if op.Costs != "" && !l.set.off {
-		if e := l.set.checkNames(op.Costs, ""); e.code != "" {
+	if op.Costs != "" && !h.set.off {
+		if e := h.set.checkNames(op.Costs, ""); e.failed() {
 			return e
 		}
 	}
-	where := m.fetch(b, hash, op.Key, l.set)
-	overflow := !where.found && op.Kind != api.Reset && !m.hasRoom(l.set, op.Key)
+	where := m.fetch(&m.current, h.hash, op.Key, h.set)
+	overflow := !where.found && op.Kind != api.Reset && !m.hasRoom(h.set, op.Key)
 	if overflow {
-		m.overflowed, m.overflowPolicy = m.overflowed+1, l.set.name
-		m.newBuckets++ // so that the sweep makes room
-		op.Key = l.set.overflowKey(l.keyHash)
-		hash = l.set.bucketHash(api.Hash(op.Key))
-		where = m.fetch(b, hash, op.Key, l.set)
+		where = m.redirectToOverflow(h)
 	}
-	if !where.found && op.Kind.Charges() && m.inlineIsFull(l.set) {
-		return inlineFull
+	if !where.found && op.Kind.Charges() && m.inlineIsFull(h.set) {
+		return errInlineFull
 	}
+	if e := m.applyOnBucket(h, where); e.failed() || op.Kind == api.Reset { // a reset's result has no limits
+		return e
+	}
+
+	res.Set = m.reply.index(m.current.set, overflow)
+	if op.RequestID != "" {
+		m.dedup.add(op.RequestID, m.caller, id, fp, m.current.set, overflow, res, m.commit(offset))
+	}
+	return opError{}
+}
+
+// redirectToOverflow points an operation at its key's overflow bucket, and fetches that bucket.
+func (m *Buckets) redirectToOverflow(h *hashedOp) place {
+	m.overflowed, m.overflowPolicy = m.overflowed+1, h.set.name
+	m.newBuckets++ // so that the sweep makes room
+	h.op.Key = h.set.overflowKey(h.keyHash)
+	h.hash = h.set.bucketHash(api.Hash(h.op.Key))
+	return m.fetch(&m.current, h.hash, h.op.Key, h.set)
+}
+
+// applyOnBucket applies an operation to the fetched bucket, and stores the bucket if it has changed.
+func (m *Buckets) applyOnBucket(h *hashedOp, where place) (e opError) {
+	op, b, res := &h.op, &m.current, &m.res
+	changed := false
 	switch op.Kind {
 	case api.Take:
-		changed, e := b.take(op, res)
-		if e.code != "" {
-			return e
-		}
-		if changed {
-			m.store(hash, where, op.Key, b)
-		}
-	case api.Peek:
-		if e := b.peek(op, res); e.code != "" {
-			return e
-		}
+		changed, e = b.take(op, res)
 	case api.Refund:
-		res.Status = api.StatusRefunded
-		if b.refund(res, priceOf(op)) {
-			m.store(hash, where, op.Key, b)
-		}
+		changed = b.refund(res, priceOf(op))
+	case api.Sync:
+		changed, e = b.sync(op, res)
+	case api.Peek:
+		return b.peek(op, res)
+	case api.Reserve, api.Acquire:
+		return m.makeHold(op, h.keyHash, h.hash, where)
+	case api.Lease:
+		return m.makeLease(op, h.set, h.keyHash, h.hash, where)
 	case api.Reset:
 		res.Status = api.StatusReset
 		if where.found {
-			m.table.drop(hash, where.loc, &m.sets)
+			m.table.drop(h.hash, where.loc, &m.sets)
 		}
-		m.holds.drop(l.set.keyspace, op.Key, &m.sets)
-		return opError{}
-	case api.Reserve, api.Acquire:
-		if e := m.makeHold(op, l.keyHash, hash, where); e.code != "" {
-			return e
-		}
-	case api.Lease:
-		if e := m.makeLease(op, l.set, l.keyHash, hash, where); e.code != "" {
-			return e
-		}
-	case api.Sync:
-		if (b.set.concurrency || b.set.pooled) && !b.set.off {
-			return notFromMemory(b.set)
-		}
-		res.Status = api.StatusState
-		if op.Cost > 0 && !b.set.off {
-			b.owe(op.Cost)
-			m.store(hash, where, op.Key, b)
-		}
-		b.describe(res, 1)
+		m.holds.drop(h.set.keyspace, op.Key, &m.sets)
 	}
-	res.Set = m.reply.index(b.set, overflow)
-	if op.RequestID != "" {
-		m.dedup.add(op.RequestID, m.caller, id, fp, b.set, overflow, res, m.commit(offset))
+	if changed {
+		m.store(h.hash, where, op.Key, b)
 	}
-	return opError{}
+	return e
 }
 
 // checkOp returns an error for an operation that fails whatever the state of its bucket. It
@@ -156,15 +153,15 @@ func (m *Buckets) checkOp(op *api.Op, slot uint16) opError {
 	case op.RequestID != "" && !charges:
 		return opError{api.InvalidRequest, "a " + op.Kind.String() + " takes no request_id"}
 	case !m.owned.has(slot):
-		return m.notOwned(slot)
+		return m.errNotOwned(slot)
 	}
 	return opError{}
 }
 
-func (m *Buckets) notOwned(slot uint16) opError {
+func (m *Buckets) errNotOwned(slot uint16) opError {
 	return opError{api.NotLeader, fmt.Sprintf("shard %d does not own slot %d", m.shard, slot)}
 }
 
-func exceeds(cost, burst int64, s *set) opError {
+func errExceedsBurst(cost, burst int64, s *set) opError {
 	return opError{api.CostExceedsBurst, fmt.Sprintf("the cost is %d, but policy %q has a burst of %d", cost, s.name, burst)}
 }

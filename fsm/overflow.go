@@ -2,31 +2,28 @@ package fsm
 
 import (
 	"encoding/binary"
-	"errors"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/header"
 )
 
-// Two limits bound the memory for buckets: a policy's maximum key count (MaxKeys of its limits), and
-// the bucket memory of the cluster, which an entry sets. A shard's share of each limit matches its
-// share of the slots.
+// Two settings bound the memory for buckets: each policy's MaxKeys, and the cluster's bucket memory (see
+// [EncodeMemory]). A shard's share of both is proportional to the number of slots it owns.
 //
-//   - A policy may use at most as much bucket memory as is still free. So there is always room for
+//   - A policy stops growing once it uses as much memory as remains free, so there is always room for
 //     other policies.
 //   - An operation on a key without a bucket needs room for a new one. If there is none, it uses an
 //     overflow bucket instead, which many keys share. In that case, a reset changes nothing.
 //   - A policy has 1,024 overflow buckets for each distinct list of limits, because an override
 //     must not change the limits of other keys. The hash of a key decides which one it uses.
-//   - If a policy has a pool, all its keys are in one shard, which may have all of MaxKeys.
-//   - Overflow buckets are ordinary buckets with a reserved key. They count as memory, but not as
-//     keys. They may exceed the limits.
-//   - All inline limits count as one policy. Callers can invent any number of them, each with overflow
-//     buckets. So if they use three times as much as is free, they get no new buckets at all.
+//   - If a policy has a pool, all its keys are in one shard, which gets the whole of MaxKeys.
+//   - Overflow buckets are ordinary buckets with a reserved key. They count toward memory but not toward
+//     MaxKeys, and are created even when there is no room.
+//   - All inline limits count as one policy. Callers can invent any number of them, each with its own
+//     overflow buckets. So once they use three times the free memory, they don't even get overflow buckets.
 //   - Existing buckets stay, even if a limit is lowered.
 //
-// The counters are part of the state. They follow from the buckets, so a snapshot doesn't need them.
+// The counters are part of the state. They are derived from the buckets, so snapshots omit them.
 
 // usage counts the buckets of a policy.
 type usage struct {
@@ -38,20 +35,21 @@ type usage struct {
 // indexBytes is what the index needs for a bucket, on average.
 const indexBytes = 16
 
-// bucketBytes returns how much memory a bucket counts for. It is the same on all replicas, unlike
-// the memory that they really use.
-func bucketBytes(record int) int { return record + indexBytes }
+// bucketBytes returns the memory accounted to a bucket whose record has this size. Unlike actual memory use,
+// it is the same on all replicas.
+func bucketBytes(size int) int { return size + indexBytes }
 
-// count adds by, which is 1 or -1, to the counters for a bucket. first is the first byte of its key.
-func (t *table) count(u *usage, record int, first byte, by int) {
-	u.bytes += by * bucketBytes(record)
-	t.memory += by * bucketBytes(record)
-	switch first {
+// count updates the counters when a bucket is added (delta 1) or removed (delta -1). The first byte of the
+// key distinguishes overflow and pool buckets from ordinary ones.
+func (t *table) count(u *usage, size int, firstKeyByte byte, delta int) {
+	u.bytes += delta * bucketBytes(size)
+	t.memory += delta * bucketBytes(size)
+	switch firstKeyByte {
 	case overflowMark:
-		t.overflow += by
+		t.overflow += delta
 	case poolKey[0]:
 	default:
-		u.keys += by
+		u.keys += delta
 	}
 }
 
@@ -66,15 +64,18 @@ func (m *Buckets) hasRoom(s *set, key string) bool {
 		return true
 	}
 	keys := int(s.maxKeys)
-	if !s.pooled { // otherwise, all its keys are here
+	if !s.pooled { // a pooled policy keeps all its keys in this shard
 		keys = m.owned.share(s.maxKeys)
 	}
 	if s.maxKeys != 0 && s.usage.keys >= keys {
 		return false
 	}
 	size := bucketBytes(recordSize(len(key), s.words))
-	return m.maxMemory == 0 || s.usage.bytes+size <= m.owned.share(m.maxMemory)-m.table.memory-size
+	return m.maxMemory == 0 || s.usage.bytes+size <= m.freeMemory()-size
 }
+
+// freeMemory returns the unused part of the shard's share of the bucket memory.
+func (m *Buckets) freeMemory() int { return m.owned.share(m.maxMemory) - m.table.memory }
 
 // inlineAccount is the policy name prefix of all inline limits.
 const inlineAccount = "inline:"
@@ -90,49 +91,31 @@ func (s *set) account() string {
 // setBytes is roughly how much memory a set uses.
 const setBytes = 1 << 10
 
-var inlineFull = opError{api.TooManyRequests, "inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
+var errInlineFull = opError{api.TooManyRequests, "inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
 
-// inlineIsFull reports whether s has inline limits that must not get another bucket.
+// inlineIsFull reports whether s is an inline set, and inline sets have used up their memory.
 func (m *Buckets) inlineIsFull(s *set) bool {
-	return m.maxMemory != 0 && s.account() == inlineAccount && s.usage.bytes+s.usage.sets*setBytes > 3*(m.owned.share(m.maxMemory)-m.table.memory)
+	return m.maxMemory != 0 && s.account() == inlineAccount && s.usage.bytes+s.usage.sets*setBytes > 3*m.freeMemory()
 }
 
-// overflowMark is the first byte of the keys of overflow buckets. No other key has it, because
+// overflowMark is the first byte of the keys of overflow buckets. No other key starts with it, because
 // callers can't use control characters.
 const overflowMark = 0
+
+func isOverflowKey(key string) bool { return key[0] == overflowMark }
 
 // overflowKey returns the key of the overflow bucket for a key with this hash.
 func (s *set) overflowKey(keyHash uint64) string {
 	b := [11]byte{overflowMark}
-	binary.BigEndian.PutUint16(b[1:], uint16(keyHash%api.Slots/4))
+	binary.BigEndian.PutUint16(b[1:], uint16(keyHash%api.Slots/4)) // one of 1,024
 	binary.BigEndian.PutUint64(b[3:], s.limitsHash)
 	return string(b[:])
 }
 
-// ofOverflow returns a set whose replies say that an overflow bucket made the decision.
-func (s *set) ofOverflow() *set {
+// overflowVariant returns a stand-in for s that tells the caller that an overflow bucket made the decision.
+// It is only good for replies.
+func (s *set) overflowVariant() *set {
 	info, _, _ := api.CutSetInfo(s.inReply)
 	info.Source = api.FromOverflow
 	return &set{inReply: api.AppendSetInfo(nil, &info)}
-}
-
-// maxMemory is the highest allowed limit on bucket memory: 1 TiB.
-const maxMemory = 1 << 40
-
-// EncodeMemory returns an entry that limits the cluster's bucket memory, in bytes. 0
-// means no limit.
-func EncodeMemory(stamp uint64, limit int64) []byte {
-	e := header.Begin(nil, kindMemory)
-	e = binary.AppendUvarint(e, uint64(min(max(limit, 0), maxMemory)))
-	return header.Seal(e, stamp)
-}
-
-// decodeMemory reads the body of an entry made by [EncodeMemory].
-func decodeMemory(body []byte) (limit int64, err error) {
-	r := reader{b: body}
-	limit = int64(r.uvarint())
-	if limit < 0 || limit > maxMemory {
-		return 0, errors.New("the limit of the memory is out of range")
-	}
-	return limit, r.end()
 }

@@ -9,7 +9,7 @@ import (
 // ownership is the set of slots that the shard owns.
 type ownership struct {
 	version uint64                 // of the slot map; 0 for a new shard
-	slots   [api.Slots / 64]uint64 // bits
+	slots   [api.Slots / 64]uint64 // bitmap
 	n       int                    // number of slots
 }
 
@@ -35,19 +35,6 @@ func (o *ownership) ranges(shard uint32) (r []api.SlotRange) {
 		}
 	}
 	return r
-}
-
-// decodeOwn reads the body of an entry made by [EncodeOwn].
-func decodeOwn(body []byte, shard uint32) (o ownership, err error) {
-	r := reader{b: body}
-	o.version = r.uvarint()
-	for n := r.uvarint(); n > 0 && !r.bad; n-- {
-		from, to, owner := r.fixed(2), r.fixed(2), r.fixed(4)
-		if err := o.add(from, to, owner == uint64(shard)); err != nil {
-			return o, err
-		}
-	}
-	return o, r.end()
 }
 
 // add checks a range of slots, and adds it if own is true.

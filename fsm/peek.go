@@ -6,7 +6,7 @@ import (
 )
 
 // StalePeek answers a peek without the log. The answer is as of the last entry that this
-// replica has applied. ps has the limits that the caller knows. It may be called from any
+// replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
 // goroutine, and returns a reply with one result.
 func (m *Buckets) StalePeek(op api.Op, ps *policy.Set) []byte {
 	m.mu.RLock()
@@ -18,7 +18,7 @@ func (m *Buckets) StalePeek(op api.Op, ps *policy.Set) []byte {
 	return api.FinishReply(reply, 0, sets)
 }
 
-// peek changes nothing, not even reused memory, because others may read at the same time.
+// peek must not write to m, not even to its scratch space, because it runs under the read lock.
 func (m *Buckets) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
 	fail := func(e opError) api.Result {
 		return api.Result{Status: api.StatusError, Code: e.code, Detail: e.detail}
@@ -30,12 +30,12 @@ func (m *Buckets) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
 	case op.Kind != api.Peek:
 		return fail(opError{api.InvalidRequest, "a " + op.Kind.String() + " needs the log"})
 	}
-	keyHash, slot := s.hashes(op.Key)
-	if e := m.checkOp(op, slot); e.code != "" {
+	keyHash, slot := s.hashAndSlot(op.Key)
+	if e := m.checkOp(op, slot); e.failed() {
 		return fail(e)
 	}
-	if s.refusal.code != "" {
-		return fail(s.refusal)
+	if s.err.failed() {
+		return fail(s.err)
 	}
 	var b bucket
 	where, _ := m.view(&b, s.bucketHash(keyHash), op.Key, s, m.moment())
@@ -47,7 +47,7 @@ func (m *Buckets) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
 	if !where.found && !m.hasRoom(s, op.Key) {
 		shared := s.overflowKey(keyHash)
 		m.view(&b, s.bucketHash(api.Hash(shared)), shared, s, m.moment())
-		*sets = [][]byte{b.set.ofOverflow().inReply}
+		*sets = [][]byte{b.set.overflowVariant().inReply}
 	}
 	res := api.Result{Status: api.StatusState}
 	b.describe(&res, 1)

@@ -10,7 +10,7 @@ const lookahead = 32
 // instruction, so the loops add up what they read, and noinline keeps the compiler from dropping the sum.
 //
 //go:noinline
-func (t *table) prefetch(next []located) (sum uint64) {
+func (t *table) prefetch(next []hashedOp) (sum uint64) {
 	for i := range next {
 		if x := &t.stripes[stripeOf(next[i].hash)].index; x.n > 0 {
 			sum += x.slots[x.home(tagOf(next[i].hash))]

@@ -18,20 +18,20 @@ func priceOf(op *api.Op) price { return price{op.Cost, op.Costs} }
 // flat returns the same cost for all limits.
 func flat(cost int64) price { return price{rest: cost} }
 
-// of returns the cost for limit i.
-func (p price) of(s *set, i int) int64 {
+// forLimit returns the cost for limit i.
+func (p price) forLimit(s *set, i int) int64 {
 	if p.named == "" {
 		return p.rest
 	}
 	return p.named.Of(s.names[i], p.rest)
 }
 
-// needs is like of, but a concurrency limit always needs one slot.
+// needs is like forLimit, but a concurrency limit always needs one slot.
 func (p price) needs(s *set, i int) int64 {
 	if s.limits[i].algorithm == api.Concurrency {
 		return 1
 	}
-	return p.of(s, i)
+	return p.forLimit(s, i)
 }
 
 // id identifies a price. It is the cost if the price is flat, and negative otherwise.
@@ -42,11 +42,11 @@ func (p price) id() int64 {
 	return int64(mix(api.Hash(string(p.named))+uint64(p.rest)) | 1<<63)
 }
 
-// tooHigh returns an error if the price would be denied no matter how long the caller waits.
-func (p price) tooHigh(s *set) opError {
+// checkBurst returns an error if the price would be denied no matter how long the caller waits.
+func (p price) checkBurst(s *set) opError {
 	if p.named == "" {
 		if p.rest > s.minBurst {
-			return exceeds(p.rest, s.minBurst, s)
+			return errExceedsBurst(p.rest, s.minBurst, s)
 		}
 		return opError{}
 	}

@@ -9,8 +9,8 @@ import (
 
 var errShort = errors.New("it is too short, or a number is out of range")
 
-// reader decodes fields from the start of b. After an invalid field, bad is true, and all later
-// ones are 0 or empty.
+// reader decodes fields from the start of b. After an invalid field, bad is true and all further reads
+// return zero values.
 type reader struct {
 	b   []byte
 	bad bool
@@ -37,6 +37,7 @@ func (r *reader) bytes(n uint64) []byte {
 	return v
 }
 
+// fixed reads a little-endian integer of n bytes.
 func (r *reader) fixed(n uint64) (v uint64) {
 	for i, b := range r.bytes(n) {
 		v |= uint64(b) << (8 * i)
@@ -64,7 +65,7 @@ func (r *reader) varint() int64 {
 	return v
 }
 
-// text returns a string that is stored after its length. It aliases b.
+// text reads a length-prefixed string, which aliases b.
 func (r *reader) text() string {
 	s, rest, err := api.CutString(r.b)
 	if err != nil {

@@ -4,20 +4,41 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// opError says why an operation was not applied. If code is empty, there is no error.
+// opError says why an operation was not applied. The zero value means success.
 type opError struct {
 	code   api.Code
 	detail string
+}
+
+func (e opError) failed() bool { return e.code != "" }
+
+// estimateReplyBytes returns a capacity that the replies to these batches rarely exceed.
+func estimateReplyBytes(batches []batch) (size int) {
+	const perReply, perResult, perLimit = 64, 3, 12
+	for i := range batches {
+		perOp := 0
+		for _, s := range batches[i].sets {
+			size += len(s.inReply)
+			perOp = max(perOp, perResult+perLimit*len(s.limits))
+		}
+		size += perReply + batches[i].n*perOp
+	}
+	return min(size, 1<<20)
 }
 
 // failBatch answers all operations of a batch with the same error.
 func (m *Buckets) failBatch(dst []byte, in *batch, e opError) []byte {
 	start := len(dst)
 	dst = api.BeginReply(dst, in.n, m.commit(in.offset))
-	for range in.n {
+	return api.FinishReply(m.appendErrors(dst, e, in.n), start, nil)
+}
+
+// appendErrors appends the same error n times.
+func (m *Buckets) appendErrors(dst []byte, e opError, n int) []byte {
+	for range n {
 		dst = m.appendError(dst, e)
 	}
-	return api.FinishReply(dst, start, nil)
+	return dst
 }
 
 func (m *Buckets) appendError(dst []byte, e opError) []byte {
@@ -32,7 +53,7 @@ func (m *Buckets) commit(offset uint32) api.Commit {
 
 // replySets numbers the sets of one reply in the order of their first use.
 type replySets struct {
-	serial  uint64 // number of the reply; set.index is valid if set.mark is equal
+	serial  uint64 // identifies the current reply; see set.replySerial
 	encoded [][]byte
 }
 
@@ -42,17 +63,18 @@ func (r *replySets) begin() {
 	r.encoded = r.encoded[:0]
 }
 
-// index returns the number of a set. overflow says that an overflow bucket has decided.
+// index returns the number of s in the reply, adding it on first use. overflow is true if an overflow bucket
+// made the decision.
 func (r *replySets) index(s *set, overflow bool) int {
 	if overflow {
 		if s.overflow == nil {
-			s.overflow = s.ofOverflow()
+			s.overflow = s.overflowVariant()
 		}
 		s = s.overflow
 	}
-	if s.mark != r.serial {
-		s.mark, s.index = r.serial, len(r.encoded)
+	if s.replySerial != r.serial {
+		s.replySerial, s.replyIndex = r.serial, len(r.encoded)
 		r.encoded = append(r.encoded, s.inReply)
 	}
-	return s.index
+	return s.replyIndex
 }

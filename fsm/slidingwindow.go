@@ -3,8 +3,8 @@ package fsm
 import "math/bits"
 
 // The sliding window uses two windows that are aligned to cluster time: the current one, number
-// now/per, and the previous one. The tokens of the previous one count by the part of it that is
-// less than per ago. If the current window began e nanoseconds ago, a take passes if and only if
+// now/per, and the previous one. The previous window is weighted by how much of it overlaps the last per
+// nanoseconds. If the current window began e nanoseconds ago, a take passes if and only if
 //
 //	previous*(per-e) + (current+cost)*per <= rate*per
 //
@@ -12,12 +12,11 @@ import "math/bits"
 // other interval of length per admits less than twice the rate. The worst case is when all tokens
 // of the previous window were used at its end.
 //
-// A take that waits is charged to the window in which its wait ends. That may be the next one, but
-// no later one. As long as something is charged to the next window, the current one admits nothing.
-// So no later take overtakes one that waits.
+// A take that waits is charged to the window in which its wait ends. That must be the current or the next
+// window. As long as something is charged to the next window, the current one admits nothing. So no later
+// take overtakes one that waits.
 
-// windows returns the tokens that are charged to each window. The current one is that of the
-// record's stamp.
+// windows returns the tokens that are charged to each window. The current window contains the bucket's stamp.
 func (v level) windows() (previous, current, next uint64) {
 	return v.extra, uint64(v.tokens), v.next
 }
@@ -30,26 +29,25 @@ func slidingLevel(previous, current, next uint64) level {
 func (l *limit) checkSliding(v level) ResetReason {
 	switch previous, _, next := v.windows(); {
 	case v.tokens < 0 || v.tokens > maxBurst:
-		return ResetBadTokens
+		return resetBadTokens
 	case previous > maxBurst || next > maxBurst:
-		return ResetBadFraction
+		return resetBadFraction
 	}
 	return ResetNone
 }
 
-// slide advances a level from the window of one stamp to that of another. Leased tokens move to
-// the current window.
+// slide advances a level between two stamps. Leased tokens move along to the current window.
 func (l *limit) slide(v *level, from, now uint64, leasedTokens int64) {
 	_, current, next := v.windows()
-	lent := uint64(leasedTokens)
+	leased := uint64(leasedTokens)
 	switch now/l.per - from/l.per {
 	case 0:
 	case 1:
-		*v = slidingLevel(max(current, lent)-lent, min(next+lent, maxBurst), 0)
+		*v = slidingLevel(max(current, leased)-leased, min(next+leased, maxBurst), 0)
 	case 2:
-		*v = slidingLevel(next, lent, 0)
+		*v = slidingLevel(next, leased, 0)
 	default:
-		*v = slidingLevel(0, lent, 0)
+		*v = slidingLevel(0, leased, 0)
 	}
 }
 
@@ -72,9 +70,9 @@ func (l *limit) slidingLeft(v level, now uint64) int64 {
 	return left
 }
 
-// earliestPass returns after how much of a window a take of cost passes. It returns false if the window
-// never admits it.
-func (l *limit) earliestPass(previous, current, cost uint64) (e uint64, ok bool) {
+// earliestPass returns how far into a window a take of cost first passes. ok is false if the window never
+// admits it.
+func (l *limit) earliestPass(previous, current, cost uint64) (elapsed uint64, ok bool) {
 	if current+cost > l.rate {
 		return 0, false
 	}
@@ -89,22 +87,22 @@ func (l *limit) earliestPass(previous, current, cost uint64) (e uint64, ok bool)
 
 func (l *limit) slidingWait(v level, now uint64, cost, leasedTokens int64) uint64 {
 	previous, current, next := v.windows()
-	e, c, lent := now%l.per, uint64(cost), uint64(leasedTokens)
+	elapsed, c, leased := now%l.per, uint64(cost), uint64(leasedTokens)
 	if next == 0 {
 		if first, ok := l.earliestPass(previous, current, c); ok {
-			return max(first, e) - e
+			return max(first, elapsed) - elapsed
 		}
 	}
-	// The same for the next windows, as slide makes them.
-	wait := l.per - e
-	if first, ok := l.earliestPass(current-lent, next+lent, c); ok {
+	// Try the next two windows, with the levels that slide would produce.
+	wait := l.per - elapsed
+	if first, ok := l.earliestPass(current-leased, next+leased, c); ok {
 		return wait + first
 	}
 	wait += l.per
-	if first, ok := l.earliestPass(next, lent, c); ok {
+	if first, ok := l.earliestPass(next, leased, c); ok {
 		return wait + first
 	}
-	if c+lent > l.rate {
+	if c+leased > l.rate {
 		return never
 	}
 	return wait + l.per
@@ -145,7 +143,7 @@ func (l *limit) chargeSliding(v *level, now uint64, cost int64, wait uint64) boo
 	return true
 }
 
-// refundSliding gives tokens back, first those of the latest window.
+// refundSliding gives tokens back, starting with the latest window.
 func (l *limit) refundSliding(v *level, tokens int64) (given int64) {
 	previous, current, next := v.windows()
 	for _, w := range []*uint64{&next, &current, &previous} {
@@ -157,7 +155,7 @@ func (l *limit) refundSliding(v *level, tokens int64) (given int64) {
 	return given
 }
 
-// giveBackSliding gives back tokens that were charged to the window of the stamp made.
+// giveBackSliding gives back tokens that were charged to the window that contains chargedAt.
 func (l *limit) giveBackSliding(v *level, now uint64, tokens int64, chargedAt uint64) (given int64) {
 	previous, current, next := v.windows()
 	switch now/l.per - chargedAt/l.per {

@@ -12,97 +12,96 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// Restore replaces the state with that of a snapshot. If it fails, the old state stays.
+// Restore replaces the state with a snapshot. If it fails, the state is unchanged.
 //
 // The checksums show that the file is what a machine wrote. So Restore only checks that it can
 // decode it.
 func (m *Buckets) Restore(r io.Reader) error {
-	sr, err := snapshot.NewReader(r)
+	in, err := snapshot.NewReader(r)
 	if err != nil {
 		return err
 	}
-	h := sr.Header()
+	h := in.Header()
 	if err := h.Check(snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest), Shard: m.shard}); err != nil {
 		return err
 	}
-	l := snapshotReader{state: newState()}
-	l.state.format, l.state.index, l.state.stamp = uint8(h.Version), h.Index, h.TimeNS
-	l.state.quota.Total = m.quota.Total // tests lower it
-	if err := l.read(sr); err != nil {
+	sr := snapshotReader{state: newState()}
+	sr.state.format, sr.state.index, sr.state.stamp = uint8(h.Version), h.Index, h.TimeNS
+	sr.state.quota.Total = m.quota.Total // tests lower it
+	if err := sr.readAll(in); err != nil {
 		return err
 	}
-	l.state.sets.collect()
+	sr.state.sets.collect()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.state = l.state
+	m.state = sr.state
 	m.broken = nil
 	m.publish()
 	return nil
 }
 
-// read reads all records.
-func (l *snapshotReader) read(sr *snapshot.Reader) error {
+func (sr *snapshotReader) readAll(in *snapshot.Reader) error {
 	for {
-		typ, payload, err := sr.Next()
+		typ, payload, err := in.Next()
 		if err == io.EOF {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		if err := l.record(typ, payload); err != nil {
-			return fmt.Errorf("fsm: the snapshot of shard %d has a bad record of type %d: %w", sr.Header().Shard, typ, err)
+		if err := sr.readRecord(typ, payload); err != nil {
+			return fmt.Errorf("fsm: the snapshot of shard %d has a bad record of type %d: %w", in.Header().Shard, typ, err)
 		}
 	}
 }
 
 // snapshotReader builds a state from the records of a snapshot.
 type snapshotReader struct {
-	state   state
-	sets    []*set   // by number
-	session *session // of the next answers
-	res     api.Result
-	paused  uint64 // nanoseconds between the save and the restore of a part
+	state     state
+	sets      []*set   // by number
+	session   *session // owner of the reply records that follow
+	res       api.Result
+	backupAge uint64 // nanoseconds between saving a backup and restoring it
 }
 
-func (l *snapshotReader) record(typ uint8, payload []byte) error {
+func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	r := reader{b: payload}
 	var item func(*reader)
 	switch typ {
 	case recMeta:
-		return l.meta(&r)
+		return sr.readMeta(&r)
 	case recSet:
-		s, err := l.state.sets.intern(string(payload))
-		l.sets = append(l.sets, s)
+		s, err := sr.state.sets.intern(string(payload))
+		sr.sets = append(sr.sets, s)
 		return err
 	case recSession:
 		s := &session{}
 		copy(s.id[:], r.bytes(16))
-		s.last, s.acked = r.uvarint(), r.uvarint()
+		s.lastUsed, s.acked = r.uvarint(), r.uvarint()
 		if len(r.b) > 0 {
 			s.caller = r.fixed(8)
 		}
-		l.session = l.state.sessions.add(s).session
+		sr.session = sr.state.sessions.add(s).session
 		return r.end()
-	case recAnswer:
-		if seq := r.uvarint(); l.session != nil {
-			l.state.sessions.store(l.session, seq, r.b)
+	case recReply:
+		if seq := r.uvarint(); sr.session != nil {
+			sr.state.sessions.store(sr.session, seq, r.b)
 		}
 		return nil
-	case recLoading:
-		l.state.loading.restored, l.state.loading.id = r.uvarint(), r.uvarint()
+	case recRestore:
+		sr.state.backup.restored, sr.state.backup.id = r.uvarint(), r.uvarint()
 		return r.end()
 	case recPart:
-		l.state.loading.parts = append(l.state.loading.parts, bytes.Clone(payload))
+		sr.state.backup.parts = append(sr.state.backup.parts, bytes.Clone(payload))
 		return nil
 	case recBuckets:
-		item = l.bucket
+		item = sr.readBucket
 	case recDedup:
-		item = l.requestID
+		item = sr.readRequestID
 	case recHolds:
-		item = l.hold
+		item = sr.readHold
 	case recSettled:
-		item = l.settledHold
+		item = sr.readSettledHold
 	default:
 		return errors.New("the type is unknown")
 	}
@@ -112,15 +111,15 @@ func (l *snapshotReader) record(typ uint8, payload []byte) error {
 	return r.end()
 }
 
-func (l *snapshotReader) meta(r *reader) error {
-	st := &l.state
-	st.cursor, st.owned.version = r.uvarint(), r.uvarint()
+func (sr *snapshotReader) readMeta(r *reader) error {
+	st := &sr.state
+	st.sweepCursor, st.owned.version = r.uvarint(), r.uvarint()
 	for n := r.uvarint(); n > 0 && !r.bad; n-- {
 		if err := st.owned.add(r.fixed(2), r.fixed(2), true); err != nil {
 			return err
 		}
 	}
-	st.offset = r.varint()
+	st.wallOffset = r.varint()
 	if len(r.b) > 0 {
 		st.maxMemory = int64(r.uvarint())
 	}
@@ -128,20 +127,20 @@ func (l *snapshotReader) meta(r *reader) error {
 }
 
 // set returns the set with number n, or nil if there is none.
-func (l *snapshotReader) set(n uint64) *set {
-	if n >= uint64(len(l.sets)) {
+func (sr *snapshotReader) set(n uint64) *set {
+	if n >= uint64(len(sr.sets)) {
 		return nil
 	}
-	return l.sets[n]
+	return sr.sets[n]
 }
 
-func (l *snapshotReader) bucket(r *reader) {
-	b := bucket{set: l.set(r.uvarint())}
+func (sr *snapshotReader) readBucket(r *reader) {
+	b := bucket{set: sr.set(r.uvarint())}
 	if b.set == nil {
 		r.fail()
 		return
 	}
-	b.at.now = l.state.stamp - r.uvarint()
+	b.at.now = sr.state.stamp - r.uvarint()
 	key := r.text()
 	for i := range b.set.limits {
 		b.levels[i] = level{tokens: r.varint(), extra: r.uvarint()}
@@ -151,24 +150,23 @@ func (l *snapshotReader) bucket(r *reader) {
 	}
 	if !r.bad {
 		hash := b.set.bucketHash(api.Hash(key))
-		l.state.table.put(hash, l.merge(&b, hash, key), key, &b, &l.state.sets)
+		sr.state.table.put(hash, sr.mergeOverflow(&b, hash, key), key, &b, &sr.state.sets)
 	}
 }
 
-func (l *snapshotReader) requestID(r *reader) {
-	size := decodeRemembered(r.b, &l.res)
+func (sr *snapshotReader) readRequestID(r *reader) {
+	size := decodeDedupRecord(r.b, &sr.res)
 	rec := bytes.Clone(r.bytes(uint64(size)))
 	if size == 0 {
 		r.fail()
 		return
 	}
-	s := l.set(uint64(binary.LittleEndian.Uint32(rec)))
+	s := sr.set(uint64(binary.LittleEndian.Uint32(rec)))
 	if s == nil {
 		r.fail()
 		return
 	}
 	binary.LittleEndian.PutUint32(rec, s.id)
 	s.refs++
-	id := rec[dedupHead+1 : dedupHead+1+int(rec[dedupHead])]
-	l.state.dedup.append(rec, hashID(string(id), callerOf(rec)), l.res.Commit.TimeNS)
+	sr.state.dedup.appendRecord(rec, hashID(string(requestIDOf(rec)), callerOf(rec)), sr.res.Commit.TimeNS)
 }

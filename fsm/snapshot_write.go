@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// A snapshot of a bucket shard uses the snapshot package's file format. Its header has
+// A snapshot of a bucket shard uses the snapshot package's file format. Its header holds
 // the index and the stamp of the last entry. Equal states have equal snapshots. The records, in
 // this order:
 //
@@ -26,7 +26,7 @@ import (
 //	    the bytes of api.AppendSetInfo
 //	3 buckets, many per record, sorted by hash, policy and key; each:
 //	    uvarint number of the set; uvarint age: the stamp of the header minus
-//	    that of the bucket; uvarint length, key; for each limit: varint tokens,
+//	    the bucket's stamp; uvarint length, key; for each limit: varint tokens,
 //	    uvarint extra, and for a sliding window uvarint next, see level
 //	4 request ids, many per record, oldest first: see dedup.go
 //	5 sessions, one per record, least recently used first:
@@ -45,10 +45,10 @@ const (
 	recBuckets = 3
 	recDedup   = 4
 	recSession = 5
-	recAnswer  = 6
+	recReply   = 6
 	recHolds   = 7
 	recSettled = 8
-	recLoading = 9
+	recRestore = 9
 	recPart    = 10
 
 	recordFill = 32 << 10 // bytes after which a record with many items ends
@@ -58,19 +58,19 @@ const (
 // machine copies what it changes.
 type Capture struct {
 	m      *Buckets
-	st     state // without tables
+	state  state // without tables
 	broken error
 
 	sets         []*set
 	pages        [][]*page
 	buckets      int
-	chunks       [][]byte
-	dedupFrom    uint32 // offset of the first record in chunks[0]
+	dedupChunks  [][]byte
+	dedupFrom    uint32 // offset of the first record in dedupChunks[0]
 	dedupIDs     int
 	sessions     []*session
 	holds        []*hold
 	settled      [][]settledHold
-	settledFrom  int // index of the oldest settled hold in ends[0]
+	settledFrom  int // index of the oldest settled hold in settled[0]
 	settledCount int
 	cow          *cow
 }
@@ -81,13 +81,16 @@ func (m *Buckets) Capture() *Capture {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &Capture{
-		m:            m,
-		st:           state{format: m.format, index: m.index, stamp: m.stamp, cursor: m.cursor, owned: m.owned, offset: m.offset, maxMemory: m.maxMemory, loading: m.loading},
+		m: m,
+		state: state{
+			format: m.format, index: m.index, stamp: m.stamp, sweepCursor: m.sweepCursor,
+			owned: m.owned, wallOffset: m.wallOffset, maxMemory: m.maxMemory, backup: m.backup,
+		},
 		broken:       m.broken,
 		sets:         slices.Clone(m.sets.byID),
 		pages:        m.table.pageList(),
 		buckets:      m.table.n,
-		chunks:       slices.Clone(m.dedup.chunks),
+		dedupChunks:  slices.Clone(m.dedup.chunks),
 		dedupIDs:     m.dedup.n,
 		sessions:     m.sessions.list(),
 		holds:        m.holds.list(),
@@ -103,19 +106,19 @@ func (m *Buckets) Capture() *Capture {
 	return c
 }
 
-// Release ends the sharing of memory. Call it once, from any goroutine.
+// Release stops sharing memory with the machine. Call it once, from any goroutine.
 func (c *Capture) Release() {
 	c.m.mu.Lock()
 	defer c.m.mu.Unlock()
 	c.cow.release()
-	c.pages, c.chunks, c.sessions, c.holds, c.settled = nil, nil, nil, nil, nil
+	c.pages, c.dedupChunks, c.sessions, c.holds, c.settled = nil, nil, nil, nil, nil
 }
 
 // WriteTo writes the snapshot. It may run while the machine applies.
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	sw := snapshot.NewWriter(w, snapshot.Header{
-		Kind: snapshot.KindBuckets, Version: uint16(c.st.format),
-		Shard: c.m.shard, Index: c.st.index, TimeNS: c.st.stamp,
+		Kind: snapshot.KindBuckets, Version: uint16(c.state.format),
+		Shard: c.m.shard, Index: c.state.index, TimeNS: c.state.stamp,
 	})
 	err := c.write(sw)
 	return sw.Size(), err
@@ -128,75 +131,79 @@ func (c *Capture) write(w *snapshot.Writer) error {
 	}
 	sorted := slices.DeleteFunc(slices.Clone(c.sets), func(s *set) bool { return s == nil })
 	slices.SortFunc(sorted, func(a, b *set) int { return bytes.Compare(a.encoded, b.encoded) })
-	number := make([]uint32, len(c.sets)) // by id
+	setNumbers := make([]uint32, len(c.sets)) // by id
 	for i, s := range sorted {
-		number[s.id] = uint32(i)
+		setNumbers[s.id] = uint32(i)
 	}
 
-	owned := c.st.owned.ranges(c.m.shard)
-	meta := binary.AppendUvarint(nil, c.st.cursor)
-	meta = binary.AppendUvarint(meta, c.st.owned.version)
+	c.writeMeta(w)
+	for _, s := range sorted {
+		w.Record(recSet, s.encoded)
+	}
+	if err := c.writeBuckets(setNumbers, &itemWriter{typ: recBuckets, w: w}); err != nil {
+		return err
+	}
+	if err := c.writeRequestIDs(setNumbers, &itemWriter{typ: recDedup, w: w}); err != nil {
+		return err
+	}
+	c.writeSessions(w)
+	c.writeHolds(setNumbers, &itemWriter{typ: recHolds, w: w})
+	c.writeSettledHolds(&itemWriter{typ: recSettled, w: w})
+	c.writeBackupRestore(w)
+	return w.Close()
+}
+
+func (c *Capture) writeMeta(w *snapshot.Writer) {
+	owned := c.state.owned.ranges(c.m.shard)
+	meta := binary.AppendUvarint(nil, c.state.sweepCursor)
+	meta = binary.AppendUvarint(meta, c.state.owned.version)
 	meta = binary.AppendUvarint(meta, uint64(len(owned)))
 	for _, r := range owned {
 		meta = binary.LittleEndian.AppendUint16(meta, r.From)
 		meta = binary.LittleEndian.AppendUint16(meta, r.To)
 	}
-	meta = binary.AppendVarint(meta, c.st.offset)
-	if c.st.maxMemory != 0 {
-		meta = binary.AppendUvarint(meta, uint64(c.st.maxMemory))
+	meta = binary.AppendVarint(meta, c.state.wallOffset)
+	if c.state.maxMemory != 0 {
+		meta = binary.AppendUvarint(meta, uint64(c.state.maxMemory))
 	}
 	w.Record(recMeta, meta)
-	for _, s := range sorted {
-		w.Record(recSet, s.encoded)
-	}
-	if err := c.bucketRecords(number, &itemWriter{typ: recBuckets, w: w}); err != nil {
-		return err
-	}
-	if err := c.dedupRecords(number, &itemWriter{typ: recDedup, w: w}); err != nil {
-		return err
-	}
-	c.sessionRecords(w)
-	c.holdRecords(number, &itemWriter{typ: recHolds, w: w})
-	c.settledRecords(&itemWriter{typ: recSettled, w: w})
-	c.loadingRecords(w)
-	return w.Close()
 }
 
-// itemWriter puts many small items into each record.
+// itemWriter packs many small items into each record.
 type itemWriter struct {
 	typ uint8
 	buf []byte
 	w   *snapshot.Writer
 }
 
-func (f *itemWriter) endItem() {
-	if len(f.buf) >= recordFill {
-		f.flush()
+func (out *itemWriter) endItem() {
+	if len(out.buf) >= recordFill {
+		out.flush()
 	}
 }
 
-func (f *itemWriter) flush() {
-	if len(f.buf) > 0 {
-		f.w.Record(f.typ, f.buf)
-		f.buf = f.buf[:0]
+func (out *itemWriter) flush() {
+	if len(out.buf) > 0 {
+		out.w.Record(out.typ, out.buf)
+		out.buf = out.buf[:0]
 	}
 }
 
-func (c *Capture) bucketRecords(number []uint32, f *itemWriter) error {
+func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 	type item struct {
 		hash uint64
 		set  *set
 		rec  []byte
 	}
 	var items []item
-	view := sets{byID: c.sets}
+	view := setStore{byID: c.sets}
 	var b bucket
 	n := 0
 	for _, pages := range c.pages {
 		items = items[:0]
 		for _, p := range pages {
 			for r := range p.records {
-				if b.load(r, &view, c.st.stamp) == ResetNone {
+				if b.load(r, &view, c.state.stamp) == ResetNone {
 					items = append(items, item{b.set.bucketHash(api.Hash(string(recordKey(r)))), b.set, r})
 				}
 			}
@@ -207,53 +214,53 @@ func (c *Capture) bucketRecords(number []uint32, f *itemWriter) error {
 		})
 		n += len(items)
 		for _, it := range items {
-			b.load(it.rec, &view, c.st.stamp)
-			f.buf = binary.AppendUvarint(f.buf, uint64(number[it.set.id]))
-			f.buf = binary.AppendUvarint(f.buf, c.st.stamp-b.at.now)
-			f.buf = api.AppendBytes(f.buf, recordKey(it.rec))
+			b.load(it.rec, &view, c.state.stamp)
+			out.buf = binary.AppendUvarint(out.buf, uint64(setNumbers[it.set.id]))
+			out.buf = binary.AppendUvarint(out.buf, c.state.stamp-b.at.now)
+			out.buf = api.AppendBytes(out.buf, recordKey(it.rec))
 			for i := range it.set.limits {
-				f.buf = binary.AppendVarint(f.buf, b.levels[i].tokens)
-				f.buf = binary.AppendUvarint(f.buf, b.levels[i].extra)
+				out.buf = binary.AppendVarint(out.buf, b.levels[i].tokens)
+				out.buf = binary.AppendUvarint(out.buf, b.levels[i].extra)
 				if it.set.limits[i].algorithm == api.SlidingWindow {
-					f.buf = binary.AppendUvarint(f.buf, b.levels[i].next)
+					out.buf = binary.AppendUvarint(out.buf, b.levels[i].next)
 				}
 			}
-			f.endItem()
+			out.endItem()
 		}
 	}
 	if n != c.buckets {
 		return fmt.Errorf("fsm: %d of %d buckets are damaged, so there is no snapshot", c.buckets-n, c.buckets)
 	}
-	f.flush()
+	out.flush()
 	return nil
 }
 
-func (c *Capture) dedupRecords(number []uint32, f *itemWriter) error {
+func (c *Capture) writeRequestIDs(setNumbers []uint32, out *itemWriter) error {
 	var res api.Result
 	left := c.dedupIDs
 	from := c.dedupFrom
-	for _, chunk := range c.chunks {
+	for _, chunk := range c.dedupChunks {
 		for rest := chunk[from:]; left > 0 && len(rest) > 0; left-- {
-			size := decodeRemembered(rest, &res)
+			size := decodeDedupRecord(rest, &res)
 			if size == 0 {
 				return errors.New("fsm: a stored request id is damaged")
 			}
-			f.buf = binary.LittleEndian.AppendUint32(f.buf, number[binary.LittleEndian.Uint32(rest)])
-			f.buf = append(f.buf, rest[4:size]...)
+			out.buf = binary.LittleEndian.AppendUint32(out.buf, setNumbers[binary.LittleEndian.Uint32(rest)])
+			out.buf = append(out.buf, rest[4:size]...)
 			rest = rest[size:]
-			f.endItem()
+			out.endItem()
 		}
 		from = 0
 	}
-	f.flush()
+	out.flush()
 	return nil
 }
 
-func (c *Capture) sessionRecords(w *snapshot.Writer) {
+func (c *Capture) writeSessions(w *snapshot.Writer) {
 	var buf []byte
 	for _, s := range c.sessions {
 		buf = append(buf[:0], s.id[:]...)
-		buf = binary.AppendUvarint(buf, s.last)
+		buf = binary.AppendUvarint(buf, s.lastUsed)
 		buf = binary.AppendUvarint(buf, s.acked)
 		if s.caller != 0 {
 			buf = binary.LittleEndian.AppendUint64(buf, s.caller)
@@ -262,7 +269,7 @@ func (c *Capture) sessionRecords(w *snapshot.Writer) {
 		for _, r := range s.replies {
 			buf = binary.AppendUvarint(buf[:0], r.seq)
 			buf = append(buf, r.reply...)
-			w.Record(recAnswer, buf)
+			w.Record(recReply, buf)
 		}
 	}
 }

@@ -5,16 +5,16 @@ import (
 	"math/bits"
 )
 
-// ResetReason says why a stored bucket was impossible, and was replaced by a new one.
+// ResetReason says how a stored bucket was corrupt. The machine replaces such a bucket with a new one.
 type ResetReason uint8
 
-// The reasons. ResetNone means that the bucket is good.
+// The reasons. ResetNone means that the bucket is intact.
 const (
 	ResetNone        ResetReason = iota
-	ResetBadSet                  // its limits are unknown, or don't match its size
-	ResetFutureStamp             // its stamp is later than the last entry
-	ResetBadTokens               // more tokens than the burst, or too large a debt
-	ResetBadFraction             // a part of a level other than its tokens is out of range
+	resetBadSet                  // its limits are unknown, or don't match its size
+	resetFutureStamp             // its stamp is later than the last entry
+	resetBadTokens               // more tokens than the burst, or too large a debt
+	resetBadFraction             // a part of a level other than its tokens is out of range
 	ResetReasons                 // the number of reasons
 )
 
@@ -32,10 +32,10 @@ type Stats struct {
 	Buckets        int
 	Overflow       int   // how many of Buckets are overflow buckets
 	Bytes          int   // of buckets, without their index
-	Memory         int   // of buckets, as it counts for the limit
+	Memory         int   // of buckets, as counted against MaxShare
 	MaxMemory      int64 // limit for the buckets of all shards; 0 if there is none
 	MaxShare       int   // the shard's share of MaxMemory
-	Sets           int   // different sets of limits
+	Sets           int   // distinct sets of limits
 	DedupIDs       int   // remembered request ids
 	Sessions       int
 	Holds          int    // live reservations, permits and leases
@@ -43,9 +43,9 @@ type Stats struct {
 	RecordBytes    int    // for sessions, holds and request ids; at most MaxRecordBytes, except for the last answer
 	Leases         int    // how many of Holds are leases
 	Leased         uint64 // tokens of the live leases, at most 2^64-1
-	Restored       uint64 // id of the last restore that ended
+	Restored       uint64 // id of the last completed restore from a backup
 	Loading        uint64 // id of the restore in progress, or 0
-	Parts          int    // that it has loaded
+	Parts          int    // parts of that restore received so far
 	SlotMapVersion uint64 // version of the slot map, or 0 if the shard owns no slots yet
 	DayOffset      int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
@@ -54,7 +54,7 @@ type Stats struct {
 	Expired        uint64               // tokens of expired leases, at most 2^64-1
 	Overflowed     uint64               // operations that used an overflow bucket
 	OverflowPolicy string               // policy of the last of these
-	Resets         [ResetReasons]uint64 // impossible buckets that were replaced
+	Resets         [ResetReasons]uint64 // corrupt buckets that were replaced
 }
 
 // publish makes the state after an entry available to Stats.
@@ -64,39 +64,47 @@ func (m *Buckets) publish() {
 		Buckets: m.table.n, Overflow: m.table.overflow, Bytes: m.table.bytes,
 		Memory: m.table.memory, MaxMemory: m.maxMemory, MaxShare: m.owned.share(m.maxMemory),
 		Sets: len(m.sets.byBytes), DedupIDs: m.dedup.n, Sessions: len(m.sessions.byID),
-		Holds: len(m.holds.byID), Settled: m.holds.settled.len(), RecordBytes: m.quota.Used(), Leases: m.holds.allLeases, Leased: m.holds.leasedTokens.capped(),
-		Restored: m.loading.restored, Loading: m.loading.id, Parts: len(m.loading.parts),
-		SlotMapVersion: m.owned.version, DayOffset: m.offset,
-		Dropped: m.dropped, Expired: m.expired.capped(), Overflowed: m.overflowed, OverflowPolicy: m.overflowPolicy, Resets: m.resets,
+		Holds: len(m.holds.byID), Settled: m.holds.settled.len(), RecordBytes: m.quota.Used(),
+		Leases: m.holds.allLeases, Leased: m.holds.leasedTokens.capped(),
+		Restored: m.backup.restored, Loading: m.backup.id, Parts: len(m.backup.parts),
+		SlotMapVersion: m.owned.version, DayOffset: m.wallOffset,
+		Dropped: m.dropped, Expired: m.expiredTokens.capped(),
+		Overflowed: m.overflowed, OverflowPolicy: m.overflowPolicy, Resets: m.resets,
 	})
 }
 
-// Stats may be called from any goroutine.
+// Stats returns the statistics as of the last entry. It may be called from any goroutine.
 func (m *Buckets) Stats() Stats { return *m.stats.Load() }
 
 // Revision returns the newest revision of the catalog that the shard still knows, from a policy or a restore.
 func (m *Buckets) Revision() (newest uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	newest = max(m.loading.restored, m.loading.id)
+	newest = max(m.backup.restored, m.backup.id)
 	for _, s := range m.sets.byBytes { // order-free: a maximum
 		newest = max(newest, s.revision)
 	}
 	return newest
 }
 
-// total is a sum of 128 bits. A shard can have leases with more than 2^64 tokens together.
-type total struct{ hi, lo uint64 }
+// sum128 is a 128-bit sum. The leases of a shard can add up to more than 2^64 tokens.
+type sum128 struct{ hi, lo uint64 }
 
-func (t *total) add(n int64) {
-	lo, carry := bits.Add64(t.lo, uint64(n), 0)
-	t.hi, t.lo = t.hi+uint64(n>>63)+carry, lo
+func (s *sum128) add(n int64) {
+	lo, carry := bits.Add64(s.lo, uint64(n), 0)
+	s.hi, s.lo = s.hi+uint64(n>>63)+carry, lo
 }
 
 // capped returns the sum, at most 2^64-1.
-func (t *total) capped() uint64 {
-	if t.hi != 0 {
+func (s *sum128) capped() uint64 {
+	if s.hi != 0 {
 		return math.MaxUint64
 	}
-	return t.lo
+	return s.lo
+}
+
+// Last returns the stamp and the index of the last applied entry.
+func (m *Buckets) Last() (stamp, index uint64) {
+	s := m.Stats()
+	return s.Stamp, s.Index
 }

@@ -2,19 +2,18 @@ package fsm
 
 import "slices"
 
-// The sweep deletes buckets that are full again and have no holds, because they decide like new
+// The sweep deletes buckets that are full again and have no holds, because they are equivalent to new
 // ones. With each entry, it checks some buckets, in the order of their hashes. The position is
 // part of the state. How far it goes depends only on the entry and on the number of buckets, not
 // on the layout in memory. So all replicas delete the same buckets with the same entry.
 //
-// For each new bucket, it checks four. So it has checked all of them before their number has grown
-// by a third. If keys are never used again, about a third of the buckets can be deleted at any
-// time. If no buckets are new, there is little to delete, so it checks only one for eight
-// operations.
+// The sweep checks four buckets for each new one, so it completes a pass before the table has grown by a
+// third. Even if keys are never reused, only about a third of the buckets are waiting to be deleted.
+// Without new buckets there is little to delete, so it checks just one bucket per eight operations.
 const (
 	sweepAlways  = 4       // buckets checked for an entry of operations
 	sweepPerNew  = 4       // and for each new bucket
-	sweepOps     = 8       // and one for so many operations
+	opsPerSweep  = 8       // operations per additional bucket checked
 	sweepTick    = 4096    // buckets checked for a tick
 	sweepMaximum = 1 << 20 // so that the product in sweep fits 64 bits
 )
@@ -30,17 +29,17 @@ func (m *Buckets) sweep(budget int) {
 		window = window * uint64(min(budget, sweepMaximum)) / uint64(m.table.n)
 	}
 	for window > 0 && budget > 0 {
-		lo := m.cursor & (1<<32 - 1)
+		lo := m.sweepCursor & (1<<32 - 1)
 		span := min(window, 1<<32-lo) // at most to the end of the stripe
-		checked, span := m.sweepStripe(uint8(m.cursor>>32), lo, span, budget)
-		m.cursor = (m.cursor + span) & (1<<hashBits - 1)
+		checked, span := m.sweepStripe(uint8(m.sweepCursor>>32), lo, span, budget)
+		m.sweepCursor = (m.sweepCursor + span) & (1<<hashBits - 1)
 		window -= span
 		budget -= checked
 	}
 }
 
 // sweepStripe deletes the full buckets among the first budget ones with tags from lo to lo+span. It
-// returns how many it checked and how far it came.
+// returns how many it checked and how much of span it covered.
 func (m *Buckets) sweepStripe(stripe uint8, lo, span uint64, budget int) (checked int, covered uint64) {
 	s := &m.table.stripes[stripe]
 	m.swept = s.index.appendRange(m.swept[:0], uint32(lo), uint32(lo+span-1))
@@ -54,20 +53,20 @@ func (m *Buckets) sweepStripe(stripe uint8, lo, span uint64, budget int) (checke
 		span = uint64(slotTag(m.swept[end-1])) + 1 - lo
 	}
 	checked = len(m.swept)
-	gone := m.swept[:0]
+	dead := m.swept[:0]
 	for _, e := range m.swept {
-		b := &m.b
+		b := &m.current
 		reason := b.load(s.record(slotValue(e)), &m.sets, m.stamp)
 		if reason == ResetNone {
-			if !b.isFresh(m.at) || m.holds.has(b.set.keyspace, string(recordKey(s.record(slotValue(e))))) {
+			if !b.isFresh(m.now) || m.holds.has(b.set.keyspace, string(recordKey(s.record(slotValue(e))))) {
 				continue
 			}
 			m.dropped++
 		} else {
 			m.resets[reason]++
 		}
-		gone = append(gone, e)
+		dead = append(dead, e)
 	}
-	m.table.dropAll(stripe, gone, &m.sets)
+	m.table.dropAll(stripe, dead, &m.sets)
 	return checked, span
 }

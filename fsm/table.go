@@ -10,7 +10,7 @@ import (
 // The table stores the buckets of a shard in memory that the garbage collector does not scan.
 //
 // The hash of a bucket has 40 bits: 8 for one of 256 stripes, and 32 for a tag in the stripe's
-// index. The index has the location of the bucket's record in the pages of the stripe. Only
+// index. The index maps the tag to the bucket's record in the stripe's pages. Only
 // compaction moves a record. A record never crosses a page:
 //
 //	 0  u32  id of the set, only on this replica
@@ -29,7 +29,12 @@ const (
 	stripes  = 256
 	hashBits = 40
 
-	recordHead = 15
+	// Offsets within a record.
+	offStamp   = 4
+	offKeyLen  = 12
+	offWords   = 14
+	recordHead = 15 // where the key begins
+
 	wordSize   = 8
 	recordDead = 0x80
 
@@ -40,15 +45,15 @@ const (
 	pageSize  = 1<<pageShift - 16
 )
 
-// page has 1 KiB.
+// page is 1 KiB, including its two counters.
 type page struct {
 	epoch uint64 // cow.epoch when it was made
 	used  uint64 // bytes of buf
 	buf   [pageSize]byte
 }
 
-// cow is for copy on write. It says which memory captures still read: what was made in an epoch
-// before shared. That must be copied, not changed.
+// cow tracks copy-on-write. Memory created in an epoch before shared may still be read by a capture, so it
+// must be copied before it is changed.
 type cow struct {
 	epoch  uint64 // current
 	shared uint64
@@ -72,14 +77,14 @@ func (c *cow) release() {
 type stripe struct {
 	index index
 	pages []*page
-	bytes int // of all records, with dead ones
+	bytes int // of all records, including dead ones
 	dead  int // bytes of dead records
 }
 
 type table struct {
 	stripes [stripes]stripe
 	n       int // buckets
-	bytes   int // of all records, with dead ones
+	bytes   int // of all records, including dead ones
 	memory  int // of all buckets, see bucketBytes
 
 	overflow int // how many are overflow buckets
@@ -100,19 +105,22 @@ func (s *stripe) record(loc uint32) []byte {
 	return s.pages[loc>>pageShift].buf[loc&(1<<pageShift-1):]
 }
 
+func recordSetID(r []byte) uint32 { return binary.LittleEndian.Uint32(r) }
+func recordKeyLen(r []byte) int   { return int(binary.LittleEndian.Uint16(r[offKeyLen:])) }
+
 // recordKey returns the key, or nil if the record is too short.
 func recordKey(r []byte) []byte {
-	if n := int(binary.LittleEndian.Uint16(r[12:])); recordHead+n <= len(r) {
+	if n := recordKeyLen(r); recordHead+n <= len(r) {
 		return r[recordHead : recordHead+n]
 	}
 	return nil
 }
 
-func recordSize(key, words int) int { return recordHead + key + words*wordSize }
+func recordSize(keyLen, words int) int { return recordHead + keyLen + words*wordSize }
 
 // sizeOf returns the size of the record at the start of r.
 func sizeOf(r []byte) int {
-	return recordSize(int(binary.LittleEndian.Uint16(r[12:])), int(r[14]&^recordDead))
+	return recordSize(recordKeyLen(r), int(r[offWords]&^recordDead))
 }
 
 // The largest record must fit into a page. If it doesn't, this won't compile.
@@ -123,9 +131,9 @@ func (t *table) record(hash uint64, where place) []byte {
 	return t.stripes[stripeOf(hash)].record(where.loc)
 }
 
-// find looks up a bucket by policy and key. If the set of a record is unknown, the key decides,
-// and load will find the damage.
-func (t *table) find(hash uint64, policy, key string, sets *sets) place {
+// find looks up a bucket by keyspace and key. A record with an unknown set matches on its key alone, so that
+// load can report the corruption.
+func (t *table) find(hash uint64, keyspace, key string, sets *setStore) place {
 	s := &t.stripes[stripeOf(hash)]
 	if s.index.n == 0 {
 		return place{}
@@ -144,25 +152,25 @@ func (t *table) find(hash uint64, policy, key string, sets *sets) place {
 		if string(recordKey(r)) != key {
 			continue
 		}
-		if own := sets.get(binary.LittleEndian.Uint32(r)); own == nil || own.keyspace == policy {
+		if own := sets.get(recordSetID(r)); own == nil || own.keyspace == keyspace {
 			return place{loc, true}
 		}
 	}
 }
 
-// load unpacks a record into b. If the record is impossible, it returns why, and b is invalid.
-func (b *bucket) load(r []byte, sets *sets, now uint64) ResetReason {
-	s := sets.get(binary.LittleEndian.Uint32(r))
-	if s == nil || s.refusal.code != "" || s.words != int(r[14]) {
-		return ResetBadSet
+// load unpacks a record into b. If the record is corrupt, it returns why, and b is invalid.
+func (b *bucket) load(r []byte, sets *setStore, now uint64) ResetReason {
+	s := sets.get(recordSetID(r))
+	if s == nil || s.err.failed() || s.words != int(r[offWords]) {
+		return resetBadSet
 	}
-	b.set, b.leases, b.leasedTokens, b.at.now = s, nil, 0, binary.LittleEndian.Uint64(r[4:])
+	b.set, b.leases, b.leasedTokens, b.at.now = s, nil, 0, binary.LittleEndian.Uint64(r[offStamp:])
 	if b.at.now > now {
-		return ResetFutureStamp
+		return resetFutureStamp
 	}
-	levels := recordHead + int(binary.LittleEndian.Uint16(r[12:]))
+	levels := recordHead + recordKeyLen(r)
 	if levels+s.words*wordSize > len(r) {
-		return ResetBadSet
+		return resetBadSet
 	}
 	r = r[levels:]
 	for i := range s.limits {
@@ -181,12 +189,12 @@ func (b *bucket) load(r []byte, sets *sets, now uint64) ResetReason {
 }
 
 // pack writes b to a record, except for the key.
-func (b *bucket) pack(r []byte, key int) {
+func (b *bucket) pack(r []byte, keyLen int) {
 	binary.LittleEndian.PutUint32(r, b.set.id)
-	binary.LittleEndian.PutUint64(r[4:], b.at.now)
-	binary.LittleEndian.PutUint16(r[12:], uint16(key))
-	r[14] = uint8(b.set.words)
-	r = r[recordHead+key:]
+	binary.LittleEndian.PutUint64(r[offStamp:], b.at.now)
+	binary.LittleEndian.PutUint16(r[offKeyLen:], uint16(keyLen))
+	r[offWords] = uint8(b.set.words)
+	r = r[recordHead+keyLen:]
 	for i := range b.set.limits {
 		v := &b.levels[i]
 		binary.LittleEndian.PutUint64(r, uint64(v.tokens))
@@ -200,72 +208,77 @@ func (b *bucket) pack(r []byte, key int) {
 }
 
 // put stores b, in place of the record that find found, or as a new one. It copies key.
-func (t *table) put(hash uint64, where place, key string, b *bucket, sets *sets) {
+func (t *table) put(hash uint64, where place, key string, b *bucket, sets *setStore) {
 	s := &t.stripes[stripeOf(hash)]
 	b.set.refs++
 	if where.found {
 		r := s.record(where.loc)
-		if int(r[14]) == b.set.words {
-			sets.unref(sets.get(binary.LittleEndian.Uint32(r)))
+		if int(r[offWords]) == b.set.words {
+			sets.unref(sets.get(recordSetID(r)))
 			b.pack(t.writable(s, where.loc), len(key))
 			return
 		}
-		t.kill(s, where.loc, sets)
-		s.index.replace(tagOf(hash), where.loc, t.append(s, key, b))
+		t.markDead(s, where.loc, sets)
+		s.index.replace(tagOf(hash), where.loc, t.appendRecord(s, key, b))
 	} else {
-		s.index.add(tagOf(hash), t.append(s, key, b))
+		s.index.add(tagOf(hash), t.appendRecord(s, key, b))
 		t.n++
 	}
 	t.compact(s)
 }
 
-// drop removes the record at loc, which may be impossible.
-func (t *table) drop(hash uint64, loc uint32, sets *sets) {
+// drop removes the record at loc, which may be corrupt.
+func (t *table) drop(hash uint64, loc uint32, sets *setStore) {
 	t.dropAll(stripeOf(hash), []uint64{makeSlot(tagOf(hash), loc)}, sets)
 }
 
 // dropAll removes entries from the index of a stripe, with their records. It compacts the stripe
 // at the end, because that moves records.
-func (t *table) dropAll(stripe uint8, entries []uint64, sets *sets) {
+func (t *table) dropAll(stripe uint8, entries []uint64, sets *setStore) {
 	s := &t.stripes[stripe]
 	for _, e := range entries {
 		s.index.remove(slotTag(e), slotValue(e))
 		t.n--
-		t.kill(s, slotValue(e), sets)
+		t.markDead(s, slotValue(e), sets)
 	}
 	t.compact(s)
 }
 
-// kill marks a record as dead, and removes its reference to the set.
-func (t *table) kill(s *stripe, loc uint32, sets *sets) {
+// markDead marks a record as dead and releases its set.
+func (t *table) markDead(s *stripe, loc uint32, sets *setStore) {
 	r := t.writable(s, loc)
 	size := sizeOf(r)
-	if own := sets.get(binary.LittleEndian.Uint32(r)); own != nil {
+	if own := sets.get(recordSetID(r)); own != nil {
 		t.count(own.usage, size, r[recordHead], -1)
 		sets.unref(own)
 	}
 	s.dead += size
-	r[14] |= recordDead
+	r[offWords] |= recordDead
 }
 
-// append adds a record to the last page, or to a new one, and returns its location.
-func (t *table) append(s *stripe, key string, b *bucket) uint32 {
+// appendRecord adds a record for b to a stripe, and returns its location.
+func (t *table) appendRecord(s *stripe, key string, b *bucket) uint32 {
 	size := recordSize(len(key), b.set.words)
-	n := len(s.pages)
-	if n == 0 || s.pages[n-1].used+uint64(size) > pageSize {
-		s.pages = append(s.pages, &page{epoch: t.cow.epoch})
-		n++
-	}
-	loc := uint32(n-1)<<pageShift | uint32(s.pages[n-1].used)
-	p := t.writablePage(s, n-1)
-	r := p.buf[p.used : p.used+uint64(size)]
-	p.used += uint64(size)
+	r, loc := t.allocate(s, size)
 	b.pack(r, len(key))
 	copy(r[recordHead:], key)
 	s.bytes += size
 	t.bytes += size
 	t.count(b.set.usage, size, key[0], 1)
 	return loc
+}
+
+// allocate reserves size bytes in the last page of a stripe, or in a new page if they don't fit.
+func (t *table) allocate(s *stripe, size int) (r []byte, loc uint32) {
+	last := len(s.pages) - 1
+	if last < 0 || s.pages[last].used+uint64(size) > pageSize {
+		s.pages = append(s.pages, &page{epoch: t.cow.epoch})
+		last++
+	}
+	p := t.writablePage(s, last)
+	start := p.used
+	p.used += uint64(size)
+	return p.buf[start:p.used], uint32(last)<<pageShift | uint32(start)
 }
 
 // writable returns the record at loc, so that it can be changed.
@@ -285,7 +298,7 @@ func (t *table) writablePage(s *stripe, i int) *page {
 	return p
 }
 
-// compact rewrites a stripe if more than a quarter of its bytes are dead, and more than a page.
+// compact rewrites a stripe once its dead records exceed both one page and a quarter of its size.
 func (t *table) compact(s *stripe) {
 	if s.dead <= pageSize || s.dead*4 <= s.bytes {
 		return
@@ -297,15 +310,9 @@ func (t *table) compact(s *stripe) {
 			continue
 		}
 		r := old.record(slotValue(e))
-		size := sizeOf(r)
-		n := len(s.pages)
-		if n == 0 || s.pages[n-1].used+uint64(size) > pageSize {
-			s.pages = append(s.pages, &page{epoch: t.cow.epoch})
-			n++
-		}
-		p := s.pages[n-1]
-		s.index.slots[i] = makeSlot(slotTag(e), uint32(n-1)<<pageShift|uint32(p.used))
-		p.used += uint64(copy(p.buf[p.used:], r[:size]))
+		moved, loc := t.allocate(s, sizeOf(r))
+		copy(moved, r)
+		s.index.slots[i] = makeSlot(slotTag(e), loc)
 	}
 	t.bytes -= s.dead
 	s.bytes -= s.dead
@@ -327,9 +334,9 @@ func (p *page) records(yield func(r []byte) bool) {
 		r := p.buf[off:p.used]
 		size := sizeOf(r)
 		if size > len(r) {
-			return // the record is damaged, so nobody knows where the next one begins
+			return // the record is corrupt, so the start of the next one is unknown
 		}
-		if r[14]&recordDead == 0 && !yield(r[:size:size]) {
+		if r[offWords]&recordDead == 0 && !yield(r[:size:size]) {
 			return
 		}
 		off += uint64(size)

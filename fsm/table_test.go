@@ -115,13 +115,13 @@ func TestADamagedBucketIsReplaced(t *testing.T) {
 		damage func(r []byte)
 		want   ResetReason
 	}{
-		{"a set that is not there", func(r []byte) { put32(r, 99) }, ResetBadSet},
-		{"a size that is not the set's", func(r []byte) { r[14] = 4 }, ResetBadSet},
-		{"a stamp ahead of the log", func(r []byte) { put64(r[4:], 1<<40) }, ResetFutureStamp},
-		{"more tokens than the burst", func(r []byte) { put64(r[levels:], 6) }, ResetBadTokens},
-		{"an impossible debt", func(r []byte) { put64(r[levels:], 1<<63) }, ResetBadTokens},
-		{"a whole token in the fraction", func(r []byte) { put64(r[levels+8:], second) }, ResetBadFraction},
-		{"a fraction above a full bucket", func(r []byte) { put64(r[levels:], 5); put64(r[levels+8:], 1) }, ResetBadFraction},
+		{"a set that is not there", func(r []byte) { put32(r, 99) }, resetBadSet},
+		{"a size that is not the set's", func(r []byte) { r[14] = 4 }, resetBadSet},
+		{"a stamp ahead of the log", func(r []byte) { put64(r[4:], 1<<40) }, resetFutureStamp},
+		{"more tokens than the burst", func(r []byte) { put64(r[levels:], 6) }, resetBadTokens},
+		{"an impossible debt", func(r []byte) { put64(r[levels:], 1<<63) }, resetBadTokens},
+		{"a whole token in the fraction", func(r []byte) { put64(r[levels+8:], second) }, resetBadFraction},
+		{"a fraction above a full bucket", func(r []byte) { put64(r[levels:], 5); put64(r[levels+8:], 1) }, resetBadFraction},
 	} {
 		for _, found := range []string{"by a take", "by a tick", "by a stale peek"} {
 			t.Run(tt.name+" found "+found, func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 // it is 0 if the bucket is full.
 //
 // In dt nanoseconds, rate*dt of these units are added. Nothing is rounded: over any interval, a
-// bucket in constant use admits exactly burst + floor(rate*elapsed/per). Products have 128 bits.
+// bucket in constant use admits exactly burst + floor(rate*elapsed/per). Products use 128 bits.
 
 // fraction returns the fraction of a token, in units of 1/per.
 func (v level) fraction() uint64 { return v.extra }
@@ -21,9 +21,9 @@ func (v level) fraction() uint64 { return v.extra }
 func (l *limit) checkBucket(v level) ResetReason {
 	switch {
 	case v.tokens > l.burst || v.tokens < l.burst-maxBurst:
-		return ResetBadTokens
+		return resetBadTokens
 	case v.fraction() >= l.per || v.fraction() != 0 && v.tokens == l.burst:
-		return ResetBadFraction
+		return resetBadFraction
 	}
 	return ResetNone
 }
@@ -42,7 +42,7 @@ func (l *limit) refill(v *level, dt uint64) {
 	v.extra = fraction
 }
 
-// untilTokens returns the nanoseconds until there are want tokens, at most the burst.
+// untilTokens returns the nanoseconds until there are want tokens. want must not exceed the burst.
 func (l *limit) untilTokens(v level, want int64) uint64 {
 	if v.tokens >= want {
 		return 0
@@ -60,8 +60,8 @@ func (l *limit) refundBucket(v *level, tokens int64) int64 {
 	return tokens
 }
 
-// editBucket converts a level to the limit to. The fraction is rounded down.
-func (l *limit) editBucket(v level, to *limit) level {
+// convertBucket is [limit.convert] between two token buckets. The fraction is rounded down.
+func (l *limit) convertBucket(v level, to *limit) level {
 	consumed := l.burst - v.tokens
 	if consumed <= 0 {
 		return level{tokens: to.burst}
@@ -69,13 +69,4 @@ func (l *limit) editBucket(v level, to *limit) level {
 	hi, lo := bits.Mul64(v.fraction(), to.per)
 	fraction, _ := bits.Div64(hi, lo, l.per) // hi < l.per, since the fraction is less than l.per
 	return level{tokens: to.burst - consumed, extra: fraction}
-}
-
-// micros rounds nanoseconds up to microseconds.
-func micros(ns uint64) uint64 {
-	us := ns / 1000
-	if ns%1000 != 0 {
-		us++
-	}
-	return us
 }

@@ -11,10 +11,10 @@ import (
 // of a hidden bucket that has the limit's window. So a key gets one per window, even if its level goes up and
 // down, or if the leader changes.
 type warning struct {
-	limit int
-	used  int64 // the threshold
-	unit  string
-	set   string // of the hidden buckets, encoded
+	limit     int   // index in set.limits
+	threshold int64 // tokens used
+	unit      string
+	set       string // of the hidden buckets, encoded
 }
 
 // warningMark is part of the policy name of every hidden warning bucket. No real name contains it.
@@ -42,10 +42,10 @@ func (m *Buckets) warn(w *warning, key string, b *bucket) {
 	used := l.burst - l.left(b.levels[w.limit], b.at.now) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
 	shown := key
 	if w.limit >= b.set.keyLimits {
-		key, _ = api.CutAnonymous(b.set.name) // which has the slot of the pool
+		key, _ = api.CutAnonymous(b.set.name) // this key hashes to the pool's slot
 		shown = ""
 	}
-	if used < w.used || key[0] == overflowMark {
+	if used < w.threshold || isOverflowKey(key) {
 		return
 	}
 	s, _ := m.sets.intern(w.set) // made from a valid set
@@ -64,7 +64,7 @@ func (m *Buckets) warn(w *warning, key string, b *bucket) {
 }
 
 // estimateKey names a limit of a bucket or of a pool.
-type estimateKey struct{ policy, key, limit string }
+type estimateKey struct{ keyspace, key, limit string }
 
 func (s *set) estimateKey(key string, limit int) estimateKey {
 	if limit >= s.keyLimits {
@@ -75,15 +75,15 @@ func (s *set) estimateKey(key string, limit int) estimateKey {
 
 // countEstimates adds or subtracts a reservation. Warnings leave estimates out, because a generous one would use
 // up the window's only warning.
-func (t *holds) countEstimates(h *hold, sign int64) {
-	if h.kind != api.Reserve || h.free {
+func (hs *holdStore) countEstimates(h *hold, sign int64) {
+	if h.kind != api.Reserve || h.uncharged {
 		return
 	}
 	for _, w := range h.set.warnings {
 		key := h.set.estimateKey(h.key, w.limit)
-		t.estimates[key] += sign * h.price().of(h.set, w.limit)
-		if t.estimates[key] == 0 {
-			delete(t.estimates, key)
+		hs.estimates[key] += sign * h.price().forLimit(h.set, w.limit)
+		if hs.estimates[key] == 0 {
+			delete(hs.estimates, key)
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"io"
 )
 
-// An archive is a file of kind [KindArchive] that contains other files, one for each Raft group. Its
-// own header has the time of day in nanoseconds since 1970. Its records are:
+// An archive is a file of kind [KindArchive] that contains other files, one for each Raft group. Its own
+// header holds the time of day in nanoseconds since 1970. Its records are:
 //
 //	1 begins a file: u32 number of the group
 //	2 the next bytes of the file
@@ -44,10 +44,10 @@ type byteRecords struct{ w *Writer }
 
 func (r byteRecords) Write(p []byte) (int, error) { return len(p), r.w.Record(recBytes, p) }
 
-// ReadArchive calls each with the files of an archive, one after the other. It returns the time of day
+// ReadArchive calls visit for each file in an archive, in order. It returns the time of day
 // at which the archive was written. Don't use anything from the archive unless the error is nil, because
 // only the end of the archive shows that it is complete.
-func ReadArchive(r io.Reader, each func(group uint32, file io.Reader) error) (written int64, err error) {
+func ReadArchive(r io.Reader, visit func(group uint32, file io.Reader) error) (written int64, err error) {
 	in, err := NewReader(r)
 	if err != nil {
 		return 0, err
@@ -66,7 +66,7 @@ func ReadArchive(r io.Reader, each func(group uint32, file io.Reader) error) (wr
 		}
 		group := binary.LittleEndian.Uint32(f.rest)
 		f.rest, f.ended = nil, false
-		if err := each(group, &f); err != nil {
+		if err := visit(group, &f); err != nil {
 			return 0, err
 		}
 	}
@@ -76,12 +76,12 @@ func ReadArchive(r io.Reader, each func(group uint32, file io.Reader) error) (wr
 	return int64(h.TimeNS), nil
 }
 
-// fileReader reads one file of an archive after the other.
+// fileReader reads the files of an archive in sequence.
 type fileReader struct {
 	in    *Reader
-	rest  []byte // of the current record
-	ended bool   // rest begins the next file
-	err   error  // of in
+	rest  []byte // unread bytes of the current record
+	ended bool   // the current record starts the next file
+	err   error  // first error from in
 }
 
 // Read implements [io.Reader] for the current file.
@@ -102,5 +102,5 @@ func (f *fileReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// skip goes to the end of the current file.
+// skip discards the rest of the current file.
 func (f *fileReader) skip() { _, _ = io.Copy(io.Discard, f) }

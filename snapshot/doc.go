@@ -5,9 +5,9 @@
 //
 //  1. The reader detects all damage. It returns an error if a bit is flipped, if the end is
 //     missing, if a record is lost or repeated, or if there are bytes after the end.
-//  2. The error has the byte offset of the damage.
-//  3. Neither side has the whole file in memory. The reader allocates no more than one record,
-//     and no more than it reads, even if a length is wrong.
+//  2. The error reports the byte offset of the damage.
+//  3. Neither the reader nor the writer holds the whole file in memory. The reader allocates no more than
+//     one record, and no more than it reads, even if a length is wrong.
 //
 // Files are not compressed, encrypted or signed.
 //
@@ -15,8 +15,8 @@
 //
 // Integers are little-endian. CRC is CRC-32C (Castagnoli).
 //
-// The header has 40 bytes. In all future versions, magic, format version and CRC must stay where
-// they are. So a reader can distinguish an unknown version from damage.
+// The header is 40 bytes long. In all future versions, magic, format version and CRC must stay where
+// they are, so that a reader can distinguish an unknown version from damage.
 //
 //	off  size  field
 //	  0     8  magic, "RLSNAP\r\n"

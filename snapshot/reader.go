@@ -13,14 +13,14 @@ import (
 )
 
 var (
-	// ErrCorrupt is wrapped by all errors about damaged content, most of them a [CorruptError].
-	// Errors of the underlying reader don't wrap it.
+	// ErrCorrupt is wrapped by all errors about damaged content, including [CorruptError]. Errors from the
+	// underlying reader don't wrap it.
 	ErrCorrupt = errors.New("snapshot: corrupt")
 	// ErrVersion is wrapped by the error for a file with an unknown version.
 	ErrVersion = errors.New("snapshot: unsupported version")
 )
 
-// Reader reads one file from start to end. After an error, Next returns the same one again.
+// Reader reads one file from start to end. After an error, Next keeps returning that error.
 //
 // The file as a whole is verified only when Next returns io.EOF. Don't use any of its records
 // before that.
@@ -46,7 +46,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 func (r *Reader) readHeader() error {
 	var b [headerSize]byte
 	if n, err := io.ReadFull(r.r, b[:]); err != nil {
-		return r.short(err, int64(n))
+		return r.readError(err, int64(n))
 	}
 	if err := r.parseHeader(b); err != nil {
 		return err
@@ -89,12 +89,8 @@ func (r *Reader) Next() (typ uint8, payload []byte, err error) {
 	if r.err != nil {
 		return 0, nil, r.err
 	}
-	typ, payload, err = r.next()
-	if err != nil {
-		r.err = err
-		return 0, nil, err
-	}
-	return typ, payload, nil
+	typ, payload, r.err = r.next()
+	return typ, payload, r.err
 }
 
 func (r *Reader) next() (uint8, []byte, error) {
@@ -114,7 +110,7 @@ func (r *Reader) next() (uint8, []byte, error) {
 		return 0, nil, corrupt(r.off, "the record's checksum is %08x, its bytes give %08x", got, want)
 	}
 	if typ == footerType {
-		return 0, nil, r.finish(payload)
+		return 0, nil, r.checkFooter(payload)
 	}
 	r.digest.Write(r.buf)
 	r.off += int64(len(r.buf))
@@ -133,14 +129,14 @@ func (r *Reader) fill(have, n int) error {
 		got, err := io.ReadFull(r.r, r.buf[len(r.buf):len(r.buf)+k])
 		r.buf = r.buf[:len(r.buf)+got]
 		if err != nil {
-			return r.short(err, r.off+int64(len(r.buf)))
+			return r.readError(err, r.off+int64(len(r.buf)))
 		}
 	}
 	return nil
 }
 
-// finish checks the footer, and that nothing follows it.
-func (r *Reader) finish(footer []byte) error {
+// checkFooter returns io.EOF if the footer matches the file and nothing follows it.
+func (r *Reader) checkFooter(footer []byte) error {
 	if n := binary.LittleEndian.Uint64(footer); n != r.count {
 		return corrupt(r.off, "the footer counts %d records; the file has %d", n, r.count)
 	}
@@ -158,8 +154,8 @@ func (r *Reader) finish(footer []byte) error {
 	}
 }
 
-// short returns the error for a read that failed at byte end: ErrCorrupt if the file ends there.
-func (r *Reader) short(err error, end int64) error {
+// readError wraps an error that occurred at byte end. A premature end of file counts as corruption.
+func (r *Reader) readError(err error, end int64) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
 		return corrupt(r.off, "the file ends too early, at byte %d", end)
 	}

@@ -62,7 +62,7 @@ func TestRoundTrip(t *testing.T) {
 		"an empty payload": {{1, ""}},
 		"several":          {{1, "a"}, {255, "bb"}, {1, strings.Repeat("c", 1000)}},
 		"beyond buffers":   {{1, strings.Repeat("x", 3*bufferSize+1)}, {2, "y"}},
-		"the largest":      {{7, strings.Repeat("z", MaxRecord)}},
+		"the largest":      {{7, strings.Repeat("z", maxRecord)}},
 	}
 	for name, want := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -180,7 +180,7 @@ func TestCheckRejectsOtherStates(t *testing.T) {
 func TestWriterRejectsInvalidRecords(t *testing.T) {
 	for name, write := range map[string]func(*Writer) error{
 		"footer's type": func(w *Writer) error { return w.Record(0, nil) },
-		"too large":     func(w *Writer) error { return w.Record(1, make([]byte, MaxRecord+1)) },
+		"too large":     func(w *Writer) error { return w.Record(1, make([]byte, maxRecord+1)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := NewWriter(io.Discard, testHeader)

@@ -5,15 +5,15 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Caller is who asked for a command over the API.
+// Caller identifies who requested a command through the API.
 type Caller struct {
 	Root  bool   `json:"root,omitempty"`  // has the root token of a node
 	Token []byte `json:"token,omitempty"` // SHA-256 of the caller's token, valid or not; empty if there is none
 }
 
 // authorize returns a problem if a caller must not make a change. The node that got the request has
-// checked this, too. But its copy of the catalog may be old, and only the log has the order of
-// changes: whether auth was enabled, or a token revoked, before this one.
+// checked this, too. But its copy of the catalog may be old, and only the log determines whether auth was
+// enabled, or a token revoked, before this change.
 func (v *View) authorize(c *Command, now uint64) *api.Problem {
 	if !v.Auth || c.By == nil || c.By.Root {
 		return nil
@@ -25,7 +25,7 @@ func (v *View) authorize(c *Command, now uint64) *api.Problem {
 	if t == nil || t.Expired(now) {
 		return api.NewProblem(api.Unauthorized, "this change needs a valid token: auth was enabled, or the token has expired or was revoked")
 	}
-	name := c.policy()
+	name := c.policyName()
 	if name == "" {
 		return access.Route(&t.Token, &api.Route{Role: api.RoleAdmin})
 	}
@@ -35,8 +35,8 @@ func (v *View) authorize(c *Command, now uint64) *api.Problem {
 	return access.Policy(&t.Token, name)
 }
 
-// policy returns the name of the policy that c changes, or "" if c concerns the whole cluster.
-func (c *Command) policy() string {
+// policyName returns the name of the policy that c changes, or "" if c concerns the whole cluster.
+func (c *Command) policyName() string {
 	switch {
 	case c.PutPolicy != nil:
 		return c.PutPolicy.Policy.Name

@@ -21,12 +21,12 @@ type Init struct {
 }
 
 func (cmd *Init) check() error {
-	_, err := cmd.table()
+	_, err := cmd.routes()
 	return err
 }
 
-// table checks the command, and returns the table of its slot map.
-func (cmd *Init) table() (*[api.Slots]uint32, error) {
+// routes validates the command and returns the shard of each slot.
+func (cmd *Init) routes() (*[api.Slots]uint32, error) {
 	if cmd.ClusterID == "" || cmd.SlotMap.Version == 0 {
 		return nil, errors.New("fsm: a new catalog needs a cluster id and a slot map with version 1 or higher")
 	}
@@ -37,7 +37,7 @@ func (cmd *Init) apply(v *View, _ uint64) (*Result, error) {
 	if v.SlotMap.Version != 0 {
 		return &Result{Unchanged: true}, nil
 	}
-	routes, err := cmd.table()
+	routes, err := cmd.routes()
 	if err != nil {
 		return nil, err
 	}
@@ -95,30 +95,14 @@ type SetEnforcement struct {
 	Note
 }
 
-// SetSettings changes the settings of the cluster.
-type SetSettings struct{ api.Settings }
-
-func (cmd *SetSettings) check() error { return cmd.Settings.Check() }
-
-func (cmd *SetSettings) apply(v *View, _ uint64) (*Result, error) {
-	if err := cmd.check(); err != nil {
-		return nil, err
-	}
-	if v.Settings == cmd.Settings {
-		return &Result{Unchanged: true}, nil
-	}
-	v.Settings = cmd.Settings
-	return &Result{}, nil
-}
-
-// Enforcements are the possible values of [SetEnforcement].
-var Enforcements = []string{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff}
+// enforcements lists the valid values for [SetEnforcement].
+var enforcements = []string{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff}
 
 func (cmd *SetEnforcement) check() error { return errors.Join(cmd.checkValue(), cmd.Note.check()) }
 
 func (cmd *SetEnforcement) checkValue() error {
-	if !slices.Contains(Enforcements, cmd.Enforcement) {
-		return api.NewProblem(api.InvalidRequest, "enforcement: %.40q is not one of %s", cmd.Enforcement, strings.Join(Enforcements, ", "))
+	if !slices.Contains(enforcements, cmd.Enforcement) {
+		return api.NewProblem(api.InvalidRequest, "enforcement: %.40q is not one of %s", cmd.Enforcement, strings.Join(enforcements, ", "))
 	}
 	return nil
 }
@@ -134,8 +118,24 @@ func (cmd *SetEnforcement) apply(v *View, _ uint64) (*Result, error) {
 		Enforcement: cmd.Enforcement, Author: cmd.Author, Reason: cmd.Reason, At: cmd.At, Revision: v.Revision,
 	}
 	v.Policies = maps.Clone(v.Policies)
-	for name, p := range v.Policies { // order-free: each on its own
-		v.Policies[name] = v.resolved(p.Doc, p.overridesOrEmpty(), p.history)
+	for name, p := range v.Policies { // order-free: entries are independent
+		v.Policies[name] = v.resolve(p.Doc, p.overridesOrEmpty(), p.history)
 	}
+	return &Result{}, nil
+}
+
+// SetSettings changes the settings of the cluster.
+type SetSettings struct{ api.Settings }
+
+func (cmd *SetSettings) check() error { return cmd.Settings.Check() }
+
+func (cmd *SetSettings) apply(v *View, _ uint64) (*Result, error) {
+	if err := cmd.check(); err != nil {
+		return nil, err
+	}
+	if v.Settings == cmd.Settings {
+		return &Result{Unchanged: true}, nil
+	}
+	v.Settings = cmd.Settings
 	return &Result{}, nil
 }

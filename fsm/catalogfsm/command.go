@@ -11,10 +11,10 @@ import (
 	"github.com/rlstore/rlstore/fsm/header"
 )
 
-// Command is a change of the catalog. Exactly one of the fields after By is set. Each implements
+// Command is a change to the catalog. Exactly one of the fields after By is set. Each implements
 // [command].
 //
-// The log has a command as an entry: the header of package header, then the Command as JSON.
+// A log entry consists of a header (see package header) and the Command as JSON.
 type Command struct {
 	// By is who asked for the command over the API. It is nil if a node made the command by itself.
 	By *Caller `json:"by,omitempty"`
@@ -37,8 +37,8 @@ type Command struct {
 	FinishRestore  *FinishRestore  `json:"finish_restore,omitempty"`
 }
 
-// kind is the kind of all entries, for package header.
-const kind = 64
+// entryKind is the kind in the header of every catalog entry.
+const entryKind = 64
 
 type command interface {
 	// check returns an error if the command would stop the machine.
@@ -48,8 +48,8 @@ type command interface {
 	apply(v *View, now uint64) (*Result, error)
 }
 
-// only returns the one command in c.
-func (c *Command) only() (command, error) {
+// unwrap returns the one command that is set in c.
+func (c *Command) unwrap() (command, error) {
 	var set []command
 	for _, f := range reflect.ValueOf(*c).Fields() {
 		if cmd, ok := f.Interface().(command); ok && !f.IsNil() {
@@ -65,7 +65,7 @@ func (c *Command) only() (command, error) {
 // Encode returns the entry of a command. stamp is cluster time in nanoseconds. Encode returns
 // an error for a command that would stop the machine.
 func Encode(stamp uint64, c Command) ([]byte, error) {
-	cmd, err := c.only()
+	cmd, err := c.unwrap()
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func Encode(stamp uint64, c Command) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := append(header.Begin(make([]byte, 0, header.Size+len(b)), kind), b...)
+	e := append(header.Begin(make([]byte, 0, header.Size+len(b)), entryKind), b...)
 	return header.Seal(e, stamp), nil
 }
 
@@ -86,18 +86,18 @@ func decode(entry []byte) (stamp uint64, c Command, err error) {
 	if err != nil {
 		return 0, c, err
 	}
-	if k != kind {
+	if k != entryKind {
 		return 0, c, fmt.Errorf("fsm: unknown catalog entry kind %d: it was written by a newer rlstore", k)
 	}
-	if err := strictJSON(body, &c); err != nil {
+	if err := decodeStrict(body, &c); err != nil {
 		return 0, c, fmt.Errorf("fsm: the catalog entry is malformed, or was written by a newer rlstore: %w", err)
 	}
 	return stamp, c, nil
 }
 
-// strictJSON decodes b. It fails if there are unknown fields. If this replica ignored them, it
-// would differ from newer ones.
-func strictJSON(b []byte, into any) error {
+// decodeStrict decodes JSON and rejects unknown fields. A replica that ignored them would diverge from newer
+// replicas.
+func decodeStrict(b []byte, into any) error {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(into); err != nil {

@@ -17,7 +17,7 @@ func FuzzEntry(f *testing.F) {
 	base, index := c.View(), uint64(len(log))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		c, two := machineAt(base, index), machineAt(base, index)
-		e := sealed(1, kind, string(body))
+		e := sealed(1, entryKind, string(body))
 		res, err := c.Apply(index+1, e)
 		if _, err2 := two.Apply(index+1, e); (err == nil) != (err2 == nil) {
 			t.Fatalf("one machine says %v, the other %v", err, err2)

@@ -8,15 +8,14 @@ import (
 )
 
 const (
-	// MaxRevisions is how many documents of a policy are kept, and how many changes of its
-	// overrides.
-	MaxRevisions = 20
-	// MaxPastLimits is how many limits the old documents of one policy may have together. So
+	// maxRevisions bounds both the documents and the override changes in a policy's history.
+	maxRevisions = 20
+	// maxPastLimits is how many limits the old documents of one policy may have together. So
 	// fewer are kept if they are long.
-	MaxPastLimits = 64
+	maxPastLimits = 64
 )
 
-// Note is information for people. It has no effect.
+// Note records who made a change, when and why. It is purely informational.
 type Note struct {
 	Author string `json:"author,omitempty"`
 	Reason string `json:"reason,omitempty"`
@@ -32,7 +31,7 @@ func (n *Note) check() error {
 	return nil
 }
 
-// history has the last revisions of a policy. It is immutable. An edit makes a new one.
+// history holds the latest revisions of a policy. It is immutable.
 type history struct {
 	documents []*api.PolicyRevision // oldest first; the last is the current one
 	overrides []*api.PolicyRevision // changes of the overrides, oldest first
@@ -42,14 +41,14 @@ type history struct {
 func (h history) with(r *api.PolicyRevision) history {
 	if r.Document == nil {
 		h.overrides = append(slices.Clone(h.overrides), r)
-		h.overrides = h.overrides[max(0, len(h.overrides)-MaxRevisions):]
+		h.overrides = h.overrides[max(0, len(h.overrides)-maxRevisions):]
 		return h
 	}
 	docs := append(slices.Clone(h.documents), r)
 	past, first := 0, len(docs)-1
-	for first > 0 && len(docs)-first < MaxRevisions {
+	for first > 0 && len(docs)-first < maxRevisions {
 		past += len(docs[first-1].Document.Limits)
-		if past > MaxPastLimits {
+		if past > maxPastLimits {
 			break
 		}
 		first--

@@ -10,101 +10,38 @@ package catalogfsm
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
 )
 
-// MaxPolicies is how many policies a catalog may have. Each edit copies a map of them, and a
-// list is one answer.
-const MaxPolicies = 10_000
+// maxPolicies is how many policies a catalog may have. The bound matters because each edit copies the whole
+// map, and listings are not paginated.
+const maxPolicies = 10_000
 
-// maxRemoved is how many removed nodes a catalog remembers. Then it forgets the oldest.
+// maxRemoved is how many removed nodes a catalog remembers. Beyond that, it forgets the oldest.
 const maxRemoved = 1_000
 
 // Machine is the state machine of the catalog.
 //
-// Every change raises the revision of the catalog by 1. The revision of a policy is that of the
-// catalog when the policy last changed. So a policy never has the same revision twice, even if it
-// is deleted and created again.
+// Every change raises the revision of the catalog by 1. A policy's revision is the catalog revision at
+// which it last changed. So a policy never has the same revision twice, even if it is deleted and created
+// again.
 type Machine struct {
 	view atomic.Pointer[View]
 
 	mu     sync.Mutex // guards the rest; held by Apply for a whole entry
-	last   uint64     // cluster time, nanoseconds; never goes back
+	stamp  uint64     // cluster time, nanoseconds; never goes back
 	index  uint64     // of the last entry applied, even if it changed nothing
 	broken error      // what Apply returned; nothing is applied after it
-}
-
-// View is the catalog as of one change. It is immutable, with all that it refers to.
-type View struct {
-	ClusterID string
-	Format    uint8  // the format that all nodes write; see [header.Newest]
-	Revision  uint64 // number of changes
-	Index     uint64 // Raft index of the last entry that changed something
-	Policies  map[string]*Policy
-	SlotMap   api.SlotMap // Version is 0 if there is none yet
-	Removed   []string    // ids of removed nodes, oldest first
-
-	Enforcement api.Enforcement // of the whole cluster
-	Auth        bool            // requests need a token
-	Settings    api.Settings
-	Restored    uint64 // id of the last restore, or 0
-
-	restoring restoring
-	tokens    map[[32]byte]*Token // by SHA-256 of the secret
-	routes    *[api.Slots]uint32  // table of SlotMap; nil if there is none yet
-	overrides int                 // of all policies
-}
-
-// Policy returns the resolved limits of a policy, or of its anonymous part; see [api.Anonymous].
-func (v *View) Policy(name string) (*policy.Set, bool) {
-	p, ok := v.Policies[name]
-	if !ok {
-		if name, anonymous := api.CutAnonymous(name); anonymous {
-			p, ok = v.Policies[name]
-		}
-		if !ok {
-			return nil, false
-		}
-		if p.anonymous != nil {
-			p = p.anonymous
-		}
-	}
-	return p.Set, true
-}
-
-// Route returns the shard that owns slot, or 0 if there is no slot map yet.
-func (v *View) Route(slot uint16) uint32 {
-	if v.routes == nil || slot >= api.Slots {
-		return 0
-	}
-	return v.routes[slot]
-}
-
-// IsRemoved reports whether a node was removed from the cluster.
-func (v *View) IsRemoved(id string) bool { return slices.Contains(v.Removed, id) }
-
-// SlotMapVersion returns the version of the slot map, or 0 if there is none yet.
-func (v *View) SlotMapVersion() uint64 { return v.SlotMap.Version }
-
-// List returns every policy, sorted by name.
-func (v *View) List() []api.Policy {
-	list := make([]api.Policy, 0, len(v.Policies))
-	for _, name := range slices.Sorted(maps.Keys(v.Policies)) {
-		list = append(list, v.Policies[name].Doc)
-	}
-	return list
 }
 
 // New returns the machine of a new, empty catalog.
 func New() *Machine {
 	m := &Machine{}
-	m.view.Store(&View{Format: 1, Policies: map[string]*Policy{}, tokens: map[[32]byte]*Token{}, Enforcement: api.Enforcement{Enforcement: api.EnforcementEnforce}})
+	m.view.Store(emptyView())
 	return m
 }
 
@@ -116,7 +53,7 @@ func (m *Machine) View() *View { return m.view.Load() }
 func (m *Machine) Last() (stamp, index uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.last, m.index
+	return m.stamp, m.index
 }
 
 // Result is the result of a command.
@@ -124,7 +61,7 @@ type Result struct {
 	Revision  uint64       `json:"revision"`            // of the catalog, after the command
 	Policy    *api.Policy  `json:"policy,omitempty"`    // as stored, after a successful put
 	Created   bool         `json:"created,omitempty"`   // the put policy or override is new
-	Unchanged bool         `json:"unchanged,omitempty"` // the catalog was already as the command wants it
+	Unchanged bool         `json:"unchanged,omitempty"` // the catalog was already in the requested state
 	Err       *api.Problem `json:"err,omitempty"`       // why the command failed and changed nothing
 
 	// Only for a successful command about overrides.
@@ -159,11 +96,11 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd, err := c.only()
+	cmd, err := c.unwrap()
 	if err != nil {
 		return nil, err
 	}
-	now := max(m.last, stamp)
+	now := max(m.stamp, stamp)
 	next := *m.view.Load() // maps are copied before a change
 	next.Revision++
 	next.Index = index
@@ -177,6 +114,36 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 		m.view.Store(&next)
 	}
 	res.Revision = m.view.Load().Revision
-	m.last, m.index = now, index
+	m.stamp, m.index = now, index
 	return res, nil
+}
+
+// NewCluster describes the cluster that is recovered from the files of an old one.
+type NewCluster struct {
+	ID       string
+	Node     string // its only member, even if the old cluster had removed it
+	Revision uint64 // the newest in any shard, which may be ahead of the catalog
+	Auth     bool   // from node.json, because the catalog may have lost the entry that enabled it
+
+	// These only apply if the whole catalog was lost.
+	SlotMap  api.SlotMap
+	Settings api.Settings
+}
+
+// ResetCluster reassigns a restored catalog to a new cluster. Call it before the catalog is used.
+func (m *Machine) ResetCluster(c NewCluster) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	v := *m.view.Load()
+	if v.SlotMap.Version == 0 {
+		routes, err := c.SlotMap.Table()
+		if err != nil {
+			return err
+		}
+		v.SlotMap, v.routes, v.Settings = c.SlotMap, routes, c.Settings
+	}
+	v.ClusterID, v.Revision, v.Auth = c.ID, max(v.Revision, c.Revision), v.Auth || c.Auth
+	v.Removed = slices.DeleteFunc(slices.Clone(v.Removed), func(id string) bool { return id == c.Node })
+	m.view.Store(&v)
+	return nil
 }

@@ -126,7 +126,7 @@ func randomCommand(t testing.TB, rng *rand.Rand) Command {
 	case 17, 18:
 		return Command{Expire: &Expire{}}
 	case 19:
-		return Command{SetEnforcement: &SetEnforcement{Enforcement: Enforcements[rng.IntN(len(Enforcements))]}}
+		return Command{SetEnforcement: &SetEnforcement{Enforcement: enforcements[rng.IntN(len(enforcements))]}}
 	case 8:
 		return Command{RemoveMember: &RemoveMember{ID: name}}
 	case 0:
@@ -300,7 +300,7 @@ func TestEncodeRejectsCommandsThatWouldStopTheMachine(t *testing.T) {
 
 func TestTheCatalogIsBounded(t *testing.T) {
 	full := &View{Policies: map[string]*Policy{}}
-	for i := range MaxPolicies {
+	for i := range maxPolicies {
 		doc := parsed(t, fmt.Sprintf("p%d", i), 1)
 		full.Policies[doc.Name] = &Policy{Doc: doc, Set: policy.Resolve(&doc)}
 	}
@@ -322,7 +322,7 @@ func TestTheCatalogIsBounded(t *testing.T) {
 		switch {
 		case step.err == nil && res.Err != nil:
 			t.Errorf("step %d: %v", i, res.Err)
-		case step.err != nil && (!errors.Is(res.Err, step.err) || !strings.Contains(res.Err.Detail, strconv.Itoa(MaxPolicies))):
+		case step.err != nil && (!errors.Is(res.Err, step.err) || !strings.Contains(res.Err.Detail, strconv.Itoa(maxPolicies))):
 			t.Errorf("step %d: %v, want %v that names the bound", i, res.Err, step.err)
 		}
 	}

@@ -18,7 +18,7 @@ type PutOverride struct {
 	Override api.Override `json:"override"`            // normalized, without the fields that the server sets
 	IfMatch  *uint64      `json:"if_match,omitempty"`  // only if the policy exists at this revision
 	AnyMatch bool         `json:"any_match,omitempty"` // only if the policy exists
-	Note                  // Reason is that of the override
+	Note                  // its Reason is ignored in favor of Override.Reason
 }
 
 func (cmd *PutOverride) check() error {
@@ -47,34 +47,34 @@ func (cmd *PutOverride) apply(v *View, now uint64) (*Result, error) {
 		return nil, err
 	}
 	old := v.Policies[cmd.Policy]
-	if p := conflict(cmd.Policy, old, cmd.IfMatch, cmd.AnyMatch, false); p != nil {
+	if p := checkPreconditions(cmd.Policy, old, cmd.IfMatch, cmd.AnyMatch, false); p != nil {
 		return &Result{Err: p}, nil
 	}
 	if old == nil {
 		return unknownPolicy(cmd.Policy), nil
 	}
 	all := old.overridesOrEmpty()
-	had := all.get(o.doc.Key)
+	existing := all.get(o.doc.Key)
 	switch {
-	case had != nil && o.doc.TTL == 0 && had.expires == 0 &&
-		o.doc.Reason == had.doc.Reason && slices.Equal(o.doc.Limits, had.doc.Limits):
-		stored := had.at(now)
+	case existing != nil && o.doc.TTL == 0 && existing.expires == 0 &&
+		o.doc.Reason == existing.doc.Reason && slices.Equal(o.doc.Limits, existing.doc.Limits):
+		stored := existing.toAPI(now)
 		return &Result{Override: &stored, PolicyRevision: old.Doc.Revision, Unchanged: true}, nil
-	case had == nil && v.overrides >= MaxOverrides:
-		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog holds %d overrides, and that is the most; remove one first", MaxOverrides)}, nil
-	case !all.room(o.doc.Key):
-		return &Result{Err: api.NewProblem(api.InvalidRequest, "the patterns of policy %s have prefixes of %d different lengths, and that is the most; use one as long as another", cmd.Policy, MaxPrefixes)}, nil
+	case existing == nil && v.overrideCount >= maxOverrides:
+		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog holds %d overrides, and that is the most; remove one first", maxOverrides)}, nil
+	case !all.hasRoom(o.doc.Key):
+		return &Result{Err: api.NewProblem(api.InvalidRequest, "the patterns of policy %s have prefixes of %d different lengths, and that is the most; use one as long as another", cmd.Policy, maxPrefixes)}, nil
 	}
 	o.doc.Author, o.doc.At, o.doc.Revision = cmd.Author, cmd.At, v.Revision
 	if ttl := uint64(o.doc.TTL); ttl != 0 {
 		o.expires = now + min(ttl, math.MaxUint64-now)
 	}
-	v.store(old.Doc, all.with(o), old.history.with(&api.PolicyRevision{
+	v.storePolicy(old.Doc, all.with(o), old.history.with(&api.PolicyRevision{
 		Revision: v.Revision, Change: api.OverrideSet, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: o.doc.Reason,
 		Override: o.doc.Key,
 	}))
-	stored := o.at(now)
-	return &Result{Override: &stored, Created: had == nil, PolicyRevision: v.Revision}, nil
+	stored := o.toAPI(now)
+	return &Result{Override: &stored, Created: existing == nil, PolicyRevision: v.Revision}, nil
 }
 
 // DeleteOverride removes an override from a policy.
@@ -92,7 +92,7 @@ func (cmd *DeleteOverride) check() error {
 
 func (cmd *DeleteOverride) apply(v *View, now uint64) (*Result, error) {
 	old := v.Policies[cmd.Policy]
-	if p := conflict(cmd.Policy, old, cmd.IfMatch, cmd.AnyMatch, false); p != nil {
+	if p := checkPreconditions(cmd.Policy, old, cmd.IfMatch, cmd.AnyMatch, false); p != nil {
 		return &Result{Err: p}, nil
 	}
 	if old == nil {
@@ -101,15 +101,15 @@ func (cmd *DeleteOverride) apply(v *View, now uint64) (*Result, error) {
 	if old.overridesOrEmpty().get(cmd.Key) == nil {
 		return &Result{Err: api.NewProblem(api.NotFound, "the policy %s has no override of %.140q", cmd.Policy, cmd.Key)}, nil
 	}
-	v.store(old.Doc, old.overrides.without(cmd.Key), old.history.with(&api.PolicyRevision{
+	v.storePolicy(old.Doc, old.overrides.without(cmd.Key), old.history.with(&api.PolicyRevision{
 		Revision: v.Revision, Change: api.OverrideRemoved, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		Override: cmd.Key,
 	}))
 	return &Result{PolicyRevision: v.Revision}, nil
 }
 
-// Expire removes all overrides, tokens and restores that have expired by the stamp of the entry, in one change
-// of the catalog.
+// Expire removes all overrides, tokens and restores that have expired by the entry's stamp, in a single
+// revision.
 type Expire struct{}
 
 func (*Expire) check() error { return nil }
@@ -120,11 +120,11 @@ func (*Expire) apply(v *View, now uint64) (*Result, error) {
 	}
 	v.expireRestore(now)
 	v.tokens = maps.Clone(v.tokens)
-	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expires != 0 && t.Expires <= now })
+	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
 	v.Policies = maps.Clone(v.Policies)
-	for _, old := range v.Policies { // order-free: each on its own, and none is added
+	for _, old := range v.Policies { // order-free: entries are independent, and none is added
 		if rest, n := old.overridesOrEmpty().expire(now); n > 0 {
-			v.set(old.Doc, rest, old.history.with(&api.PolicyRevision{
+			v.storePolicyInPlace(old.Doc, rest, old.history.with(&api.PolicyRevision{
 				Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: n,
 			}))
 		}

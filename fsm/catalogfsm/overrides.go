@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// MaxOverrides is how many overrides all policies may have together. Each takes about 400
+	// maxOverrides is how many overrides all policies may have together. Each takes about 400
 	// bytes on every node.
-	MaxOverrides = 200_000
-	// MaxPrefixes is how many different lengths the prefixes of a policy's patterns may have. A
+	maxOverrides = 200_000
+	// maxPrefixes is how many different lengths the prefixes of a policy's patterns may have. A
 	// take needs a lookup for each length.
-	MaxPrefixes = 64
+	maxPrefixes = 64
 
-	// overrideParts is the number of parts of a policy's overrides. An edit copies only one.
+	// overrideParts is how many partitions a policy's overrides are hashed into. An edit copies only one.
 	overrideParts = 256
 )
 
-// override is one override of a policy. It is immutable except for made.
+// override is one override of a policy. It is immutable except for its cache.
 type override struct {
 	doc     api.Override // as written: with TTL, without ExpiresInMS
 	expires uint64       // cluster time, nanoseconds; 0 is never
 
-	// cached caches the resolved limits. Each edit of the policy invalidates those of all its
-	// overrides, so they are made when they are first needed.
+	// cached holds the resolved limits. They are computed lazily, because each edit of the policy invalidates
+	// them for all its overrides.
 	cached atomic.Pointer[cachedSet]
 }
 
@@ -39,9 +39,9 @@ type cachedSet struct {
 	set        *policy.Set
 }
 
-// overrides has the overrides of one policy. It is immutable. An edit makes a new one, which
-// shares the unchanged parts.
-type overrides struct {
+// overrideTable holds the overrides of one policy. It is immutable: an edit returns a new table that shares
+// the unchanged partitions.
+type overrideTable struct {
 	n       int
 	parts   [overrideParts]overridePart
 	lengths []prefixLength // of the patterns, the longest first
@@ -50,21 +50,21 @@ type overrides struct {
 	sorted []*override // by key, once sort has run
 }
 
-// overridePart has the overrides whose key, or prefix of a pattern, has the same partOf.
+// overridePart is one partition of an overrideTable; see partOf.
 type overridePart struct {
-	keys     map[string]*override
-	prefixes map[string]*override // without the '*'
-	next     uint64               // when the first one expires; 0 if none does
+	keys       map[string]*override
+	prefixes   map[string]*override // without the '*'
+	nextExpiry uint64               // when the first one expires; 0 if none does
 }
 
-// prefixLength says how many patterns have a prefix with so many bytes.
+// prefixLength counts the patterns whose prefix has a given length.
 type prefixLength struct{ bytes, patterns int }
 
-var noOverrides = new(overrides)
+var noOverrides = new(overrideTable)
 
-// newOverrides returns the overrides of list, whose keys must differ.
-func newOverrides(list []*override) *overrides {
-	t := new(overrides)
+// newOverrideTable builds a table from overrides with distinct keys.
+func newOverrideTable(list []*override) *overrideTable {
+	t := new(overrideTable)
 	for _, o := range list {
 		text, pattern := api.CutPattern(o.doc.Key)
 		part := &t.parts[partOf(text)]
@@ -79,7 +79,7 @@ func newOverrides(list []*override) *overrides {
 		t.count(o.doc.Key, 1)
 	}
 	for i := range t.parts {
-		t.parts[i].findNext()
+		t.parts[i].updateNextExpiry()
 	}
 	return t
 }
@@ -87,7 +87,7 @@ func newOverrides(list []*override) *overrides {
 func partOf(text string) int { return int(api.Hash(text) % overrideParts) }
 
 // match returns the override that applies to key, or nil.
-func (t *overrides) match(key string) *override {
+func (t *overrideTable) match(key string) *override {
 	if o := t.parts[partOf(key)].keys[key]; o != nil {
 		return o
 	}
@@ -104,7 +104,7 @@ func (t *overrides) match(key string) *override {
 }
 
 // get returns the override with exactly this key or pattern, or nil.
-func (t *overrides) get(key string) *override {
+func (t *overrideTable) get(key string) *override {
 	prefix, pattern := api.CutPattern(key)
 	if pattern {
 		return t.parts[partOf(prefix)].prefixes[prefix]
@@ -113,27 +113,26 @@ func (t *overrides) get(key string) *override {
 }
 
 // with returns a copy of t with o, which replaces the one with the same key.
-func (t *overrides) with(o *override) *overrides {
-	had := t.get(o.doc.Key) != nil
-	u := t.edit(o.doc.Key, func(m map[string]*override, text string) { m[text] = o })
-	if !had {
-		u.count(o.doc.Key, 1)
+func (t *overrideTable) with(o *override) *overrideTable {
+	next := t.edit(o.doc.Key, func(m map[string]*override, text string) { m[text] = o })
+	if t.get(o.doc.Key) == nil {
+		next.count(o.doc.Key, 1)
 	}
-	return u
+	return next
 }
 
 // without returns a copy of t without the override of key, which must exist.
-func (t *overrides) without(key string) *overrides {
-	u := t.edit(key, func(m map[string]*override, text string) { delete(m, text) })
-	u.count(key, -1)
-	return u
+func (t *overrideTable) without(key string) *overrideTable {
+	next := t.edit(key, func(m map[string]*override, text string) { delete(m, text) })
+	next.count(key, -1)
+	return next
 }
 
 // edit returns a copy of t, after calling change with the map for key.
-func (t *overrides) edit(key string, change func(m map[string]*override, text string)) *overrides {
-	u := &overrides{n: t.n, parts: t.parts, lengths: t.lengths}
+func (t *overrideTable) edit(key string, change func(m map[string]*override, text string)) *overrideTable {
+	next := &overrideTable{n: t.n, parts: t.parts, lengths: t.lengths}
 	text, pattern := api.CutPattern(key)
-	part := &u.parts[partOf(text)]
+	part := &next.parts[partOf(text)]
 	m := &part.keys
 	if pattern {
 		m = &part.prefixes
@@ -143,13 +142,13 @@ func (t *overrides) edit(key string, change func(m map[string]*override, text st
 		*m = map[string]*override{}
 	}
 	change(*m, text)
-	part.findNext()
-	return u
+	part.updateNextExpiry()
+	return next
 }
 
-// count adds by to the number of overrides, and to that of prefixes with the length of key's.
-func (t *overrides) count(key string, by int) {
-	t.n += by
+// count updates t.n and t.lengths when the override for key is added (delta 1) or removed (delta -1).
+func (t *overrideTable) count(key string, delta int) {
+	t.n += delta
 	prefix, pattern := api.CutPattern(key)
 	if !pattern {
 		return
@@ -159,25 +158,25 @@ func (t *overrides) count(key string, by int) {
 	if !found {
 		t.lengths = slices.Insert(t.lengths, i, prefixLength{bytes: len(prefix)})
 	}
-	t.lengths[i].patterns += by
+	t.lengths[i].patterns += delta
 	if t.lengths[i].patterns == 0 {
 		t.lengths = slices.Delete(t.lengths, i, i+1)
 	}
 }
 
-func (t *overrides) lengthAt(bytes int) (int, bool) {
+func (t *overrideTable) lengthAt(bytes int) (int, bool) {
 	return slices.BinarySearchFunc(t.lengths, bytes, func(l prefixLength, b int) int { return b - l.bytes })
 }
 
-// room reports whether an override of key would stay within [MaxPrefixes].
-func (t *overrides) room(key string) bool {
+// hasRoom reports whether an override for key would stay within [maxPrefixes].
+func (t *overrideTable) hasRoom(key string) bool {
 	prefix, pattern := api.CutPattern(key)
 	_, found := t.lengthAt(len(prefix))
-	return !pattern || found || len(t.lengths) < MaxPrefixes
+	return !pattern || found || len(t.lengths) < maxPrefixes
 }
 
 // list returns all overrides, sorted by key. The caller must not change the slice.
-func (t *overrides) list() []*override {
+func (t *overrideTable) list() []*override {
 	t.sort.Do(func() {
 		t.sorted = make([]*override, 0, t.n)
 		for i := range t.parts {
@@ -192,23 +191,22 @@ func (t *overrides) list() []*override {
 	return t.sorted
 }
 
-// findNext sets p.next.
-func (p *overridePart) findNext() {
-	p.next = 0
+func (p *overridePart) updateNextExpiry() {
+	p.nextExpiry = 0
 	for _, m := range []map[string]*override{p.keys, p.prefixes} {
 		for _, o := range m { // order-free: a minimum
-			if o.expires != 0 && (p.next == 0 || o.expires < p.next) {
-				p.next = o.expires
+			if o.expires != 0 && (p.nextExpiry == 0 || o.expires < p.nextExpiry) {
+				p.nextExpiry = o.expires
 			}
 		}
 	}
 }
 
 // nextExpiry returns when the first override expires, or [math.MaxUint64] if none does.
-func (t *overrides) nextExpiry() uint64 {
+func (t *overrideTable) nextExpiry() uint64 {
 	next := uint64(math.MaxUint64)
 	for i := range t.parts {
-		if at := t.parts[i].next; at != 0 {
+		if at := t.parts[i].nextExpiry; at != 0 {
 			next = min(next, at)
 		}
 	}
@@ -216,24 +214,24 @@ func (t *overrides) nextExpiry() uint64 {
 }
 
 // expire returns t without the overrides that have expired, and how many it removed.
-func (t *overrides) expire(now uint64) (*overrides, int) {
+func (t *overrideTable) expire(now uint64) (*overrideTable, int) {
 	if t.nextExpiry() > now {
 		return t, 0
 	}
-	u := &overrides{n: t.n, parts: t.parts, lengths: t.lengths}
-	for i := range u.parts {
-		if p := &u.parts[i]; p.next != 0 && p.next <= now {
-			p.keys, p.prefixes = u.unexpired(p.keys, now), u.unexpired(p.prefixes, now)
-			p.findNext()
+	next := &overrideTable{n: t.n, parts: t.parts, lengths: t.lengths}
+	for i := range next.parts {
+		if p := &next.parts[i]; p.nextExpiry != 0 && p.nextExpiry <= now {
+			p.keys, p.prefixes = next.unexpired(p.keys, now), next.unexpired(p.prefixes, now)
+			p.updateNextExpiry()
 		}
 	}
-	return u, t.n - u.n
+	return next, t.n - next.n
 }
 
 // unexpired returns a copy of m without expired overrides, and subtracts them from t's count.
-func (t *overrides) unexpired(m map[string]*override, now uint64) map[string]*override {
+func (t *overrideTable) unexpired(m map[string]*override, now uint64) map[string]*override {
 	m = maps.Clone(m)
-	for text, o := range m { // order-free: each on its own
+	for text, o := range m { // order-free: entries are independent
 		if o.expires != 0 && o.expires <= now {
 			delete(m, text)
 			t.count(o.doc.Key, -1)

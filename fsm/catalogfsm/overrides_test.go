@@ -81,7 +81,7 @@ func TestTheLongestMatchDecides(t *testing.T) {
 			}
 		}
 		if rng.IntN(50) == 0 { // as a snapshot does
-			all = newOverrides(all.list())
+			all = newOverrideTable(all.list())
 		}
 	}
 }
@@ -103,19 +103,19 @@ func TestOverridesAreBounded(t *testing.T) {
 		return apply(Command{PutOverride: &PutOverride{Policy: "a", Override: api.Override{Key: key, Limits: parsed(t, "a", 2).Limits}}})
 	}
 	apply(Command{PutPolicy: &PutPolicy{Policy: parsed(t, "a", 1)}})
-	for n := range MaxPrefixes {
+	for n := range maxPrefixes {
 		if res := put(strings.Repeat("x", n) + "*"); res.Err != nil {
 			t.Fatal(res.Err)
 		}
 	}
-	if res := put(strings.Repeat("x", MaxPrefixes) + "*"); res.Err == nil || res.Err.Code != api.InvalidRequest {
+	if res := put(strings.Repeat("x", maxPrefixes) + "*"); res.Err == nil || res.Err.Code != api.InvalidRequest {
 		t.Errorf("one length too many: %+v", res)
 	}
 	if res := put("yyy*"); res.Err != nil {
 		t.Errorf("another prefix of a length that is there: %v", res.Err)
 	}
 	view := *c.View()
-	view.overrides = MaxOverrides
+	view.overrideCount = maxOverrides
 	c.view.Store(&view)
 	if res := put("one-more"); res.Err == nil || res.Err.Code != api.InvalidRequest {
 		t.Errorf("one override too many: %+v", res)
@@ -140,13 +140,13 @@ func TestTheHistoryIsBounded(t *testing.T) {
 		h = h.with(&api.PolicyRevision{Revision: uint64(2 * n), Document: &api.Policy{Limits: limits[:1]}})
 		h = h.with(&api.PolicyRevision{Revision: uint64(2*n + 1)})
 	}
-	if len(h.documents) != MaxRevisions || len(h.overrides) != MaxRevisions || len(h.list()) != 2*MaxRevisions {
+	if len(h.documents) != maxRevisions || len(h.overrides) != maxRevisions || len(h.list()) != 2*maxRevisions {
 		t.Errorf("%d documents and %d changes of overrides", len(h.documents), len(h.overrides))
 	}
 	for n := range 50 {
 		h = h.with(&api.PolicyRevision{Revision: uint64(1000 + n), Document: &api.Policy{Limits: limits}})
 	}
-	if n := len(h.documents); n != 1+MaxPastLimits/policy.MaxLimits {
+	if n := len(h.documents); n != 1+maxPastLimits/policy.MaxLimits {
 		t.Errorf("%d long documents", n)
 	}
 }
@@ -163,7 +163,7 @@ func manyOverrides(t testing.TB, n int) *Policy {
 		}
 	}
 	v := New().View()
-	return v.resolved(doc, newOverrides(list), history{})
+	return v.resolve(doc, newOverrideTable(list), history{})
 }
 
 // BenchmarkOverride resolves keys of a policy with 100,000 overrides.
@@ -193,7 +193,7 @@ func BenchmarkEditOverride(b *testing.B) {
 	v := *c.View()
 	p := manyOverrides(b, n)
 	v.Policies = map[string]*Policy{"api": p}
-	v.overrides = p.overrides.n
+	v.overrideCount = p.overrides.n
 	c.view.Store(&v)
 	var entries [][]byte
 	for i := range 1000 {

@@ -1,8 +1,6 @@
 package catalogfsm
 
 import (
-	"maps"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -16,9 +14,9 @@ type Policy struct {
 	Doc api.Policy  // normalized, with its revision
 	Set *policy.Set // resolved; with the cluster's enforcement if that is milder
 
-	overrides   *overrides // nil if there are none
+	overrides   *overrideTable // nil if there are none
 	history     history
-	enforcement string  // that of Set
+	enforcement string  // the enforcement in effect, as in Set
 	generation  uint64  // identifies this version: even for a policy, odd for its anonymous part
 	anonymous   *Policy // its anonymous part, or nil; has only what [View.Policy] needs
 
@@ -49,11 +47,11 @@ func (p *Policy) Matching(key string, now uint64) (api.Override, bool) {
 	if o == nil {
 		return api.Override{}, false
 	}
-	return o.at(now), true
+	return o.toAPI(now), true
 }
 
-// Overrides returns up to limit overrides with keys after the key after, sorted by key, and how
-// many the policy has in total.
+// Overrides returns one page of overrides, sorted by key, and the total count. The page holds up to limit
+// overrides whose keys are greater than after.
 func (p *Policy) Overrides(after string, limit int, now uint64) (page []api.Override, total int) {
 	list := p.overridesOrEmpty().list()
 	i, found := slices.BinarySearchFunc(list, after, func(o *override, key string) int { return strings.Compare(o.doc.Key, key) })
@@ -62,13 +60,13 @@ func (p *Policy) Overrides(after string, limit int, now uint64) (page []api.Over
 	}
 	page = []api.Override{}
 	for ; i < len(list) && len(page) < limit; i++ {
-		page = append(page, list[i].at(now))
+		page = append(page, list[i].toAPI(now))
 	}
 	return page, len(list)
 }
 
-// at returns o as the API shows it.
-func (o *override) at(now uint64) api.Override {
+// toAPI returns o as the API shows it at cluster time now.
+func (o *override) toAPI(now uint64) api.Override {
 	doc := o.doc
 	doc.TTL, doc.ExpiresInMS = 0, expiresIn(o.expires, now)
 	return doc
@@ -81,7 +79,7 @@ func (p *Policy) Revisions() []api.PolicyRevision { return p.history.list() }
 func (p *Policy) At(revision uint64) *api.Policy { return p.history.at(revision) }
 
 // overridesOrEmpty accepts a nil p.
-func (p *Policy) overridesOrEmpty() *overrides {
+func (p *Policy) overridesOrEmpty() *overrideTable {
 	if p == nil || p.overrides == nil {
 		return noOverrides
 	}
@@ -94,50 +92,4 @@ func (p *Policy) historyOrEmpty() history {
 		return history{}
 	}
 	return p.history
-}
-
-// store adds or replaces a policy in a copy of v.Policies. Its revision becomes that of v.
-func (v *View) store(doc api.Policy, o *overrides, h history) {
-	v.Policies = maps.Clone(v.Policies)
-	v.set(doc, o, h)
-}
-
-// set does the same as store, but v.Policies must be a copy already.
-func (v *View) set(doc api.Policy, o *overrides, h history) {
-	doc.Revision = v.Revision
-	v.overrides += o.n - v.Policies[doc.Name].overridesOrEmpty().n
-	v.Policies[doc.Name] = v.resolved(doc, o, h)
-}
-
-func (v *View) resolved(doc api.Policy, o *overrides, h history) *Policy {
-	p := &Policy{Doc: doc, history: h, generation: 2 * v.Revision}
-	if part := policy.Anonymous(&doc); part != nil {
-		p.anonymous = v.resolved(*part, o, history{})
-		p.anonymous.generation++
-	}
-	p.enforcement = api.Milder(doc.Enforcement, v.Enforcement.Enforcement)
-	doc.Enforcement = p.enforcement
-	p.Set = policy.Resolve(&doc)
-	if o.n > 0 {
-		p.overrides, p.Set.Overrides = o, p
-	}
-	return p
-}
-
-// NextExpiry returns the cluster time at which the first override, token or restore expires, or
-// [math.MaxUint64] if none does.
-func (v *View) NextExpiry() uint64 {
-	next := uint64(math.MaxUint64)
-	if v.restoring.id != 0 {
-		next = v.restoring.expires
-	}
-	for _, p := range v.Policies { // order-free: a minimum
-		next = min(next, p.overridesOrEmpty().nextExpiry())
-	}
-	for _, t := range v.tokens { // order-free: a minimum
-		if t.Expires != 0 {
-			next = min(next, t.Expires)
-		}
-	}
-	return next
 }

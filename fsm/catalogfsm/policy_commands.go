@@ -53,7 +53,7 @@ func (cmd *PutPolicy) apply(v *View, now uint64) (*Result, error) {
 		return nil, fmt.Errorf("fsm: %w: it was written by a newer rlstore", err)
 	}
 	old := v.Policies[doc.Name]
-	if p := conflict(doc.Name, old, cmd.IfMatch, cmd.AnyMatch, cmd.NoneMatch); p != nil {
+	if p := checkPreconditions(doc.Name, old, cmd.IfMatch, cmd.AnyMatch, cmd.NoneMatch); p != nil {
 		return &Result{Err: p}, nil
 	}
 	change := api.PolicyCreated
@@ -63,14 +63,14 @@ func (cmd *PutPolicy) apply(v *View, now uint64) (*Result, error) {
 			return &Result{Policy: &old.Doc, Unchanged: true}, nil
 		}
 		change = api.PolicyEdited
-	} else if len(v.Policies) >= MaxPolicies {
-		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog holds %d policies, and that is the most; delete one first", MaxPolicies)}, nil
+	} else if len(v.Policies) >= maxPolicies {
+		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog holds %d policies, and that is the most; delete one first", maxPolicies)}, nil
 	}
 	if cmd.RevertedTo != 0 {
 		change = api.PolicyReverted
 	}
 	doc.Revision = v.Revision
-	v.store(doc, old.overridesOrEmpty(), old.historyOrEmpty().with(&api.PolicyRevision{
+	v.storePolicy(doc, old.overridesOrEmpty(), old.historyOrEmpty().with(&api.PolicyRevision{
 		Revision: v.Revision, Change: change, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		Document: &doc, RevertedTo: cmd.RevertedTo,
 	}))
@@ -88,21 +88,21 @@ func (cmd *DeletePolicy) check() error { return policy.CheckName(cmd.Name) }
 
 func (cmd *DeletePolicy) apply(v *View, _ uint64) (*Result, error) {
 	old := v.Policies[cmd.Name]
-	if p := conflict(cmd.Name, old, cmd.IfMatch, cmd.AnyMatch, false); p != nil {
+	if p := checkPreconditions(cmd.Name, old, cmd.IfMatch, cmd.AnyMatch, false); p != nil {
 		return &Result{Err: p}, nil
 	}
 	if old == nil {
 		return unknownPolicy(cmd.Name), nil
 	}
 	v.Policies = maps.Clone(v.Policies)
-	v.overrides -= old.overridesOrEmpty().n
+	v.overrideCount -= old.overridesOrEmpty().n
 	delete(v.Policies, cmd.Name)
 	return &Result{}, nil
 }
 
-// conflict returns a problem if old doesn't meet the conditions of a command. old is nil if the
-// policy doesn't exist.
-func conflict(name string, old *Policy, match *uint64, anyMatch, noneMatch bool) *api.Problem {
+// checkPreconditions returns a problem if old doesn't meet a command's conditions. old is nil if the policy
+// doesn't exist.
+func checkPreconditions(name string, old *Policy, match *uint64, anyMatch, noneMatch bool) *api.Problem {
 	switch {
 	case old == nil && match != nil:
 		return api.NewProblem(api.RevisionConflict, "there is no policy %s, hence not at revision %d", name, *match)

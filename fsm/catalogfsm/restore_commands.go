@@ -6,19 +6,18 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/snapshot"
 )
 
 // A restore replaces the policies and all buckets. Its id is the revision of the catalog at which it began.
-// The catalog and the shards load its data next to their own; see package fsm. Then [FinishRestore]
-// switches the cluster to it: each shard replaces its buckets when its leader sees the new
-// [View.Restored]. A restore that doesn't finish has no effect.
+// The catalog and the shards first stage the backup's data alongside their live state; see package fsm.
+// Then [FinishRestore] switches the cluster to it: each shard replaces its buckets when its leader sees the
+// new [View.Restored]. A restore that doesn't finish has no effect.
 
 // restoreTimeout is how long a restore may take: 1 hour of cluster time, in nanoseconds.
 const restoreTimeout = 3600 * 1_000_000_000
 
-// restoring is the restore in progress.
-type restoring struct {
+// pendingRestore is a restore that has begun but not finished.
+type pendingRestore struct {
 	id      uint64 // 0 if there is none
 	expires uint64 // cluster time
 	parts   [][]byte
@@ -30,17 +29,17 @@ var ErrRestoreEnded = api.NewProblem(api.Conflict, "this restore was stopped, be
 // ErrInUse is the error for a restore that would replace something without [FinishRestore.Replace].
 var ErrInUse = api.NewProblem(api.Conflict, "the cluster has policies or buckets already, so nothing was changed; to replace all of them, use --force")
 
-// BeginRestore begins a restore, in place of an earlier one. The result has its id as the revision.
+// BeginRestore starts a restore and abandons any unfinished one. [Result.Revision] is the new restore's id.
 type BeginRestore struct{}
 
 func (*BeginRestore) check() error { return nil }
 
 func (*BeginRestore) apply(v *View, now uint64) (*Result, error) {
-	v.restoring = restoring{id: v.Revision, expires: now + restoreTimeout}
+	v.restoring = pendingRestore{id: v.Revision, expires: now + restoreTimeout}
 	return &Result{}, nil
 }
 
-// LoadRestore adds a part of the snapshot of the other catalog. A part may be sent twice.
+// LoadRestore stages one part of the backup's catalog snapshot. Sending a part twice is harmless.
 type LoadRestore struct {
 	ID     uint64 `json:"id"`
 	Number int    `json:"number"` // from 0
@@ -60,12 +59,12 @@ func (cmd *LoadRestore) apply(v *View, _ uint64) (*Result, error) {
 	return &Result{}, nil
 }
 
-// FinishRestore replaces all policies, with their overrides and history. Each gets a new revision, higher
-// than those of both clusters. Tokens, auth, the enforcement and settings of the cluster, and its members
-// stay.
+// FinishRestore replaces all policies, with their overrides and history. Each policy gets a revision higher
+// than any in this cluster or in the backup. The cluster keeps its tokens, auth, enforcement, settings and
+// members.
 type FinishRestore struct {
 	ID      uint64 `json:"id"`
-	Replace bool   `json:"replace,omitempty"` // also if there are policies
+	Replace bool   `json:"replace,omitempty"` // proceed even if the cluster has policies
 	Note
 }
 
@@ -84,30 +83,31 @@ func (cmd *FinishRestore) apply(v *View, now uint64) (*Result, error) {
 	for _, p := range v.restoring.parts {
 		parts = append(parts, bytes.NewReader(p))
 	}
-	h, saved, err := read(io.MultiReader(parts...))
+	h, saved, err := readSnapshot(io.MultiReader(parts...))
 	if err != nil {
 		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog of the snapshot is damaged; nothing was changed: %v", err)}, nil
 	}
 	v.Revision = max(v.Revision, saved.Revision+1)
-	v.Restored, v.restoring = cmd.ID, restoring{}
-	v.Policies, v.overrides = map[string]*Policy{}, 0
-	for _, p := range saved.Policies { // order-free: each on its own
+	v.Restored, v.restoring = cmd.ID, pendingRestore{}
+	v.Policies, v.overrideCount = map[string]*Policy{}, 0
+	for _, p := range saved.Policies { // order-free: entries are independent
 		doc := p.Doc
 		doc.Revision = v.Revision
-		v.set(doc, newOverrides(restoredOverrides(p, h, now)), p.history.with(&api.PolicyRevision{
-			Revision: v.Revision, Change: api.PolicyRestored, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason, Document: &doc,
+		v.storePolicyInPlace(doc, newOverrideTable(restoredOverrides(p, h.TimeNS, now)), p.history.with(&api.PolicyRevision{
+			Revision: v.Revision, Change: api.PolicyRestored, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
+			Document: &doc,
 		}))
 	}
 	return &Result{}, nil
 }
 
-// restoredOverrides returns the overrides of a policy from a snapshot with the header h. They last as long
-// as they still did then.
-func restoredOverrides(p *Policy, h snapshot.Header, now uint64) (list []*override) {
+// restoredOverrides returns the overrides of a policy from a backup that was saved at cluster time savedAt.
+// Each override keeps the lifetime it had left at that point.
+func restoredOverrides(p *Policy, savedAt, now uint64) (list []*override) {
 	for _, old := range p.overridesOrEmpty().list() {
 		o := &override{doc: old.doc, expires: old.expires}
 		if o.expires != 0 {
-			o.expires = now + max(old.expires, h.TimeNS) - h.TimeNS
+			o.expires = now + max(old.expires, savedAt) - savedAt
 		}
 		list = append(list, o)
 	}
@@ -117,7 +117,7 @@ func restoredOverrides(p *Policy, h snapshot.Header, now uint64) (list []*overri
 // expireRestore ends a restore that has taken too long.
 func (v *View) expireRestore(now uint64) {
 	if v.restoring.id != 0 && v.restoring.expires <= now {
-		v.restoring = restoring{}
+		v.restoring = pendingRestore{}
 	}
 }
 

@@ -12,9 +12,8 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// MaxTokens is how many tokens a catalog may have. Each edit copies a map of them, and a list is one
-// answer.
-const MaxTokens = 10_000
+// maxTokens is how many tokens a catalog may have. It exists for the same reasons as [maxPolicies].
+const maxTokens = 10_000
 
 // Token is a token without its secret.
 type Token struct {
@@ -38,15 +37,15 @@ func (t *Token) check() error {
 // Expired reports whether t is no longer valid. now is the catalog's cluster time.
 func (t *Token) Expired(now uint64) bool { return t.Expires != 0 && t.Expires <= now }
 
-// doc returns t as the API shows it.
-func (t *Token) doc(now uint64) api.Token {
+// toAPI returns t as the API shows it at cluster time now.
+func (t *Token) toAPI(now uint64) api.Token {
 	doc := t.Token
 	doc.ExpiresInMS = expiresIn(t.Expires, now)
 	return doc
 }
 
-// expiresIn returns the milliseconds until expires, rounded up, or 0 for never. What has expired
-// gets 1, until it is removed.
+// expiresIn returns the milliseconds until expires, rounded up, or 0 for never. It returns 1 if that time
+// has passed.
 func expiresIn(expires, now uint64) int64 {
 	switch {
 	case expires == 0:
@@ -64,7 +63,7 @@ func (v *View) Token(hash [32]byte) *Token { return v.tokens[hash] }
 func (v *View) Tokens(now uint64) []api.Token {
 	list := []api.Token{}
 	for _, t := range v.tokenList() {
-		list = append(list, t.doc(now))
+		list = append(list, t.toAPI(now))
 	}
 	return list
 }
@@ -110,7 +109,7 @@ func (cmd *PutToken) apply(v *View, now uint64) (*Result, error) {
 	if ttl := uint64(cmd.TTL); ttl != 0 {
 		t.Expires = now + min(ttl, math.MaxUint64-now)
 	}
-	doc := t.doc(now)
+	doc := t.toAPI(now)
 	switch old := v.tokenNamed(t.Name); {
 	case old != nil && bytes.Equal(old.Hash, t.Hash): // a retry
 		return &Result{Token: &doc, Unchanged: true}, nil
@@ -118,8 +117,8 @@ func (cmd *PutToken) apply(v *View, now uint64) (*Result, error) {
 		return &Result{Err: api.NewProblem(api.Conflict, "there is already a token %s; revoke it first, or use another name", t.Name)}, nil
 	case v.tokens[[32]byte(t.Hash)] != nil:
 		return &Result{Err: api.NewProblem(api.Conflict, "another token has the same secret")}, nil
-	case len(v.tokens) >= MaxTokens:
-		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog has %d tokens, the maximum; revoke one first", MaxTokens)}, nil
+	case len(v.tokens) >= maxTokens:
+		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog has %d tokens, the maximum; revoke one first", maxTokens)}, nil
 	}
 	v.tokens = maps.Clone(v.tokens)
 	v.tokens[[32]byte(t.Hash)] = &t
@@ -143,7 +142,7 @@ func (cmd *RevokeToken) apply(v *View, _ uint64) (*Result, error) {
 	return &Result{}, nil
 }
 
-// SetAuth says whether requests need a token.
+// SetAuth sets whether requests need a token.
 type SetAuth struct {
 	Enabled bool `json:"enabled"`
 }

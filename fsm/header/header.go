@@ -18,11 +18,12 @@ import (
 	"hash/crc32"
 )
 
-// Size is the number of bytes of a header.
+// Size is the length of a header in bytes.
 const Size = 16
 
-// Newest is the newest format of entries, snapshots and messages between nodes that this build knows. It
-// also reads all older ones. docs/decisions/0021-formats.md says how to add one. Only tests change it.
+// Newest is the latest format that this build knows for entries, snapshots and messages between nodes. The
+// build also reads all older formats. docs/decisions/0021-formats.md says how to add one. Only tests change
+// this variable.
 var Newest uint8 = 1
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

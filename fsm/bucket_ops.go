@@ -1,0 +1,157 @@
+package fsm
+
+import (
+	"github.com/rlstore/rlstore/api"
+)
+
+// take applies a take and describes the bucket in res. It reports whether b has changed.
+func (b *bucket) take(op *api.Op, res *api.Result) (changed bool, e opError) {
+	res.Status = api.StatusAllowed
+	cost := priceOf(op)
+	switch tooHigh := cost.checkBurst(b.set); {
+	case b.set.off:
+		b.describe(res, 0)
+		return false, opError{}
+	case b.set.concurrency:
+		return false, errPermitRequired(b.set)
+	case op.Overdraw && !b.passes(cost):
+		b.overdraw(cost)
+		b.deny(res, price{min(op.Cost, b.set.minBurst), op.Costs}, 0)
+		return true, opError{}
+	case tooHigh.failed() && !b.set.shadow:
+		return false, tooHigh
+	case tooHigh.failed(): // no wait would help, so report none
+		res.Shadowed = true
+		b.describe(res, 0)
+		return false, opError{}
+	}
+	wait, ok := uint64(0), b.passes(cost) && b.charge(cost, 0)
+	if !ok && op.MaxWait != 0 {
+		wait, ok = b.borrow(cost, op.MaxWait)
+	}
+	if ok {
+		res.Wait = micros(wait)
+		b.describe(res, 0)
+		return true, opError{}
+	}
+	b.deny(res, cost, op.MaxWait)
+	return false, opError{}
+}
+
+// deny marks res as denied, or as shadowed in shadow mode.
+func (b *bucket) deny(res *api.Result, cost price, maxWait int64) {
+	res.Shadowed = b.set.shadow
+	if !res.Shadowed {
+		res.Status = api.StatusDenied
+	}
+	b.describeDenial(res, cost, maxWait)
+}
+
+// overdraw charges a denied take to each limit, up to a debt of one burst. A fixed window stops at zero, so
+// that the next one starts full.
+func (b *bucket) overdraw(cost price) {
+	for i := range b.set.limits {
+		l, v := &b.set.limits[i], &b.levels[i]
+		most := l.credit(*v, b.at.now)
+		if l.algorithm == api.FixedWindow {
+			most = max(0, v.tokens)
+		}
+		l.charge(v, b.at, min(cost.forLimit(b.set, i), most), 0)
+	}
+}
+
+// peek describes the bucket in res, for a take of op.Cost.
+func (b *bucket) peek(op *api.Op, res *api.Result) opError {
+	res.Status = api.StatusState
+	switch {
+	case op.Cost > b.set.minBurst && b.set.enforced():
+		return errExceedsBurst(op.Cost, b.set.minBurst, b.set)
+	case op.Cost > b.set.minBurst: // the take would pass
+		b.describe(res, 0)
+	case op.Cost > 0 && !b.passes(flat(op.Cost)):
+		b.describeDenial(res, flat(op.Cost), 0)
+	default:
+		b.describe(res, max(1, op.Cost))
+	}
+	return opError{}
+}
+
+// refund gives cost tokens back to every limit, and describes the bucket in res. It returns
+// false if every limit was full.
+func (b *bucket) refund(res *api.Result, cost price) (changed bool) {
+	res.Status = api.StatusRefunded
+	var given [maxLimits]int64
+	for i := range b.set.limits {
+		l, v := &b.set.limits[i], &b.levels[i]
+		given[i] = l.refund(v, cost.forLimit(b.set, i))
+		if b.leasedTokens != 0 {
+			given[i] -= l.clamp(v, b.leasedTokens)
+		}
+		changed = changed || given[i] > 0
+	}
+	b.describe(res, 1)
+	res.Refunded = given[res.Binding]
+	return changed
+}
+
+// sync charges tokens that a caller has already spent from memory, and describes the bucket in res.
+func (b *bucket) sync(op *api.Op, res *api.Result) (changed bool, e opError) {
+	if (b.set.concurrency || b.set.pooled) && !b.set.off {
+		return false, errNotFromMemory(b.set)
+	}
+	res.Status = api.StatusState
+	changed = op.Cost > 0 && !b.set.off
+	if changed {
+		b.chargeSpent(op.Cost)
+	}
+	b.describe(res, 1)
+	return changed, opError{}
+}
+
+// describe writes the values of every limit to res. The binding limit is the one with the
+// fewest tokens relative to its burst; the first wins a tie. RetryAfter is the wait for a take of nextCost
+// tokens. Pass 0 after an allowed take, which needs no retry.
+func (b *bucket) describe(res *api.Result, nextCost int64) {
+	res.Limits = res.Limits[:0]
+	var least int64 // tokens left in the binding limit
+	for i := range b.set.limits {
+		l := &b.set.limits[i]
+		v := b.levels[i]
+		left := l.left(v, b.at.now)
+		retry, reset := l.wait(v, b.at, nextCost), l.untilFresh(v, b.at)
+		if b.leasedTokens != 0 {
+			retry, reset = b.limitWait(i, nextCost), b.untilFresh(i)
+		}
+		res.Limits = append(res.Limits, api.LimitValues{
+			Remaining:  max(0, left),
+			RetryAfter: micros(retry),
+			ResetAfter: micros(reset),
+		})
+		if i == 0 || api.Tighter(left, l.burst, least, b.set.limits[res.Binding].burst) {
+			res.Binding, least = i, left
+		}
+	}
+	if b.set.concurrency {
+		b.describePermits(res)
+	}
+}
+
+// describeDenial describes the bucket for a denied take of cost that may wait for up to maxWait
+// milliseconds. The binding limit is the one with the longest wait.
+func (b *bucket) describeDenial(res *api.Result, cost price, maxWait int64) {
+	b.describe(res, 0)
+	var longest uint64
+	for i := range b.set.limits {
+		w := b.limitWait(i, min(cost.needs(b.set, i), b.set.limits[i].burst))
+		if w > longest {
+			longest, res.Binding = w, i
+		}
+		if w != never {
+			w -= min(w, uint64(maxWait)*millisecond)
+		}
+		res.Limits[i].RetryAfter = micros(w)
+	}
+	if maxWait != 0 {
+		res.Limits[res.Binding].RetryAfter = micros(b.retryAfter(longest, cost, maxWait))
+	}
+}

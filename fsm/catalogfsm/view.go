@@ -1,0 +1,121 @@
+package catalogfsm
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
+)
+
+// View is the catalog as of one change. It is deeply immutable.
+type View struct {
+	ClusterID string
+	Format    uint8  // the format that all nodes write; see [header.Newest]
+	Revision  uint64 // number of changes
+	Index     uint64 // Raft index of the last entry that changed something
+	Policies  map[string]*Policy
+	SlotMap   api.SlotMap // Version is 0 if there is none yet
+	Removed   []string    // ids of removed nodes, oldest first
+
+	Enforcement api.Enforcement // of the whole cluster
+	Auth        bool            // requests need a token
+	Settings    api.Settings
+	Restored    uint64 // id of the last restore, or 0
+
+	restoring     pendingRestore
+	tokens        map[[32]byte]*Token // by SHA-256 of the secret
+	routes        *[api.Slots]uint32  // table of SlotMap; nil if there is none yet
+	overrideCount int                 // total across all policies
+}
+
+func emptyView() *View {
+	return &View{
+		Format: 1, Policies: map[string]*Policy{}, tokens: map[[32]byte]*Token{},
+		Enforcement: api.Enforcement{Enforcement: api.EnforcementEnforce},
+	}
+}
+
+// Policy returns the resolved limits of a policy, or of its anonymous part; see [api.Anonymous].
+func (v *View) Policy(name string) (*policy.Set, bool) {
+	if p, ok := v.Policies[name]; ok {
+		return p.Set, true
+	}
+	base, anonymous := api.CutAnonymous(name)
+	if p, ok := v.Policies[base]; ok && anonymous {
+		return cmp.Or(p.anonymous, p).Set, true
+	}
+	return nil, false
+}
+
+// Route returns the shard that owns slot, or 0 if there is no slot map yet.
+func (v *View) Route(slot uint16) uint32 {
+	if v.routes == nil || slot >= api.Slots {
+		return 0
+	}
+	return v.routes[slot]
+}
+
+// IsRemoved reports whether a node was removed from the cluster.
+func (v *View) IsRemoved(id string) bool { return slices.Contains(v.Removed, id) }
+
+// SlotMapVersion returns the version of the slot map, or 0 if there is none yet.
+func (v *View) SlotMapVersion() uint64 { return v.SlotMap.Version }
+
+// List returns every policy, sorted by name.
+func (v *View) List() []api.Policy {
+	list := make([]api.Policy, 0, len(v.Policies))
+	for _, name := range slices.Sorted(maps.Keys(v.Policies)) {
+		list = append(list, v.Policies[name].Doc)
+	}
+	return list
+}
+
+// storePolicy adds or replaces a policy in a copy of v.Policies, and gives it v's revision.
+func (v *View) storePolicy(doc api.Policy, o *overrideTable, h history) {
+	v.Policies = maps.Clone(v.Policies)
+	v.storePolicyInPlace(doc, o, h)
+}
+
+// storePolicyInPlace is like storePolicy, but the caller must already have copied v.Policies.
+func (v *View) storePolicyInPlace(doc api.Policy, o *overrideTable, h history) {
+	doc.Revision = v.Revision
+	v.overrideCount += o.n - v.Policies[doc.Name].overridesOrEmpty().n
+	v.Policies[doc.Name] = v.resolve(doc, o, h)
+}
+
+// resolve builds a Policy from its document, applying the cluster's enforcement.
+func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
+	p := &Policy{Doc: doc, history: h, generation: 2 * v.Revision}
+	if part := policy.Anonymous(&doc); part != nil {
+		p.anonymous = v.resolve(*part, o, history{})
+		p.anonymous.generation++
+	}
+	p.enforcement = api.Milder(doc.Enforcement, v.Enforcement.Enforcement)
+	doc.Enforcement = p.enforcement
+	p.Set = policy.Resolve(&doc)
+	if o.n > 0 {
+		p.overrides, p.Set.Overrides = o, p
+	}
+	return p
+}
+
+// NextExpiry returns the cluster time at which the first override, token or restore expires, or
+// [math.MaxUint64] if none does.
+func (v *View) NextExpiry() uint64 {
+	next := uint64(math.MaxUint64)
+	if v.restoring.id != 0 {
+		next = v.restoring.expires
+	}
+	for _, p := range v.Policies { // order-free: a minimum
+		next = min(next, p.overridesOrEmpty().nextExpiry())
+	}
+	for _, t := range v.tokens { // order-free: a minimum
+		if t.Expires != 0 {
+			next = min(next, t.Expires)
+		}
+	}
+	return next
+}

@@ -1,0 +1,144 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// batch is a decoded batch of an entry. Its operations are still encoded.
+type batch struct {
+	atomic  bool
+	session api.Session
+	caller  uint64 // see api.Batch
+	sets    []*set // of its policies
+	n       int
+	ops     []byte // aliases the entry
+	offset  uint32 // number of its first operation in the entry
+}
+
+// opsEntry is a decoded entry of operations.
+type opsEntry struct {
+	sets      []*set // the table of the entry
+	batchSets []*set // backing array for batch.sets
+	batches   []batch
+	ops       int
+}
+
+// decode reads the body of an entry, except the operations of the batches. It interns the sets.
+// It allocates no more than a constant times len(body).
+func (e *opsEntry) decode(body []byte, sets *setStore) error {
+	r := reader{b: body}
+	e.sets, e.batchSets, e.batches, e.ops = e.sets[:0], e.batchSets[:0], e.batches[:0], 0
+	for n := r.uvarint(); uint64(len(e.sets)) < n; {
+		encoded := r.text()
+		if r.bad {
+			return errShort
+		}
+		s, err := sets.intern(encoded)
+		if err != nil {
+			return fmt.Errorf("set %d: %w", len(e.sets), err)
+		}
+		e.sets = append(e.sets, s)
+	}
+	for len(r.b) > 0 {
+		in, err := e.decodeBatch(&r)
+		if err != nil {
+			return fmt.Errorf("batch %d: %w", len(e.batches), err)
+		}
+		e.batches = append(e.batches, in)
+		e.ops += in.n
+	}
+	if len(e.batches) == 0 {
+		return errors.New("there are no batches")
+	}
+	return nil
+}
+
+func (e *opsEntry) decodeBatch(r *reader) (in batch, err error) {
+	flags := r.fixed(1)
+	if flags&^(flagAtomic|flagSession|flagCaller) != 0 {
+		return in, fmt.Errorf("unknown flags %#02x", flags)
+	}
+	in.atomic, in.offset = flags&flagAtomic != 0, uint32(e.ops)
+	if flags&flagSession != 0 {
+		copy(in.session.ID[:], r.bytes(16))
+		in.session.Seq, in.session.Acked = r.uvarint(), r.uvarint()
+		if in.session.Acked >= in.session.Seq {
+			return in, fmt.Errorf("session sequence %d with %d acknowledged", in.session.Seq, in.session.Acked)
+		}
+	}
+	if flags&flagCaller != 0 {
+		in.caller = r.fixed(8)
+	}
+	first := len(e.batchSets)
+	for n := r.uvarint(); n > 0; n-- {
+		i := r.uvarint()
+		if r.bad || i >= uint64(len(e.sets)) {
+			return in, fmt.Errorf("set %d of %d", i, len(e.sets))
+		}
+		e.batchSets = append(e.batchSets, e.sets[i])
+	}
+	in.sets = e.batchSets[first:len(e.batchSets):len(e.batchSets)]
+	n := r.uvarint()
+	if n == 0 || n > api.MaxBatch {
+		return in, fmt.Errorf("%d operations, not 1 to %d", n, api.MaxBatch)
+	}
+	in.n, in.ops = int(n), r.bytes(r.uvarint())
+	if r.bad || in.n > len(in.ops)/3 { // the shortest operation has 3 bytes
+		return in, errShort
+	}
+	return in, nil
+}
+
+// decodeOp decodes the first operation of ops, and returns the rest of ops. s is the operation's
+// set, or nil if it acts on a hold.
+func (in *batch) decodeOp(ops []byte) (op api.Op, s *set, rest []byte, err error) {
+	if op, rest, err = api.DecodeOp(ops); err != nil {
+		return op, nil, nil, err
+	}
+	if op.Kind.OnHold() {
+		return op, nil, rest, nil
+	}
+	if op.Policy >= len(in.sets) {
+		return op, nil, nil, fmt.Errorf("policy %d of %d", op.Policy, len(in.sets))
+	}
+	return op, in.sets[op.Policy], rest, nil
+}
+
+// decodeOwn reads the body of an entry made by [EncodeOwn].
+func decodeOwn(body []byte, shard uint32) (o ownership, err error) {
+	r := reader{b: body}
+	o.version = r.uvarint()
+	for n := r.uvarint(); n > 0 && !r.bad; n-- {
+		from, to, owner := r.fixed(2), r.fixed(2), r.fixed(4)
+		if err := o.add(from, to, owner == uint64(shard)); err != nil {
+			return o, err
+		}
+	}
+	return o, r.end()
+}
+
+// decodeClock reads the body of an entry made by [EncodeClock].
+func decodeClock(body []byte) (offset int64, err error) {
+	if len(body) != 8 {
+		return 0, errors.New("the offset of the clock does not have 8 bytes")
+	}
+	offset = int64(binary.LittleEndian.Uint64(body))
+	if offset < -maxOffset || offset > maxOffset {
+		return 0, errors.New("the offset of the clock is out of range")
+	}
+	return offset, nil
+}
+
+// decodeMemory reads the body of an entry made by [EncodeMemory].
+func decodeMemory(body []byte) (limit int64, err error) {
+	r := reader{b: body}
+	limit = int64(r.uvarint())
+	if limit < 0 || limit > maxMemoryLimit {
+		return 0, errors.New("the limit of the memory is out of range")
+	}
+	return limit, r.end()
+}
