@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"runtime"
 	"testing"
 	"time"
 
@@ -12,15 +11,14 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// load is a machine with keys buckets, and entries with ops takes that can be applied repeatedly.
-type load struct {
+// workload is a populated machine, with entries of takes that can be applied repeatedly.
+type workload struct {
 	*rig
 	entries [][]byte
-	ops     int
 }
 
-func newLoad(t failer, keys, ops, entries int) *load {
-	l := &load{rig: newRig(t), ops: ops}
+func newWorkload(t testing.TB, keys, ops, entries int) *workload {
+	w := &workload{rig: newRig(t)}
 	set := []*policy.Set{testSet("api", 1, 100, second, 1_000_000)}
 	name := func(i int) string { return fmt.Sprintf("user:%08d", i) }
 	for i := 0; i < keys; {
@@ -29,13 +27,13 @@ func newLoad(t failer, keys, ops, entries int) *load {
 			b.Add(take(name(i), 1000))
 			i++
 		}
-		l.w.Reset()
-		l.w.Add(&b, set)
-		l.apply(l.w.Seal(0))
+		w.w.Reset()
+		w.w.Add(&b, set)
+		w.apply(w.w.Seal(0))
 	}
 	seed := uint64(1)
 	for range entries {
-		l.w.Reset()
+		w.w.Reset()
 		const perCaller = 100
 		for left := ops; left > 0; left -= perCaller {
 			var b api.Batch
@@ -43,56 +41,22 @@ func newLoad(t failer, keys, ops, entries int) *load {
 				seed = seed*6364136223846793005 + 1442695040888963407
 				b.Add(take(name(int(seed>>33)%keys), 1))
 			}
-			l.w.Add(&b, set)
+			w.w.Add(&b, set)
 		}
-		l.entries = append(l.entries, l.w.Seal(1))
+		w.entries = append(w.entries, w.w.Seal(1))
 	}
-	return l
-}
-
-// TestATakeAllocatesNothing checks that large entries allocate as little as small ones.
-func TestATakeAllocatesNothing(t *testing.T) {
-	allocs := func(ops int) float64 {
-		l := newLoad(t, 1000, ops, 1)
-		return testing.AllocsPerRun(50, func() { l.apply(l.entries[0]) })
-	}
-	few, many := allocs(10), allocs(100)
-	if few != many || few > 4 {
-		t.Fatalf("an entry of 10 takes allocates %v times, one of 100 %v times; want the same, at most 4", few, many)
-	}
-	// Many batches don't allocate more, because their replies share one buffer.
-	if batches := allocs(10_000); batches > few+1 {
-		t.Fatalf("an entry of 100 groups allocates %v times, one of 1 group %v times", batches, few)
-	}
-}
-
-func TestABucketTakesLittleMemory(t *testing.T) {
-	const keys = 200_000
-	heap := func() uint64 {
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return m.HeapAlloc
-	}
-	before := heap()
-	l := newLoad(t, keys, 1, 0)
-	each := float64(heap()-before)/keys - float64(len("user:00000000"))
-	t.Logf("%.1f bytes a bucket beside its key", each)
-	if each > 64 {
-		t.Fatalf("a bucket takes %.1f bytes beside its key, want at most 64", each)
-	}
-	runtime.KeepAlive(l)
+	return w
 }
 
 func BenchmarkApply(b *testing.B) {
 	for _, keys := range []int{100_000, 1_000_000} {
 		for _, ops := range []int{1, 100, 1000, 5000} {
 			b.Run(fmt.Sprintf("keys=%d/ops=%d", keys, ops), func(b *testing.B) {
-				l := newLoad(b, keys, ops, 1+100_000/ops)
+				w := newWorkload(b, keys, ops, 1+100_000/ops)
 				b.ReportAllocs()
 				b.ResetTimer()
 				for i := range b.N {
-					l.apply(l.entries[i%len(l.entries)])
+					w.apply(w.entries[i%len(w.entries)])
 				}
 				b.ReportMetric(float64(b.N)*float64(ops)/b.Elapsed().Seconds(), "takes/s")
 			})
@@ -115,37 +79,38 @@ func BenchmarkApplyKinds(b *testing.B) {
 	id := func(n, i int) api.HoldID {
 		return api.NewHoldID(key(i), [14]byte{byte(n), byte(n >> 8), byte(n >> 16), byte(i), byte(i >> 8)})
 	}
+	type opMaker func(round, i int) api.Op
 	takes := func(_, i int) api.Op { return take(key(i), 1) }
-	hold := func(kind api.Kind) func(n, i int) api.Op {
+	hold := func(kind api.Kind) opMaker {
 		return func(n, i int) api.Op {
 			return api.Op{Kind: kind, Key: key(i), Cost: 1, Hold: &api.Hold{ID: id(n, i), TTL: 5000}}
 		}
 	}
-	end := func(kind api.Kind) func(n, i int) api.Op {
+	end := func(kind api.Kind) opMaker {
 		return func(n, i int) api.Op { return api.Op{Kind: kind, Cost: 1, Hold: &api.Hold{ID: id(n, i)}} }
 	}
 	for _, kind := range []struct {
 		name string
 		set  *policy.Set
-		ops  []func(n, i int) api.Op // of one entry each; n is the number of the round
+		ops  []opMaker // one for each entry of a round
 	}{
-		{"take of a token bucket", plain, []func(n, i int) api.Op{takes}},
-		{"take of a fixed window", limitSet(fixed), []func(n, i int) api.Op{takes}},
-		{"take of a sliding window", limitSet(sliding), []func(n, i int) api.Op{takes}},
-		{"take of all three", limitSet(token, fixed, sliding), []func(n, i int) api.Op{takes}},
-		{"take that may wait", plain, []func(n, i int) api.Op{func(_, i int) api.Op {
+		{"take of a token bucket", plain, []opMaker{takes}},
+		{"take of a fixed window", limitSet(fixed), []opMaker{takes}},
+		{"take of a sliding window", limitSet(sliding), []opMaker{takes}},
+		{"take of all three", limitSet(token, fixed, sliding), []opMaker{takes}},
+		{"take that may wait", plain, []opMaker{func(_, i int) api.Op {
 			op := take(key(i), 1)
 			op.MaxWait = 1000
 			return op
 		}}},
-		{"pair of a reservation", plain, []func(n, i int) api.Op{hold(api.Reserve), end(api.Settle)}},
-		{"pair of a permit", limitSet(api.LimitInfo{Name: "c", Algorithm: api.Concurrency, Burst: 10}), []func(n, i int) api.Op{hold(api.Acquire), end(api.Release)}},
-		{"pair of a lease", policy.NewSet(leased), []func(n, i int) api.Op{func(n, i int) api.Op {
+		{"pair of a reservation", plain, []opMaker{hold(api.Reserve), end(api.Settle)}},
+		{"pair of a permit", limitSet(api.LimitInfo{Name: "c", Algorithm: api.Concurrency, Burst: 10}), []opMaker{hold(api.Acquire), end(api.Release)}},
+		{"pair of a lease", policy.NewSet(leased), []opMaker{func(n, i int) api.Op {
 			op := hold(api.Lease)(n, i)
 			op.Hold.Need = 1
 			return op
 		}, end(api.Settle)}},
-		{"sync of a soft bucket", plain, []func(n, i int) api.Op{func(_, i int) api.Op {
+		{"sync of a soft bucket", plain, []opMaker{func(_, i int) api.Op {
 			return api.Op{Kind: api.Sync, Key: key(i), Cost: 1, Instance: 1}
 		}}},
 	} {
@@ -230,10 +195,10 @@ func BenchmarkSnapshot(b *testing.B) {
 
 func benchmarkSnapshot(b *testing.B, keys int) {
 	const ops = 5000 // about as many as a large entry has
-	l := newLoad(b, keys, ops, 40)
+	w := newWorkload(b, keys, ops, 40)
 	b.Run("capture", func(b *testing.B) {
 		for range b.N {
-			l.m.Capture().Release()
+			w.m.Capture().Release()
 		}
 	})
 	// The first entries after a capture copy the pages they change.
@@ -243,10 +208,10 @@ func benchmarkSnapshot(b *testing.B, keys int) {
 			for i := range b.N {
 				var c *Capture
 				if capture {
-					c = l.m.Capture()
+					c = w.m.Capture()
 				}
 				start := time.Now()
-				l.apply(l.entries[i%len(l.entries)])
+				w.apply(w.entries[i%len(w.entries)])
 				took := time.Since(start)
 				spent, worst = spent+took, max(worst, took)
 				if c != nil {
@@ -259,7 +224,7 @@ func benchmarkSnapshot(b *testing.B, keys int) {
 	}
 	b.Run("write", func(b *testing.B) {
 		for range b.N {
-			c := l.m.Capture()
+			c := w.m.Capture()
 			if _, err := c.WriteTo(io.Discard); err != nil {
 				b.Fatal(err)
 			}
@@ -268,7 +233,7 @@ func benchmarkSnapshot(b *testing.B, keys int) {
 		b.ReportMetric(float64(b.N)*float64(keys)/b.Elapsed().Seconds(), "buckets/s")
 	})
 	b.Run("restore", func(b *testing.B) {
-		file := takeSnapshot(b, l.m)
+		file := takeSnapshot(b, w.m)
 		b.ResetTimer()
 		for range b.N {
 			if err := NewBuckets(testShard).Restore(bytes.NewReader(file)); err != nil {

@@ -1,23 +1,21 @@
 package fsm
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 )
 
 var zones = []string{"UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Lord_Howe"}
 
-// zoneRulesFrom was when the policies of tests were written: rules are for 2025 to 2046.
+// zoneRulesFrom is the creation time of test policies. Their zone rules cover 2025 to 2046.
 var zoneRulesFrom = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// windowAround finds the window around t by Go's time package: of a month, or by trying
-// every minute.
+// windowAround finds the window that contains t, using package time. Except for months, it tries every
+// minute.
 func windowAround(per int64, loc *time.Location, t int64) (start, end int64) {
 	if per == 0 {
 		at := time.Unix(0, t).In(loc)
@@ -41,9 +39,9 @@ func windowAround(per int64, loc *time.Location, t int64) (start, end int64) {
 	return start, end
 }
 
-// TestWindowsAreThoseOfTheCalendar compares a calendar with Go's time package, window by
+// TestWindowsMatchPackageTime compares a calendar with Go's time package, window by
 // window. Half of the tests begin just before a clock change.
-func TestWindowsAreThoseOfTheCalendar(t *testing.T) {
+func TestWindowsMatchPackageTime(t *testing.T) {
 	seed := testutil.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for _, name := range zones {
@@ -115,27 +113,5 @@ func TestWindowsAroundClockChanges(t *testing.T) {
 			t.Errorf("%s in %s, per %v: the window begins at %s and lasts %v; want %s, %v",
 				tt.at, tt.zone, time.Duration(tt.per), got, time.Duration(end-start), tt.start, time.Duration(tt.length))
 		}
-	}
-}
-
-// A budget of 9 billion dollars a month, in millionths of a dollar, is spent to the last one.
-func TestAMonthlyBudgetIsExact(t *testing.T) {
-	start, end := windowAround(0, time.UTC, zoneRulesFrom.UnixNano())
-	length := uint64(end - start)
-	r := newRig(t)
-	r.apply(EncodeClock(0, start))
-	set := limitSet(api.LimitInfo{Name: "month", Algorithm: api.FixedWindow, Rate: maxRate, Burst: maxRate})
-	for _, step := range []struct {
-		at   uint64
-		cost int64
-		want string
-	}{
-		{0, maxRate - 2, "allowed 2"},
-		{length - 1, 3, "denied 2"},
-		{length - 1, 2, "allowed 0"},
-		{length - 1, 1, "denied 0"},
-		{length, maxRate, "allowed 0"},
-	} {
-		want(t, fmt.Sprint(step.at, " ", step.cost), r.one(step.at, set, take("k", step.cost)), step.want)
 	}
 }

@@ -52,16 +52,16 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 		{"a set that is not canonical", bodyEntry(kindOps, notCanonical), "canonical"},
 		{"unknown flags", bodyEntry(kindOps, []byte{0, 8}), "flags"},
 		{"a set that is not in the table", bodyEntry(kindOps, []byte{0, 0, 1, 0, 1, 3, 0, 0, 0}), "set 0 of 0"},
-		{"a policy that is not in the group", batch(func(b *api.Batch) { b.Ops[1] = 1 }), "policy 1 of 1"},
+		{"a policy that is not in the batch", batch(func(b *api.Batch) { b.Ops[1] = 1 }), "policy 1 of 1"},
 		{"no operations", batch(func(b *api.Batch) { b.N = 0 }), "0 operations"},
 		{"too many operations for the bytes", batch(func(b *api.Batch) { b.N = 9 }), "malformed"},
-		{"an operation too few", batch(func(b *api.Batch) { b.Add(take("l", 1)); b.N = 1 }), "bytes after its last operation"},
+		{"more operations than announced", batch(func(b *api.Batch) { b.Add(take("l", 1)); b.N = 1 }), "bytes after its last operation"},
 		{"an unknown operation", batch(func(b *api.Batch) { b.Ops[0] = 15 }), "unknown operation"},
 		{"a session that acknowledges itself", batch(func(b *api.Batch) { b.Session = api.Session{Seq: 1, Acked: 1} }), "acknowledged"},
 		{"a tick with a body", bodyEntry(kindTick, []byte{1}), "must have no body"},
 		{"ranges cut short", bodyEntry(kindOwn, []byte{1, 1, 0}), "too short"},
 		{"a slot that does not exist", EncodeOwn(7, 1, []api.SlotRange{{From: 0, To: api.Slots, Shard: 1}}), "slots 0 to 4096"},
-		{"a range that goes back", EncodeOwn(7, 1, []api.SlotRange{{From: 2, To: 1, Shard: 1}}), "slots 2 to 1"},
+		{"a reversed range", EncodeOwn(7, 1, []api.SlotRange{{From: 2, To: 1, Shard: 1}}), "slots 2 to 1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t)
@@ -70,21 +70,14 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 				t.Fatalf("got %v, want an error with %q", err, tt.want)
 			}
 			if _, err := r.m.Apply(3, good); err == nil {
-				t.Fatal("it applied another entry after the error")
+				t.Fatal("the machine applied another entry after the error")
 			}
 			c := r.m.Capture()
 			defer c.Release()
 			if _, err := c.WriteTo(&bytes.Buffer{}); err == nil {
-				t.Fatal("it wrote a snapshot after the error")
+				t.Fatal("the machine wrote a snapshot after the error")
 			}
 		})
-	}
-}
-
-func TestAnIndexIsAppliedOnce(t *testing.T) {
-	r := newRig(t)
-	if _, err := r.m.Apply(1, EncodeTick(0)); err == nil {
-		t.Fatal("index 1 was applied twice")
 	}
 }
 
@@ -98,7 +91,7 @@ func TestTheEntryWriterKeepsEqualSetsOnce(t *testing.T) {
 		one := w.Size()
 		w.Add(&b, []*policy.Set{testSet("p", 1, 1, second, 5)})
 		if grown := w.Size() - one; grown > 16 {
-			t.Fatalf("an equal set and an operation took %d bytes", grown)
+			t.Fatalf("an equal set and an operation took %d bytes, want at most 16", grown)
 		}
 		if w.Ops() != 2 {
 			t.Fatalf("%d operations, want 2", w.Ops())
@@ -108,7 +101,7 @@ func TestTheEntryWriterKeepsEqualSetsOnce(t *testing.T) {
 			t.Fatalf("Size is %d, the entry has %d bytes", w.Size(), len(e))
 		}
 		if _, stamp, _, err := header.Open(e); err != nil || stamp != 42 {
-			t.Fatalf("stamp %d, %v", stamp, err)
+			t.Fatalf("got stamp %d and error %v, want stamp 42", stamp, err)
 		}
 		keep := bytes.Clone(e)
 		w.Reset()
@@ -117,50 +110,5 @@ func TestTheEntryWriterKeepsEqualSetsOnce(t *testing.T) {
 		if !bytes.Equal(e, keep) {
 			t.Fatal("a sealed entry changed")
 		}
-	}
-}
-
-// A replica must go on if it can decode an entry.
-func TestNumbersOutOfBoundsFailOnlyTheOperation(t *testing.T) {
-	r := newRig(t)
-	many := make([]int64, 0, 3*(maxLimits+1))
-	for range maxLimits + 1 {
-		many = append(many, 1, second, 1)
-	}
-	gcra := testSet("p", 1, 1, second, 1).SetInfo
-	gcra.Limits[0].Algorithm = 9
-	twice := testSet("p", 1, 1, second, 1, 1, second, 1).SetInfo
-	twice.Limits[1].Name = "a"
-	for name, s := range map[string]*policy.Set{
-		"rate 0":          testSet("p", 1, 0, second, 1),
-		"rate too high":   testSet("p", 1, maxRate+1, second, 1),
-		"per 0":           testSet("p", 1, 1, 0, 1),
-		"per too short":   testSet("p", 1, 1, minPer-1, 1),
-		"per too long":    testSet("p", 1, 1, maxPer+1, 1),
-		"burst 0":         testSet("p", 1, 1, second, 0),
-		"burst too high":  testSet("p", 1, 1, second, 1<<62),
-		"too many limits": testSet("p", 1, many...),
-		"other algorithm": policy.NewSet(gcra),
-		"one name twice":  policy.NewSet(twice),
-	} {
-		if res := r.one(0, s, take("k", 1)); res.Code != api.InvalidRequest {
-			t.Errorf("%s: %+v", name, res)
-		}
-	}
-	good := testSet("p", 1, 1, second, 5)
-	for name, op := range map[string]api.Op{
-		"cost 0":          take("k", 0),
-		"cost too high":   take("k", api.MaxCost+1),
-		"no key":          take("", 1),
-		"key too long":    take(strings.Repeat("k", 513), 1),
-		"id too long":     {Kind: api.Take, Key: "k", Cost: 1, RequestID: strings.Repeat("i", 65)},
-		"an id on a peek": {Kind: api.Peek, Key: "k", RequestID: "i"},
-	} {
-		if res := r.one(0, good, op); res.Code != api.InvalidRequest {
-			t.Errorf("%s: %+v", name, res)
-		}
-	}
-	if n := r.m.Stats().Buckets; n != 0 {
-		t.Fatalf("%d buckets were made", n)
 	}
 }

@@ -26,13 +26,16 @@ type logMaker struct {
 // pooledSet is the policy that has a pool.
 const pooledSet = 2
 
+// permitSet is the policy that usually has a concurrency limit.
+const permitSet = 3
+
 func newLogMaker(seed uint64, keys int) *logMaker {
 	l := &logMaker{Rand: rand.New(rand.NewPCG(seed, 0)), keys: keys, revision: 1}
 	for i := range 4 {
 		l.sets = append(l.sets, testSet(fmt.Sprint("p", i), 1, 10, second, 5, 100, 60*second, 20))
 	}
 	l.sets[pooledSet] = withPool(l.sets[pooledSet], 15, second, 25)
-	l.sets[3] = withSlots(l.sets[3], 3)
+	l.sets[permitSet] = withSlots(l.sets[permitSet], 3)
 	return l
 }
 
@@ -53,43 +56,7 @@ func (l *logMaker) entry() []byte {
 	case 6:
 		return EncodeMemory(l.now, l.Int64N(4)*500)
 	case 3:
-		l.revision++
-		i := l.IntN(len(l.sets))
-		numbers := l.limit()
-		if l.IntN(2) == 0 {
-			numbers = append(numbers, l.limit()...)
-		}
-		if l.IntN(10) == 0 {
-			numbers[2] = maxBurst + 1 // out of bounds
-		}
-		info := testSet(l.sets[i].Policy, l.revision-uint64(l.IntN(3)), numbers...).SetInfo
-		info.Enforcement = uint8(max(0, l.IntN(8)-5))
-		if l.IntN(4) == 0 {
-			info.MaxKeys = 1 + l.Int64N(3)
-		}
-		if l.IntN(4) == 0 {
-			info.Mode, info.LeaseTTL = api.Leased, 1+l.Int64N(2000)
-		}
-		for k := range info.Limits {
-			n := &info.Limits[k]
-			n.Algorithm = uint8(l.IntN(3))
-			if n.Algorithm != api.TokenBucket && n.Burst <= maxBurst {
-				n.Burst = n.Rate
-			}
-			if l.budgets {
-				n.WarnAt = uint8(l.IntN(3) * 25)
-			}
-			if n.Algorithm == api.FixedWindow && l.IntN(3) == 0 {
-				n.Per, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
-			}
-		}
-		l.sets[i] = policy.NewSet(info)
-		if (l.IntN(4) == 0) != (i == 3) {
-			l.sets[i] = withSlots(l.sets[i], 1+l.Int64N(5))
-		}
-		if i == pooledSet {
-			l.sets[i] = withPool(l.sets[i], l.limit()...)
-		}
+		l.editPolicy()
 	case 5:
 		return EncodeClock(l.now, zoneRulesFrom.UnixNano()+int64(l.now)+l.Int64N(100*second))
 	case 4:
@@ -102,6 +69,47 @@ func (l *logMaker) entry() []byte {
 		l.w.Add(l.batch())
 	}
 	return l.w.Seal(l.now)
+}
+
+// editPolicy gives one policy random new limits, sometimes with a stale revision.
+func (l *logMaker) editPolicy() {
+	l.revision++
+	i := l.IntN(len(l.sets))
+	numbers := l.limit()
+	if l.IntN(2) == 0 {
+		numbers = append(numbers, l.limit()...)
+	}
+	if l.IntN(10) == 0 {
+		numbers[2] = maxBurst + 1 // out of bounds
+	}
+	info := testSet(l.sets[i].Policy, l.revision-uint64(l.IntN(3)), numbers...).SetInfo
+	info.Enforcement = uint8(max(0, l.IntN(8)-5))
+	if l.IntN(4) == 0 {
+		info.MaxKeys = 1 + l.Int64N(3)
+	}
+	if l.IntN(4) == 0 {
+		info.Mode, info.LeaseTTL = api.Leased, 1+l.Int64N(2000)
+	}
+	for k := range info.Limits {
+		n := &info.Limits[k]
+		n.Algorithm = uint8(l.IntN(3))
+		if n.Algorithm != api.TokenBucket && n.Burst <= maxBurst {
+			n.Burst = n.Rate
+		}
+		if l.budgets {
+			n.WarnAt = uint8(l.IntN(3) * 25)
+		}
+		if n.Algorithm == api.FixedWindow && l.IntN(3) == 0 {
+			n.Per, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
+		}
+	}
+	l.sets[i] = policy.NewSet(info)
+	if (l.IntN(4) == 0) != (i == permitSet) {
+		l.sets[i] = withSlots(l.sets[i], 1+l.Int64N(5))
+	}
+	if i == pooledSet {
+		l.sets[i] = withPool(l.sets[i], l.limit()...)
+	}
 }
 
 // limit returns a random rate, per and burst.
@@ -132,7 +140,7 @@ func (l *logMaker) cost() int64 {
 	return 1 + l.Int64N(4)
 }
 
-// withSlots adds a concurrency limit to a set. At another revision, its name may be that of another
+// withSlots adds a concurrency limit to a set. At another revision, the same name may belong to a different
 // kind of limit.
 func withSlots(s *policy.Set, slots int64) *policy.Set {
 	info := s.SetInfo
@@ -160,43 +168,47 @@ func (l *logMaker) batch() (*api.Batch, []*policy.Set) {
 		b.Session = api.Session{ID: [16]byte{byte(i)}, Seq: seq, Acked: l.Uint64N(seq)}
 	}
 	for range 1 + l.IntN(6) {
-		op := api.Op{Kind: api.Take, Policy: l.IntN(len(l.sets)), Key: fmt.Sprint("key", l.IntN(l.keys))}
-		if !b.Atomic {
-			op.Kind = []api.Kind{api.Take, api.Take, api.Take, api.Peek, api.Refund, api.Reset,
-				api.Reserve, api.Settle, api.Cancel, api.Acquire, api.Renew, api.Release, api.Lease, api.Lease, api.Sync}[l.IntN(15)]
-		}
-		if op.Kind >= api.Reserve && op.Kind != api.Sync {
-			op.Hold = &api.Hold{ID: api.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(l.sets[op.Policy].Slot(op.Key)), CancelOnExpiry: op.Kind == api.Reserve && l.IntN(2) == 0}
-			if op.Kind.MakesHold() || op.Kind == api.Renew {
-				op.Hold.TTL = 1 + l.Int64N(3000)
-			}
-		}
-		if op.Kind.OnHold() {
-			op.Policy, op.Key = 0, ""
-		}
-		if op.Kind == api.Settle {
-			op.Cost = l.cost() * l.Int64N(3)
-		}
-		if op.Kind.Charges() {
-			op.Cost = l.cost()
-			if op.Kind == api.Lease {
-				op.Hold.Need = 1 + l.Int64N(op.Cost)
-				b.Add(op)
-				continue
-			}
-			if op.Kind == api.Take && l.IntN(3) == 0 {
-				op.MaxWait = 1 + l.Int64N(20_000)
-			}
-			if l.IntN(3) == 0 {
-				op.RequestID = fmt.Sprint("id", l.IntN(300))
-			}
-		}
-		if l.budgets && !b.Atomic && l.IntN(2) == 0 {
-			l.addBudgetOptions(&op)
-		}
-		b.Add(op)
+		b.Add(l.op(b.Atomic))
 	}
 	return b, l.sets
+}
+
+// op returns a random operation. An atomic batch gets only takes.
+func (l *logMaker) op(atomic bool) api.Op {
+	op := api.Op{Kind: api.Take, Policy: l.IntN(len(l.sets)), Key: fmt.Sprint("key", l.IntN(l.keys))}
+	if !atomic {
+		op.Kind = []api.Kind{api.Take, api.Take, api.Take, api.Peek, api.Refund, api.Reset,
+			api.Reserve, api.Settle, api.Cancel, api.Acquire, api.Renew, api.Release, api.Lease, api.Lease, api.Sync}[l.IntN(15)]
+	}
+	if op.Kind >= api.Reserve && op.Kind != api.Sync {
+		op.Hold = &api.Hold{ID: api.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(l.sets[op.Policy].Slot(op.Key)), CancelOnExpiry: op.Kind == api.Reserve && l.IntN(2) == 0}
+		if op.Kind.MakesHold() || op.Kind == api.Renew {
+			op.Hold.TTL = 1 + l.Int64N(3000)
+		}
+	}
+	if op.Kind.OnHold() {
+		op.Policy, op.Key = 0, ""
+	}
+	if op.Kind == api.Settle {
+		op.Cost = l.cost() * l.Int64N(3)
+	}
+	if op.Kind.Charges() {
+		op.Cost = l.cost()
+		if op.Kind == api.Lease {
+			op.Hold.Need = 1 + l.Int64N(op.Cost)
+			return op
+		}
+		if op.Kind == api.Take && l.IntN(3) == 0 {
+			op.MaxWait = 1 + l.Int64N(20_000)
+		}
+		if l.IntN(3) == 0 {
+			op.RequestID = fmt.Sprint("id", l.IntN(300))
+		}
+	}
+	if l.budgets && !atomic && l.IntN(2) == 0 {
+		l.addBudgetOptions(&op)
+	}
+	return op
 }
 
 func (l *logMaker) addBudgetOptions(op *api.Op) {

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"fmt"
 	"testing"
 
@@ -19,13 +18,13 @@ func TestTheOracleAgrees(t *testing.T) {
 		log.large = round%4 == 3
 		r := &rig{t: t, m: NewBuckets(testShard)}
 		oracle := check.NewShard(testShard)
-		entry := EncodeOwn(0, 0, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: testShard}})
+		entry := ownAllSlots()
 		for range 1000 {
 			if err := oracle.Apply(r.index+1, entry, r.apply(entry)); err != nil {
 				t.Fatalf("round %d: %v", round, err)
 			}
 			if log.IntN(50) == 0 {
-				restart(t, r)
+				r.restart()
 			}
 			entry = log.entry()
 		}
@@ -49,14 +48,11 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			if log.IntN(2) == 0 {
 				op.MaxWait = log.Int64N(5000)
 			}
-			r.one(now, set, api.Op{Kind: api.Sync, Key: op.Key, Cost: 1}) // a denied take does not store an edit
+			r.applyOp(now, set, api.Op{Kind: api.Sync, Key: op.Key, Cost: 1}) // a denied take does not store an edit
 			file := takeSnapshot(t, r.m)
 			at := func(now uint64) api.Result {
-				c := &rig{t: t, m: NewBuckets(testShard), index: r.index}
-				if err := c.m.Restore(bytes.NewReader(file)); err != nil {
-					t.Fatal(err)
-				}
-				return c.one(now, set, op)
+				c := &rig{t: t, m: restoreSnapshot(t, testShard, file), index: r.index}
+				return c.applyOp(now, set, op)
 			}
 			denied := at(now)
 			if denied.Status != api.StatusDenied {
@@ -67,8 +63,8 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			if res := at(now + wait); res.Status != api.StatusAllowed {
 				t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, and then gets %+v", round, op.Cost, op.MaxWait, wait, res)
 			}
-			// A reservation that expires may give tokens back before, and who may
-			// wait is told of two moments only at which a window might lend.
+			// RetryAfter is only an upper bound if an expiring reservation can give tokens back, or if the take may
+			// wait.
 			if st := r.m.Stats(); op.MaxWait == 0 && st.Holds == st.Leases {
 				if res := at(now + wait - 1000); res.Status != api.StatusDenied {
 					t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, but passes earlier", round, op.Cost, op.MaxWait, wait)
@@ -77,6 +73,6 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 		}
 	}
 	if denials < 100 {
-		t.Errorf("only %d takes were denied", denials)
+		t.Errorf("%d takes were denied, want at least 100", denials)
 	}
 }

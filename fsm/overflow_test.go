@@ -10,35 +10,35 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// slow returns a set whose buckets take a day to refill a token.
-func slow(name string, maxKeys int64) *policy.Set {
+// slowSet returns a set whose buckets take a day to refill a token.
+func slowSet(name string, maxKeys int64) *policy.Set {
 	info := testSet(name, 1, 1, 24*3600*second, 5).SetInfo
 	info.MaxKeys = maxKeys
 	return policy.NewSet(info)
 }
 
-// source applies an operation, and returns its status and source.
-func (r *rig) source(stamp uint64, s *policy.Set, op api.Op) (api.Status, string) {
+// statusAndSource applies an operation, and returns its status and source.
+func (r *rig) statusAndSource(stamp uint64, s *policy.Set, op api.Op) (api.Status, string) {
 	r.t.Helper()
 	var b api.Batch
 	b.Add(op)
-	res, reply := r.do(stamp, &b, s)
+	res, reply := r.applyBatch(stamp, &b, s)
 	return res[0].Status, reply.Sets[res[0].Set].SourceName()
 }
 
 func TestKeysBeyondTheMaximumShareOverflowBuckets(t *testing.T) {
 	r := newRig(t)
-	s := slow("p", 100)
+	s := slowSet("p", 100)
 	for i := range 100 {
-		if _, source := r.source(1, s, take(fmt.Sprint("old", i), 1)); source != api.SourceStore {
-			t.Fatalf("key %d of 100 got the source %s", i, source)
+		if _, source := r.statusAndSource(1, s, take(fmt.Sprint("old", i), 1)); source != api.SourceStore {
+			t.Fatalf("key %d of 100 got the source %s, want its own bucket", i, source)
 		}
 	}
 	var allowed int
 	for i := range 100_000 {
-		status, source := r.source(1, s, take(fmt.Sprint("new", i), 1))
+		status, source := r.statusAndSource(1, s, take(fmt.Sprint("new", i), 1))
 		if source != api.SourceOverflow {
-			t.Fatalf("key %d beyond the maximum got the source %s", i, source)
+			t.Fatalf("key %d beyond the maximum got the source %s, want an overflow bucket", i, source)
 		}
 		if status == api.StatusAllowed {
 			allowed++
@@ -50,7 +50,7 @@ func TestKeysBeyondTheMaximumShareOverflowBuckets(t *testing.T) {
 	for i := range 100 { // the old keys have their own 4 tokens
 		key := fmt.Sprint("old", i)
 		for n := range 5 {
-			status, source := r.source(1, s, take(key, 1))
+			status, source := r.statusAndSource(1, s, take(key, 1))
 			if source != api.SourceStore || (status == api.StatusAllowed) != (n < 4) {
 				t.Fatalf("take %d of %s has status %d and source %s", n, key, status, source)
 			}
@@ -59,7 +59,7 @@ func TestKeysBeyondTheMaximumShareOverflowBuckets(t *testing.T) {
 	// Once buckets are full, there is room for new keys.
 	const week = 7 * 24 * 3600 * second
 	r.apply(EncodeTick(week))
-	if _, source := r.source(week, s, take("new1", 1)); source != api.SourceStore {
+	if _, source := r.statusAndSource(week, s, take("new1", 1)); source != api.SourceStore {
 		t.Errorf("a new key got the source %s after the old buckets were full again", source)
 	}
 }
@@ -72,18 +72,18 @@ func TestBucketsStayWithinTheirMemory(t *testing.T) {
 	r := newRig(t)
 	r.apply(EncodeMemory(0, limit))
 	for i := range 4 {
-		s := slow(fmt.Sprint("p", i), 0)
+		s := slowSet(fmt.Sprint("p", i), 0)
 		before := r.m.Stats()
 		// A policy whose keys were never used before always finds room.
-		if _, source := r.source(1, s, take("first", 1)); source != api.SourceStore {
-			t.Fatalf("the first key of policy %d got the source %s", i, source)
+		if _, source := r.statusAndSource(1, s, take("first", 1)); source != api.SourceStore {
+			t.Fatalf("the first key of policy %d got the source %s, want its own bucket", i, source)
 		}
 		for range 20 {
 			b := api.Batch{Atomic: rnd.IntN(2) == 0}
 			for range 5000 {
 				b.Add(take(fmt.Sprint(rnd.Uint64()), 1))
 			}
-			r.do(1, &b, s)
+			r.applyBatch(1, &b, s)
 		}
 		st := r.m.Stats()
 		if st.Overflowed == before.Overflowed {
@@ -108,9 +108,9 @@ func TestInventedInlineLimitsLeaveRoomForPolicies(t *testing.T) {
 		for key := range 300 {
 			b.Add(take(fmt.Sprint(key), 1))
 		}
-		r.do(1, &b, slow(fmt.Sprint("inline:", i), 0))
+		r.applyBatch(1, &b, slowSet(fmt.Sprint("inline:", i), 0))
 	}
-	if _, source := r.source(1, slow("p", 0), take("k", 1)); source != api.SourceStore || r.m.Stats().Memory > limit {
+	if _, source := r.statusAndSource(1, slowSet("p", 0), take("k", 1)); source != api.SourceStore || r.m.Stats().Memory > limit {
 		t.Errorf("a policy got the source %s, and buckets use %d of %d bytes", source, r.m.Stats().Memory, limit)
 	}
 }

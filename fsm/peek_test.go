@@ -8,37 +8,35 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// A stale peek must not see a part of an entry. Each entry charges 2 tokens. The race detector
+// Each entry charges 2 tokens, so an odd number is never left. The race detector
 // checks the rest.
-func TestStalePeeksWhileEntriesAreApplied(t *testing.T) {
+func TestAStalePeekNeverSeesHalfAnEntry(t *testing.T) {
 	r := newRig(t)
 	set := testSet("p", 1, 1, maxPer, 1_000_000)
 	var pair api.Batch
 	pair.Add(take("k", 1))
 	pair.Add(take("k", 1))
 	var done atomic.Bool
-	var looking sync.WaitGroup
+	var readers sync.WaitGroup
 	for range 2 {
-		looking.Add(1)
-		go func() {
-			defer looking.Done()
+		readers.Go(func() {
 			for !done.Load() {
-				res, _ := decodeReply(t, r.m.StalePeek(api.Op{Kind: api.Peek, Key: "k"}, set))
+				res, _ := decodeReply(t, r.m.StalePeek(peek("k"), set))
 				if res[0].Limits[0].Remaining%2 != 0 {
 					t.Error("a peek saw half an entry")
 					return
 				}
 				r.m.Stats()
 			}
-		}()
+		})
 	}
 	for range 2000 {
-		r.do(0, &pair, set)
+		r.applyBatch(0, &pair, set)
 	}
 	done.Store(true)
-	looking.Wait()
-	if res := r.one(0, set, api.Op{Kind: api.Peek, Key: "k"}); res.Limits[0].Remaining != 1_000_000-4000 {
-		t.Fatalf("%d left", res.Limits[0].Remaining)
+	readers.Wait()
+	if res := r.applyOp(0, set, peek("k")); res.Limits[0].Remaining != 1_000_000-4000 {
+		t.Fatalf("got %d tokens left, want 996000", res.Limits[0].Remaining)
 	}
 }
 
@@ -47,7 +45,7 @@ func TestAStalePeekRejectsOtherOperations(t *testing.T) {
 	set := testSet("p", 1, 1, second, 5)
 	for _, op := range []api.Op{take("k", 1), {Kind: api.Refund, Key: "k", Cost: 1}, {Kind: api.Reset, Key: "k"}, {Kind: api.Peek}} {
 		if res, _ := decodeReply(t, r.m.StalePeek(op, set)); res[0].Code != api.InvalidRequest {
-			t.Errorf("%v of %q: %+v", op.Kind, op.Key, res[0])
+			t.Errorf("%v of %q: got %+v, want %s", op.Kind, op.Key, res[0], api.InvalidRequest)
 		}
 	}
 }

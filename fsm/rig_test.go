@@ -1,30 +1,29 @@
 package fsm
 
 import (
+	"bytes"
+	"fmt"
+	"testing"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/policy"
 )
 
-// failer is a test of package testing or rapid.
-type failer interface {
-	Helper()
-	Fatal(args ...any)
-}
-
 // rig applies entries to a machine and decodes the results.
 type rig struct {
-	t     failer
+	t     testing.TB
 	m     *Buckets
 	index uint64
+	last  *Applied // result of the last entry
 	w     EntryWriter
 }
 
 const testShard = 1
 
-// newRig returns a machine that owns every slot.
-func newRig(t failer) *rig {
+// newRig returns a rig whose machine owns every slot.
+func newRig(t testing.TB) *rig {
 	r := &rig{t: t, m: NewBuckets(testShard)}
-	r.apply(EncodeOwn(0, 1, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: testShard}}))
+	r.apply(ownAllSlots())
 	return r
 }
 
@@ -35,18 +34,19 @@ func (r *rig) apply(entry []byte) [][]byte {
 	if err != nil {
 		r.t.Fatal(err)
 	}
+	r.last = a
 	return a.Replies
 }
 
-// do applies an entry of one batch and decodes its reply.
-func (r *rig) do(stamp uint64, b *api.Batch, sets ...*policy.Set) ([]api.Result, *api.Reply) {
+// applyBatch applies an entry with one batch and decodes its reply.
+func (r *rig) applyBatch(stamp uint64, b *api.Batch, sets ...*policy.Set) ([]api.Result, *api.Reply) {
 	r.t.Helper()
 	r.w.Reset()
 	r.w.Add(b, sets)
 	return decodeReply(r.t, r.apply(r.w.Seal(stamp))[0])
 }
 
-func decodeReply(t failer, b []byte) ([]api.Result, *api.Reply) {
+func decodeReply(t testing.TB, b []byte) ([]api.Result, *api.Reply) {
 	t.Helper()
 	reply, err := api.DecodeReply(b)
 	if err != nil {
@@ -66,26 +66,87 @@ func decodeReply(t failer, b []byte) ([]api.Result, *api.Reply) {
 	}
 }
 
-// one applies one operation.
-func (r *rig) one(stamp uint64, s *policy.Set, op api.Op) api.Result {
+// applyOp applies an entry with one operation and returns its result.
+func (r *rig) applyOp(stamp uint64, s *policy.Set, op api.Op) api.Result {
 	r.t.Helper()
 	var b api.Batch
 	b.Add(op)
-	res, _ := r.do(stamp, &b, s)
+	res, _ := r.applyBatch(stamp, &b, s)
 	return res[0]
 }
 
-// testSet returns a set with limits a, b and so on. numbers has rate, per (ns) and burst of each.
-func testSet(name string, revision uint64, numbers ...int64) *policy.Set {
-	info := api.SetInfo{Policy: name, Revision: revision}
-	for i := 0; i < len(numbers); i += 3 {
-		info.Limits = append(info.Limits, api.LimitInfo{
-			Name: string(rune('a' + i/3)), Rate: numbers[i], Per: numbers[i+1], Burst: numbers[i+2],
-		})
+// restart replaces the machine with one restored from its snapshot, and checks that nothing was lost.
+func (r *rig) restart() {
+	r.t.Helper()
+	file := takeSnapshot(r.t, r.m)
+	r.m = restoreSnapshot(r.t, r.m.shard, file)
+	if !bytes.Equal(takeSnapshot(r.t, r.m), file) {
+		r.t.Fatal("the restored machine's snapshot differs from the original")
 	}
-	return policy.NewSet(info)
 }
 
-func take(key string, cost int64) api.Op { return api.Op{Kind: api.Take, Key: key, Cost: cost} }
+// cloneMachine copies a machine by way of a snapshot.
+func cloneMachine(t testing.TB, m *Buckets) *Buckets {
+	t.Helper()
+	return restoreSnapshot(t, m.shard, takeSnapshot(t, m))
+}
 
-const second = 1_000_000_000
+func restoreSnapshot(t testing.TB, shard uint32, file []byte) *Buckets {
+	t.Helper()
+	m := NewBuckets(shard)
+	if err := m.Restore(bytes.NewReader(file)); err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+func takeSnapshot(t testing.TB, m *Buckets) []byte {
+	t.Helper()
+	c := m.Capture()
+	defer c.Release()
+	var file bytes.Buffer
+	n, err := c.WriteTo(&file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n != int64(file.Len()) {
+		t.Fatalf("WriteTo counts %d of %d bytes", n, file.Len())
+	}
+	return file.Bytes()
+}
+
+var statusNames = map[api.Status]string{
+	api.StatusAllowed: "allowed", api.StatusDenied: "denied", api.StatusState: "state",
+	api.StatusRefunded: "refunded", api.StatusReset: "reset", api.StatusHeld: "held", api.StatusLeased: "leased",
+	api.StatusSettled: "settled", api.StatusReleased: "released", api.StatusRenewed: "renewed",
+}
+
+// summarize returns a result's status and the tokens left in each limit. For a lease it adds "of granted",
+// and for a settlement "committed-refunded+charged".
+func summarize(r *api.Result) string {
+	if r.Status == api.StatusError {
+		return "error " + string(r.Code)
+	}
+	out := statusNames[r.Status]
+	if r.Duplicate {
+		out += " again"
+	}
+	for _, v := range r.Limits {
+		out += fmt.Sprint(" ", v.Remaining)
+	}
+	if r.Status == api.StatusLeased {
+		out += fmt.Sprintf(" of %d", r.Hold.Granted)
+	}
+	if r.Status == api.StatusSettled {
+		out += fmt.Sprintf(" %d-%d+%d", r.Hold.Committed, r.Hold.Refunded, r.Hold.Charged)
+	}
+	return out
+}
+
+// checkResult compares the summary of a result with want.
+func checkResult(t *testing.T, what string, r api.Result, checkResult string) {
+	t.Helper()
+	if got := summarize(&r); got != checkResult {
+		t.Errorf("%s: got %q, want %q", what, got, checkResult)
+	}
+}

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"fmt"
 	"math"
 	"strconv"
@@ -17,7 +16,7 @@ import (
 
 // TestScenarios runs the transcripts in testdata/scenarios. Commands:
 //
-//	new [max-ids=N] [max-sessions=N] [max-answers=N] [max-bytes=N]  a new machine with all slots, at time 0
+//	new                                  a new machine with all slots, at time 0
 //	policy NAME REVISION                 lines: LIMIT RATE PER BURST; REVISION may go back.
 //	                                     The last limit may be named pool
 //	advance DURATION                     of cluster time; may be negative
@@ -29,13 +28,13 @@ import (
 //	restart                              snapshot, and restore into a new machine
 //	stats
 //
-// A result has the status, policy@revision, and for each limit tokens/burst, the wait before a
+// A result shows the status, policy@revision, and for each limit tokens/burst, the wait before a
 // retry and the wait until it is full. The binding limit has a *.
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
 		s := &scenario{rig: newRig(t), sets: map[string]*policy.Set{}}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			s.t, s.rig.t = t, t
+			s.t = t
 			return s.run(d)
 		})
 	})
@@ -43,7 +42,6 @@ func TestScenarios(t *testing.T) {
 
 type scenario struct {
 	*rig
-	t    testing.TB
 	now  time.Duration
 	sets map[string]*policy.Set
 }
@@ -62,14 +60,14 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		s.now += by
 		return fmt.Sprintf("now %v\n", s.now)
 	case "take", "peek", "refund", "reset":
-		return s.group(d, d.FullCmd(), false)
-	case "group":
-		return s.group(d, d.Input, d.HasArg("atomic"))
+		return s.batch(d, d.FullCmd(), false)
+	case "batch":
+		return s.batch(d, d.Input, d.HasArg("atomic"))
 	case "peek-stale":
 		op, set := s.op(d, d.FullCmd())
 		op.Kind = api.Peek
 		res, reply := decodeReply(s.t, s.m.StalePeek(op, set))
-		return describe(&res[0], reply)
+		return formatResult(&res[0], reply)
 	case "own":
 		version, _ := strconv.ParseUint(d.CmdArgs[0].Key, 10, 64)
 		var ranges []api.SlotRange
@@ -90,15 +88,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 			s.apply(EncodeTick(uint64(s.now)))
 		}
 	case "restart":
-		file := takeSnapshot(s.t, s.m)
-		m := NewBuckets(testShard)
-		if err := m.Restore(bytes.NewReader(file)); err != nil {
-			d.Fatalf(s.t, "%v", err)
-		}
-		if again := takeSnapshot(s.t, m); !bytes.Equal(file, again) {
-			d.Fatalf(s.t, "the restored machine's snapshot differs")
-		}
-		s.m = m
+		s.restart()
 	case "stats":
 		st := s.m.Stats()
 		return fmt.Sprintf("buckets %d, sets %d, ids %d, sessions %d, dropped %d, time %v\n",
@@ -158,7 +148,7 @@ func (s *scenario) op(d *datadriven.TestData, line string) (api.Op, *policy.Set)
 	return op, set
 }
 
-func (s *scenario) group(d *datadriven.TestData, lines string, atomic bool) string {
+func (s *scenario) batch(d *datadriven.TestData, lines string, atomic bool) string {
 	b := &api.Batch{Atomic: atomic}
 	var sets []*policy.Set
 	for _, line := range strings.Split(strings.TrimSpace(lines), "\n") {
@@ -175,21 +165,19 @@ func (s *scenario) group(d *datadriven.TestData, lines string, atomic bool) stri
 		b.Session.Seq, _ = strconv.ParseUint(f[1], 10, 64)
 		b.Session.Acked, _ = strconv.ParseUint(f[2], 10, 64)
 	}
-	results, reply := s.do(uint64(s.now), b, sets...)
+	results, reply := s.applyBatch(uint64(s.now), b, sets...)
 	var out strings.Builder
 	if reply.Replayed {
 		out.WriteString("replayed\n")
 	}
 	for i := range results {
-		out.WriteString(describe(&results[i], reply))
+		out.WriteString(formatResult(&results[i], reply))
 	}
 	return out.String()
 }
 
-func describe(r *api.Result, reply *api.Reply) string {
+func formatResult(r *api.Result, reply *api.Reply) string {
 	var out strings.Builder
-	names := map[api.Status]string{api.StatusDenied: "denied", api.StatusAllowed: "allowed",
-		api.StatusState: "state", api.StatusRefunded: "refunded", api.StatusReset: "reset"}
 	switch r.Status {
 	case api.StatusError:
 		return fmt.Sprintf("%s: %s\n", r.Code, r.Detail)
@@ -198,7 +186,7 @@ func describe(r *api.Result, reply *api.Reply) string {
 	case api.StatusRefunded:
 		fmt.Fprintf(&out, "refunded %d", r.Refunded)
 	default:
-		out.WriteString(names[r.Status])
+		out.WriteString(statusNames[r.Status])
 	}
 	set := reply.Sets[r.Set]
 	fmt.Fprintf(&out, " %s@%d", set.Policy, set.Revision)
@@ -209,10 +197,10 @@ func describe(r *api.Result, reply *api.Reply) string {
 		}
 		fmt.Fprintf(&out, "  %s%s %d/%d", set.Limits[i].Name, mark, v.Remaining, set.Limits[i].Burst)
 		if v.RetryAfter > 0 {
-			fmt.Fprintf(&out, " retry %s", span(v.RetryAfter))
+			fmt.Fprintf(&out, " retry %s", formatMicros(v.RetryAfter))
 		}
 		if v.ResetAfter > 0 {
-			fmt.Fprintf(&out, " full %s", span(v.ResetAfter))
+			fmt.Fprintf(&out, " full %s", formatMicros(v.ResetAfter))
 		}
 	}
 	if r.Duplicate {
@@ -222,25 +210,10 @@ func describe(r *api.Result, reply *api.Reply) string {
 	return out.String()
 }
 
-// span prints microseconds, as far as a Duration goes.
-func span(us uint64) string {
+// formatMicros formats microseconds as a duration.
+func formatMicros(us uint64) string {
 	if us > math.MaxInt64/1000 {
 		return "centuries"
 	}
 	return (time.Duration(us) * time.Microsecond).String()
-}
-
-func takeSnapshot(t testing.TB, m *Buckets) []byte {
-	t.Helper()
-	c := m.Capture()
-	defer c.Release()
-	var file bytes.Buffer
-	n, err := c.WriteTo(&file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n != int64(file.Len()) {
-		t.Fatalf("WriteTo counts %d of %d bytes", n, file.Len())
-	}
-	return file.Bytes()
 }

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -21,7 +20,7 @@ func TestUnusedBucketsAreDeleted(t *testing.T) {
 				b.Add(take(fmt.Sprint("key", next), 1))
 				next++
 			}
-			r.do(uint64(next)*second/perSecond, &b, set)
+			r.applyBatch(uint64(next)*second/perSecond, &b, set)
 		}
 		if n := r.m.Stats().Buckets; n < perSecond || n > perSecond*3/2 {
 			t.Errorf("in entries of %d: %d buckets, but only %d are in use", ops, n, perSecond)
@@ -38,7 +37,7 @@ func TestTicksDeleteAllBucketsOfAnIdleShard(t *testing.T) {
 		for k := range 10_000 {
 			b.Add(take(fmt.Sprint("key", i+k), 1))
 		}
-		r.do(0, &b, set)
+		r.applyBatch(0, &b, set)
 	}
 	ticks := 0
 	for ; r.m.Stats().Buckets > 0; ticks++ {
@@ -48,17 +47,9 @@ func TestTicksDeleteAllBucketsOfAnIdleShard(t *testing.T) {
 		r.apply(EncodeTick(second))
 	}
 	if st := r.m.Stats(); st.Dropped != keys || st.Sets != 0 || st.Bytes > stripes*2*pageSize {
-		t.Fatalf("%+v", st)
+		t.Fatalf("got %+v, want %d dropped, no sets and at most 2 pages per stripe", st, keys)
 	}
 	if ticks < keys/sweepTick {
 		t.Fatalf("%d ticks deleted %d buckets, too many for one tick", ticks, keys)
-	}
-}
-
-func TestEveryReasonHasAName(t *testing.T) {
-	for r := range ResetReasons {
-		if name := r.String(); name == "" || strings.ToLower(name) != name {
-			t.Errorf("reason %d is named %q", r, name)
-		}
 	}
 }

@@ -10,18 +10,18 @@ import (
 	"testing"
 )
 
-// files reads an archive. It reads only the first byte of files that begin with "skip".
-func files(archive []byte) (list []string, err error) {
+// listFiles returns the group and size of each file in an archive. It stops reading a file that begins with
+// "skip".
+func listFiles(archive []byte) (list []string, err error) {
 	_, err = ReadArchive(bytes.NewReader(archive), func(group uint32, file io.Reader) error {
 		first := make([]byte, 4)
-		if n, err := io.ReadFull(file, first); err != nil && err != io.EOF || string(first) == "skip" {
+		n, err := io.ReadFull(file, first)
+		if err != nil && err != io.EOF || string(first) == "skip" {
 			list = append(list, fmt.Sprint(group, " skip"))
 			return nil
-		} else {
-			first = first[:n]
 		}
 		rest, err := io.ReadAll(file)
-		list = append(list, fmt.Sprint(group, " ", len(first)+len(rest)))
+		list = append(list, fmt.Sprint(group, " ", n+len(rest)))
 		return err
 	})
 	return list, err
@@ -38,18 +38,18 @@ func TestAnArchiveHasAllItsFilesOrIsCorrupt(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	got, err := files(buf.Bytes())
+	got, err := listFiles(buf.Bytes())
 	if want := []string{"0 5", "1 0", "2 skip", fmt.Sprint("3 ", bufferSize+1)}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("%v, %v; want %v", got, err, want)
+		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 	for _, n := range []int{headerSize, 100, buf.Len() / 2, buf.Len() - 1} {
-		if _, err := files(buf.Bytes()[:n]); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("the first %d bytes: %v", n, err)
+		if _, err := listFiles(buf.Bytes()[:n]); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("the first %d bytes: got %v, want ErrCorrupt", n, err)
 		}
 		bad := bytes.Clone(buf.Bytes())
 		bad[n] ^= 1
-		if _, err := files(bad); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("a wrong byte %d: %v", n, err)
+		if _, err := listFiles(bad); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("byte %d flipped: got %v, want ErrCorrupt", n, err)
 		}
 	}
 }

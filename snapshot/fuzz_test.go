@@ -10,26 +10,26 @@ import (
 )
 
 func FuzzReader(f *testing.F) {
-	f.Add(small(f))
+	f.Add(smallFile(f))
 	f.Add(encode(f, Header{Kind: KindCatalog}))
 	f.Add([]byte(magic))
 	buf := bufio.NewReaderSize(nil, bufferSize)
-	f.Fuzz(func(t *testing.T, file []byte) { readsBackOrIsRefused(t, buf, file) })
+	f.Fuzz(func(t *testing.T, file []byte) { checkRoundTrip(t, buf, file) })
 }
 
 // FuzzSealedReader corrects the checksums of each input, so that the reader doesn't reject
 // nearly all of them at once.
 func FuzzSealedReader(f *testing.F) {
-	f.Add(small(f))
+	f.Add(smallFile(f))
 	f.Add(encode(f, Header{Kind: KindCatalog}))
-	f.Add(append(small(f), 0))
+	f.Add(append(smallFile(f), 0))
 	buf := bufio.NewReaderSize(nil, bufferSize)
-	f.Fuzz(func(t *testing.T, file []byte) { readsBackOrIsRefused(t, buf, seal(bytes.Clone(file))) })
+	f.Fuzz(func(t *testing.T, file []byte) { checkRoundTrip(t, buf, seal(bytes.Clone(file))) })
 }
 
-// readsBackOrIsRefused checks that the writer writes the same bytes again if the reader accepts
-// them. The reader uses buf as its buffer.
-func readsBackOrIsRefused(t *testing.T, buf *bufio.Reader, file []byte) {
+// checkRoundTrip checks that the reader either rejects file, or returns records that encode to the same
+// bytes. The reader uses buf as its buffer.
+func checkRoundTrip(t *testing.T, buf *bufio.Reader, file []byte) {
 	buf.Reset(bytes.NewReader(file))
 	h, records, err := decode(buf)
 	if err != nil {

@@ -9,10 +9,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/policy"
 )
 
-// randomText returns a short text of two letters, sometimes with a '*'.
+// randomText returns up to four characters from "ab*".
 func randomText(rng *rand.Rand) string {
 	var b strings.Builder
 	for range rng.IntN(5) {
@@ -22,7 +21,7 @@ func randomText(rng *rand.Rand) string {
 }
 
 func randomPattern(rng *rand.Rand) string {
-	text := strings.ReplaceAll(randomText(rng), "*", "b") // a pattern has it only at the end
+	text := strings.ReplaceAll(randomText(rng), "*", "b") // '*' may only appear at the end
 	if rng.IntN(2) == 0 {
 		return text + "*"
 	}
@@ -65,19 +64,19 @@ func TestTheLongestMatchDecides(t *testing.T) {
 			}
 		}
 		if all.n != len(list) || len(all.list()) != len(list) || all.nextExpiry() != next {
-			t.Fatalf("step %d: %d overrides of %d, the next at %d, not %d", step, all.n, len(list), all.nextExpiry(), next)
+			t.Fatalf("step %d: got %d overrides, want %d; the next expiry is %d, want %d", step, all.n, len(list), all.nextExpiry(), next)
 		}
 		for range 20 {
 			key := randomText(rng)
 			want := list[key]
 			if _, pattern := strings.CutSuffix(key, "*"); pattern {
-				want = nil // such a key can't have one of its own
+				want = nil // such a key can't have an exact override
 			}
 			for n := len(key); n >= 0 && want == nil; n-- {
 				want = list[key[:n]+"*"]
 			}
 			if got := all.match(key); got != want {
-				t.Fatalf("step %d: the key %q meets %+v, want %+v", step, key, got, want)
+				t.Fatalf("step %d: the key %q matches %+v, want %+v", step, key, got, want)
 			}
 		}
 		if rng.IntN(50) == 0 { // as a snapshot does
@@ -87,12 +86,12 @@ func TestTheLongestMatchDecides(t *testing.T) {
 }
 
 func TestOverridesAreBounded(t *testing.T) {
-	c := New()
+	m := New()
 	index := uint64(0)
 	apply := func(cmd Command) *Result {
 		t.Helper()
 		index++
-		res, err := c.Apply(index, encode(t, 1, cmd))
+		res, err := m.Apply(index, encode(t, 1, cmd))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,28 +99,28 @@ func TestOverridesAreBounded(t *testing.T) {
 	}
 	put := func(key string) *Result {
 		t.Helper()
-		return apply(Command{PutOverride: &PutOverride{Policy: "a", Override: api.Override{Key: key, Limits: parsed(t, "a", 2).Limits}}})
+		return apply(Command{PutOverride: &PutOverride{Policy: "a", Override: api.Override{Key: key, Limits: testPolicy(t, "a", 2).Limits}}})
 	}
-	apply(Command{PutPolicy: &PutPolicy{Policy: parsed(t, "a", 1)}})
+	apply(Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "a", 1)}})
 	for n := range maxPrefixes {
 		if res := put(strings.Repeat("x", n) + "*"); res.Err != nil {
 			t.Fatal(res.Err)
 		}
 	}
 	if res := put(strings.Repeat("x", maxPrefixes) + "*"); res.Err == nil || res.Err.Code != api.InvalidRequest {
-		t.Errorf("one length too many: %+v", res)
+		t.Errorf("one length too many: got %+v, want invalid-request", res)
 	}
 	if res := put("yyy*"); res.Err != nil {
-		t.Errorf("another prefix of a length that is there: %v", res.Err)
+		t.Errorf("another prefix of an existing length: %v", res.Err)
 	}
-	view := *c.View()
+	view := *m.View()
 	view.overrideCount = maxOverrides
-	c.view.Store(&view)
+	m.view.Store(&view)
 	if res := put("one-more"); res.Err == nil || res.Err.Code != api.InvalidRequest {
-		t.Errorf("one override too many: %+v", res)
+		t.Errorf("one override too many: got %+v, want invalid-request", res)
 	}
 	if res := put("yyy*"); res.Err != nil {
-		t.Errorf("an override that is there already: %v", res.Err)
+		t.Errorf("replacing an existing override: %v", res.Err)
 	}
 }
 
@@ -129,31 +128,13 @@ func TestOverridesWithEqualLimitsShareMemory(t *testing.T) {
 	p := manyOverrides(t, 200)
 	a, b := p.Override("user:1"), p.Override("team:100:x")
 	if a == nil || a != b || a != p.Override("user:1") {
-		t.Errorf("%p and %p", a, b)
-	}
-}
-
-func TestTheHistoryIsBounded(t *testing.T) {
-	limits := make([]api.Limit, policy.MaxLimits)
-	var h history
-	for n := range 50 {
-		h = h.with(&api.PolicyRevision{Revision: uint64(2 * n), Document: &api.Policy{Limits: limits[:1]}})
-		h = h.with(&api.PolicyRevision{Revision: uint64(2*n + 1)})
-	}
-	if len(h.documents) != maxRevisions || len(h.overrides) != maxRevisions || len(h.list()) != 2*maxRevisions {
-		t.Errorf("%d documents and %d changes of overrides", len(h.documents), len(h.overrides))
-	}
-	for n := range 50 {
-		h = h.with(&api.PolicyRevision{Revision: uint64(1000 + n), Document: &api.Policy{Limits: limits}})
-	}
-	if n := len(h.documents); n != 1+maxPastLimits/policy.MaxLimits {
-		t.Errorf("%d long documents", n)
+		t.Errorf("got the sets %p and %p, want one shared set", a, b)
 	}
 }
 
 // manyOverrides returns a policy with n overrides of keys and n/100 of patterns.
 func manyOverrides(t testing.TB, n int) *Policy {
-	doc := parsed(t, "api", 1)
+	doc := testPolicy(t, "api", 1)
 	doc.Revision = 1
 	var list []*override
 	for i := range n {
@@ -189,20 +170,20 @@ func BenchmarkOverride(b *testing.B) {
 // BenchmarkEditOverride applies an edit to a policy with 100,000 overrides.
 func BenchmarkEditOverride(b *testing.B) {
 	const n = 100_000
-	c := New()
-	v := *c.View()
+	m := New()
+	v := *m.View()
 	p := manyOverrides(b, n)
 	v.Policies = map[string]*Policy{"api": p}
 	v.overrideCount = p.overrides.n
-	c.view.Store(&v)
+	m.view.Store(&v)
 	var entries [][]byte
 	for i := range 1000 {
 		entries = append(entries, encode(b, 1, Command{PutOverride: &PutOverride{Policy: "api", Override: api.Override{
-			Key: fmt.Sprintf("user:%d", i*97), Limits: parsed(b, "api", 2).Limits, TTL: api.Duration(time.Hour),
+			Key: fmt.Sprintf("user:%d", i*97), Limits: testPolicy(b, "api", 2).Limits, TTL: api.Duration(time.Hour),
 		}}}))
 	}
 	for i := 0; b.Loop(); i++ {
-		if res, err := c.Apply(uint64(i+1), entries[i%len(entries)]); err != nil || res.Err != nil {
+		if res, err := m.Apply(uint64(i+1), entries[i%len(entries)]); err != nil || res.Err != nil {
 			b.Fatal(res, err)
 		}
 	}

@@ -9,64 +9,64 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// restoringCatalog applies commands to a catalog, and restores the catalog from its own snapshot after each.
-type restoringCatalog struct {
+// restartingCatalog restarts from its own snapshot after each command.
+type restartingCatalog struct {
 	t     *testing.T
 	m     *Machine
 	index uint64
 }
 
-func (r *restoringCatalog) do(stamp uint64, cmd Command) *Result {
+func (r *restartingCatalog) apply(stamp uint64, cmd Command) *Result {
 	r.t.Helper()
 	r.index++
 	res, err := r.m.Apply(r.index, encode(r.t, stamp, cmd))
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	file := snapshotOf(r.t, r.m)
-	r.m = restored(r.t, file)
-	if !bytes.Equal(snapshotOf(r.t, r.m), file) {
+	file := takeSnapshot(r.t, r.m)
+	r.m = restoreSnapshot(r.t, file)
+	if !bytes.Equal(takeSnapshot(r.t, r.m), file) {
 		r.t.Fatal("the snapshot of the restored catalog differs")
 	}
 	return res
 }
 
 func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
-	saved, _ := testLog(t)
-	file := snapshotOf(t, saved)
-	r := &restoringCatalog{t: t, m: New()}
-	r.do(1, Command{Init: &Init{ClusterID: "new", SlotMap: api.EvenSlotMap(2)}})
-	r.do(1, Command{PutToken: &PutToken{Token: token("mine", api.RoleAdmin, "3")}})
+	saved, _ := sampleCatalog(t)
+	file := takeSnapshot(t, saved)
+	r := &restartingCatalog{t: t, m: New()}
+	r.apply(1, Command{Init: &Init{ClusterID: "new", SlotMap: api.EvenSlotMap(2)}})
+	r.apply(1, Command{PutToken: &PutToken{Token: testToken("mine", api.RoleAdmin, "3")}})
 	const revisions = 30 // more than the other catalog has
 	for rate := range revisions {
-		r.do(1, Command{PutPolicy: &PutPolicy{Policy: parsed(t, "a", 1+rate)}})
+		r.apply(1, Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "a", 1+rate)}})
 	}
 
-	abandoned := r.do(1, Command{BeginRestore: &BeginRestore{}}).Revision
-	id := r.do(1, Command{BeginRestore: &BeginRestore{}}).Revision
-	if res := r.do(1, Command{LoadRestore: &LoadRestore{ID: abandoned}}); res.Err == nil {
+	abandoned := r.apply(1, Command{BeginRestore: &BeginRestore{}}).Revision
+	id := r.apply(1, Command{BeginRestore: &BeginRestore{}}).Revision
+	if res := r.apply(1, Command{LoadRestore: &LoadRestore{ID: abandoned}}); res.Err == nil {
 		t.Error("an abandoned restore continues")
 	}
 	number := 0
 	for part := range slices.Chunk(file, 1000) {
 		for range 2 { // each part twice
-			if res := r.do(1, Command{LoadRestore: &LoadRestore{ID: id, Number: number, Data: part}}); res.Err != nil {
+			if res := r.apply(1, Command{LoadRestore: &LoadRestore{ID: id, Number: number, Data: part}}); res.Err != nil {
 				t.Fatal(res.Err)
 			}
 		}
 		number++
 	}
-	if res := r.do(1, Command{FinishRestore: &FinishRestore{ID: id}}); res.Err == nil || r.m.View().Policies["b"] != nil {
+	if res := r.apply(1, Command{FinishRestore: &FinishRestore{ID: id}}); res.Err == nil || r.m.View().Policies["b"] != nil {
 		t.Fatalf("policies were replaced without being asked: %+v", res)
 	}
 	before := r.m.View().Revision
 	hour := uint64(time.Hour) // of this catalog's own time
 	finish := Command{FinishRestore: &FinishRestore{ID: id, Replace: true, Note: Note{Author: "ann"}}}
-	if res := r.do(hour, finish); res.Err != nil {
+	if res := r.apply(hour, finish); res.Err != nil {
 		t.Fatal(res.Err)
 	}
-	if res := r.do(hour, finish); !res.Unchanged {
-		t.Errorf("a repetition returns %+v", res)
+	if res := r.apply(hour, finish); !res.Unchanged {
+		t.Errorf("a retry returned %+v, want Unchanged", res)
 	}
 
 	v := r.m.View()
@@ -74,7 +74,7 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 		t.Errorf("the restore has changed the cluster: %+v", v)
 	}
 	if len(v.Policies) != 2 {
-		t.Fatalf("the policies are %v", v.List())
+		t.Fatalf("got the policies %v, want a and b", v.List())
 	}
 	for name, p := range v.Policies {
 		if p.Doc.Revision <= max(before, saved.View().Revision) {
@@ -82,28 +82,28 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 		}
 		changes, old := p.Revisions(), saved.View().Policies[name].Revisions()
 		if changes[0].Change != api.PolicyRestored || changes[0].Author != "ann" || len(changes) != len(old)+1 {
-			t.Errorf("%s has the history %+v", name, changes)
+			t.Errorf("%s has the history %+v, want the old one plus a restore by ann", name, changes)
 		}
 	}
-	// It had a second, of which 6 ns had passed.
-	if next := v.NextExpiry(); next != hour+uint64(time.Second)-6 {
-		t.Errorf("the override expires at %d", next)
+	// The override's TTL was one second, of which 6 ns had passed at the backup.
+	if got, want := v.NextExpiry(), hour+uint64(time.Second)-6; got != want {
+		t.Errorf("the override expires at %d, want %d", got, want)
 	}
 }
 
 func TestAnUnfinishedRestoreExpires(t *testing.T) {
-	r := &restoringCatalog{t: t, m: New()}
-	id := r.do(1, Command{BeginRestore: &BeginRestore{}}).Revision
-	r.do(1, Command{LoadRestore: &LoadRestore{ID: id, Data: []byte("x")}})
-	r.do(restoreTimeout, Command{Expire: &Expire{}})
+	r := &restartingCatalog{t: t, m: New()}
+	id := r.apply(1, Command{BeginRestore: &BeginRestore{}}).Revision
+	r.apply(1, Command{LoadRestore: &LoadRestore{ID: id, Data: []byte("x")}})
+	r.apply(restoreTimeout, Command{Expire: &Expire{}})
 	if r.m.View().Restoring() != id {
-		t.Error("it has expired early")
+		t.Error("the restore has expired early")
 	}
-	r.do(restoreTimeout+1, Command{Expire: &Expire{}})
+	r.apply(restoreTimeout+1, Command{Expire: &Expire{}})
 	if v := r.m.View(); v.Restoring() != 0 || v.restoring.parts != nil {
-		t.Error("it has not expired")
+		t.Error("the restore has not expired")
 	}
-	if res := r.do(restoreTimeout+1, Command{FinishRestore: &FinishRestore{ID: id, Replace: true}}); res.Err == nil {
-		t.Error("it has finished after it expired")
+	if res := r.apply(restoreTimeout+1, Command{FinishRestore: &FinishRestore{ID: id, Replace: true}}); res.Err == nil {
+		t.Error("the restore has finished after it expired")
 	}
 }

@@ -13,9 +13,42 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
+// TestScenarios runs the transcripts in testdata/scenarios. Commands:
+//
+//	stamp DURATION               sets the stamp of the next entries; may go back
+//	init CLUSTER VERSION SHARDS
+//	put NAME RATE [match=REVISION|any|none]
+//	delete NAME [match=REVISION|any]
+//	remove NODE
+//	override POLICY KEY RATE [ttl=DURATION] [match=REVISION|any]
+//	clear POLICY KEY             removes an override
+//	token NAME ROLE SECRET [ttl=DURATION] [namespace=NAMESPACE]
+//	revoke NAME
+//	auth on|off
+//	by node|root|nobody|SECRET   who asks for the next commands
+//	tokens
+//	expire
+//	enforce enforce|shadow|off
+//	sets POLICY KEY...           the limits of these keys
+//	overrides POLICY
+//	history POLICY
+//	at POLICY REVISION           the document as of this revision
+//	route SLOT...
+//	list
+//	restart                      snapshot, and restore into a new machine
+func TestScenarios(t *testing.T) {
+	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
+		s := &scenario{m: New()}
+		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+			s.t = t
+			return s.run(d)
+		})
+	})
+}
+
 type scenario struct {
 	t            *testing.T
-	c            *Machine
+	m            *Machine
 	stamp, index uint64
 	by           *Caller
 }
@@ -62,19 +95,19 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		return s.apply(Command{Init: &Init{ClusterID: arg(0), SlotMap: m}})
 	case "put":
 		return s.apply(Command{PutPolicy: &PutPolicy{
-			Policy: parsed(s.t, arg(0), int(number(1))), IfMatch: match, AnyMatch: condition == "any", NoneMatch: condition == "none", Note: note,
+			Policy: testPolicy(s.t, arg(0), int(number(1))), IfMatch: match, AnyMatch: condition == "any", NoneMatch: condition == "none", Note: note,
 		}})
 	case "delete":
 		return s.apply(Command{DeletePolicy: &DeletePolicy{Name: arg(0), IfMatch: match, AnyMatch: condition == "any"}})
 	case "remove":
 		return s.apply(Command{RemoveMember: &RemoveMember{ID: arg(0)}})
 	case "override":
-		o := api.Override{Key: arg(1), Limits: parsed(s.t, "p", int(number(2))).Limits, TTL: ttl}
+		o := api.Override{Key: arg(1), Limits: testPolicy(s.t, "p", int(number(2))).Limits, TTL: ttl}
 		return s.apply(Command{PutOverride: &PutOverride{Policy: arg(0), Override: o, IfMatch: match, AnyMatch: condition == "any", Note: note}})
 	case "clear":
 		return s.apply(Command{DeleteOverride: &DeleteOverride{Policy: arg(0), Key: arg(1), IfMatch: match, Note: note}})
 	case "token":
-		t := token(arg(0), api.Role(arg(1)), arg(2))
+		t := testToken(arg(0), api.Role(arg(1)), arg(2))
 		if d.HasArg("namespace") {
 			t.Namespaces = make([]string, 1)
 			d.ScanArgs(s.t, "namespace", &t.Namespaces[0])
@@ -89,7 +122,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		case "nobody":
 			s.by = &Caller{}
 		default:
-			s.by = &Caller{Token: token("", "", arg(0)).Hash}
+			s.by = &Caller{Token: testToken("", "", arg(0)).Hash}
 		}
 		return ""
 	case "revoke":
@@ -97,69 +130,19 @@ func (s *scenario) run(d *datadriven.TestData) string {
 	case "auth":
 		return s.apply(Command{SetAuth: &SetAuth{Enabled: arg(0) == "on"}})
 	case "tokens":
-		v := s.c.View()
-		now, _ := s.c.Last()
-		var b strings.Builder
-		fmt.Fprintf(&b, "auth: %v\n", v.Auth)
-		for _, t := range v.Tokens(now) {
-			fmt.Fprintf(&b, "%s: %s for %d ms\n", t.Name, t.Role, t.ExpiresInMS)
-		}
-		return b.String()
+		return s.listTokens()
 	case "expire":
 		return s.apply(Command{Expire: &Expire{}})
 	case "enforce":
 		return s.apply(Command{SetEnforcement: &SetEnforcement{Enforcement: arg(0), Note: note}})
 	case "sets":
-		var b strings.Builder
-		for i := range d.CmdArgs[1:] {
-			set, _ := s.c.View().Policy(arg(0))
-			if set.Overrides != nil {
-				if o := set.Overrides.Override(arg(1 + i)); o != nil {
-					set = o
-				}
-			}
-			fmt.Fprintf(&b, "%s: %s@%d: %d/s\n", arg(1+i), set.Policy, set.Revision, set.Limits[0].Rate)
-		}
-		return b.String()
+		return s.listSets(arg(0), d.CmdArgs[1:])
 	case "overrides":
-		var b strings.Builder
-		v := s.c.View()
-		now, _ := s.c.Last()
-		page, total := v.Policies[arg(0)].Overrides("", 3, now)
-		if len(page) == 3 {
-			more, _ := v.Policies[arg(0)].Overrides(page[2].Key, 1000, now)
-			page = append(page, more...)
-		}
-		for _, o := range page {
-			fmt.Fprintf(&b, "%s@%d: %d/s", o.Key, o.Revision, o.Limits[0].Rate)
-			if o.ExpiresInMS != 0 {
-				fmt.Fprintf(&b, " for %d ms", o.ExpiresInMS)
-			}
-			b.WriteByte('\n')
-		}
-		next := "never"
-		if n := v.NextExpiry(); n != math.MaxUint64 {
-			next = time.Duration(n).String()
-		}
-		fmt.Fprintf(&b, "%d in all, the next expires %s\n", total, next)
-		return b.String()
+		return s.listOverrides(arg(0))
 	case "history":
-		var b strings.Builder
-		for _, r := range s.c.View().Policies[arg(0)].Revisions() {
-			fmt.Fprintf(&b, "%d %s at %v by %s", r.Revision, r.Change, time.Duration(r.TimeNS), r.Author)
-			switch {
-			case r.Document != nil:
-				fmt.Fprintf(&b, ": %d/s", r.Document.Limits[0].Rate)
-			case r.Override != "":
-				fmt.Fprintf(&b, ": %s", r.Override)
-			case r.Expired > 0:
-				fmt.Fprintf(&b, ": %d", r.Expired)
-			}
-			b.WriteByte('\n')
-		}
-		return b.String()
+		return s.listHistory(arg(0))
 	case "at":
-		doc := s.c.View().Policies[arg(0)].At(number(1))
+		doc := s.m.View().Policies[arg(0)].At(number(1))
 		if doc == nil {
 			return "nothing is remembered\n"
 		}
@@ -167,25 +150,13 @@ func (s *scenario) run(d *datadriven.TestData) string {
 	case "route":
 		var b strings.Builder
 		for i := range d.CmdArgs {
-			fmt.Fprintf(&b, "slot %d: shard %d\n", number(i), s.c.View().Route(uint16(number(i))))
+			fmt.Fprintf(&b, "slot %d: shard %d\n", number(i), s.m.View().Route(uint16(number(i))))
 		}
 		return b.String()
 	case "list":
-		v := s.c.View()
-		stamp, index := s.c.Last()
-		var b strings.Builder
-		fmt.Fprintf(&b, "cluster %q, revision %d, changed at %d, slot map %d; last entry %d at %v\n",
-			v.ClusterID, v.Revision, v.Index, v.SlotMapVersion(), index, time.Duration(stamp))
-		for _, p := range v.List() {
-			set, _ := v.Policy(p.Name)
-			fmt.Fprintf(&b, "%s@%d: %d/s\n", set.Policy, set.Revision, set.Limits[0].Rate)
-		}
-		if len(v.Removed) > 0 {
-			fmt.Fprintf(&b, "removed: %s\n", strings.Join(v.Removed, ", "))
-		}
-		return b.String()
+		return s.listCatalog()
 	case "restart":
-		s.c = restored(s.t, snapshotOf(s.t, s.c))
+		s.m = restoreSnapshot(s.t, takeSnapshot(s.t, s.m))
 		return ""
 	}
 	d.Fatalf(s.t, "unknown command")
@@ -195,7 +166,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 func (s *scenario) apply(cmd Command) string {
 	s.index++
 	cmd.By = s.by
-	res, err := s.c.Apply(s.index, encode(s.t, s.stamp, cmd))
+	res, err := s.m.Apply(s.index, encode(s.t, s.stamp, cmd))
 	if err != nil {
 		return fmt.Sprintf("halt: %v\n", err)
 	}
@@ -213,4 +184,86 @@ func (s *scenario) apply(cmd Command) string {
 		word += fmt.Sprintf(" %s@%d", res.Policy.Name, res.Policy.Revision)
 	}
 	return fmt.Sprintf("%s; catalog at revision %d\n", word, res.Revision)
+}
+
+func (s *scenario) listTokens() string {
+	v := s.m.View()
+	now, _ := s.m.Last()
+	var b strings.Builder
+	fmt.Fprintf(&b, "auth: %v\n", v.Auth)
+	for _, t := range v.Tokens(now) {
+		fmt.Fprintf(&b, "%s: %s for %d ms\n", t.Name, t.Role, t.ExpiresInMS)
+	}
+	return b.String()
+}
+
+func (s *scenario) listSets(name string, keys []datadriven.CmdArg) string {
+	var b strings.Builder
+	for _, key := range keys {
+		set, _ := s.m.View().Policy(name)
+		if set.Overrides != nil {
+			if o := set.Overrides.Override(key.Key); o != nil {
+				set = o
+			}
+		}
+		fmt.Fprintf(&b, "%s: %s@%d: %d/s\n", key.Key, set.Policy, set.Revision, set.Limits[0].Rate)
+	}
+	return b.String()
+}
+
+func (s *scenario) listOverrides(name string) string {
+	var b strings.Builder
+	v := s.m.View()
+	now, _ := s.m.Last()
+	page, total := v.Policies[name].Overrides("", 3, now)
+	if len(page) == 3 {
+		more, _ := v.Policies[name].Overrides(page[2].Key, 1000, now)
+		page = append(page, more...)
+	}
+	for _, o := range page {
+		fmt.Fprintf(&b, "%s@%d: %d/s", o.Key, o.Revision, o.Limits[0].Rate)
+		if o.ExpiresInMS != 0 {
+			fmt.Fprintf(&b, " for %d ms", o.ExpiresInMS)
+		}
+		b.WriteByte('\n')
+	}
+	next := "never"
+	if n := v.NextExpiry(); n != math.MaxUint64 {
+		next = time.Duration(n).String()
+	}
+	fmt.Fprintf(&b, "%d in all, the next expires %s\n", total, next)
+	return b.String()
+}
+
+func (s *scenario) listHistory(name string) string {
+	var b strings.Builder
+	for _, r := range s.m.View().Policies[name].Revisions() {
+		fmt.Fprintf(&b, "%d %s at %v by %s", r.Revision, r.Change, time.Duration(r.TimeNS), r.Author)
+		switch {
+		case r.Document != nil:
+			fmt.Fprintf(&b, ": %d/s", r.Document.Limits[0].Rate)
+		case r.Override != "":
+			fmt.Fprintf(&b, ": %s", r.Override)
+		case r.Expired > 0:
+			fmt.Fprintf(&b, ": %d", r.Expired)
+		}
+		b.WriteByte('\n')
+	}
+	return b.String()
+}
+
+func (s *scenario) listCatalog() string {
+	v := s.m.View()
+	stamp, index := s.m.Last()
+	var b strings.Builder
+	fmt.Fprintf(&b, "cluster %q, revision %d, changed at %d, slot map %d; last entry %d at %v\n",
+		v.ClusterID, v.Revision, v.Index, v.SlotMapVersion(), index, time.Duration(stamp))
+	for _, p := range v.List() {
+		set, _ := v.Policy(p.Name)
+		fmt.Fprintf(&b, "%s@%d: %d/s\n", set.Policy, set.Revision, set.Limits[0].Rate)
+	}
+	if len(v.Removed) > 0 {
+		fmt.Fprintf(&b, "removed: %s\n", strings.Join(v.Removed, ", "))
+	}
+	return b.String()
 }

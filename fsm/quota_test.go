@@ -7,29 +7,28 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// greedy has the ways in which a caller can fill the memory for records. Each returns the batch
-// number i.
-var greedy = map[string]func(i int) *api.Batch{
+// quotaFillers lists the ways in which a caller can use up its quota. Each function returns the ith batch.
+var quotaFillers = map[string]func(i int) *api.Batch{
 	"new sessions": func(i int) *api.Batch {
 		b := &api.Batch{Session: api.Session{ID: [16]byte{byte(i), byte(i >> 8)}, Seq: 1}}
-		b.Add(api.Op{Kind: api.Peek, Key: "k"})
+		b.Add(peek("k"))
 		return b
 	},
 	"answers": func(i int) *api.Batch {
 		b := &api.Batch{Session: api.Session{ID: [16]byte{1}, Seq: uint64(i + 1)}}
 		for range 100 {
-			b.Add(api.Op{Kind: api.Peek, Key: "k"})
+			b.Add(peek("k"))
 		}
 		return b
 	},
 	"reservations": func(i int) *api.Batch {
 		b := new(api.Batch)
-		b.Add(greedyHold(i))
+		b.Add(nthReservation(i))
 		return b
 	},
 	"settled reservations": func(i int) *api.Batch {
 		b := new(api.Batch)
-		op := greedyHold(i)
+		op := nthReservation(i)
 		b.Add(op)
 		b.Add(api.Op{Kind: api.Cancel, Hold: &api.Hold{ID: op.Hold.ID}})
 		return b
@@ -47,21 +46,21 @@ var greedy = map[string]func(i int) *api.Batch{
 	},
 }
 
-func greedyHold(i int) api.Op {
+func nthReservation(i int) api.Op {
 	id := api.NewHoldID("k", [14]byte{byte(i), byte(i >> 8)})
 	return api.Op{Kind: api.Reserve, Key: "k", Cost: 1, Hold: &api.Hold{ID: id, TTL: 1000}}
 }
 
-func TestACallerWithTooManyRecordsDisturbsNoOther(t *testing.T) {
+func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 	set := testSet("p", 1, maxRate, minPer, maxBurst)
 	const total = 100_000
-	for name, batch := range greedy {
+	for name, batch := range quotaFillers {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
 			r.m.quota.Total = total
 			send := func(caller uint64, stamp uint64, b *api.Batch) api.Result {
 				b.Caller = caller
-				res, _ := r.do(stamp, b, set)
+				res, _ := r.applyBatch(stamp, b, set)
 				return res[0]
 			}
 			first := func() *api.Batch {
@@ -77,15 +76,15 @@ func TestACallerWithTooManyRecordsDisturbsNoOther(t *testing.T) {
 				}
 			}
 			if res := send(1, 0, batch(n)); res.Code != api.TooManyRequests {
-				t.Errorf("beyond the limit: %s %s", res.Code, res.Detail)
+				t.Errorf("beyond the limit: got %s (%s), want %s", res.Code, res.Detail, api.TooManyRequests)
 			}
 			if used := r.m.quota.Used(); used < total*2/5 || used > total*3/5 {
-				t.Errorf("one caller made the shard use %d of %d bytes", used, total)
+				t.Errorf("one caller made the shard use %d of %d bytes, want about half", used, total)
 			}
 			if res := send(2, 0, first()); !res.Duplicate {
 				t.Errorf("the retry of another caller is not recognized: %+v", res)
 			}
-			for other, batch := range greedy {
+			for other, batch := range quotaFillers {
 				if res := send(3, 0, batch(0)); res.Status == api.StatusError {
 					t.Errorf("%s of another caller: %s %s", other, res.Code, res.Detail)
 				}
@@ -100,19 +99,5 @@ func TestACallerWithTooManyRecordsDisturbsNoOther(t *testing.T) {
 				t.Errorf("after everything has expired: %s %s", res.Code, res.Detail)
 			}
 		})
-	}
-}
-
-func TestEachCallerHasItsOwnRequestIDs(t *testing.T) {
-	r := newRig(t)
-	set := testSet("p", 1, 1, second, 100)
-	for caller := range uint64(3) {
-		for i := range 2 {
-			b := &api.Batch{Caller: caller}
-			b.Add(api.Op{Kind: api.Take, Key: fmt.Sprint(caller), Cost: 1, RequestID: "id"})
-			if res, _ := r.do(0, b, set); res[0].Duplicate != (i == 1) || res[0].Status != api.StatusAllowed {
-				t.Errorf("take %d of caller %d: %+v", i+1, caller, res[0])
-			}
-		}
 	}
 }

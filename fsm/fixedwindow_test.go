@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -36,22 +37,22 @@ func TestWindowsAreRightAfterTheClockIsSetBack(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			r, set := newRig(t), fixedWindow(tt.per)
 			r.apply(EncodeClock(0, begin))
-			r.one(0, set, take("k", 2))
+			r.applyOp(0, set, take("k", 2))
 			r.apply(EncodeClock(0, at("2027-01-04 10:00:00")))
 			r.apply(EncodeTick(0)) // must not delete the bucket
-			if tt.used && r.one(0, set, take("k", 2)).Status != api.StatusAllowed {
+			if tt.used && r.applyOp(0, set, take("k", 2)).Status != api.StatusAllowed {
 				t.Fatal("no window began when the clock was set ahead")
 			}
 			const now = 60 * second
 			r.apply(EncodeClock(now, begin+now))
 			wait := uint64(at(tt.next) - begin - now)
-			if res := r.one(now, set, take("k", 1)); res.Status != api.StatusDenied || res.Limits[0].RetryAfter != wait/1000 {
-				t.Errorf("%+v, want a wait of %v", res, time.Duration(wait))
+			if res := r.applyOp(now, set, take("k", 1)); res.Status != api.StatusDenied || res.Limits[0].RetryAfter != wait/1000 {
+				t.Errorf("got %+v, want a wait of %v", res, time.Duration(wait))
 			}
-			if res := r.one(now+wait-1, set, take("k", 1)); res.Status != api.StatusDenied {
+			if res := r.applyOp(now+wait-1, set, take("k", 1)); res.Status != api.StatusDenied {
 				t.Errorf("a take passes before %s", tt.next)
 			}
-			if res := r.one(now+wait, set, take("k", 1)); res.Status != api.StatusAllowed {
+			if res := r.applyOp(now+wait, set, take("k", 1)); res.Status != api.StatusAllowed {
 				t.Errorf("no take passes at %s", tt.next)
 			}
 		})
@@ -63,14 +64,14 @@ func TestAWindowIsNotRepeatedAfterTheClockIsSetAhead(t *testing.T) {
 	r, set := newRig(t), fixedWindow(day)
 	for _, days := range []int64{20_000, 19_998, 20_000} {
 		r.apply(EncodeClock(0, days*day))
-		r.one(0, set, take("k", 1))
+		r.applyOp(0, set, take("k", 1))
 	}
-	if res := r.one(0, set, take("k", 1)); res.Status != api.StatusDenied {
+	if res := r.applyOp(0, set, take("k", 1)); res.Status != api.StatusDenied {
 		t.Errorf("a day has added its tokens twice: %+v", res)
 	}
 }
 
-// Entries have the rules of the time zone, a few hundred bytes. Callers don't need them.
+// Entries carry the rules of the time zone, a few hundred bytes. Callers don't need them.
 func TestNoReplyHasAZone(t *testing.T) {
 	r := newRig(t)
 	rules, err := policy.ZoneRules("Europe/Berlin", zoneRulesFrom)
@@ -80,11 +81,33 @@ func TestNoReplyHasAZone(t *testing.T) {
 	s := policy.NewSet(api.SetInfo{Policy: "d", Zone: rules, Limits: []api.LimitInfo{{Name: "d", Algorithm: api.FixedWindow, Rate: 2, Per: day, Burst: 2}}})
 	var b api.Batch
 	b.Add(take("k", 1))
-	_, reply := r.do(second, &b, s)
+	_, reply := r.applyBatch(second, &b, s)
 	if reply.Sets[0].Zone != nil {
-		t.Fatalf("the reply has %+v", reply.Sets[0])
+		t.Fatalf("got the set %+v, want no zone", reply.Sets[0])
 	}
-	if res, stale := decodeReply(t, r.m.StalePeek(api.Op{Kind: api.Peek, Key: "k"}, s)); res[0].Limits[0].Remaining != 1 || stale.Sets[0].Zone != nil {
-		t.Fatalf("a stale peek sees %+v", res[0])
+	if res, stale := decodeReply(t, r.m.StalePeek(peek("k"), s)); res[0].Limits[0].Remaining != 1 || stale.Sets[0].Zone != nil {
+		t.Fatalf("stale peek: got %+v with the set %+v, want 1 token and no zone", res[0], stale.Sets[0])
+	}
+}
+
+// A budget of 9 billion dollars a month, in millionths of a dollar, can be spent down to the last unit.
+func TestAMonthlyBudgetIsExact(t *testing.T) {
+	start, end := windowAround(0, time.UTC, zoneRulesFrom.UnixNano())
+	length := uint64(end - start)
+	r := newRig(t)
+	r.apply(EncodeClock(0, start))
+	set := limitSet(api.LimitInfo{Name: "month", Algorithm: api.FixedWindow, Rate: maxRate, Burst: maxRate})
+	for _, step := range []struct {
+		at   uint64
+		cost int64
+		want string
+	}{
+		{0, maxRate - 2, "allowed 2"},
+		{length - 1, 3, "denied 2"},
+		{length - 1, 2, "allowed 0"},
+		{length - 1, 1, "denied 0"},
+		{length, maxRate, "allowed 0"},
+	} {
+		checkResult(t, fmt.Sprint(step.at, " ", step.cost), r.applyOp(step.at, set, take("k", step.cost)), step.want)
 	}
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// holders have leases of one bucket, while others take from it through the log. Some holders
-// crash: they spend all they have at the last moment, and never settle.
+// holders simulates clients that lease tokens from one bucket, while others take from it through the log.
+// Some holders crash: they spend all they have at the last moment, and never settle.
 type holders struct {
 	t    *testing.T
 	r    *rig
@@ -25,7 +26,7 @@ type holders struct {
 
 	// In tokens, since the start of the test.
 	charged, returned, spentAndSettled, expired int64
-	before                                      uint64 // expired, as told by machines that this one was restored from
+	expiredEarlier                              uint64 // sum of Stats.Expired before each restart
 
 	admitted []spending
 }
@@ -54,25 +55,25 @@ func (h *holders) spend(l *holderLease, most int64) {
 	h.admit(n)
 }
 
-func (h *holders) ask(want, need, ttlMS int64) {
+func (h *holders) requestLease(want, need, ttlMS int64) {
 	h.next++
 	l := &holderLease{id: api.NewHoldID("k", [14]byte{1, byte(h.next), byte(h.next >> 8), byte(h.next >> 16)})}
-	res := h.r.one(h.now, h.s, api.Op{Kind: api.Lease, Key: "k", Cost: want, Hold: &api.Hold{ID: l.id, TTL: ttlMS, Need: need}})
+	res := h.r.applyOp(h.now, h.s, api.Op{Kind: api.Lease, Key: "k", Cost: want, Hold: &api.Hold{ID: l.id, TTL: ttlMS, Need: need}})
 	if res.Status == api.StatusLeased {
 		l.granted, l.expires = res.Hold.Granted, h.now+uint64(ttlMS)*millisecond
 		h.charged += l.granted
 		h.live = append(h.live, l)
 		if l.granted < need || l.granted > want {
-			h.t.Fatalf("%d tokens to one who wants %d and needs %d", l.granted, want, need)
+			h.t.Fatalf("granted %d tokens, want at most %d and at least %d", l.granted, want, need)
 		}
 	} else if res.Status != api.StatusDenied {
-		h.t.Fatalf("%+v", res)
+		h.t.Fatalf("got %+v, want a lease or a denial", res)
 	}
 }
 
 func (h *holders) settle(i int) {
 	l := h.live[i]
-	res := h.r.one(h.now, h.s, api.Op{Kind: api.Settle, Cost: l.spent, Hold: &api.Hold{ID: l.id}})
+	res := h.r.applyOp(h.now, h.s, api.Op{Kind: api.Settle, Cost: l.spent, Hold: &api.Hold{ID: l.id}})
 	if res.Status != api.StatusSettled || res.Hold.Committed != l.spent || res.Hold.Refunded != l.granted-l.spent {
 		h.t.Fatalf("a lease of %d, of which %d are spent: %+v, %+v", l.granted, l.spent, res, res.Hold)
 	}
@@ -81,19 +82,19 @@ func (h *holders) settle(i int) {
 	h.live = slices.Delete(h.live, i, i+1)
 }
 
-// everybody spends all leased tokens at once, and takes the rest through the log.
-func (h *holders) everybody(cost int64) {
+// drain spends all leased tokens at once, and takes the rest through the log.
+func (h *holders) drain(cost int64) {
 	for _, l := range h.live {
 		h.spend(l, l.granted)
 	}
-	for h.r.one(h.now, h.s, take("k", cost)).Status == api.StatusAllowed {
+	for h.r.applyOp(h.now, h.s, take("k", cost)).Status == api.StatusAllowed {
 		h.admit(cost)
 	}
 }
 
-// pass lets time pass. Crashed holders spend all tokens in the last nanosecond.
-func (h *holders) pass(to uint64) {
-	slices.SortFunc(h.live, func(a, b *holderLease) int { return int(int64(a.expires - b.expires)) })
+// advanceTo moves time forward. Crashed holders spend all their tokens in the last nanosecond.
+func (h *holders) advanceTo(to uint64) {
+	slices.SortFunc(h.live, func(a, b *holderLease) int { return cmp.Compare(a.expires, b.expires) })
 	for len(h.live) > 0 && h.live[0].expires <= to {
 		l := h.live[0]
 		if h.rand.IntN(4) > 0 {
@@ -106,16 +107,16 @@ func (h *holders) pass(to uint64) {
 	h.now = to
 }
 
-// conserved checks that no leased token got lost or was counted twice.
-func (h *holders) conserved() {
+// checkConservation checks that no leased token was lost or counted twice.
+func (h *holders) checkConservation() {
 	h.t.Helper()
 	outstanding := int64(0)
 	for _, l := range h.live {
 		outstanding += l.granted
 	}
-	h.r.apply(EncodeTick(h.now)) // until then it does not know how late it is
+	h.r.apply(EncodeTick(h.now)) // tell the machine the time
 	st := h.r.m.Stats()
-	st.Expired += h.before
+	st.Expired += h.expiredEarlier
 	if h.charged != h.spentAndSettled+h.returned+h.expired+outstanding || int64(st.Leased+st.Expired) != outstanding+h.expired {
 		h.t.Fatalf("charged %d, spent %d, returned %d, expired %d, outstanding %d; the machine has %d outstanding and %d expired",
 			h.charged, h.spentAndSettled, h.returned, h.expired, outstanding, st.Leased, st.Expired)
@@ -138,40 +139,40 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 			h := &holders{t: t, r: newRig(t), rand: rand.New(rand.NewPCG(seed, uint64(l.Burst))), s: limitSet(l)}
 			most := 0
 			for step := range 12_000 {
-				h.pass(h.now + h.rand.Uint64N([]uint64{1, second / 1000, second / 100, second / 5}[h.rand.IntN(4)]))
+				h.advanceTo(h.now + h.rand.Uint64N([]uint64{1, second / 1000, second / 100, second / 5}[h.rand.IntN(4)]))
 				n := h.rand.IntN(100)
 				switch {
 				case n < 35:
 					want := 1 + h.rand.Int64N(l.Burst/100)
-					h.ask(want, 1+h.rand.Int64N(min(want, 3)), 1+h.rand.Int64N(60_000))
+					h.requestLease(want, 1+h.rand.Int64N(min(want, 3)), 1+h.rand.Int64N(60_000))
 				case n < 60 && len(h.live) > 0:
 					h.spend(h.live[h.rand.IntN(len(h.live))], 1+h.rand.Int64N(10))
 				case n < 75 && len(h.live) > 0:
 					h.settle(h.rand.IntN(len(h.live)))
 				case n < 80 && len(h.live) > 0: // a renewal
 					h.settle(h.rand.IntN(len(h.live)))
-					h.ask(1+h.rand.Int64N(20), 1, 5000)
+					h.requestLease(1+h.rand.Int64N(20), 1, 5000)
 				case h.rand.IntN(50) == 0:
-					h.everybody(l.Burst / 100)
+					h.drain(l.Burst / 100)
 				case n < 98:
 					cost := 1 + h.rand.Int64N(l.Burst/100)
-					if h.r.one(h.now, h.s, take("k", cost)).Status == api.StatusAllowed {
+					if h.r.applyOp(h.now, h.s, take("k", cost)).Status == api.StatusAllowed {
 						h.admit(cost)
 					}
 				case n < 99:
-					h.before += h.r.m.Stats().Expired
-					restart(t, h.r)
+					h.expiredEarlier += h.r.m.Stats().Expired
+					h.r.restart()
 				}
 				most = max(most, len(h.live))
 				if n%2 == 0 { // otherwise, the next operation finds expired leases
-					h.conserved()
+					h.checkConservation()
 				}
-				if step == 6000 { // a long while in which nothing happens, and then all that the limit lets pass
-					h.pass(h.now + 3600*second)
+				if step == 6000 { // a long idle period, followed by the largest possible burst
+					h.advanceTo(h.now + 3600*second)
 					for range 20 {
-						h.ask(l.Burst/100, 1, 60_000)
+						h.requestLease(l.Burst/100, 1, 60_000)
 					}
-					h.everybody(l.Burst / 100)
+					h.drain(l.Burst / 100)
 				}
 			}
 			switch l.Algorithm {
@@ -183,24 +184,24 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 			t.Logf("%d leases, up to %d at a time; %d times tokens passed; charged %d, spent %d, returned %d, expired %d",
 				h.next, most, len(h.admitted), h.charged, h.spentAndSettled, h.returned, h.expired)
 			if most < 50 || h.returned == 0 || h.expired == 0 {
-				t.Error("the test did not reach all cases")
+				t.Error("want at least 50 leases at a time, and both returned and expired tokens")
 			}
 		})
 	}
 }
 
-// checkBucket checks every interval that begins and ends when tokens pass. It may have at most
-// the burst and the refill. It counts in units of 1/per tokens.
+// checkBucket checks that no interval admitted more than the burst plus the refill. It counts in units of
+// 1/per tokens.
 func (h *holders) checkBucket(l api.LimitInfo) {
-	var sum, most int64 // passed so far; the most that did in any interval, less the flow
-	deepest := int64(0) // of sum less the flow, before any admission
+	var sum, most int64 // admitted so far; the largest excess over the refill in any interval
+	lowest := int64(0)  // minimum of sum-refill so far
 	for _, a := range h.admitted {
-		flow := int64(a.at) * l.Rate
-		if before := sum - flow; before < deepest || sum == 0 {
-			deepest = before
+		refill := int64(a.at) * l.Rate
+		if before := sum - refill; before < lowest || sum == 0 {
+			lowest = before
 		}
 		sum += a.tokens * l.Per
-		most = max(most, sum-flow-deepest)
+		most = max(most, sum-refill-lowest)
 	}
 	if most > l.Burst*l.Per {
 		h.t.Errorf("%d tokens more than the refill passed, with a burst of %d", most/l.Per, l.Burst)

@@ -1,0 +1,51 @@
+package fsm
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
+)
+
+const second = 1_000_000_000
+
+// testSet returns a set of token buckets named a, b and so on. numbers lists the rate, period (in
+// nanoseconds) and burst of each.
+func testSet(name string, revision uint64, numbers ...int64) *policy.Set {
+	info := api.SetInfo{Policy: name, Revision: revision}
+	for i := 0; i < len(numbers); i += 3 {
+		info.Limits = append(info.Limits, api.LimitInfo{
+			Name: string(rune('a' + i/3)), Rate: numbers[i], Per: numbers[i+1], Burst: numbers[i+2],
+		})
+	}
+	return policy.NewSet(info)
+}
+
+func limitSet(limits ...api.LimitInfo) *policy.Set {
+	return policy.NewSet(api.SetInfo{Policy: "p", Revision: 1, Limits: limits})
+}
+
+func take(key string, cost int64) api.Op { return api.Op{Kind: api.Take, Key: key, Cost: cost} }
+
+func peek(key string) api.Op { return api.Op{Kind: api.Peek, Key: key} }
+
+func holdID(key string, n byte) api.HoldID { return api.NewHoldID(key, [14]byte{n}) }
+
+func reserve(key string, n byte, cost, ttlMS int64) api.Op {
+	return api.Op{Kind: api.Reserve, Key: key, Cost: cost, Hold: &api.Hold{ID: holdID(key, n), TTL: ttlMS}}
+}
+
+func acquire(key string, n byte, ttlMS int64) api.Op {
+	return api.Op{Kind: api.Acquire, Key: key, Cost: 1, Hold: &api.Hold{ID: holdID(key, n), TTL: ttlMS}}
+}
+
+func settle(key string, n byte, cost int64) api.Op {
+	return api.Op{Kind: api.Settle, Cost: cost, Hold: &api.Hold{ID: holdID(key, n)}}
+}
+
+func lease(key string, n byte, want, need, ttlMS int64) api.Op {
+	return api.Op{Kind: api.Lease, Key: key, Cost: want, Hold: &api.Hold{ID: holdID(key, n), TTL: ttlMS, Need: need}}
+}
+
+// ownAllSlots returns an entry that assigns every slot to the test shard.
+func ownAllSlots() []byte {
+	return EncodeOwn(0, 1, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: testShard}})
+}

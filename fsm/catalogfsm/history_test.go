@@ -1,0 +1,26 @@
+package catalogfsm
+
+import (
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
+)
+
+func TestTheHistoryIsBounded(t *testing.T) {
+	limits := make([]api.Limit, policy.MaxLimits)
+	var h history
+	for n := range 50 {
+		h = h.with(&api.PolicyRevision{Revision: uint64(2 * n), Document: &api.Policy{Limits: limits[:1]}})
+		h = h.with(&api.PolicyRevision{Revision: uint64(2*n + 1)})
+	}
+	if len(h.documents) != maxRevisions || len(h.overrides) != maxRevisions || len(h.list()) != 2*maxRevisions {
+		t.Errorf("got %d documents and %d override changes, want %d of each", len(h.documents), len(h.overrides), maxRevisions)
+	}
+	for n := range 50 {
+		h = h.with(&api.PolicyRevision{Revision: uint64(1000 + n), Document: &api.Policy{Limits: limits}})
+	}
+	if got, want := len(h.documents), 1+maxPastLimits/policy.MaxLimits; got != want {
+		t.Errorf("got %d long documents, want %d", got, want)
+	}
+}

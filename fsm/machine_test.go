@@ -1,0 +1,98 @@
+package fsm
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"sync"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+// TestReplicasAgree applies the same random log to two replicas. One of them often restarts from a
+// snapshot, and writes snapshots while it applies entries.
+func TestReplicasAgree(t *testing.T) {
+	seed := testutil.Seed(t)
+	for round := range uint64(6) {
+		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])
+		log.budgets = true
+		t.Run(fmt.Sprint("round ", round), func(t *testing.T) { compareReplicas(t, log) })
+	}
+}
+
+func compareReplicas(t *testing.T, log *logMaker) {
+	const minEntries, maxEntries = 1500, 100_000
+	const quota = 30_000 // low enough for the log to exhaust it
+	steady, restarting := newRig(t), newRig(t)
+	steady.m.quota.Total, restarting.m.quota.Total = quota, quota
+	var writers sync.WaitGroup
+	defer writers.Wait()
+
+	// With an unlucky seed, the log simply continues until it has covered everything.
+	var seen coverage
+	for steady.index < minEntries || !seen.complete() {
+		if steady.index > maxEntries {
+			t.Fatalf("%d entries did not cover every feature: %+v", maxEntries, seen)
+		}
+		entry := log.entry()
+		steady.apply(bytes.Clone(entry))
+		restarting.apply(entry)
+		clear(entry) // a machine must not keep any of it
+		if got, want := restarting.last, steady.last; !reflect.DeepEqual(got, want) {
+			t.Fatalf("entry %d: got %+v, want %+v", steady.index, got, want)
+		}
+		for _, reply := range steady.last.Replies {
+			decodeReply(t, reply)
+		}
+		seen.observe(steady.m.Stats(), steady.last.Events)
+
+		switch log.IntN(60) {
+		case 0:
+			restarting.m = cloneMachine(t, restarting.m)
+			restarting.m.quota.Total = quota
+		case 1:
+			c, want := restarting.m.Capture(), takeSnapshot(t, steady.m)
+			writers.Go(func() {
+				defer c.Release()
+				var file bytes.Buffer
+				if _, err := c.WriteTo(&file); err != nil || !bytes.Equal(file.Bytes(), want) {
+					t.Errorf("a snapshot written during later entries differs from the captured state (error: %v)", err)
+				}
+			})
+		}
+	}
+	if !bytes.Equal(takeSnapshot(t, steady.m), takeSnapshot(t, restarting.m)) {
+		t.Error("the final snapshots differ")
+	}
+	if got := steady.m.Stats().Resets; got != [ResetReasons]uint64{} {
+		t.Errorf("corrupt buckets by reason: got %v, want none", got)
+	}
+}
+
+// coverage records which features a random log has exercised.
+type coverage struct {
+	ids, holds, settled, leases  int // peaks
+	warnings                     int
+	dropped, expired, overflowed uint64
+}
+
+func (c *coverage) observe(st Stats, events []api.Event) {
+	c.ids, c.holds = max(c.ids, st.DedupIDs), max(c.holds, st.Holds)
+	c.settled, c.leases = max(c.settled, st.Settled), max(c.leases, st.Leases)
+	c.warnings += len(events)
+	c.dropped, c.expired, c.overflowed = st.Dropped, st.Expired, st.Overflowed
+}
+
+func (c *coverage) complete() bool {
+	return c.ids > 0 && c.holds >= 3 && c.settled >= 10 && c.leases >= 3 &&
+		c.warnings > 0 && c.dropped > 0 && c.expired > 0 && c.overflowed > 0
+}
+
+func TestAnIndexIsAppliedOnce(t *testing.T) {
+	r := newRig(t)
+	if _, err := r.m.Apply(1, EncodeTick(0)); err == nil {
+		t.Fatal("index 1 was applied twice")
+	}
+}

@@ -1,0 +1,103 @@
+package snapshot
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+)
+
+func TestEveryBitFlipIsDetected(t *testing.T) {
+	file := smallFile(t)
+	for i := range file {
+		for bit := range 8 {
+			bad := bytes.Clone(file)
+			bad[i] ^= 1 << bit
+			if _, _, err := decode(bytes.NewReader(bad)); !errors.Is(err, ErrCorrupt) {
+				t.Errorf("bit %d of byte %d: error %v, want ErrCorrupt", bit, i, err)
+			}
+		}
+	}
+}
+
+func TestEveryTruncationIsDetected(t *testing.T) {
+	file := smallFile(t)
+	for n := range file {
+		if _, _, err := decode(bytes.NewReader(file[:n])); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("first %d of %d bytes: error %v, want ErrCorrupt", n, len(file), err)
+		}
+	}
+}
+
+func TestLostRepeatedAndMovedRecordsAreDetected(t *testing.T) {
+	one, two := record{1, "a"}, record{1, "b"}
+	size := recordHeadSize + 1
+	file := encode(t, testHeader, one, two)
+	head, r1, r2, foot := file[:headerSize], file[headerSize:headerSize+size], file[headerSize+size:headerSize+2*size], file[headerSize+2*size:]
+	cases := map[string][][]byte{
+		"lost":           {head, r1, foot},
+		"doubled":        {head, r1, r2, r2, foot},
+		"swapped":        {head, r2, r1, foot},
+		"other's footer": {head, r1, r2, encode(t, Header{}, one, two)[headerSize+2*size:]},
+		"other's header": {encode(t, Header{})[:headerSize], r1, r2, foot},
+		"trailing byte":  {head, r1, r2, foot, {0}},
+		"trailing file":  {file, file},
+	}
+	for name, parts := range cases {
+		t.Run(name, func(t *testing.T) {
+			if _, _, err := decode(bytes.NewReader(bytes.Join(parts, nil))); !errors.Is(err, ErrCorrupt) {
+				t.Errorf("error %v, want ErrCorrupt", err)
+			}
+		})
+	}
+}
+
+func TestErrorsHaveTheOffset(t *testing.T) {
+	file := smallFile(t)
+	file[headerSize+recordHeadSize+5+2] ^= 1 // inside the second record's head
+	_, _, err := decode(bytes.NewReader(file))
+	if err == nil || !strings.Contains(err.Error(), "at byte 53: ") {
+		t.Errorf("error %v, want one at byte 53", err)
+	}
+}
+
+func TestUnknownVersionIsRejected(t *testing.T) {
+	file := smallFile(t)
+	var h [headerSize]byte
+	copy(h[:], file)
+	binary.LittleEndian.PutUint16(h[8:], 9)
+	binary.LittleEndian.PutUint32(h[20:], headerCRC(&h))
+	copy(file, h[:])
+	_, err := NewReader(bytes.NewReader(file))
+	if !errors.Is(err, ErrVersion) || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "format version 9") {
+		t.Errorf("got error %v, want only ErrVersion, naming version 9", err)
+	}
+}
+
+func TestReadErrorsAreNotCorruption(t *testing.T) {
+	file := smallFile(t)
+	for n := range len(file) {
+		r := io.MultiReader(bytes.NewReader(file[:n]), iotest.ErrReader(errDisk))
+		if _, _, err := decode(r); !errors.Is(err, errDisk) || errors.Is(err, ErrCorrupt) {
+			t.Fatalf("read error after %d bytes: got %v, want only errDisk", n, err)
+		}
+	}
+}
+
+func TestWrongLengthDoesNotAllocate(t *testing.T) {
+	file := encode(t, testHeader)[:headerSize]
+	file = append(file, 1, 0xff, 0xff, 0xff, 0, 0, 0, 0)
+	r, err := NewReader(bytes.NewReader(file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := r.Next(); !errors.Is(err, ErrCorrupt) {
+		t.Fatalf("error %v, want ErrCorrupt", err)
+	}
+	if cap(r.buf) > 1<<20 {
+		t.Errorf("allocated %d bytes for a file of %d, want at most 1 MiB", cap(r.buf), len(file))
+	}
+}
