@@ -21,7 +21,8 @@ func (m *Buckets) CountKeys() map[string]int {
 	keys := map[string]int{}
 	for keyspace, u := range m.sets.usage { // order-free: sums
 		if !strings.Contains(keyspace, warningMark) {
-			keys[strings.TrimSuffix(keyspace, poolMark)] += u.keys
+			policy, _ := api.CutAnonymous(strings.TrimSuffix(keyspace, poolMark))
+			keys[policy] += u.keys
 		}
 	}
 	return keys

@@ -189,3 +189,13 @@ func TestCountKeysIgnoresWarningBuckets(t *testing.T) {
 		t.Errorf("CountKeys() = %v, want %v", got, want)
 	}
 }
+
+func TestCountKeysCountsAnonymousKeysUnderTheirPolicy(t *testing.T) {
+	r := newRig(t)
+	for _, name := range []string{"p", api.Anonymous("p")} {
+		r.applyOp(0, testSet(name, 1, 1, day, 5), take("k", 1))
+	}
+	if got, want := r.m.CountKeys(), map[string]int{"p": 2}; !maps.Equal(got, want) {
+		t.Errorf("CountKeys() = %v, want %v", got, want)
+	}
+}
