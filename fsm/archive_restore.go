@@ -99,8 +99,8 @@ func (m *Buckets) finishRestore(body []byte) error {
 }
 
 // readPart adds one part of a backup to the new state. wall is the current time of day.
-func (sr *snapshotReader) readPart(readPart []byte, wall int64) error {
-	in, err := snapshot.NewReader(bytes.NewReader(readPart))
+func (sr *snapshotReader) readPart(part []byte, wall int64) error {
+	in, err := snapshot.NewReader(bytes.NewReader(part))
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func errNotFromMemory(s *set) opError {
 
 // isRetry reports whether op repeats the operation that created the hold with its id. It fails if a different
 // operation created that hold. fp is op's fingerprint.
-func (hs *holdStore) isRetry(op *api.Op, fp, now uint64) (isRetry bool, e opError) {
+func (hs *holdStore) isRetry(op *api.Op, fp, now uint64) (bool, opError) {
 	var same bool // compare kinds too, because an attacker can craft equal fingerprints
 	if n := hs.byID[op.Hold.ID]; n != nil {
 		same = n.kind == op.Kind && n.fingerprint() == fp

@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/fair"
 )
 
-// readSettledHold records how a hold ended, so that a retry gets the same result.
+// settledHold records how a hold ended, so that a retry gets the same result.
 type settledHold struct {
 	id          api.HoldID
 	by          api.Kind // Settle, Cancel or Release, even if it expired

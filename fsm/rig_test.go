@@ -144,9 +144,9 @@ func summarize(r *api.Result) string {
 }
 
 // checkResult compares the summary of a result with want.
-func checkResult(t *testing.T, what string, r api.Result, checkResult string) {
+func checkResult(t *testing.T, what string, r api.Result, want string) {
 	t.Helper()
-	if got := summarize(&r); got != checkResult {
-		t.Errorf("%s: got %q, want %q", what, got, checkResult)
+	if got := summarize(&r); got != want {
+		t.Errorf("%s: got %q, want %q", what, got, want)
 	}
 }

@@ -32,7 +32,7 @@ import (
 //	5 sessions, one per record, least recently used first:
 //	    16 bytes id; uvarint stamp of the last use; uvarint acked;
 //	    u64 caller, if there is one
-//	6 answers, one per record, after their session, sorted by sequence number:
+//	6 replies, one per record, after their session, sorted by sequence number:
 //	    uvarint sequence number; the reply
 //	7 holds, many per record, sorted by id: see hold_snapshot.go
 //	8 settled holds, many per record, oldest first: see hold_snapshot.go

@@ -79,13 +79,10 @@ func readHead(payload []byte, index uint64) (*View, error) {
 	if head.Index > index {
 		return nil, fmt.Errorf("it changed at index %d, but it ends at %d", head.Index, index)
 	}
-	v := &View{
-		ClusterID: head.ClusterID, Revision: head.Revision, Index: head.Index,
-		SlotMap: head.SlotMap, Policies: map[string]*Policy{}, tokens: map[[32]byte]*Token{},
-		Enforcement: api.Enforcement{Enforcement: api.EnforcementEnforce}, Auth: head.Auth,
-		Settings: api.Settings{BucketMemory: head.BucketMemory},
-		Restored: head.Restored, restoring: pendingRestore{id: head.Restoring, expires: head.RestoreExpires},
-	}
+	v := emptyView()
+	v.ClusterID, v.Revision, v.Index = head.ClusterID, head.Revision, head.Index
+	v.SlotMap, v.Auth, v.Settings.BucketMemory = head.SlotMap, head.Auth, head.BucketMemory
+	v.Restored, v.restoring = head.Restored, pendingRestore{id: head.Restoring, expires: head.RestoreExpires}
 	if e := head.Enforcement; e != nil {
 		if !slices.Contains(enforcements, e.Enforcement) || e.Revision == 0 || e.Revision > head.Revision {
 			return nil, fmt.Errorf("the enforcement %q at revision %d does not belong to revision %d", e.Enforcement, e.Revision, head.Revision)
