@@ -27,7 +27,7 @@ import (
 
 func TestMain(m *testing.M) {
 	// Raft may never answer a call that it gets while it shuts down; see replica.Await.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.answered.func1"))
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.errorChan.func1"))
 }
 
 // testCluster runs nodes in this process, with real disks and connections.

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) {
 	// Raft may never answer a call that it gets while it shuts down; see errorChan.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.answered.func1"))
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.errorChan.func1"))
 }
 
 // fakeLog is a log whose entries the test commits.
