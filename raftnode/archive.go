@@ -19,51 +19,51 @@ const catchUpTimeout = 10 * time.Second
 
 var errRestoring = api.NewProblem(api.NoLeader, "a restore interrupted the save; save again")
 
-// SaveSnapshot writes an archive of the whole cluster to w. It has every change that was confirmed
-// before the call. This node's own replicas write it, so the leaders notice nothing. Its errors are
-// *api.Problem, or those of w.
+// SaveSnapshot writes an archive of the whole cluster to w. The archive contains every change that was
+// confirmed before the call. It is made from this node's own replicas, so it adds no load to the leaders.
+// Errors either come from w or are *api.Problem.
 func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	groups := n.groupList()
-	if _, err := groups.find(0); err != nil {
+	if err := groups.checkFormed(); err != nil {
 		return err
 	}
 	// Catch up with all groups before the first byte, so that the caller can still use another node.
-	if err := groups[0].catchUp(ctx); err != nil {
+	if err := groups.catalog().catchUp(ctx); err != nil {
 		return err
 	}
 	restored := n.catalog.View().Restored
-	for _, g := range groups[1:] {
-		if err := g.catchUp(ctx); err != nil {
+	for _, s := range groups.shards() {
+		if err := s.catchUp(ctx); err != nil {
 			return err
 		}
-		if restored != 0 && groups.shard(g.ID).buckets.Stats().Loading == restored {
+		if restored != 0 && s.buckets.Stats().Loading == restored {
 			return errRestoring
 		}
 	}
 	a := snapshot.NewArchiveWriter(w, n.cfg.WallClock())
-	for _, g := range groups[1:] {
-		c := groups.shard(g.ID).buckets.Capture().ForArchive()
-		err := a.Add(g.ID, c)
+	for _, s := range groups.shards() {
+		c := s.buckets.Capture().ForArchive()
+		err := a.Add(s.ID, c)
 		c.Release()
 		if err != nil {
 			return err
 		}
 	}
-	// The catalog comes last, so its revision is at least that of every bucket.
-	if err := groups[0].catchUp(ctx); err != nil {
+	// The catalog comes last, so that no bucket refers to a newer revision.
+	if err := groups.catalog().catchUp(ctx); err != nil {
 		return err
 	}
 	catalog := n.catalog.Capture().ForArchive()
 	if n.catalog.View().Restored != restored { // some shards may be from before the restore
 		return errRestoring
 	}
-	if err := a.Add(0, catalog); err != nil {
+	if err := a.Add(catalogID, catalog); err != nil {
 		return err
 	}
 	return a.Close()
 }
 
-// archive is what readArchive finds out about an archive.
+// archive summarizes the contents of an archive.
 type archive struct {
 	written int64 // time of day in nanoseconds since 1970
 	catalog *catalogfsm.Machine
@@ -75,7 +75,7 @@ type archive struct {
 func readArchive(r io.Reader, each func(*fsm.Buckets) error) (a archive, err error) {
 	a.keys = map[string]int{}
 	a.written, err = snapshot.ReadArchive(r, func(group uint32, file io.Reader) error {
-		if group == 0 {
+		if group == catalogID {
 			a.catalog = catalogfsm.New()
 			return a.catalog.Restore(file)
 		}
@@ -95,7 +95,7 @@ func readArchive(r io.Reader, each func(*fsm.Buckets) error) (a archive, err err
 	return a, err
 }
 
-// describe returns what operators see of an archive.
+// describe returns the summary that operators see.
 func (a *archive) describe() api.Snapshot {
 	view := a.catalog.View()
 	s := api.Snapshot{ClusterID: view.ClusterID, SavedAt: time.Unix(0, a.written).UTC().Truncate(time.Second), Shards: a.shards, Policies: []api.SnapshotPolicy{}}
@@ -110,7 +110,7 @@ func (a *archive) describe() api.Snapshot {
 	return s
 }
 
-// InspectSnapshot checks a whole archive of [Node.SaveSnapshot], and describes it.
+// InspectSnapshot checks a whole archive written by [Node.SaveSnapshot], and describes it.
 func InspectSnapshot(r io.Reader) (api.Snapshot, error) {
 	a, err := readArchive(r, func(*fsm.Buckets) error { return nil })
 	if err != nil {
@@ -134,7 +134,7 @@ func (g *group) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// lastCommand returns the index of the last command that g, which this node leads, has applied.
+// lastCommand runs on the leader, and returns the index of the last command that it has applied.
 func (g *group) lastCommand(ctx context.Context, _ struct{}) (index uint64, err error) {
 	if !g.leading.Load() {
 		return 0, replica.NotLeader(g.ID)

@@ -7,8 +7,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
-// AuthEnabled reports whether requests need a token. A node that has just started, or was removed,
-// may have an old copy of the catalog, so node.json counts, too.
+// AuthEnabled reports whether requests need a token. If this node's catalog may be stale, for example right
+// after a start, it also honors the setting saved in node.json.
 func (n *Node) AuthEnabled() bool {
 	return n.cfg.RequireAuth || n.catalog.View().Auth || n.identity.Get().Auth && !n.CatalogCurrent()
 }
@@ -29,7 +29,7 @@ func (n *Node) requireAuth(ctx context.Context) {
 // saveAuth keeps node.json up to date for [Node.AuthEnabled].
 func (c *catalogGroup) saveAuth(context.Context) {
 	auth := c.catalog.View().Auth
-	if c.identity.Get().Auth == auth || c.age() > peerTimeout {
+	if c.identity.Get().Auth == auth || c.age() > peerApplyTimeout {
 		return
 	}
 	if err := c.identity.Update(func(id *disk.Identity) error { id.Auth = auth; return nil }); err != nil {

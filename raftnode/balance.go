@@ -33,24 +33,22 @@ func (gs groups) balance(ctx context.Context) {
 	}
 }
 
-// preferred returns the node that should lead g: the first one that can, in an order that differs
-// from group to group. So if a node is down, the other nodes share its groups.
+// preferred returns the node that should lead g: the first voter that is able to. Each group tries the voters
+// in a different order, so the groups of a failed node spread over the other nodes.
 func (g *group) preferred() disk.ID {
 	voters := g.Voters()
 	k := len(voters)
 	if k == 0 {
 		return ""
 	}
+	// Groups that start at the same voter walk the list in alternating directions.
 	start, step := int(g.ID)%k, 1
 	if int(g.ID)/k%2 == 1 {
 		step = k - 1
 	}
 	for i := range k {
 		id := voters[(start+i*step)%k]
-		if id == g.NodeID && !g.identity.Get().Removed {
-			return id
-		}
-		if g.peers.CanLead(id) {
+		if id == g.NodeID && !g.identity.Get().Removed || g.peers.CanLead(id) {
 			return id
 		}
 	}

@@ -12,31 +12,31 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// changeTimeout is how long to look for a leader that accepts a change. That is enough for an
+// findLeaderTimeout is how long to look for a leader that accepts a change. That is enough for an
 // election, and a caller who waits for 5 s still learns that nothing was applied.
-const changeTimeout = 3 * time.Second
+const findLeaderTimeout = 3 * time.Second
 
 // findLeader returns the id of the group's leader as far as this node or its peers know, or "".
 func (g *group) findLeader() disk.ID {
 	id := g.Leader()
-	if (g.identity.Get().Removed || g.repair.isLost()) && id != g.NodeID { // it hears nothing from leaders
+	if (g.identity.Get().Removed || g.repair.isLost()) && id != g.NodeID { // such a replica gets no heartbeats
 		return cmp.Or(g.peers.LeaderOf(g.ID), id)
 	}
 	return id
 }
 
-// onLeader runs f on the leader of g: here, or by a call of method. It repeats only if nothing was
-// applied and a retry may help. With noForward, it fails unless this node is the leader; the error
-// names the leader then. Its errors are *api.Problem.
+// onLeader runs f on the leader of g: directly if this node is the leader, and otherwise by calling method.
+// It retries only if nothing was applied and a retry may help. With noForward, a follower returns an error
+// that names the leader instead. Errors are *api.Problem.
 func onLeader[Req, Resp any](ctx context.Context, g *group, noForward bool, method uint8, req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
-	timeout := changeTimeout
+	timeout := findLeaderTimeout
 	if d, ok := ctx.Deadline(); ok { // leave time to tell the caller that nothing was applied
 		timeout = min(timeout, time.Until(d)*3/4)
 	}
 	deadline := time.Now().Add(timeout)
 	for wait := 5 * time.Millisecond; ; wait = min(2*wait, 100*time.Millisecond) {
 		if noForward && !g.leading.Load() {
-			return resp, g.ledElsewhere()
+			return resp, g.redirectToLeader()
 		}
 		if leader := g.findLeader(); leader == g.NodeID {
 			resp, err = f(ctx, req)
@@ -64,8 +64,8 @@ func onLeader[Req, Resp any](ctx context.Context, g *group, noForward bool, meth
 	}
 }
 
-// ledElsewhere returns an error that names the leader of g.
-func (g *group) ledElsewhere() error {
+// redirectToLeader returns an error that names the leader of g.
+func (g *group) redirectToLeader() error {
 	p := replica.NotLeader(g.ID)
 	p.SlotMapVersion = g.catalog.View().SlotMapVersion()
 	if m, ok := g.peers.Member(g.findLeader()); ok {
@@ -83,7 +83,8 @@ func (g *group) callLeader(ctx context.Context, leader disk.ID, method uint8, re
 	return callOutcome(g.ID, leader, g.peers.Call(ctx, m, method, req, resp))
 }
 
-// callOutcome converts the error of a call to the leader of a group.
+// callOutcome turns the error of a call to a leader into a problem that says whether the call may have been
+// applied.
 func callOutcome(group uint32, leader disk.ID, err error) error {
 	var p *api.Problem
 	switch {

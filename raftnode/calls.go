@@ -10,30 +10,31 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
-// The methods of calls between nodes, with the types of request and reply. Package peers has 1, and
-// package bootstrap 3 to 5.
+// The methods of calls between nodes, with their request and reply types. Package peers defines method
+// 1, and package bootstrap defines 3 to 5.
 const (
 	methodForward uint8 = 2 // u32 shard, binary batch -> binary reply
 	methodCatalog uint8 = 6 // groupCall of catalogfsm.Command -> catalogAnswer
 	methodApplied uint8 = 7 // index of the catalog's log -> nothing, once it is applied
-	methodAdd     uint8 = 8 // Member -> see add
+	methodAdmit   uint8 = 8 // Member -> all members if it needs approval, else nothing
 
 	methodQuestion uint8 = 9 // see Config.OnQuestion
 
 	// Calls to the leader of a group. Each sends a groupCall of the given type.
 	methodTransfer     uint8 = 10 // name of a node, or "" for any -> id of the new leader
 	methodPin          uint8 = 11 // id of the new leader -> nothing
-	methodAddTo        uint8 = 12 // Member -> nothing
+	methodAddMember    uint8 = 12 // Member -> nothing
 	methodCheckRemoval uint8 = 13 // name of a node -> its id, or "" if it is not a member
 	methodRemove       uint8 = 14 // node id -> nothing
 	methodDemote       uint8 = 15 // node id -> disk.Loss
 	methodLastCommand  uint8 = 16 // nothing -> index, see lastCommand
-	methodLoad         uint8 = 17 // part -> nothing
+	methodLoad         uint8 = 17 // restorePart -> nothing
 )
 
 // groupCall is a request about one group.
@@ -42,60 +43,69 @@ type groupCall[T any] struct {
 	Request T      `json:"request"`
 }
 
-// callTimeout bounds a call that this node makes by itself, not for a caller.
+// callTimeout bounds the calls that background tasks make.
 const callTimeout = 5 * time.Second
 
-// handle sets the handlers of calls from other nodes.
-func (n *Node) handle() {
-	n.port.Handle(methodForward, func(ctx context.Context, _ mesh.Identity, req []byte) ([]byte, error) {
-		if len(req) < 4 {
-			return nil, api.NewProblem(api.InvalidRequest, "a forwarded batch is too short")
-		}
-		return n.cfg.OnForward(ctx, binary.LittleEndian.Uint32(req), req[4:])
-	})
-	n.port.Handle(bootstrap.MethodPrepare, jsonCall(func(_ context.Context, p *disk.Plan) (any, error) { return nil, n.bootstrap.Prepare(p) }))
-	n.port.Handle(bootstrap.MethodStart, jsonCall(func(_ context.Context, p *disk.Plan) (any, error) { return nil, n.bootstrap.Start(p) }))
-	n.port.Handle(bootstrap.MethodJoin, jsonCall(func(_ context.Context, m *Member) (any, error) {
-		select {
-		case <-n.formed:
-		default:
-			return nil, api.NewProblem(api.NoLeader, "node %s is still starting", n.self.ID)
-		}
-		members := n.groupList()[0].members()
-		if len(members) == 0 {
-			return nil, api.NewProblem(api.NoLeader, "node %s has just joined and does not know the members yet", n.self.ID)
-		}
-		return bootstrap.Answer{
-			ClusterID: n.identity.Get().ClusterID, Shards: len(n.groupList()) - 1, Members: members,
-			Removed: n.isRemoved(m.ID),
-		}, nil
-	}))
-	n.port.Handle(methodAdd, jsonCall(func(ctx context.Context, m *Member) (any, error) { return n.groupList().add(ctx, m) }))
-	n.port.Handle(methodTransfer, onGroup(n, (*group).transfer))
-	n.port.Handle(methodPin, onGroup(n, (*group).pinLeader))
-	n.port.Handle(methodAddTo, onGroup(n, (*group).addMember))
-	n.port.Handle(methodCheckRemoval, onGroup(n, (*group).checkRemoval))
-	n.port.Handle(methodRemove, onGroup(n, (*group).removeMember))
-	n.port.Handle(methodDemote, onGroup(n, (*group).demote))
-	n.port.Handle(methodLastCommand, onGroup(n, (*group).lastCommand))
-	n.port.Handle(methodLoad, onGroup(n, (*group).load))
-	n.port.Handle(methodCatalog, onGroup(n, func(_ *group, ctx context.Context, c catalogfsm.Command) (catalogAnswer, error) {
+// registerHandlers sets the handlers of calls from other nodes.
+func (n *Node) registerHandlers() {
+	n.port.Handle(methodForward, n.handleForward)
+	n.port.Handle(methodQuestion, n.handleQuestion)
+	n.port.Handle(bootstrap.MethodJoin, jsonHandler(n.handleJoin))
+	n.port.Handle(bootstrap.MethodPrepare, jsonHandler(func(_ context.Context, p *disk.Plan) (any, error) { return nil, n.bootstrap.Prepare(p) }))
+	n.port.Handle(bootstrap.MethodStart, jsonHandler(func(_ context.Context, p *disk.Plan) (any, error) { return nil, n.bootstrap.Start(p) }))
+	n.port.Handle(methodAdmit, jsonHandler(func(ctx context.Context, m *Member) (any, error) { return n.groupList().admit(ctx, m) }))
+	n.port.Handle(methodTransfer, groupHandler(n, (*group).transfer))
+	n.port.Handle(methodPin, groupHandler(n, (*group).pinLeader))
+	n.port.Handle(methodAddMember, groupHandler(n, (*group).addMember))
+	n.port.Handle(methodCheckRemoval, groupHandler(n, (*group).checkRemoval))
+	n.port.Handle(methodRemove, groupHandler(n, (*group).removeMember))
+	n.port.Handle(methodDemote, groupHandler(n, (*group).demote))
+	n.port.Handle(methodLastCommand, groupHandler(n, (*group).lastCommand))
+	n.port.Handle(methodLoad, groupHandler(n, (*group).loadPart))
+	n.port.Handle(methodCatalog, groupHandler(n, func(_ *group, ctx context.Context, c catalogfsm.Command) (catalogAnswer, error) {
 		return n.groupList().catalog().change(ctx, c)
 	}))
-	n.port.Handle(methodQuestion, func(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
-		if _, ok := n.peers.Member(disk.ID(from.NodeID)); !ok {
-			return nil, api.NewProblem(api.Conflict, "node %s is not a member of this cluster", from.NodeID)
-		}
-		return jsonCall(func(ctx context.Context, q *json.RawMessage) (any, error) { return n.cfg.OnQuestion(ctx, *q) })(ctx, from, req)
-	})
-	n.port.Handle(methodApplied, jsonCall(func(ctx context.Context, index *uint64) (any, error) {
+	n.port.Handle(methodApplied, jsonHandler(func(ctx context.Context, index *uint64) (any, error) {
 		return nil, awaitIndex(ctx, n.catalog, *index)
 	}))
 }
 
-// onGroup returns a handler that runs f on the group that the request is about.
-func onGroup[Req, Resp any](n *Node, f func(*group, context.Context, Req) (Resp, error)) mesh.Handler {
-	return jsonCall(func(ctx context.Context, c *groupCall[Req]) (any, error) {
+// handleForward is the receiving side of [Shards.Forward].
+func (n *Node) handleForward(ctx context.Context, _ mesh.Identity, req []byte) ([]byte, error) {
+	if len(req) < 4 {
+		return nil, api.NewProblem(api.InvalidRequest, "a forwarded batch is too short")
+	}
+	return n.cfg.OnForward(ctx, binary.LittleEndian.Uint32(req), req[4:])
+}
+
+// handleQuestion is the receiving side of [Node.AskPeers].
+func (n *Node) handleQuestion(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
+	if _, ok := n.peers.Member(disk.ID(from.NodeID)); !ok {
+		return nil, api.NewProblem(api.Conflict, "node %s is not a member of this cluster", from.NodeID)
+	}
+	return jsonHandler(func(ctx context.Context, q *json.RawMessage) (any, error) { return n.cfg.OnQuestion(ctx, *q) })(ctx, from, req)
+}
+
+// handleJoin describes the cluster to a node that wants to join it.
+func (n *Node) handleJoin(_ context.Context, m *Member) (any, error) {
+	select {
+	case <-n.formed:
+	default:
+		return nil, api.NewProblem(api.NoLeader, "node %s is still starting", n.self.ID)
+	}
+	members := n.groupList().catalog().members()
+	if len(members) == 0 {
+		return nil, api.NewProblem(api.NoLeader, "node %s has just joined and does not know the members yet", n.self.ID)
+	}
+	return bootstrap.JoinReply{
+		ClusterID: n.identity.Get().ClusterID, Shards: len(n.groupList()) - 1, Members: members,
+		Removed: n.isRemoved(m.ID),
+	}, nil
+}
+
+// groupHandler returns a handler that runs f on the group that the request is about.
+func groupHandler[Req, Resp any](n *Node, f func(*group, context.Context, Req) (Resp, error)) mesh.Handler {
+	return jsonHandler(func(ctx context.Context, c *groupCall[Req]) (any, error) {
 		g, err := n.groupList().find(c.Group)
 		if err != nil {
 			return nil, err
@@ -104,8 +114,8 @@ func onGroup[Req, Resp any](n *Node, f func(*group, context.Context, Req) (Resp,
 	})
 }
 
-// jsonCall returns a handler that decodes the request for f and encodes its answer.
-func jsonCall[T any](f func(context.Context, *T) (any, error)) mesh.Handler {
+// jsonHandler returns a handler that decodes the request for f and encodes its answer.
+func jsonHandler[T any](f func(context.Context, *T) (any, error)) mesh.Handler {
 	return func(ctx context.Context, _ mesh.Identity, req []byte) ([]byte, error) {
 		var v T
 		if err := json.Unmarshal(req, &v); err != nil {
@@ -125,10 +135,7 @@ func (n *Node) AskPeers(ctx context.Context, question any) (answers map[string]j
 	answers = map[string]json.RawMessage{}
 	var mu sync.Mutex // guards answers and missing
 	var wg sync.WaitGroup
-	for _, m := range n.peers.Members() {
-		if m.ID == n.self.ID {
-			continue
-		}
+	for _, m := range n.peers.Others() {
 		wg.Go(func() {
 			var answer json.RawMessage
 			err := n.peers.Call(ctx, m, methodQuestion, question, &answer)
@@ -144,4 +151,10 @@ func (n *Node) AskPeers(ctx context.Context, question any) (answers map[string]j
 	wg.Wait()
 	slices.Sort(missing)
 	return answers, missing
+}
+
+// hello returns the identity that this node presents in handshakes.
+func (n *Node) hello() mesh.Identity {
+	id := n.identity.Get()
+	return mesh.Identity{NodeID: string(id.NodeID), ClusterID: id.ClusterID, Format: n.activeFormat(), NewestFormat: header.Newest}
 }

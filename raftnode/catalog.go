@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,9 +23,9 @@ type catalogAnswer struct {
 	Result catalogfsm.Result `json:"result"`
 }
 
-// peerTimeout is how long a change of the catalog waits for peers to apply it. Slower peers count as
+// peerApplyTimeout is how long a change of the catalog waits for peers to apply it. Slower peers count as
 // unreachable.
-const peerTimeout = 2 * time.Second
+const peerApplyTimeout = 2 * time.Second
 
 // maxChanges is how many changes of the catalog may be in progress at once.
 const maxChanges = 1 << 16
@@ -34,19 +33,20 @@ const maxChanges = 1 << 16
 // catalogGroup is group 0, which replicates the catalog.
 type catalogGroup struct {
 	*group
-	changes *semaphore.Weighted // one share for each change in progress; Pause takes all
+	changes *semaphore.Weighted // each change in progress holds one unit; Pause takes them all
 	// currentAt is when this node's copy was last known to be up to date.
 	currentAt atomic.Pointer[time.Time]
 }
 
-func openCatalog(n *Node, id uint32, first *raft.Configuration, complete bool) (*group, error) {
-	g, err := openGroup(n, id, fsm.MachineOf(n.catalog), first, complete)
+func openCatalog(n *Node, id uint32, founders *raft.Configuration, complete bool) (*group, error) {
+	g, err := openGroup(n, id, fsm.MachineOf(n.catalog), founders, complete)
 	if err == nil {
 		g.Start(&catalogGroup{group: g, changes: semaphore.NewWeighted(maxChanges)})
 	}
 	return g, err
 }
 
+// FirstEntry implements [replica.Service]. The entry sets the cluster's id, slot map and format.
 func (c *catalogGroup) FirstEntry(stamp uint64) ([]byte, error) {
 	if c.catalog.View().SlotMapVersion() > 0 {
 		return nil, nil
@@ -59,11 +59,13 @@ func (c *catalogGroup) FirstEntry(stamp uint64) ([]byte, error) {
 	return catalogfsm.Encode(stamp, catalogfsm.Command{Init: init})
 }
 
+// Serve implements [replica.Service].
 func (c *catalogGroup) Serve(ctx context.Context) {
 	defer c.beginServing()()
 	_ = poll.Until(ctx, expireEvery, func() bool { c.expire(ctx); return false })
 }
 
+// Pause implements [replica.Service].
 func (c *catalogGroup) Pause(ctx context.Context) (resume func(), err error) {
 	if err := c.changes.Acquire(ctx, maxChanges); err != nil {
 		return nil, err
@@ -71,18 +73,17 @@ func (c *catalogGroup) Pause(ctx context.Context) (resume func(), err error) {
 	return func() { c.changes.Release(maxChanges) }, nil
 }
 
-func (c *catalogGroup) Finish() {} // each caller of change waits by itself
+// Finish implements [replica.Service]. It has nothing to do, because each change waits for its own entry.
+func (c *catalogGroup) Finish() {}
 
-// Catalog returns this node's copy of the catalog. It never changes: each change of the catalog
-// makes a new one.
+// Catalog returns an immutable view of this node's copy of the catalog.
 func (n *Node) Catalog() *catalogfsm.View { return n.catalog.View() }
 
-// ChangeCatalog sends a command to the catalog's leader, and returns when every reachable node
-// has applied it. With noForward, it fails unless this node is the leader; the error names the
-// leader then. A removed node can't change the catalog, because it would not see the result.
-// Errors are *api.Problem.
+// ChangeCatalog sends a command to the catalog's leader, and returns when every reachable node has applied
+// it. With noForward, a follower returns an error that names the leader instead. A removed node can't change
+// the catalog, because it would not see the result. Errors are *api.Problem.
 func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForward bool) (catalogfsm.Result, error) {
-	if _, err := n.groupList().find(0); err != nil {
+	if err := n.groupList().checkFormed(); err != nil {
 		return catalogfsm.Result{}, err
 	}
 	if n.RemovalStarted() {
@@ -114,7 +115,7 @@ func (c *catalogGroup) change(ctx context.Context, cmd catalogfsm.Command) (cata
 	}
 	defer c.changes.Release(1)
 	if !c.leading.Load() {
-		return catalogAnswer{}, replica.NotLeader(0)
+		return catalogAnswer{}, replica.NotLeader(catalogID)
 	}
 	entry, err := catalogfsm.Encode(c.Time.Now(), cmd)
 	if err != nil {
@@ -123,19 +124,19 @@ func (c *catalogGroup) change(ctx context.Context, cmd catalogfsm.Command) (cata
 		}
 		return catalogAnswer{}, api.NewProblem(api.InvalidRequest, "%v", err)
 	}
-	f := c.Apply(entry, replica.EnqueueTimeout)
-	if err := replica.Await(ctx, f); err != nil {
-		return catalogAnswer{}, replica.Outcome(0, err)
+	f := c.Propose(entry)
+	if err := c.awaitCommit(ctx, f); err != nil {
+		return catalogAnswer{}, err
 	}
-	// Followers learn of a commit with the next entry, or after up to 400 ms. spread
-	// waits for them, so add an empty entry now.
+	// Followers learn of a commit with the next entry, or after up to 400 ms. Append an empty entry now,
+	// so that awaitAppliedEverywhere doesn't have to wait that long.
 	c.Raft.Barrier(replica.EnqueueTimeout)
 	return catalogAnswer{f.Index(), *f.Response().(*catalogfsm.Result)}, nil
 }
 
 // awaitAppliedEverywhere waits until every reachable node has applied the catalog up to index.
 func (c *catalogGroup) awaitAppliedEverywhere(ctx context.Context, index uint64) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerApplyTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, m := range c.members() {
@@ -160,50 +161,15 @@ func awaitIndex(ctx context.Context, catalog *catalogfsm.Machine, index uint64) 
 	return poll.Until(ctx, time.Millisecond, func() bool { _, applied := catalog.Last(); return applied >= index })
 }
 
-const (
-	// expireEvery is how often the leader looks for expired overrides and tokens.
-	expireEvery = time.Second
-	// catalogTick is how often the leader writes cluster time to the catalog's log while there are
-	// overrides or tokens that expire, in nanoseconds. A restart may lose at most that much time.
-	catalogTick = 60 * 1_000_000_000
-)
-
-// CatalogTime returns an estimate of the catalog's cluster time. It is never ahead.
-func (n *Node) CatalogTime() uint64 {
-	stamp, _ := n.catalog.Last()
-	groups := n.groupList()
-	if groups == nil {
-		return stamp
-	}
-	return groups[0].Time.Estimate(stamp)
-}
-
-// expire removes expired overrides and tokens. This node is the catalog's leader.
-func (c *catalogGroup) expire(ctx context.Context) {
-	next := c.catalog.View().NextExpiry()
-	if next == math.MaxUint64 {
-		return
-	}
-	now := c.Time.Now()
-	if stamp, _ := c.catalog.Last(); now < next && now < stamp+catalogTick {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	if _, err := c.change(ctx, catalogfsm.Command{Expire: &catalogfsm.Expire{}}); err != nil {
-		c.Logger.Debug("could not remove expired overrides and tokens; trying again", "error", err)
-	}
-}
-
 // CatalogCurrent reports whether this node's copy of the catalog is up to date. If not, the node
 // may lack recent policies, so it must not answer that a policy does not exist.
 //
-// A change of the catalog waits for this node for peerTimeout, unless others have not heard from it
-// for longer than that. So if the copy was up to date once, it counts as such for peerTimeout.
+// A copy stays current for peerApplyTimeout after it was last verified. This is safe because every
+// change waits that long for this node, unless the node has been silent for even longer.
 func (n *Node) CatalogCurrent() bool { return n.groupList().catalogCurrent() }
 
 // catalogCurrent is [Node.CatalogCurrent].
-func (gs groups) catalogCurrent() bool { return gs != nil && gs.catalog().age() < peerTimeout }
+func (gs groups) catalogCurrent() bool { return gs != nil && gs.catalog().age() < peerApplyTimeout }
 
 // age returns how long ago this node's copy of the catalog was last known to be up to date.
 func (c *catalogGroup) age() time.Duration {
@@ -211,13 +177,13 @@ func (c *catalogGroup) age() time.Duration {
 		return replica.Never
 	}
 	if c.leading.Load() {
-		now := time.Now()
-		c.currentAt.Store(&now)
+		c.currentAt.Store(new(time.Now()))
 		return 0
 	}
-	// A leader that serves has applied every change from before this node asked.
+	// A serving leader has applied every change that was confirmed before this node asked for its
+	// status.
 	s, _ := c.peers.Status(c.Leader())
-	r, ok := s.Replica(0)
+	r, ok := s.Replica(catalogID)
 	if _, command := c.catalog.Last(); ok && r.Serving && command >= r.Command {
 		c.currentAt.Store(&s.Asked)
 	}

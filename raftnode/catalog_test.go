@@ -124,7 +124,7 @@ func TestAFailedPauseOfTheCatalogCannotBeResumed(t *testing.T) {
 
 func TestACatalogWriteWaitsForTheNodesOwnCopy(t *testing.T) {
 	n := startCluster(t, 1).nodes[0]
-	n.peers.Ended(n.self.ID) // as 3 s after the start: a node has no status from itself
+	n.peers.MarkDown(n.self.ID) // as 3 s after the start: a node has no status from itself
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	n.groupList().catalog().awaitAppliedEverywhere(ctx, 1<<40)
@@ -150,7 +150,7 @@ func TestOnlyALeaderThatServesMakesTheCatalogCurrent(t *testing.T) {
 	c := startCluster(t, 3)
 	testutil.Eventually(t, "no node trusts its catalog", func() bool {
 		for _, n := range c.nodes { // every time, because there may be a new leader
-			n.groupList()[0].leading.Store(false)
+			n.groupList().catalog().leading.Store(false)
 		}
 		return !slices.ContainsFunc(c.nodes, (*Node).CatalogCurrent)
 	})
@@ -169,7 +169,7 @@ func (c withoutCalls) Write(b []byte) (int, error) {
 // The leader's own messages may have waited while the node was frozen.
 func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 	c := startCluster(t, 3)
-	leader := c.nodes[0].groupList()[0].Leader()
+	leader := c.nodes[0].groupList().catalog().Leader()
 	at := slices.IndexFunc(c.nodes, func(n *Node) bool { return n.self.ID != leader })
 	c.close(at)
 	cfg := c.config(at)
@@ -179,7 +179,7 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 	}
 	c.nodes[at] = c.open(cfg, c.listen(at))
 	testutil.Eventually(t, "the node follows the leader", func() bool {
-		g := c.nodes[at].groupList()[0]
+		g := c.nodes[at].groupList().catalog()
 		return g.Leader() != "" && g.Raft.AppliedIndex() > 0
 	})
 	for _, n := range c.nodes {
@@ -207,7 +207,7 @@ func TestACallerWithLittleTimeStillLearnsThatNothingWasApplied(t *testing.T) {
 	for i := range c.nodes[1:] {
 		c.close(i + 1)
 	}
-	testutil.Eventually(t, "the last node knows no leader", func() bool { return c.nodes[0].groupList()[0].Leader() == "" })
+	testutil.Eventually(t, "the last node knows no leader", func() bool { return c.nodes[0].groupList().catalog().Leader() == "" })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	_, err := c.nodes[0].ChangeCatalog(ctx, catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: "off"}}, false)

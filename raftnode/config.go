@@ -25,11 +25,11 @@ type Config struct {
 	HTTPAdvertise   string // base URL of the API, for other nodes and clients
 	BootstrapExpect int    // how many nodes start a new cluster; 0 joins one
 	Join            []string
-	AutoApprove     bool // lets every node join that can connect to Listener
-	Shards          int  // of a new cluster
+	AutoApprove     bool // admits any node that can connect to Listener
+	Shards          int  // how many shards a new cluster gets
 	Version         string
 	RequireAuth     bool   // keeps auth on in the whole cluster; set if this node has a root token
-	RootToken       string // part of its hash; nodes compare it
+	RootToken       string // a fingerprint of the root token, which nodes compare
 
 	// Listener receives all traffic between nodes. The node closes it.
 	Listener net.Listener
@@ -38,7 +38,7 @@ type Config struct {
 	// OpenDisk opens the node's data. The default is [disk.Open] of DataDir.
 	OpenDisk func() (disk.Disk, error)
 	// OnApply, if set, gets every command after this node has applied it, in the order of the
-	// group's log. Applying continues when it returns. It must not keep the entry.
+	// group's log. It blocks the state machine. It must not keep the entry.
 	OnApply func(group uint32, l *raft.Log)
 	// OnEvents, if set, gets the events of the shards. It must not block.
 	OnEvents func([]api.Event)
@@ -47,7 +47,7 @@ type Config struct {
 	// WallClock is the source of the time of day. The default is clustertime.WallClock.
 	WallClock clustertime.Clock
 	// Memory is how much memory the node may use, in bytes. A new cluster chooses its bucket memory
-	// accordingly. The default is that of the machine or container.
+	// accordingly. The default is the machine's or container's limit.
 	Memory int64
 	// OnForward answers a binary batch that a peer has forwarded to this node.
 	OnForward func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)

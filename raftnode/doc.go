@@ -2,14 +2,14 @@
 // shards, which are groups 1 to N. Call [Open], wait for [Node.Formed], and stop with
 // [Node.Drain] and [Node.Close].
 //
-// Package replica runs each group by itself, and package bootstrap finds the cluster of a new node.
-// This package decides what needs several groups or nodes. The files by topic:
+// Package replica runs a single group, and package bootstrap finds the cluster of a new node. This
+// package handles everything that involves several groups or nodes. The files by topic:
 //
 //   - node.go, config.go: a node starts and stops.
-//   - group.go, shard.go, catalog.go: what a group adds to its replica.
-//   - requests.go: takes, which go to the leader of their shard.
+//   - group.go, groups.go, shard.go, catalog.go, catalogexpiry.go: what a group adds to its replica.
+//   - takes.go: takes, which go to the leader of their shard.
 //   - callleader.go, balance.go, transfer.go, drain.go, failover.go: which node leads a group.
-//   - join.go, remove.go, repair.go: which nodes belong to a group and may vote.
+//   - members.go, join.go, approve.go, remove.go, repair.go: which nodes belong to a group and may vote.
 //   - timeofday.go: the time of day of a shard, for calendar windows.
 //   - archive.go, restore.go: backups of the whole cluster.
 //   - format.go, space.go, auth.go: upgrades, full disks, and whether requests need a token.

@@ -19,16 +19,16 @@ import (
 func (n *Node) Drain(ctx context.Context) error {
 	n.draining.Add(1)
 	n.peers.AskAll(ctx) // so that no peer hands a leadership to this node
-	var left, stuck int
+	var led, stuck int
 	err := poll.Until(ctx, 20*time.Millisecond, func() bool {
-		left, stuck = n.groupList().giveUpLeaderships(ctx)
-		return left == stuck
+		led, stuck = n.groupList().giveUpLeaderships(ctx)
+		return led == stuck
 	})
 	switch {
 	case err != nil:
-		return fmt.Errorf("this node still leads %d shards: %w", left, err)
-	case left > 0:
-		return fmt.Errorf("no other healthy node can lead %d shards", left)
+		return fmt.Errorf("this node still leads %d shards: %w", led, err)
+	case led > 0:
+		return fmt.Errorf("no other healthy node can lead %d shards", led)
 	}
 	return nil
 }
@@ -38,7 +38,7 @@ func (n *Node) Drain(ctx context.Context) error {
 // again as soon as one of them can lead. If no other node can lead, StandDown fails and changes
 // nothing. Its errors are *api.Problem.
 func (n *Node) StandDown(ctx context.Context) error {
-	if _, err := n.groupList().find(0); err != nil {
+	if err := n.groupList().checkFormed(); err != nil {
 		return err
 	}
 	for _, g := range n.groupList() {
@@ -54,30 +54,30 @@ func (n *Node) StandDown(ctx context.Context) error {
 	return nil
 }
 
-// giveUpLeaderships tries once to hand over all groups that this node leads and that have other
-// voters. It returns how many groups that are, and how many of them no peer can lead soon.
-func (gs groups) giveUpLeaderships(ctx context.Context) (left, stuck int) {
+// giveUpLeaderships tries once to hand over each group that this node leads, unless it is the only voter. led
+// counts these groups, and stuck counts the ones that no peer can take over soon.
+func (gs groups) giveUpLeaderships(ctx context.Context) (led, stuck int) {
 	for _, g := range gs {
 		if g.Raft.State() != raft.Leader || len(g.Voters()) == 1 {
 			continue
 		}
-		left++
-		hope := false // that a peer can lead soon
+		led++
+		canLeadSoon := false
 		for _, id := range g.successors() {
 			if !g.peers.IsCaughtUp(id, g.ID) {
-				hope = true
+				canLeadSoon = true
 				continue
 			}
 			err := g.TransferTo(ctx, id)
-			hope = hope || !errors.Is(err, replica.ErrCantLead)
+			canLeadSoon = canLeadSoon || !errors.Is(err, replica.ErrCantLead)
 			if err == nil {
 				break
 			}
 			g.Logger.Debug("could not hand over the leadership", "to", id, "error", err)
 		}
-		if !hope {
+		if !canLeadSoon {
 			stuck++
 		}
 	}
-	return left, stuck
+	return led, stuck
 }

@@ -18,7 +18,7 @@ import (
 // If the leader is paused, or its machine is off or unreachable, its port does not refuse, and
 // the normal timeouts apply.
 //
-// In ten pairs of measurements, a group had no leader for 1.0 s after a crash instead of 2.4 s.
+// Measured over ten crashes, this cuts the time without a leader from 2.4 s to 1.0 s.
 
 // onDisconnect runs after a connection from a peer has closed. If the peer's process has ended, the
 // groups that it led elect a new leader sooner.
@@ -27,13 +27,13 @@ func (n *Node) onDisconnect(ctx context.Context, id disk.ID) {
 	if !ok || id == n.self.ID || !mesh.PortRefuses(ctx, n.cfg.Dial, m.Raft) {
 		return
 	}
-	n.peers.Ended(id)
+	n.peers.MarkDown(id)
 	for _, g := range n.groupList() {
-		// Read the term before the leader. Otherwise it could be that of a later leader.
+		// Read the term before the leader. Otherwise it could belong to a later leader.
 		term := g.Raft.CurrentTerm()
-		if g.Leader() == id && g.leaderGone.Swap(term) != term {
+		if g.Leader() == id && g.deadLeaderTerm.Swap(term) != term {
 			g.Logger.Info("the leader's process has ended", "leader", id)
-			n.done.Go(func() { g.ElectSooner(ctx, term) })
+			n.tasks.Go(func() { g.ElectSooner(ctx, term) })
 		}
 	}
 }

@@ -9,18 +9,16 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/disk"
-	"github.com/rlstore/rlstore/raftnode/mesh"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // FinalizeUpgrade switches the cluster to the newest format that all members know. One entry of the catalog
 // decides this, and the shards follow automatically. Its errors are *api.Problem.
 func (n *Node) FinalizeUpgrade(ctx context.Context) error {
-	catalog, err := n.groupList().find(0)
+	catalog, err := n.groupList().find(catalogID)
 	if err != nil {
 		return err
 	}
-	if err := catalog.catchUp(ctx); err != nil { // so that it knows all members
+	if err := catalog.catchUp(ctx); err != nil { // to get the current list of members
 		return err
 	}
 	newest := header.Newest
@@ -57,10 +55,10 @@ func (e *environment) newestFormat(members []Member) uint8 {
 	return max(newest, e.activeFormat())
 }
 
-// raiseFormat switches an idle shard to the cluster's format. Any entry does that.
+// raiseFormat switches an idle shard to the cluster's format. Every entry carries the format, so a tick is enough.
 func (s *shard) raiseFormat() {
 	if s.buckets.Stats().Format < s.activeFormat() {
-		s.Apply(fsm.EncodeTick(s.Time.Now()), replica.EnqueueTimeout)
+		s.Propose(fsm.EncodeTick(s.Time.Now()))
 	}
 }
 
@@ -81,10 +79,4 @@ func checkFormat(id disk.Identity, dir string) error {
 		return fmt.Errorf("the cluster of data directory %s was upgraded to format %d, but this version of rlstore knows only formats up to %d; run a newer version", dir, id.ClusterFormat, header.Newest)
 	}
 	return nil
-}
-
-// hello is what this node says about itself when it connects to another.
-func (n *Node) hello() mesh.Identity {
-	id := n.identity.Get()
-	return mesh.Identity{NodeID: string(id.NodeID), ClusterID: id.ClusterID, Format: n.activeFormat(), NewestFormat: header.Newest}
 }

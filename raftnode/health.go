@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -12,9 +11,6 @@ import (
 // notInCluster says why a new node can't do anything yet.
 const notInCluster = "this node is not in a cluster yet; 'rlstore status' says why"
 
-// awaitsApproval reports whether this node can't join its cluster before an operator approves it.
-func (n *Node) awaitsApproval() bool { return n.unapproved.Load() && !n.groupList()[0].Has(n.self.ID) }
-
 // Check is one of the conditions for being ready.
 type Check struct {
 	Name   string
@@ -22,7 +18,7 @@ type Check struct {
 	Detail string // why it is not OK
 }
 
-// Ready reports whether this node can serve.
+// Ready returns the readiness checks. The node can serve if all of them are OK.
 func (n *Node) Ready() []Check {
 	notMember := ""
 	if n.Removed() {
@@ -38,11 +34,11 @@ func (n *Node) Ready() []Check {
 	}
 	for _, g := range n.groupList() {
 		name := "catalog"
-		if g.ID != 0 {
+		if g.ID != catalogID {
 			name = fmt.Sprintf("shard-%d", g.ID)
 		}
-		detail := g.notReady()
-		if detail == "" && g.ID == 0 && !n.CatalogCurrent() {
+		detail := g.whyNotReady()
+		if detail == "" && g.ID == catalogID && !n.CatalogCurrent() {
 			detail = "this node has not caught up yet"
 		}
 		checks = append(checks, Check{name, detail == "", detail})
@@ -50,9 +46,9 @@ func (n *Node) Ready() []Check {
 	return checks
 }
 
-// notReady returns why this node can't serve a group, or "" if it can.
-func (g *group) notReady() string {
-	if detail := g.repair.detail(g.findLeader()); detail != "" {
+// whyNotReady returns why this node can't serve a group, or "" if it can.
+func (g *group) whyNotReady() string {
+	if detail := g.repair.progress(g.findLeader()); detail != "" {
 		return detail
 	}
 	applied, committed := g.Raft.AppliedIndex(), g.Committed()
@@ -63,20 +59,20 @@ func (g *group) notReady() string {
 		return "this node is the new leader and is not serving yet"
 	case applied+peers.MaxLag < committed:
 		return fmt.Sprintf("this node is %d entries behind", committed-applied)
-	case !slices.Contains(g.Voters(), g.NodeID): // a rolling restart must not go on yet
+	case !g.IsVoter(g.NodeID): // a rolling restart must wait for the vote
 		return "this node has no vote yet"
 	}
 	return ""
 }
 
-// leaderlessAfter is longer than a few elections.
+// leaderlessAfter is how long a group may lack a leader before the node warns. It allows for a few elections.
 const leaderlessAfter = 5 * time.Second
 
-// warnOfLostLeaders logs which groups can't elect a leader.
-func (n *Node) warnOfLostLeaders(context.Context) {
+// warnIfLeaderless logs which groups can't elect a leader.
+func (n *Node) warnIfLeaderless(context.Context) {
 	var lost []string
 	for _, g := range n.groupList() {
-		if g.Has(n.self.ID) && g.Leaderless() > leaderlessAfter {
+		if g.IsMember(n.self.ID) && g.Leaderless() > leaderlessAfter {
 			lost = append(lost, groupLabel(g.ID))
 		}
 	}

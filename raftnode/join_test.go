@@ -37,7 +37,7 @@ func TestANodeCanJoinThroughOneThatHasJustJoined(t *testing.T) {
 	c := startCluster(t, 3)
 	c.mustTake(1)
 	cluster := c.nodes[0].Cluster().ClusterID
-	members := c.nodes[0].groupList()[0].members()
+	members := c.nodes[0].groupList().catalog().members()
 	for i := range 3 {
 		c.close(i)
 	}
@@ -92,14 +92,14 @@ func TestANewNodeWithTheAddressOfAMemberWaitsForItsRemoval(t *testing.T) {
 		return strings.Contains(c.nodes[3].Cluster().NoCluster, "is the raft address of its member n3")
 	})
 	c.mustTake(1)
-	if _, ok := c.nodes[0].groupList()[0].memberNamed("n4"); ok {
+	if _, ok := c.nodes[0].groupList().catalog().memberNamed("n4"); ok {
 		t.Error("it joined before the removal")
 	}
 	insist(t, func() error { return c.nodes[0].RemoveMember(request(t), "n3") })
 	testutil.Eventually(t, "it votes in every group", func() bool {
 		groups := c.nodes[3].groupList()
 		for _, g := range groups {
-			if len(g.Voters()) != 3 || !g.Has(c.nodes[3].self.ID) {
+			if len(g.Voters()) != 3 || !g.IsMember(c.nodes[3].self.ID) {
 				return false
 			}
 		}

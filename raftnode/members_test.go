@@ -84,7 +84,7 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 				return false
 			}
 			for _, g := range c.nodes[i].groupList() {
-				if g.Has(id) || g.Leader() == id || g.Leader() == "" {
+				if g.IsMember(id) || g.Leader() == id || g.Leader() == "" {
 					return false
 				}
 			}
@@ -104,9 +104,9 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 	}
 	c.mustTake(1)
 	insist(t, func() error { return c.nodes[rest[0]].RemoveMember(request(t), name) }) // again
-	if _, err := c.nodes[rest[0]].groupList().add(request(t), &Member{ID: id, Raft: c.addrs[at]}); err == nil {
+	if _, err := c.nodes[rest[0]].groupList().admit(request(t), &Member{ID: id, Raft: c.addrs[at]}); err == nil {
 		for _, g := range c.nodes[rest[0]].groupList() {
-			if g.Has(id) {
+			if g.IsMember(id) {
 				t.Errorf("it was added to %s again", g)
 			}
 		}
@@ -200,7 +200,7 @@ func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 	c.nodes = append(c.nodes, c.open(cfg, l))
 	testutil.Eventually(t, "the new node votes in every group", func() bool {
 		for _, g := range c.nodes[0].groupList() {
-			if names(g.Voters()) != "n1, n2, n4" {
+			if joinNames(g.Voters()) != "n1, n2, n4" {
 				return false
 			}
 		}
@@ -279,7 +279,7 @@ func TestANodeWaitsUntilItIsApproved(t *testing.T) {
 	c.nodes[1] = c.open(c.config(1), c.listen(1))
 	testutil.Eventually(t, "n2 votes", func() bool {
 		for _, g := range c.nodes[0].groupList() {
-			if names(g.Voters()) != "n1, n2" {
+			if joinNames(g.Voters()) != "n1, n2" {
 				return false
 			}
 		}
@@ -330,7 +330,7 @@ func TestANodeThatLostItsDiskIsReplaced(t *testing.T) {
 	c.ready()
 	testutil.Eventually(t, "it votes", func() bool {
 		for _, g := range c.nodes[0].groupList() {
-			if names(g.Voters()) != "n1, n2, n3" {
+			if joinNames(g.Voters()) != "n1, n2, n3" {
 				return false
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// Metrics collects the metrics of a node's groups for Prometheus. In the label shard, 0 is the
+// Metrics collects the metrics of a node's groups for Prometheus. In the "shard" label, 0 is the
 // catalog. The Raft library's own metrics don't say which group they are about.
 type Metrics struct {
 	node     *Node
@@ -38,7 +38,7 @@ func (n *Node) Metrics() *Metrics { return n.metrics }
 
 // Describe implements prometheus.Collector.
 func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, c := range append(m.replicas.Vectors(), m.repairs) {
+	for _, c := range append(m.replicas.Collectors(), m.repairs) {
 		c.Describe(ch)
 	}
 	for _, d := range []*prometheus.Desc{descReachable, descDiskFree, descDiskSize, descJumps} {
@@ -48,7 +48,7 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
-	for _, c := range append(m.replicas.Vectors(), m.repairs) {
+	for _, c := range append(m.replicas.Collectors(), m.repairs) {
 		c.Collect(ch)
 	}
 	ch <- prometheus.MustNewConstMetric(descJumps, prometheus.CounterValue, float64(m.node.steady.Jumps()))
@@ -56,11 +56,9 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(descDiskFree, prometheus.GaugeValue, float64(free))
 		ch <- prometheus.MustNewConstMetric(descDiskSize, prometheus.GaugeValue, float64(size))
 	}
-	for _, p := range m.node.peers.Members() {
-		if p.ID != m.node.self.ID {
-			_, ok := m.node.peers.Status(p.ID)
-			ch <- prometheus.MustNewConstMetric(descReachable, prometheus.GaugeValue, oneIf(ok), p.ID.String())
-		}
+	for _, p := range m.node.peers.Others() {
+		_, ok := m.node.peers.Status(p.ID)
+		ch <- prometheus.MustNewConstMetric(descReachable, prometheus.GaugeValue, oneIf(ok), p.ID.String())
 	}
 }
 

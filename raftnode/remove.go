@@ -30,9 +30,9 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	return n.remove(ctx, name, "")
 }
 
-// remove is RemoveMember. If only is set, it does nothing if another member has the name by now.
-func (n *Node) remove(ctx context.Context, name string, only disk.ID) error {
-	catalog, err := n.groupList().find(0)
+// remove implements RemoveMember. If expected is set and the name now belongs to another id, it does nothing.
+func (n *Node) remove(ctx context.Context, name string, expected disk.ID) error {
+	catalog, err := n.groupList().find(catalogID)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (n *Node) remove(ctx context.Context, name string, only disk.ID) error {
 		}
 		return api.NewProblem(api.NotFound, "there is no node %s in this cluster", name)
 	}
-	if only != "" && id != only {
+	if expected != "" && id != expected {
 		return nil
 	}
 	if !n.isRemoved(id) {
@@ -64,35 +64,47 @@ func (n *Node) remove(ctx context.Context, name string, only disk.ID) error {
 		}
 	}
 	n.logger.Info("the cluster has removed a node", "removed", id)
-	waitApplied(ctx, func() bool { return !catalog.Has(id) })
+	awaitApplied(ctx, func() bool { return !catalog.IsMember(id) })
 	return nil
 }
 
-// ReplaceMember removes a node that has lost its disk, and adds the node that has started with the
-// same name and an empty data directory. Its errors are *api.Problem.
-func (n *Node) ReplaceMember(ctx context.Context, name string) error {
-	if _, err := n.groupList().find(0); err != nil {
-		return err
+// checkRemoval is step 1 on the leader of g. It fails unless a majority of the remaining voters responds. It
+// returns the node's id, or "" if the node is not a member.
+func (g *group) checkRemoval(ctx context.Context, name string) (id disk.ID, err error) {
+	if !g.leading.Load() {
+		return "", replica.NotLeader(g.ID)
 	}
-	old, isMember := n.groupList()[0].memberNamed(name)
-	if isMember {
-		if _, err := n.peers.Ask(ctx, old); err == nil {
-			return api.NewProblem(api.Conflict, "node %s is a member and responds at %s; to replace it, stop it first", name, old.Raft)
+	member, _ := g.memberNamed(name)
+	id = member.ID
+	voters := g.Voters()
+	if !slices.Contains(voters, id) {
+		return id, nil
+	}
+	remaining := slices.DeleteFunc(voters, func(v disk.ID) bool { return v == id })
+	responds := func(voter disk.ID) bool {
+		if voter == g.NodeID {
+			return true
 		}
-	}
-	m, err := awaitJoinRequest(ctx, n.peers, name)
-	if err != nil {
-		return err
-	}
-	if isMember {
-		if err := n.remove(ctx, name, old.ID); err != nil {
-			return err
+		m, known := g.peers.Member(voter)
+		if !known || g.peers.IsSilent(voter) {
+			return false
 		}
+		s, err := g.peers.Ask(ctx, m) // its last status may be 3 s old
+		r, ok := s.Replica(g.ID)
+		return err == nil && ok && !r.Lost
 	}
-	return n.addMember(ctx, m)
+	down := slices.DeleteFunc(slices.Clone(remaining), responds)
+	switch {
+	case len(remaining) == 0:
+		return id, api.NewProblem(api.Conflict, "node %s is the only voter of %s", id, g)
+	case len(remaining)-len(down) <= len(remaining)/2:
+		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: of the other %d voters, these do not respond: %s; start or remove them first",
+			id, g, len(remaining), joinNames(down))
+	}
+	return id, nil
 }
 
-// removeMember removes a node from g, which this node leads.
+// removeMember is step 3 on the leader of g.
 func (g *group) removeMember(ctx context.Context, id disk.ID) (none struct{}, err error) {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {
@@ -108,62 +120,50 @@ func (g *group) removeMember(ctx context.Context, id disk.ID) (none struct{}, er
 		}
 		return none, replica.NotLeader(g.ID) // so that the caller asks the next leader
 	}
-	if err := g.commit(ctx, g.Raft.RemoveServer(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
+	if err := g.awaitCommit(ctx, g.Raft.RemoveServer(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
 		return none, err
 	}
 	g.Logger.Info("removed a node", "removed", id)
 	return none, nil
 }
 
-// checkRemoval returns an error unless g, which this node leads, has a majority that answers
-// without a node. It returns the id of the node, or "" if it is not a member.
-func (g *group) checkRemoval(ctx context.Context, name string) (id disk.ID, err error) {
-	if !g.leading.Load() {
-		return "", replica.NotLeader(g.ID)
+// ReplaceMember removes a node that has lost its disk, and adds the node that has started with the
+// same name and an empty data directory. Its errors are *api.Problem.
+func (n *Node) ReplaceMember(ctx context.Context, name string) error {
+	if err := n.groupList().checkFormed(); err != nil {
+		return err
 	}
-	member, _ := g.memberNamed(name)
-	id = member.ID
-	voters := g.Voters()
-	if !slices.Contains(voters, id) {
-		return id, nil
-	}
-	left := slices.DeleteFunc(voters, func(v disk.ID) bool { return v == id })
-	answers := func(voter disk.ID) bool {
-		if voter == g.NodeID {
-			return true
+	old, isMember := n.groupList().catalog().memberNamed(name)
+	if isMember {
+		if _, err := n.peers.Ask(ctx, old); err == nil {
+			return api.NewProblem(api.Conflict, "node %s is a member and responds at %s; to replace it, stop it first", name, old.Raft)
 		}
-		m, known := g.peers.Member(voter)
-		if !known || g.peers.IsSilent(voter) {
-			return false
+	}
+	m, err := awaitJoinRequest(ctx, n.peers, name)
+	if err != nil {
+		return err
+	}
+	if isMember {
+		if err := n.remove(ctx, name, old.ID); err != nil {
+			return err
 		}
-		s, err := g.peers.Ask(ctx, m) // its last status may be 3 s old
-		r, ok := s.Replica(g.ID)
-		return err == nil && ok && !r.Lost
 	}
-	down := slices.DeleteFunc(slices.Clone(left), answers)
-	switch {
-	case len(left) == 0:
-		return id, api.NewProblem(api.Conflict, "node %s is the only voter of %s", id, g)
-	case len(left)-len(down) <= len(left)/2:
-		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: of the other %d voters, these do not respond: %s; start or remove them first",
-			id, g, len(left), names(down))
-	}
-	return id, nil
+	return n.addToAllGroups(ctx, m)
 }
 
 // removedProblem is the error for a change that would bring a removed node back.
 func removedProblem(id disk.ID) error {
-	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id, bootstrap.StartAnew)
+	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id, bootstrap.ReuseHint)
 }
 
-// removedMessage is what a removed node logs, and its answer to whether it is ready.
-const removedMessage = "this node was removed from the cluster; " + bootstrap.StartAnew
+// removedMessage is what a removed node logs, and reports in its readiness check.
+const removedMessage = "this node was removed from the cluster; " + bootstrap.ReuseHint
 
 // checkRemoved records that the cluster has removed this node, if the catalog or a peer says so.
 // The node keeps running, so that it can say so and redirect clients.
 func (n *Node) checkRemoved(context.Context) {
-	saysSo := func(m Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
-	if !n.Removed() && (n.RemovalStarted() || slices.ContainsFunc(n.peers.Members(), saysSo)) {
+	saysRemoved := func(m Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
+	if !n.Removed() && (n.RemovalStarted() || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
 		n.logger.Error(removedMessage)
 		if err := n.identity.Update(func(id *disk.Identity) error { id.Removed = true; return nil }); err != nil {
 			n.logger.Warn("could not save that this node was removed; trying again", "error", err)

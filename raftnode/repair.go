@@ -26,25 +26,60 @@ import (
 //  2. It opens the group empty. The replica answers no requests and never stands for election.
 //     To the others it looks as if it were down.
 //  3. The node asks the group's leader to take its vote away. The leader answers when a majority
-//     of the other voters has that on disk. The answer has the current term and an index of the
+//     of the other voters has that on disk. The answer contains the current term and an index of the
 //     log, which the node saves in node.json.
 //  4. The replica now accepts entries and snapshots from leaders of that term or later ones. It
 //     still doesn't vote: a candidate with an outdated list of members might win by its vote.
 //  5. When the replica has applied all entries up to that index, it has everything that it ever
 //     confirmed. Now it is like the replica of a new node: it gets its vote when it has caught
-//     up (members.go).
+//     up (join.go).
 //
 // After a crash, the node continues where node.json says. If too many replicas are damaged or
 // down for a majority, there is no leader, and the replica waits.
 
+// repair is the progress of a group's repair. It is nil if the group's files were intact when
+// the node started.
+type repair struct {
+	group    *group
+	start    time.Time
+	complete atomic.Bool // the replica has its vote again
+}
+
+// loss returns what node.json says about the loss, or nil after step 5.
+func (r *repair) loss() *disk.Loss {
+	if r == nil {
+		return nil
+	}
+	return r.group.identity.Loss(r.group.ID)
+}
+
+// isLost reports whether the leader has yet to take the vote away (step 3).
+func (r *repair) isLost() bool { return r.loss().AwaitsDemotion() }
+
+// inProgress reports whether the replica has yet to get its vote again.
+func (r *repair) inProgress() bool { return r != nil && !r.complete.Load() }
+
+// progress describes the state of the repair. It returns "" if the replica has all its data.
+func (r *repair) progress(leader disk.ID) string {
+	switch l := r.loss(); {
+	case l == nil:
+		return ""
+	case l.Index > 0:
+		return "its files on this node were damaged; the leader is sending the data again"
+	case leader == "":
+		return "its files on this node were damaged, and there is no leader to send the data again"
+	}
+	return "its files on this node were damaged; asking the leader to send the data again"
+}
+
 // openOrSetAside opens a group. If its files are damaged, it moves them aside and opens the group
 // empty.
-func openOrSetAside(n *Node, id uint32, first *raft.Configuration, complete bool) (*group, error) {
+func openOrSetAside(n *Node, id uint32, founders *raft.Configuration, complete bool) (*group, error) {
 	open := openShard
-	if id == 0 {
+	if id == catalogID {
 		open = openCatalog
 	}
-	g, err := open(n, id, first, complete)
+	g, err := open(n, id, founders, complete)
 	if !errors.Is(err, disk.ErrDamaged) {
 		return g, err
 	}
@@ -71,17 +106,17 @@ func moveAside(n *Node, group uint32, cause error) error {
 	return nil
 }
 
-// run runs steps 3 to 5. It returns when this node has its vote again, or when ctx ends.
+// run performs steps 3 to 5. It returns when this node has its vote again, or when ctx ends.
 func (r *repair) run(ctx context.Context) {
 	g, tries := r.group, 0
 	_ = poll.Until(ctx, time.Second, func() bool {
-		switch lost := r.loss(); {
-		case lost == nil && slices.Contains(g.Voters(), g.NodeID):
+		switch loss := r.loss(); {
+		case loss == nil && g.IsVoter(g.NodeID):
 			r.complete.Store(true)
 			g.Logger.Info("the shard is repaired and this node can vote again", "took", time.Since(r.start).Round(time.Millisecond))
 			return true
-		case lost == nil: // the leader will give the vote
-		case lost.Index == 0:
+		case loss == nil: // wait for the leader to promote this node
+		case loss.AwaitsDemotion():
 			err := r.requestDemotion(ctx)
 			switch {
 			case err == nil:
@@ -91,7 +126,7 @@ func (r *repair) run(ctx context.Context) {
 			default:
 				g.Logger.Debug("the leader has not accepted this node yet", "error", err)
 			}
-		case g.Raft.AppliedIndex() >= lost.Index:
+		case g.Raft.AppliedIndex() >= loss.Index:
 			if err := g.identity.SetLoss(g.ID, nil); err != nil {
 				g.Logger.Warn("could not save that the shard is repaired; trying again", "error", err)
 			} else {
@@ -131,58 +166,20 @@ func (g *group) demote(ctx context.Context, id disk.ID) (l disk.Loss, err error)
 		return l, api.NewProblem(api.InvalidRequest, "node %s is the leader of %s, so it has not lost its data", id, g)
 	}
 	term := g.Raft.CurrentTerm()
-	if slices.Contains(g.Voters(), id) {
+	if g.IsVoter(id) {
 		g.Logger.Warn("a node has lost its replica; it must not vote until it is repaired", "peer", id)
-		if err := g.commit(ctx, g.Raft.DemoteVoter(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
+		if err := g.awaitCommit(ctx, g.Raft.DemoteVoter(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
 			return l, err
 		}
 	}
 	// After the barrier, a majority has the new configuration on disk.
-	if err := g.commit(ctx, g.Raft.Barrier(replica.EnqueueTimeout)); err != nil {
+	if err := g.awaitCommit(ctx, g.Raft.Barrier(replica.EnqueueTimeout)); err != nil {
 		return l, err
 	}
 	index := g.Committed()
 	// If the term has changed, another leader may have changed the members meanwhile.
-	if slices.Contains(g.Voters(), id) || g.Raft.CurrentTerm() != term || !g.leading.Load() {
+	if g.IsVoter(id) || g.Raft.CurrentTerm() != term || !g.leading.Load() {
 		return l, replica.NotLeader(g.ID)
 	}
 	return disk.Loss{Group: g.ID, Term: term, Index: index}, nil
-}
-
-// repair is the progress of a group's repair. It is nil if the group's files were intact when
-// the node started.
-type repair struct {
-	group    *group
-	start    time.Time
-	complete atomic.Bool // the replica has its vote again
-}
-
-// loss returns what node.json says about the loss, or nil after step 5.
-func (r *repair) loss() *disk.Loss {
-	if r == nil {
-		return nil
-	}
-	return r.group.identity.Loss(r.group.ID)
-}
-
-// isLost reports whether the leader has yet to take the vote away (step 3).
-func (r *repair) isLost() bool {
-	l := r.loss()
-	return l != nil && l.Index == 0
-}
-
-// inProgress reports whether the replica has yet to get its vote again.
-func (r *repair) inProgress() bool { return r != nil && !r.complete.Load() }
-
-// detail says how far the repair is, or "" if the replica has all its data.
-func (r *repair) detail(leader disk.ID) string {
-	switch l := r.loss(); {
-	case l == nil:
-		return ""
-	case l.Index > 0:
-		return "its files on this node were damaged; the leader is sending the data again"
-	case leader == "":
-		return "its files on this node were damaged, and there is no leader to send the data again"
-	}
-	return "its files on this node were damaged; asking the leader to send the data again"
 }

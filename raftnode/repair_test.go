@@ -117,7 +117,7 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 			}
 			testutil.Eventually(t, "it is repaired, and votes again", func() bool {
 				for _, g := range n.groupList() {
-					if g.repair.inProgress() || !slices.Contains(g.Voters(), c.ids[2]) {
+					if g.repair.inProgress() || !g.IsVoter(c.ids[2]) {
 						return false
 					}
 				}

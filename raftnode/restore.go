@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// How a snapshot is restored. The node that gets it coordinates:
+// How a snapshot is restored. The node that receives it coordinates:
 //
 //  1. It stores the snapshot in a temporary file, and checks all of it.
 //  2. It begins a restore in the catalog, which gives it an id.
@@ -28,19 +28,19 @@ import (
 // If the coordinator dies before step 4, the parts stay until the next restore, or for an hour.
 
 const (
-	// restorePart is how many bytes of the catalog's snapshot are in one entry.
-	restorePart = 256 << 10
-	// restorePatience is how long a restore keeps trying to reach the leader of a group, and how long it
+	// catalogPartBytes is how many bytes of the catalog's snapshot are in one entry.
+	catalogPartBytes = 256 << 10
+	// restoreTimeout is how long a restore keeps trying to reach the leader of a group, and how long it
 	// waits until all shards have replaced their buckets.
-	restorePatience = time.Minute
+	restoreTimeout = time.Minute
 )
 
-// RestoreSnapshot replaces all policies and buckets with those of a snapshot, or changes nothing. by is the
+// RestoreSnapshot replaces all policies and buckets with a snapshot's, or changes nothing. by is the
 // requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
 // are *api.Problem.
 func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.Caller, finish catalogfsm.FinishRestore) (s api.Snapshot, err error) {
 	groups := n.groupList()
-	if _, err := groups.find(0); err != nil {
+	if err := groups.checkFormed(); err != nil {
 		return s, err
 	}
 	file, err := n.spoolToFile(r)
@@ -65,22 +65,18 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 		return s, err
 	}
 	id := begun.Revision
-	if err := n.load(ctx, id, file, saved.catalog, by); err != nil {
+	if err := n.loadArchive(ctx, id, file, saved.catalog, by); err != nil {
 		return s, notRestored(err)
 	}
 	finish.ID = id
-	err = retryStep(ctx, func() error {
-		_, err := n.ChangeCatalog(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}, false)
-		return err
-	})
-	if err != nil {
+	if err := n.retryChange(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}); err != nil {
 		return s, err
 	}
 	n.logger.Info("a snapshot replaces all policies and buckets", "saved", time.Unix(0, saved.written).UTC())
-	ctx, cancel := context.WithTimeout(ctx, restorePatience)
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	err = poll.Until(ctx, 10*time.Millisecond, func() bool {
-		return !slices.ContainsFunc(groups[1:], func(g *group) bool { return groups.shard(g.ID).buckets.Stats().Restored < id })
+		return !slices.ContainsFunc(groups.shards(), func(s *shard) bool { return s.buckets.Stats().Restored < id })
 	})
 	if err != nil {
 		return s, api.NewProblem(api.OutcomeUnknown, "the policies are restored, but not all shards have replaced their buckets yet; they do so as soon as they have a leader")
@@ -94,7 +90,7 @@ func (n *Node) spoolToFile(r io.Reader) (*os.File, error) {
 	if err == nil {
 		err = os.Remove(file.Name())
 	}
-	for err == nil && n.space.warning() == "" {
+	for err == nil && !n.DiskLow() {
 		_, err = io.CopyN(file, r, 1<<20)
 	}
 	if err == io.EOF {
@@ -116,15 +112,17 @@ func (gs groups) checkEmpty(ctx context.Context) error {
 		if err := g.catchUp(ctx); err != nil {
 			return err
 		}
-		if s := gs.shard(g.ID); s != nil && s.buckets.Stats().Buckets > 0 || len(g.catalog.View().Policies) > 0 {
+		s := gs.shard(g.ID)
+		hasBuckets := s != nil && s.buckets.Stats().Buckets > 0
+		if hasBuckets || len(g.catalog.View().Policies) > 0 {
 			return catalogfsm.ErrInUse
 		}
 	}
 	return nil
 }
 
-// load loads the snapshot in file into the logs of all groups.
-func (n *Node) load(ctx context.Context, id uint64, file *os.File, catalog *catalogfsm.Machine, by *catalogfsm.Caller) error {
+// loadArchive is step 3: it writes the archive in file to the logs of all groups.
+func (n *Node) loadArchive(ctx context.Context, id uint64, file *os.File, catalog *catalogfsm.Machine, by *catalogfsm.Caller) error {
 	groups := n.groupList()
 	table, err := n.catalog.View().SlotMap.Table()
 	if err != nil {
@@ -132,15 +130,15 @@ func (n *Node) load(ctx context.Context, id uint64, file *os.File, catalog *cata
 	}
 	next := make([]int, len(groups)) // number of the next part, by shard
 	send := func(shard uint32, data []byte) error {
-		g, p := groups[shard], part{id, next[shard], data}
+		g, p := groups[shard], restorePart{id, next[shard], data}
 		next[shard]++
 		return retryStep(ctx, func() error {
-			_, err := onLeader(ctx, g, false, methodLoad, p, g.load)
+			_, err := onLeader(ctx, g, false, methodLoad, p, g.loadPart)
 			return err
 		})
 	}
-	for _, g := range groups[1:] {
-		if err := send(g.ID, nil); err != nil {
+	for _, s := range groups.shards() { // part 0 is empty, and starts the restore
+		if err := send(s.ID, nil); err != nil {
 			return err
 		}
 	}
@@ -155,25 +153,29 @@ func (n *Node) load(ctx context.Context, id uint64, file *os.File, catalog *cata
 		return err
 	}
 	for number := 0; policies.Len() > 0; number++ {
-		cmd := &catalogfsm.LoadRestore{ID: id, Number: number, Data: policies.Next(restorePart)}
-		err := retryStep(ctx, func() error {
-			_, err := n.ChangeCatalog(ctx, catalogfsm.Command{By: by, LoadRestore: cmd}, false)
-			return err
-		})
-		if err != nil {
+		cmd := &catalogfsm.LoadRestore{ID: id, Number: number, Data: policies.Next(catalogPartBytes)}
+		if err := n.retryChange(ctx, catalogfsm.Command{By: by, LoadRestore: cmd}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// retryChange changes the catalog, with the retries of retryStep.
+func (n *Node) retryChange(ctx context.Context, cmd catalogfsm.Command) error {
+	return retryStep(ctx, func() error {
+		_, err := n.ChangeCatalog(ctx, cmd, false)
+		return err
+	})
+}
+
 // retryStep retries a step that is safe to repeat even if its outcome is unknown. It gives up after
-// restorePatience. The outcome is then unknown if any attempt had an unknown outcome.
+// restoreTimeout. The outcome is then unknown if any attempt had an unknown outcome.
 func retryStep(ctx context.Context, step func() error) (err error) {
-	trying, cancel := context.WithTimeout(ctx, restorePatience)
+	retryCtx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	var unknown error
-	gaveUp := poll.Until(trying, 100*time.Millisecond, func() bool {
+	gaveUp := poll.Until(retryCtx, 100*time.Millisecond, func() bool {
 		if err = step(); err == nil {
 			return true
 		}
@@ -199,15 +201,15 @@ func notRestored(err error) error {
 	return &p
 }
 
-// part is a part of a restore, see [fsm.EncodePart].
-type part struct {
+// restorePart is one log entry's worth of restored buckets. See [fsm.EncodePart].
+type restorePart struct {
 	ID     uint64 `json:"id"`
 	Number int    `json:"number"`
 	Data   []byte `json:"data"`
 }
 
-// load adds a part of a restore to the log of g, which this node leads.
-func (g *group) load(ctx context.Context, p part) (none struct{}, err error) {
+// loadPart runs on the leader of a shard, and appends a part to its log.
+func (g *group) loadPart(ctx context.Context, p restorePart) (none struct{}, err error) {
 	s, ok := g.Service.(*shard)
 	if !ok || !g.leading.Load() {
 		return none, replica.NotLeader(g.ID)
@@ -222,20 +224,22 @@ func (g *group) load(ctx context.Context, p part) (none struct{}, err error) {
 		return none, api.NewProblem(api.DiskFull, "the disk of node %s has too little space for the snapshot", g.NodeID)
 	}
 	entry := fsm.EncodePart(s.Time.Now(), p.ID, p.Number, p.Data)
-	if err := g.commit(ctx, s.Apply(entry, replica.EnqueueTimeout)); err != nil {
+	if err := g.awaitCommit(ctx, s.Propose(entry)); err != nil {
 		return none, err
 	}
-	if now := s.buckets.Stats(); now.Loading != p.ID || now.Parts < p.Number {
+	if stats := s.buckets.Stats(); stats.Loading != p.ID || stats.Parts < p.Number {
 		return none, catalogfsm.ErrRestoreEnded
 	}
 	return none, nil
 }
 
-// finishRestore proposes an entry that ends a restore, if the catalog says so.
+// finishRestore is step 5. Once the catalog has finished or abandoned a restore, it proposes an entry that
+// activates or discards the loaded parts.
 func (s *shard) finishRestore() {
 	view, id := s.catalog.View(), s.buckets.Stats().Loading
-	if id == 0 || id > view.Revision || id == view.Restoring() { // it may be newer than this copy of the catalog
+	catalogIsBehind := id > view.Revision
+	if id == 0 || catalogIsBehind || id == view.Restoring() {
 		return
 	}
-	s.Apply(fsm.EncodeRestore(s.Time.Now(), id, id == view.Restored), replica.EnqueueTimeout)
+	s.Propose(fsm.EncodeRestore(s.Time.Now(), id, id == view.Restored))
 }

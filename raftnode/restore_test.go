@@ -57,7 +57,7 @@ func madeSnapshot(t *testing.T, keys int) []byte {
 	if err := a.Add(1, b.Capture()); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.Add(0, catalog.Capture()); err != nil {
+	if err := a.Add(catalogID, catalog.Capture()); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.Close(); err != nil {

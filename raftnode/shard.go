@@ -25,16 +25,16 @@ type shard struct {
 // settingsEvery is how often the leader of a shard looks for changed settings of the cluster.
 const settingsEvery = time.Second
 
-func openShard(n *Node, id uint32, first *raft.Configuration, complete bool) (*group, error) {
+func openShard(n *Node, id uint32, founders *raft.Configuration, complete bool) (*group, error) {
 	b := fsm.NewBuckets(id)
-	g, err := openGroup(n, id, fsm.MachineOf(b), first, complete)
+	g, err := openGroup(n, id, fsm.MachineOf(b), founders, complete)
 	if err == nil {
 		g.Start(&shard{g, replica.NewCoalescer(id, g, g.Time, b.Stats, g.Metrics), b})
 	}
 	return g, err
 }
 
-// FirstEntry has the slots that the shard owns.
+// FirstEntry implements [replica.Service]. The entry assigns the shard its slots.
 func (s *shard) FirstEntry(stamp uint64) ([]byte, error) {
 	if s.buckets.Stats().SlotMapVersion > 0 {
 		return nil, nil
@@ -48,43 +48,43 @@ func (s *shard) FirstEntry(stamp uint64) ([]byte, error) {
 	return fsm.EncodeOwn(stamp, view.SlotMapVersion(), owned), nil
 }
 
+// Serve implements [replica.Service]. It accepts takes, and keeps the shard's settings in step with the
+// catalog.
 func (s *shard) Serve(ctx context.Context) {
 	defer s.beginServing()()
 	s.correctTimeOfDay() // before the first take
-	s.limitMemory()
+	s.syncMemoryLimit()
 	s.finishRestore()
 	s.SetLeading(true)
 	defer s.SetLeading(false)
-	tick, settings := time.Tick(correctEvery), time.Tick(settingsEvery)
+	timeOfDay, settings := time.Tick(timeOfDayEvery), time.Tick(settingsEvery)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick:
+		case <-timeOfDay:
 			s.correctTimeOfDay()
 		case <-settings:
-			s.limitMemory()
+			s.syncMemoryLimit()
 			s.finishRestore()
 			s.raiseFormat()
 		}
 	}
 }
 
-// limitMemory proposes an entry that sets the shard's limit of the bucket memory to that of the
-// cluster, unless it is the same.
-func (s *shard) limitMemory() {
+// syncMemoryLimit proposes the cluster's bucket memory limit if the shard's limit differs.
+func (s *shard) syncMemoryLimit() {
 	limit := int64(s.catalog.View().Settings.BucketMemory)
 	if s.groupList().catalogCurrent() && limit != s.buckets.Stats().MaxMemory {
-		s.Apply(fsm.EncodeMemory(s.Time.Now(), limit), replica.EnqueueTimeout)
+		s.Propose(fsm.EncodeMemory(s.Time.Now(), limit))
 	}
 }
 
-// warnings says which shards of this leader have reached a limit of their memory.
+// warnings describes the memory limits that shards led by this node have reached.
 func (gs groups) warnings() (list []string) {
 	const largeRecord = 1 << 10
-	for i := range gs {
-		s := gs.shard(uint32(i))
-		if s == nil || !s.leading.Load() {
+	for _, s := range gs.shards() {
+		if !s.leading.Load() {
 			continue
 		}
 		stats := s.buckets.Stats()

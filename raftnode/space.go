@@ -6,27 +6,27 @@ import (
 	"sync/atomic"
 )
 
-// A node whose disk fills up stops writing before a write fails, because it must end then:
+// A node whose disk fills up stops writing before a write fails, because a failed write is fatal:
 //
-//  1. If less than reserve is free, it hands its leaderships over. It rejects takes for shards that
+//  1. If less than reservedSpace is free, it hands its leaderships over. It rejects takes for shards that
 //     no other node can lead.
 //  2. If less than half of that is free, it also accepts no entries from other leaders. It still
 //     votes, which needs little space.
 //
 // It checks the disk every second, and goes back to normal as soon as there is space.
 
-// reserve returns how much of a disk's space must stay free, in bytes.
-func reserve(total uint64) uint64 { return min(total/10, 512<<20) }
+// reservedSpace returns how much of a disk's space must stay free, in bytes.
+func reservedSpace(total uint64) uint64 { return min(total/10, 512<<20) }
 
 // diskSpace is how much space this node's disk has left.
 type diskSpace struct {
-	low  atomic.Pointer[string] // what operators should know; nil if there is enough
-	full atomic.Bool
+	low  atomic.Pointer[string] // a warning for operators; nil if there is enough space
+	full atomic.Bool            // less than half of reservedSpace is free
 
 	free, size atomic.Uint64 // bytes
 }
 
-// warning returns what operators should know, or "".
+// warning returns "" unless space is low.
 func (s *diskSpace) warning() string {
 	if w := s.low.Load(); w != nil {
 		return *w
@@ -43,22 +43,24 @@ func (n *Node) checkSpace(ctx context.Context) {
 	}
 	n.space.free.Store(free)
 	n.space.size.Store(total)
-	need, before := reserve(total), n.space.warning()
+	need, wasLow := reservedSpace(total), n.DiskLow()
 	n.space.full.Store(free < need/2)
 	if free >= need {
-		if n.space.low.Store(nil); before != "" {
+		n.space.low.Store(nil)
+		if wasLow {
 			n.logger.Info("the disk has enough space again")
 		}
 	} else {
-		now := fmt.Sprintf("its disk has only %d MiB left. Free at least %d MiB", free>>20, (need-free)>>20+1)
-		if n.space.low.Store(&now); before == "" {
+		warning := fmt.Sprintf("its disk has only %d MiB left. Free at least %d MiB", free>>20, (need-free)>>20+1)
+		n.space.low.Store(&warning)
+		if !wasLow {
 			n.logger.Error("the disk is almost full; until there is space, this node hands its shards over, or rejects takes", "free_mib", free>>20, "needed_mib", need>>20)
 		}
 		n.peers.AskAll(ctx) // so that no peer hands a leadership to this node
 		n.groupList().giveUpLeaderships(ctx)
 	}
-	for _, g := range n.groupList()[1:] {
-		g.Service.(*shard).SetDiskFull(free < need)
+	for _, s := range n.groupList().shards() {
+		s.SetDiskFull(free < need)
 	}
 }
 

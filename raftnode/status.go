@@ -28,67 +28,71 @@ func (n *Node) status() peers.Status {
 // replicas, and the last status of its peers.
 func (n *Node) Cluster() api.Cluster {
 	view := n.catalog.View()
-	d := api.Cluster{
+	cluster := api.Cluster{
 		ClusterID: n.identity.Get().ClusterID, NodeID: n.self.ID.String(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
 		Enforcement: view.Enforcement.Enforcement, Removed: n.RemovalStarted(),
 	}
-	if d.SlotMap.Ranges == nil {
-		d.SlotMap.Ranges = []api.SlotRange{}
+	if cluster.SlotMap.Ranges == nil {
+		cluster.SlotMap.Ranges = []api.SlotRange{}
 	}
-	if d.ClusterID == "" {
-		d.NoCluster = n.bootstrap.Reason()
+	if cluster.ClusterID == "" {
+		cluster.NoCluster = n.bootstrap.Reason()
 	}
 	groups, members := n.groupList(), []Member{n.self}
 	if groups != nil {
-		members = groups[0].members()
+		members = groups.catalog().members()
 	}
 	switch {
 	case n.awaitsApproval():
-		d.Waiting = []api.MemberRequest{n.self.Request()}
-		members = slices.DeleteFunc(n.peers.Members(), func(m Member) bool { return m.ID == n.self.ID })
+		cluster.Waiting = []api.MemberRequest{n.self.Request()}
+		members = n.peers.Others()
 	case groups != nil:
 		for _, m := range n.peers.NewNodes() {
-			if !groups[0].Has(m.ID) && groups[0].needsApproval(m) {
-				d.Waiting = append(d.Waiting, m.Request())
+			if !groups.catalog().IsMember(m.ID) && groups.catalog().needsApproval(m) {
+				cluster.Waiting = append(cluster.Waiting, m.Request())
 			}
 		}
 	}
-	d.Format = api.Format{Active: n.activeFormat(), Newest: n.newestFormat(members)}
+	cluster.Format = api.Format{Active: n.activeFormat(), Newest: n.newestFormat(members)}
 	for _, m := range members {
-		s, ok := n.peers.Status(m.ID)
-		if m.ID == n.self.ID {
-			s, ok = n.status(), true
-		}
-		if ok && s.RootToken != n.cfg.RootToken {
-			s.Warnings = append(slices.Clone(s.Warnings), fmt.Sprintf("its root token is not that of %s; use the same --root-token-file on all nodes", n.self.ID))
-		}
-		d.Nodes = append(d.Nodes, api.ClusterNode{
-			ID: m.ID.String(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.Draining, Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Machine: s.Machine,
-		})
+		cluster.Nodes = append(cluster.Nodes, n.describeMember(m))
 	}
 	for _, g := range groups {
-		s := api.ShardStatus{ID: g.ID, Term: g.Raft.CurrentTerm(), Members: []api.MemberStatus{}}
-		if leader := g.findLeader(); leader != "" {
-			name := leader.String()
-			s.Leader = &name
-		}
-		g.addReplicas(&s)
-		d.Shards = append(d.Shards, s)
+		cluster.Shards = append(cluster.Shards, g.describe())
 	}
-	return d
+	return cluster
 }
 
-// addReplicas adds the state of each replica of g to s.
-func (g *group) addReplicas(s *api.ShardStatus) {
+// describeMember returns the last known state of a node.
+func (n *Node) describeMember(m Member) api.ClusterNode {
+	s, ok := n.peers.Status(m.ID)
+	if m.ID == n.self.ID {
+		s, ok = n.status(), true
+	}
+	if ok && s.RootToken != n.cfg.RootToken {
+		s.Warnings = append(slices.Clone(s.Warnings), fmt.Sprintf("its root token is not that of %s; use the same --root-token-file on all nodes", n.self.ID))
+	}
+	return api.ClusterNode{
+		ID: m.ID.String(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.Draining,
+		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Machine: s.Machine,
+	}
+}
+
+// describe returns the last known state of the group and of all its replicas.
+func (g *group) describe() api.ShardStatus {
+	s := api.ShardStatus{ID: g.ID, Term: g.Raft.CurrentTerm(), Members: []api.MemberStatus{}}
+	if leader := g.findLeader(); leader != "" {
+		s.Leader = new(leader.String())
+	}
 	own := g.status()
 	var commit uint64
 	for _, server := range g.Servers() {
 		id := disk.ID(server.ID)
 		replica, ok := own, true
 		if id != g.NodeID {
-			s, _ := g.peers.Status(id)
-			replica, ok = s.Replica(g.ID)
+			peer, _ := g.peers.Status(id)
+			replica, ok = peer.Replica(g.ID)
 		}
 		m := api.MemberStatus{ID: id.String(), Voter: server.Suffrage == raft.Voter}
 		if ok {
@@ -100,4 +104,5 @@ func (g *group) addReplicas(s *api.ShardStatus) {
 	for i := range s.Members {
 		s.Members[i].Lag = commit - min(commit, s.Members[i].AppliedIndex)
 	}
+	return s
 }

@@ -3,20 +3,16 @@ package raftnode
 import (
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
-	"github.com/rlstore/rlstore/raftnode/disk"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 const (
-	// correctEvery is how often the leader of a shard compares the shard's time of day
+	// timeOfDayEvery is how often the leader of a shard compares the shard's time of day
 	// with the members' clocks. It also does so when it starts to lead.
-	correctEvery = 10 * time.Second
-	// clockTolerance is how wrong the time of day may be. The measured time of a peer's clock may
-	// itself be wrong by half a second.
+	timeOfDayEvery = 10 * time.Second
+	// clockTolerance is how far off the time of day may be. The measurement of a peer's clock can itself
+	// be off by half a second.
 	clockTolerance = time.Second
 )
 
@@ -26,13 +22,10 @@ const (
 func (s *shard) correctTimeOfDay() {
 	now := s.steady.Now()
 	var clocks []int64
-	members := 0
-	for _, member := range s.Servers() {
-		if member.Suffrage != raft.Voter {
-			continue
-		}
-		members++
-		if id := disk.ID(member.ID); id == s.NodeID {
+	voters := s.Voters()
+	members := len(voters)
+	for _, id := range voters {
+		if id == s.NodeID {
 			clocks = append(clocks, s.cfg.WallClock())
 		} else if peer, ok := s.peers.Status(id); ok {
 			clocks = append(clocks, now+peer.ClockAhead)
@@ -43,9 +36,9 @@ func (s *shard) correctTimeOfDay() {
 		members = len(clocks)
 	}
 	current := int64(stamp) + offset
-	right := clustertime.Agree(current, clocks, members)
-	if by := time.Duration(right - current); by.Abs() > clockTolerance {
-		s.Logger.Info("setting the shard's time of day", "to", time.Unix(0, right).UTC())
-		s.Apply(fsm.EncodeClock(stamp, right), replica.EnqueueTimeout)
+	agreed := clustertime.Agree(current, clocks, members)
+	if time.Duration(agreed-current).Abs() > clockTolerance {
+		s.Logger.Info("setting the shard's time of day", "to", time.Unix(0, agreed).UTC())
+		s.Propose(fsm.EncodeClock(stamp, agreed))
 	}
 }

@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -14,15 +13,15 @@ import (
 const (
 	// pinTime is how long balance leaves a leadership where an operator has put it.
 	pinTime = 10 * time.Minute
-	// newLeaderTime is how long balance leaves every new leader alone. Within this time, Transfer
-	// pins it.
-	newLeaderTime = time.Second
+	// newLeaderPinTime is how long balance leaves any new leader alone, which gives Transfer time to pin
+	// it.
+	newLeaderPinTime = time.Second
 )
 
-// Transfer makes node `to` the leader of a shard; shard 0 is the catalog. If to is "", it picks
-// the least loaded voter that can lead. It returns the new leader once that serves. The new leader
-// stays for pinTime, unless it fails. With noForward, Transfer fails unless this node is the
-// leader; the error names the leader then. Its errors are *api.Problem.
+// Transfer makes the named node the leader of a shard; shard 0 is the catalog. If to is "", it picks the
+// least loaded voter that can lead. It returns once the new leader is serving. That node keeps the leadership
+// for pinTime, unless it fails. With noForward, a follower returns an error that names the leader instead.
+// Errors are *api.Problem.
 func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward bool) (leader string, err error) {
 	g, err := n.groupList().find(shard)
 	if err != nil {
@@ -47,7 +46,7 @@ func (g *group) transfer(ctx context.Context, to string) (leader disk.ID, err er
 	if to != "" {
 		m, ok := g.memberNamed(to)
 		if !ok {
-			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s", to, g, names(g.Voters()))
+			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s", to, g, joinNames(g.Voters()))
 		}
 		if m.ID == g.NodeID {
 			return m.ID, nil
@@ -82,10 +81,9 @@ func (g *group) transfer(ctx context.Context, to string) (leader disk.ID, err er
 
 // checkSuccessor returns an error if a node can't become leader of g, which this node leads.
 func (g *group) checkSuccessor(ctx context.Context, id disk.ID) error {
-	voters := g.Voters()
 	s, ok := g.peers.Status(id)
 	switch {
-	case !slices.Contains(voters, id):
+	case !g.IsVoter(id):
 		return api.NewProblem(api.Conflict, "node %s has no vote in %s yet; it gets one once it has caught up with every shard", id, g)
 	case g.isRemoved(id):
 		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id, g)
@@ -115,8 +113,7 @@ func (g *group) pinLeader(_ context.Context, leader disk.ID) (struct{}, error) {
 
 // pin keeps balance from moving the leadership of g.
 func (g *group) pin(d time.Duration) {
-	until := time.Now().Add(d)
-	g.pinnedUntil.Store(&until)
+	g.pinnedUntil.Store(new(time.Now().Add(d)))
 }
 
 func (g *group) isPinned() bool {

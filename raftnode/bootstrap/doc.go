@@ -15,8 +15,7 @@
 //     is in a cluster already.
 //  3. Start: when all members have the plan, it becomes their cluster.
 //
-// If the coordinator fails in step 3, the other members see in the status of those that have
-// started that they can start as well.
+// If the coordinator fails in step 3, the remaining members start as soon as they see a member that has.
 //
 // All members have the plan on disk before the first one starts. So a member without the plan
 // has lost its disk, and its votes, so it must not come back under its old id.

@@ -19,8 +19,8 @@ type Identity struct {
 	current atomic.Pointer[disk.Identity] // replaced, never changed
 }
 
-// StartAnew tells the operator how to reuse a removed node.
-const StartAnew = "to use it again, start it with an empty data directory"
+// ReuseHint tells the operator how to reuse a removed node.
+const ReuseHint = "to use it again, start it with an empty data directory"
 
 // Load reads node.json and checks it against cfg. On the first start it writes the file.
 func Load(data disk.Disk, cfg Config) (*Identity, error) {
@@ -33,7 +33,7 @@ func Load(data disk.Disk, cfg Config) (*Identity, error) {
 	case id.NodeID != "" && name != "" && id.NodeID.String() != name:
 		return nil, fmt.Errorf("data directory %s belongs to node %s, but --node-id is %s; use --node-id %[2]s or an empty directory", cfg.DataDir, id.NodeID, name)
 	case id.Removed:
-		return nil, fmt.Errorf("node %s was removed from its cluster; %s", id.NodeID, StartAnew)
+		return nil, fmt.Errorf("node %s was removed from its cluster; %s", id.NodeID, ReuseHint)
 	case id.ClusterID == "" && cfg.Expect == 0 && len(cfg.Join) == 0:
 		return nil, errors.New("this node is not in a cluster yet; to join one, use --join; to start one of N nodes, use --bootstrap-expect N, and --join if N is more than 1")
 	case id.NodeID != "":
@@ -68,10 +68,10 @@ func (i *Identity) SetMembers(members []disk.Member) error {
 	return i.Update(func(id *disk.Identity) error { id.Members = members; return nil })
 }
 
-// Loss returns how far the repair of a group is, or nil if it has all its data.
+// Loss returns the progress of a group's repair, or nil if it has all its data.
 func (i *Identity) Loss(group uint32) *disk.Loss { return i.current.Load().LossOf(group) }
 
-// SetLoss records how far the repair of a group is; nil means that it is repaired.
+// SetLoss records the progress of a group's repair; nil means that it is repaired.
 func (i *Identity) SetLoss(group uint32, loss *disk.Loss) error {
 	return i.Update(func(id *disk.Identity) error {
 		id.Lost = slices.DeleteFunc(slices.Clone(id.Lost), func(l disk.Loss) bool { return l.Group == group })

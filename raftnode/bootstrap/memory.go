@@ -9,12 +9,12 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// MachineMemory returns how much memory the process may use, in bytes: that of the machine or of the
-// container, whichever is less. It returns 0 if that is unknown, as on other systems than Linux.
+// MachineMemory returns the machine's memory or the container's limit in bytes, whichever is less. It returns
+// 0 if both are unknown, as on systems other than Linux.
 func MachineMemory() int64 {
 	least := int64(math.MaxInt64)
 	for _, f := range []struct {
-		file, before string
+		file, prefix string
 		unit         int64
 	}{
 		{"/proc/meminfo", "MemTotal:", 1 << 10},
@@ -22,7 +22,7 @@ func MachineMemory() int64 {
 		{"/sys/fs/cgroup/memory/memory.limit_in_bytes", "", 1},
 	} {
 		text, _ := os.ReadFile(f.file)
-		if words := bytes.Fields(bytes.TrimPrefix(text, []byte(f.before))); len(words) > 0 {
+		if words := bytes.Fields(bytes.TrimPrefix(text, []byte(f.prefix))); len(words) > 0 {
 			if n, err := strconv.ParseInt(string(words[0]), 10, 50); err == nil && n > 0 {
 				least = min(least, n*f.unit)
 			}
@@ -35,7 +35,7 @@ func MachineMemory() int64 {
 }
 
 // defaultBucketMemory returns the bucket memory of a new cluster: 1 GiB, or a quarter of the smallest
-// node's memory if that is less, in whole MiB. memory has that of each node, or 0 if it is unknown.
+// node's memory if that is less, in whole MiB. memory lists each node's memory; 0 means unknown.
 func defaultBucketMemory(memory []int64) api.Bytes {
 	least := int64(1 << 30)
 	for _, m := range memory {

@@ -9,7 +9,7 @@ import (
 // Clock reads a clock, in nanoseconds since some fixed moment.
 type Clock func() int64
 
-// MonotonicClock is the machine's clock that nobody can set. It may stand still while the
+// MonotonicClock reads the machine's monotonic clock. It may stand still while the
 // machine is suspended, which is fine: [Steady] would ignore that time anyway.
 func MonotonicClock() int64 { return int64(time.Since(processStart)) }
 

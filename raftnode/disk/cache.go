@@ -17,16 +17,16 @@ type cachedLog struct {
 
 	mu     sync.Mutex
 	recent []*raft.Log // consecutive, up to the last entry of the log
-	bytes  int         // of recent; at most cacheBytes
+	bytes  int         // total size of recent; at most cacheBytes
 }
 
-// entrySize includes about what index, term, type and time take.
+// entrySize estimates the size of an entry, including its index, term, type and time.
 func entrySize(l *raft.Log) int { return len(l.Data) + len(l.Extensions) + 96 }
 
 // GetLog implements raft.LogStore.
 func (c *cachedLog) GetLog(index uint64, l *raft.Log) error {
 	c.mu.Lock()
-	cached := find(c.recent, index)
+	cached := entryAt(c.recent, index)
 	c.mu.Unlock()
 	if cached == nil {
 		return c.Log.GetLog(index, l)
@@ -35,8 +35,8 @@ func (c *cachedLog) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-// find returns the entry at index, or nil. The logs are consecutive.
-func find(logs []*raft.Log, index uint64) *raft.Log {
+// entryAt returns the entry at index, or nil. logs must be consecutive.
+func entryAt(logs []*raft.Log, index uint64) *raft.Log {
 	if len(logs) == 0 || index < logs[0].Index || index-logs[0].Index >= uint64(len(logs)) {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (c *cachedLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange implements raft.LogStore. It empties the cache if an entry there is deleted.
+// DeleteRange implements raft.LogStore. It empties the cache if the range overlaps it.
 func (c *cachedLog) DeleteRange(first, last uint64) error {
 	c.mu.Lock()
 	if len(c.recent) > 0 && last >= c.recent[0].Index {

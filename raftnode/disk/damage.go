@@ -11,16 +11,16 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 )
 
-// ErrDamaged marks errors about stored data that is not as it was written. A disk that
-// can't be read now, or has no space, is not damaged: its data may be intact.
+// ErrDamaged marks errors about corrupt or missing data. An I/O error or a full disk is not damage, because
+// the data may be intact.
 var ErrDamaged = errors.New("damaged")
 
 var errChecksum = errors.New("wrong checksum")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// asDamage marks err as [ErrDamaged], unless it only says that something can't be read
-// now. A missing file is damage: it won't come back.
+// asDamage marks err as [ErrDamaged], unless it may be temporary. A missing file is damage, because it won't
+// come back.
 func asDamage(err error) error {
 	var path *fs.PathError
 	var errno syscall.Errno
@@ -32,18 +32,18 @@ func asDamage(err error) error {
 	case errors.Is(err, bbolterrors.ErrTimeout): // another process has locked the file
 		return err
 	}
-	return damaged{err}
+	return damageError{err}
 }
 
-// damaged has the text of its error and ErrDamaged in its chain.
-type damaged struct{ error }
+// damageError makes an error match ErrDamaged without changing its text.
+type damageError struct{ error }
 
-func (d damaged) Unwrap() []error { return []error{d.error, ErrDamaged} }
+func (d damageError) Unwrap() []error { return []error{d.error, ErrDamaged} }
 
 // panicAsDamage turns a panic into damage: that is how bbolt and raft-wal react to some
 // damaged files. Use it with defer.
 func panicAsDamage(err *error) {
 	if p := recover(); p != nil {
-		*err = damaged{fmt.Errorf("unreadable: %v", p)}
+		*err = damageError{fmt.Errorf("unreadable: %v", p)}
 	}
 }

@@ -17,7 +17,7 @@ import (
 type Disk interface {
 	// ReadIdentity returns what WriteIdentity last wrote, or nil.
 	ReadIdentity() ([]byte, error)
-	// WriteIdentity replaces it. After a crash, either the old or the new one is there.
+	// WriteIdentity replaces the identity atomically.
 	WriteIdentity([]byte) error
 	// OpenLog opens the log of a group. If there is none, it creates one, or fails with
 	// [ErrDamaged] if create is false.
@@ -41,16 +41,16 @@ type Log interface {
 // KeyTerm is the key under which Raft stores the current term.
 var KeyTerm = []byte("CurrentTerm")
 
-// Snapshots are those of one group.
+// Snapshots stores the snapshots of one group.
 type Snapshots interface {
 	raft.SnapshotStore
-	// Repair moves damaged snapshots aside and falls back to the newest intact one. It fails
-	// with [ErrDamaged] and changes nothing if data is lost: the log, whose first and last
-	// index are given (0 if it is empty), has to continue from there and reach beyond the
-	// damaged snapshot. Call it before any other method.
+	// Repair moves damaged snapshots aside and falls back to the newest intact one. first and last are
+	// the log's bounds, or 0 if it is empty. The log must cover everything from the intact snapshot up
+	// to the damaged one. Otherwise, Repair changes nothing and returns [ErrDamaged]. Call it before any
+	// other method.
 	Repair(first, last uint64) error
-	// DamagedCount counts the damaged snapshots since the store was opened that the node can do
-	// without.
+	// DamagedCount returns how many damaged but dispensable snapshots were found since the store was
+	// opened.
 	DamagedCount() uint64
 }
 
@@ -123,23 +123,23 @@ func (d *Dir) Space() (free, total uint64, err error) {
 	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize), err
 }
 
-func (d *Dir) group(id uint32) string {
+func (d *Dir) groupDir(id uint32) string {
 	return filepath.Join(d.path, "groups", fmt.Sprintf("%03d", id))
 }
 
-func (d *Dir) entriesDir(group uint32) string   { return filepath.Join(d.group(group), "wal") }
-func (d *Dir) snapshotsDir(group uint32) string { return filepath.Join(d.group(group), "snapshots") }
+func (d *Dir) entriesDir(group uint32) string   { return filepath.Join(d.groupDir(group), "wal") }
+func (d *Dir) snapshotsDir(group uint32) string { return filepath.Join(d.groupDir(group), "snapshots") }
 
 // OpenLog implements Disk. The votes are created last, so a log that has them is complete.
 func (d *Dir) OpenLog(group uint32, create bool) (Log, error) {
-	entriesDir, votesFile := d.entriesDir(group), filepath.Join(d.group(group), "votes.db")
-	begun, err := exists(votesFile)
+	entriesDir, votesFile := d.entriesDir(group), filepath.Join(d.groupDir(group), "votes.db")
+	complete, err := exists(votesFile)
 	if err != nil {
 		return nil, err
 	}
-	if !begun {
+	if !complete {
 		if !create {
-			return nil, damaged{fmt.Errorf("%s is missing", votesFile)}
+			return nil, damageError{fmt.Errorf("%s is missing", votesFile)}
 		}
 		if err := createEntries(entriesDir); err != nil {
 			return nil, fmt.Errorf("create the log: %w", err)
@@ -169,7 +169,7 @@ func (l *groupLog) Close() error { return errors.Join(l.entries.Close(), l.votes
 
 // SetAside implements Disk.
 func (d *Dir) SetAside(group uint32) error {
-	if err := d.setAside(d.group(group)); err != nil {
+	if err := d.setAside(d.groupDir(group)); err != nil {
 		return fmt.Errorf("move the files of shard %d aside: %w", group, err)
 	}
 	return nil

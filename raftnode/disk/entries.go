@@ -12,13 +12,12 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// segmentSize is the size of a log file, which is allocated when the file is created.
-// raft-wal starts a file at each conflict with a new leader, too, so its default of
-// 64 MiB could fill a disk. Only tests change it.
+// segmentSize is the preallocated size of a log file. raft-wal also starts a new file at each conflict with a
+// new leader, so its default of 64 MiB could fill a disk. Only tests change it.
 var segmentSize = 4 << 20
 
-// entries is the log of one group in raft-wal, with a checksum for each entry: raft-wal
-// has some, but does not check them when it reads.
+// entries is the log of one group in raft-wal. It adds a checksum to each entry, because raft-wal doesn't
+// verify its own checksums on reads.
 type entries struct {
 	wal *wal.WAL
 }
@@ -71,14 +70,14 @@ func verify(l *raft.Log, index uint64) error {
 	l.AppendedAt = l.AppendedAt.UTC() // the zone is not in the checksum
 	ext := l.Extensions
 	if len(ext) < 4 || l.Index != index {
-		return damaged{fmt.Errorf("entry %d is missing", index)}
+		return damageError{fmt.Errorf("entry %d is missing", index)}
 	}
 	l.Extensions = ext[4:len(ext):len(ext)]
 	if len(l.Extensions) == 0 {
 		l.Extensions = nil
 	}
 	if binary.BigEndian.Uint32(ext) != checksum(l) {
-		return damaged{fmt.Errorf("entry %d: %w", index, errChecksum)}
+		return damageError{fmt.Errorf("entry %d: %w", index, errChecksum)}
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func smallSegments(t *testing.T) {
 	t.Cleanup(func() { segmentSize = old })
 }
 
-func random(t *testing.T) *rand.Rand {
+func newRand(t *testing.T) *rand.Rand {
 	seed := testutil.Seed(t)
 	return rand.New(rand.NewPCG(seed, 0))
 }
@@ -51,7 +51,7 @@ func commands(first uint64, n, size int) (logs []*raft.Log) {
 	return logs
 }
 
-func open(t *testing.T, dir string) (*Dir, Log, error) {
+func openLog(t *testing.T, dir string) (*Dir, Log, error) {
 	t.Helper()
 	d, err := Open(dir)
 	if err != nil {
@@ -64,17 +64,17 @@ func open(t *testing.T, dir string) (*Dir, Log, error) {
 	return d, l, err
 }
 
-func mustOpen(t *testing.T, dir string) (*Dir, Log) {
+func mustOpenLog(t *testing.T, dir string) (*Dir, Log) {
 	t.Helper()
-	d, l, err := open(t, dir)
+	d, l, err := openLog(t, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return d, l
 }
 
-// read returns all entries by index.
-func read(l raft.LogStore) (map[uint64]raft.Log, error) {
+// readAll returns all entries by index.
+func readAll(l raft.LogStore) (map[uint64]raft.Log, error) {
 	all := map[uint64]raft.Log{}
 	first, err1 := l.FirstIndex()
 	last, err2 := l.LastIndex()
@@ -90,7 +90,7 @@ func read(l raft.LogStore) (map[uint64]raft.Log, error) {
 // A log that is opened again has all its entries, also for rescue, which does not open it.
 func TestALogKeepsItsEntries(t *testing.T) {
 	smallSegments(t)
-	rng, dir, want := random(t), t.TempDir(), map[uint64]raft.Log{}
+	rng, dir, want := newRand(t), t.TempDir(), map[uint64]raft.Log{}
 	first, next := uint64(1), uint64(1)
 	for round := range 20 {
 		if round > 0 {
@@ -103,8 +103,8 @@ func TestALogKeepsItsEntries(t *testing.T) {
 				t.Fatalf("%d entries without opening it, want %d: %v", len(got), len(want), err)
 			}
 		}
-		d, l := mustOpen(t, dir)
-		if got, err := read(l); err != nil || !reflect.DeepEqual(got, want) {
+		d, l := mustOpenLog(t, dir)
+		if got, err := readAll(l); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("%d entries, want %d: %v", len(got), len(want), err)
 		}
 		for range 10 {
@@ -186,7 +186,7 @@ func TestAThousandKillsLoseNoEntry(t *testing.T) {
 	if testing.Short() {
 		kills = 50
 	}
-	rng, dir := random(t), filepath.Join(t.TempDir(), "wal")
+	rng, dir := newRand(t), filepath.Join(t.TempDir(), "wal")
 	if err := createEntries(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -226,14 +226,14 @@ func TestAThousandKillsLoseNoEntry(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer e.Close()
-	all, err := read(e)
+	all, err := readAll(e)
 	if _, ok := all[confirmed]; err != nil || !ok {
 		t.Errorf("entry %d is gone: %v", confirmed, err)
 	}
 }
 
-// flip changes one bit of a byte that is not zero.
-func flip(rng *rand.Rand, content []byte) ([]byte, int) {
+// flipBit changes one bit of a byte that is not zero.
+func flipBit(rng *rand.Rand, content []byte) ([]byte, int) {
 	for {
 		if at := rng.IntN(len(content)); content[at] != 0 {
 			b := bytes.Clone(content)
@@ -254,13 +254,13 @@ func replace(t *testing.T, path string, content []byte) {
 // openAndRead does what a node does at its start.
 func openAndRead(t *testing.T, dir string) (entries map[uint64]raft.Log, term uint64, vote string, err error) {
 	t.Helper()
-	d, l, err := open(t, dir)
+	d, l, err := openLog(t, dir)
 	if err != nil {
 		return nil, 0, "", err
 	}
 	defer d.Close()
 	defer l.Close()
-	if entries, err = read(l); err != nil {
+	if entries, err = readAll(l); err != nil {
 		return nil, 0, "", err
 	}
 	term, err1 := l.GetUint64([]byte("CurrentTerm"))
@@ -270,8 +270,8 @@ func openAndRead(t *testing.T, dir string) (entries map[uint64]raft.Log, term ui
 
 func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 	smallSegments(t)
-	rng, dir := random(t), t.TempDir()
-	d, l := mustOpen(t, dir)
+	rng, dir := newRand(t), t.TempDir()
+	d, l := mustOpenLog(t, dir)
 	for term := range uint64(9) {
 		if err := errors.Join(l.SetUint64([]byte("CurrentTerm"), term), l.Set([]byte("LastVoteCand"), fmt.Append(nil, "node ", term))); err != nil {
 			t.Fatal(err)
@@ -304,7 +304,7 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 		}
 		found := 0
 		for range 20 {
-			damaged, at := flip(rng, content)
+			damaged, at := flipBit(rng, content)
 			replace(t, file, damaged)
 			got, gotTerm, gotVote, err := openAndRead(t, dir)
 			switch {
@@ -329,10 +329,10 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 // was never confirmed, so the log ends before it and goes on from there.
 func TestATornWriteIsNotDamage(t *testing.T) {
 	smallSegments(t)
-	rng := random(t)
+	rng := newRand(t)
 	for range 200 {
 		dir, next := t.TempDir(), uint64(1)
-		d, l := mustOpen(t, dir)
+		d, l := mustOpenLog(t, dir)
 		for range 1 + rng.IntN(12) {
 			logs := commands(next, 1+rng.IntN(4), rng.IntN(1000))
 			if err := l.StoreLogs(logs); err != nil {
@@ -344,7 +344,7 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 		if err := errors.Join(l.Close(), d.Close()); err != nil {
 			t.Fatal(err)
 		}
-		d, l = mustOpen(t, dir)
+		d, l = mustOpenLog(t, dir)
 		wal := filepath.Join(dir, "groups", "001", "wal")
 		files, err := filepath.Glob(filepath.Join(wal, "*.wal"))
 		if err != nil {
@@ -384,7 +384,7 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(wal, segmentsFile), list, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		d, l = mustOpen(t, dir)
+		d, l = mustOpenLog(t, dir)
 		if last, err := l.LastIndex(); err != nil || last != next-1 {
 			t.Errorf("it ends with entry %d, want %d: %v", last, next-1, err)
 		}
@@ -394,7 +394,7 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 			}
 			next++
 		}
-		if all, err := read(l); err != nil || len(all) != int(next-1) {
+		if all, err := readAll(l); err != nil || len(all) != int(next-1) {
 			t.Errorf("%d entries, want %d: %v", len(all), next-1, err)
 		}
 		if err := errors.Join(l.Close(), d.Close()); err != nil {
@@ -406,7 +406,7 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 // A log that is set aside, or missing, does not come back empty unless the caller says so.
 func TestALogThatWasSetAsideIsMissing(t *testing.T) {
 	dir := t.TempDir()
-	d, l := mustOpen(t, dir)
+	d, l := mustOpenLog(t, dir)
 	defer d.Close()
 	if err := errors.Join(l.StoreLogs(commands(7, 20, 300)), l.Close(), d.SetAside(1), d.SetAside(1)); err != nil {
 		t.Fatal(err)
@@ -421,7 +421,7 @@ func TestALogThatWasSetAsideIsMissing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all, err := read(l); len(all) != 0 || err != nil || l.Close() != nil {
+	if all, err := readAll(l); len(all) != 0 || err != nil || l.Close() != nil {
 		t.Errorf("%d entries, %v", len(all), err)
 	}
 }

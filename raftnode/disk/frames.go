@@ -13,7 +13,7 @@ import (
 //
 //	1  an entry; the number is its length
 //	2  the index of a file that is full; the number is its length
-//	3  the end of a batch; the number is the CRC-32C since the end of the one before
+//	3  the end of a batch; the number is the CRC-32C of everything since the previous batch
 const (
 	fileHeader  = 32
 	frameHeader = 8
@@ -42,7 +42,7 @@ func frameAt(b []byte, at int) frame {
 	return f
 }
 
-// frames yields the frames of a log file, up to the first bytes that are none.
+// frames yields the frames of a log file, and stops at the first invalid one.
 func frames(b []byte) iter.Seq[frame] {
 	return func(yield func(frame) bool) {
 		for at := fileHeader; at+frameHeader <= len(b); {
@@ -55,35 +55,35 @@ func frames(b []byte) iter.Seq[frame] {
 	}
 }
 
-// tail is what a log file holds up to the end of its last intact batch.
-type tail struct {
-	end     int    // offset behind it
-	entries uint64 // how many it has
-	index   uint64 // offset of the index's payload if the file is full, else 0
+// intactPrefix describes a log file up to the end of its last intact batch.
+type intactPrefix struct {
+	end         int    // offset just past that batch
+	entries     uint64 // number of entries
+	indexOffset uint64 // offset of the index's payload if the file is full, else 0
 }
 
-func readTail(b []byte) (t tail) {
-	next := tail{}
+func readIntactPrefix(b []byte) (intact intactPrefix) {
+	next := intactPrefix{}
 	for f := range frames(b) {
 		switch f.kind {
 		case frameEntry:
 			next.entries++
 		case frameIndex:
-			next.index = uint64(f.at)
+			next.indexOffset = uint64(f.at)
 		case frameEnd:
-			if crc32.Checksum(b[t.end:f.at-frameHeader], castagnoli) != f.number {
-				return t
+			if crc32.Checksum(b[intact.end:f.at-frameHeader], castagnoli) != f.number {
+				return intact
 			}
 			next.end = f.next
-			t = next
+			intact = next
 		}
 	}
-	return t
+	return intact
 }
 
-// isTorn reports whether rest, which is what a log file has after its last intact batch, is an
-// unfinished write. Nobody relies on that. Otherwise it is damage. offset is where rest starts in
-// the file.
+// isTorn reports whether rest, the bytes after a log file's last intact batch, is an unfinished write
+// rather than damage. An unfinished write was never confirmed, so it is safe to drop. offset is where
+// rest starts in the file.
 //
 // The file had only zeros there, and disks write whole sectors, in any order. So an unfinished
 // write lacks its last frame, or has a sector of zeros. Take a batch of three sectors:
@@ -96,7 +96,7 @@ func readTail(b []byte) (t tail) {
 // before is on disk.
 func isTorn(rest []byte, offset int) bool {
 	const sector = 512
-	last := 0 // offset behind the last end of a batch
+	last := 0 // offset just past the last end frame
 	for at := 0; at+frameHeader <= len(rest); at += frameHeader {
 		if f := frameAt(rest, at); f.kind == frameEnd {
 			if last > 0 && crc32.Checksum(rest[last:at], castagnoli) == f.number {

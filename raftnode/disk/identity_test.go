@@ -11,7 +11,7 @@ import (
 )
 
 func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
-	rng := random(t)
+	rng := newRand(t)
 	v := Identity{
 		Format: format, NodeID: "n1", ClusterID: strings.Repeat("0a", 16), Shards: 3, Complete: true,
 		Members: []Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}},
@@ -22,7 +22,7 @@ func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 500 {
-		damaged, at := flip(rng, content)
+		damaged, at := flipBit(rng, content)
 		// Case does not count in a field's name, nor one space more or less.
 		if got, err := decodeIdentity(damaged); err == nil && !reflect.DeepEqual(got, v) {
 			t.Errorf("byte %d: it is read as %+v", at, got)
@@ -84,13 +84,13 @@ func FuzzIdentity(f *testing.F) {
 			}
 		}
 		if v, err := decodeIdentity(b); err == nil {
-			rightIdentity(t, v)
+			checkRoundTrip(t, v)
 		}
 	})
 }
 
-// rightIdentity checks that an identity that was taken can be kept and read.
-func rightIdentity(t *testing.T, v Identity) {
+// checkRoundTrip checks that an identity that was taken can be kept and read.
+func checkRoundTrip(t *testing.T, v Identity) {
 	t.Helper()
 	v.Sum = v.sum()
 	once, err := json.Marshal(v)

@@ -68,11 +68,11 @@ func NewLogStore(name string, l Log, o LogStoreOptions) (*LogStore, error) {
 	return s, nil
 }
 
-// halt ends the calling goroutine if err is not nil.
+// exitOnError ends the calling goroutine if err is not nil.
 //
 // Workaround "failed writes": Raft must never see the error of a write. It would panic, or
 // continue with a wrong last index.
-func halt(err error) error {
+func exitOnError(err error) error {
 	if err != nil {
 		runtime.Goexit()
 	}
@@ -103,7 +103,7 @@ func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
 	}
 	err := s.Log.GetLog(index, l)
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
-		return halt(s.watchdog.fail("read", err))
+		return exitOnError(s.watchdog.fail("read", err))
 	}
 	return err
 }
@@ -114,15 +114,15 @@ func (s *LogStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 // StoreLogs implements raft.LogStore. It doesn't wait for the disk if a leader appends
 // commands.
 func (s *LogStore) StoreLogs(logs []*raft.Log) error {
-	isOther := func(l *raft.Log) bool { return l.Type != raft.LogCommand }
-	early := s.opts.Leads != nil && s.opts.Leads() && !slices.ContainsFunc(logs, isOther)
+	isNotCommand := func(l *raft.Log) bool { return l.Type != raft.LogCommand }
+	async := s.opts.Leads != nil && s.opts.Leads() && !slices.ContainsFunc(logs, isNotCommand)
 	s.add(logs)
-	if early {
+	if async {
 		go s.run()
-		return halt(s.Err())
+		return exitOnError(s.Err())
 	}
 	s.run()
-	return halt(s.WaitFor(logs[len(logs)-1].Index))
+	return exitOnError(s.WaitFor(logs[len(logs)-1].Index))
 }
 
 // append writes entries to the disk, for the queue.
@@ -141,27 +141,26 @@ func (s *LogStore) append(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange implements raft.LogStore. Raft removes entries from the start to save space,
-// and from the end because they conflict with the leader's. It waits for pending ones, which
-// may be among the latter.
+// DeleteRange implements raft.LogStore. Raft deletes from the start to save space, and from the end to
+// resolve conflicts with the leader. Pending entries may be in the range, so they are flushed first.
 func (s *LogStore) DeleteRange(first, last uint64) error {
 	if err := s.Flush(context.Background()); err != nil {
-		return halt(err)
+		return exitOnError(err)
 	}
-	return halt(s.watchdog.write("truncate", func() error { return s.Log.DeleteRange(first, last) }))
+	return exitOnError(s.watchdog.write("truncate", func() error { return s.Log.DeleteRange(first, last) }))
 }
 
 // Set implements raft.StableStore.
 func (s *LogStore) Set(key, val []byte) error {
-	return halt(s.watchdog.write("write to", func() error { return s.Log.Set(key, val) }))
+	return exitOnError(s.watchdog.write("write to", func() error { return s.Log.Set(key, val) }))
 }
 
 // SetUint64 implements raft.StableStore.
 func (s *LogStore) SetUint64(key []byte, val uint64) error {
-	return halt(s.watchdog.write("write to", func() error { return s.Log.SetUint64(key, val) }))
+	return exitOnError(s.watchdog.write("write to", func() error { return s.Log.SetUint64(key, val) }))
 }
 
-// Close closes the log once pending entries are on disk. Raft has to be stopped before.
+// Close closes the log once pending entries are on disk. Stop Raft first.
 func (s *LogStore) Close() error {
 	_ = s.Flush(context.Background()) // OnFatal got the error
 	return s.Log.Close()
@@ -182,7 +181,7 @@ func (s *LogStore) TrailingFor(budget, lo, hi uint64) uint64 {
 	for ; n < hi; n++ {
 		var l raft.Log
 		if s.Log.GetLog(last-n, &l) != nil || uint64(entrySize(&l)) > budget {
-			break // a damaged entry doesn't stay, either
+			break // don't keep a damaged entry
 		}
 		budget -= uint64(entrySize(&l))
 	}

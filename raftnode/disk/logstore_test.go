@@ -132,7 +132,7 @@ func TestALeaderDoesNotWaitForItsOwnDisk(t *testing.T) {
 	store(4, 2)
 	<-begun
 	store(6, 2) // while the first write is in progress
-	if all, err := read(s); len(all) != 7 || err != nil {
+	if all, err := readAll(s); len(all) != 7 || err != nil {
 		t.Errorf("%d entries, %v", len(all), err)
 	}
 	if got := s.Durable(6); got != 3 {
@@ -222,7 +222,7 @@ func TestRemovingTheStartKeepsPendingEntries(t *testing.T) {
 		t.Error(err)
 	}
 	for _, l := range []raft.LogStore{s, f} {
-		if all, err := read(l); len(all) != 2 || err != nil {
+		if all, err := readAll(l); len(all) != 2 || err != nil {
 			t.Errorf("%d entries are left, %v", len(all), err)
 		}
 	}
@@ -285,7 +285,7 @@ func TestTheCacheIsBoundedInBytes(t *testing.T) {
 	if err := errors.Join(s.DeleteRange(100, 103), s.StoreLogs(commands(100, 2, 50))); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := read(s); err != nil || len(got) != 101 || len(got[101].Data) != 50 {
+	if got, err := readAll(s); err != nil || len(got) != 101 || len(got[101].Data) != 50 {
 		t.Errorf("%d entries, %v", len(got), err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // The functions in this file read the data of a stopped node, for package rescue. They
-// change nothing, and return what is intact in front of any damage.
+// change nothing, and return everything up to the first damage.
 
 // SnapshotFile is the state of a group as of one entry. It may be damaged.
 type SnapshotFile struct {
@@ -53,7 +53,7 @@ func (d *Dir) Entries(group uint32, after uint64) (logs []*raft.Log, err error) 
 			continue
 		}
 		if info.MinIndex > after+1 {
-			return logs, damaged{fmt.Errorf("%s: entries %d to %d are missing", list.dir, after+1, info.MinIndex-1)}
+			return logs, damageError{fmt.Errorf("%s: entries %d to %d are missing", list.dir, after+1, info.MinIndex-1)}
 		}
 		path := filepath.Join(list.dir, segment.FileName(info))
 		b, err := os.ReadFile(path)
@@ -66,14 +66,16 @@ func (d *Dir) Entries(group uint32, after uint64) (logs []*raft.Log, err error) 
 		found, end := readSegment(b, info, after+1)
 		logs = append(logs, found...)
 		after += uint64(len(found))
-		if newest && !isTorn(b[end:], end) || !newest && after < info.MaxIndex {
-			return logs, damaged{fmt.Errorf("%s: entry %d is damaged", path, after+1)}
+		endsInGarbage := newest && !isTorn(b[end:], end)
+		endsTooEarly := !newest && after < info.MaxIndex
+		if endsInGarbage || endsTooEarly {
+			return logs, damageError{fmt.Errorf("%s: entry %d is damaged", path, after+1)}
 		}
 	}
 	return logs, nil
 }
 
-// readSegment returns the entries of a log file from an index on, up to the first that
+// readSegment returns the entries of a log file from the given index up to the first that
 // is damaged, and the offset where it stopped.
 func readSegment(b []byte, info types.SegmentInfo, from uint64) (logs []*raft.Log, end int) {
 	index := info.BaseIndex

@@ -12,7 +12,7 @@ import (
 // maxWrite is how many entries are written at once: as many as Raft sends to a follower.
 const maxWrite = 16
 
-// queue has entries on their way to the disk.
+// queue holds entries on their way to the disk.
 type queue struct {
 	write  func([]*raft.Log) error // must not keep the slice
 	failed func() error            // why the disk can't be used any more, or nil
@@ -57,7 +57,7 @@ func (q *queue) run() {
 func (q *queue) get(index uint64) *raft.Log {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return find(q.pending, index)
+	return entryAt(q.pending, index)
 }
 
 // last returns the last index that is pending, or 0.
@@ -70,8 +70,7 @@ func (q *queue) last() uint64 {
 	return 0
 }
 
-// Durable returns the highest commit index that followers may be told: index, or that of
-// the last entry on disk if it is lower.
+// Durable caps a commit index at the last entry on disk. Followers must not be told a higher one.
 func (q *queue) Durable(index uint64) uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -17,16 +17,16 @@ import (
 // segmentsFile lists the log files of a group.
 const segmentsFile = "segments.json"
 
-// segmentList is the types.MetaStore of a raft-wal: the list of its files, as JSON behind
+// segmentList is the types.MetaStore of a raft-wal: the list of its files, as JSON prefixed with
 // a checksum.
 //
 // Workaround "raft-wal": when the list is loaded, it repairs what raft-wal v0.4.2 does not:
 //
 //   - A crash between sealing the last file and starting the next one, after which
 //     raft-wal rejects every append with "segment is sealed". The next file is added.
-//   - A write that a power cut tore apart, if it was to seal the file: the same. The
+//   - A write torn by a power cut, which has the same effect if it was sealing the file. Its
 //     remains are overwritten with zeros.
-//   - Damage in the last file, which raft-wal takes for a torn write: it would drop that
+//   - Damage in the last file, which raft-wal mistakes for a torn write: it would drop that
 //     batch and everything after it. It is reported instead; see [isTorn].
 type segmentList struct{ dir string }
 
@@ -41,7 +41,7 @@ func (s segmentList) CommitState(state types.PersistentState) error {
 	return replaceFile(s.path(), fmt.Appendf(nil, "%08x %s\n", crc32.Checksum(b, castagnoli), b))
 }
 
-// read returns the list as it is.
+// read returns the list without repairing anything.
 func (s segmentList) read() (state types.PersistentState, err error) {
 	b, err := os.ReadFile(s.path())
 	if err != nil {
@@ -49,10 +49,10 @@ func (s segmentList) read() (state types.PersistentState, err error) {
 	}
 	sum, list, _ := bytes.Cut(bytes.TrimSuffix(b, []byte("\n")), []byte(" "))
 	if string(sum) != fmt.Sprintf("%08x", crc32.Checksum(list, castagnoli)) {
-		return state, damaged{fmt.Errorf("%s: %w", s.path(), errChecksum)}
+		return state, damageError{fmt.Errorf("%s: %w", s.path(), errChecksum)}
 	}
 	if err := json.Unmarshal(list, &state); err != nil {
-		return state, damaged{fmt.Errorf("%s: %w", s.path(), err)}
+		return state, damageError{fmt.Errorf("%s: %w", s.path(), err)}
 	}
 	return state, nil
 }
@@ -64,11 +64,11 @@ func (s segmentList) Load(string) (types.PersistentState, error) {
 		return state, err
 	}
 	last := &state.Segments[len(state.Segments)-1]
-	t, err := s.repairLast(*last)
-	if err != nil || t.index == 0 {
+	intact, err := s.repairLast(*last)
+	if err != nil || intact.indexOffset == 0 {
 		return state, err
 	}
-	last.SealTime, last.MaxIndex, last.IndexStart = time.Now(), last.BaseIndex+t.entries-1, t.index
+	last.SealTime, last.MaxIndex, last.IndexStart = time.Now(), last.BaseIndex+intact.entries-1, intact.indexOffset
 	next := types.SegmentInfo{
 		ID: state.NextSegmentID, BaseIndex: last.MaxIndex + 1, MinIndex: last.MaxIndex + 1,
 		Codec: last.Codec, SizeLimit: last.SizeLimit, CreateTime: time.Now(),
@@ -79,30 +79,30 @@ func (s segmentList) Load(string) (types.PersistentState, error) {
 }
 
 // repairLast reads the last file and overwrites what is left of a torn write.
-func (s segmentList) repairLast(info types.SegmentInfo) (t tail, err error) {
+func (s segmentList) repairLast(info types.SegmentInfo) (intact intactPrefix, err error) {
 	path := filepath.Join(s.dir, segment.FileName(info))
 	b, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return t, nil // raft-wal creates it
+		return intact, nil // raft-wal creates it
 	}
 	if err != nil {
-		return t, err
+		return intact, err
 	}
-	t = readTail(b)
-	rest := b[t.end:]
+	intact = readIntactPrefix(b)
+	rest := b[intact.end:]
 	if isZero(rest) {
-		return t, syncDir(s.dir) // a crash may have come before that of a new file
+		return intact, syncDir(s.dir) // the process may have crashed before it synced a new file's name
 	}
-	if !isTorn(rest, t.end) {
-		return t, damaged{fmt.Errorf("%s: damaged behind entry %d", path, info.BaseIndex+t.entries-1)}
+	if !isTorn(rest, intact.end) {
+		return intact, damageError{fmt.Errorf("%s: damaged behind entry %d", path, info.BaseIndex+intact.entries-1)}
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
-		return t, err
+		return intact, err
 	}
 	clear(rest)
-	_, err = f.WriteAt(rest, int64(t.end))
-	return t, errors.Join(err, f.Sync(), f.Close())
+	_, err = f.WriteAt(rest, int64(intact.end))
+	return intact, errors.Join(err, f.Sync(), f.Close())
 }
 
 // GetStable implements types.MetaStore. Terms and votes are elsewhere.

@@ -15,23 +15,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// found is a snapshot on disk.
-type found struct {
+// storedSnapshot is a snapshot on disk.
+type storedSnapshot struct {
 	id          string
 	term, index uint64
 	damage      error // nil if none was found
 }
 
-// findSnapshots lists the snapshots in a directory, newest first. Of each it reads only
-// meta.json.
-func findSnapshots(path string) (all []found, err error) {
+// findSnapshots lists the snapshots in a directory, newest first. It checks only their metadata.
+func findSnapshots(path string) (all []storedSnapshot, err error) {
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return nil, err
 	}
 	for _, e := range entries {
-		f := found{id: e.Name()}
-		if n, _ := fmt.Sscanf(f.id, "%d-%d-", &f.term, &f.index); n < 2 || strings.HasSuffix(f.id, unfinished) {
+		f := storedSnapshot{id: e.Name()}
+		if n, _ := fmt.Sscanf(f.id, "%d-%d-", &f.term, &f.index); n < 2 || strings.HasSuffix(f.id, unfinishedSuffix) {
 			continue
 		}
 		f.damage = asDamage(f.check(filepath.Join(path, f.id)))
@@ -47,14 +46,14 @@ func findSnapshots(path string) (all []found, err error) {
 		}
 		all = append(all, f)
 	}
-	slices.SortFunc(all, func(a, b found) int {
+	slices.SortFunc(all, func(a, b storedSnapshot) int {
 		return cmp.Or(cmp.Compare(b.term, a.term), cmp.Compare(b.index, a.index), cmp.Compare(b.id, a.id))
 	})
 	return all, nil
 }
 
 // check compares meta.json with its checksum and with the snapshot's name.
-func (f found) check(dir string) error {
+func (f storedSnapshot) check(dir string) error {
 	b, err := os.ReadFile(filepath.Join(dir, "meta.json"))
 	if err != nil {
 		return err

@@ -43,9 +43,9 @@ type snapshots struct {
 }
 
 const (
-	snapshotsKept = 2 // the last one and a spare
-	sumFile       = "meta.sum"
-	unfinished    = ".tmp" // ends the name of a snapshot that Raft still writes
+	snapshotsKept    = 2 // the last one and a spare
+	sumFile          = "meta.sum"
+	unfinishedSuffix = ".tmp" // marks a snapshot that Raft is still writing
 )
 
 // OpenSnapshots implements Disk.
@@ -54,8 +54,8 @@ func (d *Dir) OpenSnapshots(group uint32, log hclog.Logger) (Snapshots, error) {
 	if err := makeDir(path); err != nil { // Raft doesn't sync it
 		return nil, err
 	}
-	// A crash may leave a part of a snapshot. Raft ignores it, however large it is.
-	parts, err := fs.Glob(os.DirFS(path), "*"+unfinished)
+	// A crash may leave a partial snapshot, which Raft would never delete.
+	parts, err := fs.Glob(os.DirFS(path), "*"+unfinishedSuffix)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (d *Dir) OpenSnapshots(group uint32, log hclog.Logger) (Snapshots, error) {
 			return nil, fmt.Errorf("remove an unfinished snapshot: %w", err)
 		}
 	}
-	store, err := raft.NewFileSnapshotStoreWithLogger(d.group(group), snapshotsKept, log)
+	store, err := raft.NewFileSnapshotStoreWithLogger(d.groupDir(group), snapshotsKept, log)
 	if err != nil {
 		return nil, err
 	}
@@ -86,8 +86,8 @@ type snapshotSink struct {
 	index uint64
 }
 
-// Close implements raft.SnapshotSink. It writes the checksum once Raft is done, and moves the
-// damaged snapshots aside that this one replaces.
+// Close implements raft.SnapshotSink. It writes the checksum once Raft is done, and sets aside any damaged
+// snapshots that this one replaces.
 func (s *snapshotSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err
@@ -110,7 +110,7 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.hide(all)
+	s.hideDamaged(all)
 	list, err := s.SnapshotStore.List()
 	return slices.DeleteFunc(list, func(m *raft.SnapshotMeta) bool { return s.isHidden(m.ID) }), err
 }
@@ -122,13 +122,13 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		return meta, state, err
 	}
 	if err = asDamage(err); errors.Is(err, ErrDamaged) {
-		s.hide([]found{{id: id, damage: err}})
+		s.hideDamaged([]storedSnapshot{{id: id, damage: err}})
 	}
 	return meta, state, err
 }
 
-// hide makes List leave out the damaged ones of some snapshots.
-func (s *snapshots) hide(all []found) {
+// hideDamaged makes List skip any of these snapshots that are damaged.
+func (s *snapshots) hideDamaged(all []storedSnapshot) {
 	for _, f := range all {
 		if f.damage == nil {
 			continue
@@ -145,7 +145,8 @@ func (s *snapshots) isHidden(id string) bool {
 	return hidden
 }
 
-// setAside moves hidden snapshots aside, up to an index whose state the node has without them.
+// setAside moves the hidden snapshots up to index to damaged/. The node must be able to reach that index
+// without them.
 func (s *snapshots) setAside(index uint64) {
 	all, err := findSnapshots(s.path)
 	for _, f := range all {
@@ -181,18 +182,18 @@ func (s *snapshots) Repair(first, last uint64) error {
 	}
 	switch {
 	case first > intact+1:
-		return errors.Join(damage, damaged{fmt.Errorf("the log starts at entry %d, and no intact snapshot has entries %d to %d", first, intact+1, first-1)})
+		return errors.Join(damage, damageError{fmt.Errorf("the log starts at entry %d, and no intact snapshot has entries %d to %d", first, intact+1, first-1)})
 	case lost > max(intact, last):
 		return damage
 	}
-	s.hide(all)
+	s.hideDamaged(all)
 	s.setAside(lost)
 	return nil
 }
 
 // newestIntact returns the index of the newest snapshot whose state is intact, or 0. It
 // records the damage of newer ones.
-func (s *snapshots) newestIntact(all []found) (index uint64, err error) {
+func (s *snapshots) newestIntact(all []storedSnapshot) (index uint64, err error) {
 	for i := range all {
 		f := &all[i]
 		if f.damage != nil {

@@ -20,8 +20,8 @@ func openSnapshots(t *testing.T, dir string) Snapshots {
 	return s
 }
 
-// begin starts a snapshot up to an entry of term 3.
-func begin(t *testing.T, s raft.SnapshotStore, index uint64) raft.SnapshotSink {
+// beginSnapshot starts a snapshot up to an entry of term 3.
+func beginSnapshot(t *testing.T, s raft.SnapshotStore, index uint64) raft.SnapshotSink {
 	t.Helper()
 	members := raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "127.0.0.1:9101"}}}
 	sink, err := s.Create(raft.SnapshotVersionMax, index, 3, members, 7, &raft.InmemTransport{})
@@ -34,10 +34,10 @@ func begin(t *testing.T, s raft.SnapshotStore, index uint64) raft.SnapshotSink {
 	return sink
 }
 
-// take takes a snapshot and returns its id.
-func take(t *testing.T, s raft.SnapshotStore, index uint64) string {
+// takeSnapshot takes a snapshot and returns its id.
+func takeSnapshot(t *testing.T, s raft.SnapshotStore, index uint64) string {
 	t.Helper()
-	sink := begin(t, s, index)
+	sink := beginSnapshot(t, s, index)
 	if err := sink.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -58,9 +58,9 @@ func indexes(t *testing.T, s raft.SnapshotStore) []uint64 {
 }
 
 func TestAFlippedBitInASnapshotIsFoundAtTheStart(t *testing.T) {
-	rng, dir := random(t), t.TempDir()
+	rng, dir := newRand(t), t.TempDir()
 	s := openSnapshots(t, dir)
-	id := take(t, s, 1000)
+	id := takeSnapshot(t, s, 1000)
 	for _, name := range []string{"meta.json", "state.bin"} {
 		path := filepath.Join(dir, "groups", "001", "snapshots", id, name)
 		content, err := os.ReadFile(path)
@@ -68,7 +68,7 @@ func TestAFlippedBitInASnapshotIsFoundAtTheStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 100 {
-			damaged, at := flip(rng, content)
+			damaged, at := flipBit(rng, content)
 			if err := os.WriteFile(path, damaged, 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -88,8 +88,8 @@ func TestAFlippedBitInASnapshotIsFoundAtTheStart(t *testing.T) {
 func TestUnfinishedSnapshotsAreRemovedAtTheStart(t *testing.T) {
 	dir := t.TempDir()
 	s := openSnapshots(t, dir)
-	take(t, s, 100)
-	begin(t, s, 200)
+	takeSnapshot(t, s, 100)
+	beginSnapshot(t, s, 200)
 	for _, want := range []int{2, 1} {
 		if all, err := os.ReadDir(filepath.Join(dir, "groups", "001", "snapshots")); len(all) != want || err != nil {
 			t.Errorf("%d directories, want %d: %v", len(all), want, err)
@@ -104,7 +104,7 @@ func TestUnfinishedSnapshotsAreRemovedAtTheStart(t *testing.T) {
 func TestADamagedSnapshotStaysUntilItIsReplaced(t *testing.T) {
 	dir := t.TempDir()
 	s := openSnapshots(t, dir)
-	id := take(t, s, 100)
+	id := takeSnapshot(t, s, 100)
 	if err := os.WriteFile(filepath.Join(dir, "groups", "001", "snapshots", id, "state.bin"), []byte("the state of a sharp"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +117,7 @@ func TestADamagedSnapshotStaysUntilItIsReplaced(t *testing.T) {
 	if err := openSnapshots(t, dir).Repair(0, 0); !errors.Is(err, ErrDamaged) {
 		t.Errorf("a restart does not notice that the data is lost: %v", err)
 	}
-	take(t, s, 100)
+	takeSnapshot(t, s, 100)
 	if err := openSnapshots(t, dir).Repair(0, 0); err != nil {
 		t.Errorf("a restart with the new snapshot: %v", err)
 	}
@@ -146,7 +146,7 @@ func TestAnOlderSnapshotIsEnoughIfTheLogContinuesFromIt(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			dir := t.TempDir()
 			s := openSnapshots(t, dir)
-			ids := map[int]string{100: take(t, s, 100), 200: take(t, s, 200)}
+			ids := map[int]string{100: takeSnapshot(t, s, 100), 200: takeSnapshot(t, s, 200)}
 			for _, index := range test.damage {
 				state := filepath.Join(dir, "groups", "001", "snapshots", ids[index], "state.bin")
 				if err := os.WriteFile(state, []byte("the state of a sharp"), 0o600); err != nil {

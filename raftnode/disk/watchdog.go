@@ -6,23 +6,22 @@ import (
 	"time"
 )
 
-// A write that takes stuckTicks of stuckTick is stuck. Ticks are counted instead of time,
-// so that a process that was suspended does not take that for a stuck disk.
+// A write is stuck after stuckTicks ticks. The watchdog counts ticks instead of elapsed time, so that a
+// suspended process doesn't blame its disk when it resumes.
 const (
 	stuckTick  = time.Second
 	stuckTicks = 10
 )
 
-// watchdog tells the node when its disk fails or hangs, since the process must end then.
+// watchdog tells the node when its disk fails or hangs, so that it can end the process.
 type watchdog struct {
 	name    string // of the log, in errors
 	onFatal func(error)
 	tick    time.Duration         // stuckTick, except in tests
-	failure atomic.Pointer[error] // the first one, which onFatal got
+	failure atomic.Pointer[error] // the first failure, as passed to onFatal
 }
 
-// write runs f, which writes to the disk. After a failure it runs nothing more. verb is
-// for the error.
+// write runs f, which writes to the disk, unless an earlier write has failed. verb describes f in errors.
 func (w *watchdog) write(verb string, f func() error) error {
 	if err := w.err(); err != nil {
 		return err

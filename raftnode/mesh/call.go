@@ -21,8 +21,8 @@ var (
 	ErrNoReply = errors.New("no reply")
 )
 
-// pingTimeout is how long a peer with calls to answer may send nothing before it gets a
-// ping. It has the same time to answer the ping.
+// pingTimeout is how long a peer with outstanding calls may be silent before it is pinged. It then has just
+// as long to answer.
 const pingTimeout = 3 * time.Second
 
 // Call sends payload to the handler of method on the node at addr, and returns its reply.
@@ -71,7 +71,7 @@ func (p *Port) call(ctx context.Context, key clientKey, method uint8, payload []
 		}
 		return b, err
 	case <-ctx.Done():
-		c.take(id)
+		c.removeCall(id)
 		c.out.send(frame{id: id, method: methodCancel})
 		return fail(ErrNoReply, ctx.Err())
 	}
@@ -138,7 +138,7 @@ func (p *Port) connect(c *client, key clientKey) {
 	c.out = newFrameWriter(conn)
 	p.tasks.Go(func() { c.out.run(done) })
 	close(c.ready)
-	err = c.read(conn, p.pingTimeout)
+	err = c.readReplies(conn, p.pingTimeout)
 	forget()
 	close(done)
 	conn.Close()
@@ -166,9 +166,8 @@ func (c *client) start(method uint8, payload []byte, reply chan frame) (id uint6
 	return c.lastID, nil
 }
 
-// take forgets a call and returns the channel for its reply, or nil if the caller has given
-// up.
-func (c *client) take(id uint64) chan frame {
+// removeCall forgets a call and returns its reply channel, or nil if the caller has given up.
+func (c *client) removeCall(id uint64) chan frame {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	reply := c.calls[id]
@@ -182,7 +181,8 @@ func (c *client) busy() bool {
 	return len(c.calls) > 0
 }
 
-func (c *client) read(conn net.Conn, timeout time.Duration) error {
+// readReplies delivers replies to their callers until the connection fails or the peer ignores a ping.
+func (c *client) readReplies(conn net.Conn, timeout time.Duration) error {
 	r := bufio.NewReaderSize(conn, 64<<10)
 	pinged := false
 	for {
@@ -203,7 +203,7 @@ func (c *client) read(conn net.Conn, timeout time.Duration) error {
 		if err != nil {
 			return err
 		}
-		if reply := c.take(f.id); reply != nil {
+		if reply := c.removeCall(f.id); reply != nil {
 			reply <- f
 		}
 	}

@@ -96,7 +96,7 @@ func TestHandlersGetTheCallersIdentity(t *testing.T) {
 	a := newTestPort(t, 0, nil)
 	for _, id := range []Identity{{NodeID: "n9"}, {NodeID: "n9", ClusterID: "c1"}} {
 		// The second time, the node has joined its cluster.
-		a.become(id)
+		a.setIdentity(id)
 		if _, err := a.Call(t.Context(), b.addr, 1, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +112,7 @@ func TestAConnectionEndsWhenTheNodeJoinsAnotherCluster(t *testing.T) {
 	if _, err := a.Call(t.Context(), b.addr, 1, nil); err != nil {
 		t.Fatal(err)
 	}
-	b.become(Identity{ClusterID: "c2", NodeID: "b"})
+	b.setIdentity(Identity{ClusterID: "c2", NodeID: "b"})
 	if _, err := a.Call(t.Context(), b.addr, 1, nil); !errors.Is(err, ErrNoReply) {
 		t.Errorf("on the old connection: %v", err)
 	}
@@ -248,7 +248,7 @@ func TestTooManyCallsAreRejectedAsOverloaded(t *testing.T) {
 		})
 	})
 	a := newTestPort(t, 1, nil)
-	const maxHandlers = maxServing / minServing
+	const maxHandlers = maxInFlightBytes / minCallBytes
 	const extra = 100
 	results := make(chan error, maxHandlers+extra)
 	for range maxHandlers + extra {

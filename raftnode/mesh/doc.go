@@ -41,8 +41,8 @@
 //   - A handshake takes at most 3 seconds, on both sides. If more than 256 accepted
 //     connections are in their handshake, the oldest from the busiest address is closed.
 //   - A call ends with its context, and so does its handler.
-//   - If a peer with calls to answer sends nothing for 3 seconds, it gets a ping. If it
+//   - If a peer with outstanding calls sends nothing for 3 seconds, it gets a ping. If it
 //     sends nothing for another 3 seconds, the connection is closed.
-//   - A peer that takes no bytes for 5 seconds is disconnected.
+//   - A peer that reads nothing for 5 seconds is disconnected.
 //   - TCP keep-alives notice a dead machine behind an idle connection within 11 seconds.
 package mesh

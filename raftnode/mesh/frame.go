@@ -27,7 +27,7 @@ const (
 	maxFrame    = 16 << 20 // bytes, header included
 	maxPayload  = maxFrame - frameHeader
 
-	methods      = 126 // of handlers
+	numMethods   = 126 // how many methods can have a handler
 	methodCancel = 126
 	methodPing   = 127
 	replyBit     = 0x80

@@ -20,15 +20,15 @@ type Identity struct {
 	ClusterID string `json:"cluster,omitempty"` // "" until the node is in a cluster
 	NodeID    string `json:"node"`              // at most maxNodeID bytes
 
-	Format       uint8 `json:"format,omitempty"`        // of the messages that it sends
+	Format       uint8 `json:"format,omitempty"`        // the format that it sends
 	NewestFormat uint8 `json:"newest_format,omitempty"` // the newest that it can read
 }
 
-// maxNodeID is the longest name of a node, and the digits of its data directory.
+// maxNodeID bounds the ids in a handshake. It leaves room for the suffix that disk.ID adds to a node's name.
 const maxNodeID = api.MaxNodeID + 16
 
-// foreign reports whether two nodes belong to different clusters.
-func foreign(a, b Identity) bool {
+// inDifferentClusters reports whether two nodes belong to different clusters.
+func inDifferentClusters(a, b Identity) bool {
 	return a.ClusterID != b.ClusterID && a.ClusterID != "" && b.ClusterID != ""
 }
 
@@ -43,7 +43,7 @@ const (
 	maxHello = 2048
 )
 
-// hello is what the dialling node sends.
+// hello is what the dialing node sends.
 type hello struct {
 	protocol byte
 	From     Identity `json:"from"`
@@ -56,9 +56,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (h hello) encode() []byte {
 	body, err := json.Marshal(h)
 	if err != nil {
-		panic(err) // strings and numbers
+		panic(err) // strings and numbers always marshal
 	}
-	body = append(body, '\n') // an HTTP server waits for it, and readAnswer recognizes its response
+	body = append(body, '\n') // makes an HTTP server respond, so that readAnswer can recognize it
 	b := binary.BigEndian.AppendUint16([]byte{h.protocol, version}, uint16(len(body)))
 	b = append(b, body...)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
@@ -69,7 +69,7 @@ func (h hello) encode() []byte {
 func readHello(r io.Reader) (h hello, err error) {
 	b := make([]byte, 4, 4+maxHello+4)
 	if _, err := io.ReadFull(r, b); err != nil {
-		return h, unfinished(err)
+		return h, explainReadError(err)
 	}
 	size := int(binary.BigEndian.Uint16(b[2:]))
 	if err := checkProtocol(b); err != nil {
@@ -80,7 +80,7 @@ func readHello(r io.Reader) (h hello, err error) {
 	}
 	b = b[:4+size+4]
 	if _, err := io.ReadFull(r, b[4:]); err != nil {
-		return h, unfinished(noEOF(err))
+		return h, explainReadError(noEOF(err))
 	}
 	body, sum := b[:4+size], b[4+size:]
 	switch {
@@ -101,7 +101,7 @@ func readHello(r io.Reader) (h hello, err error) {
 
 var errHTTP = errors.New("it sent an HTTP request, but this port is for nodes only")
 
-// answerHTTP tells somebody who has confused the ports which one to use.
+// answerHTTP points an HTTP client to the right port.
 func answerHTTP(c io.ReadWriter) {
 	c.Read(make([]byte, 64<<10)) // if bytes are left, Close resets the connection, and the answer is lost
 	io.WriteString(c, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\n\r\n"+
@@ -110,12 +110,12 @@ func answerHTTP(c io.ReadWriter) {
 
 // checkProtocol returns an error that names the protocol if the other side is not a node.
 func checkProtocol(b []byte) error {
-	switch two := string(b[:2]); {
+	switch prefix := string(b[:2]); {
 	case (b[0] == protocolRaft || b[0] == protocolCalls) && b[1] < ' ':
 		return nil
-	case two == "\x16\x03":
+	case prefix == "\x16\x03":
 		return errors.New("it began a TLS handshake, but this node has no certificates; set --certs-dir")
-	case strings.Contains("GET POST PUT HEAD DELETE OPTIONS PATCH PRI CONNECT", two):
+	case strings.Contains("GET POST PUT HEAD DELETE OPTIONS PATCH PRI CONNECT", prefix):
 		return errHTTP
 	}
 	return fmt.Errorf("it is not an rlstore node: it began with 0x%x", b)
@@ -135,8 +135,8 @@ func CertificateError(err error) error {
 	return nil
 }
 
-// unfinished replaces errors with clearer ones.
-func unfinished(err error) error {
+// explainReadError rewords certificate errors and timeouts of a handshake.
+func explainReadError(err error) error {
 	if cause := CertificateError(err); cause != nil {
 		return cause
 	}
@@ -174,7 +174,7 @@ func (e *RefusedError) answer() []byte {
 	return append([]byte{status, byte(len(reason))}, reason...)
 }
 
-// ErrHTTPPort means that the address of a node has its HTTP port instead of its raft port.
+// ErrHTTPPort means that an address names a node's HTTP port instead of its raft port.
 var ErrHTTPPort = errors.New("speaks HTTP, so this is the wrong port; use the raft port, by default 9101")
 
 // readAnswer reads the answer to a hello and no byte after it.

@@ -2,27 +2,20 @@ package mesh
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"log/slog"
 	"net"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
-
-	"github.com/rlstore/rlstore/api"
 )
 
 const (
 	// handshakeTimeout bounds a handshake, on both sides.
 	handshakeTimeout = 3 * time.Second
-	// maxHandshakes is how many accepted connections may be in their handshake at once. One
-	// more closes the oldest from the address that has the most. So connections that never say
-	// anything can't keep nodes out.
+	// maxHandshakes is how many accepted connections may be in their handshake at once. Beyond that, the
+	// port closes the oldest connection of the busiest address, so silent connections can't lock nodes
+	// out.
 	maxHandshakes = 256
 )
 
@@ -48,7 +41,7 @@ type Config struct {
 // Port is a node's TCP port for other nodes. See the package's comment.
 type Port struct {
 	cfg      Config
-	handlers [methods]Handler // fixed once started
+	handlers [numMethods]Handler // fixed once started
 
 	ctx              context.Context // ends with Close
 	cancel           context.CancelFunc
@@ -101,15 +94,13 @@ func (p *Port) Close() error {
 	return err
 }
 
-// spawn runs f in a goroutine that Close waits for. It returns false if the port is
-// closed.
-func (p *Port) spawn(f func()) bool {
+// spawn runs f in a goroutine that Close waits for, unless the port is already closed.
+func (p *Port) spawn(f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.closed {
 		p.tasks.Go(f)
 	}
-	return !p.closed
 }
 
 // conn is an open connection. Its port forgets it when it is closed.
@@ -153,184 +144,4 @@ func (p *Port) closeConns(which func(*conn) bool) {
 	for _, c := range list {
 		c.Close()
 	}
-}
-
-// warn logs something that anybody on the network can cause, at most once a second.
-func (p *Port) warn(msg string, args ...any) {
-	if p.warnings.Allow() {
-		p.cfg.Logger.Warn(msg, args...)
-	}
-}
-
-func (p *Port) accept() {
-	for p.ctx.Err() == nil {
-		nc, err := p.cfg.Listener.Accept()
-		if err == nil {
-			if c, err := p.track(nc, nil); err == nil {
-				p.startHandshake(c)
-				p.spawn(func() { p.serve(c) })
-			}
-		} else if p.ctx.Err() == nil {
-			p.warn("cannot accept connections from other nodes", "error", err)
-			select { // there may be too many open files for now
-			case <-time.After(100 * time.Millisecond):
-			case <-p.ctx.Done():
-			}
-		}
-	}
-}
-
-func (p *Port) startHandshake(c *conn) {
-	c.from = api.ClientKey(api.ParseIP(c.RemoteAddr().String()))
-	p.mu.Lock()
-	p.handshakes = append(p.handshakes, c)
-	var oldest *conn
-	if len(p.handshakes) > maxHandshakes {
-		i := busiest(p.handshakes)
-		oldest = p.handshakes[i]
-		p.handshakes = slices.Delete(p.handshakes, i, i+1)
-	}
-	p.mu.Unlock()
-	if oldest != nil {
-		p.warn("too many connections have not finished their handshake; closed the oldest of this address", "remote", oldest.RemoteAddr())
-		oldest.Close()
-	}
-}
-
-// busiest returns the index of the first connection from the network that has the most.
-func busiest(list []*conn) (at int) {
-	count := map[string]int{}
-	for _, c := range list {
-		count[c.from]++
-	}
-	for i, c := range list {
-		if count[c.from] > count[list[at].from] {
-			at = i
-		}
-	}
-	return at
-}
-
-func (p *Port) endHandshake(c *conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if i := slices.Index(p.handshakes, c); i >= 0 {
-		p.handshakes = slices.Delete(p.handshakes, i, i+1)
-	}
-}
-
-// serve does the handshake of an accepted connection. Then it hands the connection to its
-// Raft group, or answers its calls.
-func (p *Port) serve(c *conn) {
-	h, err := p.welcome(c)
-	p.endHandshake(c)
-	switch {
-	case err != nil:
-		c.Close()
-	case c.group != nil:
-		c.group.offer(c)
-	default:
-		p.serveCalls(c, h.From)
-	}
-}
-
-// welcome is the accepting side of the handshake.
-func (p *Port) welcome(c *conn) (h hello, err error) {
-	c.SetDeadline(time.Now().Add(p.handshakeTimeout))
-	remote := slog.String("remote", c.RemoteAddr().String())
-	h, err = readHello(c)
-	if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
-		return h, err // a port scan or health check, or startHandshake closed it
-	}
-	var refused *RefusedError
-	if err == nil {
-		err = p.admit(c, h)
-	}
-	switch {
-	case errors.As(err, &refused):
-		if refused.Retryable {
-			p.cfg.Logger.Debug("refused a connection from a node", remote, "peer", printable(h.From.NodeID), "reason", refused.Reason)
-		} else {
-			p.warn("refused a connection from a node", remote, "peer", printable(h.From.NodeID), "reason", refused.Reason)
-		}
-		c.Write(refused.answer())
-		return h, err
-	case err != nil:
-		if errors.Is(err, errHTTP) {
-			answerHTTP(c)
-		}
-		p.warn("closed a connection during the handshake", remote, "reason", err)
-		return h, err
-	}
-	if _, err = c.Write(accepted); err != nil {
-		return h, err
-	}
-	return h, c.SetDeadline(time.Time{})
-}
-
-// admit returns a *RefusedError if this node must not accept the connection. It sets the
-// group of a Raft stream.
-func (p *Port) admit(c *conn, h hello) error {
-	self := p.cfg.Identity()
-	switch {
-	case foreign(self, h.From):
-		return &RefusedError{Reason: "belongs to another cluster"}
-	case self.Format > max(1, h.From.NewestFormat):
-		return &RefusedError{Reason: fmt.Sprintf("uses format %d, which needs a newer version of rlstore on this node", self.Format), Retryable: true}
-	case h.From.Format > self.NewestFormat:
-		return &RefusedError{Reason: fmt.Sprintf("needs a newer version of rlstore for format %d", h.From.Format), Retryable: true}
-	case h.To != "" && h.To != self.NodeID:
-		return &RefusedError{Reason: fmt.Sprintf("is %s, not %s", self.NodeID, printable(h.To)), Retryable: true}
-	case h.protocol == protocolCalls:
-		return nil
-	case self.ClusterID == "":
-		return &RefusedError{Reason: "is not in a cluster yet", Retryable: true}
-	case h.From.ClusterID == "":
-		return &RefusedError{Reason: "is in a cluster, but the node that connects is not"}
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	c.group = p.groups[h.Group]
-	if c.group == nil {
-		return &RefusedError{Reason: fmt.Sprintf("does not know shard %d yet", h.Group), Retryable: true}
-	}
-	return nil
-}
-
-// AddrOf returns an address for [Port.Call] and Raft streams. If another node answers at
-// addr, it refuses.
-func AddrOf(nodeID, addr string) string { return nodeID + "@" + addr }
-
-// DialTCP connects to a node on the network.
-func DialTCP(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: KeepAlive}
-	return d.DialContext(ctx, "tcp", addr)
-}
-
-// dial connects to a node and does the dialing side of the handshake. addr comes from
-// AddrOf; with a plain host:port, any node may answer. g is nil for calls.
-func (p *Port) dial(ctx context.Context, addr string, h hello, g *group) (*conn, error) {
-	if i := strings.LastIndexByte(addr, '@'); i >= 0 {
-		h.To, addr = addr[:i], addr[i+1:]
-	}
-	ctx, cancel := context.WithTimeout(ctx, p.handshakeTimeout)
-	defer cancel()
-	nc, err := p.cfg.Dial(ctx, addr)
-	if err != nil {
-		return nil, err
-	}
-	c, err := p.track(nc, g)
-	if err != nil {
-		return nil, err
-	}
-	deadline, _ := ctx.Deadline()
-	c.SetDeadline(deadline)
-	if _, err = c.Write(h.encode()); err == nil {
-		err = readAnswer(c)
-	}
-	if err != nil {
-		c.Close()
-		return nil, fmt.Errorf("the node at %s %w", addr, err)
-	}
-	return c, c.SetDeadline(time.Time{})
 }

@@ -37,7 +37,7 @@ func (p *testPort) identity() Identity {
 	return p.id
 }
 
-func (p *testPort) become(id Identity) {
+func (p *testPort) setIdentity(id Identity) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.id = id

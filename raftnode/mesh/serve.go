@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// maxServing is how many bytes of calls from one connection may be in progress at
-	// once. Further calls are rejected as overloaded. The other node rejects requests earlier, so that
-	// no caller can use up all calls.
-	maxServing = 256 << 20
-	// minServing is how many bytes a small call counts as. So at most 16,384 calls are in
+	// maxInFlightBytes limits the calls in progress on one connection. Further calls are rejected as
+	// overloaded. The calling node applies lower limits to its clients, so no single client can reach
+	// this one.
+	maxInFlightBytes = 256 << 20
+	// minCallBytes is how many bytes a small call counts as. So at most 16,384 calls are in
 	// progress.
-	minServing = 16 << 10
+	minCallBytes = 16 << 10
 )
 
 // Handler answers one call. from is the calling node; its ClusterID is "" if that node is
@@ -54,8 +54,9 @@ func (p *Port) serveCalls(c *conn, from Identity) {
 	tasks.Wait()
 }
 
+// readCalls starts a handler for each incoming call. It returns when the connection must be closed.
 func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frameWriter, tasks *sync.WaitGroup) {
-	serving := semaphore.NewWeighted(maxServing)
+	serving := semaphore.NewWeighted(maxInFlightBytes)
 	var cancels sync.Map // of the calls in progress, by id
 	r := bufio.NewReaderSize(c, 64<<10)
 	for {
@@ -68,20 +69,20 @@ func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frame
 		if err != nil || f.method&replyBit != 0 {
 			return
 		}
-		if foreign(p.cfg.Identity(), from) {
+		if inDifferentClusters(p.cfg.Identity(), from) {
 			return // this node has joined another cluster since the handshake
 		}
 		reply := frame{id: f.id, method: f.method | replyBit}
-		size := max(int64(len(f.payload)), minServing)
+		size := max(int64(len(f.payload)), minCallBytes)
 		switch {
-		case f.method == methodPing:
+		case f.method == methodPing: // send the empty reply
 		case f.method == methodCancel:
 			if cancel, ok := cancels.Load(f.id); ok {
 				cancel.(context.CancelFunc)()
 			}
 			continue
 		case p.handlers[f.method] == nil:
-			reply.refuse(api.NewProblem(api.NotFound, "this node has no method %d", f.method))
+			reply.setProblem(api.NewProblem(api.NotFound, "this node has no method %d", f.method))
 		case !serving.TryAcquire(size):
 			reply.status = replyOverloaded
 		default:
@@ -91,14 +92,7 @@ func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frame
 				defer serving.Release(size)
 				defer cancels.Delete(f.id)
 				defer cancel()
-				b, err := p.handlers[f.method](ctx, from, f.payload)
-				if err == nil && len(b) > maxPayload {
-					err = api.NewProblem(api.Internal, "the reply has %d bytes; the limit is %d", len(b), maxPayload)
-				}
-				reply.payload = b
-				if err != nil {
-					reply.refuse(err)
-				}
+				reply.setResult(p.handlers[f.method](ctx, from, f.payload))
 				if !out.send(reply) {
 					c.Close()
 				}
@@ -111,13 +105,25 @@ func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frame
 	}
 }
 
-// refuse turns f into the reply to a call that failed.
-func (f *frame) refuse(err error) {
+// setResult stores a handler's result in a reply.
+func (f *frame) setResult(payload []byte, err error) {
+	switch {
+	case err != nil:
+		f.setProblem(err)
+	case len(payload) > maxPayload:
+		f.setProblem(api.NewProblem(api.Internal, "the reply has %d bytes; the limit is %d", len(payload), maxPayload))
+	default:
+		f.payload = payload
+	}
+}
+
+// setProblem turns f into the reply to a call that failed.
+func (f *frame) setProblem(err error) {
 	p := api.AsProblem(err)
 	b, err := json.Marshal(problemFrame{p, int64(p.RetryAfter)})
 	if err != nil || len(b) > maxPayload {
 		// Strings and numbers always marshal, so the problem is too long. Leave out its text.
-		f.refuse(&api.Problem{Code: p.Code, Status: p.Status, Title: p.Title, Retryable: p.Retryable, Outcome: p.Outcome})
+		f.setProblem(&api.Problem{Code: p.Code, Status: p.Status, Title: p.Title, Retryable: p.Retryable, Outcome: p.Outcome})
 		return
 	}
 	f.status, f.payload = replyProblem, b

@@ -1,4 +1,4 @@
-// Package peers has what a node knows about the other nodes of its cluster: their addresses and their
+// Package peers tracks what a node knows about the other nodes of its cluster: their addresses and their
 // state. Every second, each node asks all others for their [Status].
 //
 // To use it:
@@ -36,7 +36,7 @@ import (
 )
 
 const (
-	// reachableFor is how long a peer counts as reachable after this node has asked it with success.
+	// reachableFor is how long a peer counts as reachable after a successful status request.
 	reachableFor = 3 * time.Second
 	// MaxNewNodes is how many new nodes a node remembers.
 	MaxNewNodes = 128
@@ -47,7 +47,7 @@ const (
 // Config configures a [Book].
 type Config struct {
 	Self    disk.Member   // this node
-	Members []disk.Member // the members that it knew when it stopped
+	Members []disk.Member // the members saved by the previous run
 	Port    *mesh.Port
 	Clock   *clustertime.Steady
 	// Status returns the status of this node. The book adds Member, Process and NewNodes.
@@ -66,13 +66,13 @@ type Config struct {
 
 // Book is what a node knows about the others. See the package's comment.
 type Book struct {
-	cfg        Config
-	process    string // random at each start
-	duplicates rate.Sometimes
+	cfg              Config
+	process          string // random at each start
+	duplicateWarning rate.Sometimes
 
-	saving sync.Mutex    // held by save, so that the newest members are saved last
-	saved  []disk.Member // by the last successful Save; guarded by saving
-	failed bool          // the last Save; guarded by saving
+	saving     sync.Mutex    // held by save, so that the newest members are saved last
+	saved      []disk.Member // what Save last stored; guarded by saving
+	saveFailed bool          // whether the last Save failed; guarded by saving
 
 	mu       sync.Mutex                // guards the rest
 	members  map[disk.ID]*peer         // by id, this node included
@@ -83,10 +83,10 @@ type Book struct {
 type peer struct {
 	// Status is the last answer. Its Member and Draining are newer if the peer has asked since.
 	Status
-	heard time.Time // when its last message came; at first, when this node learned of it
-	after time.Time // answers to older questions don't count
-	// refused says which certificate was the reason if the last question failed.
-	refused string
+	lastHeard    time.Time // when its last message came; at first, when this node learned of it
+	ignoreBefore time.Time // answers to earlier requests are ignored
+	// certificateProblem is set if the last request failed because a certificate was rejected.
+	certificateProblem string
 }
 
 func isRecent(t time.Time) bool { return time.Since(t) < reachableFor }
@@ -94,12 +94,12 @@ func isRecent(t time.Time) bool { return time.Since(t) < reachableFor }
 // New returns the book of a node.
 func New(cfg Config) *Book {
 	b := &Book{
-		cfg: cfg, process: fmt.Sprintf("%016x", rand.Uint64()), duplicates: rate.Sometimes{Interval: time.Minute},
+		cfg: cfg, process: fmt.Sprintf("%016x", rand.Uint64()), duplicateWarning: rate.Sometimes{Interval: time.Minute},
 		members: map[disk.ID]*peer{}, newNodes: map[disk.Member]time.Time{},
 	}
 	b.Learn([]disk.Member{cfg.Self}) // first, because its addresses on disk may be old
 	b.Learn(cfg.Members)
-	cfg.Port.Handle(methodStatus, b.answer)
+	cfg.Port.Handle(methodStatus, b.handleStatus)
 	return b
 }
 
@@ -109,13 +109,13 @@ func (b *Book) Learn(members []disk.Member) {
 	defer b.mu.Unlock()
 	for _, m := range members {
 		if b.members[m.ID] == nil {
-			b.members[m.ID] = &peer{Status: Status{Member: m}, heard: time.Now()}
+			b.members[m.ID] = &peer{Status: Status{Member: m}, lastHeard: time.Now()}
 		}
 	}
 }
 
-// update adds the nodes that have joined the cluster, and forgets those that have left it.
-func (b *Book) update() {
+// syncMembers adds the nodes that have joined the cluster, and forgets those that have left it.
+func (b *Book) syncMembers() {
 	joined := b.cfg.Joined()
 	if joined == nil {
 		return
@@ -131,8 +131,8 @@ func (b *Book) update() {
 	}
 }
 
-// save saves the members if they have changed. It must be soon: if two nodes move at the same time,
-// each finds the other only by its own disk.
+// save stores the members if they have changed. Call it promptly: a node that restarts at a new address can
+// find its peers only through the saved addresses.
 func (b *Book) save() {
 	b.saving.Lock()
 	defer b.saving.Unlock()
@@ -143,10 +143,10 @@ func (b *Book) save() {
 	err := b.cfg.Save(members)
 	if err == nil {
 		b.saved = members
-	} else if !b.failed {
+	} else if !b.saveFailed {
 		b.cfg.Logger.Warn("could not save the addresses of the peers; trying again until it works", "error", err)
 	}
-	b.failed = err != nil
+	b.saveFailed = err != nil
 }
 
 // Member returns the addresses of a member.
@@ -178,6 +178,11 @@ func (b *Book) Members() (list []disk.Member) {
 	return list
 }
 
+// Others returns all members except this node, sorted by id.
+func (b *Book) Others() []disk.Member {
+	return slices.DeleteFunc(b.Members(), func(m disk.Member) bool { return m.ID == b.cfg.Self.ID })
+}
+
 // NewNodes returns the nodes that have asked this node recently and are not members, sorted by id.
 // While this node has no cluster, they have none either. After that, they want to join it.
 func (b *Book) NewNodes() []disk.Member {
@@ -189,8 +194,8 @@ func (b *Book) NewNodes() []disk.Member {
 	})
 }
 
-// addNew remembers a new node. If there are too many, it forgets any other one. So nobody can keep a
-// node off the list forever, because each asks again every second.
+// addNew remembers a new node. If the list is full, it evicts a random other entry. Each node asks again
+// every second, so an attacker can't keep it off the list forever.
 func (b *Book) addNew(m disk.Member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -205,8 +210,8 @@ func (b *Book) addNew(m disk.Member) {
 	}
 }
 
-// Status returns the last answer of another member. ok is false if the member is unreachable. Then the
-// status has at most a Problem.
+// Status returns the last answer of another member. If the member is unreachable, ok is false and only
+// Problem may be set.
 func (b *Book) Status(id disk.ID) (s Status, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -214,7 +219,7 @@ func (b *Book) Status(id disk.ID) (s Status, ok bool) {
 	case p == nil:
 		return s, false
 	case !isRecent(p.Asked):
-		return Status{Problem: p.refused}, false
+		return Status{Problem: p.certificateProblem}, false
 	default:
 		return p.Status, true
 	}
@@ -250,15 +255,14 @@ func (b *Book) IsSilent(id disk.ID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.members[id]
-	return p != nil && !isRecent(p.heard)
+	return p != nil && !isRecent(p.lastHeard)
 }
 
-// Ended records that the process of a member has ended. The member is unreachable until it answers
-// again.
-func (b *Book) Ended(id disk.ID) {
+// MarkDown records that a member's process has ended. The member is unreachable until it answers again.
+func (b *Book) MarkDown(id disk.ID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.members[id]; p != nil {
-		p.heard, p.Asked, p.after = time.Time{}, time.Time{}, time.Now()
+		p.lastHeard, p.Asked, p.ignoreBefore = time.Time{}, time.Time{}, time.Now()
 	}
 }

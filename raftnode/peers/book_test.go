@@ -28,8 +28,8 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// serve starts a node of a cluster.
-func serve(t *testing.T, id, cluster string, l net.Listener, cfg Config) *Book {
+// startBook starts a node of a cluster.
+func startBook(t *testing.T, id, cluster string, l net.Listener, cfg Config) *Book {
 	t.Helper()
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	port := mesh.New(mesh.Config{
@@ -56,18 +56,18 @@ func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 		"nobody":                    func(l net.Listener) { l.Close() },
 		"a machine that hangs":      func(net.Listener) {}, // the kernel accepts
 		"another server":            func(l net.Listener) { go http.Serve(l, nil) },
-		"a node of another cluster": func(l net.Listener) { serve(t, "b", "c2", l, Config{}) },
+		"a node of another cluster": func(l net.Listener) { startBook(t, "b", "c2", l, Config{}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			old := listen(t)
 			saved := make(chan []disk.Member, 9)
-			a := serve(t, "a", "c1", listen(t), Config{
+			a := startBook(t, "a", "c1", listen(t), Config{
 				Members: []disk.Member{{ID: "b", Raft: old.Addr().String()}},
 				Save:    func(m []disk.Member) error { saved <- m; return nil },
 			})
 			take(old)
-			b := serve(t, "b", "c1", listen(t), Config{})
+			b := startBook(t, "b", "c1", listen(t), Config{})
 			for len(saved) == 0 {
 				_, _ = b.Ask(t.Context(), a.cfg.Self) // may end before a has checked the old address
 			}
@@ -79,9 +79,9 @@ func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 }
 
 func TestANodeCanChangeTheNameOfItsAddress(t *testing.T) {
-	b := serve(t, "b", "c1", listen(t), Config{})
+	b := startBook(t, "b", "c1", listen(t), Config{})
 	name := strings.Replace(b.cfg.Self.Raft, "127.0.0.1", "localhost", 1)
-	a := serve(t, "a", "c1", listen(t), Config{Members: []disk.Member{{ID: "b", Raft: name}}})
+	a := startBook(t, "a", "c1", listen(t), Config{Members: []disk.Member{{ID: "b", Raft: name}}})
 	if _, err := b.Ask(t.Context(), a.cfg.Self); err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestANodeCanChangeTheNameOfItsAddress(t *testing.T) {
 
 func TestACanceledCheckKeepsTheOldAddress(t *testing.T) {
 	known := disk.Member{ID: "b", Raft: "127.0.0.1:1"}
-	a := serve(t, "a", "c1", listen(t), Config{Members: []disk.Member{known}})
+	a := startBook(t, "a", "c1", listen(t), Config{Members: []disk.Member{known}})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if other := a.record(ctx, Status{Member: disk.Member{ID: "b", Raft: "127.0.0.1:2"}, ClusterID: "c1"}, "c1"); other != "" {
@@ -105,11 +105,11 @@ func TestACanceledCheckKeepsTheOldAddress(t *testing.T) {
 
 func TestAnAnswerIsAsOldAsItsQuestion(t *testing.T) {
 	var answered time.Time
-	b := serve(t, "b", "c1", listen(t), Config{Status: func() Status {
+	b := startBook(t, "b", "c1", listen(t), Config{Status: func() Status {
 		answered = time.Now()
 		return Status{ClusterID: "c1", Replicas: []Replica{{Group: 0, Applied: 9}, {Group: 1, Applied: 990}, {Group: 2, Applied: 900}}}
 	}})
-	a := serve(t, "a", "c1", listen(t), Config{Members: []disk.Member{b.cfg.Self}, Status: func() Status {
+	a := startBook(t, "a", "c1", listen(t), Config{Members: []disk.Member{b.cfg.Self}, Status: func() Status {
 		return Status{ClusterID: "c1", Replicas: []Replica{{Group: 0, Commit: 5}, {Group: 1, Commit: 1000}, {Group: 2, Commit: 1000}, {Group: 3}}}
 	}})
 	if _, ok := a.Status("b"); ok {
@@ -128,7 +128,7 @@ func TestAnAnswerIsAsOldAsItsQuestion(t *testing.T) {
 				t.Errorf("caught up with group %d: %v", group, !want)
 			}
 		}
-		a.Ended("b")
+		a.MarkDown("b")
 		a.record(t.Context(), answer, "c1") // as if it had arrived late
 		if _, ok := a.Status("b"); ok || a.IsCaughtUp("b", 0) {
 			t.Error("b is reachable after its process has ended")
@@ -137,9 +137,9 @@ func TestAnAnswerIsAsOldAsItsQuestion(t *testing.T) {
 }
 
 func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
-	b := serve(t, "b", "c1", listen(t), Config{})
+	b := startBook(t, "b", "c1", listen(t), Config{})
 	var joined []disk.Member
-	a := serve(t, "a", "c1", listen(t), Config{Joined: func() []disk.Member { return joined }})
+	a := startBook(t, "a", "c1", listen(t), Config{Joined: func() []disk.Member { return joined }})
 	joined = []disk.Member{a.cfg.Self, b.cfg.Self}
 	a.AskAll(t.Context())
 	if _, ok := a.Status("b"); !ok {
@@ -159,7 +159,7 @@ func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 
 func TestMembersAreSavedOnceItWorks(t *testing.T) {
 	saves := 0
-	a := serve(t, "a", "c1", listen(t), Config{
+	a := startBook(t, "a", "c1", listen(t), Config{
 		Joined: func() []disk.Member { return nil },
 		Save: func([]disk.Member) error {
 			saves++

@@ -12,10 +12,9 @@ import (
 )
 
 const (
-	// methodStatus is a call with a Status, answered with another. The owner of the port chooses
-	// the numbers of its own methods from 2.
+	// methodStatus exchanges the Status of two nodes. Other packages number their methods from 2.
 	methodStatus uint8 = 1
-	// askEvery is how often a node asks each other member. A question may take as long.
+	// askEvery is how often a node asks each other member. It is also the request's timeout.
 	askEvery = time.Second
 )
 
@@ -64,13 +63,11 @@ func (b *Book) Run(ctx context.Context, hurry func() bool) {
 
 // AskAll asks every other member for its status once.
 func (b *Book) AskAll(ctx context.Context) {
-	b.update()
+	b.syncMembers()
 	b.save()
 	var wg sync.WaitGroup
-	for _, m := range b.Members() {
-		if m.ID != b.cfg.Self.ID {
-			wg.Go(func() { _, _ = b.Ask(ctx, m) })
-		}
+	for _, m := range b.Others() {
+		wg.Go(func() { _, _ = b.Ask(ctx, m) })
 	}
 	wg.Wait()
 }
@@ -78,12 +75,12 @@ func (b *Book) AskAll(ctx context.Context) {
 // Ask sends this node's status to another node, and returns the other's. If to has no ID, any node
 // at the address may answer.
 func (b *Book) Ask(ctx context.Context, to disk.Member) (s Status, err error) {
-	cctx, cancel := context.WithTimeout(ctx, askEvery)
+	callCtx, cancel := context.WithTimeout(ctx, askEvery)
 	defer cancel()
 	own := b.status()
 	asked, before := time.Now(), b.cfg.Clock.Now()
-	err = b.Call(cctx, to, methodStatus, own, &s)
-	b.saveRefusal(to.ID, err)
+	err = b.Call(callCtx, to, methodStatus, own, &s)
+	b.recordCertificateProblem(to.ID, err)
 	if err != nil {
 		return s, err
 	}
@@ -94,22 +91,22 @@ func (b *Book) Ask(ctx context.Context, to disk.Member) (s Status, err error) {
 		}
 	}
 	if s.OtherAt != "" && s.ClusterID == own.ClusterID {
-		b.cfg.OnFatal(twoProcesses(own.ID, s.OtherAt, "this one"))
+		b.cfg.OnFatal(duplicateNodeError(own.ID, s.OtherAt, "this one"))
 	}
 	if other := b.record(ctx, s, own.ClusterID); other != "" {
-		return s, twoProcesses(s.ID, other, "the one at "+s.Raft)
+		return s, duplicateNodeError(s.ID, other, "the one at "+s.Raft)
 	}
 	return s, nil
 }
 
-// saveRefusal remembers whether a question to a member failed because of a certificate.
-func (b *Book) saveRefusal(id disk.ID, err error) {
+// recordCertificateProblem remembers whether a request to a member failed because of a certificate.
+func (b *Book) recordCertificateProblem(id disk.ID, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.members[id]; p != nil {
-		p.refused = ""
+		p.certificateProblem = ""
 		if cause := mesh.CertificateError(err); cause != nil {
-			p.refused = cause.Error() + ". Replace the files in its --certs-dir"
+			p.certificateProblem = cause.Error() + ". Replace the files in its --certs-dir"
 		}
 	}
 }
@@ -124,8 +121,8 @@ func (b *Book) status() Status {
 	return s
 }
 
-// answer is the handler of methodStatus.
-func (b *Book) answer(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
+// handleStatus answers methodStatus.
+func (b *Book) handleStatus(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
 	own := b.status()
 	var s Status
 	if json.Unmarshal(req, &s) == nil { // hasMoved sends none
@@ -135,9 +132,8 @@ func (b *Book) answer(ctx context.Context, from mesh.Identity, req []byte) ([]by
 	return json.Marshal(own)
 }
 
-// record saves what another node says about itself. If another process runs as the same node,
-// record ignores the newer process and returns the address of the older one. cluster is this
-// node's.
+// record stores another node's status if that node is in the given cluster. If two processes run as the same
+// node, record ignores the newer one and returns the address of the older one.
 func (b *Book) record(ctx context.Context, s Status, cluster string) (other string) {
 	if s.ID == b.cfg.Self.ID || s.ClusterID != cluster {
 		return ""
@@ -155,7 +151,7 @@ func (b *Book) record(ctx context.Context, s Status, cluster string) (other stri
 		case err != nil:
 			return ""
 		case !moved:
-			b.duplicates.Do(func() {
+			b.duplicateWarning.Do(func() {
 				b.cfg.Logger.Error("two processes run with the identity of one node; ignoring the newer one. Stop it, or start it with an empty data directory",
 					"peer", s.ID, "raft", known.Raft, "ignored", s.Raft)
 			})
@@ -170,34 +166,34 @@ func (b *Book) record(ctx context.Context, s Status, cluster string) (other stri
 		return "" // it has changed meanwhile; the next status comes in a second
 	}
 	switch {
-	case s.Asked.IsZero():
+	case s.Asked.IsZero(): // the peer's own request, which may be arbitrarily old
 		p.Member, p.Draining = s.Member, s.Draining
-	case s.Asked.Before(p.after):
+	case s.Asked.Before(p.ignoreBefore):
 		return ""
 	default:
-		p.Status, p.after = s, s.Asked
+		p.Status, p.ignoreBefore = s, s.Asked
 	}
-	p.heard = time.Now()
+	p.lastHeard = time.Now()
 	if s.Raft != known.Raft {
 		b.cfg.Logger.Info("a peer has new addresses", "peer", s.ID, "raft", s.Raft, "http", s.HTTP)
 	}
 	return ""
 }
 
-// hasMoved reports whether a member with a new address has left its old one. That is so if no
-// other process answers there as the same node. The error is ctx's.
+// hasMoved reports whether a member has left its old address, meaning that no other process answers there
+// under its id. It fails only if ctx ends.
 func (b *Book) hasMoved(ctx context.Context, known disk.Member, s Status) (bool, error) {
-	cctx, cancel := context.WithTimeout(ctx, askEvery*3/4) // ctx may end after askEvery, see Ask
+	callCtx, cancel := context.WithTimeout(ctx, askEvery*3/4) // ctx may end after askEvery, see Ask
 	defer cancel()
 	var old Status
-	if err := b.Call(cctx, known, methodStatus, nil, &old); err != nil {
+	if err := b.Call(callCtx, known, methodStatus, nil, &old); err != nil {
 		return true, ctx.Err()
 	}
 	return old.ClusterID != s.ClusterID || old.Process == s.Process, nil
 }
 
-// twoProcesses is the error if another process, at addr, runs as the same node. Neither can
+// duplicateNodeError is the error if another process, at addr, runs as the same node. Neither can
 // replace the other, because its disk may lack entries that the other one has confirmed.
-func twoProcesses(id disk.ID, addr, refused string) error {
+func duplicateNodeError(id disk.ID, addr, refused string) error {
 	return fmt.Errorf("two processes run with the identity of node %s: the other one answers at %s and continues; leave %s stopped, or start it with an empty data directory", id, addr, refused)
 }

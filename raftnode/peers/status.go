@@ -18,10 +18,10 @@ type Status struct {
 	Draining  bool      `json:"draining,omitempty"`
 	Warnings  []string  `json:"warnings,omitempty"`   // see api.ClusterNode
 	Problem   string    `json:"problem,omitempty"`    // see api.ClusterNode
-	RootToken string    `json:"root_token,omitempty"` // part of its hash; empty if there is none
+	RootToken string    `json:"root_token,omitempty"` // a fingerprint; empty if there is none
 	Expect    int       `json:"expect,omitempty"`     // --bootstrap-expect
 	Shards    int       `json:"shards,omitempty"`     // --shards
-	Memory    int64     `json:"memory,omitempty"`     // that it may use, bytes; 0 if unknown
+	Memory    int64     `json:"memory,omitempty"`     // bytes that it may use; 0 if unknown
 	Replicas  []Replica `json:"groups,omitempty"`
 	// NewestFormat is the newest format that the node knows.
 	NewestFormat uint8 `json:"newest_format"`
@@ -35,9 +35,9 @@ type Status struct {
 	// OtherAt tells the caller that another process runs as the same node, and at which address.
 	OtherAt string `json:"other_at,omitempty"`
 
-	// The node that asked adds the rest.
+	// The node that requested the status fills in the remaining fields.
 
-	// Asked is when it sent the question. The answer may have arrived much later, for example if
+	// Asked is when the request was sent. The answer may have arrived much later, for example if
 	// the process was frozen. It is zero if there is no answer.
 	Asked time.Time `json:"-"`
 	// ClockAhead is Clock minus the steady clock of the node that asked, at the same moment.

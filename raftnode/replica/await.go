@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errorChan returns a channel for f's error. It includes the error of a state machine that has
-// not applied the entry.
+// errorChan returns a channel that receives f's error. If the state machine failed to apply the entry,
+// that counts as an error, too.
 //
 // Workaround "lost answers": after a shutdown, the library may never answer f. So the reader of
 // the channel must be able to give up, and the goroutine that waits for f may stay forever.

@@ -27,10 +27,10 @@ type Proposal interface {
 }
 
 const (
-	// The most bytes that an entry has for each proposal and each of its sets, beside the
-	// operations and the encoded limits.
-	proposalHead = 56
-	setHead      = 6
+	// Upper bounds on the bytes that each proposal and each of its sets add to an entry, not counting
+	// operations and encoded limits.
+	proposalOverhead = 56
+	setOverhead      = 6
 	// maxInFlight is how many entries may be in progress. While one is written and replicated,
 	// the next one fills. With more, entries would only be smaller.
 	maxInFlight = 2
@@ -40,9 +40,9 @@ const (
 	// tickAfter is how long a shard may be idle before the leader proposes an entry with only
 	// the time. With it, replicas delete full buckets, old request ids and idle sessions.
 	tickAfter = 5 * time.Second
-	// settleTimeout is how long a closing coalescer waits for the outcome of an entry after Raft
+	// outcomeTimeout is how long a closing coalescer waits for the outcome of an entry after Raft
 	// has shut down. Raft may never answer it.
-	settleTimeout = 100 * time.Millisecond
+	outcomeTimeout = 100 * time.Millisecond
 )
 
 // Coalescer combines proposals into log entries. One goroutine puts everything that waits into
@@ -50,30 +50,30 @@ const (
 // Another goroutine returns the results in order.
 type Coalescer struct {
 	group       uint32
-	raft        proposer
+	log         proposer
 	clusterTime *clustertime.Timekeeper
-	stats       func() fsm.Stats // of the shard
+	stats       func() fsm.Stats // returns the shard's statistics
 	overlap     int              // overlapBytes, except in tests
 	metrics     *groupMetrics
 
-	mu       sync.Mutex // guards the next seven
-	leading  bool       // this node is the leader and serves
-	open     bool       // leading, and not paused
-	diskFull bool       // reject what the shard would have to write
-	queue    queue
-	sets     map[*policy.Set]bool // in the entry that take is filling
-	inFlight int                  // entries in progress
-	idle     chan struct{}        // if not nil, closed when inFlight becomes 0
+	mu        sync.Mutex // guards the fields in this block
+	leading   bool       // this node is the leader and serves
+	accepting bool       // leading, and not paused
+	diskFull  bool       // reject all proposals
+	queue     queue
+	sets      map[*policy.Set]bool // the sets in the entry that dequeue is filling
+	inFlight  int                  // entries in progress
+	idle      chan struct{}        // if not nil, closed when inFlight becomes 0
 
-	wake  chan struct{}      // capacity 1: the queue is not empty, or a slot is free
-	calls chan proposedEntry // capacity maxInFlight
-	stop  chan struct{}
-	done  sync.WaitGroup
+	wake     chan struct{}      // capacity 1: the queue is not empty, or a slot is free
+	proposed chan proposedEntry // capacity maxInFlight
+	stop     chan struct{}
+	loops    sync.WaitGroup
 }
 
-// proposer is the part of *raft.Raft that a coalescer uses.
+// proposer appends entries to a group's log.
 type proposer interface {
-	Apply(entry []byte, enqueue time.Duration) raft.ApplyFuture
+	Propose(entry []byte) raft.ApplyFuture
 }
 
 // proposedEntry is an entry in progress.
@@ -83,18 +83,17 @@ type proposedEntry struct {
 	start     time.Time
 }
 
-// NewCoalescer returns the coalescer of a shard whose Raft is r. It rejects proposals until SetLeading.
-func NewCoalescer(group uint32, r proposer, t *clustertime.Timekeeper, stats func() fsm.Stats, m *Metrics) *Coalescer {
+// NewCoalescer returns the coalescer of a shard. It rejects proposals until SetLeading.
+func NewCoalescer(group uint32, log proposer, t *clustertime.Timekeeper, stats func() fsm.Stats, m *Metrics) *Coalescer {
 	c := &Coalescer{
-		group: group, raft: r, clusterTime: t, stats: stats, overlap: overlapBytes, metrics: m.of(group),
+		group: group, log: log, clusterTime: t, stats: stats, overlap: overlapBytes, metrics: m.forGroup(group),
 		sets: map[*policy.Set]bool{}, queue: newQueue(),
-		wake:  make(chan struct{}, 1),
-		calls: make(chan proposedEntry, maxInFlight),
-		stop:  make(chan struct{}),
+		wake:     make(chan struct{}, 1),
+		proposed: make(chan proposedEntry, maxInFlight),
+		stop:     make(chan struct{}),
 	}
-	c.done.Add(2)
-	go c.run()
-	go c.complete()
+	c.loops.Go(c.proposeLoop)
+	c.loops.Go(c.completeLoop)
 	return c
 }
 
@@ -103,11 +102,11 @@ func (c *Coalescer) Submit(p Proposal) {
 	c.mu.Lock()
 	var refused *api.Problem
 	switch {
-	case !c.open:
+	case !c.accepting:
 		refused = NotLeader(c.group)
 	case c.diskFull:
 		refused = api.NewProblem(api.DiskFull, "the disks of all nodes that could lead shard %d are almost full; free some space", c.group)
-	case !c.queue.add(p):
+	case !c.queue.push(p):
 		refused = api.NewProblem(api.TooManyRequests, "your requests have used up your share of the queue of shard %d; wait for some responses", c.group)
 	}
 	c.mu.Unlock()
@@ -130,10 +129,10 @@ func (c *Coalescer) signal() {
 // SetLeading starts or stops accepting proposals.
 func (c *Coalescer) SetLeading(leading bool) {
 	c.mu.Lock()
-	c.leading, c.open = leading, leading
+	c.leading, c.accepting = leading, leading
 	c.mu.Unlock()
 	if !leading {
-		c.reject()
+		c.rejectQueued()
 	}
 }
 
@@ -144,10 +143,10 @@ func (c *Coalescer) SetDiskFull(full bool) {
 	c.diskFull = full
 }
 
-// reject stops accepting proposals, and rejects those that wait.
-func (c *Coalescer) reject() {
+// rejectQueued stops accepting proposals, and rejects those that wait.
+func (c *Coalescer) rejectQueued() {
 	c.mu.Lock()
-	c.open = false
+	c.accepting = false
 	refused := c.queue.heap
 	c.queue = newQueue()
 	c.mu.Unlock()
@@ -161,7 +160,7 @@ func (c *Coalescer) reject() {
 // Pause stops accepting proposals and waits until no entry is in progress. Otherwise, a
 // transfer of the leadership could leave outcomes unknown. resume is nil if Pause fails.
 func (c *Coalescer) Pause(ctx context.Context) (resume func(), err error) {
-	c.reject()
+	c.rejectQueued()
 	c.mu.Lock()
 	if c.inFlight == 0 {
 		c.mu.Unlock()
@@ -185,28 +184,27 @@ func (c *Coalescer) Pause(ctx context.Context) (resume func(), err error) {
 func (c *Coalescer) resume() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.open = c.leading
+	c.accepting = c.leading
 }
 
-// Depth returns how many proposals and bytes wait.
+// Depth returns how many proposals and bytes are queued.
 func (c *Coalescer) Depth() (proposals, bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.queue.heap), c.queue.bytes
 }
 
-// Finish rejects what waits, and returns when all entries in progress have an outcome. Shut Raft
-// down before. If Raft has not answered an entry by then, its outcome is unknown.
+// Finish rejects queued proposals, and returns when all entries in progress have an outcome. Shut Raft down
+// first. If Raft has not answered an entry by then, its outcome is unknown.
 func (c *Coalescer) Finish() {
 	c.SetLeading(false)
 	close(c.stop)
-	c.done.Wait()
+	c.loops.Wait()
 }
 
-// run is the goroutine that proposes entries.
-func (c *Coalescer) run() {
-	defer c.done.Done()
-	defer close(c.calls)
+// proposeLoop is the goroutine that proposes entries.
+func (c *Coalescer) proposeLoop() {
+	defer close(c.proposed)
 	var w fsm.EntryWriter
 	tick := time.NewTimer(tickAfter)
 	defer tick.Stop()
@@ -219,7 +217,9 @@ func (c *Coalescer) run() {
 			}
 			tick.Reset(tickAfter)
 		case <-tick.C:
-			if s := c.stats(); s.Buckets > 0 || s.DedupIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.Settled > 0 {
+			s := c.stats()
+			hasExpiringState := s.Buckets > 0 || s.DedupIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.Settled > 0
+			if hasExpiringState {
 				c.proposeTick()
 			}
 			tick.Reset(tickAfter)
@@ -227,21 +227,21 @@ func (c *Coalescer) run() {
 	}
 }
 
-// take removes the proposals of the next entry from the queue and takes a slot. It returns nil
-// if nothing waits or no slot is free.
-func (c *Coalescer) take() []Proposal {
+// dequeue removes the next entry's proposals from the queue, and occupies one of the maxInFlight slots. It
+// returns nil if it isn't time for another entry yet.
+func (c *Coalescer) dequeue() []Proposal {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.open || len(c.queue.heap) == 0 || c.inFlight == maxInFlight ||
-		c.inFlight > 0 && c.queue.bytes < c.overlap {
+	tooSmallToOverlap := c.inFlight > 0 && c.queue.bytes < c.overlap
+	if !c.accepting || len(c.queue.heap) == 0 || c.inFlight == maxInFlight || tooSmallToOverlap {
 		return nil
 	}
-	size := proposalHead // the entry itself has a head, too
+	size := proposalOverhead // for the entry's own header
 	var taken []Proposal
 	clear(c.sets)
 	for len(c.queue.heap) > 0 {
 		p := c.queue.heap[0].Proposal
-		size += proposalHead + len(p.Batch().Ops) + setHead*len(p.Sets())
+		size += proposalOverhead + len(p.Batch().Ops) + setOverhead*len(p.Sets())
 		for _, s := range p.Sets() {
 			if !c.sets[s] { // the entry stores each set once
 				c.sets[s] = true
@@ -252,14 +252,14 @@ func (c *Coalescer) take() []Proposal {
 			break
 		}
 		taken = append(taken, p)
-		c.queue.take()
+		c.queue.pop()
 	}
 	c.inFlight++
 	return taken
 }
 
-// release frees a slot.
-func (c *Coalescer) release() {
+// releaseSlot makes room for another entry.
+func (c *Coalescer) releaseSlot() {
 	c.mu.Lock()
 	c.inFlight--
 	if c.inFlight == 0 && c.idle != nil {
@@ -272,7 +272,7 @@ func (c *Coalescer) release() {
 
 // proposeNext proposes one entry. It returns false if nothing waits or no slot is free.
 func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
-	taken := c.take()
+	taken := c.dequeue()
 	if taken == nil {
 		return false
 	}
@@ -285,36 +285,35 @@ func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 		}
 	}
 	if len(claimed) == 0 {
-		c.release()
+		c.releaseSlot()
 		return true
 	}
 	ops := w.Ops()
 	entry := w.Seal(c.clusterTime.Now())
-	c.metrics.entry(len(entry), ops)
+	c.metrics.observeEntry(len(entry), ops)
 	start := time.Now()
-	c.calls <- proposedEntry{c.raft.Apply(entry, EnqueueTimeout), claimed, start}
+	c.proposed <- proposedEntry{c.log.Propose(entry), claimed, start}
 	return true
 }
 
 // proposeTick proposes an entry with only the time, if a slot is free.
 func (c *Coalescer) proposeTick() {
 	c.mu.Lock()
-	ok := c.open && c.inFlight < maxInFlight
+	ok := c.accepting && c.inFlight < maxInFlight
 	if ok {
 		c.inFlight++
 	}
 	c.mu.Unlock()
 	if ok {
-		c.calls <- proposedEntry{c.raft.Apply(fsm.EncodeTick(c.clusterTime.Now()), EnqueueTimeout), nil, time.Now()}
+		c.proposed <- proposedEntry{c.log.Propose(fsm.EncodeTick(c.clusterTime.Now())), nil, time.Now()}
 	}
 }
 
-// complete is the goroutine that returns results, in the order of entries.
-func (c *Coalescer) complete() {
-	defer c.done.Done()
-	for e := range c.calls {
-		err := c.settle(e.future)
-		c.metrics.committed(time.Since(e.start), err)
+// completeLoop is the goroutine that returns results, in the order of entries.
+func (c *Coalescer) completeLoop() {
+	for e := range c.proposed {
+		err := c.awaitOutcome(e.future)
+		c.metrics.observeCommit(time.Since(e.start), err)
 		if err != nil {
 			problem := Outcome(c.group, err)
 			for _, p := range e.proposals {
@@ -326,15 +325,15 @@ func (c *Coalescer) complete() {
 				p.Done(applied.Replies[i], nil)
 			}
 		}
-		c.release()
+		c.releaseSlot()
 	}
 }
 
-// settle waits for an entry's outcome.
+// awaitOutcome waits for an entry's outcome.
 //
 // Workaround "lost answers": Raft never answers an entry that was committed but not applied
 // when it shut down. So a closing coalescer stops waiting.
-func (c *Coalescer) settle(f raft.ApplyFuture) error {
+func (c *Coalescer) awaitOutcome(f raft.ApplyFuture) error {
 	settled := errorChan(f)
 	select {
 	case err := <-settled:
@@ -344,7 +343,7 @@ func (c *Coalescer) settle(f raft.ApplyFuture) error {
 	select {
 	case err := <-settled:
 		return err
-	case <-time.After(settleTimeout):
+	case <-time.After(outcomeTimeout):
 		return raft.ErrRaftShutdown
 	}
 }

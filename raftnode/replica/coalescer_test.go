@@ -43,8 +43,8 @@ func (f *fakeFuture) Error() error  { <-f.done; return f.err }
 func (f *fakeFuture) Response() any { return f.reply }
 func (f *fakeFuture) Index() uint64 { return 0 }
 
-// Apply implements proposer.
-func (l *fakeLog) Apply(entry []byte, _ time.Duration) raft.ApplyFuture {
+// Propose implements proposer.
+func (l *fakeLog) Propose(entry []byte) raft.ApplyFuture {
 	f := &fakeFuture{entry: entry, done: make(chan struct{})}
 	l.mu.Lock()
 	l.entries = append(l.entries, f)
@@ -92,7 +92,7 @@ type fakeProposal struct {
 var testSet = policy.NewSet(api.SetInfo{Policy: "p", Revision: 1,
 	Limits: []api.LimitInfo{{Name: "l", Rate: 1, Per: int64(8760 * time.Hour), Burst: 10}}}) // a token a year: none flows in meanwhile
 
-func proposal(key string) *fakeProposal {
+func newProposal(key string) *fakeProposal {
 	b := &api.Batch{}
 	b.Add(api.Op{Kind: api.Take, Policy: b.Ref("p"), Cost: 1, Key: key})
 	return &fakeProposal{batch: b, sets: []*policy.Set{testSet}, done: make(chan struct{})}
@@ -132,16 +132,16 @@ func TestWaitingProposalsShareAnEntryAndGetTheirOwnReplies(t *testing.T) {
 	c, log := startCoalescer(t)
 	c.SetLeading(true)
 	var first, second [1]*fakeProposal
-	first[0] = proposal("a")
+	first[0] = newProposal("a")
 	c.Submit(first[0])
 	one := log.wait(t)
-	second[0] = proposal("b")
+	second[0] = newProposal("b")
 	c.Submit(second[0])
 	two := log.wait(t)
 	// Two entries are in progress, so the rest waits.
 	var rest []*fakeProposal
 	for range 100 {
-		p := proposal("c")
+		p := newProposal("c")
 		rest = append(rest, p)
 		c.Submit(p)
 	}
@@ -172,12 +172,12 @@ func TestWaitingProposalsShareAnEntryAndGetTheirOwnReplies(t *testing.T) {
 func TestTheSizeOfAnEntryIncludesItsLimits(t *testing.T) {
 	c, log := startCoalescer(t)
 	c.SetLeading(true)
-	c.Submit(proposal("first"))
+	c.Submit(newProposal("first"))
 	one := log.wait(t)
-	c.Submit(proposal("second"))
+	c.Submit(newProposal("second"))
 	two := log.wait(t)
 	for range 20 { // each is small but for its limits
-		p := proposal("k")
+		p := newProposal("k")
 		for range 1000 {
 			set := *testSet
 			set.Encoded = api.AppendSetInfo(nil, &api.SetInfo{Policy: rand.Text(), Limits: testSet.Limits})
@@ -185,7 +185,7 @@ func TestTheSizeOfAnEntryIncludesItsLimits(t *testing.T) {
 		}
 		c.Submit(p)
 	}
-	last := proposal("last")
+	last := newProposal("last")
 	c.Submit(last)
 	one.commit("")
 	two.commit("")
@@ -210,7 +210,7 @@ func TestOnlyALargeSecondEntryStartsBeforeTheFirstIsDone(t *testing.T) {
 	c.overlap = 100
 	c.mu.Unlock()
 	c.SetLeading(true)
-	first := proposal("a")
+	first := newProposal("a")
 	c.Submit(first)
 	one := log.wait(t)
 	var rest []*fakeProposal
@@ -218,7 +218,7 @@ func TestOnlyALargeSecondEntryStartsBeforeTheFirstIsDone(t *testing.T) {
 		if n, _ := c.Depth(); n != len(rest) {
 			t.Fatalf("%d proposals of %d bytes wait, want all %d", n, bytes, len(rest))
 		}
-		p := proposal("b")
+		p := newProposal("b")
 		rest = append(rest, p)
 		bytes += len(p.batch.Ops)
 		c.Submit(p)
@@ -236,12 +236,12 @@ func TestOnlyALargeSecondEntryStartsBeforeTheFirstIsDone(t *testing.T) {
 func TestAWithdrawnProposalIsDropped(t *testing.T) {
 	c, log := startCoalescer(t)
 	c.SetLeading(true)
-	blocker, blocker2 := proposal("x"), proposal("y")
+	blocker, blocker2 := newProposal("x"), newProposal("y")
 	c.Submit(blocker)
 	one := log.wait(t)
 	c.Submit(blocker2)
 	two := log.wait(t)
-	gone, stays := proposal("gone"), proposal("stays")
+	gone, stays := newProposal("gone"), newProposal("stays")
 	c.Submit(gone)
 	c.Submit(stays)
 	gone.withdrawn.Store(true)
@@ -261,7 +261,7 @@ func TestAWithdrawnProposalIsDropped(t *testing.T) {
 func TestEveryCallerOfAFailedEntryGetsItsOutcome(t *testing.T) {
 	c, log := startCoalescer(t)
 	c.SetLeading(true)
-	p := proposal("a")
+	p := newProposal("a")
 	c.Submit(p)
 	log.wait(t).fail(raft.ErrLeadershipLost)
 	p.wait(t)
@@ -274,7 +274,7 @@ func TestCloseDoesNotWaitForAnEntryThatRaftNeverAnswers(t *testing.T) {
 	log := newFakeLog()
 	c := NewCoalescer(1, log, clustertime.NewTimekeeper(clustertime.NewSteady(clustertime.MonotonicClock)), func() fsm.Stats { return fsm.Stats{} }, NewMetrics())
 	c.SetLeading(true)
-	p := proposal("a")
+	p := newProposal("a")
 	c.Submit(p)
 	entry := log.wait(t)
 	defer entry.fail(raft.ErrRaftShutdown) // ends what waits for it
@@ -293,14 +293,14 @@ func TestCloseDoesNotWaitForAnEntryThatRaftNeverAnswers(t *testing.T) {
 
 func TestPauseWaitsForEntriesInProgress(t *testing.T) {
 	c, log := startCoalescer(t)
-	early := proposal("early")
+	early := newProposal("early")
 	c.Submit(early)
 	early.wait(t)
 	if !errors.Is(early.err, &api.Problem{Code: api.NotLeader}) {
 		t.Fatalf("before it is open: %v", early.err)
 	}
 	c.SetLeading(true)
-	flying := proposal("flying")
+	flying := newProposal("flying")
 	c.Submit(flying)
 	entry := log.wait(t)
 	var resume func()
@@ -314,10 +314,10 @@ func TestPauseWaitsForEntriesInProgress(t *testing.T) {
 	}()
 	for closed := false; !closed; time.Sleep(time.Millisecond) {
 		c.mu.Lock()
-		closed = !c.open
+		closed = !c.accepting
 		c.mu.Unlock()
 	}
-	late := proposal("late")
+	late := newProposal("late")
 	c.Submit(late)
 	late.wait(t)
 	if api.AsProblem(late.err).Outcome != api.NotApplied {
@@ -335,13 +335,13 @@ func TestPauseWaitsForEntriesInProgress(t *testing.T) {
 	flying.wait(t)
 
 	resume()
-	next := proposal("next")
+	next := newProposal("next")
 	c.Submit(next)
 	log.wait(t).commit("done")
 	next.wait(t)
 	c.SetLeading(false)
 	resume()
-	lost := proposal("lost")
+	lost := newProposal("lost")
 	c.Submit(lost)
 	lost.wait(t)
 	if !errors.Is(lost.err, &api.Problem{Code: api.NotLeader}) {
@@ -352,20 +352,20 @@ func TestPauseWaitsForEntriesInProgress(t *testing.T) {
 func TestACallerCantFillTheQueue(t *testing.T) {
 	c, log := startCoalescer(t)
 	c.SetLeading(true)
-	c.Submit(proposal("1"))
+	c.Submit(newProposal("1"))
 	one := log.wait(t)
-	c.Submit(proposal("2"))
+	c.Submit(newProposal("2"))
 	two := log.wait(t)
 	for range maxQueueBytes / proposalBytes / 2 {
-		c.Submit(proposal("waits"))
+		c.Submit(newProposal("waits"))
 	}
-	over := proposal("over")
+	over := newProposal("over")
 	c.Submit(over)
 	over.wait(t)
 	if p := api.AsProblem(over.err); p.Code != api.TooManyRequests || p.Outcome != api.NotApplied {
 		t.Fatalf("over the limit: %v", over.err)
 	}
-	other := proposal("other")
+	other := newProposal("other")
 	other.batch.Caller = 1
 	before, _ := c.Depth()
 	c.Submit(other)
@@ -380,7 +380,7 @@ func TestACallerCantFillTheQueue(t *testing.T) {
 func TestAFailedPauseCannotBeResumed(t *testing.T) {
 	c, log := startCoalescer(t)
 	c.SetLeading(true)
-	c.Submit(proposal("in progress"))
+	c.Submit(newProposal("in progress"))
 	entry := log.wait(t)
 	defer entry.commit("done")
 	ended, end := context.WithCancel(t.Context())

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/poll"
 )
 
-// Never is an election timeout that doesn't pass in practice.
+// Never is an election timeout that is too long to ever expire.
 const Never = 10_000 * time.Hour
 
 // electSoonerFor is the number of election timeouts after which a group returns to its
@@ -19,15 +19,15 @@ const electSoonerFor = 10
 // ElectSooner halves the election timeouts until the group has a leader in another term.
 func (r *Replica) ElectSooner(ctx context.Context, term uint64) {
 	timeout := r.ElectionTimeout
-	r.setTimeouts(timeout, timeout/2)
-	defer r.setTimeouts(timeout/2, timeout)
+	r.swapTimeouts(timeout, timeout/2)
+	defer r.swapTimeouts(timeout/2, timeout)
 	ctx, cancel := context.WithTimeout(ctx, electSoonerFor*timeout)
 	defer cancel()
 	_ = poll.Until(ctx, timeout/10, func() bool { return r.Leader() != "" && r.Raft.CurrentTerm() != term })
 }
 
 // AllowElections lets a repaired replica stand for election.
-func (r *Replica) AllowElections() { r.setTimeouts(Never, r.ElectionTimeout) }
+func (r *Replica) AllowElections() { r.swapTimeouts(Never, r.ElectionTimeout) }
 
 // StopElections keeps the replica from asking for votes.
 func (r *Replica) StopElections() {
@@ -40,8 +40,8 @@ func (r *Replica) StopElections() {
 	}
 }
 
-// setTimeouts changes the election timeouts, unless they differ from the expected value.
-func (r *Replica) setTimeouts(from, to time.Duration) {
+// swapTimeouts is a compare-and-swap of the election timeouts.
+func (r *Replica) swapTimeouts(from, to time.Duration) {
 	err := r.reload(func(rc *raft.ReloadableConfig) {
 		if rc.HeartbeatTimeout == from {
 			rc.HeartbeatTimeout, rc.ElectionTimeout = to, to
@@ -58,7 +58,8 @@ func (r *Replica) reload(change func(*raft.ReloadableConfig)) error {
 	defer r.reloading.Unlock()
 	was := r.Raft.ReloadableConfig()
 	rc := was
-	if change(&rc); rc == was {
+	change(&rc)
+	if rc == was {
 		return nil
 	}
 	return r.Raft.ReloadConfig(rc)

@@ -8,19 +8,17 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/poll"
-	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
-// Service is what a group is for: the catalog, or takes.
+// Service is the application on top of a replica: the catalog or a shard.
 type Service interface {
-	// FirstEntry returns the first entry of a new group, or nil if the log has it.
+	// FirstEntry returns the first entry of a new group, or nil if it has already been applied.
 	FirstEntry(stamp uint64) ([]byte, error)
 	// Serve runs while this node is the leader and has applied all entries of earlier leaders.
 	Serve(ctx context.Context)
-	// Pause waits until no entry is in progress. There are no new ones until resume, which is nil
-	// if Pause fails.
+	// Pause waits until no entry is in progress, and allows no new ones until resume is called. If Pause
+	// fails, resume is nil.
 	Pause(ctx context.Context) (resume func(), err error)
 	// Finish runs after Raft has shut down. It returns when all entries have an outcome.
 	Finish()
@@ -30,9 +28,9 @@ const (
 	// EnqueueTimeout is how long Raft's main loop may take to accept an entry. It may be busy
 	// with a write to the log.
 	EnqueueTimeout = 5 * time.Second
-	// stuckTransfer is after how many election timeouts a transfer counts as stuck. Others end
-	// within two.
-	stuckTransfer = 5
+	// stuckTransferTimeouts is the number of election timeouts after which a transfer counts as stuck. A
+	// normal transfer ends within two.
+	stuckTransferTimeouts = 5
 	// pauseTimeout is how long a transfer waits for entries in progress.
 	pauseTimeout = 5 * time.Second
 )
@@ -40,11 +38,11 @@ const (
 // Start begins to serve whenever this node is the leader.
 func (r *Replica) Start(s Service) {
 	r.Service = s
-	r.stop = background(context.Background(), r.watchLeadership)
+	r.stop = spawn(context.Background(), r.watchLeadership)
 }
 
-// watchLeadership runs lead while this node is the leader. Two messages in a row that it is
-// mean that it has lost the leadership and won it again.
+// watchLeadership runs lead while this node is the leader. If LeaderCh delivers true twice in a row, the node
+// has lost the leadership and won it back.
 func (r *Replica) watchLeadership(ctx context.Context) {
 	stop := func() {}
 	defer func() { stop() }()
@@ -57,14 +55,14 @@ func (r *Replica) watchLeadership(ctx context.Context) {
 			stop = func() {}
 			r.metrics.leaderships.Inc()
 			if lead {
-				stop = background(ctx, r.lead)
+				stop = spawn(ctx, r.lead)
 			}
 		}
 	}
 }
 
-// background starts f. stop cancels its context and waits for it.
-func background(ctx context.Context, f func(context.Context)) (stop func()) {
+// spawn runs f in a goroutine. stop cancels its context and waits for it.
+func spawn(ctx context.Context, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -86,7 +84,7 @@ func (r *Replica) lead(ctx context.Context) {
 		if err != nil {
 			r.Logger.Debug("this node is the new leader, but can't serve yet", "error", err)
 		}
-		stuck = errors.Is(err, raft.ErrLeadershipTransferInProgress) && time.Since(start) > stuckTransfer*r.ElectionTimeout
+		stuck = errors.Is(err, raft.ErrLeadershipTransferInProgress) && time.Since(start) > stuckTransferTimeouts*r.ElectionTimeout
 		return err == nil || stuck
 	})
 	if err != nil || ctx.Err() != nil {
@@ -113,54 +111,4 @@ func (r *Replica) prepare(ctx context.Context) error {
 		return err
 	}
 	return Await(ctx, r.Raft.Apply(first, EnqueueTimeout))
-}
-
-// retryTransferAfter is how long to wait after a failed transfer before another one to the same node.
-//
-// Workaround "stuck transfer": if the library gets a second request within about 14 s and then
-// loses the leadership, this node never accepts an entry again, even if it is elected later.
-const retryTransferAfter = 30 * time.Second
-
-// ErrCantLead means that TransferTo did not try. Another node may be able to lead.
-var ErrCantLead = errors.New("can't become leader now")
-
-// ErrBusy means that TransferTo gave up before it asked for another leader.
-var ErrBusy = errors.New("entries or another transfer are still in progress")
-
-// TransferTo makes target the leader. It first waits for the entries in progress, so that their
-// callers get an outcome.
-func (r *Replica) TransferTo(ctx context.Context, target disk.ID) error {
-	if err := r.transferring.Acquire(ctx, 1); err != nil {
-		return fmt.Errorf("%w: %w", ErrBusy, err)
-	}
-	defer r.transferring.Release(1)
-	if failed, ok := r.failedTransfers[target]; ok && time.Since(failed) < retryTransferAfter {
-		return fmt.Errorf("node %s %w: the last attempt failed less than %v ago", target, ErrCantLead, retryTransferAfter)
-	}
-	addr, err := r.Addresses.ServerAddr(raft.ServerID(target))
-	if err != nil {
-		return fmt.Errorf("node %s %w: it is no longer a member", target, ErrCantLead)
-	}
-	pausing, cancel := context.WithTimeout(ctx, pauseTimeout)
-	defer cancel()
-	resume, err := r.Service.Pause(pausing)
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrBusy, err)
-	}
-	defer resume()
-	err = Await(ctx, r.Raft.LeadershipTransferToServer(raft.ServerID(target), addr))
-	if err != nil && Outcome(r.ID, err).Outcome == api.Unknown {
-		r.failedTransfers[target] = time.Now()
-	}
-	return err
-}
-
-// Close stops the replica.
-func (r *Replica) Close() error {
-	r.stop()
-	stopped := r.Raft.Shutdown()
-	err := r.trans.Close() // ends calls to peers, for which Raft waits
-	err = errors.Join(err, stopped.Error())
-	r.Service.Finish()
-	return errors.Join(err, r.Log.Close())
 }

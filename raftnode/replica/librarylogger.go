@@ -10,9 +10,9 @@ import (
 // repeatAfter is how often the same message of one group may appear in the log.
 const repeatAfter = 10 * time.Second
 
-// libraryLogger is the handler for what the Raft library logs about one group. The library logs an error
-// twice a second for each peer that is down. All of that is only for debugging, because rlstore itself
-// warns if there is something to do.
+// libraryLogger demotes and deduplicates the Raft library's messages about one group. The library logs an
+// error twice a second for each peer that is down. That only helps with debugging, because rlstore itself
+// warns when an operator has to act.
 type libraryLogger struct {
 	slog.Handler
 	seen *seenMessages
@@ -28,8 +28,8 @@ func newLibraryLogger(l *slog.Logger) *slog.Logger {
 	return slog.New(libraryLogger{l.Handler(), &seenMessages{last: map[string]time.Time{}}})
 }
 
-// isNonvoter reports whether a message may appear at time t, and remembers it if so.
-func (s *seenMessages) isNew(text string, t time.Time) bool {
+// allow reports whether a message may appear at time t, and remembers it if so.
+func (s *seenMessages) allow(text string, t time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if last, ok := s.last[text]; ok && t.Sub(last) < repeatAfter {
@@ -39,20 +39,20 @@ func (s *seenMessages) isNew(text string, t time.Time) bool {
 	return true
 }
 
-// lower returns the level at which a message of the library is logged.
-func lower(l slog.Level) slog.Level { return min(l-4, slog.LevelDebug) }
+// lowerLevel returns the level at which a message of the library is logged.
+func lowerLevel(l slog.Level) slog.Level { return min(l-4, slog.LevelDebug) }
 
 // Enabled implements slog.Handler.
 func (h libraryLogger) Enabled(ctx context.Context, l slog.Level) bool {
-	return h.Handler.Enabled(ctx, lower(l))
+	return h.Handler.Enabled(ctx, lowerLevel(l))
 }
 
 // Handle implements slog.Handler.
 func (h libraryLogger) Handle(ctx context.Context, r slog.Record) error {
-	if !h.seen.isNew(r.Message, r.Time) {
+	if !h.seen.allow(r.Message, r.Time) {
 		return nil
 	}
-	r.Level = lower(r.Level)
+	r.Level = lowerLevel(r.Level)
 	return h.Handler.Handle(ctx, r)
 }
 

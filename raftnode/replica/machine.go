@@ -16,21 +16,21 @@ import (
 type machine struct {
 	fsm.Machine
 	replica *Replica
-	// stored returns when an entry is on this node's disk; see [disk.LogStore.WaitFor].
-	stored func(index uint64) error
+	// waitStored blocks until an entry is on this node's disk; see [disk.LogStore.WaitFor].
+	waitStored func(index uint64) error
 	// broken is why an entry was not applied. It prevents later entries and snapshots until the
 	// process has ended. Only Raft's goroutine for the state machine uses it.
 	broken error
 }
 
 func newMachine(r *Replica) *machine {
-	return &machine{Machine: r.Machine, replica: r, stored: r.Log.WaitFor}
+	return &machine{Machine: r.Machine, replica: r, waitStored: r.Log.WaitFor}
 }
 
 // Apply implements raft.FSM. It returns an error if the entry was not applied.
 func (m *machine) Apply(l *raft.Log) any {
 	if m.broken == nil {
-		m.broken = m.stored(l.Index)
+		m.broken = m.waitStored(l.Index)
 	}
 	if m.broken != nil {
 		return m.broken

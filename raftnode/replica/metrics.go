@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics is what the groups of a node measure. In the label shard, 0 is the catalog.
+// Metrics holds the metrics that a node's replicas record. In the "shard" label, 0 is the catalog.
 type Metrics struct {
 	commit, logWrite, apply, entryBytes, entryOps *prometheus.HistogramVec
 	leaderships, failures                         *prometheus.CounterVec
@@ -31,8 +31,8 @@ func NewMetrics() *Metrics {
 	}
 }
 
-// Vectors returns everything in m, for Prometheus.
-func (m *Metrics) Vectors() []prometheus.Collector {
+// Collectors returns all metrics in m.
+func (m *Metrics) Collectors() []prometheus.Collector {
 	return []prometheus.Collector{m.commit, m.logWrite, m.apply, m.entryBytes, m.entryOps, m.leaderships, m.failures}
 }
 
@@ -42,7 +42,7 @@ type groupMetrics struct {
 	leaderships, failures                         prometheus.Counter
 }
 
-func (m *Metrics) of(group uint32) *groupMetrics {
+func (m *Metrics) forGroup(group uint32) *groupMetrics {
 	shard := strconv.Itoa(int(group))
 	return &groupMetrics{
 		commit: m.commit.WithLabelValues(shard), logWrite: m.logWrite.WithLabelValues(shard), apply: m.apply.WithLabelValues(shard),
@@ -51,12 +51,12 @@ func (m *Metrics) of(group uint32) *groupMetrics {
 	}
 }
 
-func (m *groupMetrics) entry(bytes, ops int) {
+func (m *groupMetrics) observeEntry(bytes, ops int) {
 	m.entryBytes.Observe(float64(bytes))
 	m.entryOps.Observe(float64(ops))
 }
 
-func (m *groupMetrics) committed(d time.Duration, err error) {
+func (m *groupMetrics) observeCommit(d time.Duration, err error) {
 	if err != nil {
 		m.failures.Inc()
 		return

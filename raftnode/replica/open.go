@@ -19,54 +19,32 @@ import (
 
 // Open opens a replica's files and starts its Raft. Call Start next.
 //
-// first is the members of a new group, or nil if the node joins one. complete says that the
-// node has opened all groups before, so a missing log is damage.
-func Open(cfg Config, first *raft.Configuration, complete bool) (_ *Replica, err error) {
-	r := &Replica{Config: cfg, metrics: cfg.Metrics.of(cfg.ID), transferring: semaphore.NewWeighted(1), failedTransfers: map[disk.ID]time.Time{}}
-	isLost := false // and the leader has yet to take the vote away
-	if l := r.Loss(); l != nil {
-		isLost = l.Index == 0
-	}
+// founders lists the members of a new group; it is nil if the node joins an existing one. complete means
+// that the node has opened all groups before, so a missing log is damage.
+func Open(cfg Config, founders *raft.Configuration, complete bool) (_ *Replica, err error) {
+	r := &Replica{Config: cfg, metrics: cfg.Metrics.forGroup(cfg.ID), transferring: semaphore.NewWeighted(1), failedTransfers: map[disk.ID]time.Time{}}
 	hlog := slogbridge.New(newLibraryLogger(r.Logger))
-	if err := r.openFiles(!complete || isLost, hlog); err != nil {
+	if err := r.openFiles(!complete || r.Loss().AwaitsDemotion(), hlog); err != nil {
 		return nil, err
 	}
-	r.trans = newTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		ServerAddressProvider: r.Addresses,
-		Logger:                hlog.Named("transport"),
-		Stream:                r.Port.Group(r.ID),
-		MaxPool:               pooledConns,
-		MaxRPCsInFlight:       1, // no pipelining, because it can get stuck while heartbeats work
-		Timeout:               transportTimeout,
-	}), r.refuse, r.Log)
-	r.trans.isNonvoter = func(id raft.ServerID) bool {
-		return r.started.Load() != nil && !slices.Contains(r.Voters(), disk.ID(id))
-	}
-	if r.ID != 0 { // a change of the catalog waits for all followers
-		r.trans.committed = func() uint64 {
-			if started := r.started.Load(); started != nil {
-				return started.CommitIndex()
-			}
-			return 0
-		}
-	}
+	r.transport = r.openTransport(hlog)
 
 	// A failed write ends its goroutine, so startRaft needs its own.
 	var start sync.WaitGroup
 	err = errors.New("a write failed")
-	start.Go(func() { err = r.startRaft(first, hlog) })
+	start.Go(func() { err = r.startRaft(founders, hlog) })
 	start.Wait()
 	if err != nil {
 		err = fmt.Errorf("start %s: %w", r, cmp.Or(r.Log.Err(), err))
-		r.trans.Close()
+		r.transport.Close()
 		r.Log.Close()
 		return nil, err
 	}
-	r.trans.serve(r.Servers)
+	r.transport.serve(r.Servers)
 	return r, nil
 }
 
-// openFiles opens the group's log and snapshots. create says that a missing log is not damage.
+// openFiles opens the group's log and snapshots. Unless create is set, a missing log is damage.
 func (r *Replica) openFiles(create bool, hlog hclog.Logger) error {
 	log, err := r.Disk.OpenLog(r.ID, create)
 	if err != nil {
@@ -95,15 +73,40 @@ func (r *Replica) openFiles(create bool, hlog hclog.Logger) error {
 	return nil
 }
 
+// openTransport connects the group to the node's port. Raft may use the transport before r.Raft is set.
+func (r *Replica) openTransport(hlog hclog.Logger) *transport {
+	cfg := transportConfig{
+		store:      r.Log,
+		refuse:     r.refuse,
+		isNonvoter: func(id raft.ServerID) bool { return r.started.Load() != nil && !r.IsVoter(disk.ID(id)) },
+	}
+	if r.ID != 0 { // the catalog has no spare followers, because its changes wait for all nodes
+		cfg.committed = func() uint64 {
+			if started := r.started.Load(); started != nil {
+				return started.CommitIndex()
+			}
+			return 0
+		}
+	}
+	return newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		ServerAddressProvider: r.Addresses,
+		Logger:                hlog.Named("transport"),
+		Stream:                r.Port.Group(r.ID),
+		MaxPool:               pooledConns,
+		MaxRPCsInFlight:       1, // no pipelining, because it can get stuck while heartbeats work
+		Timeout:               transportTimeout,
+	}))
+}
+
 // startRaft writes the first members of a new group, and starts the group's Raft.
-func (r *Replica) startRaft(first *raft.Configuration, hlog hclog.Logger) error {
+func (r *Replica) startRaft(founders *raft.Configuration, hlog hclog.Logger) error {
 	if err := repairSnapshots(r.Log, r.Snapshots); err != nil {
 		return fmt.Errorf("read the snapshots: %w", err)
 	}
 	if err := dropOldLog(r.Log, r.Snapshots); err != nil {
 		return fmt.Errorf("read the log: %w", err)
 	}
-	if first != nil {
+	if founders != nil {
 		exists, err := raft.HasExistingState(r.Log, r.Log, r.Snapshots)
 		if err == nil && exists {
 			exists, err = hasMembers(r.Log, r.Snapshots)
@@ -112,13 +115,13 @@ func (r *Replica) startRaft(first *raft.Configuration, hlog hclog.Logger) error 
 			return fmt.Errorf("read the log: %w", err)
 		}
 		if !exists {
-			if err := raft.BootstrapCluster(r.config(hlog), r.Log, r.Log, r.Snapshots, r.trans, *first); err != nil {
+			if err := raft.BootstrapCluster(r.raftConfig(hlog), r.Log, r.Log, r.Snapshots, r.transport, *founders); err != nil {
 				return fmt.Errorf("write the first members: %w", err)
 			}
 		}
 	}
 	var err error
-	r.Raft, err = raft.NewRaft(r.config(hlog), newMachine(r), r.Log, r.Log, r.Snapshots, r.trans)
+	r.Raft, err = raft.NewRaft(r.raftConfig(hlog), newMachine(r), r.Log, r.Log, r.Snapshots, r.transport)
 	if err != nil {
 		return err
 	}
@@ -174,8 +177,8 @@ func dropOldLog(store *disk.LogStore, snaps raft.SnapshotStore) error {
 	return store.DeleteRange(1, last)
 }
 
-// config returns the library's settings. docs/raft.md has the reasons.
-func (r *Replica) config(hlog hclog.Logger) *raft.Config {
+// raftConfig returns the library's settings. docs/raft.md explains them.
+func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	timeout := r.ElectionTimeout
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(r.NodeID)
@@ -191,4 +194,14 @@ func (r *Replica) config(hlog hclog.Logger) *raft.Config {
 		c.HeartbeatTimeout, c.ElectionTimeout = Never, Never // it must not stand for election
 	}
 	return c
+}
+
+// Close stops the replica.
+func (r *Replica) Close() error {
+	r.stop()
+	stopped := r.Raft.Shutdown()
+	err := r.transport.Close() // ends calls to peers, for which Raft waits
+	err = errors.Join(err, stopped.Error())
+	r.Service.Finish()
+	return errors.Join(err, r.Log.Close())
 }

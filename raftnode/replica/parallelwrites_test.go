@@ -17,8 +17,8 @@ import (
 // the error that they end with.
 type heldDisk struct {
 	*raft.InmemStore
-	begun chan uint64 // the last index of a write that waits
-	word  chan error
+	begun  chan uint64 // the last index of a write that waits
+	result chan error
 }
 
 func newHeldDisk() *heldDisk {
@@ -27,7 +27,7 @@ func newHeldDisk() *heldDisk {
 
 func (d *heldDisk) StoreLogs(logs []*raft.Log) error {
 	d.begun <- logs[len(logs)-1].Index
-	if err := <-d.word; err != nil {
+	if err := <-d.result; err != nil {
 		return err
 	}
 	return d.InmemStore.StoreLogs(logs)
@@ -68,8 +68,8 @@ func commands(first, last uint64) (logs []*raft.Log) {
 	return logs
 }
 
-// within waits for what must come.
-func within[T any](t *testing.T, c <-chan T, what string) (v T) {
+// receive waits for what must come.
+func receive[T any](t *testing.T, c <-chan T, what string) (v T) {
 	t.Helper()
 	select {
 	case v = <-c:
@@ -79,12 +79,12 @@ func within[T any](t *testing.T, c <-chan T, what string) (v T) {
 	return v
 }
 
-// applied is the future of an entry that was committed, with the state machine's result.
-type applied struct{ result any }
+// appliedFuture is the future of an entry that was committed, with the state machine's result.
+type appliedFuture struct{ result any }
 
-func (applied) Error() error    { return nil }
-func (applied) Index() uint64   { return 0 }
-func (a applied) Response() any { return a.result }
+func (appliedFuture) Error() error    { return nil }
+func (appliedFuture) Index() uint64   { return 0 }
+func (a appliedFuture) Response() any { return a.result }
 
 // An entry that is not on the disk is not applied, nor one after it, nor is there a
 // snapshot that would stand for it; and its outcome is not that it is done.
@@ -92,7 +92,7 @@ func TestNothingIsAppliedAfterAWriteThatFailed(t *testing.T) {
 	full := errors.New("the disk is full")
 	var told []uint64
 	m := &machine{
-		stored: func(index uint64) error {
+		waitStored: func(index uint64) error {
 			if index == 2 {
 				return full
 			}
@@ -102,14 +102,14 @@ func TestNothingIsAppliedAfterAWriteThatFailed(t *testing.T) {
 			Apply:   func(index uint64, _ []byte) (any, error) { told = append(told, index); return nil, nil },
 			Capture: func() snapshot.State { t.Error("a capture"); return nil },
 		},
-		replica: &Replica{Config: Config{ID: 1, OnApply: func(*raft.Log) {}}, metrics: NewMetrics().of(1)},
+		replica: &Replica{Config: Config{ID: 1, OnApply: func(*raft.Log) {}}, metrics: NewMetrics().forGroup(1)},
 	}
 	for i, l := range commands(1, 3) {
 		r := m.Apply(l)
 		if err, _ := r.(error); (i == 0) != (err == nil) || i > 0 && err != full {
 			t.Fatalf("entry %d: %v", l.Index, r)
 		}
-		if err := Await(context.Background(), applied{r}); err != r && i > 0 || err != nil && i == 0 {
+		if err := Await(context.Background(), appliedFuture{r}); err != r && i > 0 || err != nil && i == 0 {
 			t.Fatalf("the outcome of entry %d is %v, want %v", l.Index, err, r)
 		}
 	}
@@ -137,7 +137,7 @@ func TestACommitIsToldAsFarAsItIsOnDisk(t *testing.T) {
 		ended := a.appendTo(raft.AppendEntriesRequest{Term: 1, PrevLogEntry: prev, PrevLogTerm: 1, LeaderCommitIndex: 3}, &resp)
 		rpc, args := b.next(t)
 		rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
-		if err := within(t, ended, "the answer"); err != nil {
+		if err := receive(t, ended, "the answer"); err != nil {
 			t.Fatal(err)
 		}
 		if args.LeaderCommitIndex != want {
@@ -147,15 +147,15 @@ func TestACommitIsToldAsFarAsItIsOnDisk(t *testing.T) {
 	if err := p.StoreLogs(commands(1, 2)); err != nil {
 		t.Fatal(err)
 	}
-	within(t, drive.begun, "the first write")
+	receive(t, drive.begun, "the first write")
 	if err := p.StoreLogs(commands(3, 3)); err != nil {
 		t.Fatal(err)
 	}
 	told(3, 0)
-	drive.word <- nil
-	within(t, drive.begun, "the second write")
+	drive.result <- nil
+	receive(t, drive.begun, "the second write")
 	told(3, 2)
-	drive.word <- nil
+	drive.result <- nil
 	if err := p.WaitFor(3); err != nil {
 		t.Fatal(err)
 	}
@@ -191,33 +191,33 @@ func TestCallsWaitForWhatALeaderWrote(t *testing.T) {
 	if err := p.StoreLogs(commands(1, 2)); err != nil {
 		t.Fatal(err)
 	}
-	within(t, drive.begun, "the write")
+	receive(t, drive.begun, "the write")
 	var resp raft.AppendEntriesResponse
 	ended := a.appendTo(call, &resp)
-	within(t, asked, "the call")
+	receive(t, asked, "the call")
 	select {
 	case <-b.Consumer():
 		t.Fatal("the call came while a write was under way")
 	default:
 	}
-	drive.word <- nil
+	drive.result <- nil
 	rpc, _ := b.next(t)
 	if last, err := drive.LastIndex(); last != 2 || err != nil {
 		t.Fatalf("the call came while the disk ended at %d: %v", last, err)
 	}
 	rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
-	if err := within(t, ended, "the answer"); err != nil {
+	if err := receive(t, ended, "the answer"); err != nil {
 		t.Fatal(err)
 	}
 
 	if err := p.StoreLogs(commands(3, 3)); err != nil {
 		t.Fatal(err)
 	}
-	within(t, drive.begun, "the second write")
+	receive(t, drive.begun, "the second write")
 	ended = a.appendTo(call, &resp)
-	within(t, asked, "the second call")
-	drive.word <- errors.New("the disk is full")
-	if err := within(t, ended, "the answer"); err == nil || err.Error() != errUnwritten.Error() {
+	receive(t, asked, "the second call")
+	drive.result <- errors.New("the disk is full")
+	if err := receive(t, ended, "the answer"); err == nil || err.Error() != errUnwritten.Error() {
 		t.Fatal(err)
 	}
 }

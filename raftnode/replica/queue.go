@@ -10,38 +10,38 @@ const (
 	proposalBytes = 256
 )
 
-// queue has the proposals that wait for one shard. Callers with proposals take turns, so that each can
-// write the same number of bytes to the log. Those of one caller stay in order.
+// queue is a fair queue of one shard's proposals. Callers take turns, so that each can write the same number
+// of bytes to the log. Each caller's proposals stay in order.
 type queue struct {
-	heap  []waiting // the smallest turn is at 0
-	turn  int       // of the last proposal that was taken
-	last  map[uint64]int
-	bytes int // of operations
-	room  fair.Share
+	heap     []queued       // a min-heap by turn; container/heap would allocate for each proposal
+	turn     int            // the turn of the last proposal popped
+	lastTurn map[uint64]int // by caller: the turn of its newest proposal
+	bytes    int            // total size of the queued operations
+	room     fair.Share
 }
 
-// waiting is a proposal in the queue. Its turn is that of the caller's proposal before, or of the
-// queue, plus its size.
-type waiting struct {
+// queued is a proposal in the queue. Its turn is a virtual finish time: its size, plus the turn of the
+// caller's previous proposal or, if there is none, the queue's current turn.
+type queued struct {
 	Proposal
 	turn int
 }
 
 func newQueue() queue {
-	return queue{last: map[uint64]int{}, room: fair.Share{Total: maxQueueBytes}}
+	return queue{lastTurn: map[uint64]int{}, room: fair.Share{Total: maxQueueBytes}}
 }
 
-// add returns false if the caller has as much in the queue as is still free.
-func (q *queue) add(p Proposal) bool {
+// push adds p. It returns false if the caller already uses as much of the queue as is still free.
+func (q *queue) push(p Proposal) bool {
 	b := p.Batch()
 	size := proposalBytes + len(b.Ops)
 	if !q.room.Take(b.Caller, size) {
 		return false
 	}
 	q.bytes += len(b.Ops)
-	turn := max(q.turn, q.last[b.Caller]) + size
-	q.last[b.Caller] = turn
-	q.heap = append(q.heap, waiting{p, turn})
+	turn := max(q.turn, q.lastTurn[b.Caller]) + size
+	q.lastTurn[b.Caller] = turn
+	q.heap = append(q.heap, queued{p, turn})
 	for i := len(q.heap) - 1; i > 0; {
 		parent := (i - 1) / 2
 		if q.heap[parent].turn <= q.heap[i].turn {
@@ -53,10 +53,10 @@ func (q *queue) add(p Proposal) bool {
 	return true
 }
 
-// take removes the next proposal, which must exist.
-func (q *queue) take() {
+// pop removes the next proposal, which must exist.
+func (q *queue) pop() {
 	first, end := q.heap[0], len(q.heap)-1
-	q.heap[0], q.heap[end] = q.heap[end], waiting{}
+	q.heap[0], q.heap[end] = q.heap[end], queued{}
 	q.heap = q.heap[:end]
 	for i := 0; ; {
 		child := 2*i + 1
@@ -73,7 +73,7 @@ func (q *queue) take() {
 	q.turn = first.turn
 	q.bytes -= len(b.Ops)
 	q.room.Add(b.Caller, -proposalBytes-len(b.Ops))
-	if q.last[b.Caller] == first.turn {
-		delete(q.last, b.Caller)
+	if q.lastTurn[b.Caller] == first.turn {
+		delete(q.lastTurn, b.Caller)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// sized returns a proposal with so many bytes of operations.
-func sized(caller uint64, bytes int) *fakeProposal {
+// proposalOfSize returns a proposal with so many bytes of operations.
+func proposalOfSize(caller uint64, bytes int) *fakeProposal {
 	return &fakeProposal{batch: &api.Batch{Caller: caller, Ops: make([]byte, bytes)}}
 }
 
@@ -20,8 +20,8 @@ func TestCallersTakeTurns(t *testing.T) {
 	const large = 10_000
 	waiting := map[uint64][]Proposal{} // in order
 	add := func(caller uint64, bytes int) {
-		p := sized(caller, bytes)
-		if !q.add(p) {
+		p := proposalOfSize(caller, bytes)
+		if !q.push(p) {
 			t.Fatal("the queue is full")
 		}
 		waiting[caller] = append(waiting[caller], p)
@@ -37,7 +37,7 @@ func TestCallersTakeTurns(t *testing.T) {
 			}
 		}
 		p := q.heap[0].Proposal
-		q.take()
+		q.pop()
 		caller := p.Batch().Caller
 		if waiting[caller][0] != p {
 			t.Fatalf("proposals of caller %d are out of order", caller)
@@ -51,9 +51,9 @@ func TestCallersTakeTurns(t *testing.T) {
 		}
 	}
 	for len(q.heap) > 0 {
-		q.take()
+		q.pop()
 	}
-	if q.bytes != 0 || q.room.Used() != 0 || len(q.last) != 0 {
-		t.Errorf("an empty queue has %d bytes, uses %d, and knows %d callers", q.bytes, q.room.Used(), len(q.last))
+	if q.bytes != 0 || q.room.Used() != 0 || len(q.lastTurn) != 0 {
+		t.Errorf("an empty queue has %d bytes, uses %d, and knows %d callers", q.bytes, q.room.Used(), len(q.lastTurn))
 	}
 }

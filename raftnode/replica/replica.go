@@ -26,7 +26,7 @@ type Config struct {
 	Disk      disk.Disk
 	Port      *mesh.Port
 	Addresses raft.ServerAddressProvider // current addresses of the members
-	// Loss returns how far the repair of the replica is, or nil if it has all its data.
+	// Loss returns the progress of the replica's repair, or nil if it has all its data.
 	Loss func() *disk.Loss
 	// DiskFull reports whether the replica must not write more entries.
 	DiskFull func() bool
@@ -50,15 +50,15 @@ type Replica struct {
 	Snapshots disk.Snapshots
 	Service   Service // set by Start
 
-	metrics    *groupMetrics
-	trans      *transport
-	started    atomic.Pointer[raft.Raft] // Raft, for goroutines that start before it is set
-	stop       func()                    // ends watchLeadership
-	leaderless atomic.Pointer[time.Time] // since when there is no leader; nil if there is one
-	reloading  sync.Mutex                // see reload
-	budget     snapshotBudget
+	metrics         *groupMetrics
+	transport       *transport
+	started         atomic.Pointer[raft.Raft] // Raft, for goroutines that start before it is set
+	stop            func()                    // ends watchLeadership
+	leaderlessSince atomic.Pointer[time.Time] // when the leader was lost; nil while there is one
+	reloading       sync.Mutex                // see reload
+	atLastSnapshot  snapshotCounters
 
-	transferring    *semaphore.Weighted   // has one share, which a transfer of the leadership holds
+	transferring    *semaphore.Weighted   // a cancelable mutex, held during a leadership transfer
 	failedTransfers map[disk.ID]time.Time // by target; guarded by transferring
 }
 
@@ -71,15 +71,15 @@ func (r *Replica) Leader() disk.ID {
 	return disk.ID(id)
 }
 
-// watchLeader keeps leaderless up to date.
+// watchLeader keeps leaderlessSince up to date.
 func (r *Replica) watchLeader() {
-	lost := func() { now := time.Now(); r.leaderless.Store(&now) }
+	lost := func() { r.leaderlessSince.Store(new(time.Now())) }
 	lost()
 	r.Raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if l, ok := o.Data.(raft.LeaderObservation); ok && l.LeaderID == "" {
 			lost()
 		} else if ok {
-			r.leaderless.Store(nil)
+			r.leaderlessSince.Store(nil)
 		}
 		return false // there is no channel to send it to
 	}))
@@ -88,7 +88,7 @@ func (r *Replica) watchLeader() {
 // Leaderless returns how long the group has had no leader, as far as this node knows. It is 0 if
 // there is one.
 func (r *Replica) Leaderless() time.Duration {
-	if since := r.leaderless.Load(); since != nil {
+	if since := r.leaderlessSince.Load(); since != nil {
 		return time.Since(*since)
 	}
 	return 0
@@ -119,7 +119,10 @@ func (r *Replica) Servers() []raft.Server {
 	return f.Configuration().Servers
 }
 
-// Has reports whether a node is a member of the group.
-func (r *Replica) Has(id disk.ID) bool {
+// IsMember reports whether a node is a member of the group.
+func (r *Replica) IsMember(id disk.ID) bool {
 	return slices.ContainsFunc(r.Servers(), func(s raft.Server) bool { return disk.ID(s.ID) == id })
 }
+
+// IsVoter reports whether a node is a voting member of the group.
+func (r *Replica) IsVoter(id disk.ID) bool { return slices.Contains(r.Voters(), id) }

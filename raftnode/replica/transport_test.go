@@ -37,7 +37,7 @@ func openTransports(t *testing.T, ids ...string) (list []testTransport) {
 			Identity: func() mesh.Identity { return mesh.Identity{ClusterID: "c1", NodeID: id} },
 		})
 		p := peers.New(peers.Config{Port: m})
-		tr := unserved(m, p, 1, emptyLog(t))
+		tr := newIdleTransport(m, p, 1, emptyLog(t))
 		tr.serve(noServers)
 		m.Start()
 		t.Cleanup(func() {
@@ -56,11 +56,12 @@ func openTransports(t *testing.T, ids ...string) (list []testTransport) {
 
 func noServers() []raft.Server { return nil }
 
-// unserved returns a transport that does not receive calls yet.
-func unserved(m *mesh.Port, p *peers.Book, group uint32, log storedLog) *transport {
-	return newTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+// newIdleTransport returns a transport that does not receive calls yet.
+func newIdleTransport(m *mesh.Port, p *peers.Book, group uint32, log storedLog) *transport {
+	cfg := transportConfig{store: log, refuse: func(any) error { return nil }, isNonvoter: func(raft.ServerID) bool { return false }}
+	return newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: m.Group(group), MaxPool: 1, Timeout: time.Minute, ServerAddressProvider: p,
-	}), func(any) error { return nil }, log)
+	}))
 }
 
 // appendTo makes a call to the node b. Its error comes through the channel. Read resp after that.
@@ -207,7 +208,7 @@ type testTransport struct {
 
 // open opens another group on the same node. It does not receive calls yet.
 func (t testTransport) open(group uint32, log storedLog) *transport {
-	return unserved(t.port, t.peers, group, log)
+	return newIdleTransport(t.port, t.peers, group, log)
 }
 
 // testListener remembers the connections that it has accepted.
@@ -240,17 +241,17 @@ func (l *testListener) endConns() {
 // the node a that makes calls to it.
 type follower struct {
 	t       *testing.T
-	a       *transport
+	caller  *transport
 	log     *disk.LogStore
-	applied *countingMachine
+	machine *countingMachine
 }
 
 // startFollower starts a follower. Its group is b, c, and d, which has no vote.
 func startFollower(t *testing.T) *follower {
 	t.Helper()
 	nodes := openTransports(t, "a", "b")
-	f := &follower{t: t, a: nodes[0].open(2, emptyLog(t)), log: emptyLog(t), applied: &countingMachine{}}
-	t.Cleanup(func() { f.a.Close() })
+	f := &follower{t: t, caller: nodes[0].open(2, emptyLog(t)), log: emptyLog(t), machine: &countingMachine{}}
+	t.Cleanup(func() { f.caller.Close() })
 	b := nodes[1].open(2, f.log)
 	c := raft.DefaultConfig()
 	c.LocalID = "b"
@@ -263,7 +264,7 @@ func startFollower(t *testing.T) *follower {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := raft.NewRaft(c, f.applied, f.log, f.log, snaps, b)
+	r, err := raft.NewRaft(c, f.machine, f.log, f.log, snaps, b)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -293,7 +294,7 @@ func (f *follower) append(first, last, commit uint64) {
 		args.Entries = append(args.Entries, &raft.Log{Index: i, Term: 2, Type: raft.LogCommand, Data: []byte("an entry")})
 	}
 	var resp raft.AppendEntriesResponse
-	if err := f.a.AppendEntries("b", "", args, &resp); err != nil || !resp.Success {
+	if err := f.caller.AppendEntries("b", "", args, &resp); err != nil || !resp.Success {
 		f.t.Fatalf("append entries %d to %d: %+v, error %v", first, last, resp, err)
 	}
 }
@@ -314,13 +315,13 @@ func (f *follower) offer(leaderTerm, index, term uint64) (resp raft.InstallSnaps
 		RPCHeader: headerOf("c"), Term: leaderTerm, SnapshotVersion: raft.SnapshotVersionMax, LastLogIndex: index, LastLogTerm: term, Size: int64(len(state)),
 		ConfigurationIndex: 1, Configuration: raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "b", Address: "b"}, {ID: "c", Address: "c"}}}),
 	}
-	if err := f.a.InstallSnapshot("b", "", args, &resp, strings.NewReader(state)); err != nil {
+	if err := f.caller.InstallSnapshot("b", "", args, &resp, strings.NewReader(state)); err != nil {
 		f.t.Fatal(err)
 	}
 	return resp
 }
 
-func (f *follower) first() uint64 {
+func (f *follower) firstIndex() uint64 {
 	f.t.Helper()
 	i, err := f.log.FirstIndex()
 	if err != nil {
@@ -344,12 +345,12 @@ func TestASnapshotWithoutNewEntriesIsNotInstalled(t *testing.T) {
 	f := startFollower(t)
 	f.append(2, 20, 5)
 	f.install(10, 2)
-	if first := f.first(); first != 1 {
+	if first := f.firstIndex(); first != 1 {
 		t.Errorf("the log starts at %d", first)
 	}
 	f.append(21, 22, 22) // panics if the log is empty
-	testutil.Eventually(t, "all is applied", func() bool { return f.applied.applied.Load() == 21 })
-	if f.applied.restored.Load() != 0 {
+	testutil.Eventually(t, "all is applied", func() bool { return f.machine.applied.Load() == 21 })
+	if f.machine.restored.Load() != 0 {
 		t.Error("the snapshot was restored")
 	}
 	// Neither is one that ends before the log starts.
@@ -358,7 +359,7 @@ func TestASnapshotWithoutNewEntriesIsNotInstalled(t *testing.T) {
 	}
 	f.install(12, 2)
 	f.append(23, 23, 23)
-	testutil.Eventually(t, "the next one is applied", func() bool { return f.applied.applied.Load() == 22 })
+	testutil.Eventually(t, "the next one is applied", func() bool { return f.machine.applied.Load() == 22 })
 }
 
 func TestADeposedLeaderThatSendsASnapshotLearnsTheNewTerm(t *testing.T) {
@@ -375,8 +376,8 @@ func TestASnapshotWithNewEntriesIsInstalled(t *testing.T) {
 			f := startFollower(t)
 			f.append(2, 6, 3)
 			f.install(index, 3)
-			testutil.Eventually(t, "it is restored", func() bool { return f.applied.restored.Load() == 1 })
-			if first := f.first(); first != 0 {
+			testutil.Eventually(t, "it is restored", func() bool { return f.machine.restored.Load() == 1 })
+			if first := f.firstIndex(); first != 0 {
 				t.Errorf("the log still starts at %d", first)
 			}
 		})
@@ -404,11 +405,11 @@ func TestAnUnknownCandidateGetsAVoteIfItsLogIsNewer(t *testing.T) {
 			// The header claims to be from the leader, because the follower rejects others
 			// while it has one.
 			var pre raft.RequestPreVoteResponse
-			if err := f.a.RequestPreVote("b", "", &raft.RequestPreVoteRequest{RPCHeader: asLeader(c.id), Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &pre); err != nil || pre.Granted != c.want {
+			if err := f.caller.RequestPreVote("b", "", &raft.RequestPreVoteRequest{RPCHeader: asLeader(c.id), Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &pre); err != nil || pre.Granted != c.want {
 				t.Errorf("pre-vote: %+v, error %v", pre, err)
 			}
 			var vote raft.RequestVoteResponse
-			if err := f.a.RequestVote("b", "", &raft.RequestVoteRequest{RPCHeader: asLeader(c.id), Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &vote); err != nil || vote.Granted != c.want {
+			if err := f.caller.RequestVote("b", "", &raft.RequestVoteRequest{RPCHeader: asLeader(c.id), Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &vote); err != nil || vote.Granted != c.want {
 				t.Errorf("vote: %+v, error %v", vote, err)
 			}
 		})
@@ -420,8 +421,8 @@ func TestAVoteIsForANodeAndNotForItsAddress(t *testing.T) {
 	vote := func(id, addr string) bool {
 		t.Helper()
 		var resp raft.RequestVoteResponse
-		err := f.a.RequestVote("b", "", &raft.RequestVoteRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: f.a.EncodePeer(raft.ServerID(id), raft.ServerAddress(addr))},
+		err := f.caller.RequestVote("b", "", &raft.RequestVoteRequest{
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: f.caller.EncodePeer(raft.ServerID(id), raft.ServerAddress(addr))},
 			Term:      4, LastLogIndex: 9, LastLogTerm: 3,
 		}, &resp)
 		if err != nil {

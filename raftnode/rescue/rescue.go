@@ -25,7 +25,7 @@ import (
 
 // Options say what to recover.
 type Options struct {
-	DataDir string   // of the node that will be the new cluster's only member
+	DataDir string   // belongs to the node that will be the new cluster's only member
 	From    []string // data directories of other nodes of the old cluster
 	To      string   // the new data directory; the default is DataDir + "-recovered"
 	Write   bool     // if false, Recover only reports what it would write
@@ -45,14 +45,14 @@ type Report struct {
 	NewClusterID string `json:"new_cluster_id,omitempty"`
 }
 
-// Group is what [Recover] found of the catalog or of a shard.
+// Group is what [Recover] found for the catalog or a shard.
 type Group struct {
 	Shard uint32 `json:"shard"` // 0 is the catalog
 	// Lost says that nothing could be read, so the shard starts empty.
 	Lost bool `json:"lost,omitempty"`
 	// From is the data directory that has the newest entries of the shard.
 	From string `json:"from,omitempty"`
-	// Index and Term are those of the last entry. Time is when its leader appended it, according to
+	// Index and Term identify the last entry. Time is when its leader appended it, according to
 	// the leader's clock. It is zero if the entry is only in a snapshot.
 	Index uint64    `json:"index"`
 	Term  uint64    `json:"term"`
@@ -142,7 +142,7 @@ func (r *Report) read(sources []*source, use func(*state) error) error {
 	found := false
 	for i := range r.Groups {
 		group := (i + 1) % len(r.Groups)
-		s, err := r.furthest(sources, uint32(group))
+		s, err := r.newestState(sources, uint32(group))
 		if err != nil {
 			return err
 		}
@@ -158,8 +158,8 @@ func (r *Report) read(sources []*source, use func(*state) error) error {
 	return nil
 }
 
-// furthest returns the state of a group from the directory whose log reaches furthest.
-func (r *Report) furthest(sources []*source, group uint32) (best *state, err error) {
+// newestState returns the state of a group from the directory whose log reaches furthest.
+func (r *Report) newestState(sources []*source, group uint32) (best *state, err error) {
 	for _, src := range sources {
 		s := newState(group)
 		damage, err := s.load(src)

@@ -30,8 +30,8 @@ type shardLog struct {
 	term      uint64 // of the last entry; those before it have term 1
 }
 
-// buckets returns how many buckets the shard has at an index.
-func buckets(index uint64) int { return int(index) - 2 }
+// bucketsAt returns how many buckets the shard has at an index.
+func bucketsAt(index uint64) int { return int(index) - 2 }
 
 // writeNode makes the data directory of a stopped node of a cluster with two shards.
 func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
@@ -114,8 +114,8 @@ func entry(t *testing.T, group uint32, index uint64) *raft.Log {
 	return l
 }
 
-// flip changes one bit of the first text in the only file that matches the pattern.
-func flip(t *testing.T, pattern, text string) {
+// flipBit changes one bit of the first text in the only file that matches the pattern.
+func flipBit(t *testing.T, pattern, text string) {
 	t.Helper()
 	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) != 1 {
@@ -175,7 +175,7 @@ func TestEntriesBeforeTheDamageAreRecovered(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			dir := writeNode(t, "n1", oldCluster, test.log, whole)
 			for _, d := range test.damage {
-				flip(t, filepath.Join(dir, "groups/001", d[0]), d[1])
+				flipBit(t, filepath.Join(dir, "groups/001", d[0]), d[1])
 			}
 			before := contents(t, dir)
 			report, err := Recover(Options{DataDir: dir, Write: true})
@@ -183,13 +183,13 @@ func TestEntriesBeforeTheDamageAreRecovered(t *testing.T) {
 				t.Fatal(err)
 			}
 			g := report.Groups[1]
-			if want := max(0, buckets(test.index)); g.Index != test.index || g.CutOff != test.cutOff || g.Lost != test.lost || g.Buckets != want {
+			if want := max(0, bucketsAt(test.index)); g.Index != test.index || g.CutOff != test.cutOff || g.Lost != test.lost || g.Buckets != want {
 				t.Errorf("got %+v; want %d buckets", g, want)
 			}
 			if (test.cutOff || test.lost) && len(report.Damaged) == 0 {
 				t.Error("the report does not say what is damaged")
 			}
-			if g := report.Groups[2]; g.Index != 30 || g.Buckets != buckets(30) {
+			if g := report.Groups[2]; g.Index != 30 || g.Buckets != bucketsAt(30) {
 				t.Errorf("of the other shard: %+v", g)
 			}
 			for path, b := range contents(t, dir) {
@@ -230,7 +230,7 @@ func TestEachShardIsReadFromTheDirectoryWithItsNewestEntries(t *testing.T) {
 
 func TestALostCatalogKeepsAuthTheMemoryLimitAndItsRevision(t *testing.T) {
 	dir := writeNode(t, "n1", oldCluster, shardLog{first: 1, last: 5, term: 1})
-	flip(t, filepath.Join(dir, "groups/000/wal/segments.json"), "BaseIndex")
+	flipBit(t, filepath.Join(dir, "groups/000/wal/segments.json"), "BaseIndex")
 	report, err := Recover(Options{DataDir: dir, Write: true})
 	if err != nil || !report.Groups[0].Lost {
 		t.Fatalf("got %+v, %v; want a lost catalog", report, err)

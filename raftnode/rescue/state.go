@@ -76,7 +76,7 @@ func (s *state) restore(path string) error {
 	return s.machine.Restore(f)
 }
 
-// describe completes the report about the state. A lost state becomes that of a new group.
+// describe completes the report about the state. A lost group starts over as a new one.
 func (s *state) describe() {
 	if s.Index == 0 {
 		s.Group = Group{Shard: s.Shard, Lost: true, Index: 1, Term: 1}

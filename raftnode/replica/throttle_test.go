@@ -12,7 +12,7 @@ func TestACopyIsSlowAndDelaysSnapshotsOnlyForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tr transport
 		start := time.Now()
-		r := tr.slowly(bytes.NewReader(make([]byte, copyRate)), copyRate)
+		r := tr.throttle(bytes.NewReader(make([]byte, copyRate)), copyRate)
 		if n, _ := io.Copy(io.Discard, r); n != copyRate || time.Since(start).Round(100*time.Millisecond) != time.Second {
 			t.Errorf("%d bytes took %v", n, time.Since(start))
 		}

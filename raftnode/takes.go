@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// Shards brings takes to the shards, here or on other nodes.
+// Shards routes takes to the leader of their shard, on this node or another.
 type Shards struct {
 	*environment
 	port *mesh.Port

@@ -1,0 +1,135 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/raftnode/peers"
+)
+
+// needsApproval reports whether an operator has to let a new node join. That is always so if its name is
+// taken: only the operator knows whether the old node has lost its disk or is just down.
+func (g *group) needsApproval(m Member) bool {
+	_, taken := g.memberNamed(m.ID.String())
+	return !g.cfg.AutoApprove || taken
+}
+
+// approvalMessage tells the operator how to approve this node.
+func (n *Node) approvalMessage() string {
+	if slices.ContainsFunc(n.peers.Others(), func(m Member) bool { return m.ID.String() == n.self.ID.String() }) {
+		return fmt.Sprintf("there already is a node %s in this cluster, and the data directory of this one was empty; if this node replaces it, run 'rlstore cluster replace %[1]s'", n.self.ID)
+	}
+	return fmt.Sprintf("this node is waiting for approval; to let it join, run 'rlstore cluster approve %s'", n.self.ID)
+}
+
+// awaitsApproval reports whether this node can't join its cluster before an operator approves it.
+func (n *Node) awaitsApproval() bool {
+	return n.unapproved.Load() && !n.groupList().catalog().IsMember(n.self.ID)
+}
+
+// joinerTimeout is how long to wait for a node that may have just started.
+const joinerTimeout = 3 * time.Second
+
+// AddMember makes a node a member of every group. The node gets its vote when it has caught up with all
+// groups. It must already be running, with --join pointing at this cluster. If it is waiting for approval,
+// the addresses may be empty. Errors are *api.Problem.
+func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) error {
+	if err := n.groupList().checkFormed(); err != nil {
+		return err
+	}
+	m := Member{Raft: raftAddr, HTTP: httpURL}
+	if m == (Member{}) {
+		var err error
+		if m, err = awaitJoinRequest(ctx, n.peers, name); err != nil {
+			if _, ok := n.groupList().catalog().memberNamed(name); ok {
+				return nil // it is a member already
+			}
+			return err
+		}
+	}
+	if m.Raft == n.self.Raft {
+		return checkMatches(n.self, name, m)
+	}
+	m, err := awaitJoiner(ctx, n.peers, n.identity.Get().ClusterID, name, m)
+	if err != nil {
+		return err
+	}
+	return n.addToAllGroups(ctx, m)
+}
+
+// addToAllGroups asks the leader of every group to add m.
+func (n *Node) addToAllGroups(ctx context.Context, m Member) error {
+	for _, g := range n.groupList() {
+		if _, err := onLeader(ctx, g, false, methodAddMember, m, g.addMember); err != nil {
+			return err
+		}
+	}
+	awaitApplied(ctx, func() bool { return n.groupList().catalog().IsMember(m.ID) })
+	n.peers.Learn([]Member{m})
+	return nil
+}
+
+// awaitJoinRequest waits until exactly one node with this name asks to join, and returns it.
+func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m Member, problem error) {
+	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
+	defer cancel()
+	_ = poll.Until(ctx, 50*time.Millisecond, func() bool {
+		found := slices.DeleteFunc(book.NewNodes(), func(m Member) bool { return m.ID.String() != name })
+		switch len(found) {
+		case 0:
+			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join; start it first, with an empty data directory, and --join with the raft address of a member", name)
+		case 1:
+			m, problem = found[0], nil
+		default:
+			problem = api.NewProblem(api.Conflict, "several nodes with the id %s are waiting to join, such as %s and %s; stop all but one", name, found[0].Raft, found[1].Raft)
+		}
+		return problem == nil
+	})
+	return m, problem
+}
+
+// awaitJoiner waits until the node answers at its address with the expected name, and has found
+// this cluster. It returns the node with its id.
+func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, m Member) (joiner Member, problem error) {
+	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
+	defer cancel()
+	_ = poll.Until(ctx, 50*time.Millisecond, func() bool {
+		s, err := book.Ask(ctx, Member{Raft: m.Raft})
+		var refused *mesh.RefusedError
+		switch {
+		case ctx.Err() != nil && problem != nil: // keep the reason of the last complete attempt
+			return false
+		case errors.As(err, &refused) && !refused.Retryable:
+			problem = api.NewProblem(api.Conflict, "the node at %s is in another cluster", m.Raft)
+			return true
+		case err != nil:
+			problem = api.NewProblem(api.Conflict, "no node responds at %s; start it first, with --join and the raft address of a member: %v", m.Raft, err)
+			return false
+		}
+		if problem = checkMatches(s.Member, name, m); problem != nil {
+			return true
+		}
+		if s.ClusterID != clusterID {
+			problem = api.NewProblem(api.Conflict, "the node at %s has not found this cluster yet; its --join needs the raft address of a member", m.Raft)
+			return false
+		}
+		joiner = s.Member
+		return true
+	})
+	return joiner, problem
+}
+
+// checkMatches returns an error if a node's name or addresses don't match the request.
+func checkMatches(actual Member, name string, asked Member) error {
+	if actual.ID.String() == name && actual.Raft == asked.Raft && actual.HTTP == asked.HTTP {
+		return nil
+	}
+	return api.NewProblem(api.InvalidRequest, "the node at %s is %s with raft %s and http %s, not %s with raft %s and http %s",
+		asked.Raft, actual.ID, actual.Raft, actual.HTTP, name, asked.Raft, asked.HTTP)
+}

@@ -1,0 +1,108 @@
+package bootstrap
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/peers"
+)
+
+// startCluster plans and starts a new cluster if this node is the coordinator. nodes is keyed by name.
+func (b *Bootstrap) startCluster(ctx context.Context, nodes map[string]peers.Status) error {
+	names := slices.Sorted(maps.Keys(nodes))[:b.cfg.Expect]
+	for _, name := range names {
+		if s := nodes[name]; s.Expect != b.cfg.Expect || s.Shards != b.cfg.Shards {
+			return fmt.Errorf("node %s has --bootstrap-expect %d and --shards %d, but this node has %d and %d; use the same values on all nodes", name, s.Expect, s.Shards, b.cfg.Expect, b.cfg.Shards)
+		}
+	}
+	plan := b.identity.Get().Bootstrap
+	coordinator := nodes[names[0]].ID
+	if plan != nil {
+		coordinator = plan.Members[0].ID
+	}
+	if coordinator != b.cfg.Self.ID {
+		return nil
+	}
+	if plan == nil {
+		plan = &disk.Plan{ClusterID: disk.NewClusterID(), Shards: b.cfg.Shards}
+		var memory []int64
+		for _, name := range names {
+			plan.Members = append(plan.Members, nodes[name].Member)
+			memory = append(memory, nodes[name].Memory)
+		}
+		plan.BucketMemory = defaultBucketMemory(memory)
+	}
+	return b.coordinate(ctx, plan)
+}
+
+// coordinate takes all members through both steps of a plan. It is safe to retry.
+func (b *Bootstrap) coordinate(ctx context.Context, p *disk.Plan) error {
+	if err := b.Prepare(p); err != nil {
+		return err
+	}
+	if err := b.tellMembers(ctx, MethodPrepare, p); err != nil {
+		return err
+	}
+	if err := b.Start(p); err != nil {
+		return err
+	}
+	return b.tellMembers(ctx, MethodStart, p)
+}
+
+func (b *Bootstrap) tellMembers(ctx context.Context, method uint8, p *disk.Plan) error {
+	for _, m := range p.Members {
+		if m.ID == b.cfg.Self.ID {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		err := b.peers.Call(ctx, m, method, p, nil)
+		cancel()
+		if err != nil {
+			return fmt.Errorf("start the cluster with node %s: %w", m.ID, err)
+		}
+	}
+	return nil
+}
+
+// Prepare accepts a plan and writes it to disk.
+func (b *Bootstrap) Prepare(p *disk.Plan) error {
+	if err := p.Check(); err != nil {
+		return api.NewProblem(api.InvalidRequest, "the plan of the new cluster is invalid: %v", err)
+	}
+	if !p.Has(b.cfg.Self.ID) {
+		return api.NewProblem(api.InvalidRequest, "node %s is not in the plan of the new cluster", b.cfg.Self.ID)
+	}
+	return b.identity.Update(func(id *disk.Identity) error {
+		switch {
+		case id.ClusterID == p.ClusterID:
+			return nil
+		case id.ClusterID != "":
+			return api.NewProblem(api.InvalidRequest, "node %s is already in a cluster; to use it in a new one, start it with an empty data directory", b.cfg.Self.ID)
+		case id.Bootstrap != nil && id.Bootstrap.ClusterID != p.ClusterID:
+			return api.NewProblem(api.InvalidRequest, "node %s has agreed to start another cluster; if that one will never start, empty the node's data directory", b.cfg.Self.ID)
+		}
+		id.Bootstrap = p
+		return nil
+	})
+}
+
+// Start makes the accepted plan this node's cluster. Only p's cluster id counts: the rest is
+// on disk.
+func (b *Bootstrap) Start(p *disk.Plan) error {
+	return b.identity.Update(func(id *disk.Identity) error {
+		if id.ClusterID == p.ClusterID {
+			return nil
+		}
+		accepted := id.Bootstrap
+		if accepted == nil || accepted.ClusterID != p.ClusterID {
+			return api.NewProblem(api.InvalidRequest, "node %s has not accepted the plan of this cluster", b.cfg.Self.ID)
+		}
+		id.ClusterID, id.Shards, id.Members = accepted.ClusterID, accepted.Shards, accepted.Members
+		b.peers.Learn(accepted.Members)
+		return nil
+	})
+}

@@ -1,0 +1,44 @@
+package raftnode
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+)
+
+const (
+	// expireEvery is how often the leader looks for expired overrides and tokens.
+	expireEvery = time.Second
+	// catalogTick is how often the leader writes cluster time to the catalog's log while there are
+	// overrides or tokens that expire, in nanoseconds. A restart may lose at most that much time.
+	catalogTick = uint64(time.Minute)
+)
+
+// CatalogTime returns an estimate of the catalog's cluster time. It is never ahead.
+func (n *Node) CatalogTime() uint64 {
+	stamp, _ := n.catalog.Last()
+	groups := n.groupList()
+	if groups == nil {
+		return stamp
+	}
+	return groups.catalog().Time.Estimate(stamp)
+}
+
+// expire removes expired overrides and tokens. It runs on the catalog's leader.
+func (c *catalogGroup) expire(ctx context.Context) {
+	next := c.catalog.View().NextExpiry()
+	if next == math.MaxUint64 {
+		return
+	}
+	now := c.Time.Now()
+	if stamp, _ := c.catalog.Last(); now < next && now < stamp+catalogTick {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if _, err := c.change(ctx, catalogfsm.Command{Expire: &catalogfsm.Expire{}}); err != nil {
+		c.Logger.Debug("could not remove expired overrides and tokens; trying again", "error", err)
+	}
+}

@@ -1,0 +1,112 @@
+package disk
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	mathrand "math/rand/v2"
+	"slices"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// MaxShards is how many shards a cluster can have.
+const MaxShards = 16
+
+const clusterIDBytes = 16
+
+// ID is the permanent id of a member: the node's name, "#", and random digits that each data directory
+// gets at the first start. A node with an empty directory gets a new id, because it no longer knows how
+// it voted.
+type ID string
+
+const maxIDLength = api.MaxNodeID + len("#01234567")
+
+// NewID returns the id of an empty data directory.
+func NewID(name string) ID { return ID(fmt.Sprintf("%s#%08x", name, mathrand.Uint32())) }
+
+// String returns the name of the node, which is all that people need.
+func (id ID) String() string {
+	name, _, _ := strings.Cut(string(id), "#")
+	return name
+}
+
+// LogValue implements [slog.LogValuer].
+func (id ID) LogValue() slog.Value { return slog.StringValue(id.String()) }
+
+// Check validates an id from a file or another node.
+func (id ID) Check() error {
+	if api.CheckNodeID(id.String()) != nil || len(id) > maxIDLength {
+		return fmt.Errorf("%.80q is not the id of a node", string(id))
+	}
+	return nil
+}
+
+// Member is one node of the cluster.
+type Member struct {
+	ID   ID     `json:"id"`
+	Raft string `json:"raft"` // host:port of all node-to-node traffic
+	HTTP string `json:"http"` // base URL of the API
+}
+
+// Request returns the member in the API's form, with its name instead of its id.
+func (m Member) Request() api.MemberRequest {
+	return api.MemberRequest{ID: m.ID.String(), Raft: m.Raft, HTTP: m.HTTP}
+}
+
+// Plan describes a new cluster before it starts.
+type Plan struct {
+	ClusterID string   `json:"cluster_id"` // hex of 16 random bytes
+	Shards    int      `json:"shards"`
+	Members   []Member `json:"members"` // sorted by id
+
+	BucketMemory api.Bytes `json:"bucket_memory,omitempty"`
+}
+
+// Has reports whether a node is a member.
+func (p *Plan) Has(id ID) bool {
+	return slices.ContainsFunc(p.Members, func(m Member) bool { return m.ID == id })
+}
+
+// Check validates a plan.
+func (p *Plan) Check() error {
+	if len(p.Members) == 0 {
+		return errors.New("a cluster without members")
+	}
+	return CheckCluster(p.ClusterID, p.Shards, p.Members)
+}
+
+// NewClusterID returns a random cluster id in hex.
+func NewClusterID() string {
+	id := make([]byte, clusterIDBytes)
+	rand.Read(id) // never fails
+	return hex.EncodeToString(id)
+}
+
+// CheckCluster validates a cluster's description from a peer or a file. A bad one could make the node open
+// too many groups, or write a node.json that it can't read back.
+func CheckCluster(id string, shards int, members []Member) error {
+	if b, err := hex.DecodeString(id); err != nil || len(b) != clusterIDBytes {
+		return fmt.Errorf("%.40q is not a cluster id", id)
+	}
+	if shards < 1 || shards > MaxShards {
+		return fmt.Errorf("%d shards; a cluster has 1 to %d", shards, MaxShards)
+	}
+	seen := map[ID]bool{}
+	for _, m := range members {
+		if err := m.ID.Check(); err != nil {
+			return err
+		}
+		if m.Raft == "" {
+			return fmt.Errorf("member %s has no address", m.ID)
+		}
+		if seen[m.ID] {
+			return fmt.Errorf("member %s appears twice", m.ID)
+		}
+		seen[m.ID] = true
+	}
+	return nil
+}

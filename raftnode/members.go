@@ -1,0 +1,67 @@
+package raftnode
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// members returns the group's members with their current addresses, sorted by id. If those are unknown, it
+// falls back to the address at which the member joined.
+func (g *group) members() []Member {
+	var list []Member
+	for _, s := range g.Servers() {
+		m, ok := g.peers.Member(disk.ID(s.ID))
+		if !ok {
+			m = Member{ID: disk.ID(s.ID), Raft: string(s.Address)}
+		}
+		list = append(list, m)
+	}
+	slices.SortFunc(list, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
+	return list
+}
+
+// memberNamed returns the member with this name.
+func (g *group) memberNamed(name string) (m Member, ok bool) {
+	for _, m := range g.members() {
+		if m.ID.String() == name {
+			return m, true
+		}
+	}
+	return m, false
+}
+
+// joinNames formats a list of nodes for error messages.
+func joinNames(ids []disk.ID) string {
+	var list []string
+	for _, id := range ids {
+		list = append(list, id.String())
+	}
+	return strings.Join(list, ", ")
+}
+
+// lockMembers lets the leader of g change its members, one change at a time.
+func (g *group) lockMembers(ctx context.Context) (unlock func(), err error) {
+	if err := g.membersLock.Acquire(ctx, 1); err != nil {
+		return nil, api.NewProblem(api.Overloaded, "the members of %s are already being changed; try again", g)
+	}
+	if !g.leading.Load() {
+		g.membersLock.Release(1)
+		return nil, replica.NotLeader(g.ID)
+	}
+	return func() { g.membersLock.Release(1) }, nil
+}
+
+// awaitApplied gives this node up to a second to apply a change that a leader has confirmed.
+func awaitApplied(ctx context.Context, applied func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = poll.Until(ctx, 10*time.Millisecond, applied)
+}

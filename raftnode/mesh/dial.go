@@ -1,0 +1,80 @@
+package mesh
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/poll"
+)
+
+// AddrOf returns an address for [Port.Call] and Raft streams. If another node answers at
+// addr, it refuses.
+func AddrOf(nodeID, addr string) string { return nodeID + "@" + addr }
+
+// DialTCP connects to a node on the network.
+func DialTCP(ctx context.Context, addr string) (net.Conn, error) {
+	d := net.Dialer{KeepAliveConfig: KeepAlive}
+	return d.DialContext(ctx, "tcp", addr)
+}
+
+// dial connects to a node and does the dialing side of the handshake. addr comes from
+// AddrOf; with a plain host:port, any node may answer. g is nil for calls.
+func (p *Port) dial(ctx context.Context, addr string, h hello, g *group) (*conn, error) {
+	if i := strings.LastIndexByte(addr, '@'); i >= 0 {
+		h.To, addr = addr[:i], addr[i+1:]
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.handshakeTimeout)
+	defer cancel()
+	nc, err := p.cfg.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	c, err := p.track(nc, g)
+	if err != nil {
+		return nil, err
+	}
+	deadline, _ := ctx.Deadline()
+	c.SetDeadline(deadline)
+	if _, err = c.Write(h.encode()); err == nil {
+		err = readAnswer(c)
+	}
+	if err != nil {
+		c.Close()
+		return nil, fmt.Errorf("the node at %s %w", addr, err)
+	}
+	return c, c.SetDeadline(time.Time{})
+}
+
+// probeTimeout is how long a port may take to refuse connections after the first one has closed.
+// The kernel closes the sockets of a process one after the other.
+const probeTimeout = 250 * time.Millisecond
+
+// PortRefuses reports whether the machine at addr refuses connections. If the peer is alive, it
+// connects only once.
+func PortRefuses(ctx context.Context, dial func(context.Context, string) (net.Conn, error), addr string) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	refused := false
+	err := poll.Until(ctx, 10*time.Millisecond, func() bool {
+		conn, err := dial(ctx, addr)
+		refused = errors.Is(err, syscall.ECONNREFUSED)
+		return refused || err == nil && !closedByPeer(ctx, conn)
+	})
+	return err == nil && refused
+}
+
+// closedByPeer reports whether the other side closes a new connection before ctx ends. A live node
+// waits longer than that for a handshake. The kernel may accept a connection for a process that
+// is ending, and closes it at once.
+func closedByPeer(ctx context.Context, conn net.Conn) bool {
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	defer conn.Close()
+	defer stop()
+	_, _ = conn.Read(make([]byte, 1))
+	return ctx.Err() == nil
+}

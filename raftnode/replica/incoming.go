@@ -1,0 +1,187 @@
+package replica
+
+import (
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/raftnode/disk"
+)
+
+var errUnwritten = errors.New("this node failed to write entries that it had accepted as a leader")
+
+// serve starts to receive calls. servers returns the group's members.
+func (t *transport) serve(servers func() []raft.Server) {
+	t.incoming.Go(func() {
+		for {
+			select {
+			case rpc := <-t.NetworkTransport.Consumer():
+				t.receive(rpc, servers)
+			case <-t.ctx.Done():
+				return
+			}
+		}
+	})
+}
+
+// Consumer implements raft.Transport.
+func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
+
+// receive passes a call on to the group's Raft, unless a workaround answers it.
+func (t *transport) receive(rpc raft.RPC, servers func() []raft.Server) {
+	if err := t.refuse(rpc.Command); err != nil {
+		respondError(rpc, err)
+		return
+	}
+	if t.store.Flush(t.ctx) != nil { // wait for entries that this node wrote while it was the leader
+		respondError(rpc, errUnwritten)
+		return
+	}
+	switch args := rpc.Command.(type) {
+	case *raft.InstallSnapshotRequest:
+		if t.waitIdle() && !isDeposed(t.store, args.Term) && covers(t.store, args.LastLogIndex, args.LastLogTerm) {
+			go skipSnapshot(rpc, args)
+			return
+		}
+	case *raft.RequestVoteRequest:
+		t.introduce(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, servers())
+	case *raft.RequestPreVoteRequest:
+		t.introduce(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, servers())
+	}
+	t.deliver(rpc)
+}
+
+// deliver passes a call to the group's Raft. It returns false if the transport is closed.
+func (t *transport) deliver(rpc raft.RPC) bool {
+	select {
+	case t.rpcs <- rpc:
+		return true
+	case <-t.ctx.Done():
+		return false
+	}
+}
+
+// skipSnapshot confirms a snapshot without installing it, because the log has all its entries.
+// The leader continues after the snapshot.
+//
+// Workaround "old snapshots": the library would install the snapshot and delete the whole log,
+// but continue as if it still had the entries after the snapshot. It would panic at the next
+// commit, or stand for election without them. A leader sends such a snapshot if the follower's
+// answers were lost.
+func skipSnapshot(rpc raft.RPC, args *raft.InstallSnapshotRequest) {
+	_, err := io.Copy(io.Discard, rpc.Reader)
+	rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: args.Term, Success: err == nil}, err)
+}
+
+// waitIdle sends Raft a call with an invalid version, which Raft rejects. Raft accepts a call only
+// when it has finished the one before. So when waitIdle returns, the log doesn't change until the
+// next call. It returns false if the transport is closed.
+func (t *transport) waitIdle() bool {
+	return t.deliver(raft.RPC{
+		Command:  &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax + 1}},
+		RespChan: make(chan raft.RPCResponse, 1),
+	})
+}
+
+// isDeposed reports whether the leader of a term has a successor. Raft must answer it, so that it
+// learns the new term and steps down.
+func isDeposed(log storedLog, term uint64) bool {
+	current, err := log.GetUint64(disk.KeyTerm)
+	return err == nil && term < current
+}
+
+// covers reports whether a replica has all entries of a snapshot that ends with the given
+// entry. If the entry is in the log, so are the ones before it, or they are in an older
+// snapshot.
+func covers(log storedLog, index, term uint64) bool {
+	first, err := log.FirstIndex()
+	if err != nil || first == 0 {
+		return false
+	}
+	if index < first {
+		return true
+	}
+	var e raft.Log
+	return log.GetLog(index, &e) == nil && e.Term == term
+}
+
+// introduce lets an unknown candidate take part in an election if its log is newer than this
+// replica's, because that log may contain the entry that makes it a voter.
+//
+// Workaround "unknown candidates": the library rejects candidates that it doesn't know as
+// voters, but its list of members may be outdated. If another voter is down, nobody might get a
+// majority. The library checks only the id in the header, so introduce substitutes the id of
+// a known voter. The vote is saved under the header's address, which is the candidate's id (see
+// EncodePeer).
+func (t *transport) introduce(h *raft.RPCHeader, lastIndex, lastTerm uint64, servers []raft.Server) {
+	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+	if len(voters) == 0 || slices.ContainsFunc(voters, func(s raft.Server) bool { return string(s.ID) == string(h.ID) }) {
+		return
+	}
+	last, err := t.store.LastIndex()
+	if err != nil || last == 0 {
+		return
+	}
+	var e raft.Log
+	if err := t.store.GetLog(last, &e); err != nil {
+		return
+	}
+	candidateIsNewer := lastTerm > e.Term || lastTerm == e.Term && lastIndex > last
+	if candidateIsNewer {
+		h.ID = []byte(voters[0].ID)
+	}
+}
+
+var (
+	errLost     = errors.New("this replica has lost its data and can't answer yet")
+	errDiskFull = errors.New("this node's disk is almost full")
+)
+
+// refuse returns why the replica must not answer a call from another node, or nil.
+func (r *Replica) refuse(command any) error {
+	switch {
+	case mustIgnore(r.Loss(), command): // workarounds "votes without a log" and "old members"
+		return errLost
+	case r.DiskFull() && needsSpace(command):
+		return errDiskFull
+	}
+	return nil
+}
+
+// needsSpace reports whether a call makes the replica write more than its vote.
+func needsSpace(command any) bool {
+	if c, ok := command.(*raft.AppendEntriesRequest); ok {
+		return len(c.Entries) > 0
+	}
+	_, ok := command.(*raft.InstallSnapshotRequest)
+	return ok
+}
+
+// mustIgnore reports whether a replica under repair must ignore a request. l is nil if the replica is intact.
+func mustIgnore(l *disk.Loss, command any) bool {
+	if l == nil {
+		return false
+	}
+	switch c := command.(type) {
+	case *raft.AppendEntriesRequest:
+		return l.AwaitsDemotion() || c.Term < l.Term
+	case *raft.InstallSnapshotRequest:
+		return l.AwaitsDemotion() || c.Term < l.Term
+	}
+	return true // requests for votes, or to stand for election
+}
+
+// respondError answers a request with an error. It first reads the snapshot that may follow the
+// request, because the other node sends all of it before it reads the answer.
+func respondError(rpc raft.RPC, err error) {
+	if rpc.Reader == nil {
+		rpc.Respond(nil, err)
+		return
+	}
+	go func() {
+		_, _ = io.Copy(io.Discard, rpc.Reader)
+		rpc.Respond(nil, err)
+	}()
+}

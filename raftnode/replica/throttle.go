@@ -1,0 +1,43 @@
+package replica
+
+import (
+	"io"
+	"time"
+)
+
+// copyRate is how many bytes of a snapshot a group sends per second to a node without a vote. No commit
+// waits for such a node, but the copy shares disks and networks with the log. Three shards use 40% of a
+// gigabit link.
+const copyRate = 16 << 20
+
+// copyTime returns how long it takes to copy the given number of bytes at copyRate.
+func copyTime(bytes int64) time.Duration { return time.Duration(bytes) * (time.Second / copyRate) }
+
+// throttledReader reads at copyRate.
+type throttledReader struct {
+	from  io.Reader
+	start time.Time
+	read  int64
+}
+
+// Read implements [io.Reader].
+func (r *throttledReader) Read(p []byte) (int, error) {
+	time.Sleep(copyTime(r.read) - time.Since(r.start))
+	n, err := r.from.Read(p)
+	r.read += int64(n)
+	return n, err
+}
+
+// throttle limits a snapshot for a nonvoter to copyRate. The copy counts as in progress for twice its
+// duration, so that the node can also catch up with the log.
+func (t *transport) throttle(data io.Reader, size int64) io.Reader {
+	t.copyingUntil.Store(new(time.Now().Add(2 * copyTime(size))))
+	return &throttledReader{from: data, start: time.Now()}
+}
+
+// copying reports whether a throttled copy is in progress. A new snapshot would delete the entries that the other
+// node needs next, so under load, it would never catch up.
+func (t *transport) copying() bool {
+	until := t.copyingUntil.Load()
+	return until != nil && time.Now().Before(*until)
+}
