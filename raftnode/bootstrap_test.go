@@ -14,15 +14,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
 func TestANewNodeSaysWhichAddressesDoNotAnswer(t *testing.T) {
+	t.Parallel()
 	web := httptest.NewServer(http.NotFoundHandler())
 	defer web.Close()
-	c := &testCluster{t: t, dir: t.TempDir()}
+	c := newCluster(t)
 	l := c.listen(0)
 	cfg := c.config(0)
 	cfg.BootstrapExpect, cfg.Join = 4, []string{"d:1", "c:1", "b:1", "a:1"}
@@ -37,10 +37,10 @@ func TestANewNodeSaysWhichAddressesDoNotAnswer(t *testing.T) {
 	}
 	n := c.open(cfg, l)
 	defer n.Close()
-	testutil.Eventually(t, "it has asked", func() bool { return n.Cluster().NoCluster != "" })
+	testutil.Eventually(t, "the node has tried all addresses", func() bool { return n.Cluster().NoCluster != "" })
 	want := regexp.MustCompile(`^waiting for 3 more nodes: a:1 and b:1 refuse connections; d:1 is an HTTP port; use that node's raft port in --join, by default 9101; no response from c:1 \(.*no route\)\. Start them, or correct --join$`)
 	if got := n.Cluster().NoCluster; !want.MatchString(got) {
-		t.Errorf("got %s", got)
+		t.Errorf("got %q, want a match for %s", got, want)
 	}
 }
 
@@ -62,7 +62,8 @@ func (fullLog) StoreLogs([]*raft.Log) error { return syscall.ENOSPC }
 // The disk is full after the library has written term 1 of a new group, and before the entry
 // with the members.
 func TestANodeStartsAfterAnInterruptedStartOfItsCluster(t *testing.T) {
-	c := &testCluster{t: t, dir: t.TempDir()}
+	t.Parallel()
+	c := newCluster(t)
 	l := c.listen(0)
 	fatal := make(chan error, 1)
 	cfg := c.config(0)
@@ -73,16 +74,16 @@ func TestANodeStartsAfterAnInterruptedStartOfItsCluster(t *testing.T) {
 	}
 	n := c.open(cfg, l)
 	if err := <-fatal; !errors.Is(err, syscall.ENOSPC) {
-		t.Error(err)
+		t.Errorf("got %v, want ENOSPC", err)
 	}
 	n.Close()
 	c.nodes = []*Node{c.open(c.config(0), c.listen(0))}
-	defer c.close(0)
-	c.ready()
+	c.awaitReady()
 	c.mustTake(1)
 }
 
 func TestANodeWhoseOwnPlanWasTooLateJoinsTheOthers(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 2)
 	l := c.listen(2)
 	cfg := c.config(2)
@@ -99,42 +100,28 @@ func TestANodeWhoseOwnPlanWasTooLateJoinsTheOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.nodes = append(c.nodes, c.open(cfg, l))
-	c.ready()
+	c.awaitReady()
 	if got, want := c.nodes[2].Cluster().ClusterID, c.nodes[0].Cluster().ClusterID; got != want {
 		t.Errorf("it is in cluster %s, want %s", got, want)
 	}
 }
 
 func TestThreeNodesFormOneCluster(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	id := c.nodes[0].Cluster().ClusterID
 	for _, n := range c.nodes {
 		if n.Cluster().ClusterID != id || id == "" {
-			t.Fatalf("cluster ids %q and %q", n.Cluster().ClusterID, id)
+			t.Fatalf("got cluster ids %q and %q, want one that isn't empty", n.Cluster().ClusterID, id)
 		}
 		if got := n.Catalog().ClusterID; got != id {
 			t.Errorf("the catalog says cluster %q, want %q", got, id)
 		}
 	}
-	for shard := uint32(1); shard <= 2; shard++ {
-		for want := int64(9); want >= 0; want-- {
-			res := c.mustTake(shard)
-			if res.Status != api.StatusAllowed || res.Limits[0].Remaining != want {
-				t.Fatalf("shard %d: %+v, want allowed with %d left", shard, res, want)
-			}
-		}
-		if res := c.mustTake(shard); res.Status != api.StatusDenied {
-			t.Fatalf("shard %d: %+v, want denied", shard, res)
-		}
-		at, _ := c.leader(shard)
-		_, err := take(t, c.nodes[(at+1)%3], shard, "")
-		if p := api.AsProblem(err); err == nil || p.Code != api.NotLeader || p.Outcome != api.NotApplied {
-			t.Errorf("a follower of shard %d said %v", shard, err)
-		}
-	}
 }
 
 func TestNodesFindEachOtherThroughASharedJoinAddress(t *testing.T) {
+	t.Parallel()
 	for name, join := range map[string]func(i int, addrs []string) []string{
 		"all join the last": func(i int, addrs []string) []string {
 			if i == 2 {
@@ -151,10 +138,11 @@ func TestNodesFindEachOtherThroughASharedJoinAddress(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			c := startJoined(t, 3, join)
 			for _, n := range c.nodes {
 				if got := len(n.Cluster().Nodes); got != 3 || n.Cluster().ClusterID != c.nodes[0].Cluster().ClusterID {
-					t.Errorf("%s is in cluster %s with %d nodes", n.NodeID(), n.Cluster().ClusterID, got)
+					t.Errorf("%s is in cluster %s with %d nodes, want n1's cluster with 3", n.NodeID(), n.Cluster().ClusterID, got)
 				}
 			}
 		})
@@ -162,6 +150,7 @@ func TestNodesFindEachOtherThroughASharedJoinAddress(t *testing.T) {
 }
 
 func TestANodeStopsIfJoinLeadsToTwoClusters(t *testing.T) {
+	t.Parallel()
 	a, b := startCluster(t, 1), startCluster(t, 1)
 	log := countLines("leads to two clusters")
 	a.log = log
@@ -178,10 +167,10 @@ func TestANodeStopsIfJoinLeadsToTwoClusters(t *testing.T) {
 		}
 		for rest, times := range log.counts() {
 			if times != 1 {
-				t.Errorf("logged %d times: %s", times, rest)
+				t.Errorf("logged %d times, want once: %s", times, rest)
 			}
 		}
 	case <-time.After(20 * time.Second):
-		t.Fatal("it was not refused")
+		t.Fatal("the node did not stop")
 	}
 }

@@ -1,18 +1,16 @@
 package raftnode
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"net"
 	"path/filepath"
-	"strings"
-	"sync"
+	"slices"
 	"testing"
 	"time"
 
@@ -20,12 +18,17 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/policy"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
 func TestMain(m *testing.M) {
+	// The tests mostly wait for timers, so the default of one test per processor is too low. The
+	// command line can still override this.
+	if err := flag.Set("test.parallel", "6"); err != nil {
+		panic(err)
+	}
 	// Raft may never answer a call that it gets while it shuts down; see replica.Await.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.errorChan.func1"))
 }
@@ -36,13 +39,13 @@ type testCluster struct {
 	dir   string
 	addrs []string  // raft addresses, by node
 	nodes []*Node   // nil if stopped
-	ids   []disk.ID // by node, of those that start made
-	takes int       // made so far
-	// elections is the nodes' election timeout; 0 is 300 ms.
-	elections time.Duration
-	log       io.Writer // of all nodes; nil discards it
-	manual    bool      // new nodes need approval
-	shards    int       // 0 is 2
+	ids   []disk.ID // of the founding nodes, by node
+	takes int       // counts takes, for unique request ids
+	// electionTimeout is the nodes' election timeout; 0 is 500 ms.
+	electionTimeout time.Duration
+	log             io.Writer // of all nodes; nil discards it
+	needApproval    bool      // new nodes need approval
+	shards          int       // 0 is 2
 	// wall returns the wall clock of node i; nil is the machine's clock.
 	wall func(i int) clustertime.Clock
 	// dial connects to other nodes; nil is TCP.
@@ -51,37 +54,19 @@ type testCluster struct {
 	openDisk func(i int) (disk.Disk, error)
 }
 
-// lineCount is a log that counts lines with a given text, by the rest of the line.
-type lineCount struct {
-	text string
-
-	mu   sync.Mutex // guards seen
-	seen map[string]int
-}
-
-func countLines(text string) *lineCount { return &lineCount{text: text, seen: map[string]int{}} }
-
-func (l *lineCount) Write(p []byte) (int, error) {
-	if _, rest, ok := strings.Cut(string(p), l.text); ok {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.seen[rest]++
-	}
-	return len(p), nil
-}
-
-func (l *lineCount) counts() map[string]int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return maps.Clone(l.seen)
+// newCluster returns a cluster without nodes. Its nodes are closed when the test ends.
+func newCluster(t *testing.T) *testCluster {
+	c := &testCluster{t: t, dir: t.TempDir()}
+	t.Cleanup(c.closeAll)
+	return c
 }
 
 func (c *testCluster) config(i int) Config {
 	cfg := Config{
 		NodeID: fmt.Sprintf("n%d", i+1), DataDir: filepath.Join(c.dir, fmt.Sprint(i)),
 		RaftAdvertise: c.addrs[i], HTTPAdvertise: fmt.Sprintf("http://127.0.0.1:%d", 10+i),
-		AutoApprove: !c.manual, Shards: cmp.Or(c.shards, 2), Version: "test",
-		ElectionTimeout: cmp.Or(c.elections, 300*time.Millisecond),
+		AutoApprove: !c.needApproval, Shards: cmp.Or(c.shards, 2), Version: "test",
+		ElectionTimeout: cmp.Or(c.electionTimeout, 500*time.Millisecond),
 		OnFatal:         func(err error) { c.t.Errorf("node %d: fatal: %v", i+1, err) },
 		OnForward: func(context.Context, uint32, []byte) ([]byte, error) {
 			return nil, api.NewProblem(api.NotLeader, "not in this test")
@@ -99,19 +84,15 @@ func (c *testCluster) config(i int) Config {
 	return cfg
 }
 
-// listen listens on node i's port. The first call chooses the port.
+// listen listens on node i's address. The first call chooses the address.
 func (c *testCluster) listen(i int) net.Listener {
 	c.t.Helper()
-	addr := "127.0.0.1:0"
-	if i < len(c.addrs) {
-		addr = c.addrs[i]
+	if i == len(c.addrs) {
+		c.addrs = append(c.addrs, reserveAddr(c.t))
 	}
-	l, err := net.Listen("tcp", addr)
+	l, err := net.Listen("tcp", c.addrs[i])
 	if err != nil {
 		c.t.Fatal(err)
-	}
-	if i == len(c.addrs) {
-		c.addrs = append(c.addrs, l.Addr().String())
 	}
 	return l
 }
@@ -132,13 +113,13 @@ func startCluster(t *testing.T, n int) *testCluster {
 	return startJoined(t, n, joinAll)
 }
 
-// joinAll is a --join with every node.
+// joinAll gives each node the addresses of all nodes.
 func joinAll(_ int, addrs []string) []string { return addrs }
 
 // startJoined is startCluster with a choice of each node's --join.
 func startJoined(t *testing.T, n int, join func(i int, addrs []string) []string) *testCluster {
 	t.Helper()
-	c := &testCluster{t: t, dir: t.TempDir()}
+	c := newCluster(t)
 	c.start(n, join)
 	return c
 }
@@ -156,12 +137,7 @@ func (c *testCluster) start(n int, join func(i int, addrs []string) []string) {
 		c.nodes[i] = c.open(cfg, listeners[i])
 		c.ids = append(c.ids, c.nodes[i].self.ID)
 	}
-	c.t.Cleanup(func() {
-		for i := range c.nodes {
-			c.close(i)
-		}
-	})
-	c.ready()
+	c.awaitReady()
 }
 
 func (c *testCluster) close(i int) {
@@ -174,21 +150,41 @@ func (c *testCluster) close(i int) {
 	c.nodes[i] = nil
 }
 
-// ready waits until every running node passes its checks.
-func (c *testCluster) ready() {
+func (c *testCluster) closeAll() {
+	for i := range c.nodes {
+		c.close(i)
+	}
+}
+
+// reopen starts node i again after close.
+func (c *testCluster) reopen(i int) {
+	c.t.Helper()
+	c.nodes[i] = c.open(c.config(i), c.listen(i))
+}
+
+// addNode starts a new node that joins through node via.
+func (c *testCluster) addNode(via int) {
+	c.t.Helper()
+	i := len(c.nodes)
+	l := c.listen(i)
+	cfg := c.config(i)
+	cfg.Join = []string{c.addrs[via]}
+	c.nodes = append(c.nodes, c.open(cfg, l))
+}
+
+// awaitReady waits until every running node passes its checks.
+func (c *testCluster) awaitReady() {
 	c.t.Helper()
 	testutil.Eventually(c.t, "every node is ready", func() bool {
-		for _, n := range c.nodes {
-			if n == nil {
-				continue
-			}
-			for _, check := range n.Ready() {
-				if !check.OK {
-					return false
-				}
-			}
-		}
-		return true
+		return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return n != nil && !isReady(n) })
+	})
+}
+
+// awaitVoters waits until node i sees exactly these voters, such as "n1, n2", in every group.
+func (c *testCluster) awaitVoters(i int, want string) {
+	c.t.Helper()
+	testutil.Eventually(c.t, "the voters of every group are "+want, func() bool {
+		return inAllGroups(c.nodes[i], func(g *group) bool { return joinNames(g.Voters()) == want })
 	})
 }
 
@@ -208,60 +204,6 @@ func (c *testCluster) leader(shard uint32) (int, *Node) {
 		return false
 	})
 	return at, c.nodes[at]
-}
-
-// keyOf returns a key that shard owns.
-func keyOf(n *Node, shard uint32) string {
-	for i := 0; ; i++ {
-		if k := fmt.Sprintf("key-%d", i); n.Catalog().Route(api.Slot(k)) == shard {
-			return k
-		}
-	}
-}
-
-// proposal is a take that nobody withdraws.
-type proposal struct {
-	batch  api.Batch
-	result chan proposalResult
-}
-
-type proposalResult struct {
-	reply []byte
-	err   error
-}
-
-var testSet = policy.NewSet(api.SetInfo{Policy: "p", Revision: 1,
-	Limits: []api.LimitInfo{{Name: "l", Rate: 1, Per: int64(8760 * time.Hour), Burst: 10}}}) // a token a year: none flows in meanwhile
-
-func (p *proposal) Batch() *api.Batch            { return &p.batch }
-func (p *proposal) Sets() []*policy.Set          { return []*policy.Set{testSet} }
-func (p *proposal) Claim() bool                  { return true }
-func (p *proposal) Done(reply []byte, err error) { p.result <- proposalResult{bytes.Clone(reply), err} }
-
-// submit proposes one take with a request id.
-func submit(n *Node, shard uint32, id string) <-chan proposalResult {
-	p := &proposal{result: make(chan proposalResult, 1)}
-	p.batch.Add(api.Op{Kind: api.Take, Policy: p.batch.Ref("p"), Cost: 1, Key: keyOf(n, shard), RequestID: id})
-	n.Shards.Submit(shard, p)
-	return p.result
-}
-
-// take proposes one take with a request id, and returns its result.
-func take(t *testing.T, n *Node, shard uint32, id string) (api.Result, error) {
-	t.Helper()
-	p := <-submit(n, shard, id)
-	if p.err != nil {
-		return api.Result{}, p.err
-	}
-	r, err := api.DecodeReply(p.reply)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var res api.Result
-	if ok, err := r.Next(&res); !ok || err != nil {
-		t.Fatalf("reply without a result: %v", err)
-	}
-	return res, nil
 }
 
 // mustTake sends a take to the shard's leader. It tries again if the leader changes.
@@ -289,4 +231,59 @@ func (c *testCluster) mustSnapshot(i int, group uint32) {
 	testutil.Eventually(c.t, "a snapshot is written", func() bool {
 		return c.nodes[i].groupList()[group].Snapshot(c.t.Context(), 0) == nil
 	})
+}
+
+// awaitPreferredLeader waits until all nodes follow the leader that balance prefers for a shard, so that the
+// leadership stays put. It returns the index of that node.
+func (c *testCluster) awaitPreferredLeader(shard uint32) (at int) {
+	c.t.Helper()
+	testutil.Eventually(c.t, "the preferred node leads", func() bool {
+		var leader *Node
+		at, leader = c.leader(shard)
+		for _, n := range c.nodes {
+			inTouch := n == leader || leader.peers.CanLead(n.self.ID)
+			if !inTouch || n.groupList()[shard].Leader() != leader.self.ID {
+				return false
+			}
+		}
+		return leader.groupList()[shard].preferred() == leader.self.ID
+	})
+	return at
+}
+
+// interceptTransfers runs hook whenever a leader asks another node to take over. If hook returns an
+// error, the request fails. Call it before start.
+func (c *testCluster) interceptTransfers(hook func() error) {
+	c.dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := mesh.DialTCP(ctx, addr)
+		return transferHookConn{conn, hook}, err
+	}
+}
+
+type transferHookConn struct {
+	net.Conn
+	hook func() error
+}
+
+func (c transferHookConn) Write(b []byte) (int, error) {
+	const rpcTimeoutNow = 3 // the first byte of the Raft library's request
+	if b[0] == rpcTimeoutNow {
+		if err := c.hook(); err != nil {
+			return 0, err
+		}
+	}
+	return c.Conn.Write(b)
+}
+
+// slowTimeout is an election timeout that gives a test time to inspect the nodes before an election.
+const slowTimeout = 3 * time.Second
+
+// startWithSlowElections starts a cluster with that timeout, and returns the index of shard 1's leader.
+func startWithSlowElections(t *testing.T) (c *testCluster, at int) {
+	t.Helper()
+	c = newCluster(t)
+	c.electionTimeout = slowTimeout
+	c.log = countLines("the leader's process has ended")
+	c.start(3, joinAll)
+	return c, c.awaitPreferredLeader(1)
 }

@@ -1,26 +1,24 @@
 package raftnode
 
 import (
-	"context"
 	"errors"
-	"net"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 func TestBucketsSurviveADrainAndARestartOfAllNodes(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	at, leader := c.leader(1)
 	for range 4 {
 		c.mustTake(1)
 	}
-	testutil.Eventually(t, "the leader is drained", func() bool { return leader.Drain(request(t)) == nil })
+	testutil.Eventually(t, "the leader is drained", func() bool { return leader.Drain(requestContext(t)) == nil })
 	for _, g := range leader.groupList() {
 		if g.Leader() == leader.self.ID {
 			t.Errorf("the drained node still leads %s", g)
@@ -28,26 +26,25 @@ func TestBucketsSurviveADrainAndARestartOfAllNodes(t *testing.T) {
 	}
 	c.close(at)
 	if res := c.mustTake(1); res.Limits[0].Remaining != 5 {
-		t.Fatalf("after the transfer %d are left, want 5", res.Limits[0].Remaining)
+		t.Fatalf("after the transfer, %d tokens are left, want 5", res.Limits[0].Remaining)
 	}
-	for i := range c.nodes {
-		c.close(i)
-	}
+	c.closeAll()
 	for i := range c.nodes {
 		cfg := c.config(i) // without --bootstrap-expect and --join
 		cfg.NodeID = ""
 		c.nodes[i] = c.open(cfg, c.listen(i))
 	}
-	c.ready()
+	c.awaitReady()
 	if res := c.mustTake(1); res.Limits[0].Remaining != 4 {
-		t.Fatalf("after the restart of all %d are left, want 4", res.Limits[0].Remaining)
+		t.Fatalf("after restarting all nodes, %d tokens are left, want 4", res.Limits[0].Remaining)
 	}
 }
 
 func TestTheLastNodeThatCanLeadDoesNotStandDown(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	for _, n := range c.nodes[:2] {
-		testutil.Eventually(t, "a node stands down", func() bool { return n.StandDown(request(t)) == nil })
+		testutil.Eventually(t, "a node stands down", func() bool { return n.StandDown(requestContext(t)) == nil })
 	}
 	for _, n := range c.nodes[:2] {
 		for _, g := range n.groupList() {
@@ -57,52 +54,42 @@ func TestTheLastNodeThatCanLeadDoesNotStandDown(t *testing.T) {
 		}
 	}
 	last := c.nodes[2]
-	testutil.Eventually(t, "the last one knows that the others have stood down", func() bool {
+	testutil.Eventually(t, "the last node knows that the others have stood down", func() bool {
 		return !last.peers.CanLead(c.nodes[0].self.ID) && !last.peers.CanLead(c.nodes[1].self.ID)
 	})
-	err := last.StandDown(request(t))
+	err := last.StandDown(requestContext(t))
 	if p := api.AsProblem(err); err == nil || p.Code != api.Conflict {
-		t.Fatalf("the last one stood down: %v", err)
+		t.Fatalf("StandDown on the last node returned %v, want a conflict", err)
 	}
 	if last.draining.Load() > 0 {
-		t.Error("the last one is draining after it was refused")
+		t.Error("the last node is draining after it was refused")
 	}
 	c.mustTake(1)
 }
 
-// withoutTransfers is a connection that refuses to ask another node to take over a leadership.
-type withoutTransfers struct{ net.Conn }
-
-func (c withoutTransfers) Write(b []byte) (int, error) {
-	if b[0] == 3 { // rpcTimeoutNow in the Raft library
-		return 0, errors.New("no transfers in this test")
-	}
-	return c.Conn.Write(b)
-}
-
 func TestANodeDoesNotDrainForeverAfterFailedTransfers(t *testing.T) {
-	c := &testCluster{t: t, dir: t.TempDir(), dial: func(ctx context.Context, addr string) (net.Conn, error) {
-		conn, err := mesh.DialTCP(ctx, addr)
-		return withoutTransfers{conn}, err
-	}}
+	t.Parallel()
+	c := newCluster(t)
+	c.interceptTransfers(func() error { return errors.New("no transfers in this test") })
 	c.start(3, joinAll)
 	_, leader := c.leader(1)
-	ctx := request(t)
+	ctx := requestContext(t)
 	if err := leader.Drain(ctx); err == nil || ctx.Err() != nil {
 		t.Errorf("got %v; want an error at once, because no transfer is possible", err)
 	}
 }
 
 func TestADrainedNodeThatIsElectedHandsOverAgain(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	_, drained := c.leader(1)
-	testutil.Eventually(t, "a node stands down", func() bool { return drained.StandDown(request(t)) == nil })
+	testutil.Eventually(t, "a node stands down", func() bool { return drained.StandDown(requestContext(t)) == nil })
 	term := uint64(0)
 	testutil.Eventually(t, "it is elected", func() bool {
 		_, leader := c.leader(1)
 		g := leader.groupList()[1]
 		term = g.Raft.CurrentTerm()
-		return leader != drained && replica.Await(request(t), g.Raft.LeadershipTransferToServer(raft.ServerID(drained.self.ID), raft.ServerAddress(drained.cfg.RaftAdvertise))) == nil
+		return leader != drained && replica.Await(requestContext(t), g.Raft.LeadershipTransferToServer(raft.ServerID(drained.self.ID), raft.ServerAddress(drained.cfg.RaftAdvertise))) == nil
 	})
 	testutil.Eventually(t, "another one leads again", func() bool {
 		_, leader := c.leader(1)
@@ -112,8 +99,9 @@ func TestADrainedNodeThatIsElectedHandsOverAgain(t *testing.T) {
 }
 
 func TestTheOnlyNodeServesUntilItIsClosed(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1)
-	if err := c.nodes[0].Drain(request(t)); err != nil {
+	if err := c.nodes[0].Drain(requestContext(t)); err != nil {
 		t.Error(err)
 	}
 	c.mustTake(1)

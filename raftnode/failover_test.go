@@ -12,19 +12,6 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// slowTimeout is the election timeout of these tests. It leaves time to look before there is an
-// election.
-const slowTimeout = 3 * time.Second
-
-// slowElections starts a cluster with that timeout, and returns the index of shard 1's leader.
-func slowElections(t *testing.T) (c *testCluster, at int) {
-	t.Helper()
-	c = &testCluster{t: t, dir: t.TempDir(), elections: slowTimeout, log: countLines("the leader's process has ended")}
-	c.start(3, joinAll)
-	at, _ = c.leader(1)
-	return c, at
-}
-
 // hasTimeouts reports whether both election timeouts are d.
 func (g *group) hasTimeouts(d time.Duration) bool {
 	rc := g.Raft.ReloadableConfig()
@@ -32,7 +19,8 @@ func (g *group) hasTimeouts(d time.Duration) bool {
 }
 
 func TestFollowersElectSoonerIfTheLeadersProcessHasEnded(t *testing.T) {
-	c, at := slowElections(t)
+	t.Parallel()
+	c, at := startWithSlowElections(t)
 	gone := c.nodes[at].self.ID
 	followers := []*Node{c.nodes[(at+1)%3], c.nodes[(at+2)%3]}
 	// Like a kill, this closes the port and all connections at once.
@@ -60,13 +48,20 @@ func TestFollowersElectSoonerIfTheLeadersProcessHasEnded(t *testing.T) {
 }
 
 func TestFollowersKeepTheirTimeoutsWhileTheLeadersPortIsOpen(t *testing.T) {
-	c, at := slowElections(t)
+	t.Parallel()
+	c, at := startWithSlowElections(t)
 	n := c.nodes[(at+1)%3]
 	g := n.groupList()[1]
 	n.onDisconnect(t.Context(), c.nodes[at].self.ID)
 	if !g.hasTimeouts(slowTimeout) {
 		t.Error("the leader is alive, but its follower has other timeouts")
 	}
+}
+
+func TestAFailoverDoesNotLetARemovedNodeStandForElection(t *testing.T) {
+	t.Parallel()
+	c, at := startWithSlowElections(t)
+	g := c.nodes[(at+1)%3].groupList()[1]
 	g.StopElections()
 	ended, end := context.WithCancel(t.Context())
 	end()
@@ -77,7 +72,8 @@ func TestFollowersKeepTheirTimeoutsWhileTheLeadersPortIsOpen(t *testing.T) {
 }
 
 func TestNobodyWaitsForAPeerWhoseProcessHasEnded(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	t.Parallel()
+	l, err := net.Listen("tcp", reserveAddr(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,5 +90,3 @@ func TestNobodyWaitsForAPeerWhoseProcessHasEnded(t *testing.T) {
 		t.Error("a peer with a closed port does not count as silent")
 	}
 }
-
-// A process that is ending may still accept a connection.

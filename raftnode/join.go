@@ -63,7 +63,7 @@ func (gs groups) admit(ctx context.Context, m *Member) (members []Member, err er
 	return nil, nil
 }
 
-// addToAllGroups runs on the leader, and adds a node as a nonvoter.
+// addMember runs on the leader, and adds a node as a nonvoter.
 func (g *group) addMember(ctx context.Context, m Member) (none struct{}, err error) {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {

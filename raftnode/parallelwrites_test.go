@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
-// slowDisk is a node's disk on which entries of shard 1 wait while it is held.
+// slowDisk blocks the log writes of shard 1 while held is locked.
 type slowDisk struct {
 	disk.Disk
 	held *sync.RWMutex
@@ -39,41 +39,43 @@ func (l slowLog) StoreLogs(logs []*raft.Log) error {
 	return l.Log.StoreLogs(logs)
 }
 
-// While a leader's disk is slow its followers have an entry, and the library counts it as
-// committed. Nobody applies it, and nobody is told that it is done, before that disk has
-// it.
+// If the leader's disk is slow, the followers store an entry first, and the library counts it as committed.
+// No node may apply or confirm the entry until the leader has stored it, too.
 func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
+	t.Parallel()
 	held := make([]sync.RWMutex, 3)
-	c := &testCluster{t: t, dir: t.TempDir(), elections: 3 * time.Second}
+	c := newCluster(t)
+	c.electionTimeout = slowTimeout
 	c.openDisk = func(i int) (disk.Disk, error) {
 		d, err := disk.Open(filepath.Join(c.dir, fmt.Sprint(i)))
 		return slowDisk{d, &held[i]}, err
 	}
 	c.start(3, joinAll)
 	c.mustTake(1)
-	i, n := c.leader(1)
+	i := c.awaitPreferredLeader(1)
+	n := c.nodes[i]
 	leader := n.groupList().shard(1)
 
 	held[i].Lock()
 	first := leader.Raft.LastIndex() + 1
 	result := submit(n, 1, "slow")
 	testutil.Eventually(t, "the library counts it as committed", func() bool { return leader.Raft.CommitIndex() >= first })
-	// What is sent from now on could tell of it.
+	// The next entry would carry the new commit index to the followers.
 	second := leader.Raft.LastIndex() + 1
 	leader.Raft.Apply(fsm.EncodeTick(leader.Time.Now()), time.Minute)
 	for _, n := range c.nodes {
 		g := n.groupList().shard(1)
 		testutil.Eventually(t, "every node has the next entry", func() bool { return g.Raft.LastIndex() >= second })
 		if _, applied := g.Machine.Last(); applied >= first {
-			t.Errorf("a node has applied entry %d, and its leader might lose %d", applied, first)
+			t.Errorf("a node has applied entry %d, although the leader might lose %d", applied, first)
 		}
 		if g != leader && g.Raft.CommitIndex() >= first {
-			t.Errorf("a follower knows entry %d as committed, and its leader might lose %d", g.Raft.CommitIndex(), first)
+			t.Errorf("a follower knows entry %d as committed, although the leader might lose %d", g.Raft.CommitIndex(), first)
 		}
 	}
 	select {
 	case r := <-result:
-		t.Errorf("the take is answered: %v", r.err)
+		t.Errorf("the take returned before the leader stored it, with error %v", r.err)
 	default:
 	}
 

@@ -20,8 +20,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// flipIn changes one bit of a file.
-func flipIn(t *testing.T, path string, at int) {
+// flipBit changes one bit of a file.
+func flipBit(t *testing.T, path string, at int) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -33,8 +33,8 @@ func flipIn(t *testing.T, path string, at int) {
 	}
 }
 
-// one returns the last file that matches the pattern in dir.
-func one(t *testing.T, dir, pattern string) string {
+// lastMatch returns the last file that matches the pattern in dir.
+func lastMatch(t *testing.T, dir, pattern string) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, pattern))
 	if err != nil || len(files) == 0 {
@@ -43,8 +43,8 @@ func one(t *testing.T, dir, pattern string) string {
 	return files[len(files)-1]
 }
 
-// setAside lists the files that a node has moved to damaged/.
-func setAside(t *testing.T, dir string) (list []string) {
+// filesSetAside lists the files that a node has moved to damaged/.
+func filesSetAside(t *testing.T, dir string) (list []string) {
 	t.Helper()
 	root := filepath.Join(dir, "damaged")
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -65,7 +65,9 @@ func setAside(t *testing.T, dir string) (list []string) {
 }
 
 func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
-	c := &testCluster{t: t, dir: t.TempDir(), elections: time.Second}
+	t.Parallel()
+	c := newCluster(t)
+	c.electionTimeout = time.Second
 	c.start(3, joinAll)
 	for range 2 * replica.TrailingMin {
 		c.mustTake(1)
@@ -82,24 +84,24 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 			c.mustTake(1)
 		}
 	}
-	for _, k := range []struct {
+	for _, tt := range []struct {
 		name   string
-		file   string // the last one that matches
+		file   string // a pattern for lastMatch
 		damage func(b []byte) []byte
-		group  uint32 // that loses its data
+		group  uint32 // the group that loses its data
 	}{
 		{"a snapshot", "groups/001/snapshots/*/state.bin", func(b []byte) []byte { b[60] ^= 4; return b }, 1},
 		{"the entries", "groups/002/wal/*.wal", func(b []byte) []byte { b[200] ^= 4; return b }, 2},
 		{"the votes", "groups/000/votes.db", func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("CurrentTerm"), []byte("CurrentTurm")) }, 0},
 	} {
-		t.Run(k.name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			c.t = t
 			c.mustTake(1)
 			c.close(damaged)
-			file := one(t, dir, k.file)
+			file := lastMatch(t, dir, tt.file)
 			b, err := os.ReadFile(file)
 			if err == nil {
-				err = os.WriteFile(file, k.damage(b), 0o600)
+				err = os.WriteFile(file, tt.damage(b), 0o600)
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -112,20 +114,15 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 					lost = append(lost, g.ID)
 				}
 			}
-			if !slices.Equal(lost, []uint32{k.group}) {
-				t.Errorf("the groups %v are lost, want %d", lost, k.group)
+			if !slices.Equal(lost, []uint32{tt.group}) {
+				t.Errorf("the groups %v are lost, want %d", lost, tt.group)
 			}
 			testutil.Eventually(t, "it is repaired, and votes again", func() bool {
-				for _, g := range n.groupList() {
-					if g.repair.inProgress() || !g.IsVoter(c.ids[2]) {
-						return false
-					}
-				}
-				return true
+				return inAllGroups(n, func(g *group) bool { return !g.repair.inProgress() && g.IsVoter(c.ids[damaged]) })
 			})
-			c.ready()
-			if list := setAside(t, dir); !slices.ContainsFunc(list, func(f string) bool { return filepath.Ext(f) == filepath.Ext(k.file) }) {
-				t.Errorf("%s was not moved aside: %v", k.file, list)
+			c.awaitReady()
+			if list := filesSetAside(t, dir); !slices.ContainsFunc(list, func(f string) bool { return filepath.Ext(f) == filepath.Ext(tt.file) }) {
+				t.Errorf("%s was not moved aside: %v", tt.file, list)
 			}
 			if err := os.RemoveAll(filepath.Join(dir, "damaged")); err != nil {
 				t.Fatal(err)
@@ -140,25 +137,23 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 	c.t = t
 	// The repaired node can restart, and vote while another one is down.
 	c.close(damaged)
-	c.nodes[damaged] = c.open(c.config(damaged), c.listen(damaged))
-	c.ready()
+	c.reopen(damaged)
+	c.awaitReady()
 	c.close(0)
 	c.mustTake(1)
 	c.mustTake(2)
 }
 
 func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	c.mustTake(1)
 	c.close(1)
 	c.close(2)
 	for _, file := range []string{"groups/000/wal/*.wal", "groups/001/wal/*.wal", "groups/002/wal/*.wal"} {
-		flipIn(t, one(t, c.config(2).DataDir, file), 50)
+		flipBit(t, lastMatch(t, c.config(2).DataDir, file), 50)
 	}
-	open := func() {
-		c.nodes[2] = c.open(c.config(2), c.listen(2))
-	}
-	refuses := func() {
+	checkRefusesAll := func() {
 		t.Helper()
 		port := mesh.New(mesh.Config{Dial: mesh.DialTCP, Identity: c.nodes[0].hello})
 		for _, g := range c.nodes[0].groupList() {
@@ -188,35 +183,36 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 			}
 		}
 		testutil.Eventually(t, "its check says that there is no leader", func() bool {
-			return strings.Contains(failing(c.nodes[2], "shard-1"), "there is no leader")
+			return strings.Contains(failedCheck(c.nodes[2], "shard-1"), "there is no leader")
 		})
 	}
-	open()
+	c.reopen(2)
 	testutil.Eventually(t, "the other node has lost its majority", func() bool {
 		return !slices.ContainsFunc(c.nodes[0].groupList(), func(g *group) bool { return g.Raft.State() == raft.Leader })
 	})
-	refuses()
+	checkRefusesAll()
 	c.close(2)
-	open() // it must not forget that its data is lost
-	refuses()
-	c.nodes[1] = c.open(c.config(1), c.listen(1))
+	c.reopen(2) // it must not forget that its data is lost
+	checkRefusesAll()
+	c.reopen(1)
 	testutil.Eventually(t, "it votes again", func() bool {
 		return !slices.ContainsFunc(c.nodes[2].groupList(), func(g *group) bool { return g.repair.inProgress() })
 	})
-	c.ready()
+	c.awaitReady()
 	c.mustTake(1)
 }
 
 func TestTheOnlyNodeDoesNotStartWithDamagedFiles(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1)
 	c.mustTake(1)
 	c.close(0)
-	file := one(t, c.config(0).DataDir, "groups/001/wal/*.wal")
-	flipIn(t, file, 50)
+	file := lastMatch(t, c.config(0).DataDir, "groups/001/wal/*.wal")
+	flipBit(t, file, 50)
 	cfg := c.config(0)
 	cfg.Listener = c.listen(0)
 	if _, err := Open(cfg); !errors.Is(err, disk.ErrDamaged) || !strings.Contains(err.Error(), "the only node of its cluster") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrDamaged for the only node", err)
 	}
 	if _, err := os.Stat(file); err != nil {
 		t.Errorf("the only copy was moved: %v", err)
@@ -224,18 +220,19 @@ func TestTheOnlyNodeDoesNotStartWithDamagedFiles(t *testing.T) {
 }
 
 func TestARunningNodeReplacesADamagedSnapshot(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1)
 	c.mustTake(1)
 	g := c.nodes[0].groupList().shard(1)
 	c.mustSnapshot(0, 1)
 	dir := c.config(0).DataDir
-	flipIn(t, one(t, dir, "groups/001/snapshots/*/state.bin"), 60)
+	flipBit(t, lastMatch(t, dir, "groups/001/snapshots/*/state.bin"), 60)
 	list, err := g.Snapshots.List()
 	if err != nil || len(list) != 1 {
-		t.Fatal(list, err)
+		t.Fatalf("got snapshots %v and error %v, want one snapshot", list, err)
 	}
 	if _, _, err := g.Snapshots.Open(list[0].ID); !errors.Is(err, disk.ErrDamaged) {
-		t.Errorf("it is opened: %v", err)
+		t.Errorf("got %v, want ErrDamaged", err)
 	}
 	testutil.Eventually(t, "there is another snapshot", func() bool {
 		list, err := g.Snapshots.List()
@@ -251,7 +248,7 @@ func TestARunningNodeReplacesADamagedSnapshot(t *testing.T) {
 		return err == nil
 	})
 	testutil.Eventually(t, "the damaged one is moved aside", func() bool {
-		return slices.ContainsFunc(setAside(t, dir), func(f string) bool { return strings.HasSuffix(f, "state.bin") })
+		return slices.ContainsFunc(filesSetAside(t, dir), func(f string) bool { return strings.HasSuffix(f, "state.bin") })
 	})
 }
 

@@ -17,9 +17,9 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// madeSnapshot returns a snapshot of a cluster with one shard. It has a policy, and a bucket with 7 of 10
+// makeArchive returns a snapshot of a cluster with one shard. It has a policy, and a bucket with 7 of 10
 // tokens for each key from k0 on.
-func madeSnapshot(t *testing.T, keys int) []byte {
+func makeArchive(t *testing.T, keys int) []byte {
 	t.Helper()
 	var file bytes.Buffer
 	a := snapshot.NewArchiveWriter(&file, time.Now().UnixNano())
@@ -44,7 +44,7 @@ func madeSnapshot(t *testing.T, keys int) []byte {
 	catalog := catalogfsm.New()
 	for i, cmd := range []catalogfsm.Command{
 		{Init: &catalogfsm.Init{ClusterID: "old", SlotMap: api.EvenSlotMap(1)}},
-		{PutPolicy: &catalogfsm.PutPolicy{Policy: somePolicy("restored")}},
+		{PutPolicy: &catalogfsm.PutPolicy{Policy: testPolicy("restored")}},
 	} {
 		entry, err := catalogfsm.Encode(1, cmd)
 		if err != nil {
@@ -66,7 +66,7 @@ func madeSnapshot(t *testing.T, keys int) []byte {
 	return file.Bytes()
 }
 
-func somePolicy(name string) api.Policy {
+func testPolicy(name string) api.Policy {
 	return api.Policy{
 		Name: name, Mode: "strict", OnUnavailable: "closed", Enforcement: "enforce",
 		Limits: []api.Limit{{Name: "l", Algorithm: "token_bucket", Rate: 1, Per: api.Duration(time.Hour), Burst: 10}},
@@ -78,38 +78,39 @@ func (c *testCluster) restore(ctx context.Context, i int, file []byte, replace b
 	return err
 }
 
-// hasKeys fails unless node i has a bucket with so many tokens for each key from k0 on.
-func (c *testCluster) hasKeys(i, keys int, tokens int64) {
+// checkTokens fails unless node i has a bucket with this many tokens for each key from k0 on.
+func (c *testCluster) checkTokens(i, keys int, tokens int64) {
 	c.t.Helper()
 	for k := range keys {
 		key := fmt.Sprint("k", k)
 		shard := c.nodes[i].Catalog().Route(api.Slot(key))
-		if got := remaining(c.t, c.nodes[i].groupList().shard(shard).buckets, key); got != tokens {
+		if got := tokensLeft(c.t, c.nodes[i].groupList().shard(shard).buckets, key); got != tokens {
 			c.t.Fatalf("node %d: %s has %d tokens left, want %d", i+1, key, got, tokens)
 		}
 	}
 }
 
+// This test and the next keep the processors busy, so they don't run in parallel with others.
 func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	const keys = 40_000 // several parts for each shard
-	file := madeSnapshot(t, keys)
+	file := makeArchive(t, keys)
 	c := startCluster(t, 3)
-	old := somePolicy("old")
-	insist(t, func() error {
-		_, err := c.nodes[0].ChangeCatalog(request(t), catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: old}}, false)
+	old := testPolicy("old")
+	mustSucceed(t, func() error {
+		_, err := c.nodes[0].ChangeCatalog(requestContext(t), catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: old}}, false)
 		return err
 	})
 	c.mustTake(1)
-	unchanged := func(after string, err error) {
+	checkUnchanged := func(after string, err error) {
 		t.Helper()
 		if p := api.AsProblem(err); err == nil || p.Outcome != api.NotApplied {
 			t.Errorf("%s: %v, want an error that says that nothing was changed", after, err)
 		}
 		view := c.nodes[0].Catalog()
 		if len(view.Policies) != 1 || view.Policies["old"] == nil {
-			t.Errorf("%s: there are the policies %v", after, view.List())
+			t.Errorf("%s: got the policies %v, want only the old one", after, view.List())
 		}
-		c.hasKeys(0, 10, 10)
+		c.checkTokens(0, 10, 10)
 	}
 	revision := c.nodes[0].Catalog().Revision
 	flipped := bytes.Clone(file)
@@ -117,28 +118,28 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	for name, bad := range map[string][]byte{
 		"a damaged file": flipped, "a file that is cut off": file[:len(file)-1], "another kind of file": []byte("PK\x03\x04"), "no data": nil,
 	} {
-		unchanged(name, c.restore(request(t), 0, bad, true))
+		checkUnchanged(name, c.restore(requestContext(t), 0, bad, true))
 	}
-	unchanged("without force", c.restore(request(t), 0, file, false))
+	checkUnchanged("without force", c.restore(requestContext(t), 0, file, false))
 	if got := c.nodes[0].Catalog().Revision; got != revision {
 		t.Errorf("rejected files have changed the catalog's revision from %d to %d", revision, got)
 	}
 
-	// loading returns when node 0 has loaded a part.
-	loading := func() {
+	// awaitFirstPart returns when node 0 has loaded a part.
+	awaitFirstPart := func() {
 		testutil.Eventually(t, "a part is loaded", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().Parts > 0 })
 	}
-	ctx, cancel := context.WithCancel(request(t))
+	ctx, cancel := context.WithCancel(requestContext(t))
 	var wg sync.WaitGroup
-	wg.Go(func() { loading(); cancel() })
-	unchanged("a caller who left", c.restore(ctx, 0, file, true))
+	wg.Go(func() { awaitFirstPart(); cancel() })
+	checkUnchanged("a caller who left", c.restore(ctx, 0, file, true))
 	wg.Wait()
 
 	// The next restore succeeds although a leader dies.
 	before := c.nodes[0].groupList().shard(1).buckets.Stats().Loading
 	wg.Go(func() {
 		testutil.Eventually(t, "the second restore has begun", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().Loading > before })
-		loading()
+		awaitFirstPart()
 		for shard := uint32(1); shard <= 2; shard++ {
 			if at, _ := c.leader(shard); at != 0 {
 				c.close(at)
@@ -147,17 +148,17 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 		}
 		c.close(1)
 	})
-	if err := c.restore(request(t), 0, file, true); err != nil {
+	if err := c.restore(requestContext(t), 0, file, true); err != nil {
 		t.Fatal(err)
 	}
 	wg.Wait()
 	view := c.nodes[0].Catalog()
 	if p := view.Policies["restored"]; len(view.Policies) != 1 || p == nil || p.Doc.Revision <= revision {
-		t.Errorf("the cluster has the policies %v", view.List())
+		t.Errorf("got the policies %v, want only the restored one, with a new revision", view.List())
 	}
-	c.hasKeys(0, keys, 7)
+	c.checkTokens(0, keys, 7)
 	if s := c.nodes[0].groupList().shard(1).buckets.Stats(); s.Loading != 0 || s.Parts != 0 {
-		t.Errorf("%d parts are left", s.Parts)
+		t.Errorf("%d parts are left, want none", s.Parts)
 	}
 }
 
@@ -171,22 +172,23 @@ func TestASaveUnderLoadRestoresIntoAnotherCluster(t *testing.T) {
 	defer stop.Store(true)
 	caller.Go(func() {
 		for !stop.Load() {
-			insist(t, func() error { return c.takeFrom(fmt.Sprint("k", charged.Load())) })
+			mustSucceed(t, func() error { return c.takeFrom(fmt.Sprint("k", charged.Load())) })
 			charged.Add(1)
 		}
 	})
 	testutil.Eventually(t, "the caller takes", func() bool { return charged.Load() >= 100 })
 	before := int(charged.Load())
 	var file bytes.Buffer
-	insist(t, func() error { file.Reset(); return c.nodes[0].SaveSnapshot(t.Context(), &file) })
+	mustSucceed(t, func() error { file.Reset(); return c.nodes[0].SaveSnapshot(t.Context(), &file) })
 	testutil.Eventually(t, "the caller continues", func() bool { return charged.Load() >= int64(before)+100 })
 
-	other := &testCluster{t: t, dir: t.TempDir(), shards: 5}
+	other := newCluster(t)
+	other.shards = 5
 	other.start(1, joinAll)
-	if err := other.restore(request(t), 0, file.Bytes(), false); err != nil {
+	if err := other.restore(requestContext(t), 0, file.Bytes(), false); err != nil {
 		t.Fatal(err)
 	}
-	other.hasKeys(0, before, 9)
+	other.checkTokens(0, before, 9)
 }
 
 // takeFrom takes a token of testSet from a key.

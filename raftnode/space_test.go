@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
-// filledDisk is a disk of 10 GiB with as much free space as a test says.
+// filledDisk is a disk of 10 GiB whose free space the test sets.
 type filledDisk struct {
 	disk.Disk
 	free *atomic.Uint64
@@ -20,9 +20,10 @@ type filledDisk struct {
 func (d filledDisk) Space() (free, total uint64, err error) { return d.free.Load(), 10 << 30, nil }
 
 func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
+	t.Parallel()
 	const enough, low, full = 5 << 30, 400 << 20, 100 << 20
 	var free [3]atomic.Uint64
-	c := &testCluster{t: t, dir: t.TempDir()}
+	c := newCluster(t)
 	c.openDisk = func(i int) (disk.Disk, error) {
 		d, err := disk.Open(filepath.Join(c.dir, fmt.Sprint(i)))
 		return filledDisk{d, &free[i]}, err
@@ -39,16 +40,11 @@ func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 	first, n := c.leader(1)
 	free[first].Store(full)
 	testutil.Eventually(t, "the node leads nothing", func() bool {
-		for _, g := range n.groupList() {
-			if g.Leader() == n.self.ID || g.Leader() == "" {
-				return false
-			}
-		}
-		return true
+		return inAllGroups(n, func(g *group) bool { return g.Leader() != n.self.ID && g.Leader() != "" })
 	})
 	for _, check := range n.Ready() {
 		if check.OK == (check.Name == "disk") {
-			t.Errorf("check %s: %v, %s", check.Name, check.OK, check.Detail)
+			t.Errorf("check %s has OK = %v (%s), want only the disk check to fail", check.Name, check.OK, check.Detail)
 		}
 	}
 	stuck := n.groupList()[1].Log.AppendedBytes()
@@ -65,6 +61,6 @@ func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 	})
 
 	set(enough)
-	c.ready()
+	c.awaitReady()
 	c.mustTake(1)
 }

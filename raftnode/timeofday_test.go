@@ -10,16 +10,18 @@ import (
 
 // The clock of n1 is 18 days ahead.
 func TestALeaderWithAWrongClockDoesNotChangeTheTimeOfDay(t *testing.T) {
-	c := &testCluster{t: t, dir: t.TempDir(), wall: func(i int) clustertime.Clock {
+	t.Parallel()
+	c := newCluster(t)
+	c.wall = func(i int) clustertime.Clock {
 		if i == 0 {
 			return func() int64 { return clustertime.WallClock() + int64(18*24*time.Hour) }
 		}
 		return clustertime.WallClock
-	}}
+	}
 	c.start(3, joinAll)
 	for _, to := range []int{0, 1} {
-		insist(t, func() error {
-			_, err := c.nodes[0].Transfer(request(t), 1, c.nodes[to].NodeID(), false)
+		mustSucceed(t, func() error {
+			_, err := c.nodes[0].Transfer(requestContext(t), 1, c.nodes[to].NodeID(), false)
 			return err
 		})
 		c.mustTake(1) // after the new leader has checked the time

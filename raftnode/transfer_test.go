@@ -4,9 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -16,13 +15,14 @@ import (
 )
 
 func TestATransferredLeadershipStays(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
-	preferred := c.preferredLeads(1)
+	preferred := c.awaitPreferredLeader(1)
 	for i := range 3 {
 		to := c.nodes[(preferred+1+i)%3] // the last one is the preferred one
 		through := c.nodes[(preferred+i)%3]
-		insist(t, func() error {
-			got, err := through.Transfer(request(t), 1, to.NodeID(), false)
+		mustSucceed(t, func() error {
+			got, err := through.Transfer(requestContext(t), 1, to.NodeID(), false)
 			if err == nil && got != to.NodeID() {
 				t.Fatalf("transfer to %s through %s: to %q", to.NodeID(), through.NodeID(), got)
 			}
@@ -33,52 +33,28 @@ func TestATransferredLeadershipStays(t *testing.T) {
 		}
 		c.mustTake(1)
 	}
-	// The catalog, to any other node.
-	insist(t, func() error {
-		got, err := c.nodes[0].Transfer(request(t), 0, "", false)
+}
+
+func TestATransferWithoutATargetPicksAMember(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	mustSucceed(t, func() error {
+		got, err := c.nodes[0].Transfer(requestContext(t), 0, "", false)
 		if err == nil && !slices.Contains([]string{"n1", "n2", "n3"}, got) {
-			t.Errorf("the catalog went to %q", got)
+			t.Errorf("the catalog went to %q, want a member", got)
 		}
 		return err
 	})
 }
 
-// insist repeats f while its error is retryable, or because a transfer has just failed. That
-// happens if a leadership is lost on a busy machine.
-func insist(t *testing.T, f func() error) {
-	t.Helper()
-	deadline := time.Now().Add(60 * time.Second)
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		p := api.AsProblem(err)
-		if time.Now().After(deadline) || !p.Retryable && !strings.Contains(p.Detail, replica.ErrCantLead.Error()) {
-			t.Fatal(err)
-		}
-		<-time.After(time.Millisecond)
-	}
-}
-
-// preferredLeads waits until the node that balance prefers leads a shard.
-func (c *testCluster) preferredLeads(shard uint32) (at int) {
-	c.t.Helper()
-	testutil.Eventually(c.t, "the preferred node leads", func() bool {
-		var leader *Node
-		at, leader = c.leader(shard)
-		return leader.groupList()[shard].preferred() == leader.self.ID
-	})
-	return at
-}
-
 func TestBalanceMovesOnlyLeadershipsThatAreNotPinned(t *testing.T) {
-	c := startCluster(t, 3)
+	t.Parallel()
+	c, _ := startWithSlowElections(t) // so that only balance moves leaderships
 	away := map[uint32]*Node{}
 	for shard := uint32(1); shard <= 2; shard++ {
-		away[shard] = c.nodes[(c.preferredLeads(shard)+1)%3]
-		insist(t, func() error {
-			_, err := c.nodes[0].Transfer(request(t), shard, away[shard].NodeID(), false)
+		away[shard] = c.nodes[(c.awaitPreferredLeader(shard)+1)%3]
+		mustSucceed(t, func() error {
+			_, err := c.nodes[0].Transfer(requestContext(t), shard, away[shard].NodeID(), false)
 			return err
 		})
 	}
@@ -87,13 +63,13 @@ func TestBalanceMovesOnlyLeadershipsThatAreNotPinned(t *testing.T) {
 		at, leader := c.leader(1)
 		return c.nodes[at] != away[1] && leader.groupList()[1].preferred() == leader.self.ID
 	})
-	// An election may have moved it, too. Then it is no longer pinned.
 	if g := away[2].groupList()[2]; g.isPinned() && !g.leading.Load() {
 		t.Errorf("shard 2 moved away from %s although it was pinned", away[2].NodeID())
 	}
 }
 
 func TestTransferExplainsWhyItIsImpossible(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	refused := func(what string, err error, code api.Code) {
 		t.Helper()
@@ -101,40 +77,49 @@ func TestTransferExplainsWhyItIsImpossible(t *testing.T) {
 			t.Errorf("%s: %v, want %s", what, err, code)
 		}
 	}
-	at, leader := c.leader(1)
-	other := c.nodes[(at+1)%3]
+	at := c.awaitPreferredLeader(1)
+	leader, other := c.nodes[at], c.nodes[(at+1)%3]
 	transfer := func(shard uint32, to string) error {
-		return refusal(t, func() error { _, err := other.Transfer(request(t), shard, to, false); return err })
+		return finalProblem(t, func() error { _, err := other.Transfer(requestContext(t), shard, to, false); return err })
 	}
 	refused("an unknown shard", transfer(3, ""), api.NotFound)
 	refused("an unknown node", transfer(1, "n9"), api.InvalidRequest)
-	_, err := other.Transfer(request(t), 1, other.NodeID(), true)
+	_, err := other.Transfer(requestContext(t), 1, other.NodeID(), true)
 	refused("through another node that must not forward", err, api.NotLeader)
 
 	if err := leader.groupList()[1].TransferTo(t.Context(), "n9"); !errors.Is(err, replica.ErrCantLead) {
-		t.Errorf("to a node that was removed meanwhile: %v", err)
+		t.Errorf("to a node that was removed meanwhile: got %v, want ErrCantLead", err)
 	}
 
 	gone := (at + 2) % 3
 	id := c.nodes[gone].NodeID()
 	c.close(gone)
-	testutil.Eventually(t, "the leader notices that the node is down", func() bool { _, ok := leader.peers.Status(c.ids[2]); return !ok })
+	testutil.Eventually(t, "the leader notices that the node is down", func() bool { _, ok := leader.peers.Status(c.ids[gone]); return !ok })
 	refused("a node that is down", transfer(1, id), api.Conflict)
-	insist(t, func() error {
-		got, err := other.Transfer(request(t), 1, "", false)
+	mustSucceed(t, func() error {
+		got, err := other.Transfer(requestContext(t), 1, "", false)
 		if err == nil && got != leader.NodeID() && got != other.NodeID() {
-			t.Errorf("to any node: %q", got)
+			t.Errorf("a transfer to any node chose %q, want a running node", got)
 		}
 		return err
 	})
 }
 
 func TestTheOutcomeOfAnInterruptedTransferIsUnknown(t *testing.T) {
-	c := &testCluster{t: t, dir: t.TempDir(), elections: slowTimeout}
+	t.Parallel()
+	c := newCluster(t)
+	c.electionTimeout = slowTimeout
+	var hang atomic.Bool
+	c.interceptTransfers(func() error {
+		if hang.Load() {
+			<-t.Context().Done()
+		}
+		return t.Context().Err()
+	})
 	c.start(3, joinAll)
-	at := c.preferredLeads(1)
+	at := c.awaitPreferredLeader(1)
 	leader, target := c.nodes[at], c.nodes[(at+1)%3]
-	target.groupList()[1].Raft.Shutdown() // it no longer answers
+	hang.Store(true)
 	ctx, cancel := context.WithCancel(t.Context())
 	result := make(chan error, 1)
 	go func() {
@@ -149,6 +134,6 @@ func TestTheOutcomeOfAnInterruptedTransferIsUnknown(t *testing.T) {
 		t.Errorf("got %v, want an unknown outcome", err)
 	}
 	if target.groupList()[1].isPinned() {
-		t.Error("balance would leave the leadership where it has not gone")
+		t.Error("the target is pinned, although the transfer failed")
 	}
 }

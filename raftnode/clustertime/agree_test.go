@@ -6,7 +6,7 @@ func TestAgreeFollowsTheMajorityOfClocks(t *testing.T) {
 	for name, c := range map[string]struct {
 		clocks  []int64
 		members int
-		want    int64 // the group shows 100
+		want    int64 // the current time is 100
 	}{
 		"one node":                        {[]int64{7}, 1, 7},
 		"two nodes agree":                 {[]int64{110, 120}, 2, 110},

@@ -67,7 +67,7 @@ func TestSteadyIsNeverFasterThanItsClock(t *testing.T) {
 	}
 	wg.Wait()
 	if got, most := s.Now(), MonotonicClock()-begin; got > most || s.Jumps() > 0 {
-		t.Errorf("counted %d ns of %d, %d jumps", got, most, s.Jumps())
+		t.Errorf("counted %d ns while %d passed, with %d jumps; want no more, and no jumps", got, most, s.Jumps())
 	}
 }
 
@@ -85,7 +85,7 @@ func TestSteadyLosesNoTimeWhileRunReadsTheClock(t *testing.T) {
 		wg.Wait()
 		time.Sleep(time.Hour)
 		if got := time.Duration(s.Now()); got != time.Hour {
-			t.Errorf("counted %v, with the clock unread for an hour of it", got)
+			t.Errorf("counted %v, want only the hour in which the clock was read", got)
 		}
 	})
 }

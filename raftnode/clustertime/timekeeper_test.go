@@ -78,9 +78,8 @@ func (c *simCluster) pass(d time.Duration) {
 			if c.rng.IntN(40) == 0 {
 				jump := time.Duration(c.rng.Int64N(int64(time.Hour)))
 				if n.asleep || c.rng.IntN(2) == 0 {
-					// A node that is asleep only gets jumps back: with one
-					// forward between the same two readings, they could add
-					// up to a short step.
+					// A sleeping node's clock only jumps back. Jumps in both directions between two
+					// readings could add up to a short step.
 					n.clock.advance(-jump)
 				} else {
 					n.clock.advance(jump + 2*time.Second)
@@ -132,6 +131,7 @@ func (c *simCluster) prefix(i int) int {
 	return same
 }
 
+// commit commits the entries that a majority has, and checks their stamps against real time.
 func (c *simCluster) commit() {
 	have := make([]int, 0, len(c.nodes))
 	for i := range c.nodes {

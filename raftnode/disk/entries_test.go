@@ -2,7 +2,6 @@ package disk
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -13,11 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestMain(m *testing.M) {
@@ -27,67 +23,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// smallSegments makes the log start a new file every few batches.
-func smallSegments(t *testing.T) {
-	old := segmentSize
-	segmentSize = 8 << 10
-	t.Cleanup(func() { segmentSize = old })
-}
-
-func newRand(t *testing.T) *rand.Rand {
-	seed := testutil.Seed(t)
-	return rand.New(rand.NewPCG(seed, 0))
-}
-
-// commands makes n entries of size bytes each.
-func commands(first uint64, n, size int) (logs []*raft.Log) {
-	for i := range uint64(n) {
-		data := bytes.Repeat([]byte{byte(first+i) | 1}, size)
-		if size >= 8 {
-			binary.BigEndian.PutUint64(data, first+i)
-		}
-		logs = append(logs, &raft.Log{Index: first + i, Term: 1, Type: raft.LogCommand, Data: data, AppendedAt: time.Unix(int64(i), 0).UTC()})
-	}
-	return logs
-}
-
-func openLog(t *testing.T, dir string) (*Dir, Log, error) {
-	t.Helper()
-	d, err := Open(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := d.OpenLog(1, true)
-	if err != nil {
-		d.Close()
-	}
-	return d, l, err
-}
-
-func mustOpenLog(t *testing.T, dir string) (*Dir, Log) {
-	t.Helper()
-	d, l, err := openLog(t, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return d, l
-}
-
-// readAll returns all entries by index.
-func readAll(l raft.LogStore) (map[uint64]raft.Log, error) {
-	all := map[uint64]raft.Log{}
-	first, err1 := l.FirstIndex()
-	last, err2 := l.LastIndex()
-	err := errors.Join(err1, err2)
-	for i := first; i <= last && i > 0 && err == nil; i++ {
-		var e raft.Log
-		err = l.GetLog(i, &e)
-		all[i] = e
-	}
-	return all, err
-}
-
-// A log that is opened again has all its entries, also for rescue, which does not open it.
+// After random appends and deletions, both a reopened log and the offline reader return every entry.
 func TestALogKeepsItsEntries(t *testing.T) {
 	smallSegments(t)
 	rng, dir, want := newRand(t), t.TempDir(), map[uint64]raft.Log{}
@@ -114,7 +50,7 @@ func TestALogKeepsItsEntries(t *testing.T) {
 				to = first + rng.Uint64N(next-first+1)
 			case 1: // from the end
 				from = first + rng.Uint64N(next-first+1)
-			case 2: // all, and go on behind a snapshot
+			case 2: // everything, as after installing a snapshot
 			default:
 				logs := commands(next, 1+rng.IntN(5), 1+rng.IntN(1500))
 				if err := l.StoreLogs(logs); err != nil {
@@ -136,7 +72,7 @@ func TestALogKeepsItsEntries(t *testing.T) {
 				delete(want, i)
 			}
 			if err := l.GetLog(to, &raft.Log{}); !errors.Is(err, raft.ErrLogNotFound) {
-				t.Errorf("entry %d was deleted, and is read: %v", to, err)
+				t.Errorf("entry %d was deleted: got %v, want ErrLogNotFound", to, err)
 			}
 			if from == first {
 				first = min(to+1, next)
@@ -201,7 +137,7 @@ func TestAThousandKillsLoseNoEntry(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		// It is killed while it goes on writing: at some time after a random entry.
+		// Kill the child in mid-write, after a random number of entries.
 		var printed bytes.Buffer
 		for target, b := 1+rng.IntN(8), make([]byte, 64); target > 0; {
 			n, err := out.Read(b)
@@ -229,17 +165,6 @@ func TestAThousandKillsLoseNoEntry(t *testing.T) {
 	all, err := readAll(e)
 	if _, ok := all[confirmed]; err != nil || !ok {
 		t.Errorf("entry %d is gone: %v", confirmed, err)
-	}
-}
-
-// flipBit changes one bit of a byte that is not zero.
-func flipBit(rng *rand.Rand, content []byte) ([]byte, int) {
-	for {
-		if at := rng.IntN(len(content)); content[at] != 0 {
-			b := bytes.Clone(content)
-			b[at] ^= 1 << rng.IntN(8)
-			return b, at
-		}
 	}
 }
 
@@ -287,11 +212,11 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 	}
 	want, term, vote, err := openAndRead(t, dir)
 	if err != nil || len(want) != 90 {
-		t.Fatalf("%d entries, %v", len(want), err)
+		t.Fatalf("got %d entries and error %v, want 90", len(want), err)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "groups", "001", "*", "*"))
 	if err != nil || len(files) < 4 {
-		t.Fatalf("only %v, %v", files, err)
+		t.Fatalf("got files %v and error %v, want at least 4", files, err)
 	}
 	files = append(files, filepath.Join(dir, "groups", "001", "votes.db"))
 	for _, file := range files {
@@ -313,9 +238,9 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 			case err != nil:
 				t.Errorf("%s, byte %d: %v", file, at, err)
 			case gotTerm != term || gotVote != vote:
-				t.Errorf("%s, byte %d: term %d, vote %q", file, at, gotTerm, gotVote)
+				t.Errorf("%s, byte %d: got term %d and vote %q, want %d and %q", file, at, gotTerm, gotVote, term, vote)
 			case !reflect.DeepEqual(got, want) && at < len(bytes.TrimRight(content, "\x00"))-frameHeader:
-				t.Errorf("%s, byte %d: %d entries, or others", file, at, len(got))
+				t.Errorf("%s, byte %d: the entries changed without an error; got %d", file, at, len(got))
 			}
 		}
 		if found == 0 && filepath.Ext(file) != ".db" { // most of a bbolt file is unused
@@ -412,7 +337,7 @@ func TestALogThatWasSetAsideIsMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := d.OpenLog(1, false); !errors.Is(err, ErrDamaged) {
-		t.Errorf("it is opened: %v", err)
+		t.Errorf("got %v, want ErrDamaged", err)
 	}
 	if files, err := filepath.Glob(filepath.Join(dir, "damaged", "*", "groups", "001", "*")); len(files) != 2 || err != nil {
 		t.Errorf("the entries and votes are not kept: %v, %v", files, err)
@@ -422,6 +347,6 @@ func TestALogThatWasSetAsideIsMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if all, err := readAll(l); len(all) != 0 || err != nil || l.Close() != nil {
-		t.Errorf("%d entries, %v", len(all), err)
+		t.Errorf("got %d entries and error %v, want an empty log", len(all), err)
 	}
 }

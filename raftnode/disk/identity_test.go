@@ -6,8 +6,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-
-	"github.com/rlstore/rlstore/api"
 )
 
 func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
@@ -23,42 +21,14 @@ func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 	}
 	for range 500 {
 		damaged, at := flipBit(rng, content)
-		// Case does not count in a field's name, nor one space more or less.
+		// Some flips are harmless, because JSON ignores white space and the case of field names.
 		if got, err := decodeIdentity(damaged); err == nil && !reflect.DeepEqual(got, v) {
 			t.Errorf("byte %d: it is read as %+v", at, got)
 		}
 	}
 }
 
-// A node that believed such a plan would open a billion groups, or never start again.
-func TestAnImpossibleClusterIsRefused(t *testing.T) {
-	id := strings.Repeat("0a", 16)
-	some := []Member{{ID: "n1", Raft: "h:1"}}
-	good := Plan{ClusterID: id, Shards: MaxShards, Members: some}
-	if err := good.Check(); err != nil {
-		t.Fatalf("a good plan: %v", err)
-	}
-	for name, p := range map[string]Plan{
-		"nothing":             {},
-		"no members":          {ClusterID: id, Shards: 1},
-		"no id":               {Shards: 1, Members: some},
-		"a short id":          {ClusterID: id[:30], Shards: 1, Members: some},
-		"an id of no digits":  {ClusterID: strings.Repeat("xy", 16), Shards: 1, Members: some},
-		"no shards":           {ClusterID: id, Members: some},
-		"negative shards":     {ClusterID: id, Shards: -1, Members: some},
-		"too many shards":     {ClusterID: id, Shards: MaxShards + 1, Members: some},
-		"a member without id": {ClusterID: id, Shards: 1, Members: []Member{{Raft: "h:1"}}},
-		"one without address": {ClusterID: id, Shards: 1, Members: []Member{{ID: "n1"}}},
-		"one with a long id":  {ClusterID: id, Shards: 1, Members: []Member{{ID: ID(strings.Repeat("x", api.MaxNodeID+1)), Raft: "h:1"}}},
-		"one member twice":    {ClusterID: id, Shards: 1, Members: append(some, some...)},
-	} {
-		if p.Check() == nil {
-			t.Errorf("%s is accepted", name)
-		}
-	}
-}
-
-// FuzzIdentity: what is read of a node.json is kept as it was read.
+// FuzzIdentity checks that any accepted node.json survives being written and read again.
 func FuzzIdentity(f *testing.F) {
 	id := strings.Repeat("0a", 16)
 	m := []Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}, {ID: "n2", Raft: "h:1"}}
@@ -75,7 +45,7 @@ func FuzzIdentity(f *testing.F) {
 	}
 	f.Add([]byte(`{"format":1,"node_id":"n1","bootstrap":{}}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// The checksum is right: what is wrong was written so.
+		// Fix the checksum, so that the input reaches the other checks.
 		if v := (Identity{}); json.Unmarshal(b, &v) == nil {
 			v.Sum = v.sum()
 			b, _ = json.Marshal(v)
@@ -89,7 +59,7 @@ func FuzzIdentity(f *testing.F) {
 	})
 }
 
-// checkRoundTrip checks that an identity that was taken can be kept and read.
+// checkRoundTrip checks that encoding and decoding don't change an identity.
 func checkRoundTrip(t *testing.T, v Identity) {
 	t.Helper()
 	v.Sum = v.sum()

@@ -11,8 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fakeLog is a log in memory. Before each write it calls write, whose error the write ends
-// with.
+// fakeLog is an in-memory log. Each write first calls the write hook, and fails if the hook does.
 type fakeLog struct {
 	*raft.InmemStore
 	write func() error
@@ -56,8 +55,7 @@ func newTestStore(t *testing.T, o LogStoreOptions) (*LogStore, *fakeLog) {
 	return s, f
 }
 
-// hold makes each write to f wait. begun gets a value when it starts, and it ends with what
-// is sent to end.
+// hold blocks each write to f. The write signals begun, and then returns the error that it receives from end.
 func (f *fakeLog) hold() (begun chan bool, end chan error) {
 	begun, end = make(chan bool), make(chan error)
 	f.write = func() error { begun <- true; return <-end }
@@ -89,11 +87,11 @@ func TestAFailedWriteIsFatalAndStopsRaft(t *testing.T) {
 		f.write = func() error { return disk }
 		for range 2 {
 			if returns(func() error { return write(s) }) {
-				t.Errorf("%s: Raft goes on", name)
+				t.Errorf("%s: the write returned to Raft, want its goroutine ended", name)
 			}
 		}
 		if len(fatal) != 1 || !errors.Is(fatal[0], disk) || !strings.Contains(fatal[0].Error(), "/data/wal") {
-			t.Errorf("%s: OnFatal got %v", name, fatal)
+			t.Errorf("%s: OnFatal got %v, want the disk's error once, with the log's name", name, fatal)
 		}
 		if s.AppendedBytes() != before {
 			t.Errorf("%s: bytes were counted that were not written", name)
@@ -110,7 +108,7 @@ func TestAStuckWriteIsFatal(t *testing.T) {
 	go func() { written <- s.StoreLogs(commands(4, 1, 8)) }()
 	<-begun
 	if err := <-fatal; !strings.Contains(err.Error(), "stuck") || !strings.Contains(err.Error(), "/data/wal") {
-		t.Errorf("OnFatal got %v", err)
+		t.Errorf("OnFatal got %v, want an error that names the stuck log", err)
 	}
 	end <- nil
 	if err := <-written; err != nil {
@@ -118,8 +116,7 @@ func TestAStuckWriteIsFatal(t *testing.T) {
 	}
 }
 
-// A leader's commands can be read at once. Whoever waits for one goes on when it is on
-// disk.
+// A leader's commands are readable at once, but WaitFor and Flush block until they are on disk.
 func TestALeaderDoesNotWaitForItsOwnDisk(t *testing.T) {
 	s, f := newTestStore(t, LogStoreOptions{Leads: leads})
 	begun, end := f.hold()
@@ -133,10 +130,10 @@ func TestALeaderDoesNotWaitForItsOwnDisk(t *testing.T) {
 	<-begun
 	store(6, 2) // while the first write is in progress
 	if all, err := readAll(s); len(all) != 7 || err != nil {
-		t.Errorf("%d entries, %v", len(all), err)
+		t.Errorf("got %d entries and error %v, want 7", len(all), err)
 	}
 	if got := s.Durable(6); got != 3 {
-		t.Errorf("entry %d counts as durable, and entry 3 is on disk", got)
+		t.Errorf("Durable(6) = %d, want 3", got)
 	}
 	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -157,7 +154,7 @@ func TestALeaderDoesNotWaitForItsOwnDisk(t *testing.T) {
 	case <-time.After(10 * time.Millisecond):
 	}
 	if got := s.Durable(6); got != 5 {
-		t.Errorf("entry %d counts as durable, and entry 5 is on disk", got)
+		t.Errorf("Durable(6) = %d, want 5", got)
 	}
 	end <- nil
 	if err := <-waited; err != nil || s.Durable(6) != 6 {
@@ -165,7 +162,7 @@ func TestALeaderDoesNotWaitForItsOwnDisk(t *testing.T) {
 	}
 }
 
-// Everything but a leader's commands is on disk when the call returns, with all before it.
+// Any other write returns only when it and all earlier writes are on disk.
 func TestOnlyALeadersCommandsReturnEarly(t *testing.T) {
 	entry := func(kind raft.LogType) []*raft.Log { return []*raft.Log{{Index: 5, Term: 1, Type: kind}} }
 	for name, c := range map[string]struct {
@@ -223,12 +220,11 @@ func TestRemovingTheStartKeepsPendingEntries(t *testing.T) {
 	}
 	for _, l := range []raft.LogStore{s, f} {
 		if all, err := readAll(l); len(all) != 2 || err != nil {
-			t.Errorf("%d entries are left, %v", len(all), err)
+			t.Errorf("got %d entries and error %v, want 2", len(all), err)
 		}
 	}
 }
 
-// If a leader's write fails, nobody hears that the entry is there.
 func TestALeadersFailedWriteIsNeverConfirmed(t *testing.T) {
 	fatal := make(chan error, 1)
 	s, f := newTestStore(t, LogStoreOptions{Leads: leads, OnFatal: func(err error) { fatal <- err }})
@@ -242,7 +238,7 @@ func TestALeadersFailedWriteIsNeverConfirmed(t *testing.T) {
 	full := errors.New("the disk is full")
 	end <- full
 	if err := <-waited; !errors.Is(err, full) || !errors.Is(<-fatal, full) {
-		t.Errorf("WaitFor returned %v", err)
+		t.Errorf("WaitFor returned %v, want %v", err, full)
 	}
 	if returns(func() error { return s.StoreLogs(commands(5, 1, 8)) }) {
 		t.Error("another entry was accepted")
@@ -271,7 +267,7 @@ func TestTrailingEntriesFitTheirBudget(t *testing.T) {
 	}
 }
 
-// Raft's own cache holds a number of entries: 181 batches once took 880 MiB.
+// Raft's own cache is bounded by count, and 181 batches once took 880 MiB.
 func TestTheCacheIsBoundedInBytes(t *testing.T) {
 	s, _ := newTestStore(t, LogStoreOptions{})
 	for i := range uint64(100) {
@@ -286,6 +282,6 @@ func TestTheCacheIsBoundedInBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := readAll(s); err != nil || len(got) != 101 || len(got[101].Data) != 50 {
-		t.Errorf("%d entries, %v", len(got), err)
+		t.Errorf("got %d entries and error %v, want 101, ending with the new ones", len(got), err)
 	}
 }

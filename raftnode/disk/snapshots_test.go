@@ -73,7 +73,7 @@ func TestAFlippedBitInASnapshotIsFoundAtTheStart(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := s.Repair(0, 0); !errors.Is(err, ErrDamaged) {
-				t.Errorf("%s, byte %d: %v", name, at, err)
+				t.Errorf("%s, byte %d: got %v, want ErrDamaged", name, at, err)
 			}
 		}
 		if err := os.WriteFile(path, content, 0o600); err != nil {
@@ -97,7 +97,7 @@ func TestUnfinishedSnapshotsAreRemovedAtTheStart(t *testing.T) {
 		s = openSnapshots(t, dir)
 	}
 	if got := indexes(t, s); !slices.Equal(got, []uint64{100}) {
-		t.Errorf("snapshots %v are left", got)
+		t.Errorf("snapshots %v are left, want only 100", got)
 	}
 }
 
@@ -109,10 +109,10 @@ func TestADamagedSnapshotStaysUntilItIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := s.Open(id); !errors.Is(err, ErrDamaged) {
-		t.Fatalf("it is opened: %v", err)
+		t.Fatalf("got %v, want ErrDamaged", err)
 	}
 	if got := indexes(t, s); len(got) > 0 || s.DamagedCount() != 1 {
-		t.Errorf("snapshots %v are listed, and %d are damaged", got, s.DamagedCount())
+		t.Errorf("snapshots %v are listed, and %d are damaged; want none and 1", got, s.DamagedCount())
 	}
 	if err := openSnapshots(t, dir).Repair(0, 0); !errors.Is(err, ErrDamaged) {
 		t.Errorf("a restart does not notice that the data is lost: %v", err)

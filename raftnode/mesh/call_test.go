@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -39,7 +40,7 @@ func TestConcurrentCallsGetTheirOwnReplies(t *testing.T) {
 	}
 	wg.Wait()
 	if n := a.openConns(); n != 1 {
-		t.Errorf("%d connections to one address", n)
+		t.Errorf("%d connections to one address, want 1", n)
 	}
 }
 
@@ -56,10 +57,10 @@ func TestPayloadsMayHaveTheSizeOfALargeFrame(t *testing.T) {
 		}
 	}
 	if _, err := b.Call(t.Context(), b.addr, 1, make([]byte, maxPayload+1)); !errors.Is(err, &api.Problem{Code: api.PayloadTooLarge}) {
-		t.Errorf("one byte more: %v", err)
+		t.Errorf("an oversized call: got %v, want payload-too-large", err)
 	}
 	if _, err := b.Call(t.Context(), b.addr, 2, nil); !errors.Is(err, &api.Problem{Code: api.Internal}) {
-		t.Errorf("a reply of one byte more: %v", err)
+		t.Errorf("an oversized reply: got %v, want internal", err)
 	}
 }
 
@@ -78,10 +79,10 @@ func TestTheCallerGetsTheHandlersProblem(t *testing.T) {
 		t.Errorf("got %+v, want %+v", p, sent)
 	}
 	if _, err := b.Call(t.Context(), b.addr, 2, nil); !errors.As(err, &p) || p.Code != api.Internal || p.Outcome != api.Unknown {
-		t.Errorf("a plain error came as %v", err)
+		t.Errorf("a plain error: got %v, want internal with an unknown outcome", err)
 	}
 	if _, err := b.Call(t.Context(), b.addr, 99, nil); !errors.As(err, &p) || p.Code != api.NotFound || p.Outcome != api.NotApplied {
-		t.Errorf("a method without a handler: %v", err)
+		t.Errorf("a method without a handler: got %v, want not-found", err)
 	}
 }
 
@@ -114,11 +115,11 @@ func TestAConnectionEndsWhenTheNodeJoinsAnotherCluster(t *testing.T) {
 	}
 	b.setIdentity(Identity{ClusterID: "c2", NodeID: "b"})
 	if _, err := a.Call(t.Context(), b.addr, 1, nil); !errors.Is(err, ErrNoReply) {
-		t.Errorf("on the old connection: %v", err)
+		t.Errorf("on the old connection: got %v, want ErrNoReply", err)
 	}
 	var refused *RefusedError
 	if _, err := a.Call(t.Context(), b.addr, 1, nil); !errors.As(err, &refused) || !errors.Is(err, ErrNotSent) {
-		t.Errorf("on a new one: %v", err)
+		t.Errorf("on a new connection: got %v, want a refusal", err)
 	}
 }
 
@@ -159,7 +160,7 @@ func TestClosingAConnectionEndsItsCalls(t *testing.T) {
 		}
 		if name == "the node closes" {
 			if _, err := a.Call(t.Context(), b.addr, 2, nil); !errors.Is(err, ErrNotSent) {
-				t.Errorf("a call to a closed node: %v", err)
+				t.Errorf("a call to a closed node: got %v, want ErrNotSent", err)
 			}
 		} else if _, err := a.Call(t.Context(), b.addr, 2, nil); err != nil {
 			t.Errorf("a call over the next connection: %v", err)
@@ -185,14 +186,14 @@ func TestACanceledCallEndsItsHandlerAndSaysWhetherItWasSent(t *testing.T) {
 		cancel()
 	}()
 	if _, err := a.Call(ctx, b.addr, 1, nil); !errors.Is(err, ErrNoReply) || !errors.Is(err, context.Canceled) {
-		t.Errorf("canceled while the handler ran: %v", err)
+		t.Errorf("canceled while the handler ran: got %v, want ErrNoReply", err)
 	}
 	<-ended
 	if got, err := a.Call(t.Context(), b.addr, 2, []byte("y")); err != nil || string(got) != "y" {
 		t.Errorf("the next call got %q, %v", got, err)
 	}
 	if _, err := a.Call(ctx, b.addr, 2, nil); !errors.Is(err, ErrNotSent) {
-		t.Errorf("with an ended context: %v", err)
+		t.Errorf("with an ended context: got %v, want ErrNotSent", err)
 	}
 }
 
@@ -212,7 +213,7 @@ func TestACallToASilentPeerEnds(t *testing.T) {
 	}()
 	a := newTestPort(t, 1, func(p *Port) { p.pingTimeout = 20 * time.Millisecond })
 	if _, err := a.Call(t.Context(), ln.Addr().String(), 1, []byte("anyone?")); !errors.Is(err, ErrNoReply) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrNoReply", err)
 	}
 	(<-conns).Close()
 }
@@ -226,7 +227,7 @@ func TestACallWaitsForASlowHandler(t *testing.T) {
 	a := newTestPort(t, 1, func(p *Port) { p.pingTimeout = timeout })
 	time.AfterFunc(5*timeout, func() { close(release) })
 	if got, err := a.Call(t.Context(), b.addr, 1, nil); err != nil || string(got) != "done" {
-		t.Errorf("got %q, %v", got, err)
+		t.Errorf("got %q and error %v, want done", got, err)
 	}
 }
 
@@ -266,11 +267,11 @@ func TestTooManyCallsAreRejectedAsOverloaded(t *testing.T) {
 	close(release)
 	for range maxHandlers {
 		if err := <-results; err != nil {
-			t.Fatalf("one of those that ran: %v", err)
+			t.Fatalf("an accepted call failed: %v", err)
 		}
 	}
 	if n := most.Load(); n > maxHandlers {
-		t.Errorf("%d handlers at once", n)
+		t.Errorf("%d handlers at once, want at most %d", n, maxHandlers)
 	}
 }
 
@@ -287,7 +288,7 @@ func TestAnInvalidFrameClosesTheConnection(t *testing.T) {
 		}
 		conn.Write(bytes)
 		conn.SetReadDeadline(time.Now().Add(time.Minute))
-		if n, err := io.Copy(io.Discard, conn); n > 0 || errors.Is(err, context.DeadlineExceeded) {
+		if n, err := io.Copy(io.Discard, conn); n > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s: got %d bytes, %v; want a closed connection", name, n, err)
 		}
 		conn.Close()
@@ -327,7 +328,7 @@ func BenchmarkCall(b *testing.B) {
 func TestAProblemWithoutAnOutcomeIsUnreadable(t *testing.T) {
 	for _, payload := range []string{`null`, `{}`, `{"code":"no-leader"}`, `{"code":"no-leader","outcome":"maybe"}`, `[`} {
 		if _, err := (frame{status: replyProblem, payload: []byte(payload)}).result(); !errors.Is(err, errUnreadable) {
-			t.Errorf("%s: %v", payload, err)
+			t.Errorf("%s: got %v, want errUnreadable", payload, err)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 )
 
+// A process that is ending may still accept a connection, and needs a second probe.
 func TestAnOpenPortIsDialedOnlyOnce(t *testing.T) {
 	for ends, dials := range map[bool]int32{false: 1, true: 2} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -22,6 +22,6 @@ func TestAPeerThatOnlyClaimsALargeFrameCostsNoMemory(t *testing.T) {
 	}
 	runtime.ReadMemStats(&after)
 	if each := (after.TotalAlloc - before.TotalAlloc) / reads; each > 128<<10 {
-		t.Errorf("each took %d bytes", each)
+		t.Errorf("each read allocated %d bytes, want at most 128 KiB", each)
 	}
 }

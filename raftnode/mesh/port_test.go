@@ -2,15 +2,11 @@ package mesh
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
-	"net/http/httptest"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -113,54 +109,6 @@ func TestStreamsReachTheirGroup(t *testing.T) {
 	}
 }
 
-func TestANodeRefusesConnectionsThatAreNotForIt(t *testing.T) {
-	const stream, call = true, false
-	for _, c := range []struct {
-		from, to  int // clusters
-		node      string
-		group     uint32
-		stream    bool
-		says      string // "" if it is accepted
-		retryable bool
-	}{
-		{from: 1, to: 1, group: 1, stream: stream},
-		{from: 1, to: 1, stream: call},
-		{from: 0, to: 1, stream: call},
-		{from: 1, to: 0, stream: call},
-		{from: 1, to: 2, group: 1, stream: stream, says: "belongs to another cluster"},
-		{from: 1, to: 2, stream: call, says: "belongs to another cluster"},
-		{from: 1, to: 1, node: "n2", group: 1, stream: stream, says: ", not n2", retryable: true},
-		{from: 1, to: 1, node: "n2", stream: call, says: ", not n2", retryable: true},
-		{from: 1, to: 1, group: 3, stream: stream, says: "does not know shard 3 yet", retryable: true},
-		{from: 1, to: 0, group: 1, stream: stream, says: "is not in a cluster yet", retryable: true},
-		{from: 0, to: 0, group: 1, stream: stream, says: "is not in a cluster yet", retryable: true},
-		{from: 0, to: 1, group: 1, stream: stream, says: "is in a cluster, but the node that connects is not"},
-	} {
-		a, b := newTestPort(t, c.from, nil), newTestPort(t, c.to, func(p *Port) { p.Handle(1, echo) })
-		b.Group(1)
-		addr := b.addr
-		if c.node != "" {
-			addr = AddrOf(c.node, addr)
-		}
-		var err error
-		if c.stream {
-			_, err = a.Group(c.group).Dial(raft.ServerAddress(addr), time.Minute)
-		} else if _, err = a.Call(t.Context(), addr, 1, nil); err != nil && !errors.Is(err, ErrNotSent) {
-			t.Errorf("%+v: %v; want not sent", c, err)
-		}
-		var refused *RefusedError
-		switch {
-		case c.says == "" && err != nil:
-			t.Errorf("%+v: %v", c, err)
-		case c.says == "":
-		case !errors.As(err, &refused) || refused.Retryable != c.retryable || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), b.addr):
-			t.Errorf("%+v: %v", c, err)
-		case !c.retryable && !strings.Contains(b.logged(), c.says):
-			t.Errorf("%+v: the other node logged %q", c, b.logged())
-		}
-	}
-}
-
 func TestAClosedGroupLeavesNoConnection(t *testing.T) {
 	a, b := newTestPort(t, 1, nil), newTestPort(t, 1, nil)
 	ga, gb := a.Group(1), b.Group(1)
@@ -190,166 +138,4 @@ func TestAClosedGroupLeavesNoConnection(t *testing.T) {
 		t.Error("a closed group dials")
 	}
 	b.Group(1) // the group can be opened again
-}
-
-func TestTheLogSaysWhatConnectsInsteadOfANode(t *testing.T) {
-	good := hello{protocol: protocolCalls, From: Identity{ClusterID: "c1", NodeID: "n1"}}.encode()
-	flipped := bytes.Clone(good)
-	flipped[len(flipped)-6] ^= 1
-	other := bytes.Clone(good)
-	other[1] = version + 1
-	for name, c := range map[string]struct {
-		bytes string
-		hangs bool // it sends no more and stays open
-		says  string
-	}{
-		"HTTP":            {"GET / HTTP/1.1\r\nHost: x\r\n\r\n", false, "sent an HTTP request"},
-		"TLS":             {"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", false, "a TLS handshake"},
-		"random":          {"\xde\xad\xbe\xef", false, "it began with 0xdeadbeef"},
-		"a flipped bit":   {string(flipped), false, "a wrong checksum"},
-		"cut short":       {string(good[:12]), false, "unexpected EOF"},
-		"too long":        {string([]byte{'C', version, 0xff, 0xff}), false, "its handshake has 65535 bytes"},
-		"another version": {string(other), false, fmt.Sprintf("uses version %d of the protocol between nodes, not %d", version, version+1)},
-		"silent":          {"", true, "did not finish the handshake in time"},
-		"stuck":           {string(good[:12]), true, "did not finish the handshake in time"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			p := newTestPort(t, 1, func(p *Port) {
-				if c.hangs {
-					p.handshakeTimeout = 50 * time.Millisecond
-				}
-			})
-			conn, err := net.Dial("tcp", p.addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer conn.Close()
-			io.WriteString(conn, c.bytes)
-			if !c.hangs {
-				conn.(*net.TCPConn).CloseWrite()
-			}
-			conn.SetReadDeadline(time.Now().Add(time.Minute))
-			if _, err := io.Copy(io.Discard, conn); errors.Is(err, context.DeadlineExceeded) {
-				t.Error("the connection stays open")
-			}
-			if l := p.logged(); !strings.Contains(l, c.says) || !strings.Contains(l, conn.LocalAddr().String()) || strings.Count(l, "level=WARN") != 1 {
-				t.Errorf("the log has %q; want one line with %q and the address", l, c.says)
-			}
-		})
-	}
-}
-
-func TestBadConnectionsCannotFloodTheLog(t *testing.T) {
-	p := newTestPort(t, 1, nil)
-	for range 50 {
-		conn, err := net.Dial("tcp", p.addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		io.WriteString(conn, "nonsense")
-		io.Copy(io.Discard, conn)
-		conn.Close()
-	}
-	if n := strings.Count(p.logged(), "level=WARN"); n < 1 || n > 15 {
-		t.Errorf("50 bad connections logged %d lines", n)
-	}
-}
-
-func TestAnHTTPRequestLearnsThatThePortIsWrong(t *testing.T) {
-	p := newTestPort(t, 1, nil)
-	resp, err := http.Get("http://" + p.addr + "/v1/cluster")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	if text, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "send requests to the HTTP port") {
-		t.Errorf("%s: %q, %v", resp.Status, text, err)
-	}
-}
-
-func TestTheErrorSaysThatAPortIsForHTTP(t *testing.T) {
-	s := httptest.NewServer(http.NotFoundHandler())
-	defer s.Close()
-	_, err := newTestPort(t, 1, nil).Call(t.Context(), s.Listener.Addr().String(), 1, nil)
-	if err == nil || !strings.Contains(err.Error(), "speaks HTTP, so this is the wrong port") {
-		t.Error(err)
-	}
-}
-
-func TestTheErrorSaysWhatAnsweredInsteadOfANode(t *testing.T) {
-	for answer, says := range map[string]string{
-		"SSH-2.0-OpenSSH_9.9\r\n": "is not an rlstore node",
-		"":                        "closed the connection during the handshake",
-		"silence":                 "did not finish the handshake",
-		string((&RefusedError{Reason: "has a \x1b[31mred\xff message"}).answer()): "has a ?[31mred? message",
-	} {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		p := newTestPort(t, 1, func(p *Port) {
-			if answer == "silence" {
-				p.handshakeTimeout = 50 * time.Millisecond
-			}
-		})
-		go func() {
-			if c, err := ln.Accept(); err == nil {
-				readHello(c)
-				if answer == "silence" {
-					c.Read(make([]byte, 1))
-				}
-				io.WriteString(c, answer)
-				c.Close()
-			}
-		}()
-		_, err = p.Call(t.Context(), ln.Addr().String(), 1, nil)
-		if !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), says) {
-			t.Errorf("answered with %q: %v; want %q", answer, err, says)
-		}
-		ln.Close()
-	}
-}
-
-func TestUnfinishedHandshakesKeepNoNodeOut(t *testing.T) {
-	p := newTestPort(t, 1, func(p *Port) {
-		p.handshakeTimeout = time.Hour
-		p.Handle(1, echo)
-	})
-	for range maxHandshakes + 20 {
-		conn, err := net.Dial("tcp", p.addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
-	}
-	if _, err := p.Call(t.Context(), p.addr, 1, nil); err != nil {
-		t.Error(err)
-	}
-	testutil.Eventually(t, "only the newest stay open", func() bool { return p.openConns() <= maxHandshakes+2 }) // 2 are the call's
-}
-
-func TestStrangersCannotInterruptAHandshake(t *testing.T) {
-	p := newTestPort(t, 1, func(p *Port) { p.handshakeTimeout = time.Hour })
-	node, err := net.Dial("tcp", p.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer node.Close()
-	good := hello{protocol: protocolCalls, From: Identity{ClusterID: "c1", NodeID: "n1"}}.encode()
-	node.Write(good[:5])
-	testutil.Eventually(t, "the port has accepted it", func() bool { return p.openConns() == 1 })
-
-	elsewhere := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
-	for range 3000 {
-		conn, err := elsewhere.Dial("tcp", p.addr)
-		if err != nil {
-			t.Skip("this needs another loopback address: ", err)
-		}
-		defer conn.Close()
-	}
-	testutil.Eventually(t, "most strangers are gone", func() bool { return strings.Contains(p.logged(), "closed") && p.openConns() == maxHandshakes })
-	node.Write(good[5:])
-	if err := readAnswer(node); err != nil {
-		t.Errorf("the node %v", err)
-	}
 }

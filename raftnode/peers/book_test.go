@@ -96,14 +96,14 @@ func TestACanceledCheckKeepsTheOldAddress(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if other := a.record(ctx, Status{Member: disk.Member{ID: "b", Raft: "127.0.0.1:2"}, ClusterID: "c1"}, "c1"); other != "" {
-		t.Errorf("it found b at %s", other)
+		t.Errorf("got a duplicate of b at %s, want none", other)
 	}
 	if m, _ := a.Member("b"); m != known {
 		t.Errorf("b is at %+v, want %+v", m, known)
 	}
 }
 
-func TestAnAnswerIsAsOldAsItsQuestion(t *testing.T) {
+func TestAStatusIsDatedByItsRequest(t *testing.T) {
 	var answered time.Time
 	b := startBook(t, "b", "c1", listen(t), Config{Status: func() Status {
 		answered = time.Now()
@@ -125,7 +125,7 @@ func TestAnAnswerIsAsOldAsItsQuestion(t *testing.T) {
 		}
 		for group, want := range []bool{true, true, false, false} {
 			if a.IsCaughtUp("b", uint32(group)) != want {
-				t.Errorf("caught up with group %d: %v", group, !want)
+				t.Errorf("IsCaughtUp in group %d = %v, want %v", group, !want, want)
 			}
 		}
 		a.MarkDown("b")
@@ -157,7 +157,7 @@ func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 	}
 }
 
-func TestMembersAreSavedOnceItWorks(t *testing.T) {
+func TestSavingTheMembersIsRetriedUntilItSucceeds(t *testing.T) {
 	saves := 0
 	a := startBook(t, "a", "c1", listen(t), Config{
 		Joined: func() []disk.Member { return nil },
@@ -202,7 +202,7 @@ func TestStrangersCannotHideANewNode(t *testing.T) {
 		}
 		list := a.NewNodes()
 		if len(list) > MaxNewNodes {
-			t.Fatalf("it lists %d nodes", len(list))
+			t.Fatalf("got %d new nodes, want at most %d", len(list), MaxNewNodes)
 		}
 		if slices.ContainsFunc(list, func(m disk.Member) bool { return m.ID == "mine" }) {
 			return
@@ -220,6 +220,6 @@ func TestNodesWithTheSameIDAreBothListed(t *testing.T) {
 		a.record(t.Context(), Status{ClusterID: "c1", Member: m}, "c1")
 	}
 	if list := a.NewNodes(); len(list) != 2 || list[0].Raft != "mine:1" || list[1].Raft != "other:1" {
-		t.Errorf("it lists %+v", list)
+		t.Errorf("got %+v, want only the two nodes named n4", list)
 	}
 }

@@ -4,33 +4,21 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"go.uber.org/goleak"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 )
 
-func TestMain(m *testing.M) {
-	// Raft may never answer a call that it gets while it shuts down; see errorChan.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.errorChan.func1"))
-}
-
 // fakeLog is a log whose entries the test commits.
-type fakeLog struct {
-	mu      sync.Mutex
-	entries []*fakeFuture
-	added   chan struct{}
-}
-
-func newFakeLog() *fakeLog { return &fakeLog{added: make(chan struct{}, 1000)} }
+type fakeLog chan *fakeFuture
 
 type fakeFuture struct {
 	entry []byte
@@ -44,27 +32,16 @@ func (f *fakeFuture) Response() any { return f.reply }
 func (f *fakeFuture) Index() uint64 { return 0 }
 
 // Propose implements proposer.
-func (l *fakeLog) Propose(entry []byte) raft.ApplyFuture {
+func (l fakeLog) Propose(entry []byte) raft.ApplyFuture {
 	f := &fakeFuture{entry: entry, done: make(chan struct{})}
-	l.mu.Lock()
-	l.entries = append(l.entries, f)
-	l.mu.Unlock()
-	l.added <- struct{}{}
+	l <- f
 	return f
 }
 
-func (l *fakeLog) wait(t *testing.T) *fakeFuture {
+// wait returns the next proposed entry.
+func (l fakeLog) wait(t *testing.T) *fakeFuture {
 	t.Helper()
-	select {
-	case <-l.added:
-	case <-time.After(10 * time.Second):
-		t.Fatal("no entry was proposed")
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	f := l.entries[0]
-	l.entries = l.entries[1:]
-	return f
+	return receive(t, l, "the next entry")
 }
 
 func (f *fakeFuture) commit(replies ...string) {
@@ -82,7 +59,6 @@ type fakeProposal struct {
 	batch     *api.Batch
 	sets      []*policy.Set
 	withdrawn atomic.Bool
-	sealed    atomic.Int32
 	done      chan struct{}
 	calls     atomic.Int32
 	reply     string
@@ -90,7 +66,7 @@ type fakeProposal struct {
 }
 
 var testSet = policy.NewSet(api.SetInfo{Policy: "p", Revision: 1,
-	Limits: []api.LimitInfo{{Name: "l", Rate: 1, Per: int64(8760 * time.Hour), Burst: 10}}}) // a token a year: none flows in meanwhile
+	Limits: []api.LimitInfo{{Name: "l", Rate: 1, Per: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
 
 func newProposal(key string) *fakeProposal {
 	b := &api.Batch{}
@@ -100,7 +76,7 @@ func newProposal(key string) *fakeProposal {
 
 func (p *fakeProposal) Batch() *api.Batch   { return p.batch }
 func (p *fakeProposal) Sets() []*policy.Set { return p.sets }
-func (p *fakeProposal) Claim() bool         { p.sealed.Add(1); return !p.withdrawn.Load() }
+func (p *fakeProposal) Claim() bool         { return !p.withdrawn.Load() }
 func (p *fakeProposal) Done(reply []byte, err error) {
 	if p.calls.Add(1) == 1 {
 		p.reply, p.err = string(reply), err
@@ -110,19 +86,20 @@ func (p *fakeProposal) Done(reply []byte, err error) {
 
 func (p *fakeProposal) wait(t *testing.T) {
 	t.Helper()
-	select {
-	case <-p.done:
-	case <-time.After(10 * time.Second):
-		t.Fatal("a proposal was never completed")
-	}
+	receive(t, p.done, "the result of a proposal")
 	if n := p.calls.Load(); n != 1 {
 		t.Fatalf("Done was called %d times", n)
 	}
 }
 
-func startCoalescer(t *testing.T) (*Coalescer, *fakeLog) {
-	log := newFakeLog()
-	c := NewCoalescer(1, log, clustertime.NewTimekeeper(clustertime.NewSteady(clustertime.MonotonicClock)), func() fsm.Stats { return fsm.Stats{} }, NewMetrics())
+func newTestCoalescer() (*Coalescer, fakeLog) {
+	log := make(fakeLog, 1000)
+	clock := clustertime.NewTimekeeper(clustertime.NewSteady(clustertime.MonotonicClock))
+	return NewCoalescer(1, log, clock, func() fsm.Stats { return fsm.Stats{} }, NewMetrics()), log
+}
+
+func startCoalescer(t *testing.T) (*Coalescer, fakeLog) {
+	c, log := newTestCoalescer()
 	c.overlap = 0 // two small entries may be in flight
 	t.Cleanup(c.Finish)
 	return c, log
@@ -131,12 +108,11 @@ func startCoalescer(t *testing.T) (*Coalescer, *fakeLog) {
 func TestWaitingProposalsShareAnEntryAndGetTheirOwnReplies(t *testing.T) {
 	c, log := startCoalescer(t)
 	c.SetLeading(true)
-	var first, second [1]*fakeProposal
-	first[0] = newProposal("a")
-	c.Submit(first[0])
+	first := newProposal("a")
+	c.Submit(first)
 	one := log.wait(t)
-	second[0] = newProposal("b")
-	c.Submit(second[0])
+	second := newProposal("b")
+	c.Submit(second)
 	two := log.wait(t)
 	// Two entries are in progress, so the rest waits.
 	var rest []*fakeProposal
@@ -149,10 +125,10 @@ func TestWaitingProposalsShareAnEntryAndGetTheirOwnReplies(t *testing.T) {
 		t.Fatalf("%d proposals wait, want 100", n)
 	}
 	one.commit("first")
-	first[0].wait(t)
+	first.wait(t)
 	three := log.wait(t)
 	two.commit("second")
-	second[0].wait(t)
+	second.wait(t)
 	replies := make([]string, 100)
 	for i := range replies {
 		replies[i] = string(rune('A' + i))
@@ -164,8 +140,8 @@ func TestWaitingProposalsShareAnEntryAndGetTheirOwnReplies(t *testing.T) {
 			t.Fatalf("proposal %d got %q, %v; want %q", i, p.reply, p.err, replies[i])
 		}
 	}
-	if first[0].reply != "first" || second[0].reply != "second" {
-		t.Fatalf("replies %q and %q", first[0].reply, second[0].reply)
+	if first.reply != "first" || second.reply != "second" {
+		t.Fatalf("got replies %q and %q, want first and second", first.reply, second.reply)
 	}
 }
 
@@ -193,9 +169,7 @@ func TestTheSizeOfAnEntryIncludesItsLimits(t *testing.T) {
 		select {
 		case <-last.done:
 			return
-		case <-log.added:
-			log.added <- struct{}{}
-			e := log.wait(t)
+		case e := <-log:
 			if len(e.entry) > api.MaxEntry {
 				t.Errorf("an entry of %d bytes, want %d at most", len(e.entry), api.MaxEntry)
 			}
@@ -223,7 +197,7 @@ func TestOnlyALargeSecondEntryStartsBeforeTheFirstIsDone(t *testing.T) {
 		bytes += len(p.batch.Ops)
 		c.Submit(p)
 	}
-	two := log.wait(t) // beside the first one
+	two := log.wait(t) // while the first is still in progress
 	one.commit("first")
 	first.wait(t)
 	replies := make([]string, len(rest))
@@ -251,7 +225,7 @@ func TestAWithdrawnProposalIsDropped(t *testing.T) {
 	three.commit("kept")
 	stays.wait(t)
 	if stays.reply != "kept" {
-		t.Fatalf("the caller that stayed got %q", stays.reply)
+		t.Fatalf("the caller that stayed got %q, want kept", stays.reply)
 	}
 	if gone.calls.Load() != 0 {
 		t.Fatal("Done was called for a caller that had gone")
@@ -270,69 +244,68 @@ func TestEveryCallerOfAFailedEntryGetsItsOutcome(t *testing.T) {
 	}
 }
 
-func TestCloseDoesNotWaitForAnEntryThatRaftNeverAnswers(t *testing.T) {
-	log := newFakeLog()
-	c := NewCoalescer(1, log, clustertime.NewTimekeeper(clustertime.NewSteady(clustertime.MonotonicClock)), func() fsm.Stats { return fsm.Stats{} }, NewMetrics())
+func TestFinishDoesNotWaitForAnEntryThatRaftNeverAnswers(t *testing.T) {
+	c, log := newTestCoalescer()
 	c.SetLeading(true)
 	p := newProposal("a")
 	c.Submit(p)
 	entry := log.wait(t)
-	defer entry.fail(raft.ErrRaftShutdown) // ends what waits for it
+	defer entry.fail(raft.ErrRaftShutdown) // releases errorChan's goroutine
 	closed := make(chan struct{})
 	go func() { defer close(closed); c.Finish() }()
-	select {
-	case <-closed:
-	case <-time.After(10 * time.Second):
-		t.Fatal("close waits for an entry that Raft will never answer")
-	}
+	receive(t, closed, "Finish to return")
 	p.wait(t)
 	if got := api.AsProblem(p.err); got.Outcome != api.Unknown {
 		t.Fatalf("outcome %s, want unknown", got.Outcome)
 	}
 }
 
-func TestPauseWaitsForEntriesInProgress(t *testing.T) {
-	c, log := startCoalescer(t)
+func TestProposalsAreRejectedUntilTheNodeLeads(t *testing.T) {
+	c, _ := startCoalescer(t)
 	early := newProposal("early")
 	c.Submit(early)
 	early.wait(t)
 	if !errors.Is(early.err, &api.Problem{Code: api.NotLeader}) {
-		t.Fatalf("before it is open: %v", early.err)
+		t.Fatalf("got %v, want not-leader", early.err)
 	}
+}
+
+func TestPauseWaitsForEntriesInProgress(t *testing.T) {
+	c, log := startCoalescer(t)
 	c.SetLeading(true)
-	flying := newProposal("flying")
-	c.Submit(flying)
+	inFlight := newProposal("inFlight")
+	c.Submit(inFlight)
 	entry := log.wait(t)
 	var resume func()
-	quiet := make(chan error, 1)
+	paused := make(chan error, 1)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	go func() {
 		var err error
 		resume, err = c.Pause(ctx)
-		quiet <- err
+		paused <- err
 	}()
-	for closed := false; !closed; time.Sleep(time.Millisecond) {
+	testutil.Eventually(t, "the pause begins", func() bool {
 		c.mu.Lock()
-		closed = !c.accepting
-		c.mu.Unlock()
-	}
+		defer c.mu.Unlock()
+		return !c.accepting
+	})
 	late := newProposal("late")
 	c.Submit(late)
 	late.wait(t)
 	if api.AsProblem(late.err).Outcome != api.NotApplied {
-		t.Fatalf("late: %v", late.err)
+		t.Fatalf("during the pause: got %v, want not applied", late.err)
 	}
 	select {
-	case err := <-quiet:
+	case err := <-paused:
 		t.Fatalf("Pause returned %v with an entry in progress", err)
 	default:
 	}
 	entry.commit("done")
-	if err := <-quiet; err != nil {
+	if err := <-paused; err != nil {
 		t.Fatal(err)
 	}
-	flying.wait(t)
+	inFlight.wait(t)
 
 	resume()
 	next := newProposal("next")
@@ -345,7 +318,7 @@ func TestPauseWaitsForEntriesInProgress(t *testing.T) {
 	c.Submit(lost)
 	lost.wait(t)
 	if !errors.Is(lost.err, &api.Problem{Code: api.NotLeader}) {
-		t.Fatalf("after the node has lost the leadership: %v", lost.err)
+		t.Fatalf("after the node has lost the leadership: got %v, want not-leader", lost.err)
 	}
 }
 
@@ -363,14 +336,14 @@ func TestACallerCantFillTheQueue(t *testing.T) {
 	c.Submit(over)
 	over.wait(t)
 	if p := api.AsProblem(over.err); p.Code != api.TooManyRequests || p.Outcome != api.NotApplied {
-		t.Fatalf("over the limit: %v", over.err)
+		t.Fatalf("over the limit: got %v, want too-many-requests", over.err)
 	}
 	other := newProposal("other")
 	other.batch.Caller = 1
 	before, _ := c.Depth()
 	c.Submit(other)
 	if n, _ := c.Depth(); n != before+1 {
-		t.Fatalf("another caller: %v", other.err)
+		t.Fatalf("another caller got %v, want its proposal queued", other.err)
 	}
 	c.SetLeading(false)
 	one.fail(raft.ErrNotLeader)
@@ -386,6 +359,6 @@ func TestAFailedPauseCannotBeResumed(t *testing.T) {
 	ended, end := context.WithCancel(t.Context())
 	end()
 	if resume, err := c.Pause(ended); err == nil || resume != nil {
-		t.Errorf("Pause returned error %v, and a resume: %v", err, resume != nil)
+		t.Errorf("got error %v and resume != nil is %v; want an error and no resume", err, resume != nil)
 	}
 }

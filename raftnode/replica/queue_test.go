@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// proposalOfSize returns a proposal with so many bytes of operations.
+// proposalOfSize returns a proposal with the given number of bytes of operations.
 func proposalOfSize(caller uint64, bytes int) *fakeProposal {
 	return &fakeProposal{batch: &api.Batch{Caller: caller, Ops: make([]byte, bytes)}}
 }

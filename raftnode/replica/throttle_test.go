@@ -14,12 +14,13 @@ func TestACopyIsSlowAndDelaysSnapshotsOnlyForAWhile(t *testing.T) {
 		start := time.Now()
 		r := tr.throttle(bytes.NewReader(make([]byte, copyRate)), copyRate)
 		if n, _ := io.Copy(io.Discard, r); n != copyRate || time.Since(start).Round(100*time.Millisecond) != time.Second {
-			t.Errorf("%d bytes took %v", n, time.Since(start))
+			t.Errorf("%d bytes took %v, want %d in a second", n, time.Since(start), copyRate)
 		}
 		if !tr.copying() {
 			t.Error("snapshots don't wait for the node to catch up")
 		}
-		if time.Sleep(2 * time.Second); tr.copying() {
+		time.Sleep(2 * time.Second)
+		if tr.copying() {
 			t.Error("a stuck node prevents snapshots")
 		}
 	})

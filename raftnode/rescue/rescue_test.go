@@ -114,7 +114,7 @@ func entry(t *testing.T, group uint32, index uint64) *raft.Log {
 	return l
 }
 
-// flipBit changes one bit of the first text in the only file that matches the pattern.
+// flipBit corrupts the first occurrence of text in the only file that matches the pattern.
 func flipBit(t *testing.T, pattern, text string) {
 	t.Helper()
 	files, err := filepath.Glob(pattern)
@@ -190,7 +190,7 @@ func TestEntriesBeforeTheDamageAreRecovered(t *testing.T) {
 				t.Error("the report does not say what is damaged")
 			}
 			if g := report.Groups[2]; g.Index != 30 || g.Buckets != bucketsAt(30) {
-				t.Errorf("of the other shard: %+v", g)
+				t.Errorf("the intact shard is %+v, want all 30 entries", g)
 			}
 			for path, b := range contents(t, dir) {
 				if b != before[path] {
@@ -222,9 +222,13 @@ func TestEachShardIsReadFromTheDirectoryWithItsNewestEntries(t *testing.T) {
 	if _, err := os.Stat(n1 + "-recovered"); err == nil {
 		t.Error("it wrote a directory without Options.Write")
 	}
+}
+
+func TestDirectoriesOfDifferentClustersAreRefused(t *testing.T) {
+	n1 := writeNode(t, "n1", oldCluster, shardLog{first: 1, last: 5, term: 1})
 	foreign := writeNode(t, "n4", strings.Repeat("f", 32), shardLog{first: 1, last: 5, term: 1})
 	if _, err := Recover(Options{DataDir: n1, From: []string{foreign}}); err == nil || !strings.Contains(err.Error(), "different clusters") {
-		t.Errorf("a directory of another cluster: %v", err)
+		t.Errorf("got %v, want an error about different clusters", err)
 	}
 }
 
@@ -245,6 +249,6 @@ func TestALostCatalogKeepsAuthTheMemoryLimitAndItsRevision(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v := s.catalog.View(); v.Revision < 40 || !v.Auth || v.Settings.BucketMemory != 1<<30 {
-		t.Errorf("the catalog has revision %d, auth %v and a memory limit of %d", v.Revision, v.Auth, v.Settings.BucketMemory)
+		t.Errorf("the catalog has revision %d, auth %v and a memory limit of %d; want at least 40, true and 1 GiB", v.Revision, v.Auth, v.Settings.BucketMemory)
 	}
 }

@@ -34,13 +34,9 @@ func (d watchedDisk) OpenSnapshots(group uint32, log hclog.Logger) (disk.Snapsho
 // next start calls opening for each group.
 func stoppedNode(t *testing.T, opening func(group uint32) error) Config {
 	t.Helper()
-	c := &testCluster{t: t, dir: t.TempDir()}
-	l := c.listen(0)
-	cfg := c.config(0)
-	cfg.BootstrapExpect = 1
-	c.nodes = []*Node{c.open(cfg, l)}
-	c.ready()
+	c := startCluster(t, 1)
 	c.close(0)
+	cfg := c.config(0)
 	cfg.OpenDisk = func() (disk.Disk, error) {
 		d, err := disk.Open(cfg.DataDir)
 		return watchedDisk{d, opening}, err
@@ -48,7 +44,7 @@ func stoppedNode(t *testing.T, opening func(group uint32) error) Config {
 	return cfg
 }
 
-func reopen(t *testing.T, cfg Config) (*Node, error) {
+func tryOpen(t *testing.T, cfg Config) (*Node, error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -58,6 +54,7 @@ func reopen(t *testing.T, cfg Config) (*Node, error) {
 	return Open(cfg)
 }
 
+// This test may change GOMAXPROCS, so it doesn't run in parallel.
 func TestGroupsOpenConcurrently(t *testing.T) {
 	if runtime.GOMAXPROCS(0) < 2 {
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
@@ -72,7 +69,7 @@ func TestGroupsOpenConcurrently(t *testing.T) {
 		}
 		return nil
 	})
-	n, err := reopen(t, cfg)
+	n, err := tryOpen(t, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,35 +79,33 @@ func TestGroupsOpenConcurrently(t *testing.T) {
 			t.Errorf("group %d has index %d", g.ID, i)
 		}
 	}
-	testutil.Eventually(t, "the node serves", func() bool {
-		return !slices.ContainsFunc(n.Ready(), func(c Check) bool { return !c.OK })
-	})
+	testutil.Eventually(t, "the node is ready", func() bool { return isReady(n) })
 }
 
-func TestOpenFailsWithTheErrorOfTheFirstGroup(t *testing.T) {
-	bad := map[uint32]bool{1: true, 2: true}
+func TestAFailedOpenNamesTheGroupAndCanBeRetried(t *testing.T) {
+	t.Parallel()
+	var broken []uint32
 	cfg := stoppedNode(t, func(group uint32) error {
-		if bad[group] {
+		if slices.Contains(broken, group) {
 			return errors.New("the snapshots can't be opened")
 		}
 		return nil
 	})
-	for len(bad) > 0 {
-		first := uint32(2)
-		if bad[1] {
-			first = 1
-		}
-		n, err := reopen(t, cfg)
+	for _, broken = range [][]uint32{{1, 2}, {1}, {2}} {
+		n, err := tryOpen(t, cfg)
 		if err == nil {
 			n.Close()
-			t.Fatal("it started without one of its groups")
+			t.Fatalf("the node started without shards %v", broken)
 		}
-		if want := fmt.Sprintf("snapshots of shard %d", first); !strings.Contains(err.Error(), want) {
-			t.Errorf("it said %q, want %q", err, want)
+		isNamed := func(shard uint32) bool {
+			return strings.Contains(err.Error(), fmt.Sprint("snapshots of shard ", shard))
 		}
-		delete(bad, first)
+		if !slices.ContainsFunc(broken, isNamed) {
+			t.Errorf("got %q, want an error that names one of the shards %v", err, broken)
+		}
 	}
-	n, err := reopen(t, cfg)
+	broken = nil
+	n, err := tryOpen(t, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +116,8 @@ func TestOpenFailsWithTheErrorOfTheFirstGroup(t *testing.T) {
 
 // TestMain checks that no goroutine is left.
 func TestANodeCanStopWhileItStartsItsCluster(t *testing.T) {
-	c := &testCluster{t: t, dir: t.TempDir()}
+	t.Parallel()
+	c := newCluster(t)
 	l := c.listen(0)
 	cfg := c.config(0)
 	for range 10 {
@@ -137,13 +133,13 @@ func TestANodeCanStopWhileItStartsItsCluster(t *testing.T) {
 	}
 	cfg.Listener = l
 	c.nodes = []*Node{c.open(cfg, l)}
-	defer c.close(0)
-	c.ready()
+	c.awaitReady()
 	c.mustTake(1)
 }
 
 func TestOpenExplainsProblemsOfTheDataDirectory(t *testing.T) {
-	c := &testCluster{t: t, dir: t.TempDir()}
+	t.Parallel()
+	c := newCluster(t)
 	l := c.listen(0)
 	cfg := c.config(0)
 	unconfigured := cfg // without --bootstrap-expect and --join
@@ -151,7 +147,7 @@ func TestOpenExplainsProblemsOfTheDataDirectory(t *testing.T) {
 	c.nodes = []*Node{c.open(cfg, l)}
 	<-c.nodes[0].Formed()
 
-	try := func(cfg Config, want string) {
+	checkFails := func(cfg Config, want string) {
 		t.Helper()
 		other, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -164,19 +160,19 @@ func TestOpenExplainsProblemsOfTheDataDirectory(t *testing.T) {
 			t.Fatalf("it started; want %q", want)
 		}
 		if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
-			t.Errorf("it said %q; want one line with %q", err, want)
+			t.Errorf("got %q; want one line with %q", err, want)
 		}
 		if _, err := other.Accept(); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("the listener was left open: %v", err)
 		}
 	}
-	try(cfg, "in use by another process")
+	checkFails(cfg, "in use by another process")
 	unconfigured.DataDir = t.TempDir()
-	try(unconfigured, "is not in a cluster yet")
+	checkFails(unconfigured, "is not in a cluster yet")
 	c.close(0)
 	renamed := cfg
 	renamed.NodeID = "n2"
-	try(renamed, "belongs to node n1, but --node-id is n2; use --node-id n1 or an empty directory")
+	checkFails(renamed, "belongs to node n1, but --node-id is n2; use --node-id n1 or an empty directory")
 
 	file := filepath.Join(cfg.DataDir, "node.json")
 	b, err := os.ReadFile(file)
@@ -189,22 +185,22 @@ func TestOpenExplainsProblemsOfTheDataDirectory(t *testing.T) {
 		}
 	}
 	write(strings.Replace(string(b), `"format": 4`, `"format": 2`, 1))
-	try(cfg, "has format 2, but this version of rlstore uses format 4")
+	checkFails(cfg, "has format 2, but this version of rlstore uses format 4")
 	for _, torn := range []string{
 		string(b[:len(b)/2]),
 		`{"format": 4}`,
 		strings.Replace(string(b), `"node_id": "n1`, `"node_id": "n2`, 1),
 	} {
 		write(torn)
-		try(cfg, "node.json is damaged")
+		checkFails(cfg, "node.json is damaged")
 	}
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	try(cfg, "no node.json")
+	checkFails(cfg, "no node.json")
 	write(string(b))
 	if err := os.Remove(filepath.Join(cfg.DataDir, "groups", "001", "votes.db")); err != nil {
 		t.Fatal(err)
 	}
-	try(cfg, "votes.db is missing")
+	checkFails(cfg, "votes.db is missing")
 }

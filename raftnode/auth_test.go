@@ -1,0 +1,53 @@
+package raftnode
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+// The other nodes are down, so the restarted one can't learn the current catalog.
+func TestARestartedNodeStillRequiresTokens(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	n := c.nodes[0]
+	if n.AuthEnabled() {
+		t.Fatal("a new cluster requires tokens")
+	}
+	if _, err := n.ChangeCatalog(t.Context(), catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false); err != nil {
+		t.Fatal(err)
+	}
+	testutil.Eventually(t, "the setting is saved in node.json", func() bool { return n.identity.Get().Auth })
+	c.closeAll()
+	n = c.open(c.config(0), c.listen(0))
+	if n.Catalog().Auth || !n.AuthEnabled() {
+		t.Errorf("auth is %v in the catalog and %v on the node, want false and true", n.Catalog().Auth, n.AuthEnabled())
+	}
+	n.Close()
+}
+
+func TestANodeWithARootTokenEnablesAuthEverywhere(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.close(0)
+	cfg := c.config(0)
+	cfg.RequireAuth, cfg.RootToken = true, "0a"
+	c.nodes[0] = c.open(cfg, c.listen(0))
+	for _, n := range c.nodes {
+		testutil.Eventually(t, "it requires tokens", n.AuthEnabled)
+	}
+	off := catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{}}
+	testutil.Eventually(t, "disabling auth is refused", func() bool {
+		_, err := c.nodes[1].ChangeCatalog(t.Context(), off, false)
+		return api.AsProblem(err).Code == api.Conflict
+	})
+	testutil.Eventually(t, "it warns that another node has no root token", func() bool {
+		return slices.ContainsFunc(c.nodes[0].Cluster().Nodes, func(n api.ClusterNode) bool {
+			return n.ID != c.nodes[0].NodeID() && slices.ContainsFunc(n.Warnings, func(w string) bool { return strings.Contains(w, "--root-token-file") })
+		})
+	})
+}

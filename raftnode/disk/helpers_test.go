@@ -1,0 +1,85 @@
+package disk
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+// smallSegments makes the log start a new file every few batches.
+func smallSegments(t *testing.T) {
+	old := segmentSize
+	segmentSize = 8 << 10
+	t.Cleanup(func() { segmentSize = old })
+}
+
+func newRand(t *testing.T) *rand.Rand {
+	seed := testutil.Seed(t)
+	return rand.New(rand.NewPCG(seed, 0))
+}
+
+// commands makes n entries of size bytes each.
+func commands(first uint64, n, size int) (logs []*raft.Log) {
+	for i := range uint64(n) {
+		data := bytes.Repeat([]byte{byte(first+i) | 1}, size)
+		if size >= 8 {
+			binary.BigEndian.PutUint64(data, first+i)
+		}
+		logs = append(logs, &raft.Log{Index: first + i, Term: 1, Type: raft.LogCommand, Data: data, AppendedAt: time.Unix(int64(i), 0).UTC()})
+	}
+	return logs
+}
+
+func openLog(t *testing.T, dir string) (*Dir, Log, error) {
+	t.Helper()
+	d, err := Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, err := d.OpenLog(1, true)
+	if err != nil {
+		d.Close()
+	}
+	return d, l, err
+}
+
+func mustOpenLog(t *testing.T, dir string) (*Dir, Log) {
+	t.Helper()
+	d, l, err := openLog(t, dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d, l
+}
+
+// readAll returns all entries by index.
+func readAll(l raft.LogStore) (map[uint64]raft.Log, error) {
+	all := map[uint64]raft.Log{}
+	first, err1 := l.FirstIndex()
+	last, err2 := l.LastIndex()
+	err := errors.Join(err1, err2)
+	for i := first; i <= last && i > 0 && err == nil; i++ {
+		var e raft.Log
+		err = l.GetLog(i, &e)
+		all[i] = e
+	}
+	return all, err
+}
+
+// flipBit changes one bit of a byte that is not zero.
+func flipBit(rng *rand.Rand, content []byte) ([]byte, int) {
+	for {
+		if at := rng.IntN(len(content)); content[at] != 0 {
+			b := bytes.Clone(content)
+			b[at] ^= 1 << rng.IntN(8)
+			return b, at
+		}
+	}
+}

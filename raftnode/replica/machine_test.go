@@ -1,0 +1,45 @@
+package replica
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/snapshot"
+)
+
+// appliedFuture is the future of an entry that was committed, with the state machine's result.
+type appliedFuture struct{ result any }
+
+// The failed entry and all later ones return the error, and no snapshot is taken.
+func TestNothingIsAppliedAfterAWriteThatFailed(t *testing.T) {
+	full := errors.New("the disk is full")
+	var applied []uint64
+	m := &machine{
+		waitStored: func(index uint64) error {
+			if index == 2 {
+				return full
+			}
+			return nil
+		},
+		Machine: fsm.Machine{
+			Apply:   func(index uint64, _ []byte) (any, error) { applied = append(applied, index); return nil, nil },
+			Capture: func() snapshot.State { t.Error("the state was captured for a snapshot"); return nil },
+		},
+		replica: &Replica{Config: Config{ID: 1, OnApply: func(*raft.Log) {}}, metrics: NewMetrics().forGroup(1)},
+	}
+	for i, want := range []error{nil, full, full} {
+		result := m.Apply(&raft.Log{Index: uint64(i + 1)})
+		if err := Await(t.Context(), appliedFuture{result}); err != want {
+			t.Fatalf("entry %d: got %v, want %v", i+1, err, want)
+		}
+	}
+	if len(applied) != 1 {
+		t.Fatalf("entries %v were applied, want only entry 1", applied)
+	}
+	if _, err := m.Snapshot(); err != full {
+		t.Fatalf("Snapshot returned %v, want %v", err, full)
+	}
+}
