@@ -10,14 +10,14 @@ import (
 // BenchmarkPlan plans a batch of 1,000 takes of different keys. With the policy "small", one
 // key in ten has an override.
 func BenchmarkPlan(b *testing.B) {
-	c := newFake(b)
-	keys := exceptions{}
+	c := newFakeCluster(b)
+	keys := fakeOverrides{}
 	for i := range 1000 {
 		if key := fmt.Sprintf("user{1}:%d", i); i%10 == 0 {
 			keys[key] = c.nodes["n1"].sets["api"]
 		}
 	}
-	withOverrides(c, keys)
+	setOverrides(c, keys)
 	for _, policy := range []string{"api", "small"} {
 		b.Run(policy, func(b *testing.B) {
 			var batch api.Batch
@@ -38,17 +38,16 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// BenchmarkSpend compares takes that are decided from memory with strict ones. The log of the
-// fake answers at once.
+// BenchmarkSpend compares takes that are decided from memory with strict ones. The fake log answers at once.
 func BenchmarkSpend(b *testing.B) {
-	c := newFake(b)
+	c := newFakeCluster(b)
 	defer c.giveBack()
 	big := func(change func(*api.SetInfo)) func(*api.SetInfo) {
 		return func(s *api.SetInfo) { change(s); s.Limits[0].Per = 1e9 }
 	}
-	c.policy("strict", 1<<31-1, big(func(*api.SetInfo) {}))
-	c.policy("leased", 1<<31-1, big(leased))
-	c.policy("soft", 1<<31-1, big(soft))
+	c.addPolicy("strict", 1<<31-1, big(func(*api.SetInfo) {}))
+	c.addPolicy("leased", 1<<31-1, big(leased))
+	c.addPolicy("soft", 1<<31-1, big(soft))
 	n, key := c.nodes["n1"], keyIn(1, 0)
 	for _, name := range []string{"strict", "leased", "soft"} {
 		for _, size := range []int{1, 1000} {

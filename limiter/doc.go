@@ -4,9 +4,9 @@
 //
 //  1. It looks up the policies (resolve.go), checks each operation, and finds its shard
 //     (plan.go). Some takes need no shard: this node decides them from memory (memory.go).
-//  2. It sends each shard its operations (send.go). If this node leads the shard, they
-//     go to its own log (proposal.go). Otherwise it forwards them to the leader.
-//  3. It merges the answers (reply.go).
+//  2. It splits the batch (split.go) and sends each shard its part (dispatch.go, send.go). If this
+//     node leads the shard, the part goes to its own log (proposal.go), otherwise to the leader.
+//  3. It merges the replies (reply.go).
 //
 // The other files:
 //
@@ -21,7 +21,7 @@
 // Callers can rely on this:
 //
 //   - An invalid operation never reaches a log. It gets an error as its result, and the
-//     other operations go on. Only an atomic batch is refused as a whole.
+//     other operations proceed. Only an atomic batch is refused as a whole.
 //   - Every error is an [api.Problem], and its outcome says whether something may have
 //     been applied. If one attempt had an unknown outcome, a later attempt never turns
 //     it into "not applied".

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -38,17 +40,16 @@ type fakeNode struct {
 	removed  atomic.Bool
 	outdated atomic.Bool // its copy of the catalog
 
-	mu      sync.Mutex
-	routes  func(slot uint16) uint32
-	believe map[uint32]string // wrong leaders, which the node believes once
-	sets    map[string]*policy.Set
+	routes      func(slot uint16) uint32
+	wrongLeader map[uint32]string // by shard; Leader returns each only once
+	sets        map[string]*policy.Set
 }
 
 // fault is what happens to one proposal.
 type fault int
 
 const (
-	fine fault = iota
+	noFault fault = iota
 	refusedNotLeader
 	refusedNoLeader
 	refusedDraining
@@ -62,10 +63,13 @@ const (
 	refusedByMachine
 )
 
-func newFake(t testing.TB) *fakeCluster {
-	c := &fakeCluster{nodes: map[string]*fakeNode{}, leader: map[uint32]string{}, changed: map[uint32]time.Time{}, machines: map[uint32]*machine{}, faults: map[uint32][]fault{}}
+func newFakeCluster(t testing.TB) *fakeCluster {
+	c := &fakeCluster{
+		nodes: map[string]*fakeNode{}, leader: map[uint32]string{}, changed: map[uint32]time.Time{},
+		machines: map[uint32]*machine{}, faults: map[uint32][]fault{},
+	}
 	for _, id := range []string{"n1", "n2", "n3"} {
-		n := &fakeNode{fakeCluster: c, id: id, believe: map[uint32]string{}, sets: map[string]*policy.Set{
+		n := &fakeNode{fakeCluster: c, id: id, wrongLeader: map[uint32]string{}, sets: map[string]*policy.Set{
 			"api":   testSet("api", 7, 100),
 			"small": testSet("small", 8, 3),
 			"two":   testSet("two", 9, 50, 20),
@@ -85,6 +89,16 @@ func newFake(t testing.TB) *fakeCluster {
 	return c
 }
 
+// inBubble runs a test with a new cluster and the fake clock of [synctest].
+func inBubble(t *testing.T, test func(*testing.T, *fakeCluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t)
+		defer c.giveBack()
+		test(t, c)
+	})
+}
+
+// testSet returns a policy with a limit for each burst. Each limit refills in a second.
 func testSet(name string, revision uint64, bursts ...int64) *policy.Set {
 	info := api.SetInfo{Policy: name, Revision: revision}
 	for i, b := range bursts {
@@ -93,8 +107,8 @@ func testSet(name string, revision uint64, bursts ...int64) *policy.Set {
 	return policy.NewSet(info)
 }
 
-// policy adds a policy with one limit to every node. change can modify it.
-func (c *fakeCluster) policy(name string, burst int64, change func(*api.SetInfo)) {
+// addPolicy adds a policy with one limit to every node. change can modify it.
+func (c *fakeCluster) addPolicy(name string, burst int64, change func(*api.SetInfo)) {
 	info := testSet(name, 10, burst).SetInfo
 	change(&info)
 	for _, n := range c.nodes {
@@ -108,8 +122,6 @@ func (n *fakeNode) Policy(name string) (*policy.Set, bool) {
 }
 
 func (n *fakeNode) Route(slot uint16) uint32 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	return n.routes(slot)
 }
 
@@ -124,11 +136,11 @@ func (c *fakeCluster) setLeader(shard uint32, id string) {
 }
 
 func (n *fakeNode) Leader(shard uint32) Leader {
-	n.fakeCluster.mu.Lock()
-	defer n.fakeCluster.mu.Unlock()
-	id, ok := n.believe[shard]
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	id, ok := n.wrongLeader[shard]
 	if ok {
-		delete(n.believe, shard)
+		delete(n.wrongLeader, shard)
 	} else {
 		id = n.leader[shard]
 	}
@@ -139,9 +151,9 @@ func (n *fakeNode) Leader(shard uint32) Leader {
 }
 
 func (n *fakeNode) Forward(ctx context.Context, node string, shard uint32, batch []byte) ([]byte, error) {
-	n.fakeCluster.mu.Lock()
+	n.mu.Lock()
 	n.forwards++
-	n.fakeCluster.mu.Unlock()
+	n.mu.Unlock()
 	return n.nodes[node].Forwarded(ctx, shard, batch)
 }
 
@@ -171,7 +183,7 @@ func (n *fakeNode) Submit(shard uint32, p *Proposal) {
 	case refusedInternal:
 		p.Done(nil, errors.New("fake"))
 	case neverClaimed:
-	case fine, claimedNotLeader, unknownApplied, unknownLost, claimedForever, refusedByMachine:
+	case noFault, claimedNotLeader, unknownApplied, unknownLost, claimedForever, refusedByMachine:
 		if !p.Claim() {
 			return
 		}
@@ -185,7 +197,7 @@ func (n *fakeNode) Submit(shard uint32, p *Proposal) {
 			p.Done(nil, api.NewProblem(api.OutcomeUnknown, "fake"))
 		case refusedByMachine:
 			p.Done(m.refuse(p, api.RequestIDReused), nil)
-		case fine:
+		case noFault:
 			p.Done(m.apply(p), nil)
 		}
 	}
@@ -242,8 +254,8 @@ func (m *machine) apply(p *Proposal) []byte {
 	return reply
 }
 
-// script sets the faults of the next proposals of a shard.
-func (c *fakeCluster) script(shard uint32, f ...fault) {
+// injectFaults sets the faults of the next proposals of a shard.
+func (c *fakeCluster) injectFaults(shard uint32, f ...fault) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.faults[shard] = f
@@ -261,92 +273,27 @@ func (c *fakeCluster) applied(shard uint32) int {
 	return c.machines[shard].applied
 }
 
-// keyIn returns the n-th key of a shard.
-func keyIn(shard uint32, n int) string {
-	table, _ := api.EvenSlotMap(3).Table()
-	for i := 0; ; i++ {
-		key := fmt.Sprintf("key%d", i)
-		if table[api.Slot(key)] != shard {
-			continue
-		}
-		if n == 0 {
-			return key
-		}
-		n--
+// giveBack stops the goroutines of all nodes.
+func (c *fakeCluster) giveBack() {
+	for _, n := range c.nodes {
+		ctx, cancel := context.WithTimeout(bg, time.Second)
+		n.GiveBack(ctx)
+		cancel()
 	}
 }
 
-// namedOp is an operation with the name of its policy instead of an index.
-type namedOp struct {
-	policy string
-	api.Op
-}
-
-func take(policy, key string) namedOp {
-	return namedOp{policy, api.Op{Kind: api.Take, Cost: 1, Key: key}}
-}
-
-func (o namedOp) id(id string) namedOp  { o.RequestID = id; return o }
-func (o namedOp) cost(c int64) namedOp  { o.Cost = c; return o }
-func (o namedOp) as(k api.Kind) namedOp { o.Kind = k; return o }
-func (o namedOp) lease() namedOp {
-	o.Kind, o.Hold = api.Lease, &api.Hold{ID: api.NewHoldID(o.Key, [14]byte{1}), TTL: 1000, Need: 1}
-	return o
-}
-
-func batchOf(ops ...namedOp) *api.Batch {
-	b := &api.Batch{}
-	for _, o := range ops {
-		o.Policy = b.Ref(o.policy)
-		b.Add(o.Op)
-	}
-	return b
-}
-
-func atomically(b *api.Batch) *api.Batch { b.Atomic = true; return b }
-
-func session(b *api.Batch, seq uint64) *api.Batch {
-	b.Session = api.Session{ID: [16]byte{1}, Seq: seq}
-	return b
-}
-
-// short returns a context for tests that wait for its deadline.
-func short(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 150*time.Millisecond)
-	t.Cleanup(cancel)
-	return ctx
-}
-
-// decoded returns all results of a reply.
-func decoded(t testing.TB, reply []byte) (*api.Reply, []api.Result) {
-	t.Helper()
-	r, err := api.DecodeReply(reply)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var all []api.Result
-	for {
-		var res api.Result
-		ok, err := r.Next(&res)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !ok {
-			return r, all
-		}
-		all = append(all, res)
+func (c *fakeCluster) removeLeaders() {
+	for s := range uint32(3) {
+		c.setLeader(s+1, "")
 	}
 }
 
-// wantProblem checks the code and the outcome of an error.
-func wantProblem(t testing.TB, err error, code api.Code) *api.Problem {
-	t.Helper()
-	var p *api.Problem
-	if !errors.As(err, &p) {
-		t.Fatalf("got the error %v; want the problem %s", err, code)
-	}
-	if p.Code != code || p.Outcome != code.Info().Outcome {
-		t.Fatalf("got the problem %v with outcome %s; want %s", p, p.Outcome, code)
-	}
-	return p
+func repeat(f fault, n int) []fault { return slices.Repeat([]fault{f}, n) }
+
+// fakeReplicas records the limits of the last stale peek.
+type fakeReplicas struct{ set *policy.Set }
+
+func (r *fakeReplicas) StalePeek(_ uint32, _ api.Op, s *policy.Set) ([]byte, time.Duration, error) {
+	r.set = s
+	return nil, 0, nil
 }

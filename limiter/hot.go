@@ -2,7 +2,6 @@ package limiter
 
 import (
 	"maps"
-	"strings"
 	"sync"
 	"time"
 
@@ -16,21 +15,21 @@ const (
 	busyQueue = 32
 	// While the log is the bottleneck, a key with hotTakes takes in a second becomes hot.
 	hotTakes = 100
-	// A key is hot for hotFor. If it had keptTakes takes in that time, it stays hot.
-	hotFor    = 30 * time.Second
-	keptTakes = 900
+	// A key is hot for hotFor. If it had stayHotTakes takes in that time, it stays hot.
+	hotFor       = 30 * time.Second
+	stayHotTakes = 900
 	// maxHot is how many keys can be hot at the same time.
 	maxHot = 1024
 )
 
-// hotKeys knows the hot keys of policies in mode auto. Takes of hot keys are leased. The leader
-// of a shard finds them, and other nodes learn them from its answers.
+// hotKeys tracks the hot keys of policies in mode auto. Takes of hot keys are leased. A shard's leader
+// detects them, and other nodes learn them from its replies.
 type hotKeys struct {
-	mu     sync.Mutex // guards the fields below
-	keys   map[subject]*hotKey
-	counts *sketch // takes since second, while the log was the bottleneck
-	second int64
-	swept  int64 // when expired keys were last deleted
+	mu            sync.Mutex // guards the fields below
+	keys          map[bucketID]*hotKey
+	counts        *sketch[bucketID] // takes in the current second, while the log was the bottleneck
+	countingSince int64
+	sweptAt       int64 // when expired keys were last deleted
 }
 
 type hotKey struct {
@@ -40,41 +39,41 @@ type hotKey struct {
 
 // isHot reports whether takes of a key should be leased. The policy is in mode auto.
 func (l *Limiter) isHot(set *policy.Set, key string) bool {
-	return set.HotKeys[key] || l.hot.has(l.now(), subject{set.Policy, key})
+	return set.HotKeys[key] || l.hot.touch(l.now(), bucketID{set.Policy, key})
 }
 
-// has reports whether a key is hot, and counts a take of it.
-func (h *hotKeys) has(now int64, s subject) bool {
+// touch reports whether a key is hot. If it is, the take counts toward keeping it hot.
+func (h *hotKeys) touch(now int64, id bucketID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	k := h.keys[s]
+	k := h.keys[id]
 	switch {
 	case k == nil:
 		return false
 	case now < k.until:
 		k.takes++
 		return true
-	case k.takes >= keptTakes:
+	case k.takes >= stayHotTakes:
 		*k = hotKey{until: now + int64(hotFor)}
 		return true
 	}
-	delete(h.keys, s)
+	delete(h.keys, id)
 	return false
 }
 
-// mark makes a key hot. It copies s. h.mu is held.
-func (h *hotKeys) mark(now int64, s subject) {
-	if now-h.swept >= int64(hotFor) { // keys that have gone silent must not fill the table
-		maps.DeleteFunc(h.keys, func(_ subject, k *hotKey) bool { return now-k.until >= int64(time.Second) })
-		h.swept = now
+// mark makes a key hot. It doesn't retain id. The caller must hold h.mu.
+func (h *hotKeys) mark(now int64, id bucketID) {
+	if now-h.sweptAt >= int64(hotFor) { // keys that have gone silent must not fill the table
+		maps.DeleteFunc(h.keys, func(_ bucketID, k *hotKey) bool { return now-k.until >= int64(time.Second) })
+		h.sweptAt = now
 	}
-	if h.keys[s] != nil || len(h.keys) >= maxHot {
+	if h.keys[id] != nil || len(h.keys) >= maxHot {
 		return
 	}
 	if h.keys == nil {
-		h.keys = map[subject]*hotKey{}
+		h.keys = map[bucketID]*hotKey{}
 	}
-	h.keys[subject{strings.Clone(s.policy), strings.Clone(s.key)}] = &hotKey{until: now + int64(hotFor)}
+	h.keys[id.clone()] = &hotKey{until: now + int64(hotFor)}
 }
 
 // count counts the takes of each key, and makes those with many takes hot. The leader of a
@@ -82,28 +81,28 @@ func (h *hotKeys) mark(now int64, s subject) {
 func (h *hotKeys) count(now int64, part *shardBatch) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.counts == nil || now-h.second >= int64(time.Second) {
-		h.counts, h.second = newSketch(), now
+	if h.counts == nil || now-h.countingSince >= int64(time.Second) {
+		h.counts, h.countingSince = newSketch[bucketID](), now
 	}
 	for _, op := range part.batch.All() {
 		if op.Kind != api.Take || !isAuto(part.sets[op.Policy]) {
 			continue
 		}
-		s := subject{part.sets[op.Policy].Policy, op.Key}
-		h.counts.add(s, 1)
-		if c := h.counts.keys[s]; c.count-c.maxError >= hotTakes {
-			h.mark(now, s)
+		id := bucketID{part.sets[op.Policy].Policy, op.Key}
+		countBucket(h.counts, id, 1)
+		if h.counts.atLeast(id) >= hotTakes {
+			h.mark(now, id)
 		}
 	}
 }
 
-// learn marks the keys that are hot at the leader, which sent the reply.
+// learn marks the keys that are hot according to the leader's reply.
 func (h *hotKeys) learn(now int64, part *shardBatch, reply []byte) {
 	r := decodeUnlessReplayed(reply)
 	for op, res := range results(part.batch, r) {
 		if op.Kind == api.Take && !res.Status.Bare() && isAuto(part.sets[op.Policy]) && r.Sets[res.Set].Mode == api.Leased {
 			h.mu.Lock()
-			h.mark(now, subject{part.sets[op.Policy].Policy, op.Key})
+			h.mark(now, bucketID{part.sets[op.Policy].Policy, op.Key})
 			h.mu.Unlock()
 		}
 	}

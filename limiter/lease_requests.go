@@ -9,45 +9,45 @@ import (
 	"github.com/rlstore/rlstore/lease"
 )
 
-// leaseRequests sends one shard this node's requests for leases, and what it spent. It sends
-// one batch at a time with all that waits. Each shard has its own session, so a retry never
-// applies a batch twice. The goroutine ends when nothing waits.
-type leaseRequests struct {
-	m       *localBuckets
+// leaseQueue sends this node's lease requests and syncs to one shard, one batch at a time. Each shard has
+// its own session, so a retry never applies a batch twice. A goroutine runs only while the queue is not
+// empty.
+type leaseQueue struct {
+	buckets *localBuckets
 	shard   uint32
 	session api.Session
 
-	queue   []*lease.Request // guarded by m.mu
-	running bool             // guarded by m.mu
+	queue   []*lease.Request // guarded by buckets.mu
+	running bool             // guarded by buckets.mu
 }
 
 const (
-	// requestOps bounds the operations of a batch. It must fit in one log entry, because a
+	// maxRequestOps bounds the operations of a batch. It must fit in one log entry, because a
 	// session's batch can't be split.
-	requestOps = 256
+	maxRequestOps = 256
 	// requestTimeout is for one attempt.
 	requestTimeout = 5 * time.Second
 	// requestRetryFor is how long a batch with an unknown outcome is tried again. Shards
-	// remember a session for longer. After that, leases that it was granted expire, and
-	// tokens that it reported as spent may be charged a second time.
+	// remember a session for longer. If the node gives up, any leases that the batch obtained
+	// expire, and the tokens that it reported as spent may be charged twice.
 	requestRetryFor  = 2 * time.Minute
 	requestRetryWait = 500 * time.Millisecond
 )
 
-// send is [lease.Config.Send].
-func (m *localBuckets) send(r *lease.Request) {
-	shard := m.l.catalog.Route(api.Slot(r.Entry().Key()))
-	if m.life.Err() != nil {
-		r.End(m.l.now(), m.life.Err())
+// send implements [lease.Config.Send].
+func (lb *localBuckets) send(r *lease.Request) {
+	shard := lb.limiter.catalog.Route(api.Slot(r.Entry().Key()))
+	if lb.ctx.Err() != nil {
+		r.End(lb.limiter.now(), lb.ctx.Err())
 		return
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	q := m.requests[shard]
+	lb.mu.Lock()
+	defer lb.mu.Unlock()
+	q := lb.queues[shard]
 	if q == nil {
-		q = &leaseRequests{m: m, shard: shard}
+		q = &leaseQueue{buckets: lb, shard: shard}
 		rand.Read(q.session.ID[:]) // never fails
-		m.requests[shard] = q
+		lb.queues[shard] = q
 	}
 	q.queue = append(q.queue, r)
 	if !q.running {
@@ -56,10 +56,10 @@ func (m *localBuckets) send(r *lease.Request) {
 	}
 }
 
-func (q *leaseRequests) run() {
+func (q *leaseQueue) run() {
 	for requests := q.next(); len(requests) > 0; requests = q.next() {
 		err := q.sendBatch(requests)
-		now := q.m.l.now()
+		now := q.buckets.limiter.now()
 		for _, r := range requests {
 			r.End(now, err)
 		}
@@ -67,11 +67,11 @@ func (q *leaseRequests) run() {
 }
 
 // next takes the requests for one batch from the queue. If there are none, run ends.
-func (q *leaseRequests) next() []*lease.Request {
-	q.m.mu.Lock()
-	defer q.m.mu.Unlock()
+func (q *leaseQueue) next() []*lease.Request {
+	q.buckets.mu.Lock()
+	defer q.buckets.mu.Unlock()
 	n, ops := 0, 0
-	for n < len(q.queue) && (n == 0 || ops+len(q.queue[n].Ops) <= requestOps) {
+	for n < len(q.queue) && (n == 0 || ops+len(q.queue[n].Ops) <= maxRequestOps) {
 		ops += len(q.queue[n].Ops)
 		n++
 	}
@@ -81,9 +81,8 @@ func (q *leaseRequests) next() []*lease.Request {
 	return requests
 }
 
-// sendBatch sends one batch and delivers the results. Its error is for the requests that got
-// no result.
-func (q *leaseRequests) sendBatch(requests []*lease.Request) error {
+// sendBatch sends one batch and delivers the results. The error applies to requests without a result.
+func (q *leaseQueue) sendBatch(requests []*lease.Request) error {
 	q.session.Acked = q.session.Seq
 	q.session.Seq++
 	b := &api.Batch{Session: q.session}
@@ -96,7 +95,7 @@ func (q *leaseRequests) sendBatch(requests []*lease.Request) error {
 			b.Add(op)
 		}
 	}
-	breaker := q.m.l.breaker(q.shard)
+	breaker := q.buckets.limiter.breaker(q.shard)
 	maybeApplied := false
 	for began := time.Now(); ; {
 		reply, err := q.attempt(b)
@@ -106,27 +105,27 @@ func (q *leaseRequests) sendBatch(requests []*lease.Request) error {
 		}
 		p := api.AsProblem(err)
 		if isUnavailable(p.Code) {
-			breaker.Failure(q.m.l.now())
+			breaker.Failure(q.buckets.limiter.now())
 		}
 		maybeApplied = maybeApplied || p.Outcome != api.NotApplied
-		if !maybeApplied || !p.Retryable || time.Since(began) > requestRetryFor || !pause(q.m.life, requestRetryWait) {
+		retry := maybeApplied && p.Retryable && time.Since(began) <= requestRetryFor
+		if !retry || !pause(q.buckets.ctx, requestRetryWait) {
 			return err
 		}
 	}
 }
 
-func (q *leaseRequests) attempt(b *api.Batch) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(q.m.life, requestTimeout)
+func (q *leaseQueue) attempt(b *api.Batch) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(q.buckets.ctx, requestTimeout)
 	defer cancel()
-	pl, err := q.m.l.plan(ctx, b, false, Options{})
+	pl, err := q.buckets.limiter.plan(ctx, b, false, Options{})
 	if err != nil {
 		return nil, err
 	}
-	return q.m.l.decide(ctx, pl, Options{})
+	return q.buckets.limiter.decide(ctx, pl, Options{})
 }
 
-// deliver gives each request its results. It returns the last error after which a request
-// should be tried again.
+// deliver gives each request its results. It returns the last retryable error.
 func deliver(requests []*lease.Request, encoded []byte) (last error) {
 	reply, err := api.DecodeReply(encoded)
 	if err != nil {

@@ -1,13 +1,12 @@
 package limiter
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
 	"sync"
 	"time"
-
-	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
@@ -47,8 +46,8 @@ type Leader struct {
 type Log interface {
 	// Leader returns what this node knows about a shard's leader. It doesn't block.
 	Leader(shard uint32) Leader
-	// Submit queues p for the next log entry of shard and returns at once. The answer comes
-	// with [Proposal.Done]. If this node doesn't lead the shard, that is [api.NotLeader].
+	// Submit queues p for the next log entry of shard and returns at once. [Proposal.Done]
+	// delivers the reply, or [api.NotLeader] if this node doesn't lead the shard.
 	Submit(shard uint32, p *Proposal)
 	// Forward sends an encoded batch to another node, which calls [Limiter.Forwarded], and
 	// returns the answer. If ctx ends, the outcome is unknown.
@@ -68,7 +67,7 @@ type Config struct {
 	Denials *activity.Denials // if nil, none are recorded
 
 	// Waiting returns how many batches wait for the next log entry of a shard. In mode auto,
-	// keys become hot while many do. If nil, only the keys named by a policy are hot.
+	// keys become hot while that queue is long. If nil, only the keys named by a policy are hot.
 	Waiting func(shard uint32) int
 }
 
@@ -80,7 +79,7 @@ type Limiter struct {
 	resolver resolver
 	logger   *slog.Logger
 	metrics  *Metrics
-	top      *top
+	top      *topTracker
 	denials  *activity.Denials
 	clock    lease.Clock
 	breakers sync.Map // shard id to *lease.Breaker
@@ -90,25 +89,20 @@ type Limiter struct {
 	memory   *localBuckets
 }
 
-// New returns a limiter. It has goroutines only while it holds leases or soft buckets. Stop
+// New returns a limiter. It runs goroutines only while it holds leases or soft buckets. Stop
 // them with GiveBack or Abandon.
 func New(c Config) *Limiter {
-	inline, _ := lru.New[string, *policy.Set](inlineCache) // fails only for a size of 0
-	external, _ := lru.New[string, *policy.Set](inlineCache)
 	l := &Limiter{
 		catalog: c.Catalog, log: c.Log, replicas: c.Replicas,
-		resolver: resolver{c.Catalog, c.AllowInline, inline, external},
-		logger:   c.Logger, metrics: c.Metrics,
-		top: newTop(), denials: c.Denials,
+		resolver: newResolver(c.Catalog, c.AllowInline),
+		logger:   cmp.Or(c.Logger, slog.Default()), metrics: c.Metrics,
+		top: newTopTracker(), denials: c.Denials,
 		clock: c.Clock, waiting: c.Waiting,
 	}
 	if l.clock == nil {
 		l.clock = lease.MachineClock()
 	}
 	l.memory = newLocalBuckets(l)
-	if l.logger == nil {
-		l.logger = slog.Default()
-	}
 	if l.metrics == nil {
 		l.metrics = NewMetrics(nil)
 	}
@@ -133,7 +127,7 @@ type Options struct {
 	// InPieces puts at most [Piece] operations into each log entry, unless the batch must stay whole. That
 	// takes longer, but other callers wait for one piece instead of the whole batch.
 	InPieces bool
-	// Caller is who sent the batch, for [Limiter.Top]. If empty, nobody is counted.
+	// Caller identifies the sender for [Limiter.Top]. If empty, no caller is counted.
 	Caller api.Caller
 }
 
@@ -198,83 +192,9 @@ func (l *Limiter) Forwarded(ctx context.Context, shard uint32, batch []byte) ([]
 	if err != nil {
 		return nil, err
 	}
-	if !l.log.Leader(shard).Local || slices.ContainsFunc(pl.parts, func(part *shardBatch) bool { return part.shard != shard }) {
+	otherShard := func(part *shardBatch) bool { return part.shard != shard }
+	if !l.log.Leader(shard).Local || slices.ContainsFunc(pl.parts, otherShard) {
 		return nil, l.notLeader(shard)
 	}
 	return l.decide(ctx, pl, o)
-}
-
-// decide sends the plan's parts to their shards and merges the answers. It frees the plan.
-func (l *Limiter) decide(ctx context.Context, pl *plan, o Options) ([]byte, error) {
-	defer pl.free()
-	ctx, cancel := withTimeout(ctx)
-	defer cancel()
-	if len(pl.parts) > 1 {
-		l.dispatchAll(ctx, pl.parts, o)
-	} else if len(pl.parts) == 1 {
-		part := pl.parts[0]
-		l.dispatch(ctx, part, o)
-		// Takes that were charged from memory must not be reported as failed.
-		asResults := len(pl.spent) > 0 || o.ErrorsAsResults && !part.batch.Atomic && part.err != nil && part.err.Code != api.NotLeader
-		if part.err != nil && !asResults {
-			return nil, part.err
-		}
-		if part.err == nil && pl.whole {
-			return part.reply, nil
-		}
-	}
-	return merge(pl), nil
-}
-
-// dispatchAll sends parts to all shards at the same time. A shard with several parts gets
-// them one after the other, so that the operations on a key keep their order.
-func (l *Limiter) dispatchAll(ctx context.Context, parts []*shardBatch, o Options) {
-	var wg sync.WaitGroup
-	for i, first := range parts {
-		follows := func(part *shardBatch) bool { return part.shard == first.shard && part.hasRule == first.hasRule }
-		if slices.ContainsFunc(parts[:i], follows) {
-			continue
-		}
-		wg.Go(func() {
-			for _, part := range parts[i:] {
-				if follows(part) {
-					l.dispatch(ctx, part, o)
-				}
-			}
-		})
-	}
-	wg.Wait()
-}
-
-// dispatch sends a part to its shard and stores the outcome in it.
-func (l *Limiter) dispatch(ctx context.Context, part *shardBatch, o Options) {
-	send := l.send
-	if part.hasRule {
-		send = l.sendWithRule
-	}
-	reply, err := send(ctx, part, o)
-	if err == nil && part.batch.Atomic {
-		err = atomicError(reply)
-	}
-	part.reply = reply
-	if err != nil {
-		part.err = api.AsProblem(err)
-	}
-}
-
-// atomicError returns the error of an atomic batch that the shard refused. In that case all
-// results have the same error.
-func atomicError(reply []byte) error {
-	r, err := api.DecodeReply(reply)
-	if err != nil {
-		return api.NewProblem(api.OutcomeUnknown, "%v", err)
-	}
-	var res api.Result
-	if _, err := r.Next(&res); err != nil {
-		return api.NewProblem(api.OutcomeUnknown, "%v", err)
-	}
-	if res.Status != api.StatusError {
-		return nil
-	}
-	return api.NewProblem(res.Code, "%s", res.Detail)
 }

@@ -15,22 +15,22 @@ import (
 // for example those that use HTTP directly. The Go client has its own.
 type localBuckets struct {
 	*lease.Driver
-	l *Limiter
+	limiter *Limiter
 
-	life context.Context // for work in the background
-	end  context.CancelFunc
+	ctx    context.Context // ends when background work must stop
+	cancel context.CancelFunc
 
-	mu       sync.Mutex                // guards the next field
-	requests map[uint32]*leaseRequests // by shard
+	mu     sync.Mutex             // guards queues
+	queues map[uint32]*leaseQueue // by shard
 }
 
 func newLocalBuckets(l *Limiter) *localBuckets {
-	m := &localBuckets{l: l, requests: map[uint32]*leaseRequests{}}
-	m.life, m.end = context.WithCancel(context.Background())
-	m.Driver = lease.NewDriver(l.clock, lease.Config{
-		Send: m.send, Random: randomBits, Instance: randomBits(), Derive: encodeState,
+	lb := &localBuckets{limiter: l, queues: map[uint32]*leaseQueue{}}
+	lb.ctx, lb.cancel = context.WithCancel(context.Background())
+	lb.Driver = lease.NewDriver(l.clock, lease.Config{
+		Send: lb.send, Random: randomBits, Instance: randomBits(), Derive: encodeState,
 	})
-	return m
+	return lb
 }
 
 // randomBits returns secure random bits. Anyone who could guess the id of a lease could end it.
@@ -45,28 +45,27 @@ func randomBits() uint64 {
 // limiter's goroutines end soon after.
 func (l *Limiter) GiveBack(ctx context.Context) {
 	l.memory.Close(ctx)
-	l.memory.end()
+	l.memory.cancel()
 }
 
 // Abandon stops all work in the background at once, without returning anything. It is for a
 // node that has failed.
 func (l *Limiter) Abandon() {
-	l.memory.end()
-	l.memory.Close(l.memory.life)
+	l.memory.cancel()
+	l.memory.Close(l.memory.ctx)
 }
 
-// entry returns the entry of a key. It creates one if there is none, or returns nil if there
-// are too many.
-func (m *localBuckets) entry(now int64, set *policy.Set, key string) (e *lease.Entry, made bool) {
-	e = m.Get(set.Policy, key)
+// entry returns a key's entry, creating it if necessary. It returns nil if the table is full.
+func (lb *localBuckets) entry(now int64, set *policy.Set, key string) (e *lease.Entry, created bool) {
+	e = lb.Get(set.Policy, key)
 	if e != nil && e.Mode() == set.Mode {
 		return e, false
 	}
-	return m.Put(now, set.Policy, key, &set.SetInfo, nil), true
+	return lb.Put(now, set.Policy, key, &set.SetInfo, nil), true
 }
 
-// spend decides takes from memory if their policies allow it. It waits for leases if it must.
-// It also marks the takes that have a failure rule.
+// spend decides takes from memory if their policies allow it, waiting for leases if necessary. It also marks
+// the takes that have a failure rule.
 func (l *Limiter) spend(ctx context.Context, pl *plan) {
 	var waiting []waiter
 	now := l.now()
@@ -77,12 +76,13 @@ func (l *Limiter) spend(ctx context.Context, pl *plan) {
 		}
 		set := it.set
 		it.hasRule = set.Unavailable != api.FailClosed
-		it.fromMemory = spendable(set) && op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw && op.Costs == ""
+		plain := op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw && op.Costs == ""
+		it.fromMemory = plain && spendable(set)
 		if !it.fromMemory {
 			continue
 		}
-		e, made := l.memory.entry(now, set, op.Key)
-		if e == nil || made && set.Mode == api.Leased {
+		e, created := l.memory.entry(now, set, op.Key)
+		if e == nil || created && set.Mode == api.Leased {
 			it.fromMemory = false // a key's first take needs no lease; there may be no second one
 			continue
 		}
@@ -98,45 +98,46 @@ func (l *Limiter) spend(ctx context.Context, pl *plan) {
 	}
 }
 
+// waiter is a take that waits for a lease.
 type waiter struct {
-	it   *item
-	e    *lease.Entry
-	cost int64
-	ask  *lease.Request
+	item    *item
+	entry   *lease.Entry
+	cost    int64
+	request *lease.Request
 }
 
 // awaitLeases decides takes that wait for leases. All leases have been requested already.
 func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
-	timeout := l.ruleTimeout(ctx)
-	in, cancel := context.WithTimeout(ctx, timeout)
+	timeout := ruleTimeoutWithin(ctx)
+	waitCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, w := range waiting {
-		b := l.breaker(w.it.shard)
-		if b.IsOpen() {
-			w.it.fromMemory = false
+		breaker := l.breaker(w.item.shard)
+		if breaker.IsOpen() {
+			w.item.fromMemory = false
 			continue
 		}
-		out, err := l.memory.Await(in, w.e, w.cost, w.ask)
-		if err != nil && in.Err() != nil && ctx.Err() == nil && timeout >= minRuleTimeout {
-			b.Failure(l.now())
+		out, err := l.memory.Await(waitCtx, w.entry, w.cost, w.request)
+		shardTimedOut := err != nil && waitCtx.Err() != nil && ctx.Err() == nil
+		if shardTimedOut && timeout >= minRuleTimeout {
+			breaker.Failure(l.now())
 		}
-		pl.recordSpent(w.it, out)
+		pl.recordSpent(w.item, out)
 	}
 }
 
-// recordSpent stores the decision of a take that is marked as local. Without a decision, its
-// shard must decide.
+// recordSpent stores a decision made from memory. If out is not a decision, the take goes to its shard.
 func (pl *plan) recordSpent(it *item, out lease.Outcome) {
 	switch out.Verdict {
 	case lease.Allowed, lease.Denied:
-		it.at = uint16(len(pl.spent))
+		it.index = uint16(len(pl.spent))
 		pl.spent = append(pl.spent, out)
 	default:
 		it.fromMemory = false
 	}
 }
 
-// learn updates this node's leases and soft buckets from an answer of the store.
+// learn updates this node's leases and soft buckets from a shard's reply.
 func (l *Limiter) learn(b *api.Batch, sets []*policy.Set, reply []byte) {
 	r, now := decodeUnlessReplayed(reply), l.now()
 	for op, res := range results(b, r) {

@@ -1,7 +1,6 @@
 package limiter
 
 import (
-	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -20,8 +19,8 @@ func soft(s *api.SetInfo) {
 	s.Limits[0].Per = int64(time.Hour)
 }
 
-// left returns how many tokens a bucket has according to its shard.
-func (c *fakeCluster) left(shard uint32, policy, key string) int64 {
+// tokensLeft returns how many tokens a bucket has according to its shard.
+func (c *fakeCluster) tokensLeft(shard uint32, policy, key string) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r, err := api.DecodeReply(c.machines[shard].StalePeek(api.Op{Kind: api.Peek, Key: key}, c.nodes["n1"].sets[policy]))
@@ -35,8 +34,8 @@ func (c *fakeCluster) left(shard uint32, policy, key string) int64 {
 
 func TestLeasesSaveProposalsAndReturnUnusedTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newFake(t)
-		c.policy("l", 10_000, leased)
+		c := newFakeCluster(t)
+		c.addPolicy("l", 10_000, leased)
 		k := keyIn(1, 0)
 		var mu sync.Mutex
 		var wg sync.WaitGroup
@@ -45,7 +44,7 @@ func TestLeasesSaveProposalsAndReturnUnusedTokens(t *testing.T) {
 			for range 4 {
 				wg.Go(func() {
 					for range 60 {
-						res, source, err := n.one(t, take("l", k))
+						res, source, err := n.doOne(t, take("l", k))
 						if err != nil {
 							t.Error(err)
 							return
@@ -55,7 +54,7 @@ func TestLeasesSaveProposalsAndReturnUnusedTokens(t *testing.T) {
 							allowed[source]++
 						}
 						if source == api.FromLease && res.Commit.Index == 0 {
-							t.Errorf("from a lease that is nowhere in the log: %+v", res)
+							t.Errorf("got %+v, want the commit that granted the lease", res)
 						}
 						mu.Unlock()
 						time.Sleep(10 * time.Millisecond)
@@ -66,26 +65,22 @@ func TestLeasesSaveProposalsAndReturnUnusedTokens(t *testing.T) {
 		wg.Wait()
 		submits, _ := c.counts()
 		if n := allowed[api.FromLease]; n < 500 || n+allowed[api.FromStore] != 720 {
-			t.Errorf("allowed by source: %v; 720 are far from the burst", allowed)
+			t.Errorf("allowed by source: %v; want all 720, at least 500 of them leased", allowed)
 		}
 		if submits > 200 {
-			t.Errorf("%d proposals for 720 takes", submits)
+			t.Errorf("%d proposals for 720 takes, want at most 200", submits)
 		}
 		c.giveBack()
-		if got := c.left(1, "l", k); got != 10_000-720 {
-			t.Errorf("the store has %d left of 10000 when 720 were spent and the rest was given back", got)
+		if got := c.tokensLeft(1, "l", k); got != 10_000-720 {
+			t.Errorf("the store has %d tokens left, want 10000-720", got)
 		}
-		if _, source, err := c.nodes["n1"].one(t, take("l", k)); err != nil || source != api.FromStore {
-			t.Errorf("after everything was given back, from %d, %v", source, err)
-		}
+		c.nodes["n1"].wantSource(t, take("l", k), api.FromStore)
 	})
 }
 
 func TestLeasesOfManyNodesNeverExceedTheBurst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newFake(t)
-		defer c.giveBack()
-		c.policy("l", 100, leased)
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.addPolicy("l", 100, leased)
 		k := keyIn(2, 0)
 		var mu sync.Mutex
 		var wg sync.WaitGroup
@@ -94,7 +89,7 @@ func TestLeasesOfManyNodesNeverExceedTheBurst(t *testing.T) {
 			for range 8 {
 				wg.Go(func() {
 					for range 50 {
-						if res, _, err := n.one(t, take("l", k)); err != nil {
+						if res, _, err := n.doOne(t, take("l", k)); err != nil {
 							t.Error(err)
 						} else if res.Status == api.StatusAllowed {
 							mu.Lock()
@@ -108,36 +103,34 @@ func TestLeasesOfManyNodesNeverExceedTheBurst(t *testing.T) {
 		}
 		wg.Wait()
 		if passed > 100 || passed < 30 {
-			t.Errorf("%d of 100 passed", passed)
+			t.Errorf("%d takes passed, want 30 to 100", passed)
 		}
 	})
 }
 
 func TestSoftTakesAreChargedByTheNextSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newFake(t)
-		c.policy("s", 100, soft)
+		c := newFakeCluster(t)
+		c.addPolicy("s", 100, soft)
 		k := keyIn(1, 0)
 		for id, n := range c.nodes {
 			for i := range 30 {
-				if res, source, err := n.one(t, take("s", k)); err != nil || res.Status != api.StatusAllowed || source != api.FromSoft {
-					t.Fatalf("%s, take %d: %+v from %d, %v", id, i, res, source, err)
+				if res, source, err := n.doOne(t, take("s", k)); err != nil || res.Status != api.StatusAllowed || source != api.FromSoft {
+					t.Fatalf("%s, take %d: got %+v from source %d, error %v; want it allowed by the soft bucket", id, i, res, source, err)
 				}
 			}
 		}
 		if submits, _ := c.counts(); submits != 0 {
-			t.Errorf("%d proposals before the first sync", submits)
+			t.Errorf("%d proposals before the first sync, want none", submits)
 		}
 		time.Sleep(2 * time.Second)
-		if got := c.left(1, "s", k); got != 10 {
-			t.Errorf("the store has %d left of 100 when 90 were spent", got)
+		if got := c.tokensLeft(1, "s", k); got != 10 {
+			t.Errorf("the store has %d tokens left, want 10", got)
 		}
-		if _, source, err := c.nodes["n1"].one(t, take("s", k)); err != nil || source != api.FromSoft {
-			t.Errorf("from %d, %v", source, err)
-		}
+		c.nodes["n1"].wantSource(t, take("s", k), api.FromSoft)
 		c.giveBack()
-		if got := c.left(1, "s", k); got != 9 {
-			t.Errorf("at the end the store has %d left of 100 when 91 were spent", got)
+		if got := c.tokensLeft(1, "s", k); got != 9 {
+			t.Errorf("at the end the store has %d tokens left, want 9", got)
 		}
 	})
 }
@@ -149,20 +142,20 @@ func TestRetriedSyncIsChargedOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newFake(t)
-				c.policy("s", 100, soft)
+				c := newFakeCluster(t)
+				c.addPolicy("s", 100, soft)
 				k := keyIn(1, 0)
 				n := c.nodes["n1"]
-				c.script(1, faults...)
+				c.injectFaults(1, faults...)
 				for range 30 {
-					if _, _, err := n.one(t, take("s", k)); err != nil {
+					if _, _, err := n.doOne(t, take("s", k)); err != nil {
 						t.Fatal(err)
 					}
 				}
 				time.Sleep(time.Minute)
 				c.giveBack()
-				if got := c.left(1, "s", k); got != 70 {
-					t.Errorf("the store has %d left of 100 when 30 were spent", got)
+				if got := c.tokensLeft(1, "s", k); got != 70 {
+					t.Errorf("the store has %d tokens left, want 70", got)
 				}
 			})
 		})
@@ -172,34 +165,32 @@ func TestRetriedSyncIsChargedOnce(t *testing.T) {
 // The test also fails if a goroutine remains, because synctest waits for all of them.
 func TestAbandonReturnsNoLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newFake(t)
-		c.policy("s", 100, soft)
-		c.policy("l", 100, leased)
+		c := newFakeCluster(t)
+		c.addPolicy("s", 100, soft)
+		c.addPolicy("l", 100, leased)
 		n, k := c.nodes["n1"], keyIn(1, 0)
 		for range 30 {
 			for _, p := range []string{"s", "l"} {
-				if res, _, err := n.one(t, take(p, k)); err != nil || res.Status != api.StatusAllowed {
-					t.Fatalf("%s: %+v, %v", p, res, err)
+				if res, _, err := n.doOne(t, take(p, k)); err != nil || res.Status != api.StatusAllowed {
+					t.Fatalf("%s: got %+v, error %v; want the take allowed", p, res, err)
 				}
 			}
 		}
 		before := c.applied(1)
-		c.nobodyLeads() // so the sync waits
+		c.removeLeaders() // so the sync waits
 		time.Sleep(3 * time.Second)
 		n.Abandon()
 		c.setLeader(1, "n1")
 		time.Sleep(time.Minute)
 		if after := c.applied(1); before == 0 || after != before {
-			t.Errorf("%d operations were applied, and %d before it failed", after, before)
+			t.Errorf("%d operations are applied after Abandon and %d before; want the same number, above 0", after, before)
 		}
 	})
 }
 
 func TestSomeTakesAlwaysGoToTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newFake(t)
-		defer c.giveBack()
-		c.policy("s", 100, soft)
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.addPolicy("s", 100, soft)
 		n, k := c.nodes["n1"], keyIn(1, 0)
 		waits := take("s", k)
 		waits.MaxWait = 5
@@ -207,16 +198,16 @@ func TestSomeTakesAlwaysGoToTheLog(t *testing.T) {
 			"request id": batchOf(take("s", k).id("x")),
 			"max wait":   batchOf(waits),
 			"atomic":     atomically(batchOf(take("s", k))),
-			"session":    session(batchOf(take("s", k)), 1),
-			"mixed":      batchOf(take("s", k), take("s", k).as(api.Peek).cost(0)),
+			"session":    inSession(batchOf(take("s", k)), 1),
+			"mixed":      batchOf(take("s", k), peek("s", k)),
 		} {
 			reply, err := n.Do(bg, b, Options{})
 			if err != nil {
 				t.Fatal(name, err)
 			}
-			r, all := decoded(t, reply)
+			r, all := decodeReply(t, reply)
 			if r.Sets[all[0].Set].Source != api.FromStore || all[0].Commit.Index == 0 && r.Commit.Index == 0 {
-				t.Errorf("%s: %+v of %+v", name, all[0], r.Sets)
+				t.Errorf("%s: got %+v with sets %+v, want a decision from the log", name, all[0], r.Sets)
 			}
 		}
 		// A forwarded take goes to the log, too.
@@ -225,17 +216,15 @@ func TestSomeTakesAlwaysGoToTheLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, _ := decoded(t, reply); r.Sets[0].Source != api.FromStore || r.Commit.Index == 0 {
-			t.Errorf("a forwarded take was spent here: %+v", r)
+		if r, _ := decodeReply(t, reply); r.Sets[0].Source != api.FromStore || r.Commit.Index == 0 {
+			t.Errorf("a forwarded take was decided from memory: %+v", r)
 		}
 	})
 }
 
 func TestBatchIsPartlyDecidedFromMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newFake(t)
-		defer c.giveBack()
-		c.policy("s", 5, soft)
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.addPolicy("s", 5, soft)
 		n := c.nodes["n3"]
 		var ops []namedOp
 		for i := range 40 {
@@ -243,54 +232,51 @@ func TestBatchIsPartlyDecidedFromMemory(t *testing.T) {
 			ops = append(ops, take([]string{"s", "api"}[i%2], k))
 		}
 		ops = append(ops, take("s", "bad\n"), take("s", "k").cost(6))
-		reply, err := n.Do(bg, batchOf(ops...), Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		r, all := decoded(t, reply)
+		r, all := n.mustDo(t, batchOf(ops...))
 		for i, res := range all[:40] {
 			set := r.Sets[res.Set]
 			if set.Policy != ops[i].policy || (set.Source == api.FromSoft) != (ops[i].policy == "s") || res.Status != api.StatusAllowed {
-				t.Errorf("take %d of %s: %+v of %+v", i, ops[i].policy, res, set)
+				t.Errorf("take %d of %s: got %+v with set %+v, want it allowed in its policy's mode", i, ops[i].policy, res, set)
 			}
 		}
 		if all[40].Code != api.InvalidRequest || all[41].Code != api.CostExceedsBurst {
-			t.Errorf("%+v", all[40:])
+			t.Errorf("got %+v, want invalid-request and cost-exceeds-burst", all[40:])
 		}
 	})
 }
 
 func TestFailureRuleDecidesWhenALeaseIsEmpty(t *testing.T) {
-	for rule, want := range map[uint8]uint8{api.FailOpen: api.FromOpen, api.FailLocal: api.FromLocal} {
-		t.Run(fmt.Sprint(rule), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newFake(t)
-				defer c.giveBack()
-				c.policy("l", 1000, func(s *api.SetInfo) { leased(s); s.Unavailable = rule })
+	for name, tc := range map[string]struct{ rule, source uint8 }{
+		"open":  {api.FailOpen, api.FromOpen},
+		"local": {api.FailLocal, api.FromLocal},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, c *fakeCluster) {
+				c.addPolicy("l", 1000, func(s *api.SetInfo) { leased(s); s.Unavailable = tc.rule })
 				n, k := c.nodes["n1"], keyIn(1, 0)
 				for range 100 {
-					if _, _, err := n.one(t, take("l", k)); err != nil {
+					if _, _, err := n.doOne(t, take("l", k)); err != nil {
 						t.Fatal(err)
 					}
 					time.Sleep(time.Millisecond)
 				}
-				c.nobodyLeads()
+				c.removeLeaders()
 				sources := map[uint8]int{}
 				var longest time.Duration
 				for range 1000 {
 					start := time.Now()
-					_, source, err := n.one(t, take("l", k))
+					_, source, err := n.doOne(t, take("l", k))
 					if err != nil {
 						t.Fatal(err)
 					}
 					longest = max(longest, time.Since(start))
 					sources[source]++
 				}
-				if sources[api.FromLease] == 0 || sources[want] < 500 || sources[api.FromLease]+sources[want] != 1000 {
-					t.Errorf("by source: %v", sources)
+				if sources[api.FromLease] == 0 || sources[tc.source] < 500 || sources[api.FromLease]+sources[tc.source] != 1000 {
+					t.Errorf("takes by source are %v, want some leased and the rest, at least 500, from source %d", sources, tc.source)
 				}
 				if longest > 2*ruleTimeout {
-					t.Errorf("a take lasted %v", longest)
+					t.Errorf("a take lasted %v, want at most %v", longest, 2*ruleTimeout)
 				}
 			})
 		})
@@ -300,18 +286,16 @@ func TestFailureRuleDecidesWhenALeaseIsEmpty(t *testing.T) {
 func TestChargedTakeIsNotReportedAsFailed(t *testing.T) {
 	for name, o := range map[string]Options{"forwarding": {}, "no forwarding": {NoForward: true}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newFake(t)
-				defer c.giveBack()
-				c.policy("s", 100, soft)
-				c.script(2, refusedOverloaded)
+			inBubble(t, func(t *testing.T, c *fakeCluster) {
+				c.addPolicy("s", 100, soft)
+				c.injectFaults(2, refusedOverloaded)
 				reply, err := c.nodes["n1"].Do(bg, batchOf(take("s", keyIn(1, 0)), take("api", keyIn(2, 0))), o)
 				if err != nil {
 					t.Fatalf("the first take was charged, but the whole batch failed: %v", err)
 				}
-				_, all := decoded(t, reply)
+				_, all := decodeReply(t, reply)
 				if all[0].Status != api.StatusAllowed || all[1].Status != api.StatusError || all[1].Code.Info().Outcome != api.NotApplied {
-					t.Errorf("%+v", all)
+					t.Errorf("got %+v, want the first take allowed and the second not applied", all)
 				}
 			})
 		})

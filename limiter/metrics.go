@@ -12,15 +12,15 @@ import (
 	"github.com/rlstore/rlstore/lease"
 )
 
-// shownAs returns the name under which a policy is counted. All inline limits have the same.
-func shownAs(policy string) string {
+// displayName returns a policy's name for metrics and rankings. All inline limits share one name.
+func displayName(policy string) string {
 	if strings.HasPrefix(policy, "inline:") {
 		return "inline"
 	}
 	return policy
 }
 
-// The results of takes in metrics.
+// Values of the label "result".
 const (
 	resultDenied = iota
 	resultAllowed
@@ -30,8 +30,8 @@ const (
 
 var resultNames = [...]string{"denied", "allowed", "shadowed", "off"}
 
-// Metrics counts what the limiter does. No metric has a label for keys, because callers would
-// decide how many there are.
+// Metrics counts what the limiter does. Keys are never labels, because callers could then create
+// any number of series.
 type Metrics struct {
 	Traffic activity.Traffic
 
@@ -42,7 +42,7 @@ type Metrics struct {
 	retried   *prometheus.CounterVec
 }
 
-// NewMetrics registers the limiter's counters with r, unless that is nil.
+// NewMetrics registers the limiter's counters with r, which may be nil.
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		decisions: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -92,10 +92,10 @@ func (m *Metrics) count(now time.Time, reply []byte) (t tally) {
 			if res.Code == api.TooManyRequests {
 				t.rejected = 1
 			}
-		case res.Duplicate:
+		case res.Duplicate: // already counted
 		case res.Status == api.StatusDenied:
 			counts[res.Set][resultDenied]++
-		case res.Status != api.StatusAllowed && res.Status != api.StatusHeld:
+		case res.Status != api.StatusAllowed && res.Status != api.StatusHeld: // not a decision
 		case res.Shadowed:
 			counts[res.Set][resultShadowed]++
 		case r.Sets[res.Set].Enforcement == api.Off:
@@ -105,14 +105,15 @@ func (m *Metrics) count(now time.Time, reply []byte) (t tally) {
 		}
 	}
 	for i, c := range counts {
-		name, sum := shownAs(r.Sets[i].Policy), api.Counts{Denied: uint64(c[resultDenied] + c[resultShadowed])}
+		name := displayName(r.Sets[i].Policy)
+		sum := api.Counts{Denied: uint64(c[resultDenied] + c[resultShadowed])}
 		for result, n := range c {
 			sum.Takes += uint64(n)
 			if n > 0 {
 				m.decisions.WithLabelValues(name, r.Sets[i].SourceName(), resultNames[result]).Add(float64(n))
 			}
 		}
-		t.takes, t.denied = t.takes+sum.Takes, t.denied+sum.Denied
+		t.taken, t.denied = t.taken+sum.Takes, t.denied+sum.Denied
 		m.Traffic.Add(now, name, sum)
 	}
 	return t
@@ -126,41 +127,39 @@ var (
 		"Tokens of this node's leases: granted, and, once a lease has ended, spent or returned.", []string{"what"}, nil)
 	descBreaker = prometheus.NewDesc("rlstore_shard_breaker_open",
 		"1 while this node considers the shard unavailable, so that failure rules decide. Worry about 1 for 10 s.", []string{"shard"}, nil)
-	descSoft = [...]*prometheus.Desc{
-		prometheus.NewDesc("rlstore_soft_instances",
-			"Processes that synced buckets of a soft policy with this node in the last minute.", []string{"policy"}, nil),
-		prometheus.NewDesc("rlstore_soft_bound_tokens",
-			"How far the current number of processes can exceed a limit of the policy, in tokens.", []string{"policy"}, nil),
-		prometheus.NewDesc("rlstore_soft_overshoot_tokens",
-			"The largest overshoot of any key in the last minute, in tokens. It should stay below the bound.", []string{"policy"}, nil),
-	}
+	descSoftInstances = prometheus.NewDesc("rlstore_soft_instances",
+		"Processes that synced buckets of a soft policy with this node in the last minute.", []string{"policy"}, nil)
+	descSoftBound = prometheus.NewDesc("rlstore_soft_bound_tokens",
+		"How far the current number of processes can exceed a limit of the policy, in tokens.", []string{"policy"}, nil)
+	descSoftOvershoot = prometheus.NewDesc("rlstore_soft_overshoot_tokens",
+		"The largest overshoot of any key in the last minute, in tokens. It should stay below the bound.", []string{"policy"}, nil)
 )
 
 // Describe implements [prometheus.Collector].
-func (l *Limiter) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range append(descSoft[:], descKeys, descTokens, descBreaker) {
-		to <- d
+func (l *Limiter) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{descKeys, descTokens, descBreaker, descSoftInstances, descSoftBound, descSoftOvershoot} {
+		ch <- d
 	}
 }
 
 // Collect implements [prometheus.Collector].
-func (l *Limiter) Collect(to chan<- prometheus.Metric) {
+func (l *Limiter) Collect(ch chan<- prometheus.Metric) {
 	s := l.memory.Stats()
-	to <- prometheus.MustNewConstMetric(descKeys, prometheus.GaugeValue, float64(s.Entries))
+	ch <- prometheus.MustNewConstMetric(descKeys, prometheus.GaugeValue, float64(s.Entries))
 	for what, n := range map[string]int64{"granted": s.Granted, "spent": s.Spent, "returned": s.Returned} {
-		to <- prometheus.MustNewConstMetric(descTokens, prometheus.CounterValue, float64(n), what)
+		ch <- prometheus.MustNewConstMetric(descTokens, prometheus.CounterValue, float64(n), what)
 	}
 	l.breakers.Range(func(shard, b any) bool {
 		open := 0.0
 		if b.(*lease.Breaker).IsOpen() {
 			open = 1
 		}
-		to <- prometheus.MustNewConstMetric(descBreaker, prometheus.GaugeValue, open, fmt.Sprint(shard))
+		ch <- prometheus.MustNewConstMetric(descBreaker, prometheus.GaugeValue, open, fmt.Sprint(shard))
 		return true
 	})
 	for name, values := range l.soft.values(time.Duration(l.now())) {
-		for i, v := range values {
-			to <- prometheus.MustNewConstMetric(descSoft[i], prometheus.GaugeValue, float64(v), name)
-		}
+		ch <- prometheus.MustNewConstMetric(descSoftInstances, prometheus.GaugeValue, float64(values.instances), name)
+		ch <- prometheus.MustNewConstMetric(descSoftBound, prometheus.GaugeValue, float64(values.bound), name)
+		ch <- prometheus.MustNewConstMetric(descSoftOvershoot, prometheus.GaugeValue, float64(values.overshoot), name)
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func TestMetricsCountDecisionsByPolicy(t *testing.T) {
-	c := newFake(t)
+	c := newFakeCluster(t)
 	reg := prometheus.NewRegistry()
 	n := c.nodes["n1"]
 	n.metrics = NewMetrics(reg)
@@ -19,17 +19,13 @@ func TestMetricsCountDecisionsByPolicy(t *testing.T) {
 	b := batchOf(take("small", k), take("small", k).cost(2), take("small", k), take("api", k), take("nope", k), take("api", keyIn(1, 0)))
 	b.Policies = append(b.Policies, api.PolicyRef{Inline: []byte(`[{"name":"x","rate":5,"per":"1s"}]`)})
 	b.Add(api.Op{Kind: api.Take, Cost: 1, Key: k, Policy: len(b.Policies) - 1})
-	if _, err := n.Do(bg, b, Options{}); err != nil {
-		t.Fatal(err)
-	}
+	n.mustDo(t, b)
 	for range 2 { // the second is a duplicate
-		if _, err := n.Do(bg, batchOf(take("api", k).id("x")), Options{}); err != nil {
-			t.Fatal(err)
-		}
+		n.mustDo(t, batchOf(take("api", k).id("x")))
 	}
-	c.script(1, refusedOverloaded)
+	c.injectFaults(1, refusedOverloaded)
 	if _, err := n.Do(bg, batchOf(take("api", keyIn(1, 0)), take("api", keyIn(1, 0))), Options{}); err == nil {
-		t.Fatal("no error")
+		t.Fatal("a batch for an overloaded shard succeeded")
 	}
 	const want = `
 # HELP rlstore_decisions_total Takes, reservations and permits that callers of this node asked for, by policy, who decided, and result.

@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// plan says for each operation of a batch who decides it.
+// plan records who decides each operation of a batch.
 type plan struct {
 	batch *api.Batch
 	sets  []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
@@ -24,10 +24,10 @@ type plan struct {
 
 	inPieces     bool // see Options
 	onlyTakes    bool // all operations are takes
-	needsRewrite bool // some keys have other limits than their policy (overrides or hot keys), or holds need other ids
+	needsRewrite bool // an override or a hot key changes some limits, or a hold's id needs another slot
 }
 
-// plans are reused. Without that, planning took about a quarter longer.
+// plans recycles plans. Without it, planning takes about 25% longer.
 var plans = sync.Pool{New: func() any { return new(plan) }}
 
 func newPlan(b *api.Batch) *plan {
@@ -48,7 +48,7 @@ type item struct {
 	set        *policy.Set  // its limits; nil if it acts on a hold
 	problem    *api.Problem // if it is invalid
 	shard      uint32
-	at         uint16 // index in plan.spent if fromMemory, else in plan.parts
+	index      uint16 // index in plan.spent if fromMemory, else in plan.parts
 	kind       api.Kind
 	off        bool // it passes, because its policy is off
 	fromMemory bool // this node decides it from memory
@@ -57,25 +57,9 @@ type item struct {
 
 func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }
 
-// shardBatch is the part of a batch that one shard decides in one log entry.
-type shardBatch struct {
-	shard   uint32
-	batch   *api.Batch
-	sets    []*policy.Set
-	hasRule bool // its operations are takes that have failure rules
-
-	limits int  // bytes of its sets in a log entry
-	full   bool // further operations go to another entry
-
-	// The outcome, once known.
-	reply []byte
-	err   *api.Problem
-}
-
-// plan checks b, decides from memory what it can, and splits the rest by shard. If it
-// returns an error, nothing was charged. mayDecide allows decisions from memory. It is
-// false for batches from other nodes, and for the leases of this one.
-func (l *Limiter) plan(ctx context.Context, b *api.Batch, mayDecide bool, o Options) (*plan, error) {
+// plan checks b, decides what it can from memory, and splits the rest by shard. If it returns an error,
+// nothing was charged. useMemory is false for forwarded batches and for this node's own lease requests.
+func (l *Limiter) plan(ctx context.Context, b *api.Batch, useMemory bool, o Options) (*plan, error) {
 	pl := newPlan(b)
 	pl.inPieces = o.InPieces && !pl.mustStayWhole()
 	l.resolver.check(pl)
@@ -87,7 +71,7 @@ func (l *Limiter) plan(ctx context.Context, b *api.Batch, mayDecide bool, o Opti
 		l.leaseHotKeys(pl)
 		// A peek or a refund in the same batch must see the takes before it, so the shard
 		// decides all of them.
-		if mayDecide && pl.onlyTakes && !pl.mustStayWhole() {
+		if useMemory && pl.onlyTakes && !pl.mustStayWhole() {
 			l.spend(ctx, pl)
 		}
 	}
@@ -124,118 +108,20 @@ func (pl *plan) allowUnenforced() {
 	}
 }
 
-// leaseHotKeys replaces the limits of hot keys: they are the same, but in mode leased.
+// leaseHotKeys switches the operations on hot keys to mode leased.
 func (l *Limiter) leaseHotKeys(pl *plan) {
-	if !slices.ContainsFunc(pl.sets, func(s *policy.Set) bool { return s != nil && isAuto(s) }) {
+	if !slices.ContainsFunc(pl.sets, isAuto) {
 		return
 	}
 	for i, op := range pl.batch.All() {
 		it := &pl.items[i]
-		if it.forShard() && it.set != nil && isAuto(it.set) && (op.Kind == api.Lease || l.isHot(it.set, op.Key)) {
+		if it.forShard() && isAuto(it.set) && (op.Kind == api.Lease || l.isHot(it.set, op.Key)) {
 			it.set, pl.needsRewrite = it.set.Hot, true
 		}
 	}
 }
 
-// maxShardBatch is the size in bytes at which a part is full. The last operation can exceed it,
-// but with its limits it has less than 8 KiB, so the part still fits in a log entry.
-const maxShardBatch = api.MaxEntry - 8<<10
-
-// limitsSize returns how many bytes a set needs in a log entry: its encoding, length and
-// index.
-func limitsSize(s *policy.Set) int { return len(s.Encoded) + 6 }
-
-// split creates the parts for the shards. Each has only the limits that its operations
-// need, and fits in one log entry. Most batches need a single part and stay as they are.
-func (pl *plan) split(slotMap uint64) error {
-	b := pl.batch
-	pl.whole = pl.isUniform()
-	if pl.whole {
-		pl.parts = []*shardBatch{{shard: pl.items[0].shard, hasRule: pl.items[0].hasRule, batch: b, sets: pl.sets}}
-		return nil
-	}
-	for i, op := range b.All() {
-		it := &pl.items[i]
-		if !it.forShard() {
-			continue
-		}
-		n := slices.IndexFunc(pl.parts, func(part *shardBatch) bool { return part.shard == it.shard && part.hasRule == it.hasRule && !part.full })
-		if n < 0 {
-			n = len(pl.parts)
-			pl.parts = append(pl.parts, &shardBatch{shard: it.shard, hasRule: it.hasRule, batch: &api.Batch{
-				Atomic: b.Atomic, Session: b.Session, Caller: b.Caller, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
-			}})
-		}
-		it.at = uint16(n)
-		part := pl.parts[n]
-		if !op.Kind.OnHold() {
-			ref := b.Policies[op.Policy]
-			op.Policy = slices.Index(part.sets, it.set)
-			if op.Policy < 0 {
-				op.Policy = len(part.sets)
-				part.sets, part.batch.Policies = append(part.sets, it.set), append(part.batch.Policies, ref)
-				part.limits += limitsSize(it.set)
-			}
-		}
-		if op.Kind.MakesHold() {
-			op.Hold.ID = op.Hold.ID.WithSlot(slotOf(&op, it.set))
-		}
-		part.batch.Add(op)
-		// With a failure rule, pieces that run out of time would pass unchecked.
-		piece := pl.inPieces && !part.hasRule && part.batch.N == Piece
-		part.full = piece || !pl.mustStayWhole() && len(part.batch.Ops)+part.limits >= maxShardBatch
-	}
-	if len(pl.parts) > 1 && pl.mustStayWhole() {
-		p := pl.crossShard()
-		p.SlotMapVersion = slotMap
-		return p
-	}
-	pl.whole = len(pl.parts) == 1 && pl.parts[0].batch.N == b.N
-	return nil
-}
-
-// mustStayWhole reports whether the batch must be in a single log entry.
-func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Session.Seq != 0 }
-
-// isUniform reports whether the batch can be a single part as it is.
-func (pl *plan) isUniform() bool {
-	first := &pl.items[0]
-	for i := range pl.items {
-		if it := &pl.items[i]; !it.forShard() || it.shard != first.shard || it.hasRule != first.hasRule {
-			return false
-		}
-	}
-	if pl.needsRewrite || pl.inPieces || slices.Contains(pl.sets, nil) {
-		return false
-	}
-	size := len(pl.batch.Ops) + 64 // for the entry's own fields
-	for _, s := range pl.sets {
-		size += limitsSize(s)
-	}
-	return size <= api.MaxEntry || pl.mustStayWhole()
-}
-
-// crossShard is the error of a batch that must stay whole but has keys in several shards. A
-// session numbers its batches for each shard separately. If a batch went to a second
-// shard, its number might already belong to another batch there.
-func (pl *plan) crossShard() *api.Problem {
-	what := "an atomic batch"
-	if !pl.batch.Atomic {
-		what = "a batch of a session"
-	}
-	first := func(part *shardBatch) string {
-		for _, op := range part.batch.All() {
-			return op.Subject()
-		}
-		return ""
-	}
-	a, b := pl.parts[0], pl.parts[1]
-	return api.NewProblem(api.CrossShard,
-		"%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; the same {tag} inside both keys puts them together, unless a policy has a pool",
-		what, first(a), a.shard, first(b), b.shard)
-}
-
-// mayDecideLocally reports whether a policy needs more than a decision in the log.
+// mayDecideLocally reports whether a lease, a soft bucket or a failure rule may decide a policy's takes.
 func mayDecideLocally(s *policy.Set) bool {
 	return s != nil && (s.Mode != api.Strict || s.Unavailable != api.FailClosed || isAuto(s))
 }
@@ -247,22 +133,4 @@ func isOff(s *policy.Set) bool  { return s != nil && s.Enforcement == api.Off }
 func isSoft(s *policy.Set) bool { return s.Mode == api.Soft }
 
 // isAuto reports whether the policy's keys can become hot.
-func isAuto(s *policy.Set) bool { return s.Hot != nil }
-
-// repeatable reports whether b can be sent again after an unknown outcome: either the shard
-// recognises the retry, or a second time does no harm.
-//
-// Resets are not repeatable: a second one would also undo the takes after the first.
-// Neither are leases: a shard recognises a lease only until it ends, and then a retry would
-// create another one that nobody uses.
-func repeatable(b *api.Batch) bool {
-	if b.Session.Seq != 0 {
-		return true
-	}
-	for _, op := range b.All() {
-		if op.Kind != api.Peek && op.RequestID == "" && !op.Kind.OnHold() && (!op.Kind.MakesHold() || op.Kind == api.Lease) {
-			return false
-		}
-	}
-	return true
-}
+func isAuto(s *policy.Set) bool { return s != nil && s.Hot != nil }

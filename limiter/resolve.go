@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"context"
 	"strings"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -11,8 +12,8 @@ import (
 
 // The cache of parsed inline limits.
 const (
-	inlineCache    = 4096 // entries
-	inlineCacheMax = 2048 // bytes of JSON; longer limits are not cached
+	cacheEntries   = 4096 // entries
+	maxCachedBytes = 2048 // bytes of JSON; longer limits are not cached
 )
 
 // resolver looks up the limits of a batch and checks its operations.
@@ -20,7 +21,13 @@ type resolver struct {
 	catalog     Catalog
 	allowInline bool
 	inline      *lru.Cache[string, *policy.Set] // parsed limits by their JSON
-	external    *lru.Cache[string, *policy.Set] // by the results of api.External
+	external    *lru.Cache[string, *policy.Set] // parsed limits by their [api.External] name
+}
+
+func newResolver(catalog Catalog, allowInline bool) resolver {
+	inline, _ := lru.New[string, *policy.Set](cacheEntries) // fails only for a size of 0
+	external, _ := lru.New[string, *policy.Set](cacheEntries)
+	return resolver{catalog, allowInline, inline, external}
 }
 
 // check finds the limits and the shard of each operation, or what is wrong with it.
@@ -32,16 +39,17 @@ func (r *resolver) check(pl *plan) {
 		it := &pl.items[i]
 		it.kind = op.Kind
 		var set *policy.Set
-		var unknown *api.Problem
+		var policyErr *api.Problem
 		if !op.Kind.OnHold() {
 			set = pl.sets[op.Policy]
 			it.set = limitsOf(set, op.Key)
 			pl.needsRewrite = pl.needsRewrite || it.set != set
 			if unresolved != nil {
-				unknown = unresolved[op.Policy]
+				policyErr = unresolved[op.Policy]
 			}
 		}
-		if it.problem = check(&op, b, it.set, it.set != set, unknown); it.problem == nil {
+		it.problem = checkOp(&op, b, it.set, it.set != set, policyErr)
+		if it.problem == nil {
 			slot := slotOf(&op, it.set)
 			it.shard = r.catalog.Route(slot)
 			pl.needsRewrite = pl.needsRewrite || op.Kind.MakesHold() && op.Hold.ID.Slot() != slot
@@ -50,7 +58,7 @@ func (r *resolver) check(pl *plan) {
 	}
 }
 
-// slotOf returns the slot of an operation. s has its limits, if it doesn't act on a hold.
+// slotOf returns the slot of an operation. s is nil if the operation acts on a hold.
 func slotOf(op *api.Op, s *policy.Set) uint16 {
 	if op.Kind.OnHold() {
 		return op.Hold.ID.Slot()
@@ -58,7 +66,7 @@ func slotOf(op *api.Op, s *policy.Set) uint16 {
 	return s.Slot(op.Key)
 }
 
-// limitsOf returns the limits of a key: those of its override, or else s, which may be nil.
+// limitsOf returns the key's override if it has one, and otherwise s, which may be nil.
 func limitsOf(s *policy.Set, key string) *policy.Set {
 	if s != nil && s.Overrides != nil {
 		if o := s.Overrides.Override(key); o != nil {
@@ -68,29 +76,29 @@ func limitsOf(s *policy.Set, key string) *policy.Set {
 	return s
 }
 
-// resolve returns the limits of each policy, and its problem if it has one. bad is nil if
-// there are no problems. An unknown policy has a problem and an empty set, see [check].
-func (r *resolver) resolve(refs []api.PolicyRef) (sets []*policy.Set, bad []*api.Problem) {
+// resolve returns each policy's limits and problem. problems is nil if there are none. An unknown policy gets
+// both a problem and an empty set; [checkOp] explains why.
+func (r *resolver) resolve(refs []api.PolicyRef) (sets []*policy.Set, problems []*api.Problem) {
 	sets = make([]*policy.Set, len(refs))
 	for i := range refs {
 		var p *api.Problem
-		sets[i], p = r.one(&refs[i])
+		sets[i], p = r.resolveOne(&refs[i])
 		if p != nil {
-			if bad == nil {
-				bad = make([]*api.Problem, len(refs))
+			if problems == nil {
+				problems = make([]*api.Problem, len(refs))
 			}
-			bad[i] = p
+			problems[i] = p
 		}
 	}
-	return sets, bad
+	return sets, problems
 }
 
-func (r *resolver) one(ref *api.PolicyRef) (*policy.Set, *api.Problem) {
+func (r *resolver) resolveOne(ref *api.PolicyRef) (*policy.Set, *api.Problem) {
 	if ref.Denied != nil {
 		return nil, ref.Denied
 	}
 	if api.IsExternal(ref.Name) {
-		return cached(r.external, ref.Name, policy.ParseExternal)
+		return parseCached(r.external, ref.Name, policy.ParseExternal)
 	}
 	if ref.Inline == nil {
 		if s, ok := r.catalog.Policy(ref.Name); ok {
@@ -106,10 +114,10 @@ func (r *resolver) one(ref *api.PolicyRef) (*policy.Set, *api.Problem) {
 	if !r.allowInline {
 		return nil, api.NewProblem(api.InvalidRequest, "this server does not allow limits inside a request; name a policy, or start the server with --allow-inline-limits")
 	}
-	return cached(r.inline, ref.Inline, policy.ParseInline)
+	return parseCached(r.inline, ref.Inline, policy.ParseInline)
 }
 
-func cached[T string | []byte](cache *lru.Cache[string, *policy.Set], text T, parse func(T) (*policy.Set, error)) (*policy.Set, *api.Problem) {
+func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text T, parse func(T) (*policy.Set, error)) (*policy.Set, *api.Problem) {
 	if s, ok := cache.Get(string(text)); ok {
 		return s, nil
 	}
@@ -117,20 +125,20 @@ func cached[T string | []byte](cache *lru.Cache[string, *policy.Set], text T, pa
 	if err != nil {
 		return nil, api.AsProblem(err)
 	}
-	if len(text) <= inlineCacheMax {
+	if len(text) <= maxCachedBytes {
 		cache.Add(strings.Clone(string(text)), s)
 	}
 	return s, nil
 }
 
-// check returns an error if an operation must not reach a log. unknown is the problem of its
-// policy, if there is one. override means that set comes from an override.
+// checkOp returns a problem if an operation must not reach a log. policyErr is the problem with its policy,
+// if any. override means that set comes from an override.
 //
-// An operation with a request id or a session may be a retry. It must get its first answer,
-// even if the policy was changed or deleted since. Only the shard knows that answer, so it
-// checks the policy of these operations.
-func check(op *api.Op, b *api.Batch, set *policy.Set, override bool, unknown *api.Problem) *api.Problem {
-	mayRepeat := op.RequestID != "" || b.Session.Seq != 0
+// An operation with a request id or a session may be a retry. It must get its original result, even if the
+// policy has since been changed or deleted. Only the shard knows that result, so the shard checks the policy
+// of such operations.
+func checkOp(op *api.Op, b *api.Batch, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
+	maybeRetry := op.RequestID != "" || b.Session.Seq != 0
 	err := op.Check()
 	switch {
 	case err != nil:
@@ -147,9 +155,9 @@ func check(op *api.Op, b *api.Batch, set *policy.Set, override bool, unknown *ap
 		return api.NewProblem(api.Forbidden, "a reset needs the role %s", api.RoleWrite)
 	case op.Kind.OnHold():
 		return nil
-	case unknown != nil && (!mayRepeat || set == nil):
-		return unknown
-	case (op.Kind == api.Take || op.Kind == api.Peek) && set.Enforcement == api.Enforce && op.Cost > set.MinBurst && !op.Overdraw && op.Costs == "" && !mayRepeat:
+	case policyErr != nil && (!maybeRetry || set == nil):
+		return policyErr
+	case !maybeRetry && exceedsBurst(op, set):
 		source := "the policy"
 		if override {
 			source = "the key's override"
@@ -157,4 +165,43 @@ func check(op *api.Op, b *api.Batch, set *policy.Set, override bool, unknown *ap
 		return api.NewProblem(api.CostExceedsBurst, "the cost is %d, but the smallest burst of %s is %d, so the take can never pass", op.Cost, source, set.MinBurst)
 	}
 	return nil
+}
+
+// exceedsBurst reports whether a take or a peek costs more than its bucket can ever hold.
+func exceedsBurst(op *api.Op, set *policy.Set) bool {
+	return (op.Kind == api.Take || op.Kind == api.Peek) && op.Cost > set.MinBurst &&
+		set.Enforcement == api.Enforce && !op.Overdraw && op.Costs == ""
+}
+
+// awaitCatalog waits for the catalog to catch up if b names an unknown policy. A node that has just started
+// or was cut off must not claim that a policy doesn't exist. With NoForward it fails at once, because the
+// caller can ask another node.
+func (l *Limiter) awaitCatalog(ctx context.Context, b *api.Batch, o Options) error {
+	if l.catalog.Removed() {
+		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
+	}
+	if l.knowsPolicies(b) || l.catalog.Current() {
+		return nil
+	}
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	for !o.NoForward && pause(ctx, minRetryWait) {
+		if l.catalog.Current() {
+			return nil
+		}
+	}
+	p := api.NewProblem(api.NoLeader, "this node does not know all policies, because it is starting or has lost contact with the catalog's leader")
+	p.RetryAfter = retryAfter
+	return p
+}
+
+func (l *Limiter) knowsPolicies(b *api.Batch) bool {
+	for i := range b.Policies {
+		if p := &b.Policies[i]; p.Inline == nil && p.Denied == nil && !api.IsExternal(p.Name) {
+			if _, ok := l.catalog.Policy(p.Name); !ok {
+				return false
+			}
+		}
+	}
+	return l.catalog.SlotMapVersion() > 0
 }

@@ -6,9 +6,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// decodeUnlessReplayed decodes a reply for code that learns from its results, such as metrics. It returns
-// an empty reply if a shard repeated an earlier one for a session, because its results are not
-// new, or if the reply is malformed.
+// decodeUnlessReplayed decodes a reply for observers such as metrics. It returns an empty reply if the reply
+// is malformed, or if a shard replayed it for a session's retry.
 func decodeUnlessReplayed(reply []byte) *api.Reply {
 	r, err := api.DecodeReply(reply)
 	if err != nil || r.Replayed {
@@ -18,7 +17,7 @@ func decodeUnlessReplayed(reply []byte) *api.Reply {
 }
 
 // results iterates over the operations of b and their results in r. It stops at a malformed
-// result. All results share the same memory.
+// result. Each result is only valid until the next one.
 func results(b *api.Batch, r *api.Reply) iter.Seq2[api.Op, *api.Result] {
 	return func(yield func(api.Op, *api.Result) bool) {
 		var res api.Result
@@ -30,18 +29,20 @@ func results(b *api.Batch, r *api.Reply) iter.Seq2[api.Op, *api.Result] {
 	}
 }
 
-// denials iterates over the denied and shadowed operations of b. They share the same memory.
+// denials iterates over the denied and shadowed operations of b. Each is only valid until the next one.
 func denials(b *api.Batch, reply []byte) iter.Seq[*api.Denial] {
 	return func(yield func(*api.Denial) bool) {
 		r := decodeUnlessReplayed(reply)
 		var d api.Denial
 		for op, res := range results(b, r) {
-			if res.Duplicate || res.Status != api.StatusDenied && (!res.Shadowed || res.Status == api.StatusLeased) {
+			denied := res.Status == api.StatusDenied || res.Shadowed && res.Status != api.StatusLeased
+			if res.Duplicate || !denied {
 				continue
 			}
 			set := &r.Sets[res.Set]
-			d.Policy, d.Key, d.Shadowed, d.Commit = shownAs(set.Policy), op.Key, res.Shadowed, res.Commit
-			d.LimitName, d.Limit, d.Remaining = set.Limits[res.Binding].Name, set.Limits[res.Binding].Burst, res.Limits[res.Binding].Remaining
+			d.Policy, d.Key, d.Shadowed, d.Commit = displayName(set.Policy), op.Key, res.Shadowed, res.Commit
+			limit := &set.Limits[res.Binding]
+			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, res.Limits[res.Binding].Remaining
 			d.Cost = op.Costs.Of(d.LimitName, op.Cost)
 			if !yield(&d) {
 				return

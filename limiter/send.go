@@ -22,45 +22,12 @@ const (
 	minRetryWait = 5 * time.Millisecond
 	maxRetryWait = 100 * time.Millisecond
 
-	// answerMargin is the time before the caller's deadline that is left for the answer.
+	// answerMargin is reserved before the caller's deadline, to send the response.
 	answerMargin = 20 * time.Millisecond
 
-	// retryAfter is what callers are told if the shard probably elects a leader soon.
+	// retryAfter is how long callers are advised to wait. An election is usually over by then.
 	retryAfter = time.Second
 )
-
-// awaitCatalog waits until this node knows all policies, unless it knows those of b. A node
-// that has just started or was cut off must not say that a policy doesn't exist. With
-// NoForward it doesn't wait, because the caller can ask another node.
-func (l *Limiter) awaitCatalog(ctx context.Context, b *api.Batch, o Options) error {
-	if l.catalog.Removed() {
-		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
-	}
-	if l.knowsPolicies(b) || l.catalog.Current() {
-		return nil
-	}
-	ctx, cancel := withTimeout(ctx)
-	defer cancel()
-	for !o.NoForward && pause(ctx, minRetryWait) {
-		if l.catalog.Current() {
-			return nil
-		}
-	}
-	p := api.NewProblem(api.NoLeader, "this node does not know all policies, because it is starting or has lost contact with the catalog's leader")
-	p.RetryAfter = retryAfter
-	return p
-}
-
-func (l *Limiter) knowsPolicies(b *api.Batch) bool {
-	for i := range b.Policies {
-		if p := &b.Policies[i]; p.Inline == nil && p.Denied == nil && !api.IsExternal(p.Name) {
-			if _, ok := l.catalog.Policy(p.Name); !ok {
-				return false
-			}
-		}
-	}
-	return l.catalog.SlotMapVersion() > 0
-}
 
 // send sends a part to its shard's leader. If that fails, it tries again until the deadline, as
 // long as a retry is safe.
@@ -74,19 +41,10 @@ func (l *Limiter) send(ctx context.Context, part *shardBatch, o Options) ([]byte
 			}
 			return reply, nil
 		}
-		again := false
-		switch p.Code {
-		case api.NotLeader, api.NoLeader:
-			// With NoForward, the caller looks for the leader itself.
-			leader := l.log.Leader(part.shard)
-			again = p.Outcome == api.NotApplied && (!o.NoForward || leader.Local) && leader.Missing < defaultTimeout
-		case api.Draining:
-			again = p.Outcome == api.NotApplied
-		case api.OutcomeUnknown:
+		if p.Code == api.OutcomeUnknown {
 			unknown = p
-			again = p.Retryable && repeatable(part.batch)
 		}
-		if again && pause(ctx, wait) {
+		if l.shouldRetry(part, p, o) && pause(ctx, wait) {
 			l.metrics.retried.WithLabelValues(string(p.Code)).Inc()
 			continue
 		}
@@ -105,6 +63,21 @@ func (l *Limiter) send(ctx context.Context, part *shardBatch, o Options) ([]byte
 	}
 }
 
+// shouldRetry reports whether another attempt is safe and may succeed after one failed with p.
+func (l *Limiter) shouldRetry(part *shardBatch, p *api.Problem, o Options) bool {
+	switch p.Code {
+	case api.NotLeader, api.NoLeader:
+		leader := l.log.Leader(part.shard)
+		reachable := leader.Local || !o.NoForward // with NoForward, the caller looks for the leader itself
+		return p.Outcome == api.NotApplied && reachable && leader.Missing < defaultTimeout
+	case api.Draining:
+		return p.Outcome == api.NotApplied
+	case api.OutcomeUnknown:
+		return p.Retryable && repeatable(part.batch)
+	}
+	return false
+}
+
 // attempt sends a part once, to the node that seems to lead its shard.
 func (l *Limiter) attempt(ctx context.Context, part *shardBatch, o Options) (reply []byte, p *api.Problem) {
 	leader := l.log.Leader(part.shard)
@@ -115,7 +88,7 @@ func (l *Limiter) attempt(ctx context.Context, part *shardBatch, o Options) (rep
 		spans := tracing.From(ctx).Start("commit")
 		reply, p = l.submit(ctx, part)
 		if spans != nil {
-			endCommit(spans, part, p)
+			endCommitSpans(spans, part, p)
 		}
 	case o.NoForward:
 		return nil, l.notLeader(part.shard)
@@ -130,7 +103,7 @@ func (l *Limiter) attempt(ctx context.Context, part *shardBatch, o Options) (rep
 	return reply, p
 }
 
-func endCommit(spans tracing.Spans, part *shardBatch, p *api.Problem) {
+func endCommitSpans(spans tracing.Spans, part *shardBatch, p *api.Problem) {
 	var err error
 	if p != nil {
 		err = p
@@ -184,13 +157,32 @@ func (l *Limiter) forward(ctx context.Context, node string, part *shardBatch) ([
 	return reply, nil
 }
 
-// asProblem converts err. If a context ended, the operations may have been applied.
+// asProblem converts an error from the log. If a context ended, the operations may have been applied.
 func asProblem(err error) *api.Problem {
 	var p *api.Problem
 	if !errors.As(err, &p) && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)) {
 		return api.NewProblem(api.OutcomeUnknown, "the deadline passed before the response arrived")
 	}
 	return api.AsProblem(err)
+}
+
+// repeatable reports whether b can be sent again after an unknown outcome: either the shard
+// recognizes the retry, or applying it twice is harmless.
+//
+// Resets are not repeatable: a second one would also undo the takes after the first.
+// Neither are leases: a shard recognizes a lease only until it ends, and then a retry would
+// create another one that nobody uses.
+func repeatable(b *api.Batch) bool {
+	if b.Session.Seq != 0 {
+		return true
+	}
+	for _, op := range b.All() {
+		knownByHoldID := op.Kind.OnHold() || op.Kind.MakesHold() && op.Kind != api.Lease
+		if op.Kind != api.Peek && op.RequestID == "" && !knownByHoldID {
+			return false
+		}
+	}
+	return true
 }
 
 // refusesRetry reports whether the reply refuses an operation that an earlier attempt may
@@ -209,8 +201,8 @@ func refusesRetry(b *api.Batch, reply []byte) bool {
 	return false
 }
 
-// NotLeader returns the error for a key whose shard this node doesn't lead. It has the
-// leader's address, which results in replies lack.
+// NotLeader returns the error for a key whose shard this node doesn't lead. Unlike a result in a reply, it
+// includes the leader's address.
 func (l *Limiter) NotLeader(policy, key string) *api.Problem {
 	slot := api.Slot(key)
 	if s, ok := l.catalog.Policy(policy); ok {
@@ -230,8 +222,8 @@ func (l *Limiter) notLeader(shard uint32) *api.Problem {
 	return p
 }
 
-// withTimeout adds defaultTimeout if ctx has no deadline.
-func withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+// withDefaultTimeout adds defaultTimeout if ctx has no deadline.
+func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}

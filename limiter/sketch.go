@@ -5,109 +5,134 @@ import (
 	"strings"
 )
 
-// sketchKeys is how many keys a sketch counts. They take about 200 kB.
-const sketchKeys = 1024
-
-// subject is what a sketch counts, usually a bucket.
-type subject struct{ policy, key string }
-
-// maxCount is the highest count of a sketch. JSON numbers are exact up to it.
-const maxCount = 1<<53 - 1
-
-// counter is one key of a sketch. Its counts stop at maxCount.
-type counter struct {
-	subject
-	count    uint64    // at least the true number; the sketch keeps the keys with the most
-	maxError uint64    // how much of count may belong to other keys
-	other    [2]uint64 // further numbers, see note
-	index    int       // index in the heap
-}
+const (
+	// sketchKeys is how many keys a sketch counts. They take about 200 kB.
+	sketchKeys = 1024
+	// maxCount caps all counts. It is the largest integer that is exact in JSON.
+	maxCount = 1<<53 - 1
+)
 
 // sketch finds the keys with the highest counts in bounded memory. It is the space-saving
 // sketch of Metwally, Agrawal and El Abbadi: a new key replaces the one with the lowest
 // count, and inherits that count. If all counts add up to n, every key with more than
 // n/sketchKeys is in the sketch.
 //
-// Invariants: the true number of a key is between count-over and count, or at most floor
+// Invariant: a key's true count is between count-maxError and count, or at most floor
 // if the key has no counter. Rounding in decay can be off by one.
-type sketch struct {
-	keys  map[subject]*counter
-	heap  counters // a heap
-	floor uint64   // the highest count that a key was replaced with
+type sketch[K comparable] struct {
+	keys  map[K]*counter[K]
+	heap  counterHeap[K]
+	floor uint64 // the highest count of an evicted key
 }
 
-func newSketch() *sketch { return &sketch{keys: make(map[subject]*counter)} }
+// counter holds the counts of one key.
+type counter[K comparable] struct {
+	key      K
+	count    uint64 // decides the key's rank
+	maxError uint64 // how much of count may belong to evicted keys
+	details  tally  // reported with the key, but without effect on its rank
+	index    int    // in the heap
+}
 
-// add adds n, from 1 to maxCount, to the count of a key. It copies s if it keeps it.
-func (h *sketch) add(s subject, n uint64) {
-	if c := h.keys[s]; c != nil {
+// tally counts the outcomes of requests.
+type tally struct {
+	taken    uint64 // tokens for a bucket, takes for a caller
+	denied   uint64 // takes
+	rejected uint64 // requests
+}
+
+func newSketch[K comparable]() *sketch[K] { return &sketch[K]{keys: map[K]*counter[K]{}} }
+
+// increase adds n, at most maxCount, to a key's count. It returns false if the key is not in the sketch.
+func (s *sketch[K]) increase(key K, n uint64) bool {
+	c := s.keys[key]
+	if c != nil {
 		c.count = min(c.count+n, maxCount)
-		heap.Fix(&h.heap, c.index)
-		return
+		heap.Fix(&s.heap, c.index)
 	}
-	if len(h.heap) == sketchKeys {
-		c := h.heap[0]
-		h.floor = c.count
-		delete(h.keys, c.subject)
-		heap.Pop(&h.heap)
-	}
-	c := &counter{
-		subject: subject{strings.Clone(s.policy), strings.Clone(s.key)},
-		count:   min(h.floor+n, maxCount), maxError: h.floor,
-	}
-	h.keys[c.subject] = c
-	heap.Push(&h.heap, c)
+	return c != nil
 }
 
-// note adds to the further numbers of a key, if the sketch has it. For example, the sketch
-// of the most denied keys also knows how many of their tokens were taken. Each number is at most
-// maxCount.
-func (h *sketch) note(s subject, numbers ...uint64) {
-	if c := h.keys[s]; c != nil {
-		for i, n := range numbers {
-			c.other[i] = min(c.other[i]+n, maxCount)
-		}
+// insert adds a new key. If the sketch is full, it evicts the key with the lowest count.
+func (s *sketch[K]) insert(key K, n uint64) {
+	if len(s.heap) == sketchKeys {
+		evicted := heap.Pop(&s.heap).(*counter[K])
+		s.floor = evicted.count
+		delete(s.keys, evicted.key)
+	}
+	c := &counter[K]{key: key, count: min(s.floor+n, maxCount), maxError: s.floor}
+	s.keys[key] = c
+	heap.Push(&s.heap, c)
+}
+
+// addDetails adds to a key's details, if the key is in the sketch.
+func (s *sketch[K]) addDetails(key K, n tally) {
+	if c := s.keys[key]; c != nil {
+		d := c.details
+		c.details = tally{min(d.taken+n.taken, maxCount), min(d.denied+n.denied, maxCount), min(d.rejected+n.rejected, maxCount)}
 	}
 }
 
-func (h *sketch) empty() bool { return len(h.keys) == 0 && h.floor == 0 }
+// atLeast returns a lower bound for a key's true count.
+func (s *sketch[K]) atLeast(key K) uint64 {
+	if c := s.keys[key]; c != nil {
+		return c.count - c.maxError
+	}
+	return 0
+}
+
+func (s *sketch[K]) empty() bool { return len(s.keys) == 0 && s.floor == 0 }
 
 // decay halves all counts, and drops the keys that reach 0.
-func (h *sketch) decay() {
-	h.floor /= 2
-	kept := h.heap[:0]
-	for _, c := range h.heap {
-		c.count, c.maxError, c.other = c.count/2, c.maxError/2, [...]uint64{c.other[0] / 2, c.other[1] / 2}
+func (s *sketch[K]) decay() {
+	s.floor /= 2
+	kept := s.heap[:0]
+	for _, c := range s.heap {
+		c.count, c.maxError = c.count/2, c.maxError/2
+		c.details = tally{c.details.taken / 2, c.details.denied / 2, c.details.rejected / 2}
 		if c.count == 0 {
-			delete(h.keys, c.subject)
+			delete(s.keys, c.key)
 			continue
 		}
 		c.index = len(kept)
 		kept = append(kept, c)
 	}
-	clear(h.heap[len(kept):])
-	h.heap = kept
-	heap.Init(&h.heap)
+	clear(s.heap[len(kept):])
+	s.heap = kept
+	heap.Init(&s.heap)
 }
 
-// counters implements heap.Interface; the lowest count comes first.
-type counters []*counter
+// bucketID identifies a bucket.
+type bucketID struct{ policy, key string }
 
-func (q counters) Len() int           { return len(q) }
-func (q counters) Less(i, j int) bool { return q[i].count < q[j].count }
-func (q counters) Swap(i, j int) {
-	q[i], q[j] = q[j], q[i]
-	q[i].index, q[j].index = i, j
+// clone copies the strings, which may point into a request's body.
+func (id bucketID) clone() bucketID { return bucketID{strings.Clone(id.policy), strings.Clone(id.key)} }
+
+// countBucket adds n to a bucket's count. It doesn't retain id.
+func countBucket(s *sketch[bucketID], id bucketID, n uint64) {
+	if !s.increase(id, n) {
+		s.insert(id.clone(), n)
+	}
 }
-func (q *counters) Push(x any) {
-	c := x.(*counter)
-	c.index = len(*q)
-	*q = append(*q, c)
+
+// counterHeap is a min-heap by count. It implements [heap.Interface].
+type counterHeap[K comparable] []*counter[K]
+
+func (h counterHeap[K]) Len() int           { return len(h) }
+func (h counterHeap[K]) Less(i, j int) bool { return h[i].count < h[j].count }
+func (h counterHeap[K]) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
 }
-func (q *counters) Pop() any {
-	last := len(*q) - 1
-	c := (*q)[last]
-	(*q)[last] = nil
-	*q = (*q)[:last]
+func (h *counterHeap[K]) Push(x any) {
+	c := x.(*counter[K])
+	c.index = len(*h)
+	*h = append(*h, c)
+}
+func (h *counterHeap[K]) Pop() any {
+	last := len(*h) - 1
+	c := (*h)[last]
+	(*h)[last] = nil
+	*h = (*h)[:last]
 	return c
 }

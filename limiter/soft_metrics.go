@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// softMetrics knows how many processes use each soft policy, and by how much they exceed it.
+// softMetrics tracks how many processes use each soft policy, and by how much they exceed it.
 // The leader of a shard learns that from the syncs of their buckets.
 type softMetrics struct {
 	mu       sync.Mutex
@@ -19,21 +19,21 @@ type softMetrics struct {
 }
 
 type softPolicy struct {
-	set       *policy.Set              // the newest limits
-	instances map[uint64]time.Duration // when each process synced last
-	overshoot int64                    // the highest in the last minute, in tokens
-	exceeded  time.Duration            // when that was
+	set         *policy.Set              // the newest limits
+	instances   map[uint64]time.Duration // when each process last synced
+	overshoot   int64                    // the highest in the last minute, in tokens
+	overshootAt time.Duration
 }
 
 const (
-	// A process counts for softKept after its last sync. That is the longest interval that a
-	// policy can have.
-	softKept = time.Minute
+	// softRetention is how long a process is counted after its last sync. It equals the longest
+	// sync interval of a policy.
+	softRetention = time.Minute
 	// maxInstances is how many processes are counted for a policy.
 	maxInstances = 4096
 )
 
-// observe finds the syncs in a batch and its reply. It keeps neither.
+// observe records the syncs in a batch. It retains neither b nor reply.
 func (s *softMetrics) observe(now time.Duration, b *api.Batch, sets []*policy.Set, reply []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,15 +56,15 @@ func (s *softMetrics) observe(now time.Duration, b *api.Batch, sets []*policy.Se
 			p.instances[op.Instance] = now
 		}
 		for i, v := range res.Limits {
-			if d := debt(&r.Sets[res.Set].Limits[i], v); d >= p.overshoot || now-p.exceeded > softKept {
-				p.overshoot, p.exceeded = d, now
+			if d := debt(&r.Sets[res.Set].Limits[i], v); d >= p.overshoot || now-p.overshootAt > softRetention {
+				p.overshoot, p.overshootAt = d, now
 			}
 		}
 	}
 }
 
-// debt returns how many tokens a limit is below zero. It follows from the time until the next
-// token. For windows, it counts whole windows only.
+// debt returns how many tokens a limit is below zero, derived from the time until the next token. For
+// windows, it counts whole windows only.
 func debt(l *api.LimitInfo, v api.LimitValues) int64 {
 	if v.Remaining > 0 || v.RetryAfter == 0 {
 		return 0
@@ -78,26 +78,27 @@ func debt(l *api.LimitInfo, v api.LimitValues) int64 {
 	return int64(min(periods*float64(l.Rate), api.MaxCost))
 }
 
-// values returns the metrics of each policy that was synced in the last minute, in the order
-// of descSoft. It forgets the others.
-func (s *softMetrics) values(now time.Duration) map[string][len(descSoft)]int64 {
+type softValues struct{ instances, bound, overshoot int64 }
+
+// values returns the metrics of each policy that was synced in the last minute, and forgets the others.
+func (s *softMetrics) values(now time.Duration) map[string]softValues {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := map[string][len(descSoft)]int64{}
+	all := map[string]softValues{}
 	for name, p := range s.policies {
-		maps.DeleteFunc(p.instances, func(_ uint64, last time.Duration) bool { return now-last > softKept })
+		maps.DeleteFunc(p.instances, func(_ uint64, last time.Duration) bool { return now-last > softRetention })
 		if len(p.instances) == 0 {
 			delete(s.policies, name)
 			continue
 		}
-		if now-p.exceeded > softKept {
+		if now-p.overshootAt > softRetention {
 			p.overshoot = 0
 		}
 		bound := int64(0)
 		for i := range p.set.Limits {
 			bound = max(bound, policy.SoftBound(&p.set.Limits[i], time.Duration(p.set.SyncInterval)*time.Millisecond, len(p.instances)))
 		}
-		all[name] = [...]int64{int64(len(p.instances)), bound, p.overshoot}
+		all[name] = softValues{int64(len(p.instances)), bound, p.overshoot}
 	}
 	return all
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-func TestSoftMetrics(t *testing.T) {
+func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 	info := testSet("s", 1, 100).SetInfo // 100 a second, burst 100
 	info.Mode, info.SyncInterval = api.Soft, 500
 	sets := []*policy.Set{policy.NewSet(info)}
@@ -20,16 +20,17 @@ func TestSoftMetrics(t *testing.T) {
 		b.Add(api.Op{Kind: api.Sync, Cost: 1, Key: "k", Instance: instance})
 		b.Add(api.Op{Kind: api.Take, Cost: 1, Key: "k"})
 		reply := api.BeginReply(nil, 2, api.Commit{})
-		for range 2 { // a take is no sync, whatever its wait
+		for range 2 { // the take's result must be ignored
 			reply = api.AppendResult(reply, &api.Result{Status: api.StatusState, Limits: []api.LimitValues{{RetryAfter: uint64(retry.Microseconds())}}})
 		}
 		s.observe(now, &b, sets, api.FinishReply(reply, 0, [][]byte{sets[0].Encoded}))
 	}
-	sync(time.Second, 1, 10*time.Millisecond) // empty, and not below
+	sync(time.Second, 1, 10*time.Millisecond) // empty, but not in debt
 	want := func(now time.Duration, instances, bound, overshoot int64) {
 		t.Helper()
-		if got := s.values(now); !maps.Equal(got, map[string][3]int64{"s": {instances, bound, overshoot}}) {
-			t.Errorf("at %v: %v", now, got)
+		want := map[string]softValues{"s": {instances, bound, overshoot}}
+		if got := s.values(now); !maps.Equal(got, want) {
+			t.Errorf("at %v: got %+v, want %+v", now, got, want)
 		}
 	}
 	want(2*time.Second, 1, 0, 0)
@@ -43,7 +44,7 @@ func TestSoftMetrics(t *testing.T) {
 	sync(122*time.Second, 3, 0)
 	want(122*time.Second, 1, 0, 0)
 	if got := s.values(200 * time.Second); len(got) != 0 || len(s.policies) != 0 {
-		t.Errorf("long after: %+v", got)
+		t.Errorf("after an idle minute: got %+v, want no policies", got)
 	}
 }
 
@@ -51,13 +52,13 @@ func TestDebtOfWindowsCountsWholeWindows(t *testing.T) {
 	l := api.LimitInfo{Algorithm: api.FixedWindow, Rate: 7, Per: int64(time.Minute), Burst: 7}
 	for wait, want := range map[time.Duration]int64{0: 0, time.Second: 0, time.Minute: 0, 61 * time.Second: 7, 3 * time.Minute: 14} {
 		if got := debt(&l, api.LimitValues{RetryAfter: uint64(wait.Microseconds())}); got != want {
-			t.Errorf("%v: %d, not %d", wait, got, want)
+			t.Errorf("%v: got %d, want %d", wait, got, want)
 		}
 	}
 	l.Per = 0 // a month
 	for days, want := range map[int]int64{1: 0, 31: 0, 62: 7} {
 		if got := debt(&l, api.LimitValues{RetryAfter: uint64(days) * 24 * 3600 * 1e6}); got != want {
-			t.Errorf("%d days of a monthly limit: %d, not %d", days, got, want)
+			t.Errorf("%d days of a monthly limit: got %d, want %d", days, got, want)
 		}
 	}
 }

@@ -29,8 +29,9 @@ func (l *Limiter) StalePeek(b *api.Batch) (reply []byte, age time.Duration, err 
 	}
 	pl := &plan{batch: b, items: make([]item, 1)}
 	l.resolver.check(pl)
-	if it := &pl.items[0]; it.problem != nil {
+	it := &pl.items[0]
+	if it.problem != nil {
 		return nil, 0, it.problem
 	}
-	return l.replicas.StalePeek(pl.items[0].shard, op, pl.items[0].set)
+	return l.replicas.StalePeek(it.shard, op, it.set)
 }

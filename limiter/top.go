@@ -12,32 +12,33 @@ import (
 const (
 	// topBudget is about how many operations a node counts each second, which takes a few
 	// milliseconds. If there are more, it counts only one in 2, 4, 8… batches.
-	topBudget = 8192
-	topHalf   = api.TopWindow / 2 // counts are halved this often
+	topBudget   = 8192
+	topHalfLife = api.TopWindow / 2 // counts are halved this often
 )
 
-// top finds the keys with the most tokens taken, and with the most denials, in the shards
-// that this node leads. It also finds the callers that ask this node for the most.
-type top struct {
-	oneIn  atomic.Uint32 // one in this many batches is counted
-	seen   atomic.Uint64 // operations since second
-	second atomic.Int64  // when oneIn was last set
+// topTracker finds the keys with the most tokens taken and the most denials, in the shards that this node leads.
+// It also finds this node's busiest callers.
+type topTracker struct {
+	oneIn      atomic.Uint32 // one in this many batches is counted
+	seen       atomic.Uint64 // operations since adjustedAt
+	adjustedAt atomic.Int64  // when oneIn was last set
 
-	mu      sync.Mutex // guards the fields below
-	denied  *sketch
-	taken   *sketch
-	callers *sketch       // takes and rejected requests; other has the denied takes and the rejected requests
-	halved  time.Duration // when counts were last halved
+	mu       sync.Mutex          // guards the fields below
+	denied   *sketch[bucketID]   // ranked by denied takes
+	taken    *sketch[bucketID]   // ranked by tokens taken
+	callers  *sketch[api.Caller] // ranked by takes plus rejected requests
+	halvedAt time.Duration
 }
 
-func newTop() *top {
-	t := &top{denied: newSketch(), taken: newSketch(), callers: newSketch()}
+func newTopTracker() *topTracker {
+	t := &topTracker{denied: newSketch[bucketID](), taken: newSketch[bucketID](), callers: newSketch[api.Caller]()}
 	t.oneIn.Store(1)
 	return t
 }
 
-// observe counts the operations of a batch by its reply. It keeps neither.
-func (t *top) observe(now time.Duration, b *api.Batch, reply []byte) {
+// observe counts the decisions in a batch's reply, unless sampling skips the batch. It retains neither b nor
+// reply.
+func (t *topTracker) observe(now time.Duration, b *api.Batch, reply []byte) {
 	t.adjustSampling(now, uint64(b.N))
 	weight := t.oneIn.Load()
 	if weight > 1 && rand.Uint32N(weight) != 0 {
@@ -48,45 +49,46 @@ func (t *top) observe(now time.Duration, b *api.Batch, reply []byte) {
 	defer t.mu.Unlock()
 	t.decay(now)
 	for op, res := range results(b, r) {
-		if res.Duplicate || res.Status != api.StatusDenied && res.Status != api.StatusAllowed && res.Status != api.StatusHeld {
+		isDecision := res.Status == api.StatusDenied || res.Status == api.StatusAllowed || res.Status == api.StatusHeld
+		if res.Duplicate || !isDecision {
 			continue
 		}
-		s := subject{shownAs(r.Sets[res.Set].Policy), op.Key}
+		id := bucketID{displayName(r.Sets[res.Set].Policy), op.Key}
 		if res.Status == api.StatusDenied || res.Shadowed {
-			t.denied.add(s, uint64(weight))
-			t.taken.note(s, uint64(weight))
+			countBucket(t.denied, id, uint64(weight))
+			t.taken.addDetails(id, tally{denied: uint64(weight)})
 		} else {
-			n := min(uint64(op.Costs.Of(r.Sets[res.Set].Main().Name, op.Cost)), maxCount/uint64(weight)) * uint64(weight)
-			t.taken.add(s, n)
-			t.denied.note(s, n)
+			cost := uint64(op.Costs.Of(r.Sets[res.Set].Main().Name, op.Cost))
+			n := min(cost, maxCount/uint64(weight)) * uint64(weight)
+			countBucket(t.taken, id, n)
+			t.denied.addDetails(id, tally{taken: n})
 		}
 	}
 }
 
-// tally is what a request did.
-type tally struct{ takes, denied, rejected uint64 }
-
-// count counts a request of a caller.
-func (t *top) count(now time.Duration, c api.Caller, n tally) {
-	if c == (api.Caller{}) || n.takes+n.rejected == 0 {
+// count adds a request to its caller's counts.
+func (t *topTracker) count(now time.Duration, c api.Caller, n tally) {
+	total := n.taken + n.rejected
+	if c == (api.Caller{}) || total == 0 {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.decay(now)
-	s := subject{c.Token, c.Address}
-	t.callers.add(s, n.takes+n.rejected)
-	t.callers.note(s, n.denied, n.rejected)
+	if !t.callers.increase(c, total) {
+		t.callers.insert(c, total)
+	}
+	t.callers.addDetails(c, n)
 }
 
-// Rejected counts a request that the node rejected because its caller has too many.
+// Rejected counts a request that the node rejected because its caller is over quota.
 func (l *Limiter) Rejected(c api.Caller) { l.top.count(time.Duration(l.now()), c, tally{rejected: 1}) }
 
-// adjustSampling adds n operations. Each second, it sets oneIn by the load of the last second.
-func (t *top) adjustSampling(now time.Duration, n uint64) {
+// adjustSampling counts n operations. Once a second, it adapts oneIn to the load.
+func (t *topTracker) adjustSampling(now time.Duration, n uint64) {
 	seen := t.seen.Add(n)
-	last := t.second.Load()
-	if passed := now - time.Duration(last); passed >= time.Second && t.second.CompareAndSwap(last, int64(now)) {
+	last := t.adjustedAt.Load()
+	if passed := now - time.Duration(last); passed >= time.Second && t.adjustedAt.CompareAndSwap(last, int64(now)) {
 		t.seen.Store(0)
 		oneIn := uint32(1)
 		for seen*uint64(time.Second)/uint64(passed)/uint64(oneIn) > topBudget {
@@ -96,11 +98,11 @@ func (t *top) adjustSampling(now time.Duration, n uint64) {
 	}
 }
 
-// decay halves the counts for every topHalf that has passed.
-func (t *top) decay(now time.Duration) {
-	for ; now-t.halved >= topHalf; t.halved += topHalf {
+// decay halves the counts for every topHalfLife that has passed.
+func (t *topTracker) decay(now time.Duration) {
+	for ; now-t.halvedAt >= topHalfLife; t.halvedAt += topHalfLife {
 		if t.denied.empty() && t.taken.empty() && t.callers.empty() {
-			t.halved = now
+			t.halvedAt = now
 			return
 		}
 		t.denied.decay()
@@ -112,9 +114,9 @@ func (t *top) decay(now time.Duration) {
 // TopPart is one node's counts.
 type TopPart struct {
 	OneIn   uint32          `json:"one_in"`
-	Floor   uint64          `json:"floor"`   // the most that a key outside Keys can have
+	Floor   uint64          `json:"floor"`   // upper bound for the count of any key that is not in Keys
 	Keys    []api.TopKey    `json:"keys"`    // of the shards that the node leads, unsorted
-	Callers []api.TopCaller `json:"callers"` // of the requests that the node got, unsorted
+	Callers []api.TopCaller `json:"callers"` // of the requests that the node received, unsorted
 }
 
 // Top returns this node's counts. by is [api.TopDenied] or [api.TopTaken].
@@ -128,33 +130,31 @@ func (l *Limiter) Top(by string) TopPart {
 	return p
 }
 
-func (t *top) part(now time.Duration, by string) TopPart {
+func (t *topTracker) part(now time.Duration, by string) TopPart {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.decay(now)
-	h, others := t.taken, t.denied
+	ranked := t.taken
 	if by == api.TopDenied {
-		h, others = t.denied, t.taken
+		ranked = t.denied
 	}
-	p := TopPart{OneIn: t.oneIn.Load(), Floor: h.floor, Keys: make([]api.TopKey, 0, len(h.heap))}
-	for _, c := range h.heap {
-		// The other ranking may know the key for longer than this one does.
-		other := c.other[0]
-		if o := others.keys[c.subject]; o != nil {
-			other = max(other, o.count-o.maxError)
-		}
-		k := api.TopKey{Policy: c.policy, Key: c.key, Taken: c.count, Denied: other, ErrorBound: c.maxError}
+	p := TopPart{OneIn: t.oneIn.Load(), Floor: ranked.floor, Keys: make([]api.TopKey, 0, len(ranked.heap))}
+	for _, c := range ranked.heap {
+		k := api.TopKey{Policy: c.key.policy, Key: c.key.key, ErrorBound: c.maxError}
+		// The other sketch may have tracked the key for longer.
 		if by == api.TopDenied {
-			k.Taken, k.Denied = other, c.count
+			k.Denied, k.Taken = c.count, max(c.details.taken, t.taken.atLeast(c.key))
+		} else {
+			k.Taken, k.Denied = c.count, max(c.details.denied, t.denied.atLeast(c.key))
 		}
 		p.Keys = append(p.Keys, k)
 	}
-	// At a steady rate, the counts are halved to what came in during topHalf.
-	seconds := (topHalf + now - t.halved).Seconds()
+	// At a steady rate, a count that was just halved equals the takes of one half-life.
+	seconds := (topHalfLife + now - t.halvedAt).Seconds()
 	for _, c := range t.callers.heap {
 		p.Callers = append(p.Callers, api.TopCaller{
-			Caller:         api.Caller{Token: c.policy, Address: c.key},
-			TakesPerSecond: float64(c.count-c.maxError-c.other[1]) / seconds, Denied: c.other[0], Rejected: c.other[1],
+			Caller: c.key, Denied: c.details.denied, Rejected: c.details.rejected,
+			TakesPerSecond: float64(c.count-c.maxError-c.details.rejected) / seconds,
 		})
 	}
 	return p

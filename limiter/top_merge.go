@@ -9,33 +9,32 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// MergeTop adds up the counts of several nodes and returns the n highest. parts has the counts
-// by node id. If a shard's leader has changed, two nodes have counts for its keys. Each request
-// is counted by the node that got it.
+// MergeTop adds up the counts of several nodes and returns the n highest. parts is keyed by node id. A key
+// can appear in several parts if its shard's leader has changed.
 func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
 	out := api.Top{By: by, WindowMS: api.Millis(api.TopWindow), OneIn: 1, Keys: []api.TopKey{}, Nodes: []string{}, Missing: []string{}}
 	out.Callers = mergeCallers(by, n, parts)
 	floors := uint64(0)
-	for id, p := range parts {
-		out.Nodes = append(out.Nodes, id)
+	for node, p := range parts {
+		out.Nodes = append(out.Nodes, node)
 		out.OneIn = max(out.OneIn, int(p.OneIn))
 		floors += p.Floor
 	}
 	slices.Sort(out.Nodes)
-	sum := map[subject]*api.TopKey{}
-	for _, id := range out.Nodes {
-		p := parts[id]
+	sum := map[bucketID]*api.TopKey{}
+	for _, node := range out.Nodes {
+		p := parts[node]
 		for _, k := range p.Keys {
-			s := subject{k.Policy, k.Key}
-			m := sum[s]
-			if m == nil {
+			id := bucketID{k.Policy, k.Key}
+			merged := sum[id]
+			if merged == nil {
 				// Any node that doesn't list the key may have up to its floor.
-				m = &api.TopKey{Policy: k.Policy, Key: k.Key, Unit: k.Unit, ErrorBound: floors}
-				sum[s] = m
+				merged = &api.TopKey{Policy: k.Policy, Key: k.Key, Unit: k.Unit, ErrorBound: floors}
+				sum[id] = merged
 			}
-			m.Taken += k.Taken
-			m.Denied += k.Denied
-			m.ErrorBound = m.ErrorBound - p.Floor + k.ErrorBound
+			merged.Taken += k.Taken
+			merged.Denied += k.Denied
+			merged.ErrorBound = merged.ErrorBound - p.Floor + k.ErrorBound
 		}
 	}
 	for _, k := range sum {
@@ -65,11 +64,11 @@ func mergeCallers(by string, n int, parts map[string]TopPart) []api.TopCaller {
 		}
 	}
 	callers := slices.SortedFunc(maps.Values(sum), func(a, b api.TopCaller) int {
-		turnedAway := 0
+		byDenials := 0
 		if by == api.TopDenied {
-			turnedAway = cmp.Compare(b.Denied+b.Rejected, a.Denied+a.Rejected)
+			byDenials = cmp.Compare(b.Denied+b.Rejected, a.Denied+a.Rejected)
 		}
-		return cmp.Or(turnedAway, cmp.Compare(b.TakesPerSecond, a.TakesPerSecond), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Address, b.Address))
+		return cmp.Or(byDenials, cmp.Compare(b.TakesPerSecond, a.TakesPerSecond), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Address, b.Address))
 	})
 	callers = append([]api.TopCaller{}, callers[:min(n, len(callers))]...)
 	for i := range callers {

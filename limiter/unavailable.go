@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -40,51 +41,22 @@ func isUnavailable(c api.Code) bool {
 	return false
 }
 
-// maxPolicyBytes limits the policies that an error carries to a few hundred.
-const maxPolicyBytes = 16 << 10
-
-// AddPolicies adds the policies of a batch to its error, if the shard is unavailable or the wrong one. It is for
-// clients that apply failure rules themselves and need to know which policies have a pool.
-func (l *Limiter) AddPolicies(b *api.Batch, err error) error {
-	p := api.AsProblem(err)
-	if !isUnavailable(p.Code) && p.Code != api.NotLeader && p.Code != api.CrossShard {
-		return err
-	}
-	var encoded []byte
-	for i := range b.Policies {
-		// The client uses it for all keys, so overrides and hot keys don't matter here.
-		s, ok := l.catalog.Policy(b.Policies[i].Name)
-		if !ok || b.Policies[i].Inline != nil || b.Policies[i].Denied != nil || len(encoded)+len(s.Encoded) > maxPolicyBytes {
-			continue
-		}
-		info := s.SetInfo
-		info.Zone, info.MaxKeys = nil, 0 // as in replies
-		encoded = api.AppendSetInfo(encoded, &info)
-	}
-	if encoded == nil {
-		return err
-	}
-	own := *p // other callers may have got the same error
-	own.Policies = encoded
-	return &own
-}
-
-// sendWithRule is send for takes that have a failure rule. If the shard doesn't answer in
+// sendWithRule sends takes that have a failure rule. If the shard doesn't answer in
 // time, the rules decide.
 func (l *Limiter) sendWithRule(ctx context.Context, part *shardBatch, o Options) ([]byte, error) {
-	b := l.breaker(part.shard)
-	if b.IsOpen() {
-		if now := l.now(); b.Allow(now) {
-			l.probe(b, part)
+	breaker := l.breaker(part.shard)
+	if breaker.IsOpen() {
+		if breaker.Allow(l.now()) {
+			l.probe(breaker, part)
 		}
-		return l.applyRules(part, b, nil)
+		return l.applyRules(part, breaker, nil)
 	}
-	timeout := l.ruleTimeout(ctx)
-	in, cancel := context.WithTimeout(ctx, timeout)
+	timeout := ruleTimeoutWithin(ctx)
+	sendCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reply, err := l.send(in, part, o)
+	reply, err := l.send(sendCtx, part, o)
 	if err == nil {
-		b.Success()
+		breaker.Success()
 		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.Unavailable == api.FailLocal }) {
 			l.learn(part.batch, part.sets, reply) // local buckets start from the last known state
 		}
@@ -94,15 +66,15 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *shardBatch, o Options)
 	if !isUnavailable(p.Code) || errors.Is(ctx.Err(), context.Canceled) {
 		return nil, err
 	}
-	gaveUpEarly := in.Err() != nil && timeout < minRuleTimeout
-	if !gaveUpEarly && b.Failure(l.now()) {
+	gaveUpEarly := sendCtx.Err() != nil && timeout < minRuleTimeout
+	if !gaveUpEarly && breaker.Failure(l.now()) {
 		l.logger.Warn("a shard does not respond; the on_unavailable of each policy decides its takes", "shard", part.shard, "problem", p.Code, "detail", p.Detail)
 	}
-	return l.applyRules(part, b, p)
+	return l.applyRules(part, breaker, p)
 }
 
-// ruleTimeout returns how long to wait for the shard, so that there is time left to answer.
-func (l *Limiter) ruleTimeout(ctx context.Context) time.Duration {
+// ruleTimeoutWithin returns how long to wait for the shard, so that there is time left to answer.
+func ruleTimeoutWithin(ctx context.Context) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
 		return min(ruleTimeout, time.Until(end)-answerMargin)
 	}
@@ -111,55 +83,85 @@ func (l *Limiter) ruleTimeout(ctx context.Context) time.Duration {
 
 // probe sends a peek in the background to find out whether the shard answers again, so that
 // no caller has to wait for it.
-func (l *Limiter) probe(b *lease.Breaker, part *shardBatch) {
+func (l *Limiter) probe(breaker *lease.Breaker, part *shardBatch) {
 	op, _, err := api.DecodeOp(part.batch.Ops)
 	if err != nil {
 		return
 	}
 	peek := &api.Batch{Policies: part.batch.Policies[op.Policy : op.Policy+1]}
-	peek.Add(api.Op{Kind: api.Peek, Key: string([]byte(op.Key))})
-	q := &shardBatch{shard: part.shard, batch: peek, sets: part.sets[op.Policy : op.Policy+1]}
+	peek.Add(api.Op{Kind: api.Peek, Key: strings.Clone(op.Key)})
+	peekPart := &shardBatch{shard: part.shard, batch: peek, sets: part.sets[op.Policy : op.Policy+1]}
 	go func() {
-		ctx, cancel := context.WithTimeout(l.memory.life, ruleTimeout)
+		ctx, cancel := context.WithTimeout(l.memory.ctx, ruleTimeout)
 		defer cancel()
-		if _, err := l.send(ctx, q, Options{}); err != nil && isUnavailable(api.AsProblem(err).Code) {
-			b.Failure(l.now())
+		if _, err := l.send(ctx, peekPart, Options{}); err != nil && isUnavailable(api.AsProblem(err).Code) {
+			breaker.Failure(l.now())
 			return
 		}
-		if b.Success() {
-			l.logger.Info("a shard answers again", "shard", q.shard)
+		if breaker.Success() {
+			l.logger.Info("a shard answers again", "shard", peekPart.shard)
 		}
 	}()
 }
 
-// applyRules answers takes by their policies' failure rules. why is the shard's error, or nil
+// applyRules answers takes by their policies' failure rules. cause is the shard's error, or nil
 // if this node didn't ask the shard.
-func (l *Limiter) applyRules(part *shardBatch, b *lease.Breaker, why *api.Problem) ([]byte, error) {
+func (l *Limiter) applyRules(part *shardBatch, breaker *lease.Breaker, cause *api.Problem) ([]byte, error) {
 	outage := time.Duration(0)
-	if b.IsOpen() {
-		outage = time.Duration(l.now() - b.Since())
+	if breaker.IsOpen() {
+		outage = time.Duration(l.now() - breaker.Since())
 	}
-	if why == nil {
-		why = api.NewProblem(api.NoLeader, "shard %d has not responded for %v; this node tries it again soon", part.shard, outage.Round(time.Millisecond))
-		why.RetryAfter = retryAfter
+	if cause == nil {
+		cause = api.NewProblem(api.NoLeader, "shard %d has not responded for %v; this node tries it again soon", part.shard, outage.Round(time.Millisecond))
+		cause.RetryAfter = retryAfter
 	}
-	a := replyBuilder{}
+	var rb replyBuilder
 	dst := api.BeginReply(nil, part.batch.N, api.Commit{})
-	closed := 0
+	failedClosed := 0
 	for _, op := range part.batch.All() {
 		set := part.sets[op.Policy]
 		switch out, source := l.memory.ApplyFailureRule(outage, set.Policy, op.Key, op.Cost, &set.SetInfo); {
 		case out.Verdict == lease.AskStore:
-			closed++
-			dst = appendError(dst, why)
+			failedClosed++
+			dst = appendError(dst, cause)
 		case source == api.FromOpen:
-			dst = a.appendUntouched(dst, set, source)
+			dst = rb.appendUncharged(dst, set, source)
 		default:
-			dst = a.appendOutcome(dst, &out, true)
+			dst = rb.appendOutcome(dst, &out, true)
 		}
 	}
-	if closed == part.batch.N {
-		return nil, why
+	if failedClosed == part.batch.N {
+		return nil, cause
 	}
-	return api.FinishReply(dst, 0, a.sets), nil
+	return api.FinishReply(dst, 0, rb.sets), nil
+}
+
+// maxPolicyBytes limits the policies that an error carries to a few hundred.
+const maxPolicyBytes = 16 << 10
+
+// AddPolicies attaches a batch's policies to its error if the shard is unavailable or the batch was
+// misrouted. Clients need them to apply failure rules, and to route the keys of pools.
+func (l *Limiter) AddPolicies(b *api.Batch, err error) error {
+	p := api.AsProblem(err)
+	if !isUnavailable(p.Code) && p.Code != api.NotLeader && p.Code != api.CrossShard {
+		return err
+	}
+	var encoded []byte
+	for i := range b.Policies {
+		// The client uses these limits for all keys, so overrides and hot keys don't matter here.
+		ref := &b.Policies[i]
+		s, ok := l.catalog.Policy(ref.Name)
+		if !ok || ref.Inline != nil || ref.Denied != nil || len(encoded)+len(s.Encoded) > maxPolicyBytes {
+			continue
+		}
+		info := s.SetInfo
+		info.Zone, info.MaxKeys = nil, 0 // as in replies
+		encoded = api.AppendSetInfo(encoded, &info)
+	}
+	if encoded == nil {
+		return err
+	}
+	withPolicies := *p // other callers may share p
+	withPolicies.Policies = encoded
+	return &withPolicies
 }

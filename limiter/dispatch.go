@@ -1,0 +1,85 @@
+package limiter
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// decide sends the plan's parts to their shards and merges the answers. It frees the plan.
+func (l *Limiter) decide(ctx context.Context, pl *plan, o Options) ([]byte, error) {
+	defer pl.free()
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	if len(pl.parts) > 1 {
+		l.dispatchAll(ctx, pl.parts, o)
+	} else if len(pl.parts) == 1 {
+		part := pl.parts[0]
+		l.dispatch(ctx, part, o)
+		if part.err == nil && pl.whole {
+			return part.reply, nil
+		}
+		if part.err != nil && len(pl.spent) == 0 { // takes charged from memory must not be reported as failed
+			asResults := o.ErrorsAsResults && !part.batch.Atomic && part.err.Code != api.NotLeader
+			if !asResults {
+				return nil, part.err
+			}
+		}
+	}
+	return merge(pl), nil
+}
+
+// dispatchAll sends parts to all shards at the same time. A shard with several parts gets
+// them one after the other, so that the operations on a key keep their order.
+func (l *Limiter) dispatchAll(ctx context.Context, parts []*shardBatch, o Options) {
+	var wg sync.WaitGroup
+	for i, first := range parts {
+		sameQueue := func(part *shardBatch) bool { return part.shard == first.shard && part.hasRule == first.hasRule }
+		if slices.ContainsFunc(parts[:i], sameQueue) {
+			continue // an earlier goroutine sends it
+		}
+		wg.Go(func() {
+			for _, part := range parts[i:] {
+				if sameQueue(part) {
+					l.dispatch(ctx, part, o)
+				}
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// dispatch sends a part to its shard and stores the outcome in it.
+func (l *Limiter) dispatch(ctx context.Context, part *shardBatch, o Options) {
+	send := l.send
+	if part.hasRule {
+		send = l.sendWithRule
+	}
+	reply, err := send(ctx, part, o)
+	if err == nil && part.batch.Atomic {
+		err = atomicError(reply)
+	}
+	part.reply = reply
+	if err != nil {
+		part.err = api.AsProblem(err)
+	}
+}
+
+// atomicError returns the error of an atomic batch that the shard refused. In that case all
+// results have the same error.
+func atomicError(reply []byte) error {
+	r, err := api.DecodeReply(reply)
+	if err != nil {
+		return api.NewProblem(api.OutcomeUnknown, "%v", err)
+	}
+	var res api.Result
+	if _, err := r.Next(&res); err != nil {
+		return api.NewProblem(api.OutcomeUnknown, "%v", err)
+	}
+	if res.Status != api.StatusError {
+		return nil
+	}
+	return api.NewProblem(res.Code, "%s", res.Detail)
+}

@@ -1,0 +1,135 @@
+package limiter
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
+)
+
+// shardBatch is the part of a batch that one shard decides in one log entry.
+type shardBatch struct {
+	shard   uint32
+	batch   *api.Batch
+	sets    []*policy.Set
+	hasRule bool // its operations are takes that have failure rules
+
+	setsSize int  // bytes of its sets in a log entry
+	full     bool // further operations go to another entry
+
+	// The outcome, once known.
+	reply []byte
+	err   *api.Problem
+}
+
+// maxShardBatch is the size in bytes at which a part is full. The last operation can exceed it,
+// but with its limits it takes less than 8 KiB, so the part still fits in a log entry.
+const maxShardBatch = api.MaxEntry - 8<<10
+
+// setSize returns how many bytes a set needs in a log entry: its encoding, length and
+// index.
+func setSize(s *policy.Set) int { return len(s.Encoded) + 6 }
+
+// split creates the parts for the shards. Each contains only the limits that its operations
+// need, and fits in one log entry. Most batches need a single part and stay as they are.
+func (pl *plan) split(slotMapVersion uint64) error {
+	b := pl.batch
+	pl.whole = pl.isUniform()
+	if pl.whole {
+		pl.parts = []*shardBatch{{shard: pl.items[0].shard, hasRule: pl.items[0].hasRule, batch: b, sets: pl.sets}}
+		return nil
+	}
+	for i, op := range b.All() {
+		it := &pl.items[i]
+		if !it.forShard() {
+			continue
+		}
+		n := pl.partFor(it)
+		it.index = uint16(n)
+		part := pl.parts[n]
+		part.add(&op, it.set, b.Policies)
+		// Takes with a failure rule are not sent in pieces: late pieces would time out and pass unchecked.
+		pieceFull := pl.inPieces && !part.hasRule && part.batch.N == Piece
+		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setsSize >= maxShardBatch
+		part.full = pieceFull || entryFull
+	}
+	if len(pl.parts) > 1 && pl.mustStayWhole() {
+		p := pl.crossShard()
+		p.SlotMapVersion = slotMapVersion
+		return p
+	}
+	pl.whole = len(pl.parts) == 1 && pl.parts[0].batch.N == b.N
+	return nil
+}
+
+// partFor returns the index of a part with room for an operation. It adds a part if there is none.
+func (pl *plan) partFor(it *item) int {
+	for n, part := range pl.parts {
+		if part.shard == it.shard && part.hasRule == it.hasRule && !part.full {
+			return n
+		}
+	}
+	b, n := pl.batch, len(pl.parts)
+	pl.parts = append(pl.parts, &shardBatch{shard: it.shard, hasRule: it.hasRule, batch: &api.Batch{
+		Atomic: b.Atomic, Session: b.Session, Caller: b.Caller, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
+	}})
+	return n
+}
+
+// add appends op with its limits. It changes op.Policy from an index in refs to an index in part.sets.
+func (part *shardBatch) add(op *api.Op, set *policy.Set, refs []api.PolicyRef) {
+	if !op.Kind.OnHold() {
+		ref := refs[op.Policy]
+		op.Policy = slices.Index(part.sets, set)
+		if op.Policy < 0 {
+			op.Policy = len(part.sets)
+			part.sets, part.batch.Policies = append(part.sets, set), append(part.batch.Policies, ref)
+			part.setsSize += setSize(set)
+		}
+	}
+	if op.Kind.MakesHold() {
+		op.Hold.ID = op.Hold.ID.WithSlot(slotOf(op, set))
+	}
+	part.batch.Add(*op)
+}
+
+// mustStayWhole reports whether the batch must be in a single log entry.
+func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Session.Seq != 0 }
+
+// isUniform reports whether the batch can be sent unchanged, as a single part.
+func (pl *plan) isUniform() bool {
+	first := &pl.items[0]
+	for i := range pl.items {
+		if it := &pl.items[i]; !it.forShard() || it.shard != first.shard || it.hasRule != first.hasRule {
+			return false
+		}
+	}
+	if pl.needsRewrite || pl.inPieces || slices.Contains(pl.sets, nil) {
+		return false
+	}
+	size := len(pl.batch.Ops) + 64 // for the entry's own fields
+	for _, s := range pl.sets {
+		size += setSize(s)
+	}
+	return size <= api.MaxEntry || pl.mustStayWhole()
+}
+
+// crossShard returns the error for a batch that must stay whole but has keys in several shards. A
+// session numbers its batches for each shard separately. If a batch went to a second
+// shard, its number might already belong to another batch there.
+func (pl *plan) crossShard() *api.Problem {
+	what := "an atomic batch"
+	if !pl.batch.Atomic {
+		what = "a batch of a session"
+	}
+	firstKey := func(part *shardBatch) string {
+		for _, op := range part.batch.All() {
+			return op.Subject()
+		}
+		return ""
+	}
+	a, b := pl.parts[0], pl.parts[1]
+	return api.NewProblem(api.CrossShard,
+		"%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; the same {tag} inside both keys puts them together, unless a policy has a pool",
+		what, firstKey(a), a.shard, firstKey(b), b.shard)
+}
