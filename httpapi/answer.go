@@ -1,11 +1,8 @@
 package httpapi
 
 import (
-	"math"
+	"fmt"
 	"net/http"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -18,24 +15,24 @@ type answer struct {
 	set  *api.SetInfo // nil if the result has no bucket state, for example after a reset
 }
 
-// state returns the state of the bucket. It lists all limits if there are several or always is set.
-func (a *answer) state(always bool) api.State {
-	bind, info := &a.res.Limits[a.res.Binding], &a.set.Limits[a.res.Binding]
+// state returns the state of the bucket. It lists all limits if there are several or listLimits is set.
+func (a *answer) state(listLimits bool) api.State {
+	binding, info := &a.res.Limits[a.res.Binding], &a.set.Limits[a.res.Binding]
 	s := api.State{
 		Policy: a.set.Policy, Key: a.key,
-		Limit: info.Burst, Remaining: bind.Remaining,
-		RetryAfterMS: ceil(bind.RetryAfter, 1e3), ResetAfterMS: ceil(bind.ResetAfter, 1e3),
+		Limit: info.Burst, Remaining: binding.Remaining,
+		RetryAfterMS: ceilDiv(binding.RetryAfter, 1e3), ResetAfterMS: ceilDiv(binding.ResetAfter, 1e3),
 		Mode: a.set.ModeName(), Source: api.SourceStore, PolicyRevision: a.set.Revision,
 		Commit: a.res.Commit,
 	}
 	if a.set.Source == api.FromOverflow {
 		s.Source = api.SourceOverflow
 	}
-	if always || len(a.set.Limits) > 1 {
+	if listLimits || len(a.set.Limits) > 1 {
 		for i, l := range a.res.Limits {
 			s.Limits = append(s.Limits, api.LimitState{
 				Name: a.set.Limits[i].Name, Limit: a.set.Limits[i].Burst, Remaining: l.Remaining, Unit: a.set.Limits[i].Unit,
-				RetryAfterMS: ceil(l.RetryAfter, 1e3), ResetAfterMS: ceil(l.ResetAfter, 1e3),
+				RetryAfterMS: ceilDiv(l.RetryAfter, 1e3), ResetAfterMS: ceilDiv(l.ResetAfter, 1e3),
 			})
 		}
 	}
@@ -45,7 +42,7 @@ func (a *answer) state(always bool) api.State {
 func (a *answer) decision() api.Decision {
 	d := api.Decision{
 		Allowed: a.res.Status == api.StatusAllowed || a.res.Status == api.StatusHeld, State: a.state(false), Duplicate: a.res.Duplicate,
-		WaitMS: ceil(a.res.Wait, 1e3), Shadowed: a.res.Shadowed,
+		WaitMS: ceilDiv(a.res.Wait, 1e3), Shadowed: a.res.Shadowed,
 	}
 	d.Source = a.set.SourceName()
 	return d
@@ -61,86 +58,68 @@ type denial struct {
 // quotaExceeded and violated-policies are defined by draft-ietf-httpapi-ratelimit-headers.
 const quotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exceeded"
 
-// respondTake answers a take. denied is the status for denials.
-func (a *answer) respondTake(w http.ResponseWriter, r *http.Request, denied int) error {
+// respondTake answers a take. deniedStatus is the status for denials.
+func (a *answer) respondTake(w http.ResponseWriter, r *http.Request, deniedStatus int) error {
 	d := a.decision()
 	a.setRateLimit(w.Header())
-	if d.Allowed || denied == http.StatusOK {
+	if d.Allowed || deniedStatus == http.StatusOK {
 		return respondOK(w, a.withHold(&d))
 	}
 	w.Header().Set("Retry-After", decimal(a.waitSeconds(a.res.Binding)))
-	if denied != http.StatusTooManyRequests {
-		respond(w, denied, api.MediaJSON, &d)
+	if deniedStatus != http.StatusTooManyRequests {
+		respond(w, deniedStatus, api.MediaJSON, &d)
 		return nil
 	}
-	format := "limit %q of policy %q has %d of %d tokens left; retry in %d ms"
-	if a.set.Limits[a.res.Binding].Algorithm == api.Concurrency {
-		format = "limit %q of policy %q has %d of %d permits left; retry when one is released or expires, in %d ms or earlier"
-	}
-	p := api.NewProblem(api.QuotaExceeded, format,
-		a.set.Limits[a.res.Binding].Name, d.Policy, d.Remaining, d.Limit, d.RetryAfterMS)
-	p.Type = quotaExceeded
-	p.Instance = r.URL.EscapedPath()
-	p.RequestID = w.Header().Get(api.HeaderRequestID)
-	full := denial{Decision: d, Problem: p}
-	for i := range a.res.Limits {
-		if a.res.Limits[i].RetryAfter > 0 {
-			full.Violated = append(full.Violated, a.set.Limits[i].Name)
-		}
-	}
-	respond(w, denied, api.MediaProblem, full)
+	problem := a.asDenial(&d)
+	problem.Instance, problem.RequestID = r.URL.EscapedPath(), w.Header().Get(api.HeaderRequestID)
+	respond(w, deniedStatus, api.MediaProblem, problem)
 	return nil
 }
 
-// setRateLimit sets the headers of draft-ietf-httpapi-ratelimit-headers. For each limit they have
-// the quota q, the window w (for a bucket, the time it takes to fill), the remaining tokens r, and
-// the time t from waitSeconds. Times are in seconds. Higher numbers than maxField are not allowed
-// there.
-func (a *answer) setRateLimit(h http.Header) {
-	var policies, states []string
-	for i, l := range a.res.Limits {
-		info := &a.set.Limits[i]
-		name := `"` + info.Name + `"` // names need no escaping
-		quota := name + ";q=" + decimal(min(info.Burst, maxField))
-		if w := info.Window(); w > 0 {
-			quota += ";w=" + decimal(ceil(uint64(w), uint64(time.Second)))
+func (a *answer) asDenial(d *api.Decision) denial {
+	binding := &a.set.Limits[a.res.Binding]
+	format := "limit %q of policy %q has %d of %d tokens left; retry in %d ms"
+	if binding.Algorithm == api.Concurrency {
+		format = "limit %q of policy %q has %d of %d permits left; retry when one is released or expires, in %d ms or earlier"
+	}
+	p := api.NewProblem(api.QuotaExceeded, format, binding.Name, d.Policy, d.Remaining, d.Limit, d.RetryAfterMS)
+	p.Type = quotaExceeded
+	var violated []string
+	for i, limit := range a.res.Limits {
+		if limit.RetryAfter > 0 {
+			violated = append(violated, a.set.Limits[i].Name)
 		}
-		policies = append(policies, quota)
-		states = append(states, name+";r="+decimal(min(l.Remaining, maxField))+";t="+decimal(min(a.waitSeconds(i), maxField)))
 	}
-	// Set would write "Ratelimit".
-	h["RateLimit-Policy"], h["RateLimit"] = []string{strings.Join(policies, ", ")}, []string{strings.Join(states, ", ")}
+	return denial{Decision: *d, Problem: p, Violated: violated}
 }
 
-// waitSeconds returns the time until a limit is full, or after a denial, until the same take would
-// be allowed.
-func (a *answer) waitSeconds(limit int) int64 {
-	l := a.res.Limits[limit]
-	if a.res.Status == api.StatusDenied && l.RetryAfter > 0 {
-		return ceil(l.RetryAfter, 1e6)
+// singleAnswer returns the result, or error, of a single operation.
+func singleAnswer(reply []byte, key string) (*answer, error) {
+	rep, err := api.DecodeReply(reply)
+	if err != nil {
+		return nil, err
 	}
-	return ceil(l.ResetAfter, 1e6)
+	a := &answer{key: key}
+	if err := a.decodeNext(rep); err != nil {
+		return nil, err
+	}
+	if a.res.Status == api.StatusError {
+		return nil, api.NewProblem(a.res.Code, "%s", a.res.Detail)
+	}
+	return a, nil
 }
 
-// setXRateLimit sets the older X-RateLimit headers for the limit that binds.
-func (a *answer) setXRateLimit(h http.Header) {
-	l, info := &a.res.Limits[a.res.Binding], &a.set.Limits[a.res.Binding]
-	// Set would write "X-Ratelimit".
-	h["X-RateLimit-Limit"] = []string{decimal(info.Burst)}
-	h["X-RateLimit-Remaining"] = []string{decimal(l.Remaining)}
-	h["X-RateLimit-Reset"] = []string{decimal(a.waitSeconds(a.res.Binding))}
-}
-
-// maxField is the largest integer of a structured field (RFC 9651, 3.3.1).
-const maxField = 999_999_999_999_999
-
-func decimal(n int64) string { return strconv.FormatInt(n, 10) }
-
-// ceil returns v/unit, rounded up.
-func ceil(v, unit uint64) int64 {
-	q := v / unit
-	if v%unit != 0 {
-		q++
+// decodeNext sets a to the next result of rep.
+func (a *answer) decodeNext(rep *api.Reply) error {
+	ok, err := rep.Next(&a.res)
+	if err != nil {
+		return err
 	}
-	return int64(min(q, math.MaxInt64))
+	if !ok {
+		return fmt.Errorf("the reply has only %d results", rep.N)
+	}
+	if !a.res.Status.Bare() {
+		a.set = &rep.Sets[a.res.Set]
+	}
+	return nil
 }

@@ -56,9 +56,9 @@ func changeOf(cmd *catalogfsm.Command) change {
 	return change{}
 }
 
-// AuditLog has a JSON line for each change to a policy, override, token or member.
+// AuditLog records a JSON line for each change to a policy, override, token or member.
 type AuditLog struct {
-	to     io.Writer // gets each line in a single write; nil if nobody wants the log
+	w      io.Writer // gets each line in a single write; nil if the log is disabled
 	logger *slog.Logger
 	errors prometheus.Counter
 }
@@ -88,10 +88,10 @@ type auditLine struct {
 }
 
 func (l *AuditLog) write(line auditLine) {
-	if l.to == nil {
+	if l.w == nil {
 		return
 	}
-	if _, err := l.to.Write(encode(line)); err != nil {
+	if _, err := l.w.Write(encode(line)); err != nil {
 		l.errors.Inc()
 		l.logger.Error("could not write to the audit log, so this change is missing there", "error", err,
 			"by", line.By, "action", line.Action, "request_id", line.RequestID)

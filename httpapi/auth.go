@@ -14,21 +14,22 @@ import (
 // rootToken describes the token in --root-token-file. No other token can have this name.
 var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
 
-// authorize finds out who sent a request, and returns an error if they must not use the route.
+// authorize identifies a request's sender, and returns an error if they may not use the route. The caller is
+// never nil.
 func (s *service) authorize(r *http.Request, route *api.Route) (*caller, error) {
-	c := &caller{service: s, route: route, effective: rootToken, address: host(r.RemoteAddr), endTurn: func() {}}
+	c := &caller{service: s, route: route, permissions: rootToken, address: stripPort(r.RemoteAddr), endTurn: func() {}}
 	c.network = api.ClientKey(api.ParseIP(c.address))
-	if s.otherSites.Check(r) != nil {
+	if s.crossOrigin.Check(r) != nil {
 		return c, api.NewProblem(api.Forbidden, "a web page of another site sent this request; only pages of the same site can change anything")
 	}
 	if route.Role == api.RoleNone {
 		return c, nil
 	}
 	var denied error
-	c.rejectReason, denied = s.findToken(r, c)
+	c.rejectReason, denied = s.authenticate(r, c)
 	switch {
 	case s.Node.AuthEnabled():
-		c.effective = c.token
+		c.permissions = c.token
 		return c, denied
 	case c.token == nil && !trustedHost(r):
 		return c, api.NewProblem(api.Forbidden, "without a valid token, requests from a web page or to a loopback address need an IP address or localhost as their host, not %.100q; this protects the node from web pages in your browser", r.Host)
@@ -47,7 +48,7 @@ func (s *service) AuthorizeRead(r *http.Request) (*api.Token, error) {
 
 // AuthorizeToken implements [Handler].
 func (s *service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error) {
-	if role != api.RoleTake { // an old copy of the catalog may still have a revoked token
+	if role != api.RoleTake { // a stale catalog may still contain a revoked token
 		if _, err := s.currentCatalog(); err != nil {
 			return nil, api.Caller{}, err
 		}
@@ -60,12 +61,12 @@ func (s *service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api
 	if c.rejectReason != "" {
 		s.rejections.add(c)
 	}
-	return c.effective, c.id(), err
+	return c.permissions, c.id(), err
 }
 
-// recheck authorizes the caller again, because the token may have been revoked while the body arrived. Call
+// reauthorize authorizes the caller again, because the token may have been revoked while the body arrived. Call
 // it before a snapshot, and before any change outside the catalog. The catalog checks its own changes.
-func (s *service) recheck(r *http.Request) error {
+func (s *service) reauthorize(r *http.Request) error {
 	if _, err := s.currentCatalog(); err != nil {
 		return err
 	}
@@ -73,18 +74,18 @@ func (s *service) recheck(r *http.Request) error {
 	return err
 }
 
-var invalidToken = api.NewProblem(api.Unauthorized, "the token is not valid; it may have expired or been revoked, or belong to another cluster")
+var errInvalidToken = api.NewProblem(api.Unauthorized, "the token is not valid; it may have expired or been revoked, or belong to another cluster")
 
-// findToken sets the fields of c for its token. It returns what the request lacks, and the error that
-// applies if auth is on.
-func (s *service) findToken(r *http.Request, c *caller) (rejectReason string, denied error) {
+// authenticate sets c.token and c.credential from the request. If the token is missing or insufficient, it
+// returns a short reason for /v1/auth, and the error to send if auth is on.
+func (s *service) authenticate(r *http.Request, c *caller) (rejectReason string, denied error) {
 	h := r.Header["Authorization"]
 	if h == nil {
 		return "no token", s.noToken[c.route.Role]
 	}
 	scheme, secret, _ := strings.Cut(h[0], " ")
 	if len(h) > 1 || !strings.EqualFold(scheme, "Bearer") {
-		return "unknown token", invalidToken
+		return "unknown token", errInvalidToken
 	}
 	hash := access.Hash(secret)
 	if s.RootToken != nil && subtle.ConstantTimeCompare(hash[:], s.RootToken[:]) == 1 {
@@ -102,9 +103,9 @@ func (s *service) findToken(r *http.Request, c *caller) (rejectReason string, de
 	}
 	switch {
 	case t == nil:
-		return "unknown token", invalidToken
+		return "unknown token", errInvalidToken
 	case t.Expired(s.Node.CatalogTime()):
-		return "expired token", invalidToken
+		return "expired token", errInvalidToken
 	}
 	c.token = &t.Token
 	if p := access.Route(c.token, c.route); p != nil {
@@ -117,15 +118,16 @@ func (s *service) findToken(r *http.Request, c *caller) (rejectReason string, de
 	return "", nil
 }
 
-// trustedHost returns false if a web page may have sent the request by DNS rebinding: its own host
-// name suddenly stands for this machine, so the browser believes that this node is the page's site.
-// In a container, the address is not a loopback address. But browsers add Origin to each change.
+// trustedHost guards against DNS rebinding, in which a web page points its own host name at this machine so
+// that the browser treats the node as the page's site. Requests to a loopback address must therefore use an
+// IP address or localhost as their Host. So must requests with an Origin, which browsers add to every write.
+// That protects nodes in containers, which don't listen on loopback.
 func trustedHost(r *http.Request) bool {
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if r.Header["Origin"] == nil && (local == nil || !local.IP.IsLoopback()) {
 		return true
 	}
-	name := host(r.Host)
+	name := stripPort(r.Host)
 	_, err := netip.ParseAddr(strings.Trim(name, "[]"))
 	return err == nil || strings.EqualFold(name, "localhost")
 }

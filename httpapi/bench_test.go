@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
 // BenchmarkTake compares a JSON take, with a log that answers at once, to a minimal handler that
@@ -29,7 +28,7 @@ func BenchmarkTake(b *testing.B) {
 		w.Header().Set("Content-Type", api.MediaJSON)
 		io.WriteString(w, `{"allowed":true}`)
 	})
-	for name, h := range map[string]http.Handler{"api": newWorld(b).service, "bare": bare} {
+	for name, h := range map[string]http.Handler{"api": newTestNode(b).service, "bare": bare} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			w := discard{http.Header{}}
@@ -56,8 +55,8 @@ func BenchmarkTokens(b *testing.B) {
 	} {
 		for _, auth := range []string{"off", "role", "namespace"} {
 			b.Run(name+"/auth="+auth, func(b *testing.B) {
-				w := newWorld(b)
-				w.more(teamPolicies)
+				node := newTestNode(b)
+				node.addPolicies(teamPolicies)
 				r := httptest.NewRequest("POST", req.path, nil)
 				r.Header["Content-Type"] = []string{req.media}
 				if auth != "off" {
@@ -65,18 +64,16 @@ func BenchmarkTokens(b *testing.B) {
 					if auth == "namespace" {
 						namespaces = []string{"team"}
 					}
-					_, value, _ := strings.Cut(w.token("bench", api.RoleTake, namespaces...), ": ")
+					_, value, _ := strings.Cut(node.createToken("bench", api.RoleTake, namespaces...), ": ")
 					r.Header["Authorization"] = []string{value}
-					if _, err := w.ChangeCatalog(b.Context(), catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false); err != nil {
-						b.Fatal(err)
-					}
+					node.setAuth(true)
 				}
 				b.ReportAllocs()
 				out := discard{http.Header{}}
 				for b.Loop() {
 					clear(out.h)
 					r.Body = io.NopCloser(strings.NewReader(req.body))
-					w.service.ServeHTTP(out, r)
+					node.service.ServeHTTP(out, r)
 				}
 			})
 		}

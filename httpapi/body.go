@@ -41,14 +41,14 @@ func mediaType(r *http.Request, allowed ...string) (string, error) {
 // much memory.
 func readBody(r *http.Request) ([]byte, error) {
 	if r.ContentLength > api.MaxBody {
-		return nil, tooLarge()
+		return nil, errTooLarge()
 	}
 	// Allocate little at first, so that a false Content-Length can't waste memory.
-	first := int64(512)
+	initialSize := int64(512)
 	if r.ContentLength >= 0 {
-		first = min(r.ContentLength+1, 4096)
+		initialSize = min(r.ContentLength+1, 4096)
 	}
-	body := make([]byte, 0, first)
+	body := make([]byte, 0, initialSize)
 	for {
 		if len(body) == cap(body) {
 			if err := callerOf(r.Context()).reserve(bodyFactor * cap(body)); err != nil {
@@ -60,7 +60,7 @@ func readBody(r *http.Request) ([]byte, error) {
 		body = body[:len(body)+n]
 		switch {
 		case len(body) > api.MaxBody:
-			return nil, tooLarge()
+			return nil, errTooLarge()
 		case errors.Is(err, io.EOF):
 			return body, nil
 		case err != nil:
@@ -69,20 +69,20 @@ func readBody(r *http.Request) ([]byte, error) {
 	}
 }
 
-// maxDrain is the maximum number of bytes that drain reads.
-const maxDrain = 4 * api.MaxBody
+// maxDiscard is the maximum number of bytes that discardBody reads.
+const maxDiscard = 4 * api.MaxBody
 
-// drain discards the rest of the body before an error response. Many clients send the whole body
+// discardBody discards the rest of the body before an error response. Many clients send the whole body
 // before they read. If the server closed the connection early, they would get a connection reset
 // instead of the response.
-func drain(r *http.Request) {
+func discardBody(r *http.Request) {
 	// With Expect, the client waits for the status before it sends the body.
-	if r.Header.Get("Expect") == "" && r.ContentLength <= maxDrain {
-		io.CopyN(io.Discard, r.Body, maxDrain)
+	if r.Header.Get("Expect") == "" && r.ContentLength <= maxDiscard {
+		io.CopyN(io.Discard, r.Body, maxDiscard)
 	}
 }
 
-func tooLarge() error {
+func errTooLarge() error {
 	return api.NewProblem(api.PayloadTooLarge, "the body has more than %d bytes; split the request", api.MaxBody)
 }
 
@@ -98,6 +98,14 @@ func readJSON(r *http.Request, v any) error {
 	return decodeJSON(body, v)
 }
 
+// readOptionalJSON is like readJSON, but accepts an empty body.
+func readOptionalJSON(r *http.Request, v any) error {
+	if r.ContentLength == 0 {
+		return nil
+	}
+	return readJSON(r, v)
+}
+
 // readDocument reads a JSON or YAML body.
 func readDocument(r *http.Request) ([]byte, error) {
 	if _, err := mediaType(r, api.MediaJSON, api.MediaYAML, "text/yaml", "application/x-yaml"); err != nil {
@@ -106,8 +114,8 @@ func readDocument(r *http.Request) ([]byte, error) {
 	return readBody(r)
 }
 
-// readAndAwaitTurn reads the options and the body of a request. It decodes JSON into v, and returns a binary
-// batch.
+// readAndAwaitTurn reads a request's options and body, and waits for the caller's turn before decoding it. A
+// JSON body is decoded into v; a binary one is returned as a batch.
 func readAndAwaitTurn(r *http.Request, v any) (binary *api.Batch, o limiter.Options, err error) {
 	if o.NoForward, err = forwardingDisabled(r); err != nil {
 		return nil, o, err
@@ -128,4 +136,13 @@ func readAndAwaitTurn(r *http.Request, v any) (binary *api.Batch, o limiter.Opti
 		return binary, o, err
 	}
 	return nil, o, decodeJSON(body, v)
+}
+
+// readOptionalBody is like readAndAwaitTurn, but the body is optional.
+func readOptionalBody(r *http.Request, req any) (binary *api.Batch, o limiter.Options, err error) {
+	if r.ContentLength != 0 {
+		return readAndAwaitTurn(r, req)
+	}
+	o.NoForward, err = forwardingDisabled(r)
+	return nil, o, err
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-// caller is who sent a request, and what they may do.
+// caller describes a request's sender, their permissions, and the resources that the request holds.
 type caller struct {
 	route        *api.Route
 	token        *api.Token        // nil if there is no valid token
-	effective    *api.Token        // says what the caller may do: token, or rootToken if auth is off
+	permissions  *api.Token        // token, or rootToken if auth is off
 	rejectReason string            // why auth rejects the request, or would if it were on; empty if it doesn't
 	credential   catalogfsm.Caller // the token for the catalog's log, valid or not
 	address      string            // IP address
@@ -22,11 +22,11 @@ type caller struct {
 	change       change            // for the audit log; empty if the request changes nothing
 
 	service       *service
-	reservedBytes int    // bytes of memory
+	reservedBytes int    // of service.inFlight
 	endTurn       func() // does nothing before awaitTurn
 }
 
-// id returns who the caller is for quotas and /v1/top.
+// id identifies the caller for quotas and /v1/top.
 func (c *caller) id() api.Caller {
 	if c.token != nil {
 		return api.Caller{Token: c.token.Name}
@@ -34,15 +34,14 @@ func (c *caller) id() api.Caller {
 	return api.Caller{Address: c.network}
 }
 
-// host returns an address without its port.
-func host(address string) string {
+func stripPort(address string) string {
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		return host
 	}
 	return address
 }
 
-// reserve counts n more bytes of memory for the request, or returns an error if the caller has too many.
+// reserve charges n more bytes to the caller's memory quota, or fails if it is used up.
 func (c *caller) reserve(n int) error {
 	if !c.service.inFlight.take(c.id().Hash(), n) {
 		c.service.Limiter.Rejected(c.id())
@@ -63,7 +62,7 @@ func (c *caller) awaitTurn(ctx context.Context) error {
 	return nil
 }
 
-// done ends the request.
+// done releases the request's turn and memory.
 func (c *caller) done() {
 	c.endTurn()
 	c.service.inFlight.giveBack(c.id().Hash(), c.reservedBytes)
@@ -74,11 +73,11 @@ type callerKey struct{}
 // callerOf returns the caller of a request that [service.authorize] allowed.
 func callerOf(ctx context.Context) *caller { return ctx.Value(callerKey{}).(*caller) }
 
-// sees reports whether the caller may see a policy.
-func (c *caller) sees(policy string) bool { return access.Sees(c.effective, policy) }
+// canSee reports whether the caller may see a policy.
+func (c *caller) canSee(policy string) bool { return access.Sees(c.permissions, policy) }
 
-// seesAll reports whether the caller may see all policies.
-func (c *caller) seesAll() bool { return len(c.effective.Namespaces) == 0 }
+// canSeeAll reports whether the caller may see all policies.
+func (c *caller) canSeeAll() bool { return len(c.permissions.Namespaces) == 0 }
 
 // checkPolicy returns a problem if the caller must not use a policy.
 func (c *caller) checkPolicy(name string) *api.Problem {
@@ -86,12 +85,12 @@ func (c *caller) checkPolicy(name string) *api.Problem {
 		c.rejectReason = "outside its namespaces"
 		c.service.rejections.add(c)
 	}
-	return access.Policy(c.effective, name)
+	return access.Policy(c.permissions, name)
 }
 
-// restrict marks what the caller must not do in a batch, so that only those operations fail.
+// restrict marks the forbidden operations of a batch, so that only those fail.
 func (c *caller) restrict(b *api.Batch) {
-	b.NoReset = !access.Has(c.effective, api.RoleWrite)
+	b.NoReset = !access.Has(c.permissions, api.RoleWrite)
 	for i := range b.Policies {
 		b.Policies[i].Denied = c.checkPolicy(b.Policies[i].Name)
 	}

@@ -5,14 +5,11 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/gorilla/mux"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/policy"
 )
 
-// Node has a copy of the catalog: policies with their overrides and history, and cluster-wide
+// Node holds a copy of the catalog: policies with their overrides and history, and cluster-wide
 // enforcement.
 type Node interface {
 	// Catalog returns the current copy.
@@ -23,8 +20,8 @@ type Node interface {
 	CatalogTime() uint64
 	// AuthEnabled reports whether requests need a token.
 	AuthEnabled() bool
-	// RemovalStarted reports whether this node was removed from the cluster, or is being removed. Its copy
-	// no longer gets changes then.
+	// RemovalStarted reports whether this node was removed from the cluster, or is being removed. If so,
+	// its copy is no longer updated.
 	RemovalStarted() bool
 	// ChangeCatalog applies a command, and returns when all reachable nodes have it. With
 	// noForward, it fails with [api.NotLeader] unless this node leads the catalog. Errors are
@@ -43,7 +40,7 @@ func (s *service) currentCatalog() (*catalogfsm.View, error) {
 	return s.Node.Catalog(), nil
 }
 
-// policy returns a policy. If the copy is out of date, it returns the policies that it has.
+// policy looks up a policy. A stale catalog is good enough to find one, but not to say that it doesn't exist.
 func (s *service) policy(name string) (*catalogfsm.Policy, error) {
 	_, err := s.currentCatalog() // check this first: the copy may catch up during the lookup
 	if p, ok := s.Node.Catalog().Policies[name]; ok && !s.Node.RemovalStarted() {
@@ -70,10 +67,9 @@ func (s *service) listPolicies(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	list := api.PolicyList{Policies: view.List(), Revision: view.Revision}
-	if by := callerOf(r.Context()); !by.seesAll() {
-		list.Policies = slices.DeleteFunc(list.Policies, func(p api.Policy) bool { return !by.sees(p.Name) })
-		respond(w, http.StatusOK, api.MediaJSON, list) // without an ETag, because other callers have another list of the same revision
-		return nil
+	if c := callerOf(r.Context()); !c.canSeeAll() {
+		list.Policies = slices.DeleteFunc(list.Policies, func(p api.Policy) bool { return !c.canSee(p.Name) })
+		return respondOK(w, list) // no ETag: other callers see a different list at the same revision
 	}
 	respondIfChanged(w, r, view.Revision, list)
 	return nil
@@ -123,42 +119,13 @@ func (s *service) listOverrides(w http.ResponseWriter, r *http.Request) error {
 	return respondOK(w, list)
 }
 
-func (s *service) getEnforcement(w http.ResponseWriter, _ *http.Request) error {
-	view, err := s.currentCatalog()
-	if err != nil {
-		return err
-	}
-	return respondOK(w, view.Enforcement)
-}
-
-// checkPolicy returns an error if the caller must not use a policy.
-func checkPolicy(r *http.Request, name string) error {
-	if denied := callerOf(r.Context()).checkPolicy(name); denied != nil {
-		return denied
-	}
-	return nil
-}
-
-// policyName returns the policy name in the URL, or "" if the route has none. It fails if the caller
-// must not use the policy.
-func policyName(r *http.Request) (string, error) {
-	name, ok := mux.Vars(r)["name"]
-	if !ok {
-		return "", nil
-	}
-	if err := policy.CheckName(name); err != nil {
-		return "", err
-	}
-	return name, checkPolicy(r, name)
-}
-
-// changeCatalog applies a command, if the caller may still make the change then.
+// changeCatalog applies a command. The catalog checks the caller's token again when it applies it.
 func (s *service) changeCatalog(r *http.Request, cmd catalogfsm.Command) (res catalogfsm.Result, err error) {
 	noForward, err := forwardingDisabled(r)
 	if err != nil {
 		return res, err
 	}
-	by := callerOf(r.Context())
-	by.change, cmd.By = changeOf(&cmd), &by.credential
+	c := callerOf(r.Context())
+	c.change, cmd.By = changeOf(&cmd), &c.credential
 	return s.Node.ChangeCatalog(r.Context(), cmd, noForward)
 }

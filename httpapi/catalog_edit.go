@@ -10,10 +10,10 @@ import (
 )
 
 // commandReader reads a change from a request. name is the policy in the URL, if any.
-type commandReader func(r *http.Request, name string, by catalogfsm.Note) (catalogfsm.Command, error)
+type commandReader func(r *http.Request, name string, note catalogfsm.Note) (catalogfsm.Command, error)
 
 // edit serves a change to the catalog.
-func (s *service) edit(command commandReader) serveFunc {
+func (s *service) edit(readCommand commandReader) serveFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		name, err := policyName(r)
 		if err != nil {
@@ -23,11 +23,11 @@ func (s *service) edit(command commandReader) serveFunc {
 		if err != nil {
 			return err
 		}
-		by, err := s.note(r)
+		note, err := s.readNote(r)
 		if err != nil {
 			return err
 		}
-		cmd, err := command(r, name, by)
+		cmd, err := readCommand(r, name, note)
 		if err != nil {
 			return err
 		}
@@ -36,22 +36,27 @@ func (s *service) edit(command commandReader) serveFunc {
 				return err
 			}
 		}
-		var res catalogfsm.Result
-		for _, cond := range conditions { // one of them must be true
-			if err := cond.guard(&cmd); err != nil {
-				return err
-			}
-			res, err = s.changeCatalog(r, cmd)
-			if err == nil || api.AsProblem(err).Code != api.RevisionConflict {
-				break
-			}
-		}
+		res, err := s.changeIfAny(r, cmd, conditions)
 		if err != nil {
 			return err
 		}
 		s.respondEdit(w, &cmd, &res, name)
 		return nil
 	}
+}
+
+// changeIfAny tries a command with each condition in turn, until one of them holds.
+func (s *service) changeIfAny(r *http.Request, cmd catalogfsm.Command, conditions []condition) (res catalogfsm.Result, err error) {
+	for _, cond := range conditions {
+		if err := cond.addTo(&cmd); err != nil {
+			return res, err
+		}
+		res, err = s.changeCatalog(r, cmd)
+		if err == nil || api.AsProblem(err).Code != api.RevisionConflict {
+			break
+		}
+	}
+	return res, err
 }
 
 // respondEdit answers with the new state, or with 204 after a deletion.
@@ -83,22 +88,22 @@ func (s *service) respondEdit(w http.ResponseWriter, cmd *catalogfsm.Command, re
 	respond(w, status, api.MediaJSON, stored)
 }
 
-func putPolicy(r *http.Request, name string, by catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func putPolicy(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	body, err := readDocument(r)
 	if err != nil {
 		return cmd, err
 	}
-	doc, wrong := policy.Parse(body, name)
-	if len(wrong) > 0 {
-		return cmd, policy.Problem(wrong)
+	doc, errs := policy.Parse(body, name)
+	if len(errs) > 0 {
+		return cmd, policy.Problem(errs)
 	}
-	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: doc, Note: by}
+	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: doc, Note: note}
 	return cmd, checkPolicy(r, doc.Name) // the URL may have no name
 }
 
 // revert restores the document of an earlier revision. Reading it from this node's copy is fine,
 // because the document of a revision never changes.
-func (s *service) revert(r *http.Request, name string, by catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func (s *service) revert(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	var req struct {
 		Revision *int64 `json:"revision"`
 	}
@@ -119,7 +124,7 @@ func (s *service) revert(r *http.Request, name string, by catalogfsm.Note) (cmd 
 	if doc == nil {
 		return cmd, api.NewProblem(api.NotFound, "policy %s has no revision %d in its history", name, *req.Revision)
 	}
-	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: *doc, Note: by, RevertedTo: doc.Revision}
+	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: *doc, Note: note, RevertedTo: doc.Revision}
 	return cmd, nil
 }
 
@@ -127,20 +132,20 @@ func deletePolicy(_ *http.Request, name string, _ catalogfsm.Note) (catalogfsm.C
 	return catalogfsm.Command{DeletePolicy: &catalogfsm.DeletePolicy{Name: name}}, nil
 }
 
-func putOverride(r *http.Request, name string, by catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func putOverride(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	body, err := readDocument(r)
 	if err != nil {
 		return cmd, err
 	}
-	o, wrong := policy.ParseOverride(body)
-	if len(wrong) > 0 {
-		return cmd, policy.Problem(wrong)
+	o, errs := policy.ParseOverride(body)
+	if len(errs) > 0 {
+		return cmd, policy.Problem(errs)
 	}
-	cmd.PutOverride = &catalogfsm.PutOverride{Policy: name, Override: o, Note: by}
+	cmd.PutOverride = &catalogfsm.PutOverride{Policy: name, Override: o, Note: note}
 	return cmd, nil
 }
 
-func deleteOverride(r *http.Request, name string, by catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func deleteOverride(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	key, err := parameter(r, "key")
 	if err != nil {
 		return cmd, err
@@ -148,26 +153,12 @@ func deleteOverride(r *http.Request, name string, by catalogfsm.Note) (cmd catal
 	if key == "" {
 		return cmd, api.NewProblem(api.InvalidRequest, "key is required: the override to delete, as in ?key=vip:*")
 	}
-	cmd.DeleteOverride = &catalogfsm.DeleteOverride{Policy: name, Key: key, Note: by}
+	cmd.DeleteOverride = &catalogfsm.DeleteOverride{Policy: name, Key: key, Note: note}
 	return cmd, api.CheckKey(key)
 }
 
-func setEnforcement(r *http.Request, _ string, by catalogfsm.Note) (cmd catalogfsm.Command, err error) {
-	var req struct {
-		Enforcement *string `json:"enforcement"`
-	}
-	if err := readJSON(r, &req); err != nil {
-		return cmd, err
-	}
-	if req.Enforcement == nil {
-		return cmd, api.NewProblem(api.InvalidRequest, "enforcement is required; use enforce, shadow or off")
-	}
-	cmd.SetEnforcement = &catalogfsm.SetEnforcement{Enforcement: *req.Enforcement, Note: by}
-	return cmd, nil
-}
-
-// note reads who makes a change, and why.
-func (s *service) note(r *http.Request) (n catalogfsm.Note, err error) {
+// readNote reads who makes a change, and why.
+func (s *service) readNote(r *http.Request) (n catalogfsm.Note, err error) {
 	n.Author, n.At = r.Header.Get(api.HeaderAuthor), s.Now().UTC().Format(time.RFC3339)
 	if t := callerOf(r.Context()).token; t != nil {
 		n.Author = t.Name

@@ -17,12 +17,12 @@ const maxTags = 8
 // etag returns the ETag of a revision.
 func etag(revision uint64) string { return `"` + strconv.FormatUint(revision, 10) + `"` }
 
-// respondIfChanged answers with v, or with 304 if the caller's If-None-Match has this revision.
+// respondIfChanged answers with v, or with 304 if the caller's If-None-Match lists this revision.
 func respondIfChanged(w http.ResponseWriter, r *http.Request, revision uint64, v any) {
 	tag := etag(revision)
 	w.Header()["ETag"] = []string{tag}
-	star, tags, _ := entityTags(r.Header.Values("If-None-Match"))
-	if star || slices.ContainsFunc(tags, func(t string) bool { return strings.TrimPrefix(t, "W/") == tag }) { // RFC 9110, 8.8.3.2
+	star, tags, _ := parseEntityTags(r.Header.Values("If-None-Match"))
+	if star || slices.Contains(tags, tag) || slices.Contains(tags, "W/"+tag) { // weak comparison: RFC 9110, 8.8.3.2
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
@@ -36,8 +36,8 @@ type condition struct {
 	isNew    bool    // If-None-Match: *
 }
 
-// guard adds the condition to a command.
-func (c condition) guard(cmd *catalogfsm.Command) error {
+// addTo adds the condition to a command.
+func (c condition) addTo(cmd *catalogfsm.Command) error {
 	if c.isNew && (cmd.PutPolicy == nil || cmd.PutPolicy.RevertedTo > 0) {
 		return api.NewProblem(api.InvalidRequest, "If-None-Match does not work for this change; use If-Match")
 	}
@@ -58,19 +58,19 @@ func (c condition) guard(cmd *catalogfsm.Command) error {
 
 // readConditions reads If-Match and If-None-Match of an edit. One of the conditions must be true.
 func readConditions(r *http.Request) ([]condition, error) {
-	match, none := r.Header.Values("If-Match"), r.Header.Values("If-None-Match")
+	match, noneMatch := r.Header.Values("If-Match"), r.Header.Values("If-None-Match")
 	switch {
-	case len(match) > 0 && len(none) > 0:
+	case len(match) > 0 && len(noneMatch) > 0:
 		return nil, api.NewProblem(api.InvalidRequest, "use either If-Match or If-None-Match, not both")
-	case len(none) > 0:
-		if star, _, _ := entityTags(none); !star {
+	case len(noneMatch) > 0:
+		if star, _, _ := parseEntityTags(noneMatch); !star {
 			return nil, api.NewProblem(api.InvalidRequest, "If-None-Match must be * here, so that an existing policy is not replaced")
 		}
 		return []condition{{isNew: true}}, nil
 	case len(match) == 0:
 		return []condition{{}}, nil
 	}
-	star, tags, ok := entityTags(match)
+	star, tags, ok := parseEntityTags(match)
 	switch {
 	case !ok:
 		return nil, api.NewProblem(api.InvalidRequest, `invalid If-Match; use a revision in quotes, such as "7", or *`)
@@ -97,9 +97,9 @@ var (
 	entityTagList = regexp.MustCompile(`^[ \t,]*((W/)?"[^" \t]*"[ \t]*(,[ \t,]*|$))+$`)
 )
 
-// entityTags parses an If-Match or If-None-Match header: either * or a list of entity tags (RFC
+// parseEntityTags parses an If-Match or If-None-Match header: either * or a list of entity tags (RFC
 // 9110, 13.1.1). Weak tags keep their W/. ok is false if the header is invalid.
-func entityTags(lines []string) (star bool, tags []string, ok bool) {
+func parseEntityTags(lines []string) (star bool, tags []string, ok bool) {
 	list := strings.Join(lines, ",")
 	switch {
 	case strings.Trim(list, " \t") == "*":

@@ -13,5 +13,9 @@
 //  3. Input is checked strictly. Unknown fields, duplicate fields, null, invalid UTF-8 and trailing
 //     data are errors, and the detail names the field.
 //  4. A denied take has status 200, unless the caller asks for another one.
-//  5. The size of bodies, the number of requests in flight and the time for each are limited.
+//  5. The size of bodies, the number of requests in flight and their duration are limited.
+//
+// A request passes through router.go, middleware.go and auth.go, and is admitted by quota.go and
+// turns.go. Its handler parses it with params.go, body.go and json.go, and replies with respond.go.
+// Takes are handled in decide.go, their batches in batch.go; other handlers are grouped by resource.
 package httpapi

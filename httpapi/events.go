@@ -19,7 +19,7 @@ const (
 
 // Feed keeps the recent events of a node. It is safe for concurrent use.
 type Feed struct {
-	boot string // random prefix of event ids, so that ids of other feeds are recognized
+	idPrefix string // random prefix of event ids, to tell them apart from other feeds' ids
 
 	mu     sync.Mutex    // guards the fields below
 	next   uint64        // number of the next event; the first is 1
@@ -36,8 +36,8 @@ type feedEvent struct {
 // NewFeed returns an empty feed.
 func NewFeed() *Feed {
 	return &Feed{
-		boot: newID()[:12],
-		next: 1, ring: make([]feedEvent, feedSize), more: make(chan struct{}),
+		idPrefix: newID()[:12],
+		next:     1, ring: make([]feedEvent, feedSize), more: make(chan struct{}),
 	}
 }
 
@@ -48,7 +48,7 @@ func (f *Feed) Add(e api.Event) {
 	if f.closed {
 		return
 	}
-	f.ring[f.next%feedSize] = feedEvent{e.Policy, fmt.Appendf(nil, "id: %s-%d\nevent: %s\ndata: %s\n", f.boot, f.next, e.Type, encode(e))}
+	f.ring[f.next%feedSize] = feedEvent{e.Policy, fmt.Appendf(nil, "id: %s-%d\nevent: %s\ndata: %s\n", f.idPrefix, f.next, e.Type, encode(e))}
 	f.next++
 	close(f.more)
 	f.more = make(chan struct{})
@@ -64,39 +64,44 @@ func (f *Feed) Close() {
 	}
 }
 
-// since returns the events from number at on that c may see, and the number of the next one. late means that event
-// at was already dropped; then text is empty. ended means that the feed is closed.
-func (f *Feed) since(at uint64, c *caller) (text []byte, next uint64, more <-chan struct{}, late, ended bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	late = at+feedSize < f.next
-	if late {
-		return nil, f.next, f.more, true, f.closed
-	}
-	for ; at < f.next; at++ {
-		if e := &f.ring[at%feedSize]; c.sees(e.policy) {
-			text = append(text, e.text...)
-		}
-	}
-	return text, at, f.more, false, f.closed
+// backlog is what a stream has yet to send.
+type backlog struct {
+	text   []byte
+	next   uint64          // number of the first event after text
+	more   <-chan struct{} // closed when there is more to read
+	missed bool            // the feed has already dropped some of the events; text is empty
+	closed bool            // no more events will follow
 }
 
-// start returns the first event for a new stream: the one after lastID, if that is set; otherwise
-// the oldest with past, and the next one without. gap means that events after lastID may be missing.
+// since returns the events that c may see, starting with event number at.
+func (f *Feed) since(at uint64, c *caller) backlog {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	b := backlog{next: f.next, more: f.more, missed: at+feedSize < f.next, closed: f.closed}
+	for ; !b.missed && at < f.next; at++ {
+		if e := &f.ring[at%feedSize]; c.canSee(e.policy) {
+			b.text = append(b.text, e.text...)
+		}
+	}
+	return b
+}
+
+// start returns the number of a new stream's first event. A stream resumes after lastID if that is set.
+// Otherwise it starts with the oldest event if past is true, or else with the next one. gap means that events
+// after lastID may be missing.
 func (f *Feed) start(lastID string, past bool) (at uint64, gap bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	oldest := max(f.next, feedSize+1) - feedSize
 	switch {
-	case lastID != "":
-	case past:
+	case lastID == "" && past:
 		return oldest, false
-	default:
+	case lastID == "":
 		return f.next, false
 	}
-	boot, number, _ := strings.Cut(lastID, "-")
+	idPrefix, number, _ := strings.Cut(lastID, "-")
 	n, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || boot != f.boot || n >= f.next || n+1 < oldest {
+	if err != nil || idPrefix != f.idPrefix || n >= f.next || n+1 < oldest {
 		return oldest, true
 	}
 	return n + 1, false
@@ -134,37 +139,42 @@ func (s *service) events(w http.ResponseWriter, r *http.Request) error {
 	if gap {
 		hello = streamEvent(api.EventGap)
 	}
-	if r.Method == http.MethodHead || !send(hello) {
-		return nil
+	if r.Method != http.MethodHead && send(hello) {
+		s.sendEvents(r, at, follow, send)
 	}
+	return nil
+}
+
+// sendEvents sends the events from number at onward. With follow, it keeps waiting for new ones.
+func (s *service) sendEvents(r *http.Request, at uint64, follow bool, send func([]byte) bool) {
 	beat := time.NewTicker(heartbeat)
 	defer beat.Stop()
 	for {
 		c, err := s.authorize(r, callerOf(r.Context()).route)
 		if err != nil {
-			return nil // the token has expired or was revoked, or auth was enabled
+			return // the token has expired or was revoked, or auth was enabled
 		}
-		text, next, more, late, ended := s.Events.since(at, c)
-		if late {
-			s.metrics.droppedEvents.Add(float64(next - at))
+		b := s.Events.since(at, c)
+		if b.missed {
+			s.metrics.droppedEvents.Add(float64(b.next - at))
 			send(streamEvent(api.EventSlow))
-			return nil
+			return
 		}
-		if len(text) > 0 && !send(text) {
-			s.metrics.droppedEvents.Add(float64(next - at))
-			return nil
+		if len(b.text) > 0 && !send(b.text) {
+			s.metrics.droppedEvents.Add(float64(b.next - at))
+			return
 		}
-		at = next
-		if ended || !follow {
-			return nil
+		if b.closed || !follow {
+			return
 		}
+		at = b.next
 		select {
-		case <-more:
+		case <-b.more:
 		case <-r.Context().Done():
-			return nil
+			return
 		case <-beat.C:
 			if !send([]byte(":\n\n")) {
-				return nil
+				return
 			}
 		}
 	}

@@ -12,61 +12,59 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
+	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 var eventID = regexp.MustCompile(`id: (\S+)\n`)
 
+// awaitStream waits until an event stream is open.
+func (node *testNode) awaitStream() {
+	node.t.Helper()
+	testutil.Eventually(node.t, "an event stream is open", func() bool { return promtest.ToFloat64(node.service.metrics.streams) > 0 })
+}
+
 func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 	f := NewFeed()
-	w := newWorld(t, func(c *Config) { c.Events = f })
+	node := newTestNode(t, func(c *Config) { c.Events = f })
 	for _, p := range []string{"a", "b", "c"} {
 		f.Add(api.Event{Type: api.EventPolicy, Policy: p})
 	}
-	all := w.do("GET", "/v1/events?follow=false", "")
+	all := node.do("GET", "/v1/events?follow=false", "")
 	ids := eventID.FindAllStringSubmatch(all.body, -1)
 	if all.Header.Get("Content-Type") != api.MediaEvents || len(ids) != 3 {
-		t.Fatalf("%s %s", all.Status, all.body)
+		t.Fatalf("got %s %s, want a stream of 3 events", all.Status, all.body)
 	}
-	rest := w.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: "+ids[1][1])
+	rest := node.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: "+ids[1][1])
 	if !strings.Contains(rest.body, `"policy":"c"`) || strings.Contains(rest.body, `"policy":"b"`) || strings.Contains(rest.body, "event: gap") {
-		t.Errorf("after the second: %s", rest.body)
+		t.Errorf("after the second event: got %s, want only the third", rest.body)
 	}
-	other := w.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: elsewhere-2")
+	other := node.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: elsewhere-2")
 	if !strings.Contains(other.body, "event: gap") || !strings.Contains(other.body, `"policy":"a"`) {
-		t.Errorf("after an event of another node: %s", other.body)
+		t.Errorf("after an event of another node: got %s, want a gap and all events", other.body)
 	}
 	for range feedSize {
 		f.Add(api.Event{Type: api.EventDrain})
 	}
-	late := w.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: "+ids[0][1])
+	late := node.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: "+ids[0][1])
 	if !strings.Contains(late.body, "event: gap") || strings.Count(late.body, "event: drain") != feedSize {
-		t.Errorf("after a dropped event: %.200s", late.body)
+		t.Errorf("after a dropped event: got %.200s, want a gap and the whole feed", late.body)
 	}
-	if _, _, _, fell, _ := f.since(1, &caller{effective: rootToken}); !fell {
-		t.Error("a reader of a dropped event is not late")
+	if !f.since(1, &caller{permissions: rootToken}).missed {
+		t.Error("since doesn't report that event 1 was dropped")
 	}
-	wantProblem(t, w.do("GET", "/v1/events?follow=maybe", ""), api.InvalidRequest, "follow")
-	if r := w.do("GET", "/v1/events?follow=false&past=false", ""); strings.Contains(r.body, "event:") {
-		t.Errorf("without past events: %s", r.body)
-	}
-}
-
-func TestParameterWithoutValueIsTrue(t *testing.T) {
-	for query, want := range map[string]bool{"": false, "?past": true, "?past=": true, "?past=true": true, "?past=false": false} {
-		got, err := boolParameter(httptest.NewRequest("GET", "/v1/events"+query, nil), "past", false)
-		if err != nil || got != want {
-			t.Errorf("%q: %v, %v, want %v", query, got, err, want)
-		}
+	wantProblem(t, node.do("GET", "/v1/events?follow=maybe", ""), api.InvalidRequest, "follow")
+	if r := node.do("GET", "/v1/events?follow=false&past=false", ""); strings.Contains(r.body, "event:") {
+		t.Errorf("past=false: got %s, want no events", r.body)
 	}
 }
 
 func TestStreamEndsWhenTheFeedCloses(t *testing.T) {
 	f := NewFeed()
-	w := newWorld(t, func(c *Config) { c.Events = f })
-	resp, err := http.Get(w.server.URL + "/v1/events")
+	node := newTestNode(t, func(c *Config) { c.Events = f })
+	resp, err := http.Get(node.server.URL + "/v1/events")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +79,7 @@ func TestStreamEndsWhenTheFeedCloses(t *testing.T) {
 		}
 	}
 	if len(data) != 1 || data[0] != `{"type":"drain","node":"n1","change":"begun"}` {
-		t.Errorf("it had %q", data)
+		t.Errorf("got the events %q, want only the one before Close", data)
 	}
 }
 
@@ -106,77 +104,90 @@ func (w *streamWriter) Write(b []byte) (int, error) {
 func (w *streamWriter) SetReadDeadline(time.Time) error    { return nil }
 func (w *streamWriter) SetWriteDeadline(t time.Time) error { w.deadline = t; return nil }
 
-// inStream runs f in a [synctest] bubble with an open stream. over is closed when the stream ends.
-func inStream(t *testing.T, f func(e *service, w *streamWriter, over <-chan struct{})) {
-	world := newWorld(t)
+// inStream runs f in a [synctest] bubble with an open stream. ended is closed when the stream ends.
+func inStream(t *testing.T, f func(s *service, w *streamWriter, ended <-chan struct{})) {
+	s := newTestNode(t).service
 	synctest.Test(t, func(t *testing.T) {
-		e := world.service
-		e.Events = NewFeed()
-		w, over := &streamWriter{ResponseRecorder: httptest.NewRecorder()}, make(chan struct{})
-		ctx, leave := context.WithCancel(t.Context())
+		s.Events = NewFeed()
+		w, ended := &streamWriter{ResponseRecorder: httptest.NewRecorder()}, make(chan struct{})
+		ctx, disconnect := context.WithCancel(t.Context())
 		go func() {
-			defer close(over)
-			e.ServeHTTP(w, httptest.NewRequest("GET", "/v1/events", nil).WithContext(ctx))
+			defer close(ended)
+			s.ServeHTTP(w, httptest.NewRequest("GET", "/v1/events", nil).WithContext(ctx))
 		}()
 		synctest.Wait()
-		if n := testutil.ToFloat64(e.metrics.streams); n != 1 {
-			t.Errorf("%v streams are open", n)
+		if n := promtest.ToFloat64(s.metrics.streams); n != 1 {
+			t.Errorf("%v streams are open, want 1", n)
 		}
-		f(e, w, over)
-		leave()
-		<-over
-		if n := testutil.ToFloat64(e.metrics.streams); n != 0 || e.inFlight.used() != 0 {
+		f(s, w, ended)
+		disconnect()
+		<-ended
+		if n := promtest.ToFloat64(s.metrics.streams); n != 0 || s.inFlight.used() != 0 {
 			t.Errorf("%v streams are open after the end", n)
 		}
 	})
 }
 
 func TestIdleStreamSendsHeartbeats(t *testing.T) {
-	inStream(t, func(e *service, w *streamWriter, over <-chan struct{}) {
+	inStream(t, func(s *service, w *streamWriter, ended <-chan struct{}) {
 		time.Sleep(3*heartbeat + time.Second)
-		e.Events.Add(api.Event{Type: api.EventDrain, Node: "n1", Change: "begun"})
+		s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1", Change: "begun"})
 		synctest.Wait()
 		if got := w.Body.String(); strings.Count(got, ":\n\n") != 3 || !strings.HasSuffix(got, "-1\nevent: drain\ndata: {\"type\":\"drain\",\"node\":\"n1\",\"change\":\"begun\"}\n\n") {
-			t.Errorf("the stream is %q", got)
+			t.Errorf("got the stream %q, want 3 heartbeats and the event", got)
 		}
 	})
 }
 
 func TestStuckReaderIsDisconnected(t *testing.T) {
-	inStream(t, func(e *service, w *streamWriter, over <-chan struct{}) {
+	inStream(t, func(s *service, w *streamWriter, ended <-chan struct{}) {
 		w.stuck = true
 		start := time.Now()
-		e.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
-		<-over
+		s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
+		<-ended
 		if d := time.Since(start); d != writeTimeout {
-			t.Errorf("disconnected after %v", d)
+			t.Errorf("disconnected after %v, want %v", d, writeTimeout)
 		}
-		if n := testutil.ToFloat64(e.metrics.droppedEvents); n != 1 {
-			t.Errorf("%v events count as dropped", n)
+		if n := promtest.ToFloat64(s.metrics.droppedEvents); n != 1 {
+			t.Errorf("%v events count as dropped, want 1", n)
 		}
 	})
 }
 
 func TestSlowReaderGetsASlowEvent(t *testing.T) {
-	inStream(t, func(e *service, w *streamWriter, over <-chan struct{}) {
+	inStream(t, func(s *service, w *streamWriter, ended <-chan struct{}) {
 		w.gate = make(chan struct{})
-		e.Events.Add(api.Event{Type: api.EventPolicy, Policy: "the last"})
+		s.Events.Add(api.Event{Type: api.EventPolicy, Policy: "the last"})
 		synctest.Wait() // while this event is being sent, more arrive than the feed keeps
 		for range feedSize + 5 {
-			e.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
+			s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
 		}
 		close(w.gate)
-		<-over
+		<-ended
 		if got := w.Body.String(); !strings.HasSuffix(got, "\"policy\":\"the last\"}\n\nevent: slow\ndata: {\"type\":\"slow\"}\n\n") {
-			t.Errorf("the stream ends with %q", got[max(0, len(got)-200):])
+			t.Errorf("the stream ends with %q, want the last event and then a slow event", got[max(0, len(got)-200):])
 		}
-		if n := testutil.ToFloat64(e.metrics.droppedEvents); n != feedSize+5 {
-			t.Errorf("%v events count as dropped", n)
+		if n := promtest.ToFloat64(s.metrics.droppedEvents); n != feedSize+5 {
+			t.Errorf("%v events count as dropped, want %d", n, feedSize+5)
 		}
 	})
 }
 
-func TestTooManyEventStreams(t *testing.T) {
-	w := newWorld(t, func(c *Config) { c.MaxRequestBytes = requestBytes })
-	wantProblem(t, w.do("GET", "/v1/events", ""), api.TooManyRequests, "wait")
+func TestStreamsCountAgainstTheMemoryQuota(t *testing.T) {
+	node := newTestNode(t, func(c *Config) { c.MaxRequestBytes = requestBytes })
+	wantProblem(t, node.do("GET", "/v1/events", ""), api.TooManyRequests, "wait")
+}
+
+func TestAStreamOfEventsEndsWithItsToken(t *testing.T) {
+	feed := NewFeed()
+	node := newAuthNode(t, func(c *Config) { c.Events = feed })
+	reader := node.createToken("reader", api.RoleRead)
+	ended := make(chan string)
+	go func() { ended <- node.do("GET", "/v1/events?past", "", reader).body }()
+	node.awaitStream()
+	wantResponse(t, node.do("DELETE", "/v1/tokens/reader", "", rootAuth), http.StatusNoContent)
+	feed.Add(api.Event{Type: api.EventMember, Node: "secret"})
+	if body := <-ended; strings.Contains(body, "secret") {
+		t.Errorf("the stream continued after its token was revoked: %s", body)
+	}
 }

@@ -15,7 +15,7 @@ type explainRequest struct {
 }
 
 // explain says why a take would be allowed or denied. It peeks at the bucket, and adds what the
-// catalog has about the key.
+// catalog knows about the key.
 func (s *service) explain(w http.ResponseWriter, r *http.Request) error {
 	noForward, err := forwardingDisabled(r)
 	if err != nil {
@@ -32,8 +32,8 @@ func (s *service) explain(w http.ResponseWriter, r *http.Request) error {
 	if err := api.CheckCost(cost); err != nil {
 		return err
 	}
-	t := takeRequest{refundRequest: refundRequest{keyRequest: keyRequest{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}, Cost: &cost}}
-	a, err := s.runOne(r.Context(), api.Peek, &t, nil, limiter.Options{NoForward: noForward})
+	peek := takeRequest{refundRequest: refundRequest{keyRequest: keyRequest{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}, Cost: &cost}}
+	a, err := s.runOne(r.Context(), api.Peek, &peek, nil, limiter.Options{NoForward: noForward})
 	if err != nil {
 		return err
 	}
@@ -41,27 +41,27 @@ func (s *service) explain(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	cluster := s.Node.Catalog().Enforcement.Enforcement
+	clusterEnforcement := s.Node.Catalog().Enforcement.Enforcement
 	tightest := a.set.SmallestBurst()
-	// Without enforcement, this is not an error.
-	never := tightest >= 0 && cost > a.set.Limits[tightest].Burst
-	if never {
+	// A cost above the burst only gets here if the policy is not enforced.
+	exceedsBurst := tightest >= 0 && cost > a.set.Limits[tightest].Burst
+	if exceedsBurst {
 		a.res.Binding = tightest
 	}
-	x := api.Explanation{
+	out := api.Explanation{
 		State: a.state(true), Cost: cost, Binding: a.set.Limits[a.res.Binding].Name,
-		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: cluster,
-		Enforcement: api.Milder(p.Doc.Enforcement, cluster),
+		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: clusterEnforcement,
+		Enforcement: api.Milder(p.Doc.Enforcement, clusterEnforcement),
 		Slot:        a.set.Slot(*req.Key), Shard: a.res.Commit.Shard,
 	}
-	x.Passes = x.RetryAfterMS == 0 && !never
+	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst
 	if override, ok := p.Matching(*req.Key, s.Node.CatalogTime()); ok {
-		x.Override = &override
+		out.Override = &override
 	}
 	for _, shard := range s.Cluster().Shards {
-		if shard.ID == x.Shard {
-			x.Leader = shard.Leader
+		if shard.ID == out.Shard {
+			out.Leader = shard.Leader
 		}
 	}
-	return respondOK(w, x)
+	return respondOK(w, out)
 }

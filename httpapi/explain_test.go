@@ -9,14 +9,14 @@ import (
 )
 
 // Without enforcement, a cost above the burst is not an error.
-func TestExplainCostAboveTheBurstWithoutEnforcement(t *testing.T) {
+func TestExplainAcceptsAnyCostWithoutEnforcement(t *testing.T) {
 	for _, enforcement := range []string{"shadow", "off"} {
-		w := newWorld(t)
-		w.do("PUT", "/v1/cluster/enforcement", `{"enforcement":"`+enforcement+`"}`, "Content-Type: application/json")
-		if got := w.post("/v1/take", `{"policy":"two","key":"k","cost":11}`); !strings.Contains(got.body, `"allowed":true`) {
-			t.Errorf("%s: the take returned %s", enforcement, got.body)
+		node := newTestNode(t)
+		node.do("PUT", "/v1/cluster/enforcement", `{"enforcement":"`+enforcement+`"}`, jsonType)
+		if got := node.post("/v1/take", `{"policy":"two","key":"k","cost":11}`); !strings.Contains(got.body, `"allowed":true`) {
+			t.Errorf("%s: the take returned %s, want it allowed", enforcement, got.body)
 		}
-		got := w.post("/v1/explain", `{"policy":"two","key":"k","cost":11}`).body
+		got := node.post("/v1/explain", `{"policy":"two","key":"k","cost":11}`).body
 		for _, part := range []string{`"passes":false,"cost":11,`, `"limit":10,"remaining":10,"retry_after_ms":0,`, `"binding":"second"`, `"enforcement":"` + enforcement + `"`} {
 			if !strings.Contains(got, part) {
 				t.Errorf("%s: no %s in %s", enforcement, part, got)
@@ -26,16 +26,16 @@ func TestExplainCostAboveTheBurstWithoutEnforcement(t *testing.T) {
 }
 
 // The cost does not matter for concurrency limits, so it can be above max.
-func TestExplainCostAboveMaxPermits(t *testing.T) {
-	w := newWorld(t)
-	w.do("PUT", "/v1/policies/jobs", `{"limits":[{"name":"jobs","algorithm":"concurrency","max":2},{"name":"starts","rate":10,"per":"1h"}]}`, "Content-Type: application/json")
-	if got := w.post("/v1/explain", `{"policy":"jobs","key":"k","cost":5}`).body; !strings.Contains(got, `"passes":true`) {
-		t.Errorf("got %s", got)
+func TestExplainIgnoresTheCostForPermits(t *testing.T) {
+	node := newTestNode(t)
+	node.do("PUT", "/v1/policies/jobs", `{"limits":[{"name":"jobs","algorithm":"concurrency","max":2},{"name":"starts","rate":10,"per":"1h"}]}`, jsonType)
+	if got := node.post("/v1/explain", `{"policy":"jobs","key":"k","cost":5}`).body; !strings.Contains(got, `"passes":true`) {
+		t.Errorf("got %s, want passes to be true", got)
 	}
 }
 
-func TestInvalidExplainRequests(t *testing.T) {
-	w := newWorld(t)
+func TestInvalidExplainRequestsAreRejected(t *testing.T) {
+	node := newTestNode(t)
 	for body, code := range map[string]api.Code{
 		``:                                    api.InvalidRequest,
 		`{}`:                                  api.InvalidRequest,
@@ -49,12 +49,13 @@ func TestInvalidExplainRequests(t *testing.T) {
 		`{"policy":"api","key":"k","cost":201}`:              api.CostExceedsBurst,
 		`{"policy":"api","key":"k","cost":"1"}`:              api.InvalidRequest,
 	} {
-		wantProblem(t, w.post("/v1/explain", body), code, "")
+		wantProblem(t, node.post("/v1/explain", body), code, "")
 	}
-	w.set(func() { w.leader.Local = false })
-	key := "a"
-	for i := 0; api.EvenSlotMap(2).Ranges[0].To < api.Slot(key); i++ {
-		key = fmt.Sprint("a", i)
-	}
-	wantProblem(t, w.post("/v1/explain", fmt.Sprintf(`{"policy":"api","key":%q}`, key), "X-Rlstore-Forward: never"), api.NotLeader, "")
+}
+
+func TestExplainHonorsForwardNever(t *testing.T) {
+	node := newTestNode(t)
+	node.set(func() { node.leader.Local = false })
+	key := keyInShard(1)
+	wantProblem(t, node.post("/v1/explain", fmt.Sprintf(`{"policy":"api","key":%q}`, key), neverForward), api.NotLeader, "")
 }

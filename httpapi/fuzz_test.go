@@ -71,18 +71,18 @@ func FuzzParseTake(f *testing.F) {
 }
 
 func FuzzJSONBodies(f *testing.F) {
-	w := newFuzzWorld(f)
+	node := newFuzzNode(f)
 	urls := parseURLs(f, "/v1/take", "/v1/take/batch", "/v1/peek", "/v1/peek?consistency=stale", "/v1/refund", "/v1/reset", "/v1/take?deny_status=429")
 	for i, s := range jsonSeeds {
 		f.Add(uint8(i), []byte(s))
 	}
 	f.Fuzz(func(t *testing.T, path uint8, body []byte) {
-		w.answers(t, "POST", urls[int(path)%len(urls)], http.Header{"Content-Type": {api.MediaJSON}}, body)
+		node.checkResponse(t, "POST", urls[int(path)%len(urls)], http.Header{"Content-Type": {api.MediaJSON}}, body)
 	})
 }
 
 func FuzzBinaryBodies(f *testing.F) {
-	w := newFuzzWorld(f)
+	node := newFuzzNode(f)
 	urls := parseURLs(f, "/v1/take", "/v1/take/batch", "/v1/peek", "/v1/refund", "/v1/reset")
 	b := &api.Batch{Atomic: true, Session: api.Session{ID: [16]byte{1}, Seq: 2, Acked: 1}}
 	b.Policies = append(b.Policies, api.PolicyRef{Inline: []byte(`[{"name":"b","rate":1,"per":"1s"}]`)})
@@ -99,13 +99,13 @@ func FuzzBinaryBodies(f *testing.F) {
 	b.Atomic = false
 	f.Add(uint8(1), api.AppendBatch(nil, b))
 	f.Fuzz(func(t *testing.T, path uint8, body []byte) {
-		w.answers(t, "POST", urls[int(path)%len(urls)], http.Header{"Content-Type": {api.MediaBatch}}, body)
+		node.checkResponse(t, "POST", urls[int(path)%len(urls)], http.Header{"Content-Type": {api.MediaBatch}}, body)
 	})
 }
 
 // FuzzTargets tries any method, path, query and If-None-Match.
 func FuzzTargets(f *testing.F) {
-	w := newFuzzWorld(f)
+	node := newFuzzNode(f)
 	methods := []string{"GET", "HEAD", "POST", "PUT", "DELETE", "BREW"}
 	for i, r := range api.Routes {
 		f.Add(uint8(i), strings.ReplaceAll(r.Path, api.PolicyName, "api"), `"1"`)
@@ -125,90 +125,90 @@ func FuzzTargets(f *testing.F) {
 		if tag != "" {
 			h["If-None-Match"] = []string{tag}
 		}
-		w.answers(t, methods[int(method)%len(methods)], u, h, []byte(`{"limits":[{"rate":1,"per":"1s"}]}`))
+		node.checkResponse(t, methods[int(method)%len(methods)], u, h, []byte(`{"limits":[{"rate":1,"per":"1s"}]}`))
 	})
 }
 
-// fuzzWorld resets its state before each request, so that a single input reproduces a failure.
-type fuzzWorld struct {
-	*world
-	own   [2][]byte // first log entry of each shard
-	was   []byte    // snapshot of the catalog
-	wasAt uint64    // index of its last entry
+// fuzzNode resets its state before each request, so that a single input reproduces a failure.
+type fuzzNode struct {
+	*testNode
+	firstEntry    [2][]byte // first log entry of each shard
+	snapshot      []byte    // snapshot of the catalog
+	snapshotIndex uint64    // index of its last entry
 }
 
-func newFuzzWorld(f *testing.F) *fuzzWorld {
-	w := &fuzzWorld{world: newWorld(f)}
-	for s := range w.own {
-		w.own[s] = fsm.EncodeOwn(1, 1, api.EvenSlotMap(2).Ranges)
+func newFuzzNode(f *testing.F) *fuzzNode {
+	node := &fuzzNode{testNode: newTestNode(f)}
+	for s := range node.firstEntry {
+		node.firstEntry[s] = fsm.EncodeOwn(1, 1, api.EvenSlotMap(2).Ranges)
 	}
-	var was bytes.Buffer
-	if _, err := w.catalog.Capture().WriteTo(&was); err != nil {
+	var snapshot bytes.Buffer
+	if _, err := node.catalog.Capture().WriteTo(&snapshot); err != nil {
 		f.Fatal(err)
 	}
-	w.was = was.Bytes()
-	_, w.wasAt = w.catalog.Last()
-	return w
+	node.snapshot = snapshot.Bytes()
+	_, node.snapshotIndex = node.catalog.Last()
+	return node
 }
 
 // reset restores the state machines that the previous request changed.
-func (w *fuzzWorld) reset(t *testing.T) {
-	w.t = t
-	if _, last := w.catalog.Last(); last != w.wasAt {
-		if err := w.catalog.Restore(bytes.NewReader(w.was)); err != nil {
+func (node *fuzzNode) reset(t *testing.T) {
+	node.t = t
+	if _, last := node.catalog.Last(); last != node.snapshotIndex {
+		if err := node.catalog.Restore(bytes.NewReader(node.snapshot)); err != nil {
 			t.Fatal(err)
 		}
-		w.entries = w.wasAt
+		node.entries = node.snapshotIndex
 	}
 	for s := range uint32(2) {
-		if w.shards[s+1].Stats().Index == 1 {
+		if node.shards[s+1].Stats().Index == 1 {
 			continue
 		}
-		w.shards[s+1], w.index[s+1] = fsm.NewBuckets(s+1), 1
-		if _, err := w.shards[s+1].Apply(1, w.own[s]); err != nil {
+		node.shards[s+1], node.index[s+1] = fsm.NewBuckets(s+1), 1
+		if _, err := node.shards[s+1].Apply(1, node.firstEntry[s]); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// answers sends a request and checks what must be true of every response.
-func (w *fuzzWorld) answers(t *testing.T, method string, u *url.URL, h http.Header, body []byte) {
-	w.reset(t)
-	rec := &answerRecorder{header: http.Header{}}
-	w.service.ServeHTTP(rec, (&http.Request{
+// checkResponse sends a request and checks what must be true of every response.
+func (node *fuzzNode) checkResponse(t *testing.T, method string, u *url.URL, h http.Header, body []byte) {
+	node.reset(t)
+	rec := &fastRecorder{header: http.Header{}}
+	node.service.ServeHTTP(rec, (&http.Request{
 		Method: method, URL: u, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Host: "x", RequestURI: u.RequestURI(),
 		Header: h, Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
 	}).WithContext(t.Context()))
-	answer := rec.body.Bytes()
+	got := rec.body.Bytes()
 	if rec.header.Get(api.HeaderRequestID) == "" {
 		t.Errorf("%s %s: no request id", method, u)
 	}
 	switch media := rec.header.Get("Content-Type"); {
 	case media == api.MediaProblem:
 		var p api.Problem
-		if err := json.Unmarshal(answer, &p); err != nil {
-			t.Fatalf("%s %s %q: %d %q: %v", method, u, body, rec.status, answer, err)
+		if err := json.Unmarshal(got, &p); err != nil {
+			t.Fatalf("%s %s %q: %d %q: %v", method, u, body, rec.status, got, err)
 		}
 		i := p.Code.Info()
 		if p.Code == api.QuotaExceeded { // a denied take, with the status that the caller asked for
 			break
 		}
 		if i.Status != rec.status || i.Status != p.Status || i.Outcome != p.Outcome || p.Detail == "" || p.Type != api.ProblemType+string(p.Code) {
-			t.Errorf("%s %s %q: %d %s", method, u, body, rec.status, answer)
+			t.Errorf("%s %s %q: got %d %s, want a problem that matches its code", method, u, body, rec.status, got)
 		}
 		if rec.status >= 500 {
-			t.Errorf("%s %s %q: %d %s", method, u, body, rec.status, answer)
+			t.Errorf("%s %s %q: got %d %s, want a status below 500", method, u, body, rec.status, got)
 		}
 	case rec.status >= 300 && rec.status != http.StatusNotModified:
-		t.Errorf("%s %s %q: %d without a problem: %q", method, u, body, rec.status, answer)
+		t.Errorf("%s %s %q: %d without a problem: %q", method, u, body, rec.status, got)
 	case media == api.MediaBatch:
-		wellFormed(t, answer)
-	case media == api.MediaJSON && !json.Valid(answer):
-		t.Errorf("%s %s %q: %q is not JSON", method, u, body, answer)
+		wantWellFormed(t, got)
+	case media == api.MediaJSON && !json.Valid(got):
+		t.Errorf("%s %s %q: %q is not JSON", method, u, body, got)
 	}
 }
 
-func wellFormed(t *testing.T, reply []byte) {
+func wantWellFormed(t *testing.T, reply []byte) {
 	r, err := api.DecodeReply(reply)
 	if err != nil {
 		t.Fatal(err)
@@ -221,22 +221,22 @@ func wellFormed(t *testing.T, reply []byte) {
 	}
 }
 
-// answerRecorder is a faster [httptest.ResponseRecorder].
-type answerRecorder struct {
+// fastRecorder is a faster [httptest.ResponseRecorder].
+type fastRecorder struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
 }
 
-func (r *answerRecorder) Header() http.Header { return r.header }
+func (r *fastRecorder) Header() http.Header { return r.header }
 
-func (r *answerRecorder) WriteHeader(status int) {
+func (r *fastRecorder) WriteHeader(status int) {
 	if r.status == 0 {
 		r.status = status
 	}
 }
 
-func (r *answerRecorder) Write(b []byte) (int, error) {
+func (r *fastRecorder) Write(b []byte) (int, error) {
 	r.WriteHeader(http.StatusOK)
 	return r.body.Write(b)
 }

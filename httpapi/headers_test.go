@@ -34,11 +34,11 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 			p := httpsfv.NewItem(info.Name)
 			p.Params.Add("q", min(info.Burst, maxField))
 			if info.Algorithm != api.Concurrency {
-				p.Params.Add("w", ceil(uint64(info.Window()), 1e9))
+				p.Params.Add("w", ceilDiv(uint64(info.Window()), 1e9))
 			}
 			s := httpsfv.NewItem(info.Name)
 			s.Params.Add("r", min(v.Remaining, maxField))
-			s.Params.Add("t", min(ceil(v.ResetAfter, 1e6), maxField))
+			s.Params.Add("t", min(ceilDiv(v.ResetAfter, 1e6), maxField))
 			policies, states = append(policies, p), append(states, s)
 		}
 		h := http.Header{}
@@ -58,14 +58,12 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 	}
 }
 
-func TestXRateLimitHeaders(t *testing.T) {
-	w := newWorld(t)
+func TestXRateLimitHeadersAreOptIn(t *testing.T) {
+	node := newTestNode(t)
 	doc := `{"limits":[{"rate":2,"per":"1m"}],"headers":["x-ratelimit"]}`
-	if r := w.do("PUT", "/v1/policies/old", doc, "Content-Type: application/json"); r.StatusCode != http.StatusCreated {
-		t.Fatal(r.body)
-	}
+	wantResponse(t, node.do("PUT", "/v1/policies/old", doc, jsonType), http.StatusCreated)
 	triple := func(policy, query string) []string {
-		r := w.post("/v1/take"+query, `{"policy":"`+policy+`","key":"k"}`)
+		r := node.post("/v1/take"+query, `{"policy":"`+policy+`","key":"k"}`)
 		return slices.Concat(r.Header["X-Ratelimit-Limit"], r.Header["X-Ratelimit-Remaining"], r.Header["X-Ratelimit-Reset"])
 	}
 	for _, want := range [][]string{{"2", "1", "30"}, {"2", "0", "60"}, {"2", "0", "30"}} {
@@ -75,5 +73,47 @@ func TestXRateLimitHeaders(t *testing.T) {
 	}
 	if got := triple("api", ""); got != nil {
 		t.Errorf("a policy without headers has %q", got)
+	}
+}
+
+func TestRateLimitHeadersOfEachAlgorithm(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`
+name: mixed
+limits:
+- {name: sliding, algorithm: sliding_window, rate: 10, per: 1m}
+- {name: month, algorithm: fixed_window, rate: 1000, per: month}
+- {name: hour, algorithm: fixed_window, rate: 100, per: 1h}`)
+	r := node.post("/v1/take", `{"policy":"mixed","key":"k","cost":10}`)
+	if got, want := r.Header.Get("RateLimit-Policy"), `"sliding";q=10;w=60, "month";q=1000;w=2678400, "hour";q=100;w=3600`; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	// Cluster time in the tests is 93.2 s.
+	if got, want := r.Header.Get("RateLimit"), `"sliding";r=0;t=87, "month";r=990;t=2678307, "hour";r=90;t=3507`; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func TestTimesAreRoundedUp(t *testing.T) {
+	for _, tc := range []struct {
+		rate, per, burst, want int64
+	}{
+		{100, 1e9, 200, 2},
+		{1000, 1e9, 1, 1},
+		{3, 1e9, 10, 4},
+		{1, 3600e9, 2, 7200},
+		{1, 31_622_400e9, 1<<31 - 1, 9_223_372_037}, // the longest time.Duration
+		{1 << 30, 1e9, 1<<31 - 1, 2},
+		{0, 1, 1, 9_223_372_037},
+	} {
+		info := api.LimitInfo{Rate: tc.rate, Per: tc.per, Burst: tc.burst}
+		if got := ceilDiv(uint64(info.Window()), 1e9); got != tc.want {
+			t.Errorf("%+v: got a window of %d s, want %d", info, got, tc.want)
+		}
+	}
+	for v, want := range map[uint64]int64{0: 0, 1: 1, 999: 1, 1000: 1, 1001: 2, 1<<64 - 1: 18446744073709552} {
+		if got := ceilDiv(v, 1000); got != want {
+			t.Errorf("%d: %d, want %d", v, got, want)
+		}
 	}
 }

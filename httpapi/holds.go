@@ -23,8 +23,8 @@ type renewRequest struct {
 // emptyRequest is the optional body of an operation that needs only the id in the URL.
 type emptyRequest struct{}
 
-// makeHold serves new reservations or permits.
-func (s *service) makeHold(kind api.Kind) serveFunc {
+// createHold serves new reservations or permits.
+func (s *service) createHold(kind api.Kind) serveFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		var req reservationRequest
 		var fields any = &req
@@ -69,9 +69,9 @@ func (a *answer) withHold(d *api.Decision) any {
 	return d
 }
 
-func (s *service) reservationCommit(w http.ResponseWriter, r *http.Request) error {
+func (s *service) commitReservation(w http.ResponseWriter, r *http.Request) error {
 	var req settleRequest
-	a, err := s.onHold(w, r, api.Settle, &req, func(op *api.Op) error {
+	return s.serveHoldOp(w, r, api.Settle, &req, settleResponse, func(op *api.Op) error {
 		op.Costs = api.NewCosts(req.Costs)
 		if req.Cost != nil {
 			op.Cost = *req.Cost
@@ -80,101 +80,87 @@ func (s *service) reservationCommit(w http.ResponseWriter, r *http.Request) erro
 		}
 		return nil
 	})
-	return respondSettled(w, a, err)
 }
 
-func (s *service) reservationCancel(w http.ResponseWriter, r *http.Request) error {
-	a, err := s.onHold(w, r, api.Cancel, &emptyRequest{}, nil)
-	return respondSettled(w, a, err)
+func (s *service) cancelReservation(w http.ResponseWriter, r *http.Request) error {
+	return s.serveHoldOp(w, r, api.Cancel, &emptyRequest{}, settleResponse, nil)
 }
 
-func respondSettled(w http.ResponseWriter, a *answer, err error) error {
-	if a == nil {
-		return err
-	}
-	return respondOK(w, api.SettleResponse{
+func settleResponse(a *answer) any {
+	return api.SettleResponse{
 		Committed: a.res.Hold.Committed, Refunded: a.res.Hold.Refunded, Charged: a.res.Hold.Charged,
 		Duplicate: a.res.Duplicate, Commit: a.res.Commit,
-	})
+	}
 }
 
-func (s *service) reservationRenew(w http.ResponseWriter, r *http.Request) error {
+func (s *service) renewReservation(w http.ResponseWriter, r *http.Request) error {
 	return s.renew(w, r, api.Extend)
 }
 
-func (s *service) permitRenew(w http.ResponseWriter, r *http.Request) error {
+func (s *service) renewPermit(w http.ResponseWriter, r *http.Request) error {
 	return s.renew(w, r, api.Renew)
 }
 
 func (s *service) renew(w http.ResponseWriter, r *http.Request, kind api.Kind) error {
 	var req renewRequest
-	var ms int64
-	a, err := s.onHold(w, r, kind, &req, func(op *api.Op) (err error) {
-		ms, err = parseTTL(req.TTL)
-		op.Hold.TTL = ms
+	var ttlMS int64
+	response := func(a *answer) any { return api.RenewResponse{Renewed: true, TTLMS: ttlMS, Commit: a.res.Commit} }
+	return s.serveHoldOp(w, r, kind, &req, response, func(op *api.Op) (err error) {
+		ttlMS, err = parseTTL(req.TTL)
+		op.Hold.TTL = ttlMS
 		return err
 	})
-	if a == nil {
-		return err
-	}
-	return respondOK(w, api.RenewResponse{Renewed: true, TTLMS: ms, Commit: a.res.Commit})
 }
 
-func (s *service) permitRelease(w http.ResponseWriter, r *http.Request) error {
-	a, err := s.onHold(w, r, api.Release, &emptyRequest{}, nil)
-	if a == nil {
-		return err
-	}
-	return respondOK(w, api.ReleaseResponse{Released: true, Duplicate: a.res.Duplicate, Commit: a.res.Commit})
+func (s *service) releasePermit(w http.ResponseWriter, r *http.Request) error {
+	return s.serveHoldOp(w, r, api.Release, &emptyRequest{}, releaseResponse, nil)
 }
 
-// onHold applies an operation to the hold in the URL. It decodes the body into req, then calls fill
-// to complete the operation. The answer is nil after an error, and for a binary request, which
-// onHold answers itself.
-func (s *service) onHold(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, fill func(*api.Op) error) (*answer, error) {
+func releaseResponse(a *answer) any {
+	return api.ReleaseResponse{Released: true, Duplicate: a.res.Duplicate, Commit: a.res.Commit}
+}
+
+// serveHoldOp serves an operation on the hold in the URL. It decodes a JSON body into req, then calls fill, if not
+// nil, to copy its fields into the operation.
+func (s *service) serveHoldOp(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, response func(*answer) any, fill func(*api.Op) error) error {
 	parse := api.ParseReservation
 	if kind == api.Renew || kind == api.Release {
 		parse = api.ParsePermit
 	}
 	id, err := parse(mux.Vars(r)["id"])
 	if err != nil {
-		return nil, err
+		return err
 	}
-	body, opts, err := readOptionalBody(r, req)
+	binary, opts, err := readOptionalBody(r, req)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if body != nil {
-		if err := checkHoldID(body, id); err != nil {
-			return nil, err
+	if binary != nil {
+		if err := checkHoldID(binary, id); err != nil {
+			return err
 		}
-		return nil, s.serveBinary(w, r, body, opts, kind)
+		return s.serveBinary(w, r, binary, opts, kind)
 	}
 	op := api.Op{Kind: kind, Hold: &api.Hold{ID: id}}
 	if fill != nil {
 		if err := fill(&op); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if err := op.Check(); err != nil {
-		return nil, err
+		return err
 	}
 	var b api.Batch
 	b.Add(op)
 	reply, err := s.runBatch(r.Context(), &b, opts)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return onlyAnswer(reply, "")
-}
-
-// readOptionalBody is like readAndAwaitTurn, but the body is optional.
-func readOptionalBody(r *http.Request, req any) (binary *api.Batch, o limiter.Options, err error) {
-	if r.ContentLength != 0 {
-		return readAndAwaitTurn(r, req)
+	a, err := singleAnswer(reply, "")
+	if err != nil {
+		return err
 	}
-	o.NoForward, err = forwardingDisabled(r)
-	return nil, o, err
+	return respondOK(w, response(a))
 }
 
 // checkHoldID checks that all operations of a binary batch are about the hold in the URL.
@@ -188,7 +174,7 @@ func checkHoldID(b *api.Batch, id api.HoldID) error {
 }
 
 // parseTTL parses a time to live. It returns milliseconds, rounded up.
-func parseTTL(s *string) (ms int64, err error) {
+func parseTTL(s *string) (ttlMS int64, err error) {
 	if s == nil {
 		return api.DefaultTTL, nil
 	}

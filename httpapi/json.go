@@ -4,13 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"reflect"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"unicode/utf8"
 
 	"github.com/rlstore/rlstore/api"
@@ -45,11 +42,12 @@ func decodeStrictly(body []byte, v any) error {
 	case errors.As(err, &syntax):
 		return api.NewProblem(api.InvalidRequest, "invalid JSON at byte %[2]d: %[1]v", syntax, syntax.Offset)
 	case errors.As(err, &mismatch):
-		return api.NewProblem(api.InvalidRequest, "%s must be %s, not %.60s", fieldAt(embedded.ReplaceAllString(mismatch.Field, "")), kindNames[mismatch.Type.Kind()], mismatch.Value)
+		field := fieldAt(embeddedType.ReplaceAllString(mismatch.Field, ""))
+		return api.NewProblem(api.InvalidRequest, "%s must be %s, not %.60s", field, kindNames[mismatch.Type.Kind()], mismatch.Value)
 	case err != nil:
 		return api.NewProblem(api.InvalidRequest, "%v", err)
 	}
-	if s := halfSurrogate(body); s != nil { // decoding replaces it, which could make different keys equal
+	if s := loneSurrogate(body); s != nil { // decoding replaces it, which could make different keys equal
 		return api.NewProblem(api.InvalidRequest, "the body has %s, half of a surrogate pair, which is not a valid character", s)
 	}
 	if err := checkFields(json.NewDecoder(bytes.NewReader(body)), reflect.TypeOf(v), ""); err != nil {
@@ -58,67 +56,14 @@ func decodeStrictly(body []byte, v any) error {
 	return nil
 }
 
-// maxTake is more than the longest valid take without escapes needs.
-const maxTake = 4 << 10
-
-// parseTake quickly parses the usual body of a take: a flat object with strings without escapes, and
-// maybe a cost. It returns false for any other body, valid or not. With encoding/json alone, a take
-// answered from memory takes a sixth longer.
-func parseTake(body []byte, t *takeRequest) bool {
-	if len(body) > maxTake || !utf8.Valid(body) || bytes.ContainsFunc(body, func(r rune) bool { return r < ' ' || r == '\\' }) {
-		return false
-	}
-	pieces := strings.Split(string(body), `"`) // every other piece is a string
-	after := func(i int) string {
-		if i+1 >= len(pieces) {
-			return ""
-		}
-		return strings.Trim(pieces[i+1], " ")
-	}
-	i, next := 1, ","
-	for ; next == ","; i += 2 {
-		if i >= len(pieces) {
-			return false
-		}
-		var text **string
-		switch next = after(i); pieces[i] {
-		case "policy":
-			text = &t.Policy
-		case "key":
-			text = &t.Key
-		case "request_id":
-			text = &t.RequestID
-		case "cost": // next is ":3," or ":3}"
-			if t.Cost != nil || len(next) < 3 || next[0] != ':' {
-				return false
-			}
-			digits := strings.Trim(next[1:len(next)-1], " ")
-			cost, err := strconv.ParseInt(digits, 10, 64)
-			if err != nil || digits[0] < '1' || digits[0] > '9' {
-				return false
-			}
-			t.Cost, next = &cost, next[len(next)-1:]
-			continue
-		default:
-			return false
-		}
-		if *text != nil || next != ":" || i+2 >= len(pieces) {
-			return false
-		}
-		i += 2
-		*text, next = &pieces[i], after(i)
-	}
-	return next == "}" && i == len(pieces) && strings.Trim(pieces[0], " ") == "{"
-}
-
-// embedded matches the names of embedded Go types, which encoding/json includes in the path of a field.
+// embeddedType matches the names of embedded Go types, which encoding/json includes in the path of a field.
 // Unlike our JSON fields, they have capital letters.
-var embedded = regexp.MustCompile(`\w*[A-Z]\w*\.`)
+var embeddedType = regexp.MustCompile(`\w*[A-Z]\w*\.`)
 
-// longestList returns the number of values in the longest list or object. A short body can have so many that
-// they need a hundred times its memory when they are decoded.
+// longestList returns the number of values in the longest array or object. Decoding many tiny values can take
+// a hundred times as much memory as the body itself.
 func longestList(body []byte) int {
-	var commas [8]int // by depth; valid bodies are less deep
+	var commas [8]int // by depth; no valid body is nested this deeply
 	most, depth, inString := 0, 0, false
 	for i := 0; i < len(body); i++ {
 		n := &commas[min(max(0, depth), len(commas)-1)]
@@ -141,8 +86,8 @@ func longestList(body []byte) int {
 	return most + 1
 }
 
-// halfSurrogate returns the first escaped half of a surrogate pair in valid JSON, or nil.
-func halfSurrogate(body []byte) []byte {
+// loneSurrogate returns the first unpaired surrogate escape in valid JSON, or nil.
+func loneSurrogate(body []byte) []byte {
 	for i := 0; ; {
 		next := bytes.IndexByte(body[i:], '\\')
 		if next < 0 {
@@ -152,7 +97,7 @@ func halfSurrogate(body []byte) []byte {
 		switch first, second := surrogate(body[i:]); {
 		case !first && !second:
 			i += 2
-		case first && isSecond(body[i+6:]):
+		case first && isSecondHalf(body[i+6:]):
 			i += 12
 		default:
 			return body[i : i+6]
@@ -168,114 +113,63 @@ func surrogate(s []byte) (first, second bool) {
 	return strings.IndexByte("89abAB", s[3]) >= 0, strings.IndexByte("cdefCDEF", s[3]) >= 0
 }
 
-func isSecond(s []byte) bool { _, second := surrogate(s); return second }
+func isSecondHalf(s []byte) bool { _, second := surrogate(s); return second }
 
 var kindNames = map[reflect.Kind]string{
 	reflect.Struct: "an object", reflect.Map: "an object", reflect.Slice: "an array", reflect.String: "a string",
 	reflect.Bool: "true or false", reflect.Int64: "a whole number below 2^63",
 }
 
-var rawMessage = reflect.TypeFor[json.RawMessage]()
+// maxTakeBytes exceeds the size of any valid take without escapes.
+const maxTakeBytes = 4 << 10
 
-// checkFields reads the next value and checks its fields. encoding/json has already decoded it as t.
-func checkFields(dec *json.Decoder, t reflect.Type, path string) error {
-	for t.Kind() == reflect.Pointer {
-		t = t.Elem()
+// parseTake is the fast path for the usual body of a take: a flat object of strings without escapes, and
+// maybe a cost. It returns false for any other body, valid or not. Without it, a take that is decided from
+// memory is about 17% slower.
+func parseTake(body []byte, t *takeRequest) bool {
+	if len(body) > maxTakeBytes || !utf8.Valid(body) || bytes.ContainsFunc(body, func(r rune) bool { return r < ' ' || r == '\\' }) {
+		return false
 	}
-	if t == rawMessage { // checked later, when it is parsed
-		var raw json.RawMessage
-		if err := dec.Decode(&raw); err != nil || string(raw) != "null" {
-			return err
+	pieces := strings.Split(string(body), `"`) // every other piece is a string
+	// after returns the text between string i and the next string, such as ":" or ",".
+	after := func(i int) string {
+		if i+1 >= len(pieces) {
+			return ""
 		}
-		return errNull(path)
+		return strings.Trim(pieces[i+1], " ")
 	}
-	token, err := dec.Token()
-	switch {
-	case err != nil:
-		return err
-	case token == nil:
-		return errNull(path)
-	case token == json.Delim('['):
-		for i := 0; dec.More(); i++ {
-			if err := checkFields(dec, t.Elem(), fmt.Sprintf("%s[%d]", path, i)); err != nil {
-				return err
-			}
+	i, next := 1, ","
+	for ; next == ","; i += 2 {
+		if i >= len(pieces) {
+			return false
 		}
-	case t.Kind() == reflect.Map:
-		for seen := map[json.Token]bool{}; dec.More(); {
-			key, _ := dec.Token() // the next call returns the error, too
-			at := fmt.Sprintf("%s.%.80s", path, key)
-			if seen[key] {
-				return fmt.Errorf("duplicate field %s", at)
+		var field **string
+		switch next = after(i); pieces[i] {
+		case "policy":
+			field = &t.Policy
+		case "key":
+			field = &t.Key
+		case "request_id":
+			field = &t.RequestID
+		case "cost": // next is ":3," or ":3}"
+			if t.Cost != nil || len(next) < 3 || next[0] != ':' {
+				return false
 			}
-			seen[key] = true
-			if err := checkFields(dec, t.Elem(), at); err != nil {
-				return err
+			digits := strings.Trim(next[1:len(next)-1], " ")
+			cost, err := strconv.ParseInt(digits, 10, 64)
+			if err != nil || digits[0] < '1' || digits[0] > '9' {
+				return false
 			}
+			t.Cost, next = &cost, next[len(next)-1:]
+			continue
+		default:
+			return false
 		}
-	case token == json.Delim('{'):
-		fields := jsonFields(t)
-		seen := make([]bool, len(fields))
-		for dec.More() {
-			key, err := dec.Token()
-			if err != nil {
-				return err
-			}
-			at := strings.TrimPrefix(fmt.Sprintf("%s.%.80s", path, key), ".")
-			i := slices.IndexFunc(fields, func(f reflect.StructField) bool { return f.Name == key })
-			switch {
-			case i < 0 && len(fields) == 0:
-				return fmt.Errorf("unknown field %s; this request has no fields", at)
-			case i < 0:
-				return fmt.Errorf("unknown field %s; use %s", at, strings.Join(fieldNames(fields), ", "))
-			case seen[i]:
-				return fmt.Errorf("duplicate field %s", at)
-			}
-			seen[i] = true
-			if err := checkFields(dec, fields[i].Type, at); err != nil {
-				return err
-			}
+		if *field != nil || next != ":" || i+2 >= len(pieces) {
+			return false
 		}
-	default:
-		return nil
+		i += 2
+		*field, next = &pieces[i], after(i)
 	}
-	_, err = dec.Token() // the end of the array or object
-	return err
-}
-
-func errNull(path string) error {
-	return fmt.Errorf("%s can't be null; remove it or set a value", fieldAt(path))
-}
-
-// fieldAt returns the path of a field for an error message.
-func fieldAt(path string) string {
-	if path == "" {
-		return "the body"
-	}
-	return path
-}
-
-var fieldsOf sync.Map // results of jsonFields by reflect.Type
-
-// jsonFields returns the fields of a struct, with their JSON names.
-func jsonFields(t reflect.Type) []reflect.StructField {
-	if known, ok := fieldsOf.Load(t); ok {
-		return known.([]reflect.StructField)
-	}
-	var fields []reflect.StructField
-	for _, f := range reflect.VisibleFields(t) {
-		if !f.Anonymous {
-			f.Name, _, _ = strings.Cut(f.Tag.Get("json"), ",")
-			fields = append(fields, f)
-		}
-	}
-	fieldsOf.Store(t, fields)
-	return fields
-}
-
-func fieldNames(fields []reflect.StructField) (names []string) {
-	for _, f := range fields {
-		names = append(names, f.Name)
-	}
-	return names
+	return next == "}" && i == len(pieces) && strings.Trim(pieces[0], " ") == "{"
 }

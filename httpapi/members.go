@@ -14,7 +14,7 @@ type transferRequest struct {
 	To *string `json:"to"`
 }
 
-func (s *service) leaderTransfer(w http.ResponseWriter, r *http.Request) error {
+func (s *service) transferLeader(w http.ResponseWriter, r *http.Request) error {
 	id := mux.Vars(r)["id"]
 	shard, err := strconv.ParseUint(id, 10, 32)
 	if err != nil {
@@ -25,10 +25,8 @@ func (s *service) leaderTransfer(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	var req transferRequest
-	if r.ContentLength != 0 { // the body is optional
-		if err := readJSON(r, &req); err != nil {
-			return err
-		}
+	if err := readOptionalJSON(r, &req); err != nil {
+		return err
 	}
 	to := ""
 	if req.To != nil {
@@ -37,7 +35,7 @@ func (s *service) leaderTransfer(w http.ResponseWriter, r *http.Request) error {
 			return api.NewProblem(api.InvalidRequest, "to is empty; set a node id or remove the field")
 		}
 	}
-	if err := s.recheck(r); err != nil {
+	if err := s.reauthorize(r); err != nil {
 		return err
 	}
 	leader, err := s.Members.Transfer(r.Context(), uint32(shard), to, noForward)
@@ -53,7 +51,7 @@ type memberRequest struct {
 	HTTP string  `json:"http"`
 }
 
-func (s *service) memberAdd(w http.ResponseWriter, r *http.Request) error {
+func (s *service) addMember(w http.ResponseWriter, r *http.Request) error {
 	var req memberRequest
 	if err := readJSON(r, &req); err != nil {
 		return err
@@ -65,7 +63,7 @@ func (s *service) memberAdd(w http.ResponseWriter, r *http.Request) error {
 	if err := m.Check(); err != nil {
 		return err
 	}
-	if err := s.recheck(r); err != nil {
+	if err := s.reauthorize(r); err != nil {
 		return err
 	}
 	callerOf(r.Context()).change = change{Member: m.ID}
@@ -75,24 +73,24 @@ func (s *service) memberAdd(w http.ResponseWriter, r *http.Request) error {
 	return s.cluster(w, r)
 }
 
-func (s *service) memberRemove(w http.ResponseWriter, r *http.Request) error {
+func (s *service) removeMember(w http.ResponseWriter, r *http.Request) error {
 	return s.changeMember(w, r, s.Members.RemoveMember)
 }
 
-func (s *service) memberReplace(w http.ResponseWriter, r *http.Request) error {
+func (s *service) replaceMember(w http.ResponseWriter, r *http.Request) error {
 	return s.changeMember(w, r, s.Members.ReplaceMember)
 }
 
-func (s *service) changeMember(w http.ResponseWriter, r *http.Request, f func(ctx context.Context, id string) error) error {
+func (s *service) changeMember(w http.ResponseWriter, r *http.Request, apply func(ctx context.Context, id string) error) error {
 	id := mux.Vars(r)["id"]
 	if err := api.CheckNodeID(id); err != nil {
 		return err
 	}
-	if err := s.recheck(r); err != nil {
+	if err := s.reauthorize(r); err != nil {
 		return err
 	}
 	callerOf(r.Context()).change = change{Member: id}
-	if err := f(r.Context(), id); err != nil {
+	if err := apply(r.Context(), id); err != nil {
 		return err
 	}
 	return s.cluster(w, r)
@@ -103,21 +101,19 @@ func (s *service) finalizeUpgrade(w http.ResponseWriter, r *http.Request) error 
 	return s.changeCluster(w, r, s.Members.FinalizeUpgrade)
 }
 
-func (s *service) nodeDrain(w http.ResponseWriter, r *http.Request) error {
+func (s *service) drainNode(w http.ResponseWriter, r *http.Request) error {
 	return s.changeCluster(w, r, s.Members.StandDown)
 }
 
 // changeCluster serves a change without parameters.
-func (s *service) changeCluster(w http.ResponseWriter, r *http.Request, f func(context.Context) error) error {
-	if r.ContentLength != 0 { // the body is optional
-		if err := readJSON(r, &struct{}{}); err != nil {
-			return err
-		}
-	}
-	if err := s.recheck(r); err != nil {
+func (s *service) changeCluster(w http.ResponseWriter, r *http.Request, apply func(context.Context) error) error {
+	if err := readOptionalJSON(r, &emptyRequest{}); err != nil {
 		return err
 	}
-	if err := f(r.Context()); err != nil {
+	if err := s.reauthorize(r); err != nil {
+		return err
+	}
+	if err := apply(r.Context()); err != nil {
 		return err
 	}
 	return s.cluster(w, r)

@@ -8,11 +8,11 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// worldMembers is a cluster with nodes n1 and n2 and two shards.
-type worldMembers struct{ *world }
+// fakeMembers is a cluster with nodes n1 and n2 and two shards.
+type fakeMembers struct{ *testNode }
 
-func (w worldMembers) Transfer(_ context.Context, shard uint32, to string, noForward bool) (string, error) {
-	if err := w.elsewhere(noForward); err != nil {
+func (m fakeMembers) Transfer(_ context.Context, shard uint32, to string, noForward bool) (string, error) {
+	if err := m.checkLeader(noForward); err != nil {
 		return "", err
 	}
 	switch {
@@ -26,53 +26,14 @@ func (w worldMembers) Transfer(_ context.Context, shard uint32, to string, noFor
 	return to, nil
 }
 
-func (w worldMembers) AddMember(_ context.Context, id, raft, http string) error {
+func (m fakeMembers) AddMember(_ context.Context, id, raft, http string) error {
 	if id == "n4" && (raft == "h4:9101" && http == "http://h4:8101" || raft+http == "") {
 		return nil
 	}
 	return api.NewProblem(api.Conflict, "no node responds at %s", raft)
 }
 
-func TestAddMember(t *testing.T) {
-	w := newWorld(t)
-	good := `{"id":"n4","raft":"h4:9101","http":"http://h4:8101"}`
-	for _, body := range []string{good, `{"id":"n4"}`} {
-		if r := w.post("/v1/cluster/members", body); r.StatusCode != 200 || r.body != w.do("GET", "/v1/cluster", "").body {
-			t.Errorf("%s: %s %s, want the current cluster", body, r.Status, r.body)
-		}
-	}
-	for _, tc := range []struct {
-		name, old, with string
-		code            api.Code
-		says            string
-	}{
-		{"nobody there", "h4:9101", "h5:9101", api.Conflict, "h5:9101"},
-		{"no id", `"id":"n4",`, ``, api.InvalidRequest, "id is required"},
-		{"no raft", `"raft":"h4:9101",`, ``, api.InvalidRequest, `raft: invalid address ""`},
-		{"no http", `,"http":"http://h4:8101"`, ``, api.InvalidRequest, `http: invalid URL ""`},
-		{"empty id", `"n4"`, `""`, api.InvalidRequest, `invalid node id ""`},
-		{"bad id", `"n4"`, `"n/4"`, api.InvalidRequest, "invalid node id"},
-		{"null id", `"n4"`, `null`, api.InvalidRequest, "id can't be null"},
-		{"id of another type", `"n4"`, `4`, api.InvalidRequest, "id must be a string"},
-		{"unknown field", `{`, `{"voter":true,`, api.InvalidRequest, "unknown field voter"},
-		{"no port", "h4:9101", "h4", api.InvalidRequest, `raft: invalid address "h4"`},
-		{"no host", "h4:9101", ":9101", api.InvalidRequest, "raft:"},
-		{"a host that changes the terminal", "h4:9101", `\u001b[8mh4:9101`, api.InvalidRequest, "raft:"},
-		{"a host that is too long", "h4:9101", strings.Repeat("h", 300) + ":9101", api.InvalidRequest, "raft:"},
-		{"port 0", "h4:9101", "h4:0", api.InvalidRequest, "raft:"},
-		{"a port by name", "h4:9101", "h4:raft", api.InvalidRequest, "raft:"},
-		{"no scheme", "http://h4:8101", "h4:8101", api.InvalidRequest, "http:"},
-		{"another scheme", "http://h4:8101", "ftp://h4:8101", api.InvalidRequest, "http:"},
-		{"a path", "http://h4:8101", "http://h4:8101/v1", api.InvalidRequest, "http:"},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			wantProblem(t, w.post("/v1/cluster/members", strings.Replace(good, tc.old, tc.with, 1)), tc.code, tc.says)
-		})
-	}
-	wantProblem(t, w.post("/v1/cluster/members", ""), api.InvalidRequest, "empty")
-}
-
-func (w worldMembers) RemoveMember(_ context.Context, id string) error {
+func (m fakeMembers) RemoveMember(_ context.Context, id string) error {
 	switch id {
 	case "n2":
 		return nil
@@ -82,72 +43,111 @@ func (w worldMembers) RemoveMember(_ context.Context, id string) error {
 	return api.NewProblem(api.NotFound, "there is no node %s", id)
 }
 
-func (w worldMembers) FinalizeUpgrade(context.Context) error { return nil }
+func (m fakeMembers) FinalizeUpgrade(context.Context) error { return nil }
 
-func (w worldMembers) ReplaceMember(_ context.Context, id string) error {
+func (m fakeMembers) ReplaceMember(_ context.Context, id string) error {
 	return api.NewProblem(api.Conflict, "node %s still runs", id)
 }
 
-func TestRemoveMember(t *testing.T) {
-	w := newWorld(t)
-	if r := w.do("DELETE", "/v1/cluster/members/n2", ""); r.StatusCode != 200 || r.body != w.do("GET", "/v1/cluster", "").body {
-		t.Errorf("%s %s, want the current cluster", r.Status, r.body)
-	}
-	wantProblem(t, w.do("DELETE", "/v1/cluster/members/n1", ""), api.Conflict, "only voter")
-	wantProblem(t, w.do("POST", "/v1/cluster/members/n1/replace", ""), api.Conflict, "still runs")
-	wantProblem(t, w.do("DELETE", "/v1/cluster/members/n9", ""), api.NotFound, "n9")
-	wantProblem(t, w.do("DELETE", "/v1/cluster/members/n%201", ""), api.InvalidRequest, "invalid node id")
-	wantProblem(t, w.do("DELETE", "/v1/cluster/members/"+strings.Repeat("n", 65), ""), api.InvalidRequest, "1 to 64")
-	wantProblem(t, w.do("DELETE", "/v1/cluster/members/n1/n2", ""), api.NotFound, "")
-}
-
-func (w worldMembers) StandDown(context.Context) error {
-	if w.leader.Local {
+func (m fakeMembers) StandDown(context.Context) error {
+	if m.leader.Local {
 		return nil
 	}
 	return api.NewProblem(api.Conflict, "nobody could lead the catalog")
 }
 
-func TestDrainNode(t *testing.T) {
-	w := newWorld(t)
-	cluster := w.do("GET", "/v1/cluster", "").body
-	for _, r := range []response{w.do("POST", "/v1/node/drain", ""), w.post("/v1/node/drain", "{}")} {
+func TestAddMemberValidatesIDAndAddresses(t *testing.T) {
+	node := newTestNode(t)
+	good := `{"id":"n4","raft":"h4:9101","http":"http://h4:8101"}`
+	for _, body := range []string{good, `{"id":"n4"}`} {
+		if r := node.post("/v1/cluster/members", body); r.StatusCode != 200 || r.body != node.do("GET", "/v1/cluster", "").body {
+			t.Errorf("%s: %s %s, want the current cluster", body, r.Status, r.body)
+		}
+	}
+	for _, tc := range []struct {
+		name, old, with string
+		code            api.Code
+		detail          string
+	}{
+		{"unreachable node", "h4:9101", "h5:9101", api.Conflict, "h5:9101"},
+		{"no id", `"id":"n4",`, ``, api.InvalidRequest, "id is required"},
+		{"no raft", `"raft":"h4:9101",`, ``, api.InvalidRequest, `raft: invalid address ""`},
+		{"no http", `,"http":"http://h4:8101"`, ``, api.InvalidRequest, `http: invalid URL ""`},
+		{"empty id", `"n4"`, `""`, api.InvalidRequest, `invalid node id ""`},
+		{"bad id", `"n4"`, `"n/4"`, api.InvalidRequest, "invalid node id"},
+		{"null id", `"n4"`, `null`, api.InvalidRequest, "id can't be null"},
+		{"id of the wrong type", `"n4"`, `4`, api.InvalidRequest, "id must be a string"},
+		{"unknown field", `{`, `{"voter":true,`, api.InvalidRequest, "unknown field voter"},
+		{"no port", "h4:9101", "h4", api.InvalidRequest, `raft: invalid address "h4"`},
+		{"no host", "h4:9101", ":9101", api.InvalidRequest, "raft:"},
+		{"a host with a terminal escape", "h4:9101", `\u001b[8mh4:9101`, api.InvalidRequest, "raft:"},
+		{"a host that is too long", "h4:9101", strings.Repeat("h", 300) + ":9101", api.InvalidRequest, "raft:"},
+		{"port 0", "h4:9101", "h4:0", api.InvalidRequest, "raft:"},
+		{"a port by name", "h4:9101", "h4:raft", api.InvalidRequest, "raft:"},
+		{"no scheme", "http://h4:8101", "h4:8101", api.InvalidRequest, "http:"},
+		{"another scheme", "http://h4:8101", "ftp://h4:8101", api.InvalidRequest, "http:"},
+		{"a path", "http://h4:8101", "http://h4:8101/v1", api.InvalidRequest, "http:"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			wantProblem(t, node.post("/v1/cluster/members", strings.Replace(good, tc.old, tc.with, 1)), tc.code, tc.detail)
+		})
+	}
+	wantProblem(t, node.post("/v1/cluster/members", ""), api.InvalidRequest, "empty")
+}
+
+func TestRemoveMemberReturnsTheClusterOrAProblem(t *testing.T) {
+	node := newTestNode(t)
+	if r := node.do("DELETE", "/v1/cluster/members/n2", ""); r.StatusCode != 200 || r.body != node.do("GET", "/v1/cluster", "").body {
+		t.Errorf("%s %s, want the current cluster", r.Status, r.body)
+	}
+	wantProblem(t, node.do("DELETE", "/v1/cluster/members/n1", ""), api.Conflict, "only voter")
+	wantProblem(t, node.do("POST", "/v1/cluster/members/n1/replace", ""), api.Conflict, "still runs")
+	wantProblem(t, node.do("DELETE", "/v1/cluster/members/n9", ""), api.NotFound, "n9")
+	wantProblem(t, node.do("DELETE", "/v1/cluster/members/n%201", ""), api.InvalidRequest, "invalid node id")
+	wantProblem(t, node.do("DELETE", "/v1/cluster/members/"+strings.Repeat("n", 65), ""), api.InvalidRequest, "1 to 64")
+	wantProblem(t, node.do("DELETE", "/v1/cluster/members/n1/n2", ""), api.NotFound, "")
+}
+
+func TestDrainReturnsTheClusterOrAProblem(t *testing.T) {
+	node := newTestNode(t)
+	cluster := node.do("GET", "/v1/cluster", "").body
+	for _, r := range []response{node.do("POST", "/v1/node/drain", ""), node.post("/v1/node/drain", "{}")} {
 		if r.StatusCode != 200 || r.body != cluster {
 			t.Errorf("%s %s, want the current cluster", r.Status, r.body)
 		}
 	}
-	wantProblem(t, w.post("/v1/node/drain", `{"node":"n2"}`), api.InvalidRequest, "unknown field node")
-	w.set(func() { w.leader.Local = false })
-	wantProblem(t, w.do("POST", "/v1/node/drain", ""), api.Conflict, "nobody could lead")
+	wantProblem(t, node.post("/v1/node/drain", `{"node":"n2"}`), api.InvalidRequest, "unknown field node")
+	node.set(func() { node.leader.Local = false })
+	wantProblem(t, node.do("POST", "/v1/node/drain", ""), api.Conflict, "nobody could lead")
 }
 
-func TestTransferLeader(t *testing.T) {
-	w := newWorld(t)
-	same(t, w.post("/v1/cluster/shards/1/transfer", `{"to":"n1"}`).body, `{"shard":1,"leader":"n1"}`)
-	same(t, w.post("/v1/cluster/shards/0/transfer", `{}`).body, `{"shard":0,"leader":"n2"}`)
-	same(t, w.do("POST", "/v1/cluster/shards/2/transfer", "").body, `{"shard":2,"leader":"n2"}`)
+func TestTransferReturnsTheNewLeaderOrAProblem(t *testing.T) {
+	node := newTestNode(t)
+	wantJSON(t, node.post("/v1/cluster/shards/1/transfer", `{"to":"n1"}`).body, `{"shard":1,"leader":"n1"}`)
+	wantJSON(t, node.post("/v1/cluster/shards/0/transfer", `{}`).body, `{"shard":0,"leader":"n2"}`)
+	wantJSON(t, node.do("POST", "/v1/cluster/shards/2/transfer", "").body, `{"shard":2,"leader":"n2"}`)
 
 	for _, tc := range []struct {
 		name, shard, body string
 		code              api.Code
-		says              string
+		detail            string
 	}{
 		{"unknown shard", "3", `{}`, api.NotFound, "no shard 3"},
-		{"a shard that is no number", "catalog", `{}`, api.NotFound, `"catalog"`},
+		{"a shard that is not a number", "catalog", `{}`, api.NotFound, `"catalog"`},
 		{"a negative shard", "-1", `{}`, api.NotFound, `"-1"`},
 		{"a shard beyond 32 bits", "4294967296", `{}`, api.NotFound, "4294967296"},
 		{"unknown node", "1", `{"to":"n9"}`, api.InvalidRequest, "n9"},
 		{"empty node", "1", `{"to":""}`, api.InvalidRequest, "to is empty"},
-		{"node of another type", "1", `{"to":2}`, api.InvalidRequest, "to must be a string"},
+		{"node of the wrong type", "1", `{"to":2}`, api.InvalidRequest, "to must be a string"},
 		{"null node", "1", `{"to":null}`, api.InvalidRequest, "to can't be null"},
 		{"unknown field", "1", `{"from":"n1"}`, api.InvalidRequest, "unknown field from"},
 		{"not JSON", "1", `n1`, api.InvalidRequest, "invalid JSON"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			wantProblem(t, w.post("/v1/cluster/shards/"+tc.shard+"/transfer", tc.body), tc.code, tc.says)
+			wantProblem(t, node.post("/v1/cluster/shards/"+tc.shard+"/transfer", tc.body), tc.code, tc.detail)
 		})
 	}
-	wantProblem(t, w.do("POST", "/v1/cluster/shards/1/transfer", `{"to":"n1"}`, "Content-Type: text/plain"), api.UnsupportedMediaType, "text/plain")
-	w.set(func() { w.leader.Local = false })
-	wantProblem(t, w.post("/v1/cluster/shards/1/transfer", `{"to":"n1"}`, "X-Rlstore-Forward: never"), api.NotLeader, "")
+	wantProblem(t, node.do("POST", "/v1/cluster/shards/1/transfer", `{"to":"n1"}`, "Content-Type: text/plain"), api.UnsupportedMediaType, "text/plain")
+	node.set(func() { node.leader.Local = false })
+	wantProblem(t, node.post("/v1/cluster/shards/1/transfer", `{"to":"n1"}`, neverForward), api.NotLeader, "")
 }

@@ -1,13 +1,14 @@
 package httpapi
 
 import (
+	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics are about requests and event streams. Labels never contain anything that callers send.
+// metrics describes requests and event streams. Labels never contain anything that callers send.
 type metrics struct {
 	requests      *prometheus.CounterVec
 	seconds       *prometheus.HistogramVec
@@ -25,7 +26,7 @@ func newMetrics(r prometheus.Registerer, inFlight *quota) *metrics {
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "rlstore_http_request_duration_seconds",
 			Help: "Time to answer an HTTP request, by route. Worry if the 99th percentile of take is above 0.1.",
-			// From an answer out of memory to the default request timeout.
+			// From a decision from memory to the default request timeout.
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}, []string{"route"}),
 		rejected: prometheus.NewCounter(prometheus.CounterOpts{
@@ -63,8 +64,8 @@ func (m *metrics) route(name string) routeMetrics {
 	return routeMetrics{requests: requests, ok: requests.WithLabelValues("200"), seconds: m.seconds.WithLabelValues(name)}
 }
 
-func (m routeMetrics) done(status int, took time.Duration) {
-	if status == 200 {
+func (m routeMetrics) observe(status int, took time.Duration) {
+	if status == http.StatusOK {
 		m.ok.Inc()
 	} else {
 		m.requests.WithLabelValues(strconv.Itoa(status)).Inc()

@@ -14,20 +14,20 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// wrap checks who may use a route. It also adds metrics, logs, and responses for errors and panics.
+// wrap adds what all routes share: tracing, authorization, metrics, logging, auditing and error responses.
 func (s *service) wrap(route *api.Route, h handler) http.Handler {
 	m := s.metrics.route(route.Name)
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		w := &recorder{ResponseWriter: rw}
+		w := &statusRecorder{ResponseWriter: rw}
 		start := time.Now()
-		r, spans := s.trace(r, route)
+		r, spans := s.startSpans(r, route)
 		c, err := s.authorize(r, route)
 		defer func() {
 			if spans != nil {
 				endSpans(spans, route, w.status, err)
 			}
 			took := time.Since(start)
-			m.done(w.status, took)
+			m.observe(w.status, took)
 			if s.Logger.Enabled(r.Context(), slog.LevelDebug) {
 				s.log(w, r).Debug("request", "route", route.Name, "method", r.Method, "status", w.status, "took", took,
 					"remote", r.RemoteAddr)
@@ -50,7 +50,7 @@ func (s *service) wrap(route *api.Route, h handler) http.Handler {
 }
 
 // serve runs h and turns panics into errors, except [http.ErrAbortHandler].
-func (s *service) serve(w *recorder, r *http.Request, h handler) (err error) {
+func (s *service) serve(w *statusRecorder, r *http.Request, h handler) (err error) {
 	defer func() {
 		p := recover()
 		switch {
@@ -68,7 +68,7 @@ func (s *service) serve(w *recorder, r *http.Request, h handler) (err error) {
 	return h.serve(w, r)
 }
 
-// serveBounded runs serve as one of the requests in flight, with a deadline.
+// serveBounded runs serve with a deadline, and charges it to the caller's memory quota.
 func (s *service) serveBounded(w http.ResponseWriter, r *http.Request, serve serveFunc) error {
 	c := callerOf(r.Context())
 	if err := c.reserve(requestBytes); err != nil {
@@ -84,14 +84,14 @@ func (s *service) serveBounded(w http.ResponseWriter, r *http.Request, serve ser
 	return serve(w, r.WithContext(ctx))
 }
 
-// recorder remembers the status of a response.
-type recorder struct {
+// statusRecorder remembers the status of a response.
+type statusRecorder struct {
 	http.ResponseWriter
 	status int // 0 until the header is written
 }
 
 // WriteHeader implements [http.ResponseWriter].
-func (w *recorder) WriteHeader(status int) {
+func (w *statusRecorder) WriteHeader(status int) {
 	if w.status == 0 {
 		w.status = status
 	}
@@ -99,7 +99,7 @@ func (w *recorder) WriteHeader(status int) {
 }
 
 // Write implements [http.ResponseWriter].
-func (w *recorder) Write(b []byte) (int, error) {
+func (w *statusRecorder) Write(b []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
 	}
@@ -107,19 +107,16 @@ func (w *recorder) Write(b []byte) (int, error) {
 }
 
 // Unwrap is for [http.ResponseController].
-func (w *recorder) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *statusRecorder) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // validRequestID reports whether a caller's request id has 1 to 64 printable ASCII characters.
 func validRequestID(id string) bool {
-	if len(id) == 0 || len(id) > 64 {
-		return false
-	}
-	for i := range len(id) {
-		if id[i] < '!' || id[i] > '~' {
+	for _, c := range id {
+		if c < '!' || c > '~' {
 			return false
 		}
 	}
-	return true
+	return id != "" && len(id) <= 64
 }
 
 // newID returns 128 random bits as text. Don't use it for secrets.

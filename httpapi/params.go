@@ -9,7 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gorilla/mux"
+
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
 )
 
 // checkQuery rejects unknown query parameters. Otherwise, nobody would notice a typo.
@@ -39,34 +42,34 @@ func parameter(r *http.Request, name string) (string, error) {
 	if r.URL.RawQuery == "" {
 		return "", nil
 	}
-	v := r.URL.Query()[name]
-	if len(v) > 1 {
+	query := r.URL.Query()
+	if v := query[name]; len(v) > 1 {
 		return "", api.NewProblem(api.InvalidRequest, "query parameter %s is set %d times; set it once", name, len(v))
 	}
-	return append(v, "")[0], nil
+	return query.Get(name), nil
 }
 
-// countParameter returns a query parameter, which must be 1 to most, or missing if it is not set.
-func countParameter(r *http.Request, name string, missing, most int) (int, error) {
+// countParameter returns a query parameter between 1 and limit, or fallback if it is not set.
+func countParameter(r *http.Request, name string, fallback, limit int) (int, error) {
 	text, err := parameter(r, name)
 	if text == "" || err != nil {
-		return missing, err
+		return fallback, err
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 || n > most {
-		return 0, api.NewProblem(api.InvalidRequest, "query parameter %s must be 1 to %d, not %.40q", name, most, text)
+	if err != nil || n < 1 || n > limit {
+		return 0, api.NewProblem(api.InvalidRequest, "query parameter %s must be 1 to %d, not %.40q", name, limit, text)
 	}
 	return n, nil
 }
 
 // boolParameter returns a query parameter that is true or false. Without a value, as in ?past, it
 // is true.
-func boolParameter(r *http.Request, name string, unset bool) (bool, error) {
+func boolParameter(r *http.Request, name string, fallback bool) (bool, error) {
 	switch v, err := parameter(r, name); {
 	case err != nil:
 		return false, err
 	case v == "" && !r.URL.Query().Has(name):
-		return unset, nil
+		return fallback, nil
 	case v == "", v == "true", v == "false":
 		return v != "false", nil
 	default:
@@ -83,7 +86,7 @@ func policyParameter(r *http.Request) (string, error) {
 	return name, checkPolicy(r, name)
 }
 
-// timeParameter returns a time, which the query can also give as a duration before now.
+// timeParameter returns a query parameter that is either a time or a duration before now.
 func (s *service) timeParameter(r *http.Request, name string) (time.Time, error) {
 	text, err := parameter(r, name)
 	if err != nil || text == "" {
@@ -142,14 +145,35 @@ func wantsStale(r *http.Request) (bool, error) {
 
 // timeoutOf returns the timeout for a request: a bit less than the caller waits, so that the answer
 // arrives in time, and at most the node's own timeout.
-func timeoutOf(r *http.Request, most time.Duration) (time.Duration, error) {
+func timeoutOf(r *http.Request, limit time.Duration) (time.Duration, error) {
 	h := r.Header[api.HeaderTimeout]
 	if h == nil {
-		return most, nil
+		return limit, nil
 	}
 	d, err := time.ParseDuration(h[0])
 	if err != nil || d <= 0 || len(h) > 1 {
 		return 0, api.NewProblem(api.InvalidRequest, `invalid %s %.80q; use one duration above 0, such as "1500ms"`, api.HeaderTimeout, h)
 	}
-	return min(d-min(d/10, 100*time.Millisecond), most), nil
+	return min(d-min(d/10, 100*time.Millisecond), limit), nil
+}
+
+// policyName returns the policy name in the URL, or "" if the route has none. It fails if the caller
+// must not use the policy.
+func policyName(r *http.Request) (string, error) {
+	name, ok := mux.Vars(r)["name"]
+	if !ok {
+		return "", nil
+	}
+	if err := policy.CheckName(name); err != nil {
+		return "", err
+	}
+	return name, checkPolicy(r, name)
+}
+
+// checkPolicy returns an error if the caller must not use a policy.
+func checkPolicy(r *http.Request, name string) error {
+	if denied := callerOf(r.Context()).checkPolicy(name); denied != nil {
+		return denied
+	}
+	return nil
 }

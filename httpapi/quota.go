@@ -18,8 +18,8 @@ const (
 	// requestBytes is the memory for a request with a small body. So a node has at most 4096 requests
 	// in flight, more than it can answer in time.
 	requestBytes = 64 << 10
-	// bodyFactor is how much memory a larger body needs: for itself, decoded, encoded for the log, and
-	// for the response.
+	// bodyFactor is the memory per byte of a larger body: the raw body, its decoded form, the log
+	// entry and the response.
 	bodyFactor = 4
 
 	// maxConns limits the connections. Each needs about 20 KiB, or 50 KiB with TLS.
@@ -53,21 +53,21 @@ func (q *quota) used() int {
 	return q.share.Used()
 }
 
-// LimitConns returns a wrapper for listeners that share one limit. They close a new connection if its client
-// address has as many as are still free.
+// LimitConns returns a function that wraps listeners so that they share one connection limit. A new
+// connection is closed if its address already holds as many connections as remain free.
 func LimitConns(r prometheus.Registerer) func(net.Listener) net.Listener {
 	total := maxConns
 	var files syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil {
 		total = int(min(uint64(files.Cur)/2, maxConns)) // the log and the other nodes need files, too
 	}
-	closed := prometheus.NewCounter(prometheus.CounterOpts{
+	refused := prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "rlstore_http_connections_refused_total",
 		Help: "Connections closed at once, because their address had too many. Any increase means a greedy caller.",
 	})
-	r.MustRegister(closed)
+	r.MustRegister(refused)
 	conns := newQuota(total)
-	return func(l net.Listener) net.Listener { return &limitedListener{l, conns, closed} }
+	return func(l net.Listener) net.Listener { return &limitedListener{l, conns, refused} }
 }
 
 type limitedListener struct {
@@ -83,8 +83,9 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if caller := api.Hash(api.ClientKey(api.ParseIP(c.RemoteAddr().String()))); l.conns.take(caller, 1) {
-			return &limitedConn{Conn: c, closed: sync.OnceFunc(func() { l.conns.giveBack(caller, 1) })}, nil
+		caller := api.Hash(api.ClientKey(api.ParseIP(c.RemoteAddr().String())))
+		if l.conns.take(caller, 1) {
+			return &limitedConn{Conn: c, release: sync.OnceFunc(func() { l.conns.giveBack(caller, 1) })}, nil
 		}
 		c.Close()
 		l.refused.Inc()
@@ -93,12 +94,12 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 
 type limitedConn struct {
 	net.Conn
-	closed func()
+	release func()
 }
 
 // Close implements [net.Conn].
 func (c *limitedConn) Close() error {
-	defer c.closed()
+	defer c.release()
 	return c.Conn.Close()
 }
 

@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	maxRejections = 1000      // others replace the oldest
-	rejectionsFor = time.Hour // how long they are shown
+	maxRejections      = 1000      // beyond this, the oldest are evicted
+	rejectionRetention = time.Hour // how long they are shown
 )
 
-// rejections counts the requests that tokens reject, or would reject if auth were on.
+// rejections counts the requests that auth rejects, or would reject if it were on.
 type rejections struct {
 	now  func() time.Time
-	mu   sync.Mutex                                    // guards list and its elements
-	list *simplelru.LRU[api.RejectedCaller, *rejected] // by what equal rejections have in common
+	mu   sync.Mutex                                          // guards list and its elements
+	list *simplelru.LRU[api.RejectedCaller, *rejectionCount] // the keys' Requests and LastAt are empty
 }
 
-type rejected struct {
+type rejectionCount struct {
 	requests uint64
 	last     time.Time
 }
 
 func newRejections(now func() time.Time) *rejections {
-	list, _ := simplelru.NewLRU[api.RejectedCaller, *rejected](maxRejections, nil) // fails only for a size of 0
+	list, _ := simplelru.NewLRU[api.RejectedCaller, *rejectionCount](maxRejections, nil) // fails only for a size of 0
 	return &rejections{now: now, list: list}
 }
 
@@ -42,7 +42,7 @@ func (r *rejections) add(c *caller) {
 	defer r.mu.Unlock()
 	n, ok := r.list.Get(key)
 	if !ok {
-		n = new(rejected)
+		n = new(rejectionCount)
 		r.list.Add(key, n)
 	}
 	n.requests++
@@ -55,7 +55,7 @@ func (r *rejections) recent() []api.RejectedCaller {
 	defer r.mu.Unlock()
 	list := []api.RejectedCaller{}
 	for _, c := range slices.Backward(r.list.Keys()) {
-		if n, _ := r.list.Peek(c); r.now().Sub(n.last) < rejectionsFor {
+		if n, _ := r.list.Peek(c); r.now().Sub(n.last) < rejectionRetention {
 			c.Requests, c.LastAt = n.requests, n.last.UTC().Format(time.RFC3339)
 			list = append(list, c)
 		}

@@ -44,34 +44,34 @@ type reservationRequest struct {
 	OnExpiry *string `json:"on_expiry"`
 }
 
-// batch collects operations for the limiter.
-type batch struct {
+// batchBuilder turns JSON requests into a batch for the limiter.
+type batchBuilder struct {
 	api.Batch
-	inline bool           // requests can contain limits
-	hold   *api.Hold      // for an operation that creates a hold; add sets its id
-	refs   map[string]int // index in Policies by refID; nil if there is at most one policy
+	allowInline bool           // whether requests may contain their own limits
+	hold        *api.Hold      // for an operation that creates a hold; add sets its id
+	refs        map[string]int // index in Policies by refID; nil if there is at most one policy
 }
 
-// add checks an operation and adds it. An error concerns only this operation.
-func (b *batch) add(kind api.Kind, t *takeRequest) error {
+// add checks an operation and adds it. An error affects only this operation.
+func (b *batchBuilder) add(kind api.Kind, req *takeRequest) error {
 	switch {
-	case t.Policy != nil && t.Limits != nil:
+	case req.Policy != nil && req.Limits != nil:
 		return api.NewProblem(api.InvalidRequest, "set either policy or limits, not both")
-	case t.Policy == nil && t.Limits == nil:
+	case req.Policy == nil && req.Limits == nil:
 		return api.NewProblem(api.InvalidRequest, "policy is required")
-	case !b.inline && (t.Limits != nil || api.IsExternal(*t.Policy)):
+	case !b.allowInline && (req.Limits != nil || api.IsExternal(*req.Policy)):
 		return api.NewProblem(api.InvalidRequest, "this server does not accept limits in requests; use a policy, or start the server with --allow-inline-limits")
-	case t.Limits != nil && t.Anonymous:
+	case req.Limits != nil && req.Anonymous:
 		return api.NewProblem(api.InvalidRequest, "anonymous only works with a policy, not with limits; remove it")
-	case t.Key == nil:
+	case req.Key == nil:
 		return api.NewProblem(api.InvalidRequest, "key is required")
-	case t.RequestID != nil && *t.RequestID == "":
+	case req.RequestID != nil && *req.RequestID == "":
 		return api.NewProblem(api.InvalidRequest, "request_id is empty; set it or remove the field")
 	}
-	if err := api.CheckMaxWait(t.MaxWaitMS); err != nil {
+	if err := api.CheckMaxWait(req.MaxWaitMS); err != nil {
 		return err
 	}
-	op := api.Op{Kind: kind, Key: *t.Key, Costs: api.NewCosts(t.Costs), MaxWait: t.MaxWaitMS, Overdraw: t.Overdraw}
+	op := api.Op{Kind: kind, Key: *req.Key, Costs: api.NewCosts(req.Costs), MaxWait: req.MaxWaitMS, Overdraw: req.Overdraw}
 	if kind == api.Take || kind == api.Refund || kind.MakesHold() {
 		op.Cost = 1
 	}
@@ -79,30 +79,30 @@ func (b *batch) add(kind api.Kind, t *takeRequest) error {
 		op.Hold = b.hold
 		op.Hold.ID = newHoldID(op.Key)
 	}
-	if t.Cost != nil {
-		op.Cost = *t.Cost
+	if req.Cost != nil {
+		op.Cost = *req.Cost
 	}
-	if t.RequestID != nil {
-		op.RequestID = *t.RequestID
+	if req.RequestID != nil {
+		op.RequestID = *req.RequestID
 	}
 	if err := op.Check(); err != nil {
 		return err
 	}
-	op.Policy = b.ref(t)
+	op.Policy = b.ref(req)
 	b.Add(op)
 	return nil
 }
 
 // ref returns the index of t's policy or limits in b.Policies. It adds them if necessary.
-func (b *batch) ref(t *takeRequest) int {
+func (b *batchBuilder) ref(req *takeRequest) int {
 	var ref api.PolicyRef
 	switch {
-	case t.Policy == nil:
-		ref.Inline = t.Limits
-	case t.Anonymous:
-		ref.Name = api.Anonymous(*t.Policy)
+	case req.Policy == nil:
+		ref.Inline = req.Limits
+	case req.Anonymous:
+		ref.Name = api.Anonymous(*req.Policy)
 	default:
-		ref.Name = *t.Policy
+		ref.Name = *req.Policy
 	}
 	switch {
 	case len(b.Policies) == 0:

@@ -13,7 +13,7 @@ import (
 )
 
 // respondError answers with err as a problem document.
-func (s *service) respondError(w *recorder, r *http.Request, err error) {
+func (s *service) respondError(w *statusRecorder, r *http.Request, err error) {
 	if w.status != 0 {
 		panic(http.ErrAbortHandler) // the response has begun, so closing the connection is the only way to report the error
 	}
@@ -35,18 +35,13 @@ func (s *service) respondError(w *recorder, r *http.Request, err error) {
 		p.RetryAfter = time.Second
 	}
 	if p.RetryAfter > 0 {
-		w.Header().Set("Retry-After", wholeSeconds(p.RetryAfter))
+		w.Header().Set("Retry-After", decimal(ceilDiv(uint64(p.RetryAfter), uint64(time.Second))))
 	}
 	if p.Code == api.Unauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
-	drain(r)
+	discardBody(r)
 	respond(w, p.Status, api.MediaProblem, &p)
-}
-
-// wholeSeconds returns d in seconds, rounded up.
-func wholeSeconds(d time.Duration) string {
-	return strconv.FormatInt(int64((d+time.Second-1)/time.Second), 10)
 }
 
 // respondOK writes v as JSON with status 200. It returns nil, so that handlers can end with it.

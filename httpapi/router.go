@@ -9,53 +9,33 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// service serves all routes.
-type service struct {
-	Config
-	metrics    *metrics
-	rejections *rejections
-	router     *mux.Router
-	exact      map[exactRoute]http.Handler // routes without variables, which are faster without the router
-	inFlight   *quota                      // bytes for requests in flight
-	turns      *turns
-	noToken    map[api.Role]error // for requests without a token; made in advance, because they are frequent while auth is off
+// noRoute stands for requests that match no route.
+var noRoute = &api.Route{Name: "none", Role: api.RoleNone}
 
-	otherSites *http.CrossOriginProtection // finds changes that web pages of other sites ask for
+// exactRoute is a route without variables in its path.
+type exactRoute struct{ method, path string }
+
+// handler serves one route.
+type handler struct {
+	serve   serveFunc
+	bounded bool // see [service.boundedHandlers]
 }
 
-// Handler serves the API.
-type Handler interface {
-	http.Handler
-	// AuthorizeRead returns the token of a request, or a problem unless it has the role read. While auth is off,
-	// the token is nil.
-	AuthorizeRead(*http.Request) (*api.Token, error)
-	// AuthorizeToken checks that a token from another port has a role. It returns what the caller
-	// may do, which is everything while auth is off.
-	AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error)
-}
+// serveFunc is like [http.HandlerFunc], but returns an error instead of writing it.
+type serveFunc func(w http.ResponseWriter, r *http.Request) error
 
-// New returns a handler that serves the API.
-func New(c Config) Handler { return newService(c) }
-
-func newService(c Config) *service {
-	c = c.withDefaults()
-	inFlight := newQuota(c.MaxRequestBytes)
-	s := &service{
-		Config: c, metrics: newMetrics(c.Registerer, inFlight), rejections: newRejections(c.Now), otherSites: http.NewCrossOriginProtection(),
-		// Cleaning paths would answer a POST with a redirect.
-		router:   mux.NewRouter().SkipClean(true),
-		exact:    make(map[exactRoute]http.Handler),
-		inFlight: inFlight,
-		turns:    newTurns(),
-		noToken:  make(map[api.Role]error),
-	}
-	handlers := s.handlers()
+func (s *service) addRoutes() {
+	bounded, unbounded := s.boundedHandlers(), s.unboundedHandlers()
 	for _, r := range api.Routes {
 		methods := []string{r.Method}
 		if r.Method == http.MethodGet {
 			methods = append(methods, http.MethodHead)
 		}
-		h := handlers[r.Name]
+		var h handler
+		h.serve, h.bounded = bounded[r.Name]
+		if !h.bounded {
+			h.serve = unbounded[r.Name]
+		}
 		if h.serve == nil {
 			panic("httpapi: no handler for the route " + r.Name)
 		}
@@ -66,84 +46,75 @@ func newService(c Config) *service {
 			s.exact[exactRoute{r.Method, r.Path}] = wrapped
 		}
 	}
-	s.router.NotFoundHandler = s.wrap(noRoute, handler{s.notFound, unbounded})
-	s.router.MethodNotAllowedHandler = s.wrap(noRoute, handler{s.methodNotAllowed, unbounded})
-	return s
+	s.router.NotFoundHandler = s.wrap(noRoute, handler{serve: s.notFound})
+	s.router.MethodNotAllowedHandler = s.wrap(noRoute, handler{serve: s.methodNotAllowed})
 }
 
-// noRoute stands for requests that match no route.
-var noRoute = &api.Route{Name: "none", Role: api.RoleNone}
+// boundedHandlers returns, by route name, the handlers whose requests have a deadline and count against the
+// caller's memory quota.
+func (s *service) boundedHandlers() map[string]serveFunc {
+	return map[string]serveFunc{
+		"take":       s.take,
+		"take-batch": s.takeBatch,
+		"peek":       s.peek,
+		"refund":     s.operation(api.Refund, refundFields, refundResponse),
+		"reset":      s.operation(api.Reset, bucketFields, resetResponse),
+		"explain":    s.explain,
 
-// exactRoute is a route without variables in its path.
-type exactRoute struct{ method, path string }
+		"reserve":            s.createHold(api.Reserve),
+		"reservation-commit": s.commitReservation,
+		"reservation-cancel": s.cancelReservation,
+		"reservation-renew":  s.renewReservation,
+		"acquire":            s.createHold(api.Acquire),
+		"permit-renew":       s.renewPermit,
+		"permit-release":     s.releasePermit,
 
-// handler serves one route.
-type handler struct {
-	serve   serveFunc
-	bounded bool
+		"policy-list":      s.listPolicies,
+		"policy-post":      s.edit(putPolicy),
+		"policy-get":       s.getPolicy,
+		"policy-put":       s.edit(putPolicy),
+		"policy-delete":    s.edit(deletePolicy),
+		"override-list":    s.listOverrides,
+		"override-put":     s.edit(putOverride),
+		"override-delete":  s.edit(deleteOverride),
+		"policy-revisions": s.getRevisions,
+		"policy-revert":    s.edit(s.revert),
+
+		"enforcement-get":  s.getEnforcement,
+		"enforcement-put":  s.edit(setEnforcement),
+		"settings-get":     s.getSettings,
+		"settings-put":     s.putSettings,
+		"cluster":          s.cluster,
+		"member-add":       s.addMember,
+		"member-remove":    s.removeMember,
+		"member-replace":   s.replaceMember,
+		"finalize-upgrade": s.finalizeUpgrade,
+		"leader-transfer":  s.transferLeader,
+		"node-drain":       s.drainNode,
+
+		"token-list":   s.listTokens,
+		"token-create": s.createToken,
+		"token-revoke": s.revokeToken,
+		"auth-get":     s.getAuth,
+		"auth-put":     s.putAuth,
+
+		"top":     s.top,
+		"traffic": s.traffic,
+		"denials": s.denials,
+	}
 }
 
-// serveFunc is like [http.HandlerFunc], but returns an error instead of writing it.
-type serveFunc func(w http.ResponseWriter, r *http.Request) error
-
-const (
-	bounded   = true  // counts as in flight, and has a deadline
-	unbounded = false // works even under overload
-)
-
-// handlers returns the handlers by name of the route.
-func (s *service) handlers() map[string]handler {
-	return map[string]handler{
-		"take":               {s.take, bounded},
-		"take-batch":         {s.takeBatch, bounded},
-		"peek":               {s.peek, bounded},
-		"refund":             {s.operation(api.Refund, refundFields, refundResponse), bounded},
-		"reset":              {s.operation(api.Reset, bucketFields, resetResponse), bounded},
-		"explain":            {s.explain, bounded},
-		"reserve":            {s.makeHold(api.Reserve), bounded},
-		"reservation-commit": {s.reservationCommit, bounded},
-		"reservation-cancel": {s.reservationCancel, bounded},
-		"reservation-renew":  {s.reservationRenew, bounded},
-		"acquire":            {s.makeHold(api.Acquire), bounded},
-		"permit-renew":       {s.permitRenew, bounded},
-		"permit-release":     {s.permitRelease, bounded},
-		"policy-list":        {s.listPolicies, bounded},
-		"policy-post":        {s.edit(putPolicy), bounded},
-		"policy-get":         {s.getPolicy, bounded},
-		"policy-put":         {s.edit(putPolicy), bounded},
-		"policy-delete":      {s.edit(deletePolicy), bounded},
-		"override-list":      {s.listOverrides, bounded},
-		"override-put":       {s.edit(putOverride), bounded},
-		"override-delete":    {s.edit(deleteOverride), bounded},
-		"policy-revisions":   {s.getRevisions, bounded},
-		"policy-revert":      {s.edit(s.revert), bounded},
-		"enforcement-get":    {s.getEnforcement, bounded},
-		"enforcement-put":    {s.edit(setEnforcement), bounded},
-		"settings-get":       {s.getSettings, bounded},
-		"settings-put":       {s.putSettings, bounded},
-		"cluster":            {s.cluster, bounded},
-		"member-add":         {s.memberAdd, bounded},
-		"member-remove":      {s.memberRemove, bounded},
-		"member-replace":     {s.memberReplace, bounded},
-		"finalize-upgrade":   {s.finalizeUpgrade, bounded},
-		"leader-transfer":    {s.leaderTransfer, bounded},
-		"node-drain":         {s.nodeDrain, bounded},
-		"snapshot-save":      {s.saveSnapshot, unbounded},
-		"snapshot-restore":   {s.restoreSnapshot, unbounded},
-		"token-list":         {s.listTokens, bounded},
-		"token-create":       {s.createToken, bounded},
-		"token-revoke":       {s.revokeToken, bounded},
-		"auth-get":           {s.getAuth, bounded},
-		"auth-put":           {s.putAuth, bounded},
-		"top":                {s.top, bounded},
-		"traffic":            {s.traffic, bounded},
-		"denials":            {s.denials, bounded},
-		"events":             {s.events, unbounded},
-		"livez":              {s.livez, unbounded},
-		"readyz":             {s.readyz, unbounded},
-		"metrics":            {s.serveMetrics, unbounded},
-		"version":            {s.version, unbounded},
-		"openapi":            {s.openAPI, unbounded},
+// unboundedHandlers returns the other handlers. Probes must work under overload, and streams have no deadline.
+func (s *service) unboundedHandlers() map[string]serveFunc {
+	return map[string]serveFunc{
+		"snapshot-save":    s.saveSnapshot,
+		"snapshot-restore": s.restoreSnapshot,
+		"events":           s.events,
+		"livez":            s.livez,
+		"readyz":           s.readyz,
+		"metrics":          s.serveMetrics,
+		"version":          s.version,
+		"openapi":          s.openAPI,
 	}
 }
 

@@ -31,3 +31,25 @@ func (s *service) putSettings(w http.ResponseWriter, r *http.Request) error {
 	}
 	return respondOK(w, settings)
 }
+
+func (s *service) getEnforcement(w http.ResponseWriter, _ *http.Request) error {
+	view, err := s.currentCatalog()
+	if err != nil {
+		return err
+	}
+	return respondOK(w, view.Enforcement)
+}
+
+func setEnforcement(r *http.Request, _ string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+	var req struct {
+		Enforcement *string `json:"enforcement"`
+	}
+	if err := readJSON(r, &req); err != nil {
+		return cmd, err
+	}
+	if req.Enforcement == nil {
+		return cmd, api.NewProblem(api.InvalidRequest, "enforcement is required; use enforce, shadow or off")
+	}
+	cmd.SetEnforcement = &catalogfsm.SetEnforcement{Enforcement: *req.Enforcement, Note: note}
+	return cmd, nil
+}

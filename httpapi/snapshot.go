@@ -12,11 +12,11 @@ import (
 
 // Snapshots saves and restores the data of the cluster.
 type Snapshots interface {
-	// SaveSnapshot writes the policies and buckets of the whole cluster to w. Its errors are problems, or
-	// those of w.
+	// SaveSnapshot writes the policies and buckets of the whole cluster to w. It returns a problem
+	// or an error from w.
 	SaveSnapshot(ctx context.Context, w io.Writer) error
-	// RestoreSnapshot replaces all policies and buckets with those that r has, or changes nothing. finish
-	// says who asks for it, and whether it may replace something. Errors are problems.
+	// RestoreSnapshot replaces all policies and buckets with the snapshot in r, or changes nothing.
+	// finish holds the author, and whether existing data may be replaced. Errors are problems.
 	RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.Caller, finish catalogfsm.FinishRestore) (api.Snapshot, error)
 }
 
@@ -25,7 +25,7 @@ type Snapshots interface {
 const stallTimeout = time.Minute
 
 func (s *service) saveSnapshot(w http.ResponseWriter, r *http.Request) error {
-	if err := s.recheck(r); err != nil {
+	if err := s.reauthorize(r); err != nil {
 		return err
 	}
 	w.Header()["Cache-Control"] = noStore
@@ -54,21 +54,21 @@ func (s *service) restoreSnapshot(w http.ResponseWriter, r *http.Request) error 
 	if err != nil {
 		return err
 	}
-	note, err := s.note(r)
+	note, err := s.readNote(r)
 	if err != nil {
 		return err
 	}
 	if _, err := mediaType(r, api.MediaSnapshot); err != nil {
 		return err
 	}
-	if err := s.recheck(r); err != nil {
+	if err := s.reauthorize(r); err != nil {
 		return err
 	}
 	rc := http.NewResponseController(w)
 	rc.SetWriteDeadline(time.Time{})
-	by := callerOf(r.Context())
-	by.change = change{Snapshot: "restored"}
-	restored, err := s.Snapshots.RestoreSnapshot(r.Context(), stallReader{r.Body, rc}, &by.credential, catalogfsm.FinishRestore{Replace: force, Note: note})
+	c := callerOf(r.Context())
+	c.change = change{Snapshot: "restored"}
+	restored, err := s.Snapshots.RestoreSnapshot(r.Context(), stallReader{r.Body, rc}, &c.credential, catalogfsm.FinishRestore{Replace: force, Note: note})
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (s stallReader) Read(p []byte) (int, error) {
 	s.rc.SetReadDeadline(time.Now().Add(stallTimeout))
 	n, err := s.r.Read(p)
 	if err != nil {
-		s.rc.SetReadDeadline(time.Time{}) // the server reads on, to notice if the caller disconnects
+		s.rc.SetReadDeadline(time.Time{}) // net/http keeps reading, to notice if the caller disconnects
 	}
 	return n, err
 }

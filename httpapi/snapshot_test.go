@@ -10,36 +10,36 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-// worldSnapshots writes the text, then fails if err is set.
-type worldSnapshots struct {
+// fakeSnapshots writes the text, then fails if err is set.
+type fakeSnapshots struct {
 	text string
 	err  error
 }
 
-func (s worldSnapshots) SaveSnapshot(_ context.Context, w io.Writer) error {
+func (s fakeSnapshots) SaveSnapshot(_ context.Context, w io.Writer) error {
 	if _, err := io.Copy(w, strings.NewReader(s.text)); err != nil { // doesn't write an empty text
 		return err
 	}
 	return s.err
 }
 
-func (worldSnapshots) RestoreSnapshot(_ context.Context, r io.Reader, _ *catalogfsm.Caller, _ catalogfsm.FinishRestore) (api.Snapshot, error) {
+func (fakeSnapshots) RestoreSnapshot(_ context.Context, r io.Reader, _ *catalogfsm.Caller, _ catalogfsm.FinishRestore) (api.Snapshot, error) {
 	_, err := io.Copy(io.Discard, r)
 	return api.Snapshot{}, err
 }
 
-func TestACutOffSnapshotIsNoSuccess(t *testing.T) {
+func TestTruncatedSnapshotIsAnError(t *testing.T) {
 	lost := api.NewProblem(api.NoLeader, "shard 2 has no leader")
-	early := newWorld(t, func(c *Config) { c.Snapshots = worldSnapshots{err: lost} })
+	early := newTestNode(t, func(c *Config) { c.Snapshots = fakeSnapshots{err: lost} })
 	wantProblem(t, early.do("GET", "/v1/snapshot", ""), api.NoLeader, "shard 2")
 
-	late := newWorld(t, func(c *Config) { c.Snapshots = worldSnapshots{strings.Repeat("x", 1<<20), lost} })
+	late := newTestNode(t, func(c *Config) { c.Snapshots = fakeSnapshots{strings.Repeat("x", 1<<20), lost} })
 	resp, err := late.server.Client().Get(late.server.URL + "/v1/snapshot")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
 	if n, err := io.Copy(io.Discard, resp.Body); err == nil {
-		t.Errorf("reading %d bytes succeeded", n)
+		t.Errorf("reading %d bytes succeeded, want an error", n)
 	}
 }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -33,11 +34,7 @@ func (s *service) readyz(w http.ResponseWriter, r *http.Request) error {
 			continue
 		}
 		status, verdict = http.StatusServiceUnavailable, "readyz check failed"
-		why := c.Detail
-		if why == "" {
-			why = "no reason given"
-		}
-		b.WriteString("[-]" + c.Name + " failed: " + why + "\n")
+		b.WriteString("[-]" + c.Name + " failed: " + cmp.Or(c.Detail, "no reason given") + "\n")
 	}
 	b.WriteString(verdict + "\n")
 	if status == http.StatusOK && !r.URL.Query().Has("verbose") {
@@ -53,19 +50,19 @@ func (s *service) readyz(w http.ResponseWriter, r *http.Request) error {
 
 func (s *service) serveMetrics(w http.ResponseWriter, r *http.Request) error {
 	metrics := s.Metrics
-	if c := callerOf(r.Context()); !c.seesAll() {
-		metrics = prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return c.metrics(s.Metrics) })
+	if c := callerOf(r.Context()); !c.canSeeAll() {
+		metrics = prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return c.visibleMetrics(s.Metrics) })
 	}
 	promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	return nil
 }
 
-// metrics returns only the metrics of policies that the caller may see.
-func (c *caller) metrics(all prometheus.Gatherer) ([]*dto.MetricFamily, error) {
+// visibleMetrics returns only the metrics of policies that the caller may see.
+func (c *caller) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, error) {
 	families, err := all.Gather()
 	for _, f := range families {
 		f.Metric = slices.DeleteFunc(f.Metric, func(m *dto.Metric) bool {
-			return !slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName() == "policy" && c.sees(l.GetValue()) })
+			return !slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName() == "policy" && c.canSee(l.GetValue()) })
 		})
 	}
 	return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return len(f.Metric) == 0 }), err
@@ -76,22 +73,22 @@ func (s *service) version(w http.ResponseWriter, _ *http.Request) error {
 }
 
 func (s *service) cluster(w http.ResponseWriter, r *http.Request) error {
-	c := s.Cluster()
+	cluster := s.Cluster()
 	// Encode empty lists as [], not null.
-	if c.Nodes == nil {
-		c.Nodes = []api.ClusterNode{}
+	if cluster.Nodes == nil {
+		cluster.Nodes = []api.ClusterNode{}
 	}
-	if c.Shards == nil {
-		c.Shards = []api.ShardStatus{}
+	if cluster.Shards == nil {
+		cluster.Shards = []api.ShardStatus{}
 	}
-	if by := callerOf(r.Context()); !by.seesAll() || !access.Has(by.effective, api.RoleRead) {
-		c = whereLeadersAre(&c)
+	if c := callerOf(r.Context()); !c.canSeeAll() || !access.Has(c.permissions, api.RoleRead) {
+		cluster = routingInfo(&cluster)
 	}
-	return respondOK(w, c)
+	return respondOK(w, cluster)
 }
 
-// whereLeadersAre returns the part of c that every client needs.
-func whereLeadersAre(c *api.Cluster) api.Cluster {
+// routingInfo returns the part of c that clients need to find the leaders.
+func routingInfo(c *api.Cluster) api.Cluster {
 	part := api.Cluster{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: c.SlotMap,
 		NoCluster: c.NoCluster, Removed: c.Removed,

@@ -4,10 +4,11 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-func TestReadinessAndLiveness(t *testing.T) {
-	w := newWorld(t)
+func TestFailedCheckAffectsReadinessButNotLiveness(t *testing.T) {
+	node := newTestNode(t)
 	for _, tc := range []struct {
 		path   string
 		ready  bool
@@ -21,40 +22,22 @@ func TestReadinessAndLiveness(t *testing.T) {
 		{"/readyz?verbose=1", false, 503, "[+]catalog ok\n[-]shards failed: shard 3 has no leader\nreadyz check failed\n"},
 		{"/livez", false, 200, "ok\n"},
 	} {
-		w.set(func() { w.checks[1] = Check{Name: "shards", OK: tc.ready, Detail: "shard 3 has no leader"} })
-		r := w.do("GET", tc.path, "")
+		node.set(func() { node.checks[1] = Check{Name: "shards", OK: tc.ready, Detail: "shard 3 has no leader"} })
+		r := node.do("GET", tc.path, "")
 		if r.StatusCode != tc.status || r.body != tc.body {
-			t.Errorf("%s, ready %v: %s %q", tc.path, tc.ready, r.Status, r.body)
+			t.Errorf("%s, ready %v: got %s %q, want %d %q", tc.path, tc.ready, r.Status, r.body, tc.status, tc.body)
 		}
 		if (r.StatusCode == 503) != (r.Header.Get("Retry-After") != "") {
-			t.Errorf("%s: %s with Retry-After %q", tc.path, r.Status, r.Header.Get("Retry-After"))
+			t.Errorf("%s: %s with Retry-After %q, want one only with 503", tc.path, r.Status, r.Header.Get("Retry-After"))
 		}
-		if h := w.do("HEAD", tc.path, ""); h.StatusCode != tc.status || h.body != "" {
-			t.Errorf("HEAD %s: %s %q", tc.path, h.Status, h.body)
+		if h := node.do("HEAD", tc.path, ""); h.StatusCode != tc.status || h.body != "" {
+			t.Errorf("HEAD %s: got %s %q, want %d without a body", tc.path, h.Status, h.body, tc.status)
 		}
 	}
 }
 
-func TestTimesAreRoundedUp(t *testing.T) {
-	for _, tc := range []struct {
-		rate, per, burst, want int64
-	}{
-		{100, 1e9, 200, 2},
-		{1000, 1e9, 1, 1},
-		{3, 1e9, 10, 4},
-		{1, 3600e9, 2, 7200},
-		{1, 31_622_400e9, 1<<31 - 1, 9_223_372_037}, // the longest time.Duration
-		{1 << 30, 1e9, 1<<31 - 1, 2},
-		{0, 1, 1, 9_223_372_037},
-	} {
-		info := api.LimitInfo{Rate: tc.rate, Per: tc.per, Burst: tc.burst}
-		if got := ceil(uint64(info.Window()), 1e9); got != tc.want {
-			t.Errorf("%+v: %d", tc, got)
-		}
-	}
-	for v, want := range map[uint64]int64{0: 0, 1: 1, 999: 1, 1000: 1, 1001: 2, 1<<64 - 1: 18446744073709552} {
-		if got := ceil(v, 1000); got != want {
-			t.Errorf("%d: %d, want %d", v, got, want)
-		}
-	}
+func TestANodeWithoutAClusterSaysSo(t *testing.T) {
+	node := newTestNode(t, func(c *Config) { c.Cluster = func() api.Cluster { return api.Cluster{NodeID: "n1"} } })
+	node.set(func() { node.staleView = catalogfsm.New().View() })
+	wantProblem(t, node.do("GET", "/v1/policies", ""), api.NoLeader, "n1 is not in a cluster yet; 'rlstore status' says why")
 }

@@ -26,7 +26,7 @@ type tokenRequest struct {
 	TTL        *api.Duration `json:"ttl"`
 }
 
-// createToken is the only handler that sends a secret. The secret never leaves this function otherwise.
+// createToken sends the new token's secret in its response. Only the hash is stored.
 func (s *service) createToken(w http.ResponseWriter, r *http.Request) error {
 	var req tokenRequest
 	if err := readJSON(r, &req); err != nil {
@@ -81,12 +81,12 @@ func (s *service) putAuth(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &req); err != nil {
 		return err
 	}
-	// Auth may be off. But whoever enables it must be able to disable it again.
-	by := callerOf(r.Context())
-	if by.token == nil {
+	// Require an admin token even while auth is off, so that nobody locks themselves out.
+	c := callerOf(r.Context())
+	if c.token == nil {
 		return api.NewProblem(api.Unauthorized, "this needs a valid token with the role admin; create one with \"rlstore token create NAME --role admin\", and send it")
 	}
-	if denied := access.Route(by.token, by.route); denied != nil {
+	if denied := access.Route(c.token, c.route); denied != nil {
 		return denied
 	}
 	switch {

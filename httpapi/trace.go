@@ -11,8 +11,8 @@ import (
 	"github.com/rlstore/rlstore/tracing"
 )
 
-// trace starts the spans of a request. Probes and scrapes have none.
-func (s *service) trace(r *http.Request, route *api.Route) (*http.Request, tracing.Spans) {
+// startSpans starts the spans of a request. Probes and scrapes have none.
+func (s *service) startSpans(r *http.Request, route *api.Route) (*http.Request, tracing.Spans) {
 	parents := r.Header.Get(api.HeaderTrace)
 	if s.Tracer == nil && parents == "" || !strings.HasPrefix(route.Path, "/v1/") {
 		return r, nil
@@ -20,11 +20,11 @@ func (s *service) trace(r *http.Request, route *api.Route) (*http.Request, traci
 	if more := r.Header.Get(api.HeaderTraces); more != "" {
 		parents += "," + more
 	}
-	ctx, spans := tracing.Serve(r.Context(), s.Tracer, route.Method+" "+template(route), parents)
+	ctx, spans := tracing.Serve(r.Context(), s.Tracer, route.Method+" "+pathTemplate(route), parents)
 	return r.WithContext(ctx), spans
 }
 
-func template(route *api.Route) string {
+func pathTemplate(route *api.Route) string {
 	return strings.Replace(route.Path, api.PolicyName, "{name}", 1)
 }
 
@@ -32,7 +32,7 @@ func endSpans(spans tracing.Spans, route *api.Route, status int, err error) {
 	if status < http.StatusInternalServerError {
 		err = nil // by convention, a caller's mistake is not the server's error
 	}
-	spans.End(err, attribute.String("http.request.method", route.Method), attribute.String("http.route", template(route)),
+	spans.End(err, attribute.String("http.request.method", route.Method), attribute.String("http.route", pathTemplate(route)),
 		attribute.Int("http.response.status_code", status))
 }
 

@@ -12,23 +12,24 @@ import (
 )
 
 const (
-	// smallTurns limits one caller's concurrent small requests per processor. This many keep a processor
+	// turnsPerCPU limits one caller's concurrent small requests per processor. This many keep a processor
 	// busy during disk waits; more would delay other callers.
-	smallTurns = 32
-	// largeTurns is how many turns a large request takes for each requestBytes of its memory.
-	largeTurns = 8
-	// aloneAfter is how long a caller must have been the only one before this limit is lifted.
+	turnsPerCPU = 32
+	// largeRequestTurns is how many turns a large request takes for each requestBytes of its memory.
+	largeRequestTurns = 8
+	// aloneAfter is how long a node must have had a single caller before it lifts the limit.
 	aloneAfter = time.Minute
 )
 
-// turns limits how much work a node does for one caller at a time. The caller's other requests wait.
+// turns limits how much work a node does for one caller at a time. Each caller has a weighted semaphore,
+// whose units are called turns. Requests that don't fit wait.
 type turns struct {
-	most int64 // for each caller
+	perCaller int64
 
-	mu      sync.Mutex
-	callers map[uint64]*callerTurns
-	last    uint64    // who sent the last request
-	changed time.Time // when the value of last changed
+	mu         sync.Mutex
+	callers    map[uint64]*callerTurns
+	lastCaller uint64
+	changedAt  time.Time // when lastCaller changed
 }
 
 // callerTurns tracks a caller's running and waiting requests.
@@ -38,7 +39,7 @@ type callerTurns struct {
 }
 
 func newTurns() *turns {
-	return &turns{most: int64(runtime.GOMAXPROCS(0)) * smallTurns, callers: map[uint64]*callerTurns{}}
+	return &turns{perCaller: int64(runtime.GOMAXPROCS(0)) * turnsPerCPU, callers: map[uint64]*callerTurns{}}
 }
 
 // begin waits until a request that needs the given number of bytes may start. ctx must have a deadline.
@@ -46,25 +47,25 @@ func newTurns() *turns {
 func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func(), err error) {
 	t.mu.Lock()
 	now := time.Now()
-	if caller != t.last {
-		if t.last != 0 { // the first caller is alone
-			t.changed = now
+	if caller != t.lastCaller {
+		if t.lastCaller != 0 { // the first caller is alone
+			t.changedAt = now
 		}
-		t.last = caller
+		t.lastCaller = caller
 	}
-	if now.Sub(t.changed) > aloneAfter {
+	if now.Sub(t.changedAt) > aloneAfter {
 		t.mu.Unlock()
 		return func() {}, nil
 	}
 	c := t.callers[caller]
 	if c == nil {
-		c = &callerTurns{work: semaphore.NewWeighted(t.most)}
+		c = &callerTurns{work: semaphore.NewWeighted(t.perCaller)}
 		t.callers[caller] = c
 	}
 	c.requests++
 	t.mu.Unlock()
 
-	n := min(1+int64(bytes-requestBytes)*largeTurns/requestBytes, t.most)
+	n := min(1+int64(bytes-requestBytes)*largeRequestTurns/requestBytes, t.perCaller)
 	leave := func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -93,5 +94,5 @@ func (c *callerTurns) wait(ctx context.Context, n int64) error {
 func (t *turns) shared() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.Since(t.changed) <= aloneAfter
+	return time.Since(t.changedAt) <= aloneAfter
 }

@@ -13,7 +13,7 @@ func TestABusyCallerWaitsOnlyWhileThereAreOthers(t *testing.T) {
 	const busy, other = 1, 2
 	synctest.Test(t, func(t *testing.T) {
 		turns := newTurns()
-		turns.most = 2
+		turns.perCaller = 2
 		begin := func(caller uint64) (end func()) {
 			t.Helper()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -30,7 +30,7 @@ func TestABusyCallerWaitsOnlyWhileThereAreOthers(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		if _, err := turns.begin(ctx, busy, requestBytes); err == nil || api.AsProblem(err).Code != api.TooManyRequests {
-			t.Errorf("the third request ended with %v at its deadline", err)
+			t.Errorf("the third request ended with %v at its deadline, want too-many-requests", err)
 		}
 		next := make(chan func())
 		go func() { next <- begin(busy) }()

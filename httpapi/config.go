@@ -1,10 +1,10 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"log/slog"
-	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,7 +25,7 @@ type Limiter interface {
 	StalePeek(b *api.Batch) (reply []byte, age time.Duration, err error)
 	// NotLeader returns a problem that names the leader of a key's shard.
 	NotLeader(policy, key string) *api.Problem
-	// Rejected counts a request that did not get to Do, because its caller has too many.
+	// Rejected counts a request that never reached Do, because its caller is over quota.
 	Rejected(c api.Caller)
 }
 
@@ -35,12 +35,12 @@ type Members interface {
 	// is "". It returns when the new leader serves. With noForward, it fails with [api.NotLeader]
 	// unless this node leads the shard.
 	Transfer(ctx context.Context, shard uint32, to string, noForward bool) (leader string, err error)
-	// AddMember adds a running node to the cluster. It can be repeated. The addresses are empty if the
+	// AddMember adds a running node to the cluster. It is idempotent. The addresses are empty if the
 	// node is in api.Cluster.Waiting.
 	AddMember(ctx context.Context, id, raft, http string) error
 	// RemoveMember removes a node from the cluster. If it fails halfway, repeat it.
 	RemoveMember(ctx context.Context, id string) error
-	// ReplaceMember replaces a node that has lost its disk by the one that waits with the same id.
+	// ReplaceMember replaces a node that has lost its disk with the waiting node of the same id.
 	ReplaceMember(ctx context.Context, id string) error
 	// FinalizeUpgrade switches the cluster to the newest format that all members know.
 	FinalizeUpgrade(ctx context.Context) error
@@ -52,7 +52,7 @@ type Members interface {
 type Check struct {
 	Name   string
 	OK     bool
-	Detail string // why not, if not OK
+	Detail string // why it failed
 }
 
 // Config configures the API. Limiter, Node, Members, Snapshots, Cluster, Ready and Top are required.
@@ -65,8 +65,8 @@ type Config struct {
 	Ready     func() []Check
 	// Top returns the n busiest keys and callers, of this node or of the whole cluster.
 	Top func(ctx context.Context, by string, n int, local bool) api.Top
-	// Traffic and Denials ask all nodes, about the given namespaces if there are any. If nil, their routes
-	// find nothing.
+	// Traffic and Denials query all nodes. Non-empty namespaces restrict the result. If nil, their
+	// routes return empty results.
 	Traffic func(ctx context.Context, policy string, namespaces []string) api.Traffic
 	Denials func(ctx context.Context, q api.DenialQuery, namespaces []string) api.DenialList
 
@@ -90,23 +90,17 @@ type Config struct {
 	// RequestTimeout limits the time for a request. 0 means 5 s: enough for an election, and less
 	// than most callers wait.
 	RequestTimeout time.Duration
-	// MaxRequestBytes limits the memory for requests in flight. Others fail with [api.TooManyRequests]
+	// MaxRequestBytes limits the memory for requests in flight. Excess requests get [api.TooManyRequests]
 	// at once. Probes, metrics and the version don't count. 0 means 256 MiB.
 	MaxRequestBytes int
 }
 
 func (c Config) withDefaults() Config {
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, 5*time.Second)
+	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, maxRequestBytes)
 	if c.Now == nil {
 		c.Now = time.Now
-	}
-	if c.RequestTimeout == 0 {
-		c.RequestTimeout = 5 * time.Second
-	}
-	if c.MaxRequestBytes == 0 {
-		c.MaxRequestBytes = maxRequestBytes
 	}
 	if c.Traffic == nil {
 		c.Traffic = func(context.Context, string, []string) api.Traffic { return api.Traffic{} }
@@ -121,26 +115,4 @@ func (c Config) withDefaults() Config {
 		c.Metrics = prometheus.NewRegistry()
 	}
 	return c
-}
-
-// NewServer returns an HTTP server for handler, with timeouts that close slow and half-open connections
-// within two minutes.
-func NewServer(handler http.Handler, logger *slog.Logger) *http.Server {
-	return &http.Server{
-		Handler: handler,
-		// Headers fit into one or two packets.
-		ReadHeaderTimeout: 5 * time.Second,
-		// Enough for the largest body, 4 MiB, at 2 Mbit/s.
-		ReadTimeout: 20 * time.Second,
-		// Starts after the headers, so it includes reading the body and the work.
-		WriteTimeout: 40 * time.Second,
-		// Go's HTTP client closes idle connections after 90 s. If the server closed them first, a
-		// request could get lost.
-		IdleTimeout: 2 * time.Minute,
-		// The default of 1 MiB is far more than the API needs.
-		MaxHeaderBytes: 32 << 10,
-		// Answer "OPTIONS *" with a 404 problem, like any unknown route.
-		DisableGeneralOptionsHandler: true,
-		ErrorLog:                     slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
-	}
 }

@@ -1,0 +1,78 @@
+package httpapi
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+func TestTopRanksKeysAndCallers(t *testing.T) {
+	node := newTestNode(t)
+	for range 2 {
+		node.post("/v1/take", `{"policy":"two","key":"k","cost":6}`)
+	}
+	node.post("/v1/take", `{"policy":"two","key":"l","cost":7}`)
+	wantJSON(t, node.do("GET", "/v1/top", "").body, `{"by":"denied","window_ms":120000,"one_in":1,
+		"keys":[{"policy":"two","key":"k","taken":6,"denied":1,"error_bound":0}],
+		"callers":[{"address":"127.0.0.1","takes_per_second":0.05,"denied":1,"rejected":0}],"nodes":["n1"],"missing":["n2"]}`)
+	wantJSON(t, node.do("GET", "/v1/top?by=taken&n=1&node=local", "").body, `{"by":"taken","window_ms":120000,"one_in":1,
+		"keys":[{"policy":"two","key":"l","taken":7,"denied":0,"error_bound":0}],
+		"callers":[{"address":"127.0.0.1","takes_per_second":0.05,"denied":1,"rejected":0}],"nodes":["n1"],"missing":[]}`)
+}
+
+func TestATenantSeesNoOtherCallers(t *testing.T) {
+	node := newAuthNode(t)
+	tenant := node.createToken("tenant", api.RoleWrite, "team")
+	for _, token := range []string{rootAuth, tenant} {
+		node.post("/v1/take", `{"policy":"team/api","key":"k"}`, token)
+	}
+	for token, want := range map[string]int{rootAuth: 2, tenant: 1} {
+		top := decodeInto[api.Top](t, node.do("GET", "/v1/top", "", token))
+		if len(top.Callers) != want || !slices.ContainsFunc(top.Callers, func(c api.TopCaller) bool { return c.Token == "tenant" }) {
+			t.Errorf("the callers are %+v, want %d", top.Callers, want)
+		}
+	}
+}
+
+func TestInvalidActivityQueriesAreRejected(t *testing.T) {
+	node := newTestNode(t)
+	for target, detail := range map[string]string{
+		"top?by=cost":               "by must be",
+		"top?by=denied&by=taken":    "by is set 2 times",
+		"top?n=0":                   "n must be 1 to",
+		"top?n=1001":                "n must be 1 to",
+		"top?n=x":                   "n must be 1 to",
+		"top?n=1&n=2":               "n is set 2 times",
+		"top?node=n1":               "node must be local",
+		"top?node=local&node=local": "node is set 2 times",
+		"traffic?policy=a&policy=b": "policy is set 2 times",
+		"denials?policy=a&policy=b": "policy is set 2 times",
+		"denials?key=a&key=b":       "key is set 2 times",
+		"denials?since=yesterday":   "invalid since",
+		"denials?since=-1h":         "invalid since",
+		"denials?until=2026-01-02":  "invalid until",
+		"denials?limit=0":           "limit must be 1 to",
+		"denials?limit=1000000":     "limit must be 1 to",
+	} {
+		t.Run(target, func(t *testing.T) { wantProblem(t, node.do("GET", "/v1/"+target, ""), api.InvalidRequest, detail) })
+	}
+}
+
+func TestDenialQueriesAcceptDurationsAndTimes(t *testing.T) {
+	queries := make(chan api.DenialQuery, 1)
+	node := newTestNode(t, func(c *Config) {
+		c.Denials = func(_ context.Context, q api.DenialQuery, _ []string) api.DenialList {
+			queries <- q
+			return api.DenialList{}
+		}
+	})
+	wantResponse(t, node.do("GET", "/v1/denials?policy=api&key=k&since=2h&until=2026-01-02T02:04:05Z", ""), 200)
+	now := node.service.Now()
+	want := api.DenialQuery{Policy: "api", Key: "k", Since: now.Add(-2 * time.Hour), Until: now.Add(-time.Hour), Limit: defaultDenials}
+	if got := <-queries; got != want {
+		t.Errorf("got the query %+v, want %+v", got, want)
+	}
+}

@@ -1,0 +1,71 @@
+package httpapi
+
+import (
+	"bytes"
+	"errors"
+	"strings"
+	"testing"
+
+	promtest "github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+func TestTheAuditLogHasEveryChange(t *testing.T) {
+	var log bytes.Buffer
+	node := newAuthNode(t, func(c *Config) { c.Audit = NewAuditLog(&log, c.Registerer, c.Logger) })
+	ann := node.createToken("ann", api.RoleAdmin)
+	limits := `"limits":[{"rate":1,"per":"1s"}]`
+	for _, tc := range []struct{ method, path, body, want string }{
+		{"PUT", "/v1/policies/p?reason=new", `{` + limits + `}`, `"action":"policy-put","policy":"p","reason":"new","result":"done"`},
+		{"POST", "/v1/policies", `{"name":"q",` + limits + `}`, `"action":"policy-post","policy":"q","result":"done"`},
+		{"POST", "/v1/policies/q/revert", `{"revision":9}`, `"action":"policy-revert","policy":"q","result":"done"`},
+		{"PUT", "/v1/policies/p/overrides", `{"key":"vip","reason":"pays",` + limits + `}`, `"action":"override-put","policy":"p","override":"vip","reason":"pays","result":"done"`},
+		{"DELETE", "/v1/policies/p/overrides?key=vip", "", `"action":"override-delete","policy":"p","override":"vip","result":"done"`},
+		{"DELETE", "/v1/policies/p", "", `"action":"policy-delete","policy":"p","result":"done"`},
+		{"DELETE", "/v1/policies/p", "", `"action":"policy-delete","policy":"p","result":"not_applied","error":"there is no policy p"`},
+		{"PUT", "/v1/cluster/settings", `{"bucket_memory":"2GiB"}`, `"action":"settings-put","bucket_memory":"2GiB","result":"done"`},
+		{"PUT", "/v1/cluster/enforcement", `{"enforcement":"shadow"}`, `"action":"enforcement-put","enforcement":"shadow","result":"done"`},
+		{"POST", "/v1/tokens", `{"name":"ci","role":"take"}`, `"action":"token-create","token":"ci","result":"done"`},
+		{"DELETE", "/v1/tokens/ci", "", `"action":"token-revoke","token":"ci","result":"done"`},
+		{"PUT", "/v1/snapshot", "", `"action":"snapshot-restore","snapshot":"restored","result":"done"`},
+		{"PUT", "/v1/auth", `{"enabled":true}`, `"action":"auth-put","auth":"enabled","result":"done"`},
+		{"POST", "/v1/cluster/members", `{"id":"n9","raft":"h:1","http":"http://h:2"}`, `"action":"member-add","member":"n9","result":`},
+		{"DELETE", "/v1/cluster/members/n9", "", `"action":"member-remove","member":"n9","result":`},
+	} {
+		log.Reset()
+		media := api.MediaJSON
+		if tc.path == "/v1/snapshot" {
+			media = api.MediaSnapshot
+		}
+		got := node.do(tc.method, tc.path, tc.body, ann, "Content-Type: "+media)
+		line := log.String()
+		if !strings.HasPrefix(line, `{"time":"2026-01-02T03:04:05Z","by":"ann","address":"127.0.0.1",`+tc.want) ||
+			!strings.HasSuffix(line, `"request_id":"`+got.Header.Get("X-Request-Id")+"\"}\n") || strings.Count(line, "\n") != 1 {
+			t.Errorf("%s %s: %s, and the log has %s; want %s", tc.method, tc.path, got.Status, line, tc.want)
+		}
+	}
+	log.Reset()
+	node.post("/v1/take", `{"policy":"api","key":"k"}`, ann)
+	node.do("GET", "/v1/policies", "", ann)
+	if log.Len() > 0 {
+		t.Errorf("nothing has changed, but the log has %s", &log)
+	}
+	node.set(func() { node.changeErr = api.NewProblem(api.OutcomeUnknown, "not confirmed") })
+	node.do("DELETE", "/v1/policies/api", "", ann)
+	if !strings.Contains(log.String(), `"result":"unknown","error":"not confirmed"`) {
+		t.Errorf("after an unknown outcome, the log has %s, want the result unknown", &log)
+	}
+}
+
+type fullDisk struct{}
+
+func (fullDisk) Write([]byte) (int, error) { return 0, errors.New("no space left on device") }
+
+func TestAFailureOfTheAuditLogIsVisible(t *testing.T) {
+	node := newTestNode(t, func(c *Config) { c.Audit = NewAuditLog(fullDisk{}, c.Registerer, c.Logger) })
+	node.do("DELETE", "/v1/policies/api", "")
+	if n := promtest.ToFloat64(node.service.Audit.errors); n != 1 {
+		t.Errorf("rlstore_audit_errors_total is %v, want 1", n)
+	}
+}

@@ -1,0 +1,63 @@
+package httpapi
+
+import (
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// setRateLimit sets the headers of draft-ietf-httpapi-ratelimit-headers. For each limit they list the quota
+// q, the window w (for a bucket, the time it takes to fill), the remaining tokens r, and the wait t. Times
+// are in seconds.
+func (a *answer) setRateLimit(h http.Header) {
+	var policies, states []string
+	for i, l := range a.res.Limits {
+		info := &a.set.Limits[i]
+		name := `"` + info.Name + `"` // names need no escaping
+		quota := name + ";q=" + decimal(min(info.Burst, maxField))
+		if w := info.Window(); w > 0 {
+			quota += ";w=" + decimal(ceilDiv(uint64(w), uint64(time.Second)))
+		}
+		policies = append(policies, quota)
+		states = append(states, name+";r="+decimal(min(l.Remaining, maxField))+";t="+decimal(min(a.waitSeconds(i), maxField)))
+	}
+	// Set would write "Ratelimit".
+	h["RateLimit-Policy"], h["RateLimit"] = []string{strings.Join(policies, ", ")}, []string{strings.Join(states, ", ")}
+}
+
+// waitSeconds returns the time until a limit is full, or after a denial, until the same take would
+// be allowed.
+func (a *answer) waitSeconds(limit int) int64 {
+	l := a.res.Limits[limit]
+	if a.res.Status == api.StatusDenied && l.RetryAfter > 0 {
+		return ceilDiv(l.RetryAfter, 1e6)
+	}
+	return ceilDiv(l.ResetAfter, 1e6)
+}
+
+// setXRateLimit sets the older X-RateLimit headers for the binding limit.
+func (a *answer) setXRateLimit(h http.Header) {
+	l, info := &a.res.Limits[a.res.Binding], &a.set.Limits[a.res.Binding]
+	// Set would write "X-Ratelimit".
+	h["X-RateLimit-Limit"] = []string{decimal(info.Burst)}
+	h["X-RateLimit-Remaining"] = []string{decimal(l.Remaining)}
+	h["X-RateLimit-Reset"] = []string{decimal(a.waitSeconds(a.res.Binding))}
+}
+
+// maxField is the largest integer of a structured field (RFC 9651, 3.3.1).
+const maxField = 999_999_999_999_999
+
+func decimal(n int64) string { return strconv.FormatInt(n, 10) }
+
+// ceilDiv returns v/unit, rounded up.
+func ceilDiv(v, unit uint64) int64 {
+	q := v / unit
+	if v%unit != 0 {
+		q++
+	}
+	return int64(min(q, math.MaxInt64))
+}

@@ -1,0 +1,72 @@
+package httpapi
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	promtest "github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/limiter"
+)
+
+// panickingLimiter simulates a bug.
+type panickingLimiter struct{ Limiter }
+
+func (panickingLimiter) Do(context.Context, *api.Batch, limiter.Options) ([]byte, error) {
+	panic("a bug")
+}
+
+// garbageLimiter returns a fixed, invalid reply.
+type garbageLimiter struct {
+	Limiter
+	reply []byte
+}
+
+func (g garbageLimiter) Do(context.Context, *api.Batch, limiter.Options) ([]byte, error) {
+	return g.reply, nil
+}
+
+func TestBugsAre500sAndDoNotBlockOtherRequests(t *testing.T) {
+	empty := api.FinishReply(api.BeginReply(nil, 0, api.Commit{}), 0, nil)
+	reset := api.FinishReply(api.AppendResult(api.BeginReply(nil, 1, api.Commit{}), &api.Result{Status: api.StatusReset}), 0, nil)
+	for name, l := range map[string]Limiter{"panic": panickingLimiter{}, "no reply": garbageLimiter{}, "no result": garbageLimiter{reply: empty}, "another kind of result": garbageLimiter{reply: reset}} {
+		node := newTestNode(t, func(c *Config) { c.Limiter, c.MaxRequestBytes = l, 2*requestBytes })
+		for range 2 {
+			wantProblem(t, node.post("/v1/take", `{"policy":"api","key":"k"}`), api.Internal, "")
+			wantProblem(t, node.post("/v1/take/batch", `{"requests":[{"policy":"api","key":"k"}]}`), api.Internal, "")
+		}
+		if r := node.do("GET", "/livez", ""); r.StatusCode != 200 {
+			t.Errorf("%s: /livez returns %s, want 200", name, r.Status)
+		}
+	}
+}
+
+func TestRequestsAreCountedByRouteAndStatus(t *testing.T) {
+	node := newTestNode(t)
+	node.post("/v1/take", `{"policy":"api","key":"secret-key"}`)
+	node.post("/v1/take", `{"policy":"api","key":"secret-key"}`)
+	node.post("/v1/take", `{}`)
+	node.do("GET", "/secret-path", "")
+	for _, tc := range []struct {
+		route, status string
+		want          float64
+	}{{"take", "200", 2}, {"take", "400", 1}, {"none", "404", 1}} {
+		if got := promtest.ToFloat64(node.service.metrics.requests.WithLabelValues(tc.route, tc.status)); got != tc.want {
+			t.Errorf("%s %s: %v, want %v", tc.route, tc.status, got, tc.want)
+		}
+	}
+	families, err := node.registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(families) != 6 {
+		t.Errorf("%d metrics are registered, want 6", len(families))
+	}
+	for _, f := range families {
+		if strings.Contains(f.String(), "secret") {
+			t.Errorf("a label contains text from a request: %s", f)
+		}
+	}
+}

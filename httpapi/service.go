@@ -1,0 +1,80 @@
+package httpapi
+
+import (
+	"log/slog"
+	"net/http"
+	"time"
+
+	"github.com/gorilla/mux"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Handler serves the API.
+type Handler interface {
+	http.Handler
+	// AuthorizeRead returns a request's token, or a problem if it lacks the role read. While auth is off,
+	// the token is nil.
+	AuthorizeRead(*http.Request) (*api.Token, error)
+	// AuthorizeToken checks that a token from another port has a role. It returns what the caller
+	// may do, which is everything while auth is off.
+	AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error)
+}
+
+// New returns a handler that serves the API.
+func New(c Config) Handler { return newService(c) }
+
+// service serves all routes.
+type service struct {
+	Config
+	metrics    *metrics
+	rejections *rejections
+	router     *mux.Router
+	exact      map[exactRoute]http.Handler // routes without variables, which are faster without the router
+	inFlight   *quota                      // bytes for requests in flight
+	turns      *turns
+	noToken    map[api.Role]error // preallocated, because most requests have no token while auth is off
+
+	crossOrigin *http.CrossOriginProtection // rejects cross-site request forgery
+}
+
+func newService(c Config) *service {
+	c = c.withDefaults()
+	inFlight := newQuota(c.MaxRequestBytes)
+	s := &service{
+		Config:      c,
+		metrics:     newMetrics(c.Registerer, inFlight),
+		rejections:  newRejections(c.Now),
+		crossOrigin: http.NewCrossOriginProtection(),
+		// Cleaning paths would answer a POST with a redirect.
+		router:   mux.NewRouter().SkipClean(true),
+		exact:    make(map[exactRoute]http.Handler),
+		inFlight: inFlight,
+		turns:    newTurns(),
+		noToken:  make(map[api.Role]error),
+	}
+	s.addRoutes()
+	return s
+}
+
+// NewServer returns an HTTP server for handler, with timeouts that close slow and half-open connections
+// within two minutes.
+func NewServer(handler http.Handler, logger *slog.Logger) *http.Server {
+	return &http.Server{
+		Handler: handler,
+		// Headers fit into one or two packets.
+		ReadHeaderTimeout: 5 * time.Second,
+		// Enough for the largest body, 4 MiB, at 2 Mbit/s.
+		ReadTimeout: 20 * time.Second,
+		// Starts after the headers, so it includes reading the body and the work.
+		WriteTimeout: 40 * time.Second,
+		// Go's HTTP client closes idle connections after 90 s. If the server closed them first, a
+		// request could get lost.
+		IdleTimeout: 2 * time.Minute,
+		// The default of 1 MiB is far more than the API needs.
+		MaxHeaderBytes: 32 << 10,
+		// Answer "OPTIONS *" with a 404 problem, like any unknown route.
+		DisableGeneralOptionsHandler: true,
+		ErrorLog:                     slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
+	}
+}

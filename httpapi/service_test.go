@@ -1,0 +1,91 @@
+package httpapi
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+func TestHalfOpenConnectionsAreClosed(t *testing.T) {
+	node := newTestNode(t)
+	srv := NewServer(node.service, node.service.Logger)
+	if srv.ReadHeaderTimeout == 0 || srv.ReadTimeout == 0 || srv.WriteTimeout == 0 || srv.IdleTimeout == 0 || srv.MaxHeaderBytes == 0 {
+		t.Fatal("a limit is not set")
+	}
+	// Shorter than in production, to make the test fast.
+	srv.ReadHeaderTimeout, srv.ReadTimeout, srv.IdleTimeout = 100*time.Millisecond, 200*time.Millisecond, 100*time.Millisecond
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go srv.Serve(l)
+	defer srv.Close()
+	for name, sent := range map[string]string{
+		"silent":         "",
+		"half a header":  "POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-",
+		"half a body":    "POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{",
+		"half a chunk":   "POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n40\r\n{",
+		"a large header": "GET /livez HTTP/1.1\r\nHost: localhost\r\nX: " + strings.Repeat("x", 64<<10) + "\r\n\r\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			conn := dial(t, l.Addr())
+			io.WriteString(conn, sent)
+			answer, err := io.ReadAll(conn)
+			if ne, ok := err.(net.Error); ok && ne.Timeout() {
+				t.Fatal("the connection is still open")
+			}
+			if bytes.Contains(answer, []byte("HTTP/1.1 2")) || bytes.Contains(answer, []byte("HTTP/1.1 5")) {
+				t.Errorf("got %.200q, want a client error or nothing", answer)
+			}
+		})
+	}
+	if node.service.inFlight.used() != 0 {
+		t.Error("a request still counts as in flight")
+	}
+}
+
+func TestOnlyMalformedRequestsAreAnsweredByNetHTTP(t *testing.T) {
+	node := newTestNode(t)
+	srv := NewServer(node.service, node.service.Logger)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go srv.Serve(l)
+	defer srv.Close()
+	for name, tc := range map[string]struct {
+		sent      string
+		status    int
+		isProblem bool
+	}{
+		"OPTIONS *":         {"OPTIONS * HTTP/1.1\r\nHost: localhost\r\n\r\n", 404, true},
+		"another method":    {"BREW /v1/take HTTP/1.1\r\nHost: localhost\r\n\r\n", 405, true},
+		"large header":      {"GET /livez HTTP/1.1\r\nHost: localhost\r\nX: " + strings.Repeat("x", 64<<10) + "\r\n\r\n", 431, false},
+		"percent":           {"GET /%zz HTTP/1.1\r\nHost: localhost\r\n\r\n", 400, false},
+		"no host":           {"GET /livez HTTP/1.1\r\n\r\n", 400, false},
+		"transfer encoding": {"POST /v1/take HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: gzip\r\n\r\n", 501, false},
+		"version":           {"GET /livez HTTP/3.0\r\nHost: localhost\r\n\r\n", 505, false},
+		"expectation":       {"POST /v1/take HTTP/1.1\r\nHost: localhost\r\nExpect: miracles\r\nContent-Length: 1\r\n\r\n", 417, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			conn := dial(t, l.Addr())
+			io.WriteString(conn, tc.sent)
+			r, err := http.ReadResponse(bufio.NewReader(conn), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer r.Body.Close()
+			isProblem := r.Header.Get("X-Request-Id") != "" && r.Header.Get("Content-Type") == api.MediaProblem
+			if r.StatusCode != tc.status || isProblem != tc.isProblem {
+				t.Errorf("got %s %v, want status %d and isProblem=%v", r.Status, r.Header, tc.status, tc.isProblem)
+			}
+		})
+	}
+}
