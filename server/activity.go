@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/limiter"
 )
 
-// question asks a node for something that only it knows. One of the first three fields is set.
+// question asks a node for its local activity. Exactly one of the first three fields is set.
 type question struct {
 	Top     string           `json:"top,omitempty"` // what to rank by
 	Denials *api.DenialQuery `json:"denials,omitempty"`
@@ -39,30 +39,31 @@ func (s *Server) answer(ctx context.Context, q question) (any, error) {
 	return nil, api.NewProblem(api.NotFound, "this node keeps no such records")
 }
 
-// askAll returns the answers of all nodes by their ids, and the nodes that gave none in time.
+// askAll asks every node, including this one. It returns the answers by node id, and the nodes that didn't
+// answer in time.
 func askAll[T any](ctx context.Context, s *Server, timeout time.Duration, q question) (parts map[string]T, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	parts, missing = map[string]T{}, []string{}
-	var own sync.WaitGroup
-	own.Go(func() {
+	var local sync.WaitGroup
+	local.Go(func() {
 		if answer, err := s.answer(ctx, q); err == nil {
 			parts[s.NodeID()] = answer.(T)
 		} else {
 			missing = append(missing, s.NodeID())
 		}
 	})
-	answers, silent := s.node.AskPeers(ctx, q)
-	own.Wait()
+	answers, unanswered := s.node.AskPeers(ctx, q)
+	local.Wait()
 	for id, answer := range answers {
 		var part T
 		if json.Unmarshal(answer, &part) == nil {
 			parts[id] = part
 		} else {
-			silent = append(silent, id)
+			unanswered = append(unanswered, id)
 		}
 	}
-	return parts, append(missing, silent...)
+	return parts, append(missing, unanswered...)
 }
 
 func (s *Server) top(ctx context.Context, by string, n int, local bool) api.Top {
@@ -75,14 +76,14 @@ func (s *Server) top(ctx context.Context, by string, n int, local bool) api.Top 
 	return top
 }
 
-func (s *Server) allTraffic(ctx context.Context, policy string, namespaces []string) api.Traffic {
+func (s *Server) clusterTraffic(ctx context.Context, policy string, namespaces []string) api.Traffic {
 	parts, missing := askAll[api.Traffic](ctx, s, time.Second, question{Traffic: true, Policy: policy, Namespaces: namespaces})
 	traffic := activity.MergeTraffic(maps.Values(parts))
 	traffic.Missing = missing
 	return traffic
 }
 
-func (s *Server) allDenials(ctx context.Context, q api.DenialQuery, namespaces []string) api.DenialList {
+func (s *Server) clusterDenials(ctx context.Context, q api.DenialQuery, namespaces []string) api.DenialList {
 	parts, missing := askAll[api.DenialList](ctx, s, 3*time.Second, question{Denials: &q, Policy: q.Policy, Namespaces: namespaces})
 	list := activity.MergeDenials(q.Limit, maps.Values(parts))
 	list.Missing = missing

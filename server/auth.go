@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/access"
 )
 
-// minRootToken is the minimum length of a root token. Anybody who guesses it can do everything.
+// minRootToken is the minimum length of a root token. Anyone who guesses it can do everything.
 const minRootToken = 20
 
 // readRootToken returns the SHA-256 of the token in a file, or nil if path is "".

@@ -13,20 +13,20 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-// eventsEvery is how often a node looks for new leaders and members. If a shard changes its leader
+// eventPollInterval is how often a node looks for new leaders and members. If a shard changes its leader
 // twice in that time, only the last change becomes an event. Changes of the catalog are never missed.
-const eventsEvery = 200 * time.Millisecond
+const eventPollInterval = 200 * time.Millisecond
 
-// watchEvents sends changes to the feed from when the node is ready until ctx ends.
+// watchEvents waits until the node is ready, then sends changes to the feed until ctx ends.
 func (s *Server) watchEvents(ctx context.Context) {
 	select {
 	case <-s.ready:
 	case <-ctx.Done():
 		return
 	}
-	tick := time.NewTicker(eventsEvery)
+	tick := time.NewTicker(eventPollInterval)
 	defer tick.Stop()
-	cluster := s.before
+	cluster := s.baseline
 	for {
 		select {
 		case <-ctx.Done():
@@ -36,11 +36,12 @@ func (s *Server) watchEvents(ctx context.Context) {
 		next := s.node.Cluster()
 		s.report(clusterEvents(cluster, next))
 		cluster = next
-		s.catalog.changed() // a snapshot may have replaced it
+		s.catalog.reportChanges() // a snapshot may have replaced the catalog without a call of applied
 	}
 }
 
-// reportIfReady drops the events of old entries, which a node applies again when it starts.
+// reportIfReady reports events only once the node is ready. Before that, they come from replaying old log
+// entries.
 func (s *Server) reportIfReady(events []api.Event) {
 	select {
 	case <-s.ready:
@@ -61,29 +62,29 @@ func (s *Server) report(events []api.Event) {
 	}
 }
 
-// catalogWatch reports changes of the catalog.
-type catalogWatch struct {
+// catalogWatcher reports changes of the catalog.
+type catalogWatcher struct {
 	server *Server
 
 	mu   sync.Mutex       // guards view
 	view *catalogfsm.View // the last one reported; nil until the node is ready
 }
 
-// start makes later changes events.
-func (w *catalogWatch) start() {
+// start begins reporting, with the current catalog as the baseline.
+func (w *catalogWatcher) start() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.view = w.server.node.Catalog()
 }
 
 // applied implements [raftnode.Config.OnApply].
-func (w *catalogWatch) applied(group uint32, _ *raft.Log) {
+func (w *catalogWatcher) applied(group uint32, _ *raft.Log) {
 	if group == 0 {
-		w.changed()
+		w.reportChanges()
 	}
 }
 
-func (w *catalogWatch) changed() {
+func (w *catalogWatcher) reportChanges() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.view == nil {
@@ -95,15 +96,19 @@ func (w *catalogWatch) changed() {
 	}
 }
 
-// clusterEvents returns the differences between a and b.
-func clusterEvents(a, b api.Cluster) (events []api.Event) {
-	was := map[string]api.ClusterNode{}
-	for _, n := range a.Nodes {
-		was[n.ID] = n
+// clusterEvents returns the differences between two states.
+func clusterEvents(before, after api.Cluster) []api.Event {
+	return append(memberEvents(before, after), leaderEvents(before, after)...)
+}
+
+func memberEvents(before, after api.Cluster) (events []api.Event) {
+	unmatched := map[string]api.ClusterNode{}
+	for _, n := range before.Nodes {
+		unmatched[n.ID] = n
 	}
-	for _, n := range b.Nodes {
-		old, ok := was[n.ID]
-		delete(was, n.ID)
+	for _, n := range after.Nodes {
+		old, ok := unmatched[n.ID]
+		delete(unmatched, n.ID)
 		if !ok {
 			events = append(events, api.Event{Type: api.EventMember, Node: n.ID, Change: "joined"})
 		}
@@ -113,31 +118,35 @@ func clusterEvents(a, b api.Cluster) (events []api.Event) {
 			events = append(events, api.Event{Type: api.EventDrain, Node: n.ID, Change: "ended"})
 		}
 	}
-	for _, n := range a.Nodes {
-		if _, gone := was[n.ID]; gone {
+	for _, n := range before.Nodes {
+		if _, gone := unmatched[n.ID]; gone {
 			events = append(events, api.Event{Type: api.EventMember, Node: n.ID, Change: "removed"})
-		}
-	}
-	for i, shard := range b.Shards {
-		var old, now string
-		if i < len(a.Shards) && a.Shards[i].Leader != nil {
-			old = *a.Shards[i].Leader
-		}
-		if shard.Leader != nil {
-			now = *shard.Leader
-		}
-		if old != now {
-			events = append(events, api.Event{Type: api.EventLeader, Shard: &shard.ID, Node: now, Term: shard.Term})
 		}
 	}
 	return events
 }
 
-// catalogEvents returns the differences between a and b, in the order of revisions.
-func catalogEvents(a, b *catalogfsm.View) (events []api.Event) {
-	for name, p := range b.Policies {
+func leaderEvents(before, after api.Cluster) (events []api.Event) {
+	for i, shard := range after.Shards {
+		var old, current string
+		if i < len(before.Shards) && before.Shards[i].Leader != nil {
+			old = *before.Shards[i].Leader
+		}
+		if shard.Leader != nil {
+			current = *shard.Leader
+		}
+		if old != current {
+			events = append(events, api.Event{Type: api.EventLeader, Shard: &shard.ID, Node: current, Term: shard.Term})
+		}
+	}
+	return events
+}
+
+// catalogEvents returns the differences between two states, in the order of revisions.
+func catalogEvents(before, after *catalogfsm.View) (events []api.Event) {
+	for name, p := range after.Policies {
 		var since uint64
-		if old := a.Policies[name]; old != nil {
+		if old := before.Policies[name]; old != nil {
 			since = old.Doc.Revision
 		}
 		if p.Doc.Revision == since {
@@ -148,17 +157,17 @@ func catalogEvents(a, b *catalogfsm.View) (events []api.Event) {
 				break
 			}
 			events = append(events, api.Event{Type: api.EventPolicy, Policy: name, Change: r.Change, Override: r.Override, Revision: r.Revision})
-			if r.Change == api.PolicyRestored { // earlier changes are those of another cluster
+			if r.Change == api.PolicyRestored { // earlier changes happened in another cluster
 				break
 			}
 		}
 	}
-	for name := range a.Policies {
-		if b.Policies[name] == nil {
-			events = append(events, api.Event{Type: api.EventPolicy, Policy: name, Change: "deleted", Revision: b.Revision})
+	for name := range before.Policies {
+		if after.Policies[name] == nil {
+			events = append(events, api.Event{Type: api.EventPolicy, Policy: name, Change: "deleted", Revision: after.Revision})
 		}
 	}
-	if e := b.Enforcement; e != a.Enforcement {
+	if e := after.Enforcement; e != before.Enforcement {
 		events = append(events, api.Event{Type: api.EventEnforcement, Change: e.Enforcement, Revision: e.Revision})
 	}
 	slices.SortStableFunc(events, func(x, y api.Event) int {

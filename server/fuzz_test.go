@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// FuzzConfigFile checks that each error of a configuration file has its line, and that a valid
+// FuzzConfigFile checks that each error in a configuration file names the file, and that a valid
 // file can be printed and read again.
 func FuzzConfigFile(f *testing.F) {
 	f.Add([]byte("node-id: n1\nshards: 3\njoin: [h1:1, h2:2]\nallow-inline-limits: true\n"))
@@ -28,7 +28,7 @@ func FuzzConfigFile(f *testing.F) {
 		c, errs := read(text)
 		for _, err := range errs {
 			if !strings.HasPrefix(err.Error(), "f.yaml:") {
-				t.Fatalf("the error %q has no place", err)
+				t.Fatalf("the error %q doesn't name the file", err)
 			}
 		}
 		c = c.derive()
@@ -42,14 +42,14 @@ func FuzzConfigFile(f *testing.F) {
 		again, errs := read(out.Bytes())
 		again = again.derive()
 		if err := errors.Join(append(errs, again.Validate())...); err != nil {
-			t.Fatalf("%q is accepted, and then what is printed of it is refused: %v\n%s", text, err, out.String())
+			t.Fatalf("%q is valid, but its printed form is not: %v\n%s", text, err, out.String())
 		}
 		c.origins, again.origins = nil, nil
 		if len(c.Join)+len(again.Join) == 0 {
 			c.Join, again.Join = nil, nil
 		}
 		if !reflect.DeepEqual(c, again) {
-			t.Fatalf("%q is read as %+v, and what is printed of it as %+v", text, c, again)
+			t.Fatalf("%q is read as %+v, but its printed form as %+v", text, c, again)
 		}
 	})
 }

@@ -9,20 +9,20 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// RecoverOptions say what [Recover] does.
+// RecoverOptions configures [Recover].
 type RecoverOptions = rescue.Options
 
-// Recovery is what [Recover] found.
+// Recovery is the report of [Recover].
 type Recovery = rescue.Report
 
-// RecoveredGroup is what [Recover] found of the catalog or of a shard.
+// RecoveredGroup is the part of a [Recovery] about the catalog or one shard.
 type RecoveredGroup = rescue.Group
 
 // Recover creates a new cluster from the data directory of a stopped node whose cluster
 // has lost a majority for good.
 func Recover(o RecoverOptions) (*Recovery, error) { return rescue.Recover(o) }
 
-// CorruptSnapshot is the error of [InspectSnapshot] for a damaged file.
+// CorruptSnapshot is the error that [InspectSnapshot] returns for a damaged file.
 type CorruptSnapshot = snapshot.CorruptError
 
 // InspectSnapshot checks a whole snapshot, and describes it.

@@ -28,12 +28,12 @@ import (
 )
 
 // Option is for tests. It changes what users can't configure.
-type Option func(*opening)
+type Option func(*builder)
 
-// opening is a server under construction, with what only [New] needs.
-type opening struct {
+// builder holds a server under construction, and the state that only [New] needs.
+type builder struct {
 	*Server
-	httpPort, raftPort, redisPort net.Listener
+	httpListener, raftListener, redisListener net.Listener
 
 	nodeChanges []func(*raftnode.Config)
 	rootToken   *[sha256.Size]byte
@@ -41,16 +41,16 @@ type opening struct {
 	peers       *peerRequests
 }
 
-// WithListeners replaces the listeners of the API and of the traffic between nodes. The server
+// WithListeners replaces the listeners for the API and for other nodes. The server
 // closes them.
 func WithListeners(api, nodes net.Listener) Option {
-	return func(o *opening) { o.httpPort, o.raftPort = api, nodes }
+	return func(b *builder) { b.httpListener, b.raftListener = api, nodes }
 }
 
 // WithNode changes the configuration of package raftnode, for example the clock, the disk or
 // the network.
 func WithNode(change func(*raftnode.Config)) Option {
-	return func(o *opening) { o.nodeChanges = append(o.nodeChanges, change) }
+	return func(b *builder) { b.nodeChanges = append(b.nodeChanges, change) }
 }
 
 // New opens the node's listeners and its data directory. It doesn't wait for the cluster.
@@ -61,161 +61,161 @@ func New(cfg Config, opts ...Option) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, log: cfg.Logger, feed: httpapi.NewFeed(), ready: make(chan struct{}), fatal: make(chan error, 1)}
 	s.catalog.server = s
-	o := &opening{Server: s, registry: prometheus.NewRegistry(), peers: &peerRequests{server: s, open: make(chan struct{})}}
+	b := &builder{Server: s, registry: prometheus.NewRegistry(), peers: &peerRequests{server: s, ready: make(chan struct{})}}
 	for _, opt := range opts {
-		opt(o)
+		opt(b)
 	}
-	for _, step := range []func() error{o.openFiles, o.openPorts, o.openNode, o.openTracer} {
+	for _, step := range []func() error{b.openFiles, b.openPorts, b.openNode, b.openTracer} {
 		if err := step(); err != nil {
-			o.undo()
+			b.closeAll()
 			return nil, err
 		}
 	}
-	o.addLimiter()
-	o.addAPI()
+	b.addLimiter()
+	b.addAPI()
 	return s, nil
 }
 
 // openFiles opens the files that the configuration names.
-func (o *opening) openFiles() (err error) {
-	cfg := &o.cfg
+func (b *builder) openFiles() (err error) {
+	cfg := &b.cfg
 	if cfg.httpTLS() {
 		files := certs.Files{Dir: cfg.CertsDir, ClusterName: cfg.ClusterName, HTTPCert: cfg.HTTPTLSCert, HTTPKey: cfg.HTTPTLSKey, Host: cfg.httpHost()}
-		if o.certs, err = certs.Open(files, o.log); err != nil {
+		if b.certs, err = certs.Open(files, b.log); err != nil {
 			return fmt.Errorf("cannot use the certificates: %w", err)
 		}
-		o.registry.MustRegister(o.certs)
+		b.registry.MustRegister(b.certs)
 	}
-	if o.rootToken, err = readRootToken(cfg.RootTokenFile); err != nil {
+	if b.rootToken, err = readRootToken(cfg.RootTokenFile); err != nil {
 		return err
 	}
 	auditFile, err := openAuditLog(cfg.AuditLog)
 	if err != nil {
 		return err
 	}
-	o.audit = httpapi.NewAuditLog(auditFile, o.registry, o.log)
+	b.audit = httpapi.NewAuditLog(auditFile, b.registry, b.log)
 	return nil
 }
 
 // openPorts listens on all ports, and puts their actual addresses into the configuration.
-func (o *opening) openPorts() (err error) {
-	cfg := &o.cfg
-	if o.httpPort == nil {
-		if o.httpPort, err = listen("http", cfg.HTTPAddr, net.KeepAliveConfig{}); err != nil {
+func (b *builder) openPorts() (err error) {
+	cfg := &b.cfg
+	if b.httpListener == nil {
+		if b.httpListener, err = listen("http", cfg.HTTPAddr, net.KeepAliveConfig{}); err != nil {
 			return err
 		}
 	}
-	if o.raftPort == nil {
-		if o.raftPort, err = listen("raft", cfg.RaftAddr, mesh.KeepAlive); err != nil {
+	if b.raftListener == nil {
+		if b.raftListener, err = listen("raft", cfg.RaftAddr, mesh.KeepAlive); err != nil {
 			return err
 		}
 	}
 	if cfg.RedisAddr != "" {
-		if o.redisPort, err = listen("redis", cfg.RedisAddr, net.KeepAliveConfig{}); err != nil {
+		if b.redisListener, err = listen("redis", cfg.RedisAddr, net.KeepAliveConfig{}); err != nil {
 			return err
 		}
-		cfg.RedisAddr = o.redisPort.Addr().String()
+		cfg.RedisAddr = b.redisListener.Addr().String()
 	}
-	cfg.HTTPAdvertise = cmp.Or(cfg.HTTPAdvertise, cfg.scheme()+o.httpPort.Addr().String())
-	cfg.RaftAdvertise = cmp.Or(cfg.RaftAdvertise, o.raftPort.Addr().String())
+	cfg.HTTPAdvertise = cmp.Or(cfg.HTTPAdvertise, cfg.scheme()+b.httpListener.Addr().String())
+	cfg.RaftAdvertise = cmp.Or(cfg.RaftAdvertise, b.raftListener.Addr().String())
 	return nil
 }
 
-func (o *opening) openNode() (err error) {
-	cfg := &o.cfg
+func (b *builder) openNode() (err error) {
+	cfg := &b.cfg
 	nc := raftnode.Config{
 		NodeID: cfg.NodeID, DataDir: cfg.DataDir,
 		RaftAdvertise: cfg.RaftAdvertise, HTTPAdvertise: cfg.HTTPAdvertise,
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards,
-		Version: Version().Version, Listener: o.raftPort, Dial: mesh.DialTCP, Logger: o.log,
+		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
-		OnForward:         o.peers.forwarded,
-		OnQuestion:        o.peers.answer,
-		OnApply:           o.catalog.applied,
-		OnEvents:          o.reportIfReady,
-		OnFatal:           o.Abort,
-		Warnings:          o.warnings,
-		Problem:           o.certs.Problem,
-		CertificateExpiry: o.certs.Expiry,
+		OnForward:         b.peers.forwarded,
+		OnQuestion:        b.peers.answer,
+		OnApply:           b.catalog.applied,
+		OnEvents:          b.reportIfReady,
+		OnFatal:           b.Abort,
+		Warnings:          b.warnings,
+		Problem:           b.certs.Problem,
+		CertificateExpiry: b.certs.Expiry,
 	}
-	if conf := o.certs.Node(); conf != nil {
-		nc.Listener = certs.Listen(o.raftPort, conf, cfg.TLSMigrate)
+	if conf := b.certs.Node(); conf != nil {
+		nc.Listener = certs.Listen(b.raftListener, conf, cfg.TLSMigrate)
 		nc.Dial = certs.Dial(mesh.DialTCP, conf, cfg.TLSMigrate)
 		nc.AutoApprove = !cfg.TLSMigrate // only nodes with a certificate can connect
 	}
-	if o.rootToken != nil {
-		nc.RequireAuth, nc.RootToken = true, hex.EncodeToString(o.rootToken[:4])
+	if b.rootToken != nil {
+		nc.RequireAuth, nc.RootToken = true, hex.EncodeToString(b.rootToken[:4])
 	}
-	for _, change := range o.nodeChanges {
+	for _, change := range b.nodeChanges {
 		change(&nc)
 	}
-	if o.node, err = raftnode.Open(nc); err != nil {
+	if b.node, err = raftnode.Open(nc); err != nil {
 		return err
 	}
-	o.before = o.node.Cluster()
-	o.log = o.log.With("node", o.node.NodeID())
+	b.baseline = b.node.Cluster()
+	b.log = b.log.With("node", b.node.NodeID())
 	return nil
 }
 
-// undo closes what a failed [New] has opened.
-func (o *opening) undo() {
-	if o.node != nil {
-		o.node.Close()
+// closeAll closes what a failed [New] has opened.
+func (b *builder) closeAll() {
+	if b.node != nil {
+		b.node.Close()
 	}
-	for _, l := range []net.Listener{o.httpPort, o.raftPort, o.redisPort} {
+	for _, l := range []net.Listener{b.httpListener, b.raftListener, b.redisListener} {
 		if l != nil {
 			l.Close()
 		}
 	}
 }
 
-func (o *opening) addLimiter() {
-	if size, _ := o.cfg.denialsSize(); size > 0 {
-		o.denials = activity.NewDenials(filepath.Join(o.cfg.DataDir, "denials"), int64(size))
+func (b *builder) addLimiter() {
+	if size, _ := b.cfg.denialsSize(); size > 0 {
+		b.denials = activity.NewDenials(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
 	}
-	metrics, shards := limiter.NewMetrics(o.registry), shardLogs{o.node.Shards}
-	o.traffic = &metrics.Traffic
-	o.limiter = limiter.New(limiter.Config{
-		Catalog: catalog.Adapter{Node: o.node}, Log: shards, Replicas: shards, Waiting: shards.Waiting,
-		AllowInline: o.cfg.AllowInlineLimits, Logger: o.log, Metrics: metrics, Denials: o.denials,
+	metrics, shards := limiter.NewMetrics(b.registry), shardLogs{b.node.Shards}
+	b.traffic = &metrics.Traffic
+	b.limiter = limiter.New(limiter.Config{
+		Catalog: catalog.Adapter{Node: b.node}, Log: shards, Replicas: shards, Waiting: shards.Waiting,
+		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Metrics: metrics, Denials: b.denials,
 	})
-	close(o.peers.open)
+	close(b.peers.ready)
 }
 
 // addAPI sets up the ports for HTTP and Redis clients.
-func (o *opening) addAPI() {
-	o.registry.MustRegister(o.limiter, o.node.Metrics(), o.node.GroupMetrics(), buildInfo(),
+func (b *builder) addAPI() {
+	b.registry.MustRegister(b.limiter, b.node.Metrics(), b.node.GroupMetrics(), buildInfo(),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	handler := httpapi.New(httpapi.Config{
-		Limiter: o.limiter, Node: o.node, Members: members{o.node, o.limiter}, Snapshots: o.node,
-		Cluster: o.node.Cluster, Ready: o.checks, Events: o.feed, Version: Version(),
-		Top: o.top, Traffic: o.allTraffic, Denials: o.allDenials,
-		RootToken: o.rootToken, Audit: o.audit, AllowInline: o.cfg.AllowInlineLimits,
-		Metrics: o.registry, Registerer: o.registry, Tracer: o.tracer, Logger: o.log,
+		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Snapshots: b.node,
+		Cluster: b.node.Cluster, Ready: b.readinessChecks, Events: b.feed, Version: Version(),
+		Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
+		RootToken: b.rootToken, Audit: b.audit, AllowInline: b.cfg.AllowInlineLimits,
+		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
 	})
-	limit := httpapi.LimitConns(o.registry)
+	limit := httpapi.LimitConns(b.registry)
 	forClients := func(l net.Listener) net.Listener {
-		if conf := o.certs.API(); conf != nil {
-			return certs.Listen(limit(l), conf, o.cfg.TLSMigrate)
+		if conf := b.certs.API(); conf != nil {
+			return certs.Listen(limit(l), conf, b.cfg.TLSMigrate)
 		}
 		return limit(l)
 	}
-	o.listener = forClients(o.httpPort)
-	o.http = httpapi.NewServer(dashboard.Wrap(handler, o.cfg.UIKeyLength), o.log)
-	if o.redisPort != nil {
-		o.redis = &respapi.Server{Listener: forClients(o.redisPort), Authorize: handler.AuthorizeToken, Decide: o.limiter.DecideFor}
+	b.listener = forClients(b.httpListener)
+	b.http = httpapi.NewServer(dashboard.Wrap(handler, b.cfg.UIKeyLength), b.log)
+	if b.redisListener != nil {
+		b.redis = &respapi.Server{Listener: forClients(b.redisListener), Authorize: handler.AuthorizeToken, Decide: b.limiter.DecideFor}
 	}
 }
 
-// listen opens a TCP listener. what is the first part of the flag's name.
-func listen(what, addr string, keepAlive net.KeepAliveConfig) (net.Listener, error) {
+// listen opens a TCP listener. name is the prefix of its flag, such as "http" for --http-addr.
+func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, error) {
 	config := net.ListenConfig{KeepAliveConfig: keepAlive}
 	l, err := config.Listen(context.Background(), "tcp", addr)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, fmt.Errorf("the %s address %s is in use by another process; stop that one or set --%s-addr", what, addr, what)
+		return nil, fmt.Errorf("the %s address %s is in use by another process; stop that one or set --%s-addr", name, addr, name)
 	case err != nil:
-		return nil, fmt.Errorf("cannot listen on the %s address: %w", what, err)
+		return nil, fmt.Errorf("cannot listen on the %s address: %w", name, err)
 	}
 	return l, nil
 }

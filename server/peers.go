@@ -7,16 +7,16 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// peerRequests answers requests of other nodes. They can arrive before the limiter exists,
-// because it needs the node.
+// peerRequests answers requests from other nodes. They can arrive before the limiter exists, because the node
+// is opened first.
 type peerRequests struct {
-	open   chan struct{}
-	server *Server // complete once open is closed
+	ready  chan struct{}
+	server *Server // complete once ready is closed
 }
 
 func (p *peerRequests) forwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
 	select {
-	case <-p.open:
+	case <-p.ready:
 		return p.server.decideForwarded(ctx, shard, batch)
 	case <-ctx.Done():
 		return nil, api.NewProblem(api.NoLeader, "the node is still starting")
@@ -29,7 +29,7 @@ func (p *peerRequests) answer(ctx context.Context, request json.RawMessage) (any
 		return nil, err
 	}
 	select {
-	case <-p.open:
+	case <-p.ready:
 		return p.server.answer(ctx, q)
 	default:
 		return nil, api.NewProblem(api.NoLeader, "the node is still starting")

@@ -25,8 +25,6 @@ import (
 )
 
 const (
-	// When a node stops, each step has a timeout.
-
 	// drainTimeout is for handing over leaderships. This takes milliseconds, but it is
 	// impossible without a quorum.
 	drainTimeout = 10 * time.Second
@@ -39,8 +37,8 @@ const (
 	// closeTimeout is for stopping Raft. This takes milliseconds, unless the disk is stuck.
 	closeTimeout = 10 * time.Second
 
-	// readyEvery is how often a starting node checks whether it is ready.
-	readyEvery = 20 * time.Millisecond
+	// readyPollInterval is how often a starting node checks whether it is ready.
+	readyPollInterval = 20 * time.Millisecond
 )
 
 // Server is one node.
@@ -54,19 +52,19 @@ type Server struct {
 	http     *http.Server
 	feed     *httpapi.Feed
 	listener net.Listener
-	redis    *respapi.Server // nil without its port
+	redis    *respapi.Server // nil without --redis-addr
 	certs    *certs.Store    // nil without TLS
 	ready    chan struct{}
 	audit    *httpapi.AuditLog
-	before   api.Cluster // later changes are events; see watchReady
-	catalog  catalogWatch
+	baseline api.Cluster // the first events are relative to this; see watchReady
+	catalog  catalogWatcher
 	fatal    chan error // capacity 1
 
 	tracer     trace.TracerProvider // nil if no spans are exported
 	stopTracer func()
 }
 
-// warnings says what an operator must do soon.
+// warnings returns the issues that need an operator's attention.
 func (s *Server) warnings() []string {
 	list := s.certs.Warnings()
 	if s.cfg.TLSMigrate {
@@ -78,7 +76,7 @@ func (s *Server) warnings() []string {
 // Ready returns a channel that is closed when the node is ready: all shards have a leader.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
-// Store returns direct access to the buckets, without any check of tokens.
+// Store returns direct access to the buckets, bypassing authorization.
 func (s *Server) Store() api.Store { return s.limiter }
 
 // HTTPURL returns the URL of the node's API.
@@ -111,8 +109,8 @@ func (s *Server) Run(ctx context.Context) error {
 	defer background.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	running, stopped := context.WithCancel(context.Background()) // includes the shutdown
-	defer stopped()
+	running, stopRunning := context.WithCancel(context.Background()) // includes the shutdown
+	defer stopRunning()
 	background.Go(func() { s.watchReady(ctx) })
 	background.Go(func() { s.watchEvents(running) })
 	if s.certs != nil {
@@ -140,11 +138,11 @@ func (s *Server) Run(ctx context.Context) error {
 // RunWith is like Run, but also runs a service that needs the node. The service starts once the node is ready,
 // and stops first.
 func (s *Server) RunWith(ctx context.Context, service func(context.Context) error) error {
-	needed, release := context.WithCancel(context.Background())
-	both, ctx := errgroup.WithContext(ctx)
-	both.Go(func() error { return s.Run(needed) })
-	both.Go(func() error {
-		defer release()
+	nodeCtx, stopNode := context.WithCancel(context.Background())
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return s.Run(nodeCtx) })
+	group.Go(func() error {
+		defer stopNode()
 		select {
 		case <-s.ready:
 			return service(ctx)
@@ -152,7 +150,7 @@ func (s *Server) RunWith(ctx context.Context, service func(context.Context) erro
 			return nil
 		}
 	})
-	return both.Wait()
+	return group.Wait()
 }
 
 // Abort makes Run stop at once and return err. Only the first call has an effect.
@@ -165,19 +163,19 @@ func (s *Server) Abort(err error) {
 
 // shutdown stops the node cleanly. The API still answers while leaderships are handed over.
 func (s *Server) shutdown() error {
-	gctx, cancel := context.WithTimeout(context.Background(), giveBackTimeout)
-	s.limiter.GiveBack(gctx)
+	ctx, cancel := context.WithTimeout(context.Background(), giveBackTimeout)
+	s.limiter.GiveBack(ctx)
 	cancel()
 	s.log.Info("stopping; handing over leaderships")
-	dctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
-	if err := s.node.Drain(dctx); err != nil {
+	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	if err := s.node.Drain(drainCtx); err != nil {
 		s.log.Info("could not hand over all leaderships; the other nodes will elect new leaders", "error", err)
 	}
 	cancel()
-	s.feed.Close() // ends the event streams, for which Shutdown would wait
-	fctx, cancel := context.WithTimeout(context.Background(), finishTimeout)
+	s.feed.Close() // ends the event streams, which would block Shutdown
+	finishCtx, cancel := context.WithTimeout(context.Background(), finishTimeout)
 	defer cancel()
-	if err := s.http.Shutdown(fctx); err != nil {
+	if err := s.http.Shutdown(finishCtx); err != nil {
 		s.log.Warn("closed requests that took too long", "error", err)
 		s.http.Close()
 	}
@@ -207,21 +205,21 @@ func closeWithin(d time.Duration, closeNode func() error) error {
 // watchReady closes ready when all checks pass.
 func (s *Server) watchReady(ctx context.Context) {
 	fails := func(c raftnode.Check) bool { return !c.OK }
-	if poll.Until(ctx, readyEvery, func() bool { return !slices.ContainsFunc(s.node.Ready(), fails) }) != nil {
+	if poll.Until(ctx, readyPollInterval, func() bool { return !slices.ContainsFunc(s.node.Ready(), fails) }) != nil {
 		return
 	}
 	now := s.node.Cluster()
-	if len(s.before.Shards) == 0 { // the node is new
-		s.before = now
+	if len(s.baseline.Shards) == 0 { // the node is new
+		s.baseline = now
 	}
-	s.before.Shards = now.Shards // keep the old members, so that changes during the downtime become events
+	s.baseline.Shards = now.Shards // keep the old members, so that changes during the downtime become events
 	s.catalog.start()
 	close(s.ready)
 	s.log.Info("ready")
 }
 
-// checks returns the node's readiness checks for the API.
-func (s *Server) checks() []httpapi.Check {
+// readinessChecks returns the node's readiness checks for the API.
+func (s *Server) readinessChecks() []httpapi.Check {
 	var out []httpapi.Check
 	for _, c := range s.node.Ready() {
 		out = append(out, httpapi.Check(c))

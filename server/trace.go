@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/tracing/otlp"
 )
 
-// openTracer starts to export spans, if the environment asks for it.
+// openTracer starts exporting spans, if the environment asks for it.
 func (s *Server) openTracer() error {
 	protocol, err := otlp.Protocol()
 	if err == nil {
@@ -19,19 +19,19 @@ func (s *Server) openTracer() error {
 	return err
 }
 
-// tracedMark begins a forwarded batch that is part of traces. Their parents follow, then the batch, which
-// never begins with this byte.
+// tracedMark is the first byte of a forwarded batch that carries trace context. The trace parents follow,
+// then the batch. A plain batch never starts with this byte.
 const tracedMark = 0
 
-// withParents adds the current traces to a batch that goes to another node.
-func withParents(ctx context.Context, batch []byte) []byte {
+// withTraceParents adds the current traces to a batch that goes to another node.
+func withTraceParents(ctx context.Context, batch []byte) []byte {
 	if parents := tracing.From(ctx).Parents(); parents != "" {
 		return append(api.AppendString([]byte{tracedMark}, parents), batch...)
 	}
 	return batch
 }
 
-// decideForwarded decides a batch from [withParents].
+// decideForwarded decides a batch from [withTraceParents].
 func (s *Server) decideForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
 	batch, traced := bytes.CutPrefix(batch, []byte{tracedMark})
 	if !traced {

@@ -25,7 +25,7 @@ func Version() api.Version {
 	return v
 }
 
-// buildInfo has the version as a metric.
+// buildInfo exposes the version as a metric.
 func buildInfo() prometheus.Collector {
 	v := Version()
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{

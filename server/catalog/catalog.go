@@ -1,5 +1,5 @@
 // Package catalog lets the limiter read a node's copy of the catalog. The node is a
-// raftnode.Node, or the one of package rltest, which has no Raft.
+// raftnode.Node, or rltest's fake without Raft.
 package catalog
 
 import (
@@ -17,8 +17,8 @@ type Node interface {
 // Adapter implements limiter.Catalog, which documents the methods.
 type Adapter struct{ Node Node }
 
-func (c Adapter) Removed() bool                          { return c.Node.Removed() }
-func (c Adapter) Current() bool                          { return c.Node.CatalogCurrent() }
-func (c Adapter) Policy(name string) (*policy.Set, bool) { return c.Node.Catalog().Policy(name) }
-func (c Adapter) Route(slot uint16) uint32               { return c.Node.Catalog().Route(slot) }
-func (c Adapter) SlotMapVersion() uint64                 { return c.Node.Catalog().SlotMapVersion() }
+func (a Adapter) Removed() bool                          { return a.Node.Removed() }
+func (a Adapter) Current() bool                          { return a.Node.CatalogCurrent() }
+func (a Adapter) Policy(name string) (*policy.Set, bool) { return a.Node.Catalog().Policy(name) }
+func (a Adapter) Route(slot uint16) uint32               { return a.Node.Catalog().Route(slot) }
+func (a Adapter) SlotMapVersion() uint64                 { return a.Node.Catalog().SlotMapVersion() }

@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/server"
 )
 
-// Start runs a cluster of n nodes until the test ends. It returns them when they are ready. cfg has their
+// Start runs a cluster of n nodes until the test ends. It returns them when they are ready. cfg holds their
 // settings, except for ids, directories and the addresses of the API and Raft.
 func Start(t testing.TB, n int, cfg server.Config) (nodes []*server.Server) {
 	t.Helper()
@@ -47,7 +47,7 @@ func Start(t testing.TB, n int, cfg server.Config) (nodes []*server.Server) {
 	return nodes
 }
 
-// Client returns a patient client of a node's cluster.
+// Client returns a client for a node's cluster, with a timeout long enough for slow machines.
 func Client(t testing.TB, s *server.Server, opts ...client.Option) *client.Client {
 	t.Helper()
 	c, err := client.New([]string{s.HTTPURL()}, append(opts, client.WithTimeout(time.Minute))...)

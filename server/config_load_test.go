@@ -1,0 +1,100 @@
+package server
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+func fakeEnv(kv map[string]string) func(string) (string, bool) {
+	return func(k string) (string, bool) { v, ok := kv[k]; return v, ok }
+}
+
+func writeConfig(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "c.yaml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestPrintedConfigurationCanBeLoaded(t *testing.T) {
+	c, err := Load(Sources{Flags: map[string]string{
+		"node-id": "1", "data-dir": "true: #x", "join": "h1:1, h2:2", "shards": "16",
+		"http-addr": "[::]:80", "http-advertise": "[fe80::1]:80", "allow-inline-limits": "true", "insecure": "true",
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out bytes.Buffer
+	if err := c.WriteYAML(&out); err != nil {
+		t.Fatal(err)
+	}
+	again, err := Load(Sources{File: writeConfig(t, out.String())})
+	if err != nil {
+		t.Fatalf("%v, in:\n%s", err, out.String())
+	}
+	c.origins, again.origins, c.Logger, again.Logger = nil, nil, nil, nil
+	if !reflect.DeepEqual(c, again) {
+		t.Fatalf("printed %+v\nloaded  %+v", c, again)
+	}
+}
+
+func TestErrorsInAFileHaveTheirLine(t *testing.T) {
+	for _, tt := range []struct{ name, text, want string }{
+		{"unknown key", "node-id: n1\n\nfoo: 1\n", `:3: unknown key "foo"`},
+		{"underscores", "node_id: n1\n", `:1: unknown key "node_id"; did you mean "node-id"?`},
+		{"set twice", "shards: 1\nshards: 2\n", `:2: shards is set twice, first at `},
+		{"number for a string", "data-dir: ./d\nnode-id: 1\n", `:2: node-id needs a string`},
+		{"string for a number", "\nshards: six\n", `:2: shards needs a whole number`},
+		{"fraction", "shards: 6.5\n", `:1: shards needs a whole number`},
+		{"string for a bool", "allow-inline-limits: yes please\n", `:1: allow-inline-limits needs true or false`},
+		{"numbers in a list", "join: [1, 2]\n", `:1: join needs a list of strings`},
+		{"mapping for a list", "join: {a: b}\n", `:1: join needs a list of strings`},
+		{"no value", "join:\n", `:1: join needs a list of strings`},
+		{"out of range", "node-id: n1\nshards: 17\n", `:2: shards: 17 is out of range`},
+		{"not a mapping", "- a\n", `:1: a configuration has lines such as "node-id: n1"`},
+		{"two documents", "shards: 1\n---\nshards: 2\n", `the file has more than one YAML document`},
+		{"not YAML", "shards: 1\na: b: c\n", `line 2`},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			path := writeConfig(t, tt.text)
+			_, err := Load(Sources{File: path})
+			if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), path) {
+				t.Fatalf("error %v, want %s%s", err, path, tt.want)
+			}
+		})
+	}
+}
+
+func TestFileMayBeEmptyButMustExist(t *testing.T) {
+	for _, text := range []string{"", "# nothing\n"} {
+		if _, err := Load(Sources{File: writeConfig(t, text)}); err != nil {
+			t.Errorf("an empty file %q: %v", text, err)
+		}
+	}
+	if _, err := Load(Sources{File: "/no/such/file"}); err == nil {
+		t.Error("a missing file was accepted")
+	}
+}
+
+func TestErrorsInTheEnvironmentNameTheVariable(t *testing.T) {
+	_, err := Load(Sources{Env: fakeEnv(map[string]string{"RLSTORE_SHARDS": "99"})})
+	if err == nil || !strings.HasPrefix(err.Error(), "RLSTORE_SHARDS: ") {
+		t.Errorf("error %v does not name the variable", err)
+	}
+}
+
+func TestErrorsKeepPercentSignsInFileNames(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "50%done.yaml")
+	if err := os.WriteFile(path, []byte("shards: 999\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Load(Sources{File: path}); err == nil || !strings.HasPrefix(err.Error(), path+":1: shards: ") {
+		t.Errorf("got the error %q, want it to start with the path", err)
+	}
+}

@@ -1,0 +1,208 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/certs"
+	"github.com/rlstore/rlstore/raftnode/disk"
+)
+
+// Validate returns all errors of a configuration, one line each. The defaults must have been
+// filled in.
+func (c Config) Validate() error {
+	v := validator{Config: c}
+	v.checkNode()
+	v.checkAddresses()
+	v.checkTLS()
+	v.checkCluster()
+	v.checkReporting()
+	if len(v.errs) == 0 && !c.Insecure {
+		v.checkExposure()
+	}
+	return errors.Join(v.errs...)
+}
+
+// validator collects the errors of a configuration.
+type validator struct {
+	Config
+	errs []error
+}
+
+// report records err, unless it is nil, along with where the setting came from.
+func (v *validator) report(setting string, err error) {
+	if err != nil {
+		v.errs = append(v.errs, fmt.Errorf("%s: %w", v.origins[setting].label(setting), err))
+	}
+}
+
+func (v *validator) reportf(setting, format string, args ...any) {
+	v.report(setting, fmt.Errorf(format, args...))
+}
+
+func (v *validator) checkNode() {
+	if err := api.CheckNodeID(v.NodeID); v.NodeID != "" && err != nil {
+		v.reportf("node-id", "%s", api.AsProblem(err).Detail)
+	}
+	if v.DataDir == "" {
+		v.reportf("data-dir", "a node needs a directory for its data")
+	}
+}
+
+func (v *validator) checkAddresses() {
+	errHTTP, errRaft := checkAddr(v.HTTPAddr, defaultHTTPAddr), checkAddr(v.RaftAddr, defaultRaftAddr)
+	v.report("http-addr", errHTTP)
+	v.report("raft-addr", errRaft)
+	if v.RedisAddr != "" {
+		v.report("redis-addr", checkAddr(v.RedisAddr, "127.0.0.1:6379"))
+	}
+	if errHTTP == nil && errRaft == nil && addrsConflict(v.HTTPAddr, v.RaftAddr) {
+		v.reportf("raft-addr", "%s conflicts with http-addr, which is %s; they need different ports", v.RaftAddr, v.HTTPAddr)
+	}
+	// Advertised addresses default to the listen addresses, so don't report the same error twice.
+	if errHTTP == nil && v.HTTPAdvertise != "" {
+		v.report("http-advertise", checkAdvertise(v.HTTPAdvertise, v.HTTPAddr, "--http-advertise"))
+		if v.scheme() == "https://" && strings.HasPrefix(v.HTTPAdvertise, "http://") {
+			v.reportf("http-advertise", "%s cannot be used, because the API has a certificate and speaks only HTTPS; use https://", v.HTTPAdvertise)
+		}
+	}
+	if errRaft == nil && v.RaftAdvertise != "" {
+		v.report("raft-advertise", checkReachable(v.RaftAdvertise, v.RaftAddr, "--raft-advertise", defaultRaftAddr))
+	}
+}
+
+func (v *validator) checkTLS() {
+	if (v.HTTPTLSCert == "") != (v.HTTPTLSKey == "") {
+		v.reportf("http-tls-cert", "it must be used together with http-tls-key")
+	}
+	if v.TLSMigrate && !v.httpTLS() {
+		v.reportf("tls-migrate", "there are no certificates; set --certs-dir")
+	}
+	v.report("cluster-name", certs.CheckCluster(v.ClusterName))
+}
+
+func (v *validator) checkCluster() {
+	if v.BootstrapExpect < 0 {
+		v.reportf("bootstrap-expect", "%d is negative; use the number of nodes that start the cluster, or 0", v.BootstrapExpect)
+	}
+	for _, a := range v.Join {
+		v.report("join", checkReachable(a, "", "", defaultRaftAddr))
+	}
+	if v.Shards < 1 || v.Shards > MaxShards {
+		v.reportf("shards", "%d is out of range; use 1 to %d", v.Shards, MaxShards)
+	}
+}
+
+func (v *validator) checkReporting() {
+	_, err := v.denialsSize()
+	v.report("denials-size", err)
+	if v.UIKeyLength < 0 {
+		v.reportf("ui-key-length", "%d is negative; use 0 to show whole keys", v.UIKeyLength)
+	}
+	switch v.LogLevel {
+	case "debug", "info", "warn", "error":
+	default:
+		v.reportf("log-level", "%q is not debug, info, warn or error", v.LogLevel)
+	}
+	switch v.LogFormat {
+	case "text", "json":
+	default:
+		v.reportf("log-format", "%q is not text or json", v.LogFormat)
+	}
+}
+
+// checkExposure requires certificates and tokens on addresses that other machines can reach.
+func (v *validator) checkExposure() {
+	const exposed = "other machines can reach %s, but it has no certificate. Create one with 'rlstore cert' and set --certs-dir, or set --insecure if only trusted machines can connect"
+	name, addr := "http-addr", v.HTTPAddr
+	if isLoopback(addr) && v.RedisAddr != "" {
+		name, addr = "redis-addr", v.RedisAddr
+	}
+	switch {
+	case !isLoopback(addr) && !v.httpTLS():
+		v.reportf(name, exposed, addr)
+	case !isLoopback(addr) && v.RootTokenFile == "" && !disk.RequiresTokens(v.DataDir):
+		v.reportf(name, "other machines can reach %s, but requests need no token. Write a random admin token to a file and set --root-token-file, or set --insecure if only trusted machines can connect", addr)
+	case !isLoopback(v.RaftAddr) && v.CertsDir == "":
+		v.reportf("raft-addr", exposed, v.RaftAddr)
+	}
+}
+
+// checkAddr checks that addr is host:port with a numeric port. The host may be empty.
+func checkAddr(addr, example string) error {
+	host, port, err := net.SplitHostPort(addr)
+	if err == nil {
+		_, err = strconv.ParseUint(port, 10, 16)
+	}
+	if err != nil || strings.ContainsAny(host, " /@?#") {
+		return fmt.Errorf("%q is not host:port, such as %s", addr, example)
+	}
+	return nil
+}
+
+// checkReachable checks that other nodes can connect to addr. If addr merely defaults to listenAddr, the
+// error suggests setting flag.
+func checkReachable(addr, listenAddr, flag, example string) error {
+	if err := checkAddr(addr, example); err != nil {
+		return err
+	}
+	host, _, _ := net.SplitHostPort(addr)
+	switch {
+	case isUnspecified(host) && addr == listenAddr:
+		return fmt.Errorf("other nodes cannot connect to %q, which means all addresses of this machine; set %s to one of them", addr, flag)
+	case isUnspecified(host):
+		return fmt.Errorf("nobody can connect to %q; add a host name or an IP address", addr)
+	case hasPortZero(addr):
+		return fmt.Errorf("nobody can connect to port 0 in %q; use the real port", addr)
+	}
+	return nil
+}
+
+// checkAdvertise is checkReachable for a URL.
+func checkAdvertise(base, listenAddr, flag string) error {
+	u, err := url.Parse(base)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+		return fmt.Errorf("%q is not host:port or a URL such as http://10.0.0.1:8101", base)
+	}
+	if *u != (url.URL{Scheme: u.Scheme, Host: u.Host}) {
+		return fmt.Errorf("%q has more than a scheme, a host and a port; remove the rest", base)
+	}
+	addr := u.Host
+	if u.Port() == "" {
+		addr = net.JoinHostPort(u.Hostname(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
+	}
+	return checkReachable(addr, listenAddr, flag, defaultHTTPAddr)
+}
+
+// isUnspecified reports whether host means all addresses of the machine.
+func isUnspecified(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return host == "" || err == nil && ip.Unmap().IsUnspecified()
+}
+
+// isLoopback reports whether only this machine can reach addr.
+func isLoopback(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	ip, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
+}
+
+// hasPortZero reports whether addr has port 0.
+func hasPortZero(addr string) bool {
+	_, port, err := net.SplitHostPort(addr)
+	n, perr := strconv.ParseUint(port, 10, 16)
+	return err == nil && perr == nil && n == 0
+}
+
+// addrsConflict reports whether a node can't listen on both addresses.
+func addrsConflict(a, b string) bool {
+	hostA, portA, _ := net.SplitHostPort(a)
+	hostB, portB, _ := net.SplitHostPort(b)
+	return portA == portB && !hasPortZero(a) && (hostA == hostB || isUnspecified(hostA) || isUnspecified(hostB))
+}
