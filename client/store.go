@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -15,6 +16,9 @@ func (c *Client) Decide(ctx context.Context, calls []api.Call) []api.Answer {
 		requests[i] = Request{
 			kind: call.Kind, Policy: call.Policy, Key: call.Key, Cost: call.Cost, RequestID: call.RequestID,
 			MaxWait: time.Duration(call.MaxWait) * time.Millisecond, Overdraw: call.Overdraw,
+		}
+		if call.Costs != "" {
+			requests[i].Costs = maps.Collect(call.Costs.All())
 		}
 	}
 	var results []BatchResult
