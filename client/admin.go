@@ -12,8 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Cluster returns the nodes, shards, leaders and slot map of the cluster, as one node knows
-// them.
+// Cluster returns the nodes, shards, leaders and slot map of the cluster, as seen by one node.
 func (c *Client) Cluster(ctx context.Context) (api.Cluster, error) {
 	return getJSON[api.Cluster](ctx, c, "/v1/cluster")
 }
@@ -32,10 +31,10 @@ func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
 	return requestJSON[api.Top](ctx, c, x)
 }
 
-// Denials searches the records of denials on all nodes.
+// Denials searches the denials that all nodes have recorded.
 func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList, error) {
 	x := newExchange(http.MethodGet, "/v1/denials")
-	x.timeout = changeTimeout
+	x.timeout = slowAttemptTimeout
 	x.query = url.Values{"key": {q.Key}, "policy": {q.Policy}, "since": {q.Since.Format(time.RFC3339Nano)}, "until": {q.Until.Format(time.RFC3339Nano)}}
 	if q.Limit != 0 {
 		x.query.Set("limit", strconv.Itoa(q.Limit))
@@ -43,15 +42,15 @@ func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList
 	return requestJSON[api.DenialList](ctx, c, x)
 }
 
-// changeTimeout is the timeout of one attempt to change members or leaders. It is longer than
-// the 5 s that a node may take, because starting again would take even longer.
-const changeTimeout = 6 * time.Second
+// slowAttemptTimeout limits one attempt at a slow request, such as a membership change. It exceeds the 5 s that a
+// node may take, because starting over would take even longer.
+const slowAttemptTimeout = 6 * time.Second
 
 // Transfer moves the leadership of a shard to the node to, or to the least loaded node if to is
 // empty. Shard 0 is the catalog. It returns the new leader once it is ready.
 func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
 	x := newExchange(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard))
-	x.body, x.timeout = api.TransferRequest{To: to}, changeTimeout
+	x.body, x.timeout = api.TransferRequest{To: to}, slowAttemptTimeout
 	answer, err := requestJSON[api.TransferResponse](ctx, c, x)
 	return answer.Leader, err
 }
@@ -79,7 +78,7 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var after api.Cluster
-	err = (&exchange{method: http.MethodPost, path: "/v1/node/drain", answer: &after}).send(ctx, c, to)
+	err = (&exchange{method: http.MethodPost, path: "/v1/node/drain", result: &after}).send(ctx, c, to)
 	return after, err
 }
 
@@ -87,14 +86,14 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 // gets a vote once it has caught up.
 func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluster, error) {
 	x := newExchange(http.MethodPost, "/v1/cluster/members")
-	x.body, x.timeout, x.err = m, changeTimeout, checkError(m.Check())
+	x.body, x.timeout, x.err = m, slowAttemptTimeout, validationError(m.Check())
 	return requestJSON[api.Cluster](ctx, c, x)
 }
 
 // RemoveMember removes a node from the cluster for good. It returns the remaining cluster.
 func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
 	x := newExchange(http.MethodDelete, "/v1/cluster/members/"+id)
-	x.timeout, x.err = changeTimeout, checkError(api.CheckNodeID(id))
+	x.timeout, x.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
 	return requestJSON[api.Cluster](ctx, c, x)
 }
 
@@ -102,7 +101,7 @@ func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, erro
 // empty data directory. It returns the cluster.
 func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, error) {
 	x := newExchange(http.MethodPost, "/v1/cluster/members/"+id+"/replace")
-	x.timeout, x.err = changeTimeout, checkError(api.CheckNodeID(id))
+	x.timeout, x.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
 	return requestJSON[api.Cluster](ctx, c, x)
 }
 
@@ -110,7 +109,7 @@ func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, err
 // don't know it can't run in the cluster afterwards. It returns the cluster.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
 	x := newExchange(http.MethodPost, "/v1/cluster/finalize-upgrade")
-	x.timeout = changeTimeout
+	x.timeout = slowAttemptTimeout
 	return requestJSON[api.Cluster](ctx, c, x)
 }
 
@@ -120,11 +119,11 @@ func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
 	return list.Tokens, err
 }
 
-// CreateToken creates a token. Only this response has its secret. After [ErrOutcomeUnknown], revoke the
+// CreateToken creates a token. Its secret is returned only this once. After [ErrOutcomeUnknown], revoke the
 // token before you create it again.
 func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.CreatedToken, err error) {
 	x := newExchange(http.MethodPost, "/v1/tokens")
-	x.body, x.answer, x.err = t, &created, checkError(t.Check())
+	x.body, x.result, x.err = t, &created, validationError(t.Check())
 	maybeApplied, err := c.request(ctx, x)
 	return created, orUnknown(maybeApplied, err, ErrConflict)
 }
@@ -132,17 +131,17 @@ func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.C
 // RevokeToken revokes a token. Requests with it then fail with [ErrUnauthorized].
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
 	x := newExchange(http.MethodDelete, "/v1/tokens/"+name)
-	x.err = checkError(api.CheckTokenName(name))
+	x.err = validationError(api.CheckTokenName(name))
 	maybeApplied, err := c.request(ctx, x)
 	return orUnknown(maybeApplied, err, ErrNotFound)
 }
 
-// Auth says whether requests need a token, and which callers a node has rejected or would have.
+// Auth returns whether requests need a token, and which callers a node has rejected or would reject.
 func (c *Client) Auth(ctx context.Context) (api.Auth, error) {
 	return getJSON[api.Auth](ctx, c, "/v1/auth")
 }
 
-// SetAuth makes requests need a token, or not.
+// SetAuth sets whether requests need a token.
 func (c *Client) SetAuth(ctx context.Context, enabled bool) (api.Auth, error) {
 	x := newExchange(http.MethodPut, "/v1/auth")
 	x.body = map[string]bool{"enabled": enabled}
@@ -155,7 +154,7 @@ func (c *Client) Enforcement(ctx context.Context) (api.Enforcement, error) {
 }
 
 // SetEnforcement sets the cluster-wide enforcement. [api.EnforcementShadow] and
-// [api.EnforcementOff] make stricter policies milder; [api.EnforcementEnforce] leaves each
+// [api.EnforcementOff] relax all stricter policies; [api.EnforcementEnforce] leaves each
 // policy as written. It ignores [IfMatch].
 func (c *Client) SetEnforcement(ctx context.Context, value string, opts ...PolicyOption) (api.Enforcement, error) {
 	x := newExchange(http.MethodPut, "/v1/cluster/enforcement", opts...)
@@ -171,6 +170,6 @@ func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
 // SetSettings changes the settings of the cluster. Nodes apply them within seconds.
 func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings, error) {
 	x := newExchange(http.MethodPut, "/v1/cluster/settings")
-	x.body, x.err = s, checkError(s.Check())
+	x.body, x.err = s, validationError(s.Check())
 	return requestJSON[api.Settings](ctx, c, x)
 }

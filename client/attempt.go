@@ -14,24 +14,24 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// attemptTimeout is the timeout of one request. After it, another node may be the leader. If the
-// first one was only slow, the store recognizes the repeated batch.
+// attemptTimeout limits one request. By then, another node may be the leader. If the node was merely slow,
+// the store recognizes the retry as a duplicate.
 const attemptTimeout = 2 * time.Second
 
-// attempt is one request that sends a batch. If callers leave before it has sent anything, they stop it,
-// because it would still send their items.
+// attempt is one HTTP request for a batch. A caller that leaves before anything was sent stops the attempt,
+// because the body still contains that caller's items.
 type attempt struct {
 	batch   *batch
 	body    []byte
 	stopped bool // it must not send anything; guarded by sender.mu
-	aborted bool // it was stopped before it used its connection; only for post
+	aborted bool // it was stopped before it used its connection; used only during post
 }
 
 var errStopped = errors.New("the callers have left")
 
 // response is the result of an attempt. One of reply, problem and err is set.
 type response struct {
-	reply   *api.Reply // uses the memory of buf
+	reply   *api.Reply // points into buf
 	problem *api.Problem
 	err     error
 	buf     *bytes.Buffer
@@ -39,7 +39,7 @@ type response struct {
 
 var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
-// free makes the memory of the reply available again.
+// free returns the buffer to the pool, which invalidates the reply.
 func (r *response) free() {
 	if r.buf != nil && r.buf.Cap() <= 1<<20 {
 		buffers.Put(r.buf)
@@ -85,7 +85,7 @@ func (a *attempt) post(ctx context.Context, c *Client, to target) *response {
 	}
 	defer resp.Body.Close()
 	if v, err := strconv.ParseUint(resp.Header.Get(api.HeaderSlotMap), 10, 64); err == nil {
-		c.dir.sawVersion(v)
+		c.dir.refreshIfOlder(v)
 	}
 	r := &response{buf: buffers.Get().(*bytes.Buffer)}
 	r.buf.Reset()
@@ -94,7 +94,7 @@ func (a *attempt) post(ctx context.Context, c *Client, to target) *response {
 		return r
 	}
 	if resp.StatusCode != http.StatusOK {
-		r.problem = problemOf(resp, r.buf.Bytes())
+		r.problem = parseProblem(resp, r.buf.Bytes())
 		return r
 	}
 	r.reply, r.err = api.DecodeReply(r.buf.Bytes())
@@ -121,7 +121,7 @@ func (a *attempt) guardConnection(ctx context.Context, cancel context.CancelFunc
 	}})
 }
 
-// guardedBody returns a body for transports of users. It calls start on the first read, and fails if
+// guardedBody returns a body for use with a custom transport. It calls start on the first read, and fails if
 // the attempt was stopped.
 func (a *attempt) guardedBody() io.ReadCloser { return &guardedBody{attempt: a, rest: a.body} }
 
@@ -148,7 +148,7 @@ func (b *guardedBody) Read(p []byte) (int, error) {
 // Close implements [io.Closer].
 func (b *guardedBody) Close() error { return nil }
 
-// start reports whether the attempt may send the batch now.
+// start marks the batch as sent. It returns false if the attempt was stopped and must not send anything.
 func (a *attempt) start() bool {
 	b := a.batch
 	b.sender.mu.Lock()
@@ -159,8 +159,8 @@ func (a *attempt) start() bool {
 	return !a.stopped
 }
 
-// end ends an attempt. refused means that the store says that it has not applied the batch. If err is
-// not nil, it is what went wrong.
+// end records how the attempt went. refused means that the store confirmed it did not apply the batch. err
+// may be nil.
 func (a *attempt) end(refused bool, err error) {
 	b := a.batch
 	b.sender.mu.Lock()

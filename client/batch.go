@@ -3,40 +3,39 @@ package client
 import (
 	"context"
 	"slices"
-	"sync"
 
 	"github.com/rlstore/rlstore/api"
 )
 
 const (
-	// maxItems is how many operations of several callers share a batch.
+	// maxItems limits the operations in a batch that callers share.
 	maxItems = 4096
-	// batchBytes is the size of a batch of several callers. It leaves room for the limits, so that
+	// maxBatchBytes limits the size of a shared batch. It leaves room for the limits, so that
 	// the batch fits in one log entry.
-	batchBytes = api.MaxEntry / 4 * 3
-	// atomicBytes is the size of an atomic batch. With its policies, it stays below api.MaxBody.
-	atomicBytes = 2 << 20
+	maxBatchBytes = api.MaxEntry / 4 * 3
+	// maxAtomicBytes limits the size of an atomic batch. Even with its policies, it stays below api.MaxBody.
+	maxAtomicBytes = 2 << 20
 )
 
 // batch is a group of operations that are sent in one request, with one sequence number.
 //
-// sender.mu guards its fields. Once a worker has the batch, only that worker changes its items.
+// sender.mu guards its fields. Once the batch is sealed, only its worker changes its items.
 type batch struct {
-	sender *sender
-	items  []item
-	bytes  int
-	alone  bool // other callers can't add items
-	atomic bool
+	sender    *sender
+	items     []item
+	bytes     int
+	exclusive bool // other callers can't add items
+	atomic    bool
 
 	progress progress
 	waiting  int                // items whose caller still waits
-	left     map[*call]bool     // calls that have failed since a worker has the batch
+	departed map[*call]bool     // calls that have failed since the batch was sealed
 	cancel   context.CancelFunc // stops the worker's retries
 	lastErr  error
 
 	attempt       *attempt // in flight, or nil
 	session       api.Session
-	body          []byte // encoded
+	body          []byte // the encoded request
 	needsEncoding bool   // the body must be encoded before the next attempt
 }
 
@@ -57,7 +56,7 @@ const (
 	outcomeUnknown                 // an earlier attempt may have been applied; only a reply can tell
 )
 
-// seal gives the batch to a worker. s.mu is held.
+// seal closes the batch to new items when a worker takes it. b.sender.mu is held.
 func (b *batch) seal(cancel context.CancelFunc) {
 	b.progress, b.needsEncoding, b.cancel = unsent, true, cancel
 }
@@ -113,12 +112,12 @@ func (b *batch) leave(cl *call) (maybeApplied bool, lastErr error) {
 		}
 		return false, b.lastErr
 	}
-	if b.left == nil {
-		b.left = map[*call]bool{}
+	if b.departed == nil {
+		b.departed = map[*call]bool{}
 	}
-	b.left[cl] = true
+	b.departed[cl] = true
 	if b.progress == unsent {
-		// Stop the current attempt before it sends anything. The next one goes without cl.
+		// Stop the current attempt before it sends anything. The next one omits the items of cl.
 		b.needsEncoding = true
 		if b.attempt != nil {
 			b.attempt.stopped = true
@@ -130,18 +129,18 @@ func (b *batch) leave(cl *call) (maybeApplied bool, lastErr error) {
 	return b.progress >= sent, b.lastErr
 }
 
-// keepOnly marks all items as answered, except those in open.
-func (b *batch) keepOnly(open []int) {
+// keepOnly marks all items as answered, except those at the given indexes, which must be ascending.
+func (b *batch) keepOnly(indexes []int) {
 	b.sender.mu.Lock()
 	defer b.sender.mu.Unlock()
 	b.waiting = 0
 	for i := range b.items {
-		if len(open) == 0 || open[0] != i {
+		if len(indexes) == 0 || indexes[0] != i {
 			b.items[i].call = nil
 			continue
 		}
-		open = open[1:]
-		if !b.left[b.items[i].call] {
+		indexes = indexes[1:]
+		if !b.departed[b.items[i].call] {
 			b.waiting++
 		}
 	}
@@ -151,8 +150,8 @@ func (b *batch) keepOnly(open []int) {
 // b.sender.mu is held, and b is in flight.
 func (b *batch) assignSeq() {
 	s := b.sender
-	if len(b.left) > 0 {
-		b.remove(func(it *item) bool { return b.left[it.call] })
+	if len(b.departed) > 0 {
+		b.remove(func(it *item) bool { return b.departed[it.call] })
 	}
 	s.seq++
 	b.session = api.Session{ID: s.session, Seq: s.seq}
@@ -170,17 +169,10 @@ func (b *batch) assignSeq() {
 
 // hasRoom reports whether items can be added.
 func (b *batch) hasRoom(items []item) bool {
-	if b.alone {
-		return false
-	}
-	size := 0
-	for i := range items {
-		size += items[i].size()
-	}
-	return len(b.items)+len(items) <= maxItems && b.bytes+size <= batchBytes
+	return !b.exclusive && len(b.items)+len(items) <= maxItems && b.bytes+totalSize(items) <= maxBatchBytes
 }
 
-// remove removes items. The others keep their order.
+// remove deletes the matching items, and keeps the others in order.
 func (b *batch) remove(match func(*item) bool) {
 	kept := b.items[:0]
 	for i := range b.items {
@@ -203,25 +195,11 @@ func (b *batch) unanswered() []item {
 	return items
 }
 
-// itemSlices reuses the memory of items, because batches need a lot of it.
-var itemSlices = sync.Pool{New: func() any { s := make([]item, 0, 64); return &s }}
-
-func newItems() []item { return *itemSlices.Get().(*[]item) }
-
-// freeItems makes the memory available again. Nobody may use the items any more.
-func freeItems(items []item) {
-	if cap(items) <= 2*maxItems {
-		clear(items)
-		items = items[:0]
-		itemSlices.Put(&items)
-	}
-}
-
 // encode encodes the request. Only the worker that sends the batch calls it.
 func (b *batch) encode() []byte {
 	out := api.Batch{Atomic: b.atomic, Session: b.session, Ops: make([]byte, 0, b.bytes)}
-	indexes := map[string]int{} // of policies; inline limits are JSON, so they never equal a name
-	var last *item              // the last one with a policy
+	indexes := map[string]int{} // into out.Policies; inline limits are JSON, so they never equal a name
+	var last *item              // the previous item with a policy
 	policy := 0                 // index of its policy
 	for i := range b.items {
 		it := &b.items[i]

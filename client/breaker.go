@@ -9,14 +9,14 @@ import (
 	"github.com/rlstore/rlstore/lease"
 )
 
-// Each sender has a circuit breaker. It opens when a call fails and the shard has not answered for
-// a while. Then calls fail at once. Now and then one of them sends a peek as a probe. It waits
-// for that only if the breaker is stale, and only briefly.
+// Each sender has a circuit breaker. It opens when a call fails and the shard has not answered for a
+// while. Then calls fail at once. Now and then one of them sends a peek as a probe. It waits for the probe
+// only if the breaker is stale, and only briefly.
 
 // probeWait is enough for a healthy cluster to answer a probe.
 const probeWait = 100 * time.Millisecond
 
-// awaitProbe reports whether a probe is done in time, and has closed b.
+// awaitProbe waits briefly for a probe to finish, and reports whether b is closed afterwards.
 func awaitProbe(ctx context.Context, b *lease.Breaker, done <-chan struct{}) bool {
 	select {
 	case <-done:
@@ -26,11 +26,13 @@ func awaitProbe(ctx context.Context, b *lease.Breaker, done <-chan struct{}) boo
 	return !b.IsOpen()
 }
 
-// breakerAfter is how long a shard must be silent before a failed call opens the breaker. It is
-// half the client's timeout if that is shorter.
-const breakerAfter = time.Second
+// breakerDelay returns how many nanoseconds a shard must be silent before a failed call opens its breaker.
+func (c *Client) breakerDelay() int64 { return int64(min(time.Second, c.timeout/2)) }
 
-var errBreaker = errors.New("the shard does not respond; calls fail at once until it does")
+var (
+	errNoNode      = errors.New("no node responds; calls fail at once until one does")
+	errBreakerOpen = errors.New("the shard does not respond; calls fail at once until it does")
+)
 
 // admit returns an error if the item should fail at once.
 func (s *sender) admit(ctx context.Context, it *item) error {
@@ -45,7 +47,7 @@ func (s *sender) admit(ctx context.Context, it *item) error {
 			return nil
 		}
 	}
-	return s.c.dir.newError(ErrUnavailable, s.lastError(), errBreaker)
+	return s.c.dir.newError(ErrUnavailable, s.lastError(), errBreakerOpen)
 }
 
 // recordAnswer records that the shard has answered.
@@ -55,7 +57,7 @@ func (s *sender) recordAnswer() {
 	s.silentSince = s.c.now()
 	s.mu.Unlock()
 	if s.breaker.Success() {
-		s.c.memory.asked.Clear()
+		s.c.memory.fetches.Clear()
 		s.c.logger.Info("rlstore: a shard answers again", "shard", s.shard)
 	}
 }
@@ -70,7 +72,7 @@ func (s *sender) recordNoAnswer(why error) {
 		s.lastErr = why
 	}
 	s.mu.Unlock()
-	if now-since < int64(min(breakerAfter, s.c.timeout/2)) {
+	if now-since < s.c.breakerDelay() {
 		return
 	}
 	if s.breaker.Failure(now) {
@@ -89,7 +91,7 @@ func (s *sender) lastError() error {
 func (s *sender) probe(policy, key string) (done <-chan struct{}) {
 	cl := s.c.calls.new(context.Background(), 1)
 	cl.deadline.Store(s.c.now() + int64(min(attemptTimeout, s.c.timeout)))
-	s.pushOrFail([]item{{call: cl, policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}}, false, false)
+	s.pushOrFail([]item{{call: cl, policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}})
 	return cl.done
 }
 
@@ -107,5 +109,3 @@ func (d *directory) admit(ctx context.Context) error {
 	defer d.mu.Unlock()
 	return newError(ErrUnavailable, withoutKind(d.lastErr), errNoNode)
 }
-
-var errNoNode = errors.New("no node responds; calls fail at once until one does")

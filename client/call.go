@@ -17,23 +17,23 @@ import (
 // Calls are reused, so that a take allocates almost nothing. A failed call is not reused, because a
 // batch in flight may still refer to it.
 type call struct {
-	done        chan struct{} // gets one element when all items have a result
-	deadline    atomic.Int64  // set if the client's timeout applies; by Client.now
+	done        chan struct{} // signaled once every item has a result
+	deadline    atomic.Int64  // in Client.now time; 0 unless the client's timeout applies
 	traceparent string        // "" without a tracer
 
 	mu      sync.Mutex
-	failed  bool          // it takes no more results
+	failed  bool          // the call was aborted, and accepts no more results
 	missing int           // items without a result
-	out     []BatchResult // belongs to the caller after done
-	places  []place       // of the items
+	results []BatchResult // belongs to the caller after done
+	states  []itemState   // one per item
 
 	details
 
-	request *lease.Request // if not nil, nobody waits, and the results go to this
-	memory  *memory        // that has sent request
+	request *lease.Request // if not nil, it receives the results, and no caller is waiting
+	memory  *memory        // the sender of request
 
-	oneOut   [1]BatchResult
-	onePlace [1]place
+	oneResult [1]BatchResult // backing arrays, so that a call with one item doesn't allocate
+	oneState  [1]itemState
 }
 
 // details are results of single operations that are not part of a [Decision].
@@ -42,10 +42,10 @@ type details struct {
 	hold     api.HoldOutcome
 }
 
-// place says where an item of a call is.
-type place struct {
+// itemState tracks one item of a call.
+type itemState struct {
 	answered bool   // it has a result
-	batch    *batch // that has the item; nil if it was certainly not applied
+	batch    *batch // nil while the item is in no batch; it has not been applied then
 }
 
 // callPool creates calls, and applies the client's timeout to them. All these calls have the same
@@ -54,7 +54,7 @@ type callPool struct {
 	c    *Client
 	pool sync.Pool // of *call; not shared with other clients, whose batches may still refer to a call
 
-	next  atomic.Int64 // when the timer ends, by Client.now; 0 if it is not set
+	next  atomic.Int64 // when the timer fires, in Client.now time; 0 if it is not set
 	mu    sync.Mutex
 	timer *time.Timer
 }
@@ -69,9 +69,9 @@ func (p *callPool) new(ctx context.Context, n int) *call {
 	defer cl.mu.Unlock()
 	cl.missing = n
 	if n == 1 {
-		cl.out, cl.places = cl.oneOut[:], cl.onePlace[:]
+		cl.results, cl.states = cl.oneResult[:], cl.oneState[:]
 	} else {
-		cl.out, cl.places = make([]BatchResult, n), make([]place, n)
+		cl.results, cl.states = make([]BatchResult, n), make([]itemState, n)
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		cl.deadline.Store(p.c.now() + int64(p.c.timeout))
@@ -81,13 +81,13 @@ func (p *callPool) new(ctx context.Context, n int) *call {
 	return cl
 }
 
-// recycle makes a call available again. Nobody may use its results any more.
+// recycle returns a call to the pool. Its results must not be used afterwards.
 func (p *callPool) recycle(cl *call) {
 	if cl.failed {
 		return
 	}
-	cl.oneOut[0], cl.onePlace[0] = BatchResult{}, place{}
-	cl.out, cl.places, cl.traceparent = nil, nil, ""
+	cl.oneResult[0], cl.oneState[0] = BatchResult{}, itemState{}
+	cl.results, cl.states, cl.traceparent = nil, nil, ""
 	cl.details, cl.request, cl.memory = details{}, nil, nil
 	p.pool.Put(cl)
 }
@@ -136,7 +136,7 @@ func (p *callPool) stop() {
 	}
 }
 
-// wait waits until every item has a result. If ctx ends first, the others fail.
+// wait waits until every item has a result. If ctx ends first, the remaining items fail.
 func (cl *call) wait(ctx context.Context) {
 	select {
 	case <-cl.done:
@@ -146,10 +146,10 @@ func (cl *call) wait(ctx context.Context) {
 	}
 }
 
-// answer records that item i has its result in cl.out. cl.mu is held. The caller may reuse cl after the
+// markAnswered records that item i has its result in cl.results. cl.mu is held. The caller may reuse cl after the
 // last result, so do nothing with it afterwards except unlock it.
-func (cl *call) answer(i int) {
-	cl.places[i].answered = true
+func (cl *call) markAnswered(i int) {
+	cl.states[i].answered = true
 	cl.missing--
 	if cl.missing > 0 {
 		return
@@ -158,22 +158,25 @@ func (cl *call) answer(i int) {
 		cl.done <- struct{}{}
 		return
 	}
-	cl.memory.c.running.Go(func() { cl.memory.end(cl) }) // later, because it needs locks that are held here
+	cl.memory.c.running.Go(func() { cl.memory.end(cl) }) // in a goroutine, because it needs locks that are held here
 }
 
-// abort ends the call: items without a result get an error that says whether they may have been
-// applied. If now is not 0, it does nothing unless the deadline has passed.
+// abort ends the call: items without a result get an error that says whether they may have been applied.
+// The timer passes the current time as now, and abort then checks the deadline again, because cl may have
+// been reused. Other callers pass 0.
 func (cl *call) abort(cause error, now int64) {
 	cl.mu.Lock()
-	if d := cl.deadline.Load(); now != 0 && (d == 0 || d > now) || cl.failed || cl.missing == 0 {
+	deadline := cl.deadline.Load()
+	notDue := now != 0 && (deadline == 0 || deadline > now)
+	if notDue || cl.failed || cl.missing == 0 {
 		cl.mu.Unlock()
 		return
 	}
-	cl.failed = true // from now on, nobody else changes out and places
+	cl.failed = true // from now on, nobody else changes results and states
 	cl.mu.Unlock()
 
 	errs := map[*batch]error{}
-	for i, p := range cl.places {
+	for i, p := range cl.states {
 		if p.answered {
 			continue
 		}
@@ -181,7 +184,7 @@ func (cl *call) abort(cause error, now int64) {
 		if errs[b] == nil {
 			errs[b] = cl.leave(b, cause)
 		}
-		cl.out[i].Err = errs[b]
+		cl.results[i].Err = errs[b]
 	}
 	if cl.request != nil {
 		cl.memory.end(cl)
@@ -204,4 +207,20 @@ func (cl *call) leave(b *batch, cause error) error {
 		return b.sender.c.dir.newError(ErrOutcomeUnknown, lastErr, cause)
 	}
 	return b.sender.c.dir.newError(ErrUnavailable, lastErr, cause)
+}
+
+// failAll gives all items without an answer the same error.
+func failAll(items []item, err error) {
+	for i := range items {
+		cl := items[i].call
+		if cl == nil {
+			continue
+		}
+		cl.mu.Lock()
+		if !cl.failed {
+			cl.results[items[i].index].Err = err
+			cl.markAnswered(items[i].index)
+		}
+		cl.mu.Unlock()
+	}
 }

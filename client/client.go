@@ -23,7 +23,7 @@ type Client struct {
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
 	closed  atomic.Bool
-	running sync.WaitGroup // requests to nodes
+	running sync.WaitGroup // goroutines that Close waits for
 }
 
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such
@@ -50,7 +50,7 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 		c.http, c.ownHTTP = &http.Client{Transport: newTransport(cfg.tls)}, true
 	}
 	c.http = noRedirects(*c.http)
-	err := c.setToken()
+	err := c.loadToken()
 	if err != nil {
 		return nil, newError(ErrInvalidRequest, err, nil)
 	}
@@ -107,7 +107,7 @@ func (c *Client) withTimeout(ctx context.Context) (context.Context, context.Canc
 	}
 }
 
-// stopReason returns the reason why a context from bounded has ended.
+// stopReason returns why a context from withTimeout has ended.
 func (c *Client) stopReason(ctx context.Context) error {
 	if c.closed.Load() {
 		return ErrClosed

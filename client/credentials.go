@@ -16,17 +16,17 @@ import (
 // of the cluster. It is only sent over TLS or to this machine; see [WithPlainToken].
 func WithToken(token string) Option { return func(c *config) { c.token = token } }
 
-// WithTokenFile is like [WithToken], for a file with a token. If a node rejects the token, the
-// client reads the file again. So you can replace the token without a restart.
+// WithTokenFile is like [WithToken], but reads the token from a file. If a node rejects the token, the
+// client reads the file again, so you can replace the token without a restart.
 func WithTokenFile(path string) Option { return func(c *config) { c.tokenFile = path } }
 
 // WithPlainToken also sends the token without TLS. Use it only if something else encrypts the
-// connections, such as a service mesh. Otherwise, anyone in the network can read the token.
+// connections, such as a service mesh. Otherwise, anyone on the network can read the token.
 func WithPlainToken() Option { return func(c *config) { c.plainToken = true } }
 
-// setToken sets the value of the header Authorization. It checks the token, because one that can't be
-// sent in a header would look like a node that doesn't respond.
-func (c *Client) setToken() error {
+// loadToken loads the token for the Authorization header. It rejects a token that can't be sent in a header,
+// which would otherwise look like an unresponsive node.
+func (c *Client) loadToken() error {
 	token, from := c.token, "the token"
 	if c.tokenFile != "" {
 		if token != "" {
@@ -43,8 +43,8 @@ func (c *Client) setToken() error {
 	} else if token == "" {
 		return nil
 	}
-	unfit := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
-	if strings.ContainsFunc(token, unfit) {
+	isInvalid := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
+	if strings.ContainsFunc(token, isInvalid) {
 		return fmt.Errorf("%s must be a single word without spaces", from)
 	}
 	c.authorization.Store(&[]string{"Bearer " + token})
@@ -85,20 +85,19 @@ func (c *Client) roundTrip(req *http.Request) (*http.Response, error) {
 	return c.roundTrip(req)
 }
 
-// tokenChanged reads the token file again, and reports whether it has another token than the
-// rejected one.
+// tokenChanged reloads the token file, and reports whether its token differs from the rejected one.
 func (c *Client) tokenChanged(rejected *[]string) bool {
 	if c.tokenFile == "" {
 		return false
 	}
-	if err := c.setToken(); err != nil {
+	if err := c.loadToken(); err != nil {
 		c.logger.Warn("rlstore: a node has rejected the token, and there is no new one", "error", err)
 		return false
 	}
 	return !slices.Equal(*c.authorization.Load(), *rejected)
 }
 
-// noRedirects makes an HTTP client return redirects as they are. Following one could take the token
+// noRedirects makes an HTTP client return redirects as they are. Following one could leak the token
 // to another server. Nodes don't redirect.
 func noRedirects(h http.Client) *http.Client {
 	h.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }

@@ -32,7 +32,7 @@ type State struct {
 	Remaining  int64         // whole tokens left
 	RetryAfter time.Duration // the same take succeeds after this time if nobody else takes tokens; 0 if it succeeds now
 	ResetAfter time.Duration // time until the bucket is full
-	Window     time.Duration // length of the window, or time in which an empty bucket gets full; 0 for a concurrency limit
+	Window     time.Duration // length of the window, or time to refill an empty bucket; 0 for a concurrency limit
 
 	// Mode is the policy's mode: "strict", "leased" or "soft".
 	Mode string
@@ -42,11 +42,11 @@ type State struct {
 	Source string
 	// PolicyRevision is the revision of the policy that was applied.
 	PolicyRevision uint64
-	// Limits has every limit, in the policy's order. It is empty if there is only one, except
+	// Limits lists every limit, in the policy's order. It is empty if there is only one, except
 	// after a peek.
 	Limits []LimitState
-	// Commit identifies the log entry of the decision. A lease's takes share its entry, a soft
-	// bucket's have that of the last sync, and for "open" and "local" it is zero.
+	// Commit identifies the log entry of the decision. For a lease, this is the entry that granted it, and for
+	// a soft bucket, the last sync. It is zero for "open" and "local".
 	Commit api.Commit
 }
 
@@ -68,7 +68,7 @@ type Decision struct {
 	Cost      int64         // tokens requested, and charged if allowed
 	Wait      time.Duration // wait this long before you use the tokens; 0 without [MaxWait]
 	Shadowed  bool          // the take exceeds a limit that is not enforced; nothing was charged
-	Duplicate bool          // this is the first response to the same request id
+	Duplicate bool          // the request id was seen before, and this repeats the original response
 
 	inline string    // JSON of inline limits, for Refund
 	costs  api.Costs // for Refund
@@ -83,6 +83,6 @@ type BatchResult struct {
 // RefundResult is the state after a refund.
 type RefundResult struct {
 	State
-	Refunded  int64 // tokens returned to the tightest limit; fewer than requested if the bucket got full
-	Duplicate bool  // this is the first response to the same request id
+	Refunded  int64 // tokens returned to the tightest limit; fewer than requested if the bucket filled up
+	Duplicate bool  // the request id was seen before, and this repeats the original response
 }

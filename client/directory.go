@@ -39,7 +39,7 @@ type routes struct {
 	version uint64 // of the slot map
 	bySlot  *[api.Slots]*sender
 	leaders map[uint32]leader // by shard
-	silent  []string          // base URLs of nodes that don't answer the node that sent this
+	silent  []string          // base URLs of nodes that the reporting node can't reach
 }
 
 type leader struct {
@@ -56,7 +56,7 @@ type directory struct {
 	routes  atomic.Pointer[routes] // nil until a node has answered
 	first   atomic.Uint32          // selects the node to try first, to spread the load
 	breaker lease.Breaker          // used while routes is nil
-	secure  bool                   // use https for all nodes that others name; never changes
+	secure  bool                   // use https for all advertised addresses; never changes
 
 	mu         sync.Mutex
 	closed     bool
@@ -104,9 +104,8 @@ func (d *directory) node(address string) (*endpoint, error) {
 	return e, nil
 }
 
-// learn is like node, for an address that another node has named. It may begin with http although
-// the node speaks TLS: that is how a running cluster moves to TLS.
-// d.mu is held.
+// learn is like node, for an address that the cluster advertises. While a running cluster moves to TLS, such
+// an address may say http although the node already speaks TLS. d.mu is held.
 func (d *directory) learn(address string) (*endpoint, error) {
 	if rest, plain := strings.CutPrefix(address, "http://"); plain && d.secure {
 		address = "https://" + rest
@@ -114,7 +113,7 @@ func (d *directory) learn(address string) (*endpoint, error) {
 	return d.node(address)
 }
 
-// all returns all nodes, the healthy ones first. Each call starts with another node.
+// all returns all nodes, the healthy ones first. Each call starts with a different node.
 func (d *directory) all() []*endpoint {
 	d.mu.Lock()
 	nodes := d.nodes
@@ -178,7 +177,7 @@ func (d *directory) replaceLeader(shard uint32, node *endpoint) {
 	d.routes.Store(&r)
 }
 
-// newError is like the function fail, and adds which nodes don't answer.
+// newError is like the function newError, but also names the nodes that don't respond.
 func (d *directory) newError(kind, why, cause error) error {
 	d.mu.Lock()
 	lastErr := d.lastErr
@@ -192,11 +191,11 @@ func (d *directory) newError(kind, why, cause error) error {
 			why = fmt.Errorf("the leader at %s does not respond, and no other node has taken over yet", noResponse.nodes[0])
 		}
 	}
-	f := newError(kind, why, cause)
+	e := newError(kind, why, cause)
 	if r != nil {
-		f.silent = r.silent
+		e.silent = r.silent
 	}
-	return f
+	return e
 }
 
 // allSenders returns the senders of all shards.

@@ -27,9 +27,9 @@
 //
 // # Time
 //
-// The client's clock plays no part in a decision: the store refills buckets by its own time.
-// Durations in responses count from the moment of the decision. When a response arrives, the network
-// delay has already passed.
+// The store refills buckets by its own time, so the client's clock has no effect on its decisions. Leases,
+// soft buckets and local buckets use the client's [Clock], but only to measure elapsed time. Durations in
+// responses count from the moment of the decision. They are not adjusted for network delay.
 //
 // # Limits
 //

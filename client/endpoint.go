@@ -8,14 +8,14 @@ import (
 	"sync/atomic"
 )
 
-// endpoint is a node.
+// endpoint is the address of a node, and what the client knows about its health.
 type endpoint struct {
 	base  *url.URL // without a trailing slash
 	batch *url.URL // for binary batches; shared by requests, never changed
 
-	tokenErr error // why the token must not be sent there, or nil. Other nodes forward takes to it
+	tokenErr error // if not nil, the token must not go to this node, so takes reach it through other nodes
 
-	unhealthyUntil atomic.Int64 // by Client.now
+	unhealthyUntil atomic.Int64 // in Client.now time
 }
 
 // String returns the base URL without a password.

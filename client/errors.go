@@ -5,16 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"net/url"
-	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/rlstore/rlstore/api"
 )
 
-// Use errors.Is to find out which of these an error is. errors.As with an [*api.Problem] returns
+// Test for these errors with errors.Is. errors.As with an [*api.Problem] returns
 // the store's explanation, if there is one. If a context ended, the error also wraps
 // [context.Canceled] or [context.DeadlineExceeded].
 var (
@@ -55,8 +51,8 @@ var (
 // errClientClosed is the error of calls that start after [Client.Close].
 var errClientClosed error = newError(ErrUnavailable, nil, ErrClosed)
 
-// failure is the type of all errors of this package.
-type failure struct {
+// clientError is the type of all errors of this package.
+type clientError struct {
 	kind    error        // one of the errors above
 	problem *api.Problem // the store's last answer, or nil
 	cause   error        // for example the error of a context, or nil
@@ -64,25 +60,25 @@ type failure struct {
 }
 
 // Error prefers the store's explanation, and omits what would repeat it.
-func (f *failure) Error() string {
-	text, cause := f.kind.Error(), f.cause
+func (e *clientError) Error() string {
+	text, cause := e.kind.Error(), e.cause
 	var noResponse *noResponseError
 	switch {
-	case f.problem != nil:
-		detail := cmp.Or(f.problem.Detail, f.problem.Title)
-		if f.kind != ErrUnavailable && f.kind != ErrOutcomeUnknown {
+	case e.problem != nil:
+		detail := cmp.Or(e.problem.Detail, e.problem.Title)
+		if e.kind != ErrUnavailable && e.kind != ErrOutcomeUnknown {
 			return detail
 		}
 		text += ": " + detail
-		if errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, errBreaker) || errors.Is(cause, errNoNode) {
+		if errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, errBreakerOpen) || errors.Is(cause, errNoNode) {
 			cause = nil
 		}
-	case f.kind == ErrUnavailable && errors.Is(cause, ErrClosed):
+	case e.kind == ErrUnavailable && errors.Is(cause, ErrClosed):
 		return ErrClosed.Error() + "; nothing was applied"
-	case f.kind == ErrUnavailable && errors.Is(cause, context.Canceled):
+	case e.kind == ErrUnavailable && errors.Is(cause, context.Canceled):
 		return "the call was canceled, so nothing was applied"
 	case errors.As(cause, &noResponse):
-		if f.kind == ErrUnavailable {
+		if e.kind == ErrUnavailable {
 			return noResponse.Error() + ", so nothing was applied"
 		}
 		cause = noResponse
@@ -90,94 +86,42 @@ func (f *failure) Error() string {
 	if cause != nil {
 		text += ": " + cause.Error()
 	}
-	if len(f.silent) > 0 {
-		text += "; no response from " + strings.Join(f.silent, ", ")
+	if len(e.silent) > 0 {
+		text += "; no response from " + strings.Join(e.silent, ", ")
 	}
 	return text
 }
 
 // Unwrap returns the parts of the error for errors.Is and errors.As.
-func (f *failure) Unwrap() []error {
-	errs := []error{f.kind}
-	if f.problem != nil {
-		errs = append(errs, f.problem)
+func (e *clientError) Unwrap() []error {
+	errs := []error{e.kind}
+	if e.problem != nil {
+		errs = append(errs, e.problem)
 	}
-	if f.cause != nil {
-		errs = append(errs, f.cause)
+	if e.cause != nil {
+		errs = append(errs, e.cause)
 	}
 	return errs
 }
 
-// newError returns an error of the given kind. why and cause say what went wrong, and may be nil.
-func newError(kind, why, cause error) *failure {
-	f := &failure{kind: kind, cause: cause}
-	if errors.As(why, &f.problem) || why == nil {
-		return f
+// newError returns an error of the given kind. why is what went wrong in the last attempt, and cause is
+// what ended the call, such as the error of its context. Either may be nil.
+func newError(kind, why, cause error) *clientError {
+	e := &clientError{kind: kind, cause: cause}
+	if errors.As(why, &e.problem) || why == nil {
+		return e
 	}
 	if cause == nil || errors.Is(why, cause) { // don't repeat the cause
-		f.cause = why
+		e.cause = why
 	} else {
-		f.cause = fmt.Errorf("%w; %w", why, cause)
+		e.cause = fmt.Errorf("%w; %w", why, cause)
 	}
-	return f
-}
-
-// notANodeError means that the endpoint is not the base URL of a node.
-type notANodeError struct {
-	at  string
-	err error
-}
-
-// Error says which endpoint answered, and how.
-func (e *notANodeError) Error() string {
-	return e.at + " is not the base URL of an rlstore node: " + e.err.Error()
-}
-
-// Unwrap returns the reason.
-func (e *notANodeError) Unwrap() error { return e.err }
-
-// noResponseError means that nodes did not respond.
-type noResponseError struct {
-	nodes []string // base URLs
-	err   error    // of one of them
-}
-
-// Error says why in plain words. The errors of package net repeat the address, and name functions.
-func (e *noResponseError) Error() string {
-	why := e.err
-	var dns *net.DNSError
-	var errno syscall.Errno
-	var request *url.Error
-	switch {
-	case errors.Is(why, context.DeadlineExceeded):
-		why = errors.New("timed out")
-	case errors.As(why, &dns):
-		why = fmt.Errorf("looking up %s: %s", dns.Name, dns.Err)
-	case errors.As(why, &errno):
-		why = errno
-	case errors.As(why, &request):
-		why = request.Err
-	}
-	return fmt.Sprintf("no node responds at %s (%v)", strings.Join(slices.Compact(slices.Sorted(slices.Values(e.nodes))), ", "), why)
-}
-
-// Unwrap returns the reason.
-func (e *noResponseError) Unwrap() error { return e.err }
-
-// isPermanent reports whether a retry at the same node would fail, too.
-func isPermanent(err error) bool {
-	var p *api.Problem
-	if errors.As(err, &p) {
-		return p.Outcome == api.NotApplied && !p.Retryable
-	}
-	var f *notANodeError
-	var t *tlsError
-	return errors.As(err, &f) || errors.As(err, &t)
+	return e
 }
 
 // problemError returns the error for a problem.
 func problemError(p *api.Problem) error {
-	kind := kinds[p.Code]
+	kind := errorsByCode[p.Code]
 	switch {
 	case kind != nil:
 	case p.Outcome == api.NotApplied:
@@ -185,19 +129,24 @@ func problemError(p *api.Problem) error {
 	default:
 		kind = ErrOutcomeUnknown
 	}
-	return &failure{kind: kind, problem: p}
+	return &clientError{kind: kind, problem: p}
 }
 
-// checkError returns the error for a failed check of package api.
-func checkError(err error) error {
+// invalidRequest returns an [ErrInvalidRequest] with a problem, as if the store had rejected the call.
+func invalidRequest(format string, args ...any) error {
+	return problemError(api.NewProblem(api.InvalidRequest, format, args...))
+}
+
+// validationError converts an error from one of package api's Check functions. It returns nil for nil.
+func validationError(err error) error {
 	if err == nil {
 		return nil
 	}
 	return problemError(api.AsProblem(err))
 }
 
-// kinds maps problem codes to errors. Other codes only say whether the call was applied.
-var kinds = map[api.Code]error{
+// errorsByCode maps problem codes to errors. Other codes only say whether the call was applied.
+var errorsByCode = map[api.Code]error{
 	api.InvalidRequest:       ErrInvalidRequest,
 	api.MethodNotAllowed:     ErrInvalidRequest,
 	api.PayloadTooLarge:      ErrInvalidRequest,
@@ -216,15 +165,15 @@ var kinds = map[api.Code]error{
 	api.PermitRequired:       ErrPermitRequired,
 }
 
-// withoutKind removes the kind from an error, for example [ErrOutcomeUnknown] if a request that
-// changes nothing got no answer.
+// withoutKind returns the problem or cause inside err, so that the caller can give it a different kind. For
+// example, a read without a response is [ErrUnavailable], not [ErrOutcomeUnknown].
 func withoutKind(err error) error {
-	var f *failure
-	if !errors.As(err, &f) {
+	var e *clientError
+	if !errors.As(err, &e) {
 		return err
 	}
-	if f.problem != nil {
-		return f.problem
+	if e.problem != nil {
+		return e.problem
 	}
-	return f.cause
+	return e.cause
 }

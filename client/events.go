@@ -32,7 +32,7 @@ type EventsOption func(*eventStream)
 func Past() EventsOption { return func(s *eventStream) { s.past = true } }
 
 // OnStream calls f with the base URL of a node whenever a stream from it starts.
-func OnStream(f func(endpoint string)) EventsOption { return func(s *eventStream) { s.opened = f } }
+func OnStream(f func(endpoint string)) EventsOption { return func(s *eventStream) { s.onStream = f } }
 
 // Events returns the events of the cluster as they happen: elections, policy edits, drains, and
 // changes of members. It ends with ctx or with the client; the client's timeout does not apply.
@@ -64,31 +64,31 @@ func (c *Client) Events(ctx context.Context, opts ...EventsOption) iter.Seq2[api
 
 // eventStream is one call of Events. Only one goroutine uses it.
 type eventStream struct {
-	c      *Client
-	yield  func(api.Event, error) bool
-	past   bool
-	opened func(endpoint string)
+	c        *Client
+	yield    func(api.Event, error) bool
+	past     bool
+	onStream func(endpoint string)
 
-	wait backoff   // before the next stream
-	at   *endpoint // the node of the last stream; nil before the first
-	last string    // id of the last event from that node; "" if there was none
-	over bool      // the caller has left the loop
+	wait    backoff   // before the next stream
+	node    *endpoint // the node of the last stream; nil before the first
+	lastID  string    // id of the last event from that node; "" if there was none
+	stopped bool      // the caller has left the loop
 }
 
 // run opens streams, one after the other, and yields their events.
 func (s *eventStream) run(ctx context.Context) {
-	lost := time.Now() // since when there is no stream
+	downSince := time.Now() // when the last stream ended, or the last error was reported
 	for ctx.Err() == nil {
-		foreign := true // no answer came from a node of rlstore
+		allPermanent := true // every node failed in a way that a retry won't fix
 		var err error
 		for _, e := range s.nodes() {
-			var lasted bool
-			lasted, err = s.follow(ctx, e)
-			if s.over || ctx.Err() != nil {
+			var opened bool
+			opened, err = s.follow(ctx, e)
+			if s.stopped || ctx.Err() != nil {
 				return
 			}
-			if lasted {
-				lost, foreign = time.Now(), false
+			if opened {
+				downSince, allPermanent = time.Now(), false
 				break
 			}
 			if errors.Is(err, ErrUnauthorized) {
@@ -96,14 +96,14 @@ func (s *eventStream) run(ctx context.Context) {
 				return
 			}
 			s.c.logger.Debug("rlstore: no stream of events", "node", e.String(), "error", err)
-			foreign = foreign && isPermanent(err) && !errors.Is(err, ErrUnavailable)
+			allPermanent = allPermanent && isPermanent(err) && !errors.Is(err, ErrUnavailable)
 		}
 		switch {
-		case foreign:
+		case allPermanent:
 			s.yield(api.Event{}, err)
 			return
-		case time.Since(lost) >= s.c.timeout:
-			lost = time.Now()
+		case time.Since(downSince) >= s.c.timeout:
+			downSince = time.Now()
 			if !s.yield(api.Event{}, newError(ErrUnavailable, withoutKind(err), nil)) {
 				return
 			}
@@ -114,18 +114,18 @@ func (s *eventStream) run(ctx context.Context) {
 	}
 }
 
-// nodes returns the nodes to try, that of the last stream first.
+// nodes returns the nodes to try, starting with the one that served the last stream.
 func (s *eventStream) nodes() []*endpoint {
 	all := s.c.dir.all()
-	if s.at == nil {
+	if s.node == nil {
 		return all
 	}
-	return append([]*endpoint{s.at}, slices.DeleteFunc(all, func(e *endpoint) bool { return e == s.at })...)
+	return append([]*endpoint{s.node}, slices.DeleteFunc(all, func(e *endpoint) bool { return e == s.node })...)
 }
 
-// follow yields the events of one node until its stream breaks. If the node gave no stream,
-// lasted is false, and err says why.
-func (s *eventStream) follow(ctx context.Context, e *endpoint) (lasted bool, err error) {
+// follow yields the events of one node until its stream breaks. If no stream could be opened, opened is
+// false, and err says why.
+func (s *eventStream) follow(ctx context.Context, e *endpoint) (opened bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watchdog := time.AfterFunc(attemptTimeout, cancel)
@@ -137,7 +137,7 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (lasted bool, err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return false, errorOf(resp)
+		return false, readError(resp)
 	}
 	if media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); media != api.MediaEvents {
 		return false, newError(ErrInvalidRequest, &notANodeError{e.String(), fmt.Errorf("it sent %.40q instead of events", media)}, nil)
@@ -146,14 +146,14 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (lasted bool, err
 	if s.c.dir.routes.Load() == nil {
 		s.c.dir.startRefresh() // to learn about the other nodes
 	}
-	if s.opened != nil {
-		s.opened(e.String())
+	if s.onStream != nil {
+		s.onStream(e.String())
 	}
-	moved := s.at != nil && s.at != e
-	s.at = e
+	moved := s.node != nil && s.node != e
+	s.node = e
 	if moved {
-		s.last = ""
-		if !s.give(api.Event{Type: api.EventGap}) {
+		s.lastID = ""
+		if !s.emit(api.Event{Type: api.EventGap}) {
 			return true, nil
 		}
 	}
@@ -162,33 +162,33 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (lasted bool, err
 		watchdog.Reset(streamIdleTimeout)
 	}
 	err = readEvents(resp.Body, alive, func(id string, ev api.Event) bool {
-		s.last = cmp.Or(id, s.last)
+		s.lastID = cmp.Or(id, s.lastID)
 		watchdog.Stop() // the loop's body may take its time
 		defer watchdog.Reset(streamIdleTimeout)
-		return s.give(ev)
+		return s.emit(ev)
 	})
 	s.c.logger.Debug("rlstore: a stream of events has ended", "node", e.String(), "error", err)
 	return true, nil
 }
 
-// give yields an event, and reports whether the loop continues.
-func (s *eventStream) give(e api.Event) bool {
-	s.over = !s.yield(e, nil)
-	return !s.over
+// emit yields an event, and reports whether the loop continues.
+func (s *eventStream) emit(e api.Event) bool {
+	s.stopped = !s.yield(e, nil)
+	return !s.stopped
 }
 
 func (s *eventStream) open(ctx context.Context, e *endpoint) (*http.Response, error) {
-	at := e.base.JoinPath("/v1/events")
-	if s.past && s.at == nil {
-		at.RawQuery = "past=true"
+	u := e.base.JoinPath("/v1/events")
+	if s.past && s.node == nil {
+		u.RawQuery = "past=true"
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at.String(), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
 		return nil, newError(ErrInvalidRequest, err, nil)
 	}
 	req.Header.Set("Accept", api.MediaEvents)
-	if s.at == e && s.last != "" {
-		req.Header.Set("Last-Event-ID", s.last)
+	if s.node == e && s.lastID != "" {
+		req.Header.Set("Last-Event-ID", s.lastID)
 	}
 	return s.c.roundTrip(req)
 }

@@ -2,17 +2,14 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"mime"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
-	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -21,44 +18,43 @@ import (
 )
 
 const (
-	// maxAnswer is the largest answer that the client reads.
-	maxAnswer = api.MaxBody
-	// minAttempt is the least time that another attempt at a change needs. A shorter one would be cut
-	// off, and then the outcome would be unknown.
-	minAttempt = 100 * time.Millisecond
+	// maxResponseBytes is the largest response body that the client reads.
+	maxResponseBytes = api.MaxBody
+	// minAttemptTime is the time that must be left to retry a write. With less, the attempt would be cut off, and
+	// its outcome would be unknown.
+	minAttemptTime = 100 * time.Millisecond
 )
 
 // readBody reads the body of a response.
 func readBody(buf *bytes.Buffer, resp *http.Response) error {
-	if n := resp.ContentLength; n > 0 && n <= maxAnswer {
+	if n := resp.ContentLength; n > 0 && n <= maxResponseBytes {
 		buf.Grow(int(n) + bytes.MinRead)
 	}
-	n, err := buf.ReadFrom(io.LimitReader(resp.Body, maxAnswer+1))
-	if err == nil && n > maxAnswer {
-		err = fmt.Errorf("the response is larger than %d bytes", maxAnswer)
+	n, err := buf.ReadFrom(io.LimitReader(resp.Body, maxResponseBytes+1))
+	if err == nil && n > maxResponseBytes {
+		err = fmt.Errorf("the response is larger than %d bytes", maxResponseBytes)
 	}
 	return err
 }
 
-// errorOf reads a response that is not a success.
-func errorOf(resp *http.Response) error {
+// readError reads an unsuccessful response, and returns its error.
+func readError(resp *http.Response) error {
 	var buf bytes.Buffer
 	if err := readBody(&buf, resp); err != nil {
 		return newError(ErrUnavailable, err, nil)
 	}
-	return problemError(problemOf(resp, buf.Bytes()))
+	return problemError(parseProblem(resp, buf.Bytes()))
 }
 
-// problemOf returns the problem of a response that is not a success. If it has no problem document,
-// it comes from something in between, for example a proxy. Then the outcome is only known if the
-// status blames the request.
-func problemOf(resp *http.Response, body []byte) *api.Problem {
+// parseProblem returns the problem in an unsuccessful response. A response without a problem document comes from
+// an intermediary such as a proxy. Its outcome is unknown, unless the status blames the request.
+func parseProblem(resp *http.Response, body []byte) *api.Problem {
 	p := new(api.Problem)
 	media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	if media != api.MediaProblem || json.Unmarshal(body, p) != nil || p.Code == "" {
 		code := api.OutcomeUnknown
 		switch s := resp.StatusCode; {
-		case bytes.Contains(body, []byte("HTTP request to an HTTPS server")): // says Go
+		case bytes.Contains(body, []byte("HTTP request to an HTTPS server")): // sent by net/http
 			return api.NewProblem(api.InvalidRequest, "http://%s speaks https, not http. Correct the endpoint", resp.Request.URL.Host)
 		case s == http.StatusUnauthorized:
 			code = api.Unauthorized
@@ -93,16 +89,16 @@ type exchange struct {
 	yaml         []byte      // sent instead of body, if not nil
 	snapshot     io.ReaderAt // sent instead of body, if not nil
 	size         int64       // of snapshot
-	answer       any         // the answer is decoded into this, if not nil
+	result       any         // the answer is decoded into this, if not nil
 
 	author  string
 	ifMatch uint64 // revision, or 0
 	ifNew   bool   // fail if the object exists
 
-	timeout  time.Duration // of one attempt; 0 means attemptTimeout
-	readOnly bool          // it changes nothing, although it is not a GET
-	policy   string        // path of the policy to change, or ""
-	err      error         // an invalid argument; fail with this error instead of sending
+	timeout    time.Duration // of one attempt; 0 means attemptTimeout
+	readOnly   bool          // it changes nothing, although it is not a GET
+	policyPath string        // path of the policy to change, or ""
+	err        error         // an invalid argument; fail with this error instead of sending
 }
 
 func newExchange(method, path string, opts ...PolicyOption) *exchange {
@@ -118,8 +114,8 @@ func (x *exchange) changesNothing() bool { return x.readOnly || x.method == http
 
 // send sends the request to one node. It returns only errors of this package.
 func (x *exchange) send(ctx context.Context, c *Client, to *endpoint) error {
-	// Without a connection, nothing was sent. The error alone does not always show this: it may be
-	// that of the context.
+	// Without a connection, nothing was sent. The error alone does not always show this: it may just be the
+	// context's error.
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	req, err := x.newRequest(ctx, to)
@@ -139,12 +135,12 @@ func (x *exchange) send(ctx context.Context, c *Client, to *endpoint) error {
 		return newError(ErrOutcomeUnknown, err, nil)
 	}
 	if resp.StatusCode >= 300 {
-		return problemError(problemOf(resp, buf.Bytes()))
+		return problemError(parseProblem(resp, buf.Bytes()))
 	}
-	if x.answer == nil {
+	if x.result == nil {
 		return nil
 	}
-	if err := json.Unmarshal(buf.Bytes(), x.answer); err != nil {
+	if err := json.Unmarshal(buf.Bytes(), x.result); err != nil {
 		kind := ErrOutcomeUnknown
 		if x.changesNothing() {
 			kind = ErrInvalidRequest // the endpoint is wrong
@@ -163,9 +159,9 @@ func (x *exchange) newRequest(ctx context.Context, to *endpoint) (*http.Request,
 		}
 		media = api.MediaJSON
 	}
-	at := to.base.JoinPath(x.path)
-	at.RawQuery = x.query.Encode()
-	req, err := http.NewRequestWithContext(ctx, x.method, at.String(), bytes.NewReader(body))
+	u := to.base.JoinPath(x.path)
+	u.RawQuery = x.query.Encode()
+	req, err := http.NewRequestWithContext(ctx, x.method, u.String(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -188,93 +184,8 @@ func (x *exchange) newRequest(ctx context.Context, to *endpoint) (*http.Request,
 		req.Header.Set(api.HeaderAuthor, x.author)
 	}
 	if d, ok := ctx.Deadline(); ok {
-		// So the node stops looking for a leader in time to tell us that nothing was applied.
+		// This makes the node stop looking for a leader in time to tell us that nothing was applied.
 		req.Header.Set(api.HeaderTimeout, max(time.Until(d), time.Millisecond).Round(time.Millisecond).String())
 	}
 	return req, nil
-}
-
-func getJSON[T any](ctx context.Context, c *Client, path string) (T, error) {
-	return requestJSON[T](ctx, c, newExchange(http.MethodGet, path))
-}
-
-// requestJSON is like [Client.request], and returns an answer of type T.
-func requestJSON[T any](ctx context.Context, c *Client, x *exchange) (answer T, err error) {
-	x.answer = &answer
-	_, err = c.request(ctx, x)
-	return answer, err
-}
-
-// request sends x to one node after the other until one gives a final answer or ctx ends.
-//
-// All requests are safe to repeat, but a repeated one may fail because an earlier attempt was
-// applied. maybeApplied says that this is possible.
-func (c *Client) request(ctx context.Context, x *exchange) (maybeApplied bool, err error) {
-	if c.closed.Load() {
-		return false, errClientClosed
-	}
-	if x.err != nil {
-		return false, x.err
-	}
-	ctx, cancel := c.withTimeout(ctx)
-	defer cancel()
-	timeUp := func() bool {
-		d, ok := ctx.Deadline()
-		return ctx.Err() != nil || ok && !x.changesNothing() && time.Until(d) < minAttempt
-	}
-	var (
-		wait    backoff
-		refusal error    // the last one of a node that answered
-		silent  []string // nodes that didn't answer
-	)
-	for {
-		foreign := x.changesNothing() // no answer came from an rlstore node
-		for _, e := range c.dir.all() {
-			attempt, cancelAttempt := context.WithTimeout(ctx, cmp.Or(x.timeout, attemptTimeout))
-			err = x.send(attempt, c, e)
-			cancelAttempt()
-			var p *api.Problem
-			isProblem := errors.As(err, &p)
-			if isProblem {
-				refusal = err
-			}
-			silent = slices.DeleteFunc(silent, func(s string) bool { return s == e.String() })
-			switch {
-			case err == nil:
-				return maybeApplied, nil
-			case isProblem && p.Outcome == api.NotApplied && !p.Retryable:
-				return maybeApplied, err
-			case isProblem && p.Code == api.Draining:
-				c.dir.startRefresh() // the node is stopping or was removed, but may know others
-			case !isProblem && ctx.Err() == nil:
-				c.dir.markUnhealthy(e, err)
-				silent = append(silent, e.String())
-			}
-			foreign = foreign && isPermanent(err)
-			if !x.changesNothing() {
-				maybeApplied = maybeApplied || errors.Is(err, ErrOutcomeUnknown)
-			} else if !foreign {
-				err = newError(ErrUnavailable, withoutKind(err), nil)
-			}
-			if timeUp() {
-				break
-			}
-		}
-		if foreign {
-			return maybeApplied, err
-		}
-		if timeUp() || sleep(ctx, wait.next(0)) != nil || timeUp() {
-			kind := ErrUnavailable
-			if maybeApplied {
-				kind = ErrOutcomeUnknown
-			}
-			f := newError(kind, withoutKind(cmp.Or(refusal, err)), cmp.Or(c.stopReason(ctx), context.DeadlineExceeded))
-			if noResponse := new(noResponseError); errors.As(f.cause, &noResponse) {
-				noResponse.nodes = append(noResponse.nodes, silent...)
-			} else {
-				f.silent = silent
-			}
-			return maybeApplied, f
-		}
-	}
 }

@@ -76,8 +76,8 @@ func FuzzReply(f *testing.F) {
 			if places[i] == 0 && i > 0 {
 				calls[i] = c.calls.new(t.Context(), 1)
 			}
-			calls[i].places[places[i]].batch = b
-			b.items = append(b.items, item{call: calls[i], at: places[i], policy: "p", Op: api.Op{Kind: k, Key: "k", Cost: 1}})
+			calls[i].states[places[i]].batch = b
+			b.items = append(b.items, item{call: calls[i], index: places[i], policy: "p", Op: api.Op{Kind: k, Key: "k", Cost: 1}})
 		}
 		r := &response{}
 		r.reply, r.err = api.DecodeReply(answer)
@@ -87,14 +87,14 @@ func FuzzReply(f *testing.F) {
 		open := 0
 		for i := range b.items {
 			cl, at := calls[i], places[i]
-			if !cl.places[at].answered {
+			if !cl.states[at].answered {
 				open++
 				continue
 			}
 			if i >= len(want) {
 				t.Fatalf("operation %d has a result that is not in the reply", i)
 			}
-			d := cl.out[at]
+			d := cl.results[at]
 			if d.Err == nil && (d.Key != "k" || d.Remaining < 0 || d.RetryAfter < 0 || d.ResetAfter < 0) {
 				t.Errorf("operation %d: %+v", i, d)
 			}
@@ -140,7 +140,7 @@ func FuzzProblem(f *testing.F) {
 	f.Add(504, api.MediaProblem, []byte(`{"code":"outcome-unknown","status":"504"}`))
 	at := &http.Request{URL: &url.URL{Scheme: "http", Host: "n1:8101"}}
 	f.Fuzz(func(t *testing.T, status int, media string, body []byte) {
-		p := problemOf(&http.Response{StatusCode: status, Header: http.Header{"Content-Type": {media}, "Retry-After": {media}}, Request: at}, body)
+		p := parseProblem(&http.Response{StatusCode: status, Header: http.Header{"Content-Type": {media}, "Retry-After": {media}}, Request: at}, body)
 		if p.Code == "" || p.Outcome != api.NotApplied && p.Outcome != api.Unknown || p.RetryAfter < 0 {
 			t.Fatalf("%d %s %q became the problem %+v", status, media, body, p)
 		}
@@ -148,8 +148,8 @@ func FuzzProblem(f *testing.F) {
 			t.Fatalf("status %d without a problem document became %+v", status, p)
 		}
 		err := problemError(p)
-		var f *failure
-		if !errors.As(err, &f) || f.kind == nil || err.Error() == "" {
+		var e *clientError
+		if !errors.As(err, &e) || e.kind == nil || err.Error() == "" {
 			t.Fatalf("%v is not an error of this package", err)
 		}
 	})

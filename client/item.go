@@ -1,13 +1,16 @@
 package client
 
 import (
+	"encoding/json"
+	"sync"
+
 	"github.com/rlstore/rlstore/api"
 )
 
 // item is one operation, and the place for its result.
 type item struct {
-	call *call // nil once it has a result
-	at   int   // index in call.out
+	call  *call // nil once it has a result
+	index int   // index in call.results
 
 	policy             string // a name, or a JSON array of limits
 	inline             bool   // policy is JSON
@@ -17,26 +20,27 @@ type item struct {
 	api.Op                    // without its Policy
 }
 
-// maxPolicyName is the length of namespace/name, with 64 bytes each, in [api.Anonymous].
+// maxPolicyName is the longest valid policy name: 64 bytes each for namespace and name, a slash, and the
+// suffix that [api.Anonymous] adds.
 const maxPolicyName = 139
 
 // check returns the error that the store would return for an invalid item. Without this check, one
 // caller's mistake could make the store refuse a batch of many callers.
 func (it *item) check() error {
 	if it.MaxWait != 0 && it.Kind != api.Take {
-		return problemError(api.NewProblem(api.InvalidRequest, "MaxWait is only for takes"))
+		return invalidRequest("MaxWait is only for takes")
 	}
 	if it.hasStrayTTL {
-		return problemError(api.NewProblem(api.InvalidRequest, "TTL and CancelOnExpiry are only for reservations and permits"))
+		return invalidRequest("TTL and CancelOnExpiry are only for reservations and permits")
 	}
 	if err := it.Op.Check(); err != nil {
-		return checkError(err)
+		return validationError(err)
 	}
 	if it.Kind.OnHold() {
 		return nil
 	}
 	if it.policy == "" || it.hasPolicyAndLimits {
-		return problemError(api.NewProblem(api.InvalidRequest, "a request needs either a policy or limits"))
+		return invalidRequest("a request needs either a policy or limits")
 	}
 	if len(it.policy) > maxPolicyName && !it.inline {
 		return problemError(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", it.policy))
@@ -59,4 +63,52 @@ func (it *item) size() int {
 		n += len(it.policy)
 	}
 	return n
+}
+
+// totalSize returns the sum of the items' sizes.
+func totalSize(items []item) (n int) {
+	for i := range items {
+		n += items[i].size()
+	}
+	return n
+}
+
+// needsOwnBatch reports whether items must not share a batch with other callers. Atomic items and inline
+// limits can make the store refuse the whole batch.
+func needsOwnBatch(items []item) bool {
+	for i := range items {
+		if items[i].atomic || items[i].inline {
+			return true
+		}
+	}
+	return false
+}
+
+// setInline sets inline limits instead of a policy.
+func (it *item) setInline(limits []api.Limit) {
+	if limits == nil {
+		limits = []api.Limit{}
+	}
+	doc, err := json.Marshal(limits)
+	if err != nil { // limits are numbers and strings
+		panic(err)
+	}
+	if it.policy != "" {
+		it.hasPolicyAndLimits = true
+	}
+	it.policy, it.inline = string(doc), true
+}
+
+// itemSlices recycles the item slices of batches, which can be large.
+var itemSlices = sync.Pool{New: func() any { s := make([]item, 0, 64); return &s }}
+
+func newItems() []item { return *itemSlices.Get().(*[]item) }
+
+// freeItems returns items to the pool. They must not be used afterwards.
+func freeItems(items []item) {
+	if cap(items) <= 2*maxItems {
+		clear(items)
+		items = items[:0]
+		itemSlices.Put(&items)
+	}
 }

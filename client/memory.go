@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,18 +11,17 @@ import (
 	"github.com/rlstore/rlstore/lease"
 )
 
-// memory decides takes without the store: those of leased and soft policies, and if the store
-// does not answer, those of policies with a failure rule. Package lease counts the tokens;
-// memory sends its requests.
+// memory decides takes without the store. It serves leased and soft policies, and applies failure rules when
+// the store does not answer. Package lease counts the tokens, and memory sends the requests that it makes.
 type memory struct {
 	*lease.Driver
 	c *Client
 
 	mu       sync.RWMutex
 	policies map[string]*api.SetInfo // newest known revision by name; guarded by mu
-	pools    atomic.Bool             // any of them had a pool
+	hasPools atomic.Bool             // some policy has had a pool
 
-	asked sync.Map // policies that askPolicy has asked for in this outage, each with a channel that ends the wait
+	fetches sync.Map // by policy name, a channel that fetchPolicy closes when it is done; cleared after each outage
 }
 
 const (
@@ -55,10 +53,10 @@ func limitsOf(state *lease.StoreState) any {
 
 // take decides a take from memory. It may wait for a lease. If ok is false, the store must
 // decide.
-func (m *memory) take(ctx context.Context, policy, key string, cost int64, d *Decision) (err error, ok bool) {
+func (m *memory) take(ctx context.Context, policy, key string, cost int64, d *Decision) (ok bool, err error) {
 	e := m.Get(policy, key)
 	if e == nil {
-		return nil, false
+		return false, nil
 	}
 	out := e.Take(m.Now(), cost)
 	if out.Verdict == lease.Wait {
@@ -66,13 +64,13 @@ func (m *memory) take(ctx context.Context, policy, key string, cost int64, d *De
 	}
 	switch {
 	case err != nil && err == ctx.Err():
-		return newError(ErrUnavailable, nil, err), true
+		return true, newError(ErrUnavailable, nil, err)
 	case err != nil && isUnavailable(err): // even if the lease was granted, the take was not applied
-		return newError(ErrUnavailable, withoutKind(err), nil), true
+		return true, newError(ErrUnavailable, withoutKind(err), nil)
 	case err != nil:
-		return err, true
+		return true, err
 	}
-	return nil, d.setOutcome(e, &out, cost)
+	return d.setOutcome(e, &out, cost), nil
 }
 
 // takeNow is like take, but does not wait for a lease.
@@ -85,7 +83,7 @@ func (m *memory) takeNow(policy, key string, cost int64, d *Decision) (ok bool) 
 	return d.setOutcome(e, &out, cost)
 }
 
-// takeAll decides from memory what it can of a batch. It reports whether nothing is left for
+// takeAll decides as many requests as possible from memory. It reports whether nothing is left for
 // the store.
 func (m *memory) takeAll(requests []Request, cl *call) bool {
 	if m.Len() == 0 {
@@ -93,11 +91,11 @@ func (m *memory) takeAll(requests []Request, cl *call) bool {
 	}
 	for i := range requests {
 		r := &requests[i]
-		if r.RequestID != "" || r.MaxWait != 0 || r.Overdraw || r.Costs != nil || r.kind != api.Take || r.Limits != nil || r.Cost < 0 {
+		if !r.isPlainTake() {
 			continue
 		}
-		if m.takeNow(r.policy(), r.Key, max(1, r.Cost), &cl.out[i].Decision) {
-			cl.places[i].answered = true
+		if m.takeNow(r.policy(), r.Key, max(1, r.Cost), &cl.results[i].Decision) {
+			cl.states[i].answered = true
 			cl.missing--
 		}
 	}
@@ -143,74 +141,6 @@ func (m *memory) refund(d *Decision) bool {
 	return d.Source == api.SourceOpen
 }
 
-// learnPolicies remembers the policies in a response, and reports whether any was new.
-func (m *memory) learnPolicies(sets []api.SetInfo) (changed bool) {
-	for i := range sets {
-		set := &sets[i]
-		m.mu.RLock()
-		isNew := m.isNew(set)
-		m.mu.RUnlock()
-		if !isNew {
-			continue
-		}
-		m.mu.Lock()
-		if m.isNew(set) {
-			set = set.Clone()
-			m.policies[set.Policy], changed = set, true
-			if set.Pool > 0 {
-				m.pools.Store(true)
-			}
-		}
-		m.mu.Unlock()
-	}
-	return changed
-}
-
-// isNew reports whether set should replace what the client knows about its policy. m.mu is held.
-func (m *memory) isNew(set *api.SetInfo) bool {
-	known := m.policies[set.Policy]
-	switch {
-	case set.Policy == "" || len(set.Limits) == 0:
-		return false
-	case known == nil:
-		return len(m.policies) < maxPolicies
-	case set.Revision != known.Revision:
-		return set.Revision > known.Revision // a follower that lags may send an older one
-	case set.Unavailable == api.FailClosed && set.Mode != api.Soft:
-		return false // the client never decides by these limits
-	}
-	// Overrides and the cluster's enforcement don't show in the revision. The latest set wins, because in an
-	// outage, nodes send the policy's own limits with their errors.
-	return set.Enforcement != known.Enforcement || !slices.Equal(set.Limits, known.Limits)
-}
-
-// policy returns the newest known revision of a policy, or nil. A policy may have no anonymous part.
-func (m *memory) policy(name string) *api.SetInfo {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	known := m.policies[name]
-	if whole, anonymous := api.CutAnonymous(name); anonymous {
-		if p := m.policies[whole]; known == nil || p != nil && p.Revision > known.Revision {
-			return p
-		}
-	}
-	return known
-}
-
-// slot returns the slot of an item. If the client does not know yet that the item's policy has a pool, the slot
-// may be wrong. Then the node refuses the batch, and sends the policy with its error.
-func (m *memory) slot(it *item) uint16 {
-	if it.Kind.OnHold() {
-		return it.Hold.ID.Slot()
-	}
-	if m.pools.Load() && !it.inline {
-		if set := m.policy(it.policy); set != nil {
-			return set.Slot(it.Key)
-		}
-	}
-	return api.Slot(it.Key)
-}
-
 // learn updates the entry of a key from an answer of the store.
 func (m *memory) learn(it *item, set *api.SetInfo, res *api.Result) {
 	if it.inline || it.Kind.OnHold() || res.Status.Bare() {
@@ -223,7 +153,7 @@ func (m *memory) learn(it *item, set *api.SetInfo, res *api.Result) {
 	}
 }
 
-// forgetDenial records that the store has returned tokens to a bucket.
+// forgetDenial drops the cached denial of a bucket that was refunded or reset.
 func (m *memory) forgetDenial(it *item) {
 	if e := m.Get(it.policy, it.Key); e != nil && !it.inline {
 		e.ForgetDenial()
@@ -248,25 +178,25 @@ func (m *memory) push(req *lease.Request) error {
 	cl.request, cl.memory = req, m
 	items := make([]item, len(req.Ops))
 	for i, op := range req.Ops {
-		items[i] = item{call: cl, at: i, policy: e.Policy(), Op: op}
+		items[i] = item{call: cl, index: i, policy: e.Policy(), Op: op}
 	}
 	if req.Ops[len(req.Ops)-1].Kind == api.Sync {
 		// After a timeout, the next sync would charge the same tokens again. So wait for as
 		// long as the batch is retried.
-		cl.deadline.Store(m.c.now() + int64(retryTime))
+		cl.deadline.Store(m.c.now() + int64(maxRetryTime))
 	}
-	return s.push(items, false, false)
+	return s.push(items)
 }
 
 // end ends the request of a call. The caller must not hold a lock, because this may send more requests.
 func (m *memory) end(cl *call) {
 	var why error
 	req := cl.request
-	for i := range cl.out {
-		if cl.out[i].Err == nil {
+	for i := range cl.results {
+		if cl.results[i].Err == nil {
 			continue
 		}
-		why = cl.out[i].Err
+		why = cl.results[i].Err
 		if isAuthError(why) { // so that later takes ask the store, and get the same error
 			req.Result(i, nil, &api.Result{Status: api.StatusError})
 		}

@@ -33,7 +33,7 @@ func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOpti
 }
 
 // PutPolicyYAML is like [Client.PutPolicy], for a YAML document. If it is invalid,
-// [api.Problem.Errors] has the lines of the mistakes.
+// [api.Problem.Errors] lists the mistakes with their line numbers.
 func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opts ...PolicyOption) (api.Policy, error) {
 	x := policyExchange(http.MethodPut, name, "", opts...)
 	x.yaml = append([]byte{}, doc...) // not nil
@@ -60,32 +60,33 @@ func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts 
 
 // editPolicy is like edit, for a request whose answer is the policy.
 func (c *Client) editPolicy(ctx context.Context, x *exchange, creates bool) (stored api.Policy, err error) {
-	x.answer = &stored
+	x.result = &stored
 	err = c.edit(ctx, x, creates, ErrRevisionConflict)
 	return stored, err
 }
 
 // edit sends a change to a policy.
 //
-// A node that was frozen may apply a request long after the client has given it up and
+// A node that was frozen may apply a request long after the client has given up and
 // retried elsewhere. That must not undo later edits. So edit reads the policy's revision first,
 // unless the caller gave one, and the change applies only to that revision. If somebody else
 // was faster, edit starts again.
 //
-// unclear lists the errors that an earlier attempt of the same change may have caused.
-func (c *Client) edit(ctx context.Context, x *exchange, creates bool, unclear ...error) error {
+// creates says whether the change may create the policy. ambiguous lists the errors that an earlier attempt
+// of the same change may have caused.
+func (c *Client) edit(ctx context.Context, x *exchange, creates bool, ambiguous ...error) error {
 	if x.ifMatch != 0 || x.err != nil {
 		maybeApplied, err := c.request(ctx, x)
-		return orUnknown(maybeApplied, err, unclear...)
+		return orUnknown(maybeApplied, err, ambiguous...)
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var wait backoff
 	for maybeApplied := false; ; {
-		now, err := getJSON[api.Policy](ctx, c, x.policy)
+		current, err := getJSON[api.Policy](ctx, c, x.policyPath)
 		switch {
 		case err == nil:
-			x.ifMatch, x.ifNew = now.Revision, false
+			x.ifMatch, x.ifNew = current.Revision, false
 		case errors.Is(err, ErrUnknownPolicy):
 			x.ifMatch, x.ifNew = 0, creates
 		case errors.Is(err, ErrUnauthorized):
@@ -95,30 +96,15 @@ func (c *Client) edit(ctx context.Context, x *exchange, creates bool, unclear ..
 		default:
 			return orUnknown(maybeApplied, err)
 		}
-		again, err := c.request(ctx, x)
-		maybeApplied = maybeApplied || again
+		maybeAppliedNow, err := c.request(ctx, x)
+		maybeApplied = maybeApplied || maybeAppliedNow
 		switch {
 		case !errors.Is(err, ErrRevisionConflict):
-			return orUnknown(maybeApplied, err, unclear...)
+			return orUnknown(maybeApplied, err, ambiguous...)
 		case sleep(ctx, wait.next(0)) != nil:
 			return orUnknown(maybeApplied, newError(ErrUnavailable, withoutKind(err), c.stopReason(ctx)))
 		}
 	}
-}
-
-// orUnknown turns err into [ErrOutcomeUnknown] if an earlier attempt may have been applied, and err says
-// nothing about that attempt. This is true of [ErrUnavailable], and of the kinds that the attempt may have
-// caused.
-func orUnknown(maybeApplied bool, err error, kinds ...error) error {
-	if !maybeApplied {
-		return err
-	}
-	for _, kind := range append(kinds, ErrUnavailable) {
-		if errors.Is(err, kind) {
-			return newError(ErrOutcomeUnknown, withoutKind(err), nil)
-		}
-	}
-	return err
 }
 
 // policyExchange returns a request for a policy, or for a path below it.
@@ -131,8 +117,8 @@ func policyExchange(method, name, part string, opts ...PolicyOption) *exchange {
 		}
 		parts[i] = url.PathEscape(p)
 	}
-	x.policy = "/v1/policies/" + strings.Join(parts, "/")
-	x.path = x.policy + part
+	x.policyPath = "/v1/policies/" + strings.Join(parts, "/")
+	x.path = x.policyPath + part
 	return x
 }
 
@@ -160,7 +146,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 	x := policyExchange(http.MethodPut, policy, "/overrides", opts...)
 	o.ExpiresInMS, o.Reason = 0, cmp.Or(x.query.Get("reason"), o.Reason)
 	x.query.Del("reason")
-	x.body, x.answer = o, &stored
+	x.body, x.result = o, &stored
 	err := c.edit(ctx, x, false, ErrRevisionConflict)
 	return stored, err
 }

@@ -17,8 +17,8 @@ type refresh struct {
 	err  error // valid after done
 }
 
-// sawVersion starts a refresh if a node has a newer slot map.
-func (d *directory) sawVersion(version uint64) {
+// refreshIfOlder starts a refresh if the client's slot map is older than version.
+func (d *directory) refreshIfOlder(version uint64) {
 	if d.routes.Load().version < version {
 		d.startRefresh()
 	}
@@ -62,7 +62,7 @@ func (d *directory) startRefresh() *refresh {
 	return r
 }
 
-// askNodes asks one node after the other for the state of the cluster, until one answers.
+// askNodes asks the nodes in turn for the state of the cluster, until one answers.
 func (d *directory) askNodes(ctx context.Context) error {
 	var last error
 	var noResponse *noResponseError
@@ -70,7 +70,7 @@ func (d *directory) askNodes(ctx context.Context) error {
 	for _, e := range d.all() {
 		var cluster api.Cluster
 		attempt, cancel := context.WithTimeout(ctx, refreshTimeout)
-		err := (&exchange{method: http.MethodGet, path: "/v1/cluster", answer: &cluster}).send(attempt, d.c, e)
+		err := (&exchange{method: http.MethodGet, path: "/v1/cluster", result: &cluster}).send(attempt, d.c, e)
 		cancel()
 		if err == nil {
 			err = d.update(&cluster, e.String())
@@ -84,9 +84,12 @@ func (d *directory) askNodes(ctx context.Context) error {
 		if errors.As(err, &noResponse) {
 			silent = append(silent, e.String())
 		}
-		var answer *api.Problem // says more than a connection error
-		if answered := errors.As(last, &answer) && answer.Retryable; last == nil || !isPermanent(err) && !answered {
-			last = err // a permanent error concerns only this node
+		// Keep the most useful error. A node's explanation beats a connection error, and a permanent
+		// error concerns only this node.
+		p, isProblem := errors.AsType[*api.Problem](last)
+		explained := isProblem && p.Retryable
+		if last == nil || !explained && !isPermanent(err) {
+			last = err
 		}
 	}
 	if errors.As(last, &noResponse) {
@@ -113,24 +116,8 @@ func (d *directory) update(cluster *api.Cluster, from string) error {
 	if d.closed {
 		return nil
 	}
-	nodes, reachable := slices.Clone(d.seeds), map[string]*endpoint{}
-	r := &routes{memory: d.c.memory, leaders: map[uint32]leader{}}
-	for _, n := range cluster.Nodes {
-		e, err := d.learn(n.HTTP)
-		if err != nil {
-			continue
-		}
-		if !slices.Contains(nodes, e) {
-			nodes = append(nodes, e)
-		}
-		if n.Reachable || n.ID == cluster.NodeID {
-			reachable[n.ID] = e
-		} else {
-			r.silent = append(r.silent, e.String())
-		}
-	}
-	d.nodes = nodes
-
+	reachable, silent := d.updateNodes(cluster)
+	r := &routes{memory: d.c.memory, leaders: map[uint32]leader{}, silent: silent}
 	if old := d.routes.Load(); old != nil {
 		r.version, r.bySlot, r.leaders = old.version, old.bySlot, maps.Clone(old.leaders)
 	}
@@ -162,8 +149,30 @@ func (d *directory) update(cluster *api.Cluster, from string) error {
 	return nil
 }
 
-// ready returns the routes. It waits until a node has answered.
-func (d *directory) ready(ctx context.Context) (*routes, error) {
+// updateNodes replaces the known nodes with the seeds and the cluster's members. It returns the reachable
+// members by id, and the base URLs of the others. d.mu is held.
+func (d *directory) updateNodes(cluster *api.Cluster) (reachable map[string]*endpoint, silent []string) {
+	nodes, reachable := slices.Clone(d.seeds), map[string]*endpoint{}
+	for _, n := range cluster.Nodes {
+		e, err := d.learn(n.HTTP)
+		if err != nil {
+			continue
+		}
+		if !slices.Contains(nodes, e) {
+			nodes = append(nodes, e)
+		}
+		if n.Reachable || n.ID == cluster.NodeID {
+			reachable[n.ID] = e
+		} else {
+			silent = append(silent, e.String())
+		}
+	}
+	d.nodes = nodes
+	return reachable, silent
+}
+
+// awaitRoutes returns the routes. It waits until a node has answered.
+func (d *directory) awaitRoutes(ctx context.Context) (*routes, error) {
 	if r := d.routes.Load(); r != nil {
 		return r, nil
 	}
@@ -192,7 +201,7 @@ func (d *directory) ready(ctx context.Context) (*routes, error) {
 				continue
 			}
 		}
-		if now := d.c.now(); !d.c.closed.Load() && now-start >= int64(min(breakerAfter, d.c.timeout/2)) {
+		if now := d.c.now(); !d.c.closed.Load() && now-start >= d.c.breakerDelay() {
 			d.breaker.Failure(now)
 		}
 		return nil, newError(ErrUnavailable, withoutKind(last), d.c.stopReason(ctx))

@@ -9,48 +9,80 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// handleReply gives each caller its results.
-func (s *sender) handleReply(ctx context.Context, a *attempt, r *api.Reply) (next step, atLeast time.Duration) {
-	b := a.batch
+// handleReply gives callers their final results, and arranges for the other items to be retried.
+func (s *sender) handleReply(ctx context.Context, b *batch, r *api.Reply) step {
 	if r.N != len(b.items) {
 		b.recordError(errors.New("the reply does not fit the batch"))
-		return findLeader, 0
+		return findLeader
 	}
+	retry := s.deliverResults(b, r)
+	if retry.sessionStale {
+		s.replaceSession(b)
+	}
+	if len(retry.indexes) == 0 {
+		return done
+	}
+	b.recordError(retry.lastErr)
+	if retry.maybeApplied { // the store must see the same sequence number again
+		b.keepOnly(retry.indexes)
+		return findLeader
+	}
+	items := make([]item, len(retry.indexes))
+	for i, index := range retry.indexes {
+		items[i] = b.items[index]
+	}
+	s.requeue(ctx, items, true)
+	return done
+}
+
+// retryList holds the items of a batch that got no final result.
+type retryList struct {
+	indexes      []int // into batch.items
+	lastErr      error
+	maybeApplied bool
+	sessionStale bool
+}
+
+// triage returns the error for item i if its problem is final. Otherwise, it lists the item and returns nil.
+func (l *retryList) triage(b *batch, i int, p *api.Problem) error {
+	switch {
+	case p.Code == api.SessionStale:
+		l.sessionStale = true
+		if b.progress == outcomeUnknown { // a new session could charge the item twice
+			return newError(ErrOutcomeUnknown, p, nil)
+		}
+	case p.Outcome != api.NotApplied:
+		l.maybeApplied = true
+	case !p.Retryable:
+		return problemError(p)
+	}
+	l.indexes, l.lastErr = append(l.indexes, i), p
+	return nil
+}
+
+// deliverResults passes each final result of a reply to its caller, and returns the remaining items.
+func (s *sender) deliverResults(b *batch, r *api.Reply) (retry retryList) {
+	retry.maybeApplied = b.progress == outcomeUnknown && !r.Replayed // a replayed reply is final
 	var (
-		d            = newDecoder(s.c.memory, r.Sets)
-		res          api.Result
-		malformed    error
-		open         []int                                         // items to send again
-		lastErr      error                                         // why
-		maybeApplied = b.progress == outcomeUnknown && !r.Replayed // a replayed reply is final
-		sessionStale bool
-		locked       *call // consecutive items often have the same call, so keep it locked
+		d         = newDecoder(s.c.memory, r.Sets)
+		res       api.Result
+		malformed error
+		locked    *call // consecutive items often share a call, so keep it locked
 	)
 	for i := range b.items {
 		if malformed == nil {
 			_, malformed = r.Next(&res)
 		}
 		it := &b.items[i]
-		if it.call == nil {
-			continue
-		}
-		if malformed != nil {
-			open, lastErr, maybeApplied = append(open, i), malformed, true
-			continue
-		}
 		var err error
-		if res.Status == api.StatusError {
-			p := api.NewProblem(res.Code, "%s", res.Detail)
-			err = problemError(p)
-			retry := p.Retryable || p.Outcome != api.NotApplied
-			if p.Code == api.SessionStale {
-				sessionStale = true
-				err, retry = newError(ErrOutcomeUnknown, p, nil), b.progress != outcomeUnknown
-			} else if p.Outcome != api.NotApplied {
-				maybeApplied = true
-			}
-			if retry {
-				open, lastErr = append(open, i), p
+		switch {
+		case it.call == nil:
+			continue
+		case malformed != nil:
+			retry.indexes, retry.lastErr, retry.maybeApplied = append(retry.indexes, i), malformed, true
+			continue
+		case res.Status == api.StatusError:
+			if err = retry.triage(b, i, api.NewProblem(res.Code, "%s", res.Detail)); err == nil {
 				continue
 			}
 		}
@@ -63,29 +95,13 @@ func (s *sender) handleReply(ctx context.Context, a *attempt, r *api.Reply) (nex
 		}
 		if !locked.failed {
 			d.setResult(it, &res, err)
-			locked.answer(it.at)
+			locked.markAnswered(it.index)
 		}
 	}
 	if locked != nil {
 		locked.mu.Unlock()
 	}
-	if sessionStale {
-		s.replaceSession(b)
-	}
-	if len(open) == 0 {
-		return done, 0
-	}
-	b.recordError(lastErr)
-	if maybeApplied { // so the sequence number must stay the same
-		b.keepOnly(open)
-		return findLeader, 0
-	}
-	again := make([]item, len(open))
-	for i, at := range open {
-		again[i] = b.items[at]
-	}
-	s.requeue(ctx, again, true)
-	return done, 0
+	return retry
 }
 
 // decoder converts the results of a reply.
@@ -105,8 +121,8 @@ func newDecoder(m *memory, sets []api.SetInfo) decoder {
 	return decoder{sets: sets, memory: m}
 }
 
-// state sets the fields of s except Policy and Key.
-func (d *decoder) state(r *api.Result, peek bool, s *State) {
+// fillState sets all fields of s that describe the policy's limits and mode.
+func (d *decoder) fillState(r *api.Result, peek bool, s *State) {
 	set := &d.sets[r.Set]
 	s.setLimit(limitState(&set.Limits[r.Binding], r.Limits[r.Binding]))
 	s.Mode, s.Source = set.ModeName(), api.SourceStore
@@ -137,8 +153,8 @@ func limitState(l *api.LimitInfo, v api.LimitValues) LimitState {
 }
 
 func micros(us uint64) time.Duration {
-	const most = uint64(1<<63-1) / uint64(time.Microsecond)
-	return time.Duration(min(us, most)) * time.Microsecond
+	const longest = uint64(1<<63-1) / uint64(time.Microsecond)
+	return time.Duration(min(us, longest)) * time.Microsecond
 }
 
 // setResult sets the result of an item, or its error. The lock of the item's call is held.
@@ -150,14 +166,14 @@ func (d *decoder) setResult(it *item, r *api.Result, err error) {
 			set = &d.sets[r.Set]
 		}
 		if r.Code != api.SessionStale {
-			cl.request.Result(it.at, set, r)
+			cl.request.Result(it.index, set, r)
 		}
 	}
-	cl.out[it.at].Err = err
+	cl.results[it.index].Err = err
 	if err != nil || cl.request != nil {
 		return
 	}
-	out := &cl.out[it.at].Decision
+	out := &cl.results[it.index].Decision
 	out.Key, out.Commit, out.Cost, out.Duplicate = it.Key, r.Commit, it.Cost, r.Duplicate
 	out.costs = it.Costs
 	if it.inline {
@@ -177,27 +193,11 @@ func (d *decoder) setResult(it *item, r *api.Result, err error) {
 	set := &d.sets[r.Set]
 	out.Allowed = r.Allowed(set) && (r.Status != api.StatusState || it.Kind == api.Peek)
 	out.Wait, out.Shadowed = micros(r.Wait), r.Shadowed
-	d.state(r, it.Kind == api.Peek, &out.State)
+	d.fillState(r, it.Kind == api.Peek, &out.State)
 	d.memory.learn(it, set, r)
 	if it.Kind == api.Take {
 		out.Source = set.SourceName()
 		return
 	}
 	cl.refunded = r.Refunded
-}
-
-// answerAll gives all items without an answer the same error.
-func answerAll(items []item, err error) {
-	for i := range items {
-		cl := items[i].call
-		if cl == nil {
-			continue
-		}
-		cl.mu.Lock()
-		if !cl.failed {
-			cl.out[items[i].at].Err = err
-			cl.answer(items[i].at)
-		}
-		cl.mu.Unlock()
-	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -15,20 +14,20 @@ const (
 	// minBackoff is short, because a new leader is often ready at once.
 	minBackoff = 5 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
-	// maxRedirects is how often a batch goes to another node without a wait.
+	// maxRedirects is how many redirects in a row are followed without backing off.
 	maxRedirects = 3
 )
 
-// backoff returns the waits between attempts. They double, and are random, so that clients don't
-// retry at the same time.
+// backoff computes exponentially growing delays between attempts. They are jittered, so that clients don't
+// all retry at once.
 type backoff struct{ last time.Duration }
 
-// next returns the next wait. It is at least atLeast.
-func (b *backoff) next(atLeast time.Duration) time.Duration {
+// next returns the next wait. It is at least minWait.
+func (b *backoff) next(minWait time.Duration) time.Duration {
 	b.last = min(max(2*b.last, minBackoff), maxBackoff)
 	d := b.last/2 + rand.N(b.last/2+1)
-	if atLeast > 0 {
-		d = max(d, atLeast+rand.N(atLeast/4+1))
+	if minWait > 0 {
+		d = max(d, minWait+rand.N(minWait/4+1))
 	}
 	return d
 }
@@ -70,7 +69,7 @@ func (s *sender) deliver(ctx context.Context, b *batch) {
 		}
 		to := s.c.dir.target(s.shard)
 		r := a.post(ctx, s.c, to)
-		next, atLeast := s.handle(ctx, to, a, r)
+		next, minWait := s.handle(ctx, to, a, r)
 		r.free()
 		if next == done {
 			return
@@ -84,7 +83,7 @@ func (s *sender) deliver(ctx context.Context, b *batch) {
 		if next == findLeader {
 			s.c.dir.refresh(ctx)
 			if s.hasMoved(b) {
-				s.sendElsewhere(ctx, b)
+				s.reroute(ctx, b)
 				return
 			}
 			if redirects < maxRedirects && s.c.dir.target(s.shard) != to {
@@ -96,29 +95,29 @@ func (s *sender) deliver(ctx context.Context, b *batch) {
 			continue
 		}
 		redirects = 0
-		if sleep(ctx, wait.next(atLeast)) == nil {
+		if sleep(ctx, wait.next(minWait)) == nil {
 			s.c.logger.Debug("rlstore: retrying a batch", "shard", s.shard, "node", to.node.String(), "error", b.lastErr)
 		}
 	}
 }
 
 var (
-	errMoved   = errors.New("the keys have moved to another shard, which would not recognize a repeated batch")
-	errTooLong = errors.New("the client has retried for too long")
+	errMoved          = errors.New("the keys have moved to another shard, which would not recognize a repeated batch")
+	errRetriedTooLong = errors.New("the client has retried for too long")
 )
 
-// sendElsewhere sends the items of a batch to the shards that have them now. If the old shard may
+// reroute sends the items of a batch to the shards that now own their keys. If the old shard may
 // have applied them, they fail instead: the new one would charge them again.
-func (s *sender) sendElsewhere(ctx context.Context, b *batch) {
+func (s *sender) reroute(ctx context.Context, b *batch) {
 	if b.progress >= sent {
-		answerAll(b.items, newError(ErrOutcomeUnknown, b.lastErr, errMoved))
+		failAll(b.items, newError(ErrOutcomeUnknown, b.lastErr, errMoved))
 		return
 	}
 	s.requeue(ctx, b.unanswered(), false)
 }
 
 // giveUp ends a batch whose context has ended: all callers have left, the client is closed, or
-// retryTime is over.
+// maxRetryTime is over.
 func (s *sender) giveUp(b *batch) {
 	s.mu.Lock()
 	abandoned := b.waiting == 0 || s.closed
@@ -126,7 +125,7 @@ func (s *sender) giveUp(b *batch) {
 	switch {
 	case abandoned:
 	case b.progress >= sent:
-		answerAll(b.items, newError(ErrOutcomeUnknown, b.lastErr, errTooLong))
+		failAll(b.items, newError(ErrOutcomeUnknown, b.lastErr, errRetriedTooLong))
 	default:
 		s.requeue(s.c.ctx, b.unanswered(), false)
 	}
@@ -146,14 +145,14 @@ func (s *sender) hasMoved(b *batch) bool {
 	return false
 }
 
-// requeue queues items again, in the shards that have them now. None of them was applied. If
+// requeue queues items again, in the shards that now own their keys. None of them was applied. If
 // refresh is true, it first gets a new slot map.
 func (s *sender) requeue(ctx context.Context, items []item, refresh bool) {
 	for i := range items {
 		cl := items[i].call
 		cl.mu.Lock()
 		if !cl.failed {
-			cl.places[items[i].at].batch = nil
+			cl.states[items[i].index].batch = nil
 		}
 		cl.mu.Unlock()
 	}
@@ -172,14 +171,13 @@ func (s *sender) requeue(ctx context.Context, items []item, refresh bool) {
 		parts[to] = append(parts[to], it)
 	}
 	for to, part := range parts {
-		hasInline := slices.ContainsFunc(part, func(it item) bool { return it.inline })
-		to.pushOrFail(part, atomic || hasInline, atomic)
+		to.pushOrFail(part)
 	}
 }
 
-// handle handles the response to an attempt. It answers the callers whose result is final, and
+// handle processes the response to an attempt. It answers the callers whose result is final, and
 // returns what to do for the others.
-func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response) (next step, atLeast time.Duration) {
+func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response) (next step, minWait time.Duration) {
 	switch {
 	case errors.Is(r.err, errStopped) || r.err != nil && ctx.Err() != nil:
 		a.end(false, nil)
@@ -187,7 +185,7 @@ func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response)
 	case r.err != nil:
 		err := r.err
 		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-			// Callers must not take this for the end of their own context.
+			// Callers must not mistake this for the end of their own context.
 			err = &noResponseError{[]string{to.node.String()}, fmt.Errorf("no response within %v", attemptTimeout)}
 		}
 		a.end(false, err)
@@ -198,14 +196,14 @@ func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response)
 	}
 	a.end(false, nil)
 	s.recordAnswer()
-	return s.handleReply(ctx, a, r.reply)
+	return s.handleReply(ctx, a.batch, r.reply), 0
 }
 
 // handleProblem handles an error that concerns the whole batch.
-func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *api.Problem) (next step, atLeast time.Duration) {
+func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *api.Problem) (next step, minWait time.Duration) {
 	b := a.batch
 	if s.c.memory.learnPolicies(p.PolicySets()) {
-		s.limitWaits(b)
+		s.applyTimeout(b)
 	}
 	notApplied := p.Outcome == api.NotApplied
 	a.end(notApplied, p)
@@ -217,7 +215,8 @@ func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *ap
 		return findLeader, 0
 	case p.Code == api.NotLeader:
 		sameShard := p.Shard == nil || *p.Shard == s.shard
-		if sameShard && p.SlotMapVersion <= s.c.dir.routes.Load().version && s.c.dir.setLeader(s.shard, p.Leader) && s.c.dir.target(s.shard) != to {
+		slotMapCurrent := p.SlotMapVersion <= s.c.dir.routes.Load().version
+		if sameShard && slotMapCurrent && s.c.dir.setLeader(s.shard, p.Leader) && s.c.dir.target(s.shard) != to {
 			return redirect, 0
 		}
 		return findLeader, 0
@@ -233,20 +232,20 @@ func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *ap
 	}
 	switch {
 	case b.progress == outcomeUnknown: // this answer does not say what became of an earlier attempt
-		answerAll(b.items, newError(ErrOutcomeUnknown, p, nil))
+		failAll(b.items, newError(ErrOutcomeUnknown, p, nil))
 	case p.Code == api.SessionStale:
 		s.requeue(ctx, b.unanswered(), false)
 	case p.Code == api.CrossShard && !b.atomic: // the client's slot map is outdated
 		s.requeue(ctx, b.unanswered(), true)
 	default:
-		answerAll(b.items, problemError(p))
+		failAll(b.items, problemError(p))
 	}
 	return done, 0
 }
 
-// limitWaits applies the client's timeout to takes that wait for longer, if it now turns out that
-// their policy has a failure rule.
-func (s *sender) limitWaits(b *batch) {
+// applyTimeout applies the client's timeout to waiting takes whose policy has turned out to have a failure
+// rule.
+func (s *sender) applyTimeout(b *batch) {
 	if b.atomic {
 		return
 	}
@@ -261,7 +260,7 @@ func (s *sender) limitWaits(b *batch) {
 	s.c.calls.watch(deadline)
 }
 
-// replaceSession starts a new session, unless another worker has already replaced that of b.
+// replaceSession starts a new session, unless another worker has already replaced b's session.
 func (s *sender) replaceSession(b *batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// largeQueue is how many waiting operations are worth another batch in flight.
+	// largeQueue is the number of queued operations that justifies another batch in flight.
 	largeQueue = 512
-	// retryTime is how long a batch is retried. It is far below the ten minutes for which the store
+	// maxRetryTime is how long a batch is retried. It is far below the ten minutes for which the store
 	// remembers batches.
-	retryTime = 60 * time.Second
+	maxRetryTime = 60 * time.Second
 )
 
 // sender sends the operations of one shard, in batches.
@@ -37,11 +37,11 @@ type sender struct {
 	session  [16]byte
 	seq      uint64 // last sequence number used in the session
 
-	silentSince int64 // last answer, or first unanswered operation if that is later; by Client.now
+	silentSince int64 // last answer, or first unanswered operation if that is later; in Client.now time
 	lastErr     error // of the last call without an answer
 
 	breaker    lease.Breaker
-	lastAnswer atomic.Int64 // by memory.Now
+	lastAnswer atomic.Int64 // in memory.Now time
 }
 
 func newSender(c *Client, shard uint32) *sender {
@@ -57,9 +57,9 @@ func (s *sender) newSession() {
 	s.seq = 0
 }
 
-// push appends items to the queue, in order. It skips items whose call has already failed. If alone
-// is true, the items get their own batch.
-func (s *sender) push(items []item, alone, atomic bool) error {
+// push appends items to the queue, in order. It skips items whose call has already failed. items must not
+// be empty.
+func (s *sender) push(items []item) error {
 	var deadline int64 // the earliest of the calls
 	defer func() { s.c.calls.watch(deadline) }()
 	s.mu.Lock()
@@ -71,11 +71,12 @@ func (s *sender) push(items []item, alone, atomic bool) error {
 		s.silentSince = s.c.now()
 	}
 	var b *batch
-	if n := len(s.queue); n > 0 && !alone {
+	exclusive := needsOwnBatch(items)
+	if n := len(s.queue); n > 0 && !exclusive {
 		b = s.queue[n-1]
 	}
 	if b == nil || !b.hasRoom(items) {
-		b = &batch{sender: s, alone: alone, atomic: atomic, items: newItems()}
+		b = &batch{sender: s, exclusive: exclusive, atomic: items[0].atomic, items: newItems()}
 		s.queue = append(s.queue, b)
 	}
 	for i := 0; i < len(items); {
@@ -85,7 +86,7 @@ func (s *sender) push(items []item, alone, atomic bool) error {
 			if cl.failed {
 				continue
 			}
-			cl.places[items[i].at] = place{batch: b}
+			cl.states[items[i].index] = itemState{batch: b}
 			b.items = append(b.items, items[i])
 			b.bytes += items[i].size()
 			b.waiting++
@@ -104,9 +105,9 @@ func (s *sender) push(items []item, alone, atomic bool) error {
 }
 
 // pushOrFail is like push, but passes an error to the callers.
-func (s *sender) pushOrFail(items []item, alone, atomic bool) {
-	if err := s.push(items, alone, atomic); err != nil {
-		answerAll(items, err)
+func (s *sender) pushOrFail(items []item) {
+	if err := s.push(items); err != nil {
+		failAll(items, err)
 	}
 }
 
@@ -137,13 +138,13 @@ func (s *sender) startWorker() {
 // work sends batches until the queue is empty.
 func (s *sender) work() {
 	defer s.c.running.Done()
-	runtime.Gosched() // see below
+	runtime.Gosched() // let concurrent callers join the first batch
 	s.mu.Lock()
 	s.starting--
 	for len(s.queue) > 0 && !s.closed {
 		b := s.queue[0]
 		s.queue = slices.Delete(s.queue, 0, 1)
-		ctx, cancel := context.WithTimeout(s.c.ctx, retryTime)
+		ctx, cancel := context.WithTimeout(s.c.ctx, maxRetryTime)
 		b.seal(cancel)
 		s.inFlight = append(s.inFlight, b)
 		s.startWorker() // for the rest of the queue
@@ -187,7 +188,7 @@ func (s *sender) close() []*call {
 	return s.waitingCalls()
 }
 
-// waitingCalls returns the calls in all batches. A call may be there several times.
+// waitingCalls returns the calls in all batches. A call may appear more than once.
 func (s *sender) waitingCalls() (waiting []*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,11 +11,11 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// snapshotIdleTimeout is how long a node may send nothing of a snapshot.
+// snapshotIdleTimeout is how long a snapshot download may stall.
 const snapshotIdleTimeout = time.Minute
 
 // SaveSnapshot writes a snapshot of the cluster to w: its policies and buckets. The client's timeout does
-// not apply. If SaveSnapshot fails, w may have a part of the snapshot, which can't be restored.
+// not apply. If SaveSnapshot fails, w may hold a partial snapshot, which can't be restored.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if c.closed.Load() {
 		return errClientClosed
@@ -33,7 +33,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	return err
 }
 
-// saveSnapshot gets a snapshot from one node. begun reports whether w may have got a part of it.
+// saveSnapshot gets a snapshot from one node. begun reports whether anything may have been written to w.
 func (c *Client) saveSnapshot(ctx context.Context, from *endpoint, w io.Writer) (begun bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -49,7 +49,7 @@ func (c *Client) saveSnapshot(ctx context.Context, from *endpoint, w io.Writer) 
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return false, errorOf(resp)
+		return false, readError(resp)
 	}
 	if media := resp.Header.Get("Content-Type"); media != api.MediaSnapshot {
 		return false, newError(ErrInvalidRequest, &notANodeError{req.URL.Redacted(), fmt.Errorf("the response is %q", media)}, nil)
@@ -79,8 +79,8 @@ func (w *watchedReader) Read(p []byte) (int, error) {
 }
 
 // RestoreSnapshot replaces all policies and buckets of the cluster with those of a snapshot, or changes
-// nothing. Without force, it fails if there are any. The snapshot has size bytes. The client's timeout does
-// not apply.
+// nothing. Without force, it fails unless the cluster is empty. size is the snapshot's length in bytes.
+// The client's timeout does not apply.
 func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt, size int64, force bool) (restored api.Snapshot, err error) {
 	if c.closed.Load() {
 		return restored, errClientClosed
@@ -89,7 +89,7 @@ func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt, size
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
 	x := newExchange(http.MethodPut, "/v1/snapshot")
-	x.answer, x.snapshot, x.size = &restored, snapshot, size
+	x.result, x.snapshot, x.size = &restored, snapshot, size
 	if force {
 		x.query.Set("force", "true")
 	}

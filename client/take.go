@@ -24,7 +24,7 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	}
 	decided := false
 	if c.memory.Len() > 0 && cost > 0 && it.isPlain() && ctx.Err() == nil {
-		err, decided = c.memory.take(ctx, policy, key, cost, &d)
+		decided, err = c.memory.take(ctx, policy, key, cost, &d)
 	}
 	if !decided || err == nil && !d.Allowed && it.MaxWait > 0 { // only the store can reserve tokens
 		d, _, err = c.do(ctx, it, nil)
@@ -52,7 +52,7 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, op
 }
 
 // Refund returns the tokens of an allowed take. For any other decision it does nothing. A
-// bucket never gets fuller than its burst.
+// bucket never holds more than its burst.
 //
 // If the store decided the take, a second refund has no effect, even from another client, for as long as
 // the store remembers the first (see [RequestID]). If the take was decided from memory, the caller must
@@ -77,8 +77,8 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 // RefundN returns cost tokens to key. Two calls refund twice, unless they share a [RequestID].
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (RefundResult, error) {
 	it := item{policy: policy, Op: api.Op{Kind: api.Refund, Key: key, Cost: cost}}
-	d, x, err := c.do(ctx, it, opts)
-	return RefundResult{State: d.State, Refunded: x.refunded, Duplicate: d.Duplicate}, err
+	d, extra, err := c.do(ctx, it, opts)
+	return RefundResult{State: d.State, Refunded: extra.refunded, Duplicate: d.Duplicate}, err
 }
 
 // Reset makes a bucket full again.
@@ -88,41 +88,41 @@ func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOpti
 }
 
 // do sends one item to the store and waits for the answer.
-func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision, x details, err error) {
+func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision, extra details, err error) {
 	if len(opts) > 0 {
 		it = applyOptions(it, opts)
 	}
 	if err := it.check(); err != nil {
-		return d, x, err
+		return d, extra, err
 	}
 	if err := ctx.Err(); err != nil {
-		return d, x, newError(ErrUnavailable, nil, err)
+		return d, extra, newError(ErrUnavailable, nil, err)
 	}
 	if c.closed.Load() {
-		return d, x, errClientClosed
+		return d, extra, errClientClosed
 	}
 	traceparent, end := c.trace(ctx, it.Kind.String(), it.policy)
 	defer func() { end(err) }()
-	r, err := c.dir.ready(ctx)
+	r, err := c.dir.awaitRoutes(ctx)
 	if err != nil {
-		return d, x, err
+		return d, extra, err
 	}
 	s := r.sender(&it)
 	if err := s.admit(ctx, &it); err != nil {
-		return d, x, err
+		return d, extra, err
 	}
 	cl := c.calls.new(ctx, 1)
 	if it.Kind == api.Take && c.memory.hasRule(it.policy) {
 		cl.deadline.Store(c.now() + int64(c.timeout))
 	}
 	it.call, cl.traceparent = cl, traceparent
-	if err := s.push([]item{it}, it.inline, false); err != nil {
-		return d, x, err
+	if err := s.push([]item{it}); err != nil {
+		return d, extra, err
 	}
 	cl.wait(ctx)
-	d, x, err = cl.out[0].Decision, cl.details, cl.out[0].Err
+	d, extra, err = cl.results[0].Decision, cl.details, cl.results[0].Err
 	c.calls.recycle(cl)
-	return d, x, err
+	return d, extra, err
 }
 
 // applyOptions returns a copy of the item with options applied. A separate function keeps the item of a

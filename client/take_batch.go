@@ -23,7 +23,7 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 		o(&cfg)
 	}
 	if cfg.atomic && len(requests) > api.MaxBatch {
-		return nil, problemError(api.NewProblem(api.InvalidRequest, "an atomic batch has at most %d requests", api.MaxBatch))
+		return nil, invalidRequest("an atomic batch has at most %d requests", api.MaxBatch)
 	}
 	if cfg.atomic || countFitting(requests) == len(requests) {
 		return c.takeBatch(ctx, requests, cfg)
@@ -40,10 +40,7 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 			return nil, err
 		}
 		if err != nil {
-			for range part {
-				results = append(results, BatchResult{Err: err})
-			}
-			continue
+			rs = slices.Repeat([]BatchResult{{Err: err}}, len(part))
 		}
 		results = append(results, rs...)
 	}
@@ -56,7 +53,7 @@ func countFitting(requests []Request) int {
 	for i := range requests {
 		r := &requests[i]
 		size += len(r.Key) + len(r.RequestID) + 16 + 64*(len(r.Limits)+len(r.Costs))
-		if i == api.MaxBatch || i > 0 && size > batchBytes {
+		if i == api.MaxBatch || i > 0 && size > maxBatchBytes {
 			return i
 		}
 	}
@@ -83,7 +80,7 @@ func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchCon
 		return results, err
 	}
 	if c.memory.takeAll(requests, cl) {
-		return cl.out, nil
+		return cl.results, nil
 	}
 	bounded, cancel := c.withTimeout(ctx)
 	defer cancel()
@@ -102,7 +99,7 @@ func (c *Client) dispatch(ctx context.Context, cl *call, requests []Request, cfg
 		end(failed)
 	}()
 	cl.traceparent = traceparent
-	r, err := c.dir.ready(ctx)
+	r, err := c.dir.awaitRoutes(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -111,30 +108,30 @@ func (c *Client) dispatch(ctx context.Context, cl *call, requests []Request, cfg
 		return nil, err
 	}
 	if len(parts) == 0 { // every request was invalid
-		return cl.out, nil
+		return cl.results, nil
 	}
 	for _, p := range parts {
 		if err := p.sender.admit(ctx, &p.items[0]); err != nil {
-			answerAll(p.items, err)
+			failAll(p.items, err)
 			continue
 		}
-		p.sender.pushOrFail(p.items, p.alone || cfg.atomic, cfg.atomic)
+		p.sender.pushOrFail(p.items)
 		freeItems(p.items)
 	}
 	cl.wait(ctx)
-	return cl.out, nil
+	return cl.results, nil
 }
 
-// splitByShard groups the open requests of a call. Invalid ones get their error as a result.
-func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batchConfig) ([]part, error) {
-	parts := make([]part, 0, 8)
+// splitByShard groups the unanswered requests of a call by shard. Invalid ones get their error as a result.
+func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batchConfig) ([]shardPart, error) {
+	parts := make([]shardPart, 0, 8)
 	at := 0 // index of the last part used
 	for i := range requests {
-		if cl.places[i].answered {
+		if cl.states[i].answered {
 			continue
 		}
 		it := requests[i].item()
-		it.call, it.at, it.atomic = cl, i, cfg.atomic
+		it.call, it.index, it.atomic = cl, i, cfg.atomic
 		if !cfg.atomic && cl.deadline.Load() == 0 && c.memory.hasRule(it.policy) {
 			cl.deadline.Store(c.now() + int64(c.timeout))
 		}
@@ -142,8 +139,8 @@ func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batch
 			if cfg.atomic {
 				return nil, fmt.Errorf("request %d: %w", i, err)
 			}
-			cl.out[i].Err = err
-			cl.places[i].answered = true
+			cl.results[i].Err = err
+			cl.states[i].answered = true
 			cl.missing--
 			continue
 		}
@@ -152,29 +149,23 @@ func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batch
 			s = parts[0].sender // the store says whether all keys are in the same shard
 		}
 		if len(parts) == 0 || parts[at].sender != s {
-			at = slices.IndexFunc(parts, func(p part) bool { return p.sender == s })
+			at = slices.IndexFunc(parts, func(p shardPart) bool { return p.sender == s })
 			if at < 0 {
 				at = len(parts)
-				parts = append(parts, part{sender: s, items: newItems()})
+				parts = append(parts, shardPart{sender: s, items: newItems()})
 			}
 		}
-		p := &parts[at]
-		p.items = append(p.items, it)
-		p.alone = p.alone || it.inline
+		parts[at].items = append(parts[at].items, it)
 	}
 	if cfg.atomic {
-		size := 0
-		for i := range parts[0].items {
-			size += parts[0].items[i].size()
-		}
-		if size > atomicBytes {
-			return nil, problemError(api.NewProblem(api.PayloadTooLarge, "the atomic batch is too large: %d bytes, of at most %d", size, atomicBytes))
+		if size := totalSize(parts[0].items); size > maxAtomicBytes {
+			return nil, problemError(api.NewProblem(api.PayloadTooLarge, "the atomic batch is too large: %d bytes, of at most %d", size, maxAtomicBytes))
 		}
 	}
 	return parts, nil
 }
 
-// policy returns the name for an item's policy.
+// policy returns the policy name to send, which differs for anonymous requests.
 func (r *Request) policy() string {
 	if r.Anonymous {
 		return api.Anonymous(r.Policy)
@@ -182,10 +173,18 @@ func (r *Request) policy() string {
 	return r.Policy
 }
 
+// isPlainTake reports whether r is a take without options that only the store can handle.
+func (r *Request) isPlainTake() bool {
+	return r.kind == api.Take && r.Cost >= 0 &&
+		r.RequestID == "" && r.MaxWait == 0 && !r.Overdraw && r.Costs == nil && r.Limits == nil
+}
+
 // item returns the operation for a request.
 func (r *Request) item() item {
-	it := item{policy: r.policy(), Op: api.Op{Kind: r.kind, Key: r.Key, Cost: r.Cost, RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw}}
-	it.Costs = api.NewCosts(r.Costs)
+	it := item{policy: r.policy(), Op: api.Op{
+		Kind: r.kind, Key: r.Key, Cost: r.Cost, Costs: api.NewCosts(r.Costs),
+		RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
+	}}
 	if it.Cost == 0 {
 		it.Cost = 1
 	}
@@ -195,9 +194,8 @@ func (r *Request) item() item {
 	return it
 }
 
-// part is the part of a batch that goes to one shard.
-type part struct {
+// shardPart is the part of a batch that goes to one shard.
+type shardPart struct {
 	sender *sender
 	items  []item
-	alone  bool // don't batch with other callers' items
 }

@@ -23,15 +23,16 @@ func (c *Client) trace(ctx context.Context, operation, policy string) (tracepare
 	return c.tracer(ctx, operation, policy)
 }
 
-// setTraces names the sampled traces of a batch in the headers of its request. If there are none, it names
-// one that isn't sampled, so that the node doesn't begin its own.
+// setTraces lists the sampled traces of a batch in the request headers. If none is sampled, it sends an
+// unsampled one, so that the node doesn't start its own trace.
 func (b *batch) setTraces(h http.Header) {
 	var sampled []string
 	last := ""
 	for i := range b.items {
 		if cl := b.items[i].call; cl != nil && cl.traceparent != "" && cl.traceparent != last {
 			last = cl.traceparent
-			if last[len(last)-1]&1 == 1 && len(sampled) < api.MaxTraces {
+			isSampled := last[len(last)-1]&1 == 1 // a traceparent ends with its flags
+			if isSampled && len(sampled) < api.MaxTraces {
 				sampled = append(sampled, last)
 			}
 		}

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -14,7 +13,7 @@ import (
 type Rule int
 
 const (
-	// Closed lets the take fail.
+	// Closed fails the take.
 	Closed Rule = iota
 	// Open allows the take without charging it.
 	Open
@@ -49,8 +48,8 @@ func (m *memory) applyRule(ctx context.Context, policy, key string, cost int64, 
 		return false
 	}
 	set := m.policy(policy)
-	if set == nil && errors.Is(err, errBreaker) && ctx.Err() == nil { // after other errors, the nodes were asked already
-		m.askPolicy(ctx, policy, key)
+	if set == nil && errors.Is(err, errBreakerOpen) && ctx.Err() == nil { // after other errors, the nodes were asked already
+		m.fetchPolicy(ctx, policy, key)
 		set = m.policy(policy)
 	}
 	open := Decision{Allowed: true, Cost: cost, State: State{Policy: policy, Key: key, Source: api.SourceOpen}}
@@ -62,7 +61,8 @@ func (m *memory) applyRule(ctx context.Context, policy, key string, cost int64, 
 	}
 	if set.Mode == api.Soft && set.Enforcement == api.Enforce {
 		// A soft bucket in this process can decide without the store.
-		if m.Put(m.Now(), policy, key, set, nil); m.takeNow(policy, key, cost, d) {
+		m.Put(m.Now(), policy, key, set, nil)
+		if m.takeNow(policy, key, cost, d) {
 			return true
 		}
 	}
@@ -79,46 +79,14 @@ func (m *memory) applyRule(ctx context.Context, policy, key string, cost int64, 
 	return true
 }
 
-// askPolicy asks all nodes for a policy that the client does not know. A node that can't decide sends it
-// with its error.
-//
-// In each outage, only the first takes of a policy wait for this. Later, the breaker's probes ask.
-func (m *memory) askPolicy(ctx context.Context, policy, key string) {
-	ctx, cancel := m.c.withTimeout(ctx)
-	defer cancel()
-	done := make(chan struct{})
-	if first, asked := m.asked.LoadOrStore(policy, done); asked {
-		select {
-		case <-first.(chan struct{}):
-		case <-ctx.Done():
-		}
-		return
-	}
-	defer close(done)
-	it := item{policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}
-	b := &batch{sender: m.c.dir.routes.Load().sender(&it), items: []item{it}}
-	body := b.encode()
-	var asking sync.WaitGroup
-	for _, e := range m.c.dir.all() {
-		asking.Go(func() {
-			r := (&attempt{batch: b, body: body}).post(ctx, m.c, target{node: e})
-			defer r.free()
-			if r.problem != nil && m.learnPolicies(r.problem.PolicySets()) || r.reply != nil && m.learnPolicies(r.reply.Sets) {
-				cancel() // one answer is enough
-			}
-		})
-	}
-	asking.Wait()
-}
-
-// applyRules applies failure rules to the failed requests of a batch. If err is not nil, these are
-// all that were not decided from memory.
+// applyRules applies failure rules to the failed requests of a batch. If err is not nil, every request
+// that was not decided from memory has failed.
 func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call, results []BatchResult, err error) ([]BatchResult, error) {
 	decided := err == nil
 	if err != nil {
-		results = cl.out
+		results = cl.results
 		for i := range results {
-			if cl.places[i].answered {
+			if cl.states[i].answered {
 				decided = true
 			} else {
 				results[i].Err = err
@@ -147,8 +115,10 @@ func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call, r
 // hasRule reports whether a failure rule may decide takes of a policy. Then the client's timeout
 // applies even if the context has a later deadline.
 func (m *memory) hasRule(policy string) bool {
-	set := m.policy(policy)
-	return set != nil && set.Unavailable != api.FailClosed || set == nil && m.c.defaultRule != Closed
+	if set := m.policy(policy); set != nil {
+		return set.Unavailable != api.FailClosed
+	}
+	return m.c.defaultRule != Closed
 }
 
 // sinceLastAnswer returns how long ago the shard of key last answered.

@@ -12,24 +12,24 @@ import (
 // concurrent use.
 //
 // A failure opens the breaker. Then it lets through one call at a time, as a probe, at
-// growing intervals. Any success closes it, even of a call that started earlier.
+// growing intervals. Any success closes it, even from a call that started earlier.
 type Breaker struct {
 	open atomic.Bool
 
-	mu      sync.Mutex
-	wait    int64 // nanoseconds between probes, without the jitter
-	probe   int64 // when the next probe may start
-	probing bool  // a probe is running
-	opened  int64 // when the breaker opened
+	mu        sync.Mutex
+	wait      int64 // nanoseconds between probes, without the jitter
+	nextProbe int64 // when the next probe may start
+	probing   bool  // a probe is running
+	openedAt  int64 // when the breaker opened
 }
 
-// The wait between probes doubles from the first to the last.
+// The wait between probes doubles from minProbeWait up to maxProbeWait.
 const (
-	firstProbe = int64(100 * time.Millisecond)
-	lastProbe  = int64(2 * time.Second)
-	// lostProbe is how long to wait for the outcome of a probe. Its caller may have given up
+	minProbeWait = int64(100 * time.Millisecond)
+	maxProbeWait = int64(2 * time.Second)
+	// probeTimeout is how long to wait for the outcome of a probe. Its caller may have given up
 	// without reporting one.
-	lostProbe = int64(10 * time.Second)
+	probeTimeout = int64(10 * time.Second)
 )
 
 // IsOpen reports whether the breaker is open.
@@ -39,15 +39,15 @@ func (b *Breaker) IsOpen() bool { return b.open.Load() }
 func (b *Breaker) Since() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.opened
+	return b.openedAt
 }
 
-// IsStale reports whether a probe has been due for a while, because there were no calls. The store may have
-// been back for a long time then.
+// IsStale reports whether a probe has been due for a while, because there were no calls. In that case, the
+// store may have recovered long ago.
 func (b *Breaker) IsStale(now int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return now > b.probe+int64(time.Second)
+	return now > b.nextProbe+int64(time.Second)
 }
 
 // Allow reports whether a call may go to the store. If so, the caller must report its outcome
@@ -61,10 +61,10 @@ func (b *Breaker) Allow(now int64) bool {
 	switch {
 	case !b.open.Load():
 		return true
-	case now < b.probe:
+	case now < b.nextProbe:
 		return false
 	}
-	b.probe, b.probing = now+lostProbe, true
+	b.nextProbe, b.probing = now+probeTimeout, true
 	return true
 }
 
@@ -88,13 +88,13 @@ func (b *Breaker) Failure(now int64) (opened bool) {
 	defer b.mu.Unlock()
 	switch opened = !b.open.Load(); {
 	case opened:
-		b.opened = now
+		b.openedAt = now
 	case !b.probing: // a call that started before the breaker opened
 		return false
 	}
 	b.probing = false
-	b.wait = min(max(2*b.wait, firstProbe), lastProbe)
-	b.probe = now + b.wait/2 + rand.Int64N(b.wait/2) // so that clients do not probe all at once
+	b.wait = min(max(2*b.wait, minProbeWait), maxProbeWait)
+	b.nextProbe = now + b.wait/2 + rand.Int64N(b.wait/2) // so that clients do not probe all at once
 	b.open.Store(true)
 	return opened
 }

@@ -16,28 +16,29 @@ import (
 type bucket struct {
 	fast *fastPath
 
-	mu     sync.Mutex
-	state  *StoreState
-	at     int64   // when levels were last refilled
-	levels []level // one per limit in state.Set; they include the tokens in the pot
-	spent  int64   // tokens that no sync has reported yet
-	used   bool    // there was a take since the last sync
-	ended  bool    // no more takes
+	mu         sync.Mutex
+	state      *StoreState
+	refilledAt int64   // when levels were last refilled
+	levels     []level // one per limit in state.Set; they include the tokens in the pot
+	spent      int64   // tokens that no sync has reported yet
+	used       bool    // there was a take since the last sync
+	ended      bool    // no more takes
 }
 
-// potLife bounds the time between two refills, and so how much the order of refilling and
+// potLifetime bounds the time between two refills, and so how much the order of refilling and
 // spending can matter.
-const potLife = int64(10 * time.Millisecond)
+const potLifetime = int64(10 * time.Millisecond)
 
 // newBucket returns a full bucket.
 func newBucket(fast *fastPath, state *StoreState, now int64) *bucket {
-	b := &bucket{fast: fast, state: state, at: now, levels: make([]level, len(state.Set.Limits))}
+	b := &bucket{fast: fast, state: state, refilledAt: now, levels: make([]level, len(state.Set.Limits))}
 	for i := range b.levels {
 		b.levels[i] = level{tokens: state.Set.Limits[i].Burst}
 	}
 	return b
 }
 
+// take decides a take that the fast path could not.
 func (b *bucket) take(now, cost int64) Outcome {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -45,7 +46,7 @@ func (b *bucket) take(now, cost int64) Outcome {
 		return out
 	}
 	if b.ended || cost > b.state.minBurst {
-		return Outcome{Verdict: AskStore} // which rejects it with an explanation
+		return Outcome{Verdict: AskStore} // the store explains why a cost is too high
 	}
 	b.used = true
 	b.advance(now)
@@ -55,9 +56,9 @@ func (b *bucket) take(now, cost int64) Outcome {
 	return b.fillPot(now, cost)
 }
 
-// advance ends the pot, refills the levels, and charges them what was spent. b.mu is held.
+// advance closes the pot, refills the levels, and charges them what was spent. b.mu is held.
 func (b *bucket) advance(now int64) {
-	now = max(now, b.at)
+	now = max(now, b.refilledAt)
 	var spent int64
 	if p := b.fast.pot.Swap(nil); p != nil {
 		spent = p.close()
@@ -65,10 +66,10 @@ func (b *bucket) advance(now int64) {
 	b.fast.denial.Store(nil)
 	for i := range b.levels {
 		l := &b.state.Set.Limits[i]
-		b.levels[i].advance(l, b.at, now)
+		b.levels[i].advance(l, b.refilledAt, now)
 		b.levels[i].charge(l, now, spent)
 	}
-	b.at = now
+	b.refilledAt = now
 	b.spent += spent
 	b.used = b.used || spent > 0
 }
@@ -78,7 +79,7 @@ func (b *bucket) advance(now int64) {
 func (b *bucket) deny(now, cost int64) *denial {
 	wait, binding := int64(0), 0
 	for i := range b.levels {
-		if w := b.levels[i].wait(&b.state.Set.Limits[i], now, cost); w > wait {
+		if w := b.levels[i].timeUntil(&b.state.Set.Limits[i], now, cost); w > wait {
 			wait, binding = w, i
 		}
 	}
@@ -88,8 +89,8 @@ func (b *bucket) deny(now, cost int64) *denial {
 	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
 	d := &denial{
 		minCost: cost, maxCost: cost, binding: binding, state: b.state, left: max(0, v.tokens),
-		retryAt: now + wait, resetAt: now + v.wait(l, now, l.Burst),
-		until: now + min(wait, potLife), // not longer, so that the next sync notices the demand
+		retryAt: now + wait, resetAt: now + v.timeUntil(l, now, l.Burst),
+		until: now + min(wait, potLifetime), // not longer, so that the next sync notices the demand
 	}
 	b.fast.denial.Store(d)
 	return d
@@ -98,7 +99,7 @@ func (b *bucket) deny(now, cost int64) *denial {
 // fillPot puts the tokens of the levels into a new pot, and spends cost of them. Call advance
 // first. There must be enough tokens.
 func (b *bucket) fillPot(now, cost int64) Outcome {
-	p := &pot{state: b.state, granted: api.MaxCost, until: now + potLife}
+	p := &pot{state: b.state, granted: api.MaxCost, until: now + potLifetime}
 	for i := range b.levels {
 		v := &b.levels[i]
 		p.granted = min(p.granted, v.tokens)
@@ -114,7 +115,7 @@ func (b *bucket) fillPot(now, cost int64) Outcome {
 	p.perToken = perToken(l)
 	switch {
 	case !isWindow(l):
-		p.resetAt = now + v.wait(l, now, l.Burst)
+		p.resetAt = now + v.timeUntil(l, now, l.Burst)
 	case v.end != 0:
 		p.resetAt = v.end
 	default:
@@ -140,7 +141,7 @@ func (b *bucket) fullAt(now int64) int64 {
 	at := now
 	for i := range b.levels {
 		l := &b.state.Set.Limits[i]
-		at = max(at, now+b.levels[i].wait(l, now, l.Burst))
+		at = max(at, now+b.levels[i].timeUntil(l, now, l.Burst))
 	}
 	return at
 }
@@ -162,12 +163,13 @@ func (b *bucket) update(now, asked int64, state *StoreState) {
 	b.state = state
 	for i := range b.levels {
 		l, v := &state.Set.Limits[i], &b.levels[i]
-		here := *v
+		local := *v
 		v.setTo(l, now, state.Values[i])
 		v.charge(l, now, b.spent)
-		if !edited && !isWindow(l) && v.less(here) {
-			if v.refill(l, now-asked); here.less(*v) {
-				*v = here
+		if !edited && !isWindow(l) && v.less(local) {
+			v.refill(l, now-asked)
+			if local.less(*v) {
+				*v = local
 			}
 		}
 	}
@@ -189,9 +191,9 @@ func (b *bucket) refund(now, tokens int64) bool {
 	return true
 }
 
-// takeSpent returns the spent tokens, which the caller charges in the store, and whether
+// drainSpent returns the spent tokens, which the caller charges in the store, and whether
 // there was a take since the last call.
-func (b *bucket) takeSpent(now int64) (spent int64, used bool) {
+func (b *bucket) drainSpent(now int64) (spent int64, used bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
@@ -200,8 +202,8 @@ func (b *bucket) takeSpent(now int64) (spent int64, used bool) {
 	return spent, used
 }
 
-// keepSpent takes back tokens from takeSpent that the store has not charged.
-func (b *bucket) keepSpent(tokens int64) {
+// restoreSpent takes back tokens from drainSpent that the store has not charged.
+func (b *bucket) restoreSpent(tokens int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.spent += tokens

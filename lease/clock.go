@@ -41,24 +41,24 @@ type machineClock struct {
 
 	bootStart, awakeStart int64
 
-	suspended atomic.Int64 // time suspended since the start
-	apart     atomic.Int64 // wall - awake when suspended was last updated
-	checked   atomic.Int64 // awake when the two clocks were last compared
+	suspended  atomic.Int64 // time suspended since the start
+	wallOffset atomic.Int64 // wall - awake when suspended was last updated
+	checked    atomic.Int64 // awake when the two clocks were last compared
 }
 
 func newMachineClock(boot, awake func() int64, both func() (wall, awake int64)) *machineClock {
 	c := &machineClock{boot: boot, awake: awake, both: both, bootStart: boot()}
 	wall, start := both()
 	c.awakeStart = start
-	c.apart.Store(wall - start)
+	c.wallOffset.Store(wall - start)
 	c.checked.Store(start)
 	return c
 }
 
 const (
-	// noise is how far the clocks may seem to jump because they are not read at the same
+	// maxReadSkew is how far the clocks may seem to jump because they are not read at the same
 	// instant. A suspended machine takes longer than that to resume.
-	noise = int64(time.Millisecond)
+	maxReadSkew = int64(time.Millisecond)
 
 	// maxGap is how far the monotonic clock may advance between two comparisons. It is too
 	// short for a suspension to go unnoticed: the monotonic clock runs for milliseconds
@@ -77,12 +77,12 @@ func (c *machineClock) Now() time.Duration {
 // check updates suspended and returns the monotonic time.
 func (c *machineClock) check() int64 {
 	wall, awake := c.both()
-	if moved := wall - awake - c.apart.Load(); moved > noise || moved < -noise {
+	if moved := wall - awake - c.wallOffset.Load(); moved > maxReadSkew || moved < -maxReadSkew {
 		suspended := c.boot() - c.bootStart - (awake - c.awakeStart)
 		for old := c.suspended.Load(); old < suspended && !c.suspended.CompareAndSwap(old, suspended); {
 			old = c.suspended.Load()
 		}
-		c.apart.Store(wall - awake)
+		c.wallOffset.Store(wall - awake)
 	}
 	c.checked.Store(awake) // last, because callers that skip the check rely on suspended
 	return awake

@@ -3,7 +3,7 @@
 // a local bucket, for when the store does not answer. The Go client and the nodes share this
 // code.
 //
-// A [Table] holds the keys, and a [Driver] runs it by a clock. To use them:
+// A [Table] holds the keys, and a [Driver] runs its timers. To use them:
 //
 //  1. Create a driver with [NewDriver]. [Config.Send] sends a [Request] to the store.
 //  2. Create a key's entry with [Table.Put] once you know its limits, for example from the
@@ -25,7 +25,7 @@
 //     of its life, counted from before the request. So the store learns what was spent
 //     before the lease expires, even if clocks run at slightly different speeds.
 //   - The store learns exactly how much of a lease was spent, once nobody can spend from it
-//     any more. If the lease arrived too late or not at all, that is nothing.
+//     any more. If the lease arrived too late or not at all, it is reported as unspent.
 //   - A denial is remembered until the store's retry time, but for at most one second. So
 //     callers that were denied may notice a refund, a reset or an edited policy up to a
 //     second late. Callers that are allowed notice an edit when their lease ends.

@@ -8,30 +8,30 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Driver runs a [Table] by a clock. Its user only has to send requests to the store; see
-// [Config.Send]. It is safe for concurrent use.
+// Driver connects a [Table] to a clock and runs its timers. Its user only has to send requests to the
+// store; see [Config.Send]. It is safe for concurrent use.
 type Driver struct {
 	*Table
 	clock Clock
 
-	mu     sync.Mutex
-	closed bool
-	stop   func() // stops the timer that calls tick
-	busy   int    // requests without an answer, plus running calls of tick and Close
-	idle   func() // closes done
-	done   chan struct{}
+	mu        sync.Mutex
+	closed    bool
+	stopTimer func() // stops the timer that calls tick
+	busy      int    // requests without an answer, plus running calls of tick and Close
+	closeDone func() // closes done
+	done      chan struct{}
 }
 
 // NewDriver returns a driver with an empty table. It sets [Config.Wake] itself.
 func NewDriver(clock Clock, cfg Config) *Driver {
-	d := &Driver{clock: clock, stop: func() {}, done: make(chan struct{})}
-	d.idle = sync.OnceFunc(func() { close(d.done) })
+	d := &Driver{clock: clock, stopTimer: func() {}, done: make(chan struct{})}
+	d.closeDone = sync.OnceFunc(func() { close(d.done) })
 	send := cfg.Send
 	cfg.Send = func(r *Request) {
 		d.begin()
 		send(r)
 	}
-	cfg.Wake, cfg.ended = d.wake, d.end
+	cfg.Wake, cfg.onRequestEnd = d.wake, d.end
 	d.Table = NewTable(cfg)
 	return d
 }
@@ -39,12 +39,13 @@ func NewDriver(clock Clock, cfg Config) *Driver {
 // Now returns the time to pass to the table, in nanoseconds. It is never 0.
 func (d *Driver) Now() int64 { return int64(d.clock.Now()) + 1 }
 
+// wake implements [Config.Wake].
 func (d *Driver) wake(at int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stop()
+	d.stopTimer()
 	if !d.closed {
-		d.stop = d.clock.AfterFunc(time.Duration(max(0, at-d.Now())), d.tick)
+		d.stopTimer = d.clock.AfterFunc(time.Duration(max(0, at-d.Now())), d.tick)
 	}
 }
 
@@ -60,6 +61,7 @@ func (d *Driver) tick() {
 	d.end()
 }
 
+// begin counts work that Close waits for. end marks it as finished.
 func (d *Driver) begin() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -71,7 +73,7 @@ func (d *Driver) end() {
 	defer d.mu.Unlock()
 	d.busy--
 	if d.busy == 0 && d.closed {
-		d.idle()
+		d.closeDone()
 	}
 }
 
@@ -82,7 +84,7 @@ func (d *Driver) Close(ctx context.Context) {
 	d.mu.Lock()
 	d.closed = true
 	d.busy++
-	d.stop()
+	d.stopTimer()
 	d.mu.Unlock()
 	d.Table.Close(d.Now())
 	d.end()
@@ -92,7 +94,7 @@ func (d *Driver) Close(ctx context.Context) {
 	}
 }
 
-// maxWaits is how often a take waits for a lease. If other callers spend it each time, the
+// maxWaits is how many times a take waits for a lease. If other callers spend it each time, the
 // take goes to the store.
 const maxWaits = 3
 

@@ -12,7 +12,7 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	AskStore Verdict = iota // send the take to the store: a lease would not pay, or the cost is too high
+	AskStore Verdict = iota // send the take to the store: a lease would not pay off, or the cost is too high
 	Allowed                 // the tokens were spent
 	Denied                  // there were too few tokens
 	Wait                    // a lease was requested; call Take again once Outcome.Wait is done
@@ -50,10 +50,10 @@ type StoreState struct {
 // tokens of a lease (leased.go). In mode soft, it is filled from a bucket in this process,
 // which is synced with the store (soft.go).
 type Entry struct {
-	t           *Table
+	table       *Table
 	next        atomic.Pointer[Entry] // in the same chain of the table
 	policy, key string
-	mode        uint8 // the policy's; never changes, because another mode gets a new entry
+	mode        uint8 // never changes; if the policy's mode does, the key gets a new entry
 
 	fastPath // spends from the lease or the soft bucket
 
@@ -85,7 +85,7 @@ func (e *Entry) Take(now, cost int64) Outcome {
 	// This is fastPath.take, but it also renews a lease that runs low.
 	if p := e.pot.Load(); p != nil && now < p.until {
 		if left, ok := p.spend(cost); ok {
-			if left < p.low && !p.renewed.Load() {
+			if left < p.renewBelow && !p.renewed.Load() {
 				e.renew(now, p)
 			}
 			return p.allowed(now, left)
@@ -151,13 +151,13 @@ func (e *Entry) Learn(now int64, set *api.SetInfo, res *api.Result) {
 		e.ending = true
 		e.closeLease(now)
 		e.denial.Store(nil)
-		e.t.checkAt(e, now)
+		e.table.checkAt(e, now)
 	case e.mode == api.Strict:
-		e.update(now, e.t.newState(set, res))
+		e.update(now, e.table.newState(set, res))
 	}
 }
 
-// fits reports whether the entry can stay if its policy is now set.
+// fits reports whether the entry is still valid for the policy that set describes.
 func (e *Entry) fits(set *api.SetInfo) bool { return needsEntry(set) && set.Mode == e.mode }
 
 // ForgetDenial makes the next take ask the store again. Call it after this process has
@@ -174,11 +174,11 @@ func (e *Entry) update(now int64, state *StoreState) {
 	if e.local == nil {
 		e.local = newBucket(new(fastPath), state, now)
 	}
-	e.local.takeSpent(now) // the store never charges it
+	e.local.drainSpent(now) // the store never charges it
 	e.local.update(now, now, state)
 }
 
-// check does what is due, and returns when to check again. 0 means never.
+// check runs the entry's periodic maintenance, and returns when to check again. 0 means never.
 func (e *Entry) check(now int64) int64 {
 	e.mu.Lock()
 	defer e.unlock()
@@ -199,7 +199,7 @@ func (e *Entry) check(now int64) int64 {
 	return now + localInterval
 }
 
-// end returns what the entry holds, and removes it. e.mu is held.
+// end returns the lease or sends a final sync, and removes the entry from the table. e.mu is held.
 func (e *Entry) end(now int64) {
 	if e.ended {
 		return
@@ -211,7 +211,7 @@ func (e *Entry) end(now int64) {
 	case api.Soft:
 		e.endSoft(now)
 	}
-	e.t.remove(e)
+	e.table.remove(e)
 }
 
 // unlock releases e.mu and sends the waiting requests.
@@ -220,6 +220,6 @@ func (e *Entry) unlock() {
 	e.outbox = nil
 	e.mu.Unlock()
 	for _, r := range requests {
-		e.t.cfg.Send(r)
+		e.table.cfg.Send(r)
 	}
 }

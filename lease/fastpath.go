@@ -38,16 +38,16 @@ func (f *fastPath) denied(now, cost int64) *denial {
 // charged, in the store or in a local bucket. Concurrent takes share only an atomic counter,
 // not a lock.
 type pot struct {
-	tokens  atomic.Int64 // tokens left, or closed
+	tokens  atomic.Int64 // tokens left, or potClosed
 	renewed atomic.Bool  // the next lease was requested, because this one runs low
 
 	// These never change.
-	until   int64 // when the pot expires
-	granted int64 // tokens at the start
-	low     int64 // with fewer tokens left, the next lease is requested
-	extra   int64 // tokens of the bucket that are not in the pot
-	binding int   // index in state.Set.Limits of the tightest limit
-	state   *StoreState
+	until      int64 // when the pot expires
+	granted    int64 // tokens at the start
+	renewBelow int64 // with fewer tokens left, the next lease is requested
+	extra      int64 // tokens of the bucket that are not in the pot
+	binding    int   // index in state.Set.Limits of the tightest limit
+	state      *StoreState
 
 	// If nobody spends from the pot, the bucket is full at resetAt. Each token spent adds
 	// perToken nanoseconds. For a lease, perToken is 0: the store has already charged all its
@@ -58,10 +58,11 @@ type pot struct {
 	id          api.HoldID
 	requestedAt int64
 
-	counted int64 // spent tokens that demand includes; guarded by Entry.mu
+	counted int64 // spent tokens already added to the demand; guarded by Entry.mu
 }
 
-const closed = -1
+// potClosed is the value of pot.tokens once nothing more may be spent.
+const potClosed = -1
 
 // spend takes cost tokens, or none.
 func (p *pot) spend(cost int64) (left int64, ok bool) {
@@ -94,9 +95,9 @@ func (p *pot) refund(tokens int64) bool {
 func (p *pot) spent() int64 { return p.granted - p.tokens.Load() }
 
 // close closes the pot and returns the tokens that were spent from it. Call it only once.
-func (p *pot) close() (spent int64) { return p.granted - p.tokens.Swap(closed) }
+func (p *pot) close() (spent int64) { return p.granted - p.tokens.Swap(potClosed) }
 
-// allowed returns the outcome of a take that left so many tokens in the pot.
+// allowed returns the outcome of an allowed take. left is what remains in the pot.
 func (p *pot) allowed(now, left int64) Outcome {
 	return Outcome{
 		Verdict: Allowed, Binding: p.binding, State: p.state, Left: left + p.extra,
@@ -104,7 +105,7 @@ func (p *pot) allowed(now, left int64) Outcome {
 	}
 }
 
-// denial says that takes of minCost to maxCost tokens are denied until the time until.
+// denial is a cached denial. Until it expires, it applies to all takes of minCost to maxCost tokens.
 type denial struct {
 	minCost, maxCost int64
 

@@ -14,9 +14,9 @@ import (
 // lease. In that case the old lease is returned first, in the same batch, so that its tokens
 // can be part of the new one.
 //
-// If a lease expires before the store learns what was spent, all of it counts as spent. So a
-// lease is sized to last for a quarter of its life, and is replaced or returned after two. If
-// the new one is late, the old one still ends after three.
+// If a lease expires before the store learns what was spent, all of it counts as spent. So a lease is
+// sized to last for a quarter of its life, and is replaced or returned at half its life. If the new one is
+// late, the old one still ends at three quarters.
 
 // leasedState is the part of an [Entry] that only mode leased uses. Entry.mu guards it.
 type leasedState struct {
@@ -33,15 +33,15 @@ type endedLease struct {
 	expires int64 // when the store ends the lease by itself
 }
 
-// longestDenial bounds how late callers that were denied notice a refund, a reset or an edited
+// maxDenialAge bounds how late callers that were denied notice a refund, a reset or an edited
 // policy.
-const longestDenial = int64(time.Second)
+const maxDenialAge = int64(time.Second)
 
-// ttl returns the life of a lease in nanoseconds.
+// ttl returns the lifetime of a lease in nanoseconds.
 func (e *Entry) ttl() int64 { return fromMillis(e.state.Set.LeaseTTL) }
 
-// quarter returns a quarter of a lease's life. An entry is checked that often.
-func (e *Entry) quarter() int64 { return e.ttl() / 4 }
+// quarterTTL returns a quarter of a lease's life. An entry is checked that often.
+func (e *Entry) quarterTTL() int64 { return e.ttl() / 4 }
 
 // takeLeased decides a take that the fast path could not.
 func (e *Entry) takeLeased(now, cost int64) Outcome {
@@ -56,7 +56,7 @@ func (e *Entry) takeLeased(now, cost int64) Outcome {
 	e.usedAt = now
 	e.countDemand(now, cost)
 	if e.pending == nil {
-		if e.pot.Load() == nil && e.demand.expect(now, e.quarter()) < 2*cost {
+		if e.pot.Load() == nil && e.demand.forecast(now, e.quarterTTL()) < 2*cost {
 			return Outcome{Verdict: AskStore} // a lease would hardly serve a second take
 		}
 		e.closeLease(now)
@@ -83,33 +83,32 @@ func (e *Entry) renew(now int64, p *pot) {
 	e.requestLease(now, 1)
 }
 
-// countDemand adds to the demand: the tokens spent since the last call, and the tokens wanted
-// in addition. e.mu is held.
+// countDemand adds wanted tokens to the demand, plus those spent since the last call. e.mu is held.
 func (e *Entry) countDemand(now, wanted int64) {
 	if p := e.pot.Load(); p != nil {
 		spent := p.spent()
 		wanted += spent - p.counted
 		p.counted = spent
 	}
-	e.demand.add(now, e.quarter(), wanted)
+	e.demand.add(now, e.quarterTTL(), wanted)
 }
 
 // requestLease requests a lease of at least need tokens, and reports leases that have ended.
 // e.mu is held, and e.pending is nil.
 func (e *Entry) requestLease(now, need int64) {
-	want := min(max(need, e.demand.expect(now, e.quarter())), e.state.minBurst)
-	r := e.newRequest(now, e.takeUnreported(now))
+	want := min(max(need, e.demand.forecast(now, e.quarterTTL())), e.state.minBurst)
+	r := e.newRequest(now, e.drainUnreported(now))
 	r.need = need
 	r.Ops = append(r.Ops, api.Op{
 		Kind: api.Lease, Key: e.key, Cost: want,
-		Hold: &api.Hold{ID: e.t.newID(e.key), TTL: e.state.Set.LeaseTTL, Need: need},
+		Hold: &api.Hold{ID: e.table.newID(e.key), TTL: e.state.Set.LeaseTTL, Need: need},
 	})
 	e.sendMain(r)
 }
 
-// takeUnreported returns the ended leases to report. It drops those that have expired in the
+// drainUnreported returns the ended leases to report. It drops those that have expired in the
 // store. e.mu is held.
-func (e *Entry) takeUnreported(now int64) []endedLease {
+func (e *Entry) drainUnreported(now int64) []endedLease {
 	expired := func(l endedLease) bool { return now >= l.expires }
 	ended := slices.DeleteFunc(e.unreported, expired)
 	e.unreported = nil
@@ -118,7 +117,7 @@ func (e *Entry) takeUnreported(now int64) []endedLease {
 
 // reportEnded reports ended leases, if there are any. e.mu is held.
 func (e *Entry) reportEnded(now int64) {
-	if ended := e.takeUnreported(now); len(ended) > 0 {
+	if ended := e.drainUnreported(now); len(ended) > 0 {
 		e.reporting++
 		e.outbox = append(e.outbox, e.newRequest(now, ended))
 	}
@@ -133,13 +132,13 @@ func (e *Entry) closeLease(now int64) {
 	e.countDemand(now, 0)
 	e.pot.Store(nil)
 	spent := p.close()
-	e.demand.add(now, e.quarter(), spent-p.counted)
+	e.demand.add(now, e.quarterTTL(), spent-p.counted)
 	e.unreported = append(e.unreported, endedLease{p.id, spent, p.requestedAt + 2*e.ttl()})
-	e.t.stats.spent.add(spent)
+	e.table.stats.spent.add(spent)
 }
 
-// leaseAnswered handles the answer to a request for a lease. e.mu is held.
-func (e *Entry) leaseAnswered(now int64, r *Request) {
+// handleLeaseResult starts the granted lease, or returns it if it can't be used. e.mu is held.
+func (e *Entry) handleLeaseResult(now int64, r *Request) {
 	hold := r.Ops[r.main].Hold
 	ttl := fromMillis(hold.TTL)
 	until := r.createdAt + ttl/4*3
@@ -159,7 +158,7 @@ func (e *Entry) leaseAnswered(now int64, r *Request) {
 		if usable {
 			e.startLease(now, r, until)
 		} else if r.granted == 0 {
-			e.leaseDenied(now, r)
+			e.cacheDenial(now, r)
 		}
 	}
 	e.reportEnded(now)
@@ -171,35 +170,37 @@ func (e *Entry) startLease(now int64, r *Request, until int64) {
 	v := r.state.Values[r.state.Binding]
 	p := &pot{
 		id: r.Ops[r.main].Hold.ID, requestedAt: r.createdAt, until: until,
-		granted: r.granted, low: r.granted / 4, extra: v.Remaining,
+		granted: r.granted, renewBelow: r.granted / 4, extra: v.Remaining,
 		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfter),
 	}
 	p.tokens.Store(r.granted)
 	e.lastLeft = r.granted
-	e.t.stats.granted.add(r.granted)
+	e.table.stats.granted.add(r.granted)
 	e.denial.Store(nil)
 	e.pot.Store(p)
 }
 
-// leaseDenied remembers that the store has denied a lease, and so any take of its size.
-func (e *Entry) leaseDenied(now int64, r *Request) {
+// cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. e.mu is held.
+func (e *Entry) cacheDenial(now int64, r *Request) {
 	v := r.state.Values[r.state.Binding]
 	retry := max(1, fromMicros(v.RetryAfter))
 	e.denial.Store(&denial{
 		minCost: r.need, maxCost: r.state.minBurst,
 		state: r.state, binding: r.state.Binding, left: v.Remaining,
 		perToken: perToken(&r.state.Set.Limits[r.state.Binding]),
-		retryAt:  now + retry, until: now + min(retry, longestDenial),
+		retryAt:  now + retry, until: now + min(retry, maxDenialAge),
 		resetAt: now + fromMicros(v.ResetAfter),
 	})
 }
 
-// checkLeased does what is due, and returns when to check again. 0 means never. e.mu is held.
+// checkLeased renews or closes an aging lease, and ends an idle entry. It returns when to check again. 0
+// means never. e.mu is held.
 func (e *Entry) checkLeased(now int64) int64 {
-	next := now + e.quarter()
+	next := now + e.quarterTTL()
 	p := e.pot.Load()
 	if p == nil {
-		if now-e.usedAt >= e.ttl()/2 && e.pending == nil && e.reporting == 0 && len(e.unreported) == 0 {
+		allSettled := e.pending == nil && e.reporting == 0 && len(e.unreported) == 0
+		if allSettled && now-e.usedAt >= e.ttl()/2 {
 			e.end(now)
 			return 0
 		}
@@ -216,8 +217,8 @@ func (e *Entry) checkLeased(now int64) int64 {
 		e.closeLease(now)
 	case now < half:
 		next = min(next, half)
-	case e.pending != nil:
-	case e.demand.expect(now, e.quarter()) > 1:
+	case e.pending != nil: // the next lease is on its way
+	case e.demand.forecast(now, e.quarterTTL()) > 1:
 		e.requestLease(now, 1)
 	default:
 		e.closeLease(now)

@@ -55,7 +55,7 @@ func (v *level) advance(l *api.LimitInfo, from, to int64) {
 	}
 }
 
-// refill adds the tokens of dt nanoseconds.
+// refill adds the tokens that accrue in dt nanoseconds.
 func (v *level) refill(l *api.LimitInfo, dt int64) {
 	tokens, frac := api.Inflow(uint64(l.Rate), uint64(l.Per), uint64(max(0, dt)), v.frac)
 	if v.tokens >= l.Burst || tokens >= uint64(l.Burst-v.tokens) {
@@ -86,8 +86,8 @@ func (v *level) refund(l *api.LimitInfo, tokens int64) {
 	}
 }
 
-// wait returns the nanoseconds until there are want tokens. want is at most the burst.
-func (v *level) wait(l *api.LimitInfo, now, want int64) int64 {
+// timeUntil returns the nanoseconds until there are want tokens. want is at most the burst.
+func (v *level) timeUntil(l *api.LimitInfo, now, want int64) int64 {
 	switch {
 	case v.tokens >= want:
 		return 0
@@ -110,7 +110,7 @@ func (v *level) setTo(l *api.LimitInfo, now int64, a api.LimitValues) {
 	retry, reset := fromMicros(a.RetryAfter), fromMicros(a.ResetAfter)
 	if !isWindow(l) {
 		*v = fullAfter(l, reset)
-		// If rounding moved the level across a whole token, the whole tokens are right.
+		// If rounding moved the level across a whole token, trust the store's count.
 		if a.Remaining > 0 && v.tokens != a.Remaining || a.Remaining == 0 && v.tokens > 0 {
 			*v = level{tokens: a.Remaining}
 		}

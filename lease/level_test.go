@@ -17,7 +17,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 	for range 50 {
 		rate, per, burst := 1+rng.Int64N(1000), 1+rng.Int64N(10*second), 1+rng.Int64N(1000)
 		set := &api.SetInfo{Limits: []api.LimitInfo{{Rate: rate, Per: per, Burst: burst}}}
-		table, _ := quiet(0)
+		table, _ := newTestTable(0)
 		var f fastPath
 		b := newBucket(&f, table.newState(set, nil), 1)
 		m := meter{rate: rate, per: per, burst: burst, level: burst * per, at: 1}
@@ -58,7 +58,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 // A local window begins with the first take, or ends when the store says.
 func TestALocalWindow(t *testing.T) {
 	set := &api.SetInfo{Limits: []api.LimitInfo{{Algorithm: api.FixedWindow, Rate: 10, Per: second, Burst: 10}}}
-	table, _ := quiet(0)
+	table, _ := newTestTable(0)
 	var f fastPath
 	b := newBucket(&f, table.newState(set, nil), 1)
 	drain := func(now int64) (n int64) {
@@ -76,7 +76,7 @@ func TestALocalWindow(t *testing.T) {
 	tell := func(now int64, v api.LimitValues) {
 		state := table.newState(set, nil)
 		state.Values = []api.LimitValues{v}
-		b.takeSpent(now)
+		b.drainSpent(now)
 		b.update(now, now, state)
 	}
 	start := 5 * second
@@ -114,10 +114,10 @@ func TestALevelFromTheStoreIsNeverTooFull(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
 		l := api.LimitInfo{Rate: 1 + rng.Int64N(1_000_000), Per: 1_000_000 + rng.Int64N(1000*second), Burst: 1 + rng.Int64N(1_000_000)}
-		s := newStore(t, api.SetInfo{Limits: []api.LimitInfo{l}})
+		s := newModelStore(t, api.SetInfo{Limits: []api.LimitInfo{l}})
 		s.level -= rng.Int64N(2*l.Burst+1)*l.Per + rng.Int64N(l.Per)
 		full := s.level
-		v := api.LimitValues{Remaining: max(0, s.level/s.per), RetryAfter: s.until(1), ResetAfter: s.until(l.Burst)}
+		v := api.LimitValues{Remaining: max(0, s.level/s.per), RetryAfter: s.microsUntil(1), ResetAfter: s.microsUntil(l.Burst)}
 		var got level
 		got.setTo(&l, 1, v)
 		units := got.tokens*l.Per + int64(got.frac)

@@ -10,7 +10,7 @@ import "github.com/rlstore/rlstore/api"
 type Request struct {
 	Ops []api.Op
 
-	e         *Entry
+	entry     *Entry
 	createdAt int64
 	ended     []endedLease // reported by the first operations
 	main      int          // index in Ops of the lease or the last sync; -1 if there is none
@@ -28,7 +28,7 @@ type Request struct {
 
 // newRequest returns a request that reports leases that have ended. e.mu is held.
 func (e *Entry) newRequest(now int64, ended []endedLease) *Request {
-	r := &Request{e: e, createdAt: now, main: -1, ended: ended, done: make(chan struct{})}
+	r := &Request{entry: e, createdAt: now, main: -1, ended: ended, done: make(chan struct{})}
 	for _, l := range ended {
 		r.Ops = append(r.Ops, api.Op{Kind: api.Settle, Cost: l.spent, Hold: &api.Hold{ID: l.id}})
 	}
@@ -44,13 +44,13 @@ func (e *Entry) sendMain(r *Request) {
 }
 
 // Entry returns the entry that the request is for.
-func (r *Request) Entry() *Entry { return r.e }
+func (r *Request) Entry() *Entry { return r.entry }
 
 // Done is closed by End. Callers that waited for it then try their take again, unless
 // [Request.Err] returns an error.
 func (r *Request) Done() <-chan struct{} { return r.done }
 
-// Err says, once Done is closed, why the store did not answer. It is nil if the store did.
+// Err returns why the store did not answer, or nil if it did. It is valid once Done is closed.
 func (r *Request) Err() error { return r.err }
 
 // Result records the final result of operation i: the store applied it, or rejected it in a
@@ -64,12 +64,12 @@ func (r *Request) Result(i int, set *api.SetInfo, res *api.Result) {
 	switch {
 	case r.Ops[i].Kind == api.Settle:
 		if res.Hold != nil {
-			r.e.t.stats.returned.add(res.Hold.Refunded)
+			r.entry.table.stats.returned.add(res.Hold.Refunded)
 		}
 	case res.Status == api.StatusError || set == nil || len(set.Limits) == 0:
 		r.rejected = true
 	default:
-		r.state = r.e.t.newState(set, res)
+		r.state = r.entry.table.newState(set, res)
 		if res.Status == api.StatusLeased && res.Hold != nil {
 			r.granted = res.Hold.Granted
 		}
@@ -79,7 +79,7 @@ func (r *Request) Result(i int, set *api.SetInfo, res *api.Result) {
 // End ends the request. Operations without a result may or may not have been applied; err then
 // says what went wrong, and must not be nil.
 func (r *Request) End(now int64, err error) {
-	e := r.e
+	e := r.entry
 	if r.answered == nil {
 		r.answered = make([]bool, len(r.Ops))
 	}
@@ -97,14 +97,14 @@ func (r *Request) End(now int64, err error) {
 		e.reporting--
 	case r.Ops[r.main].Kind == api.Sync:
 		e.pending = nil
-		e.syncAnswered(now, r)
+		e.handleSyncResult(now, r)
 	default:
 		e.pending = nil
-		e.leaseAnswered(now, r)
+		e.handleLeaseResult(now, r)
 	}
 	e.unlock()
 	close(r.done)
-	if e.t.cfg.ended != nil {
-		e.t.cfg.ended()
+	if e.table.cfg.onRequestEnd != nil {
+		e.table.cfg.onRequestEnd()
 	}
 }

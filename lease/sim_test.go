@@ -17,9 +17,9 @@ var errLost = errors.New("lost")
 
 const second = int64(time.Second)
 
-// store is a model of the store with one key and one token bucket. Its level is exact: it
+// modelStore is a model of the store with one key and one token bucket. Its level is exact: it
 // counts tokens times per.
-type store struct {
+type modelStore struct {
 	t           *testing.T
 	set         api.SetInfo
 	rate, per   int64
@@ -33,7 +33,7 @@ type store struct {
 	returned    int64
 	expired     int64
 	outstanding int64
-	next        int64 // no lease expires earlier
+	nextExpiry  int64 // no lease expires earlier
 	synced      int64 // tokens charged by syncs
 	ops         int
 }
@@ -45,9 +45,9 @@ type modelLease struct {
 	admitted         int64
 }
 
-func newStore(t *testing.T, set api.SetInfo) *store {
+func newModelStore(t *testing.T, set api.SetInfo) *modelStore {
 	l := set.Limits[0]
-	return &store{
+	return &modelStore{
 		t: t, set: set, rate: l.Rate, per: l.Per, burst: l.Burst, level: l.Burst * l.Per,
 		leases: map[api.HoldID]*modelLease{}, byIndex: map[uint64]*modelLease{},
 	}
@@ -55,17 +55,17 @@ func newStore(t *testing.T, set api.SetInfo) *store {
 
 // advance moves the bucket to a later time. Leases expire in order, and their tokens count
 // against the burst until then.
-func (s *store) advance(now int64) {
-	for now >= s.next {
+func (s *modelStore) advance(now int64) {
+	for now >= s.nextExpiry {
 		var first api.HoldID
-		s.next = math.MaxInt64
+		s.nextExpiry = math.MaxInt64
 		for id, l := range s.leases {
-			if l.expires < s.next || l.expires == s.next && slices.Compare(id[:], first[:]) < 0 {
-				first, s.next = id, l.expires
+			if l.expires < s.nextExpiry || l.expires == s.nextExpiry && slices.Compare(id[:], first[:]) < 0 {
+				first, s.nextExpiry = id, l.expires
 			}
 		}
-		if now >= s.next {
-			s.refill(s.next)
+		if now >= s.nextExpiry {
+			s.refill(s.nextExpiry)
 			s.outstanding -= s.leases[first].granted
 			s.expired += s.leases[first].granted
 			delete(s.leases, first)
@@ -74,13 +74,13 @@ func (s *store) advance(now int64) {
 	s.refill(now)
 }
 
-func (s *store) refill(now int64) {
+func (s *modelStore) refill(now int64) {
 	s.level = min(s.level+s.rate*(now-s.at), (s.burst-s.outstanding)*s.per)
 	s.at = now
 }
 
-// do applies one operation and returns the answer.
-func (s *store) do(now int64, op *api.Op) *api.Result {
+// apply applies one operation and returns the answer.
+func (s *modelStore) apply(now int64, op *api.Op) *api.Result {
 	s.ops++
 	s.index++
 	s.advance(now)
@@ -103,7 +103,7 @@ func (s *store) do(now int64, op *api.Op) *api.Result {
 		if have >= cost {
 			granted := max(cost, min(op.Cost, have/int64(len(s.leases)+2)))
 			l := &modelLease{granted: granted, expires: now + op.Hold.TTL*1_000_000}
-			s.next = min(s.next, l.expires)
+			s.nextExpiry = min(s.nextExpiry, l.expires)
 			s.leases[op.Hold.ID], s.byIndex[s.index] = l, l
 			s.level -= granted * s.per
 			s.charged += granted
@@ -134,12 +134,12 @@ func (s *store) do(now int64, op *api.Op) *api.Result {
 		s.level -= cost * s.per
 		cost = 1
 	}
-	s.balance()
+	s.checkBalance()
 	res.Limits = []api.LimitValues{{
-		Remaining: max(0, s.level/s.per), ResetAfter: s.until(s.burst),
+		Remaining: max(0, s.level/s.per), ResetAfter: s.microsUntil(s.burst),
 	}}
 	if cost > 0 {
-		res.Limits[0].RetryAfter = s.until(cost)
+		res.Limits[0].RetryAfter = s.microsUntil(cost)
 		if op.Kind != api.Sync && cost > s.burst-s.outstanding {
 			res.Limits[0].RetryAfter = uint64(second / 1000) // leases have to end first
 		}
@@ -147,14 +147,14 @@ func (s *store) do(now int64, op *api.Op) *api.Result {
 	return res
 }
 
-// until returns the microseconds until there are that many tokens, ignoring leases.
-func (s *store) until(tokens int64) uint64 {
+// microsUntil returns the microseconds until there are that many tokens, ignoring leases.
+func (s *modelStore) microsUntil(tokens int64) uint64 {
 	ns := max(0, (tokens*s.per-s.level+s.rate-1)/s.rate)
 	return uint64(ns+999) / 1000
 }
 
-// balance checks that no token was lost or created.
-func (s *store) balance() {
+// checkBalance checks that no token was lost or created.
+func (s *modelStore) checkBalance() {
 	if s.charged != s.spent+s.returned+s.expired+s.outstanding {
 		s.t.Fatalf("charged %d, spent %d, returned %d, expired %d, outstanding %d", s.charged, s.spent, s.returned, s.expired, s.outstanding)
 	}
@@ -184,7 +184,7 @@ type world struct {
 	now    int64
 	events events
 	n      int
-	store  *store
+	store  *modelStore
 	meter  meter
 }
 
@@ -211,7 +211,7 @@ func (q *events) Pop() any {
 func newWorld(t *testing.T, seed uint64, set api.SetInfo) *world {
 	l := set.Limits[0]
 	return &world{
-		rng: rand.New(rand.NewPCG(seed, 1)), store: newStore(t, set),
+		rng: rand.New(rand.NewPCG(seed, 1)), store: newModelStore(t, set),
 		meter: meter{rate: l.Rate, per: l.Per, burst: l.Burst, level: l.Burst * l.Per},
 	}
 }
@@ -233,21 +233,21 @@ func (w *world) run(end int64) {
 
 // peer is a process that takes tokens.
 type peer struct {
-	w        *world
-	table    *Table
-	rate     int64 // its clock: parts per million of true time
-	offset   int64
-	delay    int64 // one way, at most
-	lossy    bool  // some messages are lost
-	cut      bool  // all are
-	dead     bool
-	late     bool // its first sync comes as late as possible
-	wakes    int
-	requests int
-	takes    int
-	strict   int // takes that went to the store
-	spent    int64
-	waiting  []*waiter
+	w           *world
+	table       *Table
+	clockRate   int64 // its clock: parts per million of true time
+	offset      int64
+	delay       int64 // one way, at most
+	lossy       bool  // some messages are lost
+	partitioned bool  // all are
+	dead        bool
+	syncsLate   bool // its first sync comes as late as possible
+	wakes       int
+	requests    int
+	takes       int
+	storeTakes  int // takes that went to the store
+	spent       int64
+	waiting     []*waiter
 }
 
 type waiter struct {
@@ -256,10 +256,10 @@ type waiter struct {
 	request *Request
 }
 
-func (w *world) peer() *peer {
-	p := &peer{w: w, rate: 1_000_000, delay: 3_000_000, offset: 1}
+func (w *world) newPeer() *peer {
+	p := &peer{w: w, clockRate: 1_000_000, delay: 3_000_000, offset: 1}
 	random := func() uint64 {
-		if p.late {
+		if p.syncsLate {
 			return math.MaxUint64 - math.MaxUint64%uint64(w.store.set.SyncInterval*1_000_000) - 1
 		}
 		return w.rng.Uint64()
@@ -269,7 +269,7 @@ func (w *world) peer() *peer {
 		Wake: func(at int64) {
 			p.wakes++
 			n := p.wakes
-			w.after((at-p.now())*1_000_000/p.rate+1, func() {
+			w.after((at-p.now())*1_000_000/p.clockRate+1, func() {
 				if !p.dead && n == p.wakes {
 					p.table.Tick(p.now())
 				}
@@ -284,13 +284,13 @@ func (p *peer) createEntry() { p.table.Put(p.now(), "p", "k", &p.w.store.set, ni
 
 // now returns the time of the peer's clock.
 func (p *peer) now() int64 {
-	return p.offset + p.w.now/1_000_000*p.rate + p.w.now%1_000_000*p.rate/1_000_000
+	return p.offset + p.w.now/1_000_000*p.clockRate + p.w.now%1_000_000*p.clockRate/1_000_000
 }
 
-// hop returns how long a message takes.
-func (p *peer) hop() int64 { return 1 + p.w.rng.Int64N(p.delay) }
+// latency returns how long a message takes.
+func (p *peer) latency() int64 { return 1 + p.w.rng.Int64N(p.delay) }
 
-func (p *peer) lost() bool { return p.cut || p.lossy && p.w.rng.IntN(10) == 0 }
+func (p *peer) lost() bool { return p.partitioned || p.lossy && p.w.rng.IntN(10) == 0 }
 
 // send delivers a request and its answer. Either may get lost; then the request times out.
 func (p *peer) send(req *Request) {
@@ -311,13 +311,13 @@ func (p *peer) send(req *Request) {
 	if p.lost() {
 		return
 	}
-	p.w.after(p.hop(), func() {
+	p.w.after(p.latency(), func() {
 		var results []*api.Result
 		for i := range req.Ops {
-			results = append(results, p.w.store.do(p.w.now, &req.Ops[i]))
+			results = append(results, p.w.store.apply(p.w.now, &req.Ops[i]))
 		}
 		if !p.lost() {
-			p.w.after(p.hop(), func() { end(results) })
+			p.w.after(p.latency(), func() { end(results) })
 		}
 	})
 }
@@ -359,17 +359,17 @@ func (p *peer) try(w *waiter) {
 			return
 		}
 	}
-	p.strict++
+	p.storeTakes++
 	if p.lost() {
 		return
 	}
 	op := &api.Op{Kind: api.Take, Key: "k", Cost: w.cost}
-	p.w.after(p.hop(), func() {
-		res := p.w.store.do(p.w.now, op)
+	p.w.after(p.latency(), func() {
+		res := p.w.store.apply(p.w.now, op)
 		if res.Status == api.StatusAllowed {
 			p.w.meter.admit(p.w.now, op.Cost)
 		}
-		p.w.after(p.hop(), func() {
+		p.w.after(p.latency(), func() {
 			if p.dead {
 				return
 			}
@@ -412,8 +412,8 @@ func TestNothingIsSpentTwice(t *testing.T) {
 			w := newWorld(t, seed, leasedSet(200+rng.Int64N(20_000), 100+rng.Int64N(5000)))
 			var peers []*peer
 			for range 200 {
-				p := w.peer()
-				p.rate += rng.Int64N(20_001) - 10_000 // up to 1% off
+				p := w.newPeer()
+				p.clockRate += rng.Int64N(20_001) - 10_000 // up to 1% off
 				p.offset += rng.Int64N(1e15)
 				p.delay = 1 + rng.Int64N(20_000_000)
 				p.lossy = rng.IntN(3) == 0
@@ -432,8 +432,8 @@ func TestNothingIsSpentTwice(t *testing.T) {
 						p.dead = true
 						return
 					case 1:
-						p.cut = true
-						w.after(rng.Int64N(5*second), func() { p.cut = false })
+						p.partitioned = true
+						w.after(rng.Int64N(5*second), func() { p.partitioned = false })
 					case 2: // idle for a while
 						w.after(3*second, work)
 						return
@@ -445,13 +445,13 @@ func TestNothingIsSpentTwice(t *testing.T) {
 			w.run(8 * second)
 			for _, p := range peers {
 				if !p.dead {
-					p.cut, p.lossy = false, false
+					p.partitioned, p.lossy = false, false
 					p.table.Close(p.now())
 				}
 			}
 			w.run(16 * second)
 			w.store.advance(w.now)
-			w.store.balance()
+			w.store.checkBalance()
 			if w.store.outstanding != 0 {
 				t.Errorf("%d tokens are still outstanding at the end", w.store.outstanding)
 			}

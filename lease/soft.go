@@ -11,33 +11,33 @@ import (
 // spent to the store's bucket, and brings back the level of that bucket.
 
 const (
-	// shortestSync bounds how often a small bucket syncs. A bucket that refills in less than
+	// minSyncInterval bounds how often a small bucket syncs. A bucket that refills in less than
 	// twice this time loses some tokens at each sync.
-	shortestSync = int64(10 * time.Millisecond)
+	minSyncInterval = int64(10 * time.Millisecond)
 
-	// quietSyncs is how many of the policy's intervals may pass without a take. Then the
+	// idleSyncs is how many of the policy's intervals may pass without a take. Then the
 	// entry ends if its bucket is full. Otherwise it rests until the bucket is full or there
 	// is a take.
-	quietSyncs = 10
+	idleSyncs = 10
 )
 
 // softState is the part of an [Entry] that only mode soft uses.
 type softState struct {
 	soft      *bucket     // never changes
-	resting   atomic.Bool // nobody takes from the bucket, so its next check is late
+	resting   atomic.Bool // nobody takes from the bucket, so checks are infrequent
 	nextCheck int64       // guarded by Entry.mu
 }
 
-// interval returns the nanoseconds between two syncs. e.mu is held.
+// syncInterval returns the nanoseconds between two syncs. e.mu is held.
 //
 // It is at most the time in which half the burst refills. The store learns about spent
 // tokens only at a sync. Until then its bucket may be full, and a full bucket gains no
 // tokens: callers would lose them at every sync if the interval were longer.
-func (e *Entry) interval() int64 {
+func (e *Entry) syncInterval() int64 {
 	d := fromMillis(e.state.Set.SyncInterval)
 	for i := range e.state.Set.Limits {
 		if l := &e.state.Set.Limits[i]; !isWindow(l) {
-			d = min(d, max(shortestSync, l.Burst*perToken(l)/2))
+			d = min(d, max(minSyncInterval, l.Burst*perToken(l)/2))
 		}
 	}
 	return d
@@ -48,10 +48,10 @@ func (e *Entry) takeSoft(now, cost int64) Outcome {
 	out := e.soft.take(now, cost)
 	if e.resting.Load() && e.resting.CompareAndSwap(true, false) {
 		e.mu.Lock()
-		at := now + e.interval()
+		at := now + e.syncInterval()
 		e.nextCheck = at
 		e.mu.Unlock()
-		e.t.checkAt(e, at)
+		e.table.checkAt(e, at)
 	}
 	return out
 }
@@ -62,27 +62,27 @@ func (e *Entry) checkSoft(now int64) int64 {
 	if now < e.nextCheck { // a take has ended the rest, and scheduled another check
 		return 0
 	}
-	e.nextCheck = now + e.interval()
+	e.nextCheck = now + e.syncInterval()
 	if e.pending != nil { // if that sync fails, its tokens are part of the next one
-		e.nextCheck = now + e.interval()/4
+		e.nextCheck = now + e.syncInterval()/4
 		return e.nextCheck
 	}
-	quiet := now-e.usedAt >= quietSyncs*fromMillis(e.state.Set.SyncInterval)
-	e.resting.Store(quiet) // before takeSpent, so that any later take ends the rest
-	spent, used := e.soft.takeSpent(now)
+	idle := now-e.usedAt >= idleSyncs*fromMillis(e.state.Set.SyncInterval)
+	e.resting.Store(idle) // before drainSpent, so that any later take ends the rest
+	spent, used := e.soft.drainSpent(now)
 	switch {
 	case used:
 		e.resting.Store(false)
 		e.usedAt = now
 		e.sync(now, spent)
-	case quiet:
+	case idle:
 		full := e.soft.fullAt(now)
 		if full <= now {
 			e.end(now)
 			return 0
 		}
-		// Wait for as long again as there was no take. A take makes this check useless, and
-		// so there are few of them.
+		// Back off exponentially, instead of sleeping until the bucket is full. A take leaves this check in the
+		// queue, and such obsolete checks must not pile up.
 		e.nextCheck = max(e.nextCheck, min(full, now+(now-e.usedAt)))
 	}
 	return e.nextCheck
@@ -95,7 +95,7 @@ func (e *Entry) sync(now, spent int64) {
 	// An operation charges at most [api.MaxCost].
 	for {
 		n := min(spent, api.MaxCost)
-		r.Ops = append(r.Ops, api.Op{Kind: api.Sync, Key: e.key, Cost: n, Instance: e.t.cfg.Instance})
+		r.Ops = append(r.Ops, api.Op{Kind: api.Sync, Key: e.key, Cost: n, Instance: e.table.cfg.Instance})
 		spent -= n
 		if spent == 0 {
 			break
@@ -104,15 +104,15 @@ func (e *Entry) sync(now, spent int64) {
 	e.sendMain(r)
 }
 
-// syncAnswered handles the answer to a sync. e.mu is held.
-func (e *Entry) syncAnswered(now int64, r *Request) {
+// handleSyncResult adopts the store's level, and keeps uncharged tokens for the next sync. e.mu is held.
+func (e *Entry) handleSyncResult(now int64, r *Request) {
 	var failed int64
 	for i := range r.Ops {
 		if !r.answered[i] {
 			failed += r.Ops[i].Cost
 		}
 	}
-	e.soft.keepSpent(failed)
+	e.soft.restoreSpent(failed)
 	switch {
 	case e.ended:
 		if !r.final {
@@ -126,7 +126,7 @@ func (e *Entry) syncAnswered(now int64, r *Request) {
 	}
 }
 
-// endSoft ends the bucket. If a sync is under way, syncAnswered charges the rest. e.mu is held.
+// endSoft ends the bucket. If a sync is under way, handleSyncResult charges the rest. e.mu is held.
 func (e *Entry) endSoft(now int64) {
 	e.soft.end(now)
 	if e.pending == nil {
@@ -136,7 +136,7 @@ func (e *Entry) endSoft(now int64) {
 
 // finalSync charges what an ended bucket has spent since the last sync. e.mu is held.
 func (e *Entry) finalSync(now int64) {
-	if spent, _ := e.soft.takeSpent(now); spent > 0 {
+	if spent, _ := e.soft.drainSpent(now); spent > 0 {
 		e.sync(now, spent)
 	}
 }

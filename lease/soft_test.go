@@ -18,8 +18,8 @@ func softSet(rate, burst int64) api.SetInfo {
 		Limits:       []api.LimitInfo{{Name: "l", Rate: rate, Per: second, Burst: burst}}}
 }
 
-// bound returns by how much the instances may exceed a limit.
-func bound(instances, rate, burst int64) int64 {
+// maxExcess returns by how much the instances may exceed a limit.
+func maxExcess(instances, rate, burst int64) int64 {
 	return (instances - 1) * (burst + 2*rate*syncEvery/second)
 }
 
@@ -34,7 +34,7 @@ func TestSoftStaysWithinItsBound(t *testing.T) {
 			w := newWorld(t, seed, softSet(rate, burst))
 			var peers []*peer
 			for range n {
-				p := w.peer()
+				p := w.newPeer()
 				p.offset += rng.Int64N(1e15)
 				p.delay = 1 + rng.Int64N(40_000_000)
 				p.createEntry()
@@ -61,8 +61,8 @@ func TestSoftStaysWithinItsBound(t *testing.T) {
 				spent += p.spent
 			}
 			w.run(22 * second)
-			if w.meter.excess > bound(n, rate, burst) {
-				t.Errorf("%d instances, rate %d, burst %d: %d over the limit, bound %d", n, rate, burst, w.meter.excess, bound(n, rate, burst))
+			if w.meter.excess > maxExcess(n, rate, burst) {
+				t.Errorf("%d instances, rate %d, burst %d: %d over the limit, bound %d", n, rate, burst, w.meter.excess, maxExcess(n, rate, burst))
 			}
 			if spent == 0 || w.store.synced != spent {
 				t.Errorf("spent %d, charged %d", spent, w.store.synced)
@@ -77,8 +77,8 @@ func TestTheSoftBoundIsReached(t *testing.T) {
 	const n, rate, burst = 10, 100, 200
 	w := newWorld(t, 1, softSet(rate, burst))
 	for range n {
-		p := w.peer()
-		p.late = true
+		p := w.newPeer()
+		p.syncsLate = true
 		p.delay = 49_000_000
 		p.createEntry()
 		var work func()
@@ -97,7 +97,7 @@ func TestTheSoftBoundIsReached(t *testing.T) {
 		w.after(0, work)
 	}
 	w.run(6 * second)
-	most := bound(n, rate, burst)
+	most := maxExcess(n, rate, burst)
 	t.Logf("%d over the limit; the bound is %d", w.meter.excess, most)
 	if w.meter.excess > most || 10*w.meter.excess < 6*most {
 		t.Errorf("%d over the limit; the bound is %d", w.meter.excess, most)
@@ -107,9 +107,9 @@ func TestTheSoftBoundIsReached(t *testing.T) {
 // An instance that learns of a debt admits nothing until it is paid.
 func TestADebtIsPaidBeforeAnythingIsAdmitted(t *testing.T) {
 	w := newWorld(t, 1, softSet(10, 20))
-	p := w.peer()
+	p := w.newPeer()
 	p.createEntry()
-	w.store.do(0, &api.Op{Kind: api.Sync, Key: "k", Cost: 70}) // by others; the level is now -50
+	w.store.apply(0, &api.Op{Kind: api.Sync, Key: "k", Cost: 70}) // by others; the level is now -50
 	w.after(0, func() { p.take(1) })
 	w.run(2 * second)
 	for ; w.now < 10*second; w.run(w.now + second/10) {
@@ -127,7 +127,7 @@ func TestADebtIsPaidBeforeAnythingIsAdmitted(t *testing.T) {
 // the store answers. If there is no answer, one more sync charges everything.
 func TestClosingDuringASyncChargesEverything(t *testing.T) {
 	for _, lost := range []bool{false, true} {
-		table, requests := quiet(0)
+		table, requests := newTestTable(0)
 		set := softSet(100, 100)
 		e := table.Put(1, "p", "k", &set, nil)
 		e.Take(2, 1)
@@ -159,7 +159,7 @@ func TestClosingDuringASyncChargesEverything(t *testing.T) {
 // answers take the time delay.
 func takeSteadily(t *testing.T, set api.SetInfo, delay int64) (*world, *peer) {
 	w := newWorld(t, 1, set)
-	p := w.peer()
+	p := w.newPeer()
 	p.delay = delay
 	p.createEntry()
 	var work func()
@@ -202,7 +202,7 @@ func TestAnIdleSoftBucketIsRemembered(t *testing.T) {
 	set := softSet(1, 20)
 	set.Limits[0].Per = 10 * second // full again after 200
 	w := newWorld(t, 1, set)
-	p := w.peer()
+	p := w.newPeer()
 	passed := 0
 	for range 12 { // each time, take all tokens
 		e := p.table.Put(p.now(), "p", "k", &set, nil)
@@ -226,7 +226,7 @@ func TestAnIdleSoftBucketRests(t *testing.T) {
 	set := softSet(1, 20)
 	set.Limits[0].Per = 180 * second // full again after an hour
 	w := newWorld(t, 1, set)
-	p := w.peer()
+	p := w.newPeer()
 	e := p.table.Put(p.now(), "p", "k", &set, nil)
 	for range 20 {
 		if out := e.Take(p.now(), 1); out.Verdict != Allowed {

@@ -32,7 +32,7 @@ type Config struct {
 	// Max is the maximum number of entries. 0 means 65,536.
 	Max int
 
-	ended func() // called after each [Request.End] if not nil
+	onRequestEnd func() // called after each [Request.End] if not nil
 }
 
 // Table holds the keys whose tokens are spent from memory. It is safe for concurrent use.
@@ -45,8 +45,8 @@ type Table struct {
 	count  atomic.Int64 // of entries
 
 	mu     sync.Mutex
-	queue  queue // when to check each entry
-	wakeAt int64 // the last time passed to Wake; 0 if there was none since the last Tick
+	queue  checkQueue // when to check each entry
+	wakeAt int64      // the last time passed to Wake; 0 if there was none since the last Tick
 	closed bool
 
 	stats struct{ granted, spent, returned total }
@@ -110,21 +110,21 @@ func (t *Table) Put(now int64, policy, key string, set *api.SetInfo, res *api.Re
 	}
 	t.count.Add(1)
 	e := &Entry{
-		t: t, policy: strings.Clone(policy), key: strings.Clone(key), mode: set.Mode,
+		table: t, policy: strings.Clone(policy), key: strings.Clone(key), mode: set.Mode,
 		usedAt: now, state: t.newState(set, res),
 	}
 	var firstCheck int64
 	switch e.mode {
 	case api.Leased:
-		e.demand.add(now, e.quarter(), 1)
-		firstCheck = now + e.quarter()
+		e.demand.add(now, e.quarterTTL(), 1)
+		firstCheck = now + e.quarterTTL()
 	case api.Soft:
 		e.soft = newBucket(&e.fastPath, e.state, now)
 		if res != nil {
 			e.soft.update(now, now, e.state)
 		}
 		// A random delay, so that entries created together do not sync together.
-		firstCheck = now + 1 + int64(t.cfg.Random()%uint64(e.interval()))
+		firstCheck = now + 1 + int64(t.cfg.Random()%uint64(e.syncInterval()))
 	default:
 		firstCheck = now + localInterval
 	}
@@ -153,8 +153,7 @@ func (t *Table) remove(e *Entry) {
 // localInterval is how often the table checks an entry that only serves the rule local.
 const localInterval = int64(10 * time.Second)
 
-// Tick does what is due at the time now: it renews and returns leases, syncs buckets, and
-// removes idle entries.
+// Tick runs the checks that are due: it renews and returns leases, syncs buckets, and removes idle entries.
 func (t *Table) Tick(now int64) {
 	t.mu.Lock()
 	t.wakeAt = 0
@@ -179,7 +178,7 @@ func (t *Table) schedule(e *Entry, at int64) {
 	t.wake()
 }
 
-// checkAt schedules a check of e. e.mu may be held.
+// checkAt is like schedule, but locks t.mu itself. e.mu may be held.
 func (t *Table) checkAt(e *Entry, at int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -216,7 +215,7 @@ func (t *Table) Close(now int64) {
 // Len returns the number of entries.
 func (t *Table) Len() int { return int(t.count.Load()) }
 
-// Stats counts entries now, and tokens of leases since the start.
+// Stats holds the current number of entries, and running totals of leased tokens.
 type Stats struct {
 	Entries  int
 	Granted  int64
@@ -229,7 +228,7 @@ func (t *Table) Stats() Stats {
 	return Stats{Entries: t.Len(), Granted: t.stats.granted.Load(), Spent: t.stats.spent.Load(), Returned: t.stats.returned.Load()}
 }
 
-// total is a sum of tokens. It stops at 2^63-1.
+// total is a counter that saturates at 2^63-1.
 type total struct{ atomic.Int64 }
 
 func (t *total) add(n int64) {
@@ -275,18 +274,18 @@ type check struct {
 	e  *Entry
 }
 
-// queue is a heap of checks, ordered by time.
-type queue []check
+// checkQueue is a heap of checks, ordered by time.
+type checkQueue []check
 
-func (q queue) Len() int           { return len(q) }
-func (q queue) Less(i, j int) bool { return q[i].at < q[j].at }
-func (q queue) Swap(i, j int)      { q[i], q[j] = q[j], q[i] }
+func (q checkQueue) Len() int           { return len(q) }
+func (q checkQueue) Less(i, j int) bool { return q[i].at < q[j].at }
+func (q checkQueue) Swap(i, j int)      { q[i], q[j] = q[j], q[i] }
 
 // Push implements [heap.Interface].
-func (q *queue) Push(x any) { *q = append(*q, x.(check)) }
+func (q *checkQueue) Push(x any) { *q = append(*q, x.(check)) }
 
 // Pop implements [heap.Interface].
-func (q *queue) Pop() any {
+func (q *checkQueue) Pop() any {
 	last := (*q)[len(*q)-1]
 	(*q)[len(*q)-1] = check{}
 	*q = (*q)[:len(*q)-1]

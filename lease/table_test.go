@@ -8,17 +8,17 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// quiet returns a table, and the requests that it sends. Nobody answers them.
-func quiet(max int) (*Table, *[]*Request) {
+// newTestTable returns a table, and the requests that it sends. Nobody answers them.
+func newTestTable(max int) (*Table, *[]*Request) {
 	var requests []*Request
 	return NewTable(Config{
 		Max: max, Random: rand.Uint64, Wake: func(int64) {},
-		Send: func(a *Request) { requests = append(requests, a) },
+		Send: func(r *Request) { requests = append(requests, r) },
 	}), &requests
 }
 
 func TestAFullTableRejectsNewKeys(t *testing.T) {
-	table, _ := quiet(2)
+	table, _ := newTestTable(2)
 	set := softSet(10, 10)
 	for i, want := range []bool{true, true, false} {
 		if got := table.Put(1, "p", fmt.Sprint(i), &set, nil) != nil; got != want {
@@ -43,7 +43,7 @@ func TestAFullTableRejectsNewKeys(t *testing.T) {
 
 // The store decides takes of strict policies, and of those that are not enforced.
 func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
-	table, _ := quiet(0)
+	table, _ := newTestTable(0)
 	for name, change := range map[string]func(*api.SetInfo){
 		"strict": func(s *api.SetInfo) { s.Mode = api.Strict },
 		"shadow": func(s *api.SetInfo) { s.Enforcement = api.Shadow },
@@ -78,10 +78,10 @@ func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
 }
 
 // grant answers a request with a lease of at most most tokens.
-func grant(t *testing.T, set *api.SetInfo, a *Request, now, most int64) (granted int64) {
+func grant(t *testing.T, set *api.SetInfo, r *Request, now, most int64) (granted int64) {
 	t.Helper()
-	for i := range a.Ops {
-		op := &a.Ops[i]
+	for i := range r.Ops {
+		op := &r.Ops[i]
 		res := &api.Result{Status: api.StatusSettled, Hold: &api.HoldOutcome{}}
 		if op.Kind == api.Lease {
 			granted = max(op.Hold.Need, min(op.Cost, most))
@@ -90,16 +90,16 @@ func grant(t *testing.T, set *api.SetInfo, a *Request, now, most int64) (granted
 				Hold: &api.HoldOutcome{ID: op.Hold.ID, Granted: granted},
 			}
 		}
-		a.Result(i, set, res)
+		r.Result(i, set, res)
 	}
-	a.End(now, nil)
+	r.End(now, nil)
 	return granted
 }
 
 // The life of a lease is counted from before the request.
 func TestALateLeaseIsNotSpent(t *testing.T) {
 	for _, late := range []bool{false, true} {
-		table, requests := quiet(0)
+		table, requests := newTestTable(0)
 		set := leasedSet(1000, 1000)
 		e := table.Put(1, "p", "k", &set, nil)
 		e.Take(2, 1)
@@ -120,13 +120,13 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 // A denial applies to takes of at least the same cost, until the store's retry time, but for at
 // most a second.
 func TestADenialIsRemembered(t *testing.T) {
-	table, requests := quiet(0)
+	table, requests := newTestTable(0)
 	set := leasedSet(10, 10)
 	deny := func(now int64, retry uint64) {
 		t.Helper()
-		a := (*requests)[len(*requests)-1]
-		a.Result(len(a.Ops)-1, &set, &api.Result{Status: api.StatusDenied, Limits: []api.LimitValues{{RetryAfter: retry, ResetAfter: retry}}})
-		a.End(now, nil)
+		r := (*requests)[len(*requests)-1]
+		r.Result(len(r.Ops)-1, &set, &api.Result{Status: api.StatusDenied, Limits: []api.LimitValues{{RetryAfter: retry, ResetAfter: retry}}})
+		r.End(now, nil)
 	}
 	e := table.Put(1, "p", "k", &set, nil)
 	e.Take(10, 5)

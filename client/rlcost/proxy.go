@@ -16,7 +16,7 @@ import (
 
 // Denied is the error for a request that exceeds a limit.
 type Denied struct {
-	client.LimitState                     // the one with the longest wait
+	client.LimitState                     // the limit with the longest wait
 	Limits            []client.LimitState // all of them
 }
 
@@ -25,7 +25,7 @@ func (d *Denied) Error() string {
 	return fmt.Sprintf("this request would exceed the limit %q; send a smaller one, or try again in %v", d.Name, d.RetryAfter.Round(time.Millisecond))
 }
 
-func denied(s client.State) *Denied {
+func newDenied(s client.State) *Denied {
 	d := &Denied{Limits: s.Limits}
 	if len(d.Limits) == 0 {
 		d.Limits = []client.LimitState{{Name: s.LimitName, Limit: s.Limit, Remaining: s.Remaining, RetryAfter: s.RetryAfter, ResetAfter: s.ResetAfter, Window: s.Window}}

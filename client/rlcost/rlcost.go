@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	linger = 30 * time.Second // after the caller has hung up
-	ttl    = 30 * time.Second // of a reservation, which is renewed while its request runs
+	linger = 30 * time.Second // how long to keep reading a response after the caller has hung up
+	ttl    = 30 * time.Second // lifetime of a reservation, which is renewed while its request runs
 )
 
 // Costs maps limit names to costs.
@@ -49,36 +49,36 @@ type Transport struct {
 	Base  http.RoundTripper // default: http.DefaultTransport
 	Log   *slog.Logger      // for settlements that fail; default: slog.Default()
 
-	open sync.WaitGroup
+	unsettled sync.WaitGroup
 }
 
 // Wait returns once all requests are settled. Call it before closing the client.
-func (t *Transport) Wait() { t.open.Wait() }
+func (t *Transport) Wait() { t.unsettled.Wait() }
 
 // RoundTrip implements [http.RoundTripper].
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	out := r.Clone(r.Context())
 	out.Header.Del("Accept-Encoding") // so that Base decompresses the body for Relay
 	out.Header.Del("Upgrade")
-	charge, held, err := t.reserve(out)
+	charge, reservation, err := t.reserve(out)
 	if err != nil {
 		if out.Body != nil {
 			out.Body.Close()
 		}
 		return nil, err
 	}
-	x := &exchange{Transport: t, Charge: charge, held: held, head: make(chan head)}
+	x := &exchange{Transport: t, Charge: charge, reservation: reservation, result: make(chan result)}
 	x.caller, x.hangUp = context.WithCancel(r.Context())
-	t.open.Go(func() { x.run(out) })
+	t.unsettled.Go(func() { x.run(out) })
 	select {
-	case h := <-x.head:
-		return h.resp, h.err
+	case res := <-x.result:
+		return res.resp, res.err
 	case <-r.Context().Done():
 		return nil, r.Context().Err()
 	}
 }
 
-func (t *Transport) reserve(r *http.Request) (c Charge, held *client.Reservation, err error) {
+func (t *Transport) reserve(r *http.Request) (c Charge, reservation *client.Reservation, err error) {
 	if c, err = t.Price(r); err != nil {
 		return c, nil, err
 	}
@@ -86,29 +86,30 @@ func (t *Transport) reserve(r *http.Request) (c Charge, held *client.Reservation
 		return c, nil, errors.New("rlcost: a Charge needs Estimate and Relay")
 	}
 	// If the caller could interrupt this, we might never learn of a reservation.
-	held, err = t.Client.Reserve(context.WithoutCancel(r.Context()), c.Policy, c.Key, 1, client.Costs(c.Estimate), client.TTL(ttl))
-	if err == nil && !held.Allowed {
-		err = denied(held.State)
+	reservation, err = t.Client.Reserve(context.WithoutCancel(r.Context()), c.Policy, c.Key, 1, client.Costs(c.Estimate), client.TTL(ttl))
+	if err == nil && !reservation.Allowed {
+		err = newDenied(reservation.State)
 	}
-	return c, held, err
+	return c, reservation, err
 }
 
 // exchange is a request with a reservation. It can outlive its caller.
 type exchange struct {
 	*Transport
 	Charge
-	held   *client.Reservation
-	head   chan head
-	caller context.Context // ends when nobody wants the response any more
-	hangUp context.CancelFunc
+	reservation *client.Reservation
+	result      chan result
+	caller      context.Context // ends when nobody wants the response any more
+	hangUp      context.CancelFunc
 }
 
-// head is the result of RoundTrip.
-type head struct {
+// result is the result of RoundTrip.
+type result struct {
 	resp *http.Response
 	err  error
 }
 
+// run forwards the request, and settles its reservation.
 func (x *exchange) run(r *http.Request) {
 	defer x.hangUp()
 	detached := context.WithoutCancel(r.Context())
@@ -121,9 +122,9 @@ func (x *exchange) run(r *http.Request) {
 	defer cancel()
 	var err error
 	if costs == nil {
-		_, err = x.held.Cancel(ctx)
+		_, err = x.reservation.Cancel(ctx)
 	} else {
-		_, err = x.held.CommitCosts(ctx, costs)
+		_, err = x.reservation.CommitCosts(ctx, costs)
 	}
 	if err != nil {
 		cmp.Or(x.Log, slog.Default()).Error("could not settle a reservation; its estimate may stay charged", "policy", x.Policy, "key", x.Key, "error", err)
@@ -136,7 +137,7 @@ func (x *exchange) watch(ctx context.Context, stop func()) {
 		select {
 		case <-ctx.Done():
 		case <-renew:
-			_ = x.held.Renew(ctx, ttl) // there is time for another try
+			_ = x.reservation.Renew(ctx, ttl) // there is time for another try
 		case <-gone:
 			gone = nil
 			defer time.AfterFunc(linger, stop).Stop()
@@ -144,7 +145,8 @@ func (x *exchange) watch(ctx context.Context, stop func()) {
 	}
 }
 
-// forward returns what to charge, or nil for nothing.
+// forward sends the request upstream and relays the response. It returns the costs to charge, or nil if there
+// are none.
 func (x *exchange) forward(r *http.Request) Costs {
 	if x.caller.Err() != nil {
 		if r.Body != nil {
@@ -152,15 +154,19 @@ func (x *exchange) forward(r *http.Request) Costs {
 		}
 		return nil
 	}
-	var unsent atomic.Bool
-	trace := &httptrace.ClientTrace{GetConn: func(string) { unsent.Store(true) }, GotConn: func(httptrace.GotConnInfo) { unsent.Store(false) }}
+	var unsent atomic.Bool // the transport asked for a connection, but got none
+	trace := &httptrace.ClientTrace{
+		GetConn: func(string) { unsent.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { unsent.Store(false) },
+	}
 	base := x.Base
 	if base == nil {
 		base = http.DefaultTransport
 	}
 	resp, err := base.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
 	if err != nil {
-		if x.answer(head{err: err}); unsent.Load() {
+		x.respond(result{err: err})
+		if unsent.Load() {
 			return nil
 		}
 		return x.Estimate
@@ -168,40 +174,43 @@ func (x *exchange) forward(r *http.Request) Costs {
 	defer resp.Body.Close()
 	reader, writer := io.Pipe()
 	defer context.AfterFunc(x.caller, func() { writer.CloseWithError(x.caller.Err()) })()
-	shown := *resp
-	shown.Body, shown.Header, shown.ContentLength = body{reader, x.hangUp}, resp.Header.Clone(), -1
-	shown.Header.Del("Content-Length")
-	x.answer(head{resp: &shown})
+	relayed := *resp
+	relayed.Body, relayed.Header, relayed.ContentLength = callerBody{reader, x.hangUp}, resp.Header.Clone(), -1
+	relayed.Header.Del("Content-Length")
+	x.respond(result{resp: &relayed})
 	if resp.StatusCode/100 != 2 {
 		_, err := io.Copy(writer, resp.Body)
 		writer.CloseWithError(err)
 		return nil
 	}
 	costs, err := x.Relay(ignoreErrorsWriter{writer}, resp)
-	if writer.CloseWithError(err); len(costs) == 0 {
+	writer.CloseWithError(err)
+	if len(costs) == 0 {
 		return x.Estimate
 	}
 	return costs
 }
 
-func (x *exchange) answer(h head) {
+// respond hands the result to RoundTrip, unless the caller has left.
+func (x *exchange) respond(res result) {
 	select {
-	case x.head <- h:
+	case x.result <- res:
 	case <-x.caller.Done():
 	}
 }
 
-type body struct {
+// callerBody is the response body that the caller reads. Closing it counts as hanging up.
+type callerBody struct {
 	io.Reader
 	hangUp func()
 }
 
-func (b body) Close() error { b.hangUp(); return nil }
+func (b callerBody) Close() error { b.hangUp(); return nil }
 
-// ignoreErrorsWriter discards what nobody reads.
+// ignoreErrorsWriter never fails, so that Relay still finds the cost after the caller has hung up.
 type ignoreErrorsWriter struct{ io.Writer }
 
-func (p ignoreErrorsWriter) Write(b []byte) (int, error) {
-	_, _ = p.Writer.Write(b)
+func (w ignoreErrorsWriter) Write(b []byte) (int, error) {
+	_, _ = w.Writer.Write(b)
 	return len(b), nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
-// KeyFunc returns the key to charge for a call, or "" if the call has none. ctx has the call's metadata
+// KeyFunc returns the key to charge for a call, or "" if the call has none. ctx carries the call's metadata
 // and peer. method is the full name, for example "/package.Service/Method".
 type KeyFunc func(ctx context.Context, method string) string
 
@@ -22,11 +22,11 @@ func ByPeer(ctx context.Context, _ string) string {
 	if !ok || p.Addr == nil {
 		return ""
 	}
-	return api.ClientKey(api.ParseIP(p.Addr.String())) // "" for example for a Unix socket
+	return api.ClientKey(api.ParseIP(p.Addr.String())) // "" without an IP address, as on a Unix socket
 }
 
-// ByMetadata charges the value of a metadata key, for example an API key that has been checked
-// before. A call has no key if it does not have the metadata key exactly once.
+// ByMetadata charges the value of a metadata key, for example an API key that has already been verified.
+// A call has no key if it does not have the metadata key exactly once.
 func ByMetadata(name string) KeyFunc {
 	return func(ctx context.Context, _ string) string {
 		v := metadata.ValueFromIncomingContext(ctx, name)

@@ -50,7 +50,7 @@ type Option func(*Interceptor)
 func WithKey(f KeyFunc) Option { return func(i *Interceptor) { i.key = f } }
 
 // WithAnonymous sets the key for calls that have none from [WithKey], for example [ByPeer]. Their takes
-// are anonymous, so the policy can have other limits for them. The function for WithKey must return "" if
+// are anonymous, so the policy can have separate limits for them. The function for WithKey must return "" if
 // an API key is not valid. Otherwise, callers could invent keys to avoid these limits.
 func WithAnonymous(f KeyFunc) Option { return func(i *Interceptor) { i.anonymous = f } }
 
@@ -123,9 +123,9 @@ func (i *Interceptor) take(ctx context.Context, method string, setHeader func(me
 		}
 		return i.statusOf(err)
 	}
-	_ = setHeader(header(&d)) // fails if another interceptor has already sent the header
+	_ = setHeader(limitHeader(&d)) // fails if another interceptor has already sent the header
 	if d.Allowed {
 		return nil
 	}
-	return denied(&d)
+	return deniedError(&d)
 }

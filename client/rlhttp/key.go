@@ -36,7 +36,7 @@ func Hashed(f KeyFunc) KeyFunc {
 // finds the caller in X-Forwarded-For: it reads the header from right to left and stops at the
 // first address that is not a trusted proxy. It ignores the rest, because callers can forge it. If
 // it finds no such address, it charges the last trusted proxy that it read. The networks must not
-// include callers, because these could then choose their address.
+// include callers, who could otherwise spoof their address.
 func ByIP(trusted ...netip.Prefix) KeyFunc {
 	for _, p := range trusted {
 		if !p.IsValid() {
@@ -57,6 +57,6 @@ func ByIP(trusted ...netip.Prefix) KeyFunc {
 			}
 			ip, hops = from, hops[:max(i, 0)]
 		}
-		return api.ClientKey(ip) // "" for example for a Unix socket
+		return api.ClientKey(ip) // "" without an IP address, as on a Unix socket
 	}
 }

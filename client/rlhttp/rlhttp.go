@@ -46,7 +46,7 @@ type Option func(*config)
 func WithKey(f KeyFunc) Option { return func(c *config) { c.key = f } }
 
 // WithAnonymous sets the key for requests that have none from [WithKey], for example their address. Their
-// takes are anonymous, so the policy can have other limits for them. The function for WithKey must return
+// takes are anonymous, so the policy can have separate limits for them. The function for WithKey must return
 // "" if an API key is not valid. Otherwise, callers could invent keys to avoid these limits.
 func WithAnonymous(f KeyFunc) Option { return func(c *config) { c.anonymous = f } }
 

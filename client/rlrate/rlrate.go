@@ -1,4 +1,4 @@
-// Package rlrate has a Limiter that can replace the one in golang.org/x/time/rate. It has the same
+// Package rlrate provides a Limiter that can replace the one in golang.org/x/time/rate. It has the same
 // methods, but many processes can share its bucket.
 //
 //	limiter := rlrate.New(c, "api", "user:42")
@@ -20,7 +20,7 @@ import (
 // Limiter limits one key by one policy. Some things differ from golang.org/x/time/rate:
 //
 //   - Each method asks the store, unless the client has a lease or a soft bucket for the key.
-//     For methods without a context, the timeout is that of [client.WithTimeout].
+//     Methods without a context time out as set by [client.WithTimeout].
 //   - Methods ignore the time that they are passed: the store uses its own.
 //   - Wait and Reserve can reserve tokens up to a day ahead, with a single request. Waiting
 //     callers are served in turn.
@@ -65,11 +65,11 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if n <= 0 {
 		return ctx.Err()
 	}
-	most := longestWait
+	maxWait := longestWait
 	if end, ok := ctx.Deadline(); ok {
-		most = min(most, time.Until(end))
+		maxWait = min(maxWait, time.Until(end))
 	}
-	d, err := l.c.Take(ctx, l.policy, l.key, int64(n), client.MaxWait(most))
+	d, err := l.c.Take(ctx, l.policy, l.key, int64(n), client.MaxWait(maxWait))
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (l *Limiter) ReserveN(_ time.Time, n int) *Reservation {
 	d, err := l.c.Take(context.Background(), l.policy, l.key, int64(n), client.MaxWait(longestWait))
 	errorLog.Print(err)
 	return &Reservation{
-		ok: err == nil && d.Allowed, act: time.Now().Add(d.Wait),
+		ok: err == nil && d.Allowed, readyAt: time.Now().Add(d.Wait),
 		cancel: sync.OnceFunc(func() { _ = l.c.Refund(context.Background(), d) }),
 	}
 }
@@ -140,11 +140,11 @@ func (l *Limiter) peek() client.State {
 // InfDuration is the delay of a reservation that is not OK.
 const InfDuration = time.Duration(1<<63 - 1)
 
-// Reservation is a turn that [Limiter.Reserve] has reserved. [Reservation.Cancel] returns its tokens.
+// Reservation holds tokens that [Limiter.Reserve] has reserved. [Reservation.Cancel] returns its tokens.
 type Reservation struct {
-	ok     bool
-	act    time.Time // when the tokens can be used
-	cancel func()
+	ok      bool
+	readyAt time.Time // when the tokens can be used
+	cancel  func()
 }
 
 // OK reports whether the tokens were taken.
@@ -156,7 +156,7 @@ func (r *Reservation) Delay() time.Duration {
 	if !r.ok {
 		return InfDuration
 	}
-	return max(0, time.Until(r.act))
+	return max(0, time.Until(r.readyAt))
 }
 
 // DelayFrom is [Reservation.Delay]. It ignores the time.

@@ -36,7 +36,7 @@ func (c *clock) AfterFunc(d time.Duration, f func()) (stop func()) {
 		c.timers = map[*timer]bool{}
 	}
 	c.timers[t] = true
-	if !c.node.since.IsZero() {
+	if !c.node.runningSince.IsZero() {
 		t.real = time.AfterFunc(d, func() { c.fire(t) })
 	}
 	return func() { c.stop(t) }

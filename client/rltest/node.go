@@ -21,15 +21,15 @@ const (
 
 // node replaces raftnode. It applies each entry at once, without Raft.
 type node struct {
-	start time.Time // time of day at the start
-	since time.Time // when the store was opened with Running; else zero
+	start        time.Time // time of day at the start
+	runningSince time.Time // when the store was opened with Running; else zero
 
 	mu       sync.Mutex // guards the fields below
 	advanced time.Duration
 	index    uint64 // of the last entry of any shard
 	catalog  *catalogfsm.Machine
 	shards   map[uint32]*fsm.Buckets
-	broken   error // a state machine rejected an entry, so the store has stopped
+	applyErr error // a state machine rejected an entry, so the store has stopped
 }
 
 func newNode(opts []Option) (*node, error) {
@@ -51,7 +51,7 @@ func newNode(opts []Option) (*node, error) {
 		n.apply(id, fsm.EncodeOwn(n.stamp(), slots.Version, slots.Ranges))
 		n.apply(id, fsm.EncodeClock(n.stamp(), n.start.Add(n.elapsed()).UnixNano()))
 	}
-	return n, n.broken
+	return n, n.applyErr
 }
 
 // Now is [Store.Now].
@@ -75,8 +75,8 @@ func (n *node) advance(d time.Duration) {
 // elapsed returns the time since the start. n.mu is held, or n is not shared yet.
 func (n *node) elapsed() time.Duration {
 	d := n.advanced
-	if !n.since.IsZero() {
-		d += time.Since(n.since)
+	if !n.runningSince.IsZero() {
+		d += time.Since(n.runningSince)
 	}
 	return d
 }
@@ -89,7 +89,7 @@ func (n *node) apply(shard uint32, entry []byte) *fsm.Applied {
 	n.index++
 	a, err := n.shards[shard].Apply(n.index, entry)
 	if err != nil {
-		n.broken = err
+		n.applyErr = err
 	}
 	return a
 }
@@ -119,7 +119,7 @@ func (n *node) RemovalStarted() bool { return false }
 // CatalogCurrent returns true.
 func (n *node) CatalogCurrent() bool { return true }
 
-// AuthEnabled returns whether requests need a token.
+// AuthEnabled reports whether requests need a token.
 func (n *node) AuthEnabled() bool { return n.catalog.View().Auth }
 
 // Removed returns false.
@@ -168,8 +168,8 @@ func (n *node) Submit(shard uint32, p *limiter.Proposal) {
 	var e fsm.EntryWriter
 	e.Add(p.Batch(), p.Sets())
 	a := n.apply(shard, e.Seal(n.stamp()))
-	if n.broken != nil {
-		p.Done(nil, n.broken)
+	if n.applyErr != nil {
+		p.Done(nil, n.applyErr)
 		return
 	}
 	p.Done(a.Replies[0], nil)
@@ -204,21 +204,23 @@ func (n *node) cluster() api.Cluster {
 	return c
 }
 
-// alone rejects changes of members and leaders, and has no snapshots.
-type alone struct{}
+// unsupported stubs out membership changes and snapshots, which this store does not support.
+type unsupported struct{}
 
 var (
-	errAlone       = api.NewProblem(api.Conflict, "rltest has only one node")
+	errSingleNode  = api.NewProblem(api.Conflict, "rltest has only one node")
 	errNoSnapshots = api.NewProblem(api.Conflict, "rltest has no snapshots")
 )
 
-func (alone) Transfer(context.Context, uint32, string, bool) (string, error) { return nodeID, nil }
-func (alone) AddMember(context.Context, string, string, string) error        { return errAlone }
-func (alone) RemoveMember(context.Context, string) error                     { return errAlone }
-func (alone) FinalizeUpgrade(context.Context) error                          { return errAlone }
-func (alone) ReplaceMember(context.Context, string) error                    { return errAlone }
-func (alone) StandDown(context.Context) error                                { return errAlone }
-func (alone) SaveSnapshot(context.Context, io.Writer) error                  { return errNoSnapshots }
-func (alone) RestoreSnapshot(context.Context, io.Reader, *catalogfsm.Caller, catalogfsm.FinishRestore) (api.Snapshot, error) {
+func (unsupported) Transfer(context.Context, uint32, string, bool) (string, error) {
+	return nodeID, nil
+}
+func (unsupported) AddMember(context.Context, string, string, string) error { return errSingleNode }
+func (unsupported) RemoveMember(context.Context, string) error              { return errSingleNode }
+func (unsupported) FinalizeUpgrade(context.Context) error                   { return errSingleNode }
+func (unsupported) ReplaceMember(context.Context, string) error             { return errSingleNode }
+func (unsupported) StandDown(context.Context) error                         { return errSingleNode }
+func (unsupported) SaveSnapshot(context.Context, io.Writer) error           { return errNoSnapshots }
+func (unsupported) RestoreSnapshot(context.Context, io.Reader, *catalogfsm.Caller, catalogfsm.FinishRestore) (api.Snapshot, error) {
 	return api.Snapshot{}, errNoSnapshots
 }

@@ -1,4 +1,4 @@
-// Package rltest is an rlstore in memory, for tests of applications that use the client.
+// Package rltest is an in-memory rlstore, for tests of applications that use the client.
 //
 //	store := rltest.New(t, `
 //	name: api
@@ -35,7 +35,7 @@ import (
 	"github.com/rlstore/rlstore/server/catalog"
 )
 
-// Store is an rlstore in memory. It is safe for concurrent use.
+// Store is an in-memory rlstore. It is safe for concurrent use.
 type Store struct {
 	node    *node
 	clock   *clock
@@ -56,7 +56,7 @@ func At(t time.Time) Option { return func(n *node) { n.start = t } }
 
 // Running makes the store's time follow [time.Now]. [Store.Advance] still adds to it. In a bubble of
 // [testing/synctest] this is the bubble's time, so waits such as those of package rlrate end at once.
-func Running() Option { return func(n *node) { n.since = time.Now() } }
+func Running() Option { return func(n *node) { n.runningSince = time.Now() } }
 
 // New returns a store with policies, which are YAML documents as for rlstore policy apply. The end of
 // the test closes it.
@@ -80,7 +80,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	clock := &clock{node: n}
 	l := limiter.New(limiter.Config{Catalog: catalog.Adapter{Node: n}, Log: n, Replicas: n, AllowInline: true, Clock: clock})
 	s := &Store{node: n, clock: clock, limiter: l, handler: httpapi.New(httpapi.Config{
-		Limiter: l, Node: n, Now: n.Now, Members: alone{}, Snapshots: alone{}, Cluster: n.cluster,
+		Limiter: l, Node: n, Now: n.Now, Members: unsupported{}, Snapshots: unsupported{}, Cluster: n.cluster,
 		Ready: func() []httpapi.Check { return nil },
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
 			return limiter.MergeTop(by, count, map[string]limiter.TopPart{n.cluster().NodeID: l.Top(by)})
@@ -136,8 +136,8 @@ func (s *Store) Token(role api.Role, namespaces ...string) string {
 	return secret
 }
 
-// Client returns a client of the store. [Store.Close] closes it. It panics if an option is invalid.
-// [client.WithTLS] is, because the store replaces the HTTP transport.
+// Client returns a client of the store. [Store.Close] closes it. It panics if an option is invalid. That
+// includes [client.WithTLS], because the store replaces the HTTP transport.
 func (s *Store) Client(opts ...client.Option) *client.Client {
 	c, err := client.New([]string{address}, append(opts, client.WithHTTPClient(&http.Client{Transport: s}), client.WithClock(s.clock), client.WithPlainToken())...)
 	if err != nil {

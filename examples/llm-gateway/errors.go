@@ -48,6 +48,7 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	json.NewEncoder(w).Encode(body)
 }
 
+// setLimitHeaders describes a denial in the rate-limit headers of the provider.
 func setLimitHeaders(h http.Header, d *rlcost.Denied, anthropic bool) {
 	set := func(name string, value any) { h.Set(name, fmt.Sprint(value)) }
 	ms := api.Millis(d.RetryAfter)

@@ -45,7 +45,7 @@ func (c *config) price(r *http.Request) (charge rlcost.Charge, err error) {
 		return charge, fmt.Errorf("%w: this gateway doesn't offer the model %q", errRequest, req.model)
 	}
 	output := max(req.maxTokens, req.maxCompletionTokens)
-	if output == 0 && !isAnthropic(r) { // without a maximum, no estimate would hold
+	if output == 0 && !isAnthropic(r) { // without a maximum, the cost could exceed any estimate
 		output = cmp.Or(m.MaxTokens, 4096)
 		req.fields["max_completion_tokens"] = fmt.Append(nil, output)
 	}
@@ -62,13 +62,14 @@ func (c *config) price(r *http.Request) (charge rlcost.Charge, err error) {
 	return rlcost.Charge{Policy: customer.Policy, Key: customer.Name, Estimate: m.costs(estimate), Relay: reply.copy}, err
 }
 
+// request is the body of a customer's request, with the fields that affect its cost.
 type request struct {
 	fields                         map[string]json.RawMessage
 	size                           int
 	model                          string
 	stream                         bool
 	options                        map[string]bool
-	n                              uint8 // of completions
+	n                              uint8 // number of completions
 	maxTokens, maxCompletionTokens uint32
 }
 

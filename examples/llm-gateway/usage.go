@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/client/rlcost"
 )
 
-// model has prices in dollars per million tokens, which is the same as microdollars per token.
+// model holds prices in dollars per million tokens, which is the same as microdollars per token.
 type model struct {
 	Input, Output float64
 	CacheRead     float64 `yaml:"cache_read"`  // default: Input
@@ -21,7 +21,7 @@ type model struct {
 	MaxTokens     uint32  `yaml:"max_tokens"`
 }
 
-// usage has the fields of both providers.
+// usage combines the token counts of both providers.
 type usage struct {
 	// Anthropic's counts don't overlap.
 	Input      int64 `json:"input_tokens"`
@@ -37,6 +37,7 @@ type usage struct {
 	} `json:"prompt_tokens_details"`
 }
 
+// costs converts usage to a cost per limit.
 func (m model) costs(u usage) rlcost.Costs {
 	if u.Prompt > 0 {
 		u = usage{Input: u.Prompt - u.Details.Cached, CacheRead: u.Details.Cached, Output: u.Completion}
@@ -54,6 +55,7 @@ type relay struct {
 	costs     rlcost.Costs // nil until the usage includes the output
 }
 
+// copy implements [rlcost.Charge.Relay], for both plain responses and event streams.
 func (r *relay) copy(w io.Writer, resp *http.Response) (rlcost.Costs, error) {
 	if !strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream") {
 		body, err := io.ReadAll(io.TeeReader(resp.Body, w))

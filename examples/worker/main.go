@@ -43,6 +43,7 @@ func main() {
 	}
 }
 
+// work fetches one URL per line, as fast as the limit allows.
 func work(ctx context.Context, limit *rlrate.Limiter, urls io.Reader) error {
 	lines := bufio.NewScanner(urls)
 	for lines.Scan() {
@@ -61,11 +62,11 @@ func fetch(ctx context.Context, url string) error {
 	if err != nil {
 		return err
 	}
-	answer, err := http.DefaultClient.Do(r)
+	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	log.Print(answer.Status, " ", url)
+	defer resp.Body.Close()
+	log.Print(resp.Status, " ", url)
 	return nil
 }

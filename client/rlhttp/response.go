@@ -26,7 +26,7 @@ type problem struct {
 
 func respondProblem(w http.ResponseWriter, r *http.Request, status int, kind, title string, violated []string) {
 	body, err := json.Marshal(problem{Type: kind, Title: title, Status: status, Instance: r.URL.EscapedPath(), Violated: violated})
-	if err != nil { // strings and a number
+	if err != nil { // strings and numbers can always be encoded
 		panic(err)
 	}
 	h := w.Header()
@@ -77,7 +77,7 @@ func limits(d *client.Decision) []client.LimitState {
 }
 
 // setHeaders sets the headers of draft-ietf-httpapi-ratelimit-headers, as the nodes do. For each
-// limit they have the quota q, the window w, the remaining tokens r, and the time t until the
+// limit they give the quota q, the window w, the remaining tokens r, and the time t until the
 // bucket is full, or after a denial until the same request passes. Times are in seconds.
 func setHeaders(h http.Header, d *client.Decision) {
 	if d.Limit == 0 { // a failure rule decided, without a bucket

@@ -14,9 +14,9 @@ import (
 	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
-// header returns metadata about the tightest limit. ratelimit-reset is the number of seconds until
+// limitHeader returns metadata about the tightest limit. ratelimit-reset is the number of seconds until
 // the bucket is full, or after a denial until the same call passes.
-func header(d *client.Decision) metadata.MD {
+func limitHeader(d *client.Decision) metadata.MD {
 	if d.Limit == 0 { // a failure rule decided, without a bucket
 		return nil
 	}
@@ -30,8 +30,8 @@ func header(d *client.Decision) metadata.MD {
 		"ratelimit-reset", middleware.Seconds(wait))
 }
 
-// denied returns the error of a denied call.
-func denied(d *client.Decision) error {
+// deniedError returns the error of a denied call.
+func deniedError(d *client.Decision) error {
 	s := status.New(codes.ResourceExhausted, "the rate limit of this call is exceeded; try again in "+d.RetryAfter.String())
 	detailed, err := s.WithDetails(
 		&errdetails.RetryInfo{RetryDelay: durationpb.New(d.RetryAfter)},

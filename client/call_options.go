@@ -1,0 +1,102 @@
+package client
+
+import (
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// TakeOption is an option for a single call.
+type TakeOption func(*item)
+
+// RequestID makes a call safe to repeat from another process: the store applies it once, and
+// returns the first response again for the same id. It remembers an id for five minutes. The client's
+// own retries don't need it.
+func RequestID(id string) TakeOption { return func(it *item) { it.RequestID = id } }
+
+// MaxWait allows a take to reserve tokens that the bucket will have within d. They are charged
+// now, and [Decision.Wait] says how long to wait before using them. So callers are served in
+// turn, and each asks only once. d is rounded down to milliseconds and is at most a day.
+//
+// If the tokens are not there yet, the store decides, even if the policy is soft. It may not know yet what
+// clients have spent since their last sync, so the limit can be exceeded by that amount.
+func MaxWait(d time.Duration) TakeOption {
+	return func(it *item) { it.MaxWait = wholeMillis(d) }
+}
+
+// Overdraw charges a take even if it is denied, for example because the work has already been done. The
+// bucket may go below zero, by at most its burst. The store decides such takes, whatever the policy's mode.
+func Overdraw() TakeOption { return func(it *item) { it.Overdraw = true } }
+
+// Costs gives limits their own costs, by name. The cost of the call applies to the other limits. The store
+// decides such calls, whatever the policy's mode.
+func Costs(costs map[string]int64) TakeOption {
+	return func(it *item) { it.Costs = api.NewCosts(costs) }
+}
+
+// wholeMillis returns d in milliseconds, rounded down.
+func wholeMillis(d time.Duration) int64 { return max(0, int64(d/time.Millisecond)) }
+
+// Inline sends limits with the call instead of the name of a policy, which must be empty. The
+// server must allow it.
+func Inline(limits ...api.Limit) TakeOption {
+	return func(it *item) { it.setInline(limits) }
+}
+
+// Anonymous says that the key is not an identity, but for example an address. If the policy has an anonymous
+// part, its limits apply, and [State.Policy] is "api:anonymous" instead of "api".
+func Anonymous() TakeOption {
+	return func(it *item) {
+		it.hasPolicyAndLimits = it.hasPolicyAndLimits || it.inline
+		it.policy = api.Anonymous(it.policy)
+	}
+}
+
+// TTL sets how long a reservation or a permit is valid: 1ms to 24h, rounded up to
+// milliseconds. The default is 30 seconds.
+func TTL(d time.Duration) TakeOption {
+	return func(it *item) {
+		it.hasStrayTTL = it.Hold == nil
+		if !it.hasStrayTTL {
+			it.Hold.TTL = api.Millis(d)
+		}
+	}
+}
+
+// CancelOnExpiry returns the tokens of a reservation that expires before it is settled. By
+// default, they stay charged.
+func CancelOnExpiry() TakeOption {
+	return func(it *item) {
+		it.hasStrayTTL = it.Hold == nil
+		if !it.hasStrayTTL {
+			it.Hold.CancelOnExpiry = true
+		}
+	}
+}
+
+// BatchOption is an option for [Client.TakeBatch].
+type BatchOption func(*batchConfig)
+
+type batchConfig struct{ atomic bool }
+
+// Atomic charges all requests of a batch or none. Their keys must be in the same shard: keys
+// that contain the same {tag} always are.
+func Atomic() BatchOption { return func(c *batchConfig) { c.atomic = true } }
+
+// PolicyOption is an option for changing a policy.
+type PolicyOption func(*exchange)
+
+// IfMatch makes a change fail with [ErrRevisionConflict] unless the policy is at this revision.
+func IfMatch(revision uint64) PolicyOption { return func(x *exchange) { x.ifMatch = revision } }
+
+// Author records in the policy's history who makes the change.
+func Author(name string) PolicyOption { return func(x *exchange) { x.author = name } }
+
+// Reason records in the policy's history why the change is made.
+func Reason(text string) PolicyOption {
+	return func(x *exchange) {
+		if text != "" {
+			x.query.Set("reason", text)
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Permit is a slot of a concurrency limit. It expires unless
+// it is renewed. It is safe for concurrent use.
+type Permit struct {
+	Decision        // if Allowed is false, all permits are in use
+	ID       string // "pmt_01f3…"; "" if denied
+
+	c   *Client
+	id  api.HoldID
+	ttl time.Duration
+
+	mu         sync.Mutex
+	validUntil time.Time // the permit is valid at least until then, by the local clock
+}
+
+// Acquire takes a permit of each concurrency limit of the policy, and charges one token to its other
+// limits. If all permits are in use, the result has Allowed false; that is not an error.
+// The options are [TTL], [RequestID] and [Inline].
+//
+// With the [RequestID] of an earlier call, Acquire renews the permit of that call. It fails with
+// [ErrAlreadySettled] if the permit has ended.
+func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
+	hold := newHold(key)
+	began := time.Now()
+	d, extra, err := c.do(ctx, item{policy: policy, Op: api.Op{Kind: api.Acquire, Key: key, Cost: 1, Hold: hold}}, opts)
+	if err != nil {
+		return nil, err
+	}
+	p := &Permit{Decision: d, c: c, id: extra.hold.ID, ttl: time.Duration(hold.TTL) * time.Millisecond}
+	p.validUntil = began.Add(p.ttl)
+	if d.Allowed {
+		p.ID = p.id.Permit()
+	}
+	if d.Allowed && d.Duplicate { // it may be about to expire
+		if err := p.Renew(ctx, p.ttl); err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+// Renew extends the permit to ttl from now. If it has expired or was released, Renew fails with
+// [ErrAlreadySettled], and after a while with [ErrNotFound].
+func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
+	if !p.Allowed {
+		return deniedPermitError()
+	}
+	began := time.Now()
+	_, _, err := p.c.do(ctx, item{Op: api.Op{Kind: api.Renew, Hold: &api.Hold{ID: p.id, TTL: api.Millis(ttl)}}}, nil)
+	if err == nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.validUntil = began.Add(ttl)
+	}
+	return err
+}
+
+// Release returns the permit, so that others can acquire it. It is safe to repeat, even after the permit
+// has expired.
+func (p *Permit) Release(ctx context.Context) error {
+	if !p.Allowed {
+		return deniedPermitError()
+	}
+	_, _, err := p.c.do(ctx, item{Op: api.Op{Kind: api.Release, Hold: &api.Hold{ID: p.id}}}, nil)
+	return err
+}
+
+func deniedPermitError() error {
+	return invalidRequest("the permit was denied, so there is nothing to renew or release")
+}
+
+// ErrPermitLost is the cause of the context of [Permit.KeepAlive] if the permit may have expired.
+var ErrPermitLost = errors.New("the permit was not renewed in time")
+
+// KeepAlive renews the permit whenever a third of its [TTL] has passed, until ctx ends, stop is
+// called, or the client is closed. Use the returned context for the work that needs the permit: it
+// ends with the cause [ErrPermitLost] before the permit can expire. stop does not release the permit.
+func (p *Permit) KeepAlive(ctx context.Context) (held context.Context, stop context.CancelFunc) {
+	held, cancel := context.WithCancelCause(ctx)
+	lose := func(why error) { cancel(fmt.Errorf("%w: %w", ErrPermitLost, why)) }
+	renew := func() {
+		defer context.AfterFunc(p.c.ctx, func() { lose(ErrClosed) })()
+		lose(p.renewLoop(held))
+	}
+	if !p.Allowed {
+		lose(deniedPermitError())
+	} else if !p.c.dir.spawn(renew) {
+		lose(ErrClosed)
+	}
+	return held, func() { cancel(context.Canceled) }
+}
+
+// renewLoop renews the permit until ctx ends or the permit may have expired. It returns the reason.
+func (p *Permit) renewLoop(ctx context.Context) (why error) {
+	for {
+		p.mu.Lock()
+		until := p.validUntil
+		p.mu.Unlock()
+		left := time.Until(until)
+		if left <= 0 {
+			return cmp.Or(why, context.DeadlineExceeded)
+		}
+		// Retry more often as the permit gets closer to expiring.
+		if err := sleep(ctx, min(p.ttl/3, max(left/2, time.Millisecond))); err != nil {
+			return err
+		}
+		attempt, done := context.WithDeadline(ctx, until)
+		why = p.Renew(attempt, p.ttl)
+		done()
+		if errors.Is(why, ErrAlreadySettled) || errors.Is(why, ErrNotFound) {
+			return why
+		}
+	}
+}

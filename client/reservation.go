@@ -1,0 +1,107 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Reservation holds tokens that were charged as an estimate. Settle it once the real cost is known. It is
+// safe for concurrent use.
+type Reservation struct {
+	Decision        // if Allowed is false, nothing is reserved
+	ID       string // "rsv_01f3…"; any process can settle the reservation with it; "" if denied
+
+	c  *Client
+	id api.HoldID
+}
+
+// Settlement is how a reservation ended.
+type Settlement struct {
+	Committed int64      // the final cost
+	Refunded  int64      // tokens returned
+	Charged   int64      // tokens charged beyond the estimate; capped if the debt would get too large
+	Duplicate bool       // it was already settled in the same way
+	Commit    api.Commit // the log entry of the settlement
+}
+
+// Reserve charges cost tokens to key as an estimate. Settle it with [Reservation.Commit] or
+// [Reservation.Cancel]. If there are too few tokens, the reservation has Allowed false; that is not an
+// error. Until it is settled, it also holds a slot of each concurrency limit. The options are [Costs],
+// [TTL], [CancelOnExpiry], [RequestID] and [Inline].
+func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (*Reservation, error) {
+	d, extra, err := c.do(ctx, item{policy: policy, Op: api.Op{Kind: api.Reserve, Key: key, Cost: cost, Hold: newHold(key)}}, opts)
+	if err != nil {
+		return nil, err
+	}
+	r := &Reservation{Decision: d, c: c, id: extra.hold.ID}
+	if d.Allowed {
+		r.ID = r.id.Reservation()
+	}
+	return r, nil
+}
+
+// Reservation returns the reservation with an id, which any process may have created. It does
+// not use the network, so Allowed is the only field of the decision that is set.
+func (c *Client) Reservation(id string) (*Reservation, error) {
+	parsed, err := api.ParseReservation(id)
+	if err != nil {
+		return nil, validationError(err)
+	}
+	return &Reservation{Decision: Decision{Allowed: true}, ID: id, c: c, id: parsed}, nil
+}
+
+// Commit settles the reservation at its final cost, which may be 0. It returns the unused
+// tokens, or charges the missing ones; the bucket may then owe up to one burst. It is safe to
+// repeat. It fails with [ErrAlreadySettled] if the reservation was settled at another cost,
+// and with [ErrNotFound] if the store does not know it, or no longer does.
+func (r *Reservation) Commit(ctx context.Context, cost int64) (Settlement, error) {
+	return r.settle(ctx, api.Op{Kind: api.Settle, Cost: cost})
+}
+
+// CommitCosts is like [Reservation.Commit], with a cost per limit. Limits that it doesn't name keep their
+// estimates. The result describes the limit with the highest estimate.
+func (r *Reservation) CommitCosts(ctx context.Context, costs map[string]int64) (Settlement, error) {
+	if len(costs) == 0 {
+		return Settlement{}, invalidRequest("costs must name at least one limit")
+	}
+	return r.settle(ctx, api.Op{Kind: api.Settle, Costs: api.NewCosts(costs)})
+}
+
+// Renew extends the reservation to ttl from now. It fails like [Permit.Renew].
+func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
+	if !r.Allowed {
+		return invalidRequest("the reservation was denied, so there is nothing to renew")
+	}
+	_, _, err := r.c.do(ctx, item{Op: api.Op{Kind: api.Extend, Hold: &api.Hold{ID: r.id, TTL: api.Millis(ttl)}}}, nil)
+	return err
+}
+
+// Cancel returns all tokens of the reservation. It fails like [Reservation.Commit].
+func (r *Reservation) Cancel(ctx context.Context) (Settlement, error) {
+	return r.settle(ctx, api.Op{Kind: api.Cancel})
+}
+
+func (r *Reservation) settle(ctx context.Context, op api.Op) (Settlement, error) {
+	if !r.Allowed {
+		return Settlement{}, invalidRequest("the reservation was denied, so there is nothing to commit or cancel")
+	}
+	op.Hold = &api.Hold{ID: r.id}
+	d, extra, err := r.c.do(ctx, item{Op: op}, nil)
+	if err != nil {
+		return Settlement{}, err
+	}
+	return Settlement{
+		Committed: extra.hold.Committed, Refunded: extra.hold.Refunded, Charged: extra.hold.Charged,
+		Duplicate: d.Duplicate, Commit: d.Commit,
+	}, nil
+}
+
+// newHold returns a hold with a random id and the default TTL.
+func newHold(key string) *api.Hold {
+	var random [14]byte
+	rand.Read(random[:]) // never fails
+	return &api.Hold{ID: api.NewHoldID(key, random), TTL: api.DefaultTTL, Slots: true}
+}
