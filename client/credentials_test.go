@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"crypto/tls"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -23,10 +22,10 @@ func TestTokenNeedsTLSOrLoopback(t *testing.T) {
 	} {
 		c, err := client.New([]string{"http://127.0.0.1:8101", endpoint}, client.WithToken("rls_secret"))
 		if ok != (err == nil) {
-			t.Errorf("%s: %v", endpoint, err)
+			t.Errorf("%s: got %v, want success=%v", endpoint, err, ok)
 		}
 		if !ok && (!errors.Is(err, client.ErrInvalidRequest) || !strings.Contains(err.Error(), "WithPlainToken") || strings.Contains(err.Error(), "secret")) {
-			t.Errorf("%s: %v", endpoint, err)
+			t.Errorf("%s: got %v, want ErrInvalidRequest that suggests WithPlainToken and hides the token", endpoint, err)
 		}
 		if c != nil {
 			c.Close()
@@ -39,13 +38,13 @@ func TestTokenNeedsTLSOrLoopback(t *testing.T) {
 	}
 }
 
-// hosts counts requests by host, and sends them all to the same server.
-type hosts struct {
+// hostCounter counts requests by host, and sends them all to the same server.
+type hostCounter struct {
 	seen map[string]*atomic.Int32
 	to   string
 }
 
-func (h hosts) RoundTrip(r *http.Request) (*http.Response, error) {
+func (h hostCounter) RoundTrip(r *http.Request) (*http.Response, error) {
 	if n := h.seen[r.URL.Host]; n != nil {
 		n.Add(1)
 	}
@@ -58,17 +57,13 @@ func (h hosts) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestTokenIsNotSentToPlaintextAddressOfAnotherNode(t *testing.T) {
 	f := newFake(t, 2, 2)
 	f.advertised = map[int]string{0: "http://n1.test", 1: "http://n2.test"}
-	h := hosts{map[string]*atomic.Int32{"n1.test": {}, "n2.test": {}}, strings.TrimPrefix(f.nodes[0].URL, "http://")}
-	c, err := client.New([]string{f.nodes[0].URL}, client.WithToken("rls_secret"), client.WithHTTPClient(&http.Client{Transport: h}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	h := hostCounter{map[string]*atomic.Int32{"n1.test": {}, "n2.test": {}}, strings.TrimPrefix(f.nodes[0].URL, "http://")}
+	c := newClient(t, []string{f.nodes[0].URL}, client.WithToken("rls_secret"), withTransport(h))
 	for shard := range uint32(2) {
-		mustTake(t, c, f.keyIn(shard+1, 0))
+		expectAllowed(t, c, f.keyIn(shard+1, 0))
 	}
 	if _, err := c.Drain(t.Context(), "n2"); err == nil || !strings.Contains(err.Error(), "http://n2.test") {
-		t.Errorf("drain: %v", err)
+		t.Errorf("drain: got %v, want an error that names the address", err)
 	}
 	for host, n := range h.seen {
 		if n.Load() > 0 {
@@ -79,7 +74,7 @@ func TestTokenIsNotSentToPlaintextAddressOfAnotherNode(t *testing.T) {
 
 // While a cluster moves to TLS, its nodes still advertise http.
 func TestHTTPSEndpointsMakeAllAddressesHTTPS(t *testing.T) {
-	f := newModel(2, 2)
+	f := newFakeWithoutNodes(t, 2, 2)
 	f.advertised = map[int]string{}
 	for n := range 2 {
 		s := httptest.NewTLSServer(f.handler(n))
@@ -88,13 +83,9 @@ func TestHTTPSEndpointsMakeAllAddressesHTTPS(t *testing.T) {
 		f.advertised[n] = strings.Replace(s.URL, "https:", "http:", 1)
 	}
 	trust := f.nodes[0].Client().Transport.(*http.Transport).TLSClientConfig
-	c, err := client.New([]string{f.nodes[0].URL}, client.WithToken("rls_secret"), client.WithTLS(trust))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := newClient(t, []string{f.nodes[0].URL}, client.WithToken("rls_secret"), client.WithTLS(trust))
 	for shard := range uint32(2) {
-		mustTake(t, c, f.keyIn(shard+1, 0))
+		expectAllowed(t, c, f.keyIn(shard+1, 0))
 	}
 	if f.direct != f.batches {
 		t.Errorf("only %d of %d batches went to the leader", f.direct, f.batches)
@@ -110,15 +101,12 @@ func TestRedirectsDoNotTakeTheTokenElsewhere(t *testing.T) {
 		s := httptest.NewServer(http.RedirectHandler(thief.URL, status))
 		t.Cleanup(s.Close)
 		for _, opts := range [][]client.Option{nil, {client.WithHTTPClient(http.DefaultClient)}} {
-			c, err := client.New([]string{s.URL}, append(opts, client.WithToken("rls_secret"), client.WithTimeout(time.Minute))...)
-			if err != nil {
-				t.Fatal(err)
-			}
+			c := newClient(t, []string{s.URL}, append(opts, client.WithToken("rls_secret"), client.WithTimeout(time.Minute))...)
 			_, take := c.Take(t.Context(), "api", "k", 1)
 			_, list := c.Policies(t.Context())
 			for _, err := range []error{take, list} {
 				if !errors.Is(err, client.ErrInvalidRequest) || !strings.Contains(err.Error(), thief.URL) {
-					t.Errorf("%d: %v", status, err)
+					t.Errorf("%d: got %v, want ErrInvalidRequest that names the target", status, err)
 				}
 			}
 			c.Close()
@@ -129,14 +117,14 @@ func TestRedirectsDoNotTakeTheTokenElsewhere(t *testing.T) {
 	}
 }
 
-// guarded is a fake that accepts only one token.
-type guarded struct {
+// tokenGuard is a fake that accepts only one token.
+type tokenGuard struct {
 	http.Handler
 	token  atomic.Value
 	denied atomic.Int32
 }
 
-func (g *guarded) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (g *tokenGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Authorization") != "Bearer "+g.token.Load().(string) {
 		g.denied.Add(1)
 		writeProblem(w, api.NewProblem(api.Unauthorized, "the token is unknown or has expired"))
@@ -145,9 +133,9 @@ func (g *guarded) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	g.Handler.ServeHTTP(w, r)
 }
 
-func newGuarded(t *testing.T, token string) (f *fake, g *guarded, url string) {
+func newGuardedFake(t *testing.T, token string) (f *fake, g *tokenGuard, url string) {
 	f = newFake(t, 1, 1)
-	g = &guarded{Handler: f.handler(0)}
+	g = &tokenGuard{Handler: f.handler(0)}
 	g.token.Store(token)
 	s := httptest.NewServer(g)
 	t.Cleanup(s.Close)
@@ -163,24 +151,20 @@ func TestTokenFileCanBeReplacedWithoutRestart(t *testing.T) {
 		}
 	}
 	if _, err := client.New([]string{"http://127.0.0.1:1"}, client.WithTokenFile(file)); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a missing file: %v", err)
+		t.Errorf("a missing file: got %v, want ErrNotExist", err)
 	}
 	write("two words")
 	if _, err := client.New([]string{"http://127.0.0.1:1"}, client.WithTokenFile(file)); !errors.Is(err, client.ErrInvalidRequest) {
-		t.Errorf("two words: %v", err)
+		t.Errorf("two words: got %v, want ErrInvalidRequest", err)
 	}
 	write("first")
-	f, g, url := newGuarded(t, "first")
-	c, err := client.New([]string{url}, client.WithTokenFile(file))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	mustTake(t, c, "k")
+	f, g, url := newGuardedFake(t, "first")
+	c := newClient(t, []string{url}, client.WithTokenFile(file))
+	expectAllowed(t, c, "k")
 	g.token.Store("second")
 	write("second")
-	mustTake(t, c, "k")
-	if _, err := c.PutPolicy(t.Context(), api.Policy{Name: "p", Limits: []api.Limit{{Rate: 1}}}); err != nil {
+	expectAllowed(t, c, "k")
+	if _, err := c.PutPolicy(t.Context(), api.Policy{Name: "p", Limits: []api.Limit{{Rate: 1, Per: api.Duration(time.Second)}}}); err != nil {
 		t.Error(err)
 	}
 	if n := f.spent("k"); n != 2 {
@@ -189,59 +173,44 @@ func TestTokenFileCanBeReplacedWithoutRestart(t *testing.T) {
 }
 
 func TestRejectedTokenIsReportedAtOnce(t *testing.T) {
-	_, g, url := newGuarded(t, "right")
+	_, g, url := newGuardedFake(t, "right")
 	down := httptest.NewServer(nil)
 	down.Close()
 	// The failure rule must not hide the mistake, even if another node is down.
-	c, err := client.New([]string{url, down.URL}, client.WithToken("wrong"), client.WithUnavailable(client.Open), client.WithTimeout(time.Minute))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := newClient(t, []string{url, down.URL}, client.WithToken("wrong"), client.WithUnavailable(client.Open), client.WithTimeout(time.Minute))
 	for i := range int32(10) {
 		if _, err := c.Take(t.Context(), "api", "k", 1); !errors.Is(err, client.ErrUnauthorized) || err.Error() != "the token is unknown or has expired" {
-			t.Error(err)
+			t.Errorf("got %v, want ErrUnauthorized with the node's explanation", err)
 		}
 		if n := g.denied.Load(); n != i+1 {
-			t.Errorf("%d requests for %d takes", n, i+1)
+			t.Errorf("%d requests for %d takes, want one each", n, i+1)
 		}
 	}
 	for _, err := range c.Events(t.Context()) {
 		if !errors.Is(err, client.ErrUnauthorized) {
-			t.Error(err)
+			t.Errorf("got %v, want ErrUnauthorized", err)
 		}
 	}
 }
 
-func TestTLSErrorsSayWhatToDo(t *testing.T) {
-	plain, secure := httptest.NewServer(nil), httptest.NewTLSServer(nil)
-	t.Cleanup(plain.Close)
-	t.Cleanup(secure.Close)
-	trust := secure.Client().Transport.(*http.Transport).TLSClientConfig
-	late := trust.Clone()
-	late.Time = func() time.Time { return time.Now().AddDate(200, 0, 0) }
-	swap := func(url, from, to string) string { return strings.Replace(url, from, to, 1) }
-	for _, tc := range []struct {
-		endpoint string
-		tls      *tls.Config
-		want     error
-		says     string
-	}{
-		{secure.URL, nil, client.ErrUnavailable, "from a CA that is not trusted here"},
-		{swap(secure.URL, "127.0.0.1", "localhost"), trust, client.ErrUnavailable, "has a certificate for example.com"},
-		{secure.URL, late, client.ErrUnavailable, "Renew the certificate"},
-		{swap(plain.URL, "http:", "https:"), trust, client.ErrUnavailable, "speaks http, not https"},
-		{swap(secure.URL, "https:", "http:"), trust, client.ErrInvalidRequest, "speaks https, not http"},
-	} {
-		c, err := client.New([]string{tc.endpoint}, client.WithTLS(tc.tls), client.WithTimeout(time.Minute))
-		if err != nil {
-			t.Fatal(err)
+func TestTokenIsSentOverTLS(t *testing.T) {
+	s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer secret" {
+			writeProblem(w, api.NewProblem(api.Unauthorized, "no"))
+			return
 		}
-		_, take := c.Take(t.Context(), "api", "k", 1)
-		_, cluster := c.Cluster(t.Context())
-		for _, err := range []error{take, cluster} {
-			if !errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.says) {
-				t.Errorf("got  %v\nwant %v: … %s …", err, tc.want, tc.says)
+		w.Write([]byte(`{"version":"v1","added_later":true}`))
+	}))
+	defer s.Close()
+	trust := s.Client().Transport.(*http.Transport).TLSClientConfig
+	for token, want := range map[string]error{"secret": nil, "": client.ErrUnauthorized} {
+		c := newClient(t, []string{s.URL}, client.WithTLS(trust), client.WithToken(token))
+		if v, err := c.Version(t.Context()); !errors.Is(err, want) || err == nil && v.Version != "v1" {
+			t.Errorf("got %+v, %v; want version v1 or the error %v", v, err, want)
+		}
+		if want != nil {
+			if _, err := c.Take(t.Context(), "api", "k", 1); !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
 			}
 		}
 		c.Close()

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -19,7 +20,7 @@ import (
 )
 
 // Errors after a timeout have one line, and don't repeat themselves.
-func TestErrorTexts(t *testing.T) {
+func TestTimeoutErrorsAreConcise(t *testing.T) {
 	dead := func(context.Context, string, string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
@@ -37,12 +38,8 @@ func TestErrorTexts(t *testing.T) {
 		{"silent", silent, client.ErrOutcomeUnknown},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c, err := client.New([]string{"http://n1"}, client.WithTimeout(500*time.Millisecond),
-				client.WithHTTPClient(&http.Client{Transport: &http.Transport{DialContext: tc.dial}}))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.Close()
+			c := newClient(t, []string{"http://n1"}, client.WithTimeout(500*time.Millisecond),
+				withTransport(&http.Transport{DialContext: tc.dial}))
 			_, take := c.Take(t.Context(), "api", "k", 1)
 			_, cluster := c.Cluster(t.Context())
 			_, put := c.PutPolicy(t.Context(), api.Policy{Name: "p"}, client.IfMatch(1))
@@ -52,10 +49,10 @@ func TestErrorTexts(t *testing.T) {
 					kind = tc.put
 				}
 				if !errors.Is(err, kind) || !errors.Is(err, context.DeadlineExceeded) {
-					t.Errorf("%s: error %d is %v", tc.name, i, err)
+					t.Errorf("%s: error %d is %v, want %q and DeadlineExceeded", tc.name, i, err, kind)
 				}
 				if text := err.Error(); strings.Contains(text, "\n") || strings.Count(text, context.DeadlineExceeded.Error()) > 1 || i > 0 && !strings.Contains(text, "http://n1 (") {
-					t.Errorf("%s: error %d reads %q", tc.name, i, text)
+					t.Errorf("%s: error %d reads %q, want one line that names the node and repeats nothing", tc.name, i, text)
 				}
 			}
 		})
@@ -67,11 +64,8 @@ func TestErrorsNameAllNodesThatAreDown(t *testing.T) {
 		dead := func(context.Context, string, string) (net.Conn, error) {
 			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 		}
-		c, err := client.New([]string{"n1:8101", "n2:8101", "n3:8101"},
-			client.WithHTTPClient(&http.Client{Transport: &http.Transport{DialContext: dead}}))
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := newClient(t, []string{"n1:8101", "n2:8101", "n3:8101"},
+			withTransport(&http.Transport{DialContext: dead}))
 		check := func(want string) {
 			t.Helper()
 			_, take := c.Take(t.Context(), "api", "k", 1)
@@ -93,39 +87,39 @@ func TestErrorsNameAllNodesThatAreDown(t *testing.T) {
 
 // One of two nodes is down, and the other one explains what that means.
 func TestErrorsSayWhatTheStoreExplains(t *testing.T) {
-	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case "/v1/cluster":
-			io.WriteString(w, `{"node_id":"n1"}`)
-		case "/v1/policies/nope":
-			writeProblem(w, api.NewProblem(api.UnknownPolicy, "there is no policy nope"))
-		default:
-			writeProblem(w, api.NewProblem(api.NoLeader, "the catalog has no leader"))
+	synctest.Test(t, func(t *testing.T) {
+		nodes := roundTripper(func(r *http.Request) (*http.Response, error) {
+			if r.URL.Host == "down" {
+				return nil, syscall.ECONNREFUSED
+			}
+			w := httptest.NewRecorder()
+			switch r.URL.Path {
+			case "/v1/cluster":
+				io.WriteString(w, `{"node_id":"n1"}`)
+			case "/v1/policies/nope":
+				writeProblem(w, api.NewProblem(api.UnknownPolicy, "there is no policy nope"))
+			default:
+				writeProblem(w, api.NewProblem(api.NoLeader, "the catalog has no leader"))
+			}
+			return w.Result(), nil
+		})
+		c := newClient(t, []string{"http://up", "http://down"}, withTransport(nodes), client.WithTimeout(300*time.Millisecond))
+		_, take := c.Take(t.Context(), "api", "k", 1)
+		_, policy := c.Policy(t.Context(), "api")
+		_, unknown := c.Policy(t.Context(), "nope")
+		for _, tc := range []struct {
+			err  error
+			want string
+		}{
+			{take, "rlstore is unavailable, so nothing was applied: n1 is not in a cluster yet; 'rlstore status' says why"},
+			{policy, "rlstore is unavailable, so nothing was applied: the catalog has no leader; no response from http://down"},
+			{unknown, "there is no policy nope"},
+		} {
+			if tc.err == nil || tc.err.Error() != tc.want {
+				t.Errorf("got  %v\nwant %s", tc.err, tc.want)
+			}
 		}
-	}))
-	t.Cleanup(up.Close)
-	down := httptest.NewServer(nil)
-	down.Close()
-	c, err := client.New([]string{up.URL, down.URL}, client.WithTimeout(300*time.Millisecond))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	_, take := c.Take(t.Context(), "api", "k", 1)
-	_, policy := c.Policy(t.Context(), "api")
-	_, unknown := c.Policy(t.Context(), "nope")
-	for _, tc := range []struct {
-		err  error
-		want string
-	}{
-		{take, "rlstore is unavailable, so nothing was applied: n1 is not in a cluster yet; 'rlstore status' says why"},
-		{policy, "rlstore is unavailable, so nothing was applied: the catalog has no leader; no response from " + down.URL},
-		{unknown, "there is no policy nope"},
-	} {
-		if tc.err == nil || tc.err.Error() != tc.want {
-			t.Errorf("got  %v\nwant %s", tc.err, tc.want)
-		}
-	}
+	})
 }
 
 func TestWrongBaseURLFailsAtOnce(t *testing.T) {
@@ -144,25 +138,49 @@ func TestWrongBaseURLFailsAtOnce(t *testing.T) {
 		{"another API", other.URL, client.ErrInvalidRequest, "base URL"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			c, err := client.New([]string{tc.endpoint}, client.WithTimeout(time.Minute))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.Close()
-			_, err = c.Take(t.Context(), "api", "k", 1)
+			c := newClient(t, []string{tc.endpoint}, client.WithTimeout(time.Minute))
+			_, err := c.Take(t.Context(), "api", "k", 1)
 			if !errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.says) {
-				t.Errorf("take: %v", err)
+				t.Errorf("take: got %v, want %q with %q", err, tc.want, tc.says)
 			}
 			if _, err = c.Cluster(t.Context()); tc.name != "another API" && (!errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.says)) {
-				t.Errorf("cluster: %v", err)
+				t.Errorf("cluster: got %v, want %q with %q", err, tc.want, tc.says)
 			}
 			// With another endpoint that works, it does no harm.
-			c, err = client.New([]string{tc.endpoint, f.nodes[0].URL})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.Close()
-			mustTake(t, c, "k")
+			c = newClient(t, []string{tc.endpoint, f.nodes[0].URL})
+			expectAllowed(t, c, "k")
 		})
+	}
+}
+
+func TestTLSErrorsSayWhatToDo(t *testing.T) {
+	plain, secure := httptest.NewServer(nil), httptest.NewTLSServer(nil)
+	t.Cleanup(plain.Close)
+	t.Cleanup(secure.Close)
+	trust := secure.Client().Transport.(*http.Transport).TLSClientConfig
+	late := trust.Clone()
+	late.Time = func() time.Time { return time.Now().AddDate(200, 0, 0) }
+	swap := func(url, from, to string) string { return strings.Replace(url, from, to, 1) }
+	for _, tc := range []struct {
+		endpoint string
+		tls      *tls.Config
+		want     error
+		says     string
+	}{
+		{secure.URL, nil, client.ErrUnavailable, "from a CA that is not trusted here"},
+		{swap(secure.URL, "127.0.0.1", "localhost"), trust, client.ErrUnavailable, "has a certificate for example.com"},
+		{secure.URL, late, client.ErrUnavailable, "Renew the certificate"},
+		{swap(plain.URL, "http:", "https:"), trust, client.ErrUnavailable, "speaks http, not https"},
+		{swap(secure.URL, "https:", "http:"), trust, client.ErrInvalidRequest, "speaks https, not http"},
+	} {
+		c := newClient(t, []string{tc.endpoint}, client.WithTLS(tc.tls), client.WithTimeout(time.Minute))
+		_, take := c.Take(t.Context(), "api", "k", 1)
+		_, cluster := c.Cluster(t.Context())
+		for _, err := range []error{take, cluster} {
+			if !errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.says) {
+				t.Errorf("got  %v\nwant %v: … %s …", err, tc.want, tc.says)
+			}
+		}
+		c.Close()
 	}
 }

@@ -18,72 +18,68 @@ import (
 	"github.com/rlstore/rlstore/client"
 )
 
-// newsroom replaces the nodes. Tests write the events that it streams.
-type newsroom struct {
-	t     *testing.T
-	asked chan *http.Request // each request that got a stream
+// eventSource stands in for the nodes. Tests write the events that it streams.
+type eventSource struct {
+	t        *testing.T
+	requests chan *http.Request // each request that got a stream
 
 	mu      sync.Mutex
 	down    map[string]bool // by host
-	refuse  *api.Problem    // of every stream
+	refuse  *api.Problem    // if set, the response to every request
 	streams []*io.PipeWriter
 }
 
-func newNewsroom(t *testing.T) *newsroom {
-	return &newsroom{t: t, asked: make(chan *http.Request, 100), down: map[string]bool{}}
+func newEventSource(t *testing.T) *eventSource {
+	return &eventSource{t: t, requests: make(chan *http.Request, 100), down: map[string]bool{}}
 }
 
 // RoundTrip implements [http.RoundTripper].
-func (n *newsroom) RoundTrip(r *http.Request) (*http.Response, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.down[r.URL.Host] || r.URL.Path != "/v1/events" {
+func (src *eventSource) RoundTrip(r *http.Request) (*http.Response, error) {
+	src.mu.Lock()
+	defer src.mu.Unlock()
+	if src.down[r.URL.Host] || r.URL.Path != "/v1/events" {
 		return nil, syscall.ECONNREFUSED
 	}
-	if n.refuse != nil {
+	if src.refuse != nil {
 		w := httptest.NewRecorder()
-		writeProblem(w, n.refuse)
+		writeProblem(w, src.refuse)
 		return w.Result(), nil
 	}
 	body, stream := io.Pipe()
 	context.AfterFunc(r.Context(), func() { stream.CloseWithError(r.Context().Err()) })
-	n.streams = append(n.streams, stream)
-	n.asked <- r
+	src.streams = append(src.streams, stream)
+	src.requests <- r
 	return &http.Response{StatusCode: 200, Header: http.Header{"Content-Type": {api.MediaEvents}}, Body: body, Request: r}, nil
 }
 
-// say writes to the newest stream.
-func (n *newsroom) say(text string) {
-	n.mu.Lock()
-	stream := n.streams[len(n.streams)-1]
-	n.mu.Unlock()
+// send writes to the newest stream.
+func (src *eventSource) send(text string) {
+	src.mu.Lock()
+	stream := src.streams[len(src.streams)-1]
+	src.mu.Unlock()
 	if _, err := io.WriteString(stream, text); err != nil {
-		n.t.Errorf("%q: %v", text, err)
+		src.t.Errorf("%q: %v", text, err)
 	}
 }
 
 // hangUp ends the newest stream.
-func (n *newsroom) hangUp() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.streams[len(n.streams)-1].Close()
+func (src *eventSource) hangUp() {
+	src.mu.Lock()
+	defer src.mu.Unlock()
+	src.streams[len(src.streams)-1].Close()
 }
 
 // set changes fields while no request is served.
-func (n *newsroom) set(f func()) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (src *eventSource) set(f func()) {
+	src.mu.Lock()
+	defer src.mu.Unlock()
 	f()
 }
 
 // watch reads events from two nodes until the returned function is called.
-func (n *newsroom) watch(opts ...client.EventsOption) (<-chan string, context.CancelFunc) {
-	c, err := client.New([]string{"http://n1", "http://n2"}, client.WithTimeout(3*time.Second), client.WithHTTPClient(&http.Client{Transport: n}))
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	n.t.Cleanup(func() { c.Close() })
-	ctx, cancel := context.WithCancel(n.t.Context())
+func (src *eventSource) watch(opts ...client.EventsOption) (<-chan string, context.CancelFunc) {
+	c := newClient(src.t, []string{"http://n1", "http://n2"}, client.WithTimeout(3*time.Second), withTransport(src))
+	ctx, cancel := context.WithCancel(src.t.Context())
 	got, over := make(chan string, 100), make(chan struct{})
 	go func() {
 		defer close(over)
@@ -106,106 +102,106 @@ func event(id, policy string) string {
 	return fmt.Sprintf("id: %s\nevent: policy\ndata: {\"type\":\"policy\",\"policy\":%q}\n\n", id, policy)
 }
 
-func (n *newsroom) expect(got <-chan string, want string) {
-	n.t.Helper()
-	if is := <-got; is != want {
-		n.t.Errorf("got %q, want %q", is, want)
+func (src *eventSource) expect(got <-chan string, want string) {
+	src.t.Helper()
+	if event := <-got; event != want {
+		src.t.Errorf("got %q, want %q", event, want)
 	}
 }
 
-func TestEventsGoOnAfterTheLastOneAtTheSameNode(t *testing.T) {
+func TestEventsResumeAtTheSameNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNewsroom(t)
-		got, stop := n.watch(client.Past())
-		first := <-n.asked
+		src := newEventSource(t)
+		got, stop := src.watch(client.Past())
+		first := <-src.requests
 		if first.URL.RawQuery != "past=true" || first.Header.Get("Last-Event-ID") != "" {
-			t.Error(first.URL, first.Header)
+			t.Errorf("got %v, %v; want past=true and no Last-Event-ID", first.URL, first.Header)
 		}
-		n.say(": hello\n\n" + event("x-1", "a") + event("x-2", "b"))
-		n.expect(got, "policy a")
-		n.expect(got, "policy b")
-		n.say("id: x-3\nevent: pol") // and that is all of it
-		n.hangUp()
-		again := <-n.asked
+		src.send(": hello\n\n" + event("x-1", "a") + event("x-2", "b"))
+		src.expect(got, "policy a")
+		src.expect(got, "policy b")
+		src.send("id: x-3\nevent: pol") // the stream breaks in the middle of an event
+		src.hangUp()
+		again := <-src.requests
 		if again.URL.Host != first.URL.Host || again.URL.RawQuery != "" || again.Header.Get("Last-Event-ID") != "x-2" {
-			t.Error(again.URL, again.Header)
+			t.Errorf("got %v, %v; want the same node, resuming after x-2", again.URL, again.Header)
 		}
-		n.say(event("x-3", "c"))
-		n.expect(got, "policy c")
+		src.send(event("x-3", "c"))
+		src.expect(got, "policy c")
 		stop()
-		n.expect(got, "the end")
+		src.expect(got, "the end")
 	})
 }
 
 func TestEventsOfAnotherNodeStartWithGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNewsroom(t)
-		got, stop := n.watch(client.Past())
-		first := <-n.asked
-		n.say(event("x-1", "a"))
-		n.expect(got, "policy a")
-		n.set(func() { n.down[first.URL.Host] = true })
-		n.hangUp()
-		other := <-n.asked
+		src := newEventSource(t)
+		got, stop := src.watch(client.Past())
+		first := <-src.requests
+		src.send(event("x-1", "a"))
+		src.expect(got, "policy a")
+		src.set(func() { src.down[first.URL.Host] = true })
+		src.hangUp()
+		other := <-src.requests
 		if other.URL.Host == first.URL.Host || other.URL.RawQuery != "" || other.Header.Get("Last-Event-ID") != "" {
-			t.Error(other.URL, other.Header)
+			t.Errorf("got %v, %v; want a fresh stream from the other node", other.URL, other.Header)
 		}
-		n.expect(got, "gap")
-		n.say(event("y-1", "b"))
-		n.expect(got, "policy b")
+		src.expect(got, "gap")
+		src.send(event("y-1", "b"))
+		src.expect(got, "policy b")
 		stop()
-		n.expect(got, "the end")
+		src.expect(got, "the end")
 	})
 }
 
 // Streams outlast the client's timeout of 3 s. After 45 s of silence, the client opens a new one.
 func TestSilentStreamIsReopened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNewsroom(t)
-		got, stop := n.watch()
-		<-n.asked
+		src := newEventSource(t)
+		got, stop := src.watch()
+		<-src.requests
 		for range 20 {
 			time.Sleep(40 * time.Second)
-			n.say(":\n\n")
+			src.send(":\n\n")
 		}
-		n.say(event("x-1", "a"))
-		n.expect(got, "policy a")
-		if len(n.asked) != 0 {
-			t.Error("it was opened again")
+		src.send(event("x-1", "a"))
+		src.expect(got, "policy a")
+		if len(src.requests) != 0 {
+			t.Error("the client reopened a stream that was alive")
 		}
 		silent := time.Now()
-		if again := <-n.asked; again.Header.Get("Last-Event-ID") != "x-1" {
-			t.Error(again.Header)
+		if again := <-src.requests; again.Header.Get("Last-Event-ID") != "x-1" {
+			t.Errorf("got %v, want Last-Event-ID x-1", again.Header)
 		}
 		if d := time.Since(silent); d < 45*time.Second || d > 46*time.Second {
-			t.Errorf("a silent stream was left after %v", d)
+			t.Errorf("a silent stream was reopened after %v, want 45s", d)
 		}
 		stop()
-		n.expect(got, "the end")
+		src.expect(got, "the end")
 	})
 }
 
 func TestEventsRetryWhileClusterIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNewsroom(t)
-		n.set(func() { n.refuse = api.NewProblem(api.Overloaded, "not now") })
+		src := newEventSource(t)
+		src.set(func() { src.refuse = api.NewProblem(api.Overloaded, "not now") })
 		start := time.Now()
-		got, stop := n.watch()
-		n.expect(got, "unavailable")
-		n.expect(got, "unavailable")
+		got, stop := src.watch()
+		src.expect(got, "unavailable")
+		src.expect(got, "unavailable")
 		if d := time.Since(start); d < 6*time.Second || d > 7*time.Second {
-			t.Errorf("after %v", d)
+			t.Errorf("two errors took %v, want 6s", d)
 		}
-		n.set(func() { n.refuse = nil })
-		<-n.asked
-		n.say(event("x-1", "a"))
-		n.expect(got, "policy a")
-		n.set(func() { n.refuse = api.NewProblem(api.Unauthorized, "show a token") })
-		n.hangUp()
+		src.set(func() { src.refuse = nil })
+		<-src.requests
+		src.send(event("x-1", "a"))
+		src.expect(got, "policy a")
+		src.set(func() { src.refuse = api.NewProblem(api.Unauthorized, "show a token") })
+		src.hangUp()
 		if last := <-got; !strings.Contains(last, "show a token") {
-			t.Errorf("got %q", last)
+			t.Errorf("got %q, want the node's explanation", last)
 		}
-		n.expect(got, "the end")
+		src.expect(got, "the end")
 		stop()
 	})
 }
@@ -213,15 +209,15 @@ func TestEventsRetryWhileClusterIsDown(t *testing.T) {
 // A proxy may accept each request and end its stream at once.
 func TestEventsWaitBetweenEmptyStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNewsroom(t)
-		_, stop := n.watch()
+		src := newEventSource(t)
+		_, stop := src.watch()
 		start := time.Now()
 		for range 100 {
-			<-n.asked
-			n.hangUp()
+			<-src.requests
+			src.hangUp()
 		}
 		if d := time.Since(start); d < 10*time.Second {
-			t.Errorf("the client has asked 100 times within %v", d)
+			t.Errorf("100 requests took %v, want at least 10s", d)
 		}
 		stop()
 	})
@@ -229,29 +225,26 @@ func TestEventsWaitBetweenEmptyStreams(t *testing.T) {
 
 func TestEventsEndWithLoopAndClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNewsroom(t)
-		c, err := client.New([]string{"http://n1"}, client.WithHTTPClient(&http.Client{Transport: n}))
-		if err != nil {
-			t.Fatal(err)
-		}
+		src := newEventSource(t)
+		c := newClient(t, []string{"http://n1"}, withTransport(src))
 		go func() {
-			r := <-n.asked
-			n.say(event("x-1", "a"))
+			r := <-src.requests
+			src.send(event("x-1", "a"))
 			<-r.Context().Done()
 		}()
 		for range c.Events(t.Context()) {
 			break
 		}
 		go func() {
-			<-n.asked
+			<-src.requests
 			c.Close()
 		}()
 		for _, err := range c.Events(t.Context()) {
-			t.Error(err)
+			t.Errorf("got %v, want the loop to end without an element", err)
 		}
 		for _, err := range c.Events(t.Context()) {
 			if !errors.Is(err, client.ErrClosed) {
-				t.Error(err)
+				t.Errorf("got %v, want ErrClosed", err)
 			}
 		}
 	})

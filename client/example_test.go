@@ -5,43 +5,26 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
 )
 
-// exampleCluster starts a fake cluster for the examples. Its policy "api" has a burst of 3.
-func exampleCluster() (endpoints []string, stop func()) {
-	t := &exampleTB{}
-	f := newFake(t, 3, 6)
-	f.policy("api", 3)
-	for _, s := range f.nodes {
-		endpoints = append(endpoints, s.URL)
-	}
-	return endpoints, func() {
-		for _, stop := range t.cleanups {
-			stop()
-		}
-	}
-}
-
-type exampleTB struct {
-	testing.TB
-	cleanups []func()
-}
-
-func (t *exampleTB) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
-
-func ExampleClient_Take() {
-	endpoints, stop := exampleCluster() // such as http://127.0.0.1:8101
-	defer stop()
-	c, err := client.New(endpoints, client.WithTimeout(2*time.Second))
+// exampleStore returns an in-memory store whose policy "api" has a burst of 3.
+func exampleStore() *rltest.Store {
+	store, err := rltest.Open("{name: api, limits: [{rate: 50, per: 1s, burst: 3}]}")
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer c.Close()
+	return store
+}
+
+func ExampleClient_Take() {
+	store := exampleStore()
+	defer store.Close()
+	c := store.Client() // in production: client.New(endpoints)
 
 	for range 4 {
 		d, err := c.Take(context.Background(), "api", "user:42", 1)
@@ -64,13 +47,9 @@ func ExampleClient_Take() {
 }
 
 func ExampleClient_TakeBatch() {
-	endpoints, stop := exampleCluster()
-	defer stop()
-	c, err := client.New(endpoints)
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer c.Close()
+	store := exampleStore()
+	defer store.Close()
+	c := store.Client() // in production: client.New(endpoints)
 
 	results, err := c.TakeBatch(context.Background(), []client.Request{
 		{Policy: "api", Key: "user:42"},
@@ -94,13 +73,9 @@ func ExampleClient_TakeBatch() {
 }
 
 func ExampleClient_Refund() {
-	endpoints, stop := exampleCluster()
-	defer stop()
-	c, err := client.New(endpoints)
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer c.Close()
+	store := exampleStore()
+	defer store.Close()
+	c := store.Client() // in production: client.New(endpoints)
 	ctx := context.Background()
 
 	d, err := c.Take(ctx, "api", "user:42", 2)
@@ -122,13 +97,9 @@ func ExampleClient_Refund() {
 }
 
 func ExampleClient_PutPolicy() {
-	endpoints, stop := exampleCluster()
-	defer stop()
-	c, err := client.New(endpoints)
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer c.Close()
+	store := exampleStore()
+	defer store.Close()
+	c := store.Client() // in production: client.New(endpoints)
 
 	p, err := c.PutPolicy(context.Background(), api.Policy{
 		Name:   "search",

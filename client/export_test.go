@@ -41,5 +41,5 @@ func Sending(c *Client) (sending bool) {
 	return sending
 }
 
-// Remembered returns how many keys have a lease or a local bucket.
-func Remembered(c *Client) int { return c.memory.Len() }
+// KeysInMemory returns how many keys have a lease or a local bucket.
+func KeysInMemory(c *Client) int { return c.memory.Len() }

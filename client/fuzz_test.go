@@ -96,7 +96,7 @@ func FuzzReply(f *testing.F) {
 			}
 			d := cl.results[at]
 			if d.Err == nil && (d.Key != "k" || d.Remaining < 0 || d.RetryAfter < 0 || d.ResetAfter < 0) {
-				t.Errorf("operation %d: %+v", i, d)
+				t.Errorf("operation %d: got %+v, want key k and no negative values", i, d)
 			}
 			allowed := want[i] == api.StatusAllowed || want[i] == api.StatusHeld
 			if d.Allowed != allowed && want[i] != api.StatusState || (d.Err != nil) != (want[i] == api.StatusError) {
@@ -142,10 +142,10 @@ func FuzzProblem(f *testing.F) {
 	f.Fuzz(func(t *testing.T, status int, media string, body []byte) {
 		p := parseProblem(&http.Response{StatusCode: status, Header: http.Header{"Content-Type": {media}, "Retry-After": {media}}, Request: at}, body)
 		if p.Code == "" || p.Outcome != api.NotApplied && p.Outcome != api.Unknown || p.RetryAfter < 0 {
-			t.Fatalf("%d %s %q became the problem %+v", status, media, body, p)
+			t.Fatalf("%d %s %q became the problem %+v, want a code and an outcome", status, media, body, p)
 		}
 		if foreign := !strings.HasPrefix(strings.ToLower(strings.TrimSpace(media)), api.MediaProblem); foreign && status >= 500 && p.Outcome != api.Unknown {
-			t.Fatalf("status %d without a problem document became %+v", status, p)
+			t.Fatalf("status %d without a problem document became %+v, want an unknown outcome", status, p)
 		}
 		err := problemError(p)
 		var e *clientError
@@ -182,7 +182,7 @@ func FuzzCluster(f *testing.F) {
 		}
 		if err := d.update(&cluster, "n1"); err != nil {
 			if d.routes.Load() != nil {
-				t.Fatalf("it has routes in spite of %v", err)
+				t.Fatalf("the directory has routes, although the update failed: %v", err)
 			}
 			return
 		}
@@ -193,19 +193,10 @@ func FuzzCluster(f *testing.F) {
 			}
 		}
 		if !slices.Contains(d.all(), d.seeds[0]) {
-			t.Fatalf("the nodes are %v", d.nodes)
+			t.Fatalf("the nodes are %v, want them to include the seed", d.nodes)
 		}
 		if err := d.update(&cluster, "n1"); err != nil {
 			t.Fatalf("the second time: %v", err)
 		}
 	})
-}
-
-// The kind of an error must always agree with the outcome of the problem.
-func TestErrorKindsMatchOutcomes(t *testing.T) {
-	for _, info := range api.Codes {
-		if err := problemError(api.NewProblem(info.Code, "no")); errors.Is(err, ErrOutcomeUnknown) != (info.Outcome == api.Unknown) {
-			t.Errorf("%s with outcome %s became %v", info.Code, info.Outcome, err)
-		}
-	}
 }

@@ -3,7 +3,6 @@ package client_test
 import (
 	"context"
 	"errors"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -37,14 +36,9 @@ limits: [{rate: 100, per: 1s}]
 `
 
 // plainClient returns a client that uses the machine's clock, as in production.
-func plainClient(tb testing.TB, opts ...client.Option) (*rltest.Store, *client.Client) {
+func plainClient(tb testing.TB) *client.Client {
 	store := rltest.New(tb, modes, rltest.Running())
-	c, err := client.New([]string{"http://store"}, append(opts, client.WithHTTPClient(&http.Client{Transport: store}))...)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(func() { c.Close() })
-	return store, c
+	return newClient(tb, []string{"http://store"}, withTransport(store))
 }
 
 // warm takes tokens until the client decides from memory.
@@ -62,29 +56,30 @@ func warm(tb testing.TB, c *client.Client, policy string) {
 }
 
 func TestTakesFromMemoryDoNotAllocate(t *testing.T) {
-	_, c := plainClient(t)
+	c := plainClient(t)
 	for _, policy := range []string{"leased", "soft"} {
 		warm(t, c, policy)
 		// Lease renewals and syncs allocate, but with so many takes the average is 0.
 		if n := testing.AllocsPerRun(200_000, func() {
 			if d, err := c.Take(context.Background(), policy, "k", 1); err != nil || !d.Allowed {
-				t.Fatalf("%+v, %v", d, err)
+				t.Fatalf("got %+v, %v; want it allowed", d, err)
 			}
 		}); n != 0 {
-			t.Errorf("a take of policy %s allocates %v times", policy, n)
+			t.Errorf("a take of policy %s allocates %v times, want 0", policy, n)
 		}
 	}
 }
 
 func benchTake(b *testing.B, policy string) {
-	_, c := plainClient(b)
+	c := plainClient(b)
 	warm(b, c, policy)
 	b.ReportAllocs()
 	b.ResetTimer()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			if d, err := c.Take(context.Background(), policy, "k", 1); err != nil || !d.Allowed {
-				b.Fatalf("%+v, %v", d, err)
+				b.Errorf("got %+v, %v; want it allowed", d, err)
+				return
 			}
 		}
 	})
@@ -123,10 +118,10 @@ func TestManyGoroutinesShareALease(t *testing.T) {
 	wg.Wait()
 	// A denied client does not notice at once that others return tokens.
 	if n := allowed.Load(); n > 100 || n < 80 {
-		t.Errorf("%d passed, of 100", n)
+		t.Errorf("%d takes were allowed, want 80 to 100", n)
 	}
 	if n := fromStore.Load(); n > 3*8*3 {
-		t.Errorf("%d of 4800 takes went to the store", n)
+		t.Errorf("%d of 4800 takes went to the store, want at most 3 per goroutine", n)
 	}
 }
 
@@ -139,7 +134,7 @@ func TestCloseReturnsLeases(t *testing.T) {
 		for range 10 {
 			for _, policy := range []string{"small", "sometimes"} {
 				if d, err := c.Take(t.Context(), policy, "k", 1); err != nil || !d.Allowed {
-					t.Fatalf("%+v, %v", d, err)
+					t.Fatalf("got %+v, %v; want it allowed", d, err)
 				}
 			}
 		}
@@ -147,10 +142,10 @@ func TestCloseReturnsLeases(t *testing.T) {
 		for _, policy := range []string{"small", "sometimes"} {
 			s, err := other.Peek(t.Context(), policy, "k")
 			if err != nil || s.Remaining != 90 {
-				t.Errorf("the store has %d left of policy %s, %v", s.Remaining, policy, err)
+				t.Errorf("the store has %d left of policy %s, %v; want 90", s.Remaining, policy, err)
 			}
 			if _, err := c.Take(t.Context(), policy, "k", 1); !errors.Is(err, client.ErrClosed) {
-				t.Errorf("a closed client: %v", err)
+				t.Errorf("a closed client: got %v, want ErrClosed", err)
 			}
 		}
 	})
@@ -166,7 +161,7 @@ func TestCloseWithoutStoreTakesASecond(t *testing.T) {
 		began := time.Now()
 		c.Close()
 		if d := time.Since(began); d > time.Second {
-			t.Errorf("it took %v", d)
+			t.Errorf("Close took %v, want at most 1s", d)
 		}
 	})
 }
@@ -176,35 +171,20 @@ func TestIdleClientSendsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, modes, rltest.Running())
 		defer store.Close()
-		counting := &counter{next: store}
-		c, err := client.New([]string{"http://store"}, client.WithHTTPClient(&http.Client{Transport: counting}))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
+		counting := &requestCounter{next: store}
+		c := newClient(t, []string{"http://store"}, withTransport(counting))
 		warm(t, c, "small")
 		warm(t, c, "soft")
 		time.Sleep(time.Minute)
 		before := counting.n.Load()
 		time.Sleep(time.Hour)
 		if n := counting.n.Load(); n != before {
-			t.Errorf("%d requests in an idle hour", n-before)
+			t.Errorf("%d requests in an idle hour, want 0", n-before)
 		}
-		if n := client.Remembered(c); n != 0 {
-			t.Errorf("%d keys are remembered", n)
+		if n := client.KeysInMemory(c); n != 0 {
+			t.Errorf("%d keys are remembered, want 0", n)
 		}
 	})
-}
-
-// counter counts requests.
-type counter struct {
-	next http.RoundTripper
-	n    atomic.Int64
-}
-
-func (c *counter) RoundTrip(r *http.Request) (*http.Response, error) {
-	c.n.Add(1)
-	return c.next.RoundTrip(r)
 }
 
 // The number of requests for a busy key depends on the time, not on the number of takes.
@@ -212,29 +192,25 @@ func TestLeasesNeedFewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, modes, rltest.Running())
 		defer store.Close()
-		counting := &counter{next: store}
-		c, err := client.New([]string{"http://store"}, client.WithHTTPClient(&http.Client{Transport: counting}))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
+		counting := &requestCounter{next: store}
+		c := newClient(t, []string{"http://store"}, withTransport(counting))
 		warm(t, c, "one")
 		time.Sleep(10 * time.Millisecond)
 		before := counting.n.Load()
 		const takes = 100_000
 		for range takes {
 			if d, err := c.Take(t.Context(), "one", "k", 1); err != nil || !d.Allowed {
-				t.Fatalf("%+v, %v", d, err)
+				t.Fatalf("got %+v, %v; want it allowed", d, err)
 			}
 			time.Sleep(200 * time.Microsecond) // 20 seconds, hence 16 horizons of 1.25 s
 		}
 		if n := counting.n.Load() - before; n < 16 || n > 100 {
-			t.Errorf("%d requests for %d takes in 20 seconds", n, takes)
+			t.Errorf("%d requests for %d takes in 20 seconds, want 16 to 100", n, takes)
 		}
 	})
 }
 
-func TestBatchesFromMemory(t *testing.T) {
+func TestBatchUsesLeasesUnlessAtomic(t *testing.T) {
 	store := rltest.New(t, modes)
 	c := store.Client()
 	warm(t, c, "one")
@@ -248,7 +224,7 @@ func TestBatchesFromMemory(t *testing.T) {
 	}
 	for i, want := range []string{"lease", "store", "lease", "", "store"} {
 		if results[i].Source != want || (results[i].Err != nil) != (i == 3) {
-			t.Errorf("request %d: source %q, %v", i, results[i].Source, results[i].Err)
+			t.Errorf("request %d: source %q, %v; want source %q", i, results[i].Source, results[i].Err, want)
 		}
 	}
 	results, err = c.TakeBatch(t.Context(), requests[:3], client.Atomic())
@@ -263,7 +239,7 @@ func TestBatchesFromMemory(t *testing.T) {
 }
 
 // A refund goes to the lease if the client still has it, else to the store.
-func TestRefundOfLeasedTakes(t *testing.T) {
+func TestLeasedTakesCanBeRefunded(t *testing.T) {
 	store := rltest.New(t, modes)
 	c, other := store.Client(), store.Client()
 	warm(t, c, "small")
@@ -282,14 +258,14 @@ func TestRefundOfLeasedTakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d, err := c.Take(t.Context(), "small", "k", 1); err != nil || !d.Allowed {
-		t.Errorf("after the refund: %+v, %v", d, err)
+		t.Errorf("after the refund: got %+v, %v; want it allowed", d, err)
 	}
 	// The other client has no lease.
 	if err := other.Refund(t.Context(), last); err != nil {
 		t.Fatal(err)
 	}
 	if s, err := other.Peek(t.Context(), "small", "k"); err != nil || s.Remaining != 1 {
-		t.Errorf("the store has %d, %v", s.Remaining, err)
+		t.Errorf("the store has %d, %v; want 1", s.Remaining, err)
 	}
 }
 
@@ -314,12 +290,12 @@ func TestPolicyEditEndsLease(t *testing.T) {
 				break
 			}
 			if time.Since(began) > 5*time.Second {
-				t.Fatalf("after a lease's life: %+v", d)
+				t.Fatalf("after a lease's life: got %+v, want a strict decision by the store", d)
 			}
 		}
 		for range 20 {
 			if d, err := c.Take(t.Context(), "small", "k", 1); err != nil || d.Source != "store" {
-				t.Fatalf("%+v, %v", d, err)
+				t.Fatalf("got %+v, %v; want a strict decision by the store", d, err)
 			}
 		}
 	})
@@ -341,9 +317,9 @@ func TestDeletedPolicyFailsAfterLease(t *testing.T) {
 			case errors.Is(err, client.ErrUnknownPolicy):
 				return
 			case err != nil || d.Source != "lease":
-				t.Fatalf("%+v, %v", d, err)
+				t.Fatalf("got %+v, %v; want a decision from the lease", d, err)
 			case time.Since(began) > 5*time.Second:
-				t.Fatalf("after a lease's life: %+v", d)
+				t.Fatalf("after a lease's life: got %+v, want ErrUnknownPolicy", d)
 			}
 		}
 	})

@@ -15,57 +15,66 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
 )
 
-func TestPolicies(t *testing.T) {
-	f := newFake(t, 2, 1)
-	c := f.client(t)
-	ctx := within(t, 10*time.Second)
-	limits := []api.Limit{{Name: "burst", Rate: 5, Per: api.Duration(time.Second), Burst: 5}}
+func TestPoliciesCanBeCreatedEditedAndDeleted(t *testing.T) {
+	c := rltest.New(t, apiPolicy).Client()
+	ctx := longDeadline(t)
+	limits := []api.Limit{{Name: "burst", Algorithm: "token_bucket", Rate: 5, Per: api.Duration(time.Second), Burst: 5}}
 
+	const created, edited = apiRevision + 1, apiRevision + 2
 	p, err := c.PutPolicy(ctx, api.Policy{Name: "team/web", Limits: limits})
-	if err != nil || p.Revision != 2 {
-		t.Fatal(p, err)
+	if err != nil || p.Revision != created {
+		t.Fatalf("got %+v, %v; want revision %d", p, err, created)
 	}
 	if p, err = c.Policy(ctx, "team/web"); err != nil || p.Limits[0] != limits[0] {
-		t.Error(p, err)
+		t.Errorf("got %+v, %v; want the limits %+v", p, err, limits)
 	}
-	if _, err = c.PutPolicy(ctx, p, client.IfMatch(1)); !errors.Is(err, client.ErrRevisionConflict) {
-		t.Error(err)
+	if _, err = c.PutPolicy(ctx, p, client.IfMatch(created-1)); !errors.Is(err, client.ErrRevisionConflict) {
+		t.Errorf("got %v, want ErrRevisionConflict", err)
 	}
-	if p, err = c.PutPolicy(ctx, p, client.IfMatch(2)); err != nil || p.Revision != 3 {
-		t.Error(p, err)
+	p.Limits[0].Rate++
+	if p, err = c.PutPolicy(ctx, p, client.IfMatch(created)); err != nil || p.Revision != edited {
+		t.Errorf("got %+v, %v; want revision %d", p, err, edited)
 	}
 	list, err := c.Policies(ctx)
-	if err != nil || len(list.Policies) != 2 || list.Revision != 3 {
-		t.Error(list, err)
+	if err != nil || len(list.Policies) != 2 || list.Revision != edited {
+		t.Errorf("got %+v, %v; want 2 policies at revision %d", list, err, edited)
 	}
 	var problem *api.Problem
 	if _, err = c.PutPolicyYAML(ctx, "x", []byte("name: x")); !errors.Is(err, client.ErrInvalidPolicy) || !errors.As(err, &problem) || len(problem.Errors) != 1 {
-		t.Error(err)
+		t.Errorf("got %v, want ErrInvalidPolicy with one mistake", err)
 	}
-	if err = c.DeletePolicy(ctx, "team/web", client.IfMatch(2)); !errors.Is(err, client.ErrRevisionConflict) {
-		t.Error(err)
+	if err = c.DeletePolicy(ctx, "team/web", client.IfMatch(created)); !errors.Is(err, client.ErrRevisionConflict) {
+		t.Errorf("got %v, want ErrRevisionConflict", err)
 	}
 	if err = c.DeletePolicy(ctx, "team/web"); err != nil {
 		t.Error(err)
 	}
 	if _, err = c.Policy(ctx, "team/web"); !errors.Is(err, client.ErrUnknownPolicy) {
-		t.Error(err)
+		t.Errorf("got %v, want ErrUnknownPolicy", err)
 	}
+}
+
+func TestInvalidPolicyNamesAreRejected(t *testing.T) {
+	c := rltest.New(t, "").Client()
 	for _, name := range []string{"", "/", "a/", "../cluster", "a/b/c"} {
-		if _, err = c.Policy(ctx, name); !errors.Is(err, client.ErrInvalidRequest) {
-			t.Errorf("%q: %v", name, err)
+		_, get := c.Policy(t.Context(), name)
+		_, list := c.Overrides(t.Context(), name)
+		_, put := c.PutOverride(t.Context(), name, api.Override{Key: "k"})
+		_, revisions := c.Revisions(t.Context(), name)
+		_, revert := c.Revert(t.Context(), name, 1)
+		for i, err := range []error{get, list, put, c.DeleteOverride(t.Context(), name, "k"), revisions, revert} {
+			if !errors.Is(err, client.ErrInvalidRequest) {
+				t.Errorf("%q, call %d: got %v, want ErrInvalidRequest", name, i, err)
+			}
 		}
-	}
-	cluster, err := c.Cluster(ctx)
-	if err != nil || len(cluster.Nodes) != 2 {
-		t.Error(cluster, err)
 	}
 }
 
 // A node that was removed still knows the others.
-func TestPoliciesWhenTheOnlyEndpointWasRemoved(t *testing.T) {
+func TestRemovedEndpointLeadsToOtherNodes(t *testing.T) {
 	f := newFake(t, 1, 1)
 	removed := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/cluster" {
@@ -75,19 +84,15 @@ func TestPoliciesWhenTheOnlyEndpointWasRemoved(t *testing.T) {
 		writeProblem(w, api.NewProblem(api.Draining, "this node was removed"))
 	}))
 	defer removed.Close()
-	c, err := client.New([]string{removed.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if list, err := c.Policies(within(t, 10*time.Second)); err != nil || len(list.Policies) == 0 {
-		t.Error(list, err)
+	c := newClient(t, []string{removed.URL})
+	if list, err := c.Policies(longDeadline(t)); err != nil || len(list.Policies) == 0 {
+		t.Errorf("got %+v, %v; want the policies", list, err)
 	}
 }
 
 // If the first attempt of an edit may have been applied, it may be the reason why the next one fails.
 // Then the outcome is unknown.
-func TestOutcomeOfRepeatedEdits(t *testing.T) {
+func TestRetriedEditReportsAmbiguousErrorsAsUnknown(t *testing.T) {
 	var script atomic.Pointer[[]api.Code] // answers to come; then 200
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rest := *script.Load()
@@ -100,17 +105,13 @@ func TestOutcomeOfRepeatedEdits(t *testing.T) {
 		writeProblem(w, api.NewProblem(rest[0], "scripted"))
 	}))
 	defer s.Close()
-	c, err := client.New([]string{s.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := newClient(t, []string{s.URL})
 	put := func(ctx context.Context) error {
 		_, err := c.PutPolicy(ctx, api.Policy{Name: "p"}, client.IfMatch(8))
 		return err
 	}
 	del := func(ctx context.Context) error { return c.DeletePolicy(ctx, "p") }
-	for _, x := range []struct {
+	for _, tc := range []struct {
 		answers []api.Code
 		call    func(context.Context) error
 		want    error
@@ -125,9 +126,9 @@ func TestOutcomeOfRepeatedEdits(t *testing.T) {
 		{[]api.Code{api.UnknownPolicy}, del, client.ErrUnknownPolicy},
 		{[]api.Code{api.OutcomeUnknown, api.UnknownPolicy}, del, client.ErrOutcomeUnknown},
 	} {
-		script.Store(&x.answers)
-		if err := x.call(within(t, 10*time.Second)); !errors.Is(err, x.want) || x.want == nil && err != nil {
-			t.Errorf("%v: %v, want %v", x.answers, err, x.want)
+		script.Store(&tc.answers)
+		if err := tc.call(longDeadline(t)); !errors.Is(err, tc.want) || tc.want == nil && err != nil {
+			t.Errorf("%v: %v, want %v", tc.answers, err, tc.want)
 		}
 	}
 }
@@ -136,7 +137,7 @@ func TestOutcomeOfRepeatedEdits(t *testing.T) {
 // later edits.
 func TestLateEditIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newBubbleFake(2, 1)
+		f := newBubbleFake(t, 2, 1)
 		awake := f.local["n1"]
 		var mu sync.Mutex // guards late
 		var late []*http.Request
@@ -182,14 +183,77 @@ func TestLateEditIsIgnored(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if len(late) < 2 {
-			t.Fatalf("%d edits wait for the frozen node", len(late))
+			t.Fatalf("%d edits wait for the frozen node, want at least 2", len(late))
 		}
-		before := f.policies["team/web"]
+		revision := func() uint64 {
+			p, err := c.Policy(t.Context(), "team/web")
+			if err != nil {
+				t.Fatal(err)
+			}
+			return p.Revision
+		}
+		before := revision()
 		for _, r := range late {
 			awake.ServeHTTP(httptest.NewRecorder(), r)
 		}
-		if after := f.policies["team/web"]; after.Revision != before.Revision {
-			t.Errorf("%d late edits made revision %d of revision %d", len(late), after.Revision, before.Revision)
+		if after := revision(); after != before {
+			t.Errorf("%d late edits changed the revision from %d to %d", len(late), before, after)
+		}
+	})
+}
+
+// The client tells nodes its timeout, so that a node without a leader answers in time. Then the
+// client knows that the edit was not applied.
+func TestEditWithoutLeaderIsNotApplied(t *testing.T) {
+	for _, timeout := range []time.Duration{200 * time.Millisecond, time.Second, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			attempts := 0
+			searching := roundTripper(func(r *http.Request) (*http.Response, error) {
+				attempts++
+				waits, err := time.ParseDuration(r.Header.Get(api.HeaderTimeout))
+				if err != nil || waits > timeout {
+					t.Errorf("the node is told %v, %v; want a timeout of at most %v", waits, err, timeout)
+				}
+				select {
+				case <-time.After(waits * 3 / 4):
+				case <-r.Context().Done():
+					return nil, r.Context().Err()
+				}
+				w := httptest.NewRecorder()
+				writeProblem(w, api.NewProblem(api.NoLeader, "the catalog has no leader"))
+				resp := w.Result()
+				resp.Request = r
+				return resp, nil
+			})
+			c := newClient(t, []string{"http://n1"}, withTransport(searching), client.WithTimeout(timeout))
+			_, err := c.PutPolicy(t.Context(), api.Policy{Name: "p"}, client.IfMatch(1))
+			if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("within %v: got %v, want ErrUnavailable and DeadlineExceeded, not ErrOutcomeUnknown", timeout, err)
+			}
+			if timeout == 5*time.Second && attempts < 3 {
+				t.Errorf("%d attempts within %v, want at least 3", attempts, timeout)
+			}
+		})
+	}
+}
+
+func TestEditStaysUnknownIfItsSecondRoundFindsNoLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		codes := []api.Code{api.OutcomeUnknown, api.RevisionConflict, api.NoLeader}
+		puts := 0
+		node := roundTripper(func(r *http.Request) (*http.Response, error) {
+			w := httptest.NewRecorder()
+			if r.Method == http.MethodGet {
+				w.WriteString(`{"revision":1}`)
+			} else {
+				writeProblem(w, api.NewProblem(codes[min(puts, len(codes)-1)], "failed"))
+				puts++
+			}
+			return w.Result(), nil
+		})
+		c := newClient(t, []string{"http://n1"}, withTransport(node))
+		if _, err := c.PutPolicy(t.Context(), api.Policy{Name: "p"}); !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("got %v, but the first attempt may have been applied", err)
 		}
 	})
 }

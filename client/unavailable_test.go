@@ -49,10 +49,10 @@ func TestBreakerFailsCallsAtOnce(t *testing.T) {
 		for i := range 1000 {
 			_, err := c.Take(t.Context(), "closed", "k", 1)
 			if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown) {
-				t.Fatalf("take %d: %v", i, err)
+				t.Fatalf("take %d: got %v, want ErrUnavailable, not ErrOutcomeUnknown", i, err)
 			}
 			if d := time.Since(began); d > 2*time.Second+time.Millisecond {
-				t.Fatalf("take %d was answered after %v", i, d)
+				t.Fatalf("take %d was answered after %v, want at most 2s", i, d)
 			}
 		}
 		time.Sleep(20 * time.Second) // nobody asks
@@ -66,7 +66,7 @@ func TestBreakerFailsCallsAtOnce(t *testing.T) {
 // The client can't learn a new policy if no node answers. It must not keep trying in each call.
 func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newBubbleFake(3, 1)
+		f := newBubbleFake(t, 3, 1)
 		const timeout = 5 * time.Second
 		c := f.client(t, client.WithTimeout(timeout))
 		defer c.Close()
@@ -77,11 +77,11 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 		began := time.Now()
 		for i := range 1000 {
 			if _, err := c.Take(t.Context(), "new", "k", 1); !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrOutcomeUnknown) {
-				t.Fatalf("take %d: %v", i, err)
+				t.Fatalf("take %d: got %v, want ErrUnavailable or ErrOutcomeUnknown", i, err)
 			}
 		}
 		if d := time.Since(began); d > 2*timeout {
-			t.Errorf("a thousand calls took %v", d)
+			t.Errorf("a thousand calls took %v, want at most %v", d, 2*timeout)
 		}
 	})
 }
@@ -98,17 +98,17 @@ func TestFailureRuleIgnoresCanceledTakes(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(100*time.Millisecond, cancel)
 		if d, err := c.Take(ctx, "open", "k", 1); !errors.Is(err, context.Canceled) {
-			t.Errorf("cancelled: %+v, %v", d, err)
+			t.Errorf("canceled: got %+v, %v; want Canceled", d, err)
 		}
 		ctx, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		if d, err := c.Take(ctx, "open", "k", 1); err != nil || d.Source != "open" {
-			t.Errorf("out of time: %+v, %v", d, err)
+			t.Errorf("out of time: got %+v, %v; want source open", d, err)
 		}
 	})
 }
 
-func TestFailureRules(t *testing.T) {
+func TestFailureRulesDecideTakesDuringAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, rules, rltest.Running())
 		defer store.Close()
@@ -126,15 +126,15 @@ func TestFailureRules(t *testing.T) {
 				for range 2 {
 					d, err := c.Take(t.Context(), policy, key, 1)
 					if err != nil || !d.Allowed || d.Source != want && d.Source != "lease" {
-						t.Errorf("policy %s, key %s: %+v, %v", policy, key, d, err)
+						t.Errorf("policy %s, key %s: got %+v, %v; want it allowed by %q or a lease", policy, key, d, err, want)
 					}
 					if d.Source == "local" && d.Commit.Index != 0 {
-						t.Errorf("policy %s: %+v is in no log", policy, d.Commit)
+						t.Errorf("policy %s: a local decision has the commit %+v, want none", policy, d.Commit)
 					}
 				}
 			}
 			if _, err := c.Take(t.Context(), "closed", key, 1); !errors.Is(err, client.ErrUnavailable) {
-				t.Errorf("closed: %v", err)
+				t.Errorf("closed: got %v, want ErrUnavailable", err)
 			}
 		}
 		results, err := c.TakeBatch(t.Context(), []client.Request{
@@ -145,7 +145,7 @@ func TestFailureRules(t *testing.T) {
 		}
 		for i, want := range []string{"open", "", "local", "soft"} {
 			if results[i].Source != want || (results[i].Err == nil) != (want != "") {
-				t.Errorf("request %d: %+v", i, results[i])
+				t.Errorf("request %d: got %+v, want source %q", i, results[i], want)
 			}
 		}
 		// These takes were not charged, so their refunds need no store.
@@ -156,10 +156,10 @@ func TestFailureRules(t *testing.T) {
 			t.Error(err)
 		}
 		if err := c.Reset(t.Context(), "open", "a"); !errors.Is(err, client.ErrUnavailable) {
-			t.Errorf("rules are for takes only, but a reset has %v", err)
+			t.Errorf("reset: got %v, want ErrUnavailable", err)
 		}
 		if results, err := c.TakeBatch(t.Context(), []client.Request{{Policy: "open", Key: "a"}}, client.Atomic()); err == nil && results[0].Err == nil {
-			t.Errorf("rules are not for atomic batches: %+v", results[0])
+			t.Errorf("atomic batch: got %+v, want an error", results[0])
 		}
 	})
 }
@@ -173,7 +173,7 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 				Limits: []api.LimitInfo{{Name: "only", Rate: 1, Per: int64(time.Hour), Burst: 2}}}
 		}
 		told := []api.SetInfo{set("local", 7, api.FailLocal), set("closed", 8, api.FailClosed), set("local", 6, api.FailOpen), set("closed", 5, api.FailOpen)}
-		f := newBubbleFake(3, 1)
+		f := newBubbleFake(t, 3, 1)
 		f.inject(func(int, *api.Batch) *fault {
 			p := api.NewProblem(api.NoLeader, "nobody leads")
 			for i := range told { // the older revisions come from a node that lags
@@ -190,23 +190,23 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 		for i, allowed := range []bool{true, true, false} {
 			d, err := c.Take(long, "local", "k", 1)
 			if err != nil || d.Source != "local" || d.Allowed != allowed || d.PolicyRevision != 7 {
-				t.Errorf("take %d: %+v, %v", i, d, err)
+				t.Errorf("take %d: got %+v, %v; want allowed=%v by a local bucket at revision 7", i, d, err, allowed)
 			}
 		}
 		if d := time.Since(began); d > 1100*time.Millisecond { // the breaker fails the others at once
-			t.Errorf("they took %v, with a timeout of a second", d)
+			t.Errorf("three takes took %v, want one timeout of 1s", d)
 		}
 		if d, err := c.Take(t.Context(), "closed", "k", 1); !errors.Is(err, client.ErrUnavailable) {
-			t.Errorf("closed: %+v, %v", d, err)
+			t.Errorf("closed: got %+v, %v; want ErrUnavailable", d, err)
 		}
 		if d, err := c.Take(t.Context(), "never told", "k", 1); err != nil || d.Source != "open" {
-			t.Errorf("never told: %+v, %v", d, err)
+			t.Errorf("never told: got %+v, %v; want source open", d, err)
 		}
 	})
 }
 
 // Without any answer from a node, the client does not know the policy's rule.
-func TestWithUnavailable(t *testing.T) {
+func TestDefaultRuleAppliesToUnknownPolicies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, rules, rltest.Running())
 		defer store.Close()
@@ -217,11 +217,11 @@ func TestWithUnavailable(t *testing.T) {
 			for range 100 {
 				d, err := c.Take(t.Context(), "local", "k", 1)
 				if d.Source != want || (err == nil) != (want != "") {
-					t.Fatalf("rule %v: %+v, %v", rule, d, err)
+					t.Fatalf("rule %v: got %+v, %v; want source %q", rule, d, err, want)
 				}
 			}
 			if d := time.Since(began); d > 1100*time.Millisecond {
-				t.Errorf("a hundred calls took %v", d)
+				t.Errorf("a hundred calls took %v, want one timeout of 1s", d)
 			}
 		}
 	})
@@ -244,7 +244,7 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 
 		store.SetOutage(rltest.NoLeader)
 		if a := c.Decide(ctx, []api.Call{{Policy: "local", Op: api.Op{Kind: api.Peek, Key: "peeked"}}})[0]; !a.Allowed {
-			t.Errorf("a peek: %+v", a)
+			t.Errorf("a peek: got %+v, want it allowed", a)
 		}
 		for key, opts := range map[string][]client.TakeOption{"new": nil, "peeked": nil, "anonymous": {client.Anonymous()}} {
 			if d, err := c.Take(ctx, "local", key, 1, opts...); err != nil || d.Source != api.SourceLocal || d.Remaining != 9 {

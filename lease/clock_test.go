@@ -16,7 +16,7 @@ func TestALeaseExpiresWhileTheMachineIsSuspended(t *testing.T) {
 	wall, awake, boot := int64(1e18), int64(1e12), int64(1e13)
 	clock := newMachineClock(func() int64 { return boot }, func() int64 { return awake }, func() (int64, int64) { return wall, awake })
 	table, requests := newTestTable(0)
-	set := leasedSet(1000, 1000) // of leases that live for 2 seconds
+	set := leasedSet(1000, 1000) // its leases last 2 seconds
 	now := func() int64 { return int64(clock.Now()) + 1 }
 	e := table.Put(now(), "p", "k", &set, nil)
 	e.Take(now(), 1)
@@ -27,7 +27,7 @@ func TestALeaseExpiresWhileTheMachineIsSuspended(t *testing.T) {
 		pass(second / 2)
 		wall += step
 		if out := e.Take(now(), 1); out.Verdict != Allowed {
-			t.Errorf("after the wall clock was set: %+v", out)
+			t.Errorf("after the wall clock was set: got %+v, want it allowed", out)
 		}
 	}
 	pass(second / 1000) // while the kernel stops the processes and starts them again
@@ -61,7 +61,7 @@ func TestBootTimeCountsSuspension(t *testing.T) {
 	line, _, _ = strings.Cut(line, "\n")
 	there, bad := strconv.ParseInt(line, 10, 64)
 	if err != nil || bad != nil {
-		t.Fatalf("%v, %v: %s", err, bad, out)
+		t.Fatalf("cannot read the boot time from the child process (%v, %v): %s", err, bad, out)
 	}
 	if ahead := there - bootTime(); ahead > day || ahead < day-3600*second {
 		t.Errorf("the clock is ahead by %v instead of a day", time.Duration(ahead))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const syncEvery = second
@@ -23,10 +24,10 @@ func maxExcess(instances, rate, burst int64) int64 {
 	return (instances - 1) * (burst + 2*rate*syncEvery/second)
 }
 
-// Instances start and stop at random, and their clocks drift. They never exceed the limit by
+// Instances start and stop at random. They never exceed the limit by
 // more than the bound, and every token that they spend is charged.
 func TestSoftStaysWithinItsBound(t *testing.T) {
-	first := uint64(time.Now().UnixNano())
+	first := testutil.Seed(t)
 	for seed := first; seed < first+8; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
@@ -100,7 +101,7 @@ func TestTheSoftBoundIsReached(t *testing.T) {
 	most := maxExcess(n, rate, burst)
 	t.Logf("%d over the limit; the bound is %d", w.meter.excess, most)
 	if w.meter.excess > most || 10*w.meter.excess < 6*most {
-		t.Errorf("%d over the limit; the bound is %d", w.meter.excess, most)
+		t.Errorf("%d over the limit; the bound is %d, want 60%% to 100%% of it", w.meter.excess, most)
 	}
 }
 
@@ -137,7 +138,7 @@ func TestClosingDuringASyncChargesEverything(t *testing.T) {
 		}
 		table.Close(second)
 		if len(*requests) != 1 || (*requests)[0].Ops[0].Cost != 1 || e.Take(second, 1).Verdict == Allowed {
-			t.Fatalf("%d requests, and the bucket has not ended", len(*requests))
+			t.Fatalf("got %d requests; want one sync of 1 token, and no takes after Close", len(*requests))
 		}
 		want := int64(51)
 		if !lost {
@@ -155,44 +156,34 @@ func TestClosingDuringASyncChargesEverything(t *testing.T) {
 	}
 }
 
-// takeSteadily takes a token every 0.3 ms for 20 seconds, with a single instance whose
-// answers take the time delay.
-func takeSteadily(t *testing.T, set api.SetInfo, delay int64) (*world, *peer) {
-	w := newWorld(t, 1, set)
-	p := w.newPeer()
-	p.delay = delay
-	p.createEntry()
-	var work func()
-	work = func() {
-		p.take(1)
-		if w.now < 20*second {
-			w.after(300_000, work)
-		}
-	}
-	w.after(0, work)
-	w.run(20 * second)
-	return w, p
-}
-
-// A single instance never exceeds the limit. It admits at most the refill of one sync
-// interval less, here a tenth of a second, however slow the store is.
+// A single instance never exceeds the limit. However slow the store is, it falls short by no more than
+// the refill of one sync interval, unless its bucket refills in less than twice minSyncInterval.
 func TestASingleSoftInstanceAdmitsAlmostTheLimit(t *testing.T) {
-	for _, delay := range []int64{1_000_000, 45_000_000} {
-		w, p := takeSteadily(t, softSet(1000, 200), delay)
-		if most := int64(20*1000 + 200); w.meter.excess > 0 || p.spent < most-120 {
-			t.Errorf("answers within %v: %d of %d passed, %d over the limit", time.Duration(2*delay), p.spent, most, w.meter.excess)
-		}
-	}
-}
-
-// A bucket that refills within two of the shortest sync intervals loses no more than others.
-// One that refills faster loses much more.
-func TestASoftBucketThatRefillsTooFastLosesTokens(t *testing.T) {
-	for burst, least := range map[int64]int64{20: 20_000, 10: 18_000, 1: 8000} {
-		w, p := takeSteadily(t, softSet(1000, burst), 1_000_000)
-		if most := 20_000 + burst; w.meter.excess > 0 || p.spent < least {
-			t.Errorf("burst %d: %d of %d passed, want at least %d; %d over the limit", burst, p.spent, most, least, w.meter.excess)
-		}
+	const rate, duration = 1000, 20 * second
+	for _, tc := range []struct {
+		name       string
+		burst      int64
+		delay      time.Duration
+		minAllowed int64
+	}{
+		{"fast store", 200, time.Millisecond, 20_080},
+		{"slow store", 200, 45 * time.Millisecond, 20_080},
+		{"refills in two intervals", 20, time.Millisecond, 20_000},
+		{"refills in one interval", 10, time.Millisecond, 18_000},
+		{"refills at once", 1, time.Millisecond, 8000},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			w := newWorld(t, 1, softSet(rate, tc.burst))
+			p := w.newPeer()
+			p.delay = int64(tc.delay)
+			p.createEntry()
+			for ; w.now < duration; w.run(w.now + int64(300*time.Microsecond)) {
+				p.take(1)
+			}
+			if w.meter.excess > 0 || p.spent < tc.minAllowed {
+				t.Errorf("allowed %d takes, %d over the limit; want at least %d, none over", p.spent, w.meter.excess, tc.minAllowed)
+			}
+		})
 	}
 }
 
@@ -212,7 +203,7 @@ func TestAnIdleSoftBucketIsRemembered(t *testing.T) {
 		w.run(w.now + 15*second)
 	}
 	if passed < 20 || passed > 20+12*15/10 {
-		t.Errorf("%d passed; there were 20, and 18 flowed in", passed)
+		t.Errorf("%d takes were allowed, want the burst of 20 plus a refill of at most 18", passed)
 	}
 	w.run(w.now + 230*second)
 	if n := p.table.Len(); n != 0 {
@@ -238,7 +229,7 @@ func TestAnIdleSoftBucketRests(t *testing.T) {
 		before, charged := p.wakes, w.store.synced
 		w.run(w.now + 10*60*second)
 		if n := p.wakes - before; n > 20 {
-			t.Errorf("it was checked %d times in ten minutes", n)
+			t.Errorf("the entry was checked %d times in ten minutes, want at most 20", n)
 		}
 		if out := e.Take(p.now(), 1); out.Verdict != Allowed {
 			t.Fatalf("after ten minutes the take was not allowed: %v", out.Verdict)

@@ -56,11 +56,11 @@ func TestEveryRequestIsSettled(t *testing.T) {
 		patience time.Duration
 		want     string
 	}{
-		"longer than the TTL":     {upstream{200, 5 * time.Minute}, time.Hour, "970 1"},
-		"rejected":                {upstream{500, 0}, time.Hour, "1000 1"},
-		"caller has already left": {upstream{200, time.Second}, 0, "1000 1"},
-		"caller hangs up":         {upstream{200, 30 * time.Second}, time.Second, "970 1"},
-		"and the usage is late":   {upstream{200, 32 * time.Second}, time.Second, "400 1"},
+		"longer than the TTL":               {upstream{200, 5 * time.Minute}, time.Hour, "970 1"},
+		"rejected":                          {upstream{500, 0}, time.Hour, "1000 1"},
+		"caller has already left":           {upstream{200, time.Second}, 0, "1000 1"},
+		"caller hangs up":                   {upstream{200, 30 * time.Second}, time.Second, "970 1"},
+		"usage is too late after a hang-up": {upstream{200, 32 * time.Second}, time.Second, "400 1"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			transport, left := newTransport(t, c.upstream)
@@ -85,12 +85,12 @@ func TestTheHandlerChargesNothingWithoutAnUpstream(t *testing.T) {
 		return fmt.Sprintf("%d [%s] %s", w.Code, w.Header().Get("Retry-After"), left())
 	}
 	if got := serve(); got != "502 [] 1000 1" {
-		t.Error(got)
+		t.Errorf("got %v, want 502 and no charge", got)
 	}
 	if _, err := transport.Client.Acquire(t.Context(), "p", "k"); err != nil {
 		t.Fatal(err)
 	}
 	if got := serve(); got != "429 [1] 999 0" {
-		t.Error(got)
+		t.Errorf("got %v, want 429 with Retry-After 1, and only the permit charged", got)
 	}
 }

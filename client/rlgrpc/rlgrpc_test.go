@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -58,7 +59,7 @@ func expectDenied(t *testing.T, err error) {
 	t.Helper()
 	s := status.Convert(err)
 	if s.Code() != codes.ResourceExhausted {
-		t.Fatalf("%v", err)
+		t.Fatalf("got %v, want ResourceExhausted", err)
 	}
 	var wait time.Duration
 	var subject string
@@ -71,7 +72,7 @@ func expectDenied(t *testing.T, err error) {
 		}
 	}
 	if wait != 90*time.Second || subject != "api" {
-		t.Errorf("RetryInfo %v, QuotaFailure for %q", wait, subject)
+		t.Errorf("RetryInfo %v, QuotaFailure for %q; want 90s and api", wait, subject)
 	}
 }
 
@@ -84,7 +85,7 @@ func expectHeader(t *testing.T, header metadata.MD, limit, remaining, reset stri
 	}
 }
 
-func TestUnary(t *testing.T) {
+func TestUnaryCallsAreLimitedPerKey(t *testing.T) {
 	s := rltest.New(t, policies)
 	c := serve(t, rlgrpc.New(s.Client(), "api", byKey))
 	var header metadata.MD
@@ -105,7 +106,7 @@ func TestUnary(t *testing.T) {
 	}
 }
 
-func TestStream(t *testing.T) {
+func TestOpeningAStreamCostsAToken(t *testing.T) {
 	c := serve(t, rlgrpc.New(rltest.New(t, policies).Client(), "api", byKey))
 	watch, err := c.Watch(withKey(t, "a"), &healthpb.HealthCheckRequest{})
 	if err != nil {
@@ -126,7 +127,7 @@ func TestStream(t *testing.T) {
 	expectDenied(t, err)
 }
 
-func TestErrorsOfTheStore(t *testing.T) {
+func TestStoreErrorsMapToStatusCodes(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		outage rltest.Outage
@@ -163,7 +164,7 @@ func TestErrorsOfTheStore(t *testing.T) {
 			// The context has no deadline, so the client's timeout applies.
 			_, err := c.Check(t.Context(), &healthpb.HealthCheckRequest{})
 			if status.Code(err) != tc.want || !errors.Is(got, tc.onErr) {
-				t.Errorf("%v; OnError got %v", err, got)
+				t.Errorf("%v; OnError got %v, want %v and %v", err, got, tc.want, tc.onErr)
 			}
 		})
 	}
@@ -182,7 +183,7 @@ func TestCallsThatCostNothingPass(t *testing.T) {
 	}
 }
 
-func TestByPeer(t *testing.T) {
+func TestByPeerUsesTheAddressOrIPv6Network(t *testing.T) {
 	for addr, want := range map[string]string{
 		"192.0.2.7:80": "192.0.2.7", "[::ffff:192.0.2.7]:80": "192.0.2.7", "[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64",
 	} {
@@ -196,30 +197,32 @@ func TestByPeer(t *testing.T) {
 	}
 	unix := &net.UnixAddr{Name: "/run/x", Net: "unix"}
 	if got := rlgrpc.ByPeer(peer.NewContext(t.Context(), &peer.Peer{Addr: unix}), ""); got != "" {
-		t.Errorf("a Unix socket has the key %q", got)
+		t.Errorf("a Unix socket has the key %q, want none", got)
 	}
 }
 
 // If the policy has on_unavailable: open, calls pass without FailOpen. There is no bucket, so there
 // is no header metadata.
-func TestFailureRuleOfThePolicy(t *testing.T) {
-	s := rltest.New(t, "name: public\nlimits: [{rate: 2, per: 1s}]\non_unavailable: open\n")
-	c := serve(t, rlgrpc.New(s.Client(client.WithTimeout(100*time.Millisecond)), "public", byKey))
-	var header metadata.MD
-	if _, err := c.Check(withKey(t, "a"), &healthpb.HealthCheckRequest{}, grpc.Header(&header)); err != nil {
-		t.Fatal(err)
-	}
-	expectHeader(t, header, "2", "1", "1")
-	s.SetOutage(rltest.NoLeader)
-	for range 5 {
-		header = nil
+func TestOpenFailureRulePassesWithoutHeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := rltest.New(t, "name: public\nlimits: [{rate: 2, per: 1s}]\non_unavailable: open\n")
+		c := serve(t, rlgrpc.New(s.Client(client.WithTimeout(100*time.Millisecond)), "public", byKey))
+		var header metadata.MD
 		if _, err := c.Check(withKey(t, "a"), &healthpb.HealthCheckRequest{}, grpc.Header(&header)); err != nil {
-			t.Error(err)
+			t.Fatal(err)
 		}
-		if len(header.Get("ratelimit-limit")) != 0 {
-			t.Errorf("%v", header)
+		expectHeader(t, header, "2", "1", "1")
+		s.SetOutage(rltest.NoLeader)
+		for range 5 {
+			header = nil
+			if _, err := c.Check(withKey(t, "a"), &healthpb.HealthCheckRequest{}, grpc.Header(&header)); err != nil {
+				t.Error(err)
+			}
+			if len(header.Get("ratelimit-limit")) != 0 {
+				t.Errorf("got %v, want no rate-limit headers", header)
+			}
 		}
-	}
+	})
 }
 
 func TestCallsWithoutAValidKeyAreAnonymous(t *testing.T) {

@@ -33,7 +33,7 @@ func Example() {
 		r.Header.Set("X-Forwarded-For", "192.0.2.7")
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, r)
-		fmt.Printf("%d %s retry after %qs\n", w.Code, field(w.Header(), "RateLimit"), w.Header().Get("Retry-After"))
+		fmt.Printf("%d %s retry after %qs\n", w.Code, rawHeader(w.Header(), "RateLimit"), w.Header().Get("Retry-After"))
 	}
 	// Output:
 	// 200 ["burst";r=0;t=60] retry after ""s
@@ -67,7 +67,7 @@ limits: [{rate: 100, per: 1m}]
 		r.Header.Set("X-Api-Key", apiKey)
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, r)
-		fmt.Println(w.Code, field(w.Header(), "RateLimit"))
+		fmt.Println(w.Code, rawHeader(w.Header(), "RateLimit"))
 	}
 	// Output:
 	// 404 ["default";r=0;t=60]
@@ -100,7 +100,7 @@ anonymous:
 		r.Header.Set("X-Api-Key", apiKey)
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, r)
-		fmt.Println(field(w.Header(), "RateLimit"))
+		fmt.Println(rawHeader(w.Header(), "RateLimit"))
 	}
 	// Output:
 	// ["default";r=99;t=1]

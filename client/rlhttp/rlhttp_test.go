@@ -39,29 +39,29 @@ func get(h http.Handler, header ...string) *http.Response {
 	return w.Result()
 }
 
-// field returns a header whose name is not in Go's canonical form.
-func field(h http.Header, name string) []string { return h[name] }
+// rawHeader returns a header whose name is not in Go's canonical form.
+func rawHeader(h http.Header, name string) []string { return h[name] }
 
-func status(t *testing.T, r *http.Response, want int) {
+func expectStatus(t *testing.T, r *http.Response, want int) {
 	t.Helper()
 	if r.StatusCode != want {
 		t.Errorf("status %d, want %d", r.StatusCode, want)
 	}
 }
 
-func TestDeniedRequest(t *testing.T) {
+func TestDeniedRequestGets429WithAProblem(t *testing.T) {
 	s := rltest.New(t, policies)
 	h := rlhttp.New(s.Client(), "api")(hello)
 	r := get(h)
-	status(t, r, 200)
-	if field(r.Header, "RateLimit-Policy")[0] != `"burst";q=2;w=1` || field(r.Header, "RateLimit")[0] != `"burst";r=1;t=1` {
-		t.Errorf("%v", r.Header)
+	expectStatus(t, r, 200)
+	if rawHeader(r.Header, "RateLimit-Policy")[0] != `"burst";q=2;w=1` || rawHeader(r.Header, "RateLimit")[0] != `"burst";r=1;t=1` {
+		t.Errorf("got %v, want a quota of 2 per second with 1 left", r.Header)
 	}
-	status(t, get(h), 200)
+	expectStatus(t, get(h), 200)
 	r = get(h)
-	status(t, r, 429)
+	expectStatus(t, r, 429)
 	if r.Header.Get("Retry-After") != "1" || r.Header.Get("Content-Type") != "application/problem+json" {
-		t.Errorf("%v", r.Header)
+		t.Errorf("got %v, want Retry-After 1 and a problem document", r.Header)
 	}
 	var p struct {
 		Type, Title, Instance string
@@ -73,17 +73,18 @@ func TestDeniedRequest(t *testing.T) {
 	}
 	if p.Type != "https://iana.org/assignments/http-problem-types#quota-exceeded" || p.Status != 429 || p.Instance != "/things" ||
 		p.Title == "" || len(p.Violated) != 1 || p.Violated[0] != "burst" {
-		t.Errorf("%+v", p)
+		t.Errorf("got %+v, want quota-exceeded for /things and the limit burst", p)
 	}
 	s.Advance(500 * time.Millisecond)
-	status(t, get(h), 200)
+	expectStatus(t, get(h), 200)
 }
 
 func TestHeadersHaveAllLimits(t *testing.T) {
 	h := rlhttp.New(rltest.New(t, policies).Client(), "two")(hello)
-	for _, want := range []string{`"second";r=0;t=1, "day";r=99;t=864`, `"second";r=0;t=1, "day";r=99;t=864`} {
+	const want = `"second";r=0;t=1, "day";r=99;t=864`
+	for range 2 { // allowed, then denied
 		r := get(h)
-		if got := field(r.Header, "RateLimit")[0]; got != want {
+		if got := rawHeader(r.Header, "RateLimit")[0]; got != want {
 			t.Errorf("RateLimit: %s, want %s", got, want)
 		}
 		for _, name := range []string{"RateLimit", "RateLimit-Policy"} {
@@ -98,18 +99,18 @@ func TestHeadersHaveAllLimits(t *testing.T) {
 	}
 }
 
-func TestByHeader(t *testing.T) {
+func TestByHeaderNeedsExactlyOneValidValue(t *testing.T) {
 	h := rlhttp.New(rltest.New(t, policies).Client(), "two", rlhttp.WithKey(rlhttp.ByHeader("X-Api-Key")))(hello)
-	status(t, get(h, "X-Api-Key", "a"), 200)
-	status(t, get(h, "X-Api-Key", "b"), 200)
-	status(t, get(h, "X-Api-Key", " a "), 429)
-	status(t, get(h), 400)
-	status(t, get(h, "X-Api-Key", "c", "X-Api-Key", "d"), 400)
-	status(t, get(h, "X-Api-Key", strings.Repeat("k", 513)), 400)
-	status(t, get(h, "X-Api-Key", "\xff"), 400)
+	expectStatus(t, get(h, "X-Api-Key", "a"), 200)
+	expectStatus(t, get(h, "X-Api-Key", "b"), 200)
+	expectStatus(t, get(h, "X-Api-Key", " a "), 429)
+	expectStatus(t, get(h), 400)
+	expectStatus(t, get(h, "X-Api-Key", "c", "X-Api-Key", "d"), 400)
+	expectStatus(t, get(h, "X-Api-Key", strings.Repeat("k", 513)), 400)
+	expectStatus(t, get(h, "X-Api-Key", "\xff"), 400)
 }
 
-func TestByIP(t *testing.T) {
+func TestByIPBelievesOnlyTrustedProxies(t *testing.T) {
 	proxies := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::/8")}
 	for _, tc := range []struct {
 		remote, forwarded, want string
@@ -154,19 +155,19 @@ func TestByIP(t *testing.T) {
 	}
 }
 
-func TestCostPolicyAndSkip(t *testing.T) {
+func TestCostPolicyAndSkipAreChosenPerRequest(t *testing.T) {
 	h := rlhttp.New(rltest.New(t, policies).Client(), "two",
 		rlhttp.WithPolicy(func(*http.Request) string { return "api" }),
 		rlhttp.WithCost(func(r *http.Request) int64 { return int64(len(r.Header.Get("Cost"))) }),
 		rlhttp.WithSkip(func(r *http.Request) bool { return r.Header.Get("Probe") != "" }))(hello)
-	status(t, get(h, "Cost", "xx"), 200)
-	status(t, get(h, "Cost", "x"), 429)
-	status(t, get(h, "Cost", ""), 200)
-	status(t, get(h, "Cost", "x", "Probe", "1"), 200)
-	status(t, get(h, "Cost", "xxx"), 500) // exceeds the burst
+	expectStatus(t, get(h, "Cost", "xx"), 200)
+	expectStatus(t, get(h, "Cost", "x"), 429)
+	expectStatus(t, get(h, "Cost", ""), 200)
+	expectStatus(t, get(h, "Cost", "x", "Probe", "1"), 200)
+	expectStatus(t, get(h, "Cost", "xxx"), 500) // exceeds the burst
 }
 
-func TestOutage(t *testing.T) {
+func TestOutageGets503UnlessFailOpen(t *testing.T) {
 	for _, outage := range []rltest.Outage{rltest.NoLeader, rltest.NoAnswer} {
 		s := rltest.New(t, policies)
 		s.SetOutage(outage)
@@ -174,60 +175,60 @@ func TestOutage(t *testing.T) {
 		var errs []error
 		onError := rlhttp.OnError(func(_ *http.Request, err error) { errs = append(errs, err) })
 		r := get(rlhttp.New(c, "api", onError)(hello))
-		status(t, r, 503)
+		expectStatus(t, r, 503)
 		if r.Header.Get("Retry-After") == "" {
 			t.Error("no Retry-After")
 		}
-		status(t, get(rlhttp.New(c, "api", onError, rlhttp.FailOpen())(hello)), 200)
+		expectStatus(t, get(rlhttp.New(c, "api", onError, rlhttp.FailOpen())(hello)), 200)
 		if len(errs) != 2 {
-			t.Errorf("OnError got %v", errs)
+			t.Errorf("OnError got %v, want 2 errors", errs)
 		}
 	}
 }
 
-func TestDeletedPolicy(t *testing.T) {
+func TestDeletedPolicyGets500UnlessFailOpen(t *testing.T) {
 	c := rltest.New(t, policies).Client()
 	if err := c.DeletePolicy(t.Context(), "api"); err != nil {
 		t.Fatal(err)
 	}
 	var reported error
 	onError := rlhttp.OnError(func(_ *http.Request, err error) { reported = err })
-	status(t, get(rlhttp.New(c, "api")(hello)), 500)
-	status(t, get(rlhttp.New(c, "api", rlhttp.FailOpen(), onError)(hello)), 200)
+	expectStatus(t, get(rlhttp.New(c, "api")(hello)), 500)
+	expectStatus(t, get(rlhttp.New(c, "api", rlhttp.FailOpen(), onError)(hello)), 200)
 	if !errors.Is(reported, client.ErrUnknownPolicy) {
-		t.Errorf("OnError got %v", reported)
+		t.Errorf("OnError got %v, want ErrUnknownPolicy", reported)
 	}
 }
 
-func TestOnDenied(t *testing.T) {
+func TestOnDeniedReplacesTheResponse(t *testing.T) {
 	h := rlhttp.New(rltest.New(t, policies).Client(), "two", rlhttp.OnDenied(
 		func(w http.ResponseWriter, _ *http.Request, d client.Decision) { http.Error(w, d.Key, 420) }))(hello)
-	status(t, get(h), 200)
+	expectStatus(t, get(h), 200)
 	r := get(h)
-	status(t, r, 420)
-	if r.Header.Get("Retry-After") != "1" || field(r.Header, "RateLimit") == nil {
-		t.Errorf("%v", r.Header)
+	expectStatus(t, r, 420)
+	if r.Header.Get("Retry-After") != "1" || rawHeader(r.Header, "RateLimit") == nil {
+		t.Errorf("got %v, want Retry-After 1 and RateLimit", r.Header)
 	}
 }
 
 // If the policy has on_unavailable: open, requests pass without FailOpen. There is no bucket, so
 // there are no RateLimit headers.
-func TestFailureRuleOfThePolicy(t *testing.T) {
+func TestOpenFailureRulePassesWithoutHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := rltest.New(t, policies+"\n---\nname: public\nlimits: [{rate: 2, per: 1s}]\non_unavailable: open\n", rltest.Running())
 		defer s.Close()
 		h := rlhttp.New(s.Client(client.WithTimeout(time.Second)), "public")(hello)
 		r := get(h)
-		status(t, r, 200)
-		if field(r.Header, "RateLimit") == nil {
-			t.Errorf("%v", r.Header)
+		expectStatus(t, r, 200)
+		if rawHeader(r.Header, "RateLimit") == nil {
+			t.Errorf("got %v, want a RateLimit header", r.Header)
 		}
 		s.SetOutage(rltest.NoLeader)
 		for range 5 {
 			r = get(h)
-			status(t, r, 200)
-			if field(r.Header, "RateLimit") != nil || field(r.Header, "RateLimit-Policy") != nil {
-				t.Errorf("%v", r.Header)
+			expectStatus(t, r, 200)
+			if rawHeader(r.Header, "RateLimit") != nil || rawHeader(r.Header, "RateLimit-Policy") != nil {
+				t.Errorf("got %v, want no rate-limit headers", r.Header)
 			}
 		}
 	})
@@ -236,14 +237,14 @@ func TestFailureRuleOfThePolicy(t *testing.T) {
 func TestHashedKeepsSecretsOutOfTheStore(t *testing.T) {
 	c := rltest.New(t, policies).Client()
 	h := rlhttp.New(c, "api", rlhttp.WithKey(rlhttp.Hashed(rlhttp.ByHeader("X-Api-Key"))))(hello)
-	status(t, get(h), 400)
-	status(t, get(h, "X-Api-Key", "abc"), 200)
+	expectStatus(t, get(h), 400)
+	expectStatus(t, get(h, "X-Api-Key", "abc"), 200)
 	if s, err := c.Peek(t.Context(), "api", "ba7816bf8f01cfea414140de5dae2223"); err != nil || s.Remaining != 1 {
-		t.Errorf("the hash has the state %v (%v)", s, err)
+		t.Errorf("the hash has the state %v (%v), want 1 left", s, err)
 	}
 }
 
-func TestAnOutageIsLoggedOnceAndLeavesRequestsTheirTime(t *testing.T) {
+func TestOutageIsLoggedOnceAndDoesNotUseUpDeadlines(t *testing.T) {
 	var logged strings.Builder
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged)
@@ -252,10 +253,10 @@ func TestAnOutageIsLoggedOnceAndLeavesRequestsTheirTime(t *testing.T) {
 		s.SetOutage(rltest.NoLeader)
 		h := rlhttp.New(s.Client(client.WithTimeout(time.Second)), "api", rlhttp.FailOpen())(hello)
 		for range 3 {
-			status(t, get(http.TimeoutHandler(h, 4*time.Second, "")), 200)
+			expectStatus(t, get(http.TimeoutHandler(h, 4*time.Second, "")), 200)
 		}
 	})
 	if strings.Count(logged.String(), "cannot check a rate limit") != 1 {
-		t.Errorf("the log has:\n%s", &logged)
+		t.Errorf("want the outage logged once, got:\n%s", &logged)
 	}
 }

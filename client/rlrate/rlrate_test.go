@@ -47,28 +47,32 @@ var (
 	_ reserver[*rlrate.Reservation, float64]  = (*rlrate.Limiter)(nil)
 )
 
-const ten = "name: api\nlimits: [{rate: 10, per: 1s}]"
+const tenPerSecond = "name: api\nlimits: [{rate: 10, per: 1s}]"
 
-func TestLimiter(t *testing.T) {
-	l := rlrate.New(rltest.New(t, ten).Client(), "api", "k")
+func TestAllowTakesAllTokensOrNone(t *testing.T) {
+	l := rlrate.New(rltest.New(t, tenPerSecond).Client(), "api", "k")
 	if !l.Allow() || !l.AllowN(time.Now(), 4) || l.AllowN(time.Now(), 6) || !l.AllowN(time.Now(), 0) {
-		t.Error("Allow")
+		t.Error("of takes of 1, 4, 6 and 0 tokens, want only the third denied")
 	}
 	if l.Tokens() != 5 || l.TokensAt(time.Now().Add(time.Hour)) != 5 || l.Burst() != 10 || l.Limit() != 10 {
-		t.Error(l.Tokens(), l.Burst(), l.Limit())
+		t.Errorf("got %v tokens, burst %v, limit %v; want 5, 10, 10", l.Tokens(), l.Burst(), l.Limit())
 	}
+}
 
+func TestCanceledReservationsAreRefundedOnce(t *testing.T) {
+	l := rlrate.New(rltest.New(t, tenPerSecond).Client(), "api", "k")
+	l.AllowN(time.Now(), 5)
 	r := l.ReserveN(time.Now(), 5)
 	if !r.OK() || r.Delay() != 0 || r.DelayFrom(time.Now()) != 0 || l.Tokens() != 0 {
-		t.Error("a reservation of what is there:", r.OK(), r.Delay(), l.Tokens())
+		t.Errorf("available tokens: got OK=%v, delay %v, %v left; want true, 0s, 0", r.OK(), r.Delay(), l.Tokens())
 	}
 	later := l.ReserveN(time.Now(), 5)
 	if d := later.Delay(); !later.OK() || d <= 0 || d > 500*time.Millisecond {
-		t.Error("a reservation of what is not there yet:", later.OK(), later.Delay())
+		t.Errorf("future tokens: got OK=%v, delay %v; want true, up to 500ms", later.OK(), later.Delay())
 	}
 	later.Cancel()
 	if none := l.ReserveN(time.Now(), 11); none.OK() || none.Delay() != rlrate.InfDuration {
-		t.Error("a reservation of what never will be:", none.OK(), none.Delay())
+		t.Errorf("more than the burst: got OK=%v, delay %v; want false, InfDuration", none.OK(), none.Delay())
 	} else {
 		none.Cancel()
 	}
@@ -80,31 +84,31 @@ func TestLimiter(t *testing.T) {
 	l.ReserveN(time.Now(), 0).Cancel()
 }
 
-func TestLimitOfACalendarMonth(t *testing.T) {
+func TestLimitCountsAMonthAs31Days(t *testing.T) {
 	c := rltest.New(t, "name: m\nlimits: [{algorithm: fixed_window, rate: 2678400, per: month}]").Client()
 	if got := rlrate.New(c, "m", "k").Limit(); got != 1 {
 		t.Errorf("2,678,400 a month are %v a second, want 1", got)
 	}
 }
 
-func TestWait(t *testing.T) {
+func TestWaitBlocksOnlyIfItCanSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := rlrate.New(rltest.New(t, ten, rltest.Running()).Client(), "api", "k")
+		l := rlrate.New(rltest.New(t, tenPerSecond, rltest.Running()).Client(), "api", "k")
 		start := time.Now()
 		if err := l.WaitN(t.Context(), 10); err != nil || time.Since(start) != 0 {
-			t.Fatal(err, time.Since(start))
+			t.Fatalf("got %v, %v; want success at once", err, time.Since(start))
 		}
 		if err := l.WaitN(t.Context(), 11); !errors.Is(err, client.ErrCostExceedsBurst) {
-			t.Error(err)
+			t.Errorf("got %v, want ErrCostExceedsBurst", err)
 		}
 		// If the context would end too early, it fails at once and takes nothing.
 		short, cancel := context.WithTimeout(t.Context(), 99*time.Millisecond)
 		defer cancel()
 		if err := l.Wait(short); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != 0 {
-			t.Error(err, time.Since(start))
+			t.Errorf("got %v, %v; want DeadlineExceeded at once", err, time.Since(start))
 		}
 		if err := l.WaitN(t.Context(), 3); err != nil || time.Since(start) < 300*time.Millisecond || time.Since(start) > 400*time.Millisecond {
-			t.Error(err, time.Since(start))
+			t.Errorf("got %v, %v; want success after 300ms to 400ms", err, time.Since(start))
 		}
 		if err := l.WaitN(t.Context(), 0); err != nil {
 			t.Error(err)
@@ -115,7 +119,7 @@ func TestWait(t *testing.T) {
 // synctest makes sure that the take was answered before the context ends.
 func TestWaitRefundsWhenContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, ten, rltest.Running())
+		store := rltest.New(t, tenPerSecond, rltest.Running())
 		l := rlrate.New(store.Client(), "api", "k")
 		if err := l.WaitN(t.Context(), 10); err != nil {
 			t.Fatal(err)
@@ -126,25 +130,25 @@ func TestWaitRefundsWhenContextEnds(t *testing.T) {
 		synctest.Wait()
 		cancel()
 		if err := <-done; !errors.Is(err, context.Canceled) {
-			t.Error(err)
+			t.Errorf("got %v, want Canceled", err)
 		}
 		// Without the refund, this would take two seconds.
 		start := time.Now()
 		if err := l.WaitN(t.Context(), 10); err != nil || time.Since(start) != time.Second {
-			t.Error(err, time.Since(start))
+			t.Errorf("got %v, %v; want success after 1s", err, time.Since(start))
 		}
 	})
 }
 
 func TestLimiterDeniesWithoutStore(t *testing.T) {
-	store := rltest.New(t, ten)
+	store := rltest.New(t, tenPerSecond)
 	store.SetOutage(rltest.NoLeader)
 	l := rlrate.New(store.Client(client.WithTimeout(50*time.Millisecond)), "api", "k")
 	if l.Allow() || l.Reserve().OK() || l.Burst() != 0 || l.Limit() != 0 || l.Tokens() != 0 {
-		t.Error("something was allowed while nobody could say so")
+		t.Error("got a nonzero result during an outage, want only false and 0")
 	}
 	if err := l.Wait(t.Context()); !errors.Is(err, client.ErrUnavailable) {
-		t.Error(err)
+		t.Errorf("got %v, want ErrUnavailable", err)
 	}
 }
 
@@ -157,15 +161,14 @@ func TestWaitWithAnEndedContextTakesNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := l.WaitN(ctx, 5); !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("got %v, want Canceled", err)
 	}
 	if !l.AllowN(time.Time{}, 9) {
-		t.Error("the tokens are gone")
+		t.Error("the canceled wait took tokens")
 	}
 }
 
-// A Limiter also takes from leases and soft buckets.
-func TestLimiterFromMemory(t *testing.T) {
+func TestLimiterUsesLeasesAndSoftBuckets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, `
 name: leased
@@ -185,7 +188,7 @@ mode: soft
 				n++
 			}
 			if n < 10 || n > 101 {
-				t.Errorf("policy %s: %d pass at once", policy, n)
+				t.Errorf("policy %s: %d pass at once, want 10 to 101", policy, n)
 			}
 			began := time.Now()
 			for range 30 {
@@ -194,17 +197,17 @@ mode: soft
 				}
 			}
 			if d := time.Since(began); d < 250*time.Millisecond || d > 4*time.Second {
-				t.Errorf("policy %s: 30 waits took %v", policy, d)
+				t.Errorf("policy %s: 30 waits took %v, want 250ms to 4s", policy, d)
 			}
 			time.Sleep(2 * time.Second)
 			r := l.Reserve()
 			if !r.OK() || r.Delay() != 0 {
-				t.Errorf("policy %s: %v after %v", policy, r.OK(), r.Delay())
+				t.Errorf("policy %s: %v after %v, want OK without a delay", policy, r.OK(), r.Delay())
 			}
 			r.Cancel()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 			if err := l.WaitN(ctx, 1000); err == nil {
-				t.Errorf("policy %s: a thousand tokens at once", policy)
+				t.Errorf("policy %s: a wait for more than the burst succeeded", policy)
 			}
 			cancel()
 		}

@@ -232,16 +232,16 @@ func TestTheGuideShowsWhatRuns(t *testing.T) {
 	}
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(text+read("../../docs/choose-a-policy.md")+read("../../README.md"), -1)
 	if len(blocks) < 5 {
-		t.Fatalf("the guide has %d blocks of Go", len(blocks))
+		t.Fatalf("the guide has %d blocks of Go, want at least 5", len(blocks))
 	}
 	for _, b := range blocks {
 		if !strings.Contains(examples, squeeze(b[1])) {
-			t.Errorf("no example holds\n%s", b[1])
+			t.Errorf("no example contains\n%s", b[1])
 		}
 	}
 	options := regexp.MustCompile(`(?m)^func ([A-Z]\w*)\(.*\) (?:Take|Batch|Policy)?Option \{`).FindAllStringSubmatch(sources, -1)
 	if len(options) < 20 {
-		t.Fatalf("found %d options", len(options))
+		t.Fatalf("found %d options, want at least 20", len(options))
 	}
 	for _, o := range options {
 		if !strings.Contains(text, "`"+o[1]) {

@@ -23,15 +23,6 @@ mode: leased
 name: soft
 limits: [{rate: 100, per: 1s, burst: 100}]
 mode: soft
----
-name: open
-limits: [{rate: 10, per: 1s}]
-on_unavailable: open
-on_unavailable_for: 1m
----
-name: local
-limits: [{rate: 10, per: 1s}]
-on_unavailable: local
 `
 
 // left returns the tokens that the store has left.
@@ -59,16 +50,16 @@ func TestLeasesUseTheStoresTime(t *testing.T) {
 			allowed++
 		}
 		if d.Mode != "leased" || d.Limit != 100 {
-			t.Fatalf("%+v", d)
+			t.Fatalf("got %+v, want mode leased and limit 100", d)
 		}
 	}
 	if allowed > 100 || allowed < 80 || sources["lease"] < 250 {
-		t.Errorf("allowed %d of 100; sources %v", allowed, sources)
+		t.Errorf("allowed %d of 100; sources %v, want 80 to 100, and at least 250 decisions from leases", allowed, sources)
 	}
 	store.Advance(500 * time.Millisecond)
 	for range 10 {
 		if d, err := c.Take(t.Context(), "leased", "k", 1); err != nil || !d.Allowed {
-			t.Fatalf("50 tokens have come back: %+v, %v", d, err)
+			t.Fatalf("50 tokens have come back: got %+v, %v; want it allowed", d, err)
 		}
 	}
 	testutil.Eventually(t, "the lease to be given back", func() bool {
@@ -96,7 +87,7 @@ func TestNodeUsesTheStoresTime(t *testing.T) {
 				store.ServeHTTP(w, r)
 				var d api.Decision
 				if err := json.Unmarshal(w.Body.Bytes(), &d); err != nil || w.Code != http.StatusOK {
-					t.Fatalf("%s: %v", w.Body, err)
+					t.Fatalf("%s: got %v, want a decision", w.Body, err)
 				}
 				sources[d.Source]++
 				if d.Allowed {
@@ -106,26 +97,26 @@ func TestNodeUsesTheStoresTime(t *testing.T) {
 			return allowed, sources
 		}
 		if n, sources := take("soft"); n != 100 || sources["soft"] != 110 {
-			t.Errorf("soft: %d pass of 100, %v", n, sources)
+			t.Errorf("soft: %d allowed, sources %v; want 100, and only soft decisions", n, sources)
 		}
 		for range 10 {
 			advance(100 * time.Millisecond)
 		}
-		if n, _ := take("soft"); n < 50 || n > 100 { // what came before the sync is lost, at most half the burst
-			t.Errorf("soft: %d pass of the 100 that have come", n)
+		if n, _ := take("soft"); n < 50 || n > 100 { // the refill before the first sync is lost, at most half the burst
+			t.Errorf("soft: %d allowed after a second, want 50 to 100", n)
 		}
 		if n, sources := take("leased"); n != 100 || sources["lease"] < 90 {
-			t.Errorf("leased: %d pass of 100, %v", n, sources)
+			t.Errorf("leased: %d allowed, sources %v; want 100, mostly from leases", n, sources)
 		}
 		advance(500 * time.Millisecond)
 		if n, _ := take("leased"); n != 50 {
-			t.Errorf("leased: %d pass of the 50 that have come", n)
+			t.Errorf("leased: %d allowed after 500ms, want 50", n)
 		}
 		for range 5 {
 			advance(time.Second)
 		}
 		if s, l := left(t, c, "soft"), left(t, c, "leased"); s != 100 || l != 100 {
-			t.Errorf("%d and %d of 100 are left to the store when nobody takes", s, l)
+			t.Errorf("the idle soft and leased buckets hold %d and %d tokens, want 100 each", s, l)
 		}
 	})
 }

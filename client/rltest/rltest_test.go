@@ -41,34 +41,34 @@ func TestAdvanceRefillsBuckets(t *testing.T) {
 	s := rltest.New(t, policies)
 	c := s.Client()
 	if d := take(t, c, "api", "k", 10); !d.Allowed || d.Remaining != 0 {
-		t.Fatalf("%+v", d)
+		t.Fatalf("got %+v, want it allowed with 0 left", d)
 	}
 	if d := take(t, c, "api", "k", 3); d.Allowed || d.RetryAfter != 300*time.Millisecond {
-		t.Fatalf("%+v", d)
+		t.Fatalf("got %+v, want a denial for 300ms", d)
 	}
 	s.Advance(300*time.Millisecond - 1)
 	if d := take(t, c, "api", "k", 3); d.Allowed {
-		t.Fatalf("%+v", d)
+		t.Fatalf("got %+v, want a denial", d)
 	}
 	s.Advance(1)
 	if d := take(t, c, "api", "k", 3); !d.Allowed || d.Remaining != 0 {
-		t.Fatalf("%+v", d)
+		t.Fatalf("got %+v, want it allowed with 0 left", d)
 	}
 }
 
-func TestCalendarWindows(t *testing.T) {
+func TestCalendarWindowsFollowTheStoresTime(t *testing.T) {
 	// In Berlin, this is half an hour before midnight.
 	s := rltest.New(t, policies, rltest.At(time.Date(2026, 7, 1, 21, 30, 0, 0, time.UTC)))
 	c := s.Client()
 	if d := take(t, c, "day", "k", 2); !d.Allowed {
-		t.Fatalf("%+v", d)
+		t.Fatalf("got %+v, want it allowed", d)
 	}
 	if d := take(t, c, "day", "k", 1); d.Allowed || d.RetryAfter != 30*time.Minute {
-		t.Fatalf("%+v", d)
+		t.Fatalf("got %+v, want a denial for 30m", d)
 	}
 	s.Advance(30 * time.Minute)
 	if d := take(t, c, "day", "k", 1); !d.Allowed {
-		t.Fatalf("%+v", d)
+		t.Fatalf("got %+v, want it allowed", d)
 	}
 	if want := time.Date(2026, 7, 1, 22, 0, 0, 0, time.UTC); !s.Now().Equal(want) {
 		t.Errorf("it is %v, want %v", s.Now(), want)
@@ -85,14 +85,14 @@ func TestRunningStoreFollowsTheClock(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// Ten at once, then ten a second; Wait comes up to an eighth late each time.
+		// Ten at once, then ten a second.
 		if took := time.Since(start); took < 2*time.Second || took > 2500*time.Millisecond {
-			t.Errorf("30 tokens took %v", took)
+			t.Errorf("30 tokens took %v, want 2s to 2.5s", took)
 		}
 	})
 }
 
-func TestOutages(t *testing.T) {
+func TestOnlyNoAnswerOutageAppliesTakes(t *testing.T) {
 	for _, tc := range []struct {
 		outage rltest.Outage
 		want   error
@@ -115,11 +115,11 @@ func TestOutages(t *testing.T) {
 	}
 }
 
-func TestPoliciesAndOverrides(t *testing.T) {
+func TestOverridesExpireByTheStoresTime(t *testing.T) {
 	s := rltest.New(t, "")
 	c := s.Client()
 	if _, err := c.Take(t.Context(), "api", "k", 1); !errors.Is(err, client.ErrUnknownPolicy) {
-		t.Fatal(err)
+		t.Fatalf("got %v, want ErrUnknownPolicy", err)
 	}
 	p := api.Policy{Name: "api", Limits: []api.Limit{{Rate: 1, Per: api.Duration(time.Second)}}}
 	if _, err := c.PutPolicy(t.Context(), p); err != nil {
@@ -131,18 +131,22 @@ func TestPoliciesAndOverrides(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d := take(t, c, "api", "vip", 1); d.Limit != 5 {
-		t.Errorf("limit %d, want that of the override", d.Limit)
+		t.Errorf("limit %d, want the override's 5", d.Limit)
 	}
 	s.Advance(time.Hour)
 	if d := take(t, c, "api", "vip", 1); d.Limit != 1 {
-		t.Errorf("limit %d after the override's time", d.Limit)
-	}
-	if d, err := c.Take(t.Context(), "", "k", 1, client.Inline(api.Limit{Rate: 3, Per: api.Duration(time.Second)})); err != nil || d.Limit != 3 {
-		t.Errorf("%+v, %v", d, err)
+		t.Errorf("limit %d after the override expired, want 1", d.Limit)
 	}
 }
 
-func TestRoundTrip(t *testing.T) {
+func TestInlineLimitsAreAllowed(t *testing.T) {
+	c := rltest.New(t, "").Client()
+	if d, err := c.Take(t.Context(), "", "k", 1, client.Inline(api.Limit{Rate: 3, Per: api.Duration(time.Second)})); err != nil || d.Limit != 3 {
+		t.Errorf("got %+v, %v; want limit 3", d, err)
+	}
+}
+
+func TestStoreWorksAsAnHTTPTransport(t *testing.T) {
 	s := rltest.New(t, policies)
 	h := &http.Client{Transport: s}
 	resp, err := h.Post("http://any/v1/take", api.MediaJSON, strings.NewReader(`{"policy":"api","key":"k"}`))
@@ -152,17 +156,17 @@ func TestRoundTrip(t *testing.T) {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || !strings.HasPrefix(string(body), `{"allowed":true,`) {
-		t.Errorf("%s, %v", body, err)
+		t.Errorf("got %s, %v; want an allowed take", body, err)
 	}
 	if got := resp.Header.Values("RateLimit"); len(got) != 1 || got[0] != `"burst";r=9;t=1` {
-		t.Errorf("RateLimit: %q", got)
+		t.Errorf("RateLimit: got %q, want 9 left and a reset in 1s", got)
 	}
 }
 
-func TestInvalidPolicy(t *testing.T) {
+func TestOpenRejectsAnInvalidPolicy(t *testing.T) {
 	_, err := rltest.Open("name: api\nlimits: [{rate: 0, per: 1s}]\n")
 	var p *api.Problem
 	if !errors.As(err, &p) || p.Code != api.InvalidPolicy {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want an invalid-policy problem", err)
 	}
 }

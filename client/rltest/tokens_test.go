@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-func TestTokens(t *testing.T) {
+func TestTokensRestrictRolesAndNamespaces(t *testing.T) {
 	store := rltest.New(t, "name: shop/api\nlimits: [{rate: 10, per: 1s}]\n---\n"+policies)
 	take(t, store.Client(), "api", "k", 1) // without tokens, everyone may do everything
 	shop := store.Client(client.WithToken(store.Token(api.RoleTake, "shop")))
@@ -44,7 +44,7 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// Leases and soft buckets decide without the store, but not for ever.
+// Leases and soft buckets decide without the store, but not forever.
 func TestRevokedTokenEndsDecisionsFromMemory(t *testing.T) {
 	for _, mode := range []string{"leased", "soft"} {
 		t.Run(mode, func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestRevokedTokenEndsDecisionsFromMemory(t *testing.T) {
 			})
 			for range 100 {
 				if d, err := c.Take(t.Context(), "p", "k", 1); !errors.Is(err, client.ErrUnauthorized) {
-					t.Fatalf("a take passed later: %+v, %v", d, err)
+					t.Fatalf("a take passed later: got %+v, %v; want ErrUnauthorized", d, err)
 				}
 			}
 		})

@@ -25,28 +25,28 @@ func TestEachPlanHasItsLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Header.Set("X-Api-Key", key)
-		answer, err := http.DefaultClient.Do(r)
+		resp, err := http.DefaultClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer answer.Body.Close()
-		if answer.StatusCode != status {
-			t.Fatalf("%s got %s, want %d", key, answer.Status, status)
+		defer resp.Body.Close()
+		if resp.StatusCode != status {
+			t.Fatalf("%s got %s, want %d", key, resp.Status, status)
 		}
-		return answer.Header
+		return resp.Header
 	}
 
 	for range 4 {
 		call("ann-secret", http.StatusOK)
 	}
 	if got := call("ann-secret", http.StatusOK).Get("RateLimit"); got != `"minute";r=0;t=60` {
-		t.Errorf("RateLimit is %q after the last call", got)
+		t.Errorf("RateLimit is %q after the last call, want r=0;t=60", got)
 	}
 	if got := call("ann-secret", http.StatusTooManyRequests).Get("Retry-After"); got != "12" {
 		t.Errorf("Retry-After is %q, want 12", got)
 	}
 	if got := call("bob-secret", http.StatusOK).Get("RateLimit"); got != `"minute";r=599;t=1` {
-		t.Errorf("RateLimit of the pro plan is %q", got)
+		t.Errorf("RateLimit of the pro plan is %q, want r=599;t=1", got)
 	}
 	call("wrong", http.StatusUnauthorized)
 

@@ -13,14 +13,14 @@ import (
 	"github.com/rlstore/rlstore/client/rltest"
 )
 
-// gateway has a provider that always sends reply. call returns the response, and the tokens and microdollars
-// that have been charged.
+// gateway starts a gateway whose provider always sends reply. call returns the response, and the tokens
+// and microdollars that have been charged.
 func gateway(t *testing.T, reply string) (call func(path, body string) (*httptest.ResponseRecorder, string)) {
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		dump, _ := httputil.DumpRequest(r, true)
 		stream := strings.Contains(reply, "data:")
 		if text := string(dump); strings.Contains(text, "sk-change-me") || strings.Contains(text, `"include_usage":true`) != (stream && !isAnthropic(r)) {
-			t.Errorf("the provider got %s", dump)
+			t.Errorf("the provider got %s, want no customer key, and include_usage only for OpenAI streams", dump)
 		}
 		if stream {
 			w.Header().Set("Content-Type", "text/event-stream")
@@ -59,7 +59,7 @@ func TestUsageOfBothStylesIsCharged(t *testing.T) {
 		{openAIPath, gpt + `,"stream":true,"stream_options":null}`, chunks, last, "110 250"},
 		{openAIPath, gpt + `,"stream":true,"stream_options":{"include_usage":true}}`, chunks, "", "110 250"},
 		{anthropicPath, claude, start + `data: {"usage":{"input_tokens":null,"output_tokens":20}}` + "\n\n", "", "134 375"},
-		{anthropicPath, claude, start, "", "115 1545"}, // cut short, so the estimate
+		{anthropicPath, claude, start, "", "115 1545"}, // cut short, so the estimate is charged
 	} {
 		w, charged := gateway(t, c.reply)(c.path, c.request)
 		if charged != c.want || w.Body.String() != strings.Replace(c.reply, c.hidden, "", 1) {

@@ -1,7 +1,8 @@
-package rltest_test
+package client_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -23,15 +24,16 @@ limits: [{rate: 100, per: 24h}]
 `
 
 func TestAnonymousTakesHaveTheirOwnLimits(t *testing.T) {
-	s := rltest.New(t, withAnonymous)
-	c := s.Client()
+	c := rltest.New(t, withAnonymous).Client()
 	for _, policy := range []string{"api", "leased"} {
-		take(t, c, policy, "192.0.2.7", 60)
+		if _, err := c.Take(t.Context(), policy, "192.0.2.7", 60); err != nil {
+			t.Fatal(err)
+		}
 		spend := func(want bool) client.Decision {
 			t.Helper()
 			d, err := c.Take(t.Context(), policy, "192.0.2.7", 1, client.Anonymous())
 			if err != nil || d.Allowed != want || d.Limit != 5 || d.Policy != api.Anonymous(policy) {
-				t.Fatalf("%s: %+v %v", policy, d, err)
+				t.Fatalf("%s: got %+v %v, want allowed=%v under the anonymous limit of 5", policy, d, err, want)
 			}
 			return d
 		}
@@ -48,31 +50,32 @@ func TestAnonymousTakesHaveTheirOwnLimits(t *testing.T) {
 		{Policy: "api", Key: "192.0.2.8", Cost: 5, Anonymous: true}, {Policy: "api", Key: "192.0.2.8", Cost: 5}, {Policy: "api", Key: "192.0.2.8", Anonymous: true},
 	})
 	if err != nil || !batch[0].Allowed || !batch[1].Allowed || batch[1].Remaining != 95 || batch[2].Allowed {
-		t.Errorf("%+v %v", batch, err)
+		t.Errorf("got %+v %v, want allowed, allowed with 95 left, denied", batch, err)
 	}
 	x, err := c.Explain(t.Context(), "api", "192.0.2.8", 1, client.Anonymous())
 	if err != nil || x.Passes || x.Limit != 5 {
-		t.Errorf("%+v %v", x, err)
+		t.Errorf("got %+v %v, want a denial by the limit of 5", x, err)
 	}
 }
 
-func TestAnonymousTakesOfOtherPoliciesAreLikeAllOthers(t *testing.T) {
+func TestAnonymousTakesUseTheMainLimitsByDefault(t *testing.T) {
 	c := rltest.New(t, withAnonymous).Client()
-	take(t, c, "same", "192.0.2.7", 60)
+	if _, err := c.Take(t.Context(), "same", "192.0.2.7", 60); err != nil {
+		t.Fatal(err)
+	}
 	if d, err := c.Take(t.Context(), "same", "192.0.2.7", 30, client.Anonymous()); err != nil || d.Remaining != 10 {
-		t.Errorf("%+v %v", d, err)
+		t.Errorf("got %+v %v, want 10 left", d, err)
 	}
 }
 
 func TestOverridesApplyToAnonymousTakes(t *testing.T) {
-	s := rltest.New(t, withAnonymous)
-	c := s.Client()
-	if _, err := c.PutOverride(t.Context(), "api", api.Override{Key: "192.0.2.*", Limits: []api.Limit{{Name: "default", Rate: 50, Per: api.Duration(1e9)}}}); err != nil {
+	c := rltest.New(t, withAnonymous).Client()
+	if _, err := c.PutOverride(t.Context(), "api", api.Override{Key: "192.0.2.*", Limits: []api.Limit{{Name: "default", Rate: 50, Per: api.Duration(time.Second)}}}); err != nil {
 		t.Fatal(err)
 	}
 	for _, opts := range [][]client.TakeOption{nil, {client.Anonymous()}, nil} {
 		if d, err := c.Take(t.Context(), "api", "192.0.2.7", 10, opts...); err != nil || d.Limit != 50 || opts != nil && d.Remaining != 40 {
-			t.Errorf("%+v %v", d, err)
+			t.Errorf("got %+v %v, want the override's limit of 50, and a separate anonymous bucket", d, err)
 		}
 	}
 }

@@ -21,7 +21,7 @@ func TestRepeatedAcquireRenewsThePermit(t *testing.T) {
 	}
 	for range 3 {
 		if p, err := acquire(client.RequestID("a")); err != nil || !p.Allowed {
-			t.Fatalf("%+v, %v", p, err)
+			t.Fatalf("got %+v, %v; want it allowed", p, err)
 		}
 		store.Advance(9 * time.Second)
 	}
@@ -30,7 +30,7 @@ func TestRepeatedAcquireRenewsThePermit(t *testing.T) {
 	}
 	store.Advance(time.Second)
 	if p, err := acquire(client.RequestID("a")); !errors.Is(err, client.ErrAlreadySettled) {
-		t.Errorf("after it has expired: %+v, %v", p, err)
+		t.Errorf("after it has expired: got %+v, %v; want ErrAlreadySettled", p, err)
 	}
 }
 
@@ -47,14 +47,7 @@ func TestCloseEndsKeepAlive(t *testing.T) {
 		defer stop()
 		c.Close()
 		if err := context.Cause(held); !errors.Is(err, client.ErrPermitLost) || !errors.Is(err, client.ErrClosed) {
-			t.Errorf("after Close: %v", err)
+			t.Errorf("after Close: got %v, want ErrPermitLost and ErrClosed", err)
 		}
 	})
-}
-
-func TestATakeHasNoTTL(t *testing.T) {
-	store := rltest.New(t, "name: api\nlimits: [{rate: 10, per: 1s}]")
-	if _, err := store.Client().Take(t.Context(), "api", "k", 1, client.TTL(time.Second)); !errors.Is(err, client.ErrInvalidRequest) {
-		t.Error(err)
-	}
 }

@@ -1,4 +1,4 @@
-package rltest_test
+package client_test
 
 import (
 	"encoding/json"
@@ -14,15 +14,14 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// slowly adds network latency to a store.
-type slowly struct{ store *rltest.Store }
+// slowTransport adds network latency to a store.
+type slowTransport struct{ store *rltest.Store }
 
-func (s slowly) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s slowTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	time.Sleep(20 * time.Millisecond)
 	defer time.Sleep(20 * time.Millisecond)
 	return s.store.RoundTrip(r)
@@ -34,25 +33,18 @@ func TestLeasesLoseNoTokens(t *testing.T) {
 	seed := testutil.Seed(t)
 	synctest.Test(t, func(t *testing.T) {
 		const burst = 100_000 // refills by one token a day
-		store, err := rltest.Open(`
+		store := rltest.New(t, `
 name: short
 limits: [{rate: 1, per: 24h, burst: 100000}]
 mode: leased
 lease_ttl: 1s
 `, rltest.Running())
-		if err != nil {
-			t.Fatal(err)
-		}
 		defer store.Close()
-		c, err := client.New([]string{"http://store"}, client.WithHTTPClient(&http.Client{Transport: slowly{store}}))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
+		c := newClient(t, []string{"http://store"}, withTransport(slowTransport{store}))
 		viaClient := func(key string) (allowed bool, source string) {
 			d, err := c.Take(t.Context(), "short", key, 1)
 			if err != nil {
-				t.Fatal(err)
+				t.Error(err)
 			}
 			return d.Allowed, d.Source
 		}
@@ -63,7 +55,7 @@ lease_ttl: 1s
 			store.ServeHTTP(w, r)
 			var d api.Decision
 			if err := json.Unmarshal(w.Body.Bytes(), &d); err != nil || w.Code != http.StatusOK {
-				t.Fatalf("%s: %v", w.Body, err)
+				t.Errorf("got %d %s (%v), want a decision", w.Code, w.Body, err)
 			}
 			return d.Allowed, d.Source
 		}
@@ -75,12 +67,13 @@ lease_ttl: 1s
 				rng := rand.New(rand.NewPCG(seed, uint64(i)))
 				callers.Go(func() {
 					for range 60 {
-						for range 1 + rng.IntN(5)/4*rng.IntN(50) {
+						for range 1 + rng.IntN(5)/4*rng.IntN(50) { // usually one take, sometimes a burst
 							allowed, source := take(fmt.Sprint(holder, i))
 							if !allowed {
-								t.Error("denied")
+								t.Error("a take was denied, although the bucket is almost full")
 							}
-							if taken.Add(1); source == "lease" {
+							taken.Add(1)
+							if source == "lease" {
 								leased.Add(1)
 							}
 						}

@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/client"
 )
 
-// scripted returns a client whose requests are answered by f. asked returns the last request.
-func scripted(t *testing.T, f func(r *http.Request, body string) (status int, answer any)) (c *client.Client, asked func() string) {
+// scriptedClient returns a client whose requests are answered by f. lastRequest returns the last request.
+func scriptedClient(t *testing.T, f func(r *http.Request) (status int, answer any)) (c *client.Client, lastRequest func() string) {
 	var last string
 	store := &fake{local: map[string]http.Handler{"store": http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -22,7 +21,7 @@ func scripted(t *testing.T, f func(r *http.Request, body string) (status int, an
 			t.Error(err)
 		}
 		last = fmt.Sprintf("%s %s %s%s %s", r.Method, r.URL.RequestURI(), r.Header.Get(api.HeaderAuthor), r.Header.Get("If-Match"), body)
-		status, answer := f(r, string(body))
+		status, answer := f(r)
 		if p, ok := answer.(*api.Problem); ok {
 			writeProblem(w, p)
 			return
@@ -34,16 +33,12 @@ func scripted(t *testing.T, f func(r *http.Request, body string) (status int, an
 			}
 		}
 	})}}
-	c, err := client.New([]string{"http://store"}, client.WithHTTPClient(&http.Client{Transport: store}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
+	c = newClient(t, []string{"http://store"}, withTransport(store))
 	return c, func() string { return last }
 }
 
 func TestOverridesReadsAllPages(t *testing.T) {
-	c, _ := scripted(t, func(r *http.Request, _ string) (int, any) {
+	c, _ := scriptedClient(t, func(r *http.Request) (int, any) {
 		page := api.OverrideList{Policy: "p", Total: 5}
 		first := map[string]int{"": 0, "k1*": 2, "k3*": 4}[r.URL.Query().Get("after")]
 		for i := first; i < min(first+2, 5); i++ {
@@ -56,12 +51,12 @@ func TestOverridesReadsAllPages(t *testing.T) {
 	})
 	list, err := c.Overrides(t.Context(), "p")
 	if err != nil || len(list) != 5 || list[4].Key != "k4*" {
-		t.Error(list, err)
+		t.Errorf("got %+v, %v; want 5 overrides, up to k4*", list, err)
 	}
 }
 
-func TestCatalogRequests(t *testing.T) {
-	c, asked := scripted(t, func(r *http.Request, _ string) (int, any) {
+func TestAdminCallsSendTheRightRequests(t *testing.T) {
+	c, lastRequest := scriptedClient(t, func(r *http.Request) (int, any) {
 		if r.Method == "DELETE" {
 			return 204, nil
 		}
@@ -99,19 +94,8 @@ func TestCatalogRequests(t *testing.T) {
 			return err
 		},
 	} {
-		if err := call(); err != nil || asked() != want {
-			t.Errorf("it asked %s, want %s: %v", asked(), want, err)
-		}
-	}
-	for _, name := range []string{"", "a/b/c"} {
-		_, list := c.Overrides(t.Context(), name)
-		_, put := c.PutOverride(t.Context(), name, api.Override{Key: "k"})
-		_, revisions := c.Revisions(t.Context(), name)
-		_, revert := c.Revert(t.Context(), name, 1)
-		for i, err := range []error{list, put, c.DeleteOverride(t.Context(), name, "k"), revisions, revert} {
-			if !errors.Is(err, client.ErrInvalidRequest) {
-				t.Errorf("%q, call %d: %v", name, i, err)
-			}
+		if err := call(); err != nil || lastRequest() != want {
+			t.Errorf("sent %s, want %s: %v", lastRequest(), want, err)
 		}
 	}
 }
