@@ -219,9 +219,9 @@ func (c *caller) call(ctx context.Context, intended time.Time) error {
 		}
 		var results []client.BatchResult
 		results, err = c.store.TakeBatch(ctx, c.requests)
-		if err != nil { // all takes failed
+		if batchErr := err; batchErr != nil { // all takes failed
 			for range c.requests {
-				err = n.count(false, err)
+				err = n.count(false, batchErr)
 			}
 		}
 		for i := range results {

@@ -363,3 +363,21 @@ type instant struct{ Store }
 func (instant) Take(context.Context, string, string, int64, ...client.TakeOption) (client.Decision, error) {
 	return client.Decision{Allowed: true}, nil
 }
+
+// unavailableStore fails every batch as a whole.
+type unavailableStore struct{ Store }
+
+func (unavailableStore) TakeBatch(context.Context, []client.Request, ...client.BatchOption) ([]client.BatchResult, error) {
+	time.Sleep(time.Second)
+	return nil, client.ErrUnavailable
+}
+
+func TestAFailedBatchCountsNoTakeAsDecided(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := config()
+		c.Batch = 10
+		if r, err := Run(t.Context(), unavailableStore{}, c, nil); !errors.Is(err, client.ErrUnavailable) {
+			t.Errorf("got %+v (%v), want ErrUnavailable", r, err)
+		}
+	})
+}
