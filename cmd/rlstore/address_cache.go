@@ -14,52 +14,56 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// cachedCluster is what a file in the user's cache directory knows about a cluster: if one node doesn't
-// respond, the others may.
+// cachedCluster is a file in the user's cache directory. It lists the nodes of a cluster, so that commands
+// can try the others if an endpoint doesn't respond.
 type cachedCluster struct {
 	ClusterID string   `json:"cluster_id"`
-	Endpoints []string `json:"endpoints"` // as the user wrote them; nodes may call themselves something else
+	Endpoints []string `json:"endpoints"` // as the user wrote them; nodes may advertise other addresses
 	Nodes     []string `json:"nodes"`
+}
+
+func (c cachedCluster) includes(url string) bool {
+	return slices.Contains(c.Endpoints, url) || slices.Contains(c.Nodes, url)
 }
 
 // cacheFile returns the path for the current endpoints, or "" if there is no cache.
 func (a *app) cacheFile() string {
-	if a.cache == "" {
+	if a.cacheDir == "" {
 		return ""
 	}
 	key := sha256.Sum256([]byte(strings.Join(slices.Sorted(slices.Values(a.endpoints)), " ")))
-	return filepath.Join(a.cache, "rlstore", fmt.Sprintf("cluster-%x.json", key[:8]))
+	return filepath.Join(a.cacheDir, "rlstore", fmt.Sprintf("cluster-%x.json", key[:8]))
 }
 
 // loadCache returns the cluster that was last seen at any of the endpoints.
 func (a *app) loadCache() (last cachedCluster) {
-	if a.plainToken || a.cache == "" {
-		return last // another program may have an old address by now, and must not get the token
+	if a.plainToken || a.cacheDir == "" {
+		return last // a cached address may now belong to another program, which must not see the token
 	}
-	dir := filepath.Join(a.cache, "rlstore")
+	dir := filepath.Join(a.cacheDir, "rlstore")
 	files, _ := os.ReadDir(dir)
 	var newest time.Time
 	for _, f := range files {
-		var m cachedCluster
+		var cached cachedCluster
 		text, err := os.ReadFile(filepath.Join(dir, f.Name()))
-		info, gone := f.Info()
-		if errors.Join(err, gone) != nil || json.Unmarshal(text, &m) != nil || !info.ModTime().After(newest) {
+		info, statErr := f.Info()
+		if errors.Join(err, statErr) != nil || json.Unmarshal(text, &cached) != nil || !info.ModTime().After(newest) {
 			continue
 		}
-		if slices.ContainsFunc(a.endpoints, func(e string) bool { return slices.Contains(m.Endpoints, e) || slices.Contains(m.Nodes, e) }) {
-			last, newest = m, info.ModTime()
+		if slices.ContainsFunc(a.endpoints, cached.includes) {
+			last, newest = cached, info.ModTime()
 		}
 	}
 	return last
 }
 
 func (a *app) cacheEntry(c *api.Cluster) cachedCluster {
-	return cachedCluster{ClusterID: c.ClusterID, Endpoints: a.endpoints, Nodes: a.addresses(c)}
+	return cachedCluster{ClusterID: c.ClusterID, Endpoints: a.endpoints, Nodes: a.nodeURLs(c)}
 }
 
-// addresses returns the base URLs of all nodes. Like the client, it uses https for all of them if the
+// nodeURLs returns the base URLs of all nodes. Like the client, it uses https for all of them if the
 // endpoints do.
-func (a *app) addresses(c *api.Cluster) (urls []string) {
+func (a *app) nodeURLs(c *api.Cluster) (urls []string) {
 	for _, n := range c.Nodes {
 		if rest, plain := strings.CutPrefix(n.HTTP, "http://"); plain && strings.HasPrefix(a.endpoints[0], "https://") {
 			n.HTTP = "https://" + rest
@@ -69,14 +73,16 @@ func (a *app) addresses(c *api.Cluster) (urls []string) {
 	return urls
 }
 
-// saveCache replaces the file if something has changed. It can fail without harm.
+// saveCache replaces the file if c differs from the cached cluster. It ignores errors, because the cache is
+// optional.
 func (a *app) saveCache(known cachedCluster, c *api.Cluster) {
-	now := a.cacheEntry(c)
+	entry := a.cacheEntry(c)
+	unchanged := entry.ClusterID == known.ClusterID && slices.Equal(entry.Nodes, known.Nodes)
 	path := a.cacheFile()
-	if path == "" || c.ClusterID == "" || now.ClusterID == known.ClusterID && slices.Equal(now.Nodes, known.Nodes) {
+	if path == "" || c.ClusterID == "" || unchanged {
 		return
 	}
-	text, err := json.Marshal(now)
+	text, err := json.Marshal(entry)
 	if err != nil || os.MkdirAll(filepath.Dir(path), 0o700) != nil {
 		return
 	}

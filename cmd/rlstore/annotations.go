@@ -18,8 +18,8 @@ const (
 // offline marks a command that doesn't connect to a cluster.
 var offline = map[string]string{keyOffline: "true"}
 
-// reads marks a command that changes nothing. role is what its token needs; if it is "", errors name the
-// role that the server asks for.
+// reads marks a command that changes nothing and needs a token with this role. If role is empty, errors name
+// the role that the server asks for.
 func reads(role api.Role) map[string]string {
 	return map[string]string{keyRole: string(role), keyReadOnly: "true"}
 }

@@ -1,20 +1,16 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
-	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/describe"
 )
 
 func newAuthEnable(a *app) *cobra.Command {
@@ -58,7 +54,7 @@ func runAuthEnable(cmd *cobra.Command, a *app, o *confirmation) error {
 	return err
 }
 
-// showAdmins lists the admin tokens, except known ones. It returns all of them.
+// showAdmins prints the admin tokens that are not in known, and returns all admin tokens.
 func (a *app) showAdmins(ctx context.Context, c *client.Client, known []api.Token) ([]api.Token, error) {
 	tokens, err := c.Tokens(ctx)
 	if err != nil {
@@ -71,8 +67,8 @@ func (a *app) showAdmins(ctx context.Context, c *client.Client, known []api.Toke
 	if len(unknown) == 0 {
 		return tokens, nil
 	}
-	fmt.Fprintln(a.err, "These tokens have the role admin. Revoke those that you don't know:")
-	table := tabwriter.NewWriter(a.err, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(a.stderr, "These tokens have the role admin. Revoke those that you don't know:")
+	table := tabwriter.NewWriter(a.stderr, 0, 0, 2, ' ', 0)
 	writeTokens(table, unknown)
 	return tokens, table.Flush()
 }
@@ -115,86 +111,4 @@ func authText(auth *api.Auth) string {
 		return "enabled: requests need a token"
 	}
 	return "disabled: requests don't need a token"
-}
-
-func newAuthStatus(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use:   "status",
-		Short: "Show whether requests need an access token, and which callers have none",
-		Long: `Show whether requests need a token, and whose requests were rejected in the last hour. Before
-'rlstore auth enable', these are the requests that would have been rejected.`,
-		Example:     `  rlstore auth status`,
-		Annotations: reads(""),
-		Args:        argsBetween(0, 0),
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runAuthStatus(cmd, a) },
-	}
-}
-
-// authStatus is what all nodes say together.
-type authStatus struct {
-	api.Auth
-	Missing []string `json:"missing,omitempty"` // nodes that did not respond
-}
-
-func runAuthStatus(cmd *cobra.Command, a *app) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	var s authStatus
-	if s.Auth, err = c.Auth(cmd.Context()); err != nil {
-		return err
-	}
-	cluster, err := c.Cluster(cmd.Context())
-	if err != nil {
-		return err
-	}
-	// Each node knows only its own callers.
-	all := map[api.RejectedCaller]api.RejectedCaller{} // by all fields but Requests and LastAt
-	for i, at := range a.addresses(&cluster) {
-		list, err := a.rejectedBy(cmd.Context(), at)
-		if err != nil {
-			s.Missing = append(s.Missing, cluster.Nodes[i].ID)
-		}
-		for _, r := range list {
-			id := r
-			id.Requests, id.LastAt = 0, ""
-			r.Requests += all[id].Requests
-			r.LastAt = max(r.LastAt, all[id].LastAt)
-			all[id] = r
-		}
-	}
-	s.Rejected = slices.SortedFunc(maps.Values(all), func(a, b api.RejectedCaller) int {
-		return cmp.Or(strings.Compare(b.LastAt, a.LastAt), strings.Compare(a.Address, b.Address))
-	})
-	return a.print(s, func(w io.Writer) { writeAuthStatus(w, &s) })
-}
-
-// rejectedBy returns the callers that one node has rejected, or would have.
-func (a *app) rejectedBy(ctx context.Context, endpoint string) ([]api.RejectedCaller, error) {
-	opts, err := a.options()
-	if err != nil {
-		return nil, err
-	}
-	c, err := client.New([]string{endpoint}, opts...)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	auth, err := c.Auth(ctx)
-	return auth.Rejected, err
-}
-
-func writeAuthStatus(w io.Writer, s *authStatus) {
-	fmt.Fprintln(w, authText(&s.Auth))
-	if len(s.Rejected) > 0 {
-		fmt.Fprint(w, "\nIn the last hour, these requests had no token or the wrong one. They fail only while auth is enabled:\n\n")
-		row(w, "TOKEN", "ADDRESS", "NEEDS ROLE", "REASON", "REQUESTS", "LAST")
-	}
-	for _, r := range s.Rejected {
-		row(w, cmp.Or(r.Token, "-"), r.Address, r.Needs, r.Reason, r.Requests, r.LastAt)
-	}
-	if len(s.Missing) > 0 {
-		fmt.Fprintf(w, "\nIncomplete: %s did not respond.\n", describe.And(s.Missing))
-	}
 }

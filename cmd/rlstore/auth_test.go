@@ -24,14 +24,9 @@ func TestAuthEnableShowsAdminTokensThatWereCreatedMeanwhile(t *testing.T) {
 		}
 	}))
 	defer s.Close()
-	var out, prose strings.Builder
-	a := &app{out: &out, err: &prose, lookup: func(name string) (string, bool) {
-		env := map[string]string{"RLSTORE_TOKEN": "rls_boss"}
-		value, ok := env[name]
-		return value, ok
-	}}
+	a, _, stderr := newTestApp(map[string]string{"RLSTORE_TOKEN": "rls_boss"})
 	code := a.run([]string{"auth", "enable", "--yes", "--endpoints", s.URL})
-	if code != exitOK || strings.Count(prose.String(), "boss") != 1 || !strings.Contains(prose.String(), "intruder") {
-		t.Errorf("exit code %d, %s%s", code, &out, &prose)
+	if code != exitOK || strings.Count(stderr.String(), "boss") != 1 || !strings.Contains(stderr.String(), "intruder") {
+		t.Errorf("got exit code %d and this output, want 0 and each token listed once:\n%s", code, stderr)
 	}
 }

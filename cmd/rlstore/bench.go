@@ -16,8 +16,8 @@ import (
 	"github.com/rlstore/rlstore/describe"
 )
 
-// benchPolicy is the policy that bench creates. It allows everything. Its buckets refill, and
-// so disappear, an hour after a run with sixty takes for each.
+// benchPolicy is the policy that bench creates. It allows everything. Each take keeps its bucket in memory
+// for another minute.
 var benchPolicy = api.Policy{Name: "bench", Limits: []api.Limit{{Rate: 1, Per: api.Duration(time.Minute), Burst: 2_000_000_000}}}
 
 type benchOptions struct {
@@ -49,7 +49,7 @@ even if all were denied.`,
 				return usagef("--%w", err)
 			}
 			if !cmd.Flags().Changed("progress") {
-				o.progress = isTerminal(a.err)
+				o.progress = isTerminal(a.stderr)
 			}
 			return runBench(cmd.Context(), a, &o)
 		},
@@ -74,7 +74,7 @@ func runBench(ctx context.Context, a *app, o *benchOptions) error {
 	ctx, stop := untilSignal(ctx)
 	defer stop()
 	var hdr *os.File
-	if o.hdr != "" { // before the run, so that it can't fail afterwards
+	if o.hdr != "" { // create it first, so that a bad path doesn't waste a run
 		var err error
 		if hdr, err = os.Create(o.hdr); err != nil {
 			return usagef("--hdr: %w", err)
@@ -97,7 +97,7 @@ func runBench(ctx context.Context, a *app, o *benchOptions) error {
 		return err
 	}
 	if r.Unsent > 0 {
-		fmt.Fprintf(a.err, "%d scheduled takes were never sent, because the cluster or this machine was too slow. The latencies don't include them.\n", r.Unsent)
+		fmt.Fprintf(a.stderr, "%d scheduled takes were never sent, because the cluster or this machine was too slow. The latencies don't include them.\n", r.Unsent)
 	}
 	if hdr != nil {
 		err = errors.Join(r.WriteHDR(hdr), hdr.Close())
@@ -118,7 +118,7 @@ func (a *app) findBenchPolicy(ctx context.Context, c *client.Client, name string
 	_, err := c.Policy(ctx, name)
 	if errors.Is(err, client.ErrUnknownPolicy) || errors.Is(err, client.ErrNotFound) {
 		if _, err = c.PutPolicy(ctx, benchPolicy); err == nil {
-			fmt.Fprintf(a.err, "created policy %s, which allows everything; to delete it, run 'rlstore policy delete %s'\n", name, name)
+			fmt.Fprintf(a.stderr, "created policy %s, which allows everything; to delete it, run 'rlstore policy delete %s'\n", name, name)
 		}
 	}
 	return name, err
@@ -129,7 +129,7 @@ func (a *app) printProgress(p load.Progress) {
 	if p.P99 > 0 {
 		p99 = p.P99.String()
 	}
-	fmt.Fprintf(a.err, "%4.0fs  %9.0f takes/s  p99 %-10s %d denied, %d errors\n",
+	fmt.Fprintf(a.stderr, "%4.0fs  %9.0f takes/s  p99 %-10s %d denied, %d errors\n",
 		p.Elapsed.Seconds(), p.TakesPerSecond, p99, p.Denied, p.Errors)
 }
 
@@ -138,12 +138,12 @@ func writeBench(w io.Writer, r *load.Result) {
 	if r.Rate > 0 {
 		how = fmt.Sprintf("%d takes per second", r.Rate)
 	}
-	row(w, "takes/s", fmt.Sprintf("%.0f", r.TakesPerSecond))
-	row(w, "takes", fmt.Sprintf("%d in %.3g s: %d allowed, %d denied", r.Takes, r.DurationS, r.Allowed, r.Denied))
-	row(w, "errors", fmt.Sprintf("%d not applied, %d unknown", r.NotApplied, r.Unknown))
+	writeRow(w, "takes/s", fmt.Sprintf("%.0f", r.TakesPerSecond))
+	writeRow(w, "takes", fmt.Sprintf("%d in %.3g s: %d allowed, %d denied", r.Takes, r.DurationS, r.Allowed, r.Denied))
+	writeRow(w, "errors", fmt.Sprintf("%d not applied, %d unknown", r.NotApplied, r.Unknown))
 	l := r.Latency
-	row(w, "latency", fmt.Sprintf("p50 %g ms, p90 %g ms, p99 %g ms, p99.9 %g ms, max %g ms", l.P50, l.P90, l.P99, l.P999, l.Max))
-	row(w, "load", fmt.Sprintf("policy %s, cost %d, %s over %d %s (seed %d), %d %s, %d per call, %s",
+	writeRow(w, "latency", fmt.Sprintf("p50 %g ms, p90 %g ms, p99 %g ms, p99.9 %g ms, max %g ms", l.P50, l.P90, l.P99, l.P999, l.Max))
+	writeRow(w, "load", fmt.Sprintf("policy %s, cost %d, %s over %d %s (seed %d), %d %s, %d per call, %s",
 		r.Policy, r.Cost, r.Distribution, r.Keys, describe.Plural(r.Keys, "key", "keys"), r.Seed,
 		r.Concurrency, describe.Plural(r.Concurrency, "caller", "callers"), r.Batch, how))
 }

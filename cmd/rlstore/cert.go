@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/certs"
 )
 
@@ -27,10 +26,10 @@ Nodes and clients only need ca.crt. Whoever has ca.key can create nodes, so keep
 			if err := certs.CreateCA(dir); err != nil {
 				return err
 			}
-			return a.created(filepath.Join(dir, "ca"))
+			return a.printCreated(filepath.Join(dir, "ca"))
 		},
 	}
-	certDir(cmd, &dir)
+	registerCertDir(cmd, &dir)
 	return cmd
 }
 
@@ -49,11 +48,9 @@ and replace the files on the node. A running node notices this within 10 s.`,
   rlstore cert node n1 --host 10.0.0.1 --host n1.example.com`,
 		Annotations: offline,
 		Args:        argsBetween(1, 1),
+		PreRunE:     checkNodeArg,
 		RunE: func(_ *cobra.Command, args []string) error {
 			name := args[0]
-			if err := api.CheckNodeID(name); err != nil {
-				return &usageError{err}
-			}
 			if name == "ca" || strings.Trim(name, ".") == "" {
 				return usagef("a node's directory can't be named %q", name)
 			}
@@ -71,23 +68,20 @@ and replace the files on the node. A running node notices this within 10 s.`,
 			if err := certs.CreateNode(dir, name, cluster, hosts); err != nil {
 				return err
 			}
-			return a.created(filepath.Join(dir, name))
+			return a.printCreated(filepath.Join(dir, name))
 		},
 	}
-	certDir(cmd, &dir)
+	registerCertDir(cmd, &dir)
 	cmd.Flags().StringSliceVar(&hosts, "host", nil, "`name` or IP address at which clients reach the node; can be repeated")
 	cmd.Flags().StringVar(&cluster, "cluster-name", "rlstore", "the same `name` as for 'rlstore serve'")
 	return cmd
 }
 
-func certDir(cmd *cobra.Command, dir *string) {
+func registerCertDir(cmd *cobra.Command, dir *string) {
 	cmd.Flags().StringVar(dir, "dir", "certs", "`directory` of the CA and all nodes")
 }
 
-// created prints the directory that a command has created.
-func (a *app) created(dir string) error {
-	answer := struct {
-		Dir string `json:"dir"`
-	}{dir}
-	return a.print(answer, func(w io.Writer) { row(w, "created "+dir) })
+// printCreated prints the directory that a command has created.
+func (a *app) printCreated(dir string) error {
+	return a.print(map[string]any{"dir": dir}, func(w io.Writer) { writeRow(w, "created "+dir) })
 }

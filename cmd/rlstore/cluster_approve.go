@@ -18,10 +18,8 @@ Nodes don't need approval if they have certificates (--certs-dir), or if they st
 		Example:     `  rlstore cluster approve n4`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
+		PreRunE:     checkNodeArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := api.CheckNodeID(args[0]); err != nil {
-				return &usageError{err}
-			}
 			return runClusterJoin(cmd, a, api.MemberRequest{ID: args[0]})
 		},
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 func newClusterEnforcement(a *app) *cobra.Command {
@@ -57,7 +58,7 @@ func runClusterEnforcement(cmd *cobra.Command, a *app, o *editOptions, value str
 		return err
 	}
 	if value != "" && value != api.EnforcementEnforce {
-		fmt.Fprintln(a.err, "warning: all takes are allowed until you run 'rlstore cluster enforcement enforce'")
+		fmt.Fprintln(a.stderr, "warning: all takes are allowed until you run 'rlstore cluster enforcement enforce'")
 	}
 	return a.print(e, func(w io.Writer) {
 		fmt.Fprint(w, e.Enforcement)
@@ -68,4 +69,16 @@ func runClusterEnforcement(cmd *cobra.Command, a *app, o *editOptions, value str
 		}
 		fmt.Fprintln(w)
 	})
+}
+
+// enforcementNote warns that the whole cluster denies nothing.
+func enforcementNote(enforcement string) string {
+	return fmt.Sprintf("Enforcement is %s for the whole cluster: no take is denied. To end this, run 'rlstore cluster enforcement enforce'.", enforcement)
+}
+
+// warnAboutEnforcement prints a warning if enforcement is shadow or off for the whole cluster.
+func (a *app) warnAboutEnforcement(cmd *cobra.Command, c *client.Client) {
+	if e, err := c.Enforcement(cmd.Context()); err == nil && e.Enforcement != api.EnforcementEnforce {
+		fmt.Fprintln(a.stderr, enforcementNote(e.Enforcement))
+	}
 }

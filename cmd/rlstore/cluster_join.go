@@ -42,6 +42,6 @@ func runClusterJoin(cmd *cobra.Command, a *app, m api.MemberRequest) error {
 		return err
 	}
 	return a.print(s, func(w io.Writer) {
-		fmt.Fprintf(w, "%s has joined; %s\n", m.ID, members(&s))
+		fmt.Fprintf(w, "%s has joined; %s\n", m.ID, membersText(&s))
 	})
 }

@@ -3,8 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -36,12 +34,8 @@ failure, this command needs --force.`,
 		Example:     `  rlstore cluster remove n3`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := api.CheckNodeID(args[0]); err != nil {
-				return &usageError{err}
-			}
-			return runClusterRemove(cmd, a, &o, args[0])
-		},
+		PreRunE:     checkNodeArg,
+		RunE:        func(cmd *cobra.Command, args []string) error { return runClusterRemove(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)
 	cmd.Flags().BoolVar(&o.force, "force", false, "remove the node even if the remaining cluster can't survive another failure")
@@ -59,20 +53,15 @@ func runClusterRemove(cmd *cobra.Command, a *app, o *removeOptions, id string) e
 	}
 	markStopped(&before)
 	if describe.LostMajority(&before) {
-		return client.ErrUnavailable // failure says which nodes are missing
+		return client.ErrUnavailable // diagnose says which nodes are missing
 	}
-	// Removing a node that is gone already changes nothing.
-	if slices.ContainsFunc(before.Nodes, func(n api.ClusterNode) bool { return n.ID == id }) {
+	// Removing a node that is already gone changes nothing.
+	if hasNode(before.Nodes, id) {
 		what := fmt.Sprintf("This removes %s from the cluster for good.", id)
 		if !describe.SurvivesFailure(&before, id) {
 			what += " The remaining cluster stops if it loses another node."
 			if !o.force {
-				for _, n := range before.Nodes {
-					if n.ID != id && describe.AwaitsVote(&before, n.ID) {
-						return fmt.Errorf("nothing was changed: %s can't vote yet; try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
-					}
-				}
-				return usagef("nothing was changed: without %s, the cluster stops if it loses another node. Add a node first, or use --force", id)
+				return unsafeRemovalError(&before, id)
 			}
 		}
 		if err := a.confirm(&o.confirmation, what); err != nil {
@@ -84,18 +73,19 @@ func runClusterRemove(cmd *cobra.Command, a *app, o *removeOptions, id string) e
 		return err
 	}
 	return a.print(s, func(w io.Writer) {
-		fmt.Fprintf(w, "removed %s; %s\n", id, members(&s))
+		fmt.Fprintf(w, "removed %s; %s\n", id, membersText(&s))
 		if describe.Reachable(&before, id) {
 			fmt.Fprintf(w, "The process of %s is still running; stop it.\n", id)
 		}
 	})
 }
 
-// members lists the nodes of the cluster.
-func members(c *api.Cluster) string {
-	var ids []string
+// unsafeRemovalError explains why the cluster could not survive a failure without this node.
+func unsafeRemovalError(c *api.Cluster, id string) error {
 	for _, n := range c.Nodes {
-		ids = append(ids, n.ID)
+		if n.ID != id && describe.AwaitsVote(c, n.ID) {
+			return fmt.Errorf("nothing was changed: %s can't vote yet; try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
+		}
 	}
-	return "the nodes are now " + strings.Join(ids, ", ")
+	return usagef("nothing was changed: without %s, the cluster stops if it loses another node. Add a node first, or use --force", id)
 }

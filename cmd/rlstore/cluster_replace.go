@@ -22,12 +22,8 @@ The old node can't come back, even if its disk reappears. While it still runs, t
 		Example:     `  rlstore cluster replace n3`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := api.CheckNodeID(args[0]); err != nil {
-				return &usageError{err}
-			}
-			return runClusterReplace(cmd, a, &o, args[0])
-		},
+		PreRunE:     checkNodeArg,
+		RunE:        func(cmd *cobra.Command, args []string) error { return runClusterReplace(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)
 	return cmd
@@ -47,6 +43,6 @@ func runClusterReplace(cmd *cobra.Command, a *app, o *confirmation, id string) e
 		return err
 	}
 	return a.print(s, func(w io.Writer) {
-		fmt.Fprintf(w, "replaced %s, which now copies the data; %s\n", id, members(&s))
+		fmt.Fprintf(w, "replaced %s, which now copies the data; %s\n", id, membersText(&s))
 	})
 }

@@ -38,24 +38,24 @@ func newClusterSet(a *app) *cobra.Command {
 	}
 }
 
-// runClusterSet changes the settings to s, unless that is nil, and prints them.
+// runClusterSet prints the settings. If s is not nil, it stores s first.
 func runClusterSet(cmd *cobra.Command, a *app, s *api.Settings) error {
 	c, err := a.connect(cmd.Context())
 	if err != nil {
 		return err
 	}
-	var now api.Settings
+	var current api.Settings
 	if s == nil {
-		now, err = c.Settings(cmd.Context())
+		current, err = c.Settings(cmd.Context())
 	} else {
-		now, err = c.SetSettings(cmd.Context(), *s)
+		current, err = c.SetSettings(cmd.Context(), *s)
 	}
 	if err != nil {
 		return err
 	}
-	return a.print(now, func(w io.Writer) {
-		memory := now.BucketMemory.String()
-		if now.BucketMemory == 0 {
+	return a.print(current, func(w io.Writer) {
+		memory := current.BucketMemory.String()
+		if current.BucketMemory == 0 {
 			memory = "no limit"
 		}
 		fmt.Fprintf(w, "bucket-memory  %s\n", memory)

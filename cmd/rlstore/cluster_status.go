@@ -1,14 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/url"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -49,69 +46,26 @@ func runClusterStatus(cmd *cobra.Command, a *app, verbose bool) error {
 		if cluster, err = c.Cluster(cmd.Context()); err != nil {
 			return err
 		}
-		if hidesState(&cluster) {
+		if isRedacted(&cluster) {
 			return errors.New("this needs a token with the role read and without namespaces; yours only shows the addresses of the nodes")
 		}
 		markStopped(&cluster)
-		// Without a leader, a shard may just be moving to another one.
+		// A shard without a leader may be in the middle of a transfer, so give it a moment.
 		if len(describe.Leaderless(&cluster)) == 0 || time.Since(began) > 2*time.Second {
 			break
 		}
 	}
 	h := describe.Judge(&cluster)
 	err = a.print(h, func(w io.Writer) { writeStatus(w, h) })
-	if verbose && !a.json() && err == nil {
-		// Its own table, so that it doesn't widen the columns of the first one.
-		fmt.Fprintf(a.out, "\ncluster %s, slot map %d, seen by %s\n", h.ClusterID, h.SlotMap.Version, h.NodeID)
+	if verbose && !a.wantsJSON() && err == nil {
+		// A separate table, so that it doesn't widen the columns of the first one.
+		fmt.Fprintf(a.stdout, "\ncluster %s, slot map %d, seen by %s\n", h.ClusterID, h.SlotMap.Version, h.NodeID)
 		err = a.print(nil, func(w io.Writer) { writeShards(w, &cluster) })
 	}
 	if err == nil && !h.Healthy {
 		return errReported
 	}
 	return err
-}
-
-// hidesState reports whether the token only shows where the nodes are. Otherwise, a node always knows its
-// own version.
-func hidesState(c *api.Cluster) bool {
-	return !slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.Version != "" })
-}
-
-// markStopped corrects what a node says about the others: it takes 3 s to notice that one has
-// stopped. A node that refuses connections is certainly down.
-func markStopped(c *api.Cluster) {
-	nodes := slices.Clone(c.Nodes)
-	var dials sync.WaitGroup
-	for i := range nodes {
-		n := &nodes[i]
-		if u, err := url.Parse(n.HTTP); err == nil && n.Reachable {
-			dials.Go(func() {
-				conn, err := net.DialTimeout("tcp", u.Host, stragglerWait)
-				if err == nil {
-					conn.Close()
-				}
-				n.Reachable = !isRefused(err)
-			})
-		}
-	}
-	dials.Wait()
-	if slices.ContainsFunc(nodes, func(n api.ClusterNode) bool { return n.ID == c.NodeID && !n.Reachable }) {
-		return // that node has just responded, so a tunnel or a firewall is in the way
-	}
-	c.Nodes = nodes
-	for i := range c.Shards {
-		if s := &c.Shards[i]; s.Leader != nil && !describe.Reachable(c, *s.Leader) {
-			s.Leader = nil
-		}
-	}
-}
-
-// shardID is a shard as people write it on the command line.
-func shardID(id uint32) string {
-	if id == 0 {
-		return "catalog"
-	}
-	return fmt.Sprint(id)
 }
 
 func writeStatus(w io.Writer, h *describe.Health) {
@@ -122,37 +76,46 @@ func writeStatus(w io.Writer, h *describe.Health) {
 		fmt.Fprintf(w, "%s: %s\n", h.Status, p)
 	}
 	fmt.Fprintln(w)
-	row(w, "NODE", "STATE", "SHARDS LED", "HTTP", "RAFT", "VERSION")
+	writeRow(w, "NODE", "STATE", "SHARDS LED", "HTTP", "RAFT", "VERSION")
 	for _, n := range h.Nodes {
-		state := "unreachable"
-		if n.Reachable {
-			state = "reachable"
-		}
-		if n.Draining {
-			state += ", draining"
-		}
-		var leads []string
-		repairing := false
-		for _, s := range h.Shards {
-			if s.Leader != nil && *s.Leader == n.ID {
-				leads = append(leads, shardID(s.ID))
-			}
-			for _, m := range s.Members {
-				repairing = repairing || m.ID == n.ID && m.Repairing
-			}
-		}
-		switch {
-		case repairing:
-			state += ", repairing"
-		case describe.AwaitsVote(&h.Cluster, n.ID):
-			state += ", no vote yet"
-		}
-		row(w, n.ID, state, strings.Join(leads, ", "), n.HTTP, n.Raft, n.Version)
+		writeNode(w, &h.Cluster, &n)
 	}
 	for _, n := range h.Waiting {
-		row(w, n.ID, "waiting for approval", "", n.HTTP, n.Raft)
+		writeRow(w, n.ID, "waiting for approval", "", n.HTTP, n.Raft)
 	}
-	if len(h.Waiting) == 1 && slices.ContainsFunc(h.Nodes, func(n api.ClusterNode) bool { return n.ID == h.Waiting[0].ID }) {
+	writeAdvice(w, h)
+}
+
+func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
+	state := "unreachable"
+	if n.Reachable {
+		state = "reachable"
+	}
+	if n.Draining {
+		state += ", draining"
+	}
+	var leads []string
+	repairing := false
+	for _, s := range c.Shards {
+		if s.Leader != nil && *s.Leader == n.ID {
+			leads = append(leads, formatShard(s.ID))
+		}
+		for _, m := range s.Members {
+			repairing = repairing || m.ID == n.ID && m.Repairing
+		}
+	}
+	switch {
+	case repairing:
+		state += ", repairing"
+	case describe.AwaitsVote(c, n.ID):
+		state += ", no vote yet"
+	}
+	writeRow(w, n.ID, state, strings.Join(leads, ", "), n.HTTP, n.Raft, n.Version)
+}
+
+// writeAdvice prints warnings, and the steps that are waiting for the operator.
+func writeAdvice(w io.Writer, h *describe.Health) {
+	if len(h.Waiting) == 1 && hasNode(h.Nodes, h.Waiting[0].ID) {
 		fmt.Fprintf(w, "\nA new node with an empty data directory is waiting. If it replaces %s, run 'rlstore cluster replace %[1]s'.\n", h.Waiting[0].ID)
 	} else if len(h.Waiting) > 0 {
 		id := "NODE"
@@ -174,26 +137,18 @@ func writeStatus(w io.Writer, h *describe.Health) {
 	}
 }
 
-// enforcementNote warns that the whole cluster denies nothing.
-func enforcementNote(enforcement string) string {
-	return fmt.Sprintf("Enforcement is %s for the whole cluster: no take is denied. To end this, run 'rlstore cluster enforcement enforce'.", enforcement)
-}
-
 func writeShards(w io.Writer, c *api.Cluster) {
 	slots := map[uint32][]string{}
 	for _, r := range c.SlotMap.Ranges {
 		slots[r.Shard] = append(slots[r.Shard], fmt.Sprintf("%d-%d", r.From, r.To))
 	}
-	row(w, "SHARD", "SLOTS", "LEADER", "TERM", "REPLICA", "COMMIT", "APPLIED", "LAG")
+	writeRow(w, "SHARD", "SLOTS", "LEADER", "TERM", "REPLICA", "COMMIT", "APPLIED", "LAG")
 	for _, s := range c.Shards {
 		leader := "none"
 		if s.Leader != nil {
 			leader = *s.Leader
 		}
-		owned := strings.Join(slots[s.ID], ",")
-		if owned == "" {
-			owned = "-"
-		}
+		owned := cmp.Or(strings.Join(slots[s.ID], ","), "-")
 		for _, m := range s.Members {
 			replica := m.ID
 			switch {
@@ -203,10 +158,10 @@ func writeShards(w io.Writer, c *api.Cluster) {
 				replica += " (no vote)"
 			}
 			if !describe.Reachable(c, m.ID) { // its state is unknown
-				row(w, shardID(s.ID), owned, leader, s.Term, replica, "-", "-", "-")
+				writeRow(w, formatShard(s.ID), owned, leader, s.Term, replica, "-", "-", "-")
 				continue
 			}
-			row(w, shardID(s.ID), owned, leader, s.Term, replica, m.CommitIndex, m.AppliedIndex, m.Lag)
+			writeRow(w, formatShard(s.ID), owned, leader, s.Term, replica, m.CommitIndex, m.AppliedIndex, m.Lag)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func TestStatusShowsNoNumbersForUnreachableReplicas(t *testing.T) {
 		SlotMap: api.EvenSlotMap(1),
 	}
 	var out strings.Builder
-	a := &app{out: &out, globals: globals{output: "table"}}
+	a := &app{stdout: &out, globals: globals{output: "table"}}
 	if err := a.print(s, func(w io.Writer) { writeShards(w, &s) }); err != nil {
 		t.Fatal(err)
 	}
@@ -49,41 +49,46 @@ func TestNodesBehindATunnelDoNotCountAsStopped(t *testing.T) {
 	}
 }
 
-func TestStatusNamesWhatIsWrong(t *testing.T) {
+// Values for the hasLeader parameter of fakeCluster.
+const withLeader, leaderless = true, false
+
+// fakeCluster returns the status of a cluster of voters named n1, n2 and so on.
+func fakeCluster(nodes int, hasLeader bool, down ...string) *api.Cluster {
 	leader := "n1"
-	cluster := func(nodes int, led bool, down ...string) *api.Cluster {
-		c := &api.Cluster{ClusterID: "c", NodeID: "n1", Shards: []api.ShardStatus{{ID: 0}, {ID: 1}}}
-		for _, id := range []string{"n1", "n2", "n3", "n4", "n5"}[:nodes] {
-			c.Nodes = append(c.Nodes, api.ClusterNode{ID: id, Reachable: !slices.Contains(down, id)})
-			for i := range c.Shards {
-				if led {
-					c.Shards[i].Leader = &leader
-				}
-				c.Shards[i].Members = append(c.Shards[i].Members, api.MemberStatus{ID: id, Voter: true})
+	c := &api.Cluster{ClusterID: "c", NodeID: "n1", Shards: []api.ShardStatus{{ID: 0}, {ID: 1}}}
+	for _, id := range []string{"n1", "n2", "n3", "n4", "n5"}[:nodes] {
+		c.Nodes = append(c.Nodes, api.ClusterNode{ID: id, Reachable: !slices.Contains(down, id)})
+		for i := range c.Shards {
+			if hasLeader {
+				c.Shards[i].Leader = &leader
 			}
+			c.Shards[i].Members = append(c.Shards[i].Members, api.MemberStatus{ID: id, Voter: true})
 		}
-		return c
 	}
-	rejected, expired := cluster(3, true, "n2"), cluster(3, true)
-	joining := cluster(4, true, "n4")
+	return c
+}
+
+func TestStatusNamesWhatIsWrong(t *testing.T) {
+	rejected, expired := fakeCluster(3, withLeader, "n2"), fakeCluster(3, withLeader)
+	joining := fakeCluster(4, withLeader, "n4")
 	for i := range joining.Shards {
 		joining.Shards[i].Members[3].Voter = false
 	}
 	rejected.Nodes[1].Problem, expired.Nodes[1].Problem = "its certificate is wrong", "tls.crt has expired"
 	for _, tt := range []struct {
 		c    *api.Cluster
-		want string // of the output
+		want string // prefix of the output
 	}{
 		{rejected, "degraded: other nodes can't connect to n2: its certificate is wrong.\n"},
 		{expired, "degraded: n2 needs attention: tls.crt has expired.\n"},
 		{joining, "degraded: n4 has just joined and is copying the data. Wait until it can vote.\n\n"},
-		{cluster(3, true), "healthy: 3 nodes respond"},
-		{cluster(3, true, "n2"), "degraded: n2 does not respond. Start it again. If the machine is lost, start a node with the same --node-id and an empty data directory, then run 'rlstore cluster replace n2'.\n"},
-		{cluster(5, true, "n2", "n3"), "degraded: n2 and n3 do not respond. Start them again. If a machine is lost, "},
-		{cluster(2, true), "healthy: 2 nodes respond, but the cluster stops if it loses one"},
-		{cluster(2, false, "n2"), "unhealthy: the majority is lost: n2 does not respond, so takes and changes fail. Start it again."},
-		{cluster(3, false, "n2", "n3"), "unhealthy: the majority is lost: n2 and n3 do not respond, so takes and changes fail. Start them again."},
-		{cluster(3, false), "unhealthy: no leader for the catalog and shard 1."},
+		{fakeCluster(3, withLeader), "healthy: 3 nodes respond"},
+		{fakeCluster(3, withLeader, "n2"), "degraded: n2 does not respond. Start it again. If the machine is lost, start a node with the same --node-id and an empty data directory, then run 'rlstore cluster replace n2'.\n"},
+		{fakeCluster(5, withLeader, "n2", "n3"), "degraded: n2 and n3 do not respond. Start them again. If a machine is lost, "},
+		{fakeCluster(2, withLeader), "healthy: 2 nodes respond, but the cluster stops if it loses one"},
+		{fakeCluster(2, leaderless, "n2"), "unhealthy: the majority is lost: n2 does not respond, so takes and changes fail. Start it again."},
+		{fakeCluster(3, leaderless, "n2", "n3"), "unhealthy: the majority is lost: n2 and n3 do not respond, so takes and changes fail. Start them again."},
+		{fakeCluster(3, leaderless), "unhealthy: no leader for the catalog and shard 1."},
 		{&api.Cluster{NodeID: "n9"}, "unhealthy: n9 is not in a cluster yet"},
 	} {
 		var out strings.Builder
@@ -92,13 +97,20 @@ func TestStatusNamesWhatIsWrong(t *testing.T) {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}
 	}
+}
+
+func TestOnlyAClusterWithASpareVoterSurvivesAFailure(t *testing.T) {
 	for _, tt := range []struct {
-		c       *api.Cluster
-		without string
-		want    bool
-	}{{cluster(3, true), "", true}, {cluster(3, true, "n3"), "", false}, {cluster(3, true), "n3", false}, {cluster(3, true, "n3"), "n3", false}} {
-		if got := describe.SurvivesFailure(tt.c, tt.without); got != tt.want {
-			t.Errorf("without %q, it survives a failure: %v", tt.without, got)
+		name, down, removed string
+		want                bool
+	}{
+		{name: "all nodes are up", want: true},
+		{name: "a node is down", down: "n3"},
+		{name: "a node is removed", removed: "n3"},
+		{name: "the node that is down is removed", down: "n3", removed: "n3"},
+	} {
+		if got := describe.SurvivesFailure(fakeCluster(3, withLeader, tt.down), tt.removed); got != tt.want {
+			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
 	}
 }

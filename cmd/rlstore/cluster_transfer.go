@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -38,18 +37,6 @@ spread the load.`,
 			return runClusterTransfer(cmd, a, shard, to)
 		},
 	}
-}
-
-// parseShard is the reverse of shardID.
-func parseShard(s string) (uint32, error) {
-	if s == "catalog" {
-		return 0, nil
-	}
-	n, err := strconv.ParseUint(s, 10, 32)
-	if err != nil {
-		return 0, usagef("invalid SHARD %q; use a number or \"catalog\"", s)
-	}
-	return uint32(n), nil
 }
 
 func runClusterTransfer(cmd *cobra.Command, a *app, shard uint32, to string) error {

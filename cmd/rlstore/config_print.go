@@ -26,8 +26,8 @@ func newConfigPrint(a *app) *cobra.Command {
 }
 
 func runConfigPrint(a *app, cfg server.Config) error {
-	if a.json() {
+	if a.wantsJSON() {
 		return a.print(map[string]any{"settings": cfg.Effective()}, nil)
 	}
-	return cfg.WriteYAML(a.out)
+	return cfg.WriteYAML(a.stdout)
 }

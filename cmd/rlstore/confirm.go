@@ -11,7 +11,7 @@ import (
 	"golang.org/x/term"
 )
 
-// confirmation is the flag --yes of every destructive command.
+// confirmation is the --yes flag of destructive commands.
 type confirmation struct{ yes bool }
 
 func (c *confirmation) register(cmd *cobra.Command) {
@@ -24,12 +24,12 @@ func (a *app) confirm(c *confirmation, what string) error {
 	if c.yes {
 		return nil
 	}
-	fmt.Fprintln(a.err, what)
-	if !isTerminal(a.in) || !isTerminal(a.err) {
+	fmt.Fprintln(a.stderr, what)
+	if !isTerminal(a.stdin) || !isTerminal(a.stderr) {
 		return usagef("nothing was changed, because there is no terminal to ask for confirmation; to confirm, add --yes")
 	}
-	fmt.Fprint(a.err, "Continue? [y/N] ")
-	answer, _ := bufio.NewReader(a.in).ReadString('\n')
+	fmt.Fprint(a.stderr, "Continue? [y/N] ")
+	answer, _ := bufio.NewReader(a.stdin).ReadString('\n')
 	switch strings.ToLower(strings.TrimSpace(answer)) {
 	case "y", "yes":
 		return nil

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -16,43 +17,43 @@ import (
 )
 
 const (
-	// firstTry is how long the endpoints have to respond before we try the addresses that we
-	// remember. It is also how long an endpoint may refuse connections: its node may be starting.
-	firstTry = 500 * time.Millisecond
+	// probeTimeout is how long the endpoints have to respond before we try the cached
+	// addresses. It is also how long an endpoint may refuse connections: its node may be starting.
+	probeTimeout = 500 * time.Millisecond
 	// stragglerWait is how long we wait for more nodes once one has responded.
 	stragglerWait = 100 * time.Millisecond
 )
 
-// connect returns a client of the nodes that respond. It is closed when the command ends.
+// connect returns a client for the nodes that respond. It is closed when the command ends.
 func (a *app) connect(ctx context.Context) (*client.Client, error) {
-	opts, err := a.options()
+	opts, err := a.clientOptions()
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	known := a.loadCache()
-	up, cluster, err := probeEndpoints(ctx, firstTry, a.endpoints, opts)
+	up, cluster, err := probeEndpoints(ctx, probeTimeout, a.endpoints, opts)
 	why := strings.Join(a.endpoints, ", ") + " does not respond"
-	var outside *outsiderError
-	if errors.As(err, &outside) {
-		why, known = outside.Error(), a.cacheEntry(&outside.cluster)
+	var notMember *notMemberError
+	if errors.As(err, &notMember) {
+		why, known = notMember.Error(), a.cacheEntry(&notMember.cluster)
 	}
 	if errors.Is(err, client.ErrUnavailable) && len(known.Nodes) > 0 {
 		// Only the same cluster will do: the addresses may belong to another one by now.
 		if others, c, err := probeEndpoints(ctx, a.timeout/2, known.Nodes, opts); err == nil && c.ClusterID == known.ClusterID {
-			fmt.Fprintf(a.err, "%s; using %s of the same cluster\n", why, others[0])
+			fmt.Fprintf(a.stderr, "%s; using %s of the same cluster\n", why, others[0])
 			return a.newClient(others, opts)
 		}
 	}
-	if err != nil && !isSpecific(err) && !isRefused(err) && ctx.Err() == nil {
-		if isTerminal(a.err) {
-			fmt.Fprintf(a.err, "no node responds at %s yet; trying for %s\n", strings.Join(a.endpoints, ", "), a.timeout)
+	if isWorthRetrying(err) && ctx.Err() == nil {
+		if isTerminal(a.stderr) {
+			fmt.Fprintf(a.stderr, "no node responds at %s yet; trying for %s\n", strings.Join(a.endpoints, ", "), a.timeout)
 		}
 		up, cluster, err = probeEndpoints(ctx, a.timeout, a.endpoints, opts)
 	}
 	if err != nil {
-		return nil, a.unreachable(err)
+		return nil, a.unreachableError(err)
 	}
 	a.saveCache(known, &cluster)
 	return a.newClient(up, opts)
@@ -64,72 +65,110 @@ func (a *app) newClient(nodes []string, opts []client.Option) (_ *client.Client,
 	return a.client, err
 }
 
-// outsiderError means that a node responds, but is not a member of its cluster.
-type outsiderError struct{ cluster api.Cluster }
-
-func (e *outsiderError) Error() string {
-	if !e.cluster.Removed {
-		return e.cluster.NodeID + " is waiting for approval to join the cluster"
-	}
-	return e.cluster.NodeID + " was removed from the cluster and should be stopped"
-}
-func (e *outsiderError) Unwrap() error { return client.ErrUnavailable }
-
-// isSpecific reports whether an error says more than that a node doesn't respond.
-func isSpecific(err error) bool {
-	var outside *outsiderError
-	var untrusted *tls.CertificateVerificationError
-	return !errors.Is(err, client.ErrUnavailable) || errors.As(err, &outside) || errors.As(err, &untrusted) || errors.Is(err, http.ErrSchemeMismatch)
-}
-
-func isRefused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
-
-// probeEndpoints asks all endpoints at the same time, and returns those that respond, with the
-// first answer. If none does, it returns the most specific error. That is a refused connection only
-// if all endpoints refuse them.
-func probeEndpoints(ctx context.Context, within time.Duration, endpoints []string, opts []client.Option) (up []string, first api.Cluster, err error) {
-	ctx, cancel := context.WithTimeout(ctx, within)
+// probeEndpoints asks all endpoints concurrently. It returns those that respond, and the first response.
+// If none responds, it returns the most informative error: "connection refused" only if all of them refuse.
+func probeEndpoints(ctx context.Context, timeout time.Duration, endpoints []string, opts []client.Option) (up []string, first api.Cluster, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	type answer struct {
+	type result struct {
 		endpoint string
 		cluster  api.Cluster
 		err      error
 	}
-	answers := make(chan answer, len(endpoints))
-	for _, e := range endpoints {
-		c, err := client.New([]string{e}, opts...)
+	results := make(chan result, len(endpoints))
+	for _, endpoint := range endpoints {
+		c, err := client.New([]string{endpoint}, opts...)
 		if err != nil {
 			return nil, first, usagef("%s", strings.TrimPrefix(err.Error(), client.ErrInvalidRequest.Error()+": "))
 		}
 		go func() {
 			defer c.Close()
-			try, stop := context.WithTimeout(ctx, firstTry)
-			defer stop()
-			cluster, err := c.Cluster(try)
-			if err != nil && !isSpecific(err) && !isRefused(err) && ctx.Err() == nil {
-				cluster, err = c.Cluster(ctx)
-			}
-			if cluster.Removed || slices.ContainsFunc(cluster.Waiting, func(m api.MemberRequest) bool { return m.ID == cluster.NodeID }) {
-				err = &outsiderError{cluster}
-			}
-			answers <- answer{e, cluster, err}
+			cluster, err := probe(ctx, c)
+			results <- result{endpoint, cluster, err}
 		}()
 	}
+
 	for range endpoints {
-		switch got := <-answers; {
-		case err != nil && got.err != nil && (isSpecific(err) || isRefused(got.err)): // keep the more specific error
-		case got.err != nil:
-			err = got.err
-		case up == nil:
-			first = got.cluster
-			time.AfterFunc(stragglerWait, cancel)
-			fallthrough
-		default:
-			up = append(up, got.endpoint)
+		r := <-results
+		if r.err != nil {
+			err = moreInformative(err, r.err)
+			continue
 		}
+		if up == nil {
+			first = r.cluster
+			time.AfterFunc(stragglerWait, cancel)
+		}
+		up = append(up, r.endpoint)
 	}
-	if up != nil {
-		err = nil
+	if up == nil {
+		return nil, first, err
 	}
-	return up, first, err
+	return up, first, nil
+}
+
+// probe asks one node about its cluster. Only a node that seems slow gets more time than probeTimeout.
+func probe(ctx context.Context, c *client.Client) (api.Cluster, error) {
+	quick, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	cluster, err := c.Cluster(quick)
+	if isWorthRetrying(err) && ctx.Err() == nil {
+		cluster, err = c.Cluster(ctx)
+	}
+	waiting := slices.ContainsFunc(cluster.Waiting, func(m api.MemberRequest) bool { return m.ID == cluster.NodeID })
+	if waiting || cluster.Removed {
+		return cluster, &notMemberError{cluster}
+	}
+	return cluster, err
+}
+
+// moreInformative returns the error that tells the user more. earlier may be nil.
+func moreInformative(earlier, later error) error {
+	if earlier != nil && (isSpecific(earlier) || isRefused(later)) {
+		return earlier
+	}
+	return later
+}
+
+// notMemberError means that a node responds, but is not a member of its cluster.
+type notMemberError struct{ cluster api.Cluster }
+
+func (e *notMemberError) Error() string {
+	if !e.cluster.Removed {
+		return e.cluster.NodeID + " is waiting for approval to join the cluster"
+	}
+	return e.cluster.NodeID + " was removed from the cluster and should be stopped"
+}
+func (e *notMemberError) Unwrap() error { return client.ErrUnavailable }
+
+// isSpecific reports whether an error says more than that a node doesn't respond.
+func isSpecific(err error) bool {
+	var notMember *notMemberError
+	var untrusted *tls.CertificateVerificationError
+	return !errors.Is(err, client.ErrUnavailable) || errors.As(err, &notMember) || errors.As(err, &untrusted) || errors.Is(err, http.ErrSchemeMismatch)
+}
+
+func isRefused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
+
+// isWorthRetrying reports whether an error could mean that a node is merely slow.
+func isWorthRetrying(err error) bool { return err != nil && !isSpecific(err) && !isRefused(err) }
+
+// unreachableError explains that no node responds.
+func (a *app) unreachableError(err error) error {
+	why := "timed out"
+	var dns *net.DNSError
+	var errno syscall.Errno
+	var notMember *notMemberError
+	var problem *api.Problem
+	switch {
+	case errors.As(err, &notMember):
+		why = notMember.Error()
+	case isSpecific(err), errors.As(err, &problem):
+		return err
+	case errors.As(err, &dns):
+		why = fmt.Sprintf("looking up %s: %s", dns.Name, dns.Err)
+	case errors.As(err, &errno):
+		why = errno.Error()
+	}
+	return &messageError{fmt.Sprintf("no node responds at %s (%s), so nothing was applied. "+
+		"Start the cluster, or name its nodes with --endpoints", strings.Join(a.endpoints, ", "), why), err}
 }

@@ -46,6 +46,8 @@ from LEFT on describe the first of them. Times are in this machine's time zone.`
 	return cmd
 }
 
+// parseTime parses the value of a flag into t. The value is a local time, or a duration before now. An empty
+// value leaves t unchanged.
 func parseTime(flag, text string, t *time.Time) (err error) {
 	if text == "" {
 		return nil
@@ -72,12 +74,12 @@ func runDenials(cmd *cobra.Command, a *app, q api.DenialQuery) error {
 		return err
 	}
 	return a.print(list, func(w io.Writer) {
-		row(w, "FIRST", "LAST", "COUNT", "POLICY", "KEY", "LIMIT", "LEFT", "COST", "SHARD", "ENTRY")
+		writeRow(w, "FIRST", "LAST", "COUNT", "POLICY", "KEY", "LIMIT", "LEFT", "COST", "SHARD", "ENTRY")
 		for _, d := range list.Denials {
 			if d.Shadowed {
 				d.Policy += " (shadow)"
 			}
-			row(w, d.First.Local().Format(time.DateTime), d.Last.Local().Format(time.DateTime), d.Count, d.Policy, d.Key,
+			writeRow(w, d.First.Local().Format(time.DateTime), d.Last.Local().Format(time.DateTime), d.Count, d.Policy, d.Key,
 				d.LimitName, fmt.Sprintf("%d of %d", d.Remaining, d.Limit), d.Cost, d.Commit.Shard, d.Commit.Index)
 		}
 		if len(list.Denials) == 0 && q.Key+q.Policy != "" {

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
@@ -24,8 +25,8 @@ import (
 // devNodes is the smallest number of nodes that survives the loss of one.
 const devNodes = 3
 
-// demo is small enough to be denied by hand.
-var demo = api.Policy{Name: "demo", Limits: []api.Limit{{Rate: 10, Per: api.Duration(1e9), Burst: 20}}}
+// demoPolicy has a limit low enough to exceed by hand.
+var demoPolicy = api.Policy{Name: "demo", Limits: []api.Limit{{Rate: 10, Per: api.Duration(time.Second), Burst: 20}}}
 
 type devOptions struct {
 	dataDir            string
@@ -63,10 +64,10 @@ end.`,
 	return cmd
 }
 
-func runDev(ctx context.Context, a *app, o *devOptions) (err error) {
-	coarseTimers()
+func runDev(ctx context.Context, a *app, o *devOptions) error {
+	useCoarseTimers()
 	var hangup []os.Signal
-	if !signal.Ignored(syscall.SIGHUP) { // as it is under nohup
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		hangup = []os.Signal{syscall.SIGHUP}
 	}
 	ctx, stop := untilSignal(ctx, hangup...)
@@ -79,17 +80,17 @@ func runDev(ctx context.Context, a *app, o *devOptions) (err error) {
 		defer os.RemoveAll(dir)
 		o.dataDir = dir
 	}
-	fmt.Fprintln(a.err, "Starting three nodes ...")
+	fmt.Fprintln(a.stderr, "Starting three nodes ...")
 	var nodes []*server.Server
 	for _, cfg := range devConfigs(o) {
 		if err := cfg.WithDefaults().Validate(); err != nil {
 			return &usageError{err}
 		}
-		cfg.Logger = cfg.NewLogger(a.err)
+		cfg.Logger = cfg.NewLogger(a.stderr)
 		s, err := server.New(cfg)
 		if err != nil {
-			ours := strings.NewReplacer("--http-addr", "--http-port", "--raft-addr", "--raft-port")
-			return &messageError{ours.Replace(err.Error()), err}
+			devFlags := strings.NewReplacer("--http-addr", "--http-port", "--raft-addr", "--raft-port")
+			return &messageError{devFlags.Replace(err.Error()), err}
 		}
 		nodes = append(nodes, s)
 	}
@@ -107,50 +108,49 @@ func runDev(ctx context.Context, a *app, o *devOptions) (err error) {
 		}
 		if err := createDemo(ctx, nodes); err != nil {
 			if ctx.Err() != nil {
-				return nil // it was stopped
+				return nil // the user stopped the cluster
 			}
-			return fmt.Errorf("cannot create policy %s: %w", demo.Name, err)
+			return fmt.Errorf("cannot create policy %s: %w", demoPolicy.Name, err)
 		}
-		return a.welcome(o, nodes)
+		return a.printWelcome(o, nodes)
 	})
 	return g.Wait()
 }
 
-// devConfigs returns the configuration of each node.
 func devConfigs(o *devOptions) []server.Config {
-	at := func(port, i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port+i)) }
+	addr := func(port, i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port+i)) }
 	var join []string
 	for i := range devNodes {
-		join = append(join, at(o.raftPort, i))
+		join = append(join, addr(o.raftPort, i))
 	}
-	var out []server.Config
+	var configs []server.Config
 	for i := range devNodes {
 		id := fmt.Sprintf("n%d", i+1)
-		out = append(out, server.Config{
+		configs = append(configs, server.Config{
 			NodeID: id, DataDir: filepath.Join(o.dataDir, id),
-			HTTPAddr: at(o.httpPort, i), RaftAddr: at(o.raftPort, i),
+			HTTPAddr: addr(o.httpPort, i), RaftAddr: addr(o.raftPort, i),
 			BootstrapExpect: devNodes, Join: join,
 			AllowInlineLimits: true, LogLevel: o.logLevel,
 		})
 	}
-	return out
+	return configs
 }
 
-// createDemo creates the policy, unless the data directory has it.
+// createDemo creates the demo policy, unless an earlier run has left it in the data directory.
 func createDemo(ctx context.Context, nodes []*server.Server) error {
 	c, err := client.New([]string{nodes[0].HTTPURL()})
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	_, err = c.Policy(ctx, demo.Name)
+	_, err = c.Policy(ctx, demoPolicy.Name)
 	if errors.Is(err, client.ErrUnknownPolicy) || errors.Is(err, client.ErrNotFound) {
-		_, err = c.PutPolicy(ctx, demo)
+		_, err = c.PutPolicy(ctx, demoPolicy)
 	}
 	return err
 }
 
-// commandName returns how to call this program: it may not be installed.
+// commandName returns the command that runs this program, which may not be installed.
 func commandName() string {
 	if path, err := os.Executable(); err == nil && strings.Contains(path, "go-build") {
 		return "go run ./cmd/rlstore"
@@ -158,8 +158,8 @@ func commandName() string {
 	return "rlstore"
 }
 
-// welcome prints the address and commands to paste.
-func (a *app) welcome(o *devOptions, nodes []*server.Server) error {
+// printWelcome prints the address and commands to paste.
+func (a *app) printWelcome(o *devOptions, nodes []*server.Server) error {
 	var urls []string
 	for _, s := range nodes {
 		urls = append(urls, s.HTTPURL())
@@ -176,7 +176,7 @@ func (a *app) welcome(o *devOptions, nodes []*server.Server) error {
 		Curl      string   `json:"curl"`
 		Take      string   `json:"take"`
 	}{urls, o.dataDir, curl, take}
-	fmt.Fprintf(a.err, "The cluster is ready at %s. Its data is in %s. Press Ctrl-C to stop it.\n"+
+	fmt.Fprintf(a.stderr, "The cluster is ready at %s. Its data is in %s. Press Ctrl-C to stop it.\n"+
 		"The dashboard is at %s/ui/.\n\n"+
 		"Take a token in another terminal, then see what else there is:\n\n", strings.Join(urls, ", "), o.dataDir, urls[0])
 	return a.print(answer, func(w io.Writer) {

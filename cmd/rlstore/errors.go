@@ -1,13 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"regexp"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/describe"
 )
 
-// messageError is an error with a text of our own.
+// messageError replaces the message of the error that it wraps.
 type messageError struct {
 	text string
 	err  error
@@ -33,30 +32,32 @@ func prefixError(what string, err error) error {
 // printError tells the user why a command has failed.
 func (a *app) printError(cmd *cobra.Command, err error) {
 	text := a.diagnose(err)
-	if role := annotation(cmd, keyRole); role != "" { // most commands read first, so the server names the role for that
+	if role := annotation(cmd, keyRole); role != "" {
+		// Most commands start with a read, so the server names a weaker role than the command needs.
 		text = neededRole.ReplaceAllString(text, "${1}"+role)
 	}
 	if annotation(cmd, keyReadOnly) != "" {
 		text = strings.Replace(text, ", so nothing was applied", "", 1)
 	}
-	text = strings.Replace(text, "rlstore may or", "the cluster may or", 1) // each line begins with our name
+	text = strings.Replace(text, "rlstore may or", "the cluster may or", 1) // the line already starts with "rlstore:"
 	var usage *usageError
 	if errors.As(err, &usage) && !strings.HasSuffix(text, "?") { // a suggestion is enough help
 		text += fmt.Sprintf("; see '%s --help'", cmd.CommandPath())
 	}
 	for line := range strings.Lines(text) {
-		fmt.Fprintf(a.err, "rlstore: %s\n", strings.TrimSuffix(line, "\n"))
+		fmt.Fprintf(a.stderr, "rlstore: %s\n", strings.TrimSuffix(line, "\n"))
 	}
 }
 
+// neededRole matches the start of the server's message for a token that may not read.
 var neededRole = regexp.MustCompile(`^(this needs (?:a token with )?the role )(?:take or read|read)`)
 
-// errorText returns the text of an error for people: the server's own if the server refused a
-// request, or else the client's.
+// errorText returns the message to show for an error. If the server rejected the request, that is the
+// server's explanation.
 func errorText(err error) string {
-	var w *messageError
-	if errors.As(err, &w) {
-		return w.text
+	var message *messageError
+	if errors.As(err, &message) {
+		return message.text
 	}
 	if code := exitCode(err); code == exitUnavailable || code == exitUnknown {
 		// The client may join several errors. Print them on one line.
@@ -67,10 +68,7 @@ func errorText(err error) string {
 	if !errors.As(err, &p) {
 		return err.Error()
 	}
-	text := p.Detail
-	if text == "" {
-		text = p.Title
-	}
+	text := cmp.Or(p.Detail, p.Title)
 	switch p.Code {
 	case api.Unauthorized:
 		text += "; commands read a token from RLSTORE_TOKEN or --token-file"
@@ -85,8 +83,8 @@ func errorText(err error) string {
 	return text
 }
 
-// diagnose returns the text of an error. If a command failed because the cluster has lost its
-// majority, the text says that instead of what happened at single nodes.
+// diagnose is like errorText, but first checks whether the cluster has lost its majority. If so, it reports
+// that instead of the errors of individual nodes.
 func (a *app) diagnose(err error) string {
 	text := errorText(err)
 	kind := client.ErrUnavailable
@@ -97,42 +95,22 @@ func (a *app) diagnose(err error) string {
 	default:
 		return text
 	}
-	opts, err := a.options()
+	opts, err := a.clientOptions()
 	if err != nil || len(a.nodes) == 0 {
 		return text
 	}
-	_, c, err := probeEndpoints(context.Background(), 4*firstTry, a.nodes, opts)
-	if err != nil || hidesState(&c) {
+	_, c, err := probeEndpoints(context.Background(), 4*probeTimeout, a.nodes, opts)
+	if err != nil || isRedacted(&c) {
 		return text
 	}
-	if markStopped(&c); !describe.LostMajority(&c) {
+	markStopped(&c)
+	if !describe.LostMajority(&c) {
 		return text
 	}
 	outcome := strings.TrimPrefix(kind.Error(), "rlstore is ")
-	before, _, found := strings.Cut(text, outcome) // such as the name of a policy
+	before, _, found := strings.Cut(text, outcome) // keep what prefixError has added
 	if !found {
 		before = ""
 	}
 	return before + outcome + "; " + describe.Problems(&c)[0]
-}
-
-// unreachable explains that no node responds.
-func (a *app) unreachable(err error) error {
-	why := "timed out"
-	var dns *net.DNSError
-	var errno syscall.Errno
-	var outside *outsiderError
-	var answer *api.Problem
-	switch {
-	case errors.As(err, &outside):
-		why = outside.Error()
-	case isSpecific(err), errors.As(err, &answer):
-		return err
-	case errors.As(err, &dns):
-		why = fmt.Sprintf("looking up %s: %s", dns.Name, dns.Err)
-	case errors.As(err, &errno):
-		why = errno.Error()
-	}
-	return &messageError{fmt.Sprintf("no node responds at %s (%s), so nothing was applied. "+
-		"Start the cluster, or name its nodes with --endpoints", strings.Join(a.endpoints, ", "), why), err}
 }

@@ -14,7 +14,7 @@ const (
 	exitUsage       = 2  // wrong usage or configuration
 	exitDenied      = 10 // the take was denied
 	exitUnavailable = 11 // nothing was applied
-	exitUnknown     = 12 // it may have been applied
+	exitUnknown     = 12 // the request may have been applied
 )
 
 // These errors end a command that has already printed its result. They only set the exit code.
@@ -42,7 +42,7 @@ func exitCode(err error) int {
 		return exitDenied
 	case errors.As(err, &usage):
 		return exitUsage
-	case errors.Is(err, client.ErrOutcomeUnknown): // first, because it is the worse one
+	case errors.Is(err, client.ErrOutcomeUnknown): // takes precedence if err wraps both
 		return exitUnknown
 	case errors.Is(err, client.ErrUnavailable):
 		return exitUnavailable

@@ -13,10 +13,10 @@ import (
 func TestEachKindOfFailureHasItsExitCode(t *testing.T) {
 	refused := api.NewProblem(api.UnknownPolicy, "there is no policy %q", "x")
 	for _, tt := range []struct {
-		name string
-		err  error
-		code int
-		says string
+		name    string
+		err     error
+		code    int
+		message string
 	}{
 		{"done", nil, 0, ""},
 		{"denied", errDenied, 10, "denied"},
@@ -28,15 +28,15 @@ func TestEachKindOfFailureHasItsExitCode(t *testing.T) {
 		{"refused one of several", prefixError("policy x", refused), 1, `policy x: there is no policy "x"; 'rlstore policy list' shows all policies`},
 		{"unavailable for one of several", prefixError("policy x", client.ErrUnavailable), 11, "policy x: unavailable, so nothing was applied"},
 		{"without details", api.NewProblem(api.NotFound, ""), 1, "Not found"},
-		{"with several faults", &api.Problem{Detail: "2 errors", Errors: []api.FieldError{{Line: 3, Path: "mode", Message: "no"}}}, 1, "2 errors\nline 3: mode: no"},
+		{"with field errors", &api.Problem{Detail: "2 errors", Errors: []api.FieldError{{Line: 3, Path: "mode", Message: "no"}}}, 1, "2 errors\nline 3: mode: no"},
 		{"anything else", errors.New("boom"), 1, "boom"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if got := exitCode(tt.err); got != tt.code {
 				t.Errorf("exit code %d, want %d", got, tt.code)
 			}
-			if tt.err != nil && errorText(tt.err) != tt.says {
-				t.Errorf("says %q, want %q", errorText(tt.err), tt.says)
+			if tt.err != nil && errorText(tt.err) != tt.message {
+				t.Errorf("got message %q, want %q", errorText(tt.err), tt.message)
 			}
 		})
 	}

@@ -19,12 +19,8 @@ func newExplain(a *app) *cobra.Command {
   rlstore explain demo user:42 15`,
 		Annotations: reads(""),
 		Args:        argsBetween(2, 3),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.parse(args); err != nil {
-				return err
-			}
-			return runExplain(cmd, a, &o)
-		},
+		PreRunE:     o.parseArgs,
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runExplain(cmd, a, &o) },
 	}
 	o.registerAnonymous(cmd)
 	return cmd
@@ -62,28 +58,28 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		fmt.Fprintf(w, "denied: %s\n", why)
 		next = fmt.Sprintf("in %s, unless others take tokens first", describe.Millis(x.RetryAfterMS))
 	}
-	row(w, "next success", next)
+	writeRow(w, "next success", next)
 	if x.Source == api.SourceOverflow {
-		row(w, "overflow", sources[x.Source])
+		writeRow(w, "overflow", sourceNotes[x.Source])
 	}
-	row(w, "policy", fmt.Sprintf("%s, revision %d", x.Policy, x.PolicyRevision))
+	writeRow(w, "policy", fmt.Sprintf("%s, revision %d", x.Policy, x.PolicyRevision))
 	if o := x.Override; o != nil {
-		row(w, "override", fmt.Sprintf("%s: %s", o.Key, limitsText(o.Limits)))
+		writeRow(w, "override", fmt.Sprintf("%s: %s", o.Key, limitsText(o.Limits)))
 	} else {
-		row(w, "override", "none")
+		writeRow(w, "override", "none")
 	}
 	enforcement := x.Enforcement
 	if x.Enforcement != x.PolicyEnforcement {
 		enforcement += " (for the whole cluster)"
 	}
-	row(w, "enforcement", enforcement)
+	writeRow(w, "enforcement", enforcement)
 	for _, l := range x.Limits {
-		row(w, "limit "+l.Name, levelText(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
+		writeRow(w, "limit "+l.Name, levelText(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
 	}
 	leader := "no leader"
 	if x.Leader != nil {
 		leader = "leader " + *x.Leader
 	}
-	row(w, "shard", fmt.Sprintf("%d, %s, slot %d", x.Shard, leader, x.Slot))
-	row(w, "as of", fmt.Sprintf("log entry %d", x.Commit.Index))
+	writeRow(w, "shard", fmt.Sprintf("%d, %s, slot %d", x.Shard, leader, x.Slot))
+	writeRow(w, "as of", fmt.Sprintf("log entry %d", x.Commit.Index))
 }

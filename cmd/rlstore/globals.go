@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/server"
 )
 
-// globals are the flags of every command.
+// globals are the flags that all commands share.
 type globals struct {
 	endpoints  []string
 	timeout    time.Duration
@@ -42,12 +42,12 @@ func (g *globals) register(flags *pflag.FlagSet) {
 
 // complete fills in flags from the environment, and checks all of them.
 func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool)) error {
-	var fault error
+	var envErr error
 	cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) {
-		name := variable(f.Name)
-		if v, _ := lookup(name); v != "" && !f.Changed && fault == nil {
+		name := envName(f.Name)
+		if v, _ := lookup(name); v != "" && !f.Changed && envErr == nil {
 			if err := f.Value.Set(v); err != nil {
-				fault = invalidValue(name, v, f, fmt.Errorf("%s: %w", name, err))
+				envErr = invalidValue(name, v, f, fmt.Errorf("%s: %w", name, err))
 			}
 		}
 	})
@@ -58,10 +58,11 @@ func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool
 			g.endpoints[i] = "http://" + g.endpoints[i]
 		}
 	}
+	validOutput := g.output == "table" || g.wantsJSON() || g.output == "yaml" && cmd.CommandPath() == "rlstore policy get"
 	switch {
-	case fault != nil:
-		return fault
-	case g.output != "table" && g.output != "json" && (g.output != "yaml" || cmd.CommandPath() != "rlstore policy get"):
+	case envErr != nil:
+		return envErr
+	case !validOutput:
 		return usagef("invalid --output %q; use table or json", g.output)
 	case g.timeout <= 0:
 		return usagef("invalid --timeout %s; it must be above 0", g.timeout)
@@ -73,14 +74,12 @@ func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool
 	return nil
 }
 
-// variable returns the environment variable for a flag.
-func variable(flag string) string {
-	return "RLSTORE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
-}
+// envName returns the name of the environment variable for a flag.
+func envName(flag string) string { return server.Setting{Name: flag}.Env() }
 
-// warnOfTypos warns about variables that look like misspellings of ours. Others are fine: Kubernetes
-// sets some for a service named rlstore.
-func (a *app) warnOfTypos(root *cobra.Command) {
+// warnAboutTypos warns about environment variables that look like misspellings of ours. It ignores other unknown
+// RLSTORE_ variables, because Kubernetes sets some for a service named rlstore.
+func (a *app) warnAboutTypos(root *cobra.Command) {
 	known := []string{"token", "config", "standalone"}
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
 	for _, s := range server.Settings {
@@ -89,17 +88,17 @@ func (a *app) warnOfTypos(root *cobra.Command) {
 	for _, v := range a.environ {
 		name, _, _ := strings.Cut(v, "=")
 		rest, ours := strings.CutPrefix(name, "RLSTORE_")
-		if meant := nearest.Word(strings.ReplaceAll(rest, "_", "-"), known); ours && meant != "" && variable(meant) != name {
-			fmt.Fprintf(a.err, "warning: ignoring %s; did you mean %s?\n", name, variable(meant))
+		if meant := nearest.Word(strings.ReplaceAll(rest, "_", "-"), known); ours && meant != "" && envName(meant) != name {
+			fmt.Fprintf(a.stderr, "warning: ignoring %s; did you mean %s?\n", name, envName(meant))
 		}
 	}
 }
 
-// json reports whether results are printed as JSON.
-func (g *globals) json() bool { return g.output == "json" }
+// wantsJSON reports whether results are printed as JSON.
+func (g *globals) wantsJSON() bool { return g.output == "json" }
 
-// options are those of every client.
-func (g *globals) options() ([]client.Option, error) {
+// clientOptions returns the client options that the global flags select.
+func (g *globals) clientOptions() ([]client.Option, error) {
 	opts := []client.Option{client.WithTimeout(g.timeout)}
 	if g.tokenFile != "" {
 		opts = append(opts, client.WithTokenFile(g.tokenFile))

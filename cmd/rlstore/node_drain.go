@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -23,12 +22,8 @@ You don't need this command to stop a node: SIGTERM does the same.`,
 		Example:     `  rlstore node drain n2`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := api.CheckNodeID(args[0]); err != nil {
-				return &usageError{err}
-			}
-			return runNodeDrain(cmd, a, &o, args[0])
-		},
+		PreRunE:     checkNodeArg,
+		RunE:        func(cmd *cobra.Command, args []string) error { return runNodeDrain(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)
 	return cmd
@@ -43,7 +38,7 @@ func runNodeDrain(cmd *cobra.Command, a *app, o *confirmation, id string) error 
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(cluster.Nodes, func(n api.ClusterNode) bool { return n.ID == id }) {
+	if !hasNode(cluster.Nodes, id) {
 		return fmt.Errorf("there is no node %q in this cluster", id)
 	}
 	if err := a.confirm(o, fmt.Sprintf("This drains %s: it leads no shard until it restarts.", id)); err != nil {

@@ -36,30 +36,29 @@ func runNodeHealth(a *app) error {
 	if err != nil {
 		return &usageError{err}
 	}
-	tls, err := a.tlsConfig()
+	tlsConfig, err := a.tlsConfig()
 	if err != nil {
 		return &usageError{err}
 	}
-	// The request has no secrets, and nobody is between two processes of one machine.
-	tls.InsecureSkipVerify = a.tlsCA == "" && isLoopback(endpoint.Hostname())
-	c := http.Client{Timeout: a.timeout, Transport: &http.Transport{TLSClientConfig: tls, DisableKeepAlives: true}}
-	answer, err := c.Get(endpoint.String() + "/readyz?verbose")
-	if err == nil && answer.StatusCode == http.StatusBadRequest && endpoint.Scheme == "http" {
-		answer.Body.Close() // the node only speaks HTTPS
+	// The request carries no secrets, and loopback traffic can't be intercepted.
+	host := endpoint.Hostname()
+	tlsConfig.InsecureSkipVerify = a.tlsCA == "" && (host == "localhost" || net.ParseIP(host).IsLoopback())
+	c := http.Client{Timeout: a.timeout, Transport: &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}}
+	resp, err := c.Get(endpoint.String() + "/readyz?verbose")
+	if err == nil && resp.StatusCode == http.StatusBadRequest && endpoint.Scheme == "http" {
+		resp.Body.Close() // the node only speaks HTTPS
 		endpoint.Scheme = "https"
-		answer, err = c.Get(endpoint.String() + "/readyz?verbose")
+		resp, err = c.Get(endpoint.String() + "/readyz?verbose")
 	}
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	if _, err := io.Copy(a.out, answer.Body); err != nil {
+	defer resp.Body.Close()
+	if _, err := io.Copy(a.stdout, resp.Body); err != nil {
 		return err
 	}
-	if answer.StatusCode != http.StatusOK {
+	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("the node at %s is not ready", a.endpoints[0])
 	}
 	return nil
 }
-
-func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }

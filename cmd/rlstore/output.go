@@ -14,18 +14,18 @@ import (
 
 // print writes v as a JSON object, or calls table, depending on --output.
 func (a *app) print(v any, table func(w io.Writer)) error {
-	if a.json() {
-		enc := json.NewEncoder(a.out)
+	if a.wantsJSON() {
+		enc := json.NewEncoder(a.stdout)
 		enc.SetEscapeHTML(false)
 		return enc.Encode(v)
 	}
-	w := tabwriter.NewWriter(a.out, 0, 0, 2, ' ', 0)
+	w := tabwriter.NewWriter(a.stdout, 0, 0, 2, ' ', 0)
 	table(w)
 	return w.Flush()
 }
 
-// row writes one line of a table.
-func row(w io.Writer, cells ...any) {
+// writeRow writes one line of a table.
+func writeRow(w io.Writer, cells ...any) {
 	for i, c := range cells {
 		if i > 0 {
 			fmt.Fprint(w, "\t")
@@ -56,12 +56,12 @@ func apiState(s client.State) api.State {
 // and the log entry.
 func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 	fmt.Fprint(w, verdict)
-	if s.Limit > 0 { // it is 0 if on_unavailable is open: nothing was counted
+	if s.Limit > 0 { // 0 if on_unavailable is open: nothing was counted
 		fmt.Fprintf(w, "  %s", levelText("", s.Remaining, s.Limit, s.RetryAfterMS, s.ResetAfterMS))
 	}
 	if verbose {
 		fmt.Fprintf(w, " (policy %s, revision %d", s.Policy, s.PolicyRevision)
-		if s.Commit.Index > 0 { // it is 0 if the take is not in the log
+		if s.Commit.Index > 0 { // 0 if the take is not in the log
 			fmt.Fprintf(w, ", shard %d index %d", s.Commit.Shard, s.Commit.Index)
 		}
 		fmt.Fprint(w, ")")
@@ -71,10 +71,11 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 		return
 	}
 	for _, l := range s.Limits {
-		row(w, "  "+l.Name, levelText(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
+		writeRow(w, "  "+l.Name, levelText(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
 	}
 }
 
+// levelText says how full a bucket is, such as "0 of 5 left, retry in 1s, full in 5s".
 func levelText(unit string, remaining, limit, retryMS, resetMS int64) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s left", describe.Amounts(unit, remaining, limit))

@@ -11,7 +11,7 @@ func TestTopSaysIfNumbersAreEstimates(t *testing.T) {
 	var out strings.Builder
 	writeTop(&out, &api.Top{By: api.TopTaken, OneIn: 2})
 	if want := "The numbers of the keys are estimates: the cluster is busy, so it counts only 1 in 2 batches.\n"; !strings.HasSuffix(out.String(), want) {
-		t.Errorf("got %q", out.String())
+		t.Errorf("got %q, want the suffix %q", out.String(), want)
 	}
 }
 
@@ -24,7 +24,8 @@ func TestAStateShowsOnlyWhatIsKnown(t *testing.T) {
 		"allowed (policy p, revision 7)\n": {Policy: "p", PolicyRevision: 7}, // allowed by on_unavailable
 	} {
 		var out strings.Builder
-		if writeState(&out, "allowed", s, true); out.String() != want {
+		writeState(&out, "allowed", s, true)
+		if out.String() != want {
 			t.Errorf("got  %swant %s", out.String(), want)
 		}
 	}

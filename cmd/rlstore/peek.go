@@ -16,12 +16,8 @@ func newPeek(a *app) *cobra.Command {
 		Example:     `  rlstore peek demo user:42`,
 		Annotations: reads(""),
 		Args:        argsBetween(2, 2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.parse(args); err != nil {
-				return err
-			}
-			return runPeek(cmd, a, &o)
-		},
+		PreRunE:     o.parseArgs,
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runPeek(cmd, a, &o) },
 	}
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)

@@ -12,10 +12,14 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
+type applyOptions struct {
+	files        policyFiles
+	edit         editOptions
+	confirmation confirmation
+}
+
 func newPolicyApply(a *app) *cobra.Command {
-	var input policyFiles
-	var o editOptions
-	var sure confirmation
+	var o applyOptions
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE",
 		Short: "Create or replace policies from a file",
@@ -30,20 +34,20 @@ If you add a pool to a policy or remove it, the policy's buckets start full agai
 		Annotations: writes(api.RoleWrite),
 		Args:        cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			files, err := input.list(args)
+			files, err := o.files.list(args)
 			if err != nil {
 				return err
 			}
-			return runPolicyApply(cmd, a, &o, &sure, files)
+			return runPolicyApply(cmd, a, &o, files)
 		},
 	}
-	input.register(cmd)
-	o.register(cmd)
-	sure.register(cmd)
+	o.files.register(cmd)
+	o.edit.register(cmd)
+	o.confirmation.register(cmd)
 	return cmd
 }
 
-func runPolicyApply(cmd *cobra.Command, a *app, o *editOptions, sure *confirmation, files []string) error {
+func runPolicyApply(cmd *cobra.Command, a *app, o *applyOptions, files []string) error {
 	docs, ok := a.parseFiles(files)
 	if !ok {
 		return errors.New("nothing was applied, because a file has errors")
@@ -52,31 +56,32 @@ func runPolicyApply(cmd *cobra.Command, a *app, o *editOptions, sure *confirmati
 	if err != nil {
 		return err
 	}
-	olds, resets := make([]api.Policy, len(docs)), []string{}
+	before, resets := make([]api.Policy, len(docs)), []string{}
 	for i, d := range docs {
-		olds[i], err = c.Policy(cmd.Context(), d.Policy.Name)
+		before[i], err = c.Policy(cmd.Context(), d.Policy.Name)
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return prefixError("policy "+d.Policy.Name, err)
 		}
-		if resetsBuckets(&olds[i], &d.Policy) {
+		if resetsBuckets(&before[i], &d.Policy) {
 			resets = append(resets, d.Policy.Name)
 		}
 	}
 	if len(resets) > 0 {
-		if err := a.confirm(sure, "This adds or removes a pool, so all buckets of these policies start full again: "+strings.Join(resets, ", ")); err != nil {
+		if err := a.confirm(&o.confirmation, "This adds or removes a pool, so all buckets of these policies start full again: "+strings.Join(resets, ", ")); err != nil {
 			return err
 		}
 	}
-	err = nil
+
+	var putErr error // the policies applied before it are still printed
 	applied, changes := []api.Policy{}, []string{}
 	for i, d := range docs {
-		p, perr := c.PutPolicy(cmd.Context(), d.Policy, o.options()...)
-		if perr != nil {
-			err = prefixError("policy "+d.Policy.Name, perr)
+		p, err := c.PutPolicy(cmd.Context(), d.Policy, o.edit.options()...)
+		if err != nil {
+			putErr = prefixError("policy "+d.Policy.Name, err)
 			break
 		}
 		change := "changed"
-		switch olds[i].Revision {
+		switch before[i].Revision {
 		case 0:
 			change = "created"
 		case p.Revision:
@@ -85,12 +90,12 @@ func runPolicyApply(cmd *cobra.Command, a *app, o *editOptions, sure *confirmati
 		applied, changes = append(applied, p), append(changes, change)
 	}
 	answer := map[string]any{"policies": applied}
-	return errors.Join(err, a.print(answer, func(w io.Writer) {
+	return errors.Join(putErr, a.print(answer, func(w io.Writer) {
 		for i, p := range applied {
-			row(w, p.Name, changes[i], fullText(&p))
+			writeRow(w, p.Name, changes[i], policySummary(&p))
 		}
 		if len(applied) > 0 {
-			a.warnOfEnforcement(cmd, c)
+			a.warnAboutEnforcement(cmd, c)
 		}
 	}))
 }

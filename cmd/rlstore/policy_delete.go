@@ -34,7 +34,7 @@ func runPolicyDelete(cmd *cobra.Command, a *app, o *confirmation, name string) e
 		if _, err := c.Policy(cmd.Context(), name); err != nil {
 			return err
 		}
-		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.", name, recentUse(cmd, c, name))
+		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.", name, recentUseText(cmd, c, name))
 		if err := a.confirm(o, what); err != nil {
 			return err
 		}
@@ -47,19 +47,19 @@ func runPolicyDelete(cmd *cobra.Command, a *app, o *confirmation, name string) e
 	})
 }
 
-// recentUse says which keys used a policy in the last minutes. Only the heaviest keys are
+// recentUseText says which keys used a policy in the last minutes. Only the busiest keys are
 // known, so it never claims that nobody uses the policy.
-func recentUse(cmd *cobra.Command, c *client.Client, name string) string {
+func recentUseText(cmd *cobra.Command, c *client.Client, name string) string {
 	top, err := c.Top(cmd.Context(), api.TopTaken, api.MaxTop)
 	if err != nil {
 		return "Could not find out whether it is in use."
 	}
-	n, heaviest := 0, ""
+	n, busiest := 0, ""
 	for _, k := range top.Keys {
 		if k.Policy == name {
 			n++
 			if n == 1 {
-				heaviest = k.Key
+				busiest = k.Key
 			}
 		}
 	}
@@ -67,7 +67,7 @@ func recentUse(cmd *cobra.Command, c *client.Client, name string) string {
 	case 0:
 		return "It is not among the most used policies of the last two minutes."
 	case 1:
-		return fmt.Sprintf("It is in use: %s took tokens in the last two minutes.", heaviest)
+		return fmt.Sprintf("It is in use: %s took tokens in the last two minutes.", busiest)
 	}
-	return fmt.Sprintf("It is in use: at least %d keys, such as %s, took tokens in the last two minutes.", n, heaviest)
+	return fmt.Sprintf("It is in use: at least %d keys, such as %s, took tokens in the last two minutes.", n, busiest)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -8,7 +9,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -47,7 +47,7 @@ type policyDiff struct {
 	Changes []fieldChange `json:"changes"`
 }
 
-// fieldChange is one field. A missing value is null.
+// fieldChange is a field whose value would change. A missing value is null.
 type fieldChange struct {
 	Path string `json:"path"`
 	Old  any    `json:"old"`
@@ -70,9 +70,9 @@ func runPolicyDiff(cmd *cobra.Command, a *app, files []string) error {
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return prefixError("policy "+d.Policy.Name, err)
 		}
-		one := policyDiff{Policy: d.Policy.Name, Created: err != nil, Changes: changes(old, d.Policy)}
-		differs = differs || len(one.Changes) > 0
-		diffs = append(diffs, one)
+		diff := policyDiff{Policy: d.Policy.Name, Created: err != nil, Changes: changedFields(old, d.Policy)}
+		differs = differs || len(diff.Changes) > 0
+		diffs = append(diffs, diff)
 	}
 	err = a.print(map[string]any{"policies": diffs}, func(w io.Writer) {
 		for _, d := range diffs {
@@ -107,38 +107,34 @@ func writeDiff(w io.Writer, d policyDiff) {
 	}
 }
 
-// changes lists the fields that differ. It matches limits by name, because buckets do so too.
-func changes(old, new api.Policy) []fieldChange {
+// changedFields lists the fields that differ. It matches limits by name, as buckets do.
+func changedFields(old, new api.Policy) []fieldChange {
 	old.Revision, new.Revision = 0, 0
-	was, is := fields(old), fields(new)
+	before, after := flattenPolicy(old), flattenPolicy(new)
+	all := maps.Clone(before)
+	maps.Copy(all, after)
 	list := []fieldChange{}
-	for _, path := range slices.Sorted(maps.Keys(merged(was, is))) {
-		if was[path] != is[path] {
-			list = append(list, fieldChange{path, was[path], is[path]})
+	for _, path := range slices.Sorted(maps.Keys(all)) {
+		if before[path] != after[path] {
+			list = append(list, fieldChange{path, before[path], after[path]})
 		}
 	}
 	return list
 }
 
-func merged(a, b map[string]any) map[string]any {
-	m := maps.Clone(a)
-	maps.Copy(m, b)
-	return m
-}
-
-// fields flattens a policy: its keys are like "limits[burst].rate". A policy without limits does
+// flattenPolicy flattens a policy: its keys are like "limits[burst].rate". A policy without limits does
 // not exist, so it has no fields.
-func fields(p api.Policy) map[string]any {
+func flattenPolicy(p api.Policy) map[string]any {
 	flat := map[string]any{}
 	if p.Limits == nil {
 		return flat
 	}
 	text, err := json.Marshal(p)
 	if err != nil {
-		panic(err) // policies are text and numbers
+		panic(err) // a policy holds only strings and numbers
 	}
 	var doc map[string]any
-	dec := json.NewDecoder(strings.NewReader(string(text)))
+	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.UseNumber()
 	if err := dec.Decode(&doc); err != nil {
 		panic(err)
@@ -149,7 +145,7 @@ func fields(p api.Policy) map[string]any {
 	return flat
 }
 
-// flatten adds the fields of doc to flat. prefix is the path of doc, with a dot.
+// flatten adds the fields of doc to flat. prefix is the path of doc, with a trailing dot.
 func flatten(flat map[string]any, prefix string, doc map[string]any) {
 	for field, v := range doc {
 		field = prefix + field

@@ -48,11 +48,11 @@ func (p *policyFiles) list(args []string) (files []string, err error) {
 	return files, nil
 }
 
-// parseFile returns the policies of a file and its errors, which it also prints. fileOf has the file of each
-// policy that was parsed before.
+// parseFile returns the policies in a file, and prints and returns its errors. To detect duplicates, it
+// records the file of each policy in fileOf.
 func (a *app) parseFile(path string, fileOf map[string]string) (docs []policy.Doc, errs []api.FieldError) {
 	if text, err := a.readFile(path); err != nil {
-		errs = []api.FieldError{{Message: reason(err)}}
+		errs = []api.FieldError{{Message: readErrorText(err)}}
 	} else {
 		docs, errs = policy.ParseAll(text)
 	}
@@ -79,13 +79,13 @@ func (a *app) parseFiles(paths []string) (all []policy.Doc, ok bool) {
 // readFile reads a file, or standard input for "-".
 func (a *app) readFile(path string) ([]byte, error) {
 	if path == "-" {
-		return io.ReadAll(a.in)
+		return io.ReadAll(a.stdin)
 	}
 	return os.ReadFile(path)
 }
 
-// reason says why a file can't be read, without repeating its name.
-func reason(err error) string {
+// readErrorText says why a file can't be read, without repeating its name.
+func readErrorText(err error) string {
 	var p *os.PathError
 	if errors.As(err, &p) {
 		err = p.Err
@@ -103,6 +103,6 @@ func (a *app) printFieldErrors(file string, errs []api.FieldError) {
 		if e.Path != "" {
 			place += ": " + e.Path
 		}
-		fmt.Fprintf(a.err, "%s: %s\n", place, e.Message)
+		fmt.Fprintf(a.stderr, "%s: %s\n", place, e.Message)
 	}
 }

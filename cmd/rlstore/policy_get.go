@@ -30,14 +30,14 @@ func runPolicyGet(cmd *cobra.Command, a *app, name string) error {
 	if err != nil {
 		return err
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		return a.print(p, nil)
 	}
 	doc, err := policyYAML(p)
 	if err != nil {
 		return err
 	}
-	_, err = a.out.Write(doc)
+	_, err = a.stdout.Write(doc)
 	return err
 }
 
@@ -53,17 +53,18 @@ func policyYAML(p api.Policy) ([]byte, error) {
 	if err := yaml.Unmarshal(text, &doc); err != nil { // JSON is YAML
 		return nil, err
 	}
-	block(doc.Content[0], 0)
+	setYAMLStyle(doc.Content[0], 0)
 	return yaml.Marshal(&doc)
 }
 
-// block sets the style of a node and its children: a mapping inside a list gets a single line.
-func block(n *yaml.Node, depth int) {
+// setYAMLStyle sets the style of a node and its children: block style, except that deeply nested mappings such as
+// limits take a single line.
+func setYAMLStyle(n *yaml.Node, depth int) {
 	n.Style = 0
 	if n.Kind == yaml.MappingNode && depth > 1 {
 		n.Style = yaml.FlowStyle
 	}
 	for _, c := range n.Content {
-		block(c, depth+1)
+		setYAMLStyle(c, depth+1)
 	}
 }

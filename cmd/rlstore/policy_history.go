@@ -31,9 +31,9 @@ func runPolicyHistory(cmd *cobra.Command, a *app, name string) error {
 		return err
 	}
 	return a.print(list, func(w io.Writer) {
-		row(w, "REVISION", "AT", "AUTHOR", "CHANGE", "REASON")
+		writeRow(w, "REVISION", "AT", "AUTHOR", "CHANGE", "REASON")
 		for _, r := range list.Revisions {
-			row(w, r.Revision, r.At, r.Author, changeText(&r), r.Reason)
+			writeRow(w, r.Revision, r.At, r.Author, changeText(&r), r.Reason)
 		}
 	})
 }
@@ -42,9 +42,9 @@ func runPolicyHistory(cmd *cobra.Command, a *app, name string) error {
 func changeText(r *api.PolicyRevision) string {
 	switch {
 	case r.RevertedTo > 0:
-		return fmt.Sprintf("%s to %d: %s", r.Change, r.RevertedTo, fullText(r.Document))
+		return fmt.Sprintf("%s to %d: %s", r.Change, r.RevertedTo, policySummary(r.Document))
 	case r.Document != nil:
-		return fmt.Sprintf("%s: %s", r.Change, fullText(r.Document))
+		return fmt.Sprintf("%s: %s", r.Change, policySummary(r.Document))
 	case r.Expired > 0:
 		return fmt.Sprintf("%s: %d", r.Change, r.Expired)
 	}

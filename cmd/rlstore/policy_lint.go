@@ -13,15 +13,66 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// linted is the result for one file.
-type linted struct {
+func newPolicyLint(a *app) *cobra.Command {
+	var input policyFiles
+	cmd := &cobra.Command{
+		Use:        "lint FILE...",
+		Short:      "Check policy files without a server",
+		SuggestFor: []string{"check", "test", "validate", "verify"},
+		Example: `  rlstore policy lint api.yaml
+  rlstore policy lint policies/*.yaml`,
+		Annotations: offline,
+		RunE: func(_ *cobra.Command, args []string) error {
+			files, err := input.list(args)
+			if err != nil {
+				return err
+			}
+			return runPolicyLint(a, files)
+		},
+	}
+	input.register(cmd)
+	return cmd
+}
+
+func runPolicyLint(a *app, files []string) error {
+	var results []lintResult
+	errorCount, fileOf := 0, map[string]string{}
+	for _, path := range files {
+		docs, errs := a.parseFile(path, fileOf)
+		l := lintResult{File: path, Policies: []string{}, Errors: []api.FieldError{}}
+		for _, d := range docs {
+			l.Policies = append(l.Policies, d.Policy.Name)
+			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
+		}
+		l.Errors = append(l.Errors, errs...)
+		errorCount += len(errs)
+		results = append(results, l)
+	}
+	err := a.print(map[string]any{"files": results}, func(w io.Writer) {
+		for _, l := range results {
+			if len(l.Errors) == 0 {
+				writeRow(w, l.File, fmt.Sprintf("%d valid %s", len(l.Policies), describe.Plural(len(l.Policies), "policy", "policies")))
+				for i := range l.Notes {
+					fmt.Fprintln(w, &l.Notes[i])
+				}
+			}
+		}
+	})
+	if errorCount > 0 {
+		err = errors.Join(err, fmt.Errorf("%d %s", errorCount, describe.Plural(errorCount, "error", "errors")))
+	}
+	return err
+}
+
+// lintResult is the result for one file.
+type lintResult struct {
 	File     string           `json:"file"`
 	Policies []string         `json:"policies"`
 	Notes    []lintNote       `json:"notes,omitempty"`
 	Errors   []api.FieldError `json:"errors"`
 }
 
-// lintNote is the price of a mode other than strict, for one limit.
+// lintNote describes the trade-off that a mode other than strict makes for one limit.
 type lintNote struct {
 	Policy string `json:"policy"`
 	Mode   string `json:"mode"`
@@ -36,7 +87,7 @@ type lintNote struct {
 	StrandedForMS int64 `json:"stranded_for_ms,omitempty"`
 }
 
-// lintNotes returns the price of a policy's mode.
+// lintNotes returns a note for each limit of a policy, or none if its mode is strict.
 func lintNotes(p *api.Policy) (notes []lintNote) {
 	for _, l := range policy.Resolve(p).Limits {
 		n := lintNote{Policy: p.Name, Mode: p.Mode, Limit: l.Name}
@@ -60,55 +111,4 @@ func (n *lintNote) String() string {
 			n.ExceededBy, 2*n.ExceededBy, 9*n.ExceededBy)
 	}
 	return place + fmt.Sprintf("exact, but if processes crash, up to %d tokens are unavailable for up to %s", n.Stranded, describe.Millis(n.StrandedForMS))
-}
-
-func newPolicyLint(a *app) *cobra.Command {
-	var input policyFiles
-	cmd := &cobra.Command{
-		Use:        "lint FILE...",
-		Short:      "Check policy files without a server",
-		SuggestFor: []string{"check", "test", "validate", "verify"},
-		Example: `  rlstore policy lint api.yaml
-  rlstore policy lint policies/*.yaml`,
-		Annotations: offline,
-		RunE: func(_ *cobra.Command, args []string) error {
-			files, err := input.list(args)
-			if err != nil {
-				return err
-			}
-			return runPolicyLint(a, files)
-		},
-	}
-	input.register(cmd)
-	return cmd
-}
-
-func runPolicyLint(a *app, files []string) error {
-	var answer []linted
-	faults, fileOf := 0, map[string]string{}
-	for _, path := range files {
-		docs, errs := a.parseFile(path, fileOf)
-		l := linted{File: path, Policies: []string{}, Errors: []api.FieldError{}}
-		for _, d := range docs {
-			l.Policies = append(l.Policies, d.Policy.Name)
-			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
-		}
-		l.Errors = append(l.Errors, errs...)
-		faults += len(errs)
-		answer = append(answer, l)
-	}
-	err := a.print(map[string]any{"files": answer}, func(w io.Writer) {
-		for _, l := range answer {
-			if len(l.Errors) == 0 {
-				row(w, l.File, fmt.Sprintf("%d valid %s", len(l.Policies), describe.Plural(len(l.Policies), "policy", "policies")))
-				for i := range l.Notes {
-					fmt.Fprintln(w, &l.Notes[i])
-				}
-			}
-		}
-	})
-	if faults > 0 {
-		err = errors.Join(err, fmt.Errorf("%d %s", faults, describe.Plural(faults, "error", "errors")))
-	}
-	return err
 }

@@ -29,41 +29,39 @@ ports unless you choose addresses. Without --join or --bootstrap-expect, it coun
   RUNTIME_ROOT=. RLSTORE_ENDPOINTS=127.0.0.1:8101 rlstore ratelimit`,
 		SuggestFor: []string{"envoy", "rls"},
 		Args:       argsBetween(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			coarseTimers() // first, because it may restart the program
-			s, err := rlsapi.ReadSettings(a.getenv, a.err)
-			if err != nil {
-				return err
-			}
-			ctx, stop := untilSignal(cmd.Context(), syscall.SIGHUP)
-			defer stop()
-			if a.getenv("RLSTORE_ENDPOINTS") == "" && !cmd.Flags().Changed("endpoints") {
-				return a.ratelimitWithNode(ctx, cmd, s)
-			}
-			if a.getenv("GOGC") == "" {
-				debug.SetGCPercent(800) // the heap is tiny, so the default would collect many times a second
-			}
-			opts, err := a.globals.options()
-			if err != nil {
-				return err
-			}
-			c, err := client.New(a.globals.endpoints, append(opts, client.WithLogger(s.Log), client.WithTracer(tracing.Client))...)
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			return rlsapi.Run(ctx, s, c)
-		},
+		RunE:       func(cmd *cobra.Command, _ []string) error { return runRatelimit(cmd, a) },
 	}
 	registerSettings(cmd.Flags())
 	return cmd
 }
 
-func (a *app) getenv(name string) string {
-	value, _ := a.lookup(name)
-	return value
+func runRatelimit(cmd *cobra.Command, a *app) error {
+	useCoarseTimers() // first, because it may restart the program
+	s, err := rlsapi.ReadSettings(a.getenv, a.stderr)
+	if err != nil {
+		return err
+	}
+	ctx, stop := untilSignal(cmd.Context(), syscall.SIGHUP)
+	defer stop()
+	if a.getenv("RLSTORE_ENDPOINTS") == "" && !cmd.Flags().Changed("endpoints") {
+		return a.ratelimitWithNode(ctx, cmd, s)
+	}
+	if a.getenv("GOGC") == "" {
+		debug.SetGCPercent(800) // the heap is tiny, so the default would collect many times a second
+	}
+	opts, err := a.clientOptions()
+	if err != nil {
+		return err
+	}
+	c, err := client.New(a.endpoints, append(opts, client.WithLogger(s.Log), client.WithTracer(tracing.Client))...)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return rlsapi.Run(ctx, s, c)
 }
 
+// ratelimitWithNode runs the service on a node in this process.
 func (a *app) ratelimitWithNode(ctx context.Context, cmd *cobra.Command, s *rlsapi.Settings) error {
 	cfg, err := a.loadConfig(cmd.Flags())
 	if err != nil {

@@ -51,25 +51,25 @@ func runRecover(a *app, o server.RecoverOptions) error {
 		return err
 	}
 	err = a.print(r, func(w io.Writer) {
-		row(w, "SHARD", "ENDS AT", "LAST CHANGE", "FROM", "HOLDS", "LOST")
+		writeRow(w, "SHARD", "ENDS AT", "LAST CHANGE", "FROM", "HOLDS", "LOST")
 		for i := range r.Groups {
 			writeRecovered(w, &r.Groups[i])
 		}
 	})
 	for _, d := range r.Damaged {
-		fmt.Fprintf(a.err, "damaged: %s\n", d)
+		fmt.Fprintf(a.stderr, "damaged: %s\n", d)
 	}
 	if slices.ContainsFunc(r.Groups, func(g server.RecoveredGroup) bool { return g.Lost }) {
-		fmt.Fprintln(a.err, "If a shard has lost everything, look for it in the data directories of other nodes (--from), or in damaged/:\n"+
+		fmt.Fprintln(a.stderr, "If a shard has lost everything, look for it in the data directories of other nodes (--from), or in damaged/:\n"+
 			"https://github.com/rlstore/rlstore/blob/main/docs/repair.md#use-files-that-were-set-aside")
 	}
 	if r.Groups[0].Lost {
-		fmt.Fprintln(a.err, "The catalog is lost: apply all policies and overrides again. The buckets keep their counts.\n"+
+		fmt.Fprintln(a.stderr, "The catalog is lost: apply all policies and overrides again. The buckets keep their counts.\n"+
 			"If auth was on, it stays on: start the nodes with --root-token-file, and create new tokens.")
 	}
-	fmt.Fprintln(a.err, "Changes that only other nodes had are missing.")
+	fmt.Fprintln(a.stderr, "Changes that only other nodes had are missing.")
 	if o.Write {
-		fmt.Fprintf(a.err, `Created cluster %s in %s, with %s as its only member. Next:
+		fmt.Fprintf(a.stderr, `Created cluster %s in %s, with %s as its only member. Next:
   1. Keep all other nodes of the old cluster stopped and move their data directories away.
   2. Start %[3]s with its old flags, but with --data-dir %[2]s.
   3. Start the other nodes with empty data directories, and --join with the raft address of %[3]s.
@@ -77,26 +77,27 @@ func runRecover(a *app, o server.RecoverOptions) error {
   4. Delete %[4]s once the new cluster works.
 `, r.NewClusterID, r.NewDataDir, r.NodeID, r.DataDir)
 	} else {
-		fmt.Fprintf(a.err, "Nothing was written. If a majority of the nodes (%s) is lost for good, repeat the command with --yes.\n", strings.Join(r.Members, ", "))
+		fmt.Fprintf(a.stderr, "Nothing was written. If a majority of the nodes (%s) is lost for good, repeat the command with --yes.\n", strings.Join(r.Members, ", "))
 	}
 	return err
 }
 
 func writeRecovered(w io.Writer, g *server.RecoveredGroup) {
-	name, holds := "catalog", fmt.Sprintf("%d %s", g.Policies, describe.Plural(g.Policies, "policy", "policies"))
+	name := formatShard(g.Shard)
+	holds := fmt.Sprintf("%d %s", g.Policies, describe.Plural(g.Policies, "policy", "policies"))
 	if g.Shard > 0 {
-		name, holds = fmt.Sprint(g.Shard), fmt.Sprintf("%d %s", g.Buckets, describe.Plural(g.Buckets, "bucket", "buckets"))
+		holds = fmt.Sprintf("%d %s", g.Buckets, describe.Plural(g.Buckets, "bucket", "buckets"))
 	}
 	if g.Lost {
-		row(w, name, "-", "-", "-", "nothing", "everything")
+		writeRow(w, name, "-", "-", "-", "nothing", "everything")
 		return
 	}
-	appended, lost := "-", "-"
+	lastChange, lost := "-", "-"
 	if !g.Time.IsZero() {
-		appended = g.Time.Format(time.DateTime) + " UTC"
+		lastChange = g.Time.Format(time.DateTime) + " UTC"
 	}
 	if g.CutOff {
 		lost = fmt.Sprintf("entries after %d", g.Index)
 	}
-	row(w, name, fmt.Sprintf("index %d, term %d", g.Index, g.Term), appended, g.From, holds, lost)
+	writeRow(w, name, fmt.Sprintf("index %d, term %d", g.Index, g.Term), lastChange, g.From, holds, lost)
 }

@@ -18,16 +18,12 @@ func newRefund(a *app) *cobra.Command {
   rlstore refund demo user:42 5 --request-id order-1234`,
 		Annotations: writes(api.RoleTake),
 		Args:        argsBetween(2, 3),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.parse(args); err != nil {
-				return err
-			}
-			return runRefund(cmd, a, &o)
-		},
+		PreRunE:     o.parseArgs,
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runRefund(cmd, a, &o) },
 	}
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)
-	cmd.Flags().Var(&o.requestID, "request-id", "`id` that makes retries safe: if you use it again, you get the first result")
+	o.registerRequestID(cmd)
 	return cmd
 }
 

@@ -17,12 +17,8 @@ func newReset(a *app) *cobra.Command {
 		Example:     `  rlstore reset demo user:42`,
 		Annotations: writes(api.RoleWrite),
 		Args:        argsBetween(2, 2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.parse(args); err != nil {
-				return err
-			}
-			return runReset(cmd, a, &o)
-		},
+		PreRunE:     o.parseArgs,
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runReset(cmd, a, &o) },
 	}
 	o.registerAnonymous(cmd)
 	return cmd

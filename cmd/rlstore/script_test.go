@@ -3,55 +3,36 @@ package main
 import (
 	"bufio"
 	"errors"
-	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
-	"go.uber.org/goleak"
 )
 
 // The transcripts under testdata/script run this program as rlstore. They can also use:
 //
 //	exits CODE rlstore ARGS…   the command ends with this exit code
-//	ports                      finds free ports: three from $HTTP on, and three from $RAFT on
+//	ports                      finds free ports: three starting at $HTTP, and three at $RAFT
 //	listening                  waits until a node listens on $HTTP
 //	dev [ARGS…]                starts rlstore dev on free ports and waits for its
 //	                           first line; sets $RLSTORE_ENDPOINTS, $HTTP3 to the port of n3,
 //	                           and $CURL to that line
 //	stopdev                    stops it with SIGTERM, and expects exit code 0
-func TestMain(m *testing.M) {
-	testscript.Main(leakFree{m}, map[string]func(){"rlstore": main})
-}
-
-// leakFree makes the tests fail if they leave a goroutine behind.
-type leakFree struct{ *testing.M }
-
-func (m leakFree) Run() int {
-	code := m.M.Run()
-	if err := goleak.Find(); err != nil && code == 0 {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return code
-}
-
 func TestTranscripts(t *testing.T) {
+	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script",
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"exits":     exits,
 			"ports":     ports,
 			"listening": listening,
-			"dev":       dev,
+			"dev":       startDev,
 			"stopdev":   stopDev,
 		},
 		Setup: func(e *testscript.Env) error {
@@ -65,7 +46,7 @@ func TestTranscripts(t *testing.T) {
 	})
 }
 
-// exits runs a command, and fails unless it ends with the exit code wanted.
+// exits runs a command, and fails unless it ends with the given exit code.
 func exits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exits CODE COMMAND…")
@@ -104,8 +85,8 @@ func listening(ts *testscript.TestScript, neg bool, args []string) {
 			conn.Close()
 			return
 		}
-		if time.Since(began) > starting {
-			ts.Fatalf("no node listens after %s: %v", starting, err)
+		if time.Since(began) > startTimeout {
+			ts.Fatalf("no node listens after %s: %v", startTimeout, err)
 		}
 	}
 }
@@ -118,10 +99,7 @@ type devProcess struct {
 	stderr strings.Builder
 }
 
-// starting is how long a cluster may take to start or stop.
-const starting = 2 * time.Minute
-
-func dev(ts *testscript.TestScript, neg bool, args []string) {
+func startDev(ts *testscript.TestScript, neg bool, args []string) {
 	if neg {
 		ts.Fatalf("unsupported: ! dev")
 	}
@@ -162,8 +140,8 @@ func dev(ts *testscript.TestScript, neg bool, args []string) {
 			ts.Fatalf("dev ended before it was ready:\n%s", p.stderr.String())
 		}
 		ts.Setenv("CURL", curl)
-	case <-time.After(starting):
-		ts.Fatalf("dev was not ready in %s", starting)
+	case <-time.After(startTimeout):
+		ts.Fatalf("dev was not ready in %s", startTimeout)
 	}
 	var urls []string
 	for i := range devNodes {
@@ -186,45 +164,7 @@ func stopDev(ts *testscript.TestScript, neg bool, args []string) {
 		if err != nil {
 			ts.Fatalf("dev ended with %v:\n%s", err, p.stderr.String())
 		}
-	case <-time.After(starting):
-		ts.Fatalf("dev did not end in %s", starting)
+	case <-time.After(startTimeout):
+		ts.Fatalf("dev did not end in %s", startTimeout)
 	}
-}
-
-// taken are the ports that scripts of this process use. Scripts run in parallel.
-var taken struct {
-	sync.Mutex
-	ports map[int]bool
-}
-
-// freePorts finds nine free ports in a row, such as 3451 to 3459, and returns the first,
-// which always ends with 1. They are below the range from which the kernel assigns ports,
-// so other processes are unlikely to take them.
-func freePorts(t interface{ Fatalf(string, ...any) }) int {
-	taken.Lock()
-	defer taken.Unlock()
-	for first := 2001 + os.Getpid()%300*10; first < 8000; first += 10 {
-		if taken.ports[first] || !free(first) {
-			continue
-		}
-		if taken.ports == nil {
-			taken.ports = map[int]bool{}
-		}
-		taken.ports[first] = true
-		return first
-	}
-	t.Fatalf("there are no free ports")
-	return 0
-}
-
-// free reports whether the nine ports from first on are free.
-func free(first int) bool {
-	for i := range 9 {
-		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(first+i)))
-		if err != nil {
-			return false
-		}
-		l.Close()
-	}
-	return true
 }

@@ -24,14 +24,16 @@ func registerSettings(flags *pflag.FlagSet) {
 	}
 }
 
-// loadConfig reads a node's settings. The order is flag, environment, file, default.
+// loadConfig reads a node's settings. Flags take precedence over the environment, and the environment over
+// the file.
 func (a *app) loadConfig(flags *pflag.FlagSet) (server.Config, error) {
-	set := flagsSet(flags)
+	set := map[string]string{}
+	flags.Visit(func(f *pflag.Flag) { set[f.Name] = f.Value.String() })
 	file, ok := set["config"]
 	if !ok {
-		file, _ = a.lookup("RLSTORE_CONFIG")
+		file = a.getenv("RLSTORE_CONFIG")
 	}
-	cfg, err := server.Load(server.Sources{File: file, Env: a.lookup, Flags: set})
+	cfg, err := server.Load(server.Sources{File: file, Env: a.lookupEnv, Flags: set})
 	if err != nil {
 		return cfg, &usageError{err}
 	}
@@ -58,7 +60,7 @@ To see the result, run 'rlstore config print' with the same flags.`,
 		Annotations: offline,
 		Args:        argsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			coarseTimers() // first, because it may restart the program
+			useCoarseTimers() // first, because it may restart the program
 			cfg, err := a.loadConfig(cmd.Flags())
 			if err != nil {
 				return err
@@ -80,8 +82,8 @@ func runServe(ctx context.Context, cfg server.Config) error {
 	return s.Run(ctx)
 }
 
-// untilSignal ends the context at the first SIGTERM, SIGINT or one of the others. A second signal ends
-// the process.
+// untilSignal returns a context that is canceled by SIGTERM, SIGINT or any of the other signals. A second
+// signal kills the process.
 func untilSignal(ctx context.Context, others ...os.Signal) (context.Context, context.CancelFunc) {
 	ctx, stop := signal.NotifyContext(ctx, append(others, syscall.SIGTERM, syscall.SIGINT)...)
 	context.AfterFunc(ctx, stop)

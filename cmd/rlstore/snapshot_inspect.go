@@ -54,12 +54,12 @@ func runSnapshotInspect(a *app, file string) error {
 	return a.print(s, func(w io.Writer) {
 		fmt.Fprintf(w, "saved %s UTC from cluster %s with %d %s\n",
 			s.SavedAt.UTC().Format(time.DateTime), s.ClusterID, s.Shards, describe.Plural(s.Shards, "shard", "shards"))
-		row(w, "POLICY", "BUCKETS")
+		writeRow(w, "POLICY", "BUCKETS")
 		for _, p := range s.Policies {
-			row(w, p.Name, p.Buckets)
+			writeRow(w, p.Name, p.Buckets)
 		}
 		if s.OtherBuckets > 0 {
-			row(w, "(deleted policies and inline limits)", s.OtherBuckets)
+			writeRow(w, "(deleted policies and inline limits)", s.OtherBuckets)
 		}
 	})
 }

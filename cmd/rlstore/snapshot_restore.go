@@ -56,7 +56,7 @@ func runSnapshotRestore(cmd *cobra.Command, a *app, o *restoreOptions, file stri
 		return err
 	}
 	if o.force {
-		what := fmt.Sprintf("This replaces all policies and buckets of the cluster with %s, saved %s UTC.", contents(&s), s.SavedAt.UTC().Format(time.DateTime))
+		what := fmt.Sprintf("This replaces all policies and buckets of the cluster with %s, saved %s UTC.", snapshotSummary(&s), s.SavedAt.UTC().Format(time.DateTime))
 		if err := a.confirm(&o.confirmation, what); err != nil {
 			return err
 		}
@@ -64,5 +64,5 @@ func runSnapshotRestore(cmd *cobra.Command, a *app, o *restoreOptions, file stri
 	if s, err = c.RestoreSnapshot(cmd.Context(), f, size, o.force); err != nil {
 		return err
 	}
-	return a.print(s, func(w io.Writer) { fmt.Fprintf(w, "restored %s\n", contents(&s)) })
+	return a.print(s, func(w io.Writer) { fmt.Fprintf(w, "restored %s\n", snapshotSummary(&s)) })
 }

@@ -35,18 +35,18 @@ the snapshot goes to stdout and isn't checked.`,
 				return err
 			}
 			if args[0] == "-" {
-				return c.SaveSnapshot(cmd.Context(), a.out)
+				return c.SaveSnapshot(cmd.Context(), a.stdout)
 			}
 			s, err := saveSnapshot(cmd.Context(), c, args[0])
 			if err != nil {
 				return err
 			}
-			return a.print(s, func(w io.Writer) { fmt.Fprintf(w, "saved %s in %s\n", contents(&s), args[0]) })
+			return a.print(s, func(w io.Writer) { fmt.Fprintf(w, "saved %s in %s\n", snapshotSummary(&s), args[0]) })
 		},
 	}
 }
 
-// saveSnapshot saves a snapshot in a file of another name, and renames it when it is complete.
+// saveSnapshot downloads a snapshot to a temporary file, checks it, and renames it to file.
 func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Snapshot, err error) {
 	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".incomplete-*")
 	if err != nil {
@@ -66,8 +66,8 @@ func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Sna
 	return s, os.Rename(f.Name(), file)
 }
 
-// contents says what a snapshot has, such as "3 policies and 12 buckets".
-func contents(s *api.Snapshot) string {
+// snapshotSummary summarizes a snapshot, such as "3 policies and 12 buckets".
+func snapshotSummary(s *api.Snapshot) string {
 	buckets := s.OtherBuckets
 	for _, p := range s.Policies {
 		buckets += p.Buckets

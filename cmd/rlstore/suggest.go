@@ -20,7 +20,7 @@ func noSuchCommand(cmd *cobra.Command, args []string) error {
 	if args[0] == "undrain" { // the nearest command does the opposite
 		return usagef("unknown command %q; to undo a drain, restart the node", args[0])
 	}
-	near := cmd.SuggestionsFor(args[0]) // without typos
+	near := cmd.SuggestionsFor(args[0]) // by prefix or SuggestFor; typos are tried last
 	if len(near) == 0 {
 		if other := findInOtherGroups(cmd, args[0]); other != "" {
 			return usagef("unknown command %q; did you mean %q?", args[0], other)
@@ -55,9 +55,8 @@ func findInOtherGroups(group *cobra.Command, name string) (best string) {
 	return best
 }
 
-// flagError turns an error about flags into a usage error. No flag starts with a digit, so "-1"
-// is a wrong COST if the command has one. A flag after an unknown command is unknown, too, so the
-// error is about the command.
+// flagError turns a flag parsing error into a usage error. If the flag follows an unknown command, it reports
+// the command instead.
 func flagError(cmd *cobra.Command, err error) error {
 	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 		return noSuchCommand(cmd, args)
@@ -73,22 +72,24 @@ func flagError(cmd *cobra.Command, err error) error {
 	return &usageError{err}
 }
 
-// flagSynonyms has names that other programs use for our flags.
+// flagSynonyms maps flag names that other programs use to ours.
 var flagSynonyms = map[string]string{
 	"host": "endpoints", "server": "endpoints", "url": "endpoints", "json": "output", "format": "output",
 	"port": "http-port", "token": "token-file", "force": "yes",
 }
 
+// unknownFlag reports an unknown flag, and suggests what the user may have meant.
 func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	if s := err.GetSpecifiedShortnames(); s != "" {
-		if strings.Contains(cmd.Use, "COST") && s[0] >= '0' && s[0] <= '9' {
+		if strings.Contains(cmd.Use, "COST") && s[0] >= '0' && s[0] <= '9' { // "-1" is a negative cost, not a flag
 			_, err := parseCost("-" + s)
 			return err
 		}
 		return usagef("unknown flag -%s", err.GetSpecifiedName())
 	}
 	name := err.GetSpecifiedName()
-	if slices.Contains(strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(cmd.Use)), strings.ToUpper(name)) {
+	argNames := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(cmd.Use))
+	if slices.Contains(argNames, strings.ToUpper(name)) {
 		return usagef("unknown flag --%s; write '%s'", name, strings.TrimSuffix(cmd.UseLine(), " [flags]"))
 	}
 	if name == "dry-run" && cmd.Name() == "apply" {
@@ -106,10 +107,10 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	return usagef("unknown flag --%s", name)
 }
 
-// invalidValue returns the error for a value that f doesn't accept. source is the flag or the
-// variable that has the value.
+// invalidValue returns the error for a value that f doesn't accept. source names the flag or environment
+// variable that the value came from.
 func invalidValue(source, value string, f *pflag.Flag, err error) error {
-	// The errors of these types name functions of Go.
+	// For these types, pflag's errors mention Go functions, which mean nothing to users.
 	wanted := map[string]string{
 		"bool": "true or false", "duration": "a duration such as 5s or 72h",
 		"int": "a whole number", "int64": "a whole number", "uint64": "a whole number",

@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readKeys makes a terminal deliver each key at once, without showing it, until restore is
-// called. It fails if f is not a terminal.
+// readKeys turns off a terminal's line buffering and echo until restore is called. It fails if f is not a
+// terminal.
 func readKeys(f *os.File) (restore func(), err error) {
 	before, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
 	if err != nil {

@@ -13,11 +13,11 @@ import (
 const (
 	// timerSlack is how long the kernel may delay a server's timers, to combine wake-ups.
 	timerSlack = 500 * time.Microsecond
-	// defaultSlack is the default of Linux.
+	// defaultSlack is Linux's default.
 	defaultSlack = 50 * time.Microsecond
 )
 
-// coarseTimers restarts this program in the same process with a timer slack that suits a
+// useCoarseTimers restarts this program in the same process with a timer slack that suits a
 // server. If the operator has set a slack, or the restart fails, it changes nothing. Call it
 // before reading or opening anything.
 //
@@ -28,10 +28,10 @@ const (
 // slack: threads inherit their slack, and it survives exec.
 //
 // See docs/decisions/0019.
-func coarseTimers() {
-	runtime.LockOSThread() // each thread has its own slack, and exec keeps that of its caller
+func useCoarseTimers() {
+	runtime.LockOSThread() // each thread has its own slack, and exec keeps the calling thread's
 	defer runtime.UnlockOSThread()
-	if slack() != defaultSlack {
+	if currentSlack() != defaultSlack {
 		return
 	}
 	program, err := executablePath()
@@ -40,10 +40,10 @@ func coarseTimers() {
 	}
 	setSlack(timerSlack)
 	defer setSlack(defaultSlack)
-	if slack() != timerSlack { // otherwise the program would restart forever
+	if currentSlack() != timerSlack { // otherwise the program would restart forever
 		return
 	}
-	// Go has raised the limit of open files, and Exec lowers it again.
+	// Go has raised the open file limit, and Exec lowers it again. Restore it if Exec fails.
 	var files syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil {
 		defer syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files)
@@ -70,8 +70,8 @@ func executablePath() (string, error) {
 	return self, nil
 }
 
-// slack returns the timer slack of this thread, or 0 if it is unknown.
-func slack() time.Duration {
+// currentSlack returns the timer slack of this thread, or 0 if it is unknown.
+func currentSlack() time.Duration {
 	ns, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err != nil {
 		return 0

@@ -21,17 +21,17 @@ import (
 // pipe, to check that the program reads nothing before it restarts.
 func TestAServerHasCoarseTimers(t *testing.T) {
 	const chosen = 3 * time.Millisecond
-	for _, x := range []struct {
+	for _, tt := range []struct {
 		name        string
 		given, want time.Duration
-		gone        bool // the program's file is deleted, so it can't restart
+		deleted     bool // the program's file is deleted, so it can't restart
 	}{
 		{name: "by default", given: defaultSlack, want: timerSlack},
 		{name: "chosen by the operator", given: chosen, want: chosen},
-		{name: "without a file to restart from", given: defaultSlack, want: defaultSlack, gone: true},
+		{name: "without a file to restart from", given: defaultSlack, want: defaultSlack, deleted: true},
 	} {
-		t.Run(x.name, func(t *testing.T) {
-			cmd := serveCommand(t, x.gone)
+		t.Run(tt.name, func(t *testing.T) {
+			cmd := serveCommand(t, tt.deleted)
 			cmd.Stdin = pipeOf(t, "node-id: piped\nbootstrap-expect: 1\nhttp-addr: 127.0.0.1:0\nraft-addr: 127.0.0.1:0\n")
 			log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 			if err != nil {
@@ -39,48 +39,48 @@ func TestAServerHasCoarseTimers(t *testing.T) {
 			}
 			defer log.Close()
 			cmd.Stderr = log
-			startWithSlack(t, cmd, x.given)
+			startWithSlack(t, cmd, tt.given)
 			pid := cmd.Process.Pid
 			defer func() {
 				cmd.Process.Kill()
 				cmd.Wait()
 			}()
-			deadline := time.Now().Add(starting)
-			for !serves(log.Name(), "piped") {
+			deadline := time.Now().Add(startTimeout)
+			for !loggedReady(log.Name(), "piped") {
 				if time.Now().After(deadline) {
-					said, _ := os.ReadFile(log.Name())
-					t.Fatalf("it does not serve:\n%s", said)
+					output, _ := os.ReadFile(log.Name())
+					t.Fatalf("the node did not become ready:\n%s", output)
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
-			if !x.gone {
-				if name, err := os.ReadFile(proc(pid, "comm")); string(name) != "rlstore\n" {
-					t.Errorf("the process is called %q (%v)", name, err)
+			if !tt.deleted {
+				if name, err := os.ReadFile(procPath(pid, "comm")); string(name) != "rlstore\n" {
+					t.Errorf("the process is called %q (%v), want rlstore", name, err)
 				}
 			}
-			// Go raises the limit in each process, also in this one.
-			if got, want := openFiles(t, pid), openFiles(t, os.Getpid()); got != want {
+			// Go raises the limit in each process, including this one.
+			if got, want := openFileLimit(t, pid), openFileLimit(t, os.Getpid()); got != want {
 				t.Errorf("at most %s open files, want %s", got, want)
 			}
-			got, err := slacks(pid)
+			got, err := threadSlacks(pid)
 			if errors.Is(err, unix.EPERM) {
-				t.Skip("it serves; to read another process's timer slack takes CAP_SYS_NICE")
+				t.Skip("reading another process's timer slack needs CAP_SYS_NICE")
 			}
 			if err != nil || len(got) < 2 {
-				t.Fatalf("slacks %v, %v", got, err)
+				t.Fatalf("got slacks %v (%v), want at least two threads", got, err)
 			}
 			for _, s := range got {
-				if s != x.want {
-					t.Fatalf("the threads' slacks are %v, want %v each", got, x.want)
+				if s != tt.want {
+					t.Fatalf("the threads' slacks are %v, want %v each", got, tt.want)
 				}
 			}
 		})
 	}
 }
 
-// serveCommand returns rlstore serve, which reads its configuration from standard input. If gone
+// serveCommand returns rlstore serve, which reads its configuration from standard input. If deleted
 // is true, the program's file is deleted.
-func serveCommand(t *testing.T, gone bool) *exec.Cmd {
+func serveCommand(t *testing.T, deleted bool) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -89,7 +89,7 @@ func serveCommand(t *testing.T, gone bool) *exec.Cmd {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "rlstore") // the name by which TestMain knows it
 	args := []string{program, "serve", "--config", "/dev/stdin", "--data-dir", filepath.Join(dir, "data")}
-	if !gone {
+	if !deleted {
 		if err := os.Symlink(self, program); err != nil {
 			t.Fatal(err)
 		}
@@ -102,15 +102,15 @@ func serveCommand(t *testing.T, gone bool) *exec.Cmd {
 	if err := os.WriteFile(program, text, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	left, err := os.Open(program)
+	file, err := os.Open(program)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { left.Close() })
+	t.Cleanup(func() { file.Close() })
 	if err := os.Remove(program); err != nil {
 		t.Fatal(err)
 	}
-	return &exec.Cmd{Path: "/proc/self/fd/3", Args: args, ExtraFiles: []*os.File{left}}
+	return &exec.Cmd{Path: "/proc/self/fd/3", Args: args, ExtraFiles: []*os.File{file}}
 }
 
 func pipeOf(t *testing.T, text string) *os.File {
@@ -142,18 +142,18 @@ func startWithSlack(t *testing.T, cmd *exec.Cmd, slack time.Duration) {
 	}
 }
 
-// serves reports whether a log says that a node is ready.
-func serves(log, node string) bool {
-	said, _ := os.ReadFile(log)
-	return bytes.Contains(said, []byte("msg=ready node="+node+"\n"))
+// loggedReady reports whether a log says that a node is ready.
+func loggedReady(log, node string) bool {
+	output, _ := os.ReadFile(log)
+	return bytes.Contains(output, []byte("msg=ready node="+node+"\n"))
 }
 
-func proc(pid int, name string) string { return filepath.Join("/proc", strconv.Itoa(pid), name) }
+func procPath(pid int, name string) string { return filepath.Join("/proc", strconv.Itoa(pid), name) }
 
-// openFiles returns how many files a process may open.
-func openFiles(t *testing.T, pid int) string {
+// openFileLimit returns how many files a process may open.
+func openFileLimit(t *testing.T, pid int) string {
 	t.Helper()
-	limits, err := os.ReadFile(proc(pid, "limits"))
+	limits, err := os.ReadFile(procPath(pid, "limits"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,16 +166,16 @@ func openFiles(t *testing.T, pid int) string {
 	return ""
 }
 
-// slacks returns the timer slack of each thread of a process.
-func slacks(pid int) (all []time.Duration, err error) {
-	threads, err := os.ReadDir(proc(pid, "task"))
+// threadSlacks returns the timer slack of each thread of a process.
+func threadSlacks(pid int) (all []time.Duration, err error) {
+	threads, err := os.ReadDir(procPath(pid, "task"))
 	if err != nil {
 		return nil, err
 	}
 	for _, thread := range threads {
 		b, err := os.ReadFile(filepath.Join("/proc", thread.Name(), "timerslack_ns"))
 		if errors.Is(err, os.ErrNotExist) {
-			continue // it has ended
+			continue // the thread has exited
 		}
 		if err != nil {
 			return nil, err

@@ -2,5 +2,5 @@
 
 package main
 
-// coarseTimers does nothing: only Linux has a timer slack.
-func coarseTimers() {}
+// useCoarseTimers does nothing: only Linux has a timer slack.
+func useCoarseTimers() {}

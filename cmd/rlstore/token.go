@@ -41,7 +41,7 @@ With --namespace, the token can only use and see policies whose names begin with
 		Args:        argsBetween(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.role == "" {
-				return usagef("missing --role; use one of %s", roles())
+				return usagef("missing --role; use one of %s", roleNames())
 			}
 			if o.ttl < 0 || cmd.Flags().Changed("ttl") && o.ttl == 0 {
 				return usagef("invalid --ttl %s; it must be above 0", o.ttl)
@@ -56,13 +56,13 @@ With --namespace, the token can only use and see policies whose names begin with
 			return runTokenCreate(cmd, a, t)
 		},
 	}
-	cmd.Flags().StringVar(&o.role, "role", "", "`role`: "+roles())
+	cmd.Flags().StringVar(&o.role, "role", "", "`role`: "+roleNames())
 	cmd.Flags().StringSliceVar(&o.namespaces, "namespace", nil, "`namespace` that the token can use; can be repeated (default: all)")
 	cmd.Flags().DurationVar(&o.ttl, "ttl", 0, "`duration` until the token expires (default: never)")
 	return cmd
 }
 
-func roles() string {
+func roleNames() string {
 	var names []string
 	for _, r := range api.Roles {
 		names = append(names, string(r))
@@ -79,7 +79,7 @@ func runTokenCreate(cmd *cobra.Command, a *app, t api.NewToken) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(a.err, "created token %s; save it now, because it can't be shown again\n", t.Name)
+	fmt.Fprintf(a.stderr, "created token %s; save it now, because it can't be shown again\n", t.Name)
 	return a.print(created, func(w io.Writer) { fmt.Fprintln(w, created.Secret) })
 }
 
@@ -108,7 +108,7 @@ func runTokenList(cmd *cobra.Command, a *app) error {
 }
 
 func writeTokens(w io.Writer, tokens []api.Token) {
-	row(w, "NAME", "ROLE", "NAMESPACES", "CREATED", "EXPIRES IN")
+	writeRow(w, "NAME", "ROLE", "NAMESPACES", "CREATED", "EXPIRES IN")
 	for _, t := range tokens {
 		namespaces, expires := "all", "never"
 		if len(t.Namespaces) > 0 {
@@ -117,7 +117,7 @@ func writeTokens(w io.Writer, tokens []api.Token) {
 		if t.ExpiresInMS > 0 {
 			expires = describe.Millis(t.ExpiresInMS)
 		}
-		row(w, t.Name, t.Role, namespaces, t.CreatedAt, expires)
+		writeRow(w, t.Name, t.Role, namespaces, t.CreatedAt, expires)
 	}
 }
 
@@ -145,14 +145,14 @@ func runTokenRevoke(cmd *cobra.Command, a *app, o *confirmation, name string) er
 	if err != nil {
 		return err
 	}
-	at := slices.IndexFunc(tokens, func(t api.Token) bool { return t.Name == name })
-	if at < 0 {
+	i := slices.IndexFunc(tokens, func(t api.Token) bool { return t.Name == name })
+	if i < 0 {
 		return fmt.Errorf("there is no token %q", name)
 	}
-	if admins := admins(tokens); len(admins) == 1 && admins[0].Name == name {
-		fmt.Fprintf(a.err, "warning: %s is the only admin token. If auth is on, you need a node with --root-token-file to get back in.\n", name)
+	if admins := fullAdmins(tokens); len(admins) == 1 && admins[0].Name == name {
+		fmt.Fprintf(a.stderr, "warning: %s is the only admin token. If auth is on, you need a node with --root-token-file to get back in.\n", name)
 	}
-	if err := a.confirm(o, fmt.Sprintf("This revokes token %s with role %s. Requests with it will fail.", name, tokens[at].Role)); err != nil {
+	if err := a.confirm(o, fmt.Sprintf("This revokes token %s with role %s. Requests with it will fail.", name, tokens[i].Role)); err != nil {
 		return err
 	}
 	if err := c.RevokeToken(cmd.Context(), name); err != nil {
@@ -163,8 +163,8 @@ func runTokenRevoke(cmd *cobra.Command, a *app, o *confirmation, name string) er
 	})
 }
 
-// admins returns the tokens that may do everything.
-func admins(tokens []api.Token) (out []api.Token) {
+// fullAdmins returns the tokens that may do everything.
+func fullAdmins(tokens []api.Token) (out []api.Token) {
 	for _, t := range tokens {
 		if t.Role == api.RoleAdmin && len(t.Namespaces) == 0 {
 			out = append(out, t)

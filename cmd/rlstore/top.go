@@ -63,7 +63,7 @@ func runTop(ctx context.Context, a *app, o *topOptions) error {
 	if err != nil {
 		return err
 	}
-	if out, ok := a.out.(*os.File); ok && !a.json() {
+	if out, ok := a.stdout.(*os.File); ok && !a.wantsJSON() {
 		if restore, err := readKeys(out); err == nil {
 			defer restore()
 			return watchTop(ctx, a, out, c, o)
@@ -84,7 +84,7 @@ func watchTop(ctx context.Context, a *app, out *os.File, c *client.Client, o *to
 	go func() { // ends with the process, because a read from a terminal can't be interrupted
 		key := make([]byte, 1)
 		for {
-			if _, err := a.in.Read(key); err != nil {
+			if _, err := a.stdin.Read(key); err != nil {
 				return
 			}
 			if key[0] == 'q' {
@@ -93,7 +93,7 @@ func watchTop(ctx context.Context, a *app, out *os.File, c *client.Client, o *to
 			}
 		}
 	}()
-	if _, err := io.WriteString(out, ansiHome+ansiBelow); err != nil {
+	if _, err := io.WriteString(out, ansiHome+ansiClearBelow); err != nil {
 		return err
 	}
 	tick := time.NewTicker(o.every)
@@ -121,49 +121,49 @@ func watchTop(ctx context.Context, a *app, out *os.File, c *client.Client, o *to
 	}
 }
 
-// The sequences of ANSI terminals.
+// ANSI escape sequences.
 const (
-	ansiHome      = "\x1b[H" // the cursor to the upper left
-	ansiEndOfLine = "\x1b[K" // clears the rest of a line
-	ansiBelow     = "\x1b[J" // clears the rest of the screen
+	ansiHome       = "\x1b[H" // moves the cursor to the top left
+	ansiClearLine  = "\x1b[K" // clears the rest of a line
+	ansiClearBelow = "\x1b[J" // clears the rest of the screen
 )
 
 // drawTop replaces the screen in one write, so that it doesn't flicker.
-func drawTop(w io.Writer, o *topOptions, top *api.Top, failed error) error {
+func drawTop(w io.Writer, o *topOptions, top *api.Top, fetchErr error) error {
 	var text strings.Builder
-	if failed != nil {
-		fmt.Fprintf(&text, "%s\n", errorText(failed))
+	if fetchErr != nil {
+		fmt.Fprintf(&text, "%s\n", errorText(fetchErr))
 	} else {
 		fmt.Fprintf(&text, "Top keys and callers by %s in the last 1-2 minutes. Updates every %v; press q to quit.\n\n", o.by, o.every)
 		table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 		writeTop(table, top)
 		table.Flush()
 	}
-	lines := strings.ReplaceAll(text.String(), "\n", ansiEndOfLine+"\n")
-	_, err := io.WriteString(w, ansiHome+lines+ansiBelow)
+	lines := strings.ReplaceAll(text.String(), "\n", ansiClearLine+"\n")
+	_, err := io.WriteString(w, ansiHome+lines+ansiClearBelow)
 	return err
 }
 
 func writeTop(w io.Writer, top *api.Top) {
-	row(w, "POLICY", "KEY", "DENIED", "TAKEN")
-	var off uint64
+	writeRow(w, "POLICY", "KEY", "DENIED", "TAKEN")
+	var errorBound uint64
 	for _, k := range top.Keys {
-		row(w, k.Policy, k.Key, k.Denied, describe.Amounts(k.Unit, int64(k.Taken)))
-		off = max(off, k.ErrorBound)
+		writeRow(w, k.Policy, k.Key, k.Denied, describe.Amounts(k.Unit, int64(k.Taken)))
+		errorBound = max(errorBound, k.ErrorBound)
 	}
 	if len(top.Keys) == 0 && top.By == api.TopDenied {
 		fmt.Fprintln(w, "\nNo takes were denied. To see which keys take tokens, use --by taken.")
 	}
 	fmt.Fprintln(w)
-	row(w, "TOKEN", "ADDRESS", "TAKES/S", "DENIED", "REJECTED")
+	writeRow(w, "TOKEN", "ADDRESS", "TAKES/S", "DENIED", "REJECTED")
 	for _, c := range top.Callers {
-		row(w, cmp.Or(c.Token, "-"), cmp.Or(c.Address, "-"), c.TakesPerSecond, c.Denied, c.Rejected)
+		writeRow(w, cmp.Or(c.Token, "-"), cmp.Or(c.Address, "-"), c.TakesPerSecond, c.Denied, c.Rejected)
 	}
 	if top.OneIn > 1 {
 		fmt.Fprintf(w, "\nThe numbers of the keys are estimates: the cluster is busy, so it counts only 1 in %d batches.\n", top.OneIn)
 	}
-	if off > 0 {
-		fmt.Fprintf(w, "\nThere are very many keys, so these numbers can be off by up to %d.\n", off)
+	if errorBound > 0 {
+		fmt.Fprintf(w, "\nThere are very many keys, so these numbers can be off by up to %d.\n", errorBound)
 	}
 	if len(top.Missing) > 0 {
 		fmt.Fprintf(w, "\nIncomplete: %s did not respond.\n", describe.And(top.Missing))

@@ -64,10 +64,10 @@ func runWatch(ctx context.Context, a *app, o *watchOptions) error {
 	}
 	ctx, stop := untilSignal(ctx)
 	defer stop()
-	watching, left := false, o.events
+	watching, printed := false, 0
 	opts := []client.EventsOption{client.OnStream(func(endpoint string) {
 		watching = true
-		fmt.Fprintf(a.err, "watching %s\n", endpoint)
+		fmt.Fprintf(a.stderr, "watching %s\n", endpoint)
 	})}
 	if o.past {
 		opts = append(opts, client.Past())
@@ -75,7 +75,7 @@ func runWatch(ctx context.Context, a *app, o *watchOptions) error {
 	for e, err := range c.Events(ctx, opts...) {
 		switch {
 		case errors.Is(err, client.ErrUnavailable) && watching:
-			fmt.Fprintf(a.err, "rlstore: still trying; %s\n", errorText(err))
+			fmt.Fprintf(a.stderr, "rlstore: still trying; %s\n", errorText(err))
 			continue
 		case err != nil:
 			return err
@@ -83,17 +83,14 @@ func runWatch(ctx context.Context, a *app, o *watchOptions) error {
 		if len(o.types) > 0 && !slices.Contains(o.types, e.Type) && slices.Contains(eventTypes, e.Type) {
 			continue
 		}
-		if err := a.print(e, func(w io.Writer) { writeEvent(w, &e) }); err != nil {
+		line := strings.TrimSpace(e.At + "  " + e.Type + "  " + describe.Event(e))
+		if err := a.print(e, func(w io.Writer) { writeRow(w, line) }); err != nil {
 			return err
 		}
-		left--
-		if left == 0 {
+		printed++
+		if printed == o.events {
 			break
 		}
 	}
 	return nil
-}
-
-func writeEvent(w io.Writer, e *api.Event) {
-	row(w, strings.TrimSpace(e.At+"  "+e.Type+"  "+describe.Event(*e)))
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// newsServer streams text, and then keeps the stream open.
-func newsServer(t *testing.T, text string) string {
+// startEventServer streams text, and then keeps the stream open.
+func startEventServer(t *testing.T, text string) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/v1/events" {
 			w.Header().Set("Content-Type", api.MediaJSON)
@@ -32,26 +31,26 @@ func newsServer(t *testing.T, text string) string {
 }
 
 func TestWatchEndsCleanlyWithCtrlC(t *testing.T) {
-	prose, write := io.Pipe()
-	var out bytes.Buffer
-	a := &app{out: &out, err: write, lookup: func(string) (string, bool) { return "", false }}
+	stderr, write := io.Pipe()
+	a, out, _ := newTestApp(nil)
+	a.stderr = write
 	code := make(chan int, 1)
 	go func() {
 		defer write.Close()
-		code <- a.run([]string{"watch", "--timeout", "1s", "--endpoints", newsServer(t, ": hello\n\n")})
+		code <- a.run([]string{"watch", "--timeout", "1s", "--endpoints", startEventServer(t, ": hello\n\n")})
 	}()
-	in := bufio.NewScanner(prose)
+	in := bufio.NewScanner(stderr)
 	if !in.Scan() || !strings.HasPrefix(in.Text(), "watching http://") {
-		t.Fatalf("it said %q", in.Text())
+		t.Fatalf("got the first line %q, want the address being watched", in.Text())
 	}
-	if err := syscall.Kill(syscall.Getpid(), syscall.SIGINT); err != nil { // the command handles it by now
+	if err := syscall.Kill(syscall.Getpid(), syscall.SIGINT); err != nil { // the command has installed its handler by now
 		t.Fatal(err)
 	}
 	for in.Scan() {
-		t.Errorf("it said %q", in.Text())
+		t.Errorf("unexpected message %q", in.Text())
 	}
 	if c := <-code; c != exitOK || out.Len() > 0 {
-		t.Errorf("exit code %d, %q", c, &out)
+		t.Errorf("got exit code %d and output %q, want 0 and none", c, out)
 	}
 }
 
@@ -69,7 +68,7 @@ func TestWatchPrintsALineForEachEvent(t *testing.T) {
 	} {
 		fmt.Fprintf(&text, "data: %s\n\n", data)
 	}
-	url := newsServer(t, text.String())
+	url := startEventServer(t, text.String())
 	for _, tc := range []struct {
 		args []string
 		want string
@@ -88,10 +87,9 @@ T  member  n4 joined
 {"type":"member","at":"T","node":"n4","change":"joined"}
 `},
 	} {
-		var out bytes.Buffer
-		a := &app{out: &out, err: io.Discard, lookup: func(string) (string, bool) { return "", false }}
+		a, out, _ := newTestApp(nil)
 		if code := a.run(append(tc.args, "watch", "--endpoints", url)); code != exitOK || out.String() != tc.want {
-			t.Errorf("exit code %d, got\n%s\nwant\n%s", code, &out, tc.want)
+			t.Errorf("exit code %d, got\n%s\nwant\n%s", code, out, tc.want)
 		}
 	}
 }

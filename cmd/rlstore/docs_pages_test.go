@@ -22,11 +22,12 @@ import (
 //
 //   - A block of sh is run. "rlstore dev" runs in the background, until the page starts
 //     nodes of its own.
-//   - A block right after it, in no language or in json, is its output.
+//   - A block right after it, marked as json or not at all, is its output.
 //   - A block that begins with a comment like "# api.yaml" is saved as that file.
 //
-// All other blocks are for reading.
+// All other blocks are ignored.
 func TestPagesShowWhatHappens(t *testing.T) {
+	t.Parallel()
 	for _, page := range []string{
 		"README.md", "docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
@@ -52,7 +53,6 @@ func testPage(t *testing.T, file string) {
 	}
 	// The pages use ports 8101 and up, 9101 and up, 8080 and 8090.
 	http, raft := fmt.Sprint(freePorts(t)/10), fmt.Sprint(freePorts(t)/10)
-	const mark = "\x01"
 	script := fmt.Sprintf(`
 export PORT=%[1]s9 GRPC_PORT=0 DEBUG_PORT=0
 start_dev() {
@@ -64,43 +64,11 @@ start_dev() {
 }
 `, http, raft)
 
-	type command struct {
-		text       string
-		start, end int // of its output on the page; 0 if it has none
-	}
-	var commands []command
 	page := readFile(t, file)
-	blocks := fence.FindAllStringSubmatchIndex(page, -1)
-	for i, b := range blocks {
-		lang, text := page[b[2]:b[3]], page[b[4]:b[5]]
-		if name := fileName.FindStringSubmatch(text); name != nil {
-			script += "cat >" + name[1] + " <<'END OF FILE'\n" + text + "END OF FILE\n"
-		}
-		if lang != "sh" {
-			continue
-		}
-		if m := interpreter.FindString(text); m != "" {
-			if _, err := exec.LookPath(m); err != nil {
-				t.Logf("not run: %v", err)
-				continue
-			}
-		}
-		c := command{text: text}
-		if i+1 < len(blocks) {
-			next := blocks[i+1]
-			if lang := page[next[2]:next[3]]; (lang == "" || lang == "json") && strings.TrimSpace(page[b[1]:next[0]]) == "" {
-				c.start, c.end = next[4], next[5]
-			}
-		}
-		commands = append(commands, c)
-		if strings.Contains(text, "rlstore serve") {
-			script += "[ -z \"$dev\" ] || { kill $dev; wait $dev; dev=; }\n"
-		}
-		script += strings.Replace(text, "rlstore dev\n", "start_dev\n", 1) + "printf '" + mark + "%s" + mark + "' $?\n"
-	}
-	script = strings.NewReplacer(":810", ":"+http, ":910", ":"+raft, ":8080", ":"+http+"9", ":8090", ":"+http+"8").Replace(script)
+	body, commands := pageScript(t, page)
+	script = strings.NewReplacer(":810", ":"+http, ":910", ":"+raft, ":8080", ":"+http+"9", ":8090", ":"+http+"8").Replace(script + body)
 
-	out := strings.Split(runScript(t, script, "RLSTORE_ENDPOINTS=http://127.0.0.1:"+http+"1"), mark)
+	out := strings.Split(runScript(t, script, "RLSTORE_ENDPOINTS=http://127.0.0.1:"+http+"1"), exitCodeMark)
 	if len(out) != 2*len(commands)+1 {
 		t.Fatalf("the shell ended early:\n%s", strings.Join(out, "\n"))
 	}
@@ -117,13 +85,13 @@ start_dev() {
 			var lines []string
 			for line := range strings.Lines(strings.Trim(got, "\n")) {
 				if strings.HasPrefix(line, "{") {
-					line = wrapped([]byte(strings.TrimSpace(line)))
+					line = wrapJSON([]byte(strings.TrimSpace(line)))
 				}
 				lines = append(lines, strings.TrimRight(line, " \n"))
 			}
 			page = page[:c.start] + strings.Join(lines, "\n") + "\n" + page[c.end:]
 		default:
-			t.Errorf("%s\nprints\n%s\nand not\n%s\nIf that is right, run go test ./cmd/rlstore -run Pages -rewrite-pages.", c.text, got, page[c.start:c.end])
+			t.Errorf("%s\nprints\n%s\nbut the page shows\n%s\nIf that is right, run go test ./cmd/rlstore -run Pages -rewrite-pages.", c.text, got, page[c.start:c.end])
 		}
 	}
 	if *rewritePages {
@@ -133,7 +101,49 @@ start_dev() {
 	}
 }
 
-// runScript runs script in an empty directory, and returns what it printed. It ends
+// pageCommand is a block of shell code on a page.
+type pageCommand struct {
+	text       string
+	start, end int // offsets of its output on the page; 0 if the page shows none
+}
+
+// exitCodeMark surrounds the exit code that a script prints after each command.
+const exitCodeMark = "\x01"
+
+// pageScript turns the code blocks of a page into a shell script.
+func pageScript(t *testing.T, page string) (script string, commands []pageCommand) {
+	blocks := fence.FindAllStringSubmatchIndex(page, -1)
+	for i, b := range blocks {
+		lang, text := page[b[2]:b[3]], page[b[4]:b[5]]
+		if name := fileName.FindStringSubmatch(text); name != nil {
+			script += "cat >" + name[1] + " <<'END OF FILE'\n" + text + "END OF FILE\n"
+		}
+		if lang != "sh" {
+			continue
+		}
+		if m := interpreter.FindString(text); m != "" {
+			if _, err := exec.LookPath(m); err != nil {
+				t.Logf("not run: %v", err)
+				continue
+			}
+		}
+		c := pageCommand{text: text}
+		if i+1 < len(blocks) {
+			next := blocks[i+1]
+			if lang := page[next[2]:next[3]]; (lang == "" || lang == "json") && strings.TrimSpace(page[b[1]:next[0]]) == "" {
+				c.start, c.end = next[4], next[5]
+			}
+		}
+		commands = append(commands, c)
+		if strings.Contains(text, "rlstore serve") {
+			script += "[ -z \"$dev\" ] || { kill $dev; wait $dev; dev=; }\n"
+		}
+		script += strings.Replace(text, "rlstore dev\n", "start_dev\n", 1) + "printf '" + exitCodeMark + "%s" + exitCodeMark + "' $?\n"
+	}
+	return script, commands
+}
+
+// runScript runs script in an empty directory, and returns what it printed. It kills
 // everything that the script has left in the background.
 func runScript(t *testing.T, script, env string) string {
 	dir := t.TempDir()
@@ -160,17 +170,17 @@ func runScript(t *testing.T, script, env string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return killed.ReplaceAllString(string(text), "")
+	return killedNotice.ReplaceAllString(string(text), "")
 }
 
-// What bash says of a process that a page has killed.
-var killed = regexp.MustCompile(`bash: line \d+: +\d+ Killed .*\n`)
+// killedNotice matches bash's report of a process that a page has killed.
+var killedNotice = regexp.MustCompile(`bash: line \d+: +\d+ Killed .*\n`)
 
-// A duration such as "4m 59s" is one number, because it may also be "5m".
+// number matches ids, numbers and durations. "4m 59s" is a single match, because another run may print "5m".
 var number = regexp.MustCompile(`[0-9a-f]{16,}|\b\d+[dhm] \d+[hms]\b|\b\d[\w.:µ-]*|\d`)
 
-// sameOutput compares words, whatever their order, because it differs which node leads
-// what. All numbers are alike.
+// sameOutput reports whether two outputs contain the same words. It ignores their order, because leaders vary
+// from run to run, and it treats all numbers as equal.
 func sameOutput(want, got string) bool {
 	words := func(s string) []string {
 		words := strings.FieldsFunc(number.ReplaceAllString(s, "#"), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })

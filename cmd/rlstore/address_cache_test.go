@@ -14,17 +14,17 @@ import (
 )
 
 // Someone may name all nodes in one terminal, and only one in the next.
-func TestSavedAddressesHelpWithAnyEndpointOfTheCluster(t *testing.T) {
+func TestCachedAddressesHelpWithAnyEndpointOfTheCluster(t *testing.T) {
 	var cluster api.Cluster
-	answer := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(cluster) })
-	n1, n2 := httptest.NewServer(answer), httptest.NewServer(answer)
+	handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(cluster) })
+	n1, n2 := httptest.NewServer(handler), httptest.NewServer(handler)
 	t.Cleanup(n1.Close)
 	t.Cleanup(n2.Close)
 	cluster = api.Cluster{ClusterID: "c", NodeID: "n2", Nodes: []api.ClusterNode{{ID: "n1", HTTP: n1.URL}, {ID: "n2", HTTP: n2.URL}}}
 
 	cache := t.TempDir()
 	connect := func(endpoints ...string) []string {
-		a := &app{err: io.Discard, cache: cache, globals: globals{endpoints: endpoints, timeout: time.Minute}}
+		a := &app{stderr: io.Discard, cacheDir: cache, globals: globals{endpoints: endpoints, timeout: time.Minute}}
 		c, err := a.connect(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -39,9 +39,9 @@ func TestSavedAddressesHelpWithAnyEndpointOfTheCluster(t *testing.T) {
 	}
 }
 
-// If the endpoint is down, commands use the saved address of another node. Without certificates,
+// If the endpoint is down, commands use the cached address of another node. Without certificates,
 // another program may have that address by now.
-func TestSavedAddressesDoNotGetAPlainToken(t *testing.T) {
+func TestCachedAddressesDoNotGetAPlainToken(t *testing.T) {
 	var received atomic.Int32
 	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "" {
@@ -55,20 +55,22 @@ func TestSavedAddressesDoNotGetAPlainToken(t *testing.T) {
 	cluster = api.Cluster{ClusterID: "c", NodeID: "n1", Nodes: []api.ClusterNode{{ID: "n1", HTTP: node.URL}, {ID: "n2", HTTP: other.URL}}}
 
 	env := map[string]string{"RLSTORE_ENDPOINTS": node.URL, "RLSTORE_TOKEN": "rls_secret", "RLSTORE_TIMEOUT": "1s"}
-	lookup := func(name string) (string, bool) { v, ok := env[name]; return v, ok }
 	cache := t.TempDir()
 	list := func() {
-		a := &app{out: io.Discard, err: io.Discard, lookup: lookup, cache: cache}
+		a, _, _ := newTestApp(env)
+		a.cacheDir = cache
 		a.run([]string{"policy", "list"})
 	}
 	list() // saves the addresses
 	node.Close()
 	env["RLSTORE_PLAIN_TOKEN"] = "true"
-	if list(); received.Load() != 0 {
-		t.Error("the token was sent to a saved address")
+	list()
+	if received.Load() != 0 {
+		t.Error("the token was sent to a cached address")
 	}
 	env["RLSTORE_PLAIN_TOKEN"] = ""
-	if list(); received.Load() == 0 {
-		t.Error("the saved address was not used at all, so this test proves nothing")
+	list()
+	if received.Load() == 0 {
+		t.Error("the cached address was not used at all, so this test proves nothing")
 	}
 }

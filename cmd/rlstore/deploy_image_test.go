@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"net"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,12 +14,13 @@ import (
 	"time"
 )
 
-// The first stage of the Dockerfile needs a registry. So this builds only the others,
-// with a program compiled here, and runs it as its user on its own /data.
+// The Dockerfile's first stage needs a registry, so the test compiles the program itself and builds only the
+// later stages. The node runs as the image's user, in the image's /data.
 func TestTheImageRunsAHealthyNode(t *testing.T) {
 	if _, err := exec.LookPath("buildah"); err != nil || os.Getuid() != 0 {
 		t.Skip("this needs root, and buildah (apt-get install buildah)")
 	}
+	t.Parallel()
 	dir := t.TempDir()
 	buildah := func(args ...string) *exec.Cmd {
 		global := []string{"--storage-driver=vfs", "--root=" + dir + "/storage", "--runroot=" + dir + "/run"}
@@ -56,7 +57,7 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	must(buildah("build", "--build-context=build="+dir+"/stage", "--target=rlstore-ratelimit", "--tag=ratelimit", "--file="+file, dir+"/stage"))
 	must(buildah("from", "--name=service", "ratelimit"))
 	if help := must(buildah("run", "service", "--", "/bin/ratelimit", "--help")); !bytes.HasPrefix(help, []byte("Run a replacement")) {
-		t.Errorf("/bin/ratelimit is another command:\n%s", help)
+		t.Errorf("/bin/ratelimit is not the ratelimit command:\n%s", help)
 	}
 	must(buildah("from", "--name=node", "rlstore"))
 	var image struct {
@@ -72,8 +73,9 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	}
 	config := image.Docker.Config
 
-	// The container shares this machine's network, where others may have the usual ports.
-	http, raft := freeAddr(t), freeAddr(t)
+	// The container shares this machine's network, where the default ports may be in use.
+	port := freePorts(t)
+	http, raft := fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+1)
 	run := append([]string{"run", "node", "--"}, config.Entrypoint...)
 	run = append(run, config.Cmd...)
 	node := buildah(append(run, "--bootstrap-expect=1", "--http-addr="+http, "--raft-addr="+raft)...)
@@ -89,7 +91,7 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	}
 
 	health := append([]string{"run", "--env=RLSTORE_ENDPOINTS=http://" + http, "node", "--"}, config.Healthcheck.Test[1:]...)
-	deadline := time.Now().Add(starting)
+	deadline := time.Now().Add(startTimeout)
 	for {
 		out, err := buildah(health...).CombinedOutput()
 		if err == nil {
@@ -102,14 +104,4 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
-}
-
-func freeAddr(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }

@@ -16,16 +16,9 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/server"
-	"github.com/rlstore/rlstore/server/servertest"
 )
 
 var rewritePages = flag.Bool("rewrite-pages", false, "write the answers and the output of commands into the pages")
-
-// startNode starts a cluster of one node and waits until it serves.
-func startNode(t *testing.T) *server.Server {
-	return servertest.Start(t, 1, server.Config{Shards: 1, AllowInlineLimits: true})[0]
-}
 
 // exchange is one example: a block with a request, and a block with its response.
 type exchange struct {
@@ -33,9 +26,9 @@ type exchange struct {
 	header         http.Header
 	body           string
 
-	status     int
-	shown      http.Header
-	answerBody string
+	wantStatus int
+	wantHeader http.Header
+	wantBody   string
 }
 
 // holdID is the id of a reservation or a permit. In a request, the test replaces it with the
@@ -44,17 +37,17 @@ var holdID = regexp.MustCompile(`\b(rsv_|pmt_)[0-9a-z]+\b`)
 
 var httpBlock = regexp.MustCompile("(?s)```http\n(.*?)\n```\n\n```http\n(.*?)\n```")
 
-// TestHTTPExamples sends the requests of docs/http-api.md, one after the other, to a new
-// cluster. The answers must be those that the page shows, but for what differs from
-// day to day; and requests and answers must be what openapi.yaml describes. Every
-// route has an example.
-func TestHTTPExamples(t *testing.T) {
+// This sends the requests in docs/http-api.md to a new cluster, in order. The responses must match the page,
+// except for volatile fields, and both requests and responses must match openapi.yaml. Every route must have
+// an example.
+func TestHTTPExamplesMatchTheServer(t *testing.T) {
+	t.Parallel()
 	o := readOpenAPI(t)
 	node := startNode(t)
 	page := readFile(t, httpPage)
 	seen := map[string]bool{}
 	ids := map[string]string{} // the last id of each kind
-	var snapshot string        // the last one
+	var snapshot string        // the last snapshot that the server sent
 	for _, m := range httpBlock.FindAllStringSubmatch(page, -1) {
 		x := parseExample(t, m[1], m[2])
 		x.target = holdID.ReplaceAllStringFunc(x.target, func(id string) string { return cmp.Or(ids[id[:4]], id) })
@@ -74,16 +67,16 @@ func TestHTTPExamples(t *testing.T) {
 			seen[fmt.Sprint(op["operationId"])] = true
 		}
 		if err := o.checkExchange(x.method, x.target, x.header.Get("Content-Type"), []byte(x.body), res.StatusCode, res.Header.Get("Content-Type"), body); err != nil {
-			t.Errorf("%s (%s): %d %s\nis not as in openapi.yaml: %v", at, path, res.StatusCode, body, err)
+			t.Errorf("%s (%s): %d %s\ndoes not match openapi.yaml: %v", at, path, res.StatusCode, body, err)
 		}
-		switch err := x.differs(res, body); {
+		switch err := x.checkResponse(res, body); {
 		case err == nil:
 		case *rewritePages:
 			request := holdID.ReplaceAllStringFunc(m[1], func(id string) string { return cmp.Or(ids[id[:4]], id) })
-			answer := shown(res, body, x.answerBody)
+			answer := formatResponse(res, body, x.wantBody)
 			page = strings.Replace(page, m[0], "```http\n"+request+"\n```\n\n```http\n"+answer+"\n```", 1)
 		default:
-			t.Errorf("%s: %v\nit answered\n%s", at, err, shown(res, body, ""))
+			t.Errorf("%s: %v\nthe response was\n%s", at, err, formatResponse(res, body, ""))
 		}
 	}
 	for _, r := range api.Routes {
@@ -103,17 +96,17 @@ func parseExample(t *testing.T, request, answer string) *exchange {
 	head, body, _ := strings.Cut(request, "\n\n")
 	lines := strings.Split(head, "\n")
 	if _, err := fmt.Sscan(lines[0], &x.method, &x.target); err != nil {
-		t.Fatalf("%q is no request: %v", lines[0], err)
+		t.Fatalf("%q is not a request line: %v", lines[0], err)
 	}
-	x.body, x.header = body, headers(lines[1:])
-	head, x.answerBody, _ = strings.Cut(answer, "\n\n")
+	x.body, x.header = body, parseHeaders(lines[1:])
+	head, x.wantBody, _ = strings.Cut(answer, "\n\n")
 	lines = strings.Split(head, "\n")
-	fmt.Sscanf(lines[0], "HTTP/1.1 %d", &x.status)
-	x.shown = headers(lines[1:])
+	fmt.Sscanf(lines[0], "HTTP/1.1 %d", &x.wantStatus)
+	x.wantHeader = parseHeaders(lines[1:])
 	return x
 }
 
-func headers(lines []string) http.Header {
+func parseHeaders(lines []string) http.Header {
 	h := http.Header{}
 	for _, l := range lines {
 		name, value, _ := strings.Cut(l, ": ")
@@ -144,10 +137,10 @@ func (x *exchange) send(t *testing.T, base string) (*http.Response, []byte) {
 }
 
 // shownHeaders are the response headers that the page shows.
-var shownHeaders = []string{"Allow", "Etag", "Location", "Ratelimit", "Ratelimit-Policy", "Retry-After"}
+var shownHeaders = []string{"Allow", "ETag", "Location", "RateLimit", "RateLimit-Policy", "Retry-After"}
 
-// shown formats a response for the page. A body that is "…" on the page stays so.
-func shown(res *http.Response, body []byte, before string) string {
+// formatResponse formats a response for the page. If the page elided the body with "…" before, it stays elided.
+func formatResponse(res *http.Response, body []byte, before string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "HTTP/1.1 %s", res.Status)
 	if media := res.Header.Get("Content-Type"); len(body) > 0 && media != api.MediaJSON {
@@ -155,7 +148,7 @@ func shown(res *http.Response, body []byte, before string) string {
 	}
 	for _, name := range shownHeaders {
 		if v := res.Header.Get(name); v != "" {
-			fmt.Fprintf(&b, "\n%s: %s", properName(name), v)
+			fmt.Fprintf(&b, "\n%s: %s", name, v)
 		}
 	}
 	switch {
@@ -163,26 +156,21 @@ func shown(res *http.Response, body []byte, before string) string {
 	case before == "…":
 		b.WriteString("\n\n…")
 	default:
-		b.WriteString("\n\n" + wrapped(body))
+		b.WriteString("\n\n" + wrapJSON(body))
 	}
 	return b.String()
 }
 
-func properName(canonical string) string {
-	return map[string]string{"Etag": "ETag", "Ratelimit": "RateLimit", "Ratelimit-Policy": "RateLimit-Policy"}[canonical] +
-		map[bool]string{true: canonical}[!strings.HasPrefix(canonical, "Ratelimit") && canonical != "Etag"]
-}
-
-// wrapped breaks a line of JSON after commas that are not inside strings.
-func wrapped(body []byte) string {
+// wrapJSON breaks a line of JSON after commas that are not inside strings.
+func wrapJSON(body []byte) string {
 	const width = 100
 	var out, line strings.Builder
-	text, last := false, 0
+	inString, last := false, 0
 	for i, c := range body {
 		switch {
 		case c == '"' && (i == 0 || body[i-1] != '\\'):
-			text = !text
-		case c == ',' && !text || i == len(body)-1:
+			inString = !inString
+		case c == ',' && !inString || i == len(body)-1:
 			part := string(body[last : i+1])
 			if line.Len() > 0 && line.Len()+len(part) > width {
 				out.WriteString(line.String() + "\n")
@@ -199,73 +187,74 @@ func wrapped(body []byte) string {
 	return out.String() + line.String()
 }
 
-// volatile are the fields whose values always differ.
-var volatile = []string{
+// volatileFields are the fields whose values change from run to run.
+var volatileFields = []string{
 	"index", "offset", "time_ns", "first", "last", "end", "disk_free_bytes", "disk_size_bytes", "at", "retry_after_ms", "reset_after_ms", "expires_in_ms", "age_ms", "wait_ms", "ttl_ms",
 	"cluster_id", "http", "raft", "version", "go_version", "request_id", "term", "commit_index", "applied_index", "lag",
 	"token", "created_at", "saved_at", "rejected", "reservation_id", "permit_id", "instance", "detail", "message",
 }
 
-// differs returns an error if a response differs from the page.
-func (x *exchange) differs(res *http.Response, body []byte) error {
-	if res.StatusCode != x.status {
-		return fmt.Errorf("the status is %d, not %d", res.StatusCode, x.status)
+// checkResponse returns an error if a response differs from the page.
+func (x *exchange) checkResponse(res *http.Response, body []byte) error {
+	if res.StatusCode != x.wantStatus {
+		return fmt.Errorf("the status is %d, want %d", res.StatusCode, x.wantStatus)
 	}
 	seconds := regexp.MustCompile(`;t=\d+`)
-	for name, v := range x.shown {
+	for name, v := range x.wantHeader {
 		got := seconds.ReplaceAllString(res.Header.Get(name), "")
 		if want := seconds.ReplaceAllString(v[0], ""); got != want && name != "Retry-After" {
-			return fmt.Errorf("the header %s is %q, not %q", name, got, want)
+			return fmt.Errorf("the header %s is %q, want %q", name, got, want)
 		}
 	}
-	if x.answerBody == "…" {
+	if x.wantBody == "…" {
 		return nil
 	}
 	if !strings.HasSuffix(res.Header.Get("Content-Type"), "json") {
-		if got := string(body); got != x.answerBody {
+		if got := string(body); got != x.wantBody {
 			return fmt.Errorf("the body is %q", got)
 		}
 		return nil
 	}
 	var want, got any
-	if err := json.Unmarshal([]byte(x.answerBody), &want); err != nil {
+	if err := json.Unmarshal([]byte(x.wantBody), &want); err != nil {
 		return err
 	}
 	if err := json.Unmarshal(body, &got); err != nil {
 		return err
 	}
-	return sameShape(want, got, "")
+	return compareJSON(want, got, "")
 }
 
-func sameShape(want, got any, at string) error {
+// compareJSON returns an error if two JSON values differ. It compares only the types of volatile fields.
+func compareJSON(want, got any, at string) error {
 	field := at[strings.LastIndexByte(at, '.')+1:]
-	if slices.Contains(volatile, field) && fmt.Sprintf("%T", want) == fmt.Sprintf("%T", got) {
+	if slices.Contains(volatileFields, field) && fmt.Sprintf("%T", want) == fmt.Sprintf("%T", got) {
 		return nil
 	}
 	switch w := want.(type) {
 	case map[string]any:
 		g, _ := got.(map[string]any)
 		if a, b := slices.Sorted(maps.Keys(w)), slices.Sorted(maps.Keys(g)); !slices.Equal(a, b) {
-			return fmt.Errorf("%s has the fields %v, not %v", at, b, a)
+			return fmt.Errorf("%s has the fields %v, want %v", at, b, a)
 		}
 		for k := range w {
-			if err := sameShape(w[k], g[k], at+"."+k); err != nil {
+			if err := compareJSON(w[k], g[k], at+"."+k); err != nil {
 				return err
 			}
 		}
 	case []any:
 		g, _ := got.([]any)
 		if len(g) != len(w) {
-			return fmt.Errorf("%s has %d elements, not %d", at, len(g), len(w))
+			return fmt.Errorf("%s has %d elements, want %d", at, len(g), len(w))
 		}
 		for i := range w {
-			if err := sameShape(w[i], g[i], at); err != nil {
+			if err := compareJSON(w[i], g[i], at); err != nil {
 				return err
 			}
 		}
 	default:
 		if want != got {
-			return fmt.Errorf("%s is %v, not %v", at, got, want)
+			return fmt.Errorf("%s is %v, want %v", at, got, want)
 		}
 	}
 	return nil

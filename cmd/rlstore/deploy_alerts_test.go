@@ -43,10 +43,10 @@ func TestEachAlertHasATestAndARunbook(t *testing.T) {
 	promtool(t, "", "test", "rules", alertTests)
 }
 
-// TestReferenceHasEveryMetric shows that the page lists exactly the metrics that exist.
+// This relies on the metrics page, which TestReferenceHasEveryMetric keeps accurate.
 func TestAlertsAndDashboardUseMetricsThatExist(t *testing.T) {
 	exists := map[string]bool{}
-	for _, row := range tables(t, metricsPage, "metric") {
+	for _, row := range tableRows(t, metricsPage, "metric") {
 		name := row.code(0)[0]
 		if row[1] == "histogram" {
 			name += "_bucket"

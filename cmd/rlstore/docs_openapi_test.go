@@ -1,0 +1,126 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+var pathParameter = regexp.MustCompile(`\{([a-z]+)(:[^{}]*(\{[^{}]*\}[^{}]*)*)?\}`)
+
+// openAPIPath returns a route's path without patterns.
+func openAPIPath(path string) string {
+	return pathParameter.ReplaceAllString(strings.ReplaceAll(path, api.PolicyName, "{name}"), "{$1}")
+}
+
+func TestOpenAPIHasEveryRouteAndNoOther(t *testing.T) {
+	o := readOpenAPI(t)
+	var have, documented []string
+	for _, r := range api.Routes {
+		have = append(have, r.Method+" "+openAPIPath(r.Path)+" "+r.Name)
+	}
+	for path, item := range o.at("paths") {
+		for method, op := range item.(map[string]any) {
+			op := op.(map[string]any)
+			documented = append(documented, fmt.Sprint(strings.ToUpper(method), " ", path, " ", op["operationId"]))
+			query := o.checkOperation(path, op)
+			known := slices.Sorted(slices.Values(api.Queries[op["operationId"].(string)]))
+			slices.Sort(query)
+			if !slices.Equal(query, known) {
+				t.Errorf("%s %s accepts the parameters %v, but openapi.yaml lists %v", method, path, known, query)
+			}
+		}
+	}
+	checkDocumented(t, "openapi.yaml", "route", have, documented)
+}
+
+// checkOperation checks that an operation describes its path parameters and its errors. It
+// returns the query parameters.
+func (o *openAPI) checkOperation(path string, op map[string]any) (query []string) {
+	in := map[string]bool{}
+	list, _ := op["parameters"].([]any)
+	for _, p := range list {
+		p := o.follow(p.(map[string]any))
+		if p["in"] == "path" {
+			in["{"+p["name"].(string)+"}"] = true
+		}
+		if p["in"] == "query" {
+			query = append(query, p["name"].(string))
+		}
+		o.checkSchema(p["schema"].(map[string]any))
+	}
+	for _, name := range pathParameter.FindAllString(path, -1) {
+		if !in[name] {
+			o.t.Errorf("%s: the parameter %s is missing", path, name)
+		}
+		delete(in, name)
+	}
+	if len(in) > 0 {
+		o.t.Errorf("%s: the parameters %v are not in the path", path, in)
+	}
+	responses := op["responses"].(map[string]any)
+	if responses["default"] == nil {
+		o.t.Errorf("%s: the default response for errors is missing", path)
+	}
+	for _, r := range responses {
+		content, _ := o.follow(r.(map[string]any))["content"].(map[string]any)
+		for _, c := range content {
+			o.checkSchema(c.(map[string]any)["schema"].(map[string]any))
+		}
+	}
+	return query
+}
+
+func TestOpenAPIHasEveryProblemCode(t *testing.T) {
+	o := readOpenAPI(t)
+	var have, documented []string
+	for _, c := range api.Codes {
+		have = append(have, string(c.Code))
+	}
+	for _, c := range o.at("components", "schemas", "Code")["enum"].([]any) {
+		documented = append(documented, c.(string))
+	}
+	checkDocumented(t, "openapi.yaml", "code", have, documented)
+}
+
+// TestOpenAPIHasEveryField compares the schemas with the Go types that they describe.
+func TestOpenAPIHasEveryField(t *testing.T) {
+	o := readOpenAPI(t)
+	types := map[string]any{
+		"TakeRequest": api.TakeRequest{}, "BatchRequest": api.BatchRequest{}, "KeyRequest": api.KeyRequest{}, "RefundRequest": api.RefundRequest{},
+		"Decision": api.Decision{}, "LimitState": api.LimitState{}, "Commit": api.Commit{}, "PeekResponse": api.PeekResponse{},
+		"RefundResponse": api.RefundResponse{}, "ResetResponse": api.ResetResponse{}, "BatchResponse": api.BatchResponse{},
+		"ReservationRequest": api.ReservationRequest{}, "ReservationResponse": api.ReservationResponse{}, "SettleRequest": api.SettleRequest{},
+		"SettleResponse": api.SettleResponse{}, "PermitRequest": api.PermitRequest{}, "PermitResponse": api.PermitResponse{},
+		"RenewRequest": api.RenewRequest{}, "RenewResponse": api.RenewResponse{}, "ReleaseResponse": api.ReleaseResponse{},
+		"ExplainRequest": api.ExplainRequest{}, "Explanation": api.Explanation{},
+		"Limit": api.Limit{}, "Policy": api.Policy{}, "PolicyDocument": api.Policy{}, "PolicyList": api.PolicyList{},
+		"OverrideList": api.OverrideList{}, "PolicyRevision": api.PolicyRevision{}, "RevisionList": api.RevisionList{}, "RevertRequest": api.RevertRequest{},
+		"Enforcement": api.Enforcement{}, "Cluster": api.Cluster{}, "Node": api.ClusterNode{}, "Shard": api.ShardStatus{}, "Replica": api.MemberStatus{},
+		"SlotMap": api.SlotMap{}, "SlotRange": api.SlotRange{}, "MemberRequest": api.MemberRequest{}, "TransferRequest": api.TransferRequest{},
+		"NewToken": api.NewToken{}, "Token": api.Token{}, "CreatedToken": api.CreatedToken{}, "TokenList": api.TokenList{},
+		"Auth": api.Auth{}, "RejectedCaller": api.RejectedCaller{},
+		"TransferResponse": api.TransferResponse{}, "Event": api.Event{}, "Version": api.Version{}, "FieldError": api.FieldError{}, "Problem": api.Problem{},
+	}
+	for name, v := range types {
+		var have []string
+		for _, f := range reflect.VisibleFields(reflect.TypeOf(v)) {
+			tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+			if tag != "" && tag != "-" {
+				have = append(have, tag)
+			}
+		}
+		documented := slices.Sorted(maps.Keys(o.at("components", "schemas", name, "properties")))
+		slices.Sort(have)
+		have = slices.Compact(have)
+		if !slices.Equal(have, documented) {
+			t.Errorf("%s has the fields %v, but openapi.yaml lists %v", name, have, documented)
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
+	"go.uber.org/goleak"
+
+	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/server/servertest"
+)
+
+func TestMain(m *testing.M) {
+	// Scripts mostly wait for elections and timeouts, so run more of them than a small machine has cores.
+	flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0))))
+	testscript.Main(leakFree{m}, map[string]func(){"rlstore": main})
+}
+
+// leakFree makes the tests fail if they leave a goroutine behind.
+type leakFree struct{ *testing.M }
+
+func (m leakFree) Run() int {
+	code := m.M.Run()
+	if err := goleak.Find(); err != nil && code == 0 {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return code
+}
+
+// startTimeout is how long a cluster may take to start or stop.
+const startTimeout = 2 * time.Minute
+
+// newTestApp returns an app with this environment, and the buffers that receive its output.
+func newTestApp(env map[string]string) (a *app, stdout, stderr *strings.Builder) {
+	stdout, stderr = new(strings.Builder), new(strings.Builder)
+	lookup := func(name string) (string, bool) {
+		value, ok := env[name]
+		return value, ok
+	}
+	return &app{stdout: stdout, stderr: stderr, lookupEnv: lookup}, stdout, stderr
+}
+
+// startNode starts a cluster of one node and waits until it serves.
+func startNode(t *testing.T) *server.Server {
+	return servertest.Start(t, 1, server.Config{Shards: 1, AllowInlineLimits: true})[0]
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// usedPorts holds the results of freePorts, so that parallel tests get different ports.
+var usedPorts sync.Map
+
+// freePorts finds nine free ports in a row, such as 3451 to 3459, and returns the first,
+// which always ends in 1. They are below the kernel's ephemeral range, so other processes
+// are unlikely to take them.
+func freePorts(t interface{ Fatalf(string, ...any) }) int {
+	for first := 2001 + os.Getpid()%300*10; first < 8000; first += 10 {
+		if _, used := usedPorts.LoadOrStore(first, true); !used && portsAreFree(first) {
+			return first
+		}
+	}
+	t.Fatalf("there are no free ports")
+	return 0
+}
+
+// portsAreFree reports whether the nine ports starting at first are free.
+func portsAreFree(first int) bool {
+	for i := range 9 {
+		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(first+i)))
+		if err != nil {
+			return false
+		}
+		l.Close()
+	}
+	return true
+}

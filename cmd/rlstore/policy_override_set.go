@@ -1,0 +1,170 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
+	"github.com/rlstore/rlstore/policy"
+)
+
+// overrideSetOptions holds the flags of "policy override set".
+type overrideSetOptions struct {
+	editOptions
+	file   string
+	limits []string
+	ttl    string
+}
+
+func newOverrideSet(a *app) *cobra.Command {
+	var o overrideSetOptions
+	cmd := &cobra.Command{
+		Use:   "set POLICY [KEY]",
+		Short: "Give a key or a pattern its own limits",
+		Long: `Give a key its own limits, which replace all limits of the policy. KEY can be a pattern such
+as 'vip:*', with one '*' at the end. An exact key wins over patterns, and a longer pattern
+over a shorter one. A limit looks like this: --limit name=burst,rate=100,per=1s,burst=200
+
+With -f, the overrides come from a YAML file with the fields key, limits, reason and ttl.
+Separate several overrides with "---".`,
+		Example:     `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h`,
+		SuggestFor:  []string{"add", "apply", "create", "put"},
+		Annotations: writes(api.RoleWrite),
+		Args:        argsBetween(1, 2),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideSet(cmd, a, &o, args) },
+	}
+	o.register(cmd)
+	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
+	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
+	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides; - is standard input")
+	return cmd
+}
+
+// overrides reads the overrides from the file or from the command line.
+func (o *overrideSetOptions) overrides(a *app, args []string) ([]api.Override, error) {
+	if o.file == "" {
+		return o.fromFlags(args)
+	}
+	if len(args) > 1 || len(o.limits) > 0 || o.ttl != "" {
+		return nil, usagef("-f can't be combined with KEY, --limit or --ttl; put them into the file")
+	}
+	text, err := a.readFile(o.file)
+	if err != nil {
+		return nil, err
+	}
+	list, errs := policy.ParseOverrides(text)
+	if len(errs) > 0 {
+		a.printFieldErrors(o.file, errs)
+		return nil, errors.New("nothing was changed, because the file has errors")
+	}
+	return list, nil
+}
+
+// fromFlags builds a single override from KEY, --limit and --ttl.
+func (o *overrideSetOptions) fromFlags(args []string) ([]api.Override, error) {
+	switch {
+	case len(args) < 2:
+		return nil, usagef("missing KEY and --limit, or -f FILE")
+	case !utf8.ValidString(args[1]): // JSON would turn it into another key
+		return nil, usagef("KEY is not valid UTF-8")
+	case len(o.limits) == 0:
+		return nil, usagef("missing --limit, such as --limit rate=100,per=1s")
+	}
+	// Turn the flags into a document, so that the same rules and errors apply.
+	var limits []map[string]any
+	for _, text := range o.limits {
+		limit, err := parseLimitFlag(text)
+		if err != nil {
+			return nil, err
+		}
+		limits = append(limits, limit)
+	}
+	doc := map[string]any{"key": args[1], "limits": limits, "reason": o.reason}
+	if o.ttl != "" {
+		doc["ttl"] = o.ttl
+	}
+	encoded, _ := json.Marshal(doc) // only strings and numbers
+	override, errs := policy.ParseOverride(encoded)
+	if len(errs) > 0 {
+		var text []string
+		for _, e := range errs {
+			text = append(text, e.Path+": "+e.Message)
+		}
+		return nil, usagef("%s", strings.Join(text, "\n"))
+	}
+	return []api.Override{override}, nil
+}
+
+// parseLimitFlag returns the fields of a value such as "rate=100,per=1s".
+func parseLimitFlag(text string) (map[string]any, error) {
+	fields := map[string]any{}
+	for field := range strings.SplitSeq(text, ",") {
+		name, value, ok := strings.Cut(field, "=")
+		if !ok {
+			return nil, usagef("invalid --limit %q: %q is not name=value", text, field)
+		}
+		if fields[name] != nil {
+			return nil, usagef("invalid --limit %q: duplicate field %s", text, name)
+		}
+		fields[name] = value
+		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
+			fields[name] = n
+		}
+	}
+	return fields, nil
+}
+
+func runOverrideSet(cmd *cobra.Command, a *app, o *overrideSetOptions, args []string) error {
+	list, err := o.overrides(a, args)
+	if err != nil {
+		return err
+	}
+	c, err := a.connect(cmd.Context())
+	if err != nil {
+		return err
+	}
+	var putErr error // the overrides stored before it are still printed
+	stored := []api.Override{}
+	for _, override := range list {
+		s, err := c.PutOverride(cmd.Context(), args[0], override, o.options()...)
+		if err != nil {
+			putErr = prefixError("override "+override.Key, err)
+			break
+		}
+		stored = append(stored, s)
+	}
+	if p, err := c.Policy(cmd.Context(), args[0]); err == nil {
+		warnAboutMissingLimits(a.stderr, &p, stored)
+	}
+	return errors.Join(putErr, a.print(map[string]any{"overrides": stored}, func(w io.Writer) {
+		if len(stored) > 0 {
+			writeOverrides(w, stored)
+		}
+	}))
+}
+
+// warnAboutMissingLimits warns about limits of the policy that an override drops. It stays quiet if the policy
+// has only one limit, because the override is obviously meant to replace it.
+func warnAboutMissingLimits(w io.Writer, p *api.Policy, overrides []api.Override) {
+	for _, o := range overrides {
+		var missing []string
+		for _, l := range p.Limits {
+			if !slices.ContainsFunc(o.Limits, func(own api.Limit) bool { return own.Name == l.Name }) {
+				missing = append(missing, l.Name)
+			}
+		}
+		if len(p.Limits) > 1 && len(missing) > 0 {
+			fmt.Fprintf(w, "warning: an override replaces all limits, so %s doesn't have the %s %s of %s\n",
+				o.Key, describe.Plural(len(missing), "limit", "limits"), describe.And(missing), p.Name)
+		}
+	}
+}
