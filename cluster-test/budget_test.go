@@ -16,9 +16,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Each request is estimated at 100 tokens, and costs 103.
-func TestAHundredParallelRequestsKeepABudgetForFortyWhileTheLeaderIsKilled(t *testing.T) {
-	c := shared(t)
+// Each request is estimated at 100 tokens, and costs 103. The budget admits 40 of 100 parallel requests.
+func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
+	c := sharedCluster(t)
 	p := c.nodes[0].putPolicy(t, api.Policy{Name: unique("llm"), Limits: []api.Limit{
 		{Name: "dollars", Algorithm: "fixed_window", Rate: 4000, Per: api.Month, WarnAt: "80%"},
 		{Name: "tokens", Algorithm: "fixed_window", Rate: 10000, Per: api.Month},
@@ -46,30 +46,25 @@ func TestAHundredParallelRequestsKeepABudgetForFortyWhileTheLeaderIsKilled(t *te
 		}
 		return resp.Body.Close()
 	}
-	decided := func(n int64) {
-		eventually(t, "the requests are decided", func() error {
-			if inFlight.Load()+denied.Load() < n {
-				return errNotYet
-			}
-			return nil
-		})
+	waitForDecisions := func(n int64) {
+		waitUntil(t, "the requests are decided", func() bool { return inFlight.Load()+denied.Load() >= n })
 	}
 	leader := c.leaderOf(t, "acme")
-	early := crowd(t, 35, ask)
-	decided(20)
+	waitForEarly := startCallers(t, 35, ask)
+	waitForDecisions(20)
 	leader.kill(t)
-	late := crowd(t, 65, ask)
+	waitForLate := startCallers(t, 65, ask)
 	leader.start(t)
-	decided(100)
+	waitForDecisions(100)
 	release()
-	early()
-	late()
+	waitForEarly()
+	waitForLate()
 	gateway.terminate(t)
 	leader.waitReady(t)
 
 	other := c.others(leader)[0]
 	if l := other.mustPeek(t, p.Name, "acme").Limits; inFlight.Load() != 40 || l[1].Remaining != 10000-40*103 || l[2].Remaining != 100 {
-		t.Errorf("%d requests were in flight, and the limits are %+v", inFlight.Load(), l)
+		t.Errorf("%d requests were in flight, and the limits are %+v; want 40 requests charged 103 tokens each, and all permits free", inFlight.Load(), l)
 	}
 	eventually(t, "there is exactly one warning", func() error {
 		resp, err := http.Get(other.url() + "/v1/events?follow=false")
@@ -93,7 +88,7 @@ func startGateway(t *testing.T, config string) *node {
 		t.Fatalf("%v: %s", err, out)
 	}
 	n.start(t)
-	t.Cleanup(n.end)
+	t.Cleanup(n.killIfRunning)
 	eventually(t, "the gateway listens", func() error { _, err := http.Head(n.url()); return err })
 	return n
 }

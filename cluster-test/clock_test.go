@@ -1,45 +1,44 @@
 package clustertest
 
 import (
-	"bufio"
-	"fmt"
-	"io"
-	"strconv"
-	"strings"
+	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 // The monotonic clocks of all nodes jump by hours or flicker by milliseconds, and leaders change.
 // If a jump counted, it would refill the buckets.
 func TestJumpingClocksChangeNoDecision(t *testing.T) {
-	rng := seeded(t)
+	t.Parallel()
+	rng := newRand(t)
 	clocks := map[*node]*movableClock{}
 	const flicker = 10 * time.Millisecond
-	c := three(t, func(n *node) { useTestBinary(n) })
+	c := newCluster(t, func(n *node) { useTestBinary(n) })
 	for _, n := range c.nodes {
 		clocks[n] = newClock(t, c, n)
 	}
-	c.own(t)
+	c.startForTest(t)
 
-	hourly := c.nodes[0].put(t, unique("hourly"), 100, time.Hour, 100)
-	fast := c.nodes[0].put(t, unique("fast"), 50, time.Second, 20)
+	hourly := c.nodes[0].putBucketPolicy(t, unique("hourly"), 100, time.Hour, 100)
+	fast := c.nodes[0].putBucketPolicy(t, unique("fast"), 50, time.Second, 20)
 	h, cl := newHistory(hourly, fast), c.client(t)
 	// Nodes don't ignore steps of less than a second, so each round can add one flicker.
 	const rounds = 3
 	h.slack = rounds * flicker
-	hourlyLoad := drive(t, cl, h, hourly.Name, []string{"k"}, 3)
-	fastLoad := drive(t, cl, h, fast.Name, []string{"k", "l"}, 6)
+	hourlyLoad := startLoad(t, cl, h, hourly.Name, []string{"k"}, 3)
+	fastLoad := startLoad(t, cl, h, fast.Name, []string{"k", "l"}, 6)
 	jump := func(n *node, d time.Duration) {
 		t.Helper()
 		t.Logf("%v: the clock of %s jumps by %v", h.now().Round(time.Millisecond), n.id, d)
 		if err := clocks[n].jump(d); err != nil {
 			t.Fatal(err)
 		}
-		fastLoad.waitFor(t, 20)
+		fastLoad.waitForAnswers(t, 20)
 	}
 	for round := range rounds {
-		fastLoad.waitFor(t, 50)
+		fastLoad.waitForAnswers(t, 50)
 		leader := c.leaderOf(t, "k")
 		followers := c.others(leader)
 		hours := time.Duration(1+rng.IntN(1000)) * time.Hour
@@ -85,7 +84,7 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 	}
 	hourlyLoad.finish(t)
 	fastLoad.finish(t)
-	h.mustHold(t)
+	h.verify(t)
 
 	elapsed := h.now()
 	if got, most := h.allowed(hourly.Name, "k"), 100+int64(elapsed*100/time.Hour)+1; got < 100 || got > most {
@@ -93,19 +92,23 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 	}
 }
 
-// metric returns the value of a metric without labels.
-func (n *node) metric(name string) (float64, error) {
-	resp, err := plain.Get("http://" + n.http + "/metrics")
-	if err != nil {
-		return 0, err
+// movableClock is a node's clock that a test can move.
+type movableClock struct {
+	file  string
+	shift time.Duration
+}
+
+func newClock(t testing.TB, c *cluster, n *node) *movableClock {
+	t.Helper()
+	m := &movableClock{file: filepath.Join(c.root, n.id+".clock")}
+	if err := m.jump(0); err != nil {
+		t.Fatal(err)
 	}
-	defer resp.Body.Close()
-	lines := bufio.NewScanner(resp.Body)
-	for lines.Scan() {
-		if value, ok := strings.CutPrefix(lines.Text(), name+" "); ok {
-			_, _ = io.Copy(io.Discard, resp.Body)
-			return strconv.ParseFloat(value, 64)
-		}
-	}
-	return 0, fmt.Errorf("node %s has no metric %s", n.id, name)
+	n.env = append(n.env, clockEnv+"="+m.file)
+	return m
+}
+
+func (m *movableClock) jump(d time.Duration) error {
+	m.shift += d
+	return process.SetClock(m.file, m.shift)
 }

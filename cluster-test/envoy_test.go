@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// asRatelimit makes a node run Envoy's service with a limit of 100 per user, and returns its HTTP address.
-func asRatelimit(t *testing.T, n *node) string {
+// useRatelimit makes a node run Envoy's service with a limit of 100 per user, and returns its HTTP address.
+func useRatelimit(t *testing.T, n *node) string {
 	dir, addr := t.TempDir(), freeAddr(t)
 	const config = "{domain: shop, descriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 100}}]}"
 	if err := os.WriteFile(dir+"/shop.yaml", []byte(config), 0o600); err != nil {
@@ -27,12 +27,13 @@ func asRatelimit(t *testing.T, n *node) string {
 func startRatelimit(t *testing.T, env ...string) (*node, string) {
 	n := newNode(t, t.TempDir(), "ratelimit")
 	n.args, n.env = n.args[:1], append([]string{"KUBERNETES_SERVICE_HOST="}, env...)
-	addr := asRatelimit(t, n)
+	addr := useRatelimit(t, n)
 	n.start(t)
-	t.Cleanup(n.end)
+	t.Cleanup(n.killIfRunning)
 	return n, addr
 }
 
+// hit asks the service at addr whether a user may make this many requests.
 func hit(addr, user string, hits int) (allowed bool, err error) {
 	body := fmt.Sprintf(`{"domain": "shop", "descriptors": [{"hits_addend": %d, "entries": [{"key": "user", "value": %q}]}]}`, hits, user)
 	req, _ := http.NewRequest(http.MethodPost, "http://"+addr+"/json", strings.NewReader(body))
@@ -52,24 +53,17 @@ func mustHit(t *testing.T, addr string, hits int, want bool) {
 	t.Helper()
 	eventually(t, "the service responds", func() error { _, err := hit(addr, "ann", 0); return err })
 	if allowed, err := hit(addr, "ann", hits); err != nil || allowed != want {
-		t.Fatalf("%d hits: allowed is %v (%v)", hits, allowed, err)
+		t.Fatalf("%d hits: allowed is %v (%v), want %v", hits, allowed, err, want)
 	}
 }
 
 func TestEnvoyReplicasAdmitExactlyTheLimitWhileTheLeaderIsKilled(t *testing.T) {
-	c, user := shared(t), unique("user")
+	c, user := sharedCluster(t), unique("user")
 	var replicas [2]string
 	for i := range replicas {
 		_, replicas[i] = startRatelimit(t, "RLSTORE_ENDPOINTS="+c.nodes[i].url(), "RLSTORE_TIMEOUT=1m")
 		mustHit(t, replicas[i], 0, true)
 	}
-	lost, _ := startRatelimit(t, "RLSTORE_ENDPOINTS=127.0.0.1:1", "RLSTORE_TIMEOUT=10ms")
-	eventually(t, "a wrong address is reported", func() error {
-		if !strings.Contains(lost.logSince(t, 0), "the ports stay closed") {
-			return errNotYet
-		}
-		return nil
-	})
 	var admitted atomic.Int64
 	c.whileTheLeaderIsKilled(t, "shop user="+user+" year", 4, 10, func(i int, progress func()) error {
 		for range 100 {
@@ -83,39 +77,49 @@ func TestEnvoyReplicasAdmitExactlyTheLimitWhileTheLeaderIsKilled(t *testing.T) {
 		return nil
 	})
 	if admitted.Load() != 100 {
-		t.Errorf("%d requests were admitted", admitted.Load())
+		t.Errorf("%d requests were admitted, want 100", admitted.Load())
 	}
 }
 
 func TestEnvoyReplicasFormACluster(t *testing.T) {
+	t.Parallel()
 	var replicas []string
-	start(t, func(n *node) { replicas = append(replicas, asRatelimit(t, n)) })
+	startCluster(t, func(n *node) { replicas = append(replicas, useRatelimit(t, n)) })
 	for i, addr := range replicas {
 		mustHit(t, addr, 50, i < 2)
 	}
 }
 
-func TestASingleEnvoyServiceKeepsItsCounts(t *testing.T) {
+func TestAnEnvoyServiceRefusesToCountAloneOnKubernetes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	pod, _ := startRatelimit(t, "KUBERNETES_SERVICE_HOST=10.0.0.1")
-	if pod.exit(t) == 0 || !strings.Contains(pod.logSince(t, 0), "RLSTORE_STANDALONE") {
-		t.Errorf("on Kubernetes, the service said: %s", pod.logSince(t, 0))
+	if pod.waitExit(t) == 0 || !strings.Contains(pod.logSince(t, 0), "RLSTORE_STANDALONE") {
+		t.Errorf("want a failure that mentions RLSTORE_STANDALONE, got: %s", pod.logSince(t, 0))
 	}
+}
+
+func TestASingleEnvoyServiceKeepsItsCounts(t *testing.T) {
+	t.Chdir(t.TempDir())
 	spans, env := newCollector(t)
 	n, addr := startRatelimit(t, append(env, "TRACING_ENABLED=true")...)
 	mustHit(t, addr, 99, true)
-	spans.await(t, someSpan, "ShouldRateLimit Execution")
+	spans.waitFor(t, someSpan, "ShouldRateLimit Execution")
 	n.signal(t, syscall.SIGHUP)
-	if code := n.exit(t); code != 0 {
-		t.Errorf("the exit code is %d", code)
+	if code := n.waitExit(t); code != 0 {
+		t.Errorf("exit code %d after SIGHUP, want 0", code)
 	}
 	n.start(t)
 	mustHit(t, addr, 2, false)
 
-	other, addr := startRatelimit(t) // the directory is taken
+	other, addr := startRatelimit(t) // the directory is locked by the first service
 	mustHit(t, addr, 100, true)
 	mustHit(t, addr, 1, false)
 	if log := other.logSince(t, 0); !strings.Contains(log, "in memory") {
-		t.Errorf("without a directory, the service said: %s", log)
+		t.Errorf("want a warning that counts are kept in memory, got: %s", log)
 	}
+}
+
+func TestAnEnvoyServiceReportsAnUnreachableCluster(t *testing.T) {
+	n, _ := startRatelimit(t, "RLSTORE_ENDPOINTS=127.0.0.1:1", "RLSTORE_TIMEOUT=10ms")
+	n.waitForLog(t, 0, "the ports stay closed")
 }

@@ -2,12 +2,16 @@ package clustertest
 
 import (
 	"bytes"
+	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 // sendAs sends a binary batch with a token.
@@ -18,7 +22,7 @@ func (n *node) sendAs(secret string, b *api.Batch) ([]byte, error) {
 	}
 	req.Header.Set("Content-Type", api.MediaBatch)
 	req.Header.Set("Authorization", "Bearer "+secret)
-	resp, err := plain.Do(req)
+	resp, err := httpClient.Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -27,10 +31,10 @@ func (n *node) sendAs(secret string, b *api.Batch) ([]byte, error) {
 }
 
 // A caller makes as many reservations as it can, each for a day. Other callers can still make some.
-func TestACallerCantReserveEverything(t *testing.T) {
-	c := start(t, nil)
+func TestACallerCannotReserveEverything(t *testing.T) {
+	c := startCluster(t, nil)
 	n := c.nodes[0]
-	p := n.put(t, unique("greedy"), 1, year, 1_000_000_000)
+	p := n.putBucketPolicy(t, unique("greedy"), 1, year, 1_000_000_000)
 	token := func(name string) string {
 		var created api.CreatedToken
 		if err := n.call("POST", "/v1/tokens", api.NewToken{Name: name, Role: api.RoleTake}, &created); err != nil {
@@ -68,9 +72,9 @@ func TestACallerCantReserveEverything(t *testing.T) {
 	for made < tooMany && reserve(greedy, api.MaxBatch).Status == api.StatusHeld {
 	}
 	if res := reserve(greedy, 1); res.Code != api.TooManyRequests {
-		t.Errorf("after %d reservations, the caller gets %+v", made, res)
+		t.Errorf("after %d reservations, the caller gets %+v, want %s", made, res, api.TooManyRequests)
 	}
-	eventually(t, "the status warns of the caller", func() error {
+	eventually(t, "the status warns about the caller", func() error {
 		s, err := n.status()
 		if err == nil && !slices.ContainsFunc(s.Nodes, func(n api.ClusterNode) bool { return len(n.Warnings) > 0 }) {
 			return errNotYet
@@ -78,6 +82,88 @@ func TestACallerCantReserveEverything(t *testing.T) {
 		return err
 	})
 	if res := reserve(other, api.MaxBatch); res.Status != api.StatusHeld {
-		t.Errorf("another caller gets %+v", res)
+		t.Errorf("another caller gets %+v, want a reservation", res)
+	}
+}
+
+// Someone invents far more keys than there is memory for.
+func TestInventedKeysDoNotExhaustMemory(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, nil)
+	n, cl := c.nodes[0], c.client(t)
+	var settings api.Settings
+	if err := n.call("GET", "/v1/cluster/settings", nil, &settings); err != nil || settings.BucketMemory < api.MinBucketMemory {
+		t.Fatalf("a new cluster has %s of bucket memory (%v), want at least %v", settings.BucketMemory, err, api.MinBucketMemory)
+	}
+	settings.BucketMemory = 1 << 20
+	if err := retry(func() error { return n.call("PUT", "/v1/cluster/settings", settings, nil) }); err != nil {
+		t.Fatal(err)
+	}
+	metric := func(n *node, name string, shard int) float64 {
+		v, err := n.metric(fmt.Sprintf(`rlstore_shard_%s{shard="%d"}`, name, shard))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return v
+	}
+	eventually(t, "all shards have the new limit", func() error {
+		for shard := 1; shard <= shards; shard++ {
+			// At first, a new shard has no limit, which the metric shows as 0.
+			if limit := metric(n, "bucket_memory_limit_bytes", shard); limit == 0 || limit > 1<<20/shards+api.Slots {
+				return errNotYet
+			}
+		}
+		return nil
+	})
+
+	p, other := n.putBucketPolicy(t, unique("flood"), 1, year, 5), n.putBucketPolicy(t, unique("quiet"), 1, year, 5)
+	take := func(policy, key string) api.Decision {
+		t.Helper()
+		return n.mustTake(t, api.TakeRequest{Policy: policy, Key: key})
+	}
+	first := take(p.Name, "customer")
+	overflow := 0
+	for i := range 20 {
+		var invented []client.Request
+		for k := range 1000 {
+			invented = append(invented, client.Request{Policy: p.Name, Key: fmt.Sprintf("invented-%d-%d", i, k), Cost: 1})
+		}
+		results, err := cl.TakeBatch(context.Background(), invented)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range results {
+			if r.Err != nil {
+				t.Fatal(r.Err)
+			}
+			if r.Source == api.SourceOverflow {
+				overflow++
+			}
+		}
+	}
+	if overflow < 10_000 {
+		t.Errorf("only %d of 20,000 new keys were charged to overflow buckets", overflow)
+	}
+	eventually(t, "the status warns about overflow buckets", func() error {
+		s, err := n.status()
+		if err == nil && !slices.ContainsFunc(s.Nodes, func(n api.ClusterNode) bool {
+			return strings.Contains(strings.Join(n.Warnings, " "), "overflow buckets")
+		}) {
+			return errNotYet
+		}
+		return err
+	})
+	if d := take(p.Name, "customer"); d.Source != api.SourceStore || d.Remaining != first.Remaining-1 {
+		t.Errorf("an existing bucket had %d tokens left, then %d with the source %s", first.Remaining, d.Remaining, d.Source)
+	}
+	if d := take(other.Name, "customer"); d.Source != api.SourceStore || d.Remaining != 4 {
+		t.Errorf("a new key of another policy has %d of 5 tokens left, from source %s, want 4 from the store", d.Remaining, d.Source)
+	}
+	for _, n := range c.nodes {
+		for shard := 1; shard <= shards; shard++ {
+			if used, most := metric(n, "bucket_memory_bytes", shard), metric(n, "bucket_memory_limit_bytes", shard); used > most {
+				t.Errorf("the buckets of shard %d use %.0f bytes on node %s; the limit is %.0f", shard, used, n.id, most)
+			}
+		}
 	}
 }

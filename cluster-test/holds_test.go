@@ -13,32 +13,13 @@ import (
 	"github.com/rlstore/rlstore/client"
 )
 
-// whileTheLeaderIsKilled runs f for n callers. When they have called progress so many times, it
-// kills and restarts the leader of key.
-func (c *cluster) whileTheLeaderIsKilled(t *testing.T, key string, n, times int, f func(i int, progress func()) error) {
-	t.Helper()
-	leader := c.leaderOf(t, key)
-	var done atomic.Int64
-	wait := crowd(t, n, func(i int) error { return f(i, func() { done.Add(1) }) })
-	eventually(t, "the callers make progress", func() error {
-		if done.Load() < int64(times) {
-			return errNotYet
-		}
-		return nil
-	})
-	leader.kill(t)
-	leader.start(t)
-	wait()
-	leader.waitReady(t)
-}
-
 // Callers commit reservations with a higher or lower cost, cancel them, or leave them open. The
 // bucket loses exactly what was committed or is still reserved.
 func TestReservationsAreExactWhileTheLeaderIsKilled(t *testing.T) {
-	rng := seeded(t)
-	c := shared(t)
+	rng := newRand(t)
+	c := sharedCluster(t)
 	const burst = 1_000_000
-	p := c.nodes[0].put(t, unique("reservations"), 1, year, burst)
+	p := c.nodes[0].putBucketPolicy(t, unique("reservations"), 1, year, burst)
 	cl := c.client(t)
 	const callers, rounds = 20, 20
 	var committed, outstanding atomic.Int64
@@ -71,7 +52,7 @@ func TestReservationsAreExactWhileTheLeaderIsKilled(t *testing.T) {
 				return fmt.Errorf("settle %s: %w", h.ID, err)
 			}
 			if s.Committed != cost || s.Committed != h.Cost-s.Refunded+s.Charged {
-				return fmt.Errorf("a reservation of %d settled by %d: %+v", h.Cost, cost, s)
+				return fmt.Errorf("a reservation of %d was settled at %d: %+v", h.Cost, cost, s)
 			}
 			committed.Add(s.Committed)
 			if r.IntN(3) == 0 { // a settled reservation can't change
@@ -95,22 +76,18 @@ func TestReservationsAreExactWhileTheLeaderIsKilled(t *testing.T) {
 	}
 }
 
-// It counts permits from the answer to acquire until the call of release.
+// A permit counts as held from the moment Acquire returns until Release is called.
 func TestPermitsNeverExceedSlotsWhileTheLeaderIsKilled(t *testing.T) {
-	c := shared(t)
+	c := sharedCluster(t)
 	const slots = 5
 	name := unique("permits")
 	limits := []api.Limit{{Name: "jobs", Algorithm: "concurrency", Max: slots}}
-	if err := retry(func() error {
-		return c.nodes[0].call("PUT", "/v1/policies/"+name, api.Policy{Name: name, Limits: limits}, nil)
-	}); err != nil {
-		t.Fatal(err)
-	}
+	c.nodes[0].putPolicy(t, api.Policy{Name: name, Limits: limits})
 	cl := c.client(t)
-	var alive, given, denied atomic.Int64
+	var held, given, denied atomic.Int64
 	c.whileTheLeaderIsKilled(t, "k", 20, 60, func(_ int, progress func()) error {
 		ctx := context.Background()
-		for mine := 0; mine < 10; {
+		for acquired := 0; acquired < 10; {
 			p, err := cl.Acquire(ctx, name, "k", client.TTL(time.Hour))
 			if err != nil {
 				return fmt.Errorf("acquire: %w", err)
@@ -119,16 +96,16 @@ func TestPermitsNeverExceedSlotsWhileTheLeaderIsKilled(t *testing.T) {
 				denied.Add(1)
 				continue
 			}
-			mine++
+			acquired++
 			given.Add(1)
-			if n := alive.Add(1); n > slots {
+			if n := held.Add(1); n > slots {
 				return fmt.Errorf("%d permits are held, but there are %d slots", n, slots)
 			}
 			progress()
 			if err := p.Renew(ctx, time.Hour); err != nil {
 				return fmt.Errorf("renew: %w", err)
 			}
-			alive.Add(-1)
+			held.Add(-1)
 			if err := p.Release(ctx); err != nil {
 				return fmt.Errorf("release: %w", err)
 			}
@@ -149,20 +126,16 @@ func TestPermitsNeverExceedSlotsWhileTheLeaderIsKilled(t *testing.T) {
 // KeepAlive renews a permit. When the holder is gone, the permit expires.
 func TestAPermitLivesAsLongAsItsHolder(t *testing.T) {
 	t.Parallel() // mostly waits
-	c := shared(t)
+	c := sharedCluster(t)
 	name := unique("holders")
-	if err := retry(func() error {
-		return c.nodes[0].call("PUT", "/v1/policies/"+name, api.Policy{Name: name, Limits: []api.Limit{{Algorithm: "concurrency", Max: 1}}}, nil)
-	}); err != nil {
-		t.Fatal(err)
-	}
+	c.nodes[0].putPolicy(t, api.Policy{Name: name, Limits: []api.Limit{{Algorithm: "concurrency", Max: 1}}})
 	cl, ctx := c.client(t), context.Background()
 	// keptAlive reports whether a permit for key outlives its TTL. On a slow machine, the renewal
 	// can be too late for a short TTL.
 	keptAlive := func(key string, ttl time.Duration) (*client.Permit, bool) {
 		first, err := cl.Acquire(ctx, name, key, client.TTL(ttl))
 		if err != nil || !first.Allowed {
-			t.Fatalf("%+v, %v", first, err)
+			t.Fatalf("acquire returned %+v (%v), want a permit", first, err)
 		}
 		held, stop := first.KeepAlive(ctx)
 		defer stop()
@@ -181,7 +154,8 @@ func TestAPermitLivesAsLongAsItsHolder(t *testing.T) {
 	ttl := 3 * time.Second
 	first, ok := keptAlive(ttl.String(), ttl)
 	for !ok {
-		if ttl *= 2; ttl > patience {
+		ttl *= 2
+		if ttl > waitTimeout {
 			t.Fatal("KeepAlive does not keep a permit")
 		}
 		first, ok = keptAlive(ttl.String(), ttl)
@@ -197,7 +171,7 @@ func TestAPermitLivesAsLongAsItsHolder(t *testing.T) {
 		return nil
 	})
 	if err := first.Renew(ctx, ttl); !errors.Is(err, client.ErrAlreadySettled) {
-		t.Errorf("renew of an expired permit: %v", err)
+		t.Errorf("renew of an expired permit: %v, want %v", err, client.ErrAlreadySettled)
 	}
 	held, _ := first.KeepAlive(ctx)
 	<-held.Done()

@@ -1,10 +1,13 @@
 package clustertest
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"strconv"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -12,40 +15,46 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
-// scratch is the directory of this run. It has the binary and the nodes' files.
+// scratchDir is the directory of this run. It holds the binary and the nodes' files.
 // RLSTORE_CLUSTERTEST_KEEP=1 keeps it.
-var scratch string
+var scratchDir string
 
-// rlstore is the path of the binary under test.
-var rlstore string
+// rlstoreBinary is the path of the binary under test.
+var rlstoreBinary string
 
 func TestMain(m *testing.M) {
 	if os.Getenv(nodeEnv) != "" {
-		os.Exit(serve(os.Args[1:]))
+		if err := serve(os.Args[1:]); err != nil {
+			fmt.Fprintln(os.Stderr, "Error:", err)
+			os.Exit(1)
+		}
+		os.Exit(0)
 	}
 	os.Exit(run(m))
 }
 
 func run(m *testing.M) int {
 	var err error
-	if scratch, err = os.MkdirTemp("", "rlstore-clustertest-"); err != nil {
+	if scratchDir, err = os.MkdirTemp("", "rlstore-clustertest-"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	if os.Getenv("RLSTORE_CLUSTERTEST_KEEP") == "" {
-		defer os.RemoveAll(scratch)
+		defer os.RemoveAll(scratchDir)
 	} else {
-		fmt.Fprintln(os.Stderr, "keeping", scratch)
+		fmt.Fprintln(os.Stderr, "keeping", scratchDir)
 	}
-	rlstore = filepath.Join(scratch, "rlstore")
-	build := exec.Command("go", "build", "-o", rlstore, "github.com/rlstore/rlstore/cmd/rlstore")
+	rlstoreBinary = filepath.Join(scratchDir, "rlstore")
+	build := exec.Command("go", "build", "-o", rlstoreBinary, "github.com/rlstore/rlstore/cmd/rlstore")
 	build.Stdout, build.Stderr = os.Stderr, os.Stderr
 	if err := build.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "building rlstore:", err)
 		return 1
 	}
+	// Parallel tests mostly wait for elections, so run more of them than a small machine has cores.
+	flag.Set("test.parallel", strconv.Itoa(max(3, runtime.GOMAXPROCS(0))))
 	code := m.Run()
-	endShared()
+	killShared()
 	if err := goleak.Find(goleak.IgnoreAnyFunction(process.Spawner)); err != nil && code == 0 {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

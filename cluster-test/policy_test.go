@@ -8,13 +8,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// When a change of a policy returns, every reachable node applies it, also while a node is down.
+// This also holds while a node is down.
 func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
-	c := shared(t)
+	c := sharedCluster(t)
 	name := unique("team/edited")
-	// usesPolicy returns an error unless n decides a take by this revision.
+	// usesPolicy returns an error unless n decides a take with this revision.
 	usesPolicy := func(n *node, p api.Policy, key string) error {
-		d, err := n.takeOnce(api.TakeRequest{Policy: name, Key: key})
+		d, err := n.takeWithRetry(api.TakeRequest{Policy: name, Key: key})
 		if err != nil {
 			return fmt.Errorf("take through %s after revision %d was written: %w", n.id, p.Revision, err)
 		}
@@ -24,11 +24,11 @@ func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
 		}
 		return nil
 	}
-	round := func(up []*node, i int) api.Policy {
+	editAndCheck := func(up []*node, i int) api.Policy {
 		t.Helper()
 		writer := up[i%len(up)]
-		p := writer.put(t, name, 1, year, int64(100+i))
-		crowd(t, len(up), func(j int) error { return usesPolicy(up[j], p, fmt.Sprint(i)) })()
+		p := writer.putBucketPolicy(t, name, 1, year, int64(100+i))
+		startCallers(t, len(up), func(j int) error { return usesPolicy(up[j], p, fmt.Sprint(i)) })()
 		if i%4 == 3 {
 			repeated := false
 			err := retry(func() error {
@@ -42,8 +42,8 @@ func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
 			if err != nil {
 				t.Fatalf("delete through %s: %v", writer.id, err)
 			}
-			crowd(t, len(up), func(j int) error {
-				_, err := up[j].takeOnce(api.TakeRequest{Policy: name, Key: fmt.Sprint(i)})
+			startCallers(t, len(up), func(j int) error {
+				_, err := up[j].takeWithRetry(api.TakeRequest{Policy: name, Key: fmt.Sprint(i)})
 				if err == nil || api.AsProblem(err).Code != api.UnknownPolicy {
 					return fmt.Errorf("take through %s after the delete: %v, want %s", up[j].id, err, api.UnknownPolicy)
 				}
@@ -53,7 +53,7 @@ func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
 		return p
 	}
 	for i := range 40 {
-		round(c.nodes, i)
+		editAndCheck(c.nodes, i)
 	}
 	down := c.leader(t, 0)
 	up := c.others(down)
@@ -61,7 +61,7 @@ func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
 	c.leader(t, 0, up...)
 	var last api.Policy
 	for i := range 11 {
-		last = round(up, 100+i)
+		last = editAndCheck(up, 100+i)
 	}
 	down.start(t)
 	down.waitReady(t)
@@ -78,10 +78,10 @@ func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
 	}
 }
 
-// Policies are written while a node is down. When it starts, it can say that it is not ready, but not
-// that these policies don't exist.
+// Policies are written while a node is down. While it starts, it may say that it is not ready, but it must
+// never say that they don't exist.
 func TestAStartingNodeKnowsAllPolicies(t *testing.T) {
-	c := shared(t)
+	c := sharedCluster(t)
 	for round := range 4 {
 		n := c.nodes[round%3]
 		n.kill(t)
@@ -90,7 +90,7 @@ func TestAStartingNodeKnowsAllPolicies(t *testing.T) {
 		var name string
 		for i := range 10 {
 			name = unique("starting")
-			up[i%2].put(t, name, 1, year, 100)
+			up[i%2].putBucketPolicy(t, name, 1, year, 100)
 		}
 		n.start(t)
 		answered := 0

@@ -12,7 +12,7 @@ import (
 
 // Callers use many keys, all nodes, and both kinds of clients. Anonymous takes have a pool of their own.
 func TestTakesThroughAllNodesAdmitExactlyThePool(t *testing.T) {
-	c := shared(t)
+	c := sharedCluster(t)
 	limits := func(burst int64) []api.Limit { return []api.Limit{{Rate: 1, Per: api.Duration(year), Burst: burst}} }
 	p := c.nodes[0].putPolicy(t, api.Policy{
 		Name: unique("pool"), Limits: limits(20), Pool: limits(300),
@@ -21,10 +21,10 @@ func TestTakesThroughAllNodesAdmitExactlyThePool(t *testing.T) {
 	cl := c.client(t)
 	var named, anonymous atomic.Int64
 	var keys [50]atomic.Int64
-	crowd(t, 3000, func(i int) error {
+	startCallers(t, 3000, func(i int) error {
 		key, isAnonymous, allowed := fmt.Sprint("key", i%50), i%3 == 0, false
 		if i%2 == 0 {
-			d, err := c.nodes[i%3].takeOnce(api.TakeRequest{Policy: p.Name, Key: key, Anonymous: isAnonymous})
+			d, err := c.nodes[i%3].takeWithRetry(api.TakeRequest{Policy: p.Name, Key: key, Anonymous: isAnonymous})
 			if err != nil {
 				return err
 			}
@@ -61,13 +61,13 @@ func TestTakesThroughAllNodesAdmitExactlyThePool(t *testing.T) {
 }
 
 func TestAtomicBatchesAndHoldsUseThePool(t *testing.T) {
-	c := shared(t)
+	c := sharedCluster(t)
 	p := c.nodes[0].putPolicy(t, api.Policy{
 		Name:   unique("pool-holds"),
 		Limits: []api.Limit{{Rate: 1, Per: api.Duration(year), Burst: 20}}, Pool: []api.Limit{{Rate: 1, Per: api.Duration(year), Burst: 30}},
 	})
 	cl, ctx := c.client(t), context.Background()
-	left := func(want int64) {
+	checkPool := func(want int64) {
 		t.Helper()
 		if s, err := cl.Peek(ctx, p.Name, "other"); err != nil || s.Remaining != want || s.LimitName != "pool" {
 			t.Errorf("the pool has %d of %s left, want %d: %v", s.Remaining, s.LimitName, want, err)
@@ -76,18 +76,18 @@ func TestAtomicBatchesAndHoldsUseThePool(t *testing.T) {
 	// This client doesn't know the policy yet, and the keys would be in different shards without a pool.
 	results, err := cl.TakeBatch(ctx, []client.Request{{Policy: p.Name, Key: keyIn(1, "a"), Cost: 5}, {Policy: p.Name, Key: keyIn(2, "b"), Cost: 10}}, client.Atomic())
 	if err != nil || !results[0].Allowed || !results[1].Allowed {
-		t.Fatalf("%+v %v", results, err)
+		t.Fatalf("the batch returned %+v (%v), want both takes allowed", results, err)
 	}
-	left(15)
+	checkPool(15)
 	for shard := range uint32(shards) {
 		r, err := cl.Reserve(ctx, p.Name, keyIn(shard+1, "r"), 10)
 		if err != nil || !r.Allowed {
-			t.Fatalf("%+v %v", r, err)
+			t.Fatalf("reserve returned %+v (%v), want it allowed", r, err)
 		}
-		left(5)
+		checkPool(5)
 		if _, err := r.Cancel(ctx); err != nil {
 			t.Fatal(err)
 		}
-		left(15)
+		checkPool(15)
 	}
 }

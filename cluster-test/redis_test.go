@@ -13,8 +13,9 @@ import (
 )
 
 func TestRedisConnectionsKeepALimitWhileTheLeaderIsKilled(t *testing.T) {
+	t.Parallel()
 	ports := map[*node]string{}
-	c := start(t, func(n *node) {
+	c := startCluster(t, func(n *node) {
 		ports[n] = freeAddr(t)
 		n.args = append(n.args, "--redis-addr="+ports[n])
 	})
@@ -23,7 +24,7 @@ func TestRedisConnectionsKeepALimitWhileTheLeaderIsKilled(t *testing.T) {
 	c.whileTheLeaderIsKilled(t, "rate:k", 64, 100, func(i int, progress func()) error {
 		r := redis.NewClient(&redis.Options{Addr: ports[c.nodes[i%3]], MaxRetries: -1})
 		defer r.Close()
-		for end := time.Now().Add(patience); time.Now().Before(end); progress() {
+		for end := time.Now().Add(waitTimeout); time.Now().Before(end); progress() {
 			switch result, err := redis_rate.NewLimiter(r).Allow(t.Context(), "k", limit); {
 			case err == nil && result.Allowed == 0:
 				return nil
@@ -38,6 +39,6 @@ func TestRedisConnectionsKeepALimitWhileTheLeaderIsKilled(t *testing.T) {
 		return errors.New("the bucket never ran out")
 	})
 	if n := admitted.Load(); n > 2000 || n+unknown.Load() < 2000 {
-		t.Errorf("%d requests were admitted, and %d have an unknown outcome", n, unknown.Load())
+		t.Errorf("%d requests were admitted, and %d have an unknown outcome; want 2000 admitted, less at most the unknown ones", n, unknown.Load())
 	}
 }

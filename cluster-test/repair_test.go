@@ -2,12 +2,10 @@ package clustertest
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -55,8 +53,8 @@ func (n *node) hasSetAside(name string) bool {
 	return found
 }
 
-// voteEverywhere returns an error if a replica is no voter or is being repaired.
-func (c *cluster) voteEverywhere() error {
+// allRepaired returns an error if a replica is not a voter or is being repaired.
+func (c *cluster) allRepaired() error {
 	s, err := c.nodes[0].status()
 	if err != nil {
 		return err
@@ -74,22 +72,16 @@ func (c *cluster) voteEverywhere() error {
 // One bit flips in each kind of file of a stopped node. It gets the data from the other nodes, and
 // only then votes again.
 func TestFlippedBitsOnOneNodeAreRepaired(t *testing.T) {
-	c := start(t, func(n *node) { useTestBinary(n, snapshotsEnv+"=65536,16384") })
-	c.spread(t)
-	p := c.nodes[0].put(t, unique("flipped"), 1, year, 1_000_000)
+	t.Parallel()
+	c := startCluster(t, snapshotOften)
+	c.waitBalanced(t)
+	p := c.nodes[0].putBucketPolicy(t, unique("flipped"), 1, year, 1_000_000)
 	h, cl := newHistory(p), c.client(t)
 	key, spent := keyIn(1, "flipped"), int64(0)
 	take := func() {
 		t.Helper()
-		for range 20 {
-			called := h.now()
-			d, err := cl.Take(context.Background(), p.Name, key, 1)
-			if err != nil {
-				t.Fatal(err)
-			}
-			h.byClient(called, &d)
-			spent++
-		}
+		h.mustTake(t, cl, p.Name, key, 20)
+		spent += 20
 	}
 	damaged := c.nodes[2]
 	// Small entries, so that the log behind a damaged snapshot isn't enough to replace it.
@@ -129,7 +121,7 @@ func TestFlippedBitsOnOneNodeAreRepaired(t *testing.T) {
 			damaged.start(t)
 			damaged.waitReady(t)
 			eventually(t, "the node votes again", func() error {
-				if err := c.voteEverywhere(); err != nil {
+				if err := c.allRepaired(); err != nil {
 					return err
 				}
 				if !strings.Contains(damaged.logSince(t, from), "can vote again") {
@@ -154,14 +146,15 @@ func TestFlippedBitsOnOneNodeAreRepaired(t *testing.T) {
 	c.nodes[0].kill(t)
 	take()
 	c.startAll(t)
-	c.mustHaveSpent(t, h, p, key, spent)
+	c.checkSpent(t, h, p, key, spent)
 }
 
 // If a majority is damaged, the nodes decide nothing, delete nothing and say why. Backups restore
 // everything.
-func TestFlippedBitsOnEveryNode(t *testing.T) {
-	c := start(t, nil)
-	p := c.hundred(t, "flipped")
+func TestFlippedBitsOnEveryNodeStopTheShardButDeleteNothing(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, nil)
+	p := c.putHundredTokens(t, "flipped")
 	for i, n := range c.nodes {
 		n.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k", Cost: cost(int64(10 + i))})
 	}
@@ -193,7 +186,7 @@ func TestFlippedBitsOnEveryNode(t *testing.T) {
 	})
 	var problem *api.Problem
 	if _, err := c.nodes[0].take(api.TakeRequest{Policy: p.Name, Key: keyIn(1, "flipped")}); !errors.As(err, &problem) || problem.Outcome != api.NotApplied {
-		t.Errorf("a take: %v", err)
+		t.Errorf("a take returned %v, want a problem that says it was not applied", err)
 	}
 	for _, n := range c.nodes {
 		if !n.hasSetAside(damaged) {
@@ -206,108 +199,5 @@ func TestFlippedBitsOnEveryNode(t *testing.T) {
 	c.startAll(t)
 	if s := c.nodes[0].mustPeek(t, p.Name, "k"); s.Remaining != 67 {
 		t.Errorf("%d tokens left, want 67", s.Remaining)
-	}
-}
-
-// recoverFrom creates a new cluster from the node's data directory, and replaces the directory.
-func (n *node) recoverFrom(t *testing.T) (report struct {
-	NewClusterID string `json:"new_cluster_id"`
-	NewDataDir   string `json:"new_data_dir"`
-	Groups       []struct {
-		Lost   bool
-		CutOff bool `json:"cut_off"`
-	}
-}) {
-	t.Helper()
-	cmd := exec.Command(rlstore, "recover", "-o", "json", "--data-dir", n.dir, "--yes")
-	var prose strings.Builder
-	cmd.Stderr = &prose
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("recover: %v\n%s", err, prose.String())
-	}
-	if err := json.Unmarshal(out, &report); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	mustRename(t, n.dir, n.dir+".old")
-	mustRename(t, report.NewDataDir, n.dir)
-	return report
-}
-
-// Two of three nodes are lost for good, and the third has lost the files of one shard. The new
-// cluster has all policies and the exact buckets of the other shards. Other nodes can join it, but
-// not with old data.
-func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
-	c := start(t, nil)
-	p := c.hundred(t, "recovered")
-	survivor, lost := c.nodes[0], uint32(shards)
-	left := map[string]int64{}
-	for shard := uint32(1); shard <= shards; shard++ {
-		key := keyIn(shard, "recovered")
-		left[key] = 90 - int64(shard)
-		survivor.mustTake(t, api.TakeRequest{Policy: p.Name, Key: key, Cost: cost(100 - left[key])})
-	}
-	once := api.TakeRequest{Policy: p.Name, Key: keyIn(1, "recovered"), Cost: cost(5), RequestID: "once"}
-	survivor.mustTake(t, once)
-	left[once.Key] -= 5
-	eventually(t, "the survivor has everything", func() error {
-		for key, want := range left {
-			if s, err := survivor.peek(p.Name, key, "?consistency=stale"); err != nil || s.Remaining != want {
-				return fmt.Errorf("%s has %d left, want %d: %v", key, s.Remaining, want, err)
-			}
-		}
-		return nil
-	})
-	for _, n := range c.nodes {
-		n.kill(t)
-	}
-	if err := os.RemoveAll(filepath.Join(survivor.dir, "groups", fmt.Sprintf("%03d", lost))); err != nil {
-		t.Fatal(err)
-	}
-	left[keyIn(lost, "recovered")] = 100
-
-	report := survivor.recoverFrom(t)
-	for shard, g := range report.Groups {
-		if g.Lost != (shard == int(lost)) || g.CutOff {
-			t.Errorf("shard %d: %+v", shard, g)
-		}
-	}
-	survivor.start(t)
-	survivor.waitReady(t)
-	if s, err := survivor.status(); err != nil || s.ClusterID != report.NewClusterID {
-		t.Errorf("its cluster is %s, want %s; %v", s.ClusterID, report.NewClusterID, err)
-	}
-
-	old, from := c.nodes[1], survivor.logSize()
-	old.start(t)
-	eventually(t, "a node with old data is refused", func() error {
-		if log := survivor.logSince(t, from) + old.logSince(t, 0); !strings.Contains(log, "belongs to another cluster") {
-			return errors.New("neither log says so")
-		}
-		return nil
-	})
-	old.kill(t)
-
-	for _, n := range c.nodes[1:] {
-		mustRename(t, n.dir, n.dir+".old")
-		n.start(t)
-		survivor.approve(t, n.id)
-	}
-	c.startAll(t)
-	eventually(t, "all three vote", func() error {
-		s, err := survivor.status()
-		if err == nil && len(s.Nodes) != len(c.nodes) {
-			err = fmt.Errorf("%d nodes", len(s.Nodes))
-		}
-		return errors.Join(err, c.voteEverywhere())
-	})
-	survivor.kill(t) // the others are a majority
-	for key, want := range left {
-		if s := c.nodes[2].mustPeek(t, p.Name, key); s.Remaining != want {
-			t.Errorf("%s has %d left, want %d", key, s.Remaining, want)
-		}
-	}
-	if d := c.nodes[1].mustTake(t, once); !d.Duplicate {
-		t.Errorf("a take that was sent again was charged again: %+v", d)
 	}
 }

@@ -12,26 +12,17 @@ import (
 
 // A node is down until the other nodes have deleted the log entries that it needs.
 func TestANodeCatchesUpFromASnapshot(t *testing.T) {
-	c := start(t, func(n *node) { useTestBinary(n, snapshotsEnv+"=65536,16384") })
-	c.spread(t)
+	t.Parallel()
+	c := startCluster(t, snapshotOften)
+	c.waitBalanced(t)
 	away := c.nodes[2]
-	p := c.nodes[0].put(t, unique("away"), 1, year, 1_000_000)
+	p := c.nodes[0].putBucketPolicy(t, unique("away"), 1, year, 1_000_000)
 	h, cl := newHistory(p), c.client(t)
-	var keys []string
-	for shard := range uint32(shards) {
-		keys = append(keys, keyIn(shard+1, "away"))
-	}
+	keys := keyPerShard("away")
 	take := func() {
 		t.Helper()
 		for _, key := range keys {
-			for range 20 {
-				called := h.now()
-				d, err := cl.Take(context.Background(), p.Name, key, 1)
-				if err != nil {
-					t.Fatal(err)
-				}
-				h.byClient(called, &d)
-			}
+			h.mustTake(t, cl, p.Name, key, 20)
 		}
 	}
 	take()
@@ -105,9 +96,9 @@ func TestANodeCatchesUpFromASnapshot(t *testing.T) {
 		}
 	}
 
-	c.spread(t) // so that it leads a shard again
+	c.waitBalanced(t) // so that it leads a shard again
 	take()
 	for _, key := range keys {
-		c.mustHaveSpent(t, h, p, key, 60)
+		c.checkSpent(t, h, p, key, 60)
 	}
 }

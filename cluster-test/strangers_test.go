@@ -2,32 +2,40 @@ package clustertest
 
 import (
 	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
 	"net"
+	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/rlstore/rlstore/api"
 )
 
-// Strangers hold 3,000 silent connections to the port for nodes, and connect again when they lose
-// one. The node may only have 1,024 open files, as on many systems.
+// Strangers hold 3,000 silent connections to a node's Raft port, and reconnect when they lose one. The node
+// is limited to 1,024 open files, as on many systems.
 func TestSilentConnectionsDoNotKeepANodeFromBecomingReady(t *testing.T) {
 	for _, name := range []string{"plaintext", "TLS"} {
 		t.Run(name, func(t *testing.T) {
-			c := three(t, nil)
+			c := newCluster(t, nil)
 			if name == "TLS" {
-				for n, certs := range c.certify(t) {
+				for n, certs := range c.createCerts(t) {
 					n.args, n.tls = append(n.args, certs), true
 				}
 			}
 			victim := c.nodes[0]
 			victim.args = append([]string{"-c", `ulimit -n 1024 && exec "$0" "$@"`, victim.bin}, victim.args...)
 			victim.bin = "/bin/sh"
-			c.own(t)
+			c.startForTest(t)
 			victim.terminate(t)
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
 			var connected atomic.Int64
-			wait := crowd(t, 3000, func(int) error {
+			wait := startCallers(t, 3000, func(int) error {
 				for ctx.Err() == nil {
 					conn, err := new(net.Dialer).DialContext(ctx, "tcp", victim.raft)
 					if err != nil {
@@ -43,15 +51,178 @@ func TestSilentConnectionsDoNotKeepANodeFromBecomingReady(t *testing.T) {
 				return nil
 			})
 			victim.start(t)
-			eventually(t, "all strangers have connected", func() error {
-				if connected.Load() < 3000 {
-					return errNotYet
-				}
-				return nil
-			})
+			waitUntil(t, "all strangers have connected", func() bool { return connected.Load() >= 3000 })
 			victim.waitReady(t)
 			stop()
 			wait()
 		})
 	}
+}
+
+func TestStrangersGetNoDataAndNoVote(t *testing.T) {
+	c := startCluster(t, nil)
+	p := c.putHundredTokens(t, "private")
+	if _, err := c.nodes[0].take(api.TakeRequest{Policy: p.Name, Key: "secret"}); err != nil {
+		t.Fatal(err)
+	}
+	// More than half of all nodes would be strangers.
+	var strangers []*node
+	for i := range 4 {
+		s := newNode(t, c.root, fmt.Sprintf("s%d", i), "--bootstrap-expect=3", "--join="+c.nodes[0].raft)
+		t.Cleanup(s.killIfRunning)
+		s.start(t)
+		strangers = append(strangers, s)
+	}
+	for _, n := range c.nodes {
+		eventually(t, "every member lists the strangers", func() error {
+			s, err := n.status()
+			if err != nil || len(s.Waiting) != len(strangers) {
+				return fmt.Errorf("waiting: %+v, %w", s.Waiting, err)
+			}
+			return nil
+		})
+	}
+	for _, s := range strangers {
+		eventually(t, "a stranger says what to do", func() error {
+			command := "run 'rlstore cluster approve " + s.id + "'"
+			if err := s.ready(); err == nil || !strings.Contains(err.Error(), command) || !strings.Contains(s.logSince(t, 0), command) {
+				return fmt.Errorf("ready: %v", err)
+			}
+			return nil
+		})
+		var top api.Top
+		if err := s.call("GET", "/v1/top?by=taken", nil, &top); err != nil || len(top.Keys) > 0 {
+			t.Errorf("a stranger knows the keys %+v, %v", top.Keys, err)
+		}
+		if err := s.call("GET", "/v1/policies", nil, nil); api.AsProblem(err).Code != api.NoLeader {
+			t.Errorf("a stranger was asked for the policies: %v, want %s", err, api.NoLeader)
+		}
+	}
+	if err := strangers[0].call("POST", "/v1/cluster/members", api.MemberRequest{ID: "s0"}, nil); err == nil {
+		t.Error("a stranger has approved itself")
+	}
+	for _, s := range strangers {
+		s.kill(t)
+	}
+	if err := c.allVote(); err != nil {
+		t.Error(err)
+	}
+	if _, err := c.nodes[1].take(api.TakeRequest{Policy: p.Name, Key: "secret"}); err != nil {
+		t.Errorf("after the strangers have left: %v", err)
+	}
+}
+
+// A member of another cluster restarts with --join pointing at this one. Both clusters keep working.
+func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
+	c := sharedCluster(t)
+	p := c.putHundredTokens(t, "strangers")
+	before, err := c.nodes[0].status()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	root, err := os.MkdirTemp(c.root, "stranger-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	stranger := newNode(t, root, "stranger", "--bootstrap-expect=1")
+	t.Cleanup(stranger.killIfRunning)
+	stranger.start(t)
+	stranger.waitReady(t)
+	other := stranger.putBucketPolicy(t, unique("strangers"), 1, year, 50)
+	stranger.mustTake(t, api.TakeRequest{Policy: other.Name, Key: "k", Cost: cost(20)})
+	stranger.terminate(t)
+
+	from := c.nodes[0].logSize()
+	strangerFrom := stranger.logSize()
+	stranger.args = append(stranger.args, "--join="+c.nodes[0].raft)
+	stranger.start(t)
+	stranger.waitReady(t)
+	eventually(t, "both sides log the mistake", func() error {
+		if log := c.nodes[0].logSince(t, from); !strings.Contains(log, "another cluster") || !strings.Contains(log, "stranger") {
+			return errors.New("n1 has not logged it")
+		}
+		if log := stranger.logSince(t, strangerFrom); !strings.Contains(log, "another cluster") {
+			return errors.New("the other node has not logged it")
+		}
+		return nil
+	})
+
+	if d := c.nodes[1].mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k"}); d.Remaining != 99 {
+		t.Errorf("%d tokens left in this cluster, want 99", d.Remaining)
+	}
+	if d := stranger.mustTake(t, api.TakeRequest{Policy: other.Name, Key: "k"}); d.Remaining != 29 {
+		t.Errorf("%d tokens left in the other cluster, want 29", d.Remaining)
+	}
+	after, err := c.nodes[0].status()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(after.Nodes) != 3 || after.ClusterID != before.ClusterID {
+		t.Errorf("the cluster is now %+v, was %+v", after.Nodes, before.Nodes)
+	}
+}
+
+// Garbage and half-open connections on both ports of all nodes fail no take, and the nodes close
+// them.
+func TestGarbageOnThePortsDoesNoHarm(t *testing.T) {
+	rng := newRand(t)
+	c := sharedCluster(t)
+	p := c.putHundredTokens(t, "garbage")
+	noise := func(n int) []byte {
+		b := make([]byte, n)
+		for i := 0; i+8 <= n; i += 8 {
+			binary.LittleEndian.PutUint64(b[i:], rng.Uint64())
+		}
+		return b
+	}
+	hello := func(protocol, version byte, rest []byte) []byte {
+		return append([]byte{protocol, version}, rest...)
+	}
+	huge := append(binary.AppendUvarint(noise(20), 1<<62), noise(64)...)
+	messages := [][]byte{
+		{}, {0}, {'R'}, {'C', 1}, // half open
+		hello('R', 1, noise(7)), hello('C', 1, noise(200)), hello('R', 1, huge), hello('R', 9, nil),
+		[]byte("GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"), []byte("POST /v1/take HTTP/1.1\r\nHost: x\r\n"),
+		[]byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"),
+		noise(16), noise(64 << 10), make([]byte, 64<<10),
+	}
+	var open []net.Conn
+	defer func() {
+		for _, conn := range open {
+			conn.Close()
+		}
+	}()
+	for _, n := range c.nodes {
+		for _, addr := range []string{n.http, n.raft} {
+			for range 4 {
+				for _, m := range messages {
+					conn, err := net.Dial("tcp", addr)
+					if err != nil {
+						t.Fatalf("dial %s of %s: %v", addr, n.id, err)
+					}
+					open = append(open, conn)
+					// Writing may fail, because the node can close the connection.
+					_ = conn.SetWriteDeadline(time.Now().Add(time.Second))
+					_, _ = conn.Write(m)
+				}
+			}
+		}
+	}
+	h := newHistory(p)
+	startCallers(t, 150, func(i int) error {
+		return h.takeOverHTTP(c.nodes[i%3], p.Name, "k")
+	})()
+	c.checkSpent(t, h, p, "k", 100)
+	for _, n := range c.nodes {
+		n.waitReady(t) // a shard is briefly unavailable while leaders are rebalanced
+	}
+	deadline := time.Now().Add(waitTimeout)
+	for _, conn := range open {
+		_ = conn.SetReadDeadline(deadline)
+		if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%s did not close a garbage connection within %v", conn.RemoteAddr(), waitTimeout)
+		}
+	}
+	c.checkSpent(t, h, p, "k", 100)
 }

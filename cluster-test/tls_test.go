@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/client"
 )
 
-// certify creates a certificate for each node, and returns what the nodes need to use it.
-func (c *cluster) certify(t testing.TB) (flags map[*node]string) {
+// createCerts creates a certificate for each node, and returns the flag that makes the node use it.
+func (c *cluster) createCerts(t testing.TB) (flags map[*node]string) {
 	t.Helper()
 	dir := c.root + "/certs"
 	if err := certs.CreateCA(dir); err != nil {
@@ -43,7 +43,7 @@ func (c *cluster) secureClient(t testing.TB) *client.Client {
 	for _, n := range c.nodes {
 		urls = append(urls, "https://"+n.http)
 	}
-	cl, err := client.New(urls, client.WithTimeout(patience), client.WithTLS(&tls.Config{RootCAs: roots}))
+	cl, err := client.New(urls, client.WithTimeout(waitTimeout), client.WithTLS(&tls.Config{RootCAs: roots}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,10 +53,11 @@ func (c *cluster) secureClient(t testing.TB) *client.Client {
 
 // A running cluster moves to TLS as docs/production.md says.
 func TestMovingToTLSFailsNoTake(t *testing.T) {
-	c := start(t, nil)
-	p := c.nodes[0].put(t, unique("tls"), 1, year, 1_000_000)
+	t.Parallel()
+	c := startCluster(t, nil)
+	p := c.nodes[0].putBucketPolicy(t, unique("tls"), 1, year, 1_000_000)
 	h := newHistory(p)
-	keys := []string{keyIn(1, "tls"), keyIn(2, "tls"), keyIn(3, "tls")}
+	keys := keyPerShard("tls")
 	restart := func(change func(*node)) {
 		t.Helper()
 		for _, n := range c.nodes {
@@ -67,33 +68,31 @@ func TestMovingToTLSFailsNoTake(t *testing.T) {
 		}
 	}
 
-	flags := c.certify(t)
-	l := drive(t, c.client(t), h, p.Name, keys, 4)
-	l.waitFor(t, 20)
+	flags := c.createCerts(t)
+	l := startLoad(t, c.client(t), h, p.Name, keys, 4)
+	l.waitForAnswers(t, 20)
 	restart(func(n *node) { n.args = append(n.args, flags[n], "--tls-migrate") })
 	var cluster api.Cluster
 	if err := c.nodes[0].call("GET", "/v1/cluster", nil, &cluster); err != nil || !strings.Contains(fmt.Sprint(cluster.Nodes), "--tls-migrate") {
-		t.Errorf("nothing warns of --tls-migrate: %+v, %v", cluster.Nodes, err)
+		t.Errorf("nothing warns about --tls-migrate: %+v, %v", cluster.Nodes, err)
 	}
-	l.waitFor(t, 20)
+	l.waitForAnswers(t, 20)
 	l.finish(t)
 
-	l = drive(t, c.secureClient(t), h, p.Name, keys, 4)
-	l.waitFor(t, 20)
+	l = startLoad(t, c.secureClient(t), h, p.Name, keys, 4)
+	l.waitForAnswers(t, 20)
 	restart(func(n *node) {
-		n.args = append(n.args, "--tls-migrate=false") // the last value counts
+		n.args = append(n.args, "--tls-migrate=false") // the last value wins
 		n.tls = true
 	})
-	l.waitFor(t, 20)
+	l.waitForAnswers(t, 20)
 	l.finish(t)
-	for _, key := range keys {
-		c.mustHaveSpent(t, h, p, key, h.allowed(p.Name, key))
-	}
+	c.checkCharges(t, h, p, keys...)
 
 	// Now nobody gets in without TLS.
-	plain := *c.nodes[0]
-	plain.tls = false
-	if err := plain.ready(); err == nil {
+	insecure := *c.nodes[0]
+	insecure.tls = false
+	if err := insecure.ready(); err == nil {
 		t.Error("the API still answers without TLS")
 	}
 }

@@ -11,10 +11,10 @@ import (
 // Each shard has one denied take. If a node doesn't respond, the answer names it.
 func TestTopCoversAllNodesAndNamesMissingOnes(t *testing.T) {
 	t.Parallel()
-	c := start(t, nil)
-	c.spread(t) // each node leads one shard
+	c := startCluster(t, nil)
+	c.waitBalanced(t) // each node leads one shard
 	asked := c.nodes[0]
-	p := asked.put(t, "top", 1, year, 5)
+	p := asked.putBucketPolicy(t, "top", 1, year, 5)
 	var keys []string
 	for shard := range uint32(shards) {
 		key := keyIn(shard+1, "key")

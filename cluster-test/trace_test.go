@@ -61,14 +61,9 @@ func (c *collector) has(parent string, names ...string) bool {
 	})
 }
 
-func (c *collector) await(t *testing.T, parent string, names ...string) {
+func (c *collector) waitFor(t *testing.T, parent string, names ...string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("span %s has the descendants %q", parent, names), func() error {
-		if !c.has(parent, names...) {
-			return errNotYet
-		}
-		return nil
-	})
+	waitUntil(t, fmt.Sprintf("span %s has the descendants %q", parent, names), func() bool { return c.has(parent, names...) })
 }
 
 const (
@@ -77,28 +72,29 @@ const (
 )
 
 func TestEachTakeIsOneTrace(t *testing.T) {
+	t.Parallel()
 	spans, env := newCollector(t)
-	c := start(t, func(n *node) { n.env, n.args = env, append(n.args, "--log-level=debug") })
-	p := c.nodes[0].put(t, "traced", 1, year, 1000)
+	c := startCluster(t, func(n *node) { n.env, n.args = env, append(n.args, "--log-level=debug") })
+	p := c.nodes[0].putBucketPolicy(t, "traced", 1, year, 1000)
 
 	// These takes share batches.
 	recorded := tracetest.NewSpanRecorder()
-	cl, err := client.New([]string{c.nodes[0].url()}, client.WithTimeout(patience),
+	cl, err := client.New([]string{c.nodes[0].url()}, client.WithTimeout(waitTimeout),
 		client.WithTracer(rlotel.New(sdk.NewTracerProvider(sdk.WithSpanProcessor(recorded)))))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	crowd(t, 20, func(int) error { _, err := cl.Take(t.Context(), p.Name, "k", 1); return err })()
+	startCallers(t, 20, func(int) error { _, err := cl.Take(t.Context(), p.Name, "k", 1); return err })()
 	for i := range 20 {
-		spans.await(t, recorded.Ended()[i].SpanContext().SpanID().String(), "POST /v1/take/batch", "commit")
+		spans.waitFor(t, recorded.Ended()[i].SpanContext().SpanID().String(), "POST /v1/take/batch", "commit")
 	}
 
 	take := func(n *node, policy string) (problem api.Problem) {
 		req, _ := http.NewRequest("POST", n.url()+"/v1/take", strings.NewReader(`{"key":"k","policy":"`+policy+`"}`))
 		req.Header.Set("Content-Type", api.MediaJSON)
 		req.Header.Set("traceparent", "00-"+someTrace+"-"+someSpan+"-01")
-		resp, err := plain.Do(req)
+		resp, err := httpClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,9 +105,9 @@ func TestEachTakeIsOneTrace(t *testing.T) {
 	for _, n := range c.nodes { // two of them forward it
 		take(n, p.Name)
 	}
-	spans.await(t, someSpan, "POST /v1/take", "leader", "commit")
+	spans.waitFor(t, someSpan, "POST /v1/take", "leader", "commit")
 	if problem := take(c.nodes[0], "unknown"); problem.TraceID != someTrace {
-		t.Errorf("the problem has the trace id %q", problem.TraceID)
+		t.Errorf("the problem has the trace id %q, want %q", problem.TraceID, someTrace)
 	}
 	if !strings.Contains(c.nodes[0].logSince(t, 0), "trace_id="+someTrace) {
 		t.Error("the log lacks the trace id")

@@ -16,14 +16,15 @@ import (
 )
 
 func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
+	t.Parallel()
 	old, next := header.Newest, header.Newest+1
-	oldBuild := func(n *node) { n.bin, n.env = rlstore, nil }
+	oldBuild := func(n *node) { n.bin, n.env = rlstoreBinary, nil }
 	newBuild := func(n *node) { useTestBinary(n, formatEnv+"=1", snapshotsEnv+"=4096,65536") }
-	c := start(t, nil)
-	p := c.nodes[0].put(t, unique("upgrade"), 1, year, 100_000_000)
+	c := startCluster(t, nil)
+	p := c.nodes[0].putBucketPolicy(t, unique("upgrade"), 1, year, 100_000_000)
 	h, cl := newHistory(p), c.client(t)
-	keys := []string{keyIn(1, "k"), keyIn(2, "k"), keyIn(3, "k")}
-	l := drive(t, cl, h, p.Name, keys, 6)
+	keys := keyPerShard("k")
+	l := startLoad(t, cl, h, p.Name, keys, 6)
 	roll := func(build func(*node), nodes ...*node) {
 		t.Helper()
 		for _, n := range nodes {
@@ -31,7 +32,7 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 			build(n)
 			n.start(t)
 			n.waitReady(t)
-			l.waitFor(t, 200)
+			l.waitForAnswers(t, 200)
 		}
 	}
 	finalize := func(want uint8) {
@@ -45,23 +46,23 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 	finalize(old) // one node is still old
 	n3 := c.nodes[2]
 	roll(newBuild, n3)
-	n3.awaitFormat(t, api.Format{Active: old, Newest: next})
+	n3.waitForFormat(t, api.Format{Active: old, Newest: next})
 	roll(oldBuild, c.nodes...)
 	roll(newBuild, c.nodes...)
 
 	n3.terminate(t)
 	if _, err := cl.FinalizeUpgrade(t.Context()); !errors.Is(err, client.ErrConflict) {
-		t.Fatalf("finalizing while a node is down returned %v", err)
+		t.Fatalf("finalizing while a node is down returned %v, want %v", err, client.ErrConflict)
 	}
 	c.startAll(t)
 	finalize(next)
-	n3.awaitFormat(t, api.Format{Active: next, Newest: next})
+	n3.waitForFormat(t, api.Format{Active: next, Newest: next})
 
 	n3.terminate(t)
 	from := n3.logSize()
 	oldBuild(n3)
 	n3.start(t)
-	if code := n3.exit(t); code == 0 || !strings.Contains(n3.logSince(t, from), fmt.Sprint("was upgraded to format ", next)) {
+	if code := n3.waitExit(t); code == 0 || !strings.Contains(n3.logSince(t, from), fmt.Sprint("was upgraded to format ", next)) {
 		t.Errorf("the old build ended with exit code %d:\n%s", code, n3.logSince(t, from))
 	}
 	newBuild(n3)
@@ -69,22 +70,15 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 
 	n4 := newNode(t, c.root, "n4", "--join="+n3.raft)
 	n4.start(t)
-	defer n4.end()
-	eventually(t, "an old build says why it can't join", func() error {
-		if log := n4.logSince(t, 0); !strings.Contains(log, "needs a newer version") {
-			return errors.New(log)
-		}
-		return nil
-	})
+	defer n4.killIfRunning()
+	n4.waitForLog(t, 0, "needs a newer version")
 
 	l.finish(t)
-	for _, key := range keys {
-		c.mustHaveSpent(t, h, p, key, h.allowed(p.Name, key))
-	}
+	c.checkCharges(t, h, p, keys...)
 }
 
-// awaitFormat waits until n reports a format, and has written a snapshot of shard 1 in it.
-func (n *node) awaitFormat(t *testing.T, want api.Format) {
+// waitForFormat waits until n reports a format, and has written a snapshot of shard 1 in it.
+func (n *node) waitForFormat(t *testing.T, want api.Format) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%s has the format %+v", n.id, want), func() error {
 		if s, err := n.status(); err != nil || s.Format != want {

@@ -9,9 +9,9 @@ import (
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 )
 
-// SetClock writes to a file how far the clock of [OpenClock] is ahead of the machine's.
-func SetClock(file string, by time.Duration) error {
-	return Overwrite(file, binary.LittleEndian.AppendUint64(nil, uint64(by)))
+// SetClock sets how far the clock that [OpenClock] reads from this file is ahead of the machine's.
+func SetClock(file string, shift time.Duration) error {
+	return Overwrite(file, binary.LittleEndian.AppendUint64(nil, uint64(shift)))
 }
 
 // Overwrite changes a file with a single write, so that readers see either the old or the new bytes.

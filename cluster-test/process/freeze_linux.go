@@ -13,10 +13,10 @@ func (p *Process) Freeze() error {
 		return err
 	}
 	for {
-		// WNOWAIT leaves the process's end to cmd.Wait.
+		// WNOWAIT leaves it to cmd.Wait to reap the process.
 		err := unix.Waitid(unix.P_PID, p.cmd.Process.Pid, nil, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
 		switch {
-		case errors.Is(err, unix.EINTR):
+		case errors.Is(err, unix.EINTR): // try again
 		case errors.Is(err, unix.ECHILD): // the process has ended
 			return nil
 		default:

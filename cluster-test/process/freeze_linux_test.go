@@ -22,14 +22,13 @@ func TestAProcessHasStoppedWhenFreezeReturns(t *testing.T) {
 		}
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
 		if _, state, ok := bytes.Cut(stat, []byte(") ")); err != nil || !ok || state[0] != 'T' {
-			t.Fatalf("%s, %v", stat, err)
+			t.Fatalf("got the status %q (%v), want state T", stat, err)
 		}
 		if err := p.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
 		}
 	}
 	p.Kill()
-	<-p.Ended()
 	if err := p.Freeze(); err != nil {
 		t.Errorf("freezing a process that has ended: %v", err)
 	}

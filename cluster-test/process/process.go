@@ -1,5 +1,5 @@
-// Package process starts processes for tests, and ends them when the test ends for any reason. It also has a clock that
-// tests can move while a node reads it.
+// Package process starts child processes for tests. On Linux, they die with their parent.
+// It also provides a clock that a test can move while a child reads it.
 package process
 
 import (
@@ -16,7 +16,7 @@ import (
 type Process struct {
 	cmd   *exec.Cmd
 	ended chan struct{} // closed when the process has ended
-	err   error         // of cmd.Wait; read it after ended is closed
+	err   error         // from cmd.Wait; read it after ended is closed
 }
 
 // Spawner is the name of a goroutine that never ends, for goleak.
@@ -42,24 +42,23 @@ func Start(cmd *exec.Cmd, log string) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer out.Close() // the child gets its own descriptor
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = dieWithParent()
 	started := make(chan error)
 	spawner() <- func() { started <- cmd.Start() }
 	if err := <-started; err != nil {
-		out.Close()
 		return nil, err
 	}
 	p := &Process{cmd: cmd, ended: make(chan struct{})}
 	go func() {
 		p.err = cmd.Wait()
-		out.Close()
 		close(p.ended)
 	}()
 	return p, nil
 }
 
-// Running reports whether the process has not ended. A frozen one counts as running, and a nil one doesn't.
+// Running reports whether the process has not ended yet. A frozen process counts as running. p may be nil.
 func (p *Process) Running() bool {
 	if p == nil {
 		return false
@@ -81,7 +80,7 @@ func (p *Process) Err() error {
 	return p.err
 }
 
-// Signal sends s. It is no error if the process has ended.
+// Signal sends s. It does nothing if the process has ended.
 func (p *Process) Signal(s syscall.Signal) error {
 	if err := p.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
@@ -89,7 +88,7 @@ func (p *Process) Signal(s syscall.Signal) error {
 	return nil
 }
 
-// Kill sends SIGKILL and waits until the process has ended.
+// Kill sends SIGKILL and waits until the process has ended. p may be nil.
 func (p *Process) Kill() {
 	if p.Running() {
 		_ = p.Signal(syscall.SIGKILL)
@@ -99,12 +98,10 @@ func (p *Process) Kill() {
 
 // EndsWithin reports whether the process ends within d.
 func (p *Process) EndsWithin(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-p.ended:
 		return true
-	case <-t.C:
+	case <-time.After(d):
 		return false
 	}
 }

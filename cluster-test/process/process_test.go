@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 )
 
@@ -26,13 +27,10 @@ func TestAProcessRunsUntilItIsKilled(t *testing.T) {
 	if !p.Running() || p.EndsWithin(time.Millisecond) {
 		t.Error("the process has ended")
 	}
-	for said := ""; said != "here\n"; time.Sleep(time.Millisecond) {
-		b, err := os.ReadFile(log)
-		if err != nil {
-			t.Fatal(err)
-		}
-		said = string(b)
-	}
+	testutil.Eventually(t, "the output is in the log", func() bool {
+		b, _ := os.ReadFile(log)
+		return string(b) == "here\n"
+	})
 	p.Kill()
 	if p.Running() || p.Err() == nil {
 		t.Errorf("after Kill: running %v, error %v", p.Running(), p.Err())
@@ -52,10 +50,13 @@ func TestErrSaysHowAProcessEnded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if <-p.Ended(); (p.Err() == nil) != ok {
-			t.Errorf("%s: %v", script, p.Err())
+		if (p.Err() == nil) != ok {
+			t.Errorf("%s: got error %v, want success: %v", script, p.Err(), ok)
 		}
 	}
+}
+
+func TestStartFailsIfTheProgramIsMissing(t *testing.T) {
 	if _, err := process.Start(exec.Command(filepath.Join(t.TempDir(), "nothing")), filepath.Join(t.TempDir(), "log")); err == nil {
 		t.Error("a missing program was started")
 	}
@@ -84,9 +85,9 @@ func TestAClockCanMoveWhileItIsRead(t *testing.T) {
 	}
 }
 
-func TestFlags(t *testing.T) {
+func TestFlagsKeepsTheLastValueOfEachFlag(t *testing.T) {
 	want := map[string]string{"node-id": "n1", "join": "a=b,c", "bare": ""}
 	if got := process.Flags([]string{"--node-id=x", "--join=a=b,c", "--bare", "--node-id=n1"}); !maps.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

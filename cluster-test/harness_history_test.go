@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,7 +39,7 @@ type history struct {
 	// test moves the clocks of nodes.
 	slack time.Duration
 
-	mu       sync.Mutex // guards the next two
+	mu       sync.Mutex // guards the fields below
 	events   []*event
 	policies map[string]api.Policy
 }
@@ -60,16 +61,44 @@ func (h *history) add(e *event) {
 	h.events = append(h.events, e)
 }
 
-// overHTTP records the answer to a take that was first sent at called.
-func (h *history) overHTTP(called time.Duration, cost int64, d *api.Decision) {
+// takeOverHTTP takes one token through n, without the Go client, and records the answer.
+func (h *history) takeOverHTTP(n *node, policy, key string) error {
+	called := h.now()
+	d, err := n.takeWithRetry(api.TakeRequest{Policy: policy, Key: key})
+	if err != nil {
+		return err
+	}
 	h.add(&event{
-		policy: d.Policy, key: d.Key, cost: cost, called: called,
+		policy: d.Policy, key: d.Key, cost: 1, called: called,
 		allowed: d.Allowed, remaining: d.Remaining, commit: d.Commit,
 	})
+	return nil
 }
 
-// byClient records an answer from the Go client.
-func (h *history) byClient(called time.Duration, d *client.Decision) {
+// take takes one token and records the answer. It can't be canceled, because the history must include
+// every take that was applied.
+func (h *history) take(cl *client.Client, policy, key string) error {
+	called := h.now()
+	d, err := cl.Take(context.Background(), policy, key, 1)
+	if err != nil {
+		return fmt.Errorf("take from %s failed after %v: %w", key, h.now()-called, err)
+	}
+	h.record(called, &d)
+	return nil
+}
+
+// mustTake calls take repeatedly, and stops the test at the first error.
+func (h *history) mustTake(t testing.TB, cl *client.Client, policy, key string, times int) {
+	t.Helper()
+	for range times {
+		if err := h.take(cl, policy, key); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// record records an answer from the Go client.
+func (h *history) record(called time.Duration, d *client.Decision) {
 	h.add(&event{
 		policy: d.Policy, key: d.Key, cost: d.Cost, called: called,
 		allowed: d.Allowed, remaining: d.Remaining, commit: d.Commit,
@@ -88,14 +117,14 @@ func (h *history) allowed(policy, key string) (tokens int64) {
 	return tokens
 }
 
-// check sorts the takes by their place in the log, replays them, and returns an error unless:
+// check sorts the takes by their position in the log, replays them, and returns an error unless:
 //
-//   - each answer is the oracle's at that place;
-//   - no place in a log has two different takes;
+//   - each answer matches the oracle's;
+//   - no two takes share a position in a log;
 //   - a take that returned before another one was called comes first in the log;
-//   - cluster time never goes back, and between two entries no more of it passes than real time.
+//   - cluster time never goes back, and never advances faster than real time.
 //
-// The history must have every take that was applied.
+// The history must include every take that was applied.
 func (h *history) check() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -103,36 +132,36 @@ func (h *history) check() error {
 	for _, e := range h.events {
 		shards[e.commit.Shard] = append(shards[e.commit.Shard], e)
 	}
-	var wrong []string
+	var errs []string
 	for _, events := range shards {
-		wrong = append(wrong, h.checkShard(events)...)
+		errs = append(errs, h.checkShard(events)...)
 	}
-	if len(wrong) == 0 {
+	if len(errs) == 0 {
 		return nil
 	}
 	const most = 20
-	n := len(wrong)
+	n := len(errs)
 	if n > most {
-		wrong = append(wrong[:most], "…")
+		errs = append(errs[:most], "…")
 	}
-	return fmt.Errorf("%d errors in a history of %d takes:\n%s", n, len(h.events), strings.Join(wrong, "\n"))
+	return fmt.Errorf("%d errors in a history of %d takes:\n%s", n, len(h.events), strings.Join(errs, "\n"))
 }
 
-func (h *history) checkShard(events []*event) (wrong []string) {
+func (h *history) checkShard(events []*event) (errs []string) {
 	slices.SortFunc(events, func(a, b *event) int {
 		return cmp.Or(cmp.Compare(a.commit.Index, b.commit.Index), cmp.Compare(a.commit.Offset, b.commit.Offset))
 	})
 	report := func(e *event, format string, args ...any) {
-		wrong = append(wrong, fmt.Sprintf("%v: ", e)+fmt.Sprintf(format, args...))
+		errs = append(errs, fmt.Sprintf("%v: ", e)+fmt.Sprintf(format, args...))
 	}
 	buckets := map[[2]string]*oracle{}
 	var last, lastCalled *event
-	var ahead *event // the one whose cluster time is least ahead of its call
+	var ahead *event // the event whose cluster time is least ahead of its call
 	lead := func(e *event) time.Duration { return time.Duration(e.commit.TimeNS) - e.called }
 	for _, e := range events {
 		if last != nil {
 			if e.commit.Index == last.commit.Index && e.commit.Offset == last.commit.Offset {
-				report(e, "another take has the same place: %v", last)
+				report(e, "another take has the same position: %v", last)
 				continue
 			}
 			if e.commit.TimeNS < last.commit.TimeNS {
@@ -164,14 +193,37 @@ func (h *history) checkShard(events []*event) (wrong []string) {
 			report(e, "the oracle says: allowed %v, %d left", allowed, o.remaining())
 		}
 	}
-	return wrong
+	return errs
 }
 
-// mustHold fails the test if check finds an error.
-func (h *history) mustHold(t testing.TB) {
+// verify fails the test if check finds an error.
+func (h *history) verify(t testing.TB) {
 	t.Helper()
 	if err := h.check(); err != nil {
 		t.Error(err)
+	}
+}
+
+// checkSpent fails the test unless callers got exactly want tokens of a bucket, and every node
+// says that the bucket has that many fewer.
+func (c *cluster) checkSpent(t testing.TB, h *history, p api.Policy, key string, want int64) {
+	t.Helper()
+	h.verify(t)
+	if got := h.allowed(p.Name, key); got != want {
+		t.Errorf("%d tokens of %s %s were taken, want exactly %d", got, p.Name, key, want)
+	}
+	for _, n := range c.nodes {
+		if s := n.mustPeek(t, p.Name, key); s.Remaining != p.Limits[0].Burst-want {
+			t.Errorf("%s says that %d tokens of %s %s are left, want %d", n.id, s.Remaining, p.Name, key, p.Limits[0].Burst-want)
+		}
+	}
+}
+
+// checkCharges checks that each key was charged exactly the tokens that its callers got.
+func (c *cluster) checkCharges(t testing.TB, h *history, p api.Policy, keys ...string) {
+	t.Helper()
+	for _, key := range keys {
+		c.checkSpent(t, h, p, key, h.allowed(p.Name, key))
 	}
 }
 
@@ -200,7 +252,7 @@ func TestTheHistoryCheckFindsWrongAnswers(t *testing.T) {
 		"remaining is wrong":           func(h *history) { h.events[1].remaining++ },
 		"a charge is missing":          func(h *history) { h.events = h.events[1:] },
 		"a charge happened twice":      func(h *history) { h.events[2].allowed, h.events[2].remaining = true, 0 },
-		"a place is used twice":        func(h *history) { h.events[2].commit = h.events[1].commit },
+		"a position is used twice":     func(h *history) { h.events[2].commit = h.events[1].commit },
 		"the log is not in real order": func(h *history) { h.events[2].returned = h.events[0].called - 1 },
 		"cluster time goes back":       func(h *history) { h.events[3].commit.TimeNS = h.events[2].commit.TimeNS - 1 },
 		"cluster time runs ahead":      func(h *history) { h.events[3].commit.TimeNS += uint64(20 * time.Millisecond) },

@@ -1,13 +1,16 @@
 package clustertest
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net/http"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,9 +18,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// plain is for requests without the Go client.
-var plain = &http.Client{
-	Timeout: patience,
+// httpClient is for requests without the Go client.
+var httpClient = &http.Client{
+	Timeout: waitTimeout,
 	Transport: &http.Transport{
 		MaxIdleConnsPerHost: 256,
 		IdleConnTimeout:     10 * time.Second,
@@ -42,7 +45,7 @@ func (n *node) call(method, path string, in, out any) error {
 	if in != nil {
 		req.Header.Set("Content-Type", api.MediaJSON)
 	}
-	resp, err := plain.Do(req)
+	resp, err := httpClient.Do(req)
 	if err != nil {
 		return err
 	}
@@ -76,22 +79,8 @@ func (n *node) peek(policy, key, query string) (s api.PeekResponse, err error) {
 	return s, n.call("POST", "/v1/peek"+query, api.KeyRequest{Policy: policy, Key: key}, &s)
 }
 
-// retry repeats f while it fails with a retryable problem. On a slow machine, a shard can lose its
-// leader at any time.
-func retry(f func() error) error {
-	deadline := time.Now().Add(patience)
-	for {
-		err := f()
-		var p *api.Problem
-		if !errors.As(err, &p) || !p.Retryable || time.Now().After(deadline) {
-			return err
-		}
-		<-time.After(10 * time.Millisecond)
-	}
-}
-
-// takeOnce repeats a take with the same request id until it is decided.
-func (n *node) takeOnce(r api.TakeRequest) (d api.Decision, err error) {
+// takeWithRetry repeats a take with the same request id until it is decided.
+func (n *node) takeWithRetry(r api.TakeRequest) (d api.Decision, err error) {
 	if r.RequestID == "" {
 		r.RequestID = fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
 	}
@@ -101,7 +90,7 @@ func (n *node) takeOnce(r api.TakeRequest) (d api.Decision, err error) {
 
 func (n *node) mustTake(t testing.TB, r api.TakeRequest) api.Decision {
 	t.Helper()
-	d, err := n.takeOnce(r)
+	d, err := n.takeWithRetry(r)
 	if err != nil {
 		t.Fatalf("take from %s: %v", n.id, err)
 	}
@@ -117,8 +106,8 @@ func (n *node) mustPeek(t testing.TB, policy, key string) (s api.PeekResponse) {
 	return s
 }
 
-// put stores a policy with one token bucket.
-func (n *node) put(t testing.TB, name string, rate int64, per time.Duration, burst int64) api.Policy {
+// putBucketPolicy stores a policy with one token bucket.
+func (n *node) putBucketPolicy(t testing.TB, name string, rate int64, per time.Duration, burst int64) api.Policy {
 	t.Helper()
 	return n.putPolicy(t, api.Policy{Name: name, Limits: []api.Limit{{Name: "only", Rate: rate, Per: api.Duration(per), Burst: burst}}})
 }
@@ -133,9 +122,71 @@ func (n *node) putPolicy(t testing.TB, p api.Policy) (stored api.Policy) {
 
 // unique adds a number to name, so that tests with the same cluster don't share policies or request
 // ids.
-func unique(name string) string { return fmt.Sprintf("%s-%d", name, used.Add(1)) }
+func unique(name string) string { return fmt.Sprintf("%s-%d", name, uniqueCounter.Add(1)) }
 
-var used atomic.Int64
+var uniqueCounter atomic.Int64
 
 // year is the period of buckets that must not refill during a test.
 const year = 8760 * time.Hour
+
+// putHundredTokens stores a policy with a burst of 100 that doesn't refill during a test.
+func (c *cluster) putHundredTokens(t testing.TB, name string) api.Policy {
+	t.Helper()
+	return c.nodes[0].putBucketPolicy(t, unique(name), 1, year, 100)
+}
+
+func cost(n int64) *int64 { return &n }
+
+// metric returns the value of a metric without labels.
+func (n *node) metric(name string) (float64, error) {
+	resp, err := httpClient.Get(n.url() + "/metrics")
+	if err != nil {
+		return 0, err
+	}
+	defer resp.Body.Close()
+	lines := bufio.NewScanner(resp.Body)
+	for lines.Scan() {
+		if value, ok := strings.CutPrefix(lines.Text(), name+" "); ok {
+			_, _ = io.Copy(io.Discard, resp.Body)
+			return strconv.ParseFloat(value, 64)
+		}
+	}
+	return 0, fmt.Errorf("node %s has no metric %s", n.id, name)
+}
+
+// policyMetrics returns n's metrics whose only label is this policy.
+func (n *node) policyMetrics(policy string) (map[string]float64, error) {
+	resp, err := httpClient.Get(n.url() + "/metrics")
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	m := map[string]float64{}
+	lines := bufio.NewScanner(resp.Body)
+	for lines.Scan() {
+		name, rest, ok := strings.Cut(lines.Text(), `{policy="`+policy+`"} `)
+		if !ok {
+			continue
+		}
+		var v float64
+		if _, err := fmt.Sscan(rest, &v); err != nil {
+			return nil, err
+		}
+		m[name] = v
+	}
+	return m, lines.Err()
+}
+
+// status returns what n knows about its cluster.
+func (n *node) status() (api.Cluster, error) {
+	var s api.Cluster
+	return s, n.call("GET", "/v1/cluster", nil, &s)
+}
+
+// approve lets a waiting node join through n.
+func (n *node) approve(t testing.TB, id string) {
+	t.Helper()
+	eventually(t, "a waiting node is approved", func() error {
+		return n.call("POST", "/v1/cluster/members", api.MemberRequest{ID: id}, nil)
+	})
+}

@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -24,11 +27,25 @@ type node struct {
 	dir  string // data directory
 	log  string // file with the output of all its processes
 	args []string
-	env  []string // in addition to this process's
+	env  []string // added to the test's own environment
 	bin  string
 	tls  bool // its API speaks HTTPS
 
 	proc *process.Process // nil before the first start
+}
+
+// newNode returns a node with its own directory and ports. It is not started.
+func newNode(t testing.TB, root, id string, flags ...string) *node {
+	t.Helper()
+	n := &node{
+		id: id, bin: rlstoreBinary, http: freeAddr(t), raft: freeAddr(t),
+		dir: filepath.Join(root, id), log: filepath.Join(root, id+".log"),
+	}
+	n.args = append([]string{
+		"serve", "--node-id=" + id, "--data-dir=" + n.dir,
+		"--http-addr=" + n.http, "--raft-addr=" + n.raft,
+	}, flags...)
+	return n
 }
 
 // start starts the node, but doesn't wait until it is ready.
@@ -66,7 +83,7 @@ func (n *node) kill(t testing.TB) {
 func (n *node) terminate(t testing.TB) {
 	t.Helper()
 	n.signal(t, syscall.SIGTERM)
-	if code := n.exit(t); code != 0 {
+	if code := n.waitExit(t); code != 0 {
 		t.Fatalf("node %s ended with exit code %d after SIGTERM, want 0", n.id, code)
 	}
 }
@@ -81,18 +98,14 @@ func (n *node) freeze(t testing.TB) {
 
 func (n *node) thaw(t testing.TB) { t.Helper(); n.signal(t, syscall.SIGCONT) }
 
-// end kills the node if it is running.
-func (n *node) end() {
-	if n.proc != nil {
-		n.proc.Kill()
-	}
-}
+// killIfRunning kills the node if it is running.
+func (n *node) killIfRunning() { n.proc.Kill() }
 
-// exit waits until the node has ended and returns its exit code.
-func (n *node) exit(t testing.TB) int {
+// waitExit waits until the node has ended and returns its exit code.
+func (n *node) waitExit(t testing.TB) int {
 	t.Helper()
-	if !n.proc.EndsWithin(patience) {
-		t.Fatalf("node %s is still running after %v", n.id, patience)
+	if !n.proc.EndsWithin(waitTimeout) {
+		t.Fatalf("node %s is still running after %v", n.id, waitTimeout)
 	}
 	var e *exec.ExitError
 	switch err := n.proc.Err(); {
@@ -119,7 +132,7 @@ func (n *node) ready() error {
 	if !n.running() {
 		return fmt.Errorf("node %s has ended: %v", n.id, n.proc.Err())
 	}
-	resp, err := plain.Get(n.url() + "/readyz?verbose")
+	resp, err := httpClient.Get(n.url() + "/readyz?verbose")
 	if err != nil {
 		return err
 	}
@@ -152,7 +165,7 @@ func (n *node) logSize() int64 {
 	return info.Size()
 }
 
-// logSince returns what the node has logged since its log had this size.
+// logSince returns what the node has logged after this offset.
 func (n *node) logSince(t testing.TB, offset int64) string {
 	t.Helper()
 	b, err := os.ReadFile(n.log)
@@ -162,7 +175,18 @@ func (n *node) logSince(t testing.TB, offset int64) string {
 	return string(b[min(offset, int64(len(b))):])
 }
 
-// tail returns the last lines that the node has logged since its log had this size.
+// waitForLog waits until the node's log contains text after this offset.
+func (n *node) waitForLog(t testing.TB, offset int64, text string) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%s logs %q", n.id, text), func() error {
+		if !strings.Contains(n.logSince(t, offset), text) {
+			return fmt.Errorf("its log ends with:\n%s", n.tail(offset))
+		}
+		return nil
+	})
+}
+
+// tail returns the last lines that the node has logged after this offset.
 func (n *node) tail(offset int64) string {
 	b, _ := os.ReadFile(n.log)
 	lines := strings.Split(strings.TrimRight(string(b[min(offset, int64(len(b))):]), "\n"), "\n")
@@ -173,23 +197,73 @@ func (n *node) tail(offset int64) string {
 	return strings.Join(lines, "\n")
 }
 
-// newNode returns a node with its own directory and ports. It is not started.
-func newNode(t testing.TB, root, id string, flags ...string) *node {
-	t.Helper()
-	n := &node{
-		id: id, bin: rlstore, http: freeAddr(t), raft: freeAddr(t),
-		dir: filepath.Join(root, id), log: filepath.Join(root, id+".log"),
-	}
-	n.args = append([]string{
-		"serve", "--node-id=" + id, "--data-dir=" + n.dir,
-		"--http-addr=" + n.http, "--raft-addr=" + n.raft,
-	}, flags...)
-	return n
-}
-
-// move gives a stopped node new ports.
-func (n *node) move(t testing.TB) {
+// changePorts gives a stopped node new ports.
+func (n *node) changePorts(t testing.TB) {
 	t.Helper()
 	n.http, n.raft = freeAddr(t), freeAddr(t)
-	n.args = append(n.args, "--http-addr="+n.http, "--raft-addr="+n.raft) // the last value counts
+	n.args = append(n.args, "--http-addr="+n.http, "--raft-addr="+n.raft) // the last value wins
 }
+
+// checkOneLineError fails the test unless a node wrote exactly one line besides its log, and that line
+// contains all of want.
+func checkOneLineError(t testing.TB, output string, want ...string) {
+	t.Helper()
+	var lines []string
+	for line := range strings.Lines(output) {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "time=") {
+			lines = append(lines, line)
+		}
+	}
+	if len(lines) != 1 {
+		t.Errorf("got this output, want one sentence:\n%s", output)
+		return
+	}
+	for _, w := range want {
+		if !strings.Contains(lines[0], w) {
+			t.Errorf("%q is missing from the error: %s", w, lines[0])
+		}
+	}
+}
+
+func mustRename(t testing.TB, from, to string) {
+	t.Helper()
+	if err := os.Rename(from, to); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The kernel doesn't give ports in this range to outgoing connections, which could otherwise take
+// a node's port while it is down.
+const (
+	portMin = 12_000
+	portMax = 32_000
+)
+
+// freeAddr returns an unused loopback address, and reserves it until this process ends: it keeps
+// the UDP port of the same number, which nodes don't need, so that parallel runs skip it.
+func freeAddr(t testing.TB) string {
+	t.Helper()
+	for range 1000 {
+		addr := fmt.Sprintf("127.0.0.1:%d", portMin+rand.IntN(portMax-portMin))
+		reservation, err := net.ListenPacket("udp", addr)
+		if err != nil {
+			continue
+		}
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			reservation.Close()
+			continue
+		}
+		l.Close()
+		reservations.Store(addr, reservation)
+		return addr
+	}
+	t.Fatal("there is no free port")
+	return ""
+}
+
+// reservations keeps the UDP sockets reachable, so that the garbage collector doesn't close them.
+var reservations sync.Map
+
+func port(addr string) string { _, p, _ := net.SplitHostPort(addr); return p }

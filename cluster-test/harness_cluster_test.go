@@ -22,11 +22,11 @@ type cluster struct {
 	nodes []*node // n1, n2, …
 }
 
-// three returns a cluster of n1, n2 and n3 that is not started. If adapt is not nil, it can change
+// newCluster returns a cluster of n1, n2 and n3 that is not started. If configure is not nil, it can change
 // each node first.
-func three(t testing.TB, adapt func(*node)) *cluster {
+func newCluster(t testing.TB, configure func(*node)) *cluster {
 	t.Helper()
-	root, err := os.MkdirTemp(scratch, strings.ReplaceAll(t.Name(), "/", "_")+"-")
+	root, err := os.MkdirTemp(scratchDir, strings.ReplaceAll(t.Name(), "/", "_")+"-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,60 +39,60 @@ func three(t testing.TB, adapt func(*node)) *cluster {
 	}
 	for _, n := range c.nodes {
 		n.args = append(n.args, "--join="+strings.Join(join, ","))
-		if adapt != nil {
-			adapt(n)
+		if configure != nil {
+			configure(n)
 		}
 	}
 	return c
 }
 
-// start starts a cluster of three nodes for this test only.
-func start(t testing.TB, adapt func(*node)) *cluster {
+// startCluster starts a cluster of three nodes for this test only.
+func startCluster(t testing.TB, configure func(*node)) *cluster {
 	t.Helper()
-	c := three(t, adapt)
-	c.own(t)
+	c := newCluster(t, configure)
+	c.startForTest(t)
 	return c
 }
 
-// own starts the cluster, and stops it when the test ends.
-func (c *cluster) own(t testing.TB) {
+// startForTest starts the cluster, and stops it when the test ends.
+func (c *cluster) startForTest(t testing.TB) {
 	t.Helper()
-	t.Cleanup(c.end)
-	c.reportFailure(t)
+	t.Cleanup(c.killAll)
+	c.dumpLogsOnFailure(t)
 	c.startAll(t)
 }
 
 var (
 	sharedMu      sync.Mutex
-	sharedCluster *cluster
+	currentShared *cluster
 )
 
-// shared returns a cluster that most tests use, with all nodes ready. Each test has its own
-// policies. After a failed test, the next one gets a new cluster.
-func shared(t testing.TB) *cluster {
+// sharedCluster returns the cluster that most tests use, with all nodes ready. Each test must use its own policies,
+// and a test that disturbs the nodes must not be parallel. After a failure, the next test gets a new cluster.
+func sharedCluster(t testing.TB) *cluster {
 	t.Helper()
 	sharedMu.Lock()
 	defer sharedMu.Unlock()
-	if sharedCluster == nil {
-		sharedCluster = three(t, nil)
+	if currentShared == nil {
+		currentShared = newCluster(t, nil)
 	}
-	c := sharedCluster
+	c := currentShared
 	t.Cleanup(func() {
 		if t.Failed() {
-			endShared()
+			killShared()
 		}
 	})
-	c.reportFailure(t)
+	c.dumpLogsOnFailure(t)
 	c.startAll(t)
 	return c
 }
 
-func endShared() {
+func killShared() {
 	sharedMu.Lock()
 	defer sharedMu.Unlock()
-	if sharedCluster != nil {
-		sharedCluster.end()
-		sharedCluster = nil
+	if currentShared != nil {
+		currentShared.killAll()
+		currentShared = nil
 	}
 }
 
@@ -109,14 +109,14 @@ func (c *cluster) startAll(t testing.TB) {
 	}
 }
 
-func (c *cluster) end() {
+func (c *cluster) killAll() {
 	for _, n := range c.nodes {
-		n.end()
+		n.killIfRunning()
 	}
 }
 
-// reportFailure prints what the nodes logged during this test if it fails.
-func (c *cluster) reportFailure(t testing.TB) {
+// dumpLogsOnFailure prints what the nodes logged during this test if it fails.
+func (c *cluster) dumpLogsOnFailure(t testing.TB) {
 	from := make(map[*node]int64)
 	for _, n := range c.nodes {
 		from[n] = n.logSize()
@@ -150,18 +150,12 @@ func (c *cluster) client(t testing.TB) *client.Client {
 	for _, n := range c.nodes {
 		urls = append(urls, n.url())
 	}
-	cl, err := client.New(urls, client.WithTimeout(patience))
+	cl, err := client.New(urls, client.WithTimeout(waitTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { cl.Close() })
 	return cl
-}
-
-// status returns what n knows about its cluster.
-func (n *node) status() (api.Cluster, error) {
-	var s api.Cluster
-	return s, n.call("GET", "/v1/cluster", nil, &s)
 }
 
 // shardOf returns the shard of a key.
@@ -173,7 +167,7 @@ func shardOf(key string) uint32 {
 	return table[api.Slot(key)]
 }
 
-// keyIn returns a key of this shard that starts with prefix.
+// keyIn returns a key in this shard that starts with prefix.
 func keyIn(shard uint32, prefix string) string {
 	for i := 0; ; i++ {
 		if key := fmt.Sprintf("%s-%d", prefix, i); shardOf(key) == shard {
@@ -182,8 +176,16 @@ func keyIn(shard uint32, prefix string) string {
 	}
 }
 
-// leader waits until all nodes of among agree that one of them leads the shard, and returns it.
-// The default is all nodes.
+// keyPerShard returns one key in each shard.
+func keyPerShard(prefix string) (keys []string) {
+	for shard := range uint32(shards) {
+		keys = append(keys, keyIn(shard+1, prefix))
+	}
+	return keys
+}
+
+// leader waits until the given nodes (by default, all) agree that one of them leads the shard, and returns
+// that node.
 func (c *cluster) leader(t testing.TB, shard uint32, among ...*node) *node {
 	t.Helper()
 	if among == nil {
@@ -204,12 +206,12 @@ func (c *cluster) leader(t testing.TB, shard uint32, among ...*node) *node {
 			case id == "":
 				id = l
 			case id != l:
-				return fmt.Errorf("%s or %s", id, l)
+				return fmt.Errorf("some say %s, others %s", id, l)
 			}
 		}
 		found = c.node(id)
 		if !slices.Contains(among, found) {
-			return fmt.Errorf("%s, which is down", id)
+			return fmt.Errorf("they name %s, which is down", id)
 		}
 		return nil
 	})
@@ -222,8 +224,8 @@ func (c *cluster) leaderOf(t testing.TB, key string) *node {
 	return c.leader(t, shardOf(key))
 }
 
-// spread waits until each node leads its share of the shards.
-func (c *cluster) spread(t testing.TB) {
+// waitBalanced waits until each node leads its share of the shards.
+func (c *cluster) waitBalanced(t testing.TB) {
 	t.Helper()
 	eventually(t, "leaders are spread evenly", func() error {
 		for _, n := range c.nodes {
@@ -231,16 +233,16 @@ func (c *cluster) spread(t testing.TB) {
 			if err != nil {
 				return err
 			}
-			load := map[string]int{}
+			led := map[string]int{}
 			for _, shard := range s.Shards[1:] {
 				if shard.Leader == nil {
 					return fmt.Errorf("shard %d has no leader", shard.ID)
 				}
-				load[*shard.Leader]++
+				led[*shard.Leader]++
 			}
 			for _, o := range c.nodes {
-				if load[o.id] < (len(s.Shards)-1)/len(c.nodes) {
-					return fmt.Errorf("as %s sees it: %v", n.id, load)
+				if led[o.id] < (len(s.Shards)-1)/len(c.nodes) {
+					return fmt.Errorf("%s counts these shards per leader: %v", n.id, led)
 				}
 			}
 		}
@@ -248,9 +250,33 @@ func (c *cluster) spread(t testing.TB) {
 	})
 }
 
-// seeded returns a random source and logs its seed. TEST_SEED sets the seed.
-func seeded(t testing.TB) *rand.Rand {
+// newRand returns a random source and logs its seed. TEST_SEED sets the seed.
+func newRand(t testing.TB) *rand.Rand {
 	t.Helper()
-	seed := testutil.Seed(t)
-	return rand.New(rand.NewPCG(seed, 0))
+	return rand.New(rand.NewPCG(testutil.Seed(t), 0))
+}
+
+// allVote returns an error unless all nodes say that every node is a voter of every shard.
+func (c *cluster) allVote() error {
+	for _, n := range c.nodes {
+		s, err := n.status()
+		if err != nil {
+			return err
+		}
+		if len(s.Nodes) != len(c.nodes) || len(s.Shards) != shards+1 {
+			return fmt.Errorf("%s knows %d nodes and %d shards", n.id, len(s.Nodes), len(s.Shards))
+		}
+		for _, shard := range s.Shards {
+			voters := 0
+			for _, m := range shard.Members {
+				if m.Voter {
+					voters++
+				}
+			}
+			if voters != len(c.nodes) {
+				return fmt.Errorf("%s sees %d voters of shard %d", n.id, voters, shard.ID)
+			}
+		}
+	}
+	return nil
 }

@@ -1,0 +1,99 @@
+package clustertest
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+)
+
+// When a second node is back, the store decides again.
+func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, nil)
+	survivor := c.nodes[0]
+	for _, rule := range []string{"closed", "open", "local"} {
+		survivor.putPolicy(t, api.Policy{Name: rule, OnUnavailable: rule,
+			Limits: []api.Limit{{Name: "only", Rate: 1, Per: api.Duration(year), Burst: 5}}})
+		if d := survivor.mustTake(t, api.TakeRequest{Policy: rule, Key: "k"}); d.Source != "store" || d.Remaining != 4 {
+			t.Fatalf("%s: got %+v, want 4 tokens left in the store", rule, d)
+		}
+	}
+	// The "local" rule continues from the last answer to a take without a request id.
+	if err := retry(func() error {
+		_, err := survivor.take(api.TakeRequest{Policy: "local", Key: "k", Cost: cost(2)})
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range c.others(survivor) {
+		n.kill(t)
+	}
+	take := func(policy string) (d api.Decision) {
+		t.Helper()
+		d, err := survivor.take(api.TakeRequest{Policy: policy, Key: "k"})
+		if err != nil {
+			t.Fatalf("%s: %v", policy, err)
+		}
+		return d
+	}
+	for i := range 20 {
+		if d := take("open"); !d.Allowed || d.Source == "store" && i > 0 {
+			t.Fatalf("take %d: got %+v, want it allowed without the store", i, d)
+		}
+	}
+	allowed := 0
+	for range 6 {
+		d := take("local")
+		if d.Source != "local" || d.Commit != (api.Commit{}) {
+			t.Errorf("got %+v, want a local decision without a commit", d)
+		}
+		if d.Allowed {
+			allowed++
+		}
+	}
+	if allowed != 2 {
+		t.Errorf("%d takes were allowed, want 2, because 3 of 5 tokens were taken before", allowed)
+	}
+	fresh, err := client.New([]string{survivor.url()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer fresh.Close()
+	// From the second take on, the client doesn't wait for the shard. It must still learn the rules.
+	if d, err := fresh.Take(t.Context(), "closed", "k", 1); !errors.Is(err, client.ErrUnavailable) {
+		t.Errorf("closed: a new client got %+v, %v", d, err)
+	}
+	if d, err := fresh.Take(t.Context(), "open", "k", 1); err != nil || d.Source != "open" {
+		t.Errorf("open: a new client got %+v, %v", d, err)
+	}
+	if r, err := fresh.TakeBatch(t.Context(), []client.Request{{Policy: "local", Key: "k"}}); err != nil || r[0].Source != "local" {
+		t.Errorf("local: a new client got %+v, %v", r, err)
+	}
+	eventually(t, "takes of the policy closed fail at once", func() error {
+		began := time.Now()
+		_, err := survivor.take(api.TakeRequest{Policy: "closed", Key: "k"})
+		if p := api.AsProblem(err); err == nil || p.Code != api.NoLeader || p.Outcome != api.NotApplied {
+			t.Fatalf("closed: got %v, want %s", err, api.NoLeader)
+		}
+		if d := time.Since(began); d > 2*time.Second { // waiting for a leader would take 5 s
+			return fmt.Errorf("it took %v", d)
+		}
+		return nil
+	})
+	c.nodes[1].start(t)
+	eventually(t, "the store decides again", func() error {
+		for _, rule := range []string{"open", "local"} {
+			if d := take(rule); d.Source != "store" {
+				return fmt.Errorf("policy %s is decided by %s", rule, d.Source)
+			}
+		}
+		return nil
+	})
+	if d := survivor.mustTake(t, api.TakeRequest{Policy: "closed", Key: "k"}); d.Source != "store" {
+		t.Errorf("got %+v, want a decision from the store", d)
+	}
+}
