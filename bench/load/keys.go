@@ -19,38 +19,39 @@ const (
 	maxKeys  = 100_000_000 // 2 GB
 )
 
-// keys has all keys in one string, so that takes need no allocation.
-type keys string
+// keySet holds all keys in one string, so that takes don't allocate.
+type keySet string
 
-func makeKeys(n int) keys {
+func makeKeys(n int) keySet {
 	var b strings.Builder
 	b.Grow(n * keyBytes)
 	for i := range n {
 		fmt.Fprintf(&b, "bench:key:%010d", i)
 	}
-	return keys(b.String())
+	return keySet(b.String())
 }
 
 // at returns the i-th key.
-func (k keys) at(i int) string { return string(k[i*keyBytes : (i+1)*keyBytes]) }
+func (k keySet) at(i int) string { return string(k[i*keyBytes : (i+1)*keyBytes]) }
 
-// spread is a distribution of n keys.
-type spread struct {
+// distribution is a distribution of n keys.
+type distribution struct {
 	kind string
 	n    int
 	zipf zipf
 }
 
-func newSpread(kind string, n int) spread {
-	s := spread{kind: kind, n: n}
+func newDistribution(kind string, n int) distribution {
+	s := distribution{kind: kind, n: n}
 	if kind == Zipf {
 		s.zipf = newZipf(n)
 	}
 	return s
 }
 
-// picker returns a function that returns random keys. The same seed and stream give the same keys.
-func (s *spread) picker(seed, stream uint64) func() int {
+// picker returns a function that picks the index of a random key. The same seed and stream give the same
+// sequence.
+func (s *distribution) picker(seed, stream uint64) func() int {
 	r := rand.New(rand.NewPCG(seed, stream))
 	switch s.kind {
 	case One:
@@ -61,7 +62,7 @@ func (s *spread) picker(seed, stream uint64) func() int {
 	return func() int { return r.IntN(s.n) }
 }
 
-// theta is the exponent of YCSB. With 100,000 keys, one take in thirteen uses the first key.
+// theta is YCSB's Zipf exponent. With 100,000 keys, one take in thirteen uses the first key.
 const theta = 0.99
 
 // zipf converts uniform random numbers to keys in constant time. See Gray et al., "Quickly generating
@@ -81,7 +82,7 @@ func newZipf(n int) zipf {
 	return z
 }
 
-// rank returns the key for u, where 0 <= u < 1. Key 0 is the most likely.
+// rank returns the index of the key for u, where 0 <= u < 1. Key 0 is the most likely.
 func (z *zipf) rank(u float64) int {
 	uz := u * z.zetaN
 	switch {

@@ -11,18 +11,18 @@ func TestKeysAreDistinctAndTwentyBytesLong(t *testing.T) {
 	for i := range 12_345 {
 		k := names.at(i)
 		if len(k) != keyBytes || seen[k] {
-			t.Fatalf("key %d is %q", i, k)
+			t.Fatalf("key %d is %q, want a unique key of 20 bytes", i, k)
 		}
 		seen[k] = true
 	}
-	if got := names.at(42); got != "bench:key:0000000042" {
-		t.Errorf("key 42 is %q", got)
+	if got, want := names.at(42), "bench:key:0000000042"; got != want {
+		t.Errorf("key 42 is %q, want %q", got, want)
 	}
 }
 
 // draw counts how often each of n keys is chosen.
 func draw(kind string, n, draws int) []int {
-	s := newSpread(kind, n)
+	s := newDistribution(kind, n)
 	pick := s.picker(7, 1)
 	counts := make([]int, n)
 	for range draws {
@@ -31,19 +31,19 @@ func draw(kind string, n, draws int) []int {
 	return counts
 }
 
-// within fails the test if count differs from the expected value by more than five standard deviations.
-func within(t *testing.T, what string, count, draws int, p float64) {
+// checkCount fails the test if count differs from the expected value by more than five standard deviations.
+func checkCount(t *testing.T, what string, count, draws int, p float64) {
 	t.Helper()
 	want := p * float64(draws)
 	if off := math.Abs(float64(count) - want); off > 5*math.Sqrt(want*(1-p)) {
-		t.Errorf("%s: chosen %d times, %.0f expected", what, count, want)
+		t.Errorf("%s: chosen %d times, want about %.0f", what, count, want)
 	}
 }
 
 func TestUniformChoosesAllKeysEquallyOften(t *testing.T) {
 	const n, draws = 100, 1_000_000
 	for i, c := range draw(Uniform, n, draws) {
-		within(t, makeKeys(n).at(i), c, draws, 1.0/n)
+		checkCount(t, makeKeys(n).at(i), c, draws, 1.0/n)
 	}
 }
 
@@ -59,14 +59,14 @@ func TestZipfMatchesYCSB(t *testing.T) {
 		}
 	}
 	counts := draw(Zipf, n, draws)
-	within(t, "the first key", counts[0], draws, 1/zeta)
-	within(t, "the second key", counts[1], draws, math.Pow(2, -theta)/zeta)
+	checkCount(t, "the first key", counts[0], draws, 1/zeta)
+	checkCount(t, "the second key", counts[1], draws, math.Pow(2, -theta)/zeta)
 	tail := 0
 	for _, c := range counts[n/10:] {
 		tail += c
 	}
 	if got, want := float64(tail)/draws, upper/zeta; math.Abs(got-want) > 0.05*want {
-		t.Errorf("the last nine tenths of the keys had %.4f of the takes, not %.4f", got, want)
+		t.Errorf("the last nine tenths of the keys had %.4f of the takes, want %.4f", got, want)
 	}
 	if counts[n-1] == 0 {
 		t.Error("the last key was never chosen")
@@ -85,19 +85,19 @@ func TestZipfUsesEveryKey(t *testing.T) {
 
 func TestOneUsesASingleKey(t *testing.T) {
 	if c := draw(One, 100, 1000); c[0] != 1000 {
-		t.Errorf("key 0 was chosen %d times of 1000", c[0])
+		t.Errorf("key 0 was chosen %d times, want 1000", c[0])
 	}
 }
 
-func TestSameSeedSameKeys(t *testing.T) {
+func TestTheSeedDeterminesTheKeys(t *testing.T) {
 	for _, kind := range []string{Uniform, Zipf} {
-		s := newSpread(kind, 1_000_000)
+		s := newDistribution(kind, 1_000_000)
 		a, b, other := s.picker(1, 2), s.picker(1, 2), s.picker(2, 2)
 		same := 0
 		for range 100 {
 			x := a()
 			if x != b() {
-				t.Fatalf("%s: the same seed gives other keys", kind)
+				t.Fatalf("%s: the same seed gives different keys", kind)
 			}
 			if x == other() {
 				same++

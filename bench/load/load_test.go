@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/rlstore/rlstore/client"
 )
 
@@ -31,7 +33,7 @@ type fakeStore struct {
 	cost  int64
 }
 
-func (s *fakeStore) note(keys int, key func(int) string, cost int64) (now time.Duration) {
+func (s *fakeStore) recordCall(keys int, key func(int) string, cost int64) (now time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.keys == nil {
@@ -49,7 +51,7 @@ func (s *fakeStore) note(keys int, key func(int) string, cost int64) (now time.D
 func (s *fakeStore) wait(now time.Duration) {
 	time.Sleep(s.delay)
 	if s.stall != nil {
-		time.Sleep(s.stall(now) - now - s.delay) // none if that is negative
+		time.Sleep(s.stall(now) - now - s.delay) // returns at once if negative
 	}
 }
 
@@ -62,13 +64,13 @@ func (s *fakeStore) decide(now time.Duration, key string) (client.Decision, erro
 }
 
 func (s *fakeStore) Take(ctx context.Context, policy, key string, cost int64, _ ...client.TakeOption) (client.Decision, error) {
-	now := s.note(1, func(int) string { return key }, cost)
+	now := s.recordCall(1, func(int) string { return key }, cost)
 	s.wait(now)
 	return s.decide(now, key)
 }
 
 func (s *fakeStore) TakeBatch(ctx context.Context, requests []client.Request, _ ...client.BatchOption) ([]client.BatchResult, error) {
-	now := s.note(len(requests), func(i int) string { return requests[i].Key }, requests[0].Cost)
+	now := s.recordCall(len(requests), func(i int) string { return requests[i].Key }, requests[0].Cost)
 	s.wait(now)
 	out := make([]client.BatchResult, len(requests))
 	for i, r := range requests {
@@ -77,11 +79,11 @@ func (s *fakeStore) TakeBatch(ctx context.Context, requests []client.Request, _ 
 	return out, nil
 }
 
-func config() Config {
+func testConfig() Config {
 	return Config{Policy: "bench", Keys: 100, Distribution: Uniform, Concurrency: 4, Batch: 1, Cost: 1, Duration: 2 * time.Second, Seed: 1}
 }
 
-func run(t *testing.T, s Store, c Config) *Result {
+func mustRun(t *testing.T, s Store, c Config) *Result {
 	t.Helper()
 	r, err := Run(t.Context(), s, c, nil)
 	if err != nil {
@@ -90,18 +92,18 @@ func run(t *testing.T, s Store, c Config) *Result {
 	return r
 }
 
-// about reports whether x is want, with the precision of a histogram.
+// about reports whether x equals want, within the histogram's precision.
 func about(x, want float64) bool { return x >= want && x <= want*1.002 }
 
 func TestClosedLoopIsAsFastAsTheAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeStore{delay: 10 * time.Millisecond}
-		r := run(t, s, config())
+		r := mustRun(t, s, testConfig())
 		if r.Takes != 800 || r.TakesPerSecond != 400 || r.Allowed != 800 || r.DurationS != 2 {
-			t.Errorf("4 callers of 10 ms a take for 2 s: %d takes, %v/s, %d allowed, %v s", r.Takes, r.TakesPerSecond, r.Allowed, r.DurationS)
+			t.Errorf("got %d takes at %v/s, %d allowed, in %v s; want 800 at 400/s, all allowed, in 2 s", r.Takes, r.TakesPerSecond, r.Allowed, r.DurationS)
 		}
 		if !about(r.Latency.P50, 10) || !about(r.Latency.Max, 10) {
-			t.Errorf("latency of 10 ms is %+v", r.Latency)
+			t.Errorf("got latency %+v, want 10 ms", r.Latency)
 		}
 	})
 }
@@ -116,19 +118,19 @@ func TestOpenLoopCountsFromTheIntendedTime(t *testing.T) {
 			}
 			return 0
 		}
-		c := config()
-		closed := run(t, &fakeStore{delay: time.Millisecond, stall: stall}, c)
+		c := testConfig()
+		closed := mustRun(t, &fakeStore{delay: time.Millisecond, stall: stall}, c)
 		if closed.Latency.P99 > 2 {
 			t.Errorf("p99 of the closed loop is %v ms, want at most 2, because it can't see the stall", closed.Latency.P99)
 		}
 		c.Rate = 1000
-		open := run(t, &fakeStore{delay: time.Millisecond, stall: stall}, c)
+		open := mustRun(t, &fakeStore{delay: time.Millisecond, stall: stall}, c)
 		// Calls during the stall wait for up to a second. Later ones wait until the 4 callers have caught up.
 		if open.Latency.P99 < 900 || open.Latency.P50 < 1 || !about(open.Latency.Max, 1000) {
-			t.Errorf("latency of the open loop over a stall of a second is %+v", open.Latency)
+			t.Errorf("got latency %+v in the open loop, want p99 and max near 1000 ms", open.Latency)
 		}
 		if open.Takes != 2000 || open.Unsent != 0 || open.TakesPerSecond < 999 {
-			t.Errorf("%d of 2000 takes, %v/s, %d unsent", open.Takes, open.TakesPerSecond, open.Unsent)
+			t.Errorf("got %d takes at %v/s, %d unsent; want 2000 at 1000/s, none unsent", open.Takes, open.TakesPerSecond, open.Unsent)
 		}
 	})
 }
@@ -137,9 +139,9 @@ func TestOpenLoopKeepsItsRate(t *testing.T) {
 	for _, batch := range []int{1, 10} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &fakeStore{delay: time.Millisecond}
-			c := config()
+			c := testConfig()
 			c.Batch, c.Rate, c.Concurrency = batch, 100, 64
-			r := run(t, s, c)
+			r := mustRun(t, s, c)
 			if r.Takes != 200 || s.calls != 200/batch || r.TakesPerSecond != 100 || !about(r.Latency.Max, 1) {
 				t.Errorf("batches of %d, 100/s for 2 s: %d takes in %d calls, %v/s, max %v ms", batch, r.Takes, s.calls, r.TakesPerSecond, r.Latency.Max)
 			}
@@ -149,11 +151,11 @@ func TestOpenLoopKeepsItsRate(t *testing.T) {
 
 func TestOpenLoopCountsTakesThatItCouldNotSend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := config()
+		c := testConfig()
 		c.Rate = 1000
-		r := run(t, &fakeStore{delay: 10 * time.Millisecond}, c) // 400/s at most
+		r := mustRun(t, &fakeStore{delay: 10 * time.Millisecond}, c) // 400/s at most
 		if r.Takes+r.Unsent != 2000 || r.Takes != 800 {
-			t.Errorf("%d takes and %d unsent of 2000", r.Takes, r.Unsent)
+			t.Errorf("got %d takes and %d unsent, want 800 and 1200", r.Takes, r.Unsent)
 		}
 		if r.Latency.P99 < 1000 {
 			t.Errorf("p99 is %v ms, though the last takes were 1.2 s late", r.Latency.P99)
@@ -169,11 +171,11 @@ func TestWarmUpIsNotMeasured(t *testing.T) {
 			}
 			return 0
 		}}
-		c := config()
+		c := testConfig()
 		c.Warmup = time.Second
-		r := run(t, s, c)
+		r := mustRun(t, s, c)
 		if r.Takes != 8000 || !about(r.Latency.Max, 1) || r.WarmupS != 1 || r.DurationS != 2 {
-			t.Errorf("%d takes, max %v ms, after %v s for %v s", r.Takes, r.Latency.Max, r.WarmupS, r.DurationS)
+			t.Errorf("got %d takes, max %v ms, warm-up %v s, duration %v s; want 8000, 1, 1 and 2", r.Takes, r.Latency.Max, r.WarmupS, r.DurationS)
 		}
 	})
 }
@@ -192,9 +194,9 @@ func TestOutcomesAreCountedSeparately(t *testing.T) {
 				}
 				return true, nil
 			}}
-			c := config()
+			c := testConfig()
 			c.Batch, c.Cost = batch, 3
-			r := run(t, s, c)
+			r := mustRun(t, s, c)
 			last := map[byte]int64{}
 			for key, n := range s.keys {
 				last[key[len(key)-1]] += int64(n)
@@ -209,7 +211,7 @@ func TestOutcomesAreCountedSeparately(t *testing.T) {
 				t.Errorf("batches of %d: %d tokens asked for with %d takes of cost 3", batch, s.cost, s.takes)
 			}
 			if r.Denied == 0 || r.NotApplied == 0 || r.Unknown == 0 {
-				t.Errorf("batches of %d: the store had no keys of a kind", batch)
+				t.Errorf("batches of %d: some outcome never occurred", batch)
 			}
 		})
 	}
@@ -219,11 +221,11 @@ func TestAPermanentErrorEndsTheRun(t *testing.T) {
 	for _, batch := range []int{1, 10} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &fakeStore{answer: func(time.Duration, string) (bool, error) { return false, client.ErrCostExceedsBurst }, delay: time.Millisecond}
-			c := config()
+			c := testConfig()
 			c.Batch, c.Warmup = batch, time.Second
 			_, err := Run(t.Context(), s, c, nil)
 			if !errors.Is(err, client.ErrCostExceedsBurst) || s.calls > c.Concurrency {
-				t.Errorf("batches of %d: %v after %d calls", batch, err, s.calls)
+				t.Errorf("batches of %d: got %v after %d calls, want ErrCostExceedsBurst after one call per caller", batch, err, s.calls)
 			}
 		})
 	}
@@ -232,8 +234,8 @@ func TestAPermanentErrorEndsTheRun(t *testing.T) {
 func TestARunWithoutDecisionsReturnsTheLastError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeStore{answer: func(time.Duration, string) (bool, error) { return false, client.ErrUnavailable }, delay: time.Second}
-		if _, err := Run(t.Context(), s, config(), nil); !errors.Is(err, client.ErrUnavailable) {
-			t.Errorf("the error is %v", err)
+		if _, err := Run(t.Context(), s, testConfig(), nil); !errors.Is(err, client.ErrUnavailable) {
+			t.Errorf("got %v, want ErrUnavailable", err)
 		}
 	})
 }
@@ -245,7 +247,7 @@ func TestAnInterruptedRunReturnsItsResults(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 550*time.Millisecond)
 			defer cancel()
 			s := &fakeStore{delay: 100 * time.Millisecond}
-			c := config()
+			c := testConfig()
 			c.Rate = rate
 			r, err := Run(ctx, s, c, nil)
 			if err != nil {
@@ -266,24 +268,24 @@ func TestProgressDescribesTheLastSecond(t *testing.T) {
 			}
 			return 0
 		}
-		var told []Progress
-		c := config()
+		var reports []Progress
+		c := testConfig()
 		c.Duration = 3500 * time.Millisecond
-		if _, err := Run(t.Context(), &fakeStore{delay: 3 * time.Millisecond, stall: stall}, c, func(p Progress) { told = append(told, p) }); err != nil {
+		if _, err := Run(t.Context(), &fakeStore{delay: 3 * time.Millisecond, stall: stall}, c, func(p Progress) { reports = append(reports, p) }); err != nil {
 			t.Fatal(err)
 		}
-		if len(told) != 3 || told[2].Elapsed != 3*time.Second || told[2].TakesPerSecond < 1300 || told[2].TakesPerSecond > 1350 {
-			t.Fatalf("3.5 s at 1333 takes/s told %+v", told)
+		if len(reports) != 3 || reports[2].Elapsed != 3*time.Second || reports[2].TakesPerSecond < 1300 || reports[2].TakesPerSecond > 1350 {
+			t.Fatalf("got %+v, want 3 reports, the last at about 1333 takes/s", reports)
 		}
-		if told[1].P99 < 500*time.Millisecond || told[2].P99 > 4*time.Millisecond {
-			t.Errorf("p99 is %v in the second with a stall, and then %v", told[1].P99, told[2].P99)
+		if reports[1].P99 < 500*time.Millisecond || reports[2].P99 > 4*time.Millisecond {
+			t.Errorf("p99 is %v in the second with a stall, and then %v", reports[1].P99, reports[2].P99)
 		}
 	})
 }
 
-func TestTheJSONFieldsOfAResult(t *testing.T) {
+func TestAResultEncodesAsJSON(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := run(t, &fakeStore{delay: 10 * time.Millisecond}, config())
+		r := mustRun(t, &fakeStore{delay: 10 * time.Millisecond}, testConfig())
 		text, err := json.Marshal(r)
 		if err != nil {
 			t.Fatal(err)
@@ -300,22 +302,28 @@ func TestTheJSONFieldsOfAResult(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got.TakesPerSecond == nil || *got.TakesPerSecond != 400 || got.Allowed == nil || *got.Allowed != 800 || got.Denied == nil || got.Errors == nil {
-			t.Errorf("the counts in %s", text)
+			t.Errorf("got %s, want 400 takes/s, 800 allowed, and the fields denied and errors", text)
 		}
 		for _, field := range []string{"p50", "p99", "p999", "max"} {
 			if !about(got.Latency[field], 10) {
-				t.Errorf("latency_ms.%s is %v, not 10", field, got.Latency[field])
+				t.Errorf("latency_ms.%s is %v, want 10", field, got.Latency[field])
 			}
 		}
 		if n := len(got.Percentiles); n == 0 || got.Percentiles[n-1].Count != 800 || got.Percentiles[n-1].Percentile != 100 {
-			t.Errorf("the percentiles are %+v", got.Percentiles)
+			t.Errorf("the percentiles are %+v, want the last to cover all 800 calls", got.Percentiles)
 		}
+	})
+}
+
+func TestWriteHDRUsesTheHdrHistogramFormat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := mustRun(t, &fakeStore{delay: 10 * time.Millisecond}, testConfig())
 		var hdr bytes.Buffer
 		if err := r.WriteHDR(&hdr); err != nil {
 			t.Fatal(err)
 		}
 		if text := hdr.String(); !strings.Contains(text, "1/(1-Percentile)") || !strings.Contains(text, "#[Mean    =       10.00") || !strings.Contains(text, "Total count    =          800]") {
-			t.Errorf("HdrHistogram's text is\n%s", text)
+			t.Errorf("want a header, a mean of 10 and a count of 800, got\n%s", text)
 		}
 	})
 }
@@ -331,36 +339,36 @@ func TestCheckNamesTheWrongField(t *testing.T) {
 		"duration is 0s; ":    func(c *Config) { c.Duration = 0 },
 		"cost is 0; ":         func(c *Config) { c.Cost = 0 },
 	} {
-		c := config()
+		c := testConfig()
 		if err := c.Check(); err != nil {
 			t.Fatal(err)
 		}
 		spoil(&c)
 		if err := c.Check(); err == nil || !strings.HasPrefix(err.Error(), want) {
-			t.Errorf("%q is said as %v", want, err)
+			t.Errorf("got %v, want an error that starts with %q", err, want)
 		}
 	}
 }
 
 func TestATakeAllocatesNothing(t *testing.T) {
-	p := &phase{Config: config(), store: instant{}, record: newRecorder()}
+	p := &phase{Config: testConfig(), store: instantStore{}, recorder: newRecorder()}
 	for _, kind := range []string{Uniform, Zipf, One} {
-		s := newSpread(kind, 100)
-		c := &caller{phase: p, names: makeKeys(100), pick: s.picker(1, 0), mine: p.record.part(0)}
+		s := newDistribution(kind, 100)
+		c := &caller{phase: p, names: makeKeys(100), pick: s.picker(1, 0), results: p.recorder.part(0)}
 		ctx, now := context.Background(), time.Now()
 		if n := testing.AllocsPerRun(100, func() {
 			if err := c.call(ctx, now); err != nil {
 				t.Fatal(err)
 			}
 		}); n != 0 {
-			t.Errorf("%s: %v allocations a take", kind, n)
+			t.Errorf("%s: %v allocations per take, want 0", kind, n)
 		}
 	}
 }
 
-type instant struct{ Store }
+type instantStore struct{ Store }
 
-func (instant) Take(context.Context, string, string, int64, ...client.TakeOption) (client.Decision, error) {
+func (instantStore) Take(context.Context, string, string, int64, ...client.TakeOption) (client.Decision, error) {
 	return client.Decision{Allowed: true}, nil
 }
 
@@ -374,10 +382,13 @@ func (unavailableStore) TakeBatch(context.Context, []client.Request, ...client.B
 
 func TestAFailedBatchCountsNoTakeAsDecided(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := config()
+		c := testConfig()
 		c.Batch = 10
 		if r, err := Run(t.Context(), unavailableStore{}, c, nil); !errors.Is(err, client.ErrUnavailable) {
 			t.Errorf("got %+v (%v), want ErrUnavailable", r, err)
 		}
 	})
 }
+
+// No test leaves a goroutine behind.
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 )
 
-// Histograms count microseconds with three digits. Longer latencies count as maxLatency.
+// Histograms count microseconds with three significant digits. Longer latencies count as maxLatency.
 const (
 	maxLatency = time.Hour
 	digits     = 3
@@ -25,10 +25,10 @@ func newHistogram() *hdrhistogram.Histogram {
 type tally struct {
 	allowed, denied     int64
 	notApplied, unknown int64
-	last                error
+	lastErr             error
 }
 
-// count adds a take. It returns err if all takes would get it.
+// count records the outcome of a take. It returns err if the error is permanent, and nil otherwise.
 func (n *tally) count(allowed bool, err error) error {
 	switch {
 	case err == nil && allowed:
@@ -37,10 +37,10 @@ func (n *tally) count(allowed bool, err error) error {
 		n.denied++
 	case errors.Is(err, client.ErrOutcomeUnknown):
 		n.unknown++
-		n.last = err
+		n.lastErr = err
 	case errors.Is(err, client.ErrUnavailable):
 		n.notApplied++
-		n.last = err
+		n.lastErr = err
 	default:
 		n.notApplied++
 		return err
@@ -53,18 +53,21 @@ func (n *tally) add(m *tally) {
 	n.denied += m.denied
 	n.notApplied += m.notApplied
 	n.unknown += m.unknown
-	if m.last != nil {
-		n.last = m.last
+	if m.lastErr != nil {
+		n.lastErr = m.lastErr
 	}
 }
 
 // decided returns the number of takes with a decision.
 func (n *tally) decided() int64 { return n.allowed + n.denied }
 
-// part has the results of some callers.
+// failed returns the number of takes without a decision.
+func (n *tally) failed() int64 { return n.notApplied + n.unknown }
+
+// part holds the results of a subset of the callers.
 type part struct {
-	mu      sync.Mutex // guards what follows
-	n       tally
+	mu      sync.Mutex // guards the fields below
+	counts  tally
 	latency *hdrhistogram.Histogram
 }
 
@@ -72,19 +75,20 @@ type part struct {
 func (p *part) add(n *tally, latency time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.n.add(n)
+	p.counts.add(n)
 	if n.decided() > 0 {
-		// This can't fail, because it is in the histogram's range.
+		// This can't fail, because the value is in the histogram's range.
 		_ = p.latency.RecordValue(min(latency, maxLatency).Microseconds())
 	}
 }
 
-// recorder has the results of a phase. There are several parts, so that callers rarely wait for a lock.
+// recorder collects the results of a phase. It is split into parts, so that callers rarely contend for a
+// lock.
 type recorder struct {
 	parts []*part
 
-	mu      sync.Mutex
-	refused error // the first error that ends the run
+	mu       sync.Mutex
+	fatalErr error // the first error that ends the run
 }
 
 func newRecorder() *recorder {
@@ -98,11 +102,11 @@ func newRecorder() *recorder {
 // part returns the part of the i-th caller.
 func (r *recorder) part(i int) *part { return r.parts[i%len(r.parts)] }
 
-func (r *recorder) refuse(err error) {
+func (r *recorder) setFatal(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.refused == nil {
-		r.refused = err
+	if r.fatalErr == nil {
+		r.fatalErr = err
 	}
 }
 
@@ -110,28 +114,28 @@ func (r *recorder) refuse(err error) {
 func (r *recorder) fatal() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.refused
+	return r.fatalErr
 }
 
 func (r *recorder) sum() (n tally, latency *hdrhistogram.Histogram) {
 	latency = newHistogram()
 	for _, p := range r.parts {
 		p.mu.Lock()
-		n.add(&p.n)
+		n.add(&p.counts)
 		latency.Merge(p.latency)
 		p.mu.Unlock()
 	}
 	return n, latency
 }
 
-var errNothing = errors.New("interrupted before the first take")
+var errNoTakes = errors.New("interrupted before the first take")
 
 // lastError returns the error of the last failed take.
 func (r *recorder) lastError() error {
-	if n, _ := r.sum(); n.last != nil {
-		return n.last
+	if n, _ := r.sum(); n.lastErr != nil {
+		return n.lastErr
 	}
-	return errNothing
+	return errNoTakes
 }
 
 // Progress describes the last second of a measurement.
@@ -139,10 +143,10 @@ type Progress struct {
 	Elapsed        time.Duration // since the start
 	TakesPerSecond float64
 	P99            time.Duration // 0 if no take was decided
-	Denied, Errors int64         // takes
+	Denied, Errors int64         // numbers of takes
 }
 
-// watch calls f every second until stop returns.
+// watch calls f every second until stop is called. f may be nil.
 func (r *recorder) watch(f func(Progress)) (stop func()) {
 	if f == nil {
 		return func() {}
@@ -162,17 +166,18 @@ func (r *recorder) watch(f func(Progress)) (stop func()) {
 			}
 			n, latency := r.sum()
 			now := time.Now()
-			all := latency.Export()
-			for i, c := range all.Counts {
-				all.Counts[i] -= counted.Counts[i]
+			// Subtract the previous totals to get the histogram of the last second.
+			recent := latency.Export()
+			for i, c := range recent.Counts {
+				recent.Counts[i] -= counted.Counts[i]
 				counted.Counts[i] = c
 			}
 			f(Progress{
 				Elapsed:        now.Sub(start),
 				TakesPerSecond: float64(n.decided()-before.decided()) / now.Sub(last).Seconds(),
-				P99:            time.Duration(hdrhistogram.Import(all).ValueAtPercentile(99)) * time.Microsecond,
+				P99:            time.Duration(hdrhistogram.Import(recent).ValueAtPercentile(99)) * time.Microsecond,
 				Denied:         n.denied - before.denied,
-				Errors:         n.notApplied + n.unknown - before.notApplied - before.unknown,
+				Errors:         n.failed() - before.failed(),
 			})
 			last, before = now, n
 		}

@@ -35,10 +35,10 @@ type Result struct {
 	Latency     Latency      `json:"latency_ms"`
 	Percentiles []Percentile `json:"percentiles"`
 
-	histogram *hdrhistogram.Histogram // of calls, in microseconds
+	histogram *hdrhistogram.Histogram // call latencies in microseconds
 }
 
-// Latency has the latencies of calls in milliseconds.
+// Latency summarizes the latencies of calls, in milliseconds.
 type Latency struct {
 	Mean float64 `json:"mean"`
 	P50  float64 `json:"p50"`
@@ -64,7 +64,7 @@ func (r *recorder) result(c Config, elapsed time.Duration) *Result {
 		WarmupS: c.Warmup.Seconds(), DurationS: round(elapsed.Seconds()),
 		Takes: n.decided(), TakesPerSecond: round(float64(n.decided()) / elapsed.Seconds()),
 		Allowed: n.allowed, Denied: n.denied,
-		Errors: n.notApplied + n.unknown, NotApplied: n.notApplied, Unknown: n.unknown,
+		Errors: n.failed(), NotApplied: n.notApplied, Unknown: n.unknown,
 		histogram: h,
 	}
 	at := func(p float64) float64 { return millis(float64(h.ValueAtPercentile(p))) }

@@ -17,9 +17,9 @@ import (
 
 const (
 	policyName = "scale"
-	// fillers and takers are numbers of callers that send batches.
+	// The number of callers and their batch size, while filling and under load.
 	fillers, fillBatch = 8, 10_000
-	takers, takeBatch  = 8, 5_000
+	takers, loadBatch  = 8, 5_000
 	// probeEvery is the time between the takes whose latency is measured.
 	probeEvery = 2 * time.Millisecond
 )
@@ -27,43 +27,27 @@ const (
 // key returns a key of 20 bytes.
 func key(i int) string { return fmt.Sprintf("user:%015d", i) }
 
-// full measures a cluster with o.buckets buckets.
-func full(ctx context.Context, o options) error {
+// measureFull measures a cluster with o.buckets buckets.
+func measureFull(ctx context.Context, o options) error {
 	c, err := startCluster(ctx, o.bin, filepath.Join(o.dir, "full"), o.shards)
 	if err != nil {
 		return err
 	}
-	defer c.end()
+	defer c.kill()
 	cl, err := client.New(c.urls(), client.WithTimeout(time.Minute))
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	// The buckets don't refill meanwhile, so nodes don't drop them.
+	// The buckets don't refill during the run, so nodes don't drop them.
 	p := api.Policy{Name: policyName, Limits: []api.Limit{{Name: "only", Rate: 1, Per: api.Duration(24 * time.Hour), Burst: 1_000_000}}}
 	if _, err := cl.PutPolicy(ctx, p); err != nil {
 		return err
 	}
 
-	start := time.Now()
-	var next atomic.Int64
-	err = parallel(fillers, func(int) error {
-		for {
-			to := int(next.Add(fillBatch))
-			from := to - fillBatch
-			if from >= o.buckets {
-				return nil
-			}
-			if err := batch(ctx, cl, min(fillBatch, o.buckets-from), func(i int) int { return from + i }); err != nil {
-				return err
-			}
-		}
-	})
-	if err != nil {
+	if err := fill(ctx, cl, o.buckets); err != nil {
 		return err
 	}
-	took := time.Since(start)
-	fmt.Printf("fill      %d buckets in %v, %.0f takes/s\n", o.buckets, took.Round(time.Millisecond), float64(o.buckets)/took.Seconds())
 	if err := c.waitBuckets(ctx, o.buckets); err != nil {
 		return err
 	}
@@ -71,7 +55,7 @@ func full(ctx context.Context, o options) error {
 		return err
 	}
 
-	if err := load(ctx, o, c, cl); err != nil {
+	if err := measureLoad(ctx, o, c, cl); err != nil {
 		return err
 	}
 	if err := c.printMemory("loaded"); err != nil {
@@ -83,66 +67,54 @@ func full(ctx context.Context, o options) error {
 	if err := c.printMemory("quiet"); err != nil {
 		return err
 	}
-	return c.restart(ctx, o.buckets)
+	return c.measureRestart(ctx, o.buckets)
 }
 
-// load takes from random buckets until every shard has written a snapshot, and measures single takes meanwhile.
-func load(ctx context.Context, o options, c *cluster, cl *client.Client) error {
+// fill creates the buckets by taking one token from each.
+func fill(ctx context.Context, cl *client.Client, buckets int) error {
 	start := time.Now()
-	lctx, cancel := context.WithTimeout(ctx, o.load)
-	defer cancel()
-	var takes atomic.Int64
-	var busy, writing []time.Duration // latencies without and during a snapshot
-	seen := make([]int, len(c.nodes))
-	for i, n := range c.nodes {
-		var err error
-		if seen[i], err = n.snapshots(); err != nil {
-			return err
-		}
-	}
-	first := slices.Clone(seen)
-	err := parallel(takers+1, func(i int) error {
-		if i < takers {
-			for lctx.Err() == nil {
-				if err := batch(lctx, cl, takeBatch, func(int) int { return rand.IntN(o.buckets) }); err != nil && lctx.Err() == nil {
-					return err
-				}
-				takes.Add(takeBatch)
+	var next atomic.Int64
+	err := parallel(fillers, func(int) error {
+		for {
+			to := int(next.Add(fillBatch))
+			from := to - fillBatch
+			if from >= buckets {
+				return nil
 			}
-			return nil
-		}
-		// Nodes log a snapshot at its end, so the latencies before that belong to it.
-		var since []time.Duration
-		look := time.Now()
-		for lctx.Err() == nil {
-			start := time.Now()
-			if _, err := cl.Take(lctx, policyName, key(rand.IntN(o.buckets)), 1); err != nil && lctx.Err() == nil {
+			if err := sendBatch(ctx, cl, min(fillBatch, buckets-from), func(i int) int { return from + i }); err != nil {
 				return err
 			}
-			since = append(since, time.Since(start))
-			if time.Since(look) > 2*time.Second {
-				more := false
-				for i, n := range c.nodes {
-					s, err := n.snapshots()
-					if err != nil {
-						return err
-					}
-					more = more || s > seen[i]
-					seen[i] = s
-				}
-				if slices.Min(seen) >= o.shards {
-					cancel()
-				}
-				if more {
-					writing = append(writing, since...)
-				} else {
-					busy = append(busy, since...)
-				}
-				since, look = nil, time.Now()
+		}
+	})
+	if err != nil {
+		return err
+	}
+	took := time.Since(start)
+	fmt.Printf("fill      %d buckets in %v, %.0f takes/s\n", buckets, took.Round(time.Millisecond), float64(buckets)/took.Seconds())
+	return nil
+}
+
+// measureLoad takes from random buckets until every shard has written a snapshot, and measures single takes meanwhile.
+func measureLoad(ctx context.Context, o options, c *cluster, cl *client.Client) error {
+	start := time.Now()
+	loadCtx, cancel := context.WithTimeout(ctx, o.load)
+	defer cancel()
+	var takes atomic.Int64
+	before, err := c.snapshotCounts()
+	if err != nil {
+		return err
+	}
+	p := prober{snapshots: before}
+	err = parallel(takers+1, func(i int) error {
+		if i == takers {
+			defer cancel()
+			return p.run(loadCtx, o, c, cl)
+		}
+		for loadCtx.Err() == nil {
+			if err := sendBatch(loadCtx, cl, loadBatch, func(int) int { return rand.IntN(o.buckets) }); err != nil && loadCtx.Err() == nil {
+				return err
 			}
-			if pause(lctx, probeEvery) != nil {
-				break
-			}
+			takes.Add(loadBatch)
 		}
 		return nil
 	})
@@ -150,11 +122,11 @@ func load(ctx context.Context, o options, c *cluster, cl *client.Client) error {
 		return err
 	}
 	for i, n := range c.nodes {
-		fmt.Printf("load      %s wrote %d snapshots\n", n.id, seen[i]-first[i])
+		fmt.Printf("load      %s wrote %d snapshots\n", n.id, p.snapshots[i]-before[i])
 	}
 	fmt.Printf("load      %.0f takes/s\n", float64(takes.Load())/time.Since(start).Seconds())
-	printStalls("without a snapshot", busy)
-	printStalls("with snapshots", writing)
+	printLatencies("without a snapshot", p.withoutSnapshot)
+	printLatencies("with snapshots", p.duringSnapshot)
 	for _, n := range c.nodes {
 		apply, err := n.worstApply(ctx)
 		if err != nil {
@@ -165,7 +137,45 @@ func load(ctx context.Context, o options, c *cluster, cl *client.Client) error {
 	return nil
 }
 
-func printStalls(what string, d []time.Duration) {
+// prober measures the latency of single takes.
+type prober struct {
+	snapshots                       []int // how many each node has written
+	withoutSnapshot, duringSnapshot []time.Duration
+}
+
+// run sends takes until ctx is done or every node has written as many snapshots as there are shards.
+func (p *prober) run(ctx context.Context, o options, c *cluster, cl *client.Client) error {
+	var window []time.Duration
+	windowStart := time.Now()
+	for pause(ctx, probeEvery) == nil {
+		start := time.Now()
+		if _, err := cl.Take(ctx, policyName, key(rand.IntN(o.buckets)), 1); err != nil && ctx.Err() == nil {
+			return err
+		}
+		window = append(window, time.Since(start))
+		if time.Since(windowStart) <= 2*time.Second {
+			continue
+		}
+
+		// A node logs a snapshot when it is complete, so a new one overlapped this window.
+		counts, err := c.snapshotCounts()
+		if err != nil {
+			return err
+		}
+		if slices.Equal(counts, p.snapshots) {
+			p.withoutSnapshot = append(p.withoutSnapshot, window...)
+		} else {
+			p.duringSnapshot = append(p.duringSnapshot, window...)
+		}
+		p.snapshots, window, windowStart = counts, nil, time.Now()
+		if slices.Min(counts) >= o.shards {
+			break
+		}
+	}
+	return nil
+}
+
+func printLatencies(what string, d []time.Duration) {
 	if len(d) == 0 {
 		fmt.Printf("probe     %s: none\n", what)
 		return
@@ -175,8 +185,8 @@ func printStalls(what string, d []time.Duration) {
 	fmt.Printf("probe     %s: %d takes, p50 %v, p99 %v, worst %v\n", what, len(d), at(0.5), at(0.99), at(1))
 }
 
-// restart measures how long a node, and then all nodes together, need to start again.
-func (c *cluster) restart(ctx context.Context, buckets int) error {
+// measureRestart measures how long a node, and then all nodes together, need to start again.
+func (c *cluster) measureRestart(ctx context.Context, buckets int) error {
 	n := c.nodes[len(c.nodes)-1]
 	if err := n.stop(); err != nil {
 		return err
@@ -193,27 +203,20 @@ func (c *cluster) restart(ctx context.Context, buckets int) error {
 		return err
 	}
 	fmt.Printf("restart   %s had all buckets after %v\n", n.id, time.Since(start).Round(10*time.Millisecond))
-	c.end()
+	c.kill()
 	start = time.Now()
-	for _, n := range c.nodes {
-		if err := n.start(); err != nil {
-			return err
-		}
-	}
-	for _, n := range c.nodes {
-		if err := n.waitReady(ctx); err != nil {
-			return err
-		}
+	if err := c.start(ctx); err != nil {
+		return err
 	}
 	fmt.Printf("restart   all three nodes were killed and were ready after %v\n", time.Since(start).Round(10*time.Millisecond))
 	return c.printMemory("restarted")
 }
 
-// batch takes a token from each of n buckets.
-func batch(ctx context.Context, cl *client.Client, n int, number func(i int) int) error {
+// sendBatch takes a token from each of n buckets.
+func sendBatch(ctx context.Context, cl *client.Client, n int, keyIndex func(i int) int) error {
 	requests := make([]client.Request, n)
 	for i := range requests {
-		requests[i] = client.Request{Policy: policyName, Key: key(number(i)), Cost: 1}
+		requests[i] = client.Request{Policy: policyName, Key: key(keyIndex(i)), Cost: 1}
 	}
 	results, err := cl.TakeBatch(ctx, requests)
 	if err != nil {

@@ -58,30 +58,30 @@ func run(ctx context.Context, o options) (err error) {
 		defer func() { err = errors.Join(err, os.RemoveAll(o.dir)) }()
 	}
 	if o.buckets > 0 {
-		if err := full(ctx, o); err != nil {
+		if err := measureFull(ctx, o); err != nil {
 			return err
 		}
 	}
 	if o.idle > 0 {
-		return idle(ctx, o)
+		return measureIdle(ctx, o)
 	}
 	return nil
 }
 
-// idle measures the processor time of an idle cluster.
-func idle(ctx context.Context, o options) error {
+// measureIdle measures the processor time of an idle cluster.
+func measureIdle(ctx context.Context, o options) error {
 	c, err := startCluster(ctx, o.bin, filepath.Join(o.dir, "idle"), o.idleShards)
 	if err != nil {
 		return err
 	}
-	defer c.end()
+	defer c.kill()
 	// Each node moves at most one leader every two seconds until they are balanced.
 	settle := 10*time.Second + time.Duration(o.idleShards)*time.Second/2
 	fmt.Printf("idle      %d shards on three nodes; waiting %v until the leaders are balanced\n", o.idleShards, settle)
 	if err := pause(ctx, settle); err != nil {
 		return err
 	}
-	before, err := c.processorTime()
+	before, err := c.cpuTime()
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func idle(ctx context.Context, o options) error {
 	if err := pause(ctx, o.idle); err != nil {
 		return err
 	}
-	after, err := c.processorTime()
+	after, err := c.cpuTime()
 	if err != nil {
 		return err
 	}

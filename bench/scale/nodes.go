@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -17,55 +16,62 @@ import (
 	"time"
 )
 
-// cluster has three nodes.
 type cluster struct {
 	nodes []*node
 }
 
-// node is a process of rlstore serve.
+// node is an "rlstore serve" process.
 type node struct {
-	id, http, log string // log is the file with its output
-	bin           string
-	args          []string
-	cmd           *exec.Cmd
+	id   string
+	url  string
+	log  string // file that receives its output
+	bin  string
+	args []string
+	cmd  *exec.Cmd
 }
 
-const nodes = 3
+const clusterSize = 3
 
 // startCluster starts a new cluster in dir and waits until it is ready.
-func startCluster(ctx context.Context, bin, dir string, shards int) (_ *cluster, err error) {
+func startCluster(ctx context.Context, bin, dir string, shards int) (*cluster, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	addrs, err := freeAddrs(2 * nodes)
+	addrs, err := freeAddrs(2 * clusterSize)
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster{}
-	defer func() {
-		if err != nil {
-			c.end()
-		}
-	}()
-	join := strings.Join(addrs[nodes:], ",")
-	for i := range nodes {
+	join := strings.Join(addrs[clusterSize:], ",")
+	for i := range clusterSize {
 		id := fmt.Sprintf("n%d", i+1)
-		n := &node{id: id, http: "http://" + addrs[i], log: filepath.Join(dir, id+".log"), bin: bin}
+		n := &node{id: id, url: "http://" + addrs[i], log: filepath.Join(dir, id+".log"), bin: bin}
 		n.args = []string{
 			"serve", "--node-id", id, "--data-dir", filepath.Join(dir, id), "--http-addr", addrs[i],
-			"--raft-addr", addrs[nodes+i], "--bootstrap-expect", strconv.Itoa(nodes), "--join", join, "--shards", strconv.Itoa(shards),
+			"--raft-addr", addrs[clusterSize+i], "--bootstrap-expect", strconv.Itoa(clusterSize), "--join", join, "--shards", strconv.Itoa(shards),
 		}
 		c.nodes = append(c.nodes, n)
+	}
+	if err := c.start(ctx); err != nil {
+		c.kill()
+		return nil, err
+	}
+	return c, nil
+}
+
+// start starts all nodes and waits until they are ready.
+func (c *cluster) start(ctx context.Context) error {
+	for _, n := range c.nodes {
 		if err := n.start(); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	for _, n := range c.nodes {
 		if err := n.waitReady(ctx); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return c, nil
+	return nil
 }
 
 // freeAddrs returns unused addresses.
@@ -75,7 +81,7 @@ func freeAddrs(n int) (addrs []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		defer l.Close()
+		defer l.Close() // keep it open until the end, so that the ports differ
 		addrs = append(addrs, l.Addr().String())
 	}
 	return addrs, nil
@@ -83,12 +89,12 @@ func freeAddrs(n int) (addrs []string, err error) {
 
 func (c *cluster) urls() (urls []string) {
 	for _, n := range c.nodes {
-		urls = append(urls, n.http)
+		urls = append(urls, n.url)
 	}
 	return urls
 }
 
-func (c *cluster) end() {
+func (c *cluster) kill() {
 	for _, n := range c.nodes {
 		n.kill()
 	}
@@ -105,7 +111,7 @@ func (n *node) start() error {
 	return n.cmd.Start()
 }
 
-// kill sends SIGKILL.
+// kill sends SIGKILL and waits until the node has exited.
 func (n *node) kill() {
 	if n.cmd != nil && n.cmd.Process != nil {
 		_ = n.cmd.Process.Kill()
@@ -113,7 +119,7 @@ func (n *node) kill() {
 	}
 }
 
-// stop sends SIGTERM.
+// stop sends SIGTERM and waits until the node has exited.
 func (n *node) stop() error {
 	return errors.Join(n.cmd.Process.Signal(syscall.SIGTERM), n.cmd.Wait())
 }
@@ -135,7 +141,7 @@ func (n *node) waitReady(ctx context.Context) error {
 
 // get returns the body of a page. A status other than 200 is an error.
 func (n *node) get(ctx context.Context, path string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.http+path, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.url+path, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -149,72 +155,4 @@ func (n *node) get(ctx context.Context, path string) ([]byte, error) {
 		err = errors.New(resp.Status)
 	}
 	return body, err
-}
-
-// metric returns the sum of a metric over all labels.
-func (n *node) metric(ctx context.Context, name string) (sum float64, err error) {
-	page, err := n.get(ctx, "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(page)) {
-		rest, ok := strings.CutPrefix(line, name)
-		if !ok || rest[0] != '{' && rest[0] != ' ' {
-			continue
-		}
-		v, err := strconv.ParseFloat(strings.TrimSpace(rest[strings.LastIndexByte(rest, ' '):]), 64)
-		if err != nil {
-			return 0, err
-		}
-		sum += v
-	}
-	return sum, nil
-}
-
-// snapshots counts the snapshots in the node's log.
-func (n *node) snapshots() (int, error) {
-	log, err := os.ReadFile(n.log)
-	return bytes.Count(log, []byte(`msg="snapshot taken"`)), err
-}
-
-// worstApply returns the longest time that the node needed to apply an entry, from the buckets of a histogram.
-func (n *node) worstApply(ctx context.Context) (time.Duration, error) {
-	page, err := n.get(ctx, "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	worst := map[string]string{} // by shard
-	last := map[string]float64{}
-	for line := range strings.Lines(string(page)) {
-		rest, ok := strings.CutPrefix(line, "rlstore_apply_seconds_bucket{")
-		if !ok {
-			continue
-		}
-		labels, value, _ := strings.Cut(strings.TrimSpace(rest), "} ")
-		var shard, bound string
-		for label := range strings.SplitSeq(labels, ",") {
-			switch name, v, _ := strings.Cut(label, "="); name {
-			case "shard":
-				shard = v
-			case "le":
-				bound = strings.Trim(v, `"`)
-			}
-		}
-		count, err := strconv.ParseFloat(value, 64)
-		if err != nil {
-			return 0, err
-		}
-		if count > last[shard] {
-			worst[shard], last[shard] = bound, count
-		}
-	}
-	var longest float64
-	for _, bound := range worst {
-		s, err := strconv.ParseFloat(bound, 64)
-		if err != nil {
-			return 0, err
-		}
-		longest = max(longest, s)
-	}
-	return time.Duration(min(longest, 3600) * float64(time.Second)), nil
 }

@@ -1,0 +1,149 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// memory is the memory usage of a process in bytes, from /proc.
+type memory struct {
+	resident, peak int64
+	anonymous      int64 // heap and stacks
+	file           int64 // mapped files, which the kernel can drop at any time
+}
+
+func (n *node) memory() (m memory, err error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
+	if err != nil {
+		return m, err
+	}
+	fields := map[string]*int64{"VmRSS:": &m.resident, "VmHWM:": &m.peak, "RssAnon:": &m.anonymous, "RssFile:": &m.file}
+	for line := range strings.Lines(string(status)) {
+		f := strings.Fields(line)
+		if len(f) != 3 || fields[f[0]] == nil {
+			continue
+		}
+		kib, err := strconv.ParseInt(f[1], 10, 64)
+		if err != nil {
+			return m, err
+		}
+		*fields[f[0]] = kib << 10
+	}
+	return m, nil
+}
+
+func (c *cluster) printMemory(phase string) error {
+	for _, n := range c.nodes {
+		m, err := n.memory()
+		if err != nil {
+			return err
+		}
+		fmt.Printf("%-9s %s uses %s of memory (heap %s, files %s); the maximum was %s\n",
+			phase, n.id, gib(m.resident), gib(m.anonymous), gib(m.file), gib(m.peak))
+	}
+	return nil
+}
+
+func gib(b int64) string { return fmt.Sprintf("%.3f GiB", float64(b)/(1<<30)) }
+
+// tick is the unit of processor time in /proc.
+const tick = 10 * time.Millisecond
+
+// cpuTime returns the CPU time that all nodes have used so far.
+func (c *cluster) cpuTime() (sum time.Duration, err error) {
+	for _, n := range c.nodes {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.cmd.Process.Pid))
+		if err != nil {
+			return 0, err
+		}
+		// The name can contain spaces, and ends with the last parenthesis. Fields 14 and 15 are utime and stime.
+		f := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
+		for _, ticks := range f[11:13] {
+			v, err := strconv.ParseInt(ticks, 10, 64)
+			if err != nil {
+				return 0, err
+			}
+			sum += time.Duration(v) * tick
+		}
+	}
+	return sum, nil
+}
+
+// metric returns the sum of a metric over all labels.
+func (n *node) metric(ctx context.Context, name string) (sum float64, err error) {
+	page, err := n.get(ctx, "/metrics")
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(page)) {
+		rest, ok := strings.CutPrefix(line, name)
+		if !ok || rest[0] != '{' && rest[0] != ' ' {
+			continue
+		}
+		v, err := strconv.ParseFloat(strings.TrimSpace(rest[strings.LastIndexByte(rest, ' '):]), 64)
+		if err != nil {
+			return 0, err
+		}
+		sum += v
+	}
+	return sum, nil
+}
+
+// snapshotCounts returns how many snapshots each node has logged.
+func (c *cluster) snapshotCounts() (counts []int, err error) {
+	for _, n := range c.nodes {
+		log, err := os.ReadFile(n.log)
+		if err != nil {
+			return nil, err
+		}
+		counts = append(counts, bytes.Count(log, []byte(`msg="snapshot taken"`)))
+	}
+	return counts, nil
+}
+
+// worstApply returns an upper bound on the time that the node took to apply any entry.
+func (n *node) worstApply(ctx context.Context) (time.Duration, error) {
+	page, err := n.get(ctx, "/metrics")
+	if err != nil {
+		return 0, err
+	}
+	worst := map[string]string{} // by shard: upper bound of the highest non-empty bucket
+	last := map[string]float64{} // by shard: cumulative count of that bucket
+	for line := range strings.Lines(string(page)) {
+		rest, ok := strings.CutPrefix(line, "rlstore_apply_seconds_bucket{")
+		if !ok {
+			continue
+		}
+		labels, value, _ := strings.Cut(strings.TrimSpace(rest), "} ")
+		var shard, bound string
+		for label := range strings.SplitSeq(labels, ",") {
+			switch name, v, _ := strings.Cut(label, "="); name {
+			case "shard":
+				shard = v
+			case "le":
+				bound = strings.Trim(v, `"`)
+			}
+		}
+		count, err := strconv.ParseFloat(value, 64)
+		if err != nil {
+			return 0, err
+		}
+		if count > last[shard] {
+			worst[shard], last[shard] = bound, count
+		}
+	}
+	var longest float64
+	for _, bound := range worst {
+		s, err := strconv.ParseFloat(bound, 64)
+		if err != nil {
+			return 0, err
+		}
+		longest = max(longest, s)
+	}
+	return time.Duration(min(longest, 3600) * float64(time.Second)), nil // the last bound is +Inf
+}
