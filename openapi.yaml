@@ -15,7 +15,7 @@ tags:
   - {name: holds, description: Reservations and permits}
   - {name: policies, description: Policies and overrides}
   - {name: cluster, description: Nodes, shards and leaders}
-  - {name: node, description: The node that you ask}
+  - {name: node, description: The node that receives the request}
   - {name: access, description: Access tokens}
 security:
   - {}
@@ -34,7 +34,7 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/TakeRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
           description: "The decision. If the take is denied, allowed is false."
@@ -46,7 +46,7 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
           content:
             application/json: {schema: {$ref: "#/components/schemas/Decision"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         "403":
           description: "Denied, with ?deny_status=403; or another problem"
           headers:
@@ -85,19 +85,19 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/BatchRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
           description: "One result per request, in the same order"
           content:
             application/json: {schema: {$ref: "#/components/schemas/BatchResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/peek:
     post:
       operationId: peek
       tags: [takes]
-      summary: "Get the state of a bucket"
+      summary: "Get a bucket's state"
       parameters:
         - {$ref: "#/components/parameters/Consistency"}
         - {$ref: "#/components/parameters/Forward"}
@@ -106,13 +106,13 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/KeyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
-          description: "The state of the bucket"
+          description: "The bucket's state"
           content:
             application/json: {schema: {$ref: "#/components/schemas/PeekResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/refund:
     post:
@@ -126,13 +126,13 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/RefundRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
           description: "The state after the refund"
           content:
             application/json: {schema: {$ref: "#/components/schemas/RefundResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/reset:
     post:
@@ -146,13 +146,13 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/KeyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
           description: "The bucket was reset"
           content:
             application/json: {schema: {$ref: "#/components/schemas/ResetResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/explain:
     post:
@@ -176,17 +176,17 @@ paths:
     get:
       operationId: token-list
       tags: [access]
-      summary: "List all tokens, without their secrets"
+      summary: "List all access tokens, without their secrets"
       responses:
         "200":
-          description: "The tokens, sorted by name"
+          description: "The access tokens, sorted by name"
           content:
             application/json: {schema: {$ref: "#/components/schemas/TokenList"}}
         default: {$ref: "#/components/responses/Problem"}
     post:
       operationId: token-create
       tags: [access]
-      summary: "Create a token"
+      summary: "Create an access token"
       parameters:
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
@@ -196,7 +196,7 @@ paths:
           application/json: {schema: {$ref: "#/components/schemas/NewToken"}}
       responses:
         "201":
-          description: "The new token. No other response has its secret."
+          description: "The new access token. No other response includes its secret."
           content:
             application/json: {schema: {$ref: "#/components/schemas/CreatedToken"}}
         default: {$ref: "#/components/responses/Problem"}
@@ -204,9 +204,9 @@ paths:
     delete:
       operationId: token-revoke
       tags: [access]
-      summary: "Revoke a token"
+      summary: "Revoke an access token"
       parameters:
-        - {name: name, in: path, required: true, description: "The token's name", schema: {$ref: "#/components/schemas/TokenName"}}
+        - {name: name, in: path, required: true, description: "The access token's name", schema: {$ref: "#/components/schemas/TokenName"}}
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
       responses:
@@ -216,17 +216,17 @@ paths:
     get:
       operationId: auth-get
       tags: [access]
-      summary: "Show whether requests need a token, and whose requests this node rejects"
+      summary: "Show whether requests need an access token and whose requests this node is rejecting"
       responses:
         "200":
-          description: "The state of this node"
+          description: "This node's state"
           content:
             application/json: {schema: {$ref: "#/components/schemas/Auth"}}
         default: {$ref: "#/components/responses/Problem"}
     put:
       operationId: auth-put
       tags: [access]
-      summary: "Require tokens, or stop requiring them. This always needs an admin token."
+      summary: "Require access tokens or stop requiring them. This always needs an admin token."
       parameters:
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
@@ -248,12 +248,12 @@ paths:
       parameters:
         - {name: key, in: query, description: "only this key", schema: {type: string}}
         - {name: policy, in: query, description: "only this policy", schema: {type: string}}
-        - {name: since, in: query, description: "RFC 3339, or a duration before now", schema: {type: string}}
-        - {name: until, in: query, description: "RFC 3339, or a duration before now", schema: {type: string}}
+        - {name: since, in: query, description: "an RFC 3339 timestamp or a duration before now", schema: {type: string}}
+        - {name: until, in: query, description: "an RFC 3339 timestamp or a duration before now", schema: {type: string}}
         - {name: limit, in: query, description: "number of records", schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
       responses:
         "200":
-          description: "The records of all nodes, newest first"
+          description: "Records from all nodes, newest first"
           content:
             application/json: {schema: {$ref: "#/components/schemas/DenialList"}}
         default: {$ref: "#/components/responses/Problem"}
@@ -261,12 +261,12 @@ paths:
     get:
       operationId: traffic
       tags: [takes]
-      summary: "Count the takes of the last hour"
+      summary: "Count takes over the last hour"
       parameters:
         - {name: policy, in: query, description: "only this policy", schema: {type: string}}
       responses:
         "200":
-          description: "The counts of all nodes"
+          description: "Counts from all nodes"
           content:
             application/json: {schema: {$ref: "#/components/schemas/Traffic"}}
         default: {$ref: "#/components/responses/Problem"}
@@ -276,12 +276,12 @@ paths:
       tags: [takes]
       summary: "List the busiest keys and callers"
       parameters:
-        - {name: by, in: query, description: "rank by what was denied, or by what was taken", schema: {enum: [denied, taken], default: denied}}
-        - {name: n, in: query, description: "number of keys, and of callers", schema: {type: integer, minimum: 1, maximum: 1000, default: 20}}
+        - {name: by, in: query, description: "rank by what was denied or by what was taken", schema: {enum: [denied, taken], default: denied}}
+        - {name: n, in: query, description: "number of keys and callers to list", schema: {type: integer, minimum: 1, maximum: 1000, default: 20}}
         - {name: node, in: query, description: "local includes only this node's counts", schema: {enum: [local]}}
       responses:
         "200":
-          description: "The busiest keys and callers of the last minutes"
+          description: "The busiest keys and callers over the last few minutes"
           content:
             application/json: {schema: {$ref: "#/components/schemas/Top"}}
         default: {$ref: "#/components/responses/Problem"}
@@ -289,7 +289,7 @@ paths:
     post:
       operationId: reserve
       tags: [holds]
-      summary: "Reserve tokens while the cost is unknown"
+      summary: "Reserve tokens before the cost is known"
       parameters:
         - {$ref: "#/components/parameters/DenyStatus"}
         - {$ref: "#/components/parameters/Forward"}
@@ -298,10 +298,10 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/ReservationRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
-          description: "The decision, with a reservation id if allowed"
+          description: "The decision, with a reservation ID if allowed"
           headers:
             RateLimit: {$ref: "#/components/headers/RateLimit"}
             RateLimit-Policy: {$ref: "#/components/headers/RateLimit-Policy"}
@@ -310,7 +310,7 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
           content:
             application/json: {schema: {$ref: "#/components/schemas/ReservationResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         "403":
           description: "Denied, with ?deny_status=403; or another problem"
           headers:
@@ -348,13 +348,13 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/SettleRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
           description: "The final cost"
           content:
             application/json: {schema: {$ref: "#/components/schemas/SettleResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/reservations/{id}/cancel:
     post:
@@ -368,13 +368,13 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/EmptyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
           description: "The final cost"
           content:
             application/json: {schema: {$ref: "#/components/schemas/SettleResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/reservations/{id}/renew:
     post:
@@ -388,19 +388,19 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/RenewRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
           description: "The reservation was extended"
           content:
             application/json: {schema: {$ref: "#/components/schemas/RenewResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/permits:
     post:
       operationId: acquire
       tags: [holds]
-      summary: "Acquire a permit of a concurrency limit"
+      summary: "Acquire a permit from a concurrency limit"
       parameters:
         - {$ref: "#/components/parameters/DenyStatus"}
         - {$ref: "#/components/parameters/Forward"}
@@ -409,10 +409,10 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/PermitRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
-          description: "The decision, with a permit id if allowed"
+          description: "The decision, with a permit ID if allowed"
           headers:
             RateLimit: {$ref: "#/components/headers/RateLimit"}
             RateLimit-Policy: {$ref: "#/components/headers/RateLimit-Policy"}
@@ -421,7 +421,7 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
           content:
             application/json: {schema: {$ref: "#/components/schemas/PermitResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         "403":
           description: "Denied, with ?deny_status=403; or another problem"
           headers:
@@ -458,13 +458,13 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/RenewRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
           description: "The permit was extended"
           content:
             application/json: {schema: {$ref: "#/components/schemas/RenewResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/permits/{id}/release:
     post:
@@ -478,13 +478,13 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/EmptyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch, see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
       responses:
         "200":
           description: "The permit was released"
           content:
             application/json: {schema: {$ref: "#/components/schemas/ReleaseResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply, see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/policies:
     get:
@@ -725,7 +725,7 @@ paths:
       summary: "Get cluster-wide enforcement"
       responses:
         "200":
-          description: "The current value, and who set it"
+          description: "The current value and who set it"
           content:
             application/json: {schema: {$ref: "#/components/schemas/Enforcement"}}
         default: {$ref: "#/components/responses/Problem"}
@@ -752,7 +752,7 @@ paths:
     get:
       operationId: settings-get
       tags: [cluster]
-      summary: "Get the settings of the cluster"
+      summary: "Get the cluster's settings"
       responses:
         "200":
           description: "The settings"
@@ -762,7 +762,7 @@ paths:
     put:
       operationId: settings-put
       tags: [cluster]
-      summary: "Change the settings of the cluster"
+      summary: "Change the cluster's settings"
       parameters:
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
@@ -780,7 +780,7 @@ paths:
     post:
       operationId: member-add
       tags: [cluster]
-      summary: "Add a running node, or approve one that waits"
+      summary: "Add a running node or approve one that is waiting"
       requestBody:
         required: true
         content:
@@ -821,7 +821,7 @@ paths:
     post:
       operationId: finalize-upgrade
       tags: [cluster]
-      summary: "Switch to the newest format that all nodes know"
+      summary: "Switch to the newest format that all nodes support"
       responses:
         "200":
           description: "The cluster with its new format"
@@ -842,7 +842,7 @@ paths:
           application/json: {schema: {$ref: "#/components/schemas/TransferRequest"}}
       responses:
         "200":
-          description: "The new leader, which serves now"
+          description: "The new leader, which is now serving"
           content:
             application/json: {schema: {$ref: "#/components/schemas/TransferResponse"}}
         default: {$ref: "#/components/responses/Problem"}
@@ -850,10 +850,10 @@ paths:
     post:
       operationId: node-drain
       tags: [node]
-      summary: "Move all leaderships away from this node"
+      summary: "Hand over every shard this node leads"
       responses:
         "200":
-          description: "The cluster. This node leads no shard until it restarts."
+          description: "The cluster. This node won't lead any shards until it restarts."
           content:
             application/json: {schema: {$ref: "#/components/schemas/Cluster"}}
         default: {$ref: "#/components/responses/Problem"}
@@ -865,21 +865,21 @@ paths:
       parameters:
         - name: follow
           in: query
-          description: "with false, the response has only recent events, and ends"
+          description: "if false, the response contains only recent events and then ends"
           schema: {type: string, enum: ["true", "false"]}
         - name: past
           in: query
-          description: "with true, the response starts with recent events"
+          description: "if true, the response starts with recent events"
           schema: {type: string, enum: ["true", "false"]}
         - name: Last-Event-ID
           in: header
-          description: "continue after this event"
+          description: "resume after this event"
           schema: {type: string}
       responses:
         "200":
-          description: "A stream of events. The data of each is an Event in JSON."
+          description: "A stream of events. Each one's data is a JSON-encoded Event."
           content:
-            text/event-stream: {schema: {type: string, description: "see the schema Event"}}
+            text/event-stream: {schema: {type: string, description: "see the Event schema"}}
         default: {$ref: "#/components/responses/Problem"}
   /livez:
     get:
@@ -927,9 +927,9 @@ paths:
     put:
       operationId: snapshot-restore
       tags: [cluster]
-      summary: "Replace all policies and buckets with those of a snapshot, or change nothing"
+      summary: "Replace all policies and buckets with the ones in a snapshot, or change nothing"
       parameters:
-        - {name: force, in: query, description: "Also if the cluster has policies or buckets", schema: {type: boolean, default: false}}
+        - {name: force, in: query, description: "Restore even if the cluster already has policies or buckets", schema: {type: boolean, default: false}}
       requestBody:
         required: true
         content:
@@ -983,24 +983,24 @@ components:
       required: true
       description: The policy's name. Don't escape the '/' after a namespace.
       schema: {$ref: "#/components/schemas/PolicyName"}
-    NodeID: {name: id, in: path, required: true, description: The node's id, schema: {$ref: "#/components/schemas/NodeID"}}
+    NodeID: {name: id, in: path, required: true, description: The node's ID, schema: {$ref: "#/components/schemas/NodeID"}}
     ShardID: {name: id, in: path, required: true, description: The shard's number; 0 is the catalog, schema: {type: integer, minimum: 0, maximum: 4294967295}}
-    ReservationID: {name: id, in: path, required: true, description: The reservation's id, schema: {$ref: "#/components/schemas/ReservationID"}}
-    PermitID: {name: id, in: path, required: true, description: The permit's id, schema: {$ref: "#/components/schemas/PermitID"}}
+    ReservationID: {name: id, in: path, required: true, description: The reservation's ID, schema: {$ref: "#/components/schemas/ReservationID"}}
+    PermitID: {name: id, in: path, required: true, description: The permit's ID, schema: {$ref: "#/components/schemas/PermitID"}}
     DenyStatus: {name: deny_status, in: query, description: Status for denied takes; 200 by default, schema: {enum: ["429", "403"]}}
     Consistency: {name: consistency, in: query, description: "with stale, the node may answer from its own replica; age_ms says how old the answer can be", schema: {enum: [linearizable, stale]}}
     Limit: {name: limit, in: query, description: Maximum number of overrides in the response, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
     After: {name: after, in: query, description: Start with the first key after this one, schema: {type: string}}
-    OverrideKey: {name: key, in: query, required: true, description: Key or pattern of the override, schema: {type: string}}
-    Reason: {name: reason, in: query, description: "Why you make the change, for the history", schema: {type: string, maxLength: 256}}
+    OverrideKey: {name: key, in: query, required: true, description: The override's key or pattern, schema: {type: string}}
+    Reason: {name: reason, in: query, description: "Why you are making the change, for the history", schema: {type: string, maxLength: 256}}
     Verbose: {name: verbose, in: query, description: List all checks, schema: {type: string}}
-    Author: {name: X-Rlstore-Author, in: header, description: "Who makes the change, for the history", schema: {type: string, maxLength: 256}}
-    Forward: {name: X-Rlstore-Forward, in: header, description: "with never, the node doesn't forward the request, but responds with not-leader", schema: {enum: [never]}}
-    Timeout: {name: X-Rlstore-Timeout, in: header, description: "How long the caller waits, such as 1500ms. The node responds in time.", schema: {type: string}}
+    Author: {name: X-Rlstore-Author, in: header, description: "Who is making the change, for the history", schema: {type: string, maxLength: 256}}
+    Forward: {name: X-Rlstore-Forward, in: header, description: "with never, the node responds with not-leader instead of forwarding the request", schema: {enum: [never]}}
+    Timeout: {name: X-Rlstore-Timeout, in: header, description: "How long the caller will wait, such as 1500ms. The node responds within this time.", schema: {type: string}}
     IfMatch: {name: If-Match, in: header, description: "Only change the policy if it has one of these revisions; * means any", schema: {type: string}}
     IfNoneMatch: {name: If-None-Match, in: header, description: "For changes: with *, only create the policy if it does not exist. For reads: return 304 if it still has this revision.", schema: {type: string}}
   headers:
-    ETag: {description: "Revision of the policy, or of the catalog, in quotes", schema: {type: string}}
+    ETag: {description: "The policy's or catalog's revision, in quotes", schema: {type: string}}
     Location: {description: Path of the new policy, schema: {type: string}}
     Retry-After: {description: "Seconds, rounded up", schema: {type: integer}}
     RateLimit: {description: "State of each limit (draft-ietf-httpapi-ratelimit-headers)", schema: {type: string}}
@@ -1020,8 +1020,8 @@ components:
     Key: {type: string, description: "who or what to charge: 1 to 512 bytes of UTF-8 without control characters", minLength: 1, maxLength: 512}
     IsAnonymous: {type: boolean, description: "the key has no identity, for example an address; use the policy's anonymous limits"}
     Cost: {type: integer, minimum: 1, maximum: 9007199254740991, default: 1}
-    Costs: {type: object, additionalProperties: {type: integer, minimum: 0, maximum: 9007199254740991}, description: "instead of cost, for the limits with these names"}
-    RequestID: {type: string, description: retries with the same id are charged only once, minLength: 1, maxLength: 64}
+    Costs: {type: object, additionalProperties: {type: integer, minimum: 0, maximum: 9007199254740991}, description: "replaces cost for the named limits"}
+    RequestID: {type: string, description: retries with the same ID are charged only once, minLength: 1, maxLength: 64}
     ReservationID: {type: string, pattern: "^rsv_[0-9a-f]{32}$"}
     PermitID: {type: string, pattern: "^pmt_[0-9a-f]{32}$"}
     TTL: {type: string, description: "1ms to 24h; 30s by default"}
@@ -1041,7 +1041,7 @@ components:
         cost: {$ref: "#/components/schemas/Cost"}
         costs: {$ref: "#/components/schemas/Costs"}
         request_id: {$ref: "#/components/schemas/RequestID"}
-        max_wait_ms: {type: integer, minimum: 0, maximum: 86400000, description: "also allow the take if its tokens will be there within this time"}
+        max_wait_ms: {type: integer, minimum: 0, maximum: 86400000, description: "also allow the take if its tokens will be available within this time"}
         overdraw: {type: boolean, description: "charge the take even if it is denied"}
     BatchRequest:
       description: "Takes"
@@ -1083,7 +1083,7 @@ components:
         allowed: {type: boolean}
         policy: {type: string}
         key: {$ref: "#/components/schemas/Key"}
-        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take, or is closest to it"}
+        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take or is closest to doing so"}
         remaining: {type: integer, minimum: 0, description: "tokens left, rounded down"}
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
@@ -1094,7 +1094,7 @@ components:
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
-        duplicate: {type: boolean, description: "this is the first result again, because the request id was used before"}
+        duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
     ReservationRequest:
       description: "A reservation. The cost is an estimate."
       type: object
@@ -1108,10 +1108,10 @@ components:
         cost: {$ref: "#/components/schemas/Cost"}
         costs: {$ref: "#/components/schemas/Costs"}
         ttl: {$ref: "#/components/schemas/TTL"}
-        on_expiry: {enum: [commit, cancel], description: "what happens after the ttl: the tokens stay charged (commit, the default) or go back (cancel)"}
+        on_expiry: {enum: [commit, cancel], description: "what happens after the ttl: the tokens stay charged (commit, the default) or are refunded (cancel)"}
         request_id: {$ref: "#/components/schemas/RequestID"}
     PermitRequest:
-      description: "A request for a permit"
+      description: "A permit request"
       type: object
       additionalProperties: false
       required: [key]
@@ -1133,7 +1133,7 @@ components:
         allowed: {type: boolean}
         policy: {type: string}
         key: {$ref: "#/components/schemas/Key"}
-        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take, or is closest to it"}
+        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take or is closest to doing so"}
         remaining: {type: integer, minimum: 0, description: "tokens left, rounded down"}
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
@@ -1144,10 +1144,10 @@ components:
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
-        duplicate: {type: boolean, description: "this is the first result again, because the request id was used before"}
+        duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
         reservation_id: {$ref: "#/components/schemas/ReservationID"}
     PermitResponse:
-      description: "The response to a request for a permit"
+      description: "The response to a permit request"
       type: object
       additionalProperties: false
       required: [allowed, policy, key, limit, remaining, retry_after_ms, reset_after_ms, mode, source, policy_revision, commit, wait_ms, shadowed, duplicate]
@@ -1155,7 +1155,7 @@ components:
         allowed: {type: boolean}
         policy: {type: string}
         key: {$ref: "#/components/schemas/Key"}
-        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take, or is closest to it"}
+        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take or is closest to doing so"}
         remaining: {type: integer, minimum: 0, description: "tokens left, rounded down"}
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
@@ -1166,7 +1166,7 @@ components:
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
-        duplicate: {type: boolean, description: "this is the first result again, because the request id was used before"}
+        duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
         permit_id: {$ref: "#/components/schemas/PermitID"}
     SettleRequest:
       description: "The actual cost of a reservation. Set cost or costs."
@@ -1184,7 +1184,7 @@ components:
         committed: {type: integer, minimum: 0, description: "final cost: the reserved amount, minus refunded, plus charged"}
         refunded: {type: integer, minimum: 0}
         charged: {type: integer, minimum: 0}
-        duplicate: {type: boolean, description: "it had already ended in this way"}
+        duplicate: {type: boolean, description: "it had already ended the same way"}
         commit: {$ref: "#/components/schemas/Commit"}
     RenewRequest:
       description: "The new time to live, from now"
@@ -1224,7 +1224,7 @@ components:
         allowed: {type: boolean}
         policy: {type: string}
         key: {$ref: "#/components/schemas/Key"}
-        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take, or is closest to it"}
+        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take or is closest to doing so"}
         remaining: {type: integer, minimum: 0, description: "tokens left, rounded down"}
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
@@ -1235,7 +1235,7 @@ components:
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
         shadowed: {type: boolean, description: "allowed only because enforcement is shadow"}
-        duplicate: {type: boolean, description: "this is the first result again, because the request id was used before"}
+        duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
         type: {type: string}
         title: {type: string}
         status: {type: integer, minimum: 0}
@@ -1252,14 +1252,14 @@ components:
         slot_map_version: {type: integer, minimum: 0}
         violated-policies: {type: array, items: {type: string}, description: limits that denied the take}
     BatchResponse:
-      description: "The results, in the order of the requests"
+      description: "The results, in request order"
       type: object
       additionalProperties: false
       required: [results]
       properties:
         results: {type: array, items: {anyOf: [{$ref: "#/components/schemas/Decision"}, {$ref: "#/components/schemas/BatchError"}]}}
     BatchError:
-      description: "An error for one request of a batch"
+      description: "An error for one request in a batch"
       type: object
       additionalProperties: false
       required: [error]
@@ -1284,9 +1284,9 @@ components:
       required: [shard, index, offset, time_ns]
       properties:
         shard: {type: integer, minimum: 0}
-        index: {type: integer, minimum: 0, description: "of the log entry"}
-        offset: {type: integer, minimum: 0, description: "of the operation in the entry"}
-        time_ns: {type: integer, minimum: 0, description: "cluster time of the shard in nanoseconds"}
+        index: {type: integer, minimum: 0, description: "index of the log entry"}
+        offset: {type: integer, minimum: 0, description: "position of the operation in the entry"}
+        time_ns: {type: integer, minimum: 0, description: "the shard's cluster time in nanoseconds"}
     PeekResponse:
       description: "The state of a bucket"
       type: object
@@ -1295,7 +1295,7 @@ components:
       properties:
         policy: {type: string}
         key: {$ref: "#/components/schemas/Key"}
-        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take, or is closest to it"}
+        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take or is closest to doing so"}
         remaining: {type: integer, minimum: 0, description: "tokens left, rounded down"}
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
@@ -1313,7 +1313,7 @@ components:
       properties:
         policy: {type: string}
         key: {$ref: "#/components/schemas/Key"}
-        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take, or is closest to it"}
+        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take or is closest to doing so"}
         remaining: {type: integer, minimum: 0, description: "tokens left, rounded down"}
         retry_after_ms: {type: integer, minimum: 0, description: "time until the same take would be allowed, if nobody else takes tokens"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
@@ -1347,11 +1347,11 @@ components:
       additionalProperties: false
       required: [passes, cost, policy, key, limit, remaining, retry_after_ms, reset_after_ms, mode, source, policy_revision, commit, binding, override, enforcement, policy_enforcement, cluster_enforcement, slot, shard, leader]
       properties:
-        passes: {type: boolean, description: "the limits allow the take, whatever the enforcement"}
+        passes: {type: boolean, description: "the limits allow the take, regardless of enforcement"}
         cost: {$ref: "#/components/schemas/Cost"}
         policy: {type: string}
         key: {$ref: "#/components/schemas/Key"}
-        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take, or is closest to it"}
+        limit: {type: integer, minimum: 0, description: "size of the limit that denies the take or is closest to doing so"}
         remaining: {type: integer, minimum: 0, description: "tokens left, rounded down"}
         retry_after_ms: {type: integer, minimum: 0, description: "time until the take would be allowed; 0 if it is allowed now or can never be"}
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
@@ -1360,7 +1360,7 @@ components:
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         commit: {$ref: "#/components/schemas/Commit"}
-        binding: {type: string, description: "name of the limit that denies the take, or is closest to it"}
+        binding: {type: string, description: "name of the limit that denies the take or is closest to doing so"}
         override: {anyOf: [{$ref: "#/components/schemas/Override"}, {type: "null"}]}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         policy_enforcement: {$ref: "#/components/schemas/Enforcements"}
@@ -1369,20 +1369,20 @@ components:
         shard: {type: integer, minimum: 0}
         leader: {type: [string, "null"]}
     Top:
-      description: "The busiest keys and callers of the last minutes"
+      description: "The busiest keys and callers over the last few minutes"
       type: object
       additionalProperties: false
       required: [by, window_ms, one_in, keys, callers, nodes, missing]
       properties:
         by: {enum: [denied, taken]}
         window_ms: {type: integer, minimum: 1, description: "the counts cover at most this period"}
-        one_in: {type: integer, minimum: 1, description: "if above 1, the counts of keys are estimates, because only one in this many batches was counted"}
+        one_in: {type: integer, minimum: 1, description: "if above 1, key counts are estimates, because only one in this many batches was counted"}
         keys: {type: array, items: {$ref: "#/components/schemas/TopKey"}, description: busiest first}
-        callers: {type: array, items: {$ref: "#/components/schemas/TopCaller"}, description: "busiest first; a token with namespaces only sees itself"}
+        callers: {type: array, items: {$ref: "#/components/schemas/TopCaller"}, description: "busiest first; an access token limited to namespaces sees only itself"}
         nodes: {type: array, items: {type: string}, description: nodes included in the counts}
         missing: {type: array, items: {type: string}, description: nodes that did not respond}
     TopKey:
-      description: "The counts of one key"
+      description: "The counts for one key"
       type: object
       additionalProperties: false
       required: [policy, key, taken, denied, error_bound]
@@ -1392,20 +1392,20 @@ components:
         taken: {type: integer, minimum: 0, description: tokens}
         denied: {type: integer, minimum: 0, description: takes}
         error_bound: {type: integer, minimum: 0, description: "the count can be off by this much"}
-        unit: {type: string, description: of taken}
+        unit: {type: string, description: unit of taken}
     TopCaller:
-      description: "What a caller sent: a token or, without one, an address"
+      description: "Traffic from one caller, identified by an access token or, without one, an address"
       type: object
       additionalProperties: false
       required: [takes_per_second, denied, rejected]
       properties:
         token: {type: string, description: "name of the access token"}
         address: {type: string, description: "IP address or, for IPv6, the /64 network"}
-        takes_per_second: {type: number, minimum: 0, description: "average of the last one to two minutes"}
+        takes_per_second: {type: number, minimum: 0, description: "average over the last one to two minutes"}
         denied: {type: integer, minimum: 0, description: takes}
         rejected: {type: integer, minimum: 0, description: "requests that got too-many-requests"}
     Limit:
-      description: "One rule of a policy"
+      description: "One rule in a policy"
       type: object
       additionalProperties: false
       properties:
@@ -1439,7 +1439,7 @@ components:
         mode: {enum: [strict, leased, soft, auto]}
         lease_ttl: {$ref: "#/components/schemas/Duration"}
         sync_interval: {$ref: "#/components/schemas/Duration"}
-        hot_keys: {type: array, items: {$ref: "#/components/schemas/Key"}, maxItems: 64, description: "only with mode auto: keys to lease from the first take on"}
+        hot_keys: {type: array, items: {$ref: "#/components/schemas/Key"}, maxItems: 64, description: "only in auto mode: keys that are always leased"}
         on_unavailable: {enum: [open, closed, local]}
         on_unavailable_for: {$ref: "#/components/schemas/Duration"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
@@ -1461,7 +1461,7 @@ components:
         mode: {enum: [strict, leased, soft, auto]}
         lease_ttl: {$ref: "#/components/schemas/Duration"}
         sync_interval: {$ref: "#/components/schemas/Duration"}
-        hot_keys: {type: array, items: {$ref: "#/components/schemas/Key"}, maxItems: 64, description: "only with mode auto: keys to lease from the first take on"}
+        hot_keys: {type: array, items: {$ref: "#/components/schemas/Key"}, maxItems: 64, description: "only in auto mode: keys that are always leased"}
         on_unavailable: {enum: [open, closed, local]}
         on_unavailable_for: {$ref: "#/components/schemas/Duration"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
@@ -1479,7 +1479,7 @@ components:
       required: [policies, revision]
       properties:
         policies: {type: array, items: {$ref: "#/components/schemas/Policy"}}
-        revision: {type: integer, minimum: 0, description: "of the catalog"}
+        revision: {type: integer, minimum: 0, description: "revision of the catalog"}
     OverrideDocument:
       description: "An override to store"
       type: object
@@ -1502,7 +1502,7 @@ components:
         key: {type: string, description: "a key, or a pattern that ends with *", minLength: 1, maxLength: 512}
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
         reason: {type: string, maxLength: 256}
-        expires_in_ms: {type: integer, minimum: 0, description: "missing if the override never expires"}
+        expires_in_ms: {type: integer, minimum: 0, description: "omitted if the override never expires"}
         author: {type: string}
         at: {type: string, description: "time of the change"}
         revision: {type: integer, minimum: 0, description: "revision of the policy after the change"}
@@ -1513,9 +1513,9 @@ components:
       required: [policy, revision, overrides, total]
       properties:
         policy: {$ref: "#/components/schemas/PolicyName"}
-        revision: {type: integer, minimum: 0, description: "of the policy"}
+        revision: {type: integer, minimum: 0, description: "revision of the policy"}
         overrides: {type: array, items: {$ref: "#/components/schemas/Override"}}
-        total: {type: integer, minimum: 0, description: "on all pages"}
+        total: {type: integer, minimum: 0, description: "total across all pages"}
         after: {type: string, description: "if set, get the next page with ?after="}
     PolicyRevision:
       description: "One change to a policy or its overrides"
@@ -1525,7 +1525,7 @@ components:
       properties:
         revision: {type: integer, minimum: 0}
         change: {enum: [created, edited, reverted, restored, override-set, override-removed, overrides-expired]}
-        time_ns: {type: integer, minimum: 0, description: "cluster time of the catalog in nanoseconds"}
+        time_ns: {type: integer, minimum: 0, description: "the catalog's cluster time in nanoseconds"}
         at: {type: string}
         author: {type: string}
         reason: {type: string}
@@ -1539,7 +1539,7 @@ components:
       additionalProperties: false
       required: [cluster_id, saved_at, shards, policies, other_buckets]
       properties:
-        cluster_id: {type: string, description: "of the cluster that saved it"}
+        cluster_id: {type: string, description: "ID of the cluster that saved it"}
         saved_at: {type: string}
         shards: {type: integer, minimum: 1}
         policies:
@@ -1574,7 +1574,7 @@ components:
     Role: {enum: [take, metrics, read, write, admin]}
     Namespaces: {type: array, items: {type: string}, description: "only these can be used; empty means all policies and the whole cluster"}
     NewToken:
-      description: "A token to create"
+      description: "An access token to create"
       type: object
       additionalProperties: false
       required: [name, role]
@@ -1584,7 +1584,7 @@ components:
         namespaces: {$ref: "#/components/schemas/Namespaces"}
         ttl: {type: string, description: "when it expires, such as 720h; never by default"}
     Token:
-      description: "A token without its secret"
+      description: "An access token without its secret"
       type: object
       additionalProperties: false
       required: [name, role, namespaces, created_at]
@@ -1593,9 +1593,9 @@ components:
         role: {$ref: "#/components/schemas/Role"}
         namespaces: {$ref: "#/components/schemas/Namespaces"}
         created_at: {type: string}
-        expires_in_ms: {type: integer, minimum: 0, description: "missing if the token never expires"}
+        expires_in_ms: {type: integer, minimum: 0, description: "omitted if the token never expires"}
     CreatedToken:
-      description: "A new token"
+      description: "A new access token"
       type: object
       additionalProperties: false
       required: [name, role, namespaces, created_at, token]
@@ -1604,24 +1604,24 @@ components:
         role: {$ref: "#/components/schemas/Role"}
         namespaces: {$ref: "#/components/schemas/Namespaces"}
         created_at: {type: string}
-        expires_in_ms: {type: integer, minimum: 0, description: "missing if the token never expires"}
-        token: {type: string, description: "the secret, for the header Authorization: Bearer"}
+        expires_in_ms: {type: integer, minimum: 0, description: "omitted if the token never expires"}
+        token: {type: string, description: "the secret, for the Authorization: Bearer header"}
     TokenList:
-      description: "All tokens"
+      description: "All access tokens"
       type: object
       additionalProperties: false
       required: [tokens]
       properties:
         tokens: {type: array, items: {$ref: "#/components/schemas/Token"}}
     AuthRequest:
-      description: "Whether requests need a token"
+      description: "Whether requests need an access token"
       type: object
       additionalProperties: false
       required: [enabled]
       properties:
         enabled: {type: boolean}
     Auth:
-      description: "Whether requests need a token"
+      description: "Whether requests need an access token"
       type: object
       additionalProperties: false
       required: [enabled, root_token, rejected]
@@ -1630,12 +1630,12 @@ components:
         root_token: {type: boolean, description: "this node has a root token, so auth can't be disabled"}
         rejected: {type: array, items: {$ref: "#/components/schemas/RejectedCaller"}, description: "callers whose requests this node rejected during the last hour, or would have rejected if auth had been enabled"}
     RejectedCaller:
-      description: "Requests of one caller that were rejected for the same reason"
+      description: "Requests from one caller that were rejected for the same reason"
       type: object
       additionalProperties: false
       required: [address, needs, reason, requests, last_at]
       properties:
-        token: {type: string, description: "its name; missing if the caller has no valid token"}
+        token: {type: string, description: "the access token's name; omitted if the caller has no valid token"}
         address: {type: string}
         needs: {type: string, description: "role that the requests need"}
         reason: {type: string}
@@ -1658,16 +1658,16 @@ components:
         author: {type: string}
         reason: {type: string}
         at: {type: string}
-        revision: {type: integer, minimum: 0, description: "of the catalog"}
+        revision: {type: integer, minimum: 0, description: "revision of the catalog"}
     Settings:
-      description: "The settings of the cluster"
+      description: "The cluster's settings"
       type: object
       additionalProperties: false
       required: [bucket_memory]
       properties:
-        bucket_memory: {type: string, pattern: "^[0-9]+([KMGT]i)?B$", description: "limits the memory for buckets on each node, such as 1GiB; 0B means no limit, and can't be set"}
+        bucket_memory: {type: string, pattern: "^[0-9]+([KMGT]i)?B$", description: "limits bucket memory on each node, such as 1GiB; 0B means no limit and can't be set"}
     Cluster:
-      description: "The cluster, as this node sees it. For a token with namespaces or the role take, everything is empty except the nodes' ids and HTTP addresses, whether they are reachable, the leaders and the slot map"
+      description: "The cluster, as this node sees it. For an access token that is limited to namespaces or has the take role, everything is empty except the nodes' IDs and HTTP addresses, whether they are reachable, the leaders and the slot map"
       type: object
       additionalProperties: false
       required: [cluster_id, node_id, nodes, shards, slot_map]
@@ -1675,7 +1675,7 @@ components:
         cluster_id: {type: string}
         node_id: {type: string}
         nodes: {type: array, items: {$ref: "#/components/schemas/Node"}}
-        waiting: {type: array, items: {$ref: "#/components/schemas/MemberRequest"}, description: "nodes that can't join before an operator approves them"}
+        waiting: {type: array, items: {$ref: "#/components/schemas/MemberRequest"}, description: "nodes that can't join until an operator approves them"}
         shards: {type: array, items: {$ref: "#/components/schemas/Shard"}}
         slot_map: {$ref: "#/components/schemas/SlotMap"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
@@ -1683,15 +1683,15 @@ components:
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
         removed: {type: boolean, description: "the cluster has removed this node; ask another one"}
     DenialList:
-      description: "Records of denials"
+      description: "Denial records"
       type: object
       additionalProperties: false
       required: [denials, unrecorded, missing]
       properties:
         denials: {type: array, items: {$ref: "#/components/schemas/DenialRecord"}}
-        unrecorded: {type: integer, description: "denials that were only counted, because there were too many"}
+        unrecorded: {type: integer, description: "denials that were only counted because there were too many"}
         deleted_before: {type: string, format: date-time, description: "set if older records were deleted"}
-        missing: {type: array, items: {type: string}, description: "nodes that did not respond, or keep no records"}
+        missing: {type: array, items: {type: string}, description: "nodes that did not respond or don't keep records"}
     DenialRecord:
       description: "Repeated denials of a key; cost, limit, remaining and commit describe the first"
       type: object
@@ -1710,7 +1710,7 @@ components:
         remaining: {type: integer}
         commit: {$ref: "#/components/schemas/Commit"}
     Traffic:
-      description: "The takes of the last hour"
+      description: "Takes over the last hour"
       type: object
       additionalProperties: false
       required: [end, points, policies, missing]
@@ -1734,7 +1734,7 @@ components:
       required: [active, newest]
       properties:
         active: {type: integer, minimum: 1, description: "the one that nodes write"}
-        newest: {type: integer, minimum: 1, description: "the newest that all nodes know; the active one while a node is unreachable"}
+        newest: {type: integer, minimum: 1, description: "the newest that all nodes support; the active one while a node is unreachable"}
     Node:
       description: "A node"
       type: object
@@ -1751,11 +1751,11 @@ components:
         certificate_expires_at: {type: string, format: date-time}
         version: {type: string}
         warnings:
-          description: "what an operator must do soon, for example renew a certificate"
+          description: "what an operator must do soon, such as renewing a certificate"
           type: array
           items: {type: string}
         problem:
-          description: "what is wrong with the node, and what to do, if the reason is a certificate or a full disk"
+          description: "what is wrong with the node and what to do, if the reason is a certificate or a full disk"
           type: string
     Shard:
       description: "A shard"
@@ -1780,7 +1780,7 @@ components:
         lag: {type: integer, minimum: 0}
         repairing: {type: boolean, description: "its files were damaged; it doesn't vote until it has copied the data from the leader"}
     SlotMap:
-      description: "The shard of each slot"
+      description: "The shard that owns each slot"
       type: object
       additionalProperties: false
       required: [version, ranges]
@@ -1788,7 +1788,7 @@ components:
         version: {type: integer, minimum: 0}
         ranges: {type: array, items: {$ref: "#/components/schemas/SlotRange"}}
     SlotRange:
-      description: "Slots of one shard, inclusive"
+      description: "One shard's slot range, inclusive"
       type: object
       additionalProperties: false
       required: [from, to, shard]
@@ -1797,7 +1797,7 @@ components:
         to: {type: integer, minimum: 0}
         shard: {type: integer, minimum: 0}
     Event:
-      description: "An event of /v1/events. The fields depend on the type."
+      description: "An event from /v1/events. The fields depend on the type."
       type: object
       additionalProperties: false
       required: [type]
@@ -1805,10 +1805,10 @@ components:
         type: {type: string, enum: [leader, policy, enforcement, drain, member, warning, gap, slow]}
         at: {type: string, format: date-time, description: "time on this node; not for gap and slow"}
         shard: {type: integer, minimum: 0, description: "for leader"}
-        node: {type: string, description: "for leader, drain and member; missing if a shard has no leader"}
+        node: {type: string, description: "for leader, drain and member; omitted if a shard has no leader"}
         term: {type: integer, minimum: 0, description: "for leader"}
         policy: {type: string, description: "for policy"}
-        change: {type: string, description: "for policy: deleted, or a change as in the schema PolicyRevision; for member: joined or removed; for drain: begun or ended; for enforcement: the new value"}
+        change: {type: string, description: "for policy: deleted, or a change as in the PolicyRevision schema; for member: joined or removed; for drain: begun or ended; for enforcement: the new value"}
         override: {type: string, description: "for policy: key or pattern of the changed override"}
         revision: {type: integer, minimum: 0, description: "for policy and enforcement"}
         key: {type: string, description: "for warning"}
@@ -1817,7 +1817,7 @@ components:
         limit: {type: integer, description: "for warning"}
         unit: {type: string, description: "for warning"}
     MemberRequest:
-      description: "The node to add. For a waiting node, the id is enough"
+      description: "The node to add. For a waiting node, the ID is enough"
       type: object
       additionalProperties: false
       required: [id]
@@ -1840,7 +1840,7 @@ components:
         shard: {type: integer, minimum: 0}
         leader: {type: string}
     Version:
-      description: "The version of the node"
+      description: "The node's version"
       type: object
       additionalProperties: false
       required: [version, go_version]
