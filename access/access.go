@@ -1,8 +1,8 @@
 // Package access decides what a caller may do with a token. It knows only tokens, routes and policy
 // names, so every entry point can use it.
 //
-// Call [Route] once per request. It checks the role, and whether the route allows tokens with
-// namespaces. If the request is about policies, also call [Policy] for each. To filter lists, use
+// Call [CheckRoute] once per request. It checks the role, and whether the route allows tokens with
+// namespaces. If the request is about policies, also call [CheckPolicy] for each. To filter lists, use
 // [Sees].
 package access
 
@@ -29,8 +29,8 @@ func Has(t *api.Token, role api.Role) bool {
 	return t.Role == role || slices.Contains(includes[t.Role], role)
 }
 
-// Route returns an [api.Forbidden] problem if t must not use a route.
-func Route(t *api.Token, r *api.Route) *api.Problem {
+// CheckRoute returns an [api.Forbidden] problem if t must not use a route.
+func CheckRoute(t *api.Token, r *api.Route) *api.Problem {
 	switch {
 	case !Has(t, r.Role):
 		return api.NewProblem(api.Forbidden, "this needs the role %s, but the token %s has the role %s", r.Role, t.Name, t.Role)
@@ -51,9 +51,9 @@ func Sees(t *api.Token, policy string) bool {
 	return ok && slices.Contains(t.Namespaces, namespace)
 }
 
-// Policy returns an [api.Forbidden] problem if t must not use a policy. The problem is the same
+// CheckPolicy returns an [api.Forbidden] problem if t must not use a policy. The problem is the same
 // whether or not the policy exists.
-func Policy(t *api.Token, policy string) *api.Problem {
+func CheckPolicy(t *api.Token, policy string) *api.Problem {
 	if Sees(t, policy) {
 		return nil
 	}

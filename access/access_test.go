@@ -17,7 +17,7 @@ func TestARouteAdmitsOnlyRolesThatIncludeItsOwn(t *testing.T) {
 		api.RoleAdmin:      {api.RoleAdmin},
 	} {
 		for _, role := range api.Roles {
-			got := Route(&api.Token{Role: role}, &api.Route{Role: needed}) == nil
+			got := CheckRoute(&api.Token{Role: role}, &api.Route{Role: needed}) == nil
 			if want := slices.Contains(admitted, role); got != want {
 				t.Errorf("role %q on a route for %q: admitted = %t, want %t", role, needed, got, want)
 			}
@@ -27,10 +27,10 @@ func TestARouteAdmitsOnlyRolesThatIncludeItsOwn(t *testing.T) {
 
 func TestNamespacesKeepEvenAnAdminOffClusterWideRoutes(t *testing.T) {
 	token := &api.Token{Role: api.RoleAdmin, Namespaces: []string{"shop"}}
-	if p := Route(token, &api.Route{Role: api.RoleRead}); p == nil || p.Code != api.Forbidden {
+	if p := CheckRoute(token, &api.Route{Role: api.RoleRead}); p == nil || p.Code != api.Forbidden {
 		t.Errorf("a cluster-wide route: got %v, want forbidden", p)
 	}
-	if p := Route(token, &api.Route{Role: api.RoleRead, Tenants: true}); p != nil {
+	if p := CheckRoute(token, &api.Route{Role: api.RoleRead, Tenants: true}); p != nil {
 		t.Errorf("a route for tenants: got %v, want no problem", p)
 	}
 }
@@ -41,7 +41,7 @@ func TestNamespacesLimitATokenToTheirPolicies(t *testing.T) {
 		"shop/api": true, "blog/api": true, api.Anonymous("shop/api"): true,
 		"shop": false, "shopping/api": false, "bank/shop": false, "": false,
 	} {
-		if got := Policy(token, policy) == nil; got != want {
+		if got := CheckPolicy(token, policy) == nil; got != want {
 			t.Errorf("%q: allowed = %t, want %t", policy, got, want)
 		}
 		if !Sees(&api.Token{}, policy) {

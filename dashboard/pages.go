@@ -27,7 +27,7 @@ func overviewPage(v *visit) (any, error) {
 		return nil, err
 	}
 	if v.SeesCluster() {
-		data.Health = describe.Judge(&c)
+		data.Health = describe.Assess(&c)
 	}
 	// Listing policies needs a majority. Show the page without them if the cluster is unhealthy, because
 	// that is when it matters most.
@@ -89,7 +89,7 @@ func clusterPage(v *visit) (any, error) {
 		Health *describe.Health
 		Nodes  []nodeRow
 		Events []api.Event
-	}{Health: describe.Judge(&c), Events: latestEvents(stream, 2*maxRows)}
+	}{Health: describe.Assess(&c), Events: latestEvents(stream, 2*maxRows)}
 	for _, n := range c.Nodes {
 		data.Nodes = append(data.Nodes, newNodeRow(&c, n))
 	}

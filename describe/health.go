@@ -17,8 +17,8 @@ type Health struct {
 	Status   string   `json:"status"`   // healthy, degraded or unhealthy
 }
 
-// Judge assesses a cluster's health.
-func Judge(c *api.Cluster) *Health {
+// Assess returns a cluster's health.
+func Assess(c *api.Cluster) *Health {
 	h := &Health{Cluster: *c, Status: "healthy", Problems: Problems(c)}
 	h.Healthy = len(h.Problems) == 0
 	switch {

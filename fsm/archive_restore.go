@@ -27,7 +27,7 @@ import (
 //	u8       1 replaces all buckets, 0 discards the parts
 
 // EncodePart returns an entry with a part of a restore. Nothing happens if the part is loaded already, or
-// if one before it is missing; see Stats.Parts.
+// if one before it is missing; see Stats.RestoreParts.
 func EncodePart(stamp, id uint64, number int, part []byte) []byte {
 	e := header.Begin(make([]byte, 0, header.Size+16+len(part)), kindPart)
 	e = binary.AppendUvarint(e, id)

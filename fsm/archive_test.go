@@ -46,7 +46,7 @@ func restoreBackup(t testing.TB, r *rand.Rand, m *Buckets, shards int, stamp uin
 		t.Fatal(err)
 	}
 	for i, r := range rigs[1:] {
-		if got := r.m.Stats().Parts; got != parts[i+1] {
+		if got := r.m.Stats().RestoreParts; got != parts[i+1] {
 			t.Fatalf("shard %d has %d of %d parts", i+1, got, parts[i+1])
 		}
 		for _, entry := range [][]byte{EncodeClock(stamp, wall), EncodeRestore(stamp, id, true)} {

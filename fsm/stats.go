@@ -44,8 +44,8 @@ type Stats struct {
 	Leases         int    // how many of Holds are leases
 	Leased         uint64 // tokens of the live leases, at most 2^64-1
 	Restored       uint64 // id of the last completed restore from a backup
-	Loading        uint64 // id of the restore in progress, or 0
-	Parts          int    // parts of that restore received so far
+	Restoring      uint64 // id of the restore in progress, or 0
+	RestoreParts   int    // parts of that restore received so far
 	SlotMapVersion uint64 // version of the slot map, or 0 if the shard owns no slots yet
 	DayOffset      int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
@@ -66,7 +66,7 @@ func (m *Buckets) publish() {
 		Sets: len(m.sets.byBytes), DedupIDs: m.dedup.n, Sessions: len(m.sessions.byID),
 		Holds: len(m.holds.byID), Settled: m.holds.settled.len(), RecordBytes: m.quota.Used(),
 		Leases: m.holds.allLeases, Leased: m.holds.leasedTokens.capped(),
-		Restored: m.backup.restored, Loading: m.backup.id, Parts: len(m.backup.parts),
+		Restored: m.backup.restored, Restoring: m.backup.id, RestoreParts: len(m.backup.parts),
 		SlotMapVersion: m.owned.version, DayOffset: m.wallOffset,
 		Dropped: m.dropped, Expired: m.expiredTokens.capped(),
 		Overflowed: m.overflowed, OverflowPolicy: m.overflowPolicy, Resets: m.resets,

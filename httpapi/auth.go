@@ -108,7 +108,7 @@ func (s *service) authenticate(r *http.Request, c *caller) (rejectReason string,
 		return "expired token", errInvalidToken
 	}
 	c.token = &t.Token
-	if p := access.Route(c.token, c.route); p != nil {
+	if p := access.CheckRoute(c.token, c.route); p != nil {
 		rejectReason = "role " + string(t.Role)
 		if len(t.Namespaces) > 0 {
 			rejectReason += ", with namespaces"

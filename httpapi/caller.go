@@ -85,7 +85,7 @@ func (c *caller) checkPolicy(name string) *api.Problem {
 		c.rejectReason = "outside its namespaces"
 		c.service.rejections.add(c)
 	}
-	return access.Policy(c.permissions, name)
+	return access.CheckPolicy(c.permissions, name)
 }
 
 // restrict marks the forbidden operations of a batch, so that only those fail.

@@ -86,7 +86,7 @@ func (s *service) putAuth(w http.ResponseWriter, r *http.Request) error {
 	if c.token == nil {
 		return api.NewProblem(api.Unauthorized, "this needs a valid token with the role admin; create one with \"rlstore token create NAME --role admin\", and send it")
 	}
-	if denied := access.Route(c.token, c.route); denied != nil {
+	if denied := access.CheckRoute(c.token, c.route); denied != nil {
 		return denied
 	}
 	switch {

@@ -36,7 +36,7 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 		if err := s.catchUp(ctx); err != nil {
 			return err
 		}
-		if restored != 0 && s.buckets.Stats().Loading == restored {
+		if restored != 0 && s.buckets.Stats().Restoring == restored {
 			return errRestoring
 		}
 	}

@@ -216,7 +216,7 @@ func (g *group) loadPart(ctx context.Context, p restorePart) (none struct{}, err
 	}
 	view := g.catalog.View()
 	catalogIsBehind := view.Revision < p.ID
-	finishingLastRestore := view.Restored != 0 && s.buckets.Stats().Loading == view.Restored
+	finishingLastRestore := view.Restored != 0 && s.buckets.Stats().Restoring == view.Restored
 	if catalogIsBehind || finishingLastRestore {
 		return none, api.NewProblem(api.NoLeader, "%s is not ready for a restore yet", g)
 	}
@@ -227,7 +227,7 @@ func (g *group) loadPart(ctx context.Context, p restorePart) (none struct{}, err
 	if err := g.awaitCommit(ctx, s.Propose(entry)); err != nil {
 		return none, err
 	}
-	if stats := s.buckets.Stats(); stats.Loading != p.ID || stats.Parts < p.Number {
+	if stats := s.buckets.Stats(); stats.Restoring != p.ID || stats.RestoreParts < p.Number {
 		return none, catalogfsm.ErrRestoreEnded
 	}
 	return none, nil
@@ -236,7 +236,7 @@ func (g *group) loadPart(ctx context.Context, p restorePart) (none struct{}, err
 // finishRestore is step 5. Once the catalog has finished or abandoned a restore, it proposes an entry that
 // activates or discards the loaded parts.
 func (s *shard) finishRestore() {
-	view, id := s.catalog.View(), s.buckets.Stats().Loading
+	view, id := s.catalog.View(), s.buckets.Stats().Restoring
 	catalogIsBehind := id > view.Revision
 	if id == 0 || catalogIsBehind || id == view.Restoring() {
 		return

@@ -127,7 +127,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 
 	// awaitFirstPart returns when node 0 has loaded a part.
 	awaitFirstPart := func() {
-		testutil.Eventually(t, "a part is loaded", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().Parts > 0 })
+		testutil.Eventually(t, "a part is loaded", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().RestoreParts > 0 })
 	}
 	ctx, cancel := context.WithCancel(requestContext(t))
 	var wg sync.WaitGroup
@@ -136,9 +136,9 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	wg.Wait()
 
 	// The next restore succeeds although a leader dies.
-	before := c.nodes[0].groupList().shard(1).buckets.Stats().Loading
+	before := c.nodes[0].groupList().shard(1).buckets.Stats().Restoring
 	wg.Go(func() {
-		testutil.Eventually(t, "the second restore has begun", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().Loading > before })
+		testutil.Eventually(t, "the second restore has begun", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().Restoring > before })
 		awaitFirstPart()
 		for shard := uint32(1); shard <= 2; shard++ {
 			if at, _ := c.leader(shard); at != 0 {
@@ -157,8 +157,8 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 		t.Errorf("got the policies %v, want only the restored one, with a new revision", view.List())
 	}
 	c.checkTokens(0, keys, 7)
-	if s := c.nodes[0].groupList().shard(1).buckets.Stats(); s.Loading != 0 || s.Parts != 0 {
-		t.Errorf("%d parts are left, want none", s.Parts)
+	if s := c.nodes[0].groupList().shard(1).buckets.Stats(); s.Restoring != 0 || s.RestoreParts != 0 {
+		t.Errorf("%d parts are left, want none", s.RestoreParts)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 
 // take handles RL.TAKE policy key [cost [request_id]].
 func (c *conn) take(args []string) any {
-	if problem := access.Policy(c.token, args[0]); problem != nil {
+	if problem := access.CheckPolicy(c.token, args[0]); problem != nil {
 		return problem
 	}
 	var p argParser

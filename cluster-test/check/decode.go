@@ -10,7 +10,7 @@ import (
 )
 
 // This decoder follows the documentation of the header in package fsm/header, of entries in fsm/entry.go, of
-// operations in api/batch.go, and of limits in api/reply.go. It shares no code with the decoders of the store.
+// operations in api/op.go, and of limits in api/setinfo_encoding.go. It shares no code with the decoders of the store.
 
 // The kinds of entries.
 const (

@@ -85,7 +85,7 @@ func toleratesUnanswered() {
 	stacks = stacks[:runtime.Stack(stacks, true)]
 	for stack := range strings.SplitSeq(string(stacks), "\n\n") {
 		head, _, _ := strings.Cut(stack, "\n")
-		if strings.Contains(head, "synctest bubble") && !strings.Contains(stack, "raftnode/replica.answered.func1") {
+		if strings.Contains(head, "synctest bubble") && !strings.Contains(stack, "raftnode/replica.errorChan.func1") {
 			panic(p)
 		}
 	}

@@ -55,7 +55,7 @@ func runClusterStatus(cmd *cobra.Command, a *app, verbose bool) error {
 			break
 		}
 	}
-	h := describe.Judge(&cluster)
+	h := describe.Assess(&cluster)
 	err = a.print(h, func(w io.Writer) { writeStatus(w, h) })
 	if verbose && !a.wantsJSON() && err == nil {
 		// A separate table, so that it doesn't widen the columns of the first one.

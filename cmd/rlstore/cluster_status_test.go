@@ -92,7 +92,7 @@ func TestStatusNamesWhatIsWrong(t *testing.T) {
 		{&api.Cluster{NodeID: "n9"}, "unhealthy: n9 is not in a cluster yet"},
 	} {
 		var out strings.Builder
-		writeStatus(&out, describe.Judge(tt.c))
+		writeStatus(&out, describe.Assess(tt.c))
 		if got := out.String(); !strings.HasPrefix(got, tt.want) {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}

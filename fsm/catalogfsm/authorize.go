@@ -27,12 +27,12 @@ func (v *View) authorize(c *Command, now uint64) *api.Problem {
 	}
 	name := c.policyName()
 	if name == "" {
-		return access.Route(&t.Token, &api.Route{Role: api.RoleAdmin})
+		return access.CheckRoute(&t.Token, &api.Route{Role: api.RoleAdmin})
 	}
-	if denied := access.Route(&t.Token, &api.Route{Role: api.RoleWrite, Tenants: true}); denied != nil {
+	if denied := access.CheckRoute(&t.Token, &api.Route{Role: api.RoleWrite, Tenants: true}); denied != nil {
 		return denied
 	}
-	return access.Policy(&t.Token, name)
+	return access.CheckPolicy(&t.Token, name)
 }
 
 // policyName returns the name of the policy that c changes, or "" if c concerns the whole cluster.
