@@ -33,7 +33,7 @@ func Has(t *api.Token, role api.Role) bool {
 func CheckRoute(t *api.Token, r *api.Route) *api.Problem {
 	switch {
 	case !Has(t, r.Role):
-		return api.NewProblem(api.Forbidden, "this needs the role %s, but the token %s has the role %s", r.Role, t.Name, t.Role)
+		return api.NewProblem(api.Forbidden, "this needs the %s role, but token %q has the %s role", r.Role, t.Name, t.Role)
 	case !r.Tenants && len(t.Namespaces) > 0:
 		return api.NewProblem(api.Forbidden, "this concerns the whole cluster, so it needs a token without namespaces; the token %s is limited to %s",
 			t.Name, strings.Join(t.Namespaces, ", "))

@@ -31,7 +31,7 @@ func (c *Client) breakerDelay() int64 { return int64(min(time.Second, c.timeout/
 
 var (
 	errNoNode      = errors.New("no node responds; calls fail at once until one does")
-	errBreakerOpen = errors.New("the shard does not respond; calls fail at once until it does")
+	errBreakerOpen = errors.New("the shard is not responding; calls fail immediately until it is back")
 )
 
 // admit returns an error if the item should fail at once.
@@ -76,7 +76,7 @@ func (s *sender) recordNoAnswer(why error) {
 		return
 	}
 	if s.breaker.Failure(now) {
-		s.c.logger.Warn("rlstore: a shard does not respond; its calls fail at once until it does", "shard", s.shard, "error", why)
+		s.c.logger.Warn("rlstore: a shard is not responding; its calls fail immediately until it is back", "shard", s.shard, "error", why)
 	}
 }
 

@@ -145,7 +145,7 @@ func (d *directory) target(shard uint32) target {
 
 // markUnhealthy makes the client prefer other nodes for a while.
 func (d *directory) markUnhealthy(e *endpoint, why error) {
-	d.c.logger.Warn("rlstore: a node does not respond", "node", e.String(), "error", why)
+	d.c.logger.Warn("rlstore: a node is not responding", "node", e.String(), "error", why)
 	e.unhealthyUntil.Store(d.c.now() + int64(unhealthyTime))
 }
 
@@ -188,7 +188,7 @@ func (d *directory) newError(kind, why, cause error) error {
 		case errors.As(lastErr, &noResponse):
 			return newError(kind, noResponse, cause) // it names all nodes
 		case lastErr == nil: // other nodes respond
-			why = fmt.Errorf("the leader at %s does not respond, and no other node has taken over yet", noResponse.nodes[0])
+			why = fmt.Errorf("the leader at %s is not responding, and no other node has taken over yet", noResponse.nodes[0])
 		}
 	}
 	e := newError(kind, why, cause)

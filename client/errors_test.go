@@ -171,7 +171,7 @@ func TestTLSErrorsSayWhatToDo(t *testing.T) {
 		{swap(secure.URL, "127.0.0.1", "localhost"), trust, client.ErrUnavailable, "has a certificate for example.com"},
 		{secure.URL, late, client.ErrUnavailable, "Renew the certificate"},
 		{swap(plain.URL, "http:", "https:"), trust, client.ErrUnavailable, "speaks http, not https"},
-		{swap(secure.URL, "https:", "http:"), trust, client.ErrInvalidRequest, "speaks https, not http"},
+		{swap(secure.URL, "https:", "http:"), trust, client.ErrInvalidRequest, "this node uses TLS"},
 	} {
 		c := newClient(t, []string{tc.endpoint}, client.WithTLS(tc.tls), client.WithTimeout(time.Minute))
 		_, take := c.Take(t.Context(), "api", "k", 1)

@@ -55,7 +55,7 @@ func parseProblem(resp *http.Response, body []byte) *api.Problem {
 		code := api.OutcomeUnknown
 		switch s := resp.StatusCode; {
 		case bytes.Contains(body, []byte("HTTP request to an HTTPS server")): // sent by net/http
-			return api.NewProblem(api.InvalidRequest, "http://%s speaks https, not http. Correct the endpoint", resp.Request.URL.Host)
+			return api.NewProblem(api.InvalidRequest, "this node uses TLS; use https://%s", resp.Request.URL.Host)
 		case s == http.StatusUnauthorized:
 			code = api.Unauthorized
 		case s == http.StatusForbidden:

@@ -56,7 +56,7 @@ func Problems(c *api.Cluster) []string {
 		list = append(list, fmt.Sprintf("%s had damaged files and is copying them from the other nodes. Check its disk.", And(repairing)))
 	}
 	if len(list) > 0 && servesTakes(c) && !SurvivesFailure(c, "") {
-		list = append(list, "the cluster still works, but stops if it loses another node.")
+		list = append(list, "the cluster still works, but will stop if it loses another node.")
 	}
 	return list
 }
@@ -110,14 +110,14 @@ func repairingNodes(c *api.Cluster) (repairing []string) {
 }
 
 func notResponding(nodes []string) string {
-	return And(nodes) + Plural(len(nodes), " does not respond", " do not respond")
+	return And(nodes) + Plural(len(nodes), " is not responding", " are not responding")
 }
 
 // Summary describes a healthy cluster.
 func (h *Health) Summary() string {
 	loss := "and the cluster can lose any one of them"
 	if !SurvivesFailure(&h.Cluster, "") {
-		loss = "but the cluster stops if it loses one"
+		loss = "with no redundancy"
 	}
-	return fmt.Sprintf("%d %s, %s", len(h.Nodes), Plural(len(h.Nodes), "node responds", "nodes respond"), loss)
+	return fmt.Sprintf("%d %s, %s", len(h.Nodes), Plural(len(h.Nodes), "node is up", "nodes are up"), loss)
 }

@@ -93,7 +93,7 @@ func TestEveryRouteChecksTheToken(t *testing.T) {
 			}
 			got := node.callRoute(r, "api", tokens[role])
 			want("the role "+string(role), got, code)
-			if code != accepted && !strings.Contains(got.body, "needs the role "+string(r.Role)) {
+			if code != accepted && !strings.Contains(got.body, "needs the "+string(r.Role)+" role") {
 				t.Errorf("%s: the error does not name the role: %s", r.Name, got.body)
 			}
 		}

@@ -39,7 +39,7 @@ func (s *service) addRoutes() {
 		if h.serve == nil {
 			panic("httpapi: no handler for the route " + r.Name)
 		}
-		s.noToken[r.Role] = api.NewProblem(api.Unauthorized, "this needs a token with the role %s; send it as \"Authorization: Bearer rls_…\"", r.Role)
+		s.noToken[r.Role] = api.NewProblem(api.Unauthorized, "this needs a token with the %s role; send it as \"Authorization: Bearer rls_…\"", r.Role)
 		wrapped := s.wrap(&r, h)
 		s.router.Handle(r.Path, wrapped).Methods(methods...).Name(r.Name)
 		if !strings.Contains(r.Path, "{") {
@@ -133,7 +133,14 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *service) notFound(_ http.ResponseWriter, r *http.Request) error {
-	return api.NewProblem(api.NotFound, "there is no route %.200q", r.URL.Path)
+	hint := ""
+	switch {
+	case r.URL.Path == "/":
+		hint = "; the API is at /v1/, and the dashboard at /ui/"
+	case strings.HasPrefix(r.URL.Path, "/v1/v1/"):
+		hint = "; remove /v1 from the endpoint"
+	}
+	return api.NewProblem(api.NotFound, "there is no route %.200q%s", r.URL.Path, hint)
 }
 
 func (s *service) methodNotAllowed(w http.ResponseWriter, r *http.Request) error {

@@ -13,7 +13,7 @@ import (
 // Handler serves the API.
 type Handler interface {
 	http.Handler
-	// AuthorizeRead returns a request's token, or a problem if it lacks the role read. While auth is off,
+	// AuthorizeRead returns a request's token, or a problem if it lacks the read role. While auth is off,
 	// the token is nil.
 	AuthorizeRead(*http.Request) (*api.Token, error)
 	// AuthorizeToken checks that a token from another port has a role. It returns what the caller

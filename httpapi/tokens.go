@@ -84,7 +84,7 @@ func (s *service) putAuth(w http.ResponseWriter, r *http.Request) error {
 	// Require an admin token even while auth is off, so that nobody locks themselves out.
 	c := callerOf(r.Context())
 	if c.token == nil {
-		return api.NewProblem(api.Unauthorized, "this needs a valid token with the role admin; create one with \"rlstore token create NAME --role admin\", and send it")
+		return api.NewProblem(api.Unauthorized, "this needs a valid token with the admin role; create one with \"rlstore token create NAME --role admin\", and send it")
 	}
 	if denied := access.CheckRoute(c.token, c.route); denied != nil {
 		return denied

@@ -12,7 +12,7 @@ func TestOnlyAnAdminEnablesAuthAndItOutlastsAllTokens(t *testing.T) {
 	wantProblem(t, node.do("PUT", "/v1/auth", `{"enabled":true}`, jsonType), api.Unauthorized, "token create")
 	wantProblem(t, node.do("PUT", "/v1/auth", `{"enabled":true}`, jsonType, taker), api.Forbidden, "admin")
 	wantResponse(t, node.do("PUT", "/v1/auth", `{"enabled":true}`, jsonType, admin), 200)
-	wantProblem(t, node.do("GET", "/v1/policies", ""), api.Unauthorized, "role read")
+	wantProblem(t, node.do("GET", "/v1/policies", ""), api.Unauthorized, "read role")
 	for _, name := range []string{"taker", "boss"} {
 		node.do("DELETE", "/v1/tokens/"+name, "", admin)
 	}

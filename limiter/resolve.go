@@ -152,7 +152,7 @@ func checkOp(op *api.Op, b *api.Batch, set *policy.Set, override bool, policyErr
 	case b.Atomic && op.Costs != "":
 		return api.NewProblem(api.InvalidRequest, "takes in an atomic batch can't have costs; use cost")
 	case b.NoReset && op.Kind == api.Reset:
-		return api.NewProblem(api.Forbidden, "a reset needs the role %s", api.RoleWrite)
+		return api.NewProblem(api.Forbidden, "a reset needs the %s role", api.RoleWrite)
 	case op.Kind.OnHold():
 		return nil
 	case policyErr != nil && (!maybeRetry || set == nil):

@@ -68,7 +68,7 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *shardBatch, o Options)
 	}
 	gaveUpEarly := sendCtx.Err() != nil && timeout < minRuleTimeout
 	if !gaveUpEarly && breaker.Failure(l.now()) {
-		l.logger.Warn("a shard does not respond; the on_unavailable of each policy decides its takes", "shard", part.shard, "problem", p.Code, "detail", p.Detail)
+		l.logger.Warn("a shard is not responding; the on_unavailable of each policy decides its takes", "shard", part.shard, "problem", p.Code, "detail", p.Detail)
 	}
 	return l.applyRules(part, breaker, p)
 }

@@ -106,7 +106,7 @@ limits:
 3 limits[0].per: only fixed_window limits can use month; write a duration such as 24h
 4 limits[1].algorithm: invalid algorithm "leaky"; use token_bucket, fixed_window, sliding_window, concurrency
 5 limits[2].burst: only token_bucket limits have burst; remove it
-6 limits[3].per: days aren't supported; write hours, such as 24h
+6 limits[3].per: days aren't supported; write 24h instead of 1d
 7 limits[4].max: only concurrency limits have max; use rate and per
 7 limits[4].per: only fixed_window limits can use month; write a duration such as 24h
 7 limits[4].burst: only token_bucket limits have burst; remove it

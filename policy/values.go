@@ -31,7 +31,7 @@ const noValue = "missing value; add one or remove the field"
 
 var (
 	digits = regexp.MustCompile(`^-?(0|[1-9][0-9]*)$`)
-	days   = regexp.MustCompile(`^[0-9]+d$`)
+	days   = regexp.MustCompile(`^[0-9]{1,6}d$`)
 )
 
 const quotedStyle = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
@@ -67,7 +67,8 @@ func (c *checker) duration(n *yaml.Node, path string, low, high api.Duration) (a
 	case digits.MatchString(n.Value):
 		c.errorf(n, path, "missing unit; write %ss or %sms, for example", clip(n.Value), clip(n.Value))
 	case days.MatchString(n.Value):
-		c.errorf(n, path, "days aren't supported; write hours, such as 24h")
+		count, _ := strconv.Atoi(strings.TrimSuffix(n.Value, "d"))
+		c.errorf(n, path, "days aren't supported; write %dh instead of %s", 24*count, n.Value)
 	case n.Value == "month":
 		c.errorf(n, path, "only fixed_window limits can use month; write a duration such as 24h")
 	default:

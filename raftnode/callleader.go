@@ -93,7 +93,7 @@ func callOutcome(group uint32, leader disk.ID, err error) error {
 	case errors.As(err, &p):
 		return p
 	case errors.Is(err, mesh.ErrNotSent):
-		return api.NewProblem(api.NoLeader, "node %s, the leader of %s, does not respond: %v", leader, replica.Name(group), err)
+		return api.NewProblem(api.NoLeader, "node %s, the leader of %s, is not responding: %v", leader, replica.Name(group), err)
 	}
 	return api.NewProblem(api.OutcomeUnknown, "node %s, the leader of %s, may have applied the request but did not respond: %v", leader, replica.Name(group), err)
 }

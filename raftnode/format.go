@@ -28,7 +28,7 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 		}
 		s, err := n.peers.Ask(ctx, m) // its last status may be from before a rollback
 		if err != nil {
-			return api.NewProblem(api.Conflict, "node %s does not respond and may still run an old version, so nothing was changed; start or remove it first", m.ID)
+			return api.NewProblem(api.Conflict, "node %s is not responding and may still run an old version, so nothing was changed; start or remove it first", m.ID)
 		}
 		newest = min(newest, s.NewestFormat)
 	}

@@ -98,7 +98,7 @@ func (g *group) checkRemoval(ctx context.Context, name string) (id disk.ID, err 
 	case len(remaining) == 0:
 		return id, api.NewProblem(api.Conflict, "node %s is the only voter of %s", id, g)
 	case len(remaining)-len(down) <= len(remaining)/2:
-		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: of the other %d voters, these do not respond: %s; start or remove them first",
+		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: of the other %d voters, these are not responding: %s; start or remove them first",
 			id, g, len(remaining), joinNames(down))
 	}
 	return id, nil

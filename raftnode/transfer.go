@@ -88,7 +88,7 @@ func (g *group) checkSuccessor(ctx context.Context, id disk.ID) error {
 	case g.isRemoved(id):
 		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id, g)
 	case !ok:
-		return api.NewProblem(api.Conflict, "node %s does not respond, so it can't lead %s", id, g)
+		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id, g)
 	case s.Draining:
 		return api.NewProblem(api.Conflict, "node %s is draining, so it can't lead %s", id, g)
 	}

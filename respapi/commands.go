@@ -14,7 +14,7 @@ type privilege int
 
 const (
 	noToken       privilege = iota
-	takeToken               // a token with the role take
+	takeToken               // a token with the take role
 	unscopedToken           // a takeToken without namespaces: limits that a caller supplies belong to no namespace
 )
 

@@ -32,7 +32,7 @@ func limitHeader(d *client.Decision) metadata.MD {
 
 // deniedError returns the error of a denied call.
 func deniedError(d *client.Decision) error {
-	s := status.New(codes.ResourceExhausted, "the rate limit of this call is exceeded; try again in "+d.RetryAfter.String())
+	s := status.New(codes.ResourceExhausted, "rate limit exceeded; try again in "+d.RetryAfter.String())
 	detailed, err := s.WithDetails(
 		&errdetails.RetryInfo{RetryDelay: durationpb.New(d.RetryAfter)},
 		&errdetails.QuotaFailure{Violations: []*errdetails.QuotaFailure_Violation{{

@@ -44,7 +44,7 @@ func respondDenied(w http.ResponseWriter, r *http.Request, d client.Decision) {
 			violated = append(violated, l.Name)
 		}
 	}
-	respondProblem(w, r, http.StatusTooManyRequests, quotaExceeded, "Request cannot be satisfied as assigned quota has been exceeded", violated)
+	respondProblem(w, r, http.StatusTooManyRequests, quotaExceeded, "Quota exceeded", violated)
 }
 
 // allowAfterError reports whether a request may pass although its take failed. If not, it has

@@ -140,8 +140,8 @@ func Example_leased() {
 	var d client.Decision
 	var err error
 	for range 1000 {
-		if d, err = c.Take(ctx, "busy", "user:42", 1); err != nil || !d.Allowed {
-			log.Fatal(d, err)
+		if d, err = c.Take(ctx, "busy", "user:42", 1); err != nil {
+			log.Fatal(err)
 		}
 	}
 	fmt.Println(d.Mode, d.Source)
@@ -173,7 +173,8 @@ func Example_reservation() {
 		log.Fatal(err)
 	}
 	if !r.Allowed {
-		log.Fatalf("denied, try again in %v", r.RetryAfter)
+		fmt.Println("denied, try again in", r.RetryAfter)
+		return
 	}
 	done, err := r.Commit(ctx, 320) // what it cost in the end
 	if err != nil {
@@ -195,7 +196,8 @@ func Example_permit() {
 		log.Fatal(err)
 	}
 	if !permit.Allowed {
-		log.Fatal("all permits are in use")
+		fmt.Println("all permits are in use")
+		return
 	}
 	defer permit.Release(context.WithoutCancel(ctx))
 	held, stop := permit.KeepAlive(ctx) // renews the permit until you call stop

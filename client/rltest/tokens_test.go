@@ -29,10 +29,10 @@ func TestTokensRestrictRolesAndNamespaces(t *testing.T) {
 		code api.Code
 		says string
 	}{
-		{"no token", elsewhere(store.Client()), api.Unauthorized, "role take"},
+		{"no token", elsewhere(store.Client()), api.Unauthorized, "take or read role"},
 		{"an unknown token", elsewhere(store.Client(client.WithToken("rls_unknown"))), api.Unauthorized, "not valid"},
 		{"another namespace", elsewhere(shop), api.Forbidden, "namespace"},
-		{"another role", put(shop), api.Forbidden, "role write"},
+		{"another role", put(shop), api.Forbidden, "write role"},
 	} {
 		var p *api.Problem
 		if !errors.Is(tc.err, client.ErrUnauthorized) || !errors.As(tc.err, &p) || p.Code != tc.code || !strings.Contains(tc.err.Error(), tc.says) {

@@ -67,7 +67,7 @@ func (a *app) showAdmins(ctx context.Context, c *client.Client, known []api.Toke
 	if len(unknown) == 0 {
 		return tokens, nil
 	}
-	fmt.Fprintln(a.stderr, "These tokens have the role admin. Revoke those that you don't know:")
+	fmt.Fprintln(a.stderr, "These tokens have the admin role. Revoke any that you don't recognize:")
 	table := tabwriter.NewWriter(a.stderr, 0, 0, 2, ' ', 0)
 	writeTokens(table, unknown)
 	return tokens, table.Flush()

@@ -109,7 +109,7 @@ func runBench(ctx context.Context, a *app, o *benchOptions) error {
 func (a *app) findBenchPolicy(ctx context.Context, c *client.Client, name string) (string, error) {
 	if name != "" {
 		_, err := c.Policy(ctx, name)
-		if errors.Is(err, client.ErrUnauthorized) { // a token with the role take can use the policy, but not read it
+		if errors.Is(err, client.ErrUnauthorized) { // a token with the take role can use the policy, but not read it
 			return name, nil
 		}
 		return name, err

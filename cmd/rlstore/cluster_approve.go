@@ -10,7 +10,7 @@ func newClusterApprove(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:        "approve NODE",
 		Short:      "Let a waiting node join the cluster",
-		SuggestFor: []string{"accept", "admit", "allow"},
+		SuggestFor: []string{"accept", "add", "admit", "allow"},
 		Long: `Let a node join the cluster. 'rlstore status' lists the nodes that are waiting for this. First check
 that the address belongs to your node, because a member can read and change everything.
 

@@ -62,7 +62,7 @@ func runClusterEnforcement(cmd *cobra.Command, a *app, o *editOptions, value str
 	}
 	return a.print(e, func(w io.Writer) {
 		fmt.Fprint(w, e.Enforcement)
-		for _, part := range []struct{ name, value string }{{"since", e.At}, {"by", e.Author}, {"because", e.Reason}} {
+		for _, part := range []struct{ name, value string }{{"since", e.At}, {"by", e.Author}, {"reason:", e.Reason}} {
 			if part.value != "" {
 				fmt.Fprintf(w, ", %s %s", part.name, part.value)
 			}

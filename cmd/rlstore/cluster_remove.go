@@ -75,7 +75,7 @@ func runClusterRemove(cmd *cobra.Command, a *app, o *removeOptions, id string) e
 	return a.print(s, func(w io.Writer) {
 		fmt.Fprintf(w, "removed %s; %s\n", id, membersText(&s))
 		if describe.Reachable(&before, id) {
-			fmt.Fprintf(w, "The process of %s is still running; stop it.\n", id)
+			fmt.Fprintf(w, "%s is still running; stop it.\n", id)
 		}
 	})
 }

@@ -43,6 +43,6 @@ func runClusterReplace(cmd *cobra.Command, a *app, o *confirmation, id string) e
 		return err
 	}
 	return a.print(s, func(w io.Writer) {
-		fmt.Fprintf(w, "replaced %s, which now copies the data; %s\n", id, membersText(&s))
+		fmt.Fprintf(w, "replaced %s, which is now copying the data; %s\n", id, membersText(&s))
 	})
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,7 +49,7 @@ func runClusterStatus(cmd *cobra.Command, a *app, verbose bool) error {
 			return err
 		}
 		if isRedacted(&cluster) {
-			return errors.New("this needs a token with the role read and without namespaces; yours only shows the addresses of the nodes")
+			return errors.New("this needs a token with the read role and without namespaces; yours only shows the addresses of the nodes")
 		}
 		markStopped(&cluster)
 		// A shard without a leader may be in the middle of a transfer, so give it a moment.
@@ -81,7 +83,11 @@ func writeStatus(w io.Writer, h *describe.Health) {
 		writeNode(w, &h.Cluster, &n)
 	}
 	for _, n := range h.Waiting {
-		writeRow(w, n.ID, "waiting for approval", "", n.HTTP, n.Raft)
+		state := "waiting for approval"
+		if hasNode(h.Nodes, n.ID) {
+			state = "waiting to replace " + n.ID
+		}
+		writeRow(w, n.ID, state, "", n.HTTP, n.Raft)
 	}
 	writeAdvice(w, h)
 }
@@ -92,7 +98,7 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 		state = "reachable"
 	}
 	if n.Draining {
-		state += ", draining"
+		state += ", draining until restarted"
 	}
 	var leads []string
 	repairing := false
@@ -122,12 +128,16 @@ func writeAdvice(w io.Writer, h *describe.Health) {
 		if len(h.Waiting) == 1 {
 			id = h.Waiting[0].ID
 		}
-		fmt.Fprintf(w, "\nIf you know the waiting node, let it join with 'rlstore cluster approve %s'.\n", id)
+		fmt.Fprintf(w, "\nIf you recognize the waiting node, let it join with 'rlstore cluster approve %s'.\n", id)
 	}
+	nodesByWarning := map[string][]string{}
 	for _, n := range h.Nodes {
 		for _, warning := range n.Warnings {
-			fmt.Fprintf(w, "\nwarning from %s: %s\n", n.ID, warning)
+			nodesByWarning[warning] = append(nodesByWarning[warning], n.ID)
 		}
+	}
+	for _, warning := range slices.Sorted(maps.Keys(nodesByWarning)) {
+		fmt.Fprintf(w, "\nwarning from %s: %s\n", describe.And(nodesByWarning[warning]), warning)
 	}
 	if h.Format.Newest > h.Format.Active {
 		fmt.Fprintln(w, "\nAll nodes are upgraded. Once you no longer need to roll back, run 'rlstore cluster finalize-upgrade'.")

@@ -26,7 +26,7 @@ func (a *app) confirm(c *confirmation, what string) error {
 	}
 	fmt.Fprintln(a.stderr, what)
 	if !isTerminal(a.stdin) || !isTerminal(a.stderr) {
-		return usagef("nothing was changed, because there is no terminal to ask for confirmation; to confirm, add --yes")
+		return usagef("not a terminal, so nothing was changed; add --yes to confirm")
 	}
 	fmt.Fprint(a.stderr, "Continue? [y/N] ")
 	answer, _ := bufio.NewReader(a.stdin).ReadString('\n')
@@ -34,7 +34,7 @@ func (a *app) confirm(c *confirmation, what string) error {
 	case "y", "yes":
 		return nil
 	}
-	return errors.New("cancelled; nothing was changed")
+	return errors.New("canceled; nothing was changed")
 }
 
 // isTerminal reports whether a stream is a terminal.

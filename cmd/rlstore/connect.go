@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"syscall"
@@ -34,7 +35,7 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	defer cancel()
 	known := a.loadCache()
 	up, cluster, err := probeEndpoints(ctx, probeTimeout, a.endpoints, opts)
-	why := strings.Join(a.endpoints, ", ") + " does not respond"
+	why := strings.Join(a.endpoints, ", ") + " is not responding"
 	var notMember *notMemberError
 	if errors.As(err, &notMember) {
 		why, known = notMember.Error(), a.cacheEntry(&notMember.cluster)
@@ -169,6 +170,11 @@ func (a *app) unreachableError(err error) error {
 	case errors.As(err, &errno):
 		why = errno.Error()
 	}
-	return &messageError{fmt.Sprintf("no node responds at %s (%s), so nothing was applied. "+
-		"Start the cluster, or name its nodes with --endpoints", strings.Join(a.endpoints, ", "), why), err}
+	advice := "Start the cluster, or name its nodes with --endpoints"
+	if a.endpoints[0] == defaultEndpoint {
+		advice += ". To try rlstore, run 'rlstore dev'"
+	} else if u, err := url.Parse(a.endpoints[0]); err == nil && u.Port() == "" {
+		advice = "Is the port missing? The default is 8101"
+	}
+	return &messageError{fmt.Sprintf("no node responds at %s (%s), so nothing was applied. %s", strings.Join(a.endpoints, ", "), why, advice), err}
 }

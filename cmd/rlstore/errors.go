@@ -50,7 +50,7 @@ func (a *app) printError(cmd *cobra.Command, err error) {
 }
 
 // neededRole matches the start of the server's message for a token that may not read.
-var neededRole = regexp.MustCompile(`^(this needs (?:a token with )?the role )(?:take or read|read)`)
+var neededRole = regexp.MustCompile(`^(this needs (?:a token with )?the )(?:take or read|read)`)
 
 // errorText returns the message to show for an error. If the server rejected the request, that is the
 // server's explanation.
@@ -71,7 +71,8 @@ func errorText(err error) string {
 	text := cmp.Or(p.Detail, p.Title)
 	switch p.Code {
 	case api.Unauthorized:
-		text += "; commands read a token from RLSTORE_TOKEN or --token-file"
+		text, _, _ = strings.Cut(text, "; send it as") // advice for HTTP clients
+		text += "; set RLSTORE_TOKEN or use --token-file"
 	case api.UnknownPolicy:
 		text += "; 'rlstore policy list' shows all policies"
 	case api.PermitRequired:

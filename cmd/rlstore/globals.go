@@ -16,6 +16,8 @@ import (
 	"github.com/rlstore/rlstore/server"
 )
 
+const defaultEndpoint = "http://127.0.0.1:8101"
+
 // globals are the flags that all commands share.
 type globals struct {
 	endpoints  []string
@@ -30,7 +32,7 @@ type globals struct {
 }
 
 func (g *globals) register(flags *pflag.FlagSet) {
-	flags.StringSliceVar(&g.endpoints, "endpoints", []string{"http://127.0.0.1:8101"}, "comma-separated base `URLs` of nodes; one is enough to find the others")
+	flags.StringSliceVar(&g.endpoints, "endpoints", []string{defaultEndpoint}, "comma-separated base `URLs` of nodes; one is enough to find the others")
 	flags.DurationVar(&g.timeout, "timeout", 5*time.Second, "give up after this `duration`")
 	flags.StringVarP(&g.output, "output", "o", "table", "output `format`: table or json")
 	flags.StringVar(&g.tokenFile, "token-file", "", "`file` with an access token (default: the token in RLSTORE_TOKEN)")

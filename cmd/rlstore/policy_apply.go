@@ -62,6 +62,7 @@ func runPolicyApply(cmd *cobra.Command, a *app, o *applyOptions, files []string)
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return prefixError("policy "+d.Policy.Name, err)
 		}
+		warnAboutRenamedLimits(a.stderr, "policy "+d.Policy.Name, before[i].Limits, d.Policy.Limits)
 		if resetsBuckets(&before[i], &d.Policy) {
 			resets = append(resets, d.Policy.Name)
 		}

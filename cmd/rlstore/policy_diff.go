@@ -70,6 +70,7 @@ func runPolicyDiff(cmd *cobra.Command, a *app, files []string) error {
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return prefixError("policy "+d.Policy.Name, err)
 		}
+		warnAboutRenamedLimits(a.stderr, "policy "+old.Name, old.Limits, d.Policy.Limits)
 		diff := policyDiff{Policy: d.Policy.Name, Created: err != nil, Changes: changedFields(old, d.Policy)}
 		differs = differs || len(diff.Changes) > 0
 		diffs = append(diffs, diff)
@@ -167,4 +168,23 @@ func flatten(flat map[string]any, prefix string, doc map[string]any) {
 			flat[field] = v
 		}
 	}
+}
+
+// warnAboutRenamedLimits warns if an edit drops one name and adds another. That happens by accident when an
+// unnamed limit gets a neighbor, and it refills every bucket.
+func warnAboutRenamedLimits(w io.Writer, subject string, old, new []api.Limit) {
+	if dropped, added := missingLimits(old, new), missingLimits(new, old); len(dropped) > 0 && len(added) > 0 {
+		fmt.Fprintf(w, "warning: %s: limit %q starts full, because counts belong to a limit's name; to keep the counts, name it %q\n",
+			subject, added[0], dropped[0])
+	}
+}
+
+// missingLimits returns the names that are in a but not in b.
+func missingLimits(a, b []api.Limit) (names []string) {
+	for _, l := range a {
+		if !slices.ContainsFunc(b, func(other api.Limit) bool { return other.Name == l.Name }) {
+			names = append(names, l.Name)
+		}
+	}
+	return names
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -90,7 +89,7 @@ func (o *overrideSetOptions) fromFlags(args []string) ([]api.Override, error) {
 	}
 	doc := map[string]any{"key": args[1], "limits": limits, "reason": o.reason}
 	if o.ttl != "" {
-		doc["ttl"] = o.ttl
+		doc["ttl"] = daysToHours(o.ttl)
 	}
 	encoded, _ := json.Marshal(doc) // only strings and numbers
 	override, errs := policy.ParseOverride(encoded)
@@ -152,19 +151,14 @@ func runOverrideSet(cmd *cobra.Command, a *app, o *overrideSetOptions, args []st
 	}))
 }
 
-// warnAboutMissingLimits warns about limits of the policy that an override drops. It stays quiet if the policy
-// has only one limit, because the override is obviously meant to replace it.
+// warnAboutMissingLimits warns about limits of the policy that an override drops.
 func warnAboutMissingLimits(w io.Writer, p *api.Policy, overrides []api.Override) {
 	for _, o := range overrides {
-		var missing []string
-		for _, l := range p.Limits {
-			if !slices.ContainsFunc(o.Limits, func(own api.Limit) bool { return own.Name == l.Name }) {
-				missing = append(missing, l.Name)
-			}
-		}
-		if len(p.Limits) > 1 && len(missing) > 0 {
-			fmt.Fprintf(w, "warning: an override replaces all limits, so %s doesn't have the %s %s of %s\n",
-				o.Key, describe.Plural(len(missing), "limit", "limits"), describe.And(missing), p.Name)
+		if missing := missingLimits(p.Limits, o.Limits); len(p.Limits) > 1 && len(missing) > 0 {
+			fmt.Fprintf(w, "warning: an override replaces all limits, so %s is no longer subject to the %s %s\n",
+				o.Key, describe.And(missing), describe.Plural(len(missing), "limit", "limits"))
+		} else {
+			warnAboutRenamedLimits(w, "override "+o.Key, p.Limits, o.Limits)
 		}
 	}
 }

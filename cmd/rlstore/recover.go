@@ -73,7 +73,7 @@ func runRecover(a *app, o server.RecoverOptions) error {
   1. Keep all other nodes of the old cluster stopped and move their data directories away.
   2. Start %[3]s with its old flags, but with --data-dir %[2]s.
   3. Start the other nodes with empty data directories, and --join with the raft address of %[3]s.
-     If 'rlstore status' says that they wait for approval, run 'rlstore cluster approve' for each.
+     If 'rlstore status' says that they are waiting for approval, run 'rlstore cluster approve' for each.
   4. Delete %[4]s once the new cluster works.
 `, r.NewClusterID, r.NewDataDir, r.NodeID, r.DataDir)
 	} else {

@@ -112,7 +112,7 @@ var sourceNotes = map[string]string{
 
 	api.SourceLease: "from a lease",
 	api.SourceSoft:  "counted locally",
-	api.SourceOpen:  "the cluster does not respond; on_unavailable is open",
-	api.SourceLocal: "the cluster does not respond; on_unavailable is local",
+	api.SourceOpen:  "the cluster is not responding; on_unavailable is open",
+	api.SourceLocal: "the cluster is not responding; on_unavailable is local",
 	api.SourceOff:   "enforcement is off",
 }

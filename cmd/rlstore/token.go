@@ -58,7 +58,7 @@ With --namespace, the token can only use and see policies whose names begin with
 	}
 	cmd.Flags().StringVar(&o.role, "role", "", "`role`: "+roleNames())
 	cmd.Flags().StringSliceVar(&o.namespaces, "namespace", nil, "`namespace` that the token can use; can be repeated (default: all)")
-	cmd.Flags().DurationVar(&o.ttl, "ttl", 0, "`duration` until the token expires (default: never)")
+	cmd.Flags().Var((*longDuration)(&o.ttl), "ttl", "`duration` until the token expires (default: never)")
 	return cmd
 }
 

@@ -153,6 +153,8 @@ func writeTop(w io.Writer, top *api.Top) {
 	}
 	if len(top.Keys) == 0 && top.By == api.TopDenied {
 		fmt.Fprintln(w, "\nNo takes were denied. To see which keys take tokens, use --by taken.")
+	} else if len(top.Keys) == 0 {
+		fmt.Fprintln(w, "\nNo recent takes.")
 	}
 	fmt.Fprintln(w)
 	writeRow(w, "TOKEN", "ADDRESS", "TAKES/S", "DENIED", "REJECTED")
@@ -160,10 +162,10 @@ func writeTop(w io.Writer, top *api.Top) {
 		writeRow(w, cmp.Or(c.Token, "-"), cmp.Or(c.Address, "-"), c.TakesPerSecond, c.Denied, c.Rejected)
 	}
 	if top.OneIn > 1 {
-		fmt.Fprintf(w, "\nThe numbers of the keys are estimates: the cluster is busy, so it counts only 1 in %d batches.\n", top.OneIn)
+		fmt.Fprintf(w, "\nThe counts per key are estimates: the cluster is busy, so it counts only 1 in %d batches.\n", top.OneIn)
 	}
 	if errorBound > 0 {
-		fmt.Fprintf(w, "\nThere are very many keys, so these numbers can be off by up to %d.\n", errorBound)
+		fmt.Fprintf(w, "\nWith this many keys, the counts can be off by up to %d.\n", errorBound)
 	}
 	if len(top.Missing) > 0 {
 		fmt.Fprintf(w, "\nIncomplete: %s did not respond.\n", describe.And(top.Missing))

@@ -94,7 +94,7 @@ func (s segmentList) repairLast(info types.SegmentInfo) (intact intactPrefix, er
 		return intact, syncDir(s.dir) // the process may have crashed before it synced a new file's name
 	}
 	if !isTorn(rest, intact.end) {
-		return intact, damageError{fmt.Errorf("%s: damaged behind entry %d", path, info.BaseIndex+intact.entries-1)}
+		return intact, damageError{fmt.Errorf("%s: damaged after entry %d", path, info.BaseIndex+intact.entries-1)}
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
