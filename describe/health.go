@@ -52,8 +52,10 @@ func Problems(c *api.Cluster) []string {
 	if shards := Leaderless(c); len(shards) > 0 {
 		list = append(list, fmt.Sprintf("no leader for %s. An election takes a few seconds; if it takes longer, see the nodes' logs.", And(shards)))
 	}
-	if repairing := repairingNodes(c); len(repairing) > 0 {
-		list = append(list, fmt.Sprintf("%s had damaged files and is copying them from the other nodes. Check its disk.", And(repairing)))
+	for _, n := range c.Nodes {
+		if Repairing(c, n.ID) {
+			list = append(list, n.ID+" had damaged files and is copying them from the other nodes. Check its disk.")
+		}
 	}
 	if len(list) > 0 && servesTakes(c) && !SurvivesFailure(c, "") {
 		list = append(list, "the cluster still works, but will stop if it loses another node.")
@@ -96,17 +98,6 @@ func outages(c *api.Cluster) (list []string) {
 		list = append(list, id+" has just joined and is copying the data. Wait until it can vote.")
 	}
 	return list
-}
-
-func repairingNodes(c *api.Cluster) (repairing []string) {
-	for _, s := range c.Shards {
-		for _, m := range s.Members {
-			if m.Repairing && !slices.Contains(repairing, m.ID) {
-				repairing = append(repairing, m.ID)
-			}
-		}
-	}
-	return repairing
 }
 
 func notResponding(nodes []string) string {

@@ -18,13 +18,20 @@ func AwaitsVote(c *api.Cluster, id string) bool {
 	})
 }
 
-// servesTakes reports whether all shards can decide takes.
-func servesTakes(c *api.Cluster) bool {
-	return len(c.Shards) > 0 && !LostMajority(c) && len(Leaderless(c)) == 0 && !hasFullLeader(c)
+// Repairing reports whether a node is replacing damaged files with copies from the others.
+func Repairing(c *api.Cluster, id string) bool {
+	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == id && m.Repairing })
+	})
 }
 
-// hasFullLeader reports whether a node rejects takes because its disk is full and no other node can take over.
-func hasFullLeader(c *api.Cluster) bool {
+// servesTakes reports whether all shards can decide takes.
+func servesTakes(c *api.Cluster) bool {
+	return len(c.Shards) > 0 && !LostMajority(c) && len(Leaderless(c)) == 0 && !leaderDiskFull(c)
+}
+
+// leaderDiskFull reports whether a node rejects takes because its disk is full and no other node can take over.
+func leaderDiskFull(c *api.Cluster) bool {
 	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool {
 		leads := func(s api.ShardStatus) bool { return s.ID != 0 && s.Leader != nil && *s.Leader == n.ID }
 		return n.Draining && n.Problem != "" && slices.ContainsFunc(c.Shards, leads)

@@ -1,6 +1,12 @@
 package describe
 
-import "testing"
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
 
 func TestDurationsHaveTwoUnits(t *testing.T) {
 	for ms, want := range map[int64]string{
@@ -27,6 +33,33 @@ func TestAmountsConvertMillionthsWithoutRounding(t *testing.T) {
 	} {
 		if got := Amounts(tt.unit, tt.amounts...); got != tt.want {
 			t.Errorf("Amounts(%q, %v) = %q, want %q", tt.unit, tt.amounts, got, tt.want)
+		}
+	}
+}
+
+func TestEventsSayWhatHappened(t *testing.T) {
+	for want, e := range map[string]api.Event{
+		"the catalog has no leader":    {Type: api.EventLeader},
+		"n2 leads the catalog, term 4": {Type: api.EventLeader, Node: "n2", Term: 4},
+		"api created, revision 7":      {Type: api.EventPolicy, Policy: "api", Change: "created", Revision: 7},
+		"n2 is no longer draining":     {Type: api.EventDrain, Node: "n2", Change: "ended"},
+
+		"the pool has used 8 of 10 (policy api, limit daily)": {Type: api.EventWarning, Policy: "api", LimitName: "daily", Used: 8, Limit: 10},
+	} {
+		if got := Event(e); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestGapsNameEachReasonForMissingDenials(t *testing.T) {
+	for want, list := range map[string]api.DenialList{
+		"no records from n2 and n3":      {Missing: []string{"n2", "n3"}},
+		"5 denials were counted":         {Unrecorded: 5},
+		"before 1970-01-01 00:01:00 UTC": {DeletedBefore: time.Unix(60, 0)},
+	} {
+		if got := Gaps(list); len(got) != 1 || !strings.Contains(got[0], want) {
+			t.Errorf("got %q, want one line that contains %q", got, want)
 		}
 	}
 }

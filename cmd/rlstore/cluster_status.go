@@ -101,17 +101,13 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 		state += ", draining until restarted"
 	}
 	var leads []string
-	repairing := false
 	for _, s := range c.Shards {
 		if s.Leader != nil && *s.Leader == n.ID {
 			leads = append(leads, formatShard(s.ID))
 		}
-		for _, m := range s.Members {
-			repairing = repairing || m.ID == n.ID && m.Repairing
-		}
 	}
 	switch {
-	case repairing:
+	case describe.Repairing(c, n.ID):
 		state += ", repairing"
 	case describe.AwaitsVote(c, n.ID):
 		state += ", no vote yet"

@@ -1,0 +1,67 @@
+package describe
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Values for the hasLeader parameter of fakeCluster.
+const withLeader, leaderless = true, false
+
+// fakeCluster returns the status of a cluster of voters named n1, n2 and so on.
+func fakeCluster(nodes int, hasLeader bool, down ...string) *api.Cluster {
+	leader := "n1"
+	c := &api.Cluster{ClusterID: "c", NodeID: "n1", Shards: []api.ShardStatus{{ID: 0}, {ID: 1}}}
+	for _, id := range []string{"n1", "n2", "n3", "n4", "n5"}[:nodes] {
+		c.Nodes = append(c.Nodes, api.ClusterNode{ID: id, Reachable: !slices.Contains(down, id)})
+		for i := range c.Shards {
+			if hasLeader {
+				c.Shards[i].Leader = &leader
+			}
+			c.Shards[i].Members = append(c.Shards[i].Members, api.MemberStatus{ID: id, Voter: true})
+		}
+	}
+	return c
+}
+
+func TestAssessNamesWhatIsWrong(t *testing.T) {
+	rejected, expired := fakeCluster(3, withLeader, "n2"), fakeCluster(3, withLeader)
+	joining := fakeCluster(4, withLeader, "n4")
+	for i := range joining.Shards {
+		joining.Shards[i].Members[3].Voter = false
+	}
+	rejected.Nodes[1].Problem, expired.Nodes[1].Problem = "its certificate is wrong", "tls.crt has expired"
+	repairing, diskFull := fakeCluster(5, withLeader), fakeCluster(1, withLeader)
+	repairing.Shards[0].Members[1].Repairing, repairing.Shards[1].Members[2].Repairing = true, true
+	diskFull.Nodes[0].Draining, diskFull.Nodes[0].Problem = true, "its disk is full"
+	for _, tt := range []struct {
+		c    *api.Cluster
+		want string // prefix of the status and the problems; a blank line ends them
+	}{
+		{rejected, "degraded: other nodes can't connect to n2: its certificate is wrong.\n"},
+		{expired, "degraded: n2 needs attention: tls.crt has expired.\n"},
+		{repairing, "degraded: n2 had damaged files and is copying them from the other nodes. Check its disk.\nn3 had damaged files"},
+		{diskFull, "unhealthy: n1 needs attention: its disk is full.\n\n"},
+		{joining, "degraded: n4 has just joined and is copying the data. Wait until it can vote.\n\n"},
+		{fakeCluster(3, withLeader), "healthy: 3 nodes are up"},
+		{fakeCluster(3, withLeader, "n2"), "degraded: n2 is not responding. Start it again. If the machine is lost, start a node with the same --node-id and an empty data directory, then run 'rlstore cluster replace n2'.\n"},
+		{fakeCluster(5, withLeader, "n2", "n3"), "degraded: n2 and n3 are not responding. Start them again. If a machine is lost, "},
+		{fakeCluster(2, withLeader), "healthy: 2 nodes are up, with no redundancy"},
+		{fakeCluster(2, leaderless, "n2"), "unhealthy: the majority is lost: n2 is not responding, so takes and changes fail. Start it again."},
+		{fakeCluster(3, leaderless, "n2", "n3"), "unhealthy: the majority is lost: n2 and n3 are not responding, so takes and changes fail. Start them again."},
+		{fakeCluster(3, leaderless), "unhealthy: no leader for the catalog and shard 1."},
+		{&api.Cluster{NodeID: "n9"}, "unhealthy: n9 is not in a cluster yet"},
+	} {
+		h := Assess(tt.c)
+		lines := h.Problems
+		if h.Healthy {
+			lines = []string{h.Summary()}
+		}
+		if got := h.Status + ": " + strings.Join(lines, "\n") + "\n\n"; !strings.HasPrefix(got, tt.want) {
+			t.Errorf("got %q, want %q", got, tt.want)
+		}
+	}
+}
