@@ -56,7 +56,7 @@ func recentUseText(cmd *cobra.Command, c *client.Client, name string) string {
 	}
 	n, busiest := 0, ""
 	for _, k := range top.Keys {
-		if k.Policy == name {
+		if policy, _ := api.CutAnonymous(k.Policy); policy == name {
 			n++
 			if n == 1 {
 				busiest = k.Key

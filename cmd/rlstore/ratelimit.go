@@ -39,7 +39,7 @@ func runRatelimit(cmd *cobra.Command, a *app) error {
 	useCoarseTimers() // first, because it may restart the program
 	s, err := rlsapi.ReadSettings(a.getenv, a.stderr)
 	if err != nil {
-		return err
+		return &usageError{err}
 	}
 	ctx, stop := untilSignal(cmd.Context(), syscall.SIGHUP)
 	defer stop()

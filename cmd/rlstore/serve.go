@@ -53,8 +53,9 @@ To see the result, run 'rlstore config print' with the same flags.`,
 		Example: `  # A cluster of one node
   rlstore serve --data-dir data --bootstrap-expect 1
 
-  # The first of three nodes. Start the others the same way, with their own ids and addresses.
+  # The first of three nodes. Start the others the same way, with their own ids, certificates and addresses.
   rlstore serve --node-id n1 --data-dir /var/lib/rlstore --bootstrap-expect 3 \
+    --certs-dir certs/n1 --root-token-file root.token \
     --http-addr 10.0.0.1:8101 --raft-addr 10.0.0.1:9101 --join 10.0.0.1:9101,10.0.0.2:9101`,
 		SuggestFor:  []string{"agent", "run", "server", "start"},
 		Annotations: offline,
