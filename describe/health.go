@@ -50,7 +50,8 @@ func Problems(c *api.Cluster) []string {
 		}
 	}
 	if shards := Leaderless(c); len(shards) > 0 {
-		list = append(list, fmt.Sprintf("no leader for %s. An election takes a few seconds; if it takes longer, see the nodes' logs.", And(shards)))
+		list = append(list, fmt.Sprintf("no leader for %s. An election takes a few seconds; "+
+			"if it takes longer, see the nodes' logs.", And(shards)))
 	}
 	for _, n := range c.Nodes {
 		if Repairing(c, n.ID) {
@@ -85,13 +86,15 @@ func outages(c *api.Cluster) (list []string) {
 		list = append(list, fmt.Sprintf("the majority is lost: %s, so takes and changes fail. %s "+
 			"If that is impossible, see 'rlstore recover --help'.", notResponding(down), again))
 	case len(silent) == 1 && slices.ContainsFunc(c.Waiting, func(m api.MemberRequest) bool { return m.ID == silent[0] }):
-		list = append(list, fmt.Sprintf("%s has lost its data. To let it copy the data from the others, run 'rlstore cluster replace %[1]s'.", silent[0]))
+		list = append(list, fmt.Sprintf("%s has lost its data. "+
+			"To let it copy the data from the others, run 'rlstore cluster replace %[1]s'.", silent[0]))
 	case len(silent) > 0:
 		machine, id := "the machine", silent[0]
 		if len(silent) > 1 {
 			machine, id = "a machine", "NODE"
 		}
-		list = append(list, fmt.Sprintf("%s. %s If %s is lost, start a node with the same --node-id and an empty data directory, then run 'rlstore cluster replace %s'.",
+		list = append(list, fmt.Sprintf("%s. %s If %s is lost, start a node with the same --node-id and an empty data directory, "+
+			"then run 'rlstore cluster replace %s'.",
 			notResponding(silent), again, machine, id))
 	}
 	for _, id := range joining {
@@ -110,5 +113,5 @@ func (h *Health) Summary() string {
 	if !SurvivesFailure(&h.Cluster, "") {
 		loss = "with no redundancy"
 	}
-	return fmt.Sprintf("%d %s, %s", len(h.Nodes), Plural(len(h.Nodes), "node is up", "nodes are up"), loss)
+	return Count(len(h.Nodes), "node is up", "nodes are up") + ", " + loss
 }

@@ -62,6 +62,9 @@ func Plural(n int, one, several string) string {
 	return several
 }
 
+// Count returns a text such as "1 policy" or "3 policies".
+func Count(n int, one, several string) string { return fmt.Sprint(n, " ", Plural(n, one, several)) }
+
 // Event describes an event in one line.
 func Event(e api.Event) (what string) {
 	switch e.Type {
@@ -89,7 +92,8 @@ func Event(e api.Event) (what string) {
 	case api.EventMember:
 		what = e.Node + " " + e.Change
 	case api.EventWarning:
-		what = fmt.Sprintf("%s has used %s (policy %s, limit %s)", cmp.Or(e.Key, "the pool"), Amounts(e.Unit, e.Used, e.Limit), e.Policy, e.LimitName)
+		what = fmt.Sprintf("%s has used %s (policy %s, limit %s)",
+			cmp.Or(e.Key, "the pool"), Amounts(e.Unit, e.Used, e.Limit), e.Policy, e.LimitName)
 	case api.EventGap:
 		what = "events may be missing here"
 	case api.EventSlow:
@@ -107,7 +111,8 @@ func Gaps(l api.DenialList) (list []string) {
 		list = append(list, fmt.Sprintf("Incomplete: during floods, %d denials were counted but not recorded.", l.Unrecorded))
 	}
 	if !l.DeletedBefore.IsZero() {
-		list = append(list, fmt.Sprintf("Records before %s UTC were deleted to make room; see --denials-size.", l.DeletedBefore.UTC().Format(time.DateTime)))
+		list = append(list, fmt.Sprintf("Records before %s UTC were deleted to make room; see --denials-size.",
+			l.DeletedBefore.UTC().Format(time.DateTime)))
 	}
 	return list
 }

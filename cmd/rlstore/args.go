@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/describe"
 )
 
@@ -52,16 +51,4 @@ func formatShard(id uint32) string {
 		return "catalog"
 	}
 	return fmt.Sprint(id)
-}
-
-// editOptions are the flags of every command that changes a policy.
-type editOptions struct{ author, reason string }
-
-func (o *editOptions) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&o.author, "author", "", "your `name`, for the history")
-	cmd.Flags().StringVar(&o.reason, "reason", "", "`text` that says why you make the change, for the history")
-}
-
-func (o *editOptions) options() []client.PolicyOption {
-	return []client.PolicyOption{client.Author(o.author), client.Reason(o.reason)}
 }

@@ -26,32 +26,31 @@ you don't know, and check the others with 'rlstore token list'.`,
 		Example:     `  rlstore auth enable`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(0, 0),
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runAuthEnable(cmd, a, &o) },
+		PreRunE: func(*cobra.Command, []string) error {
+			if a.token == "" && a.tokenFile == "" {
+				return usagef("without an admin token, you would lock yourself out. " +
+					"Create one with 'rlstore token create NAME --role admin' and pass it in RLSTORE_TOKEN or with --token-file")
+			}
+			return nil
+		},
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			known, err := a.showAdmins(ctx, c, nil)
+			if err != nil {
+				return err
+			}
+			what := "The cluster then rejects requests without a sufficient token. To see whose, run 'rlstore auth status'."
+			if err := a.confirm(&o, what); err != nil {
+				return err
+			}
+			if err := a.setAuth(ctx, c, true); err != nil {
+				return err
+			}
+			_, err = a.showAdmins(ctx, c, known) // somebody may have created one in the meantime
+			return err
+		}),
 	}
 	o.register(cmd)
 	return cmd
-}
-
-func runAuthEnable(cmd *cobra.Command, a *app, o *confirmation) error {
-	if a.token == "" && a.tokenFile == "" {
-		return usagef("without an admin token, you would lock yourself out. Create one with 'rlstore token create NAME --role admin' and pass it in RLSTORE_TOKEN or with --token-file")
-	}
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	known, err := a.showAdmins(cmd.Context(), c, nil)
-	if err != nil {
-		return err
-	}
-	if err := a.confirm(o, "The cluster then rejects requests without a sufficient token. To see whose, run 'rlstore auth status'."); err != nil {
-		return err
-	}
-	if err := a.setAuth(cmd.Context(), c, true); err != nil {
-		return err
-	}
-	_, err = a.showAdmins(cmd.Context(), c, known) // somebody may have created one in the meantime
-	return err
 }
 
 // showAdmins prints the admin tokens that are not in known, and returns all admin tokens.
@@ -81,21 +80,15 @@ func newAuthDisable(a *app) *cobra.Command {
 		Example:     `  rlstore auth disable`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(0, 0),
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runAuthDisable(cmd, a, &o) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			if err := a.confirm(&o, "Anyone who can reach a node can then read and change everything."); err != nil {
+				return err
+			}
+			return a.setAuth(ctx, c, false)
+		}),
 	}
 	o.register(cmd)
 	return cmd
-}
-
-func runAuthDisable(cmd *cobra.Command, a *app, o *confirmation) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	if err := a.confirm(o, "Anyone who can reach a node can then read and change everything."); err != nil {
-		return err
-	}
-	return a.setAuth(cmd.Context(), c, false)
 }
 
 func (a *app) setAuth(ctx context.Context, c *client.Client, enabled bool) error {

@@ -25,7 +25,9 @@ func newAuthStatus(a *app) *cobra.Command {
 		Example:     `  rlstore auth status`,
 		Annotations: reads(""),
 		Args:        argsBetween(0, 0),
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runAuthStatus(cmd, a) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runAuthStatus(ctx, a, c)
+		}),
 	}
 }
 
@@ -35,23 +37,20 @@ type authStatus struct {
 	Missing []string `json:"missing,omitempty"` // nodes that did not respond
 }
 
-func runAuthStatus(cmd *cobra.Command, a *app) error {
-	c, err := a.connect(cmd.Context())
+func runAuthStatus(ctx context.Context, a *app, c *client.Client) error {
+	auth, err := c.Auth(ctx)
 	if err != nil {
 		return err
 	}
-	var s authStatus
-	if s.Auth, err = c.Auth(cmd.Context()); err != nil {
-		return err
-	}
-	cluster, err := c.Cluster(cmd.Context())
+	s := authStatus{Auth: auth}
+	cluster, err := c.Cluster(ctx)
 	if err != nil {
 		return err
 	}
 	// Each node knows only its own callers.
 	all := map[api.RejectedCaller]api.RejectedCaller{} // keyed by all fields except Requests and LastAt
 	for i, url := range a.nodeURLs(&cluster) {
-		list, err := a.rejectedBy(cmd.Context(), url)
+		list, err := a.rejectedBy(ctx, url)
 		if err != nil {
 			s.Missing = append(s.Missing, cluster.Nodes[i].ID)
 		}

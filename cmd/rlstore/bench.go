@@ -57,7 +57,8 @@ even if all were denied.`,
 	flags := cmd.Flags()
 	flags.StringVar(&o.Policy, "policy", "", "`name` of an existing policy (default: bench, which allows everything and is created if needed)")
 	flags.IntVar(&o.Keys, "keys", 100_000, "`number` of different keys, 20 bytes each")
-	flags.StringVar(&o.Distribution, "distribution", load.Uniform, "`distribution` of the takes over the keys: uniform, zipf (exponent 0.99) or one")
+	flags.StringVar(&o.Distribution, "distribution", load.Uniform,
+		"`distribution` of the takes over the keys: uniform, zipf (exponent 0.99) or one")
 	flags.IntVar(&o.Concurrency, "concurrency", 64, "`number` of concurrent callers")
 	flags.IntVar(&o.Batch, "batch", 1, "`number` of takes in each call")
 	flags.Int64Var(&o.Cost, "cost", 1, "`number` of tokens for each take")
@@ -97,7 +98,8 @@ func runBench(ctx context.Context, a *app, o *benchOptions) error {
 		return err
 	}
 	if r.Unsent > 0 {
-		fmt.Fprintf(a.stderr, "%d scheduled takes were never sent, because the cluster or this machine was too slow. The latencies don't include them.\n", r.Unsent)
+		fmt.Fprintf(a.stderr, "%d scheduled takes were never sent, because the cluster or this machine was too slow. "+
+			"The latencies don't include them.\n", r.Unsent)
 	}
 	if hdr != nil {
 		err = errors.Join(r.WriteHDR(hdr), hdr.Close())
@@ -115,11 +117,9 @@ func (a *app) findBenchPolicy(ctx context.Context, c *client.Client, name string
 		return name, err
 	}
 	name = benchPolicy.Name
-	_, err := c.Policy(ctx, name)
-	if errors.Is(err, client.ErrUnknownPolicy) || errors.Is(err, client.ErrNotFound) {
-		if _, err = c.PutPolicy(ctx, benchPolicy); err == nil {
-			fmt.Fprintf(a.stderr, "created policy %s, which allows everything; to delete it, run 'rlstore policy delete %s'\n", name, name)
-		}
+	created, err := ensurePolicy(ctx, c, benchPolicy)
+	if created {
+		fmt.Fprintf(a.stderr, "created policy %s, which allows everything; to delete it, run 'rlstore policy delete %s'\n", name, name)
 	}
 	return name, err
 }
@@ -143,7 +143,7 @@ func writeBench(w io.Writer, r *load.Result) {
 	writeRow(w, "errors", fmt.Sprintf("%d not applied, %d unknown", r.NotApplied, r.Unknown))
 	l := r.Latency
 	writeRow(w, "latency", fmt.Sprintf("p50 %g ms, p90 %g ms, p99 %g ms, p99.9 %g ms, max %g ms", l.P50, l.P90, l.P99, l.P999, l.Max))
-	writeRow(w, "load", fmt.Sprintf("policy %s, cost %d, %s over %d %s (seed %d), %d %s, %d per call, %s",
-		r.Policy, r.Cost, r.Distribution, r.Keys, describe.Plural(r.Keys, "key", "keys"), r.Seed,
-		r.Concurrency, describe.Plural(r.Concurrency, "caller", "callers"), r.Batch, how))
+	writeRow(w, "load", fmt.Sprintf("policy %s, cost %d, %s over %s (seed %d), %s, %d per call, %s",
+		r.Policy, r.Cost, r.Distribution, describe.Count(r.Keys, "key", "keys"), r.Seed,
+		describe.Count(r.Concurrency, "caller", "callers"), r.Batch, how))
 }

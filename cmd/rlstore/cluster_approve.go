@@ -1,9 +1,12 @@
 package main
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 func newClusterApprove(a *app) *cobra.Command {
@@ -19,8 +22,8 @@ Nodes don't need approval if they have certificates (--certs-dir), or if they st
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		PreRunE:     checkNodeArg,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return runClusterJoin(cmd, a, api.MemberRequest{ID: args[0]})
-		},
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runClusterJoin(ctx, a, c, api.MemberRequest{ID: args[0]})
+		}),
 	}
 }

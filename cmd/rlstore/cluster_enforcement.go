@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -28,36 +29,32 @@ This has no effect on policies that are already more relaxed.`,
 		Example: `  rlstore cluster enforcement
   rlstore cluster enforcement shadow --reason "investigating wrong denials"`,
 		Args: argsBetween(0, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			value := ""
-			if len(args) == 1 {
-				value = args[0]
-				if !slices.Contains(values, value) {
-					return usagef("invalid VALUE %q; use %s", value, strings.Join(values, ", "))
-				}
+		PreRunE: func(_ *cobra.Command, args []string) error {
+			if len(args) == 1 && !slices.Contains(values, args[0]) {
+				return usagef("invalid VALUE %q; use %s", args[0], strings.Join(values, ", "))
 			}
-			return runClusterEnforcement(cmd, a, &o, value)
+			return nil
 		},
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runClusterEnforcement(ctx, a, c, &o, args)
+		}),
 	}
 	o.register(cmd)
 	return cmd
 }
 
-func runClusterEnforcement(cmd *cobra.Command, a *app, o *editOptions, value string) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
+func runClusterEnforcement(ctx context.Context, a *app, c *client.Client, o *editOptions, args []string) error {
+	var err error
 	var e api.Enforcement
-	if value == "" {
-		e, err = c.Enforcement(cmd.Context())
+	if len(args) == 0 {
+		e, err = c.Enforcement(ctx)
 	} else {
-		e, err = c.SetEnforcement(cmd.Context(), value, o.options()...)
+		e, err = c.SetEnforcement(ctx, args[0], o.options()...)
 	}
 	if err != nil {
 		return err
 	}
-	if value != "" && value != api.EnforcementEnforce {
+	if len(args) > 0 && args[0] != api.EnforcementEnforce {
 		fmt.Fprintln(a.stderr, "warning: all takes are allowed until you run 'rlstore cluster enforcement enforce'")
 	}
 	return a.print(e, func(w io.Writer) {
@@ -73,12 +70,13 @@ func runClusterEnforcement(cmd *cobra.Command, a *app, o *editOptions, value str
 
 // enforcementNote warns that the whole cluster denies nothing.
 func enforcementNote(enforcement string) string {
-	return fmt.Sprintf("Enforcement is %s for the whole cluster: no take is denied. To end this, run 'rlstore cluster enforcement enforce'.", enforcement)
+	return fmt.Sprintf("Enforcement is %s for the whole cluster: no take is denied. "+
+		"To end this, run 'rlstore cluster enforcement enforce'.", enforcement)
 }
 
 // warnAboutEnforcement prints a warning if enforcement is shadow or off for the whole cluster.
-func (a *app) warnAboutEnforcement(cmd *cobra.Command, c *client.Client) {
-	if e, err := c.Enforcement(cmd.Context()); err == nil && e.Enforcement != api.EnforcementEnforce {
+func (a *app) warnAboutEnforcement(ctx context.Context, c *client.Client) {
+	if e, err := c.Enforcement(ctx); err == nil && e.Enforcement != api.EnforcementEnforce {
 		fmt.Fprintln(a.stderr, enforcementNote(e.Enforcement))
 	}
 }

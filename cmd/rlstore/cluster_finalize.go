@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 func newClusterFinalize(a *app) *cobra.Command {
@@ -22,31 +24,31 @@ versions that don't know the new format refuse to start.`,
 		Example:     `  rlstore cluster finalize-upgrade`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(0, 0),
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runClusterFinalize(cmd, a, &o) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runClusterFinalize(ctx, a, c, &o)
+		}),
 	}
 	o.register(cmd)
 	return cmd
 }
 
-func runClusterFinalize(cmd *cobra.Command, a *app, o *confirmation) error {
-	c, err := a.connect(cmd.Context())
+func runClusterFinalize(ctx context.Context, a *app, c *client.Client, o *confirmation) error {
+	before, err := c.Cluster(ctx)
 	if err != nil {
 		return err
 	}
-	before, err := c.Cluster(cmd.Context())
-	if err != nil {
+	what := "This switches the cluster to the newest format that all nodes know. You can't roll back to a version that doesn't know it."
+	if err := a.confirm(o, what); err != nil {
 		return err
 	}
-	if err := a.confirm(o, "This switches the cluster to the newest format that all nodes know. You can't roll back to a version that doesn't know it."); err != nil {
-		return err
-	}
-	after, err := c.FinalizeUpgrade(cmd.Context())
+	after, err := c.FinalizeUpgrade(ctx)
 	if err != nil {
 		return err
 	}
 	return a.print(after, func(w io.Writer) {
 		if after.Format.Active == before.Format.Active {
-			fmt.Fprintf(w, "nothing changed: format %d is the newest that all nodes know; 'rlstore status' shows their versions\n", after.Format.Active)
+			fmt.Fprintf(w, "nothing changed: format %d is the newest that all nodes know; "+
+				"'rlstore status' shows their versions\n", after.Format.Active)
 		} else {
 			fmt.Fprintf(w, "switched from format %d to %d\n", before.Format.Active, after.Format.Active)
 		}

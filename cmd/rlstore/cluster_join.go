@@ -1,15 +1,18 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 func newClusterJoin(a *app) *cobra.Command {
+	var m api.MemberRequest
 	return &cobra.Command{
 		Use:   "join NODE RAFT HTTP",
 		Short: "Add a running node to the cluster",
@@ -21,22 +24,21 @@ You rarely need this command: nodes with certificates add themselves, and for ot
 		Example:     `  rlstore cluster join n4 10.0.0.4:9101 http://10.0.0.4:8101`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(3, 3),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			m := api.MemberRequest{ID: args[0], Raft: args[1], HTTP: args[2]}
+		PreRunE: func(_ *cobra.Command, args []string) error {
+			m = api.MemberRequest{ID: args[0], Raft: args[1], HTTP: args[2]}
 			if err := m.Check(); err != nil {
 				return &usageError{err}
 			}
-			return runClusterJoin(cmd, a, m)
+			return nil
 		},
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runClusterJoin(ctx, a, c, m)
+		}),
 	}
 }
 
-func runClusterJoin(cmd *cobra.Command, a *app, m api.MemberRequest) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	s, err := c.AddMember(cmd.Context(), m)
+func runClusterJoin(ctx context.Context, a *app, c *client.Client, m api.MemberRequest) error {
+	s, err := c.AddMember(ctx, m)
 	if err != nil {
 		return err
 	}

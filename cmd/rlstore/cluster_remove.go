@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
@@ -35,19 +36,17 @@ failure, this command needs --force.`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		PreRunE:     checkNodeArg,
-		RunE:        func(cmd *cobra.Command, args []string) error { return runClusterRemove(cmd, a, &o, args[0]) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runClusterRemove(ctx, a, c, &o, args[0])
+		}),
 	}
 	o.register(cmd)
 	cmd.Flags().BoolVar(&o.force, "force", false, "remove the node even if the remaining cluster can't survive another failure")
 	return cmd
 }
 
-func runClusterRemove(cmd *cobra.Command, a *app, o *removeOptions, id string) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	before, err := c.Cluster(cmd.Context())
+func runClusterRemove(ctx context.Context, a *app, c *client.Client, o *removeOptions, id string) error {
+	before, err := c.Cluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -68,7 +67,7 @@ func runClusterRemove(cmd *cobra.Command, a *app, o *removeOptions, id string) e
 			return err
 		}
 	}
-	s, err := c.RemoveMember(cmd.Context(), id)
+	s, err := c.RemoveMember(ctx, id)
 	if err != nil {
 		return err
 	}

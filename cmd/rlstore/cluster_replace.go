@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 func newClusterReplace(a *app) *cobra.Command {
@@ -23,26 +25,22 @@ The old node can't come back, even if its disk reappears. While it still runs, t
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		PreRunE:     checkNodeArg,
-		RunE:        func(cmd *cobra.Command, args []string) error { return runClusterReplace(cmd, a, &o, args[0]) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
+			id := args[0]
+			what := fmt.Sprintf("This replaces %s with the node that is waiting under the same id. "+
+				"The old data directory of %[1]s can't be used again.", id)
+			if err := a.confirm(&o, what); err != nil {
+				return err
+			}
+			s, err := c.ReplaceMember(ctx, id)
+			if err != nil {
+				return err
+			}
+			return a.print(s, func(w io.Writer) {
+				fmt.Fprintf(w, "replaced %s, which is now copying the data; %s\n", id, membersText(&s))
+			})
+		}),
 	}
 	o.register(cmd)
 	return cmd
-}
-
-func runClusterReplace(cmd *cobra.Command, a *app, o *confirmation, id string) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	what := fmt.Sprintf("This replaces %s with the node that is waiting under the same id. The old data directory of %[1]s can't be used again.", id)
-	if err := a.confirm(o, what); err != nil {
-		return err
-	}
-	s, err := c.ReplaceMember(cmd.Context(), id)
-	if err != nil {
-		return err
-	}
-	return a.print(s, func(w io.Writer) {
-		fmt.Fprintf(w, "replaced %s, which is now copying the data; %s\n", id, membersText(&s))
-	})
 }

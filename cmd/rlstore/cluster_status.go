@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/describe"
 )
 
@@ -32,20 +34,19 @@ Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds.`,
   rlstore status -o json`,
 		Annotations: reads(api.RoleRead),
 		Args:        argsBetween(0, 0),
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runClusterStatus(cmd, a, verbose) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runClusterStatus(ctx, a, c, verbose)
+		}),
 	}
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "also show each shard's replicas")
 	return cmd
 }
 
-func runClusterStatus(cmd *cobra.Command, a *app, verbose bool) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
+func runClusterStatus(ctx context.Context, a *app, c *client.Client, verbose bool) error {
 	var cluster api.Cluster
+	var err error
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
-		if cluster, err = c.Cluster(cmd.Context()); err != nil {
+		if cluster, err = c.Cluster(ctx); err != nil {
 			return err
 		}
 		if isRedacted(&cluster) {
@@ -118,7 +119,8 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 // writeAdvice prints warnings, and the steps that are waiting for the operator.
 func writeAdvice(w io.Writer, h *describe.Health) {
 	if len(h.Waiting) == 1 && hasNode(h.Nodes, h.Waiting[0].ID) {
-		fmt.Fprintf(w, "\nA new node with an empty data directory is waiting. If it replaces %s, run 'rlstore cluster replace %[1]s'.\n", h.Waiting[0].ID)
+		fmt.Fprintf(w, "\nA new node with an empty data directory is waiting. "+
+			"If it replaces %s, run 'rlstore cluster replace %[1]s'.\n", h.Waiting[0].ID)
 	} else if len(h.Waiting) > 0 {
 		id := "NODE"
 		if len(h.Waiting) == 1 {

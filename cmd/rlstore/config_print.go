@@ -2,8 +2,6 @@ package main
 
 import (
 	"github.com/spf13/cobra"
-
-	"github.com/rlstore/rlstore/server"
 )
 
 func newConfigPrint(a *app) *cobra.Command {
@@ -18,16 +16,12 @@ func newConfigPrint(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return runConfigPrint(a, cfg)
+			if a.wantsJSON() {
+				return a.print(map[string]any{"settings": cfg.Effective()}, nil)
+			}
+			return cfg.WriteYAML(a.stdout)
 		},
 	}
 	registerSettings(cmd.Flags())
 	return cmd
-}
-
-func runConfigPrint(a *app, cfg server.Config) error {
-	if a.wantsJSON() {
-		return a.print(map[string]any{"settings": cfg.Effective()}, nil)
-	}
-	return cfg.WriteYAML(a.stdout)
 }

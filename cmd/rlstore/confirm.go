@@ -37,7 +37,6 @@ func (a *app) confirm(c *confirmation, what string) error {
 	return errors.New("canceled; nothing was changed")
 }
 
-// isTerminal reports whether a stream is a terminal.
 func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 )
@@ -25,7 +27,20 @@ const (
 	stragglerWait = 100 * time.Millisecond
 )
 
-// connect returns a client for the nodes that respond. It is closed when the command ends.
+// withClient returns a RunE that connects and then calls run. Check arguments in PreRunE, so that mistakes
+// are reported even without a cluster.
+func (a *app) withClient(run func(ctx context.Context, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		c, err := a.connect(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return run(cmd.Context(), c, args)
+	}
+}
+
+// connect returns a client for the nodes that respond. It tries the endpoints, then cached nodes of the same
+// cluster, then the endpoints again until --timeout. The client is closed when the command ends.
 func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	opts, err := a.clientOptions()
 	if err != nil {
@@ -68,7 +83,9 @@ func (a *app) newClient(nodes []string, opts []client.Option) (_ *client.Client,
 
 // probeEndpoints asks all endpoints concurrently. It returns those that respond, and the first response.
 // If none responds, it returns the most informative error: "connection refused" only if all of them refuse.
-func probeEndpoints(ctx context.Context, timeout time.Duration, endpoints []string, opts []client.Option) (up []string, first api.Cluster, err error) {
+func probeEndpoints(ctx context.Context, timeout time.Duration, endpoints []string, opts []client.Option) (
+	up []string, first api.Cluster, err error,
+) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	type result struct {
@@ -145,7 +162,8 @@ func (e *notMemberError) Unwrap() error { return client.ErrUnavailable }
 func isSpecific(err error) bool {
 	var notMember *notMemberError
 	var untrusted *tls.CertificateVerificationError
-	return !errors.Is(err, client.ErrUnavailable) || errors.As(err, &notMember) || errors.As(err, &untrusted) || errors.Is(err, http.ErrSchemeMismatch)
+	return !errors.Is(err, client.ErrUnavailable) || errors.As(err, &notMember) ||
+		errors.As(err, &untrusted) || errors.Is(err, http.ErrSchemeMismatch)
 }
 
 func isRefused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
@@ -176,5 +194,6 @@ func (a *app) unreachableError(err error) error {
 	} else if u, err := url.Parse(a.endpoints[0]); err == nil && u.Port() == "" {
 		advice = "Is the port missing? The default is 8101"
 	}
-	return &messageError{fmt.Sprintf("no node responds at %s (%s), so nothing was applied. %s", strings.Join(a.endpoints, ", "), why, advice), err}
+	text := fmt.Sprintf("no node responds at %s (%s)%s. %s", strings.Join(a.endpoints, ", "), why, nothingApplied, advice)
+	return &messageError{text, err}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/describe"
 )
 
@@ -25,7 +27,7 @@ from LEFT on describe the first of them. Times are in this machine's time zone.`
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
 		Annotations: reads(api.RoleRead),
 		Args:        argsBetween(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		PreRunE: func(*cobra.Command, []string) error {
 			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {
 				return err
 			}
@@ -35,8 +37,11 @@ from LEFT on describe the first of them. Times are in this machine's time zone.`
 			if q.Limit < 1 || q.Limit > api.MaxDenials {
 				return usagef("invalid --limit %d; use 1 to %d", q.Limit, api.MaxDenials)
 			}
-			return runDenials(cmd, a, q)
+			return nil
 		},
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runDenials(ctx, a, c, q)
+		}),
 	}
 	cmd.Flags().StringVar(&q.Key, "key", "", "only this `key`")
 	cmd.Flags().StringVar(&q.Policy, "policy", "", "only this `policy`")
@@ -64,12 +69,8 @@ func parseTime(flag, text string, t *time.Time) (err error) {
 	return usagef("invalid --%s %q; use a duration such as 72h, or a time such as '2026-12-24 14:00'", flag, text)
 }
 
-func runDenials(cmd *cobra.Command, a *app, q api.DenialQuery) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	list, err := c.Denials(cmd.Context(), q)
+func runDenials(ctx context.Context, a *app, c *client.Client, q api.DenialQuery) error {
+	list, err := c.Denials(ctx, q)
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -143,10 +142,7 @@ func createDemo(ctx context.Context, nodes []*server.Server) error {
 		return err
 	}
 	defer c.Close()
-	_, err = c.Policy(ctx, demoPolicy.Name)
-	if errors.Is(err, client.ErrUnknownPolicy) || errors.Is(err, client.ErrNotFound) {
-		_, err = c.PutPolicy(ctx, demoPolicy)
-	}
+	_, err = ensurePolicy(ctx, c, demoPolicy)
 	return err
 }
 
@@ -166,7 +162,7 @@ func (a *app) printWelcome(o *devOptions, nodes []*server.Server) error {
 	}
 	curl := fmt.Sprintf(`curl -s %s/v1/take -H 'Content-Type: application/json' -d '{"policy":"demo","key":"user:42"}'`, urls[0])
 	endpoints := ""
-	if urls[0] != "http://127.0.0.1:8101" {
+	if urls[0] != defaultEndpoint {
 		endpoints = " --endpoints " + strings.Join(urls, ",")
 	}
 	take := commandName() + " take demo user:42" + endpoints

@@ -15,6 +15,13 @@ import (
 	"github.com/rlstore/rlstore/describe"
 )
 
+// What a failed request has done, in the words of the command line.
+const (
+	nothingApplied  = ", so nothing was applied" // omitted for commands that only read
+	unavailableText = "unavailable" + nothingApplied
+	unknownText     = "the cluster may or may not have applied this"
+)
+
 // messageError replaces the message of the error that it wraps.
 type messageError struct {
 	text string
@@ -37,9 +44,8 @@ func (a *app) printError(cmd *cobra.Command, err error) {
 		text = neededRole.ReplaceAllString(text, "${1}"+role)
 	}
 	if annotation(cmd, keyReadOnly) != "" {
-		text = strings.Replace(text, ", so nothing was applied", "", 1)
+		text = strings.Replace(text, nothingApplied, "", 1)
 	}
-	text = strings.Replace(text, "rlstore may or", "the cluster may or", 1) // the line already starts with "rlstore:"
 	var usage *usageError
 	if errors.As(err, &usage) && !strings.HasSuffix(text, "?") { // a suggestion is enough help
 		text += fmt.Sprintf("; see '%s --help'", cmd.CommandPath())
@@ -61,8 +67,8 @@ func errorText(err error) string {
 	}
 	if code := exitCode(err); code == exitUnavailable || code == exitUnknown {
 		// The client may join several errors. Print them on one line.
-		text := strings.NewReplacer("\n", "; ", context.DeadlineExceeded.Error(), "timed out").Replace(err.Error())
-		return strings.TrimPrefix(text, "rlstore is ")
+		return strings.NewReplacer("\n", "; ", context.DeadlineExceeded.Error(), "timed out",
+			client.ErrUnavailable.Error(), unavailableText, client.ErrOutcomeUnknown.Error(), unknownText).Replace(err.Error())
 	}
 	var p *api.Problem
 	if !errors.As(err, &p) {
@@ -88,16 +94,9 @@ func errorText(err error) string {
 // that instead of the errors of individual nodes.
 func (a *app) diagnose(err error) string {
 	text := errorText(err)
-	kind := client.ErrUnavailable
-	switch exitCode(err) {
-	case exitUnavailable:
-	case exitUnknown:
-		kind = client.ErrOutcomeUnknown
-	default:
-		return text
-	}
+	outcome := map[int]string{exitUnavailable: unavailableText, exitUnknown: unknownText}[exitCode(err)]
 	opts, err := a.clientOptions()
-	if err != nil || len(a.nodes) == 0 {
+	if outcome == "" || err != nil || len(a.nodes) == 0 {
 		return text
 	}
 	_, c, err := probeEndpoints(context.Background(), 4*probeTimeout, a.nodes, opts)
@@ -108,7 +107,6 @@ func (a *app) diagnose(err error) string {
 	if !describe.LostMajority(&c) {
 		return text
 	}
-	outcome := strings.TrimPrefix(kind.Error(), "rlstore is ")
 	before, _, found := strings.Cut(text, outcome) // keep what prefixError has added
 	if !found {
 		before = ""

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/describe"
 )
 
@@ -20,22 +22,16 @@ func newExplain(a *app) *cobra.Command {
 		Annotations: reads(""),
 		Args:        argsBetween(2, 3),
 		PreRunE:     o.parseArgs,
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runExplain(cmd, a, &o) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			x, err := c.Explain(ctx, o.policy, o.key, o.cost, o.options()...)
+			if err != nil {
+				return err
+			}
+			return a.print(x, func(w io.Writer) { writeExplanation(w, &x) })
+		}),
 	}
 	o.registerAnonymous(cmd)
 	return cmd
-}
-
-func runExplain(cmd *cobra.Command, a *app, o *takeOptions) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	x, err := c.Explain(cmd.Context(), o.policy, o.key, o.cost, o.options()...)
-	if err != nil {
-		return err
-	}
-	return a.print(x, func(w io.Writer) { writeExplanation(w, &x) })
 }
 
 func writeExplanation(w io.Writer, x *api.Explanation) {
@@ -45,7 +41,8 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 			unit = l.Unit
 		}
 	}
-	why := fmt.Sprintf("limit %s has %s left, and the take costs %s", x.Binding, describe.Amounts(unit, x.Remaining, x.Limit), describe.Amounts(unit, x.Cost))
+	why := fmt.Sprintf("limit %s has %s left, and the take costs %s",
+		x.Binding, describe.Amounts(unit, x.Remaining, x.Limit), describe.Amounts(unit, x.Cost))
 	next := "now"
 	switch {
 	case x.Enforcement == api.EnforcementOff:

@@ -32,7 +32,8 @@ type globals struct {
 }
 
 func (g *globals) register(flags *pflag.FlagSet) {
-	flags.StringSliceVar(&g.endpoints, "endpoints", []string{defaultEndpoint}, "comma-separated base `URLs` of nodes; one is enough to find the others")
+	flags.StringSliceVar(&g.endpoints, "endpoints", []string{defaultEndpoint},
+		"comma-separated base `URLs` of nodes; one is enough to find the others")
 	flags.DurationVar(&g.timeout, "timeout", 5*time.Second, "give up after this `duration`")
 	flags.StringVarP(&g.output, "output", "o", "table", "output `format`: table or json")
 	flags.StringVar(&g.tokenFile, "token-file", "", "`file` with an access token (default: the token in RLSTORE_TOKEN)")

@@ -1,5 +1,4 @@
-// Command rlstore runs the nodes of a rate-limit store, and has commands to use and manage it. Each
-// command has its own file.
+// Command rlstore runs the nodes of a rate-limit store, and has commands to use and manage it.
 package main
 
 import (

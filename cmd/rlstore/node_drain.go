@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 func newNodeDrain(a *app) *cobra.Command {
@@ -23,18 +25,16 @@ You don't need this command to stop a node: SIGTERM does the same.`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		PreRunE:     checkNodeArg,
-		RunE:        func(cmd *cobra.Command, args []string) error { return runNodeDrain(cmd, a, &o, args[0]) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runNodeDrain(ctx, a, c, &o, args[0])
+		}),
 	}
 	o.register(cmd)
 	return cmd
 }
 
-func runNodeDrain(cmd *cobra.Command, a *app, o *confirmation, id string) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	cluster, err := c.Cluster(cmd.Context())
+func runNodeDrain(ctx context.Context, a *app, c *client.Client, o *confirmation, id string) error {
+	cluster, err := c.Cluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func runNodeDrain(cmd *cobra.Command, a *app, o *confirmation, id string) error 
 	if err := a.confirm(o, fmt.Sprintf("This drains %s: it leads no shard until it restarts.", id)); err != nil {
 		return err
 	}
-	s, err := c.Drain(cmd.Context(), id)
+	s, err := c.Drain(ctx, id)
 	if err != nil {
 		return err
 	}

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"context"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 func newPeek(a *app) *cobra.Command {
@@ -17,22 +19,16 @@ func newPeek(a *app) *cobra.Command {
 		Annotations: reads(""),
 		Args:        argsBetween(2, 2),
 		PreRunE:     o.parseArgs,
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runPeek(cmd, a, &o) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			s, err := c.Peek(ctx, o.policy, o.key, o.options()...)
+			if err != nil {
+				return err
+			}
+			answer := api.PeekResponse{State: apiState(s)}
+			return a.print(answer, func(w io.Writer) { writeState(w, o.key, answer.State, o.verbose) })
+		}),
 	}
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)
 	return cmd
-}
-
-func runPeek(cmd *cobra.Command, a *app, o *takeOptions) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	s, err := c.Peek(cmd.Context(), o.policy, o.key, o.options()...)
-	if err != nil {
-		return err
-	}
-	answer := api.PeekResponse{State: apiState(s)}
-	return a.print(answer, func(w io.Writer) { writeState(w, o.key, answer.State, o.verbose) })
 }

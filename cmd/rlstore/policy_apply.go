@@ -33,13 +33,8 @@ If you add a pool to a policy or remove it, the policy's buckets start full agai
 		SuggestFor:  []string{"add", "create", "edit", "put", "set", "update"},
 		Annotations: writes(api.RoleWrite),
 		Args:        cobra.ArbitraryArgs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			files, err := o.files.list(args)
-			if err != nil {
-				return err
-			}
-			return runPolicyApply(cmd, a, &o, files)
-		},
+		PreRunE:     o.files.parseArgs,
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runPolicyApply(cmd, a, &o) },
 	}
 	o.files.register(cmd)
 	o.edit.register(cmd)
@@ -47,8 +42,8 @@ If you add a pool to a policy or remove it, the policy's buckets start full agai
 	return cmd
 }
 
-func runPolicyApply(cmd *cobra.Command, a *app, o *applyOptions, files []string) error {
-	docs, ok := a.parseFiles(files)
+func runPolicyApply(cmd *cobra.Command, a *app, o *applyOptions) error {
+	docs, ok := a.parseFiles(o.files.paths)
 	if !ok {
 		return errors.New("nothing was applied, because a file has errors")
 	}
@@ -68,7 +63,8 @@ func runPolicyApply(cmd *cobra.Command, a *app, o *applyOptions, files []string)
 		}
 	}
 	if len(resets) > 0 {
-		if err := a.confirm(&o.confirmation, "This adds or removes a pool, so all buckets of these policies start full again: "+strings.Join(resets, ", ")); err != nil {
+		what := "This adds or removes a pool, so all buckets of these policies start full again: " + strings.Join(resets, ", ")
+		if err := a.confirm(&o.confirmation, what); err != nil {
 			return err
 		}
 	}
@@ -96,7 +92,7 @@ func runPolicyApply(cmd *cobra.Command, a *app, o *applyOptions, files []string)
 			writeRow(w, p.Name, changes[i], policySummary(&p))
 		}
 		if len(applied) > 0 {
-			a.warnAboutEnforcement(cmd, c)
+			a.warnAboutEnforcement(cmd.Context(), c)
 		}
 	}))
 }

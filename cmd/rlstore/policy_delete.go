@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
@@ -19,27 +20,25 @@ func newPolicyDelete(a *app) *cobra.Command {
 		Example:     `  rlstore policy delete api`,
 		Annotations: writes(api.RoleWrite),
 		Args:        argsBetween(1, 1),
-		RunE:        func(cmd *cobra.Command, args []string) error { return runPolicyDelete(cmd, a, &o, args[0]) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runPolicyDelete(ctx, a, c, &o, args[0])
+		}),
 	}
 	o.register(cmd)
 	return cmd
 }
 
-func runPolicyDelete(cmd *cobra.Command, a *app, o *confirmation, name string) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
+func runPolicyDelete(ctx context.Context, a *app, c *client.Client, o *confirmation, name string) error {
 	if !o.yes {
-		if _, err := c.Policy(cmd.Context(), name); err != nil {
+		if _, err := c.Policy(ctx, name); err != nil {
 			return err
 		}
-		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.", name, recentUseText(cmd, c, name))
+		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.", name, recentUseText(ctx, c, name))
 		if err := a.confirm(o, what); err != nil {
 			return err
 		}
 	}
-	if err := c.DeletePolicy(cmd.Context(), name); err != nil {
+	if err := c.DeletePolicy(ctx, name); err != nil {
 		return err
 	}
 	return a.print(map[string]any{"deleted": name}, func(w io.Writer) {
@@ -49,8 +48,8 @@ func runPolicyDelete(cmd *cobra.Command, a *app, o *confirmation, name string) e
 
 // recentUseText says which keys used a policy in the last minutes. Only the busiest keys are
 // known, so it never claims that nobody uses the policy.
-func recentUseText(cmd *cobra.Command, c *client.Client, name string) string {
-	top, err := c.Top(cmd.Context(), api.TopTaken, api.MaxTop)
+func recentUseText(ctx context.Context, c *client.Client, name string) string {
+	top, err := c.Top(ctx, api.TopTaken, api.MaxTop)
 	if err != nil {
 		return "Could not find out whether it is in use."
 	}

@@ -28,13 +28,8 @@ Exit codes: 0 no differences, 1 there are differences, 2 a file has errors.`,
 		Example:     `  rlstore policy diff -f api.yaml`,
 		Annotations: reads(""),
 		Args:        cobra.ArbitraryArgs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			files, err := input.list(args)
-			if err != nil {
-				return err
-			}
-			return runPolicyDiff(cmd, a, files)
-		},
+		PreRunE:     input.parseArgs,
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runPolicyDiff(cmd, a, input.paths) },
 	}
 	input.register(cmd)
 	return cmd
@@ -168,23 +163,4 @@ func flatten(flat map[string]any, prefix string, doc map[string]any) {
 			flat[field] = v
 		}
 	}
-}
-
-// warnAboutRenamedLimits warns if an edit drops one name and adds another. That happens by accident when an
-// unnamed limit gets a neighbor, and it refills every bucket.
-func warnAboutRenamedLimits(w io.Writer, subject string, old, new []api.Limit) {
-	if dropped, added := missingLimits(old, new), missingLimits(new, old); len(dropped) > 0 && len(added) > 0 {
-		fmt.Fprintf(w, "warning: %s: limit %q starts full, because counts belong to a limit's name; to keep the counts, name it %q\n",
-			subject, added[0], dropped[0])
-	}
-}
-
-// missingLimits returns the names that are in a but not in b.
-func missingLimits(a, b []api.Limit) (names []string) {
-	for _, l := range a {
-		if !slices.ContainsFunc(b, func(other api.Limit) bool { return other.Name == l.Name }) {
-			names = append(names, l.Name)
-		}
-	}
-	return names
 }

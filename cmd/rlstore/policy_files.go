@@ -21,8 +21,9 @@ func (p *policyFiles) register(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVarP(&p.paths, "file", "f", nil, "`file` or directory with policies, or - for standard input; can be repeated")
 }
 
-// list returns the files named by the flag and arguments. A directory stands for its YAML and JSON files.
-func (p *policyFiles) list(args []string) (files []string, err error) {
+// parseArgs adds the arguments to p.paths, and replaces each directory with its YAML and JSON files.
+func (p *policyFiles) parseArgs(_ *cobra.Command, args []string) error {
+	var files []string
 	for _, path := range slices.Concat(p.paths, args) {
 		if info, err := os.Stat(path); err != nil || !info.IsDir() {
 			files = append(files, path)
@@ -30,7 +31,7 @@ func (p *policyFiles) list(args []string) (files []string, err error) {
 		}
 		entries, err := os.ReadDir(path)
 		if err != nil {
-			return nil, &usageError{err}
+			return &usageError{err}
 		}
 		before := len(files)
 		for _, e := range entries {
@@ -39,13 +40,14 @@ func (p *policyFiles) list(args []string) (files []string, err error) {
 			}
 		}
 		if len(files) == before {
-			return nil, usagef("%s has no .yaml, .yml or .json files", path)
+			return usagef("%s has no .yaml, .yml or .json files", path)
 		}
 	}
 	if len(files) == 0 {
-		return nil, usagef("missing -f FILE; use - to read standard input")
+		return usagef("missing -f FILE; use - to read standard input")
 	}
-	return files, nil
+	p.paths = files
+	return nil
 }
 
 // parseFile returns the policies in a file, and prints and returns its errors. To detect duplicates, it

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 func newPolicyGet(a *app) *cobra.Command {
@@ -17,28 +19,22 @@ func newPolicyGet(a *app) *cobra.Command {
 		Example:     `  rlstore policy get api > api.yaml`,
 		Annotations: reads(""),
 		Args:        argsBetween(1, 1),
-		RunE:        func(cmd *cobra.Command, args []string) error { return runPolicyGet(cmd, a, args[0]) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
+			p, err := c.Policy(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			if a.wantsJSON() {
+				return a.print(p, nil)
+			}
+			doc, err := policyYAML(p)
+			if err != nil {
+				return err
+			}
+			_, err = a.stdout.Write(doc)
+			return err
+		}),
 	}
-}
-
-func runPolicyGet(cmd *cobra.Command, a *app, name string) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	p, err := c.Policy(cmd.Context(), name)
-	if err != nil {
-		return err
-	}
-	if a.wantsJSON() {
-		return a.print(p, nil)
-	}
-	doc, err := policyYAML(p)
-	if err != nil {
-		return err
-	}
-	_, err = a.stdout.Write(doc)
-	return err
 }
 
 // policyYAML writes a policy the way people do, with a line for each field and each limit. The

@@ -22,13 +22,8 @@ func newPolicyLint(a *app) *cobra.Command {
 		Example: `  rlstore policy lint api.yaml
   rlstore policy lint policies/*.yaml`,
 		Annotations: offline,
-		RunE: func(_ *cobra.Command, args []string) error {
-			files, err := input.list(args)
-			if err != nil {
-				return err
-			}
-			return runPolicyLint(a, files)
-		},
+		PreRunE:     input.parseArgs,
+		RunE:        func(*cobra.Command, []string) error { return runPolicyLint(a, input.paths) },
 	}
 	input.register(cmd)
 	return cmd
@@ -51,7 +46,7 @@ func runPolicyLint(a *app, files []string) error {
 	err := a.print(map[string]any{"files": results}, func(w io.Writer) {
 		for _, l := range results {
 			if len(l.Errors) == 0 {
-				writeRow(w, l.File, fmt.Sprintf("%d valid %s", len(l.Policies), describe.Plural(len(l.Policies), "policy", "policies")))
+				writeRow(w, l.File, describe.Count(len(l.Policies), "valid policy", "valid policies"))
 				for i := range l.Notes {
 					fmt.Fprintln(w, &l.Notes[i])
 				}
@@ -59,7 +54,7 @@ func runPolicyLint(a *app, files []string) error {
 		}
 	})
 	if errorCount > 0 {
-		err = errors.Join(err, fmt.Errorf("%d %s", errorCount, describe.Plural(errorCount, "error", "errors")))
+		err = errors.Join(err, errors.New(describe.Count(errorCount, "error", "errors")))
 	}
 	return err
 }
@@ -110,5 +105,6 @@ func (n *lintNote) String() string {
 		return place + fmt.Sprintf("takes can exceed it by up to %d per additional process: %d with 3 processes, %d with 10",
 			n.ExceededBy, 2*n.ExceededBy, 9*n.ExceededBy)
 	}
-	return place + fmt.Sprintf("exact, but if processes crash, up to %d tokens are unavailable for up to %s", n.Stranded, describe.Millis(n.StrandedForMS))
+	return place + fmt.Sprintf("exact, but if processes crash, up to %d tokens are unavailable for up to %s",
+		n.Stranded, describe.Millis(n.StrandedForMS))
 }

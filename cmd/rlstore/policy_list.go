@@ -1,11 +1,13 @@
 package main
 
 import (
+	"context"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 func newPolicyList(a *app) *cobra.Command {
@@ -17,23 +19,17 @@ func newPolicyList(a *app) *cobra.Command {
   rlstore policy list -o json`,
 		Annotations: reads(""),
 		Args:        argsBetween(0, 0),
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runPolicyList(cmd, a) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			list, err := c.Policies(ctx)
+			if err != nil {
+				return err
+			}
+			return a.print(list, func(w io.Writer) {
+				writePolicies(w, list.Policies)
+				a.warnAboutEnforcement(ctx, c)
+			})
+		}),
 	}
-}
-
-func runPolicyList(cmd *cobra.Command, a *app) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	list, err := c.Policies(cmd.Context())
-	if err != nil {
-		return err
-	}
-	return a.print(list, func(w io.Writer) {
-		writePolicies(w, list.Policies)
-		a.warnAboutEnforcement(cmd, c)
-	})
 }
 
 func writePolicies(w io.Writer, policies []api.Policy) {

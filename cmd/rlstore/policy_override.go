@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/describe"
 )
 
@@ -18,20 +20,15 @@ func newOverrideList(a *app) *cobra.Command {
 		Example:     `  rlstore policy override list api`,
 		Annotations: reads(""),
 		Args:        argsBetween(1, 1),
-		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideList(cmd, a, args[0]) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
+			name := args[0]
+			list, err := c.Overrides(ctx, name)
+			if err != nil {
+				return err
+			}
+			return a.print(map[string]any{"policy": name, "overrides": list}, func(w io.Writer) { writeOverrides(w, list) })
+		}),
 	}
-}
-
-func runOverrideList(cmd *cobra.Command, a *app, name string) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	list, err := c.Overrides(cmd.Context(), name)
-	if err != nil {
-		return err
-	}
-	return a.print(map[string]any{"policy": name, "overrides": list}, func(w io.Writer) { writeOverrides(w, list) })
 }
 
 func writeOverrides(w io.Writer, list []api.Override) {
@@ -55,21 +52,16 @@ func newOverrideRemove(a *app) *cobra.Command {
 		Example:     `  rlstore policy override rm api 'vip:*'`,
 		Annotations: writes(api.RoleWrite),
 		Args:        argsBetween(2, 2),
-		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideRemove(cmd, a, &o, args[0], args[1]) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
+			name, key := args[0], args[1]
+			if err := c.DeleteOverride(ctx, name, key, o.options()...); err != nil {
+				return err
+			}
+			return a.print(map[string]any{"policy": name, "removed": key}, func(w io.Writer) {
+				fmt.Fprintf(w, "removed the override of %s in policy %s\n", key, name)
+			})
+		}),
 	}
 	o.register(cmd)
 	return cmd
-}
-
-func runOverrideRemove(cmd *cobra.Command, a *app, o *editOptions, name, key string) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	if err := c.DeleteOverride(cmd.Context(), name, key, o.options()...); err != nil {
-		return err
-	}
-	return a.print(map[string]any{"policy": name, "removed": key}, func(w io.Writer) {
-		fmt.Fprintf(w, "removed the override of %s in policy %s\n", key, name)
-	})
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// overrideSetOptions holds the flags of "policy override set".
 type overrideSetOptions struct {
 	editOptions
 	file   string

@@ -83,7 +83,8 @@ func (a *app) ratelimitWithNode(ctx context.Context, cmd *cobra.Command, s *rlsa
 			cfg.Shards = 1 // more would only add writes to the same disk
 		}
 		if intended, _ := strconv.ParseBool(a.getenv("RLSTORE_STANDALONE")); !intended && a.getenv("KUBERNETES_SERVICE_HOST") != "" {
-			return errors.New("each replica would count separately; set RLSTORE_ENDPOINTS to a cluster, or RLSTORE_STANDALONE=true if there is only one replica")
+			return errors.New("each replica would count separately; " +
+				"set RLSTORE_ENDPOINTS to a cluster, or RLSTORE_STANDALONE=true if there is only one replica")
 		}
 	}
 	node, err := server.New(cfg)

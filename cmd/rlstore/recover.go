@@ -39,7 +39,8 @@ https://github.com/rlstore/rlstore/blob/main/docs/production.md#lost-majority`,
 		},
 	}
 	cmd.Flags().StringVar(&o.DataDir, "data-dir", "", "data `directory` of the stopped node that starts the new cluster")
-	cmd.Flags().StringArrayVar(&o.From, "from", nil, "data `directory` of another stopped node; each shard comes from the directory with the most data; can be repeated")
+	cmd.Flags().StringArrayVar(&o.From, "from", nil,
+		"data `directory` of another stopped node; each shard comes from the directory with the most data; can be repeated")
 	cmd.Flags().StringVar(&o.To, "to", "", "new `directory` to create (default: --data-dir with -recovered appended)")
 	cmd.Flags().BoolVar(&o.Write, "yes", false, "create the new cluster; without this flag, only report what was found")
 	return cmd
@@ -77,16 +78,17 @@ func runRecover(a *app, o server.RecoverOptions) error {
   4. Delete %[4]s once the new cluster works.
 `, r.NewClusterID, r.NewDataDir, r.NodeID, r.DataDir)
 	} else {
-		fmt.Fprintf(a.stderr, "Nothing was written. If a majority of the nodes (%s) is lost for good, repeat the command with --yes.\n", strings.Join(r.Members, ", "))
+		fmt.Fprintf(a.stderr, "Nothing was written. "+
+			"If a majority of the nodes (%s) is lost for good, repeat the command with --yes.\n", strings.Join(r.Members, ", "))
 	}
 	return err
 }
 
 func writeRecovered(w io.Writer, g *server.RecoveredGroup) {
 	name := formatShard(g.Shard)
-	holds := fmt.Sprintf("%d %s", g.Policies, describe.Plural(g.Policies, "policy", "policies"))
+	holds := describe.Count(g.Policies, "policy", "policies")
 	if g.Shard > 0 {
-		holds = fmt.Sprintf("%d %s", g.Buckets, describe.Plural(g.Buckets, "bucket", "buckets"))
+		holds = describe.Count(g.Buckets, "bucket", "buckets")
 	}
 	if g.Lost {
 		writeRow(w, name, "-", "-", "-", "nothing", "everything")

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 func newRefund(a *app) *cobra.Command {
@@ -19,29 +21,23 @@ func newRefund(a *app) *cobra.Command {
 		Annotations: writes(api.RoleTake),
 		Args:        argsBetween(2, 3),
 		PreRunE:     o.parseArgs,
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runRefund(cmd, a, &o) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			r, err := c.RefundN(ctx, o.policy, o.key, o.cost, o.options()...)
+			if err != nil {
+				return err
+			}
+			answer := api.RefundResponse{State: apiState(r.State), Refunded: r.Refunded, Duplicate: r.Duplicate}
+			return a.print(answer, func(w io.Writer) {
+				verdict := fmt.Sprintf("refunded %d", r.Refunded)
+				if r.Duplicate {
+					verdict += " (repeated request id)"
+				}
+				writeState(w, verdict, answer.State, o.verbose)
+			})
+		}),
 	}
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)
 	o.registerRequestID(cmd)
 	return cmd
-}
-
-func runRefund(cmd *cobra.Command, a *app, o *takeOptions) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	r, err := c.RefundN(cmd.Context(), o.policy, o.key, o.cost, o.options()...)
-	if err != nil {
-		return err
-	}
-	answer := api.RefundResponse{State: apiState(r.State), Refunded: r.Refunded, Duplicate: r.Duplicate}
-	return a.print(answer, func(w io.Writer) {
-		verdict := fmt.Sprintf("refunded %d", r.Refunded)
-		if r.Duplicate {
-			verdict += " (repeated request id)"
-		}
-		writeState(w, verdict, answer.State, o.verbose)
-	})
 }

@@ -52,8 +52,8 @@ func runSnapshotInspect(a *app, file string) error {
 		return err
 	}
 	return a.print(s, func(w io.Writer) {
-		fmt.Fprintf(w, "saved %s UTC from cluster %s with %d %s\n",
-			s.SavedAt.UTC().Format(time.DateTime), s.ClusterID, s.Shards, describe.Plural(s.Shards, "shard", "shards"))
+		fmt.Fprintf(w, "saved %s UTC from cluster %s with %s\n",
+			s.SavedAt.UTC().Format(time.DateTime), s.ClusterID, describe.Count(s.Shards, "shard", "shards"))
 		writeRow(w, "POLICY", "BUCKETS")
 		for _, p := range s.Policies {
 			writeRow(w, p.Name, p.Buckets)

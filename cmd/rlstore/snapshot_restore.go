@@ -56,7 +56,8 @@ func runSnapshotRestore(cmd *cobra.Command, a *app, o *restoreOptions, file stri
 		return err
 	}
 	if o.force {
-		what := fmt.Sprintf("This replaces all policies and buckets of the cluster with %s, saved %s UTC.", snapshotSummary(&s), s.SavedAt.UTC().Format(time.DateTime))
+		what := fmt.Sprintf("This replaces all policies and buckets of the cluster with %s, saved %s UTC.",
+			snapshotSummary(&s), s.SavedAt.UTC().Format(time.DateTime))
 		if err := a.confirm(&o.confirmation, what); err != nil {
 			return err
 		}

@@ -29,20 +29,16 @@ the snapshot goes to stdout and isn't checked.`,
 		Example:     "  rlstore snapshot save backup.snap",
 		Annotations: reads(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := a.connect(cmd.Context())
-			if err != nil {
-				return err
-			}
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
 			if args[0] == "-" {
-				return c.SaveSnapshot(cmd.Context(), a.stdout)
+				return c.SaveSnapshot(ctx, a.stdout)
 			}
-			s, err := saveSnapshot(cmd.Context(), c, args[0])
+			s, err := saveSnapshot(ctx, c, args[0])
 			if err != nil {
 				return err
 			}
 			return a.print(s, func(w io.Writer) { fmt.Fprintf(w, "saved %s in %s\n", snapshotSummary(&s), args[0]) })
-		},
+		}),
 	}
 }
 
@@ -72,5 +68,5 @@ func snapshotSummary(s *api.Snapshot) string {
 	for _, p := range s.Policies {
 		buckets += p.Buckets
 	}
-	return fmt.Sprintf("%d %s and %d %s", len(s.Policies), describe.Plural(len(s.Policies), "policy", "policies"), buckets, describe.Plural(buckets, "bucket", "buckets"))
+	return fmt.Sprintf("%s and %s", describe.Count(len(s.Policies), "policy", "policies"), describe.Count(buckets, "bucket", "buckets"))
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/describe"
 )
 
@@ -30,8 +32,7 @@ have been taken.`,
 		SuggestFor:  []string{"acquire", "allow", "check", "hit", "limit"},
 		Annotations: writes(api.RoleTake),
 		Args:        argsBetween(2, 3),
-		PreRunE:     o.parseArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		PreRunE: func(cmd *cobra.Command, args []string) error {
 			flag := "--max-wait"
 			o.sleep = cmd.Flags().Changed("wait")
 			if o.sleep {
@@ -43,8 +44,11 @@ have been taken.`,
 			if o.maxWait < 0 || o.maxWait > api.MaxWait*time.Millisecond {
 				return usagef("invalid %s %v; use 0s to 24h", flag, o.maxWait)
 			}
-			return runTake(cmd, a, &o)
+			return o.parseArgs(cmd, args)
 		},
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runTake(ctx, a, c, &o)
+		}),
 	}
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)
@@ -54,12 +58,8 @@ have been taken.`,
 	return cmd
 }
 
-func runTake(cmd *cobra.Command, a *app, o *takeOptions) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	d, err := c.Take(cmd.Context(), o.policy, o.key, o.cost, o.options()...)
+func runTake(ctx context.Context, a *app, c *client.Client, o *takeOptions) error {
+	d, err := c.Take(ctx, o.policy, o.key, o.cost, o.options()...)
 	if err != nil {
 		return err
 	}

@@ -6,9 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readKeys turns off a terminal's line buffering and echo until restore is called. It fails if f is not a
+// enableCbreak turns off a terminal's line buffering and echo until restore is called. It fails if f is not a
 // terminal.
-func readKeys(f *os.File) (restore func(), err error) {
+func enableCbreak(f *os.File) (restore func(), err error) {
 	before, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
 	if err != nil {
 		return nil, err

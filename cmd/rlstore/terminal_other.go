@@ -7,5 +7,5 @@ import (
 	"os"
 )
 
-// readKeys is only implemented for Linux. Elsewhere, top prints its table once.
-func readKeys(*os.File) (restore func(), err error) { return nil, errors.ErrUnsupported }
+// enableCbreak is only implemented for Linux. Elsewhere, top prints its table once.
+func enableCbreak(*os.File) (restore func(), err error) { return nil, errors.ErrUnsupported }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -10,17 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/describe"
 )
 
-type tokenOptions struct {
-	role       string
-	namespaces []string
-	ttl        time.Duration
-}
-
 func newTokenCreate(a *app) *cobra.Command {
-	var o tokenOptions
+	var t api.NewToken
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create an access token and print it once",
@@ -39,26 +35,34 @@ With --namespace, the token can only use and see policies whose names begin with
 		SuggestFor:  []string{"add", "new"},
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if o.role == "" {
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			if t.Role == "" {
 				return usagef("missing --role; use one of %s", roleNames())
 			}
-			if o.ttl < 0 || cmd.Flags().Changed("ttl") && o.ttl == 0 {
-				return usagef("invalid --ttl %s; it must be above 0", o.ttl)
+			if t.TTL < 0 || cmd.Flags().Changed("ttl") && t.TTL == 0 {
+				return usagef("invalid --ttl %s; it must be above 0", time.Duration(t.TTL))
 			}
-			if cmd.Flags().Changed("namespace") && len(o.namespaces) == 0 {
+			if cmd.Flags().Changed("namespace") && len(t.Namespaces) == 0 {
 				return usagef("--namespace is empty; set it, or remove it to allow all namespaces")
 			}
-			t := api.NewToken{Name: args[0], Role: api.Role(o.role), Namespaces: o.namespaces, TTL: api.Duration(o.ttl)}
+			t.Name = args[0]
 			if err := t.Check(); err != nil {
-				return &usageError{&messageError{errorText(err), err}}
+				return usagef("%s", errorText(err))
 			}
-			return runTokenCreate(cmd, a, t)
+			return nil
 		},
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			created, err := c.CreateToken(ctx, t)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(a.stderr, "created token %s; save it now, because it can't be shown again\n", t.Name)
+			return a.print(created, func(w io.Writer) { fmt.Fprintln(w, created.Secret) })
+		}),
 	}
-	cmd.Flags().StringVar(&o.role, "role", "", "`role`: "+roleNames())
-	cmd.Flags().StringSliceVar(&o.namespaces, "namespace", nil, "`namespace` that the token can use; can be repeated (default: all)")
-	cmd.Flags().Var((*longDuration)(&o.ttl), "ttl", "`duration` until the token expires (default: never)")
+	cmd.Flags().StringVar((*string)(&t.Role), "role", "", "`role`: "+roleNames())
+	cmd.Flags().StringSliceVar(&t.Namespaces, "namespace", nil, "`namespace` that the token can use; can be repeated (default: all)")
+	cmd.Flags().Var((*longDuration)(&t.TTL), "ttl", "`duration` until the token expires (default: never)")
 	return cmd
 }
 
@@ -70,19 +74,6 @@ func roleNames() string {
 	return strings.Join(names, ", ")
 }
 
-func runTokenCreate(cmd *cobra.Command, a *app, t api.NewToken) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	created, err := c.CreateToken(cmd.Context(), t)
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(a.stderr, "created token %s; save it now, because it can't be shown again\n", t.Name)
-	return a.print(created, func(w io.Writer) { fmt.Fprintln(w, created.Secret) })
-}
-
 func newTokenList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:         "list",
@@ -91,20 +82,14 @@ func newTokenList(a *app) *cobra.Command {
 		Example:     `  rlstore token list`,
 		Annotations: reads(api.RoleAdmin),
 		Args:        argsBetween(0, 0),
-		RunE:        func(cmd *cobra.Command, _ []string) error { return runTokenList(cmd, a) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			tokens, err := c.Tokens(ctx)
+			if err != nil {
+				return err
+			}
+			return a.print(api.TokenList{Tokens: tokens}, func(w io.Writer) { writeTokens(w, tokens) })
+		}),
 	}
-}
-
-func runTokenList(cmd *cobra.Command, a *app) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	tokens, err := c.Tokens(cmd.Context())
-	if err != nil {
-		return err
-	}
-	return a.print(api.TokenList{Tokens: tokens}, func(w io.Writer) { writeTokens(w, tokens) })
 }
 
 func writeTokens(w io.Writer, tokens []api.Token) {
@@ -130,18 +115,16 @@ func newTokenRevoke(a *app) *cobra.Command {
 		Example:     `  rlstore token revoke checkout`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
-		RunE:        func(cmd *cobra.Command, args []string) error { return runTokenRevoke(cmd, a, &o, args[0]) },
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runTokenRevoke(ctx, a, c, &o, args[0])
+		}),
 	}
 	o.register(cmd)
 	return cmd
 }
 
-func runTokenRevoke(cmd *cobra.Command, a *app, o *confirmation, name string) error {
-	c, err := a.connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	tokens, err := c.Tokens(cmd.Context())
+func runTokenRevoke(ctx context.Context, a *app, c *client.Client, o *confirmation, name string) error {
+	tokens, err := c.Tokens(ctx)
 	if err != nil {
 		return err
 	}
@@ -149,13 +132,14 @@ func runTokenRevoke(cmd *cobra.Command, a *app, o *confirmation, name string) er
 	if i < 0 {
 		return fmt.Errorf("there is no token %q", name)
 	}
-	if admins := fullAdmins(tokens); len(admins) == 1 && admins[0].Name == name {
-		fmt.Fprintf(a.stderr, "warning: %s is the only admin token. If auth is on, you need a node with --root-token-file to get back in.\n", name)
+	if isFullAdmin(tokens[i]) && !slices.ContainsFunc(slices.Concat(tokens[:i], tokens[i+1:]), isFullAdmin) {
+		fmt.Fprintf(a.stderr, "warning: %s is the only admin token. "+
+			"If auth is on, you need a node with --root-token-file to get back in.\n", name)
 	}
 	if err := a.confirm(o, fmt.Sprintf("This revokes token %s with role %s. Requests with it will fail.", name, tokens[i].Role)); err != nil {
 		return err
 	}
-	if err := c.RevokeToken(cmd.Context(), name); err != nil {
+	if err := c.RevokeToken(ctx, name); err != nil {
 		return err
 	}
 	return a.print(map[string]any{"revoked": name}, func(w io.Writer) {
@@ -163,12 +147,4 @@ func runTokenRevoke(cmd *cobra.Command, a *app, o *confirmation, name string) er
 	})
 }
 
-// fullAdmins returns the tokens that may do everything.
-func fullAdmins(tokens []api.Token) (out []api.Token) {
-	for _, t := range tokens {
-		if t.Role == api.RoleAdmin && len(t.Namespaces) == 0 {
-			out = append(out, t)
-		}
-	}
-	return out
-}
+func isFullAdmin(t api.Token) bool { return t.Role == api.RoleAdmin && len(t.Namespaces) == 0 }

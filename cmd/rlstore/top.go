@@ -40,7 +40,7 @@ printed once.`,
   rlstore top --by taken -n 5`,
 		Annotations: reads(api.RoleRead),
 		Args:        argsBetween(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		PreRunE: func(*cobra.Command, []string) error {
 			switch {
 			case o.by != api.TopDenied && o.by != api.TopTaken:
 				return usagef("invalid --by %q; use %s or %s", o.by, api.TopDenied, api.TopTaken)
@@ -49,8 +49,11 @@ printed once.`,
 			case o.every < 100*time.Millisecond:
 				return usagef("invalid --every %v; use 100ms or more", o.every)
 			}
-			return runTop(cmd.Context(), a, &o)
+			return nil
 		},
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runTop(ctx, a, c, &o)
+		}),
 	}
 	cmd.Flags().StringVar(&o.by, "by", api.TopDenied, "`column` to sort by: denied or taken")
 	cmd.Flags().IntVarP(&o.keys, "keys", "n", 20, "`number` of keys, and of callers")
@@ -58,13 +61,9 @@ printed once.`,
 	return cmd
 }
 
-func runTop(ctx context.Context, a *app, o *topOptions) error {
-	c, err := a.connect(ctx)
-	if err != nil {
-		return err
-	}
+func runTop(ctx context.Context, a *app, c *client.Client, o *topOptions) error {
 	if out, ok := a.stdout.(*os.File); ok && !a.wantsJSON() {
-		if restore, err := readKeys(out); err == nil {
+		if restore, err := enableCbreak(out); err == nil {
 			defer restore()
 			return watchTop(ctx, a, out, c, o)
 		}

@@ -36,7 +36,7 @@ The events come from one node. If it stops, the command continues with another o
 		SuggestFor:  []string{"events", "logs", "monitor", "tail"},
 		Annotations: reads(api.RoleRead),
 		Args:        argsBetween(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		PreRunE: func(*cobra.Command, []string) error {
 			for _, t := range o.types {
 				if !slices.Contains(eventTypes, t) {
 					return usagef("invalid --type %q; use %s", t, strings.Join(eventTypes, ", "))
@@ -45,8 +45,11 @@ The events come from one node. If it stops, the command continues with another o
 			if o.events < 0 {
 				return usagef("invalid --events %d; use 1 or more, or 0 to print all", o.events)
 			}
-			return runWatch(cmd.Context(), a, &o)
+			return nil
 		},
+		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runWatch(ctx, a, c, &o)
+		}),
 	}
 	cmd.Flags().StringSliceVar(&o.types, "type", nil, "comma-separated `types` of events to print: "+strings.Join(eventTypes, ", "))
 	cmd.Flags().BoolVar(&o.past, "past", false, "start with recent events")
@@ -57,11 +60,7 @@ The events come from one node. If it stops, the command continues with another o
 // eventTypes are the events that --type can select. The stream's own events are always printed.
 var eventTypes = []string{api.EventLeader, api.EventPolicy, api.EventEnforcement, api.EventDrain, api.EventMember, api.EventWarning}
 
-func runWatch(ctx context.Context, a *app, o *watchOptions) error {
-	c, err := a.connect(ctx)
-	if err != nil {
-		return err
-	}
+func runWatch(ctx context.Context, a *app, c *client.Client, o *watchOptions) error {
 	ctx, stop := untilSignal(ctx)
 	defer stop()
 	watching, printed := false, 0
