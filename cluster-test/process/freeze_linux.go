@@ -14,7 +14,7 @@ func (p *Process) Freeze() error {
 	}
 	for {
 		// WNOWAIT leaves it to cmd.Wait to reap the process.
-		err := unix.Waitid(unix.P_PID, p.cmd.Process.Pid, nil, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
+		err := unix.Waitid(unix.P_PID, p.PID(), nil, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
 		switch {
 		case errors.Is(err, unix.EINTR): // try again
 		case errors.Is(err, unix.ECHILD): // the process has ended

@@ -20,7 +20,7 @@ func TestAProcessHasStoppedWhenFreezeReturns(t *testing.T) {
 		if err := p.Freeze(); err != nil {
 			t.Fatal(err)
 		}
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
 		if _, state, ok := bytes.Cut(stat, []byte(") ")); err != nil || !ok || state[0] != 'T' {
 			t.Fatalf("got the status %q (%v), want state T", stat, err)
 		}

@@ -1,9 +1,11 @@
-// Package process starts child processes for tests. On Linux, they die with their parent.
+// Package process starts child processes for tests and benchmarks. On Linux, they die with their parent.
 // It also provides a clock that a test can move while a child reads it.
 package process
 
 import (
+	"cmp"
 	"errors"
+	"net"
 	"os"
 	"os/exec"
 	"runtime"
@@ -44,7 +46,8 @@ func Start(cmd *exec.Cmd, log string) (*Process, error) {
 	}
 	defer out.Close() // the child gets its own descriptor
 	cmd.Stdout, cmd.Stderr = out, out
-	cmd.SysProcAttr = dieWithParent()
+	cmd.SysProcAttr = cmp.Or(cmd.SysProcAttr, new(syscall.SysProcAttr))
+	dieWithParent(cmd.SysProcAttr)
 	started := make(chan error)
 	spawner() <- func() { started <- cmd.Start() }
 	if err := <-started; err != nil {
@@ -57,6 +60,9 @@ func Start(cmd *exec.Cmd, log string) (*Process, error) {
 	}()
 	return p, nil
 }
+
+// PID returns the process id.
+func (p *Process) PID() int { return p.cmd.Process.Pid }
 
 // Running reports whether the process has not ended yet. A frozen process counts as running. p may be nil.
 func (p *Process) Running() bool {
@@ -104,4 +110,17 @@ func (p *Process) EndsWithin(d time.Duration) bool {
 	case <-time.After(d):
 		return false
 	}
+}
+
+// FreeAddrs returns n unused loopback addresses.
+func FreeAddrs(n int) (addrs []string, err error) {
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close() // keep it open until the end, so that the ports differ
+		addrs = append(addrs, l.Addr().String())
+	}
+	return addrs, nil
 }
