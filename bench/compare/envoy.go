@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 // single is a store without batches.
@@ -51,7 +52,7 @@ func (r *run) envoy(ctx context.Context) error {
 }
 
 func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) error {
-	addrs, errPort := freePorts(1)
+	addrs, errPort := process.FreeAddrs(1)
 	dir, err := r.folder("envoy")
 	if err := errors.Join(errPort, err); err != nil {
 		return err

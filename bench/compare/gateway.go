@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 const plan = `{name: llm, limits: [{name: requests, rate: 1000000, per: 1m}, {name: tokens, rate: 1000000000, per: 1m},
@@ -22,7 +24,7 @@ func (r *run) gateway(ctx context.Context) error {
 	}))
 	defer provider.Close()
 	urls, errCluster := r.cluster(ctx, 3)
-	addrs, errPort := freePorts(1)
+	addrs, errPort := process.FreeAddrs(1)
 	dir, err := r.folder("gateway")
 	if err := errors.Join(errCluster, errPort, err); err != nil {
 		return err

@@ -111,7 +111,7 @@ func (r *run) measureGrowth(ctx context.Context, out io.Writer) error {
 func (r *run) processorTime() (seconds float64) {
 	const hertz = 100 // of the kernel's counts, on every platform that Go runs on
 	for _, p := range r.procs {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Process.Pid))
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
 		if err != nil {
 			continue
 		}

@@ -4,20 +4,20 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"syscall"
 	"time"
 
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/poll"
 )
 
 // lab has the files and processes of the servers.
 type lab struct {
 	dir   string
-	procs []*exec.Cmd
+	procs []*process.Process
 	n     int // names files
 }
 
@@ -31,31 +31,25 @@ func (l *lab) folder(name string) (string, error) {
 // start starts a server and writes its output to a file.
 func (l *lab) start(name string, args ...string) error {
 	l.n++
-	out, err := os.Create(filepath.Join(l.dir, fmt.Sprintf("%02d-%s.log", l.n, filepath.Base(name))))
+	cmd := exec.Command(name, args...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that it doesn't get Ctrl-C
+	p, err := process.Start(cmd, filepath.Join(l.dir, fmt.Sprintf("%02d-%s.log", l.n, filepath.Base(name))))
 	if err != nil {
 		return err
 	}
-	defer out.Close()
-	cmd := exec.Command(name, args...)
-	cmd.Stdout, cmd.Stderr = out, out
-	// The kernel ends them with this program. They don't get Ctrl-C.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	l.procs = append(l.procs, cmd)
+	l.procs = append(l.procs, p)
 	return nil
 }
 
 // stop ends all servers with SIGTERM, or with SIGKILL if that takes too long.
 func (l *lab) stop() {
 	for _, p := range l.procs {
-		_ = p.Process.Signal(syscall.SIGTERM)
+		_ = p.Signal(syscall.SIGTERM)
 	}
 	for _, p := range l.procs {
-		kill := time.AfterFunc(10*time.Second, func() { _ = p.Process.Kill() })
-		_ = p.Wait() // how they end does not matter any more
-		kill.Stop()
+		if !p.EndsWithin(10 * time.Second) {
+			p.Kill()
+		}
 	}
 	l.procs = nil
 }
@@ -72,20 +66,6 @@ func output(ctx context.Context, name string, args ...string) (string, error) {
 		err = fmt.Errorf("%s: %w\n%s%s", cmd, err, out, errs.Bytes())
 	}
 	return string(out), err
-}
-
-// freePorts finds n free ports of the loopback interface.
-func freePorts(n int) ([]string, error) {
-	var addrs []string
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close() // all at the end, so that they differ
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
 }
 
 // eventually waits until ready returns true.

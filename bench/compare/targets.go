@@ -21,6 +21,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/bench/load"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 const (
@@ -50,7 +51,7 @@ func (r *run) redis(ctx context.Context, name string, args ...string) error {
 }
 
 func (r *run) startRedis(ctx context.Context, args ...string) (s *redisStore, err error) {
-	addrs, errPort := freePorts(1)
+	addrs, errPort := process.FreeAddrs(1)
 	dir, err := r.folder("redis")
 	if err := errors.Join(errPort, err); err != nil {
 		return nil, err
@@ -65,7 +66,7 @@ func (r *run) startRedis(ctx context.Context, args ...string) (s *redisStore, er
 
 func (r *run) etcd(ctx context.Context) error {
 	const members = 3
-	addrs, err := freePorts(2 * members)
+	addrs, err := process.FreeAddrs(2 * members)
 	if err != nil {
 		return err
 	}
@@ -128,7 +129,7 @@ func (r *run) engine(ctx context.Context, program string) error {
 }
 
 func (r *run) bare(ctx context.Context) error {
-	addrs, err := freePorts(1)
+	addrs, err := process.FreeAddrs(1)
 	if err != nil {
 		return err
 	}
@@ -164,7 +165,7 @@ func answers(ctx context.Context, url string) bool {
 
 // cluster starts nodes with default settings except flags, and returns their URLs.
 func (r *run) cluster(ctx context.Context, nodes int, flags ...string) ([]string, error) {
-	addrs, err := freePorts(3 * nodes)
+	addrs, err := process.FreeAddrs(3 * nodes)
 	if err != nil {
 		return nil, err
 	}

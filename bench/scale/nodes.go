@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -14,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 type cluster struct {
@@ -27,7 +28,7 @@ type node struct {
 	log  string // file that receives its output
 	bin  string
 	args []string
-	cmd  *exec.Cmd
+	proc *process.Process
 }
 
 const clusterSize = 3
@@ -37,7 +38,7 @@ func startCluster(ctx context.Context, bin, dir string, shards int) (*cluster, e
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	addrs, err := freeAddrs(2 * clusterSize)
+	addrs, err := process.FreeAddrs(2 * clusterSize)
 	if err != nil {
 		return nil, err
 	}
@@ -74,19 +75,6 @@ func (c *cluster) start(ctx context.Context) error {
 	return nil
 }
 
-// freeAddrs returns unused addresses.
-func freeAddrs(n int) (addrs []string, err error) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close() // keep it open until the end, so that the ports differ
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
-}
-
 func (c *cluster) urls() (urls []string) {
 	for _, n := range c.nodes {
 		urls = append(urls, n.url)
@@ -96,33 +84,17 @@ func (c *cluster) urls() (urls []string) {
 
 func (c *cluster) kill() {
 	for _, n := range c.nodes {
-		n.kill()
+		n.proc.Kill()
 	}
 }
 
-func (n *node) start() error {
-	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	n.cmd = exec.Command(n.bin, n.args...)
-	n.cmd.Stdout, n.cmd.Stderr = log, log
-	return n.cmd.Start()
-}
-
-// kill sends SIGKILL and waits until the node has exited.
-func (n *node) kill() {
-	if n.cmd != nil && n.cmd.Process != nil {
-		_ = n.cmd.Process.Kill()
-		_ = n.cmd.Wait()
-	}
+func (n *node) start() (err error) {
+	n.proc, err = process.Start(exec.Command(n.bin, n.args...), n.log)
+	return err
 }
 
 // stop sends SIGTERM and waits until the node has exited.
-func (n *node) stop() error {
-	return errors.Join(n.cmd.Process.Signal(syscall.SIGTERM), n.cmd.Wait())
-}
+func (n *node) stop() error { return errors.Join(n.proc.Signal(syscall.SIGTERM), n.proc.Err()) }
 
 // waitReady waits until the node can serve.
 func (n *node) waitReady(ctx context.Context) error {

@@ -18,7 +18,7 @@ type memory struct {
 }
 
 func (n *node) memory() (m memory, err error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.proc.PID()))
 	if err != nil {
 		return m, err
 	}
@@ -57,7 +57,7 @@ const tick = 10 * time.Millisecond
 // cpuTime returns the CPU time that all nodes have used so far.
 func (c *cluster) cpuTime() (sum time.Duration, err error) {
 	for _, n := range c.nodes {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.cmd.Process.Pid))
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.proc.PID()))
 		if err != nil {
 			return 0, err
 		}
