@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -92,7 +93,7 @@ func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluste
 
 // RemoveMember removes a node from the cluster for good. It returns the remaining cluster.
 func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
-	x := newExchange(http.MethodDelete, "/v1/cluster/members/"+id)
+	x := newExchange(http.MethodDelete, "/v1/cluster/members/"+escapeDots(id))
 	x.timeout, x.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
 	return requestJSON[api.Cluster](ctx, c, x)
 }
@@ -100,7 +101,7 @@ func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, erro
 // ReplaceMember replaces a node that has lost its data with one that has started with the same id and an
 // empty data directory. It returns the cluster.
 func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, error) {
-	x := newExchange(http.MethodPost, "/v1/cluster/members/"+id+"/replace")
+	x := newExchange(http.MethodPost, "/v1/cluster/members/"+escapeDots(id)+"/replace")
 	x.timeout, x.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
 	return requestJSON[api.Cluster](ctx, c, x)
 }
@@ -130,7 +131,7 @@ func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.C
 
 // RevokeToken revokes a token. Requests with it then fail with [ErrUnauthorized].
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
-	x := newExchange(http.MethodDelete, "/v1/tokens/"+name)
+	x := newExchange(http.MethodDelete, "/v1/tokens/"+escapeDots(name))
 	x.err = validationError(api.CheckTokenName(name))
 	maybeApplied, err := c.request(ctx, x)
 	return orUnknown(maybeApplied, err, ErrNotFound)
@@ -173,3 +174,6 @@ func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings,
 	x.body, x.err = s, validationError(s.Check())
 	return requestJSON[api.Settings](ctx, c, x)
 }
+
+// escapeDots keeps the names "." and ".." from being cleaned out of a URL path.
+func escapeDots(name string) string { return strings.ReplaceAll(name, ".", "%2E") }

@@ -17,8 +17,6 @@ type Request struct {
 	Anonymous bool             // see [Anonymous]
 	Overdraw  bool             // see [Overdraw]
 	Costs     map[string]int64 // see [Costs]
-
-	kind api.Kind // a take, unless it comes from Decide
 }
 
 // State describes a bucket. If a policy has several limits, the fields from LimitName to Window
@@ -43,7 +41,7 @@ type State struct {
 	// PolicyRevision is the revision of the policy that was applied.
 	PolicyRevision uint64
 	// Limits lists every limit, in the policy's order. It is empty if there is only one, except
-	// after a peek.
+	// after a peek. Decisions from memory share the values that the store last reported, so don't modify it.
 	Limits []LimitState
 	// Commit identifies the log entry of the decision. For a lease, this is the entry that granted it, and for
 	// a soft bucket, the last sync. It is zero for "open" and "local".

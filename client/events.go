@@ -126,13 +126,15 @@ func (s *eventStream) nodes() []*endpoint {
 // follow yields the events of one node until its stream breaks. If no stream could be opened, opened is
 // false, and err says why.
 func (s *eventStream) follow(ctx context.Context, e *endpoint) (opened bool, err error) {
-	ctx, cancel := context.WithCancel(ctx)
+	streamCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watchdog := time.AfterFunc(attemptTimeout, cancel)
 	defer watchdog.Stop()
-	resp, err := s.open(ctx, e)
+	resp, err := s.open(streamCtx, e)
 	if err != nil {
-		s.c.dir.markUnhealthy(e, err)
+		if ctx.Err() == nil {
+			s.c.dir.markUnhealthy(e, err)
+		}
 		return false, newError(ErrUnavailable, err, nil)
 	}
 	defer resp.Body.Close()

@@ -114,16 +114,21 @@ func (x *exchange) changesNothing() bool { return x.readOnly || x.method == http
 
 // send sends the request to one node. It returns only errors of this package.
 func (x *exchange) send(ctx context.Context, c *Client, to *endpoint) error {
-	// Without a connection, nothing was sent. The error alone does not always show this: it may just be the
-	// context's error.
-	var connected atomic.Bool
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
+	if err := ctx.Err(); err != nil {
+		return newError(ErrUnavailable, nil, err)
+	}
+	// Without a connection, nothing was sent. But a custom transport may not report its connections.
+	var traced, connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { traced.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	})
 	req, err := x.newRequest(ctx, to)
 	if err != nil {
 		return newError(ErrInvalidRequest, err, nil)
 	}
 	resp, err := c.roundTrip(req)
-	if err != nil && !connected.Load() {
+	if err != nil && (c.ownHTTP || traced.Load()) && !connected.Load() {
 		return newError(ErrUnavailable, err, nil)
 	}
 	if err != nil {

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
 )
 
 // scriptedClient returns a client whose requests are answered by f. lastRequest returns the last request.
@@ -96,6 +98,27 @@ func TestAdminCallsSendTheRightRequests(t *testing.T) {
 	} {
 		if err := call(); err != nil || lastRequest() != want {
 			t.Errorf("sent %s, want %s: %v", lastRequest(), want, err)
+		}
+	}
+}
+
+func TestTokensNamedWithDotsCanBeRevoked(t *testing.T) {
+	c := rltest.New(t, apiPolicy).Client()
+	for _, name := range []string{".", "..", "a.b"} {
+		if _, err := c.CreateToken(t.Context(), api.NewToken{Name: name, Role: api.Roles[0]}); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.RevokeToken(t.Context(), name); err != nil {
+			t.Errorf("revoking %q: %v", name, err)
+		}
+	}
+}
+
+func TestPolicyNameCannotAddressAnotherRoute(t *testing.T) {
+	c := rltest.New(t, apiPolicy).Client()
+	for _, name := range []string{"api/overrides", "api/revisions", "api/revert"} {
+		if p, err := c.Policy(t.Context(), name); !errors.Is(err, client.ErrInvalidRequest) {
+			t.Errorf("%s: got %+v, %v; want ErrInvalidRequest", name, p, err)
 		}
 	}
 }

@@ -1,7 +1,10 @@
 package client
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"net/http"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -35,5 +38,47 @@ func TestErrorKindsMatchOutcomes(t *testing.T) {
 		if err := problemError(api.NewProblem(info.Code, "no")); errors.Is(err, ErrOutcomeUnknown) != (info.Outcome == api.Unknown) {
 			t.Errorf("%s with outcome %s became %v", info.Code, info.Outcome, err)
 		}
+	}
+}
+
+func TestInlineLimitsDoNotFillThePolicyCache(t *testing.T) {
+	m := offlineClient(t).memory
+	limits := make([]api.LimitInfo, 1)
+	for i := range maxPolicies {
+		m.learnPolicies([]api.SetInfo{{Policy: fmt.Sprintf("inline:a=%d/1s/1", i), Limits: limits}})
+	}
+	if !m.learnPolicies([]api.SetInfo{{Policy: "api", Revision: 1, Limits: limits}}) {
+		t.Error("the cache has no room for a named policy")
+	}
+}
+
+func TestBatchHeadersPreferSampledTraces(t *testing.T) {
+	for name, c := range map[string]struct {
+		traceparents  []string
+		first, others string
+	}{
+		"none sampled":       {[]string{"a-00", "b-00"}, "b-00", ""},
+		"some sampled":       {[]string{"a-00", "b-01", "b-01", "c-01", "d-03"}, "b-01", "c-01,d-03"},
+		"flags with letters": {[]string{"a-0a", "b-0b"}, "b-0b", ""},
+	} {
+		var b batch
+		for _, traceparent := range c.traceparents {
+			b.items = append(b.items, item{call: &call{traceparent: traceparent}})
+		}
+		h := http.Header{}
+		b.setTraces(h)
+		if h.Get(api.HeaderTrace) != c.first || h.Get(api.HeaderTraces) != c.others {
+			t.Errorf("%s: got %v, want %q and %q", name, h, c.first, c.others)
+		}
+	}
+}
+
+func TestCanceledEventStreamLeavesTheNodeHealthy(t *testing.T) {
+	c := offlineClient(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	node := c.dir.all()[0]
+	if _, err := (&eventStream{c: c}).follow(ctx, node); !node.healthy(c.now()) {
+		t.Errorf("the node counts as unhealthy after %v", err)
 	}
 }

@@ -83,18 +83,16 @@ func (m *memory) takeNow(policy, key string, cost int64, d *Decision) (ok bool) 
 	return d.setOutcome(e, &out, cost)
 }
 
-// takeAll decides as many requests as possible from memory. It reports whether nothing is left for
+// takeAll decides as many items as possible from memory. It reports whether nothing is left for
 // the store.
-func (m *memory) takeAll(requests []Request, cl *call) bool {
+func (m *memory) takeAll(items []item, cl *call) bool {
 	if m.Len() == 0 {
 		return false
 	}
-	for i := range requests {
-		r := &requests[i]
-		if !r.isPlainTake() {
-			continue
-		}
-		if m.takeNow(r.policy(), r.Key, max(1, r.Cost), &cl.results[i].Decision) {
+	for i := range items {
+		it := &items[i]
+		eligible := it.Kind == api.Take && it.Cost > 0 && it.MaxWait == 0 && it.isPlain()
+		if eligible && m.takeNow(it.policy, it.Key, it.Cost, &cl.results[i].Decision) {
 			cl.states[i].answered = true
 			cl.missing--
 		}

@@ -22,7 +22,8 @@ type Permit struct {
 	ttl time.Duration
 
 	mu         sync.Mutex
-	validUntil time.Time // the permit is valid at least until then, by the local clock
+	validUntil time.Time            // the permit is valid at least until then, by the local clock
+	wakeups    []context.CancelFunc // tell renewLoop that validUntil has changed
 }
 
 // Acquire takes a permit of each concurrency limit of the policy, and charges one token to its other
@@ -63,6 +64,10 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.validUntil = began.Add(ttl)
+		for _, wake := range p.wakeups {
+			wake()
+		}
+		p.wakeups = nil
 	}
 	return err
 }
@@ -104,23 +109,20 @@ func (p *Permit) KeepAlive(ctx context.Context) (held context.Context, stop cont
 
 // renewLoop renews the permit until ctx ends or the permit may have expired. It returns the reason.
 func (p *Permit) renewLoop(ctx context.Context) (why error) {
-	for {
+	for ctx.Err() == nil {
 		p.mu.Lock()
-		until := p.validUntil
+		left := time.Until(p.validUntil)
+		round, cancel := context.WithDeadline(ctx, p.validUntil)
+		p.wakeups = append(p.wakeups, cancel)
 		p.mu.Unlock()
-		left := time.Until(until)
-		if left <= 0 {
+		// Retry more often as the permit gets closer to expiring.
+		if sleep(round, min(p.ttl/3, max(left/2, time.Millisecond))) == nil {
+			why = p.Renew(round, p.ttl)
+		}
+		cancel()
+		if left <= 0 || errors.Is(why, ErrAlreadySettled) || errors.Is(why, ErrNotFound) {
 			return cmp.Or(why, context.DeadlineExceeded)
 		}
-		// Retry more often as the permit gets closer to expiring.
-		if err := sleep(ctx, min(p.ttl/3, max(left/2, time.Millisecond))); err != nil {
-			return err
-		}
-		attempt, done := context.WithDeadline(ctx, until)
-		why = p.Renew(attempt, p.ttl)
-		done()
-		if errors.Is(why, ErrAlreadySettled) || errors.Is(why, ErrNotFound) {
-			return why
-		}
 	}
+	return ctx.Err()
 }

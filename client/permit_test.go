@@ -51,3 +51,25 @@ func TestCloseEndsKeepAlive(t *testing.T) {
 		}
 	})
 }
+
+func TestKeepAliveNoticesAShorterTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := rltest.New(t, workers, rltest.Running())
+		defer store.Close()
+		c := store.Client()
+		p, err := c.Acquire(t.Context(), "workers", "k", client.TTL(time.Hour))
+		if err != nil {
+			t.Fatal(err)
+		}
+		held, stop := p.KeepAlive(t.Context())
+		defer stop()
+		synctest.Wait()
+		if err := p.Renew(t.Context(), time.Second); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		if other, err := c.Acquire(t.Context(), "workers", "k"); err != nil || other.Allowed || held.Err() != nil {
+			t.Errorf("got %+v, %v; want a denial while the first permit is held (%v)", other, err, context.Cause(held))
+		}
+	})
+}

@@ -112,7 +112,8 @@ func policyExchange(method, name, part string, opts ...PolicyOption) *exchange {
 	x := newExchange(method, "", opts...)
 	parts := strings.Split(name, "/")
 	for i, p := range parts {
-		if p == "" || p == "." || p == ".." || len(parts) > 2 {
+		isRoute := i == 1 && (p == "overrides" || p == "revisions" || p == "revert")
+		if isRoute || p == "" || p == "." || p == ".." || len(parts) > 2 {
 			x.err = newError(ErrInvalidRequest, fmt.Errorf("%.140q is not a valid policy name", name), nil)
 		}
 		parts[i] = url.PathEscape(p)

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
@@ -35,7 +36,7 @@ func (m *memory) learnPolicies(sets []api.SetInfo) (changed bool) {
 func (m *memory) isNew(set *api.SetInfo) bool {
 	known := m.policies[set.Policy]
 	switch {
-	case set.Policy == "" || len(set.Limits) == 0:
+	case set.Policy == "" || strings.HasPrefix(set.Policy, "inline:") || len(set.Limits) == 0:
 		return false
 	case known == nil:
 		return len(m.policies) < maxPolicies

@@ -171,8 +171,9 @@ func (d *directory) updateNodes(cluster *api.Cluster) (reachable map[string]*end
 	return reachable, silent
 }
 
-// awaitRoutes returns the routes. It waits until a node has answered.
-func (d *directory) awaitRoutes(ctx context.Context) (*routes, error) {
+// awaitRoutes returns the routes. It waits until a node has answered. If hasRule is true, a failure rule can
+// decide instead, so the client's timeout applies even if ctx has a later deadline.
+func (d *directory) awaitRoutes(ctx context.Context, hasRule bool) (*routes, error) {
 	if r := d.routes.Load(); r != nil {
 		return r, nil
 	}
@@ -182,6 +183,10 @@ func (d *directory) awaitRoutes(ctx context.Context) (*routes, error) {
 	start := d.c.now()
 	ctx, cancel := d.c.withTimeout(ctx)
 	defer cancel()
+	if hasRule {
+		ctx, cancel = context.WithTimeout(ctx, d.c.timeout)
+		defer cancel()
+	}
 	var wait backoff
 	var last error
 	for {

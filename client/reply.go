@@ -16,6 +16,11 @@ func (s *sender) handleReply(ctx context.Context, b *batch, r *api.Reply) step {
 		return findLeader
 	}
 	retry := s.deliverResults(b, r)
+	if len(retry.indexes) < len(b.items) {
+		s.mu.Lock()
+		s.refusals = backoff{}
+		s.mu.Unlock()
+	}
 	if retry.sessionStale {
 		s.replaceSession(b)
 	}
@@ -31,7 +36,7 @@ func (s *sender) handleReply(ctx context.Context, b *batch, r *api.Reply) step {
 	for i, index := range retry.indexes {
 		items[i] = b.items[index]
 	}
-	s.requeue(ctx, items, true)
+	s.requeue(ctx, items, api.AsProblem(retry.lastErr))
 	return done
 }
 

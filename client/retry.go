@@ -113,7 +113,7 @@ func (s *sender) reroute(ctx context.Context, b *batch) {
 		failAll(b.items, newError(ErrOutcomeUnknown, b.lastErr, errMoved))
 		return
 	}
-	s.requeue(ctx, b.unanswered(), false)
+	s.requeue(ctx, b.unanswered(), nil)
 }
 
 // giveUp ends a batch whose context has ended: all callers have left, the client is closed, or
@@ -127,7 +127,7 @@ func (s *sender) giveUp(b *batch) {
 	case b.progress >= sent:
 		failAll(b.items, newError(ErrOutcomeUnknown, b.lastErr, errRetriedTooLong))
 	default:
-		s.requeue(s.c.ctx, b.unanswered(), false)
+		s.requeue(s.c.ctx, b.unanswered(), nil)
 	}
 }
 
@@ -146,8 +146,8 @@ func (s *sender) hasMoved(b *batch) bool {
 }
 
 // requeue queues items again, in the shards that now own their keys. None of them was applied. If
-// refresh is true, it first gets a new slot map.
-func (s *sender) requeue(ctx context.Context, items []item, refresh bool) {
+// refusal is not nil, it backs off first.
+func (s *sender) requeue(ctx context.Context, items []item, refusal *api.Problem) {
 	for i := range items {
 		cl := items[i].call
 		cl.mu.Lock()
@@ -156,9 +156,14 @@ func (s *sender) requeue(ctx context.Context, items []item, refresh bool) {
 		}
 		cl.mu.Unlock()
 	}
-	if refresh {
-		s.c.dir.refresh(ctx)
-		sleep(ctx, new(backoff).next(0)) // the nodes may not know the new slot map yet either
+	if refusal != nil {
+		if refusal.Code != api.Overloaded { // the routes may be outdated
+			s.c.dir.refresh(ctx)
+		}
+		s.mu.Lock()
+		wait := s.refusals.next(0)
+		s.mu.Unlock()
+		sleep(ctx, wait)
 	}
 	r := s.c.dir.routes.Load()
 	parts := map[*sender][]item{}
@@ -234,9 +239,9 @@ func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *ap
 	case b.progress == outcomeUnknown: // this answer does not say what became of an earlier attempt
 		failAll(b.items, newError(ErrOutcomeUnknown, p, nil))
 	case p.Code == api.SessionStale:
-		s.requeue(ctx, b.unanswered(), false)
+		s.requeue(ctx, b.unanswered(), nil)
 	case p.Code == api.CrossShard && !b.atomic: // the client's slot map is outdated
-		s.requeue(ctx, b.unanswered(), true)
+		s.requeue(ctx, b.unanswered(), p)
 	default:
 		failAll(b.items, problemError(p))
 	}

@@ -233,3 +233,18 @@ func TestStaleSessionAfterALostReplyLeavesTheOutcomeUnknown(t *testing.T) {
 		t.Errorf("got %v, want ErrOutcomeUnknown, not ErrRequestIDReused", err)
 	}
 }
+
+func TestRefusedOperationsBackOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newBubbleFake(t, 1, 1)
+		f.full = true
+		if _, err := f.client(t, client.WithTimeout(time.Second)).Take(t.Context(), "api", "k", 1); !errors.Is(err, client.ErrUnavailable) {
+			t.Errorf("got %v, want ErrUnavailable", err)
+		}
+		f.locked(func() {
+			if f.batches > 15 || f.refreshes != 1 {
+				t.Errorf("got %d batches and %d refreshes in 1s, want at most 15 and 1", f.batches, f.refreshes)
+			}
+		})
+	})
+}

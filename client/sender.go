@@ -35,7 +35,8 @@ type sender struct {
 	workers  int      // at most Client.maxInFlight
 	starting int      // workers that have not taken their first batch yet
 	session  [16]byte
-	seq      uint64 // last sequence number used in the session
+	seq      uint64  // last sequence number used in the session
+	refusals backoff // grows only while the shard refuses everything, because the wait occupies a worker
 
 	silentSince int64 // last answer, or first unanswered operation if that is later; in Client.now time
 	lastErr     error // of the last call without an answer

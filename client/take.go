@@ -18,18 +18,15 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	it := item{policy: policy, Op: api.Op{Kind: api.Take, Key: key, Cost: cost}}
 	if len(opts) > 0 {
 		it = applyOptions(it, opts)
-		if !it.inline {
-			policy = it.policy
-		}
 	}
 	decided := false
 	if c.memory.Len() > 0 && cost > 0 && it.isPlain() && ctx.Err() == nil {
-		decided, err = c.memory.take(ctx, policy, key, cost, &d)
+		decided, err = c.memory.take(ctx, it.policy, key, cost, &d)
 	}
 	if !decided || err == nil && !d.Allowed && it.MaxWait > 0 { // only the store can reserve tokens
 		d, _, err = c.do(ctx, it, nil)
 	}
-	if err != nil && c.memory.applyRule(ctx, policy, key, cost, err, &d) {
+	if err != nil && c.memory.applyRule(ctx, &it, err, &d) {
 		return d, nil
 	}
 	return d, err
@@ -103,7 +100,8 @@ func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision
 	}
 	traceparent, end := c.trace(ctx, it.Kind.String(), it.policy)
 	defer func() { end(err) }()
-	r, err := c.dir.awaitRoutes(ctx)
+	hasRule := it.Kind == api.Take && c.memory.hasRule(it.policy)
+	r, err := c.dir.awaitRoutes(ctx, hasRule)
 	if err != nil {
 		return d, extra, err
 	}
@@ -112,7 +110,7 @@ func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision
 		return d, extra, err
 	}
 	cl := c.calls.new(ctx, 1)
-	if it.Kind == api.Take && c.memory.hasRule(it.policy) {
+	if hasRule {
 		cl.deadline.Store(c.now() + int64(c.timeout))
 	}
 	it.call, cl.traceparent = cl, traceparent

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,17 +26,27 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	if cfg.atomic && len(requests) > api.MaxBatch {
 		return nil, invalidRequest("an atomic batch has at most %d requests", api.MaxBatch)
 	}
-	if cfg.atomic || countFitting(requests) == len(requests) {
-		return c.takeBatch(ctx, requests, cfg)
+	items := slices.Grow(newItems(), len(requests))
+	for i := range requests {
+		items = append(items, requests[i].item())
+	}
+	defer freeItems(items)
+	return c.doItems(ctx, items, cfg)
+}
+
+// doItems decides any number of items, in as many batches as they need.
+func (c *Client) doItems(ctx context.Context, items []item, cfg batchConfig) ([]BatchResult, error) {
+	if cfg.atomic || countFitting(items) == len(items) {
+		return c.doBatch(ctx, items, cfg)
 	}
 	// All parts share one timeout.
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	results := make([]BatchResult, 0, len(requests))
-	for len(requests) > 0 {
-		part := requests[:countFitting(requests)]
-		requests = requests[len(part):]
-		rs, err := c.takeBatch(ctx, part, cfg)
+	results := make([]BatchResult, 0, len(items))
+	for len(items) > 0 {
+		part := items[:countFitting(items)]
+		items = items[len(part):]
+		rs, err := c.doBatch(ctx, part, cfg)
 		if err != nil && len(results) == 0 {
 			return nil, err
 		}
@@ -47,22 +58,21 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	return results, nil
 }
 
-// countFitting returns how many of the requests fit in one batch.
-func countFitting(requests []Request) int {
+// countFitting returns how many of the items fit in one batch.
+func countFitting(items []item) int {
 	size := 0
-	for i := range requests {
-		r := &requests[i]
-		size += len(r.Key) + len(r.RequestID) + 16 + 64*(len(r.Limits)+len(r.Costs))
+	for i := range items {
+		size += items[i].size()
 		if i == api.MaxBatch || i > 0 && size > maxBatchBytes {
 			return i
 		}
 	}
-	return len(requests)
+	return len(items)
 }
 
-// takeBatch is like TakeBatch, for requests that fit in one batch.
-func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchConfig) ([]BatchResult, error) {
-	if len(requests) == 0 {
+// doBatch is like doItems, for items that fit in one batch.
+func (c *Client) doBatch(ctx context.Context, items []item, cfg batchConfig) ([]BatchResult, error) {
+	if len(items) == 0 {
 		return nil, nil
 	}
 	if err := ctx.Err(); err != nil {
@@ -71,26 +81,26 @@ func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchCon
 	if c.closed.Load() {
 		return nil, errClientClosed
 	}
-	cl := c.calls.new(ctx, len(requests))
+	cl := c.calls.new(ctx, len(items))
 	if cfg.atomic {
-		results, err := c.dispatch(ctx, cl, requests, cfg)
+		results, err := c.dispatch(ctx, cl, items, cfg)
 		if err == nil && errors.Is(results[0].Err, ErrCrossShard) { // it concerns the whole batch
 			return nil, results[0].Err
 		}
 		return results, err
 	}
-	if c.memory.takeAll(requests, cl) {
+	if c.memory.takeAll(items, cl) {
 		return cl.results, nil
 	}
 	bounded, cancel := c.withTimeout(ctx)
 	defer cancel()
-	results, err := c.dispatch(ctx, cl, requests, cfg)
-	return c.memory.applyRules(bounded, requests, cl, results, err)
+	results, err := c.dispatch(ctx, cl, items, cfg)
+	return c.memory.applyRules(bounded, items, cl, results, err)
 }
 
-// dispatch sends the requests that have no answer in cl yet to the store.
-func (c *Client) dispatch(ctx context.Context, cl *call, requests []Request, cfg batchConfig) (results []BatchResult, err error) {
-	traceparent, end := c.trace(ctx, "batch", requests[0].Policy)
+// dispatch sends the items that have no answer in cl yet to the store.
+func (c *Client) dispatch(ctx context.Context, cl *call, items []item, cfg batchConfig) (results []BatchResult, err error) {
+	traceparent, end := c.trace(ctx, "batch", items[0].policy)
 	defer func() {
 		failed := err
 		for i := 0; i < len(results) && failed == nil && traceparent != ""; i++ {
@@ -99,11 +109,11 @@ func (c *Client) dispatch(ctx context.Context, cl *call, requests []Request, cfg
 		end(failed)
 	}()
 	cl.traceparent = traceparent
-	r, err := c.dir.awaitRoutes(ctx)
+	r, err := c.dir.awaitRoutes(ctx, !cfg.atomic && c.defaultRule == Open)
 	if err != nil {
 		return nil, err
 	}
-	parts, err := c.splitByShard(r, cl, requests, cfg)
+	parts, err := c.splitByShard(r, cl, items, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -122,15 +132,15 @@ func (c *Client) dispatch(ctx context.Context, cl *call, requests []Request, cfg
 	return cl.results, nil
 }
 
-// splitByShard groups the unanswered requests of a call by shard. Invalid ones get their error as a result.
-func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batchConfig) ([]shardPart, error) {
+// splitByShard groups the unanswered items of a call by shard. Invalid ones get their error as a result.
+func (c *Client) splitByShard(r *routes, cl *call, items []item, cfg batchConfig) ([]shardPart, error) {
 	parts := make([]shardPart, 0, 8)
 	at := 0 // index of the last part used
-	for i := range requests {
+	for i := range items {
 		if cl.states[i].answered {
 			continue
 		}
-		it := requests[i].item()
+		it := items[i]
 		it.call, it.index, it.atomic = cl, i, cfg.atomic
 		if !cfg.atomic && cl.deadline.Load() == 0 && c.memory.hasRule(it.policy) {
 			cl.deadline.Store(c.now() + int64(c.timeout))
@@ -165,28 +175,14 @@ func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batch
 	return parts, nil
 }
 
-// policy returns the policy name to send, which differs for anonymous requests.
-func (r *Request) policy() string {
-	if r.Anonymous {
-		return api.Anonymous(r.Policy)
-	}
-	return r.Policy
-}
-
-// isPlainTake reports whether r is a take without options that only the store can handle.
-func (r *Request) isPlainTake() bool {
-	return r.kind == api.Take && r.Cost >= 0 &&
-		r.RequestID == "" && r.MaxWait == 0 && !r.Overdraw && r.Costs == nil && r.Limits == nil
-}
-
 // item returns the operation for a request.
 func (r *Request) item() item {
-	it := item{policy: r.policy(), Op: api.Op{
-		Kind: r.kind, Key: r.Key, Cost: r.Cost, Costs: api.NewCosts(r.Costs),
+	it := item{policy: r.Policy, Op: api.Op{
+		Kind: api.Take, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: api.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
 	}}
-	if it.Cost == 0 {
-		it.Cost = 1
+	if r.Anonymous {
+		it.policy = api.Anonymous(r.Policy)
 	}
 	if r.Limits != nil {
 		it.setInline(r.Limits)

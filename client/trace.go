@@ -31,7 +31,7 @@ func (b *batch) setTraces(h http.Header) {
 	for i := range b.items {
 		if cl := b.items[i].call; cl != nil && cl.traceparent != "" && cl.traceparent != last {
 			last = cl.traceparent
-			isSampled := last[len(last)-1]&1 == 1 // a traceparent ends with its flags
+			isSampled := strings.ContainsAny(last[len(last)-1:], "13579bdf") // the lowest bit of the flags, in hex
 			if isSampled && len(sampled) < api.MaxTraces {
 				sampled = append(sampled, last)
 			}

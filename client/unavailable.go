@@ -18,7 +18,8 @@ const (
 	// Open allows the take without charging it.
 	Open
 	// Local decides by a bucket in this process, with the limits of the policy. The bucket
-	// starts at the level that the store last reported, or full.
+	// starts at the level that the store last reported, or full. It ignores [Costs], [Overdraw] and
+	// [RequestID], and charges the take's cost to every limit.
 	Local
 )
 
@@ -41,11 +42,15 @@ func isAuthError(err error) bool {
 	return errors.As(err, &p) && (p.Code == api.Unauthorized || p.Code == api.Forbidden)
 }
 
-// applyRule applies the failure rule of a policy to a take that failed with err. It returns false
-// if the take fails with that error.
-func (m *memory) applyRule(ctx context.Context, policy, key string, cost int64, err error, d *Decision) bool {
-	if !isUnavailable(err) || policy == "" {
+// applyRule applies the failure rule of a policy to a take or peek that failed with err. It returns
+// false if the error stands.
+func (m *memory) applyRule(ctx context.Context, it *item, err error, d *Decision) bool {
+	if !isUnavailable(err) || it.inline || it.policy == "" || it.Kind != api.Take && it.Kind != api.Peek {
 		return false
+	}
+	policy, key, cost := it.policy, it.Key, max(1, it.Cost)
+	if it.Kind == api.Peek {
+		cost = 0
 	}
 	set := m.policy(policy)
 	if set == nil && errors.Is(err, errBreakerOpen) && ctx.Err() == nil { // after other errors, the nodes were asked already
@@ -59,7 +64,7 @@ func (m *memory) applyRule(ctx context.Context, policy, key string, cost int64, 
 		}
 		return m.c.defaultRule == Open
 	}
-	if set.Mode == api.Soft && set.Enforcement == api.Enforce {
+	if set.Mode == api.Soft && set.Enforcement == api.Enforce && it.isPlain() {
 		// A soft bucket in this process can decide without the store.
 		m.Put(m.Now(), policy, key, set, nil)
 		if m.takeNow(policy, key, cost, d) {
@@ -81,7 +86,7 @@ func (m *memory) applyRule(ctx context.Context, policy, key string, cost int64, 
 
 // applyRules applies failure rules to the failed requests of a batch. If err is not nil, every request
 // that was not decided from memory has failed.
-func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call, results []BatchResult, err error) ([]BatchResult, error) {
+func (m *memory) applyRules(ctx context.Context, items []item, cl *call, results []BatchResult, err error) ([]BatchResult, error) {
 	decided := err == nil
 	if err != nil {
 		results = cl.results
@@ -94,15 +99,7 @@ func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call, r
 		}
 	}
 	for i := range results {
-		r, res := &requests[i], &results[i]
-		if res.Err == nil || r.Limits != nil || r.kind != api.Take && r.kind != api.Peek {
-			continue
-		}
-		cost := max(1, r.Cost)
-		if r.kind == api.Peek {
-			cost = 0
-		}
-		if m.applyRule(ctx, r.policy(), r.Key, cost, res.Err, &res.Decision) {
+		if res := &results[i]; res.Err != nil && m.applyRule(ctx, &items[i], res.Err, &res.Decision) {
 			res.Err, decided = nil, true
 		}
 	}
@@ -118,7 +115,7 @@ func (m *memory) hasRule(policy string) bool {
 	if set := m.policy(policy); set != nil {
 		return set.Unavailable != api.FailClosed
 	}
-	return m.c.defaultRule != Closed
+	return m.c.defaultRule == Open
 }
 
 // sinceLastAnswer returns how long ago the shard of key last answered.

@@ -3,6 +3,8 @@ package client_test
 import (
 	"context"
 	"errors"
+	"io"
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -250,6 +252,38 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 			if d, err := c.Take(ctx, "local", key, 1, opts...); err != nil || d.Source != api.SourceLocal || d.Remaining != 9 {
 				t.Errorf("key %s has %d left from %q (%v), want 9 from a local bucket", key, d.Remaining, d.Source, err)
 			}
+		}
+	})
+}
+
+func TestSoftBucketDoesNotDecideTakesWithOptions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := rltest.New(t, "{name: api, mode: soft, on_unavailable: closed, limits: [{name: tokens, rate: 100, per: 1s}]}", rltest.Running())
+		defer store.Close()
+		c := store.Client()
+		expectAllowed(t, c, "k")
+		store.SetOutage(rltest.NoLeader)
+		costs := map[string]int64{"tokens": 50}
+		for name, opt := range map[string]client.TakeOption{"Costs": client.Costs(costs), "Overdraw": client.Overdraw(), "RequestID": client.RequestID("r")} {
+			if d, err := c.Take(t.Context(), "api", "k", 1, opt); !errors.Is(err, client.ErrUnavailable) {
+				t.Errorf("%s: got %+v, %v; want ErrUnavailable", name, d, err)
+			}
+		}
+		results, err := c.TakeBatch(t.Context(), []client.Request{{Policy: "api", Key: "k", Costs: costs}})
+		if err != nil || !errors.Is(results[0].Err, client.ErrUnavailable) {
+			t.Errorf("batch: got %+v, %v; want a result with ErrUnavailable", results, err)
+		}
+	})
+}
+
+func TestNewClientFailsOpenAfterItsTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		down := withTransport(roundTripper(func(*http.Request) (*http.Response, error) { return nil, io.ErrUnexpectedEOF }))
+		c := newClient(t, []string{"n1"}, down, client.WithTimeout(time.Second), client.WithUnavailable(client.Open))
+		began := time.Now()
+		expectAllowed(t, c, "k")
+		if d := time.Since(began); d != time.Second {
+			t.Errorf("the take took %v, want the timeout of 1s", d)
 		}
 	})
 }

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
 	"time"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
 // Denied is the error for a request that exceeds a limit.
@@ -26,10 +26,7 @@ func (d *Denied) Error() string {
 }
 
 func newDenied(s client.State) *Denied {
-	d := &Denied{Limits: s.Limits}
-	if len(d.Limits) == 0 {
-		d.Limits = []client.LimitState{{Name: s.LimitName, Limit: s.Limit, Remaining: s.Remaining, RetryAfter: s.RetryAfter, ResetAfter: s.ResetAfter, Window: s.Window}}
-	}
+	d := &Denied{Limits: middleware.Limits(&s)}
 	for _, l := range d.Limits {
 		if l.Window == 0 { // a slot is usually free long before its reservation would expire
 			l.RetryAfter = min(l.RetryAfter, time.Second)
@@ -49,7 +46,7 @@ func (t *Transport) Handler(upstream *url.URL) *httputil.ReverseProxy {
 		Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(upstream) },
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			if d, ok := errors.AsType[*Denied](err); ok {
-				w.Header().Set("Retry-After", fmt.Sprintf("%.0f", math.Ceil(d.RetryAfter.Seconds())))
+				w.Header().Set("Retry-After", middleware.Seconds(d.RetryAfter))
 				http.Error(w, d.Error(), http.StatusTooManyRequests)
 			} else if errors.Is(err, client.ErrCostExceedsBurst) {
 				http.Error(w, "the request costs more than a limit can ever allow", http.StatusBadRequest)

@@ -47,7 +47,7 @@ func deniedError(d *client.Decision) error {
 
 // statusOf returns the error of a call whose take failed, or nil if the call may pass.
 func (i *Interceptor) statusOf(err error) error {
-	unavailable := errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown)
+	unavailable := middleware.IsOutage(err)
 	switch {
 	case i.failOpen && (unavailable || errors.Is(err, client.ErrUnknownPolicy)):
 		return nil

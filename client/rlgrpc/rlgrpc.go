@@ -117,10 +117,13 @@ func (i *Interceptor) take(ctx context.Context, method string, setHeader func(me
 		return status.Error(codes.InvalidArgument, "cannot tell who made the call; its API key may be missing")
 	}
 	d, err := i.taker.Take(middleware.ClientTimeout(ctx), i.policy, key, cost, opts...)
+	if err != nil && ctx.Err() != context.Canceled {
+		i.onError(ctx, method, err)
+	}
+	if ctx.Err() != nil { // never fail open here, or a tiny deadline would bypass the limit
+		return status.FromContextError(ctx.Err()).Err()
+	}
 	if err != nil {
-		if ctx.Err() != context.Canceled {
-			i.onError(ctx, method, err)
-		}
 		return i.statusOf(err)
 	}
 	_ = setHeader(limitHeader(&d)) // fails if another interceptor has already sent the header

@@ -242,3 +242,19 @@ func TestCallsWithoutAValidKeyAreAnonymous(t *testing.T) {
 		}
 	}
 }
+
+func TestExpiredCallDoesNotFailOpen(t *testing.T) {
+	s := rltest.New(t, policies)
+	key := rlgrpc.WithKey(func(context.Context, string) string { return "k" })
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	for name, i := range map[string]*rlgrpc.Interceptor{
+		"FailOpen":     rlgrpc.New(s.Client(), "api", key, rlgrpc.FailOpen()),
+		"failure rule": rlgrpc.New(s.Client(client.WithUnavailable(client.Open)), "api", key),
+	} {
+		_, err := i.Unary(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return "served", nil })
+		if status.Code(err) != codes.DeadlineExceeded {
+			t.Errorf("%s: got %v, want DeadlineExceeded", name, err)
+		}
+	}
+}

@@ -39,7 +39,7 @@ func respondProblem(w http.ResponseWriter, r *http.Request, status int, kind, ti
 
 func respondDenied(w http.ResponseWriter, r *http.Request, d client.Decision) {
 	var violated []string
-	for _, l := range limits(&d) {
+	for _, l := range middleware.Limits(&d.State) {
 		if l.RetryAfter > 0 {
 			violated = append(violated, l.Name)
 		}
@@ -50,9 +50,9 @@ func respondDenied(w http.ResponseWriter, r *http.Request, d client.Decision) {
 // allowAfterError reports whether a request may pass although its take failed. If not, it has
 // answered the request.
 func (c *config) allowAfterError(w http.ResponseWriter, r *http.Request, err error) bool {
-	unavailable := errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown)
+	unavailable := middleware.IsOutage(err)
 	switch {
-	case c.failOpen && (unavailable || errors.Is(err, client.ErrUnknownPolicy)):
+	case c.failOpen && r.Context().Err() == nil && (unavailable || errors.Is(err, client.ErrUnknownPolicy)):
 		return true
 	case unavailable:
 		w.Header().Set("Retry-After", "1")
@@ -65,17 +65,6 @@ func (c *config) allowAfterError(w http.ResponseWriter, r *http.Request, err err
 	return false
 }
 
-// limits returns the state of each limit.
-func limits(d *client.Decision) []client.LimitState {
-	if len(d.Limits) > 0 {
-		return d.Limits
-	}
-	return []client.LimitState{{
-		Name: d.LimitName, Limit: d.Limit, Remaining: d.Remaining,
-		RetryAfter: d.RetryAfter, ResetAfter: d.ResetAfter, Window: d.Window,
-	}}
-}
-
 // setHeaders sets the headers of draft-ietf-httpapi-ratelimit-headers, as the nodes do. For each
 // limit they give the quota q, the window w, the remaining tokens r, and the time t until the
 // bucket is full, or after a denial until the same request passes. Times are in seconds.
@@ -84,7 +73,7 @@ func setHeaders(h http.Header, d *client.Decision) {
 		return
 	}
 	var policies, states []string
-	for _, l := range limits(d) {
+	for _, l := range middleware.Limits(&d.State) {
 		quota := fmt.Sprintf(`"%s";q=%d`, l.Name, min(l.Limit, maxField)) // names need no escaping
 		if l.Window > 0 {
 			quota += ";w=" + middleware.Seconds(l.Window)

@@ -1,6 +1,7 @@
 package rlhttp_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"log"
@@ -258,5 +259,27 @@ func TestOutageIsLoggedOnceAndDoesNotUseUpDeadlines(t *testing.T) {
 	})
 	if strings.Count(logged.String(), "cannot check a rate limit") != 1 {
 		t.Errorf("want the outage logged once, got:\n%s", &logged)
+	}
+}
+
+// A caller can cancel its request's context by half-closing the connection, and still read the response.
+func TestCanceledRequestDoesNotFailOpen(t *testing.T) {
+	h := rlhttp.New(rltest.New(t, policies).Client(), "api", rlhttp.FailOpen())(hello)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+	expectStatus(t, w.Result(), 503)
+}
+
+func TestDenialFromMemoryShowsTheExhaustedLimit(t *testing.T) {
+	s := rltest.New(t, "{name: soft, mode: soft, limits: [{name: hour, rate: 2, per: 1h}, {name: day, rate: 100, per: 24h}]}")
+	h := rlhttp.New(s.Client(), "soft")(hello)
+	expectStatus(t, get(h), 200)
+	expectStatus(t, get(h), 200)
+	r := get(h)
+	expectStatus(t, r, 429)
+	if got := rawHeader(r.Header, "RateLimit")[0]; !strings.HasPrefix(got, `"hour";r=0;`) {
+		t.Errorf("got %s, want no tokens left for the hour", got)
 	}
 }

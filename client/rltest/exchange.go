@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httptrace"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -17,9 +16,6 @@ func (s *Store) exchange(r *http.Request, refuse bool) (*http.Response, error) {
 	}
 	if err := r.Context().Err(); err != nil {
 		return nil, err
-	}
-	if t := httptrace.ContextClientTrace(r.Context()); t != nil && t.GotConn != nil {
-		t.GotConn(httptrace.GotConnInfo{})
 	}
 	w := httptest.NewRecorder()
 	if refuse {

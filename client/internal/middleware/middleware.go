@@ -1,16 +1,19 @@
-// Package middleware contains code shared by rlhttp, rlgrpc and rlrate.
+// Package middleware contains code shared by rlhttp, rlgrpc, rlcost and rlrate.
 package middleware
 
 import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 )
 
 // ClientTimeout returns a context that ends with ctx, but hides its deadline. The client's timeout then
@@ -47,3 +50,23 @@ func Hash(key string) string {
 
 // Seconds returns d in whole seconds, rounded up.
 func Seconds(d time.Duration) string { return strconv.FormatInt((api.Millis(d)+999)/1000, 10) }
+
+// IsOutage reports whether a take failed because the store did not decide in time.
+func IsOutage(err error) bool {
+	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown)
+}
+
+// Limits returns the state of each limit, even if there is only one. The tightest limit has its current
+// values, which s.Limits lacks after a decision from memory.
+func Limits(s *client.State) []client.LimitState {
+	limits := slices.Clone(s.Limits)
+	if len(limits) == 0 {
+		limits = []client.LimitState{{Name: s.LimitName, Limit: s.Limit, Window: s.Window}}
+	}
+	for i := range limits {
+		if l := &limits[i]; l.Name == s.LimitName {
+			l.Remaining, l.RetryAfter, l.ResetAfter = s.Remaining, s.RetryAfter, s.ResetAfter
+		}
+	}
+	return limits
+}
