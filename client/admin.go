@@ -26,21 +26,21 @@ func (c *Client) Version(ctx context.Context) (api.Version, error) {
 // Top returns the n busiest keys and the n busiest callers, sorted by [api.TopDenied] or
 // [api.TopTaken].
 func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
-	x := newExchange(http.MethodGet, "/v1/top")
-	x.query.Set("by", by)
-	x.query.Set("n", strconv.Itoa(n))
-	return requestJSON[api.Top](ctx, c, x)
+	req := newJSONRequest(http.MethodGet, "/v1/top")
+	req.query.Set("by", by)
+	req.query.Set("n", strconv.Itoa(n))
+	return fetchJSON[api.Top](ctx, c, req)
 }
 
 // Denials searches the denials that all nodes have recorded.
 func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList, error) {
-	x := newExchange(http.MethodGet, "/v1/denials")
-	x.timeout = slowAttemptTimeout
-	x.query = url.Values{"key": {q.Key}, "policy": {q.Policy}, "since": {q.Since.Format(time.RFC3339Nano)}, "until": {q.Until.Format(time.RFC3339Nano)}}
+	req := newJSONRequest(http.MethodGet, "/v1/denials")
+	req.timeout = slowAttemptTimeout
+	req.query = url.Values{"key": {q.Key}, "policy": {q.Policy}, "since": {q.Since.Format(time.RFC3339Nano)}, "until": {q.Until.Format(time.RFC3339Nano)}}
 	if q.Limit != 0 {
-		x.query.Set("limit", strconv.Itoa(q.Limit))
+		req.query.Set("limit", strconv.Itoa(q.Limit))
 	}
-	return requestJSON[api.DenialList](ctx, c, x)
+	return fetchJSON[api.DenialList](ctx, c, req)
 }
 
 // slowAttemptTimeout limits one attempt at a slow request, such as a membership change. It exceeds the 5 s that a
@@ -50,9 +50,9 @@ const slowAttemptTimeout = 6 * time.Second
 // Transfer moves the leadership of a shard to the node to, or to the least loaded node if to is
 // empty. Shard 0 is the catalog. It returns the new leader once it is ready.
 func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
-	x := newExchange(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard))
-	x.body, x.timeout = api.TransferRequest{To: to}, slowAttemptTimeout
-	answer, err := requestJSON[api.TransferResponse](ctx, c, x)
+	req := newJSONRequest(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard))
+	req.body, req.timeout = api.TransferRequest{To: to}, slowAttemptTimeout
+	answer, err := fetchJSON[api.TransferResponse](ctx, c, req)
 	return answer.Leader, err
 }
 
@@ -68,7 +68,7 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 		return before, problemError(api.NewProblem(api.NotFound, "there is no node %.64q in this cluster", id))
 	}
 	c.dir.mu.Lock()
-	to, err := c.dir.learn(before.Nodes[at].HTTP)
+	to, err := c.dir.advertisedNode(before.Nodes[at].HTTP)
 	c.dir.mu.Unlock()
 	if err != nil {
 		return before, err
@@ -79,39 +79,39 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var after api.Cluster
-	err = (&exchange{method: http.MethodPost, path: "/v1/node/drain", result: &after}).send(ctx, c, to)
+	err = (&jsonRequest{method: http.MethodPost, path: "/v1/node/drain", result: &after}).send(ctx, c, to)
 	return after, err
 }
 
 // AddMember adds a running node to the cluster. It returns the cluster with the new node, which
 // gets a vote once it has caught up.
 func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluster, error) {
-	x := newExchange(http.MethodPost, "/v1/cluster/members")
-	x.body, x.timeout, x.err = m, slowAttemptTimeout, validationError(m.Check())
-	return requestJSON[api.Cluster](ctx, c, x)
+	req := newJSONRequest(http.MethodPost, "/v1/cluster/members")
+	req.body, req.timeout, req.err = m, slowAttemptTimeout, validationError(m.Check())
+	return fetchJSON[api.Cluster](ctx, c, req)
 }
 
 // RemoveMember removes a node from the cluster for good. It returns the remaining cluster.
 func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
-	x := newExchange(http.MethodDelete, "/v1/cluster/members/"+escapeDots(id))
-	x.timeout, x.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
-	return requestJSON[api.Cluster](ctx, c, x)
+	req := newJSONRequest(http.MethodDelete, "/v1/cluster/members/"+escapeDots(id))
+	req.timeout, req.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
+	return fetchJSON[api.Cluster](ctx, c, req)
 }
 
 // ReplaceMember replaces a node that has lost its data with one that has started with the same id and an
 // empty data directory. It returns the cluster.
 func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, error) {
-	x := newExchange(http.MethodPost, "/v1/cluster/members/"+escapeDots(id)+"/replace")
-	x.timeout, x.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
-	return requestJSON[api.Cluster](ctx, c, x)
+	req := newJSONRequest(http.MethodPost, "/v1/cluster/members/"+escapeDots(id)+"/replace")
+	req.timeout, req.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))
+	return fetchJSON[api.Cluster](ctx, c, req)
 }
 
 // FinalizeUpgrade switches the cluster to the newest format that all nodes know. Versions of rlstore that
 // don't know it can't run in the cluster afterwards. It returns the cluster.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
-	x := newExchange(http.MethodPost, "/v1/cluster/finalize-upgrade")
-	x.timeout = slowAttemptTimeout
-	return requestJSON[api.Cluster](ctx, c, x)
+	req := newJSONRequest(http.MethodPost, "/v1/cluster/finalize-upgrade")
+	req.timeout = slowAttemptTimeout
+	return fetchJSON[api.Cluster](ctx, c, req)
 }
 
 // Tokens returns all tokens, sorted by name, without their secrets.
@@ -123,17 +123,17 @@ func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
 // CreateToken creates a token. Its secret is returned only this once. After [ErrOutcomeUnknown], revoke the
 // token before you create it again.
 func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.CreatedToken, err error) {
-	x := newExchange(http.MethodPost, "/v1/tokens")
-	x.body, x.result, x.err = t, &created, validationError(t.Check())
-	maybeApplied, err := c.request(ctx, x)
+	req := newJSONRequest(http.MethodPost, "/v1/tokens")
+	req.body, req.result, req.err = t, &created, validationError(t.Check())
+	maybeApplied, err := c.doJSON(ctx, req)
 	return created, orUnknown(maybeApplied, err, ErrConflict)
 }
 
 // RevokeToken revokes a token. Requests with it then fail with [ErrUnauthorized].
 func (c *Client) RevokeToken(ctx context.Context, name string) error {
-	x := newExchange(http.MethodDelete, "/v1/tokens/"+escapeDots(name))
-	x.err = validationError(api.CheckTokenName(name))
-	maybeApplied, err := c.request(ctx, x)
+	req := newJSONRequest(http.MethodDelete, "/v1/tokens/"+escapeDots(name))
+	req.err = validationError(api.CheckTokenName(name))
+	maybeApplied, err := c.doJSON(ctx, req)
 	return orUnknown(maybeApplied, err, ErrNotFound)
 }
 
@@ -144,9 +144,9 @@ func (c *Client) Auth(ctx context.Context) (api.Auth, error) {
 
 // SetAuth sets whether requests need a token.
 func (c *Client) SetAuth(ctx context.Context, enabled bool) (api.Auth, error) {
-	x := newExchange(http.MethodPut, "/v1/auth")
-	x.body = map[string]bool{"enabled": enabled}
-	return requestJSON[api.Auth](ctx, c, x)
+	req := newJSONRequest(http.MethodPut, "/v1/auth")
+	req.body = map[string]bool{"enabled": enabled}
+	return fetchJSON[api.Auth](ctx, c, req)
 }
 
 // Enforcement returns the cluster-wide enforcement.
@@ -158,9 +158,9 @@ func (c *Client) Enforcement(ctx context.Context) (api.Enforcement, error) {
 // [api.EnforcementOff] relax all stricter policies; [api.EnforcementEnforce] leaves each
 // policy as written. It ignores [IfMatch].
 func (c *Client) SetEnforcement(ctx context.Context, value string, opts ...PolicyOption) (api.Enforcement, error) {
-	x := newExchange(http.MethodPut, "/v1/cluster/enforcement", opts...)
-	x.body, x.ifMatch = api.Enforcement{Enforcement: value}, 0
-	return requestJSON[api.Enforcement](ctx, c, x)
+	req := newJSONRequest(http.MethodPut, "/v1/cluster/enforcement", opts...)
+	req.body, req.ifMatch = api.Enforcement{Enforcement: value}, 0
+	return fetchJSON[api.Enforcement](ctx, c, req)
 }
 
 // Settings returns the settings of the cluster.
@@ -170,9 +170,9 @@ func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
 
 // SetSettings changes the settings of the cluster. Nodes apply them within seconds.
 func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings, error) {
-	x := newExchange(http.MethodPut, "/v1/cluster/settings")
-	x.body, x.err = s, validationError(s.Check())
-	return requestJSON[api.Settings](ctx, c, x)
+	req := newJSONRequest(http.MethodPut, "/v1/cluster/settings")
+	req.body, req.err = s, validationError(s.Check())
+	return fetchJSON[api.Settings](ctx, c, req)
 }
 
 // escapeDots keeps the names "." and ".." from being cleaned out of a URL path.

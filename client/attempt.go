@@ -131,7 +131,6 @@ type guardedBody struct {
 	rest    []byte
 }
 
-// Read implements [io.Reader].
 func (b *guardedBody) Read(p []byte) (int, error) {
 	if !b.started && !b.attempt.start() {
 		return 0, errStopped
@@ -145,7 +144,6 @@ func (b *guardedBody) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Close implements [io.Closer].
 func (b *guardedBody) Close() error { return nil }
 
 // start marks the batch as sent. It returns false if the attempt was stopped and must not send anything.

@@ -106,7 +106,7 @@ func (b *batch) leave(cl *call) (maybeApplied bool, lastErr error) {
 		}
 	}
 	if b.progress == queued {
-		b.remove(func(it *item) bool { return it.call == cl })
+		b.items = slices.DeleteFunc(b.items, func(it item) bool { return it.call == cl })
 		if len(b.items) == 0 {
 			s.queue = slices.DeleteFunc(s.queue, func(q *batch) bool { return q == b })
 		}
@@ -151,7 +151,7 @@ func (b *batch) keepOnly(indexes []int) {
 func (b *batch) assignSeq() {
 	s := b.sender
 	if len(b.departed) > 0 {
-		b.remove(func(it *item) bool { return b.departed[it.call] })
+		b.items = slices.DeleteFunc(b.items, func(it item) bool { return b.departed[it.call] })
 	}
 	s.seq++
 	b.session = api.Session{ID: s.session, Seq: s.seq}
@@ -172,27 +172,9 @@ func (b *batch) hasRoom(items []item) bool {
 	return !b.exclusive && len(b.items)+len(items) <= maxItems && b.bytes+totalSize(items) <= maxBatchBytes
 }
 
-// remove deletes the matching items, and keeps the others in order.
-func (b *batch) remove(match func(*item) bool) {
-	kept := b.items[:0]
-	for i := range b.items {
-		if !match(&b.items[i]) {
-			kept = append(kept, b.items[i])
-		}
-	}
-	clear(b.items[len(kept):])
-	b.items = kept
-}
-
 // unanswered returns a copy of the items that have no answer.
 func (b *batch) unanswered() []item {
-	items := make([]item, 0, len(b.items))
-	for _, it := range b.items {
-		if it.call != nil {
-			items = append(items, it)
-		}
-	}
-	return items
+	return slices.DeleteFunc(slices.Clone(b.items), func(it item) bool { return it.call == nil })
 }
 
 // encode encodes the request. Only the worker that sends the batch calls it.

@@ -47,7 +47,10 @@ func (s *sender) admit(ctx context.Context, it *item) error {
 			return nil
 		}
 	}
-	return s.c.dir.newError(ErrUnavailable, s.lastError(), errBreakerOpen)
+	s.mu.Lock()
+	lastErr := s.lastErr
+	s.mu.Unlock()
+	return s.c.dir.outageError(ErrUnavailable, lastErr, errBreakerOpen)
 }
 
 // recordAnswer records that the shard has answered.
@@ -80,32 +83,10 @@ func (s *sender) recordNoAnswer(why error) {
 	}
 }
 
-// lastError returns the error of the last call without an answer.
-func (s *sender) lastError() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.lastErr
-}
-
 // probe sends a peek to see whether the shard answers.
 func (s *sender) probe(policy, key string) (done <-chan struct{}) {
 	cl := s.c.calls.new(context.Background(), 1)
 	cl.deadline.Store(s.c.now() + int64(min(attemptTimeout, s.c.timeout)))
 	s.pushOrFail([]item{{call: cl, policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}})
 	return cl.done
-}
-
-// admit is like sender.admit, for the time before the client knows the cluster.
-func (d *directory) admit(ctx context.Context) error {
-	if !d.breaker.IsOpen() {
-		return nil
-	}
-	if stale := d.breaker.IsStale(d.c.now()); d.breaker.Allow(d.c.now()) {
-		if r := d.startRefresh(); stale && r != nil && awaitProbe(ctx, &d.breaker, r.done) {
-			return nil
-		}
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return newError(ErrUnavailable, withoutKind(d.lastErr), errNoNode)
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ type call struct {
 	results []BatchResult // belongs to the caller after done
 	states  []itemState   // one per item
 
-	details
+	extra extraResults
 
 	request *lease.Request // if not nil, it receives the results, and no caller is waiting
 	memory  *memory        // the sender of request
@@ -36,8 +37,8 @@ type call struct {
 	oneState  [1]itemState
 }
 
-// details are results of single operations that are not part of a [Decision].
-type details struct {
+// extraResults are results of single operations that are not part of a [Decision].
+type extraResults struct {
 	refunded int64
 	hold     api.HoldOutcome
 }
@@ -88,7 +89,7 @@ func (p *callPool) recycle(cl *call) {
 	}
 	cl.oneResult[0], cl.oneState[0] = BatchResult{}, itemState{}
 	cl.results, cl.states, cl.traceparent = nil, nil, ""
-	cl.details, cl.request, cl.memory = details{}, nil, nil
+	cl.extra, cl.request, cl.memory = extraResults{}, nil, nil
 	p.pool.Put(cl)
 }
 
@@ -116,16 +117,21 @@ func (p *callPool) watch(deadline int64) {
 func (p *callPool) failOverdue() {
 	p.next.Store(0) // first, so that calls that are queued from now on set the timer again
 	now, next := p.c.now(), int64(0)
-	var due []*call
-	for _, sender := range p.c.dir.allSenders() {
-		due, next = sender.overdue(now, due, next)
-	}
 	cause := fmt.Errorf("no response within the client's timeout of %v: %w", p.c.timeout, context.DeadlineExceeded)
-	for _, cl := range due {
-		cl.abort(cause, now)
+	for _, s := range p.c.dir.allSenders() {
+		for _, cl := range s.waitingCalls() {
+			if d := cl.deadline.Load(); d != 0 && d <= now {
+				cl.abort(cause, now)
+			} else {
+				next = earliest(next, d)
+			}
+		}
 	}
 	p.watch(next)
 }
+
+// earliest returns the earlier of two deadlines. 0 means none.
+func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
 // stop stops the timer of a closed client.
 func (p *callPool) stop() {
@@ -204,9 +210,9 @@ func (cl *call) leave(b *batch, cause error) error {
 		b.sender.recordNoAnswer(lastErr)
 	}
 	if maybeApplied {
-		return b.sender.c.dir.newError(ErrOutcomeUnknown, lastErr, cause)
+		return b.sender.c.dir.outageError(ErrOutcomeUnknown, lastErr, cause)
 	}
-	return b.sender.c.dir.newError(ErrUnavailable, lastErr, cause)
+	return b.sender.c.dir.outageError(ErrUnavailable, lastErr, cause)
 }
 
 // failAll gives all items without an answer the same error.

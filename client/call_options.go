@@ -82,21 +82,3 @@ type batchConfig struct{ atomic bool }
 // Atomic charges all requests of a batch or none. Their keys must be in the same shard: keys
 // that contain the same {tag} always are.
 func Atomic() BatchOption { return func(c *batchConfig) { c.atomic = true } }
-
-// PolicyOption is an option for changing a policy.
-type PolicyOption func(*exchange)
-
-// IfMatch makes a change fail with [ErrRevisionConflict] unless the policy is at this revision.
-func IfMatch(revision uint64) PolicyOption { return func(x *exchange) { x.ifMatch = revision } }
-
-// Author records in the policy's history who makes the change.
-func Author(name string) PolicyOption { return func(x *exchange) { x.author = name } }
-
-// Reason records in the policy's history why the change is made.
-func Reason(text string) PolicyOption {
-	return func(x *exchange) {
-		if text != "" {
-			x.query.Set("reason", text)
-		}
-	}
-}

@@ -32,7 +32,7 @@ func TestEndedContextReportsWhetherTheTakeMayBeApplied(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newBubbleFake(t, 2, 1)
+				f := newInMemoryFake(t, 2, 1)
 				c := f.client(t)
 				expectAllowed(t, c, "k")
 				if tc.hangs {
@@ -74,7 +74,7 @@ func TestEndedContextReportsWhetherTheTakeMayBeApplied(t *testing.T) {
 // stays in flight until gate is closed.
 func blockFirstBatch(t *testing.T, wg *sync.WaitGroup) (f *fake, c *client.Client, gate chan struct{}) {
 	t.Helper()
-	f = newBubbleFake(t, 1, 1)
+	f = newInMemoryFake(t, 1, 1)
 	c = f.client(t, client.WithMaxInFlight(1))
 	expectAllowed(t, c, "first")
 	gate = make(chan struct{})
@@ -180,7 +180,7 @@ func TestStoppedAttemptSendsNothing(t *testing.T) {
 
 func TestTimeoutAppliesOnlyWithoutDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newBubbleFake(t, 1, 1)
+		f := newInMemoryFake(t, 1, 1)
 		const timeout = 80 * time.Millisecond
 		c := f.client(t, client.WithTimeout(timeout), client.WithMaxInFlight(1))
 		other := f.client(t, client.WithTimeout(timeout), client.WithMaxInFlight(1))

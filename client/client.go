@@ -49,7 +49,9 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	if c.http == nil {
 		c.http, c.ownHTTP = &http.Client{Transport: newTransport(cfg.tls)}, true
 	}
-	c.http = noRedirects(*c.http)
+	// Nodes don't redirect, and following a redirect could leak the token to another server.
+	c.http = new(*c.http)
+	c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	err := c.loadToken()
 	if err != nil {
 		return nil, newError(ErrInvalidRequest, err, nil)
@@ -94,17 +96,16 @@ func (c *Client) now() int64 { return int64(time.Since(c.start)) + 1 }
 // withTimeout returns a context that ends with ctx or with the client. If ctx has no deadline, the
 // client's timeout applies.
 func (c *Client) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	cancel := context.CancelFunc(func() {})
-	if _, ok := ctx.Deadline(); !ok {
-		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+	if _, ok := ctx.Deadline(); ok {
+		return c.untilClosed(context.WithCancel(ctx))
 	}
-	ctx, cancelBoth := context.WithCancel(ctx)
-	stop := context.AfterFunc(c.ctx, cancelBoth)
-	return ctx, func() {
-		stop()
-		cancelBoth()
-		cancel()
-	}
+	return c.untilClosed(context.WithTimeout(ctx, c.timeout))
+}
+
+// untilClosed makes [Client.Close] cancel ctx.
+func (c *Client) untilClosed(ctx context.Context, cancel context.CancelFunc) (context.Context, context.CancelFunc) {
+	stop := context.AfterFunc(c.ctx, cancel)
+	return ctx, func() { stop(); cancel() }
 }
 
 // stopReason returns why a context from withTimeout has ended.

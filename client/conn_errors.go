@@ -24,7 +24,6 @@ type tlsError struct {
 
 func (e *tlsError) Error() string { return e.text }
 
-// Unwrap returns the error of the handshake.
 func (e *tlsError) Unwrap() error { return e.err }
 
 // connectionError returns a [tlsError] for the usual mistakes with certificates, and a [noResponseError] if the
@@ -74,12 +73,10 @@ type notANodeError struct {
 	err      error
 }
 
-// Error says which endpoint answered, and how.
 func (e *notANodeError) Error() string {
 	return e.endpoint + " is not the base URL of an rlstore node: " + e.err.Error()
 }
 
-// Unwrap returns the reason.
 func (e *notANodeError) Unwrap() error { return e.err }
 
 // noResponseError means that nodes did not respond.
@@ -107,7 +104,6 @@ func (e *noResponseError) Error() string {
 	return fmt.Sprintf("no node responds at %s (%v)", strings.Join(slices.Compact(slices.Sorted(slices.Values(e.nodes))), ", "), why)
 }
 
-// Unwrap returns the reason.
 func (e *noResponseError) Unwrap() error { return e.err }
 
 // isPermanent reports whether a retry at the same node would fail, too.

@@ -3,7 +3,6 @@ package client
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"os"
@@ -63,28 +62,6 @@ func (c *Client) checkToken(to *url.URL) error {
 		"If something else encrypts the connection, such as a service mesh, use --plain-token (in Go: client.WithPlainToken)", to.Redacted())
 }
 
-// roundTrip sends a request to a node, with the token. All requests go through it.
-func (c *Client) roundTrip(req *http.Request) (*http.Response, error) {
-	token := c.authorization.Load()
-	if token != nil {
-		req.Header["Authorization"] = *token
-	}
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return nil, connectionError(req.URL, err)
-	}
-	if resp.StatusCode != http.StatusUnauthorized || !c.tokenChanged(token) {
-		return resp, nil
-	}
-	resp.Body.Close()
-	if req.GetBody != nil {
-		if req.Body, err = req.GetBody(); err != nil {
-			return nil, err
-		}
-	}
-	return c.roundTrip(req)
-}
-
 // tokenChanged reloads the token file, and reports whether its token differs from the rejected one.
 func (c *Client) tokenChanged(rejected *[]string) bool {
 	if c.tokenFile == "" {
@@ -95,11 +72,4 @@ func (c *Client) tokenChanged(rejected *[]string) bool {
 		return false
 	}
 	return !slices.Equal(*c.authorization.Load(), *rejected)
-}
-
-// noRedirects makes an HTTP client return redirects as they are. Following one could leak the token
-// to another server. Nodes don't redirect.
-func noRedirects(h http.Client) *http.Client {
-	h.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &h
 }

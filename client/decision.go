@@ -17,6 +17,8 @@ type Request struct {
 	Anonymous bool             // see [Anonymous]
 	Overdraw  bool             // see [Overdraw]
 	Costs     map[string]int64 // see [Costs]
+
+	kind api.Kind // a take, unless it comes from Decide
 }
 
 // State describes a bucket. If a policy has several limits, the fields from LimitName to Window

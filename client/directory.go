@@ -15,12 +15,8 @@ import (
 	"github.com/rlstore/rlstore/lease"
 )
 
-const (
-	// refreshTimeout is how long a refresh waits for one node before it asks the next.
-	refreshTimeout = time.Second
-	// unhealthyTime is how long the client prefers other nodes after a node did not answer.
-	unhealthyTime = time.Second
-)
+// unhealthyTime is how long the client prefers other nodes after a node did not answer.
+const unhealthyTime = time.Second
 
 // target is where to send a batch.
 //
@@ -35,11 +31,11 @@ type target struct {
 
 // routes says where each key belongs. It is never changed, only replaced.
 type routes struct {
-	memory  *memory
-	version uint64 // of the slot map
-	bySlot  *[api.Slots]*sender
-	leaders map[uint32]leader // by shard
-	silent  []string          // base URLs of nodes that the reporting node can't reach
+	memory      *memory
+	version     uint64 // of the slot map
+	bySlot      *[api.Slots]*sender
+	leaders     map[uint32]leader // by shard
+	unreachable []string          // base URLs of nodes that the reporting node can't reach
 }
 
 type leader struct {
@@ -104,9 +100,9 @@ func (d *directory) node(address string) (*endpoint, error) {
 	return e, nil
 }
 
-// learn is like node, for an address that the cluster advertises. While a running cluster moves to TLS, such
+// advertisedNode is like node, for an address that the cluster advertises. While a running cluster moves to TLS, such
 // an address may say http although the node already speaks TLS. d.mu is held.
-func (d *directory) learn(address string) (*endpoint, error) {
+func (d *directory) advertisedNode(address string) (*endpoint, error) {
 	if rest, plain := strings.CutPrefix(address, "http://"); plain && d.secure {
 		address = "https://" + rest
 	}
@@ -153,7 +149,7 @@ func (d *directory) markUnhealthy(e *endpoint, why error) {
 func (d *directory) setLeader(shard uint32, address string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	e, err := d.learn(address)
+	e, err := d.advertisedNode(address)
 	if err != nil {
 		return false
 	}
@@ -177,23 +173,22 @@ func (d *directory) replaceLeader(shard uint32, node *endpoint) {
 	d.routes.Store(&r)
 }
 
-// newError is like the function newError, but also names the nodes that don't respond.
-func (d *directory) newError(kind, why, cause error) error {
+// outageError is like newError, but also names the nodes that don't respond.
+func (d *directory) outageError(kind, lastErr, stopErr error) error {
 	d.mu.Lock()
-	lastErr := d.lastErr
+	refreshErr := d.lastErr
 	d.mu.Unlock()
-	r := d.routes.Load()
-	if noResponse := new(noResponseError); errors.As(why, &noResponse) {
+	if noResponse := new(noResponseError); errors.As(lastErr, &noResponse) {
 		switch {
-		case errors.As(lastErr, &noResponse):
-			return newError(kind, noResponse, cause) // it names all nodes
-		case lastErr == nil: // other nodes respond
-			why = fmt.Errorf("the leader at %s is not responding, and no other node has taken over yet", noResponse.nodes[0])
+		case errors.As(refreshErr, &noResponse):
+			return newError(kind, noResponse, stopErr) // it names all nodes
+		case refreshErr == nil: // other nodes respond
+			lastErr = fmt.Errorf("the leader at %s is not responding, and no other node has taken over yet", noResponse.nodes[0])
 		}
 	}
-	e := newError(kind, why, cause)
-	if r != nil {
-		e.silent = r.silent
+	e := newError(kind, lastErr, stopErr)
+	if r := d.routes.Load(); r != nil {
+		e.unreachable = r.unreachable
 	}
 	return e
 }

@@ -43,6 +43,8 @@ var (
 	ErrAlreadySettled = errors.New("already settled in another way")
 	// ErrPermitRequired means that the policy limits concurrency: use [Client.Acquire].
 	ErrPermitRequired = errors.New("the policy limits concurrency and needs a permit")
+	// ErrPermitLost is the cause of the context of [Permit.KeepAlive] if the permit may have expired.
+	ErrPermitLost = errors.New("the permit was not renewed in time")
 	// ErrClosed means that the client is closed. If [Client.Close] interrupted the call, the
 	// error also wraps ErrUnavailable or ErrOutcomeUnknown.
 	ErrClosed = errors.New("the client is closed")
@@ -53,10 +55,10 @@ var errClientClosed error = newError(ErrUnavailable, nil, ErrClosed)
 
 // clientError is the type of all errors of this package.
 type clientError struct {
-	kind    error        // one of the errors above
-	problem *api.Problem // the store's last answer, or nil
-	cause   error        // for example the error of a context, or nil
-	silent  []string     // nodes that don't answer
+	kind        error        // one of the errors above
+	problem     *api.Problem // the store's last answer, or nil
+	cause       error        // for example the error of a context, or nil
+	unreachable []string     // nodes that don't answer
 }
 
 // Error prefers the store's explanation, and omits what would repeat it.
@@ -86,8 +88,8 @@ func (e *clientError) Error() string {
 	if cause != nil {
 		text += ": " + cause.Error()
 	}
-	if len(e.silent) > 0 {
-		text += "; no response from " + strings.Join(e.silent, ", ")
+	if len(e.unreachable) > 0 {
+		text += "; no response from " + strings.Join(e.unreachable, ", ")
 	}
 	return text
 }
@@ -104,17 +106,14 @@ func (e *clientError) Unwrap() []error {
 	return errs
 }
 
-// newError returns an error of the given kind. why is what went wrong in the last attempt, and cause is
+// newError returns an error of the given kind. lastErr is what went wrong in the last attempt, and stopErr is
 // what ended the call, such as the error of its context. Either may be nil.
-func newError(kind, why, cause error) *clientError {
-	e := &clientError{kind: kind, cause: cause}
-	if errors.As(why, &e.problem) || why == nil {
-		return e
-	}
-	if cause == nil || errors.Is(why, cause) { // don't repeat the cause
-		e.cause = why
-	} else {
-		e.cause = fmt.Errorf("%w; %w", why, cause)
+func newError(kind, lastErr, stopErr error) *clientError {
+	e := &clientError{kind: kind, cause: lastErr}
+	if lastErr == nil || errors.As(lastErr, &e.problem) {
+		e.cause = stopErr
+	} else if stopErr != nil && !errors.Is(lastErr, stopErr) {
+		e.cause = fmt.Errorf("%w; %w", lastErr, stopErr)
 	}
 	return e
 }
@@ -165,9 +164,9 @@ var errorsByCode = map[api.Code]error{
 	api.PermitRequired:       ErrPermitRequired,
 }
 
-// withoutKind returns the problem or cause inside err, so that the caller can give it a different kind. For
+// underlyingError returns the problem or cause inside err, so that the caller can give it a different kind. For
 // example, a read without a response is [ErrUnavailable], not [ErrOutcomeUnknown].
-func withoutKind(err error) error {
+func underlyingError(err error) error {
 	var e *clientError
 	if !errors.As(err, &e) {
 		return err

@@ -6,10 +6,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"iter"
-	"mime"
 	"net/http"
 	"slices"
 	"strings"
@@ -51,9 +49,8 @@ func (c *Client) Events(ctx context.Context, opts ...EventsOption) iter.Seq2[api
 			yield(api.Event{}, errClientClosed)
 			return
 		}
-		ctx, cancel := context.WithCancel(ctx)
+		ctx, cancel := c.untilClosed(context.WithCancel(ctx))
 		defer cancel()
-		defer context.AfterFunc(c.ctx, cancel)()
 		s := &eventStream{c: c, yield: yield}
 		for _, o := range opts {
 			o(s)
@@ -104,7 +101,7 @@ func (s *eventStream) run(ctx context.Context) {
 			return
 		case time.Since(downSince) >= s.c.timeout:
 			downSince = time.Now()
-			if !s.yield(api.Event{}, newError(ErrUnavailable, withoutKind(err), nil)) {
+			if !s.yield(api.Event{}, newError(ErrUnavailable, underlyingError(err), nil)) {
 				return
 			}
 		}
@@ -130,20 +127,14 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (opened bool, err
 	defer cancel()
 	watchdog := time.AfterFunc(attemptTimeout, cancel)
 	defer watchdog.Stop()
-	resp, err := s.open(streamCtx, e)
+	body, err := s.open(streamCtx, e)
 	if err != nil {
-		if ctx.Err() == nil {
+		if _, responded := errors.AsType[*api.Problem](err); !responded && ctx.Err() == nil {
 			s.c.dir.markUnhealthy(e, err)
 		}
-		return false, newError(ErrUnavailable, err, nil)
+		return false, err
 	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return false, readError(resp)
-	}
-	if media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); media != api.MediaEvents {
-		return false, newError(ErrInvalidRequest, &notANodeError{e.String(), fmt.Errorf("it sent %.40q instead of events", media)}, nil)
-	}
+	defer body.Close()
 	watchdog.Reset(streamIdleTimeout)
 	if s.c.dir.routes.Load() == nil {
 		s.c.dir.startRefresh() // to learn about the other nodes
@@ -163,7 +154,7 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (opened bool, err
 		s.wait = backoff{} // not earlier: a proxy may end each stream at once
 		watchdog.Reset(streamIdleTimeout)
 	}
-	err = readEvents(resp.Body, alive, func(id string, ev api.Event) bool {
+	err = readEvents(body, alive, func(id string, ev api.Event) bool {
 		s.lastID = cmp.Or(id, s.lastID)
 		watchdog.Stop() // the loop's body may take its time
 		defer watchdog.Reset(streamIdleTimeout)
@@ -179,20 +170,16 @@ func (s *eventStream) emit(e api.Event) bool {
 	return !s.stopped
 }
 
-func (s *eventStream) open(ctx context.Context, e *endpoint) (*http.Response, error) {
+func (s *eventStream) open(ctx context.Context, e *endpoint) (io.ReadCloser, error) {
 	u := e.base.JoinPath("/v1/events")
 	if s.past && s.node == nil {
 		u.RawQuery = "past=true"
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
-	if err != nil {
-		return nil, newError(ErrInvalidRequest, err, nil)
-	}
-	req.Header.Set("Accept", api.MediaEvents)
+	header := http.Header{"Accept": {api.MediaEvents}}
 	if s.node == e && s.lastID != "" {
-		req.Header.Set("Last-Event-ID", s.lastID)
+		header.Set("Last-Event-ID", s.lastID)
 	}
-	return s.c.roundTrip(req)
+	return s.c.openStream(ctx, u, api.MediaEvents, header)
 }
 
 // readEvents reads server-sent events until the stream ends or yield returns false. It calls

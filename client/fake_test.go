@@ -24,7 +24,7 @@ import (
 type fake struct {
 	store *rltest.Store
 	nodes []*httptest.Server
-	local map[string]http.Handler // by host; see newBubbleFake
+	local map[string]http.Handler // by host; see newInMemoryFake
 
 	mu      sync.Mutex
 	slots   api.SlotMap
@@ -80,8 +80,8 @@ func newFake(t testing.TB, nodes int, shards uint32) *fake {
 	return f
 }
 
-// newBubbleFake is like newFake, but without a network, for tests with testing/synctest.
-func newBubbleFake(t testing.TB, nodes int, shards uint32) *fake {
+// newInMemoryFake is like newFake, but without a network, for tests with testing/synctest.
+func newInMemoryFake(t testing.TB, nodes int, shards uint32) *fake {
 	f := newFakeWithoutNodes(t, nodes, shards)
 	f.local = map[string]http.Handler{}
 	for n := range nodes {
@@ -91,7 +91,6 @@ func newBubbleFake(t testing.TB, nodes int, shards uint32) *fake {
 	return f
 }
 
-// newFakeWithoutNodes returns a fake without nodes.
 func newFakeWithoutNodes(t testing.TB, nodes int, shards uint32) *fake {
 	f := &fake{
 		slots:   api.EvenSlotMap(shards),
@@ -105,7 +104,7 @@ func newFakeWithoutNodes(t testing.TB, nodes int, shards uint32) *fake {
 	return f
 }
 
-// RoundTrip implements [http.RoundTripper], for the nodes of newBubbleFake.
+// RoundTrip implements [http.RoundTripper], for the nodes of newInMemoryFake.
 func (f *fake) RoundTrip(r *http.Request) (*http.Response, error) {
 	w, done := httptest.NewRecorder(), make(chan error, 1)
 	go func() {

@@ -3,7 +3,6 @@ package client
 import (
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -15,29 +14,6 @@ import (
 
 // Whatever a node answers, the client must not panic, and must not report a take as allowed unless
 // the answer says so.
-
-// offlineClient returns a client that knows one node with one shard, but can't reach it.
-func offlineClient(t testing.TB) *Client {
-	transport := transportFunc(func(*http.Request) (*http.Response, error) { return nil, io.ErrUnexpectedEOF })
-	c, err := New([]string{"http://n1:8101"}, WithHTTPClient(&http.Client{Transport: transport}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	n1 := "n1"
-	if err := c.dir.update(&api.Cluster{
-		NodeID: n1, SlotMap: api.EvenSlotMap(1),
-		Nodes:  []api.ClusterNode{{ID: n1, HTTP: "http://n1:8101"}},
-		Shards: []api.ShardStatus{{ID: 1, Leader: &n1, Term: 1}},
-	}, "n1"); err != nil {
-		t.Fatal(err)
-	}
-	return c
-}
-
-type transportFunc func(*http.Request) (*http.Response, error)
-
-func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
 // FuzzReply passes any bytes as the reply to a repeated batch. The batch has operations of several
 // kinds and callers.
@@ -103,7 +79,7 @@ func FuzzReply(f *testing.F) {
 				t.Errorf("operation %d has the status %d, and has the result %+v", i, want[i], d)
 			}
 		}
-		if (open == 0) != (next == done) || open != b.waiting && next != done {
+		if (open == 0) != (next == stepDone) || open != b.waiting && next != stepDone {
 			t.Fatalf("%d operations have no result, %d are counted as waiting, and the next step is %d", open, b.waiting, next)
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"testing"
 
@@ -82,3 +83,26 @@ func TestCanceledEventStreamLeavesTheNodeHealthy(t *testing.T) {
 		t.Errorf("the node counts as unhealthy after %v", err)
 	}
 }
+
+// offlineClient returns a client that knows one node with one shard, but can't reach it.
+func offlineClient(t testing.TB) *Client {
+	transport := transportFunc(func(*http.Request) (*http.Response, error) { return nil, io.ErrUnexpectedEOF })
+	c, err := New([]string{"http://n1:8101"}, WithHTTPClient(&http.Client{Transport: transport}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	n1 := "n1"
+	if err := c.dir.update(&api.Cluster{
+		NodeID: n1, SlotMap: api.EvenSlotMap(1),
+		Nodes:  []api.ClusterNode{{ID: n1, HTTP: "http://n1:8101"}},
+		Shards: []api.ShardStatus{{ID: 1, Leader: &n1, Term: 1}},
+	}, "n1"); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+type transportFunc func(*http.Request) (*http.Response, error)
+
+func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }

@@ -9,7 +9,7 @@ import (
 
 // item is one operation, and the place for its result.
 type item struct {
-	call  *call // nil once it has a result
+	call  *call // once the item has a result, this is nil (see keepOnly) or may be a recycled call
 	index int   // index in call.results
 
 	policy             string // a name, or a JSON array of limits

@@ -66,7 +66,7 @@ func (m *memory) take(ctx context.Context, policy, key string, cost int64, d *De
 	case err != nil && err == ctx.Err():
 		return true, newError(ErrUnavailable, nil, err)
 	case err != nil && isUnavailable(err): // even if the lease was granted, the take was not applied
-		return true, newError(ErrUnavailable, withoutKind(err), nil)
+		return true, newError(ErrUnavailable, underlyingError(err), nil)
 	case err != nil:
 		return true, err
 	}
@@ -83,16 +83,15 @@ func (m *memory) takeNow(policy, key string, cost int64, d *Decision) (ok bool) 
 	return d.setOutcome(e, &out, cost)
 }
 
-// takeAll decides as many items as possible from memory. It reports whether nothing is left for
+// takeAll decides as many requests as possible from memory. It reports whether nothing is left for
 // the store.
-func (m *memory) takeAll(items []item, cl *call) bool {
+func (m *memory) takeAll(requests []Request, cl *call) bool {
 	if m.Len() == 0 {
 		return false
 	}
-	for i := range items {
-		it := &items[i]
-		eligible := it.Kind == api.Take && it.Cost > 0 && it.MaxWait == 0 && it.isPlain()
-		if eligible && m.takeNow(it.policy, it.Key, it.Cost, &cl.results[i].Decision) {
+	for i := range requests {
+		r := &requests[i]
+		if r.isPlainTake() && m.takeNow(r.policy(), r.Key, max(1, r.Cost), &cl.results[i].Decision) {
 			cl.states[i].answered = true
 			cl.missing--
 		}
@@ -148,13 +147,6 @@ func (m *memory) learn(it *item, set *api.SetInfo, res *api.Result) {
 		e.Learn(m.Now(), set, res)
 	} else if it.Kind == api.Take {
 		m.Put(m.Now(), it.policy, it.Key, set, res)
-	}
-}
-
-// forgetDenial drops the cached denial of a bucket that was refunded or reset.
-func (m *memory) forgetDenial(it *item) {
-	if e := m.Get(it.policy, it.Key); e != nil && !it.inline {
-		e.ForgetDenial()
 	}
 }
 

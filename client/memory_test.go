@@ -2,7 +2,13 @@ package client_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const modes = `
@@ -19,7 +26,7 @@ name: leased
 limits: [{name: burst, rate: 1000000000, per: 1s}, {name: daily, rate: 1000000000, per: 1s}]
 mode: leased
 ---
-name: one
+name: leased-single
 limits: [{rate: 1000000000, per: 1s}]
 mode: leased
 ---
@@ -27,7 +34,7 @@ name: soft
 limits: [{name: burst, rate: 1000000000, per: 1s}, {name: daily, rate: 1000000000, per: 1s}]
 mode: soft
 ---
-name: small
+name: leased-100
 limits: [{rate: 100, per: 1s, burst: 100}]
 mode: leased
 ---
@@ -85,7 +92,7 @@ func benchTake(b *testing.B, policy string) {
 	})
 }
 
-func BenchmarkTakeLeased(b *testing.B)      { benchTake(b, "one") }
+func BenchmarkTakeLeased(b *testing.B)      { benchTake(b, "leased-single") }
 func BenchmarkTakeLeasedOfTwo(b *testing.B) { benchTake(b, "leased") }
 func BenchmarkTakeSoft(b *testing.B)        { benchTake(b, "soft") }
 
@@ -100,7 +107,7 @@ func TestManyGoroutinesShareALease(t *testing.T) {
 		for range 8 {
 			wg.Go(func() {
 				for range 200 {
-					d, err := c.Take(t.Context(), "small", "k", 1)
+					d, err := c.Take(t.Context(), "leased-100", "k", 1)
 					if err != nil {
 						t.Error(err)
 						return
@@ -128,18 +135,18 @@ func TestManyGoroutinesShareALease(t *testing.T) {
 // Close returns leases, charges what soft buckets have spent, and ends decisions from memory.
 func TestCloseReturnsLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, modes+"\n---\nname: sometimes\nlimits: [{rate: 100, per: 1s}]\nmode: soft\n")
+		store := rltest.New(t, modes+"\n---\nname: soft-100\nlimits: [{rate: 100, per: 1s}]\nmode: soft\n")
 		defer store.Close()
 		c, other := store.Client(), store.Client()
 		for range 10 {
-			for _, policy := range []string{"small", "sometimes"} {
+			for _, policy := range []string{"leased-100", "soft-100"} {
 				if d, err := c.Take(t.Context(), policy, "k", 1); err != nil || !d.Allowed {
 					t.Fatalf("got %+v, %v; want it allowed", d, err)
 				}
 			}
 		}
 		c.Close()
-		for _, policy := range []string{"small", "sometimes"} {
+		for _, policy := range []string{"leased-100", "soft-100"} {
 			s, err := other.Peek(t.Context(), policy, "k")
 			if err != nil || s.Remaining != 90 {
 				t.Errorf("the store has %d left of policy %s, %v; want 90", s.Remaining, policy, err)
@@ -156,7 +163,7 @@ func TestCloseWithoutStoreTakesASecond(t *testing.T) {
 		store := rltest.New(t, modes, rltest.Running())
 		defer store.Close()
 		c := store.Client()
-		warm(t, c, "small")
+		warm(t, c, "leased-100")
 		store.SetOutage(rltest.NoLeader)
 		began := time.Now()
 		c.Close()
@@ -173,7 +180,7 @@ func TestIdleClientSendsNothing(t *testing.T) {
 		defer store.Close()
 		counting := &requestCounter{next: store}
 		c := newClient(t, []string{"http://store"}, withTransport(counting))
-		warm(t, c, "small")
+		warm(t, c, "leased-100")
 		warm(t, c, "soft")
 		time.Sleep(time.Minute)
 		before := counting.n.Load()
@@ -194,12 +201,12 @@ func TestLeasesNeedFewRequests(t *testing.T) {
 		defer store.Close()
 		counting := &requestCounter{next: store}
 		c := newClient(t, []string{"http://store"}, withTransport(counting))
-		warm(t, c, "one")
+		warm(t, c, "leased-single")
 		time.Sleep(10 * time.Millisecond)
 		before := counting.n.Load()
 		const takes = 100_000
 		for range takes {
-			if d, err := c.Take(t.Context(), "one", "k", 1); err != nil || !d.Allowed {
+			if d, err := c.Take(t.Context(), "leased-single", "k", 1); err != nil || !d.Allowed {
 				t.Fatalf("got %+v, %v; want it allowed", d, err)
 			}
 			time.Sleep(200 * time.Microsecond) // 20 seconds, hence 16 horizons of 1.25 s
@@ -213,10 +220,10 @@ func TestLeasesNeedFewRequests(t *testing.T) {
 func TestBatchUsesLeasesUnlessAtomic(t *testing.T) {
 	store := rltest.New(t, modes)
 	c := store.Client()
-	warm(t, c, "one")
+	warm(t, c, "leased-single")
 	requests := []client.Request{
-		{Policy: "one", Key: "k"}, {Policy: "strict", Key: "k"}, {Policy: "one", Key: "k", Cost: 2},
-		{Policy: "none", Key: "k"}, {Policy: "one", Key: "k", RequestID: "r"},
+		{Policy: "leased-single", Key: "k"}, {Policy: "strict", Key: "k"}, {Policy: "leased-single", Key: "k", Cost: 2},
+		{Policy: "none", Key: "k"}, {Policy: "leased-single", Key: "k", RequestID: "r"},
 	}
 	results, err := c.TakeBatch(t.Context(), requests)
 	if err != nil {
@@ -242,10 +249,10 @@ func TestBatchUsesLeasesUnlessAtomic(t *testing.T) {
 func TestLeasedTakesCanBeRefunded(t *testing.T) {
 	store := rltest.New(t, modes)
 	c, other := store.Client(), store.Client()
-	warm(t, c, "small")
+	warm(t, c, "leased-100")
 	var last client.Decision
 	for {
-		d, err := c.Take(t.Context(), "small", "k", 1)
+		d, err := c.Take(t.Context(), "leased-100", "k", 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -257,14 +264,14 @@ func TestLeasedTakesCanBeRefunded(t *testing.T) {
 	if err := c.Refund(t.Context(), last); err != nil {
 		t.Fatal(err)
 	}
-	if d, err := c.Take(t.Context(), "small", "k", 1); err != nil || !d.Allowed {
+	if d, err := c.Take(t.Context(), "leased-100", "k", 1); err != nil || !d.Allowed {
 		t.Errorf("after the refund: got %+v, %v; want it allowed", d, err)
 	}
 	// The other client has no lease.
 	if err := other.Refund(t.Context(), last); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := other.Peek(t.Context(), "small", "k"); err != nil || s.Remaining != 1 {
+	if s, err := other.Peek(t.Context(), "leased-100", "k"); err != nil || s.Remaining != 1 {
 		t.Errorf("the store has %d, %v; want 1", s.Remaining, err)
 	}
 }
@@ -275,14 +282,14 @@ func TestPolicyEditEndsLease(t *testing.T) {
 		store := rltest.New(t, modes, rltest.Running())
 		defer store.Close()
 		c := store.Client()
-		warm(t, c, "small")
+		warm(t, c, "leased-100")
 		if _, err := c.PutPolicy(t.Context(), api.Policy{
-			Name: "small", Limits: []api.Limit{{Rate: 100, Per: api.Duration(time.Second)}}, Mode: "strict",
+			Name: "leased-100", Limits: []api.Limit{{Rate: 100, Per: api.Duration(time.Second)}}, Mode: "strict",
 		}); err != nil {
 			t.Fatal(err)
 		}
 		for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-			d, err := c.Take(t.Context(), "small", "k", 1)
+			d, err := c.Take(t.Context(), "leased-100", "k", 1)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -294,7 +301,7 @@ func TestPolicyEditEndsLease(t *testing.T) {
 			}
 		}
 		for range 20 {
-			if d, err := c.Take(t.Context(), "small", "k", 1); err != nil || d.Source != "store" {
+			if d, err := c.Take(t.Context(), "leased-100", "k", 1); err != nil || d.Source != "store" {
 				t.Fatalf("got %+v, %v; want a strict decision by the store", d, err)
 			}
 		}
@@ -307,12 +314,12 @@ func TestDeletedPolicyFailsAfterLease(t *testing.T) {
 		store := rltest.New(t, modes, rltest.Running())
 		defer store.Close()
 		c := store.Client()
-		warm(t, c, "small")
-		if err := c.DeletePolicy(t.Context(), "small"); err != nil {
+		warm(t, c, "leased-100")
+		if err := c.DeletePolicy(t.Context(), "leased-100"); err != nil {
 			t.Fatal(err)
 		}
 		for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-			d, err := c.Take(t.Context(), "small", "k", 1)
+			d, err := c.Take(t.Context(), "leased-100", "k", 1)
 			switch {
 			case errors.Is(err, client.ErrUnknownPolicy):
 				return
@@ -320,6 +327,89 @@ func TestDeletedPolicyFailsAfterLease(t *testing.T) {
 				t.Fatalf("got %+v, %v; want a decision from the lease", d, err)
 			case time.Since(began) > 5*time.Second:
 				t.Fatalf("after a lease's life: got %+v, want ErrUnknownPolicy", d)
+			}
+		}
+	})
+}
+
+// slowTransport adds network latency to a store.
+type slowTransport struct{ store *rltest.Store }
+
+func (s slowTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	time.Sleep(20 * time.Millisecond)
+	defer time.Sleep(20 * time.Millisecond)
+	return s.store.RoundTrip(r)
+}
+
+// Without faults, every leased token is either spent or returned, even with short leases and irregular
+// takes.
+func TestLeasesLoseNoTokens(t *testing.T) {
+	seed := testutil.Seed(t)
+	synctest.Test(t, func(t *testing.T) {
+		const burst = 100_000 // refills by one token a day
+		store := rltest.New(t, `
+name: short
+limits: [{rate: 1, per: 24h, burst: 100000}]
+mode: leased
+lease_ttl: 1s
+`, rltest.Running())
+		defer store.Close()
+		c := newClient(t, []string{"http://store"}, withTransport(slowTransport{store}))
+		viaClient := func(key string) (allowed bool, source string) {
+			d, err := c.Take(t.Context(), "short", key, 1)
+			if err != nil {
+				t.Error(err)
+			}
+			return d.Allowed, d.Source
+		}
+		viaNode := func(key string) (allowed bool, source string) {
+			w := httptest.NewRecorder()
+			r := httptest.NewRequest(http.MethodPost, "/v1/take", strings.NewReader(`{"policy":"short","key":"`+key+`"}`))
+			r.Header.Set("Content-Type", api.MediaJSON)
+			store.ServeHTTP(w, r)
+			var d api.Decision
+			if err := json.Unmarshal(w.Body.Bytes(), &d); err != nil || w.Code != http.StatusOK {
+				t.Errorf("got %d %s (%v), want a decision", w.Code, w.Body, err)
+			}
+			return d.Allowed, d.Source
+		}
+		for holder, take := range map[string]func(string) (bool, string){"client": viaClient, "node": viaNode} {
+			const keys = 30
+			var taken, leased atomic.Int64
+			var callers sync.WaitGroup
+			for i := range keys {
+				rng := rand.New(rand.NewPCG(seed, uint64(i)))
+				callers.Go(func() {
+					for range 60 {
+						for range 1 + rng.IntN(5)/4*rng.IntN(50) { // usually one take, sometimes a burst
+							allowed, source := take(fmt.Sprint(holder, i))
+							if !allowed {
+								t.Error("a take was denied, although the bucket is almost full")
+							}
+							taken.Add(1)
+							if source == "lease" {
+								leased.Add(1)
+							}
+						}
+						time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond)
+					}
+				})
+			}
+			callers.Wait()
+			time.Sleep(5 * time.Second)
+			left := int64(0)
+			for i := range keys {
+				s, err := c.Peek(t.Context(), "short", fmt.Sprint(holder, i))
+				if err != nil {
+					t.Fatal(err)
+				}
+				left += s.Remaining
+			}
+			if lost := keys*burst - taken.Load() - left; lost != 0 {
+				t.Errorf("%s: %d tokens were taken, and %d more are gone", holder, taken.Load(), lost)
+			}
+			if leased.Load() < taken.Load()/2 {
+				t.Errorf("%s: leases decided only %d of %d takes", holder, leased.Load(), taken.Load())
 			}
 		}
 	})

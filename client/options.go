@@ -3,7 +3,6 @@ package client
 import (
 	"crypto/tls"
 	"log/slog"
-	"net"
 	"net/http"
 	"time"
 
@@ -54,23 +53,6 @@ func WithLogger(l *slog.Logger) Option { return func(c *config) { c.logger = l }
 // is 2. The client sends more than one only if batches are large or the first runs into
 // trouble.
 func WithMaxInFlight(n int) Option { return func(c *config) { c.maxInFlight = n } }
-
-// newTransport returns a transport with enough idle connections for the batches of all shards,
-// even if one node leads them all.
-func newTransport(t *tls.Config) *http.Transport {
-	d := &net.Dialer{Timeout: attemptTimeout, KeepAlive: 15 * time.Second}
-	return &http.Transport{
-		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         d.DialContext,
-		TLSClientConfig:     t,
-		TLSHandshakeTimeout: attemptTimeout,
-		MaxIdleConnsPerHost: 128,
-		IdleConnTimeout:     90 * time.Second,
-		DisableCompression:  true,
-		WriteBufferSize:     64 << 10,
-		ReadBufferSize:      64 << 10,
-	}
-}
 
 // Clock measures the age of leases and local buckets. It never goes back. The default is the
 // machine's monotonic clock, plus the time that the machine was suspended. Package rltest has a

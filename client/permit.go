@@ -28,14 +28,14 @@ type Permit struct {
 
 // Acquire takes a permit of each concurrency limit of the policy, and charges one token to its other
 // limits. If all permits are in use, the result has Allowed false; that is not an error.
-// The options are [TTL], [RequestID] and [Inline].
+// The options are [Costs], [TTL], [RequestID], [Anonymous] and [Inline].
 //
 // With the [RequestID] of an earlier call, Acquire renews the permit of that call. It fails with
 // [ErrAlreadySettled] if the permit has ended.
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
 	hold := newHold(key)
 	began := time.Now()
-	d, extra, err := c.do(ctx, item{policy: policy, Op: api.Op{Kind: api.Acquire, Key: key, Cost: 1, Hold: hold}}, opts)
+	d, extra, err := c.doItem(ctx, item{policy: policy, Op: api.Op{Kind: api.Acquire, Key: key, Cost: 1, Hold: hold}}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 		return deniedPermitError()
 	}
 	began := time.Now()
-	_, _, err := p.c.do(ctx, item{Op: api.Op{Kind: api.Renew, Hold: &api.Hold{ID: p.id, TTL: api.Millis(ttl)}}}, nil)
+	_, _, err := p.c.doItem(ctx, item{Op: api.Op{Kind: api.Renew, Hold: &api.Hold{ID: p.id, TTL: api.Millis(ttl)}}}, nil)
 	if err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -78,16 +78,13 @@ func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	_, _, err := p.c.do(ctx, item{Op: api.Op{Kind: api.Release, Hold: &api.Hold{ID: p.id}}}, nil)
+	_, _, err := p.c.doItem(ctx, item{Op: api.Op{Kind: api.Release, Hold: &api.Hold{ID: p.id}}}, nil)
 	return err
 }
 
 func deniedPermitError() error {
 	return invalidRequest("the permit was denied, so there is nothing to renew or release")
 }
-
-// ErrPermitLost is the cause of the context of [Permit.KeepAlive] if the permit may have expired.
-var ErrPermitLost = errors.New("the permit was not renewed in time")
 
 // KeepAlive renews the permit whenever a third of its [TTL] has passed, until ctx ends, stop is
 // called, or the client is closed. Use the returned context for the work that needs the permit: it

@@ -20,48 +20,48 @@ func (c *Client) Policies(ctx context.Context) (api.PolicyList, error) {
 
 // Policy returns a policy.
 func (c *Client) Policy(ctx context.Context, name string) (api.Policy, error) {
-	return requestJSON[api.Policy](ctx, c, policyExchange(http.MethodGet, name, ""))
+	return fetchJSON[api.Policy](ctx, c, policyRequest(http.MethodGet, name, ""))
 }
 
 // PutPolicy creates or replaces a policy, and returns it with all defaults and its revision. It
 // returns once every reachable node applies the policy.
 func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOption) (api.Policy, error) {
 	p.Revision = 0 // set by the server
-	x := policyExchange(http.MethodPut, p.Name, "", opts...)
-	x.body = p
-	return c.editPolicy(ctx, x, true)
+	req := policyRequest(http.MethodPut, p.Name, "", opts...)
+	req.body = p
+	return c.editPolicy(ctx, req, true)
 }
 
 // PutPolicyYAML is like [Client.PutPolicy], for a YAML document. If it is invalid,
 // [api.Problem.Errors] lists the mistakes with their line numbers.
 func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opts ...PolicyOption) (api.Policy, error) {
-	x := policyExchange(http.MethodPut, name, "", opts...)
-	x.yaml = append([]byte{}, doc...) // not nil
-	return c.editPolicy(ctx, x, true)
+	req := policyRequest(http.MethodPut, name, "", opts...)
+	req.yaml = append([]byte{}, doc...) // not nil
+	return c.editPolicy(ctx, req, true)
 }
 
 // DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy].
 func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
-	return c.edit(ctx, policyExchange(http.MethodDelete, name, "", opts...), false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
+	return c.edit(ctx, policyRequest(http.MethodDelete, name, "", opts...), false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
 }
 
 // Revisions returns the latest changes of a policy and its overrides, newest first.
 func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, error) {
-	return requestJSON[api.RevisionList](ctx, c, policyExchange(http.MethodGet, name, "/revisions"))
+	return fetchJSON[api.RevisionList](ctx, c, policyRequest(http.MethodGet, name, "/revisions"))
 }
 
 // Revert restores a policy as it was at an earlier revision. This creates a new revision.
 // Overrides don't change.
 func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts ...PolicyOption) (api.Policy, error) {
-	x := policyExchange(http.MethodPost, name, "/revert", opts...)
-	x.body = api.RevertRequest{Revision: revision}
-	return c.editPolicy(ctx, x, false)
+	req := policyRequest(http.MethodPost, name, "/revert", opts...)
+	req.body = api.RevertRequest{Revision: revision}
+	return c.editPolicy(ctx, req, false)
 }
 
 // editPolicy is like edit, for a request whose answer is the policy.
-func (c *Client) editPolicy(ctx context.Context, x *exchange, creates bool) (stored api.Policy, err error) {
-	x.result = &stored
-	err = c.edit(ctx, x, creates, ErrRevisionConflict)
+func (c *Client) editPolicy(ctx context.Context, req *jsonRequest, creates bool) (stored api.Policy, err error) {
+	req.result = &stored
+	err = c.edit(ctx, req, creates, ErrRevisionConflict)
 	return stored, err
 }
 
@@ -74,61 +74,61 @@ func (c *Client) editPolicy(ctx context.Context, x *exchange, creates bool) (sto
 //
 // creates says whether the change may create the policy. ambiguous lists the errors that an earlier attempt
 // of the same change may have caused.
-func (c *Client) edit(ctx context.Context, x *exchange, creates bool, ambiguous ...error) error {
-	if x.ifMatch != 0 || x.err != nil {
-		maybeApplied, err := c.request(ctx, x)
+func (c *Client) edit(ctx context.Context, req *jsonRequest, creates bool, ambiguous ...error) error {
+	if req.ifMatch != 0 || req.err != nil {
+		maybeApplied, err := c.doJSON(ctx, req)
 		return orUnknown(maybeApplied, err, ambiguous...)
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var wait backoff
 	for maybeApplied := false; ; {
-		current, err := getJSON[api.Policy](ctx, c, x.policyPath)
+		current, err := getJSON[api.Policy](ctx, c, req.policyPath)
 		switch {
 		case err == nil:
-			x.ifMatch, x.ifNew = current.Revision, false
+			req.ifMatch, req.ifNew = current.Revision, false
 		case errors.Is(err, ErrUnknownPolicy):
-			x.ifMatch, x.ifNew = 0, creates
+			req.ifMatch, req.ifNew = 0, creates
 		case errors.Is(err, ErrUnauthorized):
 			// Send the change anyway, because its error names the role that it needs. No policy has
 			// this revision.
-			x.ifMatch, x.ifNew = math.MaxUint64, false
+			req.ifMatch, req.ifNew = math.MaxUint64, false
 		default:
 			return orUnknown(maybeApplied, err)
 		}
-		maybeAppliedNow, err := c.request(ctx, x)
+		maybeAppliedNow, err := c.doJSON(ctx, req)
 		maybeApplied = maybeApplied || maybeAppliedNow
 		switch {
 		case !errors.Is(err, ErrRevisionConflict):
 			return orUnknown(maybeApplied, err, ambiguous...)
 		case sleep(ctx, wait.next(0)) != nil:
-			return orUnknown(maybeApplied, newError(ErrUnavailable, withoutKind(err), c.stopReason(ctx)))
+			return orUnknown(maybeApplied, newError(ErrUnavailable, underlyingError(err), c.stopReason(ctx)))
 		}
 	}
 }
 
-// policyExchange returns a request for a policy, or for a path below it.
-func policyExchange(method, name, part string, opts ...PolicyOption) *exchange {
-	x := newExchange(method, "", opts...)
+// policyRequest returns a request for a policy, or for a path below it.
+func policyRequest(method, name, part string, opts ...PolicyOption) *jsonRequest {
+	req := newJSONRequest(method, "", opts...)
 	parts := strings.Split(name, "/")
 	for i, p := range parts {
 		isRoute := i == 1 && (p == "overrides" || p == "revisions" || p == "revert")
 		if isRoute || p == "" || p == "." || p == ".." || len(parts) > 2 {
-			x.err = newError(ErrInvalidRequest, fmt.Errorf("%.140q is not a valid policy name", name), nil)
+			req.err = newError(ErrInvalidRequest, fmt.Errorf("%.140q is not a valid policy name", name), nil)
 		}
 		parts[i] = url.PathEscape(p)
 	}
-	x.policyPath = "/v1/policies/" + strings.Join(parts, "/")
-	x.path = x.policyPath + part
-	return x
+	req.policyPath = "/v1/policies/" + strings.Join(parts, "/")
+	req.path = req.policyPath + part
+	return req
 }
 
 // Overrides returns all overrides of a policy, sorted by key. It reads them page by page, so it
 // may miss changes that are made in the meantime.
 func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, error) {
 	all := []api.Override{}
-	for x := policyExchange(http.MethodGet, policy, "/overrides"); ; {
-		page, err := requestJSON[api.OverrideList](ctx, c, x)
+	for req := policyRequest(http.MethodGet, policy, "/overrides"); ; {
+		page, err := fetchJSON[api.OverrideList](ctx, c, req)
 		if err != nil {
 			return nil, err
 		}
@@ -136,7 +136,7 @@ func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, 
 		if page.After == "" {
 			return all, nil
 		}
-		x.query.Set("after", page.After)
+		req.query.Set("after", page.After)
 	}
 }
 
@@ -144,18 +144,36 @@ func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, 
 // limits. [IfMatch] compares the policy's revision. [Reason] replaces o.Reason.
 func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override, opts ...PolicyOption) (api.Override, error) {
 	var stored api.Override
-	x := policyExchange(http.MethodPut, policy, "/overrides", opts...)
-	o.ExpiresInMS, o.Reason = 0, cmp.Or(x.query.Get("reason"), o.Reason)
-	x.query.Del("reason")
-	x.body, x.result = o, &stored
-	err := c.edit(ctx, x, false, ErrRevisionConflict)
+	req := policyRequest(http.MethodPut, policy, "/overrides", opts...)
+	o.ExpiresInMS, o.Reason = 0, cmp.Or(req.query.Get("reason"), o.Reason)
+	req.query.Del("reason")
+	req.body, req.result = o, &stored
+	err := c.edit(ctx, req, false, ErrRevisionConflict)
 	return stored, err
 }
 
 // DeleteOverride deletes the override with exactly this key or pattern. If there is none, it
 // fails with [ErrNotFound].
 func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
-	x := policyExchange(http.MethodDelete, policy, "/overrides", opts...)
-	x.query.Set("key", key)
-	return c.edit(ctx, x, false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
+	req := policyRequest(http.MethodDelete, policy, "/overrides", opts...)
+	req.query.Set("key", key)
+	return c.edit(ctx, req, false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
+}
+
+// PolicyOption is an option for changing a policy.
+type PolicyOption func(*jsonRequest)
+
+// IfMatch makes a change fail with [ErrRevisionConflict] unless the policy is at this revision.
+func IfMatch(revision uint64) PolicyOption { return func(req *jsonRequest) { req.ifMatch = revision } }
+
+// Author records in the policy's history who makes the change.
+func Author(name string) PolicyOption { return func(req *jsonRequest) { req.author = name } }
+
+// Reason records in the policy's history why the change is made.
+func Reason(text string) PolicyOption {
+	return func(req *jsonRequest) {
+		if text != "" {
+			req.query.Set("reason", text)
+		}
+	}
 }

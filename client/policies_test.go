@@ -137,7 +137,7 @@ func TestRetriedEditReportsAmbiguousErrorsAsUnknown(t *testing.T) {
 // later edits.
 func TestLateEditIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newBubbleFake(t, 2, 1)
+		f := newInMemoryFake(t, 2, 1)
 		awake := f.local["n1"]
 		var mu sync.Mutex // guards late
 		var late []*http.Request

@@ -7,9 +7,13 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
+
+// refreshTimeout is how long a refresh waits for one node before it asks the next.
+const refreshTimeout = time.Second
 
 // refresh is a request for the state of the cluster. Everyone who needs it waits for the same one.
 type refresh struct {
@@ -66,11 +70,11 @@ func (d *directory) startRefresh() *refresh {
 func (d *directory) askNodes(ctx context.Context) error {
 	var last error
 	var noResponse *noResponseError
-	var silent []string
+	var unreachable []string
 	for _, e := range d.all() {
 		var cluster api.Cluster
 		attempt, cancel := context.WithTimeout(ctx, refreshTimeout)
-		err := (&exchange{method: http.MethodGet, path: "/v1/cluster", result: &cluster}).send(attempt, d.c, e)
+		err := (&jsonRequest{method: http.MethodGet, path: "/v1/cluster", result: &cluster}).send(attempt, d.c, e)
 		cancel()
 		if err == nil {
 			err = d.update(&cluster, e.String())
@@ -82,7 +86,7 @@ func (d *directory) askNodes(ctx context.Context) error {
 			return ctx.Err()
 		}
 		if errors.As(err, &noResponse) {
-			silent = append(silent, e.String())
+			unreachable = append(unreachable, e.String())
 		}
 		// Keep the most useful error. A node's explanation beats a connection error, and a permanent
 		// error concerns only this node.
@@ -93,7 +97,7 @@ func (d *directory) askNodes(ctx context.Context) error {
 		}
 	}
 	if errors.As(last, &noResponse) {
-		noResponse.nodes = silent
+		noResponse.nodes = unreachable
 	}
 	return last
 }
@@ -116,8 +120,8 @@ func (d *directory) update(cluster *api.Cluster, from string) error {
 	if d.closed {
 		return nil
 	}
-	reachable, silent := d.updateNodes(cluster)
-	r := &routes{memory: d.c.memory, leaders: map[uint32]leader{}, silent: silent}
+	reachable, unreachable := d.updateNodes(cluster)
+	r := &routes{memory: d.c.memory, leaders: map[uint32]leader{}, unreachable: unreachable}
 	if old := d.routes.Load(); old != nil {
 		r.version, r.bySlot, r.leaders = old.version, old.bySlot, maps.Clone(old.leaders)
 	}
@@ -151,10 +155,10 @@ func (d *directory) update(cluster *api.Cluster, from string) error {
 
 // updateNodes replaces the known nodes with the seeds and the cluster's members. It returns the reachable
 // members by id, and the base URLs of the others. d.mu is held.
-func (d *directory) updateNodes(cluster *api.Cluster) (reachable map[string]*endpoint, silent []string) {
+func (d *directory) updateNodes(cluster *api.Cluster) (reachable map[string]*endpoint, unreachable []string) {
 	nodes, reachable := slices.Clone(d.seeds), map[string]*endpoint{}
 	for _, n := range cluster.Nodes {
-		e, err := d.learn(n.HTTP)
+		e, err := d.advertisedNode(n.HTTP)
 		if err != nil {
 			continue
 		}
@@ -164,11 +168,11 @@ func (d *directory) updateNodes(cluster *api.Cluster) (reachable map[string]*end
 		if n.Reachable || n.ID == cluster.NodeID {
 			reachable[n.ID] = e
 		} else {
-			silent = append(silent, e.String())
+			unreachable = append(unreachable, e.String())
 		}
 	}
 	d.nodes = nodes
-	return reachable, silent
+	return reachable, unreachable
 }
 
 // awaitRoutes returns the routes. It waits until a node has answered. If hasRule is true, a failure rule can
@@ -209,6 +213,21 @@ func (d *directory) awaitRoutes(ctx context.Context, hasRule bool) (*routes, err
 		if now := d.c.now(); !d.c.closed.Load() && now-start >= d.c.breakerDelay() {
 			d.breaker.Failure(now)
 		}
-		return nil, newError(ErrUnavailable, withoutKind(last), d.c.stopReason(ctx))
+		return nil, newError(ErrUnavailable, underlyingError(last), d.c.stopReason(ctx))
 	}
+}
+
+// admit is like sender.admit, for the time before the client knows the cluster.
+func (d *directory) admit(ctx context.Context) error {
+	if !d.breaker.IsOpen() {
+		return nil
+	}
+	if stale := d.breaker.IsStale(d.c.now()); d.breaker.Allow(d.c.now()) {
+		if r := d.startRefresh(); stale && r != nil && awaitProbe(ctx, &d.breaker, r.done) {
+			return nil
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return newError(ErrUnavailable, underlyingError(d.lastErr), errNoNode)
 }

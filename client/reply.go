@@ -13,7 +13,14 @@ import (
 func (s *sender) handleReply(ctx context.Context, b *batch, r *api.Reply) step {
 	if r.N != len(b.items) {
 		b.recordError(errors.New("the reply does not fit the batch"))
-		return findLeader
+		return stepFindLeader
+	}
+	s.c.memory.learnPolicies(r.Sets)
+	for _, set := range r.Sets {
+		for i := range set.Limits {
+			l := &set.Limits[i]
+			l.Name, l.Unit = unique.Make(l.Name).Value(), unique.Make(l.Unit).Value() // because the reply's buffer is reused
+		}
 	}
 	retry := s.deliverResults(b, r)
 	if len(retry.indexes) < len(b.items) {
@@ -25,19 +32,19 @@ func (s *sender) handleReply(ctx context.Context, b *batch, r *api.Reply) step {
 		s.replaceSession(b)
 	}
 	if len(retry.indexes) == 0 {
-		return done
+		return stepDone
 	}
 	b.recordError(retry.lastErr)
 	if retry.maybeApplied { // the store must see the same sequence number again
 		b.keepOnly(retry.indexes)
-		return findLeader
+		return stepFindLeader
 	}
 	items := make([]item, len(retry.indexes))
 	for i, index := range retry.indexes {
 		items[i] = b.items[index]
 	}
 	s.requeue(ctx, items, api.AsProblem(retry.lastErr))
-	return done
+	return stepDone
 }
 
 // retryList holds the items of a batch that got no final result.
@@ -69,7 +76,6 @@ func (l *retryList) triage(b *batch, i int, p *api.Problem) error {
 func (s *sender) deliverResults(b *batch, r *api.Reply) (retry retryList) {
 	retry.maybeApplied = b.progress == outcomeUnknown && !r.Replayed // a replayed reply is final
 	var (
-		d         = newDecoder(s.c.memory, r.Sets)
 		res       api.Result
 		malformed error
 		locked    *call // consecutive items often share a call, so keep it locked
@@ -99,7 +105,7 @@ func (s *sender) deliverResults(b *batch, r *api.Reply) (retry retryList) {
 			locked.mu.Lock()
 		}
 		if !locked.failed {
-			d.setResult(it, &res, err)
+			s.c.setResult(it, r.Sets, &res, err)
 			locked.markAnswered(it.index)
 		}
 	}
@@ -109,70 +115,15 @@ func (s *sender) deliverResults(b *batch, r *api.Reply) (retry retryList) {
 	return retry
 }
 
-// decoder converts the results of a reply.
-type decoder struct {
-	sets   []api.SetInfo
-	memory *memory
-}
-
-func newDecoder(m *memory, sets []api.SetInfo) decoder {
-	m.learnPolicies(sets)
-	for _, set := range sets {
-		for i := range set.Limits {
-			l := &set.Limits[i]
-			l.Name, l.Unit = unique.Make(l.Name).Value(), unique.Make(l.Unit).Value() // because the reply's buffer is reused
-		}
-	}
-	return decoder{sets: sets, memory: m}
-}
-
-// fillState sets all fields of s that describe the policy's limits and mode.
-func (d *decoder) fillState(r *api.Result, peek bool, s *State) {
-	set := &d.sets[r.Set]
-	s.setLimit(limitState(&set.Limits[r.Binding], r.Limits[r.Binding]))
-	s.Mode, s.Source = set.ModeName(), api.SourceStore
-	if set.Source == api.FromOverflow {
-		s.Source = api.SourceOverflow
-	}
-	s.PolicyRevision = set.Revision
-	if len(r.Limits) == 1 && !peek {
-		return
-	}
-	s.Limits = make([]LimitState, len(r.Limits))
-	for i, v := range r.Limits {
-		s.Limits[i] = limitState(&set.Limits[i], v)
-	}
-}
-
-// setLimit sets the fields that describe the tightest limit.
-func (s *State) setLimit(l LimitState) {
-	s.LimitName, s.Limit, s.Remaining = l.Name, l.Limit, l.Remaining
-	s.RetryAfter, s.ResetAfter, s.Window = l.RetryAfter, l.ResetAfter, l.Window
-}
-
-func limitState(l *api.LimitInfo, v api.LimitValues) LimitState {
-	return LimitState{
-		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining,
-		RetryAfter: micros(v.RetryAfter), ResetAfter: micros(v.ResetAfter), Window: l.Window(),
-	}
-}
-
-func micros(us uint64) time.Duration {
-	const longest = uint64(1<<63-1) / uint64(time.Microsecond)
-	return time.Duration(min(us, longest)) * time.Microsecond
-}
-
 // setResult sets the result of an item, or its error. The lock of the item's call is held.
-func (d *decoder) setResult(it *item, r *api.Result, err error) {
+func (c *Client) setResult(it *item, sets []api.SetInfo, r *api.Result, err error) {
 	cl := it.call
-	if cl.request != nil {
-		var set *api.SetInfo
-		if !r.Status.Bare() {
-			set = &d.sets[r.Set]
-		}
-		if r.Code != api.SessionStale {
-			cl.request.Result(it.index, set, r)
-		}
+	var set *api.SetInfo
+	if !r.Status.Bare() {
+		set = &sets[r.Set]
+	}
+	if cl.request != nil && r.Code != api.SessionStale {
+		cl.request.Result(it.index, set, r)
 	}
 	cl.results[it.index].Err = err
 	if err != nil || cl.request != nil {
@@ -187,22 +138,54 @@ func (d *decoder) setResult(it *item, r *api.Result, err error) {
 		out.Policy = it.policy
 	}
 	if r.Hold != nil {
-		cl.hold = *r.Hold
+		cl.extra.hold = *r.Hold
 	}
 	if it.Kind == api.Refund || it.Kind == api.Reset {
-		d.memory.forgetDenial(it)
+		if e := c.memory.Get(it.policy, it.Key); e != nil && !it.inline {
+			e.ForgetDenial()
+		}
 	}
-	if r.Status.Bare() {
+	if set == nil {
 		return
 	}
-	set := &d.sets[r.Set]
 	out.Allowed = r.Allowed(set) && (r.Status != api.StatusState || it.Kind == api.Peek)
 	out.Wait, out.Shadowed = micros(r.Wait), r.Shadowed
-	d.fillState(r, it.Kind == api.Peek, &out.State)
-	d.memory.learn(it, set, r)
+	out.State.fill(set, r, it.Kind == api.Peek)
+	c.memory.learn(it, set, r)
 	if it.Kind == api.Take {
 		out.Source = set.SourceName()
 		return
 	}
-	cl.refunded = r.Refunded
+	cl.extra.refunded = r.Refunded
+}
+
+// fill sets all fields of s that describe the policy's limits and mode.
+func (s *State) fill(set *api.SetInfo, r *api.Result, peek bool) {
+	tightest := limitState(&set.Limits[r.Binding], r.Limits[r.Binding])
+	s.LimitName, s.Limit, s.Remaining = tightest.Name, tightest.Limit, tightest.Remaining
+	s.RetryAfter, s.ResetAfter, s.Window = tightest.RetryAfter, tightest.ResetAfter, tightest.Window
+	s.Mode, s.Source = set.ModeName(), api.SourceStore
+	if set.Source == api.FromOverflow {
+		s.Source = api.SourceOverflow
+	}
+	s.PolicyRevision = set.Revision
+	if len(r.Limits) == 1 && !peek {
+		return
+	}
+	s.Limits = make([]LimitState, len(r.Limits))
+	for i, v := range r.Limits {
+		s.Limits[i] = limitState(&set.Limits[i], v)
+	}
+}
+
+func limitState(l *api.LimitInfo, v api.LimitValues) LimitState {
+	return LimitState{
+		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining,
+		RetryAfter: micros(v.RetryAfter), ResetAfter: micros(v.ResetAfter), Window: l.Window(),
+	}
+}
+
+func micros(us uint64) time.Duration {
+	const longest = uint64(1<<63-1) / uint64(time.Microsecond)
+	return time.Duration(min(us, longest)) * time.Microsecond
 }

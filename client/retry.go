@@ -4,58 +4,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
 
-const (
-	// minBackoff is short, because a new leader is often ready at once.
-	minBackoff = 5 * time.Millisecond
-	maxBackoff = 250 * time.Millisecond
-	// maxRedirects is how many redirects in a row are followed without backing off.
-	maxRedirects = 3
-)
-
-// backoff computes exponentially growing delays between attempts. They are jittered, so that clients don't
-// all retry at once.
-type backoff struct{ last time.Duration }
-
-// next returns the next wait. It is at least minWait.
-func (b *backoff) next(minWait time.Duration) time.Duration {
-	b.last = min(max(2*b.last, minBackoff), maxBackoff)
-	d := b.last/2 + rand.N(b.last/2+1)
-	if minWait > 0 {
-		d = max(d, minWait+rand.N(minWait/4+1))
-	}
-	return d
-}
-
-// sleep waits for d, or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+// maxRedirects is how many redirects in a row are followed without backing off.
+const maxRedirects = 3
 
 // step is what to do after an attempt.
 type step int
 
 const (
-	done       step = iota // all callers have their answers
-	redirect               // try again at once, at the leader that the node has named
-	findLeader             // refresh the directory, then try again
-	retryLater             // wait, then try again
+	stepDone       step = iota // all callers have their answers
+	stepRedirect               // try again at once, at the leader that the node has named
+	stepFindLeader             // refresh the directory, then try again
+	stepRetryLater             // wait, then try again
 )
 
-// deliver sends a batch until every caller has an answer or has left.
-func (s *sender) deliver(ctx context.Context, b *batch) {
+// sendBatch sends a batch until every caller has an answer or has left.
+func (s *sender) sendBatch(ctx context.Context, b *batch) {
 	var wait backoff
 	redirects := 0
 	for {
@@ -71,26 +39,26 @@ func (s *sender) deliver(ctx context.Context, b *batch) {
 		r := a.post(ctx, s.c, to)
 		next, minWait := s.handle(ctx, to, a, r)
 		r.free()
-		if next == done {
+		if next == stepDone {
 			return
 		}
 		if ctx.Err() != nil {
 			continue
 		}
-		if next == redirect && redirects == maxRedirects {
-			next = findLeader
+		if next == stepRedirect && redirects == maxRedirects {
+			next = stepFindLeader
 		}
-		if next == findLeader {
+		if next == stepFindLeader {
 			s.c.dir.refresh(ctx)
 			if s.hasMoved(b) {
 				s.reroute(ctx, b)
 				return
 			}
 			if redirects < maxRedirects && s.c.dir.target(s.shard) != to {
-				next = redirect
+				next = stepRedirect
 			}
 		}
-		if next == redirect {
+		if next == stepRedirect {
 			redirects++
 			continue
 		}
@@ -186,7 +154,7 @@ func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response)
 	switch {
 	case errors.Is(r.err, errStopped) || r.err != nil && ctx.Err() != nil:
 		a.end(false, nil)
-		return findLeader, 0
+		return stepFindLeader, 0
 	case r.err != nil:
 		err := r.err
 		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
@@ -195,7 +163,7 @@ func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response)
 		}
 		a.end(false, err)
 		s.c.dir.markUnhealthy(to.node, r.err)
-		return findLeader, 0
+		return stepFindLeader, 0
 	case r.problem != nil:
 		return s.handleProblem(ctx, to, a, r.problem)
 	}
@@ -217,20 +185,20 @@ func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *ap
 	}
 	switch {
 	case !notApplied:
-		return findLeader, 0
+		return stepFindLeader, 0
 	case p.Code == api.NotLeader:
 		sameShard := p.Shard == nil || *p.Shard == s.shard
 		slotMapCurrent := p.SlotMapVersion <= s.c.dir.routes.Load().version
 		if sameShard && slotMapCurrent && s.c.dir.setLeader(s.shard, p.Leader) && s.c.dir.target(s.shard) != to {
-			return redirect, 0
+			return stepRedirect, 0
 		}
-		return findLeader, 0
+		return stepFindLeader, 0
 	case p.Code == api.NoLeader, p.Code == api.Draining:
 		// Ignore Retry-After. It has whole seconds, and there is often a new leader sooner.
 		s.c.dir.clearLeader(s.shard)
-		return findLeader, 0
+		return stepFindLeader, 0
 	case p.Retryable:
-		return retryLater, p.RetryAfter
+		return stepRetryLater, p.RetryAfter
 	}
 	if p.Code == api.SessionStale {
 		s.replaceSession(b)
@@ -245,7 +213,7 @@ func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *ap
 	default:
 		failAll(b.items, problemError(p))
 	}
-	return done, 0
+	return stepDone, 0
 }
 
 // applyTimeout applies the client's timeout to waiting takes whose policy has turned out to have a failure
@@ -263,13 +231,4 @@ func (s *sender) applyTimeout(b *batch) {
 	}
 	s.mu.Unlock()
 	s.c.calls.watch(deadline)
-}
-
-// replaceSession starts a new session, unless another worker has already replaced b's session.
-func (s *sender) replaceSession(b *batch) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.session == b.session.ID {
-		s.newSession()
-	}
 }

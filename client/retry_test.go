@@ -56,7 +56,7 @@ func TestLostReplyIsNotChargedTwice(t *testing.T) {
 
 func TestRetriesAfterNotApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newBubbleFake(t, 2, 1)
+		f := newInMemoryFake(t, 2, 1)
 		c := f.client(t)
 		for _, code := range []api.Code{api.Overloaded, api.Draining, api.NoLeader, api.NotLeader, api.TooManyRequests} {
 			var attempts atomic.Int32
@@ -76,7 +76,7 @@ func TestRetriesAfterNotApplied(t *testing.T) {
 
 func TestRetryAfterIsObeyed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newBubbleFake(t, 2, 1)
+		f := newInMemoryFake(t, 2, 1)
 		c := f.client(t)
 		var attempts atomic.Int32
 		f.inject(func(int, *api.Batch) *fault {
@@ -236,7 +236,7 @@ func TestStaleSessionAfterALostReplyLeavesTheOutcomeUnknown(t *testing.T) {
 
 func TestRefusedOperationsBackOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newBubbleFake(t, 1, 1)
+		f := newInMemoryFake(t, 1, 1)
 		f.full = true
 		if _, err := f.client(t, client.WithTimeout(time.Second)).Take(t.Context(), "api", "k", 1); !errors.Is(err, client.ErrUnavailable) {
 			t.Errorf("got %v, want ErrUnavailable", err)

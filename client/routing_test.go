@@ -169,12 +169,3 @@ func TestMovedBatchWithUnknownOutcomeFails(t *testing.T) {
 		t.Errorf("charged %d, want 2", n)
 	}
 }
-
-func TestClusterListsAllNodes(t *testing.T) {
-	c := newFake(t, 2, 1).client(t)
-	ctx := longDeadline(t)
-	cluster, err := c.Cluster(ctx)
-	if err != nil || len(cluster.Nodes) != 2 {
-		t.Errorf("got %+v, %v; want 2 nodes", cluster, err)
-	}
-}

@@ -20,10 +20,12 @@ const (
 	maxRetryTime = 60 * time.Second
 )
 
-// sender sends the operations of one shard, in batches.
+// sender sends the operations of one shard. JSON requests use failover.go instead.
 //
-// Callers append to the queue. Workers take batches from it and send them. A worker is a goroutine
-// that starts when there is something to send and ends when the queue is empty.
+// A call has one item per operation. The sender groups items into batches, and queues them. A worker is a
+// goroutine that sends each batch in one or more attempts, until the queue is empty.
+//
+// Lock order: sender.mu, then call.mu.
 type sender struct {
 	c     *Client
 	shard uint32
@@ -92,9 +94,7 @@ func (s *sender) push(items []item) error {
 			b.bytes += items[i].size()
 			b.waiting++
 		}
-		if d := cl.deadline.Load(); d != 0 && (deadline == 0 || d < deadline) {
-			deadline = d
-		}
+		deadline = earliest(deadline, cl.deadline.Load())
 		cl.mu.Unlock()
 	}
 	if b.waiting == 0 { // it is new, and all its calls have failed
@@ -151,7 +151,7 @@ func (s *sender) work() {
 		s.startWorker() // for the rest of the queue
 		s.mu.Unlock()
 
-		s.deliver(ctx, b)
+		s.sendBatch(ctx, b)
 
 		cancel()
 		// Let other goroutines run first, so that their takes get into the next batch. Above all,
@@ -164,21 +164,6 @@ func (s *sender) work() {
 	}
 	s.workers--
 	s.mu.Unlock()
-}
-
-// overdue appends the calls whose deadline has passed to due. It returns the earliest deadline among
-// next and the other calls.
-func (s *sender) overdue(now int64, due []*call, next int64) ([]*call, int64) {
-	for _, cl := range s.waitingCalls() {
-		switch d := cl.deadline.Load(); {
-		case d == 0:
-		case d <= now:
-			due = append(due, cl)
-		case next == 0 || d < next:
-			next = d
-		}
-	}
-	return due, next
 }
 
 // close stops the sender, and returns the calls that still wait.
@@ -201,4 +186,13 @@ func (s *sender) waitingCalls() (waiting []*call) {
 		}
 	}
 	return waiting
+}
+
+// replaceSession starts a new session, unless another worker has already replaced b's session.
+func (s *sender) replaceSession(b *batch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.session == b.session.ID {
+		s.newSession()
+	}
 }

@@ -20,9 +20,8 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if c.closed.Load() {
 		return errClientClosed
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := c.untilClosed(context.WithCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(c.ctx, cancel)()
 	var err error
 	for _, e := range c.dir.all() {
 		var begun bool
@@ -39,22 +38,12 @@ func (c *Client) saveSnapshot(ctx context.Context, from *endpoint, w io.Writer) 
 	defer cancel()
 	watchdog := time.AfterFunc(snapshotIdleTimeout, cancel)
 	defer watchdog.Stop()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from.base.JoinPath("/v1/snapshot").String(), nil)
+	stream, err := c.openStream(ctx, from.base.JoinPath("/v1/snapshot"), api.MediaSnapshot, nil)
 	if err != nil {
-		return false, newError(ErrInvalidRequest, err, nil)
+		return false, err
 	}
-	resp, err := c.roundTrip(req)
-	if err != nil {
-		return false, newError(ErrUnavailable, err, nil)
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return false, readError(resp)
-	}
-	if media := resp.Header.Get("Content-Type"); media != api.MediaSnapshot {
-		return false, newError(ErrInvalidRequest, &notANodeError{req.URL.Redacted(), fmt.Errorf("the response is %q", media)}, nil)
-	}
-	body := &watchedReader{r: resp.Body, watchdog: watchdog}
+	defer stream.Close()
+	body := &watchedReader{r: stream, watchdog: watchdog}
 	_, err = io.Copy(w, body)
 	if body.err != nil {
 		return true, newError(ErrUnavailable, fmt.Errorf("the snapshot is incomplete: %w", body.err), nil)
@@ -85,16 +74,15 @@ func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt, size
 	if c.closed.Load() {
 		return restored, errClientClosed
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := c.untilClosed(context.WithCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(c.ctx, cancel)()
-	x := newExchange(http.MethodPut, "/v1/snapshot")
-	x.result, x.snapshot, x.size = &restored, snapshot, size
+	req := newJSONRequest(http.MethodPut, "/v1/snapshot")
+	req.result, req.snapshot, req.size = &restored, snapshot, size
 	if force {
-		x.query.Set("force", "true")
+		req.query.Set("force", "true")
 	}
 	for _, e := range c.dir.all() {
-		if err = x.send(ctx, c, e); !errors.Is(err, ErrUnavailable) {
+		if err = req.send(ctx, c, e); !errors.Is(err, ErrUnavailable) {
 			return restored, err
 		}
 	}

@@ -1,27 +1,33 @@
 package client
 
 import (
-	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
 
 // Decide implements [api.Store], for adapters such as rlstore ratelimit. Applications use [Client.TakeBatch].
 func (c *Client) Decide(ctx context.Context, calls []api.Call) []api.Answer {
-	items := make([]item, len(calls))
+	requests := make([]Request, len(calls))
 	for i, call := range calls {
-		call.Cost = cmp.Or(call.Cost, 1)
-		items[i] = item{policy: call.Policy, Op: call.Op}
+		requests[i] = Request{
+			kind: call.Kind, Policy: call.Policy, Key: call.Key, Cost: call.Cost, RequestID: call.RequestID,
+			MaxWait: time.Duration(call.MaxWait) * time.Millisecond, Overdraw: call.Overdraw,
+		}
+		if call.Costs != "" {
+			requests[i].Costs = maps.Collect(call.Costs.All())
+		}
 	}
 	var results []BatchResult
 	var err error
 	if len(calls) == 1 && api.IsExternal(calls[0].Policy) { // the usual case, and much cheaper than a batch
-		d, _, err := c.do(ctx, items[0], nil)
+		d, _, err := c.doItem(ctx, requests[0].item(), nil)
 		results = []BatchResult{{d, err}}
 	} else {
-		results, err = c.doItems(ctx, items, batchConfig{})
+		results, err = c.TakeBatch(ctx, requests)
 	}
 	answers := slices.Repeat([]api.Answer{{Err: err}}, len(calls))
 	for i, r := range results {

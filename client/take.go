@@ -24,7 +24,7 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 		decided, err = c.memory.take(ctx, it.policy, key, cost, &d)
 	}
 	if !decided || err == nil && !d.Allowed && it.MaxWait > 0 { // only the store can reserve tokens
-		d, _, err = c.do(ctx, it, nil)
+		d, _, err = c.doItem(ctx, it, nil)
 	}
 	if err != nil && c.memory.applyRule(ctx, &it, err, &d) {
 		return d, nil
@@ -35,17 +35,17 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 // Peek returns the state of a bucket without changing it. It includes every take that was
 // decided before the call.
 func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOption) (State, error) {
-	d, _, err := c.do(ctx, item{policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}, opts)
+	d, _, err := c.doItem(ctx, item{policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}, opts)
 	return d.State, err
 }
 
 // Explain returns whether a take would be allowed now, and why. It changes nothing. The only useful option is
 // [Anonymous].
 func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (api.Explanation, error) {
-	x := newExchange(http.MethodPost, "/v1/explain")
+	req := newJSONRequest(http.MethodPost, "/v1/explain")
 	name, anonymous := api.CutAnonymous(applyOptions(item{policy: policy}, opts).policy)
-	x.body, x.readOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
-	return requestJSON[api.Explanation](ctx, c, x)
+	req.body, req.readOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
+	return fetchJSON[api.Explanation](ctx, c, req)
 }
 
 // Refund returns the tokens of an allowed take. For any other decision it does nothing. A
@@ -67,25 +67,25 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 	if d.inline != "" {
 		it.policy, it.inline = d.inline, true
 	}
-	_, _, err := c.do(ctx, it, nil)
+	_, _, err := c.doItem(ctx, it, nil)
 	return err
 }
 
 // RefundN returns cost tokens to key. Two calls refund twice, unless they share a [RequestID].
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (RefundResult, error) {
 	it := item{policy: policy, Op: api.Op{Kind: api.Refund, Key: key, Cost: cost}}
-	d, extra, err := c.do(ctx, it, opts)
+	d, extra, err := c.doItem(ctx, it, opts)
 	return RefundResult{State: d.State, Refunded: extra.refunded, Duplicate: d.Duplicate}, err
 }
 
 // Reset makes a bucket full again.
 func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOption) error {
-	_, _, err := c.do(ctx, item{policy: policy, Op: api.Op{Kind: api.Reset, Key: key}}, opts)
+	_, _, err := c.doItem(ctx, item{policy: policy, Op: api.Op{Kind: api.Reset, Key: key}}, opts)
 	return err
 }
 
-// do sends one item to the store and waits for the answer.
-func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision, extra details, err error) {
+// doItem sends one item to the store and waits for the answer.
+func (c *Client) doItem(ctx context.Context, it item, opts []TakeOption) (d Decision, extra extraResults, err error) {
 	if len(opts) > 0 {
 		it = applyOptions(it, opts)
 	}
@@ -118,7 +118,7 @@ func (c *Client) do(ctx context.Context, it item, opts []TakeOption) (d Decision
 		return d, extra, err
 	}
 	cl.wait(ctx)
-	d, extra, err = cl.results[0].Decision, cl.details, cl.results[0].Err
+	d, extra, err = cl.results[0].Decision, cl.extra, cl.results[0].Err
 	c.calls.recycle(cl)
 	return d, extra, err
 }

@@ -26,27 +26,17 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	if cfg.atomic && len(requests) > api.MaxBatch {
 		return nil, invalidRequest("an atomic batch has at most %d requests", api.MaxBatch)
 	}
-	items := slices.Grow(newItems(), len(requests))
-	for i := range requests {
-		items = append(items, requests[i].item())
-	}
-	defer freeItems(items)
-	return c.doItems(ctx, items, cfg)
-}
-
-// doItems decides any number of items, in as many batches as they need.
-func (c *Client) doItems(ctx context.Context, items []item, cfg batchConfig) ([]BatchResult, error) {
-	if cfg.atomic || countFitting(items) == len(items) {
-		return c.doBatch(ctx, items, cfg)
+	if cfg.atomic || countFitting(requests) == len(requests) {
+		return c.takeBatch(ctx, requests, cfg)
 	}
 	// All parts share one timeout.
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	results := make([]BatchResult, 0, len(items))
-	for len(items) > 0 {
-		part := items[:countFitting(items)]
-		items = items[len(part):]
-		rs, err := c.doBatch(ctx, part, cfg)
+	results := make([]BatchResult, 0, len(requests))
+	for len(requests) > 0 {
+		part := requests[:countFitting(requests)]
+		requests = requests[len(part):]
+		rs, err := c.takeBatch(ctx, part, cfg)
 		if err != nil && len(results) == 0 {
 			return nil, err
 		}
@@ -58,21 +48,22 @@ func (c *Client) doItems(ctx context.Context, items []item, cfg batchConfig) ([]
 	return results, nil
 }
 
-// countFitting returns how many of the items fit in one batch.
-func countFitting(items []item) int {
+// countFitting returns how many of the requests fit in one batch.
+func countFitting(requests []Request) int {
 	size := 0
-	for i := range items {
-		size += items[i].size()
+	for i := range requests {
+		r := &requests[i]
+		size += len(r.Key) + len(r.RequestID) + 16 + 64*(len(r.Limits)+len(r.Costs))
 		if i == api.MaxBatch || i > 0 && size > maxBatchBytes {
 			return i
 		}
 	}
-	return len(items)
+	return len(requests)
 }
 
-// doBatch is like doItems, for items that fit in one batch.
-func (c *Client) doBatch(ctx context.Context, items []item, cfg batchConfig) ([]BatchResult, error) {
-	if len(items) == 0 {
+// takeBatch is like TakeBatch, for requests that fit in one batch.
+func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchConfig) ([]BatchResult, error) {
+	if len(requests) == 0 {
 		return nil, nil
 	}
 	if err := ctx.Err(); err != nil {
@@ -81,26 +72,26 @@ func (c *Client) doBatch(ctx context.Context, items []item, cfg batchConfig) ([]
 	if c.closed.Load() {
 		return nil, errClientClosed
 	}
-	cl := c.calls.new(ctx, len(items))
+	cl := c.calls.new(ctx, len(requests))
 	if cfg.atomic {
-		results, err := c.dispatch(ctx, cl, items, cfg)
+		results, err := c.dispatch(ctx, cl, requests, cfg)
 		if err == nil && errors.Is(results[0].Err, ErrCrossShard) { // it concerns the whole batch
 			return nil, results[0].Err
 		}
 		return results, err
 	}
-	if c.memory.takeAll(items, cl) {
+	if c.memory.takeAll(requests, cl) {
 		return cl.results, nil
 	}
 	bounded, cancel := c.withTimeout(ctx)
 	defer cancel()
-	results, err := c.dispatch(ctx, cl, items, cfg)
-	return c.memory.applyRules(bounded, items, cl, results, err)
+	results, err := c.dispatch(ctx, cl, requests, cfg)
+	return c.memory.applyRules(bounded, requests, cl, results, err)
 }
 
-// dispatch sends the items that have no answer in cl yet to the store.
-func (c *Client) dispatch(ctx context.Context, cl *call, items []item, cfg batchConfig) (results []BatchResult, err error) {
-	traceparent, end := c.trace(ctx, "batch", items[0].policy)
+// dispatch sends the requests that have no answer in cl yet to the store.
+func (c *Client) dispatch(ctx context.Context, cl *call, requests []Request, cfg batchConfig) (results []BatchResult, err error) {
+	traceparent, end := c.trace(ctx, "batch", requests[0].Policy)
 	defer func() {
 		failed := err
 		for i := 0; i < len(results) && failed == nil && traceparent != ""; i++ {
@@ -113,7 +104,7 @@ func (c *Client) dispatch(ctx context.Context, cl *call, items []item, cfg batch
 	if err != nil {
 		return nil, err
 	}
-	parts, err := c.splitByShard(r, cl, items, cfg)
+	parts, err := c.splitByShard(r, cl, requests, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -132,15 +123,15 @@ func (c *Client) dispatch(ctx context.Context, cl *call, items []item, cfg batch
 	return cl.results, nil
 }
 
-// splitByShard groups the unanswered items of a call by shard. Invalid ones get their error as a result.
-func (c *Client) splitByShard(r *routes, cl *call, items []item, cfg batchConfig) ([]shardPart, error) {
+// splitByShard groups the unanswered requests of a call by shard. Invalid ones get their error as a result.
+func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batchConfig) ([]shardPart, error) {
 	parts := make([]shardPart, 0, 8)
 	at := 0 // index of the last part used
-	for i := range items {
+	for i := range requests {
 		if cl.states[i].answered {
 			continue
 		}
-		it := items[i]
+		it := requests[i].item()
 		it.call, it.index, it.atomic = cl, i, cfg.atomic
 		if !cfg.atomic && cl.deadline.Load() == 0 && c.memory.hasRule(it.policy) {
 			cl.deadline.Store(c.now() + int64(c.timeout))
@@ -175,15 +166,26 @@ func (c *Client) splitByShard(r *routes, cl *call, items []item, cfg batchConfig
 	return parts, nil
 }
 
+// policy returns the policy name to send, which differs for anonymous requests.
+func (r *Request) policy() string {
+	if r.Anonymous {
+		return api.Anonymous(r.Policy)
+	}
+	return r.Policy
+}
+
+// isPlainTake reports whether r can be decided from memory. It avoids the cost of building an item.
+func (r *Request) isPlainTake() bool {
+	return r.kind == api.Take && r.Cost >= 0 &&
+		r.RequestID == "" && r.MaxWait == 0 && !r.Overdraw && r.Costs == nil && r.Limits == nil
+}
+
 // item returns the operation for a request.
 func (r *Request) item() item {
-	it := item{policy: r.Policy, Op: api.Op{
-		Kind: api.Take, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: api.NewCosts(r.Costs),
+	it := item{policy: r.policy(), Op: api.Op{
+		Kind: r.kind, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: api.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
 	}}
-	if r.Anonymous {
-		it.policy = api.Anonymous(r.Policy)
-	}
 	if r.Limits != nil {
 		it.setInline(r.Limits)
 	}

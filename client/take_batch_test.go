@@ -92,7 +92,7 @@ func TestCrossShardAtomicBatchBacksOffWhileConnectionsAreRefused(t *testing.T) {
 		const maxAttempts = 20 // in one second
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		f := newBubbleFake(t, 1, 2)
+		f := newInMemoryFake(t, 1, 2)
 		var attempts atomic.Int32
 		refuseBatches := roundTripper(func(r *http.Request) (*http.Response, error) {
 			if r.Method == http.MethodGet {

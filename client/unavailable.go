@@ -86,7 +86,7 @@ func (m *memory) applyRule(ctx context.Context, it *item, err error, d *Decision
 
 // applyRules applies failure rules to the failed requests of a batch. If err is not nil, every request
 // that was not decided from memory has failed.
-func (m *memory) applyRules(ctx context.Context, items []item, cl *call, results []BatchResult, err error) ([]BatchResult, error) {
+func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call, results []BatchResult, err error) ([]BatchResult, error) {
 	decided := err == nil
 	if err != nil {
 		results = cl.results
@@ -99,7 +99,7 @@ func (m *memory) applyRules(ctx context.Context, items []item, cl *call, results
 		}
 	}
 	for i := range results {
-		if res := &results[i]; res.Err != nil && m.applyRule(ctx, &items[i], res.Err, &res.Decision) {
+		if res := &results[i]; res.Err != nil && m.applyRule(ctx, new(requests[i].item()), res.Err, &res.Decision) {
 			res.Err, decided = nil, true
 		}
 	}

@@ -68,7 +68,7 @@ func TestBreakerFailsCallsAtOnce(t *testing.T) {
 // The client can't learn a new policy if no node answers. It must not keep trying in each call.
 func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newBubbleFake(t, 3, 1)
+		f := newInMemoryFake(t, 3, 1)
 		const timeout = 5 * time.Second
 		c := f.client(t, client.WithTimeout(timeout))
 		defer c.Close()
@@ -175,7 +175,7 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 				Limits: []api.LimitInfo{{Name: "only", Rate: 1, Per: int64(time.Hour), Burst: 2}}}
 		}
 		told := []api.SetInfo{set("local", 7, api.FailLocal), set("closed", 8, api.FailClosed), set("local", 6, api.FailOpen), set("closed", 5, api.FailOpen)}
-		f := newBubbleFake(t, 3, 1)
+		f := newInMemoryFake(t, 3, 1)
 		f.inject(func(int, *api.Batch) *fault {
 			p := api.NewProblem(api.NoLeader, "nobody leads")
 			for i := range told { // the older revisions come from a node that lags

@@ -31,8 +31,10 @@ func (u upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
+type budget struct{ tokens, slots int64 }
+
 // newTransport estimates 600 tokens out of 1000. left returns the tokens and slots that remain.
-func newTransport(t *testing.T, base http.RoundTripper) (_ *Transport, left func() string) {
+func newTransport(t *testing.T, base http.RoundTripper) (_ *Transport, left func() budget) {
 	c := rltest.New(t, "{name: p, limits: [{name: tokens, algorithm: fixed_window, rate: 1000, per: month}, {algorithm: concurrency, max: 1}]}", rltest.Running()).Client()
 	relay := func(w io.Writer, resp *http.Response) (Costs, error) {
 		var n int64
@@ -40,13 +42,13 @@ func newTransport(t *testing.T, base http.RoundTripper) (_ *Transport, left func
 		return Costs{"tokens": n}, err
 	}
 	transport := &Transport{Client: c, Base: base, Price: func(*http.Request) (Charge, error) { return Charge{"p", "k", Costs{"tokens": 600}, relay}, nil }}
-	return transport, func() string {
+	return transport, func() budget {
 		transport.Wait()
 		s, err := c.Peek(t.Context(), "p", "k")
 		if err != nil {
 			t.Fatal(err)
 		}
-		return fmt.Sprint(s.Limits[0].Remaining, s.Limits[1].Remaining)
+		return budget{s.Limits[0].Remaining, s.Limits[1].Remaining}
 	}
 }
 
@@ -54,43 +56,51 @@ func TestEveryRequestIsSettled(t *testing.T) {
 	for name, c := range map[string]struct {
 		upstream
 		patience time.Duration
-		want     string
+		want     budget
 	}{
-		"longer than the TTL":               {upstream{200, 5 * time.Minute}, time.Hour, "970 1"},
-		"rejected":                          {upstream{500, 0}, time.Hour, "1000 1"},
-		"caller has already left":           {upstream{200, time.Second}, 0, "1000 1"},
-		"caller hangs up":                   {upstream{200, 30 * time.Second}, time.Second, "970 1"},
-		"usage is too late after a hang-up": {upstream{200, 32 * time.Second}, time.Second, "400 1"},
+		"longer than the TTL":               {upstream{200, 5 * time.Minute}, time.Hour, budget{970, 1}},
+		"rejected":                          {upstream{500, 0}, time.Hour, budget{1000, 1}},
+		"caller has already left":           {upstream{200, time.Second}, 0, budget{1000, 1}},
+		"caller hangs up":                   {upstream{200, 30 * time.Second}, time.Second, budget{970, 1}},
+		"usage is too late after a hang-up": {upstream{200, 32 * time.Second}, time.Second, budget{400, 1}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			transport, left := newTransport(t, c.upstream)
-			ctx, cancel := context.WithTimeout(t.Context(), c.patience)
-			defer cancel()
-			resp, err := transport.RoundTrip(httptest.NewRequestWithContext(ctx, "GET", "/", nil))
-			if err == nil {
-				resp.Body.Close()
-			}
-			if got := left(); got != c.want || errors.Is(err, context.DeadlineExceeded) != (c.patience < c.delay) {
-				t.Errorf("%s: %s are left, want %s (%v)", name, got, c.want, err)
-			}
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				transport, left := newTransport(t, c.upstream)
+				ctx, cancel := context.WithTimeout(t.Context(), c.patience)
+				defer cancel()
+				resp, err := transport.RoundTrip(httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+				if err == nil {
+					resp.Body.Close()
+				}
+				if got := left(); got != c.want || errors.Is(err, context.DeadlineExceeded) != (c.patience < c.delay) {
+					t.Errorf("%+v are left, want %+v (%v)", got, c.want, err)
+				}
+			})
 		})
 	}
 }
 
+// serve passes a request to an upstream that refuses connections.
+func serve(transport *Transport) (status int, retryAfter string) {
+	w := httptest.NewRecorder()
+	transport.Handler(&url.URL{Scheme: "http", Host: "127.0.0.1:1"}).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+	return w.Code, w.Header().Get("Retry-After")
+}
+
 func TestTheHandlerChargesNothingWithoutAnUpstream(t *testing.T) {
 	transport, left := newTransport(t, nil)
-	serve := func() string {
-		w := httptest.NewRecorder()
-		transport.Handler(&url.URL{Scheme: "http", Host: "127.0.0.1:1"}).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
-		return fmt.Sprintf("%d [%s] %s", w.Code, w.Header().Get("Retry-After"), left())
+	if status, retryAfter := serve(transport); status != 502 || retryAfter != "" || left() != (budget{1000, 1}) {
+		t.Errorf("got %d, Retry-After %q, %+v left; want 502 and no charge", status, retryAfter, left())
 	}
-	if got := serve(); got != "502 [] 1000 1" {
-		t.Errorf("got %v, want 502 and no charge", got)
-	}
+}
+
+func TestTheHandlerDeniesRequestsWithoutAFreeSlot(t *testing.T) {
+	transport, left := newTransport(t, nil)
 	if _, err := transport.Client.Acquire(t.Context(), "p", "k"); err != nil {
 		t.Fatal(err)
 	}
-	if got := serve(); got != "429 [1] 999 0" {
-		t.Errorf("got %v, want 429 with Retry-After 1, and only the permit charged", got)
+	if status, retryAfter := serve(transport); status != 429 || retryAfter != "1" || left() != (budget{999, 0}) {
+		t.Errorf("got %d, Retry-After %q, %+v left; want 429, 1, and only the permit charged", status, retryAfter, left())
 	}
 }

@@ -110,19 +110,15 @@ func (n *node) tick() {
 
 // The following methods implement the interface of package catalog.
 
-// Catalog returns the catalog.
 func (n *node) Catalog() *catalogfsm.View { return n.catalog.View() }
 
-// RemovalStarted returns false.
 func (n *node) RemovalStarted() bool { return false }
 
-// CatalogCurrent returns true.
 func (n *node) CatalogCurrent() bool { return true }
 
 // AuthEnabled reports whether requests need a token.
 func (n *node) AuthEnabled() bool { return n.catalog.View().Auth }
 
-// Removed returns false.
 func (n *node) Removed() bool { return false }
 
 // CatalogTime returns cluster time.

@@ -22,7 +22,6 @@ func ClientTimeout(ctx context.Context) context.Context { return hiddenDeadline{
 
 type hiddenDeadline struct{ context.Context }
 
-// Deadline implements [context.Context].
 func (hiddenDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
 
 // ErrorLog logs errors that nobody would see otherwise. In an outage, every request has one, so it logs
