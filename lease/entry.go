@@ -63,7 +63,7 @@ type Entry struct {
 	state   *StoreState
 	usedAt  int64      // when a take was last noticed
 	pending *Request   // the current request for a lease or a sync
-	outbox  []*Request // sent by unlock
+	outbox  []*Request // sent by unlockAndSend
 	local   *bucket    // for the failure rule local; nil until it is needed
 
 	leasedState
@@ -131,11 +131,13 @@ func (e *Entry) Refund(now, tokens int64) bool {
 }
 
 // RefundLocal returns tokens that [Entry.TakeLocal] has spent.
-func (e *Entry) RefundLocal(now, tokens int64) bool {
+func (e *Entry) RefundLocal(now, tokens int64) {
 	e.mu.Lock()
 	b := e.local
 	e.mu.Unlock()
-	return b != nil && b.refund(now, tokens)
+	if b != nil {
+		b.refund(now, tokens)
+	}
 }
 
 // Learn updates the entry from the store's answer to an operation that was not part of a
@@ -147,7 +149,7 @@ func (e *Entry) Learn(now int64, set *api.SetInfo, res *api.Result) {
 	e.usedAt = now
 	switch {
 	case e.ending:
-	case !e.fits(set):
+	case !e.matchesPolicy(set):
 		e.ending = true
 		e.closeLease(now)
 		e.denial.Store(nil)
@@ -157,8 +159,8 @@ func (e *Entry) Learn(now int64, set *api.SetInfo, res *api.Result) {
 	}
 }
 
-// fits reports whether the entry is still valid for the policy that set describes.
-func (e *Entry) fits(set *api.SetInfo) bool { return needsEntry(set) && set.Mode == e.mode }
+// matchesPolicy reports whether the entry is still valid for the policy that set describes.
+func (e *Entry) matchesPolicy(set *api.SetInfo) bool { return needsEntry(set) && set.Mode == e.mode }
 
 // ForgetDenial makes the next take ask the store again. Call it after this process has
 // refunded tokens or reset the bucket in the store. Refunds by others are noticed later; see
@@ -181,7 +183,7 @@ func (e *Entry) update(now int64, state *StoreState) {
 // check runs the entry's periodic maintenance, and returns when to check again. 0 means never.
 func (e *Entry) check(now int64) int64 {
 	e.mu.Lock()
-	defer e.unlock()
+	defer e.unlockAndSend()
 	switch {
 	case e.ended:
 		return 0
@@ -214,8 +216,8 @@ func (e *Entry) end(now int64) {
 	e.table.remove(e)
 }
 
-// unlock releases e.mu and sends the waiting requests.
-func (e *Entry) unlock() {
+// unlockAndSend releases e.mu and sends the waiting requests.
+func (e *Entry) unlockAndSend() {
 	requests := e.outbox
 	e.outbox = nil
 	e.mu.Unlock()

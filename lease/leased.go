@@ -30,7 +30,7 @@ type leasedState struct {
 type endedLease struct {
 	id      api.HoldID
 	spent   int64
-	expires int64 // when the store ends the lease by itself
+	expires int64 // when to stop reporting it: after twice the TTL, because the store may have granted it late
 }
 
 // maxDenialAge bounds how late callers that were denied notice a refund, a reset or an edited
@@ -46,7 +46,7 @@ func (e *Entry) quarterTTL() int64 { return e.ttl() / 4 }
 // takeLeased decides a take that the fast path could not.
 func (e *Entry) takeLeased(now, cost int64) Outcome {
 	e.mu.Lock()
-	defer e.unlock()
+	defer e.unlockAndSend()
 	if out, ok := e.fastPath.take(now, cost); ok { // a new lease has arrived in the meantime
 		return out
 	}
@@ -71,7 +71,7 @@ func (e *Entry) renew(now int64, p *pot) {
 		return
 	}
 	e.mu.Lock()
-	defer e.unlock()
+	defer e.unlockAndSend()
 	if e.ending || e.pending != nil || e.pot.Load() != p {
 		return
 	}
@@ -103,7 +103,7 @@ func (e *Entry) requestLease(now, need int64) {
 		Kind: api.Lease, Key: e.key, Cost: want,
 		Hold: &api.Hold{ID: e.table.newID(e.key), TTL: e.state.Set.LeaseTTL, Need: need},
 	})
-	e.sendMain(r)
+	e.queuePending(r)
 }
 
 // drainUnreported returns the ended leases to report. It drops those that have expired in the
@@ -139,11 +139,11 @@ func (e *Entry) closeLease(now int64) {
 
 // handleLeaseResult starts the granted lease, or returns it if it can't be used. e.mu is held.
 func (e *Entry) handleLeaseResult(now int64, r *Request) {
-	hold := r.Ops[r.main].Hold
+	hold := r.Ops[r.leaseOrSync].Hold
 	ttl := fromMillis(hold.TTL)
 	until := r.createdAt + ttl/4*3
-	failed := !r.answered[r.main]
-	usable := r.granted > 0 && now < until && !e.ending && e.fits(r.state.Set)
+	failed := !r.answered[r.leaseOrSync]
+	usable := r.granted > 0 && now < until && !e.ending && e.matchesPolicy(r.state.Set)
 	if !usable && (r.granted > 0 || failed) {
 		// The store may have granted the lease; nothing was spent from it.
 		e.unreported = append(e.unreported, endedLease{hold.ID, 0, r.createdAt + 2*ttl})
@@ -151,7 +151,7 @@ func (e *Entry) handleLeaseResult(now int64, r *Request) {
 	switch {
 	case failed:
 		return // a later request reports the lease
-	case r.rejected || !e.fits(r.state.Set):
+	case r.rejected || !e.matchesPolicy(r.state.Set):
 		e.end(now)
 	default:
 		e.update(now, r.state)
@@ -169,7 +169,7 @@ func (e *Entry) startLease(now int64, r *Request, until int64) {
 	e.closeLease(now)
 	v := r.state.Values[r.state.Binding]
 	p := &pot{
-		id: r.Ops[r.main].Hold.ID, requestedAt: r.createdAt, until: until,
+		id: r.Ops[r.leaseOrSync].Hold.ID, requestedAt: r.createdAt, until: until,
 		granted: r.granted, renewBelow: r.granted / 4, extra: v.Remaining,
 		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfter),
 	}

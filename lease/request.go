@@ -2,43 +2,43 @@ package lease
 
 import "github.com/rlstore/rlstore/api"
 
-// Request asks the store to apply operations on one key: in this order, in one batch or in
-// several consecutive ones. Operations that need a policy use the entry's.
+// Request asks the store to apply operations on one key: in this order, in one batch.
+// Operations that need a policy use the entry's.
 //
 // The caller passes each answer to Result, and then calls End once, even if some operations
 // got no answer.
 type Request struct {
 	Ops []api.Op
 
-	entry     *Entry
-	createdAt int64
-	ended     []endedLease // reported by the first operations
-	main      int          // index in Ops of the lease or the last sync; -1 if there is none
-	need      int64        // the smallest lease that helps
-	final     bool         // the sync of an ended bucket; if it fails, it is not repeated
-	done      chan struct{}
+	entry       *Entry
+	createdAt   int64
+	ended       []endedLease // reported by the first operations
+	leaseOrSync int          // index in Ops of the lease or the last sync; -1 if there is none
+	need        int64        // the smallest lease that helps
+	final       bool         // the sync of an ended bucket; if it fails, it is not repeated
+	done        chan struct{}
 
 	// The answers.
 	answered []bool      // per operation: the store applied it, or rejected it for good
-	state    *StoreState // from the answer to main
+	state    *StoreState // from the answer to leaseOrSync
 	granted  int64       // tokens of the new lease
-	rejected bool        // the store rejected main for good
-	err      error       // why there is no answer to main
+	rejected bool        // the store rejected leaseOrSync for good
+	err      error       // why there is no answer to leaseOrSync
 }
 
 // newRequest returns a request that reports leases that have ended. e.mu is held.
 func (e *Entry) newRequest(now int64, ended []endedLease) *Request {
-	r := &Request{entry: e, createdAt: now, main: -1, ended: ended, done: make(chan struct{})}
+	r := &Request{entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{})}
 	for _, l := range ended {
 		r.Ops = append(r.Ops, api.Op{Kind: api.Settle, Cost: l.spent, Hold: &api.Hold{ID: l.id}})
 	}
 	return r
 }
 
-// sendMain sends a request whose last operation is a lease or a sync. e.mu is held, and
+// queuePending queues a request whose last operation is a lease or a sync. e.mu is held, and
 // e.pending is nil.
-func (e *Entry) sendMain(r *Request) {
-	r.main = len(r.Ops) - 1
+func (e *Entry) queuePending(r *Request) {
+	r.leaseOrSync = len(r.Ops) - 1
 	e.pending = r
 	e.outbox = append(e.outbox, r)
 }
@@ -83,7 +83,7 @@ func (r *Request) End(now int64, err error) {
 	if r.answered == nil {
 		r.answered = make([]bool, len(r.Ops))
 	}
-	if r.main >= 0 && !r.answered[r.main] {
+	if r.leaseOrSync >= 0 && !r.answered[r.leaseOrSync] {
 		r.err = err
 	}
 	e.mu.Lock()
@@ -93,16 +93,16 @@ func (r *Request) End(now int64, err error) {
 		}
 	}
 	switch {
-	case r.main < 0:
+	case r.leaseOrSync < 0:
 		e.reporting--
-	case r.Ops[r.main].Kind == api.Sync:
+	case r.Ops[r.leaseOrSync].Kind == api.Sync:
 		e.pending = nil
 		e.handleSyncResult(now, r)
 	default:
 		e.pending = nil
 		e.handleLeaseResult(now, r)
 	}
-	e.unlock()
+	e.unlockAndSend()
 	close(r.done)
 	if e.table.cfg.onRequestEnd != nil {
 		e.table.cfg.onRequestEnd()

@@ -16,7 +16,7 @@ const (
 	minSyncInterval = int64(10 * time.Millisecond)
 
 	// idleSyncs is how many of the policy's intervals may pass without a take. Then the
-	// entry ends if its bucket is full. Otherwise it rests until the bucket is full or there
+	// entry ends if its bucket is full. Otherwise it stays idle until the bucket is full or there
 	// is a take.
 	idleSyncs = 10
 )
@@ -24,7 +24,7 @@ const (
 // softState is the part of an [Entry] that only mode soft uses.
 type softState struct {
 	soft      *bucket     // never changes
-	resting   atomic.Bool // nobody takes from the bucket, so checks are infrequent
+	idle      atomic.Bool // nobody takes from the bucket, so checks are infrequent
 	nextCheck int64       // guarded by Entry.mu
 }
 
@@ -46,7 +46,7 @@ func (e *Entry) syncInterval() int64 {
 // takeSoft decides a take that the fast path could not.
 func (e *Entry) takeSoft(now, cost int64) Outcome {
 	out := e.soft.take(now, cost)
-	if e.resting.Load() && e.resting.CompareAndSwap(true, false) {
+	if e.idle.Load() && e.idle.CompareAndSwap(true, false) {
 		e.mu.Lock()
 		at := now + e.syncInterval()
 		e.nextCheck = at
@@ -59,7 +59,7 @@ func (e *Entry) takeSoft(now, cost int64) Outcome {
 // checkSoft syncs if there was a take since the last sync, and returns when to check again.
 // 0 means never. e.mu is held.
 func (e *Entry) checkSoft(now int64) int64 {
-	if now < e.nextCheck { // a take has ended the rest, and scheduled another check
+	if now < e.nextCheck { // takeSoft has scheduled a newer check
 		return 0
 	}
 	e.nextCheck = now + e.syncInterval()
@@ -68,11 +68,11 @@ func (e *Entry) checkSoft(now int64) int64 {
 		return e.nextCheck
 	}
 	idle := now-e.usedAt >= idleSyncs*fromMillis(e.state.Set.SyncInterval)
-	e.resting.Store(idle) // before drainSpent, so that any later take ends the rest
+	e.idle.Store(idle) // before drainSpent, so that any later take schedules a check
 	spent, used := e.soft.drainSpent(now)
 	switch {
 	case used:
-		e.resting.Store(false)
+		e.idle.Store(false)
 		e.usedAt = now
 		e.sync(now, spent)
 	case idle:
@@ -101,7 +101,7 @@ func (e *Entry) sync(now, spent int64) {
 			break
 		}
 	}
-	e.sendMain(r)
+	e.queuePending(r)
 }
 
 // handleSyncResult adopts the store's level, and keeps uncharged tokens for the next sync. e.mu is held.
@@ -118,7 +118,7 @@ func (e *Entry) handleSyncResult(now int64, r *Request) {
 		if !r.final {
 			e.finalSync(now)
 		}
-	case r.rejected || r.state != nil && !e.fits(r.state.Set):
+	case r.rejected || r.state != nil && !e.matchesPolicy(r.state.Set):
 		e.end(now)
 	case r.state != nil:
 		e.update(now, r.state)

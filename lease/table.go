@@ -1,7 +1,9 @@
 package lease
 
 import (
+	"cmp"
 	"container/heap"
+	"encoding/binary"
 	"hash/maphash"
 	"math"
 	"slices"
@@ -29,9 +31,8 @@ type Config struct {
 	// Derive computes [StoreState.Derived]: something that all decisions based on the same
 	// state share. It may be nil.
 	Derive func(*StoreState) any
-	// Max is the maximum number of entries. 0 means 65,536.
-	Max int
 
+	maxEntries   int    // 0 means 65,536
 	onRequestEnd func() // called after each [Request.End] if not nil
 }
 
@@ -49,16 +50,12 @@ type Table struct {
 	wakeAt int64      // the last time passed to Wake; 0 if there was none since the last Tick
 	closed bool
 
-	stats struct{ granted, spent, returned total }
+	stats struct{ granted, spent, returned saturatingCounter }
 }
-
-const defaultMax = 1 << 16
 
 // NewTable returns an empty table.
 func NewTable(cfg Config) *Table {
-	if cfg.Max == 0 {
-		cfg.Max = defaultMax
-	}
+	cfg.maxEntries = cmp.Or(cfg.maxEntries, 1<<16)
 	return &Table{cfg: cfg, seed: maphash.MakeSeed()}
 }
 
@@ -105,7 +102,7 @@ func (t *Table) Put(now int64, policy, key string, set *api.SetInfo, res *api.Re
 	if e := t.Get(policy, key); e != nil {
 		return e
 	}
-	if t.closed || t.Len() >= t.cfg.Max {
+	if t.closed || t.Len() >= t.cfg.maxEntries {
 		return nil
 	}
 	t.count.Add(1)
@@ -207,7 +204,7 @@ func (t *Table) Close(now int64) {
 		for e := t.chains[i].Load(); e != nil; e = e.next.Load() {
 			e.mu.Lock()
 			e.end(now)
-			e.unlock()
+			e.unlockAndSend()
 		}
 	}
 }
@@ -228,13 +225,13 @@ func (t *Table) Stats() Stats {
 	return Stats{Entries: t.Len(), Granted: t.stats.granted.Load(), Spent: t.stats.spent.Load(), Returned: t.stats.returned.Load()}
 }
 
-// total is a counter that saturates at 2^63-1.
-type total struct{ atomic.Int64 }
+// saturatingCounter stops at 2^63-1.
+type saturatingCounter struct{ atomic.Int64 }
 
-func (t *total) add(n int64) {
+func (c *saturatingCounter) add(n int64) {
 	for {
-		sum := t.Load()
-		if t.CompareAndSwap(sum, sum+min(n, math.MaxInt64-sum)) {
+		sum := c.Load()
+		if c.CompareAndSwap(sum, sum+min(n, math.MaxInt64-sum)) {
 			return
 		}
 	}
@@ -243,12 +240,8 @@ func (t *total) add(n int64) {
 // newID returns a new id for a lease on key.
 func (t *Table) newID(key string) api.HoldID {
 	var random [14]byte
-	for i := 0; i < len(random); i += 7 {
-		r := t.cfg.Random()
-		for j := range 7 {
-			random[i+j] = byte(r >> (8 * j))
-		}
-	}
+	binary.LittleEndian.PutUint64(random[:], t.cfg.Random())
+	binary.LittleEndian.PutUint64(random[6:], t.cfg.Random())
 	return api.NewHoldID(key, random)
 }
 
@@ -280,11 +273,8 @@ type checkQueue []check
 func (q checkQueue) Len() int           { return len(q) }
 func (q checkQueue) Less(i, j int) bool { return q[i].at < q[j].at }
 func (q checkQueue) Swap(i, j int)      { q[i], q[j] = q[j], q[i] }
+func (q *checkQueue) Push(x any)        { *q = append(*q, x.(check)) }
 
-// Push implements [heap.Interface].
-func (q *checkQueue) Push(x any) { *q = append(*q, x.(check)) }
-
-// Pop implements [heap.Interface].
 func (q *checkQueue) Pop() any {
 	last := (*q)[len(*q)-1]
 	(*q)[len(*q)-1] = check{}

@@ -12,7 +12,7 @@ import (
 func newTestTable(maxEntries int) (*Table, *[]*Request) {
 	var requests []*Request
 	return NewTable(Config{
-		Max: maxEntries, Random: rand.Uint64, Wake: func(int64) {},
+		maxEntries: maxEntries, Random: rand.Uint64, Wake: func(int64) {},
 		Send: func(r *Request) { requests = append(requests, r) },
 	}), &requests
 }
@@ -58,11 +58,16 @@ func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
 	}
 }
 
-func TestStrictPolicyKeepsABucketForTheLocalRule(t *testing.T) {
+// localEntry returns the entry of a strict policy with 10 tokens per second and the failure rule local.
+func localEntry() (*Entry, *api.SetInfo) {
 	table, _ := newTestTable(0)
 	set := leasedSet(10, 10)
 	set.Mode, set.Unavailable = api.Strict, api.FailLocal
-	e := table.Put(1, "p", "local", &set, nil)
+	return table.Put(1, "p", "local", &set, nil), &set
+}
+
+func TestStrictPolicyKeepsABucketForTheLocalRule(t *testing.T) {
+	e, _ := localEntry()
 	if e == nil || e.Take(2, 1).Verdict != AskStore {
 		t.Fatal("a strict policy with the rule local is not decided by the store")
 	}
@@ -71,11 +76,21 @@ func TestStrictPolicyKeepsABucketForTheLocalRule(t *testing.T) {
 			t.Errorf("local take %d: got %+v, want only the first 10 allowed", i, out)
 		}
 	}
-	if !e.RefundLocal(3, 2) || e.TakeLocal(3, 2).Verdict != Allowed {
+}
+
+func TestLocalRefundCanBeSpentAgain(t *testing.T) {
+	e, _ := localEntry()
+	e.TakeLocal(2, 10)
+	e.RefundLocal(3, 2)
+	if e.TakeLocal(3, 2).Verdict != Allowed {
 		t.Error("a local refund was lost")
 	}
-	// An answer of the store replaces the local level.
-	e.Learn(4, &set, &api.Result{Status: api.StatusAllowed, Limits: []api.LimitValues{{Remaining: 3, ResetAfter: 700_000}}})
+}
+
+func TestStoreAnswerReplacesTheLocalLevel(t *testing.T) {
+	e, set := localEntry()
+	e.TakeLocal(2, 10)
+	e.Learn(4, set, &api.Result{Status: api.StatusAllowed, Limits: []api.LimitValues{{Remaining: 3, ResetAfter: 700_000}}})
 	if out := e.TakeLocal(4, 4); out.Verdict != Denied || out.Left != 3 || out.RetryAfter != second/10 {
 		t.Errorf("got %+v, want a denial for 100ms with 3 left", out)
 	}
