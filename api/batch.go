@@ -83,7 +83,7 @@ func (b *Batch) Ref(name string) int {
 }
 
 // All iterates over the operations. It panics if an operation is malformed,
-// which can't happen after [DecodeBatch] or [Batch.Add].
+// which can't happen after [DecodeBatch], or if [Batch.Add] got only valid operations.
 func (b *Batch) All() iter.Seq2[int, Op] {
 	return func(yield func(int, Op) bool) {
 		rest := b.Ops

@@ -136,7 +136,7 @@ func (c *checker) readMax(n *yaml.Node, path string, f fieldMap, l *api.Limit) {
 	if v, ok := f["max"]; !ok {
 		c.errorf(n, path+".max", "missing; add the number of permits that can be held at the same time, such as 10")
 	} else if v != nil {
-		l.Max, _ = c.wholeNumber(v, path+".max", maxBurst)
+		l.Max, _ = c.wholeNumber(v, path+".max", api.MaxCost)
 	}
 }
 
@@ -149,7 +149,7 @@ func (c *checker) readRate(n *yaml.Node, path string, f fieldMap, l *api.Limit) 
 	if v, ok := f["rate"]; !ok {
 		c.errorf(n, path+".rate", "missing; add the tokens per period, such as 100")
 	} else if v != nil {
-		l.Rate, rateOK = c.wholeNumber(v, path+".rate", maxRate)
+		l.Rate, rateOK = c.wholeNumber(v, path+".rate", api.MaxCost)
 	}
 	if v, ok := f["per"]; !ok {
 		c.errorf(n, path+".per", "missing; add the length of the period, such as 1s or 24h")
@@ -174,6 +174,6 @@ func (c *checker) readRate(n *yaml.Node, path string, f fieldMap, l *api.Limit) 
 	}
 	l.Burst = l.Rate
 	if v != nil {
-		l.Burst, _ = c.wholeNumber(v, path+".burst", maxBurst)
+		l.Burst, _ = c.wholeNumber(v, path+".burst", api.MaxCost)
 	}
 }

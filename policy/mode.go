@@ -54,13 +54,13 @@ func (c *checker) readMode(f fieldMap, p *api.Policy) {
 		p.LeaseTTL = defaultLeaseTTL
 	}
 	if v := f["lease_ttl"]; v != nil && c.checkApplies(v, "lease_ttl", leases, "mode leased or auto") {
-		p.LeaseTTL, _ = c.millis(v, "lease_ttl", minLeaseTTL, maxLeaseTTL)
+		p.LeaseTTL = c.millis(v, "lease_ttl", minLeaseTTL, maxLeaseTTL)
 	}
 	if p.Mode == soft {
 		p.SyncInterval = defaultSyncInterval
 	}
 	if v := f["sync_interval"]; v != nil && c.checkApplies(v, "sync_interval", p.Mode == soft, "mode soft") {
-		p.SyncInterval, _ = c.millis(v, "sync_interval", minSyncInterval, maxSyncInterval)
+		p.SyncInterval = c.millis(v, "sync_interval", minSyncInterval, maxSyncInterval)
 	}
 	if v := f["hot_keys"]; v != nil && c.checkApplies(v, "hot_keys", p.Mode == auto, "mode auto") {
 		p.HotKeys = c.hotKeys(v, "hot_keys")
@@ -70,13 +70,13 @@ func (c *checker) readMode(f fieldMap, p *api.Policy) {
 // readOnUnavailable reads on_unavailable and on_unavailable_for.
 func (c *checker) readOnUnavailable(f fieldMap, p *api.Policy) {
 	if v := f["on_unavailable"]; v != nil {
-		p.OnUnavailable = c.pick(v, "on_unavailable", fallbacks)
+		p.OnUnavailable = c.pick(v, "on_unavailable", failureRules)
 		if p.OnUnavailable != closed {
 			c.checkLocalDecisions(v, "on_unavailable", p)
 		}
 	}
 	if v := f["on_unavailable_for"]; v != nil && c.checkApplies(v, "on_unavailable_for", p.OnUnavailable != closed, "on_unavailable open or local") {
-		p.OnUnavailableFor, _ = c.millis(v, "on_unavailable_for", minUnavailableFor, maxUnavailableFor)
+		p.OnUnavailableFor = c.millis(v, "on_unavailable_for", minUnavailableFor, maxUnavailableFor)
 	}
 }
 
@@ -142,7 +142,7 @@ func SoftBound(l *api.LimitInfo, syncInterval time.Duration, instances int) int6
 	each := uint64(l.Burst)
 	if l.Algorithm == api.TokenBucket {
 		tokens, _ := api.Inflow(uint64(l.Rate), uint64(l.Per), 2*uint64(syncInterval), uint64(l.Per)-1) // rounded up
-		each += min(tokens, math.MaxInt64-maxBurst)
+		each += min(tokens, math.MaxInt64-api.MaxCost)
 	}
 	high, low := bits.Mul64(each, uint64(max(0, instances-1)))
 	if high != 0 || low > math.MaxInt64 {

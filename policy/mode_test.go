@@ -78,7 +78,7 @@ func TestSoftBoundGrowsWithInstancesAndSyncInterval(t *testing.T) {
 		{bucket, time.Second, 3, 2 * (100 + 20)},
 		{bucket, 10 * time.Millisecond, 2, 100 + 1}, // 0.2 tokens flow in, rounded up
 		{api.LimitInfo{Algorithm: api.FixedWindow, Rate: 7, Burst: 7}, time.Second, 4, 21},
-		{api.LimitInfo{Rate: maxRate, Per: int64(3 * time.Second), Burst: maxBurst}, time.Minute, 1 << 40, math.MaxInt64},
+		{api.LimitInfo{Rate: api.MaxCost, Per: int64(3 * time.Second), Burst: api.MaxCost}, time.Minute, 1 << 40, math.MaxInt64},
 	} {
 		if got := SoftBound(&c.limit, c.sync, c.instances); got != c.want {
 			t.Errorf("%+v, %v, %d instances: got %d, want %d", c.limit, c.sync, c.instances, got, c.want)

@@ -93,6 +93,6 @@ func ResolveOverride(p *api.Policy, limits []api.Limit) *Set {
 // SupportedOverride is like [Supported], but for an override.
 func SupportedOverride(o *api.Override) error {
 	return Supported(&api.Policy{
-		Name: o.Key, Limits: o.Limits, Mode: modes.defaultValue(), OnUnavailable: fallbacks.defaultValue(), Enforcement: enforcements.defaultValue(),
+		Name: o.Key, Limits: o.Limits, Mode: modes.defaultValue(), OnUnavailable: failureRules.defaultValue(), Enforcement: enforcements.defaultValue(),
 	})
 }

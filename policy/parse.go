@@ -18,8 +18,6 @@ const (
 	maxFileBytes     = 16 << 20 // a file may contain several documents
 	MaxLimits        = 16       // per key
 	maxPoolLimits    = 4
-	maxRate          = api.MaxCost
-	maxBurst         = api.MaxCost
 	maxKeyCount      = 1<<31 - 1 // the highest max_keys
 
 	minPer = api.Duration(time.Millisecond)
@@ -40,7 +38,7 @@ var (
 
 	// A value's index is its number in package api. Mode auto has no number there.
 	modes        = choice{strict, leased, soft, auto}
-	fallbacks    = choice{"closed", "open", "local"}
+	failureRules = choice{"closed", "open", "local"}
 	enforcements = choice{"enforce", "shadow", "off"}
 	algorithms   = choice{tokenBucket, fixedWindow, slidingWindow, concurrency}
 )
@@ -131,7 +129,7 @@ func Problem(errs []api.FieldError) *api.Problem {
 
 // policy reads a whole document. The result is valid only if there were no errors.
 func (c *checker) policy(n *yaml.Node, name string) api.Policy {
-	p := api.Policy{Name: name, Mode: modes.defaultValue(), OnUnavailable: fallbacks.defaultValue(), Enforcement: enforcements.defaultValue()}
+	p := api.Policy{Name: name, Mode: modes.defaultValue(), OnUnavailable: failureRules.defaultValue(), Enforcement: enforcements.defaultValue()}
 	f, ok := c.mapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", policyFields)
 	if !ok {
 		return p

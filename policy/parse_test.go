@@ -60,7 +60,7 @@ func TestParseFillsInDefaults(t *testing.T) {
 		{"minimum and maximum values",
 			"name: api\nlimits: [{rate: 9007199254740991, per: 8784h, burst: 9007199254740991}, {rate: 1000000, per: 1ms, burst: 1}]", "",
 			normalized("api",
-				api.Limit{Name: "limit-1", Algorithm: "token_bucket", Rate: maxRate, Per: maxPer, Burst: maxBurst},
+				api.Limit{Name: "limit-1", Algorithm: "token_bucket", Rate: api.MaxCost, Per: maxPer, Burst: api.MaxCost},
 				api.Limit{Name: "limit-2", Algorithm: "token_bucket", Rate: 1000000, Per: minPer, Burst: 1})},
 		{"all algorithms and a time zone",
 			`name: a

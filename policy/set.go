@@ -108,7 +108,7 @@ func resolveModes(p *api.Policy, info *api.SetInfo) {
 	case soft:
 		info.Mode, info.SyncInterval = api.Soft, millis(p.SyncInterval)
 	}
-	info.Unavailable = uint8(max(0, slices.Index(fallbacks, p.OnUnavailable)))
+	info.Unavailable = uint8(max(0, slices.Index(failureRules, p.OnUnavailable)))
 	if info.Unavailable != api.FailClosed {
 		info.UnavailableFor = millis(p.OnUnavailableFor)
 	}

@@ -19,7 +19,7 @@ func Supported(p *api.Policy) error {
 	for _, f := range []struct {
 		field, value string
 		ch           choice
-	}{{"mode", p.Mode, modes}, {"on_unavailable", p.OnUnavailable, fallbacks}, {"enforcement", p.Enforcement, enforcements}} {
+	}{{"mode", p.Mode, modes}, {"on_unavailable", p.OnUnavailable, failureRules}, {"enforcement", p.Enforcement, enforcements}} {
 		if !slices.Contains(f.ch, f.value) {
 			return fmt.Errorf("policy %q: unsupported %s %q; this version knows %s", p.Name, f.field, f.value, strings.Join(f.ch, ", "))
 		}

@@ -106,11 +106,11 @@ func (c *checker) pick(n *yaml.Node, path string, ch choice) string {
 }
 
 // millis is like duration, but accepts only whole milliseconds, which log entries store.
-func (c *checker) millis(n *yaml.Node, path string, low, high api.Duration) (api.Duration, bool) {
+func (c *checker) millis(n *yaml.Node, path string, low, high api.Duration) api.Duration {
 	d, ok := c.duration(n, path, low, high)
 	if ok && time.Duration(d)%time.Millisecond != 0 {
 		c.errorf(n, path, "must be a whole number of milliseconds, not %s", d)
-		return 0, false
+		return 0
 	}
-	return d, ok
+	return d
 }
