@@ -10,7 +10,10 @@ import (
 // AuthEnabled reports whether requests need a token. If this node's catalog may be stale, for example right
 // after a start, it also honors the setting saved in node.json.
 func (n *Node) AuthEnabled() bool {
-	return n.cfg.RequireAuth || n.catalog.View().Auth || n.identity.Get().Auth && !n.CatalogCurrent()
+	if n.cfg.RequireAuth || n.catalog.View().Auth {
+		return true
+	}
+	return n.identity.Get().Auth && !n.CatalogCurrent() || n.catalog.View().Auth // it may have just caught up
 }
 
 // requireAuth enables auth for [Config.RequireAuth]. Otherwise, anyone could create an admin token at
@@ -28,8 +31,8 @@ func (n *Node) requireAuth(ctx context.Context) {
 
 // saveAuth keeps node.json up to date for [Node.AuthEnabled].
 func (c *catalogGroup) saveAuth(context.Context) {
-	auth := c.catalog.View().Auth
-	if c.identity.Get().Auth == auth || c.age() > peerApplyTimeout {
+	current, auth := c.groupList().catalogCurrent(), c.catalog.View().Auth
+	if !current || c.identity.Get().Auth == auth {
 		return
 	}
 	if err := c.identity.Update(func(id *disk.Identity) error { id.Auth = auth; return nil }); err != nil {

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"testing"
@@ -18,10 +19,7 @@ func TestARestartedNodeStillRequiresTokens(t *testing.T) {
 	if n.AuthEnabled() {
 		t.Fatal("a new cluster requires tokens")
 	}
-	if _, err := n.ChangeCatalog(t.Context(), catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false); err != nil {
-		t.Fatal(err)
-	}
-	testutil.Eventually(t, "the setting is saved in node.json", func() bool { return n.identity.Get().Auth })
+	enableAuth(t, n)
 	c.closeAll()
 	n = c.open(c.config(0), c.listen(0))
 	if n.Catalog().Auth || !n.AuthEnabled() {
@@ -50,4 +48,40 @@ func TestANodeWithARootTokenEnablesAuthEverywhere(t *testing.T) {
 			return n.ID != c.nodes[0].NodeID() && slices.ContainsFunc(n.Warnings, func(w string) bool { return strings.Contains(w, "--root-token-file") })
 		})
 	})
+}
+
+// The catalog catches up while AuthEnabled is running.
+func TestAuthStaysEnabledWhileTheCatalogCatchesUp(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	n := c.nodes[0]
+	enableAuth(t, n)
+	c.closeAll()
+	var current bytes.Buffer
+	if _, err := n.catalog.Capture().WriteTo(&current); err != nil {
+		t.Fatal(err)
+	}
+	n.groupList().catalog().leading.Store(true) // any initialized catalog now counts as current
+	for range 50 {
+		n.catalog = catalogfsm.New()
+		restored := make(chan error, 1)
+		go func() { restored <- n.catalog.Restore(bytes.NewReader(current.Bytes())) }()
+		for len(restored) == 0 {
+			if !n.AuthEnabled() {
+				t.Fatal("auth was disabled for a moment")
+			}
+		}
+		if err := <-restored; err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// enableAuth enables auth, and waits until n has saved that.
+func enableAuth(t *testing.T, n *Node) {
+	t.Helper()
+	if _, err := n.ChangeCatalog(t.Context(), catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false); err != nil {
+		t.Fatal(err)
+	}
+	testutil.Eventually(t, "the setting is saved in node.json", func() bool { return n.identity.Get().Auth })
 }

@@ -162,7 +162,8 @@ func awaitIndex(ctx context.Context, catalog *catalogfsm.Machine, index uint64) 
 }
 
 // CatalogCurrent reports whether this node's copy of the catalog is up to date. If not, the node
-// may lack recent policies, so it must not answer that a policy does not exist.
+// may lack recent policies, so it must not answer that a policy does not exist. Call it before
+// reading the catalog: a view from before the call may be stale.
 //
 // A copy stays current for peerApplyTimeout after it was last verified. This is safe because every
 // change waits that long for this node, unless the node has been silent for even longer.

@@ -74,8 +74,8 @@ func (s *shard) Serve(ctx context.Context) {
 
 // syncMemoryLimit proposes the cluster's bucket memory limit if the shard's limit differs.
 func (s *shard) syncMemoryLimit() {
-	limit := int64(s.catalog.View().Settings.BucketMemory)
-	if s.groupList().catalogCurrent() && limit != s.buckets.Stats().MaxMemory {
+	current, limit := s.groupList().catalogCurrent(), int64(s.catalog.View().Settings.BucketMemory)
+	if current && limit != s.buckets.Stats().MaxMemory {
 		s.Propose(fsm.EncodeMemory(s.Time.Now(), limit))
 	}
 }
