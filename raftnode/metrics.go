@@ -56,9 +56,13 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(descDiskFree, prometheus.GaugeValue, float64(free))
 		ch <- prometheus.MustNewConstMetric(descDiskSize, prometheus.GaugeValue, float64(size))
 	}
+	reachable := map[string]bool{} // by name, which a replaced node briefly shares with its successor
 	for _, p := range m.node.peers.Others() {
 		_, ok := m.node.peers.Status(p.ID)
-		ch <- prometheus.MustNewConstMetric(descReachable, prometheus.GaugeValue, oneIf(ok), p.ID.String())
+		reachable[p.ID.String()] = reachable[p.ID.String()] || ok
+	}
+	for name, ok := range reachable {
+		ch <- prometheus.MustNewConstMetric(descReachable, prometheus.GaugeValue, oneIf(ok), name)
 	}
 }
 
