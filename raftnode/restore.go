@@ -3,6 +3,7 @@ package raftnode
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"os"
 	"slices"
@@ -102,6 +103,9 @@ func (n *Node) spoolToFile(r io.Reader) (*os.File, error) {
 	file.Close()
 	if err == nil {
 		return nil, api.NewProblem(api.DiskFull, "the disk of this node has too little space for the snapshot, so nothing was changed")
+	}
+	if !errors.As(err, new(*os.PathError)) { // the error is from r, not from the file
+		return nil, api.NewProblem(api.InvalidRequest, "the upload of the snapshot failed, so nothing was changed: %v", err)
 	}
 	return nil, api.NewProblem(api.Overloaded, "this node could not store the snapshot, so nothing was changed: %v", err)
 }

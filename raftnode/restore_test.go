@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -87,6 +89,15 @@ func (c *testCluster) checkTokens(i, keys int, tokens int64) {
 		if got := tokensLeft(c.t, c.nodes[i].groupList().shard(shard).buckets, key); got != tokens {
 			c.t.Fatalf("node %d: %s has %d tokens left, want %d", i+1, key, got, tokens)
 		}
+	}
+}
+
+func TestABrokenUploadIsAnInvalidRequest(t *testing.T) {
+	t.Parallel()
+	n := startCluster(t, 1).nodes[0]
+	_, err := n.RestoreSnapshot(t.Context(), iotest.ErrReader(io.ErrUnexpectedEOF), nil, catalogfsm.FinishRestore{})
+	if err == nil || api.AsProblem(err).Code != api.InvalidRequest {
+		t.Errorf("got %v, want invalid-request", err)
 	}
 }
 
