@@ -48,6 +48,9 @@ func (gs groups) admit(ctx context.Context, m *Member) (members []Member, err er
 	if err != nil {
 		return nil, err
 	}
+	if catalog.isRemoved(m.ID) {
+		return nil, removedProblem(m.ID)
+	}
 	if !catalog.IsMember(m.ID) && catalog.needsApproval(*m) {
 		return catalog.members(), nil
 	}

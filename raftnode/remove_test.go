@@ -119,6 +119,18 @@ func TestANodeThatWasRemovedWhileItWasDownCannotComeBack(t *testing.T) {
 	c.close(2)
 }
 
+func TestARemovedNodeIsNotToldToWaitForApproval(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.needApproval = true
+	c.start(2, joinAll)
+	mustSucceed(t, func() error { return c.nodes[0].RemoveMember(requestContext(t), "n2") })
+	members, err := c.nodes[0].groupList().admit(requestContext(t), &c.nodes[1].self)
+	if err == nil || !strings.Contains(err.Error(), "was removed") {
+		t.Errorf("asking to join returned %v and error %v, want an error about the removal", members, err)
+	}
+}
+
 func TestTheLastNodeCannotBeRemoved(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
