@@ -16,6 +16,9 @@ const (
 	MaxBody      = 4 << 20    // bytes of an HTTP body
 )
 
+// MaxMemberID bounds a member's internal id, in bytes: a node id plus a suffix for its data directory.
+const MaxMemberID = MaxNodeID + 16
+
 // MaxEntry is the maximum size of a log entry in bytes, including the limits that its operations need. Larger
 // entries gain nothing and delay the next one. Only atomic batches and session batches may exceed it, because
 // they can't be split.

@@ -78,7 +78,7 @@ type Config struct {
 	Version     api.Version
 	AllowInline bool // accept limits in JSON requests; the limiter must allow them, too
 
-	// RootToken is the SHA-256 of a token that may do everything. If it is set, auth can't be disabled.
+	// RootToken is the SHA-256 of a token that may do everything.
 	RootToken *[sha256.Size]byte
 	Audit     *AuditLog // can be nil
 

@@ -89,11 +89,8 @@ func (s *service) putAuth(w http.ResponseWriter, r *http.Request) error {
 	if denied := access.CheckRoute(c.token, c.route); denied != nil {
 		return denied
 	}
-	switch {
-	case req.Enabled == nil:
+	if req.Enabled == nil {
 		return api.NewProblem(api.InvalidRequest, "enabled is required; use true or false")
-	case !*req.Enabled && s.RootToken != nil:
-		return api.NewProblem(api.Conflict, "auth can't be disabled, because this node has a root token; restart all nodes without --root-token-file first")
 	}
 	if _, err := s.changeCatalog(r, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: *req.Enabled}}); err != nil {
 		return err

@@ -19,8 +19,7 @@ func TestOnlyAnAdminEnablesAuthAndItOutlastsAllTokens(t *testing.T) {
 	wantProblem(t, node.do("GET", "/v1/policies", ""), api.Unauthorized, "") // even without any token left
 }
 
-func TestAuthCannotBeDisabledWithARootToken(t *testing.T) {
+func TestAuthStatusReportsARootToken(t *testing.T) {
 	node := newAuthNode(t)
-	wantProblem(t, node.do("PUT", "/v1/auth", `{"enabled":false}`, jsonType, rootAuth), api.Conflict, "--root-token-file")
 	wantResponse(t, node.do("GET", "/v1/auth", "", rootAuth), 200, `"enabled":true,"root_token":true`)
 }

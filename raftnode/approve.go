@@ -16,13 +16,13 @@ import (
 // needsApproval reports whether an operator has to let a new node join. That is always so if its name is
 // taken: only the operator knows whether the old node has lost its disk or is just down.
 func (g *group) needsApproval(m Member) bool {
-	_, taken := g.memberNamed(m.ID.String())
-	return !g.cfg.AutoApprove || taken
+	_, taken := g.memberNamed(m.ID.Name())
+	return !g.env.cfg.AutoApprove || taken
 }
 
 // approvalMessage tells the operator how to approve this node.
 func (n *Node) approvalMessage() string {
-	if slices.ContainsFunc(n.peers.Others(), func(m Member) bool { return m.ID.String() == n.self.ID.String() }) {
+	if slices.ContainsFunc(n.peers.Others(), func(m Member) bool { return m.ID.Name() == n.self.ID.Name() }) {
 		return fmt.Sprintf("there is already a node %s in this cluster, and the data directory of this one was empty; if this node replaces it, run 'rlstore cluster replace %[1]s'", n.self.ID)
 	}
 	return fmt.Sprintf("this node is waiting for approval; to let it join, run 'rlstore cluster approve %s'", n.self.ID)
@@ -30,7 +30,7 @@ func (n *Node) approvalMessage() string {
 
 // awaitsApproval reports whether this node can't join its cluster before an operator approves it.
 func (n *Node) awaitsApproval() bool {
-	return n.unapproved.Load() && !n.groupList().catalog().IsMember(n.self.ID)
+	return n.unapproved.Load() && !n.groups().catalog.IsMember(n.self.ID)
 }
 
 // joinerTimeout is how long to wait for a node that may have just started.
@@ -40,14 +40,14 @@ const joinerTimeout = 3 * time.Second
 // groups. It must already be running, with --join pointing at this cluster. If it is waiting for approval,
 // the addresses may be empty. Errors are *api.Problem.
 func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) error {
-	if err := n.groupList().checkFormed(); err != nil {
+	if err := n.groups().checkFormed(); err != nil {
 		return err
 	}
 	m := Member{Raft: raftAddr, HTTP: httpURL}
 	if m == (Member{}) {
 		var err error
 		if m, err = awaitJoinRequest(ctx, n.peers, name); err != nil {
-			if _, ok := n.groupList().catalog().memberNamed(name); ok {
+			if _, ok := n.groups().catalog.memberNamed(name); ok {
 				return nil // it is a member already
 			}
 			return err
@@ -65,12 +65,12 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 
 // addToAllGroups asks the leader of every group to add m.
 func (n *Node) addToAllGroups(ctx context.Context, m Member) error {
-	for _, g := range n.groupList() {
+	for _, g := range n.groups().all {
 		if _, err := onLeader(ctx, g, false, methodAddMember, m, g.addMember); err != nil {
 			return err
 		}
 	}
-	awaitApplied(ctx, func() bool { return n.groupList().catalog().IsMember(m.ID) })
+	awaitApplied(ctx, func() bool { return n.groups().catalog.IsMember(m.ID) })
 	n.peers.Learn([]Member{m})
 	return nil
 }
@@ -80,7 +80,7 @@ func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m Mem
 	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
 	defer cancel()
 	_ = poll.Until(ctx, 50*time.Millisecond, func() bool {
-		found := slices.DeleteFunc(book.NewNodes(), func(m Member) bool { return m.ID.String() != name })
+		found := slices.DeleteFunc(book.NewNodes(), func(m Member) bool { return m.ID.Name() != name })
 		switch len(found) {
 		case 0:
 			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join; start it first, with an empty data directory, and --join with the raft address of a member", name)
@@ -127,7 +127,7 @@ func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, 
 
 // checkMatches returns an error if a node's name or addresses don't match the request.
 func checkMatches(actual Member, name string, asked Member) error {
-	if actual.ID.String() == name && actual.Raft == asked.Raft && actual.HTTP == asked.HTTP {
+	if actual.ID.Name() == name && actual.Raft == asked.Raft && actual.HTTP == asked.HTTP {
 		return nil
 	}
 	return api.NewProblem(api.InvalidRequest, "the node at %s is %s with raft %s and http %s, not %s with raft %s and http %s",

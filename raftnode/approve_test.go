@@ -33,7 +33,7 @@ func TestAddMemberChecksTheNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustSucceed(t, func() error { return second.AddMember(requestContext(t), want.ID, want.Raft, want.HTTP) })
-	for _, g := range c.nodes[1].groupList() {
+	for _, g := range c.nodes[1].groups().all {
 		testutil.Eventually(t, "the node is in every group", func() bool { _, ok := g.memberNamed("n3"); return ok })
 	}
 	if got := memberIDs(c.nodes[1]); !slices.Equal(got, []string{"n1", "n2", "n3"}) {

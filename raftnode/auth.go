@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
@@ -10,16 +11,16 @@ import (
 // AuthEnabled reports whether requests need a token. If this node's catalog may be stale, for example right
 // after a start, it also honors the setting saved in node.json.
 func (n *Node) AuthEnabled() bool {
-	if n.cfg.RequireAuth || n.catalog.View().Auth {
+	if n.cfg.RootTokenFingerprint != "" || n.catalog.View().Auth {
 		return true
 	}
 	return n.identity.Get().Auth && !n.CatalogCurrent() || n.catalog.View().Auth // it may have just caught up
 }
 
-// requireAuth enables auth for [Config.RequireAuth]. Otherwise, anyone could create an admin token at
+// requireAuth enables auth if this node has a root token. Otherwise, anyone could create an admin token at
 // a node without a root token, and use it here.
 func (n *Node) requireAuth(ctx context.Context) {
-	if !n.cfg.RequireAuth || n.catalog.View().Auth {
+	if n.cfg.RootTokenFingerprint == "" || n.catalog.View().Auth {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -29,13 +30,23 @@ func (n *Node) requireAuth(ctx context.Context) {
 	}
 }
 
+// checkNoRootToken returns an error if a reachable node has a root token, and would enable auth again.
+func (n *Node) checkNoRootToken() error {
+	for _, m := range n.peers.Members() {
+		if s, _ := n.statusOf(m.ID); s.RootTokenFingerprint != "" {
+			return api.NewProblem(api.Conflict, "auth can't be disabled, because node %s has a root token; restart all nodes without --root-token-file first", m.ID)
+		}
+	}
+	return nil
+}
+
 // saveAuth keeps node.json up to date for [Node.AuthEnabled].
 func (c *catalogGroup) saveAuth(context.Context) {
-	current, auth := c.groupList().catalogCurrent(), c.catalog.View().Auth
-	if !current || c.identity.Get().Auth == auth {
+	current, auth := c.env.groups().catalogCurrent(), c.env.catalog.View().Auth
+	if !current || c.env.identity.Get().Auth == auth {
 		return
 	}
-	if err := c.identity.Update(func(id *disk.Identity) error { id.Auth = auth; return nil }); err != nil {
+	if err := c.env.identity.Update(func(id *disk.Identity) error { id.Auth = auth; return nil }); err != nil {
 		c.Logger.Warn("could not save in node.json whether requests need a token; trying again", "error", err)
 	}
 }

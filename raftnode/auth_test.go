@@ -33,19 +33,21 @@ func TestANodeWithARootTokenEnablesAuthEverywhere(t *testing.T) {
 	c := startCluster(t, 3)
 	c.close(0)
 	cfg := c.config(0)
-	cfg.RequireAuth, cfg.RootToken = true, "0a"
+	cfg.RootTokenFingerprint = "0a"
 	c.nodes[0] = c.open(cfg, c.listen(0))
 	for _, n := range c.nodes {
 		testutil.Eventually(t, "it requires tokens", n.AuthEnabled)
 	}
 	off := catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{}}
-	testutil.Eventually(t, "disabling auth is refused", func() bool {
-		_, err := c.nodes[1].ChangeCatalog(t.Context(), off, false)
-		return api.AsProblem(err).Code == api.Conflict
-	})
+	for _, n := range c.nodes {
+		testutil.Eventually(t, "disabling auth is refused", func() bool {
+			_, err := n.ChangeCatalog(t.Context(), off, false)
+			return api.AsProblem(err).Code == api.Conflict
+		})
+	}
 	testutil.Eventually(t, "it warns that another node has no root token", func() bool {
 		return slices.ContainsFunc(c.nodes[0].Cluster().Nodes, func(n api.ClusterNode) bool {
-			return n.ID != c.nodes[0].NodeID() && slices.ContainsFunc(n.Warnings, func(w string) bool { return strings.Contains(w, "--root-token-file") })
+			return n.ID != c.nodes[0].Name() && slices.ContainsFunc(n.Warnings, func(w string) bool { return strings.Contains(w, "--root-token-file") })
 		})
 	})
 }
@@ -61,7 +63,7 @@ func TestAuthStaysEnabledWhileTheCatalogCatchesUp(t *testing.T) {
 	if _, err := n.catalog.Capture().WriteTo(&current); err != nil {
 		t.Fatal(err)
 	}
-	n.groupList().catalog().leading.Store(true) // any initialized catalog now counts as current
+	n.groups().catalog.leading.Store(true) // any initialized catalog now counts as current
 	for range 50 {
 		n.catalog = catalogfsm.New()
 		restored := make(chan error, 1)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -14,10 +14,10 @@ import (
 const balanceEvery = 2 * time.Second
 
 // balance spreads the leaders evenly over the nodes. Each call hands over at most one leadership.
-func (gs groups) balance(ctx context.Context) {
-	for _, g := range gs {
+func (gs *groups) balance(ctx context.Context) {
+	for _, g := range gs.all {
 		target := g.preferred()
-		if !g.leading.Load() || g.isPinned() || target == "" || target == g.NodeID || !g.peers.IsCaughtUp(target, g.ID) {
+		if !g.leading.Load() || g.isPinned() || target == "" || target == g.NodeID || !g.env.peers.IsCaughtUp(target, g.ID) {
 			continue
 		}
 		err := g.TransferTo(ctx, target)
@@ -35,7 +35,7 @@ func (gs groups) balance(ctx context.Context) {
 
 // preferred returns the node that should lead g: the first voter that is able to. Each group tries the voters
 // in a different order, so the groups of a failed node spread over the other nodes.
-func (g *group) preferred() disk.ID {
+func (g *group) preferred() member.ID {
 	voters := g.Voters()
 	k := len(voters)
 	if k == 0 {
@@ -48,7 +48,7 @@ func (g *group) preferred() disk.ID {
 	}
 	for i := range k {
 		id := voters[(start+i*step)%k]
-		if id == g.NodeID && !g.identity.Get().Removed || g.peers.CanLead(id) {
+		if id == g.NodeID && !g.env.identity.Get().Removed || g.env.peers.CanLead(id) {
 			return id
 		}
 	}
@@ -56,16 +56,16 @@ func (g *group) preferred() disk.ID {
 }
 
 // successors returns the peers that can take over the leadership of g, least loaded first.
-func (g *group) successors() (ids []disk.ID) {
-	load := map[disk.ID]int{}
-	for _, other := range g.groupList() {
+func (g *group) successors() (ids []member.ID) {
+	load := map[member.ID]int{}
+	for _, other := range g.env.groups().all {
 		load[other.Leader()]++
 	}
 	for _, id := range g.Voters() {
-		if g.peers.CanLead(id) {
+		if g.env.peers.CanLead(id) {
 			ids = append(ids, id)
 		}
 	}
-	slices.SortStableFunc(ids, func(a, b disk.ID) int { return load[a] - load[b] })
+	slices.SortStableFunc(ids, func(a, b member.ID) int { return load[a] - load[b] })
 	return ids
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 func TestANewNodeSaysWhichAddressesDoNotAnswer(t *testing.T) {
@@ -92,8 +93,8 @@ func TestANodeWhoseOwnPlanWasTooLateJoinsTheOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own := disk.Plan{ClusterID: disk.NewClusterID(), Shards: 2, Members: []disk.Member{{ID: disk.ID(cfg.NodeID), Raft: cfg.RaftAdvertise}, {ID: "n9", Raft: "127.0.0.1:1"}}}
-	if err := disk.WriteIdentity(d, disk.Identity{NodeID: disk.ID(cfg.NodeID), Bootstrap: &own}); err != nil {
+	own := member.Plan{ClusterID: member.NewClusterID(), Shards: 2, Members: []member.Member{{ID: member.ID(cfg.Name), Raft: cfg.RaftAdvertise}, {ID: "n9", Raft: "127.0.0.1:1"}}}
+	if err := disk.WriteIdentity(d, disk.Identity{NodeID: member.ID(cfg.Name), Bootstrap: &own}); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Close(); err != nil {
@@ -142,7 +143,7 @@ func TestNodesFindEachOtherThroughASharedJoinAddress(t *testing.T) {
 			c := startJoined(t, 3, join)
 			for _, n := range c.nodes {
 				if got := len(n.Cluster().Nodes); got != 3 || n.Cluster().ClusterID != c.nodes[0].Cluster().ClusterID {
-					t.Errorf("%s is in cluster %s with %d nodes, want n1's cluster with 3", n.NodeID(), n.Cluster().ClusterID, got)
+					t.Errorf("%s is in cluster %s with %d nodes, want n1's cluster with 3", n.Name(), n.Cluster().ClusterID, got)
 				}
 			}
 		})

@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
@@ -17,10 +18,10 @@ import (
 const findLeaderTimeout = 3 * time.Second
 
 // findLeader returns the id of the group's leader as far as this node or its peers know, or "".
-func (g *group) findLeader() disk.ID {
+func (g *group) findLeader() member.ID {
 	id := g.Leader()
-	if (g.identity.Get().Removed || g.repair.isLost()) && id != g.NodeID { // such a replica gets no heartbeats
-		return cmp.Or(g.peers.LeaderOf(g.ID), id)
+	if (g.env.identity.Get().Removed || g.repair.isLost()) && id != g.NodeID { // such a replica gets no heartbeats
+		return cmp.Or(g.env.peers.LeaderOf(g.ID), id)
 	}
 	return id
 }
@@ -67,25 +68,25 @@ func onLeader[Req, Resp any](ctx context.Context, g *group, noForward bool, meth
 // redirectToLeader returns an error that names the leader of g.
 func (g *group) redirectToLeader() error {
 	p := replica.NotLeader(g.ID)
-	p.SlotMapVersion = g.catalog.View().SlotMapVersion()
-	if m, ok := g.peers.Member(g.findLeader()); ok {
+	p.SlotMapVersion = g.env.catalog.View().SlotMapVersion()
+	if m, ok := g.env.peers.Member(g.findLeader()); ok {
 		p.Leader = m.HTTP
 	}
 	return p
 }
 
 // callLeader calls the leader of g; leader is "" if there is none. Its errors are *api.Problem.
-func (g *group) callLeader(ctx context.Context, leader disk.ID, method uint8, req, resp any) error {
-	m, ok := g.peers.Member(leader)
+func (g *group) callLeader(ctx context.Context, leader member.ID, method uint8, req, resp any) error {
+	m, ok := g.env.peers.Member(leader)
 	if leader == "" || !ok {
 		return api.NewProblem(api.NoLeader, "%s has no leader at the moment", g)
 	}
-	return callOutcome(g.ID, leader, g.peers.Call(ctx, m, method, req, resp))
+	return callOutcome(g.ID, leader, g.env.peers.Call(ctx, m, method, req, resp))
 }
 
 // callOutcome turns the error of a call to a leader into a problem that says whether the call may have been
 // applied.
-func callOutcome(group uint32, leader disk.ID, err error) error {
+func callOutcome(group uint32, leader member.ID, err error) error {
 	var p *api.Problem
 	switch {
 	case err == nil:
@@ -96,4 +97,34 @@ func callOutcome(group uint32, leader disk.ID, err error) error {
 		return api.NewProblem(api.NoLeader, "node %s, the leader of %s, is not responding: %v", leader, replica.Name(group), err)
 	}
 	return api.NewProblem(api.OutcomeUnknown, "node %s, the leader of %s, may have applied the request but did not respond: %v", leader, replica.Name(group), err)
+}
+
+// catchUpTimeout is how long catchUp waits for this node's replica.
+const catchUpTimeout = 10 * time.Second
+
+// catchUp waits until this node's replica has applied every command that was confirmed before the call.
+func (g *group) catchUp(ctx context.Context) error {
+	index, err := onLeader(ctx, g, false, methodLastCommand, struct{}{}, g.lastCommand)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	applied := func() bool { _, last := g.Machine.Last(); return last >= index }
+	if poll.Until(ctx, 5*time.Millisecond, applied) != nil {
+		return api.NewProblem(api.NoLeader, "this node has not caught up with %s yet; use another node", g)
+	}
+	return nil
+}
+
+// lastCommand runs on the leader, and returns the index of the last command that it has applied.
+func (g *group) lastCommand(ctx context.Context, _ struct{}) (index uint64, err error) {
+	if !g.leading.Load() {
+		return 0, replica.NotLeader(g.ID)
+	}
+	_, index = g.Machine.Last()
+	if replica.Await(ctx, g.Raft.VerifyLeader()) != nil { // another leader may have confirmed more
+		return 0, replica.NotLeader(g.ID)
+	}
+	return index, nil
 }

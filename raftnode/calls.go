@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -51,9 +51,9 @@ func (n *Node) registerHandlers() {
 	n.port.Handle(methodForward, n.handleForward)
 	n.port.Handle(methodQuestion, n.handleQuestion)
 	n.port.Handle(bootstrap.MethodJoin, jsonHandler(n.handleJoin))
-	n.port.Handle(bootstrap.MethodPrepare, jsonHandler(func(_ context.Context, p *disk.Plan) (any, error) { return nil, n.bootstrap.Prepare(p) }))
-	n.port.Handle(bootstrap.MethodStart, jsonHandler(func(_ context.Context, p *disk.Plan) (any, error) { return nil, n.bootstrap.Start(p) }))
-	n.port.Handle(methodAdmit, jsonHandler(func(ctx context.Context, m *Member) (any, error) { return n.groupList().admit(ctx, m) }))
+	n.port.Handle(bootstrap.MethodPrepare, jsonHandler(func(_ context.Context, p *member.Plan) (any, error) { return nil, n.bootstrap.Prepare(p) }))
+	n.port.Handle(bootstrap.MethodStart, jsonHandler(func(_ context.Context, p *member.Plan) (any, error) { return nil, n.bootstrap.Start(p) }))
+	n.port.Handle(methodAdmit, jsonHandler(func(ctx context.Context, m *Member) (any, error) { return n.groups().admit(ctx, m) }))
 	n.port.Handle(methodTransfer, groupHandler(n, (*group).transfer))
 	n.port.Handle(methodPin, groupHandler(n, (*group).pinLeader))
 	n.port.Handle(methodAddMember, groupHandler(n, (*group).addMember))
@@ -63,7 +63,7 @@ func (n *Node) registerHandlers() {
 	n.port.Handle(methodLastCommand, groupHandler(n, (*group).lastCommand))
 	n.port.Handle(methodLoad, groupHandler(n, (*group).loadPart))
 	n.port.Handle(methodCatalog, groupHandler(n, func(_ *group, ctx context.Context, c catalogfsm.Command) (catalogAnswer, error) {
-		return n.groupList().catalog().change(ctx, c)
+		return n.groups().catalog.change(ctx, c)
 	}))
 	n.port.Handle(methodApplied, jsonHandler(func(ctx context.Context, index *uint64) (any, error) {
 		return nil, awaitIndex(ctx, n.catalog, *index)
@@ -80,7 +80,7 @@ func (n *Node) handleForward(ctx context.Context, _ mesh.Identity, req []byte) (
 
 // handleQuestion is the receiving side of [Node.AskPeers].
 func (n *Node) handleQuestion(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
-	if _, ok := n.peers.Member(disk.ID(from.NodeID)); !ok {
+	if _, ok := n.peers.Member(member.ID(from.NodeID)); !ok {
 		return nil, api.NewProblem(api.Conflict, "node %s is not a member of this cluster", from.NodeID)
 	}
 	return jsonHandler(func(ctx context.Context, q *json.RawMessage) (any, error) { return n.cfg.OnQuestion(ctx, *q) })(ctx, from, req)
@@ -88,17 +88,15 @@ func (n *Node) handleQuestion(ctx context.Context, from mesh.Identity, req []byt
 
 // handleJoin describes the cluster to a node that wants to join it.
 func (n *Node) handleJoin(_ context.Context, m *Member) (any, error) {
-	select {
-	case <-n.formed:
-	default:
+	if !n.groups().formed() {
 		return nil, api.NewProblem(api.NoLeader, "node %s is still starting", n.self.ID)
 	}
-	members := n.groupList().catalog().members()
+	members := n.groups().catalog.members()
 	if len(members) == 0 {
 		return nil, api.NewProblem(api.NoLeader, "node %s has just joined and does not know the members yet", n.self.ID)
 	}
 	return bootstrap.JoinReply{
-		ClusterID: n.identity.Get().ClusterID, Shards: len(n.groupList()) - 1, Members: members,
+		ClusterID: n.identity.Get().ClusterID, Shards: len(n.groups().shards), Members: members,
 		Removed: n.isRemoved(m.ID),
 	}, nil
 }
@@ -106,7 +104,7 @@ func (n *Node) handleJoin(_ context.Context, m *Member) (any, error) {
 // groupHandler returns a handler that runs f on the group that the request is about.
 func groupHandler[Req, Resp any](n *Node, f func(*group, context.Context, Req) (Resp, error)) mesh.Handler {
 	return jsonHandler(func(ctx context.Context, c *groupCall[Req]) (any, error) {
-		g, err := n.groupList().find(c.Group)
+		g, err := n.groups().find(c.Group)
 		if err != nil {
 			return nil, err
 		}
@@ -142,10 +140,10 @@ func (n *Node) AskPeers(ctx context.Context, question any) (answers map[string]j
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				missing = append(missing, m.ID.String())
+				missing = append(missing, m.ID.Name())
 				return
 			}
-			answers[m.ID.String()] = answer
+			answers[m.ID.Name()] = answer
 		})
 	}
 	wg.Wait()

@@ -7,11 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode/replica"
@@ -38,21 +36,13 @@ type catalogGroup struct {
 	currentAt atomic.Pointer[time.Time]
 }
 
-func openCatalog(n *Node, id uint32, founders *raft.Configuration, complete bool) (*group, error) {
-	g, err := openGroup(n, id, fsm.MachineOf(n.catalog), founders, complete)
-	if err == nil {
-		g.Start(&catalogGroup{group: g, changes: semaphore.NewWeighted(maxChanges)})
-	}
-	return g, err
-}
-
 // FirstEntry implements [replica.Service]. The entry sets the cluster's id, slot map and format.
 func (c *catalogGroup) FirstEntry(stamp uint64) ([]byte, error) {
-	if c.catalog.View().SlotMapVersion() > 0 {
+	if c.env.catalog.View().SlotMapVersion() > 0 {
 		return nil, nil
 	}
-	id := c.identity.Get()
-	init := &catalogfsm.Init{ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.newestFormat(c.members())}
+	id := c.env.identity.Get()
+	init := &catalogfsm.Init{ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.env.newestFormat(c.members())}
 	if id.Bootstrap != nil {
 		init.BucketMemory = id.Bootstrap.BucketMemory
 	}
@@ -62,7 +52,7 @@ func (c *catalogGroup) FirstEntry(stamp uint64) ([]byte, error) {
 // Serve implements [replica.Service].
 func (c *catalogGroup) Serve(ctx context.Context) {
 	defer c.beginServing()()
-	_ = poll.Until(ctx, expireEvery, func() bool { c.expire(ctx); return false })
+	poll.Every(ctx, expireEvery, c.expire)
 }
 
 // Pause implements [replica.Service].
@@ -83,20 +73,18 @@ func (n *Node) Catalog() *catalogfsm.View { return n.catalog.View() }
 // it. With noForward, a follower returns an error that names the leader instead. A removed node can't change
 // the catalog, because it would not see the result. Errors are *api.Problem.
 func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForward bool) (catalogfsm.Result, error) {
-	if err := n.groupList().checkFormed(); err != nil {
+	if err := n.groups().checkFormed(); err != nil {
 		return catalogfsm.Result{}, err
 	}
 	if n.RemovalStarted() {
 		return catalogfsm.Result{}, api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 	}
 	if c.SetAuth != nil && !c.SetAuth.Enabled {
-		for _, m := range n.peers.Members() {
-			if s, _ := n.peers.Status(m.ID); s.RootToken != "" {
-				return catalogfsm.Result{}, api.NewProblem(api.Conflict, "auth can't be disabled, because node %s has a root token; restart all nodes without --root-token-file first", m.ID)
-			}
+		if err := n.checkNoRootToken(); err != nil {
+			return catalogfsm.Result{}, err
 		}
 	}
-	catalog := n.groupList().catalog()
+	catalog := n.groups().catalog
 	answer, err := onLeader(ctx, catalog.group, noForward, methodCatalog, c, catalog.change)
 	switch {
 	case err != nil:
@@ -140,15 +128,15 @@ func (c *catalogGroup) awaitAppliedEverywhere(ctx context.Context, index uint64)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, m := range c.members() {
-		if m.ID != c.NodeID && c.peers.IsSilent(m.ID) {
+		if m.ID != c.NodeID && c.env.peers.IsSilent(m.ID) {
 			continue
 		}
 		wg.Go(func() {
 			if m.ID == c.NodeID {
-				_ = awaitIndex(ctx, c.catalog, index)
+				_ = awaitIndex(ctx, c.env.catalog, index)
 				return
 			}
-			if err := c.peers.Call(ctx, m, methodApplied, index, nil); err != nil {
+			if err := c.env.peers.Call(ctx, m, methodApplied, index, nil); err != nil {
 				c.Logger.Warn("a peer has not applied a change of the catalog yet", "peer", m.ID, "error", err)
 			}
 		})
@@ -167,14 +155,14 @@ func awaitIndex(ctx context.Context, catalog *catalogfsm.Machine, index uint64) 
 //
 // A copy stays current for peerApplyTimeout after it was last verified. This is safe because every
 // change waits that long for this node, unless the node has been silent for even longer.
-func (n *Node) CatalogCurrent() bool { return n.groupList().catalogCurrent() }
+func (n *Node) CatalogCurrent() bool { return n.groups().catalogCurrent() }
 
 // catalogCurrent is [Node.CatalogCurrent].
-func (gs groups) catalogCurrent() bool { return gs != nil && gs.catalog().age() < peerApplyTimeout }
+func (gs *groups) catalogCurrent() bool { return gs.formed() && gs.catalog.age() < peerApplyTimeout }
 
 // age returns how long ago this node's copy of the catalog was last known to be up to date.
 func (c *catalogGroup) age() time.Duration {
-	if c.identity.Get().Removed || c.catalog.View().SlotMapVersion() == 0 {
+	if c.env.identity.Get().Removed || c.env.catalog.View().SlotMapVersion() == 0 {
 		return replica.Never
 	}
 	if c.leading.Load() {
@@ -183,9 +171,9 @@ func (c *catalogGroup) age() time.Duration {
 	}
 	// A serving leader has applied every change that was confirmed before this node asked for its
 	// status.
-	s, _ := c.peers.Status(c.Leader())
+	s, _ := c.env.peers.Status(c.Leader())
 	r, ok := s.Replica(catalogID)
-	if _, command := c.catalog.Last(); ok && r.Serving && command >= r.Command {
+	if _, command := c.env.catalog.Last(); ok && r.Serving && command >= r.Command {
 		c.currentAt.Store(&s.Asked)
 	}
 	if at := c.currentAt.Load(); at != nil {

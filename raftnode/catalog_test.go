@@ -20,7 +20,7 @@ import (
 func TestAClosedNodeDoesNotChangeTheCatalog(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	catalog := c.nodes[0].groupList().catalog()
+	catalog := c.nodes[0].groups().catalog
 	testutil.Eventually(t, "it leads the catalog", catalog.leading.Load)
 	c.close(0)
 	_, err := catalog.change(t.Context(), catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: "n9"}})
@@ -48,7 +48,7 @@ func TestACatalogWriteWaitsForTheNodesOwnCopy(t *testing.T) {
 	n.peers.MarkDown(n.self.ID) // a node never hears from itself, so it looks silent after 3 s
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	n.groupList().catalog().awaitAppliedEverywhere(ctx, 1<<40)
+	n.groups().catalog.awaitAppliedEverywhere(ctx, 1<<40)
 	if ctx.Err() == nil {
 		t.Error("the write returned before the node had applied it")
 	}
@@ -73,7 +73,7 @@ func TestOnlyALeaderThatServesMakesTheCatalogCurrent(t *testing.T) {
 	c := startCluster(t, 3)
 	testutil.Eventually(t, "no node trusts its catalog", func() bool {
 		for _, n := range c.nodes { // every time, because there may be a new leader
-			n.groupList().catalog().leading.Store(false)
+			n.groups().catalog.leading.Store(false)
 		}
 		return !slices.ContainsFunc(c.nodes, (*Node).CatalogCurrent)
 	})
@@ -93,7 +93,7 @@ func (c withoutCalls) Write(b []byte) (int, error) {
 func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	leader := c.nodes[0].groupList().catalog().Leader()
+	leader := c.nodes[0].groups().catalog.Leader()
 	at := slices.IndexFunc(c.nodes, func(n *Node) bool { return n.self.ID != leader })
 	c.close(at)
 	cfg := c.config(at)
@@ -103,7 +103,7 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 	}
 	c.nodes[at] = c.open(cfg, c.listen(at))
 	testutil.Eventually(t, "the node follows the leader", func() bool {
-		g := c.nodes[at].groupList().catalog()
+		g := c.nodes[at].groups().catalog
 		return g.Leader() != "" && g.Raft.AppliedIndex() > 0
 	})
 	for _, n := range c.nodes {
@@ -133,7 +133,7 @@ func TestACallerWithLittleTimeStillLearnsThatNothingWasApplied(t *testing.T) {
 	for i := range c.nodes[1:] {
 		c.close(i + 1)
 	}
-	testutil.Eventually(t, "the last node knows no leader", func() bool { return c.nodes[0].groupList().catalog().Leader() == "" })
+	testutil.Eventually(t, "the last node knows no leader", func() bool { return c.nodes[0].groups().catalog.Leader() == "" })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	_, err := c.nodes[0].ChangeCatalog(ctx, catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: "off"}}, false)

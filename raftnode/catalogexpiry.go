@@ -19,21 +19,21 @@ const (
 // CatalogTime returns an estimate of the catalog's cluster time. It is never ahead.
 func (n *Node) CatalogTime() uint64 {
 	stamp, _ := n.catalog.Last()
-	groups := n.groupList()
-	if groups == nil {
+	groups := n.groups()
+	if !groups.formed() {
 		return stamp
 	}
-	return groups.catalog().Time.Estimate(stamp)
+	return groups.catalog.Time.Estimate(stamp)
 }
 
 // expire removes expired overrides and tokens. It runs on the catalog's leader.
 func (c *catalogGroup) expire(ctx context.Context) {
-	next := c.catalog.View().NextExpiry()
+	next := c.env.catalog.View().NextExpiry()
 	if next == math.MaxUint64 {
 		return
 	}
 	now := c.Time.Now()
-	if stamp, _ := c.catalog.Last(); now < next && now < stamp+catalogTick {
+	if stamp, _ := c.env.catalog.Last(); now < next && now < stamp+catalogTick {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)

@@ -20,6 +20,7 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -37,10 +38,10 @@ func TestMain(m *testing.M) {
 type testCluster struct {
 	t     *testing.T
 	dir   string
-	addrs []string  // raft addresses, by node
-	nodes []*Node   // nil if stopped
-	ids   []disk.ID // of the founding nodes, by node
-	takes int       // counts takes, for unique request ids
+	addrs []string    // raft addresses, by node
+	nodes []*Node     // nil if stopped
+	ids   []member.ID // of the founding nodes, by node
+	takes int         // counts takes, for unique request ids
 	// electionTimeout is the nodes' election timeout; 0 is 500 ms.
 	electionTimeout time.Duration
 	log             io.Writer // of all nodes; nil discards it
@@ -63,7 +64,7 @@ func newCluster(t *testing.T) *testCluster {
 
 func (c *testCluster) config(i int) Config {
 	cfg := Config{
-		NodeID: fmt.Sprintf("n%d", i+1), DataDir: filepath.Join(c.dir, fmt.Sprint(i)),
+		Name: fmt.Sprintf("n%d", i+1), DataDir: filepath.Join(c.dir, fmt.Sprint(i)),
 		RaftAdvertise: c.addrs[i], HTTPAdvertise: fmt.Sprintf("http://127.0.0.1:%d", 10+i),
 		AutoApprove: !c.needApproval, Shards: cmp.Or(c.shards, 2), Version: "test",
 		ElectionTimeout: cmp.Or(c.electionTimeout, 500*time.Millisecond),
@@ -229,7 +230,7 @@ func (c *testCluster) mustTake(shard uint32) (res api.Result) {
 func (c *testCluster) mustSnapshot(i int, group uint32) {
 	c.t.Helper()
 	testutil.Eventually(c.t, "a snapshot is written", func() bool {
-		return c.nodes[i].groupList()[group].Snapshot(c.t.Context(), 0) == nil
+		return c.nodes[i].groups().all[group].Snapshot(c.t.Context(), 0) == nil
 	})
 }
 
@@ -242,11 +243,11 @@ func (c *testCluster) awaitPreferredLeader(shard uint32) (at int) {
 		at, leader = c.leader(shard)
 		for _, n := range c.nodes {
 			inTouch := n == leader || leader.peers.CanLead(n.self.ID)
-			if !inTouch || n.groupList()[shard].Leader() != leader.self.ID {
+			if !inTouch || n.groups().all[shard].Leader() != leader.self.ID {
 				return false
 			}
 		}
-		return leader.groupList()[shard].preferred() == leader.self.ID
+		return leader.groups().all[shard].preferred() == leader.self.ID
 	})
 	return at
 }

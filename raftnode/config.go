@@ -19,7 +19,7 @@ import (
 
 // Config configures a node. The flags of rlstore serve set the first block.
 type Config struct {
-	NodeID          string // default: random at the first start, then the one on disk
+	Name            string // default: random at the first start, then the one on disk
 	DataDir         string
 	RaftAdvertise   string // host:port at which other nodes reach Listener
 	HTTPAdvertise   string // base URL of the API, for other nodes and clients
@@ -28,8 +28,8 @@ type Config struct {
 	AutoApprove     bool // admits any node that can connect to Listener
 	Shards          int  // how many shards a new cluster gets
 	Version         string
-	RequireAuth     bool   // keeps auth on in the whole cluster; set if this node has a root token
-	RootToken       string // a fingerprint of the root token, which nodes compare
+	// RootTokenFingerprint is set if this node has a root token, which keeps auth on in the whole cluster.
+	RootTokenFingerprint string
 
 	// Listener receives all traffic between nodes. The node closes it.
 	Listener net.Listener

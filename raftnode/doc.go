@@ -11,7 +11,7 @@
 //   - callleader.go, balance.go, transfer.go, drain.go, failover.go: which node leads a group.
 //   - members.go, join.go, approve.go, remove.go, repair.go: which nodes belong to a group and may vote.
 //   - timeofday.go: the time of day of a shard, for calendar windows.
-//   - archive.go, restore.go: backups of the whole cluster.
+//   - backup.go, restore.go: backups of the whole cluster.
 //   - format.go, space.go, auth.go: upgrades, full disks, and whether requests need a token.
 //   - calls.go: how this node answers the others.
 //   - status.go, health.go, metrics.go: what operators see.

@@ -21,7 +21,7 @@ func (n *Node) Drain(ctx context.Context) error {
 	n.peers.AskAll(ctx) // so that no peer hands a leadership to this node
 	var led, stuck int
 	err := poll.Until(ctx, 20*time.Millisecond, func() bool {
-		led, stuck = n.groupList().giveUpLeaderships(ctx)
+		led, stuck = n.groups().giveUpLeaderships(ctx)
 		return led == stuck
 	})
 	switch {
@@ -38,10 +38,10 @@ func (n *Node) Drain(ctx context.Context) error {
 // again as soon as one of them can lead. If no other node can lead, StandDown fails and changes
 // nothing. Its errors are *api.Problem.
 func (n *Node) StandDown(ctx context.Context) error {
-	if err := n.groupList().checkFormed(); err != nil {
+	if err := n.groups().checkFormed(); err != nil {
 		return err
 	}
-	for _, g := range n.groupList() {
+	for _, g := range n.groups().all {
 		if len(g.successors()) == 0 {
 			return api.NewProblem(api.Conflict, "node %s must keep leading %s: no other healthy node can become leader", n.self.ID, g)
 		}
@@ -56,15 +56,15 @@ func (n *Node) StandDown(ctx context.Context) error {
 
 // giveUpLeaderships tries once to hand over each group that this node leads, unless it is the only voter. led
 // counts these groups, and stuck counts the ones that no peer can take over soon.
-func (gs groups) giveUpLeaderships(ctx context.Context) (led, stuck int) {
-	for _, g := range gs {
+func (gs *groups) giveUpLeaderships(ctx context.Context) (led, stuck int) {
+	for _, g := range gs.all {
 		if g.Raft.State() != raft.Leader || len(g.Voters()) == 1 {
 			continue
 		}
 		led++
 		canLeadSoon := false
 		for _, id := range g.successors() {
-			if !g.peers.IsCaughtUp(id, g.ID) {
+			if !g.env.peers.IsCaughtUp(id, g.ID) {
 				canLeadSoon = true
 				continue
 			}

@@ -19,7 +19,7 @@ func TestBucketsSurviveADrainAndARestartOfAllNodes(t *testing.T) {
 		c.mustTake(1)
 	}
 	testutil.Eventually(t, "the leader is drained", func() bool { return leader.Drain(requestContext(t)) == nil })
-	for _, g := range leader.groupList() {
+	for _, g := range leader.groups().all {
 		if g.Leader() == leader.self.ID {
 			t.Errorf("the drained node still leads %s", g)
 		}
@@ -31,7 +31,7 @@ func TestBucketsSurviveADrainAndARestartOfAllNodes(t *testing.T) {
 	c.closeAll()
 	for i := range c.nodes {
 		cfg := c.config(i) // without --bootstrap-expect and --join
-		cfg.NodeID = ""
+		cfg.Name = ""
 		c.nodes[i] = c.open(cfg, c.listen(i))
 	}
 	c.awaitReady()
@@ -47,9 +47,9 @@ func TestTheLastNodeThatCanLeadDoesNotStandDown(t *testing.T) {
 		testutil.Eventually(t, "a node stands down", func() bool { return n.StandDown(requestContext(t)) == nil })
 	}
 	for _, n := range c.nodes[:2] {
-		for _, g := range n.groupList() {
+		for _, g := range n.groups().all {
 			if g.Leader() == n.self.ID {
-				t.Errorf("%s leads %s after it stood down", n.NodeID(), g)
+				t.Errorf("%s leads %s after it stood down", n.Name(), g)
 			}
 		}
 	}
@@ -87,13 +87,13 @@ func TestADrainedNodeThatIsElectedHandsOverAgain(t *testing.T) {
 	term := uint64(0)
 	testutil.Eventually(t, "it is elected", func() bool {
 		_, leader := c.leader(1)
-		g := leader.groupList()[1]
+		g := leader.groups().all[1]
 		term = g.Raft.CurrentTerm()
 		return leader != drained && replica.Await(requestContext(t), g.Raft.LeadershipTransferToServer(raft.ServerID(drained.self.ID), raft.ServerAddress(drained.cfg.RaftAdvertise))) == nil
 	})
 	testutil.Eventually(t, "another one leads again", func() bool {
 		_, leader := c.leader(1)
-		return leader != drained && leader.groupList()[1].Raft.CurrentTerm() > term+1
+		return leader != drained && leader.groups().all[1].Raft.CurrentTerm() > term+1
 	})
 	c.mustTake(1)
 }

@@ -3,7 +3,7 @@ package raftnode
 import (
 	"context"
 
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -22,13 +22,13 @@ import (
 
 // onDisconnect runs after a connection from a peer has closed. If the peer's process has ended, the
 // groups that it led elect a new leader sooner.
-func (n *Node) onDisconnect(ctx context.Context, id disk.ID) {
+func (n *Node) onDisconnect(ctx context.Context, id member.ID) {
 	m, ok := n.peers.Member(id)
 	if !ok || id == n.self.ID || !mesh.PortRefuses(ctx, n.cfg.Dial, m.Raft) {
 		return
 	}
 	n.peers.MarkDown(id)
-	for _, g := range n.groupList() {
+	for _, g := range n.groups().all {
 		// Read the term before the leader. Otherwise it could belong to a later leader.
 		term := g.Raft.CurrentTerm()
 		if g.Leader() == id && g.deadLeaderTerm.Swap(term) != term {

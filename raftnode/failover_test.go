@@ -28,13 +28,13 @@ func TestFollowersElectSoonerIfTheLeadersProcessHasEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range followers {
-		testutil.Eventually(t, "a follower halves its timeouts", func() bool { return n.groupList()[1].hasTimeouts(slowTimeout / 2) })
+		testutil.Eventually(t, "a follower halves its timeouts", func() bool { return n.groups().all[1].hasTimeouts(slowTimeout / 2) })
 		n.onDisconnect(t.Context(), gone)
 	}
 	c.close(at)
 	c.mustTake(1)
 	for _, n := range followers {
-		for _, g := range n.groupList() {
+		for _, g := range n.groups().all {
 			testutil.Eventually(t, "the normal timeouts are back", func() bool {
 				return g.Leader() != "" && g.Leader() != gone && g.hasTimeouts(slowTimeout)
 			})
@@ -51,7 +51,7 @@ func TestFollowersKeepTheirTimeoutsWhileTheLeadersPortIsOpen(t *testing.T) {
 	t.Parallel()
 	c, at := startWithSlowElections(t)
 	n := c.nodes[(at+1)%3]
-	g := n.groupList()[1]
+	g := n.groups().all[1]
 	n.onDisconnect(t.Context(), c.nodes[at].self.ID)
 	if !g.hasTimeouts(slowTimeout) {
 		t.Error("the leader is alive, but its follower has other timeouts")
@@ -61,7 +61,7 @@ func TestFollowersKeepTheirTimeoutsWhileTheLeadersPortIsOpen(t *testing.T) {
 func TestAFailoverDoesNotLetARemovedNodeStandForElection(t *testing.T) {
 	t.Parallel()
 	c, at := startWithSlowElections(t)
-	g := c.nodes[(at+1)%3].groupList()[1]
+	g := c.nodes[(at+1)%3].groups().all[1]
 	g.StopElections()
 	ended, end := context.WithCancel(t.Context())
 	end()
@@ -77,9 +77,10 @@ func TestNobodyWaitsForAPeerWhoseProcessHasEnded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{environment: &environment{cfg: Config{NodeID: "a", Dial: mesh.DialTCP}, peers: peers.New(peers.Config{
+	n := &Node{environment: &environment{cfg: Config{Name: "a", Dial: mesh.DialTCP}, peers: peers.New(peers.Config{
 		Port: mesh.New(mesh.Config{}), Members: []Member{{ID: "b", Raft: l.Addr().String()}},
 	})}}
+	n.opened.Store(&groups{})
 	n.onDisconnect(t.Context(), "b")
 	if n.peers.IsSilent("b") {
 		t.Error("a peer with an open port counts as silent")

@@ -14,7 +14,7 @@ import (
 // FinalizeUpgrade switches the cluster to the newest format that all members know. One entry of the catalog
 // decides this, and the shards follow automatically. Its errors are *api.Problem.
 func (n *Node) FinalizeUpgrade(ctx context.Context) error {
-	catalog, err := n.groupList().find(catalogID)
+	catalog, err := n.groups().find(catalogID)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (e *environment) newestFormat(members []Member) uint8 {
 
 // raiseFormat switches an idle shard to the cluster's format. Every entry carries the format, so a tick is enough.
 func (s *shard) raiseFormat() {
-	if s.buckets.Stats().Format < s.activeFormat() {
+	if s.buckets.Stats().Format < s.env.activeFormat() {
 		s.Propose(fsm.EncodeTick(s.Time.Now()))
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
@@ -28,25 +29,20 @@ type environment struct {
 	peers    *peers.Book
 	steady   *clustertime.Steady
 	catalog  *catalogfsm.Machine
-	groups   atomic.Pointer[groups] // see groupList
+	opened   atomic.Pointer[groups] // never nil; replaced once, by openGroups
 }
 
-// groupList returns the groups, or nil until the node is in a cluster.
-func (e *environment) groupList() groups {
-	if g := e.groups.Load(); g != nil {
-		return *g
-	}
-	return nil
-}
+// groups returns this node's groups.
+func (e *environment) groups() *groups { return e.opened.Load() }
 
 // isRemoved reports whether the cluster has removed a node.
-func (e *environment) isRemoved(id disk.ID) bool { return e.catalog.View().IsRemoved(string(id)) }
+func (e *environment) isRemoved(id member.ID) bool { return e.catalog.View().IsRemoved(string(id)) }
 
 // group adds to a replica what the catalog and the shards have in common: finding the leader, moving the
 // leadership, and changing the members.
 type group struct {
 	*replica.Replica
-	*environment
+	env *environment
 
 	leading     atomic.Bool               // this node is the leader and serves
 	pinnedUntil atomic.Pointer[time.Time] // balance leaves the leadership alone until then
@@ -57,12 +53,12 @@ type group struct {
 }
 
 // openGroup opens the replica of a group. See [replica.Open].
-func openGroup(n *Node, id uint32, m fsm.Machine, founders *raft.Configuration, complete bool) (*group, error) {
-	g := &group{environment: n.environment, membersLock: semaphore.NewWeighted(1)}
+func openGroup(n *Node, id uint32, m fsm.Machine, founders *raft.Configuration, complete bool) (g *group, err error) {
+	g = &group{env: n.environment, membersLock: semaphore.NewWeighted(1)}
 	if n.identity.Loss(id) != nil {
 		g.repair = &repair{group: g, start: time.Now()}
 	}
-	r, err := replica.Open(replica.Config{
+	g.Replica, err = replica.Open(replica.Config{
 		ID: id, NodeID: n.self.ID, Machine: m, Time: clustertime.NewTimekeeper(n.steady),
 		Disk: n.disk, Port: n.port, Addresses: n.peers,
 		Loss:     func() *disk.Loss { return n.identity.Loss(id) },
@@ -78,11 +74,7 @@ func openGroup(n *Node, id uint32, m fsm.Machine, founders *raft.Configuration, 
 		ElectionTimeout: n.cfg.ElectionTimeout,
 		Metrics:         n.metrics.replicas, Logger: n.logger.With("shard", groupLabel(id)),
 	}, founders, complete)
-	if err != nil {
-		return nil, err
-	}
-	g.Replica = r
-	return g, nil
+	return g, err
 }
 
 // beginServing marks this node as the serving leader until end is called.
@@ -115,7 +107,7 @@ func (g *group) status() peers.Replica {
 
 // Propose stamps an entry with the cluster's format and hands it to Raft.
 func (g *group) Propose(entry []byte) raft.ApplyFuture {
-	header.SetFormat(entry, g.activeFormat())
+	header.SetFormat(entry, g.env.activeFormat())
 	return g.Raft.Apply(entry, replica.EnqueueTimeout)
 }
 

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -8,83 +9,79 @@ import (
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// groups holds this node's groups, indexed by id. It is nil until the node is in a cluster.
-type groups []*group
+// groups holds this node's groups. It is empty until the node is in a cluster.
+type groups struct {
+	catalog *catalogGroup
+	shards  []*shard // shard 1 is at index 0
+	all     []*group // indexed by id
+}
 
 // catalogID is the id of the catalog's group.
 const catalogID = 0
 
+// formed reports whether this node is in a cluster.
+func (gs *groups) formed() bool { return gs.catalog != nil }
+
 // checkFormed returns an error if this node is not in a cluster yet.
-func (gs groups) checkFormed() error {
-	if gs == nil {
+func (gs *groups) checkFormed() error {
+	if !gs.formed() {
 		return api.NewProblem(api.NoLeader, notInCluster)
 	}
 	return nil
 }
 
 // find returns a group, or an error for the caller if it doesn't exist.
-func (gs groups) find(id uint32) (*group, error) {
+func (gs *groups) find(id uint32) (*group, error) {
 	if err := gs.checkFormed(); err != nil {
 		return nil, err
 	}
-	if int64(id) >= int64(len(gs)) {
-		return nil, api.NewProblem(api.NotFound, "there is no shard %d; there are 1 to %d, and 0 is the catalog", id, len(gs)-1)
+	if int64(id) >= int64(len(gs.all)) {
+		return nil, api.NewProblem(api.NotFound, "there is no shard %d; there are 1 to %d, and 0 is the catalog", id, len(gs.shards))
 	}
-	return gs[id], nil
+	return gs.all[id], nil
 }
-
-// catalog returns the catalog's group. The node must be in a cluster.
-func (gs groups) catalog() *catalogGroup { return gs[catalogID].Service.(*catalogGroup) }
 
 // shard returns a shard, or nil if this node has no such shard.
-func (gs groups) shard(id uint32) *shard {
-	if int64(id) >= int64(len(gs)) {
+func (gs *groups) shard(id uint32) *shard {
+	if id == catalogID || int64(id) > int64(len(gs.shards)) {
 		return nil
 	}
-	s, _ := gs[id].Service.(*shard)
-	return s
-}
-
-// shards returns all groups except the catalog.
-func (gs groups) shards() (list []*shard) {
-	for _, g := range gs {
-		if s, ok := g.Service.(*shard); ok {
-			list = append(list, s)
-		}
-	}
-	return list
+	return gs.shards[id-1]
 }
 
 // status returns the state of this node's replicas.
-func (gs groups) status() []peers.Replica {
-	var list []peers.Replica
-	for _, g := range gs {
+func (gs *groups) status() (list []peers.Replica) {
+	for _, g := range gs.all {
 		list = append(list, g.status())
 	}
 	return list
 }
 
 // isCaughtUp reports whether a peer is close behind this node in every group.
-func (gs groups) isCaughtUp(id disk.ID) bool {
-	return !slices.ContainsFunc(gs, func(g *group) bool { return !g.peers.IsCaughtUp(id, g.ID) })
+func (gs *groups) isCaughtUp(id member.ID) bool {
+	return !slices.ContainsFunc(gs.all, func(g *group) bool { return !g.env.peers.IsCaughtUp(id, g.ID) })
 }
 
 // joinedMembers returns the members of all groups, with the addresses at which they joined. It returns nil
 // while the members of any group are unknown.
-func (gs groups) joinedMembers() (list []Member) {
-	for _, g := range gs {
+func (gs *groups) joinedMembers() (list []Member) {
+	for _, g := range gs.all {
 		servers := g.Servers()
 		if len(servers) == 0 {
 			return nil
 		}
 		for _, s := range servers {
-			list = append(list, Member{ID: disk.ID(s.ID), Raft: string(s.Address)})
+			list = append(list, Member{ID: member.ID(s.ID), Raft: string(s.Address)})
 		}
 	}
 	return list
@@ -104,38 +101,53 @@ func (n *Node) openGroups() error {
 	}
 	// Most of the work is to read snapshots and logs, so open as many groups at once as there are
 	// processors.
-	groups := make(groups, id.Shards+1)
+	gs := &groups{shards: make([]*shard, id.Shards), all: make([]*group, id.Shards+1)}
 	var opening errgroup.Group
 	opening.SetLimit(runtime.GOMAXPROCS(0))
-	for i := range groups {
-		opening.Go(func() (err error) {
-			groups[i], err = openOrSetAside(n, uint32(i), founders, id.Complete)
-			return err
-		})
+	for i := range gs.all {
+		opening.Go(func() error { return gs.openOrSetAside(n, uint32(i), founders, id.Complete) })
 	}
 	err := opening.Wait()
 	if err == nil && !id.Complete {
 		err = n.identity.Update(func(id *disk.Identity) error { id.Complete = true; return nil })
 	}
 	if err != nil {
-		for _, g := range groups {
-			if g != nil {
-				_ = g.Close()
-			}
-		}
+		_ = gs.close()
 		return err
 	}
-	n.groups.Store(&groups)
+	n.opened.Store(gs)
 	close(n.formed)
 	n.logger.Info("found the cluster", "cluster", id.ClusterID, "shards", id.Shards)
 	return nil
 }
 
-// closeGroups closes groups at the same time, because each may wait for its disk and peers.
-func closeGroups(groups []*group) []error {
-	errs := make([]error, len(groups))
+// open opens and starts one group, and stores it in gs. See [replica.Open] for the parameters.
+func (gs *groups) open(n *Node, id uint32, founders *raft.Configuration, complete bool) error {
+	if id == catalogID {
+		g, err := openGroup(n, id, fsm.MachineOf(n.catalog), founders, complete)
+		if err == nil {
+			gs.all[id], gs.catalog = g, &catalogGroup{group: g, changes: semaphore.NewWeighted(maxChanges)}
+			g.Start(gs.catalog)
+		}
+		return err
+	}
+	b := fsm.NewBuckets(id)
+	g, err := openGroup(n, id, fsm.MachineOf(b), founders, complete)
+	if err == nil {
+		gs.all[id], gs.shards[id-1] = g, &shard{g, replica.NewCoalescer(id, g, g.Time, b.Stats, g.Metrics), b}
+		g.Start(gs.shard(id))
+	}
+	return err
+}
+
+// close closes the open groups concurrently, because each may wait for its disk and peers.
+func (gs *groups) close() error {
+	errs := make([]error, len(gs.all))
 	var wg sync.WaitGroup
-	for i, g := range groups {
+	for i, g := range gs.all {
+		if g == nil {
+			continue
+		}
 		wg.Go(func() {
 			if err := g.Close(); err != nil {
 				errs[i] = fmt.Errorf("close %s: %w", g, err)
@@ -143,5 +155,5 @@ func closeGroups(groups []*group) []error {
 		})
 	}
 	wg.Wait()
-	return errs
+	return errors.Join(errs...)
 }

@@ -27,12 +27,12 @@ func (n *Node) Ready() []Check {
 		notMember = n.approvalMessage()
 	}
 	checks := []Check{
-		{"cluster", n.groups.Load() != nil, notInCluster},
+		{"cluster", n.groups().formed(), notInCluster},
 		{"member", notMember == "", notMember},
 		{"draining", n.draining.Load() == 0, "this node is drained or shutting down"},
 		{"disk", n.space.warning() == "", n.space.warning()},
 	}
-	for _, g := range n.groupList() {
+	for _, g := range n.groups().all {
 		name := "catalog"
 		if g.ID != catalogID {
 			name = fmt.Sprintf("shard-%d", g.ID)
@@ -71,7 +71,7 @@ const leaderlessAfter = 5 * time.Second
 // warnIfLeaderless logs which groups can't elect a leader.
 func (n *Node) warnIfLeaderless(context.Context) {
 	var lost []string
-	for _, g := range n.groupList() {
+	for _, g := range n.groups().all {
 		if g.IsMember(n.self.ID) && g.Leaderless() > leaderlessAfter {
 			lost = append(lost, groupLabel(g.ID))
 		}

@@ -71,8 +71,8 @@ func isReady(n *Node) bool {
 
 // inAllGroups reports whether n has opened its groups and ok holds for each of them.
 func inAllGroups(n *Node, ok func(*group) bool) bool {
-	groups := n.groupList()
-	return groups != nil && !slices.ContainsFunc(groups, func(g *group) bool { return !ok(g) })
+	groups := n.groups()
+	return groups.formed() && !slices.ContainsFunc(groups.all, func(g *group) bool { return !ok(g) })
 }
 
 // keyOf returns a key that shard owns.

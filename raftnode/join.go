@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -23,7 +23,7 @@ import (
 // nothing to ask for: the node is a voter in all groups, or was removed.
 func (n *Node) joinGroups(ctx context.Context) bool {
 	lacksVote := func(g *group) bool { return !g.IsVoter(n.self.ID) }
-	if n.Removed() || !slices.ContainsFunc(n.groupList(), lacksVote) {
+	if n.Removed() || !slices.ContainsFunc(n.groups().all, lacksVote) {
 		return true
 	}
 	for _, m := range n.peers.Others() {
@@ -43,22 +43,22 @@ func (n *Node) joinGroups(ctx context.Context) bool {
 
 // admit adds m as a nonvoter to the groups that this node leads. If m needs approval first, admit returns the
 // members instead, so that m can make itself known to all of them.
-func (gs groups) admit(ctx context.Context, m *Member) (members []Member, err error) {
+func (gs *groups) admit(ctx context.Context, m *Member) (members []Member, err error) {
 	catalog, err := gs.find(catalogID)
 	if err != nil {
 		return nil, err
 	}
-	if catalog.isRemoved(m.ID) {
+	if catalog.env.isRemoved(m.ID) {
 		return nil, removedProblem(m.ID)
 	}
 	if !catalog.IsMember(m.ID) && catalog.needsApproval(*m) {
 		return catalog.members(), nil
 	}
-	for _, g := range gs {
+	for _, g := range gs.all {
 		if !g.leading.Load() || g.IsMember(m.ID) {
 			continue
 		}
-		g.peers.Learn([]Member{*m})
+		g.env.peers.Learn([]Member{*m})
 		if _, err := g.addMember(ctx, *m); err != nil {
 			return nil, err
 		}
@@ -76,10 +76,10 @@ func (g *group) addMember(ctx context.Context, m Member) (none struct{}, err err
 	if g.IsMember(m.ID) {
 		return none, nil
 	}
-	if g.isRemoved(m.ID) {
+	if g.env.isRemoved(m.ID) {
 		return none, removedProblem(m.ID)
 	}
-	if _, ok := g.memberNamed(m.ID.String()); ok {
+	if _, ok := g.memberNamed(m.ID.Name()); ok {
 		return none, api.NewProblem(api.Conflict, "there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'", m.ID)
 	}
 	g.Logger.Info("a new node joins", "peer", m.ID, "raft", m.Raft)
@@ -88,22 +88,22 @@ func (g *group) addMember(ctx context.Context, m Member) (none struct{}, err err
 
 // promote gives a vote to the nodes that have caught up with every group, in the groups that this
 // node leads.
-func (gs groups) promote(ctx context.Context) {
-	for _, g := range gs {
+func (gs *groups) promote(ctx context.Context) {
+	for _, g := range gs.all {
 		if !g.leading.Load() || !g.membersLock.TryAcquire(1) {
 			continue
 		}
 		for _, s := range g.Servers() {
-			id := disk.ID(s.ID)
-			if s.Suffrage != raft.Nonvoter || !gs.isCaughtUp(id) || g.isRemoved(id) {
+			id := member.ID(s.ID)
+			if s.Suffrage != raft.Nonvoter || !gs.isCaughtUp(id) || g.env.isRemoved(id) {
 				continue
 			}
 			// Ask again, because a voter that is down makes every majority harder to reach.
-			m, ok := g.peers.Member(id)
+			m, ok := g.env.peers.Member(id)
 			if !ok {
 				continue
 			}
-			if _, err := g.peers.Ask(ctx, m); err != nil || !gs.isCaughtUp(id) {
+			if _, err := g.env.peers.Ask(ctx, m); err != nil || !gs.isCaughtUp(id) {
 				continue
 			}
 			g.Logger.Info("a new node has caught up and gets its vote", "peer", id)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -16,7 +17,7 @@ func TestANodeCanJoinThroughOneThatHasJustJoined(t *testing.T) {
 	c := startCluster(t, 3)
 	c.mustTake(1)
 	cluster := c.nodes[0].Cluster().ClusterID
-	members := c.nodes[0].groupList().catalog().members()
+	members := c.nodes[0].groups().catalog.members()
 	c.closeAll()
 	// The fourth node is in the cluster, but no leader has added it yet.
 	fourth := c.listen(3)
@@ -25,7 +26,7 @@ func TestANodeCanJoinThroughOneThatHasJustJoined(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := disk.Identity{NodeID: disk.ID(cfg.NodeID), ClusterID: cluster, Shards: 2, Members: members}
+	id := disk.Identity{NodeID: member.ID(cfg.Name), ClusterID: cluster, Shards: 2, Members: members}
 	if err := errors.Join(disk.WriteIdentity(d, id), d.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +48,7 @@ func TestANewNodeWithTheAddressOfAMemberWaitsForItsRemoval(t *testing.T) {
 	c.mustTake(1)
 	c.close(2)
 	cfg := c.config(2)
-	cfg.NodeID, cfg.DataDir, cfg.Join = "n4", filepath.Join(c.dir, "3"), c.addrs
+	cfg.Name, cfg.DataDir, cfg.Join = "n4", filepath.Join(c.dir, "3"), c.addrs
 	l := c.listen(2)
 	c.addrs = append(c.addrs, c.addrs[2])
 	c.nodes = append(c.nodes, c.open(cfg, l))
@@ -55,7 +56,7 @@ func TestANewNodeWithTheAddressOfAMemberWaitsForItsRemoval(t *testing.T) {
 		return strings.Contains(c.nodes[3].Cluster().NoCluster, "is the raft address of its member n3")
 	})
 	c.mustTake(1)
-	if _, ok := c.nodes[0].groupList().catalog().memberNamed("n4"); ok {
+	if _, ok := c.nodes[0].groups().catalog.memberNamed("n4"); ok {
 		t.Error("it joined before the removal")
 	}
 	mustSucceed(t, func() error { return c.nodes[0].RemoveMember(requestContext(t), "n3") })

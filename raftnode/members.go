@@ -9,7 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/poll"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -18,9 +18,9 @@ import (
 func (g *group) members() []Member {
 	var list []Member
 	for _, s := range g.Servers() {
-		m, ok := g.peers.Member(disk.ID(s.ID))
+		m, ok := g.env.peers.Member(member.ID(s.ID))
 		if !ok {
-			m = Member{ID: disk.ID(s.ID), Raft: string(s.Address)}
+			m = Member{ID: member.ID(s.ID), Raft: string(s.Address)}
 		}
 		list = append(list, m)
 	}
@@ -31,7 +31,7 @@ func (g *group) members() []Member {
 // memberNamed returns the member with this name.
 func (g *group) memberNamed(name string) (m Member, ok bool) {
 	for _, m := range g.members() {
-		if m.ID.String() == name {
+		if m.ID.Name() == name {
 			return m, true
 		}
 	}
@@ -39,10 +39,10 @@ func (g *group) memberNamed(name string) (m Member, ok bool) {
 }
 
 // joinNames formats a list of nodes for error messages.
-func joinNames(ids []disk.ID) string {
+func joinNames(ids []member.ID) string {
 	var list []string
 	for _, id := range ids {
-		list = append(list, id.String())
+		list = append(list, id.Name())
 	}
 	return strings.Join(list, ", ")
 }

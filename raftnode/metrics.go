@@ -59,7 +59,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	reachable := map[string]bool{} // by name, which a replaced node briefly shares with its successor
 	for _, p := range m.node.peers.Others() {
 		_, ok := m.node.peers.Status(p.ID)
-		reachable[p.ID.String()] = reachable[p.ID.String()] || ok
+		reachable[p.ID.Name()] = reachable[p.ID.Name()] || ok
 	}
 	for name, ok := range reachable {
 		ch <- prometheus.MustNewConstMetric(descReachable, prometheus.GaugeValue, oneIf(ok), name)
@@ -75,7 +75,7 @@ type groupMetrics struct{ node *Node }
 func (groupMetrics) Describe(chan<- *prometheus.Desc) {}
 
 func (m groupMetrics) Collect(ch chan<- prometheus.Metric) {
-	for _, g := range m.node.groupList() {
+	for _, g := range m.node.groups().all {
 		g.collect(ch)
 	}
 }
@@ -100,7 +100,7 @@ func (g *group) collect(ch chan<- prometheus.Metric) {
 	report("log_appended_bytes_total", float64(g.Log.AppendedBytes()), "Bytes appended to the log since the start.")
 	report("repairing", oneIf(g.repair.inProgress()), "1 while this node repairs its replica, whose files were damaged. Worry if it lasts for many minutes.")
 	report("damaged_snapshots_total", float64(g.Snapshots.DamagedCount()), "Damaged snapshots since the start that this node could do without. If there are any, check the disk.")
-	s := g.groupList().shard(g.ID)
+	s := g.env.groups().shard(g.ID)
 	if s == nil {
 		return // the catalog
 	}

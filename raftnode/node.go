@@ -14,12 +14,13 @@ import (
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // Member is one node of the cluster.
-type Member = disk.Member
+type Member = member.Member
 
 // Node is one node of the cluster.
 type Node struct {
@@ -62,7 +63,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		}
 	}()
 	boot := bootstrap.Config{
-		Name: cfg.NodeID, Self: Member{Raft: cfg.RaftAdvertise, HTTP: cfg.HTTPAdvertise}, DataDir: cfg.DataDir,
+		Name: cfg.Name, Self: Member{Raft: cfg.RaftAdvertise, HTTP: cfg.HTTPAdvertise}, DataDir: cfg.DataDir,
 		Expect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, Memory: cfg.Memory,
 	}
 	id, err := bootstrap.Load(data, boot)
@@ -98,15 +99,16 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *bootstrap.Id
 		},
 		logger: cfg.Logger.With("node", boot.Self.ID), disk: data, formed: make(chan struct{}),
 	}
+	n.opened.Store(&groups{})
 	n.metrics = newMetrics(n)
 	n.port = mesh.New(mesh.Config{
 		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Identity: n.hello,
-		Dial: cfg.Dial, OnDisconnect: func(ctx context.Context, id string) { n.onDisconnect(ctx, disk.ID(id)) }, Logger: n.logger,
+		Dial: cfg.Dial, OnDisconnect: func(ctx context.Context, id string) { n.onDisconnect(ctx, member.ID(id)) }, Logger: n.logger,
 	})
 	n.Shards = &Shards{n.environment, n.port}
 	n.peers = peers.New(peers.Config{
 		Self: n.self, Members: id.Get().Members, Port: n.port, Clock: n.steady, Status: n.status,
-		Joined:    func() []Member { return n.groupList().joinedMembers() },
+		Joined:    func() []Member { return n.groups().joinedMembers() },
 		IsRemoved: n.isRemoved,
 		Save:      n.identity.SetMembers, OnFatal: n.fail, Logger: n.logger,
 	})
@@ -118,7 +120,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *bootstrap.Id
 // run finds or starts a cluster if the node is not in one, then runs all background tasks until
 // ctx ends.
 func (n *Node) run(ctx context.Context) {
-	if n.groups.Load() == nil {
+	if !n.groups().formed() {
 		err := n.bootstrap.Run(ctx)
 		if err == nil {
 			err = n.openGroups()
@@ -136,21 +138,21 @@ func (n *Node) run(ctx context.Context) {
 
 // startTasks starts the background tasks of a node that is in a cluster. They run until ctx ends.
 func (n *Node) startTasks(ctx context.Context) {
-	groups := n.groupList()
+	groups := n.groups()
 	// This node can't serve until it has compared its catalog with the leader's, so it polls faster then.
-	catalogIsStale := func() bool { return groups.catalog().age() > time.Second }
+	catalogIsStale := func() bool { return groups.catalog.age() > time.Second }
 	n.tasks.Go(func() { n.peers.Run(ctx, catalogIsStale) })
 
 	every := func(interval time.Duration, f func(context.Context)) {
-		n.tasks.Go(func() { _ = poll.Until(ctx, interval, func() bool { f(ctx); return false }) })
+		n.tasks.Go(func() { poll.Every(ctx, interval, f) })
 	}
-	every(time.Second, n.checkRemoved)
+	every(time.Second, n.recordOwnRemoval)
 	every(time.Second, n.takeDueSnapshots)
 	every(time.Second, n.checkSpace)
 	every(leaderlessAfter, n.warnIfLeaderless)
 	every(time.Second, n.requireAuth)
 	every(time.Second, func(context.Context) { n.saveFormat() }) // installing a snapshot can change it, too
-	every(time.Second, groups.catalog().saveAuth)
+	every(time.Second, groups.catalog.saveAuth)
 	every(balanceEvery, func(ctx context.Context) {
 		if n.mustNotLead() {
 			groups.giveUpLeaderships(ctx)
@@ -161,7 +163,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	every(balanceEvery, groups.promote)
 
 	n.tasks.Go(func() { n.bootstrap.CheckJoin(ctx) })
-	for _, g := range groups {
+	for _, g := range groups.all {
 		if g.repair != nil {
 			n.tasks.Go(func() { g.repair.run(ctx) })
 		}
@@ -170,15 +172,15 @@ func (n *Node) startTasks(ctx context.Context) {
 
 // takeDueSnapshots handles one group at a time, to limit the load on memory and disk.
 func (n *Node) takeDueSnapshots(ctx context.Context) {
-	for _, g := range n.groupList() {
+	for _, g := range n.groups().all {
 		if !n.space.full.Load() {
 			g.SnapshotIfDue(ctx, n.cfg.SnapshotBytes, n.cfg.TrailingBytes)
 		}
 	}
 }
 
-// NodeID returns this node's name.
-func (n *Node) NodeID() string { return n.self.ID.String() }
+// Name returns this node's name.
+func (n *Node) Name() string { return n.self.ID.Name() }
 
 // Formed is closed once the node is in a cluster and its groups are open.
 func (n *Node) Formed() <-chan struct{} { return n.formed }
@@ -200,14 +202,14 @@ func (n *Node) fail(err error) {
 func (n *Node) Close() error {
 	n.draining.Add(1)
 	n.stop()
-	open := n.groupList()
-	errs := closeGroups(open)
+	open := n.groups()
+	errs := []error{open.close()}
 	if err := n.port.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		errs = append(errs, err)
 	}
 	n.tasks.Wait()
-	if open == nil { // run may have opened them meanwhile
-		errs = append(errs, closeGroups(n.groupList())...)
+	if !open.formed() { // run may have opened them meanwhile
+		errs = append(errs, n.groups().close())
 	}
 	errs = append(errs, n.disk.Close())
 	return errors.Join(errs...)

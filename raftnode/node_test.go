@@ -74,7 +74,7 @@ func TestGroupsOpenConcurrently(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer n.Close()
-	for i, g := range n.groupList() {
+	for i, g := range n.groups().all {
 		if g.ID != uint32(i) {
 			t.Errorf("group %d has index %d", g.ID, i)
 		}
@@ -171,7 +171,7 @@ func TestOpenExplainsProblemsOfTheDataDirectory(t *testing.T) {
 	checkFails(unconfigured, "is not in a cluster yet")
 	c.close(0)
 	renamed := cfg
-	renamed.NodeID = "n2"
+	renamed.Name = "n2"
 	checkFails(renamed, "belongs to node n1, but --node-id is n2; use --node-id n1 or an empty directory")
 
 	file := filepath.Join(cfg.DataDir, "node.json")

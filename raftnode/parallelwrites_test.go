@@ -54,7 +54,7 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 	c.mustTake(1)
 	i := c.awaitPreferredLeader(1)
 	n := c.nodes[i]
-	leader := n.groupList().shard(1)
+	leader := n.groups().shard(1)
 
 	held[i].Lock()
 	first := leader.Raft.LastIndex() + 1
@@ -64,7 +64,7 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 	second := leader.Raft.LastIndex() + 1
 	leader.Raft.Apply(fsm.EncodeTick(leader.Time.Now()), time.Minute)
 	for _, n := range c.nodes {
-		g := n.groupList().shard(1)
+		g := n.groups().shard(1)
 		testutil.Eventually(t, "every node has the next entry", func() bool { return g.Raft.LastIndex() >= second })
 		if _, applied := g.Machine.Last(); applied >= first {
 			t.Errorf("a node has applied entry %d, although the leader might lose %d", applied, first)
@@ -84,6 +84,6 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 		t.Error(r.err)
 	}
 	for _, n := range c.nodes {
-		testutil.Eventually(t, "every node has applied it", func() bool { _, applied := n.groupList().shard(1).Machine.Last(); return applied >= second })
+		testutil.Eventually(t, "every node has applied it", func() bool { _, applied := n.groups().shard(1).Machine.Last(); return applied >= second })
 	}
 }

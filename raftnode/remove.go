@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -31,21 +32,21 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 }
 
 // remove implements RemoveMember. If expected is set and the name now belongs to another id, it does nothing.
-func (n *Node) remove(ctx context.Context, name string, expected disk.ID) error {
-	catalog, err := n.groupList().find(catalogID)
+func (n *Node) remove(ctx context.Context, name string, expected member.ID) error {
+	catalog, err := n.groups().find(catalogID)
 	if err != nil {
 		return err
 	}
-	var id disk.ID
-	for _, g := range n.groupList() {
-		member, err := onLeader(ctx, g, false, methodCheckRemoval, name, g.checkRemoval)
+	var id member.ID
+	for _, g := range n.groups().all {
+		found, err := onLeader(ctx, g, false, methodCheckRemoval, name, g.checkRemoval)
 		if err != nil {
 			return err
 		}
-		id = cmp.Or(member, id)
+		id = cmp.Or(found, id)
 	}
 	if id == "" {
-		if slices.ContainsFunc(n.catalog.View().Removed, func(id string) bool { return disk.ID(id).String() == name }) {
+		if slices.ContainsFunc(n.catalog.View().Removed, func(id string) bool { return member.ID(id).Name() == name }) {
 			return nil
 		}
 		return api.NewProblem(api.NotFound, "there is no node %s in this cluster", name)
@@ -58,7 +59,7 @@ func (n *Node) remove(ctx context.Context, name string, expected disk.ID) error 
 			return err
 		}
 	}
-	for _, g := range append(slices.Clone(n.groupList()[1:]), catalog) {
+	for _, g := range append(slices.Clone(n.groups().all[1:]), catalog) {
 		if _, err := onLeader(ctx, g, false, methodRemove, id, g.removeMember); err != nil {
 			return err
 		}
@@ -68,28 +69,28 @@ func (n *Node) remove(ctx context.Context, name string, expected disk.ID) error 
 	return nil
 }
 
-// checkRemoval is step 1 on the leader of g. It fails unless a majority of the remaining voters responds. It
+// checkRemoval runs on the leader. It fails unless a majority of the remaining voters responds. It
 // returns the node's id, or "" if the node is not a member.
-func (g *group) checkRemoval(ctx context.Context, name string) (id disk.ID, err error) {
+func (g *group) checkRemoval(ctx context.Context, name string) (id member.ID, err error) {
 	if !g.leading.Load() {
 		return "", replica.NotLeader(g.ID)
 	}
-	member, _ := g.memberNamed(name)
-	id = member.ID
+	m, _ := g.memberNamed(name)
+	id = m.ID
 	voters := g.Voters()
 	if !slices.Contains(voters, id) {
 		return id, nil
 	}
-	remaining := slices.DeleteFunc(voters, func(v disk.ID) bool { return v == id })
-	responds := func(voter disk.ID) bool {
+	remaining := slices.DeleteFunc(voters, func(v member.ID) bool { return v == id })
+	responds := func(voter member.ID) bool {
 		if voter == g.NodeID {
 			return true
 		}
-		m, known := g.peers.Member(voter)
-		if !known || g.peers.IsSilent(voter) {
+		m, known := g.env.peers.Member(voter)
+		if !known || g.env.peers.IsSilent(voter) {
 			return false
 		}
-		s, err := g.peers.Ask(ctx, m) // its last status may be 3 s old
+		s, err := g.env.peers.Ask(ctx, m) // its last status may be 3 s old
 		r, ok := s.Replica(g.ID)
 		return err == nil && ok && !r.Lost
 	}
@@ -104,14 +105,14 @@ func (g *group) checkRemoval(ctx context.Context, name string) (id disk.ID, err 
 	return id, nil
 }
 
-// removeMember is step 3 on the leader of g.
-func (g *group) removeMember(ctx context.Context, id disk.ID) (none struct{}, err error) {
+// removeMember runs on the leader, and removes a node from the group.
+func (g *group) removeMember(ctx context.Context, id member.ID) (none struct{}, err error) {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {
 		return none, err
 	}
 	defer unlock()
-	if member, err := g.checkRemoval(ctx, id.String()); err != nil || member != id {
+	if found, err := g.checkRemoval(ctx, id.Name()); err != nil || found != id {
 		return none, err
 	}
 	if id == g.NodeID {
@@ -130,10 +131,10 @@ func (g *group) removeMember(ctx context.Context, id disk.ID) (none struct{}, er
 // ReplaceMember removes a node that has lost its disk, and adds the node that has started with the
 // same name and an empty data directory. Its errors are *api.Problem.
 func (n *Node) ReplaceMember(ctx context.Context, name string) error {
-	if err := n.groupList().checkFormed(); err != nil {
+	if err := n.groups().checkFormed(); err != nil {
 		return err
 	}
-	old, isMember := n.groupList().catalog().memberNamed(name)
+	old, isMember := n.groups().catalog.memberNamed(name)
 	if isMember {
 		if _, err := n.peers.Ask(ctx, old); err == nil {
 			return api.NewProblem(api.Conflict, "node %s is a member and responds at %s; to replace it, stop it first", name, old.Raft)
@@ -152,16 +153,16 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 }
 
 // removedProblem is the error for a change that would bring a removed node back.
-func removedProblem(id disk.ID) error {
+func removedProblem(id member.ID) error {
 	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id, bootstrap.ReuseHint)
 }
 
 // removedMessage is what a removed node logs, and reports in its readiness check.
 const removedMessage = "this node was removed from the cluster; " + bootstrap.ReuseHint
 
-// checkRemoved records that the cluster has removed this node, if the catalog or a peer says so.
+// recordOwnRemoval records that the cluster has removed this node, if the catalog or a peer says so.
 // The node keeps running, so that it can say so and redirect clients.
-func (n *Node) checkRemoved(context.Context) {
+func (n *Node) recordOwnRemoval(context.Context) {
 	saysRemoved := func(m Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
 	if !n.Removed() && (n.RemovalStarted() || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
 		n.logger.Error(removedMessage)
@@ -170,7 +171,7 @@ func (n *Node) checkRemoved(context.Context) {
 		}
 	}
 	if n.Removed() {
-		for _, g := range n.groupList() {
+		for _, g := range n.groups().all {
 			g.StopElections()
 		}
 	}

@@ -20,7 +20,7 @@ func (c *testCluster) knowsAddressOf(i int, name string) bool {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	inMemory := slices.ContainsFunc(c.nodes[i].peers.Members(), func(m Member) bool { return m.ID.String() == name })
+	inMemory := slices.ContainsFunc(c.nodes[i].peers.Members(), func(m Member) bool { return m.ID.Name() == name })
 	_, members, _ := strings.Cut(string(b), `"members"`)
 	members, _, _ = strings.Cut(members, "]") // without those of the plan
 	return inMemory || strings.Contains(members, `"`+name+`#`)
@@ -32,7 +32,7 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 	at, leader := c.leader(1)
 	c.mustTake(1)
 	// The hardest case: the leader removes itself.
-	id, name := leader.self.ID, leader.NodeID()
+	id, name := leader.self.ID, leader.Name()
 	mustSucceed(t, func() error { return leader.RemoveMember(requestContext(t), name) })
 	if !leader.RemovalStarted() {
 		t.Error("a removed node counts as a member")
@@ -43,7 +43,7 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 			if slices.Contains(memberIDs(c.nodes[i]), name) || c.knowsAddressOf(i, name) {
 				return false
 			}
-			for _, g := range c.nodes[i].groupList() {
+			for _, g := range c.nodes[i].groups().all {
 				if g.IsMember(id) || g.Leader() == id || g.Leader() == "" {
 					return false
 				}
@@ -64,12 +64,13 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 	}
 	c.mustTake(1)
 	mustSucceed(t, func() error { return c.nodes[rest[0]].RemoveMember(requestContext(t), name) }) // repeating it is harmless
-	if _, err := c.nodes[rest[0]].groupList().admit(requestContext(t), &Member{ID: id, Raft: c.addrs[at]}); err == nil {
-		for _, g := range c.nodes[rest[0]].groupList() {
-			if g.IsMember(id) {
-				t.Errorf("it was added to %s again", g)
-			}
-		}
+	p := finalProblem(t, func() error {
+		_, next := c.leader(1)
+		_, err := next.groups().shard(1).addMember(requestContext(t), leader.self)
+		return err
+	})
+	if p.Code != api.Conflict || !strings.Contains(p.Detail, "was removed") {
+		t.Errorf("adding it again returned %v, want a conflict about the removal", p)
 	}
 	testutil.Eventually(t, "the removed node asks for no vote", func() bool {
 		return inAllGroups(leader, func(g *group) bool { return g.hasTimeouts(replica.Never) })
@@ -125,7 +126,7 @@ func TestARemovedNodeIsNotToldToWaitForApproval(t *testing.T) {
 	c.needApproval = true
 	c.start(2, joinAll)
 	mustSucceed(t, func() error { return c.nodes[0].RemoveMember(requestContext(t), "n2") })
-	members, err := c.nodes[0].groupList().admit(requestContext(t), &c.nodes[1].self)
+	members, err := c.nodes[0].groups().admit(requestContext(t), &c.nodes[1].self)
 	if err == nil || !strings.Contains(err.Error(), "was removed") {
 		t.Errorf("asking to join returned %v and error %v, want an error about the removal", members, err)
 	}
@@ -148,7 +149,7 @@ func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 		_, err := c.nodes[0].ChangeCatalog(requestContext(t), catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(c.ids[2])}}, false)
 		return err
 	})
-	g, err := c.nodes[0].groupList().find(2)
+	g, err := c.nodes[0].groups().find(2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,22 +171,32 @@ func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 	c.awaitVoters(0, "n1, n2, n4")
 }
 
-// A node loses its disk, and starts again with the same name and address, as a pod of a StatefulSet
-// does.
-func TestANodeThatLostItsDiskIsReplaced(t *testing.T) {
+func TestARunningNodeCannotBeReplaced(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3)
-	lost := c.config(2)
-	c.mustTake(1)
-	p := finalProblem(t, func() error { return c.nodes[0].ReplaceMember(requestContext(t), "n3") })
-	if p.Code != api.Conflict || !strings.Contains(p.Detail, "n3 is a member and responds") {
-		t.Errorf("replacing a running node returned %v, want a conflict", p)
+	c := startCluster(t, 2)
+	p := finalProblem(t, func() error { return c.nodes[0].ReplaceMember(requestContext(t), "n2") })
+	if p.Code != api.Conflict || !strings.Contains(p.Detail, "n2 is a member and responds") {
+		t.Errorf("got %v, want a conflict", p)
 	}
+}
+
+// startWithLostDisk starts three nodes, and restarts n3 with an empty disk but the same name and address, like
+// a pod of a StatefulSet. It returns n3's new config.
+func startWithLostDisk(t *testing.T) (c *testCluster, next Config) {
+	t.Helper()
+	c = startCluster(t, 3)
+	c.mustTake(1)
 	c.close(2)
-	next := lost
-	next.DataDir, next.Join = t.TempDir(), c.addrs[:2]
+	next = c.config(2)
+	next.DataDir, next.Join = filepath.Join(c.dir, "empty"), c.addrs[:2]
 	c.nodes[2] = c.open(next, c.listen(2))
 	testutil.Eventually(t, "the node waits", func() bool { return len(c.nodes[1].Cluster().Waiting) == 1 })
+	return c, next
+}
+
+func TestANodeThatLostItsDiskWaitsToBeReplaced(t *testing.T) {
+	t.Parallel()
+	c, next := startWithLostDisk(t)
 	c.close(2)
 	c.nodes[2] = c.open(next, c.listen(2)) // it can restart while it waits
 	testutil.Eventually(t, "the node waits again", func() bool { return failedCheck(c.nodes[2], "member") != "" })
@@ -195,6 +206,11 @@ func TestANodeThatLostItsDiskIsReplaced(t *testing.T) {
 	if p := finalProblem(t, func() error { return c.nodes[0].AddMember(requestContext(t), "n3", "", "") }); !strings.Contains(p.Detail, "cluster replace n3") {
 		t.Errorf("approving the node returned %v, want the replace command", p)
 	}
+}
+
+func TestANodeThatLostItsDiskIsReplaced(t *testing.T) {
+	t.Parallel()
+	c, _ := startWithLostDisk(t)
 	// Two operators replace it at the same time. The slower one may be told that n3 responds again.
 	replace := func(i int) error { return c.nodes[i].ReplaceMember(requestContext(t), "n3") }
 	second := make(chan error, 1)
@@ -210,12 +226,17 @@ func TestANodeThatLostItsDiskIsReplaced(t *testing.T) {
 	if got := memberIDs(c.nodes[1]); !slices.Equal(got, []string{"n1", "n2", "n3"}) {
 		t.Errorf("the members are %v, want n1, n2 and n3", got)
 	}
+}
 
-	// The old disk reappears.
+func TestTheOldDiskOfAReplacedNodeIsRefused(t *testing.T) {
+	t.Parallel()
+	c, _ := startWithLostDisk(t)
+	mustSucceed(t, func() error { return c.nodes[0].ReplaceMember(requestContext(t), "n3") })
+	c.awaitReady()
 	c.close(2)
-	c.nodes[2] = c.open(lost, c.listen(2))
+	c.reopen(2)
 	testutil.Eventually(t, "the old disk is refused", func() bool { return strings.Contains(failedCheck(c.nodes[2], "member"), "was removed") })
-	if s := c.nodes[0].groupList()[1].Voters(); slices.Contains(s, c.nodes[2].self.ID) {
+	if s := c.nodes[0].groups().all[1].Voters(); slices.Contains(s, c.nodes[2].self.ID) {
 		t.Errorf("the old disk votes: %q", s)
 	}
 }

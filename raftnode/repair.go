@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -45,22 +46,22 @@ type repair struct {
 	complete atomic.Bool // the replica has its vote again
 }
 
-// loss returns what node.json says about the loss, or nil after step 5.
+// loss returns what node.json says about the loss, or nil once the replica has its data again.
 func (r *repair) loss() *disk.Loss {
 	if r == nil {
 		return nil
 	}
-	return r.group.identity.Loss(r.group.ID)
+	return r.group.env.identity.Loss(r.group.ID)
 }
 
-// isLost reports whether the leader has yet to take the vote away (step 3).
+// isLost reports whether the leader has yet to take the vote away.
 func (r *repair) isLost() bool { return r.loss().AwaitsDemotion() }
 
 // inProgress reports whether the replica has yet to get its vote again.
 func (r *repair) inProgress() bool { return r != nil && !r.complete.Load() }
 
 // progress describes the state of the repair. It returns "" if the replica has all its data.
-func (r *repair) progress(leader disk.ID) string {
+func (r *repair) progress(leader member.ID) string {
 	switch l := r.loss(); {
 	case l == nil:
 		return ""
@@ -72,21 +73,16 @@ func (r *repair) progress(leader disk.ID) string {
 	return "its files on this node were damaged; asking the leader to send the data again"
 }
 
-// openOrSetAside opens a group. If its files are damaged, it moves them aside and opens the group
-// empty.
-func openOrSetAside(n *Node, id uint32, founders *raft.Configuration, complete bool) (*group, error) {
-	open := openShard
-	if id == catalogID {
-		open = openCatalog
-	}
-	g, err := open(n, id, founders, complete)
+// openOrSetAside opens a group. If its files are damaged, it moves them aside and opens the group empty.
+func (gs *groups) openOrSetAside(n *Node, id uint32, founders *raft.Configuration, complete bool) error {
+	err := gs.open(n, id, founders, complete)
 	if !errors.Is(err, disk.ErrDamaged) {
-		return g, err
+		return err
 	}
 	if err := moveAside(n, id, err); err != nil {
-		return nil, err
+		return err
 	}
-	return open(n, id, nil, true)
+	return gs.open(n, id, nil, true)
 }
 
 // moveAside records that a group is lost, and moves its damaged files aside. It refuses if no
@@ -106,7 +102,7 @@ func moveAside(n *Node, group uint32, cause error) error {
 	return nil
 }
 
-// run performs steps 3 to 5. It returns when this node has its vote again, or when ctx ends.
+// run repairs the empty replica. It returns when this node has its vote again, or when ctx ends.
 func (r *repair) run(ctx context.Context) {
 	g, tries := r.group, 0
 	_ = poll.Until(ctx, time.Second, func() bool {
@@ -127,7 +123,7 @@ func (r *repair) run(ctx context.Context) {
 				g.Logger.Debug("the leader has not accepted this node yet", "error", err)
 			}
 		case g.Raft.AppliedIndex() >= loss.Index:
-			if err := g.identity.SetLoss(g.ID, nil); err != nil {
+			if err := g.env.identity.SetLoss(g.ID, nil); err != nil {
 				g.Logger.Warn("could not save that the shard is repaired; trying again", "error", err)
 			} else {
 				g.AllowElections()
@@ -138,8 +134,7 @@ func (r *repair) run(ctx context.Context) {
 	})
 }
 
-// requestDemotion asks the leader to take this node's vote away (step 3), and lets the replica
-// accept entries (step 4).
+// requestDemotion asks the leader to take this node's vote away, after which the replica accepts entries.
 func (r *repair) requestDemotion(ctx context.Context) error {
 	g := r.group
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -148,19 +143,19 @@ func (r *repair) requestDemotion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return g.identity.SetLoss(g.ID, &l)
+	return g.env.identity.SetLoss(g.ID, &l)
 }
 
-// demote is step 3 on the leader. It takes the vote away from a node that has lost its replica
+// demote runs on the leader. It takes the vote away from a node that has lost its replica
 // of g. It returns the current term, and an index that covers all that the node ever confirmed.
-func (g *group) demote(ctx context.Context, id disk.ID) (l disk.Loss, err error) {
+func (g *group) demote(ctx context.Context, id member.ID) (l disk.Loss, err error) {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {
 		return l, err
 	}
 	defer unlock()
 	switch {
-	case g.isRemoved(id):
+	case g.env.isRemoved(id):
 		return l, removedProblem(id)
 	case id == g.NodeID:
 		return l, api.NewProblem(api.InvalidRequest, "node %s is the leader of %s, so it has not lost its data", id, g)

@@ -77,7 +77,7 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 	for range 2 { // so that the log starts after both snapshots
 		_, leader := c.leader(1)
 		testutil.Eventually(t, "the node has caught up", func() bool {
-			return c.nodes[damaged].groupList().shard(1).Raft.AppliedIndex() >= leader.groupList().shard(1).Raft.AppliedIndex()
+			return c.nodes[damaged].groups().shard(1).Raft.AppliedIndex() >= leader.groups().shard(1).Raft.AppliedIndex()
 		})
 		c.mustSnapshot(damaged, 1)
 		for range 2 * replica.TrailingMin {
@@ -109,7 +109,7 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 			n := c.open(c.config(damaged), c.listen(damaged))
 			c.nodes[damaged] = n
 			var lost []uint32
-			for _, g := range n.groupList() {
+			for _, g := range n.groups().all {
 				if g.repair.inProgress() {
 					lost = append(lost, g.ID)
 				}
@@ -156,7 +156,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 	checkRefusesAll := func() {
 		t.Helper()
 		port := mesh.New(mesh.Config{Dial: mesh.DialTCP, Identity: c.nodes[0].hello})
-		for _, g := range c.nodes[0].groupList() {
+		for _, g := range c.nodes[0].groups().all {
 			n1 := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: port.Group(g.ID), Timeout: time.Minute})
 			defer n1.Close()
 			id := raft.ServerID(c.ids[2])
@@ -188,7 +188,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 	}
 	c.reopen(2)
 	testutil.Eventually(t, "the other node has lost its majority", func() bool {
-		return !slices.ContainsFunc(c.nodes[0].groupList(), func(g *group) bool { return g.Raft.State() == raft.Leader })
+		return !slices.ContainsFunc(c.nodes[0].groups().all, func(g *group) bool { return g.Raft.State() == raft.Leader })
 	})
 	checkRefusesAll()
 	c.close(2)
@@ -196,7 +196,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 	checkRefusesAll()
 	c.reopen(1)
 	testutil.Eventually(t, "it votes again", func() bool {
-		return !slices.ContainsFunc(c.nodes[2].groupList(), func(g *group) bool { return g.repair.inProgress() })
+		return !slices.ContainsFunc(c.nodes[2].groups().all, func(g *group) bool { return g.repair.inProgress() })
 	})
 	c.awaitReady()
 	c.mustTake(1)
@@ -223,7 +223,7 @@ func TestARunningNodeReplacesADamagedSnapshot(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	c.mustTake(1)
-	g := c.nodes[0].groupList().shard(1)
+	g := c.nodes[0].groups().shard(1)
 	c.mustSnapshot(0, 1)
 	dir := c.config(0).DataDir
 	flipBit(t, lastMatch(t, dir, "groups/001/snapshots/*/state.bin"), 60)
@@ -255,7 +255,7 @@ func TestARunningNodeReplacesADamagedSnapshot(t *testing.T) {
 // shardState returns a snapshot of a node's first shard.
 func shardState(t *testing.T, n *Node) []byte {
 	t.Helper()
-	c := n.groupList().shard(1).buckets.Capture()
+	c := n.groups().shard(1).buckets.Capture()
 	defer c.Release()
 	var file bytes.Buffer
 	if _, err := c.WriteTo(&file); err != nil {

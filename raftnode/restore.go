@@ -40,7 +40,7 @@ const (
 // requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
 // are *api.Problem.
 func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.Caller, finish catalogfsm.FinishRestore) (s api.Snapshot, err error) {
-	groups := n.groupList()
+	groups := n.groups()
 	if err := groups.checkFormed(); err != nil {
 		return s, err
 	}
@@ -49,7 +49,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 		return s, err
 	}
 	defer file.Close()
-	saved, err := readArchive(file, func(*fsm.Buckets) error { return nil })
+	saved, err := readBackup(file, func(*fsm.Buckets) error { return nil })
 	if err != nil {
 		return s, api.NewProblem(api.InvalidRequest, "this snapshot can't be restored, so nothing was changed: %v", err)
 	}
@@ -66,7 +66,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 		return s, err
 	}
 	id := begun.Revision
-	if err := n.loadArchive(ctx, id, file, saved.catalog, by); err != nil {
+	if err := n.loadBackup(ctx, id, file, saved.catalog, by); err != nil {
 		return s, notRestored(err)
 	}
 	finish.ID = id
@@ -77,7 +77,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	err = poll.Until(ctx, 10*time.Millisecond, func() bool {
-		return !slices.ContainsFunc(groups.shards(), func(s *shard) bool { return s.buckets.Stats().Restored < id })
+		return !slices.ContainsFunc(groups.shards, func(s *shard) bool { return s.buckets.Stats().Restored < id })
 	})
 	if err != nil {
 		return s, api.NewProblem(api.OutcomeUnknown, "the policies are restored, but not all shards have replaced their buckets yet; they do so as soon as they have a leader")
@@ -111,37 +111,37 @@ func (n *Node) spoolToFile(r io.Reader) (*os.File, error) {
 }
 
 // checkEmpty returns an error if the cluster has policies or buckets.
-func (gs groups) checkEmpty(ctx context.Context) error {
-	for _, g := range gs {
+func (gs *groups) checkEmpty(ctx context.Context) error {
+	for _, g := range gs.all {
 		if err := g.catchUp(ctx); err != nil {
 			return err
 		}
 		s := gs.shard(g.ID)
 		hasBuckets := s != nil && s.buckets.Stats().Buckets > 0
-		if hasBuckets || len(g.catalog.View().Policies) > 0 {
+		if hasBuckets || len(g.env.catalog.View().Policies) > 0 {
 			return catalogfsm.ErrInUse
 		}
 	}
 	return nil
 }
 
-// loadArchive is step 3: it writes the archive in file to the logs of all groups.
-func (n *Node) loadArchive(ctx context.Context, id uint64, file *os.File, catalog *catalogfsm.Machine, by *catalogfsm.Caller) error {
-	groups := n.groupList()
+// loadBackup writes the backup in file to the logs of all groups.
+func (n *Node) loadBackup(ctx context.Context, id uint64, file *os.File, catalog *catalogfsm.Machine, by *catalogfsm.Caller) error {
+	groups := n.groups()
 	table, err := n.catalog.View().SlotMap.Table()
 	if err != nil {
 		return err
 	}
-	next := make([]int, len(groups)) // number of the next part, by shard
+	next := make([]int, len(groups.all)) // number of the next part, by shard
 	send := func(shard uint32, data []byte) error {
-		g, p := groups[shard], restorePart{id, next[shard], data}
+		g, p := groups.all[shard], restorePart{id, next[shard], data}
 		next[shard]++
 		return retryStep(ctx, func() error {
 			_, err := onLeader(ctx, g, false, methodLoad, p, g.loadPart)
 			return err
 		})
 	}
-	for _, s := range groups.shards() { // part 0 is empty, and starts the restore
+	for _, s := range groups.shards { // part 0 is empty, and starts the restore
 		if err := send(s.ID, nil); err != nil {
 			return err
 		}
@@ -149,7 +149,7 @@ func (n *Node) loadArchive(ctx context.Context, id uint64, file *os.File, catalo
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	if _, err := readArchive(file, func(b *fsm.Buckets) error { return b.Split(table, send) }); err != nil {
+	if _, err := readBackup(file, func(b *fsm.Buckets) error { return b.Split(table, send) }); err != nil {
 		return err
 	}
 	var policies bytes.Buffer
@@ -214,11 +214,11 @@ type restorePart struct {
 
 // loadPart runs on the leader of a shard, and appends a part to its log.
 func (g *group) loadPart(ctx context.Context, p restorePart) (none struct{}, err error) {
-	s, ok := g.Service.(*shard)
-	if !ok || !g.leading.Load() {
+	s := g.env.groups().shard(g.ID)
+	if s == nil || !g.leading.Load() {
 		return none, replica.NotLeader(g.ID)
 	}
-	view := g.catalog.View()
+	view := g.env.catalog.View()
 	catalogIsBehind := view.Revision < p.ID
 	finishingLastRestore := view.Restored != 0 && s.buckets.Stats().Restoring == view.Restored
 	if catalogIsBehind || finishingLastRestore {
@@ -237,10 +237,10 @@ func (g *group) loadPart(ctx context.Context, p restorePart) (none struct{}, err
 	return none, nil
 }
 
-// finishRestore is step 5. Once the catalog has finished or abandoned a restore, it proposes an entry that
-// activates or discards the loaded parts.
+// finishRestore proposes an entry that activates or discards the loaded parts, once the catalog has finished
+// or abandoned the restore.
 func (s *shard) finishRestore() {
-	view, id := s.catalog.View(), s.buckets.Stats().Restoring
+	view, id := s.env.catalog.View(), s.buckets.Stats().Restoring
 	catalogIsBehind := id > view.Revision
 	if id == 0 || catalogIsBehind || id == view.Restoring() {
 		return

@@ -19,9 +19,9 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// makeArchive returns a snapshot of a cluster with one shard. It has a policy, and a bucket with 7 of 10
+// makeBackup returns a snapshot of a cluster with one shard. It has a policy, and a bucket with 7 of 10
 // tokens for each key from k0 on.
-func makeArchive(t *testing.T, keys int) []byte {
+func makeBackup(t *testing.T, keys int) []byte {
 	t.Helper()
 	var file bytes.Buffer
 	a := snapshot.NewArchiveWriter(&file, time.Now().UnixNano())
@@ -86,7 +86,7 @@ func (c *testCluster) checkTokens(i, keys int, tokens int64) {
 	for k := range keys {
 		key := fmt.Sprint("k", k)
 		shard := c.nodes[i].Catalog().Route(api.Slot(key))
-		if got := tokensLeft(c.t, c.nodes[i].groupList().shard(shard).buckets, key); got != tokens {
+		if got := tokensLeft(c.t, c.nodes[i].groups().shard(shard).buckets, key); got != tokens {
 			c.t.Fatalf("node %d: %s has %d tokens left, want %d", i+1, key, got, tokens)
 		}
 	}
@@ -104,7 +104,7 @@ func TestABrokenUploadIsAnInvalidRequest(t *testing.T) {
 // This test and the next keep the processors busy, so they don't run in parallel with others.
 func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	const keys = 40_000 // several parts for each shard
-	file := makeArchive(t, keys)
+	file := makeBackup(t, keys)
 	c := startCluster(t, 3)
 	old := testPolicy("old")
 	mustSucceed(t, func() error {
@@ -138,7 +138,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 
 	// awaitFirstPart returns when node 0 has loaded a part.
 	awaitFirstPart := func() {
-		testutil.Eventually(t, "a part is loaded", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().RestoreParts > 0 })
+		testutil.Eventually(t, "a part is loaded", func() bool { return c.nodes[0].groups().shard(1).buckets.Stats().RestoreParts > 0 })
 	}
 	ctx, cancel := context.WithCancel(requestContext(t))
 	var wg sync.WaitGroup
@@ -147,9 +147,9 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	wg.Wait()
 
 	// The next restore succeeds although a leader dies.
-	before := c.nodes[0].groupList().shard(1).buckets.Stats().Restoring
+	before := c.nodes[0].groups().shard(1).buckets.Stats().Restoring
 	wg.Go(func() {
-		testutil.Eventually(t, "the second restore has begun", func() bool { return c.nodes[0].groupList().shard(1).buckets.Stats().Restoring > before })
+		testutil.Eventually(t, "the second restore has begun", func() bool { return c.nodes[0].groups().shard(1).buckets.Stats().Restoring > before })
 		awaitFirstPart()
 		for shard := uint32(1); shard <= 2; shard++ {
 			if at, _ := c.leader(shard); at != 0 {
@@ -168,7 +168,7 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 		t.Errorf("got the policies %v, want only the restored one, with a new revision", view.List())
 	}
 	c.checkTokens(0, keys, 7)
-	if s := c.nodes[0].groupList().shard(1).buckets.Stats(); s.Restoring != 0 || s.RestoreParts != 0 {
+	if s := c.nodes[0].groups().shard(1).buckets.Stats(); s.Restoring != 0 || s.RestoreParts != 0 {
 		t.Errorf("%d parts are left, want none", s.RestoreParts)
 	}
 }

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/raftnode/replica"
@@ -25,21 +23,12 @@ type shard struct {
 // settingsEvery is how often the leader of a shard looks for changed settings of the cluster.
 const settingsEvery = time.Second
 
-func openShard(n *Node, id uint32, founders *raft.Configuration, complete bool) (*group, error) {
-	b := fsm.NewBuckets(id)
-	g, err := openGroup(n, id, fsm.MachineOf(b), founders, complete)
-	if err == nil {
-		g.Start(&shard{g, replica.NewCoalescer(id, g, g.Time, b.Stats, g.Metrics), b})
-	}
-	return g, err
-}
-
 // FirstEntry implements [replica.Service]. The entry assigns the shard its slots.
 func (s *shard) FirstEntry(stamp uint64) ([]byte, error) {
 	if s.buckets.Stats().SlotMapVersion > 0 {
 		return nil, nil
 	}
-	view := s.catalog.View()
+	view := s.env.catalog.View()
 	if view.SlotMapVersion() == 0 {
 		return nil, errors.New("the catalog has no slot map yet")
 	}
@@ -74,16 +63,16 @@ func (s *shard) Serve(ctx context.Context) {
 
 // syncMemoryLimit proposes the cluster's bucket memory limit if the shard's limit differs.
 func (s *shard) syncMemoryLimit() {
-	current, limit := s.groupList().catalogCurrent(), int64(s.catalog.View().Settings.BucketMemory)
+	current, limit := s.env.groups().catalogCurrent(), int64(s.env.catalog.View().Settings.BucketMemory)
 	if current && limit != s.buckets.Stats().MaxMemory {
 		s.Propose(fsm.EncodeMemory(s.Time.Now(), limit))
 	}
 }
 
 // warnings describes the memory limits that shards led by this node have reached.
-func (gs groups) warnings() (list []string) {
+func (gs *groups) warnings() (list []string) {
 	const largeRecord = 1 << 10
-	for _, s := range gs.shards() {
+	for _, s := range gs.shards {
 		if !s.leading.Load() {
 			continue
 		}

@@ -57,9 +57,9 @@ func (n *Node) checkSpace(ctx context.Context) {
 			n.logger.Error("the disk is almost full; until there is space, this node hands its shards over, or rejects takes", "free_mib", free>>20, "needed_mib", need>>20)
 		}
 		n.peers.AskAll(ctx) // so that no peer hands a leadership to this node
-		n.groupList().giveUpLeaderships(ctx)
+		n.groups().giveUpLeaderships(ctx)
 	}
-	for _, s := range n.groupList().shards() {
+	for _, s := range n.groups().shards {
 		s.SetDiskFull(free < need)
 	}
 }

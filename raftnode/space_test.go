@@ -47,9 +47,9 @@ func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 			t.Errorf("check %s has OK = %v (%s), want only the disk check to fail", check.Name, check.OK, check.Detail)
 		}
 	}
-	stuck := n.groupList()[1].Log.AppendedBytes()
+	stuck := n.groups().all[1].Log.AppendedBytes()
 	c.mustTake(1)
-	if now := n.groupList()[1].Log.AppendedBytes(); now != stuck {
+	if now := n.groups().all[1].Log.AppendedBytes(); now != stuck {
 		t.Errorf("the full disk got %d bytes of log", now-stuck)
 	}
 

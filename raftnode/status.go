@@ -9,7 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
@@ -18,10 +18,18 @@ func (n *Node) status() peers.Status {
 	return peers.Status{
 		ClusterID: n.identity.Get().ClusterID, Version: n.cfg.Version, Clock: n.cfg.WallClock(),
 		Draining: n.mustNotLead(), Expect: n.cfg.BootstrapExpect, Shards: n.cfg.Shards, Memory: n.cfg.Memory,
-		Replicas: n.groupList().status(), Warnings: append(n.cfg.Warnings(), n.groupList().warnings()...),
-		Problem: cmp.Or(n.cfg.Problem(), n.space.warning()), RootToken: n.cfg.RootToken, NewestFormat: header.Newest,
+		Replicas: n.groups().status(), Warnings: append(n.cfg.Warnings(), n.groups().warnings()...),
+		Problem: cmp.Or(n.cfg.Problem(), n.space.warning()), RootTokenFingerprint: n.cfg.RootTokenFingerprint, NewestFormat: header.Newest,
 		Machine: api.Machine{DiskFree: n.space.free.Load(), DiskSize: n.space.size.Load(), CertificateExpiry: n.cfg.CertificateExpiry()},
 	}
+}
+
+// statusOf returns the last status of a member, which may be this node. ok is false if it is unreachable.
+func (n *Node) statusOf(id member.ID) (s peers.Status, ok bool) {
+	if id == n.self.ID {
+		return n.status(), true
+	}
+	return n.peers.Status(id)
 }
 
 // Cluster describes the whole cluster as far as this node knows: the current state of its own
@@ -29,7 +37,7 @@ func (n *Node) status() peers.Status {
 func (n *Node) Cluster() api.Cluster {
 	view := n.catalog.View()
 	cluster := api.Cluster{
-		ClusterID: n.identity.Get().ClusterID, NodeID: n.self.ID.String(),
+		ClusterID: n.identity.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
 		Enforcement: view.Enforcement.Enforcement, Removed: n.RemovalStarted(),
 	}
@@ -39,17 +47,17 @@ func (n *Node) Cluster() api.Cluster {
 	if cluster.ClusterID == "" {
 		cluster.NoCluster = n.bootstrap.Reason()
 	}
-	groups, members := n.groupList(), []Member{n.self}
-	if groups != nil {
-		members = groups.catalog().members()
+	groups, members := n.groups(), []Member{n.self}
+	if groups.formed() {
+		members = groups.catalog.members()
 	}
 	switch {
 	case n.awaitsApproval():
 		cluster.Waiting = []api.MemberRequest{n.self.Request()}
 		members = n.peers.Others()
-	case groups != nil:
+	case groups.formed():
 		for _, m := range n.peers.NewNodes() {
-			if !groups.catalog().IsMember(m.ID) && groups.catalog().needsApproval(m) {
+			if !groups.catalog.IsMember(m.ID) && groups.catalog.needsApproval(m) {
 				cluster.Waiting = append(cluster.Waiting, m.Request())
 			}
 		}
@@ -58,7 +66,7 @@ func (n *Node) Cluster() api.Cluster {
 	for _, m := range members {
 		cluster.Nodes = append(cluster.Nodes, n.describeMember(m))
 	}
-	for _, g := range groups {
+	for _, g := range groups.all {
 		cluster.Shards = append(cluster.Shards, g.describe())
 	}
 	return cluster
@@ -66,15 +74,12 @@ func (n *Node) Cluster() api.Cluster {
 
 // describeMember returns the last known state of a node.
 func (n *Node) describeMember(m Member) api.ClusterNode {
-	s, ok := n.peers.Status(m.ID)
-	if m.ID == n.self.ID {
-		s, ok = n.status(), true
-	}
-	if ok && s.RootToken != n.cfg.RootToken {
+	s, ok := n.statusOf(m.ID)
+	if ok && s.RootTokenFingerprint != n.cfg.RootTokenFingerprint {
 		s.Warnings = append(slices.Clone(s.Warnings), fmt.Sprintf("its root token is not that of %s; use the same --root-token-file on all nodes", n.self.ID))
 	}
 	return api.ClusterNode{
-		ID: m.ID.String(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.Draining,
+		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.Draining,
 		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Machine: s.Machine,
 	}
 }
@@ -83,18 +88,18 @@ func (n *Node) describeMember(m Member) api.ClusterNode {
 func (g *group) describe() api.ShardStatus {
 	s := api.ShardStatus{ID: g.ID, Term: g.Raft.CurrentTerm(), Members: []api.MemberStatus{}}
 	if leader := g.findLeader(); leader != "" {
-		s.Leader = new(leader.String())
+		s.Leader = new(leader.Name())
 	}
 	own := g.status()
 	var commit uint64
 	for _, server := range g.Servers() {
-		id := disk.ID(server.ID)
+		id := member.ID(server.ID)
 		replica, ok := own, true
 		if id != g.NodeID {
-			peer, _ := g.peers.Status(id)
+			peer, _ := g.env.peers.Status(id)
 			replica, ok = peer.Replica(g.ID)
 		}
-		m := api.MemberStatus{ID: id.String(), Voter: server.Suffrage == raft.Voter}
+		m := api.MemberStatus{ID: id.Name(), Voter: server.Suffrage == raft.Voter}
 		if ok {
 			m.CommitIndex, m.AppliedIndex, m.Repairing = replica.Commit, replica.Applied, replica.Repairing
 			commit = max(commit, replica.Commit)

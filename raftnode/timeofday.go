@@ -20,14 +20,14 @@ const (
 // clocks agree with it. There is no need to wait for the entry, because later takes come after
 // it in the log.
 func (s *shard) correctTimeOfDay() {
-	now := s.steady.Now()
+	now := s.env.steady.Now()
 	var clocks []int64
 	voters := s.Voters()
 	members := len(voters)
 	for _, id := range voters {
 		if id == s.NodeID {
-			clocks = append(clocks, s.cfg.WallClock())
-		} else if peer, ok := s.peers.Status(id); ok {
+			clocks = append(clocks, s.env.cfg.WallClock())
+		} else if peer, ok := s.env.peers.Status(id); ok {
 			clocks = append(clocks, now+peer.ClockAhead)
 		}
 	}

@@ -21,13 +21,13 @@ func TestALeaderWithAWrongClockDoesNotChangeTheTimeOfDay(t *testing.T) {
 	c.start(3, joinAll)
 	for _, to := range []int{0, 1} {
 		mustSucceed(t, func() error {
-			_, err := c.nodes[0].Transfer(requestContext(t), 1, c.nodes[to].NodeID(), false)
+			_, err := c.nodes[0].Transfer(requestContext(t), 1, c.nodes[to].Name(), false)
 			return err
 		})
 		c.mustTake(1) // after the new leader has checked the time
 		for _, n := range c.nodes {
 			testutil.Eventually(t, "the shard has the time of the majority", func() bool {
-				s := n.groupList().shard(1).buckets.Stats()
+				s := n.groups().shard(1).buckets.Stats()
 				off := time.Duration(int64(s.Stamp) + s.DayOffset - time.Now().UnixNano())
 				return off.Abs() < time.Hour
 			})

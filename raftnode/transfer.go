@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -23,7 +23,7 @@ const (
 // for pinTime, unless it fails. With noForward, a follower returns an error that names the leader instead.
 // Errors are *api.Problem.
 func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward bool) (leader string, err error) {
-	g, err := n.groupList().find(shard)
+	g, err := n.groups().find(shard)
 	if err != nil {
 		return "", err
 	}
@@ -32,13 +32,13 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward 
 		return "", err
 	}
 	if _, err := onLeader(ctx, g, false, methodPin, id, g.pinLeader); err != nil {
-		return id.String(), api.NewProblem(api.OutcomeUnknown, "node %s was asked to lead %s, but does not serve yet", id, g)
+		return id.Name(), api.NewProblem(api.OutcomeUnknown, "node %s was asked to lead %s, but does not serve yet", id, g)
 	}
-	return id.String(), nil
+	return id.Name(), nil
 }
 
 // transfer is Transfer on the leader. It does not wait until the new leader serves.
-func (g *group) transfer(ctx context.Context, to string) (leader disk.ID, err error) {
+func (g *group) transfer(ctx context.Context, to string) (leader member.ID, err error) {
 	if !g.leading.Load() {
 		return "", replica.NotLeader(g.ID)
 	}
@@ -51,7 +51,7 @@ func (g *group) transfer(ctx context.Context, to string) (leader disk.ID, err er
 		if m.ID == g.NodeID {
 			return m.ID, nil
 		}
-		candidates = []disk.ID{m.ID}
+		candidates = []member.ID{m.ID}
 	}
 	if len(candidates) == 0 {
 		return "", api.NewProblem(api.Conflict, "no other healthy node can become leader of %s", g)
@@ -80,22 +80,22 @@ func (g *group) transfer(ctx context.Context, to string) (leader disk.ID, err er
 }
 
 // checkSuccessor returns an error if a node can't become leader of g, which this node leads.
-func (g *group) checkSuccessor(ctx context.Context, id disk.ID) error {
-	s, ok := g.peers.Status(id)
+func (g *group) checkSuccessor(ctx context.Context, id member.ID) error {
+	s, ok := g.env.peers.Status(id)
 	switch {
 	case !g.IsVoter(id):
 		return api.NewProblem(api.Conflict, "node %s has no vote in %s yet; it gets one once it has caught up with every shard", id, g)
-	case g.isRemoved(id):
+	case g.env.isRemoved(id):
 		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id, g)
 	case !ok:
 		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id, g)
 	case s.Draining:
 		return api.NewProblem(api.Conflict, "node %s is draining, so it can't lead %s", id, g)
 	}
-	if !g.peers.IsCaughtUp(id, g.ID) {
-		_, _ = g.peers.Ask(ctx, s.Member) // it may have caught up since its last status
+	if !g.env.peers.IsCaughtUp(id, g.ID) {
+		_, _ = g.env.peers.Ask(ctx, s.Member) // it may have caught up since its last status
 	}
-	if !g.peers.IsCaughtUp(id, g.ID) {
+	if !g.env.peers.IsCaughtUp(id, g.ID) {
 		return api.NewProblem(api.Conflict, "node %s has not caught up with %s yet; try again when its lag is small", id, g)
 	}
 	return nil
@@ -103,7 +103,7 @@ func (g *group) checkSuccessor(ctx context.Context, id disk.ID) error {
 
 // pinLeader keeps the leadership of g on this node for pinTime, if this node is the new leader and
 // serves.
-func (g *group) pinLeader(_ context.Context, leader disk.ID) (struct{}, error) {
+func (g *group) pinLeader(_ context.Context, leader member.ID) (struct{}, error) {
 	if leader != g.NodeID || !g.leading.Load() {
 		return struct{}{}, replica.NotLeader(g.ID)
 	}

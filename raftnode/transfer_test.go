@@ -22,14 +22,14 @@ func TestATransferredLeadershipStays(t *testing.T) {
 		to := c.nodes[(preferred+1+i)%3] // the last one is the preferred one
 		through := c.nodes[(preferred+i)%3]
 		mustSucceed(t, func() error {
-			got, err := through.Transfer(requestContext(t), 1, to.NodeID(), false)
-			if err == nil && got != to.NodeID() {
-				t.Fatalf("transfer to %s through %s: to %q", to.NodeID(), through.NodeID(), got)
+			got, err := through.Transfer(requestContext(t), 1, to.Name(), false)
+			if err == nil && got != to.Name() {
+				t.Fatalf("transfer to %s through %s: to %q", to.Name(), through.Name(), got)
 			}
 			return err
 		})
-		if g := to.groupList()[1]; g.leading.Load() && !g.isPinned() {
-			t.Errorf("%s does not keep the leadership", to.NodeID())
+		if g := to.groups().all[1]; g.leading.Load() && !g.isPinned() {
+			t.Errorf("%s does not keep the leadership", to.Name())
 		}
 		c.mustTake(1)
 	}
@@ -54,17 +54,17 @@ func TestBalanceMovesOnlyLeadershipsThatAreNotPinned(t *testing.T) {
 	for shard := uint32(1); shard <= 2; shard++ {
 		away[shard] = c.nodes[(c.awaitPreferredLeader(shard)+1)%3]
 		mustSucceed(t, func() error {
-			_, err := c.nodes[0].Transfer(requestContext(t), shard, away[shard].NodeID(), false)
+			_, err := c.nodes[0].Transfer(requestContext(t), shard, away[shard].Name(), false)
 			return err
 		})
 	}
-	away[1].groupList()[1].pin(0)
+	away[1].groups().all[1].pin(0)
 	testutil.Eventually(t, "shard 1 is back where balance wants it", func() bool {
 		at, leader := c.leader(1)
-		return c.nodes[at] != away[1] && leader.groupList()[1].preferred() == leader.self.ID
+		return c.nodes[at] != away[1] && leader.groups().all[1].preferred() == leader.self.ID
 	})
-	if g := away[2].groupList()[2]; g.isPinned() && !g.leading.Load() {
-		t.Errorf("shard 2 moved away from %s although it was pinned", away[2].NodeID())
+	if g := away[2].groups().all[2]; g.isPinned() && !g.leading.Load() {
+		t.Errorf("shard 2 moved away from %s although it was pinned", away[2].Name())
 	}
 }
 
@@ -84,21 +84,21 @@ func TestTransferExplainsWhyItIsImpossible(t *testing.T) {
 	}
 	refused("an unknown shard", transfer(3, ""), api.NotFound)
 	refused("an unknown node", transfer(1, "n9"), api.InvalidRequest)
-	_, err := other.Transfer(requestContext(t), 1, other.NodeID(), true)
+	_, err := other.Transfer(requestContext(t), 1, other.Name(), true)
 	refused("through another node that must not forward", err, api.NotLeader)
 
-	if err := leader.groupList()[1].TransferTo(t.Context(), "n9"); !errors.Is(err, replica.ErrCantLead) {
+	if err := leader.groups().all[1].TransferTo(t.Context(), "n9"); !errors.Is(err, replica.ErrCantLead) {
 		t.Errorf("to a node that was removed meanwhile: got %v, want ErrCantLead", err)
 	}
 
 	gone := (at + 2) % 3
-	id := c.nodes[gone].NodeID()
+	id := c.nodes[gone].Name()
 	c.close(gone)
 	testutil.Eventually(t, "the leader notices that the node is down", func() bool { _, ok := leader.peers.Status(c.ids[gone]); return !ok })
 	refused("a node that is down", transfer(1, id), api.Conflict)
 	mustSucceed(t, func() error {
 		got, err := other.Transfer(requestContext(t), 1, "", false)
-		if err == nil && got != leader.NodeID() && got != other.NodeID() {
+		if err == nil && got != leader.Name() && got != other.Name() {
 			t.Errorf("a transfer to any node chose %q, want a running node", got)
 		}
 		return err
@@ -123,17 +123,17 @@ func TestTheOutcomeOfAnInterruptedTransferIsUnknown(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	result := make(chan error, 1)
 	go func() {
-		_, err := leader.Transfer(ctx, 1, target.NodeID(), false)
+		_, err := leader.Transfer(ctx, 1, target.Name(), false)
 		result <- err
 	}()
 	testutil.Eventually(t, "the transfer has begun", func() bool {
-		return errors.Is(leader.groupList()[1].Raft.Barrier(0).Error(), raft.ErrLeadershipTransferInProgress)
+		return errors.Is(leader.groups().all[1].Raft.Barrier(0).Error(), raft.ErrLeadershipTransferInProgress)
 	})
 	cancel()
 	if err := <-result; api.AsProblem(err).Outcome != api.Unknown {
 		t.Errorf("got %v, want an unknown outcome", err)
 	}
-	if target.groupList()[1].isPinned() {
+	if target.groups().all[1].isPinned() {
 		t.Error("the target is pinned, although the transfer failed")
 	}
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/raftnode"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // members implements httpapi.Members.
@@ -39,7 +39,7 @@ func (s shardLogs) Leader(shard uint32) limiter.Leader {
 }
 
 func (s shardLogs) Forward(ctx context.Context, id string, shard uint32, batch []byte) ([]byte, error) {
-	return s.Shards.Forward(ctx, disk.ID(id), shard, withTraceParents(ctx, batch))
+	return s.Shards.Forward(ctx, member.ID(id), shard, withTraceParents(ctx, batch))
 }
 
 func (s shardLogs) Submit(shard uint32, p *limiter.Proposal) { s.Shards.Submit(shard, p) }

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // Config is the configuration of a node. The zero value of a field means its default, see
@@ -88,7 +88,7 @@ type Config struct {
 
 // MaxShards bounds [Config.Shards]. Each shard is a Raft group on every node, with
 // timers and a log of its own. More shards would cost more than they gain.
-const MaxShards = disk.MaxShards
+const MaxShards = member.MaxShards
 
 // The default addresses also serve as examples in error messages.
 const (

@@ -124,7 +124,7 @@ func (b *builder) openPorts() (err error) {
 func (b *builder) openNode() (err error) {
 	cfg := &b.cfg
 	nc := raftnode.Config{
-		NodeID: cfg.NodeID, DataDir: cfg.DataDir,
+		Name: cfg.NodeID, DataDir: cfg.DataDir,
 		RaftAdvertise: cfg.RaftAdvertise, HTTPAdvertise: cfg.HTTPAdvertise,
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards,
 		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
@@ -144,7 +144,7 @@ func (b *builder) openNode() (err error) {
 		nc.AutoApprove = !cfg.TLSMigrate // only nodes with a certificate can connect
 	}
 	if b.rootToken != nil {
-		nc.RequireAuth, nc.RootToken = true, hex.EncodeToString(b.rootToken[:4])
+		nc.RootTokenFingerprint = hex.EncodeToString(b.rootToken[:4])
 	}
 	for _, change := range b.nodeChanges {
 		change(&nc)
@@ -153,7 +153,7 @@ func (b *builder) openNode() (err error) {
 		return err
 	}
 	b.baseline = b.node.Cluster()
-	b.log = b.log.With("node", b.node.NodeID())
+	b.log = b.log.With("node", b.node.Name())
 	return nil
 }
 

@@ -92,7 +92,7 @@ func (s *Server) RedisAddr() string { return s.cfg.RedisAddr }
 func (s *Server) Cluster() api.Cluster { return s.node.Cluster() }
 
 // NodeID returns the node's id.
-func (s *Server) NodeID() string { return s.node.NodeID() }
+func (s *Server) NodeID() string { return s.node.Name() }
 
 // Run serves until ctx ends. Then it hands over the leaderships, answers the open requests and
 // stops. After a fatal error it stops at once and returns the error.

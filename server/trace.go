@@ -13,7 +13,7 @@ import (
 func (s *Server) openTracer() error {
 	protocol, err := otlp.Protocol()
 	if err == nil {
-		service := map[string]string{"service.name": "rlstore", "service.version": release, "service.instance.id": s.node.NodeID()}
+		service := map[string]string{"service.name": "rlstore", "service.version": release, "service.instance.id": s.node.Name()}
 		s.tracer, s.stopTracer, err = otlp.Open(protocol, service, s.log)
 	}
 	return err

@@ -68,14 +68,11 @@ type RemoveMember struct {
 }
 
 func (cmd *RemoveMember) check() error {
-	if cmd.ID == "" || len(cmd.ID) > maxMemberID {
+	if cmd.ID == "" || len(cmd.ID) > api.MaxMemberID {
 		return api.NewProblem(api.InvalidRequest, "%.80q is not the id of a member", cmd.ID)
 	}
 	return nil
 }
-
-// maxMemberID is the longest id of a member: a node's name and the digits of its data directory.
-const maxMemberID = api.MaxNodeID + 16
 
 func (cmd *RemoveMember) apply(v *View, _ uint64) (*Result, error) {
 	if err := cmd.check(); err != nil {

@@ -20,7 +20,7 @@ func TestEncodeRejectsCommandsThatWouldStopTheMachine(t *testing.T) {
 		"an incomplete mode":      {PutPolicy: &PutPolicy{Policy: soft}},
 		"no name":                 {DeletePolicy: &DeletePolicy{}},
 		"no node":                 {RemoveMember: &RemoveMember{}},
-		"node id too long":        {RemoveMember: &RemoveMember{ID: strings.Repeat("n", maxMemberID+1)}},
+		"node id too long":        {RemoveMember: &RemoveMember{ID: strings.Repeat("n", api.MaxMemberID+1)}},
 		"no cluster id":           {Init: &Init{SlotMap: api.EvenSlotMap(1)}},
 		"override without key":    {PutOverride: &PutOverride{Policy: "a", Override: api.Override{Limits: testPolicy(t, "a", 1).Limits}}},
 		"override without policy": {PutOverride: &PutOverride{Override: api.Override{Key: "k", Limits: testPolicy(t, "a", 1).Limits}}},

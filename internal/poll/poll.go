@@ -1,4 +1,4 @@
-// Package poll waits for conditions.
+// Package poll waits for conditions and repeats tasks.
 package poll
 
 import (
@@ -21,4 +21,9 @@ func Until(ctx context.Context, interval time.Duration, done func() bool) error 
 		}
 	}
 	return nil
+}
+
+// Every calls f at once and then every interval until ctx ends.
+func Every(ctx context.Context, interval time.Duration, f func(context.Context)) {
+	_ = Until(ctx, interval, func() bool { f(ctx); return false })
 }

@@ -13,16 +13,16 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/poll"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // The methods of calls between nodes, with the types of request and reply. See package peers.
 const (
-	MethodPrepare uint8 = 3 // disk.Plan -> nothing
-	MethodStart   uint8 = 4 // disk.Plan -> nothing
-	MethodJoin    uint8 = 5 // disk.Member -> JoinReply; changes nothing
+	MethodPrepare uint8 = 3 // member.Plan -> nothing
+	MethodStart   uint8 = 4 // member.Plan -> nothing
+	MethodJoin    uint8 = 5 // member.Member -> JoinReply; changes nothing
 )
 
 const (
@@ -36,13 +36,13 @@ const (
 
 // Config holds the flags that say how to find or start a cluster.
 type Config struct {
-	Name    string      // --node-id; if empty, the name on disk, or a random one
-	Self    disk.Member // this node; [Load] doesn't need its id
-	DataDir string      // for errors
-	Expect  int         // how many nodes start a new cluster; 0 joins one
-	Join    []string    // raft addresses
-	Shards  int         // how many shards a new cluster gets
-	Memory  int64       // bytes that the node may use; 0 if unknown
+	Name    string        // --node-id; if empty, the name on disk, or a random one
+	Self    member.Member // this node; [Load] doesn't need its id
+	DataDir string        // for errors
+	Expect  int           // how many nodes start a new cluster; 0 joins one
+	Join    []string      // raft addresses
+	Shards  int           // how many shards a new cluster gets
+	Memory  int64         // bytes that the node may use; 0 if unknown
 }
 
 // Bootstrap finds or starts the cluster of a new node.
@@ -106,10 +106,10 @@ func (b *Bootstrap) seek(ctx context.Context) error {
 		return err
 	}
 	hint := b.unreachableHint(refused, failed)
-	nodes := map[string]peers.Status{b.cfg.Self.ID.String(): {Member: b.cfg.Self, Expect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory}}
+	nodes := map[string]peers.Status{b.cfg.Self.ID.Name(): {Member: b.cfg.Self, Expect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory}}
 	var inCluster []peers.Status
 	for _, s := range answers {
-		name := s.ID.String()
+		name := s.ID.Name()
 		if other, ok := nodes[name]; ok && other.Raft != s.Raft && other.ClusterID == s.ClusterID {
 			return fmt.Errorf("the nodes at %s and %s both have the id %s; give each node its own --node-id", other.Raft, s.Raft, s.ID)
 		}
@@ -177,7 +177,7 @@ func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, refus
 			}
 			asked[addr] = true
 			wg.Go(func() {
-				s, askErr := b.peers.Ask(ctx, disk.Member{Raft: addr})
+				s, askErr := b.peers.Ask(ctx, member.Member{Raft: addr})
 				mu.Lock()
 				defer mu.Unlock()
 				switch {
@@ -190,7 +190,7 @@ func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, refus
 						askErr = cause
 					}
 					failed = append(failed, fmt.Sprintf("no response from %s (%v)", addr, askErr))
-				case s.ID.String() == b.cfg.Self.ID.String() && s.Raft != b.cfg.Self.Raft:
+				case s.ID.Name() == b.cfg.Self.ID.Name() && s.Raft != b.cfg.Self.Raft:
 					err = &fatalError{fmt.Errorf("the node at %s has the same id as this one, %s; give each node its own --node-id", addr, s.ID)}
 				default:
 					answers = append(answers, s)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // Identity is node.json, with a copy in memory.
@@ -30,7 +31,7 @@ func Load(data disk.Disk, cfg Config) (*Identity, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case id.NodeID != "" && name != "" && id.NodeID.String() != name:
+	case id.NodeID != "" && name != "" && id.NodeID.Name() != name:
 		return nil, fmt.Errorf("data directory %s belongs to node %s, but --node-id is %s; use --node-id %[2]s or an empty directory", cfg.DataDir, id.NodeID, name)
 	case id.Removed:
 		return nil, fmt.Errorf("node %s was removed from its cluster; %s", id.NodeID, ReuseHint)
@@ -41,7 +42,7 @@ func Load(data disk.Disk, cfg Config) (*Identity, error) {
 	case name == "":
 		name = fmt.Sprintf("node-%08x", rand.Uint32())
 	}
-	return i, i.Update(func(id *disk.Identity) error { id.NodeID = disk.NewID(name); return nil })
+	return i, i.Update(func(id *disk.Identity) error { id.NodeID = member.NewID(name); return nil })
 }
 
 // Get returns the identity.
@@ -64,7 +65,7 @@ func (i *Identity) Update(change func(*disk.Identity) error) error {
 }
 
 // SetMembers replaces the addresses of the members.
-func (i *Identity) SetMembers(members []disk.Member) error {
+func (i *Identity) SetMembers(members []member.Member) error {
 	return i.Update(func(id *disk.Identity) error { id.Members = members; return nil })
 }
 

@@ -6,16 +6,17 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // JoinReply describes the cluster that a new node is about to join.
 type JoinReply struct {
-	ClusterID string        `json:"cluster_id"`
-	Shards    int           `json:"shards"`
-	Members   []disk.Member `json:"members"`
-	Removed   bool          `json:"removed,omitempty"` // the cluster has removed the node that asks
+	ClusterID string          `json:"cluster_id"`
+	Shards    int             `json:"shards"`
+	Members   []member.Member `json:"members"`
+	Removed   bool            `json:"removed,omitempty"` // the cluster has removed the node that asks
 }
 
 // join makes this node part of the cluster that the given nodes are in, as a founder or as a new member. It
@@ -74,10 +75,10 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 // join.
 func (b *Bootstrap) askToJoin(ctx context.Context, addr string) (*JoinReply, error) {
 	var a JoinReply
-	if err := b.peers.Call(ctx, disk.Member{Raft: addr}, MethodJoin, b.cfg.Self, &a); err != nil {
+	if err := b.peers.Call(ctx, member.Member{Raft: addr}, MethodJoin, b.cfg.Self, &a); err != nil {
 		return nil, fmt.Errorf("join the cluster of %s: %w", addr, err)
 	}
-	if err := disk.CheckCluster(a.ClusterID, a.Shards, a.Members); err != nil {
+	if err := member.CheckCluster(a.ClusterID, a.Shards, a.Members); err != nil {
 		return nil, fmt.Errorf("join the cluster of %s: invalid answer: %w", addr, err)
 	}
 	plan := b.identity.Get().Bootstrap
@@ -88,7 +89,7 @@ func (b *Bootstrap) askToJoin(ctx context.Context, addr string) (*JoinReply, err
 		return nil, &fatalError{fmt.Errorf("node %s was removed from the cluster of %s; %s", b.cfg.Self.ID, addr, ReuseHint)}
 	}
 	for _, m := range a.Members {
-		if m.Raft == b.cfg.Self.Raft && m.ID.String() != b.cfg.Self.ID.String() {
+		if m.Raft == b.cfg.Self.Raft && m.ID.Name() != b.cfg.Self.ID.Name() {
 			return nil, fmt.Errorf("join the cluster of %s: %s is the raft address of its member %s; remove that node first, or use another --raft-advertise", addr, m.Raft, m.ID)
 		}
 	}
@@ -103,7 +104,7 @@ func (b *Bootstrap) CheckJoin(ctx context.Context) {
 			continue
 		}
 		var refused *mesh.RefusedError
-		if _, err := b.peers.Ask(ctx, disk.Member{Raft: addr}); errors.As(err, &refused) && !refused.Retryable {
+		if _, err := b.peers.Ask(ctx, member.Member{Raft: addr}); errors.As(err, &refused) && !refused.Retryable {
 			b.logger.Warn("a --join address leads to another cluster; this node stays in its own. To move it, start it with an empty data directory", "cluster", b.identity.Get().ClusterID, "error", err)
 		}
 	}

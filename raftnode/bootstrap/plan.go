@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
@@ -28,7 +29,7 @@ func (b *Bootstrap) startCluster(ctx context.Context, nodes map[string]peers.Sta
 		return nil
 	}
 	if plan == nil {
-		plan = &disk.Plan{ClusterID: disk.NewClusterID(), Shards: b.cfg.Shards}
+		plan = &member.Plan{ClusterID: member.NewClusterID(), Shards: b.cfg.Shards}
 		var memory []int64
 		for _, name := range names {
 			plan.Members = append(plan.Members, nodes[name].Member)
@@ -40,7 +41,7 @@ func (b *Bootstrap) startCluster(ctx context.Context, nodes map[string]peers.Sta
 }
 
 // coordinate takes all members through both steps of a plan. It is safe to retry.
-func (b *Bootstrap) coordinate(ctx context.Context, p *disk.Plan) error {
+func (b *Bootstrap) coordinate(ctx context.Context, p *member.Plan) error {
 	if err := b.Prepare(p); err != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func (b *Bootstrap) coordinate(ctx context.Context, p *disk.Plan) error {
 	return b.tellMembers(ctx, MethodStart, p)
 }
 
-func (b *Bootstrap) tellMembers(ctx context.Context, method uint8, p *disk.Plan) error {
+func (b *Bootstrap) tellMembers(ctx context.Context, method uint8, p *member.Plan) error {
 	for _, m := range p.Members {
 		if m.ID == b.cfg.Self.ID {
 			continue
@@ -69,7 +70,7 @@ func (b *Bootstrap) tellMembers(ctx context.Context, method uint8, p *disk.Plan)
 }
 
 // Prepare accepts a plan and writes it to disk.
-func (b *Bootstrap) Prepare(p *disk.Plan) error {
+func (b *Bootstrap) Prepare(p *member.Plan) error {
 	if err := p.Check(); err != nil {
 		return api.NewProblem(api.InvalidRequest, "the plan of the new cluster is invalid: %v", err)
 	}
@@ -92,7 +93,7 @@ func (b *Bootstrap) Prepare(p *disk.Plan) error {
 
 // Start makes the accepted plan this node's cluster. Only p's cluster id counts: the rest is
 // on disk.
-func (b *Bootstrap) Start(p *disk.Plan) error {
+func (b *Bootstrap) Start(p *member.Plan) error {
 	return b.identity.Update(func(id *disk.Identity) error {
 		if id.ClusterID == p.ClusterID {
 			return nil

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/poll"
 )
 
 // Clock reads a clock, in nanoseconds since some fixed moment.
@@ -76,14 +78,5 @@ func (s *Steady) Jumps() uint64 {
 
 // Run reads the clock ten times a second until ctx ends.
 func (s *Steady) Run(ctx context.Context) {
-	t := time.NewTicker(readEvery)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-			s.Now()
-		}
-	}
+	poll.Every(ctx, readEvery, func(context.Context) { s.Now() })
 }

@@ -9,9 +9,9 @@
 //	groups/001/ …              the same for each shard
 //	damaged/                   files that failed a check
 //
-// Whatever is written is on disk when the call returns, and has a checksum. Damage is
-// reported as [ErrDamaged] when a group is opened. The node then moves that group's
-// files aside and gets the data from its peers; package raftnode decides that.
+// Every write is on disk when the call returns, except a leader's commands; see [LogStore]. Everything
+// has a checksum. Opening a damaged group returns [ErrDamaged]. Package raftnode then moves the group's
+// files aside and gets the data from the peers.
 //
 // Raft gets the log through a [LogStore], which ends the process if a write fails or hangs.
 package disk

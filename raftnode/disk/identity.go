@@ -6,6 +6,8 @@ import (
 	"hash/crc32"
 	"os"
 	"path/filepath"
+
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // format is the version of the data directory's layout.
@@ -13,13 +15,13 @@ const format = 4
 
 // Identity is node.json: who this node is, and which cluster it belongs to.
 type Identity struct {
-	Format    int      `json:"format"`
-	NodeID    ID       `json:"node_id"`
-	ClusterID string   `json:"cluster_id,omitempty"` // hex; empty before the node belongs to a cluster
-	Shards    int      `json:"shards,omitempty"`
-	Members   []Member `json:"members,omitempty"` // their addresses, for the next start
+	Format    int             `json:"format"`
+	NodeID    member.ID       `json:"node_id"`
+	ClusterID string          `json:"cluster_id,omitempty"` // hex; empty before the node belongs to a cluster
+	Shards    int             `json:"shards,omitempty"`
+	Members   []member.Member `json:"members,omitempty"` // their addresses, for the next start
 	// Bootstrap is the new cluster that this node has agreed to start.
-	Bootstrap *Plan `json:"bootstrap,omitempty"`
+	Bootstrap *member.Plan `json:"bootstrap,omitempty"`
 	// Complete says that the first configuration of every group is on disk. From then
 	// on, a group without a log has lost it.
 	Complete bool `json:"complete,omitempty"`
@@ -108,7 +110,7 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 		return id, err
 	}
 	if id.ClusterID != "" || id.Complete {
-		if err := CheckCluster(id.ClusterID, id.Shards, id.Members); err != nil {
+		if err := member.CheckCluster(id.ClusterID, id.Shards, id.Members); err != nil {
 			return id, err
 		}
 	}

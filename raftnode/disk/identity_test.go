@@ -6,13 +6,15 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 	rng := newRand(t)
 	v := Identity{
 		Format: format, NodeID: "n1", ClusterID: strings.Repeat("0a", 16), Shards: 3, Complete: true,
-		Members: []Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}},
+		Members: []member.Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}},
 	}
 	v.Sum = v.sum()
 	content, err := json.MarshalIndent(v, "", "  ")
@@ -31,10 +33,10 @@ func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 // FuzzIdentity checks that any accepted node.json survives being written and read again.
 func FuzzIdentity(f *testing.F) {
 	id := strings.Repeat("0a", 16)
-	m := []Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}, {ID: "n2", Raft: "h:1"}}
+	m := []member.Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}, {ID: "n2", Raft: "h:1"}}
 	for _, v := range []Identity{
 		{Format: format, NodeID: "n1"},
-		{Format: format, NodeID: "n1", ClusterID: id, Shards: 3, Members: m, Bootstrap: &Plan{ClusterID: id, Shards: 3, Members: m}, Complete: true},
+		{Format: format, NodeID: "n1", ClusterID: id, Shards: 3, Members: m, Bootstrap: &member.Plan{ClusterID: id, Shards: 3, Members: m}, Complete: true},
 		{Format: format + 1, NodeID: "n1"},
 	} {
 		b, err := json.Marshal(v)

@@ -18,14 +18,11 @@ import (
 // Identity is who a node says it is.
 type Identity struct {
 	ClusterID string `json:"cluster,omitempty"` // "" until the node is in a cluster
-	NodeID    string `json:"node"`              // at most maxNodeID bytes
+	NodeID    string `json:"node"`              // at most api.MaxMemberID bytes
 
 	Format       uint8 `json:"format,omitempty"`        // the format that it sends
 	NewestFormat uint8 `json:"newest_format,omitempty"` // the newest that it can read
 }
-
-// maxNodeID bounds the ids in a handshake. It leaves room for the suffix that disk.ID adds to a node's name.
-const maxNodeID = api.MaxNodeID + 16
 
 // inDifferentClusters reports whether two nodes belong to different clusters.
 func inDifferentClusters(a, b Identity) bool {
@@ -92,8 +89,8 @@ func readHello(r io.Reader) (h hello, err error) {
 	if err := json.Unmarshal(body[4:], &h); err != nil {
 		return h, fmt.Errorf("its handshake cannot be read: %w", err)
 	}
-	if len(h.From.NodeID) > maxNodeID || len(h.To) > maxNodeID {
-		return h, fmt.Errorf("its handshake has a node id of more than %d bytes", maxNodeID)
+	if len(h.From.NodeID) > api.MaxMemberID || len(h.To) > api.MaxMemberID {
+		return h, fmt.Errorf("its handshake has a node id of more than %d bytes", api.MaxMemberID)
 	}
 	h.protocol = b[0]
 	return h, nil

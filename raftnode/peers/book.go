@@ -31,7 +31,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/rlstore/rlstore/raftnode/clustertime"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -46,19 +46,19 @@ const (
 
 // Config configures a [Book].
 type Config struct {
-	Self    disk.Member   // this node
-	Members []disk.Member // the members saved by the previous run
+	Self    member.Member   // this node
+	Members []member.Member // the members saved by the previous run
 	Port    *mesh.Port
 	Clock   *clustertime.Steady
 	// Status returns the status of this node. The book adds Member, Process and NewNodes.
 	Status func() Status
 	// Joined returns the members of the cluster with the addresses at which they joined. It
 	// returns nil while this node does not know all of them.
-	Joined func() []disk.Member
+	Joined func() []member.Member
 	// IsRemoved reports whether the cluster has removed a node.
-	IsRemoved func(id disk.ID) bool
+	IsRemoved func(id member.ID) bool
 	// Save stores the members for the next start. It runs after each change.
-	Save func(members []disk.Member) error
+	Save func(members []member.Member) error
 	// OnFatal gets an error if this process must end, because an older one runs as the same node.
 	OnFatal func(error)
 	Logger  *slog.Logger
@@ -70,13 +70,13 @@ type Book struct {
 	process          string // random at each start
 	duplicateWarning rate.Sometimes
 
-	saving     sync.Mutex    // held by save, so that the newest members are saved last
-	saved      []disk.Member // what Save last stored; guarded by saving
-	saveFailed bool          // whether the last Save failed; guarded by saving
+	saving     sync.Mutex      // held by save, so that the newest members are saved last
+	saved      []member.Member // what Save last stored; guarded by saving
+	saveFailed bool            // whether the last Save failed; guarded by saving
 
-	mu       sync.Mutex                // guards the rest
-	members  map[disk.ID]*peer         // by id, this node included
-	newNodes map[disk.Member]time.Time // when each last asked; see NewNodes
+	mu       sync.Mutex                  // guards the rest
+	members  map[member.ID]*peer         // by id, this node included
+	newNodes map[member.Member]time.Time // when each last asked; see NewNodes
 }
 
 // peer is what a node knows about one other node.
@@ -95,16 +95,16 @@ func isRecent(t time.Time) bool { return time.Since(t) < reachableFor }
 func New(cfg Config) *Book {
 	b := &Book{
 		cfg: cfg, process: fmt.Sprintf("%016x", rand.Uint64()), duplicateWarning: rate.Sometimes{Interval: time.Minute},
-		members: map[disk.ID]*peer{}, newNodes: map[disk.Member]time.Time{},
+		members: map[member.ID]*peer{}, newNodes: map[member.Member]time.Time{},
 	}
-	b.Learn([]disk.Member{cfg.Self}) // first, because its addresses on disk may be old
+	b.Learn([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
 	b.Learn(cfg.Members)
 	cfg.Port.Handle(methodStatus, b.handleStatus)
 	return b
 }
 
 // Learn adds members. It keeps the addresses of known ones.
-func (b *Book) Learn(members []disk.Member) {
+func (b *Book) Learn(members []member.Member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, m := range members {
@@ -124,7 +124,7 @@ func (b *Book) syncMembers() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for id := range b.members {
-		if id != b.cfg.Self.ID && !slices.ContainsFunc(joined, func(m disk.Member) bool { return m.ID == id }) {
+		if id != b.cfg.Self.ID && !slices.ContainsFunc(joined, func(m member.Member) bool { return m.ID == id }) {
 			delete(b.members, id)
 			b.cfg.Logger.Info("a node is no longer a member", "peer", id)
 		}
@@ -150,7 +150,7 @@ func (b *Book) save() {
 }
 
 // Member returns the addresses of a member.
-func (b *Book) Member(id disk.ID) (m disk.Member, ok bool) {
+func (b *Book) Member(id member.ID) (m member.Member, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.members[id]; p != nil {
@@ -161,7 +161,7 @@ func (b *Book) Member(id disk.ID) (m disk.Member, ok bool) {
 
 // ServerAddr implements [raft.ServerAddressProvider].
 func (b *Book) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	m, ok := b.Member(disk.ID(id))
+	m, ok := b.Member(member.ID(id))
 	if !ok {
 		return "", fmt.Errorf("the address of node %s is unknown", id)
 	}
@@ -169,7 +169,7 @@ func (b *Book) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 }
 
 // Members returns all members, this node included, sorted by id.
-func (b *Book) Members() (list []disk.Member) {
+func (b *Book) Members() (list []member.Member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(b.members)) {
@@ -179,24 +179,24 @@ func (b *Book) Members() (list []disk.Member) {
 }
 
 // Others returns all members except this node, sorted by id.
-func (b *Book) Others() []disk.Member {
-	return slices.DeleteFunc(b.Members(), func(m disk.Member) bool { return m.ID == b.cfg.Self.ID })
+func (b *Book) Others() []member.Member {
+	return slices.DeleteFunc(b.Members(), func(m member.Member) bool { return m.ID == b.cfg.Self.ID })
 }
 
 // NewNodes returns the nodes that have asked this node recently and are not members, sorted by id.
 // While this node has no cluster, they have none either. After that, they want to join it.
-func (b *Book) NewNodes() []disk.Member {
+func (b *Book) NewNodes() []member.Member {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	maps.DeleteFunc(b.newNodes, func(m disk.Member, asked time.Time) bool { return !isRecent(asked) || b.members[m.ID] != nil })
-	return slices.SortedFunc(maps.Keys(b.newNodes), func(x, y disk.Member) int {
+	maps.DeleteFunc(b.newNodes, func(m member.Member, asked time.Time) bool { return !isRecent(asked) || b.members[m.ID] != nil })
+	return slices.SortedFunc(maps.Keys(b.newNodes), func(x, y member.Member) int {
 		return cmp.Or(cmp.Compare(x.ID, y.ID), strings.Compare(x.Raft, y.Raft))
 	})
 }
 
 // addNew remembers a new node. If the list is full, it evicts a random other entry. Each node asks again
 // every second, so an attacker can't keep it off the list forever.
-func (b *Book) addNew(m disk.Member) {
+func (b *Book) addNew(m member.Member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.newNodes[m] = time.Now()
@@ -212,7 +212,7 @@ func (b *Book) addNew(m disk.Member) {
 
 // Status returns the last answer of another member. If the member is unreachable, ok is false and only
 // Problem may be set.
-func (b *Book) Status(id disk.ID) (s Status, ok bool) {
+func (b *Book) Status(id member.ID) (s Status, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch p := b.members[id]; {
@@ -226,20 +226,20 @@ func (b *Book) Status(id disk.ID) (s Status, ok bool) {
 }
 
 // CanLead reports whether another member is reachable, and neither draining nor removed.
-func (b *Book) CanLead(id disk.ID) bool {
+func (b *Book) CanLead(id member.ID) bool {
 	s, ok := b.Status(id)
 	return ok && !s.Draining && !b.cfg.IsRemoved(id)
 }
 
 // IsCaughtUp reports whether another member was recently close behind this node in a group.
-func (b *Book) IsCaughtUp(id disk.ID, group uint32) bool {
+func (b *Book) IsCaughtUp(id member.ID, group uint32) bool {
 	s, _ := b.Status(id)
 	return slices.Contains(s.caughtUp, group)
 }
 
 // LeaderOf returns the leader of a group according to the other members: the one with the highest
 // term.
-func (b *Book) LeaderOf(group uint32) (id disk.ID) {
+func (b *Book) LeaderOf(group uint32) (id member.ID) {
 	var term uint64
 	for _, m := range b.Members() {
 		s, _ := b.Status(m.ID)
@@ -251,7 +251,7 @@ func (b *Book) LeaderOf(group uint32) (id disk.ID) {
 }
 
 // IsSilent reports whether a member has had time to send a message, but has not done so recently.
-func (b *Book) IsSilent(id disk.ID) bool {
+func (b *Book) IsSilent(id member.ID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.members[id]
@@ -259,7 +259,7 @@ func (b *Book) IsSilent(id disk.ID) bool {
 }
 
 // MarkDown records that a member's process has ended. The member is unreachable until it answers again.
-func (b *Book) MarkDown(id disk.ID) {
+func (b *Book) MarkDown(id member.ID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.members[id]; p != nil {

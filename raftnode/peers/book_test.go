@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/raftnode/clustertime"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -36,11 +36,11 @@ func startBook(t *testing.T, id, cluster string, l net.Listener, cfg Config) *Bo
 		Listener: l, Dial: mesh.DialTCP, Advertise: l.Addr().String(), Logger: cfg.Logger,
 		Identity: func() mesh.Identity { return mesh.Identity{NodeID: id, ClusterID: cluster} },
 	})
-	cfg.Port, cfg.Self = port, disk.Member{ID: disk.ID(id), Raft: l.Addr().String()}
+	cfg.Port, cfg.Self = port, member.Member{ID: member.ID(id), Raft: l.Addr().String()}
 	cfg.Clock = clustertime.NewSteady(clustertime.MonotonicClock)
-	cfg.IsRemoved = func(disk.ID) bool { return false }
+	cfg.IsRemoved = func(member.ID) bool { return false }
 	if cfg.Save == nil {
-		cfg.Save = func([]disk.Member) error { return nil }
+		cfg.Save = func([]member.Member) error { return nil }
 	}
 	if cfg.Status == nil {
 		cfg.Status = func() Status { return Status{ClusterID: cluster} }
@@ -61,17 +61,17 @@ func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			old := listen(t)
-			saved := make(chan []disk.Member, 9)
+			saved := make(chan []member.Member, 9)
 			a := startBook(t, "a", "c1", listen(t), Config{
-				Members: []disk.Member{{ID: "b", Raft: old.Addr().String()}},
-				Save:    func(m []disk.Member) error { saved <- m; return nil },
+				Members: []member.Member{{ID: "b", Raft: old.Addr().String()}},
+				Save:    func(m []member.Member) error { saved <- m; return nil },
 			})
 			take(old)
 			b := startBook(t, "b", "c1", listen(t), Config{})
 			for len(saved) == 0 {
 				_, _ = b.Ask(t.Context(), a.cfg.Self) // may end before a has checked the old address
 			}
-			if got := <-saved; !slices.Equal(got, []disk.Member{a.cfg.Self, b.cfg.Self}) {
+			if got := <-saved; !slices.Equal(got, []member.Member{a.cfg.Self, b.cfg.Self}) {
 				t.Errorf("the members are %v, want b at %s", got, b.cfg.Self.Raft)
 			}
 		})
@@ -81,7 +81,7 @@ func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 func TestANodeCanChangeTheNameOfItsAddress(t *testing.T) {
 	b := startBook(t, "b", "c1", listen(t), Config{})
 	name := strings.Replace(b.cfg.Self.Raft, "127.0.0.1", "localhost", 1)
-	a := startBook(t, "a", "c1", listen(t), Config{Members: []disk.Member{{ID: "b", Raft: name}}})
+	a := startBook(t, "a", "c1", listen(t), Config{Members: []member.Member{{ID: "b", Raft: name}}})
 	if _, err := b.Ask(t.Context(), a.cfg.Self); err != nil {
 		t.Fatal(err)
 	}
@@ -91,11 +91,11 @@ func TestANodeCanChangeTheNameOfItsAddress(t *testing.T) {
 }
 
 func TestACanceledCheckKeepsTheOldAddress(t *testing.T) {
-	known := disk.Member{ID: "b", Raft: "127.0.0.1:1"}
-	a := startBook(t, "a", "c1", listen(t), Config{Members: []disk.Member{known}})
+	known := member.Member{ID: "b", Raft: "127.0.0.1:1"}
+	a := startBook(t, "a", "c1", listen(t), Config{Members: []member.Member{known}})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if other := a.record(ctx, Status{Member: disk.Member{ID: "b", Raft: "127.0.0.1:2"}, ClusterID: "c1"}, "c1"); other != "" {
+	if other := a.record(ctx, Status{Member: member.Member{ID: "b", Raft: "127.0.0.1:2"}, ClusterID: "c1"}, "c1"); other != "" {
 		t.Errorf("got a duplicate of b at %s, want none", other)
 	}
 	if m, _ := a.Member("b"); m != known {
@@ -109,7 +109,7 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 		answered = time.Now()
 		return Status{ClusterID: "c1", Replicas: []Replica{{Group: 0, Applied: 9}, {Group: 1, Applied: 990}, {Group: 2, Applied: 900}}}
 	}})
-	a := startBook(t, "a", "c1", listen(t), Config{Members: []disk.Member{b.cfg.Self}, Status: func() Status {
+	a := startBook(t, "a", "c1", listen(t), Config{Members: []member.Member{b.cfg.Self}, Status: func() Status {
 		return Status{ClusterID: "c1", Replicas: []Replica{{Group: 0, Commit: 5}, {Group: 1, Commit: 1000}, {Group: 2, Commit: 1000}, {Group: 3}}}
 	}})
 	if _, ok := a.Status("b"); ok {
@@ -138,9 +138,9 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 
 func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 	b := startBook(t, "b", "c1", listen(t), Config{})
-	var joined []disk.Member
-	a := startBook(t, "a", "c1", listen(t), Config{Joined: func() []disk.Member { return joined }})
-	joined = []disk.Member{a.cfg.Self, b.cfg.Self}
+	var joined []member.Member
+	a := startBook(t, "a", "c1", listen(t), Config{Joined: func() []member.Member { return joined }})
+	joined = []member.Member{a.cfg.Self, b.cfg.Self}
 	a.AskAll(t.Context())
 	if _, ok := a.Status("b"); !ok {
 		t.Error("a new member was not asked")
@@ -150,7 +150,7 @@ func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 	if _, ok := a.Member("b"); !ok {
 		t.Error("a member was forgotten too early")
 	}
-	joined = []disk.Member{a.cfg.Self}
+	joined = []member.Member{a.cfg.Self}
 	a.AskAll(t.Context())
 	if _, ok := a.Member("b"); ok {
 		t.Error("a member that has left was not forgotten")
@@ -160,8 +160,8 @@ func TestMembersComeAndGoWithTheirGroups(t *testing.T) {
 func TestSavingTheMembersIsRetriedUntilItSucceeds(t *testing.T) {
 	saves := 0
 	a := startBook(t, "a", "c1", listen(t), Config{
-		Joined: func() []disk.Member { return nil },
-		Save: func([]disk.Member) error {
+		Joined: func() []member.Member { return nil },
+		Save: func([]member.Member) error {
 			saves++
 			if saves < 3 {
 				return errors.New("the disk is full")
@@ -179,7 +179,7 @@ func TestSavingTheMembersIsRetriedUntilItSucceeds(t *testing.T) {
 
 func TestAPeerThatNeverAnswersIsSilentAfterAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := New(Config{Port: mesh.New(mesh.Config{}), Members: []disk.Member{{ID: "b"}}})
+		a := New(Config{Port: mesh.New(mesh.Config{}), Members: []member.Member{{ID: "b"}}})
 		if a.IsSilent("b") {
 			t.Error("a peer counts as silent before it had time to answer")
 		}
@@ -191,9 +191,9 @@ func TestAPeerThatNeverAnswersIsSilentAfterAWhile(t *testing.T) {
 }
 
 func TestStrangersCannotHideANewNode(t *testing.T) {
-	a := New(Config{Port: mesh.New(mesh.Config{}), IsRemoved: func(disk.ID) bool { return false }})
+	a := New(Config{Port: mesh.New(mesh.Config{}), IsRemoved: func(member.ID) bool { return false }})
 	ask := func(id string) {
-		a.record(t.Context(), Status{ClusterID: "c1", Member: disk.Member{ID: disk.ID(id), Raft: "h:1", HTTP: "http://h:2"}}, "c1")
+		a.record(t.Context(), Status{ClusterID: "c1", Member: member.Member{ID: member.ID(id), Raft: "h:1", HTTP: "http://h:2"}}, "c1")
 	}
 	for range 10_000 {
 		ask("mine")
@@ -204,7 +204,7 @@ func TestStrangersCannotHideANewNode(t *testing.T) {
 		if len(list) > MaxNewNodes {
 			t.Fatalf("got %d new nodes, want at most %d", len(list), MaxNewNodes)
 		}
-		if slices.ContainsFunc(list, func(m disk.Member) bool { return m.ID == "mine" }) {
+		if slices.ContainsFunc(list, func(m member.Member) bool { return m.ID == "mine" }) {
 			return
 		}
 	}
@@ -212,8 +212,8 @@ func TestStrangersCannotHideANewNode(t *testing.T) {
 }
 
 func TestNodesWithTheSameIDAreBothListed(t *testing.T) {
-	a := New(Config{Port: mesh.New(mesh.Config{}), IsRemoved: func(id disk.ID) bool { return id == "removed" }})
-	for _, m := range []disk.Member{
+	a := New(Config{Port: mesh.New(mesh.Config{}), IsRemoved: func(id member.ID) bool { return id == "removed" }})
+	for _, m := range []member.Member{
 		{ID: "n4", Raft: "mine:1", HTTP: "http://mine:2"}, {ID: "n4", Raft: "other:1", HTTP: "http://other:2"},
 		{ID: "removed", Raft: "h:1", HTTP: "http://h:2"}, {ID: "n5", Raft: "\x1b[2J:1", HTTP: "http://h:2"}, {ID: "n6"},
 	} {

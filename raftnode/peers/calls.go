@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -20,7 +20,7 @@ const (
 
 // Call sends req to a node as JSON, and decodes the answer into resp; either may be nil. If to has
 // no ID, any node at the address may answer. The errors are those of [mesh.Port.Call].
-func (b *Book) Call(ctx context.Context, to disk.Member, method uint8, req, resp any) error {
+func (b *Book) Call(ctx context.Context, to member.Member, method uint8, req, resp any) error {
 	var body []byte
 	if req != nil {
 		var err error
@@ -74,7 +74,7 @@ func (b *Book) AskAll(ctx context.Context) {
 
 // Ask sends this node's status to another node, and returns the other's. If to has no ID, any node
 // at the address may answer.
-func (b *Book) Ask(ctx context.Context, to disk.Member) (s Status, err error) {
+func (b *Book) Ask(ctx context.Context, to member.Member) (s Status, err error) {
 	callCtx, cancel := context.WithTimeout(ctx, askEvery)
 	defer cancel()
 	own := b.status()
@@ -100,7 +100,7 @@ func (b *Book) Ask(ctx context.Context, to disk.Member) (s Status, err error) {
 }
 
 // recordCertificateProblem remembers whether a request to a member failed because of a certificate.
-func (b *Book) recordCertificateProblem(id disk.ID, err error) {
+func (b *Book) recordCertificateProblem(id member.ID, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.members[id]; p != nil {
@@ -128,7 +128,7 @@ func (b *Book) handleStatus(ctx context.Context, from mesh.Identity, req []byte)
 	if json.Unmarshal(req, &s) == nil { // hasMoved sends none
 		own.OtherAt = b.record(ctx, s, own.ClusterID)
 	}
-	own.YouAreRemoved = b.cfg.IsRemoved(disk.ID(from.NodeID))
+	own.YouAreRemoved = b.cfg.IsRemoved(member.ID(from.NodeID))
 	return json.Marshal(own)
 }
 
@@ -182,7 +182,7 @@ func (b *Book) record(ctx context.Context, s Status, cluster string) (other stri
 
 // hasMoved reports whether a member has left its old address, meaning that no other process answers there
 // under its id. It fails only if ctx ends.
-func (b *Book) hasMoved(ctx context.Context, known disk.Member, s Status) (bool, error) {
+func (b *Book) hasMoved(ctx context.Context, known member.Member, s Status) (bool, error) {
 	callCtx, cancel := context.WithTimeout(ctx, askEvery*3/4) // ctx may end after askEvery, see Ask
 	defer cancel()
 	var old Status
@@ -194,6 +194,6 @@ func (b *Book) hasMoved(ctx context.Context, known disk.Member, s Status) (bool,
 
 // duplicateNodeError is the error if another process, at addr, runs as the same node. Neither can
 // replace the other, because its disk may lack entries that the other one has confirmed.
-func duplicateNodeError(id disk.ID, addr, refused string) error {
+func duplicateNodeError(id member.ID, addr, refused string) error {
 	return fmt.Errorf("two processes run with the identity of node %s: the other one answers at %s and continues; leave %s stopped, or start it with an empty data directory", id, addr, refused)
 }

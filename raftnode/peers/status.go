@@ -5,28 +5,29 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // Status is what a node tells the others about itself.
 type Status struct {
-	disk.Member
+	member.Member
 	api.Machine
 	ClusterID string    `json:"cluster_id,omitempty"` // hex; empty until the node is in a cluster
 	Version   string    `json:"version"`
 	Clock     int64     `json:"clock"` // its wall clock, nanoseconds since 1970
 	Draining  bool      `json:"draining,omitempty"`
-	Warnings  []string  `json:"warnings,omitempty"`   // see api.ClusterNode
-	Problem   string    `json:"problem,omitempty"`    // see api.ClusterNode
-	RootToken string    `json:"root_token,omitempty"` // a fingerprint; empty if there is none
-	Expect    int       `json:"expect,omitempty"`     // --bootstrap-expect
-	Shards    int       `json:"shards,omitempty"`     // --shards
-	Memory    int64     `json:"memory,omitempty"`     // bytes that it may use; 0 if unknown
+	Warnings  []string  `json:"warnings,omitempty"` // see api.ClusterNode
+	Problem   string    `json:"problem,omitempty"`  // see api.ClusterNode
+	Expect    int       `json:"expect,omitempty"`   // --bootstrap-expect
+	Shards    int       `json:"shards,omitempty"`   // --shards
+	Memory    int64     `json:"memory,omitempty"`   // bytes that it may use; 0 if unknown
 	Replicas  []Replica `json:"groups,omitempty"`
+	// RootTokenFingerprint is empty if the node has no root token.
+	RootTokenFingerprint string `json:"root_token,omitempty"`
 	// NewestFormat is the newest format that the node knows.
 	NewestFormat uint8 `json:"newest_format"`
 	// NewNodes are other nodes without a cluster that asked this one while it had none either.
-	NewNodes []disk.Member `json:"new_nodes,omitempty"`
+	NewNodes []member.Member `json:"new_nodes,omitempty"`
 	// Process is random at each start. It tells apart two processes with the same node id.
 	Process string `json:"process"`
 
@@ -47,11 +48,11 @@ type Status struct {
 
 // Replica is the state of a node's replica of a group.
 type Replica struct {
-	Group   uint32  `json:"id"`
-	Term    uint64  `json:"term"`
-	Leader  disk.ID `json:"leader,omitempty"` // as far as this replica knows
-	Commit  uint64  `json:"commit"`
-	Applied uint64  `json:"applied"` // handed to the state machine, which may still be applying it
+	Group   uint32    `json:"id"`
+	Term    uint64    `json:"term"`
+	Leader  member.ID `json:"leader,omitempty"` // as far as this replica knows
+	Commit  uint64    `json:"commit"`
+	Applied uint64    `json:"applied"` // handed to the state machine, which may still be applying it
 	// Command is the index of the last command that the state machine has applied.
 	Command uint64 `json:"command"`
 	Serving bool   `json:"serving,omitempty"` // it is the leader and serves

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
@@ -106,14 +107,14 @@ func (l *testListener) endConns() {
 // openTransports opens group 1 on nodes that know each other.
 func openTransports(t *testing.T, ids ...string) (list []testTransport) {
 	t.Helper()
-	var members []disk.Member
+	var members []member.Member
 	for _, id := range ids {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		ln := &testListener{Listener: l}
-		members = append(members, disk.Member{ID: disk.ID(id), Raft: ln.Addr().String()})
+		members = append(members, member.Member{ID: member.ID(id), Raft: ln.Addr().String()})
 		m := mesh.New(mesh.Config{
 			Listener: ln, Dial: mesh.DialTCP, Advertise: ln.Addr().String(), Logger: slog.New(slog.DiscardHandler),
 			Identity: func() mesh.Identity { return mesh.Identity{ClusterID: "c1", NodeID: id} },

@@ -46,9 +46,9 @@ func (t *transport) receive(rpc raft.RPC, servers func() []raft.Server) {
 			return
 		}
 	case *raft.RequestVoteRequest:
-		t.introduce(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, servers())
+		t.substituteKnownVoter(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, servers())
 	case *raft.RequestPreVoteRequest:
-		t.introduce(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, servers())
+		t.substituteKnownVoter(&args.RPCHeader, args.LastLogIndex, args.LastLogTerm, servers())
 	}
 	t.deliver(rpc)
 }
@@ -107,15 +107,15 @@ func covers(log storedLog, index, term uint64) bool {
 	return log.GetLog(index, &e) == nil && e.Term == term
 }
 
-// introduce lets an unknown candidate take part in an election if its log is newer than this
+// substituteKnownVoter lets an unknown candidate take part in an election if its log is newer than this
 // replica's, because that log may contain the entry that makes it a voter.
 //
 // Workaround "unknown candidates": the library rejects candidates that it doesn't know as
 // voters, but its list of members may be outdated. If another voter is down, nobody might get a
-// majority. The library checks only the id in the header, so introduce substitutes the id of
+// majority. The library checks only the id in the header, so this function substitutes the id of
 // a known voter. The vote is saved under the header's address, which is the candidate's id (see
 // EncodePeer).
-func (t *transport) introduce(h *raft.RPCHeader, lastIndex, lastTerm uint64, servers []raft.Server) {
+func (t *transport) substituteKnownVoter(h *raft.RPCHeader, lastIndex, lastTerm uint64, servers []raft.Server) {
 	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	if len(voters) == 0 || slices.ContainsFunc(voters, func(s raft.Server) bool { return string(s.ID) == string(h.ID) }) {
 		return

@@ -37,7 +37,7 @@ const (
 
 // Start begins to serve whenever this node is the leader.
 func (r *Replica) Start(s Service) {
-	r.Service = s
+	r.service = s
 	r.stop = spawn(context.Background(), r.watchLeadership)
 }
 
@@ -95,7 +95,7 @@ func (r *Replica) lead(ctx context.Context) {
 		return
 	}
 	r.Logger.Info("this node is the leader", "term", r.Raft.CurrentTerm())
-	r.Service.Serve(ctx)
+	r.service.Serve(ctx)
 }
 
 // prepare applies all entries of earlier leaders, continues cluster time, and writes the first
@@ -106,7 +106,7 @@ func (r *Replica) prepare(ctx context.Context) error {
 	}
 	stamp, _ := r.Machine.Last()
 	r.Time.Lead(stamp)
-	first, err := r.Service.FirstEntry(r.Time.Now())
+	first, err := r.service.FirstEntry(r.Time.Now())
 	if err != nil || first == nil {
 		return err
 	}

@@ -7,12 +7,10 @@ import (
 	"testing"
 )
 
-func TestMessagesOfTheRaftLibraryAreForDebuggingAndNotRepeated(t *testing.T) {
+func TestMessagesOfTheRaftLibraryAreForDebugging(t *testing.T) {
 	var out bytes.Buffer
-	l := newLibraryLogger(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})).With("shard", 3))
-	for range 10 {
-		l.With("peer", "n2").Error("failed to heartbeat")
-	}
+	l := slog.New(libraryLogger{slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})}).With("shard", 3)
+	l.With("peer", "n2").Error("failed to heartbeat")
 	l.Warn("heartbeat timeout reached, starting election")
 	l.Debug("accepted connection")
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")

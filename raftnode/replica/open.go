@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/rlstore/rlstore/internal/slogbridge"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // Open opens a replica's files and starts its Raft. Call Start next.
@@ -22,8 +24,8 @@ import (
 // founders lists the members of a new group; it is nil if the node joins an existing one. complete means
 // that the node has opened all groups before, so a missing log is damage.
 func Open(cfg Config, founders *raft.Configuration, complete bool) (_ *Replica, err error) {
-	r := &Replica{Config: cfg, metrics: cfg.Metrics.forGroup(cfg.ID), transferring: semaphore.NewWeighted(1), failedTransfers: map[disk.ID]time.Time{}}
-	hlog := slogbridge.New(newLibraryLogger(r.Logger))
+	r := &Replica{Config: cfg, metrics: cfg.Metrics.forGroup(cfg.ID), transferring: semaphore.NewWeighted(1), failedTransfers: map[member.ID]time.Time{}}
+	hlog := slogbridge.New(slog.New(libraryLogger{r.Logger.Handler()}))
 	if err := r.openFiles(!complete || r.Loss().AwaitsDemotion(), hlog); err != nil {
 		return nil, err
 	}
@@ -78,7 +80,7 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 	cfg := transportConfig{
 		store:      r.Log,
 		refuse:     r.refuse,
-		isNonvoter: func(id raft.ServerID) bool { return r.started.Load() != nil && !r.IsVoter(disk.ID(id)) },
+		isNonvoter: func(id raft.ServerID) bool { return r.started.Load() != nil && !r.IsVoter(member.ID(id)) },
 	}
 	if r.ID != 0 { // the catalog has no spare followers, because its changes wait for all nodes
 		cfg.committed = func() uint64 {
@@ -107,17 +109,12 @@ func (r *Replica) startRaft(founders *raft.Configuration, hlog hclog.Logger) err
 		return fmt.Errorf("read the log: %w", err)
 	}
 	if founders != nil {
-		exists, err := raft.HasExistingState(r.Log, r.Log, r.Snapshots)
-		if err == nil && exists {
-			exists, err = hasMembers(r.Log, r.Snapshots)
-		}
-		if err != nil {
+		if err := undoPartialBootstrap(r.Log, r.Snapshots); err != nil {
 			return fmt.Errorf("read the log: %w", err)
 		}
-		if !exists {
-			if err := raft.BootstrapCluster(r.raftConfig(hlog), r.Log, r.Log, r.Snapshots, r.transport, *founders); err != nil {
-				return fmt.Errorf("write the first members: %w", err)
-			}
+		err := raft.BootstrapCluster(r.raftConfig(hlog), r.Log, r.Log, r.Snapshots, r.transport, *founders)
+		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) { // ErrCantBootstrap: an earlier run wrote them
+			return fmt.Errorf("write the first members: %w", err)
 		}
 	}
 	var err error
@@ -130,23 +127,19 @@ func (r *Replica) startRaft(founders *raft.Configuration, hlog hclog.Logger) err
 	return nil
 }
 
-// hasMembers reports whether a group that has state knows its members.
+// undoPartialBootstrap resets the term of a group that has stored nothing but term 1.
 //
 // Workaround "half a start": for a new group, the library writes term 1 and then the entry with
 // the members. After a crash or a full disk between the two, the group could never elect a
-// leader. So hasMembers resets the term, and both can be written again. There was no election
-// in term 1, so no vote is lost.
-func hasMembers(store *disk.LogStore, snaps disk.Snapshots) (bool, error) {
+// leader. There was no election in term 1, so the reset loses no vote.
+func undoPartialBootstrap(store *disk.LogStore, snaps disk.Snapshots) error {
+	term, _ := store.GetUint64(disk.KeyTerm) // a new group has none; BootstrapCluster reports other errors
 	last, errLog := store.LastIndex()
 	list, errSnaps := snaps.List()
-	if err := errors.Join(errLog, errSnaps); err != nil || last > 0 || len(list) > 0 {
-		return true, err
+	if err := errors.Join(errLog, errSnaps); err != nil || term != 1 || last > 0 || len(list) > 0 {
+		return err
 	}
-	term, err := store.GetUint64(disk.KeyTerm)
-	if err != nil || term != 1 {
-		return true, err
-	}
-	return false, store.SetUint64(disk.KeyTerm, 0)
+	return store.SetUint64(disk.KeyTerm, 0)
 }
 
 // repairSnapshots checks the newest snapshot. If it is damaged, it goes back to an older one. It
@@ -194,14 +187,4 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 		c.HeartbeatTimeout, c.ElectionTimeout = Never, Never // it must not stand for election
 	}
 	return c
-}
-
-// Close stops the replica.
-func (r *Replica) Close() error {
-	r.stop()
-	stopped := r.Raft.Shutdown()
-	err := r.transport.Close() // ends calls to peers, for which Raft waits
-	err = errors.Join(err, stopped.Error())
-	r.Service.Finish()
-	return errors.Join(err, r.Log.Close())
 }

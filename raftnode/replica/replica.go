@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -14,13 +15,14 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
 // Config is what a replica needs from its node.
 type Config struct {
 	ID        uint32 // of the group; 0 is the catalog
-	NodeID    disk.ID
+	NodeID    member.ID
 	Machine   fsm.Machine
 	Time      *clustertime.Timekeeper // created before the log is opened
 	Disk      disk.Disk
@@ -48,8 +50,8 @@ type Replica struct {
 	Raft      *raft.Raft
 	Log       *disk.LogStore
 	Snapshots disk.Snapshots
-	Service   Service // set by Start
 
+	service         Service // set by Start
 	metrics         *groupMetrics
 	transport       *transport
 	started         atomic.Pointer[raft.Raft] // Raft, for goroutines that start before it is set
@@ -58,17 +60,17 @@ type Replica struct {
 	reloading       sync.Mutex                // see reload
 	atLastSnapshot  snapshotCounters
 
-	transferring    *semaphore.Weighted   // a cancelable mutex, held during a leadership transfer
-	failedTransfers map[disk.ID]time.Time // by target; guarded by transferring
+	transferring    *semaphore.Weighted     // a cancelable mutex, held during a leadership transfer
+	failedTransfers map[member.ID]time.Time // by target; guarded by transferring
 }
 
 // String returns the group's name for logs and errors.
 func (r *Replica) String() string { return Name(r.ID) }
 
 // Leader returns the id of the group's leader as far as this node knows, or "".
-func (r *Replica) Leader() disk.ID {
+func (r *Replica) Leader() member.ID {
 	_, id := r.Raft.LeaderWithID()
-	return disk.ID(id)
+	return member.ID(id)
 }
 
 // watchLeader keeps leaderlessSince up to date.
@@ -99,11 +101,11 @@ func (r *Replica) Leaderless() time.Duration {
 func (r *Replica) Committed() uint64 { return r.Log.Durable(r.Raft.CommitIndex()) }
 
 // Voters lists the group's voters, sorted.
-func (r *Replica) Voters() []disk.ID {
-	var ids []disk.ID
+func (r *Replica) Voters() []member.ID {
+	var ids []member.ID
 	for _, s := range r.Servers() {
 		if s.Suffrage == raft.Voter {
-			ids = append(ids, disk.ID(s.ID))
+			ids = append(ids, member.ID(s.ID))
 		}
 	}
 	slices.Sort(ids)
@@ -120,9 +122,19 @@ func (r *Replica) Servers() []raft.Server {
 }
 
 // IsMember reports whether a node is a member of the group.
-func (r *Replica) IsMember(id disk.ID) bool {
-	return slices.ContainsFunc(r.Servers(), func(s raft.Server) bool { return disk.ID(s.ID) == id })
+func (r *Replica) IsMember(id member.ID) bool {
+	return slices.ContainsFunc(r.Servers(), func(s raft.Server) bool { return member.ID(s.ID) == id })
 }
 
 // IsVoter reports whether a node is a voting member of the group.
-func (r *Replica) IsVoter(id disk.ID) bool { return slices.Contains(r.Voters(), id) }
+func (r *Replica) IsVoter(id member.ID) bool { return slices.Contains(r.Voters(), id) }
+
+// Close stops the replica.
+func (r *Replica) Close() error {
+	r.stop()
+	stopped := r.Raft.Shutdown()
+	err := r.transport.Close() // ends calls to peers, for which Raft waits
+	err = errors.Join(err, stopped.Error())
+	r.service.Finish()
+	return errors.Join(err, r.Log.Close())
+}

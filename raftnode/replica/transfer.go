@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // retryTransferAfter is how long to wait after a failed transfer before another one to the same node.
@@ -26,7 +26,7 @@ var ErrBusy = errors.New("entries or another transfer are still in progress")
 
 // TransferTo makes target the leader. It first waits for the entries in progress, so that their
 // callers get an outcome.
-func (r *Replica) TransferTo(ctx context.Context, target disk.ID) error {
+func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
 	if err := r.transferring.Acquire(ctx, 1); err != nil {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
 	}
@@ -40,7 +40,7 @@ func (r *Replica) TransferTo(ctx context.Context, target disk.ID) error {
 	}
 	pauseCtx, cancel := context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
-	resume, err := r.Service.Pause(pauseCtx)
+	resume, err := r.service.Pause(pauseCtx)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBusy, err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // Options say what to recover.
@@ -75,9 +76,9 @@ func Recover(o Options) (*Report, error) {
 		return nil, err
 	}
 	id := sources[0].id
-	r := &Report{DataDir: o.DataDir, NodeID: id.NodeID.String(), ClusterID: id.ClusterID}
+	r := &Report{DataDir: o.DataDir, NodeID: id.NodeID.Name(), ClusterID: id.ClusterID}
 	for _, m := range id.Members {
-		r.Members = append(r.Members, m.ID.String())
+		r.Members = append(r.Members, m.ID.Name())
 	}
 	if !o.Write {
 		return r, r.read(sources, func(*state) error { return nil })
@@ -180,7 +181,7 @@ func (r *Report) newestState(sources []*source, group uint32) (best *state, err 
 // write creates the new data directory at path. node.json comes last, so no node starts
 // from a directory that is not complete.
 func (r *Report) write(sources []*source, path string) error {
-	r.NewDataDir, r.NewClusterID = path, disk.NewClusterID()
+	r.NewDataDir, r.NewClusterID = path, member.NewClusterID()
 	dir, err := disk.Open(path)
 	if err != nil {
 		return err
@@ -188,8 +189,8 @@ func (r *Report) write(sources []*source, path string) error {
 	defer dir.Close()
 
 	old := sources[0].id
-	self := disk.Member{ID: old.NodeID, Raft: "127.0.0.1:9101"} // it announces its address when it starts
-	if i := slices.IndexFunc(old.Members, func(m disk.Member) bool { return m.ID == old.NodeID }); i >= 0 {
+	self := member.Member{ID: old.NodeID, Raft: "127.0.0.1:9101"} // it announces its address when it starts
+	if i := slices.IndexFunc(old.Members, func(m member.Member) bool { return m.ID == old.NodeID }); i >= 0 {
 		self = old.Members[i]
 	}
 	cluster := catalogfsm.NewCluster{
@@ -213,7 +214,7 @@ func (r *Report) write(sources []*source, path string) error {
 	}
 	syscall.Sync() // for the names of the new directories
 	return disk.WriteIdentity(dir, disk.Identity{
-		NodeID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []disk.Member{self},
+		NodeID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
 		Complete: true, Auth: old.Auth, ClusterFormat: old.ClusterFormat,
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/policy"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 const oldCluster = "0123456789abcdef0123456789abcdef"
@@ -41,7 +42,7 @@ func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	self := disk.Member{ID: disk.ID(name), Raft: "127.0.0.1:9101"}
+	self := member.Member{ID: member.ID(name), Raft: "127.0.0.1:9101"}
 	for i, s := range append([]shardLog{{first: 1, last: 3, term: 1}}, shards...) {
 		group, machine := uint32(i), newState(uint32(i))
 		var logged []*raft.Log
@@ -74,7 +75,7 @@ func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
 			t.Fatal(err)
 		}
 	}
-	id := disk.Identity{NodeID: disk.ID(name), ClusterID: cluster, Shards: len(shards), Members: []disk.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, Complete: true, Auth: true}
+	id := disk.Identity{NodeID: member.ID(name), ClusterID: cluster, Shards: len(shards), Members: []member.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, Complete: true, Auth: true}
 	if err := errors.Join(disk.WriteIdentity(d, id), d.Close()); err != nil {
 		t.Fatal(err)
 	}

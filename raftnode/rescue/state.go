@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // state is the catalog or a shard as of one log entry.
@@ -89,7 +90,7 @@ func (s *state) describe() {
 }
 
 // save writes the state as the snapshot of a group with one member and an empty log.
-func (s *state) save(dir *disk.Dir, self disk.Member) error {
+func (s *state) save(dir *disk.Dir, self member.Member) error {
 	log, err := dir.OpenLog(s.Shard, true)
 	if err != nil {
 		return err

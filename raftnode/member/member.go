@@ -1,4 +1,5 @@
-package disk
+// Package member identifies the nodes of a cluster, and describes a cluster that is about to start.
+package member
 
 import (
 	"crypto/rand"
@@ -28,18 +29,21 @@ const maxIDLength = api.MaxNodeID + len("#01234567")
 // NewID returns the id of an empty data directory.
 func NewID(name string) ID { return ID(fmt.Sprintf("%s#%08x", name, mathrand.Uint32())) }
 
-// String returns the name of the node, which is all that people need.
-func (id ID) String() string {
+// Name returns the node's name. A node that replaces another has the same name, but a different id.
+func (id ID) Name() string {
 	name, _, _ := strings.Cut(string(id), "#")
 	return name
 }
 
+// String returns the name, which is all that people need. Use string(id) for the whole id.
+func (id ID) String() string { return id.Name() }
+
 // LogValue implements [slog.LogValuer].
-func (id ID) LogValue() slog.Value { return slog.StringValue(id.String()) }
+func (id ID) LogValue() slog.Value { return slog.StringValue(id.Name()) }
 
 // Check validates an id from a file or another node.
 func (id ID) Check() error {
-	if api.CheckNodeID(id.String()) != nil || len(id) > maxIDLength {
+	if api.CheckNodeID(id.Name()) != nil || len(id) > maxIDLength {
 		return fmt.Errorf("%.80q is not the id of a node", string(id))
 	}
 	return nil
@@ -54,7 +58,7 @@ type Member struct {
 
 // Request returns the member in the API's form, with its name instead of its id.
 func (m Member) Request() api.MemberRequest {
-	return api.MemberRequest{ID: m.ID.String(), Raft: m.Raft, HTTP: m.HTTP}
+	return api.MemberRequest{ID: m.ID.Name(), Raft: m.Raft, HTTP: m.HTTP}
 }
 
 // Plan describes a new cluster before it starts.
