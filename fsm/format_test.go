@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-var recordFormat = flag.Bool("record-format", false, "record testdata/format1.bin; never do this for a released format")
+var recordFormat = flag.Bool("record-format", false, "record the logs that are missing from testdata")
 
 // The records of a recorded log.
 const (
@@ -23,10 +23,18 @@ const (
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
 // snapshots.
 func TestFormat1NeverChanges(t *testing.T) {
-	const path = "testdata/format1.bin"
-	if *recordFormat {
-		recordLog(t, path)
+	for name, budgets := range map[string]bool{"format1.bin": false, "format1_budgets.bin": true} {
+		t.Run(name, func(t *testing.T) {
+			path := "testdata/" + name
+			if _, err := os.Stat(path); *recordFormat && errors.Is(err, os.ErrNotExist) {
+				recordLog(t, path, budgets)
+			}
+			replayLog(t, path)
+		})
 	}
+}
+
+func replayLog(t *testing.T, path string) {
 	file, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -59,10 +67,17 @@ func TestFormat1NeverChanges(t *testing.T) {
 	}
 }
 
-func recordLog(t *testing.T, path string) {
+func recordLog(t *testing.T, path string, budgets bool) {
 	var file bytes.Buffer
 	out := snapshot.NewWriter(&file, snapshot.Header{})
 	r, l := newRig(t), newLogMaker(1, 8)
+	if budgets {
+		l = newLogMaker(53, 8) // a seed that overdraws buckets, extends reservations and triggers warnings
+		l.budgets = true
+		for range 10 { // only edited policies have warnings
+			l.editPolicy()
+		}
+	}
 	for i := range 400 {
 		entry := l.entry()
 		out.Record(recordedEntry, entry)
