@@ -132,6 +132,21 @@ func TestOverridesWithEqualLimitsShareMemory(t *testing.T) {
 	}
 }
 
+func TestAnOverrideStaysCachedForAPolicyAndItsAnonymousPart(t *testing.T) {
+	doc := testPolicy(t, "api", 1)
+	doc.Anonymous = &api.AnonymousPolicy{Limits: doc.Limits}
+	overrides := noOverrides.with(&override{doc: api.Override{Key: "k", Limits: doc.Limits}})
+	p := emptyView().resolve(doc, overrides, history{})
+	allocs := testing.AllocsPerRun(10, func() {
+		if p.Override("k") == p.anonymous.Override("k") {
+			t.Fatal("the policy and its anonymous part got the same set")
+		}
+	})
+	if allocs != 0 {
+		t.Errorf("alternating lookups allocate %v times, want 0", allocs)
+	}
+}
+
 // manyOverrides returns a policy with n overrides of keys and n/100 of patterns.
 func manyOverrides(t testing.TB, n int) *Policy {
 	doc := testPolicy(t, "api", 1)

@@ -29,7 +29,8 @@ func (p *Policy) Override(key string) *policy.Set {
 	if o == nil {
 		return nil
 	}
-	if m := o.cached.Load(); m != nil && m.generation == p.generation {
+	cache := &o.cached[p.generation%2]
+	if m := cache.Load(); m != nil && m.generation == p.generation {
 		return m.set
 	}
 	doc := p.Doc
@@ -37,7 +38,7 @@ func (p *Policy) Override(key string) *policy.Set {
 	set := policy.ResolveOverride(&doc, o.doc.Limits)
 	shared, _ := p.sets.LoadOrStore(string(set.Encoded), set)
 	set = shared.(*policy.Set)
-	o.cached.Store(&cachedSet{p.generation, set})
+	cache.Store(&cachedSet{p.generation, set})
 	return set
 }
 
