@@ -10,7 +10,7 @@ import (
 // ForArchive removes what an archive must not contain: request ids, sessions, settled holds and
 // unfinished restores. Call it before [Capture.WriteTo]. It returns c.
 func (c *Capture) ForArchive() *Capture {
-	c.dedupIDs, c.sessions, c.settledCount, c.state.backup = 0, nil, 0, backupRestore{}
+	c.dedupChunks, c.sessions, c.settled, c.state.backup = nil, nil, nil, backupRestore{}
 	return c
 }
 
@@ -42,6 +42,7 @@ const partBytes = 256 << 10
 //   - Fixed windows keep their time of day, so none is granted twice.
 //   - Sliding windows have different boundaries in the new shard. Used tokens are charged to the current
 //     window, as if taken during the restore. Charges to the next window stay there.
+//   - A reservation keeps its age. If that puts it in an earlier sliding window, it refunds nothing.
 //   - Leased tokens count as spent.
 //   - Keys without a bucket of their own may now be in any shard, so each gets all overflow buckets.
 func (m *Buckets) Split(routes *[api.Slots]uint32, send func(shard uint32, part []byte) error) error {

@@ -41,16 +41,11 @@ func EncodePart(stamp, id uint64, number int, part []byte) []byte {
 func EncodeRestore(stamp, id uint64, replace bool) []byte {
 	e := header.Begin(nil, kindRestore)
 	e = binary.AppendUvarint(e, id)
-	if replace {
-		e = append(e, 1)
-	} else {
-		e = append(e, 0)
-	}
+	e = append(e, flagIf(replace, 1))
 	return header.Seal(e, stamp)
 }
 
-// backupRestore tracks restores from a backup. It is unrelated to [Buckets.Restore], which loads a Raft
-// snapshot.
+// backupRestore tracks restores from a backup.
 type backupRestore struct {
 	restored uint64 // id of the last restore that replaced the buckets
 	id       uint64 // of the restore in progress, or 0

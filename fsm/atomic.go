@@ -10,7 +10,7 @@ import (
 // charges the copies, into debt if necessary, and decides whether the batch passes. The second
 // one starts again and writes the results. The copies are stored only if the batch passes.
 //
-//   - A batch may contain only takes.
+//   - A batch may contain only takes. Their Costs and Overdraw are ignored; package limiter rejects them.
 //   - If several takes use the same bucket, each sees the charges of the earlier ones.
 //     Together, they must not cost more than the burst.
 //   - The same is true for takes of a policy with a pool. A copy of the pool's bucket passes the levels from one

@@ -19,7 +19,7 @@ import "github.com/rlstore/rlstore/api"
 //     algorithm, period and zone are the same.
 //   - A new limit starts fresh. A removed one is forgotten.
 //   - The result is stored only if the operation changes the bucket. A peek, a denied take
-//     and a refund to a full bucket don't.
+//     without Overdraw and a refund to a full bucket don't.
 type bucket struct {
 	set    *set
 	at     moment           // when the levels apply; a record stores only at.now

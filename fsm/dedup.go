@@ -99,19 +99,9 @@ func (d *dedup) add(id string, caller, hash, fp uint64, s *set, overflow bool, r
 	r = binary.LittleEndian.AppendUint64(r, fp)
 	r = append(r, byte(len(id)))
 	r = append(r, id...)
-	status := byte(res.Status)
-	if overflow {
-		status |= dedupOverflow
-	}
-	if res.Wait != 0 {
-		status |= dedupHasWait
-	}
-	if res.Shadowed {
-		status |= dedupShadowed
-	}
-	r = append(r, status, byte(res.Binding), byte(len(res.Limits)))
+	flags := flagIf(overflow, dedupOverflow) | flagIf(res.Wait != 0, dedupHasWait) | flagIf(res.Shadowed, dedupShadowed)
+	r = append(r, byte(res.Status)|flags, byte(res.Binding), byte(len(res.Limits))|flagIf(caller != 0, dedupHasCaller))
 	if caller != 0 {
-		r[len(r)-1] |= dedupHasCaller
 		r = binary.LittleEndian.AppendUint64(r, caller)
 	}
 	r = binary.LittleEndian.AppendUint32(r, c.Shard)

@@ -32,8 +32,8 @@
 //  2. An operation carries its limits, as a [policy.Set]. The machine knows no policies. The
 //     name of a policy and a key identify a bucket. See bucket.go for what happens when the
 //     limits change.
-//  3. A take is charged to all limits of its bucket, or to none. A denied take, a peek and a
-//     failed operation change nothing.
+//  3. A take is charged to all limits of its bucket, or to none. A denied take charges nothing,
+//     unless it sets Overdraw. A peek and a failed operation change nothing.
 //  4. An atomic batch is charged as a whole, or not at all.
 //  5. An operation fails if the shard doesn't own its slot.
 //  6. An operation with a request id is applied only once within [DedupWindow]. A batch of a
@@ -45,7 +45,7 @@
 //     limits; see lease_math.go.
 //  8. All memory is bounded by constants, except for the buckets. A full bucket without holds
 //     is deleted, because it is equivalent to a new one. The work for an entry depends on its
-//     size, not on the size of the state.
+//     size, not on the size of the state. Only the entry that ends a restore rebuilds the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
 //     counts that by [ResetReason].
 //

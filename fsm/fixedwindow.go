@@ -29,8 +29,8 @@ func (l *limit) checkWindow(v level) ResetReason {
 	return ResetNone
 }
 
-// lastWindow returns the start of the last window that counts as having refilled v, at the time of day wall.
-// This is normally v's own window. If that lies beyond the next window, it is the current one.
+// lastWindow returns the start of v's window, or of the current window if the clock was set back by more than
+// one window. wall is the time of day.
 func (l *limit) lastWindow(v level, wall int64) int64 {
 	if start := v.windowStart(); start > wall {
 		if next, _ := l.calendar().nthStart(wall, 1); start > next {

@@ -24,8 +24,7 @@ type settledHold struct {
 // settledHolds is a queue of recently settled holds, oldest first. Its chunks are append-only, so a capture
 // can share them.
 type settledHolds struct {
-	chunks     [][]settledHold // each has capacity settledChunk
-	first      uint64          // number of chunks[0]
+	chunks     [][]settledHold // each has capacity settledChunk; the first contains head
 	head, tail uint64          // numbers of the oldest settled hold and of the next new one
 	byID       map[api.HoldID]uint64
 	quota      *fair.Share
@@ -36,7 +35,7 @@ const settledChunk = 256
 func (q *settledHolds) len() int { return int(q.tail - q.head) }
 
 func (q *settledHolds) get(n uint64) *settledHold {
-	return &q.chunks[n/settledChunk-q.first][n%settledChunk]
+	return &q.chunks[n/settledChunk-q.head/settledChunk][n%settledChunk]
 }
 
 // find returns how a hold ended, or nil if that is not remembered.
@@ -53,11 +52,7 @@ func (q *settledHolds) find(id api.HoldID, now uint64) *settledHold {
 
 func (q *settledHolds) add(r settledHold) {
 	q.quota.Add(r.caller, settledBytes)
-	if n := len(q.chunks); n == 0 || len(q.chunks[n-1]) == settledChunk {
-		if n == 0 { // continue with the next whole chunk
-			q.first = (q.tail + settledChunk - 1) / settledChunk
-			q.head, q.tail = q.first*settledChunk, q.first*settledChunk
-		}
+	if q.tail%settledChunk == 0 {
 		q.chunks = append(q.chunks, make([]settledHold, 0, settledChunk))
 	}
 	last := &q.chunks[len(q.chunks)-1]
@@ -66,7 +61,7 @@ func (q *settledHolds) add(r settledHold) {
 	q.tail++
 }
 
-// dropOldest removes the oldest settled hold, and its chunk if it was the last one there.
+// dropOldest removes the oldest settled hold, and its chunk once that is used up.
 func (q *settledHolds) dropOldest() {
 	r := q.get(q.head)
 	if q.byID[r.id] == q.head { // otherwise, the id was used again
@@ -74,13 +69,9 @@ func (q *settledHolds) dropOldest() {
 	}
 	q.quota.Add(r.caller, -settledBytes)
 	q.head++
-	switch {
-	case q.head == q.tail:
-		q.chunks = nil
-	case q.head%settledChunk == 0:
+	if q.head%settledChunk == 0 {
 		q.chunks[0] = nil
 		q.chunks = q.chunks[1:]
-		q.first++
 	}
 }
 

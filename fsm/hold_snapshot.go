@@ -57,30 +57,12 @@ func (hs *holdStore) list() []*hold {
 func (c *Capture) writeHolds(setNumbers []uint32, out *itemWriter) {
 	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
 	for _, h := range c.holds {
-		flags := byte(0)
-		switch h.kind {
-		case api.Acquire:
-			flags |= holdPermit
-		case api.Lease:
-			flags |= holdLease
-		}
-		if h.cancelOnExpiry {
-			flags |= holdCancel
-		}
-		if h.uncharged {
-			flags |= holdUncharged
-		}
-		if isOverflowKey(h.key) {
-			flags |= holdOverflow
-		}
-		if h.caller != 0 {
-			flags |= holdCaller
-		}
-		out.buf = append(out.buf, h.id[:]...)
-		if h.costs == "" {
-			out.buf = append(out.buf, flags)
-		} else {
-			out.buf = api.AppendString(append(out.buf, flags|holdCosts), string(h.costs))
+		flags := flagIf(h.kind == api.Acquire, holdPermit) | flagIf(h.kind == api.Lease, holdLease) |
+			flagIf(h.cancelOnExpiry, holdCancel) | flagIf(h.uncharged, holdUncharged) |
+			flagIf(isOverflowKey(h.key), holdOverflow) | flagIf(h.caller != 0, holdCaller) | flagIf(h.costs != "", holdCosts)
+		out.buf = append(append(out.buf, h.id[:]...), flags)
+		if h.costs != "" {
+			out.buf = api.AppendString(out.buf, string(h.costs))
 		}
 		out.buf = binary.AppendUvarint(out.buf, uint64(setNumbers[h.set.id]))
 		out.buf = api.AppendString(out.buf, h.key)
@@ -99,20 +81,9 @@ func (c *Capture) writeHolds(setNumbers []uint32, out *itemWriter) {
 }
 
 func (c *Capture) writeSettledHolds(out *itemWriter) {
-	left, from := c.settledCount, c.settledFrom
 	for _, chunk := range c.settled {
-		for _, h := range chunk[from:] {
-			if left == 0 {
-				break
-			}
-			left--
-			how := byte(h.by)
-			if h.expired {
-				how |= settledByExpiry
-			}
-			if h.caller != 0 {
-				how |= settledHasCaller
-			}
+		for _, h := range chunk {
+			how := byte(h.by) | flagIf(h.expired, settledByExpiry) | flagIf(h.caller != 0, settledHasCaller)
 			out.buf = append(append(out.buf, h.id[:]...), how)
 			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.fingerprint)
 			for _, v := range [...]uint64{c.state.stamp - h.at, uint64(h.cost), uint64(h.committed), uint64(h.refunded), uint64(h.charged)} {
@@ -123,7 +94,6 @@ func (c *Capture) writeSettledHolds(out *itemWriter) {
 			}
 			out.endItem()
 		}
-		from = 0
 	}
 	out.flush()
 }

@@ -104,23 +104,6 @@ func (b *bucket) returnLeased(tokens int64) {
 	b.clamp()
 }
 
-// attachLeases sets b's live leases, and clamps its levels accordingly.
-func (hs *holdStore) attachLeases(b *bucket, hash uint64, key string) {
-	b.leases, b.leasedTokens = nil, 0
-	if hs.leaseCount[hash] == 0 {
-		return
-	}
-	holds := hs.byBucket[bucketName{b.set.keyspace, key}]
-	if holds == nil {
-		return
-	}
-	b.leases, b.leasedTokens = holds.leases, holds.leasedTokens
-	b.dropExpiredLeases()
-	if b.leasedTokens != 0 {
-		b.clamp()
-	}
-}
-
 // dropExpiredLeases removes the leases that have expired by b.at from b.
 func (b *bucket) dropExpiredLeases() {
 	n := countExpired(b.leases, b.at.now)
@@ -128,19 +111,6 @@ func (b *bucket) dropExpiredLeases() {
 		b.leasedTokens -= dead.cost
 	}
 	b.leases = b.leases[n:]
-}
-
-// advanceLeased advances a stored bucket to the given moment, stopping at each lease's expiry.
-func (m *Buckets) advanceLeased(b *bucket, hash uint64, key string, at moment) {
-	if m.holds.leaseCount[hash] != 0 {
-		if holds := m.holds.byBucket[bucketName{b.set.keyspace, key}]; holds != nil {
-			b.leases, b.leasedTokens = holds.leases, holds.leasedTokens
-			for b.dropExpiredLeases(); b.leasedTokens != 0 && b.leases[0].expires <= at.now; b.dropExpiredLeases() {
-				b.advance(at.shiftTo(b.leases[0].expires))
-			}
-		}
-	}
-	b.advance(at)
 }
 
 // forecast is the future of one level if nobody takes tokens and all leases run until they

@@ -122,3 +122,32 @@ func (m *Buckets) expireLease(n *holdNode) {
 	}
 	m.holds.remove(n, &m.sets)
 }
+
+// loadLeases sets b's leases to those that are live at b.at.
+func (hs *holdStore) loadLeases(b *bucket, hash uint64, key string) {
+	b.leases, b.leasedTokens = nil, 0
+	if hs.leaseCount[hash] == 0 {
+		return
+	}
+	if holds := hs.byBucket[bucketName{b.set.keyspace, key}]; holds != nil {
+		b.leases, b.leasedTokens = holds.leases, holds.leasedTokens
+		b.dropExpiredLeases()
+	}
+}
+
+// attachLeases loads b's leases, and clamps its levels accordingly.
+func (hs *holdStore) attachLeases(b *bucket, hash uint64, key string) {
+	if hs.loadLeases(b, hash, key); b.leasedTokens != 0 {
+		b.clamp()
+	}
+}
+
+// advanceLeased advances a stored bucket to the given moment, stopping at each lease's expiry.
+func (m *Buckets) advanceLeased(b *bucket, hash uint64, key string, at moment) {
+	m.holds.loadLeases(b, hash, key)
+	for b.leasedTokens != 0 && b.leases[0].expires <= at.now {
+		b.advance(at.shiftTo(b.leases[0].expires))
+		b.dropExpiredLeases()
+	}
+	b.advance(at)
+}

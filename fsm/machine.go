@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"container/list"
 	"errors"
 	"fmt"
 	"slices"
@@ -74,7 +75,7 @@ func newState() state {
 		sets:     setStore{byBytes: map[string]*set{}, usage: map[string]*usage{}},
 		table:    table{cow: shared},
 		dedup:    dedup{quota: quota},
-		sessions: sessionStore{byID: map[[16]byte]*sessionNode{}, cow: shared, quota: quota},
+		sessions: sessionStore{byID: map[[16]byte]*list.Element{}, byUse: list.New(), cow: shared, quota: quota},
 		holds:    newHolds(quota),
 		quota:    quota,
 	}
@@ -235,4 +236,21 @@ func (m *Buckets) applyBatch(dst []byte, in *batch) ([]byte, error) {
 		m.sessions.store(s, in.session.Seq, dst[start:])
 	}
 	return dst, nil
+}
+
+// Last returns the stamp and the index of the last applied entry.
+func (m *Buckets) Last() (stamp, index uint64) {
+	s := m.Stats()
+	return s.Stamp, s.Index
+}
+
+// Revision returns the newest revision of the catalog that the shard still knows, from a policy or a restore.
+func (m *Buckets) Revision() (newest uint64) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	newest = max(m.backup.restored, m.backup.id)
+	for _, s := range m.sets.byBytes { // order-free: a maximum
+		newest = max(newest, s.revision)
+	}
+	return newest
 }

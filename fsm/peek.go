@@ -1,13 +1,15 @@
 package fsm
 
 import (
+	"cmp"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/policy"
 )
 
 // StalePeek answers a peek without the log. The answer is as of the last entry that this
 // replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
-// goroutine, and returns a reply with one result.
+// goroutine, and returns a reply with one result. It ignores op.Cost and reports the wait for one token.
 func (m *Buckets) StalePeek(op api.Op, ps *policy.Set) []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -40,10 +42,7 @@ func (m *Buckets) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
 	var b bucket
 	where, _ := m.view(&b, s.bucketHash(keyHash), op.Key, s, m.moment())
 	*sets = [][]byte{b.set.inReply}
-	s.usage = m.sets.usage[s.account()]
-	if s.usage == nil {
-		s.usage = &usage{}
-	}
+	s.usage = cmp.Or(m.sets.usage[s.account()], &usage{})
 	if !where.found && !m.hasRoom(s, op.Key) {
 		shared := s.overflowKey(keyHash)
 		m.view(&b, s.bucketHash(api.Hash(shared)), shared, s, m.moment())

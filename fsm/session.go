@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"cmp"
+	"container/list"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -19,13 +20,14 @@ const (
 	MaxSessionReplies = 1024
 )
 
-// session remembers the answers to one client, as in section 6.3 of Ongaro's dissertation.
+// session remembers the answers to one client, as in section 6.3 of Ongaro's dissertation. Its id is a
+// secret: any caller who knows it can read and acknowledge the answers, and use the owner's quota.
 //
 // Invariant: acked < replies[0].seq < replies[1].seq and so on.
 type session struct {
 	epoch    uint64 // cow.epoch when it was made; see sessionStore.makeWritable
 	id       [16]byte
-	caller   uint64
+	caller   uint64 // the owner, who created it
 	lastUsed uint64 // stamp of the last use
 	acked    uint64 // the client has all answers up to this number
 	replies  []storedReply
@@ -39,36 +41,24 @@ type storedReply struct {
 
 // sessionStore holds the sessions of a shard, ordered by last use.
 type sessionStore struct {
-	byID           map[[16]byte]*sessionNode
-	oldest, newest *sessionNode // least and most recently used
-	cow            *cow
-	quota          *fair.Share
-}
-
-type sessionNode struct {
-	*session
-	older, newer *sessionNode
+	byID  map[[16]byte]*list.Element
+	byUse *list.List // of *session, the least recently used first
+	cow   *cow
+	quota *fair.Share
 }
 
 // begin finds or makes the session of a batch. It returns one of three things: the stored answer
 // of a repeated batch, an error, or the session, in which to store the answer.
 func (ss *sessionStore) begin(req *api.Session, caller, now uint64) (*session, []byte, opError) {
-	n := ss.byID[req.ID]
-	if n != nil && expired(n.lastUsed, now, SessionWindow) {
-		ss.drop(n)
-		n = nil
-	}
-	if n == nil {
+	e := ss.byID[req.ID]
+	if e == nil || ss.dropIfExpired(e, now) {
 		if !ss.quota.Fits(caller, sessionBytes) {
 			return nil, nil, errOverQuota
 		}
-		n = ss.add(&session{epoch: ss.cow.epoch, id: req.ID, caller: caller})
-	} else {
-		ss.unlink(n)
-		ss.makeWritable(n)
-		ss.link(n)
+		e = ss.add(&session{epoch: ss.cow.epoch, id: req.ID, caller: caller})
 	}
-	s := n.session
+	ss.byUse.MoveToBack(e)
+	s := ss.makeWritable(e)
 	s.lastUsed = now
 	ss.ack(s, req.Acked)
 	if req.Seq <= s.acked {
@@ -88,12 +78,11 @@ func (ss *sessionStore) begin(req *api.Session, caller, now uint64) (*session, [
 }
 
 // add adds a session as the most recently used.
-func (ss *sessionStore) add(s *session) *sessionNode {
-	n := &sessionNode{session: s}
-	ss.byID[s.id] = n
+func (ss *sessionStore) add(s *session) *list.Element {
+	e := ss.byUse.PushBack(s)
+	ss.byID[s.id] = e
 	ss.quota.Add(s.caller, sessionBytes)
-	ss.link(n)
-	return n
+	return e
 }
 
 // store keeps a copy of the answer to seq.
@@ -122,58 +111,40 @@ func (ss *sessionStore) ack(s *session, acked uint64) {
 
 // expire removes at most budget sessions that have expired.
 func (ss *sessionStore) expire(now uint64, budget int) {
-	for ; budget > 0 && ss.oldest != nil && expired(ss.oldest.lastUsed, now, SessionWindow); budget-- {
-		ss.drop(ss.oldest)
+	for budget > 0 && ss.byUse.Len() > 0 && ss.dropIfExpired(ss.byUse.Front(), now) {
+		budget--
 	}
 }
 
-func (ss *sessionStore) drop(n *sessionNode) {
-	ss.unlink(n)
-	delete(ss.byID, n.id)
-	ss.quota.Add(n.caller, -sessionBytes)
-	for _, r := range n.replies {
-		ss.quota.Add(n.caller, -replyBytes-len(r.reply))
+func (ss *sessionStore) dropIfExpired(e *list.Element, now uint64) (dropped bool) {
+	s := e.Value.(*session)
+	if !expired(s.lastUsed, now, SessionWindow) {
+		return false
 	}
+	ss.byUse.Remove(e)
+	delete(ss.byID, s.id)
+	ss.quota.Add(s.caller, -sessionBytes)
+	for _, r := range s.replies {
+		ss.quota.Add(s.caller, -replyBytes-len(r.reply))
+	}
+	return true
 }
 
-// makeWritable copies n's session if a capture shares it, so that it can be changed.
-func (ss *sessionStore) makeWritable(n *sessionNode) {
-	if n.epoch < ss.cow.shared {
-		s := *n.session
-		s.epoch, s.replies = ss.cow.epoch, slices.Clone(s.replies)
-		n.session = &s
+// makeWritable returns e's session, after replacing it with a copy if a capture shares it.
+func (ss *sessionStore) makeWritable(e *list.Element) *session {
+	if s := e.Value.(*session); s.epoch < ss.cow.shared {
+		clone := *s
+		clone.epoch, clone.replies = ss.cow.epoch, slices.Clone(s.replies)
+		e.Value = &clone
 	}
-}
-
-// link makes n the most recently used session.
-func (ss *sessionStore) link(n *sessionNode) {
-	n.older, n.newer = ss.newest, nil
-	if ss.newest != nil {
-		ss.newest.newer = n
-	} else {
-		ss.oldest = n
-	}
-	ss.newest = n
-}
-
-func (ss *sessionStore) unlink(n *sessionNode) {
-	if n.older != nil {
-		n.older.newer = n.newer
-	} else {
-		ss.oldest = n.newer
-	}
-	if n.newer != nil {
-		n.newer.older = n.older
-	} else {
-		ss.newest = n.older
-	}
+	return e.Value.(*session)
 }
 
 // list returns the sessions, the least recently used first.
 func (ss *sessionStore) list() []*session {
 	l := make([]*session, 0, len(ss.byID))
-	for n := ss.oldest; n != nil; n = n.newer {
-		l = append(l, n.session)
+	for e := ss.byUse.Front(); e != nil; e = e.Next() {
+		l = append(l, e.Value.(*session))
 	}
 	return l
 }

@@ -81,7 +81,8 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		if len(r.b) > 0 {
 			s.caller = r.fixed(8)
 		}
-		sr.session = sr.state.sessions.add(s).session
+		sr.session = s
+		sr.state.sessions.add(s)
 		return r.end()
 	case recReply:
 		if seq := r.uvarint(); sr.session != nil {

@@ -61,18 +61,14 @@ type Capture struct {
 	state  state // without tables
 	broken error
 
-	sets         []*set
-	pages        [][]*page
-	buckets      int
-	dedupChunks  [][]byte
-	dedupFrom    uint32 // offset of the first record in dedupChunks[0]
-	dedupIDs     int
-	sessions     []*session
-	holds        []*hold
-	settled      [][]settledHold
-	settledFrom  int // index of the oldest settled hold in settled[0]
-	settledCount int
-	cow          *cow
+	sets        []*set
+	pages       [][]*page
+	buckets     int
+	dedupChunks [][]byte
+	sessions    []*session
+	holds       []*hold
+	settled     [][]settledHold
+	cow         *cow
 }
 
 // Capture returns the current state, for [Capture.WriteTo]. Call it on the goroutine that applies.
@@ -86,21 +82,22 @@ func (m *Buckets) Capture() *Capture {
 			format: m.format, index: m.index, stamp: m.stamp, sweepCursor: m.sweepCursor,
 			owned: m.owned, wallOffset: m.wallOffset, maxMemory: m.maxMemory, backup: m.backup,
 		},
-		broken:       m.broken,
-		sets:         slices.Clone(m.sets.byID),
-		pages:        m.table.pageList(),
-		buckets:      m.table.n,
-		dedupChunks:  slices.Clone(m.dedup.chunks),
-		dedupIDs:     m.dedup.n,
-		sessions:     m.sessions.list(),
-		holds:        m.holds.list(),
-		settled:      slices.Clone(m.holds.settled.chunks),
-		settledFrom:  int(m.holds.settled.head % settledChunk),
-		settledCount: m.holds.settled.len(),
-		cow:          m.table.cow,
+		broken:      m.broken,
+		sets:        slices.Clone(m.sets.byID),
+		pages:       m.table.pageList(),
+		buckets:     m.table.n,
+		dedupChunks: slices.Clone(m.dedup.chunks),
+		sessions:    m.sessions.list(),
+		holds:       m.holds.list(),
+		settled:     slices.Clone(m.holds.settled.chunks),
+		cow:         m.table.cow,
 	}
+	// The first chunk of each queue may begin with items that were already removed.
 	if m.dedup.n > 0 {
-		c.dedupFrom = m.dedup.ring[m.dedup.head].off
+		c.dedupChunks[0] = m.dedup.record(&m.dedup.ring[m.dedup.head])
+	}
+	if len(c.settled) > 0 {
+		c.settled[0] = c.settled[0][m.holds.settled.head%settledChunk:]
 	}
 	c.cow.capture()
 	return c
@@ -237,10 +234,8 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 
 func (c *Capture) writeRequestIDs(setNumbers []uint32, out *itemWriter) error {
 	var res api.Result
-	left := c.dedupIDs
-	from := c.dedupFrom
 	for _, chunk := range c.dedupChunks {
-		for rest := chunk[from:]; left > 0 && len(rest) > 0; left-- {
+		for rest := chunk; len(rest) > 0; {
 			size := decodeDedupRecord(rest, &res)
 			if size == 0 {
 				return errors.New("fsm: a stored request id is damaged")
@@ -250,7 +245,6 @@ func (c *Capture) writeRequestIDs(setNumbers []uint32, out *itemWriter) error {
 			rest = rest[size:]
 			out.endItem()
 		}
-		from = 0
 	}
 	out.flush()
 	return nil

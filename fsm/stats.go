@@ -76,17 +76,6 @@ func (m *Buckets) publish() {
 // Stats returns the statistics as of the last entry. It may be called from any goroutine.
 func (m *Buckets) Stats() Stats { return *m.stats.Load() }
 
-// Revision returns the newest revision of the catalog that the shard still knows, from a policy or a restore.
-func (m *Buckets) Revision() (newest uint64) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	newest = max(m.backup.restored, m.backup.id)
-	for _, s := range m.sets.byBytes { // order-free: a maximum
-		newest = max(newest, s.revision)
-	}
-	return newest
-}
-
 // sum128 is a 128-bit sum. The leases of a shard can add up to more than 2^64 tokens.
 type sum128 struct{ hi, lo uint64 }
 
@@ -101,10 +90,4 @@ func (s *sum128) capped() uint64 {
 		return math.MaxUint64
 	}
 	return s.lo
-}
-
-// Last returns the stamp and the index of the last applied entry.
-func (m *Buckets) Last() (stamp, index uint64) {
-	s := m.Stats()
-	return s.Stamp, s.Index
 }

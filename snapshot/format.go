@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"hash/crc32"
+	"io"
 )
 
 const (
@@ -59,4 +60,11 @@ func headerCRC(h *[headerSize]byte) uint32 {
 
 func recordCRC(head, payload []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, payload)
+}
+
+// State is the state of a group at one index. It can be written while the group applies more
+// entries.
+type State interface {
+	io.WriterTo
+	Release()
 }

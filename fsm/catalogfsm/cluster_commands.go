@@ -116,7 +116,7 @@ func (cmd *SetEnforcement) apply(v *View, _ uint64) (*Result, error) {
 	}
 	v.Policies = maps.Clone(v.Policies)
 	for name, p := range v.Policies { // order-free: entries are independent
-		v.Policies[name] = v.resolve(p.Doc, p.overridesOrEmpty(), p.history)
+		v.Policies[name] = v.resolve(p.Doc, p.overrides, p.history)
 	}
 	return &Result{}, nil
 }

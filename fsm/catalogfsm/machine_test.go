@@ -14,7 +14,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/policy"
 )
 
 // randomCommand returns a random command. It uses few names, so that commands often collide.
@@ -149,7 +148,7 @@ func TestTheCatalogIsBounded(t *testing.T) {
 	full := &View{Policies: map[string]*Policy{}}
 	for i := range maxPolicies {
 		doc := testPolicy(t, fmt.Sprintf("p%d", i), 1)
-		full.Policies[doc.Name] = &Policy{Doc: doc, Set: policy.Resolve(&doc)}
+		full.Policies[doc.Name] = emptyView().resolve(doc, noOverrides, history{})
 	}
 	m := New()
 	m.view.Store(full)

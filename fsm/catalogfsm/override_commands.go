@@ -53,8 +53,7 @@ func (cmd *PutOverride) apply(v *View, now uint64) (*Result, error) {
 	if old == nil {
 		return unknownPolicy(cmd.Policy), nil
 	}
-	all := old.overridesOrEmpty()
-	existing := all.get(o.doc.Key)
+	existing := old.overrides.get(o.doc.Key)
 	switch {
 	case existing != nil && o.doc.TTL == 0 && existing.expires == 0 &&
 		o.doc.Reason == existing.doc.Reason && slices.Equal(o.doc.Limits, existing.doc.Limits):
@@ -62,14 +61,14 @@ func (cmd *PutOverride) apply(v *View, now uint64) (*Result, error) {
 		return &Result{Override: &stored, PolicyRevision: old.Doc.Revision, Unchanged: true}, nil
 	case existing == nil && v.overrideCount >= maxOverrides:
 		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog holds %d overrides, and that is the most; remove one first", maxOverrides)}, nil
-	case !all.hasRoom(o.doc.Key):
+	case !old.overrides.hasRoom(o.doc.Key):
 		return &Result{Err: api.NewProblem(api.InvalidRequest, "the patterns of policy %s have prefixes of %d different lengths, and that is the most; use one as long as another", cmd.Policy, maxPrefixes)}, nil
 	}
 	o.doc.Author, o.doc.At, o.doc.Revision = cmd.Author, cmd.At, v.Revision
 	if ttl := uint64(o.doc.TTL); ttl != 0 {
 		o.expires = now + min(ttl, math.MaxUint64-now)
 	}
-	v.storePolicy(old.Doc, all.with(o), old.history.with(&api.PolicyRevision{
+	v.storePolicy(old.Doc, old.overrides.with(o), old.history.with(&api.PolicyRevision{
 		Revision: v.Revision, Change: api.OverrideSet, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: o.doc.Reason,
 		Override: o.doc.Key,
 	}))
@@ -98,7 +97,7 @@ func (cmd *DeleteOverride) apply(v *View, now uint64) (*Result, error) {
 	if old == nil {
 		return unknownPolicy(cmd.Policy), nil
 	}
-	if old.overridesOrEmpty().get(cmd.Key) == nil {
+	if old.overrides.get(cmd.Key) == nil {
 		return &Result{Err: api.NewProblem(api.NotFound, "the policy %s has no override of %.140q", cmd.Policy, cmd.Key)}, nil
 	}
 	v.storePolicy(old.Doc, old.overrides.without(cmd.Key), old.history.with(&api.PolicyRevision{
@@ -123,7 +122,7 @@ func (*Expire) apply(v *View, now uint64) (*Result, error) {
 	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
 	v.Policies = maps.Clone(v.Policies)
 	for _, old := range v.Policies { // order-free: entries are independent, and none is added
-		if rest, n := old.overridesOrEmpty().expire(now); n > 0 {
+		if rest, n := old.overrides.expire(now); n > 0 {
 			v.storePolicyInPlace(old.Doc, rest, old.history.with(&api.PolicyRevision{
 				Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: n,
 			}))

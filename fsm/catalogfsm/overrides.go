@@ -66,12 +66,7 @@ var noOverrides = new(overrideTable)
 func newOverrideTable(list []*override) *overrideTable {
 	t := new(overrideTable)
 	for _, o := range list {
-		text, pattern := api.CutPattern(o.doc.Key)
-		part := &t.parts[partOf(text)]
-		m := &part.keys
-		if pattern {
-			m = &part.prefixes
-		}
+		m, text := t.locate(o.doc.Key)
 		if *m == nil {
 			*m = map[string]*override{}
 		}
@@ -103,13 +98,19 @@ func (t *overrideTable) match(key string) *override {
 	return nil
 }
 
+// locate returns the map in which a key or pattern belongs, and its key in that map.
+func (t *overrideTable) locate(key string) (m *map[string]*override, text string) {
+	text, pattern := api.CutPattern(key)
+	if pattern {
+		return &t.parts[partOf(text)].prefixes, text
+	}
+	return &t.parts[partOf(text)].keys, text
+}
+
 // get returns the override with exactly this key or pattern, or nil.
 func (t *overrideTable) get(key string) *override {
-	prefix, pattern := api.CutPattern(key)
-	if pattern {
-		return t.parts[partOf(prefix)].prefixes[prefix]
-	}
-	return t.parts[partOf(key)].keys[key]
+	m, text := t.locate(key)
+	return (*m)[text]
 }
 
 // with returns a copy of t with o, which replaces the one with the same key.
@@ -131,18 +132,13 @@ func (t *overrideTable) without(key string) *overrideTable {
 // edit returns a copy of t, after calling change with the map for key.
 func (t *overrideTable) edit(key string, change func(m map[string]*override, text string)) *overrideTable {
 	next := &overrideTable{n: t.n, parts: t.parts, lengths: t.lengths}
-	text, pattern := api.CutPattern(key)
-	part := &next.parts[partOf(text)]
-	m := &part.keys
-	if pattern {
-		m = &part.prefixes
-	}
+	m, text := next.locate(key)
 	*m = maps.Clone(*m)
 	if *m == nil {
 		*m = map[string]*override{}
 	}
 	change(*m, text)
-	part.updateNextExpiry()
+	next.parts[partOf(text)].updateNextExpiry()
 	return next
 }
 
@@ -180,11 +176,8 @@ func (t *overrideTable) list() []*override {
 	t.sort.Do(func() {
 		t.sorted = make([]*override, 0, t.n)
 		for i := range t.parts {
-			for _, m := range []map[string]*override{t.parts[i].keys, t.parts[i].prefixes} {
-				for _, o := range m { // order-free: sorted below
-					t.sorted = append(t.sorted, o)
-				}
-			}
+			t.sorted = slices.AppendSeq(t.sorted, maps.Values(t.parts[i].keys))     // order-free: sorted below
+			t.sorted = slices.AppendSeq(t.sorted, maps.Values(t.parts[i].prefixes)) // order-free: sorted below
 		}
 		slices.SortFunc(t.sorted, func(a, b *override) int { return strings.Compare(a.doc.Key, b.doc.Key) })
 	})

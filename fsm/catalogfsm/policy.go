@@ -14,7 +14,7 @@ type Policy struct {
 	Doc api.Policy  // normalized, with its revision
 	Set *policy.Set // resolved; with the cluster's enforcement if that is milder
 
-	overrides   *overrideTable // nil if there are none
+	overrides   *overrideTable // never nil
 	history     history
 	enforcement string  // the enforcement in effect, as in Set
 	generation  uint64  // identifies this version: even for a policy, odd for its anonymous part
@@ -22,6 +22,9 @@ type Policy struct {
 
 	sets sync.Map // resolved limits of overrides, by their encoding, so that equal ones are shared
 }
+
+// noPolicy stands in for the previous version of a new policy.
+var noPolicy = &Policy{overrides: noOverrides}
 
 // Override implements [policy.Overrides].
 func (p *Policy) Override(key string) *policy.Set {
@@ -44,7 +47,7 @@ func (p *Policy) Override(key string) *policy.Set {
 
 // Matching returns the override that applies to key. now is the catalog's cluster time.
 func (p *Policy) Matching(key string, now uint64) (api.Override, bool) {
-	o := p.overridesOrEmpty().match(key)
+	o := p.overrides.match(key)
 	if o == nil {
 		return api.Override{}, false
 	}
@@ -54,7 +57,7 @@ func (p *Policy) Matching(key string, now uint64) (api.Override, bool) {
 // Overrides returns one page of overrides, sorted by key, and the total count. The page holds up to limit
 // overrides whose keys are greater than after.
 func (p *Policy) Overrides(after string, limit int, now uint64) (page []api.Override, total int) {
-	list := p.overridesOrEmpty().list()
+	list := p.overrides.list()
 	i, found := slices.BinarySearchFunc(list, after, func(o *override, key string) int { return strings.Compare(o.doc.Key, key) })
 	if found {
 		i++
@@ -78,19 +81,3 @@ func (p *Policy) Revisions() []api.PolicyRevision { return p.history.list() }
 
 // At returns the document as of a revision of the policy, or nil if that is not kept any more.
 func (p *Policy) At(revision uint64) *api.Policy { return p.history.at(revision) }
-
-// overridesOrEmpty accepts a nil p.
-func (p *Policy) overridesOrEmpty() *overrideTable {
-	if p == nil || p.overrides == nil {
-		return noOverrides
-	}
-	return p.overrides
-}
-
-// historyOrEmpty accepts a nil p.
-func (p *Policy) historyOrEmpty() history {
-	if p == nil {
-		return history{}
-	}
-	return p.history
-}

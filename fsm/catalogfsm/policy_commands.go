@@ -1,6 +1,7 @@
 package catalogfsm
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -70,7 +71,8 @@ func (cmd *PutPolicy) apply(v *View, now uint64) (*Result, error) {
 		change = api.PolicyReverted
 	}
 	doc.Revision = v.Revision
-	v.storePolicy(doc, old.overridesOrEmpty(), old.historyOrEmpty().with(&api.PolicyRevision{
+	previous := cmp.Or(old, noPolicy)
+	v.storePolicy(doc, previous.overrides, previous.history.with(&api.PolicyRevision{
 		Revision: v.Revision, Change: change, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		Document: &doc, RevertedTo: cmd.RevertedTo,
 	}))
@@ -95,7 +97,7 @@ func (cmd *DeletePolicy) apply(v *View, _ uint64) (*Result, error) {
 		return unknownPolicy(cmd.Name), nil
 	}
 	v.Policies = maps.Clone(v.Policies)
-	v.overrideCount -= old.overridesOrEmpty().n
+	v.overrideCount -= old.overrides.n
 	delete(v.Policies, cmd.Name)
 	return &Result{}, nil
 }

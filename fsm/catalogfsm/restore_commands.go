@@ -104,7 +104,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) (*Result, error) {
 // restoredOverrides returns the overrides of a policy from a backup that was saved at cluster time savedAt.
 // Each override keeps the lifetime it had left at that point.
 func restoredOverrides(p *Policy, savedAt, now uint64) (list []*override) {
-	for _, old := range p.overridesOrEmpty().list() {
+	for _, old := range p.overrides.list() {
 		o := &override{doc: old.doc, expires: old.expires}
 		if o.expires != 0 {
 			o.expires = now + max(old.expires, savedAt) - savedAt

@@ -114,7 +114,7 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 		for _, r := range slices.Concat(p.history.documents, p.history.overrides) {
 			record(recRevision, r)
 		}
-		for _, o := range p.overridesOrEmpty().list() {
+		for _, o := range p.overrides.list() {
 			record(recOverride, storedOverride{o.doc, o.expires})
 		}
 	}

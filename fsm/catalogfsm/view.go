@@ -82,13 +82,13 @@ func (v *View) storePolicy(doc api.Policy, o *overrideTable, h history) {
 // storePolicyInPlace is like storePolicy, but the caller must already have copied v.Policies.
 func (v *View) storePolicyInPlace(doc api.Policy, o *overrideTable, h history) {
 	doc.Revision = v.Revision
-	v.overrideCount += o.n - v.Policies[doc.Name].overridesOrEmpty().n
+	v.overrideCount += o.n - cmp.Or(v.Policies[doc.Name], noPolicy).overrides.n
 	v.Policies[doc.Name] = v.resolve(doc, o, h)
 }
 
 // resolve builds a Policy from its document, applying the cluster's enforcement.
 func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
-	p := &Policy{Doc: doc, history: h, generation: 2 * v.Revision}
+	p := &Policy{Doc: doc, overrides: noOverrides, history: h, generation: 2 * v.Revision}
 	if part := policy.Anonymous(&doc); part != nil {
 		p.anonymous = v.resolve(*part, o, history{})
 		p.anonymous.generation++
@@ -110,7 +110,7 @@ func (v *View) NextExpiry() uint64 {
 		next = v.restoring.expires
 	}
 	for _, p := range v.Policies { // order-free: a minimum
-		next = min(next, p.overridesOrEmpty().nextExpiry())
+		next = min(next, p.overrides.nextExpiry())
 	}
 	for _, t := range v.tokens { // order-free: a minimum
 		if t.Expires != 0 {
