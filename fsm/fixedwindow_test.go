@@ -98,16 +98,17 @@ func TestAMonthlyBudgetIsExact(t *testing.T) {
 	r.apply(EncodeClock(0, start))
 	set := limitSet(api.LimitInfo{Name: "month", Algorithm: api.FixedWindow, Rate: maxRate, Burst: maxRate})
 	for _, step := range []struct {
-		at   uint64
-		cost int64
-		want string
+		at     uint64
+		cost   int64
+		status api.Status
+		left   int64
 	}{
-		{0, maxRate - 2, "allowed 2"},
-		{length - 1, 3, "denied 2"},
-		{length - 1, 2, "allowed 0"},
-		{length - 1, 1, "denied 0"},
-		{length, maxRate, "allowed 0"},
+		{0, maxRate - 2, api.StatusAllowed, 2},
+		{length - 1, 3, api.StatusDenied, 2},
+		{length - 1, 2, api.StatusAllowed, 0},
+		{length - 1, 1, api.StatusDenied, 0},
+		{length, maxRate, api.StatusAllowed, 0},
 	} {
-		checkResult(t, fmt.Sprint(step.at, " ", step.cost), r.applyOp(step.at, set, take("k", step.cost)), step.want)
+		checkResult(t, fmt.Sprint(step.at, " ", step.cost), r.applyOp(step.at, set, take("k", step.cost)), step.status, step.left)
 	}
 }

@@ -30,17 +30,19 @@ func TestLaterEntriesSettleExpiredHolds(t *testing.T) {
 	if st := r.m.Stats(); st.Holds != 200 || st.Sets != 2 {
 		t.Fatalf("got %d holds and %d sets, want 200 and 2", st.Holds, st.Sets)
 	}
-	checkResult(t, "acquire before the expiry", r.applyOp(second-1, p, acquire("l", 100, 1000)), "denied 900 0")
-	checkResult(t, "acquire at the expiry", r.applyOp(second, p, acquire("l", 100, 1000)), "held 899 99")
+	checkResult(t, "acquire before the expiry", r.applyOp(second-1, p, acquire("l", 100, 1000)), api.StatusDenied, 900, 0)
+	checkResult(t, "acquire at the expiry", r.applyOp(second, p, acquire("l", 100, 1000)), api.StatusHeld, 899, 99)
 	if got, want := r.m.Stats().Holds, 201-sweepAlways-2; got != want {
 		t.Errorf("got %d holds after one operation, want %d", got, want)
 	}
-	checkResult(t, "settle an expired reservation", r.applyOp(second, s, settle("k", 99, 1)), "error already-settled")
+	if res := r.applyOp(second, s, settle("k", 99, 1)); res.Code != api.AlreadySettled {
+		t.Errorf("settle an expired reservation: got %+v, want already-settled", res)
+	}
 	r.apply(EncodeTick(second))
 	if st := r.m.Stats(); st.Holds != 1 || st.Settled != 200 {
 		t.Errorf("got %d live and %d settled holds after a tick, want 1 and 200", st.Holds, st.Settled)
 	}
-	checkResult(t, "take all refunded tokens", r.applyOp(second, s, take("k", 1000)), "allowed 0")
+	checkResult(t, "take all refunded tokens", r.applyOp(second, s, take("k", 1000)), api.StatusAllowed, 0)
 }
 
 func TestADeniedAtomicBatchSaysWhenPermitsExpire(t *testing.T) {

@@ -2,7 +2,7 @@ package fsm
 
 import (
 	"bytes"
-	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -121,32 +121,11 @@ var statusNames = map[api.Status]string{
 	api.StatusSettled: "settled", api.StatusReleased: "released", api.StatusRenewed: "renewed",
 }
 
-// summarize returns a result's status and the tokens left in each limit. For a lease it adds "of granted",
-// and for a settlement "committed-refunded+charged".
-func summarize(r *api.Result) string {
-	if r.Status == api.StatusError {
-		return "error " + string(r.Code)
-	}
-	out := statusNames[r.Status]
-	if r.Duplicate {
-		out += " again"
-	}
-	for _, v := range r.Limits {
-		out += fmt.Sprint(" ", v.Remaining)
-	}
-	if r.Status == api.StatusLeased {
-		out += fmt.Sprintf(" of %d", r.Hold.Granted)
-	}
-	if r.Status == api.StatusSettled {
-		out += fmt.Sprintf(" %d-%d+%d", r.Hold.Committed, r.Hold.Refunded, r.Hold.Charged)
-	}
-	return out
-}
-
-// checkResult compares the summary of a result with want.
-func checkResult(t *testing.T, what string, r api.Result, want string) {
+// checkResult checks a result's status and the tokens left in each limit.
+func checkResult(t *testing.T, what string, r api.Result, status api.Status, left ...int64) {
 	t.Helper()
-	if got := summarize(&r); got != want {
-		t.Errorf("%s: got %q, want %q", what, got, want)
+	sameTokens := slices.EqualFunc(r.Limits, left, func(v api.LimitValues, n int64) bool { return v.Remaining == n })
+	if r.Status != status || r.Duplicate || !sameTokens {
+		t.Errorf("%s: got %+v, want %s with %v left", what, r, statusNames[status], left)
 	}
 }

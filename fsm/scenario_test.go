@@ -17,19 +17,22 @@ import (
 // TestScenarios runs the transcripts in testdata/scenarios. Commands:
 //
 //	new                                  a new machine with all slots, at time 0
-//	policy NAME REVISION                 lines: LIMIT RATE PER BURST; REVISION may go back.
-//	                                     The last limit may be named pool
+//	policy NAME REVISION                 lines: LIMIT RATE PER BURST [fixed|sliding|slots] [warn=PERCENT]
+//	                                     REVISION may go back. The last limit may be named pool
 //	advance DURATION                     of cluster time; may be negative
 //	take|peek|refund|reset POLICY KEY [COST] [id=ID]
+//	reserve|acquire|lease POLICY KEY [COST] [hold=N]   the hold lasts a minute
+//	settle|cancel|release POLICY KEY [COST] [hold=N]
 //	batch [atomic] [session=ID:SEQ:ACKED]   lines: operations as above
 //	peek-stale POLICY KEY
 //	own VERSION FROM-TO...
 //	tick [N]
 //	restart                              snapshot, and restore into a new machine
 //	stats
+//	holds                                statistics of holds
 //
 // A result shows the status, policy@revision, and for each limit tokens/burst, the wait before a
-// retry and the wait until it is full. The binding limit has a *.
+// retry and the wait until it is full. The binding limit has a *. Warnings follow the results.
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
 		s := &scenario{rig: newRig(t), sets: map[string]*policy.Set{}}
@@ -38,6 +41,23 @@ func TestScenarios(t *testing.T) {
 			return s.run(d)
 		})
 	})
+}
+
+var algorithmsByName = map[string]uint8{"fixed": api.FixedWindow, "sliding": api.SlidingWindow, "slots": api.Concurrency}
+
+// defaultOps contains the operation for each command, before its arguments are applied.
+var defaultOps = map[string]api.Op{
+	"take":       {Kind: api.Take, Cost: 1},
+	"peek":       {Kind: api.Peek},
+	"peek-stale": {Kind: api.Peek},
+	"refund":     {Kind: api.Refund, Cost: 1},
+	"reset":      {Kind: api.Reset},
+	"reserve":    {Kind: api.Reserve, Cost: 1},
+	"acquire":    {Kind: api.Acquire, Cost: 1},
+	"lease":      {Kind: api.Lease, Cost: 1},
+	"settle":     {Kind: api.Settle},
+	"cancel":     {Kind: api.Cancel},
+	"release":    {Kind: api.Release},
 }
 
 type scenario struct {
@@ -59,13 +79,10 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		}
 		s.now += by
 		return fmt.Sprintf("now %v\n", s.now)
-	case "take", "peek", "refund", "reset":
-		return s.batch(d, d.FullCmd(), false)
 	case "batch":
 		return s.batch(d, d.Input, d.HasArg("atomic"))
 	case "peek-stale":
 		op, set := s.op(d, d.FullCmd())
-		op.Kind = api.Peek
 		res, reply := decodeReply(s.t, s.m.StalePeek(op, set))
 		return formatResult(&res[0], reply)
 	case "own":
@@ -93,8 +110,11 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		st := s.m.Stats()
 		return fmt.Sprintf("buckets %d, sets %d, ids %d, sessions %d, dropped %d, time %v\n",
 			st.Buckets, st.Sets, st.DedupIDs, st.Sessions, st.Dropped, time.Duration(st.Stamp))
+	case "holds":
+		st := s.m.Stats()
+		return fmt.Sprintf("live %d, settled %d, leases %d, leased tokens %d\n", st.Holds, st.Settled, st.Leases, st.Leased)
 	default:
-		d.Fatalf(s.t, "unknown command %s", d.Cmd)
+		return s.batch(d, d.FullCmd(), false)
 	}
 	return ""
 }
@@ -116,6 +136,13 @@ func (s *scenario) policy(d *datadriven.TestData) string {
 			d.Fatalf(s.t, "%v", err)
 		}
 		l.Per = int64(p)
+		for _, option := range strings.Fields(line)[4:] {
+			if algorithm, ok := algorithmsByName[option]; ok {
+				l.Algorithm = algorithm
+			} else if _, err := fmt.Sscanf(option, "warn=%d", &l.WarnAt); err != nil {
+				d.Fatalf(s.t, "%q: %v", option, err)
+			}
+		}
 		info.Limits = append(info.Limits, l)
 		if l.Name == "pool" {
 			info.Pool = 1
@@ -126,24 +153,33 @@ func (s *scenario) policy(d *datadriven.TestData) string {
 }
 
 func (s *scenario) op(d *datadriven.TestData, line string) (api.Op, *policy.Set) {
-	kinds := map[string]api.Kind{"take": api.Take, "peek": api.Peek, "refund": api.Refund, "reset": api.Reset, "peek-stale": api.Peek}
 	f := strings.Fields(line)
+	op, ok := defaultOps[f[0]]
+	if !ok {
+		d.Fatalf(s.t, "unknown command %s", f[0])
+	}
 	set := s.sets[f[1]]
 	if set == nil {
 		d.Fatalf(s.t, "no policy %s", f[1])
 	}
-	op := api.Op{Kind: kinds[f[0]], Key: f[2]}
-	if op.Kind == api.Take || op.Kind == api.Refund {
-		op.Cost = 1
-	}
+	op.Key = f[2]
+	var holdNumber byte
 	for _, a := range f[3:] {
 		if id, ok := strings.CutPrefix(a, "id="); ok {
 			op.RequestID = id
 		} else if cost, err := strconv.ParseInt(a, 10, 64); err == nil {
 			op.Cost = cost
-		} else {
+		} else if _, err := fmt.Sscanf(a, "hold=%d", &holdNumber); err != nil {
 			d.Fatalf(s.t, "%q: %v", a, err)
 		}
+	}
+	switch id := holdID(op.Key, holdNumber).WithSlot(set.Slot(op.Key)); {
+	case op.Kind == api.Lease:
+		op.Hold = &api.Hold{ID: id, TTL: 60_000, Need: 1}
+	case op.Kind.MakesHold():
+		op.Hold = &api.Hold{ID: id, TTL: 60_000}
+	case op.Kind.OnHold():
+		op.Hold, op.Key = &api.Hold{ID: id}, ""
 	}
 	return op, set
 }
@@ -173,6 +209,9 @@ func (s *scenario) batch(d *datadriven.TestData, lines string, atomic bool) stri
 	for i := range results {
 		out.WriteString(formatResult(&results[i], reply))
 	}
+	for _, e := range s.last.Events {
+		fmt.Fprintf(&out, "warning: key %q, limit %s, used %d of %d\n", e.Key, e.LimitName, e.Used, e.Limit)
+	}
 	return out.String()
 }
 
@@ -181,8 +220,12 @@ func formatResult(r *api.Result, reply *api.Reply) string {
 	switch r.Status {
 	case api.StatusError:
 		return fmt.Sprintf("%s: %s\n", r.Code, r.Detail)
-	case api.StatusReset:
-		return "reset\n"
+	case api.StatusReset, api.StatusReleased:
+		return statusNames[r.Status] + "\n"
+	case api.StatusSettled:
+		return fmt.Sprintf("committed %d, refunded %d, charged %d\n", r.Hold.Committed, r.Hold.Refunded, r.Hold.Charged)
+	case api.StatusLeased:
+		fmt.Fprintf(&out, "leased %d", r.Hold.Granted)
 	case api.StatusRefunded:
 		fmt.Fprintf(&out, "refunded %d", r.Refunded)
 	default:
