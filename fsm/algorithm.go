@@ -6,7 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Bounds of a limit. If a set exceeds them, its operations fail; see [set].
+// Bounds of a limit. If a set exceeds them, its operations fail; see [limitSet].
 const (
 	maxLimits = 20 // 16 of a key and 4 of the pool
 	maxRate   = api.MaxCost

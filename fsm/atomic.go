@@ -55,7 +55,7 @@ type bucketCopy struct {
 	where     place
 	spent     int64     // by the batch so far, and charged to b
 	pool      *poolCopy // nil if b has none
-	countedAs *set      // the limits under which a new bucket was counted; nil if it isn't new
+	countedAs *limitSet // the limits under which a new bucket was counted; nil if it isn't new
 	sameHash  int32     // an earlier copy with the same hash, or -1
 }
 
@@ -90,7 +90,7 @@ func (c *bucketCopy) count(m *Buckets, delta int) {
 
 // copyOf returns the batch's copy of a bucket, creating it on first use. If there is no room for a new
 // bucket, it returns a copy of the key's overflow bucket.
-func (a *atomicBatch) copyOf(key string, keyHash uint64, s *set) *bucketCopy {
+func (a *atomicBatch) copyOf(key string, keyHash uint64, s *limitSet) *bucketCopy {
 	hash := s.bucketHash(keyHash)
 	last, ok := a.byHash[hash]
 	if !ok {
@@ -205,7 +205,7 @@ func (a *atomicBatch) try(in *batch) error {
 	return nil
 }
 
-func (a *atomicBatch) tryOp(op *api.Op, s *set) opError {
+func (a *atomicBatch) tryOp(op *api.Op, s *limitSet) opError {
 	if op.Kind != api.Take {
 		return opError{api.InvalidRequest, "an atomic batch holds takes only, not a " + op.Kind.String()}
 	}

@@ -72,7 +72,7 @@ func BenchmarkApplyKinds(b *testing.B) {
 		return api.LimitInfo{Name: fmt.Sprintf("l%d", algorithm), Algorithm: algorithm, Rate: 1e9, Per: hour, Burst: 1e9}
 	}
 	token, fixed, sliding := limit(api.TokenBucket), limit(api.FixedWindow), limit(api.SlidingWindow)
-	plain := limitSet(token)
+	plain := setOf(token)
 	leased := plain.SetInfo
 	leased.Mode, leased.LeaseTTL = api.Leased, 5000
 	key := func(i int) string { return fmt.Sprintf("user:%08d", i) }
@@ -95,16 +95,16 @@ func BenchmarkApplyKinds(b *testing.B) {
 		ops  []opMaker // one for each entry of a round
 	}{
 		{"take of a token bucket", plain, []opMaker{takes}},
-		{"take of a fixed window", limitSet(fixed), []opMaker{takes}},
-		{"take of a sliding window", limitSet(sliding), []opMaker{takes}},
-		{"take of all three", limitSet(token, fixed, sliding), []opMaker{takes}},
+		{"take of a fixed window", setOf(fixed), []opMaker{takes}},
+		{"take of a sliding window", setOf(sliding), []opMaker{takes}},
+		{"take of all three", setOf(token, fixed, sliding), []opMaker{takes}},
 		{"take that may wait", plain, []opMaker{func(_, i int) api.Op {
 			op := take(key(i), 1)
 			op.MaxWait = 1000
 			return op
 		}}},
 		{"pair of a reservation", plain, []opMaker{hold(api.Reserve), end(api.Settle)}},
-		{"pair of a permit", limitSet(api.LimitInfo{Name: "c", Algorithm: api.Concurrency, Burst: 10}), []opMaker{hold(api.Acquire), end(api.Release)}},
+		{"pair of a permit", setOf(api.LimitInfo{Name: "c", Algorithm: api.Concurrency, Burst: 10}), []opMaker{hold(api.Acquire), end(api.Release)}},
 		{"pair of a lease", policy.NewSet(leased), []opMaker{func(n, i int) api.Op {
 			op := hold(api.Lease)(n, i)
 			op.Hold.Need = 1

@@ -21,7 +21,7 @@ import "github.com/rlstore/rlstore/api"
 //   - The result is stored only if the operation changes the bucket. A peek, a denied take
 //     without Overdraw and a refund to a full bucket don't.
 type bucket struct {
-	set    *set
+	set    *limitSet
 	at     moment           // when the levels apply; a record stores only at.now
 	levels [maxLimits]level // only the first len(set.limits) are used
 
@@ -36,7 +36,7 @@ type bucket struct {
 }
 
 // init makes b a new, full bucket.
-func (b *bucket) init(s *set, at moment) {
+func (b *bucket) init(s *limitSet, at moment) {
 	b.set, b.at, b.leases, b.leasedTokens = s, at, nil, 0
 	for i := range s.limits {
 		b.levels[i] = s.limits[i].fresh(at)
@@ -65,7 +65,7 @@ func (b *bucket) isFresh(at moment) bool {
 }
 
 // adopt switches b to the limits in s, following the rules in [bucket]. b must already be advanced.
-func (b *bucket) adopt(s *set) {
+func (b *bucket) adopt(s *limitSet) {
 	if b.set == s || b.set.revision > s.revision {
 		return
 	}
@@ -80,7 +80,7 @@ func (b *bucket) adopt(s *set) {
 }
 
 // convertedLevel returns the level that limit i of s would have if b adopted s.
-func (b *bucket) convertedLevel(s *set, i int) level {
+func (b *bucket) convertedLevel(s *limitSet, i int) level {
 	if j := b.set.indexOf(s.names[i]); j >= 0 {
 		return b.set.limits[j].convert(b.levels[j], b.at, &s.limits[i])
 	}

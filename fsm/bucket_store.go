@@ -2,7 +2,7 @@ package fsm
 
 // view unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket]. If the bucket
 // is missing or corrupt, b starts fresh. reason says what was corrupt. view changes nothing in m.
-func (m *Buckets) view(b *bucket, hash uint64, key string, s *set, now moment) (where place, reason ResetReason) {
+func (m *Buckets) view(b *bucket, hash uint64, key string, s *limitSet, now moment) (where place, reason ResetReason) {
 	where = m.table.find(hash, s.keyspace, key, &m.sets)
 	if where.found {
 		reason = b.load(m.table.record(hash, where), &m.sets, m.stamp)
@@ -35,7 +35,7 @@ func (m *Buckets) view(b *bucket, hash uint64, key string, s *set, now moment) (
 }
 
 // fetch is like view, but for an operation that may change the bucket. It deletes a corrupt record.
-func (m *Buckets) fetch(b *bucket, hash uint64, key string, s *set) place {
+func (m *Buckets) fetch(b *bucket, hash uint64, key string, s *limitSet) place {
 	where, reason := m.view(b, hash, key, s, m.now)
 	if reason != ResetNone {
 		m.resets[reason]++

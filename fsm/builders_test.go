@@ -19,7 +19,7 @@ func testSet(name string, revision uint64, numbers ...int64) *policy.Set {
 	return policy.NewSet(info)
 }
 
-func limitSet(limits ...api.LimitInfo) *policy.Set {
+func setOf(limits ...api.LimitInfo) *policy.Set {
 	return policy.NewSet(api.SetInfo{Policy: "p", Revision: 1, Limits: limits})
 }
 

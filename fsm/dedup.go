@@ -63,7 +63,7 @@ func hashID(id string, caller uint64) uint64 { return api.Hash(id) ^ caller }
 
 // fingerprint identifies an operation. A retry has the same fingerprint, even if the policy was edited in
 // between.
-func fingerprint(op *api.Op, s *set, keyHash uint64) uint64 {
+func fingerprint(op *api.Op, s *limitSet, keyHash uint64) uint64 {
 	f := mix(s.nameHash + uint64(op.Kind))
 	return mix(mix(f^keyHash) ^ uint64(priceOf(op).id()))
 }
@@ -92,7 +92,7 @@ func (d *dedup) find(id string, hash, now uint64) []byte {
 }
 
 // add remembers a result. find must have returned nil for its id.
-func (d *dedup) add(id string, caller, hash, fp uint64, s *set, overflow bool, res *api.Result, c api.Commit) {
+func (d *dedup) add(id string, caller, hash, fp uint64, s *limitSet, overflow bool, res *api.Result, c api.Commit) {
 	s.refs++
 	r := d.scratch[:0]
 	r = binary.LittleEndian.AppendUint32(r, s.id)

@@ -51,5 +51,5 @@
 //
 // To follow a take through the code, read machine.go, operation.go, bucket.go, algorithm.go and
 // tokenbucket.go, in that order. Buckets are stored in table.go. The snapshot_* files handle Raft
-// snapshots, and the archive* files handle backups.
+// snapshots, and the backup_* files handle backups.
 package fsm

@@ -43,7 +43,7 @@ import (
 //
 //	uvarint  bytes; 0 means no limit
 //
-// Kinds 6 and 7, part and restore: see archive_restore.go.
+// Kinds 6 and 7, part and restore: see backup_restore.go.
 const (
 	kindOps    = 1
 	kindOwn    = 2
@@ -84,16 +84,7 @@ func (w *EntryWriter) Reset() {
 // check it: b must come from api.DecodeBatch or have the same form. A malformed entry stops all
 // replicas of the shard.
 func (w *EntryWriter) Add(b *api.Batch, sets []*policy.Set) {
-	var flags byte
-	if b.Atomic {
-		flags |= flagAtomic
-	}
-	if b.Session.Seq != 0 {
-		flags |= flagSession
-	}
-	if b.Caller != 0 {
-		flags |= flagCaller
-	}
+	flags := flagIf(b.Atomic, flagAtomic) | flagIf(b.Session.Seq != 0, flagSession) | flagIf(b.Caller != 0, flagCaller)
 	w.batches = append(w.batches, flags)
 	if b.Session.Seq != 0 {
 		w.batches = append(w.batches, b.Session.ID[:]...)

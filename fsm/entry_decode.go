@@ -12,8 +12,8 @@ import (
 type batch struct {
 	atomic  bool
 	session api.Session
-	caller  uint64 // see api.Batch
-	sets    []*set // of its policies
+	caller  uint64      // see api.Batch
+	sets    []*limitSet // of its policies
 	n       int
 	ops     []byte // aliases the entry
 	offset  uint32 // number of its first operation in the entry
@@ -21,8 +21,8 @@ type batch struct {
 
 // opsEntry is a decoded entry of operations.
 type opsEntry struct {
-	sets      []*set // the table of the entry
-	batchSets []*set // backing array for batch.sets
+	sets      []*limitSet // the table of the entry
+	batchSets []*limitSet // backing array for batch.sets
 	batches   []batch
 	ops       int
 }
@@ -95,7 +95,7 @@ func (e *opsEntry) decodeBatch(r *reader) (in batch, err error) {
 
 // decodeOp decodes the first operation of ops, and returns the rest of ops. s is the operation's
 // set, or nil if it acts on a hold.
-func (in *batch) decodeOp(ops []byte) (op api.Op, s *set, rest []byte, err error) {
+func (in *batch) decodeOp(ops []byte) (op api.Op, s *limitSet, rest []byte, err error) {
 	if op, rest, err = api.DecodeOp(ops); err != nil {
 		return op, nil, nil, err
 	}

@@ -96,7 +96,7 @@ func TestAMonthlyBudgetIsExact(t *testing.T) {
 	length := uint64(end - start)
 	r := newRig(t)
 	r.apply(EncodeClock(0, start))
-	set := limitSet(api.LimitInfo{Name: "month", Algorithm: api.FixedWindow, Rate: maxRate, Burst: maxRate})
+	set := setOf(api.LimitInfo{Name: "month", Algorithm: api.FixedWindow, Rate: maxRate, Burst: maxRate})
 	for _, step := range []struct {
 		at     uint64
 		cost   int64

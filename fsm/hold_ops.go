@@ -66,12 +66,12 @@ func (m *Buckets) expiry(ttl int64) uint64 {
 	return m.stamp + min(uint64(ttl)*millisecond, math.MaxUint64-m.stamp)
 }
 
-func errPermitRequired(s *set) opError {
+func errPermitRequired(s *limitSet) opError {
 	return opError{api.PermitRequired, fmt.Sprintf("policy %q limits concurrency, so it needs a permit", s.name)}
 }
 
 // errNotFromMemory returns the error for a lease or sync on a policy with a pool or a concurrency limit.
-func errNotFromMemory(s *set) opError {
+func errNotFromMemory(s *limitSet) opError {
 	if s.concurrency {
 		return errPermitRequired(s)
 	}
@@ -183,17 +183,17 @@ func (m *Buckets) settle(n *holdNode, by api.Kind, cost price) *settledHold {
 func (m *Buckets) settleReservation(h *hold, final price, r *settledHold) {
 	r.committed = h.cost
 	uniform := h.costs == "" && final.named == "" // all limits have the same cost
-	if uniform && final.rest == h.cost && h.set.warnings == nil {
+	if uniform && final.defaultCost == h.cost && h.set.warnings == nil {
 		return
 	}
 	b, hash := &m.current, h.bucketHash()
 	where := m.fetch(b, hash, h.key, h.set)
 	if uniform {
-		final.rest = min(final.rest, h.cost+b.credit())
+		final.defaultCost = min(final.defaultCost, h.cost+b.credit())
 	}
 	changed, highest := false, int64(-1)
 	for i := range b.set.limits {
-		l, estimate, cost := &b.set.limits[i], h.price().forLimit(b.set, i), final.rest
+		l, estimate, cost := &b.set.limits[i], h.price().forLimit(b.set, i), final.defaultCost
 		if final.named != "" {
 			cost = final.named.Of(b.set.names[i], estimate)
 		}

@@ -37,7 +37,7 @@ type hold struct {
 	id             api.HoldID
 	kind           api.Kind  // of the operation that made it: Reserve, Acquire, or Lease
 	cancelOnExpiry bool      // a reservation that is cancelled when it expires
-	set            *set      // the limits that it was charged to
+	set            *limitSet // the limits that it was charged to
 	key            string    // of the bucket
 	keyHash        uint64    // api.Hash of the key that the caller asked for, which may have no bucket
 	cost           int64     // charged to each limit, except concurrency limits
@@ -59,7 +59,7 @@ func (h *hold) fingerprint() uint64 {
 	return fingerprint(&op, h.set, h.keyHash)
 }
 
-// bucketHash returns the hash of the bucket; see set.bucketHash.
+// bucketHash returns the hash of the bucket; see limitSet.bucketHash.
 func (h *hold) bucketHash() uint64 { return h.set.bucketHash(api.Hash(h.key)) }
 
 // compareExpiry orders holds by expiry, and then by id.

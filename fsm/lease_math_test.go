@@ -26,7 +26,7 @@ type holders struct {
 
 	// In tokens, since the start of the test.
 	charged, returned, spentAndSettled, expired int64
-	expiredEarlier                              uint64 // sum of Stats.Expired before each restart
+	expiredEarlier                              uint64 // sum of Stats.ExpiredLeaseTokens before each restart
 
 	admitted []spending
 }
@@ -116,10 +116,10 @@ func (h *holders) checkConservation() {
 	}
 	h.r.apply(EncodeTick(h.now)) // tell the machine the time
 	st := h.r.m.Stats()
-	st.Expired += h.expiredEarlier
-	if h.charged != h.spentAndSettled+h.returned+h.expired+outstanding || int64(st.Leased+st.Expired) != outstanding+h.expired {
+	st.ExpiredLeaseTokens += h.expiredEarlier
+	if h.charged != h.spentAndSettled+h.returned+h.expired+outstanding || int64(st.Leased+st.ExpiredLeaseTokens) != outstanding+h.expired {
 		h.t.Fatalf("charged %d, spent %d, returned %d, expired %d, outstanding %d; the machine has %d outstanding and %d expired",
-			h.charged, h.spentAndSettled, h.returned, h.expired, outstanding, st.Leased, st.Expired)
+			h.charged, h.spentAndSettled, h.returned, h.expired, outstanding, st.Leased, st.ExpiredLeaseTokens)
 	}
 }
 
@@ -136,7 +136,7 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("algorithm %d, burst %d", l.Algorithm, l.Burst), func(t *testing.T) {
 			l.Name = "l"
-			h := &holders{t: t, r: newRig(t), rand: rand.New(rand.NewPCG(seed, uint64(l.Burst))), s: limitSet(l)}
+			h := &holders{t: t, r: newRig(t), rand: rand.New(rand.NewPCG(seed, uint64(l.Burst))), s: setOf(l)}
 			most := 0
 			for step := range 12_000 {
 				h.advanceTo(h.now + h.rand.Uint64N([]uint64{1, second / 1000, second / 100, second / 5}[h.rand.IntN(4)]))
@@ -160,7 +160,7 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 						h.admit(cost)
 					}
 				case n < 99:
-					h.expiredEarlier += h.r.m.Stats().Expired
+					h.expiredEarlier += h.r.m.Stats().ExpiredLeaseTokens
 					h.r.restart()
 				}
 				most = max(most, len(h.live))

@@ -23,7 +23,7 @@ const maxLeases = 4096
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
 
 // makeLease applies a lease operation. fetch has read the bucket into m.current.
-func (m *Buckets) makeLease(op *api.Op, s *set, keyHash, hash uint64, where place) opError {
+func (m *Buckets) makeLease(op *api.Op, s *limitSet, keyHash, hash uint64, where place) opError {
 	b, res := &m.current, &m.res
 	if n := m.holds.byID[op.Hold.ID]; n != nil && n.kind == api.Lease && n.expires <= m.stamp {
 		m.expireLease(n)

@@ -69,10 +69,10 @@ type state struct {
 }
 
 func newState() state {
-	shared, quota := &cow{}, &fair.Share{Total: MaxRecordBytes}
+	shared, quota := &cow{}, &fair.Share{Total: MaxQuotaBytes}
 	return state{
 		format:   1,
-		sets:     setStore{byBytes: map[string]*set{}, usage: map[string]*usage{}},
+		sets:     setStore{byBytes: map[string]*limitSet{}, usage: map[string]*usage{}},
 		table:    table{cow: shared},
 		dedup:    dedup{quota: quota},
 		sessions: sessionStore{byID: map[[16]byte]*list.Element{}, byUse: list.New(), cow: shared, quota: quota},

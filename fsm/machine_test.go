@@ -82,7 +82,7 @@ func (c *coverage) observe(st Stats, events []api.Event) {
 	c.ids, c.holds = max(c.ids, st.DedupIDs), max(c.holds, st.Holds)
 	c.settled, c.leases = max(c.settled, st.Settled), max(c.leases, st.Leases)
 	c.warnings += len(events)
-	c.dropped, c.expired, c.overflowed = st.Dropped, st.Expired, st.Overflowed
+	c.dropped, c.expired, c.overflowed = st.Dropped, st.ExpiredLeaseTokens, st.Overflowed
 }
 
 func (c *coverage) complete() bool {

@@ -9,10 +9,10 @@ import (
 
 // hashedOp is an operation with the hashes that locate its bucket.
 type hashedOp struct {
-	op      api.Op // aliases the entry
-	set     *set   // nil for an operation on a hold, which knows its bucket
-	keyHash uint64 // api.Hash of the key
-	hash    uint64 // of the bucket
+	op      api.Op    // aliases the entry
+	set     *limitSet // nil for an operation on a hold, which knows its bucket
+	keyHash uint64    // api.Hash of the key
+	hash    uint64    // of the bucket
 	slot    uint16
 }
 
@@ -162,6 +162,6 @@ func (m *Buckets) errNotOwned(slot uint16) opError {
 	return opError{api.NotLeader, fmt.Sprintf("shard %d does not own slot %d", m.shard, slot)}
 }
 
-func errExceedsBurst(cost, burst int64, s *set) opError {
+func errExceedsBurst(cost, burst int64, s *limitSet) opError {
 	return opError{api.CostExceedsBurst, fmt.Sprintf("the cost is %d, but policy %q has a burst of %d", cost, s.name, burst)}
 }

@@ -59,7 +59,7 @@ func (o *ownership) share(limit int64) int {
 }
 
 // hasRoom reports whether a key may get a new bucket.
-func (m *Buckets) hasRoom(s *set, key string) bool {
+func (m *Buckets) hasRoom(s *limitSet, key string) bool {
 	if s.maxKeys == 0 && m.maxMemory == 0 || s.off {
 		return true
 	}
@@ -81,7 +81,7 @@ func (m *Buckets) freeMemory() int { return m.owned.share(m.maxMemory) - m.table
 const inlineAccount = "inline:"
 
 // account returns the name under which the set's usage is counted.
-func (s *set) account() string {
+func (s *limitSet) account() string {
 	if strings.HasPrefix(s.keyspace, inlineAccount) {
 		return inlineAccount
 	}
@@ -94,7 +94,7 @@ const setBytes = 1 << 10
 var errInlineFull = opError{api.TooManyRequests, "inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
 
 // inlineIsFull reports whether s is an inline set, and inline sets have used up their memory.
-func (m *Buckets) inlineIsFull(s *set) bool {
+func (m *Buckets) inlineIsFull(s *limitSet) bool {
 	return m.maxMemory != 0 && s.account() == inlineAccount && s.usage.bytes+s.usage.sets*setBytes > 3*m.freeMemory()
 }
 
@@ -105,7 +105,7 @@ const overflowMark = 0
 func isOverflowKey(key string) bool { return key[0] == overflowMark }
 
 // overflowKey returns the key of the overflow bucket for a key with this hash.
-func (s *set) overflowKey(keyHash uint64) string {
+func (s *limitSet) overflowKey(keyHash uint64) string {
 	b := [11]byte{overflowMark}
 	binary.BigEndian.PutUint16(b[1:], uint16(keyHash%api.Slots/4)) // one of 1,024
 	binary.BigEndian.PutUint64(b[3:], s.limitsHash)
@@ -114,8 +114,8 @@ func (s *set) overflowKey(keyHash uint64) string {
 
 // overflowVariant returns a stand-in for s that tells the caller that an overflow bucket made the decision.
 // It is only good for replies.
-func (s *set) overflowVariant() *set {
+func (s *limitSet) overflowVariant() *limitSet {
 	info, _, _ := api.CutSetInfo(s.inReply)
 	info.Source = api.FromOverflow
-	return &set{inReply: api.AppendSetInfo(nil, &info)}
+	return &limitSet{inReply: api.AppendSetInfo(nil, &info)}
 }

@@ -22,7 +22,7 @@ const (
 
 var poolKeyHash = api.Hash(poolKey)
 
-func (s *set) poolHash() uint64 { return s.bucketHash(poolKeyHash) }
+func (s *limitSet) poolHash() uint64 { return s.bucketHash(poolKeyHash) }
 
 // joinPool copies the pool's levels into b from another bucket of the same policy and moment.
 func (b *bucket) joinPool(from *bucket) {

@@ -9,25 +9,25 @@ import (
 
 // price is what an operation costs each limit. A limit whose cost is 0 is neither checked nor charged.
 type price struct {
-	rest  int64 // for the limits that are not named
-	named api.Costs
+	defaultCost int64 // for the limits that are not named
+	named       api.Costs
 }
 
 func priceOf(op *api.Op) price { return price{op.Cost, op.Costs} }
 
 // flat returns the same cost for all limits.
-func flat(cost int64) price { return price{rest: cost} }
+func flat(cost int64) price { return price{defaultCost: cost} }
 
 // forLimit returns the cost for limit i.
-func (p price) forLimit(s *set, i int) int64 {
+func (p price) forLimit(s *limitSet, i int) int64 {
 	if p.named == "" {
-		return p.rest
+		return p.defaultCost
 	}
-	return p.named.Of(s.names[i], p.rest)
+	return p.named.Of(s.names[i], p.defaultCost)
 }
 
 // needs is like forLimit, but a concurrency limit always needs one slot.
-func (p price) needs(s *set, i int) int64 {
+func (p price) needs(s *limitSet, i int) int64 {
 	if s.limits[i].algorithm == api.Concurrency {
 		return 1
 	}
@@ -37,16 +37,16 @@ func (p price) needs(s *set, i int) int64 {
 // id identifies a price. It is the cost if the price is flat, and negative otherwise.
 func (p price) id() int64 {
 	if p.named == "" {
-		return p.rest
+		return p.defaultCost
 	}
-	return int64(mix(api.Hash(string(p.named))+uint64(p.rest)) | 1<<63)
+	return int64(mix(api.Hash(string(p.named))+uint64(p.defaultCost)) | 1<<63)
 }
 
 // checkBurst returns an error if the price would be denied no matter how long the caller waits.
-func (p price) checkBurst(s *set) opError {
+func (p price) checkBurst(s *limitSet) opError {
 	if p.named == "" {
-		if p.rest > s.minBurst {
-			return errExceedsBurst(p.rest, s.minBurst, s)
+		if p.defaultCost > s.minBurst {
+			return errExceedsBurst(p.defaultCost, s.minBurst, s)
 		}
 		return opError{}
 	}
@@ -60,7 +60,7 @@ func (p price) checkBurst(s *set) opError {
 
 // checkNames catches typos. An unknown name is harmless if every limit has its own cost, for example because an
 // override has fewer limits than its policy. The names in checked have already been validated.
-func (s *set) checkNames(costs, checked api.Costs) opError {
+func (s *limitSet) checkNames(costs, checked api.Costs) opError {
 	for name := range costs.All() {
 		if s.indexOf(name) >= 0 || checked.Of(name, -1) >= 0 {
 			continue

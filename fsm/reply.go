@@ -53,7 +53,7 @@ func (m *Buckets) commit(offset uint32) api.Commit {
 
 // replySets numbers the sets of one reply in the order of their first use.
 type replySets struct {
-	serial  uint64 // identifies the current reply; see set.replySerial
+	serial  uint64 // identifies the current reply; see limitSet.replySerial
 	encoded [][]byte
 }
 
@@ -65,7 +65,7 @@ func (r *replySets) begin() {
 
 // index returns the number of s in the reply, adding it on first use. overflow is true if an overflow bucket
 // made the decision.
-func (r *replySets) index(s *set, overflow bool) int {
+func (r *replySets) index(s *limitSet, overflow bool) int {
 	if overflow {
 		if s.overflow == nil {
 			s.overflow = s.overflowVariant()

@@ -10,12 +10,12 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// set is the decoded, interned form of a [policy.Set]: the limits that apply to an operation.
+// limitSet is the decoded, interned form of a [policy.Set]: the limits that apply to an operation.
 //
 // A set is invalid if it has no limits, which means that the policy is unknown, or if a limit is out of
 // bounds, which policy validation should prevent. Operations with an invalid set fail with its err, but the
 // replica keeps running.
-type set struct {
+type limitSet struct {
 	// These never change. A capture reads them while Apply runs.
 	id       uint32 // only on this replica; not in replies and snapshots
 	name     string // of the policy
@@ -51,11 +51,11 @@ type set struct {
 	replySerial uint64
 	replyIndex  int
 
-	overflow *set // caches overflowVariant
+	overflow *limitSet // caches overflowVariant
 }
 
 // newSet decodes what api.AppendSetInfo wrote. It copies encoded.
-func newSet(encoded string) (*set, error) {
+func newSet(encoded string) (*limitSet, error) {
 	own := []byte(encoded)
 	info, rest, err := api.CutSetInfo(own)
 	if err != nil {
@@ -64,7 +64,7 @@ func newSet(encoded string) (*set, error) {
 	if len(rest) != 0 || !bytes.Equal(api.AppendSetInfo(nil, &info), own) {
 		return nil, errors.New("it is not encoded in the canonical form")
 	}
-	s := &set{
+	s := &limitSet{
 		name: info.Policy, keyspace: info.Policy, keyLimits: len(info.Limits) - info.Pool, revision: info.Revision,
 		encoded: own, inReply: own, err: checkSet(&info),
 		shadow: info.Enforcement == api.Shadow, off: info.Enforcement == api.Off,
@@ -147,15 +147,17 @@ func inBounds(l api.LimitInfo) bool {
 }
 
 // enforced reports whether the limits can deny a take.
-func (s *set) enforced() bool { return !s.off && !s.shadow }
+func (s *limitSet) enforced() bool { return !s.off && !s.shadow }
 
 // indexOf returns the index of the limit with this name, or -1.
-func (s *set) indexOf(name string) int { return slices.Index(s.names, name) }
+func (s *limitSet) indexOf(name string) int { return slices.Index(s.names, name) }
 
 // bucketHash returns the hash of a bucket, which decides where the table stores it and when the
 // sweep looks at it. It has 40 bits; the top 8 are the stripe. keyHash is api.Hash of the key. It needs
 // mixing because its low bits select the slot, so they vary little within a shard.
-func (s *set) bucketHash(keyHash uint64) uint64 { return mix(keyHash^s.nameHash) >> (64 - hashBits) }
+func (s *limitSet) bucketHash(keyHash uint64) uint64 {
+	return mix(keyHash^s.nameHash) >> (64 - hashBits)
+}
 
 // mix is the last step of MurmurHash3. It is a bijection, so it adds no collisions.
 func mix(x uint64) uint64 {
@@ -167,7 +169,7 @@ func mix(x uint64) uint64 {
 }
 
 // hashAndSlot returns the hash and the slot of a key.
-func (s *set) hashAndSlot(key string) (hash uint64, slot uint16) {
+func (s *limitSet) hashAndSlot(key string) (hash uint64, slot uint16) {
 	hash = api.Hash(key)
 	if s.pooled {
 		return hash, s.slot

@@ -2,16 +2,16 @@ package fsm
 
 // setStore interns sets by their encoding. Between entries, it contains exactly the sets with refs > 0.
 type setStore struct {
-	byID    []*set // nil if the id is free
-	byBytes map[string]*set
+	byID    []*limitSet // nil if the id is free
+	byBytes map[string]*limitSet
 	free    []uint32
-	usage   map[string]*usage // by set.account
-	idle    []*set            // may have no references; collect checks them at the end of an entry
+	usage   map[string]*usage // by limitSet.account
+	idle    []*limitSet       // may have no references; collect checks them at the end of an entry
 }
 
 // intern returns the set with this encoding. A new set survives the next collect only if something refers
 // to it.
-func (ss *setStore) intern(encoded string) (*set, error) {
+func (ss *setStore) intern(encoded string) (*limitSet, error) {
 	if s := ss.byBytes[encoded]; s != nil {
 		return s, nil
 	}
@@ -38,14 +38,14 @@ func (ss *setStore) intern(encoded string) (*set, error) {
 }
 
 // get returns the set with an id, or nil if there is none.
-func (ss *setStore) get(id uint32) *set {
+func (ss *setStore) get(id uint32) *limitSet {
 	if uint64(id) >= uint64(len(ss.byID)) {
 		return nil
 	}
 	return ss.byID[id]
 }
 
-func (ss *setStore) unref(s *set) {
+func (ss *setStore) unref(s *limitSet) {
 	s.refs--
 	if s.refs == 0 {
 		ss.idle = append(ss.idle, s)

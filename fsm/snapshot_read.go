@@ -58,8 +58,8 @@ func (sr *snapshotReader) readAll(in *snapshot.Reader) error {
 // snapshotReader builds a state from the records of a snapshot.
 type snapshotReader struct {
 	state     state
-	sets      []*set   // by number
-	session   *session // owner of the reply records that follow
+	sets      []*limitSet // by number
+	session   *session    // owner of the reply records that follow
 	res       api.Result
 	backupAge uint64 // nanoseconds between saving a backup and restoring it
 }
@@ -128,7 +128,7 @@ func (sr *snapshotReader) readMeta(r *reader) error {
 }
 
 // set returns the set with number n, or nil if there is none.
-func (sr *snapshotReader) set(n uint64) *set {
+func (sr *snapshotReader) set(n uint64) *limitSet {
 	if n >= uint64(len(sr.sets)) {
 		return nil
 	}

@@ -61,7 +61,7 @@ type Capture struct {
 	state  state // without tables
 	broken error
 
-	sets        []*set
+	sets        []*limitSet
 	pages       [][]*page
 	buckets     int
 	dedupChunks [][]byte
@@ -126,8 +126,8 @@ func (c *Capture) write(w *snapshot.Writer) error {
 	if c.broken != nil {
 		return fmt.Errorf("fsm: there is no snapshot of a machine that has failed: %w", c.broken)
 	}
-	sorted := slices.DeleteFunc(slices.Clone(c.sets), func(s *set) bool { return s == nil })
-	slices.SortFunc(sorted, func(a, b *set) int { return bytes.Compare(a.encoded, b.encoded) })
+	sorted := slices.DeleteFunc(slices.Clone(c.sets), func(s *limitSet) bool { return s == nil })
+	slices.SortFunc(sorted, func(a, b *limitSet) int { return bytes.Compare(a.encoded, b.encoded) })
 	setNumbers := make([]uint32, len(c.sets)) // by id
 	for i, s := range sorted {
 		setNumbers[s.id] = uint32(i)
@@ -189,7 +189,7 @@ func (out *itemWriter) flush() {
 func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 	type item struct {
 		hash uint64
-		set  *set
+		set  *limitSet
 		rec  []byte
 	}
 	var items []item

@@ -40,21 +40,21 @@ type Stats struct {
 	Sessions       int
 	Holds          int    // live reservations, permits and leases
 	Settled        int    // remembered reservations and permits that have ended
-	RecordBytes    int    // for sessions, holds and request ids; at most MaxRecordBytes, except for the last answer
+	QuotaBytes     int    // for sessions, holds and request ids; at most MaxQuotaBytes, except for the last answer
 	Leases         int    // how many of Holds are leases
 	Leased         uint64 // tokens of the live leases, at most 2^64-1
 	Restored       uint64 // id of the last completed restore from a backup
 	Restoring      uint64 // id of the restore in progress, or 0
 	RestoreParts   int    // parts of that restore received so far
 	SlotMapVersion uint64 // version of the slot map, or 0 if the shard owns no slots yet
-	DayOffset      int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
+	WallOffset     int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
 	// Counted since this process started; not part of the state.
-	Dropped        uint64               // full buckets that were deleted
-	Expired        uint64               // tokens of expired leases, at most 2^64-1
-	Overflowed     uint64               // operations that used an overflow bucket
-	OverflowPolicy string               // policy of the last of these
-	Resets         [ResetReasons]uint64 // corrupt buckets that were replaced
+	Dropped            uint64               // full buckets that were deleted
+	ExpiredLeaseTokens uint64               // tokens of expired leases, at most 2^64-1
+	Overflowed         uint64               // operations that used an overflow bucket
+	OverflowPolicy     string               // policy of the last of these
+	Resets             [ResetReasons]uint64 // corrupt buckets that were replaced
 }
 
 // publish makes the state after an entry available to Stats.
@@ -64,11 +64,11 @@ func (m *Buckets) publish() {
 		Buckets: m.table.n, Overflow: m.table.overflow, Bytes: m.table.bytes,
 		Memory: m.table.memory, MaxMemory: m.maxMemory, MaxShare: m.owned.share(m.maxMemory),
 		Sets: len(m.sets.byBytes), DedupIDs: m.dedup.n, Sessions: len(m.sessions.byID),
-		Holds: len(m.holds.byID), Settled: m.holds.settled.len(), RecordBytes: m.quota.Used(),
+		Holds: len(m.holds.byID), Settled: m.holds.settled.len(), QuotaBytes: m.quota.Used(),
 		Leases: m.holds.allLeases, Leased: m.holds.leasedTokens.capped(),
 		Restored: m.backup.restored, Restoring: m.backup.id, RestoreParts: len(m.backup.parts),
-		SlotMapVersion: m.owned.version, DayOffset: m.wallOffset,
-		Dropped: m.dropped, Expired: m.expiredTokens.capped(),
+		SlotMapVersion: m.owned.version, WallOffset: m.wallOffset,
+		Dropped: m.dropped, ExpiredLeaseTokens: m.expiredTokens.capped(),
 		Overflowed: m.overflowed, OverflowPolicy: m.overflowPolicy, Resets: m.resets,
 	})
 }

@@ -11,7 +11,7 @@ import (
 // of a hidden bucket that has the limit's window. So a key gets one per window, even if its level goes up and
 // down, or if the leader changes.
 type warning struct {
-	limit     int   // index in set.limits
+	limit     int   // index in limitSet.limits
 	threshold int64 // tokens used
 	unit      string
 	set       string // of the hidden buckets, encoded
@@ -66,7 +66,7 @@ func (m *Buckets) warn(w *warning, key string, b *bucket) {
 // estimateKey names a limit of a bucket or of a pool.
 type estimateKey struct{ keyspace, key, limit string }
 
-func (s *set) estimateKey(key string, limit int) estimateKey {
+func (s *limitSet) estimateKey(key string, limit int) estimateKey {
 	if limit >= s.keyLimits {
 		key = poolKey
 	}

@@ -37,7 +37,7 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	}
 	a := snapshot.NewArchiveWriter(w, n.cfg.WallClock())
 	for _, s := range groups.shards {
-		c := s.buckets.Capture().ForArchive()
+		c := s.buckets.Capture().ForBackup()
 		err := a.Add(s.ID, c)
 		c.Release()
 		if err != nil {
@@ -48,7 +48,7 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if err := groups.catalog.catchUp(ctx); err != nil {
 		return err
 	}
-	catalog := n.catalog.Capture().ForArchive()
+	catalog := n.catalog.Capture().ForBackup()
 	if n.catalog.View().Restored != restored { // some shards may be from before the restore
 		return errRestoring
 	}

@@ -117,10 +117,10 @@ func (g *group) collect(ch chan<- prometheus.Metric) {
 	report("sessions", float64(st.Sessions), "Client sessions.")
 	report("holds", float64(st.Holds), "Open reservations, permits and leases.")
 	report("settled_holds", float64(st.Settled), "Ended reservations and permits that are still remembered.")
-	report("record_bytes", float64(st.RecordBytes), "Estimated memory for sessions, holds and request ids. From 128 MiB, callers may be rejected.")
+	report("record_bytes", float64(st.QuotaBytes), "Estimated memory for sessions, holds and request ids. From 128 MiB, callers may be rejected.")
 	report("leases", float64(st.Leases), "Open leases.")
 	report("leased_tokens", float64(st.Leased), "Tokens in open leases.")
-	report("leased_tokens_expired_total", float64(st.Expired), "Tokens of leases that expired before their holder returned them. An increase means that clients crash or lose their connection.")
+	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens), "Tokens of leases that expired before their holder returned them. An increase means that clients crash or lose their connection.")
 	report("buckets_dropped_total", float64(st.Dropped), "Buckets deleted because they were full again.")
 	for reason := fsm.ResetNone + 1; reason < fsm.ResetReasons; reason++ {
 		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Resets[reason]), shard, reason.String())

@@ -78,7 +78,7 @@ func (gs *groups) warnings() (list []string) {
 		}
 		stats := s.buckets.Stats()
 		// If a caller has reached its quota, all callers together use at least half of the memory.
-		if stats.RecordBytes > fsm.MaxRecordBytes/2-largeRecord {
+		if stats.QuotaBytes > fsm.MaxQuotaBytes/2-largeRecord {
 			list = append(list, fmt.Sprintf("shard %d rejects new sessions, reservations and request ids of a caller that has too many; see \"Greedy callers\" in docs/production.md", s.ID))
 		}
 		if stats.Overflow > 0 {

@@ -31,7 +31,7 @@ func (s *shard) correctTimeOfDay() {
 			clocks = append(clocks, now+peer.ClockAhead)
 		}
 	}
-	offset, stamp := s.buckets.Stats().DayOffset, s.Time.Now()
+	offset, stamp := s.buckets.Stats().WallOffset, s.Time.Now()
 	if offset == 0 { // never set, so any clock is better than none
 		members = len(clocks)
 	}

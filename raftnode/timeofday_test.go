@@ -28,7 +28,7 @@ func TestALeaderWithAWrongClockDoesNotChangeTheTimeOfDay(t *testing.T) {
 		for _, n := range c.nodes {
 			testutil.Eventually(t, "the shard has the time of the majority", func() bool {
 				s := n.groups().shard(1).buckets.Stats()
-				off := time.Duration(int64(s.Stamp) + s.DayOffset - time.Now().UnixNano())
+				off := time.Duration(int64(s.Stamp) + s.WallOffset - time.Now().UnixNano())
 				return off.Abs() < time.Hour
 			})
 		}

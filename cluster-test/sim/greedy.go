@@ -14,7 +14,7 @@ import (
 // callers can use up their share, and ten times what another caller needs.
 const recordBytes = 1 << 20
 
-func init() { fsm.MaxRecordBytes = recordBytes }
+func init() { fsm.MaxQuotaBytes = recordBytes }
 
 // runGreedy takes as much as the store allows, until ctx ends. Each session, reservation, request id
 // and key is new, and as large as possible.

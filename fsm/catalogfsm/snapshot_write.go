@@ -69,9 +69,9 @@ func (m *Machine) Capture() *Capture {
 	return &Capture{m.view.Load(), m.stamp, m.index, m.broken}
 }
 
-// ForArchive removes tokens and unfinished restores, which an archive must not contain. Call it before
+// ForBackup removes tokens and unfinished restores, which a backup must not contain. Call it before
 // [Capture.WriteTo]. It returns c.
-func (c *Capture) ForArchive() *Capture {
+func (c *Capture) ForBackup() *Capture {
 	v := *c.view
 	v.tokens, v.restoring = nil, pendingRestore{}
 	c.view = &v

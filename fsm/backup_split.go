@@ -7,9 +7,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// ForArchive removes what an archive must not contain: request ids, sessions, settled holds and
+// ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
 // unfinished restores. Call it before [Capture.WriteTo]. It returns c.
-func (c *Capture) ForArchive() *Capture {
+func (c *Capture) ForBackup() *Capture {
 	c.dedupChunks, c.sessions, c.settled, c.state.backup = nil, nil, nil, backupRestore{}
 	return c
 }

@@ -181,7 +181,7 @@ func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 
 func TestCountKeysIgnoresWarningBuckets(t *testing.T) {
 	r := newRig(t)
-	r.applyOp(0, limitSet(api.LimitInfo{Name: "a", Rate: 10, Per: day, Burst: 10, WarnAt: 50}), take("k", 9))
+	r.applyOp(0, setOf(api.LimitInfo{Name: "a", Rate: 10, Per: day, Burst: 10, WarnAt: 50}), take("k", 9))
 	if got := r.m.Stats().Buckets; got != 2 {
 		t.Fatalf("got %d buckets, want one for the key and one for its warning", got)
 	}
