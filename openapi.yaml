@@ -1689,7 +1689,7 @@ components:
       required: [denials, unrecorded, missing]
       properties:
         denials: {type: array, items: {$ref: "#/components/schemas/DenialRecord"}}
-        unrecorded: {type: integer, description: "denials that were only counted because there were too many"}
+        unrecorded: {type: integer, description: "denials that were only counted, because there were too many or a write failed"}
         deleted_before: {type: string, format: date-time, description: "set if older records were deleted"}
         missing: {type: array, items: {type: string}, description: "nodes that did not respond or don't keep records"}
     DenialRecord:

@@ -19,7 +19,7 @@ const (
 	fileBytes = 256 << 10
 
 	// These bound the work between two flushes. Any further denials are only counted.
-	// Small batches are exempt from maxOps, because their requests cost far more than a record.
+	// Small batches ignore maxOps: recording them is cheap compared with serving them.
 	maxRecords = 2_000 // per policy
 	maxOps     = 50_000
 	smallBatch = 16
@@ -63,19 +63,19 @@ func (ds *Denials) Add(now time.Time, ops int, count uint64, denials iter.Seq[*a
 	ds.ops += ops
 	if ops <= smallBatch || ds.ops <= maxOps {
 		for d := range denials {
-			if ds.addPending(now, d, 1) {
+			if ds.addPending(d, 1, now, now) {
 				count--
 			}
 		}
 	}
 	if count > 0 { // these were not recorded
-		ds.addPending(now, &api.Denial{}, count)
+		ds.addPending(&api.Denial{}, count, now, now)
 	}
 }
 
 // addPending adds count denials to the pending record for d's subject. It returns false if that needs a new
 // record and d's policy has used up its share.
-func (ds *Denials) addPending(now time.Time, d *api.Denial, count uint64) bool {
+func (ds *Denials) addPending(d *api.Denial, count uint64, first, last time.Time) bool {
 	r := ds.pending[subjectOf(d)]
 	if r == nil {
 		policy := api.Hash(d.Policy)
@@ -84,11 +84,16 @@ func (ds *Denials) addPending(now time.Time, d *api.Denial, count uint64) bool {
 		}
 		ds.shares.Add(policy, 1)
 		r = new(*d)
-		r.First = now
+		r.First = first
 		r.Policy, r.Key, r.LimitName = strings.Clone(d.Policy), strings.Clone(d.Key), strings.Clone(d.LimitName)
 		ds.pending[subjectOf(r)] = r
 	}
-	r.Last = now
+	if first.Before(r.First) {
+		r.First = first
+	}
+	if last.After(r.Last) {
+		r.Last = last
+	}
 	r.Count += count
 	return true
 }

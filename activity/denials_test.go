@@ -25,18 +25,41 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// wantCounts checks the counts of the records that a search finds.
+func wantCounts(t *testing.T, ds *Denials, q api.DenialQuery, want ...uint64) {
+	t.Helper()
+	list, err := ds.Search(t.Context(), q, anyPolicy)
+	must(t, err)
+	var got []uint64
+	for _, d := range list.Denials {
+		got = append(got, d.Count)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got the counts %v, want %v", got, want)
+	}
+}
+
 func TestRepeatedDenialsAreOneRecordEvenAfterACrash(t *testing.T) {
-	const key = `a<"b`
 	ds := NewDenials(t.TempDir(), 1<<20)
-	for _, second := range []time.Duration{0, 30, 60, 600} {
-		ds.deny(second*time.Second, key)
-		ds.deny(second*time.Second, key+"2")
+	for _, second := range []time.Duration{0, 30, 60} {
+		ds.deny(second*time.Second, "k")
 		must(t, ds.flush())
 		// Crash in the middle of a line, and restart.
 		text, err := os.ReadFile(ds.path(file{}))
 		must(t, err)
 		must(t, os.WriteFile(ds.path(file{}), append(text, `{"first":"20`...), 0o600))
 		ds = NewDenials(ds.dir, ds.maxBytes)
+	}
+	wantCounts(t, ds, api.DenialQuery{Limit: 9}, 3)
+}
+
+func TestSearchFiltersStoredAndPendingRecords(t *testing.T) {
+	const key = `a<"b`
+	ds := NewDenials(t.TempDir(), 1<<20)
+	for _, second := range []time.Duration{0, 30, 60, 600} {
+		ds.deny(second*time.Second, key)
+		ds.deny(second*time.Second, key+"2")
+		must(t, ds.flush())
 	}
 	ds.deny(601*time.Second, key)
 	for _, tt := range []struct {
@@ -49,14 +72,30 @@ func TestRepeatedDenialsAreOneRecordEvenAfterACrash(t *testing.T) {
 		{"until", api.DenialQuery{Key: key, Limit: 9, Until: noon.Add(5 * time.Minute)}, []uint64{3}},
 		{"the newest three", api.DenialQuery{Limit: 3}, []uint64{2, 1, 3}},
 	} {
-		list, err := ds.Search(t.Context(), tt.query, anyPolicy)
-		must(t, err)
-		var counts []uint64
-		for _, d := range list.Denials {
-			counts = append(counts, d.Count)
-		}
-		if !slices.Equal(counts, tt.want) {
-			t.Errorf("%s: got the counts %v, want %v", tt.name, counts, tt.want)
+		t.Run(tt.name, func(t *testing.T) { wantCounts(t, ds, tt.query, tt.want...) })
+	}
+}
+
+func TestSearchFailsIfAFileIsUnreadable(t *testing.T) {
+	ds := NewDenials(t.TempDir(), 1<<20)
+	must(t, os.Mkdir(ds.path(file{}), 0o700))
+	if list, err := ds.Search(t.Context(), api.DenialQuery{Limit: 9}, anyPolicy); err == nil {
+		t.Errorf("got %+v, want an error", list)
+	}
+}
+
+func TestDenialsLostInAFailedWriteCountAsUnrecorded(t *testing.T) {
+	ds := NewDenials(t.TempDir(), 1<<20)
+	must(t, os.Mkdir(ds.path(file{}), 0o700))
+	ds.deny(0, "a")
+	ds.deny(time.Minute, "b")
+	if ds.flush() == nil {
+		t.Fatal("writing to a directory succeeded")
+	}
+	must(t, os.Remove(ds.path(file{})))
+	for _, q := range []api.DenialQuery{{Until: noon}, {Since: noon.Add(time.Minute)}} {
+		if list, err := ds.Search(t.Context(), q, anyPolicy); err != nil || list.Unrecorded != 2 {
+			t.Errorf("%+v: got %+v, %v; want 2 unrecorded denials", q, list, err)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func (ds *Denials) listFiles() (files []file) {
 	return files
 }
 
-// flush deletes old files to make room, then appends the pending records to the newest file.
+// flush moves the pending records to a file. If that fails, they count as unrecorded.
 func (ds *Denials) flush() error {
 	ds.flushMu.Lock()
 	defer ds.flushMu.Unlock()
@@ -44,6 +44,19 @@ func (ds *Denials) flush() error {
 	records := ds.pending
 	ds.pending, ds.shares, ds.ops = map[subject]*api.Denial{}, fair.Share{Total: ds.shares.Total}, 0
 	ds.mu.Unlock()
+	err := ds.write(records)
+	if err != nil {
+		ds.mu.Lock()
+		defer ds.mu.Unlock()
+		for _, r := range records {
+			ds.addPending(&api.Denial{}, r.Count, r.First, r.Last)
+		}
+	}
+	return err
+}
+
+// write deletes old files to make room, then appends records to the newest file.
+func (ds *Denials) write(records map[subject]*api.Denial) error {
 	if len(records) == 0 {
 		return nil
 	}

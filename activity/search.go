@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"iter"
 	"os"
 	"slices"
@@ -40,7 +41,10 @@ func (ds *Denials) Search(ctx context.Context, q api.DenialQuery, match func(pol
 		if len(out.Denials) > q.Limit || ctx.Err() != nil {
 			break
 		}
-		text, _ := os.ReadFile(ds.path(f)) // it may just have been deleted
+		text, err := os.ReadFile(ds.path(f))
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // it may just have been deleted
+			return api.DenialList{}, err
+		}
 		text = text[:min(int64(len(text)), f.size)]
 		oldest := scan(text, q, consider)
 		if !oldest.IsZero() && oldest.Before(q.Since) {

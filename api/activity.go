@@ -15,8 +15,8 @@ type DenialQuery struct {
 // DenialList is the response to GET /v1/denials.
 type DenialList struct {
 	Denials []Denial `json:"denials"` // newest first
-	// Unrecorded counts the denials in the time range that were dropped during a flood. Some of them
-	// may match the query.
+	// Unrecorded counts the denials in the time range that were dropped by a flood or a failed write.
+	// Some of them may match the query.
 	Unrecorded uint64 `json:"unrecorded"`
 	// DeletedBefore is set if a node has deleted records that the query asks for.
 	DeletedBefore time.Time `json:"deleted_before,omitzero"`
