@@ -38,10 +38,11 @@ type condition struct {
 
 // addTo adds the condition to a command.
 func (c condition) addTo(cmd *catalogfsm.Command) error {
-	if c.isNew && (cmd.PutPolicy == nil || cmd.PutPolicy.RevertedTo > 0) {
-		return api.NewProblem(api.InvalidRequest, "If-None-Match does not work for this change; use If-Match")
-	}
 	switch {
+	case cmd.SetEnforcement != nil && c != (condition{}):
+		return api.NewProblem(api.InvalidRequest, "If-Match and If-None-Match only work for policies; remove the header")
+	case c.isNew && (cmd.PutPolicy == nil || cmd.PutPolicy.RevertedTo > 0):
+		return api.NewProblem(api.InvalidRequest, "If-None-Match does not work for this change; use If-Match")
 	case cmd.PutPolicy != nil:
 		p := cmd.PutPolicy
 		p.IfMatch, p.NoneMatch = c.revision, c.isNew

@@ -6,20 +6,46 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
+const enforcementPath = "/v1/cluster/enforcement"
+
 func TestClusterEnforcementAppliesToTakes(t *testing.T) {
 	node := newTestNode(t)
-	wantJSON(t, node.do("GET", "/v1/cluster/enforcement", "").body, `{"enforcement":"enforce"}`)
-	put := func(body, query string, headers ...string) response {
-		return node.do("PUT", "/v1/cluster/enforcement"+query, body, append(headers, jsonType)...)
-	}
-	wantJSON(t, put(`{"enforcement":"shadow"}`, "?reason=a+trial", "X-Rlstore-Author: ann").body, `{"enforcement":"shadow","author":"ann","reason":"a trial","at":"2026-01-02T03:04:05Z","revision":4}`)
-	wantJSON(t, node.do("GET", "/v1/cluster/enforcement", "").body, `{"enforcement":"shadow","author":"ann","reason":"a trial","at":"2026-01-02T03:04:05Z","revision":4}`)
+	node.do("PUT", enforcementPath, `{"enforcement":"shadow"}`, jsonType)
 	node.post("/v1/take", `{"policy":"slow","key":"k","cost":2}`)
 	wantResponse(t, node.post("/v1/take", `{"policy":"slow","key":"k"}`), 200, `"shadowed":true`)
-	wantProblem(t, put(`{}`, ""), api.InvalidRequest, "required")
-	wantProblem(t, put(`{"enforcement":"on"}`, ""), api.InvalidRequest, "enforce, shadow, off")
-	wantProblem(t, put(`{"enforcement":1}`, ""), api.InvalidRequest, "string")
-	wantProblem(t, put(`{"enforcement":"off","reason":"x"}`, ""), api.InvalidRequest, "reason")
+}
+
+func TestEnforcementSaysWhoSetItAndWhy(t *testing.T) {
+	node := newTestNode(t)
+	wantJSON(t, node.do("GET", enforcementPath, "").body, `{"enforcement":"enforce"}`)
+	const want = `{"enforcement":"shadow","author":"ann","reason":"a trial","at":"2026-01-02T03:04:05Z","revision":4}`
+	put := node.do("PUT", enforcementPath+"?reason=a+trial", `{"enforcement":"shadow"}`, jsonType, "X-Rlstore-Author: ann")
+	wantJSON(t, put.body, want)
+	wantJSON(t, node.do("GET", enforcementPath, "").body, want)
+}
+
+func TestInvalidEnforcementIsRejected(t *testing.T) {
+	node := newTestNode(t)
+	for body, detail := range map[string]string{
+		`{}`:                                 "required",
+		`{"enforcement":"on"}`:               "enforce, shadow, off",
+		`{"enforcement":1}`:                  "string",
+		`{"enforcement":"off","reason":"x"}`: "reason",
+	} {
+		wantProblem(t, node.do("PUT", enforcementPath, body, jsonType), api.InvalidRequest, detail)
+	}
+}
+
+func TestEnforcementRejectsConditionsInsteadOfIgnoringThem(t *testing.T) {
+	node := newTestNode(t)
+	for _, header := range []string{`If-Match: "1"`, "If-None-Match: *"} {
+		got := node.do("PUT", enforcementPath, `{"enforcement":"off"}`, jsonType, header)
+		wantProblem(t, got, api.InvalidRequest, "only work for policies")
+	}
+}
+
+func TestEnforcementIsNotForwardedIfTheCallerForbidsIt(t *testing.T) {
+	node := newTestNode(t)
 	node.set(func() { node.leader.Local = false })
-	wantProblem(t, put(`{"enforcement":"off"}`, "", neverForward), api.NotLeader, "")
+	wantProblem(t, node.do("PUT", enforcementPath, `{"enforcement":"off"}`, jsonType, neverForward), api.NotLeader, "")
 }
