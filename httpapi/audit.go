@@ -16,13 +16,14 @@ import (
 
 // change describes a request for the audit log.
 type change struct {
-	Policy      string `json:"policy,omitempty"`
-	Override    string `json:"override,omitempty"` // key or pattern
-	Reason      string `json:"reason,omitempty"`   // of a change to a policy, its overrides or the enforcement
-	Token       string `json:"token,omitempty"`    // name
-	Member      string `json:"member,omitempty"`   // node id
-	Enforcement string `json:"enforcement,omitempty"`
-	Auth        string `json:"auth,omitempty"` // enabled or disabled
+	Policy      string  `json:"policy,omitempty"`
+	Override    string  `json:"override,omitempty"` // key or pattern
+	Reason      string  `json:"reason,omitempty"`   // of a change to a policy, its overrides or the enforcement
+	Token       string  `json:"token,omitempty"`    // name
+	Member      string  `json:"member,omitempty"`   // node id
+	Shard       *uint64 `json:"shard,omitempty"`    // whose leadership is transferred
+	Enforcement string  `json:"enforcement,omitempty"`
+	Auth        string  `json:"auth,omitempty"` // enabled or disabled
 
 	BucketMemory string `json:"bucket_memory,omitempty"`
 	Snapshot     string `json:"snapshot,omitempty"` // restored
@@ -56,7 +57,7 @@ func changeOf(cmd *catalogfsm.Command) change {
 	return change{}
 }
 
-// AuditLog records a JSON line for each change to a policy, override, token or member.
+// AuditLog writes one JSON line per administrative change.
 type AuditLog struct {
 	w      io.Writer // gets each line in a single write; nil if the log is disabled
 	logger *slog.Logger
@@ -104,6 +105,16 @@ func (l *AuditLog) Event(e api.Event) {
 	if e.Type == api.EventMember {
 		l.write(auditLine{Time: e.At, Action: "member-" + e.Change, change: change{Member: e.Node}, Result: "done"})
 	}
+}
+
+// beginChange reauthorizes the caller, and marks the request for the audit log. Call it before a change that
+// doesn't go through changeCatalog.
+func (s *service) beginChange(r *http.Request, what change) error {
+	err := s.reauthorize(r)
+	if err == nil {
+		callerOf(r.Context()).change = what
+	}
+	return err
 }
 
 // audit writes a line about a request that changes something. err is the result of the request.

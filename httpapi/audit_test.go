@@ -11,9 +11,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
+func newAuditedNode(t *testing.T) (*testNode, *bytes.Buffer) {
+	log := new(bytes.Buffer)
+	return newAuthNode(t, func(c *Config) { c.Audit = NewAuditLog(log, c.Registerer, c.Logger) }), log
+}
+
 func TestTheAuditLogHasEveryChange(t *testing.T) {
-	var log bytes.Buffer
-	node := newAuthNode(t, func(c *Config) { c.Audit = NewAuditLog(&log, c.Registerer, c.Logger) })
+	node, log := newAuditedNode(t)
 	ann := node.createToken("ann", api.RoleAdmin)
 	limits := `"limits":[{"rate":1,"per":"1s"}]`
 	for _, tc := range []struct{ method, path, body, want string }{
@@ -32,29 +36,48 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 		{"PUT", "/v1/auth", `{"enabled":true}`, `"action":"auth-put","auth":"enabled","result":"done"`},
 		{"POST", "/v1/cluster/members", `{"id":"n9","raft":"h:1","http":"http://h:2"}`, `"action":"member-add","member":"n9","result":`},
 		{"DELETE", "/v1/cluster/members/n9", "", `"action":"member-remove","member":"n9","result":`},
+		{"POST", "/v1/cluster/members/n9/replace", "", `"action":"member-replace","member":"n9","result":`},
+		{"POST", "/v1/cluster/finalize-upgrade", "", `"action":"finalize-upgrade","upgrade":"finalized","result":"done"`},
+		{"POST", "/v1/cluster/shards/0/transfer", `{"to":"n2"}`, `"action":"leader-transfer","member":"n2","shard":0,"result":"done"`},
+		{"POST", "/v1/node/drain", "", `"action":"node-drain","member":"n1","result":"done"`},
 	} {
-		log.Reset()
+		start := log.Len()
 		media := api.MediaJSON
 		if tc.path == "/v1/snapshot" {
 			media = api.MediaSnapshot
 		}
 		got := node.do(tc.method, tc.path, tc.body, ann, "Content-Type: "+media)
-		line := log.String()
+		line := log.String()[start:]
 		if !strings.HasPrefix(line, `{"time":"2026-01-02T03:04:05Z","by":"ann","address":"127.0.0.1",`+tc.want) ||
 			!strings.HasSuffix(line, `"request_id":"`+got.Header.Get("X-Request-Id")+"\"}\n") || strings.Count(line, "\n") != 1 {
 			t.Errorf("%s %s: %s, and the log has %s; want %s", tc.method, tc.path, got.Status, line, tc.want)
 		}
 	}
-	log.Reset()
-	node.post("/v1/take", `{"policy":"api","key":"k"}`, ann)
-	node.do("GET", "/v1/policies", "", ann)
-	if log.Len() > 0 {
-		t.Errorf("nothing has changed, but the log has %s", &log)
+	for _, r := range api.Routes {
+		privileged := r.Role == api.RoleWrite || r.Role == api.RoleAdmin
+		exempt := r.Method == "GET" || r.Name == "reset" // operations on buckets are not audited
+		if privileged && !exempt && !strings.Contains(log.String(), `"action":"`+r.Name+`"`) {
+			t.Errorf("the log has no line for the route %s", r.Name)
+		}
 	}
+}
+
+func TestTakesReadsAndMalformedRequestsAreNotAudited(t *testing.T) {
+	node, log := newAuditedNode(t)
+	node.post("/v1/cluster/finalize-upgrade", "{", rootAuth)
+	node.post("/v1/take", `{"policy":"api","key":"k"}`, rootAuth)
+	node.do("GET", "/v1/policies", "", rootAuth)
+	if log.Len() > 0 {
+		t.Errorf("nothing has changed, but the log has %s", log)
+	}
+}
+
+func TestTheAuditLogSaysIfAnOutcomeIsUnknown(t *testing.T) {
+	node, log := newAuditedNode(t)
 	node.set(func() { node.changeErr = api.NewProblem(api.OutcomeUnknown, "not confirmed") })
-	node.do("DELETE", "/v1/policies/api", "", ann)
+	node.do("DELETE", "/v1/policies/api", "", rootAuth)
 	if !strings.Contains(log.String(), `"result":"unknown","error":"not confirmed"`) {
-		t.Errorf("after an unknown outcome, the log has %s, want the result unknown", &log)
+		t.Errorf("after an unknown outcome, the log has %s, want the result unknown", log)
 	}
 }
 

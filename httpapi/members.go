@@ -35,7 +35,7 @@ func (s *service) transferLeader(w http.ResponseWriter, r *http.Request) error {
 			return api.NewProblem(api.InvalidRequest, "to is empty; set a node id or remove the field")
 		}
 	}
-	if err := s.reauthorize(r); err != nil {
+	if err := s.beginChange(r, change{Member: to, Shard: new(shard)}); err != nil {
 		return err
 	}
 	leader, err := s.Members.Transfer(r.Context(), uint32(shard), to, noForward)
@@ -63,10 +63,9 @@ func (s *service) addMember(w http.ResponseWriter, r *http.Request) error {
 	if err := m.Check(); err != nil {
 		return err
 	}
-	if err := s.reauthorize(r); err != nil {
+	if err := s.beginChange(r, change{Member: m.ID}); err != nil {
 		return err
 	}
-	callerOf(r.Context()).change = change{Member: m.ID}
 	if err := s.Members.AddMember(r.Context(), m.ID, m.Raft, m.HTTP); err != nil {
 		return err
 	}
@@ -86,10 +85,9 @@ func (s *service) changeMember(w http.ResponseWriter, r *http.Request, apply fun
 	if err := api.CheckNodeID(id); err != nil {
 		return err
 	}
-	if err := s.reauthorize(r); err != nil {
+	if err := s.beginChange(r, change{Member: id}); err != nil {
 		return err
 	}
-	callerOf(r.Context()).change = change{Member: id}
 	if err := apply(r.Context(), id); err != nil {
 		return err
 	}
@@ -97,20 +95,19 @@ func (s *service) changeMember(w http.ResponseWriter, r *http.Request, apply fun
 }
 
 func (s *service) finalizeUpgrade(w http.ResponseWriter, r *http.Request) error {
-	callerOf(r.Context()).change = change{Upgrade: "finalized"}
-	return s.changeCluster(w, r, s.Members.FinalizeUpgrade)
+	return s.changeCluster(w, r, change{Upgrade: "finalized"}, s.Members.FinalizeUpgrade)
 }
 
 func (s *service) drainNode(w http.ResponseWriter, r *http.Request) error {
-	return s.changeCluster(w, r, s.Members.StandDown)
+	return s.changeCluster(w, r, change{Member: s.Cluster().NodeID}, s.Members.StandDown)
 }
 
 // changeCluster serves a change without parameters.
-func (s *service) changeCluster(w http.ResponseWriter, r *http.Request, apply func(context.Context) error) error {
+func (s *service) changeCluster(w http.ResponseWriter, r *http.Request, what change, apply func(context.Context) error) error {
 	if err := readOptionalJSON(r, &emptyRequest{}); err != nil {
 		return err
 	}
-	if err := s.reauthorize(r); err != nil {
+	if err := s.beginChange(r, what); err != nil {
 		return err
 	}
 	if err := apply(r.Context()); err != nil {

@@ -61,14 +61,13 @@ func (s *service) restoreSnapshot(w http.ResponseWriter, r *http.Request) error 
 	if _, err := mediaType(r, api.MediaSnapshot); err != nil {
 		return err
 	}
-	if err := s.reauthorize(r); err != nil {
+	if err := s.beginChange(r, change{Snapshot: "restored"}); err != nil {
 		return err
 	}
 	rc := http.NewResponseController(w)
 	rc.SetWriteDeadline(time.Time{})
-	c := callerOf(r.Context())
-	c.change = change{Snapshot: "restored"}
-	restored, err := s.Snapshots.RestoreSnapshot(r.Context(), stallReader{r.Body, rc}, &c.credential, catalogfsm.FinishRestore{Replace: force, Note: note})
+	by, finish := &callerOf(r.Context()).credential, catalogfsm.FinishRestore{Replace: force, Note: note}
+	restored, err := s.Snapshots.RestoreSnapshot(r.Context(), stallReader{r.Body, rc}, by, finish)
 	if err != nil {
 		return err
 	}
