@@ -12,7 +12,7 @@ import (
 
 func (s *service) takeBatch(w http.ResponseWriter, r *http.Request) error {
 	var req batchRequest
-	binary, opts, err := readAndAwaitTurn(r, &req)
+	binary, err := readAndAdmit(r, &req)
 	if err != nil {
 		return err
 	}
@@ -22,9 +22,9 @@ func (s *service) takeBatch(w http.ResponseWriter, r *http.Request) error {
 				return err
 			}
 		}
-		return s.serveBinary(w, r, binary, opts, anyKind)
+		return s.serveBinary(w, r, binary, anyKind)
 	}
-	res, err := s.runJSONBatch(r.Context(), &req, opts)
+	res, err := s.runJSONBatch(r.Context(), &req)
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (s *service) takeBatch(w http.ResponseWriter, r *http.Request) error {
 }
 
 // runJSONBatch runs a JSON batch. The problems in its results are not shared, so they can be modified.
-func (s *service) runJSONBatch(ctx context.Context, req *batchRequest, o limiter.Options) (*api.BatchResponse, error) {
+func (s *service) runJSONBatch(ctx context.Context, req *batchRequest) (*api.BatchResponse, error) {
 	n := len(req.Requests)
 	if n == 0 || n > api.MaxBatch {
 		return nil, api.NewProblem(api.InvalidRequest, "the batch has %d requests; it must have 1 to %d", n, api.MaxBatch)
@@ -57,8 +57,7 @@ func (s *service) runJSONBatch(ctx context.Context, req *batchRequest, o limiter
 	if b.N == 0 {
 		return out, nil
 	}
-	o.ErrorsAsResults = true
-	reply, err := s.runBatch(ctx, &b.Batch, o)
+	reply, err := s.runBatch(ctx, &b.Batch, limiter.Options{ErrorsAsResults: true})
 	if err != nil {
 		return nil, err
 	}
@@ -93,14 +92,14 @@ func (s *service) runJSONBatch(ctx context.Context, req *batchRequest, o limiter
 const anyKind api.Kind = 0xff
 
 // serveBinary runs a binary batch and sends a binary reply.
-func (s *service) serveBinary(w http.ResponseWriter, r *http.Request, b *api.Batch, o limiter.Options, kind api.Kind) error {
+func (s *service) serveBinary(w http.ResponseWriter, r *http.Request, b *api.Batch, kind api.Kind) error {
 	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(s.Node.Catalog().SlotMapVersion(), 10))
 	if kind != anyKind {
 		if err := checkKind(b, kind); err != nil {
 			return err
 		}
 	}
-	reply, err := s.runBatch(r.Context(), b, o)
+	reply, err := s.runBatch(r.Context(), b, limiter.Options{})
 	if err != nil {
 		return s.Limiter.AddPolicies(b, err)
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/limiter"
 )
 
 // mediaType returns the request's content type, which must be one of allowed.
@@ -114,35 +113,30 @@ func readDocument(r *http.Request) ([]byte, error) {
 	return readBody(r)
 }
 
-// readAndAwaitTurn reads a request's options and body, and waits for the caller's turn before decoding it. A
-// JSON body is decoded into v; a binary one is returned as a batch.
-func readAndAwaitTurn(r *http.Request, v any) (binary *api.Batch, o limiter.Options, err error) {
-	if o.NoForward, err = forwardingDisabled(r); err != nil {
-		return nil, o, err
-	}
+// readAndAdmit reads a request's body, and waits for the caller's turn before decoding it. A JSON body is
+// decoded into v; a binary one is returned as a batch.
+func readAndAdmit(r *http.Request, v any) (binary *api.Batch, err error) {
 	media, err := mediaType(r, api.MediaJSON, api.MediaBatch)
 	if err != nil {
-		return nil, o, err
+		return nil, err
 	}
 	body, err := readBody(r)
 	if err != nil {
-		return nil, o, err
+		return nil, err
 	}
-	if err := callerOf(r.Context()).awaitTurn(r.Context()); err != nil {
-		return nil, o, err
+	if err := callerOf(r.Context()).admit(r); err != nil {
+		return nil, err
 	}
 	if media == api.MediaBatch {
-		binary, err = api.DecodeBatch(body)
-		return binary, o, err
+		return api.DecodeBatch(body)
 	}
-	return nil, o, decodeJSON(body, v)
+	return nil, decodeJSON(body, v)
 }
 
-// readOptionalBody is like readAndAwaitTurn, but the body is optional.
-func readOptionalBody(r *http.Request, req any) (binary *api.Batch, o limiter.Options, err error) {
+// readOptionalBody is like readAndAdmit, but the body is optional.
+func readOptionalBody(r *http.Request, req any) (binary *api.Batch, err error) {
 	if r.ContentLength != 0 {
-		return readAndAwaitTurn(r, req)
+		return readAndAdmit(r, req)
 	}
-	o.NoForward, err = forwardingDisabled(r)
-	return nil, o, err
+	return nil, callerOf(r.Context()).admit(r)
 }

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"net"
+	"net/http"
 	"sync"
 
 	"github.com/rlstore/rlstore/access"
@@ -20,10 +21,11 @@ type caller struct {
 	address      string            // IP address
 	network      string            // see [api.ClientKey]
 	change       change            // for the audit log; empty if the request changes nothing
+	noForward    bool              // see [forwardingDisabled]
 
 	service       *service
 	reservedBytes int    // of service.inFlight
-	endTurn       func() // does nothing before awaitTurn
+	endTurn       func() // does nothing before admit
 }
 
 // id identifies the caller for quotas and /v1/top.
@@ -51,9 +53,12 @@ func (c *caller) reserve(n int) error {
 	return nil
 }
 
-// awaitTurn waits for the caller's turn. Call c.endTurn to end the turn.
-func (c *caller) awaitTurn(ctx context.Context) error {
-	end, err := c.service.turns.begin(ctx, c.id().Hash(), c.reservedBytes)
+// admit prepares a request to run a batch: it sets c.noForward and waits for the caller's turn.
+func (c *caller) admit(r *http.Request) (err error) {
+	if c.noForward, err = forwardingDisabled(r); err != nil {
+		return err
+	}
+	end, err := c.service.turns.begin(r.Context(), c.id().Hash(), c.reservedBytes)
 	if err != nil {
 		c.service.Limiter.Rejected(c.id())
 		return err

@@ -12,28 +12,28 @@ import (
 
 func (s *service) take(w http.ResponseWriter, r *http.Request) error {
 	var req takeRequest
-	return s.serveDecision(w, r, api.Take, &req, func(opts limiter.Options) (*answer, error) {
-		return s.runOne(r.Context(), api.Take, &req, nil, opts)
+	return s.serveDecision(w, r, api.Take, &req, func() (*answer, error) {
+		return s.runOne(r.Context(), api.Take, &req, nil)
 	})
 }
 
 // serveDecision serves operations that can be denied. It decodes a JSON body into req, then calls decide.
 // A binary body may only contain operations of the given kind.
-func (s *service) serveDecision(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, decide func(limiter.Options) (*answer, error)) error {
+func (s *service) serveDecision(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, decide func() (*answer, error)) error {
 	deniedStatus, err := denyStatus(r)
 	if err != nil {
 		return err
 	}
-	binary, opts, err := readAndAwaitTurn(r, req)
+	binary, err := readAndAdmit(r, req)
 	switch {
 	case err != nil:
 		return err
 	case binary != nil && deniedStatus != http.StatusOK:
 		return api.NewProblem(api.InvalidRequest, "deny_status does not work with binary batches")
 	case binary != nil:
-		return s.serveBinary(w, r, binary, opts, kind)
+		return s.serveBinary(w, r, binary, kind)
 	}
-	a, err := decide(opts)
+	a, err := decide()
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (s *service) peek(w http.ResponseWriter, r *http.Request) error {
 // stalePeek answers from this node's own replica.
 func (s *service) stalePeek(w http.ResponseWriter, r *http.Request) error {
 	var req takeRequest
-	binary, _, err := readAndAwaitTurn(r, bucketFields(&req))
+	binary, err := readAndAdmit(r, bucketFields(&req))
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func refundResponse(a *answer) any {
 func (s *service) operation(kind api.Kind, fields func(*takeRequest) any, response func(*answer) any) serveFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		var req takeRequest
-		binary, opts, err := readAndAwaitTurn(r, fields(&req))
+		binary, err := readAndAdmit(r, fields(&req))
 		if err != nil {
 			return err
 		}
@@ -106,9 +106,9 @@ func (s *service) operation(kind api.Kind, fields func(*takeRequest) any, respon
 			}
 		}
 		if binary != nil {
-			return s.serveBinary(w, r, binary, opts, kind)
+			return s.serveBinary(w, r, binary, kind)
 		}
-		a, err := s.runOne(r.Context(), kind, &req, nil, opts)
+		a, err := s.runOne(r.Context(), kind, &req, nil)
 		if err != nil {
 			return err
 		}
@@ -116,13 +116,13 @@ func (s *service) operation(kind api.Kind, fields func(*takeRequest) any, respon
 	}
 }
 
-// runOne runs a single operation. h is its hold, if it creates one.
-func (s *service) runOne(ctx context.Context, kind api.Kind, req *takeRequest, hold *api.Hold, o limiter.Options) (*answer, error) {
+// runOne runs a single operation. hold is nil unless the operation creates one.
+func (s *service) runOne(ctx context.Context, kind api.Kind, req *takeRequest, hold *api.Hold) (*answer, error) {
 	b := batchBuilder{allowInline: s.AllowInline, hold: hold}
 	if err := b.add(kind, req); err != nil {
 		return nil, err
 	}
-	reply, err := s.runBatch(ctx, &b.Batch, o)
+	reply, err := s.runBatch(ctx, &b.Batch, limiter.Options{})
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func (s *service) runOne(ctx context.Context, kind api.Kind, req *takeRequest, h
 func (s *service) runBatch(ctx context.Context, b *api.Batch, o limiter.Options) ([]byte, error) {
 	c := callerOf(ctx)
 	c.restrict(b)
-	b.Caller, o.Caller = c.id().Hash(), c.id()
+	b.Caller, o.Caller, o.NoForward = c.id().Hash(), c.id(), c.noForward
 	o.InPieces = b.N > limiter.Piece && s.turns.shared()
 	defer c.endTurn()
 	return s.Limiter.Do(ctx, b, o)

@@ -4,7 +4,6 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/limiter"
 )
 
 type explainRequest struct {
@@ -17,10 +16,6 @@ type explainRequest struct {
 // explain says why a take would be allowed or denied. It peeks at the bucket, and adds what the
 // catalog knows about the key.
 func (s *service) explain(w http.ResponseWriter, r *http.Request) error {
-	noForward, err := forwardingDisabled(r)
-	if err != nil {
-		return err
-	}
 	var req explainRequest
 	if err := readJSON(r, &req); err != nil {
 		return err
@@ -32,8 +27,12 @@ func (s *service) explain(w http.ResponseWriter, r *http.Request) error {
 	if err := api.CheckCost(cost); err != nil {
 		return err
 	}
-	peek := takeRequest{refundRequest: refundRequest{keyRequest: keyRequest{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}, Cost: &cost}}
-	a, err := s.runOne(r.Context(), api.Peek, &peek, nil, limiter.Options{NoForward: noForward})
+	if err := callerOf(r.Context()).admit(r); err != nil {
+		return err
+	}
+	var peek takeRequest
+	peek.Policy, peek.Key, peek.Anonymous, peek.Cost = req.Policy, req.Key, req.Anonymous, &cost
+	a, err := s.runOne(r.Context(), api.Peek, &peek, nil)
 	if err != nil {
 		return err
 	}

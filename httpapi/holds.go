@@ -31,12 +31,12 @@ func (s *service) createHold(kind api.Kind) serveFunc {
 		if kind == api.Acquire {
 			fields = &req.permitRequest
 		}
-		return s.serveDecision(w, r, kind, fields, func(opts limiter.Options) (*answer, error) {
+		return s.serveDecision(w, r, kind, fields, func() (*answer, error) {
 			hold, err := req.hold()
 			if err != nil {
 				return nil, err
 			}
-			return s.runOne(r.Context(), kind, &takeRequest{refundRequest: req.refundRequest}, hold, opts)
+			return s.runOne(r.Context(), kind, &takeRequest{refundRequest: req.refundRequest}, hold)
 		})
 	}
 }
@@ -131,7 +131,7 @@ func (s *service) serveHoldOp(w http.ResponseWriter, r *http.Request, kind api.K
 	if err != nil {
 		return err
 	}
-	binary, opts, err := readOptionalBody(r, req)
+	binary, err := readOptionalBody(r, req)
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (s *service) serveHoldOp(w http.ResponseWriter, r *http.Request, kind api.K
 		if err := checkHoldID(binary, id); err != nil {
 			return err
 		}
-		return s.serveBinary(w, r, binary, opts, kind)
+		return s.serveBinary(w, r, binary, kind)
 	}
 	op := api.Op{Kind: kind, Hold: &api.Hold{ID: id}}
 	if fill != nil {
@@ -152,7 +152,7 @@ func (s *service) serveHoldOp(w http.ResponseWriter, r *http.Request, kind api.K
 	}
 	var b api.Batch
 	b.Add(op)
-	reply, err := s.runBatch(r.Context(), &b, opts)
+	reply, err := s.runBatch(r.Context(), &b, limiter.Options{})
 	if err != nil {
 		return err
 	}
