@@ -98,6 +98,9 @@ type Result struct {
 	Detail    string       // only for StatusError
 }
 
+// Problem returns the error of a result with [StatusError].
+func (r *Result) Problem() *Problem { return NewProblem(r.Code, "%s", r.Detail) }
+
 // Allowed reports whether a take or hold was granted. For a peek, it reports whether a take would be.
 func (r *Result) Allowed(set *SetInfo) bool {
 	if r.Status == StatusState {

@@ -43,7 +43,8 @@ func saveOverride(v *visit, policy, key string) error {
 		return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", policy)
 	}
 	if _, pattern := api.CutPattern(key); pattern {
-		return api.NewProblem(api.InvalidRequest, "an override for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
+		return api.NewProblem(api.InvalidRequest,
+			"an override for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
 	}
 	o := api.Override{Key: key, Reason: v.FormValue("reason")}
 	if expires := v.FormValue("expires"); expires != "" {

@@ -18,7 +18,7 @@ import (
 //go:embed static templates
 var files embed.FS
 
-// API is what the dashboard needs from httpapi.Handler.
+// API is what the dashboard needs from httpapi.Service.
 type API interface {
 	http.Handler
 	AuthorizeRead(*http.Request) (*api.Token, error)

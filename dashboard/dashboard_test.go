@@ -12,15 +12,27 @@ import (
 
 var pages = []string{"/ui/", "/ui/policies/shop/api", "/ui/denials", "/ui/cluster", "/ui/key?key=user:42"}
 
-func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
-	f := newFixture(t, 3, server.Config{})
-	b := newBrowser(t)
+// browseAsWriter opens the overview in a new browser, and logs in with a token named "write".
+func (f *fixture) browseAsWriter() *browser {
+	b := newBrowser(f.t)
 	b.open(f.nodes[0].HTTPURL())
 	b.await("document.activeElement.name == 'token'")
 	b.press(f.token(api.RoleWrite) + enter)
 	b.awaitText("The cluster is healthy")
 	b.await("document.querySelector('.chart canvas')")
+	return b
+}
 
+func wantEmptyConsole(t *testing.T, b *browser) {
+	t.Helper()
+	if log := fmt.Sprint(b.do("/se/log", object{"type": "browser"})); log != "[]" {
+		t.Errorf("the browser has logged %s", log)
+	}
+}
+
+func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
+	f := newFixture(t, 3, server.Config{})
+	b := f.browseAsWriter()
 	b.press("/user:42" + enter)
 	b.awaitText("would be denied, because the limit daily is used up")
 	b.tabTo(".override summary")
@@ -42,19 +54,43 @@ func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
 		b.open(n.HTTPURL() + "/ui/denials?key=user:42")
 		b.awaitText("daily had 0 of 3 left\t2")
 	}
-	// Every page fits a phone.
+	wantEmptyConsole(t, b)
+}
+
+func TestEveryPageFitsAPhone(t *testing.T) {
+	f := newFixture(t, 3, server.Config{})
+	_, err := f.PutOverride(t.Context(), "shop/api", api.Override{Key: "user:42", Limits: []api.Limit{{Rate: 1, Per: 1e9}}})
+	must(t, err)
+	b := f.browseAsWriter()
 	b.resize(360, 700)
 	for _, page := range pages {
 		b.open(f.nodes[1].HTTPURL() + page)
 		b.await("document.querySelector('section') && document.documentElement.scrollWidth <= 360")
 	}
-	if log := fmt.Sprint(b.do("/se/log", object{"type": "browser"})); log != "[]" {
-		t.Errorf("the browser has logged %s", log)
-	}
+	wantEmptyConsole(t, b)
+}
 
-	b.open(f.nodes[2].HTTPURL() + "/ui/")
+func TestRevokingATokenLogsOutAnOpenPage(t *testing.T) {
+	f := newFixture(t, 1, server.Config{})
+	b := f.browseAsWriter()
 	must(t, f.RevokeToken(t.Context(), "write"))
 	b.awaitText("Access token") // after the next refresh
+}
+
+func TestFormsChangeAKeyWithoutJavaScript(t *testing.T) {
+	f := newFixture(t, 1, server.Config{})
+	cookie := f.login(f.token(api.RoleWrite))
+	const page = "/ui/key?policy=shop/api&key=user:42"
+	for _, step := range []struct{ form, want string }{
+		{"action=refund&cost=2", "2 of 3 left"},
+		{`action=override&rate.daily=10&limits=[{"name":"daily","per":"24h"}]`, "9 of 10 left"},
+		{"action=reset", "10 of 10 left"},
+	} {
+		f.send("POST "+page, step.form, "Cookie", cookie)
+		if _, body := f.send("GET "+page, "", "Cookie", cookie); !strings.Contains(body, step.want) {
+			t.Fatalf("after %s, the page doesn't say %q:\n%s", step.form, step.want, body)
+		}
+	}
 }
 
 func TestVisitorsSeeAndChangeOnlyWhatTheirTokenAllows(t *testing.T) {

@@ -10,52 +10,41 @@ import (
 
 const defaultDenials = 100
 
-func (s *service) traffic(w http.ResponseWriter, r *http.Request) error {
-	policy, err := policyParameter(r)
-	if err != nil {
-		return err
+func (s *Service) traffic(w http.ResponseWriter, r *http.Request) error {
+	q := parseQuery(r)
+	policy := q.policy(r)
+	if q.err != nil {
+		return q.err
 	}
 	return respondOK(w, s.Traffic(r.Context(), policy, callerOf(r.Context()).permissions.Namespaces))
 }
 
-func (s *service) denials(w http.ResponseWriter, r *http.Request) error {
-	var q api.DenialQuery
-	var errs [5]error
-	q.Key, errs[0] = parameter(r, "key")
-	q.Policy, errs[1] = policyParameter(r)
-	q.Since, errs[2] = s.timeParameter(r, "since")
-	q.Until, errs[3] = s.timeParameter(r, "until")
-	q.Limit, errs[4] = countParameter(r, "limit", defaultDenials, api.MaxDenials)
-	if err := cmp.Or(errs[:]...); err != nil {
-		return err
+func (s *Service) denials(w http.ResponseWriter, r *http.Request) error {
+	q := parseQuery(r)
+	filter := api.DenialQuery{
+		Key: q.text("key"), Policy: q.policy(r), Since: q.time("since", s.Now()), Until: q.time("until", s.Now()),
+		Limit: q.count("limit", defaultDenials, api.MaxDenials),
 	}
-	return respondOK(w, s.Denials(r.Context(), q, callerOf(r.Context()).permissions.Namespaces))
+	if q.err != nil {
+		return q.err
+	}
+	return respondOK(w, s.Denials(r.Context(), filter, callerOf(r.Context()).permissions.Namespaces))
 }
 
 const defaultTop = 20 // keys, and as many callers
 
-func (s *service) top(w http.ResponseWriter, r *http.Request) error {
-	by, err := parameter(r, "by")
-	if err != nil {
-		return err
+func (s *Service) top(w http.ResponseWriter, r *http.Request) error {
+	q := parseQuery(r)
+	by := cmp.Or(q.text("by"), api.TopDenied)
+	if by != api.TopDenied && by != api.TopTaken {
+		q.failf("by must be %s or %s, not %.40q", api.TopDenied, api.TopTaken, by)
 	}
-	switch by {
-	case "":
-		by = api.TopDenied
-	case api.TopDenied, api.TopTaken:
-	default:
-		return api.NewProblem(api.InvalidRequest, "by must be %s or %s, not %.40q", api.TopDenied, api.TopTaken, by)
-	}
-	n, err := countParameter(r, "n", defaultTop, api.MaxTop)
-	if err != nil {
-		return err
-	}
-	node, err := parameter(r, "node")
-	if err != nil {
-		return err
-	}
+	n, node := q.count("n", defaultTop, api.MaxTop), q.text("node")
 	if node != "" && node != "local" {
-		return api.NewProblem(api.InvalidRequest, `node must be local, not %.40q; remove it to include all nodes`, node)
+		q.failf("node must be local, not %.40q; remove it to include all nodes", node)
+	}
+	if q.err != nil {
+		return q.err
 	}
 	// Other teams' keys may fill the list, so fetch the maximum before filtering.
 	c, fetch := callerOf(r.Context()), n

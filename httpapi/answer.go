@@ -104,7 +104,7 @@ func singleAnswer(reply []byte, key string) (*answer, error) {
 		return nil, err
 	}
 	if a.res.Status == api.StatusError {
-		return nil, api.NewProblem(a.res.Code, "%s", a.res.Detail)
+		return nil, a.res.Problem()
 	}
 	return a, nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -67,12 +68,10 @@ type AuditLog struct {
 // NewAuditLog returns a log that writes to w, which must be safe for concurrent use. If w is nil, it
 // writes nothing.
 func NewAuditLog(w io.Writer, r prometheus.Registerer, logger *slog.Logger) *AuditLog {
-	l := &AuditLog{w, logger, prometheus.NewCounter(prometheus.CounterOpts{
+	return &AuditLog{w, logger, promauto.With(r).NewCounter(prometheus.CounterOpts{
 		Name: "rlstore_audit_errors_total",
 		Help: "Changes that are missing in the audit log, because writing to it failed. It should be 0.",
 	})}
-	r.MustRegister(l.errors)
-	return l
 }
 
 // auditLine is one line of the log. Only requests have By, Address and RequestID.
@@ -109,7 +108,7 @@ func (l *AuditLog) Event(e api.Event) {
 
 // beginChange reauthorizes the caller, and marks the request for the audit log. Call it before a change that
 // doesn't go through changeCatalog.
-func (s *service) beginChange(r *http.Request, what change) error {
+func (s *Service) beginChange(r *http.Request, what change) error {
 	err := s.reauthorize(r)
 	if err == nil {
 		callerOf(r.Context()).change = what
@@ -118,7 +117,7 @@ func (s *service) beginChange(r *http.Request, what change) error {
 }
 
 // audit writes a line about a request that changes something. err is the result of the request.
-func (s *service) audit(w http.ResponseWriter, r *http.Request, c *caller, err error) {
+func (s *Service) audit(w http.ResponseWriter, r *http.Request, c *caller, err error) {
 	if s.Audit == nil || c.change == (change{}) {
 		return
 	}

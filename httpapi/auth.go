@@ -16,7 +16,7 @@ var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
 
 // authorize identifies a request's sender, and returns an error if they may not use the route. The caller is
 // never nil.
-func (s *service) authorize(r *http.Request, route *api.Route) (*caller, error) {
+func (s *Service) authorize(r *http.Request, route *api.Route) (*caller, error) {
 	c := &caller{service: s, route: route, permissions: rootToken, address: stripPort(r.RemoteAddr), endTurn: func() {}}
 	c.network = api.ClientKey(api.ParseIP(c.address))
 	if s.crossOrigin.Check(r) != nil {
@@ -32,13 +32,15 @@ func (s *service) authorize(r *http.Request, route *api.Route) (*caller, error) 
 		c.permissions = c.token
 		return c, denied
 	case c.token == nil && !trustedHost(r):
-		return c, api.NewProblem(api.Forbidden, "without a valid token, requests from a web page or to a loopback address need an IP address or localhost as their host, not %.100q; this protects the node from web pages in your browser", r.Host)
+		return c, api.NewProblem(api.Forbidden, "without a valid token, requests from a web page or to a loopback address "+
+			"need an IP address or localhost as their host, not %.100q; this protects the node from web pages in your browser", r.Host)
 	}
 	return c, nil
 }
 
-// AuthorizeRead implements [Handler].
-func (s *service) AuthorizeRead(r *http.Request) (*api.Token, error) {
+// AuthorizeRead returns a request's token, or a problem if it lacks the read role. While auth is off, the
+// token is nil.
+func (s *Service) AuthorizeRead(r *http.Request) (*api.Token, error) {
 	c, err := s.authorize(r, &api.Route{Role: api.RoleRead, Tenants: true})
 	if !s.Node.AuthEnabled() {
 		return nil, err
@@ -46,8 +48,9 @@ func (s *service) AuthorizeRead(r *http.Request) (*api.Token, error) {
 	return c.token, err
 }
 
-// AuthorizeToken implements [Handler].
-func (s *service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error) {
+// AuthorizeToken checks that a token from another port has a role. It returns what the caller may do, which
+// is everything while auth is off.
+func (s *Service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error) {
 	if role != api.RoleTake { // a stale catalog may still contain a revoked token
 		if _, err := s.currentCatalog(); err != nil {
 			return nil, api.Caller{}, err
@@ -66,7 +69,7 @@ func (s *service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api
 
 // reauthorize authorizes the caller again, because the token may have been revoked while the body arrived. Call
 // it before a snapshot, and before any change outside the catalog. The catalog checks its own changes.
-func (s *service) reauthorize(r *http.Request) error {
+func (s *Service) reauthorize(r *http.Request) error {
 	if _, err := s.currentCatalog(); err != nil {
 		return err
 	}
@@ -74,11 +77,12 @@ func (s *service) reauthorize(r *http.Request) error {
 	return err
 }
 
-var errInvalidToken = api.NewProblem(api.Unauthorized, "the token is not valid; it may have expired or been revoked, or belong to another cluster")
+var errInvalidToken = api.NewProblem(api.Unauthorized,
+	"the token is not valid; it may have expired or been revoked, or belong to another cluster")
 
 // authenticate sets c.token and c.credential from the request. If the token is missing or insufficient, it
 // returns a short reason for /v1/auth, and the error to send if auth is on.
-func (s *service) authenticate(r *http.Request, c *caller) (rejectReason string, denied error) {
+func (s *Service) authenticate(r *http.Request, c *caller) (rejectReason string, denied error) {
 	h := r.Header["Authorization"]
 	if h == nil {
 		return "no token", s.noToken[c.route.Role]

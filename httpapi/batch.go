@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/tracing"
 )
 
-func (s *service) takeBatch(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) takeBatch(w http.ResponseWriter, r *http.Request) error {
 	var req batchRequest
 	binary, err := readAndAdmit(r, &req)
 	if err != nil {
@@ -38,7 +38,7 @@ func (s *service) takeBatch(w http.ResponseWriter, r *http.Request) error {
 }
 
 // runJSONBatch runs a JSON batch. The problems in its results are not shared, so they can be modified.
-func (s *service) runJSONBatch(ctx context.Context, req *batchRequest) (*api.BatchResponse, error) {
+func (s *Service) runJSONBatch(ctx context.Context, req *batchRequest) (*api.BatchResponse, error) {
 	n := len(req.Requests)
 	if n == 0 || n > api.MaxBatch {
 		return nil, api.NewProblem(api.InvalidRequest, "the batch has %d requests; it must have 1 to %d", n, api.MaxBatch)
@@ -74,7 +74,7 @@ func (s *service) runJSONBatch(ctx context.Context, req *batchRequest) (*api.Bat
 			return nil, err
 		}
 		if a.res.Status == api.StatusError {
-			p := api.AsProblem(withInlineErrors(api.NewProblem(a.res.Code, "%s", a.res.Detail), &req.Requests[i]))
+			p := api.AsProblem(withInlineErrors(a.res.Problem(), &req.Requests[i]))
 			if p.Code == api.NotLeader {
 				to := s.Limiter.NotLeader(b.Policies[b.ref(&req.Requests[i])].Name, a.key)
 				p.Leader, p.Shard, p.SlotMapVersion = to.Leader, to.Shard, to.SlotMapVersion
@@ -92,7 +92,7 @@ func (s *service) runJSONBatch(ctx context.Context, req *batchRequest) (*api.Bat
 const anyKind api.Kind = 0xff
 
 // serveBinary runs a binary batch and sends a binary reply.
-func (s *service) serveBinary(w http.ResponseWriter, r *http.Request, b *api.Batch, kind api.Kind) error {
+func (s *Service) serveBinary(w http.ResponseWriter, r *http.Request, b *api.Batch, kind api.Kind) error {
 	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(s.Node.Catalog().SlotMapVersion(), 10))
 	if kind != anyKind {
 		if err := checkKind(b, kind); err != nil {
@@ -101,7 +101,7 @@ func (s *service) serveBinary(w http.ResponseWriter, r *http.Request, b *api.Bat
 	}
 	reply, err := s.runBatch(r.Context(), b, limiter.Options{})
 	if err != nil {
-		return s.Limiter.AddPolicies(b, err)
+		return s.Limiter.AttachPolicies(b, err)
 	}
 	respondBytes(w, http.StatusOK, api.MediaBatch, reply)
 	return nil

@@ -23,7 +23,7 @@ type caller struct {
 	change       change            // for the audit log; empty if the request changes nothing
 	noForward    bool              // see [forwardingDisabled]
 
-	service       *service
+	service       *Service
 	reservedBytes int    // of service.inFlight
 	endTurn       func() // does nothing before admit
 }
@@ -46,8 +46,9 @@ func stripPort(address string) string {
 // reserve charges n more bytes to the caller's memory quota, or fails if it is used up.
 func (c *caller) reserve(n int) error {
 	if !c.service.inFlight.take(c.id().Hash(), n) {
-		c.service.Limiter.Rejected(c.id())
-		return api.NewProblem(api.TooManyRequests, "your requests have used up your share of this node's memory; wait for some responses, or use another node")
+		c.service.Limiter.CountRejected(c.id())
+		return api.NewProblem(api.TooManyRequests,
+			"your requests have used up your share of this node's memory; wait for some responses, or use another node")
 	}
 	c.reservedBytes += n
 	return nil
@@ -60,7 +61,7 @@ func (c *caller) admit(r *http.Request) (err error) {
 	}
 	end, err := c.service.turns.begin(r.Context(), c.id().Hash(), c.reservedBytes)
 	if err != nil {
-		c.service.Limiter.Rejected(c.id())
+		c.service.Limiter.CountRejected(c.id())
 		return err
 	}
 	c.endTurn = sync.OnceFunc(end)
@@ -75,7 +76,7 @@ func (c *caller) done() {
 
 type callerKey struct{}
 
-// callerOf returns the caller of a request that [service.authorize] allowed.
+// callerOf returns the caller of a request that [Service.authorize] allowed.
 func callerOf(ctx context.Context) *caller { return ctx.Value(callerKey{}).(*caller) }
 
 // canSee reports whether the caller may see a policy.

@@ -30,18 +30,19 @@ type Node interface {
 }
 
 // currentCatalog returns the copy of the catalog, or an error if it may be out of date.
-func (s *service) currentCatalog() (*catalogfsm.View, error) {
+func (s *Service) currentCatalog() (*catalogfsm.View, error) {
 	switch {
 	case s.Node.RemovalStarted():
 		return nil, api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 	case !s.Node.CatalogCurrent():
-		return nil, api.NewProblem(api.NoLeader, "this node does not know all policies and tokens yet, because it is starting or has lost contact with the catalog's leader")
+		return nil, api.NewProblem(api.NoLeader,
+			"this node does not know all policies and tokens yet, because it is starting or has lost contact with the catalog's leader")
 	}
 	return s.Node.Catalog(), nil
 }
 
 // policy looks up a policy. A stale catalog is good enough to find one, but not to say that it doesn't exist.
-func (s *service) policy(name string) (*catalogfsm.Policy, error) {
+func (s *Service) policy(name string) (*catalogfsm.Policy, error) {
 	_, err := s.currentCatalog() // check this first: the copy may catch up during the lookup
 	if p, ok := s.Node.Catalog().Policies[name]; ok && !s.Node.RemovalStarted() {
 		return p, nil
@@ -53,7 +54,7 @@ func (s *service) policy(name string) (*catalogfsm.Policy, error) {
 }
 
 // policyOf returns the policy in the URL.
-func (s *service) policyOf(r *http.Request) (*catalogfsm.Policy, error) {
+func (s *Service) policyOf(r *http.Request) (*catalogfsm.Policy, error) {
 	name, err := policyName(r)
 	if err != nil {
 		return nil, err
@@ -61,7 +62,7 @@ func (s *service) policyOf(r *http.Request) (*catalogfsm.Policy, error) {
 	return s.policy(name)
 }
 
-func (s *service) listPolicies(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) listPolicies(w http.ResponseWriter, r *http.Request) error {
 	view, err := s.currentCatalog()
 	if err != nil {
 		return err
@@ -71,43 +72,37 @@ func (s *service) listPolicies(w http.ResponseWriter, r *http.Request) error {
 		list.Policies = slices.DeleteFunc(list.Policies, func(p api.Policy) bool { return !c.canSee(p.Name) })
 		return respondOK(w, list) // no ETag: other callers see a different list at the same revision
 	}
-	respondIfChanged(w, r, view.Revision, list)
-	return nil
+	return respondIfChanged(w, r, view.Revision, list)
 }
 
-func (s *service) getPolicy(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) getPolicy(w http.ResponseWriter, r *http.Request) error {
 	p, err := s.policyOf(r)
 	if err != nil {
 		return err
 	}
-	respondIfChanged(w, r, p.Doc.Revision, p.Doc)
-	return nil
+	return respondIfChanged(w, r, p.Doc.Revision, p.Doc)
 }
 
-func (s *service) getRevisions(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) getRevisions(w http.ResponseWriter, r *http.Request) error {
 	p, err := s.policyOf(r)
 	if err != nil {
 		return err
 	}
-	respondIfChanged(w, r, p.Doc.Revision, api.RevisionList{Policy: p.Doc.Name, Revision: p.Doc.Revision, Revisions: p.Revisions()})
-	return nil
+	return respondIfChanged(w, r, p.Doc.Revision, api.RevisionList{Policy: p.Doc.Name, Revision: p.Doc.Revision, Revisions: p.Revisions()})
 }
 
 // maxPage is the maximum number of overrides in a response.
 const maxPage = 1000
 
-func (s *service) listOverrides(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) listOverrides(w http.ResponseWriter, r *http.Request) error {
 	p, err := s.policyOf(r)
 	if err != nil {
 		return err
 	}
-	after, err := parameter(r, "after")
-	if err != nil {
-		return err
-	}
-	limit, err := countParameter(r, "limit", maxPage, maxPage)
-	if err != nil {
-		return err
+	q := parseQuery(r)
+	after, limit := q.text("after"), q.count("limit", maxPage, maxPage)
+	if q.err != nil {
+		return q.err
 	}
 	list := api.OverrideList{Policy: p.Doc.Name, Revision: p.Doc.Revision}
 	list.Overrides, list.Total = p.Overrides(after, limit+1, s.Node.CatalogTime())
@@ -120,7 +115,7 @@ func (s *service) listOverrides(w http.ResponseWriter, r *http.Request) error {
 }
 
 // changeCatalog applies a command. The catalog checks the caller's token again when it applies it.
-func (s *service) changeCatalog(r *http.Request, cmd catalogfsm.Command) (res catalogfsm.Result, err error) {
+func (s *Service) changeCatalog(r *http.Request, cmd catalogfsm.Command) (res catalogfsm.Result, err error) {
 	noForward, err := forwardingDisabled(r)
 	if err != nil {
 		return res, err

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 type commandReader func(r *http.Request, name string, note catalogfsm.Note) (catalogfsm.Command, error)
 
 // edit serves a change to the catalog.
-func (s *service) edit(readCommand commandReader) serveFunc {
+func (s *Service) edit(readCommand commandReader) serveFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		name, err := policyName(r)
 		if err != nil {
@@ -36,7 +37,7 @@ func (s *service) edit(readCommand commandReader) serveFunc {
 				return err
 			}
 		}
-		res, err := s.changeIfAny(r, cmd, conditions)
+		res, err := s.changeIfMatch(r, cmd, conditions)
 		if err != nil {
 			return err
 		}
@@ -45,8 +46,8 @@ func (s *service) edit(readCommand commandReader) serveFunc {
 	}
 }
 
-// changeIfAny tries a command with each condition in turn, until one of them holds.
-func (s *service) changeIfAny(r *http.Request, cmd catalogfsm.Command, conditions []condition) (res catalogfsm.Result, err error) {
+// changeIfMatch tries a command with each condition in turn, until one of them holds.
+func (s *Service) changeIfMatch(r *http.Request, cmd catalogfsm.Command, conditions []condition) (res catalogfsm.Result, err error) {
 	for _, cond := range conditions {
 		if err := cond.addTo(&cmd); err != nil {
 			return res, err
@@ -60,7 +61,7 @@ func (s *service) changeIfAny(r *http.Request, cmd catalogfsm.Command, condition
 }
 
 // respondEdit answers with the new state, or with 204 after a deletion.
-func (s *service) respondEdit(w http.ResponseWriter, cmd *catalogfsm.Command, res *catalogfsm.Result, name string) {
+func (s *Service) respondEdit(w http.ResponseWriter, cmd *catalogfsm.Command, res *catalogfsm.Result, name string) {
 	var stored any
 	revision := res.PolicyRevision
 	switch {
@@ -88,7 +89,7 @@ func (s *service) respondEdit(w http.ResponseWriter, cmd *catalogfsm.Command, re
 	respond(w, status, api.MediaJSON, stored)
 }
 
-func putPolicy(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func putPolicyCommand(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	body, err := readDocument(r)
 	if err != nil {
 		return cmd, err
@@ -101,9 +102,9 @@ func putPolicy(r *http.Request, name string, note catalogfsm.Note) (cmd catalogf
 	return cmd, checkPolicy(r, doc.Name) // the URL may have no name
 }
 
-// revert restores the document of an earlier revision. Reading it from this node's copy is fine,
+// revertCommand restores the document of an earlier revision. Reading it from this node's copy is fine,
 // because the document of a revision never changes.
-func (s *service) revert(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func (s *Service) revertCommand(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	var req struct {
 		Revision *int64 `json:"revision"`
 	}
@@ -128,11 +129,11 @@ func (s *service) revert(r *http.Request, name string, note catalogfsm.Note) (cm
 	return cmd, nil
 }
 
-func deletePolicy(_ *http.Request, name string, _ catalogfsm.Note) (catalogfsm.Command, error) {
+func deletePolicyCommand(_ *http.Request, name string, _ catalogfsm.Note) (catalogfsm.Command, error) {
 	return catalogfsm.Command{DeletePolicy: &catalogfsm.DeletePolicy{Name: name}}, nil
 }
 
-func putOverride(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func putOverrideCommand(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	body, err := readDocument(r)
 	if err != nil {
 		return cmd, err
@@ -145,29 +146,23 @@ func putOverride(r *http.Request, name string, note catalogfsm.Note) (cmd catalo
 	return cmd, nil
 }
 
-func deleteOverride(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
-	key, err := parameter(r, "key")
-	if err != nil {
-		return cmd, err
-	}
+func deleteOverrideCommand(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+	q := parseQuery(r)
+	key := q.text("key")
 	if key == "" {
-		return cmd, api.NewProblem(api.InvalidRequest, "key is required: the override to delete, as in ?key=vip:*")
+		q.failf("key is required: the override to delete, as in ?key=vip:*")
 	}
 	cmd.DeleteOverride = &catalogfsm.DeleteOverride{Policy: name, Key: key, Note: note}
-	return cmd, api.CheckKey(key)
+	return cmd, cmp.Or(q.err, api.CheckKey(key))
 }
 
 // readNote reads who makes a change, and why.
-func (s *service) readNote(r *http.Request) (n catalogfsm.Note, err error) {
+func (s *Service) readNote(r *http.Request) (n catalogfsm.Note, err error) {
 	n.Author, n.At = r.Header.Get(api.HeaderAuthor), s.Now().UTC().Format(time.RFC3339)
 	if t := callerOf(r.Context()).token; t != nil {
 		n.Author = t.Name
 	}
-	if err := api.CheckNote(api.HeaderAuthor, n.Author); err != nil {
-		return n, err
-	}
-	if n.Reason, err = parameter(r, "reason"); err != nil {
-		return n, err
-	}
-	return n, api.CheckNote("reason", n.Reason)
+	q := parseQuery(r)
+	n.Reason = q.text("reason")
+	return n, cmp.Or(api.CheckNote(api.HeaderAuthor, n.Author), q.err, api.CheckNote("reason", n.Reason))
 }

@@ -18,15 +18,15 @@ const maxTags = 8
 func etag(revision uint64) string { return `"` + strconv.FormatUint(revision, 10) + `"` }
 
 // respondIfChanged answers with v, or with 304 if the caller's If-None-Match lists this revision.
-func respondIfChanged(w http.ResponseWriter, r *http.Request, revision uint64, v any) {
+func respondIfChanged(w http.ResponseWriter, r *http.Request, revision uint64, v any) error {
 	tag := etag(revision)
 	w.Header()["ETag"] = []string{tag}
 	star, tags, _ := parseEntityTags(r.Header.Values("If-None-Match"))
 	if star || slices.Contains(tags, tag) || slices.Contains(tags, "W/"+tag) { // weak comparison: RFC 9110, 8.8.3.2
 		w.WriteHeader(http.StatusNotModified)
-		return
+		return nil
 	}
-	respond(w, http.StatusOK, api.MediaJSON, v)
+	return respondOK(w, v)
 }
 
 // condition must be true for an edit to take effect. The zero value is always true.

@@ -18,15 +18,15 @@ import (
 type Limiter interface {
 	// Do runs a batch.
 	Do(ctx context.Context, b *api.Batch, o limiter.Options) (reply []byte, err error)
-	// AddPolicies adds the policies of a batch to its error, if that may depend on them.
-	AddPolicies(b *api.Batch, err error) error
+	// AttachPolicies adds the policies of a batch to its error, if that may depend on them.
+	AttachPolicies(b *api.Batch, err error) error
 	// StalePeek answers a batch with one peek from this node's own replica. The answer is at
 	// most age old.
 	StalePeek(b *api.Batch) (reply []byte, age time.Duration, err error)
 	// NotLeader returns a problem that names the leader of a key's shard.
 	NotLeader(policy, key string) *api.Problem
-	// Rejected counts a request that never reached Do, because its caller is over quota.
-	Rejected(c api.Caller)
+	// CountRejected counts a request that never reached Do, because its caller is over quota.
+	CountRejected(c api.Caller)
 }
 
 // Members changes the nodes and leaders of the cluster. Errors are problems.
@@ -48,13 +48,6 @@ type Members interface {
 	StandDown(ctx context.Context) error
 }
 
-// Check is one readiness check.
-type Check struct {
-	Name   string
-	OK     bool
-	Detail string // why it failed
-}
-
 // Config configures the API. Limiter, Node, Members, Snapshots, Cluster, Ready and Top are required.
 type Config struct {
 	Limiter   Limiter
@@ -62,7 +55,7 @@ type Config struct {
 	Members   Members
 	Snapshots Snapshots
 	Cluster   func() api.Cluster
-	Ready     func() []Check
+	Ready     func() []api.ReadinessCheck
 	// Top returns the n busiest keys and callers, of this node or of the whole cluster.
 	Top func(ctx context.Context, by string, n int, local bool) api.Top
 	// Traffic and Denials query all nodes. Non-empty namespaces restrict the result. If nil, their
@@ -99,6 +92,7 @@ func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, 5*time.Second)
 	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, maxRequestBytes)
+	c.Events = cmp.Or(c.Events, NewFeed())
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -107,9 +101,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Denials == nil {
 		c.Denials = func(context.Context, api.DenialQuery, []string) api.DenialList { return api.DenialList{} }
-	}
-	if c.Events == nil {
-		c.Events = NewFeed()
 	}
 	if c.Metrics == nil {
 		c.Metrics = prometheus.NewRegistry()

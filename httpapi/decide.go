@@ -1,16 +1,14 @@
 package httpapi
 
 import (
-	"context"
 	"net/http"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/policy"
 )
 
-func (s *service) take(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) take(w http.ResponseWriter, r *http.Request) error {
 	var req takeRequest
 	return s.serveDecision(w, r, api.Take, &req, func() (*answer, error) {
 		return s.runOne(r.Context(), api.Take, &req, nil)
@@ -19,7 +17,8 @@ func (s *service) take(w http.ResponseWriter, r *http.Request) error {
 
 // serveDecision serves operations that can be denied. It decodes a JSON body into req, then calls decide.
 // A binary body may only contain operations of the given kind.
-func (s *service) serveDecision(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, decide func() (*answer, error)) error {
+func (s *Service) serveDecision(w http.ResponseWriter, r *http.Request, kind api.Kind, req any,
+	decide func() (*answer, error)) error {
 	deniedStatus, err := denyStatus(r)
 	if err != nil {
 		return err
@@ -44,21 +43,21 @@ func (s *service) serveDecision(w http.ResponseWriter, r *http.Request, kind api
 	return a.respondTake(w, r, deniedStatus)
 }
 
-func (s *service) peek(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) peek(w http.ResponseWriter, r *http.Request) error {
 	stale, err := wantsStale(r)
 	if err != nil {
 		return err
 	}
 	if !stale {
-		return s.operation(api.Peek, bucketFields, peekResponse)(w, r)
+		return s.operationHandler(api.Peek, keyFields, peekResponse)(w, r)
 	}
 	return s.stalePeek(w, r)
 }
 
 // stalePeek answers from this node's own replica.
-func (s *service) stalePeek(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) stalePeek(w http.ResponseWriter, r *http.Request) error {
 	var req takeRequest
-	binary, err := readAndAdmit(r, bucketFields(&req))
+	binary, err := readAndAdmit(r, keyFields(&req))
 	if err != nil {
 		return err
 	}
@@ -83,8 +82,8 @@ func (s *service) stalePeek(w http.ResponseWriter, r *http.Request) error {
 }
 
 // These return the part of a take request that a route accepts.
-func bucketFields(req *takeRequest) any { return &req.keyRequest }
-func refundFields(req *takeRequest) any { return &req.refundRequest }
+func keyFields(req *takeRequest) any  { return &req.keyRequest }
+func costFields(req *takeRequest) any { return &req.costRequest }
 
 func peekResponse(a *answer) any { return api.PeekResponse{State: a.state(true)} }
 func resetResponse(*answer) any  { return api.ResetResponse{Reset: true} }
@@ -92,8 +91,8 @@ func refundResponse(a *answer) any {
 	return api.RefundResponse{State: a.state(false), Refunded: a.res.Refunded, Duplicate: a.res.Duplicate}
 }
 
-// operation serves a single operation that can't be denied.
-func (s *service) operation(kind api.Kind, fields func(*takeRequest) any, response func(*answer) any) serveFunc {
+// operationHandler serves a single operation that can't be denied.
+func (s *Service) operationHandler(kind api.Kind, fields func(*takeRequest) any, response func(*answer) any) serveFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		var req takeRequest
 		binary, err := readAndAdmit(r, fields(&req))
@@ -114,44 +113,4 @@ func (s *service) operation(kind api.Kind, fields func(*takeRequest) any, respon
 		}
 		return respondOK(w, response(a))
 	}
-}
-
-// runOne runs a single operation. hold is nil unless the operation creates one.
-func (s *service) runOne(ctx context.Context, kind api.Kind, req *takeRequest, hold *api.Hold) (*answer, error) {
-	b := batchBuilder{allowInline: s.AllowInline, hold: hold}
-	if err := b.add(kind, req); err != nil {
-		return nil, err
-	}
-	reply, err := s.runBatch(ctx, &b.Batch, limiter.Options{})
-	if err != nil {
-		return nil, err
-	}
-	a, err := singleAnswer(reply, *req.Key)
-	if err != nil {
-		return nil, withInlineErrors(err, req)
-	}
-	a.kind = kind
-	return a, nil
-}
-
-// runBatch runs a batch with the caller's permissions. It ends the caller's turn, so that a response that is
-// read slowly doesn't hold up their other requests.
-func (s *service) runBatch(ctx context.Context, b *api.Batch, o limiter.Options) ([]byte, error) {
-	c := callerOf(ctx)
-	c.restrict(b)
-	b.Caller, o.Caller, o.NoForward = c.id().Hash(), c.id(), c.noForward
-	o.InPieces = b.N > limiter.Piece && s.turns.shared()
-	defer c.endTurn()
-	return s.Limiter.Do(ctx, b, o)
-}
-
-// withInlineErrors replaces an error about inline limits with one that lists all their mistakes. A binary reply
-// only carries the first.
-func withInlineErrors(err error, req *takeRequest) error {
-	if p, ok := err.(*api.Problem); ok && p.Code == api.InvalidPolicy && req.Limits != nil {
-		if _, all := policy.ParseInline(req.Limits); all != nil {
-			return all
-		}
-	}
-	return err
 }

@@ -16,6 +16,7 @@
 //  5. The size of bodies, the number of requests in flight and their duration are limited.
 //
 // A request passes through router.go, middleware.go and auth.go, and is admitted by quota.go and
-// turns.go. Its handler parses it with params.go, body.go and json.go, and replies with respond.go.
-// Takes are handled in decide.go, their batches in batch.go; other handlers are grouped by resource.
+// turns.go. Its handler parses it with params.go, query.go, body.go and json.go, and replies with
+// respond.go. Takes are handled in decide.go and batch.go, and reach the limiter through run.go. Other
+// handlers are grouped by resource.
 package httpapi

@@ -105,7 +105,7 @@ func (w *streamWriter) SetReadDeadline(time.Time) error    { return nil }
 func (w *streamWriter) SetWriteDeadline(t time.Time) error { w.deadline = t; return nil }
 
 // inStream runs f in a [synctest] bubble with an open stream. ended is closed when the stream ends.
-func inStream(t *testing.T, f func(s *service, w *streamWriter, ended <-chan struct{})) {
+func inStream(t *testing.T, f func(s *Service, w *streamWriter, ended <-chan struct{})) {
 	s := newTestNode(t).service
 	synctest.Test(t, func(t *testing.T) {
 		s.Events = NewFeed()
@@ -129,7 +129,7 @@ func inStream(t *testing.T, f func(s *service, w *streamWriter, ended <-chan str
 }
 
 func TestIdleStreamSendsHeartbeats(t *testing.T) {
-	inStream(t, func(s *service, w *streamWriter, ended <-chan struct{}) {
+	inStream(t, func(s *Service, w *streamWriter, ended <-chan struct{}) {
 		time.Sleep(3*heartbeat + time.Second)
 		s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1", Change: "begun"})
 		synctest.Wait()
@@ -140,7 +140,7 @@ func TestIdleStreamSendsHeartbeats(t *testing.T) {
 }
 
 func TestStuckReaderIsDisconnected(t *testing.T) {
-	inStream(t, func(s *service, w *streamWriter, ended <-chan struct{}) {
+	inStream(t, func(s *Service, w *streamWriter, ended <-chan struct{}) {
 		w.stuck = true
 		start := time.Now()
 		s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
@@ -155,7 +155,7 @@ func TestStuckReaderIsDisconnected(t *testing.T) {
 }
 
 func TestSlowReaderGetsASlowEvent(t *testing.T) {
-	inStream(t, func(s *service, w *streamWriter, ended <-chan struct{}) {
+	inStream(t, func(s *Service, w *streamWriter, ended <-chan struct{}) {
 		w.gate = make(chan struct{})
 		s.Events.Add(api.Event{Type: api.EventPolicy, Policy: "the last"})
 		synctest.Wait() // while this event is being sent, more arrive than the feed keeps

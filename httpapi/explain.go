@@ -15,15 +15,12 @@ type explainRequest struct {
 
 // explain says why a take would be allowed or denied. It peeks at the bucket, and adds what the
 // catalog knows about the key.
-func (s *service) explain(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) explain(w http.ResponseWriter, r *http.Request) error {
 	var req explainRequest
 	if err := readJSON(r, &req); err != nil {
 		return err
 	}
-	cost := int64(1)
-	if req.Cost != nil {
-		cost = *req.Cost
-	}
+	cost := valueOr(req.Cost, 1)
 	if err := api.CheckCost(cost); err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ var jsonSeeds = []string{
 func FuzzDecodeJSON(f *testing.F) {
 	types := []reflect.Type{
 		reflect.TypeFor[takeRequest](), reflect.TypeFor[batchRequest](),
-		reflect.TypeFor[keyRequest](), reflect.TypeFor[refundRequest](),
+		reflect.TypeFor[keyRequest](), reflect.TypeFor[costRequest](),
 	}
 	for i, s := range jsonSeeds {
 		f.Add(uint8(i), []byte(s))

@@ -24,7 +24,7 @@ type renewRequest struct {
 type emptyRequest struct{}
 
 // createHold serves new reservations or permits.
-func (s *service) createHold(kind api.Kind) serveFunc {
+func (s *Service) createHold(kind api.Kind) serveFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		var req reservationRequest
 		var fields any = &req
@@ -36,18 +36,22 @@ func (s *service) createHold(kind api.Kind) serveFunc {
 			if err != nil {
 				return nil, err
 			}
-			return s.runOne(r.Context(), kind, &takeRequest{refundRequest: req.refundRequest}, hold)
+			return s.runOne(r.Context(), kind, &takeRequest{costRequest: req.costRequest}, hold)
 		})
 	}
 }
 
-func (req *reservationRequest) hold() (h *api.Hold, err error) {
-	h = &api.Hold{Slots: true}
-	h.TTL, err = parseTTL(req.TTL)
-	if err == nil && req.OnExpiry != nil {
-		h.CancelOnExpiry, err = parseOnExpiry(*req.OnExpiry)
+func (req *reservationRequest) hold() (*api.Hold, error) {
+	ttl, err := parseTTL(req.TTL)
+	if err != nil {
+		return nil, err
 	}
-	return h, err
+	onExpiry := valueOr(req.OnExpiry, api.ExpiryCommits)
+	if onExpiry != api.ExpiryCommits && onExpiry != api.ExpiryCancels {
+		return nil, api.NewProblem(api.InvalidRequest,
+			"on_expiry is %.80q; it must be %s (the default) or %s", onExpiry, api.ExpiryCommits, api.ExpiryCancels)
+	}
+	return &api.Hold{Slots: true, TTL: ttl, CancelOnExpiry: onExpiry == api.ExpiryCancels}, nil
 }
 
 // withHold adds the id of a reservation or permit to a decision.
@@ -69,20 +73,18 @@ func (a *answer) withHold(d *api.Decision) any {
 	return d
 }
 
-func (s *service) commitReservation(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) commitReservation(w http.ResponseWriter, r *http.Request) error {
 	var req settleRequest
 	return s.serveHoldOp(w, r, api.Settle, &req, settleResponse, func(op *api.Op) error {
-		op.Costs = api.NewCosts(req.Costs)
-		if req.Cost != nil {
-			op.Cost = *req.Cost
-		} else if op.Costs == "" {
+		op.Cost, op.Costs = valueOr(req.Cost, 0), api.NewCosts(req.Costs)
+		if req.Cost == nil && op.Costs == "" {
 			return api.NewProblem(api.InvalidRequest, "cost is required, or costs")
 		}
 		return nil
 	})
 }
 
-func (s *service) cancelReservation(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) cancelReservation(w http.ResponseWriter, r *http.Request) error {
 	return s.serveHoldOp(w, r, api.Cancel, &emptyRequest{}, settleResponse, nil)
 }
 
@@ -93,26 +95,20 @@ func settleResponse(a *answer) any {
 	}
 }
 
-func (s *service) renewReservation(w http.ResponseWriter, r *http.Request) error {
-	return s.renew(w, r, api.Extend)
+func (s *Service) renewHold(kind api.Kind) serveFunc {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		var req renewRequest
+		var ttlMS int64
+		response := func(a *answer) any { return api.RenewResponse{Renewed: true, TTLMS: ttlMS, Commit: a.res.Commit} }
+		return s.serveHoldOp(w, r, kind, &req, response, func(op *api.Op) (err error) {
+			ttlMS, err = parseTTL(req.TTL)
+			op.Hold.TTL = ttlMS
+			return err
+		})
+	}
 }
 
-func (s *service) renewPermit(w http.ResponseWriter, r *http.Request) error {
-	return s.renew(w, r, api.Renew)
-}
-
-func (s *service) renew(w http.ResponseWriter, r *http.Request, kind api.Kind) error {
-	var req renewRequest
-	var ttlMS int64
-	response := func(a *answer) any { return api.RenewResponse{Renewed: true, TTLMS: ttlMS, Commit: a.res.Commit} }
-	return s.serveHoldOp(w, r, kind, &req, response, func(op *api.Op) (err error) {
-		ttlMS, err = parseTTL(req.TTL)
-		op.Hold.TTL = ttlMS
-		return err
-	})
-}
-
-func (s *service) releasePermit(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) releasePermit(w http.ResponseWriter, r *http.Request) error {
 	return s.serveHoldOp(w, r, api.Release, &emptyRequest{}, releaseResponse, nil)
 }
 
@@ -122,7 +118,8 @@ func releaseResponse(a *answer) any {
 
 // serveHoldOp serves an operation on the hold in the URL. It decodes a JSON body into req, then calls fill, if not
 // nil, to copy its fields into the operation.
-func (s *service) serveHoldOp(w http.ResponseWriter, r *http.Request, kind api.Kind, req any, response func(*answer) any, fill func(*api.Op) error) error {
+func (s *Service) serveHoldOp(w http.ResponseWriter, r *http.Request, kind api.Kind, req any,
+	response func(*answer) any, fill func(*api.Op) error) error {
 	parse := api.ParseReservation
 	if kind == api.Renew || kind == api.Release {
 		parse = api.ParsePermit
@@ -183,16 +180,6 @@ func parseTTL(s *string) (ttlMS int64, err error) {
 		return 0, api.NewProblem(api.InvalidRequest, "ttl is %.80q; it must be 1ms to 24h, such as \"30s\"", *s)
 	}
 	return api.Millis(d), nil
-}
-
-func parseOnExpiry(s string) (cancel bool, err error) {
-	switch s {
-	case api.ExpiryCommits:
-		return false, nil
-	case api.ExpiryCancels:
-		return true, nil
-	}
-	return false, api.NewProblem(api.InvalidRequest, "on_expiry is %.80q; it must be %s (the default) or %s", s, api.ExpiryCommits, api.ExpiryCancels)
 }
 
 // newHoldID returns an id that can't be guessed: anyone who knows it can settle the hold.

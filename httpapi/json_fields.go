@@ -92,7 +92,6 @@ func errNull(path string) error {
 	return fmt.Errorf("%s can't be null; remove it or set a value", fieldAt(path))
 }
 
-// fieldAt returns the path of a field for an error message.
 func fieldAt(path string) string { return cmp.Or(path, "the body") }
 
 var fieldCache sync.Map // results of jsonFields by reflect.Type

@@ -14,7 +14,7 @@ type transferRequest struct {
 	To *string `json:"to"`
 }
 
-func (s *service) transferLeader(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) transferLeader(w http.ResponseWriter, r *http.Request) error {
 	id := mux.Vars(r)["id"]
 	shard, err := strconv.ParseUint(id, 10, 32)
 	if err != nil {
@@ -28,12 +28,9 @@ func (s *service) transferLeader(w http.ResponseWriter, r *http.Request) error {
 	if err := readOptionalJSON(r, &req); err != nil {
 		return err
 	}
-	to := ""
-	if req.To != nil {
-		to = *req.To
-		if to == "" {
-			return api.NewProblem(api.InvalidRequest, "to is empty; set a node id or remove the field")
-		}
+	to := valueOr(req.To, "")
+	if req.To != nil && to == "" {
+		return api.NewProblem(api.InvalidRequest, "to is empty; set a node id or remove the field")
 	}
 	if err := s.beginChange(r, change{Member: to, Shard: new(shard)}); err != nil {
 		return err
@@ -51,7 +48,7 @@ type memberRequest struct {
 	HTTP string  `json:"http"`
 }
 
-func (s *service) addMember(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) addMember(w http.ResponseWriter, r *http.Request) error {
 	var req memberRequest
 	if err := readJSON(r, &req); err != nil {
 		return err
@@ -72,15 +69,15 @@ func (s *service) addMember(w http.ResponseWriter, r *http.Request) error {
 	return s.cluster(w, r)
 }
 
-func (s *service) removeMember(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) removeMember(w http.ResponseWriter, r *http.Request) error {
 	return s.changeMember(w, r, s.Members.RemoveMember)
 }
 
-func (s *service) replaceMember(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) replaceMember(w http.ResponseWriter, r *http.Request) error {
 	return s.changeMember(w, r, s.Members.ReplaceMember)
 }
 
-func (s *service) changeMember(w http.ResponseWriter, r *http.Request, apply func(ctx context.Context, id string) error) error {
+func (s *Service) changeMember(w http.ResponseWriter, r *http.Request, apply func(ctx context.Context, id string) error) error {
 	id := mux.Vars(r)["id"]
 	if err := api.CheckNodeID(id); err != nil {
 		return err
@@ -94,16 +91,16 @@ func (s *service) changeMember(w http.ResponseWriter, r *http.Request, apply fun
 	return s.cluster(w, r)
 }
 
-func (s *service) finalizeUpgrade(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) finalizeUpgrade(w http.ResponseWriter, r *http.Request) error {
 	return s.changeCluster(w, r, change{Upgrade: "finalized"}, s.Members.FinalizeUpgrade)
 }
 
-func (s *service) drainNode(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) drainNode(w http.ResponseWriter, r *http.Request) error {
 	return s.changeCluster(w, r, change{Member: s.Cluster().NodeID}, s.Members.StandDown)
 }
 
 // changeCluster serves a change without parameters.
-func (s *service) changeCluster(w http.ResponseWriter, r *http.Request, what change, apply func(context.Context) error) error {
+func (s *Service) changeCluster(w http.ResponseWriter, r *http.Request, what change, apply func(context.Context) error) error {
 	if err := readOptionalJSON(r, &emptyRequest{}); err != nil {
 		return err
 	}

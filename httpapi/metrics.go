@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
 // metrics describes requests and event streams. Labels never contain anything that callers send.
@@ -18,38 +19,35 @@ type metrics struct {
 }
 
 func newMetrics(r prometheus.Registerer, inFlight *quota) *metrics {
-	m := &metrics{
-		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
+	auto := promauto.With(r)
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "rlstore_http_request_bytes",
+		Help: "Estimated memory for requests in flight. From 128 MiB, callers may be rejected.",
+	}, func() float64 { return float64(inFlight.used()) })
+	return &metrics{
+		requests: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_http_requests_total",
 			Help: "HTTP requests, by route and status. Worry if more than 1% are 5xx.",
 		}, []string{"route", "status"}),
-		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		seconds: auto.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "rlstore_http_request_duration_seconds",
 			Help: "Time to answer an HTTP request, by route. Worry if the 99th percentile of take is above 0.1.",
 			// From a decision from memory to the default request timeout.
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}, []string{"route"}),
-		rejected: prometheus.NewCounter(prometheus.CounterOpts{
+		rejected: auto.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_http_requests_rejected_total",
 			Help: "Requests that got too-many-requests. Any increase means a greedy caller.",
 		}),
-		streams: prometheus.NewGauge(prometheus.GaugeOpts{
+		streams: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "rlstore_event_streams",
 			Help: "Open event streams.",
 		}),
-		droppedEvents: prometheus.NewCounter(prometheus.CounterOpts{
+		droppedEvents: auto.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_events_dropped_total",
 			Help: "Events not delivered to a stream, because the reader was too slow or disconnected.",
 		}),
 	}
-	if r != nil {
-		r.MustRegister(m.requests, m.seconds, m.rejected, m.streams, m.droppedEvents,
-			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-				Name: "rlstore_http_request_bytes",
-				Help: "Estimated memory for requests in flight. From 128 MiB, callers may be rejected.",
-			}, func() float64 { return float64(inFlight.used()) }))
-	}
-	return m
 }
 
 // routeMetrics are the metrics of one route.

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -15,7 +16,7 @@ import (
 )
 
 // wrap adds what all routes share: tracing, authorization, metrics, logging, auditing and error responses.
-func (s *service) wrap(route *api.Route, h handler) http.Handler {
+func (s *Service) wrap(route *api.Route, h handler) http.Handler {
 	m := s.metrics.route(route.Name)
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		w := &statusRecorder{ResponseWriter: rw}
@@ -50,7 +51,7 @@ func (s *service) wrap(route *api.Route, h handler) http.Handler {
 }
 
 // serve runs h and turns panics into errors, except [http.ErrAbortHandler].
-func (s *service) serve(w *statusRecorder, r *http.Request, h handler) (err error) {
+func (s *Service) serve(w *statusRecorder, r *http.Request, h handler) (err error) {
 	defer func() {
 		p := recover()
 		switch {
@@ -69,7 +70,7 @@ func (s *service) serve(w *statusRecorder, r *http.Request, h handler) (err erro
 }
 
 // serveBounded runs serve with a deadline, and charges it to the caller's memory quota.
-func (s *service) serveBounded(w http.ResponseWriter, r *http.Request, serve serveFunc) error {
+func (s *Service) serveBounded(w http.ResponseWriter, r *http.Request, serve serveFunc) error {
 	c := callerOf(r.Context())
 	if err := c.reserve(requestBytes); err != nil {
 		return err
@@ -92,17 +93,13 @@ type statusRecorder struct {
 
 // WriteHeader implements [http.ResponseWriter].
 func (w *statusRecorder) WriteHeader(status int) {
-	if w.status == 0 {
-		w.status = status
-	}
+	w.status = cmp.Or(w.status, status)
 	w.ResponseWriter.WriteHeader(status)
 }
 
 // Write implements [http.ResponseWriter].
 func (w *statusRecorder) Write(b []byte) (int, error) {
-	if w.status == 0 {
-		w.status = http.StatusOK
-	}
+	w.status = cmp.Or(w.status, http.StatusOK)
 	return w.ResponseWriter.Write(b)
 }
 

@@ -23,7 +23,7 @@ import (
 // time only changes if a test changes it.
 type testNode struct {
 	t        testing.TB
-	service  *service
+	service  *Service
 	server   *httptest.Server
 	registry *prometheus.Registry
 
@@ -36,7 +36,7 @@ type testNode struct {
 	stuck   bool           // batches get no reply
 	catalog *catalogfsm.Machine
 	entries uint64 // in the catalog's log
-	checks  []Check
+	checks  []api.ReadinessCheck
 
 	staleView *catalogfsm.View // if not nil, this node's copy of the catalog, which is out of date
 	changeErr error            // if not nil, changes of the catalog fail with it
@@ -59,7 +59,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 		t: t, stamp: 93_200_000_000, index: map[uint32]uint64{}, shards: map[uint32]*fsm.Buckets{},
 		leader: limiter.Leader{ID: "n1", HTTP: "http://n1", Local: true, Known: true}, catalog: catalogfsm.New(),
 		registry: prometheus.NewRegistry(),
-		checks:   []Check{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
+		checks:   []api.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
 	}
 	node.addPolicies(testPolicies)
 	for s := range uint32(2) {
@@ -75,7 +75,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 		Limiter: l, Node: node, Members: fakeMembers{node}, Snapshots: fakeSnapshots{},
 		Now:     func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster: func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
-		Ready:   func() []Check { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
+		Ready:   func() []api.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
 		Top: func(_ context.Context, by string, n int, local bool) api.Top {
 			top := limiter.MergeTop(by, n, map[string]limiter.TopPart{"n1": l.Top(by)})
 			if !local {
@@ -89,7 +89,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	for _, f := range change {
 		f(&c)
 	}
-	node.service = newService(c)
+	node.service = New(c)
 	node.server = httptest.NewServer(node.service)
 	t.Cleanup(node.server.Close)
 	return node

@@ -18,8 +18,8 @@ const (
 // rejections counts the requests that auth rejects, or would reject if it were on.
 type rejections struct {
 	now  func() time.Time
-	mu   sync.Mutex                                          // guards list and its elements
-	list *simplelru.LRU[api.RejectedCaller, *rejectionCount] // the keys' Requests and LastAt are empty
+	mu   sync.Mutex                                         // guards list
+	list *simplelru.LRU[api.RejectedCaller, rejectionCount] // the keys' Requests and LastAt are empty
 }
 
 type rejectionCount struct {
@@ -28,7 +28,7 @@ type rejectionCount struct {
 }
 
 func newRejections(now func() time.Time) *rejections {
-	list, _ := simplelru.NewLRU[api.RejectedCaller, *rejectionCount](maxRejections, nil) // fails only for a size of 0
+	list, _ := simplelru.NewLRU[api.RejectedCaller, rejectionCount](maxRejections, nil) // fails only for a size of 0
 	return &rejections{now: now, list: list}
 }
 
@@ -40,13 +40,8 @@ func (r *rejections) add(c *caller) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n, ok := r.list.Get(key)
-	if !ok {
-		n = new(rejectionCount)
-		r.list.Add(key, n)
-	}
-	n.requests++
-	n.last = r.now()
+	old, _ := r.list.Peek(key)
+	r.list.Add(key, rejectionCount{old.requests + 1, r.now()})
 }
 
 // recent returns the rejections of the last hour, the newest first.

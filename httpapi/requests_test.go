@@ -123,7 +123,7 @@ func TestRequestTypesHaveTheSameFieldsAsInPackageAPI(t *testing.T) {
 		{reflect.TypeFor[takeRequest](), reflect.TypeFor[api.TakeRequest]()},
 		{reflect.TypeFor[batchRequest](), reflect.TypeFor[api.BatchRequest]()},
 		{reflect.TypeFor[keyRequest](), reflect.TypeFor[api.KeyRequest]()},
-		{reflect.TypeFor[refundRequest](), reflect.TypeFor[api.RefundRequest]()},
+		{reflect.TypeFor[costRequest](), reflect.TypeFor[api.RefundRequest]()},
 	} {
 		if got, want := fieldNames(jsonFields(pair[0])), fieldNames(jsonFields(pair[1])); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s has the fields %v, but %s has %v", pair[0], got, pair[1], want)

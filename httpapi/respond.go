@@ -13,7 +13,7 @@ import (
 )
 
 // respondError answers with err as a problem document.
-func (s *service) respondError(w *statusRecorder, r *http.Request, err error) {
+func (s *Service) respondError(w *statusRecorder, r *http.Request, err error) {
 	if w.status != 0 {
 		panic(http.ErrAbortHandler) // the response has begun, so closing the connection is the only way to report the error
 	}

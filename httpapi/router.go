@@ -18,13 +18,13 @@ type exactRoute struct{ method, path string }
 // handler serves one route.
 type handler struct {
 	serve   serveFunc
-	bounded bool // see [service.boundedHandlers]
+	bounded bool // see [Service.boundedHandlers]
 }
 
 // serveFunc is like [http.HandlerFunc], but returns an error instead of writing it.
 type serveFunc func(w http.ResponseWriter, r *http.Request) error
 
-func (s *service) addRoutes() {
+func (s *Service) addRoutes() {
 	bounded, unbounded := s.boundedHandlers(), s.unboundedHandlers()
 	for _, r := range api.Routes {
 		methods := []string{r.Method}
@@ -39,7 +39,8 @@ func (s *service) addRoutes() {
 		if h.serve == nil {
 			panic("httpapi: no handler for the route " + r.Name)
 		}
-		s.noToken[r.Role] = api.NewProblem(api.Unauthorized, "this needs a token with the %s role; send it as \"Authorization: Bearer rls_…\"", r.Role)
+		s.noToken[r.Role] = api.NewProblem(api.Unauthorized,
+			"this needs a token with the %s role; send it as \"Authorization: Bearer rls_…\"", r.Role)
 		wrapped := s.wrap(&r, h)
 		s.router.Handle(r.Path, wrapped).Methods(methods...).Name(r.Name)
 		if !strings.Contains(r.Path, "{") {
@@ -52,36 +53,36 @@ func (s *service) addRoutes() {
 
 // boundedHandlers returns, by route name, the handlers whose requests have a deadline and count against the
 // caller's memory quota.
-func (s *service) boundedHandlers() map[string]serveFunc {
+func (s *Service) boundedHandlers() map[string]serveFunc {
 	return map[string]serveFunc{
 		"take":       s.take,
 		"take-batch": s.takeBatch,
 		"peek":       s.peek,
-		"refund":     s.operation(api.Refund, refundFields, refundResponse),
-		"reset":      s.operation(api.Reset, bucketFields, resetResponse),
+		"refund":     s.operationHandler(api.Refund, costFields, refundResponse),
+		"reset":      s.operationHandler(api.Reset, keyFields, resetResponse),
 		"explain":    s.explain,
 
 		"reserve":            s.createHold(api.Reserve),
 		"reservation-commit": s.commitReservation,
 		"reservation-cancel": s.cancelReservation,
-		"reservation-renew":  s.renewReservation,
+		"reservation-renew":  s.renewHold(api.Extend),
 		"acquire":            s.createHold(api.Acquire),
-		"permit-renew":       s.renewPermit,
+		"permit-renew":       s.renewHold(api.Renew),
 		"permit-release":     s.releasePermit,
 
 		"policy-list":      s.listPolicies,
-		"policy-post":      s.edit(putPolicy),
+		"policy-post":      s.edit(putPolicyCommand),
 		"policy-get":       s.getPolicy,
-		"policy-put":       s.edit(putPolicy),
-		"policy-delete":    s.edit(deletePolicy),
+		"policy-put":       s.edit(putPolicyCommand),
+		"policy-delete":    s.edit(deletePolicyCommand),
 		"override-list":    s.listOverrides,
-		"override-put":     s.edit(putOverride),
-		"override-delete":  s.edit(deleteOverride),
+		"override-put":     s.edit(putOverrideCommand),
+		"override-delete":  s.edit(deleteOverrideCommand),
 		"policy-revisions": s.getRevisions,
-		"policy-revert":    s.edit(s.revert),
+		"policy-revert":    s.edit(s.revertCommand),
 
 		"enforcement-get":  s.getEnforcement,
-		"enforcement-put":  s.edit(setEnforcement),
+		"enforcement-put":  s.edit(setEnforcementCommand),
 		"settings-get":     s.getSettings,
 		"settings-put":     s.putSettings,
 		"cluster":          s.cluster,
@@ -105,7 +106,7 @@ func (s *service) boundedHandlers() map[string]serveFunc {
 }
 
 // unboundedHandlers returns the other handlers. Probes must work under overload, and streams have no deadline.
-func (s *service) unboundedHandlers() map[string]serveFunc {
+func (s *Service) unboundedHandlers() map[string]serveFunc {
 	return map[string]serveFunc{
 		"snapshot-save":    s.saveSnapshot,
 		"snapshot-restore": s.restoreSnapshot,
@@ -119,7 +120,7 @@ func (s *service) unboundedHandlers() map[string]serveFunc {
 }
 
 // ServeHTTP implements [http.Handler].
-func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	id := r.Header.Get(api.HeaderRequestID)
 	if !validRequestID(id) {
 		id = newID()
@@ -132,7 +133,7 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.router.ServeHTTP(w, r)
 }
 
-func (s *service) notFound(_ http.ResponseWriter, r *http.Request) error {
+func (s *Service) notFound(_ http.ResponseWriter, r *http.Request) error {
 	hint := ""
 	switch {
 	case r.URL.Path == "/":
@@ -143,7 +144,7 @@ func (s *service) notFound(_ http.ResponseWriter, r *http.Request) error {
 	return api.NewProblem(api.NotFound, "there is no route %.200q%s", r.URL.Path, hint)
 }
 
-func (s *service) methodNotAllowed(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) methodNotAllowed(w http.ResponseWriter, r *http.Request) error {
 	var allowed []string
 	for _, m := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete} {
 		probe := r.Clone(r.Context())

@@ -10,22 +10,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Handler serves the API.
-type Handler interface {
-	http.Handler
-	// AuthorizeRead returns a request's token, or a problem if it lacks the read role. While auth is off,
-	// the token is nil.
-	AuthorizeRead(*http.Request) (*api.Token, error)
-	// AuthorizeToken checks that a token from another port has a role. It returns what the caller
-	// may do, which is everything while auth is off.
-	AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error)
-}
-
-// New returns a handler that serves the API.
-func New(c Config) Handler { return newService(c) }
-
-// service serves all routes.
-type service struct {
+// Service is the [http.Handler] that serves the API.
+type Service struct {
 	Config
 	metrics    *metrics
 	rejections *rejections
@@ -38,10 +24,11 @@ type service struct {
 	crossOrigin *http.CrossOriginProtection // rejects cross-site request forgery
 }
 
-func newService(c Config) *service {
+// New returns a service with all routes in [api.Routes].
+func New(c Config) *Service {
 	c = c.withDefaults()
 	inFlight := newQuota(c.MaxRequestBytes)
-	s := &service{
+	s := &Service{
 		Config:      c,
 		metrics:     newMetrics(c.Registerer, inFlight),
 		rejections:  newRejections(c.Now),

@@ -24,7 +24,7 @@ type Snapshots interface {
 // long as it needs.
 const stallTimeout = time.Minute
 
-func (s *service) saveSnapshot(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) saveSnapshot(w http.ResponseWriter, r *http.Request) error {
 	if err := s.reauthorize(r); err != nil {
 		return err
 	}
@@ -49,10 +49,11 @@ func (s stallWriter) Write(p []byte) (int, error) {
 	return s.w.Write(p)
 }
 
-func (s *service) restoreSnapshot(w http.ResponseWriter, r *http.Request) error {
-	force, err := boolParameter(r, "force", false)
-	if err != nil {
-		return err
+func (s *Service) restoreSnapshot(w http.ResponseWriter, r *http.Request) error {
+	q := parseQuery(r)
+	force := q.flag("force", false)
+	if q.err != nil {
+		return q.err
 	}
 	note, err := s.readNote(r)
 	if err != nil {

@@ -19,13 +19,13 @@ const mediaText = "text/plain; charset=utf-8"
 
 // livez only shows that the process serves HTTP. It ignores the cluster, because restarting a node
 // does not restore a lost quorum.
-func (s *service) livez(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) livez(w http.ResponseWriter, _ *http.Request) error {
 	respondBytes(w, http.StatusOK, mediaText, []byte("ok\n"))
 	return nil
 }
 
 // readyz reports whether this node can serve. It lists all checks if one fails, or with ?verbose.
-func (s *service) readyz(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) readyz(w http.ResponseWriter, r *http.Request) error {
 	status, verdict := http.StatusOK, "readyz check passed"
 	var b strings.Builder
 	for _, c := range s.Ready() {
@@ -37,18 +37,17 @@ func (s *service) readyz(w http.ResponseWriter, r *http.Request) error {
 		b.WriteString("[-]" + c.Name + " failed: " + cmp.Or(c.Detail, "no reason given") + "\n")
 	}
 	b.WriteString(verdict + "\n")
-	if status == http.StatusOK && !r.URL.Query().Has("verbose") {
-		b.Reset()
-		b.WriteString("ok\n")
-	}
 	if status != http.StatusOK {
 		w.Header().Set("Retry-After", "1")
+	} else if !r.URL.Query().Has("verbose") {
+		b.Reset()
+		b.WriteString("ok\n")
 	}
 	respondBytes(w, status, mediaText, []byte(b.String()))
 	return nil
 }
 
-func (s *service) serveMetrics(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) serveMetrics(w http.ResponseWriter, r *http.Request) error {
 	metrics := s.Metrics
 	if c := callerOf(r.Context()); !c.canSeeAll() {
 		metrics = prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return c.visibleMetrics(s.Metrics) })
@@ -68,11 +67,11 @@ func (c *caller) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, e
 	return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return len(f.Metric) == 0 }), err
 }
 
-func (s *service) version(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) version(w http.ResponseWriter, _ *http.Request) error {
 	return respondOK(w, s.Version)
 }
 
-func (s *service) cluster(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) cluster(w http.ResponseWriter, r *http.Request) error {
 	cluster := s.Cluster()
 	// Encode empty lists as [], not null.
 	if cluster.Nodes == nil {
@@ -102,7 +101,7 @@ func routingInfo(c *api.Cluster) api.Cluster {
 	return part
 }
 
-func (s *service) openAPI(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) openAPI(w http.ResponseWriter, _ *http.Request) error {
 	respondBytes(w, http.StatusOK, api.MediaYAML, rlstore.OpenAPI)
 	return nil
 }

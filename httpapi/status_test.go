@@ -22,7 +22,9 @@ func TestFailedCheckAffectsReadinessButNotLiveness(t *testing.T) {
 		{"/readyz?verbose=1", false, 503, "[+]catalog ok\n[-]shards failed: shard 3 has no leader\nreadyz check failed\n"},
 		{"/livez", false, 200, "ok\n"},
 	} {
-		node.set(func() { node.checks[1] = Check{Name: "shards", OK: tc.ready, Detail: "shard 3 has no leader"} })
+		node.set(func() {
+			node.checks[1] = api.ReadinessCheck{Name: "shards", OK: tc.ready, Detail: "shard 3 has no leader"}
+		})
 		r := node.do("GET", tc.path, "")
 		if r.StatusCode != tc.status || r.body != tc.body {
 			t.Errorf("%s, ready %v: got %s %q, want %d %q", tc.path, tc.ready, r.Status, r.body, tc.status, tc.body)

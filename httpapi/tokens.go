@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-func (s *service) listTokens(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) listTokens(w http.ResponseWriter, _ *http.Request) error {
 	view, err := s.currentCatalog()
 	if err != nil {
 		return err
@@ -27,7 +27,7 @@ type tokenRequest struct {
 }
 
 // createToken sends the new token's secret in its response. Only the hash is stored.
-func (s *service) createToken(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) createToken(w http.ResponseWriter, r *http.Request) error {
 	var req tokenRequest
 	if err := readJSON(r, &req); err != nil {
 		return err
@@ -45,9 +45,7 @@ func (s *service) createToken(w http.ResponseWriter, r *http.Request) error {
 	cmd := catalogfsm.PutToken{Token: catalogfsm.Token{Hash: hash[:], Token: api.Token{
 		Name: *req.Name, Role: *req.Role, Namespaces: req.Namespaces, CreatedAt: s.Now().UTC().Format(time.RFC3339),
 	}}}
-	if req.TTL != nil {
-		cmd.TTL = *req.TTL
-	}
+	cmd.TTL = valueOr(req.TTL, 0)
 	res, err := s.changeCatalog(r, catalogfsm.Command{PutToken: &cmd})
 	if err != nil {
 		return err
@@ -56,7 +54,7 @@ func (s *service) createToken(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *service) revokeToken(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) revokeToken(w http.ResponseWriter, r *http.Request) error {
 	name := mux.Vars(r)["name"]
 	if err := api.CheckTokenName(name); err != nil {
 		return err
@@ -68,13 +66,13 @@ func (s *service) revokeToken(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *service) getAuth(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) getAuth(w http.ResponseWriter, _ *http.Request) error {
 	return respondOK(w, api.Auth{
 		Enabled: s.Node.AuthEnabled(), RootToken: s.RootToken != nil, Rejected: s.rejections.recent(),
 	})
 }
 
-func (s *service) putAuth(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) putAuth(w http.ResponseWriter, r *http.Request) error {
 	var req struct {
 		Enabled *bool `json:"enabled"`
 	}
@@ -84,7 +82,8 @@ func (s *service) putAuth(w http.ResponseWriter, r *http.Request) error {
 	// Require an admin token even while auth is off, so that nobody locks themselves out.
 	c := callerOf(r.Context())
 	if c.token == nil {
-		return api.NewProblem(api.Unauthorized, "this needs a valid token with the admin role; create one with \"rlstore token create NAME --role admin\", and send it")
+		return api.NewProblem(api.Unauthorized,
+			"this needs a valid token with the admin role; create one with \"rlstore token create NAME --role admin\", and send it")
 	}
 	if denied := access.CheckRoute(c.token, c.route); denied != nil {
 		return denied

@@ -12,7 +12,7 @@ import (
 )
 
 // startSpans starts the spans of a request. Probes and scrapes have none.
-func (s *service) startSpans(r *http.Request, route *api.Route) (*http.Request, tracing.Spans) {
+func (s *Service) startSpans(r *http.Request, route *api.Route) (*http.Request, tracing.Spans) {
 	parents := r.Header.Get(api.HeaderTrace)
 	if s.Tracer == nil && parents == "" || !strings.HasPrefix(route.Path, "/v1/") {
 		return r, nil
@@ -37,7 +37,7 @@ func endSpans(spans tracing.Spans, route *api.Route, status int, err error) {
 }
 
 // log returns a logger with the ids of a request.
-func (s *service) log(w http.ResponseWriter, r *http.Request) *slog.Logger {
+func (s *Service) log(w http.ResponseWriter, r *http.Request) *slog.Logger {
 	log := s.Logger.With("request_id", w.Header().Get(api.HeaderRequestID))
 	if id := tracing.From(r.Context()).TraceID(); id != "" {
 		log = log.With("trace_id", id)

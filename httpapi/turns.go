@@ -65,6 +65,7 @@ func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func()
 	c.requests++
 	t.mu.Unlock()
 
+	// A small request takes one turn. A large one takes more, up to all of the caller's turns.
 	n := min(1+int64(bytes-requestBytes)*largeRequestTurns/requestBytes, t.perCaller)
 	leave := func() {
 		t.mu.Lock()
@@ -76,7 +77,8 @@ func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func()
 	}
 	if !c.work.TryAcquire(n) && c.wait(ctx, n) != nil {
 		leave()
-		return nil, api.NewProblem(api.TooManyRequests, "your other requests kept this node busy for too long; send fewer at the same time, or put several takes into a batch")
+		return nil, api.NewProblem(api.TooManyRequests,
+			"your other requests kept this node busy for too long; send fewer at the same time, or put several takes into a batch")
 	}
 	return func() { c.work.Release(n); leave() }, nil
 }

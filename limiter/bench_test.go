@@ -27,7 +27,7 @@ func BenchmarkPlan(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				pl, err := c.nodes["n1"].plan(bg, &batch, true, Options{})
+				pl, err := c.nodes["n1"].plan(b.Context(), &batch, true, Options{})
 				if err != nil || !pl.whole {
 					b.Fatal(pl, err)
 				}
@@ -38,8 +38,8 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// BenchmarkSpend compares takes that are decided from memory with strict ones. The fake log answers at once.
-func BenchmarkSpend(b *testing.B) {
+// BenchmarkDecideFromMemory compares takes that are decided from memory with strict ones. The fake log answers at once.
+func BenchmarkDecideFromMemory(b *testing.B) {
 	c := newFakeCluster(b)
 	defer c.giveBack()
 	big := func(change func(*api.SetInfo)) func(*api.SetInfo) {
@@ -59,7 +59,7 @@ func BenchmarkSpend(b *testing.B) {
 				batch := batchOf(ops...)
 				b.ReportAllocs()
 				for b.Loop() {
-					if _, err := n.Do(bg, batch, Options{}); err != nil {
+					if _, err := n.Do(b.Context(), batch, Options{}); err != nil {
 						b.Fatal(err)
 					}
 				}

@@ -8,8 +8,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// decide sends the plan's parts to their shards and merges the answers. It frees the plan.
-func (l *Limiter) decide(ctx context.Context, pl *plan, o Options) ([]byte, error) {
+// runPlan sends the plan's parts to their shards and merges the answers. It frees the plan.
+func (l *Limiter) runPlan(ctx context.Context, pl *plan, o Options) ([]byte, error) {
 	defer pl.free()
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
@@ -33,10 +33,10 @@ func (l *Limiter) decide(ctx context.Context, pl *plan, o Options) ([]byte, erro
 
 // dispatchAll sends parts to all shards at the same time. A shard with several parts gets
 // them one after the other, so that the operations on a key keep their order.
-func (l *Limiter) dispatchAll(ctx context.Context, parts []*shardBatch, o Options) {
+func (l *Limiter) dispatchAll(ctx context.Context, parts []*batchPart, o Options) {
 	var wg sync.WaitGroup
 	for i, first := range parts {
-		sameQueue := func(part *shardBatch) bool { return part.shard == first.shard && part.hasRule == first.hasRule }
+		sameQueue := func(part *batchPart) bool { return part.shard == first.shard && part.hasRule == first.hasRule }
 		if slices.ContainsFunc(parts[:i], sameQueue) {
 			continue // an earlier goroutine sends it
 		}
@@ -52,7 +52,7 @@ func (l *Limiter) dispatchAll(ctx context.Context, parts []*shardBatch, o Option
 }
 
 // dispatch sends a part to its shard and stores the outcome in it.
-func (l *Limiter) dispatch(ctx context.Context, part *shardBatch, o Options) {
+func (l *Limiter) dispatch(ctx context.Context, part *batchPart, o Options) {
 	send := l.send
 	if part.hasRule {
 		send = l.sendWithRule
@@ -81,5 +81,5 @@ func atomicError(reply []byte) error {
 	if res.Status != api.StatusError {
 		return nil
 	}
-	return api.NewProblem(res.Code, "%s", res.Detail)
+	return res.Problem()
 }

@@ -154,7 +154,7 @@ func (n *fakeNode) Forward(ctx context.Context, node string, shard uint32, batch
 	n.mu.Lock()
 	n.forwards++
 	n.mu.Unlock()
-	return n.nodes[node].Forwarded(ctx, shard, batch)
+	return n.nodes[node].DoForwarded(ctx, shard, batch)
 }
 
 func (n *fakeNode) Submit(shard uint32, p *Proposal) {
@@ -276,7 +276,7 @@ func (c *fakeCluster) applied(shard uint32) int {
 // giveBack stops the goroutines of all nodes.
 func (c *fakeCluster) giveBack() {
 	for _, n := range c.nodes {
-		ctx, cancel := context.WithTimeout(bg, time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		n.GiveBack(ctx)
 		cancel()
 	}

@@ -10,8 +10,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-var bg = context.Background()
-
 // keyIn returns the n-th key of a shard.
 func keyIn(shard uint32, n int) string {
 	table, _ := api.EvenSlotMap(3).Table()
@@ -73,7 +71,7 @@ func shortDeadline(t testing.TB) context.Context {
 // mustDo sends a batch that must not fail as a whole, and decodes the reply.
 func (n *fakeNode) mustDo(t testing.TB, b *api.Batch) (*api.Reply, []api.Result) {
 	t.Helper()
-	reply, err := n.Do(bg, b, Options{})
+	reply, err := n.Do(t.Context(), b, Options{})
 	if err != nil {
 		t.Fatalf("the batch failed on %s: %v", n.id, err)
 	}
@@ -126,7 +124,7 @@ func wantProblem(t testing.TB, err error, code api.Code) *api.Problem {
 // doOne sends a single operation. It returns the result and who decided.
 func (n *fakeNode) doOne(t *testing.T, op namedOp) (api.Result, uint8, error) {
 	t.Helper()
-	reply, err := n.Do(bg, batchOf(op), Options{})
+	reply, err := n.Do(t.Context(), batchOf(op), Options{})
 	if err != nil {
 		return api.Result{}, 0, err
 	}

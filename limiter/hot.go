@@ -78,7 +78,7 @@ func (h *hotKeys) mark(now int64, id bucketID) {
 
 // count counts the takes of each key, and makes those with many takes hot. The leader of a
 // shard calls it while many batches wait.
-func (h *hotKeys) count(now int64, part *shardBatch) {
+func (h *hotKeys) count(now int64, part *batchPart) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.counts == nil || now-h.countingSince >= int64(time.Second) {
@@ -97,7 +97,7 @@ func (h *hotKeys) count(now int64, part *shardBatch) {
 }
 
 // learn marks the keys that are hot according to the leader's reply.
-func (h *hotKeys) learn(now int64, part *shardBatch, reply []byte) {
+func (h *hotKeys) learn(now int64, part *batchPart, reply []byte) {
 	r := decodeUnlessReplayed(reply)
 	for op, res := range results(part.batch, r) {
 		if op.Kind == api.Take && !res.Status.Bare() && isAuto(part.sets[op.Policy]) && r.Sets[res.Set].Mode == api.Leased {

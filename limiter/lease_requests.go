@@ -13,7 +13,7 @@ import (
 // its own session, so a retry never applies a batch twice. A goroutine runs only while the queue is not
 // empty.
 type leaseQueue struct {
-	buckets *localBuckets
+	buckets *memoryBuckets
 	shard   uint32
 	session api.Session
 
@@ -35,19 +35,19 @@ const (
 )
 
 // send implements [lease.Config.Send].
-func (lb *localBuckets) send(r *lease.Request) {
-	shard := lb.limiter.catalog.Route(api.Slot(r.Entry().Key()))
-	if lb.ctx.Err() != nil {
-		r.End(lb.limiter.now(), lb.ctx.Err())
+func (mb *memoryBuckets) send(r *lease.Request) {
+	shard := mb.limiter.catalog.Route(api.Slot(r.Entry().Key()))
+	if mb.ctx.Err() != nil {
+		r.End(mb.limiter.now(), mb.ctx.Err())
 		return
 	}
-	lb.mu.Lock()
-	defer lb.mu.Unlock()
-	q := lb.queues[shard]
+	mb.mu.Lock()
+	defer mb.mu.Unlock()
+	q := mb.queues[shard]
 	if q == nil {
-		q = &leaseQueue{buckets: lb, shard: shard}
+		q = &leaseQueue{buckets: mb, shard: shard}
 		rand.Read(q.session.ID[:]) // never fails
-		lb.queues[shard] = q
+		mb.queues[shard] = q
 	}
 	q.queue = append(q.queue, r)
 	if !q.running {
@@ -122,7 +122,7 @@ func (q *leaseQueue) attempt(b *api.Batch) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.buckets.limiter.decide(ctx, pl, Options{})
+	return q.buckets.limiter.runPlan(ctx, pl, Options{})
 }
 
 // deliver gives each request its results. It returns the last retryable error.
@@ -143,7 +143,7 @@ func deliver(requests []*lease.Request, encoded []byte) (last error) {
 			case res.Status != api.StatusError || !res.Code.Info().Retryable:
 				r.Result(i, nil, &res)
 			default:
-				last = api.NewProblem(res.Code, "%s", res.Detail)
+				last = res.Problem()
 			}
 		}
 	}

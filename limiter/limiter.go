@@ -49,7 +49,7 @@ type Log interface {
 	// Submit queues p for the next log entry of shard and returns at once. [Proposal.Done]
 	// delivers the reply, or [api.NotLeader] if this node doesn't lead the shard.
 	Submit(shard uint32, p *Proposal)
-	// Forward sends an encoded batch to another node, which calls [Limiter.Forwarded], and
+	// Forward sends an encoded batch to another node, which calls [Limiter.DoForwarded], and
 	// returns the answer. If ctx ends, the outcome is unknown.
 	Forward(ctx context.Context, nodeID string, shard uint32, batch []byte) (reply []byte, err error)
 }
@@ -86,7 +86,7 @@ type Limiter struct {
 	soft     softMetrics
 	waiting  func(shard uint32) int
 	hot      hotKeys
-	memory   *localBuckets
+	memory   *memoryBuckets
 }
 
 // New returns a limiter. It runs goroutines only while it holds leases or soft buckets. Stop
@@ -102,7 +102,7 @@ func New(c Config) *Limiter {
 	if l.clock == nil {
 		l.clock = lease.MachineClock()
 	}
-	l.memory = newLocalBuckets(l)
+	l.memory = newMemoryBuckets(l)
 	if l.metrics == nil {
 		l.metrics = NewMetrics(nil)
 	}
@@ -112,9 +112,9 @@ func New(c Config) *Limiter {
 // now returns the clock's time in nanoseconds. It is never 0.
 func (l *Limiter) now() int64 { return int64(l.clock.Now()) + 1 }
 
-// Piece is the maximum number of operations per entry with [Options.InPieces]. Applying them takes about as
+// ChunkOps is the maximum number of operations per entry with [Options.Chunked]. Applying them takes about as
 // long as one commit.
-const Piece = 128
+const ChunkOps = 128
 
 // Options are a caller's options for a batch.
 type Options struct {
@@ -124,9 +124,9 @@ type Options struct {
 	// ErrorsAsResults makes Do report a failure as the result of each operation, even if the whole
 	// batch failed. [api.NotLeader] and the failure of an atomic batch are still errors.
 	ErrorsAsResults bool
-	// InPieces puts at most [Piece] operations into each log entry, unless the batch must stay whole. That
-	// takes longer, but other callers wait for one piece instead of the whole batch.
-	InPieces bool
+	// Chunked puts at most [ChunkOps] operations into each log entry, unless the batch must stay whole. That
+	// takes longer, but other callers wait for one chunk instead of the whole batch.
+	Chunked bool
 	// Caller identifies the sender for [Limiter.Top]. If empty, no caller is counted.
 	Caller api.Caller
 }
@@ -151,7 +151,7 @@ func (l *Limiter) Do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 		code := api.AsProblem(err).Code
 		l.metrics.failed.WithLabelValues(string(code)).Add(float64(b.N))
 		if code == api.TooManyRequests {
-			l.Rejected(o.Caller)
+			l.CountRejected(o.Caller)
 		}
 		return nil, err
 	}
@@ -172,14 +172,14 @@ func (l *Limiter) do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	return l.decide(ctx, pl, o)
+	return l.runPlan(ctx, pl, o)
 }
 
-// Forwarded decides a batch that another node forwarded because this one leads shard. It
+// DoForwarded decides a batch that another node forwarded because this one leads shard. It
 // checks the batch like any other, with this node's own catalog. If this node doesn't lead
 // shard, or a key belongs to another shard, it returns [api.NotLeader]. The caller must not
 // reuse the memory of batch.
-func (l *Limiter) Forwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
+func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
 	b, err := api.DecodeBatch(batch)
 	if err != nil {
 		return nil, err
@@ -192,9 +192,9 @@ func (l *Limiter) Forwarded(ctx context.Context, shard uint32, batch []byte) ([]
 	if err != nil {
 		return nil, err
 	}
-	otherShard := func(part *shardBatch) bool { return part.shard != shard }
+	otherShard := func(part *batchPart) bool { return part.shard != shard }
 	if !l.log.Leader(shard).Local || slices.ContainsFunc(pl.parts, otherShard) {
 		return nil, l.notLeader(shard)
 	}
-	return l.decide(ctx, pl, o)
+	return l.runPlan(ctx, pl, o)
 }

@@ -46,7 +46,7 @@ func TestSessionBatchWithInvalidOperationIsAppliedOnce(t *testing.T) {
 		}
 	}
 	// A different batch must not reuse the sequence number.
-	_, err := c.nodes["n2"].Do(bg, inSession(batchOf(take("api", keyIn(1, 0))), 1), Options{})
+	_, err := c.nodes["n2"].Do(t.Context(), inSession(batchOf(take("api", keyIn(1, 0))), 1), Options{})
 	wantProblem(t, err, api.OutcomeUnknown)
 }
 
@@ -65,7 +65,7 @@ func TestSessionBatchCanBeRetriedThroughAnotherNode(t *testing.T) {
 func TestRefusedAtomicBatchIsAnError(t *testing.T) {
 	c := newFakeCluster(t)
 	c.injectFaults(1, refusedByMachine)
-	_, err := c.nodes["n2"].Do(bg, atomically(batchOf(take("api", keyIn(1, 0)), take("api", keyIn(1, 1)))), Options{})
+	_, err := c.nodes["n2"].Do(t.Context(), atomically(batchOf(take("api", keyIn(1, 0)), take("api", keyIn(1, 1)))), Options{})
 	wantProblem(t, err, api.RequestIDReused)
 	// Without atomic, the errors are results.
 	c.injectFaults(1, refusedByMachine)
@@ -127,7 +127,7 @@ func TestForwardedBatchIsChecked(t *testing.T) {
 			n := c.nodes[tc.node]
 			n.resolver.allowInline = false
 			c.setLeader(2, "n1") // so that only n1's own check keeps shard 2's keys out of this batch
-			reply, err := n.Forwarded(bg, tc.shard, tc.body)
+			reply, err := n.DoForwarded(t.Context(), tc.shard, tc.body)
 			if _, forwards := c.counts(); forwards != 0 {
 				t.Error("a forwarded batch was forwarded again")
 			}

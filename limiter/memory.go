@@ -11,9 +11,9 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// localBuckets holds this node's leases and soft buckets. They serve callers without a session,
+// memoryBuckets holds this node's leases and soft buckets. They serve callers without a session,
 // for example those that use HTTP directly. The Go client has its own.
-type localBuckets struct {
+type memoryBuckets struct {
 	*lease.Driver
 	limiter *Limiter
 
@@ -24,13 +24,13 @@ type localBuckets struct {
 	queues map[uint32]*leaseQueue // by shard
 }
 
-func newLocalBuckets(l *Limiter) *localBuckets {
-	lb := &localBuckets{limiter: l, queues: map[uint32]*leaseQueue{}}
-	lb.ctx, lb.cancel = context.WithCancel(context.Background())
-	lb.Driver = lease.NewDriver(l.clock, lease.Config{
-		Send: lb.send, Random: randomBits, Instance: randomBits(), Derive: encodeState,
+func newMemoryBuckets(l *Limiter) *memoryBuckets {
+	mb := &memoryBuckets{limiter: l, queues: map[uint32]*leaseQueue{}}
+	mb.ctx, mb.cancel = context.WithCancel(context.Background())
+	mb.Driver = lease.NewDriver(l.clock, lease.Config{
+		Send: mb.send, Random: randomBits, Instance: randomBits(), Derive: encodeState,
 	})
-	return lb
+	return mb
 }
 
 // randomBits returns secure random bits. Anyone who could guess the id of a lease could end it.
@@ -56,17 +56,17 @@ func (l *Limiter) Abandon() {
 }
 
 // entry returns a key's entry, creating it if necessary. It returns nil if the table is full.
-func (lb *localBuckets) entry(now int64, set *policy.Set, key string) (e *lease.Entry, created bool) {
-	e = lb.Get(set.Policy, key)
+func (mb *memoryBuckets) entry(now int64, set *policy.Set, key string) (e *lease.Entry, created bool) {
+	e = mb.Get(set.Policy, key)
 	if e != nil && e.Mode() == set.Mode {
 		return e, false
 	}
-	return lb.Put(now, set.Policy, key, &set.SetInfo, nil), true
+	return mb.Put(now, set.Policy, key, &set.SetInfo, nil), true
 }
 
-// spend decides takes from memory if their policies allow it, waiting for leases if necessary. It also marks
+// decideFromMemory decides takes from memory if their policies allow it, waiting for leases if necessary. It also marks
 // the takes that have a failure rule.
-func (l *Limiter) spend(ctx context.Context, pl *plan) {
+func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 	var waiting []waiter
 	now := l.now()
 	for i, op := range pl.batch.All() {
@@ -77,7 +77,7 @@ func (l *Limiter) spend(ctx context.Context, pl *plan) {
 		set := it.set
 		it.hasRule = set.Unavailable != api.FailClosed
 		plain := op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw && op.Costs == ""
-		it.fromMemory = plain && spendable(set)
+		it.fromMemory = plain && set.Mode != api.Strict && set.Enforcement == api.Enforce
 		if !it.fromMemory {
 			continue
 		}

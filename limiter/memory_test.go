@@ -201,7 +201,7 @@ func TestSomeTakesAlwaysGoToTheLog(t *testing.T) {
 			"session":    inSession(batchOf(take("s", k)), 1),
 			"mixed":      batchOf(take("s", k), peek("s", k)),
 		} {
-			reply, err := n.Do(bg, b, Options{})
+			reply, err := n.Do(t.Context(), b, Options{})
 			if err != nil {
 				t.Fatal(name, err)
 			}
@@ -212,7 +212,7 @@ func TestSomeTakesAlwaysGoToTheLog(t *testing.T) {
 		}
 		// A forwarded take goes to the log, too.
 		body := api.AppendBatch(nil, batchOf(take("s", k)))
-		reply, err := n.Forwarded(bg, 1, body)
+		reply, err := n.DoForwarded(t.Context(), 1, body)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -289,7 +289,7 @@ func TestChargedTakeIsNotReportedAsFailed(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *fakeCluster) {
 				c.addPolicy("s", 100, soft)
 				c.injectFaults(2, refusedOverloaded)
-				reply, err := c.nodes["n1"].Do(bg, batchOf(take("s", keyIn(1, 0)), take("api", keyIn(2, 0))), o)
+				reply, err := c.nodes["n1"].Do(t.Context(), batchOf(take("s", keyIn(1, 0)), take("api", keyIn(2, 0))), o)
 				if err != nil {
 					t.Fatalf("the first take was charged, but the whole batch failed: %v", err)
 				}

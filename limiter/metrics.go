@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
@@ -44,36 +45,33 @@ type Metrics struct {
 
 // NewMetrics registers the limiter's counters with r, which may be nil.
 func NewMetrics(r prometheus.Registerer) *Metrics {
-	m := &Metrics{
-		decisions: prometheus.NewCounterVec(prometheus.CounterOpts{
+	auto := promauto.With(r)
+	return &Metrics{
+		decisions: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_decisions_total",
 			Help: "Takes, reservations and permits that callers of this node asked for, by policy, who decided, and result.",
 		}, []string{"policy", "source", "result"}),
-		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
+		refused: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_operations_refused_total",
 			Help: "Operations that got an error as their result, by problem code. Watch no-leader, overloaded and outcome-unknown.",
 		}, []string{"code"}),
-		failed: prometheus.NewCounterVec(prometheus.CounterOpts{
+		failed: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_operations_failed_total",
 			Help: "Operations whose whole batch failed, by problem code. Watch no-leader, overloaded and outcome-unknown.",
 		}, []string{"code"}),
-		forwarded: prometheus.NewCounter(prometheus.CounterOpts{
+		forwarded: auto.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_operations_forwarded_total",
 			Help: "Operations that this node forwarded to the leader of their shard.",
 		}),
-		retried: prometheus.NewCounterVec(prometheus.CounterOpts{
+		retried: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_attempts_retried_total",
 			Help: "Attempts to reach a shard that failed and were repeated, by problem code. Worry if it rises for minutes.",
 		}, []string{"code"}),
 	}
-	if r != nil {
-		r.MustRegister(m.decisions, m.refused, m.failed, m.forwarded, m.retried)
-	}
-	return m
 }
 
-// Forget removes the series of a deleted policy. Otherwise, a team could add series without bound.
-func (l *Limiter) Forget(policy string) {
+// ForgetPolicy removes the series of a deleted policy. Otherwise, a team could add series without bound.
+func (l *Limiter) ForgetPolicy(policy string) {
 	l.metrics.Traffic.Forget(policy)
 	for _, name := range []string{policy, api.Anonymous(policy)} {
 		l.metrics.decisions.DeletePartialMatch(prometheus.Labels{"policy": name})

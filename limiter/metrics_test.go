@@ -24,7 +24,7 @@ func TestMetricsCountDecisionsByPolicy(t *testing.T) {
 		n.mustDo(t, batchOf(take("api", k).id("x")))
 	}
 	c.injectFaults(1, refusedOverloaded)
-	if _, err := n.Do(bg, batchOf(take("api", keyIn(1, 0)), take("api", keyIn(1, 0))), Options{}); err == nil {
+	if _, err := n.Do(t.Context(), batchOf(take("api", keyIn(1, 0)), take("api", keyIn(1, 0))), Options{}); err == nil {
 		t.Fatal("a batch for an overloaded shard succeeded")
 	}
 	const want = `

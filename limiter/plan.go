@@ -18,11 +18,11 @@ type plan struct {
 	sets  []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
 	items []item        // one for each operation
 
-	parts []*shardBatch   // for the shards
+	parts []*batchPart    // for the shards
 	whole bool            // parts[0] is the entire batch, in order
 	spent []lease.Outcome // decisions from memory
 
-	inPieces     bool // see Options
+	chunked      bool // see Options
 	onlyTakes    bool // all operations are takes
 	needsRewrite bool // an override or a hot key changes some limits, or a hold's id needs another slot
 }
@@ -61,7 +61,7 @@ func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fro
 // nothing was charged. useMemory is false for forwarded batches and for this node's own lease requests.
 func (l *Limiter) plan(ctx context.Context, b *api.Batch, useMemory bool, o Options) (*plan, error) {
 	pl := newPlan(b)
-	pl.inPieces = o.InPieces && !pl.mustStayWhole()
+	pl.chunked = o.Chunked && !pl.mustStayWhole()
 	l.resolver.check(pl)
 	if err := pl.checkAtomic(); err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (l *Limiter) plan(ctx context.Context, b *api.Batch, useMemory bool, o Opti
 		// A peek or a refund in the same batch must see the takes before it, so the shard
 		// decides all of them.
 		if useMemory && pl.onlyTakes && !pl.mustStayWhole() {
-			l.spend(ctx, pl)
+			l.decideFromMemory(ctx, pl)
 		}
 	}
 	return pl, pl.split(l.catalog.SlotMapVersion())
@@ -125,9 +125,6 @@ func (l *Limiter) leaseHotKeys(pl *plan) {
 func mayDecideLocally(s *policy.Set) bool {
 	return s != nil && (s.Mode != api.Strict || s.Unavailable != api.FailClosed || isAuto(s))
 }
-
-// spendable reports whether this node may decide takes of the policy from memory.
-func spendable(s *policy.Set) bool { return s.Mode != api.Strict && s.Enforcement == api.Enforce }
 
 func isOff(s *policy.Set) bool  { return s != nil && s.Enforcement == api.Off }
 func isSoft(s *policy.Set) bool { return s.Mode == api.Soft }

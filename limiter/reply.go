@@ -108,7 +108,7 @@ func (rb *replyBuilder) appendOutcome(dst []byte, out *lease.Outcome, byRule boo
 
 // appendNext appends the next result in a part's reply, or the part's error. renumbered maps the
 // set indexes of r to those of the merged reply.
-func (rb *replyBuilder) appendNext(dst []byte, part *shardBatch, r *api.Reply, renumbered []int) []byte {
+func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *api.Reply, renumbered []int) []byte {
 	if part.err != nil {
 		return appendError(dst, part.err)
 	}

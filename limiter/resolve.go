@@ -12,7 +12,7 @@ import (
 
 // The cache of parsed inline limits.
 const (
-	cacheEntries   = 4096 // entries
+	cacheEntries   = 4096
 	maxCachedBytes = 2048 // bytes of JSON; longer limits are not cached
 )
 
@@ -112,12 +112,14 @@ func (r *resolver) resolveOne(ref *api.PolicyRef) (*policy.Set, *api.Problem) {
 		return policy.Unknown(ref.Name), unknown
 	}
 	if !r.allowInline {
-		return nil, api.NewProblem(api.InvalidRequest, "this server does not allow limits inside a request; name a policy, or start the server with --allow-inline-limits")
+		return nil, api.NewProblem(api.InvalidRequest,
+			"this server does not allow limits inside a request; name a policy, or start the server with --allow-inline-limits")
 	}
 	return parseCached(r.inline, ref.Inline, policy.ParseInline)
 }
 
-func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text T, parse func(T) (*policy.Set, error)) (*policy.Set, *api.Problem) {
+func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text T,
+	parse func(T) (*policy.Set, error)) (*policy.Set, *api.Problem) {
 	if s, ok := cache.Get(string(text)); ok {
 		return s, nil
 	}
@@ -162,7 +164,8 @@ func checkOp(op *api.Op, b *api.Batch, set *policy.Set, override bool, policyErr
 		if override {
 			source = "the key's override"
 		}
-		return api.NewProblem(api.CostExceedsBurst, "the cost is %d, but the smallest burst of %s is %d, so the take can never pass", op.Cost, source, set.MinBurst)
+		return api.NewProblem(api.CostExceedsBurst,
+			"the cost is %d, but the smallest burst of %s is %d, so the take can never pass", op.Cost, source, set.MinBurst)
 	}
 	return nil
 }
@@ -190,7 +193,8 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *api.Batch, o Options) err
 			return nil
 		}
 	}
-	p := api.NewProblem(api.NoLeader, "this node does not know all policies, because it is starting or has lost contact with the catalog's leader")
+	p := api.NewProblem(api.NoLeader,
+		"this node does not know all policies, because it is starting or has lost contact with the catalog's leader")
 	p.RetryAfter = retryAfter
 	return p
 }

@@ -44,7 +44,7 @@ func TestInvalidOperationFailsAlone(t *testing.T) {
 				t.Error("the invalid operation reached a log")
 			}
 			// An atomic batch is refused as a whole.
-			_, err := n.Do(bg, atomically(batchOf(good, bad.op)), Options{})
+			_, err := n.Do(t.Context(), atomically(batchOf(good, bad.op)), Options{})
 			if p := wantProblem(t, err, bad.code); !strings.Contains(p.Detail, "request 1: ") {
 				t.Errorf("the detail does not name the operation: %q", p.Detail)
 			}
@@ -112,8 +112,8 @@ func TestRemovedNodeRefusesEverything(t *testing.T) {
 	n := newFakeCluster(t).nodes["n1"]
 	n.removed.Store(true)
 	b := batchOf(take("api", keyIn(1, 0)))
-	_, asked := n.Do(bg, b, Options{})
-	_, forwarded := n.Forwarded(bg, 1, api.AppendBatch(nil, b))
+	_, asked := n.Do(t.Context(), b, Options{})
+	_, forwarded := n.DoForwarded(t.Context(), 1, api.AppendBatch(nil, b))
 	n.replicas = &fakeReplicas{}
 	_, _, stale := n.StalePeek(batchOf(peek("api", keyIn(1, 0))))
 	for what, err := range map[string]error{"a caller": asked, "a peer": forwarded, "a stale peek": stale} {
@@ -126,10 +126,10 @@ func TestRemovedNodeRefusesEverything(t *testing.T) {
 func TestOutdatedCatalogServesOnlyKnownPolicies(t *testing.T) {
 	n := newFakeCluster(t).nodes["n1"]
 	n.outdated.Store(true)
-	if _, err := n.Do(bg, batchOf(take("api", keyIn(1, 0))), Options{NoForward: true}); err != nil {
+	if _, err := n.Do(t.Context(), batchOf(take("api", keyIn(1, 0))), Options{NoForward: true}); err != nil {
 		t.Error(err)
 	}
-	_, err := n.Do(bg, batchOf(take("new", keyIn(1, 0))), Options{NoForward: true})
+	_, err := n.Do(t.Context(), batchOf(take("new", keyIn(1, 0))), Options{NoForward: true})
 	wantProblem(t, err, api.NoLeader)
 
 	n.replicas = &fakeReplicas{}
@@ -163,7 +163,7 @@ func TestBatchWithOverridesIsNotSplit(t *testing.T) {
 	setOverrides(c, fakeOverrides{vip: testSet("small", 8, 1000)})
 	n := c.nodes["n1"]
 	b := atomically(batchOf(take("small", keyIn(1, 1)), take("small", vip).cost(900), take("small", keyIn(1, 1))))
-	pl, err := n.plan(bg, b, true, Options{})
+	pl, err := n.plan(t.Context(), b, true, Options{})
 	if err != nil || !pl.whole || len(pl.parts[0].sets) != 2 || !pl.parts[0].batch.Atomic {
 		t.Fatalf("got the plan %+v, error %v; want one atomic part with 2 sets", pl, err)
 	}
@@ -171,11 +171,11 @@ func TestBatchWithOverridesIsNotSplit(t *testing.T) {
 	if r.Commit.Index != 2 || all[1].OwnCommit || all[1].Limits[0].Remaining != 100 {
 		t.Errorf("got %+v, want a single commit that leaves the override 100 tokens", all)
 	}
-	plain, err := n.plan(bg, batchOf(take("small", keyIn(1, 1)), take("small", keyIn(1, 2))), true, Options{})
+	plain, err := n.plan(t.Context(), batchOf(take("small", keyIn(1, 1)), take("small", keyIn(1, 2))), true, Options{})
 	if err != nil || !plain.whole || plain.parts[0].batch != plain.batch {
 		t.Errorf("without overridden keys: got the plan %+v, error %v; want the original batch", plain, err)
 	}
-	_, err = n.Do(bg, atomically(batchOf(take("small", vip).cost(1001))), Options{})
+	_, err = n.Do(t.Context(), atomically(batchOf(take("small", vip).cost(1001))), Options{})
 	if p := wantProblem(t, err, api.CostExceedsBurst); !strings.Contains(p.Detail, "the smallest burst of the key's override is 1000") {
 		t.Errorf("got the detail %q, want it to name the override's burst", p.Detail)
 	}
@@ -195,6 +195,6 @@ func TestStalePeekUsesOverrides(t *testing.T) {
 }
 
 func TestAtomicBatchAcceptsOnlyTakes(t *testing.T) {
-	_, err := newFakeCluster(t).nodes["n1"].Do(bg, atomically(batchOf(take("api", "k"), peek("api", "k"))), Options{})
+	_, err := newFakeCluster(t).nodes["n1"].Do(t.Context(), atomically(batchOf(take("api", "k"), peek("api", "k"))), Options{})
 	wantProblem(t, err, api.InvalidRequest)
 }

@@ -31,7 +31,7 @@ const (
 
 // send sends a part to its shard's leader. If that fails, it tries again until the deadline, as
 // long as a retry is safe.
-func (l *Limiter) send(ctx context.Context, part *shardBatch, o Options) ([]byte, error) {
+func (l *Limiter) send(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
 	var unknown *api.Problem // the last attempt that may have been applied
 	for wait := minRetryWait; ; wait = min(2*wait, maxRetryWait) {
 		reply, p := l.attempt(ctx, part, o)
@@ -64,7 +64,7 @@ func (l *Limiter) send(ctx context.Context, part *shardBatch, o Options) ([]byte
 }
 
 // shouldRetry reports whether another attempt is safe and may succeed after one failed with p.
-func (l *Limiter) shouldRetry(part *shardBatch, p *api.Problem, o Options) bool {
+func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, o Options) bool {
 	switch p.Code {
 	case api.NotLeader, api.NoLeader:
 		leader := l.log.Leader(part.shard)
@@ -79,7 +79,7 @@ func (l *Limiter) shouldRetry(part *shardBatch, p *api.Problem, o Options) bool 
 }
 
 // attempt sends a part once, to the node that seems to lead its shard.
-func (l *Limiter) attempt(ctx context.Context, part *shardBatch, o Options) (reply []byte, p *api.Problem) {
+func (l *Limiter) attempt(ctx context.Context, part *batchPart, o Options) (reply []byte, p *api.Problem) {
 	leader := l.log.Leader(part.shard)
 	switch {
 	case !leader.Known:
@@ -103,7 +103,7 @@ func (l *Limiter) attempt(ctx context.Context, part *shardBatch, o Options) (rep
 	return reply, p
 }
 
-func endCommitSpans(spans tracing.Spans, part *shardBatch, p *api.Problem) {
+func endCommitSpans(spans tracing.Spans, part *batchPart, p *api.Problem) {
 	var err error
 	if p != nil {
 		err = p
@@ -112,7 +112,7 @@ func endCommitSpans(spans tracing.Spans, part *shardBatch, p *api.Problem) {
 }
 
 // submit sends a part to this node's own log.
-func (l *Limiter) submit(ctx context.Context, part *shardBatch) ([]byte, *api.Problem) {
+func (l *Limiter) submit(ctx context.Context, part *batchPart) ([]byte, *api.Problem) {
 	p := newProposal(part.batch, part.sets)
 	l.log.Submit(part.shard, p)
 	if l.waiting != nil && slices.ContainsFunc(part.sets, isAuto) && l.waiting(part.shard) >= busyQueue {
@@ -144,7 +144,7 @@ func (l *Limiter) submit(ctx context.Context, part *shardBatch) ([]byte, *api.Pr
 }
 
 // forward sends a part to the node that leads its shard.
-func (l *Limiter) forward(ctx context.Context, node string, part *shardBatch) ([]byte, *api.Problem) {
+func (l *Limiter) forward(ctx context.Context, node string, part *batchPart) ([]byte, *api.Problem) {
 	l.metrics.forwarded.Add(float64(part.batch.N))
 	body := api.AppendBatch(make([]byte, 0, len(part.batch.Ops)+128), part.batch)
 	reply, err := l.log.Forward(ctx, node, part.shard, body)
@@ -235,10 +235,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 	if end, ok := ctx.Deadline(); ok && time.Until(end) < d+answerMargin {
 		return false
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false

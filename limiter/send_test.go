@@ -82,7 +82,7 @@ func TestUnknownOutcomeIsRetriedOnlyIfSafe(t *testing.T) {
 						once.nodes[node].mustDo(t, tc.batch)
 						c := newFakeCluster(t)
 						c.injectFaults(1, lost)
-						_, err := c.nodes[node].Do(bg, tc.batch, Options{})
+						_, err := c.nodes[node].Do(t.Context(), tc.batch, Options{})
 						submits, _ := c.counts()
 						if !tc.retried {
 							wantProblem(t, err, api.OutcomeUnknown)
@@ -141,7 +141,7 @@ func TestRefusedRetryOfAHoldIsUnknown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *fakeCluster) {
 				c.injectFaults(1, unknownLost, refusedByMachine)
-				reply, err := c.nodes["n1"].Do(bg, tc.batch, Options{})
+				reply, err := c.nodes["n1"].Do(t.Context(), tc.batch, Options{})
 				if tc.wantUnknown {
 					wantProblem(t, err, api.OutcomeUnknown)
 					return
@@ -193,7 +193,7 @@ func TestWaitsForAnElectionButNotForTheEndOfAnOutage(t *testing.T) {
 		}
 		c.setLeader(1, "")
 		time.AfterFunc(3*time.Second, func() { c.setLeader(1, "n3") })
-		if _, err := do(bg); err != nil {
+		if _, err := do(t.Context()); err != nil {
 			t.Errorf("got %v, although a leader was elected in time", err)
 		}
 
@@ -204,9 +204,9 @@ func TestWaitsForAnElectionButNotForTheEndOfAnOutage(t *testing.T) {
 			least, most time.Duration
 		}{
 			{"with a deadline", shortDeadline(t), 1, 150*time.Millisecond - answerMargin},
-			{"without a deadline", bg, defaultTimeout - 150*time.Millisecond - maxRetryWait - answerMargin, defaultTimeout},
-			{"after that", bg, 0, maxRetryWait + answerMargin},
-			{"in a long outage", bg, 0, 0},
+			{"without a deadline", t.Context(), defaultTimeout - 150*time.Millisecond - maxRetryWait - answerMargin, defaultTimeout},
+			{"after that", t.Context(), 0, maxRetryWait + answerMargin},
+			{"in a long outage", t.Context(), 0, 0},
 		} {
 			took, err := do(tc.ctx)
 			if p := wantProblem(t, err, api.NoLeader); p.Outcome != api.NotApplied || p.RetryAfter == 0 {
@@ -217,7 +217,7 @@ func TestWaitsForAnElectionButNotForTheEndOfAnOutage(t *testing.T) {
 			}
 		}
 		c.setLeader(1, "n3")
-		if _, err := do(bg); err != nil {
+		if _, err := do(t.Context()); err != nil {
 			t.Errorf("after the outage: %v", err)
 		}
 	})
@@ -228,7 +228,7 @@ func TestNoForwardReturnsTheLeader(t *testing.T) {
 		n := c.nodes["n1"]
 		noForward := Options{NoForward: true}
 		start := time.Now()
-		_, err := n.Do(bg, batchOf(take("api", keyIn(2, 0))), noForward)
+		_, err := n.Do(t.Context(), batchOf(take("api", keyIn(2, 0))), noForward)
 		p := wantProblem(t, err, api.NotLeader)
 		if p.Leader != "http://n2" || p.Shard == nil || *p.Shard != 2 || p.SlotMapVersion != 42 {
 			t.Errorf("Do: got %+v, want leader n2, shard 2 and slot map 42", p)
@@ -240,12 +240,12 @@ func TestNoForwardReturnsTheLeader(t *testing.T) {
 		if p := n.NotLeader("", keyIn(2, 0)); p.Code != api.NotLeader || p.Leader != "" || p.Shard == nil || *p.Shard != 2 {
 			t.Errorf("without a leader: got %+v, want not-leader for shard 2, without an address", p)
 		}
-		_, err = n.Do(bg, batchOf(take("api", keyIn(2, 0))), noForward)
+		_, err = n.Do(t.Context(), batchOf(take("api", keyIn(2, 0))), noForward)
 		wantProblem(t, err, api.NoLeader)
 		if time.Since(start) != 0 {
 			t.Error("Do waited for a leader despite NoForward")
 		}
-		if _, err := n.Do(bg, batchOf(take("api", keyIn(1, 0))), noForward); err != nil {
+		if _, err := n.Do(t.Context(), batchOf(take("api", keyIn(1, 0))), noForward); err != nil {
 			t.Errorf("as the leader: %v", err)
 		}
 		// The node loses its leadership while the proposal waits.
@@ -254,7 +254,7 @@ func TestNoForwardReturnsTheLeader(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			c.setLeader(1, "n3")
 		}()
-		_, err = n.Do(bg, batchOf(take("api", keyIn(1, 0))), noForward)
+		_, err = n.Do(t.Context(), batchOf(take("api", keyIn(1, 0))), noForward)
 		if p := wantProblem(t, err, api.NotLeader); p.Leader != "http://n3" {
 			t.Errorf("after a transfer: got %+v, want leader n3", p)
 		}

@@ -7,8 +7,8 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// shardBatch is the part of a batch that one shard decides in one log entry.
-type shardBatch struct {
+// batchPart is the part of a batch that one shard decides in one log entry.
+type batchPart struct {
 	shard   uint32
 	batch   *api.Batch
 	sets    []*policy.Set
@@ -22,9 +22,9 @@ type shardBatch struct {
 	err   *api.Problem
 }
 
-// maxShardBatch is the size in bytes at which a part is full. The last operation can exceed it,
+// maxPartBytes is the size in bytes at which a part is full. The last operation can exceed it,
 // but with its limits it takes less than 8 KiB, so the part still fits in a log entry.
-const maxShardBatch = api.MaxEntry - 8<<10
+const maxPartBytes = api.MaxEntry - 8<<10
 
 // setSize returns how many bytes a set needs in a log entry: its encoding, length and
 // index.
@@ -36,7 +36,7 @@ func (pl *plan) split(slotMapVersion uint64) error {
 	b := pl.batch
 	pl.whole = pl.isUniform()
 	if pl.whole {
-		pl.parts = []*shardBatch{{shard: pl.items[0].shard, hasRule: pl.items[0].hasRule, batch: b, sets: pl.sets}}
+		pl.parts = []*batchPart{{shard: pl.items[0].shard, hasRule: pl.items[0].hasRule, batch: b, sets: pl.sets}}
 		return nil
 	}
 	for i, op := range b.All() {
@@ -48,10 +48,10 @@ func (pl *plan) split(slotMapVersion uint64) error {
 		it.index = uint16(n)
 		part := pl.parts[n]
 		part.add(&op, it.set, b.Policies)
-		// Takes with a failure rule are not sent in pieces: late pieces would time out and pass unchecked.
-		pieceFull := pl.inPieces && !part.hasRule && part.batch.N == Piece
-		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setsSize >= maxShardBatch
-		part.full = pieceFull || entryFull
+		// Takes with a failure rule are not sent in chunks: late chunks would time out and pass unchecked.
+		chunkFull := pl.chunked && !part.hasRule && part.batch.N == ChunkOps
+		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setsSize >= maxPartBytes
+		part.full = chunkFull || entryFull
 	}
 	if len(pl.parts) > 1 && pl.mustStayWhole() {
 		p := pl.crossShard()
@@ -70,14 +70,14 @@ func (pl *plan) partFor(it *item) int {
 		}
 	}
 	b, n := pl.batch, len(pl.parts)
-	pl.parts = append(pl.parts, &shardBatch{shard: it.shard, hasRule: it.hasRule, batch: &api.Batch{
+	pl.parts = append(pl.parts, &batchPart{shard: it.shard, hasRule: it.hasRule, batch: &api.Batch{
 		Atomic: b.Atomic, Session: b.Session, Caller: b.Caller, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 	}})
 	return n
 }
 
 // add appends op with its limits. It changes op.Policy from an index in refs to an index in part.sets.
-func (part *shardBatch) add(op *api.Op, set *policy.Set, refs []api.PolicyRef) {
+func (part *batchPart) add(op *api.Op, set *policy.Set, refs []api.PolicyRef) {
 	if !op.Kind.OnHold() {
 		ref := refs[op.Policy]
 		op.Policy = slices.Index(part.sets, set)
@@ -104,7 +104,7 @@ func (pl *plan) isUniform() bool {
 			return false
 		}
 	}
-	if pl.needsRewrite || pl.inPieces || slices.Contains(pl.sets, nil) {
+	if pl.needsRewrite || pl.chunked || slices.Contains(pl.sets, nil) {
 		return false
 	}
 	size := len(pl.batch.Ops) + 64 // for the entry's own fields
@@ -122,7 +122,7 @@ func (pl *plan) crossShard() *api.Problem {
 	if !pl.batch.Atomic {
 		what = "a batch of a session"
 	}
-	firstKey := func(part *shardBatch) string {
+	firstKey := func(part *batchPart) string {
 		for _, op := range part.batch.All() {
 			return op.Subject()
 		}

@@ -31,10 +31,10 @@ func TestLargeBatchIsSplitIntoSeveralEntries(t *testing.T) {
 		node    string // n1 leads the shard, the others forward
 		options Options
 		largest int // bytes of an entry
-	}{{"n1", Options{}, api.MaxEntry}, {"n2", Options{}, api.MaxEntry}, {"n3", Options{InPieces: true}, Piece * 100}} {
+	}{{"n1", Options{}, api.MaxEntry}, {"n2", Options{}, api.MaxEntry}, {"n3", Options{Chunked: true}, ChunkOps * 100}} {
 		c := newFakeCluster(t)
 		for try := range 2 {
-			reply, err := c.nodes[tt.node].Do(bg, largeBatch(c), tt.options)
+			reply, err := c.nodes[tt.node].Do(t.Context(), largeBatch(c), tt.options)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -107,7 +107,7 @@ func TestBatchOfOneShardIsSentUnchanged(t *testing.T) {
 	k := keyIn(1, 0)
 	b := batchOf(take("api", k), take("two", k).cost(2), peek("api", k))
 	before := append([]byte(nil), b.Ops...)
-	pl, err := c.nodes["n1"].plan(bg, b, true, Options{})
+	pl, err := c.nodes["n1"].plan(t.Context(), b, true, Options{})
 	if err != nil || !pl.whole || pl.parts[0].batch != b {
 		t.Fatalf("got the plan %+v, error %v; want the original batch as the only part", pl, err)
 	}
@@ -129,7 +129,7 @@ func TestBatchOfOneShardIsSentUnchanged(t *testing.T) {
 func TestAtomicBatchMustStayInOneShard(t *testing.T) {
 	c := newFakeCluster(t)
 	a, b := keyIn(1, 0), keyIn(3, 0)
-	_, err := c.nodes["n1"].Do(bg, atomically(batchOf(take("api", a), take("api", b))), Options{})
+	_, err := c.nodes["n1"].Do(t.Context(), atomically(batchOf(take("api", a), take("api", b))), Options{})
 	p := wantProblem(t, err, api.CrossShard)
 	for _, s := range []string{a, b, "shard 1", "shard 3", "{tag}"} {
 		if !strings.Contains(p.Detail, s) {
@@ -144,7 +144,7 @@ func TestAtomicBatchMustStayInOneShard(t *testing.T) {
 
 func TestSessionBatchMustStayInOneShard(t *testing.T) {
 	c := newFakeCluster(t)
-	_, err := c.nodes["n1"].Do(bg, inSession(batchOf(take("api", keyIn(1, 0)), take("api", keyIn(2, 0))), 1), Options{})
+	_, err := c.nodes["n1"].Do(t.Context(), inSession(batchOf(take("api", keyIn(1, 0)), take("api", keyIn(2, 0))), 1), Options{})
 	wantProblem(t, err, api.CrossShard)
 	if submits, _ := c.counts(); submits != 0 {
 		t.Error("part of the batch reached a log")

@@ -21,7 +21,7 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []api.
 		c.Op.Policy = b.Ref(c.Policy)
 		b.Add(c.Op)
 	}
-	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, InPieces: true, Caller: caller})
+	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, Chunked: true, Caller: caller})
 	var reply *api.Reply
 	if err == nil {
 		reply, err = api.DecodeReply(encoded)
@@ -36,7 +36,7 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []api.
 		case err != nil:
 			answers[i].Err = api.NewProblem(api.OutcomeUnknown, "%v", err)
 		case res.Status == api.StatusError:
-			answers[i].Err = api.NewProblem(res.Code, "%s", res.Detail)
+			answers[i].Err = res.Problem()
 		case !res.Status.Bare():
 			answers[i] = answerOf(&res, &reply.Sets[res.Set])
 		}

@@ -81,8 +81,10 @@ func (t *topTracker) count(now time.Duration, c api.Caller, n tally) {
 	t.callers.addDetails(c, n)
 }
 
-// Rejected counts a request that the node rejected because its caller is over quota.
-func (l *Limiter) Rejected(c api.Caller) { l.top.count(time.Duration(l.now()), c, tally{rejected: 1}) }
+// CountRejected counts a request that the node rejected because its caller is over quota.
+func (l *Limiter) CountRejected(c api.Caller) {
+	l.top.count(time.Duration(l.now()), c, tally{rejected: 1})
+}
 
 // adjustSampling counts n operations. Once a second, it adapts oneIn to the load.
 func (t *topTracker) adjustSampling(now time.Duration, n uint64) {

@@ -68,7 +68,8 @@ func mergeCallers(by string, n int, parts map[string]TopPart) []api.TopCaller {
 		if by == api.TopDenied {
 			byDenials = cmp.Compare(b.Denied+b.Rejected, a.Denied+a.Rejected)
 		}
-		return cmp.Or(byDenials, cmp.Compare(b.TakesPerSecond, a.TakesPerSecond), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Address, b.Address))
+		return cmp.Or(byDenials, cmp.Compare(b.TakesPerSecond, a.TakesPerSecond),
+			cmp.Compare(a.Token, b.Token), cmp.Compare(a.Address, b.Address))
 	})
 	callers = append([]api.TopCaller{}, callers[:min(n, len(callers))]...)
 	for i := range callers {

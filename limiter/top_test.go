@@ -56,9 +56,9 @@ func TestTopCountsCallersOnTheReceivingNode(t *testing.T) {
 	do(n1, a, take("small", key), take("small", key), take("small", key), peek("small", key))
 	do(n2, a, retry, retry, take("small", key), take("small", key)) // small has 3 tokens
 	do(n2, b, take("api", key), take("api", keyIn(2, 0)))
-	n1.Rejected(b)
-	n2.Rejected(b)
-	n2.Rejected(b)
+	n1.CountRejected(b)
+	n2.CountRejected(b)
+	n2.CountRejected(b)
 	top := func(by string) string {
 		return fmt.Sprint(MergeTop(by, 20, map[string]TopPart{"n1": n1.Top(by), "n2": n2.Top(by)}).Callers)
 	}

@@ -43,7 +43,7 @@ func isUnavailable(c api.Code) bool {
 
 // sendWithRule sends takes that have a failure rule. If the shard doesn't answer in
 // time, the rules decide.
-func (l *Limiter) sendWithRule(ctx context.Context, part *shardBatch, o Options) ([]byte, error) {
+func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
 	breaker := l.breaker(part.shard)
 	if breaker.IsOpen() {
 		if breaker.Allow(l.now()) {
@@ -68,7 +68,8 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *shardBatch, o Options)
 	}
 	gaveUpEarly := sendCtx.Err() != nil && timeout < minRuleTimeout
 	if !gaveUpEarly && breaker.Failure(l.now()) {
-		l.logger.Warn("a shard is not responding; the on_unavailable of each policy decides its takes", "shard", part.shard, "problem", p.Code, "detail", p.Detail)
+		l.logger.Warn("a shard is not responding; the on_unavailable of each policy decides its takes",
+			"shard", part.shard, "problem", p.Code, "detail", p.Detail)
 	}
 	return l.applyRules(part, breaker, p)
 }
@@ -83,14 +84,14 @@ func ruleTimeoutWithin(ctx context.Context) time.Duration {
 
 // probe sends a peek in the background to find out whether the shard answers again, so that
 // no caller has to wait for it.
-func (l *Limiter) probe(breaker *lease.Breaker, part *shardBatch) {
+func (l *Limiter) probe(breaker *lease.Breaker, part *batchPart) {
 	op, _, err := api.DecodeOp(part.batch.Ops)
 	if err != nil {
 		return
 	}
 	peek := &api.Batch{Policies: part.batch.Policies[op.Policy : op.Policy+1]}
 	peek.Add(api.Op{Kind: api.Peek, Key: strings.Clone(op.Key)})
-	peekPart := &shardBatch{shard: part.shard, batch: peek, sets: part.sets[op.Policy : op.Policy+1]}
+	peekPart := &batchPart{shard: part.shard, batch: peek, sets: part.sets[op.Policy : op.Policy+1]}
 	go func() {
 		ctx, cancel := context.WithTimeout(l.memory.ctx, ruleTimeout)
 		defer cancel()
@@ -106,13 +107,14 @@ func (l *Limiter) probe(breaker *lease.Breaker, part *shardBatch) {
 
 // applyRules answers takes by their policies' failure rules. cause is the shard's error, or nil
 // if this node didn't ask the shard.
-func (l *Limiter) applyRules(part *shardBatch, breaker *lease.Breaker, cause *api.Problem) ([]byte, error) {
+func (l *Limiter) applyRules(part *batchPart, breaker *lease.Breaker, cause *api.Problem) ([]byte, error) {
 	outage := time.Duration(0)
 	if breaker.IsOpen() {
 		outage = time.Duration(l.now() - breaker.Since())
 	}
 	if cause == nil {
-		cause = api.NewProblem(api.NoLeader, "shard %d has not responded for %v; this node tries it again soon", part.shard, outage.Round(time.Millisecond))
+		cause = api.NewProblem(api.NoLeader,
+			"shard %d has not responded for %v; this node tries it again soon", part.shard, outage.Round(time.Millisecond))
 		cause.RetryAfter = retryAfter
 	}
 	var rb replyBuilder
@@ -139,9 +141,9 @@ func (l *Limiter) applyRules(part *shardBatch, breaker *lease.Breaker, cause *ap
 // maxPolicyBytes limits the policies that an error carries to a few hundred.
 const maxPolicyBytes = 16 << 10
 
-// AddPolicies attaches a batch's policies to its error if the shard is unavailable or the batch was
+// AttachPolicies attaches a batch's policies to its error if the shard is unavailable or the batch was
 // misrouted. Clients need them to apply failure rules, and to route the keys of pools.
-func (l *Limiter) AddPolicies(b *api.Batch, err error) error {
+func (l *Limiter) AttachPolicies(b *api.Batch, err error) error {
 	p := api.AsProblem(err)
 	if !isUnavailable(p.Code) && p.Code != api.NotLeader && p.Code != api.CrossShard {
 		return err

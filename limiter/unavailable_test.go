@@ -102,7 +102,7 @@ func TestFailureRulesApplyOnlyToTakes(t *testing.T) {
 			"session": inSession(batchOf(take("open", k)), 1),
 			"mixed":   batchOf(take("open", k), peek("open", k)),
 		} {
-			if reply, err := n.Do(bg, b, Options{}); err == nil {
+			if reply, err := n.Do(t.Context(), b, Options{}); err == nil {
 				_, all := decodeReply(t, reply)
 				t.Errorf("%s: got %+v, want no-leader", name, all)
 			} else {
@@ -134,7 +134,7 @@ func TestClientsGetPoliciesWithTheError(t *testing.T) {
 		b := inSession(batchOf(take("small", k), take("open", k), take("soft", k), take("nowhere", k)), 1)
 		_, err := n.Do(shortDeadline(t), b, Options{})
 		var got []string
-		for _, s := range wantProblem(t, n.AddPolicies(b, err), api.NoLeader).PolicySets() {
+		for _, s := range wantProblem(t, n.AttachPolicies(b, err), api.NoLeader).PolicySets() {
 			got = append(got, fmt.Sprintf("%s %d %d %d", s.Policy, s.Mode, s.Unavailable, s.Limits[0].Burst))
 		}
 		want := []string{"small 0 0 3", "open 0 1 3", fmt.Sprintf("soft %d 0 5", api.Soft)}
@@ -163,7 +163,7 @@ func TestCancelledTakeDoesNotOpenTheBreaker(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.addPolicy("open", 3, failOpen)
 		c.injectFaults(1, neverClaimed)
-		ctx, cancel := context.WithCancel(bg)
+		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, cancel)
 		if reply, err := c.nodes["n1"].Do(ctx, batchOf(take("open", keyIn(1, 0))), Options{}); err == nil {
 			t.Errorf("got the reply %x, want an error", reply)
@@ -177,7 +177,7 @@ func TestShortDeadlineDoesNotOpenTheBreaker(t *testing.T) {
 		c.addPolicy("open", 3, func(s *api.SetInfo) { s.Unavailable, s.UnavailableFor = api.FailOpen, 1000 })
 		time.Sleep(time.Minute)
 		c.injectFaults(1, neverClaimed)
-		ctx, cancel := context.WithTimeout(bg, 50*time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		n := c.nodes["n1"]
 		reply, err := n.Do(ctx, batchOf(take("open", keyIn(1, 0))), Options{})

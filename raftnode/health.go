@@ -5,32 +5,26 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // notInCluster says why a new node can't do anything yet.
 const notInCluster = "this node is not in a cluster yet; 'rlstore status' says why"
 
-// Check is one of the conditions for being ready.
-type Check struct {
-	Name   string
-	OK     bool
-	Detail string // why it is not OK
-}
-
 // Ready returns the readiness checks. The node can serve if all of them are OK.
-func (n *Node) Ready() []Check {
+func (n *Node) Ready() []api.ReadinessCheck {
 	notMember := ""
 	if n.Removed() {
 		notMember = removedMessage
 	} else if n.awaitsApproval() {
 		notMember = n.approvalMessage()
 	}
-	checks := []Check{
-		{"cluster", n.groups().formed(), notInCluster},
-		{"member", notMember == "", notMember},
-		{"draining", n.draining.Load() == 0, "this node is drained or shutting down"},
-		{"disk", n.space.warning() == "", n.space.warning()},
+	checks := []api.ReadinessCheck{
+		{Name: "cluster", OK: n.groups().formed(), Detail: notInCluster},
+		{Name: "member", OK: notMember == "", Detail: notMember},
+		{Name: "draining", OK: n.draining.Load() == 0, Detail: "this node is drained or shutting down"},
+		{Name: "disk", OK: n.space.warning() == "", Detail: n.space.warning()},
 	}
 	for _, g := range n.groups().all {
 		name := "catalog"
@@ -41,7 +35,7 @@ func (n *Node) Ready() []Check {
 		if detail == "" && g.ID == catalogID && !n.CatalogCurrent() {
 			detail = "this node has not caught up yet"
 		}
-		checks = append(checks, Check{name, detail == "", detail})
+		checks = append(checks, api.ReadinessCheck{Name: name, OK: detail == "", Detail: detail})
 	}
 	return checks
 }

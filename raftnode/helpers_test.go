@@ -66,7 +66,7 @@ func reserveAddr(t *testing.T) string {
 }
 
 func isReady(n *Node) bool {
-	return !slices.ContainsFunc(n.Ready(), func(c Check) bool { return !c.OK })
+	return !slices.ContainsFunc(n.Ready(), func(c api.ReadinessCheck) bool { return !c.OK })
 }
 
 // inAllGroups reports whether n has opened its groups and ok holds for each of them.

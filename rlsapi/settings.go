@@ -136,7 +136,7 @@ func (e *env) xdsSource() *rules.XDS {
 		MinWait: min(e.duration("CONFIG_GRPC_XDS_SERVER_CONNECT_RETRY_INTERVAL", "3s"),
 			e.duration("XDS_CLIENT_BACKOFF_INITIAL_INTERVAL", "10s")),
 		MaxWait: e.duration("XDS_CLIENT_BACKOFF_MAX_INTERVAL", "60s"),
-		Dial: func() ([]grpc.DialOption, error) {
+		DialOptions: func() ([]grpc.DialOption, error) {
 			creds, err := e.xdsCredentials(useTLS)
 			return []grpc.DialOption{grpc.WithTransportCredentials(creds), grpc.WithDefaultCallOptions(maxSize)}, err
 		},
@@ -144,7 +144,7 @@ func (e *env) xdsSource() *rules.XDS {
 	if e.bool("XDS_CLIENT_BACKOFF_JITTER", true) {
 		x.Jitter = e.float("XDS_CLIENT_BACKOFF_RANDOM_FACTOR", "0.5")
 	}
-	if _, err := x.Dial(); err != nil {
+	if _, err := x.DialOptions(); err != nil {
 		e.failf("cannot use the certificates for xDS: %w", err)
 	}
 	return x

@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/limiter"
 )
 
-// question asks a node for its local activity. Exactly one of the first three fields is set.
-type question struct {
+// activityQuery asks a node for its local activity. Exactly one of the first three fields is set.
+type activityQuery struct {
 	Top     string           `json:"top,omitempty"` // what to rank by
 	Denials *api.DenialQuery `json:"denials,omitempty"`
 	Traffic bool             `json:"traffic,omitempty"`
@@ -23,11 +23,11 @@ type question struct {
 	Namespaces []string `json:"namespaces,omitempty"` // of the caller's token
 }
 
-func (q *question) matches(policy string) bool {
+func (q *activityQuery) matches(policy string) bool {
 	return (q.Policy == "" || q.Policy == policy) && access.Sees(&api.Token{Namespaces: q.Namespaces}, policy)
 }
 
-func (s *Server) answer(ctx context.Context, q question) (any, error) {
+func (s *Server) answer(ctx context.Context, q activityQuery) (any, error) {
 	switch {
 	case q.Top != "":
 		return s.limiter.Top(q.Top), nil
@@ -39,9 +39,22 @@ func (s *Server) answer(ctx context.Context, q question) (any, error) {
 	return nil, api.NewProblem(api.NotFound, "this node keeps no such records")
 }
 
+func (s *Server) answerPeer(ctx context.Context, request json.RawMessage) (any, error) {
+	var q activityQuery
+	if err := json.Unmarshal(request, &q); err != nil {
+		return nil, err
+	}
+	select {
+	case <-s.limiterReady:
+		return s.answer(ctx, q)
+	default:
+		return nil, api.NewProblem(api.NoLeader, "the node is still starting")
+	}
+}
+
 // askAll asks every node, including this one. It returns the answers by node id, and the nodes that didn't
 // answer in time.
-func askAll[T any](ctx context.Context, s *Server, timeout time.Duration, q question) (parts map[string]T, missing []string) {
+func askAll[T any](ctx context.Context, s *Server, timeout time.Duration, q activityQuery) (parts map[string]T, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	parts, missing = map[string]T{}, []string{}
@@ -70,21 +83,21 @@ func (s *Server) top(ctx context.Context, by string, n int, local bool) api.Top 
 	if local {
 		return limiter.MergeTop(by, n, map[string]limiter.TopPart{s.NodeID(): s.limiter.Top(by)})
 	}
-	parts, missing := askAll[limiter.TopPart](ctx, s, time.Second, question{Top: by})
+	parts, missing := askAll[limiter.TopPart](ctx, s, time.Second, activityQuery{Top: by})
 	top := limiter.MergeTop(by, n, parts)
 	top.Missing = missing
 	return top
 }
 
 func (s *Server) clusterTraffic(ctx context.Context, policy string, namespaces []string) api.Traffic {
-	parts, missing := askAll[api.Traffic](ctx, s, time.Second, question{Traffic: true, Policy: policy, Namespaces: namespaces})
+	parts, missing := askAll[api.Traffic](ctx, s, time.Second, activityQuery{Traffic: true, Policy: policy, Namespaces: namespaces})
 	traffic := activity.MergeTraffic(maps.Values(parts))
 	traffic.Missing = missing
 	return traffic
 }
 
 func (s *Server) clusterDenials(ctx context.Context, q api.DenialQuery, namespaces []string) api.DenialList {
-	parts, missing := askAll[api.DenialList](ctx, s, 3*time.Second, question{Denials: &q, Policy: q.Policy, Namespaces: namespaces})
+	parts, missing := askAll[api.DenialList](ctx, s, 3*time.Second, activityQuery{Denials: &q, Policy: q.Policy, Namespaces: namespaces})
 	list := activity.MergeDenials(q.Limit, maps.Values(parts))
 	list.Missing = missing
 	return list

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
-	"io"
 	"os"
 	"strings"
 
@@ -29,20 +28,4 @@ func readRootToken(path string) (*[sha256.Size]byte, error) {
 	}
 	hash := access.Hash(token)
 	return &hash, nil
-}
-
-// openAuditLog opens the audit log for appending. It returns nil if path is "". The file stays open
-// until the process ends.
-func openAuditLog(path string) (io.Writer, error) {
-	switch path {
-	case "":
-		return nil, nil
-	case "-":
-		return os.Stdout, nil
-	}
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("cannot open the audit log: %w", err)
-	}
-	return f, nil
 }

@@ -65,12 +65,13 @@ type Config struct {
 	// RootTokenFile is a file with a token that may do everything. It works even if the catalog has no
 	// tokens. With it, the whole cluster requires tokens.
 	RootTokenFile string
-	// AuditLog is the file that gets a JSON line for each change to a policy, override, token or
-	// member that callers of this node make. "-" is stdout. Default: no audit log.
+	// AuditLog is the file that gets a JSON line for each administrative change made through
+	// this node. "-" is stdout. Default: no audit log.
 	AuditLog string
 
 	// AllowInlineLimits accepts takes that have their own limits instead of a policy. It is
-	// off by default, because callers could then choose any limits.
+	// off by default, because callers could then choose any limits. Envoy and Redis limits don't
+	// need it, and binary batches can carry those.
 	AllowInlineLimits bool
 
 	// DenialsSize is the disk space for the record of denials, or "off". Default: 256MiB.

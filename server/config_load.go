@@ -53,7 +53,7 @@ func Load(src Sources) (Config, error) {
 	if src.File != "" {
 		errs = append(errs, c.loadFile(src.File)...)
 	}
-	for _, s := range Settings {
+	for _, s := range c.settings() {
 		if src.Env != nil {
 			if v, _ := src.Env(s.Env()); v != "" {
 				errs = append(errs, c.set(s, v, origin{"env", s.Env()}))
@@ -73,10 +73,10 @@ func Load(src Sources) (Config, error) {
 // IsSet reports whether [Load] found a setting.
 func (c Config) IsSet(name string) bool { return c.origins[name] != origin{} }
 
-// set parses the text of a setting and stores it.
+// set parses the text of one of c.settings() and stores it.
 func (c *Config) set(s Setting, text string, o origin) error {
 	c.origins[s.Name] = o
-	switch p := s.field(c).(type) {
+	switch p := s.field.(type) {
 	case *string:
 		*p = text
 	case *int:
@@ -128,10 +128,11 @@ func (c *Config) readYAML(path string, text []byte) []error {
 		return []error{fmt.Errorf("%s:%d: a configuration has lines such as \"node-id: n1\"", path, root.Line)}
 	}
 	var errs []error
+	settings := c.settings()
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
 		place := fmt.Sprintf("%s:%d", path, key.Line)
-		at := slices.IndexFunc(Settings, func(s Setting) bool { return s.Name == key.Value })
+		at := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == key.Value })
 		if at < 0 {
 			errs = append(errs, fmt.Errorf("%s: unknown key %q%s", place, key.Value, suggestSetting(key.Value)))
 			continue
@@ -140,7 +141,7 @@ func (c *Config) readYAML(path string, text []byte) []error {
 			errs = append(errs, fmt.Errorf("%s: %s is set twice, first at %s", place, key.Value, first.place))
 			continue
 		}
-		if err := c.setYAML(Settings[at], value, origin{"file", place}); err != nil {
+		if err := c.setYAML(settings[at], value, origin{"file", place}); err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -165,37 +166,25 @@ func (c *Config) setYAML(s Setting, n *yaml.Node, o origin) error {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
-	wrongType := func(want string) error {
-		return fmt.Errorf("%s needs %s", o.label(s.Name), want)
-	}
-	switch p := s.field(c).(type) {
-	case *string:
-		if n.ShortTag() != "!!str" {
-			return wrongType("a string")
-		}
+	tag, want := "!!str", "a string"
+	switch p := s.field.(type) {
 	case *int:
-		if n.ShortTag() != "!!int" {
-			return wrongType("a whole number")
-		}
+		tag, want = "!!int", "a whole number"
 	case *bool:
-		if n.ShortTag() != "!!bool" {
-			return wrongType("true or false")
-		}
+		tag, want = "!!bool", "true or false"
 	case *[]string:
-		if n.Kind == yaml.SequenceNode {
-			c.origins[s.Name] = o
-			*p = nil
+		want = "a list of strings"
+		notString := func(e *yaml.Node) bool { return e.ShortTag() != "!!str" }
+		if n.Kind == yaml.SequenceNode && !slices.ContainsFunc(n.Content, notString) {
+			c.origins[s.Name], *p = o, nil
 			for _, e := range n.Content {
-				if e.ShortTag() != "!!str" {
-					return wrongType("a list of strings")
-				}
 				*p = append(*p, e.Value)
 			}
 			return nil
 		}
-		if n.ShortTag() != "!!str" {
-			return wrongType("a list of strings")
-		}
+	}
+	if n.ShortTag() != tag {
+		return fmt.Errorf("%s needs %s", o.label(s.Name), want)
 	}
 	return c.set(s, n.Value, o)
 }
@@ -210,12 +199,12 @@ type Effective struct {
 // Effective returns all settings of a loaded configuration.
 func (c Config) Effective() []Effective {
 	var out []Effective
-	for _, s := range Settings {
+	for _, s := range c.settings() {
 		origin := "default"
 		if o := c.origins[s.Name]; o.source != "" {
 			origin = o.source + " " + o.place
 		}
-		v := reflect.ValueOf(s.field(&c)).Elem().Interface()
+		v := reflect.ValueOf(s.field).Elem().Interface()
 		if list, ok := v.([]string); ok {
 			v = append([]string{}, list...) // never null in JSON
 		}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -105,21 +106,18 @@ func (v *validator) checkReporting() {
 	if v.UIKeyLength < 0 {
 		v.reportf("ui-key-length", "%d is negative; use 0 to show whole keys", v.UIKeyLength)
 	}
-	switch v.LogLevel {
-	case "debug", "info", "warn", "error":
-	default:
+	if !slices.Contains([]string{"debug", "info", "warn", "error"}, v.LogLevel) {
 		v.reportf("log-level", "%q is not debug, info, warn or error", v.LogLevel)
 	}
-	switch v.LogFormat {
-	case "text", "json":
-	default:
+	if v.LogFormat != "text" && v.LogFormat != "json" {
 		v.reportf("log-format", "%q is not text or json", v.LogFormat)
 	}
 }
 
 // checkExposure requires certificates and tokens on addresses that other machines can reach.
 func (v *validator) checkExposure() {
-	const exposed = "other machines can reach %s, but it has no certificate. Create one with 'rlstore cert' and set --certs-dir, or set --insecure if only trusted machines can connect"
+	const exposed = "other machines can reach %s, but it has no certificate. " +
+		"Create one with 'rlstore cert' and set --certs-dir, or set --insecure if only trusted machines can connect"
 	name, addr := "http-addr", v.HTTPAddr
 	if isLoopback(addr) && v.RedisAddr != "" {
 		name, addr = "redis-addr", v.RedisAddr
@@ -128,7 +126,8 @@ func (v *validator) checkExposure() {
 	case !isLoopback(addr) && !v.httpTLS():
 		v.reportf(name, exposed, addr)
 	case !isLoopback(addr) && v.RootTokenFile == "" && !disk.RequiresTokens(v.DataDir):
-		v.reportf(name, "other machines can reach %s, but requests need no token. Write a random admin token to a file and set --root-token-file, or set --insecure if only trusted machines can connect", addr)
+		v.reportf(name, "other machines can reach %s, but requests need no token. "+
+			"Write a random admin token to a file and set --root-token-file, or set --insecure if only trusted machines can connect", addr)
 	case !isLoopback(v.RaftAddr) && v.CertsDir == "":
 		v.reportf("raft-addr", exposed, v.RaftAddr)
 	}
@@ -193,7 +192,6 @@ func isLoopback(addr string) bool {
 	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
 }
 
-// hasPortZero reports whether addr has port 0.
 func hasPortZero(addr string) bool {
 	_, port, err := net.SplitHostPort(addr)
 	n, perr := strconv.ParseUint(port, 10, 16)

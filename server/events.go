@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,19 +23,18 @@ func (s *Server) watchEvents(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	tick := time.NewTicker(eventPollInterval)
-	defer tick.Stop()
+	tick := time.Tick(eventPollInterval)
 	cluster := s.baseline
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		next := s.node.Cluster()
 		s.report(clusterEvents(cluster, next))
 		cluster = next
-		s.catalog.reportChanges() // a snapshot may have replaced the catalog without a call of applied
+		s.reportCatalog() // a snapshot may have replaced the catalog without a call of onApply
 	}
 }
 
@@ -57,42 +55,28 @@ func (s *Server) report(events []api.Event) {
 		s.feed.Add(e)
 		s.audit.Event(e)
 		if e.Type == api.EventPolicy && e.Change == "deleted" {
-			s.limiter.Forget(e.Policy)
+			s.limiter.ForgetPolicy(e.Policy)
 		}
 	}
 }
 
-// catalogWatcher reports changes of the catalog.
-type catalogWatcher struct {
-	server *Server
-
-	mu   sync.Mutex       // guards view
-	view *catalogfsm.View // the last one reported; nil until the node is ready
-}
-
-// start begins reporting, with the current catalog as the baseline.
-func (w *catalogWatcher) start() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.view = w.server.node.Catalog()
-}
-
-// applied implements [raftnode.Config.OnApply].
-func (w *catalogWatcher) applied(group uint32, _ *raft.Log) {
+// onApply implements [raftnode.Config.OnApply].
+func (s *Server) onApply(group uint32, _ *raft.Log) {
 	if group == 0 {
-		w.reportChanges()
+		s.reportCatalog()
 	}
 }
 
-func (w *catalogWatcher) reportChanges() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.view == nil {
+// reportCatalog reports what has changed in the catalog since the last call.
+func (s *Server) reportCatalog() {
+	s.reportedMu.Lock()
+	defer s.reportedMu.Unlock()
+	if s.reported == nil {
 		return
 	}
-	if next := w.server.node.Catalog(); next.Revision != w.view.Revision {
-		w.server.report(catalogEvents(w.view, next))
-		w.view = next
+	if next := s.node.Catalog(); next.Revision != s.reported.Revision {
+		s.report(catalogEvents(s.reported, next))
+		s.reported = next
 	}
 }
 

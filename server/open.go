@@ -7,8 +7,10 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
+	"os"
 	"path/filepath"
 	"syscall"
 
@@ -25,6 +27,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/respapi"
 	"github.com/rlstore/rlstore/server/catalog"
+	"github.com/rlstore/rlstore/tracing/otlp"
 )
 
 // Option is for tests. It changes what users can't configure.
@@ -38,7 +41,6 @@ type builder struct {
 	nodeChanges []func(*raftnode.Config)
 	rootToken   *[sha256.Size]byte
 	registry    *prometheus.Registry
-	peers       *peerRequests
 }
 
 // WithListeners replaces the listeners for the API and for other nodes. The server
@@ -59,9 +61,11 @@ func New(cfg Config, opts ...Option) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, log: cfg.Logger, feed: httpapi.NewFeed(), ready: make(chan struct{}), fatal: make(chan error, 1)}
-	s.catalog.server = s
-	b := &builder{Server: s, registry: prometheus.NewRegistry(), peers: &peerRequests{server: s, ready: make(chan struct{})}}
+	s := &Server{
+		cfg: cfg, log: cfg.Logger, feed: httpapi.NewFeed(),
+		ready: make(chan struct{}), limiterReady: make(chan struct{}), fatal: make(chan error, 1),
+	}
+	b := &builder{Server: s, registry: prometheus.NewRegistry()}
 	for _, opt := range opts {
 		opt(b)
 	}
@@ -80,7 +84,9 @@ func New(cfg Config, opts ...Option) (*Server, error) {
 func (b *builder) openFiles() (err error) {
 	cfg := &b.cfg
 	if cfg.httpTLS() {
-		files := certs.Files{Dir: cfg.CertsDir, ClusterName: cfg.ClusterName, HTTPCert: cfg.HTTPTLSCert, HTTPKey: cfg.HTTPTLSKey, Host: cfg.httpHost()}
+		files := certs.Files{
+			Dir: cfg.CertsDir, ClusterName: cfg.ClusterName, HTTPCert: cfg.HTTPTLSCert, HTTPKey: cfg.HTTPTLSKey, Host: cfg.httpHost(),
+		}
 		if b.certs, err = certs.Open(files, b.log); err != nil {
 			return fmt.Errorf("cannot use the certificates: %w", err)
 		}
@@ -129,9 +135,9 @@ func (b *builder) openNode() (err error) {
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards,
 		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
-		OnForward:         b.peers.forwarded,
-		OnQuestion:        b.peers.answer,
-		OnApply:           b.catalog.applied,
+		OnForward:         b.decideForwarded,
+		OnQuestion:        b.answerPeer,
+		OnApply:           b.onApply,
 		OnEvents:          b.reportIfReady,
 		OnFatal:           b.Abort,
 		Warnings:          b.warnings,
@@ -179,7 +185,7 @@ func (b *builder) addLimiter() {
 		Catalog: catalog.Adapter{Node: b.node}, Log: shards, Replicas: shards, Waiting: shards.Waiting,
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Metrics: metrics, Denials: b.denials,
 	})
-	close(b.peers.ready)
+	close(b.limiterReady)
 }
 
 // addAPI sets up the ports for HTTP and Redis clients.
@@ -188,7 +194,7 @@ func (b *builder) addAPI() {
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Snapshots: b.node,
-		Cluster: b.node.Cluster, Ready: b.readinessChecks, Events: b.feed, Version: Version(),
+		Cluster: b.node.Cluster, Ready: b.node.Ready, Events: b.feed, Version: Version(),
 		Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
 		RootToken: b.rootToken, Audit: b.audit, AllowInline: b.cfg.AllowInlineLimits,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
@@ -224,4 +230,30 @@ func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, err
 func CannotWrite(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOTDIR) ||
 		errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrInUse)
+}
+
+// openTracer starts exporting spans, if the environment asks for it.
+func (b *builder) openTracer() error {
+	protocol, err := otlp.Protocol()
+	if err == nil {
+		service := map[string]string{"service.name": "rlstore", "service.version": release, "service.instance.id": b.node.Name()}
+		b.tracer, b.stopTracer, err = otlp.Open(protocol, service, b.log)
+	}
+	return err
+}
+
+// openAuditLog opens the audit log for appending. It returns nil if path is "". The file stays open
+// until the process ends.
+func openAuditLog(path string) (io.Writer, error) {
+	switch path {
+	case "":
+		return nil, nil
+	case "-":
+		return os.Stdout, nil
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("cannot open the audit log: %w", err)
+	}
+	return f, nil
 }

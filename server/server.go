@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/certs"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/limiter"
@@ -57,8 +58,12 @@ type Server struct {
 	ready    chan struct{}
 	audit    *httpapi.AuditLog
 	baseline api.Cluster // the first events are relative to this; see watchReady
-	catalog  catalogWatcher
-	fatal    chan error // capacity 1
+	fatal    chan error  // capacity 1
+
+	reportedMu sync.Mutex
+	reported   *catalogfsm.View // the catalog as of the last event; nil until the node is ready
+
+	limiterReady chan struct{} // closed once limiter is set; other nodes can call before that
 
 	tracer     trace.TracerProvider // nil if no spans are exported
 	stopTracer func()
@@ -91,7 +96,7 @@ func (s *Server) RedisAddr() string { return s.cfg.RedisAddr }
 // Cluster returns the state of the cluster as this node knows it.
 func (s *Server) Cluster() api.Cluster { return s.node.Cluster() }
 
-// NodeID returns the node's id.
+// NodeID returns the configured or generated id.
 func (s *Server) NodeID() string { return s.node.Name() }
 
 // Run serves until ctx ends. Then it hands over the leaderships, answers the open requests and
@@ -204,7 +209,7 @@ func closeWithin(d time.Duration, closeNode func() error) error {
 
 // watchReady closes ready when all checks pass.
 func (s *Server) watchReady(ctx context.Context) {
-	fails := func(c raftnode.Check) bool { return !c.OK }
+	fails := func(c api.ReadinessCheck) bool { return !c.OK }
 	if poll.Until(ctx, readyPollInterval, func() bool { return !slices.ContainsFunc(s.node.Ready(), fails) }) != nil {
 		return
 	}
@@ -213,16 +218,9 @@ func (s *Server) watchReady(ctx context.Context) {
 		s.baseline = now
 	}
 	s.baseline.Shards = now.Shards // keep the old members, so that changes during the downtime become events
-	s.catalog.start()
+	s.reportedMu.Lock()
+	s.reported = s.node.Catalog()
+	s.reportedMu.Unlock()
 	close(s.ready)
 	s.log.Info("ready")
-}
-
-// readinessChecks returns the node's readiness checks for the API.
-func (s *Server) readinessChecks() []httpapi.Check {
-	var out []httpapi.Check
-	for _, c := range s.node.Ready() {
-		out = append(out, httpapi.Check(c))
-	}
-	return out
 }

@@ -81,7 +81,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	l := limiter.New(limiter.Config{Catalog: catalog.Adapter{Node: n}, Log: n, Replicas: n, AllowInline: true, Clock: clock})
 	s := &Store{node: n, clock: clock, limiter: l, handler: httpapi.New(httpapi.Config{
 		Limiter: l, Node: n, Now: n.Now, Members: unsupported{}, Snapshots: unsupported{}, Cluster: n.cluster,
-		Ready: func() []httpapi.Check { return nil },
+		Ready: func() []api.ReadinessCheck { return nil },
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
 			return limiter.MergeTop(by, count, map[string]limiter.TopPart{n.cluster().NodeID: l.Top(by)})
 		},

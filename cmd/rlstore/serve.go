@@ -16,7 +16,7 @@ import (
 func registerSettings(flags *pflag.FlagSet) {
 	flags.String("config", "", "YAML `file` with these settings, named like the flags")
 	for _, s := range server.Settings {
-		if s.Bool {
+		if s.IsBool() {
 			flags.Bool(s.Name, false, s.About)
 			continue
 		}

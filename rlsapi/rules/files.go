@@ -12,15 +12,6 @@ import (
 	"time"
 )
 
-// Source delivers configurations.
-type Source interface {
-	// Watch calls load with the first configuration and after each change, until ctx ends.
-	Watch(ctx context.Context, log *slog.Logger, load Loader)
-}
-
-// Loader receives documents, or the reason why they can't be read. It returns an error if it rejects them.
-type Loader func([]Document, error) error
-
 // pollEvery is how often files are checked. Unlike inotify, polling works on all file systems.
 const pollEvery = 100 * time.Millisecond
 

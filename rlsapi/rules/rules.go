@@ -3,9 +3,11 @@
 package rules
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"regexp"
 	"slices"
@@ -150,3 +152,12 @@ func (r *Rule) print(w io.Writer) {
 		child.print(w)
 	}
 }
+
+// Source delivers configurations.
+type Source interface {
+	// Watch calls load with the first configuration and after each change, until ctx ends.
+	Watch(ctx context.Context, log *slog.Logger, load Loader)
+}
+
+// Loader receives documents, or the reason why they can't be read. It returns an error if it rejects them.
+type Loader func([]Document, error) error

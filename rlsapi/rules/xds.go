@@ -24,10 +24,10 @@ const TypeURL = "type.googleapis.com/ratelimit.config.ratelimit.v3.RateLimitConf
 
 // XDS is a [Source] that asks a control plane, with the state-of-the-world protocol.
 type XDS struct {
-	URL     string
-	Node    *core.Node
-	Headers map[string]string
-	Dial    func() ([]grpc.DialOption, error) // called for each connection, because certificates change
+	URL         string
+	Node        *core.Node
+	Headers     map[string]string
+	DialOptions func() ([]grpc.DialOption, error) // called for each connection, because certificates change
 
 	// The wait before a new connection doubles from MinWait to MaxWait, and varies by the fraction Jitter.
 	MinWait, MaxWait time.Duration
@@ -51,7 +51,7 @@ func (x *XDS) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 
 // follow receives configurations over one connection until it fails, and acknowledges or rejects each.
 func (x *XDS) follow(ctx context.Context, load Loader) error {
-	opts, err := x.Dial()
+	opts, err := x.DialOptions()
 	if err != nil {
 		return err
 	}

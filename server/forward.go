@@ -6,18 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/tracing"
-	"github.com/rlstore/rlstore/tracing/otlp"
 )
-
-// openTracer starts exporting spans, if the environment asks for it.
-func (s *Server) openTracer() error {
-	protocol, err := otlp.Protocol()
-	if err == nil {
-		service := map[string]string{"service.name": "rlstore", "service.version": release, "service.instance.id": s.node.Name()}
-		s.tracer, s.stopTracer, err = otlp.Open(protocol, service, s.log)
-	}
-	return err
-}
 
 // tracedMark is the first byte of a forwarded batch that carries trace context. The trace parents follow,
 // then the batch. A plain batch never starts with this byte.
@@ -33,16 +22,21 @@ func withTraceParents(ctx context.Context, batch []byte) []byte {
 
 // decideForwarded decides a batch from [withTraceParents].
 func (s *Server) decideForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
+	select {
+	case <-s.limiterReady:
+	case <-ctx.Done():
+		return nil, api.NewProblem(api.NoLeader, "the node is still starting")
+	}
 	batch, traced := bytes.CutPrefix(batch, []byte{tracedMark})
 	if !traced {
-		return s.limiter.Forwarded(ctx, shard, batch)
+		return s.limiter.DoForwarded(ctx, shard, batch)
 	}
 	parents, batch, err := api.CutString(batch)
 	if err != nil {
 		return nil, api.NewProblem(api.InvalidRequest, "the traces of a forwarded batch are malformed")
 	}
 	ctx, spans := tracing.Serve(ctx, s.tracer, "leader", parents)
-	reply, err := s.limiter.Forwarded(ctx, shard, batch)
+	reply, err := s.limiter.DoForwarded(ctx, shard, batch)
 	spans.End(err)
 	return reply, err
 }
