@@ -224,7 +224,7 @@ func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*
 		a := b.describe(b.scarcest(), 0)
 		if !ok { // one in shadow
 			if op.cost <= b.set.smallest {
-				a = b.deny(op.cost, op.maxWait)
+				a = b.deny(op.price(), op.maxWait)
 			}
 			a.Shadowed, w = true, 0
 		}
@@ -257,14 +257,14 @@ func member(b *bucket, op *logOp, never bool) (wait uint64, ok, charged bool) {
 	if b.set.shadow && never {
 		return 0, false, false
 	}
-	if wait, ok = b.borrow(op.cost, op.maxWait); ok {
+	if wait, ok = b.borrow(op.price(), op.maxWait); ok {
 		return wait, true, true
 	}
-	again := b.again(wait, op.cost, op.maxWait)
+	again := b.again(wait, op.price(), op.maxWait)
 	if b.set.shadow {
 		return again, false, false
 	}
-	b.charge(op.cost, wait)
+	b.charge(op.price(), wait)
 	return again, false, true
 }
 
@@ -275,10 +275,10 @@ func denyGroup(b, before *bucket, op *logOp, longest uint64) *Answer {
 	binding := b.scarcest()
 	a := b.describe(binding, 0)
 	if op.cost <= b.set.smallest { // otherwise, waiting doesn't help
-		if w, i := b.longest(op.cost); w > 0 {
+		if w, i := b.longest(op.price()); w > 0 {
 			binding = i
 		}
-		a = b.deny(op.cost, op.maxWait)
+		a = b.deny(op.price(), op.maxWait)
 	}
 	for i := range before.levels {
 		a.Limits[i].Remaining = max(0, before.left(i))

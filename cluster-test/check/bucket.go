@@ -132,18 +132,26 @@ func (b *bucket) left(i int) int64 {
 }
 
 // charge charges every limit for a take that waits. It returns false if one of them would owe too much.
-func (b *bucket) charge(cost int64, wait uint64) bool {
+func (b *bucket) charge(cost price, wait uint64) bool {
 	ok := true
 	for i, v := range b.levels {
-		ok = b.set.limits[i].spend(v, b.at, cost, wait) && ok
+		if l := &b.set.limits[i]; cost.of(l) > 0 {
+			ok = l.spend(v, b.at, cost.of(l), wait) && ok
+		}
 	}
 	return ok
 }
 
+// untilAffords returns the nanoseconds until limit i allows cost, or until it is full if cost exceeds its burst.
+func (b *bucket) untilAffords(i int, cost price) uint64 {
+	l := &b.set.limits[i]
+	return b.until(i, min(cost.of(l), l.burst))
+}
+
 // longest returns how long a take must wait, and the limit that causes it.
-func (b *bucket) longest(cost int64) (wait uint64, limit int) {
+func (b *bucket) longest(cost price) (wait uint64, limit int) {
 	for i := range b.levels {
-		if w := b.until(i, cost); w > wait {
+		if w := b.untilAffords(i, cost); w > wait {
 			wait, limit = w, i
 		}
 	}
@@ -186,16 +194,15 @@ func (b *bucket) retryAfter(limit int, next int64) int64 {
 
 // deny returns the answer to a denied take that may wait for up to most milliseconds. "The limit with the longest wait
 // binds"; the retry-after is "the smallest wait after which the same take passes".
-func (b *bucket) deny(cost, most int64) *Answer {
+func (b *bucket) deny(cost price, most int64) *Answer {
 	longest, binding := b.longest(cost)
-	a := b.describe(binding, cost)
-	if most == 0 {
-		return a
-	}
+	a := b.describe(binding, 0)
 	for i := range a.Limits {
-		if w := b.until(i, cost); w != math.MaxUint64 {
-			a.Limits[i].RetryAfterMS = millis(w - min(w, uint64(most)*1e6))
+		w := b.untilAffords(i, cost)
+		if w != math.MaxUint64 {
+			w -= min(w, uint64(most)*1e6)
 		}
+		a.Limits[i].RetryAfterMS = millis(w)
 	}
 	a.Limits[binding].RetryAfterMS = millis(b.again(longest, cost, most))
 	a.bind(binding)
@@ -204,25 +211,29 @@ func (b *bucket) deny(cost, most int64) *Answer {
 
 // again returns after how many nanoseconds a take is allowed that may wait for up to most milliseconds. wait is the time until
 // the bucket has enough tokens.
-func (b *bucket) again(wait uint64, cost, most int64) uint64 {
+func (b *bucket) again(wait uint64, cost price, most int64) uint64 {
 	if most == 0 || wait > maxWall || !b.lends(cost) {
 		return wait
 	}
 	if sooner := wait - min(wait, uint64(most)*1e6); sooner > 0 && b.leased() > 0 { // token buckets only
 		return sooner
 	}
+	var earliest uint64
 	tries := []uint64{wait - min(wait, uint64(most)*1e6)}
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
 		if n := l.windowNumber(b.at.now + wait); n > 0 && (n-1)*uint64(l.per) > b.at.now {
 			tries = append(tries, (n-1)*uint64(l.per)-b.at.now)
+			if cost.of(l) == 0 { // the store waits for a sliding window to lend even if the take skips it
+				earliest = max(earliest, tries[len(tries)-1])
+			}
 		}
 	}
 	slices.Sort(tries)
 	for _, after := range tries {
 		c := b.clone()
 		c.advance(b.at.to(b.at.now + after))
-		if _, ok := c.borrow(cost, most); ok && after > 0 {
+		if _, ok := c.borrow(cost, most); ok && after > 0 && after >= earliest {
 			return after
 		}
 	}
@@ -239,7 +250,7 @@ func (l *limit) windowNumber(now uint64) uint64 {
 
 // borrow charges a take that may wait for up to most milliseconds, or returns false and changes nothing. "The take may borrow
 // from the future up to that wait".
-func (b *bucket) borrow(cost, most int64) (wait uint64, ok bool) {
+func (b *bucket) borrow(cost price, most int64) (wait uint64, ok bool) {
 	wait, _ = b.longest(cost)
 	if wait > uint64(most)*1e6 || wait > 0 && !b.lends(cost) {
 		return wait, false

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -24,7 +25,7 @@ const (
 )
 
 // kinds has the names of operations by their number in the log.
-var kinds = [...]string{take, peek, refund, reset, reserve, commit, cancel, acquire, renew, release, leases, syncs}
+var kinds = [...]string{take, peek, refund, reset, reserve, commit, cancel, acquire, renew, release, leases, syncs, extend}
 
 // A history uses the same names.
 const (
@@ -40,6 +41,7 @@ const (
 	release = "release"
 	leases  = "lease"
 	syncs   = "sync"
+	extend  = "extend" // renews a reservation
 )
 
 const (
@@ -72,8 +74,9 @@ type logOp struct {
 	kind      string
 	set       *numbers
 	cost      int64
-	maxWait   int64 // milliseconds that a take may wait
-	slots     bool  // a reservation may hold them
+	costs     string // per limit; see [price]
+	maxWait   int64  // milliseconds that a take may wait
+	slots     bool   // a reservation may hold them
 	overdraw  bool
 	key       string
 	requestID string
@@ -92,8 +95,11 @@ func (op *logOp) makes() bool {
 }
 
 func (op *logOp) acts() bool {
-	return op.kind == commit || op.kind == cancel || op.kind == renew || op.kind == release
+	return op.kind == commit || op.kind == cancel || op.kind == extend || op.kind == renew || op.kind == release
 }
+
+// renews reports whether the operation gives an existing hold a new TTL.
+func (op *logOp) renews() bool { return op.kind == renew || op.kind == extend }
 
 type slotRange struct {
 	from, to uint16
@@ -285,12 +291,18 @@ func decodeGroup(c *cutter, table []*numbers) (g logGroup, err error) {
 func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
 	head := c.fixed(1)
 	kind := head & 0x0f
-	if kind >= uint64(len(kinds)) || head&0x40 != 0 && kinds[kind] != peek || head&0xa0 != 0 && kinds[kind] != take {
+	if kind >= uint64(len(kinds)) || head&0xa0 != 0 && kinds[kind] != take {
 		return op, fmt.Errorf("its first byte is %#x", head)
 	}
 	op.kind = kinds[kind]
+	if head&0x40 != 0 && op.kind != peek {
+		op.costs, head = c.text(), head&^0x40
+		if op.costs == "" || !slices.Contains([]string{take, refund, reserve, commit, acquire}, op.kind) {
+			return op, fmt.Errorf("it is a %s with the costs %q", op.kind, op.costs)
+		}
+	}
 	if op.acts() {
-		return decodeActs(c, head, op.kind)
+		return decodeActs(c, head, op)
 	}
 	at := c.uvarint()
 	if at >= uint64(len(sets)) {
@@ -337,8 +349,8 @@ func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
 var noLimits = &numbers{}
 
 // decodeActs reads an operation on an existing hold.
-func decodeActs(c *cutter, head uint64, kind string) (op logOp, err error) {
-	op = logOp{kind: kind, set: noLimits}
+func decodeActs(c *cutter, head uint64, op logOp) (logOp, error) {
+	op.set = noLimits
 	if head&^0x0f != 0 {
 		return op, fmt.Errorf("its first byte is %#x", head)
 	}
@@ -346,7 +358,7 @@ func decodeActs(c *cutter, head uint64, kind string) (op logOp, err error) {
 		op.cost = c.positive()
 	}
 	copy(op.hold[:], c.bytes(16))
-	if op.kind == renew {
+	if op.renews() {
 		op.ttl = c.positive()
 	}
 	if c.bad {
@@ -374,7 +386,7 @@ func decodeSet(raw []byte) (*numbers, error) {
 	s := &numbers{policy: c.text(), revision: c.uvarint()}
 	n := c.uvarint()
 	flags := n >> 7
-	if n &= 0x7f; n > 64 || flags&^0x6f != 0 || flags&3 == 3 {
+	if n &= 0x7f; n > 64 || flags&^0xef != 0 || flags&3 == 3 {
 		return nil, fmt.Errorf("it has %d limits and the flags %#x", n, flags)
 	}
 	s.shadow, s.off = flags&1 != 0, flags&2 != 0
@@ -403,6 +415,14 @@ func decodeSet(raw []byte) (*numbers, error) {
 	if flags&64 != 0 {
 		s.pool = int(c.fixed(1))
 		c.bad = c.bad || s.pool == 0 || s.own() < 1
+	}
+	if flags&128 != 0 {
+		for _, l := range s.limits {
+			c.text() // the unit
+			if warnAt := c.fixed(1); warnAt > 0 && l.algorithm != api.Concurrency {
+				s.warns = true
+			}
+		}
 	}
 	switch {
 	case c.bad:

@@ -17,6 +17,7 @@ type hold struct {
 	id      [16]byte
 	kind    string // of the operation that made it
 	cost    int64  // what was charged to each limit that has tokens; of a lease, what was granted
+	costs   string // per limit; see [price]
 	expires uint64 // "A hold lives while the stamp is below its expiry."
 	free    bool   // "it charges nothing and takes no slot, and its settlement comes to nothing"
 	cancels bool   // of a reservation: its expiry gives it back
@@ -30,7 +31,7 @@ func (h *hold) lives(now uint64) bool { return h.expires > now }
 
 // madeBy reports whether the operation may have made the hold.
 func (h *hold) madeBy(op *logOp) bool {
-	return h.kind == op.kind && (h.cost == op.cost || h.kind == leases) && h.asked == op.key && h.set.policy == op.set.policy
+	return h.kind == op.kind && (h.price() == op.price() || h.kind == leases) && h.asked == op.key && h.set.policy == op.set.policy
 }
 
 // ending is "what is remembered of a hold that was settled", a lease excepted.
@@ -38,7 +39,7 @@ type ending struct {
 	of   hold
 	name bucketName
 	by   string // commit, cancel or release
-	cost int64  // that a commit asked for
+	cost price  // what a commit asked for
 	at   uint64
 
 	committed, given, charged int64
@@ -160,13 +161,9 @@ func (b *bucket) untilSlots() uint64 {
 }
 
 // admits reports whether each limit has enough slots or tokens.
-func (b *bucket) admits(cost int64) bool {
+func (b *bucket) admits(cost price) bool {
 	for i := range b.set.limits {
-		want := cost
-		if b.set.limits[i].algorithm == api.Concurrency {
-			want = 1 // "one slot [...], whatever its cost"
-		}
-		if b.left(i) < want {
+		if want := cost.of(&b.set.limits[i]); want > 0 && b.left(i) < want {
 			return false
 		}
 	}
@@ -209,26 +206,26 @@ func decideHold(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		return fail(api.PermitRequired), false
 	case op.kind == acquire && !b.set.permits: // "Under a policy without a concurrency limit"
 		return fail(api.InvalidRequest), false
-	case enforced && op.cost > b.set.smallest:
+	case enforced && op.price().exceedsBurst(b.set):
 		return fail(api.CostExceedsBurst), false
-	case enforced && !b.admits(op.cost):
-		return outcome{verdict: denied, answer: b.deny(op.cost, 0)}, false
+	case enforced && !b.admits(op.price()):
+		return outcome{verdict: denied, answer: b.deny(op.price(), 0)}, false
 	}
 	h := hold{
-		id: op.hold, kind: op.kind, cost: op.cost, expires: b.at.now + uint64(op.ttl)*1e6,
-		free: b.set.off || !b.admits(op.cost), cancels: op.rule == 1, set: b.set, made: b.at.now, asked: op.key,
+		id: op.hold, kind: op.kind, cost: op.cost, costs: op.costs, expires: b.at.now + uint64(op.ttl)*1e6,
+		free: b.set.off || !b.admits(op.price()), cancels: op.rule == 1, set: b.set, made: b.at.now, asked: op.key,
 	}
 	if h.free {
 		out = held(allowed)
 		if b.set.shadow {
-			if op.cost <= b.set.smallest {
-				out.answer = b.deny(op.cost, 0)
+			if !op.price().exceedsBurst(b.set) {
+				out.answer = b.deny(op.price(), 0)
 			}
 			out.answer.Allowed, out.answer.Shadowed, out.answer.Hold = true, true, op.hold[:]
 		}
 		b.holds = append(slices.Clone(b.holds), h)
 	} else {
-		b.charge(op.cost, 0) // "It is charged now, to all limits or none."
+		b.charge(op.price(), 0) // "It is charged now, to all limits or none."
 		b.holds = append(slices.Clone(b.holds), h)
 		out = held(allowed)
 	}
@@ -236,24 +233,57 @@ func decideHold(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 	return out, !h.free
 }
 
-// settle ends a reservation or a permit. It returns the ending, and whether the levels changed.
-func (b *bucket) settle(name bucketName, id [16]byte, by string, cost int64) (e *ending, changed bool) {
+// settle ends a reservation or a permit. It returns the ending, and whether the store writes the bucket. With
+// warn_at, it does so even if no level changed, which matters after an edit or a clock correction.
+func (b *bucket) settle(name bucketName, id [16]byte, by string, cost price) (e *ending, changed bool) {
 	h := b.drop(id)
 	e = &ending{of: h, name: name, by: by, cost: cost, at: b.at.now}
 	switch {
 	case h.kind == acquire, h.free:
 		return e, false
-	case cost < h.cost:
-		e.given = b.undo(&h, h.cost-cost)
-	case cost > h.cost:
-		e.charged = min(cost-h.cost, b.credit())
+	case h.costs != "" || cost.costs != "":
+		return e, b.settlePerLimit(e) || h.set.warns
+	case cost.cost < h.cost:
+		e.given = b.undo(&h, h.cost-cost.cost)
+	case cost.cost > h.cost:
+		e.charged = min(cost.cost-h.cost, b.credit())
 		if e.charged > 0 {
-			b.charge(e.charged, 0)
+			b.charge(flat(e.charged), 0)
 		}
 	}
 	// "what was reserved, less refunded, plus charged"
 	e.committed = h.cost - e.given + e.charged
-	return e, e.given > 0 || e.charged > 0
+	return e, e.given > 0 || e.charged > 0 || h.set.warns
+}
+
+// settlePerLimit settles a reservation with per-limit costs, and completes e. "Limits that you leave out keep
+// their estimates. The response describes the limit with the highest estimate." In a tie, it is the one
+// that changed most.
+func (b *bucket) settlePerLimit(e *ending) (changed bool) {
+	highest := int64(-1)
+	for i, v := range b.levels {
+		l := &b.set.limits[i]
+		estimate, _ := e.of.price().lookup(l.name)
+		final, named := e.cost.lookup(l.name)
+		if !named && e.cost.costs != "" {
+			final = estimate
+		}
+		var given, charged int64
+		switch {
+		case l.algorithm == api.Concurrency: // has no tokens, yet the response can describe it
+			charged = max(0, final-estimate)
+		case final < estimate:
+			given = b.undoLimit(&e.of, i, estimate-final)
+		case final > estimate:
+			charged = min(final-estimate, b.creditOf(i))
+			l.spend(v, b.at, charged, 0)
+		}
+		changed = changed || given > 0 || charged > 0
+		if estimate > highest || estimate == highest && given+charged > e.given+e.charged {
+			highest, e.given, e.charged, e.committed = estimate, given, charged, estimate-given+charged
+		}
+	}
+	return changed
 }
 
 // credit returns how much can be charged "into debt if need be, down to one burst below 0
@@ -262,10 +292,16 @@ func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.algorithm != api.Concurrency {
-			least = min(least, max(0, b.left(i)-max(-l.burst, l.burst-maxNumber)))
+			least = min(least, b.creditOf(i))
 		}
 	}
 	return least
+}
+
+// creditOf returns how much can be charged to limit i.
+func (b *bucket) creditOf(i int) int64 {
+	l := &b.set.limits[i]
+	return max(0, b.left(i)-max(-l.burst, l.burst-maxNumber))
 }
 
 // undo returns tokens of a hold to the bucket. "A limit takes it as far as it still counts there
@@ -273,28 +309,33 @@ func (b *bucket) credit() int64 {
 // charged (a sliding window also as the previous one), and a limit that has become
 // another one, nothing. Of several limits it is what the one took that took most."
 func (b *bucket) undo(h *hold, tokens int64) (most int64) {
-	for i, v := range b.levels {
-		l, given := &b.set.limits[i], int64(0)
-		j := slices.IndexFunc(h.set.limits, func(had limit) bool { return had.name == l.name })
-		if j < 0 {
-			continue
-		}
-		had := &h.set.limits[j]
-		switch same := l.per == had.per && slices.Equal(l.zone, had.zone); {
-		case l.algorithm != had.algorithm:
-		case l.algorithm == api.TokenBucket:
-			given = l.giveBack(v, b.at, tokens)
-		case l.algorithm == api.FixedWindow && same && l.windowOf(b.at.to(h.made).wall) == l.last(v, b.at.wall):
-			given = l.giveBack(v, b.at, tokens)
-		case l.algorithm == api.SlidingWindow && same:
-			if ago := v.start - l.number(h.made); ago == 0 || ago == 1 {
-				given = min(tokens, v.spent[1-ago])
-				v.spent[1-ago] -= given
-			}
-		}
-		most = max(most, given-l.clamp(v, b.leased()))
+	for i := range b.levels {
+		most = max(most, b.undoLimit(h, i, tokens))
 	}
 	return most
+}
+
+// undoLimit returns tokens of a hold to limit i, and reports how many it accepted.
+func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
+	l, v := &b.set.limits[i], b.levels[i]
+	j := slices.IndexFunc(h.set.limits, func(had limit) bool { return had.name == l.name })
+	if j < 0 {
+		return 0
+	}
+	had := &h.set.limits[j]
+	switch same := l.per == had.per && slices.Equal(l.zone, had.zone); {
+	case l.algorithm != had.algorithm:
+	case l.algorithm == api.TokenBucket:
+		given = l.giveBack(v, b.at, tokens)
+	case l.algorithm == api.FixedWindow && same && l.windowOf(b.at.to(h.made).wall) == l.last(v, b.at.wall):
+		given = l.giveBack(v, b.at, tokens)
+	case l.algorithm == api.SlidingWindow && same:
+		if ago := v.start - l.number(h.made); ago == 0 || ago == 1 {
+			given = min(tokens, v.spent[1-ago])
+			v.spent[1-ago] -= given
+		}
+	}
+	return given - l.clamp(v, b.leased())
 }
 
 // lapse ends an expired hold. "Then a reservation counts as committed as it was made, or as cancelled, whichever it
@@ -305,18 +346,19 @@ func (b *bucket) lapse(name bucketName, id [16]byte) (e *ending, changed bool) {
 		b.drop(id)
 		return nil, false
 	case h.kind == acquire:
-		return b.settle(name, id, release, 0)
+		return b.settle(name, id, release, price{})
 	case h.cancels:
-		return b.settle(name, id, cancel, 0)
+		return b.settle(name, id, cancel, price{})
 	default:
-		return b.settle(name, id, commit, h.cost)
+		return b.settle(name, id, commit, h.price())
 	}
 }
 
 // act tries an operation on a hold with each possible state of its bucket.
 func (o *oracle) act(op *logOp) []way {
 	switch slot := slotInID(op.hold); {
-	case slot >= slotCount, op.cost > api.MaxCost, op.kind == renew && (op.ttl < 1 || op.ttl > api.MaxTTL):
+	case slot >= slotCount, op.cost > api.MaxCost, op.cost != 0 && op.costs != "",
+		op.renews() && (op.ttl < 1 || op.ttl > api.MaxTTL):
 		return []way{{outcomes: []outcome{fail(api.InvalidRequest)}}}
 	case !o.owned[slot]:
 		return []way{{outcomes: []outcome{fail(api.NotLeader)}}}
@@ -376,17 +418,20 @@ func (o *oracle) actOnHold(op *logOp, name bucketName, stored, b *bucket) way {
 		if e != nil {
 			out.back = e.given
 		}
-	case (h.kind == acquire) != ofPermit:
+	case (h.kind == acquire) != ofPermit, h.kind == leases && (op.kind == extend || op.costs != ""):
 		out = fail(api.NotFound)
-	case op.kind == renew:
+	case op.renews():
 		b.holds = slices.Clone(b.holds)
 		out = outcome{verdict: renewed, answer: &Answer{}, due: at.now + uint64(op.ttl)*1e6}
 		b.find(op.hold).expires = out.due
 	case h.kind == leases:
 		out, changed = settleLease(op, b)
+	case h.costs != "" && op.cost != 0, // "If the reservation has costs, commit it with costs."
+		op.price().misnames(h.set, h.price()):
+		out = fail(api.InvalidRequest)
 	default:
 		var e *ending
-		e, changed = b.settle(name, op.hold, op.kind, op.cost)
+		e, changed = b.settle(name, op.hold, op.kind, op.price())
 		out = outcome{verdict: settled, answer: e.tell(), ended: e, back: e.given}
 	}
 	after := b
@@ -408,7 +453,7 @@ func repeat(op *logOp, e *ending) outcome {
 	switch {
 	case e == nil || (e.of.kind == acquire) != (op.kind == renew || op.kind == release):
 		return fail(api.NotFound)
-	case e.by != op.kind || e.cost != op.cost:
+	case e.by != op.kind || e.cost != op.price():
 		return fail(api.AlreadySettled)
 	}
 	return outcome{verdict: again, answer: e.tell()}

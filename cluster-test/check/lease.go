@@ -165,10 +165,10 @@ func (b *bucket) untilFresh(i int) uint64 {
 
 // lends: "Nobody waits for a window of a bucket with leases [...]. A token bucket
 // lends as ever, but no more than it fills up to."
-func (b *bucket) lends(cost int64) bool {
+func (b *bucket) lends(cost price) bool {
 	leased := b.leased()
 	return leased == 0 || !slices.ContainsFunc(b.set.limits, func(l limit) bool {
-		return l.algorithm != api.TokenBucket || cost > l.burst-leased
+		return l.algorithm != api.TokenBucket || cost.of(&l) > l.burst-leased
 	})
 }
 
@@ -218,16 +218,16 @@ func decideLease(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		h.free = true
 		out = granted(allowed, op.cost)
 	case op.need > available && !b.set.shadow:
-		_, binding := b.longest(op.need)
+		_, binding := b.longest(flat(op.need))
 		return outcome{verdict: denied, answer: b.describe(binding, op.need)}, false
 	case op.need > available:
 		h.free = true
-		_, binding := b.longest(op.need)
+		_, binding := b.longest(flat(op.need))
 		out = outcome{verdict: allowed, answer: b.describe(binding, op.need)}
 		out.answer.Allowed, out.answer.Shadowed, out.answer.Granted = true, true, op.cost
 	default: // "a fair share of what is available [...]. At least it gets the latter"
 		h.cost = max(op.need, min(op.cost, available/(others+2)))
-		b.charge(h.cost, 0)
+		b.charge(flat(h.cost), 0)
 		b.holds = append(slices.Clone(b.holds), h)
 		out = granted(allowed, h.cost)
 		out.due = h.expires
@@ -249,7 +249,7 @@ func settleLease(op *logOp, b *bucket) (out outcome, changed bool) {
 	back, more := max(0, h.cost-op.cost), max(0, op.cost-h.cost)
 	more = min(more, b.credit())
 	if more > 0 {
-		b.charge(more, 0)
+		b.charge(flat(more), 0)
 	}
 	for i, v := range b.levels { // "was counted in the window that runs [...], so there it goes"
 		switch n := &b.set.limits[i]; n.algorithm {

@@ -22,6 +22,7 @@ type numbers struct {
 	shadow   bool     // a denial lets pass
 	off      bool     // a take passes, and is not charged
 	permits  bool     // a limit is of concurrency: no take is answered
+	warns    bool     // a limit has warn_at
 	pool     int      // how many limits, the last ones, are for all keys together
 	maxKeys  int64    // that have buckets of their own, or 0
 	leaseTTL int64    // milliseconds that a lease lives at most, or 0

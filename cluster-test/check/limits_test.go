@@ -47,7 +47,7 @@ func TestTheOracleOfTokenBucketsMatchesValuesCalculatedByHand(t *testing.T) {
 
 func TestTokensStayTakenWhenALimitChanges(t *testing.T) {
 	b := fresh(one(1, 1, time.Second, 10), instant{})
-	b.charge(9, 0)
+	b.charge(flat(9), 0)
 	b.advance(instant{now: 500_000_000}) // 1.5 tokens
 	for i, step := range []struct {
 		to    *numbers
@@ -70,7 +70,7 @@ func TestTokensStayTakenWhenALimitChanges(t *testing.T) {
 // The store can drop a full bucket. Then an operation with an older revision creates a new one.
 func TestAFullBucketMayBeGone(t *testing.T) {
 	stored := fresh(one(2, 1, time.Second, 10), instant{})
-	stored.charge(1, 0)
+	stored.charge(flat(1), 0)
 	older := one(1, 1, time.Second, 4)
 	if got := possible(stored, older, instant{now: 999_999_999}); len(got) != 1 || got[0].set != stored.set {
 		t.Errorf("a bucket that is not full may be %d things", len(got))

@@ -29,7 +29,7 @@ func (m idMemory) recall(op *logOp, now uint64) (*place, api.Code) {
 		return nil, ""
 	}
 	// "A new revision of the policy is the same policy."
-	if f := p.op; f.kind != op.kind || f.set.policy != op.set.policy || f.key != op.key || f.cost != op.cost {
+	if f := p.op; f.kind != op.kind || f.set.policy != op.set.policy || f.key != op.key || f.price() != op.price() {
 		return nil, api.RequestIDReused
 	}
 	return p, ""

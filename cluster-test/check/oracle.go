@@ -177,6 +177,9 @@ func (o *oracle) apply(op *logOp) []way {
 	if op.set.refusal != "" {
 		return one(fail(op.set.refusal))
 	}
+	if !op.set.off && op.price().misnames(op.set, price{}) {
+		return one(fail(api.InvalidRequest))
+	}
 	var ways []way
 	for _, name := range o.names(op, 0) {
 		if op.makes() {
@@ -320,23 +323,24 @@ func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		if b.set.permits { // since an edit: "used through permits only"
 			return fail(api.PermitRequired), false
 		}
-		if op.overdraw && b.overdraw(op.cost) {
-			return b.refuse(min(op.cost, b.set.smallest), 0), true
+		if op.overdraw && b.overdraw(op.price()) {
+			// The reported wait caps cost at the smallest burst, even if that limit has its own cost.
+			return b.refuse(price{min(op.cost, b.set.smallest), op.costs}, 0), true
 		}
 		// "cost-exceeds-burst: could never pass"
-		if op.cost > b.set.smallest && b.set.shadow {
+		if op.price().exceedsBurst(b.set) && b.set.shadow {
 			a := b.describe(b.scarcest(), 0)
 			a.Allowed, a.Shadowed = true, true
 			return outcome{verdict: allowed, answer: a}, false
 		}
-		if op.cost > b.set.smallest {
+		if op.price().exceedsBurst(b.set) {
 			return fail(api.CostExceedsBurst), false
 		}
 		// "A take is charged to all of them or to none. A denial spends nothing
 		// and changes nothing."
-		wait, ok := b.borrow(op.cost, op.maxWait)
+		wait, ok := b.borrow(op.price(), op.maxWait)
 		if !ok {
-			return b.refuse(op.cost, op.maxWait), false
+			return b.refuse(op.price(), op.maxWait), false
 		}
 		a := b.describe(b.scarcest(), 0)
 		a.Allowed, a.WaitMS = true, millis(wait)
@@ -353,7 +357,7 @@ func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		var given []int64
 		for i, v := range b.levels {
 			l := &b.set.limits[i]
-			given = append(given, l.giveBack(v, b.at, op.cost)-l.clamp(v, b.leased()))
+			given = append(given, l.giveBack(v, b.at, op.price().of(l))-l.clamp(v, b.leased()))
 			changed = changed || given[i] > 0
 		}
 		binding := b.scarcest()
@@ -366,7 +370,7 @@ func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 }
 
 // refuse answers a take that exceeds a limit.
-func (b *bucket) refuse(cost, maxWait int64) outcome {
+func (b *bucket) refuse(cost price, maxWait int64) outcome {
 	out := outcome{verdict: denied, answer: b.deny(cost, maxWait)}
 	if b.set.shadow { // "a denial becomes allowed, shadowed"
 		out.verdict, out.answer.Allowed, out.answer.Shadowed = allowed, true, true
@@ -376,18 +380,16 @@ func (b *bucket) refuse(cost, maxWait int64) outcome {
 
 // overdraw charges a take only if it exceeds a limit, and reports whether it does. "The bucket may go below
 // zero, by at most its burst", but "a fixed window stops at zero".
-func (b *bucket) overdraw(cost int64) (over bool) {
-	for i := range b.levels {
-		over = over || b.left(i) < cost
-	}
+func (b *bucket) overdraw(cost price) (over bool) {
+	over = !b.admits(cost)
 	for i := 0; over && i < len(b.levels); i++ {
 		l := &b.set.limits[i]
 		floor := max(-l.burst, l.burst-maxNumber)
 		if l.algorithm == api.FixedWindow {
 			floor = 0
 		}
-		if room := b.left(i) - floor; room > 0 {
-			l.spend(b.levels[i], b.at, min(cost, room), 0)
+		if room := b.left(i) - floor; room > 0 && cost.of(l) > 0 {
+			l.spend(b.levels[i], b.at, min(cost.of(l), room), 0)
 		}
 	}
 	return over

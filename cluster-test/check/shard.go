@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -101,7 +102,8 @@ func (s *Shard) agree(places []*place, results []api.Result, reply *api.Reply, w
 		for i, p := range places {
 			if diff := s.differs(p, &w.outcomes[i], &results[i], reply); diff != "" {
 				if first == nil {
-					first = fmt.Errorf("%s under %s, which is %s at %s: %s", p.describe(), p.op.set, w.outcomes[i].verdict, p, diff)
+					first = fmt.Errorf("%s with costs %v under %s, which is %s at %s: %s",
+						p.describe(), maps.Collect(p.op.price().named()), p.op.set, w.outcomes[i].verdict, p, diff)
 				}
 				return true
 			}
