@@ -216,7 +216,16 @@ func (l *logMaker) addBudgetOptions(op *api.Op) {
 	case api.Renew:
 		op.Kind = api.Extend
 	case api.Take, api.Refund, api.Reserve, api.Acquire, api.Settle:
-		op.Costs = api.NewCosts(map[string]int64{l.sets[op.Policy].Limits[0].Name: l.Int64N(6)})
+		costs := map[string]int64{}
+		for _, limit := range l.sets[op.Policy].Limits {
+			if l.IntN(3) > 0 {
+				costs[limit.Name] = min(api.MaxCost, l.cost()*l.Int64N(3))
+			}
+		}
+		op.Costs = api.NewCosts(costs)
+		if op.Kind == api.Settle && l.IntN(10) > 0 { // a commit with both is invalid
+			op.Cost = 0
+		}
 		op.Overdraw = op.Kind == api.Take && op.MaxWait == 0 && l.IntN(2) == 0
 		if op.Kind == api.Reserve {
 			op.Hold.Slots = true

@@ -16,6 +16,7 @@ func TestTheOracleAgrees(t *testing.T) {
 	for round := range uint64(40) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
+		log.budgets = round%5 != 0
 		r := &rig{t: t, m: NewBuckets(testShard)}
 		oracle := check.NewShard(testShard)
 		entry := ownAllSlots()
