@@ -8,13 +8,13 @@ import (
 
 // applyAtomic returns the possible results of an atomic group: it "charges all or none". The quotes in this file are from
 // fsm/atomic.go.
-func (o *oracle) applyAtomic(ops []logOp) []way {
+func (o *oracle) applyAtomic(ops []logOp) []candidate {
 	outcomes := make([]outcome, len(ops))
-	same := func(out outcome) []way {
+	same := func(out outcome) []candidate {
 		for i := range outcomes {
 			outcomes[i] = out
 		}
-		return []way{{outcomes: outcomes}}
+		return []candidate{{outcomes: outcomes}}
 	}
 
 	// Errors that don't depend on the buckets.
@@ -24,7 +24,7 @@ func (o *oracle) applyAtomic(ops []logOp) []way {
 	ids := map[string]bool{}
 	for i := range ops {
 		op := &ops[i]
-		switch code := o.refuse(op); {
+		switch code := o.validate(op); {
 		case op.kind != take: // "Only takes may be in it."
 			wrong[i] = api.InvalidRequest
 		case code != "":
@@ -43,29 +43,29 @@ func (o *oracle) applyAtomic(ops []logOp) []way {
 		}
 		anyWrong = anyWrong || wrong[i] != ""
 	}
-	if notOwned { // "An operation on a slot that is not owned goes first: then all get that one"
+	if notOwned { // this error takes precedence, and every operation gets it
 		return same(fail(api.NotLeader))
 	}
 
-	var ways []way
+	var candidates []candidate
 	for _, start := range o.starts(o.instant(), ops, wrong, first) {
-		ways = append(ways, o.tryAtomic(ops, start, wrong, first, known, anyWrong))
+		candidates = append(candidates, o.tryAtomic(ops, start, wrong, first, known, anyWrong))
 	}
-	return ways[:min(len(ways), maxPossible)]
+	return candidates[:min(len(candidates), maxPossible)]
 }
 
-// start is what an atomic group may start with.
+// start is a possible state before an atomic group.
 type start struct {
 	buckets map[bucketName]*bucket
 	in      map[bucketName]bucketName // the bucket of each key, which may be an overflow bucket
-	pools   map[string]*bucket        // one with the levels of each pool
+	pools   map[string]*bucket        // for each pool, a bucket that holds its levels
 }
 
-// trial has the buckets of a group while its takes are charged. "The same is true for takes that use the same pool."
+// trial holds the buckets of a group while its takes are charged. "The same is true for takes that use the same pool."
 type trial struct {
 	buckets map[bucketName]*bucket
 	spent   map[bucketName]int64
-	pools   map[string]*bucket // the bucket that was charged last, by the policy of its name
+	pools   map[string]*bucket // the bucket that was charged last, by policy
 }
 
 func newTrial(start start) *trial {
@@ -77,17 +77,17 @@ func (t *trial) at(name bucketName, op *logOp) *bucket {
 	b := t.buckets[name]
 	b.adopt(op.set)
 	if last := t.pools[name.policy]; last != nil {
-		b = b.pour(last)
+		b = b.withPoolLevels(last)
 		t.buckets[name] = b
 	}
 	return b
 }
 
-// never reports whether a take of cost can never pass together with the earlier ones.
-func (t *trial) never(name bucketName, b *bucket, cost int64) bool {
+// exceedsBurst reports whether a take of cost can never pass together with the earlier ones.
+func (t *trial) exceedsBurst(name bucketName, b *bucket, cost int64) bool {
 	for i := range b.set.limits {
 		spent := t.spent[name]
-		if i >= b.set.own() {
+		if i >= b.set.keyLimits() {
 			spent = t.spent[bucketName{name.policy, poolKey}]
 		}
 		if l := &b.set.limits[i]; l.algorithm != api.Concurrency && spent+cost > l.burst {
@@ -124,7 +124,7 @@ func (o *oracle) starts(at instant, ops []logOp, wrong []api.Code, first []*plac
 						for _, b := range possible(stored, ops[i].set, at) {
 							b.adopt(ops[i].set)
 							if other := s.pools[name.policy]; other != nil {
-								states = append(states, b.over(other.pool))
+								states = append(states, b.withPool(other.pool))
 							} else {
 								states = append(states, o.join(b)...)
 							}
@@ -149,7 +149,7 @@ func (o *oracle) starts(at instant, ops []logOp, wrong []api.Code, first []*plac
 }
 
 // tryAtomic returns the result for one state of the buckets. It doesn't change start.
-func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*place, known int, anyWrong bool) way {
+func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*place, known int, anyWrong bool) candidate {
 	outcomes := make([]outcome, len(ops))
 
 	// Charge copies to find out whether all are allowed: "each sees the
@@ -157,18 +157,18 @@ func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*
 	t := newTrial(start)
 	var wait uint64 // the longest wait of a denied take
 	passes := true
-	var cause api.Code // of the first failure: "every operation gets it that has none of its own"
+	var cause api.Code // the first error; operations without an error of their own get it too
 	for i := range ops {
 		op, code := &ops[i], wrong[i]
 		if code == "" && first[i] == nil {
 			name := start.in[op.name()]
 			b := t.at(name, op)
-			// "More than the burst in all is a cost that exceeds the burst."
+			// The combined cost must not exceed the burst.
 			if b.set.permits && !b.set.off {
 				code = api.PermitRequired
-			} else if t.never(name, b, op.cost) && !b.set.off && !b.set.shadow {
+			} else if t.exceedsBurst(name, b, op.cost) && !b.set.off && !b.set.shadow {
 				code = api.CostExceedsBurst
-			} else if w, ok, charged := member(b, op, t.never(name, b, op.cost)); charged {
+			} else if w, ok, charged := chargeMember(b, op, t.exceedsBurst(name, b, op.cost)); charged {
 				t.charged(name, b, op.cost)
 				if !ok {
 					wait, passes = max(wait, w), false
@@ -190,17 +190,17 @@ func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*
 				outcomes[i] = fail(cause)
 			}
 		}
-		return way{outcomes: outcomes}
+		return candidate{outcomes: outcomes}
 	case known == len(ops): // "A group whose every operation is a known repetition gets the first results again"
 		for i := range outcomes {
 			outcomes[i] = outcome{verdict: repeated, first: first[i]}
 		}
-		return way{outcomes: outcomes}
+		return candidate{outcomes: outcomes}
 	case known > 0: // "one that mixes known and unknown [...] is refused"
 		for i := range outcomes {
 			outcomes[i] = fail(api.RequestIDReused)
 		}
-		return way{outcomes: outcomes}
+		return candidate{outcomes: outcomes}
 	}
 
 	t = newTrial(start)
@@ -214,7 +214,7 @@ func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*
 			outcomes[i] = outcome{verdict: denied, answer: denyGroup(b, before[name], op, wait)}
 			outcomes[i].use(name)
 		}
-		w, ok, charged := member(b, op, t.never(name, b, op.cost))
+		w, ok, charged := chargeMember(b, op, t.exceedsBurst(name, b, op.cost))
 		if charged {
 			t.charged(name, b, op.cost)
 		}
@@ -222,8 +222,8 @@ func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*
 			continue
 		}
 		a := b.describe(b.scarcest(), 0)
-		if !ok { // one in shadow
-			if op.cost <= b.set.smallest {
+		if !ok { // denied, but in shadow mode
+			if op.cost <= b.set.minBurst {
 				a = b.deny(op.price(), op.maxWait)
 			}
 			a.Shadowed, w = true, 0
@@ -233,7 +233,7 @@ func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*
 		outcomes[i].use(name)
 	}
 	if !passes {
-		return way{outcomes: outcomes} // "charges nothing"
+		return candidate{outcomes: outcomes} // "charges nothing"
 	}
 	for name, b := range t.buckets {
 		if t.spent[name] == 0 { // all takes were in shadow, or the policy is off
@@ -245,12 +245,12 @@ func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*
 	for policy, b := range t.pools {
 		t.buckets[bucketName{policy, poolKey}] = b.poolPart()
 	}
-	return way{outcomes: outcomes, buckets: t.buckets}
+	return candidate{outcomes: outcomes, buckets: t.buckets}
 }
 
-// member charges a take of a group, "into debt where it must be". It doesn't if the policy is off, or if it is in shadow
+// chargeMember charges a take of a group, into debt if necessary. It doesn't if the policy is off, or if it is in shadow
 // and the take would be denied.
-func member(b *bucket, op *logOp, never bool) (wait uint64, ok, charged bool) {
+func chargeMember(b *bucket, op *logOp, never bool) (wait uint64, ok, charged bool) {
 	if b.set.off {
 		return 0, true, false
 	}
@@ -260,7 +260,7 @@ func member(b *bucket, op *logOp, never bool) (wait uint64, ok, charged bool) {
 	if wait, ok = b.borrow(op.price(), op.maxWait); ok {
 		return wait, true, true
 	}
-	again := b.again(wait, op.price(), op.maxWait)
+	again := b.untilRetry(wait, op.price(), op.maxWait)
 	if b.set.shadow {
 		return again, false, false
 	}
@@ -274,8 +274,8 @@ func member(b *bucket, op *logOp, never bool) (wait uint64, ok, charged bool) {
 func denyGroup(b, before *bucket, op *logOp, longest uint64) *Answer {
 	binding := b.scarcest()
 	a := b.describe(binding, 0)
-	if op.cost <= b.set.smallest { // otherwise, waiting doesn't help
-		if w, i := b.longest(op.price()); w > 0 {
+	if op.cost <= b.set.minBurst { // otherwise, waiting doesn't help
+		if w, i := b.longestWait(op.price()); w > 0 {
 			binding = i
 		}
 		a = b.deny(op.price(), op.maxWait)

@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// stretch is a time in which a bucket had the same limits and was not reset. In any interval of it:
+// stretch is a period during which a bucket had the same limits and was not reset. In any interval of it:
 //
 //	admitted - returned <= burst + rate*elapsed/per
 //
@@ -20,16 +20,16 @@ import (
 // A window admits at most rate tokens, except what is returned. The answers don't contain the time of day, so
 // the log decides which window it is.
 type stretch struct {
-	set      *numbers
+	set      *limitSet
 	admitted int64
 	cluster  []*big.Int         // the lowest bracket of each limit, by cluster time
 	real     []*big.Int         // the same by the recorder's clock; t[i] is the call, and t[j] the return
 	windows  []map[window]int64 // the tokens of each window of each limit
 }
 
-// bounds checks how much a shard admitted. It uses the answers. Only resets, edits, and tokens that were returned
+// checkBounds checks how much a shard admitted. It uses the answers. Only resets, edits, and tokens that were returned
 // without an answer come from the log.
-func (c *checker) bounds(places []*place) {
+func (c *checker) checkBounds(places []*place) {
 	stretches := map[bucketName]*stretch{}
 	for _, p := range places {
 		name := p.name()
@@ -41,32 +41,32 @@ func (c *checker) bounds(places []*place) {
 				}
 			}
 		}
-		if p.op.acts() || p.verdict == again { // counted when the hold was made
+		if p.op.actsOnHold() || p.verdict == holdRetried { // counted when the hold was made
 			continue
 		}
 		var op *Op // nil if there was no answer
 		set, what := p.op.set, p.verdict
 		if p.owner >= 0 && c.h.Ops[p.owner].placed() {
 			op = &c.h.Ops[p.owner]
-			what = op.told()
+			what = op.verdict()
 			if op.Answer.Revision != set.revision {
 				set = c.numbersOf(set.policy, p.op.key, op.Answer.Revision)
 			}
 		}
-		if what != allowed && what != refunded && what != forgot {
+		if what != allowed && what != refunded && what != wasReset {
 			continue
 		}
-		if set == nil { // told of elsewhere
+		if set == nil { // reported by another check
 			delete(stretches, name)
 			delete(stretches, bucketName{name.policy, poolKey})
 			continue
 		}
-		if what == forgot {
+		if what == wasReset {
 			delete(stretches, name)
 			continue
 		}
 		key, pool := *set, *set
-		key.limits, pool.limits = set.limits[:set.own()], set.limits[set.own():]
+		key.limits, pool.limits = set.limits[:set.keyLimits()], set.limits[set.keyLimits():]
 		c.bound(stretches, name, &key, p, op, what)
 		if set.pool > 0 { // all keys together
 			c.bound(stretches, bucketName{name.policy, poolKey}, &pool, p, op, what)
@@ -75,7 +75,7 @@ func (c *checker) bounds(places []*place) {
 }
 
 // bound adds a take or a refund to a bucket. op has the answer, or is nil.
-func (c *checker) bound(stretches map[bucketName]*stretch, name bucketName, set *numbers, p *place, op *Op, what verdict) {
+func (c *checker) bound(stretches map[bucketName]*stretch, name bucketName, set *limitSet, p *place, op *Op, what verdict) {
 	s := stretches[name]
 	if s == nil || s.set.revision != set.revision {
 		s = &stretch{set: set, cluster: make([]*big.Int, len(set.limits)), real: make([]*big.Int, len(set.limits)), windows: make([]map[window]int64, len(set.limits))}
@@ -88,7 +88,7 @@ func (c *checker) bound(stretches map[bucketName]*stretch, name bucketName, set 
 	case set.off || op != nil && op.Answer.Shadowed: // nothing is charged
 	case what == refunded && op != nil && len(p.op.set.limits) == 1:
 		s.admitted -= op.Answer.Refunded
-	case what == refunded: // what each limit got is not told
+	case what == refunded: // the answer doesn't say how much each limit got
 		s.admitted -= p.op.cost
 	case op != nil:
 		s.admit(c, p, op)
@@ -98,23 +98,23 @@ func (c *checker) bound(stretches map[bucketName]*stretch, name bucketName, set 
 // gaveBack returns the tokens that holds returned at this place or just before it. It leaves out leases that
 // nodes and clients made for themselves, because bounds doesn't count them.
 func (p *place) gaveBack() []returned {
-	if p.back == 0 || p.ownAffair() {
+	if p.back == 0 || p.isInternal() {
 		return p.expired
 	}
 	return append(slices.Clip(p.expired), returned{p.of, p.back})
 }
 
-// told returns the verdict in an answer.
-func (op *Op) told() verdict {
+// verdict returns the verdict in an answer.
+func (op *Op) verdict() verdict {
 	switch {
-	case (op.Kind == take || op.makes()) && op.Answer.Allowed:
+	case (op.Kind == take || op.makesHold()) && op.Answer.Allowed:
 		return allowed
-	case op.Kind == take || op.makes():
+	case op.Kind == take || op.makesHold():
 		return denied
 	case op.Kind == refund:
 		return refunded
 	}
-	return told
+	return peeked
 }
 
 // admit adds a take and checks every interval that ends there.
@@ -135,7 +135,7 @@ func (s *stretch) admit(c *checker, p *place, op *Op) {
 		if excess := over(l, s.cluster[i], s.admitted, t+wait); excess > 0 {
 			c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of cluster time", op.describe(p.owner), p, l.name, s.set, excess)
 		}
-		if !op.Answer.Duplicate { // a duplicate can have been admitted before its call
+		if !op.Answer.Duplicate { // a duplicate may have been admitted before its call
 			begin(l, &s.real[i], before, drift(op.Call))
 		}
 		if excess := over(l, s.real[i], s.admitted, drift(op.Return+wait)+int64(c.in.Slack)); excess > 0 {
@@ -180,7 +180,7 @@ func (s *stretch) window(c *checker, p *place, op *Op, i int) {
 	}
 }
 
-// giveBack subtracts returned tokens from every window, because any of them can have got them.
+// giveBack subtracts returned tokens from every window, because any of them may have received them.
 func (s *stretch) giveBack(tokens int64) {
 	for _, windows := range s.windows {
 		for at := range windows {

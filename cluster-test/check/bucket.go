@@ -14,15 +14,15 @@ type bucketName struct{ policy, key string }
 // bucket is the state of a bucket at a time. It is immutable after it is added to a shard; change a [bucket.clone] instead.
 // A bucket without a set has only holds that were not charged.
 type bucket struct {
-	set    *numbers
+	set    *limitSet
 	at     instant
 	levels []*level // one for each limit
 	holds  []hold   // including expired ones that are not settled yet
-	pool   *bucket  // if levels has those of the pool: as it was stored; see pool.go
+	pool   *bucket  // the stored pool, if levels includes the pool's levels; see pool.go
 }
 
 // fresh returns a full bucket.
-func fresh(s *numbers, at instant) *bucket {
+func fresh(s *limitSet, at instant) *bucket {
 	b := &bucket{set: s, at: at}
 	for i := range s.limits {
 		b.levels = append(b.levels, s.limits[i].fresh(at))
@@ -63,7 +63,7 @@ func (b *bucket) advanceTo(at instant) {
 	b.at = at
 }
 
-func (b *bucket) full() bool { return b.fullIn(0, b.set.own()) }
+func (b *bucket) full() bool { return b.fullIn(0, b.set.keyLimits()) }
 
 // fullIn reports whether the limits from..to are full.
 func (b *bucket) fullIn(from, to int) bool {
@@ -78,14 +78,14 @@ func (b *bucket) fullIn(from, to int) bool {
 // adopt changes the bucket to the limits of an operation. "If the bucket's own set has the higher revision, it decides [...].
 // Else the operation's set decides. Limits are matched by name. [...] A limit
 // that is new starts full; one that is gone is forgotten."
-func (b *bucket) adopt(s *numbers) {
+func (b *bucket) adopt(s *limitSet) {
 	if b.set.revision <= s.revision {
 		b.convert(s)
 	}
 }
 
 // convert changes the bucket to the limits s, even if they are older.
-func (b *bucket) convert(s *numbers) {
+func (b *bucket) convert(s *limitSet) {
 	if b.set == s {
 		return
 	}
@@ -106,7 +106,7 @@ func (b *bucket) convert(s *numbers) {
 // possible returns the possible states of a stored bucket, which can be nil, for an operation with the limits s. The store
 // drops full buckets at some time. That matters only if the operation has an older revision than the bucket. "A bucket with
 // holds is not swept, so that the newest numbers that it was decided by stay with it."
-func possible(stored *bucket, s *numbers, at instant) []*bucket {
+func possible(stored *bucket, s *limitSet, at instant) []*bucket {
 	if stored == nil || stored.set == nil {
 		b := fresh(s, at)
 		if stored != nil {
@@ -148,8 +148,8 @@ func (b *bucket) untilAffords(i int, cost price) uint64 {
 	return b.until(i, min(cost.of(l), l.burst))
 }
 
-// longest returns how long a take must wait, and the limit that causes it.
-func (b *bucket) longest(cost price) (wait uint64, limit int) {
+// longestWait returns how long a take must wait, and the limit that causes it.
+func (b *bucket) longestWait(cost price) (wait uint64, limit int) {
 	for i := range b.levels {
 		if w := b.untilAffords(i, cost); w > wait {
 			wait, limit = w, i
@@ -195,7 +195,7 @@ func (b *bucket) retryAfter(limit int, next int64) int64 {
 // deny returns the answer to a denied take that may wait for up to most milliseconds. "The limit with the longest wait
 // binds"; the retry-after is "the smallest wait after which the same take passes".
 func (b *bucket) deny(cost price, most int64) *Answer {
-	longest, binding := b.longest(cost)
+	longest, binding := b.longestWait(cost)
 	a := b.describe(binding, 0)
 	for i := range a.Limits {
 		w := b.untilAffords(i, cost)
@@ -204,14 +204,14 @@ func (b *bucket) deny(cost price, most int64) *Answer {
 		}
 		a.Limits[i].RetryAfterMS = millis(w)
 	}
-	a.Limits[binding].RetryAfterMS = millis(b.again(longest, cost, most))
+	a.Limits[binding].RetryAfterMS = millis(b.untilRetry(longest, cost, most))
 	a.bind(binding)
 	return a
 }
 
-// again returns after how many nanoseconds a take is allowed that may wait for up to most milliseconds. wait is the time until
+// untilRetry returns after how many nanoseconds a take is allowed that may wait for up to most milliseconds. wait is the time until
 // the bucket has enough tokens.
-func (b *bucket) again(wait uint64, cost price, most int64) uint64 {
+func (b *bucket) untilRetry(wait uint64, cost price, most int64) uint64 {
 	if most == 0 || wait > maxWall || !b.lends(cost) {
 		return wait
 	}
@@ -251,7 +251,7 @@ func (l *limit) windowNumber(now uint64) uint64 {
 // borrow charges a take that may wait for up to most milliseconds, or returns false and changes nothing. "The take may borrow
 // from the future up to that wait".
 func (b *bucket) borrow(cost price, most int64) (wait uint64, ok bool) {
-	wait, _ = b.longest(cost)
+	wait, _ = b.longestWait(cost)
 	if wait > uint64(most)*1e6 || wait > 0 && !b.lends(cost) {
 		return wait, false
 	}

@@ -23,18 +23,18 @@ type setKey struct {
 // catalog's one revision by 1, and a policy's revision is the catalog's as of
 // its last change."
 type catalog struct {
-	seen     bool // there is a log of it
+	seen     bool // the input includes the catalog's log
 	revision uint64
 	mapped   bool // there is a slot map
 	current  map[string]*api.Policy
-	docs     map[setKey]*api.Policy // all that ever were
+	docs     map[setKey]*api.Policy // every revision so far
 	sets     map[setKey]*resolved   // what they resolve to
-	deleted  map[string]int         // times, by name
+	deleted  map[string]int         // number of deletions, by name
 	removed  map[string]bool        // members, by id
 
 	now         uint64                          // cluster time
 	overrides   map[string]map[string]*override // by policy and key
-	renewed     map[setKey]bool                 // revisions that changes of overrides made
+	renewed     map[setKey]bool                 // revisions created by override changes
 	enforcement string
 	memory      string // the setting bucket_memory
 }
@@ -45,15 +45,15 @@ type override struct {
 	expires uint64 // 0 is never
 }
 
-// resolved has the limits of a policy and its overrides at a revision.
+// resolved holds the limits of a policy and its overrides at a revision.
 type resolved struct {
-	policy    *numbers
-	overrides map[string]*numbers // by key or pattern
+	policy    *limitSet
+	overrides map[string]*limitSet // by key or pattern
 }
 
 // of returns the limits for a key: "key or a pattern with a trailing *; the longest
 // match wins", and an exact key wins over any pattern.
-func (r *resolved) of(key string) *numbers {
+func (r *resolved) of(key string) *limitSet {
 	if s := r.overrides[key]; s != nil && !strings.HasSuffix(key, "*") {
 		return s
 	}
@@ -68,7 +68,7 @@ func (r *resolved) of(key string) *numbers {
 }
 
 // has reports whether some key has the limits s.
-func (r *resolved) has(s *numbers) bool {
+func (r *resolved) has(s *limitSet) bool {
 	if s.same(r.policy) {
 		return true
 	}
@@ -205,13 +205,13 @@ func (c *catalog) put(body *catalogBody) {
 	if old != nil {
 		doc.Revision = old.Revision
 		if reflect.DeepEqual(&doc, old) {
-			return // "all was as the command wants it already"
+			return // nothing would change
 		}
 	}
 	c.revision++
 	doc.Revision = c.revision
 	c.current[doc.Name] = &doc
-	c.know(&doc)
+	c.addRevision(&doc)
 }
 
 // meets reports whether old, which can be nil, meets the conditions of a command.
@@ -225,14 +225,14 @@ func (b *catalogBody) meets(old *api.Policy) bool {
 // anonymousSuffix ends the name of the part of a policy for anonymous takes.
 const anonymousSuffix = ":anonymous"
 
-func (c *catalog) know(doc *api.Policy) {
+func (c *catalog) addRevision(doc *api.Policy) {
 	if a := doc.Anonymous; a != nil { // "This part of the policy is called web:anonymous"
 		part := *doc
 		part.Name, part.Limits, part.Pool, part.MaxKeys, part.Anonymous = doc.Name+anonymousSuffix, a.Limits, a.Pool, a.MaxKeys, nil
-		c.know(&part)
+		c.addRevision(&part)
 	}
 	key := setKey{doc.Name, doc.Revision}
-	r := &resolved{policy: resolve(doc), overrides: map[string]*numbers{}}
+	r := &resolved{policy: resolve(doc), overrides: map[string]*limitSet{}}
 	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] { // "Overrides apply to both kinds"
 		under := *doc
 		under.Limits = o.Limits
@@ -247,7 +247,7 @@ func (c *catalog) renew(old *api.Policy) {
 	doc := *old
 	doc.Revision = c.revision
 	c.current[doc.Name] = &doc
-	c.know(&doc)
+	c.addRevision(&doc)
 	c.renewed[setKey{doc.Name, doc.Revision}] = true
 }
 
@@ -276,7 +276,7 @@ func (c *catalog) putOverride(body *catalogBody) {
 	prefix, pattern := strings.CutSuffix(o.Key, "*")
 	switch {
 	case had != nil && had.expires == 0 && o.TTL == 0 && had.Reason == o.Reason && reflect.DeepEqual(had.Limits, o.Limits):
-		return // "all was as the command wants it already"
+		return // nothing would change
 	case had == nil && total >= maxOverrides, pattern && !lengths[len(prefix)] && len(lengths) >= maxPrefixes:
 		return
 	}
@@ -312,8 +312,8 @@ func (c *catalog) expire() {
 	}
 }
 
-// edits compares the recorded edits with the catalog's log.
-func (c *checker) edits() {
+// checkEdits compares the recorded edits with the catalog's log.
+func (c *checker) checkEdits() {
 	byName := map[string][]*Edit{}
 	known := map[setKey]bool{}
 	unknown := map[string]bool{}
@@ -330,7 +330,7 @@ func (c *checker) edits() {
 			known[key] = true
 			byName[e.Name] = append(byName[e.Name], e)
 			if !c.catalog.seen {
-				c.catalog.know(e.Policy)
+				c.catalog.addRevision(e.Policy)
 			} else if doc := c.catalog.docs[key]; doc == nil || !reflect.DeepEqual(doc, e.Policy) {
 				c.report.add(LostEdit, "edit %d stored policy %s as revision %d, but the catalog's log doesn't have it there", i, e.Name, e.Policy.Revision)
 			}
@@ -372,7 +372,7 @@ func newestBefore(edits []*Edit) func(ns int64) uint64 {
 }
 
 // numbersOf returns a key's limits at a revision of the policy, or nil.
-func (c *checker) numbersOf(policy, key string, revision uint64) *numbers {
+func (c *checker) numbersOf(policy, key string, revision uint64) *limitSet {
 	if r := c.catalog.sets[setKey{policy, revision}]; r != nil {
 		return r.of(key)
 	}
@@ -380,7 +380,7 @@ func (c *checker) numbersOf(policy, key string, revision uint64) *numbers {
 }
 
 // setAt is like numbersOf. If the catalog doesn't have the limits, it uses those in the shards' logs.
-func (c *checker) setAt(policy, key string, revision uint64) *numbers {
+func (c *checker) setAt(policy, key string, revision uint64) *limitSet {
 	if s := c.numbersOf(policy, key, revision); s != nil {
 		return s
 	}
@@ -423,7 +423,7 @@ func (c *checker) checkOverrides(places []*place) {
 	}
 }
 
-func inlineName(s *numbers) string {
+func inlineName(s *limitSet) string {
 	var parts []string
 	for _, l := range s.limits {
 		parts = append(parts, l.name+"="+strconv.FormatInt(l.rate, 10)+"/"+api.Duration(l.per).String()+"/"+strconv.FormatInt(l.burst, 10))
@@ -442,7 +442,7 @@ func (c *checker) stalePolicies() {
 	ops := map[string][]int{}
 	for at, p := range c.placed {
 		op := &c.h.Ops[at]
-		if p != nil && op.placed() && !op.Stale && !op.acts() && !op.Answer.Duplicate && byName[op.Policy] != nil {
+		if p != nil && op.placed() && !op.Stale && !op.actsOnHold() && !op.Answer.Duplicate && byName[op.Policy] != nil {
 			ops[op.Policy] = append(ops[op.Policy], at)
 		}
 	}

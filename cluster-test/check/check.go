@@ -48,7 +48,7 @@ type checker struct {
 	staleAt map[staleKey][]int  // stale peeks by the entry before them
 	placed  []*place            // of each operation; nil if no log has its place
 
-	sets    map[string]*numbers // of the shards' logs, by their encoding
+	sets    map[string]*limitSet // of the shards' logs, by their encoding
 	catalog *catalog
 }
 
@@ -67,17 +67,17 @@ func Check(in Input) *Report {
 		in: in, h: in.History, report: &Report{Elsewhere: map[string]int{}},
 		byPlace: map[commitKey][]int{}, staleAt: map[staleKey][]int{},
 		placed: make([]*place, len(in.History.Ops)),
-		sets:   map[string]*numbers{}, catalog: newCatalog(),
+		sets:   map[string]*limitSet{}, catalog: newCatalog(),
 	}
 	c.index()
-	c.order()
+	c.checkOrder()
 	logs := merge(in.Replicas, c.report)
 	for i := range logs {
 		if logs[i].group == 0 {
 			c.catalog.replay(&logs[i], c.report)
 		}
 	}
-	c.edits()
+	c.checkEdits()
 	var places [][]*place // of each shard
 	for i := range logs {
 		if logs[i].group != 0 {
@@ -89,18 +89,18 @@ func Check(in Input) *Report {
 	if len(in.Replicas) > 0 {
 		c.checkSets()
 		c.count(places)
-		c.lost()
-		c.owners(places)
-		c.spent(places)
+		c.checkLostAnswers()
+		c.checkOwners(places)
+		c.checkOffLog(places)
 		for _, p := range places {
 			c.checkOverrides(p)
-			c.bounds(p)
-			c.slots(p)
+			c.checkBounds(p)
+			c.checkSlots(p)
 		}
 		c.stalePolicies()
 	}
-	c.tenures()
-	c.linear()
+	c.checkTenures()
+	c.checkLinearizable()
 	return c.report
 }
 
@@ -145,9 +145,9 @@ func (op *Op) malformed() string {
 		return "its outcome is invalid"
 	case !slices.Contains(kinds[:], op.Kind):
 		return "its kind is invalid"
-	case op.Hold != nil && (len(op.Hold) != 16 || !op.makes() && !op.acts()), op.Hold == nil && (op.Kind == leases || op.acts()):
+	case op.Hold != nil && (len(op.Hold) != 16 || !op.makesHold() && !op.actsOnHold()), op.Hold == nil && (op.Kind == leases || op.actsOnHold()):
 		return "its hold is missing, unexpected, or not 16 bytes long"
-	case op.elsewhere() && (op.Kind != take || op.Atomic != 0):
+	case op.offLog() && (op.Kind != take || op.Atomic != 0):
 		return "only takes outside atomic batches can be decided without the log"
 	case op.Outcome == Done && op.Answer == nil:
 		return "it is done, but has no answer"
@@ -161,16 +161,16 @@ func (op *Op) malformed() string {
 
 // placed reports whether the answer names a place in a log.
 func (op *Op) placed() bool {
-	return op.Outcome == Done && op.Answer != nil && op.Answer.Commit != nil && op.Kind != reset && !op.elsewhere()
+	return op.Outcome == Done && op.Answer != nil && op.Answer.Commit != nil && op.Kind != reset && !op.offLog()
 }
 
 // is reports whether l is this operation.
 func (op *Op) is(l *logOp) bool {
-	if op.acts() {
+	if op.actsOnHold() {
 		return op.Kind == l.kind && op.cost() == l.cost && slices.Equal(op.Hold, l.hold[:]) && (op.Kind != renew || op.ttl() == l.ttl)
 	}
 	policy := op.Policy == l.set.policy || op.Policy == "" && strings.HasPrefix(l.set.policy, inlinePrefix)
-	if op.makes() && (op.RequestID == "" || !op.Answer.Duplicate) { // a duplicate can have other values
+	if op.makesHold() && (op.RequestID == "" || !op.Answer.Duplicate) { // a duplicate can have other values
 		switch {
 		case op.Need != l.need, op.Hold != nil && !slices.Equal(op.Hold[2:], l.hold[2:]), // "nodes change the slot"
 			op.Kind != leases && (op.ttl() != l.ttl || op.CancelOnExpiry != (l.rule == 1)):
@@ -186,11 +186,11 @@ func (op *Op) inline() bool { return op.Policy == "" || strings.HasPrefix(op.Pol
 // inlinePrefix is the start of the policy's name for limits that came with a request.
 const inlinePrefix = "inline:"
 
-// makes reports whether the operation makes a hold.
-func (op *Op) makes() bool { return op.Kind == reserve || op.Kind == acquire || op.Kind == leases }
+// makesHold reports whether the operation makes a hold.
+func (op *Op) makesHold() bool { return op.Kind == reserve || op.Kind == acquire || op.Kind == leases }
 
-// acts reports whether the operation changes an existing hold.
-func (op *Op) acts() bool {
+// actsOnHold reports whether the operation changes an existing hold.
+func (op *Op) actsOnHold() bool {
 	return op.Kind == commit || op.Kind == cancel || op.Kind == renew || op.Kind == release
 }
 
@@ -229,7 +229,7 @@ func (c *checker) count(places [][]*place) {
 			switch {
 			case p.verdict.decided():
 				c.report.Applied++
-			case p.verdict == repeated || p.verdict == again:
+			case p.verdict == repeated || p.verdict == holdRetried:
 				c.report.Duplicates++
 			case p.verdict == replayed:
 				c.report.Replayed++
@@ -243,8 +243,8 @@ func (c *checker) count(places [][]*place) {
 	}
 }
 
-// lost finds answers whose place is in no log, so that their charge is lost.
-func (c *checker) lost() {
+// checkLostAnswers finds answers whose place is in no log, so that their charge is lost.
+func (c *checker) checkLostAnswers() {
 	for at := range c.h.Ops {
 		if op := &c.h.Ops[at]; op.placed() && c.placed[at] == nil && op.malformed() == "" {
 			m := op.Answer.Commit

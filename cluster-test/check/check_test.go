@@ -70,7 +70,7 @@ func TestCorrectHistoriesWithReservationsAndPermitsPass(t *testing.T) {
 			switch {
 			case op.Code == api.AlreadySettled:
 				told.late++
-			case a == nil || !op.acts() && op.Kind != reserve && op.Kind != acquire:
+			case a == nil || !op.actsOnHold() && op.Kind != reserve && op.Kind != acquire:
 			case a.Duplicate:
 				told.again++
 			case a.Charged > 0:

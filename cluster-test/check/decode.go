@@ -24,7 +24,7 @@ const (
 	entryCatalog = 64 // all changes of the catalog
 )
 
-// kinds has the names of operations by their number in the log.
+// kinds lists the names of operations by their number in the log.
 var kinds = [...]string{take, peek, refund, reset, reserve, commit, cancel, acquire, renew, release, leases, syncs, extend}
 
 // A history uses the same names.
@@ -72,29 +72,29 @@ type logGroup struct {
 
 type logOp struct {
 	kind      string
-	set       *numbers
+	set       *limitSet
 	cost      int64
 	costs     string // per limit; see [price]
 	maxWait   int64  // milliseconds that a take may wait
-	slots     bool   // a reservation may hold them
+	slots     bool   // the reservation may hold concurrency slots
 	overdraw  bool
 	key       string
 	requestID string
-	caller    uint64   // each has its own request ids
-	hold      [16]byte // of a lease and of what is about a hold, else 0
-	ttl       int64    // milliseconds, of what makes a hold
+	caller    uint64   // request ids are scoped by caller
+	hold      [16]byte // id of the hold that it creates or acts on, if any
+	ttl       int64    // lifetime of the hold, in milliseconds
 	need      int64    // of a lease
-	rule      byte     // on expiry, of a reservation
+	rule      byte     // 1 if a reservation is canceled on expiry
 	instance  uint64   // of a sync
 	source    string   // of the answer; "" if there is none
 }
 
-// makes reports whether the operation makes a hold, and acts whether it changes an existing one.
-func (op *logOp) makes() bool {
+// makesHold reports whether the operation makes a hold, and actsOnHold whether it changes an existing one.
+func (op *logOp) makesHold() bool {
 	return op.kind == reserve || op.kind == acquire || op.kind == leases
 }
 
-func (op *logOp) acts() bool {
+func (op *logOp) actsOnHold() bool {
 	return op.kind == commit || op.kind == cancel || op.kind == extend || op.kind == renew || op.kind == release
 }
 
@@ -106,14 +106,14 @@ type slotRange struct {
 	shard    uint32
 }
 
-// cutter reads fields from the start of b. If one doesn't fit, bad is set, and all later fields are 0.
-type cutter struct {
+// cursor reads fields from the start of b. If one doesn't fit, bad is set, and all later fields are 0.
+type cursor struct {
 	b   []byte
 	bad bool
 }
 
 // bytes reads n bytes.
-func (c *cutter) bytes(n uint64) []byte {
+func (c *cursor) bytes(n uint64) []byte {
 	if n > uint64(len(c.b)) {
 		c.b, c.bad = nil, true
 		return nil
@@ -123,7 +123,7 @@ func (c *cutter) bytes(n uint64) []byte {
 	return v
 }
 
-func (c *cutter) fixed(n uint64) uint64 {
+func (c *cursor) fixed(n uint64) uint64 {
 	var v uint64
 	for i, x := range c.bytes(n) {
 		v |= uint64(x) << (8 * i)
@@ -131,7 +131,7 @@ func (c *cutter) fixed(n uint64) uint64 {
 	return v
 }
 
-func (c *cutter) uvarint() uint64 {
+func (c *cursor) uvarint() uint64 {
 	v, n := binary.Uvarint(c.b)
 	if n <= 0 {
 		c.b, c.bad = nil, true
@@ -141,10 +141,10 @@ func (c *cutter) uvarint() uint64 {
 	return v
 }
 
-func (c *cutter) text() string { return string(c.bytes(c.uvarint())) }
+func (c *cursor) text() string { return string(c.bytes(c.uvarint())) }
 
 // positive reads a number that must fit into an int64.
-func (c *cutter) positive() int64 {
+func (c *cursor) positive() int64 {
 	v := c.uvarint()
 	if v > 1<<62 {
 		c.b, c.bad = nil, true
@@ -154,15 +154,15 @@ func (c *cutter) positive() int64 {
 }
 
 var (
-	errCut        = errors.New("it ends too early, or a number is out of range")
+	errTruncated  = errors.New("it ends too early, or a number is out of range")
 	castagnoli    = crc32.MakeTable(crc32.Castagnoli)
 	errTrailing   = errors.New("bytes follow its end")
 	errHasNoGroup = errors.New("it has no groups")
 )
 
-// decode reads an entry. sets has the limits of earlier entries, by their encoding.
-func decode(data []byte, sets map[string]*numbers) (*logEntry, error) {
-	c := cutter{b: data}
+// decode reads an entry. sets caches the limits of earlier entries, by their encoding.
+func decode(data []byte, sets map[string]*limitSet) (*logEntry, error) {
+	c := cursor{b: data}
 	version, kind := c.fixed(1), byte(c.fixed(1))
 	reserved, sum := c.fixed(2), uint32(c.fixed(4))
 	stamp := c.fixed(8)
@@ -189,7 +189,7 @@ func decode(data []byte, sets map[string]*numbers) (*logEntry, error) {
 	case entryClock:
 		e.offset = int64(c.fixed(8))
 		if e.offset <= -maxWall || e.offset >= maxWall {
-			return nil, errCut
+			return nil, errTruncated
 		}
 	case entryMemory:
 		e.memory = c.positive()
@@ -202,19 +202,19 @@ func decode(data []byte, sets map[string]*numbers) (*logEntry, error) {
 	case err != nil:
 		return nil, err
 	case c.bad:
-		return nil, errCut
+		return nil, errTruncated
 	case len(c.b) > 0:
 		return nil, errTrailing
 	}
 	return e, nil
 }
 
-func decodeTakes(c *cutter, sets map[string]*numbers) ([]logGroup, error) {
+func decodeTakes(c *cursor, sets map[string]*limitSet) ([]logGroup, error) {
 	count := c.uvarint()
 	if count > uint64(len(c.b)) {
-		return nil, errCut
+		return nil, errTruncated
 	}
-	table := make([]*numbers, 0, count)
+	table := make([]*limitSet, 0, count)
 	for range count {
 		raw := c.bytes(c.uvarint())
 		set := sets[string(raw)]
@@ -241,7 +241,7 @@ func decodeTakes(c *cutter, sets map[string]*numbers) ([]logGroup, error) {
 	return groups, nil
 }
 
-func decodeGroup(c *cutter, table []*numbers) (g logGroup, err error) {
+func decodeGroup(c *cursor, table []*limitSet) (g logGroup, err error) {
 	flags := c.fixed(1)
 	g.atomic = flags&1 != 0
 	if flags > 7 {
@@ -259,9 +259,9 @@ func decodeGroup(c *cutter, table []*numbers) (g logGroup, err error) {
 	}
 	n := c.uvarint()
 	if n > uint64(len(c.b)) {
-		return g, errCut
+		return g, errTruncated
 	}
-	sets := make([]*numbers, n)
+	sets := make([]*limitSet, n)
 	for i := range sets {
 		at := c.uvarint()
 		if at >= uint64(len(table)) {
@@ -273,7 +273,7 @@ func decodeGroup(c *cutter, table []*numbers) (g logGroup, err error) {
 	if count < 1 || count > maxBatch {
 		return g, fmt.Errorf("it has %d operations", count)
 	}
-	body := cutter{b: c.bytes(c.uvarint())}
+	body := cursor{b: c.bytes(c.uvarint())}
 	for len(body.b) > 0 && uint64(len(g.ops)) < count {
 		op, err := decodeOp(&body, sets)
 		if err != nil {
@@ -283,12 +283,12 @@ func decodeGroup(c *cutter, table []*numbers) (g logGroup, err error) {
 		g.ops = append(g.ops, op)
 	}
 	if c.bad || uint64(len(g.ops)) != count || len(body.b) != 0 {
-		return g, errCut
+		return g, errTruncated
 	}
 	return g, nil
 }
 
-func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
+func decodeOp(c *cursor, sets []*limitSet) (op logOp, err error) {
 	head := c.fixed(1)
 	kind := head & 0x0f
 	if kind >= uint64(len(kinds)) || head&0xa0 != 0 && kinds[kind] != take {
@@ -301,8 +301,8 @@ func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
 			return op, fmt.Errorf("it is a %s with the costs %q", op.kind, op.costs)
 		}
 	}
-	if op.acts() {
-		return decodeActs(c, head, op)
+	if op.actsOnHold() {
+		return decodeHoldOp(c, head, op)
 	}
 	at := c.uvarint()
 	if at >= uint64(len(sets)) {
@@ -315,17 +315,17 @@ func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
 	if head&0x20 != 0 {
 		op.maxWait = c.positive()
 		if op.maxWait == 0 {
-			return op, errCut
+			return op, errTruncated
 		}
 	}
 	op.key = c.text()
 	if head&0x10 != 0 {
 		op.requestID = c.text()
 		if op.requestID == "" {
-			return op, errCut
+			return op, errTruncated
 		}
 	}
-	if op.makes() {
+	if op.makesHold() {
 		copy(op.hold[:], c.bytes(16))
 		op.ttl = c.positive()
 	}
@@ -340,16 +340,16 @@ func decodeOp(c *cutter, sets []*numbers) (op logOp, err error) {
 		op.instance = c.fixed(8)
 	}
 	if c.bad {
-		return op, errCut
+		return op, errTruncated
 	}
 	return op, nil
 }
 
 // noLimits is the set of operations without limits.
-var noLimits = &numbers{}
+var noLimits = &limitSet{}
 
-// decodeActs reads an operation on an existing hold.
-func decodeActs(c *cutter, head uint64, op logOp) (logOp, error) {
+// decodeHoldOp reads an operation on an existing hold.
+func decodeHoldOp(c *cursor, head uint64, op logOp) (logOp, error) {
 	op.set = noLimits
 	if head&^0x0f != 0 {
 		return op, fmt.Errorf("its first byte is %#x", head)
@@ -362,13 +362,13 @@ func decodeActs(c *cutter, head uint64, op logOp) (logOp, error) {
 		op.ttl = c.positive()
 	}
 	if c.bad {
-		return op, errCut
+		return op, errTruncated
 	}
 	return op, nil
 }
 
-// decodeOwn reads the body of an entry of ownership.
-func decodeOwn(c *cutter) (ranges []slotRange, err error) {
+// decodeOwn reads the body of a slot ownership entry.
+func decodeOwn(c *cursor) (ranges []slotRange, err error) {
 	c.uvarint() // version of the slot map
 	for range min(c.uvarint(), slotCount+1) {
 		r := slotRange{from: uint16(c.fixed(2)), to: uint16(c.fixed(2)), shard: uint32(c.fixed(4))}
@@ -381,9 +381,9 @@ func decodeOwn(c *cutter) (ranges []slotRange, err error) {
 }
 
 // decodeSet reads a set of limits.
-func decodeSet(raw []byte) (*numbers, error) {
-	c := cutter{b: raw}
-	s := &numbers{policy: c.text(), revision: c.uvarint()}
+func decodeSet(raw []byte) (*limitSet, error) {
+	c := cursor{b: raw}
+	s := &limitSet{policy: c.text(), revision: c.uvarint()}
 	n := c.uvarint()
 	flags := n >> 7
 	if n &= 0x7f; n > 64 || flags&^0xef != 0 || flags&3 == 3 {
@@ -414,7 +414,7 @@ func decodeSet(raw []byte) (*numbers, error) {
 	}
 	if flags&64 != 0 {
 		s.pool = int(c.fixed(1))
-		c.bad = c.bad || s.pool == 0 || s.own() < 1
+		c.bad = c.bad || s.pool == 0 || s.keyLimits() < 1
 	}
 	if flags&128 != 0 {
 		for _, l := range s.limits {
@@ -426,7 +426,7 @@ func decodeSet(raw []byte) (*numbers, error) {
 	}
 	switch {
 	case c.bad:
-		return nil, errCut
+		return nil, errTruncated
 	case len(c.b) > 0:
 		return nil, errTrailing
 	}
@@ -435,7 +435,7 @@ func decodeSet(raw []byte) (*numbers, error) {
 }
 
 // decodeModes reads the mode and failure rule, which don't matter for takes in the log.
-func decodeModes(c *cutter, s *numbers) {
+func decodeModes(c *cursor, s *limitSet) {
 	both := c.fixed(1)
 	mode, unavailable := both&0x0f, both>>4
 	if both == 0 || mode > 2 || unavailable > 2 {
@@ -455,7 +455,7 @@ func decodeModes(c *cutter, s *numbers) {
 }
 
 // decodeZone reads the clock changes of a time zone.
-func decodeZone(c *cutter) (zone []api.ZoneShift, err error) {
+func decodeZone(c *cursor) (zone []api.ZoneShift, err error) {
 	n, at := c.uvarint(), int64(0)
 	if n < 1 || n > api.MaxZoneShifts {
 		return nil, fmt.Errorf("its time zone has %d shifts", n)
@@ -464,7 +464,7 @@ func decodeZone(c *cutter) (zone []api.ZoneShift, err error) {
 		at += int64(c.uvarint() & (1<<40 - 1))
 		offset, k := binary.Varint(c.b)
 		if k <= 0 {
-			return nil, errCut
+			return nil, errTruncated
 		}
 		c.bytes(uint64(k))
 		zone = append(zone, api.ZoneShift{at, offset})

@@ -1,6 +1,6 @@
 // Package check finds out whether callers of rlstore got correct answers.
 //
-// Its input is what callers asked and were told ([History]), and what the nodes' state machines applied
+// Its input is the callers' requests and answers ([History]), and what the nodes' state machines applied
 // ([Replica]). It has its own decoder of log entries and its own model of all limits, the oracle, so that it
 // doesn't repeat the mistakes of the store. [Check] reports a [Violation] if:
 //
@@ -20,7 +20,7 @@
 //     from a lease or a soft bucket than docs/policies.md promises.
 //  13. A caller was rejected because of what greedy callers use.
 //
-// Comments in quotes are from the documentation of the rule that follows.
+// Quoted comments restate the documented rule that the code models.
 //
 // The input must meet these conditions:
 //

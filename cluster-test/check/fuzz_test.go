@@ -21,7 +21,7 @@ func FuzzDecode(f *testing.F) {
 		if len(data) >= 16 {
 			data = restamp(data, stampOf(data)) // corrects the checksum
 		}
-		sets := map[string]*numbers{}
+		sets := map[string]*limitSet{}
 		d, err := decode(data, sets)
 		if _, refused := fsm.NewBuckets(1).Apply(1, data); refused == nil && err != nil {
 			t.Fatalf("the store accepts an entry that the decoder rejects: %v", err)

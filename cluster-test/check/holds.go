@@ -9,32 +9,32 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file has the model of reservations and permits. The quotes are from docs/http-api.md and fsm/hold_store.go.
+// This file models reservations and permits. The quotes are from docs/http-api.md and fsm/hold_store.go.
 
-// hold is a reservation, "whose tokens are charged and may yet be given back", a permit, "which takes one slot of
-// every concurrency limit of its bucket", or a lease; see lease.go.
+// hold is a reservation, a permit or a lease (see lease.go). A reservation's tokens are charged but can still
+// be returned. A permit takes one slot in each concurrency limit, and so does a reservation.
 type hold struct {
-	id      [16]byte
-	kind    string // of the operation that made it
-	cost    int64  // what was charged to each limit that has tokens; of a lease, what was granted
-	costs   string // per limit; see [price]
-	expires uint64 // "A hold lives while the stamp is below its expiry."
-	free    bool   // "it charges nothing and takes no slot, and its settlement comes to nothing"
-	cancels bool   // of a reservation: its expiry gives it back
-	set     *numbers
-	made    uint64
-	asked   string // the key of the operation
+	id        [16]byte
+	kind      string // of the operation that made it
+	cost      int64  // what was charged to each limit that has tokens; for a lease, the tokens granted
+	costs     string // per limit; see [price]
+	expires   uint64 // "A hold lives while the stamp is below its expiry."
+	uncharged bool   // "it charges nothing and takes no slot, and its settlement comes to nothing"
+	cancels   bool   // the reservation is canceled on expiry
+	set       *limitSet
+	made      uint64
+	key       string // the key of the operation
 }
 
-// lives reports whether the hold has not expired.
-func (h *hold) lives(now uint64) bool { return h.expires > now }
+// aliveAt reports whether the hold has not expired.
+func (h *hold) aliveAt(now uint64) bool { return h.expires > now }
 
 // madeBy reports whether the operation may have made the hold.
 func (h *hold) madeBy(op *logOp) bool {
-	return h.kind == op.kind && (h.price() == op.price() || h.kind == leases) && h.asked == op.key && h.set.policy == op.set.policy
+	return h.kind == op.kind && (h.price() == op.price() || h.kind == leases) && h.key == op.key && h.set.policy == op.set.policy
 }
 
-// ending is "what is remembered of a hold that was settled", a lease excepted.
+// ending records how a reservation or a permit ended. Leases leave no record.
 type ending struct {
 	of   hold
 	name bucketName
@@ -104,9 +104,9 @@ func (b *bucket) drop(id [16]byte) hold {
 	return h
 }
 
-// with returns a copy of the bucket with other holds, or nil if it is empty. The store updates the levels only if a
+// withHolds returns a copy of the bucket with other holds, or nil if it is empty. The store updates the levels only if a
 // lease has ended.
-func (b *bucket) with(holds []hold, at instant) *bucket {
+func (b *bucket) withHolds(holds []hold, at instant) *bucket {
 	switch {
 	case b != nil && b.set != nil:
 		b = b.clone()
@@ -123,7 +123,7 @@ func (b *bucket) with(holds []hold, at instant) *bucket {
 
 func chargedLeases(holds []hold) (n int) {
 	for i := range holds {
-		if holds[i].kind == leases && !holds[i].free {
+		if holds[i].kind == leases && !holds[i].uncharged {
 			n++
 		}
 	}
@@ -134,7 +134,7 @@ func chargedLeases(holds []hold) (n int) {
 // count."
 func (b *bucket) permits() (expiries []uint64) {
 	for i := range b.holds {
-		if h := &b.holds[i]; (h.kind == acquire || h.kind == reserve && h.set.permits) && !h.free && h.lives(b.at.now) {
+		if h := &b.holds[i]; (h.kind == acquire || h.kind == reserve && h.set.permits) && !h.uncharged && h.aliveAt(b.at.now) {
 			expiries = append(expiries, h.expires)
 		}
 	}
@@ -152,7 +152,7 @@ func (b *bucket) untilSlot(l *limit) uint64 {
 	return p[int64(len(p))-l.burst] - b.at.now
 }
 
-// untilSlots is "that until all have".
+// untilSlots returns the time until all permits have expired.
 func (b *bucket) untilSlots() uint64 {
 	if p := b.permits(); len(p) > 0 {
 		return p[len(p)-1] - b.at.now
@@ -170,9 +170,9 @@ func (b *bucket) admits(cost price) bool {
 	return true
 }
 
-// recognise reports whether an operation is a repetition, or uses the id of another hold. "The operation that made
+// isRetry reports whether an operation is a repetition, or uses the id of another hold. "The operation that made
 // it, sent again under the same id, makes no second one", even if the hold has ended.
-func recognise(op *logOp, b *bucket, e *ending) (known bool, code api.Code) {
+func isRetry(op *logOp, b *bucket, e *ending) (known bool, code api.Code) {
 	var made bool
 	switch h := b.find(op.hold); {
 	case h != nil:
@@ -196,12 +196,12 @@ func decideHold(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		return outcome{verdict: v, answer: a}
 	}
 	enforced := !b.set.off && !b.set.shadow
-	known, code := recognise(op, b, e)
+	known, code := isRetry(op, b, e)
 	switch {
 	case code != "":
 		return fail(code), false
 	case known: // "answered as a duplicate, with the bucket as it is now"
-		return held(again), false
+		return held(holdRetried), false
 	case op.kind == reserve && !op.slots && b.set.permits && !b.set.off:
 		return fail(api.PermitRequired), false
 	case op.kind == acquire && !b.set.permits: // "Under a policy without a concurrency limit"
@@ -213,9 +213,9 @@ func decideHold(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 	}
 	h := hold{
 		id: op.hold, kind: op.kind, cost: op.cost, costs: op.costs, expires: b.at.now + uint64(op.ttl)*1e6,
-		free: b.set.off || !b.admits(op.price()), cancels: op.rule == 1, set: b.set, made: b.at.now, asked: op.key,
+		uncharged: b.set.off || !b.admits(op.price()), cancels: op.rule == 1, set: b.set, made: b.at.now, key: op.key,
 	}
-	if h.free {
+	if h.uncharged {
 		out = held(allowed)
 		if b.set.shadow {
 			if !op.price().exceedsBurst(b.set) {
@@ -230,7 +230,7 @@ func decideHold(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		out = held(allowed)
 	}
 	out.due = h.expires
-	return out, !h.free
+	return out, !h.uncharged
 }
 
 // settle ends a reservation or a permit. It returns the ending, and whether the store writes the bucket. With
@@ -239,7 +239,7 @@ func (b *bucket) settle(name bucketName, id [16]byte, by string, cost price) (e 
 	h := b.drop(id)
 	e = &ending{of: h, name: name, by: by, cost: cost, at: b.at.now}
 	switch {
-	case h.kind == acquire, h.free:
+	case h.kind == acquire, h.uncharged:
 		return e, false
 	case h.costs != "" || cost.costs != "":
 		return e, b.settlePerLimit(e) || h.set.warns
@@ -286,8 +286,7 @@ func (b *bucket) settlePerLimit(e *ending) (changed bool) {
 	return changed
 }
 
-// credit returns how much can be charged "into debt if need be, down to one burst below 0
-// in the limit that is nearest to that".
+// credit returns how much can be charged to all limits before one of them owes a whole burst.
 func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.limits {
@@ -304,10 +303,9 @@ func (b *bucket) creditOf(i int) int64 {
 	return max(0, b.left(i)-max(-l.burst, l.burst-maxNumber))
 }
 
-// undo returns tokens of a hold to the bucket. "A limit takes it as far as it still counts there
-// [...]: a token bucket up to its burst, a window only if it is the one that was
-// charged (a sliding window also as the previous one), and a limit that has become
-// another one, nothing. Of several limits it is what the one took that took most."
+// undo returns tokens of a hold to the bucket, and reports the most that any limit accepted. A token bucket
+// accepts them up to its burst, and a window only while the window that was charged still counts. A limit
+// whose algorithm has changed accepts none.
 func (b *bucket) undo(h *hold, tokens int64) (most int64) {
 	for i := range b.levels {
 		most = max(most, b.undoLimit(h, i, tokens))
@@ -355,30 +353,30 @@ func (b *bucket) lapse(name bucketName, id [16]byte) (e *ending, changed bool) {
 }
 
 // act tries an operation on a hold with each possible state of its bucket.
-func (o *oracle) act(op *logOp) []way {
+func (o *oracle) act(op *logOp) []candidate {
 	switch slot := slotInID(op.hold); {
 	case slot >= slotCount, op.cost > api.MaxCost, op.cost != 0 && op.costs != "",
 		op.renews() && (op.ttl < 1 || op.ttl > api.MaxTTL):
-		return []way{{outcomes: []outcome{fail(api.InvalidRequest)}}}
+		return []candidate{{outcomes: []outcome{fail(api.InvalidRequest)}}}
 	case !o.owned[slot]:
-		return []way{{outcomes: []outcome{fail(api.NotLeader)}}}
+		return []candidate{{outcomes: []outcome{fail(api.NotLeader)}}}
 	}
-	homes := o.homes(op.hold)
+	homes := o.bucketsWithHold(op.hold)
 	if len(homes) == 0 {
 		return o.actOn(op, bucketName{}, nil, o.instant())
 	}
-	var ways []way
+	var candidates []candidate
 	for _, name := range homes {
 		for _, stored := range o.stored(name) {
-			ways = append(ways, o.actOn(op, name, stored, o.instant())...)
+			candidates = append(candidates, o.actOn(op, name, stored, o.instant())...)
 		}
 	}
-	return ways[:min(len(ways), maxPossible)]
+	return candidates[:min(len(candidates), maxPossible)]
 }
 
-// homes returns the buckets that may have a hold. There can be several if a request without an answer may have used an
+// bucketsWithHold returns the buckets that may have a hold. There can be several if a request without an answer may have used an
 // overflow bucket.
-func (o *oracle) homes(id [16]byte) (names []bucketName) {
+func (o *oracle) bucketsWithHold(id [16]byte) (names []bucketName) {
 	for _, name := range o.where[id] {
 		if slices.ContainsFunc(o.stored(name), func(b *bucket) bool { return b.find(id) != nil }) {
 			names = append(names, name)
@@ -388,29 +386,29 @@ func (o *oracle) homes(id [16]byte) (names []bucketName) {
 }
 
 // actOn returns the possible outcomes of an operation on a hold for one state of its bucket.
-func (o *oracle) actOn(op *logOp, name bucketName, stored *bucket, at instant) (ways []way) {
+func (o *oracle) actOn(op *logOp, name bucketName, stored *bucket, at instant) (candidates []candidate) {
 	h := stored.find(op.hold)
-	if h == nil { // "what settled it may come again"
+	if h == nil { // possibly a retry of the operation that ended it
 		for _, e := range o.ends.recall(op.hold, o.now) {
-			ways = append(ways, way{outcomes: []outcome{repeat(op, e)}})
+			candidates = append(candidates, candidate{outcomes: []outcome{repeat(op, e)}})
 		}
-		return ways
+		return candidates
 	}
 	b := possible(stored, h.set, at)[0] // "A bucket with holds is not swept"
 	b.adopt(h.set)
 	for _, b := range o.join(b) {
-		ways = append(ways, o.actOnHold(op, name, stored, b))
+		candidates = append(candidates, o.actOnHold(op, name, stored, b))
 	}
-	return ways
+	return candidates
 }
 
-// actOnHold returns the outcome of an operation on a hold of b, which stored is without changes.
-func (o *oracle) actOnHold(op *logOp, name bucketName, stored, b *bucket) way {
+// actOnHold returns the outcome of an operation on a hold of b, which is a working copy of stored.
+func (o *oracle) actOnHold(op *logOp, name bucketName, stored, b *bucket) candidate {
 	h, at := b.find(op.hold), b.at
 	var out outcome
 	changed := false
 	switch ofPermit := op.kind == renew || op.kind == release; {
-	case !h.lives(at.now): // "one that is operated on is settled before"
+	case !h.aliveAt(at.now): // "one that is operated on is settled before"
 		var e *ending
 		e, changed = b.lapse(name, op.hold)
 		out = repeat(op, e)
@@ -432,23 +430,22 @@ func (o *oracle) actOnHold(op *logOp, name bucketName, stored, b *bucket) way {
 	default:
 		var e *ending
 		e, changed = b.settle(name, op.hold, op.kind, op.price())
-		out = outcome{verdict: settled, answer: e.tell(), ended: e, back: e.given}
+		out = outcome{verdict: settled, answer: e.answer(), ended: e, back: e.given}
 	}
 	after := b
 	if !changed {
-		after = stored.with(b.holds, at)
+		after = stored.withHolds(b.holds, at)
 	}
-	return way{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}}
+	return candidate{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}}
 }
 
-// tell returns the answer to the operation that ended the hold.
-func (e *ending) tell() *Answer {
+// answer returns the answer to the operation that ended the hold.
+func (e *ending) answer() *Answer {
 	return &Answer{Committed: e.committed, Given: e.given, Charged: e.charged}
 }
 
-// repeat returns the outcome of an operation on a hold that has ended. "The same commit, or cancel, again has the same answer [...]; another end
-// is already-settled. So has the end of the ttl". "Release [...]; again, or after the
-// expiry, it answers the same".
+// repeat returns the outcome of an operation on a hold that has ended. Repeating the operation that ended it
+// gets the same answer; any other fails with already-settled. Expiry counts as a commit, cancel or release.
 func repeat(op *logOp, e *ending) outcome {
 	switch {
 	case e == nil || (e.of.kind == acquire) != (op.kind == renew || op.kind == release):
@@ -456,23 +453,23 @@ func repeat(op *logOp, e *ending) outcome {
 	case e.by != op.kind || e.cost != op.price():
 		return fail(api.AlreadySettled)
 	}
-	return outcome{verdict: again, answer: e.tell()}
+	return outcome{verdict: holdRetried, answer: e.answer()}
 }
 
-// elsewhere reports whether another operation has made a hold with this id, but not in the bucket in, and whether that
+// idUsedElsewhere reports whether another operation has made a hold with this id, but not in the bucket in, and whether that
 // is certain.
-func (o *oracle) elsewhere(op *logOp, in bucketName) (may, sure bool) {
-	if made, _ := o.inOther(op, in); made != nil {
+func (o *oracle) idUsedElsewhere(op *logOp, in bucketName) (may, sure bool) {
+	if made, _ := o.holdInOtherBucket(op, in); made != nil {
 		return false, false
 	}
-	for _, name := range o.homes(op.hold) {
+	for _, name := range o.bucketsWithHold(op.hold) {
 		if name == in {
 			continue
 		}
 		all := true
 		for _, b := range o.stored(name) {
 			h := b.find(op.hold)
-			has := h != nil && (h.kind != leases || op.kind != leases || h.lives(o.now))
+			has := h != nil && (h.kind != leases || op.kind != leases || h.aliveAt(o.now))
 			may, all = may || has, all && has
 		}
 		sure = sure || all
@@ -522,7 +519,7 @@ func (o *oracle) overdue() (all []overdueHold) {
 		seen := map[overdueHold]int{}
 		for _, b := range states {
 			for k := 0; b != nil && k < len(b.holds); k++ {
-				if h := &b.holds[k]; !h.lives(o.now) {
+				if h := &b.holds[k]; !h.aliveAt(o.now) {
 					seen[overdueHold{dueHold{h.expires, name}, h.id, false}]++
 				}
 			}
@@ -538,9 +535,9 @@ func (o *oracle) overdue() (all []overdueHold) {
 	return all
 }
 
-// expire settles expired holds, the oldest first. The store settles at least the one number, and at most the other.
+// expire settles expired holds, the oldest first. The store settles between least and most of them.
 func (o *oracle) expire(least, most int) {
-	before, maybe := 0, 0 // of those so far
+	before, maybe := 0, 0 // how many earlier holds certainly exist, and how many might
 	for _, h := range o.overdue() {
 		surely := before+maybe < least
 		if surely || before < most {
@@ -570,7 +567,7 @@ func (o *oracle) lapse(name bucketName, id [16]byte, sure bool) {
 	}
 	for _, stored := range o.stored(name) {
 		h := stored.find(id)
-		if h != nil && h.lives(o.now) { // renewed, unlike in another state
+		if h != nil && h.aliveAt(o.now) { // renewed, unlike in another state
 			h = nil
 		}
 		if h == nil || !sure {
@@ -585,7 +582,7 @@ func (o *oracle) lapse(name bucketName, id [16]byte, sure bool) {
 		for _, b := range o.join(b) {
 			e, changed := b.lapse(name, id)
 			if !changed {
-				b = stored.with(b.holds, o.instant())
+				b = stored.withHolds(b.holds, o.instant())
 			}
 			add(b)
 			if e != nil {
@@ -621,7 +618,7 @@ func (o *oracle) set(name bucketName, states []*bucket) {
 	}
 }
 
-// returned has the tokens that an expired reservation returned.
+// returned records the tokens that an expired reservation returned.
 type returned struct {
 	name   bucketName
 	tokens int64

@@ -17,21 +17,21 @@ func handmade() *oracle {
 
 // decides applies an operation after all expired holds are settled, and returns its outcome.
 func (o *oracle) decides(ns uint64, op logOp) string {
-	o.pass(ns)
+	o.advance(ns)
 	o.expire(settledEntry+settledOp, settledEntry+settledOp)
 	if op.set == nil {
 		op.set = noLimits
 	}
-	ways := o.apply(&op)
-	o.settle([]*place{{op: &op}}, ways)
-	out := ways[0].outcomes[0]
+	candidates := o.apply(&op)
+	o.settle([]*place{{op: &op}}, candidates)
+	out := candidates[0].outcomes[0]
 	a := out.answer
 	switch {
-	case len(ways) != 1:
-		return fmt.Sprintf("%d ways", len(ways))
+	case len(candidates) != 1:
+		return fmt.Sprintf("%d ways", len(candidates))
 	case a == nil:
 		return fmt.Sprintf("%s %s", out.verdict, out.code)
-	case op.acts():
+	case op.actsOnHold():
 		return fmt.Sprintf("%s %d -%d +%d", out.verdict, a.Committed, a.Given, a.Charged)
 	}
 	text := out.verdict.String()
@@ -53,11 +53,11 @@ func TestTheOracleOfHoldsMatchesValuesCalculatedByHand(t *testing.T) {
 	slots := resolve(&api.Policy{Name: "s", Revision: 1, Limits: []api.Limit{{Name: "c", Algorithm: "concurrency", Max: 2}}})
 	fewer := resolve(&api.Policy{Name: "s", Revision: 2, Limits: []api.Limit{{Name: "c", Algorithm: "concurrency", Max: 1}}})
 	tokens := resolve(&api.Policy{Name: "s", Revision: 3, Limits: []api.Limit{{Name: "c", Rate: 1, Per: api.Duration(time.Second), Burst: 5}}})
-	makes := func(kind string, set *numbers, n byte, cost, ttl int64, rule byte) logOp {
+	makes := func(kind string, set *limitSet, n byte, cost, ttl int64, rule byte) logOp {
 		return logOp{kind: kind, set: set, key: "k", hold: id(n), cost: cost, ttl: ttl, rule: rule}
 	}
 	acts := func(kind string, n byte, cost int64) logOp { return logOp{kind: kind, hold: id(n), cost: cost} }
-	takes := func(set *numbers, cost int64) logOp { return logOp{kind: take, set: set, key: "k", cost: cost} }
+	takes := func(set *limitSet, cost int64) logOp { return logOp{kind: take, set: set, key: "k", cost: cost} }
 	o := handmade()
 	for i, step := range []struct {
 		at   uint64

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file has the model of leases. The quotes are from fsm/lease_ops.go and fsm/lease_math.go.
+// This file models leases. The quotes are from fsm/lease_ops.go and fsm/lease_math.go.
 
 // leased returns how many tokens are in leases.
 func (b *bucket) leased() (sum int64) {
@@ -21,7 +21,7 @@ func (b *bucket) leased() (sum int64) {
 }
 
 // counts reports whether a hold is a charged lease that has not expired.
-func (h *hold) counts(now uint64) bool { return h.kind == leases && !h.free && h.lives(now) }
+func (h *hold) counts(now uint64) bool { return h.kind == leases && !h.uncharged && h.aliveAt(now) }
 
 // nextExpiry returns when the next lease expires. "When it expires nothing
 // comes back."
@@ -35,8 +35,8 @@ func (b *bucket) nextExpiry() uint64 {
 	return next
 }
 
-// clamp: "a token bucket fills up to burst-leased", and "leased tokens count as
-// used in the window that runs". It returns how many tokens the limit loses.
+// clamp makes room for leased tokens: a token bucket holds at most burst-leased, and a window counts them as
+// used. It returns how many tokens the limit loses.
 func (l *limit) clamp(v *level, leased int64) int64 {
 	if leased == 0 {
 		return 0
@@ -163,8 +163,8 @@ func (b *bucket) untilFresh(i int) uint64 {
 	return c.at.now - b.at.now + w
 }
 
-// lends: "Nobody waits for a window of a bucket with leases [...]. A token bucket
-// lends as ever, but no more than it fills up to."
+// lends reports whether a take may borrow future tokens. While there are leases, only token buckets lend, and
+// at most burst-leased.
 func (b *bucket) lends(cost price) bool {
 	leased := b.leased()
 	return leased == 0 || !slices.ContainsFunc(b.set.limits, func(l limit) bool {
@@ -179,22 +179,22 @@ func decideLease(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		a.Allowed, a.Granted = true, n
 		return outcome{verdict: v, answer: a}
 	}
-	if h := b.find(op.hold); h != nil && h.kind == leases && !h.lives(b.at.now) {
+	if h := b.find(op.hold); h != nil && h.kind == leases && !h.aliveAt(b.at.now) {
 		b.drop(op.hold)
 	}
-	switch known, code := recognise(op, b, e); {
+	switch known, code := isRetry(op, b, e); {
 	case code != "":
 		return fail(code), false
-	case known: // "asked for again while it lives gets what it got the first time"
+	case known: // a retry for a live lease gets the original grant
 		if h := b.find(op.hold); h != nil {
-			return granted(again, h.cost), false
+			return granted(holdRetried, h.cost), false
 		}
-		return granted(again, e.of.cost), false
+		return granted(holdRetried, e.of.cost), false
 	case b.set.permits && !b.set.off:
 		return fail(api.PermitRequired), false
 	case b.set.pool > 0 && !b.set.off:
 		return fail(api.InvalidRequest), false
-	case op.need > b.set.smallest && !b.set.off:
+	case op.need > b.set.minBurst && !b.set.off:
 		return fail(api.CostExceedsBurst), false
 	}
 	available, others := int64(maxNumber), int64(0)
@@ -212,20 +212,20 @@ func decideLease(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 	if b.set.leaseTTL > 0 {
 		ttl = min(ttl, b.set.leaseTTL)
 	}
-	h := hold{id: op.hold, kind: leases, cost: op.cost, expires: b.at.now + uint64(ttl)*1e6, set: op.set, made: b.at.now, asked: op.key}
+	h := hold{id: op.hold, kind: leases, cost: op.cost, expires: b.at.now + uint64(ttl)*1e6, set: op.set, made: b.at.now, key: op.key}
 	switch {
 	case b.set.off:
-		h.free = true
+		h.uncharged = true
 		out = granted(allowed, op.cost)
 	case op.need > available && !b.set.shadow:
-		_, binding := b.longest(flat(op.need))
+		_, binding := b.longestWait(flat(op.need))
 		return outcome{verdict: denied, answer: b.describe(binding, op.need)}, false
 	case op.need > available:
-		h.free = true
-		_, binding := b.longest(flat(op.need))
+		h.uncharged = true
+		_, binding := b.longestWait(flat(op.need))
 		out = outcome{verdict: allowed, answer: b.describe(binding, op.need)}
 		out.answer.Allowed, out.answer.Shadowed, out.answer.Granted = true, true, op.cost
-	default: // "a fair share of what is available [...]. At least it gets the latter"
+	default: // grant a fair share of the available tokens, but at least op.need
 		h.cost = max(op.need, min(op.cost, available/(others+2)))
 		b.charge(flat(h.cost), 0)
 		b.holds = append(slices.Clone(b.holds), h)
@@ -243,7 +243,7 @@ func settleLease(op *logOp, b *bucket) (out outcome, changed bool) {
 	h := b.drop(op.hold)
 	a := &Answer{}
 	out = outcome{verdict: settled, answer: a, lease: &h}
-	if h.free {
+	if h.uncharged {
 		return out, false
 	}
 	back, more := max(0, h.cost-op.cost), max(0, op.cost-h.cost)
@@ -251,7 +251,7 @@ func settleLease(op *logOp, b *bucket) (out outcome, changed bool) {
 	if more > 0 {
 		b.charge(flat(more), 0)
 	}
-	for i, v := range b.levels { // "was counted in the window that runs [...], so there it goes"
+	for i, v := range b.levels { // leased tokens count in the current window, so they return to it
 		switch n := &b.set.limits[i]; n.algorithm {
 		case api.TokenBucket:
 			n.give(v.units, back)
@@ -265,8 +265,7 @@ func settleLease(op *logOp, b *bucket) (out outcome, changed bool) {
 	return out, true
 }
 
-// decideSync: "charges what was spent without asking, all of it, into debt if need
-// be, and tells the state after it".
+// decideSync charges tokens that were already spent from memory, into debt if necessary.
 func decideSync(op *logOp, b *bucket) (out outcome, changed bool) {
 	switch {
 	case b.set.permits && !b.set.off:

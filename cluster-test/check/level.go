@@ -152,10 +152,8 @@ func (l *limit) giveBack(v *level, at instant, tokens int64) (given int64) {
 	return given
 }
 
-// carry converts a level to a new limit: "The old limit is first
-// brought up to now by its old numbers. What it counts as used then [...]. The new
-// limit starts with that much used. [...] A window whose algorithm, per and zone
-// stay goes on as it is, with a new rate."
+// carry converts an up-to-date level to a new limit. Used tokens stay used. A window continues at the new
+// rate if its algorithm, period and zone are unchanged.
 func (l *limit) carry(v *level, at instant, left int64, to *limit) *level {
 	same := l.algorithm == to.algorithm
 	switch {

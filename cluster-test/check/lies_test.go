@@ -51,7 +51,7 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 	for seed := range uint64(24) {
 		truths = append(truths, newWorld(t, 1000+seed, right(2)).run(700).input())
 	}
-	var holds []Input // truths of reservations and permits
+	var holds []Input // correct inputs with reservations and permits
 	for seed := range uint64(24) {
 		holds = append(holds, newWorld(t, 7000+seed, holding()).run(700).input())
 	}
@@ -303,7 +303,7 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 			}
 			// It names its own place instead of the first one.
 			for _, e := range l.Replicas[0].Entries {
-				d, err := decode(e.Data, map[string]*numbers{})
+				d, err := decode(e.Data, map[string]*limitSet{})
 				if err != nil || e.Group != op.Answer.Commit.Shard {
 					continue
 				}

@@ -12,28 +12,28 @@ import (
 // The model of the token bucket counts in units of 1/per tokens, so that all values are integers: in dt
 // nanoseconds, a bucket gets rate*dt units, and a token has per units.
 
-// numbers has the limits of a policy at a revision.
-type numbers struct {
+// limitSet holds the limits of a policy at a revision.
+type limitSet struct {
 	policy   string
 	revision uint64
 	limits   []limit
-	smallest int64    // of the bursts: the largest cost that can pass
-	refusal  api.Code // why it can't decide; empty if it can
-	shadow   bool     // a denial lets pass
+	minBurst int64    // the smallest burst, which is the largest cost that can pass
+	refusal  api.Code // the error for every operation if the limits are invalid
+	shadow   bool     // denied takes are allowed anyway
 	off      bool     // a take passes, and is not charged
-	permits  bool     // a limit is of concurrency: no take is answered
+	permits  bool     // there is a concurrency limit, so takes are rejected
 	warns    bool     // a limit has warn_at
-	pool     int      // how many limits, the last ones, are for all keys together
-	maxKeys  int64    // that have buckets of their own, or 0
-	leaseTTL int64    // milliseconds that a lease lives at most, or 0
-	mode     uint8    // as package api numbers them; auto is leased here
+	pool     int      // how many of the last limits belong to the pool
+	maxKeys  int64    // how many keys may have their own buckets; 0 means no limit
+	leaseTTL int64    // maximum lifetime of a lease in milliseconds, or 0
+	mode     uint8    // a constant from package api; auto is leased here
 }
 
 type limit struct {
 	name      string
-	algorithm uint8           // as package api numbers them
-	rate, per int64           // tokens in each per nanoseconds; of a fixed window, 0 is a month
-	burst     int64           // tokens: of a window the rate, of a concurrency limit the permits
+	algorithm uint8           // a constant from package api
+	rate, per int64           // rate tokens every per nanoseconds; per is 0 for a monthly window
+	burst     int64           // capacity; a window's rate, or a concurrency limit's slots
 	zone      []api.ZoneShift // of a fixed window
 
 	bigRate, bigPer *big.Int
@@ -49,19 +49,19 @@ const (
 )
 
 // complete sets the derived fields.
-func (s *numbers) complete() {
+func (s *limitSet) complete() {
 	names := map[string]bool{}
-	s.smallest = api.MaxCost
+	s.minBurst = api.MaxCost
 	for i := range s.limits {
 		l := &s.limits[i]
 		l.bigRate, l.bigPer = big.NewInt(l.rate), big.NewInt(l.per)
 		l.full = new(big.Int).Mul(big.NewInt(l.burst), l.bigPer)
 		if l.algorithm == api.Concurrency {
-			s.permits = true // which take a slot, whatever their cost
+			s.permits = true // a permit takes one slot, whatever its cost
 		} else {
-			s.smallest = min(s.smallest, l.burst)
+			s.minBurst = min(s.minBurst, l.burst)
 		}
-		if !l.sane() || names[l.name] {
+		if !l.valid() || names[l.name] {
 			s.refusal = api.InvalidRequest
 		}
 		names[l.name] = true
@@ -74,8 +74,8 @@ func (s *numbers) complete() {
 	}
 }
 
-// sane reports whether the numbers are within bounds.
-func (l *limit) sane() bool {
+// valid reports whether the numbers are within bounds.
+func (l *limit) valid() bool {
 	within := l.burst >= 1 && l.burst <= maxNumber
 	if l.algorithm == api.Concurrency {
 		return within && l.rate == 0 && l.per == 0
@@ -86,7 +86,7 @@ func (l *limit) sane() bool {
 }
 
 // same reports whether both have the same limits.
-func (s *numbers) same(o *numbers) bool {
+func (s *limitSet) same(o *limitSet) bool {
 	if s.policy != o.policy || s.revision != o.revision || s.pool != o.pool || len(s.limits) != len(o.limits) {
 		return false
 	}
@@ -99,7 +99,7 @@ func (s *numbers) same(o *numbers) bool {
 	return true
 }
 
-func (s *numbers) String() string {
+func (s *limitSet) String() string {
 	text := fmt.Sprintf("%s@%d", s.policy, s.revision)
 	for _, l := range s.limits {
 		text += fmt.Sprintf(" %s=%d/%dns/%d", l.name, l.rate, l.per, l.burst)
@@ -108,8 +108,8 @@ func (s *numbers) String() string {
 }
 
 // resolve returns the numbers of a policy document.
-func resolve(p *api.Policy) *numbers {
-	s := &numbers{policy: p.Name, revision: p.Revision, pool: len(p.Pool)} // whose enforcement is also the cluster's matter
+func resolve(p *api.Policy) *limitSet {
+	s := &limitSet{policy: p.Name, revision: p.Revision, pool: len(p.Pool)} // enforcement is left out, because the cluster can override it
 	switch p.Mode {
 	case "leased", "auto":
 		s.mode = api.Leased

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-func one(revision uint64, rate int64, per time.Duration, burst int64) *numbers {
+func one(revision uint64, rate int64, per time.Duration, burst int64) *limitSet {
 	return resolve(&api.Policy{Name: "p", Revision: revision, Limits: []api.Limit{{Name: "l", Rate: rate, Per: api.Duration(per), Burst: burst}}})
 }
 
@@ -50,9 +50,9 @@ func TestTokensStayTakenWhenALimitChanges(t *testing.T) {
 	b.charge(flat(9), 0)
 	b.advance(instant{now: 500_000_000}) // 1.5 tokens
 	for i, step := range []struct {
-		to    *numbers
+		to    *limitSet
 		want  int64 // whole tokens
-		units int64 // of them and of the fraction
+		units int64 // the whole level, including the fraction
 	}{
 		{one(2, 1, time.Second, 5), -4, -3_500_000_000},
 		{one(3, 7, 3*time.Second, 20), 11, 34_500_000_000},
@@ -88,7 +88,7 @@ func TestTimesThatNoDurationHolds(t *testing.T) {
 	for _, c := range []struct{ got, want, told int64 }{
 		{longestMS, longestMS + 5, longestMS}, {longestMS, 7, 7}, {7, longestMS + 5, longestMS + 5}, {-1, longestMS + 5, longestMS + 5},
 	} {
-		if told := tellable(c.got, c.want); told != c.told {
+		if told := expectedMillis(c.got, c.want); told != c.told {
 			t.Errorf("got %d where it is %d: wants %d told, not %d", c.got, c.want, told, c.told)
 		}
 	}

@@ -15,11 +15,11 @@ import (
 // An operation without an answer may have been applied at any later time, or never. So the model has an interval
 // of possible levels for each limit. Unknown operations make it larger, and answers make it smaller.
 const (
-	linearOps    = 300 // of a key, unless the input says otherwise
+	linearOps    = 300 // default maximum per key
 	linearTime   = 10 * time.Second
 	linearKey    = 2 * time.Second // of one key
 	linearLimits = 4               // of a policy
-	linearUnits  = 1 << 60         // levels are below, so that sums fit an int64
+	linearUnits  = 1 << 60         // upper bound on levels, so that sums fit an int64
 )
 
 // unclear is the wait if requests with the same id have different ones.
@@ -28,7 +28,7 @@ const unclear = -1
 // linearInput is an operation.
 type linearInput struct {
 	op  *Op
-	set *numbers
+	set *limitSet
 }
 
 // linearState is what is known about a bucket after some operations.
@@ -39,8 +39,8 @@ type linearState struct {
 	charged, given int64
 }
 
-// linear checks every key with few operations.
-func (c *checker) linear() {
+// checkLinearizable checks every key with few operations.
+func (c *checker) checkLinearizable() {
 	most, budget := cmp.Or(c.in.LinearOps, linearOps), cmp.Or(c.in.LinearTime, linearTime)
 	if most < 0 {
 		return
@@ -48,7 +48,7 @@ func (c *checker) linear() {
 	deadline := time.Now().Add(budget)
 	byKey := map[bucketName][]int{}
 	var names []bucketName          // in the order of the history
-	beyond := map[bucketName]bool{} // with leases and debts, which the model does not have
+	beyond := map[bucketName]bool{} // with leases and debts, which the model does not support
 	for at := range c.h.Ops {
 		op := &c.h.Ops[at]
 		if op.Outcome == NotApplied || op.Stale || op.malformed() != "" {
@@ -59,7 +59,7 @@ func (c *checker) linear() {
 			names = append(names, name)
 		}
 		byKey[name] = append(byKey[name], at)
-		if op.makes() || op.acts() || op.Kind == syncs || op.elsewhere() || op.overflowed() {
+		if op.makesHold() || op.actsOnHold() || op.Kind == syncs || op.offLog() || op.overflowed() {
 			beyond[name] = true
 		}
 	}
@@ -103,7 +103,7 @@ func (c *checker) edited() map[string]bool {
 
 // linearSet returns the limits of all operations on a key. It returns nil if they are not all the same, or if the
 // model doesn't support them.
-func (c *checker) linearSet(policy string, ops []int, edited bool) (set *numbers) {
+func (c *checker) linearSet(policy string, ops []int, edited bool) (set *limitSet) {
 	unknown := int64(0) // tokens that may have moved unseen
 	for _, at := range ops {
 		op := &c.h.Ops[at]
@@ -131,7 +131,7 @@ func (c *checker) linearSet(policy string, ops []int, edited bool) (set *numbers
 	}
 	for i := range set.limits {
 		l := &set.limits[i]
-		if l.algorithm != api.TokenBucket { // the replay and the bounds have windows
+		if l.algorithm != api.TokenBucket { // the replay and the bounds check cover windows
 			return nil
 		}
 		if !l.full.IsInt64() || l.full.Int64() > linearUnits || unknown > linearUnits/l.per {
@@ -168,7 +168,7 @@ func (c *checker) outlived(ops []int) bool {
 
 // linearHistory converts the operations on a key. Those with the same request id become one, from the first call
 // to the first answer.
-func (c *checker) linearHistory(ops []int, set *numbers) (history []porcupine.Operation) {
+func (c *checker) linearHistory(ops []int, set *limitSet) (history []porcupine.Operation) {
 	byID := map[string]*Op{}
 	var merged []*Op
 	for _, at := range ops {
@@ -211,7 +211,7 @@ func (c *checker) linearHistory(ops []int, set *numbers) (history []porcupine.Op
 }
 
 // linearModel is a token bucket that starts full.
-func linearModel(set *numbers) porcupine.Model {
+func linearModel(set *limitSet) porcupine.Model {
 	var full linearState
 	for i := range set.limits {
 		full.lo[i] = set.limits[i].full.Int64()
@@ -240,7 +240,7 @@ func linearModel(set *numbers) porcupine.Model {
 func (s linearState) maybe(in linearInput, full linearState) []any {
 	applied := s
 	switch {
-	case in.op.Kind == take && in.op.cost() <= in.set.smallest:
+	case in.op.Kind == take && in.op.cost() <= in.set.minBurst:
 		applied.charged += in.op.cost()
 	case in.op.Kind == refund:
 		applied.given += in.op.cost()
@@ -287,8 +287,8 @@ func (s linearState) answer(in linearInput) (next linearState, ok bool) {
 			waits = waits || v.RetryAfterMS > 0
 		case in.op.Kind == refund:
 			switch {
-			case len(limits) > 1: // of which limit it tells is not clear
-			case a.Refunded < in.op.cost(): // as many as were missing
+			case len(limits) > 1: // it is unclear which limit the answer describes
+			case a.Refunded < in.op.cost(): // the refund filled the bucket
 				r.tokens(l.burst - a.Refunded)
 			default:
 				r.hi = min(r.hi, (l.burst-a.Refunded+1)*l.per-1)
@@ -303,7 +303,7 @@ func (s linearState) answer(in linearInput) (next linearState, ok bool) {
 		r.missing(r.full, v.ResetAfterMS)
 		switch {
 		case next == 0, in.op.MaxWaitMS != 0 && v.RetryAfterMS == 0, in.op.MaxWaitMS == unclear:
-		default: // a take that may wait passes so much sooner than its tokens are there
+		default: // a take that may wait is allowed that long before its tokens are available
 			r.missing(next*l.per, v.RetryAfterMS+in.op.MaxWaitMS)
 		}
 		if r.lo > r.hi {

@@ -60,7 +60,7 @@ func (m *brokenMachine) Apply(index uint64, entry []byte) ([][]byte, error) {
 		seen = restamp(seen, m.speed*stampOf(entry))
 	}
 	if m.jumps {
-		if d, err := decode(entry, map[string]*numbers{}); err == nil && d.kind == entryClock {
+		if d, err := decode(entry, map[string]*limitSet{}); err == nil && d.kind == entryClock {
 			m.first = cmp.Or(m.first, d.offset)
 			m.jump = max(m.jump, d.offset-m.first)
 			seen = restamp(fsm.EncodeTick(0), stampOf(entry))
@@ -142,7 +142,7 @@ func (m *brokenMachine) leased(entry []byte, replies [][]byte, tell func(op *log
 // results calls tell for each result of an entry, except for repeated requests of a session. tell can change the
 // result.
 func (m *brokenMachine) results(entry []byte, replies [][]byte, tell func(op *logOp, res *api.Result)) {
-	d, err := decode(entry, map[string]*numbers{})
+	d, err := decode(entry, map[string]*limitSet{})
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -197,14 +197,14 @@ func (m *brokenMachine) settled(entry []byte, replies [][]byte, back func(op, ma
 
 // acted calls its function for each lease that ends in an entry.
 func (m *brokenMachine) acted(entry []byte, tell func(op, made *logOp, granted int64)) {
-	d, err := decode(entry, map[string]*numbers{})
+	d, err := decode(entry, map[string]*limitSet{})
 	if err != nil {
 		m.t.Fatal(err)
 	}
 	for i := range d.groups {
 		for k := range d.groups[i].ops {
 			op := &d.groups[i].ops[k]
-			if l, ok := m.made[op.hold]; ok && op.acts() && l.tokens > 0 {
+			if l, ok := m.made[op.hold]; ok && op.actsOnHold() && l.tokens > 0 {
 				tell(op, l.op, l.tokens)
 				m.made[op.hold] = repayment{l.op, 0, 0}
 			}
@@ -559,7 +559,7 @@ func forgetAll(t testing.TB, entry []byte) []byte {
 
 // forgive resets the buckets of a policy with a new revision.
 func (m *brokenMachine) forgive(index uint64, entry []byte) {
-	d, err := decode(entry, map[string]*numbers{})
+	d, err := decode(entry, map[string]*limitSet{})
 	if err != nil || d.kind != entryTakes {
 		return
 	}
@@ -597,7 +597,7 @@ func (m *brokenMachine) admitAll(entry []byte, replies [][]byte) {
 // anySet returns limits for entries that need some.
 var anySet = one(1, 1, time.Second, 1)
 
-func setOf(s *numbers) *policy.Set {
+func setOf(s *limitSet) *policy.Set {
 	info := api.SetInfo{Policy: s.policy, Revision: s.revision}
 	if s.leaseTTL > 0 {
 		info.Mode, info.LeaseTTL = api.Leased, s.leaseTTL
@@ -619,7 +619,7 @@ func setOf(s *numbers) *policy.Set {
 
 // rebuild decodes an entry, changes its groups with f, and encodes it again.
 func rebuild(t testing.TB, entry []byte, f func(g *logGroup)) []byte {
-	d, err := decode(entry, map[string]*numbers{})
+	d, err := decode(entry, map[string]*limitSet{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -634,11 +634,11 @@ func rebuild(t testing.TB, entry []byte, f func(g *logGroup)) []byte {
 		var sets []*policy.Set
 		for _, op := range g.ops {
 			o := api.Op{Kind: api.Kind(slices.Index(kinds[:], op.kind)), Policy: len(sets), Cost: op.cost, Key: op.key, RequestID: op.requestID, MaxWait: op.maxWait, Overdraw: op.overdraw, Instance: op.instance}
-			if op.makes() || op.acts() {
+			if op.makesHold() || op.actsOnHold() {
 				o.Hold = &api.Hold{ID: op.hold, TTL: op.ttl, Need: op.need, CancelOnExpiry: op.rule == 1}
 			}
 			b.Add(o)
-			if op.acts() {
+			if op.actsOnHold() {
 				continue
 			}
 			sets = append(sets, setOf(op.set))

@@ -112,7 +112,7 @@ func TestClusterTimeMayBeFastWithinSlackAndDrift(t *testing.T) {
 	if r := Check(in); r.ByKind[TimeRanAhead] == 0 {
 		t.Error("a clock that runs fast by 1 percent is not found")
 	}
-	in.DriftPPM = 10_100 // of what passed, and some of it passed before a call
+	in.DriftPPM = 10_100 // slightly more, because some time elapsed before the call
 	in.Slack = 1e6
 	if err := Check(in).Err(); err != nil {
 		t.Errorf("within the drift: %v", err)

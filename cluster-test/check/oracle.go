@@ -15,14 +15,14 @@ import (
 type oracle struct {
 	shard    uint32
 	now      uint64 // cluster time: the highest stamp so far
-	offset   int64  // of the time of day, which only fixed windows use, to now
+	offset   int64  // wall time minus cluster time; only fixed windows use it
 	owned    [slotCount]bool
 	memory   int64                     // the limit for buckets, or 0
-	buckets  map[bucketName][]*bucket  // never empty; a nil bucket is none
+	buckets  map[bucketName][]*bucket  // never empty; a nil element means that the bucket may not exist
 	keys     map[string]int            // buckets by policy, without overflow buckets
 	where    map[[16]byte][]bucketName // where holds with this id may have been made
 	due      dueHolds                  // a heap: when holds may expire
-	back     []returned                // what expired since somebody looked
+	back     []returned                // refunds from expired reservations, until the replay collects them
 	ends     endMemory
 	ids      idMemory
 	sessions sessionMemory
@@ -36,8 +36,8 @@ func newOracle(shard uint32) *oracle {
 	}
 }
 
-// pass sets the cluster time.
-func (o *oracle) pass(stamp uint64) { o.now = max(o.now, stamp) }
+// advance sets the cluster time.
+func (o *oracle) advance(stamp uint64) { o.now = max(o.now, stamp) }
 
 func (o *oracle) instant() instant {
 	return instant{now: o.now, wall: min(max(0, int64(min(o.now, maxWall))+o.offset), maxWall)}
@@ -50,18 +50,18 @@ const maxPossible = 64
 type verdict uint8
 
 const (
-	failed   verdict = iota // nothing changed
-	denied                  // nothing changed
-	allowed                 // a take, and what makes a hold
-	told                    // a peek
-	refunded                // a refund
-	forgot                  // a reset
-	synced                  // a sync
-	settled                 // a hold
-	renewed                 // a permit
-	repeated                // the request id is known: nothing changed
-	replayed                // the session's number is known: nothing changed
-	again                   // the hold is known, or its end: nothing changed
+	failed      verdict = iota // nothing changed
+	denied                     // nothing changed
+	allowed                    // a take or a new hold
+	peeked                     // a peek
+	refunded                   // a refund
+	wasReset                   // a reset
+	synced                     // a sync
+	settled                    // a hold
+	renewed                    // a permit
+	repeated                   // the request id is known: nothing changed
+	replayed                   // the session's number is known: nothing changed
+	holdRetried                // a retry of a hold operation: nothing changed
 )
 
 func (v verdict) String() string {
@@ -75,14 +75,14 @@ func (v verdict) decided() bool { return v != failed && v < repeated }
 type outcome struct {
 	verdict verdict
 	code    api.Code // of a failure
-	answer  *Answer  // of what was decided, but for a reset and without the commit
-	first   *place   // of a repetition
+	answer  *Answer  // the expected answer, without its Commit; nil for a reset
+	first   *place   // the original, if this is a retry
 
 	due   uint64     // when the hold that it makes or renews expires
 	ended *ending    // what is remembered of the hold that it ends
 	in    bucketName // of an overflow bucket that it uses
-	lease *hold      // that it ends
-	back  int64      // what that gives back
+	lease *hold      // the lease that it ends
+	back  int64      // tokens returned by the hold that it ends
 }
 
 func fail(code api.Code) outcome { return outcome{verdict: failed, code: code} }
@@ -99,7 +99,7 @@ func (o *oracle) own(ranges []slotRange) {
 
 // begin does what the store does before the operations of an entry.
 func (o *oracle) begin(e *logEntry) {
-	o.pass(e.stamp)
+	o.advance(e.stamp)
 	switch e.kind {
 	case entryOwn:
 		o.own(e.own)
@@ -135,13 +135,13 @@ func slotOf(key string) int {
 // the hold's key, big-endian".
 func slotInID(id [16]byte) int { return int(id[0])<<8 | int(id[1]) }
 
-// refuse returns an error code if the operation fails for any state of its bucket.
-func (o *oracle) refuse(op *logOp) api.Code {
-	charges := op.kind == take || op.kind == refund || op.makes() || op.kind == syncs
+// validate returns an error code if the operation fails for any state of its bucket.
+func (o *oracle) validate(op *logOp) api.Code {
+	charges := op.kind == take || op.kind == refund || op.makesHold() || op.kind == syncs
 	switch {
 	case len(op.key) < 1 || len(op.key) > api.MaxKey,
 		charges && (op.cost < 1 && op.kind != syncs || op.cost > api.MaxCost),
-		op.makes() && (op.ttl < 1 || op.ttl > api.MaxTTL || slotInID(op.hold) != op.set.slot(op.key)),
+		op.makesHold() && (op.ttl < 1 || op.ttl > api.MaxTTL || slotInID(op.hold) != op.set.slot(op.key)),
 		op.kind == leases && (op.need < 1 || op.need > op.cost || op.requestID != ""),
 		len(op.requestID) > api.MaxRequestID,
 		op.requestID != "" && !charges:
@@ -152,19 +152,19 @@ func (o *oracle) refuse(op *logOp) api.Code {
 	return ""
 }
 
-// way is a possible result of an operation or an atomic group, with the new states of the buckets.
-type way struct {
+// candidate is a possible result of an operation or an atomic group, with the new states of the buckets.
+type candidate struct {
 	outcomes []outcome              // of the operations
 	buckets  map[bucketName]*bucket // as they are afterwards, if they changed
 }
 
 // apply returns the possible results of a single operation.
-func (o *oracle) apply(op *logOp) []way {
-	one := func(out outcome) []way { return []way{{outcomes: []outcome{out}}} }
-	if op.acts() {
+func (o *oracle) apply(op *logOp) []candidate {
+	one := func(out outcome) []candidate { return []candidate{{outcomes: []outcome{out}}} }
+	if op.actsOnHold() {
 		return o.act(op)
 	}
-	if code := o.refuse(op); code != "" {
+	if code := o.validate(op); code != "" {
 		return one(fail(code))
 	}
 	// "The same id again returns the first decision [...]. The same id with
@@ -180,28 +180,28 @@ func (o *oracle) apply(op *logOp) []way {
 	if !op.set.off && op.price().misnames(op.set, price{}) {
 		return one(fail(api.InvalidRequest))
 	}
-	var ways []way
+	var candidates []candidate
 	for _, name := range o.names(op, 0) {
-		if op.makes() {
-			switch may, sure := o.elsewhere(op, name); {
+		if op.makesHold() {
+			switch may, sure := o.idUsedElsewhere(op, name); {
 			case sure:
-				ways = append(ways, one(fail(api.RequestIDReused))...)
+				candidates = append(candidates, one(fail(api.RequestIDReused))...)
 				continue
 			case may:
-				ways = append(ways, one(fail(api.RequestIDReused))...)
+				candidates = append(candidates, one(fail(api.RequestIDReused))...)
 			}
 		}
-		ways = append(ways, o.ways(op, name)...)
+		candidates = append(candidates, o.candidatesFor(op, name)...)
 	}
-	return ways
+	return candidates
 }
 
-// ways returns the results for each possible state of the bucket.
-func (o *oracle) ways(op *logOp, name bucketName) (ways []way) {
+// candidatesFor returns the results for each possible state of the bucket.
+func (o *oracle) candidatesFor(op *logOp, name bucketName) (candidatesFor []candidate) {
 	ends := []*ending{nil}
-	if op.makes() {
+	if op.makesHold() {
 		ends = o.ends.recall(op.hold, o.now)
-		if h, sure := o.inOther(op, name); sure {
+		if h, sure := o.holdInOtherBucket(op, name); sure {
 			ends = []*ending{{of: *h}}
 		} else if h != nil {
 			ends = append(ends, &ending{of: *h})
@@ -224,20 +224,20 @@ func (o *oracle) ways(op *logOp, name bucketName) (ways []way) {
 						after = nil
 					case changed:
 						after = b
-					case op.makes():
-						after = stored.with(b.holds, at)
+					case op.makesHold():
+						after = stored.withHolds(b.holds, at)
 					}
-					ways = append(ways, way{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}})
+					candidatesFor = append(candidatesFor, candidate{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}})
 					if !changed && out.due > 0 && stored != nil && len(stored.holds) == 0 && b.full() {
 						// The store keeps a full bucket with holds, unless it dropped the bucket before.
-						after = (*bucket)(nil).with(b.holds, at)
-						ways = append(ways, way{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}})
+						after = (*bucket)(nil).withHolds(b.holds, at)
+						candidatesFor = append(candidatesFor, candidate{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}})
 					}
 				}
 			}
 		}
 	}
-	return ways[:min(len(ways), maxPossible)]
+	return candidatesFor[:min(len(candidatesFor), maxPossible)]
 }
 
 // stored returns the possible states of a bucket.
@@ -248,25 +248,25 @@ func (o *oracle) stored(name bucketName) []*bucket {
 	return []*bucket{nil}
 }
 
-// settle changes the state to the remaining ways.
-func (o *oracle) settle(ops []*place, ways []way) {
+// settle makes the given candidates the oracle's new possible states.
+func (o *oracle) settle(ops []*place, candidates []candidate) {
 	for i, p := range ops {
-		o.remember(p, i, ways)
+		o.remember(p, i, candidates)
 	}
-	if len(ways) == 1 {
-		for name, b := range ways[0].buckets {
+	if len(candidates) == 1 {
+		for name, b := range candidates[0].buckets {
 			o.set(name, []*bucket{b})
 		}
 		return
 	}
 	after := map[bucketName][]*bucket{}
-	for _, w := range ways {
+	for _, w := range candidates {
 		for name := range w.buckets {
 			after[name] = nil
 		}
 	}
 	for name := range after {
-		for _, w := range ways {
+		for _, w := range candidates {
 			b, changed := w.buckets[name]
 			possible := []*bucket{b}
 			if !changed {
@@ -285,9 +285,9 @@ func (o *oracle) settle(ops []*place, ways []way) {
 }
 
 // remember records how operation i changes a hold.
-func (o *oracle) remember(p *place, i int, ways []way) {
+func (o *oracle) remember(p *place, i int, candidates []candidate) {
 	var ends []*ending
-	for _, w := range ways {
+	for _, w := range candidates {
 		out := &w.outcomes[i]
 		if out.due > 0 {
 			for name := range w.buckets { // the one with the hold
@@ -304,7 +304,7 @@ func (o *oracle) remember(p *place, i int, ways []way) {
 	switch {
 	case len(ends) == 0:
 		return
-	case len(ends) < len(ways):
+	case len(ends) < len(candidates):
 		ends = append(ends, o.ends.recall(p.op.hold, o.now)...)
 	}
 	o.ends.add(p.op.hold, ends)
@@ -325,7 +325,7 @@ func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		}
 		if op.overdraw && b.overdraw(op.price()) {
 			// The reported wait caps cost at the smallest burst, even if that limit has its own cost.
-			return b.refuse(price{min(op.cost, b.set.smallest), op.costs}, 0), true
+			return b.refuse(price{min(op.cost, b.set.minBurst), op.costs}, 0), true
 		}
 		// "cost-exceeds-burst: could never pass"
 		if op.price().exceedsBurst(b.set) && b.set.shadow {
@@ -352,7 +352,7 @@ func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 	case syncs:
 		return decideSync(op, b)
 	case peek: // "the bucket's state"; when a take of 1 would pass
-		return outcome{verdict: told, answer: b.describe(b.scarcest(), 1)}, false
+		return outcome{verdict: peeked, answer: b.describe(b.scarcest(), 1)}, false
 	case refund: // "give tokens back (never above the burst)"
 		var given []int64
 		for i, v := range b.levels {
@@ -365,7 +365,7 @@ func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		a.Refunded = given[binding] // "tokens given back to the limit that binds"
 		return outcome{verdict: refunded, answer: a}, changed
 	default: // "forget the bucket"
-		return outcome{verdict: forgot}, true
+		return outcome{verdict: wasReset}, true
 	}
 }
 

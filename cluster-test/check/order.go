@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// order checks the places in the answers, without the logs.
-func (c *checker) order() {
+// checkOrder checks the places in the answers, without the logs.
+func (c *checker) checkOrder() {
 	byShard := map[uint32][]int{}
 	for at := range c.h.Ops {
 		if op := &c.h.Ops[at]; op.placed() && !op.Stale && op.malformed() == "" {

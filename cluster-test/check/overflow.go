@@ -9,9 +9,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file has the model of overflow buckets. The quotes are from fsm/overflow.go. The model doesn't know how many buckets
+// This file models overflow buckets. The quotes are from fsm/overflow.go. The model doesn't know how many buckets
 // the store has, because it doesn't know which full ones were dropped. So it believes an answer that there was room or not,
-// unless the key surely had a bucket, or the buckets that the store may have or must have decide it.
+// unless the key certainly had a bucket, or the buckets that the store may have or must have decide it.
 
 // name returns the bucket that the operation asks for.
 func (op *logOp) name() bucketName { return op.set.bucket(op.key) }
@@ -29,7 +29,7 @@ func sourceOf(a *Answer) string {
 
 // overflowName returns the overflow bucket of a key. "A policy has 1,024 overflow buckets for each different list of
 // limits [...]. The hash of a key decides which one it uses."
-func overflowName(s *numbers, key string) bucketName {
+func overflowName(s *limitSet, key string) bucketName {
 	name := fmt.Sprintf("\x00%d", xxhash.Sum64String(key)%slotCount/4)
 	for i := range s.limits {
 		l := &s.limits[i]
@@ -38,10 +38,10 @@ func overflowName(s *numbers, key string) bucketName {
 	return s.bucket(name)
 }
 
-// names returns the buckets that an operation may use. The operations of its atomic group may have made so many others.
+// names returns the buckets that an operation may use. others is how many buckets its atomic group may already have created.
 func (o *oracle) names(op *logOp, others int) []bucketName {
 	own := op.name()
-	if op.kind == reset || op.set.off || o.hasRoom(op, others) || o.surely(own) {
+	if op.kind == reset || op.set.off || o.hasRoom(op, others) || o.mustExist(own) {
 		return []bucketName{own}
 	}
 	shared := overflowName(op.set, op.key)
@@ -68,38 +68,38 @@ func (o *oracle) share(limit int64) int {
 	return int((limit*owned + slotCount - 1) / slotCount)
 }
 
-// mostKeys returns the shard's part of max_keys: "If a policy has a pool, all its keys are in one shard, which may have all
+// maxKeys returns the shard's part of max_keys: "If a policy has a pool, all its keys are in one shard, which may have all
 // of MaxKeys".
-func (o *oracle) mostKeys(s *numbers) int {
+func (o *oracle) maxKeys(s *limitSet) int {
 	if s.pool > 0 {
 		return int(s.maxKeys)
 	}
 	return o.share(s.maxKeys)
 }
 
-// hasRoom reports whether there surely was room for a new bucket.
+// hasRoom reports whether there certainly was room for a new bucket.
 func (o *oracle) hasRoom(op *logOp, others int) bool {
 	largest := (len(o.buckets) + others + 1) * 1024 // more than any bucket needs
-	return (op.set.maxKeys == 0 || o.keys[op.name().policy]+others < o.mostKeys(op.set)) &&
+	return (op.set.maxKeys == 0 || o.keys[op.name().policy]+others < o.maxKeys(op.set)) &&
 		(o.memory == 0 || 2*largest <= o.share(o.memory))
 }
 
-// isFull reports whether a key surely had no bucket, and its policy had too many keys to get one.
-func (o *oracle) isFull(name bucketName, s *numbers) bool {
-	if s.maxKeys == 0 || o.buckets[name] != nil || o.keys[name.policy] < o.mostKeys(s) {
+// isFull reports whether a key certainly had no bucket, and its policy had too many keys to get one.
+func (o *oracle) isFull(name bucketName, s *limitSet) bool {
+	if s.maxKeys == 0 || o.buckets[name] != nil || o.keys[name.policy] < o.maxKeys(s) {
 		return false
 	}
 	kept := 0
 	for other := range o.buckets {
-		if other.policy == name.policy && other.key[0] != 0 && o.surely(other) {
+		if other.policy == name.policy && other.key[0] != 0 && o.mustExist(other) {
 			kept++
 		}
 	}
-	return kept >= o.mostKeys(s)
+	return kept >= o.maxKeys(s)
 }
 
-// surely reports whether the store must have a bucket: "Buckets that exist stay".
-func (o *oracle) surely(name bucketName) bool {
+// mustExist reports whether the store must have a bucket: "Buckets that exist stay".
+func (o *oracle) mustExist(name bucketName) bool {
 	return !slices.ContainsFunc(o.stored(name), func(b *bucket) bool {
 		if b == nil || b.set == nil {
 			return true
@@ -121,16 +121,16 @@ func (out *outcome) use(name bucketName) {
 	}
 }
 
-// inOther returns the hold that the same operation may have made in another bucket than in, or nil, and whether that is
+// holdInOtherBucket returns the hold that the same operation may have made in a bucket other than in, or nil, and whether that is
 // certain.
-func (o *oracle) inOther(op *logOp, in bucketName) (made *hold, sure bool) {
-	for _, name := range o.homes(op.hold) {
+func (o *oracle) holdInOtherBucket(op *logOp, in bucketName) (made *hold, sure bool) {
+	for _, name := range o.bucketsWithHold(op.hold) {
 		if name == in {
 			continue
 		}
 		all := true
 		for _, b := range o.stored(name) {
-			if h := b.find(op.hold); h != nil && h.madeBy(op) && (h.kind != leases || h.lives(o.now)) {
+			if h := b.find(op.hold); h != nil && h.madeBy(op) && (h.kind != leases || h.aliveAt(o.now)) {
 				made = h
 			} else {
 				all = false

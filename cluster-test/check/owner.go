@@ -9,18 +9,18 @@ import (
 	"strings"
 )
 
-// owners checks that a request explains every operation in the logs, and that every answered operation is there.
+// checkOwners checks that a request explains every operation in the logs, and that every answered operation is there.
 //
 // Most answers name their place. The other places are matched with requests of the same kind, policy, key, cost and
 // request id. Each request explains at most one place, between its call and its return.
 //
 // Nodes may repeat operations on reservations and permits, because their ids make that safe. So one request explains
 // every place with its id.
-func (c *checker) owners(places [][]*place) {
+func (c *checker) checkOwners(places [][]*place) {
 	for _, shard := range places {
 		c.windows(shard)
 	}
-	c.atomics()
+	c.checkAtomics()
 	groups := map[string]*matching{}
 	group := func(signature string) *matching {
 		m := groups[signature]
@@ -39,7 +39,7 @@ func (c *checker) owners(places [][]*place) {
 				continue
 			}
 			if id := p.op.holdKey(); id != "" {
-				if met[id] && p.op.makes() || slices.ContainsFunc(byHold[id], func(at int) bool { return c.explains(at, p) }) {
+				if met[id] && p.op.makesHold() || slices.ContainsFunc(byHold[id], func(at int) bool { return c.explains(at, p) }) {
 					continue
 				}
 				met[id] = true
@@ -51,7 +51,7 @@ func (c *checker) owners(places [][]*place) {
 	for _, q := range c.requests() {
 		op := &c.h.Ops[q.ops[0]]
 		switch {
-		case op.Kind == peek || op.malformed() != "" || op.placed() || op.elsewhere() && !op.mayHaveBeenSent():
+		case op.Kind == peek || op.malformed() != "" || op.placed() || op.offLog() && !op.mayHaveBeenSent():
 		case op.Outcome != NotApplied && op.holdKey() != "":
 		case op.Outcome == NotApplied:
 			// Only to report NotAppliedWas instead of Unasked.
@@ -63,7 +63,7 @@ func (c *checker) owners(places [][]*place) {
 			m.requests = append(m.requests, q)
 		}
 	}
-	c.untold(places)
+	c.checkHoldOpsLogged(places)
 	for _, signature := range slices.Sorted(maps.Keys(groups)) {
 		groups[signature].run(c)
 	}
@@ -95,7 +95,7 @@ func (c *checker) windows(shard []*place) {
 
 // unowned returns the places at p that a request must explain: p itself, or the atomic group that starts there.
 func (p *place) unowned() []*place {
-	if !p.verdict.decided() || p.op.kind == peek || p.ownAffair() {
+	if !p.verdict.decided() || p.op.kind == peek || p.isInternal() {
 		return nil
 	}
 	ps := []*place{p}
@@ -116,7 +116,7 @@ func (p *place) unowned() []*place {
 // holdKey identifies all attempts of an operation on a reservation or a permit. It is "" for other operations. Nodes may
 // change the first two bytes of the id.
 func (op *logOp) holdKey() string {
-	if op.acts() || op.makes() && op.kind != leases {
+	if op.actsOnHold() || op.makesHold() && op.kind != leases {
 		return op.kind + string(op.hold[2:])
 	}
 	return ""
@@ -149,8 +149,8 @@ func (c *checker) byHold() map[string][]int {
 	return by
 }
 
-// untold finds answered renewals and releases that are in no log.
-func (c *checker) untold(places [][]*place) {
+// checkHoldOpsLogged finds answered renewals and releases that are in no log.
+func (c *checker) checkHoldOpsLogged(places [][]*place) {
 	byHold := map[string][]*place{}
 	for _, shard := range places {
 		for _, p := range shard {
@@ -175,7 +175,7 @@ func (c *checker) untold(places [][]*place) {
 func (c *checker) explains(at int, p *place) bool {
 	op := &c.h.Ops[at]
 	return op.Call <= p.late && op.cost() == p.op.cost &&
-		(op.ttl() == p.op.ttl || p.op.kind != renew && !p.op.makes())
+		(op.ttl() == p.op.ttl || p.op.kind != renew && !p.op.makesHold())
 }
 
 // request is an operation or an atomic batch of the history.
@@ -212,7 +212,7 @@ func (c *checker) sign(q *request) string {
 	for _, at := range q.ops {
 		op := &c.h.Ops[at]
 		name := bucketName{op.Policy, op.Key}
-		if op.acts() {
+		if op.actsOnHold() {
 			name = bucketName{}
 		}
 		id := op.RequestID
@@ -238,7 +238,7 @@ func signPlaces(ps []*place) string {
 			id += fmt.Sprint(" ", p.op.ttl, p.op.rule == 1)
 		case kind == renew:
 			id = fmt.Sprintf("%x %d", p.op.hold, p.op.ttl)
-		case kind == leases || p.op.acts():
+		case kind == leases || p.op.actsOnHold():
 			id += fmt.Sprintf("%x", p.op.hold)
 		}
 		signOne(&b, p.group != nil, p.op.kind, p.op.set.policy, p.op.key, p.op.cost, id)
@@ -248,16 +248,16 @@ func signPlaces(ps []*place) string {
 
 func signOne(b *strings.Builder, atomic bool, kind, policy, key string, cost int64, id string) {
 	if strings.HasPrefix(policy, inlinePrefix) {
-		policy = "" // as a recorder may have it, see Op.is
+		policy = "" // a recorder may leave it out; see Op.is
 	}
 	fmt.Fprintf(b, "%v %s %q %q %d %q\n", atomic, kind, policy, key, cost, id)
 }
 
-// matching has the places and requests with the same signature.
+// matching holds the places and requests with the same signature.
 type matching struct {
 	places   []*place
 	requests []*request
-	refused  []*request // surely not applied
+	refused  []*request // certainly not applied
 }
 
 // run matches as many places as possible. It gives each place, in order, the possible request that returned first.
@@ -320,8 +320,8 @@ func (h *byReturn) Pop() any {
 	return q
 }
 
-// atomics checks that the takes of an atomic batch are next to each other in the log.
-func (c *checker) atomics() {
+// checkAtomics checks that the takes of an atomic batch are next to each other in the log.
+func (c *checker) checkAtomics() {
 	for _, q := range c.requests() {
 		if c.h.Ops[q.ops[0]].Atomic == 0 || !q.done {
 			continue
@@ -330,7 +330,7 @@ func (c *checker) atomics() {
 		for i, at := range q.ops {
 			op, p := &c.h.Ops[at], c.placed[at]
 			if p == nil || first == nil || !op.placed() || op.Answer.Duplicate {
-				continue // told elsewhere, or decided in another group
+				continue // reported by another check, or decided in another group
 			}
 			if len(first.group) != len(q.ops) || first.group[i] != p {
 				c.report.add(OtherPlace, "%s is number %d in an atomic batch of %d, but it is at %s, and the first one at %s", op.describe(at), i, len(q.ops), p, first)

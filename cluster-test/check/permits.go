@@ -12,7 +12,7 @@ import (
 // recorder's clock without them.
 
 // slots returns how many permits are allowed, or 0 without a concurrency limit.
-func (s *numbers) slots() (least int64) {
+func (s *limitSet) slots() (least int64) {
 	for i := range s.limits {
 		if l := &s.limits[i]; l.algorithm == api.Concurrency && (least == 0 || l.burst < least) {
 			least = l.burst
@@ -23,25 +23,25 @@ func (s *numbers) slots() (least int64) {
 
 // granted reports whether an operation got a new permit that counts.
 func (op *Op) granted() bool {
-	return op.Kind == acquire && op.told() == allowed && !op.Answer.Shadowed && !op.Answer.Duplicate
+	return op.Kind == acquire && op.verdict() == allowed && !op.Answer.Shadowed && !op.Answer.Duplicate
 }
 
-// slots counts the current permits at each new one in a shard's log.
-func (c *checker) slots(places []*place) {
+// checkSlots counts the current permits at each new one in a shard's log.
+func (c *checker) checkSlots(places []*place) {
 	alive := map[bucketName]map[[16]byte]uint64{} // expiry by id
 	for _, p := range places {
 		name := cmp.Or(p.of, p.name())
 		held := alive[name]
-		var op *Op // whose answer it is
+		var op *Op // the operation whose answer names p
 		if p.owner >= 0 && c.h.Ops[p.owner].placed() {
 			op = &c.h.Ops[p.owner]
 		}
 		switch {
-		case p.verdict == forgot:
+		case p.verdict == wasReset:
 			delete(alive, name)
 		case p.op.kind == release && p.verdict != failed:
 			delete(held, p.op.hold)
-		case p.verdict == renewed: // also for less than it had
+		case p.verdict == renewed: // a renewal can also shorten the TTL
 			expires := p.time + uint64(p.op.ttl)*1e6
 			if was := held[p.op.hold]; was > p.time && (op != nil || expires < was) {
 				held[p.op.hold] = expires
@@ -77,11 +77,11 @@ func (c *checker) slots(places []*place) {
 type tenure struct {
 	at       int // of the acquire
 	from, to int64
-	slots    int64 // as many as there were when it was granted
+	slots    int64 // the limit when it was granted
 }
 
-// tenures checks that there are never more permits at the same time than slots.
-func (c *checker) tenures() {
+// checkTenures checks that there are never more permits at the same time than slots.
+func (c *checker) checkTenures() {
 	byName := map[bucketName][]*tenure{}
 	byID := map[string]*tenure{}
 	off := map[setKey]bool{}
@@ -111,7 +111,7 @@ func (c *checker) tenures() {
 	for _, name := range names {
 		list := slices.DeleteFunc(byName[name], func(t *tenure) bool { return t.from >= t.to })
 		slices.SortFunc(list, func(a, b *tenure) int { return cmp.Compare(a.from, b.from) })
-		for i, last := range list { // nobody is told of one more between two of these
+		for i, last := range list { // the count rises only when a permit is granted
 			n, most := int64(0), int64(0)
 			for _, t := range list[:i+1] {
 				if t.to > last.from {
@@ -138,7 +138,7 @@ func (c *checker) shorten(byName map[bucketName][]*tenure, byID map[string]*tenu
 			continue
 		}
 		switch op.Kind {
-		case renew: // which may be for less, and be sent again when others are long done
+		case renew: // it may shorten the TTL, and a delayed retry may undo later renewals
 			if t := byID[string(op.Hold)]; t != nil {
 				t.to = min(t.to, c.until(op))
 			}

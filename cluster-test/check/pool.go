@@ -5,16 +5,16 @@ import (
 	"strings"
 )
 
-// This file has the model of pools. The quotes are from fsm/pool.go. "An operation works on one bucket with all limits":
+// This file models pools. The quotes are from fsm/pool.go. "An operation works on one bucket with all limits":
 // oracle.join adds the levels of the pool to the bucket of a key, and oracle.set separates them.
 
 const poolKey = "\x00pool"
 
-// own returns how many limits are for single keys.
-func (s *numbers) own() int { return len(s.limits) - s.pool }
+// keyLimits returns how many limits are for single keys.
+func (s *limitSet) keyLimits() int { return len(s.limits) - s.pool }
 
 // bucket returns the name of a key's bucket. "With and without a pool, a policy has different buckets."
-func (s *numbers) bucket(key string) bucketName {
+func (s *limitSet) bucket(key string) bucketName {
 	if s.pool > 0 {
 		return bucketName{s.policy + " with a pool", key}
 	}
@@ -22,7 +22,7 @@ func (s *numbers) bucket(key string) bucketName {
 }
 
 // slot returns the slot of a key. "All keys are in the shard of the policy's name."
-func (s *numbers) slot(key string) int {
+func (s *limitSet) slot(key string) int {
 	if s.pool > 0 {
 		return slotOf(strings.TrimSuffix(s.policy, anonymousSuffix))
 	}
@@ -35,35 +35,35 @@ func (o *oracle) join(b *bucket) (all []*bucket) {
 		return []*bucket{b}
 	}
 	for _, pool := range o.stored(b.set.bucket(poolKey)) {
-		all = append(all, b.over(pool))
+		all = append(all, b.withPool(pool))
 		if pool != nil && pool.set.revision > b.set.revision {
 			pool = pool.clone()
 			pool.advance(b.at)
-			if pool.fullIn(pool.set.own(), len(pool.levels)) { // the store may have dropped it, see possible
-				all = append(all, b.over(nil))
+			if pool.fullIn(pool.set.keyLimits(), len(pool.levels)) { // the store may have dropped it, see possible
+				all = append(all, b.withPool(nil))
 			}
 		}
 	}
 	return all
 }
 
-// over returns a copy of b with the levels of a stored pool, which can be nil.
-func (b *bucket) over(stored *bucket) *bucket {
+// withPool returns a copy of b with the levels of a stored pool, which can be nil.
+func (b *bucket) withPool(stored *bucket) *bucket {
 	if stored == nil {
 		stored = fresh(b.set, b.at)
 	}
 	now := stored.clone()
 	now.advance(b.at)
-	b = b.pour(now)
+	b = b.withPoolLevels(now)
 	b.pool = stored
 	return b
 }
 
-// pour returns a copy of b with the levels of the pool as they are in from.
-func (b *bucket) pour(from *bucket) *bucket {
+// withPoolLevels returns a copy of b with the levels of the pool as they are in from.
+func (b *bucket) withPoolLevels(from *bucket) *bucket {
 	b, from = b.clone(), from.clone()
 	from.convert(b.set)
-	copy(b.levels[b.set.own():], from.levels[b.set.own():])
+	copy(b.levels[b.set.keyLimits():], from.levels[b.set.keyLimits():])
 	return b
 }
 
@@ -80,10 +80,10 @@ func (b *bucket) only(from, to int) *bucket {
 }
 
 // keyPart and poolPart return what the store keeps of a joined bucket in each of its two buckets.
-func (b *bucket) keyPart() *bucket { return b.only(0, b.set.own()) }
+func (b *bucket) keyPart() *bucket { return b.only(0, b.set.keyLimits()) }
 
 func (b *bucket) poolPart() *bucket {
-	pool := b.only(b.set.own(), len(b.levels))
+	pool := b.only(b.set.keyLimits(), len(b.levels))
 	pool.holds = nil
 	if b.pool.set.revision > b.set.revision { // "The newest limits of the pool stay with its bucket"
 		pool.convert(b.pool.set)

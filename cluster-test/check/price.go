@@ -25,7 +25,7 @@ func (h *hold) price() price   { return price{h.cost, h.costs} }
 // named iterates over the limit names and their costs.
 func (p price) named() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
-		for c := (cutter{b: []byte(p.costs)}); len(c.b) > 0; {
+		for c := (cursor{b: []byte(p.costs)}); len(c.b) > 0; {
 			if !yield(c.text(), c.positive()) {
 				return
 			}
@@ -53,13 +53,13 @@ func (p price) of(l *limit) int64 {
 }
 
 // exceedsBurst reports whether a limit of s can never allow p.
-func (p price) exceedsBurst(s *numbers) bool {
+func (p price) exceedsBurst(s *limitSet) bool {
 	return slices.ContainsFunc(s.limits, func(l limit) bool { return p.of(&l) > l.burst })
 }
 
 // misnames reports whether p is invalid for s. "An unknown name is an error unless each of the key's limits
 // has its own cost." A commit may also repeat the names in its estimate.
-func (p price) misnames(s *numbers, estimate price) bool {
+func (p price) misnames(s *limitSet, estimate price) bool {
 	unknown := false
 	for name := range p.named() {
 		_, estimated := estimate.lookup(name)

@@ -27,10 +27,10 @@ type place struct {
 	group   []*place   // the atomic group that it belongs to, or nil
 	of      bucketName // of the hold that op acts on, if that is known
 	in      bucketName // of an overflow bucket that was charged
-	lease   *hold      // that op ends, or nil
-	back    int64      // what came back of the hold, to each limit at most
+	lease   *hold      // the lease that op ends, or nil
+	back    int64      // the most tokens that the hold returned to any limit
 	granted int64      // what a lease got
-	// expired has the tokens that reservations returned between the previous place and this one.
+	// expired lists the tokens that reservations returned between the previous place and this one.
 	expired []returned
 	// owner is the index of the operation whose answer names this place, or -1.
 	owner int
@@ -49,7 +49,7 @@ func (p *place) describe() string {
 	if p.op.requestID != "" {
 		id = fmt.Sprintf(" id %q", p.op.requestID)
 	}
-	if p.op.makes() || p.op.acts() {
+	if p.op.makesHold() || p.op.actsOnHold() {
 		id += fmt.Sprintf(" hold %x", p.op.hold)
 	}
 	return fmt.Sprintf("%s of %d on %q under %s%s, %s at %s", p.op.kind, p.op.cost, p.op.key, p.op.set, id, p.verdict, p)
@@ -141,7 +141,7 @@ func (rp *replay) group(g *logGroup, index uint64, offset uint32) {
 }
 
 // unapplied adds the places of a group that was not applied, because it repeats the one at first, or because its
-// caller has too much.
+// caller is over its quota.
 func (rp *replay) unapplied(places []*place, first *place, code api.Code) {
 	for _, p := range places {
 		if first != nil {
@@ -159,17 +159,17 @@ func (rp *replay) unapplied(places []*place, first *place, code api.Code) {
 }
 
 // settle compares the possible results with the answers, and continues with those that agree.
-func (rp *replay) settle(places []*place, ways []way) {
+func (rp *replay) settle(places []*place, candidates []candidate) {
 	claims := make([][]int, len(places))
 	for i, p := range places {
 		claims[i] = rp.claims(p)
 	}
-	agree := ways
-	if len(ways) > 1 {
-		agree = slices.DeleteFunc(slices.Clone(ways), func(w way) bool { return rp.differs(places, claims, w) != nil })
+	agree := candidates
+	if len(candidates) > 1 {
+		agree = slices.DeleteFunc(slices.Clone(candidates), func(w candidate) bool { return rp.differs(places, claims, w) != nil })
 	}
 	if len(agree) == 0 {
-		agree = ways
+		agree = candidates
 	}
 	for i, p := range places {
 		out := agree[0].outcomes[i]
@@ -177,7 +177,7 @@ func (rp *replay) settle(places []*place, ways []way) {
 		if p.op.kind == leases && out.answer != nil {
 			p.granted = out.answer.Granted
 		}
-		if p.op.acts() {
+		if p.op.actsOnHold() {
 			p.back, p.lease = out.back, out.lease
 			for name := range agree[0].buckets {
 				p.of = name
@@ -196,7 +196,7 @@ func (rp *replay) settle(places []*place, ways []way) {
 	}
 	rp.o.settle(places, agree)
 	for _, p := range places {
-		if (p.verdict.decided() || p.verdict == again) && p.op.requestID != "" {
+		if (p.verdict.decided() || p.verdict == holdRetried) && p.op.requestID != "" {
 			rp.o.ids.add(p)
 		}
 	}
@@ -221,7 +221,7 @@ func (rp *replay) claims(p *place) (claims []int) {
 }
 
 // differs returns the differences between the answers and a possible result.
-func (rp *replay) differs(places []*place, claims [][]int, w way) (wrong []Violation) {
+func (rp *replay) differs(places []*place, claims [][]int, w candidate) (wrong []Violation) {
 	for i, p := range places {
 		out := &w.outcomes[i]
 		for _, at := range claims[i] {
@@ -229,7 +229,7 @@ func (rp *replay) differs(places []*place, claims [][]int, w way) (wrong []Viola
 			switch {
 			case out.verdict == repeated && !op.Answer.Duplicate:
 				wrong = append(wrong, Violation{DoubleCharge, fmt.Sprintf("%s was decided at %s, but its request id was already decided at %s", op.describe(at), p, out.first)})
-			case out.answer == nil || out.verdict == again && !op.Answer.Duplicate || out.verdict != again && op.Answer.Duplicate && op.RequestID == "":
+			case out.answer == nil || out.verdict == holdRetried && !op.Answer.Duplicate || out.verdict != holdRetried && op.Answer.Duplicate && op.RequestID == "":
 				wrong = append(wrong, Violation{OtherPlace, fmt.Sprintf("%s was told %s, but there it was %s %s", op.describe(at), p, out.verdict, out.code)})
 			default:
 				if diff := op.Answer.differs(out.answer, p.time, op.Kind == peek); diff != "" {
@@ -295,8 +295,8 @@ func (a *Answer) differs(want *Answer, time uint64, list bool) string {
 		{"policy_revision", a.Revision, want.Revision},
 		{"limit", a.Limit, want.Limit},
 		{"remaining", a.Remaining, want.Remaining},
-		{"retry_after_ms", a.RetryAfterMS, tellable(a.RetryAfterMS, want.RetryAfterMS)},
-		{"reset_after_ms", a.ResetAfterMS, tellable(a.ResetAfterMS, want.ResetAfterMS)},
+		{"retry_after_ms", a.RetryAfterMS, expectedMillis(a.RetryAfterMS, want.RetryAfterMS)},
+		{"reset_after_ms", a.ResetAfterMS, expectedMillis(a.ResetAfterMS, want.ResetAfterMS)},
 		{"refunded", a.Refunded, want.Refunded},
 		{"granted", a.Granted, want.Granted},
 		{"committed", a.Committed, want.Committed},
@@ -318,7 +318,7 @@ func (a *Answer) differs(want *Answer, time uint64, list bool) string {
 		return ""
 	}
 	if !slices.EqualFunc(a.Limits, want.Limits, func(x, y api.LimitState) bool {
-		y.RetryAfterMS, y.ResetAfterMS = tellable(x.RetryAfterMS, y.RetryAfterMS), tellable(x.ResetAfterMS, y.ResetAfterMS)
+		y.RetryAfterMS, y.ResetAfterMS = expectedMillis(x.RetryAfterMS, y.RetryAfterMS), expectedMillis(x.ResetAfterMS, y.ResetAfterMS)
 		return x == y
 	}) {
 		return fmt.Sprintf("limits is %v, want %v", a.Limits, want.Limits)
@@ -329,8 +329,8 @@ func (a *Answer) differs(want *Answer, time uint64, list bool) string {
 // longestMS is the longest time.Duration, 292 years, in milliseconds.
 const longestMS = math.MaxInt64/1_000_000 + 1
 
-// tellable returns the expected time for an answer of got. The Go client can't return times above longestMS.
-func tellable(got, want int64) int64 {
+// expectedMillis returns the expected time for an answer of got. The Go client can't return times above longestMS.
+func expectedMillis(got, want int64) int64 {
 	if got == longestMS {
 		return min(want, longestMS)
 	}

@@ -14,14 +14,14 @@ import (
 // default bounds.
 type Shard struct {
 	o       *oracle
-	sets    map[string]*numbers
+	sets    map[string]*limitSet
 	answers map[*place]*Answer // to operations with a request id
 	replies map[*place][]byte  // to groups of sessions, by their first operation
 }
 
 // NewShard returns the oracle for a new shard.
 func NewShard(number uint32) *Shard {
-	return &Shard{o: newOracle(number), sets: map[string]*numbers{}, answers: map[*place]*Answer{}, replies: map[*place][]byte{}}
+	return &Shard{o: newOracle(number), sets: map[string]*limitSet{}, answers: map[*place]*Answer{}, replies: map[*place][]byte{}}
 }
 
 // Apply applies an entry, and returns an error if the replies to its groups are wrong.
@@ -82,7 +82,7 @@ func (s *Shard) group(g *logGroup, places []*place, encoded []byte) error {
 		}
 	}
 	if refused != "" {
-		return s.agree(places, results, reply, []way{{outcomes: slices.Repeat([]outcome{fail(refused)}, len(places))}})
+		return s.agree(places, results, reply, []candidate{{outcomes: slices.Repeat([]outcome{fail(refused)}, len(places))}})
 	}
 	if g.atomic {
 		return s.agree(places, results, reply, s.o.applyAtomic(g.ops))
@@ -96,9 +96,9 @@ func (s *Shard) group(g *logGroup, places []*place, encoded []byte) error {
 }
 
 // agree continues with the possible states that explain the results.
-func (s *Shard) agree(places []*place, results []api.Result, reply *api.Reply, ways []way) error {
-	var first error // why the first way does not explain them
-	agree := slices.DeleteFunc(slices.Clone(ways), func(w way) bool {
+func (s *Shard) agree(places []*place, results []api.Result, reply *api.Reply, candidates []candidate) error {
+	var first error // why the first candidate does not explain them
+	agree := slices.DeleteFunc(slices.Clone(candidates), func(w candidate) bool {
 		for i, p := range places {
 			if diff := s.differs(p, &w.outcomes[i], &results[i], reply); diff != "" {
 				if first == nil {
@@ -116,7 +116,7 @@ func (s *Shard) agree(places []*place, results []api.Result, reply *api.Reply, w
 	s.o.settle(places, agree)
 	for i, p := range places {
 		p.verdict = agree[0].outcomes[i].verdict
-		if (p.verdict.decided() || p.verdict == again) && p.op.requestID != "" {
+		if (p.verdict.decided() || p.verdict == holdRetried) && p.op.requestID != "" {
 			s.o.ids.add(p)
 			s.answers[p] = answerOf(&results[i], reply)
 		}
@@ -124,10 +124,10 @@ func (s *Shard) agree(places []*place, results []api.Result, reply *api.Reply, w
 	return nil
 }
 
-// statuses has the status for each verdict.
+// statuses lists the valid statuses for each verdict.
 var statuses = map[verdict][]api.Status{
-	denied: {api.StatusDenied}, allowed: {api.StatusAllowed, api.StatusHeld, api.StatusLeased}, told: {api.StatusState},
-	refunded: {api.StatusRefunded}, forgot: {api.StatusReset}, synced: {api.StatusState},
+	denied: {api.StatusDenied}, allowed: {api.StatusAllowed, api.StatusHeld, api.StatusLeased}, peeked: {api.StatusState},
+	refunded: {api.StatusRefunded}, wasReset: {api.StatusReset}, synced: {api.StatusState},
 	settled: {api.StatusSettled, api.StatusReleased}, renewed: {api.StatusRenewed},
 }
 
@@ -143,7 +143,7 @@ func (s *Shard) differs(p *place, out *outcome, res *api.Result, reply *api.Repl
 		return fmt.Sprintf("the status is %d", res.Status)
 	case out.verdict.decided() == res.Duplicate:
 		return fmt.Sprintf("duplicate is %v", res.Duplicate)
-	case out.verdict == forgot:
+	case out.verdict == wasReset:
 		return ""
 	case out.verdict == repeated:
 		return answerOf(res, reply).differs(s.answers[out.first], out.first.time, true)

@@ -21,18 +21,18 @@ const (
 	fromLocal = "local"
 )
 
-// elsewhere reports whether the operation was decided without the log.
-func (op *Op) elsewhere() bool {
+// offLog reports whether the operation was decided without the log.
+func (op *Op) offLog() bool {
 	return op.Outcome == Done && op.Answer != nil && op.Answer.Source != "" && op.Answer.Source != api.SourceStore && !op.overflowed()
 }
 
 // mayHaveBeenSent reports whether a take that was decided elsewhere may also be in the log. Takes from a lease are never
 // sent.
-func (op *Op) mayHaveBeenSent() bool { return op.elsewhere() && op.Answer.Source != fromLease }
+func (op *Op) mayHaveBeenSent() bool { return op.offLog() && op.Answer.Source != fromLease }
 
-// ownAffair reports whether a place belongs to an operation that nodes and clients do for themselves, such as getting a
+// isInternal reports whether a place belongs to an operation that nodes and clients do for themselves, such as getting a
 // lease.
-func (p *place) ownAffair() bool {
+func (p *place) isInternal() bool {
 	switch {
 	case p.op.kind == leases || p.op.kind == syncs:
 		return p.op.set.mode != api.Strict
@@ -42,16 +42,16 @@ func (p *place) ownAffair() bool {
 	return false
 }
 
-// spent checks that the policy allows the source, that no lease was overspent, and that no interval admitted more than
+// checkOffLog checks that the policy allows the source, that no lease was overspent, and that no interval admitted more than
 // the mode promises.
-func (c *checker) spent(places [][]*place) {
+func (c *checker) checkOffLog(places [][]*place) {
 	type bucket struct {
 		bucketName
 		revision uint64
 	}
 	lent := c.lendings(places)
 	takes := map[bucket][]*Op{}
-	var order []bucket              // of takes, so that a report repeats
+	var order []bucket              // the keys of takes, so that reports are deterministic
 	beyond := map[bucketName]bool{} // refunded or reset: more may pass
 	some := map[bucketName]bool{}   // with a take that was decided elsewhere
 	for at := range c.h.Ops {
@@ -63,7 +63,7 @@ func (c *checker) spent(places [][]*place) {
 		if op.Kind != take || op.Outcome != Done || op.malformed() != "" {
 			continue
 		}
-		if op.elsewhere() {
+		if op.offLog() {
 			c.report.Elsewhere[op.Answer.Source]++
 			some[name] = true
 			if !c.mayDecide(op) {
@@ -111,7 +111,7 @@ func (c *checker) mayDecide(op *Op) bool {
 		return doc.Mode == "leased" || doc.Mode == "auto"
 	case fromSoft:
 		return doc.Mode == "soft"
-	case fromOpen: // or any rule of a policy that is only tried out
+	case fromOpen: // or any failure rule, if the policy is not enforced
 		return (doc.OnUnavailable == "open" || doc.OnUnavailable == "local" && doc.Enforcement != "enforce") && op.Answer.Allowed
 	case fromLocal:
 		return doc.OnUnavailable == "local"
@@ -125,8 +125,8 @@ func (c *checker) mayDecide(op *Op) bool {
 type lending struct {
 	place   *place
 	granted int64
-	back    int64 // that its holder gave back
-	over    int64 // ns on the recorder's clock: surely it has expired
+	back    int64 // tokens that its holder returned
+	over    int64 // when it has certainly expired, in ns on the recorder's clock
 	spent   []int // operations
 	sum     int64 // of their costs
 }
@@ -140,11 +140,11 @@ type lendings struct {
 func (c *checker) lendings(places [][]*place) *lendings {
 	l := &lendings{byPlace: map[commitKey]*lending{}}
 	for _, shard := range places {
-		byID := map[[16]byte][]*lending{} // asked for again, a lease has several places
+		byID := map[[16]byte][]*lending{} // a retried lease has several places
 		expires := map[[16]byte]uint64{}
 		for _, p := range shard {
 			switch {
-			case p.op.kind == leases && (p.verdict == allowed || p.verdict == again):
+			case p.op.kind == leases && (p.verdict == allowed || p.verdict == holdRetried):
 				ttl := p.op.ttl
 				if p.op.set.leaseTTL > 0 {
 					ttl = min(ttl, p.op.set.leaseTTL)
@@ -152,7 +152,7 @@ func (c *checker) lendings(places [][]*place) *lendings {
 				if p.verdict == allowed {
 					expires[p.op.hold], byID[p.op.hold] = p.time+uint64(ttl)*1e6, nil
 				}
-				one := &lending{place: p, granted: p.granted, over: overBy(shard, expires[p.op.hold])}
+				one := &lending{place: p, granted: p.granted, over: reachedBy(shard, expires[p.op.hold])}
 				l.all = append(l.all, one)
 				l.byPlace[commitKey{p.shard, p.index, p.offset}] = one
 				byID[p.op.hold] = append(byID[p.op.hold], one)
@@ -166,8 +166,8 @@ func (c *checker) lendings(places [][]*place) *lendings {
 	return l
 }
 
-// overBy returns when a shard had certainly reached a cluster time, by the recorder's clock.
-func overBy(shard []*place, ns uint64) int64 {
+// reachedBy returns when a shard had certainly reached a cluster time, by the recorder's clock.
+func reachedBy(shard []*place, ns uint64) int64 {
 	if i := sort.Search(len(shard), func(i int) bool { return shard[i].time >= ns }); i < len(shard) {
 		return shard[i].late
 	}
@@ -178,7 +178,7 @@ func overBy(shard []*place, ns uint64) int64 {
 func (l *lendings) spend(c *checker, at int) {
 	op := &c.h.Ops[at]
 	if !op.Answer.Allowed {
-		return // its commit is that of a refusal, or of a lease that did not suffice
+		return // its commit refers to a denial, or to a lease that was too small
 	}
 	m := op.Answer.Commit
 	one := l.byPlace[commitKey{m.Shard, m.Index, m.Offset}]
@@ -202,7 +202,7 @@ type promise struct {
 }
 
 // intervals checks how much takes got from a bucket in every interval with the same revision.
-func (c *checker) intervals(doc *api.Policy, set *numbers, ops []*Op) {
+func (c *checker) intervals(doc *api.Policy, set *limitSet, ops []*Op) {
 	n := int64(c.in.Instances)
 	for i := range set.limits {
 		l := &set.limits[i]
@@ -210,15 +210,15 @@ func (c *checker) intervals(doc *api.Policy, set *numbers, ops []*Op) {
 			continue
 		}
 		switch {
-		case doc.Mode == "leased" || doc.Mode == "auto": // "0, over every interval"
+		case doc.Mode == "leased" || doc.Mode == "auto": // leases allow no overshoot
 			c.within(promise{"leased", l, l.admits}, ops)
 		case doc.Mode == "soft" && c.in.Instances > 0: // "(I - 1) × (B + 2 × r × S)"
 			unheard := int64(doc.SyncInterval) + int64(c.in.Silence)
 			c.within(promise{"soft", l, func(ns int64) int64 {
-				if l.algorithm != api.TokenBucket { // "of a window of rate R it is (I-1)*R a window"
+				if l.algorithm != api.TokenBucket { // a window with rate R can be exceeded by (I-1)*R
 					return mulSat(n, l.admits(ns))
 				}
-				return addSat(l.admits(ns), mulSat(n-1, addSat(l.burst, l.flows(2*min(unheard, ns)))))
+				return addSat(l.admits(ns), mulSat(n-1, addSat(l.burst, l.refillIn(2*min(unheard, ns)))))
 			}}, ops)
 		}
 	}
@@ -236,7 +236,7 @@ func (c *checker) within(p promise, ops []*Op) {
 			}
 			sum += op.cost()
 			if sum <= p.limit.burst {
-				continue // in however short a time
+				continue // within the bound for any interval
 			}
 			ns := acts(op) - first.Call
 			ns += ns/1e6*c.in.DriftPPM + int64(c.in.Slack)
@@ -252,13 +252,13 @@ func (c *checker) within(p promise, ops []*Op) {
 // admits returns how much a limit can admit in an interval. For windows, the worst interval starts at the end of one.
 func (l *limit) admits(ns int64) int64 {
 	if l.algorithm != api.TokenBucket {
-		return addSat(2*l.rate, l.flows(ns))
+		return addSat(2*l.rate, l.refillIn(ns))
 	}
-	return addSat(l.burst, l.flows(ns))
+	return addSat(l.burst, l.refillIn(ns))
 }
 
-// flows returns how many tokens a bucket gets in an interval, rounded up.
-func (l *limit) flows(ns int64) int64 {
+// refillIn returns how many tokens a bucket gets in an interval, rounded up.
+func (l *limit) refillIn(ns int64) int64 {
 	high, low := bits.Mul64(uint64(l.rate), uint64(max(0, ns)))
 	low, carry := bits.Add64(low, uint64(l.per)-1, 0)
 	high += carry

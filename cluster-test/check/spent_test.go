@@ -241,9 +241,9 @@ func TestWrongTakesFromMemoryAreFound(t *testing.T) {
 		truths = append(truths, newSpenders(t, 300+seed).run(1200))
 	}
 	from := func(source string) func(*Op) bool {
-		return func(op *Op) bool { return op.elsewhere() && op.Answer.Allowed && op.Answer.Source == source }
+		return func(op *Op) bool { return op.offLog() && op.Answer.Allowed && op.Answer.Source == source }
 	}
-	again := func(l *liar, op *Op, n int64) { // so many more like it
+	again := func(l *liar, op *Op, n int64) { // adds n copies of op
 		for range n {
 			l.History.Ops = append(l.History.Ops, *op)
 		}
@@ -259,7 +259,7 @@ func TestWrongTakesFromMemoryAreFound(t *testing.T) {
 		}},
 		{"spent what was given back", OverSpent, func(l *liar) {
 			lent := map[commitKey]int64{}
-			r := &checker{in: *l.Input, h: l.History, report: &Report{Elsewhere: map[string]int{}}, sets: map[string]*numbers{}, catalog: newCatalog(), placed: make([]*place, len(l.History.Ops))}
+			r := &checker{in: *l.Input, h: l.History, report: &Report{Elsewhere: map[string]int{}}, sets: map[string]*limitSet{}, catalog: newCatalog(), placed: make([]*place, len(l.History.Ops))}
 			for _, log := range merge(l.Replicas, r.report) {
 				if log.group != 0 {
 					rp := replay{c: r, o: newOracle(log.group)}
@@ -316,7 +316,7 @@ func TestWrongTakesFromMemoryAreFound(t *testing.T) {
 			l.op(from(fromOpen)).Answer.Source = fromLocal
 		}},
 		{"a take that its rule let pass and the log holds, by nobody", Unasked, func(l *liar) {
-			for i := range l.History.Ops { // which of them are in the log too, the history does not tell
+			for i := range l.History.Ops { // the history doesn't say which of them are also in the log
 				if op := &l.History.Ops[i]; from(fromOpen)(op) {
 					op.Key = "another"
 				}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file has the model of windows. The quotes are from docs/policies.md.
+// This file models windows. The quotes are from docs/policies.md.
 
 // maxWall is the latest time of day, in the year 2116. Later windows never start.
 const maxWall = 1 << 62
@@ -43,21 +43,20 @@ func (l *limit) label(local int64) int64 {
 	return n
 }
 
-func (l *limit) labelled(label int64) int64 {
+func (l *limit) labelStart(label int64) int64 {
 	if l.per == 0 {
 		return time.Date(1970, time.January+time.Month(label), 1, 0, 0, 0, 0, time.UTC).UnixNano()
 	}
 	return firstMonday + label*l.per
 }
 
-// windowOf returns the start of the window at t: "A window [...] that local time leaves
-// at such a moment ends there, and one that it stays inside of goes on", and "the
-// hour that the clocks show twice is two windows".
+// windowOf returns the start of the window at t. A clock change ends a window only if local time jumps out of
+// it. A repeated hour counts as two windows.
 func (l *limit) windowOf(t int64) int64 {
 	for {
 		i, offset, _ := l.segment(t)
 		label := l.label(t + offset)
-		start := l.labelled(label) - offset
+		start := l.labelStart(label) - offset
 		if i == 0 {
 			return start
 		}
@@ -79,7 +78,7 @@ func (l *limit) windowAfter(t, n int64) (start int64, ok bool) {
 		_, offset, end := l.segment(t)
 		label := l.label(t + offset)
 		if end == math.MaxInt64 || n <= l.label(end-1+offset)-label {
-			return l.labelled(min(label+n, l.label(maxWall)+1)) - offset, label+n <= l.label(maxWall)+1
+			return l.labelStart(min(label+n, l.label(maxWall)+1)) - offset, label+n <= l.label(maxWall)+1
 		}
 		n -= l.label(end-1+offset) - label
 		t = end
@@ -143,8 +142,7 @@ func (l *limit) untilWindow(v *level, wall, cost int64) uint64 {
 	return uint64(start - wall)
 }
 
-// spendWindow: "A window charges the tokens where the wait ends: what is left of
-// the windows before goes to nobody."
+// spendWindow charges the fixed window in which the wait ends. Tokens left in earlier windows are lost.
 func (l *limit) spendWindow(v *level, wall, cost int64, wait uint64) bool {
 	if wait > uint64(maxWall-wall) {
 		return false
@@ -177,8 +175,8 @@ func (l *limit) slide(v *level, now uint64, leased int64) {
 	}
 }
 
-// slidingUsed returns "what is used in the running window and charged to the next, and
-// of the window before what its weight comes to, rounded up".
+// slidingUsed returns the tokens charged to the current and next windows, plus the weighted share of the
+// previous one, rounded up.
 func (l *limit) slidingUsed(v *level, now uint64) int64 {
 	weight := big.NewInt(l.per - int64(now%uint64(l.per)))
 	weight.Mul(weight, big.NewInt(v.spent[0])).Add(weight, big.NewInt(l.per-1)).Div(weight, l.bigPer)
@@ -209,8 +207,7 @@ func (l *limit) untilSliding(v *level, now uint64, cost int64) uint64 {
 	}
 }
 
-// spendSliding: "A sliding window lends from the next window, and not from one
-// beyond".
+// spendSliding charges the sliding window in which the wait ends, which must be the current or the next one.
 func (l *limit) spendSliding(v *level, now uint64, cost int64, wait uint64) bool {
 	per := uint64(l.per)
 	if wait >= 2*per {

@@ -32,7 +32,7 @@ type world struct {
 	batches int64
 	pending []*sent
 	leases  []lent // given, and not ended yet
-	holds   []lent // reservations and permits that somebody was told of, some of them over
+	holds   []lent // reservations and permits that callers know about; some have ended
 	last    int    // number of the last one that was asked for
 }
 
@@ -147,7 +147,7 @@ var (
 
 // append adds an entry to a shard's log and applies it.
 func (w *world) append(s *worldShard, e []byte) [][]byte {
-	s.index += 2 // what raft puts there itself is no command
+	s.index += 2 // leave a gap for Raft's own entries
 	s.entries = append(s.entries, Entry{Group: s.id, Index: s.index, Term: s.term, Data: e})
 	replies, err := s.machine.Apply(s.index, e)
 	if err != nil {
@@ -193,7 +193,7 @@ func (w *world) step() {
 			return
 		}
 		w.append(s, fsm.EncodeTick(w.stamp(s)))
-	case n < 980: // another leads, and what passed since the last stamp is lost in part
+	case n < 980: // a new leader, which loses some of the time since the last stamp
 		s := w.groups[w.rnd.IntN(len(w.groups))]
 		s.term++
 		s.lag += w.rnd.Int64N(1e8)
@@ -235,7 +235,7 @@ func (w *world) step() {
 	case n < 998:
 		w.now += int64(w.rnd.IntN(5000)) * 1e6
 	case w.steady:
-	default: // beyond what is remembered, when nobody repeats anything
+	default: // skip past the deduplication window while no retries are pending
 		w.drain()
 		w.now += int64(time.Duration(w.rnd.IntN(12)) * time.Minute)
 	}
@@ -288,7 +288,7 @@ func (w *world) answer(b *sent, encoded []byte) {
 		op.Return = back
 		if res.Status == api.StatusError {
 			op.Outcome, op.Code = NotApplied, res.Code
-			if b.twice && b.batch.Session.Seq == 0 && op.RequestID == "" && (op.makes() || op.acts()) { // the first may have been applied
+			if b.twice && b.batch.Session.Seq == 0 && op.RequestID == "" && (op.makesHold() || op.actsOnHold()) { // the first may have been applied
 				op.Outcome, op.Return = Unknown, Forever
 			}
 			continue

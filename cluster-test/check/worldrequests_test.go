@@ -25,7 +25,7 @@ type sent struct {
 	sets   []*policy.Set
 	ops    []int // in the history
 	copies int   // times that it will be in the log; all but the last answer are lost
-	twice  bool  // it was there before
+	twice  bool  // it is already in the log
 	heard  bool  // the last answer arrives
 }
 
@@ -56,7 +56,7 @@ func (w *world) ask() {
 		w.leases = slices.Delete(w.leases, at, at+1)
 	} else if at := slices.IndexFunc(w.holds, func(l lent) bool { return strings.HasPrefix(l.key, tag) }); at >= 0 && !atomic && (w.chance(40) || w.holding && len(w.holds) > 3) {
 		w.act(b, client, w.holds[at])
-		if w.chance(60) { // else it is ended once more, or another end is tried
+		if w.chance(60) { // otherwise, try to end it again later
 			w.holds = slices.Delete(w.holds, at, at+1)
 		}
 	} else {
@@ -68,7 +68,7 @@ func (w *world) ask() {
 		return
 	}
 	first := &w.h.Ops[b.ops[0]]
-	safe := first.RequestID != "" || first.acts() && first.Policy != "" || first.Kind == reserve || first.Kind == acquire
+	safe := first.RequestID != "" || first.actsOnHold() && first.Policy != "" || first.Kind == reserve || first.Kind == acquire
 	if !atomic && first.RequestID == "" && client < 6 && !slices.Contains([]string{peek, refund, reset}, first.Kind) { // through the Go client
 		at := client*100 + int(b.shard.id)
 		if w.session[at] == nil || w.chance(2) {
@@ -135,7 +135,7 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 	if withID && (op.Kind == take || op.Kind == refund || op.Kind == reserve || op.Kind == acquire) {
 		w.ids++
 		op.RequestID = fmt.Sprint("id", w.ids)
-		if !atomic && w.chance(10) { // somebody else asks the same under the same id
+		if !atomic && w.chance(10) { // another client sends the same request with the same id
 			for i := len(w.h.Ops) - 1; i >= max(0, len(w.h.Ops)-40); i-- {
 				if o := &w.h.Ops[i]; o.RequestID != "" && o.Atomic == 0 && view.Route(api.Slot(o.Key)) == b.shard.id {
 					op.Kind, op.Policy, op.Key, op.Cost, op.RequestID, op.CancelOnExpiry = o.Kind, o.Policy, o.Key, o.Cost, o.RequestID, o.CancelOnExpiry
@@ -192,7 +192,7 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 			}
 		}
 		o.Hold = &api.Hold{ID: id, TTL: op.TTLMS, CancelOnExpiry: op.CancelOnExpiry}
-		if w.chance(50) { // who chose the id himself
+		if w.chance(50) { // the caller chose the id
 			op.Hold = id[:]
 		}
 		if op.TTLMS == 30_000 {
@@ -215,7 +215,7 @@ func (w *world) act(b *sent, client int, l lent) {
 		op.Kind, op.Cost = cancel, 0
 	case 1:
 		op.Cost = l.granted
-		if w.chance(40) { // deeper into debt than there is credit, perhaps
+		if w.chance(40) { // possibly more than the bucket may owe
 			op.Cost *= 10
 		}
 	}
@@ -225,7 +225,7 @@ func (w *world) act(b *sent, client int, l lent) {
 			op.Kind, op.TTLMS = renew, 1+w.rnd.Int64N(3000)
 		}
 	}
-	if w.chance(3) { // nobody has it
+	if w.chance(3) { // an unknown hold
 		id := api.NewHoldID(l.key, [14]byte{byte(w.rnd.Uint32()), 2})
 		op.Hold, op.Policy, op.Key = id[:], "", ""
 	}

@@ -20,7 +20,7 @@ func (c *caller) throughClient(context.Context) {
 	ops := []check.Op{op}
 	switch kind := c.rng.IntN(20); {
 	case kind < 12:
-		most := c.mostWait()
+		most := c.maxWait()
 		ops[0].Kind, ops[0].Cost, ops[0].MaxWaitMS = "take", cost, most.Milliseconds()
 		returned := c.journal.call(ops)
 		d, err := c.client.Take(ctx, policy, key, cost, client.MaxWait(most))
@@ -64,7 +64,7 @@ func (c *caller) batch(context.Context) {
 	for i := range n {
 		policy, key, cost := c.pick()
 		ops[i] = check.Op{Client: c.lane(i), Kind: "take", Policy: policy, Key: key, Cost: cost}
-		reqs[i] = client.Request{Policy: policy, Key: key, Cost: cost, MaxWait: c.mostWait()}
+		reqs[i] = client.Request{Policy: policy, Key: key, Cost: cost, MaxWait: c.maxWait()}
 		ops[i].MaxWaitMS = reqs[i].MaxWait.Milliseconds()
 	}
 	c.takeBatch(ops, reqs)

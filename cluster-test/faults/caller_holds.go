@@ -19,12 +19,12 @@ type held struct {
 	cost        int64 // 0 for a permit
 }
 
-// mostHeld is how many holds a caller can have.
-const mostHeld = 4
+// maxHolds is how many holds a caller can have.
+const maxHolds = 4
 
 // hold makes a reservation or a permit, or uses the oldest one.
 func (c *caller) hold(ctx context.Context) {
-	if n := len(c.holds); n >= mostHeld || n > 0 && c.rng.IntN(2) == 0 {
+	if n := len(c.holds); n >= maxHolds || n > 0 && c.rng.IntN(2) == 0 {
 		h := c.holds[0]
 		c.holds = c.holds[1:]
 		if c.rng.IntN(8) > 0 { // otherwise, it expires
@@ -42,14 +42,14 @@ func (c *caller) hold(ctx context.Context) {
 	}
 	op.CancelOnExpiry = op.Kind == "reserve" && c.rng.IntN(2) == 0
 	if c.rng.IntN(2) == 0 {
-		c.make(op)
+		c.makeHold(op)
 	} else {
-		c.makeHTTP(ctx, op)
+		c.makeHoldHTTP(ctx, op)
 	}
 }
 
-// make makes a hold with the Go client.
-func (c *caller) make(op check.Op) {
+// makeHold makes a hold with the Go client.
+func (c *caller) makeHold(op check.Op) {
 	var opts []client.TakeOption
 	if op.TTLMS > 0 {
 		opts = append(opts, client.TTL(time.Duration(op.TTLMS)*time.Millisecond))
@@ -57,7 +57,7 @@ func (c *caller) make(op check.Op) {
 	if op.CancelOnExpiry {
 		opts = append(opts, client.CancelOnExpiry())
 	}
-	c.did(op, func(op *check.Op) error {
+	c.record(op, func(op *check.Op) error {
 		var d client.Decision
 		var id string
 		if op.Kind == "acquire" {
@@ -73,13 +73,13 @@ func (c *caller) make(op check.Op) {
 			}
 			d, id = r.Decision, r.ID
 		}
-		c.made(op, record.Decision(&d), id)
+		c.recordHold(op, record.Decision(&d), id)
 		return nil
 	})
 }
 
-// makeHTTP makes a hold over HTTP. With a request id, it can try other nodes.
-func (c *caller) makeHTTP(ctx context.Context, op check.Op) {
+// makeHoldHTTP makes a hold over HTTP. With a request id, it can try other nodes.
+func (c *caller) makeHoldHTTP(ctx context.Context, op check.Op) {
 	tries := 1
 	if c.rng.IntN(2) == 0 {
 		op.RequestID = fmt.Sprintf("r%d-%d", c.journal.process, c.journal.groups.Add(1))
@@ -94,22 +94,22 @@ func (c *caller) makeHTTP(ctx context.Context, op check.Op) {
 		}
 		path, body = "/v1/reservations", r
 	}
-	c.did(op, func(op *check.Op) error {
+	c.record(op, func(op *check.Op) error {
 		var answer struct {
 			wireAnswer
 			ReservationID string `json:"reservation_id"`
 			PermitID      string `json:"permit_id"`
 		}
-		op.Outcome, op.Code = c.insist(ctx, path, body, &answer, tries, time.Second)
+		op.Outcome, op.Code = c.postWithRetries(ctx, path, body, &answer, tries, time.Second)
 		if op.Outcome == check.Done {
-			c.made(op, answer.check(), answer.ReservationID+answer.PermitID)
+			c.recordHold(op, answer.check(), answer.ReservationID+answer.PermitID)
 		}
 		return nil
 	})
 }
 
-// made records the answer to an operation that makes a hold.
-func (c *caller) made(op *check.Op, a *check.Answer, id string) {
+// recordHold records the answer to an operation that makes a hold.
+func (c *caller) recordHold(op *check.Op, a *check.Answer, id string) {
 	op.Outcome, op.Answer = check.Done, a
 	if !a.Allowed {
 		return
@@ -153,7 +153,7 @@ func (c *caller) act(ctx context.Context, h held) {
 
 // settle commits or cancels a reservation with the Go client.
 func (c *caller) settle(op check.Op, h held) {
-	c.did(op, func(op *check.Op) error {
+	c.record(op, func(op *check.Op) error {
 		r, err := c.client.Reservation(h.id)
 		if err != nil {
 			return err
@@ -167,7 +167,7 @@ func (c *caller) settle(op check.Op, h held) {
 		if err != nil {
 			return err
 		}
-		c.acted(op, h, &check.Answer{Committed: s.Committed, Given: s.Refunded, Charged: s.Charged, Duplicate: s.Duplicate, Commit: &s.Commit})
+		c.recordHoldOp(op, h, &check.Answer{Committed: s.Committed, Given: s.Refunded, Charged: s.Charged, Duplicate: s.Duplicate, Commit: &s.Commit})
 		return nil
 	})
 }
@@ -187,7 +187,7 @@ func (c *caller) actHTTP(ctx context.Context, op check.Op, h held) {
 	if op.Kind == "renew" {
 		tries = 1 // each attempt extends the time
 	}
-	c.did(op, func(op *check.Op) error {
+	c.record(op, func(op *check.Op) error {
 		var s struct { // of a settlement, a renewal or a release
 			Committed int64      `json:"committed"`
 			Refunded  int64      `json:"refunded"`
@@ -195,16 +195,16 @@ func (c *caller) actHTTP(ctx context.Context, op check.Op, h held) {
 			Duplicate bool       `json:"duplicate"`
 			Commit    api.Commit `json:"commit"`
 		}
-		op.Outcome, op.Code = c.insist(ctx, path, body, &s, tries, time.Second)
+		op.Outcome, op.Code = c.postWithRetries(ctx, path, body, &s, tries, time.Second)
 		if op.Outcome == check.Done {
-			c.acted(op, h, &check.Answer{Committed: s.Committed, Given: s.Refunded, Charged: s.Charged, Duplicate: s.Duplicate, Commit: &s.Commit})
+			c.recordHoldOp(op, h, &check.Answer{Committed: s.Committed, Given: s.Refunded, Charged: s.Charged, Duplicate: s.Duplicate, Commit: &s.Commit})
 		}
 		return nil
 	})
 }
 
-// acted records the answer to an operation on a hold.
-func (c *caller) acted(op *check.Op, h held, a *check.Answer) {
+// recordHoldOp records the answer to an operation on a hold.
+func (c *caller) recordHoldOp(op *check.Op, h held, a *check.Answer) {
 	op.Outcome, op.Answer = check.Done, a
 	if h.cost > 0 && a.Committed != h.cost-a.Given+a.Charged {
 		c.journal.wrong("the %s of %d of a reservation of %d does not add up: %+v", op.Kind, op.Cost, h.cost, *a)

@@ -23,7 +23,7 @@ func (c *caller) throughHTTP(ctx context.Context) {
 		Client: c.lane(0), Kind: "take", Policy: policy, Key: key, Cost: cost,
 		RequestID: fmt.Sprintf("r%d-%d", c.journal.process, c.journal.groups.Add(1)),
 	}
-	op.MaxWaitMS = c.mostWait().Milliseconds()
+	op.MaxWaitMS = c.maxWait().Milliseconds()
 	path, body := "/v1/take", any(api.TakeRequest{Policy: policy, Key: key, Cost: &cost, RequestID: op.RequestID, MaxWaitMS: op.MaxWaitMS})
 	switch kind := c.rng.IntN(10); {
 	case kind < 2:
@@ -41,7 +41,7 @@ func (c *caller) throughHTTP(ctx context.Context) {
 	wait := time.Duration(c.rng.Int64N(int64(30 * time.Millisecond)))
 	returned := c.journal.call(ops)
 	var answer wireAnswer
-	ops[0].Outcome, ops[0].Code = c.insist(ctx, path, body, &answer, tries, wait)
+	ops[0].Outcome, ops[0].Code = c.postWithRetries(ctx, path, body, &answer, tries, wait)
 	if ops[0].Outcome == check.Done {
 		ops[0].Answer = answer.check()
 	}
@@ -51,8 +51,8 @@ func (c *caller) throughHTTP(ctx context.Context) {
 	}
 }
 
-// atomic sends an atomic batch for buckets of the same shard.
-func (c *caller) atomic(ctx context.Context) {
+// takeAtomic sends an atomic batch for buckets of the same shard.
+func (c *caller) takeAtomic(ctx context.Context) {
 	if c.rng.IntN(3) > 0 {
 		return
 	}
@@ -62,7 +62,7 @@ func (c *caller) atomic(ctx context.Context) {
 	for i := range n {
 		policy, _, cost := c.pick()
 		key := fmt.Sprintf("{tag-%d}-%d", tag, c.rng.IntN(3))
-		ops[i] = check.Op{Client: c.lane(0), Kind: "take", Policy: policy, Key: key, Cost: cost, Atomic: group, MaxWaitMS: c.mostWait().Milliseconds()}
+		ops[i] = check.Op{Client: c.lane(0), Kind: "take", Policy: policy, Key: key, Cost: cost, Atomic: group, MaxWaitMS: c.maxWait().Milliseconds()}
 		req.Requests = append(req.Requests, api.TakeRequest{Policy: policy, Key: key, Cost: &cost, MaxWaitMS: ops[i].MaxWaitMS})
 	}
 	returned := c.journal.call(ops)
@@ -72,7 +72,7 @@ func (c *caller) atomic(ctx context.Context) {
 			Error *api.Problem `json:"error"`
 		} `json:"results"`
 	}
-	outcome, code := c.insist(ctx, "/v1/take/batch", req, &answer, 1, time.Second)
+	outcome, code := c.postWithRetries(ctx, "/v1/take/batch", req, &answer, 1, time.Second)
 	if outcome == check.Done && len(answer.Results) != n {
 		outcome, code = check.Unknown, api.Internal
 	}
@@ -93,13 +93,13 @@ func (c *caller) atomic(ctx context.Context) {
 	}
 }
 
-// stale peeks at a node's own copy.
-func (c *caller) stale(ctx context.Context) {
+// peekStale peeks at a node's own copy.
+func (c *caller) peekStale(ctx context.Context) {
 	policy, key, _ := c.pick()
 	ops := []check.Op{{Client: c.lane(0), Kind: "peek", Policy: policy, Key: key, Stale: true}}
 	returned := c.journal.call(ops)
 	var answer wireAnswer
-	ops[0].Outcome, ops[0].Code = c.insist(ctx, "/v1/peek?consistency=stale", api.KeyRequest{Policy: policy, Key: key}, &answer, 1, time.Second)
+	ops[0].Outcome, ops[0].Code = c.postWithRetries(ctx, "/v1/peek?consistency=stale", api.KeyRequest{Policy: policy, Key: key}, &answer, 1, time.Second)
 	if ops[0].Outcome == check.Done {
 		ops[0].Answer = answer.check()
 	}
@@ -129,8 +129,8 @@ func (w *wireAnswer) check() *check.Answer {
 	}
 }
 
-// insist sends a request to random nodes until one answers, at most tries times. It waits longer each time.
-func (c *caller) insist(ctx context.Context, path string, in, out any, tries int, wait time.Duration) (check.Outcome, api.Code) {
+// postWithRetries sends a request to random nodes until one answers, at most tries times. It waits longer each time.
+func (c *caller) postWithRetries(ctx context.Context, path string, in, out any, tries int, wait time.Duration) (check.Outcome, api.Code) {
 	body := encode(in)
 	outcome, code := check.NotApplied, api.Code("")
 	for try := range tries {

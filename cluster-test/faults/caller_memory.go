@@ -13,9 +13,9 @@ import (
 // This file is for policies whose takes can be decided without the log: from leases and soft buckets, or by
 // failure rules. The answer says how it was decided.
 
-// pickElsewhere chooses one of these policies, a key and a cost. There are few keys, because only busy ones
+// pickOffLog chooses one of these policies, a key and a cost. There are few keys, because only busy ones
 // get leases.
-func (c *caller) pickElsewhere() (policy, key string, cost int64) {
+func (c *caller) pickOffLog() (policy, key string, cost int64) {
 	p := c.plan.Elsewhere[c.rng.IntN(len(c.plan.Elsewhere))]
 	key = fmt.Sprintf("hot-%d", c.rng.IntN(hotKeys))
 	if c.rng.IntN(8) == 0 {
@@ -31,13 +31,13 @@ const (
 
 // spendClient takes several times with the Go client.
 func (c *caller) spendClient(context.Context) {
-	policy, key, cost := c.pickElsewhere()
+	policy, key, cost := c.pickOffLog()
 	if c.rng.IntN(8) == 0 {
 		c.spendBatch()
 		return
 	}
 	for range 1 + c.rng.IntN(12) {
-		c.did(check.Op{Kind: "take", Policy: policy, Key: key, Cost: cost}, func(op *check.Op) error {
+		c.record(check.Op{Kind: "take", Policy: policy, Key: key, Cost: cost}, func(op *check.Op) error {
 			d, err := c.client.Take(context.Background(), policy, key, cost)
 			if err == nil {
 				op.Outcome, op.Answer = check.Done, record.Decision(&d)
@@ -52,7 +52,7 @@ func (c *caller) spendBatch() {
 	n := 2 + c.rng.IntN(5)
 	ops, reqs := make([]check.Op, n), make([]client.Request, n)
 	for i := range n {
-		policy, key, cost := c.pickElsewhere()
+		policy, key, cost := c.pickOffLog()
 		ops[i] = check.Op{Client: c.lane(i), Kind: "take", Policy: policy, Key: key, Cost: cost}
 		reqs[i] = client.Request{Policy: policy, Key: key, Cost: cost}
 	}
@@ -62,10 +62,10 @@ func (c *caller) spendBatch() {
 // spendHTTP takes, peeks, refunds or resets through any node. Takes with a request id always use the log.
 func (c *caller) spendHTTP(context.Context) {
 	if c.rng.IntN(40) == 0 {
-		c.visit()
+		c.drainIdleBucket()
 		return
 	}
-	policy, key, cost := c.pickElsewhere()
+	policy, key, cost := c.pickOffLog()
 	op := check.Op{Kind: "take", Policy: policy, Key: key, Cost: cost}
 	path := "/v1/take"
 	switch kind := c.rng.IntN(20); {
@@ -85,28 +85,28 @@ func (c *caller) spendHTTP(context.Context) {
 	case "peek", "reset":
 		body = api.KeyRequest{Policy: policy, Key: key}
 	}
-	c.once(op, c.node(), path, body)
+	c.sendOnce(op, c.node(), path, body)
 }
 
-// visit empties a soft bucket that nobody uses between visits. If a node forgets it too early, too much is
+// drainIdleBucket empties a soft bucket that nobody uses between visits. If a node forgets it too early, too much is
 // allowed.
-func (c *caller) visit() {
+func (c *caller) drainIdleBucket() {
 	op := check.Op{Kind: "take", Policy: softBudget, Key: "visited", Cost: 1}
 	node, body := c.node(), api.TakeRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost}
 	for range 50 {
-		if a := c.once(op, node, "/v1/take", body); a == nil || !a.Allowed {
+		if a := c.sendOnce(op, node, "/v1/take", body); a == nil || !a.Allowed {
 			return
 		}
 	}
 }
 
-// once sends a request once. It returns nil if there is no answer.
-func (c *caller) once(op check.Op, node, path string, body any) (a *check.Answer) {
-	c.did(op, func(op *check.Op) error {
+// sendOnce sends a request once. It returns nil if there is no answer.
+func (c *caller) sendOnce(op check.Op, node, path string, body any) (a *check.Answer) {
+	c.record(op, func(op *check.Op) error {
 		var answer wireAnswer
 		var p *api.Problem
 		// A node needs two seconds until a failure rule decides.
-		op.Outcome, p = c.attempt(node, path, encode(body), &answer, patience)
+		op.Outcome, p = c.attempt(node, path, encode(body), &answer, requestTimeout)
 		if p != nil {
 			op.Code = p.Code
 		}

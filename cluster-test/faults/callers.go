@@ -40,12 +40,12 @@ func callersVerb(ctx context.Context, args []string) error {
 		return err
 	}
 	defer j.close()
-	w := &work{plan: p, journal: j, nodes: strings.Split(*endpoints, ",")}
+	w := &workload{plan: p, journal: j, nodes: strings.Split(*endpoints, ",")}
 	return w.run(ctx)
 }
 
-// work has what the callers of a process share.
-type work struct {
+// workload holds what the callers of a process share.
+type workload struct {
 	plan    plan
 	journal *journal
 	nodes   []string // host:port
@@ -56,10 +56,10 @@ type work struct {
 // pace is the longest pause of a caller. The shortest is half of it.
 const pace = 40 * time.Millisecond
 
-// patience is how long callers wait for an answer.
-const patience = 3 * time.Second
+// requestTimeout is how long callers wait for an answer.
+const requestTimeout = 3 * time.Second
 
-func (w *work) run(ctx context.Context) error {
+func (w *workload) run(ctx context.Context) error {
 	var urls []string
 	for _, n := range w.nodes {
 		urls = append(urls, "http://"+n)
@@ -67,8 +67,8 @@ func (w *work) run(ctx context.Context) error {
 	t := &http.Transport{MaxIdleConnsPerHost: 16}
 	defer t.CloseIdleConnections()
 	w.http = &http.Client{Transport: t}
-	opts := []client.Option{client.WithTimeout(patience)}
-	if own := ownEnds(); own != nil {
+	opts := []client.Option{client.WithTimeout(requestTimeout)}
+	if own := ownEndpoint(); own != nil {
 		t.DialContext = own.dial
 		opts = append(opts, client.WithHTTPClient(w.http))
 	}
@@ -81,18 +81,18 @@ func (w *work) run(ctx context.Context) error {
 	rng := rand.New(rand.NewPCG(w.plan.Seed, uint64(w.journal.process)))
 	kinds := []func(*caller, context.Context){
 		(*caller).throughClient, (*caller).throughHTTP, (*caller).throughHTTP, (*caller).throughClient,
-		(*caller).batch, (*caller).atomic,
+		(*caller).batch, (*caller).takeAtomic,
 		(*caller).spendClient, (*caller).spendHTTP, (*caller).spendHTTP,
 		(*caller).hold, (*caller).hold,
 	}
 	if w.journal.process == 1 {
 		kinds = append(kinds, (*caller).throughClient, (*caller).throughHTTP, (*caller).throughClient,
-			(*caller).stale, (*caller).editPolicies)
+			(*caller).peekStale, (*caller).editPolicies)
 	}
 	var wg sync.WaitGroup
 	for i, step := range kinds {
 		c := &caller{
-			work: w, rng: rand.New(rand.NewPCG(rng.Uint64(), uint64(i))),
+			workload: w, rng: rand.New(rand.NewPCG(rng.Uint64(), uint64(i))),
 			own: fmt.Sprintf("own-%d-%d", w.journal.process, i),
 		}
 		wg.Go(func() { c.loop(ctx, step) })
@@ -101,9 +101,9 @@ func (w *work) run(ctx context.Context) error {
 	return nil
 }
 
-// caller sends one request after the other.
+// caller sends one request at a time.
 type caller struct {
-	*work
+	*workload
 	rng   *rand.Rand
 	own   string // a key that nobody else uses
 	lanes []int  // its client numbers, one for each element of a batch
@@ -135,8 +135,8 @@ func (c *caller) lane(i int) int {
 // leaveLane makes the caller a new client; see journal.client.
 func (c *caller) leaveLane(i int) { c.lanes[i] = c.journal.client() }
 
-// did records an operation. do runs it, and either adds the outcome or returns the error of the Go client.
-func (c *caller) did(op check.Op, do func(*check.Op) error) {
+// record records an operation. do runs it, and either adds the outcome or returns the error of the Go client.
+func (c *caller) record(op check.Op, do func(*check.Op) error) {
 	op.Client = c.lane(0)
 	ops := []check.Op{op}
 	returned := c.journal.call(ops)
@@ -159,8 +159,8 @@ func (c *caller) pick() (policy, key string, cost int64) {
 	return p.Name, key, 1 + c.rng.Int64N(min(8, smallestBurst(p)))
 }
 
-// mostWait chooses how long a take may wait, usually 0.
-func (c *caller) mostWait() time.Duration {
+// maxWait chooses how long a take may wait, usually 0.
+func (c *caller) maxWait() time.Duration {
 	if c.rng.IntN(4) > 0 {
 		return 0
 	}

@@ -19,57 +19,57 @@ var clusterFaults = []fault{
 	{"transfers", "leaders move several times a second", time.Second, 5 * time.Second, strikeTransfers},
 }
 
-func strikeAdd(ctx context.Context, b *blow) error {
-	slot := b.spareSlot()
+func strikeAdd(ctx context.Context, af *activeFault) error {
+	slot := af.spareSlot()
 	if slot == 0 {
 		return fmt.Errorf("%w: no slot is free", errNotNow)
 	}
-	n, err := b.add(slot)
+	n, err := af.add(slot)
 	if err != nil {
 		return err
 	}
-	b.note("%s", n.id)
-	return b.votes(ctx, n)
+	af.note("%s", n.id)
+	return af.awaitVoter(ctx, n)
 }
 
-func strikeRemove(ctx context.Context, b *blow) error {
-	repaired, err := b.mayDamage() // a missing member is like a lost disk
+func strikeRemove(ctx context.Context, af *activeFault) error {
+	repaired, err := af.lockDamage() // a missing member is like a lost disk
 	if err != nil {
 		return err
 	}
 	defer repaired()
-	n, release, err := b.hold(ctx)
+	n, release, err := af.hold(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	b.note("%s", n.id)
-	if b.rng.IntN(2) == 0 { // otherwise, it is removed while it runs
+	af.note("%s", n.id)
+	if af.rng.IntN(2) == 0 { // otherwise, it is removed while it runs
 		n.kill()
 	}
 	n.expectEnd()
-	return b.replace(ctx, n)
+	return af.replace(ctx, n)
 }
 
-func strikeTransfers(ctx context.Context, b *blow) error {
-	b.note("for %v", b.Lasts)
-	for end := time.Now().Add(b.Lasts); time.Now().Before(end) && ctx.Err() == nil; {
-		m := b.members()
-		at, to := m[b.rng.IntN(len(m))], m[b.rng.IntN(len(m))]
-		path := fmt.Sprintf("/v1/cluster/shards/%d/transfer", b.rng.IntN(b.plan.Shards+1))
+func strikeTransfers(ctx context.Context, af *activeFault) error {
+	af.note("for %v", af.Lasts)
+	for end := time.Now().Add(af.Lasts); time.Now().Before(end) && ctx.Err() == nil; {
+		m := af.members()
+		at, to := m[af.rng.IntN(len(m))], m[af.rng.IntN(len(m))]
+		path := fmt.Sprintf("/v1/cluster/shards/%d/transfer", af.rng.IntN(af.plan.Shards+1))
 		// It can fail because of other faults.
-		_ = at.ask(ctx, b.operator, "POST", path, map[string]string{"to": to.id}, nil)
-		wait(ctx, time.Duration(b.rng.Int64N(int64(250*time.Millisecond))))
+		_ = at.request(ctx, af.operator, "POST", path, map[string]string{"to": to.id}, nil)
+		wait(ctx, time.Duration(af.rng.Int64N(int64(250*time.Millisecond))))
 	}
 	return nil
 }
 
-// mayDamage allows a fault to damage the files of a node. Only one node at a time can be damaged, so
+// lockDamage allows a fault to damage the files of a node. Only one node at a time can be damaged, so
 // that a majority is always intact. Call repaired when the node is intact or replaced.
-func (b *blow) mayDamage() (repaired func(), err error) {
+func (af *activeFault) lockDamage() (repaired func(), err error) {
 	select {
-	case b.damage <- struct{}{}:
-		return func() { <-b.damage }, nil
+	case af.damage <- struct{}{}:
+		return func() { <-af.damage }, nil
 	default:
 		return nil, fmt.Errorf("%w: another node's files are damaged", errNotNow)
 	}
@@ -77,25 +77,25 @@ func (b *blow) mayDamage() (repaired func(), err error) {
 
 // replace does what an operator does if a node has lost its data: it removes the node and starts a new
 // one with an empty disk. The caller holds n.
-func (b *blow) replace(ctx context.Context, n *node) error {
-	if err := b.remove(ctx, n); err != nil {
+func (af *activeFault) replace(ctx context.Context, n *node) error {
+	if err := af.remove(ctx, n); err != nil {
 		return err
 	}
 	if err := n.retire(); err != nil {
 		return err
 	}
-	next, err := b.add(n.slot)
+	next, err := af.add(n.slot)
 	if err != nil {
 		return err
 	}
-	b.say("%s replaces %s", next.id, n.id)
-	return b.votes(ctx, next)
+	af.logf("%s replaces %s", next.id, n.id)
+	return af.awaitVoter(ctx, next)
 }
 
 // afterFaults returns a context that ends readyWithin after ctx, the context of the faults. It is for
 // things that may fail during faults, but must work afterwards.
 func (w *world) afterFaults(ctx context.Context) (context.Context, context.CancelFunc) {
-	later, cancel := context.WithCancel(w.whole)
+	later, cancel := context.WithCancel(w.runCtx)
 	stop := context.AfterFunc(ctx, func() {
 		if wait(later, readyWithin) {
 			cancel()
@@ -114,7 +114,7 @@ func (w *world) remove(ctx context.Context, n *node) error {
 			if m == n || !m.running() {
 				continue
 			}
-			if err = m.ask(ctx, w.operator, "DELETE", "/v1/cluster/members/"+n.id, nil, nil); err == nil {
+			if err = m.request(ctx, w.operator, "DELETE", "/v1/cluster/members/"+n.id, nil, nil); err == nil {
 				return nil
 			}
 			if strings.Contains(err.Error(), ": 404 Not Found: ") { // an earlier attempt was successful
@@ -129,9 +129,9 @@ func (w *world) remove(ctx context.Context, n *node) error {
 	return nil
 }
 
-// votes approves n if it waits for that. It returns once n is a voter of every shard, or another fault
+// awaitVoter approves n if it is awaiting approval. It returns once n is a voter of every shard, or another fault
 // has removed it.
-func (w *world) votes(ctx context.Context, n *node) error {
+func (w *world) awaitVoter(ctx context.Context, n *node) error {
 	ctx, cancel := w.afterFaults(ctx)
 	defer cancel()
 	err := poll(ctx, func() error {
@@ -141,7 +141,7 @@ func (w *world) votes(ctx context.Context, n *node) error {
 		}
 		if len(s.Waiting) > 0 {
 			m := w.members()
-			return cmp.Or(m[rand.IntN(len(m))].ask(ctx, w.operator, "POST", "/v1/cluster/members", api.MemberRequest{ID: n.id}, nil),
+			return cmp.Or(m[rand.IntN(len(m))].request(ctx, w.operator, "POST", "/v1/cluster/members", api.MemberRequest{ID: n.id}, nil),
 				errors.New("it was only just approved"))
 		}
 		if len(s.Shards) == 0 {

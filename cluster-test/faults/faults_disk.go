@@ -27,89 +27,89 @@ var diskFaults = []fault{
 const afterFailure = 15 * time.Second
 
 // writesFail causes a disk fault after which a node has to end.
-func writesFail(how diskFault) func(context.Context, *blow) error {
-	return func(ctx context.Context, b *blow) error {
-		n, release, err := b.hold(ctx)
+func writesFail(how diskFault) func(context.Context, *activeFault) error {
+	return func(ctx context.Context, af *activeFault) error {
+		n, release, err := af.hold(ctx)
 		if err != nil {
 			return err
 		}
 		defer release()
-		b.note("%s for %v", n.id, b.Lasts)
+		af.note("%s for %v", n.id, af.Lasts)
 		n.expectEnd()
 		if err := n.setDisk(how); err != nil {
 			return err
 		}
-		wait(ctx, b.Lasts)
+		wait(ctx, af.Lasts)
 		if err := n.setDisk(diskHealthy); err != nil {
 			return err
 		}
-		return b.afterWrites(ctx, n)
+		return af.afterWrites(ctx, n)
 	}
 }
 
 // afterWrites restarts a node after its writes failed. If it wrote nothing meanwhile, it keeps running.
-func (b *blow) afterWrites(ctx context.Context, n *node) error {
+func (af *activeFault) afterWrites(ctx context.Context, n *node) error {
 	if p := n.process(); !p.EndsWithin(afterFailure) {
 		n.mu.Lock()
 		n.expected = false
 		n.mu.Unlock()
 		return nil
 	}
-	return b.back(ctx, n)
+	return af.restart(ctx, n)
 }
 
 // writesLag causes a disk fault that a node has to survive.
-func writesLag(how diskFault) func(context.Context, *blow) error {
-	return func(ctx context.Context, b *blow) error {
-		n, release, err := b.hold(ctx)
+func writesLag(how diskFault) func(context.Context, *activeFault) error {
+	return func(ctx context.Context, af *activeFault) error {
+		n, release, err := af.hold(ctx)
 		if err != nil {
 			return err
 		}
 		defer release()
-		b.note("%s for %v", n.id, b.Lasts)
+		af.note("%s for %v", n.id, af.Lasts)
 		if err := n.setDisk(how); err != nil {
 			return err
 		}
-		wait(ctx, b.Lasts)
+		wait(ctx, af.Lasts)
 		return n.setDisk(diskHealthy)
 	}
 }
 
-func strikeFull(ctx context.Context, b *blow) error {
-	n, release, err := b.hold(ctx)
+func strikeFull(ctx context.Context, af *activeFault) error {
+	n, release, err := af.hold(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
 	n.expectEnd()
 	if !n.small { // don't fill the machine's disk
-		b.note("%s for %v (simulated)", n.id, b.Lasts)
+		af.note("%s for %v (simulated)", n.id, af.Lasts)
 		if err := n.setDisk(diskFull); err != nil {
 			return err
 		}
-		wait(ctx, b.Lasts)
+		wait(ctx, af.Lasts)
 		if err := n.setDisk(diskHealthy); err != nil {
 			return err
 		}
-		return b.afterWrites(ctx, n)
+		return af.afterWrites(ctx, n)
 	}
-	b.note("%s for %v", n.id, b.Lasts)
+	af.note("%s for %v", n.id, af.Lasts)
 	filler := filepath.Join(n.data(), "filler")
 	if err := fill(filler); err != nil {
 		return err
 	}
-	wait(ctx, b.Lasts/2)
-	if b.rng.IntN(2) == 0 && !n.running() {
+	wait(ctx, af.Lasts/2)
+	if af.rng.IntN(2) == 0 && !n.running() {
 		if err := n.start(); err != nil {
 			return err
 		}
 		n.expectEnd()
 	}
-	wait(ctx, b.Lasts/2)
+	wait(ctx, af.Lasts/2)
 	if err := os.Remove(filler); err != nil {
 		return err
 	}
-	return b.afterWrites(ctx, n)
+	return af.afterWrites(ctx, n)
 }
 
 // fill writes a file until the disk is full.
@@ -130,24 +130,24 @@ func fill(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-func strikeBitFlip(ctx context.Context, b *blow) error {
-	repaired, err := b.mayDamage()
+func strikeBitFlip(ctx context.Context, af *activeFault) error {
+	repaired, err := af.lockDamage()
 	if err != nil {
 		return err
 	}
-	n, release, err := b.hold(ctx)
+	n, release, err := af.hold(ctx)
 	if err != nil {
 		repaired()
 		return err
 	}
 	defer release()
 	n.kill()
-	file, err := b.flip(n)
+	file, err := af.flip(n)
 	if err != nil {
 		repaired()
 		return err
 	}
-	b.note("%s", file)
+	af.note("%s", file)
 	n.mu.Lock()
 	n.damaged = file
 	n.mu.Unlock()
@@ -158,22 +158,22 @@ func strikeBitFlip(ctx context.Context, b *blow) error {
 	p := n.process()
 	started, cancel := context.WithTimeout(ctx, 8*time.Second)
 	defer cancel()
-	_ = poll(started, func() error { return n.ready(started, b.operator) }, func() bool { return !p.Running() })
+	_ = poll(started, func() error { return n.ready(started, af.operator) }, func() bool { return !p.Running() })
 	if !p.Running() { // repairing failed, which is allowed only if the disk is full
 		output := n.logSince(from)
-		if err := saysWhy(output, file); err != nil {
-			b.violation("bit-flip: %v", err)
+		if err := checkDamageReport(output, file); err != nil {
+			af.violation("bit-flip: %v", err)
 		} else if !strings.Contains(output, syscall.ENOSPC.Error()) {
-			b.violation("bit-flip: %s ended instead of repairing itself:\n%s", n.id, output)
+			af.violation("bit-flip: %s ended instead of repairing itself:\n%s", n.id, output)
 		}
-		if err := b.replace(ctx, n); err != nil {
+		if err := af.replace(ctx, n); err != nil {
 			return err
 		}
 		repaired()
 		return nil
 	}
 	// Other faults can delay the repair.
-	if err := b.votes(ctx, n); err != nil {
+	if err := af.awaitVoter(ctx, n); err != nil {
 		return err
 	}
 	if n.running() {
@@ -188,8 +188,8 @@ func strikeBitFlip(ctx context.Context, b *blow) error {
 	return nil
 }
 
-// saysWhy returns an error unless the output of a node names the damage, without a panic.
-func saysWhy(output, file string) error {
+// checkDamageReport returns an error unless the output of a node names the damage, without a panic.
+func checkDamageReport(output, file string) error {
 	what := filepath.Base(file)
 	switch {
 	case strings.Contains(output, "goroutine "):
@@ -201,8 +201,8 @@ func saysWhy(output, file string) error {
 }
 
 // flip changes one bit in a file of n, and says which.
-func (b *blow) flip(n *node) (string, error) {
-	want := []string{"*.wal", "*.wal", "votes.db", "segments.json", "state.bin", "meta.json"}[b.rng.IntN(6)]
+func (af *activeFault) flip(n *node) (string, error) {
+	want := []string{"*.wal", "*.wal", "votes.db", "segments.json", "state.bin", "meta.json"}[af.rng.IntN(6)]
 	var files []string
 	for _, want := range []string{want, "*.wal"} { // there may be no file of the first kind yet
 		if len(files) > 0 {
@@ -221,7 +221,7 @@ func (b *blow) flip(n *node) (string, error) {
 	if len(files) == 0 {
 		return "", fmt.Errorf("%w: %s has no log yet", errNotNow, n.id)
 	}
-	path := files[b.rng.IntN(len(files))]
+	path := files[af.rng.IntN(len(files))]
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return "", err
@@ -236,7 +236,7 @@ func (b *blow) flip(n *node) (string, error) {
 	if len(used) == 0 {
 		return "", fmt.Errorf("%w: %s is empty", errNotNow, path)
 	}
-	at, bit := used[b.rng.IntN(len(used))], b.rng.IntN(8)
+	at, bit := used[af.rng.IntN(len(used))], af.rng.IntN(8)
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return "", err
@@ -246,18 +246,18 @@ func (b *blow) flip(n *node) (string, error) {
 	return fmt.Sprintf("%s: bit %d of byte %d: %s", n.id, bit, at, rel), errors.Join(err, f.Close())
 }
 
-func strikeLostDisk(ctx context.Context, b *blow) error {
-	repaired, err := b.mayDamage()
+func strikeLostDisk(ctx context.Context, af *activeFault) error {
+	repaired, err := af.lockDamage()
 	if err != nil {
 		return err
 	}
 	defer repaired()
-	n, release, err := b.hold(ctx)
+	n, release, err := af.hold(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	b.note("%s", n.id)
+	af.note("%s", n.id)
 	n.kill()
 	if err := n.wipe(); err != nil {
 		return err
@@ -270,8 +270,8 @@ func strikeLostDisk(ctx context.Context, b *blow) error {
 	p := n.process()
 	if wait(ctx, 100*time.Millisecond) && p.EndsWithin(8*time.Second) {
 		if out := n.logSince(from); !strings.Contains(out, "lost its votes") {
-			b.violation("lost-disk: %s doesn't say why it must not start:\n%s", n.id, out)
+			af.violation("lost-disk: %s doesn't say why it must not start:\n%s", n.id, out)
 		}
 	} // otherwise, it has not reached another node, so it has not voted
-	return b.replace(ctx, n)
+	return af.replace(ctx, n)
 }

@@ -17,100 +17,100 @@ var networkFaults = []fault{
 }
 
 // slots returns the members' slots in random order.
-func (b *blow) slots() []int {
+func (af *activeFault) slots() []int {
 	var list []int
-	for _, n := range b.members() {
+	for _, n := range af.members() {
 		list = append(list, n.slot)
 	}
-	b.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	af.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	return list
 }
 
 // sever cuts links until the fault ends.
-func (b *blow) sever(ctx context.Context, which []link) error {
-	mend, err := b.links.sever(which)
+func (af *activeFault) sever(ctx context.Context, which []link) error {
+	mend, err := af.links.sever(which)
 	if err != nil {
 		return err
 	}
-	wait(ctx, b.Lasts)
+	wait(ctx, af.Lasts)
 	return mend()
 }
 
-func strikeHalves(ctx context.Context, b *blow) error {
-	s := b.slots()
+func strikeHalves(ctx context.Context, af *activeFault) error {
+	s := af.slots()
 	half := len(s) / 2
-	cut := apart(s[:half], s[half:])
+	cut := bothWays(s[:half], s[half:])
 	which := "callers reach both"
-	if b.rng.IntN(2) == 0 {
-		cut = append(cut, apart([]int{callers}, s[half:])...)
+	if af.rng.IntN(2) == 0 {
+		cut = append(cut, bothWays([]int{callers}, s[half:])...)
 		which = "callers reach the first"
 	}
-	b.note("slots %v from %v for %v, %s", s[:half], s[half:], b.Lasts, which)
-	return b.sever(ctx, cut)
+	af.note("slots %v from %v for %v, %s", s[:half], s[half:], af.Lasts, which)
+	return af.sever(ctx, cut)
 }
 
-func strikeOneWay(ctx context.Context, b *blow) error {
-	s := b.slots()
-	from := 1 + b.rng.IntN(len(s)-1)
-	b.note("from slots %v to %v for %v", s[:from], s[from:], b.Lasts)
-	return b.sever(ctx, between(s[:from], s[from:]))
+func strikeOneWay(ctx context.Context, af *activeFault) error {
+	s := af.slots()
+	from := 1 + af.rng.IntN(len(s)-1)
+	af.note("from slots %v to %v for %v", s[:from], s[from:], af.Lasts)
+	return af.sever(ctx, between(s[:from], s[from:]))
 }
 
-func strikeBridge(ctx context.Context, b *blow) error {
-	s := b.slots()
+func strikeBridge(ctx context.Context, af *activeFault) error {
+	s := af.slots()
 	if len(s) < 3 {
 		return fmt.Errorf("%w: too few nodes", errNotNow)
 	}
 	half := len(s) / 2
-	b.note("slots %v from %v for %v, %d reaches both", s[:half], s[half+1:], b.Lasts, s[half])
-	return b.sever(ctx, apart(s[:half], s[half+1:]))
+	af.note("slots %v from %v for %v, %d reaches both", s[:half], s[half+1:], af.Lasts, s[half])
+	return af.sever(ctx, bothWays(s[:half], s[half+1:]))
 }
 
-func strikeIsolate(ctx context.Context, b *blow) error {
-	shard := uint32(b.rng.IntN(b.plan.Shards + 1))
-	leader := b.find(b.leader(ctx, shard))
+func strikeIsolate(ctx context.Context, af *activeFault) error {
+	shard := uint32(af.rng.IntN(af.plan.Shards + 1))
+	leader := af.find(af.leader(ctx, shard))
 	if leader == nil {
 		return fmt.Errorf("%w: shard %d has no leader", errNotNow, shard)
 	}
-	b.note("%s, the leader of shard %d, for %v", leader.id, shard, b.Lasts)
-	return b.sever(ctx, apart([]int{leader.slot}, b.slots()))
+	af.note("%s, the leader of shard %d, for %v", leader.id, shard, af.Lasts)
+	return af.sever(ctx, bothWays([]int{leader.slot}, af.slots()))
 }
 
-func strikeLostAnswers(ctx context.Context, b *blow) error {
-	s := b.slots()
+func strikeLostAnswers(ctx context.Context, af *activeFault) error {
+	s := af.slots()
 	to := []int{callers}
-	if b.rng.IntN(2) == 0 {
+	if af.rng.IntN(2) == 0 {
 		to = append(to, s...)
 	}
-	b.note("from slot %d to %v for %v", s[0], to, b.Lasts)
-	return b.sever(ctx, between(s[:1], to))
+	af.note("from slot %d to %v for %v", s[0], to, af.Lasts)
+	return af.sever(ctx, between(s[:1], to))
 }
 
-func strikeFlapping(ctx context.Context, b *blow) error {
-	s := b.slots()
-	b.note("slot %d for %v", s[0], b.Lasts)
-	for end := time.Now().Add(b.Lasts); time.Now().Before(end) && ctx.Err() == nil; {
-		mend, err := b.links.sever(apart(s[:1], append(s[1:], callers)))
+func strikeFlapping(ctx context.Context, af *activeFault) error {
+	s := af.slots()
+	af.note("slot %d for %v", s[0], af.Lasts)
+	for end := time.Now().Add(af.Lasts); time.Now().Before(end) && ctx.Err() == nil; {
+		mend, err := af.links.sever(bothWays(s[:1], append(s[1:], callers)))
 		if err != nil {
 			return err
 		}
-		wait(ctx, time.Duration(b.rng.Int64N(int64(300*time.Millisecond))))
+		wait(ctx, time.Duration(af.rng.Int64N(int64(300*time.Millisecond))))
 		if err := mend(); err != nil {
 			return err
 		}
-		wait(ctx, time.Duration(b.rng.Int64N(int64(300*time.Millisecond))))
+		wait(ctx, time.Duration(af.rng.Int64N(int64(300*time.Millisecond))))
 	}
 	return nil
 }
 
-func strikeSlow(ctx context.Context, b *blow) error {
-	b.slowMu.Lock() // only one at a time
-	defer b.slowMu.Unlock()
-	slot := b.slots()[0]
-	b.note("slot %d for %v", slot, b.Lasts)
-	if err := b.net.setSlow(slot, true); err != nil {
+func strikeSlow(ctx context.Context, af *activeFault) error {
+	af.slowMu.Lock() // only one at a time
+	defer af.slowMu.Unlock()
+	slot := af.slots()[0]
+	af.note("slot %d for %v", slot, af.Lasts)
+	if err := af.net.setSlow(slot, true); err != nil {
 		return err
 	}
-	wait(ctx, b.Lasts)
-	return b.net.setSlow(slot, false)
+	wait(ctx, af.Lasts)
+	return af.net.setSlow(slot, false)
 }

@@ -16,42 +16,42 @@ var processFaults = []fault{
 	{"rolling-restart", "all nodes are restarted cleanly, one after the other", 100 * time.Millisecond, time.Second, strikeRolling},
 }
 
-func strikeKill(ctx context.Context, b *blow) error {
-	n, release, err := b.hold(ctx)
+func strikeKill(ctx context.Context, af *activeFault) error {
+	n, release, err := af.hold(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	b.note("%s for %v", n.id, b.Lasts)
+	af.note("%s for %v", n.id, af.Lasts)
 	n.kill()
-	wait(ctx, b.Lasts)
-	return b.back(ctx, n)
+	wait(ctx, af.Lasts)
+	return af.restart(ctx, n)
 }
 
-func strikePause(ctx context.Context, b *blow) error {
-	n, release, err := b.hold(ctx)
+func strikePause(ctx context.Context, af *activeFault) error {
+	n, release, err := af.hold(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	b.note("%s for %v", n.id, b.Lasts)
+	af.note("%s for %v", n.id, af.Lasts)
 	p := n.process()
 	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	wait(ctx, b.Lasts)
+	wait(ctx, af.Lasts)
 	return p.Signal(syscall.SIGCONT)
 }
 
 // holdMany holds this many nodes, or none.
-func (b *blow) holdMany(ctx context.Context, many int) (held []*node, release func(), err error) {
+func (af *activeFault) holdMany(ctx context.Context, many int) (held []*node, release func(), err error) {
 	release = func() {
 		for _, n := range held {
 			n.release()
 		}
 	}
 	for range many {
-		n, _, err := b.hold(ctx)
+		n, _, err := af.hold(ctx)
 		if err != nil {
 			release()
 			return nil, nil, err
@@ -61,21 +61,21 @@ func (b *blow) holdMany(ctx context.Context, many int) (held []*node, release fu
 	return held, release, nil
 }
 
-func strikeKillMany(ctx context.Context, b *blow) error {
-	return killMany(ctx, b, len(b.members())/2+1)
+func strikeKillMany(ctx context.Context, af *activeFault) error {
+	return killMany(ctx, af, len(af.members())/2+1)
 }
 
-func strikeRestartAll(ctx context.Context, b *blow) error {
-	return killMany(ctx, b, len(b.members()))
+func strikeRestartAll(ctx context.Context, af *activeFault) error {
+	return killMany(ctx, af, len(af.members()))
 }
 
-func killMany(ctx context.Context, b *blow, many int) error {
-	held, release, err := b.holdMany(ctx, many)
+func killMany(ctx context.Context, af *activeFault, many int) error {
+	held, release, err := af.holdMany(ctx, many)
 	if err != nil {
 		return err
 	}
 	defer release()
-	b.note("%d nodes for %v", many, b.Lasts)
+	af.note("%d nodes for %v", many, af.Lasts)
 	for _, n := range held { // kill all at once before waiting for any
 		n.expectEnd()
 		if err := n.process().Signal(syscall.SIGKILL); err != nil {
@@ -85,23 +85,23 @@ func killMany(ctx context.Context, b *blow, many int) error {
 	for _, n := range held {
 		n.kill()
 	}
-	wait(ctx, b.Lasts)
+	wait(ctx, af.Lasts)
 	for _, n := range held {
 		if err := n.start(); err != nil {
 			return err
 		}
 	}
 	for _, n := range held {
-		if err := b.back(ctx, n); err != nil {
+		if err := af.restart(ctx, n); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func strikeRolling(ctx context.Context, b *blow) error {
-	b.note("%d nodes, %v each", len(b.members()), b.Lasts)
-	for _, n := range b.members() {
+func strikeRolling(ctx context.Context, af *activeFault) error {
+	af.note("%d nodes, %v each", len(af.members()), af.Lasts)
+	for _, n := range af.members() {
 		select {
 		case n.held <- struct{}{}:
 		case <-ctx.Done():
@@ -109,8 +109,8 @@ func strikeRolling(ctx context.Context, b *blow) error {
 		}
 		err := n.terminate()
 		if err == nil {
-			wait(ctx, b.Lasts)
-			err = b.back(ctx, n)
+			wait(ctx, af.Lasts)
+			err = af.restart(ctx, n)
 		}
 		n.release()
 		if err != nil {

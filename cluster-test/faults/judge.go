@@ -42,7 +42,7 @@ func checkVerb(_ context.Context, args []string) error {
 	return nil
 }
 
-// slack is how far cluster time may run ahead of the callers' clock, because both are not read at the
+// slack is how far cluster time may run ahead of the callers' clock, because the two are not read at the
 // same moment.
 const slack = 20 * time.Millisecond
 
@@ -88,7 +88,7 @@ func judge(dir string, r *report) error {
 	return nil
 }
 
-// readHistory reads the journals of all callers. wrong has the contradictions that callers noticed.
+// readHistory reads the journals of all callers. wrong lists the contradictions that callers noticed.
 func readHistory(dir string) (h *check.History, processes int, wrong []string, err error) {
 	files, err := filepath.Glob(filepath.Join(dir, "journal.*.jsonl"))
 	if err != nil {

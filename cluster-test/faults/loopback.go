@@ -84,19 +84,19 @@ func (n *loopback) about() string { return "loopback, " + n.prefix + "0/24" }
 
 func linkFile(dir, from, to string) string { return filepath.Join(dir, from+"-"+to) }
 
-// ends makes the connections of a process. It is nil if the network is not a loopback.
-type ends struct{ dir, host string }
+// endpoint makes the connections of a process. It is nil if the network is not a loopback.
+type endpoint struct{ dir, host string }
 
-// ownEnds returns the ends for this process.
-func ownEnds() *ends {
+// ownEndpoint returns the endpoint for this process.
+func ownEndpoint() *endpoint {
 	if dir := os.Getenv(linksEnv); dir != "" {
-		return &ends{dir, os.Getenv(hostEnv)}
+		return &endpoint{dir, os.Getenv(hostEnv)}
 	}
 	return nil
 }
 
 // dial connects from the process's own address, which identifies the link.
-func (e *ends) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (e *endpoint) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	var d net.Dialer
 	if e == nil {
 		return d.DialContext(ctx, network, addr)
@@ -110,20 +110,20 @@ func (e *ends) dial(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 // listen is like net.Listen.
-func (e *ends) listen(addr string) (net.Listener, error) {
+func (e *endpoint) listen(addr string) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil || e == nil {
 		return l, err
 	}
-	return endsListener{l, e}, nil
+	return endpointListener{l, e}, nil
 }
 
-type endsListener struct {
+type endpointListener struct {
 	net.Listener
-	ends *ends
+	ends *endpoint
 }
 
-func (l endsListener) Accept() (net.Conn, error) {
+func (l endpointListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func (l endsListener) Accept() (net.Conn, error) {
 	return l.ends.end(conn), nil
 }
 
-func (e *ends) end(conn net.Conn) net.Conn {
+func (e *endpoint) end(conn net.Conn) net.Conn {
 	host, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
 	return &linkedConn{Conn: conn, cut: linkFile(e.dir, e.host, host), slow: linkFile(e.dir, e.host, "slow"), closed: make(chan struct{})}
 }

@@ -16,13 +16,13 @@ type fault struct {
 	shortest, longest time.Duration
 	// strike causes the fault and ends it after a while, or when ctx ends. All errors except errNotNow
 	// are violations.
-	strike func(ctx context.Context, b *blow) error
+	strike func(ctx context.Context, af *activeFault) error
 }
 
 var kinds = slices.Concat(processFaults, networkFaults, diskFaults, clusterFaults, clockFaults, callerFaults)
 
-// blow is a step of the plan while it happens.
-type blow struct {
+// activeFault is a step of the plan while it happens.
+type activeFault struct {
 	*world
 	step
 	rng  *rand.Rand
@@ -50,22 +50,22 @@ func (n *nemesis) run(ctx context.Context) {
 		n.done.Go(func() { n.strike(ctx, f, s) })
 	}
 	if wait(ctx, n.world.plan.Length-time.Since(start)) {
-		n.world.say("the faults end")
+		n.world.logf("the faults end")
 	}
 }
 
 func (n *nemesis) strike(ctx context.Context, f fault, s step) {
 	var what string
-	b := &blow{world: n.world, step: s, rng: rand.New(rand.NewPCG(s.Draw, 0))}
-	b.note = func(format string, args ...any) {
+	af := &activeFault{world: n.world, step: s, rng: rand.New(rand.NewPCG(s.Draw, 0))}
+	af.note = func(format string, args ...any) {
 		what = fmt.Sprintf(format, args...)
-		n.world.say("%s: %s", f.kind, what)
+		n.world.logf("%s: %s", f.kind, what)
 	}
-	err := f.strike(ctx, b)
+	err := f.strike(ctx, af)
 	switch {
 	case errors.Is(err, errNotNow):
 		n.world.count(func(r *report) { r.Skipped[f.kind]++ })
-		n.world.say("%s: %v", f.kind, err)
+		n.world.logf("%s: %v", f.kind, err)
 		return
 	case err != nil:
 		n.world.violation("%s: %s: %v", f.kind, what, err)
@@ -87,16 +87,16 @@ func wait(ctx context.Context, d time.Duration) bool {
 
 // hold reserves a running node for this fault, often a leader. It waits for a while if other faults hold
 // all nodes.
-func (b *blow) hold(ctx context.Context) (*node, func(), error) {
+func (af *activeFault) hold(ctx context.Context) (*node, func(), error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var leader string
-	if b.rng.IntN(2) == 0 {
-		leader = b.leader(ctx, uint32(b.rng.IntN(b.plan.Shards+1)))
+	if af.rng.IntN(2) == 0 {
+		leader = af.leader(ctx, uint32(af.rng.IntN(af.plan.Shards+1)))
 	}
 	for {
-		list := b.members()
-		b.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+		list := af.members()
+		af.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 		slices.SortStableFunc(list, func(x, y *node) int { return boolInt(y.id == leader) - boolInt(x.id == leader) })
 		for _, n := range list {
 			if n.running() && n.tryHold() {
@@ -127,13 +127,13 @@ func (n *node) tryHold() bool {
 
 func (n *node) release() { <-n.held }
 
-// back starts a node and waits for a while until it is ready. Other faults can prevent that.
-func (b *blow) back(ctx context.Context, n *node) error {
+// restart starts a node and waits for a while until it is ready. Other faults can prevent that.
+func (af *activeFault) restart(ctx context.Context, n *node) error {
 	if err := n.start(); err != nil {
 		return err
 	}
 	if ctx.Err() == nil {
-		_ = n.waitReady(ctx, b.operator, 10*time.Second)
+		_ = n.waitReady(ctx, af.operator, 10*time.Second)
 	}
 	return nil
 }

@@ -83,5 +83,5 @@ func between(a, b []int) (list []link) {
 	return list
 }
 
-// apart returns the links in both directions.
-func apart(a, b []int) []link { return append(between(a, b), between(b, a)...) }
+// bothWays returns the links in both directions.
+func bothWays(a, b []int) []link { return append(between(a, b), between(b, a)...) }

@@ -122,7 +122,7 @@ func (ns *namespaces) dial(ctx context.Context, network, addr string) (conn net.
 	return conn, err
 }
 
-// setLink gives from a wrong hardware address of to, or the right one back.
+// setLink cuts a link by giving the sender a wrong hardware address for the receiver, or restores it.
 func (ns *namespaces) setLink(from, to int, open bool) error {
 	if open {
 		return ip("-n", ns.name(from), "neigh", "del", ns.host(to), "dev", "eth0")

@@ -158,17 +158,17 @@ func (n *node) ready(ctx context.Context, c *http.Client) error {
 	if p := n.process(); !p.Running() {
 		return fmt.Errorf("node %s is not running", n.id)
 	}
-	return n.ask(ctx, c, "GET", "/readyz?verbose", nil, nil)
+	return n.request(ctx, c, "GET", "/readyz?verbose", nil, nil)
 }
 
 // status returns what the node knows about the cluster.
 func (n *node) status(ctx context.Context, c *http.Client) (s api.Cluster, err error) {
-	err = n.ask(ctx, c, "GET", "/v1/cluster", nil, &s)
+	err = n.request(ctx, c, "GET", "/v1/cluster", nil, &s)
 	return s, err
 }
 
-// ask sends a request from the runner.
-func (n *node) ask(ctx context.Context, c *http.Client, method, path string, in, out any) error {
+// request sends a request from the runner.
+func (n *node) request(ctx context.Context, c *http.Client, method, path string, in, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var body io.Reader

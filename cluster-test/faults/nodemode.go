@@ -27,7 +27,7 @@ import (
 // It is not on the node's disk, which can be full.
 const controlEnv = "RLSTORE_FAULTS_CONTROL"
 
-// So small that nodes need snapshots within seconds.
+// These are so small that nodes need snapshots within seconds.
 const (
 	snapshotBytes = 256 << 10
 	trailingBytes = 64 << 10
@@ -54,7 +54,7 @@ func nodeVerb(ctx context.Context, args []string) error {
 		return err
 	}
 	var opts []server.Option
-	own := ownEnds()
+	own := ownEndpoint()
 	if own != nil {
 		api, err := own.listen(cfg.HTTPAddr)
 		if err != nil {

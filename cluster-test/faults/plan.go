@@ -18,9 +18,9 @@ type plan struct {
 	Keys     int           `json:"keys"`     // that callers share
 	Policies []api.Policy  `json:"policies"` // the last Edited of them change during the run
 	Edited   int           `json:"edited"`
-	// Elsewhere has the policies whose takes can be decided from memory or by a failure rule.
+	// Elsewhere lists the policies whose takes can be decided from memory or by a failure rule.
 	Elsewhere []api.Policy `json:"elsewhere"`
-	// Holds has the policies for reservations and permits.
+	// Holds lists the policies for reservations and permits.
 	Holds []api.Policy `json:"holds"`
 	Steps []step       `json:"steps"`
 }
@@ -48,9 +48,9 @@ func newPlan(seed uint64, length time.Duration) plan {
 	if rng.IntN(4) == 0 {
 		p.Nodes = 5
 	}
-	p.Policies, p.Edited, p.Elsewhere, p.Holds = drawPolicies(rng), 2, drawElsewhere(rng), drawHolds(rng)
+	p.Policies, p.Edited, p.Elsewhere, p.Holds = drawPolicies(rng), 2, drawOffLog(rng), drawHolds(rng)
 
-	var able []fault // that are not too long for the run
+	var able []fault // faults that are short enough for the run
 	for _, f := range kinds {
 		if f.shortest <= length/3 {
 			able = append(able, f)
@@ -101,8 +101,8 @@ func drawPolicies(rng *rand.Rand) []api.Policy {
 
 const softBudget = "soft-budget" // does not refill during a run
 
-// drawElsewhere returns policies with the modes leased and soft, and with failure rules.
-func drawElsewhere(rng *rand.Rand) []api.Policy {
+// drawOffLog returns policies with the modes leased and soft, and with failure rules.
+func drawOffLog(rng *rand.Rand) []api.Policy {
 	ttl := api.Duration(500+rng.Int64N(4000)) * api.Duration(time.Millisecond)
 	sync := api.Duration(50+rng.Int64N(450)) * api.Duration(time.Millisecond)
 	one := func(l api.Limit) []api.Limit { return []api.Limit{l} }

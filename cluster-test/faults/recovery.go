@@ -18,8 +18,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// mostOutage is how long takes may wait after kill -9 of a leader.
-const mostOutage = 3 * time.Second
+// maxOutage is how long takes may wait after kill -9 of a leader.
+const maxOutage = 3 * time.Second
 
 // recoveryVerb kills leaders and measures how long takes wait. Other programs on the machine make the
 // times longer.
@@ -49,8 +49,8 @@ func recoveryVerb(ctx context.Context, args []string) error {
 	slices.Sort(outages)
 	fmt.Printf("killed %d leaders; takes waited %v to %v, median %v\n",
 		len(outages), outages[0].Round(time.Millisecond), outages[len(outages)-1].Round(time.Millisecond), outages[len(outages)/2].Round(time.Millisecond))
-	if worst := outages[len(outages)-1]; worst > mostOutage {
-		return fmt.Errorf("takes waited up to %v, want at most %v", worst, mostOutage)
+	if worst := outages[len(outages)-1]; worst > maxOutage {
+		return fmt.Errorf("takes waited up to %v, want at most %v", worst, maxOutage)
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func (w *world) recoveries(ctx context.Context, kills int, rng *rand.Rand) (outa
 	}
 	limit := api.Limit{Rate: 1_000_000, Per: api.Duration(time.Second), Burst: 1_000_000}
 	doc := api.Policy{Name: "probe", Limits: []api.Limit{limit}}
-	if err := w.members()[0].ask(ctx, w.operator, "PUT", "/v1/policies/probe", doc, nil); err != nil {
+	if err := w.members()[0].request(ctx, w.operator, "PUT", "/v1/policies/probe", doc, nil); err != nil {
 		return nil, err
 	}
 	table, err := api.EvenSlotMap(uint32(w.plan.Shards)).Table()

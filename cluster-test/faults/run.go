@@ -96,7 +96,7 @@ func runVerb(ctx context.Context, args []string) error {
 
 type options struct {
 	dir      string // deleted after a run without violations
-	keep     bool   // even then
+	keep     bool   // keep dir in any case
 	loopback bool
 	log      io.Writer
 }
@@ -129,7 +129,7 @@ func newWorld(ctx context.Context, p plan, o options) (*world, error) {
 		return nil, err
 	}
 	w := &world{
-		plan: p, whole: ctx, dir: o.dir, begun: time.Now(), damage: make(chan struct{}, 1), report: newReport(p),
+		plan: p, runCtx: ctx, dir: o.dir, begun: time.Now(), damage: make(chan struct{}, 1), report: newReport(p),
 	}
 	b, err := json.MarshalIndent(p, "", " ")
 	if err != nil {
@@ -153,7 +153,7 @@ func newWorld(ctx context.Context, p plan, o options) (*world, error) {
 	}
 	w.links, w.report.Network = newLinks(w.net), w.net.about()
 	w.operator = &http.Client{Transport: &http.Transport{DialContext: w.net.dial, IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: 8}}
-	w.say("%v", p)
+	w.logf("%v", p)
 	return w, nil
 }
 
@@ -201,7 +201,7 @@ func (w *world) work(ctx context.Context) error {
 	if err := w.startCallers(); err != nil {
 		return err
 	}
-	w.say("the faults begin")
+	w.logf("the faults begin")
 	faults, stop := context.WithCancel(ctx)
 	watched, stopWatch := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
@@ -246,7 +246,7 @@ func (w *world) heal(ctx context.Context) bool {
 		return false
 	}
 	w.report.BackAfter = time.Since(start).Seconds()
-	w.say("all nodes were ready after %.1f s", w.report.BackAfter)
+	w.logf("all nodes were ready after %.1f s", w.report.BackAfter)
 	return true
 }
 
@@ -254,10 +254,10 @@ func (w *world) heal(ctx context.Context) bool {
 func (w *world) stopCallers() {
 	w.callersMu.Lock()
 	defer w.callersMu.Unlock()
-	for _, p := range []*process.Process{w.steady, w.passing} {
+	for _, p := range []*process.Process{w.steady, w.killable} {
 		_ = p.Signal(syscall.SIGTERM)
 	}
-	for _, p := range []*process.Process{w.steady, w.passing} {
+	for _, p := range []*process.Process{w.steady, w.killable} {
 		if !p.EndsWithin(readyWithin) {
 			w.violation("callers did not end, because a call ignores its timeout")
 			p.Kill()
@@ -269,7 +269,7 @@ func (w *world) stopCallers() {
 
 // lastPeeks peeks at all shared buckets after the last fault. No peek may fail.
 func (w *world) lastPeeks(ctx context.Context, j *journal, cl *client.Client) {
-	c := &caller{work: &work{journal: j}}
+	c := &caller{workload: &workload{journal: j}}
 	peek := func(p api.Policy, key string) {
 		ops := []check.Op{{Client: c.lane(0), Kind: "peek", Policy: p.Name, Key: key}}
 		returned := j.call(ops)
@@ -311,7 +311,7 @@ func (w *world) stopNodes() {
 // first.
 func (w *world) end(keep bool) error {
 	w.callersMu.Lock()
-	for _, p := range []*process.Process{w.steady, w.passing} {
+	for _, p := range []*process.Process{w.steady, w.killable} {
 		if p != nil {
 			p.Kill()
 		}

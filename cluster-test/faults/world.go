@@ -18,22 +18,22 @@ import (
 // world is the cluster of one run, with its callers and faults.
 type world struct {
 	plan     plan
-	whole    context.Context // of the run; the context of the faults ends earlier
+	runCtx   context.Context // of the run; the context of the faults ends earlier
 	dir      string
 	begun    time.Time
 	net      network
 	links    *links
 	operator *http.Client // for the runner; no fault affects it
 	log      func(string)
-	events   io.Closer // the file of log
+	events   io.Closer // the file that log writes to
 
 	slowMu sync.Mutex    // held while a link is slow
-	damage chan struct{} // capacity 1: see mayDamage
+	damage chan struct{} // capacity 1: see lockDamage
 
 	callersMu sync.Mutex       // guards the next three
 	steady    *process.Process // callers that no fault kills
-	passing   *process.Process // callers that faults kill
-	processes int              // of callers so far
+	killable  *process.Process // callers that faults kill
+	processes int              // number of caller processes so far
 
 	mu     sync.Mutex // guards what follows
 	nodes  []*node    // all members, including retired ones
@@ -41,8 +41,8 @@ type world struct {
 	report report
 }
 
-// say adds a line to the log.
-func (w *world) say(format string, args ...any) {
+// logf adds a line to the log.
+func (w *world) logf(format string, args ...any) {
 	w.log(fmt.Sprintf("%8.3f  ", time.Since(w.begun).Seconds()) + fmt.Sprintf(format, args...))
 }
 
@@ -56,7 +56,7 @@ func (w *world) count(f func(*report)) {
 func (w *world) violation(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	w.count(func(r *report) { r.Violations = append(r.Violations, text) })
-	w.say("VIOLATION: %s", text)
+	w.logf("VIOLATION: %s", text)
 }
 
 // members returns the nodes that are not retired.
@@ -168,12 +168,12 @@ func (w *world) startCallers() (err error) {
 	if w.steady, err = w.newCallers(); err != nil {
 		return err
 	}
-	return w.startPassing()
+	return w.startKillable()
 }
 
-// startPassing starts the callers that faults kill. The caller holds callersMu.
-func (w *world) startPassing() (err error) {
-	w.passing, err = w.newCallers()
+// startKillable starts the callers that faults kill. The caller holds callersMu.
+func (w *world) startKillable() (err error) {
+	w.killable, err = w.newCallers()
 	return err
 }
 
@@ -208,7 +208,7 @@ func (w *world) watch(ctx context.Context) {
 			if !gone || !n.tryHold() {
 				continue
 			}
-			err := w.fallen(ctx, n, damaged)
+			err := w.handleExit(ctx, n, damaged)
 			n.release()
 			if err != nil {
 				w.violation("%v", err)
@@ -217,7 +217,7 @@ func (w *world) watch(ctx context.Context) {
 	}
 }
 
-func (w *world) fallen(ctx context.Context, n *node, damaged string) error {
+func (w *world) handleExit(ctx context.Context, n *node, damaged string) error {
 	if n.running() {
 		return nil
 	}
@@ -225,11 +225,11 @@ func (w *world) fallen(ctx context.Context, n *node, damaged string) error {
 		w.violation("node %s ended without a fault: %v\n%s", n.id, n.process().Err(), n.tail(40))
 		return n.start()
 	}
-	w.say("node %s ended because it is damaged", n.id)
-	if err := saysWhy(n.tail(60), damaged); err != nil {
+	w.logf("node %s ended because it is damaged", n.id)
+	if err := checkDamageReport(n.tail(60), damaged); err != nil {
 		w.violation("%v", err)
 	}
-	if err := (&blow{world: w}).replace(ctx, n); err != nil {
+	if err := (&activeFault{world: w}).replace(ctx, n); err != nil {
 		return err
 	}
 	<-w.damage // strikeBitFlip has locked it

@@ -21,7 +21,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/record"
 )
 
-// caller sends one request after the other.
+// caller sends one request at a time.
 type caller struct {
 	w    *world
 	id   int
@@ -30,12 +30,12 @@ type caller struct {
 	cl   *client.Client
 	http *http.Client
 
-	leases []lent // not ended yet
+	leases []heldLease // not ended yet
 	holds  []held
 }
 
-// width is how many values of [check.Op.Client] a caller has, one for each request of a batch.
-const width = 16
+// clientsPerCaller is how many values of [check.Op.Client] a caller has, one for each request of a batch.
+const clientsPerCaller = 16
 
 // run sends requests until ctx ends, and waits for the last answer.
 func (c *caller) run(ctx context.Context) {
@@ -93,7 +93,7 @@ func (c *caller) draw() (policy, key string, cost int64) {
 
 func (c *caller) begin(kind string) *check.Op {
 	policy, key, cost := c.draw()
-	op := &check.Op{Client: c.id * width, Call: c.w.rec.now(), Kind: kind, Policy: policy, Key: key}
+	op := &check.Op{Client: c.id * clientsPerCaller, Call: c.w.rec.now(), Kind: kind, Policy: policy, Key: key}
 	if kind == "take" || kind == "refund" {
 		op.Cost = cost
 	}
@@ -108,8 +108,8 @@ func (c *caller) end(op *check.Op, a *check.Answer, err error) {
 	c.w.rec.add(*op)
 }
 
-// patience returns the context for a call of the Go client.
-func (c *caller) patience() (context.Context, context.CancelFunc) {
+// requestContext returns the context for a call of the Go client.
+func (c *caller) requestContext() (context.Context, context.CancelFunc) {
 	d := 5 * time.Second
 	if c.rng.IntN(4) == 0 { // so short that callers often give up during the commit
 		d = time.Duration(c.rng.Int64N(int64(20 * time.Millisecond)))
@@ -117,8 +117,8 @@ func (c *caller) patience() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), d)
 }
 
-// mostWait chooses how long a take may wait, usually 0.
-func (c *caller) mostWait() time.Duration {
+// maxWait chooses how long a take may wait, usually 0.
+func (c *caller) maxWait() time.Duration {
 	if c.rng.IntN(4) > 0 {
 		return 0
 	}
@@ -133,10 +133,10 @@ func withID(id string) (o []client.TakeOption) {
 }
 
 func (c *caller) take() {
-	ctx, cancel := c.patience()
+	ctx, cancel := c.requestContext()
 	defer cancel()
 	op := c.begin("take")
-	most := c.mostWait()
+	most := c.maxWait()
 	op.MaxWaitMS = most.Milliseconds()
 	option := client.MaxWait(most)
 	if op.MaxWaitMS%4 == 1 {
@@ -147,7 +147,7 @@ func (c *caller) take() {
 }
 
 func (c *caller) refund() {
-	ctx, cancel := c.patience()
+	ctx, cancel := c.requestContext()
 	defer cancel()
 	op := c.begin("refund")
 	r, err := c.cl.RefundN(ctx, op.Policy, op.Key, op.Cost, withID(op.RequestID)...)
@@ -157,7 +157,7 @@ func (c *caller) refund() {
 }
 
 func (c *caller) peek() {
-	ctx, cancel := c.patience()
+	ctx, cancel := c.requestContext()
 	defer cancel()
 	op := c.begin("peek")
 	s, err := c.cl.Peek(ctx, op.Policy, op.Key)
@@ -165,7 +165,7 @@ func (c *caller) peek() {
 }
 
 func (c *caller) reset() {
-	ctx, cancel := c.patience()
+	ctx, cancel := c.requestContext()
 	defer cancel()
 	op := c.begin("reset")
 	err := c.cl.Reset(ctx, op.Policy, op.Key)
@@ -174,7 +174,7 @@ func (c *caller) reset() {
 
 // batch takes from several buckets with one call. If atomic, they are in the same shard.
 func (c *caller) batch(atomic bool) {
-	ctx, cancel := c.patience()
+	ctx, cancel := c.requestContext()
 	defer cancel()
 	ops := make([]check.Op, 1+c.rng.IntN(4))
 	var opts []client.BatchOption
@@ -198,7 +198,7 @@ func (c *caller) batch(atomic bool) {
 		if i == 0 {
 			op.Call = c.w.rec.now()
 		}
-		most := c.mostWait()
+		most := c.maxWait()
 		op.MaxWaitMS = most.Milliseconds()
 		ops[i] = *op
 		requests = append(requests, client.Request{Policy: op.Policy, Key: op.Key, Cost: op.Cost, RequestID: op.RequestID, MaxWait: most})
@@ -231,7 +231,7 @@ func (c *caller) post(again bool) {
 	}
 	request := api.TakeRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, RequestID: op.RequestID}
 	if op.Kind == "take" {
-		request.MaxWaitMS = c.mostWait().Milliseconds()
+		request.MaxWaitMS = c.maxWait().Milliseconds()
 		op.MaxWaitMS = request.MaxWaitMS
 	}
 	body, err := json.Marshal(request)
@@ -239,7 +239,7 @@ func (c *caller) post(again bool) {
 		panic(err)
 	}
 	if again && c.rng.IntN(8) == 0 {
-		c.twice(op, path, body)
+		c.postToTwoNodes(op, path, body)
 		return
 	}
 	attempts, doubt := 1, false
@@ -252,7 +252,7 @@ func (c *caller) post(again bool) {
 		if i == 0 && c.rng.IntN(3) == 0 {
 			wait = time.Duration(c.rng.Int64N(int64(10 * time.Millisecond)))
 		}
-		if a, err = c.ask(c.anyNode(), path, body, wait); err == nil {
+		if a, err = c.sendOnce(c.anyNode(), path, body, wait); err == nil {
 			break
 		}
 		var p *api.Problem
@@ -266,8 +266,8 @@ func (c *caller) post(again bool) {
 	c.w.rec.add(*op)
 }
 
-// twice sends the same request to two nodes at the same time. Both must return the same decision.
-func (c *caller) twice(op *check.Op, path string, body []byte) {
+// postToTwoNodes sends the same request to two nodes at the same time. Both must return the same decision.
+func (c *caller) postToTwoNodes(op *check.Op, path string, body []byte) {
 	type answer struct {
 		a   *check.Answer
 		err error
@@ -276,7 +276,7 @@ func (c *caller) twice(op *check.Op, path string, body []byte) {
 	at := [2]string{c.anyNode(), c.anyNode()}
 	for _, node := range at {
 		go func() {
-			a, err := c.ask(node, path, body, 3*time.Second)
+			a, err := c.sendOnce(node, path, body, 3*time.Second)
 			answers <- answer{a, err}
 		}()
 	}
@@ -315,8 +315,8 @@ func notApplied(err error) bool {
 	return errors.Is(err, errNotSent)
 }
 
-// ask sends a request once.
-func (c *caller) ask(node, path string, body []byte, wait time.Duration) (*check.Answer, error) {
+// sendOnce sends a request once.
+func (c *caller) sendOnce(node, path string, body []byte, wait time.Duration) (*check.Answer, error) {
 	var r struct {
 		api.Decision
 		Refunded int64 `json:"refunded"`
@@ -381,7 +381,7 @@ func dialHTTP(dial func(context.Context, string) (net.Conn, error)) func(context
 // editor changes policies while they are in use.
 type editor struct {
 	caller
-	known map[string]api.Policy // the last revisions that it has seen
+	known map[string]api.Policy // the latest revisions it has seen
 }
 
 func (e *editor) run(ctx context.Context) {
@@ -389,7 +389,7 @@ func (e *editor) run(ctx context.Context) {
 		name := e.w.policies[e.rng.IntN(len(e.w.policies))]
 		switch n := e.rng.IntN(15); {
 		case n > 11:
-			p := elsewhere[e.rng.IntN(len(elsewhere))]
+			p := offLogPolicies[e.rng.IntN(len(offLogPolicies))]
 			e.put(e.change(p, p.Name))
 		case n == 0:
 			e.delete(name)

@@ -7,13 +7,13 @@ import (
 
 // clock is a node's monotonic clock, or its time of day. It can run fast or slow, and jump.
 type clock struct {
-	mu    sync.Mutex
-	true0 time.Time     // when rate was set
-	base  time.Duration // what the clock showed then
-	ppm   int64         // parts in a million by which it runs fast; negative is slow
+	mu       sync.Mutex
+	baseTime time.Time     // when rate was set
+	base     time.Duration // what the clock showed then
+	ppm      int64         // drift in parts per million; negative means slow
 }
 
-func newClock(start time.Duration) *clock { return &clock{true0: time.Now(), base: start} }
+func newClock(start time.Duration) *clock { return &clock{baseTime: time.Now(), base: start} }
 
 // Now is a clustertime.Clock.
 func (c *clock) Now() int64 {
@@ -23,7 +23,7 @@ func (c *clock) Now() int64 {
 }
 
 func (c *clock) now() time.Duration {
-	d := time.Since(c.true0)
+	d := time.Since(c.baseTime)
 	return c.base + d + time.Duration(int64(d)/1000*c.ppm/1000)
 }
 
@@ -39,5 +39,5 @@ func (c *clock) drift(ppm int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.base = c.now()
-	c.true0, c.ppm = time.Now(), ppm
+	c.baseTime, c.ppm = time.Now(), ppm
 }

@@ -50,7 +50,7 @@ func (h *half) signal() {
 }
 
 func (h *half) send(data []byte) {
-	at := time.Now().Add(h.n.way(h.from, h.to))
+	at := time.Now().Add(h.n.randomLatency(h.from, h.to))
 	if at.Before(h.last) {
 		at = h.last
 	}
@@ -229,7 +229,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 	}
 }
 
-// CloseWrite does the same as that of *net.TCPConn.
+// CloseWrite behaves like [net.TCPConn.CloseWrite].
 func (c *conn) CloseWrite() error {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
@@ -256,7 +256,7 @@ func (c *conn) Close() error {
 	c.in.signal()
 	c.out.signal()
 	in := c.in
-	time.AfterFunc(c.n.way(c.local, c.remote), func() {
+	time.AfterFunc(c.n.randomLatency(c.local, c.remote), func() {
 		c.n.mu.Lock()
 		defer c.n.mu.Unlock()
 		in.fail(errReset)

@@ -328,7 +328,7 @@ func (m *mount) OpenSnapshots(group uint32, _ hclog.Logger) (disk.Snapshots, err
 	return &snapshotStore{m, group}, nil
 }
 
-// snapshotStore has the snapshots of one group.
+// snapshotStore holds the snapshots of one group.
 type snapshotStore struct {
 	m     *mount
 	group uint32

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 )
 
-// recordBytes is how much memory a shard has for the records of callers. It is so little that greedy
+// recordBytes is how much memory a shard has for the records of callers. It is so small that greedy
 // callers can use up their share, and ten times what another caller needs.
 const recordBytes = 1 << 20
 
@@ -21,7 +21,7 @@ func init() { fsm.MaxQuotaBytes = recordBytes }
 func (c *caller) runGreedy(ctx context.Context) {
 	for sleep(ctx, time.Duration(c.rng.Int64N(int64(c.w.pace)))) {
 		op := &check.Op{
-			Client: c.id * width, Greedy: true, Kind: "take", Cost: 1 + c.rng.Int64N(3),
+			Client: c.id * clientsPerCaller, Greedy: true, Kind: "take", Cost: 1 + c.rng.Int64N(3),
 			Policy: c.w.policies[c.rng.IntN(len(c.w.policies)-1)], Key: fmt.Sprintf("{t%d}-%0500d", c.rng.IntN(6), c.rng.Uint64()),
 		}
 		b := &api.Batch{}
@@ -39,7 +39,7 @@ func (c *caller) runGreedy(ctx context.Context) {
 			op.Hold = take.Hold.ID[:]
 		}
 		b.Add(take)
-		c.binary(op, b)
+		c.sendBinary(op, b)
 	}
 }
 
@@ -50,8 +50,8 @@ func (c *caller) random() (b [16]byte) {
 	return b
 }
 
-// room replays the logs to find where a shard ran out of memory. See [check.Input] for the results.
-func (w *world) room(replicas []*check.Replica) (over map[api.Commit]bool, sources map[api.Commit]string) {
+// findMemoryShortages replays the logs to find where a shard ran out of memory. See [check.Input] for the results.
+func (w *world) findMemoryShortages(replicas []*check.Replica) (over map[api.Commit]bool, sources map[api.Commit]string) {
 	over, sources = map[api.Commit]bool{}, map[api.Commit]string{}
 	for group := uint32(1); group <= uint32(w.shards); group++ {
 		m := fsm.NewBuckets(group)

@@ -65,7 +65,7 @@ func (c *caller) keep(op *check.Op, id api.HoldID) []byte {
 }
 
 func (c *caller) holdByClient(op *check.Op) {
-	ctx, cancel := c.patience()
+	ctx, cancel := c.requestContext()
 	defer cancel()
 	if c.rng.IntN(3) == 0 {
 		op.RequestID = c.w.nextID()
@@ -136,7 +136,7 @@ func (c *caller) holdByHTTP(op *check.Op) {
 		ReservationID string `json:"reservation_id"`
 		PermitID      string `json:"permit_id"`
 	}
-	err, doubt := c.persist(op, path, request, attempts, &r)
+	err, doubt := c.postWithRetries(op, path, request, attempts, &r)
 	var a *check.Answer
 	if err == nil {
 		a = fromWire(&r.State)
@@ -151,9 +151,9 @@ func (c *caller) holdByHTTP(op *check.Op) {
 	c.w.rec.add(*op)
 }
 
-// persist sends a request to random nodes until one answers. doubt means that an attempt without an
+// postWithRetries sends a request to random nodes until one answers. doubt means that an attempt without an
 // answer may have been applied.
-func (c *caller) persist(op *check.Op, path string, request any, attempts int, out any) (err error, doubt bool) {
+func (c *caller) postWithRetries(op *check.Op, path string, request any, attempts int, out any) (err error, doubt bool) {
 	body, err := json.Marshal(request)
 	if err != nil {
 		panic(err)
@@ -194,11 +194,11 @@ func (c *caller) holdByBatch(op *check.Op) {
 		kind = api.Acquire
 	}
 	b.Add(api.Op{Kind: kind, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Hold: h})
-	c.binary(op, b)
+	c.sendBinary(op, b)
 }
 
-// binary sends a batch with one operation to a random node, once and without a session.
-func (c *caller) binary(op *check.Op, b *api.Batch) {
+// sendBinary sends a batch with one operation to a random node, once and without a session.
+func (c *caller) sendBinary(op *check.Op, b *api.Batch) {
 	op.Call = c.w.rec.now()
 	var reply []byte
 	var a *check.Answer
@@ -212,7 +212,7 @@ func (c *caller) binary(op *check.Op, b *api.Batch) {
 
 // act settles a reservation, or renews or releases a permit.
 func (c *caller) act(h held) {
-	op := &check.Op{Client: c.id * width, Policy: h.policy, Key: h.key, Hold: h.id[:], Kind: "commit", Cost: c.rng.Int64N(2*h.cost + 2)}
+	op := &check.Op{Client: c.id * clientsPerCaller, Policy: h.policy, Key: h.key, Hold: h.id[:], Kind: "commit", Cost: c.rng.Int64N(2*h.cost + 2)}
 	k := c.rng.IntN(4)
 	switch {
 	case h.kind == "acquire" && k < 2:
@@ -231,7 +231,7 @@ func (c *caller) act(h held) {
 		c.actByHTTP(op, h)
 		return
 	}
-	ctx, cancel := c.patience()
+	ctx, cancel := c.requestContext()
 	defer cancel()
 	op.Call = c.w.rec.now()
 	a, err := c.actByClient(ctx, op, h)
@@ -281,7 +281,7 @@ func (c *caller) actByHTTP(op *check.Op, h held) {
 	case "release":
 		base = "/v1/permits/" + h.id.Permit()
 	}
-	err, doubt := c.persist(op, fmt.Sprintf("%s/%s", base, op.Kind), request, 1+c.rng.IntN(3), &r)
+	err, doubt := c.postWithRetries(op, fmt.Sprintf("%s/%s", base, op.Kind), request, 1+c.rng.IntN(3), &r)
 	a := &check.Answer{Committed: r.Committed, Given: r.Refunded, Charged: r.Charged, Duplicate: r.Duplicate, Commit: commit(r.Commit)}
 	c.w.rec.returned(op, a, err, doubt)
 	c.w.rec.add(*op)

@@ -5,8 +5,8 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/check"
 )
 
-// lent is a lease that a caller has.
-type lent struct {
+// heldLease is a lease that a caller has.
+type heldLease struct {
 	policy, key string
 	id          api.HoldID
 	granted     int64
@@ -16,7 +16,7 @@ type lent struct {
 // batch without a session, once.
 func (c *caller) lease() {
 	policy, key, cost := c.draw()
-	op := &check.Op{Client: c.id * width, Kind: "lease", Policy: policy, Key: key, Cost: cost}
+	op := &check.Op{Client: c.id * clientsPerCaller, Kind: "lease", Policy: policy, Key: key, Cost: cost}
 	b := &api.Batch{}
 	switch k := c.rng.IntN(10); {
 	case k < 4 && len(c.leases) > 0:
@@ -42,7 +42,7 @@ func (c *caller) lease() {
 		op.Cost--
 		b.Add(api.Op{Kind: api.Sync, Policy: b.Ref(policy), Key: key, Cost: op.Cost, Instance: uint64(c.id)})
 	}
-	c.binary(op, b)
+	c.sendBinary(op, b)
 }
 
 // decodeReply reads the answer to a batch with one operation.
@@ -64,7 +64,7 @@ func (c *caller) decodeReply(op *check.Op, reply []byte) (*check.Answer, error) 
 		return a, nil
 	case api.StatusLeased:
 		a.Allowed, a.Granted = true, res.Hold.Granted
-		c.leases = append(c.leases, lent{op.Policy, op.Key, res.Hold.ID, res.Hold.Granted})
+		c.leases = append(c.leases, heldLease{op.Policy, op.Key, res.Hold.ID, res.Hold.Granted})
 	case api.StatusHeld:
 		a.Allowed, a.Hold = true, c.keep(op, res.Hold.ID)
 	}

@@ -17,14 +17,14 @@ type nemesis struct {
 	w   *world
 	rng *rand.Rand
 
-	mend []mending // of the current faults
-	op   *caller   // for the operator's requests
+	mend []pendingRepair // one for each active fault
+	op   *caller         // for the operator's requests
 
 	flipped *node // the last one whose disk was damaged
 }
 
-// mending ends a fault.
-type mending struct {
+// pendingRepair ends a fault.
+type pendingRepair struct {
 	at time.Time
 	do func()
 }
@@ -84,7 +84,7 @@ func (n *nemesis) run(d time.Duration) {
 		mend := f.do(n)
 		n.w.counts[f.name]++
 		if mend != nil {
-			n.mend = append(n.mend, mending{time.Now().Add(100*time.Millisecond + n.length()), mend})
+			n.mend = append(n.mend, pendingRepair{time.Now().Add(100*time.Millisecond + n.length()), mend})
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (n *nemesis) length() time.Duration {
 
 // mendDue ends the faults whose time is over.
 func (n *nemesis) mendDue(now time.Time) {
-	var later []mending
+	var later []pendingRepair
 	for _, m := range n.mend {
 		if m.at.After(now) {
 			later = append(later, m)
@@ -116,7 +116,7 @@ func (n *nemesis) mendDue(now time.Time) {
 
 // healAll ends all faults and starts all nodes.
 func (n *nemesis) healAll() {
-	n.w.happens("all faults end")
+	n.w.logf("all faults end")
 	n.mendDue(time.Now().Add(time.Hour))
 	for _, node := range n.w.nodes {
 		node.clock.drift(0)
@@ -135,7 +135,7 @@ func (n *nemesis) revive() {
 			continue
 		}
 		if node.proc != nil {
-			n.w.happens("%s had ended: %v", node.id, node.proc.err)
+			n.w.logf("%s had ended: %v", node.id, node.proc.err)
 		}
 		n.begin(node)
 	}
@@ -147,12 +147,12 @@ func (n *nemesis) begin(node *node) {
 		return
 	}
 	node.held = false
-	n.w.happens("start %s", node.id)
+	n.w.logf("start %s", node.id)
 	err := node.start()
 	if err == nil {
 		return
 	}
-	n.w.happens("%s does not start: %v", node.id, err)
+	n.w.logf("%s does not start: %v", node.id, err)
 	if !errors.Is(err, errIO) && !errors.Is(err, errDiskFull) && !strings.Contains(err.Error(), "stuck for") {
 		n.w.rec.report("node %s did not start again: %v", node.id, err)
 	}
@@ -202,14 +202,14 @@ func (n *nemesis) leader() *node {
 
 // down kills a node until the fault ends.
 func (n *nemesis) down(node *node, silent bool) func() {
-	n.w.happens("kill %s, silent %v", node.id, silent)
+	n.w.logf("kill %s, silent %v", node.id, silent)
 	node.held = true
 	node.kill(silent)
 	return func() { n.begin(node) }
 }
 
 func (n *nemesis) killAll() func() {
-	n.w.happens("kill all")
+	n.w.logf("kill all")
 	done := make(chan struct{})
 	nodes := n.w.members()
 	for _, node := range nodes {
@@ -229,7 +229,7 @@ func (n *nemesis) killAll() func() {
 // restart stops a node cleanly and starts it again at once.
 func (n *nemesis) restart() func() {
 	node := n.anyNode()
-	n.w.happens("restart %s", node.id)
+	n.w.logf("restart %s", node.id)
 	_ = node.terminate() // can fail because of a disk
 	n.begin(node)
 	return nil
@@ -265,7 +265,7 @@ func both(list []func()) func() {
 func (n *nemesis) split() func() {
 	nodes := n.shuffled()
 	k := 1 + n.rng.IntN(len(nodes)-1)
-	n.w.happens("split %v from the others", ids(nodes[:k]))
+	n.w.logf("split %v from the others", ids(nodes[:k]))
 	var mends []func()
 	for _, a := range nodes[:k] {
 		for _, b := range nodes[k:] {
@@ -277,7 +277,7 @@ func (n *nemesis) split() func() {
 
 // isolate cuts a node's links to other nodes in one or both directions. Callers reach it.
 func (n *nemesis) isolate(node *node, sends, hears bool) func() {
-	n.w.happens("isolate %s: sends %v, hears %v", node.id, sends, hears)
+	n.w.logf("isolate %s: sends %v, hears %v", node.id, sends, hears)
 	var mends []func()
 	for _, other := range n.w.nodes {
 		if other != node {
@@ -290,7 +290,7 @@ func (n *nemesis) isolate(node *node, sends, hears bool) func() {
 func (n *nemesis) oneWay() func() {
 	nodes := n.shuffled()
 	a, b := nodes[0], nodes[1]
-	n.w.happens("nothing gets from %s to %s", a.id, b.id)
+	n.w.logf("nothing gets from %s to %s", a.id, b.id)
 	return n.cut(a.id, b.id, true, false)
 }
 
@@ -298,14 +298,14 @@ func (n *nemesis) oneWay() func() {
 func (n *nemesis) bridge() func() {
 	nodes := n.shuffled()
 	a, b := nodes[0], nodes[1]
-	n.w.happens("%s and %s are parted", a.id, b.id)
+	n.w.logf("%s and %s are parted", a.id, b.id)
 	return n.cut(a.id, b.id, true, true)
 }
 
 // answersLost delivers callers' requests to a node, but not the answers.
 func (n *nemesis) answersLost() func() {
 	node := n.leader()
-	n.w.happens("the answers of %s to its callers are lost", node.id)
+	n.w.logf("the answers of %s to its callers are lost", node.id)
 	var mends []func()
 	for i := range n.w.callers + 1 {
 		mends = append(mends, n.cut(node.id, callerHost(i), true, false))
@@ -316,7 +316,7 @@ func (n *nemesis) answersLost() func() {
 // resets breaks the connections between two nodes, or between a node and its callers.
 func (n *nemesis) resets() func() {
 	node := n.leader()
-	n.w.happens("the connections of %s are reset", node.id)
+	n.w.logf("the connections of %s are reset", node.id)
 	for _, other := range n.w.nodes {
 		if other != node {
 			n.w.net.breakAll(node.id, other.id)
@@ -331,7 +331,7 @@ func (n *nemesis) resets() func() {
 func (n *nemesis) slowLink() func() {
 	node := n.anyNode()
 	d := time.Duration(1+n.rng.IntN(1500)) * time.Millisecond
-	n.w.happens("what %s sends is late by %v", node.id, d)
+	n.w.logf("what %s sends is late by %v", node.id, d)
 	set := func(d time.Duration) {
 		for _, other := range n.w.nodes {
 			if other != node {
@@ -346,7 +346,7 @@ func (n *nemesis) slowLink() func() {
 func (n *nemesis) slowDisk() func() {
 	node := n.anyNode()
 	d := time.Duration(1+n.rng.IntN(400)) * time.Millisecond
-	n.w.happens("the disk of %s is slow by %v", node.id, d)
+	n.w.logf("the disk of %s is slow by %v", node.id, d)
 	node.disk.change(func(d2 *drive) { d2.slow = d })
 	return func() { node.disk.change(func(d *drive) { d.slow = 0 }) }
 }
@@ -355,21 +355,21 @@ func (n *nemesis) slowDisk() func() {
 func (n *nemesis) stuckDisk() func() {
 	node := n.anyNode()
 	d := time.Duration(n.rng.Int64N(int64(14 * time.Second)))
-	n.w.happens("the disk of %s is stuck for %v", node.id, d)
+	n.w.logf("the disk of %s is stuck for %v", node.id, d)
 	node.disk.change(func(f *drive) { f.stuck = time.Now().Add(d) })
 	return nil
 }
 
 func (n *nemesis) failingDisk() func() {
 	node := n.anyNode()
-	n.w.happens("the next write of %s fails", node.id)
+	n.w.logf("the next write of %s fails", node.id)
 	node.disk.change(func(d *drive) { d.failing = 1 })
 	return nil
 }
 
 func (n *nemesis) fullDisk() func() {
 	node := n.anyNode()
-	n.w.happens("the disk of %s is full", node.id)
+	n.w.logf("the disk of %s is full", node.id)
 	node.disk.change(func(d *drive) { d.full = true })
 	return func() { node.disk.change(func(d *drive) { d.full = false }) }
 }
@@ -378,7 +378,7 @@ func (n *nemesis) fullDisk() func() {
 // at a time, because it needs the data of the others.
 func (n *nemesis) bitFlip() func() {
 	node := n.anyNode()
-	if n.flipped != nil && !n.flipped.removed && !n.flipped.isWhole(0) || !node.isWhole(3) {
+	if n.flipped != nil && !n.flipped.removed && !n.flipped.isHealthy(0) || !node.isHealthy(3) {
 		return nil
 	}
 	n.flipped = node
@@ -389,7 +389,7 @@ func (n *nemesis) bitFlip() func() {
 			groups = append(groups, uint32(g))
 		}
 	}
-	n.w.happens("bits flip on the disk of %s, in the files of groups %d", node.id, groups)
+	n.w.logf("bits flip on the disk of %s, in the files of groups %d", node.id, groups)
 	mend := n.down(node, n.rng.IntN(2) == 0)
 	for _, g := range groups {
 		node.disk.flip(g)
@@ -397,9 +397,9 @@ func (n *nemesis) bitFlip() func() {
 	return mend
 }
 
-// isWhole reports whether a node says that it is a voter of every group, that no repair is in
+// isHealthy reports whether a node says that it is a voter of every group, that no repair is in
 // progress, and that each group has at least this many voters that will stay.
-func (n *node) isWhole(voters int) bool {
+func (n *node) isHealthy(voters int) bool {
 	if !n.running() {
 		return false
 	}
@@ -429,7 +429,7 @@ func (n *nemesis) clockJump() func() {
 	if n.rng.IntN(2) == 0 {
 		d = -time.Duration(n.rng.ExpFloat64() * float64(time.Minute))
 	}
-	n.w.happens("the clock of %s jumps by %v", node.id, d)
+	n.w.logf("the clock of %s jumps by %v", node.id, d)
 	node.clock.jump(d)
 	return nil
 }
@@ -437,7 +437,7 @@ func (n *nemesis) clockJump() func() {
 func (n *nemesis) clockDrift() func() {
 	node := n.anyNode()
 	ppm := n.rng.Int64N(2*maxDrift+1) - maxDrift
-	n.w.happens("the clock of %s drifts by %d ppm", node.id, ppm)
+	n.w.logf("the clock of %s drifts by %d ppm", node.id, ppm)
 	node.clock.drift(ppm)
 	return nil
 }
@@ -447,7 +447,7 @@ func (n *nemesis) wallJump() func() {
 	node := n.anyNode()
 	unit := []time.Duration{time.Second, time.Hour, 10_000 * time.Hour}[n.rng.IntN(3)]
 	d := time.Duration((2*n.rng.Float64() - 1) * n.rng.ExpFloat64() * float64(unit))
-	n.w.happens("the time of day of %s jumps by %v", node.id, d)
+	n.w.logf("the time of day of %s jumps by %v", node.id, d)
 	node.wall.jump(d)
 	return nil
 }
@@ -462,7 +462,7 @@ func (n *nemesis) newNode() func() {
 		join = append(join, node.raft())
 	}
 	node := n.w.addNode(0, join)
-	n.w.happens("%s joins", node.id)
+	n.w.logf("%s joins", node.id)
 	n.begin(node)
 	return nil
 }
@@ -488,7 +488,7 @@ func (n *nemesis) removeNode() func() {
 func (n *nemesis) remove(node *node) {
 	through := n.anyNode()
 	err := n.op.call("DELETE", through.http(), "/v1/cluster/members/"+node.id, nil, http.Header{}, 20*time.Second, nil)
-	n.w.happens("remove %s through %s: %v", node.id, through.id, err)
+	n.w.logf("remove %s through %s: %v", node.id, through.id, err)
 	var p *api.Problem
 	node.removed = err == nil || errors.As(err, &p) && p.Code == api.NotFound
 }
@@ -518,7 +518,7 @@ func (n *nemesis) transfers() func() {
 		to, through, shard := n.anyNode(), n.anyNode(), n.rng.IntN(n.w.shards+1)
 		err := n.op.call("POST", through.http(), fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard),
 			fmt.Appendf(nil, `{"to":%q}`, to.id), nil, 2*time.Second, nil)
-		n.w.happens("transfer shard %d to %s through %s: %v", shard, to.id, through.id, err)
+		n.w.logf("transfer shard %d to %s through %s: %v", shard, to.id, through.id, err)
 	}
 	return nil
 }

@@ -77,8 +77,8 @@ func (n *network) link(from, to string) *link {
 	return l
 }
 
-// way returns a random latency. The caller holds n.mu.
-func (n *network) way(from, to string) time.Duration {
+// randomLatency returns a random latency. The caller holds n.mu.
+func (n *network) randomLatency(from, to string) time.Duration {
 	d := latencyMin + time.Duration(n.rng.ExpFloat64()*float64(100*time.Microsecond))
 	return min(d, latencyMax) + n.link(from, to).delay
 }
@@ -185,7 +185,7 @@ func (n *network) crash(host string, silent bool) {
 		heard.closed = true // nobody reads, so writers block
 		after, why := keepAlive, errTimeout
 		if !silent {
-			after, why = n.way(host, sent.to), errReset
+			after, why = n.randomLatency(host, sent.to), errReset
 		}
 		time.AfterFunc(after, func() {
 			n.mu.Lock()
@@ -225,7 +225,7 @@ func (n *network) dial(ctx context.Context, from, addr string, alive func() bool
 	to := hostOf(addr)
 	for try := 0; ; try++ {
 		if !alive() {
-			// Not at once: the Raft library repeats it at once, so virtual time would never pass.
+			// Fail slowly: the Raft library retries immediately, so virtual time would otherwise never pass.
 			return nil, errors.Join(pause(ctx, time.Millisecond), errRefused)
 		}
 		n.mu.Lock()
@@ -237,7 +237,7 @@ func (n *network) dial(ctx context.Context, from, addr string, alive func() bool
 			}
 			continue
 		}
-		d := n.way(from, to) + n.way(to, from)
+		d := n.randomLatency(from, to) + n.randomLatency(to, from)
 		n.mu.Unlock()
 		if err := pause(ctx, d); err != nil {
 			return nil, err

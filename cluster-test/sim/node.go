@@ -99,7 +99,7 @@ func (n *node) start() error {
 	go func() {
 		defer close(p.ended)
 		p.err = p.srv.Run(ctx)
-		// Goroutines that are left can't reach the disk or network.
+		// Leftover goroutines can't reach the disk or network.
 		p.alive.Store(false)
 		p.mount.crash()
 		n.w.net.crash(n.id, false)

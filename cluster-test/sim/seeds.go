@@ -20,12 +20,12 @@ type Summary struct {
 	Ops        map[string]int `json:"ops"` // by outcome
 	Entries    int            `json:"entries"`
 	VirtualMS  int64          `json:"virtual_ms"`
-	Digest     string         `json:"digest"` // of the history and the applied entries; if two runs are the same, it is, too
+	Digest     string         `json:"digest"` // hash of the history and the applied entries; equal for identical runs
 }
 
-// hangsAfter is the real time after which a simulation is stopped. One takes about a second, so
+// hangTimeout is the real time after which a simulation is stopped. One takes about a second, so
 // even on a slow machine, it must have a deadlock.
-const hangsAfter = 10 * time.Minute
+const hangTimeout = 10 * time.Minute
 
 // Child is the environment variable with the seed for a child process.
 const Child = "RLSTORE_SIM_SEED"
@@ -59,7 +59,7 @@ func RunSeeds(ctx context.Context, first, last uint64, parallel int, done func(S
 }
 
 func runSeed(ctx context.Context, seed uint64) Summary {
-	ctx, cancel := context.WithTimeout(ctx, hangsAfter)
+	ctx, cancel := context.WithTimeout(ctx, hangTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSeed$")
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints all goroutines

@@ -21,7 +21,7 @@ type Result struct {
 	Summary
 	History  *check.History
 	Replicas []*check.Replica
-	Log      string // of all nodes, and the faults
+	Log      string // the logs of all nodes and faults
 }
 
 // Run runs the simulation of a seed.
@@ -31,7 +31,7 @@ func Run(t *testing.T, seed uint64) *Result {
 	r := &Result{}
 	var w *world
 	func() {
-		defer toleratesUnanswered()
+		defer ignoreRaftLeaks()
 		synctest.Test(t, func(t *testing.T) {
 			w = newWorld(seed)
 			r.Violations = w.run()
@@ -57,7 +57,7 @@ func Run(t *testing.T, seed uint64) *Result {
 	}
 	r.Digest = r.digest()
 	virtual := time.Duration(r.VirtualMS) * time.Millisecond
-	overQuota, sources := w.room(r.Replicas)
+	overQuota, sources := w.findMemoryShortages(r.Replicas)
 	report := check.Check(check.Input{
 		History: r.History, Replicas: r.Replicas, Slack: w.slack(virtual),
 		// Callers and nodes can be cut off for the whole simulation.
@@ -70,10 +70,10 @@ func Run(t *testing.T, seed uint64) *Result {
 	return r
 }
 
-// toleratesUnanswered recovers from synctest's panic about goroutines that are still running, if
+// ignoreRaftLeaks recovers from synctest's panic about goroutines that are still running, if
 // all of them wait for the Raft library, which sometimes never answers ("lost answers" in
 // docs/raft.md).
-func toleratesUnanswered() {
+func ignoreRaftLeaks() {
 	p := recover()
 	if p == nil {
 		return

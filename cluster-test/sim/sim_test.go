@@ -67,7 +67,7 @@ func TestSeeds(t *testing.T) {
 		t.Errorf("ran only %d simulations", runs)
 	}
 	if runs < 30 {
-		return // too few for every fault
+		return // too few seeds to cover every fault
 	}
 	for _, f := range kinds {
 		if faults[f.name] == 0 {

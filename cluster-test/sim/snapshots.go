@@ -28,7 +28,7 @@ func (w *world) checkSnapshots(replicas []*check.Replica) (wrong []string) {
 						return append(wrong, fmt.Sprintf("group %d: replaying the log failed: %v", group, err))
 					}
 				}
-				if !bytes.Equal(written(m.Capture()), f.data) {
+				if !bytes.Equal(encodeSnapshot(m.Capture()), f.data) {
 					wrong = append(wrong, fmt.Sprintf("group %d: the snapshot of %s at index %d differs from a replay of the log", group, n.id, f.meta.Index))
 				}
 			}
@@ -57,8 +57,8 @@ func newMachine(group uint32) fsm.Machine {
 	return fsm.MachineOf(fsm.NewBuckets(group))
 }
 
-// written returns the snapshot, or the error as text.
-func written(c snapshot.State) []byte {
+// encodeSnapshot returns the snapshot, or the error as text.
+func encodeSnapshot(c snapshot.State) []byte {
 	defer c.Release()
 	var b bytes.Buffer
 	if _, err := c.WriteTo(&b); err != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/record"
 )
 
-// elsewhere has the policies whose takes can be decided without the log: from leases, soft buckets
+// offLogPolicies lists the policies whose takes can be decided without the log: from leases, soft buckets
 // or by failure rules.
-var elsewhere = []api.Policy{
+var offLogPolicies = []api.Policy{
 	{Name: "leased", Mode: "leased", LeaseTTL: api.Duration(time.Second), Limits: []api.Limit{
 		{Name: "only", Rate: 20, Per: api.Duration(time.Second), Burst: 20},
 	}},
@@ -34,12 +34,12 @@ var elsewhere = []api.Policy{
 
 // spend takes from such a bucket a few times in a row, because only busy buckets get leases.
 func (c *caller) spend() {
-	policy := elsewhere[c.rng.IntN(len(elsewhere))].Name
+	policy := offLogPolicies[c.rng.IntN(len(offLogPolicies))].Name
 	key := fmt.Sprintf("{t%d}-0", c.rng.IntN(2))
 	for range 1 + c.rng.IntN(6) {
-		op := &check.Op{Client: c.id * width, Call: c.w.rec.now(), Kind: "take", Policy: policy, Key: key, Cost: 1 + c.rng.Int64N(3)}
+		op := &check.Op{Client: c.id * clientsPerCaller, Call: c.w.rec.now(), Kind: "take", Policy: policy, Key: key, Cost: 1 + c.rng.Int64N(3)}
 		if c.rng.IntN(2) == 0 {
-			ctx, cancel := c.patience()
+			ctx, cancel := c.requestContext()
 			d, err := c.cl.Take(ctx, policy, key, op.Cost)
 			cancel()
 			c.end(op, record.Decision(&d), err)
@@ -49,20 +49,20 @@ func (c *caller) spend() {
 		if err != nil {
 			panic(err)
 		}
-		a, err := c.ask(c.anyNode(), "/v1/take", body, 3*time.Second)
+		a, err := c.sendOnce(c.anyNode(), "/v1/take", body, 3*time.Second)
 		c.end(op, a, err)
 	}
 }
 
 // spendBatch takes from several such buckets with one call.
 func (c *caller) spendBatch() {
-	ctx, cancel := c.patience()
+	ctx, cancel := c.requestContext()
 	defer cancel()
 	ops := make([]check.Op, 1+c.rng.IntN(5))
 	var requests []client.Request
 	for i := range ops {
-		policy := elsewhere[c.rng.IntN(len(elsewhere))].Name
-		ops[i] = check.Op{Client: c.id*width + i, Kind: "take", Policy: policy, Key: fmt.Sprintf("{t%d}-0", c.rng.IntN(2)), Cost: 1 + c.rng.Int64N(3), Call: c.w.rec.now()}
+		policy := offLogPolicies[c.rng.IntN(len(offLogPolicies))].Name
+		ops[i] = check.Op{Client: c.id*clientsPerCaller + i, Kind: "take", Policy: policy, Key: fmt.Sprintf("{t%d}-0", c.rng.IntN(2)), Cost: 1 + c.rng.Int64N(3), Call: c.w.rec.now()}
 		requests = append(requests, client.Request{Policy: policy, Key: ops[i].Key, Cost: ops[i].Cost})
 	}
 	results, err := c.cl.TakeBatch(ctx, requests)

@@ -22,7 +22,7 @@ type world struct {
 	rng   *rand.Rand // only for the main goroutine
 	start time.Time
 	net   *network
-	log   *memory
+	log   *logBuffer
 	rec   *recorder
 
 	nodes    []*node // only for the main goroutine
@@ -66,7 +66,7 @@ const (
 )
 
 func newWorld(seed uint64) *world {
-	w := &world{seed: seed, start: time.Now(), log: &memory{}, counts: map[string]int{}}
+	w := &world{seed: seed, start: time.Now(), log: &logBuffer{}, counts: map[string]int{}}
 	w.rng = w.source(ofPlan)
 	w.net = newNetwork(w.source(ofNetwork))
 	w.rec = &recorder{start: w.start}
@@ -122,8 +122,8 @@ func (w *world) members() (list []*node) {
 	return list
 }
 
-// happens adds a line to the log of the simulation.
-func (w *world) happens(format string, args ...any) {
+// logf adds a line to the log of the simulation.
+func (w *world) logf(format string, args ...any) {
 	fmt.Fprintf(w.log, "time=%s SIMULATION "+format+"\n", append([]any{time.Now().Format("15:04:05.000")}, args...)...)
 }
 
@@ -140,7 +140,7 @@ func (w *world) run() (violations []string) {
 		return append(w.stop(), fmt.Sprintf("the cluster did not form: %v", err))
 	}
 	ed := w.editor()
-	w.firstPolicies(ed)
+	w.createPolicies(ed)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { ed.run(ctx) })
@@ -232,9 +232,9 @@ func (w *world) editor() *editor {
 	return e
 }
 
-// firstPolicies creates the policies that callers use.
-func (w *world) firstPolicies(e *editor) {
-	w.policies = []string{"tight", "wide", "double", "window", "pooled", "jobs"} // the last for permits
+// createPolicies creates the policies that callers use.
+func (w *world) createPolicies(e *editor) {
+	w.policies = []string{"tight", "wide", "double", "window", "pooled", "jobs"} // the last one is for permits
 	first := []api.Policy{
 		{Name: "tight", Limits: []api.Limit{{Name: "only", Rate: 7, Per: api.Duration(100 * time.Millisecond), Burst: 5}}},
 		{Name: "wide", Limits: []api.Limit{{Name: "only", Rate: 200, Per: api.Duration(time.Second), Burst: 50}}},
@@ -249,7 +249,7 @@ func (w *world) firstPolicies(e *editor) {
 			{Name: "a", Rate: 50, Per: api.Duration(time.Second), Burst: 20},
 		}},
 	}
-	for _, p := range append(first, elsewhere...) {
+	for _, p := range append(first, offLogPolicies...) {
 		for e.known[p.Name].Revision == 0 {
 			e.put(p)
 		}
@@ -264,12 +264,12 @@ func (w *world) peekEverything() (violations []string) {
 	deadline := time.Now().Add(30 * time.Second)
 	for i, n := range w.members() {
 		policies := append([]string{anonymous}, w.policies...)
-		for _, p := range elsewhere {
+		for _, p := range offLogPolicies {
 			policies = append(policies, p.Name)
 		}
 		for _, policy := range policies {
 			for tag := range 6 {
-				op := &check.Op{Client: c.id*width + i, Call: w.rec.now(), Kind: "peek", Policy: policy, Key: fmt.Sprintf("{t%d}-0", tag)}
+				op := &check.Op{Client: c.id*clientsPerCaller + i, Call: w.rec.now(), Kind: "peek", Policy: policy, Key: fmt.Sprintf("{t%d}-0", tag)}
 				body, err := json.Marshal(api.KeyRequest{Policy: policy, Key: op.Key})
 				if err != nil {
 					panic(err)
@@ -312,19 +312,19 @@ func (w *world) stop() (violations []string) {
 	return violations
 }
 
-// memory keeps the first maxMemory bytes of the nodes' logs.
-type memory struct {
+// logBuffer keeps the first maxLogBytes bytes of the nodes' logs.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-const maxMemory = 8 << 20
+const maxLogBytes = 8 << 20
 
 // Write implements io.Writer.
-func (m *memory) Write(b []byte) (int, error) {
+func (m *logBuffer) Write(b []byte) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.buf.Len() < maxMemory {
+	if m.buf.Len() < maxLogBytes {
 		m.buf.Write(b)
 	}
 	return len(b), nil
