@@ -417,11 +417,10 @@ func decodeSet(raw []byte) (*limitSet, error) {
 		c.bad = c.bad || s.pool == 0 || s.keyLimits() < 1
 	}
 	if flags&128 != 0 {
-		for _, l := range s.limits {
-			c.text() // the unit
-			if warnAt := c.fixed(1); warnAt > 0 && l.algorithm != api.Concurrency {
-				s.warns = true
-			}
+		for i := range s.limits {
+			l := &s.limits[i]
+			l.unit, l.warnAt = c.text(), uint8(c.fixed(1))
+			s.warns = s.warns || l.warnAt > 0 && l.algorithm != api.Concurrency
 		}
 	}
 	switch {

@@ -35,6 +35,8 @@ type limit struct {
 	rate, per int64           // rate tokens every per nanoseconds; per is 0 for a monthly window
 	burst     int64           // capacity; a window's rate, or a concurrency limit's slots
 	zone      []api.ZoneShift // of a fixed window
+	unit      string
+	warnAt    uint8 // percent, or 0
 
 	bigRate, bigPer *big.Int
 	full            *big.Int // units

@@ -33,7 +33,7 @@ func overflowName(s *limitSet, key string) bucketName {
 	name := fmt.Sprintf("\x00%d", xxhash.Sum64String(key)%slotCount/4)
 	for i := range s.limits {
 		l := &s.limits[i]
-		name += fmt.Sprintf(" %s=%d:%d/%d/%d", l.name, l.algorithm, l.rate, l.per, l.burst)
+		name += fmt.Sprintf(" %s=%d:%d/%d/%d %q %d", l.name, l.algorithm, l.rate, l.per, l.burst, l.unit, l.warnAt)
 	}
 	return s.bucket(name)
 }
