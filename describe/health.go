@@ -69,6 +69,8 @@ func outages(c *api.Cluster) (list []string) {
 	var down, silent, joining []string // silent nodes are down for an unknown reason
 	for _, n := range c.Nodes {
 		switch {
+		case n.Reachable && AwaitsVote(c, n.ID) && !SurvivesFailure(c, ""):
+			joining = append(joining, n.ID) // the cluster needs its vote
 		case n.Reachable:
 		case n.Problem != "":
 			down = append(down, n.ID)

@@ -29,7 +29,8 @@ func fakeCluster(nodes int, hasLeader bool, down ...string) *api.Cluster {
 
 func TestAssessNamesWhatIsWrong(t *testing.T) {
 	rejected, expired := fakeCluster(3, withLeader, "n2"), fakeCluster(3, withLeader)
-	joining := fakeCluster(4, withLeader, "n4")
+	joining, needed := fakeCluster(4, withLeader, "n4"), fakeCluster(3, withLeader)
+	needed.Shards[1].Members[2].Voter = false
 	for i := range joining.Shards {
 		joining.Shards[i].Members[3].Voter = false
 	}
@@ -45,6 +46,7 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		{expired, "degraded: n2 needs attention: tls.crt has expired.\n"},
 		{repairing, "degraded: n2 had damaged files and is copying them from the other nodes. Check its disk.\nn3 had damaged files"},
 		{diskFull, "unhealthy: n1 needs attention: its disk is full.\n\n"},
+		{needed, "degraded: n3 has just joined"},
 		{joining, "degraded: n4 has just joined and is copying the data. Wait until it can vote.\n\n"},
 		{fakeCluster(3, withLeader), "healthy: 3 nodes are up"},
 		{fakeCluster(3, withLeader, "n2"), "degraded: n2 is not responding. Start it again. If the machine is lost, start a node with the same --node-id and an empty data directory, then run 'rlstore cluster replace n2'.\n"},

@@ -81,7 +81,7 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 		}
 		root.AddCommand(commands...)
 	}
-	section("Run nodes:", newDev(a), newServe(a), newRatelimit(a), newGroup("config", "Show the configuration of a node", newConfigPrint(a)))
+	section("Run nodes:", newDev(a), newServe(a), newRatelimit(a), newGroup("config", "Show a node's configuration", newConfigPrint(a)))
 	section("Use limits:",
 		newTake(a), newPeek(a), newExplain(a), newRefund(a), newReset(a),
 		newGroup("policy", "Show and change policies",

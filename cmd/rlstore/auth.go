@@ -21,8 +21,8 @@ func newAuthEnable(a *app) *cobra.Command {
 		Long: `Reject requests without a sufficient token from now on. This needs an admin token.
 To see who would be rejected, run 'rlstore auth status' first.
 
-Until you run this command, anyone can create tokens. So it lists all admin tokens. Revoke those that
-you don't know, and check the others with 'rlstore token list'.`,
+Until you run this command, anyone can create tokens, so it lists all admin tokens. Revoke any that
+you don't recognize, and check the others with 'rlstore token list'.`,
 		Example:     `  rlstore auth enable`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(0, 0),

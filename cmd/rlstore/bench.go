@@ -30,13 +30,13 @@ func newBench(a *app) *cobra.Command {
 	var o benchOptions
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure the throughput and latency of a cluster",
+		Short: "Measure a cluster's throughput and latency",
 		Long: `Send takes to a running cluster with the Go client and measure throughput and latency. The
-takes are real: they use up the tokens of the policy.
+takes are real: they use up the policy's tokens.
 
 By default, each caller sends its next take as soon as the last one is decided. This measures
 the highest throughput. With --rate, takes are sent on a fixed schedule, and latency counts
-from the scheduled time, so a stall of the cluster affects every take that was due.
+from the scheduled time, so a stalled cluster affects every take that was due.
 
 Ctrl-C stops early and prints the results so far. The exit code is 0 if any take was decided,
 even if all were denied.`,
@@ -64,7 +64,7 @@ even if all were denied.`,
 	flags.Int64Var(&o.Cost, "cost", 1, "`number` of tokens for each take")
 	flags.Int64Var(&o.Rate, "rate", 0, "`number` of takes per second, for all callers together (default: as many as possible)")
 	flags.DurationVar(&o.Duration, "duration", 5*time.Second, "`duration` of the measurement")
-	flags.DurationVar(&o.Warmup, "warmup", time.Second, "`duration` of the warm-up that comes first")
+	flags.DurationVar(&o.Warmup, "warmup", time.Second, "`duration` of the warm-up")
 	flags.Uint64Var(&o.Seed, "seed", 1, "`number` that seeds the choice of keys")
 	flags.StringVar(&o.hdr, "hdr", "", "write latency percentiles to this `file`, in HdrHistogram's text format")
 	flags.BoolVar(&o.progress, "progress", false, "print a line every second (default on a terminal)")

@@ -16,7 +16,7 @@ func newCertCA(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ca",
 		Short: "Create a certificate authority (CA)",
-		Long: `Create a CA for the certificates of a cluster, in the directory ca. It is valid for ten years.
+		Long: `Create a CA for a cluster's certificates in the ca directory. It is valid for ten years.
 
 Nodes and clients only need ca.crt. Whoever has ca.key can create nodes, so keep it off the nodes.`,
 		Example:     `  rlstore cert ca`,
@@ -38,8 +38,8 @@ func newCertNode(a *app) *cobra.Command {
 	var hosts []string
 	cmd := &cobra.Command{
 		Use:   "node NAME",
-		Short: "Create the certificate of a node",
-		Long: `Create the certificate of a node, in a directory with the node's name. Copy the directory to the node,
+		Short: "Create a node's certificate",
+		Long: `Create a node's certificate in a directory with the node's name. Copy the directory to the node,
 and pass it to 'rlstore serve' with --certs-dir.
 
 The certificate is valid for two years. To renew it, move the directory away, run this command again,

@@ -17,10 +17,10 @@ func newClusterFinalize(a *app) *cobra.Command {
 		Use:        "finalize-upgrade",
 		Short:      "Switch to the newest data format after an upgrade",
 		SuggestFor: []string{"upgrade"},
-		Long: `Switch the cluster to the newest data format that all nodes know. All nodes must be running.
+		Long: `Switch the cluster to the newest data format that all nodes support. All nodes must be running.
 
 Until you run this command, upgraded nodes write the old format, so you can roll them back. Afterwards,
-versions that don't know the new format refuse to start.`,
+versions that don't support the new format refuse to start.`,
 		Example:     `  rlstore cluster finalize-upgrade`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(0, 0),
@@ -37,7 +37,7 @@ func runClusterFinalize(ctx context.Context, a *app, c *client.Client, o *confir
 	if err != nil {
 		return err
 	}
-	what := "This switches the cluster to the newest format that all nodes know. You can't roll back to a version that doesn't know it."
+	what := "This switches the cluster to the newest format that all nodes support. You can't roll back to a version that doesn't know it."
 	if err := a.confirm(o, what); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func runClusterFinalize(ctx context.Context, a *app, c *client.Client, o *confir
 	}
 	return a.print(after, func(w io.Writer) {
 		if after.Format.Active == before.Format.Active {
-			fmt.Fprintf(w, "nothing changed: format %d is the newest that all nodes know; "+
+			fmt.Fprintf(w, "nothing changed: format %d is the newest that all nodes support; "+
 				"'rlstore status' shows their versions\n", after.Format.Active)
 		} else {
 			fmt.Fprintf(w, "switched from format %d to %d\n", before.Format.Active, after.Format.Active)

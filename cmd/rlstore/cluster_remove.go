@@ -23,7 +23,7 @@ func newClusterRemove(a *app) *cobra.Command {
 		Use:        "remove NODE",
 		Short:      "Remove a node from the cluster for good",
 		SuggestFor: []string{"delete", "evict", "kick", "leave", "rm"},
-		Long: `Remove a node from the cluster for good, whether it runs or is lost. A running node first
+		Long: `Remove a node from the cluster for good, whether it is running or lost. A running node first
 hands over the shards that it leads; stop it afterwards. If the command is interrupted, run
 it again.
 
@@ -84,6 +84,10 @@ func unsafeRemovalError(c *api.Cluster, id string) error {
 	for _, n := range c.Nodes {
 		if n.ID != id && describe.AwaitsVote(c, n.ID) {
 			return fmt.Errorf("nothing was changed: %s can't vote yet; try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
+		}
+		if n.ID != id && !n.Reachable {
+			return usagef("nothing was changed: without %s, the cluster would lose or risk its majority, because %s is down. "+
+				"Start or replace %[2]s first; --force works only if a majority remains", id, n.ID)
 		}
 	}
 	return usagef("nothing was changed: without %s, the cluster stops if it loses another node. Add a node first, or use --force", id)

@@ -20,7 +20,7 @@ func newClusterReplace(a *app) *cobra.Command {
 		Long: `Replace a node whose machine or disk is lost with one that has the same id. First start the new
 one with an empty data directory. It copies all data from the other nodes.
 
-The old node can't come back, even if its disk reappears. While it still runs, the command fails.`,
+The old node can't come back, even if its disk reappears. The command fails if it is still running.`,
 		Example:     `  rlstore cluster replace n3`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),

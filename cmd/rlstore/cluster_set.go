@@ -15,8 +15,8 @@ func newClusterSet(a *app) *cobra.Command {
 	var s api.Settings
 	return &cobra.Command{
 		Use:   "set [NAME VALUE]",
-		Short: "Show or change the settings of the cluster",
-		Long: `Show the settings of the cluster, or change one:
+		Short: "Show or change cluster settings",
+		Long: `Show the cluster settings, or change one:
 
   bucket-memory  limits the memory for buckets on each node, such as 1GiB. Beyond that, new keys
                  share overflow buckets`,

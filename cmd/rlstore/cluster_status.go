@@ -22,11 +22,11 @@ func newClusterStatus(a *app) *cobra.Command {
 	var verbose bool
 	cmd := &cobra.Command{
 		Use:        "status",
-		Short:      "Show whether the cluster is healthy, and its nodes",
+		Short:      "Show the cluster's health and nodes",
 		SuggestFor: []string{"health", "info", "list", "ls", "members", "rlstore node list", "nodes", "peers"},
 		Long: `Show whether the cluster is healthy, what to do if it isn't, and a row for each node.
 
-A cluster is degraded if it works, but something is wrong, such as a node that doesn't respond. It
+A cluster is degraded if it works but needs attention, for example because a node is down. It
 is unhealthy if takes fail.
 
 Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds.`,

@@ -20,7 +20,7 @@ func newDenials(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "denials",
 		Short: "Show which keys were denied, when and why",
-		Long: `Search the records of denials on all nodes. Repeated denials of a key become one row, and the columns
+		Long: `Search the denial records on all nodes. Repeated denials of a key become one row, and the columns
 from LEFT on describe the first of them. Times are in this machine's time zone.`,
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
@@ -45,8 +45,8 @@ from LEFT on describe the first of them. Times are in this machine's time zone.`
 	}
 	cmd.Flags().StringVar(&q.Key, "key", "", "only this `key`")
 	cmd.Flags().StringVar(&q.Policy, "policy", "", "only this `policy`")
-	cmd.Flags().StringVar(&since, "since", "24h", "earliest `time`, or how long ago that is")
-	cmd.Flags().StringVar(&until, "until", "", "latest `time`, or how long ago that is (default: now)")
+	cmd.Flags().StringVar(&since, "since", "24h", "earliest `time`, or an age such as 7d")
+	cmd.Flags().StringVar(&until, "until", "", "latest `time`, or an age such as 7d (default: now)")
 	cmd.Flags().IntVarP(&q.Limit, "limit", "n", 100, "`number` of rows")
 	return cmd
 }

@@ -37,10 +37,10 @@ func newDev(a *app) *cobra.Command {
 	var o devOptions
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a cluster of three nodes on this machine, to try rlstore",
+		Short: "Try rlstore with a three-node cluster on this machine",
 		Long: `Run three nodes (n1 to n3) in this process, on the loopback interface. There is a policy named
-"demo", and takes can include their own limits. Without --data-dir, all data is deleted at the
-end.`,
+"demo", and takes can include their own limits. Without --data-dir, all data is deleted on
+exit.`,
 		SuggestFor: []string{"demo", "quickstart", "try"},
 		Example: `  rlstore dev
   rlstore dev --data-dir data`,
@@ -56,9 +56,9 @@ end.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.dataDir, "data-dir", "", "`directory` for the nodes' data (default: a temporary one, deleted at the end)")
+	flags.StringVar(&o.dataDir, "data-dir", "", "`directory` for the nodes' data (default: a temporary one, deleted on exit)")
 	flags.IntVar(&o.httpPort, "http-port", 8101, "API `port` of n1; n2 and n3 use the next two")
-	flags.IntVar(&o.raftPort, "raft-port", 9101, "`port` of n1 for other nodes; n2 and n3 use the next two")
+	flags.IntVar(&o.raftPort, "raft-port", 9101, "Raft `port` of n1; n2 and n3 use the next two")
 	flags.StringVar(&o.logLevel, "log-level", "warn", "log `level`: debug, info, warn or error")
 	return cmd
 }

@@ -18,7 +18,7 @@ type editOptions struct{ author, reason string }
 
 func (o *editOptions) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.author, "author", "", "your `name`, for the history")
-	cmd.Flags().StringVar(&o.reason, "reason", "", "`text` that says why you make the change, for the history")
+	cmd.Flags().StringVar(&o.reason, "reason", "", "`text` explaining the change, for the history")
 }
 
 func (o *editOptions) options() []client.PolicyOption {

@@ -15,7 +15,7 @@ import (
 func newOverrideList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:         "list POLICY",
-		Short:       "List the overrides of a policy",
+		Short:       "List a policy's overrides",
 		Aliases:     []string{"ls"},
 		Example:     `  rlstore policy override list api`,
 		Annotations: reads(""),

@@ -17,7 +17,7 @@ import (
 func newSnapshotInspect(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:         "inspect FILE",
-		Short:       "Check a snapshot, and show its policies and their number of buckets",
+		Short:       "Check a snapshot and list its policies and bucket counts",
 		SuggestFor:  []string{"check", "list", "show", "verify"},
 		Example:     "  rlstore snapshot inspect backup.snap",
 		Annotations: offline,

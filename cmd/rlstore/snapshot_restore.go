@@ -20,8 +20,8 @@ func newSnapshotRestore(a *app) *cobra.Command {
 	var o restoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
-		Short: "Restore the policies and buckets of a snapshot",
-		Long: `Restore the policies and buckets of a snapshot into a new cluster, with any number of nodes and shards.
+		Short: "Restore the policies and buckets from a snapshot",
+		Long: `Restore the policies and buckets from a snapshot into a new cluster, with any number of nodes and shards.
 Buckets have as many tokens as when the snapshot was saved.
 
 With --force, this replaces all policies and buckets of a cluster in use. Access tokens, nodes and settings
@@ -33,7 +33,7 @@ stay as they are. If the command fails, nothing has changed, unless it says that
 		RunE:        func(cmd *cobra.Command, args []string) error { return runSnapshotRestore(cmd, a, &o, args[0]) },
 	}
 	o.register(cmd)
-	cmd.Flags().BoolVar(&o.force, "force", false, "replace all policies and buckets that the cluster has")
+	cmd.Flags().BoolVar(&o.force, "force", false, "replace all policies and buckets in the cluster")
 	return cmd
 }
 

@@ -19,10 +19,10 @@ import (
 func newSnapshotSave(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:        "save FILE",
-		Short:      "Save all policies and buckets in a file",
+		Short:      "Save all policies and buckets to a file",
 		SuggestFor: []string{"backup", "create", "rlstore backup"},
-		Long: `Save all policies, overrides and buckets in a file, while the cluster keeps serving. The file also
-has open reservations and permits, but no access tokens.
+		Long: `Save all policies, overrides and buckets to a file while the cluster keeps serving. The file also
+contains open reservations and permits, but no access tokens.
 
 FILE is created or replaced only after the whole snapshot has arrived and passed a check. If FILE is -,
 the snapshot goes to stdout and isn't checked.`,
@@ -37,13 +37,15 @@ the snapshot goes to stdout and isn't checked.`,
 			if err != nil {
 				return err
 			}
-			return a.print(s, func(w io.Writer) { fmt.Fprintf(w, "saved %s in %s\n", snapshotSummary(&s), args[0]) })
+			return a.print(s, func(w io.Writer) { fmt.Fprintf(w, "saved %s to %s\n", snapshotSummary(&s), args[0]) })
 		}),
 	}
 }
 
 // saveSnapshot downloads a snapshot to a temporary file, checks it, and renames it to file.
 func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Snapshot, err error) {
+	ctx, stop := untilSignal(ctx) // so that Ctrl-C removes the temporary file
+	defer stop()
 	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".incomplete-*")
 	if err != nil {
 		return s, fmt.Errorf("can't create %s: %w", file, errors.Unwrap(err))
@@ -59,7 +61,14 @@ func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Sna
 	if s, err = server.InspectSnapshot(f); err != nil {
 		return s, fmt.Errorf("the snapshot failed its check and was deleted; try again, with a command line as new as the cluster: %w", err)
 	}
-	return s, os.Rename(f.Name(), file)
+	if err := os.Rename(f.Name(), file); err != nil {
+		return s, err
+	}
+	if dir, err := os.Open(filepath.Dir(file)); err == nil {
+		_ = dir.Sync() // makes the rename durable; some file systems don't support it
+		dir.Close()
+	}
+	return s, nil
 }
 
 // snapshotSummary summarizes a snapshot, such as "3 policies and 12 buckets".

@@ -53,8 +53,8 @@ have been taken.`,
 	o.registerVerbose(cmd)
 	o.registerAnonymous(cmd)
 	o.registerRequestID(cmd)
-	cmd.Flags().DurationVar(&o.maxWait, "max-wait", 0, "like --wait, but return at once, and print how long to wait")
-	cmd.Flags().DurationVar(&o.maxWait, "wait", 0, "wait for the tokens if they will be there within this `duration`")
+	cmd.Flags().DurationVar(&o.maxWait, "max-wait", 0, "like --wait, but return immediately and print how long to wait")
+	cmd.Flags().DurationVar(&o.maxWait, "wait", 0, "wait up to this `duration` for tokens")
 	return cmd
 }
 

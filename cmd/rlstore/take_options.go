@@ -23,7 +23,7 @@ type takeOptions struct {
 }
 
 func (o *takeOptions) registerAnonymous(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&o.anonymous, "anonymous", false, "KEY is not an identity, so use the policy's limits for anonymous takes")
+	cmd.Flags().BoolVar(&o.anonymous, "anonymous", false, "use the policy's anonymous limits, for keys such as IP addresses")
 }
 
 func (o *takeOptions) registerVerbose(cmd *cobra.Command) {

@@ -32,7 +32,7 @@ func newTop(a *app) *cobra.Command {
 		Short: "Show the busiest keys and callers",
 		Long: `Show the keys with the most denied takes, or the most tokens taken, in the last one to two
 minutes. A second table shows the callers: access tokens or, without one, addresses. Requests
-are rejected if their caller has too many.
+are rejected if their caller has too many in flight.
 
 On a terminal, the tables update until you press q. Otherwise, and with -o json, they are
 printed once.`,
@@ -56,7 +56,7 @@ printed once.`,
 		}),
 	}
 	cmd.Flags().StringVar(&o.by, "by", api.TopDenied, "`column` to sort by: denied or taken")
-	cmd.Flags().IntVarP(&o.keys, "keys", "n", 20, "`number` of keys, and of callers")
+	cmd.Flags().IntVarP(&o.keys, "keys", "n", 20, "`number` of rows in each table")
 	cmd.Flags().DurationVar(&o.every, "every", 2*time.Second, "`duration` between updates on a terminal")
 	return cmd
 }

@@ -25,7 +25,7 @@ func newWatch(a *app) *cobra.Command {
 	var o watchOptions
 	cmd := &cobra.Command{
 		Use:   "watch",
-		Short: "Print events of the cluster as they happen",
+		Short: "Print cluster events as they happen",
 		Long: `Print a line for each event until Ctrl-C: new leaders, changed policies, drained nodes, and
 nodes that join or leave. --timeout limits how long to look for a node, not how long to watch.
 
@@ -53,7 +53,7 @@ The events come from one node. If it stops, the command continues with another o
 	}
 	cmd.Flags().StringSliceVar(&o.types, "type", nil, "comma-separated `types` of events to print: "+strings.Join(eventTypes, ", "))
 	cmd.Flags().BoolVar(&o.past, "past", false, "start with recent events")
-	cmd.Flags().IntVarP(&o.events, "events", "n", 0, "exit after this `number` of events (default: never)")
+	cmd.Flags().IntVarP(&o.events, "events", "n", 0, "`number` of events to print before exiting (default: no limit)")
 	return cmd
 }
 
