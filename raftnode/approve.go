@@ -67,7 +67,10 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 func (n *Node) addToAllGroups(ctx context.Context, m Member) error {
 	for _, g := range n.groups().all {
 		if _, err := onLeader(ctx, g, false, methodAddMember, m, g.addMember); err != nil {
-			return err
+			if g.ID == catalogID { // the first group, so nothing else has changed
+				return err
+			}
+			return unfinishedProblem(m.ID, "added", err)
 		}
 	}
 	awaitApplied(ctx, func() bool { return n.groups().catalog.IsMember(m.ID) })

@@ -61,7 +61,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 	}
 	for _, g := range append(slices.Clone(n.groups().all[1:]), catalog) {
 		if _, err := onLeader(ctx, g, false, methodRemove, id, g.removeMember); err != nil {
-			return err
+			return unfinishedProblem(id, "removed", err)
 		}
 	}
 	n.logger.Info("the cluster has removed a node", "removed", id)
@@ -149,7 +149,11 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	return n.addToAllGroups(ctx, m)
+	err = n.addToAllGroups(ctx, m)
+	if isMember && err != nil && api.AsProblem(err).Outcome != api.Unknown {
+		return unfinishedProblem(m.ID, "replaced", err)
+	}
+	return err
 }
 
 // removedProblem is the error for a change that would bring a removed node back.

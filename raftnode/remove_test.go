@@ -1,15 +1,18 @@
 package raftnode
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -239,4 +242,25 @@ func TestTheOldDiskOfAReplacedNodeIsRefused(t *testing.T) {
 	if s := c.nodes[0].groups().all[1].Voters(); slices.Contains(s, c.nodes[2].self.ID) {
 		t.Errorf("the old disk votes: %q", s)
 	}
+}
+
+func TestAMembershipChangeThatFailsMidwayHasAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	n, absent := c.nodes[0], Member{ID: "n2#1", Raft: reserveAddr(t)}
+	if err := n.groups().shard(1).membersLock.Acquire(t.Context(), 1); err != nil {
+		t.Fatal(err)
+	}
+	interrupt := func(what string, change func(context.Context) error, begun func(member.ID) bool) {
+		ctx, cancel := context.WithCancel(t.Context())
+		result := make(chan error, 1)
+		go func() { result <- change(ctx) }()
+		testutil.Eventually(t, "the catalog has changed", func() bool { return begun(absent.ID) })
+		time.AfterFunc(100*time.Millisecond, cancel) // by then, it usually waits for shard 1
+		if err := <-result; err == nil || api.AsProblem(err).Outcome != api.Unknown {
+			t.Errorf("%s returned %v, want an unknown outcome", what, err)
+		}
+	}
+	interrupt("adding", func(ctx context.Context) error { return n.addToAllGroups(ctx, absent) }, n.groups().catalog.IsMember)
+	interrupt("removing", func(ctx context.Context) error { return n.RemoveMember(ctx, "n2") }, n.isRemoved)
 }
