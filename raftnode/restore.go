@@ -174,12 +174,12 @@ func (n *Node) retryChange(ctx context.Context, cmd catalogfsm.Command) error {
 }
 
 // retryStep retries a step that is safe to repeat even if its outcome is unknown. It gives up after
-// restoreTimeout. The outcome is then unknown if any attempt had an unknown outcome.
+// restoreTimeout. A failure has an unknown outcome if any attempt did.
 func retryStep(ctx context.Context, step func() error) (err error) {
 	retryCtx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	var unknown error
-	gaveUp := poll.Until(retryCtx, 100*time.Millisecond, func() bool {
+	_ = poll.Until(retryCtx, 100*time.Millisecond, func() bool {
 		if err = step(); err == nil {
 			return true
 		}
@@ -190,7 +190,7 @@ func retryStep(ctx context.Context, step func() error) (err error) {
 		}
 		return !p.Retryable
 	})
-	if gaveUp != nil && unknown != nil {
+	if err != nil && unknown != nil {
 		return unknown
 	}
 	return err

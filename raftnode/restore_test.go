@@ -211,3 +211,23 @@ func (c *testCluster) takeFrom(key string) error {
 	n.Shards.Submit(shard, p)
 	return (<-p.result).err
 }
+
+func TestARetriedStepRemembersAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	unknown := api.NewProblem(api.OutcomeUnknown, "no reply")
+	temporary := api.NewProblem(api.NoLeader, "no leader")
+	permanent := api.NewProblem(api.Conflict, "refused")
+	for _, tt := range []struct{ first, second, want error }{
+		{temporary, nil, nil},
+		{temporary, permanent, permanent},
+		{permanent, nil, permanent},
+		{unknown, nil, nil},
+		{unknown, permanent, unknown},
+	} {
+		next := tt.first
+		got := retryStep(t.Context(), func() (err error) { err, next = next, tt.second; return err })
+		if got != tt.want {
+			t.Errorf("%v, then %v: got %v, want %v", tt.first, tt.second, got, tt.want)
+		}
+	}
+}
