@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -136,12 +137,22 @@ func (c *catalogGroup) awaitAppliedEverywhere(ctx context.Context, index uint64)
 				_ = awaitIndex(ctx, c.env.catalog, index)
 				return
 			}
-			if err := c.env.peers.Call(ctx, m, methodApplied, index, nil); err != nil {
+			if err := c.awaitPeer(ctx, m, index); err != nil {
 				c.Logger.Warn("a peer has not applied a change of the catalog yet", "peer", m.ID, "error", err)
 			}
 		})
 	}
 	wg.Wait()
+}
+
+// awaitPeer waits until a peer has applied the catalog up to index. It retries failed calls, because the peer
+// may still trust its copy (see CatalogCurrent), unless the peer's process has ended or it has gone silent.
+func (c *catalogGroup) awaitPeer(ctx context.Context, m Member, index uint64) (err error) {
+	_ = poll.Until(ctx, 20*time.Millisecond, func() bool {
+		err = c.env.peers.Call(ctx, m, methodApplied, index, nil)
+		return err == nil || errors.Is(err, syscall.ECONNREFUSED) || c.env.peers.IsSilent(m.ID)
+	})
+	return err
 }
 
 // awaitIndex waits until the catalog is applied up to index.

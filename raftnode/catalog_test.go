@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -51,6 +52,25 @@ func TestACatalogWriteWaitsForTheNodesOwnCopy(t *testing.T) {
 	n.groups().catalog.awaitAppliedEverywhere(ctx, 1<<40)
 	if ctx.Err() == nil {
 		t.Error("the write returned before the node had applied it")
+	}
+}
+
+func TestACatalogWriteWaitsForAFailingPeerUnlessItIsDead(t *testing.T) {
+	t.Parallel()
+	for dialErr, wantWait := range map[error]bool{syscall.ECONNRESET: true, syscall.ECONNREFUSED: false} {
+		t.Run(dialErr.Error(), func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, 2)
+			c.closeAll()
+			c.dial = func(context.Context, string) (net.Conn, error) { return nil, dialErr }
+			c.reopen(0)
+			ctx, cancel := context.WithTimeout(t.Context(), peerApplyTimeout/2)
+			defer cancel()
+			c.nodes[0].groups().catalog.awaitAppliedEverywhere(ctx, 0)
+			if waited := ctx.Err() != nil; waited != wantWait && !c.nodes[0].peers.IsSilent(c.ids[1]) {
+				t.Errorf("waited = %v, want %v", waited, wantWait)
+			}
+		})
 	}
 }
 
