@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
+	"time"
 )
 
 // A node whose disk fills up stops writing before a write fails, because a failed write is fatal:
@@ -55,13 +56,24 @@ func (n *Node) checkSpace(ctx context.Context) {
 		n.space.low.Store(&warning)
 		if !wasLow {
 			n.logger.Error("the disk is almost full; until there is space, this node hands its shards over, or rejects takes", "free_mib", free>>20, "needed_mib", need>>20)
+			n.startHandover(ctx)
 		}
-		n.peers.AskAll(ctx) // so that no peer hands a leadership to this node
-		n.groups().giveUpLeaderships(ctx)
 	}
 	for _, s := range n.groups().shards {
 		s.SetDiskFull(free < need)
 	}
+}
+
+// startHandover gives up this node's leaderships in the background. It waits for at most a second, because
+// takes keep filling the disk meanwhile. The balancing task retries handovers that fail.
+func (n *Node) startHandover(ctx context.Context) {
+	wait, done := context.WithTimeout(ctx, time.Second)
+	n.tasks.Go(func() {
+		defer done()
+		n.peers.AskAll(ctx) // so that no peer hands a leadership to this node
+		n.groups().giveUpLeaderships(ctx)
+	})
+	<-wait.Done()
 }
 
 // DiskLow reports whether the disk is almost full.

@@ -19,15 +19,32 @@ type filledDisk struct {
 
 func (d filledDisk) Space() (free, total uint64, err error) { return d.free.Load(), 10 << 30, nil }
 
-func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
-	t.Parallel()
-	const enough, low, full = 5 << 30, 400 << 20, 100 << 20
-	var free [3]atomic.Uint64
-	c := newCluster(t)
+// Amounts of free space on a filledDisk.
+const enough, low, full = 5 << 30, 400 << 20, 100 << 20
+
+// useFilledDisks gives node i a filledDisk with free(i) bytes left when it next starts.
+func (c *testCluster) useFilledDisks(free func(i int) *atomic.Uint64) {
 	c.openDisk = func(i int) (disk.Disk, error) {
 		d, err := disk.Open(filepath.Join(c.dir, fmt.Sprint(i)))
-		return filledDisk{d, &free[i]}, err
+		return filledDisk{d, free(i)}, err
 	}
+}
+
+// awaitDiskFull waits until shard 1 rejects takes for lack of space.
+func (c *testCluster) awaitDiskFull() {
+	c.t.Helper()
+	testutil.Eventually(c.t, "takes are rejected", func() bool {
+		_, n := c.leader(1)
+		_, err := take(c.t, n, 1, "rejected")
+		return err != nil && api.AsProblem(err).Code == api.DiskFull
+	})
+}
+
+func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
+	t.Parallel()
+	var free [3]atomic.Uint64
+	c := newCluster(t)
+	c.useFilledDisks(func(i int) *atomic.Uint64 { return &free[i] })
 	set := func(space uint64) {
 		for i := range free {
 			free[i].Store(space)
@@ -54,13 +71,31 @@ func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 	}
 
 	set(low)
-	testutil.Eventually(t, "takes are rejected", func() bool {
-		_, n := c.leader(1)
-		_, err := take(t, n, 1, "rejected")
-		return err != nil && api.AsProblem(err).Code == api.DiskFull
-	})
+	c.awaitDiskFull()
 
 	set(enough)
 	c.awaitReady()
 	c.mustTake(1)
+}
+
+func TestAStuckHandoverDoesNotLetTakesFillTheDisk(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2)
+	c.closeAll()
+	var free atomic.Uint64
+	free.Store(enough)
+	c.useFilledDisks(func(int) *atomic.Uint64 { return &free })
+	for i := range c.nodes {
+		cfg := c.config(i)
+		cfg.Warnings = func() []string { // blocks the status exchange that precedes a handover
+			if free.Load() == low {
+				<-t.Context().Done()
+			}
+			return nil
+		}
+		c.nodes[i] = c.open(cfg, c.listen(i))
+	}
+	c.mustTake(1)
+	free.Store(low)
+	c.awaitDiskFull()
 }
