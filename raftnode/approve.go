@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
@@ -83,11 +85,18 @@ func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m Mem
 	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
 	defer cancel()
 	_ = poll.Until(ctx, 50*time.Millisecond, func() bool {
-		found := slices.DeleteFunc(book.NewNodes(), func(m Member) bool { return m.ID.Name() != name })
-		switch len(found) {
-		case 0:
-			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join; start it first, with an empty data directory, and --join with the raft address of a member", name)
-		case 1:
+		waiting := book.NewNodes()
+		found := slices.DeleteFunc(slices.Clone(waiting), func(m Member) bool { return m.ID.Name() != name })
+		switch {
+		case len(waiting) == 0:
+			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join; start it first, with an empty data directory and --join set to a member's raft address", name)
+		case len(found) == 0:
+			var ids []member.ID
+			for _, w := range waiting {
+				ids = append(ids, w.ID)
+			}
+			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join, only %s", name, joinNames(ids))
+		case len(found) == 1:
 			m, problem = found[0], nil
 		default:
 			problem = api.NewProblem(api.Conflict, "several nodes with the id %s are waiting to join, such as %s and %s; stop all but one", name, found[0].Raft, found[1].Raft)
@@ -111,8 +120,14 @@ func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, 
 		case errors.As(err, &refused) && !refused.Retryable:
 			problem = api.NewProblem(api.Conflict, "the node at %s is in another cluster", m.Raft)
 			return true
+		case errors.Is(err, mesh.ErrHTTPPort):
+			problem = api.NewProblem(api.Conflict, "%s %v", m.Raft, mesh.ErrHTTPPort)
+			return true
+		case errors.Is(err, syscall.ECONNREFUSED):
+			problem = api.NewProblem(api.Conflict, "no node is listening at %s; start %s first, with --join set to a member's raft address", m.Raft, name)
+			return false
 		case err != nil:
-			problem = api.NewProblem(api.Conflict, "no node responds at %s; start it first, with --join and the raft address of a member: %v", m.Raft, err)
+			problem = api.NewProblem(api.Conflict, "no node responds at %s: %v", m.Raft, err)
 			return false
 		}
 		if problem = checkMatches(s.Member, name, m); problem != nil {
@@ -130,9 +145,13 @@ func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, 
 
 // checkMatches returns an error if a node's name or addresses don't match the request.
 func checkMatches(actual Member, name string, asked Member) error {
-	if actual.ID.Name() == name && actual.Raft == asked.Raft && actual.HTTP == asked.HTTP {
-		return nil
+	switch {
+	case actual.ID.Name() != name:
+		return api.NewProblem(api.InvalidRequest, "the node at %s is %s, not %s", asked.Raft, actual.ID, name)
+	case actual.Raft != asked.Raft:
+		return api.NewProblem(api.InvalidRequest, "the raft address of %s is %s, not %s", name, actual.Raft, asked.Raft)
+	case actual.HTTP != asked.HTTP:
+		return api.NewProblem(api.InvalidRequest, "the HTTP URL of %s is %s, not %s", name, actual.HTTP, asked.HTTP)
 	}
-	return api.NewProblem(api.InvalidRequest, "the node at %s is %s with raft %s and http %s, not %s with raft %s and http %s",
-		asked.Raft, actual.ID, actual.Raft, actual.HTTP, name, asked.Raft, asked.HTTP)
+	return nil
 }

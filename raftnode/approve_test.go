@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -43,9 +44,13 @@ func TestAddMemberChecksTheNode(t *testing.T) {
 		added := c.nodes[2].self
 		return slices.Contains(c.nodes[0].identity.Get().Members, added) && slices.Contains(c.nodes[1].identity.Get().Members, added)
 	})
-	refused("a wrong id", api.MemberRequest{ID: "n9", Raft: want.Raft, HTTP: want.HTTP}, api.InvalidRequest, "is n3 with raft")
-	refused("a wrong URL", api.MemberRequest{ID: "n3", Raft: want.Raft, HTTP: "http://h:1"}, api.InvalidRequest, "is n3 with raft")
+	refused("a wrong id", api.MemberRequest{ID: "n9", Raft: want.Raft, HTTP: want.HTTP}, api.InvalidRequest, "is n3, not n9")
+	refused("a wrong URL", api.MemberRequest{ID: "n3", Raft: want.Raft, HTTP: "http://h:1"}, api.InvalidRequest, "URL of n3 is "+want.HTTP+", not http://h:1")
 	refused("the id of the receiving node", api.MemberRequest{ID: "n1", Raft: want.Raft, HTTP: want.HTTP}, api.InvalidRequest, "not n1")
+
+	web := httptest.NewServer(nil)
+	defer web.Close()
+	refused("an HTTP port", api.MemberRequest{ID: "n4", Raft: web.Listener.Addr().String(), HTTP: web.URL}, api.Conflict, "wrong port")
 
 	other := startCluster(t, 1)
 	foreign := other.nodes[0].self.Request()
@@ -71,6 +76,10 @@ func TestANodeWaitsUntilItIsApproved(t *testing.T) {
 	testutil.Eventually(t, "both wait", func() bool {
 		return listsAsWaiting(0, "n2") && listsAsWaiting(0, "n3") && listsAsWaiting(1, "n2") && listsAsWaiting(2, "n3")
 	})
+	p := finalProblem(t, func() error { return c.nodes[0].AddMember(requestContext(t), "n9", "", "") })
+	if want := "no node n9 is waiting to join, only n2, n3"; p.Code != api.Conflict || p.Detail != want {
+		t.Errorf("approving an unknown node returned %v, want a conflict that says %q", p, want)
+	}
 	mustSucceed(t, func() error { return c.nodes[0].AddMember(requestContext(t), "n2", "", "") })
 	c.close(1) // perhaps before it has its vote
 	c.reopen(1)
@@ -81,9 +90,5 @@ func TestANodeWaitsUntilItIsApproved(t *testing.T) {
 	c.awaitReady()
 	if listsAsWaiting(0, "n3") || listsAsWaiting(2, "n3") {
 		t.Error("n3 is a member, but is still listed as waiting")
-	}
-	p := finalProblem(t, func() error { return c.nodes[0].AddMember(requestContext(t), "n4", "", "") })
-	if p.Code != api.Conflict || !strings.Contains(p.Detail, "no node n4 is waiting") {
-		t.Errorf("approving an unknown node returned %v, want a conflict", p)
 	}
 }
