@@ -68,7 +68,7 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 // addToAllGroups asks the leader of every group to add m.
 func (n *Node) addToAllGroups(ctx context.Context, m Member) error {
 	for _, g := range n.groups().all {
-		if _, err := onLeader(ctx, g, false, methodAddMember, m, g.addMember); err != nil {
+		if _, err := onLeader(ctx, g, methodAddMember, m, g.addMember); err != nil {
 			if g.ID == catalogID { // the first group, so nothing else has changed
 				return err
 			}

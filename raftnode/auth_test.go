@@ -63,7 +63,7 @@ func TestAuthStaysEnabledWhileTheCatalogCatchesUp(t *testing.T) {
 	if _, err := n.catalog.Capture().WriteTo(&current); err != nil {
 		t.Fatal(err)
 	}
-	n.groups().catalog.leading.Store(true) // any initialized catalog now counts as current
+	n.groups().catalog.serving.Store(true) // any initialized catalog now counts as current
 	for range 50 {
 		n.catalog = catalogfsm.New()
 		restored := make(chan error, 1)

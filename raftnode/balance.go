@@ -17,7 +17,7 @@ const balanceEvery = 2 * time.Second
 func (gs *groups) balance(ctx context.Context) {
 	for _, g := range gs.all {
 		target := g.preferred()
-		if !g.leading.Load() || g.isPinned() || target == "" || target == g.NodeID || !g.env.peers.IsCaughtUp(target, g.ID) {
+		if !g.serving.Load() || g.isPinned() || target == "" || target == g.NodeID || !g.env.peers.IsCaughtUp(target, g.ID) {
 			continue
 		}
 		err := g.TransferTo(ctx, target)

@@ -27,16 +27,20 @@ func (g *group) findLeader() member.ID {
 }
 
 // onLeader runs f on the leader of g: directly if this node is the leader, and otherwise by calling method.
-// It retries only if nothing was applied and a retry may help. With noForward, a follower returns an error
-// that names the leader instead. Errors are *api.Problem.
-func onLeader[Req, Resp any](ctx context.Context, g *group, noForward bool, method uint8, req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
+// It retries only if nothing was applied and a retry may help. Errors are *api.Problem.
+func onLeader[Req, Resp any](ctx context.Context, g *group, method uint8, req Req, f func(context.Context, Req) (Resp, error)) (Resp, error) {
+	return onLeaderOrRedirect(ctx, g, false, method, req, f)
+}
+
+// onLeaderOrRedirect is like onLeader, but with noForward, a follower returns an error that names the leader.
+func onLeaderOrRedirect[Req, Resp any](ctx context.Context, g *group, noForward bool, method uint8, req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
 	timeout := findLeaderTimeout
 	if d, ok := ctx.Deadline(); ok { // leave time to tell the caller that nothing was applied
 		timeout = min(timeout, time.Until(d)*3/4)
 	}
 	deadline := time.Now().Add(timeout)
 	for wait := 5 * time.Millisecond; ; wait = min(2*wait, 100*time.Millisecond) {
-		if noForward && !g.leading.Load() {
+		if noForward && !g.serving.Load() {
 			return resp, g.redirectToLeader()
 		}
 		if leader := g.findLeader(); leader == g.NodeID {
@@ -104,7 +108,7 @@ const catchUpTimeout = 10 * time.Second
 
 // catchUp waits until this node's replica has applied every command that was confirmed before the call.
 func (g *group) catchUp(ctx context.Context) error {
-	index, err := onLeader(ctx, g, false, methodLastCommand, struct{}{}, g.lastCommand)
+	index, err := onLeader(ctx, g, methodLastCommand, struct{}{}, g.lastCommand)
 	if err != nil {
 		return err
 	}
@@ -119,7 +123,7 @@ func (g *group) catchUp(ctx context.Context) error {
 
 // lastCommand runs on the leader, and returns the index of the last command that it has applied.
 func (g *group) lastCommand(ctx context.Context, _ struct{}) (index uint64, err error) {
-	if !g.leading.Load() {
+	if !g.serving.Load() {
 		return 0, replica.NotLeader(g.ID)
 	}
 	_, index = g.Machine.Last()

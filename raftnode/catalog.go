@@ -86,7 +86,7 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForwar
 		}
 	}
 	catalog := n.groups().catalog
-	answer, err := onLeader(ctx, catalog.group, noForward, methodCatalog, c, catalog.change)
+	answer, err := onLeaderOrRedirect(ctx, catalog.group, noForward, methodCatalog, c, catalog.change)
 	switch {
 	case err != nil:
 		return catalogfsm.Result{}, err
@@ -103,7 +103,7 @@ func (c *catalogGroup) change(ctx context.Context, cmd catalogfsm.Command) (cata
 		return catalogAnswer{}, api.NewProblem(api.NoLeader, "the leadership of the catalog is being handed over; try again")
 	}
 	defer c.changes.Release(1)
-	if !c.leading.Load() {
+	if !c.serving.Load() {
 		return catalogAnswer{}, replica.NotLeader(catalogID)
 	}
 	entry, err := catalogfsm.Encode(c.Time.Now(), cmd)
@@ -176,7 +176,7 @@ func (c *catalogGroup) age() time.Duration {
 	if c.env.identity.Get().Removed || c.env.catalog.View().SlotMapVersion() == 0 {
 		return replica.Never
 	}
-	if c.leading.Load() {
+	if c.serving.Load() {
 		c.currentAt.Store(new(time.Now()))
 		return 0
 	}

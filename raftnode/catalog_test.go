@@ -22,7 +22,7 @@ func TestAClosedNodeDoesNotChangeTheCatalog(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
 	catalog := c.nodes[0].groups().catalog
-	testutil.Eventually(t, "it leads the catalog", catalog.leading.Load)
+	testutil.Eventually(t, "it leads the catalog", catalog.serving.Load)
 	c.close(0)
 	_, err := catalog.change(t.Context(), catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: "n9"}})
 	if err == nil || api.AsProblem(err).Outcome != api.NotApplied {
@@ -93,7 +93,7 @@ func TestOnlyALeaderThatServesMakesTheCatalogCurrent(t *testing.T) {
 	c := startCluster(t, 3)
 	testutil.Eventually(t, "no node trusts its catalog", func() bool {
 		for _, n := range c.nodes { // every time, because there may be a new leader
-			n.groups().catalog.leading.Store(false)
+			n.groups().catalog.serving.Store(false)
 		}
 		return !slices.ContainsFunc(c.nodes, (*Node).CatalogCurrent)
 	})

@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -10,12 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
-	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
@@ -44,7 +41,7 @@ type group struct {
 	*replica.Replica
 	env *environment
 
-	leading     atomic.Bool               // this node is the leader and serves
+	serving     atomic.Bool               // this node is the leader and serves
 	pinnedUntil atomic.Pointer[time.Time] // balance leaves the leadership alone until then
 	repair      *repair                   // nil unless the group's files were damaged
 	// membersLock is a cancelable mutex. The leader holds it while it checks and changes the members.
@@ -52,36 +49,11 @@ type group struct {
 	deadLeaderTerm atomic.Uint64 // the last term whose leader's process has ended
 }
 
-// openGroup opens the replica of a group. See [replica.Open].
-func openGroup(n *Node, id uint32, m fsm.Machine, founders *raft.Configuration, complete bool) (g *group, err error) {
-	g = &group{env: n.environment, membersLock: semaphore.NewWeighted(1)}
-	if n.identity.Loss(id) != nil {
-		g.repair = &repair{group: g, start: time.Now()}
-	}
-	g.Replica, err = replica.Open(replica.Config{
-		ID: id, NodeID: n.self.ID, Machine: m, Time: clustertime.NewTimekeeper(n.steady),
-		Disk: n.disk, Port: n.port, Addresses: n.peers,
-		Loss:     func() *disk.Loss { return n.identity.Loss(id) },
-		DiskFull: n.space.full.Load,
-		OnApply: func(l *raft.Log) {
-			if id == catalogID {
-				n.saveFormat()
-			}
-			n.cfg.OnApply(id, l)
-		},
-		OnEvents:        n.cfg.OnEvents,
-		OnFatal:         func(err error) { n.fail(fmt.Errorf("%s: %w", n.cfg.DataDir, err)) },
-		ElectionTimeout: n.cfg.ElectionTimeout,
-		Metrics:         n.metrics.replicas, Logger: n.logger.With("shard", groupLabel(id)),
-	}, founders, complete)
-	return g, err
-}
-
 // beginServing marks this node as the serving leader until end is called.
 func (g *group) beginServing() (end func()) {
 	g.pin(newLeaderPinTime)
-	g.leading.Store(true)
-	return func() { g.leading.Store(false) }
+	g.serving.Store(true)
+	return func() { g.serving.Store(false) }
 }
 
 // groupLabel returns the value of the "shard" attribute in log lines.
@@ -94,7 +66,7 @@ func groupLabel(id uint32) string {
 
 // status returns the state of this node's replica.
 func (g *group) status() peers.Replica {
-	serving := g.leading.Load() // first, so that command includes the entries of earlier leaders
+	serving := g.serving.Load() // first, so that command includes the entries of earlier leaders
 	_, command := g.Machine.Last()
 	commit := g.Committed()
 	return peers.Replica{

@@ -3,20 +3,12 @@ package raftnode
 import (
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 
-	"github.com/hashicorp/raft"
-	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
-
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm"
-	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // groups holds this node's groups. It is empty until the node is in a cluster.
@@ -85,59 +77,6 @@ func (gs *groups) joinedMembers() (list []Member) {
 		}
 	}
 	return list
-}
-
-// openGroups opens the catalog and every shard.
-func (n *Node) openGroups() error {
-	id := n.identity.Get()
-	var founders *raft.Configuration
-	if !id.Complete && id.Bootstrap != nil && id.Bootstrap.ClusterID == id.ClusterID {
-		founders = &raft.Configuration{}
-		for _, m := range id.Bootstrap.Members {
-			founders.Servers = append(founders.Servers, raft.Server{
-				Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.Raft),
-			})
-		}
-	}
-	// Most of the work is to read snapshots and logs, so open as many groups at once as there are
-	// processors.
-	gs := &groups{shards: make([]*shard, id.Shards), all: make([]*group, id.Shards+1)}
-	var opening errgroup.Group
-	opening.SetLimit(runtime.GOMAXPROCS(0))
-	for i := range gs.all {
-		opening.Go(func() error { return gs.openOrSetAside(n, uint32(i), founders, id.Complete) })
-	}
-	err := opening.Wait()
-	if err == nil && !id.Complete {
-		err = n.identity.Update(func(id *disk.Identity) error { id.Complete = true; return nil })
-	}
-	if err != nil {
-		_ = gs.close()
-		return err
-	}
-	n.opened.Store(gs)
-	close(n.formed)
-	n.logger.Info("found the cluster", "cluster", id.ClusterID, "shards", id.Shards)
-	return nil
-}
-
-// open opens and starts one group, and stores it in gs. See [replica.Open] for the parameters.
-func (gs *groups) open(n *Node, id uint32, founders *raft.Configuration, complete bool) error {
-	if id == catalogID {
-		g, err := openGroup(n, id, fsm.MachineOf(n.catalog), founders, complete)
-		if err == nil {
-			gs.all[id], gs.catalog = g, &catalogGroup{group: g, changes: semaphore.NewWeighted(maxChanges)}
-			g.Start(gs.catalog)
-		}
-		return err
-	}
-	b := fsm.NewBuckets(id)
-	g, err := openGroup(n, id, fsm.MachineOf(b), founders, complete)
-	if err == nil {
-		gs.all[id], gs.shards[id-1] = g, &shard{g, replica.NewCoalescer(id, g, g.Time, b.Stats, g.Metrics), b}
-		g.Start(gs.shard(id))
-	}
-	return err
 }
 
 // close closes the open groups concurrently, because each may wait for its disk and peers.

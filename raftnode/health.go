@@ -49,7 +49,7 @@ func (g *group) whyNotReady() string {
 	switch leader := g.Leader(); {
 	case leader == "":
 		return "no leader is known"
-	case leader == g.NodeID && !g.leading.Load():
+	case leader == g.NodeID && !g.serving.Load():
 		return "this node is the new leader and is not serving yet"
 	case applied+peers.MaxLag < committed:
 		return fmt.Sprintf("this node is %d entries behind", committed-applied)

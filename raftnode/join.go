@@ -55,7 +55,7 @@ func (gs *groups) admit(ctx context.Context, m *Member) (members []Member, err e
 		return catalog.members(), nil
 	}
 	for _, g := range gs.all {
-		if !g.leading.Load() || g.IsMember(m.ID) {
+		if !g.serving.Load() || g.IsMember(m.ID) {
 			continue
 		}
 		g.env.peers.Learn([]Member{*m})
@@ -90,7 +90,7 @@ func (g *group) addMember(ctx context.Context, m Member) (none struct{}, err err
 // node leads.
 func (gs *groups) promote(ctx context.Context) {
 	for _, g := range gs.all {
-		if !g.leading.Load() || !g.membersLock.TryAcquire(1) {
+		if !g.serving.Load() || !g.membersLock.TryAcquire(1) {
 			continue
 		}
 		for _, s := range g.Servers() {

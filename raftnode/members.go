@@ -52,7 +52,7 @@ func (g *group) lockMembers(ctx context.Context) (unlock func(), err error) {
 	if err := g.membersLock.Acquire(ctx, 1); err != nil {
 		return nil, api.NewProblem(api.Overloaded, "the members of %s are already being changed; try again", g)
 	}
-	if !g.leading.Load() {
+	if !g.serving.Load() {
 		g.membersLock.Release(1)
 		return nil, replica.NotLeader(g.ID)
 	}

@@ -92,7 +92,7 @@ func (g *group) collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(desc, kind, value, shard)
 	}
 	r := g.status()
-	report("leader", oneIf(g.leading.Load()), "1 if this node leads the shard and serves, else 0. The sum over all nodes should be 1.")
+	report("leader", oneIf(g.serving.Load()), "1 if this node leads the shard and serves, else 0. The sum over all nodes should be 1.")
 	report("term", float64(r.Term), "Raft term.")
 	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
 	report("applied_index", float64(r.Applied), "Index of the last applied entry.")

@@ -19,10 +19,10 @@ import (
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// Member is one node of the cluster.
+// Member is the id and addresses of a node.
 type Member = member.Member
 
-// Node is one node of the cluster.
+// Node is the running node of this process: its Raft groups, raft port and background tasks.
 type Node struct {
 	*environment
 	Shards  *Shards

@@ -39,7 +39,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 	}
 	var id member.ID
 	for _, g := range n.groups().all {
-		found, err := onLeader(ctx, g, false, methodCheckRemoval, name, g.checkRemoval)
+		found, err := onLeader(ctx, g, methodCheckRemoval, name, g.checkRemoval)
 		if err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 		}
 	}
 	for _, g := range append(slices.Clone(n.groups().all[1:]), catalog) {
-		if _, err := onLeader(ctx, g, false, methodRemove, id, g.removeMember); err != nil {
+		if _, err := onLeader(ctx, g, methodRemove, id, g.removeMember); err != nil {
 			return unfinishedProblem(id, "removed", err)
 		}
 	}
@@ -72,7 +72,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 // checkRemoval runs on the leader. It fails unless a majority of the remaining voters responds. It
 // returns the node's id, or "" if the node is not a member.
 func (g *group) checkRemoval(ctx context.Context, name string) (id member.ID, err error) {
-	if !g.leading.Load() {
+	if !g.serving.Load() {
 		return "", replica.NotLeader(g.ID)
 	}
 	m, _ := g.memberNamed(name)

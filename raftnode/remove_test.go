@@ -29,12 +29,13 @@ func (c *testCluster) knowsAddressOf(i int, name string) bool {
 	return inMemory || strings.Contains(members, `"`+name+`#`)
 }
 
-func TestARemovedNodeStaysRemoved(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
+// startAndRemoveLeader starts three nodes and has the leader of shard 1 remove itself, which is the hardest
+// case. It returns that node's index once every node knows of the removal.
+func startAndRemoveLeader(t *testing.T) (c *testCluster, at int) {
+	t.Helper()
+	c = startCluster(t, 3)
 	at, leader := c.leader(1)
 	c.mustTake(1)
-	// The hardest case: the leader removes itself.
 	id, name := leader.self.ID, leader.Name()
 	mustSucceed(t, func() error { return leader.RemoveMember(requestContext(t), name) })
 	if !leader.RemovalStarted() {
@@ -54,6 +55,13 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 		}
 		return failedCheck(leader, "member") != ""
 	})
+	return c, at
+}
+
+func TestARemovedNodeSaysSoAndStandsAside(t *testing.T) {
+	t.Parallel()
+	c, at := startAndRemoveLeader(t)
+	leader := c.nodes[at]
 	if s := failedCheck(leader, "member"); !strings.Contains(s, "was removed") || !strings.Contains(s, "empty data directory") {
 		t.Errorf("the check says %q, want the removal and advice to empty the directory", s)
 	}
@@ -65,8 +73,18 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 	if leader.CatalogCurrent() {
 		t.Error("the catalog of a removed node counts as current")
 	}
+	testutil.Eventually(t, "the removed node asks for no vote", func() bool {
+		return inAllGroups(leader, func(g *group) bool { return g.hasTimeouts(replica.Never) })
+	})
 	c.mustTake(1)
-	mustSucceed(t, func() error { return c.nodes[rest[0]].RemoveMember(requestContext(t), name) }) // repeating it is harmless
+}
+
+func TestARemovedNodeStaysRemoved(t *testing.T) {
+	t.Parallel()
+	c, at := startAndRemoveLeader(t)
+	leader := c.nodes[at]
+	testutil.Eventually(t, "the node has saved its removal", leader.Removed)
+	mustSucceed(t, func() error { return c.nodes[(at+1)%3].RemoveMember(requestContext(t), leader.Name()) }) // repeating it is harmless
 	p := finalProblem(t, func() error {
 		_, next := c.leader(1)
 		_, err := next.groups().shard(1).addMember(requestContext(t), leader.self)
@@ -75,9 +93,6 @@ func TestARemovedNodeStaysRemoved(t *testing.T) {
 	if p.Code != api.Conflict || !strings.Contains(p.Detail, "was removed") {
 		t.Errorf("adding it again returned %v, want a conflict about the removal", p)
 	}
-	testutil.Eventually(t, "the removed node asks for no vote", func() bool {
-		return inAllGroups(leader, func(g *group) bool { return g.hasTimeouts(replica.Never) })
-	})
 
 	c.close(at)
 	cfg := c.config(at)
@@ -157,7 +172,7 @@ func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustSucceed(t, func() error {
-		_, err := onLeader(requestContext(t), g, false, methodRemove, c.ids[2], g.removeMember)
+		_, err := onLeader(requestContext(t), g, methodRemove, c.ids[2], g.removeMember)
 		return err
 	})
 	if got := memberIDs(c.nodes[0]); !slices.Contains(got, "n3") {

@@ -2,10 +2,6 @@ package raftnode
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"slices"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -73,35 +69,6 @@ func (r *repair) progress(leader member.ID) string {
 	return "its files on this node were damaged; asking the leader to send the data again"
 }
 
-// openOrSetAside opens a group. If its files are damaged, it moves them aside and opens the group empty.
-func (gs *groups) openOrSetAside(n *Node, id uint32, founders *raft.Configuration, complete bool) error {
-	err := gs.open(n, id, founders, complete)
-	if !errors.Is(err, disk.ErrDamaged) {
-		return err
-	}
-	if err := moveAside(n, id, err); err != nil {
-		return err
-	}
-	return gs.open(n, id, nil, true)
-}
-
-// moveAside records that a group is lost, and moves its damaged files aside. It refuses if no
-// other node has the data.
-func moveAside(n *Node, group uint32, cause error) error {
-	if !slices.ContainsFunc(n.identity.Get().Members, func(m Member) bool { return m.ID != n.self.ID }) {
-		return fmt.Errorf("%w. This is the only node of its cluster, so no other node has the data: restore a backup of data directory %s, or save what can be read with 'rlstore recover --data-dir %[2]s'", cause, n.cfg.DataDir)
-	}
-	if err := n.identity.SetLoss(group, &disk.Loss{Group: group}); err != nil {
-		return err
-	}
-	if err := n.disk.SetAside(group); err != nil {
-		return fmt.Errorf("%w, and %w", cause, err)
-	}
-	n.metrics.repairs.WithLabelValues(strconv.Itoa(int(group))).Inc()
-	n.logger.Error("damaged files were moved to damaged/ in the data directory; this node can't vote until the leader has sent the data again", "shard", groupLabel(group), "error", cause)
-	return nil
-}
-
 // run repairs the empty replica. It returns when this node has its vote again, or when ctx ends.
 func (r *repair) run(ctx context.Context) {
 	g, tries := r.group, 0
@@ -139,7 +106,7 @@ func (r *repair) requestDemotion(ctx context.Context) error {
 	g := r.group
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	l, err := onLeader(ctx, g, false, methodDemote, g.NodeID, g.demote)
+	l, err := onLeader(ctx, g, methodDemote, g.NodeID, g.demote)
 	if err != nil {
 		return err
 	}
@@ -173,7 +140,7 @@ func (g *group) demote(ctx context.Context, id member.ID) (l disk.Loss, err erro
 	}
 	index := g.Committed()
 	// If the term has changed, another leader may have changed the members meanwhile.
-	if g.IsVoter(id) || g.Raft.CurrentTerm() != term || !g.leading.Load() {
+	if g.IsVoter(id) || g.Raft.CurrentTerm() != term || !g.serving.Load() {
 		return l, replica.NotLeader(g.ID)
 	}
 	return disk.Loss{Group: g.ID, Term: term, Index: index}, nil

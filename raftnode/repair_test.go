@@ -94,47 +94,44 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 		{"the entries", "groups/002/wal/*.wal", func(b []byte) []byte { b[200] ^= 4; return b }, 2},
 		{"the votes", "groups/000/votes.db", func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("CurrentTerm"), []byte("CurrentTurm")) }, 0},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c.t = t
-			c.mustTake(1)
-			c.close(damaged)
-			file := lastMatch(t, dir, tt.file)
-			b, err := os.ReadFile(file)
-			if err == nil {
-				err = os.WriteFile(file, tt.damage(b), 0o600)
+		t.Log("damaging", tt.name)
+		c.mustTake(1)
+		c.close(damaged)
+		file := lastMatch(t, dir, tt.file)
+		b, err := os.ReadFile(file)
+		if err == nil {
+			err = os.WriteFile(file, tt.damage(b), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		n := c.open(c.config(damaged), c.listen(damaged))
+		c.nodes[damaged] = n
+		var lost []uint32
+		for _, g := range n.groups().all {
+			if g.repair.inProgress() {
+				lost = append(lost, g.ID)
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			n := c.open(c.config(damaged), c.listen(damaged))
-			c.nodes[damaged] = n
-			var lost []uint32
-			for _, g := range n.groups().all {
-				if g.repair.inProgress() {
-					lost = append(lost, g.ID)
-				}
-			}
-			if !slices.Equal(lost, []uint32{tt.group}) {
-				t.Errorf("the groups %v are lost, want %d", lost, tt.group)
-			}
-			testutil.Eventually(t, "it is repaired, and votes again", func() bool {
-				return inAllGroups(n, func(g *group) bool { return !g.repair.inProgress() && g.IsVoter(c.ids[damaged]) })
-			})
-			c.awaitReady()
-			if list := filesSetAside(t, dir); !slices.ContainsFunc(list, func(f string) bool { return filepath.Ext(f) == filepath.Ext(tt.file) }) {
-				t.Errorf("%s was not moved aside: %v", tt.file, list)
-			}
-			if err := os.RemoveAll(filepath.Join(dir, "damaged")); err != nil {
-				t.Fatal(err)
-			}
-			c.mustTake(1)
-			leader, _ := c.leader(1)
-			testutil.Eventually(t, "its state is the leader's", func() bool {
-				return bytes.Equal(shardState(t, n), shardState(t, c.nodes[leader]))
-			})
+		}
+		if !slices.Equal(lost, []uint32{tt.group}) {
+			t.Errorf("the groups %v are lost, want %d", lost, tt.group)
+		}
+		testutil.Eventually(t, "it is repaired, and votes again", func() bool {
+			return inAllGroups(n, func(g *group) bool { return !g.repair.inProgress() && g.IsVoter(c.ids[damaged]) })
+		})
+		c.awaitReady()
+		if list := filesSetAside(t, dir); !slices.ContainsFunc(list, func(f string) bool { return filepath.Ext(f) == filepath.Ext(tt.file) }) {
+			t.Errorf("%s was not moved aside: %v", tt.file, list)
+		}
+		if err := os.RemoveAll(filepath.Join(dir, "damaged")); err != nil {
+			t.Fatal(err)
+		}
+		c.mustTake(1)
+		leader, _ := c.leader(1)
+		testutil.Eventually(t, "its state is the leader's", func() bool {
+			return bytes.Equal(shardState(t, n), shardState(t, c.nodes[leader]))
 		})
 	}
-	c.t = t
 	// The repaired node can restart, and vote while another one is down.
 	c.close(damaged)
 	c.reopen(damaged)

@@ -137,7 +137,7 @@ func (n *Node) loadBackup(ctx context.Context, id uint64, file *os.File, catalog
 		g, p := groups.all[shard], restorePart{id, next[shard], data}
 		next[shard]++
 		return retryStep(ctx, func() error {
-			_, err := onLeader(ctx, g, false, methodLoad, p, g.loadPart)
+			_, err := onLeader(ctx, g, methodLoad, p, g.loadPart)
 			return err
 		})
 	}
@@ -215,7 +215,7 @@ type restorePart struct {
 // loadPart runs on the leader of a shard, and appends a part to its log.
 func (g *group) loadPart(ctx context.Context, p restorePart) (none struct{}, err error) {
 	s := g.env.groups().shard(g.ID)
-	if s == nil || !g.leading.Load() {
+	if s == nil || !g.serving.Load() {
 		return none, replica.NotLeader(g.ID)
 	}
 	view := g.env.catalog.View()

@@ -1,10 +1,8 @@
 package raftnode
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -67,23 +65,4 @@ func (s *shard) syncMemoryLimit() {
 	if current && limit != s.buckets.Stats().MaxMemory {
 		s.Propose(fsm.EncodeMemory(s.Time.Now(), limit))
 	}
-}
-
-// warnings describes the memory limits that shards led by this node have reached.
-func (gs *groups) warnings() (list []string) {
-	const largeRecord = 1 << 10
-	for _, s := range gs.shards {
-		if !s.leading.Load() {
-			continue
-		}
-		stats := s.buckets.Stats()
-		// If a caller has reached its quota, all callers together use at least half of the memory.
-		if stats.QuotaBytes > fsm.MaxQuotaBytes/2-largeRecord {
-			list = append(list, fmt.Sprintf("shard %d rejects new sessions, reservations and request ids of a caller that has too many; see \"Greedy callers\" in docs/production.md", s.ID))
-		}
-		if stats.Overflow > 0 {
-			list = append(list, fmt.Sprintf("shard %d has no room for all keys of %s, so new ones share overflow buckets; see \"Memory\" in docs/production.md", s.ID, cmp.Or(stats.OverflowPolicy, "a policy")))
-		}
-	}
-	return list
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -16,11 +17,23 @@ import (
 // status returns what this node tells the others about itself.
 func (n *Node) status() peers.Status {
 	return peers.Status{
-		ClusterID: n.identity.Get().ClusterID, Version: n.cfg.Version, Clock: n.cfg.WallClock(),
-		Draining: n.mustNotLead(), Expect: n.cfg.BootstrapExpect, Shards: n.cfg.Shards, Memory: n.cfg.Memory,
-		Replicas: n.groups().status(), Warnings: append(n.cfg.Warnings(), n.groups().warnings()...),
-		Problem: cmp.Or(n.cfg.Problem(), n.space.warning()), RootTokenFingerprint: n.cfg.RootTokenFingerprint, NewestFormat: header.Newest,
-		Machine: api.Machine{DiskFree: n.space.free.Load(), DiskSize: n.space.size.Load(), CertificateExpiry: n.cfg.CertificateExpiry()},
+		ClusterID:            n.identity.Get().ClusterID,
+		Version:              n.cfg.Version,
+		Clock:                n.cfg.WallClock(),
+		Draining:             n.mustNotLead(),
+		Expect:               n.cfg.BootstrapExpect,
+		Shards:               n.cfg.Shards,
+		Memory:               n.cfg.Memory,
+		Replicas:             n.groups().status(),
+		Warnings:             append(n.cfg.Warnings(), n.groups().warnings()...),
+		Problem:              cmp.Or(n.cfg.Problem(), n.space.warning()),
+		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
+		NewestFormat:         header.Newest,
+		Machine: api.Machine{
+			DiskFree:          n.space.free.Load(),
+			DiskSize:          n.space.size.Load(),
+			CertificateExpiry: n.cfg.CertificateExpiry(),
+		},
 	}
 }
 
@@ -110,4 +123,23 @@ func (g *group) describe() api.ShardStatus {
 		s.Members[i].Lag = commit - min(commit, s.Members[i].AppliedIndex)
 	}
 	return s
+}
+
+// warnings describes the memory limits that shards led by this node have reached.
+func (gs *groups) warnings() (list []string) {
+	const largeRecord = 1 << 10
+	for _, s := range gs.shards {
+		if !s.serving.Load() {
+			continue
+		}
+		stats := s.buckets.Stats()
+		// If a caller has reached its quota, all callers together use at least half of the memory.
+		if stats.QuotaBytes > fsm.MaxQuotaBytes/2-largeRecord {
+			list = append(list, fmt.Sprintf("shard %d rejects new sessions, reservations and request ids of a caller that has too many; see \"Greedy callers\" in docs/production.md", s.ID))
+		}
+		if stats.Overflow > 0 {
+			list = append(list, fmt.Sprintf("shard %d has no room for all keys of %s, so new ones share overflow buckets; see \"Memory\" in docs/production.md", s.ID, cmp.Or(stats.OverflowPolicy, "a policy")))
+		}
+	}
+	return list
 }

@@ -50,7 +50,7 @@ func (s *Shards) Leader(shard uint32) (m Member, local, known bool) {
 	case id == "":
 		return Member{}, false, false
 	case id == s.env.self.ID:
-		return s.env.self, g.leading.Load(), g.leading.Load()
+		return s.env.self, g.serving.Load(), g.serving.Load()
 	}
 	m, known = s.env.peers.Member(id)
 	return m, false, known
@@ -85,7 +85,7 @@ func (s *Shards) StalePeek(shard uint32, op api.Op, set *policy.Set) (reply []by
 	if g == nil {
 		return nil, 0, api.NewProblem(api.NoLeader, "this node has no shard %d yet", shard)
 	}
-	if !g.leading.Load() {
+	if !g.serving.Load() {
 		heard := g.Raft.LastContact()
 		if heard.IsZero() {
 			return nil, 0, api.NewProblem(api.NoLeader, "this node has not heard of a leader of shard %d yet", shard)

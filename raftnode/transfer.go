@@ -27,11 +27,11 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward 
 	if err != nil {
 		return "", err
 	}
-	id, err := onLeader(ctx, g, noForward, methodTransfer, to, g.transfer)
+	id, err := onLeaderOrRedirect(ctx, g, noForward, methodTransfer, to, g.transfer)
 	if err != nil {
 		return "", err
 	}
-	if _, err := onLeader(ctx, g, false, methodPin, id, g.pinLeader); err != nil {
+	if _, err := onLeader(ctx, g, methodPin, id, g.pinLeader); err != nil {
 		return id.Name(), api.NewProblem(api.OutcomeUnknown, "node %s was asked to lead %s, but does not serve yet", id, g)
 	}
 	return id.Name(), nil
@@ -39,7 +39,7 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward 
 
 // transfer is Transfer on the leader. It does not wait until the new leader serves.
 func (g *group) transfer(ctx context.Context, to string) (leader member.ID, err error) {
-	if !g.leading.Load() {
+	if !g.serving.Load() {
 		return "", replica.NotLeader(g.ID)
 	}
 	candidates := g.successors()
@@ -104,7 +104,7 @@ func (g *group) checkSuccessor(ctx context.Context, id member.ID) error {
 // pinLeader keeps the leadership of g on this node for pinTime, if this node is the new leader and
 // serves.
 func (g *group) pinLeader(_ context.Context, leader member.ID) (struct{}, error) {
-	if leader != g.NodeID || !g.leading.Load() {
+	if leader != g.NodeID || !g.serving.Load() {
 		return struct{}{}, replica.NotLeader(g.ID)
 	}
 	g.pin(pinTime)

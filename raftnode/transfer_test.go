@@ -28,7 +28,7 @@ func TestATransferredLeadershipStays(t *testing.T) {
 			}
 			return err
 		})
-		if g := to.groups().all[1]; g.leading.Load() && !g.isPinned() {
+		if g := to.groups().all[1]; g.serving.Load() && !g.isPinned() {
 			t.Errorf("%s does not keep the leadership", to.Name())
 		}
 		c.mustTake(1)
@@ -63,7 +63,7 @@ func TestBalanceMovesOnlyLeadershipsThatAreNotPinned(t *testing.T) {
 		at, leader := c.leader(1)
 		return c.nodes[at] != away[1] && leader.groups().all[1].preferred() == leader.self.ID
 	})
-	if g := away[2].groups().all[2]; g.isPinned() && !g.leading.Load() {
+	if g := away[2].groups().all[2]; g.isPinned() && !g.serving.Load() {
 		t.Errorf("shard 2 moved away from %s although it was pinned", away[2].Name())
 	}
 }

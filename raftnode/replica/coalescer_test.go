@@ -232,7 +232,7 @@ func TestAWithdrawnProposalIsDropped(t *testing.T) {
 	}
 }
 
-func TestEveryCallerOfAFailedEntryGetsItsOutcome(t *testing.T) {
+func TestTheCallerOfAFailedEntryGetsItsOutcome(t *testing.T) {
 	c, log := startCoalescer(t)
 	c.SetLeading(true)
 	p := newProposal("a")
