@@ -194,11 +194,20 @@ func (e *Entry) check(now int64) int64 {
 		return e.checkLeased(now)
 	case e.mode == api.Soft:
 		return e.checkSoft(now)
-	case now-e.usedAt >= localInterval && (e.local == nil || e.local.fullAt(now) <= now):
+	case now-e.usedAt >= localInterval && e.localFullAt(now) <= now:
 		e.end(now)
 		return 0
 	}
 	return now + localInterval
+}
+
+// localFullAt returns when the bucket of the failure rule local is full. An idle entry must live until then,
+// because a new entry would start with a full bucket. e.mu is held.
+func (e *Entry) localFullAt(now int64) int64 {
+	if e.local == nil {
+		return now
+	}
+	return e.local.fullAt(now)
 }
 
 // end returns the lease or sends a final sync, and removes the entry from the table. e.mu is held.

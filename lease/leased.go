@@ -139,6 +139,7 @@ func (e *Entry) closeLease(now int64) {
 
 // handleLeaseResult starts the granted lease, or returns it if it can't be used. e.mu is held.
 func (e *Entry) handleLeaseResult(now int64, r *Request) {
+	e.table.stats.granted.add(r.granted)
 	hold := r.Ops[r.leaseOrSync].Hold
 	ttl := fromMillis(hold.TTL)
 	until := r.createdAt + ttl/4*3
@@ -175,7 +176,6 @@ func (e *Entry) startLease(now int64, r *Request, until int64) {
 	}
 	p.tokens.Store(r.granted)
 	e.lastLeft = r.granted
-	e.table.stats.granted.add(r.granted)
 	e.denial.Store(nil)
 	e.pot.Store(p)
 }
@@ -200,7 +200,7 @@ func (e *Entry) checkLeased(now int64) int64 {
 	p := e.pot.Load()
 	if p == nil {
 		allSettled := e.pending == nil && e.reporting == 0 && len(e.unreported) == 0
-		if allSettled && now-e.usedAt >= e.ttl()/2 {
+		if allSettled && now-e.usedAt >= e.ttl()/2 && e.localFullAt(now) <= now {
 			e.end(now)
 			return 0
 		}

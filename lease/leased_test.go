@@ -111,7 +111,9 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 		if late {
 			at += 10
 		}
-		grant(t, &set, (*requests)[0], at, 100)
+		if want := grant(t, &set, (*requests)[0], at, 100); table.Stats().Granted != want {
+			t.Errorf("late=%v: got %+v, want %d granted", late, table.Stats(), want)
+		}
 		if got := e.Take(at, 1).Verdict == Allowed; got == late {
 			t.Errorf("late=%v, allowed=%v; want only a timely lease to be spent", late, got)
 		}

@@ -76,7 +76,7 @@ func (e *Entry) checkSoft(now int64) int64 {
 		e.usedAt = now
 		e.sync(now, spent)
 	case idle:
-		full := e.soft.fullAt(now)
+		full := max(e.soft.fullAt(now), e.localFullAt(now))
 		if full <= now {
 			e.end(now)
 			return 0

@@ -215,7 +215,7 @@ func (t *Table) Len() int { return int(t.count.Load()) }
 // Stats holds the current number of entries, and running totals of leased tokens.
 type Stats struct {
 	Entries  int
-	Granted  int64
+	Granted  int64 // excludes leases whose reply was lost
 	Spent    int64 // from leases that have ended
 	Returned int64 // unspent
 }

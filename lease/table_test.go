@@ -95,3 +95,17 @@ func TestStoreAnswerReplacesTheLocalLevel(t *testing.T) {
 		t.Errorf("got %+v, want a denial for 100ms with 3 left", out)
 	}
 }
+
+func TestIdleEntryLivesUntilItsLocalBucketIsFull(t *testing.T) {
+	for mode, set := range map[string]api.SetInfo{"leased": leasedSet(1, 100), "soft": softSet(1, 100)} {
+		table, _ := newTestTable(0)
+		set.Unavailable = api.FailLocal
+		table.Put(1, "p", "k", &set, nil).TakeLocal(1, 100)
+		if table.Tick(90 * second); table.Len() != 1 {
+			t.Errorf("%s: the entry ended before its bucket was full", mode)
+		}
+		if table.Tick(200 * second); table.Len() != 0 {
+			t.Errorf("%s: the entry remains although its bucket is full", mode)
+		}
+	}
+}
