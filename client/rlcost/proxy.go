@@ -50,8 +50,10 @@ func (t *Transport) Handler(upstream *url.URL) *httputil.ReverseProxy {
 				http.Error(w, d.Error(), http.StatusTooManyRequests)
 			} else if errors.Is(err, client.ErrCostExceedsBurst) {
 				http.Error(w, "the request costs more than a limit can ever allow", http.StatusBadRequest)
-			} else if r.Context().Err() == nil {
-				cmp.Or(t.Log, slog.Default()).Error("could not pass a request on", "error", err)
+			} else {
+				if r.Context().Err() == nil {
+					cmp.Or(t.Log, slog.Default()).Error("could not pass a request on", "error", err)
+				}
 				w.WriteHeader(http.StatusBadGateway)
 			}
 		},

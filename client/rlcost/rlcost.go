@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -37,7 +38,7 @@ type Charge struct {
 	// Estimate must name at least one limit. The others are charged 1.
 	Estimate Costs
 	// Relay copies the body of a successful response to w, and returns the real costs, or nil if they are unknown.
-	// It may change what it copies. Writes to w never fail.
+	// It may change what it copies. Writes to w never fail. A panic counts as an error with unknown costs.
 	Relay func(w io.Writer, resp *http.Response) (Costs, error)
 }
 
@@ -183,12 +184,22 @@ func (x *exchange) forward(r *http.Request) Costs {
 		writer.CloseWithError(err)
 		return nil
 	}
-	costs, err := x.Relay(ignoreErrorsWriter{writer}, resp)
+	costs, err := x.relay(writer, resp)
 	writer.CloseWithError(err)
 	if len(costs) == 0 {
 		return x.Estimate
 	}
 	return costs
+}
+
+// relay calls Relay and turns a panic into an error, because net/http does not guard this goroutine.
+func (x *exchange) relay(w io.Writer, resp *http.Response) (_ Costs, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("rlcost: Relay panicked: %v", p)
+		}
+	}()
+	return x.Relay(ignoreErrorsWriter{w}, resp)
 }
 
 // respond hands the result to RoundTrip, unless the caller has left.

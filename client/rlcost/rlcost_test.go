@@ -104,3 +104,30 @@ func TestTheHandlerDeniesRequestsWithoutAFreeSlot(t *testing.T) {
 		t.Errorf("got %d, Retry-After %q, %+v left; want 429, 1, and only the permit charged", status, retryAfter, left())
 	}
 }
+
+func TestTheHandlerSendsAnErrorAfterADeadline(t *testing.T) {
+	transport, _ := newTransport(t, nil)
+	defer transport.Wait()
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	w := httptest.NewRecorder()
+	transport.Handler(&url.URL{}).ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+	if w.Code != 502 {
+		t.Errorf("got %d, want 502", w.Code)
+	}
+}
+
+func TestAPanicInRelayChargesTheEstimate(t *testing.T) {
+	transport, left := newTransport(t, upstream{status: 200})
+	transport.Price = func(*http.Request) (Charge, error) {
+		return Charge{"p", "k", Costs{"tokens": 600}, func(io.Writer, *http.Response) (Costs, error) { panic("a bug") }}, nil
+	}
+	resp, err := transport.RoundTrip(httptest.NewRequest("GET", "/", nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if _, err := io.ReadAll(resp.Body); err == nil || left() != (budget{400, 1}) {
+		t.Errorf("got %v, %+v left; want an error and the estimate charged", err, left())
+	}
+}
