@@ -58,18 +58,32 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	began := time.Now()
-	_, _, err := p.c.doItem(ctx, item{Op: api.Op{Kind: api.Renew, Hold: &api.Hold{ID: p.id, TTL: api.Millis(ttl)}}}, nil)
+	it := item{Op: api.Op{Kind: api.Renew, Hold: &api.Hold{ID: p.id, TTL: api.Millis(ttl)}}}
+	if err := it.check(); err != nil {
+		return err
+	}
+	until := time.Now().Add(ttl)
+	p.mu.Lock()
+	if until.Before(p.validUntil) { // the store may apply it even if the call fails
+		p.setValidUntil(until)
+	}
+	p.mu.Unlock()
+	_, _, err := p.c.doItem(ctx, it, nil)
 	if err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.validUntil = began.Add(ttl)
-		for _, wake := range p.wakeups {
-			wake()
-		}
-		p.wakeups = nil
+		p.setValidUntil(until)
 	}
 	return err
+}
+
+// setValidUntil sets validUntil and wakes renewLoop. p.mu is held.
+func (p *Permit) setValidUntil(t time.Time) {
+	p.validUntil = t
+	for _, wake := range p.wakeups {
+		wake()
+	}
+	p.wakeups = nil
 }
 
 // Release returns the permit, so that others can acquire it. It is safe to repeat, even after the permit

@@ -34,17 +34,25 @@ func TestRepeatedAcquireRenewsThePermit(t *testing.T) {
 	}
 }
 
+// keepPermit acquires a permit with a TTL of an hour, and keeps it alive.
+func keepPermit(t *testing.T, c *client.Client) (_ *client.Permit, held context.Context) {
+	t.Helper()
+	p, err := c.Acquire(t.Context(), "workers", "k", client.TTL(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	held, stop := p.KeepAlive(t.Context())
+	t.Cleanup(stop)
+	synctest.Wait()
+	return p, held
+}
+
 func TestCloseEndsKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, workers, rltest.Running())
 		defer store.Close()
 		c := store.Client()
-		p, err := c.Acquire(t.Context(), "workers", "k", client.TTL(time.Hour))
-		if err != nil {
-			t.Fatal(err)
-		}
-		held, stop := p.KeepAlive(t.Context())
-		defer stop()
+		_, held := keepPermit(t, c)
 		c.Close()
 		if err := context.Cause(held); !errors.Is(err, client.ErrPermitLost) || !errors.Is(err, client.ErrClosed) {
 			t.Errorf("after Close: got %v, want ErrPermitLost and ErrClosed", err)
@@ -57,19 +65,27 @@ func TestKeepAliveNoticesAShorterTTL(t *testing.T) {
 		store := rltest.New(t, workers, rltest.Running())
 		defer store.Close()
 		c := store.Client()
-		p, err := c.Acquire(t.Context(), "workers", "k", client.TTL(time.Hour))
-		if err != nil {
-			t.Fatal(err)
-		}
-		held, stop := p.KeepAlive(t.Context())
-		defer stop()
-		synctest.Wait()
+		p, held := keepPermit(t, c)
 		if err := p.Renew(t.Context(), time.Second); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
 		if other, err := c.Acquire(t.Context(), "workers", "k"); err != nil || other.Allowed || held.Err() != nil {
 			t.Errorf("got %+v, %v; want a denial while the first permit is held (%v)", other, err, context.Cause(held))
+		}
+	})
+}
+
+func TestKeepAliveAssumesThatAnUnansweredRenewalShortenedTheTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := rltest.New(t, workers, rltest.Running())
+		p, held := keepPermit(t, store.Client(client.WithTimeout(2*time.Second)))
+		store.SetOutage(rltest.NoAnswer)
+		if err := p.Renew(t.Context(), time.Second); !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Fatalf("got %v, want ErrOutcomeUnknown", err)
+		}
+		if err := context.Cause(held); !errors.Is(err, client.ErrPermitLost) {
+			t.Errorf("got %v, want ErrPermitLost", err)
 		}
 	})
 }
