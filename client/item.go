@@ -24,7 +24,7 @@ type item struct {
 // suffix that [api.Anonymous] adds.
 const maxPolicyName = 139
 
-// check returns the error that the store would return for an invalid item. Without this check, one
+// check returns an error if the store would reject the item as invalid. Without this check, one
 // caller's mistake could make the store refuse a batch of many callers.
 func (it *item) check() error {
 	if it.MaxWait != 0 && it.Kind != api.Take {
@@ -33,8 +33,8 @@ func (it *item) check() error {
 	if it.hasStrayTTL {
 		return invalidRequest("TTL and CancelOnExpiry are only for reservations and permits")
 	}
-	if err := it.Op.Check(); err != nil {
-		return validationError(err)
+	if err := checkOp(&it.Op); err != nil {
+		return err
 	}
 	if it.Kind.OnHold() {
 		return nil
@@ -46,6 +46,17 @@ func (it *item) check() error {
 		return problemError(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", it.policy))
 	}
 	return nil
+}
+
+// checkOp is like [api.Op.Check], with plainer messages for the two most common mistakes.
+func checkOp(op *api.Op) error {
+	switch {
+	case op.Key == "" && !op.Kind.OnHold():
+		return invalidRequest("the key must not be empty")
+	case op.Cost < 1 && (op.Kind == api.Take || op.Kind == api.Refund || op.Kind == api.Reserve):
+		return invalidRequest("the cost must be at least 1, not %d", op.Cost)
+	}
+	return validationError(op.Check())
 }
 
 // isPlain reports whether a take has no options except [MaxWait].

@@ -45,6 +45,7 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, op
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
 	name, anonymous := api.CutAnonymous(applyOptions(item{policy: policy}, opts).policy)
 	req.body, req.readOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
+	req.err = checkOp(&api.Op{Kind: api.Take, Key: key, Cost: cost})
 	return fetchJSON[api.Explanation](ctx, c, req)
 }
 

@@ -3,6 +3,7 @@ package client_test
 import (
 	"errors"
 	"reflect"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -186,5 +187,25 @@ func TestTakeRejectsTTL(t *testing.T) {
 	store := rltest.New(t, "name: api\nlimits: [{rate: 10, per: 1s}]")
 	if _, err := store.Client().Take(t.Context(), "api", "k", 1, client.TTL(time.Second)); !errors.Is(err, client.ErrInvalidRequest) {
 		t.Errorf("got %v, want ErrInvalidRequest", err)
+	}
+}
+
+func TestEmptyKeyAndLowCostAreExplained(t *testing.T) {
+	c := rltest.New(t, apiPolicy).Client()
+	for want, r := range map[string]client.Request{
+		"the key must not be empty":           {Cost: 1},
+		"the cost must be at least 1, not 0":  {Key: "k"},
+		"the cost must be at least 1, not -2": {Key: "k", Cost: -2},
+	} {
+		errs := map[string]error{}
+		_, errs["Take"] = c.Take(t.Context(), "api", r.Key, r.Cost)
+		_, errs["RefundN"] = c.RefundN(t.Context(), "api", r.Key, r.Cost)
+		_, errs["Reserve"] = c.Reserve(t.Context(), "api", r.Key, r.Cost)
+		_, errs["Explain"] = c.Explain(t.Context(), "api", r.Key, r.Cost)
+		for method, err := range errs {
+			if !errors.Is(err, client.ErrInvalidRequest) || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: got %v, want ErrInvalidRequest with %q", method, err, want)
+			}
+		}
 	}
 }
