@@ -27,6 +27,7 @@ type call struct {
 	missing int           // items without a result
 	results []BatchResult // belongs to the caller after done
 	states  []itemState   // one per item
+	refusal error         // why the store last refused an item that is being retried
 
 	extra extraResults
 
@@ -88,7 +89,7 @@ func (p *callPool) recycle(cl *call) {
 		return
 	}
 	cl.oneResult[0], cl.oneState[0] = BatchResult{}, itemState{}
-	cl.results, cl.states, cl.traceparent = nil, nil, ""
+	cl.results, cl.states, cl.refusal, cl.traceparent = nil, nil, nil, ""
 	cl.extra, cl.request, cl.memory = extraResults{}, nil, nil
 	p.pool.Put(cl)
 }
@@ -167,6 +168,19 @@ func (cl *call) markAnswered(i int) {
 	cl.memory.c.running.Go(func() { cl.memory.end(cl) }) // in a goroutine, because it needs locks that are held here
 }
 
+// detach records that item i has left its batch without being applied. refusal may be nil.
+func (cl *call) detach(i int, refusal *api.Problem) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	if cl.failed {
+		return
+	}
+	cl.states[i].batch = nil
+	if refusal != nil {
+		cl.refusal = refusal
+	}
+}
+
 // abort ends the call: items without a result get an error that says whether they may have been applied.
 // The timer passes the current time as now, and abort then checks the deadline again, because cl may have
 // been reused. Other callers pass 0.
@@ -203,7 +217,7 @@ func (cl *call) abort(cause error, now int64) {
 // batch and were not applied.
 func (cl *call) leave(b *batch, cause error) error {
 	if b == nil {
-		return newError(ErrUnavailable, nil, cause)
+		return newError(ErrUnavailable, cl.refusal, cause)
 	}
 	maybeApplied, lastErr := b.leave(cl)
 	if !errors.Is(cause, ErrClosed) {

@@ -117,12 +117,7 @@ func (s *sender) hasMoved(b *batch) bool {
 // refusal is not nil, it backs off first.
 func (s *sender) requeue(ctx context.Context, items []item, refusal *api.Problem) {
 	for i := range items {
-		cl := items[i].call
-		cl.mu.Lock()
-		if !cl.failed {
-			cl.states[items[i].index].batch = nil
-		}
-		cl.mu.Unlock()
+		items[i].call.detach(items[i].index, refusal)
 	}
 	if refusal != nil {
 		if refusal.Code != api.Overloaded { // the routes may be outdated

@@ -248,3 +248,14 @@ func TestRefusedOperationsBackOff(t *testing.T) {
 		})
 	})
 }
+
+func TestTimeoutAfterARefusalKeepsItsReason(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newInMemoryFake(t, 1, 1)
+		f.full = true
+		_, err := f.client(t).Take(t.Context(), "api", "k", 1)
+		if p, ok := errors.AsType[*api.Problem](err); !ok || p.Code != api.Overloaded {
+			t.Errorf("got %v, want it to wrap the problem overloaded", err)
+		}
+	})
+}
