@@ -55,7 +55,7 @@ func (s *sender) admit(ctx context.Context, it *item) error {
 
 // recordAnswer records that the shard has answered.
 func (s *sender) recordAnswer() {
-	s.lastAnswer.Store(s.c.memory.Now())
+	s.outageStart.Store(0)
 	s.mu.Lock()
 	s.silentSince = s.c.now()
 	s.mu.Unlock()

@@ -76,3 +76,11 @@ func expectAllowed(t *testing.T, c *client.Client, key string) {
 		t.Errorf("take of %q: got %+v, %v; want it allowed", key, d, err)
 	}
 }
+
+// mustTake takes a token, and ends the test on an error. The take may be denied.
+func mustTake(t *testing.T, c *client.Client, policy, key string) {
+	t.Helper()
+	if _, err := c.Take(t.Context(), policy, key, 1); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -43,13 +43,12 @@ type sender struct {
 	silentSince int64 // last answer, or first unanswered operation if that is later; in Client.now time
 	lastErr     error // of the last call without an answer
 
-	breaker    lease.Breaker
-	lastAnswer atomic.Int64 // in memory.Now time
+	breaker     lease.Breaker
+	outageStart atomic.Int64 // first failed take since the last answer, in memory.Now time; 0 if none
 }
 
 func newSender(c *Client, shard uint32) *sender {
 	s := &sender{c: c, shard: shard}
-	s.lastAnswer.Store(c.memory.Now())
 	s.newSession()
 	return s
 }

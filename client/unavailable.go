@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -48,15 +49,20 @@ func (m *memory) applyRule(ctx context.Context, it *item, err error, d *Decision
 	if !isUnavailable(err) || it.inline || it.policy == "" || it.Kind != api.Take && it.Kind != api.Peek {
 		return false
 	}
-	policy, key, cost := it.policy, it.Key, max(1, it.Cost)
-	if it.Kind == api.Peek {
-		cost = 0
+	if m.policy(it.policy) == nil && errors.Is(err, errBreakerOpen) && ctx.Err() == nil {
+		m.fetchPolicy(ctx, it.policy, it.Key) // after other errors, the nodes were asked already
 	}
-	set := m.policy(policy)
-	if set == nil && errors.Is(err, errBreakerOpen) && ctx.Err() == nil { // after other errors, the nodes were asked already
-		m.fetchPolicy(ctx, policy, key)
-		set = m.policy(policy)
+	if it.Kind == api.Take {
+		return m.takeByRule(it, it.Cost, d)
 	}
+	ok := m.takeByRule(it, 0, d)
+	d.Allowed = ok && (d.Source == api.SourceOpen || d.Remaining >= it.Cost)
+	return ok
+}
+
+// takeByRule decides a take of cost tokens without the store. It returns false if the take must fail.
+func (m *memory) takeByRule(it *item, cost int64, d *Decision) bool {
+	policy, key, set := it.policy, it.Key, m.policy(it.policy)
 	open := Decision{Allowed: true, Cost: cost, State: State{Policy: policy, Key: key, Source: api.SourceOpen}}
 	if set == nil {
 		if m.c.defaultRule == Open {
@@ -71,7 +77,7 @@ func (m *memory) applyRule(ctx context.Context, it *item, err error, d *Decision
 			return true
 		}
 	}
-	out, source := m.ApplyFailureRule(m.sinceLastAnswer(key), policy, key, cost, set)
+	out, source := m.ApplyFailureRule(m.recordOutage(it), policy, key, cost, set)
 	if source == api.FromOpen {
 		*d = open
 		d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
@@ -118,11 +124,13 @@ func (m *memory) hasRule(policy string) bool {
 	return m.c.defaultRule == Open
 }
 
-// sinceLastAnswer returns how long ago the shard of key last answered.
-func (m *memory) sinceLastAnswer(key string) time.Duration {
-	r := m.c.dir.routes.Load()
+// recordOutage records that a take has failed, and returns how long its shard has been failing.
+func (m *memory) recordOutage(it *item) time.Duration {
+	r, now := m.c.dir.routes.Load(), m.Now()
 	if r == nil {
 		return 0
 	}
-	return time.Duration(m.Now() - r.bySlot[api.Slot(key)].lastAnswer.Load())
+	start := &r.sender(it).outageStart
+	start.CompareAndSwap(0, now)
+	return time.Duration(now - cmp.Or(start.Load(), now)) // an answer may have just cleared it
 }

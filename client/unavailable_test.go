@@ -287,3 +287,38 @@ func TestNewClientFailsOpenAfterItsTimeout(t *testing.T) {
 		}
 	})
 }
+
+func TestIdleTimeDoesNotCountAsOutage(t *testing.T) {
+	const policy = "{name: api, limits: [{rate: 10, per: 1s}], on_unavailable: open, on_unavailable_for: 10m}"
+	synctest.Test(t, func(t *testing.T) {
+		store := rltest.New(t, policy, rltest.Running())
+		c := store.Client()
+		for range 2 {
+			expectAllowed(t, c, "k")
+			time.Sleep(time.Hour)
+			store.SetOutage(rltest.NoLeader)
+			expectAllowed(t, c, "k")
+			time.Sleep(10 * time.Minute)
+			if d, err := c.Take(t.Context(), "api", "k", 1); !errors.Is(err, client.ErrUnavailable) {
+				t.Errorf("after 10m of outage: got %+v, %v; want ErrUnavailable", d, err)
+			}
+			store.SetOutage(rltest.Healthy)
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
+func TestLocalPeekSaysWhetherATakeWouldBeAllowed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := rltest.New(t, "{name: api, limits: [{rate: 3, per: 24h}], on_unavailable: local}", rltest.Running())
+		c := store.Client()
+		mustTake(t, c, "api", "k")
+		store.SetOutage(rltest.NoLeader)
+		for cost, want := range map[int64]bool{2: true, 3: false} {
+			peek := api.Call{Policy: "api", Op: api.Op{Kind: api.Peek, Key: "k", Cost: cost}}
+			if a := c.Decide(t.Context(), []api.Call{peek})[0]; a.Err != nil || a.Allowed != want {
+				t.Errorf("cost %d: got %+v, want allowed=%v", cost, a, want)
+			}
+		}
+	})
+}
