@@ -63,9 +63,9 @@ func (c *checker) checkPlain(n *yaml.Node, path string) bool {
 // reported as invalid.
 type fieldMap map[string]*yaml.Node
 
-// mapping returns the fields of n. It reports unknown and repeated fields, and leaves them out. ok is false
+// readMapping returns the fields of n. It reports unknown and repeated fields, and leaves them out. ok is false
 // if n is not a mapping.
-func (c *checker) mapping(n *yaml.Node, path, example string, known []string) (fields fieldMap, ok bool) {
+func (c *checker) readMapping(n *yaml.Node, path, example string, known []string) (fields fieldMap, ok bool) {
 	if !c.checkPlain(n, path) {
 		return nil, false
 	}

@@ -24,7 +24,7 @@ func ParseInline(jsonLimits []byte) (*Set, error) {
 	case !json.Valid(jsonLimits):
 		c.errorf(nil, "limits", "invalid JSON")
 	default:
-		c.eachDocument(jsonLimits, func(n *yaml.Node) { limits = c.limits(n, "limits", MaxLimits) })
+		c.eachDocument(jsonLimits, func(n *yaml.Node) { limits = c.readLimits(n, "limits", false) })
 	}
 	if errs := c.errors(); len(errs) > 0 {
 		for i := range errs {

@@ -10,20 +10,20 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// allLimits reads limits, pool and max_keys from a policy or its anonymous part.
-func (c *checker) allLimits(n *yaml.Node, path string, f fieldMap) (limits, pool []api.Limit, maxKeys int64) {
-	limits = c.requiredLimits(n, path, f)
+// readAllLimits reads limits, pool and max_keys from a policy or its anonymous part.
+func (c *checker) readAllLimits(n *yaml.Node, path string, f fieldMap) (limits, pool []api.Limit, maxKeys int64) {
+	limits = c.readRequiredLimits(n, path, f)
 	if v := f["pool"]; v != nil {
-		pool = c.limits(v, joinPath(path, "pool"), maxPoolLimits)
+		pool = c.readLimits(v, joinPath(path, "pool"), true)
 	}
 	if v := f["max_keys"]; v != nil {
-		maxKeys, _ = c.wholeNumber(v, joinPath(path, "max_keys"), maxKeyCount)
+		maxKeys, _ = c.readWholeNumber(v, joinPath(path, "max_keys"), maxKeyCount)
 	}
 	return limits, pool, maxKeys
 }
 
-// requiredLimits reads the "limits" field, and reports it if it is missing.
-func (c *checker) requiredLimits(n *yaml.Node, path string, f fieldMap) []api.Limit {
+// readRequiredLimits reads the "limits" field, and reports it if it is missing.
+func (c *checker) readRequiredLimits(n *yaml.Node, path string, f fieldMap) []api.Limit {
 	v, ok := f["limits"]
 	if !ok {
 		c.errorf(n, joinPath(path, "limits"), "missing; add a list such as [{rate: 100, per: 1s}]")
@@ -31,15 +31,19 @@ func (c *checker) requiredLimits(n *yaml.Node, path string, f fieldMap) []api.Li
 	if v == nil {
 		return nil
 	}
-	return c.limits(v, joinPath(path, "limits"), MaxLimits)
+	return c.readLimits(v, joinPath(path, "limits"), false)
 }
 
 // poolName is the prefix reserved for the names of pool limits, so they never collide with names in an
 // override.
 const poolName = "pool"
 
-// limits reads a list of limits.
-func (c *checker) limits(n *yaml.Node, path string, maxCount int) []api.Limit {
+// readLimits reads the limits of a key or of a pool.
+func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
+	maxCount, soleName, namePrefix := MaxLimits, "default", "limit-"
+	if pool {
+		maxCount, soleName, namePrefix = maxPoolLimits, poolName, poolName+"-"
+	}
 	switch {
 	case n.Kind != yaml.SequenceNode:
 		c.errorf(n, path, "must be a list such as [{rate: 100, per: 1s}], not %s", kindOf(n))
@@ -51,16 +55,11 @@ func (c *checker) limits(n *yaml.Node, path string, maxCount int) []api.Limit {
 		c.errorf(n, path, "too many limits: %d; the maximum is %d", len(n.Content), maxCount)
 		return nil
 	}
-	pool := strings.HasSuffix(path, "pool")
-	soleName, namePrefix := "default", "limit-"
-	if pool {
-		soleName, namePrefix = poolName, poolName+"-"
-	}
 	limits := make([]api.Limit, len(n.Content))
 	first := map[string]int{} // index of the limit with this name
 	for i, v := range n.Content {
 		at := fmt.Sprintf("%s[%d]", path, i)
-		limits[i] = c.limit(v, at)
+		limits[i] = c.readLimit(v, at)
 		switch {
 		case limits[i].Name != "" && strings.HasPrefix(limits[i].Name, poolName) != pool:
 			c.errorf(v, at+".name", "invalid name %s: the names of a pool's limits begin with pool, and others don't", quote(limits[i].Name))
@@ -81,25 +80,25 @@ func (c *checker) limits(n *yaml.Node, path string, maxCount int) []api.Limit {
 	return limits
 }
 
-// limit reads one limit. Its name is "" if the document has none.
-func (c *checker) limit(n *yaml.Node, path string) api.Limit {
+// readLimit reads one limit. Its name is "" if the document has none.
+func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 	l := api.Limit{Algorithm: algorithms.defaultValue()}
-	f, ok := c.mapping(n, path, "{rate: 100, per: 1s}", limitFields)
+	f, ok := c.readMapping(n, path, "{rate: 100, per: 1s}", limitFields)
 	if !ok {
 		return l
 	}
 	if v := f["name"]; v != nil {
-		if s, ok := c.text(v, path+".name"); ok && !validNamePart(s) {
+		if s, ok := c.readText(v, path+".name"); ok && !validNamePart(s) {
 			c.errorf(v, path+".name", "invalid name %s: %s", quote(s), nameRule)
 		} else {
 			l.Name = s
 		}
 	}
 	if v := f["algorithm"]; v != nil {
-		l.Algorithm = c.pick(v, path+".algorithm", algorithms)
+		l.Algorithm = c.readChoice(v, path+".algorithm", algorithms)
 	}
 	if v := f["unit"]; v != nil {
-		if l.Unit, ok = c.text(v, path+".unit"); ok && !validNamePart(strings.ToLower(l.Unit)) {
+		if l.Unit, ok = c.readText(v, path+".unit"); ok && !validNamePart(strings.ToLower(l.Unit)) {
 			c.errorf(v, path+".unit", "invalid unit %s; use one word, such as tokens or microdollars", quote(l.Unit))
 		}
 	}
@@ -136,7 +135,7 @@ func (c *checker) readMax(n *yaml.Node, path string, f fieldMap, l *api.Limit) {
 	if v, ok := f["max"]; !ok {
 		c.errorf(n, path+".max", "missing; add the number of permits that can be held at the same time, such as 10")
 	} else if v != nil {
-		l.Max, _ = c.wholeNumber(v, path+".max", api.MaxCost)
+		l.Max, _ = c.readWholeNumber(v, path+".max", api.MaxCost)
 	}
 }
 
@@ -149,17 +148,18 @@ func (c *checker) readRate(n *yaml.Node, path string, f fieldMap, l *api.Limit) 
 	if v, ok := f["rate"]; !ok {
 		c.errorf(n, path+".rate", "missing; add the tokens per period, such as 100")
 	} else if v != nil {
-		l.Rate, rateOK = c.wholeNumber(v, path+".rate", api.MaxCost)
+		l.Rate, rateOK = c.readWholeNumber(v, path+".rate", api.MaxCost)
 	}
 	if v, ok := f["per"]; !ok {
 		c.errorf(n, path+".per", "missing; add the length of the period, such as 1s or 24h")
 	} else if v != nil && l.Algorithm == fixedWindow && v.Kind == yaml.ScalarNode && v.Value == "month" {
 		l.Per = api.Month
 	} else if v != nil {
-		l.Per, perOK = c.duration(v, path+".per", minPer, maxPer)
+		l.Per, perOK = c.readDuration(v, path+".per", minPer, maxPer)
 	}
 	if perOK && l.Algorithm == fixedWindow && day%l.Per != 0 && l.Per%(7*day) != 0 {
-		c.errorf(f["per"], path+".per", "fixed windows can't last %s; use a length that divides a day, such as 1m, 6h or 24h, or 168h for a week, or month", l.Per)
+		c.errorf(f["per"], path+".per",
+			"fixed windows can't last %s; use a length that divides a day, such as 1m, 6h or 24h, or 168h for a week, or month", l.Per)
 	}
 	// Cluster time has a resolution of one nanosecond.
 	if rateOK && perOK && l.Rate > int64(l.Per) {
@@ -174,6 +174,6 @@ func (c *checker) readRate(n *yaml.Node, path string, f fieldMap, l *api.Limit) 
 	}
 	l.Burst = l.Rate
 	if v != nil {
-		l.Burst, _ = c.wholeNumber(v, path+".burst", api.MaxCost)
+		l.Burst, _ = c.readWholeNumber(v, path+".burst", api.MaxCost)
 	}
 }

@@ -44,7 +44,7 @@ const (
 // readMode reads mode and the fields that only some modes have.
 func (c *checker) readMode(f fieldMap, p *api.Policy) {
 	if v := f["mode"]; v != nil {
-		p.Mode = c.pick(v, "mode", modes)
+		p.Mode = c.readChoice(v, "mode", modes)
 		if p.Mode != strict {
 			c.checkLocalDecisions(v, "mode", p)
 		}
@@ -54,29 +54,29 @@ func (c *checker) readMode(f fieldMap, p *api.Policy) {
 		p.LeaseTTL = defaultLeaseTTL
 	}
 	if v := f["lease_ttl"]; v != nil && c.checkApplies(v, "lease_ttl", leases, "mode leased or auto") {
-		p.LeaseTTL = c.millis(v, "lease_ttl", minLeaseTTL, maxLeaseTTL)
+		p.LeaseTTL = c.readMillis(v, "lease_ttl", minLeaseTTL, maxLeaseTTL)
 	}
 	if p.Mode == soft {
 		p.SyncInterval = defaultSyncInterval
 	}
 	if v := f["sync_interval"]; v != nil && c.checkApplies(v, "sync_interval", p.Mode == soft, "mode soft") {
-		p.SyncInterval = c.millis(v, "sync_interval", minSyncInterval, maxSyncInterval)
+		p.SyncInterval = c.readMillis(v, "sync_interval", minSyncInterval, maxSyncInterval)
 	}
 	if v := f["hot_keys"]; v != nil && c.checkApplies(v, "hot_keys", p.Mode == auto, "mode auto") {
-		p.HotKeys = c.hotKeys(v, "hot_keys")
+		p.HotKeys = c.readHotKeys(v, "hot_keys")
 	}
 }
 
 // readOnUnavailable reads on_unavailable and on_unavailable_for.
 func (c *checker) readOnUnavailable(f fieldMap, p *api.Policy) {
 	if v := f["on_unavailable"]; v != nil {
-		p.OnUnavailable = c.pick(v, "on_unavailable", failureRules)
+		p.OnUnavailable = c.readChoice(v, "on_unavailable", failureRules)
 		if p.OnUnavailable != closed {
 			c.checkLocalDecisions(v, "on_unavailable", p)
 		}
 	}
 	if v := f["on_unavailable_for"]; v != nil && c.checkApplies(v, "on_unavailable_for", p.OnUnavailable != closed, "on_unavailable open or local") {
-		p.OnUnavailableFor = c.millis(v, "on_unavailable_for", minUnavailableFor, maxUnavailableFor)
+		p.OnUnavailableFor = c.readMillis(v, "on_unavailable_for", minUnavailableFor, maxUnavailableFor)
 	}
 }
 
@@ -106,8 +106,8 @@ func (c *checker) checkApplies(n *yaml.Node, path string, ok bool, to string) bo
 	return ok
 }
 
-// hotKeys reads a list of keys. It returns nil for an empty list.
-func (c *checker) hotKeys(n *yaml.Node, path string) []string {
+// readHotKeys reads a list of keys. It returns nil for an empty list.
+func (c *checker) readHotKeys(n *yaml.Node, path string) []string {
 	switch {
 	case n.Kind != yaml.SequenceNode:
 		c.errorf(n, path, "must be a list of keys, not %s", kindOf(n))
@@ -122,7 +122,7 @@ func (c *checker) hotKeys(n *yaml.Node, path string) []string {
 		if !c.checkPlain(v, at) {
 			continue
 		}
-		key, ok := c.text(v, at)
+		key, ok := c.readText(v, at)
 		if !ok {
 			continue
 		}

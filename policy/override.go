@@ -37,7 +37,7 @@ func ParseOverrides(file []byte) ([]api.Override, []api.FieldError) {
 	var c checker
 	var list []api.Override
 	c.readFile(file, "key", func(n *yaml.Node) string {
-		o := c.override(n)
+		o := c.readOverride(n)
 		list = append(list, o)
 		return o.Key
 	})
@@ -47,29 +47,29 @@ func ParseOverrides(file []byte) ([]api.Override, []api.FieldError) {
 	return list, nil
 }
 
-func (c *checker) override(n *yaml.Node) (o api.Override) {
-	f, ok := c.mapping(n, "", "{key: vip:*, limits: [{rate: 100, per: 1s}]}", overrideFields)
+func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
+	f, ok := c.readMapping(n, "", "{key: vip:*, limits: [{rate: 100, per: 1s}]}", overrideFields)
 	if !ok {
 		return o
 	}
 	if v, ok := f["key"]; !ok {
 		c.errorf(n, "key", "key is required; write a key, or a pattern such as vip:*")
 	} else if v != nil {
-		if o.Key, ok = c.text(v, "key"); ok {
+		if o.Key, ok = c.readText(v, "key"); ok {
 			c.addProblem(v, "key", api.CheckKey(o.Key))
 			if strings.Contains(strings.TrimSuffix(o.Key, "*"), "*") {
 				c.errorf(v, "key", "invalid pattern %s: * is only allowed at the end, as in vip:*", quote(o.Key))
 			}
 		}
 	}
-	o.Limits = c.requiredLimits(n, "", f)
+	o.Limits = c.readRequiredLimits(n, "", f)
 	if v := f["reason"]; v != nil {
-		if o.Reason, ok = c.text(v, "reason"); ok {
+		if o.Reason, ok = c.readText(v, "reason"); ok {
 			c.addProblem(v, "reason", api.CheckNote("reason", o.Reason))
 		}
 	}
 	if v := f["ttl"]; v != nil {
-		o.TTL, _ = c.duration(v, "ttl", minOverrideTTL, maxOverrideTTL)
+		o.TTL, _ = c.readDuration(v, "ttl", minOverrideTTL, maxOverrideTTL)
 	}
 	if v := f["expires_in_ms"]; v != nil {
 		c.errorf(v, "expires_in_ms", "only the server sets this field; use ttl, such as 720h")
@@ -93,6 +93,7 @@ func ResolveOverride(p *api.Policy, limits []api.Limit) *Set {
 // SupportedOverride is like [Supported], but for an override.
 func SupportedOverride(o *api.Override) error {
 	return Supported(&api.Policy{
-		Name: o.Key, Limits: o.Limits, Mode: modes.defaultValue(), OnUnavailable: failureRules.defaultValue(), Enforcement: enforcements.defaultValue(),
+		Name: o.Key, Limits: o.Limits,
+		Mode: modes.defaultValue(), OnUnavailable: failureRules.defaultValue(), Enforcement: enforcements.defaultValue(),
 	})
 }

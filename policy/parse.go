@@ -73,7 +73,7 @@ func Parse(doc []byte, name string) (api.Policy, []api.FieldError) {
 		c.errorf(firstLine, "", "the document is empty; a policy needs at least a name and limits")
 		return api.Policy{}, c.errors()
 	}
-	p := c.policy(nodes[0], name)
+	p := c.readPolicy(nodes[0], name)
 	for _, n := range nodes[1:] {
 		c.errorf(n, "", "only one policy is allowed here")
 	}
@@ -95,7 +95,7 @@ func ParseAll(file []byte) ([]Doc, []api.FieldError) {
 	var c checker
 	var docs []Doc
 	c.readFile(file, "name", func(n *yaml.Node) string {
-		p := c.policy(n, "")
+		p := c.readPolicy(n, "")
 		docs = append(docs, Doc{Policy: p, Line: n.Line})
 		return p.Name
 	})
@@ -127,31 +127,31 @@ func Problem(errs []api.FieldError) *api.Problem {
 	return p
 }
 
-// policy reads a whole document. The result is valid only if there were no errors.
-func (c *checker) policy(n *yaml.Node, name string) api.Policy {
+// readPolicy reads a whole document. The result is valid only if there were no errors.
+func (c *checker) readPolicy(n *yaml.Node, name string) api.Policy {
 	p := api.Policy{Name: name, Mode: modes.defaultValue(), OnUnavailable: failureRules.defaultValue(), Enforcement: enforcements.defaultValue()}
-	f, ok := c.mapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", policyFields)
+	f, ok := c.readMapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", policyFields)
 	if !ok {
 		return p
 	}
 	c.readName(n, f, &p)
-	p.Limits, p.Pool, p.MaxKeys = c.allLimits(n, "", f)
+	p.Limits, p.Pool, p.MaxKeys = c.readAllLimits(n, "", f)
 	if v := f["anonymous"]; v != nil {
 		p.Anonymous = &api.AnonymousPolicy{}
-		if f, ok := c.mapping(v, "anonymous", "{limits: [{rate: 5, per: 1s}]}", anonymousFields); ok {
-			p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys = c.allLimits(v, "anonymous", f)
+		if f, ok := c.readMapping(v, "anonymous", "{limits: [{rate: 5, per: 1s}]}", anonymousFields); ok {
+			p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys = c.readAllLimits(v, "anonymous", f)
 		}
 	}
 	c.readMode(f, &p)
 	c.readOnUnavailable(f, &p)
 	if v := f["enforcement"]; v != nil {
-		p.Enforcement = c.pick(v, "enforcement", enforcements)
+		p.Enforcement = c.readChoice(v, "enforcement", enforcements)
 	}
 	if v := f["time_zone"]; v != nil {
-		p.TimeZone = c.timeZone(v, "time_zone", &p)
+		p.TimeZone = c.readTimeZone(v, "time_zone", &p)
 	}
 	if v := f["headers"]; v != nil {
-		p.Headers = c.headers(v, "headers")
+		p.Headers = c.readHeaders(v, "headers")
 	}
 	if v := f["revision"]; v != nil {
 		_, err := strconv.ParseUint(v.Value, 10, 64)
@@ -162,8 +162,8 @@ func (c *checker) policy(n *yaml.Node, name string) api.Policy {
 	return p
 }
 
-// headers reads a list of additional response headers. It returns nil for an empty list.
-func (c *checker) headers(n *yaml.Node, path string) []string {
+// readHeaders reads a list of additional response headers. It returns nil for an empty list.
+func (c *checker) readHeaders(n *yaml.Node, path string) []string {
 	if n.Kind != yaml.SequenceNode {
 		c.errorf(n, path, "must be a list such as [%s], not %s", XRateLimit, kindOf(n))
 		return nil
@@ -174,7 +174,7 @@ func (c *checker) headers(n *yaml.Node, path string) []string {
 		if !c.checkPlain(v, at) {
 			continue
 		}
-		s := c.pick(v, at, headers)
+		s := c.readChoice(v, at, headers)
 		if slices.Contains(list, s) {
 			c.errorf(v, at, "duplicate value %s", quote(s))
 		}
@@ -190,7 +190,7 @@ func (c *checker) readName(n *yaml.Node, f fieldMap, p *api.Policy) {
 	case ok && v == nil:
 		return
 	case ok:
-		name, ok := c.text(v, "name")
+		name, ok := c.readText(v, "name")
 		if !ok {
 			return
 		}

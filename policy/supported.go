@@ -40,7 +40,8 @@ func Supported(p *api.Policy) error {
 	}
 	for i, l := range slices.Concat(p.Limits, p.Pool) {
 		if !slices.Contains(algorithms, l.Algorithm) {
-			return fmt.Errorf("policy %q: limits[%d]: unsupported algorithm %q; this version knows %s", p.Name, i, l.Algorithm, strings.Join(algorithms, ", "))
+			return fmt.Errorf("policy %q: limits[%d]: unsupported algorithm %q; this version knows %s",
+				p.Name, i, l.Algorithm, strings.Join(algorithms, ", "))
 		}
 		ok := l.Rate > 0 && l.Per > 0
 		switch l.Algorithm {
@@ -52,7 +53,8 @@ func Supported(p *api.Policy) error {
 			ok = l.Max > 0
 		}
 		if l.Name == "" || !ok {
-			return fmt.Errorf("policy %q: limits[%d]: invalid %s limit: rate %d, per %s, burst %d, max %d", p.Name, i, l.Algorithm, l.Rate, l.Per, l.Burst, l.Max)
+			return fmt.Errorf("policy %q: limits[%d]: invalid %s limit: rate %d, per %s, burst %d, max %d",
+				p.Name, i, l.Algorithm, l.Rate, l.Per, l.Burst, l.Max)
 		}
 	}
 	if part := Anonymous(p); part != nil {
@@ -64,7 +66,8 @@ func Supported(p *api.Policy) error {
 // supportedModes is the part of [Supported] about mode and on_unavailable.
 func supportedModes(p *api.Policy) error {
 	if (usesAlgorithm(p, concurrency) || len(p.Pool) > 0) && (p.Mode != strict || p.OnUnavailable != closed) {
-		return fmt.Errorf("policy %q: concurrency limits and pools don't work with mode %q and on_unavailable %q", p.Name, p.Mode, p.OnUnavailable)
+		return fmt.Errorf("policy %q: concurrency limits and pools don't work with mode %q and on_unavailable %q",
+			p.Name, p.Mode, p.OnUnavailable)
 	}
 	leases := p.Mode == leased || p.Mode == auto
 	for _, f := range []struct {

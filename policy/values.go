@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// text returns the string in n.
-func (c *checker) text(n *yaml.Node, path string) (string, bool) {
+// readText returns the string in n.
+func (c *checker) readText(n *yaml.Node, path string) (string, bool) {
 	switch {
 	case n.Kind != yaml.ScalarNode:
 		c.errorf(n, path, "must be text, not %s", kindOf(n))
@@ -36,8 +36,8 @@ var (
 
 const quotedStyle = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 
-// wholeNumber returns the whole number in n, which must be 1 to limit.
-func (c *checker) wholeNumber(n *yaml.Node, path string, limit int64) (int64, bool) {
+// readWholeNumber returns the whole number in n, which must be 1 to limit.
+func (c *checker) readWholeNumber(n *yaml.Node, path string, limit int64) (int64, bool) {
 	switch {
 	case n.Kind != yaml.ScalarNode:
 		c.errorf(n, path, "must be a whole number, not %s", kindOf(n))
@@ -57,8 +57,8 @@ func (c *checker) wholeNumber(n *yaml.Node, path string, limit int64) (int64, bo
 	return 0, false
 }
 
-// duration returns the duration in n, which must be low to high.
-func (c *checker) duration(n *yaml.Node, path string, low, high api.Duration) (api.Duration, bool) {
+// readDuration returns the duration in n, which must be low to high.
+func (c *checker) readDuration(n *yaml.Node, path string, low, high api.Duration) (api.Duration, bool) {
 	switch {
 	case n.Kind != yaml.ScalarNode:
 		c.errorf(n, path, "must be a duration such as 1s or 24h, not %s", kindOf(n))
@@ -89,11 +89,11 @@ type choice []string
 
 func (ch choice) defaultValue() string { return ch[0] }
 
-// pick returns the value in n, or the default if it is invalid.
-func (c *checker) pick(n *yaml.Node, path string, ch choice) string {
+// readChoice returns the value in n, or the default if it is invalid.
+func (c *checker) readChoice(n *yaml.Node, path string, ch choice) string {
 	s, ok := n.Value, true // skip c.text for numbers and booleans: its advice to add quotes would not help
 	if n.Kind != yaml.ScalarNode || n.ShortTag() == "!!null" {
-		s, ok = c.text(n, path)
+		s, ok = c.readText(n, path)
 	}
 	switch {
 	case !ok:
@@ -105,9 +105,9 @@ func (c *checker) pick(n *yaml.Node, path string, ch choice) string {
 	return ch.defaultValue()
 }
 
-// millis is like duration, but accepts only whole milliseconds, which log entries store.
-func (c *checker) millis(n *yaml.Node, path string, low, high api.Duration) api.Duration {
-	d, ok := c.duration(n, path, low, high)
+// readMillis is like readDuration, but accepts only whole milliseconds, which log entries store.
+func (c *checker) readMillis(n *yaml.Node, path string, low, high api.Duration) api.Duration {
+	d, ok := c.readDuration(n, path, low, high)
 	if ok && time.Duration(d)%time.Millisecond != 0 {
 		c.errorf(n, path, "must be a whole number of milliseconds, not %s", d)
 		return 0

@@ -15,9 +15,9 @@ import (
 // offset stays until someone edits the policy.
 const zoneYears = 20
 
-// timeZone reads the name of a time zone.
-func (c *checker) timeZone(n *yaml.Node, path string, p *api.Policy) string {
-	name, ok := c.text(n, path)
+// readTimeZone reads the name of a time zone.
+func (c *checker) readTimeZone(n *yaml.Node, path string, p *api.Policy) string {
+	name, ok := c.readText(n, path)
 	if !ok {
 		return ""
 	}
