@@ -44,5 +44,6 @@ func Tighter(tokens, burst, otherTokens, otherBurst int64) bool {
 // mulSigned returns the 128 bits of a*b. b is not negative.
 func mulSigned(a, b int64) (hi int64, lo uint64) {
 	high, lo := bits.Mul64(uint64(a), uint64(b))
+	// uint64 adds 2^64 to a negative a, which makes high too large by b. In that case, a>>63 is all ones.
 	return int64(high) - a>>63&b, lo
 }

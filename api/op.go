@@ -34,7 +34,9 @@ const (
 	Sync  Kind = 11
 )
 
-var kindNames = [...]string{"take", "peek", "refund", "reset", "reserve", "commit", "cancel", "acquire", "renew", "release", "lease", "sync", "extend"}
+var kindNames = [...]string{
+	"take", "peek", "refund", "reset", "reserve", "commit", "cancel", "acquire", "renew", "release", "lease", "sync", "extend",
+}
 
 // String returns the kind's name in routes, metrics and messages.
 func (k Kind) String() string {

@@ -14,7 +14,7 @@ type Share struct {
 	held map[uint64]int // by caller; callers that hold nothing have no entry
 }
 
-// Fits reports whether a caller may take n more.
+// Fits reports whether a caller may take n more: afterwards, it must hold no more than is left free.
 func (s *Share) Fits(caller uint64, n int) bool { return s.held[caller]+n <= s.Total-s.used-n }
 
 // Add adds n to what a caller holds, even if it doesn't fit. n is negative to give something back.
