@@ -36,7 +36,10 @@ func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
 func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList, error) {
 	req := newJSONRequest(http.MethodGet, "/v1/denials")
 	req.timeout = slowAttemptTimeout
-	req.query = url.Values{"key": {q.Key}, "policy": {q.Policy}, "since": {q.Since.Format(time.RFC3339Nano)}, "until": {q.Until.Format(time.RFC3339Nano)}}
+	req.query = url.Values{
+		"key": {q.Key}, "policy": {q.Policy},
+		"since": {q.Since.Format(time.RFC3339Nano)}, "until": {q.Until.Format(time.RFC3339Nano)},
+	}
 	if q.Limit != 0 {
 		req.query.Set("limit", strconv.Itoa(q.Limit))
 	}

@@ -21,10 +21,10 @@ const attemptTimeout = 2 * time.Second
 // attempt is one HTTP request for a batch. A caller that leaves before anything was sent stops the attempt,
 // because the body still contains that caller's items.
 type attempt struct {
-	batch   *batch
-	body    []byte
-	stopped bool // it must not send anything; guarded by sender.mu
-	aborted bool // it was stopped before it used its connection; used only during post
+	batch        *batch
+	body         []byte
+	mustNotSend  bool // it was stopped; guarded by sender.mu
+	closedUnused bool // it was stopped before it used its connection; used only during post
 }
 
 var errStopped = errors.New("the callers have left")
@@ -78,7 +78,7 @@ func (a *attempt) post(ctx context.Context, c *Client, to target) *response {
 	}).WithContext(ctx)
 	resp, err := c.roundTrip(req)
 	if err != nil {
-		if a.aborted {
+		if a.closedUnused {
 			err = errStopped
 		}
 		return &response{err: err}
@@ -114,7 +114,7 @@ func (a *attempt) plainBody() io.ReadCloser { return io.NopCloser(bytes.NewReade
 func (a *attempt) guardConnection(ctx context.Context, cancel context.CancelFunc) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
 		if !a.start() {
-			a.aborted = true
+			a.closedUnused = true
 			cancel() // so that net/http does not try another connection
 			got.Conn.Close()
 		}
@@ -151,10 +151,10 @@ func (a *attempt) start() bool {
 	b := a.batch
 	b.sender.mu.Lock()
 	defer b.sender.mu.Unlock()
-	if !a.stopped && b.progress == unsent {
+	if !a.mustNotSend && b.progress == unsent {
 		b.progress = sent
 	}
-	return !a.stopped
+	return !a.mustNotSend
 }
 
 // end records how the attempt went. refused means that the store confirmed it did not apply the batch. err
@@ -162,7 +162,7 @@ func (a *attempt) start() bool {
 func (a *attempt) end(refused bool, err error) {
 	b := a.batch
 	b.sender.mu.Lock()
-	a.stopped, b.attempt = true, nil
+	a.mustNotSend, b.attempt = true, nil
 	if refused && b.progress == sent {
 		b.progress = unsent
 	}

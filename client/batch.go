@@ -19,7 +19,8 @@ const (
 
 // batch is a group of operations that are sent in one request, with one sequence number.
 //
-// sender.mu guards its fields. Once the batch is sealed, only its worker changes its items.
+// sender.mu guards its fields. Once the batch is sealed, only its worker and its current attempt change items,
+// progress and lastErr, so the worker reads them without the lock between attempts.
 type batch struct {
 	sender    *sender
 	items     []item
@@ -120,7 +121,7 @@ func (b *batch) leave(cl *call) (maybeApplied bool, lastErr error) {
 		// Stop the current attempt before it sends anything. The next one omits the items of cl.
 		b.needsEncoding = true
 		if b.attempt != nil {
-			b.attempt.stopped = true
+			b.attempt.mustNotSend = true
 		}
 	}
 	if b.waiting == 0 {

@@ -76,7 +76,7 @@ func (p *callPool) new(ctx context.Context, n int) *call {
 		cl.results, cl.states = make([]BatchResult, n), make([]itemState, n)
 	}
 	if _, ok := ctx.Deadline(); !ok {
-		cl.deadline.Store(p.c.now() + int64(p.c.timeout))
+		cl.deadline.Store(p.c.deadline())
 	} else {
 		cl.deadline.Store(0)
 	}
@@ -121,9 +121,11 @@ func (p *callPool) failOverdue() {
 	cause := fmt.Errorf("no response within the client's timeout of %v: %w", p.c.timeout, context.DeadlineExceeded)
 	for _, s := range p.c.dir.allSenders() {
 		for _, cl := range s.waitingCalls() {
+			cl.mu.Lock() // so that cl is not reused between the check and the abort
 			if d := cl.deadline.Load(); d != 0 && d <= now {
-				cl.abort(cause, now)
+				cl.abortAndUnlock(cause)
 			} else {
+				cl.mu.Unlock()
 				next = earliest(next, d)
 			}
 		}
@@ -148,9 +150,15 @@ func (cl *call) wait(ctx context.Context) {
 	select {
 	case <-cl.done:
 	case <-ctx.Done():
-		cl.abort(ctx.Err(), 0)
+		cl.abort(ctx.Err())
 		<-cl.done
 	}
+}
+
+// answerEarly records that item i needs no answer from the store. No item of the call is queued yet.
+func (cl *call) answerEarly(i int, err error) {
+	cl.results[i].Err, cl.states[i].answered = err, true
+	cl.missing--
 }
 
 // markAnswered records that item i has its result in cl.results. cl.mu is held. The caller may reuse cl after the
@@ -182,13 +190,14 @@ func (cl *call) detach(i int, refusal *api.Problem) {
 }
 
 // abort ends the call: items without a result get an error that says whether they may have been applied.
-// The timer passes the current time as now, and abort then checks the deadline again, because cl may have
-// been reused. Other callers pass 0.
-func (cl *call) abort(cause error, now int64) {
+func (cl *call) abort(cause error) {
 	cl.mu.Lock()
-	deadline := cl.deadline.Load()
-	notDue := now != 0 && (deadline == 0 || deadline > now)
-	if notDue || cl.failed || cl.missing == 0 {
+	cl.abortAndUnlock(cause)
+}
+
+// abortAndUnlock is like abort, for callers that hold cl.mu.
+func (cl *call) abortAndUnlock(cause error) {
+	if cl.failed || cl.missing == 0 {
 		cl.mu.Unlock()
 		return
 	}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 // Client is a client of a cluster. It is safe for concurrent use; create one per process.
@@ -19,6 +21,7 @@ type Client struct {
 	dir           *directory
 	calls         callPool
 	memory        *memory
+	policies      policyCache
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
@@ -42,6 +45,7 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 		return nil, newError(ErrInvalidRequest, errors.New("WithTLS and WithHTTPClient can't be combined"), nil)
 	}
 	c := &Client{config: cfg, start: time.Now()}
+	c.policies.byName = map[string]*api.SetInfo{}
 	c.calls.c, c.memory = c, newMemory(c, cfg.clock)
 	if c.logger == nil {
 		c.logger = slog.New(slog.DiscardHandler)
@@ -79,7 +83,7 @@ func (c *Client) Close() error {
 		waiting = append(waiting, s.close()...)
 	}
 	for _, cl := range waiting {
-		cl.abort(ErrClosed, 0)
+		cl.abort(ErrClosed)
 	}
 	c.cancel()
 	c.calls.stop()
@@ -92,6 +96,9 @@ func (c *Client) Close() error {
 
 // now returns the nanoseconds since the client was created. It is never 0.
 func (c *Client) now() int64 { return int64(time.Since(c.start)) + 1 }
+
+// deadline returns when a call that starts now times out, in Client.now time.
+func (c *Client) deadline() int64 { return c.now() + int64(c.timeout) }
 
 // withTimeout returns a context that ends with ctx or with the client. If ctx has no deadline, the
 // client's timeout applies.

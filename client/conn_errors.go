@@ -41,7 +41,8 @@ func connectionError(u *url.URL, err error) error {
 	case errors.As(err, &unknown):
 		text = "has a certificate from a CA that is not trusted here. Pass the cluster's ca.crt with --tls-ca (in Go: client.WithTLS)"
 	case errors.As(err, &name):
-		text = fmt.Sprintf("has a certificate for %s, not for %s. Use a name from the certificate, or create one for this name", namesOf(name.Certificate), u.Hostname())
+		text = fmt.Sprintf("has a certificate for %s, not for %s. Use a name from the certificate, or create one for this name",
+			namesOf(name.Certificate), u.Hostname())
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		text = fmt.Sprintf("has a certificate that is valid from %s to %s, but it is now %s. Renew the certificate, or correct this machine's clock",
 			formatUTC(invalid.Cert.NotBefore), formatUTC(invalid.Cert.NotAfter), formatUTC(time.Now()))

@@ -6,21 +6,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Request is one take of a batch.
-type Request struct {
-	Policy    string           // empty with Limits
-	Key       string           // who is charged, such as "user:42"
-	Cost      int64            // 0 means 1
-	RequestID string           // see [RequestID]; usually empty
-	MaxWait   time.Duration    // see [MaxWait]
-	Limits    []api.Limit      // inline limits instead of Policy; see [Inline]
-	Anonymous bool             // see [Anonymous]
-	Overdraw  bool             // see [Overdraw]
-	Costs     map[string]int64 // see [Costs]
-
-	kind api.Kind // a take, unless it comes from Decide
-}
-
 // State describes a bucket. If a policy has several limits, the fields from LimitName to Window
 // describe the tightest one: the one with the fewest tokens left relative to its burst, or after
 // a denial the one with the longest wait.

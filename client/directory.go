@@ -31,7 +31,7 @@ type target struct {
 
 // routes says where each key belongs. It is never changed, only replaced.
 type routes struct {
-	memory      *memory
+	policies    *policyCache
 	version     uint64 // of the slot map
 	bySlot      *[api.Slots]*sender
 	leaders     map[uint32]leader // by shard
@@ -44,7 +44,7 @@ type leader struct {
 }
 
 // sender returns the sender of an item's shard.
-func (r *routes) sender(it *item) *sender { return r.bySlot[r.memory.slot(it)] }
+func (r *routes) sender(it *item) *sender { return r.bySlot[r.policies.slot(it)] }
 
 // directory knows the nodes, the slot map and the leaders.
 type directory struct {

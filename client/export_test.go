@@ -9,7 +9,7 @@ import (
 // that nothing was sent.
 func SendStopped(ctx context.Context, c *Client) bool {
 	s := c.dir.allSenders()[0]
-	a := &attempt{batch: &batch{sender: s, progress: unsent}, body: []byte("must not be sent"), stopped: true}
+	a := &attempt{batch: &batch{sender: s, progress: unsent}, body: []byte("must not be sent"), mustNotSend: true}
 	r := a.post(ctx, c, c.dir.target(s.shard))
 	return errors.Is(r.err, errStopped) && a.batch.progress == unsent
 }

@@ -43,12 +43,12 @@ func TestErrorKindsMatchOutcomes(t *testing.T) {
 }
 
 func TestInlineLimitsDoNotFillThePolicyCache(t *testing.T) {
-	m := offlineClient(t).memory
+	cache := &offlineClient(t).policies
 	limits := make([]api.LimitInfo, 1)
 	for i := range maxPolicies {
-		m.learnPolicies([]api.SetInfo{{Policy: fmt.Sprintf("inline:a=%d/1s/1", i), Limits: limits}})
+		cache.learn([]api.SetInfo{{Policy: fmt.Sprintf("inline:a=%d/1s/1", i), Limits: limits}})
 	}
-	if !m.learnPolicies([]api.SetInfo{{Policy: "api", Revision: 1, Limits: limits}}) {
+	if !cache.learn([]api.SetInfo{{Policy: "api", Revision: 1, Limits: limits}}) {
 		t.Error("the cache has no room for a named policy")
 	}
 }

@@ -64,11 +64,18 @@ func (it *item) isPlain() bool {
 	return it.RequestID == "" && !it.Overdraw && it.Costs == "" && !it.inline && !it.hasPolicyAndLimits && !it.hasStrayTTL
 }
 
+// Estimated sizes in a batch.
+const (
+	opBytes    = 16 // an operation without its strings
+	holdBytes  = 32
+	limitBytes = 64 // an inline limit, or the cost of one limit
+)
+
 // size returns an upper bound of the item's size in a batch, without the name of its policy.
 func (it *item) size() int {
-	n := len(it.Key) + len(it.RequestID) + len(it.Costs) + 16
+	n := len(it.Key) + len(it.RequestID) + len(it.Costs) + opBytes
 	if it.Hold != nil {
-		n += 32
+		n += holdBytes
 	}
 	if it.inline {
 		n += len(it.policy)

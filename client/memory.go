@@ -4,7 +4,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -17,25 +16,17 @@ type memory struct {
 	*lease.Driver
 	c *Client
 
-	mu       sync.RWMutex
-	policies map[string]*api.SetInfo // newest known revision by name; guarded by mu
-	hasPools atomic.Bool             // some policy has had a pool
-
 	fetches sync.Map // by policy name, a channel that fetchPolicy closes when it is done; cleared after each outage
 }
 
-const (
-	// maxPolicies is how many policies the client remembers.
-	maxPolicies = 4096
-	// returnTimeout is how long Close waits until leases are returned.
-	returnTimeout = time.Second
-)
+// returnTimeout is how long Close waits until leases are returned.
+const returnTimeout = time.Second
 
 func newMemory(c *Client, clock Clock) *memory {
 	if clock == nil {
 		clock = lease.MachineClock()
 	}
-	m := &memory{c: c, policies: map[string]*api.SetInfo{}}
+	m := &memory{c: c}
 	m.Driver = lease.NewDriver(clock, lease.Config{
 		Send: m.send, Random: rand.Uint64, Instance: rand.Uint64(), Derive: limitsOf,
 	})
@@ -92,8 +83,7 @@ func (m *memory) takeAll(requests []Request, cl *call) bool {
 	for i := range requests {
 		r := &requests[i]
 		if r.isPlainTake() && m.takeNow(r.policy(), r.Key, max(1, r.Cost), &cl.results[i].Decision) {
-			cl.states[i].answered = true
-			cl.missing--
+			cl.answerEarly(i, nil)
 		}
 	}
 	return cl.missing == 0
@@ -110,7 +100,7 @@ func (d *Decision) setOutcome(e *lease.Entry, out *lease.Outcome, cost int64) bo
 	d.Policy, d.Key = e.Policy(), e.Key()
 	limits := out.State.Derived.([]LimitState)
 	tightest := &limits[out.Binding]
-	d.LimitName, d.Limit, d.Window, d.Remaining = tightest.Name, tightest.Limit, tightest.Window, out.Left
+	d.LimitName, d.Limit, d.Window, d.Remaining = tightest.Name, tightest.Limit, tightest.Window, out.Remaining
 	d.RetryAfter, d.ResetAfter = time.Duration(out.RetryAfter), time.Duration(out.ResetAfter)
 	d.Mode, d.PolicyRevision, d.Commit = set.ModeName(), set.Revision, out.State.Commit
 	d.Source = api.SourceLease
@@ -138,14 +128,20 @@ func (m *memory) refund(d *Decision) bool {
 	return d.Source == api.SourceOpen
 }
 
-// learn updates the entry of a key from an answer of the store.
+// learn updates the entry of a key from an answer of the store. set is nil if the answer has no limits.
 func (m *memory) learn(it *item, set *api.SetInfo, res *api.Result) {
-	if it.inline || it.Kind.OnHold() || res.Status.Bare() {
+	if it.inline || it.Kind.OnHold() {
 		return
 	}
-	if e := m.Get(it.policy, it.Key); e != nil {
+	e := m.Get(it.policy, it.Key)
+	if e != nil && (it.Kind == api.Refund || it.Kind == api.Reset) {
+		e.ForgetDenial()
+	}
+	switch {
+	case set == nil:
+	case e != nil:
 		e.Learn(m.Now(), set, res)
-	} else if it.Kind == api.Take {
+	case it.Kind == api.Take:
 		m.Put(m.Now(), it.policy, it.Key, set, res)
 	}
 }

@@ -136,7 +136,6 @@ func TestManyGoroutinesShareALease(t *testing.T) {
 func TestCloseReturnsLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, modes+"\n---\nname: soft-100\nlimits: [{rate: 100, per: 1s}]\nmode: soft\n")
-		defer store.Close()
 		c, other := store.Client(), store.Client()
 		for range 10 {
 			for _, policy := range []string{"leased-100", "soft-100"} {
@@ -161,7 +160,6 @@ func TestCloseReturnsLeases(t *testing.T) {
 func TestCloseWithoutStoreTakesASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, modes, rltest.Running())
-		defer store.Close()
 		c := store.Client()
 		warm(t, c, "leased-100")
 		store.SetOutage(rltest.NoLeader)
@@ -177,7 +175,6 @@ func TestCloseWithoutStoreTakesASecond(t *testing.T) {
 func TestIdleClientSendsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, modes, rltest.Running())
-		defer store.Close()
 		counting := &requestCounter{next: store}
 		c := newClient(t, []string{"http://store"}, withTransport(counting))
 		warm(t, c, "leased-100")
@@ -198,7 +195,6 @@ func TestIdleClientSendsNothing(t *testing.T) {
 func TestLeasesNeedFewRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, modes, rltest.Running())
-		defer store.Close()
 		counting := &requestCounter{next: store}
 		c := newClient(t, []string{"http://store"}, withTransport(counting))
 		warm(t, c, "leased-single")
@@ -280,7 +276,6 @@ func TestLeasedTakesCanBeRefunded(t *testing.T) {
 func TestPolicyEditEndsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, modes, rltest.Running())
-		defer store.Close()
 		c := store.Client()
 		warm(t, c, "leased-100")
 		if _, err := c.PutPolicy(t.Context(), api.Policy{
@@ -312,7 +307,6 @@ func TestPolicyEditEndsLease(t *testing.T) {
 func TestDeletedPolicyFailsAfterLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, modes, rltest.Running())
-		defer store.Close()
 		c := store.Client()
 		warm(t, c, "leased-100")
 		if err := c.DeletePolicy(t.Context(), "leased-100"); err != nil {

@@ -50,7 +50,6 @@ func keepPermit(t *testing.T, c *client.Client) (_ *client.Permit, held context.
 func TestCloseEndsKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, workers, rltest.Running())
-		defer store.Close()
 		c := store.Client()
 		_, held := keepPermit(t, c)
 		c.Close()
@@ -63,7 +62,6 @@ func TestCloseEndsKeepAlive(t *testing.T) {
 func TestKeepAliveNoticesAShorterTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, workers, rltest.Running())
-		defer store.Close()
 		c := store.Client()
 		p, held := keepPermit(t, c)
 		if err := p.Renew(t.Context(), time.Second); err != nil {

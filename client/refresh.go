@@ -121,7 +121,7 @@ func (d *directory) update(cluster *api.Cluster, from string) error {
 		return nil
 	}
 	reachable, unreachable := d.updateNodes(cluster)
-	r := &routes{memory: d.c.memory, leaders: map[uint32]leader{}, unreachable: unreachable}
+	r := &routes{policies: &d.c.policies, leaders: map[uint32]leader{}, unreachable: unreachable}
 	if old := d.routes.Load(); old != nil {
 		r.version, r.bySlot, r.leaders = old.version, old.bySlot, maps.Clone(old.leaders)
 	}

@@ -15,7 +15,7 @@ func (s *sender) handleReply(ctx context.Context, b *batch, r *api.Reply) step {
 		b.recordError(errors.New("the reply does not fit the batch"))
 		return stepFindLeader
 	}
-	s.c.memory.learnPolicies(r.Sets)
+	s.c.policies.learn(r.Sets)
 	for _, set := range r.Sets {
 		for i := range set.Limits {
 			l := &set.Limits[i]
@@ -140,18 +140,13 @@ func (c *Client) setResult(it *item, sets []api.SetInfo, r *api.Result, err erro
 	if r.Hold != nil {
 		cl.extra.hold = *r.Hold
 	}
-	if it.Kind == api.Refund || it.Kind == api.Reset {
-		if e := c.memory.Get(it.policy, it.Key); e != nil && !it.inline {
-			e.ForgetDenial()
-		}
-	}
+	c.memory.learn(it, set, r)
 	if set == nil {
 		return
 	}
 	out.Allowed = r.Allowed(set) && (r.Status != api.StatusState || it.Kind == api.Peek)
 	out.Wait, out.Shadowed = micros(r.Wait), r.Shadowed
 	out.State.fill(set, r, it.Kind == api.Peek)
-	c.memory.learn(it, set, r)
 	if it.Kind == api.Take {
 		out.Source = set.SourceName()
 		return

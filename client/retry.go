@@ -170,7 +170,7 @@ func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response)
 // handleProblem handles an error that concerns the whole batch.
 func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *api.Problem) (next step, minWait time.Duration) {
 	b := a.batch
-	if s.c.memory.learnPolicies(p.PolicySets()) {
+	if s.c.policies.learn(p.PolicySets()) {
 		s.applyTimeout(b)
 	}
 	notApplied := p.Outcome == api.NotApplied
@@ -217,7 +217,7 @@ func (s *sender) applyTimeout(b *batch) {
 	if b.atomic {
 		return
 	}
-	deadline := s.c.now() + int64(s.c.timeout)
+	deadline := s.c.deadline()
 	s.mu.Lock()
 	for i := range b.items {
 		if it := &b.items[i]; it.call != nil && it.Kind == api.Take && !it.inline && s.c.memory.hasRule(it.policy) {

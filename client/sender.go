@@ -25,7 +25,7 @@ const (
 // A call has one item per operation. The sender groups items into batches, and queues them. A worker is a
 // goroutine that sends each batch in one or more attempts, until the queue is empty.
 //
-// Lock order: sender.mu, then call.mu.
+// Lock order: sender.mu, then call.mu, then the locks of package lease.
 type sender struct {
 	c     *Client
 	shard uint32

@@ -112,7 +112,7 @@ func (c *Client) doItem(ctx context.Context, it item, opts []TakeOption) (d Deci
 	}
 	cl := c.calls.new(ctx, 1)
 	if hasRule {
-		cl.deadline.Store(c.now() + int64(c.timeout))
+		cl.deadline.Store(c.deadline())
 	}
 	it.call, cl.traceparent = cl, traceparent
 	if err := s.push([]item{it}); err != nil {

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +52,7 @@ func countFitting(requests []Request) int {
 	size := 0
 	for i := range requests {
 		r := &requests[i]
-		size += len(r.Key) + len(r.RequestID) + 16 + 64*(len(r.Limits)+len(r.Costs))
+		size += len(r.Key) + len(r.RequestID) + opBytes + limitBytes*(len(r.Limits)+len(r.Costs))
 		if i == api.MaxBatch || i > 0 && size > maxBatchBytes {
 			return i
 		}
@@ -134,15 +133,13 @@ func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batch
 		it := requests[i].item()
 		it.call, it.index, it.atomic = cl, i, cfg.atomic
 		if !cfg.atomic && cl.deadline.Load() == 0 && c.memory.hasRule(it.policy) {
-			cl.deadline.Store(c.now() + int64(c.timeout))
+			cl.deadline.Store(c.deadline())
 		}
 		if err := it.check(); err != nil {
 			if cfg.atomic {
 				return nil, fmt.Errorf("request %d: %w", i, err)
 			}
-			cl.results[i].Err = err
-			cl.states[i].answered = true
-			cl.missing--
+			cl.answerEarly(i, err)
 			continue
 		}
 		s := r.sender(&it)
@@ -160,36 +157,11 @@ func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batch
 	}
 	if cfg.atomic {
 		if size := totalSize(parts[0].items); size > maxAtomicBytes {
-			return nil, problemError(api.NewProblem(api.PayloadTooLarge, "the atomic batch is too large: %d bytes, of at most %d", size, maxAtomicBytes))
+			return nil, problemError(api.NewProblem(api.PayloadTooLarge,
+				"the atomic batch is too large: %d bytes, of at most %d", size, maxAtomicBytes))
 		}
 	}
 	return parts, nil
-}
-
-// policy returns the policy name to send, which differs for anonymous requests.
-func (r *Request) policy() string {
-	if r.Anonymous {
-		return api.Anonymous(r.Policy)
-	}
-	return r.Policy
-}
-
-// isPlainTake reports whether r can be decided from memory. It avoids the cost of building an item.
-func (r *Request) isPlainTake() bool {
-	return r.kind == api.Take && r.Cost >= 0 &&
-		r.RequestID == "" && r.MaxWait == 0 && !r.Overdraw && r.Costs == nil && r.Limits == nil
-}
-
-// item returns the operation for a request.
-func (r *Request) item() item {
-	it := item{policy: r.policy(), Op: api.Op{
-		Kind: r.kind, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: api.NewCosts(r.Costs),
-		RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
-	}}
-	if r.Limits != nil {
-		it.setInline(r.Limits)
-	}
-	return it
 }
 
 // shardPart is the part of a batch that goes to one shard.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -49,7 +50,7 @@ func (m *memory) applyRule(ctx context.Context, it *item, err error, d *Decision
 	if !isUnavailable(err) || it.inline || it.policy == "" || it.Kind != api.Take && it.Kind != api.Peek {
 		return false
 	}
-	if m.policy(it.policy) == nil && errors.Is(err, errBreakerOpen) && ctx.Err() == nil {
+	if m.c.policies.get(it.policy) == nil && errors.Is(err, errBreakerOpen) && ctx.Err() == nil {
 		m.fetchPolicy(ctx, it.policy, it.Key) // after other errors, the nodes were asked already
 	}
 	if it.Kind == api.Take {
@@ -62,7 +63,7 @@ func (m *memory) applyRule(ctx context.Context, it *item, err error, d *Decision
 
 // takeByRule decides a take of cost tokens without the store. It returns false if the take must fail.
 func (m *memory) takeByRule(it *item, cost int64, d *Decision) bool {
-	policy, key, set := it.policy, it.Key, m.policy(it.policy)
+	policy, key, set := it.policy, it.Key, m.c.policies.get(it.policy)
 	open := Decision{Allowed: true, Cost: cost, State: State{Policy: policy, Key: key, Source: api.SourceOpen}}
 	if set == nil {
 		if m.c.defaultRule == Open {
@@ -118,7 +119,7 @@ func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call, r
 // hasRule reports whether a failure rule may decide takes of a policy. Then the client's timeout
 // applies even if the context has a later deadline.
 func (m *memory) hasRule(policy string) bool {
-	if set := m.policy(policy); set != nil {
+	if set := m.c.policies.get(policy); set != nil {
 		return set.Unavailable != api.FailClosed
 	}
 	return m.c.defaultRule == Open
@@ -133,4 +134,36 @@ func (m *memory) recordOutage(it *item) time.Duration {
 	start := &r.sender(it).outageStart
 	start.CompareAndSwap(0, now)
 	return time.Duration(now - cmp.Or(start.Load(), now)) // an answer may have just cleared it
+}
+
+// fetchPolicy asks all nodes for a policy that the client does not know. A node that can't decide sends it
+// with its error.
+//
+// In each outage, only the first takes of a policy wait for this. Later, the breaker's probes ask.
+func (m *memory) fetchPolicy(ctx context.Context, policy, key string) {
+	ctx, cancel := m.c.withTimeout(ctx)
+	defer cancel()
+	done := make(chan struct{})
+	if first, asked := m.fetches.LoadOrStore(policy, done); asked {
+		select {
+		case <-first.(chan struct{}):
+		case <-ctx.Done():
+		}
+		return
+	}
+	defer close(done)
+	it := item{policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}
+	b := &batch{sender: m.c.dir.routes.Load().sender(&it), items: []item{it}}
+	body := b.encode()
+	var asking sync.WaitGroup
+	for _, e := range m.c.dir.all() {
+		asking.Go(func() {
+			r := (&attempt{batch: b, body: body}).post(ctx, m.c, target{node: e})
+			defer r.free()
+			if r.problem != nil && m.c.policies.learn(r.problem.PolicySets()) || r.reply != nil && m.c.policies.learn(r.reply.Sets) {
+				cancel() // one answer is enough
+			}
+		})
+	}
+	asking.Wait()
 }

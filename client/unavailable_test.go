@@ -41,11 +41,8 @@ mode: soft
 func TestBreakerFailsCallsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, rules, rltest.Running())
-		defer store.Close()
 		c := store.Client(client.WithTimeout(2 * time.Second))
-		if _, err := c.Take(t.Context(), "closed", "k", 1); err != nil {
-			t.Fatal(err)
-		}
+		mustTake(t, c, "closed", "k")
 		store.SetOutage(rltest.NoLeader)
 		began := time.Now()
 		for i := range 1000 {
@@ -72,9 +69,7 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 		const timeout = 5 * time.Second
 		c := f.client(t, client.WithTimeout(timeout))
 		defer c.Close()
-		if _, err := c.Take(t.Context(), "api", "k", 1); err != nil {
-			t.Fatal(err)
-		}
+		mustTake(t, c, "api", "k")
 		f.inject(func(int, *api.Batch) *fault { return &fault{wait: make(chan struct{})} })
 		began := time.Now()
 		for i := range 1000 {
@@ -91,11 +86,8 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 func TestFailureRuleIgnoresCanceledTakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, rules, rltest.Running())
-		defer store.Close()
 		c := store.Client()
-		if _, err := c.Take(t.Context(), "open", "k", 1); err != nil {
-			t.Fatal(err)
-		}
+		mustTake(t, c, "open", "k")
 		store.SetOutage(rltest.NoLeader)
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(100*time.Millisecond, cancel)
@@ -110,19 +102,23 @@ func TestFailureRuleIgnoresCanceledTakes(t *testing.T) {
 	})
 }
 
-func TestFailureRulesDecideTakesDuringAnOutage(t *testing.T) {
+// duringOutage runs test with a client that used the key "seen" before the store lost its leader.
+func duringOutage(t *testing.T, test func(*testing.T, *client.Client)) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, rules, rltest.Running())
-		defer store.Close()
 		c := store.Client(client.WithTimeout(time.Second))
 		for _, p := range []string{"open", "local", "leased", "soft"} {
 			for range 4 {
-				if _, err := c.Take(t.Context(), p, "seen", 1); err != nil {
-					t.Fatal(err)
-				}
+				mustTake(t, c, p, "seen")
 			}
 		}
 		store.SetOutage(rltest.NoLeader)
+		test(t, c)
+	})
+}
+
+func TestFailureRulesDecideTakesDuringAnOutage(t *testing.T) {
+	duringOutage(t, func(t *testing.T, c *client.Client) {
 		for _, key := range []string{"seen", "new"} {
 			for policy, want := range map[string]string{"open": "open", "local": "local", "leased": "local", "soft": "soft"} {
 				for range 2 {
@@ -139,6 +135,11 @@ func TestFailureRulesDecideTakesDuringAnOutage(t *testing.T) {
 				t.Errorf("closed: got %v, want ErrUnavailable", err)
 			}
 		}
+	})
+}
+
+func TestFailureRulesDecideEachRequestOfABatch(t *testing.T) {
+	duringOutage(t, func(t *testing.T, c *client.Client) {
 		results, err := c.TakeBatch(t.Context(), []client.Request{
 			{Policy: "open", Key: "a"}, {Policy: "closed", Key: "b"}, {Policy: "local", Key: "new"}, {Policy: "soft", Key: "c"},
 		})
@@ -150,13 +151,22 @@ func TestFailureRulesDecideTakesDuringAnOutage(t *testing.T) {
 				t.Errorf("request %d: got %+v, want source %q", i, results[i], want)
 			}
 		}
-		// These takes were not charged, so their refunds need no store.
-		if err := c.Refund(t.Context(), results[0].Decision); err != nil {
-			t.Error(err)
+	})
+}
+
+func TestRefundsOfUnchargedTakesNeedNoStore(t *testing.T) {
+	duringOutage(t, func(t *testing.T, c *client.Client) {
+		for _, policy := range []string{"open", "local"} {
+			d, err := c.Take(t.Context(), policy, "k", 1)
+			if err := errors.Join(err, c.Refund(t.Context(), d)); err != nil || !d.Allowed {
+				t.Errorf("%s: got %+v, %v; want it allowed and refunded", policy, d, err)
+			}
 		}
-		if err := c.Refund(t.Context(), results[2].Decision); err != nil {
-			t.Error(err)
-		}
+	})
+}
+
+func TestFailureRulesIgnoreResetsAndAtomicBatches(t *testing.T) {
+	duringOutage(t, func(t *testing.T, c *client.Client) {
 		if err := c.Reset(t.Context(), "open", "a"); !errors.Is(err, client.ErrUnavailable) {
 			t.Errorf("reset: got %v, want ErrUnavailable", err)
 		}
@@ -211,7 +221,6 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 func TestDefaultRuleAppliesToUnknownPolicies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, rules, rltest.Running())
-		defer store.Close()
 		store.SetOutage(rltest.NoLeader)
 		for rule, want := range map[client.Rule]string{client.Closed: "", client.Open: "open", client.Local: ""} {
 			c := store.Client(client.WithTimeout(time.Second), client.WithUnavailable(rule))
@@ -232,7 +241,6 @@ func TestDefaultRuleAppliesToUnknownPolicies(t *testing.T) {
 func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, "{name: local, limits: [{rate: 10, per: 24h}], on_unavailable: local}", rltest.Running())
-		defer store.Close()
 		c, ctx := store.Client(), t.Context()
 		// The client's first reply has neither the policy's limits nor its enforcement.
 		_, err1 := c.PutOverride(ctx, "local", api.Override{Key: "vip", Limits: []api.Limit{{Rate: 1000, Per: api.Duration(time.Second)}}})
@@ -259,7 +267,6 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 func TestSoftBucketDoesNotDecideTakesWithOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, "{name: api, mode: soft, on_unavailable: closed, limits: [{name: tokens, rate: 100, per: 1s}]}", rltest.Running())
-		defer store.Close()
 		c := store.Client()
 		expectAllowed(t, c, "k")
 		store.SetOutage(rltest.NoLeader)

@@ -23,10 +23,10 @@ type Breaker struct {
 	openedAt  int64 // when the breaker opened
 }
 
-// The wait between probes doubles from minProbeWait up to maxProbeWait.
+// The wait between probes doubles from minProbeInterval up to maxProbeInterval.
 const (
-	minProbeWait = int64(100 * time.Millisecond)
-	maxProbeWait = int64(2 * time.Second)
+	minProbeInterval = int64(100 * time.Millisecond)
+	maxProbeInterval = int64(2 * time.Second)
 	// probeTimeout is how long to wait for the outcome of a probe. Its caller may have given up
 	// without reporting one.
 	probeTimeout = int64(10 * time.Second)
@@ -93,7 +93,7 @@ func (b *Breaker) Failure(now int64) (opened bool) {
 		return false
 	}
 	b.probing = false
-	b.wait = min(max(2*b.wait, minProbeWait), maxProbeWait)
+	b.wait = min(max(2*b.wait, minProbeInterval), maxProbeInterval)
 	b.nextProbe = now + b.wait/2 + rand.Int64N(b.wait/2) // so that clients do not probe all at once
 	b.open.Store(true)
 	return opened

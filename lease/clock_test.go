@@ -15,12 +15,12 @@ import (
 func TestALeaseExpiresWhileTheMachineIsSuspended(t *testing.T) {
 	wall, awake, boot := int64(1e18), int64(1e12), int64(1e13)
 	clock := newMachineClock(func() int64 { return boot }, func() int64 { return awake }, func() (int64, int64) { return wall, awake })
-	table, requests := newTestTable(0)
+	table, sent := newTestTable(0)
 	set := leasedSet(1000, 1000) // its leases last 2 seconds
 	now := func() int64 { return int64(clock.Now()) + 1 }
 	e := table.Put(now(), "p", "k", &set, nil)
 	e.Take(now(), 1)
-	grant(t, &set, (*requests)[0], now(), 100)
+	grant(t, &set, sent.requests[0], now(), 100)
 	pass := func(d int64) { wall, awake, boot = wall+d, awake+d, boot+d }
 
 	for _, step := range []int64{3600 * second, -7200 * second} {

@@ -24,7 +24,7 @@ type Outcome struct {
 
 	// For Allowed and Denied. Times are nanoseconds from now.
 	Binding    int   // index in State.Set.Limits of the tightest limit
-	Left       int64 // whole tokens left in the bucket, as far as this process knows
+	Remaining  int64 // whole tokens left in the bucket, as far as this process knows
 	RetryAfter int64 // 0 if allowed
 	ResetAfter int64
 	State      *StoreState
@@ -49,6 +49,8 @@ type StoreState struct {
 // Most takes spend from a pot of tokens, without a lock. In mode leased, the pot holds the
 // tokens of a lease (leased.go). In mode soft, it is filled from a bucket in this process,
 // which is synced with the store (soft.go).
+//
+// Lock order: Entry.mu, then Table.mu, then Driver.mu.
 type Entry struct {
 	table       *Table
 	next        atomic.Pointer[Entry] // in the same chain of the table
@@ -58,7 +60,7 @@ type Entry struct {
 	fastPath // spends from the lease or the soft bucket
 
 	mu      sync.Mutex
-	ending  bool // nothing is spent here any more, and the next check ends the entry
+	ending  bool // the next check ends the entry; until then, only soft and local buckets still spend
 	ended   bool // removed from the table
 	state   *StoreState
 	usedAt  int64      // when a take was last noticed
@@ -79,7 +81,7 @@ func (e *Entry) Key() string { return e.key }
 // Mode returns the mode of the entry's policy.
 func (e *Entry) Mode() uint8 { return e.mode }
 
-// Take decides a take of cost tokens from memory if it can. cost must be at least 1. Only
+// Take decides a take of cost tokens from memory if it can. A cost of 0 reads the level. Only
 // the verdict Allowed has spent tokens.
 func (e *Entry) Take(now, cost int64) Outcome {
 	// This is fastPath.take, but it also renews a lease that runs low.
@@ -153,7 +155,7 @@ func (e *Entry) Learn(now int64, set *api.SetInfo, res *api.Result) {
 		e.ending = true
 		e.closeLease(now)
 		e.denial.Store(nil)
-		e.table.checkAt(e, now)
+		e.table.schedule(e, now)
 	case e.mode == api.Strict:
 		e.update(now, e.table.newState(set, res))
 	}

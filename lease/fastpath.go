@@ -100,7 +100,7 @@ func (p *pot) close() (spent int64) { return p.granted - p.tokens.Swap(potClosed
 // allowed returns the outcome of an allowed take. left is what remains in the pot.
 func (p *pot) allowed(now, left int64) Outcome {
 	return Outcome{
-		Verdict: Allowed, Binding: p.binding, State: p.state, Left: left + p.extra,
+		Verdict: Allowed, Binding: p.binding, State: p.state, Remaining: left + p.extra,
 		ResetAfter: max(0, p.resetAt-now) + (p.granted-left)*p.perToken,
 	}
 }
@@ -120,7 +120,7 @@ type denial struct {
 
 func (d *denial) outcome(now, cost int64) Outcome {
 	return Outcome{
-		Verdict: Denied, Binding: d.binding, State: d.state, Left: d.left,
+		Verdict: Denied, Binding: d.binding, State: d.state, Remaining: d.left,
 		RetryAfter: max(1, d.retryAt-now) + (cost-d.minCost)*d.perToken, ResetAfter: max(1, d.resetAt-now),
 	}
 }

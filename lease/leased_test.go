@@ -32,29 +32,7 @@ func TestNothingIsSpentTwice(t *testing.T) {
 				p.delay = 1 + rng.Int64N(20_000_000)
 				p.lossy = rng.IntN(3) == 0
 				peers = append(peers, p)
-				pause := 1 + rng.Int64N(second/2)
-				var work func()
-				work = func() {
-					if p.dead || w.now > 8*second {
-						return
-					}
-					for range 1 + rng.IntN(5) {
-						p.take(1 + rng.Int64N(4))
-					}
-					switch rng.IntN(300) {
-					case 0:
-						p.dead = true
-						return
-					case 1:
-						p.partitioned = true
-						w.after(rng.Int64N(5*second), func() { p.partitioned = false })
-					case 2: // idle for a while
-						w.after(3*second, work)
-						return
-					}
-					w.after(rng.Int64N(2*pause), work)
-				}
-				w.after(rng.Int64N(second), work)
+				startWorkload(w, p, rng)
 			}
 			w.run(8 * second)
 			for _, p := range peers {
@@ -81,6 +59,33 @@ func TestNothingIsSpentTwice(t *testing.T) {
 	}
 }
 
+// startWorkload makes p take tokens for 8 seconds. Now and then it idles, loses its connection or crashes.
+func startWorkload(w *world, p *peer, rng *rand.Rand) {
+	pause := 1 + rng.Int64N(second/2)
+	var work func()
+	work = func() {
+		if p.dead || w.now > 8*second {
+			return
+		}
+		for range 1 + rng.IntN(5) {
+			p.take(1 + rng.Int64N(4))
+		}
+		switch rng.IntN(300) {
+		case 0:
+			p.dead = true
+			return
+		case 1:
+			p.partitioned = true
+			w.after(rng.Int64N(5*second), func() { p.partitioned = false })
+		case 2: // idle for a while
+			w.after(3*second, work)
+			return
+		}
+		w.after(rng.Int64N(2*pause), work)
+	}
+	w.after(rng.Int64N(second), work)
+}
+
 // grant answers a request with a lease of up to limit tokens.
 func grant(t *testing.T, set *api.SetInfo, r *Request, now, limit int64) (granted int64) {
 	t.Helper()
@@ -103,7 +108,7 @@ func grant(t *testing.T, set *api.SetInfo, r *Request, now, limit int64) (grante
 // The life of a lease is counted from before the request.
 func TestALateLeaseIsNotSpent(t *testing.T) {
 	for _, late := range []bool{false, true} {
-		table, requests := newTestTable(0)
+		table, sent := newTestTable(0)
 		set := leasedSet(1000, 1000)
 		e := table.Put(1, "p", "k", &set, nil)
 		e.Take(2, 1)
@@ -111,13 +116,13 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 		if late {
 			at += 10
 		}
-		if want := grant(t, &set, (*requests)[0], at, 100); table.Stats().Granted != want {
+		if want := grant(t, &set, sent.requests[0], at, 100); table.Stats().Granted != want {
 			t.Errorf("late=%v: got %+v, want %d granted", late, table.Stats(), want)
 		}
 		if got := e.Take(at, 1).Verdict == Allowed; got == late {
 			t.Errorf("late=%v, allowed=%v; want only a timely lease to be spent", late, got)
 		}
-		if late && (len(*requests) < 2 || (*requests)[1].Ops[0].Kind != api.Settle || (*requests)[1].Ops[0].Cost != 0) {
+		if late && (len(sent.requests) < 2 || sent.requests[1].Ops[0].Kind != api.Settle || sent.requests[1].Ops[0].Cost != 0) {
 			t.Error("the late lease was not returned")
 		}
 	}
@@ -126,11 +131,11 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 // A denial applies to takes of at least the same cost, until the store's retry time, but for at
 // most a second.
 func TestADenialIsRemembered(t *testing.T) {
-	table, requests := newTestTable(0)
+	table, sent := newTestTable(0)
 	set := leasedSet(10, 10)
 	deny := func(now int64, retry uint64) {
 		t.Helper()
-		r := (*requests)[len(*requests)-1]
+		r := sent.last()
 		r.Result(len(r.Ops)-1, &set, &api.Result{Status: api.StatusDenied, Limits: []api.LimitValues{{RetryAfter: retry, ResetAfter: retry}}})
 		r.End(now, nil)
 	}

@@ -51,7 +51,7 @@ func (e *Entry) takeSoft(now, cost int64) Outcome {
 		at := now + e.syncInterval()
 		e.nextCheck = at
 		e.mu.Unlock()
-		e.table.checkAt(e, at)
+		e.table.schedule(e, at)
 	}
 	return out
 }

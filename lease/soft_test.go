@@ -128,7 +128,7 @@ func TestADebtIsPaidBeforeAnythingIsAdmitted(t *testing.T) {
 // the store answers. If there is no answer, one more sync charges everything.
 func TestClosingDuringASyncChargesEverything(t *testing.T) {
 	for _, lost := range []bool{false, true} {
-		table, requests := newTestTable(0)
+		table, sent := newTestTable(0)
 		set := softSet(100, 100)
 		e := table.Put(1, "p", "k", &set, nil)
 		e.Take(2, 1)
@@ -137,20 +137,20 @@ func TestClosingDuringASyncChargesEverything(t *testing.T) {
 			e.Take(second, 1)
 		}
 		table.Close(second)
-		if len(*requests) != 1 || (*requests)[0].Ops[0].Cost != 1 || e.Take(second, 1).Verdict == Allowed {
-			t.Fatalf("got %d requests; want one sync of 1 token, and no takes after Close", len(*requests))
+		if len(sent.requests) != 1 || sent.requests[0].Ops[0].Cost != 1 || e.Take(second, 1).Verdict == Allowed {
+			t.Fatalf("got %d requests; want one sync of 1 token, and no takes after Close", len(sent.requests))
 		}
 		want := int64(51)
 		if !lost {
-			(*requests)[0].Result(0, &set, &api.Result{Status: api.StatusState, Limits: make([]api.LimitValues, 1)})
+			sent.requests[0].Result(0, &set, &api.Result{Status: api.StatusState, Limits: make([]api.LimitValues, 1)})
 			want = 50
 		}
-		(*requests)[0].End(second, errLost)
-		if len(*requests) != 2 || (*requests)[1].Ops[0].Cost != want {
-			t.Fatalf("lost %v: %d requests; the last one charges %d, want %d", lost, len(*requests), (*requests)[len(*requests)-1].Ops[0].Cost, want)
+		sent.requests[0].End(second, errLost)
+		if len(sent.requests) != 2 || sent.requests[1].Ops[0].Cost != want {
+			t.Fatalf("lost %v: %d requests; the last one charges %d, want %d", lost, len(sent.requests), sent.last().Ops[0].Cost, want)
 		}
-		(*requests)[1].End(second, errLost)
-		if len(*requests) != 2 {
+		sent.requests[1].End(second, errLost)
+		if len(sent.requests) != 2 {
 			t.Error("a closed table repeats its last sync")
 		}
 	}

@@ -131,7 +131,7 @@ func (t *Table) Put(now int64, policy, key string, set *api.SetInfo, res *api.Re
 	chain := t.chain(key)
 	e.next.Store(chain.Load())
 	chain.Store(e)
-	t.schedule(e, firstCheck)
+	t.scheduleLocked(e, firstCheck)
 	return e
 }
 
@@ -161,7 +161,7 @@ func (t *Table) Tick(now int64) {
 	t.mu.Unlock()
 	for _, e := range due {
 		if at := e.check(now); at != 0 {
-			t.checkAt(e, max(at, now+1))
+			t.schedule(e, max(at, now+1))
 		}
 	}
 	t.mu.Lock()
@@ -169,17 +169,17 @@ func (t *Table) Tick(now int64) {
 	t.wake()
 }
 
-// schedule schedules a check of e. t.mu is held.
-func (t *Table) schedule(e *Entry, at int64) {
+// scheduleLocked schedules a check of e. t.mu is held.
+func (t *Table) scheduleLocked(e *Entry, at int64) {
 	heap.Push(&t.queue, check{at, e})
 	t.wake()
 }
 
-// checkAt is like schedule, but locks t.mu itself. e.mu may be held.
-func (t *Table) checkAt(e *Entry, at int64) {
+// schedule is like scheduleLocked, but locks t.mu itself. e.mu may be held.
+func (t *Table) schedule(e *Entry, at int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.schedule(e, at)
+	t.scheduleLocked(e, at)
 }
 
 // wake makes sure that Tick is called when the next check is due. t.mu is held.

@@ -8,13 +8,16 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
+// recorder collects the requests of a table.
+type recorder struct{ requests []*Request }
+
+func (r *recorder) send(req *Request) { r.requests = append(r.requests, req) }
+func (r *recorder) last() *Request    { return r.requests[len(r.requests)-1] }
+
 // newTestTable returns a table, and the requests that it sends. Nobody answers them.
-func newTestTable(maxEntries int) (*Table, *[]*Request) {
-	var requests []*Request
-	return NewTable(Config{
-		maxEntries: maxEntries, Random: rand.Uint64, Wake: func(int64) {},
-		Send: func(r *Request) { requests = append(requests, r) },
-	}), &requests
+func newTestTable(maxEntries int) (*Table, *recorder) {
+	sent := new(recorder)
+	return NewTable(Config{maxEntries: maxEntries, Random: rand.Uint64, Wake: func(int64) {}, Send: sent.send}), sent
 }
 
 func TestAFullTableRejectsNewKeys(t *testing.T) {
@@ -91,7 +94,7 @@ func TestStoreAnswerReplacesTheLocalLevel(t *testing.T) {
 	e, set := localEntry()
 	e.TakeLocal(2, 10)
 	e.Learn(4, set, &api.Result{Status: api.StatusAllowed, Limits: []api.LimitValues{{Remaining: 3, ResetAfter: 700_000}}})
-	if out := e.TakeLocal(4, 4); out.Verdict != Denied || out.Left != 3 || out.RetryAfter != second/10 {
+	if out := e.TakeLocal(4, 4); out.Verdict != Denied || out.Remaining != 3 || out.RetryAfter != second/10 {
 		t.Errorf("got %+v, want a denial for 100ms with 3 left", out)
 	}
 }

@@ -101,7 +101,7 @@ func (rb *replyBuilder) appendOutcome(dst []byte, out *lease.Outcome, byRule boo
 		rb.res.Limits[i].RetryAfter = 0
 	}
 	rb.res.Limits[out.Binding] = api.LimitValues{
-		Remaining: max(0, out.Left), RetryAfter: ceilMicros(out.RetryAfter), ResetAfter: ceilMicros(out.ResetAfter),
+		Remaining: max(0, out.Remaining), RetryAfter: ceilMicros(out.RetryAfter), ResetAfter: ceilMicros(out.ResetAfter),
 	}
 	return api.AppendResult(dst, &rb.res)
 }

@@ -22,7 +22,8 @@ type Denied struct {
 
 // Error implements error.
 func (d *Denied) Error() string {
-	return fmt.Sprintf("this request would exceed the limit %q; send a smaller one, or try again in %v", d.Name, d.RetryAfter.Round(time.Millisecond))
+	return fmt.Sprintf("this request would exceed the limit %q; send a smaller one, or try again in %v",
+		d.Name, d.RetryAfter.Round(time.Millisecond))
 }
 
 func newDenied(s client.State) *Denied {

@@ -128,7 +128,8 @@ func (x *exchange) run(r *http.Request) {
 		_, err = x.reservation.CommitCosts(ctx, costs)
 	}
 	if err != nil {
-		cmp.Or(x.Log, slog.Default()).Error("could not settle a reservation; its estimate may stay charged", "policy", x.Policy, "key", x.Key, "error", err)
+		cmp.Or(x.Log, slog.Default()).Error("could not settle a reservation; its estimate may stay charged",
+			"policy", x.Policy, "key", x.Key, "error", err)
 	}
 }
 

@@ -75,7 +75,8 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 		return err
 	}
 	if !d.Allowed {
-		return fmt.Errorf("rlstore: policy %s allows %s to take %d tokens only after %v: %w", l.policy, l.key, n, d.RetryAfter, context.DeadlineExceeded)
+		return fmt.Errorf("rlstore: policy %s allows %s to take %d tokens only after %v: %w",
+			l.policy, l.key, n, d.RetryAfter, context.DeadlineExceeded)
 	}
 	if d.Wait == 0 {
 		return nil

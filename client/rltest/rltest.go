@@ -98,7 +98,8 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		if d.Policy.ZoneRules, err = policy.ZoneRules(d.Policy.TimeZone, n.Now()); err != nil {
 			return nil, err
 		}
-		if _, err := n.ChangeCatalog(context.Background(), catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: d.Policy}}, false); err != nil {
+		put := catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: d.Policy}}
+		if _, err := n.ChangeCatalog(context.Background(), put, false); err != nil {
 			return nil, fmt.Errorf("policy %s: %w", d.Policy.Name, err)
 		}
 	}
@@ -139,7 +140,8 @@ func (s *Store) Token(role api.Role, namespaces ...string) string {
 // Client returns a client of the store. [Store.Close] closes it. It panics if an option is invalid. That
 // includes [client.WithTLS], because the store replaces the HTTP transport.
 func (s *Store) Client(opts ...client.Option) *client.Client {
-	c, err := client.New([]string{address}, append(opts, client.WithHTTPClient(&http.Client{Transport: s}), client.WithClock(s.clock), client.WithPlainToken())...)
+	opts = append(opts, client.WithHTTPClient(&http.Client{Transport: s}), client.WithClock(s.clock), client.WithPlainToken())
+	c, err := client.New([]string{address}, opts...)
 	if err != nil {
 		panic(err)
 	}

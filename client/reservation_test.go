@@ -1,0 +1,27 @@
+package client_test
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
+)
+
+func TestAnotherClientCanSettleAReservation(t *testing.T) {
+	store := rltest.New(t, apiPolicy)
+	original, err := store.Client().Reserve(t.Context(), "api", "k", 100)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := store.Client().Reservation(original.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s, err := r.Commit(t.Context(), 30); err != nil || s.Committed != 30 || s.Refunded != 70 {
+		t.Errorf("got %+v, %v; want 30 committed and 70 refunded", s, err)
+	}
+	if _, err := original.Cancel(t.Context()); !errors.Is(err, client.ErrAlreadySettled) {
+		t.Errorf("cancel after commit: got %v, want ErrAlreadySettled", err)
+	}
+}
