@@ -142,7 +142,7 @@ func (m *Buckets) checkOp(op *api.Op, slot uint16) opError {
 	charges := op.Kind.Charges()
 	switch {
 	case (op.Kind.MakesHold() || op.Costs != "") && op.Check() != nil,
-		len(op.Key) < 1 || len(op.Key) > api.MaxKey,
+		!validKeyLen(op.Key),
 		charges && (op.Cost < 1 && op.Kind != api.Sync || op.Cost < 0 || op.Cost > api.MaxCost),
 		op.MaxWait < 0 || op.MaxWait > api.MaxWait,
 		len(op.RequestID) > api.MaxRequestID:
@@ -157,6 +157,8 @@ func (m *Buckets) checkOp(op *api.Op, slot uint16) opError {
 	}
 	return opError{}
 }
+
+func validKeyLen(key string) bool { return 1 <= len(key) && len(key) <= api.MaxKey }
 
 func (m *Buckets) errNotOwned(slot uint16) opError {
 	return opError{api.NotLeader, fmt.Sprintf("shard %d does not own slot %d", m.shard, slot)}

@@ -14,8 +14,8 @@ import (
 
 // Restore replaces the state with a snapshot. If it fails, the state is unchanged.
 //
-// The checksums show that the file is what a machine wrote. So Restore only checks that it can
-// decode it.
+// Checksums catch accidental damage, but a backup can be forged. So Restore also rejects buckets and holds
+// that the table can't store.
 func (m *Buckets) Restore(r io.Reader) error {
 	in, err := snapshot.NewReader(r)
 	if err != nil {
@@ -135,14 +135,22 @@ func (sr *snapshotReader) set(n uint64) *limitSet {
 	return sr.sets[n]
 }
 
+// storable reports whether the table can store a bucket with this set and key.
+func storable(s *limitSet, key string) bool {
+	if s == nil || s.err.failed() || !validKeyLen(key) {
+		return false
+	}
+	return !s.pooled || s.warnings == nil || validKeyLen(poolWarningKey(s.name))
+}
+
 func (sr *snapshotReader) readBucket(r *reader) {
 	b := bucket{set: sr.set(r.uvarint())}
-	if b.set == nil {
+	b.at.now = sr.state.stamp - r.uvarint()
+	key := r.text()
+	if !storable(b.set, key) {
 		r.fail()
 		return
 	}
-	b.at.now = sr.state.stamp - r.uvarint()
-	key := r.text()
 	for i := range b.set.limits {
 		b.levels[i] = level{tokens: r.varint(), extra: r.uvarint()}
 		if b.set.limits[i].algorithm == api.SlidingWindow {

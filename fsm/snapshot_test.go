@@ -2,7 +2,15 @@ package fsm
 
 import (
 	"bytes"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
 	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/snapshot"
 )
 
 func TestADamagedSnapshotChangesNothing(t *testing.T) {
@@ -33,4 +41,77 @@ func TestRestoreRejectsAnotherShardsSnapshot(t *testing.T) {
 	if err := NewBuckets(testShard + 1).Restore(bytes.NewReader(file)); err == nil {
 		t.Fatal("another shard restored the snapshot")
 	}
+}
+
+// craftSnapshot returns a snapshot with valid checksums, one set and one other record.
+func craftSnapshot(t testing.TB, set []byte, typ uint8, payload []byte) io.Reader {
+	t.Helper()
+	var file bytes.Buffer
+	w := snapshot.NewWriter(&file, snapshot.Header{Kind: snapshot.KindBuckets, Version: 1, Shard: testShard, TimeNS: day})
+	if err := errors.Join(w.Record(recSet, set), w.Record(typ, payload), w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return &file
+}
+
+// craftItems returns an empty bucket and a reservation for set 0, by record type.
+func craftItems(key string, limits int) map[uint8][]byte {
+	const set, age, cost, ttl = 0, 0, 1, 1
+	return map[uint8][]byte{
+		recBuckets: append(api.AppendString([]byte{set, age}, key), make([]byte, 2*limits)...),
+		recHolds:   append(api.AppendString(append(make([]byte, 16), holdCancel, set), key), cost, age, ttl),
+	}
+}
+
+func TestRestoreRejectsWhatTheTableCannotStore(t *testing.T) {
+	for _, tc := range []struct {
+		name           string
+		keyLen, limits int
+		valid          bool
+	}{
+		{"the largest bucket", api.MaxKey, maxLimits, true},
+		{"too many limits", 1, maxLimits + 1, false},
+		{"an empty key", 0, 1, false},
+		{"an oversized key", api.MaxKey + 1, 1, false},
+	} {
+		set := testSet("p", 1, slices.Repeat([]int64{1, day, 5}, tc.limits)...)
+		for typ, item := range craftItems(strings.Repeat("k", tc.keyLen), tc.limits) {
+			err := NewBuckets(testShard).Restore(craftSnapshot(t, set.Encoded, typ, item))
+			if (err == nil) != tc.valid {
+				t.Errorf("%s, record type %d: got error %v, want valid = %t", tc.name, typ, err, tc.valid)
+			}
+		}
+	}
+}
+
+// The policy's name becomes a key when its pool warns.
+func TestRestoreRejectsAPoolWithoutAName(t *testing.T) {
+	info := testSet("", 1, 1, day, 5, 1, day, 5).SetInfo
+	info.Pool, info.Limits[1].WarnAt = 1, 50
+	file := craftSnapshot(t, api.AppendSetInfo(nil, &info), recHolds, craftItems("k", 2)[recHolds])
+	if err := NewBuckets(testShard).Restore(file); err == nil {
+		t.Error("Restore accepted the snapshot")
+	}
+}
+
+// FuzzRestore checks that a backup that Restore accepts can't stop the replicas that it is sent to.
+func FuzzRestore(f *testing.F) {
+	for algorithm := range api.Concurrency + 1 {
+		limits := []api.LimitInfo{
+			{Name: "key", Algorithm: algorithm, Rate: 5, Per: day, Burst: 5},
+			{Name: "pool", Rate: 5, Per: day, Burst: 5, WarnAt: 1},
+		}
+		for typ, item := range craftItems("k", len(limits)) {
+			f.Add(api.AppendSetInfo(nil, &api.SetInfo{Policy: "p", Limits: limits, Pool: 1}), typ, item)
+		}
+	}
+	f.Fuzz(func(t *testing.T, set []byte, typ uint8, payload []byte) {
+		m := NewBuckets(testShard)
+		if typ < recMeta || typ > recPart || m.Restore(craftSnapshot(t, set, typ, payload)) != nil {
+			return
+		}
+		r := restoreBackup(t, rand.New(rand.NewPCG(1, 2)), m, 1, second, day)[1]
+		r.apply(EncodeTick(day))
+		r.restart()
+	})
 }

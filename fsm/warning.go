@@ -42,8 +42,7 @@ func (m *Buckets) warn(w *warning, key string, b *bucket) {
 	used := l.burst - l.left(b.levels[w.limit], b.at.now) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
 	shown := key
 	if w.limit >= b.set.keyLimits {
-		key, _ = api.CutAnonymous(b.set.name) // this key hashes to the pool's slot
-		shown = ""
+		key, shown = poolWarningKey(b.set.name), ""
 	}
 	if used < w.threshold || isOverflowKey(key) {
 		return
@@ -61,6 +60,12 @@ func (m *Buckets) warn(w *warning, key string, b *bucket) {
 		Type: api.EventWarning, Policy: b.set.name, Key: strings.Clone(shown),
 		LimitName: b.set.names[w.limit], Used: used, Limit: l.burst, Unit: w.unit,
 	})
+}
+
+// poolWarningKey returns the key of a pool's warning buckets. It hashes to the pool's slot.
+func poolWarningKey(policy string) string {
+	key, _ := api.CutAnonymous(policy)
+	return key
 }
 
 // estimateKey names a limit of a bucket or of a pool.
