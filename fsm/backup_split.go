@@ -99,6 +99,9 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, r []byte) error {
 		return nil // corrupt, so the key gets a fresh bucket
 	}
 	keyHash, slot := b.set.hashAndSlot(key)
+	if policy, _, isWarning := strings.Cut(b.set.name, warningMark); isWarning && m.sets.usage[policy+poolMark] != nil {
+		slot = api.Slot(poolWarningKey(policy)) // a key's warnings follow it to the pool's shard
+	}
 	hash := b.set.bucketHash(keyHash)
 	m.advanceLeased(b, hash, key, m.moment())
 	for i := range b.set.limits {

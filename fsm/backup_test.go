@@ -199,3 +199,20 @@ func TestCountKeysCountsAnonymousKeysUnderTheirPolicy(t *testing.T) {
 		t.Errorf("CountKeys() = %v, want %v", got, want)
 	}
 }
+
+func TestAPooledKeyDoesNotWarnAgainAfterARestore(t *testing.T) {
+	s := policy.NewSet(api.SetInfo{Policy: "p", Revision: 1, Pool: 1, Limits: []api.LimitInfo{
+		{Name: "key", Rate: 10, Per: day, Burst: 10, WarnAt: 50},
+		{Name: "pool", Rate: 10, Per: day, Burst: 10, WarnAt: 50},
+	}})
+	routes, _ := api.EvenSlotMap(2).Table()
+	for _, key := range []string{keyIn(routes, 1), keyIn(routes, 2)} {
+		old := newRig(t)
+		old.applyOp(0, s, take(key, 8))
+		r := restoreBackup(t, rand.New(rand.NewPCG(1, 2)), old.m, 2, 0, 0)[routes[s.Slot(key)]]
+		checkResult(t, key, r.applyOp(0, s, take(key, 1)), api.StatusAllowed, 1, 1)
+		if before, after := len(old.last.Events), len(r.last.Events); before != 2 || after != 0 {
+			t.Errorf("%s: got %d warnings before the restore and %d after, want 2 and 0", key, before, after)
+		}
+	}
+}
