@@ -60,9 +60,11 @@ func (cmd *PutOverride) apply(v *View, now uint64) (*Result, error) {
 		stored := existing.toAPI(now)
 		return &Result{Override: &stored, PolicyRevision: old.Doc.Revision, Unchanged: true}, nil
 	case existing == nil && v.overrideCount >= maxOverrides:
-		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog holds %d overrides, and that is the most; remove one first", maxOverrides)}, nil
+		return &Result{Err: api.NewProblem(api.InvalidRequest,
+			"the catalog already has the maximum of %d overrides; remove one first", maxOverrides)}, nil
 	case !old.overrides.hasRoom(o.doc.Key):
-		return &Result{Err: api.NewProblem(api.InvalidRequest, "the patterns of policy %s have prefixes of %d different lengths, and that is the most; use one as long as another", cmd.Policy, maxPrefixes)}, nil
+		return &Result{Err: api.NewProblem(api.InvalidRequest,
+			"policy %s already has the maximum of %d different prefix lengths; use a pattern of the same length as an existing one", cmd.Policy, maxPrefixes)}, nil
 	}
 	o.doc.Author, o.doc.At, o.doc.Revision = cmd.Author, cmd.At, v.Revision
 	if ttl := uint64(o.doc.TTL); ttl != 0 {

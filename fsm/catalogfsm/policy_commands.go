@@ -65,7 +65,8 @@ func (cmd *PutPolicy) apply(v *View, now uint64) (*Result, error) {
 		}
 		change = api.PolicyEdited
 	} else if len(v.Policies) >= maxPolicies {
-		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog holds %d policies, and that is the most; delete one first", maxPolicies)}, nil
+		return &Result{Err: api.NewProblem(api.InvalidRequest,
+			"the catalog already has the maximum of %d policies; delete one first", maxPolicies)}, nil
 	}
 	if cmd.RevertedTo != 0 {
 		change = api.PolicyReverted
