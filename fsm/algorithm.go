@@ -61,8 +61,8 @@ func (l *limit) fresh(at moment) level {
 	return level{tokens: l.burst}
 }
 
-// check returns the invariant that v violates, or ResetNone.
-func (l *limit) check(v level) ResetReason {
+// check returns the invariant that v violates, or Intact.
+func (l *limit) check(v level) Corruption {
 	switch l.algorithm {
 	case api.TokenBucket:
 		return l.checkBucket(v)
@@ -72,9 +72,9 @@ func (l *limit) check(v level) ResetReason {
 		return l.checkSliding(v)
 	}
 	if v != (level{tokens: l.burst}) {
-		return resetBadTokens
+		return badTokens
 	}
-	return ResetNone
+	return Intact
 }
 
 // advance moves a level that was last updated at cluster time from forward to the given moment. For
@@ -176,12 +176,12 @@ func (l *limit) refund(v *level, tokens int64) int64 {
 	return tokens
 }
 
-// giveBack undoes part of a charge that was made under oldLimit at cluster time chargedAt. It returns how
+// undoCharge undoes part of a charge that was made under oldLimit at cluster time chargedAt. It returns how
 // many tokens it restored.
 //
 // A token bucket accepts as many tokens as it has room for. A window accepts only tokens that were charged to
 // it, so nothing is restored if that window has ended or an edit has moved its boundaries.
-func (l *limit) giveBack(v *level, at moment, tokens int64, oldLimit *limit, chargedAt uint64) int64 {
+func (l *limit) undoCharge(v *level, at moment, tokens int64, oldLimit *limit, chargedAt uint64) int64 {
 	if !l.compatible(oldLimit) {
 		return 0
 	}
@@ -191,7 +191,7 @@ func (l *limit) giveBack(v *level, at moment, tokens int64, oldLimit *limit, cha
 			return 0
 		}
 	case api.SlidingWindow:
-		return l.giveBackSliding(v, at.now, tokens, chargedAt)
+		return l.undoSlidingCharge(v, at.now, tokens, chargedAt)
 	}
 	return l.refund(v, tokens)
 }

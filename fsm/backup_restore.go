@@ -87,8 +87,8 @@ func (m *Buckets) finishRestore(body []byte) error {
 			return err
 		}
 	}
-	sr.state.index, sr.state.owned, sr.state.wallOffset, sr.state.maxMemory = m.index, m.owned, m.wallOffset, m.maxMemory
-	sr.state.format, sr.state.backup = m.format, m.backup
+	sr.state.metadata = m.metadata
+	sr.state.sweepCursor = 0
 	m.state = sr.state
 	return nil
 }
@@ -125,7 +125,7 @@ func (sr *snapshotReader) mergeOverflow(b *bucket, hash uint64, key string) plac
 	st := &sr.state
 	where := st.table.find(hash, b.set.keyspace, key, &st.sets)
 	var old bucket
-	if !where.found || old.load(st.table.record(hash, where), &st.sets, st.stamp) != ResetNone {
+	if !where.found || old.load(st.table.record(hash, where), &st.sets, st.stamp) != Intact {
 		return where
 	}
 	for i := range b.set.limits {
@@ -137,7 +137,7 @@ func (sr *snapshotReader) mergeOverflow(b *bucket, hash uint64, key string) plac
 }
 
 func (c *Capture) writeBackupRestore(w *snapshot.Writer) {
-	br := &c.state.backup
+	br := &c.backup
 	if br.id == 0 && br.restored == 0 {
 		return
 	}

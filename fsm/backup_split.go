@@ -10,7 +10,7 @@ import (
 // ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
 // unfinished restores. Call it before [Capture.WriteTo]. It returns c.
 func (c *Capture) ForBackup() *Capture {
-	c.dedupChunks, c.sessions, c.settled, c.state.backup = nil, nil, nil, backupRestore{}
+	c.dedupChunks, c.sessions, c.settled, c.backup = nil, nil, nil, backupRestore{}
 	return c
 }
 
@@ -95,7 +95,7 @@ func (s *splitter) newPart() *Buckets {
 // addBucket copies the bucket in record r to the part for its new shard.
 func (s *splitter) addBucket(routes *[api.Slots]uint32, r []byte) error {
 	m, b, key := s.from, &s.from.current, string(recordKey(r))
-	if b.load(r, &m.sets, m.stamp) != ResetNone {
+	if b.load(r, &m.sets, m.stamp) != Intact {
 		return nil // corrupt, so the key gets a fresh bucket
 	}
 	keyHash, slot := b.set.hashAndSlot(key)

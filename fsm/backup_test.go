@@ -118,7 +118,7 @@ func compareBucket(t *testing.T, original, restored *Buckets, s *policy.Set, key
 	hash := decoded.bucketHash(api.Hash(key))
 	where := original.table.find(hash, decoded.keyspace, key, &original.sets)
 	var b bucket
-	if !where.found || b.load(original.table.record(hash, where), &original.sets, original.stamp) != ResetNone {
+	if !where.found || b.load(original.table.record(hash, where), &original.sets, original.stamp) != Intact {
 		return false // the key is unused, or uses an overflow bucket
 	}
 	leased := original.holds.leaseCount[hash] > 0

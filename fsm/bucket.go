@@ -161,14 +161,14 @@ func (b *bucket) retryAfter(wait uint64, cost price, maxWait int64) uint64 {
 	return retry
 }
 
-// giveBack undoes part of h's charge to limit i, and returns how many tokens it restored; see
-// [limit.giveBack].
-func (b *bucket) giveBack(i int, tokens int64, h *hold) (given int64) {
+// undoCharge undoes part of h's charge to limit i, and returns how many tokens it restored; see
+// [limit.undoCharge].
+func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 	l, j := &b.set.limits[i], h.set.indexOf(b.set.names[i])
 	if j < 0 {
 		return 0
 	}
-	given = l.giveBack(&b.levels[i], b.at, tokens, &h.set.limits[j], h.createdAt)
+	given = l.undoCharge(&b.levels[i], b.at, tokens, &h.set.limits[j], h.createdAt)
 	if b.leasedTokens != 0 {
 		given -= l.clamp(&b.levels[i], b.leasedTokens)
 	}

@@ -2,13 +2,13 @@ package fsm
 
 // view unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket]. If the bucket
 // is missing or corrupt, b starts fresh. reason says what was corrupt. view changes nothing in m.
-func (m *Buckets) view(b *bucket, hash uint64, key string, s *limitSet, now moment) (where place, reason ResetReason) {
+func (m *Buckets) view(b *bucket, hash uint64, key string, s *limitSet, now moment) (where place, reason Corruption) {
 	where = m.table.find(hash, s.keyspace, key, &m.sets)
 	if where.found {
 		reason = b.load(m.table.record(hash, where), &m.sets, m.stamp)
 	}
 	anyLeases := len(m.holds.leaseCount) != 0
-	if !where.found || reason != ResetNone {
+	if !where.found || reason != Intact {
 		b.init(s, now)
 		m.holds.attachPermits(b, key)
 		if anyLeases {
@@ -37,8 +37,8 @@ func (m *Buckets) view(b *bucket, hash uint64, key string, s *limitSet, now mome
 // fetch is like view, but for an operation that may change the bucket. It deletes a corrupt record.
 func (m *Buckets) fetch(b *bucket, hash uint64, key string, s *limitSet) place {
 	where, reason := m.view(b, hash, key, s, m.now)
-	if reason != ResetNone {
-		m.resets[reason]++
+	if reason != Intact {
+		m.corrupt[reason]++
 		m.table.drop(hash, where.loc, &m.sets)
 		return place{}
 	}

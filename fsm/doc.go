@@ -16,9 +16,8 @@
 //  3. Stop the replica if Apply returns an error. The entry is damaged, or a newer version
 //     wrote it. If the replica skipped it, it would differ from the others. The machine
 //     rejects all later entries, and makes no snapshot.
-//  4. For a snapshot, call [Buckets.Capture] on the goroutine that applies, then
-//     [Capture.WriteTo] on any other one. Always call [Capture.Release] at the end. Apply may
-//     run at the same time: it copies the pages that it changes.
+//  4. For a snapshot, call [Buckets.Capture], [Capture.WriteTo] and always [Capture.Release], from
+//     any goroutine. Apply may run at the same time: it copies the pages that it changes.
 //  5. To restore a snapshot, call [Buckets.Restore]. It replaces the whole state, or nothing
 //     if it fails.
 //  6. [Buckets.StalePeek] and [Buckets.Stats] may be called from any goroutine.
@@ -47,7 +46,7 @@
 //     is deleted, because it is equivalent to a new one. The work for an entry depends on its
 //     size, not on the size of the state. Only the entry that ends a restore rebuilds the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
-//     counts that by [ResetReason].
+//     counts that by [Corruption].
 //
 // To follow a take through the code, read machine.go, operation.go, bucket.go, algorithm.go and
 // tokenbucket.go, in that order. Buckets are stored in table.go. The snapshot_* files handle Raft

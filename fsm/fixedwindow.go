@@ -19,14 +19,14 @@ func (l *limit) freshWindow(at moment) level {
 	return level{tokens: l.burst, extra: uint64(l.calendar().start(at.wall))}
 }
 
-func (l *limit) checkWindow(v level) ResetReason {
+func (l *limit) checkWindow(v level) Corruption {
 	switch start := v.windowStart(); {
 	case v.tokens > l.burst || v.tokens < l.burst-maxBurst:
-		return resetBadTokens
+		return badTokens
 	case start < -2*maxPer || start > maxWall:
-		return resetBadFraction
+		return badFraction
 	}
-	return ResetNone
+	return Intact
 }
 
 // lastWindow returns the start of v's window, or of the current window if the clock was set back by more than

@@ -168,7 +168,10 @@ func (m *Buckets) reportSettled(r *settledHold) {
 
 // settle ends a hold and returns its record. cost is the final cost if by is api.Settle.
 func (m *Buckets) settle(n *holdNode, by api.Kind, cost price) *settledHold {
-	r := settledHold{id: n.id, by: by, permit: n.kind == api.Acquire, fingerprint: n.fingerprint(), cost: cost.id(), at: m.stamp, caller: n.caller}
+	r := settledHold{
+		id: n.id, by: by, permit: n.kind == api.Acquire,
+		fingerprint: n.fingerprint(), cost: cost.id(), at: m.stamp, caller: n.caller,
+	}
 	m.holds.remove(n, &m.sets)
 	if n.kind == api.Reserve && !n.uncharged {
 		m.settleReservation(n.hold, cost, &r)
@@ -199,7 +202,7 @@ func (m *Buckets) settleReservation(h *hold, final price, r *settledHold) {
 		}
 		var refunded, charged int64
 		if cost < estimate {
-			refunded = b.giveBack(i, estimate-cost, h)
+			refunded = b.undoCharge(i, estimate-cost, h)
 		} else if charged = cost - estimate; l.algorithm != api.Concurrency {
 			charged = min(charged, l.credit(b.levels[i], b.at.now))
 			l.charge(&b.levels[i], b.at, charged, 0)

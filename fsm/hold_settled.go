@@ -14,7 +14,7 @@ type settledHold struct {
 	permit      bool
 	expired     bool
 	fingerprint uint64 // fingerprint of the operation that made it
-	cost        int64  // of the Settle operation
+	cost        int64  // price.id of the final cost: a negative hash for per-limit costs
 	at          uint64 // stamp
 	caller      uint64 // who made it
 

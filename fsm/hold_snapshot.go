@@ -13,12 +13,12 @@ import (
 //
 //	16 bytes id
 //	u8       flags: 1 a permit, 2 a reservation that is cancelled when it
-//	         expires, 4 uncharged, 8 a lease, 16 of an overflow bucket, 32 it has a
-//	         caller, 64 it has costs; other bits are 0
+//	         expires, 4 uncharged, 8 a lease, 16 it uses an overflow bucket,
+//	         32 it has a caller, 64 it has costs; other bits are 0
 //	uvarint  length of the costs, and their bytes, if it has any
 //	uvarint  number of its set
 //	uvarint  length of the key, and its bytes
-//	u64      hash of the key that the caller asked for, if of an overflow bucket
+//	u64      hash of the key that the caller asked for, if it uses an overflow bucket
 //	uvarint  cost
 //	uvarint  age: the stamp of the header minus createdAt
 //	uvarint  time from then until it expires, nanoseconds
@@ -70,7 +70,7 @@ func (c *Capture) writeHolds(setNumbers []uint32, out *itemWriter) {
 			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.keyHash)
 		}
 		out.buf = binary.AppendUvarint(out.buf, uint64(h.cost))
-		out.buf = binary.AppendUvarint(out.buf, c.state.stamp-h.createdAt)
+		out.buf = binary.AppendUvarint(out.buf, c.stamp-h.createdAt)
 		out.buf = binary.AppendUvarint(out.buf, h.expires-h.createdAt)
 		if h.caller != 0 {
 			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.caller)
@@ -86,7 +86,7 @@ func (c *Capture) writeSettledHolds(out *itemWriter) {
 			how := byte(h.by) | flagIf(h.expired, settledByExpiry) | flagIf(h.caller != 0, settledHasCaller)
 			out.buf = append(append(out.buf, h.id[:]...), how)
 			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.fingerprint)
-			for _, v := range [...]uint64{c.state.stamp - h.at, uint64(h.cost), uint64(h.committed), uint64(h.refunded), uint64(h.charged)} {
+			for _, v := range [...]uint64{c.stamp - h.at, uint64(h.cost), uint64(h.committed), uint64(h.refunded), uint64(h.charged)} {
 				out.buf = binary.AppendUvarint(out.buf, v)
 			}
 			if h.caller != 0 {

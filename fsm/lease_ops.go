@@ -115,7 +115,7 @@ func (m *Buckets) expireLease(n *holdNode) {
 		m.expiredTokens.add(h.cost)
 		b, hash := &m.current, h.bucketHash()
 		where := m.table.find(hash, h.set.keyspace, h.key, &m.sets)
-		if where.found && b.load(m.table.record(hash, where), &m.sets, m.stamp) == ResetNone {
+		if where.found && b.load(m.table.record(hash, where), &m.sets, m.stamp) == Intact {
 			m.advanceLeased(b, hash, h.key, m.now)
 			m.store(hash, where, h.key, b)
 		}

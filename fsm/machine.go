@@ -26,7 +26,7 @@ type Buckets struct {
 	expiredTokens  sum128
 	overflowed     uint64
 	overflowPolicy string
-	resets         [ResetReasons]uint64
+	corrupt        [CorruptionKinds]uint64
 
 	stats atomic.Pointer[Stats] // may be read without mu
 
@@ -49,17 +49,7 @@ type Buckets struct {
 // state is everything that a snapshot contains. It is identical on all replicas that have applied the same
 // entries, except for the layout of its tables in memory.
 type state struct {
-	format      uint8  // the newest format of any applied entry
-	index       uint64 // of the last entry applied
-	stamp       uint64 // cluster time, nanoseconds
-	sweepCursor uint64 // the next bucket hash that the sweep looks at
-	owned       ownership
-	wallOffset  int64 // time of day minus cluster time; see moment
-
-	maxMemory int64 // for the buckets of all shards, in bytes; 0 means no limit
-
-	backup backupRestore
-
+	metadata
 	sets     setStore
 	table    table
 	dedup    dedup
@@ -68,10 +58,22 @@ type state struct {
 	quota    *fair.Share // memory used by dedup, sessions and holds; see quota.go
 }
 
+// metadata is the part of the state that can be copied by assignment.
+type metadata struct {
+	format      uint8  // the newest format of any applied entry
+	index       uint64 // of the last entry applied
+	stamp       uint64 // cluster time, nanoseconds
+	sweepCursor uint64 // the next bucket hash that the sweep looks at
+	owned       ownership
+	wallOffset  int64 // time of day minus cluster time; see moment
+	maxMemory   int64 // for the buckets of all shards, in bytes; 0 means no limit
+	backup      backupRestore
+}
+
 func newState() state {
 	shared, quota := &cow{}, &fair.Share{Total: MaxQuotaBytes}
 	return state{
-		format:   1,
+		metadata: metadata{format: 1},
 		sets:     setStore{byBytes: map[string]*limitSet{}, usage: map[string]*usage{}},
 		table:    table{cow: shared},
 		dedup:    dedup{quota: quota},

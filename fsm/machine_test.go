@@ -66,7 +66,7 @@ func compareReplicas(t *testing.T, log *logMaker) {
 	if !bytes.Equal(takeSnapshot(t, steady.m), takeSnapshot(t, restarting.m)) {
 		t.Error("the final snapshots differ")
 	}
-	if got := steady.m.Stats().Resets; got != [ResetReasons]uint64{} {
+	if got := steady.m.Stats().Corrupt; got != [CorruptionKinds]uint64{} {
 		t.Errorf("corrupt buckets by reason: got %v, want none", got)
 	}
 }

@@ -26,14 +26,14 @@ func slidingLevel(previous, current, next uint64) level {
 	return level{tokens: int64(current), extra: previous, next: next}
 }
 
-func (l *limit) checkSliding(v level) ResetReason {
+func (l *limit) checkSliding(v level) Corruption {
 	switch previous, _, next := v.windows(); {
 	case v.tokens < 0 || v.tokens > maxBurst:
-		return resetBadTokens
+		return badTokens
 	case previous > maxBurst || next > maxBurst:
-		return resetBadFraction
+		return badFraction
 	}
-	return ResetNone
+	return Intact
 }
 
 // slide advances a level between two stamps. Leased tokens move along to the current window.
@@ -155,8 +155,8 @@ func (l *limit) refundSliding(v *level, tokens int64) (given int64) {
 	return given
 }
 
-// giveBackSliding gives back tokens that were charged to the window that contains chargedAt.
-func (l *limit) giveBackSliding(v *level, now uint64, tokens int64, chargedAt uint64) (given int64) {
+// undoSlidingCharge gives back tokens that were charged to the window that contains chargedAt.
+func (l *limit) undoSlidingCharge(v *level, now uint64, tokens int64, chargedAt uint64) (given int64) {
 	previous, current, next := v.windows()
 	switch now/l.per - chargedAt/l.per {
 	case 0:

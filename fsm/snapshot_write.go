@@ -54,68 +54,11 @@ const (
 	recordFill = 32 << 10 // bytes after which a record with many items ends
 )
 
-// Capture is the state as of one entry. It shares memory with the machine. Until Release, the
-// machine copies what it changes.
-type Capture struct {
-	m      *Buckets
-	state  state // without tables
-	broken error
-
-	sets        []*limitSet
-	pages       [][]*page
-	buckets     int
-	dedupChunks [][]byte
-	sessions    []*session
-	holds       []*hold
-	settled     [][]settledHold
-	cow         *cow
-}
-
-// Capture returns the current state, for [Capture.WriteTo]. Call it on the goroutine that applies.
-// It copies a pointer for each KiB of buckets, each session and each hold.
-func (m *Buckets) Capture() *Capture {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	c := &Capture{
-		m: m,
-		state: state{
-			format: m.format, index: m.index, stamp: m.stamp, sweepCursor: m.sweepCursor,
-			owned: m.owned, wallOffset: m.wallOffset, maxMemory: m.maxMemory, backup: m.backup,
-		},
-		broken:      m.broken,
-		sets:        slices.Clone(m.sets.byID),
-		pages:       m.table.pageList(),
-		buckets:     m.table.n,
-		dedupChunks: slices.Clone(m.dedup.chunks),
-		sessions:    m.sessions.list(),
-		holds:       m.holds.list(),
-		settled:     slices.Clone(m.holds.settled.chunks),
-		cow:         m.table.cow,
-	}
-	// The first chunk of each queue may begin with items that were already removed.
-	if m.dedup.n > 0 {
-		c.dedupChunks[0] = m.dedup.record(&m.dedup.ring[m.dedup.head])
-	}
-	if len(c.settled) > 0 {
-		c.settled[0] = c.settled[0][m.holds.settled.head%settledChunk:]
-	}
-	c.cow.capture()
-	return c
-}
-
-// Release stops sharing memory with the machine. Call it once, from any goroutine.
-func (c *Capture) Release() {
-	c.m.mu.Lock()
-	defer c.m.mu.Unlock()
-	c.cow.release()
-	c.pages, c.dedupChunks, c.sessions, c.holds, c.settled = nil, nil, nil, nil, nil
-}
-
 // WriteTo writes the snapshot. It may run while the machine applies.
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	sw := snapshot.NewWriter(w, snapshot.Header{
-		Kind: snapshot.KindBuckets, Version: uint16(c.state.format),
-		Shard: c.m.shard, Index: c.state.index, TimeNS: c.state.stamp,
+		Kind: snapshot.KindBuckets, Version: uint16(c.format),
+		Shard: c.m.shard, Index: c.index, TimeNS: c.stamp,
 	})
 	err := c.write(sw)
 	return sw.Size(), err
@@ -151,17 +94,17 @@ func (c *Capture) write(w *snapshot.Writer) error {
 }
 
 func (c *Capture) writeMeta(w *snapshot.Writer) {
-	owned := c.state.owned.ranges(c.m.shard)
-	meta := binary.AppendUvarint(nil, c.state.sweepCursor)
-	meta = binary.AppendUvarint(meta, c.state.owned.version)
+	owned := c.owned.ranges(c.m.shard)
+	meta := binary.AppendUvarint(nil, c.sweepCursor)
+	meta = binary.AppendUvarint(meta, c.owned.version)
 	meta = binary.AppendUvarint(meta, uint64(len(owned)))
 	for _, r := range owned {
 		meta = binary.LittleEndian.AppendUint16(meta, r.From)
 		meta = binary.LittleEndian.AppendUint16(meta, r.To)
 	}
-	meta = binary.AppendVarint(meta, c.state.wallOffset)
-	if c.state.maxMemory != 0 {
-		meta = binary.AppendUvarint(meta, uint64(c.state.maxMemory))
+	meta = binary.AppendVarint(meta, c.wallOffset)
+	if c.maxMemory != 0 {
+		meta = binary.AppendUvarint(meta, uint64(c.maxMemory))
 	}
 	w.Record(recMeta, meta)
 }
@@ -200,7 +143,7 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 		items = items[:0]
 		for _, p := range pages {
 			for r := range p.records {
-				if b.load(r, &view, c.state.stamp) == ResetNone {
+				if b.load(r, &view, c.stamp) == Intact {
 					items = append(items, item{b.set.bucketHash(api.Hash(string(recordKey(r)))), b.set, r})
 				}
 			}
@@ -211,9 +154,9 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 		})
 		n += len(items)
 		for _, it := range items {
-			b.load(it.rec, &view, c.state.stamp)
+			b.load(it.rec, &view, c.stamp)
 			out.buf = binary.AppendUvarint(out.buf, uint64(setNumbers[it.set.id]))
-			out.buf = binary.AppendUvarint(out.buf, c.state.stamp-b.at.now)
+			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.now)
 			out.buf = api.AppendBytes(out.buf, recordKey(it.rec))
 			for i := range it.set.limits {
 				out.buf = binary.AppendVarint(out.buf, b.levels[i].tokens)

@@ -5,23 +5,23 @@ import (
 	"math/bits"
 )
 
-// ResetReason says how a stored bucket was corrupt. The machine replaces such a bucket with a new one.
-type ResetReason uint8
+// Corruption says how a stored bucket was corrupt. The machine replaces such a bucket with a new one.
+type Corruption uint8
 
-// The reasons. ResetNone means that the bucket is intact.
+// The kinds of corruption.
 const (
-	ResetNone        ResetReason = iota
-	resetBadSet                  // its limits are unknown, or don't match its size
-	resetFutureStamp             // its stamp is later than the last entry
-	resetBadTokens               // more tokens than the burst, or too large a debt
-	resetBadFraction             // a part of a level other than its tokens is out of range
-	ResetReasons                 // the number of reasons
+	Intact          Corruption = iota
+	badSet                     // its limits are unknown, or don't match its size
+	futureStamp                // its stamp is later than the last entry
+	badTokens                  // more tokens than the burst, or too large a debt
+	badFraction                // a part of a level other than its tokens is out of range
+	CorruptionKinds            // the number of kinds, including Intact
 )
 
-var reasonNames = [ResetReasons]string{"none", "bad_set", "future_stamp", "bad_tokens", "bad_fraction"}
+var corruptionNames = [CorruptionKinds]string{"none", "bad_set", "future_stamp", "bad_tokens", "bad_fraction"}
 
-// String returns the name of the reason in metrics.
-func (r ResetReason) String() string { return reasonNames[r] }
+// String returns the name used in metrics.
+func (c Corruption) String() string { return corruptionNames[c] }
 
 // Stats describes the state of a machine after its last entry.
 type Stats struct {
@@ -50,26 +50,43 @@ type Stats struct {
 	WallOffset     int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
 	// Counted since this process started; not part of the state.
-	Dropped            uint64               // full buckets that were deleted
-	ExpiredLeaseTokens uint64               // tokens of expired leases, at most 2^64-1
-	Overflowed         uint64               // operations that used an overflow bucket
-	OverflowPolicy     string               // policy of the last of these
-	Resets             [ResetReasons]uint64 // corrupt buckets that were replaced
+	Dropped            uint64                  // full buckets that were deleted
+	ExpiredLeaseTokens uint64                  // tokens of expired leases, at most 2^64-1
+	Overflowed         uint64                  // operations that used an overflow bucket
+	OverflowPolicy     string                  // policy of the last of these
+	Corrupt            [CorruptionKinds]uint64 // corrupt buckets that were replaced
 }
 
 // publish makes the state after an entry available to Stats.
 func (m *Buckets) publish() {
 	m.stats.Store(&Stats{
-		Format: m.format, Index: m.index, Stamp: m.stamp,
-		Buckets: m.table.n, Overflow: m.table.overflow, Bytes: m.table.bytes,
-		Memory: m.table.memory, MaxMemory: m.maxMemory, MaxShare: m.owned.share(m.maxMemory),
-		Sets: len(m.sets.byBytes), DedupIDs: m.dedup.n, Sessions: len(m.sessions.byID),
-		Holds: len(m.holds.byID), Settled: m.holds.settled.len(), QuotaBytes: m.quota.Used(),
-		Leases: m.holds.allLeases, Leased: m.holds.leasedTokens.capped(),
-		Restored: m.backup.restored, Restoring: m.backup.id, RestoreParts: len(m.backup.parts),
-		SlotMapVersion: m.owned.version, WallOffset: m.wallOffset,
-		Dropped: m.dropped, ExpiredLeaseTokens: m.expiredTokens.capped(),
-		Overflowed: m.overflowed, OverflowPolicy: m.overflowPolicy, Resets: m.resets,
+		Format:             m.format,
+		Index:              m.index,
+		Stamp:              m.stamp,
+		Buckets:            m.table.n,
+		Overflow:           m.table.overflow,
+		Bytes:              m.table.bytes,
+		Memory:             m.table.memory,
+		MaxMemory:          m.maxMemory,
+		MaxShare:           m.owned.share(m.maxMemory),
+		Sets:               len(m.sets.byBytes),
+		DedupIDs:           m.dedup.n,
+		Sessions:           len(m.sessions.byID),
+		Holds:              len(m.holds.byID),
+		Settled:            m.holds.settled.len(),
+		QuotaBytes:         m.quota.Used(),
+		Leases:             m.holds.allLeases,
+		Leased:             m.holds.leasedTokens.capped(),
+		Restored:           m.backup.restored,
+		Restoring:          m.backup.id,
+		RestoreParts:       len(m.backup.parts),
+		SlotMapVersion:     m.owned.version,
+		WallOffset:         m.wallOffset,
+		Dropped:            m.dropped,
+		ExpiredLeaseTokens: m.expiredTokens.capped(),
+		Overflowed:         m.overflowed,
+		OverflowPolicy:     m.overflowPolicy,
+		Corrupt:            m.corrupt,
 	})
 }
 

@@ -57,13 +57,13 @@ func (m *Buckets) sweepStripe(stripe uint8, lo, span uint64, budget int) (checke
 	for _, e := range m.swept {
 		b := &m.current
 		reason := b.load(s.record(slotValue(e)), &m.sets, m.stamp)
-		if reason == ResetNone {
+		if reason == Intact {
 			if !b.isFresh(m.now) || m.holds.has(b.set.keyspace, string(recordKey(s.record(slotValue(e))))) {
 				continue
 			}
 			m.dropped++
 		} else {
-			m.resets[reason]++
+			m.corrupt[reason]++
 		}
 		dead = append(dead, e)
 	}

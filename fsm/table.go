@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -11,32 +10,15 @@ import (
 //
 // The hash of a bucket has 40 bits: 8 for one of 256 stripes, and 32 for a tag in the stripe's
 // index. The index maps the tag to the bucket's record in the stripe's pages. Only
-// compaction moves a record. A record never crosses a page:
+// compaction moves a record. A record never crosses a page; see record.go for its layout.
 //
-//	 0  u32  id of the set, only on this replica
-//	 4  u64  stamp of the last change
-//	12  u16  length of the key
-//	14  u8   number of words after the key; 0x80 if the record is dead
-//	15       key
-//	         for each limit: i64 tokens, u64 extra, and for a sliding window
-//	         u64 next; see [level]
-//
-// Integers are little-endian. A bucket with one limit usually takes 31 bytes and its key, plus 10 to
+// A bucket with one limit usually takes 31 bytes and its key, plus 10 to
 // 20 bytes in the index. At most a quarter of the records is dead.
 //
 // A capture shares the pages; see [cow]. It doesn't need the index.
 const (
 	stripes  = 256
 	hashBits = 40
-
-	// Offsets within a record.
-	offStamp   = 4
-	offKeyLen  = 12
-	offWords   = 14
-	recordHead = 15 // where the key begins
-
-	wordSize   = 8
-	recordDead = 0x80
 
 	// The first change of a page after a capture copies it. An entry may change thousands of
 	// pages, so they are small. But a capture copies the list of pages, and takes longer if
@@ -50,28 +32,6 @@ type page struct {
 	epoch uint64 // cow.epoch when it was made
 	used  uint64 // bytes of buf
 	buf   [pageSize]byte
-}
-
-// cow tracks copy-on-write. Memory created in an epoch before shared may still be read by a capture, so it
-// must be copied before it is changed.
-type cow struct {
-	epoch  uint64 // current
-	shared uint64
-	open   int // number of captures
-}
-
-func (c *cow) capture() {
-	c.epoch++
-	c.shared = c.epoch
-	c.open++
-}
-
-// release ends one capture. When the last one ends, nothing is shared any more.
-func (c *cow) release() {
-	c.open--
-	if c.open == 0 {
-		c.shared = 0
-	}
 }
 
 type stripe struct {
@@ -105,24 +65,6 @@ func (s *stripe) record(loc uint32) []byte {
 	return s.pages[loc>>pageShift].buf[loc&(1<<pageShift-1):]
 }
 
-func recordSetID(r []byte) uint32 { return binary.LittleEndian.Uint32(r) }
-func recordKeyLen(r []byte) int   { return int(binary.LittleEndian.Uint16(r[offKeyLen:])) }
-
-// recordKey returns the key, or nil if the record is too short.
-func recordKey(r []byte) []byte {
-	if n := recordKeyLen(r); recordHead+n <= len(r) {
-		return r[recordHead : recordHead+n]
-	}
-	return nil
-}
-
-func recordSize(keyLen, words int) int { return recordHead + keyLen + words*wordSize }
-
-// sizeOf returns the size of the record at the start of r.
-func sizeOf(r []byte) int {
-	return recordSize(recordKeyLen(r), int(r[offWords]&^recordDead))
-}
-
 // The largest record must fit into a page. If it doesn't, this won't compile.
 const _ = uint(pageSize - (recordHead + api.MaxKey + maxLimits*3*wordSize))
 
@@ -154,55 +96,6 @@ func (t *table) find(hash uint64, keyspace, key string, sets *setStore) place {
 		}
 		if own := sets.get(recordSetID(r)); own == nil || own.keyspace == keyspace {
 			return place{loc, true}
-		}
-	}
-}
-
-// load unpacks a record into b. If the record is corrupt, it returns why, and b is invalid.
-func (b *bucket) load(r []byte, sets *setStore, now uint64) ResetReason {
-	s := sets.get(recordSetID(r))
-	if s == nil || s.err.failed() || s.words != int(r[offWords]) {
-		return resetBadSet
-	}
-	b.set, b.leases, b.leasedTokens, b.at.now = s, nil, 0, binary.LittleEndian.Uint64(r[offStamp:])
-	if b.at.now > now {
-		return resetFutureStamp
-	}
-	levels := recordHead + recordKeyLen(r)
-	if levels+s.words*wordSize > len(r) {
-		return resetBadSet
-	}
-	r = r[levels:]
-	for i := range s.limits {
-		l, v := &s.limits[i], &b.levels[i]
-		*v = level{tokens: int64(binary.LittleEndian.Uint64(r)), extra: binary.LittleEndian.Uint64(r[wordSize:])}
-		r = r[2*wordSize:]
-		if l.algorithm == api.SlidingWindow {
-			v.next = binary.LittleEndian.Uint64(r)
-			r = r[wordSize:]
-		}
-		if reason := l.check(*v); reason != ResetNone {
-			return reason
-		}
-	}
-	return ResetNone
-}
-
-// pack writes b to a record, except for the key.
-func (b *bucket) pack(r []byte, keyLen int) {
-	binary.LittleEndian.PutUint32(r, b.set.id)
-	binary.LittleEndian.PutUint64(r[offStamp:], b.at.now)
-	binary.LittleEndian.PutUint16(r[offKeyLen:], uint16(keyLen))
-	r[offWords] = uint8(b.set.words)
-	r = r[recordHead+keyLen:]
-	for i := range b.set.limits {
-		v := &b.levels[i]
-		binary.LittleEndian.PutUint64(r, uint64(v.tokens))
-		binary.LittleEndian.PutUint64(r[wordSize:], v.extra)
-		r = r[2*wordSize:]
-		if b.set.limits[i].algorithm == api.SlidingWindow {
-			binary.LittleEndian.PutUint64(r, v.next)
-			r = r[wordSize:]
 		}
 	}
 }

@@ -60,15 +60,15 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		damage func(r []byte)
-		want   ResetReason
+		want   Corruption
 	}{
-		{"an unknown set", func(r []byte) { put32(r, 99) }, resetBadSet},
-		{"a size that doesn't match the set", func(r []byte) { r[offWords] = 4 }, resetBadSet},
-		{"a stamp ahead of the log", func(r []byte) { put64(r[offStamp:], 1<<40) }, resetFutureStamp},
-		{"more tokens than the burst", func(r []byte) { put64(r[levels:], 6) }, resetBadTokens},
-		{"too large a debt", func(r []byte) { put64(r[levels:], 1<<63) }, resetBadTokens},
-		{"a whole token in the fraction", func(r []byte) { put64(r[levels+8:], second) }, resetBadFraction},
-		{"a fraction above a full bucket", func(r []byte) { put64(r[levels:], 5); put64(r[levels+8:], 1) }, resetBadFraction},
+		{"an unknown set", func(r []byte) { put32(r, 99) }, badSet},
+		{"a size that doesn't match the set", func(r []byte) { r[offWords] = 4 }, badSet},
+		{"a stamp ahead of the log", func(r []byte) { put64(r[offStamp:], 1<<40) }, futureStamp},
+		{"more tokens than the burst", func(r []byte) { put64(r[levels:], 6) }, badTokens},
+		{"too large a debt", func(r []byte) { put64(r[levels:], 1<<63) }, badTokens},
+		{"a whole token in the fraction", func(r []byte) { put64(r[levels+8:], second) }, badFraction},
+		{"a fraction above a full bucket", func(r []byte) { put64(r[levels:], 5); put64(r[levels+8:], 1) }, badFraction},
 	} {
 		for _, found := range []string{"by a take", "by a tick", "by a stale peek"} {
 			t.Run(tt.name+" found "+found, func(t *testing.T) {
@@ -93,18 +93,18 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 				case "by a tick":
 					r.apply(EncodeTick(1))
 				case "by a stale peek":
-					want = ResetNone // it only reads
+					want = Intact // it only reads
 					res, _ := decodeReply(t, r.m.StalePeek(peek(key), set))
 					if res[0].Limits[0].Remaining != 5 {
 						t.Fatalf("got %+v, want a fresh bucket with 5 tokens", res[0])
 					}
 				}
-				resets := [ResetReasons]uint64{}
-				if want != ResetNone {
+				resets := [CorruptionKinds]uint64{}
+				if want != Intact {
 					resets[want] = 1
 				}
-				if st := r.m.Stats(); st.Resets != resets {
-					t.Fatalf("got resets %v, want %v", st.Resets, resets)
+				if st := r.m.Stats(); st.Corrupt != resets {
+					t.Fatalf("got resets %v, want %v", st.Corrupt, resets)
 				}
 			})
 		}
@@ -112,7 +112,7 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 }
 
 func TestEveryReasonHasAName(t *testing.T) {
-	for r := range ResetReasons {
+	for r := range CorruptionKinds {
 		if name := r.String(); name == "" || strings.ToLower(name) != name {
 			t.Errorf("reason %d is named %q, want a lowercase name", r, name)
 		}

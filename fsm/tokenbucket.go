@@ -18,14 +18,14 @@ import (
 // fraction returns the fraction of a token, in units of 1/per.
 func (v level) fraction() uint64 { return v.extra }
 
-func (l *limit) checkBucket(v level) ResetReason {
+func (l *limit) checkBucket(v level) Corruption {
 	switch {
 	case v.tokens > l.burst || v.tokens < l.burst-maxBurst:
-		return resetBadTokens
+		return badTokens
 	case v.fraction() >= l.per || v.fraction() != 0 && v.tokens == l.burst:
-		return resetBadFraction
+		return badFraction
 	}
-	return ResetNone
+	return Intact
 }
 
 // refill adds the tokens of dt nanoseconds.

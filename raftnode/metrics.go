@@ -122,8 +122,8 @@ func (g *group) collect(ch chan<- prometheus.Metric) {
 	report("leased_tokens", float64(st.Leased), "Tokens in open leases.")
 	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens), "Tokens of leases that expired before their holder returned them. An increase means that clients crash or lose their connection.")
 	report("buckets_dropped_total", float64(st.Dropped), "Buckets deleted because they were full again.")
-	for reason := fsm.ResetNone + 1; reason < fsm.ResetReasons; reason++ {
-		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Resets[reason]), shard, reason.String())
+	for reason := fsm.Intact + 1; reason < fsm.CorruptionKinds; reason++ {
+		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Corrupt[reason]), shard, reason.String())
 	}
 }
 
