@@ -125,7 +125,7 @@ func (sr *snapshotReader) readHold(r *reader) {
 	if flags&holdCaller != 0 {
 		h.caller = r.fixed(8)
 	}
-	if r.bad || !storable(h.set, h.key) {
+	if r.bad || !storable(h.set, h.key) || h.id.Slot() >= api.Slots {
 		r.fail()
 		return
 	}
