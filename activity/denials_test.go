@@ -128,3 +128,12 @@ func TestAFloodStaysWithinTheSizeAndSaysWhatIsMissing(t *testing.T) {
 		t.Errorf("DeletedBefore = %v, want %v", list.DeletedBefore, want)
 	}
 }
+
+func TestSearchFindsOldRecordsOfALateFlush(t *testing.T) {
+	ds := NewDenials(t.TempDir(), 1<<20)
+	for hour := range time.Duration(100) {
+		ds.deny(hour*time.Hour, hour.String())
+	}
+	must(t, ds.flush())
+	wantCounts(t, ds, api.DenialQuery{Limit: 9, Until: noon.Add(time.Hour)}, 1, 1)
+}

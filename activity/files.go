@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -60,8 +62,9 @@ func (ds *Denials) write(records map[subject]*api.Denial) error {
 	if len(records) == 0 {
 		return nil
 	}
-	lines := bytes.NewBufferString("\n") // ends a line that a crash has cut short
-	for _, r := range records {
+	lines := bytes.NewBufferString("\n")                                     // ends a line that a crash has cut short
+	byTime := func(a, b *api.Denial) int { return a.First.Compare(b.First) } // searches rely on this order
+	for _, r := range slices.SortedFunc(maps.Values(records), byTime) {
 		if err := json.NewEncoder(lines).Encode(r); err != nil {
 			return err
 		}

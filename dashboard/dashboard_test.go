@@ -93,6 +93,15 @@ func TestFormsChangeAKeyWithoutJavaScript(t *testing.T) {
 	}
 }
 
+func TestAFailedRefundKeepsItsRequestID(t *testing.T) {
+	f := newFixture(t, 1, server.Config{})
+	cookie := f.login(f.token(api.RoleWrite))
+	_, body := f.send("POST /ui/key?policy=shop/api&key=user:42", "action=refund&cost=0&request_id=first", "Cookie", cookie)
+	if !strings.Contains(body, `name="request_id" value="first"`) {
+		t.Errorf("the form has a new request id, so a retry could refund twice:\n%s", body)
+	}
+}
+
 func TestVisitorsSeeAndChangeOnlyWhatTheirTokenAllows(t *testing.T) {
 	f := newFixture(t, 1, server.Config{})
 	reader, writer := f.login(f.token(api.RoleRead)), f.login(f.token(api.RoleWrite, "shop"))

@@ -35,6 +35,9 @@ func (b *bucket) explain(v *visit, key string) {
 		b.Rules = b.Override.Limits
 	}
 	b.RequestID = rand.Text()
+	if id := v.PostFormValue("request_id"); id != "" && b.Name == v.FormValue("policy") {
+		b.RequestID = id // the refund that has just failed may have been applied
+	}
 }
 
 // LastDay returns the date to prefill in the override form: the current override's last day, "" if it never

@@ -75,7 +75,7 @@ func (s *Service) stalePeek(w http.ResponseWriter, r *http.Request) error {
 	}
 	a, err := singleAnswer(reply, *req.Key)
 	if err != nil {
-		return err
+		return withInlineErrors(err, &req)
 	}
 	ms := api.Millis(max(age, 0))
 	return respondOK(w, api.PeekResponse{State: a.state(true), AgeMS: &ms})

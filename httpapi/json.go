@@ -42,7 +42,7 @@ func decodeStrictly(body []byte, v any) error {
 		return api.NewProblem(api.InvalidRequest, "invalid JSON at byte %[2]d: %[1]v", syntax, syntax.Offset)
 	case errors.As(err, &mismatch):
 		field := fieldAt(embeddedType.ReplaceAllString(mismatch.Field, ""))
-		return api.NewProblem(api.InvalidRequest, "%s must be %s, not %.60s", field, kindNames[mismatch.Type.Kind()], mismatch.Value)
+		return api.NewProblem(api.InvalidRequest, "%s must be %s, not a JSON %.60s", field, kindNames[mismatch.Type.Kind()], mismatch.Value)
 	case err != nil:
 		return api.NewProblem(api.InvalidRequest, "%v", err)
 	}

@@ -45,7 +45,7 @@ func TestInvalidRequestsAreRejectedWithAReason(t *testing.T) {
 		{"cost 0", "/v1/take", `{"policy":"api","key":"k","cost":0}`, api.InvalidRequest, "cost is 0"},
 		{"negative cost", "/v1/take", `{"policy":"api","key":"k","cost":-1}`, api.InvalidRequest, "cost is -1"},
 		{"cost over the bound", "/v1/take", `{"policy":"api","key":"k","cost":9007199254740992}`, api.InvalidRequest, "9007199254740992"},
-		{"cost beyond 64 bits", "/v1/take", `{"policy":"api","key":"k","cost":99999999999999999999}`, api.InvalidRequest, "below 2^63, not number 99999999999999999999"},
+		{"cost beyond 64 bits", "/v1/take", `{"policy":"api","key":"k","cost":99999999999999999999}`, api.InvalidRequest, "below 2^63, not a JSON number 99999999999999999999"},
 		{"cost over the burst", "/v1/take", `{"policy":"api","key":"k","cost":201}`, api.CostExceedsBurst, "201"},
 		{"largest cost, over the burst", "/v1/take", `{"policy":"api","key":"k","cost":9007199254740991}`, api.CostExceedsBurst, "9007199254740991"},
 		{"no key", "/v1/take", `{"policy":"api"}`, api.InvalidRequest, "key is required"},

@@ -22,7 +22,7 @@ func (s *Service) respondError(w *statusRecorder, r *http.Request, err error) {
 		s.metrics.rejected.Inc()
 	}
 	if p.Code == api.Internal {
-		s.log(w, r).Error("request failed", "path", r.URL.Path, "err", err)
+		s.log(w, r).Error("request failed", "path", r.URL.Path, "error", err)
 	}
 	if p.Code == api.NoLeader && s.Node.Catalog().SlotMapVersion() == 0 {
 		if c := s.Cluster(); c.ClusterID == "" {

@@ -57,6 +57,7 @@ func (l *Limiter) send(ctx context.Context, part *batchPart, o Options) ([]byte,
 			p = api.NewProblem(api.NoLeader, "shard %d lost its leader, and did not get a new one in time", part.shard)
 		}
 		if p.Code == api.NoLeader && p.RetryAfter == 0 {
+			p = new(*p) // all proposals of an entry share their error
 			p.RetryAfter = retryAfter
 		}
 		return nil, p
