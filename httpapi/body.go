@@ -133,8 +133,8 @@ func readAndAdmit(r *http.Request, v any) (binary *api.Batch, err error) {
 	return nil, decodeJSON(body, v)
 }
 
-// readOptionalBody is like readAndAdmit, but the body is optional.
-func readOptionalBody(r *http.Request, req any) (binary *api.Batch, err error) {
+// readOptionalAndAdmit is like readAndAdmit, but the body is optional.
+func readOptionalAndAdmit(r *http.Request, req any) (binary *api.Batch, err error) {
 	if r.ContentLength != 0 {
 		return readAndAdmit(r, req)
 	}

@@ -128,7 +128,7 @@ func (s *Service) serveHoldOp(w http.ResponseWriter, r *http.Request, kind api.K
 	if err != nil {
 		return err
 	}
-	binary, err := readOptionalBody(r, req)
+	binary, err := readOptionalAndAdmit(r, req)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ func (l *Limiter) runPlan(ctx context.Context, pl *plan, o Options) ([]byte, err
 		if part.err == nil && pl.whole {
 			return part.reply, nil
 		}
-		if part.err != nil && len(pl.spent) == 0 { // takes charged from memory must not be reported as failed
+		if part.err != nil && len(pl.memoryOutcomes) == 0 { // takes charged from memory must not be reported as failed
 			asResults := o.ErrorsAsResults && !part.batch.Atomic && part.err.Code != api.NotLeader
 			if !asResults {
 				return nil, part.err
@@ -36,7 +36,9 @@ func (l *Limiter) runPlan(ctx context.Context, pl *plan, o Options) ([]byte, err
 func (l *Limiter) dispatchAll(ctx context.Context, parts []*batchPart, o Options) {
 	var wg sync.WaitGroup
 	for i, first := range parts {
-		sameQueue := func(part *batchPart) bool { return part.shard == first.shard && part.hasRule == first.hasRule }
+		sameQueue := func(part *batchPart) bool {
+			return part.shard == first.shard && part.hasFailureRule == first.hasFailureRule
+		}
 		if slices.ContainsFunc(parts[:i], sameQueue) {
 			continue // an earlier goroutine sends it
 		}
@@ -54,7 +56,7 @@ func (l *Limiter) dispatchAll(ctx context.Context, parts []*batchPart, o Options
 // dispatch sends a part to its shard and stores the outcome in it.
 func (l *Limiter) dispatch(ctx context.Context, part *batchPart, o Options) {
 	send := l.send
-	if part.hasRule {
+	if part.hasFailureRule {
 		send = l.sendWithRule
 	}
 	reply, err := send(ctx, part, o)

@@ -74,7 +74,7 @@ type Config struct {
 // Limiter decides batches. It is safe for concurrent use.
 type Limiter struct {
 	catalog  Catalog
-	log      Log
+	shards   Log
 	replicas Replicas
 	resolver resolver
 	logger   *slog.Logger
@@ -93,7 +93,7 @@ type Limiter struct {
 // them with GiveBack or Abandon.
 func New(c Config) *Limiter {
 	l := &Limiter{
-		catalog: c.Catalog, log: c.Log, replicas: c.Replicas,
+		catalog: c.Catalog, shards: c.Log, replicas: c.Replicas,
 		resolver: newResolver(c.Catalog, c.AllowInline),
 		logger:   cmp.Or(c.Logger, slog.Default()), metrics: c.Metrics,
 		top: newTopTracker(), denials: c.Denials,
@@ -168,7 +168,7 @@ func (l *Limiter) do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 	if err := l.awaitCatalog(ctx, b, o); err != nil {
 		return nil, err
 	}
-	pl, err := l.plan(ctx, b, true, o)
+	pl, err := l.planAndSpend(ctx, b, true, o)
 	if err != nil {
 		return nil, err
 	}
@@ -188,12 +188,12 @@ func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) (
 	if err := l.awaitCatalog(ctx, b, o); err != nil {
 		return nil, err
 	}
-	pl, err := l.plan(ctx, b, false, o)
+	pl, err := l.planAndSpend(ctx, b, false, o)
 	if err != nil {
 		return nil, err
 	}
 	otherShard := func(part *batchPart) bool { return part.shard != shard }
-	if !l.log.Leader(shard).Local || slices.ContainsFunc(pl.parts, otherShard) {
+	if !l.shards.Leader(shard).Local || slices.ContainsFunc(pl.parts, otherShard) {
 		return nil, l.notLeader(shard)
 	}
 	return l.runPlan(ctx, pl, o)

@@ -75,7 +75,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 			continue
 		}
 		set := it.set
-		it.hasRule = set.Unavailable != api.FailClosed
+		it.hasFailureRule = set.Unavailable != api.FailClosed
 		plain := op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw && op.Costs == ""
 		it.fromMemory = plain && set.Mode != api.Strict && set.Enforcement == api.Enforce
 		if !it.fromMemory {
@@ -130,8 +130,8 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 func (pl *plan) recordSpent(it *item, out lease.Outcome) {
 	switch out.Verdict {
 	case lease.Allowed, lease.Denied:
-		it.index = uint16(len(pl.spent))
-		pl.spent = append(pl.spent, out)
+		it.index = uint16(len(pl.memoryOutcomes))
+		pl.memoryOutcomes = append(pl.memoryOutcomes, out)
 	default:
 		it.fromMemory = false
 	}

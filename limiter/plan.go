@@ -18,9 +18,9 @@ type plan struct {
 	sets  []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
 	items []item        // one for each operation
 
-	parts []*batchPart    // for the shards
-	whole bool            // parts[0] is the entire batch, in order
-	spent []lease.Outcome // decisions from memory
+	parts          []*batchPart    // for the shards
+	whole          bool            // parts[0] is the entire batch, in order
+	memoryOutcomes []lease.Outcome // decisions from memory
 
 	chunked      bool // see Options
 	onlyTakes    bool // all operations are takes
@@ -45,21 +45,21 @@ func (pl *plan) free() {
 
 // item is one operation of a plan. If none of problem, off and fromMemory is set, a shard decides.
 type item struct {
-	set        *policy.Set  // its limits; nil if it acts on a hold
-	problem    *api.Problem // if it is invalid
-	shard      uint32
-	index      uint16 // index in plan.spent if fromMemory, else in plan.parts
-	kind       api.Kind
-	off        bool // it passes, because its policy is off
-	fromMemory bool // this node decides it from memory
-	hasRule    bool // the policy's failure rule decides if the shard can't
+	set            *policy.Set  // its limits; nil if it acts on a hold
+	problem        *api.Problem // if it is invalid
+	shard          uint32
+	index          uint16 // index in plan.memoryOutcomes if fromMemory, else in plan.parts
+	kind           api.Kind
+	off            bool // it passes, because its policy is off
+	fromMemory     bool // this node decides it from memory
+	hasFailureRule bool // the policy's failure rule decides if the shard can't
 }
 
 func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }
 
-// plan checks b, decides what it can from memory, and splits the rest by shard. If it returns an error,
+// planAndSpend checks b, decides what it can from memory, and splits the rest by shard. If it returns an error,
 // nothing was charged. useMemory is false for forwarded batches and for this node's own lease requests.
-func (l *Limiter) plan(ctx context.Context, b *api.Batch, useMemory bool, o Options) (*plan, error) {
+func (l *Limiter) planAndSpend(ctx context.Context, b *api.Batch, useMemory bool, o Options) (*plan, error) {
 	pl := newPlan(b)
 	pl.chunked = o.Chunked && !pl.mustStayWhole()
 	l.resolver.check(pl)

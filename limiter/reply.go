@@ -39,7 +39,7 @@ func merge(pl *plan) []byte {
 		case it.off:
 			dst = rb.appendUncharged(dst, it.set, api.FromStore)
 		case it.fromMemory:
-			dst = rb.appendOutcome(dst, &pl.spent[it.index], false)
+			dst = rb.appendOutcome(dst, &pl.memoryOutcomes[it.index], false)
 		default:
 			dst = rb.appendNext(dst, pl.parts[it.index], replies[it.index], renumbered[it.index])
 		}

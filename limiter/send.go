@@ -68,7 +68,7 @@ func (l *Limiter) send(ctx context.Context, part *batchPart, o Options) ([]byte,
 func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, o Options) bool {
 	switch p.Code {
 	case api.NotLeader, api.NoLeader:
-		leader := l.log.Leader(part.shard)
+		leader := l.shards.Leader(part.shard)
 		reachable := leader.Local || !o.NoForward // with NoForward, the caller looks for the leader itself
 		return p.Outcome == api.NotApplied && reachable && leader.Missing < defaultTimeout
 	case api.Draining:
@@ -81,7 +81,7 @@ func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, o Options) bool {
 
 // attempt sends a part once, to the node that seems to lead its shard.
 func (l *Limiter) attempt(ctx context.Context, part *batchPart, o Options) (reply []byte, p *api.Problem) {
-	leader := l.log.Leader(part.shard)
+	leader := l.shards.Leader(part.shard)
 	switch {
 	case !leader.Known:
 		return nil, api.NewProblem(api.NoLeader, "shard %d has no leader at the moment", part.shard)
@@ -115,7 +115,7 @@ func endCommitSpans(spans tracing.Spans, part *batchPart, p *api.Problem) {
 // submit sends a part to this node's own log.
 func (l *Limiter) submit(ctx context.Context, part *batchPart) ([]byte, *api.Problem) {
 	p := newProposal(part.batch, part.sets)
-	l.log.Submit(part.shard, p)
+	l.shards.Submit(part.shard, p)
 	if l.waiting != nil && slices.ContainsFunc(part.sets, isAuto) && l.waiting(part.shard) >= busyQueue {
 		l.hot.count(l.now(), part)
 	}
@@ -134,7 +134,7 @@ func (l *Limiter) submit(ctx context.Context, part *batchPart) ([]byte, *api.Pro
 		}
 	}
 	if p.err != nil {
-		return nil, asProblem(p.err)
+		return nil, problemFromLog(p.err)
 	}
 	now := time.Duration(l.now())
 	l.top.observe(now, part.batch, p.reply)
@@ -148,9 +148,9 @@ func (l *Limiter) submit(ctx context.Context, part *batchPart) ([]byte, *api.Pro
 func (l *Limiter) forward(ctx context.Context, node string, part *batchPart) ([]byte, *api.Problem) {
 	l.metrics.forwarded.Add(float64(part.batch.N))
 	body := api.AppendBatch(make([]byte, 0, len(part.batch.Ops)+128), part.batch)
-	reply, err := l.log.Forward(ctx, node, part.shard, body)
+	reply, err := l.shards.Forward(ctx, node, part.shard, body)
 	if err != nil {
-		return nil, asProblem(err)
+		return nil, problemFromLog(err)
 	}
 	if slices.ContainsFunc(part.sets, isAuto) {
 		l.hot.learn(l.now(), part, reply)
@@ -158,8 +158,8 @@ func (l *Limiter) forward(ctx context.Context, node string, part *batchPart) ([]
 	return reply, nil
 }
 
-// asProblem converts an error from the log. If a context ended, the operations may have been applied.
-func asProblem(err error) *api.Problem {
+// problemFromLog converts an error from the log. If a context ended, the operations may have been applied.
+func problemFromLog(err error) *api.Problem {
 	var p *api.Problem
 	if !errors.As(err, &p) && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)) {
 		return api.NewProblem(api.OutcomeUnknown, "the deadline passed before the response arrived")
@@ -213,7 +213,7 @@ func (l *Limiter) NotLeader(policy, key string) *api.Problem {
 }
 
 func (l *Limiter) notLeader(shard uint32) *api.Problem {
-	leader := l.log.Leader(shard)
+	leader := l.shards.Leader(shard)
 	p := api.NewProblem(api.NotLeader, "this node does not lead shard %d and does not know who does", shard)
 	if leader.Known {
 		p = api.NewProblem(api.NotLeader, "another node leads shard %d", shard)

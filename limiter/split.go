@@ -9,10 +9,10 @@ import (
 
 // batchPart is the part of a batch that one shard decides in one log entry.
 type batchPart struct {
-	shard   uint32
-	batch   *api.Batch
-	sets    []*policy.Set
-	hasRule bool // its operations are takes that have failure rules
+	shard          uint32
+	batch          *api.Batch
+	sets           []*policy.Set
+	hasFailureRule bool // its operations are takes that have failure rules
 
 	setsSize int  // bytes of its sets in a log entry
 	full     bool // further operations go to another entry
@@ -36,7 +36,7 @@ func (pl *plan) split(slotMapVersion uint64) error {
 	b := pl.batch
 	pl.whole = pl.isUniform()
 	if pl.whole {
-		pl.parts = []*batchPart{{shard: pl.items[0].shard, hasRule: pl.items[0].hasRule, batch: b, sets: pl.sets}}
+		pl.parts = []*batchPart{{shard: pl.items[0].shard, hasFailureRule: pl.items[0].hasFailureRule, batch: b, sets: pl.sets}}
 		return nil
 	}
 	for i, op := range b.All() {
@@ -49,7 +49,7 @@ func (pl *plan) split(slotMapVersion uint64) error {
 		part := pl.parts[n]
 		part.add(&op, it.set, b.Policies)
 		// Takes with a failure rule are not sent in chunks: late chunks would time out and pass unchecked.
-		chunkFull := pl.chunked && !part.hasRule && part.batch.N == ChunkOps
+		chunkFull := pl.chunked && !part.hasFailureRule && part.batch.N == ChunkOps
 		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setsSize >= maxPartBytes
 		part.full = chunkFull || entryFull
 	}
@@ -65,12 +65,12 @@ func (pl *plan) split(slotMapVersion uint64) error {
 // partFor returns the index of a part with room for an operation. It adds a part if there is none.
 func (pl *plan) partFor(it *item) int {
 	for n, part := range pl.parts {
-		if part.shard == it.shard && part.hasRule == it.hasRule && !part.full {
+		if part.shard == it.shard && part.hasFailureRule == it.hasFailureRule && !part.full {
 			return n
 		}
 	}
 	b, n := pl.batch, len(pl.parts)
-	pl.parts = append(pl.parts, &batchPart{shard: it.shard, hasRule: it.hasRule, batch: &api.Batch{
+	pl.parts = append(pl.parts, &batchPart{shard: it.shard, hasFailureRule: it.hasFailureRule, batch: &api.Batch{
 		Atomic: b.Atomic, Session: b.Session, Caller: b.Caller, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 	}})
 	return n
@@ -100,7 +100,7 @@ func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Sessio
 func (pl *plan) isUniform() bool {
 	first := &pl.items[0]
 	for i := range pl.items {
-		if it := &pl.items[i]; !it.forShard() || it.shard != first.shard || it.hasRule != first.hasRule {
+		if it := &pl.items[i]; !it.forShard() || it.shard != first.shard || it.hasFailureRule != first.hasFailureRule {
 			return false
 		}
 	}
