@@ -111,7 +111,7 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	}
 	v, err := time.ParseDuration(s)
 	if err != nil || Duration(v) == Month {
-		return fmt.Errorf("invalid duration %q; write one such as 500ms, 1s or 24h", s)
+		return fmt.Errorf("invalid duration %q; use a value such as 500ms, 1s or 24h", s)
 	}
 	*d = Duration(v)
 	return nil

@@ -57,5 +57,5 @@ func (b *Bytes) UnmarshalText(text []byte) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("invalid size %.40q; write one such as 512MiB or 1GiB", s)
+	return fmt.Errorf("invalid size %.40q; use a value such as 512MiB or 1GiB", s)
 }

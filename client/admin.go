@@ -94,7 +94,7 @@ func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluste
 	return fetchJSON[api.Cluster](ctx, c, req)
 }
 
-// RemoveMember removes a node from the cluster for good. It returns the remaining cluster.
+// RemoveMember removes a node from the cluster permanently. It returns the remaining cluster.
 func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodDelete, "/v1/cluster/members/"+escapeDots(id))
 	req.timeout, req.err = slowAttemptTimeout, validationError(api.CheckNodeID(id))

@@ -41,7 +41,7 @@ func (n *node) runRecover(t *testing.T) (report recoveryReport) {
 	return report
 }
 
-// Two of three nodes are lost for good, and the third has lost the files of one shard. The new
+// Two of three nodes are permanently lost, and the third has lost the files of one shard. The new
 // cluster has all policies and the exact buckets of the other shards. Other nodes can join it, but
 // not with old data.
 func TestAClusterIsRecoveredFromOneNode(t *testing.T) {

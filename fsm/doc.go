@@ -35,7 +35,7 @@
 //     unless it sets Overdraw. A peek and a failed operation change nothing.
 //  4. An atomic batch is charged as a whole, or not at all.
 //  5. An operation fails if the shard doesn't own its slot.
-//  6. An operation with a request id is applied only once within [DedupWindow]. A batch of a
+//  6. An operation with a request id is applied only once per caller within [DedupWindow]. A batch of a
 //     session is applied only once within [SessionWindow] after the last use of the session.
 //     A repetition gets the first answer.
 //  7. A hold is a reservation, a permit or a lease. It is made once under its id and settled

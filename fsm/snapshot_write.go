@@ -67,7 +67,7 @@ func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 // write writes all records. w keeps its first error, so only Close needs a check.
 func (c *Capture) write(w *snapshot.Writer) error {
 	if c.broken != nil {
-		return fmt.Errorf("fsm: there is no snapshot of a machine that has failed: %w", c.broken)
+		return fmt.Errorf("fsm: cannot take a snapshot after a failure: %w", c.broken)
 	}
 	sorted := slices.DeleteFunc(slices.Clone(c.sets), func(s *limitSet) bool { return s == nil })
 	slices.SortFunc(sorted, func(a, b *limitSet) int { return bytes.Compare(a.encoded, b.encoded) })

@@ -19,10 +19,10 @@ type Request struct {
 	done        chan struct{}
 
 	// The answers.
-	answered []bool      // per operation: the store applied it, or rejected it for good
+	answered []bool      // per operation: the store applied it, or rejected it permanently
 	state    *StoreState // from the answer to leaseOrSync
 	granted  int64       // tokens of the new lease
-	rejected bool        // the store rejected leaseOrSync for good
+	rejected bool        // the store rejected leaseOrSync permanently
 	err      error       // why there is no answer to leaseOrSync
 }
 

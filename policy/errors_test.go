@@ -65,7 +65,7 @@ colour: blue
 3 limits[0].rate: must be a whole number such as 100, not "1_000"
 5 limits[0].burst: must be a whole number such as 100, not "0x10"
 6 limits[1].rate: must be a whole number such as 100, not "010"
-7 limits[1].per: invalid duration "1:30"; write one such as 500ms, 1m30s or 24h
+7 limits[1].per: invalid duration "1:30"; use a value such as 500ms, 1m30s or 24h
 `},
 		{"fields without a value",
 			"name:\nlimits:\n- name:\n  rate:\n  per:\n  burst:\nmode:\n", "", `

@@ -135,7 +135,7 @@ func (c *checker) readHotKeys(n *yaml.Node, path string) []string {
 	return keys
 }
 
-// SoftBound returns the most tokens by which a number of instances can exceed a soft limit in any interval.
+// SoftBound returns how far this many instances can exceed a soft limit in any interval, in tokens.
 // An instance learns of the others' spending within two syncs. Until then, all instances but one may
 // overspend by the burst and, for a token bucket, by the refill. The result is capped at [math.MaxInt64].
 func SoftBound(l *api.LimitInfo, syncInterval time.Duration, instances int) int64 {

@@ -74,7 +74,7 @@ func (c *checker) readDuration(n *yaml.Node, path string, low, high api.Duration
 	default:
 		v, err := time.ParseDuration(n.Value)
 		if err != nil {
-			c.errorf(n, path, "invalid duration %s; write one such as 500ms, 1m30s or 24h", quote(n.Value))
+			c.errorf(n, path, "invalid duration %s; use a value such as 500ms, 1m30s or 24h", quote(n.Value))
 		} else if d := api.Duration(v); d < low || d > high {
 			c.errorf(n, path, "must be %s to %s, not %s", low, high, d)
 		} else {

@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// How a node is removed for good. The node that gets the request coordinates:
+// How a node is removed permanently. The node that gets the request coordinates:
 //
 //  1. It asks the leader of every group whether the group keeps a majority without the node.
 //  2. It records in the catalog that the node is removed. From then on, the node can't join
@@ -26,7 +26,7 @@ import (
 //
 // Each step can be repeated, so a new request completes an interrupted removal.
 
-// RemoveMember removes a node from every group for good. Its errors are *api.Problem.
+// RemoveMember removes a node from every group permanently. Its errors are *api.Problem.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	return n.remove(ctx, name, "")
 }

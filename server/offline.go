@@ -19,7 +19,7 @@ type Recovery = rescue.Report
 type RecoveredGroup = rescue.Group
 
 // Recover creates a new cluster from the data directory of a stopped node whose cluster
-// has lost a majority for good.
+// has lost a majority permanently.
 func Recover(o RecoverOptions) (*Recovery, error) { return rescue.Recover(o) }
 
 // CorruptSnapshot is the error that [InspectSnapshot] returns for a damaged file.

@@ -219,7 +219,7 @@ func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, err
 	l, err := config.Listen(context.Background(), "tcp", addr)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, fmt.Errorf("the %s address %s is in use by another process; stop that one or set --%s-addr", name, addr, name)
+		return nil, fmt.Errorf("the %s address %s is in use by another process; stop it or set --%s-addr", name, addr, name)
 	case err != nil:
 		return nil, fmt.Errorf("cannot listen on the %s address: %w", name, err)
 	}

@@ -21,9 +21,9 @@ func newClusterRemove(a *app) *cobra.Command {
 	var o removeOptions
 	cmd := &cobra.Command{
 		Use:        "remove NODE",
-		Short:      "Remove a node from the cluster for good",
+		Short:      "Remove a node from the cluster permanently",
 		SuggestFor: []string{"delete", "evict", "kick", "leave", "rm"},
-		Long: `Remove a node from the cluster for good, whether it is running or lost. A running node first
+		Long: `Remove a node from the cluster permanently, whether it is running or lost. A running node first
 hands over the shards that it leads; stop it afterwards. If the command is interrupted, run
 it again.
 
@@ -56,7 +56,7 @@ func runClusterRemove(ctx context.Context, a *app, c *client.Client, o *removeOp
 	}
 	// Removing a node that is already gone changes nothing.
 	if hasNode(before.Nodes, id) {
-		what := fmt.Sprintf("This removes %s from the cluster for good.", id)
+		what := fmt.Sprintf("This removes %s from the cluster permanently.", id)
 		if !describe.SurvivesFailure(&before, id) {
 			what += " The remaining cluster stops if it loses another node."
 			if !o.force {
@@ -86,7 +86,7 @@ func unsafeRemovalError(c *api.Cluster, id string) error {
 			return fmt.Errorf("nothing was changed: %s can't vote yet; try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
 		}
 		if n.ID != id && !n.Reachable {
-			return usagef("nothing was changed: without %s, the cluster would lose or risk its majority, because %s is down. "+
+			return usagef("nothing was changed: removing %s is unsafe because %s is down. "+
 				"Start or replace %[2]s first; --force works only if a majority remains", id, n.ID)
 		}
 	}

@@ -49,7 +49,7 @@ var (
 
 func testPage(t *testing.T, file string) {
 	if _, err := exec.LookPath("bash"); err != nil {
-		t.Skip(err)
+		t.Skip("the commands in the docs need bash")
 	}
 	// The pages use ports 8101 and up, 9101 and up, 8080 and 8090.
 	http, raft := fmt.Sprint(freePorts(t)/10), fmt.Sprint(freePorts(t)/10)

@@ -17,7 +17,7 @@ func newRecover(a *app) *cobra.Command {
 	var o server.RecoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Create a new cluster from one node's data, if most nodes are lost for good",
+		Short: "Create a new cluster from one node's data, if most nodes are permanently lost",
 		Long: `Create a new cluster from the data directory of a stopped node. Use it only if a majority
 of the nodes will never come back. If they are merely down, start them: that loses nothing.
 
@@ -79,7 +79,7 @@ func runRecover(a *app, o server.RecoverOptions) error {
 `, r.NewClusterID, r.NewDataDir, r.NodeID, r.DataDir)
 	} else {
 		fmt.Fprintf(a.stderr, "Nothing was written. "+
-			"If a majority of the nodes (%s) is lost for good, repeat the command with --yes.\n", strings.Join(r.Members, ", "))
+			"If a majority of the nodes (%s) is permanently lost, repeat the command with --yes.\n", strings.Join(r.Members, ", "))
 	}
 	return err
 }

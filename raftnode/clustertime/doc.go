@@ -1,5 +1,6 @@
 // Package clustertime is a clock that only moves forward, and never faster than real
-// time, even if a machine's clock jumps or another node becomes the leader.
+// time, even if another node becomes the leader. The exceptions are clock drift and
+// forward jumps of up to a second.
 //
 // [Steady] measures time on one node and ignores jumps of its clock. A [Timekeeper]
 // continues the time of one shard from one leader to the next.

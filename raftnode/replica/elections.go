@@ -13,7 +13,7 @@ import (
 const Never = 10_000 * time.Hour
 
 // electSoonerFor is the number of election timeouts after which a group returns to its
-// normal timeouts, even if nobody has won.
+// normal timeouts, even if it still has no leader.
 const electSoonerFor = 10
 
 // ElectSooner halves the election timeouts until the group has a leader in another term.

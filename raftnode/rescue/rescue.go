@@ -1,5 +1,5 @@
 // Package rescue creates a new cluster from the files of stopped nodes, after a majority of the
-// old cluster was lost for good.
+// old cluster was permanently lost.
 //
 // [Recover] restores the newest intact snapshot of each shard, applies the log entries after
 // it, and writes the result to a new data directory. It applies every entry that it can read.
