@@ -11,12 +11,23 @@ import (
 )
 
 // And joins names: "n1, n2 and n3".
-func And(names []string) string {
-	if len(names) < 2 {
-		return strings.Join(names, "")
+func And[S ~string](names []S) string { return join(names, " and ") }
+
+// Or joins alternatives: "read, write or admin".
+func Or[S ~string](names []S) string { return join(names, " or ") }
+
+func join[S ~string](names []S, beforeLast string) (text string) {
+	for i, name := range names {
+		switch i {
+		case 0:
+		case len(names) - 1:
+			text += beforeLast
+		default:
+			text += ", "
+		}
+		text += string(name)
 	}
-	last := len(names) - 1
-	return strings.Join(names[:last], ", ") + " and " + names[last]
+	return text
 }
 
 // ShardName returns "the catalog" or a name such as "shard 3".

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"reflect"
 	"strings"
 	"testing"
 
@@ -23,51 +22,6 @@ var jsonSeeds = []string{
 	`{"limits":[{"name":"b","rate":1,"per":"1s"}],"key":"\ud83d\ude00"}`,
 	`{"policy":null}`, `[[[[`, `{"key":"\ud800`, `{"a":{"b":[1,2.5e3,true,null,"x"]}}`, "", `"`, `{"":1}`,
 	"{\"k\\u0065y\": \"k\" , \"limits\" : [ -0 , {\"\\u00e9\":[ ]} ]\r\n}",
-}
-
-// FuzzDecodeJSON checks that the strict decoder returns the same values as encoding/json.
-func FuzzDecodeJSON(f *testing.F) {
-	types := []reflect.Type{
-		reflect.TypeFor[takeRequest](), reflect.TypeFor[batchRequest](),
-		reflect.TypeFor[keyRequest](), reflect.TypeFor[costRequest](),
-	}
-	for i, s := range jsonSeeds {
-		f.Add(uint8(i), []byte(s))
-	}
-	f.Fuzz(func(t *testing.T, n uint8, body []byte) {
-		typ := types[int(n)%len(types)]
-		v := reflect.New(typ).Interface()
-		if err := decodeJSON(body, v); err != nil {
-			if p := api.AsProblem(err); p.Code != api.InvalidRequest || p.Detail == "" {
-				t.Fatalf("%q: %v is not an invalid request", body, err)
-			}
-			return
-		}
-		plain := reflect.New(typ).Interface()
-		if err := json.Unmarshal(body, plain); err != nil || !reflect.DeepEqual(v, plain) {
-			t.Fatalf("%q is decoded as %+v, and by encoding/json as %+v, %v", body, v, plain, err)
-		}
-	})
-}
-
-// FuzzParseTake checks that the quick parser returns the same values as the strict decoder.
-func FuzzParseTake(f *testing.F) {
-	for _, s := range append(jsonSeeds,
-		`{"policy":"api","key":"k"}`, ` { "key" : "ключ" , "cost" : 12 } `, `{"cost":01}`, `{"cost":-0}`, `{"cost":1e3}`, `{"cost":+1}`, `{"cost":1_0}`,
-		`{"cost":9223372036854775808}`, `{"key":"a","key":"a"}`, `{"key":"a",}`, `{}`, `{"key":"a"}x`, `{"key":"a"} ""`, `{"cost":1,"cost":1}`,
-		"{\"key\":\"\xff\"}", "{\"key\":\"a\tb\"}", `{"request_id":""}`, `{"Key":"a"}`, `{"key":null}`, "{\u00a0\"key\":\"\u2028\x7f\"}",
-	) {
-		f.Add([]byte(s))
-	}
-	f.Fuzz(func(t *testing.T, body []byte) {
-		var quick, strict takeRequest
-		if !parseTake(body, &quick) {
-			return
-		}
-		if err := decodeStrictly(body, &strict); err != nil || !reflect.DeepEqual(quick, strict) {
-			t.Fatalf("%q is parsed as %+v, and decoded as %+v, %v", body, quick, strict, err)
-		}
-	})
 }
 
 func FuzzJSONBodies(f *testing.F) {

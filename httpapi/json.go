@@ -2,119 +2,107 @@ package httpapi
 
 import (
 	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
+	"fmt"
 	"reflect"
 	"regexp"
 	"strings"
-	"unicode/utf8"
+
+	"github.com/go-json-experiment/json" // encoding/json/v2, which is in the standard library from Go 1.27
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
 )
 
-// decodeJSON decodes body into v, a pointer to a struct. Unlike encoding/json, it rejects unknown
-// fields (names are case-sensitive), duplicate fields, null and invalid Unicode. Errors name the
-// field.
+// decodeJSON decodes body into v, a pointer to a struct. It rejects unknown and duplicate fields, null and
+// invalid Unicode. Errors name the field.
 func decodeJSON(body []byte, v any) error {
-	if t, ok := v.(*takeRequest); ok {
-		if parseTake(body, t) {
-			return nil
-		}
-		*t = takeRequest{}
+	err := checkTokens(body)
+	if err == nil {
+		err = json.Unmarshal(body, v, json.RejectUnknownMembers(true))
 	}
-	return decodeStrictly(body, v)
-}
-
-func decodeStrictly(body []byte, v any) error {
-	if len(bytes.TrimSpace(body)) == 0 {
-		return api.NewProblem(api.InvalidRequest, "the body is empty; send a JSON object")
-	}
-	if !utf8.Valid(body) {
-		return api.NewProblem(api.InvalidRequest, "the body is not valid UTF-8")
-	}
-	if n := longestList(body); n > api.MaxBatch {
-		return api.NewProblem(api.InvalidRequest, "the body has a list of %d values; the maximum is %d", n, api.MaxBatch)
-	}
-	var syntax *json.SyntaxError
-	var mismatch *json.UnmarshalTypeError
-	switch err := json.Unmarshal(body, v); {
-	case errors.As(err, &syntax):
-		return api.NewProblem(api.InvalidRequest, "invalid JSON at byte %[2]d: %[1]v", syntax, syntax.Offset)
-	case errors.As(err, &mismatch):
-		field := fieldAt(embeddedType.ReplaceAllString(mismatch.Field, ""))
-		return api.NewProblem(api.InvalidRequest, "%s must be %s, not a JSON %.60s", field, kindNames[mismatch.Type.Kind()], mismatch.Value)
-	case err != nil:
-		return api.NewProblem(api.InvalidRequest, "%v", err)
-	}
-	if s := loneSurrogate(body); s != nil { // decoding replaces it, which could make different keys equal
-		return api.NewProblem(api.InvalidRequest, "the body has %s, half of a surrogate pair, which is not a valid character", s)
-	}
-	if err := checkFields(json.NewDecoder(bytes.NewReader(body)), reflect.TypeOf(v), ""); err != nil {
-		return api.NewProblem(api.InvalidRequest, "%v", err)
+	if err != nil {
+		return api.NewProblem(api.InvalidRequest, "%s", describeJSONError(err))
 	}
 	return nil
 }
 
-// embeddedType matches the names of embedded Go types, which encoding/json includes in the path of a field.
-// Unlike our JSON fields, they have capital letters.
-var embeddedType = regexp.MustCompile(`\w*[A-Z]\w*\.`)
-
-// longestList returns the number of values in the longest array or object. Decoding many tiny values can take
-// a hundred times as much memory as the body itself.
-func longestList(body []byte) int {
-	var commas [8]int // by depth; no valid body is nested this deeply
-	most, depth, inString := 0, 0, false
-	for i := 0; i < len(body); i++ {
-		n := &commas[min(max(0, depth), len(commas)-1)]
-		switch c := body[i]; {
-		case c == '\\':
-			i++ // part of a string
-		case c == '"':
-			inString = !inString
-		case inString:
-		case c == '{' || c == '[':
-			depth++
-		case c == '}' || c == ']':
-			*n = 0
-			depth--
-		case c == ',':
-			*n++
-			most = max(most, *n)
-		}
+// checkTokens rejects empty bodies, null and very long lists. Once decoded, a list of tiny values can take a
+// hundred times as much memory as the body.
+func checkTokens(body []byte) error {
+	if len(bytes.TrimSpace(body)) == 0 {
+		return errors.New("the body is empty; send a JSON object")
 	}
-	return most + 1
-}
-
-// loneSurrogate returns the first unpaired surrogate escape in valid JSON, or nil.
-func loneSurrogate(body []byte) []byte {
-	for i := 0; ; {
-		next := bytes.IndexByte(body[i:], '\\')
-		if next < 0 {
+	if len(body) < api.MaxBatch && !bytes.Contains(body, []byte("null")) {
+		return nil
+	}
+	dec := jsontext.NewDecoder(bytes.NewBuffer(body))
+	for {
+		token, err := dec.ReadToken()
+		if err != nil {
+			return err
+		}
+		if token.Kind() == 'n' {
+			return fmt.Errorf("%s can't be null; remove it or set a value", fieldPath(dec.StackPointer()))
+		}
+		if dec.StackDepth() == 0 {
 			return nil
 		}
-		i += next
-		switch first, second := surrogate(body[i:]); {
-		case !first && !second:
-			i += 2
-		case first && isSecondHalf(body[i+6:]):
-			i += 12
-		default:
-			return body[i : i+6]
+		if _, length := dec.StackIndex(dec.StackDepth()); length > api.MaxBatch {
+			return fmt.Errorf("%s has %d or more values; the maximum is %d", fieldPath(dec.StackPointer().Parent()), length, api.MaxBatch)
 		}
 	}
 }
 
-// surrogate reports whether s begins with the escaped first or second half of a surrogate pair.
-func surrogate(s []byte) (first, second bool) {
-	if len(s) < 6 || s[0] != '\\' || s[1] != 'u' || s[2] != 'd' && s[2] != 'D' {
-		return false, false
+// describeJSONError explains an error without mentioning Go types.
+func describeJSONError(err error) string {
+	if e, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		if e.Err == jsontext.ErrDuplicateName {
+			return "duplicate field " + fieldPath(e.JSONPointer)
+		}
+		return fmt.Sprintf("invalid JSON at byte %d: %v", e.ByteOffset, e.Err)
 	}
-	return strings.IndexByte("89abAB", s[3]) >= 0, strings.IndexByte("cdefCDEF", s[3]) >= 0
+	e, ok := errors.AsType[*json.SemanticError](err)
+	if !ok {
+		return err.Error()
+	}
+	field := fieldPath(e.JSONPointer)
+	switch {
+	case e.Err == json.ErrUnknownName && e.GoType.NumField() == 0:
+		return fmt.Sprintf("unknown field %s; this request has no fields", field)
+	case e.Err == json.ErrUnknownName:
+		return fmt.Sprintf("unknown field %s; use %s", field, describe.Or(fieldNames(e.GoType)))
+	case e.Err != nil && e.GoType.PkgPath() != "": // a type that parses itself, such as a duration
+		return fmt.Sprintf("%s: %v", field, e.Err)
+	}
+	return fmt.Sprintf("%s must be %s", field, kindNames[e.GoType.Kind()])
 }
 
-func isSecondHalf(s []byte) bool { _, second := surrogate(s); return second }
-
 var kindNames = map[reflect.Kind]string{
-	reflect.Struct: "an object", reflect.Map: "an object", reflect.Slice: "an array", reflect.String: "a string",
-	reflect.Bool: "true or false", reflect.Int64: "a whole number below 2^63",
+	reflect.Struct: "an object",
+	reflect.Map:    "an object",
+	reflect.Slice:  "an array",
+	reflect.String: "a string",
+	reflect.Bool:   "true or false",
+	reflect.Int64:  "a whole number below 2^63",
+}
+
+var arrayIndex = regexp.MustCompile(`/(\d+)\b`)
+
+// fieldPath turns "/requests/0/key" into "requests[0].key".
+func fieldPath(p jsontext.Pointer) string {
+	path := arrayIndex.ReplaceAllString(fmt.Sprintf("%.100s", p), "[$1]")
+	return cmp.Or(strings.ReplaceAll(strings.TrimPrefix(path, "/"), "/", "."), "the body")
+}
+
+// fieldNames returns the JSON names of a struct's fields.
+func fieldNames(t reflect.Type) (names []string) {
+	for _, f := range reflect.VisibleFields(t) {
+		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
 }

@@ -45,7 +45,7 @@ func TestInvalidRequestsAreRejectedWithAReason(t *testing.T) {
 		{"cost 0", "/v1/take", `{"policy":"api","key":"k","cost":0}`, api.InvalidRequest, "cost is 0"},
 		{"negative cost", "/v1/take", `{"policy":"api","key":"k","cost":-1}`, api.InvalidRequest, "cost is -1"},
 		{"cost over the bound", "/v1/take", `{"policy":"api","key":"k","cost":9007199254740992}`, api.InvalidRequest, "9007199254740992"},
-		{"cost beyond 64 bits", "/v1/take", `{"policy":"api","key":"k","cost":99999999999999999999}`, api.InvalidRequest, "below 2^63, not a JSON number 99999999999999999999"},
+		{"cost beyond 64 bits", "/v1/take", `{"policy":"api","key":"k","cost":99999999999999999999}`, api.InvalidRequest, "below 2^63"},
 		{"cost over the burst", "/v1/take", `{"policy":"api","key":"k","cost":201}`, api.CostExceedsBurst, "201"},
 		{"largest cost, over the burst", "/v1/take", `{"policy":"api","key":"k","cost":9007199254740991}`, api.CostExceedsBurst, "9007199254740991"},
 		{"no key", "/v1/take", `{"policy":"api"}`, api.InvalidRequest, "key is required"},
@@ -54,8 +54,8 @@ func TestInvalidRequestsAreRejectedWithAReason(t *testing.T) {
 		{"key with a control character", "/v1/take", `{"policy":"api","key":"a\u0000b"}`, api.InvalidRequest, "control character"},
 		{"key with DEL", "/v1/take", "{\"policy\":\"api\",\"key\":\"a\x7fb\"}", api.InvalidRequest, "control character"},
 		{"key with C1", "/v1/take", `{"policy":"api","key":"a\u0085b"}`, api.InvalidRequest, "control character"},
-		{"broken UTF-8", "/v1/take", "{\"policy\":\"api\",\"key\":\"a\xff\"}", api.InvalidRequest, "not valid UTF-8"},
-		{"half a surrogate pair", "/v1/take", `{"policy":"api","key":"a\ud800b"}`, api.InvalidRequest, `\ud800, half of a surrogate pair`},
+		{"broken UTF-8", "/v1/take", "{\"policy\":\"api\",\"key\":\"a\xff\"}", api.InvalidRequest, "invalid UTF-8"},
+		{"half a surrogate pair", "/v1/take", `{"policy":"api","key":"a\ud800b"}`, api.InvalidRequest, "surrogate"},
 		{"the other half", "/v1/take", `{"policy":"api","key":"\udc00"}`, api.InvalidRequest, "surrogate"},
 		{"two first halves", "/v1/take", `{"policy":"api","key":"\ud800\ud800"}`, api.InvalidRequest, "surrogate"},
 		{"empty request id", "/v1/take", `{"policy":"api","key":"k","request_id":""}`, api.InvalidRequest, "request_id"},
@@ -85,7 +85,7 @@ func TestInvalidRequestsAreRejectedWithAReason(t *testing.T) {
 		{"10,001 requests", "/v1/take/batch", `{"requests":[` + strings.Repeat(`{"policy":"api","key":"k"},`, 10_000) + `{"policy":"api","key":"k"}]}`, api.InvalidRequest, "10001"},
 		{"null request", "/v1/take/batch", `{"requests":[null]}`, api.InvalidRequest, "requests[0] can't be null"},
 		{"unknown field of a request", "/v1/take/batch", `{"requests":[{"policy":"api","key":"k"},{"x":1}]}`, api.InvalidRequest, "requests[1].x"},
-		{"key of the wrong type in a batch", "/v1/take/batch", `{"requests":[{"key":7}]}`, api.InvalidRequest, "requests.key must be a string"},
+		{"key of the wrong type in a batch", "/v1/take/batch", `{"requests":[{"key":7}]}`, api.InvalidRequest, "requests[0].key must be a string"},
 		{"atomic of the wrong type", "/v1/take/batch", `{"atomic":1,"requests":[]}`, api.InvalidRequest, "atomic must be true or false"},
 		{"requests of the wrong type", "/v1/take/batch", `{"requests":{}}`, api.InvalidRequest, "requests must be an array"},
 		{"deeply nested arrays", "/v1/take", strings.Repeat("[", 20_000), api.InvalidRequest, "invalid JSON"},
@@ -125,7 +125,7 @@ func TestRequestTypesHaveTheSameFieldsAsInPackageAPI(t *testing.T) {
 		{reflect.TypeFor[keyRequest](), reflect.TypeFor[api.KeyRequest]()},
 		{reflect.TypeFor[costRequest](), reflect.TypeFor[api.RefundRequest]()},
 	} {
-		if got, want := fieldNames(jsonFields(pair[0])), fieldNames(jsonFields(pair[1])); !reflect.DeepEqual(got, want) {
+		if got, want := fieldNames(pair[0]), fieldNames(pair[1]); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s has the fields %v, but %s has %v", pair[0], got, pair[1], want)
 		}
 	}

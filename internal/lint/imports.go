@@ -32,7 +32,7 @@ var layers = []layer{
 	{dir: "rlsapi", level: 5, only: []string{"policy", "tracing", "api"}},
 	{dir: "respapi", level: 5, only: []string{"access", "api"}},
 	{dir: "dashboard", level: 5, only: []string{"describe", "access", "api"}},
-	{dir: "httpapi", level: 5, only: []string{"limiter", "fsm", "policy", "access", "tracing", "fair", "api"}},
+	{dir: "httpapi", level: 5, only: []string{"limiter", "fsm", "policy", "access", "activity", "describe", "tracing", "fair", "api"}},
 	{dir: "raftnode", level: 5, only: []string{"raftnode/clustertime", "raftnode/disk", "raftnode/member", "raftnode/mesh", "raftnode/peers", "raftnode/replica", "raftnode/bootstrap", "fsm", "policy", "snapshot", "api"}},
 	{dir: "raftnode/replica", level: 4, only: []string{"raftnode/clustertime", "raftnode/disk", "raftnode/member", "raftnode/mesh", "fsm", "policy", "snapshot", "fair", "api"}},
 	{dir: "raftnode/bootstrap", level: 4, only: []string{"raftnode/disk", "raftnode/member", "raftnode/mesh", "raftnode/peers", "api"}},

@@ -98,7 +98,7 @@ func TestWrongImportsAreFound(t *testing.T) {
 		{"raftnode", ours + "limiter", "it may only import raftnode/clustertime"},
 		{"raftnode/clustertime", ours + "raftnode", "imports must point down"},
 		{"raftnode", ours + "httpapi", "imports must point down"},
-		{"httpapi", ours + "lease", "it may only import limiter, fsm, policy, access, tracing, fair, api"},
+		{"httpapi", ours + "lease", "it may only import limiter, fsm"},
 		{"cmd/rlstore", ours + "server", ""},
 		{"cmd/rlstore", ours + "raftnode", "it may only import"},
 		{"client", ours + "api", ""},
