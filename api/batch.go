@@ -63,13 +63,19 @@ type Batch struct {
 	Caller uint64
 
 	NoReset bool // the caller must not reset buckets; set by package httpapi, not encoded
+
+	kinds uint16 // a bit for each kind of operation
 }
 
 // Add appends an operation.
 func (b *Batch) Add(op Op) {
 	b.Ops = AppendOp(b.Ops, op)
 	b.N++
+	b.kinds |= 1 << op.Kind
 }
+
+// Has reports whether [Batch.Add] or [DecodeBatch] has put an operation of this kind into the batch.
+func (b *Batch) Has(kind Kind) bool { return b.kinds&(1<<kind) != 0 }
 
 // Ref returns the index of a policy in b.Policies. It adds the policy if necessary.
 func (b *Batch) Ref(name string) int {
@@ -197,6 +203,7 @@ func decodeBatch(body []byte) (*Batch, error) {
 		if op.Policy >= len(b.Policies) && !op.Kind.OnHold() {
 			return nil, fmt.Errorf("operation %d: no policy %d; the batch has %d", i, op.Policy, len(b.Policies))
 		}
+		b.kinds |= 1 << op.Kind
 	}
 	if len(rest) != 0 {
 		return nil, fmt.Errorf("%d bytes after the last operation", len(rest))

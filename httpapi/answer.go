@@ -1,25 +1,77 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
 )
 
-// answer is a result that will be sent as JSON.
+// answer is an operation with its result, which will be sent as JSON.
 type answer struct {
-	kind api.Kind // only set for reservations and permits
-	key  string
-	res  api.Result
-	set  *api.SetInfo // nil if the result has no bucket state, for example after a reset
+	operation
+	res   api.Result
+	set   *api.SetInfo // nil if the result has no bucket state, for example after a reset
+	ageMS *int64       // only for a stale peek
+}
+
+// decodeNext reads a's result from a reply. If the operation has failed, it returns that problem.
+func (a *answer) decodeNext(reply *api.Reply) error {
+	if ok, err := reply.Next(&a.res); !ok {
+		return cmp.Or(err, fmt.Errorf("the reply has only %d results", reply.N))
+	}
+	if a.res.Code == api.InvalidPolicy && a.policy.Inline != nil { // the reply has only the first mistake
+		if _, err := policy.ParseInline(a.policy.Inline); err != nil {
+			return err
+		}
+	}
+	if a.res.Status == api.StatusError {
+		return a.res.Problem()
+	}
+	if !a.res.Status.Bare() {
+		a.set = &reply.Sets[a.res.Set]
+	}
+	return nil
+}
+
+// response returns the body of a response with status 200.
+func (a *answer) response() any {
+	res := &a.res
+	switch a.Kind {
+	case api.Peek:
+		return api.PeekResponse{State: a.state(true), AgeMS: a.ageMS}
+	case api.Refund:
+		return api.RefundResponse{State: a.state(false), Refunded: res.Refunded, Duplicate: res.Duplicate}
+	case api.Reset:
+		return api.ResetResponse{Reset: true}
+	case api.Reserve:
+		if res.Hold != nil {
+			return api.ReservationResponse{Decision: a.decision(), ReservationID: res.Hold.ID.Reservation()}
+		}
+	case api.Acquire:
+		if res.Hold != nil {
+			return api.PermitResponse{Decision: a.decision(), PermitID: res.Hold.ID.Permit()}
+		}
+	case api.Settle, api.Cancel:
+		return api.SettleResponse{
+			Committed: res.Hold.Committed, Refunded: res.Hold.Refunded, Charged: res.Hold.Charged,
+			Duplicate: res.Duplicate, Commit: res.Commit,
+		}
+	case api.Renew, api.Extend:
+		return api.RenewResponse{Renewed: true, TTLMS: a.Hold.TTL, Commit: res.Commit}
+	case api.Release:
+		return api.ReleaseResponse{Released: true, Duplicate: res.Duplicate, Commit: res.Commit}
+	}
+	return a.decision() // a take or a denial
 }
 
 // state returns the state of the bucket. It lists all limits if there are several or listLimits is set.
 func (a *answer) state(listLimits bool) api.State {
 	binding, info := &a.res.Limits[a.res.Binding], &a.set.Limits[a.res.Binding]
 	s := api.State{
-		Policy: a.set.Policy, Key: a.key,
+		Policy: a.set.Policy, Key: a.Key,
 		Limit: info.Burst, Remaining: binding.Remaining,
 		RetryAfterMS: ceilDiv(binding.RetryAfter, 1e3), ResetAfterMS: ceilDiv(binding.ResetAfter, 1e3),
 		Mode: a.set.ModeName(), Source: api.SourceStore, PolicyRevision: a.set.Revision,
@@ -41,7 +93,7 @@ func (a *answer) state(listLimits bool) api.State {
 
 func (a *answer) decision() api.Decision {
 	d := api.Decision{
-		Allowed: a.res.Status == api.StatusAllowed || a.res.Status == api.StatusHeld, State: a.state(false), Duplicate: a.res.Duplicate,
+		Allowed: a.res.Allowed(a.set), State: a.state(false), Duplicate: a.res.Duplicate,
 		WaitMS: ceilDiv(a.res.Wait, 1e3), Shadowed: a.res.Shadowed,
 	}
 	d.Source = a.set.SourceName()
@@ -58,25 +110,14 @@ type denial struct {
 // quotaExceeded and violated-policies are defined by draft-ietf-httpapi-ratelimit-headers.
 const quotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exceeded"
 
-// respondTake answers a take. deniedStatus is the status for denials.
-func (a *answer) respondTake(w http.ResponseWriter, r *http.Request, deniedStatus int) error {
+// respondDenied reports a denial with the status that the caller asked for, "403" or "429".
+func (a *answer) respondDenied(w http.ResponseWriter, r *request, status string) {
 	d := a.decision()
-	a.setRateLimit(w.Header())
-	if d.Allowed || deniedStatus == http.StatusOK {
-		return respondOK(w, a.withHold(&d))
-	}
 	w.Header().Set("Retry-After", decimal(a.waitSeconds(a.res.Binding)))
-	if deniedStatus != http.StatusTooManyRequests {
-		respond(w, deniedStatus, api.MediaJSON, &d)
-		return nil
+	if status == "403" {
+		respond(w, http.StatusForbidden, api.MediaJSON, d)
+		return
 	}
-	problem := a.asDenial(&d)
-	problem.Instance, problem.RequestID = r.URL.EscapedPath(), w.Header().Get(api.HeaderRequestID)
-	respond(w, deniedStatus, api.MediaProblem, problem)
-	return nil
-}
-
-func (a *answer) asDenial(d *api.Decision) denial {
 	binding := &a.set.Limits[a.res.Binding]
 	format := "limit %q of policy %q has %d of %d tokens left; retry in %d ms"
 	if binding.Algorithm == api.Concurrency {
@@ -84,42 +125,12 @@ func (a *answer) asDenial(d *api.Decision) denial {
 	}
 	p := api.NewProblem(api.QuotaExceeded, format, binding.Name, d.Policy, d.Remaining, d.Limit, d.RetryAfterMS)
 	p.Type = quotaExceeded
+	r.stamp(p)
 	var violated []string
 	for i, limit := range a.res.Limits {
 		if limit.RetryAfter > 0 {
 			violated = append(violated, a.set.Limits[i].Name)
 		}
 	}
-	return denial{Decision: *d, Problem: p, Violated: violated}
-}
-
-// singleAnswer returns the result, or error, of a single operation.
-func singleAnswer(reply []byte, key string) (*answer, error) {
-	rep, err := api.DecodeReply(reply)
-	if err != nil {
-		return nil, err
-	}
-	a := &answer{key: key}
-	if err := a.decodeNext(rep); err != nil {
-		return nil, err
-	}
-	if a.res.Status == api.StatusError {
-		return nil, a.res.Problem()
-	}
-	return a, nil
-}
-
-// decodeNext sets a to the next result of rep.
-func (a *answer) decodeNext(rep *api.Reply) error {
-	ok, err := rep.Next(&a.res)
-	if err != nil {
-		return err
-	}
-	if !ok {
-		return fmt.Errorf("the reply has only %d results", rep.N)
-	}
-	if !a.res.Status.Bare() {
-		a.set = &rep.Sets[a.res.Set]
-	}
-	return nil
+	respond(w, p.Status, api.MediaProblem, denial{d, p, violated})
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"io"
 	"log/slog"
-	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -108,25 +107,25 @@ func (l *AuditLog) Event(e api.Event) {
 
 // beginChange reauthorizes the caller, and marks the request for the audit log. Call it before a change that
 // doesn't go through changeCatalog.
-func (s *Service) beginChange(r *http.Request, what change) error {
+func (s *Service) beginChange(r *request, what change) error {
 	err := s.reauthorize(r)
 	if err == nil {
-		callerOf(r.Context()).change = what
+		r.change = what
 	}
 	return err
 }
 
 // audit writes a line about a request that changes something. err is the result of the request.
-func (s *Service) audit(w http.ResponseWriter, r *http.Request, c *caller, err error) {
-	if s.Audit == nil || c.change == (change{}) {
+func (s *Service) audit(r *request, err error) {
+	if s.Audit == nil || r.change == (change{}) {
 		return
 	}
 	line := auditLine{
-		Time: s.Now().UTC().Format(time.RFC3339Nano), Address: c.address, Action: c.route.Name, change: c.change,
-		Result: "done", RequestID: w.Header().Get(api.HeaderRequestID), TraceID: tracing.From(r.Context()).TraceID(),
+		Time: s.Now().UTC().Format(time.RFC3339Nano), Address: r.address, Action: r.route.Name, change: r.change,
+		Result: "done", RequestID: r.id, TraceID: tracing.From(r.Context()).TraceID(),
 	}
-	if c.token != nil {
-		line.By = c.token.Name
+	if r.token != nil {
+		line.By = r.token.Name
 	}
 	if err != nil {
 		p := api.AsProblem(err)

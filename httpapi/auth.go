@@ -14,38 +14,38 @@ import (
 // rootToken describes the token in --root-token-file. No other token can have this name.
 var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
 
-// authorize identifies a request's sender, and returns an error if they may not use the route. The caller is
+// authorize identifies a request's sender, and returns an error if they may not use the route. The result is
 // never nil.
-func (s *Service) authorize(r *http.Request, route *api.Route) (*caller, error) {
-	c := &caller{service: s, route: route, permissions: rootToken, address: stripPort(r.RemoteAddr), endTurn: func() {}}
-	c.network = api.ClientKey(api.ParseIP(c.address))
+func (s *Service) authorize(r *http.Request, route *api.Route) (*request, error) {
+	req := &request{Request: r, service: s, route: route, permissions: rootToken, address: stripPort(r.RemoteAddr), endTurn: func() {}}
+	req.network = api.ClientKey(api.ParseIP(req.address))
 	if s.crossOrigin.Check(r) != nil {
-		return c, api.NewProblem(api.Forbidden, "a web page of another site sent this request; only pages of the same site can change anything")
+		return req, api.NewProblem(api.Forbidden, "a web page of another site sent this request; only pages of the same site can change anything")
 	}
 	if route.Role == api.RoleNone {
-		return c, nil
+		return req, nil
 	}
 	var denied error
-	c.rejectReason, denied = s.authenticate(r, c)
+	req.rejectReason, denied = s.authenticate(req)
 	switch {
 	case s.Node.AuthEnabled():
-		c.permissions = c.token
-		return c, denied
-	case c.token == nil && !trustedHost(r):
-		return c, api.NewProblem(api.Forbidden, "without a valid token, requests from a web page or to a loopback address "+
+		req.permissions = req.token
+		return req, denied
+	case req.token == nil && !trustedHost(r):
+		return req, api.NewProblem(api.Forbidden, "without a valid token, requests from a web page or to a loopback address "+
 			"need an IP address or localhost as their host, not %.100q; this protects the node from web pages in your browser", r.Host)
 	}
-	return c, nil
+	return req, nil
 }
 
 // AuthorizeRead returns a request's token, or a problem if it lacks the read role. While auth is off, the
 // token is nil.
 func (s *Service) AuthorizeRead(r *http.Request) (*api.Token, error) {
-	c, err := s.authorize(r, &api.Route{Role: api.RoleRead, Tenants: true})
+	req, err := s.authorize(r, &api.Route{Role: api.RoleRead, Tenants: true})
 	if !s.Node.AuthEnabled() {
 		return nil, err
 	}
-	return c.token, err
+	return req.token, err
 }
 
 // AuthorizeToken checks that a token from another port has a role. It returns what the caller may do, which
@@ -60,32 +60,32 @@ func (s *Service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api
 	if secret != "" {
 		r.Header = http.Header{"Authorization": {"Bearer " + secret}}
 	}
-	c, err := s.authorize(r, &api.Route{Role: role, Tenants: true})
-	if c.rejectReason != "" {
-		s.rejections.add(c)
+	req, err := s.authorize(r, &api.Route{Role: role, Tenants: true})
+	if req.rejectReason != "" {
+		s.rejections.add(req)
 	}
-	return c.permissions, c.id(), err
+	return req.permissions, req.caller(), err
 }
 
 // reauthorize authorizes the caller again, because the token may have been revoked while the body arrived. Call
 // it before a snapshot, and before any change outside the catalog. The catalog checks its own changes.
-func (s *Service) reauthorize(r *http.Request) error {
+func (s *Service) reauthorize(r *request) error {
 	if _, err := s.currentCatalog(); err != nil {
 		return err
 	}
-	_, err := s.authorize(r, callerOf(r.Context()).route)
+	_, err := s.authorize(r.Request, r.route)
 	return err
 }
 
 var errInvalidToken = api.NewProblem(api.Unauthorized,
 	"the token is not valid; it may have expired or been revoked, or belong to another cluster")
 
-// authenticate sets c.token and c.credential from the request. If the token is missing or insufficient, it
+// authenticate sets req.token and req.credential from the request. If the token is missing or insufficient, it
 // returns a short reason for /v1/auth, and the error to send if auth is on.
-func (s *Service) authenticate(r *http.Request, c *caller) (rejectReason string, denied error) {
-	h := r.Header["Authorization"]
+func (s *Service) authenticate(req *request) (rejectReason string, denied error) {
+	h := req.Header["Authorization"]
 	if h == nil {
-		return "no token", s.noToken[c.route.Role]
+		return "no token", s.noToken[req.route.Role]
 	}
 	scheme, secret, _ := strings.Cut(h[0], " ")
 	if len(h) > 1 || !strings.EqualFold(scheme, "Bearer") {
@@ -93,10 +93,10 @@ func (s *Service) authenticate(r *http.Request, c *caller) (rejectReason string,
 	}
 	hash := access.Hash(secret)
 	if s.RootToken != nil && subtle.ConstantTimeCompare(hash[:], s.RootToken[:]) == 1 {
-		c.token, c.credential.Root = rootToken, true
+		req.token, req.credential.Root = rootToken, true
 		return "", nil
 	}
-	c.credential.Token = hash[:]
+	req.credential.Token = hash[:]
 	t := s.Node.Catalog().Token(hash)
 	if t == nil {
 		view, err := s.currentCatalog()
@@ -111,8 +111,8 @@ func (s *Service) authenticate(r *http.Request, c *caller) (rejectReason string,
 	case t.Expired(s.Node.CatalogTime()):
 		return "expired token", errInvalidToken
 	}
-	c.token = &t.Token
-	if p := access.CheckRoute(c.token, c.route); p != nil {
+	req.token = &t.Token
+	if p := access.CheckRoute(req.token, req.route); p != nil {
 		rejectReason = "role " + string(t.Role)
 		if len(t.Namespaces) > 0 {
 			rejectReason += ", with namespaces"

@@ -1,105 +1,107 @@
 package httpapi
 
 import (
-	"context"
 	"net/http"
 	"strconv"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/tracing"
 )
 
-func (s *Service) takeBatch(w http.ResponseWriter, r *http.Request) error {
-	var req batchRequest
-	binary, err := readAndAdmit(r, &req)
+type batchBody struct {
+	Atomic   bool       `json:"atomic"`
+	Requests []takeBody `json:"requests"`
+}
+
+func (s *Service) takeBatch(w http.ResponseWriter, r *request) error {
+	var body batchBody
+	binary, err := readOperations(r, &body, false)
 	if err != nil {
 		return err
 	}
 	if binary != nil {
-		if hasReset(binary) {
-			if err := s.reauthorize(r); err != nil {
-				return err
-			}
-		}
-		return s.serveBinary(w, r, binary, anyKind)
+		return s.serveBinary(w, r, binary)
 	}
-	res, err := s.runJSONBatch(r.Context(), &req)
+	b, results, err := s.parseBatch(&body)
+	if err == nil && b.N > 0 {
+		err = s.decideBatch(r, b, results)
+	}
 	if err != nil {
 		return err
 	}
-	for i := range res.Results {
-		if p := res.Results[i].Error; p != nil {
-			p.Instance, p.RequestID = r.URL.EscapedPath(), w.Header().Get(api.HeaderRequestID)
-			p.TraceID = tracing.From(r.Context()).TraceID()
+	for _, res := range results {
+		if res.Error != nil {
+			r.stamp(res.Error)
 		}
 	}
-	return respondOK(w, res)
+	return respondOK(w, api.BatchResponse{Results: results})
 }
 
-// runJSONBatch runs a JSON batch. The problems in its results are not shared, so they can be modified.
-func (s *Service) runJSONBatch(ctx context.Context, req *batchRequest) (*api.BatchResponse, error) {
-	n := len(req.Requests)
-	if n == 0 || n > api.MaxBatch {
-		return nil, api.NewProblem(api.InvalidRequest, "the batch has %d requests; it must have 1 to %d", n, api.MaxBatch)
+// parseBatch returns a batch of the valid takes, and a result for each request. Those of invalid takes already
+// have their errors.
+func (s *Service) parseBatch(body *batchBody) (*api.Batch, []api.BatchResult, error) {
+	if len(body.Requests) == 0 { // decodeJSON rejects too many
+		return nil, nil, api.NewProblem(api.InvalidRequest, "the batch has 0 requests; it must have 1 to %d", api.MaxBatch)
 	}
-	b := batchBuilder{Batch: api.Batch{Atomic: req.Atomic}, allowInline: s.AllowInline}
-	out := &api.BatchResponse{Results: make([]api.BatchResult, n)}
-	for i := range req.Requests {
-		if err := b.add(api.Take, &req.Requests[i]); err != nil {
+	b, results := &api.Batch{Atomic: body.Atomic}, make([]api.BatchResult, len(body.Requests))
+	type policyID struct{ name, limits string }
+	indexes := map[policyID]int{} // into b.Policies
+	for i := range body.Requests {
+		op := operation{Op: api.Op{Kind: api.Take}}
+		if err := s.parseOperation(&op, &body.Requests[i]); err != nil {
 			p := api.AsProblem(err)
-			if req.Atomic {
-				return nil, api.NewProblem(p.Code, "request %d: %s", i, p.Detail)
+			if body.Atomic {
+				return nil, nil, api.NewProblem(p.Code, "request %d: %s", i, p.Detail)
 			}
-			out.Results[i].Error = p
-		}
-	}
-	if b.N == 0 {
-		return out, nil
-	}
-	reply, err := s.runBatch(ctx, &b.Batch, limiter.Options{ErrorsAsResults: true})
-	if err != nil {
-		return nil, err
-	}
-	rep, err := api.DecodeReply(reply)
-	if err != nil {
-		return nil, err
-	}
-	for i := range out.Results {
-		if out.Results[i].Error != nil {
+			results[i].Error = p
 			continue
 		}
-		a := answer{key: *req.Requests[i].Key}
-		if err := a.decodeNext(rep); err != nil {
-			return nil, err
+		id := policyID{op.policy.Name, string(op.policy.Inline)}
+		if _, known := indexes[id]; !known {
+			indexes[id] = len(b.Policies)
+			b.Policies = append(b.Policies, op.policy)
 		}
-		if a.res.Status == api.StatusError {
-			p := api.AsProblem(withInlineErrors(a.res.Problem(), &req.Requests[i]))
-			if p.Code == api.NotLeader {
-				to := s.Limiter.NotLeader(b.Policies[b.ref(&req.Requests[i])].Name, a.key)
-				p.Leader, p.Shard, p.SlotMapVersion = to.Leader, to.Shard, to.SlotMapVersion
-			}
-			out.Results[i].Error = p
-			continue
-		}
-		d := a.decision()
-		out.Results[i].Decision = &d
+		op.Policy = indexes[id]
+		b.Add(op.Op)
 	}
-	return out, nil
+	return b, results, nil
 }
 
-// anyKind allows all kinds of operations in a binary batch.
-const anyKind api.Kind = 0xff
-
-// serveBinary runs a binary batch and sends a binary reply.
-func (s *Service) serveBinary(w http.ResponseWriter, r *http.Request, b *api.Batch, kind api.Kind) error {
-	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(s.Node.Catalog().SlotMapVersion(), 10))
-	if kind != anyKind {
-		if err := checkKind(b, kind); err != nil {
+// decideBatch runs a batch from parseBatch, and fills in the results that have no error yet.
+func (s *Service) decideBatch(r *request, b *api.Batch, results []api.BatchResult) error {
+	encoded, err := s.runBatch(r, b, limiter.Options{ErrorsAsResults: true})
+	if err != nil {
+		return err
+	}
+	reply, err := api.DecodeReply(encoded)
+	if err != nil {
+		return err
+	}
+	i := 0
+	for _, op := range b.All() {
+		for results[i].Error != nil {
+			i++
+		}
+		a := answer{operation: operation{op, b.Policies[op.Policy]}}
+		switch err := a.decodeNext(reply); {
+		case err == nil:
+			results[i].Decision = new(a.decision())
+		case a.res.Code == api.NotLeader:
+			results[i].Error = s.Limiter.NotLeader(a.policy.Name, a.Key)
+		case a.res.Status == api.StatusError:
+			results[i].Error = api.AsProblem(err)
+		default:
 			return err
 		}
+		i++
 	}
-	reply, err := s.runBatch(r.Context(), b, limiter.Options{})
+	return nil
+}
+
+// serveBinary runs a binary batch and sends a binary reply.
+func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *api.Batch) error {
+	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(s.Node.Catalog().SlotMapVersion(), 10))
+	reply, err := s.runBatch(r, b, limiter.Options{})
 	if err != nil {
 		return s.Limiter.AttachPolicies(b, err)
 	}
@@ -107,20 +109,17 @@ func (s *Service) serveBinary(w http.ResponseWriter, r *http.Request, b *api.Bat
 	return nil
 }
 
-func hasReset(b *api.Batch) bool {
-	for _, op := range b.All() {
-		if op.Kind == api.Reset {
-			return true
+// runBatch runs a batch with the caller's permissions. It ends the caller's turn, so that a response that is
+// read slowly doesn't hold up their other requests.
+func (s *Service) runBatch(r *request, b *api.Batch, o limiter.Options) ([]byte, error) {
+	defer r.endTurn()
+	if b.Has(api.Reset) {
+		if err := s.reauthorize(r); err != nil {
+			return nil, err
 		}
 	}
-	return false
-}
-
-func checkKind(b *api.Batch, kind api.Kind) error {
-	for i, op := range b.All() {
-		if op.Kind != kind {
-			return api.NewProblem(api.InvalidRequest, "operation %d is a %s, but this route only accepts %s; use /v1/take/batch", i, op.Kind, kind)
-		}
-	}
-	return nil
+	r.restrict(b)
+	b.Caller, o.Caller, o.NoForward = r.caller().Hash(), r.caller(), r.noForward
+	o.Chunked = b.N > limiter.ChunkOps && s.turns.Shared()
+	return s.Limiter.Do(r.Context(), b, o)
 }

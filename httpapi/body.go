@@ -4,15 +4,16 @@ import (
 	"errors"
 	"io"
 	"mime"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
+	"github.com/rlstore/rlstore/httpapi/quota"
 )
 
 // mediaType returns the request's content type, which must be one of allowed.
-func mediaType(r *http.Request, allowed ...string) (string, error) {
+func mediaType(r *request, allowed ...string) (string, error) {
 	if enc := r.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
 		return "", api.NewProblem(api.UnsupportedMediaType, "content encoding %.80q is not supported; send the body uncompressed", enc)
 	}
@@ -29,7 +30,7 @@ func mediaType(r *http.Request, allowed ...string) (string, error) {
 			return media, nil
 		}
 	}
-	hint := "use " + strings.Join(allowed, ", ") + "; in curl, add -H 'Content-Type: " + allowed[0] + "'"
+	hint := "use " + describe.Or(allowed) + "; in curl, add -H 'Content-Type: " + allowed[0] + "'"
 	if given == "" {
 		return "", api.NewProblem(api.UnsupportedMediaType, "the request has no content type; %s", hint)
 	}
@@ -38,7 +39,7 @@ func mediaType(r *http.Request, allowed ...string) (string, error) {
 
 // readBody reads the whole body, up to [api.MaxBody] bytes. It fails if the caller's requests need too
 // much memory.
-func readBody(r *http.Request) ([]byte, error) {
+func readBody(r *request) ([]byte, error) {
 	if r.ContentLength > api.MaxBody {
 		return nil, errTooLarge()
 	}
@@ -50,7 +51,7 @@ func readBody(r *http.Request) ([]byte, error) {
 	body := make([]byte, 0, initialSize)
 	for {
 		if len(body) == cap(body) {
-			if err := callerOf(r.Context()).reserve(bodyFactor * cap(body)); err != nil {
+			if err := r.reserve(quota.BodyFactor * cap(body)); err != nil {
 				return nil, err
 			}
 			body = slices.Grow(body, cap(body))
@@ -74,7 +75,7 @@ const maxDiscard = 4 * api.MaxBody
 // discardBody discards the rest of the body before an error response. Many clients send the whole body
 // before they read. If the server closed the connection early, they would get a connection reset
 // instead of the response.
-func discardBody(r *http.Request) {
+func discardBody(r *request) {
 	// With Expect, the client waits for the status before it sends the body.
 	if r.Header.Get("Expect") == "" && r.ContentLength <= maxDiscard {
 		io.CopyN(io.Discard, r.Body, maxDiscard)
@@ -86,7 +87,7 @@ func errTooLarge() error {
 }
 
 // readJSON decodes a body that must be JSON into v.
-func readJSON(r *http.Request, v any) error {
+func readJSON(r *request, v any) error {
 	if _, err := mediaType(r, api.MediaJSON); err != nil {
 		return err
 	}
@@ -98,7 +99,7 @@ func readJSON(r *http.Request, v any) error {
 }
 
 // readOptionalJSON is like readJSON, but accepts an empty body.
-func readOptionalJSON(r *http.Request, v any) error {
+func readOptionalJSON(r *request, v any) error {
 	if r.ContentLength == 0 {
 		return nil
 	}
@@ -106,16 +107,19 @@ func readOptionalJSON(r *http.Request, v any) error {
 }
 
 // readDocument reads a JSON or YAML body.
-func readDocument(r *http.Request) ([]byte, error) {
+func readDocument(r *request) ([]byte, error) {
 	if _, err := mediaType(r, api.MediaJSON, api.MediaYAML, "text/yaml", "application/x-yaml"); err != nil {
 		return nil, err
 	}
 	return readBody(r)
 }
 
-// readAndAdmit reads a request's body, and waits for the caller's turn before decoding it. A JSON body is
+// readOperations reads a request's body, and waits for the caller's turn before decoding it. A JSON body is
 // decoded into v; a binary one is returned as a batch.
-func readAndAdmit(r *http.Request, v any) (binary *api.Batch, err error) {
+func readOperations(r *request, v any, optional bool) (binary *api.Batch, err error) {
+	if optional && r.ContentLength == 0 {
+		return nil, r.awaitTurn()
+	}
 	media, err := mediaType(r, api.MediaJSON, api.MediaBatch)
 	if err != nil {
 		return nil, err
@@ -124,19 +128,11 @@ func readAndAdmit(r *http.Request, v any) (binary *api.Batch, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := callerOf(r.Context()).admit(r); err != nil {
+	if err := r.awaitTurn(); err != nil {
 		return nil, err
 	}
 	if media == api.MediaBatch {
 		return api.DecodeBatch(body)
 	}
 	return nil, decodeJSON(body, v)
-}
-
-// readOptionalAndAdmit is like readAndAdmit, but the body is optional.
-func readOptionalAndAdmit(r *http.Request, req any) (binary *api.Batch, err error) {
-	if r.ContentLength != 0 {
-		return readAndAdmit(r, req)
-	}
-	return nil, callerOf(r.Context()).admit(r)
 }

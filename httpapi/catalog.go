@@ -5,8 +5,11 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/gorilla/mux"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/policy"
 )
 
 // Node holds a copy of the catalog: policies with their overrides and history, and cluster-wide
@@ -54,7 +57,7 @@ func (s *Service) policy(name string) (*catalogfsm.Policy, error) {
 }
 
 // policyOf returns the policy in the URL.
-func (s *Service) policyOf(r *http.Request) (*catalogfsm.Policy, error) {
+func (s *Service) policyOf(r *request) (*catalogfsm.Policy, error) {
 	name, err := policyName(r)
 	if err != nil {
 		return nil, err
@@ -62,20 +65,20 @@ func (s *Service) policyOf(r *http.Request) (*catalogfsm.Policy, error) {
 	return s.policy(name)
 }
 
-func (s *Service) listPolicies(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) listPolicies(w http.ResponseWriter, r *request) error {
 	view, err := s.currentCatalog()
 	if err != nil {
 		return err
 	}
 	list := api.PolicyList{Policies: view.List(), Revision: view.Revision}
-	if c := callerOf(r.Context()); !c.canSeeAll() {
-		list.Policies = slices.DeleteFunc(list.Policies, func(p api.Policy) bool { return !c.canSee(p.Name) })
+	if !r.canSeeAll() {
+		list.Policies = slices.DeleteFunc(list.Policies, func(p api.Policy) bool { return !r.canSee(p.Name) })
 		return respondOK(w, list) // no ETag: other callers see a different list at the same revision
 	}
 	return respondIfChanged(w, r, view.Revision, list)
 }
 
-func (s *Service) getPolicy(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) getPolicy(w http.ResponseWriter, r *request) error {
 	p, err := s.policyOf(r)
 	if err != nil {
 		return err
@@ -83,7 +86,7 @@ func (s *Service) getPolicy(w http.ResponseWriter, r *http.Request) error {
 	return respondIfChanged(w, r, p.Doc.Revision, p.Doc)
 }
 
-func (s *Service) getRevisions(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) getRevisions(w http.ResponseWriter, r *request) error {
 	p, err := s.policyOf(r)
 	if err != nil {
 		return err
@@ -94,7 +97,7 @@ func (s *Service) getRevisions(w http.ResponseWriter, r *http.Request) error {
 // maxPage is the maximum number of overrides in a response.
 const maxPage = 1000
 
-func (s *Service) listOverrides(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
 	p, err := s.policyOf(r)
 	if err != nil {
 		return err
@@ -115,12 +118,20 @@ func (s *Service) listOverrides(w http.ResponseWriter, r *http.Request) error {
 }
 
 // changeCatalog applies a command. The catalog checks the caller's token again when it applies it.
-func (s *Service) changeCatalog(r *http.Request, cmd catalogfsm.Command) (res catalogfsm.Result, err error) {
-	noForward, err := forwardingDisabled(r)
-	if err != nil {
-		return res, err
+func (s *Service) changeCatalog(r *request, cmd catalogfsm.Command) (catalogfsm.Result, error) {
+	r.change, cmd.By = changeOf(&cmd), &r.credential
+	return s.Node.ChangeCatalog(r.Context(), cmd, r.noForward)
+}
+
+// policyName returns the policy name in the URL, or "" if the route has none. It fails if the caller
+// must not use the policy.
+func policyName(r *request) (string, error) {
+	name, ok := mux.Vars(r.Request)["name"]
+	if !ok {
+		return "", nil
 	}
-	c := callerOf(r.Context())
-	c.change, cmd.By = changeOf(&cmd), &c.credential
-	return s.Node.ChangeCatalog(r.Context(), cmd, noForward)
+	if err := policy.CheckName(name); err != nil {
+		return "", err
+	}
+	return name, r.checkPolicy(name)
 }

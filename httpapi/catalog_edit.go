@@ -11,11 +11,11 @@ import (
 )
 
 // commandReader reads a change from a request. name is the policy in the URL, if any.
-type commandReader func(r *http.Request, name string, note catalogfsm.Note) (catalogfsm.Command, error)
+type commandReader func(r *request, name string, note catalogfsm.Note) (catalogfsm.Command, error)
 
 // edit serves a change to the catalog.
-func (s *Service) edit(readCommand commandReader) serveFunc {
-	return func(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) edit(readCommand commandReader) handler {
+	return func(w http.ResponseWriter, r *request) error {
 		name, err := policyName(r)
 		if err != nil {
 			return err
@@ -47,7 +47,7 @@ func (s *Service) edit(readCommand commandReader) serveFunc {
 }
 
 // changeIfMatch tries a command with each condition in turn, until one of them holds.
-func (s *Service) changeIfMatch(r *http.Request, cmd catalogfsm.Command, conditions []condition) (res catalogfsm.Result, err error) {
+func (s *Service) changeIfMatch(r *request, cmd catalogfsm.Command, conditions []condition) (res catalogfsm.Result, err error) {
 	for _, cond := range conditions {
 		if err := cond.addTo(&cmd); err != nil {
 			return res, err
@@ -89,7 +89,7 @@ func (s *Service) respondEdit(w http.ResponseWriter, cmd *catalogfsm.Command, re
 	respond(w, status, api.MediaJSON, stored)
 }
 
-func putPolicyCommand(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func putPolicyCommand(r *request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	body, err := readDocument(r)
 	if err != nil {
 		return cmd, err
@@ -99,12 +99,12 @@ func putPolicyCommand(r *http.Request, name string, note catalogfsm.Note) (cmd c
 		return cmd, policy.Problem(errs)
 	}
 	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: doc, Note: note}
-	return cmd, checkPolicy(r, doc.Name) // the URL may have no name
+	return cmd, r.checkPolicy(doc.Name) // the URL may have no name
 }
 
 // revertCommand restores the document of an earlier revision. Reading it from this node's copy is fine,
 // because the document of a revision never changes.
-func (s *Service) revertCommand(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func (s *Service) revertCommand(r *request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	var req struct {
 		Revision *int64 `json:"revision"`
 	}
@@ -129,11 +129,11 @@ func (s *Service) revertCommand(r *http.Request, name string, note catalogfsm.No
 	return cmd, nil
 }
 
-func deletePolicyCommand(_ *http.Request, name string, _ catalogfsm.Note) (catalogfsm.Command, error) {
+func deletePolicyCommand(_ *request, name string, _ catalogfsm.Note) (catalogfsm.Command, error) {
 	return catalogfsm.Command{DeletePolicy: &catalogfsm.DeletePolicy{Name: name}}, nil
 }
 
-func putOverrideCommand(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func putOverrideCommand(r *request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	body, err := readDocument(r)
 	if err != nil {
 		return cmd, err
@@ -146,7 +146,7 @@ func putOverrideCommand(r *http.Request, name string, note catalogfsm.Note) (cmd
 	return cmd, nil
 }
 
-func deleteOverrideCommand(r *http.Request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func deleteOverrideCommand(r *request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	q := parseQuery(r)
 	key := q.text("key")
 	if key == "" {
@@ -157,9 +157,9 @@ func deleteOverrideCommand(r *http.Request, name string, note catalogfsm.Note) (
 }
 
 // readNote reads who makes a change, and why.
-func (s *Service) readNote(r *http.Request) (n catalogfsm.Note, err error) {
+func (s *Service) readNote(r *request) (n catalogfsm.Note, err error) {
 	n.Author, n.At = r.Header.Get(api.HeaderAuthor), s.Now().UTC().Format(time.RFC3339)
-	if t := callerOf(r.Context()).token; t != nil {
+	if t := r.token; t != nil {
 		n.Author = t.Name
 	}
 	q := parseQuery(r)

@@ -18,7 +18,7 @@ const maxTags = 8
 func etag(revision uint64) string { return `"` + strconv.FormatUint(revision, 10) + `"` }
 
 // respondIfChanged answers with v, or with 304 if the caller's If-None-Match lists this revision.
-func respondIfChanged(w http.ResponseWriter, r *http.Request, revision uint64, v any) error {
+func respondIfChanged(w http.ResponseWriter, r *request, revision uint64, v any) error {
 	tag := etag(revision)
 	w.Header()["ETag"] = []string{tag}
 	star, tags, _ := parseEntityTags(r.Header.Values("If-None-Match"))
@@ -58,7 +58,7 @@ func (c condition) addTo(cmd *catalogfsm.Command) error {
 }
 
 // readConditions reads If-Match and If-None-Match of an edit. One of the conditions must be true.
-func readConditions(r *http.Request) ([]condition, error) {
+func readConditions(r *request) ([]condition, error) {
 	match, noneMatch := r.Header.Values("If-Match"), r.Header.Values("If-None-Match")
 	switch {
 	case len(match) > 0 && len(noneMatch) > 0:

@@ -83,15 +83,11 @@ type Config struct {
 	// RequestTimeout limits the time for a request. 0 means 5 s: enough for an election, and less
 	// than most callers wait.
 	RequestTimeout time.Duration
-	// MaxRequestBytes limits the memory for requests in flight. Excess requests get [api.TooManyRequests]
-	// at once. Probes, metrics and the version don't count. 0 means 256 MiB.
-	MaxRequestBytes int
 }
 
 func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, 5*time.Second)
-	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, maxRequestBytes)
 	c.Events = cmp.Or(c.Events, NewFeed())
 	if c.Now == nil {
 		c.Now = time.Now

@@ -1,116 +1,122 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
-	"slices"
+	"time"
+
+	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/limiter"
 )
 
-func (s *Service) take(w http.ResponseWriter, r *http.Request) error {
-	var req takeRequest
-	return s.serveDecision(w, r, api.Take, &req, func() (*answer, error) {
-		return s.runOne(r.Context(), api.Take, &req, nil)
-	})
-}
-
-// serveDecision serves operations that can be denied. It decodes a JSON body into req, then calls decide.
-// A binary body may only contain operations of the given kind.
-func (s *Service) serveDecision(w http.ResponseWriter, r *http.Request, kind api.Kind, req any,
-	decide func() (*answer, error)) error {
-	deniedStatus, err := denyStatus(r)
-	if err != nil {
-		return err
-	}
-	binary, err := readAndAdmit(r, req)
-	switch {
-	case err != nil:
-		return err
-	case binary != nil && deniedStatus != http.StatusOK:
-		return api.NewProblem(api.InvalidRequest, "deny_status does not work with binary batches")
-	case binary != nil:
-		return s.serveBinary(w, r, binary, kind)
-	}
-	a, err := decide()
-	if err != nil {
-		return err
-	}
-	name, _ := api.CutAnonymous(a.set.Policy)
-	if p, ok := s.Node.Catalog().Policies[name]; ok && slices.Contains(p.Doc.Headers, policy.XRateLimit) {
-		a.setXRateLimit(w.Header())
-	}
-	return a.respondTake(w, r, deniedStatus)
-}
-
-func (s *Service) peek(w http.ResponseWriter, r *http.Request) error {
-	stale, err := wantsStale(r)
-	if err != nil {
-		return err
-	}
-	if !stale {
-		return s.operationHandler(api.Peek, keyFields, peekResponse)(w, r)
-	}
-	return s.stalePeek(w, r)
-}
-
-// stalePeek answers from this node's own replica.
-func (s *Service) stalePeek(w http.ResponseWriter, r *http.Request) error {
-	var req takeRequest
-	binary, err := readAndAdmit(r, keyFields(&req))
-	if err != nil {
-		return err
-	}
-	if binary != nil {
-		return api.NewProblem(api.InvalidRequest, "consistency=stale does not work with binary batches")
-	}
-	b := batchBuilder{allowInline: s.AllowInline}
-	if err := b.add(api.Peek, &req); err != nil {
-		return err
-	}
-	callerOf(r.Context()).restrict(&b.Batch)
-	reply, age, err := s.Limiter.StalePeek(&b.Batch)
-	if err != nil {
-		return err
-	}
-	a, err := singleAnswer(reply, *req.Key)
-	if err != nil {
-		return withInlineErrors(err, &req)
-	}
-	ms := api.Millis(max(age, 0))
-	return respondOK(w, api.PeekResponse{State: a.state(true), AgeMS: &ms})
-}
-
-// These return the part of a take request that a route accepts.
-func keyFields(req *takeRequest) any  { return &req.keyRequest }
-func costFields(req *takeRequest) any { return &req.costRequest }
-
-func peekResponse(a *answer) any { return api.PeekResponse{State: a.state(true)} }
-func resetResponse(*answer) any  { return api.ResetResponse{Reset: true} }
-func refundResponse(a *answer) any {
-	return api.RefundResponse{State: a.state(false), Refunded: a.res.Refunded, Duplicate: a.res.Duplicate}
-}
-
-// operationHandler serves a single operation that can't be denied.
-func (s *Service) operationHandler(kind api.Kind, fields func(*takeRequest) any, response func(*answer) any) serveFunc {
-	return func(w http.ResponseWriter, r *http.Request) error {
-		var req takeRequest
-		binary, err := readAndAdmit(r, fields(&req))
-		if err != nil {
+// operation returns the handler for a single operation, such as a take or a refund.
+func (s *Service) operation(kind api.Kind) handler {
+	return func(w http.ResponseWriter, r *request) error {
+		q := parseQuery(r) // checkQuery has made sure that the route has these parameters
+		denyStatus := q.choice("deny_status", "429", "403")
+		stale := q.choice("consistency", "linearizable", "stale") == "stale"
+		hold, err := holdInPath(r, kind)
+		if err := cmp.Or(q.err, err); err != nil {
 			return err
 		}
-		if kind == api.Reset {
-			if err := s.reauthorize(r); err != nil {
+		body := newOpBody(kind)
+		binary, err := readOperations(r, body, kind.OnHold())
+		switch {
+		case err != nil:
+			return err
+		case binary != nil && (denyStatus != "" || stale):
+			return api.NewProblem(api.InvalidRequest, "%s does not work with binary batches", r.URL.RawQuery)
+		case binary != nil:
+			if err := checkRoute(binary, kind, hold); err != nil {
 				return err
 			}
+			return s.serveBinary(w, r, binary)
 		}
-		if binary != nil {
-			return s.serveBinary(w, r, binary, kind)
-		}
-		a, err := s.runOne(r.Context(), kind, &req, nil)
+
+		a, err := s.runOne(r, api.Op{Kind: kind, Hold: hold}, body, stale)
 		if err != nil {
 			return err
 		}
-		return respondOK(w, response(a))
+		if kind == api.Take || kind.MakesHold() {
+			s.setRateLimitHeaders(w.Header(), a)
+		}
+		if a.res.Status == api.StatusDenied && denyStatus != "" {
+			a.respondDenied(w, r, denyStatus)
+			return nil
+		}
+		return respondOK(w, a.response())
 	}
+}
+
+// holdInPath returns the reservation or permit in the URL, or nil if this kind of operation has none.
+func holdInPath(r *request, kind api.Kind) (*api.Hold, error) {
+	if !kind.OnHold() {
+		return nil, nil
+	}
+	parse := api.ParseReservation
+	if kind == api.Renew || kind == api.Release {
+		parse = api.ParsePermit
+	}
+	id, err := parse(mux.Vars(r.Request)["id"])
+	return &api.Hold{ID: id}, err
+}
+
+// checkRoute checks that all operations of a binary batch match the URL. hold may be nil.
+func checkRoute(b *api.Batch, kind api.Kind, hold *api.Hold) error {
+	for i, op := range b.All() {
+		if hold != nil && (op.Hold == nil || op.Hold.ID != hold.ID) {
+			return api.NewProblem(api.InvalidRequest, "operation %d has a different id than the URL", i)
+		}
+		if op.Kind != kind {
+			return api.NewProblem(api.InvalidRequest,
+				"operation %d is a %s, but this route only accepts %s; use /v1/take/batch", i, op.Kind, kind)
+		}
+	}
+	return nil
+}
+
+// runOne completes op from body and runs it. A stale peek reads this node's own replica.
+func (s *Service) runOne(r *request, op api.Op, body opBody, stale bool) (*answer, error) {
+	a := &answer{operation: operation{Op: op}}
+	err := s.parseOperation(&a.operation, body)
+	if err != nil {
+		return nil, err
+	}
+	var b api.Batch
+	if !op.Kind.OnHold() {
+		b.Policies = []api.PolicyRef{a.policy}
+	}
+	b.Add(a.Op)
+
+	var encoded []byte
+	if stale {
+		r.restrict(&b)
+		var age time.Duration
+		encoded, age, err = s.Limiter.StalePeek(&b)
+		a.ageMS = new(api.Millis(max(age, 0)))
+	} else {
+		encoded, err = s.runBatch(r, &b, limiter.Options{})
+	}
+	if err != nil {
+		return nil, err
+	}
+	reply, err := api.DecodeReply(encoded)
+	if err != nil {
+		return nil, err
+	}
+	return a, a.decodeNext(reply)
+}
+
+// parseOperation completes op from body and checks it.
+func (s *Service) parseOperation(op *operation, body opBody) error {
+	if err := body.fill(op); err != nil {
+		return err
+	}
+	if !s.AllowInline && (op.policy.Inline != nil || api.IsExternal(op.policy.Name)) {
+		return api.NewProblem(api.InvalidRequest,
+			"this server does not accept limits in requests; use a policy, or start the server with --allow-inline-limits")
+	}
+	return op.Check()
 }

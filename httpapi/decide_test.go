@@ -116,8 +116,7 @@ func TestShardErrorsReachTheCaller(t *testing.T) {
 }
 
 func TestReplyWithTooFewResultsIsAnError(t *testing.T) {
-	empty := api.FinishReply(api.BeginReply(nil, 0, api.Commit{}), 0, nil)
-	if _, err := singleAnswer(empty, "k"); err == nil || err.Error() != "the reply has only 0 results" {
+	if err := new(answer).decodeNext(&api.Reply{}); err == nil || err.Error() != "the reply has only 0 results" {
 		t.Errorf("got the error %v, want one about the missing result", err)
 	}
 }

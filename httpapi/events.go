@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi/quota"
 )
 
 const (
@@ -14,18 +15,17 @@ const (
 )
 
 // events streams server-sent events until the caller disconnects or is too slow, or the node stops.
-func (s *Service) events(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) events(w http.ResponseWriter, r *request) error {
 	q := parseQuery(r)
 	follow := q.flag("follow", true)
 	past := q.flag("past", !follow)
 	if q.err != nil {
 		return q.err
 	}
-	c := callerOf(r.Context())
-	if err := c.reserve(requestBytes); err != nil {
+	if err := r.reserve(quota.RequestBytes); err != nil {
 		return err
 	}
-	defer c.done()
+	defer r.release()
 	s.metrics.streams.Inc()
 	defer s.metrics.streams.Dec()
 	at, gap := s.Events.start(r.Header.Get("Last-Event-ID"), past)
@@ -50,14 +50,14 @@ func (s *Service) events(w http.ResponseWriter, r *http.Request) error {
 }
 
 // sendEvents sends the events from number at onward. With follow, it keeps waiting for new ones.
-func (s *Service) sendEvents(r *http.Request, at uint64, follow bool, send func([]byte) bool) {
+func (s *Service) sendEvents(r *request, at uint64, follow bool, send func([]byte) bool) {
 	beat := time.Tick(heartbeat)
 	for {
-		c, err := s.authorize(r, callerOf(r.Context()).route)
+		current, err := s.authorize(r.Request, r.route)
 		if err != nil {
 			return // the token has expired or was revoked, or auth was enabled
 		}
-		b := s.Events.since(at, c)
+		b := s.Events.since(at, current)
 		if b.missed {
 			s.metrics.droppedEvents.Add(float64(b.next - at))
 			send(streamEvent(api.EventSlow))

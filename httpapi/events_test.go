@@ -15,6 +15,7 @@ import (
 	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -52,7 +53,7 @@ func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 	if !strings.Contains(late.body, "event: gap") || strings.Count(late.body, "event: drain") != feedSize {
 		t.Errorf("after a dropped event: got %.200s, want a gap and the whole feed", late.body)
 	}
-	if !f.since(1, &caller{permissions: rootToken}).missed {
+	if !f.since(1, &request{permissions: rootToken}).missed {
 		t.Error("since doesn't report that event 1 was dropped")
 	}
 	wantProblem(t, node.do("GET", "/v1/events?follow=maybe", ""), api.InvalidRequest, "follow")
@@ -122,7 +123,7 @@ func inStream(t *testing.T, f func(s *Service, w *streamWriter, ended <-chan str
 		f(s, w, ended)
 		disconnect()
 		<-ended
-		if n := promtest.ToFloat64(s.metrics.streams); n != 0 || s.inFlight.used() != 0 {
+		if n := promtest.ToFloat64(s.metrics.streams); n != 0 || s.inFlight.Used() != 0 {
 			t.Errorf("%v streams are open after the end", n)
 		}
 	})
@@ -174,7 +175,8 @@ func TestSlowReaderGetsASlowEvent(t *testing.T) {
 }
 
 func TestStreamsCountAgainstTheMemoryQuota(t *testing.T) {
-	node := newTestNode(t, func(c *Config) { c.MaxRequestBytes = requestBytes })
+	node := newTestNode(t)
+	node.service.inFlight = quota.NewPool(quota.RequestBytes)
 	wantProblem(t, node.do("GET", "/v1/events", ""), api.TooManyRequests, "wait")
 }
 

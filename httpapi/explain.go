@@ -6,7 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-type explainRequest struct {
+type explainBody struct {
 	Policy    *string `json:"policy"`
 	Key       *string `json:"key"`
 	Cost      *int64  `json:"cost"`
@@ -15,8 +15,8 @@ type explainRequest struct {
 
 // explain says why a take would be allowed or denied. It peeks at the bucket, and adds what the
 // catalog knows about the key.
-func (s *Service) explain(w http.ResponseWriter, r *http.Request) error {
-	var req explainRequest
+func (s *Service) explain(w http.ResponseWriter, r *request) error {
+	var req explainBody
 	if err := readJSON(r, &req); err != nil {
 		return err
 	}
@@ -24,12 +24,11 @@ func (s *Service) explain(w http.ResponseWriter, r *http.Request) error {
 	if err := api.CheckCost(cost); err != nil {
 		return err
 	}
-	if err := callerOf(r.Context()).admit(r); err != nil {
+	if err := r.awaitTurn(); err != nil {
 		return err
 	}
-	var peek takeRequest
-	peek.Policy, peek.Key, peek.Anonymous, peek.Cost = req.Policy, req.Key, req.Anonymous, &cost
-	a, err := s.runOne(r.Context(), api.Peek, &peek, nil)
+	key := &keyBody{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}
+	a, err := s.runOne(r, api.Op{Kind: api.Peek, Cost: cost}, key, false)
 	if err != nil {
 		return err
 	}

@@ -3,12 +3,23 @@ package httpapi
 import (
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/policy"
 )
+
+// setRateLimitHeaders sets the standard headers, and the older ones if the policy asks for them.
+func (s *Service) setRateLimitHeaders(h http.Header, a *answer) {
+	a.setRateLimit(h)
+	name, _ := api.CutAnonymous(a.set.Policy)
+	if p, ok := s.Node.Catalog().Policies[name]; ok && slices.Contains(p.Doc.Headers, policy.XRateLimit) {
+		a.setXRateLimit(h)
+	}
+}
 
 // setRateLimit sets the headers of draft-ietf-httpapi-ratelimit-headers. For each limit they list the quota
 // q, the window w (for a bucket, the time it takes to fill), the remaining tokens r, and the wait t. Times

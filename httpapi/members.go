@@ -10,21 +10,17 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-type transferRequest struct {
+type transferBody struct {
 	To *string `json:"to"`
 }
 
-func (s *Service) transferLeader(w http.ResponseWriter, r *http.Request) error {
-	id := mux.Vars(r)["id"]
+func (s *Service) transferLeader(w http.ResponseWriter, r *request) error {
+	id := mux.Vars(r.Request)["id"]
 	shard, err := strconv.ParseUint(id, 10, 32)
 	if err != nil {
 		return api.NewProblem(api.NotFound, "there is no shard %.40q; use a number (0 is the catalog)", id)
 	}
-	noForward, err := forwardingDisabled(r)
-	if err != nil {
-		return err
-	}
-	var req transferRequest
+	var req transferBody
 	if err := readOptionalJSON(r, &req); err != nil {
 		return err
 	}
@@ -35,21 +31,21 @@ func (s *Service) transferLeader(w http.ResponseWriter, r *http.Request) error {
 	if err := s.beginChange(r, change{Member: to, Shard: new(shard)}); err != nil {
 		return err
 	}
-	leader, err := s.Members.Transfer(r.Context(), uint32(shard), to, noForward)
+	leader, err := s.Members.Transfer(r.Context(), uint32(shard), to, r.noForward)
 	if err != nil {
 		return err
 	}
 	return respondOK(w, api.TransferResponse{Shard: uint32(shard), Leader: leader})
 }
 
-type memberRequest struct {
+type memberBody struct {
 	ID   *string `json:"id"`
 	Raft string  `json:"raft"`
 	HTTP string  `json:"http"`
 }
 
-func (s *Service) addMember(w http.ResponseWriter, r *http.Request) error {
-	var req memberRequest
+func (s *Service) addMember(w http.ResponseWriter, r *request) error {
+	var req memberBody
 	if err := readJSON(r, &req); err != nil {
 		return err
 	}
@@ -69,16 +65,16 @@ func (s *Service) addMember(w http.ResponseWriter, r *http.Request) error {
 	return s.cluster(w, r)
 }
 
-func (s *Service) removeMember(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) removeMember(w http.ResponseWriter, r *request) error {
 	return s.changeMember(w, r, s.Members.RemoveMember)
 }
 
-func (s *Service) replaceMember(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) replaceMember(w http.ResponseWriter, r *request) error {
 	return s.changeMember(w, r, s.Members.ReplaceMember)
 }
 
-func (s *Service) changeMember(w http.ResponseWriter, r *http.Request, apply func(ctx context.Context, id string) error) error {
-	id := mux.Vars(r)["id"]
+func (s *Service) changeMember(w http.ResponseWriter, r *request, apply func(ctx context.Context, id string) error) error {
+	id := mux.Vars(r.Request)["id"]
 	if err := api.CheckNodeID(id); err != nil {
 		return err
 	}
@@ -91,17 +87,17 @@ func (s *Service) changeMember(w http.ResponseWriter, r *http.Request, apply fun
 	return s.cluster(w, r)
 }
 
-func (s *Service) finalizeUpgrade(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) finalizeUpgrade(w http.ResponseWriter, r *request) error {
 	return s.changeCluster(w, r, change{Upgrade: "finalized"}, s.Members.FinalizeUpgrade)
 }
 
-func (s *Service) drainNode(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) drainNode(w http.ResponseWriter, r *request) error {
 	return s.changeCluster(w, r, change{Member: s.Cluster().NodeID}, s.Members.StandDown)
 }
 
 // changeCluster serves a change without parameters.
-func (s *Service) changeCluster(w http.ResponseWriter, r *http.Request, what change, apply func(context.Context) error) error {
-	if err := readOptionalJSON(r, &emptyRequest{}); err != nil {
+func (s *Service) changeCluster(w http.ResponseWriter, r *request, what change, apply func(context.Context) error) error {
+	if err := readOptionalJSON(r, &emptyBody{}); err != nil {
 		return err
 	}
 	if err := s.beginChange(r, what); err != nil {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/rlstore/rlstore/httpapi/quota"
 )
 
 // metrics describes requests and event streams. Labels never contain anything that callers send.
@@ -18,12 +20,12 @@ type metrics struct {
 	droppedEvents prometheus.Counter
 }
 
-func newMetrics(r prometheus.Registerer, inFlight *quota) *metrics {
+func newMetrics(r prometheus.Registerer, inFlight *quota.Pool) *metrics {
 	auto := promauto.With(r)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "rlstore_http_request_bytes",
 		Help: "Estimated memory for requests in flight. From 128 MiB, callers may be rejected.",
-	}, func() float64 { return float64(inFlight.used()) })
+	}, func() float64 { return float64(inFlight.Used()) })
 	return &metrics{
 		requests: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_http_requests_total",

@@ -10,19 +10,23 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi/quota"
 )
 
 // wrap adds what all routes share: tracing, authorization, metrics, logging, auditing and error responses.
 func (s *Service) wrap(route *api.Route, h handler) http.Handler {
 	m := s.metrics.route(route.Name)
-	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+	return http.HandlerFunc(func(rw http.ResponseWriter, raw *http.Request) {
 		w := &statusRecorder{ResponseWriter: rw}
 		start := time.Now()
-		r, spans := s.startSpans(r, route)
-		c, err := s.authorize(r, route)
+		raw, spans := s.startSpans(raw, route)
+		r, err := s.authorize(raw, route)
+		r.id = requestID(raw)
+		w.Header()[api.HeaderRequestID] = []string{r.id}
 		defer func() {
 			if spans != nil {
 				endSpans(spans, route, w.status, err)
@@ -30,28 +34,25 @@ func (s *Service) wrap(route *api.Route, h handler) http.Handler {
 			took := time.Since(start)
 			m.observe(w.status, took)
 			if s.Logger.Enabled(r.Context(), slog.LevelDebug) {
-				s.log(w, r).Debug("request", "route", route.Name, "method", r.Method, "status", w.status, "took", took,
+				r.logger().Debug("request", "route", route.Name, "method", r.Method, "status", w.status, "took", took,
 					"remote", r.RemoteAddr)
 			}
 		}()
-		if c.rejectReason != "" {
-			s.rejections.add(c)
+		if r.rejectReason != "" {
+			s.rejections.add(r)
 		}
 		if err == nil {
-			err = checkQuery(route.Name, r)
+			err = serve(w, r, h)
 		}
-		if err == nil {
-			err = s.serve(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, c)), h)
-		}
-		s.audit(w, r, c, err)
+		s.audit(r, err)
 		if err != nil {
 			s.respondError(w, r, err)
 		}
 	})
 }
 
-// serve runs h and turns panics into errors, except [http.ErrAbortHandler].
-func (s *Service) serve(w *statusRecorder, r *http.Request, h handler) (err error) {
+// serve checks the query and runs h. It turns panics into errors, except [http.ErrAbortHandler].
+func serve(w *statusRecorder, r *request, h handler) (err error) {
 	defer func() {
 		p := recover()
 		switch {
@@ -59,30 +60,36 @@ func (s *Service) serve(w *statusRecorder, r *http.Request, h handler) (err erro
 		case p == http.ErrAbortHandler:
 			panic(p)
 		default:
-			s.log(w, r).Error("request panicked", "path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			r.logger().Error("request panicked", "path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			err = api.NewProblem(api.Internal, "a bug in the server; its log has details for this request_id")
 		}
 	}()
-	if h.bounded {
-		return s.serveBounded(w, r, h.serve)
+	if err := checkQuery(r); err != nil {
+		return err
 	}
-	return h.serve(w, r)
+	return h(w, r)
 }
 
-// serveBounded runs serve with a deadline, and charges it to the caller's memory quota.
-func (s *Service) serveBounded(w http.ResponseWriter, r *http.Request, serve serveFunc) error {
-	c := callerOf(r.Context())
-	if err := c.reserve(requestBytes); err != nil {
-		return err
+// bounded gives h a deadline, and charges its requests to the caller's memory quota.
+func (s *Service) bounded(h handler) handler {
+	return func(w http.ResponseWriter, r *request) error {
+		if err := r.reserve(quota.RequestBytes); err != nil {
+			return err
+		}
+		defer r.release()
+		forward := r.Header.Get(api.HeaderForward)
+		if forward != "" && forward != "never" {
+			return api.NewProblem(api.InvalidRequest, "%s is %.80q; the only valid value is never", api.HeaderForward, forward)
+		}
+		timeout, err := timeoutOf(r.Request, s.RequestTimeout)
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
+		defer cancel()
+		r.Request, r.noForward = r.WithContext(ctx), forward == "never"
+		return h(w, r)
 	}
-	defer c.done()
-	timeout, err := timeoutOf(r, s.RequestTimeout)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), timeout)
-	defer cancel()
-	return serve(w, r.WithContext(ctx))
 }
 
 // statusRecorder remembers the status of a response.
@@ -106,14 +113,13 @@ func (w *statusRecorder) Write(b []byte) (int, error) {
 // Unwrap is for [http.ResponseController].
 func (w *statusRecorder) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// validRequestID reports whether a caller's request id has 1 to 64 printable ASCII characters.
-func validRequestID(id string) bool {
-	for _, c := range id {
-		if c < '!' || c > '~' {
-			return false
-		}
+// requestID returns the caller's id if it has 1 to 64 printable ASCII characters, and otherwise a new one.
+func requestID(r *http.Request) string {
+	id := r.Header.Get(api.HeaderRequestID)
+	if id == "" || len(id) > 64 || strings.ContainsFunc(id, func(c rune) bool { return c < '!' || c > '~' }) {
+		return newID()
 	}
-	return id != "" && len(id) <= 64
+	return id
 }
 
 // newID returns 128 random bits as text. Don't use it for secrets.
@@ -122,4 +128,18 @@ func newID() string {
 	binary.LittleEndian.PutUint64(b[:], rand.Uint64())
 	binary.LittleEndian.PutUint64(b[8:], rand.Uint64())
 	return hex.EncodeToString(b[:])
+}
+
+// timeoutOf returns the timeout for a request: a bit less than the caller waits, so that the answer
+// arrives in time, and at most the node's own timeout.
+func timeoutOf(r *http.Request, limit time.Duration) (time.Duration, error) {
+	h := r.Header[api.HeaderTimeout]
+	if h == nil {
+		return limit, nil
+	}
+	d, err := time.ParseDuration(h[0])
+	if err != nil || d <= 0 || len(h) > 1 {
+		return 0, api.NewProblem(api.InvalidRequest, `invalid %s %.80q; use one duration above 0, such as "1500ms"`, api.HeaderTimeout, h)
+	}
+	return min(d-min(d/10, 100*time.Millisecond), limit), nil
 }

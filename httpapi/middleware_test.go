@@ -2,12 +2,15 @@ package httpapi
 
 import (
 	"context"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/limiter"
 )
 
@@ -32,7 +35,8 @@ func TestBugsAre500sAndDoNotBlockOtherRequests(t *testing.T) {
 	empty := api.FinishReply(api.BeginReply(nil, 0, api.Commit{}), 0, nil)
 	reset := api.FinishReply(api.AppendResult(api.BeginReply(nil, 1, api.Commit{}), &api.Result{Status: api.StatusReset}), 0, nil)
 	for name, l := range map[string]Limiter{"panic": panickingLimiter{}, "no reply": garbageLimiter{}, "no result": garbageLimiter{reply: empty}, "another kind of result": garbageLimiter{reply: reset}} {
-		node := newTestNode(t, func(c *Config) { c.Limiter, c.MaxRequestBytes = l, 2*requestBytes })
+		node := newTestNode(t, func(c *Config) { c.Limiter = l })
+		node.service.inFlight = quota.NewPool(2 * quota.RequestBytes)
 		for range 2 {
 			wantProblem(t, node.post("/v1/take", `{"policy":"api","key":"k"}`), api.Internal, "")
 			wantProblem(t, node.post("/v1/take/batch", `{"requests":[{"policy":"api","key":"k"}]}`), api.Internal, "")
@@ -67,6 +71,29 @@ func TestRequestsAreCountedByRouteAndStatus(t *testing.T) {
 	for _, f := range families {
 		if strings.Contains(f.String(), "secret") {
 			t.Errorf("a label contains text from a request: %s", f)
+		}
+	}
+}
+
+func TestCallersCanShortenTheTimeout(t *testing.T) {
+	node := newTestNode(t, func(c *Config) { c.RequestTimeout = time.Hour })
+	node.set(func() { node.stuck = true })
+	const body = `{"policy":"api","key":"k"}`
+	wantProblem(t, node.post("/v1/take", body, "X-Rlstore-Timeout: 50ms"), api.Overloaded, "deadline")
+	for _, wrong := range []string{"", "50", "-1s", "0s", "soon"} {
+		wantProblem(t, node.post("/v1/take", body, "X-Rlstore-Timeout: "+wrong), api.InvalidRequest, "X-Rlstore-Timeout")
+	}
+	wantProblem(t, node.post("/v1/take", body, "X-Rlstore-Timeout: 50ms", "X-Rlstore-Timeout: 1h"), api.InvalidRequest, "X-Rlstore-Timeout")
+}
+
+func TestTimeoutEndsBeforeTheCallersAndWithinTheNodes(t *testing.T) {
+	for header, want := range map[string]time.Duration{"": time.Second, "500ms": 450 * time.Millisecond, "10s": time.Second, "1050ms": 950 * time.Millisecond} {
+		r := httptest.NewRequest("POST", "/v1/take", nil)
+		if header != "" {
+			r.Header.Set(api.HeaderTimeout, header)
+		}
+		if got, err := timeoutOf(r, time.Second); err != nil || got != want {
+			t.Errorf("%q: %v, %v; want %v", header, got, err, want)
 		}
 	}
 }

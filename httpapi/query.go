@@ -3,33 +3,32 @@ package httpapi
 import (
 	"cmp"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
 )
 
 // checkQuery rejects unknown query parameters. Otherwise, nobody would notice a typo.
-func checkQuery(route string, r *http.Request) error {
-	if r.URL.RawQuery == "" || route == noRoute.Name {
+func checkQuery(r *request) error {
+	if r.URL.RawQuery == "" || r.route == noRoute {
 		return nil
 	}
 	given, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return api.NewProblem(api.InvalidRequest, "invalid query: %v", err)
 	}
-	known := api.Queries[route]
+	known := api.Queries[r.route.Name]
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		switch {
 		case slices.Contains(known, name):
 		case len(known) == 0:
 			return api.NewProblem(api.InvalidRequest, "unknown query parameter %.40q; this route has none", name)
 		default:
-			return api.NewProblem(api.InvalidRequest, "unknown query parameter %.40q; use %s", name, strings.Join(known, ", "))
+			return api.NewProblem(api.InvalidRequest, "unknown query parameter %.40q; use %s", name, describe.Or(known))
 		}
 	}
 	return nil
@@ -41,7 +40,7 @@ type queryParser struct {
 	err    error // the first error
 }
 
-func parseQuery(r *http.Request) *queryParser { return &queryParser{values: r.URL.Query()} }
+func parseQuery(r *request) *queryParser { return &queryParser{values: r.URL.Query()} }
 
 func (q *queryParser) failf(format string, args ...any) {
 	if q.err == nil {
@@ -83,10 +82,10 @@ func (q *queryParser) flag(name string, fallback bool) bool {
 }
 
 // policy returns the policy parameter, and fails if r's caller must not use that policy.
-func (q *queryParser) policy(r *http.Request) string {
+func (q *queryParser) policy(r *request) string {
 	name := q.text("policy")
 	if name != "" && q.err == nil {
-		q.err = checkPolicy(r, name)
+		q.err = r.checkPolicy(name)
 	}
 	return name
 }
@@ -104,31 +103,11 @@ func (q *queryParser) time(name string, now time.Time) time.Time {
 	return t
 }
 
-// denyStatus returns the status that the caller wants for denials.
-func denyStatus(r *http.Request) (int, error) {
-	if r.URL.RawQuery == "" {
-		return http.StatusOK, nil
+// choice returns a parameter that must be one of the given values, or "" if it is not set.
+func (q *queryParser) choice(name string, values ...string) string {
+	text := q.text(name)
+	if q.values.Has(name) && !slices.Contains(values, text) {
+		q.failf("%s must be %s, not %.40q", name, describe.Or(values), text)
 	}
-	v, ok := r.URL.Query()["deny_status"]
-	switch {
-	case !ok:
-		return http.StatusOK, nil
-	case len(v) == 1 && v[0] == "429":
-		return http.StatusTooManyRequests, nil
-	case len(v) == 1 && v[0] == "403":
-		return http.StatusForbidden, nil
-	}
-	return 0, api.NewProblem(api.InvalidRequest, "deny_status must be 429 or 403")
-}
-
-// wantsStale reports whether the caller accepts an answer from this node's own replica.
-func wantsStale(r *http.Request) (bool, error) {
-	v, ok := r.URL.Query()["consistency"]
-	switch {
-	case !ok, len(v) == 1 && v[0] == "linearizable":
-		return false, nil
-	case len(v) == 1 && v[0] == "stale":
-		return true, nil
-	}
-	return false, api.NewProblem(api.InvalidRequest, "consistency must be linearizable (the default) or stale")
+	return text
 }

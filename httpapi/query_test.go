@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
 )
 
 func TestParameterWithoutValueIsTrue(t *testing.T) {
 	for query, want := range map[string]bool{"": false, "?past": true, "?past=": true, "?past=true": true, "?past=false": false} {
-		q := parseQuery(httptest.NewRequest("GET", "/v1/events"+query, nil))
+		q := parseQuery(&request{Request: httptest.NewRequest("GET", "/v1/events"+query, nil)})
 		if got := q.flag("past", false); q.err != nil || got != want {
 			t.Errorf("%q: %v, %v, want %v", query, got, q.err, want)
 		}
@@ -24,7 +25,7 @@ func TestUnknownQueryParametersAreRejected(t *testing.T) {
 		path := strings.NewReplacer(api.PolicyName, "api", "{id}", "1").Replace(r.Path)
 		detail := "this route has none"
 		if known := api.Queries[r.Name]; known != nil {
-			detail = "use " + strings.Join(known, ", ")
+			detail = "use " + describe.Or(known)
 		}
 		got := node.do(r.Method, path+"?deny_staus=429", "")
 		wantProblem(t, got, api.InvalidRequest, detail)

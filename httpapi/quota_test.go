@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -82,5 +83,23 @@ func TestHostileBodiesNeedBoundedMemory(t *testing.T) {
 				t.Errorf("%s to %s: allocated %d MiB, want at most %d", name, path, used>>20, 12*api.MaxBody>>20)
 			}
 		}
+	}
+}
+
+func TestRequestsForBucketsNeedATurn(t *testing.T) {
+	node := newTestNode(t)
+	for _, address := range []string{"192.0.2.1", "127.0.0.1"} { // a lone caller would need no turn
+		if _, err := node.service.turns.Begin(t.Context(), api.Caller{Address: address}.Hash(), quota.TotalBytes); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, tc := range []struct{ name, path, body string }{
+		{"take", "/v1/take", `{"policy":"api","key":"k"}`},
+		{"explain", "/v1/explain", `{"policy":"api","key":"k"}`},
+		{"release without a body", "/v1/permits/" + newHoldID("k").Permit() + "/release", ""},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			wantProblem(t, node.post(tc.path, tc.body, "X-Rlstore-Timeout: 10ms"), api.TooManyRequests, "busy")
+		})
 	}
 }

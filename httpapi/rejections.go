@@ -33,10 +33,10 @@ func newRejections(now func() time.Time) *rejections {
 }
 
 // add counts a rejected request.
-func (r *rejections) add(c *caller) {
-	key := api.RejectedCaller{Address: c.address, Reason: c.rejectReason, Needs: c.route.Role}
-	if c.token != nil {
-		key.Token = c.token.Name
+func (r *rejections) add(req *request) {
+	key := api.RejectedCaller{Address: req.address, Reason: req.rejectReason, Needs: req.route.Role}
+	if req.token != nil {
+		key.Token = req.token.Name
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

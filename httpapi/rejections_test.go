@@ -56,7 +56,7 @@ func TestRejectedCallersAreBounded(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	r := newRejections(func() time.Time { return now })
 	for i := range 2 * maxRejections {
-		r.add(&caller{address: fmt.Sprint(i), route: noRoute, rejectReason: "no token"})
+		r.add(&request{address: fmt.Sprint(i), route: noRoute, rejectReason: "no token"})
 	}
 	if list := r.recent(); len(list) != maxRejections || list[0].Address != fmt.Sprint(2*maxRejections-1) {
 		t.Errorf("got %d callers, starting with %+v; want the newest %d", len(list), list[0], maxRejections)

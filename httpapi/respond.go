@@ -9,11 +9,10 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/tracing"
 )
 
 // respondError answers with err as a problem document.
-func (s *Service) respondError(w *statusRecorder, r *http.Request, err error) {
+func (s *Service) respondError(w *statusRecorder, r *request, err error) {
 	if w.status != 0 {
 		panic(http.ErrAbortHandler) // the response has begun, so closing the connection is the only way to report the error
 	}
@@ -22,15 +21,14 @@ func (s *Service) respondError(w *statusRecorder, r *http.Request, err error) {
 		s.metrics.rejected.Inc()
 	}
 	if p.Code == api.Internal {
-		s.log(w, r).Error("request failed", "path", r.URL.Path, "error", err)
+		r.logger().Error("request failed", "path", r.URL.Path, "error", err)
 	}
 	if p.Code == api.NoLeader && s.Node.Catalog().SlotMapVersion() == 0 {
 		if c := s.Cluster(); c.ClusterID == "" {
 			p.Detail = c.NodeID + " is not in a cluster yet; 'rlstore status' says why"
 		}
 	}
-	p.Instance = r.URL.EscapedPath()
-	p.RequestID, p.TraceID = w.Header().Get(api.HeaderRequestID), tracing.From(r.Context()).TraceID()
+	r.stamp(&p)
 	if (p.Status == http.StatusServiceUnavailable || p.Code == api.TooManyRequests) && p.RetryAfter == 0 {
 		p.RetryAfter = time.Second
 	}

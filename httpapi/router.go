@@ -15,14 +15,8 @@ var noRoute = &api.Route{Name: "none", Role: api.RoleNone}
 // exactRoute is a route without variables in its path.
 type exactRoute struct{ method, path string }
 
-// handler serves one route.
-type handler struct {
-	serve   serveFunc
-	bounded bool // see [Service.boundedHandlers]
-}
-
-// serveFunc is like [http.HandlerFunc], but returns an error instead of writing it.
-type serveFunc func(w http.ResponseWriter, r *http.Request) error
+// handler is like [http.HandlerFunc], but returns an error instead of writing it.
+type handler func(w http.ResponseWriter, r *request) error
 
 func (s *Service) addRoutes() {
 	bounded, unbounded := s.boundedHandlers(), s.unboundedHandlers()
@@ -31,12 +25,11 @@ func (s *Service) addRoutes() {
 		if r.Method == http.MethodGet {
 			methods = append(methods, http.MethodHead)
 		}
-		var h handler
-		h.serve, h.bounded = bounded[r.Name]
-		if !h.bounded {
-			h.serve = unbounded[r.Name]
+		h := unbounded[r.Name]
+		if bounded[r.Name] != nil {
+			h = s.bounded(bounded[r.Name])
 		}
-		if h.serve == nil {
+		if h == nil {
 			panic("httpapi: no handler for the route " + r.Name)
 		}
 		s.noToken[r.Role] = api.NewProblem(api.Unauthorized,
@@ -47,28 +40,28 @@ func (s *Service) addRoutes() {
 			s.exact[exactRoute{r.Method, r.Path}] = wrapped
 		}
 	}
-	s.router.NotFoundHandler = s.wrap(noRoute, handler{serve: s.notFound})
-	s.router.MethodNotAllowedHandler = s.wrap(noRoute, handler{serve: s.methodNotAllowed})
+	s.router.NotFoundHandler = s.wrap(noRoute, s.notFound)
+	s.router.MethodNotAllowedHandler = s.wrap(noRoute, s.methodNotAllowed)
 }
 
 // boundedHandlers returns, by route name, the handlers whose requests have a deadline and count against the
 // caller's memory quota.
-func (s *Service) boundedHandlers() map[string]serveFunc {
-	return map[string]serveFunc{
-		"take":       s.take,
+func (s *Service) boundedHandlers() map[string]handler {
+	return map[string]handler{
+		"take":       s.operation(api.Take),
 		"take-batch": s.takeBatch,
-		"peek":       s.peek,
-		"refund":     s.operationHandler(api.Refund, costFields, refundResponse),
-		"reset":      s.operationHandler(api.Reset, keyFields, resetResponse),
+		"peek":       s.operation(api.Peek),
+		"refund":     s.operation(api.Refund),
+		"reset":      s.operation(api.Reset),
 		"explain":    s.explain,
 
-		"reserve":            s.createHold(api.Reserve),
-		"reservation-commit": s.commitReservation,
-		"reservation-cancel": s.cancelReservation,
-		"reservation-renew":  s.renewHold(api.Extend),
-		"acquire":            s.createHold(api.Acquire),
-		"permit-renew":       s.renewHold(api.Renew),
-		"permit-release":     s.releasePermit,
+		"reserve":            s.operation(api.Reserve),
+		"reservation-commit": s.operation(api.Settle),
+		"reservation-cancel": s.operation(api.Cancel),
+		"reservation-renew":  s.operation(api.Extend),
+		"acquire":            s.operation(api.Acquire),
+		"permit-renew":       s.operation(api.Renew),
+		"permit-release":     s.operation(api.Release),
 
 		"policy-list":      s.listPolicies,
 		"policy-post":      s.edit(putPolicyCommand),
@@ -106,8 +99,8 @@ func (s *Service) boundedHandlers() map[string]serveFunc {
 }
 
 // unboundedHandlers returns the other handlers. Probes must work under overload, and streams have no deadline.
-func (s *Service) unboundedHandlers() map[string]serveFunc {
-	return map[string]serveFunc{
+func (s *Service) unboundedHandlers() map[string]handler {
+	return map[string]handler{
 		"snapshot-save":    s.saveSnapshot,
 		"snapshot-restore": s.restoreSnapshot,
 		"events":           s.events,
@@ -121,11 +114,6 @@ func (s *Service) unboundedHandlers() map[string]serveFunc {
 
 // ServeHTTP implements [http.Handler].
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	id := r.Header.Get(api.HeaderRequestID)
-	if !validRequestID(id) {
-		id = newID()
-	}
-	w.Header()[api.HeaderRequestID] = []string{id}
 	if h, ok := s.exact[exactRoute{r.Method, r.URL.Path}]; ok {
 		h.ServeHTTP(w, r)
 		return
@@ -133,7 +121,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.router.ServeHTTP(w, r)
 }
 
-func (s *Service) notFound(_ http.ResponseWriter, r *http.Request) error {
+func (s *Service) notFound(_ http.ResponseWriter, r *request) error {
 	hint := ""
 	switch {
 	case r.URL.Path == "/":
@@ -144,7 +132,7 @@ func (s *Service) notFound(_ http.ResponseWriter, r *http.Request) error {
 	return api.NewProblem(api.NotFound, "there is no route %.200q%s", r.URL.Path, hint)
 }
 
-func (s *Service) methodNotAllowed(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) methodNotAllowed(w http.ResponseWriter, r *request) error {
 	var allowed []string
 	for _, m := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete} {
 		probe := r.Clone(r.Context())

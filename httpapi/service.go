@@ -8,6 +8,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi/quota"
 )
 
 // Service is the [http.Handler] that serves the API.
@@ -17,8 +18,8 @@ type Service struct {
 	rejections *rejections
 	router     *mux.Router
 	exact      map[exactRoute]http.Handler // routes without variables, which are faster without the router
-	inFlight   *quota                      // bytes for requests in flight
-	turns      *turns
+	inFlight   *quota.Pool                 // bytes for requests in flight
+	turns      *quota.Turns
 	noToken    map[api.Role]error // preallocated, because most requests have no token while auth is off
 
 	crossOrigin *http.CrossOriginProtection // rejects cross-site request forgery
@@ -27,7 +28,7 @@ type Service struct {
 // New returns a service with all routes in [api.Routes].
 func New(c Config) *Service {
 	c = c.withDefaults()
-	inFlight := newQuota(c.MaxRequestBytes)
+	inFlight := quota.NewPool(quota.TotalBytes)
 	s := &Service{
 		Config:      c,
 		metrics:     newMetrics(c.Registerer, inFlight),
@@ -37,7 +38,7 @@ func New(c Config) *Service {
 		router:   mux.NewRouter().SkipClean(true),
 		exact:    make(map[exactRoute]http.Handler),
 		inFlight: inFlight,
-		turns:    newTurns(),
+		turns:    quota.NewTurns(),
 		noToken:  make(map[api.Role]error),
 	}
 	s.addRoutes()

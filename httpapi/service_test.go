@@ -46,7 +46,7 @@ func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 			}
 		})
 	}
-	if node.service.inFlight.used() != 0 {
+	if node.service.inFlight.Used() != 0 {
 		t.Error("a request still counts as in flight")
 	}
 }

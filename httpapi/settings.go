@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-func (s *Service) getSettings(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) getSettings(w http.ResponseWriter, _ *request) error {
 	view, err := s.currentCatalog()
 	if err != nil {
 		return err
@@ -15,7 +15,7 @@ func (s *Service) getSettings(w http.ResponseWriter, _ *http.Request) error {
 	return respondOK(w, view.Settings)
 }
 
-func (s *Service) putSettings(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) putSettings(w http.ResponseWriter, r *request) error {
 	var req struct {
 		BucketMemory *api.Bytes `json:"bucket_memory"`
 	}
@@ -32,7 +32,7 @@ func (s *Service) putSettings(w http.ResponseWriter, r *http.Request) error {
 	return respondOK(w, settings)
 }
 
-func (s *Service) getEnforcement(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) getEnforcement(w http.ResponseWriter, _ *request) error {
 	view, err := s.currentCatalog()
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func (s *Service) getEnforcement(w http.ResponseWriter, _ *http.Request) error {
 	return respondOK(w, view.Enforcement)
 }
 
-func setEnforcementCommand(r *http.Request, _ string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+func setEnforcementCommand(r *request, _ string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
 	var req struct {
 		Enforcement *string `json:"enforcement"`
 	}

@@ -24,7 +24,7 @@ type Snapshots interface {
 // long as it needs.
 const stallTimeout = time.Minute
 
-func (s *Service) saveSnapshot(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) saveSnapshot(w http.ResponseWriter, r *request) error {
 	if err := s.reauthorize(r); err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (s stallWriter) Write(p []byte) (int, error) {
 	return s.w.Write(p)
 }
 
-func (s *Service) restoreSnapshot(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) restoreSnapshot(w http.ResponseWriter, r *request) error {
 	q := parseQuery(r)
 	force := q.flag("force", false)
 	if q.err != nil {
@@ -67,7 +67,7 @@ func (s *Service) restoreSnapshot(w http.ResponseWriter, r *http.Request) error 
 	}
 	rc := http.NewResponseController(w)
 	rc.SetWriteDeadline(time.Time{})
-	by, finish := &callerOf(r.Context()).credential, catalogfsm.FinishRestore{Replace: force, Note: note}
+	by, finish := &r.credential, catalogfsm.FinishRestore{Replace: force, Note: note}
 	restored, err := s.Snapshots.RestoreSnapshot(r.Context(), stallReader{r.Body, rc}, by, finish)
 	if err != nil {
 		return err

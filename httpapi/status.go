@@ -19,13 +19,13 @@ const mediaText = "text/plain; charset=utf-8"
 
 // livez only shows that the process serves HTTP. It ignores the cluster, because restarting a node
 // does not restore a lost quorum.
-func (s *Service) livez(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) livez(w http.ResponseWriter, _ *request) error {
 	respondBytes(w, http.StatusOK, mediaText, []byte("ok\n"))
 	return nil
 }
 
 // readyz reports whether this node can serve. It lists all checks if one fails, or with ?verbose.
-func (s *Service) readyz(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) readyz(w http.ResponseWriter, r *request) error {
 	status, verdict := http.StatusOK, "readyz check passed"
 	var b strings.Builder
 	for _, c := range s.Ready() {
@@ -47,31 +47,31 @@ func (s *Service) readyz(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *Service) serveMetrics(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) serveMetrics(w http.ResponseWriter, r *request) error {
 	metrics := s.Metrics
-	if c := callerOf(r.Context()); !c.canSeeAll() {
-		metrics = prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return c.visibleMetrics(s.Metrics) })
+	if !r.canSeeAll() {
+		metrics = prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return r.visibleMetrics(s.Metrics) })
 	}
-	promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+	promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}).ServeHTTP(w, r.Request)
 	return nil
 }
 
 // visibleMetrics returns only the metrics of policies that the caller may see.
-func (c *caller) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, error) {
+func (r *request) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, error) {
 	families, err := all.Gather()
 	for _, f := range families {
 		f.Metric = slices.DeleteFunc(f.Metric, func(m *dto.Metric) bool {
-			return !slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName() == "policy" && c.canSee(l.GetValue()) })
+			return !slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName() == "policy" && r.canSee(l.GetValue()) })
 		})
 	}
 	return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return len(f.Metric) == 0 }), err
 }
 
-func (s *Service) version(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) version(w http.ResponseWriter, _ *request) error {
 	return respondOK(w, s.Version)
 }
 
-func (s *Service) cluster(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) cluster(w http.ResponseWriter, r *request) error {
 	cluster := s.Cluster()
 	// Encode empty lists as [], not null.
 	if cluster.Nodes == nil {
@@ -80,7 +80,7 @@ func (s *Service) cluster(w http.ResponseWriter, r *http.Request) error {
 	if cluster.Shards == nil {
 		cluster.Shards = []api.ShardStatus{}
 	}
-	if c := callerOf(r.Context()); !c.canSeeAll() || !access.Has(c.permissions, api.RoleRead) {
+	if !r.canSeeAll() || !access.Has(r.permissions, api.RoleRead) {
 		cluster = routingInfo(&cluster)
 	}
 	return respondOK(w, cluster)
@@ -101,7 +101,7 @@ func routingInfo(c *api.Cluster) api.Cluster {
 	return part
 }
 
-func (s *Service) openAPI(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) openAPI(w http.ResponseWriter, _ *request) error {
 	respondBytes(w, http.StatusOK, api.MediaYAML, rlstore.OpenAPI)
 	return nil
 }

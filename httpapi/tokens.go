@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-func (s *Service) listTokens(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) listTokens(w http.ResponseWriter, _ *request) error {
 	view, err := s.currentCatalog()
 	if err != nil {
 		return err
@@ -19,7 +19,7 @@ func (s *Service) listTokens(w http.ResponseWriter, _ *http.Request) error {
 	return respondOK(w, api.TokenList{Tokens: view.Tokens(s.Node.CatalogTime())})
 }
 
-type tokenRequest struct {
+type tokenBody struct {
 	Name       *string       `json:"name"`
 	Role       *api.Role     `json:"role"`
 	Namespaces []string      `json:"namespaces"`
@@ -27,8 +27,8 @@ type tokenRequest struct {
 }
 
 // createToken sends the new token's secret in its response. Only the hash is stored.
-func (s *Service) createToken(w http.ResponseWriter, r *http.Request) error {
-	var req tokenRequest
+func (s *Service) createToken(w http.ResponseWriter, r *request) error {
+	var req tokenBody
 	if err := readJSON(r, &req); err != nil {
 		return err
 	}
@@ -54,8 +54,8 @@ func (s *Service) createToken(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *Service) revokeToken(w http.ResponseWriter, r *http.Request) error {
-	name := mux.Vars(r)["name"]
+func (s *Service) revokeToken(w http.ResponseWriter, r *request) error {
+	name := mux.Vars(r.Request)["name"]
 	if err := api.CheckTokenName(name); err != nil {
 		return err
 	}
@@ -66,13 +66,13 @@ func (s *Service) revokeToken(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *Service) getAuth(w http.ResponseWriter, _ *http.Request) error {
+func (s *Service) getAuth(w http.ResponseWriter, _ *request) error {
 	return respondOK(w, api.Auth{
 		Enabled: s.Node.AuthEnabled(), RootToken: s.RootToken != nil, Rejected: s.rejections.recent(),
 	})
 }
 
-func (s *Service) putAuth(w http.ResponseWriter, r *http.Request) error {
+func (s *Service) putAuth(w http.ResponseWriter, r *request) error {
 	var req struct {
 		Enabled *bool `json:"enabled"`
 	}
@@ -80,12 +80,11 @@ func (s *Service) putAuth(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	// Require an admin token even while auth is off, so that nobody locks themselves out.
-	c := callerOf(r.Context())
-	if c.token == nil {
+	if r.token == nil {
 		return api.NewProblem(api.Unauthorized,
 			"this needs a valid token with the admin role; create one with \"rlstore token create NAME --role admin\", and send it")
 	}
-	if denied := access.CheckRoute(c.token, c.route); denied != nil {
+	if denied := access.CheckRoute(r.token, r.route); denied != nil {
 		return denied
 	}
 	if req.Enabled == nil {

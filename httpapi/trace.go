@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"log/slog"
 	"net/http"
 	"strings"
 
@@ -34,13 +33,4 @@ func endSpans(spans tracing.Spans, route *api.Route, status int, err error) {
 	}
 	spans.End(err, attribute.String("http.request.method", route.Method), attribute.String("http.route", pathTemplate(route)),
 		attribute.Int("http.response.status_code", status))
-}
-
-// log returns a logger with the ids of a request.
-func (s *Service) log(w http.ResponseWriter, r *http.Request) *slog.Logger {
-	log := s.Logger.With("request_id", w.Header().Get(api.HeaderRequestID))
-	if id := tracing.From(r.Context()).TraceID(); id != "" {
-		log = log.With("trace_id", id)
-	}
-	return log
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/rlstore/rlstore/certs"
 	"github.com/rlstore/rlstore/dashboard"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -199,7 +200,7 @@ func (b *builder) addAPI() {
 		RootToken: b.rootToken, Audit: b.audit, AllowInline: b.cfg.AllowInlineLimits,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
 	})
-	limit := httpapi.LimitConns(b.registry)
+	limit := quota.LimitConns(b.registry)
 	forClients := func(l net.Listener) net.Listener {
 		if conf := b.certs.API(); conf != nil {
 			return certs.Listen(limit(l), conf, b.cfg.TLSMigrate)

@@ -1,4 +1,4 @@
-package httpapi
+package quota
 
 import (
 	"context"
@@ -15,15 +15,15 @@ const (
 	// turnsPerCPU limits one caller's concurrent small requests per processor. This many keep a processor
 	// busy during disk waits; more would delay other callers.
 	turnsPerCPU = 32
-	// largeRequestTurns is how many turns a large request takes for each requestBytes of its memory.
+	// largeRequestTurns is how many turns a large request takes for each RequestBytes of its memory.
 	largeRequestTurns = 8
 	// aloneAfter is how long a node must have had a single caller before it lifts the limit.
 	aloneAfter = time.Minute
 )
 
-// turns limits how much work a node does for one caller at a time. Each caller has a weighted semaphore,
+// Turns limits how much work a node does for one caller at a time. Each caller has a weighted semaphore,
 // whose units are called turns. Requests that don't fit wait.
-type turns struct {
+type Turns struct {
 	perCaller int64
 
 	mu         sync.Mutex
@@ -38,13 +38,14 @@ type callerTurns struct {
 	requests int
 }
 
-func newTurns() *turns {
-	return &turns{perCaller: int64(runtime.GOMAXPROCS(0)) * turnsPerCPU, callers: map[uint64]*callerTurns{}}
+// NewTurns returns turns for as many processors as Go uses.
+func NewTurns() *Turns {
+	return &Turns{perCaller: int64(runtime.GOMAXPROCS(0)) * turnsPerCPU, callers: map[uint64]*callerTurns{}}
 }
 
-// begin waits until a request that needs the given number of bytes may start. ctx must have a deadline.
+// Begin waits until a request that needs the given number of bytes may start. ctx must have a deadline.
 // Call end afterwards.
-func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func(), err error) {
+func (t *Turns) Begin(ctx context.Context, caller uint64, bytes int) (end func(), err error) {
 	t.mu.Lock()
 	now := time.Now()
 	if caller != t.lastCaller {
@@ -66,7 +67,7 @@ func (t *turns) begin(ctx context.Context, caller uint64, bytes int) (end func()
 	t.mu.Unlock()
 
 	// A small request takes one turn. A large one takes more, up to all of the caller's turns.
-	n := min(1+int64(bytes-requestBytes)*largeRequestTurns/requestBytes, t.perCaller)
+	n := min(1+int64(bytes-RequestBytes)*largeRequestTurns/RequestBytes, t.perCaller)
 	leave := func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -92,8 +93,8 @@ func (c *callerTurns) wait(ctx context.Context, n int64) error {
 	return c.work.Acquire(ctx, n)
 }
 
-// shared reports whether the node has several callers.
-func (t *turns) shared() bool {
+// Shared reports whether the node has several callers.
+func (t *Turns) Shared() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return time.Since(t.changedAt) <= aloneAfter

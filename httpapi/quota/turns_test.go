@@ -1,4 +1,4 @@
-package httpapi
+package quota
 
 import (
 	"context"
@@ -11,11 +11,11 @@ import (
 
 const busyCaller, otherCaller = 1, 2
 
-func mustBegin(t *testing.T, turns *turns, caller uint64) (end func()) {
+func mustBegin(t *testing.T, turns *Turns, caller uint64) (end func()) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	end, err := turns.begin(ctx, caller, requestBytes)
+	end, err := turns.Begin(ctx, caller, RequestBytes)
 	if err != nil {
 		t.Fatalf("caller %d got no turn: %v", caller, err)
 	}
@@ -23,8 +23,8 @@ func mustBegin(t *testing.T, turns *turns, caller uint64) (end func()) {
 }
 
 // sharedTurns returns the turns of a node that has just served otherCaller. Each caller has two.
-func sharedTurns(t *testing.T) *turns {
-	turns := newTurns()
+func sharedTurns(t *testing.T) *Turns {
+	turns := NewTurns()
 	turns.perCaller = 2
 	mustBegin(t, turns, otherCaller)()
 	return turns
@@ -52,7 +52,7 @@ func TestFinishedAndRejectedRequestsLeaveNoCallerBehind(t *testing.T) {
 	endFirst, endSecond := mustBegin(t, turns, busyCaller), mustBegin(t, turns, busyCaller)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if _, err := turns.begin(ctx, busyCaller, requestBytes); err == nil || api.AsProblem(err).Code != api.TooManyRequests {
+	if _, err := turns.Begin(ctx, busyCaller, RequestBytes); err == nil || api.AsProblem(err).Code != api.TooManyRequests {
 		t.Errorf("the third request ended with %v at its deadline, want too-many-requests", err)
 	}
 	endFirst()
@@ -71,21 +71,4 @@ func TestALoneCallerNeverWaits(t *testing.T) {
 			mustBegin(t, turns, busyCaller) // never ends
 		}
 	})
-}
-
-func TestRequestsForBucketsNeedATurn(t *testing.T) {
-	node := newTestNode(t)
-	node.service.turns = sharedTurns(t)
-	for range node.service.turns.perCaller {
-		mustBegin(t, node.service.turns, api.Caller{Address: "127.0.0.1"}.Hash())
-	}
-	for _, tc := range []struct{ name, path, body string }{
-		{"take", "/v1/take", `{"policy":"api","key":"k"}`},
-		{"explain", "/v1/explain", `{"policy":"api","key":"k"}`},
-		{"release without a body", "/v1/permits/" + newHoldID("k").Permit() + "/release", ""},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			wantProblem(t, node.post(tc.path, tc.body, "X-Rlstore-Timeout: 10ms"), api.TooManyRequests, "busy")
-		})
-	}
 }

@@ -120,10 +120,10 @@ func TestRequestIDCannotBeReusedForAnotherTake(t *testing.T) {
 
 func TestRequestTypesHaveTheSameFieldsAsInPackageAPI(t *testing.T) {
 	for _, pair := range [][2]reflect.Type{
-		{reflect.TypeFor[takeRequest](), reflect.TypeFor[api.TakeRequest]()},
-		{reflect.TypeFor[batchRequest](), reflect.TypeFor[api.BatchRequest]()},
-		{reflect.TypeFor[keyRequest](), reflect.TypeFor[api.KeyRequest]()},
-		{reflect.TypeFor[costRequest](), reflect.TypeFor[api.RefundRequest]()},
+		{reflect.TypeFor[takeBody](), reflect.TypeFor[api.TakeRequest]()},
+		{reflect.TypeFor[batchBody](), reflect.TypeFor[api.BatchRequest]()},
+		{reflect.TypeFor[keyBody](), reflect.TypeFor[api.KeyRequest]()},
+		{reflect.TypeFor[costBody](), reflect.TypeFor[api.RefundRequest]()},
 	} {
 		if got, want := fieldNames(pair[0]), fieldNames(pair[1]); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s has the fields %v, but %s has %v", pair[0], got, pair[1], want)

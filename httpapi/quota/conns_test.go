@@ -1,4 +1,4 @@
-package httpapi
+package quota
 
 import (
 	"net"
@@ -29,7 +29,7 @@ func TestOneAddressCannotUseUpAllConnections(t *testing.T) {
 	next := make(fakeListener, 10)
 	registry := prometheus.NewRegistry()
 	l := LimitConns(registry)(next).(*limitedListener)
-	l.conns = newQuota(10)
+	l.conns = NewPool(10)
 	accept := func(want string, addresses ...string) net.Conn {
 		t.Helper()
 		for _, a := range addresses {
@@ -51,7 +51,7 @@ func TestOneAddressCannotUseUpAllConnections(t *testing.T) {
 	}
 	first.Close()
 	first.Close() // counts only once
-	if n := l.conns.used(); n != 5 {
+	if n := l.conns.Used(); n != 5 {
 		t.Errorf("%d connections are open, want 5", n)
 	}
 }

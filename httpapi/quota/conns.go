@@ -1,4 +1,4 @@
-package httpapi
+package quota
 
 import (
 	"net"
@@ -26,13 +26,13 @@ func LimitConns(r prometheus.Registerer) func(net.Listener) net.Listener {
 		Name: "rlstore_http_connections_refused_total",
 		Help: "Connections closed at once, because their address had too many. Any increase means a greedy caller.",
 	})
-	conns := newQuota(total)
+	conns := NewPool(total)
 	return func(l net.Listener) net.Listener { return &limitedListener{l, conns, refused} }
 }
 
 type limitedListener struct {
 	net.Listener
-	conns   *quota
+	conns   *Pool
 	refused prometheus.Counter
 }
 
@@ -44,8 +44,8 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		caller := api.Hash(api.ClientKey(api.ParseIP(c.RemoteAddr().String())))
-		if l.conns.take(caller, 1) {
-			return &limitedConn{Conn: c, release: sync.OnceFunc(func() { l.conns.giveBack(caller, 1) })}, nil
+		if l.conns.Take(caller, 1) {
+			return &limitedConn{Conn: c, release: sync.OnceFunc(func() { l.conns.Return(caller, 1) })}, nil
 		}
 		c.Close()
 		l.refused.Inc()

@@ -1,0 +1,172 @@
+package httpapi
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// operation is an operation with its policy.
+type operation struct {
+	api.Op
+	policy api.PolicyRef // empty for operations on a hold
+}
+
+// opBody is the JSON body of an operation. The types below have the same fields as those in package api, but
+// with pointers or raw JSON where a missing field differs from a zero value.
+type opBody interface {
+	// fill copies the fields to op, which already has its kind and the hold in the URL.
+	fill(op *operation) error
+}
+
+func newOpBody(kind api.Kind) opBody {
+	switch kind {
+	case api.Take:
+		return new(takeBody)
+	case api.Peek, api.Reset:
+		return new(keyBody)
+	case api.Refund:
+		return new(costBody)
+	case api.Acquire:
+		return new(permitBody)
+	case api.Reserve:
+		return new(reservationBody)
+	case api.Settle:
+		return new(settleBody)
+	case api.Renew, api.Extend:
+		return new(renewBody)
+	}
+	return new(emptyBody)
+}
+
+type keyBody struct {
+	Policy    *string         `json:"policy"`
+	Limits    json.RawMessage `json:"limits"`
+	Key       *string         `json:"key"`
+	Anonymous bool            `json:"anonymous"`
+}
+
+func (b *keyBody) fill(op *operation) error {
+	switch {
+	case b.Policy != nil && b.Limits != nil:
+		return api.NewProblem(api.InvalidRequest, "set either policy or limits, not both")
+	case b.Policy == nil && b.Limits == nil:
+		return api.NewProblem(api.InvalidRequest, "policy is required")
+	case b.Limits != nil && b.Anonymous:
+		return api.NewProblem(api.InvalidRequest, "anonymous only works with a policy, not with limits; remove it")
+	case b.Key == nil:
+		return api.NewProblem(api.InvalidRequest, "key is required")
+	}
+	op.Key, op.policy = *b.Key, api.PolicyRef{Name: valueOr(b.Policy, ""), Inline: b.Limits}
+	if b.Anonymous {
+		op.policy.Name = api.Anonymous(*b.Policy)
+	}
+	return nil
+}
+
+type costBody struct {
+	keyBody
+	Cost      *int64           `json:"cost"`
+	Costs     map[string]int64 `json:"costs"`
+	RequestID *string          `json:"request_id"`
+}
+
+func (b *costBody) fill(op *operation) error {
+	if b.RequestID != nil && *b.RequestID == "" {
+		return api.NewProblem(api.InvalidRequest, "request_id is empty; set it or remove the field")
+	}
+	op.Cost, op.Costs, op.RequestID = valueOr(b.Cost, 1), api.NewCosts(b.Costs), valueOr(b.RequestID, "")
+	return b.keyBody.fill(op)
+}
+
+type takeBody struct {
+	costBody
+	MaxWaitMS int64 `json:"max_wait_ms"`
+	Overdraw  bool  `json:"overdraw"`
+}
+
+func (b *takeBody) fill(op *operation) error {
+	op.MaxWait, op.Overdraw = b.MaxWaitMS, b.Overdraw
+	return b.costBody.fill(op)
+}
+
+type permitBody struct {
+	costBody
+	renewBody
+}
+
+func (b *permitBody) fill(op *operation) error {
+	if err := b.costBody.fill(op); err != nil {
+		return err
+	}
+	op.Hold = &api.Hold{ID: newHoldID(op.Key), Slots: true}
+	return b.renewBody.fill(op)
+}
+
+type reservationBody struct {
+	permitBody
+	OnExpiry *string `json:"on_expiry"`
+}
+
+func (b *reservationBody) fill(op *operation) error {
+	if err := b.permitBody.fill(op); err != nil {
+		return err
+	}
+	onExpiry := valueOr(b.OnExpiry, api.ExpiryCommits)
+	if onExpiry != api.ExpiryCommits && onExpiry != api.ExpiryCancels {
+		return api.NewProblem(api.InvalidRequest, "on_expiry is %.80q; it must be commit (the default) or cancel", onExpiry)
+	}
+	op.Hold.CancelOnExpiry = onExpiry == api.ExpiryCancels
+	return nil
+}
+
+type settleBody struct {
+	Cost  *int64           `json:"cost"`
+	Costs map[string]int64 `json:"costs"`
+}
+
+func (b *settleBody) fill(op *operation) error {
+	if b.Cost == nil && len(b.Costs) == 0 {
+		return api.NewProblem(api.InvalidRequest, "cost is required, or costs")
+	}
+	op.Cost, op.Costs = valueOr(b.Cost, 0), api.NewCosts(b.Costs)
+	return nil
+}
+
+type renewBody struct {
+	TTL *string `json:"ttl"`
+}
+
+func (b *renewBody) fill(op *operation) error {
+	if b.TTL == nil {
+		op.Hold.TTL = api.DefaultTTL
+		return nil
+	}
+	ttl, err := time.ParseDuration(*b.TTL)
+	if err != nil || ttl < time.Millisecond || ttl > api.MaxTTL*time.Millisecond {
+		return api.NewProblem(api.InvalidRequest, `ttl is %.80q; it must be 1ms to 24h, such as "30s"`, *b.TTL)
+	}
+	op.Hold.TTL = api.Millis(ttl)
+	return nil
+}
+
+type emptyBody struct{}
+
+func (*emptyBody) fill(*operation) error { return nil }
+
+// valueOr returns an optional field, or fallback if it is missing.
+func valueOr[T any](field *T, fallback T) T {
+	if field == nil {
+		return fallback
+	}
+	return *field
+}
+
+// newHoldID returns an id that can't be guessed: anyone who knows it can settle the hold.
+func newHoldID(key string) api.HoldID {
+	var random [14]byte
+	rand.Read(random[:]) // never fails
+	return api.NewHoldID(key, random)
+}
