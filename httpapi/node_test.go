@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/access"
+	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -77,7 +78,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 		Cluster: func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
 		Ready:   func() []api.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
 		Top: func(_ context.Context, by string, n int, local bool) api.Top {
-			top := limiter.MergeTop(by, n, map[string]limiter.TopPart{"n1": l.Top(by)})
+			top := activity.MergeTop(by, n, map[string]activity.TopPart{"n1": l.Top(by)})
 			if !local {
 				top.Missing = append(top.Missing, "n2")
 			}

@@ -15,8 +15,7 @@
 //   - unavailable.go applies failure rules while a shard has no leader.
 //   - store.go implements [api.Store], for Envoy and Redis clients.
 //   - stale.go reads this node's own replica.
-//   - metrics.go, soft_metrics.go and top.go learn from the results (results.go). top.go
-//     ranks the busiest keys and callers, which it counts with sketch.go.
+//   - metrics.go, soft_metrics.go and activity.go record the results (results.go).
 //
 // Callers can rely on this:
 //

@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"maps"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,6 +21,8 @@ const (
 	stayHotTakes = 900
 	// maxHot is how many keys can be hot at the same time.
 	maxHot = 1024
+	// maxCounted is how many keys are counted each second. A busy key is almost certainly among the first.
+	maxCounted = 8192
 )
 
 // hotKeys tracks the hot keys of policies in mode auto. Takes of hot keys are leased. A shard's leader
@@ -27,10 +30,15 @@ const (
 type hotKeys struct {
 	mu            sync.Mutex // guards the fields below
 	keys          map[bucketID]*hotKey
-	counts        *sketch[bucketID] // takes in the current second, while the log was the bottleneck
+	counts        map[bucketID]*int // takes in the current second, while the log was the bottleneck
 	countingSince int64
 	sweptAt       int64 // when expired keys were last deleted
 }
+
+type bucketID struct{ policy, key string }
+
+// clone copies the strings, which may point into a request's body.
+func (id bucketID) clone() bucketID { return bucketID{strings.Clone(id.policy), strings.Clone(id.key)} }
 
 type hotKey struct {
 	until int64
@@ -82,16 +90,20 @@ func (h *hotKeys) count(now int64, part *batchPart) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.counts == nil || now-h.countingSince >= int64(time.Second) {
-		h.counts, h.countingSince = newSketch[bucketID](), now
+		h.counts, h.countingSince = map[bucketID]*int{}, now
 	}
 	for _, op := range part.batch.All() {
 		if op.Kind != api.Take || !isAuto(part.sets[op.Policy]) {
 			continue
 		}
 		id := bucketID{part.sets[op.Policy].Policy, op.Key}
-		countBucket(h.counts, id, 1)
-		if h.counts.atLeast(id) >= hotTakes {
-			h.mark(now, id)
+		if n := h.counts[id]; n != nil {
+			*n++
+			if *n >= hotTakes {
+				h.mark(now, id)
+			}
+		} else if len(h.counts) < maxCounted {
+			h.counts[id.clone()] = new(1)
 		}
 	}
 }

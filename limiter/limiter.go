@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/lease"
@@ -58,11 +60,11 @@ type Log interface {
 type Config struct {
 	Catalog     Catalog
 	Log         Log
-	Replicas    Replicas     // if nil, stale peeks are refused
-	AllowInline bool         // accept limits inside requests; must be the same on all nodes
-	Logger      *slog.Logger // default: slog.Default()
-	Metrics     *Metrics     // default: counted, but not registered
-	Clock       lease.Clock  // default: lease.MachineClock()
+	Replicas    Replicas              // if nil, stale peeks are refused
+	AllowInline bool                  // accept limits inside requests; must be the same on all nodes
+	Logger      *slog.Logger          // default: slog.Default()
+	Registerer  prometheus.Registerer // for metrics; can be nil
+	Clock       lease.Clock           // default: lease.MachineClock()
 
 	Denials *activity.Denials // if nil, none are recorded
 
@@ -78,8 +80,9 @@ type Limiter struct {
 	replicas Replicas
 	resolver resolver
 	logger   *slog.Logger
-	metrics  *Metrics
-	top      *topTracker
+	metrics  *metrics
+	top      *activity.Top
+	traffic  activity.Traffic
 	denials  *activity.Denials
 	clock    lease.Clock
 	breakers sync.Map // shard id to *lease.Breaker
@@ -95,16 +98,16 @@ func New(c Config) *Limiter {
 	l := &Limiter{
 		catalog: c.Catalog, shards: c.Log, replicas: c.Replicas,
 		resolver: newResolver(c.Catalog, c.AllowInline),
-		logger:   cmp.Or(c.Logger, slog.Default()), metrics: c.Metrics,
-		top: newTopTracker(), denials: c.Denials,
+		logger:   cmp.Or(c.Logger, slog.Default()), metrics: newMetrics(c.Registerer),
+		top: activity.NewTop(), denials: c.Denials,
 		clock: c.Clock, waiting: c.Waiting,
 	}
 	if l.clock == nil {
 		l.clock = lease.MachineClock()
 	}
 	l.memory = newMemoryBuckets(l)
-	if l.metrics == nil {
-		l.metrics = NewMetrics(nil)
+	if c.Registerer != nil {
+		c.Registerer.MustRegister(l)
 	}
 	return l
 }
@@ -155,12 +158,7 @@ func (l *Limiter) Do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 		}
 		return nil, err
 	}
-	now := time.Now()
-	n := l.metrics.count(now, reply)
-	l.top.count(time.Duration(l.now()), o.Caller, n)
-	if n.denied > 0 && l.denials != nil {
-		l.denials.Add(now, b.N, n.denied, denials(b, reply))
-	}
+	l.record(o.Caller, b, reply)
 	return reply, nil
 }
 

@@ -31,11 +31,9 @@ const (
 
 var resultNames = [...]string{"denied", "allowed", "shadowed", "off"}
 
-// Metrics counts what the limiter does. Keys are never labels, because callers could then create
+// metrics counts what the limiter does. Keys are never labels, because callers could then create
 // any number of series.
-type Metrics struct {
-	Traffic activity.Traffic
-
+type metrics struct {
 	decisions *prometheus.CounterVec
 	refused   *prometheus.CounterVec
 	failed    *prometheus.CounterVec
@@ -43,10 +41,10 @@ type Metrics struct {
 	retried   *prometheus.CounterVec
 }
 
-// NewMetrics registers the limiter's counters with r, which may be nil.
-func NewMetrics(r prometheus.Registerer) *Metrics {
+// newMetrics registers the limiter's counters with r, which may be nil.
+func newMetrics(r prometheus.Registerer) *metrics {
 	auto := promauto.With(r)
-	return &Metrics{
+	return &metrics{
 		decisions: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_decisions_total",
 			Help: "Takes, reservations and permits that callers of this node asked for, by policy, who decided, and result.",
@@ -72,28 +70,29 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 
 // ForgetPolicy removes the series of a deleted policy. Otherwise, a team could add series without bound.
 func (l *Limiter) ForgetPolicy(policy string) {
-	l.metrics.Traffic.Forget(policy)
+	l.traffic.Forget(policy)
 	for _, name := range []string{policy, api.Anonymous(policy)} {
 		l.metrics.decisions.DeletePartialMatch(prometheus.Labels{"policy": name})
 	}
 }
 
-// count counts the results of a reply.
-func (m *Metrics) count(now time.Time, reply []byte) (t tally) {
+// record adds the results of a batch to the metrics and to the node's activity.
+func (l *Limiter) record(caller api.Caller, b *api.Batch, reply []byte) {
+	var t activity.Tally
+	now := time.Now()
 	r := decodeUnlessReplayed(reply)
 	counts := make([][len(resultNames)]int, len(r.Sets))
 	var res api.Result
 	for ok, err := r.Next(&res); ok && err == nil; ok, err = r.Next(&res) {
 		switch {
 		case res.Status == api.StatusError:
-			m.refused.WithLabelValues(string(res.Code)).Inc()
+			l.metrics.refused.WithLabelValues(string(res.Code)).Inc()
 			if res.Code == api.TooManyRequests {
-				t.rejected = 1
+				t.Rejected = 1
 			}
-		case res.Duplicate: // already counted
+		case !isNewDecision(&res):
 		case res.Status == api.StatusDenied:
 			counts[res.Set][resultDenied]++
-		case res.Status != api.StatusAllowed && res.Status != api.StatusHeld: // not a decision
 		case res.Shadowed:
 			counts[res.Set][resultShadowed]++
 		case r.Sets[res.Set].Enforcement == api.Off:
@@ -108,13 +107,16 @@ func (m *Metrics) count(now time.Time, reply []byte) (t tally) {
 		for result, n := range c {
 			sum.Takes += uint64(n)
 			if n > 0 {
-				m.decisions.WithLabelValues(name, r.Sets[i].SourceName(), resultNames[result]).Add(float64(n))
+				l.metrics.decisions.WithLabelValues(name, r.Sets[i].SourceName(), resultNames[result]).Add(float64(n))
 			}
 		}
-		t.taken, t.denied = t.taken+sum.Takes, t.denied+sum.Denied
-		m.Traffic.Add(now, name, sum)
+		t.Taken, t.Denied = t.Taken+sum.Takes, t.Denied+sum.Denied
+		l.traffic.Add(now, name, sum)
 	}
-	return t
+	l.top.AddCaller(l.clock.Now(), caller, t)
+	if t.Denied > 0 && l.denials != nil {
+		l.denials.Add(now, b.N, t.Denied, denials(b, reply))
+	}
 }
 
 // Metrics that are computed when Prometheus reads them.
@@ -155,7 +157,7 @@ func (l *Limiter) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(descBreaker, prometheus.GaugeValue, open, fmt.Sprint(shard))
 		return true
 	})
-	for name, values := range l.soft.values(time.Duration(l.now())) {
+	for name, values := range l.soft.values(l.clock.Now()) {
 		ch <- prometheus.MustNewConstMetric(descSoftInstances, prometheus.GaugeValue, float64(values.instances), name)
 		ch <- prometheus.MustNewConstMetric(descSoftBound, prometheus.GaugeValue, float64(values.bound), name)
 		ch <- prometheus.MustNewConstMetric(descSoftOvershoot, prometheus.GaugeValue, float64(values.overshoot), name)

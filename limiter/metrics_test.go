@@ -14,7 +14,7 @@ func TestMetricsCountDecisionsByPolicy(t *testing.T) {
 	c := newFakeCluster(t)
 	reg := prometheus.NewRegistry()
 	n := c.nodes["n1"]
-	n.metrics = NewMetrics(reg)
+	n.metrics = newMetrics(reg)
 	k := keyIn(2, 0)
 	b := batchOf(take("small", k), take("small", k).cost(2), take("small", k), take("api", k), take("nope", k), take("api", keyIn(1, 0)))
 	b.Policies = append(b.Policies, api.PolicyRef{Inline: []byte(`[{"name":"x","rate":5,"per":"1s"}]`)})

@@ -29,24 +29,7 @@ func results(b *api.Batch, r *api.Reply) iter.Seq2[api.Op, *api.Result] {
 	}
 }
 
-// denials iterates over the denied and shadowed operations of b. Each is only valid until the next one.
-func denials(b *api.Batch, reply []byte) iter.Seq[*api.Denial] {
-	return func(yield func(*api.Denial) bool) {
-		r := decodeUnlessReplayed(reply)
-		var d api.Denial
-		for op, res := range results(b, r) {
-			denied := res.Status == api.StatusDenied || res.Shadowed && res.Status != api.StatusLeased
-			if res.Duplicate || !denied {
-				continue
-			}
-			set := &r.Sets[res.Set]
-			d.Policy, d.Key, d.Shadowed, d.Commit = displayName(set.Policy), op.Key, res.Shadowed, res.Commit
-			limit := &set.Limits[res.Binding]
-			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, res.Limits[res.Binding].Remaining
-			d.Cost = op.Costs.Of(d.LimitName, op.Cost)
-			if !yield(&d) {
-				return
-			}
-		}
-	}
+// isNewDecision reports whether res allows or denies something for the first time.
+func isNewDecision(res *api.Result) bool {
+	return !res.Duplicate && (res.Status == api.StatusDenied || res.Status == api.StatusAllowed || res.Status == api.StatusHeld)
 }

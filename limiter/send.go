@@ -136,8 +136,8 @@ func (l *Limiter) submit(ctx context.Context, part *batchPart) ([]byte, *api.Pro
 	if p.err != nil {
 		return nil, problemFromLog(p.err)
 	}
-	now := time.Duration(l.now())
-	l.top.observe(now, part.batch, p.reply)
+	now := l.clock.Now()
+	l.top.AddKeys(now, part.batch.N, decisions(part.batch, p.reply))
 	if slices.ContainsFunc(part.sets, isSoft) {
 		l.soft.observe(now, part.batch, part.sets, p.reply)
 	}

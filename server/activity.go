@@ -10,7 +10,6 @@ import (
 	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/limiter"
 )
 
 // activityQuery asks a node for its local activity. Exactly one of the first three fields is set.
@@ -32,7 +31,7 @@ func (s *Server) answer(ctx context.Context, q activityQuery) (any, error) {
 	case q.Top != "":
 		return s.limiter.Top(q.Top), nil
 	case q.Traffic:
-		return s.traffic.Read(time.Now(), q.matches), nil
+		return s.limiter.Traffic().Read(time.Now(), q.matches), nil
 	case q.Denials != nil && s.denials != nil:
 		return s.denials.Search(ctx, *q.Denials, q.matches)
 	}
@@ -81,10 +80,10 @@ func askAll[T any](ctx context.Context, s *Server, timeout time.Duration, q acti
 
 func (s *Server) top(ctx context.Context, by string, n int, local bool) api.Top {
 	if local {
-		return limiter.MergeTop(by, n, map[string]limiter.TopPart{s.NodeID(): s.limiter.Top(by)})
+		return activity.MergeTop(by, n, map[string]activity.TopPart{s.NodeID(): s.limiter.Top(by)})
 	}
-	parts, missing := askAll[limiter.TopPart](ctx, s, time.Second, activityQuery{Top: by})
-	top := limiter.MergeTop(by, n, parts)
+	parts, missing := askAll[activity.TopPart](ctx, s, time.Second, activityQuery{Top: by})
+	top := activity.MergeTop(by, n, parts)
 	top.Missing = missing
 	return top
 }

@@ -180,18 +180,17 @@ func (b *builder) addLimiter() {
 	if size, _ := b.cfg.denialsSize(); size > 0 {
 		b.denials = activity.NewDenials(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
 	}
-	metrics, shards := limiter.NewMetrics(b.registry), shardLogs{b.node.Shards}
-	b.traffic = &metrics.Traffic
+	shards := shardLogs{b.node.Shards}
 	b.limiter = limiter.New(limiter.Config{
 		Catalog: catalog.Adapter{Node: b.node}, Log: shards, Replicas: shards, Waiting: shards.Waiting,
-		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Metrics: metrics, Denials: b.denials,
+		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Denials: b.denials,
 	})
 	close(b.limiterReady)
 }
 
 // addAPI sets up the ports for HTTP and Redis clients.
 func (b *builder) addAPI() {
-	b.registry.MustRegister(b.limiter, b.node.Metrics(), b.node.GroupMetrics(), buildInfo(),
+	b.registry.MustRegister(b.node.Metrics(), b.node.GroupMetrics(), buildInfo(),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Snapshots: b.node,

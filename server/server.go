@@ -48,7 +48,6 @@ type Server struct {
 	log      *slog.Logger
 	node     *raftnode.Node
 	limiter  *limiter.Limiter
-	traffic  *activity.Traffic
 	denials  *activity.Denials // nil if none are recorded
 	http     *http.Server
 	feed     *httpapi.Feed

@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/access"
+	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -83,7 +84,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		Limiter: l, Node: n, Now: n.Now, Members: unsupported{}, Snapshots: unsupported{}, Cluster: n.cluster,
 		Ready: func() []api.ReadinessCheck { return nil },
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
-			return limiter.MergeTop(by, count, map[string]limiter.TopPart{n.cluster().NodeID: l.Top(by)})
+			return activity.MergeTop(by, count, map[string]activity.TopPart{n.cluster().NodeID: l.Top(by)})
 		},
 		AllowInline: true,
 	})}

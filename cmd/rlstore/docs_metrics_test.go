@@ -55,7 +55,7 @@ var describedName = regexp.MustCompile(`fqName: "([^"]+)"`)
 // describedMetrics returns the names of the metrics of packages limiter, raftnode and certs.
 func describedMetrics(t *testing.T) []string {
 	var r recordingRegisterer
-	limiter.NewMetrics(&r)
+	limiter.New(limiter.Config{Registerer: &r})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +71,7 @@ func describedMetrics(t *testing.T) []string {
 	descs := make(chan *prometheus.Desc)
 	go func() {
 		defer close(descs)
-		for _, c := range append(r.collectors, node.Metrics(), limiter.New(limiter.Config{}), new(certs.Store)) {
+		for _, c := range append(r.collectors, node.Metrics(), new(certs.Store)) {
 			c.Describe(descs)
 		}
 	}()

@@ -24,7 +24,7 @@ var layers = []layer{
 	{dir: "deploy", level: 8},
 	{dir: "examples", level: 8},
 	{dir: "cmd", level: 7, only: []string{"server", "rlsapi", "tracing", "bench/load", "certs", "client", "describe", "policy", "api"}},
-	{dir: "client/rltest", level: 7, only: []string{"server", "httpapi", "limiter", "fsm", "client", "policy", "access", "api"}},
+	{dir: "client/rltest", level: 7, only: []string{"server", "httpapi", "limiter", "fsm", "client", "policy", "access", "activity", "api"}},
 	{dir: "cluster-test/process", level: 7},
 	{dir: "server", level: 6},
 	{dir: "bench/load", level: 6, only: []string{"client", "api"}},

@@ -1,6 +1,7 @@
-package limiter
+package activity
 
 import (
+	"iter"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -16,9 +17,9 @@ const (
 	topHalfLife = api.TopWindow / 2 // counts are halved this often
 )
 
-// topTracker finds the keys with the most tokens taken and the most denials, in the shards that this node leads.
+// Top finds the keys with the most tokens taken and the most denials, in the shards that this node leads.
 // It also finds this node's busiest callers.
-type topTracker struct {
+type Top struct {
 	oneIn      atomic.Uint32 // one in this many batches is counted
 	seen       atomic.Uint64 // operations since adjustedAt
 	adjustedAt atomic.Int64  // when oneIn was last set
@@ -30,45 +31,40 @@ type topTracker struct {
 	halvedAt time.Duration
 }
 
-func newTopTracker() *topTracker {
-	t := &topTracker{denied: newSketch[bucketID](), taken: newSketch[bucketID](), callers: newSketch[api.Caller]()}
+// NewTop returns empty counts. Its methods take the time of a monotonic clock.
+func NewTop() *Top {
+	t := &Top{denied: newSketch[bucketID](), taken: newSketch[bucketID](), callers: newSketch[api.Caller]()}
 	t.oneIn.Store(1)
 	return t
 }
 
-// observe counts the decisions in a batch's reply, unless sampling skips the batch. It retains neither b nor
-// reply.
-func (t *topTracker) observe(now time.Duration, b *api.Batch, reply []byte) {
-	t.adjustSampling(now, uint64(b.N))
+// AddKeys counts the decisions of a batch with ops operations, unless sampling skips it. Each decision has
+// either Taken or Denied set. AddKeys retains none of their strings.
+func (t *Top) AddKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]) {
+	t.adjustSampling(now, uint64(ops))
 	weight := t.oneIn.Load()
 	if weight > 1 && rand.Uint32N(weight) != 0 {
 		return
 	}
-	r := decodeUnlessReplayed(reply)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.decay(now)
-	for op, res := range results(b, r) {
-		isDecision := res.Status == api.StatusDenied || res.Status == api.StatusAllowed || res.Status == api.StatusHeld
-		if res.Duplicate || !isDecision {
-			continue
-		}
-		id := bucketID{displayName(r.Sets[res.Set].Policy), op.Key}
-		if res.Status == api.StatusDenied || res.Shadowed {
+	for d := range decisions {
+		id := bucketID{d.Policy, d.Key}
+		if d.Denied > 0 {
 			countBucket(t.denied, id, uint64(weight))
-			t.taken.addDetails(id, tally{denied: uint64(weight)})
+			t.taken.addDetails(id, Tally{Denied: uint64(weight)})
 		} else {
-			cost := uint64(op.Costs.Of(r.Sets[res.Set].Main().Name, op.Cost))
-			n := min(cost, maxCount/uint64(weight)) * uint64(weight)
+			n := min(d.Taken, maxCount/uint64(weight)) * uint64(weight)
 			countBucket(t.taken, id, n)
-			t.denied.addDetails(id, tally{taken: n})
+			t.denied.addDetails(id, Tally{Taken: n})
 		}
 	}
 }
 
-// count adds a request to its caller's counts.
-func (t *topTracker) count(now time.Duration, c api.Caller, n tally) {
-	total := n.taken + n.rejected
+// AddCaller adds a request to its caller's counts.
+func (t *Top) AddCaller(now time.Duration, c api.Caller, n Tally) {
+	total := n.Taken + n.Rejected
 	if c == (api.Caller{}) || total == 0 {
 		return
 	}
@@ -81,13 +77,8 @@ func (t *topTracker) count(now time.Duration, c api.Caller, n tally) {
 	t.callers.addDetails(c, n)
 }
 
-// CountRejected counts a request that the node rejected because its caller is over quota.
-func (l *Limiter) CountRejected(c api.Caller) {
-	l.top.count(time.Duration(l.now()), c, tally{rejected: 1})
-}
-
 // adjustSampling counts n operations. Once a second, it adapts oneIn to the load.
-func (t *topTracker) adjustSampling(now time.Duration, n uint64) {
+func (t *Top) adjustSampling(now time.Duration, n uint64) {
 	seen := t.seen.Add(n)
 	last := t.adjustedAt.Load()
 	if passed := now - time.Duration(last); passed >= time.Second && t.adjustedAt.CompareAndSwap(last, int64(now)) {
@@ -101,7 +92,7 @@ func (t *topTracker) adjustSampling(now time.Duration, n uint64) {
 }
 
 // decay halves the counts for every topHalfLife that has passed.
-func (t *topTracker) decay(now time.Duration) {
+func (t *Top) decay(now time.Duration) {
 	for ; now-t.halvedAt >= topHalfLife; t.halvedAt += topHalfLife {
 		if t.denied.empty() && t.taken.empty() && t.callers.empty() {
 			t.halvedAt = now
@@ -121,18 +112,8 @@ type TopPart struct {
 	Callers []api.TopCaller `json:"callers"` // of the requests that the node received, unsorted
 }
 
-// Top returns this node's counts. by is [api.TopDenied] or [api.TopTaken].
-func (l *Limiter) Top(by string) TopPart {
-	p := l.top.part(time.Duration(l.now()), by)
-	for i, k := range p.Keys {
-		if set, ok := l.catalog.Policy(k.Policy); ok {
-			p.Keys[i].Unit = limitsOf(set, k.Key).Main().Unit
-		}
-	}
-	return p
-}
-
-func (t *topTracker) part(now time.Duration, by string) TopPart {
+// Read returns the counts. by is [api.TopDenied] or [api.TopTaken].
+func (t *Top) Read(now time.Duration, by string) TopPart {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.decay(now)
@@ -145,9 +126,9 @@ func (t *topTracker) part(now time.Duration, by string) TopPart {
 		k := api.TopKey{Policy: c.key.policy, Key: c.key.key, ErrorBound: c.maxError}
 		// The other sketch may have tracked the key for longer.
 		if by == api.TopDenied {
-			k.Denied, k.Taken = c.count, max(c.details.taken, t.taken.atLeast(c.key))
+			k.Denied, k.Taken = c.count, max(c.details.Taken, t.taken.atLeast(c.key))
 		} else {
-			k.Taken, k.Denied = c.count, max(c.details.denied, t.denied.atLeast(c.key))
+			k.Taken, k.Denied = c.count, max(c.details.Denied, t.denied.atLeast(c.key))
 		}
 		p.Keys = append(p.Keys, k)
 	}
@@ -155,8 +136,8 @@ func (t *topTracker) part(now time.Duration, by string) TopPart {
 	seconds := (topHalfLife + now - t.halvedAt).Seconds()
 	for _, c := range t.callers.heap {
 		p.Callers = append(p.Callers, api.TopCaller{
-			Caller: c.key, Denied: c.details.denied, Rejected: c.details.rejected,
-			TakesPerSecond: float64(c.count-c.maxError-c.details.rejected) / seconds,
+			Caller: c.key, Denied: c.details.Denied, Rejected: c.details.Rejected,
+			TakesPerSecond: float64(c.count-c.maxError-c.details.Rejected) / seconds,
 		})
 	}
 	return p

@@ -1,4 +1,4 @@
-package limiter
+package activity
 
 import (
 	"container/heap"
@@ -30,15 +30,15 @@ type counter[K comparable] struct {
 	key      K
 	count    uint64 // decides the key's rank
 	maxError uint64 // how much of count may belong to evicted keys
-	details  tally  // reported with the key, but without effect on its rank
+	details  Tally  // reported with the key, but without effect on its rank
 	index    int    // in the heap
 }
 
-// tally counts the outcomes of requests.
-type tally struct {
-	taken    uint64 // tokens for a bucket, takes for a caller
-	denied   uint64 // takes
-	rejected uint64 // requests
+// Tally counts the outcomes of requests.
+type Tally struct {
+	Taken    uint64 // tokens for a bucket, takes for a caller
+	Denied   uint64 // takes
+	Rejected uint64 // requests
 }
 
 func newSketch[K comparable]() *sketch[K] { return &sketch[K]{keys: map[K]*counter[K]{}} }
@@ -66,10 +66,10 @@ func (s *sketch[K]) insert(key K, n uint64) {
 }
 
 // addDetails adds to a key's details, if the key is in the sketch.
-func (s *sketch[K]) addDetails(key K, n tally) {
+func (s *sketch[K]) addDetails(key K, n Tally) {
 	if c := s.keys[key]; c != nil {
 		d := c.details
-		c.details = tally{min(d.taken+n.taken, maxCount), min(d.denied+n.denied, maxCount), min(d.rejected+n.rejected, maxCount)}
+		c.details = Tally{min(d.Taken+n.Taken, maxCount), min(d.Denied+n.Denied, maxCount), min(d.Rejected+n.Rejected, maxCount)}
 	}
 }
 
@@ -89,7 +89,7 @@ func (s *sketch[K]) decay() {
 	kept := s.heap[:0]
 	for _, c := range s.heap {
 		c.count, c.maxError = c.count/2, c.maxError/2
-		c.details = tally{c.details.taken / 2, c.details.denied / 2, c.details.rejected / 2}
+		c.details = Tally{c.details.Taken / 2, c.details.Denied / 2, c.details.Rejected / 2}
 		if c.count == 0 {
 			delete(s.keys, c.key)
 			continue
@@ -105,13 +105,10 @@ func (s *sketch[K]) decay() {
 // bucketID identifies a bucket.
 type bucketID struct{ policy, key string }
 
-// clone copies the strings, which may point into a request's body.
-func (id bucketID) clone() bucketID { return bucketID{strings.Clone(id.policy), strings.Clone(id.key)} }
-
 // countBucket adds n to a bucket's count. It doesn't retain id.
 func countBucket(s *sketch[bucketID], id bucketID, n uint64) {
 	if !s.increase(id, n) {
-		s.insert(id.clone(), n)
+		s.insert(bucketID{strings.Clone(id.policy), strings.Clone(id.key)}, n)
 	}
 }
 

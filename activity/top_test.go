@@ -1,0 +1,75 @@
+package activity
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+func TestTopCountsDecay(t *testing.T) {
+	top := NewTop()
+	top.AddKeys(0, 1, slices.Values([]api.TopKey{{Policy: "api", Key: "k", Taken: 50}}))
+	for _, step := range []struct {
+		at   time.Duration
+		want uint64
+	}{{topHalfLife - 1, 50}, {topHalfLife, 25}, {3*topHalfLife - 1, 12}, {4 * topHalfLife, 3}, {6 * topHalfLife, 0}, {1000 * topHalfLife, 0}} {
+		got := uint64(0)
+		if keys := top.Read(step.at, api.TopTaken).Keys; len(keys) == 1 {
+			got = keys[0].Taken
+		}
+		if got != step.want {
+			t.Errorf("after %v the count is %d, want %d", step.at, got, step.want)
+		}
+	}
+}
+
+func TestMergeTopAddsErrorBounds(t *testing.T) {
+	parts := map[string]TopPart{
+		"n1": {OneIn: 1, Floor: 5, Keys: []api.TopKey{{Policy: "p", Key: "both", Denied: 40, ErrorBound: 5}, {Policy: "p", Key: "one", Denied: 30, ErrorBound: 2}}},
+		"n2": {OneIn: 4, Floor: 8, Keys: []api.TopKey{{Policy: "p", Key: "both", Denied: 20, ErrorBound: 8}}},
+	}
+	got := MergeTop(api.TopDenied, 5, parts)
+	want := fmt.Sprint([]api.TopKey{{Policy: "p", Key: "both", Denied: 60, ErrorBound: 13}, {Policy: "p", Key: "one", Denied: 30, ErrorBound: 10}})
+	if fmt.Sprint(got.Keys) != want || got.OneIn != 4 {
+		t.Errorf("got %+v, want %s", got, want)
+	}
+}
+
+// TestTopSamplesUnderLoad sends 16 times as many takes as a node can count, and compares the
+// estimate with the true number.
+func TestTopSamplesUnderLoad(t *testing.T) {
+	top := NewTop()
+	var now time.Duration
+	a, b := api.TopKey{Policy: "api", Key: "a", Taken: 1}, api.TopKey{Policy: "api", Key: "b", Taken: 1}
+	batch := []api.TopKey{a, a, b, a}
+	decided := 0
+	runOneSecond := func() {
+		for range 16 * topBudget / len(batch) {
+			top.AddKeys(now, len(batch), slices.Values(batch))
+			decided++
+			now += time.Second / (16 * topBudget / 4)
+		}
+	}
+	runOneSecond()
+	runOneSecond() // from here on it samples
+	if got := top.oneIn.Load(); got != 16 {
+		t.Fatalf("one in %d batches is counted, want one in 16", got)
+	}
+	for range 5 {
+		runOneSecond()
+	}
+	got := float64(top.taken.keys[bucketID{"api", "a"}].count)
+	want := 3 * float64(decided)
+	if off := math.Abs(got-want) / want; off > 0.1 { // about 15 sigma
+		t.Errorf("the estimate is %g, want %g ± 10%%", got, want)
+	}
+	now += time.Minute
+	top.AddKeys(now, len(batch), slices.Values(batch))
+	if got := top.oneIn.Load(); got != 1 {
+		t.Errorf("after a quiet minute one in %d batches is counted, want all", got)
+	}
+}

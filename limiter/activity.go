@@ -1,0 +1,71 @@
+package limiter
+
+import (
+	"iter"
+
+	"github.com/rlstore/rlstore/activity"
+	"github.com/rlstore/rlstore/api"
+)
+
+// Traffic returns the takes that callers of this node have asked for.
+func (l *Limiter) Traffic() *activity.Traffic { return &l.traffic }
+
+// Top returns this node's busiest keys and callers. by is [api.TopDenied] or [api.TopTaken].
+func (l *Limiter) Top(by string) activity.TopPart {
+	p := l.top.Read(l.clock.Now(), by)
+	for i, k := range p.Keys {
+		if set, ok := l.catalog.Policy(k.Policy); ok {
+			p.Keys[i].Unit = limitsOf(set, k.Key).Main().Unit
+		}
+	}
+	return p
+}
+
+// CountRejected counts a request that the node rejected because its caller is over quota.
+func (l *Limiter) CountRejected(c api.Caller) {
+	l.top.AddCaller(l.clock.Now(), c, activity.Tally{Rejected: 1})
+}
+
+// decisions iterates over the takes, reservations and permits of b, for [activity.Top].
+func decisions(b *api.Batch, reply []byte) iter.Seq[api.TopKey] {
+	return func(yield func(api.TopKey) bool) {
+		r := decodeUnlessReplayed(reply)
+		for op, res := range results(b, r) {
+			if !isNewDecision(res) {
+				continue
+			}
+			set := &r.Sets[res.Set]
+			d := api.TopKey{Policy: displayName(set.Policy), Key: op.Key}
+			if res.Status == api.StatusDenied || res.Shadowed {
+				d.Denied = 1
+			} else {
+				d.Taken = uint64(op.Costs.Of(set.Main().Name, op.Cost))
+			}
+			if !yield(d) {
+				return
+			}
+		}
+	}
+}
+
+// denials iterates over the denied and shadowed operations of b. Each is only valid until the next one.
+func denials(b *api.Batch, reply []byte) iter.Seq[*api.Denial] {
+	return func(yield func(*api.Denial) bool) {
+		r := decodeUnlessReplayed(reply)
+		var d api.Denial
+		for op, res := range results(b, r) {
+			denied := res.Status == api.StatusDenied || res.Shadowed && res.Status != api.StatusLeased
+			if res.Duplicate || !denied {
+				continue
+			}
+			set := &r.Sets[res.Set]
+			d.Policy, d.Key, d.Shadowed, d.Commit = displayName(set.Policy), op.Key, res.Shadowed, res.Commit
+			limit := &set.Limits[res.Binding]
+			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, res.Limits[res.Binding].Remaining
+			d.Cost = op.Costs.Of(d.LimitName, op.Cost)
+			if !yield(&d) {
+				return
+			}
+		}
+	}
+}
