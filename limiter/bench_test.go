@@ -27,7 +27,7 @@ func BenchmarkPlan(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				pl, err := c.nodes["n1"].planAndSpend(b.Context(), &batch, true, Options{})
+				pl, err := c.nodes["n1"].planAndSpend(b.Context(), &batch, Options{})
 				if err != nil || !pl.whole {
 					b.Fatal(pl, err)
 				}

@@ -118,7 +118,7 @@ func (q *leaseQueue) sendBatch(requests []*lease.Request) error {
 func (q *leaseQueue) attempt(b *api.Batch) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(q.buckets.ctx, requestTimeout)
 	defer cancel()
-	pl, err := q.buckets.limiter.planAndSpend(ctx, b, false, Options{})
+	pl, err := q.buckets.limiter.planAndSpend(ctx, b, Options{direct: true})
 	if err != nil {
 		return nil, err
 	}

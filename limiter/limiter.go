@@ -132,6 +132,12 @@ type Options struct {
 	Chunked bool
 	// Caller identifies the sender for [Limiter.Top]. If empty, no caller is counted.
 	Caller api.Caller
+
+	// direct skips leases, soft buckets and failure rules. It is for forwarded batches, and for this node's
+	// own lease requests.
+	direct bool
+	// mixedRules applies failure rules to peeks, too, and in batches with any kinds of operations.
+	mixedRules bool
 }
 
 // Do decides b and returns the encoded reply (see [api.DecodeReply]), with one
@@ -166,7 +172,7 @@ func (l *Limiter) do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 	if err := l.awaitCatalog(ctx, b, o); err != nil {
 		return nil, err
 	}
-	pl, err := l.planAndSpend(ctx, b, true, o)
+	pl, err := l.planAndSpend(ctx, b, o)
 	if err != nil {
 		return nil, err
 	}
@@ -182,11 +188,11 @@ func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) (
 	if err != nil {
 		return nil, err
 	}
-	o := Options{NoForward: true}
+	o := Options{NoForward: true, direct: true}
 	if err := l.awaitCatalog(ctx, b, o); err != nil {
 		return nil, err
 	}
-	pl, err := l.planAndSpend(ctx, b, false, o)
+	pl, err := l.planAndSpend(ctx, b, o)
 	if err != nil {
 		return nil, err
 	}

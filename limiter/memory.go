@@ -64,8 +64,7 @@ func (mb *memoryBuckets) entry(now int64, set *policy.Set, key string) (e *lease
 	return mb.Put(now, set.Policy, key, &set.SetInfo, nil), true
 }
 
-// decideFromMemory decides takes from memory if their policies allow it, waiting for leases if necessary. It also marks
-// the takes that have a failure rule.
+// decideFromMemory decides takes from memory if their policies allow it, waiting for leases if necessary.
 func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 	var waiting []waiter
 	now := l.now()
@@ -75,7 +74,6 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 			continue
 		}
 		set := it.set
-		it.hasFailureRule = set.Unavailable != api.FailClosed
 		plain := op.RequestID == "" && op.MaxWait == 0 && !op.Overdraw && op.Costs == ""
 		it.fromMemory = plain && set.Mode != api.Strict && set.Enforcement == api.Enforce
 		if !it.fromMemory {

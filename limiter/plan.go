@@ -58,8 +58,8 @@ type item struct {
 func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }
 
 // planAndSpend checks b, decides what it can from memory, and splits the rest by shard. If it returns an error,
-// nothing was charged. useMemory is false for forwarded batches and for this node's own lease requests.
-func (l *Limiter) planAndSpend(ctx context.Context, b *api.Batch, useMemory bool, o Options) (*plan, error) {
+// nothing was charged.
+func (l *Limiter) planAndSpend(ctx context.Context, b *api.Batch, o Options) (*plan, error) {
 	pl := newPlan(b)
 	pl.chunked = o.Chunked && !pl.mustStayWhole()
 	l.resolver.check(pl)
@@ -69,9 +69,11 @@ func (l *Limiter) planAndSpend(ctx context.Context, b *api.Batch, useMemory bool
 	pl.allowUnenforced()
 	if slices.ContainsFunc(pl.sets, mayDecideLocally) {
 		l.leaseHotKeys(pl)
-		// A peek or a refund in the same batch must see the takes before it, so the shard
-		// decides all of them.
-		if useMemory && pl.onlyTakes && !pl.mustStayWhole() {
+		local := !o.direct && !pl.mustStayWhole()
+		if local && (pl.onlyTakes || o.mixedRules) {
+			pl.markFailureRules()
+		}
+		if local && pl.onlyTakes { // a peek or a refund must see the takes before it
 			l.decideFromMemory(ctx, pl)
 		}
 	}
@@ -105,6 +107,14 @@ func (pl *plan) allowUnenforced() {
 	}
 	for i := range pl.items {
 		pl.items[i].off = off(pl.items[i])
+	}
+}
+
+// markFailureRules marks the operations whose policies have a failure rule.
+func (pl *plan) markFailureRules() {
+	for i := range pl.items {
+		it := &pl.items[i]
+		it.hasFailureRule = it.set != nil && it.set.Unavailable != api.FailClosed
 	}
 }
 

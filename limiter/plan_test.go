@@ -35,13 +35,13 @@ func TestTakesOfDisabledPoliciesSkipTheLog(t *testing.T) {
 	}
 	// Atomic batches and those of sessions go to the log whole.
 	for _, whole := range []*api.Batch{atomically(batchOf(take("api", k), take("small", k))), inSession(b(), 1)} {
-		pl, err := c.nodes["n1"].planAndSpend(t.Context(), whole, true, Options{})
+		pl, err := c.nodes["n1"].planAndSpend(t.Context(), whole, Options{})
 		if err != nil || len(pl.parts) != 1 || pl.parts[0].batch.N != whole.N {
 			t.Errorf("a batch that must stay whole was split: %+v, %v", pl, err)
 		}
 	}
 	// If all policies are off, even a session's batch skips the log.
-	if pl, err := c.nodes["n1"].planAndSpend(t.Context(), inSession(batchOf(take("small", k)), 2), true, Options{}); err != nil || len(pl.parts) != 0 {
+	if pl, err := c.nodes["n1"].planAndSpend(t.Context(), inSession(batchOf(take("small", k)), 2), Options{}); err != nil || len(pl.parts) != 0 {
 		t.Errorf("got the plan %+v, error %v; want no parts", pl, err)
 	}
 }

@@ -37,9 +37,9 @@ func merge(pl *plan) []byte {
 		case it.problem != nil:
 			dst = appendError(dst, it.problem)
 		case it.off:
-			dst = rb.appendUncharged(dst, it.set, api.FromStore)
+			dst = api.AppendResult(dst, rb.uncharged(it.set, api.FromStore))
 		case it.fromMemory:
-			dst = rb.appendOutcome(dst, &pl.memoryOutcomes[it.index], false)
+			dst = api.AppendResult(dst, rb.fromMemory(&pl.memoryOutcomes[it.index], false))
 		default:
 			dst = rb.appendNext(dst, pl.parts[it.index], replies[it.index], renumbered[it.index])
 		}
@@ -55,7 +55,7 @@ func merge(pl *plan) []byte {
 type replyBuilder struct {
 	sets  [][]byte
 	known map[string]int // index in sets, by encoding
-	res   api.Result     // scratch
+	res   api.Result     // reused for each result
 }
 
 // setIndex returns the index of an encoded set in the reply. It adds the set if it is new.
@@ -72,20 +72,20 @@ func (rb *replyBuilder) setIndex(enc []byte) int {
 	return i
 }
 
-// appendUncharged appends the result of a take that passes without being charged: because
+// uncharged returns the result of a take that passes without being charged: because
 // its policy is off, or the store is unavailable and the failure rule says open.
-func (rb *replyBuilder) appendUncharged(dst []byte, s *policy.Set, source uint8) []byte {
+func (rb *replyBuilder) uncharged(s *policy.Set, source uint8) *api.Result {
 	rb.res = api.Result{Status: api.StatusAllowed, Set: rb.setIndex(encodeSet(&s.SetInfo, source)), OwnCommit: true, Limits: rb.res.Limits[:0]}
 	for _, l := range s.Limits {
 		rb.res.Limits = append(rb.res.Limits, api.LimitValues{Remaining: l.Burst})
 	}
-	return api.AppendResult(dst, &rb.res)
+	return &rb.res
 }
 
-// appendOutcome appends a decision made from memory. Only the binding limit is up to date; the others show
+// fromMemory returns the result of a decision made from memory. Only the binding limit is up to date; the others show
 // the last values from the shard. byRule means that the failure rule "local" decided, rather than a lease or
 // a soft bucket.
-func (rb *replyBuilder) appendOutcome(dst []byte, out *lease.Outcome, byRule bool) []byte {
+func (rb *replyBuilder) fromMemory(out *lease.Outcome, byRule bool) *api.Result {
 	state := out.State
 	rb.res = api.Result{Status: api.StatusDenied, Binding: out.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
 	if out.Verdict == lease.Allowed {
@@ -103,7 +103,7 @@ func (rb *replyBuilder) appendOutcome(dst []byte, out *lease.Outcome, byRule boo
 	rb.res.Limits[out.Binding] = api.LimitValues{
 		Remaining: max(0, out.Remaining), RetryAfter: ceilMicros(out.RetryAfter), ResetAfter: ceilMicros(out.ResetAfter),
 	}
-	return api.AppendResult(dst, &rb.res)
+	return &rb.res
 }
 
 // appendNext appends the next result in a part's reply, or the part's error. renumbered maps the

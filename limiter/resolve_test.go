@@ -163,7 +163,7 @@ func TestBatchWithOverridesIsNotSplit(t *testing.T) {
 	setOverrides(c, fakeOverrides{vip: testSet("small", 8, 1000)})
 	n := c.nodes["n1"]
 	b := atomically(batchOf(take("small", keyIn(1, 1)), take("small", vip).cost(900), take("small", keyIn(1, 1))))
-	pl, err := n.planAndSpend(t.Context(), b, true, Options{})
+	pl, err := n.planAndSpend(t.Context(), b, Options{})
 	if err != nil || !pl.whole || len(pl.parts[0].sets) != 2 || !pl.parts[0].batch.Atomic {
 		t.Fatalf("got the plan %+v, error %v; want one atomic part with 2 sets", pl, err)
 	}
@@ -171,7 +171,7 @@ func TestBatchWithOverridesIsNotSplit(t *testing.T) {
 	if r.Commit.Index != 2 || all[1].OwnCommit || all[1].Limits[0].Remaining != 100 {
 		t.Errorf("got %+v, want a single commit that leaves the override 100 tokens", all)
 	}
-	plain, err := n.planAndSpend(t.Context(), batchOf(take("small", keyIn(1, 1)), take("small", keyIn(1, 2))), true, Options{})
+	plain, err := n.planAndSpend(t.Context(), batchOf(take("small", keyIn(1, 1)), take("small", keyIn(1, 2))), Options{})
 	if err != nil || !plain.whole || plain.parts[0].batch != plain.batch {
 		t.Errorf("without overridden keys: got the plan %+v, error %v; want the original batch", plain, err)
 	}

@@ -12,7 +12,7 @@ type batchPart struct {
 	shard          uint32
 	batch          *api.Batch
 	sets           []*policy.Set
-	hasFailureRule bool // its operations are takes that have failure rules
+	hasFailureRule bool // its policies have failure rules
 
 	setsSize int  // bytes of its sets in a log entry
 	full     bool // further operations go to another entry

@@ -107,7 +107,7 @@ func TestBatchOfOneShardIsSentUnchanged(t *testing.T) {
 	k := keyIn(1, 0)
 	b := batchOf(take("api", k), take("two", k).cost(2), peek("api", k))
 	before := append([]byte(nil), b.Ops...)
-	pl, err := c.nodes["n1"].planAndSpend(t.Context(), b, true, Options{})
+	pl, err := c.nodes["n1"].planAndSpend(t.Context(), b, Options{})
 	if err != nil || !pl.whole || pl.parts[0].batch != b {
 		t.Fatalf("got the plan %+v, error %v; want the original batch as the only part", pl, err)
 	}

@@ -121,21 +121,42 @@ func (l *Limiter) applyRules(part *batchPart, breaker *lease.Breaker, cause *api
 	dst := api.BeginReply(nil, part.batch.N, api.Commit{})
 	failedClosed := 0
 	for _, op := range part.batch.All() {
-		set := part.sets[op.Policy]
-		switch out, source := l.memory.ApplyFailureRule(outage, set.Policy, op.Key, op.Cost, &set.SetInfo); {
-		case out.Verdict == lease.AskStore:
+		if res := l.applyRule(&rb, &op, part.sets[op.Policy], outage); res != nil {
+			dst = api.AppendResult(dst, res)
+		} else {
 			failedClosed++
 			dst = appendError(dst, cause)
-		case source == api.FromOpen:
-			dst = rb.appendUncharged(dst, set, source)
-		default:
-			dst = rb.appendOutcome(dst, &out, true)
 		}
 	}
 	if failedClosed == part.batch.N {
 		return nil, cause
 	}
 	return api.FinishReply(dst, 0, rb.sets), nil
+}
+
+// applyRule returns the result of an operation by its failure rule, or nil if it must fail.
+func (l *Limiter) applyRule(rb *replyBuilder, op *api.Op, set *policy.Set, outage time.Duration) (res *api.Result) {
+	cost := op.Cost
+	if op.Kind == api.Peek {
+		cost = 0
+	} else if op.Kind != api.Take {
+		return nil
+	}
+	switch out, source := l.memory.ApplyFailureRule(outage, set.Policy, op.Key, cost, &set.SetInfo); {
+	case out.Verdict == lease.AskStore:
+		return nil
+	case source == api.FromOpen:
+		res = rb.uncharged(set, source)
+	default:
+		res = rb.fromMemory(&out, true)
+	}
+	if op.Kind == api.Peek {
+		res.Status = api.StatusState
+		if v := &res.Limits[res.Binding]; v.Remaining < max(1, op.Cost) {
+			v.RetryAfter = v.ResetAfter // an upper bound
+		}
+	}
+	return res
 }
 
 // maxPolicyBytes limits the policies that an error carries to a few hundred.

@@ -206,3 +206,25 @@ func TestEachShardHasItsOwnBreaker(t *testing.T) {
 		}
 	})
 }
+
+// Envoy peeks before it takes, and a Redis pipeline may mix both.
+func TestFailureRulesApplyToPeeksAndTakesOfAdapters(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.addPolicy("open", 1, failOpen)
+		c.addPolicy("local", 1, func(s *api.SetInfo) { s.Unavailable, s.Limits[0].Per = api.FailLocal, int64(time.Hour) })
+		c.removeLeaders()
+		for policy, want := range map[string][]bool{"open": {true, true, true, true}, "local": {true, true, false, false}} {
+			var calls []api.Call
+			for _, kind := range []api.Kind{api.Peek, api.Take, api.Peek, api.Take, api.Refund} {
+				calls = append(calls, api.Call{Policy: policy, Op: api.Op{Kind: kind, Key: "k", Cost: 1}})
+			}
+			answers := c.nodes["n1"].Decide(t.Context(), calls)
+			for i, allowed := range want {
+				if a := answers[i]; a.Err != nil || a.Allowed != allowed {
+					t.Errorf("%s, call %d: got %+v, want allowed=%v", policy, i, a, allowed)
+				}
+			}
+			wantProblem(t, answers[4].Err, api.NoLeader)
+		}
+	})
+}
