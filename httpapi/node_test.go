@@ -102,7 +102,6 @@ func (node *testNode) Policy(name string) (*policy.Set, bool) {
 
 func (node *testNode) Route(slot uint16) uint32 { return uint32(slot)/(api.Slots/2) + 1 }
 func (node *testNode) SlotMapVersion() uint64   { return 1 }
-func (node *testNode) Current() bool            { return true }
 func (node *testNode) Removed() bool            { return false }
 
 func (node *testNode) Catalog() *catalogfsm.View {

@@ -126,7 +126,7 @@ func (n *fakeNode) Route(slot uint16) uint32 {
 }
 
 func (n *fakeNode) SlotMapVersion() uint64 { return 42 }
-func (n *fakeNode) Current() bool          { return !n.outdated.Load() }
+func (n *fakeNode) CatalogCurrent() bool   { return !n.outdated.Load() }
 func (n *fakeNode) Removed() bool          { return n.removed.Load() }
 
 func (c *fakeCluster) setLeader(shard uint32, id string) {

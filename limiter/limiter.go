@@ -19,8 +19,8 @@ import (
 // Catalog is this node's copy of the catalog: the policies and the slot map. It is safe for
 // concurrent use, and as fast as a map.
 type Catalog interface {
-	// Current reports whether the copy is up to date. If not, it may lack policies.
-	Current() bool
+	// CatalogCurrent reports whether the copy is up to date. If not, it may lack policies.
+	CatalogCurrent() bool
 	// Removed reports whether the node was removed from its cluster. Then the copy is out of
 	// date, and the node must not decide anything.
 	Removed() bool

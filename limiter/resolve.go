@@ -183,13 +183,13 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *api.Batch, o Options) err
 	if l.catalog.Removed() {
 		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 	}
-	if l.knowsPolicies(b) || l.catalog.Current() {
+	if l.knowsPolicies(b) || l.catalog.CatalogCurrent() {
 		return nil
 	}
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	for !o.NoForward && pause(ctx, minRetryWait) {
-		if l.catalog.Current() {
+		if l.catalog.CatalogCurrent() {
 			return nil
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/policy"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
@@ -43,3 +44,10 @@ func (s shardLogs) Forward(ctx context.Context, id string, shard uint32, batch [
 }
 
 func (s shardLogs) Submit(shard uint32, p *limiter.Proposal) { s.Shards.Submit(shard, p) }
+
+// catalog implements limiter.Catalog.
+type catalog struct{ *raftnode.Node }
+
+func (c catalog) Policy(name string) (*policy.Set, bool) { return c.Catalog().Policy(name) }
+func (c catalog) Route(slot uint16) uint32               { return c.Catalog().Route(slot) }
+func (c catalog) SlotMapVersion() uint64                 { return c.Catalog().SlotMapVersion() }

@@ -13,21 +13,23 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/rlstore/rlstore/activity"
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/certs"
 	"github.com/rlstore/rlstore/dashboard"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/memnode"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/respapi"
-	"github.com/rlstore/rlstore/server/catalog"
 	"github.com/rlstore/rlstore/tracing/otlp"
 )
 
@@ -182,7 +184,7 @@ func (b *builder) addLimiter() {
 	}
 	shards := shardLogs{b.node.Shards}
 	b.limiter = limiter.New(limiter.Config{
-		Catalog: catalog.Adapter{Node: b.node}, Log: shards, Replicas: shards, Waiting: shards.Waiting,
+		Catalog: catalog{b.node}, Log: shards, Replicas: shards, Waiting: shards.Waiting,
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Denials: b.denials,
 	})
 	close(b.limiterReady)
@@ -230,6 +232,15 @@ func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, err
 func CannotWrite(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOTDIR) ||
 		errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrInUse)
+}
+
+// InMemory returns a store without a disk, other nodes or policies. It only knows [api.External] limits.
+func InMemory() (api.Store, error) {
+	node, err := memnode.New(memnode.Config{Shards: 1, BucketMemory: 256 << 20, Now: time.Now})
+	if err != nil {
+		return nil, err
+	}
+	return limiter.New(limiter.Config{Catalog: node, Log: node}), nil
 }
 
 // openTracer starts exporting spans, if the environment asks for it.

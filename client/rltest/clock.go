@@ -2,12 +2,15 @@ package rltest
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // clock is the store's time as a [client.Clock], for leases and local buckets.
 type clock struct {
-	node *node
+	start        time.Time    // time of day at the start
+	runningSince time.Time    // when the store was opened with Running; else zero
+	advanced     atomic.Int64 // nanoseconds added by Advance
 
 	mu     sync.Mutex
 	timers map[*timer]bool
@@ -22,9 +25,11 @@ type timer struct {
 
 // Now implements [client.Clock].
 func (c *clock) Now() time.Duration {
-	c.node.mu.Lock()
-	defer c.node.mu.Unlock()
-	return c.node.elapsed()
+	d := time.Duration(c.advanced.Load())
+	if !c.runningSince.IsZero() {
+		d += time.Since(c.runningSince)
+	}
+	return d
 }
 
 // AfterFunc implements [client.Clock].
@@ -36,7 +41,7 @@ func (c *clock) AfterFunc(d time.Duration, f func()) (stop func()) {
 		c.timers = map[*timer]bool{}
 	}
 	c.timers[t] = true
-	if !c.node.runningSince.IsZero() {
+	if !c.runningSince.IsZero() {
 		t.real = time.AfterFunc(d, func() { c.fire(t) })
 	}
 	return func() { c.stop(t) }

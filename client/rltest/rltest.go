@@ -32,13 +32,13 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/memnode"
 	"github.com/rlstore/rlstore/policy"
-	"github.com/rlstore/rlstore/server/catalog"
 )
 
 // Store is an in-memory rlstore. It is safe for concurrent use.
 type Store struct {
-	node    *node
+	node    *memnode.Node
 	clock   *clock
 	limiter *limiter.Limiter
 	handler http.Handler
@@ -49,15 +49,15 @@ type Store struct {
 }
 
 // Option configures a store.
-type Option func(*node)
+type Option func(*clock)
 
 // At sets the time of day at which the store starts. It matters for calendar windows. The default is
 // 2026-01-01 00:00 UTC.
-func At(t time.Time) Option { return func(n *node) { n.start = t } }
+func At(t time.Time) Option { return func(c *clock) { c.start = t } }
 
 // Running makes the store's time follow [time.Now]. [Store.Advance] still adds to it. In a bubble of
 // [testing/synctest] this is the bubble's time, so waits such as those of package rlrate end at once.
-func Running() Option { return func(n *node) { n.runningSince = time.Now() } }
+func Running() Option { return func(c *clock) { c.runningSince = time.Now() } }
 
 // New returns a store with policies, which are YAML documents as for rlstore policy apply. The end of
 // the test closes it.
@@ -74,20 +74,24 @@ func New(t testing.TB, policies string, opts ...Option) *Store {
 // Open is like [New], for use outside of tests, for example in examples. The caller must close the
 // store.
 func Open(policies string, opts ...Option) (*Store, error) {
-	n, err := newNode(opts)
+	s := &Store{clock: &clock{start: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}}
+	for _, o := range opts {
+		o(s.clock)
+	}
+	n, err := memnode.New(memnode.Config{Shards: 3, Now: s.Now})
 	if err != nil {
 		return nil, err
 	}
-	clock := &clock{node: n}
-	l := limiter.New(limiter.Config{Catalog: catalog.Adapter{Node: n}, Log: n, Replicas: n, AllowInline: true, Clock: clock})
-	s := &Store{node: n, clock: clock, limiter: l, handler: httpapi.New(httpapi.Config{
-		Limiter: l, Node: n, Now: n.Now, Members: unsupported{}, Snapshots: unsupported{}, Cluster: n.cluster,
+	s.node = n
+	s.limiter = limiter.New(limiter.Config{Catalog: n, Log: n, Replicas: n, AllowInline: true, Clock: s.clock})
+	s.handler = httpapi.New(httpapi.Config{
+		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Snapshots: unsupported{}, Cluster: n.Cluster,
 		Ready: func() []api.ReadinessCheck { return nil },
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
-			return activity.MergeTop(by, count, map[string]activity.TopPart{n.cluster().NodeID: l.Top(by)})
+			return activity.MergeTop(by, count, map[string]activity.TopPart{memnode.ID: s.limiter.Top(by)})
 		},
 		AllowInline: true,
-	})}
+	})
 	if policies == "" {
 		return s, nil
 	}
@@ -96,11 +100,11 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		return nil, policy.Problem(errs)
 	}
 	for _, d := range docs {
-		if d.Policy.ZoneRules, err = policy.ZoneRules(d.Policy.TimeZone, n.Now()); err != nil {
+		if d.Policy.ZoneRules, err = policy.ZoneRules(d.Policy.TimeZone, s.Now()); err != nil {
 			return nil, err
 		}
 		put := catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: d.Policy}}
-		if _, err := n.ChangeCatalog(context.Background(), put, false); err != nil {
+		if _, err := n.Change(put); err != nil {
 			return nil, fmt.Errorf("policy %s: %w", d.Policy.Name, err)
 		}
 	}
@@ -108,13 +112,17 @@ func Open(policies string, opts ...Option) (*Store, error) {
 }
 
 // Now returns the store's time of day.
-func (s *Store) Now() time.Time { return s.node.Now() }
+func (s *Store) Now() time.Time { return s.clock.start.Add(s.clock.Now()) }
 
 // Advance moves the store's time forward by d: buckets refill, windows start, reservations and
 // permits expire. Leases and soft buckets use the same time. They may need a moment after Advance to
 // report to the store, for example to return a lease. It panics if d is negative.
 func (s *Store) Advance(d time.Duration) {
-	s.node.advance(d)
+	if d < 0 {
+		panic("rltest: time can't go back")
+	}
+	s.clock.advanced.Add(int64(d))
+	s.node.Tick()
 	s.clock.fireDue()
 }
 
@@ -131,7 +139,7 @@ func (s *Store) Token(role api.Role, namespaces ...string) string {
 		}}}},
 		{SetAuth: &catalogfsm.SetAuth{Enabled: true}},
 	} {
-		if _, err := s.node.ChangeCatalog(context.Background(), cmd, false); err != nil {
+		if _, err := s.node.Change(cmd); err != nil {
 			panic(err)
 		}
 	}
@@ -142,7 +150,7 @@ func (s *Store) Token(role api.Role, namespaces ...string) string {
 // includes [client.WithTLS], because the store replaces the HTTP transport.
 func (s *Store) Client(opts ...client.Option) *client.Client {
 	opts = append(opts, client.WithHTTPClient(&http.Client{Transport: s}), client.WithClock(s.clock), client.WithPlainToken())
-	c, err := client.New([]string{address}, opts...)
+	c, err := client.New([]string{memnode.URL}, opts...)
 	if err != nil {
 		panic(err)
 	}
@@ -201,6 +209,6 @@ func (s *Store) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // ServeHTTP serves the HTTP API, for example in an [httptest.Server]. It ignores outages.
 func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	s.node.tick()
+	s.node.Tick()
 	s.handler.ServeHTTP(w, r)
 }

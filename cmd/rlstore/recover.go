@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/describe"
-	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/raftnode/rescue"
 )
 
 func newRecover(a *app) *cobra.Command {
-	var o server.RecoverOptions
+	var o rescue.Options
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Create a new cluster from one node's data, if most nodes are permanently lost",
@@ -46,8 +46,8 @@ https://github.com/rlstore/rlstore/blob/main/docs/production.md#lost-majority`,
 	return cmd
 }
 
-func runRecover(a *app, o server.RecoverOptions) error {
-	r, err := server.Recover(o)
+func runRecover(a *app, o rescue.Options) error {
+	r, err := rescue.Recover(o)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func runRecover(a *app, o server.RecoverOptions) error {
 	for _, d := range r.Damaged {
 		fmt.Fprintf(a.stderr, "damaged: %s\n", d)
 	}
-	if slices.ContainsFunc(r.Groups, func(g server.RecoveredGroup) bool { return g.Lost }) {
+	if slices.ContainsFunc(r.Groups, func(g rescue.Group) bool { return g.Lost }) {
 		fmt.Fprintln(a.stderr, "If a shard has lost everything, look for it in the data directories of other nodes (--from), or in damaged/:\n"+
 			"https://github.com/rlstore/rlstore/blob/main/docs/repair.md#use-files-that-were-set-aside")
 	}
@@ -84,7 +84,7 @@ func runRecover(a *app, o server.RecoverOptions) error {
 	return err
 }
 
-func writeRecovered(w io.Writer, g *server.RecoveredGroup) {
+func writeRecovered(w io.Writer, g *rescue.Group) {
 	name := formatShard(g.Shard)
 	holds := describe.Count(g.Policies, "policy", "policies")
 	if g.Shard > 0 {

@@ -11,7 +11,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/describe"
-	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/raftnode"
+	"github.com/rlstore/rlstore/snapshot"
 )
 
 func newSnapshotInspect(a *app) *cobra.Command {
@@ -28,8 +29,8 @@ func newSnapshotInspect(a *app) *cobra.Command {
 
 // inspectSnapshot checks the snapshot in a file, and describes it.
 func inspectSnapshot(f *os.File) (api.Snapshot, error) {
-	s, err := server.InspectSnapshot(f)
-	var damage *server.CorruptSnapshot
+	s, err := raftnode.InspectSnapshot(f)
+	var damage *snapshot.CorruptError
 	switch {
 	case err == nil:
 		return s, nil

@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/describe"
-	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/raftnode"
 )
 
 func newSnapshotSave(a *app) *cobra.Command {
@@ -58,7 +58,7 @@ func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Sna
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return s, err
 	}
-	if s, err = server.InspectSnapshot(f); err != nil {
+	if s, err = raftnode.InspectSnapshot(f); err != nil {
 		return s, fmt.Errorf("the snapshot failed its check and was deleted; try again, with a command line as new as the cluster: %w", err)
 	}
 	if err := os.Rename(f.Name(), file); err != nil {

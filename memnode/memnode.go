@@ -1,0 +1,164 @@
+// Package memnode is a node without Raft, disk or network. It runs the real state machines, and applies each
+// entry at once. Package rltest uses it, and so does `rlstore ratelimit` if it can't write to a disk.
+package memnode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/policy"
+)
+
+const (
+	// ID is the node's id.
+	ID = "n1"
+	// URL is the address that the node advertises. Nothing listens there.
+	URL = "http://rltest"
+)
+
+// Config configures a [Node].
+type Config struct {
+	Shards       uint32
+	BucketMemory int64            // in bytes; 0 means no limit
+	Now          func() time.Time // must never go back
+}
+
+// Node implements [limiter.Catalog], [limiter.Log], [limiter.Replicas] and httpapi.Node, which document its
+// methods.
+type Node struct {
+	now     func() time.Time
+	start   time.Time
+	catalog *catalogfsm.Machine
+	shards  []*fsm.Buckets // shard 1 is at index 0
+
+	mu       sync.Mutex // held while an entry is applied
+	index    uint64     // of the last entry of any group
+	applyErr error      // a shard rejected an entry, so the node has stopped
+}
+
+// New returns a node without policies.
+func New(cfg Config) (*Node, error) {
+	n := &Node{now: cfg.Now, start: cfg.Now(), catalog: catalogfsm.New()}
+	slots := api.EvenSlotMap(cfg.Shards)
+	if _, err := n.Change(catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: "rltest", SlotMap: slots}}); err != nil {
+		return nil, err
+	}
+	for i := range cfg.Shards {
+		shard := fsm.NewBuckets(i + 1)
+		n.shards = append(n.shards, shard)
+		n.apply(shard, fsm.EncodeOwn(n.CatalogTime(), slots.Version, slots.Ranges))
+		n.apply(shard, fsm.EncodeClock(n.CatalogTime(), n.now().UnixNano()))
+		if cfg.BucketMemory > 0 {
+			n.apply(shard, fsm.EncodeMemory(n.CatalogTime(), cfg.BucketMemory))
+		}
+	}
+	return n, n.applyErr
+}
+
+// apply applies an entry to a shard. n.mu is held, or n is not shared yet.
+func (n *Node) apply(shard *fsm.Buckets, entry []byte) *fsm.Applied {
+	n.index++
+	applied, err := shard.Apply(n.index, entry)
+	n.applyErr = cmp.Or(n.applyErr, err)
+	return applied
+}
+
+// Tick does what a real node does regularly: it updates the time of all shards, and removes expired overrides.
+func (n *Node) Tick() {
+	if n.Catalog().NextExpiry() <= n.CatalogTime() {
+		_, _ = n.Change(catalogfsm.Command{Expire: &catalogfsm.Expire{}}) // the next tick tries again
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, shard := range n.shards {
+		n.apply(shard, fsm.EncodeTick(n.CatalogTime()))
+	}
+}
+
+// Change applies a command to the catalog.
+func (n *Node) Change(cmd catalogfsm.Command) (catalogfsm.Result, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	entry, err := catalogfsm.Encode(n.CatalogTime(), cmd)
+	if err != nil {
+		return catalogfsm.Result{}, err
+	}
+	n.index++
+	res, err := n.catalog.Apply(n.index, entry)
+	switch {
+	case err != nil:
+		return catalogfsm.Result{}, err
+	case res.Err != nil:
+		return *res, res.Err
+	}
+	return *res, nil
+}
+
+// Cluster returns the response to GET /v1/cluster.
+func (n *Node) Cluster() api.Cluster {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	v := n.Catalog()
+	c := api.Cluster{
+		ClusterID: v.ClusterID, NodeID: ID, SlotMap: v.SlotMap, Enforcement: v.Enforcement.Enforcement,
+		Nodes: []api.ClusterNode{{ID: ID, HTTP: URL, Reachable: true}},
+	}
+	for group := range uint32(len(n.shards) + 1) {
+		c.Shards = append(c.Shards, api.ShardStatus{
+			ID: group, Leader: new(ID), Term: 1,
+			Members: []api.MemberStatus{{ID: ID, Voter: true, CommitIndex: n.index, AppliedIndex: n.index}},
+		})
+	}
+	return c
+}
+
+func (n *Node) Submit(shard uint32, p *limiter.Proposal) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !p.Claim() {
+		return
+	}
+	var e fsm.EntryWriter
+	e.Add(p.Batch(), p.Sets())
+	applied := n.apply(n.shards[shard-1], e.Seal(n.CatalogTime()))
+	if n.applyErr != nil {
+		p.Done(nil, n.applyErr)
+		return
+	}
+	p.Done(applied.Replies[0], nil)
+}
+
+func (n *Node) Leader(uint32) limiter.Leader {
+	return limiter.Leader{ID: ID, HTTP: URL, Local: true, Known: true}
+}
+
+func (n *Node) Forward(context.Context, string, uint32, []byte) ([]byte, error) {
+	return nil, errors.ErrUnsupported // this node leads all shards
+}
+
+func (n *Node) StalePeek(shard uint32, op api.Op, set *policy.Set) ([]byte, time.Duration, error) {
+	return n.shards[shard-1].StalePeek(op, set), 0, nil
+}
+
+func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command, _ bool) (catalogfsm.Result, error) {
+	return n.Change(cmd)
+}
+
+// CatalogTime returns the cluster time of all groups. It starts at one hour, because 0 means "never".
+func (n *Node) CatalogTime() uint64 { return uint64(time.Hour + n.now().Sub(n.start)) }
+
+func (n *Node) Catalog() *catalogfsm.View              { return n.catalog.View() }
+func (n *Node) CatalogCurrent() bool                   { return true }
+func (n *Node) AuthEnabled() bool                      { return n.Catalog().Auth }
+func (n *Node) Removed() bool                          { return false }
+func (n *Node) RemovalStarted() bool                   { return false }
+func (n *Node) Policy(name string) (*policy.Set, bool) { return n.Catalog().Policy(name) }
+func (n *Node) Route(slot uint16) uint32               { return n.Catalog().Route(slot) }
+func (n *Node) SlotMapVersion() uint64                 { return n.Catalog().SlotMapVersion() }
