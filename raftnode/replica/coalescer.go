@@ -147,7 +147,7 @@ func (c *Coalescer) SetDiskFull(full bool) {
 func (c *Coalescer) rejectQueued() {
 	c.mu.Lock()
 	c.accepting = false
-	refused := c.queue.heap
+	refused := c.queue.waiting
 	c.queue = newQueue()
 	c.mu.Unlock()
 	for _, p := range refused {
@@ -191,7 +191,7 @@ func (c *Coalescer) resume() {
 func (c *Coalescer) Depth() (proposals, bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.queue.heap), c.queue.bytes
+	return len(c.queue.waiting), c.queue.bytes
 }
 
 // Finish rejects queued proposals, and returns when all entries in progress have an outcome. Shut Raft down
@@ -233,14 +233,14 @@ func (c *Coalescer) dequeue() []Proposal {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	tooSmallToOverlap := c.inFlight > 0 && c.queue.bytes < c.overlap
-	if !c.accepting || len(c.queue.heap) == 0 || c.inFlight == maxInFlight || tooSmallToOverlap {
+	if !c.accepting || len(c.queue.waiting) == 0 || c.inFlight == maxInFlight || tooSmallToOverlap {
 		return nil
 	}
 	size := proposalOverhead // for the entry's own header
 	var taken []Proposal
 	clear(c.sets)
-	for len(c.queue.heap) > 0 {
-		p := c.queue.heap[0].Proposal
+	for len(c.queue.waiting) > 0 {
+		p := c.queue.waiting[0].Proposal
 		size += proposalOverhead + len(p.Batch().Ops) + setOverhead*len(p.Sets())
 		for _, s := range p.Sets() {
 			if !c.sets[s] { // the entry stores each set once

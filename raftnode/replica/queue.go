@@ -1,6 +1,10 @@
 package replica
 
-import "github.com/rlstore/rlstore/fair"
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/fair"
+)
 
 const (
 	// maxQueueBytes limits what waits for one shard. A full queue is about a quarter of a second of
@@ -13,7 +17,7 @@ const (
 // queue is a fair queue of one shard's proposals. Callers take turns, so that each can write the same number
 // of bytes to the log. Each caller's proposals stay in order.
 type queue struct {
-	heap     []queued       // a min-heap by turn; container/heap would allocate for each proposal
+	waiting  []queued       // sorted by turn
 	turn     int            // the turn of the last proposal popped
 	lastTurn map[uint64]int // by caller: the turn of its newest proposal
 	bytes    int            // total size of the queued operations
@@ -41,34 +45,16 @@ func (q *queue) push(p Proposal) bool {
 	q.bytes += len(b.Ops)
 	turn := max(q.turn, q.lastTurn[b.Caller]) + size
 	q.lastTurn[b.Caller] = turn
-	q.heap = append(q.heap, queued{p, turn})
-	for i := len(q.heap) - 1; i > 0; {
-		parent := (i - 1) / 2
-		if q.heap[parent].turn <= q.heap[i].turn {
-			break
-		}
-		q.heap[parent], q.heap[i] = q.heap[i], q.heap[parent]
-		i = parent
-	}
+	i, _ := slices.BinarySearchFunc(q.waiting, turn+1, func(w queued, turn int) int { return w.turn - turn })
+	q.waiting = slices.Insert(q.waiting, i, queued{p, turn})
 	return true
 }
 
 // pop removes the next proposal, which must exist.
 func (q *queue) pop() {
-	first, end := q.heap[0], len(q.heap)-1
-	q.heap[0], q.heap[end] = q.heap[end], queued{}
-	q.heap = q.heap[:end]
-	for i := 0; ; {
-		child := 2*i + 1
-		if child+1 < end && q.heap[child+1].turn < q.heap[child].turn {
-			child++
-		}
-		if child >= end || q.heap[i].turn <= q.heap[child].turn {
-			break
-		}
-		q.heap[i], q.heap[child] = q.heap[child], q.heap[i]
-		i = child
-	}
+	first := q.waiting[0]
+	q.waiting[0] = queued{}
+	q.waiting = q.waiting[1:]
 	b := first.Batch()
 	q.turn = first.turn
 	q.bytes -= len(b.Ops)

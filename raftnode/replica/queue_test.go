@@ -30,13 +30,13 @@ func TestCallersTakeTurns(t *testing.T) {
 		add(0, large)
 	}
 	got := map[uint64]int{}
-	for len(q.heap) > 400 {
+	for len(q.waiting) > 400 {
 		for caller := range uint64(3) { // the others always have something to send
 			if caller > 0 && len(waiting[caller]) < 2 {
 				add(caller, r.IntN(large))
 			}
 		}
-		p := q.heap[0].Proposal
+		p := q.waiting[0].Proposal
 		q.pop()
 		caller := p.Batch().Caller
 		if waiting[caller][0] != p {
@@ -50,7 +50,7 @@ func TestCallersTakeTurns(t *testing.T) {
 			}
 		}
 	}
-	for len(q.heap) > 0 {
+	for len(q.waiting) > 0 {
 		q.pop()
 	}
 	if q.bytes != 0 || q.room.Used() != 0 || len(q.lastTurn) != 0 {
