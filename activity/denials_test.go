@@ -137,3 +137,15 @@ func TestSearchFindsOldRecordsOfALateFlush(t *testing.T) {
 	must(t, ds.flush())
 	wantCounts(t, ds, api.DenialQuery{Limit: 9, Until: noon.Add(time.Hour)}, 1, 1)
 }
+
+func TestAFullPageCountsRunsThatBeganInOlderFiles(t *testing.T) {
+	ds := NewDenials(t.TempDir(), 8<<20)
+	for round := range time.Duration(4) {
+		must(t, ds.flush())
+		for key := range maxRecords - 1 { // enough to fill a file
+			ds.deny(round*flushEvery, fmt.Sprint(key))
+		}
+		ds.deny(round*flushEvery+time.Second, "newest")
+	}
+	wantCounts(t, ds, api.DenialQuery{Limit: 2}, 4, 4)
+}

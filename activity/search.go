@@ -14,8 +14,17 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
+const (
+	// maxRunGap is how far apart denials with the same subject may be to count as one run.
+	maxRunGap = time.Minute
+	// maxExtraFiles is how many files a search reads after its page is full, to find the start of its runs.
+	// Without a bound, every search would read all files during a long flood.
+	maxExtraFiles = 64
+)
+
 // Search returns the newest records that match q and whose policy passes match.
-func (ds *Denials) Search(ctx context.Context, q api.DenialQuery, match func(policy string) bool) (out api.DenialList, err error) {
+func (ds *Denials) Search(ctx context.Context, q api.DenialQuery, match func(policy string) bool) (api.DenialList, error) {
+	var out api.DenialList
 	consider := func(d *api.Denial) {
 		switch policy, _ := api.CutAnonymous(d.Policy); {
 		case d.Last.Before(q.Since), !q.Until.IsZero() && d.First.After(q.Until): // outside the time range
@@ -36,17 +45,26 @@ func (ds *Denials) Search(ctx context.Context, q api.DenialQuery, match func(pol
 	ds.mu.Unlock()
 	ds.flushMu.Unlock()
 
+	var oldest time.Time // of the last file read
+	mayBeginEarlier := func(d api.Denial) bool { return oldest.IsZero() || d.First.Sub(oldest) <= maxRunGap }
+	extraFiles := 0
 	for i, f := range slices.Backward(files) {
-		out.Denials = mergeRepeats(out.Denials)
-		if len(out.Denials) > q.Limit || ctx.Err() != nil {
+		if ctx.Err() != nil {
 			break
+		}
+		out = MergeDenials(q.Limit+1, slices.Values([]api.DenialList{out}))
+		if len(out.Denials) > q.Limit {
+			if extraFiles == maxExtraFiles || !slices.ContainsFunc(out.Denials, mayBeginEarlier) {
+				break
+			}
+			extraFiles++
 		}
 		text, err := os.ReadFile(ds.path(f))
 		if err != nil && !errors.Is(err, os.ErrNotExist) { // it may just have been deleted
 			return api.DenialList{}, err
 		}
 		text = text[:min(int64(len(text)), f.size)]
-		oldest := scan(text, q, consider)
+		oldest = scan(text, q, consider)
 		if !oldest.IsZero() && oldest.Before(q.Since) {
 			break
 		}
@@ -81,14 +99,14 @@ func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (oldest ti
 	return oldest
 }
 
-// mergeRepeats merges records with the same subject if they are at most a minute apart.
+// mergeRepeats merges records with the same subject if they are at most maxRunGap apart.
 func mergeRepeats(records []api.Denial) []api.Denial {
 	slices.SortFunc(records, func(a, b api.Denial) int { return a.First.Compare(b.First) })
 	joined := []api.Denial{}
 	latest := map[subject]int{} // index in joined
 	for _, d := range records {
 		i, ok := latest[subjectOf(&d)]
-		if !ok || d.First.Sub(joined[i].Last) > time.Minute {
+		if !ok || d.First.Sub(joined[i].Last) > maxRunGap {
 			latest[subjectOf(&d)] = len(joined)
 			joined = append(joined, d)
 			continue
