@@ -98,6 +98,11 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 		switch {
 		case name == "<<":
 			c.errorf(key, at, "YAML merge keys are not supported; write out the fields")
+		case slices.Contains(known, "limits") && (name == "rate" || name == "per" || name == "burst"):
+			c.errorf(key, at, "%s belongs under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]", name)
+			if _, ok := fields["limits"]; !ok {
+				fields["limits"] = nil // don't also report it as missing
+			}
 		case !slices.Contains(known, name):
 			meant := nearest.Word(clip(name), known)
 			if meant == "" {

@@ -51,6 +51,13 @@ colour: blue
 2 limit: unknown field "limit"; did you mean limits?
 3 limits[0].brust: unknown field "brust"; did you mean burst?
 `},
+		{"a limit's fields at the top level",
+			"name: a\nrate: 5\nper: 1s\nburst: 9\n", "", `
+2 rate: rate belongs under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]
+3 per: per belongs under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]
+4 burst: burst belongs under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]
+`},
+
 		{"duplicate fields",
 			"name: a\nlimits:\n- rate: 1\n  per: 1s\n  rate: 2\nname: a\n", "", `
 5 limits[0].rate: duplicate field, also set on line 3
