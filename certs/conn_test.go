@@ -14,23 +14,20 @@ func TestOnlyNodesOfTheClusterConnect(t *testing.T) {
 	must(t, CreateNode(dir, "west", "west", nil))
 	foreign := newCA(t, "east", "n1")
 	server := open(t, dir+"/n1", "east")
-	node := func(s *Store) func(string) (net.Conn, error) {
-		return func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, s.Node()) }
-	}
 	old := open(t, dir+"/n2", "east").Node()
 	old.MaxVersion, old.MinVersion = tls.VersionTLS12, tls.VersionTLS12
 	for name, c := range map[string]struct {
 		client func(string) (net.Conn, error)
 		ok     bool
 	}{
-		"another node":                  {node(open(t, dir+"/n2", "east")), true},
-		"a node of another cluster":     {node(open(t, dir+"/west", "west")), false},
-		"a certificate from another CA": {node(open(t, foreign+"/n1", "east")), false},
-		"no certificate":                {func(a string) (net.Conn, error) { return tls.Dial("tcp", a, &tls.Config{InsecureSkipVerify: true}) }, false},
-		"TLS 1.2":                       {func(a string) (net.Conn, error) { return tls.Dial("tcp", a, old) }, false},
+		"another node":                  {dialTLS(open(t, dir+"/n2", "east").Node()), true},
+		"a node of another cluster":     {dialTLS(open(t, dir+"/west", "west").Node()), false},
+		"a certificate from another CA": {dialTLS(open(t, foreign+"/n1", "east").Node()), false},
+		"no certificate":                {dialTLS(&tls.Config{InsecureSkipVerify: true}), false},
+		"TLS 1.2":                       {dialTLS(old), false},
 		"plaintext":                     {dialPlain, false},
 	} {
-		err := exchange(t, c.client, func(l net.Listener) net.Listener { return Listen(l, server.Node(), false) })
+		err := exchange(t, c.client, listenTLS(server.Node(), false))
 		if (err == nil) != c.ok {
 			t.Errorf("%s: got error %v, want success = %t", name, err, c.ok)
 		}
@@ -39,7 +36,7 @@ func TestOnlyNodesOfTheClusterConnect(t *testing.T) {
 	for _, other := range []*Store{open(t, dir+"/west", "west"), open(t, foreign+"/n1", "east")} {
 		lenient := other.Node()
 		lenient.VerifyConnection = nil
-		err := exchange(t, node(server), func(l net.Listener) net.Listener { return Listen(l, lenient, false) })
+		err := exchange(t, dialTLS(server.Node()), listenTLS(lenient, false))
 		if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); !untrusted {
 			t.Errorf("dialing a node outside the cluster: got %v, want a verification error", err)
 		}
@@ -55,17 +52,14 @@ func TestAMigratingNodeSpeaksTLSAndPlaintext(t *testing.T) {
 	dial := func(migrate bool) func(string) (net.Conn, error) {
 		return func(addr string) (net.Conn, error) { return Dial(tcp, a, migrate)(t.Context(), addr) }
 	}
-	listen := func(migrate bool) func(net.Listener) net.Listener {
-		return func(l net.Listener) net.Listener { return Listen(l, b, migrate) }
-	}
 	for name, c := range map[string]struct {
 		client func(string) (net.Conn, error)
 		server func(net.Listener) net.Listener
 	}{
-		"old to migrating":       {dialPlain, listen(true)},
-		"migrating to migrating": {dial(true), listen(true)},
-		"migrating to new":       {dial(true), listen(false)},
-		"new to migrating":       {dial(false), listen(true)},
+		"old to migrating":       {dialPlain, listenTLS(b, true)},
+		"migrating to migrating": {dial(true), listenTLS(b, true)},
+		"migrating to new":       {dial(true), listenTLS(b, false)},
+		"new to migrating":       {dial(false), listenTLS(b, true)},
 	} {
 		if err := exchange(t, c.client, c.server); err != nil {
 			t.Errorf("%s: %v", name, err)

@@ -117,7 +117,6 @@ func create(dir, base string, t *x509.Certificate, ca *tls.Certificate) error {
 	)
 }
 
-// writePEM writes a PEM file.
 func writePEM(path string, mode fs.FileMode, kind string, der []byte) error {
 	return os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), mode)
 }

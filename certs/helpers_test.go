@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"crypto/tls"
 	"io"
 	"log/slog"
 	"net"
@@ -69,3 +70,11 @@ func exchange(t testing.TB, client func(addr string) (net.Conn, error), server f
 }
 
 func dialPlain(addr string) (net.Conn, error) { return net.Dial("tcp", addr) }
+
+func dialTLS(conf *tls.Config) func(string) (net.Conn, error) {
+	return func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, conf) }
+}
+
+func listenTLS(conf *tls.Config, migrate bool) func(net.Listener) net.Listener {
+	return func(l net.Listener) net.Listener { return Listen(l, conf, migrate) }
+}

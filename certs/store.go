@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/poll"
 )
 
 const (
@@ -51,16 +53,7 @@ func Open(files Files, logger *slog.Logger) (*Store, error) {
 
 // Run reloads the files when they change, until ctx ends.
 func (s *Store) Run(ctx context.Context) {
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for {
-		s.poll()
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
+	poll.Every(ctx, pollEvery, func(context.Context) { s.poll() })
 }
 
 // poll reads the files. It loads changed files only after two polls agree, in case they are still being

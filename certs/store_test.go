@@ -10,7 +10,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"log/slog"
-	"net"
 	"os"
 	"strings"
 	"testing"
@@ -36,8 +35,7 @@ func TestNewCertificatesAreUsedWithoutARestart(t *testing.T) {
 	must(t, err)
 	connects := func(dir string) bool {
 		other := open(t, dir+"/n1", "c")
-		return exchange(t, func(a string) (net.Conn, error) { return tls.Dial("tcp", a, other.Node()) },
-			func(l net.Listener) net.Listener { return Listen(l, s.Node(), false) }) == nil
+		return exchange(t, dialTLS(other.Node()), listenTLS(s.Node(), false)) == nil
 	}
 	trustBoth := func(dir string) string {
 		node := t.TempDir()
@@ -140,8 +138,7 @@ func TestCommonKeyFormatsWork(t *testing.T) {
 		must(t, writePEM(node+"/tls.key", 0o600, c.kind, c.der))
 		must(t, writePEM(node+"/ca.crt", 0o644, "CERTIFICATE", ca.Certificate[0]))
 		s := open(t, node, "c")
-		err = exchange(t, func(a string) (net.Conn, error) { return tls.Dial("tcp", a, s.Node()) },
-			func(l net.Listener) net.Listener { return Listen(l, s.Node(), false) })
+		err = exchange(t, dialTLS(s.Node()), listenTLS(s.Node(), false))
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
