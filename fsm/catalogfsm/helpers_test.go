@@ -31,6 +31,16 @@ func encode(t testing.TB, stamp uint64, cmd Command) []byte {
 	return e
 }
 
+// applyNext applies a command as the next entry of the log.
+func applyNext(t testing.TB, m *Machine, stamp uint64, cmd Command) *Result {
+	t.Helper()
+	res, err := m.Apply(m.index+1, encode(t, stamp, cmd))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return res
+}
+
 func takeSnapshot(t testing.TB, m *Machine) []byte {
 	t.Helper()
 	var b bytes.Buffer

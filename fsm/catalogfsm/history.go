@@ -23,12 +23,7 @@ type Note struct {
 }
 
 func (n *Note) check() error {
-	for _, f := range []struct{ what, text string }{{"author", n.Author}, {"reason", n.Reason}, {"time", n.At}} {
-		if err := api.CheckNote(f.what, f.text); err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(api.CheckNote("author", n.Author), api.CheckNote("reason", n.Reason), api.CheckNote("time", n.At))
 }
 
 // history holds the latest revisions of a policy. It is immutable.
@@ -57,34 +52,25 @@ func (h history) with(r *api.PolicyRevision) history {
 	return h
 }
 
-// list returns all changes, the newest first.
-func (h history) list() []api.PolicyRevision {
+// Revisions returns the changes that are kept, the newest first.
+func (p *Policy) Revisions() []api.PolicyRevision {
 	list := []api.PolicyRevision{}
-	for _, r := range slices.Concat(h.documents, h.overrides) {
+	for _, r := range slices.Concat(p.history.documents, p.history.overrides) {
 		list = append(list, *r)
 	}
 	slices.SortFunc(list, func(a, b api.PolicyRevision) int { return cmp.Compare(b.Revision, a.Revision) })
 	return list
 }
 
-// at returns the document as of a revision, or nil if the policy never had that revision or if
+// At returns the document as of a revision, or nil if the policy never had that revision or if
 // it is not kept any more.
-func (h history) at(revision uint64) *api.Policy {
-	if len(h.documents) == 0 || revision < h.documents[0].Revision {
-		return nil
-	}
-	var doc *api.Policy
-	known := false
-	for _, r := range h.documents {
-		if r.Revision <= revision {
-			doc, known = r.Document, r.Revision == revision
+func (p *Policy) At(revision uint64) *api.Policy {
+	found := false
+	for _, r := range p.Revisions() {
+		found = found || r.Revision == revision
+		if found && r.Document != nil { // a change of overrides has no document, so use the one before it
+			return r.Document
 		}
 	}
-	for _, r := range h.overrides {
-		known = known || r.Revision == revision
-	}
-	if !known {
-		return nil
-	}
-	return doc
+	return nil
 }

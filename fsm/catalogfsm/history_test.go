@@ -14,7 +14,7 @@ func TestTheHistoryIsBounded(t *testing.T) {
 		h = h.with(&api.PolicyRevision{Revision: uint64(2 * n), Document: &api.Policy{Limits: limits[:1]}})
 		h = h.with(&api.PolicyRevision{Revision: uint64(2*n + 1)})
 	}
-	if len(h.documents) != maxRevisions || len(h.overrides) != maxRevisions || len(h.list()) != 2*maxRevisions {
+	if len(h.documents) != maxRevisions || len(h.overrides) != maxRevisions {
 		t.Errorf("got %d documents and %d override changes, want %d of each", len(h.documents), len(h.overrides), maxRevisions)
 	}
 	for n := range 50 {

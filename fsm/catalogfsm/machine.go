@@ -71,6 +71,11 @@ type Result struct {
 	Token *api.Token `json:"token,omitempty"` // as stored, after a successful put
 }
 
+// rejected returns the result of a command that fails without stopping the machine.
+func rejected(code api.Code, format string, args ...any) *Result {
+	return &Result{Err: api.NewProblem(code, format, args...)}
+}
+
 // Apply applies one committed entry. index is its index in the log. If Apply returns an error,
 // the entry is damaged or from a newer version, and the replica must stop. If a command can't
 // be applied, only [Result.Err] is set.

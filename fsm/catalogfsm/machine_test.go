@@ -161,10 +161,7 @@ func TestTheCatalogIsBounded(t *testing.T) {
 		{Command{DeletePolicy: &DeletePolicy{Name: "p7"}}, nil},
 		{Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "one-more", 1)}}, nil},
 	} {
-		res, err := m.Apply(uint64(i+1), encode(t, 1, step.cmd))
-		if err != nil {
-			t.Fatal(err)
-		}
+		res := applyNext(t, m, 1, step.cmd)
 		switch {
 		case step.err == nil && res.Err != nil:
 			t.Errorf("step %d: %v", i, res.Err)
@@ -177,10 +174,7 @@ func TestTheCatalogIsBounded(t *testing.T) {
 func TestOldRemovedNodesAreForgotten(t *testing.T) {
 	m := New()
 	for i := range maxRemoved + 2 {
-		entry := encode(t, 1, Command{RemoveMember: &RemoveMember{ID: fmt.Sprintf("n%d", i)}})
-		if _, err := m.Apply(uint64(i+1), entry); err != nil {
-			t.Fatal(err)
-		}
+		applyNext(t, m, 1, Command{RemoveMember: &RemoveMember{ID: fmt.Sprintf("n%d", i)}})
 	}
 	v := restoreSnapshot(t, takeSnapshot(t, m)).View()
 	if len(v.Removed) != maxRemoved || v.IsRemoved("n1") || !v.IsRemoved("n2") || !v.IsRemoved(fmt.Sprintf("n%d", maxRemoved+1)) {

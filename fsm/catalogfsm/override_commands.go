@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
-	"math"
 	"reflect"
 	"slices"
 
@@ -46,12 +45,9 @@ func (cmd *PutOverride) apply(v *View, now uint64) (*Result, error) {
 	if err := policy.SupportedOverride(&o.doc); err != nil {
 		return nil, err
 	}
-	old := v.Policies[cmd.Policy]
-	if p := checkPreconditions(cmd.Policy, old, cmd.IfMatch, cmd.AnyMatch, false); p != nil {
-		return &Result{Err: p}, nil
-	}
-	if old == nil {
-		return unknownPolicy(cmd.Policy), nil
+	old, problem := v.existingPolicy(cmd.Policy, cmd.IfMatch, cmd.AnyMatch)
+	if problem != nil {
+		return &Result{Err: problem}, nil
 	}
 	existing := old.overrides.get(o.doc.Key)
 	switch {
@@ -60,16 +56,14 @@ func (cmd *PutOverride) apply(v *View, now uint64) (*Result, error) {
 		stored := existing.toAPI(now)
 		return &Result{Override: &stored, PolicyRevision: old.Doc.Revision, Unchanged: true}, nil
 	case existing == nil && v.overrideCount >= maxOverrides:
-		return &Result{Err: api.NewProblem(api.InvalidRequest,
-			"the catalog already has the maximum of %d overrides; remove one first", maxOverrides)}, nil
+		return rejected(api.InvalidRequest,
+			"the catalog already has the maximum of %d overrides; remove one first", maxOverrides), nil
 	case !old.overrides.hasRoom(o.doc.Key):
-		return &Result{Err: api.NewProblem(api.InvalidRequest,
-			"policy %s already has the maximum of %d different prefix lengths; use a pattern of the same length as an existing one", cmd.Policy, maxPrefixes)}, nil
+		return rejected(api.InvalidRequest,
+			"policy %s already has the maximum of %d different prefix lengths; use a pattern of the same length as an existing one", cmd.Policy, maxPrefixes), nil
 	}
 	o.doc.Author, o.doc.At, o.doc.Revision = cmd.Author, cmd.At, v.Revision
-	if ttl := uint64(o.doc.TTL); ttl != 0 {
-		o.expires = now + min(ttl, math.MaxUint64-now)
-	}
+	o.expires = expiresAt(now, o.doc.TTL)
 	v.storePolicy(old.Doc, old.overrides.with(o), old.history.with(&api.PolicyRevision{
 		Revision: v.Revision, Change: api.OverrideSet, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: o.doc.Reason,
 		Override: o.doc.Key,
@@ -92,15 +86,12 @@ func (cmd *DeleteOverride) check() error {
 }
 
 func (cmd *DeleteOverride) apply(v *View, now uint64) (*Result, error) {
-	old := v.Policies[cmd.Policy]
-	if p := checkPreconditions(cmd.Policy, old, cmd.IfMatch, cmd.AnyMatch, false); p != nil {
-		return &Result{Err: p}, nil
-	}
-	if old == nil {
-		return unknownPolicy(cmd.Policy), nil
+	old, problem := v.existingPolicy(cmd.Policy, cmd.IfMatch, cmd.AnyMatch)
+	if problem != nil {
+		return &Result{Err: problem}, nil
 	}
 	if old.overrides.get(cmd.Key) == nil {
-		return &Result{Err: api.NewProblem(api.NotFound, "the policy %s has no override of %.140q", cmd.Policy, cmd.Key)}, nil
+		return rejected(api.NotFound, "the policy %s has no override of %.140q", cmd.Policy, cmd.Key), nil
 	}
 	v.storePolicy(old.Doc, old.overrides.without(cmd.Key), old.history.with(&api.PolicyRevision{
 		Revision: v.Revision, Change: api.OverrideRemoved, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
@@ -119,7 +110,9 @@ func (*Expire) apply(v *View, now uint64) (*Result, error) {
 	if v.NextExpiry() > now {
 		return &Result{Unchanged: true}, nil
 	}
-	v.expireRestore(now)
+	if v.restoring.id != 0 && v.restoring.expires <= now {
+		v.restoring = pendingRestore{}
+	}
 	v.tokens = maps.Clone(v.tokens)
 	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
 	v.Policies = maps.Clone(v.Policies)

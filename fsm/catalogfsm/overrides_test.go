@@ -2,6 +2,7 @@ package catalogfsm
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -46,11 +47,7 @@ func TestTheLongestMatchDecides(t *testing.T) {
 		case rng.IntN(4) == 0:
 			now := rng.Uint64N(50)
 			had := len(list)
-			for key, o := range list {
-				if o.expires != 0 && o.expires <= now {
-					delete(list, key)
-				}
-			}
+			maps.DeleteFunc(list, func(_ string, o *override) bool { return o.expires != 0 && o.expires <= now })
 			var n int
 			all, n = all.expire(now)
 			if n != had-len(list) {
@@ -87,21 +84,12 @@ func TestTheLongestMatchDecides(t *testing.T) {
 
 func TestOverridesAreBounded(t *testing.T) {
 	m := New()
-	index := uint64(0)
-	apply := func(cmd Command) *Result {
-		t.Helper()
-		index++
-		res, err := m.Apply(index, encode(t, 1, cmd))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return res
-	}
 	put := func(key string) *Result {
 		t.Helper()
-		return apply(Command{PutOverride: &PutOverride{Policy: "a", Override: api.Override{Key: key, Limits: testPolicy(t, "a", 2).Limits}}})
+		o := api.Override{Key: key, Limits: testPolicy(t, "a", 2).Limits}
+		return applyNext(t, m, 1, Command{PutOverride: &PutOverride{Policy: "a", Override: o}})
 	}
-	apply(Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "a", 1)}})
+	applyNext(t, m, 1, Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "a", 1)}})
 	for n := range maxPrefixes {
 		if res := put(strings.Repeat("x", n) + "*"); res.Err != nil {
 			t.Fatal(res.Err)

@@ -37,8 +37,8 @@ func (p *Policy) Override(key string) *policy.Set {
 		return m.set
 	}
 	doc := p.Doc
-	doc.Enforcement = p.enforcement
-	set := policy.ResolveOverride(&doc, o.doc.Limits)
+	doc.Enforcement, doc.Limits = p.enforcement, o.doc.Limits
+	set := policy.Resolve(&doc)
 	shared, _ := p.sets.LoadOrStore(string(set.Encoded), set)
 	set = shared.(*policy.Set)
 	cache.Store(&cachedSet{p.generation, set})
@@ -75,9 +75,3 @@ func (o *override) toAPI(now uint64) api.Override {
 	doc.TTL, doc.ExpiresInMS = 0, expiresIn(o.expires, now)
 	return doc
 }
-
-// Revisions returns the changes that are kept, the newest first.
-func (p *Policy) Revisions() []api.PolicyRevision { return p.history.list() }
-
-// At returns the document as of a revision of the policy, or nil if that is not kept any more.
-func (p *Policy) At(revision uint64) *api.Policy { return p.history.at(revision) }

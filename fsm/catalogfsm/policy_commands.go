@@ -65,8 +65,8 @@ func (cmd *PutPolicy) apply(v *View, now uint64) (*Result, error) {
 		}
 		change = api.PolicyEdited
 	} else if len(v.Policies) >= maxPolicies {
-		return &Result{Err: api.NewProblem(api.InvalidRequest,
-			"the catalog already has the maximum of %d policies; delete one first", maxPolicies)}, nil
+		return rejected(api.InvalidRequest,
+			"the catalog already has the maximum of %d policies; delete one first", maxPolicies), nil
 	}
 	if cmd.RevertedTo != 0 {
 		change = api.PolicyReverted
@@ -90,12 +90,9 @@ type DeletePolicy struct {
 func (cmd *DeletePolicy) check() error { return policy.CheckName(cmd.Name) }
 
 func (cmd *DeletePolicy) apply(v *View, _ uint64) (*Result, error) {
-	old := v.Policies[cmd.Name]
-	if p := checkPreconditions(cmd.Name, old, cmd.IfMatch, cmd.AnyMatch, false); p != nil {
-		return &Result{Err: p}, nil
-	}
-	if old == nil {
-		return unknownPolicy(cmd.Name), nil
+	old, problem := v.existingPolicy(cmd.Name, cmd.IfMatch, cmd.AnyMatch)
+	if problem != nil {
+		return &Result{Err: problem}, nil
 	}
 	v.Policies = maps.Clone(v.Policies)
 	v.overrideCount -= old.overrides.n
@@ -119,6 +116,12 @@ func checkPreconditions(name string, old *Policy, match *uint64, anyMatch, noneM
 	return nil
 }
 
-func unknownPolicy(name string) *Result {
-	return &Result{Err: api.NewProblem(api.UnknownPolicy, "there is no policy %s", name)}
+// existingPolicy returns a policy if it exists and meets a command's conditions.
+func (v *View) existingPolicy(name string, match *uint64, anyMatch bool) (*Policy, *api.Problem) {
+	p := v.Policies[name]
+	problem := checkPreconditions(name, p, match, anyMatch, false)
+	if problem == nil && p == nil {
+		problem = api.NewProblem(api.UnknownPolicy, "there is no policy %s", name)
+	}
+	return p, problem
 }

@@ -85,7 +85,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) (*Result, error) {
 	}
 	h, saved, err := readSnapshot(io.MultiReader(parts...))
 	if err != nil {
-		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog of the snapshot is damaged; nothing was changed: %v", err)}, nil
+		return rejected(api.InvalidRequest, "the catalog of the snapshot is damaged; nothing was changed: %v", err), nil
 	}
 	v.Revision = max(v.Revision, saved.Revision+1)
 	v.Restored, v.restoring = cmd.ID, pendingRestore{}
@@ -112,13 +112,6 @@ func restoredOverrides(p *Policy, savedAt, now uint64) (list []*override) {
 		list = append(list, o)
 	}
 	return list
-}
-
-// expireRestore ends a restore that has taken too long.
-func (v *View) expireRestore(now uint64) {
-	if v.restoring.id != 0 && v.restoring.expires <= now {
-		v.restoring = pendingRestore{}
-	}
 }
 
 // Restoring returns the id of the restore in progress, or 0.

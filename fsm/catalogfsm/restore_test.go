@@ -11,18 +11,13 @@ import (
 
 // restartingCatalog restarts from its own snapshot after each command.
 type restartingCatalog struct {
-	t     *testing.T
-	m     *Machine
-	index uint64
+	t *testing.T
+	m *Machine
 }
 
 func (r *restartingCatalog) apply(stamp uint64, cmd Command) *Result {
 	r.t.Helper()
-	r.index++
-	res, err := r.m.Apply(r.index, encode(r.t, stamp, cmd))
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	res := applyNext(r.t, r.m, stamp, cmd)
 	file := takeSnapshot(r.t, r.m)
 	r.m = restoreSnapshot(r.t, file)
 	if !bytes.Equal(takeSnapshot(r.t, r.m), file) {

@@ -55,31 +55,14 @@ type scenario struct {
 
 func (s *scenario) run(d *datadriven.TestData) string {
 	arg := func(i int) string { return d.CmdArgs[i].Key }
-	number := func(i int) uint64 {
-		n, err := strconv.ParseUint(arg(i), 10, 64)
-		if err != nil {
-			d.Fatalf(s.t, "%v", err)
-		}
-		return n
-	}
 	var match *uint64
 	var condition string
-	if d.HasArg("match") {
-		d.ScanArgs(s.t, "match", &condition)
-		if n, err := strconv.ParseUint(condition, 10, 64); err == nil {
-			match = &n
-		}
+	d.MaybeScanArgs(s.t, "match", &condition)
+	if n, err := strconv.ParseUint(condition, 10, 64); err == nil {
+		match = &n
 	}
 	var ttl api.Duration
-	if d.HasArg("ttl") {
-		var text string
-		d.ScanArgs(s.t, "ttl", &text)
-		parsed, err := time.ParseDuration(text)
-		if err != nil {
-			d.Fatalf(s.t, "%v", err)
-		}
-		ttl = api.Duration(parsed)
-	}
+	d.MaybeScanArgs(s.t, "ttl", (*time.Duration)(&ttl))
 	note := Note{Author: "ann"}
 	switch d.Cmd {
 	case "stamp":
@@ -90,28 +73,25 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		s.stamp = uint64(by)
 		return ""
 	case "init":
-		m := api.EvenSlotMap(uint32(number(2)))
-		m.Version = number(1)
+		m := api.EvenSlotMap(uint32(s.number(arg(2))))
+		m.Version = s.number(arg(1))
 		return s.apply(Command{Init: &Init{ClusterID: arg(0), SlotMap: m}})
 	case "put":
 		return s.apply(Command{PutPolicy: &PutPolicy{
-			Policy: testPolicy(s.t, arg(0), int(number(1))), IfMatch: match, AnyMatch: condition == "any", NoneMatch: condition == "none", Note: note,
+			Policy: testPolicy(s.t, arg(0), int(s.number(arg(1)))), IfMatch: match, AnyMatch: condition == "any", NoneMatch: condition == "none", Note: note,
 		}})
 	case "delete":
 		return s.apply(Command{DeletePolicy: &DeletePolicy{Name: arg(0), IfMatch: match, AnyMatch: condition == "any"}})
 	case "remove":
 		return s.apply(Command{RemoveMember: &RemoveMember{ID: arg(0)}})
 	case "override":
-		o := api.Override{Key: arg(1), Limits: testPolicy(s.t, "p", int(number(2))).Limits, TTL: ttl}
+		o := api.Override{Key: arg(1), Limits: testPolicy(s.t, "p", int(s.number(arg(2)))).Limits, TTL: ttl}
 		return s.apply(Command{PutOverride: &PutOverride{Policy: arg(0), Override: o, IfMatch: match, AnyMatch: condition == "any", Note: note}})
 	case "clear":
 		return s.apply(Command{DeleteOverride: &DeleteOverride{Policy: arg(0), Key: arg(1), IfMatch: match, Note: note}})
 	case "token":
 		t := testToken(arg(0), api.Role(arg(1)), arg(2))
-		if d.HasArg("namespace") {
-			t.Namespaces = make([]string, 1)
-			d.ScanArgs(s.t, "namespace", &t.Namespaces[0])
-		}
+		d.MaybeScanArgs(s.t, "namespace", &t.Namespaces)
 		return s.apply(Command{PutToken: &PutToken{Token: t, TTL: ttl}})
 	case "by":
 		switch arg(0) {
@@ -129,12 +109,23 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		return s.apply(Command{RevokeToken: &RevokeToken{Name: arg(0)}})
 	case "auth":
 		return s.apply(Command{SetAuth: &SetAuth{Enabled: arg(0) == "on"}})
-	case "tokens":
-		return s.listTokens()
 	case "expire":
 		return s.apply(Command{Expire: &Expire{}})
 	case "enforce":
 		return s.apply(Command{SetEnforcement: &SetEnforcement{Enforcement: arg(0), Note: note}})
+	case "restart":
+		s.m = restoreSnapshot(s.t, takeSnapshot(s.t, s.m))
+		return ""
+	}
+	return s.query(d)
+}
+
+// query runs the commands that change nothing.
+func (s *scenario) query(d *datadriven.TestData) string {
+	arg := func(i int) string { return d.CmdArgs[i].Key }
+	switch d.Cmd {
+	case "tokens":
+		return s.listTokens()
 	case "sets":
 		return s.listSets(arg(0), d.CmdArgs[1:])
 	case "overrides":
@@ -142,7 +133,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 	case "history":
 		return s.listHistory(arg(0))
 	case "at":
-		doc := s.m.View().Policies[arg(0)].At(number(1))
+		doc := s.m.View().Policies[arg(0)].At(s.number(arg(1)))
 		if doc == nil {
 			return "nothing is remembered\n"
 		}
@@ -150,17 +141,22 @@ func (s *scenario) run(d *datadriven.TestData) string {
 	case "route":
 		var b strings.Builder
 		for i := range d.CmdArgs {
-			fmt.Fprintf(&b, "slot %d: shard %d\n", number(i), s.m.View().Route(uint16(number(i))))
+			fmt.Fprintf(&b, "slot %d: shard %d\n", s.number(arg(i)), s.m.View().Route(uint16(s.number(arg(i)))))
 		}
 		return b.String()
 	case "list":
 		return s.listCatalog()
-	case "restart":
-		s.m = restoreSnapshot(s.t, takeSnapshot(s.t, s.m))
-		return ""
 	}
 	d.Fatalf(s.t, "unknown command")
 	return ""
+}
+
+func (s *scenario) number(text string) uint64 {
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return n
 }
 
 func (s *scenario) apply(cmd Command) string {

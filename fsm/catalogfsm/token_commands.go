@@ -44,6 +44,14 @@ func (t *Token) toAPI(now uint64) api.Token {
 	return doc
 }
 
+// expiresAt returns the cluster time at which ttl has passed. For both, 0 means never.
+func expiresAt(now uint64, ttl api.Duration) uint64 {
+	if ttl == 0 {
+		return 0
+	}
+	return now + min(uint64(ttl), math.MaxUint64-now)
+}
+
 // expiresIn returns the milliseconds until expires, rounded up, or 0 for never. It returns 1 if that time
 // has passed.
 func expiresIn(expires, now uint64) int64 {
@@ -53,7 +61,7 @@ func expiresIn(expires, now uint64) int64 {
 	case expires <= now:
 		return 1
 	}
-	return int64(min((expires-now+999_999)/1_000_000, math.MaxInt64))
+	return int64((expires - now + 999_999) / 1_000_000)
 }
 
 // Token returns the token with this SHA-256, or nil.
@@ -106,19 +114,17 @@ func (cmd *PutToken) apply(v *View, now uint64) (*Result, error) {
 	t.Namespaces = append([]string{}, t.Namespaces...) // encoded as [], not null
 	slices.Sort(t.Namespaces)
 	t.Namespaces = slices.Compact(t.Namespaces)
-	if ttl := uint64(cmd.TTL); ttl != 0 {
-		t.Expires = now + min(ttl, math.MaxUint64-now)
-	}
+	t.Expires = expiresAt(now, cmd.TTL)
 	doc := t.toAPI(now)
 	switch old := v.tokenNamed(t.Name); {
 	case old != nil && bytes.Equal(old.Hash, t.Hash): // a retry
 		return &Result{Token: &doc, Unchanged: true}, nil
 	case old != nil:
-		return &Result{Err: api.NewProblem(api.Conflict, "there is already a token %s; revoke it first, or use another name", t.Name)}, nil
+		return rejected(api.Conflict, "there is already a token %s; revoke it first, or use another name", t.Name), nil
 	case v.tokens[[32]byte(t.Hash)] != nil:
-		return &Result{Err: api.NewProblem(api.Conflict, "another token has the same secret")}, nil
+		return rejected(api.Conflict, "another token has the same secret"), nil
 	case len(v.tokens) >= maxTokens:
-		return &Result{Err: api.NewProblem(api.InvalidRequest, "the catalog has %d tokens, the maximum; revoke one first", maxTokens)}, nil
+		return rejected(api.InvalidRequest, "the catalog has %d tokens, the maximum; revoke one first", maxTokens), nil
 	}
 	v.tokens = maps.Clone(v.tokens)
 	v.tokens[[32]byte(t.Hash)] = &t
@@ -135,7 +141,7 @@ func (cmd *RevokeToken) check() error { return api.CheckTokenName(cmd.Name) }
 func (cmd *RevokeToken) apply(v *View, _ uint64) (*Result, error) {
 	old := v.tokenNamed(cmd.Name)
 	if old == nil {
-		return &Result{Err: api.NewProblem(api.NotFound, "there is no token %.80q", cmd.Name)}, nil
+		return rejected(api.NotFound, "there is no token %.80q", cmd.Name), nil
 	}
 	v.tokens = maps.Clone(v.tokens)
 	delete(v.tokens, [32]byte(old.Hash))
