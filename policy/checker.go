@@ -122,6 +122,16 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 	return fields, true
 }
 
+// require returns a field of the mapping n, or nil if it is invalid or missing. If it is missing, require
+// reports message.
+func (c *checker) require(n *yaml.Node, path string, f fieldMap, field, message string) *yaml.Node {
+	v, ok := f[field]
+	if !ok {
+		c.errorf(n, joinPath(path, field), "%s", message)
+	}
+	return v
+}
+
 // kindOf describes the type of n in messages.
 func kindOf(n *yaml.Node) string {
 	switch n.Kind {

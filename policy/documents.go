@@ -73,9 +73,10 @@ func isEmpty(n *yaml.Node) bool {
 var (
 	yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
 	// The library's scanner counts lines from 1, its parser from 0. These errors are the parser's.
-	fromParser = regexp.MustCompile(`^(did not find expected ('-'|key|',' or|node content|<)|found (undefined tag handle|duplicate %|incompatible))`)
-	noToken    = regexp.MustCompile(`^found (a tab )?character that`)
-	noAnchor   = regexp.MustCompile(`^unknown anchor '(.*)' referenced`)
+	fromParser = regexp.MustCompile(`^(did not find expected ('-'|key|',' or|node content|<)|` +
+		`found (undefined tag handle|duplicate %|incompatible))`)
+	noToken  = regexp.MustCompile(`^found (a tab )?character that`)
+	noAnchor = regexp.MustCompile(`^unknown anchor '(.*)' referenced`)
 )
 
 // syntaxError splits the library's error into line and message. The line may be where the

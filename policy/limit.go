@@ -24,10 +24,7 @@ func (c *checker) readAllLimits(n *yaml.Node, path string, f fieldMap) (limits, 
 
 // readRequiredLimits reads the "limits" field, and reports it if it is missing.
 func (c *checker) readRequiredLimits(n *yaml.Node, path string, f fieldMap) []api.Limit {
-	v, ok := f["limits"]
-	if !ok {
-		c.errorf(n, joinPath(path, "limits"), "missing; add a list such as [{rate: 100, per: 1s}]")
-	}
+	v := c.require(n, path, f, "limits", "missing; add a list such as [{rate: 100, per: 1s}]")
 	if v == nil {
 		return nil
 	}
@@ -60,21 +57,22 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 	for i, v := range n.Content {
 		at := fmt.Sprintf("%s[%d]", path, i)
 		limits[i] = c.readLimit(v, at)
+		l := &limits[i]
 		switch {
-		case limits[i].Name != "" && strings.HasPrefix(limits[i].Name, poolName) != pool:
-			c.errorf(v, at+".name", "invalid name %s: the names of a pool's limits begin with pool, and others don't", quote(limits[i].Name))
-		case limits[i].Name == "" && len(n.Content) == 1:
-			limits[i].Name = soleName
-		case limits[i].Name == "":
-			limits[i].Name = namePrefix + strconv.Itoa(i+1)
+		case l.Name != "" && strings.HasPrefix(l.Name, poolName) != pool:
+			c.errorf(v, at+".name", "invalid name %s: the names of a pool's limits begin with pool, and others don't", quote(l.Name))
+		case l.Name == "" && len(n.Content) == 1:
+			l.Name = soleName
+		case l.Name == "":
+			l.Name = namePrefix + strconv.Itoa(i+1)
 		}
-		if pool && limits[i].Algorithm == concurrency {
+		if pool && l.Algorithm == concurrency {
 			c.errorf(v, at+".algorithm", "a pool can't limit concurrency; use a policy with a single key for that")
 		}
-		if j, ok := first[limits[i].Name]; ok {
-			c.errorf(v, at+".name", "duplicate name %s, also used by %s[%d]", quote(limits[i].Name), path, j)
+		if j, ok := first[l.Name]; ok {
+			c.errorf(v, at+".name", "duplicate name %s, also used by %s[%d]", quote(l.Name), path, j)
 		} else {
-			first[limits[i].Name] = i
+			first[l.Name] = i
 		}
 	}
 	return limits
@@ -82,7 +80,7 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 
 // readLimit reads one limit. Its name is "" if the document has none.
 func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
-	l := api.Limit{Algorithm: algorithms.defaultValue()}
+	l := api.Limit{Algorithm: tokenBucket}
 	f, ok := c.readMapping(n, path, "{rate: 100, per: 1s}", limitFields)
 	if !ok {
 		return l
@@ -132,9 +130,8 @@ func (c *checker) readMax(n *yaml.Node, path string, f fieldMap, l *api.Limit) {
 			c.errorf(v, path+"."+name, "concurrency limits have no %s; remove it", name)
 		}
 	}
-	if v, ok := f["max"]; !ok {
-		c.errorf(n, path+".max", "missing; add the number of permits that can be held at the same time, such as 10")
-	} else if v != nil {
+	v := c.require(n, path, f, "max", "missing; add the number of permits that can be held at the same time, such as 10")
+	if v != nil {
 		l.Max, _ = c.readWholeNumber(v, path+".max", api.MaxCost)
 	}
 }
@@ -145,17 +142,15 @@ func (c *checker) readRate(n *yaml.Node, path string, f fieldMap, l *api.Limit) 
 		c.errorf(v, path+".max", "only concurrency limits have max; use rate and per")
 	}
 	rateOK, perOK := false, false
-	if v, ok := f["rate"]; !ok {
-		c.errorf(n, path+".rate", "missing; add the tokens per period, such as 100")
-	} else if v != nil {
+	if v := c.require(n, path, f, "rate", "missing; add the tokens per period, such as 100"); v != nil {
 		l.Rate, rateOK = c.readWholeNumber(v, path+".rate", api.MaxCost)
 	}
-	if v, ok := f["per"]; !ok {
-		c.errorf(n, path+".per", "missing; add the length of the period, such as 1s or 24h")
-	} else if v != nil && l.Algorithm == fixedWindow && v.Kind == yaml.ScalarNode && v.Value == "month" {
-		l.Per = api.Month
-	} else if v != nil {
-		l.Per, perOK = c.readDuration(v, path+".per", minPer, maxPer)
+	if v := c.require(n, path, f, "per", "missing; add the length of the period, such as 1s or 24h"); v != nil {
+		if l.Algorithm == fixedWindow && v.Value == "month" {
+			l.Per = api.Month
+		} else {
+			l.Per, perOK = c.readDuration(v, path+".per", minPer, maxPer)
+		}
 	}
 	if perOK && l.Algorithm == fixedWindow && day%l.Per != 0 && l.Per%(7*day) != 0 {
 		c.errorf(f["per"], path+".per",

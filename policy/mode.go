@@ -75,7 +75,8 @@ func (c *checker) readOnUnavailable(f fieldMap, p *api.Policy) {
 			c.checkLocalDecisions(v, "on_unavailable", p)
 		}
 	}
-	if v := f["on_unavailable_for"]; v != nil && c.checkApplies(v, "on_unavailable_for", p.OnUnavailable != closed, "on_unavailable open or local") {
+	v := f["on_unavailable_for"]
+	if v != nil && c.checkApplies(v, "on_unavailable_for", p.OnUnavailable != closed, "on_unavailable open or local") {
 		p.OnUnavailableFor = c.readMillis(v, "on_unavailable_for", minUnavailableFor, maxUnavailableFor)
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-func mustResolve(t *testing.T, doc string) *Set {
+func mustParse(t *testing.T, doc string) *api.Policy {
 	t.Helper()
 	p, errs := Parse([]byte(doc), "")
 	if len(errs) > 0 {
 		t.Fatal(formatErrors(errs))
 	}
-	return Resolve(&p)
+	return &p
 }
 
 func TestResolveTurnsModesIntoNumbers(t *testing.T) {
@@ -30,7 +30,7 @@ func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 		limits + "mode: soft\nsync_interval: 250ms\non_unavailable: local\non_unavailable_for: 1m": {mode: api.Soft, sync: 250, unavailable: api.FailLocal, atMost: 60000},
 		limits + "mode: auto\nlease_ttl: 2s\nhot_keys: [x]":                                        {hot: true},
 	} {
-		s := mustResolve(t, doc)
+		s := Resolve(mustParse(t, doc))
 		got := numbers{s.Mode, s.Unavailable, s.LeaseTTL, s.SyncInterval, s.UnavailableFor, s.Hot != nil}
 		if got != want {
 			t.Errorf("%s\ngot  %+v\nwant %+v", doc, got, want)
@@ -42,7 +42,7 @@ func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 }
 
 func TestDefaultModesAreNotEncoded(t *testing.T) {
-	s := mustResolve(t, "name: a\nlimits: [{rate: 5, per: 1ms}]")
+	s := Resolve(mustParse(t, "name: a\nlimits: [{rate: 5, per: 1ms}]"))
 	if want := "\x01a\x00\x01\x07default\x00\x05\xc0\x84\x3d\x05"; string(s.Encoded) != want {
 		t.Errorf("encoded as %q, want %q", s.Encoded, want)
 	}
@@ -50,15 +50,14 @@ func TestDefaultModesAreNotEncoded(t *testing.T) {
 
 func TestOverridesWithConcurrencyLimitsIgnoreTheMode(t *testing.T) {
 	for _, mode := range []string{"leased", "soft", "auto"} {
-		p, errs := Parse([]byte("name: a\nlimits: [{rate: 5, per: 1m}]\non_unavailable: open\nmode: "+mode), "")
-		if len(errs) > 0 {
-			t.Fatal(formatErrors(errs))
-		}
-		s := ResolveOverride(&p, []api.Limit{{Name: "c", Algorithm: concurrency, Max: 3}})
+		p := mustParse(t, "name: a\nlimits: [{rate: 5, per: 1m}]\non_unavailable: open\nmode: "+mode)
+		p.Limits = []api.Limit{{Name: "c", Algorithm: concurrency, Max: 3}}
+		s := Resolve(p)
 		if s.Mode != api.Strict || s.Unavailable != api.FailClosed || s.Hot != nil {
 			t.Errorf("%s: got %+v, want strict and closed", mode, s.SetInfo)
 		}
-		s = ResolveOverride(&p, []api.Limit{{Name: "d", Algorithm: tokenBucket, Rate: 1, Per: minute, Burst: 1}})
+		p.Limits = []api.Limit{{Name: "d", Algorithm: tokenBucket, Rate: 1, Per: minute, Burst: 1}}
+		s = Resolve(p)
 		if s.Unavailable != api.FailOpen {
 			t.Errorf("%s: an override lost on_unavailable: %+v", mode, s.SetInfo)
 		}

@@ -52,9 +52,7 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 	if !ok {
 		return o
 	}
-	if v, ok := f["key"]; !ok {
-		c.errorf(n, "key", "key is required; write a key, or a pattern such as vip:*")
-	} else if v != nil {
+	if v := c.require(n, "", f, "key", "key is required; write a key, or a pattern such as vip:*"); v != nil {
 		if o.Key, ok = c.readText(v, "key"); ok {
 			c.addProblem(v, "key", api.CheckKey(o.Key))
 			if strings.Contains(strings.TrimSuffix(o.Key, "*"), "*") {
@@ -83,17 +81,9 @@ type Overrides interface {
 	Override(key string) *Set
 }
 
-// ResolveOverride is like [Resolve], but uses an override's limits instead of the policy's.
-func ResolveOverride(p *api.Policy, limits []api.Limit) *Set {
-	q := *p
-	q.Limits = limits
-	return Resolve(&q)
-}
-
 // SupportedOverride is like [Supported], but for an override.
 func SupportedOverride(o *api.Override) error {
-	return Supported(&api.Policy{
-		Name: o.Key, Limits: o.Limits,
-		Mode: modes.defaultValue(), OnUnavailable: failureRules.defaultValue(), Enforcement: enforcements.defaultValue(),
-	})
+	p := defaultPolicy(o.Key)
+	p.Limits = o.Limits
+	return Supported(&p)
 }

@@ -127,9 +127,13 @@ func Problem(errs []api.FieldError) *api.Problem {
 	return p
 }
 
+func defaultPolicy(name string) api.Policy {
+	return api.Policy{Name: name, Mode: strict, OnUnavailable: closed, Enforcement: api.EnforcementEnforce}
+}
+
 // readPolicy reads a whole document. The result is valid only if there were no errors.
 func (c *checker) readPolicy(n *yaml.Node, name string) api.Policy {
-	p := api.Policy{Name: name, Mode: modes.defaultValue(), OnUnavailable: failureRules.defaultValue(), Enforcement: enforcements.defaultValue()}
+	p := defaultPolicy(name)
 	f, ok := c.readMapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", policyFields)
 	if !ok {
 		return p

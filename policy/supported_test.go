@@ -7,15 +7,9 @@ import (
 )
 
 func TestSupportedAcceptsOnlyWhatThisVersionKnows(t *testing.T) {
-	valid := func() api.Policy {
-		p, errs := Parse([]byte("name: a\nlimits: [{rate: 5, per: 1m}]"), "")
-		if len(errs) > 0 {
-			t.Fatal(formatErrors(errs))
-		}
-		return p
-	}
-	if p := valid(); Supported(&p) != nil {
-		t.Errorf("a parsed policy is not supported: %v", Supported(&p))
+	const valid = "name: a\nlimits: [{rate: 5, per: 1m}]"
+	if err := Supported(mustParse(t, valid)); err != nil {
+		t.Errorf("a parsed policy is not supported: %v", err)
 	}
 	for name, change := range map[string]func(*api.Policy){
 		"mode":           func(p *api.Policy) { p.Mode = "fast" },
@@ -41,9 +35,9 @@ func TestSupportedAcceptsOnlyWhatThisVersionKnows(t *testing.T) {
 		"no per":         func(p *api.Policy) { p.Limits[0].Per = 0 },
 		"no burst":       func(p *api.Policy) { p.Limits[0].Burst = 0 },
 	} {
-		p := valid()
-		change(&p)
-		if Supported(&p) == nil {
+		p := mustParse(t, valid)
+		change(p)
+		if Supported(p) == nil {
 			t.Errorf("%s: %+v was accepted", name, p)
 		}
 	}

@@ -87,11 +87,9 @@ func (c *checker) readDuration(n *yaml.Node, path string, low, high api.Duration
 // choice lists the values of a field. The first is the default.
 type choice []string
 
-func (ch choice) defaultValue() string { return ch[0] }
-
 // readChoice returns the value in n, or the default if it is invalid.
 func (c *checker) readChoice(n *yaml.Node, path string, ch choice) string {
-	s, ok := n.Value, true // skip c.text for numbers and booleans: its advice to add quotes would not help
+	s, ok := n.Value, true // skip readText for numbers and booleans: its advice to add quotes would not help
 	if n.Kind != yaml.ScalarNode || n.ShortTag() == "!!null" {
 		s, ok = c.readText(n, path)
 	}
@@ -102,7 +100,7 @@ func (c *checker) readChoice(n *yaml.Node, path string, ch choice) string {
 	default:
 		c.errorf(n, path, "invalid %s %s; use %s", path[strings.LastIndexByte(path, '.')+1:], quote(s), strings.Join(ch, ", "))
 	}
-	return ch.defaultValue()
+	return ch[0]
 }
 
 // readMillis is like readDuration, but accepts only whole milliseconds, which log entries store.
