@@ -75,10 +75,8 @@ func (b *Breaker) Success() (closed bool) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	closed = b.open.Load()
-	b.open.Store(false)
 	b.wait, b.probing = 0, false
-	return closed
+	return b.open.Swap(false)
 }
 
 // Failure records that the store has not answered, or cannot decide. It reports whether this

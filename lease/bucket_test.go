@@ -55,13 +55,10 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 	table, _ := newTestTable(0)
 	b := newBucket(new(fastPath), table.newState(set, nil), 1)
 	drain := func(now int64) (n int64) {
-		for {
-			out := b.take(now, 1)
-			if out.Verdict != Allowed {
-				return n
-			}
+		for b.take(now, 1).Verdict == Allowed {
 			n++
 		}
+		return n
 	}
 	updateFromStore := func(now int64, v api.LimitValues) {
 		state := table.newState(set, nil)

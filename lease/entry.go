@@ -233,6 +233,7 @@ func (e *Entry) unlockAndSend() {
 	e.outbox = nil
 	e.mu.Unlock()
 	for _, r := range requests {
+		r.answered = make([]bool, len(r.Ops))
 		e.table.cfg.Send(r)
 	}
 }

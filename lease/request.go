@@ -57,9 +57,6 @@ func (r *Request) Err() error { return r.err }
 // way that a retry would not change. set describes the policy and may be nil. Result keeps
 // neither set nor res. Calls must not overlap.
 func (r *Request) Result(i int, set *api.SetInfo, res *api.Result) {
-	if r.answered == nil {
-		r.answered = make([]bool, len(r.Ops))
-	}
 	r.answered[i] = true
 	switch {
 	case r.Ops[i].Kind == api.Settle:
@@ -80,9 +77,6 @@ func (r *Request) Result(i int, set *api.SetInfo, res *api.Result) {
 // says what went wrong, and must not be nil.
 func (r *Request) End(now int64, err error) {
 	e := r.entry
-	if r.answered == nil {
-		r.answered = make([]bool, len(r.Ops))
-	}
 	if r.leaseOrSync >= 0 && !r.answered[r.leaseOrSync] {
 		r.err = err
 	}

@@ -1,10 +1,11 @@
 package lease
 
 import (
-	"container/heap"
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
+	"sort"
 	"testing"
 	"time"
 
@@ -19,30 +20,14 @@ const second = int64(time.Second)
 type world struct {
 	rng    *rand.Rand
 	now    int64
-	events events
-	n      int
+	events []event // by time, then in the order they were added
 	store  *modelStore
 	meter  meter
 }
 
 type event struct {
 	at int64
-	n  int
 	do func()
-}
-
-type events []event
-
-func (q events) Len() int { return len(q) }
-func (q events) Less(i, j int) bool {
-	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].n < q[j].n
-}
-func (q events) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *events) Push(x any)   { *q = append(*q, x.(event)) }
-func (q *events) Pop() any {
-	last := (*q)[len(*q)-1]
-	*q = (*q)[:len(*q)-1]
-	return last
 }
 
 func newWorld(t *testing.T, seed uint64, set api.SetInfo) *world {
@@ -54,14 +39,16 @@ func newWorld(t *testing.T, seed uint64, set api.SetInfo) *world {
 }
 
 func (w *world) after(d int64, f func()) {
-	w.n++
-	heap.Push(&w.events, event{w.now + max(0, d), w.n, f})
+	at := w.now + max(0, d)
+	i := sort.Search(len(w.events), func(i int) bool { return w.events[i].at > at })
+	w.events = slices.Insert(w.events, i, event{at, f})
 }
 
 // run runs events until there are none left, or until end.
 func (w *world) run(end int64) {
 	for len(w.events) > 0 && w.events[0].at <= end {
-		e := heap.Pop(&w.events).(event)
+		e := w.events[0]
+		w.events = w.events[1:]
 		w.now = e.at
 		e.do()
 	}
