@@ -36,7 +36,8 @@ func TestLostRepeatedAndMovedRecordsAreDetected(t *testing.T) {
 	one, two := record{1, "a"}, record{1, "b"}
 	size := recordHeadSize + 1
 	file := encode(t, testHeader, one, two)
-	head, r1, r2, foot := file[:headerSize], file[headerSize:headerSize+size], file[headerSize+size:headerSize+2*size], file[headerSize+2*size:]
+	head, rest := file[:headerSize], file[headerSize:]
+	r1, r2, foot := rest[:size], rest[size:2*size], rest[2*size:]
 	cases := map[string][][]byte{
 		"lost":           {head, r1, foot},
 		"doubled":        {head, r1, r2, r2, foot},
@@ -66,12 +67,8 @@ func TestErrorsHaveTheOffset(t *testing.T) {
 
 func TestUnknownVersionIsRejected(t *testing.T) {
 	file := smallFile(t)
-	var h [headerSize]byte
-	copy(h[:], file)
-	binary.LittleEndian.PutUint16(h[8:], 9)
-	binary.LittleEndian.PutUint32(h[20:], headerCRC(&h))
-	copy(file, h[:])
-	_, err := NewReader(bytes.NewReader(file))
+	binary.LittleEndian.PutUint16(file[8:], 9)
+	_, err := NewReader(bytes.NewReader(seal(file)))
 	if !errors.Is(err, ErrVersion) || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "format version 9") {
 		t.Errorf("got error %v, want only ErrVersion, naming version 9", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -76,13 +77,8 @@ func TestRecordsSurviveARoundTrip(t *testing.T) {
 				if h != testHeader {
 					t.Errorf("header %+v, want %+v", h, testHeader)
 				}
-				if len(got) != len(want) {
-					t.Fatalf("%d records, want %d", len(got), len(want))
-				}
-				for i := range want {
-					if got[i] != want[i] {
-						t.Errorf("record %d differs", i)
-					}
+				if !slices.Equal(got, want) {
+					t.Errorf("the records differ: got %d, want %d", len(got), len(want))
 				}
 			}
 		})

@@ -13,8 +13,7 @@ import (
 // Writer writes one file from start to end. After an error, all later calls return that error, so it is
 // enough to check the result of Close.
 type Writer struct {
-	w      io.Writer
-	buf    *bufio.Writer // to w and digest
+	buf    *bufio.Writer // to the file and digest
 	digest hash.Hash     // of all bytes flushed from buf
 	count  uint64        // records written
 	size   int64         // bytes written, including those still in buf
@@ -35,7 +34,7 @@ func NewWriter(w io.Writer, h Header) *Writer {
 	binary.LittleEndian.PutUint64(b[32:], h.TimeNS)
 	binary.LittleEndian.PutUint32(b[20:], headerCRC(&b))
 
-	sw := &Writer{w: w, digest: sha256.New(), size: headerSize}
+	sw := &Writer{digest: sha256.New(), size: headerSize}
 	sw.buf = bufio.NewWriterSize(io.MultiWriter(w, sw.digest), bufferSize)
 	_, sw.err = sw.buf.Write(b[:])
 	return sw
@@ -70,7 +69,6 @@ func (w *Writer) Close() error {
 	}
 	footer := binary.LittleEndian.AppendUint64(nil, w.count)
 	footer = w.digest.Sum(footer)
-	w.buf.Reset(w.w) // the digest does not cover the footer
 	if w.err = w.write(footerType, footer); w.err != nil {
 		return w.err
 	}
