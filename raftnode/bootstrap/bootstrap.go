@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -106,7 +107,8 @@ func (b *Bootstrap) seek(ctx context.Context) error {
 		return err
 	}
 	hint := b.unreachableHint(refused, failed)
-	nodes := map[string]peers.Status{b.cfg.Self.ID.Name(): {Member: b.cfg.Self, Expect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory}}
+	self := peers.Status{Member: b.cfg.Self, Expect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory}
+	nodes := map[string]peers.Status{self.ID.Name(): self}
 	var inCluster []peers.Status
 	for _, s := range answers {
 		name := s.ID.Name()
@@ -186,10 +188,8 @@ func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, refus
 				case errors.Is(askErr, mesh.ErrHTTPPort):
 					failed = append(failed, addr+" is an HTTP port; use that node's raft port in --join, by default 9101")
 				case askErr != nil:
-					if cause := mesh.CertificateError(askErr); cause != nil {
-						askErr = cause
-					}
-					failed = append(failed, fmt.Sprintf("no response from %s (%v)", addr, askErr))
+					cause := cmp.Or(mesh.CertificateError(askErr), askErr)
+					failed = append(failed, fmt.Sprintf("no response from %s (%v)", addr, cause))
 				case s.ID.Name() == b.cfg.Self.ID.Name() && s.Raft != b.cfg.Self.Raft:
 					err = &fatalError{fmt.Errorf("the node at %s has the same id as this one, %s; give each node its own --node-id", addr, s.ID)}
 				default:

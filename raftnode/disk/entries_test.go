@@ -18,7 +18,8 @@ import (
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("RLSTORE_TEST_APPEND"); dir != "" {
-		appendUntilKilled(dir)
+		fmt.Println(appendUntilKilled(dir))
+		os.Exit(1)
 	}
 	os.Exit(m.Run())
 }
@@ -53,9 +54,7 @@ func TestALogKeepsItsEntries(t *testing.T) {
 			case 2: // everything, as after installing a snapshot
 			default:
 				logs := commands(next, 1+rng.IntN(5), 1+rng.IntN(1500))
-				if err := l.StoreLogs(logs); err != nil {
-					t.Fatal(err)
-				}
+				must(t, l.StoreLogs(logs))
 				for _, e := range logs {
 					want[e.Index] = *e
 				}
@@ -65,9 +64,7 @@ func TestALogKeepsItsEntries(t *testing.T) {
 			if from > to || next == first {
 				continue
 			}
-			if err := l.DeleteRange(from, to); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.DeleteRange(from, to))
 			for i := from; i <= to; i++ {
 				delete(want, i)
 			}
@@ -84,33 +81,28 @@ func TestALogKeepsItsEntries(t *testing.T) {
 				next = first
 			}
 		}
-		if err := errors.Join(l.Close(), d.Close()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(l.Close(), d.Close()))
 	}
 }
 
 // appendUntilKilled is the child process of the test below. It prints each index that is
 // on disk.
-func appendUntilKilled(dir string) {
+func appendUntilKilled(dir string) error {
 	segmentSize = 8 << 10
 	e, err := openEntries(dir)
 	if err != nil {
-		fmt.Println(err)
-		os.Exit(1)
+		return err
 	}
 	first, _ := e.FirstIndex()
 	last, _ := e.LastIndex()
 	if last > first+100 { // so that the next start does not take longer
 		if err := e.DeleteRange(first, last-50); err != nil {
-			fmt.Println(err)
-			os.Exit(1)
+			return err
 		}
 	}
 	for rng := rand.New(rand.NewPCG(last, 0)); ; last++ {
 		if err := e.StoreLog(commands(last+1, 1, rng.IntN(4000))[0]); err != nil {
-			fmt.Println(err)
-			os.Exit(1)
+			return err
 		}
 		fmt.Println(last + 1)
 	}
@@ -123,20 +115,14 @@ func TestAThousandKillsLoseNoEntry(t *testing.T) {
 		kills = 50
 	}
 	rng, dir := newRand(t), filepath.Join(t.TempDir(), "wal")
-	if err := createEntries(dir); err != nil {
-		t.Fatal(err)
-	}
+	must(t, createEntries(dir))
 	confirmed := uint64(0)
 	for kill := range kills {
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), "RLSTORE_TEST_APPEND="+dir)
 		out, err := cmd.StdoutPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, cmd.Start())
 		// Kill the child in mid-write, after a random number of entries.
 		var printed bytes.Buffer
 		for target, b := 1+rng.IntN(8), make([]byte, 64); target > 0; {
@@ -158,21 +144,11 @@ func TestAThousandKillsLoseNoEntry(t *testing.T) {
 		confirmed = next + uint64(len(lines)) - 2 // the last line is empty, or was cut off
 	}
 	e, err := openEntries(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer e.Close()
 	all, err := readAll(e)
 	if _, ok := all[confirmed]; err != nil || !ok {
 		t.Errorf("entry %d is gone: %v", confirmed, err)
-	}
-}
-
-// replace makes a new file, because bbolt may keep a damaged one locked.
-func replace(t *testing.T, path string, content []byte) {
-	t.Helper()
-	if err := replaceFile(path, content); err != nil {
-		t.Fatal(err)
 	}
 }
 
@@ -188,7 +164,7 @@ func openAndRead(t *testing.T, dir string) (entries map[uint64]raft.Log, term ui
 	if entries, err = readAll(l); err != nil {
 		return nil, 0, "", err
 	}
-	term, err1 := l.GetUint64([]byte("CurrentTerm"))
+	term, err1 := l.GetUint64(KeyTerm)
 	cand, err2 := l.Get([]byte("LastVoteCand"))
 	return entries, term, string(cand), errors.Join(err1, err2)
 }
@@ -198,18 +174,12 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 	rng, dir := newRand(t), t.TempDir()
 	d, l := mustOpenLog(t, dir)
 	for term := range uint64(9) {
-		if err := errors.Join(l.SetUint64([]byte("CurrentTerm"), term), l.Set([]byte("LastVoteCand"), fmt.Append(nil, "node ", term))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(l.SetUint64(KeyTerm, term), l.Set([]byte("LastVoteCand"), fmt.Append(nil, "node ", term))))
 	}
 	for i := range uint64(30) {
-		if err := l.StoreLogs(commands(1+3*i, 3, 100+rng.IntN(400))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.StoreLogs(commands(1+3*i, 3, 100+rng.IntN(400))))
 	}
-	if err := errors.Join(l.Close(), d.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(l.Close(), d.Close()))
 	want, term, vote, err := openAndRead(t, dir)
 	if err != nil || len(want) != 90 {
 		t.Fatalf("got %d entries and error %v, want 90", len(want), err)
@@ -221,16 +191,14 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 	files = append(files, filepath.Join(dir, "groups", "001", "votes.db"))
 	for _, file := range files {
 		content, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if len(bytes.Trim(content, "\x00")) == 0 {
 			continue // the next segment, still empty
 		}
 		found := 0
 		for range 20 {
 			damaged, at := flipBit(rng, content)
-			replace(t, file, damaged)
+			must(t, replaceFile(file, damaged)) // a new file, because bbolt may keep a damaged one locked
 			got, gotTerm, gotVote, err := openAndRead(t, dir)
 			switch {
 			case errors.Is(err, ErrDamaged):
@@ -246,7 +214,7 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 		if found == 0 && filepath.Ext(file) != ".db" { // most of a bbolt file is unused
 			t.Errorf("%s: no damage was found", file)
 		}
-		replace(t, file, content)
+		must(t, replaceFile(file, content))
 	}
 }
 
@@ -260,40 +228,24 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 		d, l := mustOpenLog(t, dir)
 		for range 1 + rng.IntN(12) {
 			logs := commands(next, 1+rng.IntN(4), rng.IntN(1000))
-			if err := l.StoreLogs(logs); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.StoreLogs(logs))
 			next += uint64(len(logs))
 		}
 		// raft-wal may still be starting a new file. It is done once the log is open again.
-		if err := errors.Join(l.Close(), d.Close()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(l.Close(), d.Close()))
 		d, l = mustOpenLog(t, dir)
 		wal := filepath.Join(dir, "groups", "001", "wal")
 		files, err := filepath.Glob(filepath.Join(wal, "*.wal"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		file := files[len(files)-1]
 		before, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		list, err := os.ReadFile(filepath.Join(wal, segmentsFile))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := l.StoreLogs(commands(next, 1+rng.IntN(4), 300+rng.IntN(1000))); err != nil {
-			t.Fatal(err)
-		}
-		if err := errors.Join(l.Close(), d.Close()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, l.StoreLogs(commands(next, 1+rng.IntN(4), 300+rng.IntN(1000))))
+		must(t, errors.Join(l.Close(), d.Close()))
 		torn, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if bytes.Equal(torn, before) {
 			continue // the write went to a new file
 		}
@@ -301,30 +253,22 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 		lost := (from/512 + rng.IntN((to-1)/512-from/512+1)) * 512 // a sector with a part of the write
 		clear(torn[lost:min(lost+512, len(torn))])
 		copy(torn[min(lost, from):from], before[min(lost, from):from])
-		if err := os.WriteFile(file, torn, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(file, torn, 0o600))
 		// If the write filled the file, raft-wal may have listed the next one already. It
 		// does that only after the write is on disk.
-		if err := os.WriteFile(filepath.Join(wal, segmentsFile), list, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(wal, segmentsFile), list, 0o600))
 		d, l = mustOpenLog(t, dir)
 		if last, err := l.LastIndex(); err != nil || last != next-1 {
 			t.Errorf("it ends with entry %d, want %d: %v", last, next-1, err)
 		}
 		for range 10 {
-			if err := l.StoreLogs(commands(next, 1, 2000)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.StoreLogs(commands(next, 1, 2000)))
 			next++
 		}
 		if all, err := readAll(l); err != nil || len(all) != int(next-1) {
 			t.Errorf("%d entries, want %d: %v", len(all), next-1, err)
 		}
-		if err := errors.Join(l.Close(), d.Close()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(l.Close(), d.Close()))
 	}
 }
 
@@ -333,9 +277,7 @@ func TestALogThatWasSetAsideIsMissing(t *testing.T) {
 	dir := t.TempDir()
 	d, l := mustOpenLog(t, dir)
 	defer d.Close()
-	if err := errors.Join(l.StoreLogs(commands(7, 20, 300)), l.Close(), d.SetAside(1), d.SetAside(1)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(l.StoreLogs(commands(7, 20, 300)), l.Close(), d.SetAside(1), d.SetAside(1)))
 	if _, err := d.OpenLog(1, false); !errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v, want ErrDamaged", err)
 	}
@@ -343,9 +285,7 @@ func TestALogThatWasSetAsideIsMissing(t *testing.T) {
 		t.Errorf("the entries and votes are not kept: %v, %v", files, err)
 	}
 	l, err := d.OpenLog(1, true)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if all, err := readAll(l); len(all) != 0 || err != nil || l.Close() != nil {
 		t.Errorf("got %d entries and error %v, want an empty log", len(all), err)
 	}

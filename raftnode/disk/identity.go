@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
-	"os"
 	"path/filepath"
 
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -87,11 +86,7 @@ func ReadIdentity(d Disk, path string) (id Identity, err error) {
 // RequiresTokens reports whether the cluster of a data directory requires tokens, as far as its node
 // knows. It doesn't lock the directory.
 func RequiresTokens(path string) bool {
-	b, err := os.ReadFile(filepath.Join(path, "node.json"))
-	if err != nil {
-		return false
-	}
-	id, err := decodeIdentity(b)
+	id, err := ReadIdentity(&Dir{path: path}, path)
 	return err == nil && id.Auth
 }
 

@@ -18,9 +18,7 @@ func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 	}
 	v.Sum = v.sum()
 	content, err := json.MarshalIndent(v, "", "  ")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for range 500 {
 		damaged, at := flipBit(rng, content)
 		// Some flips are harmless, because JSON ignores white space and the case of field names.
@@ -40,9 +38,7 @@ func FuzzIdentity(f *testing.F) {
 		{Format: format + 1, NodeID: "n1"},
 	} {
 		b, err := json.Marshal(v)
-		if err != nil {
-			f.Fatal(err)
-		}
+		must(f, err)
 		f.Add(b)
 	}
 	f.Add([]byte(`{"format":1,"node_id":"n1","bootstrap":{}}`))
@@ -66,9 +62,7 @@ func checkRoundTrip(t *testing.T, v Identity) {
 	t.Helper()
 	v.Sum = v.sum()
 	once, err := json.Marshal(v)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	again, err := decodeIdentity(once)
 	if err != nil {
 		t.Fatalf("%s can't be read: %v", once, err)

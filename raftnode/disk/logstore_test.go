@@ -19,23 +19,28 @@ type fakeLog struct {
 
 func (f *fakeLog) Close() error { return nil }
 func (f *fakeLog) StoreLogs(logs []*raft.Log) error {
-	return after(f.write, func() error { return f.InmemStore.StoreLogs(logs) })
-}
-func (f *fakeLog) DeleteRange(a, b uint64) error {
-	return after(f.write, func() error { return f.InmemStore.DeleteRange(a, b) })
-}
-func (f *fakeLog) Set(k, v []byte) error {
-	return after(f.write, func() error { return f.InmemStore.Set(k, v) })
-}
-func (f *fakeLog) SetUint64(k []byte, v uint64) error {
-	return after(f.write, func() error { return f.InmemStore.SetUint64(k, v) })
-}
-
-func after(first, then func() error) error {
-	if err := first(); err != nil {
+	if err := f.write(); err != nil {
 		return err
 	}
-	return then()
+	return f.InmemStore.StoreLogs(logs)
+}
+func (f *fakeLog) DeleteRange(a, b uint64) error {
+	if err := f.write(); err != nil {
+		return err
+	}
+	return f.InmemStore.DeleteRange(a, b)
+}
+func (f *fakeLog) Set(k, v []byte) error {
+	if err := f.write(); err != nil {
+		return err
+	}
+	return f.InmemStore.Set(k, v)
+}
+func (f *fakeLog) SetUint64(k []byte, v uint64) error {
+	if err := f.write(); err != nil {
+		return err
+	}
+	return f.InmemStore.SetUint64(k, v)
 }
 
 // newTestStore returns a store with entries 1 to 3.
@@ -49,9 +54,7 @@ func newTestStore(t *testing.T, o LogStoreOptions) (*LogStore, *fakeLog) {
 	if err == nil {
 		err = errors.Join(s.StoreLogs(commands(1, 3, 8)), s.Flush(context.Background()))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return s, f
 }
 
@@ -122,9 +125,7 @@ func TestALeaderDoesNotWaitForItsOwnDisk(t *testing.T) {
 	begun, end := f.hold()
 	store := func(first uint64, n int) {
 		t.Helper()
-		if err := s.StoreLogs(commands(first, n, 8)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.StoreLogs(commands(first, n, 8)))
 	}
 	store(4, 2)
 	<-begun
@@ -178,9 +179,7 @@ func TestOnlyALeadersCommandsReturnEarly(t *testing.T) {
 		leads := true
 		s, f := newTestStore(t, LogStoreOptions{Leads: func() bool { return leads }})
 		begun, end := f.hold()
-		if err := s.StoreLogs(commands(4, 1, 8)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.StoreLogs(commands(4, 1, 8)))
 		<-begun
 		leads = c.leads
 		done := make(chan error, 1)
@@ -206,9 +205,7 @@ func TestOnlyALeadersCommandsReturnEarly(t *testing.T) {
 func TestRemovingTheStartKeepsPendingEntries(t *testing.T) {
 	s, f := newTestStore(t, LogStoreOptions{Leads: leads})
 	begun, end := f.hold()
-	if err := s.StoreLogs(commands(4, 2, 8)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.StoreLogs(commands(4, 2, 8)))
 	<-begun
 	done := make(chan error)
 	go func() { done <- s.DeleteRange(1, 3) }()
@@ -229,9 +226,7 @@ func TestALeadersFailedWriteIsNeverConfirmed(t *testing.T) {
 	fatal := make(chan error, 1)
 	s, f := newTestStore(t, LogStoreOptions{Leads: leads, OnFatal: func(err error) { fatal <- err }})
 	begun, end := f.hold()
-	if err := s.StoreLogs(commands(4, 1, 8)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.StoreLogs(commands(4, 1, 8)))
 	<-begun
 	waited := make(chan error)
 	go func() { waited <- s.WaitFor(4) }()
@@ -251,9 +246,7 @@ func TestALeadersFailedWriteIsNeverConfirmed(t *testing.T) {
 func TestTrailingEntriesFitTheirBudget(t *testing.T) {
 	s, _ := newTestStore(t, LogStoreOptions{})
 	small, large := uint64(entrySize(commands(1, 1, 100)[0])), uint64(entrySize(commands(1, 1, 10_000)[0]))
-	if err := errors.Join(s.DeleteRange(1, 3), s.StoreLogs(commands(10, 50, 10_000)), s.StoreLogs(commands(60, 50, 100))); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(s.DeleteRange(1, 3), s.StoreLogs(commands(10, 50, 10_000)), s.StoreLogs(commands(60, 50, 100))))
 	for _, c := range []struct{ budget, lo, hi, want uint64 }{
 		{0, 7, 1000, 7},
 		{50 * small, 7, 1000, 50},
@@ -271,16 +264,12 @@ func TestTrailingEntriesFitTheirBudget(t *testing.T) {
 func TestTheCacheIsBoundedInBytes(t *testing.T) {
 	s, _ := newTestStore(t, LogStoreOptions{})
 	for i := range uint64(100) {
-		if err := s.StoreLogs(commands(4+i, 1, 1<<20)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.StoreLogs(commands(4+i, 1, 1<<20)))
 		if c := s.Log.(*cachedLog); c.bytes > cacheBytes || len(c.recent) > 6 {
 			t.Fatalf("%d entries are in memory after %d", len(c.recent), i+1)
 		}
 	}
-	if err := errors.Join(s.DeleteRange(100, 103), s.StoreLogs(commands(100, 2, 50))); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(s.DeleteRange(100, 103), s.StoreLogs(commands(100, 2, 50))))
 	if got, err := readAll(s); err != nil || len(got) != 101 || len(got[101].Data) != 50 {
 		t.Errorf("got %d entries and error %v, want 101, ending with the new ones", len(got), err)
 	}

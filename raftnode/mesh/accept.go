@@ -68,9 +68,7 @@ func oldestOfBusiest(list []*conn) (at int) {
 func (p *Port) endHandshake(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if i := slices.Index(p.handshakes, c); i >= 0 {
-		p.handshakes = slices.Delete(p.handshakes, i, i+1)
-	}
+	p.handshakes = slices.DeleteFunc(p.handshakes, func(other *conn) bool { return other == c })
 }
 
 // serve does the handshake of an accepted connection. Then it hands the connection to its
@@ -130,15 +128,15 @@ func (p *Port) admit(c *conn, h hello) error {
 	case inDifferentClusters(self, h.From):
 		return &RefusedError{Reason: "belongs to another cluster"}
 	case self.Format > max(1, h.From.NewestFormat):
-		return &RefusedError{Reason: fmt.Sprintf("uses format %d, which needs a newer version of rlstore on this node", self.Format), Retryable: true}
+		return refuseForNow("uses format %d, which needs a newer version of rlstore on this node", self.Format)
 	case h.From.Format > self.NewestFormat:
-		return &RefusedError{Reason: fmt.Sprintf("needs a newer version of rlstore for format %d", h.From.Format), Retryable: true}
+		return refuseForNow("needs a newer version of rlstore for format %d", h.From.Format)
 	case h.To != "" && h.To != self.NodeID:
-		return &RefusedError{Reason: fmt.Sprintf("is %s, not %s", self.NodeID, printable(h.To)), Retryable: true}
+		return refuseForNow("is %s, not %s", self.NodeID, printable(h.To))
 	case h.protocol == protocolCalls:
 		return nil
 	case self.ClusterID == "":
-		return &RefusedError{Reason: "is not in a cluster yet", Retryable: true}
+		return refuseForNow("is not in a cluster yet")
 	case h.From.ClusterID == "":
 		return &RefusedError{Reason: "is in a cluster, but the node that connects is not"}
 	}
@@ -146,9 +144,13 @@ func (p *Port) admit(c *conn, h hello) error {
 	defer p.mu.Unlock()
 	c.group = p.groups[h.Group]
 	if c.group == nil {
-		return &RefusedError{Reason: fmt.Sprintf("does not know shard %d yet", h.Group), Retryable: true}
+		return refuseForNow("does not know shard %d yet", h.Group)
 	}
 	return nil
+}
+
+func refuseForNow(format string, args ...any) error {
+	return &RefusedError{Reason: fmt.Sprintf(format, args...), Retryable: true}
 }
 
 // warn logs something that anybody on the network can cause, at most once a second.

@@ -11,9 +11,7 @@ import (
 func TestAnOpenPortIsDialedOnlyOnce(t *testing.T) {
 	for ends, dials := range map[bool]int32{false: 1, true: 2} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		t.Cleanup(func() { l.Close() })
 		var dialed atomic.Int32
 		dial := func(ctx context.Context, addr string) (net.Conn, error) {

@@ -59,9 +59,7 @@ func FuzzHello(f *testing.F) {
 // FuzzProblem reads the errors of calls.
 func FuzzProblem(f *testing.F) {
 	b, err := json.Marshal(problemFrame{api.NewProblem(api.Overloaded, "full"), 1e9})
-	if err != nil {
-		f.Fatal(err)
-	}
+	must(f, err)
 	f.Add(b)
 	f.Fuzz(func(t *testing.T, body []byte) {
 		_, err := frame{status: replyProblem, payload: body}.result()

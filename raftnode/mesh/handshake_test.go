@@ -94,9 +94,7 @@ func TestTheLogSaysWhatConnectsInsteadOfANode(t *testing.T) {
 				}
 			})
 			conn, err := net.Dial("tcp", p.addr)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			defer conn.Close()
 			io.WriteString(conn, c.bytes)
 			if !c.hangs {
@@ -117,9 +115,7 @@ func TestBadConnectionsCannotFloodTheLog(t *testing.T) {
 	p := newTestPort(t, 1, nil)
 	for range 50 {
 		conn, err := net.Dial("tcp", p.addr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		io.WriteString(conn, "nonsense")
 		io.Copy(io.Discard, conn)
 		conn.Close()
@@ -132,9 +128,7 @@ func TestBadConnectionsCannotFloodTheLog(t *testing.T) {
 func TestAnHTTPRequestLearnsThatThePortIsWrong(t *testing.T) {
 	p := newTestPort(t, 1, nil)
 	resp, err := http.Get("http://" + p.addr + "/v1/cluster")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer resp.Body.Close()
 	if text, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "send requests to the HTTP port") {
 		t.Errorf("%s: %q, %v", resp.Status, text, err)
@@ -158,9 +152,7 @@ func TestTheErrorSaysWhatAnsweredInsteadOfANode(t *testing.T) {
 		string((&RefusedError{Reason: "has a \x1b[31mred\xff message"}).answer()): "has a ?[31mred? message",
 	} {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		p := newTestPort(t, 1, func(p *Port) {
 			if answer == "silence" {
 				p.handshakeTimeout = 50 * time.Millisecond
@@ -191,9 +183,7 @@ func TestUnfinishedHandshakesKeepNoNodeOut(t *testing.T) {
 	})
 	for range maxHandshakes + 20 {
 		conn, err := net.Dial("tcp", p.addr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer conn.Close()
 	}
 	if _, err := p.Call(t.Context(), p.addr, 1, nil); err != nil {
@@ -205,9 +195,7 @@ func TestUnfinishedHandshakesKeepNoNodeOut(t *testing.T) {
 func TestStrangersCannotInterruptAHandshake(t *testing.T) {
 	p := newTestPort(t, 1, func(p *Port) { p.handshakeTimeout = time.Hour })
 	node, err := net.Dial("tcp", p.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer node.Close()
 	good := hello{protocol: protocolCalls, From: Identity{ClusterID: "c1", NodeID: "n1"}}.encode()
 	node.Write(good[:5])

@@ -61,13 +61,11 @@ func (p *testPort) openConns() int {
 // newTestPort starts the port of a node in the cluster with this number; 0 is no cluster.
 // before, if not nil, runs before the start. The test fails if goroutines or connections are
 // left at its end.
-func newTestPort(t *testing.T, cluster int, before func(*Port)) *testPort {
+func newTestPort(t testing.TB, cluster int, before func(*Port)) *testPort {
 	t.Helper()
 	leaks := goleak.IgnoreCurrent()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	p := &testPort{addr: ln.Addr().String()}
 	p.id = Identity{NodeID: "node-" + p.addr}
 	if cluster > 0 {
@@ -93,13 +91,9 @@ func TestStreamsReachTheirGroup(t *testing.T) {
 	for _, id := range []uint32{0, 3} {
 		from, to := a.Group(id), b.Group(id)
 		out, err := from.Dial(raft.ServerAddress(to.Addr().String()), time.Second)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		in, err := to.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		text := fmt.Sprintf("group %d", id)
 		go io.WriteString(out, text)
 		got := make([]byte, len(text))
@@ -113,13 +107,9 @@ func TestAClosedGroupLeavesNoConnection(t *testing.T) {
 	a, b := newTestPort(t, 1, nil), newTestPort(t, 1, nil)
 	ga, gb := a.Group(1), b.Group(1)
 	out, err := ga.Dial(raft.ServerAddress(b.addr), time.Minute)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	in, err := gb.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := ga.Dial(raft.ServerAddress(b.addr), time.Minute); err != nil {
 		t.Fatal(err) // b does not accept this one
 	}
@@ -138,4 +128,11 @@ func TestAClosedGroupLeavesNoConnection(t *testing.T) {
 		t.Error("a closed group dials")
 	}
 	b.Group(1) // the group can be opened again
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

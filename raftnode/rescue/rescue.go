@@ -105,14 +105,11 @@ type source struct {
 
 // openSources locks the directories, which must belong to nodes of one cluster.
 func openSources(dataDir string, from []string) (all []*source, err error) {
-	paths := []string{filepath.Clean(dataDir)}
-	for _, path := range from {
+	for _, path := range append([]string{dataDir}, from...) {
 		path = filepath.Clean(path)
-		if !slices.Contains(paths, path) {
-			paths = append(paths, path)
+		if slices.ContainsFunc(all, func(s *source) bool { return s.path == path }) {
+			continue
 		}
-	}
-	for _, path := range paths {
 		if _, err := os.Stat(path); err != nil {
 			return all, fmt.Errorf("read the data directory: %w", err)
 		}
@@ -129,7 +126,7 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 			return all, fmt.Errorf("data directory %s belongs to no cluster, so there is nothing to recover", path)
 		}
 		if own := all[0].id.ClusterID; s.id.ClusterID != own {
-			return all, fmt.Errorf("the data directories belong to different clusters: %s to %s, %s to %s", paths[0], own, path, s.id.ClusterID)
+			return all, fmt.Errorf("the data directories belong to different clusters: %s to %s, %s to %s", all[0].path, own, path, s.id.ClusterID)
 		}
 	}
 	return all, nil
@@ -174,7 +171,7 @@ func (r *Report) newestState(sources []*source, group uint32) (best *state, err 
 			best = s
 		}
 	}
-	best.describe()
+	best.completeReport()
 	return best, nil
 }
 

@@ -77,8 +77,8 @@ func (s *state) restore(path string) error {
 	return s.machine.Restore(f)
 }
 
-// describe completes the report about the state. A lost group starts over as a new one.
-func (s *state) describe() {
+// completeReport counts the policies or buckets. A lost group starts over as a new one.
+func (s *state) completeReport() {
 	if s.Index == 0 {
 		s.Group = Group{Shard: s.Shard, Lost: true, Index: 1, Term: 1}
 	}
