@@ -39,9 +39,7 @@ func serve(t *testing.T, i *rlgrpc.Interceptor) healthpb.HealthClient {
 	t.Cleanup(s.Stop)
 	conn, err := grpc.NewClient("passthrough:///buf", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return healthpb.NewHealthClient(conn)
 }
@@ -51,6 +49,12 @@ func withKey(t *testing.T, key string) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
 	return metadata.AppendToOutgoingContext(ctx, "x-api-key", key)
+}
+
+// check makes a unary call with an API key, and returns the response's header.
+func check(t *testing.T, c healthpb.HealthClient, key string) (header metadata.MD, err error) {
+	_, err = c.Check(withKey(t, key), new(healthpb.HealthCheckRequest), grpc.Header(&header))
+	return header, err
 }
 
 var byKey = rlgrpc.WithKey(rlgrpc.ByMetadata("x-api-key"))
@@ -88,20 +92,17 @@ func expectHeader(t *testing.T, header metadata.MD, limit, remaining, reset stri
 func TestUnaryCallsAreLimitedPerKey(t *testing.T) {
 	s := rltest.New(t, policies)
 	c := serve(t, rlgrpc.New(s.Client(), "api", byKey))
-	var header metadata.MD
-	if _, err := c.Check(withKey(t, "a"), &healthpb.HealthCheckRequest{}, grpc.Header(&header)); err != nil {
-		t.Fatal(err)
-	}
+	header, err := check(t, c, "a")
+	must(t, err)
 	expectHeader(t, header, "1", "0", "90")
-	header = nil
-	_, err := c.Check(withKey(t, "a"), &healthpb.HealthCheckRequest{}, grpc.Header(&header))
+	header, err = check(t, c, "a")
 	expectDenied(t, err)
 	expectHeader(t, header, "1", "0", "90")
-	if _, err := c.Check(withKey(t, "b"), &healthpb.HealthCheckRequest{}); err != nil {
+	if _, err := check(t, c, "b"); err != nil {
 		t.Errorf("another key: %v", err)
 	}
 	s.Advance(90 * time.Second)
-	if _, err := c.Check(withKey(t, "a"), &healthpb.HealthCheckRequest{}); err != nil {
+	if _, err := check(t, c, "a"); err != nil {
 		t.Error(err)
 	}
 }
@@ -109,16 +110,12 @@ func TestUnaryCallsAreLimitedPerKey(t *testing.T) {
 func TestOpeningAStreamCostsAToken(t *testing.T) {
 	c := serve(t, rlgrpc.New(rltest.New(t, policies).Client(), "api", byKey))
 	watch, err := c.Watch(withKey(t, "a"), &healthpb.HealthCheckRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := watch.Recv(); err != nil {
 		t.Fatal(err)
 	}
 	header, err := watch.Header()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	expectHeader(t, header, "1", "0", "90")
 	if watch, err = c.Watch(withKey(t, "a"), &healthpb.HealthCheckRequest{}); err != nil {
 		t.Fatal(err)
@@ -178,7 +175,7 @@ func TestCallsThatCostNothingPass(t *testing.T) {
 			}
 			return 1
 		})))
-	if _, err := c.Check(withKey(t, "k"), &healthpb.HealthCheckRequest{}); err != nil {
+	if _, err := check(t, c, "k"); err != nil {
 		t.Error(err)
 	}
 }
@@ -188,9 +185,7 @@ func TestByPeerUsesTheAddressOrIPv6Network(t *testing.T) {
 		"192.0.2.7:80": "192.0.2.7", "[::ffff:192.0.2.7]:80": "192.0.2.7", "[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64",
 	} {
 		a, err := net.ResolveTCPAddr("tcp", addr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if got := rlgrpc.ByPeer(peer.NewContext(t.Context(), &peer.Peer{Addr: a}), ""); got != want {
 			t.Errorf("%s: %q, want %q", addr, got, want)
 		}
@@ -207,17 +202,13 @@ func TestOpenFailureRulePassesWithoutHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := rltest.New(t, "name: public\nlimits: [{rate: 2, per: 1s}]\non_unavailable: open\n")
 		c := serve(t, rlgrpc.New(s.Client(client.WithTimeout(100*time.Millisecond)), "public", byKey))
-		var header metadata.MD
-		if _, err := c.Check(withKey(t, "a"), &healthpb.HealthCheckRequest{}, grpc.Header(&header)); err != nil {
-			t.Fatal(err)
-		}
+		header, err := check(t, c, "a")
+		must(t, err)
 		expectHeader(t, header, "2", "1", "1")
 		s.SetOutage(rltest.NoLeader)
 		for range 5 {
-			header = nil
-			if _, err := c.Check(withKey(t, "a"), &healthpb.HealthCheckRequest{}, grpc.Header(&header)); err != nil {
-				t.Error(err)
-			}
+			header, err := check(t, c, "a")
+			must(t, err)
 			if len(header.Get("ratelimit-limit")) != 0 {
 				t.Errorf("got %v, want no rate-limit headers", header)
 			}
@@ -233,10 +224,8 @@ func TestCallsWithoutAValidKeyAreAnonymous(t *testing.T) {
 	address := func(context.Context, string) string { return "192.0.2.7" }
 	c := serve(t, rlgrpc.New(s.Client(), "api", rlgrpc.WithKey(customer), rlgrpc.WithAnonymous(address)))
 	for key, limit := range map[string]string{"k1": "100", "wrong": "5"} {
-		var header metadata.MD
-		if _, err := c.Check(withKey(t, key), &healthpb.HealthCheckRequest{}, grpc.Header(&header)); err != nil {
-			t.Fatal(err)
-		}
+		header, err := check(t, c, key)
+		must(t, err)
 		if got := header.Get("ratelimit-limit"); len(got) != 1 || got[0] != limit {
 			t.Errorf("%s has the limit %q, want %s", key, got, limit)
 		}
@@ -256,5 +245,12 @@ func TestExpiredCallDoesNotFailOpen(t *testing.T) {
 		if status.Code(err) != codes.DeadlineExceeded {
 			t.Errorf("%s: got %v, want DeadlineExceeded", name, err)
 		}
+	}
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
