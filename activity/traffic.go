@@ -73,7 +73,8 @@ func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffi
 	t.mu.Lock()
 	policies := maps.Clone(t.policies)
 	t.mu.Unlock()
-	out := api.Traffic{End: now.UTC().Truncate(api.TrafficStep), Points: make([]api.Counts, stepsPerHour), Policies: map[string]api.PolicyTraffic{}}
+	out := emptyTraffic()
+	out.End = now.UTC().Truncate(api.TrafficStep)
 	step := stepOf(now)
 	for name, shared := range policies {
 		if !match(name) {
@@ -92,7 +93,7 @@ func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffi
 
 // MergeTraffic adds up the results of [Traffic.Read]. The points begin with the first take.
 func MergeTraffic(parts iter.Seq[api.Traffic]) api.Traffic {
-	out := api.Traffic{Points: make([]api.Counts, stepsPerHour), Policies: map[string]api.PolicyTraffic{}}
+	out := emptyTraffic()
 	for part := range parts {
 		out.End = part.End
 		for i := range min(len(part.Points), len(out.Points)) {
@@ -108,4 +109,8 @@ func MergeTraffic(parts iter.Seq[api.Traffic]) api.Traffic {
 		out.Points = out.Points[1:]
 	}
 	return out
+}
+
+func emptyTraffic() api.Traffic {
+	return api.Traffic{Points: make([]api.Counts, stepsPerHour), Policies: map[string]api.PolicyTraffic{}}
 }

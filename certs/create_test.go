@@ -38,7 +38,8 @@ func TestACAWithoutItsKeyIsNotReplaced(t *testing.T) {
 	if err := CreateCA(dir); err == nil {
 		t.Error("a second CA was created")
 	}
-	if err := CreateNode(dir, "n2", "c", nil); err == nil || !strings.HasPrefix(err.Error(), "cannot use the CA") || !strings.Contains(err.Error(), "ca.key") {
+	err := CreateNode(dir, "n2", "c", nil)
+	if err == nil || !strings.HasPrefix(err.Error(), "cannot use the CA") || !strings.Contains(err.Error(), "ca.key") {
 		t.Errorf("without the CA's key: %v", err)
 	}
 	if _, err := os.Stat(dir + "/ca/ca.key"); err == nil {

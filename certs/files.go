@@ -139,7 +139,8 @@ func verify(chain []*x509.Certificate, roots *x509.CertPool, cluster string) ([]
 		return nil, fmt.Errorf("does not have the DNS name %s", name.Host)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		// err's text changes with the time, so it would be logged at every poll
-		return nil, fmt.Errorf("or its CA is only valid from %s to %s", formatTime(invalid.Cert.NotBefore), formatTime(invalid.Cert.NotAfter))
+		return nil, fmt.Errorf("or its CA is only valid from %s to %s",
+			formatTime(invalid.Cert.NotBefore), formatTime(invalid.Cert.NotAfter))
 	}
 	return nil, fmt.Errorf("cannot be used: %w", err)
 }

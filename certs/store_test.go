@@ -90,7 +90,9 @@ func TestNewCertificatesAreUsedWithoutARestart(t *testing.T) {
 func TestExpiryIsAnnounced(t *testing.T) {
 	dir := newCA(t, "c", "n1")
 	s := open(t, dir+"/n1", "c")
-	for left, want := range map[time.Duration]string{15 * 24 * time.Hour: "", 13 * 24 * time.Hour: "expires at", -time.Hour: "expired at"} {
+	for left, want := range map[time.Duration]string{
+		15 * 24 * time.Hour: "", 13 * 24 * time.Hour: "expires at", -time.Hour: "expired at",
+	} {
 		s.current.Load().node.expires = time.Now().Add(left)
 		got := strings.Join(append(s.Warnings(), s.Problem()), "")
 		if want == "" && got != "" || !strings.Contains(got, want) {
@@ -164,7 +166,8 @@ func TestUnusableFilesAreExplained(t *testing.T) {
 			t.Errorf("%s: got %v, want an error with %q", name, err, c.want)
 		}
 	}
-	if _, err := Open(Files{Dir: dir + "/n1", ClusterName: "other"}, nil); err == nil || !strings.Contains(err.Error(), "DNS name node.other") {
+	_, err := Open(Files{Dir: dir + "/n1", ClusterName: "other"}, nil)
+	if err == nil || !strings.Contains(err.Error(), "DNS name node.other") {
 		t.Errorf("another cluster name: %v", err)
 	}
 }

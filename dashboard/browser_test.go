@@ -78,7 +78,8 @@ func (b *browser) devTools(command string, parameters object) any {
 }
 
 func (b *browser) resize(width, height int) {
-	b.devTools("Emulation.setDeviceMetricsOverride", object{"width": width, "height": height, "deviceScaleFactor": 1.5, "mobile": false})
+	b.devTools("Emulation.setDeviceMetricsOverride",
+		object{"width": width, "height": height, "deviceScaleFactor": 1.5, "mobile": false})
 }
 
 // press types on the keyboard.

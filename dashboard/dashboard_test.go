@@ -156,7 +156,8 @@ func TestShortenedKeysAppearNowhere(t *testing.T) {
 	must(t, err)
 	must(t, f.DeletePolicy(t.Context(), "bank/api")) // returns after the override's event
 	for _, page := range pages[:4] {                 // the key page has the key in its URL
-		if _, body := f.send("GET "+page, "", "Cookie", f.login(rootToken)); strings.Contains(body, "user") || !strings.Contains(body, "use…") {
+		_, body := f.send("GET "+page, "", "Cookie", f.login(rootToken))
+		if strings.Contains(body, "user") || !strings.Contains(body, "use…") {
 			t.Errorf("%s should show only the shortened key, but is:\n%s", page, body)
 		}
 	}

@@ -28,8 +28,8 @@ type bucket struct {
 // explain asks the API for the key's state. An error goes into b.Problem, so the other buckets are still
 // shown.
 func (b *bucket) explain(v *visit, key string) {
-	err := v.call(http.MethodPost, "/v1/explain", api.ExplainRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}, &b.Explanation)
-	if err != nil {
+	req := api.ExplainRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}
+	if err := v.call(http.MethodPost, "/v1/explain", req, &b.Explanation); err != nil {
 		b.Problem = api.AsProblem(err)
 	} else if b.Override != nil {
 		b.Rules = b.Override.Limits

@@ -29,7 +29,8 @@ func TestScreenshots(t *testing.T) {
 		weight    float64
 		doc       string
 	}{
-		{"plan/free", "user:", 20, "limits: [{name: burst, rate: 50, per: 1s}, {name: daily, algorithm: fixed_window, rate: 2000, per: 24h}]"},
+		{"plan/free", "user:", 20,
+			"limits: [{name: burst, rate: 50, per: 1s}, {name: daily, algorithm: fixed_window, rate: 2000, per: 24h}]"},
 		{"plan/pro", "team:", 70, "limits: [{rate: 100, per: 1s, burst: 500}]"},
 		{"login", "203.0.113.", 1, "limits: [{rate: 20, per: 1m}]"},
 		{"search", "user:", 15, "{limits: [{rate: 20, per: 1s}], enforcement: shadow}"},

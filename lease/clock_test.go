@@ -14,7 +14,8 @@ import (
 // clock changes nothing.
 func TestALeaseExpiresWhileTheMachineIsSuspended(t *testing.T) {
 	wall, awake, boot := int64(1e18), int64(1e12), int64(1e13)
-	clock := newMachineClock(func() int64 { return boot }, func() int64 { return awake }, func() (int64, int64) { return wall, awake })
+	clock := newMachineClock(func() int64 { return boot }, func() int64 { return awake },
+		func() (int64, int64) { return wall, awake })
 	table, sent := newTestTable(0)
 	set := leasedSet(1000, 1000) // its leases last 2 seconds
 	now := func() int64 { return int64(clock.Now()) + 1 }

@@ -122,7 +122,9 @@ func (d *Driver) Await(ctx context.Context, e *Entry, cost int64, r *Request) (O
 // ApplyFailureRule applies the policy's failure rule to a take. outage is how long the store has not
 // answered. If the verdict is neither Allowed nor Denied, the take fails. source says which
 // rule decided, as in [api.SetInfo]. An outcome of the rule open has no State.
-func (d *Driver) ApplyFailureRule(outage time.Duration, policy, key string, cost int64, set *api.SetInfo) (out Outcome, source uint8) {
+func (d *Driver) ApplyFailureRule(
+	outage time.Duration, policy, key string, cost int64, set *api.SetInfo,
+) (out Outcome, source uint8) {
 	switch {
 	case set.Unavailable == api.FailClosed,
 		set.UnavailableFor > 0 && outage >= time.Duration(set.UnavailableFor)*time.Millisecond:

@@ -136,7 +136,8 @@ func TestADenialIsRemembered(t *testing.T) {
 	deny := func(now int64, retry uint64) {
 		t.Helper()
 		r := sent.last()
-		r.Result(len(r.Ops)-1, &set, &api.Result{Status: api.StatusDenied, Limits: []api.LimitValues{{RetryAfter: retry, ResetAfter: retry}}})
+		r.Result(len(r.Ops)-1, &set,
+			&api.Result{Status: api.StatusDenied, Limits: []api.LimitValues{{RetryAfter: retry, ResetAfter: retry}}})
 		r.End(now, nil)
 	}
 	e := table.Put(1, "p", "k", &set, nil)

@@ -145,7 +145,8 @@ func (s *modelStore) microsUntil(tokens int64) uint64 {
 // checkBalance checks that no token was lost or created.
 func (s *modelStore) checkBalance() {
 	if s.charged != s.spent+s.returned+s.expired+s.outstanding {
-		s.t.Fatalf("charged %d, spent %d, returned %d, expired %d, outstanding %d", s.charged, s.spent, s.returned, s.expired, s.outstanding)
+		s.t.Fatalf("charged %d, spent %d, returned %d, expired %d, outstanding %d",
+			s.charged, s.spent, s.returned, s.expired, s.outstanding)
 	}
 }
 

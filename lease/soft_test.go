@@ -63,7 +63,8 @@ func TestSoftStaysWithinItsBound(t *testing.T) {
 			}
 			w.run(22 * second)
 			if w.meter.excess > maxExcess(n, rate, burst) {
-				t.Errorf("%d instances, rate %d, burst %d: %d over the limit, bound %d", n, rate, burst, w.meter.excess, maxExcess(n, rate, burst))
+				t.Errorf("%d instances, rate %d, burst %d: %d over the limit, bound %d",
+					n, rate, burst, w.meter.excess, maxExcess(n, rate, burst))
 			}
 			if spent == 0 || w.store.synced != spent {
 				t.Errorf("spent %d, charged %d", spent, w.store.synced)

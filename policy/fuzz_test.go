@@ -65,7 +65,8 @@ func FuzzParseInline(f *testing.F) {
 			t.Fatalf("accepted as %+v", set.SetInfo)
 		}
 		for _, l := range set.Limits {
-			rated := l.Rate >= 1 && l.Rate <= api.MaxCost && (l.Per >= int64(minPer) && l.Per <= int64(maxPer) || l.Algorithm == api.FixedWindow && l.Per == 0)
+			rated := l.Rate >= 1 && l.Rate <= api.MaxCost &&
+				(l.Per >= int64(minPer) && l.Per <= int64(maxPer) || l.Algorithm == api.FixedWindow && l.Per == 0)
 			if rated == (l.Algorithm == api.Concurrency) || l.Burst < 1 || l.Burst > api.MaxCost || l.Algorithm > api.Concurrency {
 				t.Fatalf("out of bounds: %+v", l)
 			}

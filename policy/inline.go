@@ -62,7 +62,8 @@ func ParseExternal(name string) (*Set, error) {
 	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost
 	periodOK := l.Per >= int64(minPer) && l.Per <= int64(maxPer)
 	if err != nil || l.Algorithm > api.FixedWindow || !amountsOK || !periodOK {
-		return nil, api.NewProblem(api.InvalidRequest, "the rate and the burst must be 1 to %d, and the period 1 ms to 366 days", api.MaxCost)
+		return nil, api.NewProblem(api.InvalidRequest, "the rate and the burst must be 1 to %d, and the period 1 ms to 366 days",
+			api.MaxCost)
 	}
 	if l.Algorithm == api.FixedWindow && l.Per > int64(day) {
 		// Envoy counts windows from 1970-01-01, four days before the Monday where our calendar starts.

@@ -9,7 +9,8 @@ import (
 
 func TestEqualInlineLimitsShareBuckets(t *testing.T) {
 	groups := [][]string{
-		{`[{"rate":5,"per":"1m"}]`, `[{"name":"default","rate":5,"per":"60s","burst":5}]`, "[ {\n\"burst\": 5, \"per\": \"1m0s\", \"rate\": 5, \"algorithm\": \"token_bucket\"} ]"},
+		{`[{"rate":5,"per":"1m"}]`, `[{"name":"default","rate":5,"per":"60s","burst":5}]`,
+			"[ {\n\"burst\": 5, \"per\": \"1m0s\", \"rate\": 5, \"algorithm\": \"token_bucket\"} ]"},
 		{`[{"rate":6,"per":"1m"}]`},
 		{`[{"rate":5,"per":"2m"}]`},
 		{`[{"rate":5,"per":"1m","burst":6}]`},

@@ -21,7 +21,8 @@ func CheckName(name string) error {
 	case ok && slices.Contains(reserved, rest):
 		return api.NewProblem(api.InvalidRequest, "invalid policy name %s: the word %s is reserved", quote(name), rest)
 	case !validNamePart(ns) || ok && !validNamePart(rest):
-		return api.NewProblem(api.InvalidRequest, "invalid policy name %s: %s; you can add a namespace, as in team/api", quote(name), nameRule)
+		return api.NewProblem(api.InvalidRequest, "invalid policy name %s: %s; you can add a namespace, as in team/api",
+			quote(name), nameRule)
 	}
 	return nil
 }

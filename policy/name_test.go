@@ -12,7 +12,9 @@ func TestOnlyWellFormedNamesAreAccepted(t *testing.T) {
 			t.Errorf("%q is rejected: %v", name, err)
 		}
 	}
-	for _, name := range []string{"", "A", "-a", ".a", "_a", "a b", "é", long + "x", "/a", "a/", "a/b/c", "ns/overrides", "a//b", "inline:a", "a\n"} {
+	for _, name := range []string{
+		"", "A", "-a", ".a", "_a", "a b", "é", long + "x", "/a", "a/", "a/b/c", "ns/overrides", "a//b", "inline:a", "a\n",
+	} {
 		if CheckName(name) == nil {
 			t.Errorf("%q is accepted", name)
 		}

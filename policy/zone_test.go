@@ -9,7 +9,9 @@ import (
 
 func TestZoneRulesMatchTheTimeZoneDatabase(t *testing.T) {
 	now := time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC)
-	for _, name := range []string{"Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Lord_Howe", "Africa/Casablanca", "Pacific/Apia"} {
+	for _, name := range []string{
+		"Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Lord_Howe", "Africa/Casablanca", "Pacific/Apia",
+	} {
 		loc, err := time.LoadLocation(name)
 		if err != nil {
 			t.Fatal(err)

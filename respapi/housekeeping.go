@@ -102,7 +102,8 @@ func (*conn) command(args []string) any {
 }
 
 func (*conn) info([]string) any {
-	return "# Server\r\nredis_version:" + redisVersion + "\r\nredis_mode:standalone\r\nserver_name:rlstore\r\nloading:0\r\nrole:master\r\n"
+	return "# Server\r\nredis_version:" + redisVersion + "\r\nredis_mode:standalone\r\n" +
+		"server_name:rlstore\r\nloading:0\r\nrole:master\r\n"
 }
 
 func (c *conn) quit([]string) any {

@@ -10,7 +10,9 @@ import (
 
 // An accepted array is within the size limits, and reads the same after it is encoded again.
 func FuzzReadCommand(f *testing.F) {
-	for _, seed := range []string{"PING a\r\n", "*2\r\n$4\r\nECHO\r\n$2\r\n\r\n\r\n", "*0\r\n", "*1\r\n\n", "*1\r\n$-1\r\n", "*1025\r\n"} {
+	for _, seed := range []string{
+		"PING a\r\n", "*2\r\n$4\r\nECHO\r\n$2\r\n\r\n\r\n", "*0\r\n", "*1\r\n\n", "*1\r\n$-1\r\n", "*1025\r\n",
+	} {
 		f.Add([]byte(seed))
 	}
 	read := func(b []byte) ([]string, error) { return readCommand(bufio.NewReader(bytes.NewReader(b))) }

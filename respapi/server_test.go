@@ -87,7 +87,8 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 }
 
 func TestAPublicPortNeedsACertificate(t *testing.T) {
-	if _, err := server.New(server.Config{RedisAddr: "0.0.0.0:6379"}); err == nil || !strings.Contains(err.Error(), "redis-addr: other machines") {
+	_, err := server.New(server.Config{RedisAddr: "0.0.0.0:6379"})
+	if err == nil || !strings.Contains(err.Error(), "redis-addr: other machines") {
 		t.Errorf("got %v, want an error about redis-addr", err)
 	}
 }

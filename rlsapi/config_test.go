@@ -42,7 +42,8 @@ func TestAConfigMapIsReloadedAndCountsSurvive(t *testing.T) {
 	f.write("v1/config/..1/shop.yaml", shopConfig("a", 1))
 	f.link("..1", "v1/config/..data")
 	f.link("..data/shop.yaml", "v1/config/shop.yaml")
-	f.await(f.fetcher(debugPort+"/rlconfig"), "shop.a: unit=HOUR requests_per_unit=1, shadow_mode: false, quota_mode: false\nshop.b: ")
+	f.await(f.fetcher(debugPort+"/rlconfig"),
+		"shop.a: unit=HOUR requests_per_unit=1, shadow_mode: false, quota_mode: false\nshop.b: ")
 	f.play("a=1,+5 -> OVER_LIMIT !0/1")
 
 	f.write("v1/config/..2/shop.yaml", shopConfig("a", 9))

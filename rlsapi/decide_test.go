@@ -39,7 +39,8 @@ func TestValuesNeedNotBeValidKeys(t *testing.T) {
 
 func TestAPolicySharesItsKeysAndOverridesWithOtherCallers(t *testing.T) {
 	f := start(t, "{key: user, policy: plan}", nil)
-	_, err := f.Client().PutOverride(t.Context(), "plan", api.Override{Key: "vip", Limits: []api.Limit{{Rate: 9, Per: api.Duration(time.Hour)}}})
+	_, err := f.Client().PutOverride(t.Context(), "plan",
+		api.Override{Key: "vip", Limits: []api.Limit{{Rate: 9, Per: api.Duration(time.Hour)}}})
 	must(t, err)
 	_, err = f.Client().Take(t.Context(), "plan", "ann", 2)
 	must(t, err)
@@ -47,7 +48,9 @@ func TestAPolicySharesItsKeysAndOverridesWithOtherCallers(t *testing.T) {
 }
 
 func TestWindowsAreCountedFrom1970(t *testing.T) {
-	for unit, length := range map[string]int64{"second": 1, "minute": 60, "day": 86400, "week": 7 * 86400, "month": 30 * 86400, "year": 365 * 86400} {
+	for unit, length := range map[string]int64{
+		"second": 1, "minute": 60, "day": 86400, "week": 7 * 86400, "month": 30 * 86400, "year": 365 * 86400,
+	} {
 		f := start(t, "{key: a, rate_limit: {requests_per_unit: 1, unit: "+unit+"}}", nil)
 		resp, err := f.ask("a=1")
 		must(t, err)
@@ -66,8 +69,10 @@ func TestResponsesCarryHeadersAndMetadata(t *testing.T) {
 	f := start(t, "{key: a, detailed_metric: true, metadata: {m: {x: 1}}, "+hourly(9)+"}, {key: b, metadata: {m: {x: 2, z: [3]}}, "+hourly(5)+"}",
 		vars{"LIMIT_RESPONSE_HEADERS_ENABLED": "1", "LIMIT_LIMIT_HEADER": "L", "RESPONSE_DYNAMIC_METADATA": "1"})
 	for _, c := range []struct{ request, headers, metadataSuffix string }{
-		{"a=1 b=1", "L=5 RateLimit-Remaining=4 RateLimit-Reset=3590 ", `{"descriptors":[{"entries":["a=1"]},{"entries":["b=1"]}],"domain":"shop","metadata":{"m":{"x":1,"z":[3]}}}`},
-		{"a=1,+8 b=1,+9", "L=5 RateLimit-Remaining=0 RateLimit-Reset=3590 ", `"hitsAddend":9}],"domain":"shop","metadata":{"m":{"x":1}}}`},
+		{"a=1 b=1", "L=5 RateLimit-Remaining=4 RateLimit-Reset=3590 ",
+			`{"descriptors":[{"entries":["a=1"]},{"entries":["b=1"]}],"domain":"shop","metadata":{"m":{"x":1,"z":[3]}}}`},
+		{"a=1,+8 b=1,+9", "L=5 RateLimit-Remaining=0 RateLimit-Reset=3590 ",
+			`"hitsAddend":9}],"domain":"shop","metadata":{"m":{"x":1}}}`},
 		{"z=1", "", `"domain":"shop"}`},
 	} {
 		resp, err := f.ask(c.request)

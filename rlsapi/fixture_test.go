@@ -145,7 +145,9 @@ func (f *fixture) ask(descriptors string) (*rls.RateLimitResponse, error) {
 			if key, value, ok := strings.Cut(part, "="); ok {
 				d.Entries = append(d.Entries, &common.RateLimitDescriptor_Entry{Key: key, Value: value})
 			} else if isLimit {
-				d.Limit = &common.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: uint32(n), Unit: types.RateLimitUnit(types.RateLimitUnit_value[unit])}
+				d.Limit = &common.RateLimitDescriptor_RateLimitOverride{
+					RequestsPerUnit: uint32(n), Unit: types.RateLimitUnit(types.RateLimitUnit_value[unit]),
+				}
 			} else {
 				d.HitsAddend = wrapperspb.UInt64(n)
 			}

@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/rlsapi/rules"
 )
 
-func (s *service) respond(req *rls.RateLimitRequest, descriptors []descriptor, over bool) (resp *rls.RateLimitResponse, err error) {
-	resp = &rls.RateLimitResponse{OverallCode: code(over)}
+func (s *service) respond(req *rls.RateLimitRequest, descriptors []descriptor, over bool) (*rls.RateLimitResponse, error) {
+	resp := &rls.RateLimitResponse{OverallCode: code(over)}
 	var shown *rls.RateLimitResponse_DescriptorStatus // the status that the headers describe
 	for _, d := range descriptors {
 		status := d.status()
@@ -30,6 +30,7 @@ func (s *service) respond(req *rls.RateLimitRequest, descriptors []descriptor, o
 			header(s.resetHeader, shown.DurationUntilReset.Seconds),
 		}
 	}
+	var err error
 	if s.sendMetadata {
 		resp.DynamicMetadata, err = structpb.NewStruct(dynamicMetadata(req, descriptors))
 	}

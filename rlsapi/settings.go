@@ -184,7 +184,8 @@ func (e *env) mogrifiers() (mappings []stats.Mapping) {
 			e.failf("%s_PATTERN and %[1]s_NAME must be set", prefix)
 		}
 		pattern := parse(e, prefix+"_PATTERN", "", "a regular expression", regexp.Compile)
-		mappings = append(mappings, stats.Mapping{Pattern: pattern, Name: e.get(prefix + "_NAME"), Labels: e.pairs(prefix+"_TAGS", ":")})
+		mappings = append(mappings,
+			stats.Mapping{Pattern: pattern, Name: e.get(prefix + "_NAME"), Labels: e.pairs(prefix+"_TAGS", ":")})
 	}
 	return mappings
 }

@@ -44,7 +44,8 @@ func TestCallersCannotCreateUnboundedStats(t *testing.T) {
 		f.ask(fmt.Sprint("a=", i))
 	}
 	text := f.fetcher(metricsPort + "/metrics")()
-	if strings.Count(text, "shop_hits{") != 501 || !strings.Contains(text, `shop_hits{rule="a"} 200`) || strings.Contains(text, "within") {
+	if strings.Count(text, "shop_hits{") != 501 || !strings.Contains(text, `shop_hits{rule="a"} 200`) ||
+		strings.Contains(text, "within") {
 		t.Errorf("want 500 detailed series, 200 hits under the plain rule, and nothing else; got:\n%s", text)
 	}
 }

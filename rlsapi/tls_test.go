@@ -27,7 +27,8 @@ func createCerts(t *testing.T, names ...string) (dir string, mutual func(own, pe
 		pool := x509.NewCertPool()
 		pool.AppendCertsFromPEM(ca)
 		return credentials.NewTLS(&tls.Config{
-			Certificates: []tls.Certificate{cert}, RootCAs: pool, ClientCAs: pool, ServerName: peer, ClientAuth: tls.RequireAndVerifyClientCert,
+			Certificates: []tls.Certificate{cert}, RootCAs: pool, ClientCAs: pool,
+			ServerName: peer, ClientAuth: tls.RequireAndVerifyClientCert,
 		})
 	}
 }

@@ -87,7 +87,8 @@ func (t *Transport) reserve(r *http.Request) (c Charge, reservation *client.Rese
 		return c, nil, errors.New("rlcost: a Charge needs Estimate and Relay")
 	}
 	// If the caller could interrupt this, we might never learn of a reservation.
-	reservation, err = t.Client.Reserve(context.WithoutCancel(r.Context()), c.Policy, c.Key, 1, client.Costs(c.Estimate), client.TTL(ttl))
+	ctx := context.WithoutCancel(r.Context())
+	reservation, err = t.Client.Reserve(ctx, c.Policy, c.Key, 1, client.Costs(c.Estimate), client.TTL(ttl))
 	if err == nil && !reservation.Allowed {
 		err = newDenied(reservation.State)
 	}

@@ -41,7 +41,9 @@ func newTransport(t *testing.T, base http.RoundTripper) (_ *Transport, left func
 		_, err := fmt.Fscan(io.TeeReader(resp.Body, w), &n)
 		return Costs{"tokens": n}, err
 	}
-	transport := &Transport{Client: c, Base: base, Price: func(*http.Request) (Charge, error) { return Charge{"p", "k", Costs{"tokens": 600}, relay}, nil }}
+	transport := &Transport{
+		Client: c, Base: base, Price: func(*http.Request) (Charge, error) { return Charge{"p", "k", Costs{"tokens": 600}, relay}, nil },
+	}
 	return transport, func() budget {
 		transport.Wait()
 		s, err := c.Peek(t.Context(), "p", "k")

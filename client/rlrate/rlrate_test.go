@@ -107,7 +107,8 @@ func TestWaitBlocksOnlyIfItCanSucceed(t *testing.T) {
 		if err := l.Wait(short); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != 0 {
 			t.Errorf("got %v, %v; want DeadlineExceeded at once", err, time.Since(start))
 		}
-		if err := l.WaitN(t.Context(), 3); err != nil || time.Since(start) < 300*time.Millisecond || time.Since(start) > 400*time.Millisecond {
+		err := l.WaitN(t.Context(), 3)
+		if err != nil || time.Since(start) < 300*time.Millisecond || time.Since(start) > 400*time.Millisecond {
 			t.Errorf("got %v, %v; want success after 300ms to 400ms", err, time.Since(start))
 		}
 		if err := l.WaitN(t.Context(), 0); err != nil {

@@ -23,7 +23,8 @@ func (v *View) authorize(c *Command, now uint64) *api.Problem {
 		t = v.Token([32]byte(c.By.Token))
 	}
 	if t == nil || t.Expired(now) {
-		return api.NewProblem(api.Unauthorized, "this change needs a valid token: auth was enabled, or the token has expired or was revoked")
+		return api.NewProblem(api.Unauthorized,
+			"this change needs a valid token: auth was enabled, or the token has expired or was revoked")
 	}
 	name := c.policyName()
 	if name == "" {

@@ -99,7 +99,8 @@ func (cmd *SetEnforcement) check() error { return errors.Join(cmd.checkValue(), 
 
 func (cmd *SetEnforcement) checkValue() error {
 	if !slices.Contains(enforcements, cmd.Enforcement) {
-		return api.NewProblem(api.InvalidRequest, "enforcement: %.40q is not one of %s", cmd.Enforcement, strings.Join(enforcements, ", "))
+		return api.NewProblem(api.InvalidRequest, "enforcement: %.40q is not one of %s",
+			cmd.Enforcement, strings.Join(enforcements, ", "))
 	}
 	return nil
 }

@@ -79,7 +79,8 @@ func sampleCatalog(t testing.TB) (*Machine, [][]byte) {
 		encode(t, 9, Command{PutOverride: &PutOverride{Policy: "a", Override: api.Override{
 			Key: "vip:*", Limits: testPolicy(t, "a", 30).Limits, Reason: "they pay", TTL: api.Duration(time.Second),
 		}, Note: Note{Author: "ann", At: "2026-11-24T23:00:00Z"}}}),
-		encode(t, 9, Command{PutOverride: &PutOverride{Policy: "a", Override: api.Override{Key: "k", Limits: testPolicy(t, "a", 31).Limits}}}),
+		encode(t, 9,
+			Command{PutOverride: &PutOverride{Policy: "a", Override: api.Override{Key: "k", Limits: testPolicy(t, "a", 31).Limits}}}),
 		encode(t, 10, Command{DeleteOverride: &DeleteOverride{Policy: "a", Key: "k"}}),
 		encode(t, 11, Command{SetEnforcement: &SetEnforcement{Enforcement: "shadow", Note: Note{Reason: "a trial"}}}),
 		encode(t, 12, Command{Expire: &Expire{}}),

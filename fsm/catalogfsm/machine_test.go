@@ -27,7 +27,8 @@ func randomCommand(t testing.TB, rng *rand.Rand) Command {
 	switch rng.IntN(26) {
 	case 20, 21, 22:
 		return Command{PutToken: &PutToken{
-			Token: testToken(name, api.Roles[rng.IntN(len(api.Roles))], fmt.Sprint(rng.IntN(9))), TTL: api.Duration(rng.IntN(2)) * api.Duration(time.Second),
+			Token: testToken(name, api.Roles[rng.IntN(len(api.Roles))], fmt.Sprint(rng.IntN(9))),
+			TTL:   api.Duration(rng.IntN(2)) * api.Duration(time.Second),
 		}}
 	case 23, 24:
 		return Command{RevokeToken: &RevokeToken{Name: name}}

@@ -60,7 +60,8 @@ func (cmd *PutOverride) apply(v *View, now uint64) (*Result, error) {
 			"the catalog already has the maximum of %d overrides; remove one first", maxOverrides), nil
 	case !old.overrides.hasRoom(o.doc.Key):
 		return rejected(api.InvalidRequest,
-			"policy %s already has the maximum of %d different prefix lengths; use a pattern of the same length as an existing one", cmd.Policy, maxPrefixes), nil
+			"policy %s already has the maximum of %d different prefix lengths; use a pattern of the same length as an existing one",
+			cmd.Policy, maxPrefixes), nil
 	}
 	o.doc.Author, o.doc.At, o.doc.Revision = cmd.Author, cmd.At, v.Revision
 	o.expires = expiresAt(now, o.doc.TTL)

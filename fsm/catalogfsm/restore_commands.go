@@ -24,10 +24,12 @@ type pendingRestore struct {
 }
 
 // ErrRestoreEnded is the error for a restore that is no longer in progress.
-var ErrRestoreEnded = api.NewProblem(api.Conflict, "this restore was stopped, because another one began or it took more than an hour; nothing was changed")
+var ErrRestoreEnded = api.NewProblem(api.Conflict,
+	"this restore was stopped, because another one began or it took more than an hour; nothing was changed")
 
 // ErrInUse is the error for a restore that would replace something without [FinishRestore.Replace].
-var ErrInUse = api.NewProblem(api.Conflict, "the cluster already has policies or buckets, so nothing was changed; to replace all of them, use --force")
+var ErrInUse = api.NewProblem(api.Conflict,
+	"the cluster already has policies or buckets, so nothing was changed; to replace all of them, use --force")
 
 // BeginRestore starts a restore and abandons any unfinished one. [Result.Revision] is the new restore's id.
 type BeginRestore struct{}

@@ -65,7 +65,8 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 	}
 
 	v := r.m.View()
-	if v.ClusterID != "new" || len(v.tokens) != 1 || v.Auth || v.Enforcement.Enforcement != api.EnforcementEnforce || v.Restored != id {
+	if v.ClusterID != "new" || len(v.tokens) != 1 || v.Auth || v.Enforcement.Enforcement != api.EnforcementEnforce ||
+		v.Restored != id {
 		t.Errorf("the restore has changed the cluster: %+v", v)
 	}
 	if len(v.Policies) != 2 {

@@ -85,7 +85,8 @@ func readHead(payload []byte, index uint64) (*View, error) {
 	v.Restored, v.restoring = head.Restored, pendingRestore{id: head.Restoring, expires: head.RestoreExpires}
 	if e := head.Enforcement; e != nil {
 		if !slices.Contains(enforcements, e.Enforcement) || e.Revision == 0 || e.Revision > head.Revision {
-			return nil, fmt.Errorf("the enforcement %q at revision %d does not belong to revision %d", e.Enforcement, e.Revision, head.Revision)
+			return nil, fmt.Errorf("the enforcement %q at revision %d does not belong to revision %d",
+				e.Enforcement, e.Revision, head.Revision)
 		}
 		v.Enforcement = *e
 	}
@@ -134,7 +135,8 @@ func (v *View) readPolicy(payload []byte, previous string) (p restoredPolicy, er
 		return p, err
 	}
 	if p.doc.Name <= previous || p.doc.Revision == 0 || p.doc.Revision > v.Revision {
-		return p, fmt.Errorf("policy %s at revision %d does not belong after %q at revision %d", p.doc.Name, p.doc.Revision, previous, v.Revision)
+		return p, fmt.Errorf("policy %s at revision %d does not belong after %q at revision %d",
+			p.doc.Name, p.doc.Revision, previous, v.Revision)
 	}
 	return p, nil
 }

@@ -145,7 +145,8 @@ func (b *Bootstrap) unreachableHint(refused, failed []string) string {
 	case last == 0:
 		hint = fmt.Sprintf(": %s refuses connections%s. Start it, or correct --join", refused[0], hint)
 	case last > 0:
-		hint = fmt.Sprintf(": %s and %s refuse connections%s. Start them, or correct --join", strings.Join(refused[:last], ", "), refused[last], hint)
+		hint = fmt.Sprintf(": %s and %s refuse connections%s. Start them, or correct --join",
+			strings.Join(refused[:last], ", "), refused[last], hint)
 	}
 	if len(b.cfg.Join) == 0 {
 		hint += "; set --join to the raft addresses of the others, or add this node to theirs"

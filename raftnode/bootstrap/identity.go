@@ -32,11 +32,13 @@ func Load(data disk.Disk, cfg Config) (*Identity, error) {
 	case err != nil:
 		return nil, err
 	case id.NodeID != "" && name != "" && id.NodeID.Name() != name:
-		return nil, fmt.Errorf("data directory %s belongs to node %s, but --node-id is %s; use --node-id %[2]s or an empty directory", cfg.DataDir, id.NodeID, name)
+		return nil, fmt.Errorf("data directory %s belongs to node %s, but --node-id is %s; use --node-id %[2]s or an empty directory",
+			cfg.DataDir, id.NodeID, name)
 	case id.Removed:
 		return nil, fmt.Errorf("node %s was removed from its cluster; %s", id.NodeID, ReuseHint)
 	case id.ClusterID == "" && cfg.Expect == 0 && len(cfg.Join) == 0:
-		return nil, errors.New("this node is not in a cluster yet; to join one, use --join; to start one of N nodes, use --bootstrap-expect N, and --join if N is more than 1")
+		return nil, errors.New("this node is not in a cluster yet; to join one, use --join; " +
+			"to start one of N nodes, use --bootstrap-expect N, and --join if N is more than 1")
 	case id.NodeID != "":
 		return i, nil
 	case name == "":

@@ -58,7 +58,8 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 		// This node made a plan, but the others formed a cluster first. The plan is safe to drop,
 		// because no member starts before the coordinator.
 	default:
-		return &fatalError{fmt.Errorf("this node has agreed to start a different cluster than that of %s; to join that one, start with an empty data directory instead of %s", nodes[0].Raft, b.cfg.DataDir)}
+		return &fatalError{fmt.Errorf("this node has agreed to start a different cluster than that of %s; "+
+			"to join that one, start with an empty data directory instead of %s", nodes[0].Raft, b.cfg.DataDir)}
 	}
 	b.peers.Learn(found.Members)
 	return b.identity.Update(func(id *disk.Identity) error {
@@ -90,7 +91,8 @@ func (b *Bootstrap) askToJoin(ctx context.Context, addr string) (*JoinReply, err
 	}
 	for _, m := range a.Members {
 		if m.Raft == b.cfg.Self.Raft && m.ID.Name() != b.cfg.Self.ID.Name() {
-			return nil, fmt.Errorf("join the cluster of %s: %s is the raft address of its member %s; remove that node first, or use another --raft-advertise", addr, m.Raft, m.ID)
+			return nil, fmt.Errorf("join the cluster of %s: %s is the raft address of its member %s; "+
+				"remove that node first, or use another --raft-advertise", addr, m.Raft, m.ID)
 		}
 	}
 	return &a, nil
@@ -105,7 +107,9 @@ func (b *Bootstrap) CheckJoin(ctx context.Context) {
 		}
 		var refused *mesh.RefusedError
 		if _, err := b.peers.Ask(ctx, member.Member{Raft: addr}); errors.As(err, &refused) && !refused.Retryable {
-			b.logger.Warn("a --join address leads to another cluster; this node stays in its own. To move it, start it with an empty data directory", "cluster", b.identity.Get().ClusterID, "error", err)
+			b.logger.Warn("a --join address leads to another cluster; "+
+				"this node stays in its own. To move it, start it with an empty data directory",
+				"cluster", b.identity.Get().ClusterID, "error", err)
 		}
 	}
 }

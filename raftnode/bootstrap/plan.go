@@ -17,7 +17,8 @@ func (b *Bootstrap) startCluster(ctx context.Context, nodes map[string]peers.Sta
 	names := slices.Sorted(maps.Keys(nodes))[:b.cfg.Expect]
 	for _, name := range names {
 		if s := nodes[name]; s.Expect != b.cfg.Expect || s.Shards != b.cfg.Shards {
-			return fmt.Errorf("node %s has --bootstrap-expect %d and --shards %d, but this node has %d and %d; use the same values on all nodes", name, s.Expect, s.Shards, b.cfg.Expect, b.cfg.Shards)
+			return fmt.Errorf("node %s has --bootstrap-expect %d and --shards %d, but this node has %d and %d; "+
+				"use the same values on all nodes", name, s.Expect, s.Shards, b.cfg.Expect, b.cfg.Shards)
 		}
 	}
 	plan := b.identity.Get().Bootstrap
@@ -82,9 +83,11 @@ func (b *Bootstrap) Prepare(p *member.Plan) error {
 		case id.ClusterID == p.ClusterID:
 			return nil
 		case id.ClusterID != "":
-			return api.NewProblem(api.InvalidRequest, "node %s is already in a cluster; to use it in a new one, start it with an empty data directory", b.cfg.Self.ID)
+			return api.NewProblem(api.InvalidRequest,
+				"node %s is already in a cluster; to use it in a new one, start it with an empty data directory", b.cfg.Self.ID)
 		case id.Bootstrap != nil && id.Bootstrap.ClusterID != p.ClusterID:
-			return api.NewProblem(api.InvalidRequest, "node %s has agreed to start another cluster; if that one will never start, empty the node's data directory", b.cfg.Self.ID)
+			return api.NewProblem(api.InvalidRequest,
+				"node %s has agreed to start another cluster; if that one will never start, empty the node's data directory", b.cfg.Self.ID)
 		}
 		id.Bootstrap = p
 		return nil

@@ -108,7 +108,8 @@ func (d *Dir) ReadIdentity() ([]byte, error) {
 		return b, err
 	}
 	if _, err := os.Stat(filepath.Join(d.path, "groups")); err == nil {
-		return nil, fmt.Errorf("data directory %s holds logs but no node.json; restore that file, or start with an empty directory", d.path)
+		return nil, fmt.Errorf("data directory %s holds logs but no node.json; restore that file, or start with an empty directory",
+			d.path)
 	}
 	return nil, nil
 }

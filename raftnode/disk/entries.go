@@ -33,7 +33,8 @@ func createEntries(dir string) error {
 // openEntries opens the log in the directory dir.
 func openEntries(dir string) (_ *entries, err error) {
 	defer panicAsDamage(&err)
-	w, err := wal.Open(dir, wal.WithMetaStore(segmentList{dir}), wal.WithSegmentSize(segmentSize), wal.WithLogger(hclog.NewNullLogger()))
+	w, err := wal.Open(dir, wal.WithMetaStore(segmentList{dir}), wal.WithSegmentSize(segmentSize),
+		wal.WithLogger(hclog.NewNullLogger()))
 	if err != nil {
 		return nil, asDamage(err)
 	}

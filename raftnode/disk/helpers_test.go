@@ -32,7 +32,8 @@ func commands(first uint64, n, size int) (logs []*raft.Log) {
 		if size >= 8 {
 			binary.BigEndian.PutUint64(data, first+i)
 		}
-		logs = append(logs, &raft.Log{Index: first + i, Term: 1, Type: raft.LogCommand, Data: data, AppendedAt: time.Unix(int64(i), 0).UTC()})
+		logs = append(logs,
+			&raft.Log{Index: first + i, Term: 1, Type: raft.LogCommand, Data: data, AppendedAt: time.Unix(int64(i), 0).UTC()})
 	}
 	return logs
 }

@@ -75,7 +75,9 @@ func ReadIdentity(d Disk, path string) (id Identity, err error) {
 	}
 	id, err = decodeIdentity(b)
 	if err != nil && id.Format > 0 && id.Format != format {
-		return id, fmt.Errorf("data directory %s has format %d, but this version of rlstore uses format %d; run the version that wrote it, or start with an empty directory, which loses its policies and buckets", path, id.Format, format)
+		return id, fmt.Errorf("data directory %s has format %d, but this version of rlstore uses format %d; "+
+			"run the version that wrote it, or start with an empty directory, which loses its policies and buckets",
+			path, id.Format, format)
 	}
 	if err != nil {
 		return id, fmt.Errorf("%s is damaged: %w; restore it, or start with an empty directory", filepath.Join(path, "node.json"), err)

@@ -34,7 +34,8 @@ func FuzzIdentity(f *testing.F) {
 	m := []member.Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}, {ID: "n2", Raft: "h:1"}}
 	for _, v := range []Identity{
 		{Format: format, NodeID: "n1"},
-		{Format: format, NodeID: "n1", ClusterID: id, Shards: 3, Members: m, Bootstrap: &member.Plan{ClusterID: id, Shards: 3, Members: m}, Complete: true},
+		{Format: format, NodeID: "n1", ClusterID: id, Shards: 3, Members: m,
+			Bootstrap: &member.Plan{ClusterID: id, Shards: 3, Members: m}, Complete: true},
 		{Format: format + 1, NodeID: "n1"},
 	} {
 		b, err := json.Marshal(v)

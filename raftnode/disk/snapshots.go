@@ -72,7 +72,9 @@ func (d *Dir) OpenSnapshots(group uint32, log hclog.Logger) (Snapshots, error) {
 }
 
 // Create implements raft.SnapshotStore.
-func (s *snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
+func (s *snapshots) Create(
+	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport,
+) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(v, index, term, c, ci, t)
 	if err != nil {
 		return nil, err
@@ -134,7 +136,8 @@ func (s *snapshots) hideDamaged(all []storedSnapshot) {
 			continue
 		}
 		if _, known := s.hidden.LoadOrStore(f.id, true); !known {
-			s.log.Error("a snapshot is damaged; this node moves it to damaged/ in the data directory once it has another one", "snapshot", f.id, "error", f.damage)
+			s.log.Error("a snapshot is damaged; this node moves it to damaged/ in the data directory once it has another one",
+				"snapshot", f.id, "error", f.damage)
 			s.damaged.Add(1)
 		}
 	}
@@ -182,7 +185,8 @@ func (s *snapshots) Repair(first, last uint64) error {
 	}
 	switch {
 	case first > intact+1:
-		return errors.Join(damage, damageError{fmt.Errorf("the log starts at entry %d, and no intact snapshot has entries %d to %d", first, intact+1, first-1)})
+		gap := fmt.Errorf("the log starts at entry %d, and no intact snapshot has entries %d to %d", first, intact+1, first-1)
+		return errors.Join(damage, damageError{gap})
 	case lost > max(intact, last):
 		return damage
 	}

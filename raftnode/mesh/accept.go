@@ -46,7 +46,8 @@ func (p *Port) startHandshake(c *conn) {
 	}
 	p.mu.Unlock()
 	if oldest != nil {
-		p.warn("too many connections have not finished their handshake; closed the oldest of this address", "remote", oldest.RemoteAddr())
+		p.warn("too many connections have not finished their handshake; closed the oldest of this address",
+			"remote", oldest.RemoteAddr())
 		oldest.Close()
 	}
 }

@@ -55,7 +55,8 @@ func TestPayloadsMayHaveTheSizeOfALargeFrame(t *testing.T) {
 			t.Errorf("%d bytes came back as %d, %v", n, len(got), err)
 		}
 	}
-	if _, err := b.Call(t.Context(), b.addr, 1, make([]byte, maxPayload+1)); !errors.Is(err, &api.Problem{Code: api.PayloadTooLarge}) {
+	_, err := b.Call(t.Context(), b.addr, 1, make([]byte, maxPayload+1))
+	if !errors.Is(err, &api.Problem{Code: api.PayloadTooLarge}) {
 		t.Errorf("an oversized call: got %v, want payload-too-large", err)
 	}
 	if _, err := b.Call(t.Context(), b.addr, 2, nil); !errors.Is(err, &api.Problem{Code: api.Internal}) {

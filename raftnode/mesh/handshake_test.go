@@ -58,7 +58,8 @@ func TestANodeRefusesConnectionsThatAreNotForIt(t *testing.T) {
 		case c.says == "" && err != nil:
 			t.Errorf("%+v: %v", c, err)
 		case c.says == "":
-		case !errors.As(err, &refused) || refused.Retryable != c.retryable || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), b.addr):
+		case !errors.As(err, &refused) || refused.Retryable != c.retryable || !strings.Contains(err.Error(), c.says) ||
+			!strings.Contains(err.Error(), b.addr):
 			t.Errorf("%+v: %v", c, err)
 		case !c.retryable && !strings.Contains(b.logged(), c.says):
 			t.Errorf("%+v: the other node logged %q", c, b.logged())
@@ -77,15 +78,16 @@ func TestTheLogSaysWhatConnectsInsteadOfANode(t *testing.T) {
 		hangs bool // it sends no more and stays open
 		says  string
 	}{
-		"HTTP":            {"GET / HTTP/1.1\r\nHost: x\r\n\r\n", false, "sent an HTTP request"},
-		"TLS":             {"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", false, "a TLS handshake"},
-		"random":          {"\xde\xad\xbe\xef", false, "it began with 0xdeadbeef"},
-		"a flipped bit":   {string(flipped), false, "a wrong checksum"},
-		"cut short":       {string(good[:12]), false, "unexpected EOF"},
-		"too long":        {string([]byte{'C', version, 0xff, 0xff}), false, "its handshake has 65535 bytes"},
-		"another version": {string(other), false, fmt.Sprintf("uses version %d of the protocol between nodes, not %d", version, version+1)},
-		"silent":          {"", true, "did not finish the handshake in time"},
-		"stuck":           {string(good[:12]), true, "did not finish the handshake in time"},
+		"HTTP":          {"GET / HTTP/1.1\r\nHost: x\r\n\r\n", false, "sent an HTTP request"},
+		"TLS":           {"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", false, "a TLS handshake"},
+		"random":        {"\xde\xad\xbe\xef", false, "it began with 0xdeadbeef"},
+		"a flipped bit": {string(flipped), false, "a wrong checksum"},
+		"cut short":     {string(good[:12]), false, "unexpected EOF"},
+		"too long":      {string([]byte{'C', version, 0xff, 0xff}), false, "its handshake has 65535 bytes"},
+		"another version": {string(other), false,
+			fmt.Sprintf("uses version %d of the protocol between nodes, not %d", version, version+1)},
+		"silent": {"", true, "did not finish the handshake in time"},
+		"stuck":  {string(good[:12]), true, "did not finish the handshake in time"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newTestPort(t, 1, func(p *Port) {
@@ -104,7 +106,8 @@ func TestTheLogSaysWhatConnectsInsteadOfANode(t *testing.T) {
 			if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Error("the connection stays open")
 			}
-			if l := p.logged(); !strings.Contains(l, c.says) || !strings.Contains(l, conn.LocalAddr().String()) || strings.Count(l, "level=WARN") != 1 {
+			l := p.logged()
+			if !strings.Contains(l, c.says) || !strings.Contains(l, conn.LocalAddr().String()) || strings.Count(l, "level=WARN") != 1 {
 				t.Errorf("the log has %q; want one line with %q and the address", l, c.says)
 			}
 		})
@@ -130,7 +133,8 @@ func TestAnHTTPRequestLearnsThatThePortIsWrong(t *testing.T) {
 	resp, err := http.Get("http://" + p.addr + "/v1/cluster")
 	must(t, err)
 	defer resp.Body.Close()
-	if text, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "send requests to the HTTP port") {
+	text, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "send requests to the HTTP port") {
 		t.Errorf("%s: %q, %v", resp.Status, text, err)
 	}
 }

@@ -71,7 +71,9 @@ func newTestPort(t testing.TB, cluster int, before func(*Port)) *testPort {
 	if cluster > 0 {
 		p.id.ClusterID = fmt.Sprintf("c%d", cluster)
 	}
-	p.Port = New(Config{Listener: ln, Dial: DialTCP, Advertise: p.addr, Identity: p.identity, Logger: slog.New(slog.NewTextHandler(p, nil))})
+	p.Port = New(Config{
+		Listener: ln, Dial: DialTCP, Advertise: p.addr, Identity: p.identity, Logger: slog.New(slog.NewTextHandler(p, nil)),
+	})
 	if before != nil {
 		before(p.Port)
 	}

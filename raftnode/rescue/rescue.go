@@ -126,7 +126,8 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 			return all, fmt.Errorf("data directory %s belongs to no cluster, so there is nothing to recover", path)
 		}
 		if own := all[0].id.ClusterID; s.id.ClusterID != own {
-			return all, fmt.Errorf("the data directories belong to different clusters: %s to %s, %s to %s", all[0].path, own, path, s.id.ClusterID)
+			return all, fmt.Errorf("the data directories belong to different clusters: %s to %s, %s to %s",
+				all[0].path, own, path, s.id.ClusterID)
 		}
 	}
 	return all, nil
@@ -151,7 +152,8 @@ func (r *Report) read(sources []*source, use func(*state) error) error {
 		}
 	}
 	if !found {
-		return fmt.Errorf("nothing in %s can be read, so there is nothing to recover: restore a backup, or start all nodes with empty directories and apply the policies again", r.DataDir)
+		return fmt.Errorf("nothing in %s can be read, so there is nothing to recover: "+
+			"restore a backup, or start all nodes with empty directories and apply the policies again", r.DataDir)
 	}
 	return nil
 }

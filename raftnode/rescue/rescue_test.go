@@ -67,7 +67,10 @@ func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
 		must(t, err)
 		must(t, errors.Join(log.StoreLogs(logged), log.Close()))
 	}
-	id := disk.Identity{NodeID: member.ID(name), ClusterID: cluster, Shards: len(shards), Members: []member.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, Complete: true, Auth: true}
+	id := disk.Identity{
+		NodeID: member.ID(name), ClusterID: cluster, Shards: len(shards),
+		Members: []member.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, Complete: true, Auth: true,
+	}
 	must(t, errors.Join(disk.WriteIdentity(d, id), d.Close()))
 	return path
 }
@@ -86,7 +89,8 @@ func entry(t *testing.T, group uint32, index uint64) *raft.Log {
 	case index == 1:
 		l.Data = fsm.EncodeMemory(index, 1<<30)
 	case group == 0 && index == 2:
-		l.Data, err = catalogfsm.Encode(index, catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: oldCluster, SlotMap: api.EvenSlotMap(2)}})
+		l.Data, err = catalogfsm.Encode(index,
+			catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: oldCluster, SlotMap: api.EvenSlotMap(2)}})
 	case group == 0:
 		l.Data, err = catalogfsm.Encode(index, catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
 	case index == 2:
@@ -150,10 +154,13 @@ func TestEntriesBeforeTheDamageAreRecovered(t *testing.T) {
 		{"a log entry", whole, [][2]string{{"wal/*.wal", "key-25."}}, 24, true, false},
 		{"a log entry that the snapshot covers", whole, [][2]string{{"wal/*.wal", "key-15."}}, 30, false, false},
 		{"the list of log files", whole, [][2]string{{"wal/segments.json", "BaseIndex"}}, 20, true, false},
-		{"the newest snapshot, and the log follows the older one", whole, [][2]string{{"snapshots/*-20-*/state.bin", "key-5."}}, 30, false, false},
-		{"the newest snapshot, and the log starts after the older one", shardLog{snapshots: []uint64{10, 20}, first: 15, last: 30, term: 2},
+		{"the newest snapshot, and the log follows the older one", whole,
+			[][2]string{{"snapshots/*-20-*/state.bin", "key-5."}}, 30, false, false},
+		{"the newest snapshot, and the log starts after the older one",
+			shardLog{snapshots: []uint64{10, 20}, first: 15, last: 30, term: 2},
 			[][2]string{{"snapshots/*-20-*/state.bin", "key-5."}}, 10, true, false},
-		{"all snapshots", shardLog{snapshots: []uint64{10}, first: 5, last: 30, term: 2}, [][2]string{{"snapshots/*/state.bin", "key-5."}}, 1, false, true},
+		{"all snapshots", shardLog{snapshots: []uint64{10}, first: 5, last: 30, term: 2},
+			[][2]string{{"snapshots/*/state.bin", "key-5."}}, 1, false, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			dir := writeNode(t, "n1", oldCluster, test.log, whole)
@@ -164,7 +171,8 @@ func TestEntriesBeforeTheDamageAreRecovered(t *testing.T) {
 			report, err := Recover(Options{DataDir: dir, Write: true})
 			must(t, err)
 			g := report.Groups[1]
-			if want := max(0, bucketsAt(test.index)); g.Index != test.index || g.CutOff != test.cutOff || g.Lost != test.lost || g.Buckets != want {
+			want := max(0, bucketsAt(test.index))
+			if g.Index != test.index || g.CutOff != test.cutOff || g.Lost != test.lost || g.Buckets != want {
 				t.Errorf("got %+v; want %d buckets", g, want)
 			}
 			if (test.cutOff || test.lost) && len(report.Damaged) == 0 {
@@ -206,7 +214,8 @@ func TestEachShardIsReadFromTheDirectoryWithItsNewestEntries(t *testing.T) {
 func TestDirectoriesOfDifferentClustersAreRefused(t *testing.T) {
 	n1 := writeNode(t, "n1", oldCluster, shardLog{first: 1, last: 5, term: 1})
 	foreign := writeNode(t, "n4", strings.Repeat("f", 32), shardLog{first: 1, last: 5, term: 1})
-	if _, err := Recover(Options{DataDir: n1, From: []string{foreign}}); err == nil || !strings.Contains(err.Error(), "different clusters") {
+	_, err := Recover(Options{DataDir: n1, From: []string{foreign}})
+	if err == nil || !strings.Contains(err.Error(), "different clusters") {
 		t.Errorf("got %v, want an error about different clusters", err)
 	}
 }
@@ -226,7 +235,8 @@ func TestALostCatalogKeepsAuthTheMemoryLimitAndItsRevision(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v := s.catalog.View(); v.Revision < 40 || !v.Auth || v.Settings.BucketMemory != 1<<30 {
-		t.Errorf("the catalog has revision %d, auth %v and a memory limit of %d; want at least 40, true and 1 GiB", v.Revision, v.Auth, v.Settings.BucketMemory)
+		t.Errorf("the catalog has revision %d, auth %v and a memory limit of %d; want at least 40, true and 1 GiB",
+			v.Revision, v.Auth, v.Settings.BucketMemory)
 	}
 }
 

@@ -58,7 +58,8 @@ func (s *state) load(src *source) (damage []error, err error) {
 		}
 		if l.Type == raft.LogCommand {
 			if _, err := s.machine.Apply(l.Index, l.Data); err != nil {
-				return damage, fmt.Errorf("entry %d of shard %d in %s: %w; use the newest version of rlstore that ran in this cluster", l.Index, s.Shard, src.path, err)
+				return damage, fmt.Errorf("entry %d of shard %d in %s: %w; use the newest version of rlstore that ran in this cluster",
+					l.Index, s.Shard, src.path, err)
 			}
 		}
 		s.Index, s.Term, s.Time = l.Index, l.Term, l.AppendedAt

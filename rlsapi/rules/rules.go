@@ -108,7 +108,8 @@ func (r *Rule) prepare() (err error) {
 			return err
 		}
 	case r.ShareThreshold:
-		return fmt.Errorf("share_threshold can only be used with wildcard values (containing '*'), but found key '%s'", compositeKey(r.Key, r.Value))
+		return fmt.Errorf("share_threshold can only be used with wildcard values (containing '*'), but found key '%s'",
+			compositeKey(r.Key, r.Value))
 	}
 	taken := map[string]bool{}
 	for _, l := range r.Limits {

@@ -84,7 +84,9 @@ func (x *XDS) follow(ctx context.Context, load Loader) error {
 			rejection, x.accepted = nil, resp.VersionInfo
 		}
 		previous = content
-		req = &discovery.DiscoveryRequest{Node: x.Node, TypeUrl: TypeURL, VersionInfo: x.accepted, ResponseNonce: resp.Nonce, ErrorDetail: rejection}
+		req = &discovery.DiscoveryRequest{
+			Node: x.Node, TypeUrl: TypeURL, VersionInfo: x.accepted, ResponseNonce: resp.Nonce, ErrorDetail: rejection,
+		}
 	}
 }
 

@@ -77,7 +77,9 @@ func (p *Prometheus) flush(growth map[string]int64) error {
 		id := fmt.Sprintf("%s %q", name, m.Labels)
 		series[id] = cmp.Or(series[id], p.series[id])
 		if series[id] == nil {
-			series[id] = prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: "A counter of the rate-limit service.", ConstLabels: m.Labels})
+			series[id] = prometheus.NewCounter(prometheus.CounterOpts{
+				Name: name, Help: "A counter of the rate-limit service.", ConstLabels: m.Labels,
+			})
 		}
 		series[id].Add(float64(n))
 	}

@@ -38,7 +38,9 @@ func Protocol() (string, error) {
 
 // Open returns a provider that exports its spans, or nil if protocol is "". The environment can override the
 // attributes in service. stop sends the remaining spans.
-func Open(protocol string, service map[string]string, log *slog.Logger, opts ...sdk.TracerProviderOption) (_ trace.TracerProvider, stop func(), err error) {
+func Open(
+	protocol string, service map[string]string, log *slog.Logger, opts ...sdk.TracerProviderOption,
+) (_ trace.TracerProvider, stop func(), err error) {
 	ctx := context.Background()
 	var exporter sdk.SpanExporter
 	switch protocol {
