@@ -59,7 +59,7 @@ func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader 
 	return answer.Leader, err
 }
 
-// Drain moves all leaderships away from a node. It leads no shard until it is restarted, but it
+// Drain moves all leaderships away from a node. It won't lead again until it is restarted, but it
 // keeps serving requests. Drain returns the cluster as that node then sees it.
 func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	before, err := c.Cluster(ctx)

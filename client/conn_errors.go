@@ -102,7 +102,7 @@ func (e *noResponseError) Error() string {
 	case errors.As(why, &request):
 		why = request.Err
 	}
-	return fmt.Sprintf("no node responds at %s (%v)", strings.Join(slices.Compact(slices.Sorted(slices.Values(e.nodes))), ", "), why)
+	return fmt.Sprintf("no response from %s (%v)", strings.Join(slices.Compact(slices.Sorted(slices.Values(e.nodes))), ", "), why)
 }
 
 func (e *noResponseError) Unwrap() error { return e.err }

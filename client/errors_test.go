@@ -77,7 +77,7 @@ func TestErrorsNameAllNodesThatAreDown(t *testing.T) {
 				}
 			}
 		}
-		const down = "no node responds at http://n1:8101, http://n2:8101, http://n3:8101 (connection refused), so nothing was applied"
+		const down = "no response from http://n1:8101, http://n2:8101, http://n3:8101 (connection refused), so nothing was applied"
 		check(down)
 		check(down) // now the breaker is open
 		c.Close()

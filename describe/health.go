@@ -3,7 +3,6 @@ package describe
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -59,7 +58,7 @@ func Problems(c *api.Cluster) []string {
 		}
 	}
 	if len(list) > 0 && servesTakes(c) && !SurvivesFailure(c, "") {
-		list = append(list, "the cluster still works, but will stop if it loses another node.")
+		list = append(list, "The cluster still works, but will stop if it loses another node.")
 	}
 	return list
 }
@@ -80,14 +79,14 @@ func outages(c *api.Cluster) (list []string) {
 			down, silent = append(down, n.ID), append(silent, n.ID)
 		}
 	}
-	again := Plural(len(silent), "Start it again.", "Start them again.")
+	again := Plural(len(silent), "Restart it.", "Restart them.")
 	switch {
 	case LostMajority(c) && len(silent) < len(down):
 		list = append(list, fmt.Sprintf("the majority is lost: %s, so takes and changes fail.", notResponding(down)))
 	case LostMajority(c):
 		list = append(list, fmt.Sprintf("the majority is lost: %s, so takes and changes fail. %s "+
-			"If that is impossible, see 'rlstore recover --help'.", notResponding(down), again))
-	case len(silent) == 1 && slices.ContainsFunc(c.Waiting, func(m api.MemberRequest) bool { return m.ID == silent[0] }):
+			"If you can't, see 'rlstore recover --help'.", notResponding(down), again))
+	case len(silent) == 1 && IsWaiting(c, silent[0]):
 		list = append(list, fmt.Sprintf("%s has lost its data. "+
 			"To let it copy the data from the others, run 'rlstore cluster replace %[1]s'.", silent[0]))
 	case len(silent) > 0:

@@ -11,6 +11,11 @@ func Reachable(c *api.Cluster, id string) bool {
 	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.ID == id && n.Reachable })
 }
 
+// IsWaiting reports whether a node with this id is waiting for approval.
+func IsWaiting(c *api.Cluster, id string) bool {
+	return slices.ContainsFunc(c.Waiting, func(m api.MemberRequest) bool { return m.ID == id })
+}
+
 // AwaitsVote reports whether a node has joined a shard, but can't vote there yet.
 func AwaitsVote(c *api.Cluster, id string) bool {
 	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {

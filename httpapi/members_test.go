@@ -30,7 +30,7 @@ func (m fakeMembers) AddMember(_ context.Context, id, raft, http string) error {
 	if id == "n4" && (raft == "h4:9101" && http == "http://h4:8101" || raft+http == "") {
 		return nil
 	}
-	return api.NewProblem(api.Conflict, "no node responds at %s", raft)
+	return api.NewProblem(api.Conflict, "no response from %s", raft)
 }
 
 func (m fakeMembers) RemoveMember(_ context.Context, id string) error {

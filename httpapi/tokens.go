@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
@@ -36,7 +37,7 @@ func (s *Service) createToken(w http.ResponseWriter, r *request) error {
 	case req.Name == nil:
 		return api.NewProblem(api.InvalidRequest, "name is required")
 	case req.Role == nil:
-		return api.NewProblem(api.InvalidRequest, "role is required; use one of %s", api.Roles)
+		return api.NewProblem(api.InvalidRequest, "role is required; use %s", describe.Or(api.Roles))
 	case req.TTL != nil && *req.TTL <= 0:
 		return api.NewProblem(api.InvalidRequest, "ttl is %s; it must be above 0", *req.TTL)
 	}

@@ -127,7 +127,7 @@ func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, 
 			problem = api.NewProblem(api.Conflict, "no node is listening at %s; start %s first, with --join set to a member's raft address", m.Raft, name)
 			return false
 		case err != nil:
-			problem = api.NewProblem(api.Conflict, "no node responds at %s: %v", m.Raft, err)
+			problem = api.NewProblem(api.Conflict, "no response from %s: %v", m.Raft, err)
 			return false
 		}
 		if problem = checkMatches(s.Member, name, m); problem != nil {

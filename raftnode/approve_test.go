@@ -22,7 +22,7 @@ func TestAddMemberChecksTheNode(t *testing.T) {
 	}
 	l := c.listen(2) // the node does not run yet
 	want := api.MemberRequest{ID: "n3", Raft: c.addrs[2], HTTP: c.config(2).HTTPAdvertise}
-	refused("a node that does not answer", want, api.Conflict, "no node responds")
+	refused("a node that does not answer", want, api.Conflict, "no response from")
 
 	added := make(chan error, 1) // the request may come before the node
 	second := c.nodes[1]

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 // app is one run of the program.
@@ -128,7 +128,7 @@ func requireSubcommand(g *cobra.Command, subcommands []*cobra.Command) {
 		for _, c := range subcommands {
 			names = append(names, c.Name())
 		}
-		return usagef("missing command: %s", strings.Join(names, ", "))
+		return usagef("missing command: %s", describe.Or(names))
 	}
 }
 

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 func newClusterEnforcement(a *app) *cobra.Command {
@@ -28,10 +28,11 @@ func newClusterEnforcement(a *app) *cobra.Command {
 This has no effect on policies that are already more relaxed.`,
 		Example: `  rlstore cluster enforcement
   rlstore cluster enforcement shadow --reason "investigating wrong denials"`,
-		Args: argsBetween(0, 1),
+		ValidArgs: values,
+		Args:      argsBetween(0, 1),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			if len(args) == 1 && !slices.Contains(values, args[0]) {
-				return usagef("invalid VALUE %q; use %s", args[0], strings.Join(values, ", "))
+				return usagef("invalid VALUE %q; use %s", args[0], describe.Or(values))
 			}
 			return nil
 		},

@@ -86,8 +86,7 @@ func unsafeRemovalError(c *api.Cluster, id string) error {
 			return fmt.Errorf("nothing was changed: %s can't vote yet; try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
 		}
 		if n.ID != id && !n.Reachable {
-			return usagef("nothing was changed: removing %s is unsafe because %s is down. "+
-				"Start or replace %[2]s first; --force works only if a majority remains", id, n.ID)
+			return usagef("nothing was changed: %s is down; restart or replace it before you remove %s", n.ID, id)
 		}
 	}
 	return usagef("nothing was changed: without %s, the cluster stops if it loses another node. Add a node first, or use --force", id)

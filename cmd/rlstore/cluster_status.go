@@ -53,8 +53,10 @@ func runClusterStatus(ctx context.Context, a *app, c *client.Client, verbose boo
 			return errors.New("this needs a token with the read role and without namespaces; yours only shows the addresses of the nodes")
 		}
 		markStopped(&cluster)
-		// A shard without a leader may be in the middle of a transfer, so give it a moment.
-		if len(describe.Leaderless(&cluster)) == 0 || time.Since(began) > 2*time.Second {
+		// Give a leadership transfer or a new node a moment.
+		justJoined := func(n api.ClusterNode) bool { return !n.Reachable && describe.AwaitsVote(&cluster, n.ID) }
+		settled := len(describe.Leaderless(&cluster)) == 0 && !slices.ContainsFunc(cluster.Nodes, justJoined)
+		if settled || time.Since(began) > 2*time.Second {
 			break
 		}
 	}
@@ -74,19 +76,20 @@ func runClusterStatus(ctx context.Context, a *app, c *client.Client, verbose boo
 func writeStatus(w io.Writer, h *describe.Health) {
 	if h.Healthy {
 		fmt.Fprintln(w, "healthy:", h.Summary())
-	}
-	for _, p := range h.Problems {
-		fmt.Fprintf(w, "%s: %s\n", h.Status, p)
+	} else {
+		fmt.Fprintf(w, "%s: %s\n", h.Status, strings.Join(h.Problems, "\n"))
 	}
 	fmt.Fprintln(w)
 	writeRow(w, "NODE", "STATE", "SHARDS LED", "HTTP", "RAFT", "VERSION")
 	for _, n := range h.Nodes {
-		writeNode(w, &h.Cluster, &n)
+		if n.Reachable || !describe.IsWaiting(&h.Cluster, n.ID) {
+			writeNode(w, &h.Cluster, &n)
+		}
 	}
 	for _, n := range h.Waiting {
 		state := "waiting for approval"
 		if hasNode(h.Nodes, n.ID) {
-			state = "waiting to replace " + n.ID
+			state = "empty, waiting to replace the old " + n.ID
 		}
 		writeRow(w, n.ID, state, "", n.HTTP, n.Raft)
 	}
@@ -118,15 +121,14 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 
 // writeAdvice prints warnings, and the steps that are waiting for the operator.
 func writeAdvice(w io.Writer, h *describe.Health) {
-	if len(h.Waiting) == 1 && hasNode(h.Nodes, h.Waiting[0].ID) {
-		fmt.Fprintf(w, "\nA new node with an empty data directory is waiting. "+
-			"If it replaces %s, run 'rlstore cluster replace %[1]s'.\n", h.Waiting[0].ID)
-	} else if len(h.Waiting) > 0 {
-		id := "NODE"
-		if len(h.Waiting) == 1 {
-			id = h.Waiting[0].ID
+	for _, n := range h.Waiting {
+		switch {
+		case !hasNode(h.Nodes, n.ID):
+			fmt.Fprintf(w, "\nIf you recognize the waiting node, let it join with 'rlstore cluster approve %s'.\n", n.ID)
+		case describe.Reachable(&h.Cluster, n.ID):
+			fmt.Fprintf(w, "\nTwo nodes are named %s. Give the new one another --node-id, "+
+				"or stop the old one and run 'rlstore cluster replace %[1]s'.\n", n.ID)
 		}
-		fmt.Fprintf(w, "\nIf you recognize the waiting node, let it join with 'rlstore cluster approve %s'.\n", id)
 	}
 	nodesByWarning := map[string][]string{}
 	for _, n := range h.Nodes {

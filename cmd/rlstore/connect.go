@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/describe"
 )
 
 const (
@@ -64,7 +64,7 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	}
 	if isWorthRetrying(err) && ctx.Err() == nil {
 		if isTerminal(a.stderr) {
-			fmt.Fprintf(a.stderr, "no node responds at %s yet; trying for %s\n", strings.Join(a.endpoints, ", "), a.timeout)
+			fmt.Fprintf(a.stderr, "no response from %s yet; trying for %s\n", strings.Join(a.endpoints, ", "), a.timeout)
 		}
 		up, cluster, err = probeEndpoints(ctx, a.timeout, a.endpoints, opts)
 	}
@@ -132,8 +132,7 @@ func probe(ctx context.Context, c *client.Client) (api.Cluster, error) {
 	if isWorthRetrying(err) && ctx.Err() == nil {
 		cluster, err = c.Cluster(ctx)
 	}
-	waiting := slices.ContainsFunc(cluster.Waiting, func(m api.MemberRequest) bool { return m.ID == cluster.NodeID })
-	if waiting || cluster.Removed {
+	if describe.IsWaiting(&cluster, cluster.NodeID) || cluster.Removed {
 		return cluster, &notMemberError{cluster}
 	}
 	return cluster, err
@@ -194,6 +193,6 @@ func (a *app) unreachableError(err error) error {
 	} else if u, err := url.Parse(a.endpoints[0]); err == nil && u.Port() == "" {
 		advice = "Is the port missing? The default is 8101"
 	}
-	text := fmt.Sprintf("no node responds at %s (%s)%s. %s", strings.Join(a.endpoints, ", "), why, nothingApplied, advice)
+	text := fmt.Sprintf("no response from %s (%s)%s. %s", strings.Join(a.endpoints, ", "), why, nothingApplied, advice)
 	return &messageError{text, err}
 }

@@ -17,7 +17,7 @@ func newNodeDrain(a *app) *cobra.Command {
 		Use:        "drain NODE",
 		Short:      "Move all leaders away from a node until it restarts",
 		SuggestFor: []string{"cordon", "evict", "stop"},
-		Long: `Hand over every shard that a node leads. Until the node restarts, it leads no shard, but still
+		Long: `Hand over every shard that a node leads. Until the node restarts, it doesn't lead any shards, but still
 answers requests and replicates data. The command fails if no other node can take over.
 
 You don't need this command to stop a node: SIGTERM does the same.`,
@@ -41,7 +41,7 @@ func runNodeDrain(ctx context.Context, a *app, c *client.Client, o *confirmation
 	if !hasNode(cluster.Nodes, id) {
 		return fmt.Errorf("there is no node %q in this cluster", id)
 	}
-	if err := a.confirm(o, fmt.Sprintf("This drains %s: it leads no shard until it restarts.", id)); err != nil {
+	if err := a.confirm(o, fmt.Sprintf("This drains %s: it will not lead any shards until it restarts.", id)); err != nil {
 		return err
 	}
 	s, err := c.Drain(ctx, id)
@@ -49,6 +49,6 @@ func runNodeDrain(ctx context.Context, a *app, c *client.Client, o *confirmation
 		return err
 	}
 	return a.print(s, func(w io.Writer) {
-		fmt.Fprintf(w, "drained %s; it leads no shard until it restarts\n", id)
+		fmt.Fprintf(w, "drained %s; it will not lead any shards until it restarts\n", id)
 	})
 }

@@ -97,6 +97,9 @@ func readErrorText(err error) string {
 
 // printFieldErrors prints the errors in a file as "file:line: path: message".
 func (a *app) printFieldErrors(file string, errs []api.FieldError) {
+	if file == "-" {
+		file = "stdin"
+	}
 	for _, e := range errs {
 		place := file
 		if e.Line > 0 {

@@ -68,7 +68,7 @@ func runRecover(a *app, o rescue.Options) error {
 		fmt.Fprintln(a.stderr, "The catalog is lost: apply all policies and overrides again. The buckets keep their counts.\n"+
 			"If auth was on, it stays on: start the nodes with --root-token-file, and create new tokens.")
 	}
-	fmt.Fprintln(a.stderr, "Changes that only other nodes had are missing.")
+	fmt.Fprintln(a.stderr, "Recent changes may be missing if they reached only the other nodes.")
 	if o.Write {
 		fmt.Fprintf(a.stderr, `Created cluster %s in %s, with %s as its only member. Next:
   1. Keep all other nodes of the old cluster stopped and move their data directories away.

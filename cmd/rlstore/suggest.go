@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/internal/nearest"
 )
 
@@ -34,7 +35,7 @@ func noSuchCommand(cmd *cobra.Command, args []string) error {
 	for i, name := range near {
 		near[i] = fmt.Sprintf("%q", cmd.CommandPath()+" "+name)
 	}
-	return usagef("unknown command %q; did you mean %s?", args[0], strings.Join(near, " or "))
+	return usagef("unknown command %q; did you mean %s?", args[0], describe.Or(near))
 }
 
 // findInOtherGroups searches all groups for a command with this name, or with a matching SuggestFor such as

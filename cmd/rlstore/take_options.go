@@ -37,6 +37,9 @@ func (o *takeOptions) registerRequestID(cmd *cobra.Command) {
 // parseArgs reads POLICY KEY [COST].
 func (o *takeOptions) parseArgs(_ *cobra.Command, args []string) error {
 	o.policy, o.key, o.cost = args[0], args[1], 1
+	if o.key == "" {
+		return usagef("KEY must not be empty")
+	}
 	if err := api.CheckKey(o.key); err != nil {
 		return usagef("%s", errorText(err))
 	}

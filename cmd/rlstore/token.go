@@ -37,7 +37,7 @@ With --namespace, the token can only use and see policies whose names begin with
 		Args:        argsBetween(1, 1),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			if t.Role == "" {
-				return usagef("missing --role; use one of %s", roleNames())
+				return usagef("missing --role; use %s", describe.Or(api.Roles))
 			}
 			if t.TTL < 0 || cmd.Flags().Changed("ttl") && t.TTL == 0 {
 				return usagef("invalid --ttl %s; it must be above 0", time.Duration(t.TTL))
@@ -60,18 +60,10 @@ With --namespace, the token can only use and see policies whose names begin with
 			return a.print(created, func(w io.Writer) { fmt.Fprintln(w, created.Secret) })
 		}),
 	}
-	cmd.Flags().StringVar((*string)(&t.Role), "role", "", "`role`: "+roleNames())
+	cmd.Flags().StringVar((*string)(&t.Role), "role", "", "`role`: "+describe.Or(api.Roles))
 	cmd.Flags().StringSliceVar(&t.Namespaces, "namespace", nil, "`namespace` that the token can use; can be repeated (default: all)")
 	cmd.Flags().Var((*longDuration)(&t.TTL), "ttl", "`duration` until the token expires (default: never)")
 	return cmd
-}
-
-func roleNames() string {
-	var names []string
-	for _, r := range api.Roles {
-		names = append(names, string(r))
-	}
-	return strings.Join(names, ", ")
 }
 
 func newTokenList(a *app) *cobra.Command {

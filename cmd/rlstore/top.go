@@ -144,19 +144,23 @@ func drawTop(w io.Writer, o *topOptions, top *api.Top, fetchErr error) error {
 }
 
 func writeTop(w io.Writer, top *api.Top) {
-	writeRow(w, "POLICY", "KEY", "DENIED", "TAKEN")
+	switch {
+	case len(top.Keys) > 0:
+		writeRow(w, "POLICY", "KEY", "DENIED", "TAKEN")
+	case top.By == api.TopDenied:
+		fmt.Fprintln(w, "No takes were denied. To see which keys take tokens, use --by taken.")
+	default:
+		fmt.Fprintln(w, "No recent takes.")
+	}
 	var errorBound uint64
 	for _, k := range top.Keys {
 		writeRow(w, k.Policy, k.Key, k.Denied, describe.Amounts(k.Unit, int64(k.Taken)))
 		errorBound = max(errorBound, k.ErrorBound)
 	}
-	if len(top.Keys) == 0 && top.By == api.TopDenied {
-		fmt.Fprintln(w, "\nNo takes were denied. To see which keys take tokens, use --by taken.")
-	} else if len(top.Keys) == 0 {
-		fmt.Fprintln(w, "\nNo recent takes.")
+	if len(top.Callers) > 0 {
+		fmt.Fprintln(w)
+		writeRow(w, "TOKEN", "ADDRESS", "TAKES/S", "DENIED", "REJECTED")
 	}
-	fmt.Fprintln(w)
-	writeRow(w, "TOKEN", "ADDRESS", "TAKES/S", "DENIED", "REJECTED")
 	for _, c := range top.Callers {
 		writeRow(w, cmp.Or(c.Token, "-"), cmp.Or(c.Address, "-"), c.TakesPerSecond, c.Denied, c.Rejected)
 	}

@@ -39,7 +39,7 @@ The events come from one node. If it stops, the command continues with another o
 		PreRunE: func(*cobra.Command, []string) error {
 			for _, t := range o.types {
 				if !slices.Contains(eventTypes, t) {
-					return usagef("invalid --type %q; use %s", t, strings.Join(eventTypes, ", "))
+					return usagef("invalid --type %q; use %s", t, describe.Or(eventTypes))
 				}
 			}
 			if o.events < 0 {
