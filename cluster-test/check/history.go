@@ -23,7 +23,7 @@ const (
 // Op is a request and its answer. If a caller or the Go client sends a request again with the same id, all
 // attempts are one Op.
 type Op struct {
-	Client int   `json:"client"` // a client has one request at a time
+	Client int   `json:"client"` // who sent it; only for messages
 	Call   int64 `json:"call"`   // ns on the recorder's clock
 	Return int64 `json:"return"` // ns; Forever if there was no answer
 

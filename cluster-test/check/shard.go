@@ -78,7 +78,7 @@ func (s *Shard) group(g *logGroup, places []*place, encoded []byte) error {
 	}
 	for i, p := range places {
 		if r := &results[i]; !r.Status.Bare() {
-			p.op.source = sourceOf(answerOf(r, reply))
+			p.op.source = sourceOf(AnswerOf(r, reply))
 		}
 	}
 	if refused != "" {
@@ -118,7 +118,7 @@ func (s *Shard) agree(places []*place, results []api.Result, reply *api.Reply, c
 		p.verdict = agree[0].outcomes[i].verdict
 		if (p.verdict.decided() || p.verdict == holdRetried) && p.op.requestID != "" {
 			s.o.ids.add(p)
-			s.answers[p] = answerOf(&results[i], reply)
+			s.answers[p] = AnswerOf(&results[i], reply)
 		}
 	}
 	return nil
@@ -146,13 +146,13 @@ func (s *Shard) differs(p *place, out *outcome, res *api.Result, reply *api.Repl
 	case out.verdict == wasReset:
 		return ""
 	case out.verdict == repeated:
-		return answerOf(res, reply).differs(s.answers[out.first], out.first.time, true)
+		return AnswerOf(res, reply).differs(s.answers[out.first], out.first.time, true)
 	}
-	return answerOf(res, reply).differs(out.answer, p.time, true)
+	return AnswerOf(res, reply).differs(out.answer, p.time, true)
 }
 
-// answerOf converts a result to an answer with all limits.
-func answerOf(res *api.Result, reply *api.Reply) *Answer {
+// AnswerOf converts a result to an answer with all limits.
+func AnswerOf(res *api.Result, reply *api.Reply) *Answer {
 	a := &Answer{
 		Allowed:  res.Status == api.StatusAllowed || res.Status == api.StatusLeased || res.Status == api.StatusHeld,
 		Refunded: res.Refunded, Duplicate: res.Duplicate, Shadowed: res.Shadowed, WaitMS: int64(res.Wait+999) / 1000,

@@ -294,7 +294,7 @@ func (w *world) answer(b *sent, encoded []byte) {
 			continue
 		}
 		op.Outcome = Done
-		op.Answer = answerOf(&res, reply)
+		op.Answer = AnswerOf(&res, reply)
 		switch res.Status {
 		case api.StatusHeld:
 			if w.chance(80) { // else it is left to expire

@@ -2,17 +2,16 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
 // editPolicies changes or deletes policies. Only one caller of a run does this.
-func (c *caller) editPolicies(context.Context) {
+func (c *caller) editPolicies() {
 	if c.rng.IntN(25) > 0 {
 		return // about once a second
 	}
@@ -43,7 +42,7 @@ func (c *caller) override(p api.Policy) {
 		return
 	}
 	if c.rng.IntN(2) == 0 {
-		o.TTL = api.Duration(time.Second + time.Duration(c.rng.Int64N(int64(8*time.Second))))
+		o.TTL = api.Duration(time.Second + upTo(c.rng, 8*time.Second))
 	}
 	_, _ = c.client.PutOverride(context.Background(), p.Name, o)
 }
@@ -69,11 +68,11 @@ func (c *caller) variant(p api.Policy) api.Policy {
 }
 
 // put writes a policy and records that.
-func put(j *journal, cl *client.Client, p api.Policy) error {
+func put(j *journal, cl *send.Client, p api.Policy) error {
 	e := &check.Edit{Name: p.Name}
 	returned := j.edit(e)
 	stored, err := cl.PutPolicy(context.Background(), p)
-	e.Outcome = editOutcome(err)
+	e.Outcome = send.Outcome(err)
 	if e.Outcome == check.Done {
 		e.Policy = &stored
 	}
@@ -82,19 +81,9 @@ func put(j *journal, cl *client.Client, p api.Policy) error {
 }
 
 // remove deletes a policy and records that.
-func remove(j *journal, cl *client.Client, name string) {
+func remove(j *journal, cl *send.Client, name string) {
 	e := &check.Edit{Name: name, Deletion: true}
 	returned := j.edit(e)
-	e.Outcome = editOutcome(cl.DeletePolicy(context.Background(), name))
+	e.Outcome = send.Outcome(cl.DeletePolicy(context.Background(), name))
 	returned()
-}
-
-func editOutcome(err error) check.Outcome {
-	switch {
-	case err == nil:
-		return check.Done
-	case errors.Is(err, client.ErrOutcomeUnknown):
-		return check.Unknown
-	}
-	return check.NotApplied
 }

@@ -2,19 +2,17 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
 // callersVerb runs callers until SIGTERM.
@@ -27,12 +25,8 @@ func callersVerb(ctx context.Context, args []string) error {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	b, err := os.ReadFile(*planFile)
+	p, err := readPlan(*planFile)
 	if err != nil {
-		return err
-	}
-	var p plan
-	if err := json.Unmarshal(b, &p); err != nil {
 		return err
 	}
 	j, err := newJournal(*journalFile, *process)
@@ -49,7 +43,7 @@ type workload struct {
 	plan    plan
 	journal *journal
 	nodes   []string // host:port
-	client  *client.Client
+	client  *send.Client
 	http    *http.Client
 }
 
@@ -72,14 +66,15 @@ func (w *workload) run(ctx context.Context) error {
 		t.DialContext = own.dial
 		opts = append(opts, client.WithHTTPClient(w.http))
 	}
-	var err error
-	if w.client, err = client.New(urls, opts...); err != nil {
+	cl, err := client.New(urls, opts...)
+	if err != nil {
 		return err
 	}
-	defer w.client.Close()
+	defer cl.Close()
+	w.client = &send.Client{Client: cl}
 
 	rng := rand.New(rand.NewPCG(w.plan.Seed, uint64(w.journal.process)))
-	kinds := []func(*caller, context.Context){
+	kinds := []func(*caller){
 		(*caller).throughClient, (*caller).throughHTTP, (*caller).throughHTTP, (*caller).throughClient,
 		(*caller).batch, (*caller).takeAtomic,
 		(*caller).spendClient, (*caller).spendHTTP, (*caller).spendHTTP,
@@ -95,7 +90,11 @@ func (w *workload) run(ctx context.Context) error {
 			workload: w, rng: rand.New(rand.NewPCG(rng.Uint64(), uint64(i))),
 			own: fmt.Sprintf("own-%d-%d", w.journal.process, i),
 		}
-		wg.Go(func() { c.loop(ctx, step) })
+		wg.Go(func() {
+			for wait(ctx, pace/2+upTo(c.rng, pace/2)) {
+				step(c) // without ctx, so that few outcomes are unknown
+			}
+		})
 	}
 	wg.Wait()
 	return nil
@@ -106,77 +105,56 @@ type caller struct {
 	*workload
 	rng   *rand.Rand
 	own   string // a key that nobody else uses
-	lanes []int  // its client numbers, one for each element of a batch
 	holds []held // its reservations and permits
 }
 
-func (c *caller) loop(ctx context.Context, step func(*caller, context.Context)) {
-	tick := time.NewTicker(pace)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			step(c, ctx)
-			tick.Reset(pace/2 + time.Duration(c.rng.Int64N(int64(pace)/2)))
-		}
-	}
+// viaClient sends op with the Go client. It returns nil if there is no answer.
+func (c *caller) viaClient(op check.Op) *check.Answer {
+	a, _ := c.journal.recordOne(op, func(op *check.Op) (*check.Answer, error) { return c.client.Send(context.Background(), op) })
+	return a
 }
 
-// lane returns the client number of an element.
-func (c *caller) lane(i int) int {
-	for len(c.lanes) <= i {
-		c.lanes = append(c.lanes, c.journal.client())
+// viaBatch sends several takes with one call of the Go client.
+func (c *caller) viaBatch(newTake func() check.Op) {
+	ops := make([]check.Op, 2+c.rng.IntN(5))
+	for i := range ops {
+		ops[i] = newTake()
 	}
-	return c.lanes[i]
+	c.journal.record(ops, func() { c.client.SendBatch(context.Background(), ops) })
 }
 
-// leaveLane makes the caller a new client; see journal.client.
-func (c *caller) leaveLane(i int) { c.lanes[i] = c.journal.client() }
-
-// record records an operation. do runs it, and either adds the outcome or returns the error of the Go client.
-func (c *caller) record(op check.Op, do func(*check.Op) error) {
-	op.Client = c.lane(0)
-	ops := []check.Op{op}
-	returned := c.journal.call(ops)
-	if err := do(&ops[0]); err != nil {
-		conclude(&ops[0], err, nil)
-	}
-	returned()
-	if ops[0].Outcome == check.Unknown {
-		c.leaveLane(0)
-	}
+// viaHTTP sends op to random nodes until one answers, at most attempts times, and waits longer each time. It
+// returns nil if there is no answer.
+func (c *caller) viaHTTP(op check.Op, attempts int, timeout time.Duration) *check.Answer {
+	a, _ := c.journal.recordOne(op, func(op *check.Op) (*check.Answer, error) {
+		return send.Retry(attempts, func(attempt int) (*check.Answer, error) {
+			if attempt > 0 {
+				timeout = min(2*timeout+5*time.Millisecond, 2*time.Second)
+			}
+			return c.anyNode(timeout).Send(op)
+		})
+	})
+	return a
 }
 
-// pick chooses a bucket and a cost.
-func (c *caller) pick() (policy, key string, cost int64) {
+func (c *caller) newRequestID() string { return fmt.Sprint("r", c.journal.unique()) }
+
+// newOp returns an operation on a random bucket.
+func (c *caller) newOp(kind string) check.Op {
 	p := c.plan.Policies[c.rng.IntN(len(c.plan.Policies))]
-	key = c.own
+	op := check.Op{Kind: kind, Policy: p.Name, Key: c.own}
 	if c.rng.IntN(4) > 0 {
-		key = fmt.Sprintf("shared-%d", c.rng.IntN(c.plan.Keys))
+		op.Key = fmt.Sprintf("shared-%d", c.rng.IntN(c.plan.Keys))
 	}
-	return p.Name, key, 1 + c.rng.Int64N(min(8, smallestBurst(p)))
+	if kind == "take" || kind == "refund" {
+		op.Cost = 1 + c.rng.Int64N(8) // no burst is lower
+	}
+	if kind == "take" && c.rng.IntN(4) == 0 {
+		op.MaxWaitMS = 1 + c.rng.Int64N(3000)
+	}
+	return op
 }
 
-// maxWait chooses how long a take may wait, usually 0.
-func (c *caller) maxWait() time.Duration {
-	if c.rng.IntN(4) > 0 {
-		return 0
-	}
-	return time.Duration(1+c.rng.Int64N(3000)) * time.Millisecond
+func (c *caller) anyNode(timeout time.Duration) send.HTTP {
+	return send.HTTP{Client: c.http, Addr: c.nodes[c.rng.IntN(len(c.nodes))], Timeout: timeout}
 }
-
-// smallestBurst returns the highest possible cost of a take.
-func smallestBurst(p api.Policy) int64 {
-	least := int64(api.MaxCost)
-	for _, l := range p.Limits {
-		if l.Burst == 0 { // a window
-			l.Burst = l.Rate
-		}
-		least = min(least, l.Burst)
-	}
-	return least
-}
-
-func (c *caller) node() string { return c.nodes[c.rng.IntN(len(c.nodes))] }

@@ -37,7 +37,7 @@ func strikeFlicker(ctx context.Context, af *activeFault) error {
 		if err := n.setClock(time.Duration(af.rng.Int64N(5)-2) * clockStep); err != nil {
 			return err
 		}
-		wait(ctx, time.Duration(af.rng.Int64N(int64(50*time.Millisecond))))
+		wait(ctx, upTo(af.rng, 50*time.Millisecond))
 	}
 	return nil
 }

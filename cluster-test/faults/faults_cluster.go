@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -38,11 +37,11 @@ func strikeRemove(ctx context.Context, af *activeFault) error {
 		return err
 	}
 	defer repaired()
-	n, release, err := af.hold(ctx)
+	n, err := af.hold(ctx)
 	if err != nil {
 		return err
 	}
-	defer release()
+	defer n.release()
 	af.note("%s", n.id)
 	if af.rng.IntN(2) == 0 { // otherwise, it is removed while it runs
 		n.kill()
@@ -58,8 +57,8 @@ func strikeTransfers(ctx context.Context, af *activeFault) error {
 		at, to := m[af.rng.IntN(len(m))], m[af.rng.IntN(len(m))]
 		path := fmt.Sprintf("/v1/cluster/shards/%d/transfer", af.rng.IntN(af.plan.Shards+1))
 		// It can fail because of other faults.
-		_ = at.request(ctx, af.operator, "POST", path, map[string]string{"to": to.id}, nil)
-		wait(ctx, time.Duration(af.rng.Int64N(int64(250*time.Millisecond))))
+		_ = at.api.Call(ctx, "POST", path, map[string]string{"to": to.id}, nil)
+		wait(ctx, upTo(af.rng, 250*time.Millisecond))
 	}
 	return nil
 }
@@ -77,19 +76,19 @@ func (af *activeFault) lockDamage() (repaired func(), err error) {
 
 // replace does what an operator does if a node has lost its data: it removes the node and starts a new
 // one with an empty disk. The caller holds n.
-func (af *activeFault) replace(ctx context.Context, n *node) error {
-	if err := af.remove(ctx, n); err != nil {
+func (w *world) replace(ctx context.Context, n *node) error {
+	if err := w.remove(ctx, n); err != nil {
 		return err
 	}
 	if err := n.retire(); err != nil {
 		return err
 	}
-	next, err := af.add(n.slot)
+	next, err := w.add(n.slot)
 	if err != nil {
 		return err
 	}
-	af.logf("%s replaces %s", next.id, n.id)
-	return af.awaitVoter(ctx, next)
+	w.logf("%s replaces %s", next.id, n.id)
+	return w.awaitVoter(ctx, next)
 }
 
 // afterFaults returns a context that ends readyWithin after ctx, the context of the faults. It is for
@@ -108,21 +107,21 @@ func (w *world) afterFaults(ctx context.Context) (context.Context, context.Cance
 func (w *world) remove(ctx context.Context, n *node) error {
 	ctx, cancel := w.afterFaults(ctx)
 	defer cancel()
-	err := poll(ctx, func() error {
+	err := retry(ctx, func() error {
 		err := errors.New("no other node is running")
 		for _, m := range w.members() {
 			if m == n || !m.running() {
 				continue
 			}
-			if err = m.request(ctx, w.operator, "DELETE", "/v1/cluster/members/"+n.id, nil, nil); err == nil {
+			if err = m.api.Call(ctx, "DELETE", "/v1/cluster/members/"+n.id, nil, nil); err == nil {
 				return nil
 			}
-			if strings.Contains(err.Error(), ": 404 Not Found: ") { // an earlier attempt was successful
+			if api.AsProblem(err).Code == api.NotFound { // an earlier attempt was successful
 				return nil
 			}
 		}
 		return err
-	}, nil)
+	})
 	if err != nil {
 		return fmt.Errorf("node %s was not removed within %v after the last fault: %w", n.id, readyWithin, err)
 	}
@@ -134,14 +133,17 @@ func (w *world) remove(ctx context.Context, n *node) error {
 func (w *world) awaitVoter(ctx context.Context, n *node) error {
 	ctx, cancel := w.afterFaults(ctx)
 	defer cancel()
-	err := poll(ctx, func() error {
-		s, err := n.status(ctx, w.operator)
+	err := retry(ctx, func() error {
+		if w.find(n.id) == nil {
+			return nil
+		}
+		s, err := n.status(ctx)
 		if err != nil {
 			return err
 		}
 		if len(s.Waiting) > 0 {
 			m := w.members()
-			return cmp.Or(m[rand.IntN(len(m))].request(ctx, w.operator, "POST", "/v1/cluster/members", api.MemberRequest{ID: n.id}, nil),
+			return cmp.Or(m[rand.IntN(len(m))].api.Call(ctx, "POST", "/v1/cluster/members", api.MemberRequest{ID: n.id}, nil),
 				errors.New("it was only just approved"))
 		}
 		if len(s.Shards) == 0 {
@@ -153,8 +155,8 @@ func (w *world) awaitVoter(ctx context.Context, n *node) error {
 			}
 		}
 		return nil
-	}, func() bool { return w.find(n.id) == nil })
-	if err != nil && w.find(n.id) != nil {
+	})
+	if err != nil {
 		return fmt.Errorf("node %s was not a voter everywhere %v after the last fault: %w", n.id, readyWithin, err)
 	}
 	return nil

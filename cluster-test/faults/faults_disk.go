@@ -13,12 +13,15 @@ import (
 )
 
 var diskFaults = []fault{
-	{"disk-full", "a node's disk is full for a while; the node may be restarted meanwhile", time.Second, 4 * time.Second, strikeFull},
+	{"disk-full", "a node's disk is full for a while; the node may be restarted meanwhile",
+		time.Second, 4 * time.Second, onNode(strikeFull)},
 	{"disk-fails", "a node's writes fail, and nothing is written", 200 * time.Millisecond, 2 * time.Second, writesFail(diskFails)},
-	{"disk-lies", "a node's writes return errors, but the data is written", 200 * time.Millisecond, 2 * time.Second, writesFail(diskLies)},
+	{"disk-lies", "a node's writes return errors, but the data is written",
+		200 * time.Millisecond, 2 * time.Second, writesFail(diskLies)},
 	{"disk-slow", "a node's writes take 60 ms longer", time.Second, 6 * time.Second, writesLag(diskSlow)},
 	{"disk-hangs", "a node's writes hang for seconds, and then succeed", time.Second, 4 * time.Second, writesLag(diskStuck)},
-	{"disk-stuck", "a node's writes hang for so long that it has to stop", 12 * time.Second, 14 * time.Second, writesFail(diskStuck)},
+	{"disk-stuck", "a node's writes hang for so long that it has to stop",
+		12 * time.Second, 14 * time.Second, writesFail(diskStuck)},
 	{"bit-flip", "a bit flips in a file of a stopped node, which then starts and repairs itself", 0, time.Second, strikeBitFlip},
 	{"lost-disk", "a node loses its data, must not start under its old id, and is replaced", 0, time.Second, strikeLostDisk},
 }
@@ -28,23 +31,15 @@ const afterFailure = 15 * time.Second
 
 // writesFail causes a disk fault after which a node has to end.
 func writesFail(how diskFault) func(context.Context, *activeFault) error {
-	return func(ctx context.Context, af *activeFault) error {
-		n, release, err := af.hold(ctx)
-		if err != nil {
-			return err
-		}
-		defer release()
-		af.note("%s for %v", n.id, af.Lasts)
-		n.expectEnd()
-		if err := n.setDisk(how); err != nil {
-			return err
-		}
-		wait(ctx, af.Lasts)
-		if err := n.setDisk(diskHealthy); err != nil {
-			return err
-		}
-		return af.afterWrites(ctx, n)
+	return onNode(func(ctx context.Context, af *activeFault, n *node) error { return af.failWrites(ctx, n, how) })
+}
+
+func (af *activeFault) failWrites(ctx context.Context, n *node, how diskFault) error {
+	n.expectEnd()
+	if err := af.disturbDisk(ctx, n, how); err != nil {
+		return err
 	}
+	return af.afterWrites(ctx, n)
 }
 
 // afterWrites restarts a node after its writes failed. If it wrote nothing meanwhile, it keeps running.
@@ -60,40 +55,23 @@ func (af *activeFault) afterWrites(ctx context.Context, n *node) error {
 
 // writesLag causes a disk fault that a node has to survive.
 func writesLag(how diskFault) func(context.Context, *activeFault) error {
-	return func(ctx context.Context, af *activeFault) error {
-		n, release, err := af.hold(ctx)
-		if err != nil {
-			return err
-		}
-		defer release()
-		af.note("%s for %v", n.id, af.Lasts)
-		if err := n.setDisk(how); err != nil {
-			return err
-		}
-		wait(ctx, af.Lasts)
-		return n.setDisk(diskHealthy)
-	}
+	return onNode(func(ctx context.Context, af *activeFault, n *node) error { return af.disturbDisk(ctx, n, how) })
 }
 
-func strikeFull(ctx context.Context, af *activeFault) error {
-	n, release, err := af.hold(ctx)
-	if err != nil {
+// disturbDisk changes what n's writes do until the fault ends.
+func (af *activeFault) disturbDisk(ctx context.Context, n *node, how diskFault) error {
+	if err := n.setDisk(how); err != nil {
 		return err
 	}
-	defer release()
-	n.expectEnd()
+	wait(ctx, af.Lasts)
+	return n.setDisk(diskHealthy)
+}
+
+func strikeFull(ctx context.Context, af *activeFault, n *node) error {
 	if !n.small { // don't fill the machine's disk
-		af.note("%s for %v (simulated)", n.id, af.Lasts)
-		if err := n.setDisk(diskFull); err != nil {
-			return err
-		}
-		wait(ctx, af.Lasts)
-		if err := n.setDisk(diskHealthy); err != nil {
-			return err
-		}
-		return af.afterWrites(ctx, n)
+		return af.failWrites(ctx, n, diskFull)
 	}
-	af.note("%s for %v", n.id, af.Lasts)
+	n.expectEnd()
 	filler := filepath.Join(n.data(), "filler")
 	if err := fill(filler); err != nil {
 		return err
@@ -135,12 +113,12 @@ func strikeBitFlip(ctx context.Context, af *activeFault) error {
 	if err != nil {
 		return err
 	}
-	n, release, err := af.hold(ctx)
+	n, err := af.hold(ctx)
 	if err != nil {
 		repaired()
 		return err
 	}
-	defer release()
+	defer n.release()
 	n.kill()
 	file, err := af.flip(n)
 	if err != nil {
@@ -155,11 +133,8 @@ func strikeBitFlip(ctx context.Context, af *activeFault) error {
 	if err := n.start(); err != nil {
 		return err
 	}
-	p := n.process()
-	started, cancel := context.WithTimeout(ctx, 8*time.Second)
-	defer cancel()
-	_ = poll(started, func() error { return n.ready(started, af.operator) }, func() bool { return !p.Running() })
-	if !p.Running() { // repairing failed, which is allowed only if the disk is full
+	n.waitReady(ctx, 8*time.Second)
+	if !n.running() { // repairing failed, which is allowed only if the disk is full
 		output := n.logSince(from)
 		if err := checkDamageReport(output, file); err != nil {
 			af.violation("bit-flip: %v", err)
@@ -252,11 +227,11 @@ func strikeLostDisk(ctx context.Context, af *activeFault) error {
 		return err
 	}
 	defer repaired()
-	n, release, err := af.hold(ctx)
+	n, err := af.hold(ctx)
 	if err != nil {
 		return err
 	}
-	defer release()
+	defer n.release()
 	af.note("%s", n.id)
 	n.kill()
 	if err := n.wipe(); err != nil {

@@ -11,7 +11,8 @@ var networkFaults = []fault{
 	{"one-way", "messages from some nodes to others are lost, but not the other way", time.Second, 7 * time.Second, strikeOneWay},
 	{"bridge", "two groups of nodes can't reach each other, but one node reaches both", time.Second, 7 * time.Second, strikeBridge},
 	{"isolate-leader", "a leader can't reach other nodes, but callers can reach it", time.Second, 7 * time.Second, strikeIsolate},
-	{"lost-answers", "everything that a node sends is lost, or only what it sends to callers", time.Second, 6 * time.Second, strikeLostAnswers},
+	{"lost-answers", "everything that a node sends is lost, or only what it sends to callers",
+		time.Second, 6 * time.Second, strikeLostAnswers},
 	{"flapping", "a node's network fails and recovers several times a second", time.Second, 5 * time.Second, strikeFlapping},
 	{"slow-link", "a node can send only 24 KiB/s", time.Second, 6 * time.Second, strikeSlow},
 }
@@ -94,11 +95,11 @@ func strikeFlapping(ctx context.Context, af *activeFault) error {
 		if err != nil {
 			return err
 		}
-		wait(ctx, time.Duration(af.rng.Int64N(int64(300*time.Millisecond))))
+		wait(ctx, upTo(af.rng, 300*time.Millisecond))
 		if err := mend(); err != nil {
 			return err
 		}
-		wait(ctx, time.Duration(af.rng.Int64N(int64(300*time.Millisecond))))
+		wait(ctx, upTo(af.rng, 300*time.Millisecond))
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
@@ -26,8 +25,7 @@ func TestMain(m *testing.M) {
 func TestEveryAnswerFollowsFromTheLog(t *testing.T) {
 	seed := testutil.Seed(t)
 	dir := t.TempDir()
-	log := &lines{t: t}
-	r, err := oneRun(t.Context(), newPlan(seed, 25*time.Second), options{dir: filepath.Join(dir, "run"), log: log})
+	r, err := oneRun(t.Context(), newPlan(seed, 25*time.Second), options{dir: filepath.Join(dir, "run"), log: t.Output()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,14 +36,6 @@ func TestEveryAnswerFollowsFromTheLog(t *testing.T) {
 	if len(r.Faults) == 0 {
 		t.Error("there were no faults")
 	}
-}
-
-// lines writes to the test's log.
-type lines struct{ t *testing.T }
-
-func (l *lines) Write(b []byte) (int, error) {
-	l.t.Log(strings.TrimRight(string(b), "\n"))
-	return len(b), nil
 }
 
 func TestTheSameSeedGivesTheSamePlan(t *testing.T) {

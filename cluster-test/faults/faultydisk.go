@@ -53,13 +53,10 @@ func (d *faultyDisk) write(f func() error) error {
 	case diskFull:
 		return fmt.Errorf("write: %w", syscall.ENOSPC)
 	case diskSlow:
-		<-time.After(slowWrite)
+		time.Sleep(slowWrite)
 	case diskStuck:
-		for tick := time.NewTicker(20 * time.Millisecond); ; <-tick.C {
-			if d.now() != diskStuck {
-				tick.Stop()
-				break
-			}
+		for d.now() == diskStuck {
+			time.Sleep(20 * time.Millisecond)
 		}
 	}
 	return f()

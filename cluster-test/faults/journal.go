@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
 // journal records the requests of one process of callers. Each request is written before it is sent,
@@ -19,11 +19,7 @@ import (
 type journal struct {
 	process int
 	file    *os.File
-	clients atomic.Int64
-	groups  atomic.Int64
-
-	mu   sync.Mutex
-	next int64
+	serial  atomic.Int64
 }
 
 // line is a line of a journal. If two have the same number, the second one counts.
@@ -31,8 +27,6 @@ type line struct {
 	N    int64       `json:"n"`
 	Ops  []check.Op  `json:"ops,omitempty"`
 	Edit *check.Edit `json:"edit,omitempty"`
-	// Wrong is an answer that is wrong whatever the logs say.
-	Wrong string `json:"wrong,omitempty"`
 }
 
 // newJournal creates a journal. process is a number that is unique in the run.
@@ -44,47 +38,41 @@ func newJournal(path string, process int) (*journal, error) {
 	return &journal{process: process, file: f}, nil
 }
 
-// perProcess is the maximum number of clients, and of atomic batches, per process.
-const perProcess = 1 << 32
+// unique returns a number that no other call returns, in any process of the run.
+func (j *journal) unique() int64 { return int64(j.process)<<32 + j.serial.Add(1) }
 
-// client returns the number of a new client. Callers become a new client after an unknown outcome,
-// because the request may still be in progress.
-func (j *journal) client() int {
-	return int(int64(j.process)*perProcess + j.clients.Add(1))
-}
-
-// group returns the number of an atomic batch.
-func (j *journal) group() int64 { return int64(j.process)*perProcess + j.groups.Add(1) }
-
-func (j *journal) number() int64 {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.next++
-	return j.next
-}
-
-// call records that ops will be sent. After adding the outcomes to ops, call returned.
-func (j *journal) call(ops []check.Op) (returned func()) {
-	l := line{N: j.number(), Ops: ops}
+// record calls request, which sends ops and adds the results to them, and records both.
+func (j *journal) record(ops []check.Op, request func()) {
+	l := line{N: j.unique(), Ops: ops}
 	now := sinceBoot()
 	for i := range ops {
+		ops[i].Client = j.process
 		ops[i].Call, ops[i].Return, ops[i].Outcome = now, check.Forever, check.Unknown
 	}
 	j.write(l)
-	return func() {
-		now := sinceBoot()
-		for i := range ops {
-			if ops[i].Outcome != check.Unknown {
-				ops[i].Return = now
-			}
+	request()
+	now = sinceBoot()
+	for i := range ops {
+		if ops[i].Outcome != check.Unknown {
+			ops[i].Return = now
 		}
-		j.write(l)
 	}
+	j.write(l)
 }
 
-// edit does the same for a change of a policy.
+// recordOne is like record, for a single operation. If there is an error, the answer is nil.
+func (j *journal) recordOne(op check.Op, request func(*check.Op) (*check.Answer, error)) (a *check.Answer, err error) {
+	ops := []check.Op{op}
+	j.record(ops, func() {
+		a, err = request(&op)
+		send.Conclude(&ops[0], a, err)
+	})
+	return ops[0].Answer, err
+}
+
+// edit records that a policy will be changed. After adding the outcome to e, call returned.
 func (j *journal) edit(e *check.Edit) (returned func()) {
-	l := line{N: j.number(), Edit: e}
+	l := line{N: j.unique(), Edit: e}
 	e.Call, e.Return, e.Outcome = sinceBoot(), check.Forever, check.Unknown
 	j.write(l)
 	return func() {
@@ -93,11 +81,6 @@ func (j *journal) edit(e *check.Edit) (returned func()) {
 		}
 		j.write(l)
 	}
-}
-
-// wrong records a wrong answer.
-func (j *journal) wrong(format string, args ...any) {
-	j.write(line{N: j.number(), Wrong: fmt.Sprintf(format, args...)})
 }
 
 func (j *journal) write(l line) {
@@ -121,9 +104,8 @@ func sinceBoot() int64 {
 	return t.Nano()
 }
 
-// readJournal adds a journal to h, and returns the wrong answers that callers noticed. The last line
-// can be incomplete.
-func readJournal(r io.Reader, h *check.History) (wrong []string, err error) {
+// readJournal adds a journal to h. The last line can be incomplete.
+func readJournal(r io.Reader, h *check.History) error {
 	var lines []line
 	at := map[int64]int{}
 	dec := json.NewDecoder(r)
@@ -136,13 +118,10 @@ func readJournal(r io.Reader, h *check.History) (wrong []string, err error) {
 				if l.Edit != nil {
 					h.Edits = append(h.Edits, *l.Edit)
 				}
-				if l.Wrong != "" {
-					wrong = append(wrong, l.Wrong)
-				}
 			}
-			return wrong, nil
+			return nil
 		case err != nil:
-			return nil, fmt.Errorf("read a journal: line %d: %w", len(lines), err)
+			return fmt.Errorf("read a journal: line %d: %w", len(lines), err)
 		}
 		if i, ok := at[l.N]; ok {
 			lines[i] = l

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
@@ -21,12 +20,8 @@ func checkVerb(_ context.Context, args []string) error {
 	}
 	bad := 0
 	for _, dir := range f.Args() {
-		b, err := os.ReadFile(filepath.Join(dir, "plan.json"))
+		p, err := readPlan(filepath.Join(dir, "plan.json"))
 		if err != nil {
-			return err
-		}
-		var p plan
-		if err := json.Unmarshal(b, &p); err != nil {
 			return err
 		}
 		r := newReport(p)
@@ -48,11 +43,10 @@ const slack = 20 * time.Millisecond
 
 // judge checks the files of a run and completes its report.
 func judge(dir string, r *report) error {
-	h, processes, wrong, err := readHistory(dir)
+	h, processes, err := readHistory(dir)
 	if err != nil {
 		return err
 	}
-	r.Violations = append(r.Violations, wrong...)
 	replicas, starts, err := readReplicas(dir)
 	if err != nil {
 		return err
@@ -88,26 +82,25 @@ func judge(dir string, r *report) error {
 	return nil
 }
 
-// readHistory reads the journals of all callers. wrong lists the contradictions that callers noticed.
-func readHistory(dir string) (h *check.History, processes int, wrong []string, err error) {
+// readHistory reads the journals of all callers.
+func readHistory(dir string) (h *check.History, processes int, err error) {
 	files, err := filepath.Glob(filepath.Join(dir, "journal.*.jsonl"))
 	if err != nil {
-		return nil, 0, nil, err
+		return nil, 0, err
 	}
 	h = &check.History{}
 	for _, name := range files {
 		f, err := os.Open(name)
 		if err != nil {
-			return nil, 0, nil, err
+			return nil, 0, err
 		}
-		found, err := readJournal(f, h)
+		err = readJournal(f, h)
 		f.Close()
 		if err != nil {
-			return nil, 0, nil, fmt.Errorf("%s: %w", name, err)
+			return nil, 0, fmt.Errorf("%s: %w", name, err)
 		}
-		wrong = append(wrong, found...)
 	}
-	return h, len(files), wrong, nil
+	return h, len(files), nil
 }
 
 // readReplicas reads what each node applied, and counts the processes.
@@ -162,7 +155,8 @@ func elections(replicas []*check.Replica) (n uint64) {
 func longestGap(h *check.History) time.Duration {
 	answers := map[uint32][]int64{}
 	for _, op := range h.Ops {
-		if op.Outcome == check.Done && !op.Stale && op.Answer.Commit != nil && (op.Answer.Source == "" || op.Answer.Source == api.SourceStore) {
+		if op.Outcome == check.Done && !op.Stale && op.Answer.Commit != nil &&
+			(op.Answer.Source == "" || op.Answer.Source == api.SourceStore) {
 			shard := op.Answer.Commit.Shard
 			answers[shard] = append(answers[shard], op.Return)
 		}

@@ -39,7 +39,8 @@ func newLoopback(slots int) (network, error) {
 	n := &loopback{dir: dir, prefix: fmt.Sprintf("127.%d.%d.", 1+(pid+int(run))%254, 1+pid/254%254)}
 	l, err := net.Listen("tcp", net.JoinHostPort(n.host(slots), "0"))
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("this machine supports neither network namespaces nor all of 127.0.0.0/8: %w", err), n.close())
+		return nil, errors.Join(fmt.Errorf("this machine supports neither network namespaces nor all of 127.0.0.0/8: %w",
+			err), n.close())
 	}
 	return n, l.Close()
 }
@@ -133,7 +134,9 @@ func (l endpointListener) Accept() (net.Conn, error) {
 
 func (e *endpoint) end(conn net.Conn) net.Conn {
 	host, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
-	return &linkedConn{Conn: conn, cut: linkFile(e.dir, e.host, host), slow: linkFile(e.dir, e.host, "slow"), closed: make(chan struct{})}
+	return &linkedConn{
+		Conn: conn, cut: linkFile(e.dir, e.host, host), slow: linkFile(e.dir, e.host, "slow"), closed: make(chan struct{}),
+	}
 }
 
 // linkedConn sends nothing while its link is cut. Writers wait, as if the send buffer was full.

@@ -87,7 +87,7 @@ func wait(ctx context.Context, d time.Duration) bool {
 
 // hold reserves a running node for this fault, often a leader. It waits for a while if other faults hold
 // all nodes.
-func (af *activeFault) hold(ctx context.Context) (*node, func(), error) {
+func (af *activeFault) hold(ctx context.Context) (*node, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var leader string
@@ -97,23 +97,31 @@ func (af *activeFault) hold(ctx context.Context) (*node, func(), error) {
 	for {
 		list := af.members()
 		af.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
-		slices.SortStableFunc(list, func(x, y *node) int { return boolInt(y.id == leader) - boolInt(x.id == leader) })
+		if i := slices.IndexFunc(list, func(n *node) bool { return n.id == leader }); i > 0 {
+			list[0], list[i] = list[i], list[0]
+		}
 		for _, n := range list {
 			if n.running() && n.tryHold() {
-				return n, n.release, nil
+				return n, nil
 			}
 		}
 		if !wait(ctx, pollEvery) {
-			return nil, nil, fmt.Errorf("%w: other faults hold all nodes", errNotNow)
+			return nil, fmt.Errorf("%w: other faults hold all nodes", errNotNow)
 		}
 	}
 }
 
-func boolInt(b bool) int {
-	if b {
-		return 1
+// onNode returns a strike that holds one node while f runs.
+func onNode(f func(context.Context, *activeFault, *node) error) func(context.Context, *activeFault) error {
+	return func(ctx context.Context, af *activeFault) error {
+		n, err := af.hold(ctx)
+		if err != nil {
+			return err
+		}
+		defer n.release()
+		af.note("%s for %v", n.id, af.Lasts)
+		return f(ctx, af, n)
 	}
-	return 0
 }
 
 func (n *node) tryHold() bool {
@@ -132,8 +140,6 @@ func (af *activeFault) restart(ctx context.Context, n *node) error {
 	if err := n.start(); err != nil {
 		return err
 	}
-	if ctx.Err() == nil {
-		_ = n.waitReady(ctx, af.operator, 10*time.Second)
-	}
+	n.waitReady(ctx, 10*time.Second)
 	return nil
 }

@@ -1,14 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +14,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/cluster-test/send"
+	"github.com/rlstore/rlstore/internal/poll"
 )
 
 // All nodes have the same ports, but different addresses.
@@ -38,7 +36,8 @@ type node struct {
 	dir   string // has data/, control/ and log
 	args  []string
 	net   network
-	small bool // data/ is a small disk
+	api   send.HTTP // for the runner
+	small bool      // data/ is a small disk
 
 	held chan struct{} // capacity 1; the fault that uses the node's process holds it
 
@@ -50,11 +49,12 @@ type node struct {
 }
 
 // newNode creates a member, but doesn't start it.
-func newNode(root string, net network, id string, slot int, flags ...string) (*node, error) {
+func (w *world) newNode(id string, slot int, flags ...string) (*node, error) {
 	n := &node{
-		id: id, slot: slot, host: net.host(slot), dir: filepath.Join(root, id), net: net,
+		id: id, slot: slot, host: w.net.host(slot), dir: w.path(id), net: w.net,
 		held: make(chan struct{}, 1),
 	}
+	n.api = send.HTTP{Client: w.operator, Addr: n.http(), Timeout: 5 * time.Second}
 	n.args = append([]string{
 		"node", "--node-id=" + id, "--data-dir=" + n.data(),
 		"--http-addr=" + n.http(), "--raft-addr=" + n.raft(), "--insecure=true", // only the test uses its network
@@ -131,9 +131,7 @@ func (n *node) expectEnd() {
 
 func (n *node) kill() {
 	n.expectEnd()
-	if p := n.process(); p != nil {
-		p.Kill()
-	}
+	n.process().Kill()
 }
 
 // terminate sends SIGTERM and waits until the node has ended.
@@ -154,83 +152,32 @@ func (n *node) terminate() error {
 }
 
 // ready returns nil if the node can serve, or the reason why it can't.
-func (n *node) ready(ctx context.Context, c *http.Client) error {
+func (n *node) ready(ctx context.Context) error {
 	if p := n.process(); !p.Running() {
 		return fmt.Errorf("node %s is not running", n.id)
 	}
-	return n.request(ctx, c, "GET", "/readyz?verbose", nil, nil)
+	return n.api.Call(ctx, "GET", "/readyz?verbose", nil, nil)
 }
 
 // status returns what the node knows about the cluster.
-func (n *node) status(ctx context.Context, c *http.Client) (s api.Cluster, err error) {
-	err = n.request(ctx, c, "GET", "/v1/cluster", nil, &s)
+func (n *node) status(ctx context.Context) (s api.Cluster, err error) {
+	err = n.api.Call(ctx, "GET", "/v1/cluster", nil, &s)
 	return s, err
 }
 
-// request sends a request from the runner.
-func (n *node) request(ctx context.Context, c *http.Client, method, path string, in, out any) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+// waitReady waits until the node can serve or has ended, but at most for timeout.
+func (n *node) waitReady(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var body io.Reader
-	if in != nil {
-		b, err := json.Marshal(in)
-		if err != nil {
-			return err
-		}
-		body = bytes.NewReader(b)
-	}
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+n.http()+path, body)
-	if err != nil {
-		return err
-	}
-	if in != nil {
-		req.Header.Set("Content-Type", api.MediaJSON)
-	}
-	resp, err := c.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	switch {
-	case err != nil:
-		return err
-	case resp.StatusCode >= 300:
-		return fmt.Errorf("node %s: %s %s: %s: %s", n.id, method, path, resp.Status, bytes.TrimSpace(b))
-	case out != nil && len(b) > 0:
-		return json.Unmarshal(b, out)
-	}
-	return nil
-}
-
-// waitReady waits until the node can serve or has ended.
-func (n *node) waitReady(ctx context.Context, c *http.Client, within time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	err := poll(ctx, func() error { return n.ready(ctx, c) }, func() bool { return !n.running() })
-	if err != nil {
-		return fmt.Errorf("node %s is not ready after %v: %w", n.id, within, err)
-	}
-	return nil
+	_ = poll.Until(ctx, pollEvery, func() bool { return !n.running() || n.ready(ctx) == nil })
 }
 
 const pollEvery = 25 * time.Millisecond
 
-// poll waits until f returns nil. If ctx ends or hopeless returns true, it returns f's last error.
-func poll(ctx context.Context, f func() error, hopeless func() bool) error {
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for {
-		err := f()
-		if err == nil || hopeless != nil && hopeless() {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-tick.C:
-		}
-	}
+// retry calls f until it returns nil. If ctx ends first, it returns f's last error.
+func retry(ctx context.Context, f func() error) (err error) {
+	_ = poll.Until(ctx, pollEvery, func() bool { err = f(); return err == nil })
+	return err
 }
 
 // tail returns the last lines of the node's log.

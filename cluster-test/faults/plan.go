@@ -1,8 +1,10 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"time"
 
@@ -18,8 +20,8 @@ type plan struct {
 	Keys     int           `json:"keys"`     // that callers share
 	Policies []api.Policy  `json:"policies"` // the last Edited of them change during the run
 	Edited   int           `json:"edited"`
-	// Elsewhere lists the policies whose takes can be decided from memory or by a failure rule.
-	Elsewhere []api.Policy `json:"elsewhere"`
+	// OffLog lists the policies whose takes can be decided from memory or by a failure rule.
+	OffLog []api.Policy `json:"elsewhere"`
 	// Holds lists the policies for reservations and permits.
 	Holds []api.Policy `json:"holds"`
 	Steps []step       `json:"steps"`
@@ -48,7 +50,7 @@ func newPlan(seed uint64, length time.Duration) plan {
 	if rng.IntN(4) == 0 {
 		p.Nodes = 5
 	}
-	p.Policies, p.Edited, p.Elsewhere, p.Holds = drawPolicies(rng), 2, drawOffLog(rng), drawHolds(rng)
+	p.Policies, p.Edited, p.OffLog, p.Holds = drawPolicies(rng), 2, drawOffLog(rng), drawHolds(rng)
 
 	var able []fault // faults that are short enough for the run
 	for _, f := range kinds {
@@ -138,3 +140,14 @@ func limit(name string, rate int64, per time.Duration, burst int64) api.Limit {
 func (p plan) String() string {
 	return fmt.Sprintf("seed %d, %v, %d nodes, %d shards, %d faults", p.Seed, p.Length, p.Nodes, p.Shards, len(p.Steps))
 }
+
+func readPlan(file string) (p plan, err error) {
+	b, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(b, &p)
+	}
+	return p, err
+}
+
+// upTo returns a random duration below d.
+func upTo(rng *rand.Rand, d time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(d))) }

@@ -1,21 +1,19 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
 // maxOutage is how long takes may wait after kill -9 of a leader.
@@ -62,7 +60,7 @@ func (w *world) recoveries(ctx context.Context, kills int, rng *rand.Rand) (outa
 	}
 	limit := api.Limit{Rate: 1_000_000, Per: api.Duration(time.Second), Burst: 1_000_000}
 	doc := api.Policy{Name: "probe", Limits: []api.Limit{limit}}
-	if err := w.members()[0].request(ctx, w.operator, "PUT", "/v1/policies/probe", doc, nil); err != nil {
+	if err := w.members()[0].api.Call(ctx, "PUT", "/v1/policies/probe", doc, nil); err != nil {
 		return nil, err
 	}
 	table, err := api.EvenSlotMap(uint32(w.plan.Shards)).Table()
@@ -88,7 +86,7 @@ func (w *world) recoveries(ctx context.Context, kills int, rng *rand.Rand) (outa
 		if err := victim.start(); err != nil {
 			return nil, err
 		}
-		if err := w.allReady(ctx, readyWithin); err != nil {
+		if err := w.allReady(ctx); err != nil {
 			return nil, err
 		}
 		wait(ctx, 3*time.Second) // until the leaders are balanced
@@ -104,10 +102,6 @@ func (w *world) outage(ctx context.Context, victim *node, key string) (time.Dura
 		if n != victim {
 			others = append(others, n)
 		}
-	}
-	body, err := json.Marshal(api.TakeRequest{Policy: "probe", Key: key})
-	if err != nil {
-		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
@@ -132,7 +126,8 @@ func (w *world) outage(ctx context.Context, victim *node, key string) (time.Dura
 		}
 		n := others[i%len(others)]
 		takes.Go(func() {
-			if w.take(ctx, n, body) {
+			node := send.HTTP{Client: w.operator, Addr: n.http(), Timeout: time.Second}
+			if node.Call(ctx, "POST", "/v1/take", api.TakeRequest{Policy: "probe", Key: key}, nil) == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				granted = append(granted, time.Now())
@@ -154,22 +149,4 @@ func (w *world) outage(ctx context.Context, victim *node, key string) (time.Dura
 		longest = max(longest, granted[i].Sub(granted[i-1]))
 	}
 	return longest, nil
-}
-
-// take reports whether a node allowed a take within a second.
-func (w *world) take(ctx context.Context, n *node, body []byte) bool {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, "POST", "http://"+n.http()+"/v1/take", bytes.NewReader(body))
-	if err != nil {
-		return false
-	}
-	req.Header.Set("Content-Type", api.MediaJSON)
-	resp, err := w.operator.Do(req)
-	if err != nil {
-		return false
-	}
-	defer resp.Body.Close()
-	_, err = io.Copy(io.Discard, resp.Body)
-	return err == nil && resp.StatusCode == http.StatusOK
 }

@@ -64,8 +64,10 @@ func (r *report) String() string {
 	if len(r.Codes) > 0 {
 		p("  problems      %s", counts(r.Codes))
 	}
-	p("  cluster       %d log entries, %d elections, %d snapshots installed, %d starts of nodes", r.Entries, r.Elections, r.Snapshots, r.Starts)
-	p("  availability  a shard gave no answer for up to %.1f s; all nodes were ready %.1f s after the last fault", r.LongestGap, r.BackAfter)
+	p("  cluster       %d log entries, %d elections, %d snapshots installed, %d starts of nodes",
+		r.Entries, r.Elections, r.Snapshots, r.Starts)
+	p("  availability  a shard gave no answer for up to %.1f s; all nodes were ready %.1f s after the last fault",
+		r.LongestGap, r.BackAfter)
 	p("  check         %s", r.Checked)
 	for _, v := range r.Violations {
 		p("  VIOLATION     %s", v)

@@ -21,7 +21,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/process"
-	"github.com/rlstore/rlstore/cluster-test/record"
+	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
 func runVerb(ctx context.Context, args []string) error {
@@ -64,7 +64,8 @@ func runVerb(ctx context.Context, args []string) error {
 				if *many == 1 {
 					log = os.Stdout
 				}
-				r, err := oneRun(ctx, p, options{dir: filepath.Join(*out, fmt.Sprintf("seed-%d", p.Seed)), keep: *keep, loopback: *loopback, log: log})
+				dir := filepath.Join(*out, fmt.Sprintf("seed-%d", p.Seed))
+				r, err := oneRun(ctx, p, options{dir: dir, keep: *keep, loopback: *loopback, log: log})
 				mu.Lock()
 				if err != nil {
 					fmt.Printf("seed %d: %v\n", p.Seed, err)
@@ -152,7 +153,9 @@ func newWorld(ctx context.Context, p plan, o options) (*world, error) {
 		fmt.Fprintln(io.MultiWriter(events, o.log), s)
 	}
 	w.links, w.report.Network = newLinks(w.net), w.net.about()
-	w.operator = &http.Client{Transport: &http.Transport{DialContext: w.net.dial, IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: 8}}
+	w.operator = &http.Client{
+		Transport: &http.Transport{DialContext: w.net.dial, IdleConnTimeout: time.Minute, MaxIdleConnsPerHost: 8},
+	}
 	w.logf("%v", p)
 	return w, nil
 }
@@ -188,12 +191,13 @@ func (w *world) work(ctx context.Context) error {
 		return err
 	}
 	defer j.close()
-	cl, err := client.New(w.urls(), client.WithHTTPClient(w.operator), client.WithTimeout(20*time.Second))
+	operator, err := client.New(w.urls(), client.WithHTTPClient(w.operator), client.WithTimeout(20*time.Second))
 	if err != nil {
 		return err
 	}
-	defer cl.Close()
-	for _, p := range slices.Concat(w.plan.Policies, w.plan.Elsewhere, w.plan.Holds) {
+	defer operator.Close()
+	cl := &send.Client{Client: operator}
+	for _, p := range slices.Concat(w.plan.Policies, w.plan.OffLog, w.plan.Holds) {
 		if err := put(j, cl, p); err != nil {
 			return err
 		}
@@ -241,7 +245,7 @@ func (w *world) heal(ctx context.Context) bool {
 			return false
 		}
 	}
-	if err := w.allReady(ctx, readyWithin); err != nil {
+	if err := w.allReady(ctx); err != nil {
 		w.violation("the cluster did not recover after the last fault: %v", err)
 		return false
 	}
@@ -268,14 +272,10 @@ func (w *world) stopCallers() {
 }
 
 // lastPeeks peeks at all shared buckets after the last fault. No peek may fail.
-func (w *world) lastPeeks(ctx context.Context, j *journal, cl *client.Client) {
-	c := &caller{workload: &workload{journal: j}}
+func (w *world) lastPeeks(ctx context.Context, j *journal, cl *send.Client) {
 	peek := func(p api.Policy, key string) {
-		ops := []check.Op{{Client: c.lane(0), Kind: "peek", Policy: p.Name, Key: key}}
-		returned := j.call(ops)
-		s, err := cl.Peek(ctx, p.Name, key)
-		conclude(&ops[0], err, func() *check.Answer { return record.State(&s) })
-		returned()
+		op := check.Op{Kind: "peek", Policy: p.Name, Key: key}
+		_, err := j.recordOne(op, func(op *check.Op) (*check.Answer, error) { return cl.Send(ctx, op) })
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			w.violation("a peek failed without any fault: %v", err)
 		}
@@ -285,7 +285,7 @@ func (w *world) lastPeeks(ctx context.Context, j *journal, cl *client.Client) {
 			peek(p, fmt.Sprintf("shared-%d", i))
 		}
 	}
-	for _, p := range w.plan.Elsewhere {
+	for _, p := range w.plan.OffLog {
 		for i := range hotKeys {
 			peek(p, fmt.Sprintf("hot-%d", i))
 		}
@@ -311,11 +311,8 @@ func (w *world) stopNodes() {
 // first.
 func (w *world) end(keep bool) error {
 	w.callersMu.Lock()
-	for _, p := range []*process.Process{w.steady, w.killable} {
-		if p != nil {
-			p.Kill()
-		}
-	}
+	w.steady.Kill()
+	w.killable.Kill()
 	w.callersMu.Unlock()
 	var err error
 	for _, n := range w.members() {

@@ -100,11 +100,12 @@ func (w *world) spareSlot() int {
 // form starts the first nodes and waits until all are ready.
 func (w *world) form(ctx context.Context) error {
 	for slot := 1; slot <= w.plan.Nodes; slot++ {
-		if _, err := w.add(slot, fmt.Sprintf("--bootstrap-expect=%d", w.plan.Nodes), fmt.Sprintf("--shards=%d", w.plan.Shards)); err != nil {
+		if _, err := w.add(slot, fmt.Sprintf("--bootstrap-expect=%d",
+			w.plan.Nodes), fmt.Sprintf("--shards=%d", w.plan.Shards)); err != nil {
 			return err
 		}
 	}
-	return w.allReady(ctx, readyWithin)
+	return w.allReady(ctx)
 }
 
 // add starts a new node, which joins the cluster.
@@ -117,7 +118,7 @@ func (w *world) add(slot int, flags ...string) (*node, error) {
 	w.serial++
 	id := fmt.Sprintf("n%d", w.serial)
 	w.mu.Unlock()
-	n, err := newNode(w.dir, w.net, id, slot, append(flags, "--join="+strings.Join(join, ","))...)
+	n, err := w.newNode(id, slot, append(flags, "--join="+strings.Join(join, ","))...)
 	if err != nil {
 		return nil, err
 	}
@@ -132,17 +133,17 @@ func (w *world) add(slot int, flags ...string) (*node, error) {
 const readyWithin = 2 * time.Minute
 
 // allReady waits until all members are ready.
-func (w *world) allReady(ctx context.Context, within time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, within)
+func (w *world) allReady(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, readyWithin)
 	defer cancel()
-	return poll(ctx, func() error {
+	return retry(ctx, func() error {
 		for _, n := range w.members() { // a damaged one can be replaced meanwhile
-			if err := n.ready(ctx, w.operator); err != nil {
+			if err := n.ready(ctx); err != nil {
 				return err
 			}
 		}
 		return nil
-	}, nil)
+	})
 }
 
 // leader returns the id of a shard's leader, or "".
@@ -152,7 +153,7 @@ func (w *world) leader(ctx context.Context, shard uint32) string {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-		s, err := n.status(ctx, w.operator)
+		s, err := n.status(ctx)
 		cancel()
 		if err == nil && int(shard) < len(s.Shards) && s.Shards[shard].Leader != nil {
 			return *s.Shards[shard].Leader
@@ -229,7 +230,7 @@ func (w *world) handleExit(ctx context.Context, n *node, damaged string) error {
 	if err := checkDamageReport(n.tail(60), damaged); err != nil {
 		w.violation("%v", err)
 	}
-	if err := (&activeFault{world: w}).replace(ctx, n); err != nil {
+	if err := w.replace(ctx, n); err != nil {
 		return err
 	}
 	<-w.damage // strikeBitFlip has locked it

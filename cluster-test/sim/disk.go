@@ -2,11 +2,13 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -356,10 +358,8 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 func (s *snapshotStore) List() (list []*raft.SnapshotMeta, err error) {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
-	files := s.m.snaps[s.group]
-	for i := len(files) - 1; i >= 0; i-- {
-		meta := files[i].meta
-		list = append(list, &meta)
+	for _, f := range slices.Backward(s.m.snaps[s.group]) {
+		list = append(list, new(f.meta))
 	}
 	return list, nil
 }
@@ -406,18 +406,11 @@ func (k *sink) Close() error {
 	return k.s.m.write(func() {
 		files := append(d.snaps[k.s.group], f)
 		// Sort them by term and index, as raftnode does.
-		for i := len(files) - 1; i > 0 && older(&files[i].meta, &files[i-1].meta); i-- {
-			files[i], files[i-1] = files[i-1], files[i]
-		}
+		slices.SortStableFunc(files, func(a, b *snapshotFile) int {
+			return cmp.Or(cmp.Compare(a.meta.Term, b.meta.Term), cmp.Compare(a.meta.Index, b.meta.Index))
+		})
 		d.snaps[k.s.group] = append([]*snapshotFile(nil), files[max(0, len(files)-snapshotsKept):]...)
 	})
-}
-
-func older(a, b *raft.SnapshotMeta) bool {
-	if a.Term != b.Term {
-		return a.Term < b.Term
-	}
-	return a.Index < b.Index
 }
 
 // snapshots returns a copy of the list of finished snapshots.

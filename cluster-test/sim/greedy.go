@@ -3,7 +3,6 @@ package sim
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
@@ -19,10 +18,10 @@ func init() { fsm.MaxQuotaBytes = recordBytes }
 // runGreedy takes as much as the store allows, until ctx ends. Each session, reservation, request id
 // and key is new, and as large as possible.
 func (c *caller) runGreedy(ctx context.Context) {
-	for sleep(ctx, time.Duration(c.rng.Int64N(int64(c.w.pace)))) {
+	for pause(ctx, upTo(c.rng, c.w.pace)) == nil {
 		op := &check.Op{
-			Client: c.id * clientsPerCaller, Greedy: true, Kind: "take", Cost: 1 + c.rng.Int64N(3),
-			Policy: c.w.policies[c.rng.IntN(len(c.w.policies)-1)], Key: fmt.Sprintf("{t%d}-%0500d", c.rng.IntN(6), c.rng.Uint64()),
+			Greedy: true, Kind: "take", Cost: 1 + c.rng.Int64N(3),
+			Policy: c.anyPolicy(), Key: fmt.Sprintf("{t%d}-%0500d", c.rng.IntN(6), c.rng.Uint64()),
 		}
 		b := &api.Batch{}
 		take := api.Op{Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost}
@@ -34,12 +33,11 @@ func (c *caller) runGreedy(ctx context.Context) {
 			take.RequestID = op.RequestID
 		default:
 			op.Kind, op.TTLMS = "reserve", api.MaxTTL
-			random := c.random()
-			take.Kind, take.Hold = api.Reserve, &api.Hold{ID: api.NewHoldID(op.Key, [14]byte(random[:14])), TTL: op.TTLMS}
+			take.Kind, take.Hold = api.Reserve, &api.Hold{ID: c.newHoldID(op.Key), TTL: op.TTLMS}
 			op.Hold = take.Hold.ID[:]
 		}
 		b.Add(take)
-		c.sendBinary(op, b)
+		c.viaBinary(op, b)
 	}
 }
 

@@ -1,12 +1,13 @@
 package sim
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -74,13 +75,13 @@ const maxNodes = 6
 func (n *nemesis) run(d time.Duration) {
 	end := time.Now().Add(d)
 	for time.Now().Before(end) {
-		time.Sleep(time.Duration(n.rng.Int64N(int64(1500 * time.Millisecond))))
+		time.Sleep(upTo(n.rng, 1500*time.Millisecond))
 		n.mendDue(time.Now())
 		n.revive()
 		if len(n.mend) >= 3 {
 			continue
 		}
-		f := kinds[n.rng.IntN(len(kinds))]
+		f := pick(n.rng, kinds)
 		mend := f.do(n)
 		n.w.counts[f.name]++
 		if mend != nil {
@@ -94,11 +95,11 @@ func (n *nemesis) run(d time.Duration) {
 func (n *nemesis) length() time.Duration {
 	switch n.rng.IntN(8) {
 	case 0:
-		return time.Duration(n.rng.Int64N(int64(200 * time.Millisecond)))
+		return upTo(n.rng, 200*time.Millisecond)
 	case 1:
-		return time.Duration(n.rng.Int64N(int64(14 * time.Second)))
+		return upTo(n.rng, 14*time.Second)
 	}
-	return time.Duration(n.rng.Int64N(int64(4 * time.Second)))
+	return upTo(n.rng, 4*time.Second)
 }
 
 // mendDue ends the faults whose time is over.
@@ -158,10 +159,7 @@ func (n *nemesis) begin(node *node) {
 	}
 }
 
-func (n *nemesis) anyNode() *node {
-	members := n.w.members()
-	return members[n.rng.IntN(len(members))]
-}
+func (n *nemesis) anyNode() *node { return pick(n.rng, n.w.members()) }
 
 // shuffled returns the members in random order.
 func (n *nemesis) shuffled() []*node {
@@ -189,7 +187,7 @@ func (n *nemesis) leader() *node {
 		if len(shards) == 0 {
 			continue
 		}
-		if id := shards[n.rng.IntN(len(shards))].Leader; id != nil {
+		if id := pick(n.rng, shards).Leader; id != nil {
 			for _, node := range members {
 				if node.id == *id {
 					return node
@@ -210,15 +208,13 @@ func (n *nemesis) down(node *node, silent bool) func() {
 
 func (n *nemesis) killAll() func() {
 	n.w.logf("kill all")
-	done := make(chan struct{})
+	var wg sync.WaitGroup
 	nodes := n.w.members()
 	for _, node := range nodes {
 		node.held = true
-		go func() { node.kill(true); done <- struct{}{} }()
+		wg.Go(func() { node.kill(true) })
 	}
-	for range nodes {
-		<-done
-	}
+	wg.Wait()
 	return func() {
 		for _, node := range nodes {
 			n.begin(node)
@@ -253,7 +249,7 @@ func (n *nemesis) cut(a, b string, there, back bool) (mend func()) {
 	}
 }
 
-func both(list []func()) func() {
+func callAll(list []func()) func() {
 	return func() {
 		for _, f := range list {
 			f()
@@ -272,7 +268,7 @@ func (n *nemesis) split() func() {
 			mends = append(mends, n.cut(a.id, b.id, true, true))
 		}
 	}
-	return both(mends)
+	return callAll(mends)
 }
 
 // isolate cuts a node's links to other nodes in one or both directions. Callers reach it.
@@ -284,7 +280,7 @@ func (n *nemesis) isolate(node *node, sends, hears bool) func() {
 			mends = append(mends, n.cut(node.id, other.id, sends, hears))
 		}
 	}
-	return both(mends)
+	return callAll(mends)
 }
 
 func (n *nemesis) oneWay() func() {
@@ -310,7 +306,7 @@ func (n *nemesis) answersLost() func() {
 	for i := range n.w.callers + 1 {
 		mends = append(mends, n.cut(node.id, callerHost(i), true, false))
 	}
-	return both(mends)
+	return callAll(mends)
 }
 
 // resets breaks the connections between two nodes, or between a node and its callers.
@@ -354,7 +350,7 @@ func (n *nemesis) slowDisk() func() {
 // stuckDisk blocks a node's writes. After ten seconds, the node must end.
 func (n *nemesis) stuckDisk() func() {
 	node := n.anyNode()
-	d := time.Duration(n.rng.Int64N(int64(14 * time.Second)))
+	d := upTo(n.rng, 14*time.Second)
 	n.w.logf("the disk of %s is stuck for %v", node.id, d)
 	node.disk.change(func(f *drive) { f.stuck = time.Now().Add(d) })
 	return nil
@@ -487,10 +483,9 @@ func (n *nemesis) removeNode() func() {
 // remove requests a removal once.
 func (n *nemesis) remove(node *node) {
 	through := n.anyNode()
-	err := n.op.call("DELETE", through.http(), "/v1/cluster/members/"+node.id, nil, http.Header{}, 20*time.Second, nil)
+	err := n.op.node(through.http(), 20*time.Second).Call(context.Background(), "DELETE", "/v1/cluster/members/"+node.id, nil, nil)
 	n.w.logf("remove %s through %s: %v", node.id, through.id, err)
-	var p *api.Problem
-	node.removed = err == nil || errors.As(err, &p) && p.Code == api.NotFound
+	node.removed = err == nil || api.AsProblem(err).Code == api.NotFound
 }
 
 // finishRemovals repeats removals that other faults have interrupted. Until then, the cluster may
@@ -516,8 +511,8 @@ func (n *nemesis) finishRemovals() {
 func (n *nemesis) transfers() func() {
 	for range 3 + n.rng.IntN(6) {
 		to, through, shard := n.anyNode(), n.anyNode(), n.rng.IntN(n.w.shards+1)
-		err := n.op.call("POST", through.http(), fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard),
-			fmt.Appendf(nil, `{"to":%q}`, to.id), nil, 2*time.Second, nil)
+		path := fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard)
+		err := n.op.node(through.http(), 2*time.Second).Call(context.Background(), "POST", path, api.TransferRequest{To: to.id}, nil)
 		n.w.logf("transfer shard %d to %s through %s: %v", shard, to.id, through.id, err)
 	}
 	return nil

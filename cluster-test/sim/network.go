@@ -133,7 +133,7 @@ func (n *network) heal(from, to string) {
 	for _, c := range n.between(from, to) {
 		for _, h := range []*half{c.in, c.out} {
 			if h.from == from && h.to == to {
-				h.resume(time.Duration(n.rng.Int64N(int64(retransmit))))
+				h.resume(upTo(n.rng, retransmit))
 			}
 		}
 	}

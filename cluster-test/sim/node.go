@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -149,5 +150,9 @@ func (n *node) terminate() error {
 // transport returns the HTTP transport of a simulated host.
 func (w *world) transport(host string) *http.Transport {
 	dial := w.net.dialer(host, func() bool { return true })
-	return &http.Transport{DialContext: dialHTTP(dial), MaxIdleConnsPerHost: 64, DisableCompression: true}
+	return &http.Transport{
+		DialContext:         func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, addr) },
+		MaxIdleConnsPerHost: 64,
+		DisableCompression:  true,
+	}
 }

@@ -1,36 +1,45 @@
 package sim
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
 // recorder records what callers see, with real time.
 type recorder struct {
 	start time.Time
 
-	mu    sync.Mutex // guards the next three
+	mu    sync.Mutex // guards the next two
 	h     check.History
-	wrong []string // answers that are wrong whatever the log says
-	batch int64    // number of the last atomic batch
+	wrong []string // violations that package check can't see
 }
 
 func (r *recorder) now() int64 { return int64(time.Since(r.start)) }
 
+// returnTime returns the Return of a request that has just ended.
+func (r *recorder) returnTime(o check.Outcome) int64 {
+	if o == check.Unknown {
+		return check.Forever // it may be applied later
+	}
+	return r.now()
+}
+
 func (r *recorder) add(ops ...check.Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.h.Ops = append(r.h.Ops, ops...)
+	for _, op := range ops {
+		op.Return = r.returnTime(op.Outcome)
+		r.h.Ops = append(r.h.Ops, op)
+	}
 }
 
-func (r *recorder) edit(e check.Edit) {
+func (r *recorder) edit(e check.Edit, err error) {
+	e.Outcome = send.Outcome(err)
+	e.Return = r.returnTime(e.Outcome)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.h.Edits = append(r.h.Edits, e)
@@ -41,51 +50,3 @@ func (r *recorder) report(format string, args ...any) {
 	defer r.mu.Unlock()
 	r.wrong = append(r.wrong, fmt.Sprintf(format, args...))
 }
-
-func (r *recorder) nextBatch() int64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.batch++
-	return r.batch
-}
-
-// returned adds the answer or error to an operation. doubt means that an earlier attempt may have
-// been applied.
-func (r *recorder) returned(op *check.Op, a *check.Answer, err error, doubt bool) {
-	op.Return = r.now()
-	if err == nil {
-		op.Outcome, op.Answer = check.Done, a
-		return
-	}
-	op.Outcome = check.Unknown
-	var p *api.Problem
-	known := errors.As(err, &p)
-	if known {
-		op.Code = p.Code
-	}
-	applied := known && p.Outcome == api.Unknown
-	switch {
-	case errors.Is(err, client.ErrOutcomeUnknown):
-	case applied || doubt:
-	case known, errors.Is(err, client.ErrUnavailable), errors.Is(err, errNotSent):
-		op.Outcome = check.NotApplied
-	}
-	if op.Outcome == check.Unknown {
-		op.Return = check.Forever // it may be applied later
-	}
-}
-
-var errNotSent = errors.New("not sent")
-
-// fromWire converts an answer from JSON.
-func fromWire(s *api.State) *check.Answer {
-	return &check.Answer{
-		Limit: s.Limit, Remaining: s.Remaining, RetryAfterMS: s.RetryAfterMS, ResetAfterMS: s.ResetAfterMS,
-		Limits: s.Limits, Revision: s.PolicyRevision, Commit: commit(s.Commit), Source: s.Source,
-	}
-}
-
-func commit(c api.Commit) *api.Commit { return &c }
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool { return pause(ctx, d) == nil }

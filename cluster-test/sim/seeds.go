@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Summary is what a simulation prints, as one line of JSON.
@@ -32,30 +35,20 @@ const Child = "RLSTORE_SIM_SEED"
 
 // RunSeeds simulates the seeds first to last, each in its own process, and calls done with one
 // summary at a time. If a process fails, that is a violation.
-func RunSeeds(ctx context.Context, first, last uint64, parallel int, done func(Summary)) {
-	seeds := make(chan uint64)
+func RunSeeds(ctx context.Context, first, last uint64, done func(Summary)) {
 	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for range parallel {
-		wg.Go(func() {
-			for seed := range seeds {
-				s := runSeed(ctx, seed)
-				mu.Lock()
-				if ctx.Err() == nil {
-					done(s)
-				}
-				mu.Unlock()
-			}
+	var runs errgroup.Group
+	runs.SetLimit(runtime.GOMAXPROCS(0))
+	for seed := first; seed <= last && ctx.Err() == nil; seed++ {
+		runs.Go(func() error {
+			s := runSeed(ctx, seed)
+			mu.Lock()
+			defer mu.Unlock()
+			done(s)
+			return nil
 		})
 	}
-	for seed := first; seed <= last && ctx.Err() == nil; seed++ {
-		select {
-		case seeds <- seed:
-		case <-ctx.Done():
-		}
-	}
-	close(seeds)
-	wg.Wait()
+	_ = runs.Wait()
 }
 
 func runSeed(ctx context.Context, seed uint64) Summary {
@@ -77,5 +70,6 @@ func runSeed(ctx context.Context, seed uint64) Summary {
 	}
 	const most = 20_000
 	output := append(out.Bytes(), errs.Bytes()...)
-	return Summary{Seed: seed, Violations: []string{fmt.Sprintf("the process ended with %v:\n%s", err, output[:min(most, len(output))])}}
+	return Summary{Seed: seed, Violations: []string{fmt.Sprintf("the process ended with %v:\n%s",
+		err, output[:min(most, len(output))])}}
 }

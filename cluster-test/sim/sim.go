@@ -34,12 +34,12 @@ func Run(t *testing.T, seed uint64) *Result {
 		defer ignoreRaftLeaks()
 		synctest.Test(t, func(t *testing.T) {
 			w = newWorld(seed)
-			r.Violations = w.run()
+			w.run()
 			r.VirtualMS = time.Since(w.start).Milliseconds()
 		})
 	}()
 	r.Seed, r.Faults, r.History, r.Log = seed, w.counts, &w.rec.h, w.log.buf.String()
-	r.Violations = append(r.Violations, w.rec.wrong...)
+	r.Violations = w.rec.wrong
 	for _, n := range w.nodes {
 		r.Replicas = append(r.Replicas, &check.Replica{Node: n.id, Entries: n.applied})
 		r.Entries = max(r.Entries, len(n.applied))
@@ -99,22 +99,8 @@ func (w *world) slack(virtual time.Duration) time.Duration {
 // digest returns a hash of the history and of everything that the nodes applied.
 func (r *Result) digest() string {
 	h := sha256.New()
-	_, _ = r.History.WriteTo(h) // can't fail
-	for _, replica := range r.Replicas {
-		b, err := json.Marshal(replica)
-		if err != nil {
-			panic(err)
-		}
-		h.Write(b)
-	}
-	return hex.EncodeToString(h.Sum(nil))[:16]
-}
-
-// print writes the summary to stdout, for RunSeeds.
-func (r *Result) print() {
-	b, err := json.Marshal(r.Summary)
-	if err != nil {
+	if err := json.NewEncoder(h).Encode([]any{r.History, r.Replicas}); err != nil {
 		panic(err)
 	}
-	fmt.Printf("%s\n", b)
+	return hex.EncodeToString(h.Sum(nil))[:16]
 }

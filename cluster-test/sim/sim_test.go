@@ -1,9 +1,9 @@
 package sim
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
-	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -23,7 +23,7 @@ func TestSeed(t *testing.T) {
 	}
 	r := Run(t, seed)
 	if child != "" {
-		r.print()
+		_ = json.NewEncoder(os.Stdout).Encode(r.Summary) // for RunSeeds
 	}
 	if file := os.Getenv("RLSTORE_SIM_LOG"); file != "" {
 		if err := os.WriteFile(file, []byte(r.Log), 0o600); err != nil {
@@ -42,7 +42,7 @@ func TestSeeds(t *testing.T) {
 	var runs, failed, entries int
 	var virtual time.Duration
 	start := time.Now()
-	RunSeeds(t.Context(), first, last, runtime.GOMAXPROCS(0), func(s Summary) {
+	RunSeeds(t.Context(), first, last, func(s Summary) {
 		runs++
 		for k, n := range s.Faults {
 			faults[k] += n
@@ -83,12 +83,7 @@ func seeds(t *testing.T) (first, last uint64) {
 	if s == "" {
 		s = "1-40"
 	}
-	a, b, ok := strings.Cut(s, "-")
-	first, err := strconv.ParseUint(a, 10, 64)
-	if err == nil && ok {
-		last, err = strconv.ParseUint(b, 10, 64)
-	}
-	if err != nil || !ok || last < first {
+	if _, err := fmt.Sscanf(s, "%d-%d", &first, &last); err != nil || last < first {
 		t.Fatalf("RLSTORE_SIM_SEEDS is %q; use a range, such as 1-1000", s)
 	}
 	return first, last

@@ -29,7 +29,8 @@ func (w *world) checkSnapshots(replicas []*check.Replica) (wrong []string) {
 					}
 				}
 				if !bytes.Equal(encodeSnapshot(m.Capture()), f.data) {
-					wrong = append(wrong, fmt.Sprintf("group %d: the snapshot of %s at index %d differs from a replay of the log", group, n.id, f.meta.Index))
+					wrong = append(wrong, fmt.Sprintf("group %d: the snapshot of %s at index %d differs from a replay of the log",
+						group, n.id, f.meta.Index))
 				}
 			}
 		}

@@ -1,14 +1,11 @@
 package sim
 
 import (
-	"encoding/json"
 	"fmt"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
-	"github.com/rlstore/rlstore/cluster-test/record"
 )
 
 // offLogPolicies lists the policies whose takes can be decided without the log: from leases, soft buckets
@@ -32,46 +29,29 @@ var offLogPolicies = []api.Policy{
 	}},
 }
 
-// spend takes from such a bucket a few times in a row, because only busy buckets get leases.
-func (c *caller) spend() {
-	policy := offLogPolicies[c.rng.IntN(len(offLogPolicies))].Name
+// offLogTake returns a random take from one of these policies.
+func (c *caller) offLogTake() check.Op {
 	key := fmt.Sprintf("{t%d}-0", c.rng.IntN(2))
+	return check.Op{Kind: "take", Policy: pick(c.rng, offLogPolicies).Name, Key: key, Cost: 1 + c.rng.Int64N(3)}
+}
+
+// spend repeats such a take a few times, because only busy buckets get leases.
+func (c *caller) spend() {
+	take := c.offLogTake()
 	for range 1 + c.rng.IntN(6) {
-		op := &check.Op{Client: c.id * clientsPerCaller, Call: c.w.rec.now(), Kind: "take", Policy: policy, Key: key, Cost: 1 + c.rng.Int64N(3)}
 		if c.rng.IntN(2) == 0 {
-			ctx, cancel := c.requestContext()
-			d, err := c.cl.Take(ctx, policy, key, op.Cost)
-			cancel()
-			c.end(op, record.Decision(&d), err)
-			continue
+			c.viaClient(new(take))
+		} else {
+			c.viaJSON(new(take), 1)
 		}
-		body, err := json.Marshal(api.TakeRequest{Policy: policy, Key: key, Cost: &op.Cost})
-		if err != nil {
-			panic(err)
-		}
-		a, err := c.sendOnce(c.anyNode(), "/v1/take", body, 3*time.Second)
-		c.end(op, a, err)
 	}
 }
 
 // spendBatch takes from several such buckets with one call.
 func (c *caller) spendBatch() {
-	ctx, cancel := c.requestContext()
-	defer cancel()
 	ops := make([]check.Op, 1+c.rng.IntN(5))
-	var requests []client.Request
 	for i := range ops {
-		policy := offLogPolicies[c.rng.IntN(len(offLogPolicies))].Name
-		ops[i] = check.Op{Client: c.id*clientsPerCaller + i, Kind: "take", Policy: policy, Key: fmt.Sprintf("{t%d}-0", c.rng.IntN(2)), Cost: 1 + c.rng.Int64N(3), Call: c.w.rec.now()}
-		requests = append(requests, client.Request{Policy: policy, Key: ops[i].Key, Cost: ops[i].Cost})
+		ops[i] = c.offLogTake()
 	}
-	results, err := c.cl.TakeBatch(ctx, requests)
-	for i := range ops {
-		e, a := err, (*check.Answer)(nil)
-		if err == nil {
-			e, a = results[i].Err, record.Decision(&results[i].Decision)
-		}
-		c.w.rec.returned(&ops[i], a, e, false)
-	}
-	c.w.rec.add(ops...)
+	c.viaBatch(ops)
 }

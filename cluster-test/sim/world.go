@@ -3,17 +3,18 @@ package sim
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
 // world is one simulation.
@@ -42,19 +43,19 @@ type world struct {
 	counts map[string]int // faults by kind
 	starts int            // of node processes; only for the main goroutine
 
-	idMu sync.Mutex
-	ids  int
+	serial atomic.Int64 // numbers request ids and atomic batches
 }
 
 // source returns the random source for one purpose. A change to one purpose doesn't affect others.
 func (w *world) source(purpose uint64) *rand.Rand { return rand.New(rand.NewPCG(w.seed, purpose)) }
 
-func (w *world) nextID() string {
-	w.idMu.Lock()
-	defer w.idMu.Unlock()
-	w.ids++
-	return fmt.Sprintf("r-%d", w.ids)
-}
+// pick returns a random element.
+func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] }
+
+// upTo returns a random duration below d.
+func upTo(rng *rand.Rand, d time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(d))) }
+
+func (w *world) nextID() string { return fmt.Sprint("r-", w.serial.Add(1)) }
 
 // The purposes of random sources.
 const (
@@ -95,7 +96,7 @@ func (w *world) addNode(expect int, join []string) *node {
 	i := len(w.nodes)
 	n := &node{
 		id: fmt.Sprintf("n%d", i+1), w: w, expect: expect, join: join,
-		disk: newDisk(w.source(ofDisks + uint64(i))), clock: newClock(time.Duration(w.rng.Int64N(int64(1000 * time.Hour)))),
+		disk: newDisk(w.source(ofDisks + uint64(i))), clock: newClock(upTo(w.rng, 1000*time.Hour)),
 		wall: newClock(time.Duration(time.Now().UnixNano())),
 	}
 	w.nodes = append(w.nodes, n)
@@ -127,53 +128,51 @@ func (w *world) logf(format string, args ...any) {
 	fmt.Fprintf(w.log, "time=%s SIMULATION "+format+"\n", append([]any{time.Now().Format("15:04:05.000")}, args...)...)
 }
 
-// run runs the simulation and returns what went wrong.
-func (w *world) run() (violations []string) {
+// run runs the simulation and reports to w.rec what went wrong.
+func (w *world) run() {
+	defer w.stop()
 	for _, n := range w.nodes {
 		if err := n.start(); err != nil {
-			return []string{fmt.Sprintf("node %s did not start on an empty disk: %v", n.id, err)}
+			w.rec.report("node %s did not start on an empty disk: %v", n.id, err)
+			return
 		}
 	}
 	nemesis := &nemesis{w: w, rng: w.rng, op: w.caller(w.callers + 3)}
 	defer nemesis.op.close()
-	if err := w.becomesReady(nemesis); err != nil {
-		return append(w.stop(), fmt.Sprintf("the cluster did not form: %v", err))
+	if err := w.waitReady(nemesis); err != nil {
+		w.rec.report("the cluster did not form: %v", err)
+		return
 	}
 	ed := w.editor()
+	defer ed.close()
 	w.createPolicies(ed)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { ed.run(ctx) })
-	var closers []func()
 	for i := range w.callers {
 		c := w.caller(i)
-		closers = append(closers, c.close)
+		defer c.close()
 		wg.Go(func() { c.run(ctx) })
 	}
 	for i := range w.greedy {
 		c := w.caller(w.callers + 4 + i)
-		closers = append(closers, c.close)
+		defer c.close()
 		wg.Go(func() { c.runGreedy(ctx) })
 	}
 	nemesis.run(w.faults)
 	nemesis.healAll()
-	if err := w.becomesReady(nemesis); err != nil {
-		violations = append(violations, fmt.Sprintf("the cluster was not ready a minute after the last fault ended: %v", err))
-	}
+	err := w.waitReady(nemesis)
 	cancel()
 	wg.Wait()
-	if violations == nil {
-		violations = w.peekEverything()
+	if err != nil {
+		w.rec.report("the cluster was not ready a minute after the last fault ended: %v", err)
+		return
 	}
-	for _, c := range closers {
-		c()
-	}
-	ed.close()
-	return append(violations, w.stop()...)
+	w.peekEverything()
 }
 
-// becomesReady waits until every node is ready. It restarts nodes that end because their disk failed.
-func (w *world) becomesReady(n *nemesis) error {
+// waitReady waits until every node is ready. It restarts nodes that end because their disk failed.
+func (w *world) waitReady(n *nemesis) error {
 	c := w.caller(w.callers + 1)
 	defer c.close()
 	deadline := time.Now().Add(time.Minute)
@@ -195,7 +194,7 @@ func (w *world) ready(c *caller) error {
 			}
 			return fmt.Errorf("node %s has ended", n.id)
 		}
-		err := c.call("GET", n.http(), "/readyz?verbose", nil, nil, time.Second, nil)
+		err := c.node(n.http(), time.Second).Call(context.Background(), "GET", "/readyz?verbose", nil, nil)
 		if err != nil {
 			return fmt.Errorf("node %s: %w", n.id, err)
 		}
@@ -207,18 +206,16 @@ func (w *world) ready(c *caller) error {
 func callerHost(i int) string { return fmt.Sprintf("192.0.2.%d", 1+i) }
 
 func (w *world) caller(i int) *caller {
-	host := callerHost(i)
-	t := w.transport(host)
-	c := &caller{w: w, id: i + 1, host: host, rng: w.source(ofCallers + uint64(i)), http: &http.Client{Transport: t}}
 	var urls []string
 	for _, a := range w.known() {
 		urls = append(urls, "http://"+a)
 	}
-	var err error
-	if c.cl, err = client.New(urls, client.WithHTTPClient(&http.Client{Transport: t})); err != nil {
+	hc := &http.Client{Transport: w.transport(callerHost(i))}
+	cl, err := client.New(urls, client.WithHTTPClient(hc))
+	if err != nil {
 		panic(err)
 	}
-	return c
+	return &caller{w: w, id: i + 1, rng: w.source(ofCallers + uint64(i)), http: hc, cl: &send.Client{Client: cl}}
 }
 
 func (c *caller) close() {
@@ -258,58 +255,54 @@ func (w *world) createPolicies(e *editor) {
 
 // peekEverything adds the state of every bucket to the history, as seen by every node. No peek may
 // fail.
-func (w *world) peekEverything() (violations []string) {
+func (w *world) peekEverything() {
 	c := w.caller(w.callers + 2)
 	defer c.close()
+	policies := append([]string{anonymous}, w.policies...)
+	for _, p := range offLogPolicies {
+		policies = append(policies, p.Name)
+	}
 	deadline := time.Now().Add(30 * time.Second)
-	for i, n := range w.members() {
-		policies := append([]string{anonymous}, w.policies...)
-		for _, p := range offLogPolicies {
-			policies = append(policies, p.Name)
-		}
+	for _, n := range w.members() {
 		for _, policy := range policies {
 			for tag := range 6 {
-				op := &check.Op{Client: c.id*clientsPerCaller + i, Call: w.rec.now(), Kind: "peek", Policy: policy, Key: fmt.Sprintf("{t%d}-0", tag)}
-				body, err := json.Marshal(api.KeyRequest{Policy: policy, Key: op.Key})
-				if err != nil {
-					panic(err)
+				op := &check.Op{Kind: "peek", Policy: policy, Key: fmt.Sprintf("{t%d}-0", tag)}
+				err := c.sendUntil(deadline, n, op)
+				if err != nil && op.Code != api.UnknownPolicy {
+					w.rec.report("there are no faults, but a peek of %s %s through %s fails: %v", policy, op.Key, n.id, err)
+					return
 				}
-				var s api.PeekResponse
-				for {
-					err = c.call("POST", n.http(), "/v1/peek", body, nil, 5*time.Second, &s)
-					var p *api.Problem
-					if err == nil || errors.As(err, &p) && !p.Retryable || time.Now().After(deadline) {
-						break
-					}
-					time.Sleep(50 * time.Millisecond)
-				}
-				var p *api.Problem
-				if err != nil && !(errors.As(err, &p) && p.Code == api.UnknownPolicy) {
-					return append(violations, fmt.Sprintf("there are no faults, but a peek of %s %s through %s fails: %v", policy, op.Key, n.id, err))
-				}
-				w.rec.returned(op, fromWire(&s.State), err, false)
-				w.rec.add(*op)
 			}
 		}
 	}
-	return violations
+}
+
+// sendUntil sends op to n, and retries temporary errors until the deadline.
+func (c *caller) sendUntil(deadline time.Time, n *node, op *check.Op) (err error) {
+	c.record(op, func() (a *check.Answer, _ error) {
+		for {
+			a, err = c.node(n.http(), 5*time.Second).Send(op)
+			p, isProblem := errors.AsType[*api.Problem](err)
+			if err == nil || isProblem && !p.Retryable || time.Now().After(deadline) {
+				return a, err
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+	})
+	return err
 }
 
 // stop ends every node with SIGTERM.
-func (w *world) stop() (violations []string) {
-	var mu sync.Mutex
+func (w *world) stop() {
 	var wg sync.WaitGroup
 	for _, n := range w.nodes {
 		wg.Go(func() {
 			if err := n.terminate(); err != nil {
-				mu.Lock()
-				violations = append(violations, fmt.Sprintf("node %s did not stop cleanly: %v", n.id, err))
-				mu.Unlock()
+				w.rec.report("node %s did not stop cleanly: %v", n.id, err)
 			}
 		})
 	}
 	wg.Wait()
-	return violations
 }
 
 // logBuffer keeps the first maxLogBytes bytes of the nodes' logs.

@@ -1,0 +1,153 @@
+package send
+
+import (
+	"context"
+	"sync"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/check"
+)
+
+// Client sends operations with the Go client.
+type Client struct {
+	*client.Client
+	permits sync.Map // *client.Permit by api.HoldID
+}
+
+// CanSend reports whether c can send op. The Go client can renew and release only the permits that it acquired.
+func (c *Client) CanSend(op *check.Op) bool {
+	if op.Kind != "renew" && op.Kind != "release" {
+		return true
+	}
+	return c.permit(op) != nil
+}
+
+// permit returns the permit that op acts on, or nil if c did not acquire it.
+func (c *Client) permit(op *check.Op) *client.Permit {
+	if p, ok := c.permits.Load(api.HoldID(op.Hold)); ok {
+		return p.(*client.Permit)
+	}
+	return nil
+}
+
+// Send sends op, which must not be a lease or a sync. The answer is valid only if there is no error.
+func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) {
+	switch op.Kind {
+	case "take":
+		d, err := c.Take(ctx, op.Policy, op.Key, op.Cost, options(op)...)
+		return fromDecision(&d), err
+	case "refund":
+		r, err := c.RefundN(ctx, op.Policy, op.Key, op.Cost, options(op)...)
+		a := fromState(&r.State)
+		a.Refunded, a.Duplicate = r.Refunded, r.Duplicate
+		return a, err
+	case "peek":
+		s, err := c.Peek(ctx, op.Policy, op.Key)
+		return fromState(&s), err
+	case "reset":
+		return &check.Answer{}, c.Reset(ctx, op.Policy, op.Key)
+	case "reserve":
+		r, err := c.Reserve(ctx, op.Policy, op.Key, op.Cost, options(op)...)
+		if err != nil {
+			return nil, err
+		}
+		a := fromDecision(&r.Decision)
+		a.Hold = holdID(r.ID)
+		return a, nil
+	case "commit", "cancel":
+		return c.settle(ctx, op)
+	case "acquire":
+		p, err := c.Acquire(ctx, op.Policy, op.Key, options(op)...)
+		if err != nil {
+			return nil, err
+		}
+		a := fromDecision(&p.Decision)
+		if a.Hold = holdID(p.ID); a.Hold != nil {
+			c.permits.Store(api.HoldID(a.Hold), p)
+		}
+		return a, nil
+	case "renew":
+		return &check.Answer{}, c.permit(op).Renew(ctx, millis(op.TTLMS))
+	case "release":
+		return &check.Answer{}, c.permit(op).Release(ctx)
+	}
+	panic("the Go client can't send a " + op.Kind)
+}
+
+func (c *Client) settle(ctx context.Context, op *check.Op) (*check.Answer, error) {
+	r, err := c.Reservation(api.HoldID(op.Hold).Reservation())
+	if err != nil {
+		panic(err) // the id came from the store
+	}
+	var s client.Settlement
+	if op.Kind == "cancel" {
+		s, err = r.Cancel(ctx)
+	} else {
+		s, err = r.Commit(ctx, op.Cost)
+	}
+	return &check.Answer{
+		Committed: s.Committed, Given: s.Refunded, Charged: s.Charged, Duplicate: s.Duplicate, Commit: &s.Commit,
+	}, err
+}
+
+// SendBatch sends takes with one call, and adds the results to them.
+func (c *Client) SendBatch(ctx context.Context, takes []check.Op) {
+	var requests []client.Request
+	for _, op := range takes {
+		requests = append(requests, client.Request{
+			Policy: op.Policy, Key: op.Key, Cost: op.Cost, RequestID: op.RequestID, MaxWait: millis(op.MaxWaitMS),
+		})
+	}
+	var opts []client.BatchOption
+	if takes[0].Atomic != 0 {
+		opts = append(opts, client.Atomic())
+	}
+	results, err := c.TakeBatch(ctx, requests, opts...)
+	for i := range takes {
+		if err != nil {
+			Conclude(&takes[i], nil, err)
+			takes[i].Outcome = check.NotApplied // TakeBatch promises this for every error
+		} else {
+			Conclude(&takes[i], fromDecision(&results[i].Decision), results[i].Err)
+		}
+	}
+}
+
+func options(op *check.Op) []client.TakeOption {
+	opts := []client.TakeOption{client.RequestID(op.RequestID), client.MaxWait(millis(op.MaxWaitMS))}
+	if op.Overdraw {
+		opts = append(opts, client.Overdraw())
+	}
+	if op.TTLMS > 0 {
+		opts = append(opts, client.TTL(millis(op.TTLMS)))
+	}
+	if op.CancelOnExpiry {
+		opts = append(opts, client.CancelOnExpiry())
+	}
+	return opts
+}
+
+// fromDecision converts the answer to a take.
+func fromDecision(d *client.Decision) *check.Answer {
+	a := fromState(&d.State)
+	a.Allowed, a.Duplicate = d.Allowed, d.Duplicate
+	a.WaitMS, a.Shadowed = api.Millis(d.Wait), d.Shadowed
+	return a
+}
+
+// fromState converts the state of a bucket.
+func fromState(s *client.State) *check.Answer {
+	a := &check.Answer{
+		Limit: s.Limit, Remaining: s.Remaining,
+		RetryAfterMS: api.Millis(s.RetryAfter), ResetAfterMS: api.Millis(s.ResetAfter),
+		Revision: s.PolicyRevision, Commit: new(s.Commit), Source: s.Source,
+	}
+	for _, l := range s.Limits {
+		a.Limits = append(a.Limits, api.LimitState{
+			Name: l.Name, Limit: l.Limit, Remaining: l.Remaining,
+			RetryAfterMS: api.Millis(l.RetryAfter), ResetAfterMS: api.Millis(l.ResetAfter),
+		})
+	}
+	return a
+}

@@ -1,0 +1,199 @@
+package send
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/check"
+)
+
+// HTTP sends requests to one node, without retries.
+type HTTP struct {
+	Client  *http.Client
+	Addr    string // host:port
+	Timeout time.Duration
+}
+
+// Call sends in and decodes the response into out. Both are JSON, except that in can be an *api.Batch and out
+// a *[]byte. Both can be nil. If the node responds with a problem, the error wraps an *api.Problem.
+func (h HTTP) Call(ctx context.Context, method, path string, in, out any) error {
+	err := h.call(ctx, method, path, in, out)
+	if err == nil {
+		return nil
+	}
+	return markUnknown(fmt.Errorf("%s %s%s: %w", method, h.Addr, path, err))
+}
+
+func (h HTTP) call(ctx context.Context, method, path string, in, out any) (err error) {
+	var body []byte
+	media := api.MediaJSON
+	if b, ok := in.(*api.Batch); ok {
+		body, media = api.AppendBatch(nil, b), api.MediaBatch
+	} else if in != nil {
+		if body, err = json.Marshal(in); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+h.Addr+path, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", media)
+	resp, err := h.Client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if body, err = io.ReadAll(resp.Body); err != nil {
+		return err
+	}
+	if resp.StatusCode >= 300 {
+		var p api.Problem
+		if err := json.Unmarshal(body, &p); err != nil || p.Code == "" {
+			return fmt.Errorf("%s: %s", resp.Status, body)
+		}
+		return &p
+	}
+	switch out := out.(type) {
+	case nil:
+		return nil
+	case *[]byte:
+		*out = body
+		return nil
+	}
+	return json.Unmarshal(body, out)
+}
+
+// markUnknown adds client.ErrOutcomeUnknown to err, unless err shows that nothing was applied.
+func markUnknown(err error) error {
+	if p, ok := errors.AsType[*api.Problem](err); ok && p.Outcome == api.NotApplied {
+		return err
+	}
+	if e, ok := errors.AsType[*net.OpError](err); ok && e.Op == "dial" {
+		return err
+	}
+	return fmt.Errorf("%w (%w)", err, client.ErrOutcomeUnknown)
+}
+
+// Send sends op as JSON. It must not be a lease or a sync. The answer is valid only if there is no error.
+func (h HTTP) Send(op *check.Op) (*check.Answer, error) {
+	path, body := request(op)
+	if op.Kind == "reset" {
+		return &check.Answer{}, h.Call(context.Background(), "POST", path, body, nil)
+	}
+	var r response
+	err := h.Call(context.Background(), "POST", path, body, &r)
+	return r.answer(op), err
+}
+
+// SendBatch sends takes as one JSON batch, and adds the results to them.
+func (h HTTP) SendBatch(takes []check.Op) {
+	batch := api.BatchRequest{Atomic: takes[0].Atomic != 0}
+	for _, op := range takes {
+		batch.Requests = append(batch.Requests, takeRequest(&op))
+	}
+	var r struct{ Results []response }
+	err := h.Call(context.Background(), "POST", "/v1/take/batch", batch, &r)
+	for i := range takes {
+		switch op := &takes[i]; {
+		case err != nil:
+			Conclude(op, nil, err)
+		case r.Results[i].Error != nil:
+			Conclude(op, nil, markUnknown(r.Results[i].Error))
+		default:
+			Conclude(op, r.Results[i].answer(op), nil)
+		}
+	}
+}
+
+// SendBinary sends a binary batch with one operation.
+func (h HTTP) SendBinary(b *api.Batch) (*check.Answer, error) {
+	var encoded []byte
+	if err := h.Call(context.Background(), "POST", "/v1/take/batch", b, &encoded); err != nil {
+		return nil, err
+	}
+	var res api.Result
+	reply, err := api.DecodeReply(encoded)
+	if err == nil {
+		_, err = reply.Next(&res)
+	}
+	if err != nil {
+		return nil, markUnknown(err)
+	}
+	if res.Status == api.StatusError {
+		return nil, markUnknown(api.NewProblem(res.Code, "%s", res.Detail))
+	}
+	return check.AnswerOf(&res, reply), nil
+}
+
+func request(op *check.Op) (path string, body any) {
+	ttl := api.Duration(millis(op.TTLMS))
+	switch op.Kind {
+	case "take":
+		return "/v1/take", takeRequest(op)
+	case "refund":
+		return "/v1/refund", api.RefundRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, RequestID: op.RequestID}
+	case "peek", "reset":
+		path = "/v1/" + op.Kind
+		if op.Stale {
+			path += "?consistency=stale"
+		}
+		return path, api.KeyRequest{Policy: op.Policy, Key: op.Key}
+	case "reserve":
+		r := api.ReservationRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
+		if op.CancelOnExpiry {
+			r.OnExpiry = api.ExpiryCancels
+		}
+		return "/v1/reservations", r
+	case "commit":
+		return "/v1/reservations/" + api.HoldID(op.Hold).Reservation() + "/commit", api.SettleRequest{Cost: op.Cost}
+	case "cancel":
+		return "/v1/reservations/" + api.HoldID(op.Hold).Reservation() + "/cancel", struct{}{}
+	case "acquire":
+		return "/v1/permits", api.PermitRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
+	case "renew":
+		return "/v1/permits/" + api.HoldID(op.Hold).Permit() + "/renew", api.RenewRequest{TTL: ttl}
+	case "release":
+		return "/v1/permits/" + api.HoldID(op.Hold).Permit() + "/release", struct{}{}
+	}
+	panic("there is no route for a " + op.Kind)
+}
+
+func takeRequest(op *check.Op) api.TakeRequest {
+	return api.TakeRequest{
+		Policy: op.Policy, Key: op.Key, Cost: &op.Cost, RequestID: op.RequestID, MaxWaitMS: op.MaxWaitMS, Overdraw: op.Overdraw,
+	}
+}
+
+// response has the fields of all JSON responses.
+type response struct {
+	api.Decision
+	Committed, Refunded, Charged int64
+
+	ReservationID string       `json:"reservation_id"`
+	PermitID      string       `json:"permit_id"`
+	Error         *api.Problem // of a take in a batch
+}
+
+func (r *response) answer(op *check.Op) *check.Answer {
+	if op.Kind == "commit" || op.Kind == "cancel" {
+		return &check.Answer{Committed: r.Committed, Given: r.Refunded, Charged: r.Charged, Duplicate: r.Duplicate, Commit: &r.Commit}
+	}
+	return &check.Answer{
+		Allowed: r.Allowed, Limit: r.Limit, Remaining: r.Remaining, Limits: r.Limits,
+		RetryAfterMS: r.RetryAfterMS, ResetAfterMS: r.ResetAfterMS, WaitMS: r.WaitMS,
+		Shadowed: r.Shadowed, Duplicate: r.Duplicate, Refunded: r.Refunded, Hold: holdID(r.ReservationID + r.PermitID),
+		Source: r.Source, Revision: r.PolicyRevision, Commit: &r.Commit,
+	}
+}

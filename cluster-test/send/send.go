@@ -1,0 +1,64 @@
+// Package send sends a [check.Op] to a cluster, with the Go client or over HTTP, and converts the answer.
+//
+// Errors follow the rule of the Go client: nothing was applied, unless they wrap [client.ErrOutcomeUnknown].
+package send
+
+import (
+	"errors"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/check"
+)
+
+// Conclude adds the result of a request to op.
+func Conclude(op *check.Op, a *check.Answer, err error) {
+	op.Outcome = Outcome(err)
+	if err == nil {
+		op.Answer = a
+	} else if p, ok := errors.AsType[*api.Problem](err); ok {
+		op.Code = p.Code
+	}
+}
+
+// Outcome returns what a caller knows after a request that returned err.
+func Outcome(err error) check.Outcome {
+	switch {
+	case err == nil:
+		return check.Done
+	case errors.Is(err, client.ErrOutcomeUnknown):
+		return check.Unknown
+	}
+	return check.NotApplied
+}
+
+// Retry calls try until it succeeds or fails permanently, at most attempts times. If it returns an error, that
+// error covers all attempts.
+func Retry(attempts int, try func(attempt int) (*check.Answer, error)) (*check.Answer, error) {
+	var failures error
+	for i := range attempts {
+		a, err := try(i)
+		if err == nil {
+			return a, nil
+		}
+		failures = errors.Join(err, failures) // errors.As finds the latest problem
+		if p, ok := errors.AsType[*api.Problem](err); ok && !p.Retryable {
+			break
+		}
+	}
+	return nil, failures
+}
+
+// holdID returns the bytes of the id of a reservation or a permit, or nil if it is invalid.
+func holdID(text string) []byte {
+	if id, err := api.ParseReservation(text); err == nil {
+		return id[:]
+	}
+	if id, err := api.ParsePermit(text); err == nil {
+		return id[:]
+	}
+	return nil
+}
+
+func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
