@@ -1,7 +1,9 @@
 package check
 
 import (
+	"cmp"
 	"maps"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -9,18 +11,10 @@ import (
 // applyAtomic returns the possible results of an atomic group: it "charges all or none". The quotes in this file are from
 // fsm/atomic.go.
 func (o *oracle) applyAtomic(ops []logOp) []candidate {
-	outcomes := make([]outcome, len(ops))
-	same := func(out outcome) []candidate {
-		for i := range outcomes {
-			outcomes[i] = out
-		}
-		return []candidate{{outcomes: outcomes}}
-	}
-
 	// Errors that don't depend on the buckets.
 	wrong := make([]api.Code, len(ops))
 	first := make([]*place, len(ops))
-	known, notOwned, anyWrong := 0, false, false
+	known := 0
 	ids := map[string]bool{}
 	for i := range ops {
 		op := &ops[i]
@@ -29,7 +23,6 @@ func (o *oracle) applyAtomic(ops []logOp) []candidate {
 			wrong[i] = api.InvalidRequest
 		case code != "":
 			wrong[i] = code
-			notOwned = notOwned || code == api.NotLeader
 		case op.requestID != "" && ids[op.requestID]: // "or has an id twice, is refused"
 			wrong[i] = api.RequestIDReused
 		default:
@@ -41,15 +34,14 @@ func (o *oracle) applyAtomic(ops []logOp) []candidate {
 				wrong[i] = op.set.refusal
 			}
 		}
-		anyWrong = anyWrong || wrong[i] != ""
 	}
-	if notOwned { // this error takes precedence, and every operation gets it
-		return same(fail(api.NotLeader))
+	if slices.Contains(wrong, api.NotLeader) { // this error takes precedence, and every operation gets it
+		return []candidate{failAll(len(ops), api.NotLeader)}
 	}
 
 	var candidates []candidate
 	for _, start := range o.starts(o.instant(), ops, wrong, first) {
-		candidates = append(candidates, o.tryAtomic(ops, start, wrong, first, known, anyWrong))
+		candidates = append(candidates, o.tryAtomic(ops, start, wrong, first, known))
 	}
 	return candidates[:min(len(candidates), maxPossible)]
 }
@@ -149,7 +141,7 @@ func (o *oracle) starts(at instant, ops []logOp, wrong []api.Code, first []*plac
 }
 
 // tryAtomic returns the result for one state of the buckets. It doesn't change start.
-func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*place, known int, anyWrong bool) candidate {
+func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*place, known int) candidate {
 	outcomes := make([]outcome, len(ops))
 
 	// Charge copies to find out whether all are allowed: "each sees the
@@ -176,15 +168,12 @@ func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*
 			}
 		}
 		if code != "" {
-			anyWrong = true
 			outcomes[i] = fail(code)
-			if cause == "" {
-				cause = code
-			}
+			cause = cmp.Or(cause, code)
 		}
 	}
 	switch {
-	case anyWrong:
+	case cause != "":
 		for i := range outcomes {
 			if outcomes[i].code == "" {
 				outcomes[i] = fail(cause)
@@ -197,13 +186,20 @@ func (o *oracle) tryAtomic(ops []logOp, start start, wrong []api.Code, first []*
 		}
 		return candidate{outcomes: outcomes}
 	case known > 0: // "one that mixes known and unknown [...] is refused"
-		for i := range outcomes {
-			outcomes[i] = fail(api.RequestIDReused)
-		}
-		return candidate{outcomes: outcomes}
+		return failAll(len(ops), api.RequestIDReused)
 	}
+	return decideAtomic(ops, start, passes, wait)
+}
 
-	t = newTrial(start)
+// failAll returns the result of n operations that fail with the same code.
+func failAll(n int, code api.Code) candidate {
+	return candidate{outcomes: slices.Repeat([]outcome{fail(code)}, n)}
+}
+
+// decideAtomic returns the result of a valid group. If it doesn't pass, wait is the longest wait of its takes.
+func decideAtomic(ops []logOp, start start, passes bool, wait uint64) candidate {
+	outcomes := make([]outcome, len(ops))
+	t := newTrial(start)
 	before := clones(start.buckets)
 	for i := range ops {
 		op := &ops[i]

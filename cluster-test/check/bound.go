@@ -78,7 +78,10 @@ func (c *checker) checkBounds(places []*place) {
 func (c *checker) bound(stretches map[bucketName]*stretch, name bucketName, set *limitSet, p *place, op *Op, what verdict) {
 	s := stretches[name]
 	if s == nil || s.set.revision != set.revision {
-		s = &stretch{set: set, cluster: make([]*big.Int, len(set.limits)), real: make([]*big.Int, len(set.limits)), windows: make([]map[window]int64, len(set.limits))}
+		s = &stretch{
+			set: set, cluster: make([]*big.Int, len(set.limits)),
+			real: make([]*big.Int, len(set.limits)), windows: make([]map[window]int64, len(set.limits)),
+		}
 		stretches[name] = s
 	}
 	if what == refunded {
@@ -120,7 +123,6 @@ func (op *Op) verdict() verdict {
 // admit adds a take and checks every interval that ends there.
 func (s *stretch) admit(c *checker, p *place, op *Op) {
 	c.report.Intervals++
-	drift := func(ns int64) int64 { return ns + ns/1e6*c.in.DriftPPM }
 	t := int64(op.Answer.Commit.TimeNS)
 	wait := op.Answer.WaitMS * 1e6
 	before := s.admitted
@@ -133,13 +135,15 @@ func (s *stretch) admit(c *checker, p *place, op *Op) {
 		}
 		begin(l, &s.cluster[i], before, t)
 		if excess := over(l, s.cluster[i], s.admitted, t+wait); excess > 0 {
-			c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of cluster time", op.describe(p.owner), p, l.name, s.set, excess)
+			c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of cluster time",
+				op.describe(p.owner), p, l.name, s.set, excess)
 		}
 		if !op.Answer.Duplicate { // a duplicate may have been admitted before its call
-			begin(l, &s.real[i], before, drift(op.Call))
+			begin(l, &s.real[i], before, op.Call)
 		}
-		if excess := over(l, s.real[i], s.admitted, drift(op.Return+wait)+int64(c.in.Slack)); excess > 0 {
-			c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of the recorder's clock", op.describe(p.owner), p, l.name, s.set, excess)
+		if excess := over(l, s.real[i], s.admitted, op.Return+wait+int64(c.in.Slack)); excess > 0 {
+			c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of the recorder's clock",
+				op.describe(p.owner), p, l.name, s.set, excess)
 		}
 	}
 }
@@ -176,7 +180,8 @@ func (s *stretch) window(c *checker, p *place, op *Op, i int) {
 	}
 	s.windows[i][at] += op.admits()
 	if excess := s.windows[i][at] - l.rate; excess > 0 {
-		c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in one window", op.describe(p.owner), p, l.name, s.set, excess)
+		c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in one window",
+			op.describe(p.owner), p, l.name, s.set, excess)
 	}
 }
 

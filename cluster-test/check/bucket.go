@@ -42,7 +42,9 @@ func (b *bucket) equal(o *bucket) bool {
 	if b == nil || o == nil {
 		return b == o
 	}
-	return b.set == o.set && (b.pool == nil) == (o.pool == nil) && (b.pool == nil || b.pool.set == o.pool.set) && b.at.now == o.at.now && slices.EqualFunc(b.levels, o.levels, (*level).equal) && equalHolds(b.holds, o.holds)
+	samePool := (b.pool == nil) == (o.pool == nil) && (b.pool == nil || b.pool.set == o.pool.set)
+	return b.set == o.set && samePool && b.at.now == o.at.now &&
+		slices.EqualFunc(b.levels, o.levels, (*level).equal) && equalHolds(b.holds, o.holds)
 }
 
 // advance sets the time, and handles each lease that expires meanwhile.
@@ -177,19 +179,12 @@ func (b *bucket) describe(binding int, next int64) *Answer {
 		a.Limits = append(a.Limits, api.LimitState{
 			Name: l.name, Limit: l.burst,
 			Remaining:    max(0, b.left(i)),
-			RetryAfterMS: b.retryAfter(i, next),
+			RetryAfterMS: millis(b.until(i, next)),
 			ResetAfterMS: millis(b.untilFresh(i)),
 		})
 	}
 	a.bind(binding)
 	return a
-}
-
-func (b *bucket) retryAfter(limit int, next int64) int64 {
-	if next == 0 {
-		return 0
-	}
-	return millis(b.until(limit, next))
 }
 
 // deny returns the answer to a denied take that may wait for up to most milliseconds. "The limit with the longest wait
@@ -209,7 +204,8 @@ func (b *bucket) deny(cost price, most int64) *Answer {
 	return a
 }
 
-// untilRetry returns after how many nanoseconds a take is allowed that may wait for up to most milliseconds. wait is the time until
+// untilRetry returns after how many nanoseconds a take is allowed that may wait for up to most milliseconds.
+// wait is the time until
 // the bucket has enough tokens.
 func (b *bucket) untilRetry(wait uint64, cost price, most int64) uint64 {
 	if most == 0 || wait > maxWall || !b.lends(cost) {

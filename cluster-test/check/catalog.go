@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -34,7 +33,6 @@ type catalog struct {
 
 	now         uint64                          // cluster time
 	overrides   map[string]map[string]*override // by policy and key
-	renewed     map[setKey]bool                 // revisions created by override changes
 	enforcement string
 	memory      string // the setting bucket_memory
 }
@@ -84,7 +82,7 @@ func newCatalog() *catalog {
 	return &catalog{
 		current: map[string]*api.Policy{}, docs: map[setKey]*api.Policy{},
 		sets: map[setKey]*resolved{}, deleted: map[string]int{},
-		removed: map[string]bool{}, overrides: map[string]map[string]*override{}, renewed: map[setKey]bool{}, enforcement: "enforce",
+		removed: map[string]bool{}, overrides: map[string]map[string]*override{}, enforcement: "enforce",
 	}
 }
 
@@ -133,49 +131,53 @@ func (c *catalog) replay(log *groupLog, r *Report) {
 			return
 		}
 		c.now = max(c.now, d.stamp)
-		switch command {
-		case "put_override":
-			c.putOverride(&body)
-		case "delete_override":
-			if old := c.current[body.Name]; old != nil && body.meets(old) && c.overrides[old.Name][body.Key] != nil {
-				delete(c.overrides[old.Name], body.Key)
-				c.revision++
-				c.renew(old)
-			}
-		case "expire":
-			c.expire()
-		case "set_enforcement":
-			if body.Enforcement != c.enforcement {
-				c.enforcement = body.Enforcement
-				c.revision++
-			}
-		case "set_settings":
-			if body.Memory != c.memory {
-				c.memory = body.Memory
-				c.revision++
-			}
-		case "init": // "It has an effect only while the catalog has no slot map"
-			if !c.mapped {
-				c.mapped, c.memory = true, body.Memory
-				c.revision++
-			}
-		case "put_policy":
-			c.put(&body)
-		case "remove_member":
-			if !c.removed[body.ID] {
-				c.revision++
-				c.removed[body.ID] = true
-			}
-		case "delete_policy":
-			if old := c.current[body.Name]; old != nil && body.meets(old) {
-				c.revision++
-				delete(c.current, body.Name)
-				delete(c.overrides, body.Name)
-				c.deleted[body.Name]++
-			}
-		}
+		c.apply(command, &body)
 	}
 	r.Revisions = int(c.revision)
+}
+
+func (c *catalog) apply(command string, body *catalogBody) {
+	switch command {
+	case "put_override":
+		c.putOverride(body)
+	case "delete_override":
+		if old := c.current[body.Name]; old != nil && body.meets(old) && c.overrides[old.Name][body.Key] != nil {
+			delete(c.overrides[old.Name], body.Key)
+			c.revision++
+			c.renew(old)
+		}
+	case "expire":
+		c.expire()
+	case "set_enforcement":
+		if body.Enforcement != c.enforcement {
+			c.enforcement = body.Enforcement
+			c.revision++
+		}
+	case "set_settings":
+		if body.Memory != c.memory {
+			c.memory = body.Memory
+			c.revision++
+		}
+	case "init": // "It has an effect only while the catalog has no slot map"
+		if !c.mapped {
+			c.mapped, c.memory = true, body.Memory
+			c.revision++
+		}
+	case "put_policy":
+		c.put(body)
+	case "remove_member":
+		if !c.removed[body.ID] {
+			c.revision++
+			c.removed[body.ID] = true
+		}
+	case "delete_policy":
+		if old := c.current[body.Name]; old != nil && body.meets(old) {
+			c.revision++
+			delete(c.current, body.Name)
+			delete(c.overrides, body.Name)
+			c.deleted[body.Name]++
+		}
+	}
 }
 
 // read reads an entry: an object whose only field has the name of the command, apart from who asked for it.
@@ -248,7 +250,6 @@ func (c *catalog) renew(old *api.Policy) {
 	doc.Revision = c.revision
 	c.current[doc.Name] = &doc
 	c.addRevision(&doc)
-	c.renewed[setKey{doc.Name, doc.Revision}] = true
 }
 
 // maxOverrides is for the whole catalog. maxPrefixes is how many lengths the prefixes of a policy can have.
@@ -315,7 +316,6 @@ func (c *catalog) expire() {
 // checkEdits compares the recorded edits with the catalog's log.
 func (c *checker) checkEdits() {
 	byName := map[string][]*Edit{}
-	known := map[setKey]bool{}
 	unknown := map[string]bool{}
 	deletions := map[string]int{}
 	for i := range c.h.Edits {
@@ -327,23 +327,19 @@ func (c *checker) checkEdits() {
 			deletions[e.Name]++
 		case e.Policy != nil:
 			key := setKey{e.Name, e.Policy.Revision}
-			known[key] = true
 			byName[e.Name] = append(byName[e.Name], e)
 			if !c.catalog.seen {
 				c.catalog.addRevision(e.Policy)
 			} else if doc := c.catalog.docs[key]; doc == nil || !reflect.DeepEqual(doc, e.Policy) {
-				c.report.add(LostEdit, "edit %d stored policy %s as revision %d, but the catalog's log doesn't have it there", i, e.Name, e.Policy.Revision)
+				c.report.add(LostEdit, "edit %d stored policy %s as revision %d, but the catalog's log doesn't have it there",
+					i, e.Name, e.Policy.Revision)
 			}
 		}
 	}
 	for name, n := range deletions {
 		if c.catalog.seen && n > c.catalog.deleted[name] && !unknown[name] {
-			c.report.add(LostEdit, "policy %s was deleted %d times, but only %d times in the catalog's log", name, n, c.catalog.deleted[name])
-		}
-	}
-	for key := range c.catalog.docs {
-		if !strings.HasSuffix(key.policy, anonymousSuffix) && !known[key] && !unknown[key.policy] && !c.catalog.renewed[key] {
-			c.report.UnrecordedEdits++
+			c.report.add(LostEdit, "policy %s was deleted %d times, but only %d times in the catalog's log",
+				name, n, c.catalog.deleted[name])
 		}
 	}
 	for name, edits := range byName {
@@ -351,7 +347,8 @@ func (c *checker) checkEdits() {
 		newest := newestBefore(edits)
 		for _, e := range edits {
 			if r := newest(e.Call); r > e.Policy.Revision {
-				c.report.add(EditsInverted, "an edit of %s at %d ns got revision %d, but an edit that returned before has %d", name, e.Call, e.Policy.Revision, r)
+				c.report.add(EditsInverted, "an edit of %s at %d ns got revision %d, but an edit that returned before has %d",
+					name, e.Call, e.Policy.Revision, r)
 			}
 		}
 	}
@@ -403,12 +400,12 @@ func (c *checker) checkSets() {
 			if s.policy != inlineName(s) || s.revision != 0 {
 				c.report.add(UnknownLimits, "the inline limits %s don't match their name", s)
 			}
-		case doc == nil && !c.catalog.seen:
-			c.report.SetsUnseen++
+		case doc == nil && !c.catalog.seen: // without the catalog's log, there is nothing to compare
 		case doc == nil:
 			c.report.add(UnknownLimits, "a shard's log has the limits %s, but the catalog never had that revision", s)
 		case !doc.has(s):
-			c.report.add(UnknownLimits, "a shard's log has the limits %s, but the catalog has %s and %d overrides", s, doc.policy, len(doc.overrides))
+			c.report.add(UnknownLimits, "a shard's log has the limits %s, but the catalog has %s and %d overrides",
+				s, doc.policy, len(doc.overrides))
 		}
 	}
 }
@@ -426,37 +423,7 @@ func (c *checker) checkOverrides(places []*place) {
 func inlineName(s *limitSet) string {
 	var parts []string
 	for _, l := range s.limits {
-		parts = append(parts, l.name+"="+strconv.FormatInt(l.rate, 10)+"/"+api.Duration(l.per).String()+"/"+strconv.FormatInt(l.burst, 10))
+		parts = append(parts, fmt.Sprintf("%s=%d/%s/%d", l.name, l.rate, api.Duration(l.per), l.burst))
 	}
 	return inlinePrefix + strings.Join(parts, ",")
-}
-
-// stalePolicies finds operations that used an old revision, although an edit had returned before their call.
-func (c *checker) stalePolicies() {
-	byName := map[string][]*Edit{}
-	for i := range c.h.Edits {
-		if e := &c.h.Edits[i]; e.Outcome == Done && e.Policy != nil {
-			byName[e.Name] = append(byName[e.Name], e)
-		}
-	}
-	ops := map[string][]int{}
-	for at, p := range c.placed {
-		op := &c.h.Ops[at]
-		if p != nil && op.placed() && !op.Stale && !op.actsOnHold() && !op.Answer.Duplicate && byName[op.Policy] != nil {
-			ops[op.Policy] = append(ops[op.Policy], at)
-		}
-	}
-	for name, list := range ops {
-		slices.SortFunc(list, func(a, b int) int { return cmp.Compare(c.h.Ops[a].Call, c.h.Ops[b].Call) })
-		newest := newestBefore(byName[name])
-		for _, at := range list {
-			op := &c.h.Ops[at]
-			if r := newest(op.Call); op.Answer.Revision < r {
-				c.report.StalePolicyUses++
-				if c.in.StrictPolicies {
-					c.report.add(StalePolicy, "%s used revision %d, but an edit had returned revision %d before", op.describe(at), op.Answer.Revision, r)
-				}
-			}
-		}
-	}
 }

@@ -15,10 +15,8 @@ type Input struct {
 	History *History
 	// Replicas is what the nodes applied. Without it, Check uses only the history.
 	Replicas []*Replica
-	// Slack is how far cluster time may run ahead of the recorder's clock, in total. DriftPPM allows more in
-	// proportion to the elapsed time, in parts per million.
-	Slack    time.Duration
-	DriftPPM int64
+	// Slack is how far cluster time may run ahead of the recorder's clock, in total.
+	Slack time.Duration
 	// Instances is how many processes of nodes and callers may have spent soft buckets. If 0, soft buckets are
 	// not checked. Silence is the longest time without contact between such a process and the store.
 	Instances int
@@ -29,13 +27,6 @@ type Input struct {
 	// Sources may say whether an overflow bucket decided an operation whose answer is not in the history, such as a
 	// client's request for a lease. Otherwise, each of those doubles the possible states, and only some are tried.
 	Sources map[api.Commit]string
-	// StrictPolicies reports operations that used an old revision of a policy. Set it if all nodes could always
-	// reach the catalog.
-	StrictPolicies bool
-	// LinearOps is the maximum number of operations on a key for the check of linearizability. 0 means 300, and
-	// a negative number skips the check. LinearTime limits its total time; 0 means 10 s.
-	LinearOps  int
-	LinearTime time.Duration
 }
 
 // checker is one run of [Check].
@@ -60,15 +51,7 @@ type staleKey struct {
 
 // Check reports what is wrong with a history. It doesn't change its input.
 func Check(in Input) *Report {
-	if in.History == nil {
-		in.History = &History{}
-	}
-	c := &checker{
-		in: in, h: in.History, report: &Report{Elsewhere: map[string]int{}},
-		byPlace: map[commitKey][]int{}, staleAt: map[staleKey][]int{},
-		placed: make([]*place, len(in.History.Ops)),
-		sets:   map[string]*limitSet{}, catalog: newCatalog(),
-	}
+	c := newChecker(in)
 	c.index()
 	c.checkOrder()
 	logs := merge(in.Replicas, c.report)
@@ -97,11 +80,19 @@ func Check(in Input) *Report {
 			c.checkBounds(p)
 			c.checkSlots(p)
 		}
-		c.stalePolicies()
 	}
 	c.checkTenures()
 	c.checkLinearizable()
 	return c.report
+}
+
+func newChecker(in Input) *checker {
+	return &checker{
+		in: in, h: in.History, report: &Report{ByKind: map[Kind]int{}, Elsewhere: map[string]int{}},
+		byPlace: map[commitKey][]int{}, staleAt: map[staleKey][]int{},
+		placed: make([]*place, len(in.History.Ops)),
+		sets:   map[string]*limitSet{}, catalog: newCatalog(),
+	}
 }
 
 // index fills byPlace and staleAt, and reports records that make no sense.
@@ -145,7 +136,8 @@ func (op *Op) malformed() string {
 		return "its outcome is invalid"
 	case !slices.Contains(kinds[:], op.Kind):
 		return "its kind is invalid"
-	case op.Hold != nil && (len(op.Hold) != 16 || !op.makesHold() && !op.actsOnHold()), op.Hold == nil && (op.Kind == leases || op.actsOnHold()):
+	case op.Hold != nil && (len(op.Hold) != 16 || !op.makesHold() && !op.actsOnHold()),
+		op.Hold == nil && (op.Kind == leases || op.actsOnHold()):
 		return "its hold is missing, unexpected, or not 16 bytes long"
 	case op.offLog() && (op.Kind != take || op.Atomic != 0):
 		return "only takes outside atomic batches can be decided without the log"
@@ -248,7 +240,8 @@ func (c *checker) checkLostAnswers() {
 	for at := range c.h.Ops {
 		if op := &c.h.Ops[at]; op.placed() && c.placed[at] == nil && op.malformed() == "" {
 			m := op.Answer.Commit
-			c.report.add(LostCharge, "%s was told shard %d, index %d, offset %d, but no replica has that place", op.describe(at), m.Shard, m.Index, m.Offset)
+			c.report.add(LostCharge, "%s was told shard %d, index %d, offset %d, but no replica has that place",
+				op.describe(at), m.Shard, m.Index, m.Offset)
 		}
 	}
 }

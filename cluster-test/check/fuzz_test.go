@@ -6,7 +6,6 @@ import (
 	"reflect"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/fsm"
 )
@@ -46,39 +45,6 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// Every history that can be read can also be written and checked.
-func FuzzReadHistory(f *testing.F) {
-	var b bytes.Buffer
-	w := newWorld(f, 1, right(1)).run(12)
-	if _, err := w.h.WriteTo(&b); err != nil {
-		f.Fatal(err)
-	}
-	f.Add(b.Bytes())
-	f.Add([]byte(`{"op":{"outcome":"done","kind":"take"}}`))
-	f.Add([]byte(`{"edit":{"outcome":"done","policy":{"name":"p"}}} {"op":null}`))
-	in := w.input()
-	f.Fuzz(func(t *testing.T, data []byte) {
-		h, err := ReadHistory(bytes.NewReader(data))
-		if err != nil {
-			return
-		}
-		var b bytes.Buffer
-		if n, err := h.WriteTo(&b); err != nil || n != int64(b.Len()) {
-			t.Fatalf("wrote %d of %d bytes: %v", n, b.Len(), err)
-		}
-		again, err := ReadHistory(&b)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(again.Ops) != len(h.Ops) || len(again.Edits) != len(h.Edits) {
-			t.Fatalf("%d operations and %d edits became %d and %d", len(h.Ops), len(h.Edits), len(again.Ops), len(again.Edits))
-		}
-		if r := Check(Input{History: h, Replicas: in.Replicas, LinearTime: 10 * time.Millisecond}); r.Ops != len(h.Ops) {
-			t.Fatalf("%d of %d operations were checked", r.Ops, len(h.Ops))
-		}
-	})
-}
-
 // If the file ends in the middle of a line, only that line is lost.
 func FuzzReadReplica(f *testing.F) {
 	w := newWorld(f, 1, right(1)).run(40)
@@ -100,7 +66,8 @@ func FuzzReadReplica(f *testing.F) {
 		if err != nil {
 			t.Fatalf("torn at %d of %d: %v", cut, len(data), err)
 		}
-		if len(torn.Entries) > len(whole.Entries) || len(torn.Entries) > 0 && !reflect.DeepEqual(torn.Entries, whole.Entries[:len(torn.Entries)]) {
+		if len(torn.Entries) > len(whole.Entries) ||
+			len(torn.Entries) > 0 && !reflect.DeepEqual(torn.Entries, whole.Entries[:len(torn.Entries)]) {
 			t.Fatalf("torn at %d of %d there are other entries", cut, len(data))
 		}
 	})

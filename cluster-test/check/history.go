@@ -1,10 +1,6 @@
 package check
 
 import (
-	"bufio"
-	"encoding/json"
-	"fmt"
-	"io"
 	"math"
 
 	"github.com/rlstore/rlstore/api"
@@ -98,57 +94,4 @@ type Edit struct {
 type History struct {
 	Ops   []Op
 	Edits []Edit
-}
-
-// record is a line of a history file. Exactly one field is set.
-type record struct {
-	Op   *Op   `json:"op,omitempty"`
-	Edit *Edit `json:"edit,omitempty"`
-}
-
-// WriteTo writes one line of JSON for each operation and edit.
-func (h *History) WriteTo(w io.Writer) (n int64, err error) {
-	out := bufio.NewWriter(w)
-	line := func(r record) error {
-		b, err := json.Marshal(r)
-		if err != nil {
-			return err
-		}
-		m, err := out.Write(append(b, '\n'))
-		n += int64(m)
-		return err
-	}
-	for i := range h.Ops {
-		if err := line(record{Op: &h.Ops[i]}); err != nil {
-			return n, err
-		}
-	}
-	for i := range h.Edits {
-		if err := line(record{Edit: &h.Edits[i]}); err != nil {
-			return n, err
-		}
-	}
-	return n, out.Flush()
-}
-
-// ReadHistory reads what [History.WriteTo] wrote.
-func ReadHistory(r io.Reader) (*History, error) {
-	h := &History{}
-	dec := json.NewDecoder(r)
-	dec.DisallowUnknownFields()
-	for {
-		var rec record
-		switch err := dec.Decode(&rec); {
-		case err == io.EOF:
-			return h, nil
-		case err != nil:
-			return nil, fmt.Errorf("read a history: record %d: %w", len(h.Ops)+len(h.Edits), err)
-		case rec.Op != nil && rec.Edit == nil:
-			h.Ops = append(h.Ops, *rec.Op)
-		case rec.Edit != nil && rec.Op == nil:
-			h.Edits = append(h.Edits, *rec.Edit)
-		default:
-			return nil, fmt.Errorf("read a history: record %d is neither an operation nor an edit", len(h.Ops)+len(h.Edits))
-		}
-	}
 }

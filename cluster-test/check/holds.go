@@ -3,7 +3,6 @@ package check
 import (
 	"bytes"
 	"cmp"
-	"container/heap"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -336,22 +335,6 @@ func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
 	return given - l.clamp(v, b.leased())
 }
 
-// lapse ends an expired hold. "Then a reservation counts as committed as it was made, or as cancelled, whichever it
-// chose, and a permit as released." Leases are forgotten.
-func (b *bucket) lapse(name bucketName, id [16]byte) (e *ending, changed bool) {
-	switch h := b.find(id); {
-	case h.kind == leases:
-		b.drop(id)
-		return nil, false
-	case h.kind == acquire:
-		return b.settle(name, id, release, price{})
-	case h.cancels:
-		return b.settle(name, id, cancel, price{})
-	default:
-		return b.settle(name, id, commit, h.price())
-	}
-}
-
 // act tries an operation on a hold with each possible state of its bucket.
 func (o *oracle) act(op *logOp) []candidate {
 	switch slot := slotInID(op.hold); {
@@ -475,153 +458,6 @@ func (o *oracle) idUsedElsewhere(op *logOp, in bucketName) (may, sure bool) {
 		sure = sure || all
 	}
 	return may, sure
-}
-
-// dueHold is the time when a hold may expire.
-type dueHold struct {
-	expires uint64
-	name    bucketName
-}
-
-type dueHolds []dueHold
-
-func (d dueHolds) Len() int           { return len(d) }
-func (d dueHolds) Less(i, j int) bool { return d[i].expires < d[j].expires }
-func (d dueHolds) Swap(i, j int)      { d[i], d[j] = d[j], d[i] }
-
-// Push implements [heap.Interface].
-func (d *dueHolds) Push(x any) { *d = append(*d, x.(dueHold)) }
-
-// Pop implements [heap.Interface].
-func (d *dueHolds) Pop() any {
-	last := (*d)[len(*d)-1]
-	*d = (*d)[:len(*d)-1]
-	return last
-}
-
-// overdueHold is an expired hold in at least one possible state of its bucket.
-type overdueHold struct {
-	dueHold
-	id   [16]byte
-	sure bool // all states have it
-}
-
-// overdue returns the expired holds, the oldest first, and removes them from the queue.
-func (o *oracle) overdue() (all []overdueHold) {
-	met := map[bucketName]bool{}
-	for len(o.due) > 0 && o.due[0].expires <= o.now {
-		name := heap.Pop(&o.due).(dueHold).name
-		if met[name] {
-			continue
-		}
-		met[name] = true
-		states := o.stored(name)
-		seen := map[overdueHold]int{}
-		for _, b := range states {
-			for k := 0; b != nil && k < len(b.holds); k++ {
-				if h := &b.holds[k]; !h.aliveAt(o.now) {
-					seen[overdueHold{dueHold{h.expires, name}, h.id, false}]++
-				}
-			}
-		}
-		for h, n := range seen {
-			h.sure = n == len(states)
-			all = append(all, h)
-		}
-	}
-	slices.SortFunc(all, func(a, b overdueHold) int {
-		return cmp.Or(cmp.Compare(a.expires, b.expires), bytes.Compare(a.id[:], b.id[:]))
-	})
-	return all
-}
-
-// expire settles expired holds, the oldest first. The store settles between least and most of them.
-func (o *oracle) expire(least, most int) {
-	before, maybe := 0, 0 // how many earlier holds certainly exist, and how many might
-	for _, h := range o.overdue() {
-		surely := before+maybe < least
-		if surely || before < most {
-			o.lapse(h.name, h.id, surely)
-		}
-		if !surely {
-			heap.Push(&o.due, h.dueHold)
-		}
-		if h.sure {
-			before++
-		} else {
-			maybe++
-		}
-	}
-}
-
-// lapse ends an expired hold in each possible state of its bucket. If the store may not have settled it, the old
-// states remain possible.
-func (o *oracle) lapse(name bucketName, id [16]byte, sure bool) {
-	var after []*bucket
-	var ends []*ending
-	var back int64
-	add := func(b *bucket) {
-		if !slices.ContainsFunc(after, b.equal) {
-			after = append(after, b)
-		}
-	}
-	for _, stored := range o.stored(name) {
-		h := stored.find(id)
-		if h != nil && h.aliveAt(o.now) { // renewed, unlike in another state
-			h = nil
-		}
-		if h == nil || !sure {
-			add(stored)
-			ends = append(ends, o.ends.recall(id, o.now)...)
-		}
-		if h == nil {
-			continue
-		}
-		b := possible(stored, h.set, o.instant())[0]
-		b.adopt(h.set)
-		for _, b := range o.join(b) {
-			e, changed := b.lapse(name, id)
-			if !changed {
-				b = stored.withHolds(b.holds, o.instant())
-			}
-			add(b)
-			if e != nil {
-				ends, back = append(ends, e), max(back, e.given)
-			}
-		}
-	}
-	o.set(name, after[:min(len(after), maxPossible)])
-	if slices.ContainsFunc(ends, func(e *ending) bool { return e != nil }) {
-		o.ends.add(id, ends)
-	}
-	if back > 0 {
-		o.back = append(o.back, returned{name, back})
-	}
-}
-
-// set replaces the possible states of a bucket.
-func (o *oracle) set(name bucketName, states []*bucket) {
-	states = o.split(states)
-	_, had := o.buckets[name]
-	has := len(states) > 1 || states[0] != nil
-	if has {
-		o.buckets[name] = states
-	} else {
-		delete(o.buckets, name)
-	}
-	if has != had && name.key[0] != 0 {
-		if has {
-			o.keys[name.policy]++
-		} else {
-			o.keys[name.policy]--
-		}
-	}
-}
-
-// returned records the tokens that an expired reservation returned.
-type returned struct {
-	name   bucketName
-	tokens int64
 }
 
 // equalHolds compares holds in any order.

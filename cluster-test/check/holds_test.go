@@ -18,7 +18,7 @@ func handmade() *oracle {
 // decides applies an operation after all expired holds are settled, and returns its outcome.
 func (o *oracle) decides(ns uint64, op logOp) string {
 	o.advance(ns)
-	o.expire(settledEntry+settledOp, settledEntry+settledOp)
+	o.expire(settledEntry + settledOp)
 	if op.set == nil {
 		op.set = noLimits
 	}

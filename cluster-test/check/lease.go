@@ -112,13 +112,7 @@ func (l *limit) untilIn(v *level, at instant, cost, leased int64) uint64 {
 		}
 		return uint64(start - at.wall)
 	}
-	e, spent := int64(at.now%uint64(l.per)), v.spent
-	for begins := -e; ; begins += l.per {
-		if opens, ok := l.opens(spent[0], spent[1], cost); ok && spent[2] == 0 {
-			return uint64(max(0, begins+opens))
-		}
-		spent = [3]int64{spent[1] - leased, spent[2] + leased, 0}
-	}
+	return l.untilSliding(v, at.now, cost, leased)
 }
 
 // until returns how long one limit makes a take wait if nothing else happens except that leases expire.
@@ -212,7 +206,9 @@ func decideLease(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 	if b.set.leaseTTL > 0 {
 		ttl = min(ttl, b.set.leaseTTL)
 	}
-	h := hold{id: op.hold, kind: leases, cost: op.cost, expires: b.at.now + uint64(ttl)*1e6, set: op.set, made: b.at.now, key: op.key}
+	h := hold{
+		id: op.hold, kind: leases, cost: op.cost, expires: b.at.now + uint64(ttl)*1e6, set: op.set, made: b.at.now, key: op.key,
+	}
 	switch {
 	case b.set.off:
 		h.uncharged = true

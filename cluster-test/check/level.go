@@ -96,7 +96,7 @@ func (l *limit) until(v *level, at instant, cost int64) uint64 {
 	case api.FixedWindow:
 		return l.untilWindow(v, at.wall, cost)
 	case api.SlidingWindow:
-		return l.untilSliding(v, at.now, cost)
+		return l.untilSliding(v, at.now, cost, 0)
 	}
 	return 0
 }

@@ -12,10 +12,11 @@ import (
 // liar adds an error to a correct input.
 type liar struct {
 	*Input
-	rnd *rand.Rand
+	rnd     *rand.Rand
+	skipped bool // the input has no opportunity for the error
 }
 
-// op returns a random operation for which where returns true.
+// op returns a random operation for which where returns true. If there is none, it sets skipped and returns a dummy.
 func (l *liar) op(where func(*Op) bool) *Op {
 	var at []int
 	for i := range l.History.Ops {
@@ -24,7 +25,9 @@ func (l *liar) op(where func(*Op) bool) *Op {
 		}
 	}
 	if len(at) == 0 {
-		return nil
+		l.skipped = true
+		id := make([]byte, 16)
+		return &Op{Hold: id, Answer: &Answer{Hold: id, Commit: &api.Commit{}, Limits: make([]api.LimitState, 2)}}
 	}
 	op := &l.History.Ops[at[l.rnd.IntN(len(at))]]
 	if op.Answer != nil {
@@ -64,85 +67,58 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 	for _, lie := range []struct {
 		name string
 		want Kind
-		tell func(*liar) bool // false if the history has no opportunity for it
+		tell func(*liar)
 	}{
-		{"holds: a reservation has another id", WrongAnswer, func(l *liar) bool {
+		{"holds: a reservation has another id", WrongAnswer, func(l *liar) {
 			a, b := l.op(made(reserve)), l.op(made(reserve))
 			a.Answer.Hold = b.Answer.Hold
-			return a != b
+			l.skipped = l.skipped || a == b
 		}},
-		{"holds: nobody asked for a reservation", Unasked, func(l *liar) bool {
+		{"holds: nobody asked for a reservation", Unasked, func(l *liar) {
 			op := l.op(func(op *Op) bool { return made(reserve)(op) && op.RequestID == "" && !l.unknownLike(op) })
-			if op == nil {
-				return false
-			}
 			id := op.Answer.Hold
 			l.History.Ops = slices.DeleteFunc(l.History.Ops, func(o Op) bool {
 				return o.Kind == reserve && (slices.Equal(o.Hold, id) || o.Answer != nil && slices.Equal(o.Answer.Hold, id))
 			})
-			return true
 		}},
-		{"holds: a permit has another TTL", OtherPlace, func(l *liar) bool {
+		{"holds: a permit has another TTL", OtherPlace, func(l *liar) {
 			l.op(made(acquire)).TTLMS = 77
-			return true
 		}},
-		{"holds: a commit returns one token too many", WrongAnswer, func(l *liar) bool {
+		{"holds: a commit returns one token too many", WrongAnswer, func(l *liar) {
 			l.op(held(commit)).Answer.Given++
-			return true
 		}},
-		{"holds: a cancel is reported as a commit", OtherPlace, func(l *liar) bool {
-			op := l.op(held(cancel))
-			if op == nil {
-				return false
-			}
-			op.Kind = commit
-			return true
+		{"holds: a cancel is reported as a commit", OtherPlace, func(l *liar) {
+			l.op(held(cancel)).Kind = commit
 		}},
-		{"holds: a repeated commit is reported as the first", OtherPlace, func(l *liar) bool {
+		{"holds: a repeated commit is reported as the first", OtherPlace, func(l *liar) {
 			op := l.op(func(op *Op) bool { return op.placed() && op.Kind == commit && op.Answer.Duplicate })
-			if op == nil {
-				return false
-			}
 			op.Answer.Duplicate = false
-			return true
 		}},
-		{"holds: an applied commit is reported as not applied", NotAppliedWas, func(l *liar) bool {
+		{"holds: an applied commit is reported as not applied", NotAppliedWas, func(l *liar) {
 			op := l.op(held(commit))
 			if slices.ContainsFunc(l.History.Ops, func(o Op) bool {
 				return o.Kind == commit && slices.Equal(o.Hold, op.Hold) && o.Outcome != NotApplied && o.Call != op.Call
 			}) {
-				return false
+				l.skipped = true
 			}
 			op.Outcome, op.Answer = NotApplied, nil
-			return true
 		}},
-		{"holds: a release names an unknown permit", OtherPlace, func(l *liar) bool {
+		{"holds: a release names an unknown permit", OtherPlace, func(l *liar) {
 			op := l.op(held(release))
 			op.Hold = slices.Clone(op.Hold)
 			op.Hold[15] ^= 1
-			return true
 		}},
-		{"holds: a renewal is in no log", LostCharge, func(l *liar) bool {
-			op := l.op(held(renew))
-			if op == nil {
-				return false
-			}
-			op.Answer.Commit.Index = 1 << 40
-			return true
+		{"holds: a renewal is in no log", LostCharge, func(l *liar) {
+			l.op(held(renew)).Answer.Commit.Index = 1 << 40
 		}},
-		{"holds: a release without a place is in no log", LostCharge, func(l *liar) bool {
+		{"holds: a release without a place is in no log", LostCharge, func(l *liar) {
 			op := l.op(held(release))
-			if op == nil {
-				return false
-			}
 			op.Hold = slices.Clone(op.Hold)
 			op.Hold[15] ^= 1
 			op.Answer.Commit = nil
-			return true
 		}},
-		{"holds: there are more permits than slots, seen without logs", OverAdmitted, func(l *liar) bool {
+		{"holds: there are more permits than slots, seen without logs", OverAdmitted, func(l *liar) {
 			l.Replicas = nil
-			l.LinearOps = -1
 			op := l.op(made(acquire))
 			for i := range byte(4) { // of three
 				id := slices.Clone(op.Answer.Hold)
@@ -155,83 +131,53 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 				more.TTLMS = 30_000
 				l.History.Ops = append(l.History.Ops, more)
 			}
-			return true
 		}},
-		{"an answer has the place of another operation", OtherPlace, func(l *liar) bool {
+		{"an answer has the place of another operation", OtherPlace, func(l *liar) {
 			a, b := l.op(allowedTake), l.op(allowedTake)
 			if a == b || a.Key == b.Key && a.Cost == b.Cost && a.Policy == b.Policy {
-				return false
+				l.skipped = true
 			}
 			a.Answer = b.Answer
-			return true
 		}},
-		{"two takes have the same place", OnePlaceTwice, func(l *liar) bool {
+		{"two takes have the same place", OnePlaceTwice, func(l *liar) {
 			a := l.op(allowedTake)
-			if a == nil {
-				return false
-			}
 			b := *a
 			l.History.Ops = append(l.History.Ops, b)
-			return true
 		}},
-		{"a charge is lost", LostCharge, func(l *liar) bool {
-			op := l.op(allowedTake)
-			op.Answer.Commit.Index = 1 << 40
-			return true
+		{"a charge is lost", LostCharge, func(l *liar) {
+			l.op(allowedTake).Answer.Commit.Index = 1 << 40
 		}},
-		{"a stale peek is reported as a linearizable one", OtherPlace, func(l *liar) bool {
+		{"a stale peek is reported as a linearizable one", OtherPlace, func(l *liar) {
 			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Kind == peek })
 			was := l.op(func(o *Op) bool { return allowedTake(o) && o.Key == op.Key && o.Return < op.Call })
-			if op == nil || was == nil {
-				return false
-			}
 			op.Answer.Commit = was.Answer.Commit
-			return true
 		}},
-		{"cluster time goes back", TimeWentBack, func(l *liar) bool {
+		{"cluster time goes back", TimeWentBack, func(l *liar) {
 			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Call > 3e9 })
 			op.Answer.Commit.TimeNS = 1
-			return true
 		}},
-		{"cluster time runs ahead", TimeRanAhead, func(l *liar) bool {
+		{"cluster time runs ahead", TimeRanAhead, func(l *liar) {
 			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Call > 3e9 })
 			op.Answer.Commit.TimeNS += 3600e9
-			return true
 		}},
-		{"the log is not in the order of real time", OrderInverted, func(l *liar) bool {
+		{"the log is not in the order of real time", OrderInverted, func(l *liar) {
 			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Call > 5e9 })
 			op.Call, op.Return = 1, 2
-			return true
 		}},
-		{"a caller is rejected because of others", Starved, func(l *liar) bool {
+		{"a caller is rejected because of others", Starved, func(l *liar) {
 			op := l.op(func(op *Op) bool { return op.Outcome == NotApplied })
-			if op == nil {
-				return false
-			}
 			op.Code = api.TooManyRequests
-			return true
 		}},
-		{"an applied take is reported as not applied", NotAppliedWas, func(l *liar) bool {
+		{"an applied take is reported as not applied", NotAppliedWas, func(l *liar) {
 			op := l.op(func(op *Op) bool { return allowedTake(op) && op.RequestID == "" && !l.unknownLike(op) })
-			if op == nil {
-				return false
-			}
 			op.Outcome, op.Answer = NotApplied, nil
-			return true
 		}},
-		{"nobody asked for a charge", Unasked, func(l *liar) bool {
+		{"nobody asked for a charge", Unasked, func(l *liar) {
 			op := l.op(func(op *Op) bool { return allowedTake(op) && op.RequestID == "" && !l.unknownLike(op) })
-			if op == nil {
-				return false
-			}
 			op.Outcome, op.Answer, op.Key = Unknown, nil, "another key"
-			return true
 		}},
-		{"there are two charges for one unknown take", Unasked, func(l *liar) bool {
+		{"there are two charges for one unknown take", Unasked, func(l *liar) {
 			a := l.op(func(op *Op) bool { return allowedTake(op) && op.RequestID == "" && !l.unknownLike(op) })
-			if a == nil {
-				return false
-			}
 			n := 0
 			for i := range l.History.Ops {
 				if o := &l.History.Ops[i]; o.Atomic == 0 && o.Kind == a.Kind && o.Key == a.Key && o.Policy == a.Policy && o.Cost == a.Cost && o.RequestID == "" && decidedOp(o) {
@@ -242,65 +188,41 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 				}
 			}
 			a.Outcome, a.Answer, a.Call, a.Return = Unknown, nil, 0, Forever
-			return n > 1
+			l.skipped = l.skipped || n < 2
 		}},
-		{"a reset is in no log", LostReset, func(l *liar) bool {
+		{"a reset is in no log", LostReset, func(l *liar) {
 			op := l.op(func(op *Op) bool { return op.Kind == reset && op.Outcome == Done })
-			if op == nil {
-				return false
-			}
 			op.Key = "another key"
-			return true
 		}},
-		{"retry_after_ms is 1 ms too short", WrongAnswer, func(l *liar) bool {
+		{"retry_after_ms is 1 ms too short", WrongAnswer, func(l *liar) {
 			op := l.op(func(op *Op) bool {
 				return decidedOp(op) && op.Kind == take && !op.Answer.Allowed && op.Answer.Limits == nil
 			})
-			if op == nil {
-				return false
-			}
 			op.Answer.RetryAfterMS--
-			return true
 		}},
-		{"the answer has the values of the wrong limit", WrongAnswer, func(l *liar) bool {
+		{"the answer has the values of the wrong limit", WrongAnswer, func(l *liar) {
 			op := l.op(func(op *Op) bool {
 				return decidedOp(op) && len(op.Answer.Limits) == 2 && op.Answer.Limits[0].Remaining != op.Answer.Limits[1].Remaining
 			})
-			if op == nil {
-				return false
-			}
 			other := 0
 			if op.Answer.Limits[0].Remaining == op.Answer.Remaining {
 				other = 1
 			}
 			op.Answer.bind(other)
-			return true
 		}},
-		{"a refund exceeds the burst", WrongAnswer, func(l *liar) bool {
+		{"a refund exceeds the burst", WrongAnswer, func(l *liar) {
 			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Kind == refund })
-			if op == nil {
-				return false
-			}
 			op.Answer.Remaining = op.Answer.Limit + 1
-			return true
 		}},
-		{"a refund returns more than fits", WrongAnswer, func(l *liar) bool {
+		{"a refund returns more than fits", WrongAnswer, func(l *liar) {
 			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Kind == refund })
-			if op == nil {
-				return false
-			}
 			op.Answer.Refunded++
-			return true
 		}},
-		{"the answer has another revision", WrongAnswer, func(l *liar) bool {
+		{"the answer has another revision", WrongAnswer, func(l *liar) {
 			l.op(decidedOp).Answer.Revision++
-			return true
 		}},
-		{"a duplicate is reported as a first decision", DoubleCharge, func(l *liar) bool {
+		{"a duplicate is reported as a first decision", DoubleCharge, func(l *liar) {
 			op := l.op(func(op *Op) bool { return op.placed() && op.Answer.Duplicate && op.Atomic == 0 && op.RequestID != "" })
-			if op == nil {
-				return false
-			}
 			// It names its own place instead of the first one.
 			for _, e := range l.Replicas[0].Entries {
 				d, err := decode(e.Data, map[string]*limitSet{})
@@ -314,41 +236,36 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 							op.Answer.Duplicate = false
 							op.Answer.Commit.Index, op.Answer.Commit.Offset = e.Index, offset
 							op.Answer.Commit.TimeNS = d.stamp
-							return true
+							return
 						}
 						offset++
 					}
 				}
 			}
-			return false
+			l.skipped = true
 		}},
-		{"an atomic batch is split", OtherPlace, func(l *liar) bool {
+		{"an atomic batch is split", OtherPlace, func(l *liar) {
 			op := l.op(func(op *Op) bool { return op.Atomic != 0 && op.placed() && !op.Answer.Duplicate })
-			if op == nil {
-				return false
-			}
 			op.Atomic = 1 << 40
-			return true
 		}},
-		{"the revision of a policy never existed", UnknownLimits, func(l *liar) bool {
+		{"the revision of a policy never existed", UnknownLimits, func(l *liar) {
 			for _, rep := range l.Replicas {
 				rep.Entries = slices.DeleteFunc(slices.Clone(rep.Entries), func(e Entry) bool { return e.Group == 0 && e.Index > 6 })
 			}
 			l.History.Edits = nil
-			return true
 		}},
-		{"an edit is in no log", LostEdit, func(l *liar) bool {
+		{"an edit is in no log", LostEdit, func(l *liar) {
 			for i := range l.History.Edits {
 				if e := &l.History.Edits[i]; e.Policy != nil {
 					p := *e.Policy
 					p.Revision = 1 << 40
 					e.Policy = &p
-					return true
+					return
 				}
 			}
-			return false
+			l.skipped = true
 		}},
-		{"edits are not in the order of real time", EditsInverted, func(l *liar) bool {
+		{"edits are not in the order of real time", EditsInverted, func(l *liar) {
 			var last *Edit
 			for i := range l.History.Edits {
 				e := &l.History.Edits[i]
@@ -357,30 +274,27 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 				}
 				if last != nil && last.Policy.Revision != e.Policy.Revision {
 					last.Policy, e.Policy = e.Policy, last.Policy
-					return true
+					return
 				}
 				last = e
 			}
-			return false
+			l.skipped = true
 		}},
-		{"replicas have different entries", ReplicasDiffer, func(l *liar) bool {
+		{"replicas have different entries", ReplicasDiffer, func(l *liar) {
 			e := &l.Replicas[1].Entries[l.rnd.IntN(len(l.Replicas[1].Entries))]
 			e.Data = slices.Clone(e.Data)
 			e.Data[l.rnd.IntN(len(e.Data))] ^= 1
-			return true
 		}},
-		{"replicas have different terms", ReplicasDiffer, func(l *liar) bool {
+		{"replicas have different terms", ReplicasDiffer, func(l *liar) {
 			l.Replicas[1].Entries[l.rnd.IntN(len(l.Replicas[1].Entries))].Term += 7
-			return true
 		}},
-		{"a process applies an index twice", IndexesGoBack, func(l *liar) bool {
+		{"a process applies an index twice", IndexesGoBack, func(l *liar) {
 			for i := range l.Replicas[2].Entries {
 				l.Replicas[2].Entries[i].Run = 1
 			}
 			l.Replicas[2].Entries = append(l.Replicas[2].Entries, l.Replicas[2].Entries[3])
-			return true
 		}},
-		{"an entry is damaged on all replicas", BadEntry, func(l *liar) bool {
+		{"an entry is damaged on all replicas", BadEntry, func(l *liar) {
 			for _, rep := range l.Replicas {
 				for i := range rep.Entries {
 					if e := &rep.Entries[i]; e.Group == 1 && e.Index == 9 {
@@ -389,7 +303,6 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 					}
 				}
 			}
-			return true
 		}},
 	} {
 		t.Run(lie.name, func(t *testing.T) {
@@ -403,7 +316,8 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 					break
 				}
 				l := &liar{Input: copyInput(in), rnd: rand.New(rand.NewPCG(uint64(seed), 2))}
-				if !lie.tell(l) {
+				lie.tell(l)
+				if l.skipped {
 					continue
 				}
 				told++

@@ -94,7 +94,8 @@ func (s *limitSet) same(o *limitSet) bool {
 	}
 	for i := range s.limits {
 		a, b := &s.limits[i], &o.limits[i]
-		if a.name != b.name || a.algorithm != b.algorithm || a.rate != b.rate || a.per != b.per || a.burst != b.burst || !slices.Equal(a.zone, b.zone) {
+		if a.name != b.name || a.algorithm != b.algorithm || a.rate != b.rate || a.per != b.per || a.burst != b.burst ||
+			!slices.Equal(a.zone, b.zone) {
 			return false
 		}
 	}

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -15,7 +14,7 @@ import (
 // An operation without an answer may have been applied at any later time, or never. So the model has an interval
 // of possible levels for each limit. Unknown operations make it larger, and answers make it smaller.
 const (
-	linearOps    = 300 // default maximum per key
+	linearOps    = 300 // maximum per key
 	linearTime   = 10 * time.Second
 	linearKey    = 2 * time.Second // of one key
 	linearLimits = 4               // of a policy
@@ -41,11 +40,7 @@ type linearState struct {
 
 // checkLinearizable checks every key with few operations.
 func (c *checker) checkLinearizable() {
-	most, budget := cmp.Or(c.in.LinearOps, linearOps), cmp.Or(c.in.LinearTime, linearTime)
-	if most < 0 {
-		return
-	}
-	deadline := time.Now().Add(budget)
+	deadline := time.Now().Add(linearTime)
 	byKey := map[bucketName][]int{}
 	var names []bucketName          // in the order of the history
 	beyond := map[bucketName]bool{} // with leases and debts, which the model does not support
@@ -67,7 +62,7 @@ func (c *checker) checkLinearizable() {
 	for _, name := range names {
 		ops := byKey[name]
 		set := c.linearSet(name.policy, ops, edited[name.policy])
-		if len(ops) > most || set == nil || beyond[name] || !time.Now().Before(deadline) {
+		if len(ops) > linearOps || set == nil || beyond[name] || !time.Now().Before(deadline) {
 			c.report.KeysLeft++
 			continue
 		}
@@ -78,7 +73,8 @@ func (c *checker) checkLinearizable() {
 			c.report.KeysUnsure++
 		case porcupine.Illegal:
 			c.report.Keys++
-			c.report.add(NotLinearizable, "no order of the %d operations on %q with the limits %s explains their answers", len(ops), name.key, set)
+			c.report.add(NotLinearizable, "no order of the %d operations on %q with the limits %s explains their answers",
+				len(ops), name.key, set)
 		}
 	}
 }
@@ -126,7 +122,8 @@ func (c *checker) linearSet(policy string, ops []int, edited bool) (set *limitSe
 			return nil
 		}
 	}
-	if set == nil || set.mode != api.Strict || set.pool > 0 || len(set.limits) > linearLimits || c.outlived(ops) || c.off(setKey{policy, set.revision}) {
+	if set == nil || set.mode != api.Strict || set.pool > 0 || len(set.limits) > linearLimits ||
+		c.outlived(ops) || c.off(setKey{policy, set.revision}) {
 		return nil
 	}
 	for i := range set.limits {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
 	"slices"
@@ -33,7 +32,7 @@ type brokenMachine struct {
 
 	first, jump int64 // the clock's offset at first, and what it has jumped since
 
-	kept *bytes.Buffer // a snapshot, for after
+	kept *bytes.Buffer // a snapshot that is restored after the current entry
 	seen map[string]uint64
 
 	made  map[[16]byte]repayment // the holds given so far
@@ -71,10 +70,19 @@ func (m *brokenMachine) Apply(index uint64, entry []byte) ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if m.speed > 0 || m.jumps { // the replies don't show the wrong time
+		for _, r := range a.Replies {
+			retime(r, stampOf(entry))
+		}
+	}
+	if m.kept != nil {
+		err = m.inner.Restore(m.kept)
+		m.kept = nil
+	}
 	if m.after != nil {
 		m.after(m, entry, a.Replies)
 	}
-	return a.Replies, nil
+	return a.Replies, err
 }
 
 // restarts returns how often the machine was restored.
@@ -96,12 +104,6 @@ func (m *brokenMachine) snapshot() *bytes.Buffer {
 		m.t.Fatal(err)
 	}
 	return &b
-}
-
-func (m *brokenMachine) restore(b *bytes.Buffer) {
-	if err := m.inner.Restore(b); err != nil {
-		m.t.Fatal(err)
-	}
 }
 
 // repay makes the repayments that are due.
@@ -219,333 +221,6 @@ func anonymous(g *logGroup) {
 	}
 }
 
-func TestBugsInTheStateMachineAreFound(t *testing.T) {
-	isTakes := func(entry []byte) bool { return entry[1] == entryTakes }
-	sometimes := func(m *brokenMachine, entry []byte) bool { return isTakes(entry) && m.rnd.IntN(100) < 6 }
-	for _, fault := range []struct {
-		name string
-		fast int64
-		hot  bool
-		days bool
-		held bool
-		full bool // policies have too many keys
-		m    brokenMachine
-		want []Kind
-	}{
-		{name: "sometimes charges an entry twice", want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: func(m *brokenMachine, index uint64, entry []byte) {
-				if sometimes(m, entry) {
-					m.extra(index, rebuild(m.t, entry, anonymous))
-				}
-			}}},
-		{name: "sometimes loses the charges of an entry", want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: func(m *brokenMachine, _ uint64, entry []byte) {
-				m.kept = nil
-				if sometimes(m, entry) {
-					m.kept = m.snapshot()
-				}
-			},
-			after: func(m *brokenMachine, _ []byte, _ [][]byte) {
-				if m.kept != nil {
-					m.restore(m.kept)
-				}
-			}}},
-		{name: "restores snapshots without request ids", want: []Kind{DoubleCharge}, m: brokenMachine{
-			change: func(m *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					if g.ops[i].requestID != "" {
-						g.ops[i].requestID += fmt.Sprint("/", m.restarts())
-					}
-				}
-			}}},
-		{name: "restores snapshots without sessions", want: []Kind{DoubleCharge}, m: brokenMachine{
-			change: func(m *brokenMachine, g *logGroup) { g.session[15] ^= byte(m.restarts()) }}},
-		{name: "ignores request ids", want: []Kind{DoubleCharge}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					g.ops[i].requestID = ""
-				}
-			}}},
-		{name: "ignores sessions", want: []Kind{DoubleCharge}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) { g.seq, g.acked = 0, 0 }}},
-		{name: "refills twice", hot: true, want: []Kind{WrongAnswer, OverAdmitted}, m: brokenMachine{
-			speed: 2,
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				for _, r := range replies {
-					retime(r, stampOf(entry))
-				}
-			}}},
-		{name: "forgets the time of the last entry when it restarts", want: []Kind{TimeWentBack, WrongAnswer}, m: brokenMachine{
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				if m.rnd.IntN(10) == 0 {
-					for _, r := range replies {
-						retime(r, 1e9)
-					}
-				}
-			}}},
-		{name: "has a clock that is 2 % fast", fast: 2, want: []Kind{TimeRanAhead}},
-		{name: "has a clock that is twice as fast", fast: 100, hot: true, want: []Kind{TimeRanAhead, OverAdmitted}},
-		{name: "charges only a part of an atomic batch", want: []Kind{WrongAnswer}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) { g.atomic = false }}},
-		{name: "fills the bucket when a policy changes", want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: func(m *brokenMachine, index uint64, entry []byte) { m.forgive(index, entry) }}},
-		{name: "ignores refunds", want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: func(m *brokenMachine, _ uint64, entry []byte) { m.kept = nil },
-			change: func(m *brokenMachine, g *logGroup) {
-				if len(g.ops) == 1 && g.ops[0].kind == refund {
-					m.kept = m.snapshot()
-				}
-			},
-			after: func(m *brokenMachine, _ []byte, _ [][]byte) {
-				if m.kept != nil {
-					m.restore(m.kept)
-				}
-			}}},
-		{name: "charges one token too many", want: []Kind{WrongAnswer}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					if g.ops[i].kind == take {
-						g.ops[i].cost++
-					}
-				}
-			}}},
-		{name: "uses one bucket for all keys with the same tag", want: []Kind{WrongAnswer}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					g.ops[i].key = g.ops[i].key[:min(3, len(g.ops[i].key))]
-				}
-			}}},
-		{name: "allows everything", hot: true, want: []Kind{OverAdmitted, WrongAnswer, NotLinearizable}, m: brokenMachine{
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) { m.admitAll(entry, replies) }}},
-		{name: "ignores max_keys", full: true, want: []Kind{WrongAnswer}, m: brokenMachine{
-			change: func(*brokenMachine, *logGroup) {}}}, // without max_keys, because setOf doesn't know it
-		{name: "allows everything in overflow buckets", full: true, want: []Kind{OverAdmitted, WrongAnswer}, m: brokenMachine{
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) { m.admitAll(entry, replies) }}},
-		{name: "does not charge leases", want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: (*brokenMachine).repay,
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				m.leased(entry, replies, func(op *logOp, granted int64) { m.debts = append(m.debts, repayment{op, granted, 0}) })
-			}}},
-		{name: "returns the rest of a lease twice", want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: func(m *brokenMachine, index uint64, entry []byte) {
-				m.repay(index, entry)
-				m.acted(entry, func(op, made *logOp, granted int64) {
-					m.debts = append(m.debts, repayment{made, max(0, granted-op.cost), 0})
-				})
-			},
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				m.leased(entry, replies, func(op *logOp, granted int64) {})
-			}}},
-		{name: "returns the tokens of expired leases", want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: (*brokenMachine).repay,
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				m.leased(entry, replies, func(op *logOp, granted int64) {
-					m.debts = append(m.debts, repayment{op, granted, stampOf(entry) + uint64(op.ttl)*1e6})
-				})
-			}}},
-		{name: "refills a bucket with leases too much", want: []Kind{WrongAnswer}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					if g.ops[i].kind == leases {
-						g.ops[i].ttl = 1
-					}
-				}
-			}}},
-		{name: "does not charge tokens that a sync reports", want: []Kind{WrongAnswer}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					if g.ops[i].kind == syncs {
-						g.ops[i].cost = 0
-					}
-				}
-			}}},
-		{name: "charges reservations twice", held: true, want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: func(m *brokenMachine, index uint64, entry []byte) {
-				if isTakes(entry) {
-					m.extra(index, rebuild(m.t, entry, func(g *logGroup) {
-						anonymous(g)
-						g.atomic = false
-						for i := range g.ops {
-							if g.ops[i].kind != reserve {
-								g.ops[i] = logOp{kind: peek, set: anySet, key: "k"}
-							}
-							g.ops[i].hold[15] ^= 0xff
-						}
-					}))
-				}
-			}}},
-		{name: "returns the tokens of cancelled reservations twice", held: true, want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: (*brokenMachine).repay,
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				m.settled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
-					if op.kind == cancel {
-						return out.Refunded
-					}
-					return 0
-				})
-			}}},
-		{name: "does not return the rest of a reservation", held: true, want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: (*brokenMachine).repay,
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				m.settled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
-					if op.kind == commit {
-						return -out.Refunded
-					}
-					return 0
-				})
-			}}},
-		{name: "lets a commit owe more than one burst", held: true, want: []Kind{WrongAnswer}, m: brokenMachine{
-			before: (*brokenMachine).repay,
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				m.settled(entry, replies, func(op, made *logOp, out *api.HoldOutcome) int64 {
-					return min(0, made.cost+out.Charged-op.cost)
-				})
-			}}},
-		{name: "never settles expired reservations", held: true, want: []Kind{WrongAnswer, OtherPlace}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					if g.ops[i].kind == reserve {
-						g.ops[i].ttl = api.MaxTTL
-					}
-				}
-			}}},
-		{name: "commits expired reservations instead of cancelling them", held: true, want: []Kind{WrongAnswer}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					g.ops[i].rule = 0
-				}
-			}}},
-		{name: "commits cancelled reservations", held: true, want: []Kind{OtherPlace}, m: brokenMachine{
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				m.results(entry, replies, func(op *logOp, res *api.Result) {
-					if op.kind == commit && res.Code == api.AlreadySettled {
-						*res = api.Result{Status: api.StatusSettled, Hold: &api.HoldOutcome{Committed: op.cost}}
-					}
-				})
-			}}},
-		{name: "reports a repeated commit as the first", held: true, want: []Kind{OtherPlace}, m: brokenMachine{
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				m.results(entry, replies, func(op *logOp, res *api.Result) {
-					res.Duplicate = res.Duplicate && op.kind != commit
-				})
-			}}},
-		{name: "does not expire permits in time", held: true, want: []Kind{WrongAnswer}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					if g.ops[i].kind == acquire {
-						g.ops[i].ttl = api.MaxTTL
-					}
-				}
-			}}},
-		{name: "renews expired permits", held: true, want: []Kind{OtherPlace}, m: brokenMachine{
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				m.results(entry, replies, func(op *logOp, res *api.Result) {
-					if op.kind == renew && res.Code == api.AlreadySettled {
-						*res = api.Result{Status: api.StatusRenewed}
-					}
-				})
-			}}},
-		{name: "does not renew permits", held: true, want: []Kind{WrongAnswer}, m: brokenMachine{
-			change: func(_ *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					if g.ops[i].kind == renew {
-						g.ops[i].ttl = 1
-					}
-				}
-			}}},
-		{name: "grants more permits than slots", held: true, want: []Kind{OverAdmitted, WrongAnswer}, m: brokenMachine{
-			before: func(m *brokenMachine, index uint64, entry []byte) {
-				var b api.Batch
-				for id, h := range m.made {
-					if h.op.kind == acquire {
-						b.Add(api.Op{Kind: api.Release, Hold: &api.Hold{ID: id}})
-					}
-					delete(m.made, id)
-				}
-				if b.N > 0 {
-					var e fsm.EntryWriter
-					e.Add(&b, nil)
-					m.extra(index, e.Seal(stampOf(entry)))
-				}
-			},
-			after: (*brokenMachine).held}},
-		{name: "allows the tokens of a window twice", days: true, want: []Kind{WrongAnswer, OverAdmitted}, m: brokenMachine{
-			before: func(m *brokenMachine, index uint64, entry []byte) {
-				if isTakes(entry) && m.rnd.IntN(4) == 0 {
-					m.extra(index, forgetAll(m.t, entry))
-				}
-			}}},
-		{name: "refunds tokens of an earlier window", days: true, want: []Kind{WrongAnswer}, m: brokenMachine{
-			change: func(m *brokenMachine, g *logGroup) {
-				for i := range g.ops {
-					if g.ops[i].kind == refund {
-						g.ops[i].cost *= 2
-					}
-				}
-			}}},
-		{name: "does not ignore clock jumps", days: true, want: []Kind{WrongAnswer}, m: brokenMachine{
-			jumps: true,
-			after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-				for _, r := range replies {
-					retime(r, stampOf(entry))
-				}
-			}}},
-		{name: "does not charge takes that wait", days: true, want: []Kind{WrongAnswer, OverAdmitted}, m: brokenMachine{
-			before: func(m *brokenMachine, _ uint64, _ []byte) { m.kept = nil },
-			change: func(m *brokenMachine, g *logGroup) {
-				if slices.ContainsFunc(g.ops, func(op logOp) bool { return op.maxWait > 0 }) {
-					m.kept = m.snapshot()
-				}
-			},
-			after: func(m *brokenMachine, _ []byte, _ [][]byte) {
-				if m.kept != nil {
-					m.restore(m.kept)
-				}
-			}}},
-	} {
-		t.Run(fault.name, func(t *testing.T) {
-			found := 0
-			for seed := range uint64(8) {
-				world := right(2)
-				if fault.hot {
-					world = hot()
-				}
-				if fault.full {
-					world = crowded()
-				}
-				if fault.days {
-					world = calendar()
-					world.steady = true
-				}
-				steps := 1200
-				if fault.held {
-					steps = 2400
-					world.tags, world.steady, world.holding = 1, true, true
-				}
-				world.fast = fault.fast
-				world.machineOf = func(shard uint32) machine {
-					m := fault.m
-					m.t, m.inner, m.rnd = t, fsm.NewBuckets(shard), rand.New(rand.NewPCG(seed, 3))
-					return &m
-				}
-				w := newWorld(t, 2000+seed, world)
-				r := Check(w.run(steps).input())
-				if r.Err() != nil {
-					found++
-				}
-				for _, kind := range fault.want {
-					if r.ByKind[kind] == 0 {
-						t.Errorf("seed %d: not found as %s: %v", seed, kind, r.Err())
-					}
-				}
-			}
-			if found < 8 {
-				t.Errorf("found with %d of 8 seeds", found)
-			}
-		})
-	}
-}
-
 // forgetAll returns an entry that resets all buckets of another entry.
 func forgetAll(t testing.TB, entry []byte) []byte {
 	return rebuild(t, entry, func(g *logGroup) {
@@ -633,7 +308,10 @@ func rebuild(t testing.TB, entry []byte, f func(g *logGroup)) []byte {
 		b := api.Batch{Atomic: g.atomic, Session: api.Session{ID: g.session, Seq: g.seq, Acked: g.acked}}
 		var sets []*policy.Set
 		for _, op := range g.ops {
-			o := api.Op{Kind: api.Kind(slices.Index(kinds[:], op.kind)), Policy: len(sets), Cost: op.cost, Key: op.key, RequestID: op.requestID, MaxWait: op.maxWait, Overdraw: op.overdraw, Instance: op.instance}
+			o := api.Op{
+				Kind: api.Kind(slices.Index(kinds[:], op.kind)), Policy: len(sets), Cost: op.cost, Key: op.key,
+				RequestID: op.requestID, MaxWait: op.maxWait, Overdraw: op.overdraw, Instance: op.instance,
+			}
 			if op.makesHold() || op.actsOnHold() {
 				o.Hold = &api.Hold{ID: op.hold, TTL: op.ttl, Need: op.need, CancelOnExpiry: op.rule == 1}
 			}

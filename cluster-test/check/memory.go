@@ -1,7 +1,7 @@
 package check
 
 import (
-	"container/list"
+	"maps"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -38,44 +38,26 @@ func (m idMemory) recall(op *logOp, now uint64) (*place, api.Code) {
 func (m idMemory) add(p *place) { m[callerID{p.op.caller, p.op.requestID}] = p }
 
 // sessionMemory remembers the answers of sessions; see section 6.3 of Ongaro's dissertation about Raft.
-type sessionMemory struct {
-	byID  map[[16]byte]*list.Element
-	byUse *list.List // of *sessionState, the least recently used first
-}
+type sessionMemory map[[16]byte]*sessionState
 
 type sessionState struct {
-	id    [16]byte
 	last  uint64 // cluster time of the last use
 	acked uint64
 	first map[uint64]*place // by number: the first operation of the answered group
 }
 
-func newSessionMemory() sessionMemory {
-	return sessionMemory{byID: map[[16]byte]*list.Element{}, byUse: list.New()}
-}
-
 // begin returns the place of the first answer, or an error code. If it returns neither, the group is new, and must
 // be remembered in s.
-func (m *sessionMemory) begin(g *logGroup, now uint64) (s *sessionState, first *place, code api.Code) {
-	// "kept after its last use: 10 minutes of cluster time"
-	for e := m.byUse.Front(); e != nil && now-e.Value.(*sessionState).last >= sessionWindow; e = m.byUse.Front() {
-		m.drop(e)
+func (m sessionMemory) begin(g *logGroup, now uint64) (s *sessionState, first *place, code api.Code) {
+	s = m[g.session]
+	if s == nil || now-s.last >= sessionWindow { // "kept after its last use: 10 minutes of cluster time"
+		s = &sessionState{first: map[uint64]*place{}}
+		m[g.session] = s
 	}
-	e := m.byID[g.session]
-	if e == nil {
-		e = m.byUse.PushBack(&sessionState{id: g.session, first: map[uint64]*place{}})
-		m.byID[g.session] = e
-	}
-	m.byUse.MoveToBack(e)
-	s = e.Value.(*sessionState)
 	s.last = now
 	// "the state machine forgets those, and refuses to apply them ever again"
 	s.acked = max(s.acked, g.acked)
-	for seq := range s.first {
-		if seq <= s.acked {
-			delete(s.first, seq)
-		}
-	}
+	maps.DeleteFunc(s.first, func(seq uint64, _ *place) bool { return seq <= s.acked })
 	switch first, known := s.first[g.seq]; {
 	case g.seq <= s.acked:
 		return nil, nil, api.SessionStale
@@ -85,9 +67,4 @@ func (m *sessionMemory) begin(g *logGroup, now uint64) (s *sessionState, first *
 		return nil, nil, api.TooManyRequests
 	}
 	return s, nil, ""
-}
-
-func (m *sessionMemory) drop(e *list.Element) {
-	delete(m.byID, e.Value.(*sessionState).id)
-	m.byUse.Remove(e)
 }

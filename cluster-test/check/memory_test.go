@@ -56,16 +56,6 @@ func (s *script) want(t *testing.T, what, want string) {
 	}
 }
 
-// mustPass fails the test if the oracle and the store differ.
-func (s *script) mustPass(t *testing.T) *Report {
-	t.Helper()
-	r := Check(s.input())
-	if err := r.Err(); err != nil {
-		t.Error(err)
-	}
-	return r
-}
-
 func TestTheOracleForgetsRequestIDsWhenTheStoreDoes(t *testing.T) {
 	s := newScript(t)
 	const start = 10e9
@@ -75,7 +65,7 @@ func TestTheOracleForgetsRequestIDsWhenTheStoreDoes(t *testing.T) {
 	s.want(t, "the last nanosecond of the window", "duplicate=true "+first[len("duplicate=false "):])
 	s.send(start+fsm.DedupWindow, api.Session{}, "id")
 	s.want(t, "after the window", fmt.Sprintf("duplicate=false index=%d", s.s.index))
-	if r := s.mustPass(t); r.Duplicates != 1 {
+	if r := mustPass(t, 1, s.input()); r.Duplicates != 1 {
 		t.Errorf("%d duplicates", r.Duplicates)
 	}
 }
@@ -100,24 +90,19 @@ func TestTheOracleForgetsSessionsWhenTheStoreDoes(t *testing.T) {
 	s.want(t, "too many answers", string(api.TooManyRequests))
 	s.send(start+2*fsm.SessionWindow, session(2, 0), "")
 	s.want(t, "a number of a session that is over", fmt.Sprintf("duplicate=false index=%d", s.s.index))
-	if r := s.mustPass(t); r.Replayed != 1 || r.Failed != 2 {
+	if r := mustPass(t, 1, s.input()); r.Replayed != 1 || r.Failed != 2 {
 		t.Errorf("%d replayed, %d failed", r.Replayed, r.Failed)
 	}
 }
 
-func TestClusterTimeMayBeFastWithinSlackAndDrift(t *testing.T) {
+func TestClusterTimeMayBeFastWithinTheSlack(t *testing.T) {
 	world := hot()
 	world.fast = 1
 	in := newWorld(t, 5, world).run(400).input()
 	if r := Check(in); r.ByKind[TimeRanAhead] == 0 {
 		t.Error("a clock that runs fast by 1 percent is not found")
 	}
-	in.DriftPPM = 10_100 // slightly more, because some time elapsed before the call
-	in.Slack = 1e6
-	if err := Check(in).Err(); err != nil {
-		t.Errorf("within the drift: %v", err)
-	}
-	in.DriftPPM, in.Slack = 0, 1<<40
+	in.Slack = 1 << 40
 	if err := Check(in).Err(); err != nil {
 		t.Errorf("within the slack: %v", err)
 	}

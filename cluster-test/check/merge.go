@@ -31,7 +31,8 @@ func merge(replicas []*Replica, r *Report) []groupLog {
 			switch was := last[e.Group]; {
 			case e.Index > was.index:
 			case e.Run == was.run && e.Run != 0:
-				r.add(IndexesGoBack, "node %s applied index %d of group %d after index %d in its run %d", rep.Node, e.Index, e.Group, was.index, e.Run)
+				r.add(IndexesGoBack, "node %s applied index %d of group %d after index %d in its run %d",
+					rep.Node, e.Index, e.Group, was.index, e.Run)
 			default:
 				r.Restarts++
 			}
@@ -47,9 +48,11 @@ func merge(replicas []*Replica, r *Report) []groupLog {
 			case !ok:
 				log[e.Index] = seen{e, rep.Node}
 			case first.Term != e.Term:
-				r.add(ReplicasDiffer, "index %d of group %d has term %d on node %s and %d on node %s", e.Index, e.Group, first.Term, first.node, e.Term, rep.Node)
+				r.add(ReplicasDiffer, "index %d of group %d has term %d on node %s and %d on node %s",
+					e.Index, e.Group, first.Term, first.node, e.Term, rep.Node)
 			case !bytes.Equal(first.Data, e.Data):
-				r.add(ReplicasDiffer, "index %d of group %d has %d bytes on node %s and %d other bytes on node %s", e.Index, e.Group, len(first.Data), first.node, len(e.Data), rep.Node)
+				r.add(ReplicasDiffer, "index %d of group %d has %d bytes on node %s and %d other bytes on node %s",
+					e.Index, e.Group, len(first.Data), first.node, len(e.Data), rep.Node)
 			}
 		}
 	}
@@ -63,7 +66,8 @@ func merge(replicas []*Replica, r *Report) []groupLog {
 		for i, e := range l.entries[1:] {
 			// Raft: terms never go back along a log.
 			if before := l.entries[i]; e.Term < before.Term {
-				r.add(TermsGoBack, "index %d of group %d has term %d, and index %d before it term %d", e.Index, group, e.Term, before.Index, before.Term)
+				r.add(TermsGoBack, "index %d of group %d has term %d, and index %d before it term %d",
+					e.Index, group, e.Term, before.Index, before.Term)
 			}
 		}
 		r.Entries += len(l.entries)

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"container/heap"
 	"slices"
 	"strings"
 
@@ -21,7 +20,7 @@ type oracle struct {
 	buckets  map[bucketName][]*bucket  // never empty; a nil element means that the bucket may not exist
 	keys     map[string]int            // buckets by policy, without overflow buckets
 	where    map[[16]byte][]bucketName // where holds with this id may have been made
-	due      dueHolds                  // a heap: when holds may expire
+	due      []dueHold                 // when holds may expire, the earliest first
 	back     []returned                // refunds from expired reservations, until the replay collects them
 	ends     endMemory
 	ids      idMemory
@@ -31,8 +30,7 @@ type oracle struct {
 func newOracle(shard uint32) *oracle {
 	return &oracle{
 		shard: shard, buckets: map[bucketName][]*bucket{}, keys: map[string]int{}, where: map[[16]byte][]bucketName{},
-		ends: endMemory{},
-		ids:  idMemory{}, sessions: newSessionMemory(),
+		ends: endMemory{}, ids: idMemory{}, sessions: sessionMemory{},
 	}
 }
 
@@ -65,7 +63,9 @@ const (
 )
 
 func (v verdict) String() string {
-	return [...]string{"refused", "denied", "allowed", "told", "refunded", "reset", "synced", "settled", "renewed", "repeated", "replayed", "known"}[v]
+	return [...]string{
+		"refused", "denied", "allowed", "told", "refunded", "reset", "synced", "settled", "renewed", "repeated", "replayed", "known",
+	}[v]
 }
 
 // decided reports whether the operation was decided at this place, so that a request must explain it.
@@ -108,13 +108,13 @@ func (o *oracle) begin(e *logEntry) {
 	case entryMemory:
 		o.memory = e.memory
 	case entryTick:
-		o.expire(settledTick, settledTick)
+		o.expire(settledTick)
 	case entryTakes:
 		most := settledEntry
 		for i := range e.groups {
 			most += settledOp * len(e.groups[i].ops)
 		}
-		o.expire(most, most)
+		o.expire(most)
 	}
 }
 
@@ -197,7 +197,7 @@ func (o *oracle) apply(op *logOp) []candidate {
 }
 
 // candidatesFor returns the results for each possible state of the bucket.
-func (o *oracle) candidatesFor(op *logOp, name bucketName) (candidatesFor []candidate) {
+func (o *oracle) candidatesFor(op *logOp, name bucketName) (candidates []candidate) {
 	ends := []*ending{nil}
 	if op.makesHold() {
 		ends = o.ends.recall(op.hold, o.now)
@@ -227,17 +227,17 @@ func (o *oracle) candidatesFor(op *logOp, name bucketName) (candidatesFor []cand
 					case op.makesHold():
 						after = stored.withHolds(b.holds, at)
 					}
-					candidatesFor = append(candidatesFor, candidate{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}})
+					candidates = append(candidates, candidate{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}})
 					if !changed && out.due > 0 && stored != nil && len(stored.holds) == 0 && b.full() {
 						// The store keeps a full bucket with holds, unless it dropped the bucket before.
 						after = (*bucket)(nil).withHolds(b.holds, at)
-						candidatesFor = append(candidatesFor, candidate{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}})
+						candidates = append(candidates, candidate{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}})
 					}
 				}
 			}
 		}
 	}
-	return candidatesFor[:min(len(candidatesFor), maxPossible)]
+	return candidates[:min(len(candidates), maxPossible)]
 }
 
 // stored returns the possible states of a bucket.
@@ -246,6 +246,33 @@ func (o *oracle) stored(name bucketName) []*bucket {
 		return l
 	}
 	return []*bucket{nil}
+}
+
+// set replaces the possible states of a bucket.
+func (o *oracle) set(name bucketName, states []*bucket) {
+	states = o.split(states)
+	_, had := o.buckets[name]
+	has := len(states) > 1 || states[0] != nil
+	if has {
+		o.buckets[name] = states
+	} else {
+		delete(o.buckets, name)
+	}
+	if has != had && name.key[0] != 0 {
+		if has {
+			o.keys[name.policy]++
+		} else {
+			o.keys[name.policy]--
+		}
+	}
+}
+
+// addState adds b to a list of possible states, unless the list has an equal one.
+func addState(states []*bucket, b *bucket) []*bucket {
+	if slices.ContainsFunc(states, b.equal) {
+		return states
+	}
+	return append(states, b)
 }
 
 // settle makes the given candidates the oracle's new possible states.
@@ -273,9 +300,7 @@ func (o *oracle) settle(ops []*place, candidates []candidate) {
 				possible = o.stored(name)
 			}
 			for _, b := range possible {
-				if !slices.ContainsFunc(after[name], b.equal) {
-					after[name] = append(after[name], b)
-				}
+				after[name] = addState(after[name], b)
 			}
 		}
 	}
@@ -294,7 +319,7 @@ func (o *oracle) remember(p *place, i int, candidates []candidate) {
 				if !slices.Contains(o.where[p.op.hold], name) {
 					o.where[p.op.hold] = append(o.where[p.op.hold], name)
 				}
-				heap.Push(&o.due, dueHold{out.due, name})
+				o.schedule(dueHold{out.due, name})
 			}
 		}
 		if out.ended != nil {

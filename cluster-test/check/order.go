@@ -41,7 +41,8 @@ func (c *checker) distinct(ops []int) {
 		if last >= 0 {
 			a, b := c.h.Ops[last].Answer.Commit, op.Answer.Commit
 			if a.Index == b.Index && a.Offset == b.Offset {
-				c.report.add(OnePlaceTwice, "%s and %s were both told shard %d, index %d, offset %d", c.h.Ops[last].describe(last), op.describe(at), a.Shard, a.Index, a.Offset)
+				c.report.add(OnePlaceTwice, "%s and %s were both told shard %d, index %d, offset %d",
+					c.h.Ops[last].describe(last), op.describe(at), a.Shard, a.Index, a.Offset)
 			}
 		}
 		last = at
@@ -56,6 +57,7 @@ func (c *checker) realTime(ops []int) {
 		op := &c.h.Ops[at]
 		if latest >= 0 && op.Return < c.h.Ops[latest].Call {
 			c.report.add(OrderInverted, "%s returned before %s was called, but comes after it in shard %d: index %d, offset %d after index %d, offset %d",
+
 				op.describe(at), c.h.Ops[latest].describe(latest), op.Answer.Commit.Shard,
 				op.Answer.Commit.Index, op.Answer.Commit.Offset, c.h.Ops[latest].Answer.Commit.Index, c.h.Ops[latest].Answer.Commit.Offset)
 		}
@@ -72,19 +74,19 @@ func (c *checker) realTime(ops []int) {
 //
 // So it is enough to check the i with the lowest t[i] - call[i].
 func (c *checker) clusterTime(ops []int) {
-	drift := func(ns int64) int64 { return ns + ns/1e6*c.in.DriftPPM }
 	var highest uint64
 	least := -1
-	ahead := func(at int) int64 { return int64(c.h.Ops[at].Answer.Commit.TimeNS) - drift(c.h.Ops[at].Call) }
+	ahead := func(at int) int64 { return int64(c.h.Ops[at].Answer.Commit.TimeNS) - c.h.Ops[at].Call }
 	for _, at := range ops {
 		op := &c.h.Ops[at]
 		now := op.Answer.Commit.TimeNS
 		if now < highest {
-			c.report.add(TimeWentBack, "%s was decided at cluster time %d ns, but an earlier one in the log at %d ns", op.describe(at), now, highest)
+			c.report.add(TimeWentBack, "%s was decided at cluster time %d ns, but an earlier one in the log at %d ns",
+				op.describe(at), now, highest)
 		}
 		highest = max(highest, now)
 		if least >= 0 {
-			if excess := int64(now) - drift(op.Return) - ahead(least) - int64(c.in.Slack); excess > 0 {
+			if excess := int64(now) - op.Return - ahead(least) - int64(c.in.Slack); excess > 0 {
 				c.report.add(TimeRanAhead, "from %s to %s %d ns of cluster time passed, %d ns more than on the recorder's clock",
 					c.h.Ops[least].describe(least), op.describe(at), now-c.h.Ops[least].Answer.Commit.TimeNS, excess+int64(c.in.Slack))
 			}
@@ -116,7 +118,8 @@ func (c *checker) requestIDs() {
 		op := &c.h.Ops[at]
 		key := id{op.Answer.Commit.Shard, op.RequestID}
 		if before, ok := last[key]; ok && op.Answer.Commit.TimeNS-c.h.Ops[before].Answer.Commit.TimeNS < idWindow {
-			c.report.add(DoubleCharge, "%s and %s have the same request id, but neither is a duplicate", c.h.Ops[before].describe(before), op.describe(at))
+			c.report.add(DoubleCharge, "%s and %s have the same request id, but neither is a duplicate",
+				c.h.Ops[before].describe(before), op.describe(at))
 		}
 		last[key] = at
 	}

@@ -2,7 +2,6 @@ package check
 
 import (
 	"cmp"
-	"container/heap"
 	"fmt"
 	"maps"
 	"slices"
@@ -266,26 +265,29 @@ func (m *matching) run(c *checker) {
 		return cmp.Or(cmp.Compare(a.late, b.late), cmp.Compare(a.early, b.early))
 	})
 	slices.SortFunc(m.requests, func(a, b *request) int { return cmp.Compare(a.call, b.call) })
-	var open byReturn
+	var open []*request // sorted by return
 	next := 0
 	lost := func(q *request) {
 		if q.done {
-			c.report.add(LostReset, "%s was answered, but no log has it between its call and its return", c.h.Ops[q.ops[0]].describe(q.ops[0]))
+			c.report.add(LostReset, "%s was answered, but no log has it between its call and its return",
+				c.h.Ops[q.ops[0]].describe(q.ops[0]))
 		}
 	}
 	for _, p := range m.places {
 		for next < len(m.requests) && m.requests[next].call <= p.late {
-			heap.Push(&open, m.requests[next])
+			open = insertSorted(open, m.requests[next], func(q *request) int64 { return q.ret })
 			next++
 		}
 		for len(open) > 0 && open[0].ret < p.early {
-			lost(heap.Pop(&open).(*request))
+			lost(open[0])
+			open = open[1:]
 		}
 		if len(open) == 0 {
 			m.unexplained(c, p)
 			continue
 		}
-		q := heap.Pop(&open).(*request)
+		q := open[0]
+		open = open[1:]
 		p.owner = q.ops[0]
 		for i, member := range p.group {
 			member.owner = q.ops[i]
@@ -299,25 +301,12 @@ func (m *matching) run(c *checker) {
 func (m *matching) unexplained(c *checker, p *place) {
 	for _, q := range m.refused {
 		if q.call <= p.late {
-			c.report.add(NotAppliedWas, "%s was told that nothing was applied, but the log has a %s", c.h.Ops[q.ops[0]].describe(q.ops[0]), p.describe())
+			c.report.add(NotAppliedWas, "%s was told that nothing was applied, but the log has a %s",
+				c.h.Ops[q.ops[0]].describe(q.ops[0]), p.describe())
 			return
 		}
 	}
 	c.report.add(Unasked, "nobody asked for the %s; %d similar requests have no answer", p.describe(), len(m.requests))
-}
-
-// byReturn is a heap of requests.
-type byReturn []*request
-
-func (h byReturn) Len() int           { return len(h) }
-func (h byReturn) Less(i, j int) bool { return h[i].ret < h[j].ret }
-func (h byReturn) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *byReturn) Push(q any)        { *h = append(*h, q.(*request)) }
-func (h *byReturn) Pop() any {
-	l := *h
-	q := l[len(l)-1]
-	*h = l[:len(l)-1]
-	return q
 }
 
 // checkAtomics checks that the takes of an atomic batch are next to each other in the log.
@@ -333,7 +322,8 @@ func (c *checker) checkAtomics() {
 				continue // reported by another check, or decided in another group
 			}
 			if len(first.group) != len(q.ops) || first.group[i] != p {
-				c.report.add(OtherPlace, "%s is number %d in an atomic batch of %d, but it is at %s, and the first one at %s", op.describe(at), i, len(q.ops), p, first)
+				c.report.add(OtherPlace, "%s is number %d in an atomic batch of %d, but it is at %s, and the first one at %s",
+					op.describe(at), i, len(q.ops), p, first)
 			}
 		}
 	}

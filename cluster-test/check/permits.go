@@ -119,7 +119,8 @@ func (c *checker) checkTenures() {
 				}
 			}
 			if n > most {
-				c.report.add(OverAdmitted, "when %s returned, there were %d permits, but only %d slots", c.h.Ops[last.at].describe(last.at), n, most)
+				c.report.add(OverAdmitted, "when %s returned, there were %d permits, but only %d slots",
+					c.h.Ops[last.at].describe(last.at), n, most)
 			}
 		}
 	}
@@ -127,7 +128,7 @@ func (c *checker) checkTenures() {
 
 // until returns the earliest time at which a new or renewed permit can expire.
 func (c *checker) until(op *Op) int64 {
-	return op.Call + op.ttl()*1e6 - op.ttl()*c.in.DriftPPM - int64(c.in.Slack)
+	return op.Call + op.ttl()*1e6 - int64(c.in.Slack)
 }
 
 // shorten ends tenures when a permit may have been released or reset.

@@ -99,21 +99,16 @@ func (o *oracle) split(states []*bucket) []*bucket {
 	}
 	name := states[i].set.bucket(poolKey)
 	var keys, pools []*bucket
-	add := func(to *[]*bucket, b *bucket) {
-		if !slices.ContainsFunc(*to, b.equal) {
-			*to = append(*to, b)
-		}
-	}
 	for _, b := range states {
 		if b == nil || b.pool == nil { // the operation changed nothing
-			add(&keys, b)
+			keys = addState(keys, b)
 			for _, pool := range o.stored(name) {
-				add(&pools, pool)
+				pools = addState(pools, pool)
 			}
 			continue
 		}
-		add(&keys, b.keyPart())
-		add(&pools, b.poolPart())
+		keys = addState(keys, b.keyPart())
+		pools = addState(pools, b.poolPart())
 	}
 	o.set(name, pools[:min(len(pools), maxPossible)])
 	return keys

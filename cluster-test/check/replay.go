@@ -97,7 +97,10 @@ func (rp *replay) run(log *groupLog) {
 func (rp *replay) group(g *logGroup, index uint64, offset uint32) {
 	places := make([]*place, len(g.ops))
 	for i := range g.ops {
-		places[i] = &place{shard: rp.o.shard, index: index, offset: offset + uint32(i), time: rp.o.now, at: rp.o.instant(), op: &g.ops[i], late: Forever, owner: -1}
+		places[i] = &place{
+			shard: rp.o.shard, index: index, offset: offset + uint32(i), time: rp.o.now,
+			at: rp.o.instant(), op: &g.ops[i], late: Forever, owner: -1,
+		}
 	}
 	for _, p := range places {
 		p.op.source = rp.c.in.Sources[api.Commit{Shard: p.shard, Index: p.index, Offset: p.offset}]
@@ -228,9 +231,13 @@ func (rp *replay) differs(places []*place, claims [][]int, w candidate) (wrong [
 			op := &rp.c.h.Ops[at]
 			switch {
 			case out.verdict == repeated && !op.Answer.Duplicate:
-				wrong = append(wrong, Violation{DoubleCharge, fmt.Sprintf("%s was decided at %s, but its request id was already decided at %s", op.describe(at), p, out.first)})
-			case out.answer == nil || out.verdict == holdRetried && !op.Answer.Duplicate || out.verdict != holdRetried && op.Answer.Duplicate && op.RequestID == "":
-				wrong = append(wrong, Violation{OtherPlace, fmt.Sprintf("%s was told %s, but there it was %s %s", op.describe(at), p, out.verdict, out.code)})
+				wrong = append(wrong, Violation{DoubleCharge, fmt.Sprintf("%s was decided at %s, but its request id was already decided at %s",
+					op.describe(at), p, out.first)})
+			case out.answer == nil,
+				out.verdict == holdRetried && !op.Answer.Duplicate,
+				out.verdict != holdRetried && op.Answer.Duplicate && op.RequestID == "":
+				wrong = append(wrong, Violation{OtherPlace, fmt.Sprintf("%s was told %s, but there it was %s %s",
+					op.describe(at), p, out.verdict, out.code)})
 			default:
 				if diff := op.Answer.differs(out.answer, p.time, op.Kind == peek); diff != "" {
 					wrong = append(wrong, Violation{WrongAnswer, fmt.Sprintf("%s at %s: %s", op.describe(at), p, diff)})

@@ -35,7 +35,6 @@ const (
 	Starved          Kind = "starved"           // a caller was rejected because of what others use
 	WrongSource      Kind = "wrong-source"      // the policy doesn't allow how a take was decided
 	EditsInverted    Kind = "edits-inverted"    // a later edit has an earlier revision
-	StalePolicy      Kind = "stale-policy"      // an operation used an old revision of its policy
 	NotLinearizable  Kind = "not-linearizable"  // no order of the operations on a key explains their answers
 	MalformedHistory Kind = "malformed-history" // a mistake of the recorder
 )
@@ -84,21 +83,10 @@ type Report struct {
 	// used.
 	Elsewhere map[string]int
 	Leases    int
-
-	// StalePolicyUses counts operations that used an old revision of a policy. Nodes without contact to the
-	// others may do so; see [Input.StrictPolicies].
-	StalePolicyUses int
-	// UnrecordedEdits counts changes in the catalog's log that are not in the history.
-	UnrecordedEdits int
-	// SetsUnseen counts limits that are neither in the history nor, because it is missing, in the catalog's log.
-	SetsUnseen int
 }
 
 // add adds a violation.
 func (r *Report) add(k Kind, format string, args ...any) {
-	if r.ByKind == nil {
-		r.ByKind = map[Kind]int{}
-	}
 	r.ByKind[k]++
 	if len(r.Violations) < MaxViolations {
 		r.Violations = append(r.Violations, Violation{k, fmt.Sprintf(format, args...)})
@@ -133,12 +121,13 @@ func (r *Report) Err() error {
 // String returns the counts as text.
 func (r *Report) String() string {
 	return fmt.Sprintf("%d operations (%d done, %d not applied, %d unknown, %d stale peeks), %d policy changes; "+
-		"%d log entries of %d shards and the catalog with %d operations (%d applied, %d failed, %d duplicates, %d replayed), %d revisions, %d restarts; "+
+		"%d log entries of %d shards and the catalog with %d operations (%d applied, %d failed, %d duplicates, %d replayed), "+
+		"%d revisions, %d restarts; "+
 		"checked %d answers, %d intervals, %d permits and the order of operations on %d keys (%d skipped, %d took too long); "+
-		"decided without the log: %s, from %d leases; %d uses of an old policy; %d violations",
+		"decided without the log: %s, from %d leases; %d violations",
 		r.Ops, r.Done, r.NotApplied, r.Unknown, r.Stale, r.Edits,
 		r.Entries, r.Shards, r.Places, r.Applied, r.Failed, r.Duplicates, r.Replayed, r.Revisions, r.Restarts,
-		r.Answers, r.Intervals, r.Slots, r.Keys, r.KeysLeft, r.KeysUnsure, r.elsewhere(), r.Leases, r.StalePolicyUses, r.Total())
+		r.Answers, r.Intervals, r.Slots, r.Keys, r.KeysLeft, r.KeysUnsure, r.elsewhere(), r.Leases, r.Total())
 }
 
 func (r *Report) elsewhere() string {

@@ -82,7 +82,7 @@ func (s *Shard) group(g *logGroup, places []*place, encoded []byte) error {
 		}
 	}
 	if refused != "" {
-		return s.agree(places, results, reply, []candidate{{outcomes: slices.Repeat([]outcome{fail(refused)}, len(places))}})
+		return s.agree(places, results, reply, []candidate{failAll(len(places), refused)})
 	}
 	if g.atomic {
 		return s.agree(places, results, reply, s.o.applyAtomic(g.ops))

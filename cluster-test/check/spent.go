@@ -23,7 +23,8 @@ const (
 
 // offLog reports whether the operation was decided without the log.
 func (op *Op) offLog() bool {
-	return op.Outcome == Done && op.Answer != nil && op.Answer.Source != "" && op.Answer.Source != api.SourceStore && !op.overflowed()
+	return op.Outcome == Done && op.Answer != nil && op.Answer.Source != "" && op.Answer.Source != api.SourceStore &&
+		!op.overflowed()
 }
 
 // mayHaveBeenSent reports whether a take that was decided elsewhere may also be in the log. Takes from a lease are never
@@ -67,14 +68,16 @@ func (c *checker) checkOffLog(places [][]*place) {
 			c.report.Elsewhere[op.Answer.Source]++
 			some[name] = true
 			if !c.mayDecide(op) {
-				c.report.add(WrongSource, "%s was decided by the source %q, but its policy doesn't allow that", op.describe(at), op.Answer.Source)
+				c.report.add(WrongSource, "%s was decided by the source %q, but its policy doesn't allow that",
+					op.describe(at), op.Answer.Source)
 				continue
 			}
 			if op.Answer.Source == fromLease {
 				lent.spend(c, at)
 			}
 		}
-		if byRule := op.Answer.Source == fromOpen || op.Answer.Source == fromLocal; op.Answer.Allowed && !op.Answer.Shadowed && !byRule && !op.overflowed() {
+		byRule := op.Answer.Source == fromOpen || op.Answer.Source == fromLocal
+		if op.Answer.Allowed && !op.Answer.Shadowed && !byRule && !op.overflowed() {
 			b := bucket{name, op.Answer.Revision}
 			if takes[b] == nil {
 				order = append(order, b)
@@ -88,6 +91,7 @@ func (c *checker) checkOffLog(places [][]*place) {
 		}
 		if excess := l.sum - max(0, l.granted-l.back); excess > 0 {
 			c.report.add(OverSpent, "of the %d tokens of the lease at %s %d were given back, and %d were spent in %d takes: %d too many; the last is %s",
+
 				l.granted, l.place, l.back, l.sum, len(l.spent), excess, c.h.Ops[l.spent[len(l.spent)-1]].describe(l.spent[len(l.spent)-1]))
 		}
 	}
@@ -184,7 +188,8 @@ func (l *lendings) spend(c *checker, at int) {
 	one := l.byPlace[commitKey{m.Shard, m.Index, m.Offset}]
 	switch {
 	case one == nil:
-		c.report.add(LostCharge, "%s was spent from the lease at shard %d, index %d, offset %d, but no replica has one there", op.describe(at), m.Shard, m.Index, m.Offset)
+		c.report.add(LostCharge, "%s was spent from the lease at shard %d, index %d, offset %d, but no replica has one there",
+			op.describe(at), m.Shard, m.Index, m.Offset)
 	case one.place.op.key != op.Key || one.place.op.set.policy != op.Policy:
 		c.report.add(OtherPlace, "%s was spent from the lease of another bucket: %s", op.describe(at), one.place.describe())
 	case op.Call > one.over:
@@ -238,10 +243,10 @@ func (c *checker) within(p promise, ops []*Op) {
 			if sum <= p.limit.burst {
 				continue // within the bound for any interval
 			}
-			ns := acts(op) - first.Call
-			ns += ns/1e6*c.in.DriftPPM + int64(c.in.Slack)
+			ns := acts(op) - first.Call + int64(c.in.Slack)
 			if most := p.most(ns); sum > most {
 				c.report.add(OverAdmitted, "the limit %s of the %s policy %s lets %d tokens through in %v, and from %v on %d were admitted on %q",
+
 					p.limit.name, p.what, first.Policy, most, time.Duration(ns), time.Duration(first.Call), sum, first.Key)
 				return
 			}

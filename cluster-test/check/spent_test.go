@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/testutil"
 	spending "github.com/rlstore/rlstore/lease"
 	"github.com/rlstore/rlstore/policy"
 )
@@ -90,7 +91,6 @@ func (w *spenders) run(takes int) *spenders {
 		p.carry()
 	}
 	for i := range 8 { // enough to reach each shard
-		w.procs[0].cut = false
 		w.procs[0].ask(Op{Client: 1, Call: w.now, Kind: take, Policy: "slow", Key: fmt.Sprint("end", i), Cost: 1}, true)
 		w.pass(2)
 	}
@@ -217,7 +217,7 @@ func (p *spender) decided(op Op, out *spending.Outcome, source string) bool {
 }
 
 func TestCorrectHistoriesWithTakesFromMemoryPass(t *testing.T) {
-	first := uint64(time.Now().UnixNano())
+	first := testutil.Seed(t)
 	for seed := first; seed < first+12; seed++ {
 		w := newSpenders(t, seed).run(1500)
 		r := Check(w.input())
@@ -259,7 +259,7 @@ func TestWrongTakesFromMemoryAreFound(t *testing.T) {
 		}},
 		{"spent what was given back", OverSpent, func(l *liar) {
 			lent := map[commitKey]int64{}
-			r := &checker{in: *l.Input, h: l.History, report: &Report{Elsewhere: map[string]int{}}, sets: map[string]*limitSet{}, catalog: newCatalog(), placed: make([]*place, len(l.History.Ops))}
+			r := newChecker(*l.Input)
 			for _, log := range merge(l.Replicas, r.report) {
 				if log.group != 0 {
 					rp := replay{c: r, o: newOracle(log.group)}

@@ -29,7 +29,7 @@ func (l *limit) segment(t int64) (i int, offset, end int64) {
 // firstMonday is 1970-01-05 00:00. Windows other than months are counted from it.
 var firstMonday = time.Date(1970, time.January, 5, 0, 0, 0, 0, time.UTC).UnixNano()
 
-// label returns the number of a window by local time, and labelled its start.
+// label returns the number of a window by local time, and labelStart its start.
 func (l *limit) label(local int64) int64 {
 	if l.per == 0 {
 		t := time.Unix(0, local).UTC()
@@ -197,13 +197,13 @@ func (l *limit) opens(previous, current, cost int64) (e int64, ok bool) {
 	return e, e < l.per
 }
 
-func (l *limit) untilSliding(v *level, now uint64, cost int64) uint64 {
+func (l *limit) untilSliding(v *level, now uint64, cost, leased int64) uint64 {
 	e, spent := int64(now%uint64(l.per)), v.spent
 	for begins := -e; ; begins += l.per {
 		if at, ok := l.opens(spent[0], spent[1], cost); ok && spent[2] == 0 {
 			return uint64(max(0, begins+at))
 		}
-		spent = [3]int64{spent[1], spent[2], 0}
+		spent = [3]int64{spent[1] - leased, spent[2] + leased, 0}
 	}
 }
 

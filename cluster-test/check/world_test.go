@@ -109,7 +109,10 @@ func (m rightMachine) Apply(index uint64, entry []byte) ([][]byte, error) {
 }
 
 func newWorld(t testing.TB, seed uint64, s setup) *world {
-	w := &world{t: t, setup: s, rnd: rand.New(rand.NewPCG(seed, 1)), now: int64(time.Second), catalog: catalogfsm.New(), busy: make([]int64, 12), session: map[int]*api.Session{}}
+	w := &world{
+		t: t, setup: s, rnd: rand.New(rand.NewPCG(seed, 1)), now: int64(time.Second),
+		catalog: catalogfsm.New(), busy: make([]int64, 12), session: map[int]*api.Session{},
+	}
 	w.views = append(w.views, w.catalog.View())
 	m := api.EvenSlotMap(uint32(s.shards))
 	w.command(catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: "c", SlotMap: m}})

@@ -42,7 +42,9 @@ func (w *world) edit(name string, limits ...api.Limit) {
 	for i := range limits {
 		limits[i].Algorithm = cmp.Or(limits[i].Algorithm, "token_bucket")
 	}
-	doc := api.Policy{Name: name, Limits: limits, Mode: "strict", OnUnavailable: "closed", Enforcement: "enforce", MaxKeys: w.maxKeys}
+	doc := api.Policy{
+		Name: name, Limits: limits, Mode: "strict", OnUnavailable: "closed", Enforcement: "enforce", MaxKeys: w.maxKeys,
+	}
 	if w.windows && !w.steady && w.chance(20) {
 		doc.Enforcement = "shadow"
 	}

@@ -51,10 +51,11 @@ func (w *world) ask() {
 		w.batches++
 		b.batch.Atomic = true
 	}
-	if at := slices.IndexFunc(w.leases, func(l lent) bool { return strings.HasPrefix(l.key, tag) }); at >= 0 && !atomic && w.chance(50) {
+	hasTag := func(l lent) bool { return strings.HasPrefix(l.key, tag) }
+	if at := slices.IndexFunc(w.leases, hasTag); at >= 0 && !atomic && w.chance(50) {
 		w.end(b, client, w.leases[at])
 		w.leases = slices.Delete(w.leases, at, at+1)
-	} else if at := slices.IndexFunc(w.holds, func(l lent) bool { return strings.HasPrefix(l.key, tag) }); at >= 0 && !atomic && (w.chance(40) || w.holding && len(w.holds) > 3) {
+	} else if at := slices.IndexFunc(w.holds, hasTag); at >= 0 && !atomic && (w.chance(40) || w.holding && len(w.holds) > 3) {
 		w.act(b, client, w.holds[at])
 		if w.chance(60) { // otherwise, try to end it again later
 			w.holds = slices.Delete(w.holds, at, at+1)
@@ -98,35 +99,14 @@ func (w *world) ask() {
 // add adds an operation to a batch.
 func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atomic bool) {
 	names := []string{"api", "two", "slow"}
-	op := Op{Client: client, Call: w.now, Kind: take, Policy: names[w.rnd.IntN(3)], Key: fmt.Sprint(tag, w.rnd.IntN(3)), Cost: 1 + w.rnd.Int64N(4)}
+	op := Op{
+		Client: client, Call: w.now, Kind: take, Policy: names[w.rnd.IntN(3)],
+		Key: fmt.Sprint(tag, w.rnd.IntN(3)), Cost: 1 + w.rnd.Int64N(4),
+	}
 	if atomic {
 		op.Atomic = w.batches
 	} else {
-		switch n := w.rnd.IntN(100); {
-		case n < 15:
-			op.Kind, op.Cost = peek, 0
-		case n < 25:
-			op.Kind = refund
-		case n < 28:
-			op.Kind, op.Cost = reset, 0
-		case w.strict:
-		case n < 38 || w.holding && n < 55:
-			op.Kind = reserve
-			op.CancelOnExpiry = w.chance(50)
-		case n < 45 || w.holding:
-			op.Kind, op.Policy = acquire, []string{"jobs", "one"}[w.rnd.IntN(2)]
-		case n < 58:
-			op.Kind, op.Need = leases, 1+w.rnd.Int64N(op.Cost)
-		case n < 63:
-			op.Kind = syncs
-			op.Cost--
-		}
-		if !w.strict && w.chance(5) {
-			op.Policy = []string{"jobs", "one"}[w.rnd.IntN(2)]
-		}
-		if w.chance(2) && op.Kind != leases {
-			op.Cost *= 5
-		}
+		w.chooseKind(&op)
 	}
 	withID := w.chance(25)
 	if atomic && b.batch.N > 0 { // all of them or none, or the batch could not be sent again
@@ -171,33 +151,12 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 		}
 		op.MaxWaitMS = most
 	}
-	o := api.Op{Kind: api.Kind(slices.Index(kinds[:], op.Kind)), Policy: at, Cost: op.Cost, Key: op.Key, RequestID: op.RequestID, MaxWait: most, Overdraw: op.Overdraw}
-	if op.Kind == leases {
-		w.last++
-		o.Hold = &api.Hold{ID: api.NewHoldID(op.Key, [14]byte{byte(w.last), byte(w.last >> 8), byte(w.last >> 16)}), TTL: 1 + w.rnd.Int64N(3000), Need: op.Need}
-		op.Hold = o.Hold.ID[:]
+	o := api.Op{
+		Kind: api.Kind(slices.Index(kinds[:], op.Kind)), Policy: at, Cost: op.Cost,
+		Key: op.Key, RequestID: op.RequestID, MaxWait: most, Overdraw: op.Overdraw,
 	}
-	if op.Kind == reserve || op.Kind == acquire {
-		w.last++
-		op.TTLMS = 1 + w.rnd.Int64N(3000)
-		if w.chance(10) {
-			op.TTLMS = 30_000
-		}
-		id := api.NewHoldID(op.Key, [14]byte{byte(w.last), byte(w.last >> 8), byte(w.last >> 16), 1})
-		if len(w.holds) > 0 && w.chance(5) { // an id that was used
-			l := w.holds[w.rnd.IntN(len(w.holds))]
-			id = l.id
-			if l.key != op.Key {
-				id = api.NewHoldID(op.Key, [14]byte(id[2:]))
-			}
-		}
-		o.Hold = &api.Hold{ID: id, TTL: op.TTLMS, CancelOnExpiry: op.CancelOnExpiry}
-		if w.chance(50) { // the caller chose the id
-			op.Hold = id[:]
-		}
-		if op.TTLMS == 30_000 {
-			op.TTLMS = 0
-		}
+	if op.makesHold() {
+		o.Hold = w.newHold(&op)
 	}
 	if op.Kind == syncs {
 		o.Instance = uint64(client)
@@ -207,9 +166,64 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 	w.h.Ops = append(w.h.Ops, op)
 }
 
+// chooseKind turns a take into a random operation.
+func (w *world) chooseKind(op *Op) {
+	switch n := w.rnd.IntN(100); {
+	case n < 15:
+		op.Kind, op.Cost = peek, 0
+	case n < 25:
+		op.Kind = refund
+	case n < 28:
+		op.Kind, op.Cost = reset, 0
+	case w.strict:
+	case n < 38 || w.holding && n < 55:
+		op.Kind = reserve
+		op.CancelOnExpiry = w.chance(50)
+	case n < 45 || w.holding:
+		op.Kind, op.Policy = acquire, []string{"jobs", "one"}[w.rnd.IntN(2)]
+	case n < 58:
+		op.Kind, op.Need = leases, 1+w.rnd.Int64N(op.Cost)
+	case n < 63:
+		op.Kind = syncs
+		op.Cost--
+	}
+	if !w.strict && w.chance(5) {
+		op.Policy = []string{"jobs", "one"}[w.rnd.IntN(2)]
+	}
+	if w.chance(2) && op.Kind != leases {
+		op.Cost *= 5
+	}
+}
+
+// newHold chooses the id and the TTL of the hold that op makes.
+func (w *world) newHold(op *Op) *api.Hold {
+	w.last++
+	serial := [14]byte{byte(w.last), byte(w.last >> 8), byte(w.last >> 16), 1}
+	h := &api.Hold{ID: api.NewHoldID(op.Key, serial), TTL: 1 + w.rnd.Int64N(3000), Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}
+	if op.Kind == leases {
+		op.Hold = h.ID[:]
+		return h
+	}
+	op.TTLMS = h.TTL
+	if w.chance(10) { // the default
+		op.TTLMS, h.TTL = 0, 30_000
+	}
+	if len(w.holds) > 0 && w.chance(5) { // an id that was used
+		used := w.holds[w.rnd.IntN(len(w.holds))].id
+		h.ID = api.NewHoldID(op.Key, [14]byte(used[2:]))
+	}
+	if w.chance(50) { // the caller chose the id
+		op.Hold = h.ID[:]
+	}
+	return h
+}
+
 // act adds an operation on a hold to a batch. Sometimes it doesn't fit the hold, or the hold has ended.
 func (w *world) act(b *sent, client int, l lent) {
-	op := Op{Client: client, Call: w.now, Kind: commit, Policy: l.policy, Key: l.key, Cost: w.rnd.Int64N(2*l.granted + 2), Hold: l.id[:]}
+	op := Op{
+		Client: client, Call: w.now, Kind: commit, Policy: l.policy,
+		Key: l.key, Cost: w.rnd.Int64N(2*l.granted + 2), Hold: l.id[:],
+	}
 	switch w.rnd.IntN(3) {
 	case 0:
 		op.Kind, op.Cost = cancel, 0
@@ -236,7 +250,10 @@ func (w *world) act(b *sent, client int, l lent) {
 
 // end adds the end of a lease to a batch.
 func (w *world) end(b *sent, client int, l lent) {
-	op := Op{Client: client, Call: w.now, Kind: commit, Policy: l.policy, Key: l.key, Cost: w.rnd.Int64N(l.granted + 1), Hold: l.id[:]}
+	op := Op{
+		Client: client, Call: w.now, Kind: commit, Policy: l.policy,
+		Key: l.key, Cost: w.rnd.Int64N(l.granted + 1), Hold: l.id[:],
+	}
 	switch w.rnd.IntN(5) {
 	case 0:
 		op.Kind, op.Cost = cancel, 0

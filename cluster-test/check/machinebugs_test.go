@@ -1,0 +1,260 @@
+package check
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+)
+
+// machineBugs lists bugs, and the violations that each one must cause.
+var machineBugs = []struct {
+	name  string
+	fast  int64
+	world func() setup // nil means right(2)
+	m     brokenMachine
+	want  []Kind
+}{
+	{name: "sometimes charges an entry twice", want: []Kind{WrongAnswer}, m: brokenMachine{
+		before: func(m *brokenMachine, index uint64, entry []byte) {
+			if sometimes(m, entry) {
+				m.extra(index, rebuild(m.t, entry, anonymous))
+			}
+		}}},
+	{name: "sometimes loses the charges of an entry", want: []Kind{WrongAnswer}, m: brokenMachine{
+		before: func(m *brokenMachine, _ uint64, entry []byte) {
+			if sometimes(m, entry) {
+				m.kept = m.snapshot()
+			}
+		}}},
+	{name: "restores snapshots without request ids", want: []Kind{DoubleCharge}, m: brokenMachine{
+		change: func(m *brokenMachine, g *logGroup) {
+			for i := range g.ops {
+				if g.ops[i].requestID != "" {
+					g.ops[i].requestID += fmt.Sprint("/", m.restarts())
+				}
+			}
+		}}},
+	{name: "restores snapshots without sessions", want: []Kind{DoubleCharge}, m: brokenMachine{
+		change: func(m *brokenMachine, g *logGroup) { g.session[15] ^= byte(m.restarts()) }}},
+	{name: "ignores request ids", want: []Kind{DoubleCharge}, m: brokenMachine{
+		change: changeOps(func(op *logOp) { op.requestID = "" })}},
+	{name: "ignores sessions", want: []Kind{DoubleCharge}, m: brokenMachine{
+		change: func(_ *brokenMachine, g *logGroup) { g.seq, g.acked = 0, 0 }}},
+	{name: "refills twice", world: hot, want: []Kind{WrongAnswer, OverAdmitted}, m: brokenMachine{
+		speed: 2}},
+	{name: "forgets the time of the last entry when it restarts", want: []Kind{TimeWentBack, WrongAnswer}, m: brokenMachine{
+		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
+			if m.rnd.IntN(10) == 0 {
+				for _, r := range replies {
+					retime(r, 1e9)
+				}
+			}
+		}}},
+	{name: "has a clock that is 2 % fast", fast: 2, want: []Kind{TimeRanAhead}},
+	{name: "has a clock that is twice as fast", fast: 100, world: hot, want: []Kind{TimeRanAhead, OverAdmitted}},
+	{name: "charges only a part of an atomic batch", want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: func(_ *brokenMachine, g *logGroup) { g.atomic = false }}},
+	{name: "fills the bucket when a policy changes", want: []Kind{WrongAnswer}, m: brokenMachine{
+		before: (*brokenMachine).forgive}},
+	{name: "ignores refunds", want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: func(m *brokenMachine, g *logGroup) {
+			if len(g.ops) == 1 && g.ops[0].kind == refund {
+				m.kept = m.snapshot()
+			}
+		}}},
+	{name: "charges one token too many", want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: changeOps(func(op *logOp) { op.cost++ }, take)}},
+	{name: "uses one bucket for all keys with the same tag", want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: changeOps(func(op *logOp) { op.key = op.key[:min(3, len(op.key))] })}},
+	{name: "allows everything", world: hot, want: []Kind{OverAdmitted, WrongAnswer, NotLinearizable}, m: brokenMachine{
+		after: (*brokenMachine).admitAll}},
+	{name: "ignores max_keys", world: crowded, want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: func(*brokenMachine, *logGroup) {}}}, // without max_keys, because setOf doesn't know it
+	{name: "allows everything in overflow buckets", world: crowded, want: []Kind{OverAdmitted, WrongAnswer}, m: brokenMachine{
+		after: (*brokenMachine).admitAll}},
+	{name: "does not charge leases", want: []Kind{WrongAnswer}, m: brokenMachine{
+		before: (*brokenMachine).repay,
+		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
+			m.leased(entry, replies, func(op *logOp, granted int64) { m.debts = append(m.debts, repayment{op, granted, 0}) })
+		}}},
+	{name: "returns the rest of a lease twice", want: []Kind{WrongAnswer}, m: brokenMachine{
+		before: func(m *brokenMachine, index uint64, entry []byte) {
+			m.repay(index, entry)
+			m.acted(entry, func(op, made *logOp, granted int64) {
+				m.debts = append(m.debts, repayment{made, max(0, granted-op.cost), 0})
+			})
+		},
+		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
+			m.leased(entry, replies, func(op *logOp, granted int64) {})
+		}}},
+	{name: "returns the tokens of expired leases", want: []Kind{WrongAnswer}, m: brokenMachine{
+		before: (*brokenMachine).repay,
+		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
+			m.leased(entry, replies, func(op *logOp, granted int64) {
+				m.debts = append(m.debts, repayment{op, granted, stampOf(entry) + uint64(op.ttl)*1e6})
+			})
+		}}},
+	{name: "refills a bucket with leases too much", want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: changeOps(func(op *logOp) { op.ttl = 1 }, leases)}},
+	{name: "does not charge tokens that a sync reports", want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: changeOps(func(op *logOp) { op.cost = 0 }, syncs)}},
+	{name: "charges reservations twice", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+		before: func(m *brokenMachine, index uint64, entry []byte) {
+			if isTakes(entry) {
+				m.extra(index, rebuild(m.t, entry, func(g *logGroup) {
+					anonymous(g)
+					g.atomic = false
+					for i := range g.ops {
+						if g.ops[i].kind != reserve {
+							g.ops[i] = logOp{kind: peek, set: anySet, key: "k"}
+						}
+						g.ops[i].hold[15] ^= 0xff
+					}
+				}))
+			}
+		}}},
+	{name: "returns the tokens of cancelled reservations twice", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+		before: (*brokenMachine).repay,
+		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
+			m.settled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
+				if op.kind == cancel {
+					return out.Refunded
+				}
+				return 0
+			})
+		}}},
+	{name: "does not return the rest of a reservation", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+		before: (*brokenMachine).repay,
+		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
+			m.settled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
+				if op.kind == commit {
+					return -out.Refunded
+				}
+				return 0
+			})
+		}}},
+	{name: "lets a commit owe more than one burst", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+		before: (*brokenMachine).repay,
+		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
+			m.settled(entry, replies, func(op, made *logOp, out *api.HoldOutcome) int64 {
+				return min(0, made.cost+out.Charged-op.cost)
+			})
+		}}},
+	{name: "never settles expired reservations", world: holding, want: []Kind{WrongAnswer, OtherPlace}, m: brokenMachine{
+		change: changeOps(func(op *logOp) { op.ttl = api.MaxTTL }, reserve)}},
+	{name: "commits expired reservations instead of cancelling them", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: changeOps(func(op *logOp) { op.rule = 0 })}},
+	{name: "commits cancelled reservations", world: holding, want: []Kind{OtherPlace}, m: brokenMachine{
+		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
+			m.results(entry, replies, func(op *logOp, res *api.Result) {
+				if op.kind == commit && res.Code == api.AlreadySettled {
+					*res = api.Result{Status: api.StatusSettled, Hold: &api.HoldOutcome{Committed: op.cost}}
+				}
+			})
+		}}},
+	{name: "reports a repeated commit as the first", world: holding, want: []Kind{OtherPlace}, m: brokenMachine{
+		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
+			m.results(entry, replies, func(op *logOp, res *api.Result) {
+				res.Duplicate = res.Duplicate && op.kind != commit
+			})
+		}}},
+	{name: "does not expire permits in time", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: changeOps(func(op *logOp) { op.ttl = api.MaxTTL }, acquire)}},
+	{name: "renews expired permits", world: holding, want: []Kind{OtherPlace}, m: brokenMachine{
+		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
+			m.results(entry, replies, func(op *logOp, res *api.Result) {
+				if op.kind == renew && res.Code == api.AlreadySettled {
+					*res = api.Result{Status: api.StatusRenewed}
+				}
+			})
+		}}},
+	{name: "does not renew permits", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: changeOps(func(op *logOp) { op.ttl = 1 }, renew)}},
+	{name: "grants more permits than slots", world: holding, want: []Kind{OverAdmitted, WrongAnswer}, m: brokenMachine{
+		before: func(m *brokenMachine, index uint64, entry []byte) {
+			var b api.Batch
+			for id, h := range m.made {
+				if h.op.kind == acquire {
+					b.Add(api.Op{Kind: api.Release, Hold: &api.Hold{ID: id}})
+				}
+				delete(m.made, id)
+			}
+			if b.N > 0 {
+				var e fsm.EntryWriter
+				e.Add(&b, nil)
+				m.extra(index, e.Seal(stampOf(entry)))
+			}
+		},
+		after: (*brokenMachine).held}},
+	{name: "allows the tokens of a window twice", world: steadyCalendar, want: []Kind{WrongAnswer, OverAdmitted}, m: brokenMachine{
+		before: func(m *brokenMachine, index uint64, entry []byte) {
+			if isTakes(entry) && m.rnd.IntN(4) == 0 {
+				m.extra(index, forgetAll(m.t, entry))
+			}
+		}}},
+	{name: "refunds tokens of an earlier window", world: steadyCalendar, want: []Kind{WrongAnswer}, m: brokenMachine{
+		change: changeOps(func(op *logOp) { op.cost *= 2 }, refund)}},
+	{name: "does not ignore clock jumps", world: steadyCalendar, want: []Kind{WrongAnswer}, m: brokenMachine{
+		jumps: true}},
+	{name: "does not charge takes that wait", world: steadyCalendar, want: []Kind{WrongAnswer, OverAdmitted}, m: brokenMachine{
+		change: func(m *brokenMachine, g *logGroup) {
+			if slices.ContainsFunc(g.ops, func(op logOp) bool { return op.maxWait > 0 }) {
+				m.kept = m.snapshot()
+			}
+		}}},
+}
+
+func TestBugsInTheStateMachineAreFound(t *testing.T) {
+	for _, fault := range machineBugs {
+		t.Run(fault.name, func(t *testing.T) {
+			for seed := range uint64(8) {
+				world := right(2)
+				if fault.world != nil {
+					world = fault.world()
+				}
+				steps := 1200
+				if world.holding {
+					steps = 2400
+				}
+				world.fast = fault.fast
+				world.machineOf = func(shard uint32) machine {
+					m := fault.m
+					m.t, m.inner, m.rnd = t, fsm.NewBuckets(shard), rand.New(rand.NewPCG(seed, 3))
+					return &m
+				}
+				w := newWorld(t, 2000+seed, world)
+				r := Check(w.run(steps).input())
+				for _, kind := range fault.want {
+					if r.ByKind[kind] == 0 {
+						t.Errorf("seed %d: not found as %s: %v", seed, kind, r.Err())
+					}
+				}
+			}
+		})
+	}
+}
+
+// changeOps applies f to the operations of these kinds, or to all if there are no kinds.
+func changeOps(f func(*logOp), kinds ...string) func(*brokenMachine, *logGroup) {
+	return func(_ *brokenMachine, g *logGroup) {
+		for i := range g.ops {
+			if kinds == nil || slices.Contains(kinds, g.ops[i].kind) {
+				f(&g.ops[i])
+			}
+		}
+	}
+}
+
+func isTakes(entry []byte) bool { return entry[1] == entryTakes }
+
+func sometimes(m *brokenMachine, entry []byte) bool { return isTakes(entry) && m.rnd.IntN(100) < 6 }
+
+func steadyCalendar() setup {
+	s := calendar()
+	s.steady = true
+	return s
+}
