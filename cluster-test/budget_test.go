@@ -33,6 +33,7 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 	}))
 	t.Cleanup(provider.Close)
 	gateway := startGateway(t, fmt.Sprintf("endpoints: [%s]\nopenai: %s\ncustomers: {key: {name: acme, policy: %s}}\nmodels: {m: {input: 1, output: 1}}",
+
 		c.nodes[0].url(), provider.URL, p.Name))
 	ask := func(int) error {
 		req, _ := http.NewRequest(http.MethodPost, gateway.url()+"/v1/chat/completions", strings.NewReader(`{"model":"m","max_tokens":93}`))
@@ -64,7 +65,8 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 
 	other := c.others(leader)[0]
 	if l := other.mustPeek(t, p.Name, "acme").Limits; inFlight.Load() != 40 || l[1].Remaining != 10000-40*103 || l[2].Remaining != 100 {
-		t.Errorf("%d requests were in flight, and the limits are %+v; want 40 requests charged 103 tokens each, and all permits free", inFlight.Load(), l)
+		t.Errorf("%d requests were in flight, and the limits are %+v; want 40 requests charged 103 tokens each, and all permits free",
+			inFlight.Load(), l)
 	}
 	eventually(t, "there is exactly one warning", func() error {
 		resp, err := http.Get(other.url() + "/v1/events?follow=false")

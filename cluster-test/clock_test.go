@@ -32,9 +32,7 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 	jump := func(n *node, d time.Duration) {
 		t.Helper()
 		t.Logf("%v: the clock of %s jumps by %v", h.now().Round(time.Millisecond), n.id, d)
-		if err := clocks[n].jump(d); err != nil {
-			t.Fatal(err)
-		}
+		clocks[n].jump(t, d)
 		fastLoad.waitForAnswers(t, 20)
 	}
 	for round := range rounds {
@@ -58,15 +56,11 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 		tick := time.NewTicker(time.Millisecond)
 		for range 100 {
 			for _, n := range c.nodes {
-				if err := clocks[n].jump(flicker); err != nil {
-					t.Fatal(err)
-				}
+				clocks[n].jump(t, flicker)
 			}
 			<-tick.C
 			for _, n := range c.nodes {
-				if err := clocks[n].jump(-flicker); err != nil {
-					t.Fatal(err)
-				}
+				clocks[n].jump(t, -flicker)
 			}
 			<-tick.C
 		}
@@ -101,14 +95,15 @@ type movableClock struct {
 func newClock(t testing.TB, c *cluster, n *node) *movableClock {
 	t.Helper()
 	m := &movableClock{file: filepath.Join(c.root, n.id+".clock")}
-	if err := m.jump(0); err != nil {
-		t.Fatal(err)
-	}
+	m.jump(t, 0)
 	n.env = append(n.env, clockEnv+"="+m.file)
 	return m
 }
 
-func (m *movableClock) jump(d time.Duration) error {
+func (m *movableClock) jump(t testing.TB, d time.Duration) {
+	t.Helper()
 	m.shift += d
-	return process.SetClock(m.file, m.shift)
+	if err := process.SetClock(m.file, m.shift); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -35,7 +35,8 @@ func startRatelimit(t *testing.T, env ...string) (*node, string) {
 
 // hit asks the service at addr whether a user may make this many requests.
 func hit(addr, user string, hits int) (allowed bool, err error) {
-	body := fmt.Sprintf(`{"domain": "shop", "descriptors": [{"hits_addend": %d, "entries": [{"key": "user", "value": %q}]}]}`, hits, user)
+	body := fmt.Sprintf(`{"domain": "shop", "descriptors": [{"hits_addend": %d, "entries": [{"key": "user", "value": %q}]}]}`,
+		hits, user)
 	req, _ := http.NewRequest(http.MethodPost, "http://"+addr+"/json", strings.NewReader(body))
 	req.Header.Set("Traceparent", "00-"+someTrace+"-"+someSpan+"-01")
 	resp, err := http.DefaultClient.Do(req)

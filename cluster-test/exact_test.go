@@ -70,7 +70,7 @@ func TestKillingAllNodesLosesAndRefillsNothing(t *testing.T) {
 	fast := c.nodes[0].putBucketPolicy(t, unique("killed-fast"), 10, time.Second, 100)
 	h, cl := newHistory(slow, fast), c.client(t)
 
-	request := api.TakeRequest{Policy: slow.Name, Key: "id", Cost: cost(7), RequestID: unique("before")}
+	request := api.TakeRequest{Policy: slow.Name, Key: "id", Cost: new(int64(7)), RequestID: unique("before")}
 	first := c.nodes[0].mustTake(t, request)
 	called := h.now()
 	drained, err := cl.Take(context.Background(), fast.Name, "k", 100)
@@ -121,7 +121,7 @@ func TestATakeRepeatedAfterALeaderChangeIsChargedOnce(t *testing.T) {
 	p := c.putHundredTokens(t, "repeated")
 	leader := c.leaderOf(t, "k")
 	others := c.others(leader)
-	request := api.TakeRequest{Policy: p.Name, Key: "k", Cost: cost(30), RequestID: unique("once")}
+	request := api.TakeRequest{Policy: p.Name, Key: "k", Cost: new(int64(30)), RequestID: unique("once")}
 	first := others[0].mustTake(t, request)
 	leader.kill(t)
 	var again api.Decision
@@ -136,7 +136,7 @@ func TestATakeRepeatedAfterALeaderChangeIsChargedOnce(t *testing.T) {
 		t.Errorf("%d of 100 tokens left, want 70", s.Remaining)
 	}
 	// A different request must not use the same id.
-	request.Cost = cost(31)
+	request.Cost = new(int64(31))
 	if _, err := others[0].take(request); api.AsProblem(err).Code != api.RequestIDReused {
 		t.Errorf("another cost under the same request id: %v, want %s", err, api.RequestIDReused)
 	}

@@ -26,10 +26,7 @@ type cluster struct {
 // each node first.
 func newCluster(t testing.TB, configure func(*node)) *cluster {
 	t.Helper()
-	root, err := os.MkdirTemp(scratchDir, strings.ReplaceAll(t.Name(), "/", "_")+"-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	root := newDir(t)
 	c := &cluster{root: root}
 	var join []string
 	for i := range 3 {
@@ -44,6 +41,16 @@ func newCluster(t testing.TB, configure func(*node)) *cluster {
 		}
 	}
 	return c
+}
+
+// newDir is like t.TempDir, but the directory is in scratchDir and outlives the test.
+func newDir(t testing.TB) string {
+	t.Helper()
+	dir, err := os.MkdirTemp(scratchDir, strings.ReplaceAll(t.Name(), "/", "_")+"-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }
 
 // startCluster starts a cluster of three nodes for this test only.

@@ -29,7 +29,8 @@ type event struct {
 }
 
 func (e *event) String() string {
-	return fmt.Sprintf("take of %d from %s %s at %+v: allowed %v, %d left", e.cost, e.policy, e.key, e.commit, e.allowed, e.remaining)
+	return fmt.Sprintf("take of %d from %s %s at %+v: allowed %v, %d left",
+		e.cost, e.policy, e.key, e.commit, e.allowed, e.remaining)
 }
 
 // history is what the callers of one test saw. It is safe for concurrent use.
@@ -168,7 +169,8 @@ func (h *history) checkShard(events []*event) (errs []string) {
 				report(e, "cluster time went back after %v", last)
 			}
 			if e.returned < lastCalled.called {
-				report(e, "it returned at %v, before the next one was called at %v, but comes after it in the log: %v", e.returned, lastCalled.called, lastCalled)
+				report(e, "it returned at %v, before the next one was called at %v, but comes after it in the log: %v",
+					e.returned, lastCalled.called, lastCalled)
 			}
 			if over := time.Duration(e.commit.TimeNS) - e.returned - lead(ahead); over > h.slack {
 				report(e, "cluster time ran %v ahead of real time since %v", over, ahead)

@@ -135,9 +135,7 @@ func (c *cluster) putHundredTokens(t testing.TB, name string) api.Policy {
 	return c.nodes[0].putBucketPolicy(t, unique(name), 1, year, 100)
 }
 
-func cost(n int64) *int64 { return &n }
-
-// metric returns the value of a metric without labels.
+// metric returns the value of a metric. name includes its labels.
 func (n *node) metric(name string) (float64, error) {
 	resp, err := httpClient.Get(n.url() + "/metrics")
 	if err != nil {
@@ -152,29 +150,6 @@ func (n *node) metric(name string) (float64, error) {
 		}
 	}
 	return 0, fmt.Errorf("node %s has no metric %s", n.id, name)
-}
-
-// policyMetrics returns n's metrics whose only label is this policy.
-func (n *node) policyMetrics(policy string) (map[string]float64, error) {
-	resp, err := httpClient.Get(n.url() + "/metrics")
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	m := map[string]float64{}
-	lines := bufio.NewScanner(resp.Body)
-	for lines.Scan() {
-		name, rest, ok := strings.Cut(lines.Text(), `{policy="`+policy+`"} `)
-		if !ok {
-			continue
-		}
-		var v float64
-		if _, err := fmt.Sscan(rest, &v); err != nil {
-			return nil, err
-		}
-		m[name] = v
-	}
-	return m, lines.Err()
 }
 
 // status returns what n knows about its cluster.

@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -107,16 +106,7 @@ func (n *node) waitExit(t testing.TB) int {
 	if !n.proc.EndsWithin(waitTimeout) {
 		t.Fatalf("node %s is still running after %v", n.id, waitTimeout)
 	}
-	var e *exec.ExitError
-	switch err := n.proc.Err(); {
-	case err == nil:
-		return 0
-	case errors.As(err, &e):
-		return e.ExitCode()
-	default:
-		t.Fatalf("node %s: %v", n.id, err)
-	}
-	return 0
+	return n.proc.ExitCode()
 }
 
 // url returns the base URL of the node's API.

@@ -1,11 +1,13 @@
 package clustertest
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/poll"
 )
 
 // waitTimeout is how long tests wait for anything. It is long, so that no test fails because the
@@ -15,19 +17,11 @@ const waitTimeout = 2 * time.Minute
 // eventually polls until f returns nil. After waitTimeout, it fails the test with f's last error.
 func eventually(t testing.TB, what string, f func() error) {
 	t.Helper()
-	deadline := time.After(waitTimeout)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("waited %v until %s: %v", waitTimeout, what, err)
-		}
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	var err error
+	if poll.Until(ctx, 20*time.Millisecond, func() bool { err = f(); return err == nil }) != nil {
+		t.Fatalf("waited %v until %s: %v", waitTimeout, what, err)
 	}
 }
 

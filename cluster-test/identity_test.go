@@ -51,15 +51,12 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 	c := sharedCluster(t)
 	p := c.putHundredTokens(t, "copied")
 	original := c.nodes[1]
-	original.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k", Cost: cost(10)})
-	root, err := os.MkdirTemp(c.root, "copied-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	original.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k", Cost: new(int64(10))})
+	root := newDir(t)
 	twin := newNode(t, root, original.id)
 	t.Cleanup(twin.killIfRunning)
 	original.freeze(t) // so that the copy is consistent
-	err = os.CopyFS(twin.dir, os.DirFS(original.dir))
+	err := os.CopyFS(twin.dir, os.DirFS(original.dir))
 	original.thaw(t)
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +95,7 @@ func TestAWipedNodeWaitsUntilItIsReplaced(t *testing.T) {
 	p := c.putHundredTokens(t, "wiped")
 	wiped := c.nodes[2]
 	for i, n := range c.nodes {
-		n.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k", Cost: cost(int64(10 + i))})
+		n.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k", Cost: new(int64(10 + i))})
 	}
 	wiped.kill(t)
 	mustRename(t, wiped.dir, wiped.dir+".aside")

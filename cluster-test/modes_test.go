@@ -124,7 +124,8 @@ func TestLeasesOfADeadNodeExpire(t *testing.T) {
 		s := other.mustPeek(t, name, "k")
 		switch {
 		case s.Commit.TimeNS > refilledAt && s.Remaining < burst:
-			t.Fatalf("%v after the node died, %d tokens are left, want %d", time.Duration(s.Commit.TimeNS-first.Commit.TimeNS), s.Remaining, burst)
+			t.Fatalf("%v after the node died, %d tokens are left, want %d",
+				time.Duration(s.Commit.TimeNS-first.Commit.TimeNS), s.Remaining, burst)
 		case s.Commit.TimeNS <= refilledAt:
 			return errNotYet
 		}
@@ -215,13 +216,13 @@ func TestSoftBucketsOfThreeNodesStayWithinTheirBound(t *testing.T) {
 	eventually(t, "the metrics are right", func() error {
 		var all []map[string]float64
 		for _, n := range c.nodes { // one of them leads the shard
-			m, err := n.policyMetrics(name)
-			if err != nil {
-				return err
+			m := map[string]float64{}
+			for _, metric := range []string{"instances", "bound_tokens", "overshoot_tokens"} {
+				m[metric], _ = n.metric(fmt.Sprintf("rlstore_soft_%s{policy=%q}", metric, name)) // only the leader has it
 			}
 			all = append(all, m)
-			if m["rlstore_soft_instances"] == 3 && m["rlstore_soft_bound_tokens"] >= 2*burst &&
-				m["rlstore_soft_overshoot_tokens"] == float64(allowed-burst) {
+			if m["instances"] == 3 && m["bound_tokens"] >= 2*burst &&
+				m["overshoot_tokens"] == float64(allowed-burst) {
 				return nil
 			}
 		}

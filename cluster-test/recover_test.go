@@ -53,9 +53,9 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	for shard := uint32(1); shard <= shards; shard++ {
 		key := keyIn(shard, "recovered")
 		left[key] = 90 - int64(shard)
-		survivor.mustTake(t, api.TakeRequest{Policy: p.Name, Key: key, Cost: cost(100 - left[key])})
+		survivor.mustTake(t, api.TakeRequest{Policy: p.Name, Key: key, Cost: new(100 - left[key])})
 	}
-	once := api.TakeRequest{Policy: p.Name, Key: keyIn(1, "recovered"), Cost: cost(5), RequestID: "once"}
+	once := api.TakeRequest{Policy: p.Name, Key: keyIn(1, "recovered"), Cost: new(int64(5)), RequestID: "once"}
 	survivor.mustTake(t, once)
 	left[once.Key] -= 5
 	eventually(t, "the survivor has everything", func() error {

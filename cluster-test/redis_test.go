@@ -39,6 +39,7 @@ func TestRedisConnectionsKeepALimitWhileTheLeaderIsKilled(t *testing.T) {
 		return errors.New("the bucket never ran out")
 	})
 	if n := admitted.Load(); n > 2000 || n+unknown.Load() < 2000 {
-		t.Errorf("%d requests were admitted, and %d have an unknown outcome; want 2000 admitted, less at most the unknown ones", n, unknown.Load())
+		t.Errorf("%d requests were admitted, and %d have an unknown outcome; want 2000 admitted, less at most the unknown ones",
+			n, unknown.Load())
 	}
 }

@@ -156,7 +156,7 @@ func TestFlippedBitsOnEveryNodeStopTheShardButDeleteNothing(t *testing.T) {
 	c := startCluster(t, nil)
 	p := c.putHundredTokens(t, "flipped")
 	for i, n := range c.nodes {
-		n.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k", Cost: cost(int64(10 + i))})
+		n.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k", Cost: new(int64(10 + i))})
 	}
 	for _, n := range c.nodes {
 		n.kill(t)

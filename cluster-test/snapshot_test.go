@@ -35,7 +35,8 @@ func TestANodeCatchesUpFromASnapshot(t *testing.T) {
 	var filler []client.Request
 	for _, key := range keys {
 		for i := range 5 {
-			filler = append(filler, client.Request{Policy: p.Name, Key: fmt.Sprintf("%s{%s}%d", strings.Repeat("x", 200), key, i), Cost: 1})
+			filler = append(filler, client.Request{Policy: p.Name, Key: fmt.Sprintf("%s{%s}%d",
+				strings.Repeat("x", 200), key, i), Cost: 1})
 		}
 	}
 	eventually(t, "the other nodes have truncated every log twice", func() error {

@@ -15,10 +15,7 @@ func TestAFailedStartSaysWhyInOneSentence(t *testing.T) {
 	p := c.putHundredTokens(t, "start-errors")
 	c.nodes[0].mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k"})
 
-	root, err := os.MkdirTemp(c.root, "start-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	root := newDir(t)
 	used := newNode(t, root, "used", "--bootstrap-expect=1")
 	t.Cleanup(used.killIfRunning)
 	used.start(t)
@@ -62,13 +59,15 @@ func TestAFailedStartSaysWhyInOneSentence(t *testing.T) {
 		want  []string
 	}{
 		{"directory of another node", "x1", []string{"--data-dir=" + used.dir}, 1, []string{"belongs to node used", "--node-id is x1"}},
-		{"directory of a newer version", "used", []string{"--data-dir=" + newer}, 1, []string{"has format 99", "start with an empty directory"}},
+		{"directory of a newer version", "used",
+			[]string{"--data-dir=" + newer}, 1, []string{"has format 99", "start with an empty directory"}},
 		{"damaged node.json", "x3", []string{"--data-dir=" + torn}, 1, []string{"node.json is damaged"}},
 		{"directory in use", "n1", []string{"--data-dir=" + c.nodes[0].dir}, 1, []string{"in use by another process", "--data-dir"}},
 		{"directory is a file", "x5", []string{"--data-dir=" + plainFile}, 1, []string{plainFile}},
 		{"http port in use", "x6", []string{"--http-addr=" + c.nodes[0].http}, 1, []string{c.nodes[0].http, "in use", "--http-addr"}},
 		{"raft port in use", "x7", []string{"--raft-addr=" + c.nodes[0].raft}, 1, []string{c.nodes[0].raft, "in use", "--raft-addr"}},
-		{"no http address to advertise", "x8", []string{"--http-addr=0.0.0.0:" + port(freeAddr(t))}, 2, []string{"0.0.0.0", "--http-advertise"}},
+		{"no http address to advertise", "x8",
+			[]string{"--http-addr=0.0.0.0:" + port(freeAddr(t))}, 2, []string{"0.0.0.0", "--http-advertise"}},
 		{"no raft address to advertise", "x9", []string{"--raft-addr=:" + port(freeAddr(t))}, 2, []string{"--raft-advertise"}},
 		{"unknown key", "x10", []string{"--config=" + config}, 2, []string{"rlstore.yaml:3", "raft_address"}},
 		{"missing config file", "x11", []string{"--config=" + config + ".gone"}, 2, []string{"rlstore.yaml.gone"}},

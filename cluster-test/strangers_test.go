@@ -121,16 +121,13 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	root, err := os.MkdirTemp(c.root, "stranger-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	root := newDir(t)
 	stranger := newNode(t, root, "stranger", "--bootstrap-expect=1")
 	t.Cleanup(stranger.killIfRunning)
 	stranger.start(t)
 	stranger.waitReady(t)
 	other := stranger.putBucketPolicy(t, unique("strangers"), 1, year, 50)
-	stranger.mustTake(t, api.TakeRequest{Policy: other.Name, Key: "k", Cost: cost(20)})
+	stranger.mustTake(t, api.TakeRequest{Policy: other.Name, Key: "k", Cost: new(int64(20))})
 	stranger.terminate(t)
 
 	from := c.nodes[0].logSize()

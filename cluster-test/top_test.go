@@ -20,7 +20,7 @@ func TestTopCoversAllNodesAndNamesMissingOnes(t *testing.T) {
 		key := keyIn(shard+1, "key")
 		keys = append(keys, key)
 		for range 2 {
-			asked.mustTake(t, api.TakeRequest{Policy: p.Name, Key: key, Cost: cost(4)})
+			asked.mustTake(t, api.TakeRequest{Policy: p.Name, Key: key, Cost: new(int64(4))})
 		}
 	}
 	top := func(keys []string, missing ...string) {

@@ -24,7 +24,7 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 	}
 	// The "local" rule continues from the last answer to a take without a request id.
 	if err := retry(func() error {
-		_, err := survivor.take(api.TakeRequest{Policy: "local", Key: "k", Cost: cost(2)})
+		_, err := survivor.take(api.TakeRequest{Policy: "local", Key: "k", Cost: new(int64(2))})
 		return err
 	}); err != nil {
 		t.Fatal(err)
