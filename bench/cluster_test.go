@@ -7,23 +7,22 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/server"
 )
 
-const (
-	keys   = 100_000
-	policy = `{"name":"bench","limits":[{"rate":1,"per":"1h","burst":2000000000}]}`
-)
+const keys = 100_000
 
 // cluster has three nodes in this process. All benchmarks share it.
 var cluster struct {
@@ -61,23 +60,19 @@ func launch() error {
 		return err
 	}
 	const nodes = 3
-	var join []string
-	for range nodes {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return err
-		}
-		join = append(join, l.Addr().String())
-		l.Close()
+	join, err := process.FreeAddrs(nodes)
+	if err != nil {
+		return err
 	}
+	shards, _ := strconv.Atoi(os.Getenv("RLSTORE_BENCH_SHARDS")) // 0 is the default
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	cluster.stop = func() { cancel(); wg.Wait(); os.RemoveAll(dir) }
 	for i := range nodes {
 		s, err := server.New(server.Config{
 			NodeID: fmt.Sprintf("n%d", i+1), DataDir: filepath.Join(dir, fmt.Sprint(i)),
-			HTTPAddr: "127.0.0.1:0", RaftAddr: join[i], BootstrapExpect: nodes, Join: join, Shards: shards(),
-			Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+			HTTPAddr: "127.0.0.1:0", RaftAddr: join[i], BootstrapExpect: nodes, Join: join, Shards: shards,
+			Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {
 			return err
@@ -89,23 +84,13 @@ func launch() error {
 			}
 		})
 	}
-	var last error
-	for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		req, _ := http.NewRequest("PUT", cluster.urls[0]+"/v1/policies/bench", bytes.NewBufferString(policy))
-		req.Header.Set("Content-Type", "application/json")
-		resp, err := http.DefaultClient.Do(req)
-		if err != nil {
-			last = err
-			continue
-		}
-		body, _ := io.ReadAll(resp.Body)
-		resp.Body.Close()
-		if resp.StatusCode < 300 {
-			return nil
-		}
-		last = fmt.Errorf("put the policy: %s: %s", resp.Status, body)
+	c, err := client.New(cluster.urls, client.WithTimeout(2*time.Minute)) // it retries until the cluster has formed
+	if err != nil {
+		return err
 	}
-	return last
+	defer c.Close()
+	_, err = c.PutPolicy(ctx, api.Policy{Name: "bench", Limits: []api.Limit{{Rate: 1, Per: api.Duration(time.Hour), Burst: 2e9}}})
+	return err
 }
 
 func newClient(b *testing.B) *client.Client {
@@ -126,7 +111,7 @@ func key(i int) string { return fmt.Sprintf("bench:key:%09d", i%keys) }
 // BenchmarkClusterOneCaller makes one take at a time. Compare its p50 with that of BenchmarkEngine.
 func BenchmarkClusterOneCaller(b *testing.B) {
 	c := newClient(b)
-	drive(b, 1, 1, func(_, i int) error {
+	drive(b, 1, 1, func(i int) error {
 		_, err := c.Take(context.Background(), "bench", key(i), 1)
 		return err
 	})
@@ -135,7 +120,7 @@ func BenchmarkClusterOneCaller(b *testing.B) {
 // BenchmarkCluster64Callers makes single takes, which the Go client sends in batches.
 func BenchmarkCluster64Callers(b *testing.B) {
 	c := newClient(b)
-	drive(b, 64, 1, func(_, i int) error {
+	drive(b, 64, 1, func(i int) error {
 		_, err := c.Take(context.Background(), "bench", key(i*7919), 1)
 		return err
 	})
@@ -149,7 +134,7 @@ func BenchmarkClusterManyBatches(b *testing.B) { driveBatches(b, 64) }
 func driveBatches(b *testing.B, callers int) {
 	const size = 1000
 	c := newClient(b)
-	drive(b, callers, size, func(_, i int) error {
+	drive(b, callers, size, func(i int) error {
 		reqs := make([]client.Request, size)
 		for j := range reqs {
 			reqs[j] = client.Request{Policy: "bench", Key: key((i*size + j) * 7919), Cost: 1}
@@ -171,7 +156,7 @@ func driveBatches(b *testing.B, callers int) {
 func BenchmarkClusterJSON(b *testing.B) {
 	url := startCluster(b)[0] + "/v1/take"
 	hc := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
-	drive(b, 64, 1, func(_, i int) error {
+	drive(b, 64, 1, func(i int) error {
 		body, err := json.Marshal(map[string]any{"policy": "bench", "key": key(i * 7919)})
 		if err != nil {
 			return err

@@ -3,11 +3,13 @@ package bench
 import (
 	"fmt"
 	"io"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
@@ -16,7 +18,7 @@ import (
 func BenchmarkEngine(b *testing.B) {
 	leader := startEngine(b)
 	entry := make([]byte, 100) // similar to a take
-	drive(b, 1, 1, func(int, int) error {
+	drive(b, 1, 1, func(int) error {
 		return leader.Apply(append([]byte(nil), entry...), time.Second).Error()
 	})
 }
@@ -74,16 +76,12 @@ func startEngine(b *testing.B) *raft.Raft {
 			dir.Close()
 		})
 	}
-	for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline); {
-		for _, r := range rafts {
-			if r.State() == raft.Leader && r.Barrier(time.Second).Error() == nil {
-				return r
-			}
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	b.Fatal("there is no leader")
-	return nil
+	var leader int
+	testutil.Eventually(b, "there is a leader", func() bool {
+		leader = slices.IndexFunc(rafts[:], func(r *raft.Raft) bool { return r.Barrier(time.Second).Error() == nil })
+		return leader >= 0
+	})
+	return rafts[leader]
 }
 
 // discard is a state machine without state.

@@ -59,7 +59,10 @@ func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) er
 	}
 	_, port, _ := net.SplitHostPort(addrs[0])
 	config := fmt.Appendf(nil, "{domain: d, descriptors: [{key: k, rate_limit: {unit: hour, requests_per_unit: %d}}]}", burst)
-	env := []string{"RUNTIME_ROOT=" + dir, "RUNTIME_SUBDIRECTORY=r", "RUNTIME_WATCH_ROOT=false", "DISABLE_STATS=true", "PORT=0", "DEBUG_PORT=0", "GRPC_PORT=" + port}
+	env := []string{
+		"RUNTIME_ROOT=" + dir, "RUNTIME_SUBDIRECTORY=r", "RUNTIME_WATCH_ROOT=false",
+		"DISABLE_STATS=true", "PORT=0", "DEBUG_PORT=0", "GRPC_PORT=" + port,
+	}
 	err = errors.Join(os.MkdirAll(dir+"/r/config", 0o700), os.WriteFile(dir+"/r/config/d.yaml", config, 0o600), r.start("env", append(env, command...)...))
 	if err != nil {
 		return err

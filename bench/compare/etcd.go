@@ -59,13 +59,9 @@ func (s *etcdStore) Take(ctx context.Context, _, key string, cost int64, _ ...cl
 		if err != nil {
 			return client.Decision{}, fmt.Errorf("%w: %w", client.ErrOutcomeUnknown, err)
 		}
-		swapped, revision, found, err := parseSwap(answer)
+		is, swapped, err := parseSwap(answer, is)
 		if err != nil {
 			return client.Decision{}, err
-		}
-		is.revision = revision
-		if !swapped {
-			is = found
 		}
 		s.mu.Lock()
 		if is.revision >= s.known[key].revision {
@@ -90,25 +86,8 @@ func (b etcdBucket) bytes() []byte {
 // leads reports whether this member is the leader.
 func (s *etcdStore) leads(ctx context.Context) bool {
 	answer, err := s.call(ctx, "/etcdserverpb.Maintenance/Status", nil)
-	if err != nil {
-		return false
-	}
-	var member, leader uint64
-	_ = fields(answer, func(n protowire.Number, number uint64, sub []byte) error {
-		switch n {
-		case 1: // header
-			return fields(sub, func(n protowire.Number, number uint64, _ []byte) error {
-				if n == 2 {
-					member = number
-				}
-				return nil
-			})
-		case 4:
-			leader = number
-		}
-		return nil
-	})
-	return leader != 0 && leader == member
+	member, leader := numberField(answer, 1, 2), numberField(answer, 4)
+	return err == nil && leader != 0 && leader == member
 }
 
 // call makes a gRPC call.
@@ -153,40 +132,22 @@ func swap(key string, revision int64, value []byte) []byte {
 	return text(txn, 3, text(nil, 1, get))
 }
 
-// parseSwap reads a TxnResponse. It has the revision after the put, or the current value.
-func parseSwap(b []byte) (swapped bool, revision int64, found etcdBucket, err error) {
-	kv := func(n protowire.Number, number uint64, sub []byte) error {
-		switch n {
-		case 3:
-			found.revision = int64(number)
-		case 5:
-			if len(sub) != 16 {
-				return fmt.Errorf("etcd: a bucket of %d bytes", len(sub))
-			}
-			found.tokens = float64(binary.BigEndian.Uint64(sub))
-			found.at = int64(binary.BigEndian.Uint64(sub[8:]))
-		}
-		return nil
+// parseSwap reads a TxnResponse, and returns the bucket that etcd has now. sent is the one in the request.
+func parseSwap(response []byte, sent etcdBucket) (stored etcdBucket, swapped bool, err error) {
+	if numberField(response, 2) == 1 { // succeeded
+		sent.revision = int64(numberField(response, 1, 3)) // header.revision
+		return sent, true, nil
 	}
-	err = fields(b, func(n protowire.Number, number uint64, sub []byte) error {
-		switch n {
-		case 1: // header
-			return fields(sub, func(n protowire.Number, number uint64, _ []byte) error {
-				if n == 3 {
-					revision = int64(number)
-				}
-				return nil
-			})
-		case 2:
-			swapped = number == 1
-		case 3: // response, range, kvs
-			return within(sub, 1, func(sub []byte) error {
-				return within(sub, 2, func(sub []byte) error { return fields(sub, kv) })
-			})
-		}
-		return nil
-	})
-	return swapped, revision, found, err
+	kv := field(response, 3, 1, 2) // responses.response_range.kvs
+	value := field(kv, 5)
+	if len(value) != 16 {
+		return stored, false, fmt.Errorf("etcd: a bucket of %d bytes", len(value))
+	}
+	return etcdBucket{
+		revision: int64(numberField(kv, 3)),
+		tokens:   float64(binary.BigEndian.Uint64(value)),
+		at:       int64(binary.BigEndian.Uint64(value[8:])),
+	}, false, nil
 }
 
 // number and text append a field to a message.
@@ -198,41 +159,30 @@ func text(b []byte, n protowire.Number, v []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), v)
 }
 
-// within calls f for each message in field want.
-func within(b []byte, want protowire.Number, f func([]byte) error) error {
-	return fields(b, func(n protowire.Number, _ uint64, sub []byte) error {
-		if n != want {
+// field follows a path of field numbers through nested messages. It returns the encoded value, or nil if there is none.
+func field(message []byte, path ...protowire.Number) []byte {
+	for {
+		n, kind, size := protowire.ConsumeField(message)
+		if size < 0 {
 			return nil
 		}
-		return f(sub)
-	})
-}
-
-// fields calls f for each field of a message.
-func fields(b []byte, f func(n protowire.Number, number uint64, sub []byte) error) error {
-	for len(b) > 0 {
-		n, kind, used := protowire.ConsumeTag(b)
-		if used < 0 {
-			return protowire.ParseError(used)
+		value := message[protowire.SizeTag(n):size]
+		if kind == protowire.BytesType {
+			value, _ = protowire.ConsumeBytes(value)
 		}
-		b = b[used:]
-		var v uint64
-		var sub []byte
-		switch kind {
-		case protowire.VarintType:
-			v, used = protowire.ConsumeVarint(b)
-		case protowire.BytesType:
-			sub, used = protowire.ConsumeBytes(b)
+		switch {
+		case n != path[0]:
+			message = message[size:]
+		case len(path) > 1:
+			message, path = value, path[1:]
 		default:
-			used = protowire.ConsumeFieldValue(n, kind, b)
-		}
-		if used < 0 {
-			return protowire.ParseError(used)
-		}
-		b = b[used:]
-		if err := f(n, v, sub); err != nil {
-			return err
+			return value
 		}
 	}
-	return nil
+}
+
+// numberField is like field, for a number. A missing one is 0.
+func numberField(message []byte, path ...protowire.Number) uint64 {
+	v, _ := protowire.ConsumeVarint(field(message, path...))
+	return v
 }

@@ -7,8 +7,6 @@ import (
 	"net/http/httptest"
 	"sync"
 	"testing"
-
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // fakeEtcd knows one transaction: put where the revision is right, else get.
@@ -26,27 +24,9 @@ func fakeEtcd(t *testing.T) *etcdStore {
 			http.Error(w, "", http.StatusBadRequest)
 			return
 		}
-		var key, put []byte
-		var expected uint64
-		_ = fields(body[5:], func(n protowire.Number, _ uint64, sub []byte) error {
-			switch n {
-			case 1: // compare
-				return fields(sub, func(n protowire.Number, v uint64, sub []byte) error {
-					switch n {
-					case 3:
-						key = sub
-					case 6:
-						expected = v
-					}
-					return nil
-				})
-			case 2: // success, put, value
-				return within(sub, 2, func(sub []byte) error {
-					return within(sub, 2, func(sub []byte) error { put = sub; return nil })
-				})
-			}
-			return nil
-		})
+		txn := body[5:]
+		key, expected := field(txn, 1, 3), numberField(txn, 1, 6) // compare.key and compare.mod_revision
+		put := field(txn, 2, 2, 2)                                // success.request_put.value
 		mu.Lock()
 		defer mu.Unlock()
 		var answer []byte

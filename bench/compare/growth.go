@@ -6,6 +6,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -59,7 +60,7 @@ func (r *run) measureGrowth(ctx context.Context, out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 1, ' ', tabwriter.Debug)
 	line := func(cells ...string) { fmt.Fprintf(w, "\t %s \t\n", strings.Join(cells, " \t ")) }
 	line("what grows", "nodes", "shards", "keys", "callers", "batch", "takes/s", "p50 ms", "p99 ms", "processor µs a take, all nodes")
-	line(strings.Split(strings.Repeat("---,", 9)+"---", ",")...)
+	line(slices.Repeat([]string{"---"}, 10)...)
 	disk := r.lab.dir
 	for _, s := range r.steps() {
 		if s.memory {
@@ -109,19 +110,9 @@ func (r *run) measureGrowth(ctx context.Context, out io.Writer) error {
 
 // processorTime returns the seconds that the servers have used.
 func (r *run) processorTime() (seconds float64) {
-	const hertz = 100 // of the kernel's counts, on every platform that Go runs on
 	for _, p := range r.procs {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
-		if err != nil {
-			continue
-		}
-		// The name in parentheses can contain spaces. User and system time are fields 12 and 13 after it.
-		_, rest, _ := strings.Cut(string(text), ") ")
-		if f := strings.Fields(rest); len(f) > 12 {
-			user, _ := strconv.ParseFloat(f[11], 64)
-			system, _ := strconv.ParseFloat(f[12], 64)
-			seconds += (user + system) / hertz
-		}
+		used, _ := p.CPUTime() // 0 if it has ended
+		seconds += used.Seconds()
 	}
 	return seconds
 }

@@ -18,14 +18,6 @@ import (
 
 // conditions describes the machine and the versions.
 func (r *run) conditions(ctx context.Context) string {
-	var kernel syscall.Utsname
-	_ = syscall.Uname(&kernel) // if it fails, the version is blank
-	var release strings.Builder
-	for _, c := range kernel.Release {
-		if c != 0 {
-			release.WriteByte(byte(c))
-		}
-	}
 	version := func(name string, args ...string) string {
 		out, _ := exec.CommandContext(ctx, name, args...).CombinedOutput() // wrk -v ends with 1
 		first, _, _ := strings.Cut(string(out), "\n")
@@ -33,8 +25,9 @@ func (r *run) conditions(ctx context.Context) string {
 	}
 	return strings.Join([]string{
 		fmt.Sprintf("%s, %d processors (%s), Linux %s, steal time %.0f %%",
-			time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), processor(), release.String(), 100*r.steal),
-		fmt.Sprintf("fdatasync of 4 KiB: p50 %.2f ms; with 9 files in parallel, %s a second", r.figures.median("1 syncs p50"), amount(r.figures.median("9 syncs"))),
+			time.Now().UTC().Format(time.DateOnly), runtime.NumCPU(), processor(), version("uname", "-r"), 100*r.steal),
+		fmt.Sprintf("fdatasync of 4 KiB: p50 %.2f ms; with 9 files in parallel, %s a second",
+			r.figures.median("1 syncs p50"), amount(r.figures.median("9 syncs"))),
 		fmt.Sprintf("%d keys, %s per measurement", r.keys, r.duration),
 		runtime.Version(), version(r.rlstore, "version"), version("redis-server", "--version"), version("etcd", "--version"), version("wrk", "-v"),
 	}, "\n")

@@ -37,12 +37,15 @@ func main() {
 	flag.StringVar(&r.ratelimit, "ratelimit", "", "the `program` of envoyproxy/ratelimit; without it, that is not measured")
 	flag.StringVar(&r.only, "only", "", "measure only the parts whose name contains this `text`")
 	flag.IntVar(&r.keys, "keys", 100_000, "`number` of keys")
-	flag.DurationVar(&r.duration, "duration", 5*time.Second, "`duration` of each measurement; there is also a warm-up of a fifth of it")
-	flag.BoolVar(&r.growth, "growth", false, "instead, measure how rlstore's cost grows with keys, batches, callers, shards, nodes, and fsync")
+	flag.DurationVar(&r.duration, "duration", 5*time.Second,
+		"`duration` of each measurement; there is also a warm-up of a fifth of it")
+	flag.BoolVar(&r.growth, "growth", false,
+		"instead, measure how rlstore's cost grows with keys, batches, callers, shards, nodes, and fsync")
 	rounds := flag.Int("rounds", 1, "`number` of rounds; the tables have the medians")
 	dir := flag.String("dir", os.TempDir(), "`directory` for the servers' files; its disk affects the results")
 	bare := flag.String("serve-bare", "", "run only the bare HTTP handler at this `address`")
-	flag.StringVar(&r.greedy, "greedy", "", "instead, measure how much this `attack` by one caller slows another one down; all measures all attacks")
+	flag.StringVar(&r.greedy, "greedy", "",
+		"instead, measure how much this `attack` by one caller slows another one down; all measures all attacks")
 	attacker := flag.String("attack", "", "run only this `attack` against the nodes in the arguments")
 	flag.Parse()
 	var err error
@@ -88,15 +91,12 @@ func (r *run) all(dir string, rounds int) (err error) {
 	if r.rlstore, err = filepath.Abs(r.rlstore); err != nil {
 		return err
 	}
+	defer r.stop()
 	if r.growth {
-		err := r.measureGrowth(ctx, os.Stdout)
-		r.stop()
-		return err
+		return r.measureGrowth(ctx, os.Stdout)
 	}
 	if r.greedy != "" {
-		err := r.measureGreedy(ctx, os.Stdout)
-		r.stop()
-		return err
+		return r.measureGreedy(ctx, os.Stdout)
 	}
 	r.figures = figures{}
 	engine := filepath.Join(r.lab.dir, "engine.test")

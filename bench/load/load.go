@@ -70,16 +70,15 @@ func Run(ctx context.Context, s Store, c Config, progress func(Progress)) (*Resu
 	dist := newDistribution(c.Distribution, c.Keys)
 	if c.Warmup > 0 {
 		p := &phase{Config: c, store: s, length: c.Warmup, recorder: newRecorder()}
-		p.run(ctx, names, dist, 0)
-		if err := p.recorder.fatal(); err != nil {
+		if _, err := p.run(ctx, names, dist, 0); err != nil {
 			return nil, err
 		}
 	}
 	p := &phase{Config: c, store: s, length: c.Duration, recorder: newRecorder()}
 	stop := p.recorder.watch(progress)
-	elapsed := p.run(ctx, names, dist, 1)
+	elapsed, err := p.run(ctx, names, dist, 1)
 	stop()
-	if err := p.recorder.fatal(); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	r := p.recorder.result(c, elapsed)

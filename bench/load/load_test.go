@@ -80,7 +80,9 @@ func (s *fakeStore) TakeBatch(ctx context.Context, requests []client.Request, _ 
 }
 
 func testConfig() Config {
-	return Config{Policy: "bench", Keys: 100, Distribution: Uniform, Concurrency: 4, Batch: 1, Cost: 1, Duration: 2 * time.Second, Seed: 1}
+	return Config{
+		Policy: "bench", Keys: 100, Distribution: Uniform, Concurrency: 4, Batch: 1, Cost: 1, Duration: 2 * time.Second, Seed: 1,
+	}
 }
 
 func mustRun(t *testing.T, s Store, c Config) *Result {
@@ -100,7 +102,8 @@ func TestClosedLoopIsAsFastAsTheAnswers(t *testing.T) {
 		s := &fakeStore{delay: 10 * time.Millisecond}
 		r := mustRun(t, s, testConfig())
 		if r.Takes != 800 || r.TakesPerSecond != 400 || r.Allowed != 800 || r.DurationS != 2 {
-			t.Errorf("got %d takes at %v/s, %d allowed, in %v s; want 800 at 400/s, all allowed, in 2 s", r.Takes, r.TakesPerSecond, r.Allowed, r.DurationS)
+			t.Errorf("got %d takes at %v/s, %d allowed, in %v s; want 800 at 400/s, all allowed, in 2 s",
+				r.Takes, r.TakesPerSecond, r.Allowed, r.DurationS)
 		}
 		if !about(r.Latency.P50, 10) || !about(r.Latency.Max, 10) {
 			t.Errorf("got latency %+v, want 10 ms", r.Latency)
@@ -143,7 +146,8 @@ func TestOpenLoopKeepsItsRate(t *testing.T) {
 			c.Batch, c.Rate, c.Concurrency = batch, 100, 64
 			r := mustRun(t, s, c)
 			if r.Takes != 200 || s.calls != 200/batch || r.TakesPerSecond != 100 || !about(r.Latency.Max, 1) {
-				t.Errorf("batches of %d, 100/s for 2 s: %d takes in %d calls, %v/s, max %v ms", batch, r.Takes, s.calls, r.TakesPerSecond, r.Latency.Max)
+				t.Errorf("batches of %d, 100/s for 2 s: %d takes in %d calls, %v/s, max %v ms",
+					batch, r.Takes, s.calls, r.TakesPerSecond, r.Latency.Max)
 			}
 		})
 	}
@@ -175,7 +179,8 @@ func TestWarmUpIsNotMeasured(t *testing.T) {
 		c.Warmup = time.Second
 		r := mustRun(t, s, c)
 		if r.Takes != 8000 || !about(r.Latency.Max, 1) || r.WarmupS != 1 || r.DurationS != 2 {
-			t.Errorf("got %d takes, max %v ms, warm-up %v s, duration %v s; want 8000, 1, 1 and 2", r.Takes, r.Latency.Max, r.WarmupS, r.DurationS)
+			t.Errorf("got %d takes, max %v ms, warm-up %v s, duration %v s; want 8000, 1, 1 and 2",
+				r.Takes, r.Latency.Max, r.WarmupS, r.DurationS)
 		}
 	})
 }
@@ -202,7 +207,8 @@ func TestOutcomesAreCountedSeparately(t *testing.T) {
 				last[key[len(key)-1]] += int64(n)
 			}
 			if r.Denied != last['0'] || r.NotApplied != last['1'] || r.Unknown != last['2'] {
-				t.Errorf("batches of %d: %d denied, %d not applied, %d unknown; the store saw %v", batch, r.Denied, r.NotApplied, r.Unknown, last)
+				t.Errorf("batches of %d: %d denied, %d not applied, %d unknown; the store saw %v",
+					batch, r.Denied, r.NotApplied, r.Unknown, last)
 			}
 			if r.Errors != r.NotApplied+r.Unknown || r.Takes != r.Allowed+r.Denied || r.Takes+r.Errors != int64(s.takes) {
 				t.Errorf("batches of %d: the sums differ: %+v of %d takes", batch, r, s.takes)
@@ -220,7 +226,9 @@ func TestOutcomesAreCountedSeparately(t *testing.T) {
 func TestAPermanentErrorEndsTheRun(t *testing.T) {
 	for _, batch := range []int{1, 10} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &fakeStore{answer: func(time.Duration, string) (bool, error) { return false, client.ErrCostExceedsBurst }, delay: time.Millisecond}
+			s := &fakeStore{
+				answer: func(time.Duration, string) (bool, error) { return false, client.ErrCostExceedsBurst }, delay: time.Millisecond,
+			}
 			c := testConfig()
 			c.Batch, c.Warmup = batch, time.Second
 			_, err := Run(t.Context(), s, c, nil)
@@ -274,7 +282,8 @@ func TestProgressDescribesTheLastSecond(t *testing.T) {
 		if _, err := Run(t.Context(), &fakeStore{delay: 3 * time.Millisecond, stall: stall}, c, func(p Progress) { reports = append(reports, p) }); err != nil {
 			t.Fatal(err)
 		}
-		if len(reports) != 3 || reports[2].Elapsed != 3*time.Second || reports[2].TakesPerSecond < 1300 || reports[2].TakesPerSecond > 1350 {
+		if len(reports) != 3 || reports[2].Elapsed != 3*time.Second || reports[2].TakesPerSecond < 1300 ||
+			reports[2].TakesPerSecond > 1350 {
 			t.Fatalf("got %+v, want 3 reports, the last at about 1333 takes/s", reports)
 		}
 		if reports[1].P99 < 500*time.Millisecond || reports[2].P99 > 4*time.Millisecond {
@@ -301,7 +310,8 @@ func TestAResultEncodesAsJSON(t *testing.T) {
 		if err := json.Unmarshal(text, &got); err != nil {
 			t.Fatal(err)
 		}
-		if got.TakesPerSecond == nil || *got.TakesPerSecond != 400 || got.Allowed == nil || *got.Allowed != 800 || got.Denied == nil || got.Errors == nil {
+		if got.TakesPerSecond == nil || *got.TakesPerSecond != 400 || got.Allowed == nil || *got.Allowed != 800 ||
+			got.Denied == nil || got.Errors == nil {
 			t.Errorf("got %s, want 400 takes/s, 800 allowed, and the fields denied and errors", text)
 		}
 		for _, field := range []string{"p50", "p99", "p999", "max"} {

@@ -2,11 +2,11 @@ package load
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/client"
+	"golang.org/x/sync/errgroup"
 )
 
 // phase is the warm-up or the measurement.
@@ -21,15 +21,13 @@ type phase struct {
 	sent  atomic.Int64 // open loop: calls made so far
 }
 
-// run runs all callers and returns the time until the last answer. Phases with different ids pick different
-// sequences of keys.
-func (p *phase) run(ctx context.Context, names keySet, dist distribution, id uint64) time.Duration {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+// run runs all callers and returns the time until the last answer, or the first permanent error. Phases with
+// different ids pick different sequences of keys.
+func (p *phase) run(ctx context.Context, names keySet, dist distribution, id uint64) (time.Duration, error) {
 	p.start = time.Now()
-	var callers sync.WaitGroup
+	callers, callersCtx := errgroup.WithContext(ctx)
 	for i := range p.Concurrency {
-		callers.Go(func() {
+		callers.Go(func() error {
 			c := &caller{phase: p, names: names, pick: dist.picker(p.Seed, id<<32|uint64(i)), results: p.recorder.part(i)}
 			if p.Batch > 1 {
 				c.requests = make([]client.Request, p.Batch)
@@ -37,18 +35,15 @@ func (p *phase) run(ctx context.Context, names keySet, dist distribution, id uin
 					c.requests[j] = client.Request{Policy: p.Policy, Cost: p.Cost}
 				}
 			}
-			if err := c.run(ctx); err != nil {
-				p.recorder.setFatal(err)
-				cancel(err)
-			}
+			return c.run(callersCtx)
 		})
 	}
-	callers.Wait()
+	err := callers.Wait()
 	elapsed := time.Since(p.start)
 	if ctx.Err() == nil {
 		elapsed = max(elapsed, p.length) // an open loop may finish its last call early
 	}
-	return elapsed
+	return elapsed, err
 }
 
 // interval returns the time between two calls of an open loop, in nanoseconds.

@@ -86,9 +86,6 @@ func (p *part) add(n *tally, latency time.Duration) {
 // lock.
 type recorder struct {
 	parts []*part
-
-	mu       sync.Mutex
-	fatalErr error // the first error that ends the run
 }
 
 func newRecorder() *recorder {
@@ -101,21 +98,6 @@ func newRecorder() *recorder {
 
 // part returns the part of the i-th caller.
 func (r *recorder) part(i int) *part { return r.parts[i%len(r.parts)] }
-
-func (r *recorder) setFatal(err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.fatalErr == nil {
-		r.fatalErr = err
-	}
-}
-
-// fatal returns the error that ended the run, or nil.
-func (r *recorder) fatal() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.fatalErr
-}
 
 func (r *recorder) sum() (n tally, latency *hdrhistogram.Histogram) {
 	latency = newHistogram()

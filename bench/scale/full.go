@@ -40,7 +40,9 @@ func measureFull(ctx context.Context, o options) error {
 	}
 	defer cl.Close()
 	// The buckets don't refill during the run, so nodes don't drop them.
-	p := api.Policy{Name: policyName, Limits: []api.Limit{{Name: "only", Rate: 1, Per: api.Duration(24 * time.Hour), Burst: 1_000_000}}}
+	p := api.Policy{
+		Name: policyName, Limits: []api.Limit{{Name: "only", Rate: 1, Per: api.Duration(24 * time.Hour), Burst: 1_000_000}},
+	}
 	if _, err := cl.PutPolicy(ctx, p); err != nil {
 		return err
 	}

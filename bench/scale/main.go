@@ -37,7 +37,8 @@ func main() {
 	flag.StringVar(&o.dir, "dir", "", "`directory` for the nodes' data; the default is a temporary one")
 	flag.IntVar(&o.buckets, "buckets", 10_000_000, "`number` of buckets; 0 skips the full cluster")
 	flag.IntVar(&o.shards, "shards", 3, "`number` of shards of the full cluster")
-	flag.DurationVar(&o.load, "load", 90*time.Second, "maximum `duration` of the load; it ends earlier if all shards have written a snapshot")
+	flag.DurationVar(&o.load, "load", 90*time.Second,
+		"maximum `duration` of the load; it ends earlier if all shards have written a snapshot")
 	flag.IntVar(&o.idleShards, "idle-shards", 16, "`number` of shards of the idle cluster")
 	flag.DurationVar(&o.idle, "idle", time.Minute, "`duration` of the idle measurement; 0 skips it")
 	flag.Parse()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -51,25 +52,14 @@ func (c *cluster) printMemory(phase string) error {
 
 func gib(b int64) string { return fmt.Sprintf("%.3f GiB", float64(b)/(1<<30)) }
 
-// tick is the unit of processor time in /proc.
-const tick = 10 * time.Millisecond
-
 // cpuTime returns the CPU time that all nodes have used so far.
 func (c *cluster) cpuTime() (sum time.Duration, err error) {
 	for _, n := range c.nodes {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.proc.PID()))
+		used, err := n.proc.CPUTime()
 		if err != nil {
 			return 0, err
 		}
-		// The name can contain spaces, and ends with the last parenthesis. Fields 14 and 15 are utime and stime.
-		f := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
-		for _, ticks := range f[11:13] {
-			v, err := strconv.ParseInt(ticks, 10, 64)
-			if err != nil {
-				return 0, err
-			}
-			sum += time.Duration(v) * tick
-		}
+		sum += used
 	}
 	return sum, nil
 }
@@ -112,38 +102,20 @@ func (n *node) worstApply(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	worst := map[string]string{} // by shard: upper bound of the highest non-empty bucket
-	last := map[string]float64{} // by shard: cumulative count of that bucket
-	for line := range strings.Lines(string(page)) {
-		rest, ok := strings.CutPrefix(line, "rlstore_apply_seconds_bucket{")
-		if !ok {
-			continue
-		}
-		labels, value, _ := strings.Cut(strings.TrimSpace(rest), "} ")
-		var shard, bound string
-		for label := range strings.SplitSeq(labels, ",") {
-			switch name, v, _ := strings.Cut(label, "="); name {
-			case "shard":
-				shard = v
-			case "le":
-				bound = strings.Trim(v, `"`)
-			}
-		}
-		count, err := strconv.ParseFloat(value, 64)
-		if err != nil {
-			return 0, err
-		}
-		if count > last[shard] {
-			worst[shard], last[shard] = bound, count
-		}
-	}
 	var longest float64
-	for _, bound := range worst {
-		s, err := strconv.ParseFloat(bound, 64)
-		if err != nil {
-			return 0, err
+	previous := "0" // buckets are cumulative, so an empty one has the count of the previous one
+	for _, m := range applyBucket.FindAllStringSubmatch(string(page), -1) {
+		bound, count := m[1], m[2]
+		if count != previous {
+			seconds, _ := strconv.ParseFloat(bound, 64)
+			longest = max(longest, seconds)
 		}
-		longest = max(longest, s)
+		previous = count
+		if bound == "+Inf" { // the last bucket of a shard
+			previous = "0"
+		}
 	}
-	return time.Duration(min(longest, 3600) * float64(time.Second)), nil // the last bound is +Inf
+	return time.Duration(min(longest, 3600) * float64(time.Second)), nil
 }
+
+var applyBucket = regexp.MustCompile(`rlstore_apply_seconds_bucket\{.*le="(.+)"\} (.+)`)
