@@ -106,7 +106,8 @@ func checkFile(t *tree, f *ast.File, info *types.Info) (found []string) {
 	return found
 }
 
-const randomOrderAdvice = "whose order is random: use slices.Sorted(maps.Keys(m)), or explain why the order doesn't matter with \"// order-free: why\""
+const randomOrderAdvice = "whose order is random: use slices.Sorted(maps.Keys(m)), " +
+	"or explain why the order doesn't matter with \"// order-free: why\""
 
 // callee returns the full name of the called function, or "".
 func callee(info *types.Info, call *ast.CallExpr) string {

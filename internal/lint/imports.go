@@ -1,7 +1,6 @@
 package lint
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,11 +82,8 @@ func findBadImports(t *tree) (found []string) {
 		}
 		for _, f := range p.files {
 			for _, spec := range f.Imports {
-				path, err := strconv.Unquote(spec.Path.Value)
-				if err != nil {
-					continue // the compiler reports it
-				}
-				why := whyForbidden(p.dir, from, internal, path)
+				path, _ := strconv.Unquote(spec.Path.Value)
+				why := whyForbidden(from, internal, path)
 				if why != "" {
 					found = append(found, t.finding(spec.Pos(), "%s imports %s: %s", p.dir, path, why))
 				}
@@ -98,7 +94,7 @@ func findBadImports(t *tree) (found []string) {
 }
 
 // whyForbidden returns the reason why a directory must not import path, or "".
-func whyForbidden(dir string, from layer, internal bool, path string) string {
+func whyForbidden(from layer, internal bool, path string) string {
 	to, ours := strings.CutPrefix(path, module+"/")
 	switch {
 	case !ours:
@@ -122,21 +118,10 @@ func whyForbidden(dir string, from layer, internal bool, path string) string {
 	case target.dir == from.dir:
 		return ""
 	case target.level >= from.level:
-		return "imports must point down; declare a small interface here, and connect the two in " +
-			cmp.Or(commonImporter(from, target), "a higher package")
+		return "imports must point down; declare a small interface here, and connect the two in a higher package"
 	case from.only != nil && !slices.Contains(from.only, target.dir):
 		return "it may only import " + strings.Join(from.only, ", ") +
 			"; declare a small interface here, and connect the two in server"
-	}
-	return ""
-}
-
-// commonImporter returns the lowest package that may import both.
-func commonImporter(a, b layer) string {
-	for _, p := range slices.Backward(layers) {
-		if p.level > max(a.level, b.level) && p.only == nil {
-			return p.dir
-		}
 	}
 	return ""
 }

@@ -93,7 +93,7 @@ func TestWrongImportsAreFound(t *testing.T) {
 		{"limiter", ours + "internal/slogbridge", ""},
 		{"limiter", "github.com/hashicorp/raft", ""},
 		{"limiter", ours + "raftnode", "limiter/x.go:3: limiter imports " + ours + "raftnode: imports must point down"},
-		{"limiter", ours + "fsm", "connect the two in server"},
+		{"limiter", ours + "fsm", "connect the two in a higher package"},
 		{"policy", ours + "limiter", "imports must point down"},
 		{"raftnode", ours + "limiter", "it may only import raftnode/clustertime"},
 		{"raftnode/clustertime", ours + "raftnode", "imports must point down"},
