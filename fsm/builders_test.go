@@ -23,6 +23,14 @@ func setOf(limits ...api.LimitInfo) *policy.Set {
 	return policy.NewSet(api.SetInfo{Policy: "p", Revision: 1, Limits: limits})
 }
 
+func batchOf(ops ...api.Op) *api.Batch {
+	b := new(api.Batch)
+	for _, op := range ops {
+		b.Add(op)
+	}
+	return b
+}
+
 func take(key string, cost int64) api.Op { return api.Op{Kind: api.Take, Key: key, Cost: cost} }
 
 func peek(key string) api.Op { return api.Op{Kind: api.Peek, Key: key} }

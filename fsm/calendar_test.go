@@ -53,6 +53,7 @@ func TestWindowsMatchPackageTime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		local := func(ns int64) time.Time { return time.Unix(0, ns).In(loc) }
 		for _, per := range []int64{60 * second, 3600 * second, 7 * 3600 * second, 24 * 3600 * second, 0} {
 			c := calendar{per, newZone(rules)}
 			for range 30 {
@@ -65,13 +66,14 @@ func TestWindowsMatchPackageTime(t *testing.T) {
 				for n := int64(0); n < 6; n++ {
 					inside := start + r.Int64N(end-start)
 					if got := c.start(inside); got != start {
-						t.Fatalf("%s, per %d: %v lies in the window of %v, want %v", name, per, time.Unix(0, inside).In(loc), time.Unix(0, got).In(loc), time.Unix(0, start).In(loc))
+						t.Fatalf("%s, per %d: %v lies in the window of %v, want %v", name, per, local(inside), local(got), local(start))
 					}
 					if got := c.count(first, inside); got != n {
-						t.Fatalf("%s, per %d: %d windows begin between %v and %v, want %d", name, per, got, time.Unix(0, first).In(loc), time.Unix(0, inside).In(loc), n)
+						t.Fatalf("%s, per %d: %d windows begin between %v and %v, want %d", name, per, got, local(first), local(inside), n)
 					}
 					if got, ok := c.nthStart(first, n+1); !ok || got != end {
-						t.Fatalf("%s, per %d: window %d after %v begins at %v, %v, want %v", name, per, n+1, time.Unix(0, first).In(loc), time.Unix(0, got).In(loc), ok, time.Unix(0, end).In(loc))
+						t.Fatalf("%s, per %d: window %d after %v begins at %v, %v, want %v",
+							name, per, n+1, local(first), local(got), ok, local(end))
 					}
 					start, end = windowAround(per, loc, end)
 				}

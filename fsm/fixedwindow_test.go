@@ -79,9 +79,7 @@ func TestNoReplyHasAZone(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := policy.NewSet(api.SetInfo{Policy: "d", Zone: rules, Limits: []api.LimitInfo{{Name: "d", Algorithm: api.FixedWindow, Rate: 2, Per: day, Burst: 2}}})
-	var b api.Batch
-	b.Add(take("k", 1))
-	_, reply := r.applyBatch(second, &b, s)
+	_, reply := r.applyBatch(second, batchOf(take("k", 1)), s)
 	if reply.Sets[0].Zone != nil {
 		t.Fatalf("got the set %+v, want no zone", reply.Sets[0])
 	}

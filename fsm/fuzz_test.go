@@ -3,7 +3,6 @@ package fsm
 import (
 	"bufio"
 	"bytes"
-	"io"
 	"testing"
 
 	"github.com/rlstore/rlstore/fsm/header"
@@ -21,7 +20,7 @@ func FuzzEntry(f *testing.F) {
 		f.Add(e[1], uint64(second), e[header.Size:])
 	}
 	own := ownAllSlots()
-	var in fileReader
+	in := bufio.NewReaderSize(nil, 256<<10) // reused; otherwise, most of the time goes into allocating it
 	f.Fuzz(func(t *testing.T, kind uint8, later uint64, body []byte) {
 		one, two := NewBuckets(testShard), NewBuckets(testShard)
 		applyToBoth(t, one, two, 1, own)
@@ -30,9 +29,9 @@ func FuzzEntry(f *testing.F) {
 		if !applyToBoth(t, one, two, 2, e) {
 			return
 		}
-		file := takeSnapshot(t, one)
+		in.Reset(bytes.NewReader(takeSnapshot(t, one)))
 		two = NewBuckets(testShard)
-		if err := two.Restore(in.of(file)); err != nil {
+		if err := two.Restore(in); err != nil {
 			t.Fatalf("the machine can't restore its own snapshot: %v", err)
 		}
 		header.Seal(e, later)
@@ -72,16 +71,4 @@ func applyToBoth(t *testing.T, one, two *Buckets, index uint64, entry []byte) bo
 		decodeReply(t, reply)
 	}
 	return true
-}
-
-// fileReader reads many snapshots with the same buffer. Otherwise, the test would spend most of
-// its time allocating buffers.
-type fileReader struct{ buf *bufio.Reader }
-
-func (r *fileReader) of(file []byte) io.Reader {
-	if r.buf == nil {
-		r.buf = bufio.NewReaderSize(nil, 256<<10)
-	}
-	r.buf.Reset(bytes.NewReader(file))
-	return r.buf
 }

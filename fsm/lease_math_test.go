@@ -117,7 +117,8 @@ func (h *holders) checkConservation() {
 	h.r.apply(EncodeTick(h.now)) // tell the machine the time
 	st := h.r.m.Stats()
 	st.ExpiredLeaseTokens += h.expiredEarlier
-	if h.charged != h.spentAndSettled+h.returned+h.expired+outstanding || int64(st.Leased+st.ExpiredLeaseTokens) != outstanding+h.expired {
+	if h.charged != h.spentAndSettled+h.returned+h.expired+outstanding ||
+		int64(st.Leased+st.ExpiredLeaseTokens) != outstanding+h.expired {
 		h.t.Fatalf("charged %d, spent %d, returned %d, expired %d, outstanding %d; the machine has %d outstanding and %d expired",
 			h.charged, h.spentAndSettled, h.returned, h.expired, outstanding, st.Leased, st.ExpiredLeaseTokens)
 	}

@@ -181,7 +181,10 @@ func (l *logMaker) op(atomic bool) api.Op {
 			api.Reserve, api.Settle, api.Cancel, api.Acquire, api.Renew, api.Release, api.Lease, api.Lease, api.Sync}[l.IntN(15)]
 	}
 	if op.Kind >= api.Reserve && op.Kind != api.Sync {
-		op.Hold = &api.Hold{ID: api.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(l.sets[op.Policy].Slot(op.Key)), CancelOnExpiry: op.Kind == api.Reserve && l.IntN(2) == 0}
+		op.Hold = &api.Hold{
+			ID:             api.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(l.sets[op.Policy].Slot(op.Key)),
+			CancelOnExpiry: op.Kind == api.Reserve && l.IntN(2) == 0,
+		}
 		if op.Kind.MakesHold() || op.Kind == api.Renew {
 			op.Hold.TTL = 1 + l.Int64N(3000)
 		}

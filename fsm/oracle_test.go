@@ -62,13 +62,15 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			denials++
 			wait := denied.Limits[denied.Binding].RetryAfter * 1000
 			if res := at(now + wait); res.Status != api.StatusAllowed {
-				t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, and then gets %+v", round, op.Cost, op.MaxWait, wait, res)
+				t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, and then gets %+v",
+					round, op.Cost, op.MaxWait, wait, res)
 			}
 			// RetryAfter is only an upper bound if an expiring reservation can give tokens back, or if the take may
 			// wait.
 			if st := r.m.Stats(); op.MaxWait == 0 && st.Holds == st.Leases {
 				if res := at(now + wait - 1000); res.Status != api.StatusDenied {
-					t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, but passes earlier", round, op.Cost, op.MaxWait, wait)
+					t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, but passes earlier",
+						round, op.Cost, op.MaxWait, wait)
 				}
 			}
 		}

@@ -20,9 +20,7 @@ func slowSet(name string, maxKeys int64) *policy.Set {
 // statusAndSource applies an operation, and returns its status and source.
 func (r *rig) statusAndSource(stamp uint64, s *policy.Set, op api.Op) (api.Status, string) {
 	r.t.Helper()
-	var b api.Batch
-	b.Add(op)
-	res, reply := r.applyBatch(stamp, &b, s)
+	res, reply := r.applyBatch(stamp, batchOf(op), s)
 	return res[0].Status, reply.Sets[res[0].Set].SourceName()
 }
 

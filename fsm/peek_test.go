@@ -13,9 +13,7 @@ import (
 func TestAStalePeekNeverSeesHalfAnEntry(t *testing.T) {
 	r := newRig(t)
 	set := testSet("p", 1, 1, maxPer, 1_000_000)
-	var pair api.Batch
-	pair.Add(take("k", 1))
-	pair.Add(take("k", 1))
+	pair := batchOf(take("k", 1), take("k", 1))
 	var done atomic.Bool
 	var readers sync.WaitGroup
 	for range 2 {
@@ -31,7 +29,7 @@ func TestAStalePeekNeverSeesHalfAnEntry(t *testing.T) {
 		})
 	}
 	for range 2000 {
-		r.applyBatch(0, &pair, set)
+		r.applyBatch(0, pair, set)
 	}
 	done.Store(true)
 	readers.Wait()

@@ -22,21 +22,14 @@ var quotaFillers = map[string]func(i int) *api.Batch{
 		return b
 	},
 	"reservations": func(i int) *api.Batch {
-		b := new(api.Batch)
-		b.Add(nthReservation(i))
-		return b
+		return batchOf(nthReservation(i))
 	},
 	"settled reservations": func(i int) *api.Batch {
-		b := new(api.Batch)
 		op := nthReservation(i)
-		b.Add(op)
-		b.Add(api.Op{Kind: api.Cancel, Hold: &api.Hold{ID: op.Hold.ID}})
-		return b
+		return batchOf(op, api.Op{Kind: api.Cancel, Hold: &api.Hold{ID: op.Hold.ID}})
 	},
 	"request ids": func(i int) *api.Batch {
-		b := new(api.Batch)
-		b.Add(api.Op{Kind: api.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint(i)})
-		return b
+		return batchOf(api.Op{Kind: api.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint(i)})
 	},
 	"request ids in atomic batches": func(i int) *api.Batch {
 		b := &api.Batch{Atomic: true}
@@ -64,9 +57,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 				return res[0]
 			}
 			first := func() *api.Batch {
-				b := new(api.Batch)
-				b.Add(api.Op{Kind: api.Take, Key: "k", Cost: 1, RequestID: "0"})
-				return b
+				return batchOf(api.Op{Kind: api.Take, Key: "k", Cost: 1, RequestID: "0"})
 			}
 			send(2, 0, first())
 			n := 0

@@ -69,9 +69,7 @@ func decodeReply(t testing.TB, b []byte) ([]api.Result, *api.Reply) {
 // applyOp applies an entry with one operation and returns its result.
 func (r *rig) applyOp(stamp uint64, s *policy.Set, op api.Op) api.Result {
 	r.t.Helper()
-	var b api.Batch
-	b.Add(op)
-	res, _ := r.applyBatch(stamp, &b, s)
+	res, _ := r.applyBatch(stamp, batchOf(op), s)
 	return res[0]
 }
 
