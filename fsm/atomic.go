@@ -363,7 +363,7 @@ func (c *bucketCopy) deny(res *api.Result, op *api.Op) {
 	b := &c.before
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], b.levels[i]
-		res.Limits[i].Remaining = max(0, l.left(v, b.at.now))
+		res.Limits[i].Remaining = max(0, l.Left(v, b.at.Now))
 		res.Limits[i].ResetAfter = micros(b.untilFresh(i))
 	}
 	if b.set.concurrency {

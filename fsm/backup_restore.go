@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -83,7 +85,7 @@ func (m *Buckets) finishRestore(body []byte) error {
 	sr := snapshotReader{state: newState()}
 	sr.state.quota.Total, sr.state.stamp = m.quota.Total, m.stamp
 	for _, part := range parts {
-		if err := sr.readPart(part, m.now.wall); err != nil {
+		if err := sr.readPart(part, m.now.Wall); err != nil {
 			return err
 		}
 	}
@@ -111,8 +113,8 @@ func (sr *snapshotReader) readPart(part []byte, wall int64) error {
 		return err
 	}
 	// A reservation must not give back tokens to a window that began after the backup was saved.
-	saved := moment{now: h.TimeNS, wall: clampWall(int64(min(h.TimeNS, maxWall)) + sr.state.wallOffset)}
-	sr.backupAge, sr.sets = uint64(max(0, wall-saved.wall)), nil
+	saved := algorithm.Moment{Now: h.TimeNS, Wall: algorithm.ClampWall(int64(min(h.TimeNS, calendar.MaxTime)) + sr.state.wallOffset)}
+	sr.backupAge, sr.sets = uint64(max(0, wall-saved.Wall)), nil
 	return sr.readAll(in)
 }
 
@@ -129,7 +131,7 @@ func (sr *snapshotReader) mergeOverflow(b *bucket, hash uint64, key string) plac
 		return where
 	}
 	for i := range b.set.limits {
-		if lim := &b.set.limits[i]; lim.left(old.levels[i], b.at.now) < lim.left(b.levels[i], b.at.now) {
+		if lim := &b.set.limits[i]; lim.Left(old.levels[i], b.at.Now) < lim.Left(b.levels[i], b.at.Now) {
 			b.levels[i] = old.levels[i]
 		}
 	}

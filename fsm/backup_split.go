@@ -105,9 +105,8 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, r []byte) error {
 	hash := b.set.bucketHash(keyHash)
 	m.advanceLeased(b, hash, key, m.moment())
 	for i := range b.set.limits {
-		if l, v := &b.set.limits[i], &b.levels[i]; l.algorithm == api.SlidingWindow {
-			_, _, next := v.windows()
-			*v = slidingLevel(0, uint64(min(l.slidingUsed(*v, b.at.now)-int64(next), maxBurst)), next)
+		if l, v := &b.set.limits[i], &b.levels[i]; l.Algorithm == api.SlidingWindow {
+			l.MergeWindows(v, b.at.Now)
 		}
 	}
 	if !isOverflowKey(key) || b.set.pooled {
@@ -141,8 +140,8 @@ func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 	for _, l := range h.set.limits {
 		// Only a fraction of a charge to the previous window still counts as used. Backdate the hold, so that
 		// settling it refunds nothing.
-		if l.algorithm == api.SlidingWindow && s.from.stamp/l.per != old.createdAt/l.per {
-			age = max(age, 2*l.per)
+		if l.Algorithm == api.SlidingWindow && s.from.stamp/l.Per != old.createdAt/l.Per {
+			age = max(age, 2*l.Per)
 		}
 	}
 	h.createdAt = s.from.stamp - age // may be before cluster time began

@@ -91,7 +91,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 
 		for _, shards := range []int{1, 2, 5} {
 			t.Run(fmt.Sprintf("round %d, %d shards", round, shards), func(t *testing.T) {
-				rigs := restoreBackup(t, log.Rand, cloneMachine(t, r.m), shards, log.Uint64N(maxPer), r.m.moment().wall)
+				rigs := restoreBackup(t, log.Rand, cloneMachine(t, r.m), shards, log.Uint64N(maxPer), r.m.moment().Wall)
 				routes, _ := api.EvenSlotMap(uint32(shards)).Table()
 				for _, s := range log.sets {
 					for k := range log.keys {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -157,10 +158,10 @@ func BenchmarkTokenBucketTake(b *testing.B) {
 		b.Fatal(err)
 	}
 	var u bucket
-	u.init(s, moment{})
+	u.init(s, algorithm.Moment{})
 	res := api.Result{Limits: make([]api.LimitValues, 0, 1)}
 	for i := range b.N {
-		u.advance(moment{now: uint64(i) * 10_000_000})
+		u.advance(algorithm.Moment{Now: uint64(i) * 10_000_000})
 		if !u.passes(flat(1)) {
 			b.Fatal("denied")
 		}

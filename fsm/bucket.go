@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/rlstore/rlstore/api"
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/calendar"
+)
 
 // bucket is the unpacked state of one key under one policy.
 //
@@ -22,8 +26,8 @@ import "github.com/rlstore/rlstore/api"
 //     without Overdraw and a refund to a full bucket don't.
 type bucket struct {
 	set    *limitSet
-	at     moment           // when the levels apply; a record stores only at.now
-	levels [maxLimits]level // only the first len(set.limits) are used
+	at     algorithm.Moment           // when the levels apply; a record stores only at.now
+	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Buckets.holds.
 	permits []*holdNode
@@ -36,17 +40,17 @@ type bucket struct {
 }
 
 // init makes b a new, full bucket.
-func (b *bucket) init(s *limitSet, at moment) {
+func (b *bucket) init(s *limitSet, at algorithm.Moment) {
 	b.set, b.at, b.leases, b.leasedTokens = s, at, nil, 0
 	for i := range s.limits {
-		b.levels[i] = s.limits[i].fresh(at)
+		b.levels[i] = s.limits[i].Fresh(at)
 	}
 }
 
 // advance moves b forward to the given moment, which must not be before b.at.
-func (b *bucket) advance(at moment) {
+func (b *bucket) advance(at algorithm.Moment) {
 	for i := range b.set.limits {
-		b.set.limits[i].advance(&b.levels[i], b.at.now, at, b.leasedTokens)
+		b.set.limits[i].Advance(&b.levels[i], b.at.Now, at, b.leasedTokens)
 	}
 	b.at = at
 	if b.leasedTokens != 0 {
@@ -55,9 +59,9 @@ func (b *bucket) advance(at moment) {
 }
 
 // isFresh reports whether b is equivalent to a new bucket at the given moment, ignoring its holds.
-func (b *bucket) isFresh(at moment) bool {
+func (b *bucket) isFresh(at algorithm.Moment) bool {
 	for i := range b.set.limits {
-		if !b.set.limits[i].isFresh(b.levels[i], b.at.now, at) {
+		if !b.set.limits[i].IsFresh(b.levels[i], b.at.Now, at) {
 			return false
 		}
 	}
@@ -80,17 +84,17 @@ func (b *bucket) adopt(s *limitSet) {
 }
 
 // convertedLevel returns the level that limit i of s would have if b adopted s.
-func (b *bucket) convertedLevel(s *limitSet, i int) level {
+func (b *bucket) convertedLevel(s *limitSet, i int) algorithm.Level {
 	if j := b.set.indexOf(s.names[i]); j >= 0 {
-		return b.set.limits[j].convert(b.levels[j], b.at, &s.limits[i])
+		return b.set.limits[j].Convert(b.levels[j], b.at, &s.limits[i])
 	}
-	return s.limits[i].fresh(b.at)
+	return s.limits[i].Fresh(b.at)
 }
 
 // passes reports whether every limit has cost tokens.
 func (b *bucket) passes(cost price) bool {
 	for i := range b.set.limits {
-		if n := cost.needs(b.set, i); n > 0 && b.set.limits[i].left(b.levels[i], b.at.now) < n {
+		if n := cost.needs(b.set, i); n > 0 && b.set.limits[i].Left(b.levels[i], b.at.Now) < n {
 			return false
 		}
 	}
@@ -104,7 +108,7 @@ func (b *bucket) charge(cost price, wait uint64) bool {
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
 		if n := cost.forLimit(b.set, i); n > 0 {
-			ok = l.charge(v, b.at, n, wait) && ok
+			ok = l.Charge(v, b.at, n, wait) && ok
 		}
 	}
 	return ok
@@ -136,15 +140,15 @@ func (b *bucket) wait(cost price) (longest uint64) {
 // retryAfter returns the nanoseconds until a denied take should be retried. That is wait minus maxWait (in
 // milliseconds), or later if a limit can't lend yet. wait is b.wait(cost).
 func (b *bucket) retryAfter(wait uint64, cost price, maxWait int64) uint64 {
-	passesAt := b.at.now + wait
-	if maxWait == 0 || wait > maxWall || passesAt < wait || !b.canLend(cost) {
+	passesAt := b.at.Now + wait
+	if maxWait == 0 || wait > calendar.MaxTime || passesAt < wait || !b.canLend(cost) {
 		return wait
 	}
 	retry := wait - min(wait, uint64(maxWait)*millisecond)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.algorithm == api.SlidingWindow && passesAt >= l.per { // it lends one window ahead
-			begins := (passesAt/l.per - 1) * l.per
-			retry = max(retry, begins-min(begins, b.at.now))
+		if l := &b.set.limits[i]; l.Algorithm == api.SlidingWindow && passesAt >= l.Per { // it lends one window ahead
+			begins := (passesAt/l.Per - 1) * l.Per
+			retry = max(retry, begins-min(begins, b.at.Now))
 		}
 	}
 	switch {
@@ -154,7 +158,7 @@ func (b *bucket) retryAfter(wait uint64, cost price, maxWait int64) uint64 {
 		return retry
 	}
 	later := *b
-	later.advance(b.at.shiftTo(b.at.now + retry))
+	later.advance(b.at.ShiftTo(b.at.Now + retry))
 	if _, ok := later.borrow(cost, maxWait); !ok {
 		return wait
 	}
@@ -162,15 +166,15 @@ func (b *bucket) retryAfter(wait uint64, cost price, maxWait int64) uint64 {
 }
 
 // undoCharge undoes part of h's charge to limit i, and returns how many tokens it restored; see
-// [limit.undoCharge].
+// [algorithm.Limit.UndoCharge].
 func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 	l, j := &b.set.limits[i], h.set.indexOf(b.set.names[i])
 	if j < 0 {
 		return 0
 	}
-	given = l.undoCharge(&b.levels[i], b.at, tokens, &h.set.limits[j], h.createdAt)
+	given = l.UndoCharge(&b.levels[i], b.at, tokens, &h.set.limits[j], h.createdAt)
 	if b.leasedTokens != 0 {
-		given -= l.clamp(&b.levels[i], b.leasedTokens)
+		given -= l.Clamp(&b.levels[i], b.leasedTokens)
 	}
 	return given
 }
@@ -180,8 +184,8 @@ func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.algorithm != api.Concurrency {
-			least = min(least, l.credit(b.levels[i], b.at.now))
+		if l := &b.set.limits[i]; l.Algorithm != api.Concurrency {
+			least = min(least, l.Credit(b.levels[i], b.at.Now))
 		}
 	}
 	return least

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
 )
 
 // take applies a take and describes the bucket in res. It reports whether b has changed.
@@ -15,7 +16,9 @@ func (b *bucket) take(op *api.Op, res *api.Result) (changed bool, e opError) {
 	case b.set.concurrency:
 		return false, errPermitRequired(b.set)
 	case op.Overdraw && !b.passes(cost):
-		b.overdraw(cost)
+		for i := range b.set.limits {
+			b.set.limits[i].Overdraw(&b.levels[i], b.at, cost.forLimit(b.set, i))
+		}
 		b.deny(res, price{min(op.Cost, b.set.minBurst), op.Costs}, 0)
 		return true, opError{}
 	case tooHigh.failed() && !b.set.shadow:
@@ -47,19 +50,6 @@ func (b *bucket) deny(res *api.Result, cost price, maxWait int64) {
 	b.describeDenial(res, cost, maxWait)
 }
 
-// overdraw charges a denied take to each limit, up to a debt of one burst. A fixed window stops at zero, so
-// that the next one starts full.
-func (b *bucket) overdraw(cost price) {
-	for i := range b.set.limits {
-		l, v := &b.set.limits[i], &b.levels[i]
-		most := l.credit(*v, b.at.now)
-		if l.algorithm == api.FixedWindow {
-			most = max(0, v.tokens)
-		}
-		l.charge(v, b.at, min(cost.forLimit(b.set, i), most), 0)
-	}
-}
-
 // peek describes the bucket in res, for a take of op.Cost.
 func (b *bucket) peek(op *api.Op, res *api.Result) opError {
 	res.Status = api.StatusState
@@ -83,9 +73,9 @@ func (b *bucket) refund(res *api.Result, cost price) (changed bool) {
 	var given [maxLimits]int64
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
-		given[i] = l.refund(v, cost.forLimit(b.set, i))
+		given[i] = l.Refund(v, cost.forLimit(b.set, i))
 		if b.leasedTokens != 0 {
-			given[i] -= l.clamp(v, b.leasedTokens)
+			given[i] -= l.Clamp(v, b.leasedTokens)
 		}
 		changed = changed || given[i] > 0
 	}
@@ -117,8 +107,8 @@ func (b *bucket) describe(res *api.Result, nextCost int64) {
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
 		v := b.levels[i]
-		left := l.left(v, b.at.now)
-		retry, reset := l.wait(v, b.at, nextCost), l.untilFresh(v, b.at)
+		left := l.Left(v, b.at.Now)
+		retry, reset := l.Wait(v, b.at, nextCost), l.UntilFresh(v, b.at)
 		if b.leasedTokens != 0 {
 			retry, reset = b.limitWait(i, nextCost), b.untilFresh(i)
 		}
@@ -127,7 +117,7 @@ func (b *bucket) describe(res *api.Result, nextCost int64) {
 			RetryAfter: micros(retry),
 			ResetAfter: micros(reset),
 		})
-		if i == 0 || api.Tighter(left, l.burst, least, b.set.limits[res.Binding].burst) {
+		if i == 0 || api.Tighter(left, l.Burst, least, b.set.limits[res.Binding].Burst) {
 			res.Binding, least = i, left
 		}
 	}
@@ -142,11 +132,11 @@ func (b *bucket) describeDenial(res *api.Result, cost price, maxWait int64) {
 	b.describe(res, 0)
 	var longest uint64
 	for i := range b.set.limits {
-		w := b.limitWait(i, min(cost.needs(b.set, i), b.set.limits[i].burst))
+		w := b.limitWait(i, min(cost.needs(b.set, i), b.set.limits[i].Burst))
 		if w > longest {
 			longest, res.Binding = w, i
 		}
-		if w != never {
+		if w != algorithm.Never {
 			w -= min(w, uint64(maxWait)*millisecond)
 		}
 		res.Limits[i].RetryAfter = micros(w)

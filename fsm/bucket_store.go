@@ -1,8 +1,10 @@
 package fsm
 
+import "github.com/rlstore/rlstore/fsm/algorithm"
+
 // view unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket]. If the bucket
 // is missing or corrupt, b starts fresh. reason says what was corrupt. view changes nothing in m.
-func (m *Buckets) view(b *bucket, hash uint64, key string, s *limitSet, now moment) (where place, reason Corruption) {
+func (m *Buckets) view(b *bucket, hash uint64, key string, s *limitSet, now algorithm.Moment) (where place, reason Corruption) {
 	where = m.table.find(hash, s.keyspace, key, &m.sets)
 	if where.found {
 		reason = b.load(m.table.record(hash, where), &m.sets, m.stamp)
@@ -66,7 +68,7 @@ func (m *Buckets) storeKey(hash uint64, where place, key string, b *bucket) {
 	} else {
 		all := b.levels
 		for i := b.set.keyLimits; i < len(b.set.limits); i++ {
-			b.levels[i] = b.set.limits[i].fresh(b.at)
+			b.levels[i] = b.set.limits[i].Fresh(b.at)
 		}
 		m.table.put(hash, where, key, b, &m.sets)
 		b.levels = all

@@ -1,7 +1,10 @@
 package fsm
 
 import (
+	"time"
+
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -57,3 +60,13 @@ func lease(key string, n byte, want, need, ttlMS int64) api.Op {
 func ownAllSlots() []byte {
 	return EncodeOwn(0, 1, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: testShard}})
 }
+
+// The bounds of a limit, which are part of the format.
+const (
+	day               = calendar.Day
+	maxRate, maxBurst = api.MaxCost, api.MaxCost
+	minPer, maxPer    = millisecond, 366 * day
+)
+
+// zoneRulesFrom is the creation time of test policies. Their zone rules cover 2025 to 2046.
+var zoneRulesFrom = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)

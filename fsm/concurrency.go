@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/rlstore/rlstore/api"
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+)
 
 // The concurrency limit allows at most burst live permits. A permit takes one slot, whatever
 // its cost, until it is released or expires; see [hold]. A reservation counts as a permit.
@@ -9,29 +12,21 @@ import "github.com/rlstore/rlstore/api"
 // tokens of a level are the free slots. If there are none, extra is the stamp at which the next
 // permit expires.
 
-// slotWait returns the nanoseconds until a slot is free.
-func (v level) slotWait(now uint64) uint64 {
-	if v.tokens >= 1 {
-		return 0
-	}
-	return v.extra - now
-}
-
 // attachPermits sets b's live permits, and derives the levels of its concurrency limits from them.
 func (hs *holdStore) attachPermits(b *bucket, key string) {
 	if !b.set.concurrency {
 		return
 	}
-	b.permits = hs.permits(b.set.keyspace, key, b.at.now)
+	b.permits = hs.permits(b.set.keyspace, key, b.at.Now)
 	held := int64(len(b.permits))
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
-		if l.algorithm != api.Concurrency {
+		if l.Algorithm != api.Concurrency {
 			continue
 		}
-		v := level{tokens: l.burst - held}
-		if v.tokens < 1 {
-			v.extra = b.permits[held-l.burst].expires
+		v := algorithm.Level{Tokens: l.Burst - held}
+		if v.Tokens < 1 {
+			v.Extra = b.permits[held-l.Burst].expires
 		}
 		b.levels[i] = v
 	}
@@ -40,8 +35,8 @@ func (hs *holdStore) attachPermits(b *bucket, key string) {
 // clearPermits resets the concurrency levels to fresh, which is how they are stored.
 func (b *bucket) clearPermits() {
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.algorithm == api.Concurrency {
-			b.levels[i] = level{tokens: l.burst}
+		if l := &b.set.limits[i]; l.Algorithm == api.Concurrency {
+			b.levels[i] = algorithm.Level{Tokens: l.Burst}
 		}
 	}
 }
@@ -51,10 +46,10 @@ func (b *bucket) clearPermits() {
 func (b *bucket) describePermits(res *api.Result) {
 	var last uint64
 	if n := len(b.permits); n > 0 {
-		last = b.permits[n-1].expires - b.at.now
+		last = b.permits[n-1].expires - b.at.Now
 	}
 	for i := range b.set.limits {
-		if b.set.limits[i].algorithm == api.Concurrency {
+		if b.set.limits[i].Algorithm == api.Concurrency {
 			res.Limits[i].ResetAfter = micros(last)
 		}
 	}

@@ -48,7 +48,7 @@
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
 //     counts that by [Corruption].
 //
-// To follow a take through the code, read machine.go, operation.go, bucket.go, algorithm.go and
-// tokenbucket.go, in that order. Buckets are stored in table.go. The snapshot_* files handle Raft
+// To follow a take through the code, read machine.go, operation.go, bucket.go and package
+// algorithm, in that order. Buckets are stored in table.go. The snapshot_* files handle Raft
 // snapshots, and the backup_* files handle backups.
 package fsm

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/policy"
 )
@@ -160,7 +162,7 @@ func EncodeTick(stamp uint64) []byte {
 // EncodeClock returns an entry that sets the time of day to wall, in nanoseconds since
 // 1970.
 func EncodeClock(stamp uint64, wall int64) []byte {
-	offset := clampWall(wall) - int64(min(stamp, maxWall))
+	offset := algorithm.ClampWall(wall) - int64(min(stamp, calendar.MaxTime))
 	e := header.Begin(nil, kindClock)
 	e = binary.LittleEndian.AppendUint64(e, uint64(min(max(offset, -maxOffset), maxOffset)))
 	return header.Seal(e, stamp)

@@ -90,7 +90,7 @@ func TestNoReplyHasAZone(t *testing.T) {
 
 // A budget of 9 billion dollars a month, in millionths of a dollar, can be spent down to the last unit.
 func TestAMonthlyBudgetIsExact(t *testing.T) {
-	start, end := windowAround(0, time.UTC, zoneRulesFrom.UnixNano())
+	start, end := zoneRulesFrom.UnixNano(), zoneRulesFrom.AddDate(0, 1, 0).UnixNano()
 	length := uint64(end - start)
 	r := newRig(t)
 	r.apply(EncodeClock(0, start))

@@ -203,9 +203,9 @@ func (m *Buckets) settleReservation(h *hold, final price, r *settledHold) {
 		var refunded, charged int64
 		if cost < estimate {
 			refunded = b.undoCharge(i, estimate-cost, h)
-		} else if charged = cost - estimate; l.algorithm != api.Concurrency {
-			charged = min(charged, l.credit(b.levels[i], b.at.now))
-			l.charge(&b.levels[i], b.at, charged, 0)
+		} else if charged = cost - estimate; l.Algorithm != api.Concurrency {
+			charged = min(charged, l.Credit(b.levels[i], b.at.Now))
+			l.Charge(&b.levels[i], b.at, charged, 0)
 		}
 		changed = changed || refunded+charged > 0
 		if estimate > highest || estimate == highest && refunded+charged > r.refunded+r.charged {

@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/rlstore/rlstore/api"
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+)
 
 // How leases change the levels of their bucket.
 //
@@ -23,31 +26,10 @@ import "github.com/rlstore/rlstore/api"
 // If a bucket has leases, no take can wait for its windows, because nobody knows yet what will
 // be leased then. A token bucket still lends, but at most burst-leasedTokens per take.
 
-// clamp caps the tokens left at burst-leasedTokens, and returns how many it removed.
-func (l *limit) clamp(v *level, leasedTokens int64) int64 {
-	switch l.algorithm {
-	case api.Concurrency:
-		return 0
-	case api.SlidingWindow:
-		excess := max(0, leasedTokens-v.tokens)
-		v.tokens += excess
-		return excess
-	}
-	excess := v.tokens - (l.burst - leasedTokens)
-	if excess < 0 {
-		return 0
-	}
-	v.tokens -= excess
-	if l.algorithm == api.TokenBucket {
-		v.extra = 0 // the fraction of a token
-	}
-	return excess
-}
-
-// clamp applies [limit.clamp] to every limit.
+// clamp applies [algorithm.Limit.Clamp] to every limit.
 func (b *bucket) clamp() {
 	for i := range b.set.limits {
-		b.set.limits[i].clamp(&b.levels[i], b.leasedTokens)
+		b.set.limits[i].Clamp(&b.levels[i], b.leasedTokens)
 	}
 }
 
@@ -57,7 +39,7 @@ func (b *bucket) canLend(cost price) bool {
 		return true
 	}
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.algorithm != api.TokenBucket || cost.forLimit(b.set, i) > l.burst-b.leasedTokens {
+		if l := &b.set.limits[i]; l.Algorithm != api.TokenBucket || cost.forLimit(b.set, i) > l.Burst-b.leasedTokens {
 			return false
 		}
 	}
@@ -66,47 +48,33 @@ func (b *bucket) canLend(cost price) bool {
 
 // available returns the largest cost that a take can have now.
 func (b *bucket) available() int64 {
-	least := int64(maxBurst)
+	least := int64(algorithm.MaxBurst)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.algorithm != api.Concurrency {
-			least = min(least, l.left(b.levels[i], b.at.now))
+		if l := &b.set.limits[i]; l.Algorithm != api.Concurrency {
+			least = min(least, l.Left(b.levels[i], b.at.Now))
 		}
 	}
 	return least
 }
 
-// chargeSpent charges tokens that were already spent. The debt may grow as large as a level can store.
+// chargeSpent charges every limit for tokens that were already spent.
 func (b *bucket) chargeSpent(cost int64) {
 	for i := range b.set.limits {
-		l, v := &b.set.limits[i], &b.levels[i]
-		switch l.algorithm {
-		case api.Concurrency:
-		case api.SlidingWindow:
-			v.tokens = min(v.tokens+cost, maxBurst)
-		default:
-			v.tokens = max(v.tokens-cost, l.burst-maxBurst)
-		}
+		b.set.limits[i].ChargeSpent(&b.levels[i], cost)
 	}
 }
 
 // returnLeased gives back the unspent tokens of a lease that has just been removed.
 func (b *bucket) returnLeased(tokens int64) {
 	for i := range b.set.limits {
-		l, v := &b.set.limits[i], &b.levels[i]
-		switch l.algorithm {
-		case api.Concurrency:
-		case api.SlidingWindow:
-			v.tokens = max(0, v.tokens-tokens)
-		default:
-			v.tokens += tokens
-		}
+		b.set.limits[i].ReturnLeased(&b.levels[i], tokens)
 	}
 	b.clamp()
 }
 
 // dropExpiredLeases removes the leases that have expired by b.at from b.
 func (b *bucket) dropExpiredLeases() {
-	n := countExpired(b.leases, b.at.now)
+	n := countExpired(b.leases, b.at.Now)
 	for _, dead := range b.leases[:n] {
 		b.leasedTokens -= dead.cost
 	}
@@ -116,9 +84,9 @@ func (b *bucket) dropExpiredLeases() {
 // forecast is the future of one level if nobody takes tokens and all leases run until they
 // expire.
 type forecast struct {
-	limit        *limit
-	level        level
-	at           moment
+	limit        *algorithm.Limit
+	level        algorithm.Level
+	at           algorithm.Moment
 	leasedTokens int64
 }
 
@@ -128,60 +96,46 @@ func (b *bucket) forecast(i int) forecast {
 
 // expire advances the level to the expiry of n, the next lease to expire, and removes n.
 func (f *forecast) expire(n *holdNode) {
-	at := f.at.shiftTo(n.expires)
-	f.limit.advance(&f.level, f.at.now, at, f.leasedTokens)
-	f.limit.clamp(&f.level, f.leasedTokens)
+	at := f.at.ShiftTo(n.expires)
+	f.limit.Advance(&f.level, f.at.Now, at, f.leasedTokens)
+	f.limit.Clamp(&f.level, f.leasedTokens)
 	f.at = at
 	f.leasedTokens -= n.cost
 }
 
-// wait is like [limit.wait], but assumes that no more leases expire.
-func (f *forecast) wait(cost int64) uint64 {
-	switch f.limit.algorithm {
-	case api.FixedWindow:
-		return f.limit.windowWait(f.level, f.at.wall, cost, f.leasedTokens)
-	case api.SlidingWindow:
-		return f.limit.slidingWait(f.level, f.at.now, cost, f.leasedTokens)
-	}
-	if cost > f.limit.burst-f.leasedTokens {
-		return never
-	}
-	return f.limit.untilTokens(f.level, cost)
-}
-
-// limitWait returns how long a take of cost has to wait for limit i; see limit.wait. It assumes
+// limitWait returns how long a take of cost has to wait for limit i; see algorithm.Limit.Wait. It assumes
 // that all leases run until they expire.
 func (b *bucket) limitWait(i int, cost int64) uint64 {
 	l := &b.set.limits[i]
-	if b.leasedTokens == 0 || cost == 0 || l.algorithm == api.Concurrency {
-		return l.wait(b.levels[i], b.at, cost)
+	if b.leasedTokens == 0 || cost == 0 || l.Algorithm == api.Concurrency {
+		return l.Wait(b.levels[i], b.at, cost)
 	}
 	f := b.forecast(i)
 	for _, n := range b.leases {
-		if w := f.wait(cost); w < n.expires-f.at.now {
-			return f.at.now - b.at.now + w
+		if w := l.WaitLeased(f.level, f.at, cost, f.leasedTokens); w < n.expires-f.at.Now {
+			return f.at.Now - b.at.Now + w
 		}
 		f.expire(n)
 	}
-	if w := l.wait(f.level, f.at, cost); w != never {
-		return f.at.now - b.at.now + w
+	if w := l.Wait(f.level, f.at, cost); w != algorithm.Never {
+		return f.at.Now - b.at.Now + w
 	}
-	return never
+	return algorithm.Never
 }
 
 // untilFresh returns the nanoseconds until limit i is fresh, if nobody takes tokens and all
 // leases run until they expire.
 func (b *bucket) untilFresh(i int) uint64 {
 	l := &b.set.limits[i]
-	if b.leasedTokens == 0 || l.algorithm == api.Concurrency {
-		return l.untilFresh(b.levels[i], b.at)
+	if b.leasedTokens == 0 || l.Algorithm == api.Concurrency {
+		return l.UntilFresh(b.levels[i], b.at)
 	}
 	f := b.forecast(i)
 	for _, n := range b.leases {
 		f.expire(n)
 	}
-	if w := l.untilFresh(f.level, f.at); w != never {
-		return f.at.now - b.at.now + w
+	if w := l.UntilFresh(f.level, f.at); w != algorithm.Never {
+		return f.at.Now - b.at.Now + w
 	}
-	return never
+	return algorithm.Never
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
 )
 
 // maxLeases is how many leases one bucket may have; further requests fail as overloaded. The bound matters
@@ -143,10 +144,10 @@ func (hs *holdStore) attachLeases(b *bucket, hash uint64, key string) {
 }
 
 // advanceLeased advances a stored bucket to the given moment, stopping at each lease's expiry.
-func (m *Buckets) advanceLeased(b *bucket, hash uint64, key string, at moment) {
+func (m *Buckets) advanceLeased(b *bucket, hash uint64, key string, at algorithm.Moment) {
 	m.holds.loadLeases(b, hash, key)
-	for b.leasedTokens != 0 && b.leases[0].expires <= at.now {
-		b.advance(at.shiftTo(b.leases[0].expires))
+	for b.leasedTokens != 0 && b.leases[0].expires <= at.Now {
+		b.advance(at.ShiftTo(b.leases[0].expires))
 		b.dropExpiredLeases()
 	}
 	b.advance(at)

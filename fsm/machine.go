@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fair"
+	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/header"
 )
 
@@ -31,7 +32,7 @@ type Buckets struct {
 	stats atomic.Pointer[Stats] // may be read without mu
 
 	// Scratch space for the entry being applied, reused to avoid allocations.
-	now        moment
+	now        algorithm.Moment
 	entry      opsEntry
 	caller     uint64 // of the batch
 	newBuckets int    // new buckets, and operations that found no room for one
@@ -65,7 +66,7 @@ type metadata struct {
 	stamp       uint64 // cluster time, nanoseconds
 	sweepCursor uint64 // the next bucket hash that the sweep looks at
 	owned       ownership
-	wallOffset  int64 // time of day minus cluster time; see moment
+	wallOffset  int64 // time of day minus cluster time; see algorithm.Moment
 	maxMemory   int64 // for the buckets of all shards, in bytes; 0 means no limit
 	backup      backupRestore
 }

@@ -28,7 +28,7 @@ func (p price) forLimit(s *limitSet, i int) int64 {
 
 // needs is like forLimit, but a concurrency limit always needs one slot.
 func (p price) needs(s *limitSet, i int) int64 {
-	if s.limits[i].algorithm == api.Concurrency {
+	if s.limits[i].Algorithm == api.Concurrency {
 		return 1
 	}
 	return p.forLimit(s, i)
@@ -51,8 +51,8 @@ func (p price) checkBurst(s *limitSet) opError {
 		return opError{}
 	}
 	for i, l := range s.limits {
-		if cost := p.needs(s, i); cost > l.burst {
-			return opError{api.CostExceedsBurst, fmt.Sprintf("the cost for %q is %d, but that limit allows at most %d at once", s.names[i], cost, l.burst)}
+		if cost := p.needs(s, i); cost > l.Burst {
+			return opError{api.CostExceedsBurst, fmt.Sprintf("the cost for %q is %d, but that limit allows at most %d at once", s.names[i], cost, l.Burst)}
 		}
 	}
 	return opError{}
@@ -66,7 +66,7 @@ func (s *limitSet) checkNames(costs, checked api.Costs) opError {
 			continue
 		}
 		for i, l := range s.limits {
-			if l.algorithm != api.Concurrency && costs.Of(s.names[i], -1) < 0 {
+			if l.Algorithm != api.Concurrency && costs.Of(s.names[i], -1) < 0 {
 				return opError{api.InvalidRequest, fmt.Sprintf("policy %q has no limit %q for this key; its limits are %s", s.name, name, strings.Join(s.names, ", "))}
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
 )
 
 // A record is the packed form of a bucket in the table. Integers are little-endian:
@@ -14,7 +15,7 @@ import (
 //	14  u8   number of words after the key; 0x80 if the record is dead
 //	15       key
 //	         for each limit: i64 tokens, u64 extra, and for a sliding window
-//	         u64 next; see [level]
+//	         u64 next; see [algorithm.Level]
 const (
 	// Offsets within a record.
 	offStamp   = 4
@@ -50,8 +51,8 @@ func (b *bucket) load(r []byte, sets *setStore, now uint64) Corruption {
 	if s == nil || s.err.failed() || s.words != int(r[offWords]) {
 		return badSet
 	}
-	b.set, b.leases, b.leasedTokens, b.at.now = s, nil, 0, binary.LittleEndian.Uint64(r[offStamp:])
-	if b.at.now > now {
+	b.set, b.leases, b.leasedTokens, b.at.Now = s, nil, 0, binary.LittleEndian.Uint64(r[offStamp:])
+	if b.at.Now > now {
 		return futureStamp
 	}
 	levels := recordHead + recordKeyLen(r)
@@ -61,14 +62,16 @@ func (b *bucket) load(r []byte, sets *setStore, now uint64) Corruption {
 	r = r[levels:]
 	for i := range s.limits {
 		l, v := &s.limits[i], &b.levels[i]
-		*v = level{tokens: int64(binary.LittleEndian.Uint64(r)), extra: binary.LittleEndian.Uint64(r[wordSize:])}
+		*v = algorithm.Level{Tokens: int64(binary.LittleEndian.Uint64(r)), Extra: binary.LittleEndian.Uint64(r[wordSize:])}
 		r = r[2*wordSize:]
-		if l.algorithm == api.SlidingWindow {
-			v.next = binary.LittleEndian.Uint64(r)
+		if l.Algorithm == api.SlidingWindow {
+			v.Next = binary.LittleEndian.Uint64(r)
 			r = r[wordSize:]
 		}
-		if reason := l.check(*v); reason != Intact {
-			return reason
+		if err := l.Check(*v); err == algorithm.ErrTokens {
+			return badTokens
+		} else if err != nil {
+			return badFraction
 		}
 	}
 	return Intact
@@ -77,17 +80,17 @@ func (b *bucket) load(r []byte, sets *setStore, now uint64) Corruption {
 // pack writes b to a record, except for the key.
 func (b *bucket) pack(r []byte, keyLen int) {
 	binary.LittleEndian.PutUint32(r, b.set.id)
-	binary.LittleEndian.PutUint64(r[offStamp:], b.at.now)
+	binary.LittleEndian.PutUint64(r[offStamp:], b.at.Now)
 	binary.LittleEndian.PutUint16(r[offKeyLen:], uint16(keyLen))
 	r[offWords] = uint8(b.set.words)
 	r = r[recordHead+keyLen:]
 	for i := range b.set.limits {
 		v := &b.levels[i]
-		binary.LittleEndian.PutUint64(r, uint64(v.tokens))
-		binary.LittleEndian.PutUint64(r[wordSize:], v.extra)
+		binary.LittleEndian.PutUint64(r, uint64(v.Tokens))
+		binary.LittleEndian.PutUint64(r[wordSize:], v.Extra)
 		r = r[2*wordSize:]
-		if b.set.limits[i].algorithm == api.SlidingWindow {
-			binary.LittleEndian.PutUint64(r, v.next)
+		if b.set.limits[i].Algorithm == api.SlidingWindow {
+			binary.LittleEndian.PutUint64(r, v.Next)
 			r = r[wordSize:]
 		}
 	}

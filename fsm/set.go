@@ -8,7 +8,12 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/calendar"
 )
+
+// maxLimits allows 16 limits per key, and 4 for the pool.
+const maxLimits = 20
 
 // limitSet is the decoded, interned form of a [policy.Set]: the limits that apply to an operation.
 //
@@ -22,7 +27,7 @@ type limitSet struct {
 	keyspace string // name, plus poolMark if pooled; see pool.go
 	revision uint64
 	names    []string // parallel to limits
-	limits   []limit
+	limits   []algorithm.Limit
 	warnings []warning
 	words    int // size of the levels in a record
 	encoded  []byte
@@ -71,7 +76,7 @@ func newSet(encoded string) (*limitSet, error) {
 		leaseTTL: info.LeaseTTL, maxKeys: info.MaxKeys,
 	}
 	s.warnings = warningsOf(&info)
-	z := newZone(info.Zone)
+	z := calendar.NewZone(info.Zone)
 	if z != nil || s.maxKeys != 0 {
 		info.Zone, info.MaxKeys = nil, 0
 		s.inReply = api.AppendSetInfo(nil, &info)
@@ -84,12 +89,12 @@ func newSet(encoded string) (*limitSet, error) {
 	s.minBurst, s.poolBurst = api.MaxCost, api.MaxCost
 	for i, l := range info.Limits {
 		s.names = append(s.names, l.Name)
-		lim := limit{rate: uint64(l.Rate), per: uint64(l.Per), burst: l.Burst, algorithm: l.Algorithm}
+		lim := algorithm.Limit{Rate: uint64(l.Rate), Per: uint64(l.Per), Burst: l.Burst, Algorithm: l.Algorithm}
 		if l.Algorithm == api.FixedWindow {
-			lim.zone = z
+			lim.Zone = z
 		}
 		s.limits = append(s.limits, lim)
-		s.words += lim.words()
+		s.words += lim.Words()
 		if l.Algorithm == api.Concurrency {
 			s.concurrency = true
 		} else {
@@ -122,7 +127,7 @@ func describeInvalidLimits(info *api.SetInfo) string {
 		switch {
 		case l.Algorithm > api.Concurrency:
 			return fmt.Sprintf("limit %q of policy %q has the unknown algorithm %d", l.Name, info.Policy, l.Algorithm)
-		case !inBounds(l):
+		case !algorithm.InBounds(l):
 			return fmt.Sprintf("limit %q of policy %q is out of bounds: rate %d per %d ns, burst %d",
 				l.Name, info.Policy, l.Rate, l.Per, l.Burst)
 		}
@@ -133,17 +138,6 @@ func describeInvalidLimits(info *api.SetInfo) string {
 		}
 	}
 	return ""
-}
-
-func inBounds(l api.LimitInfo) bool {
-	burstOK := 1 <= l.Burst && l.Burst <= maxBurst
-	if l.Algorithm == api.Concurrency && l.Rate == 0 && l.Per == 0 {
-		return burstOK
-	}
-	monthly := l.Algorithm == api.FixedWindow && l.Per == 0
-	perOK := monthly || minPer <= l.Per && l.Per <= maxPer
-	rateOK := 1 <= l.Rate && l.Rate <= maxRate && (l.Algorithm == api.TokenBucket || l.Rate == l.Burst)
-	return burstOK && perOK && rateOK
 }
 
 // enforced reports whether the limits can deny a take.

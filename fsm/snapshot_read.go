@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -145,16 +146,16 @@ func storable(s *limitSet, key string) bool {
 
 func (sr *snapshotReader) readBucket(r *reader) {
 	b := bucket{set: sr.set(r.uvarint())}
-	b.at.now = sr.state.stamp - r.uvarint()
+	b.at.Now = sr.state.stamp - r.uvarint()
 	key := r.text()
 	if !storable(b.set, key) {
 		r.fail()
 		return
 	}
 	for i := range b.set.limits {
-		b.levels[i] = level{tokens: r.varint(), extra: r.uvarint()}
-		if b.set.limits[i].algorithm == api.SlidingWindow {
-			b.levels[i].next = r.uvarint()
+		b.levels[i] = algorithm.Level{Tokens: r.varint(), Extra: r.uvarint()}
+		if b.set.limits[i].Algorithm == api.SlidingWindow {
+			b.levels[i].Next = r.uvarint()
 		}
 	}
 	if !r.bad {

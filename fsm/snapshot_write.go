@@ -27,7 +27,7 @@ import (
 //	3 buckets, many per record, sorted by hash, policy and key; each:
 //	    uvarint number of the set; uvarint age: the stamp of the header minus
 //	    the bucket's stamp; uvarint length, key; for each limit: varint tokens,
-//	    uvarint extra, and for a sliding window uvarint next, see level
+//	    uvarint extra, and for a sliding window uvarint next, see algorithm.Level
 //	4 request ids, many per record, oldest first: see dedup.go
 //	5 sessions, one per record, least recently used first:
 //	    16 bytes id; uvarint stamp of the last use; uvarint acked;
@@ -156,13 +156,13 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 		for _, it := range items {
 			b.load(it.rec, &view, c.stamp)
 			out.buf = binary.AppendUvarint(out.buf, uint64(setNumbers[it.set.id]))
-			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.now)
+			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.Now)
 			out.buf = api.AppendBytes(out.buf, recordKey(it.rec))
 			for i := range it.set.limits {
-				out.buf = binary.AppendVarint(out.buf, b.levels[i].tokens)
-				out.buf = binary.AppendUvarint(out.buf, b.levels[i].extra)
-				if it.set.limits[i].algorithm == api.SlidingWindow {
-					out.buf = binary.AppendUvarint(out.buf, b.levels[i].next)
+				out.buf = binary.AppendVarint(out.buf, b.levels[i].Tokens)
+				out.buf = binary.AppendUvarint(out.buf, b.levels[i].Extra)
+				if it.set.limits[i].Algorithm == api.SlidingWindow {
+					out.buf = binary.AppendUvarint(out.buf, b.levels[i].Next)
 				}
 			}
 			out.endItem()

@@ -39,7 +39,7 @@ func warningsOf(info *api.SetInfo) (list []warning) {
 // warn adds an event to the entry's result if b has reached the threshold of w.
 func (m *Buckets) warn(w *warning, key string, b *bucket) {
 	l := &b.set.limits[w.limit]
-	used := l.burst - l.left(b.levels[w.limit], b.at.now) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
+	used := l.Burst - l.Left(b.levels[w.limit], b.at.Now) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
 	shown := key
 	if w.limit >= b.set.keyLimits {
 		key, shown = poolWarningKey(b.set.name), ""
@@ -58,7 +58,7 @@ func (m *Buckets) warn(w *warning, key string, b *bucket) {
 	m.storeKey(hash, where, key, &once)
 	m.events = append(m.events, api.Event{
 		Type: api.EventWarning, Policy: b.set.name, Key: strings.Clone(shown),
-		LimitName: b.set.names[w.limit], Used: used, Limit: l.burst, Unit: w.unit,
+		LimitName: b.set.names[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,
 	})
 }
 

@@ -1,4 +1,4 @@
-package fsm
+package calendar
 
 import (
 	"math/rand/v2"
@@ -8,6 +8,8 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 )
+
+const second = int64(time.Second)
 
 var zones = []string{"UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Lord_Howe"}
 
@@ -24,7 +26,7 @@ func windowAround(per int64, loc *time.Location, t int64) (start, end int64) {
 	}
 	local := func(t int64) int64 {
 		_, offset := time.Unix(0, t).In(loc).Zone()
-		return t + int64(offset)*second - 4*day // since 1970-01-05, a Monday
+		return t + int64(offset)*second - 4*Day // since 1970-01-05, a Monday
 	}
 	const minute = 60 * second
 	begins := func(t int64) bool { // after January 1970, where division rounds down
@@ -55,9 +57,9 @@ func TestWindowsMatchPackageTime(t *testing.T) {
 		}
 		local := func(ns int64) time.Time { return time.Unix(0, ns).In(loc) }
 		for _, per := range []int64{60 * second, 3600 * second, 7 * 3600 * second, 24 * 3600 * second, 0} {
-			c := calendar{per, newZone(rules)}
+			c := Calendar{per, NewZone(rules)}
 			for range 30 {
-				at := zoneRulesFrom.UnixNano() + r.Int64N(15*365*day)
+				at := zoneRulesFrom.UnixNano() + r.Int64N(15*365*Day)
 				if len(rules) > 1 && r.IntN(2) == 0 { // not one of the last: the test needs some time after it
 					at = rules[1+r.IntN(len(rules)*3/4)].At()*second - r.Int64N(3*3600*second)
 				}
@@ -65,13 +67,13 @@ func TestWindowsMatchPackageTime(t *testing.T) {
 				start := first
 				for n := int64(0); n < 6; n++ {
 					inside := start + r.Int64N(end-start)
-					if got := c.start(inside); got != start {
+					if got := c.Start(inside); got != start {
 						t.Fatalf("%s, per %d: %v lies in the window of %v, want %v", name, per, local(inside), local(got), local(start))
 					}
-					if got := c.count(first, inside); got != n {
+					if got := c.Count(first, inside); got != n {
 						t.Fatalf("%s, per %d: %d windows begin between %v and %v, want %d", name, per, got, local(first), local(inside), n)
 					}
-					if got, ok := c.nthStart(first, n+1); !ok || got != end {
+					if got, ok := c.NthStart(first, n+1); !ok || got != end {
 						t.Fatalf("%s, per %d: window %d after %v begins at %v, %v, want %v",
 							name, per, n+1, local(first), local(got), ok, local(end))
 					}
@@ -90,27 +92,27 @@ func TestWindowsAroundClockChanges(t *testing.T) {
 		start    string
 		length   int64
 	}{
-		{"Europe/Berlin", "2026-03-29T12:00:00Z", day, "2026-03-28T23:00:00Z", 23 * hour},
-		{"Europe/Berlin", "2026-10-25T12:00:00Z", day, "2026-10-24T22:00:00Z", 25 * hour},
+		{"Europe/Berlin", "2026-03-29T12:00:00Z", Day, "2026-03-28T23:00:00Z", 23 * hour},
+		{"Europe/Berlin", "2026-10-25T12:00:00Z", Day, "2026-10-24T22:00:00Z", 25 * hour},
 		{"Europe/Berlin", "2026-10-25T00:30:00Z", hour, "2026-10-25T00:00:00Z", hour}, // 2 o'clock
 		{"Europe/Berlin", "2026-10-25T01:30:00Z", hour, "2026-10-25T01:00:00Z", hour}, // and again
-		{"America/New_York", "2026-03-08T12:00:00Z", day, "2026-03-08T05:00:00Z", 23 * hour},
-		{"Asia/Kolkata", "2026-03-08T12:00:00Z", day, "2026-03-07T18:30:00Z", 24 * hour},
-		{"Australia/Lord_Howe", "2026-04-04T20:00:00Z", day, "2026-04-04T13:00:00Z", 24*hour + hour/2},
+		{"America/New_York", "2026-03-08T12:00:00Z", Day, "2026-03-08T05:00:00Z", 23 * hour},
+		{"Asia/Kolkata", "2026-03-08T12:00:00Z", Day, "2026-03-07T18:30:00Z", 24 * hour},
+		{"Australia/Lord_Howe", "2026-04-04T20:00:00Z", Day, "2026-04-04T13:00:00Z", 24*hour + hour/2},
 		{"Australia/Lord_Howe", "2026-04-04T15:15:00Z", hour, "2026-04-04T14:00:00Z", hour + hour/2},
-		{"UTC", "2026-12-17T12:00:00Z", 7 * day, "2026-12-14T00:00:00Z", 7 * day},
-		{"Europe/Berlin", "2026-03-29T12:00:00Z", 7 * day, "2026-03-22T23:00:00Z", 7*day - hour},
-		{"Europe/Berlin", "2026-03-15T00:00:00Z", 0, "2026-02-28T23:00:00Z", 31*day - hour},
-		{"UTC", "2028-02-10T00:00:00Z", 0, "2028-02-01T00:00:00Z", 29 * day},
+		{"UTC", "2026-12-17T12:00:00Z", 7 * Day, "2026-12-14T00:00:00Z", 7 * Day},
+		{"Europe/Berlin", "2026-03-29T12:00:00Z", 7 * Day, "2026-03-22T23:00:00Z", 7*Day - hour},
+		{"Europe/Berlin", "2026-03-15T00:00:00Z", 0, "2026-02-28T23:00:00Z", 31*Day - hour},
+		{"UTC", "2028-02-10T00:00:00Z", 0, "2028-02-01T00:00:00Z", 29 * Day},
 	} {
 		rules, err := policy.ZoneRules(tt.zone, zoneRulesFrom)
 		if err != nil {
 			t.Fatal(err)
 		}
 		at, _ := time.Parse(time.RFC3339, tt.at)
-		c := calendar{tt.per, newZone(rules)}
-		start := c.start(at.UnixNano())
-		end, _ := c.nthStart(start, 1)
+		c := Calendar{tt.per, NewZone(rules)}
+		start := c.Start(at.UnixNano())
+		end, _ := c.NthStart(start, 1)
 		if got := time.Unix(0, start).UTC().Format(time.RFC3339); got != tt.start || end-start != tt.length {
 			t.Errorf("%s in %s, per %v: the window begins at %s and lasts %v; want %s, %v",
 				tt.at, tt.zone, time.Duration(tt.per), got, time.Duration(end-start), tt.start, time.Duration(tt.length))

@@ -1,4 +1,4 @@
-package fsm
+package algorithm
 
 import "math/bits"
 
@@ -17,33 +17,33 @@ import "math/bits"
 // take overtakes one that waits.
 
 // windows returns the tokens that are charged to each window. The current window contains the bucket's stamp.
-func (v level) windows() (previous, current, next uint64) {
-	return v.extra, uint64(v.tokens), v.next
+func (v Level) windows() (previous, current, next uint64) {
+	return v.Extra, uint64(v.Tokens), v.Next
 }
 
 // slidingLevel is the inverse of windows.
-func slidingLevel(previous, current, next uint64) level {
-	return level{tokens: int64(current), extra: previous, next: next}
+func slidingLevel(previous, current, next uint64) Level {
+	return Level{Tokens: int64(current), Extra: previous, Next: next}
 }
 
-func (l *limit) checkSliding(v level) Corruption {
+func (l *Limit) checkSliding(v Level) error {
 	switch previous, _, next := v.windows(); {
-	case v.tokens < 0 || v.tokens > maxBurst:
-		return badTokens
-	case previous > maxBurst || next > maxBurst:
-		return badFraction
+	case v.Tokens < 0 || v.Tokens > MaxBurst:
+		return ErrTokens
+	case previous > MaxBurst || next > MaxBurst:
+		return ErrExtra
 	}
-	return Intact
+	return nil
 }
 
 // slide advances a level between two stamps. Leased tokens move along to the current window.
-func (l *limit) slide(v *level, from, now uint64, leasedTokens int64) {
+func (l *Limit) slide(v *Level, from, now uint64, leasedTokens int64) {
 	_, current, next := v.windows()
 	leased := uint64(leasedTokens)
-	switch now/l.per - from/l.per {
+	switch now/l.Per - from/l.Per {
 	case 0:
 	case 1:
-		*v = slidingLevel(max(current, leased)-leased, min(next+leased, maxBurst), 0)
+		*v = slidingLevel(max(current, leased)-leased, min(next+leased, MaxBurst), 0)
 	case 2:
 		*v = slidingLevel(next, leased, 0)
 	default:
@@ -52,18 +52,18 @@ func (l *limit) slide(v *level, from, now uint64, leasedTokens int64) {
 }
 
 // slidingUsed returns how many tokens count as used, rounded up.
-func (l *limit) slidingUsed(v level, now uint64) int64 {
+func (l *Limit) slidingUsed(v Level, now uint64) int64 {
 	previous, current, next := v.windows()
-	hi, lo := bits.Mul64(previous, l.per-now%l.per)
-	weighted, rest := bits.Div64(hi, lo, l.per)
+	hi, lo := bits.Mul64(previous, l.Per-now%l.Per)
+	weighted, rest := bits.Div64(hi, lo, l.Per)
 	if rest > 0 {
 		weighted++
 	}
 	return int64(weighted + current + next)
 }
 
-func (l *limit) slidingLeft(v level, now uint64) int64 {
-	left := l.burst - l.slidingUsed(v, now)
+func (l *Limit) slidingLeft(v Level, now uint64) int64 {
+	left := l.Burst - l.slidingUsed(v, now)
 	if _, _, next := v.windows(); next > 0 {
 		return min(left, 0)
 	}
@@ -72,63 +72,63 @@ func (l *limit) slidingLeft(v level, now uint64) int64 {
 
 // earliestPass returns how far into a window a take of cost first passes. ok is false if the window never
 // admits it.
-func (l *limit) earliestPass(previous, current, cost uint64) (elapsed uint64, ok bool) {
-	if current+cost > l.rate {
+func (l *Limit) earliestPass(previous, current, cost uint64) (elapsed uint64, ok bool) {
+	if current+cost > l.Rate {
 		return 0, false
 	}
-	left := l.rate - current - cost
+	left := l.Rate - current - cost
 	if previous <= left {
 		return 0, true
 	}
-	hi, lo := bits.Mul64(left, l.per)
+	hi, lo := bits.Mul64(left, l.Per)
 	covered, _ := bits.Div64(hi, lo, previous) // less than per, since left < previous
-	return l.per - covered, covered > 0
+	return l.Per - covered, covered > 0
 }
 
-func (l *limit) slidingWait(v level, now uint64, cost, leasedTokens int64) uint64 {
+func (l *Limit) slidingWait(v Level, now uint64, cost, leasedTokens int64) uint64 {
 	previous, current, next := v.windows()
-	elapsed, c, leased := now%l.per, uint64(cost), uint64(leasedTokens)
+	elapsed, c, leased := now%l.Per, uint64(cost), uint64(leasedTokens)
 	if next == 0 {
 		if first, ok := l.earliestPass(previous, current, c); ok {
 			return max(first, elapsed) - elapsed
 		}
 	}
 	// Try the next two windows, with the levels that slide would produce.
-	wait := l.per - elapsed
+	wait := l.Per - elapsed
 	if first, ok := l.earliestPass(current-leased, next+leased, c); ok {
 		return wait + first
 	}
-	wait += l.per
+	wait += l.Per
 	if first, ok := l.earliestPass(next, leased, c); ok {
 		return wait + first
 	}
-	if c+leased > l.rate {
-		return never
+	if c+leased > l.Rate {
+		return Never
 	}
-	return wait + l.per
+	return wait + l.Per
 }
 
 // slidingReset returns the nanoseconds until no tokens count as used.
-func (l *limit) slidingReset(v level, now uint64) uint64 {
+func (l *Limit) slidingReset(v Level, now uint64) uint64 {
 	previous, current, next := v.windows()
-	left := l.per - now%l.per // of the current window
+	left := l.Per - now%l.Per // of the current window
 	switch {
 	case next > 0:
-		return left + 2*l.per
+		return left + 2*l.Per
 	case current > 0:
-		return left + l.per
+		return left + l.Per
 	case previous > 0:
 		return left
 	}
 	return 0
 }
 
-func (l *limit) chargeSliding(v *level, now uint64, cost int64, wait uint64) bool {
-	if wait >= 2*l.per {
+func (l *Limit) chargeSliding(v *Level, now uint64, cost int64, wait uint64) bool {
+	if wait >= 2*l.Per {
 		return false
 	}
 	previous, current, next := v.windows()
-	switch (now%l.per + wait) / l.per {
+	switch (now%l.Per + wait) / l.Per {
 	case 0:
 		current += uint64(cost)
 	case 1:
@@ -136,7 +136,7 @@ func (l *limit) chargeSliding(v *level, now uint64, cost int64, wait uint64) boo
 	default:
 		return false
 	}
-	if current > maxBurst || next > maxBurst {
+	if current > MaxBurst || next > MaxBurst {
 		return false
 	}
 	*v = slidingLevel(previous, current, next)
@@ -144,7 +144,7 @@ func (l *limit) chargeSliding(v *level, now uint64, cost int64, wait uint64) boo
 }
 
 // refundSliding gives tokens back, starting with the latest window.
-func (l *limit) refundSliding(v *level, tokens int64) (given int64) {
+func (l *Limit) refundSliding(v *Level, tokens int64) (given int64) {
 	previous, current, next := v.windows()
 	for _, w := range []*uint64{&next, &current, &previous} {
 		n := min(tokens-given, int64(*w))
@@ -156,9 +156,9 @@ func (l *limit) refundSliding(v *level, tokens int64) (given int64) {
 }
 
 // undoSlidingCharge gives back tokens that were charged to the window that contains chargedAt.
-func (l *limit) undoSlidingCharge(v *level, now uint64, tokens int64, chargedAt uint64) (given int64) {
+func (l *Limit) undoSlidingCharge(v *Level, now uint64, tokens int64, chargedAt uint64) (given int64) {
 	previous, current, next := v.windows()
-	switch now/l.per - chargedAt/l.per {
+	switch now/l.Per - chargedAt/l.Per {
 	case 0:
 		given = min(tokens, int64(current))
 		current -= uint64(given)
@@ -168,4 +168,9 @@ func (l *limit) undoSlidingCharge(v *level, now uint64, tokens int64, chargedAt 
 	}
 	*v = slidingLevel(previous, current, next)
 	return given
+}
+
+// MergeWindows moves what still counts of a sliding limit's previous window to the current one.
+func (l *Limit) MergeWindows(v *Level, now uint64) {
+	*v = slidingLevel(0, uint64(min(l.slidingUsed(*v, now)-int64(v.Next), MaxBurst)), v.Next)
 }

@@ -1,4 +1,6 @@
-package fsm
+// Package calendar finds the boundaries of hours, days, months and other windows in a time zone. Unlike
+// package time, it reads no time zone database, so all replicas get the same results.
+package calendar
 
 import (
 	"math"
@@ -7,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// calendar divides time into windows. If length is 0, each window is a month; otherwise, it
-// lasts length nanoseconds of local time, counted from a Monday, so that weeks begin on
+// Calendar divides time into windows. If Length is 0, each window is a month; otherwise, it
+// lasts Length nanoseconds of local time, counted from a Monday, so that weeks begin on
 // Mondays. It uses integers only.
 //
 // Clock changes of the zone, such as the start of summer time, don't interrupt a window as
@@ -16,24 +18,23 @@ import (
 // or 25 hours, and the hour that occurs twice in autumn is two windows.
 //
 // A window is identified by its start, in nanoseconds of UTC since 1970.
-type calendar struct {
-	length int64
-	zone   *zone
+type Calendar struct {
+	Length int64
+	Zone   *Zone
 }
 
-func (l *limit) calendar() calendar { return calendar{int64(l.per), l.zone} }
-
-// zone is a time zone: a list of offsets, each valid from some moment. A nil zone is UTC.
-type zone struct {
+// Zone is a time zone: a list of offsets, each valid from some moment. A nil zone is UTC.
+type Zone struct {
 	from   []int64 // ascending; the first is the beginning of time
 	offset []int64 // nanoseconds east of UTC
 }
 
-func newZone(shifts []api.ZoneShift) *zone {
+// NewZone returns the zone with these clock changes.
+func NewZone(shifts []api.ZoneShift) *Zone {
 	if len(shifts) == 0 {
 		return nil
 	}
-	z := &zone{}
+	z := &Zone{}
 	for i, s := range shifts {
 		from := s.At() * 1e9
 		if i == 0 {
@@ -45,7 +46,8 @@ func newZone(shifts []api.ZoneShift) *zone {
 	return z
 }
 
-func (z *zone) same(o *zone) bool {
+// Equal reports whether two zones have the same clock changes.
+func (z *Zone) Equal(o *Zone) bool {
 	if z == nil || o == nil {
 		return z == o
 	}
@@ -53,7 +55,7 @@ func (z *zone) same(o *zone) bool {
 }
 
 // spanAt returns the index of the offset in effect at t.
-func (z *zone) spanAt(t int64) int {
+func (z *Zone) spanAt(t int64) int {
 	if z == nil {
 		return 0
 	}
@@ -65,7 +67,7 @@ func (z *zone) spanAt(t int64) int {
 }
 
 // span returns offset i and the interval during which it is in effect.
-func (z *zone) span(i int) (offset, from, to int64) {
+func (z *Zone) span(i int) (offset, from, to int64) {
 	if z == nil {
 		return 0, math.MinInt64, math.MaxInt64
 	}
@@ -77,33 +79,33 @@ func (z *zone) span(i int) (offset, from, to int64) {
 }
 
 // windowNumber returns the number of the window that contains a local time.
-func (c calendar) windowNumber(local int64) int64 {
-	if c.length != 0 {
-		return floorDiv(local-monday, c.length)
+func (c Calendar) windowNumber(local int64) int64 {
+	if c.Length != 0 {
+		return floorDiv(local-monday, c.Length)
 	}
-	year, month := yearAndMonth(floorDiv(local, day))
+	year, month := yearAndMonth(floorDiv(local, Day))
 	return year*12 + month - 1
 }
 
 // localStart returns the local time at which the window with this number begins.
-func (c calendar) localStart(number int64) int64 {
-	if c.length != 0 {
-		return monday + number*c.length
+func (c Calendar) localStart(number int64) int64 {
+	if c.Length != 0 {
+		return monday + number*c.Length
 	}
 	year := floorDiv(number, 12)
-	return daysUntil(year, number-year*12+1) * day
+	return daysUntil(year, number-year*12+1) * Day
 }
 
-// start returns the start of the window that contains t.
-func (c calendar) start(t int64) int64 {
-	for i := c.zone.spanAt(t); ; i-- {
-		offset, from, _ := c.zone.span(i)
+// Start returns the start of the window that contains t.
+func (c Calendar) Start(t int64) int64 {
+	for i := c.Zone.spanAt(t); ; i-- {
+		offset, from, _ := c.Zone.span(i)
 		number := c.windowNumber(t + offset)
 		if s := c.localStart(number) - offset; s >= from {
 			return s
 		}
 		// The window began before the offset changed, unless another one ended there.
-		before, _, _ := c.zone.span(i - 1)
+		before, _, _ := c.Zone.span(i - 1)
 		if c.windowNumber(from-1+before) != number {
 			return from
 		}
@@ -112,17 +114,17 @@ func (c calendar) start(t int64) int64 {
 }
 
 // startsAt reports whether a window begins when offset i becomes valid.
-func (c calendar) startsAt(i int) bool {
-	offset, from, _ := c.zone.span(i)
-	before, _, _ := c.zone.span(i - 1)
+func (c Calendar) startsAt(i int) bool {
+	offset, from, _ := c.Zone.span(i)
+	before, _, _ := c.Zone.span(i - 1)
 	number := c.windowNumber(from + offset)
 	return c.localStart(number)-offset == from || c.windowNumber(from-1+before) != number
 }
 
-// count returns how many windows begin in the interval (a, b].
-func (c calendar) count(a, b int64) (n int64) {
-	for i := c.zone.spanAt(a); a < b; i++ {
-		offset, _, to := c.zone.span(i)
+// Count returns how many windows begin in the interval (a, b].
+func (c Calendar) Count(a, b int64) (n int64) {
+	for i := c.Zone.spanAt(a); a < b; i++ {
+		offset, _, to := c.Zone.span(i)
 		if b < to {
 			return n + c.windowNumber(b+offset) - c.windowNumber(a+offset)
 		}
@@ -135,10 +137,10 @@ func (c calendar) count(a, b int64) (n int64) {
 	return n
 }
 
-// nthStart returns the start of the nth window after t, for n >= 1. ok is false if it is beyond maxWall.
-func (c calendar) nthStart(t, n int64) (start int64, ok bool) {
-	for i := c.zone.spanAt(t); ; i++ {
-		offset, _, to := c.zone.span(i)
+// NthStart returns the start of the nth window after t, for n >= 1. ok is false if it is beyond MaxTime.
+func (c Calendar) NthStart(t, n int64) (start int64, ok bool) {
+	for i := c.Zone.spanAt(t); ; i++ {
+		offset, _, to := c.Zone.span(i)
 		if to != math.MaxInt64 {
 			if here := c.windowNumber(to-1+offset) - c.windowNumber(t+offset); n > here {
 				n -= here
@@ -153,16 +155,18 @@ func (c calendar) nthStart(t, n int64) (start int64, ok bool) {
 			}
 		}
 		number := c.windowNumber(t+offset) + n
-		if last := c.windowNumber(maxWall) + 1; number > last {
+		if last := c.windowNumber(MaxTime) + 1; number > last {
 			return 0, false
 		}
 		return c.localStart(number) - offset, true
 	}
 }
 
+// Times are in nanoseconds.
 const (
-	day    = 24 * 3600 * 1_000_000_000
-	monday = 4 * day // 1970-01-05
+	Day     = 24 * 3600 * 1_000_000_000
+	MaxTime = 1 << 62 // the year 2116, so that sums fit 64 bits
+	monday  = 4 * Day // 1970-01-05
 )
 
 func floorDiv(a, b int64) int64 {

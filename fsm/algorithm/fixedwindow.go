@@ -1,0 +1,106 @@
+package algorithm
+
+import "github.com/rlstore/rlstore/fsm/calendar"
+
+// The fixed window admits at most burst tokens in each window of the calendar.
+//
+// Negative tokens are a debt: takes that wait have reserved tokens of later windows. Each new
+// window first pays the debt. A take that waits is charged to the window in which its wait
+// ends, and what is left of earlier windows is lost, so no later take overtakes it.
+//
+// A level records the start of the last window that refilled it. After the clock is set back, that window
+// may lie in the future. If it is the very next window, it doesn't refill the level a second time. If it is
+// further ahead, refills resume with the next window, because the key could otherwise go without tokens for
+// days.
+
+// windowStart returns the time of day at which the window of v started. It may be before 1970.
+func (v Level) windowStart() int64 { return int64(v.Extra) }
+
+func (l *Limit) freshWindow(at Moment) Level {
+	return Level{Tokens: l.Burst, Extra: uint64(l.calendar().Start(at.Wall))}
+}
+
+func (l *Limit) checkWindow(v Level) error {
+	switch start := v.windowStart(); {
+	case v.Tokens > l.Burst || v.Tokens < l.Burst-MaxBurst:
+		return ErrTokens
+	case start < -2*maxPer || start > calendar.MaxTime:
+		return ErrExtra
+	}
+	return nil
+}
+
+// lastWindow returns the start of v's window, or of the current window if the clock was set back by more than
+// one window. wall is the time of day.
+func (l *Limit) lastWindow(v Level, wall int64) int64 {
+	if start := v.windowStart(); start > wall {
+		if next, _ := l.calendar().NthStart(wall, 1); start > next {
+			return l.calendar().Start(wall)
+		}
+	}
+	return v.windowStart()
+}
+
+// advanceWindow refills v once for each window that has begun since cluster time from, according to the
+// current clock. A refill excludes leased tokens, so a debt doesn't shrink while all tokens are leased.
+func (l *Limit) advanceWindow(v *Level, from uint64, at Moment, leasedTokens int64) {
+	last, start := l.lastWindow(*v, at.ShiftTo(from).Wall), l.calendar().Start(at.Wall)
+	if start <= last {
+		return
+	}
+	refill := l.Burst - leasedTokens
+	if refill > 0 {
+		missing := refill - v.Tokens
+		v.Tokens += min(l.calendar().Count(last, start), missing/refill+1) * refill // the product is at most missing+refill
+	}
+	v.Tokens = min(v.Tokens, refill)
+	v.Extra = uint64(start)
+}
+
+// isFreshWindow reports whether v is certain to be full after idle nanoseconds of cluster time, regardless of
+// clock corrections. It allows one extra window, because the next window may already have refilled v.
+func (l *Limit) isFreshWindow(v Level, idle uint64) bool {
+	per := l.Per
+	if per == 0 { // a month
+		per = 31 * calendar.Day
+	}
+	windows := (l.Burst-v.Tokens+l.Burst-1)/l.Burst + 1
+	return int64(idle/per) >= windows
+}
+
+// windowWait returns the nanoseconds until a window begins in which cost tokens are available.
+func (l *Limit) windowWait(v Level, wall, cost, leasedTokens int64) uint64 {
+	if v.Tokens >= cost {
+		return 0
+	}
+	refill := l.Burst - leasedTokens
+	if cost > refill {
+		return Never
+	}
+	windows := (cost - v.Tokens + refill - 1) / refill
+	start, ok := l.calendar().NthStart(l.lastWindow(v, wall), windows)
+	if !ok {
+		return Never
+	}
+	return uint64(start - wall)
+}
+
+// chargeWindow charges cost to the window in which wait ends; see [Limit.Charge].
+func (l *Limit) chargeWindow(v *Level, wall, cost int64, wait uint64) bool {
+	if wait > calendar.MaxTime-uint64(wall) {
+		return false
+	}
+	windows := l.calendar().Count(l.lastWindow(*v, wall), wall+int64(wait))
+	if windows > 0 { // the tokens of the skipped windows are forfeited
+		if windows-1 > MaxBurst/l.Burst {
+			return false
+		}
+		v.Tokens = min(v.Tokens, 0, -(windows-1)*l.Burst)
+	}
+	v.Tokens -= cost
+	return v.Tokens >= l.Burst-MaxBurst
+}
+
+func (l *Limit) calendar() calendar.Calendar {
+	return calendar.Calendar{Length: int64(l.Per), Zone: l.Zone}
+}

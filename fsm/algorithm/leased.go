@@ -1,0 +1,59 @@
+package algorithm
+
+import (
+	"github.com/rlstore/rlstore/api"
+)
+
+// Clamp caps the tokens left at burst-leasedTokens, and returns how many it removed.
+func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
+	switch l.Algorithm {
+	case api.Concurrency:
+		return 0
+	case api.SlidingWindow:
+		excess := max(0, leasedTokens-v.Tokens)
+		v.Tokens += excess
+		return excess
+	}
+	excess := v.Tokens - (l.Burst - leasedTokens)
+	if excess < 0 {
+		return 0
+	}
+	v.Tokens -= excess
+	if l.Algorithm == api.TokenBucket {
+		v.Extra = 0 // the fraction of a token
+	}
+	return excess
+}
+
+// WaitLeased is like [Limit.Wait], while leasedTokens stay leased. It is not for concurrency limits.
+func (l *Limit) WaitLeased(v Level, at Moment, cost, leasedTokens int64) uint64 {
+	switch {
+	case l.Algorithm == api.FixedWindow:
+		return l.windowWait(v, at.Wall, cost, leasedTokens)
+	case l.Algorithm == api.SlidingWindow:
+		return l.slidingWait(v, at.Now, cost, leasedTokens)
+	case cost > l.Burst-leasedTokens:
+		return Never
+	}
+	return l.untilTokens(v, cost)
+}
+
+// ReturnLeased gives back the unspent tokens of a lease. Call [Limit.Clamp] afterwards.
+func (l *Limit) ReturnLeased(v *Level, tokens int64) {
+	switch l.Algorithm {
+	case api.SlidingWindow:
+		v.Tokens = max(0, v.Tokens-tokens)
+	case api.TokenBucket, api.FixedWindow:
+		v.Tokens += tokens
+	}
+}
+
+// ChargeSpent charges tokens that were already spent. The debt may grow as large as a level can store.
+func (l *Limit) ChargeSpent(v *Level, cost int64) {
+	switch l.Algorithm {
+	case api.SlidingWindow:
+		v.Tokens = min(v.Tokens+cost, MaxBurst)
+	case api.TokenBucket, api.FixedWindow:
+		v.Tokens = max(v.Tokens-cost, l.Burst-MaxBurst)
+	}
+}

@@ -1,0 +1,270 @@
+package algorithm
+
+import (
+	"errors"
+	"math"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/calendar"
+)
+
+// Bounds of a limit.
+const (
+	maxRate  = api.MaxCost
+	MaxBurst = api.MaxCost // sums of a few hundred still fit 64 bits
+	minPer   = 1_000_000   // a millisecond
+	maxPer   = 366 * calendar.Day
+)
+
+// Limit holds the parameters of one limit. The methods in this file dispatch on its algorithm, and each
+// algorithm has its own file.
+type Limit struct {
+	Rate, Per uint64
+	Burst     int64 // the most that may pass at once
+	Algorithm uint8
+	Zone      *calendar.Zone // only for a fixed window
+}
+
+// Level is the state of one limit at some moment. Its fields depend on the algorithm:
+//
+//	                 tokens                       extra
+//	token bucket     left                         fraction of a token, in units of 1/per
+//	fixed window     left in its window           start of that window, see windowStart
+//	sliding window   used in the current window   used in the previous window
+//	concurrency      free slots                   when the next permit expires, if none is free
+//
+// A negative number of tokens left is a debt, which never exceeds MaxBurst-burst.
+type Level struct {
+	Tokens int64
+	Extra  uint64
+	Next   uint64 // only for a sliding window: charged to the next window
+}
+
+// Words returns how many 64-bit words a level occupies in a record.
+func (l *Limit) Words() int {
+	if l.Algorithm == api.SlidingWindow {
+		return 3
+	}
+	return 2
+}
+
+// Never is the wait for something that won't happen within 584 years.
+const Never = math.MaxUint64
+
+// Fresh returns the level of a new bucket.
+func (l *Limit) Fresh(at Moment) Level {
+	switch l.Algorithm {
+	case api.FixedWindow:
+		return l.freshWindow(at)
+	case api.SlidingWindow:
+		return Level{}
+	}
+	return Level{Tokens: l.Burst}
+}
+
+// Why a level can be impossible.
+var (
+	ErrTokens = errors.New("more tokens than the burst, or too large a debt")
+	ErrExtra  = errors.New("a field other than the tokens is out of range")
+)
+
+// Check returns the invariant that v violates, or nil.
+func (l *Limit) Check(v Level) error {
+	switch l.Algorithm {
+	case api.TokenBucket:
+		return l.checkBucket(v)
+	case api.FixedWindow:
+		return l.checkWindow(v)
+	case api.SlidingWindow:
+		return l.checkSliding(v)
+	}
+	if v != (Level{Tokens: l.Burst}) {
+		return ErrTokens
+	}
+	return nil
+}
+
+// Advance moves a level that was last updated at cluster time from forward to the given moment. A refill
+// leaves out leasedTokens.
+func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
+	switch l.Algorithm {
+	case api.TokenBucket:
+		l.refill(v, at.Now-from)
+	case api.FixedWindow:
+		l.advanceWindow(v, from, at, leasedTokens)
+	case api.SlidingWindow:
+		l.slide(v, from, at.Now, leasedTokens)
+	}
+}
+
+// IsFresh reports whether a level that was last updated at cluster time from has fully recovered by the given
+// moment.
+func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
+	if l.Algorithm == api.FixedWindow {
+		return l.isFreshWindow(v, at.Now-from)
+	}
+	l.Advance(&v, from, at, 0)
+	if l.Algorithm == api.SlidingWindow {
+		return v == Level{}
+	}
+	return v.Tokens == l.Burst
+}
+
+// Left returns how many whole tokens are left. A negative result is a debt.
+func (l *Limit) Left(v Level, now uint64) int64 {
+	if l.Algorithm == api.SlidingWindow {
+		return l.slidingLeft(v, now)
+	}
+	return v.Tokens
+}
+
+// Wait returns the nanoseconds until a take of cost passes, if nobody else takes tokens.
+// cost is at most the burst. The take passes at any later time, too, so a bucket's wait is the longest wait
+// among its limits.
+func (l *Limit) Wait(v Level, at Moment, cost int64) uint64 {
+	if cost == 0 {
+		return 0
+	}
+	switch l.Algorithm {
+	case api.TokenBucket:
+		return l.untilTokens(v, cost)
+	case api.FixedWindow:
+		return l.windowWait(v, at.Wall, cost, 0)
+	case api.SlidingWindow:
+		return l.slidingWait(v, at.Now, cost, 0)
+	}
+	if v.Tokens >= 1 { // a slot is free
+		return 0
+	}
+	return v.Extra - at.Now
+}
+
+// UntilFresh returns the nanoseconds until the level is fresh, if nobody takes tokens. It is 0 for
+// a concurrency limit.
+func (l *Limit) UntilFresh(v Level, at Moment) uint64 {
+	switch l.Algorithm {
+	case api.TokenBucket:
+		return l.untilTokens(v, l.Burst)
+	case api.FixedWindow:
+		if v.Tokens == l.Burst {
+			return 0
+		}
+		return l.windowWait(v, at.Wall, l.Burst, 0)
+	case api.SlidingWindow:
+		return l.slidingReset(v, at.Now)
+	}
+	return 0
+}
+
+// Charge takes cost tokens for a caller that acts after wait, which is at least the limit's
+// own wait. It returns false if the limit can't lend that much. Then v is invalid.
+func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
+	switch l.Algorithm {
+	case api.FixedWindow:
+		return l.chargeWindow(v, at.Wall, cost, wait)
+	case api.SlidingWindow:
+		return l.chargeSliding(v, at.Now, cost, wait)
+	case api.Concurrency:
+		return true // counted by its permits
+	}
+	v.Tokens -= cost
+	return v.Tokens >= l.Burst-MaxBurst
+}
+
+// Overdraw charges a denied take, up to a debt of one burst. A fixed window stops at zero, so that the next one
+// starts full.
+func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
+	most := l.Credit(*v, at.Now)
+	if l.Algorithm == api.FixedWindow {
+		most = max(0, v.Tokens)
+	}
+	l.Charge(v, at, min(cost, most), 0)
+}
+
+// Refund gives tokens back, at most up to a fresh level, and returns how many.
+func (l *Limit) Refund(v *Level, tokens int64) int64 {
+	switch l.Algorithm {
+	case api.TokenBucket:
+		return l.refundBucket(v, tokens)
+	case api.SlidingWindow:
+		return l.refundSliding(v, tokens)
+	case api.Concurrency:
+		return 0
+	}
+	tokens = min(tokens, l.Burst-v.Tokens)
+	v.Tokens += tokens
+	return tokens
+}
+
+// UndoCharge undoes part of a charge that was made under oldLimit at cluster time chargedAt. It returns how
+// many tokens it restored.
+//
+// A token bucket accepts as many tokens as it has room for. A window accepts only tokens that were charged to
+// it, so nothing is restored if that window has ended or an edit has moved its boundaries.
+func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, chargedAt uint64) int64 {
+	if !l.compatible(oldLimit) {
+		return 0
+	}
+	switch l.Algorithm {
+	case api.FixedWindow:
+		if l.calendar().Start(at.ShiftTo(chargedAt).Wall) != l.lastWindow(*v, at.Wall) {
+			return 0
+		}
+	case api.SlidingWindow:
+		return l.undoSlidingCharge(v, at.Now, tokens, chargedAt)
+	}
+	return l.Refund(v, tokens)
+}
+
+// Credit returns how many tokens can be charged before the debt reaches one burst, or the most that a level
+// can store.
+func (l *Limit) Credit(v Level, now uint64) int64 {
+	return max(0, l.Left(v, now)-max(-l.Burst, l.Burst-MaxBurst))
+}
+
+// compatible reports whether two limits use the same algorithm and the same windows, if they have any.
+func (l *Limit) compatible(other *Limit) bool {
+	return l.Algorithm == other.Algorithm &&
+		(l.Algorithm == api.TokenBucket || l.Per == other.Per && l.Zone.Equal(other.Zone))
+}
+
+// Convert translates a level of l into a level of another limit after a policy edit. Used tokens stay used.
+// v must already be advanced to the given moment.
+func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
+	switch {
+	case l.Algorithm == api.TokenBucket && l.compatible(to):
+		return l.convertBucket(v, to)
+	case l.Algorithm == api.SlidingWindow && l.compatible(to):
+		return v // the windows stay the same
+	case l.Algorithm == api.FixedWindow && l.compatible(to):
+		v.Tokens += to.Burst - l.Burst
+		return v
+	}
+	used := l.Burst - v.Tokens
+	if l.Algorithm == api.SlidingWindow {
+		used = l.slidingUsed(v, at.Now)
+	}
+	if used <= 0 {
+		return to.Fresh(at)
+	}
+	used = min(used, MaxBurst)
+	v = to.Fresh(at)
+	if to.Algorithm == api.SlidingWindow {
+		v.Tokens = used
+	} else {
+		v.Tokens -= used
+	}
+	return v
+}
+
+// InBounds reports whether the arithmetic of this package can handle l.
+func InBounds(l api.LimitInfo) bool {
+	burstOK := 1 <= l.Burst && l.Burst <= MaxBurst
+	if l.Algorithm == api.Concurrency && l.Rate == 0 && l.Per == 0 {
+		return burstOK
+	}
+	monthly := l.Algorithm == api.FixedWindow && l.Per == 0
+	perOK := monthly || minPer <= l.Per && l.Per <= maxPer
+	rateOK := 1 <= l.Rate && l.Rate <= maxRate && (l.Algorithm == api.TokenBucket || l.Rate == l.Burst)
+	return burstOK && perOK && rateOK
+}

@@ -1,0 +1,72 @@
+package algorithm
+
+import (
+	"math/bits"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// The token bucket uses only integers.
+//
+// A level has whole tokens and a fraction of one, in units of 1/per. Negative tokens are a debt,
+// after an edit of the policy or a take that waits. Invariants: the fraction is less than per, and
+// it is 0 if the bucket is full.
+//
+// In dt nanoseconds, rate*dt of these units are added. Nothing is rounded: over any interval, a
+// bucket in constant use admits exactly burst + floor(rate*elapsed/per). Products use 128 bits.
+
+// fraction returns the fraction of a token, in units of 1/per.
+func (v Level) fraction() uint64 { return v.Extra }
+
+func (l *Limit) checkBucket(v Level) error {
+	switch {
+	case v.Tokens > l.Burst || v.Tokens < l.Burst-MaxBurst:
+		return ErrTokens
+	case v.fraction() >= l.Per || v.fraction() != 0 && v.Tokens == l.Burst:
+		return ErrExtra
+	}
+	return nil
+}
+
+// refill adds the tokens of dt nanoseconds.
+func (l *Limit) refill(v *Level, dt uint64) {
+	if dt == 0 || v.Tokens == l.Burst {
+		return
+	}
+	tokens, fraction := api.Inflow(l.Rate, l.Per, dt, v.fraction())
+	if tokens >= uint64(l.Burst-v.Tokens) {
+		*v = Level{Tokens: l.Burst}
+		return
+	}
+	v.Tokens += int64(tokens)
+	v.Extra = fraction
+}
+
+// untilTokens returns the nanoseconds until there are want tokens. want must not exceed the burst.
+func (l *Limit) untilTokens(v Level, want int64) uint64 {
+	if v.Tokens >= want {
+		return 0
+	}
+	return api.InflowTime(l.Rate, l.Per, uint64(want-v.Tokens), v.fraction())
+}
+
+// refundBucket adds tokens, at most up to the burst, and returns how many it added.
+func (l *Limit) refundBucket(v *Level, tokens int64) int64 {
+	if room := l.Burst - v.Tokens; tokens >= room {
+		*v = Level{Tokens: l.Burst}
+		return room
+	}
+	v.Tokens += tokens
+	return tokens
+}
+
+// convertBucket is [Limit.Convert] between two token buckets. The fraction is rounded down.
+func (l *Limit) convertBucket(v Level, to *Limit) Level {
+	consumed := l.Burst - v.Tokens
+	if consumed <= 0 {
+		return Level{Tokens: to.Burst}
+	}
+	hi, lo := bits.Mul64(v.fraction(), to.Per)
+	fraction, _ := bits.Div64(hi, lo, l.Per) // hi < l.per, since the fraction is less than l.per
+	return Level{Tokens: to.Burst - consumed, Extra: fraction}
+}
