@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 var noon = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
@@ -18,18 +19,11 @@ func (ds *Denials) deny(after time.Duration, key string) {
 	ds.Add(noon.Add(after), 1, 1, slices.Values([]*api.Denial{{Policy: "api", Key: key}}))
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // wantCounts checks the counts of the records that a search finds.
 func wantCounts(t *testing.T, ds *Denials, q api.DenialQuery, want ...uint64) {
 	t.Helper()
 	list, err := ds.Search(t.Context(), q, anyPolicy)
-	must(t, err)
+	testutil.Must(t, err)
 	var got []uint64
 	for _, d := range list.Denials {
 		got = append(got, d.Count)
@@ -43,11 +37,11 @@ func TestRepeatedDenialsAreOneRecordEvenAfterACrash(t *testing.T) {
 	ds := NewDenials(t.TempDir(), 1<<20)
 	for _, second := range []time.Duration{0, 30, 60} {
 		ds.deny(second*time.Second, "k")
-		must(t, ds.flush())
+		testutil.Must(t, ds.flush())
 		// Crash in the middle of a line, and restart.
 		text, err := os.ReadFile(ds.path(file{}))
-		must(t, err)
-		must(t, os.WriteFile(ds.path(file{}), append(text, `{"first":"20`...), 0o600))
+		testutil.Must(t, err)
+		testutil.Must(t, os.WriteFile(ds.path(file{}), append(text, `{"first":"20`...), 0o600))
 		ds = NewDenials(ds.dir, ds.maxBytes)
 	}
 	wantCounts(t, ds, api.DenialQuery{Limit: 9}, 3)
@@ -59,7 +53,7 @@ func TestSearchFiltersStoredAndPendingRecords(t *testing.T) {
 	for _, second := range []time.Duration{0, 30, 60, 600} {
 		ds.deny(second*time.Second, key)
 		ds.deny(second*time.Second, key+"2")
-		must(t, ds.flush())
+		testutil.Must(t, ds.flush())
 	}
 	ds.deny(601*time.Second, key)
 	for _, tt := range []struct {
@@ -78,7 +72,7 @@ func TestSearchFiltersStoredAndPendingRecords(t *testing.T) {
 
 func TestSearchFailsIfAFileIsUnreadable(t *testing.T) {
 	ds := NewDenials(t.TempDir(), 1<<20)
-	must(t, os.Mkdir(ds.path(file{}), 0o700))
+	testutil.Must(t, os.Mkdir(ds.path(file{}), 0o700))
 	if list, err := ds.Search(t.Context(), api.DenialQuery{Limit: 9}, anyPolicy); err == nil {
 		t.Errorf("got %+v, want an error", list)
 	}
@@ -86,13 +80,13 @@ func TestSearchFailsIfAFileIsUnreadable(t *testing.T) {
 
 func TestDenialsLostInAFailedWriteCountAsUnrecorded(t *testing.T) {
 	ds := NewDenials(t.TempDir(), 1<<20)
-	must(t, os.Mkdir(ds.path(file{}), 0o700))
+	testutil.Must(t, os.Mkdir(ds.path(file{}), 0o700))
 	ds.deny(0, "a")
 	ds.deny(time.Minute, "b")
 	if ds.flush() == nil {
 		t.Fatal("writing to a directory succeeded")
 	}
-	must(t, os.Remove(ds.path(file{})))
+	testutil.Must(t, os.Remove(ds.path(file{})))
 	for _, q := range []api.DenialQuery{{Until: noon}, {Since: noon.Add(time.Minute)}} {
 		if list, err := ds.Search(t.Context(), q, anyPolicy); err != nil || list.Unrecorded != 2 {
 			t.Errorf("%+v: got %+v, %v; want 2 unrecorded denials", q, list, err)
@@ -106,14 +100,14 @@ func TestAFloodStaysWithinTheSizeAndSaysWhatIsMissing(t *testing.T) {
 		for key := range maxRecords + 7 {
 			ds.deny(time.Duration(round)*time.Hour, fmt.Sprint(key))
 		}
-		must(t, ds.flush())
+		testutil.Must(t, ds.flush())
 	}
 	var size int64
 	for _, f := range ds.listFiles() {
 		size += f.size
 	}
 	list, err := ds.Search(t.Context(), api.DenialQuery{Key: "1", Limit: 100}, anyPolicy)
-	must(t, err)
+	testutil.Must(t, err)
 	if size > ds.maxBytes {
 		t.Errorf("the files take %d bytes, want at most %d", size, ds.maxBytes)
 	}
@@ -134,14 +128,14 @@ func TestSearchFindsOldRecordsOfALateFlush(t *testing.T) {
 	for hour := range time.Duration(100) {
 		ds.deny(hour*time.Hour, hour.String())
 	}
-	must(t, ds.flush())
+	testutil.Must(t, ds.flush())
 	wantCounts(t, ds, api.DenialQuery{Limit: 9, Until: noon.Add(time.Hour)}, 1, 1)
 }
 
 func TestAFullPageCountsRunsThatBeganInOlderFiles(t *testing.T) {
 	ds := NewDenials(t.TempDir(), 8<<20)
 	for round := range time.Duration(4) {
-		must(t, ds.flush())
+		testutil.Must(t, ds.flush())
 		for key := range maxRecords - 1 { // enough to fill a file
 			ds.deny(round*flushEvery, fmt.Sprint(key))
 		}

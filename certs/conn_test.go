@@ -7,11 +7,13 @@ import (
 	"io"
 	"net"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestOnlyNodesOfTheClusterConnect(t *testing.T) {
 	dir := newCA(t, "east", "n1", "n2")
-	must(t, CreateNode(dir, "west", "west", nil))
+	testutil.Must(t, CreateNode(dir, "west", "west", nil))
 	foreign := newCA(t, "east", "n1")
 	server := open(t, dir+"/n1", "east")
 	old := open(t, dir+"/n2", "east").Node()

@@ -6,24 +6,26 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestKeysAreSecretAndNeverOverwritten(t *testing.T) {
 	dir := newCA(t, "c", "n1")
 	for _, key := range []string{"/ca/ca.key", "/n1/tls.key"} {
 		info, err := os.Stat(dir + key)
-		must(t, err)
+		testutil.Must(t, err)
 		if info.Mode().Perm() != 0o600 {
 			t.Errorf("%s has mode %v, want 0600", key, info.Mode())
 		}
 	}
 	before, err := os.ReadFile(dir + "/n1/tls.key")
-	must(t, err)
+	testutil.Must(t, err)
 	if err := CreateNode(dir, "n1", "c", nil); err == nil || !strings.Contains(err.Error(), "exists already") {
 		t.Errorf("a second key for n1: %v", err)
 	}
 	after, err := os.ReadFile(dir + "/n1/tls.key")
-	must(t, err)
+	testutil.Must(t, err)
 	if !slices.Equal(before, after) {
 		t.Error("the key has changed")
 	}
@@ -34,7 +36,7 @@ func TestKeysAreSecretAndNeverOverwritten(t *testing.T) {
 
 func TestACAWithoutItsKeyIsNotReplaced(t *testing.T) {
 	dir := newCA(t, "c")
-	must(t, os.Remove(dir+"/ca/ca.key")) // as if it was moved to a safe place
+	testutil.Must(t, os.Remove(dir+"/ca/ca.key")) // as if it was moved to a safe place
 	if err := CreateCA(dir); err == nil {
 		t.Error("a second CA was created")
 	}

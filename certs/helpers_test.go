@@ -8,23 +8,17 @@ import (
 	"sync"
 	"testing"
 	"time"
-)
 
-// must fails the test on an error.
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+	"github.com/rlstore/rlstore/internal/testutil"
+)
 
 // newCA creates a CA and the certificates of nodes. It returns the directory.
 func newCA(t testing.TB, cluster string, nodes ...string) string {
 	t.Helper()
 	dir := t.TempDir()
-	must(t, CreateCA(dir))
+	testutil.Must(t, CreateCA(dir))
 	for _, n := range nodes {
-		must(t, CreateNode(dir, n, cluster, []string{n}))
+		testutil.Must(t, CreateNode(dir, n, cluster, []string{n}))
 	}
 	return dir
 }
@@ -32,7 +26,7 @@ func newCA(t testing.TB, cluster string, nodes ...string) string {
 func open(t testing.TB, dir, cluster string) *Store {
 	t.Helper()
 	s, err := Open(Files{Dir: dir, ClusterName: cluster, Host: "localhost"}, slog.New(slog.DiscardHandler))
-	must(t, err)
+	testutil.Must(t, err)
 	return s
 }
 
@@ -40,7 +34,7 @@ func open(t testing.TB, dir, cluster string) *Store {
 func exchange(t testing.TB, client func(addr string) (net.Conn, error), server func(net.Listener) net.Listener) error {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testutil.Must(t, err)
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	defer l.Close()

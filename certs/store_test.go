@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // Kubernetes mounts a secret as links to ..data/tls.crt and so on. ..data is itself a link, which moves to
@@ -22,29 +24,29 @@ func TestNewCertificatesAreUsedWithoutARestart(t *testing.T) {
 	first, second := newCA(t, "c", "n1"), newCA(t, "c", "n1", "n2")
 	mount := t.TempDir()
 	for _, name := range []string{"ca.crt", "tls.crt", "tls.key"} {
-		must(t, os.Symlink("..data/"+name, mount+"/"+name))
+		testutil.Must(t, os.Symlink("..data/"+name, mount+"/"+name))
 	}
 	use := func(dir string) {
 		t.Helper()
-		must(t, os.Symlink(dir, mount+"/..data_tmp"))
-		must(t, os.Rename(mount+"/..data_tmp", mount+"/..data"))
+		testutil.Must(t, os.Symlink(dir, mount+"/..data_tmp"))
+		testutil.Must(t, os.Rename(mount+"/..data_tmp", mount+"/..data"))
 	}
 	use(first + "/n1")
 	var log bytes.Buffer
 	s, err := Open(Files{Dir: mount, ClusterName: "c", Host: "n1"}, slog.New(slog.NewTextHandler(&log, nil)))
-	must(t, err)
+	testutil.Must(t, err)
 	connects := func(dir string) bool {
 		other := open(t, dir+"/n1", "c")
 		return exchange(t, dialTLS(other.Node()), listenTLS(s.Node(), false)) == nil
 	}
 	trustBoth := func(dir string) string {
 		node := t.TempDir()
-		must(t, os.CopyFS(node, os.DirFS(dir)))
+		testutil.Must(t, os.CopyFS(node, os.DirFS(dir)))
 		a, err := os.ReadFile(first + "/ca/ca.crt")
-		must(t, err)
+		testutil.Must(t, err)
 		b, err := os.ReadFile(second + "/ca/ca.crt")
-		must(t, err)
-		must(t, os.WriteFile(node+"/ca.crt", append(a, b...), 0o600))
+		testutil.Must(t, err)
+		testutil.Must(t, os.WriteFile(node+"/ca.crt", append(a, b...), 0o600))
 		return node
 	}
 	for i, dir := range []string{trustBoth(first + "/n1"), trustBoth(second + "/n1"), second + "/n1"} {
@@ -105,18 +107,18 @@ func TestExpiryIsAnnounced(t *testing.T) {
 func TestCommonKeyFormatsWork(t *testing.T) {
 	dir := newCA(t, "c")
 	ca, err := tls.LoadX509KeyPair(dir+"/ca/ca.crt", dir+"/ca/ca.key")
-	must(t, err)
+	testutil.Must(t, err)
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(t, err)
+	testutil.Must(t, err)
 	ecKey, err := ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
-	must(t, err)
+	testutil.Must(t, err)
 	_, edKey, err := ed25519.GenerateKey(rand.Reader)
-	must(t, err)
+	testutil.Must(t, err)
 	ec, err := x509.MarshalECPrivateKey(ecKey)
-	must(t, err)
+	testutil.Must(t, err)
 	pkcs8 := func(key any) []byte {
 		b, err := x509.MarshalPKCS8PrivateKey(key)
-		must(t, err)
+		testutil.Must(t, err)
 		return b
 	}
 	for name, c := range map[string]struct {
@@ -135,10 +137,10 @@ func TestCommonKeyFormatsWork(t *testing.T) {
 		tmpl.DNSNames = []string{"node.c"}
 		tmpl.KeyUsage = x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment
 		cert, err := x509.CreateCertificate(rand.Reader, tmpl, ca.Leaf, c.public, ca.PrivateKey)
-		must(t, err)
-		must(t, writePEM(node+"/tls.crt", 0o644, "CERTIFICATE", cert))
-		must(t, writePEM(node+"/tls.key", 0o600, c.kind, c.der))
-		must(t, writePEM(node+"/ca.crt", 0o644, "CERTIFICATE", ca.Certificate[0]))
+		testutil.Must(t, err)
+		testutil.Must(t, writePEM(node+"/tls.crt", 0o644, "CERTIFICATE", cert))
+		testutil.Must(t, writePEM(node+"/tls.key", 0o600, c.kind, c.der))
+		testutil.Must(t, writePEM(node+"/ca.crt", 0o644, "CERTIFICATE", ca.Certificate[0]))
 		s := open(t, node, "c")
 		err = exchange(t, dialTLS(s.Node()), listenTLS(s.Node(), false))
 		if err != nil {
@@ -158,10 +160,10 @@ func TestUnusableFilesAreExplained(t *testing.T) {
 		"no CA":                   {"ca.crt", dir + "/n1/tls.key", "no certificate in PEM format"},
 	} {
 		node := t.TempDir()
-		must(t, os.CopyFS(node, os.DirFS(dir+"/n1")))
+		testutil.Must(t, os.CopyFS(node, os.DirFS(dir+"/n1")))
 		b, err := os.ReadFile(c.from)
-		must(t, err)
-		must(t, os.WriteFile(node+"/"+c.file, b, 0o600))
+		testutil.Must(t, err)
+		testutil.Must(t, os.WriteFile(node+"/"+c.file, b, 0o600))
 		if _, err := Open(Files{Dir: node, ClusterName: "c"}, nil); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want an error with %q", name, err, c.want)
 		}

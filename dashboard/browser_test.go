@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // browser drives a headless Chromium with the WebDriver protocol.
@@ -33,8 +34,8 @@ func newBrowser(t *testing.T) *browser {
 		t.Skip("this needs chromedriver (apt-get install chromium-driver)")
 	}
 	out, err := driver.StdoutPipe()
-	must(t, err)
-	must(t, driver.Start())
+	testutil.Must(t, err)
+	testutil.Must(t, driver.Start())
 	t.Cleanup(func() { driver.Process.Kill(); driver.Wait() })
 	port := 0
 	for lines := bufio.NewScanner(out); port == 0 && lines.Scan(); {
@@ -55,10 +56,10 @@ func (b *browser) try(method, command string, parameters object) (value any, ok 
 	body, _ := json.Marshal(parameters)
 	req, _ := http.NewRequest(method, b.session+command, bytes.NewReader(bytes.TrimPrefix(body, []byte("null"))))
 	resp, err := http.DefaultClient.Do(req)
-	must(b.t, err)
+	testutil.Must(b.t, err)
 	defer resp.Body.Close()
 	var answer struct{ Value any }
-	must(b.t, json.NewDecoder(resp.Body).Decode(&answer))
+	testutil.Must(b.t, json.NewDecoder(resp.Body).Decode(&answer))
 	return answer.Value, resp.StatusCode == http.StatusOK
 }
 

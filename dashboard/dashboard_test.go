@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/server"
 )
 
@@ -60,7 +61,7 @@ func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
 func TestEveryPageFitsAPhone(t *testing.T) {
 	f := newFixture(t, 3, server.Config{})
 	_, err := f.PutOverride(t.Context(), "shop/api", api.Override{Key: "user:42", Limits: []api.Limit{{Rate: 1, Per: 1e9}}})
-	must(t, err)
+	testutil.Must(t, err)
 	b := f.browseAsWriter()
 	b.resize(360, 700)
 	for _, page := range pages {
@@ -73,7 +74,7 @@ func TestEveryPageFitsAPhone(t *testing.T) {
 func TestRevokingATokenLogsOutAnOpenPage(t *testing.T) {
 	f := newFixture(t, 1, server.Config{})
 	b := f.browseAsWriter()
-	must(t, f.RevokeToken(t.Context(), "write"))
+	testutil.Must(t, f.RevokeToken(t.Context(), "write"))
 	b.awaitText("Access token") // after the next refresh
 }
 
@@ -153,9 +154,9 @@ func TestLoginGivesReadersASecureCookieAndStaysOnTheSite(t *testing.T) {
 func TestShortenedKeysAppearNowhere(t *testing.T) {
 	f := newFixture(t, 1, server.Config{UIKeyLength: 3})
 	_, err := f.PutOverride(t.Context(), "shop/api", api.Override{Key: "user:42", Limits: []api.Limit{{Rate: 1, Per: 1e9}}})
-	must(t, err)
-	must(t, f.DeletePolicy(t.Context(), "bank/api")) // returns after the override's event
-	for _, page := range pages[:4] {                 // the key page has the key in its URL
+	testutil.Must(t, err)
+	testutil.Must(t, f.DeletePolicy(t.Context(), "bank/api")) // returns after the override's event
+	for _, page := range pages[:4] {                          // the key page has the key in its URL
 		_, body := f.send("GET "+page, "", "Cookie", f.login(rootToken))
 		if strings.Contains(body, "user") || !strings.Contains(body, "use…") {
 			t.Errorf("%s should show only the shortened key, but is:\n%s", page, body)

@@ -11,16 +11,10 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/servertest"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 const rootToken = `a;root"token-with-odd-characters`
 
@@ -34,15 +28,15 @@ type fixture struct {
 func newFixture(t *testing.T, nodes int, cfg server.Config) *fixture {
 	t.Parallel()
 	cfg.RootTokenFile = filepath.Join(t.TempDir(), "token")
-	must(t, os.WriteFile(cfg.RootTokenFile, []byte(rootToken), 0o600))
+	testutil.Must(t, os.WriteFile(cfg.RootTokenFile, []byte(rootToken), 0o600))
 	f := &fixture{t: t, nodes: servertest.Start(t, nodes, cfg)}
 	f.Client = servertest.Client(t, f.nodes[0], client.WithToken(rootToken))
 	for policy, key := range map[string]string{"shop/api": "user:42", "bank/api": "secret:7"} {
 		_, err := f.PutPolicyYAML(t.Context(), policy, []byte("limits: [{name: daily, rate: 3, per: 24h}]"))
-		must(t, err)
+		testutil.Must(t, err)
 		for range 5 {
 			_, err := f.Take(t.Context(), policy, key, 1)
-			must(t, err)
+			testutil.Must(t, err)
 		}
 	}
 	return f
@@ -50,7 +44,7 @@ func newFixture(t *testing.T, nodes int, cfg server.Config) *fixture {
 
 func (f *fixture) token(role api.Role, namespaces ...string) string {
 	created, err := f.CreateToken(f.t.Context(), api.NewToken{Name: string(role), Role: role, Namespaces: namespaces})
-	must(f.t, err)
+	testutil.Must(f.t, err)
 	return created.Secret
 }
 
@@ -58,16 +52,16 @@ func (f *fixture) token(role api.Role, namespaces ...string) string {
 func (f *fixture) send(request, form string, header ...string) (*http.Response, string) {
 	method, path, _ := strings.Cut(request, " ")
 	req, err := http.NewRequest(method, f.nodes[0].HTTPURL()+path, strings.NewReader(form))
-	must(f.t, err)
+	testutil.Must(f.t, err)
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
 	resp, err := http.DefaultTransport.RoundTrip(req)
-	must(f.t, err)
+	testutil.Must(f.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	must(f.t, err)
+	testutil.Must(f.t, err)
 	return resp, string(body)
 }
 

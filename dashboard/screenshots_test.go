@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/servertest"
 )
@@ -38,7 +39,7 @@ func TestScreenshots(t *testing.T) {
 	}
 	for _, p := range policies {
 		_, err := c.PutPolicyYAML(t.Context(), p.name, []byte(p.doc))
-		must(t, err)
+		testutil.Must(t, err)
 	}
 	keys, tick := rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.2, 1.5, 200), time.Tick(100*time.Millisecond)
 	for i := range 1200 {
@@ -50,7 +51,7 @@ func TestScreenshots(t *testing.T) {
 			}
 		}
 		_, err := c.TakeBatch(t.Context(), takes)
-		must(t, err)
+		testutil.Must(t, err)
 	}
 	b := newBrowser(t)
 	for _, s := range []struct {
@@ -66,7 +67,7 @@ func TestScreenshots(t *testing.T) {
 		b.open(node.HTTPURL() + "/ui/" + s.page)
 		b.eval("document.querySelector('summary')?.click()")
 		png, err := base64.StdEncoding.DecodeString(b.devTools("Page.captureScreenshot", object{}).(object)["data"].(string))
-		must(t, err)
-		must(t, os.WriteFile(filepath.Join(*screenshots, s.name+".png"), png, 0o644))
+		testutil.Must(t, err)
+		testutil.Must(t, os.WriteFile(filepath.Join(*screenshots, s.name+".png"), png, 0o644))
 	}
 }

@@ -109,7 +109,7 @@ type holdStore struct {
 
 	leaseCount   map[uint64]int // number of leases by the hash of their bucket, excluding uncharged ones
 	allLeases    int            // number of leases, including uncharged ones
-	leasedTokens sum128         // of all leases that were charged
+	leasedTokens uint64         // of all leases that were charged
 
 	estimates map[estimateKey]int64 // sums of open reservations, for limits with a warning
 
@@ -210,7 +210,7 @@ func (hs *holdStore) countLease(n *holdNode, delta int) {
 		return
 	}
 	cost, hash := int64(delta)*n.cost, n.bucketHash()
-	hs.leasedTokens.add(cost)
+	hs.leasedTokens += uint64(cost)
 	n.bucket.leasedTokens += cost
 	hs.leaseCount[hash] += delta
 	if hs.leaseCount[hash] == 0 {

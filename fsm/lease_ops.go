@@ -113,7 +113,7 @@ func (m *Buckets) settleLease(n *holdNode, spent int64) *settledHold {
 // lease's effect on the refill can't be computed once it is gone.
 func (m *Buckets) expireLease(n *holdNode) {
 	if h := n.hold; !h.uncharged {
-		m.expiredTokens.add(h.cost)
+		m.expiredTokens += uint64(h.cost)
 		b, hash := &m.current, h.bucketHash()
 		where := m.table.find(hash, h.set.keyspace, h.key, &m.sets)
 		if where.found && b.load(m.table.record(hash, where), &m.sets, m.stamp) == Intact {

@@ -24,7 +24,7 @@ type Buckets struct {
 
 	// Counted since the process started; see [Stats].
 	dropped        uint64
-	expiredTokens  sum128
+	expiredTokens  uint64
 	overflowed     uint64
 	overflowPolicy string
 	corrupt        [CorruptionKinds]uint64

@@ -1,10 +1,5 @@
 package fsm
 
-import (
-	"math"
-	"math/bits"
-)
-
 // Corruption says how a stored bucket was corrupt. The machine replaces such a bucket with a new one.
 type Corruption uint8
 
@@ -42,7 +37,7 @@ type Stats struct {
 	Settled        int    // remembered reservations and permits that have ended
 	QuotaBytes     int    // for sessions, holds and request ids; at most MaxQuotaBytes, except for the last answer
 	Leases         int    // how many of Holds are leases
-	Leased         uint64 // tokens of the live leases, at most 2^64-1
+	Leased         uint64 // tokens of the live leases
 	Restored       uint64 // id of the last completed restore from a backup
 	Restoring      uint64 // id of the restore in progress, or 0
 	RestoreParts   int    // parts of that restore received so far
@@ -51,7 +46,7 @@ type Stats struct {
 
 	// Counted since this process started; not part of the state.
 	Dropped            uint64                  // full buckets that were deleted
-	ExpiredLeaseTokens uint64                  // tokens of expired leases, at most 2^64-1
+	ExpiredLeaseTokens uint64                  // tokens of expired leases
 	Overflowed         uint64                  // operations that used an overflow bucket
 	OverflowPolicy     string                  // policy of the last of these
 	Corrupt            [CorruptionKinds]uint64 // corrupt buckets that were replaced
@@ -76,14 +71,14 @@ func (m *Buckets) publish() {
 		Settled:            m.holds.settled.len(),
 		QuotaBytes:         m.quota.Used(),
 		Leases:             m.holds.allLeases,
-		Leased:             m.holds.leasedTokens.capped(),
+		Leased:             m.holds.leasedTokens,
 		Restored:           m.backup.restored,
 		Restoring:          m.backup.id,
 		RestoreParts:       len(m.backup.parts),
 		SlotMapVersion:     m.owned.version,
 		WallOffset:         m.wallOffset,
 		Dropped:            m.dropped,
-		ExpiredLeaseTokens: m.expiredTokens.capped(),
+		ExpiredLeaseTokens: m.expiredTokens,
 		Overflowed:         m.overflowed,
 		OverflowPolicy:     m.overflowPolicy,
 		Corrupt:            m.corrupt,
@@ -92,19 +87,3 @@ func (m *Buckets) publish() {
 
 // Stats returns the statistics as of the last entry. It may be called from any goroutine.
 func (m *Buckets) Stats() Stats { return *m.stats.Load() }
-
-// sum128 is a 128-bit sum. The leases of a shard can add up to more than 2^64 tokens.
-type sum128 struct{ hi, lo uint64 }
-
-func (s *sum128) add(n int64) {
-	lo, carry := bits.Add64(s.lo, uint64(n), 0)
-	s.hi, s.lo = s.hi+uint64(n>>63)+carry, lo
-}
-
-// capped returns the sum, at most 2^64-1.
-func (s *sum128) capped() uint64 {
-	if s.hi != 0 {
-		return math.MaxUint64
-	}
-	return s.lo
-}

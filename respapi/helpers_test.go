@@ -13,21 +13,15 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/respapi"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // startServer serves a store whose time stands still.
 func startServer(t *testing.T) (*rltest.Store, string) {
 	store := rltest.New(t, "{name: api, limits: [{rate: 10, per: 1s}]}")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testutil.Must(t, err)
 	c := store.Client()
 	go (&respapi.Server{
 		Listener: l,

@@ -77,12 +77,12 @@ func TestRedisRateGetsTheSameResultsAsWithRedis(t *testing.T) {
 		run := func(l *redis_rate.Limiter) string {
 			allow := l.AllowN
 			if op == 0 {
-				must(t, l.Reset(t.Context(), key))
+				testutil.Must(t, l.Reset(t.Context(), key))
 			} else if op == 1 {
 				allow = l.AllowAtMost
 			}
 			r, err := allow(t.Context(), key, limit, n)
-			must(t, err)
+			testutil.Must(t, err)
 			return fmt.Sprint(r.Allowed, r.Remaining, r.RetryAfter == -1, r.RetryAfter.Round(time.Hour), r.ResetAfter.Round(time.Hour))
 		}
 		if got, want := run(ours), run(theirs); got != want {

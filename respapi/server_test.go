@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/certs"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/servertest"
 )
@@ -38,7 +39,7 @@ func TestBadInputEndsTheConnection(t *testing.T) {
 		"POST / HTTP/1.1": "-ERR unknown",
 	} {
 		conn, err := net.Dial("tcp", addr)
-		must(t, err)
+		testutil.Must(t, err)
 		fmt.Fprintf(conn, "PING\r\n%s\r\nECHO late\r\n", sent)
 		if got, _ := io.ReadAll(conn); !strings.HasPrefix(string(got), "+PONG\r\n"+want) || strings.Contains(string(got), "late") {
 			t.Errorf("%q: got %q, want +PONG, %s and no further reply", sent, got, want)
@@ -49,18 +50,18 @@ func TestBadInputEndsTheConnection(t *testing.T) {
 
 func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 	dir, root := t.TempDir(), strings.Repeat("secret", 8)
-	must(t, certs.CreateCA(dir))
-	must(t, certs.CreateNode(dir, "n", "rlstore", []string{"127.0.0.1"}))
-	must(t, os.WriteFile(dir+"/root", []byte(root), 0o600))
+	testutil.Must(t, certs.CreateCA(dir))
+	testutil.Must(t, certs.CreateNode(dir, "n", "rlstore", []string{"127.0.0.1"}))
+	testutil.Must(t, os.WriteFile(dir+"/root", []byte(root), 0o600))
 	ca, err := os.ReadFile(dir + "/ca/ca.crt")
-	must(t, err)
+	testutil.Must(t, err)
 	conf := &tls.Config{RootCAs: x509.NewCertPool()}
 	conf.RootCAs.AppendCertsFromPEM(ca)
 	node := servertest.Start(t, 1, server.Config{RedisAddr: "127.0.0.1:0", CertsDir: dir + "/n", RootTokenFile: dir + "/root"})[0]
 	admin := servertest.Client(t, node, client.WithTLS(conf.Clone()), client.WithToken(root))
 	connectAs := func(t *testing.T, name string, namespaces ...string) *redis.Client {
 		token, err := admin.CreateToken(t.Context(), api.NewToken{Name: name, Role: api.RoleTake, Namespaces: namespaces})
-		must(t, err)
+		testutil.Must(t, err)
 		return connect(t, redis.Options{Addr: node.RedisAddr(), TLSConfig: conf, Password: token.Secret})
 	}
 	t.Run("no token", func(t *testing.T) {
@@ -81,7 +82,7 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 		play(t, app, `
 			ALLOW a 1 1 1 1 -> [1
 			DEL a -> ERR forbidden`)
-		must(t, admin.RevokeToken(t.Context(), "app"))
+		testutil.Must(t, admin.RevokeToken(t.Context(), "app"))
 		play(t, app, "ALLOW a 1 1 1 1 -> NOAUTH")
 	})
 }

@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestDecisionsMatchTheTranscript(t *testing.T) {
 	text, err := os.ReadFile("testdata/decisions.txt")
-	must(t, err)
+	testutil.Must(t, err)
 	for _, scenario := range strings.Split(string(text), "\n== ")[1:] {
 		name, body, _ := strings.Cut(strings.TrimSpace(scenario), "\n")
 		var rules, steps []string
@@ -41,9 +42,9 @@ func TestAPolicySharesItsKeysAndOverridesWithOtherCallers(t *testing.T) {
 	f := start(t, "{key: user, policy: plan}", nil)
 	_, err := f.Client().PutOverride(t.Context(), "plan",
 		api.Override{Key: "vip", Limits: []api.Limit{{Rate: 9, Per: api.Duration(time.Hour)}}})
-	must(t, err)
+	testutil.Must(t, err)
 	_, err = f.Client().Take(t.Context(), "plan", "ann", 2)
-	must(t, err)
+	testutil.Must(t, err)
 	f.play("user=vip user=ann -> OVER_LIMIT 8/9 !0/2")
 }
 
@@ -53,7 +54,7 @@ func TestWindowsAreCountedFrom1970(t *testing.T) {
 	} {
 		f := start(t, "{key: a, rate_limit: {requests_per_unit: 1, unit: "+unit+"}}", nil)
 		resp, err := f.ask("a=1")
-		must(t, err)
+		testutil.Must(t, err)
 		left := length - f.Now().Unix()%length
 		if got := resp.Statuses[0].DurationUntilReset.Seconds; got != left {
 			t.Errorf("the %s ends in %d s, want %d", unit, got, left)
@@ -76,7 +77,7 @@ func TestResponsesCarryHeadersAndMetadata(t *testing.T) {
 		{"z=1", "", `"domain":"shop"}`},
 	} {
 		resp, err := f.ask(c.request)
-		must(t, err)
+		testutil.Must(t, err)
 		headers := ""
 		for _, h := range resp.ResponseHeadersToAdd {
 			headers += h.Key + "=" + h.Value + " "
@@ -85,7 +86,7 @@ func TestResponsesCarryHeadersAndMetadata(t *testing.T) {
 			t.Errorf("%s: got headers %q, want %q", c.request, headers, c.headers)
 		}
 		metadata, err := json.Marshal(resp.DynamicMetadata.AsMap())
-		must(t, err)
+		testutil.Must(t, err)
 		if !strings.HasSuffix(string(metadata), c.metadataSuffix) {
 			t.Errorf("%s: got metadata %s, want it to end in %s", c.request, metadata, c.metadataSuffix)
 		}

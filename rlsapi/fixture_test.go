@@ -25,6 +25,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const httpPort, grpcPort, debugPort, metricsPort = "18080", "18081", "16070", "19090"
@@ -65,12 +66,12 @@ func start(t *testing.T, descriptors string, env vars) *fixture {
 	f.write("v1/config/shop.yaml", "{domain: shop, descriptors: ["+descriptors+"]}")
 	f.link("v1", "current")
 	log, err := os.Create(f.dir + "/log")
-	must(t, err)
+	testutil.Must(t, err)
 	s, err := ReadSettings(func(name string) string { return f.env[name] }, log)
-	must(t, err)
+	testutil.Must(t, err)
 	ended := make(chan error)
 	go func() { ended <- Run(t.Context(), s, f.Client(client.WithTimeout(time.Minute))) }()
-	t.Cleanup(func() { must(t, <-ended); log.Close() })
+	t.Cleanup(func() { testutil.Must(t, <-ended); log.Close() })
 	f.dial(s.grpcAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if env["CONFIG_TYPE"] == "" {
 		f.await(f.fetcher(debugPort+"/"), "/rlconfig")
@@ -80,28 +81,21 @@ func start(t *testing.T, descriptors string, env vars) *fixture {
 
 var fixtureCount atomic.Int32
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func (f *fixture) dial(addr string, opt grpc.DialOption) {
 	conn, err := grpc.NewClient(addr, opt)
-	must(f.T, err)
+	testutil.Must(f.T, err)
 	f.Cleanup(func() { conn.Close() })
 	f.conn = conn
 }
 
 func (f *fixture) write(name, text string) {
 	name = filepath.Join(f.dir, name)
-	must(f.T, errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, []byte(text), 0o600)))
+	testutil.Must(f.T, errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, []byte(text), 0o600)))
 }
 
 // link creates or replaces a symbolic link atomically.
 func (f *fixture) link(target, name string) {
-	must(f.T, errors.Join(os.Symlink(target, f.dir+"/new"), os.Rename(f.dir+"/new", filepath.Join(f.dir, name))))
+	testutil.Must(f.T, errors.Join(os.Symlink(target, f.dir+"/new"), os.Rename(f.dir+"/new", filepath.Join(f.dir, name))))
 }
 
 func (f *fixture) log() string {

@@ -7,6 +7,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestPrometheusCountsHitsUnderTheOriginalNames(t *testing.T) {
@@ -33,7 +35,7 @@ func TestPrometheusCountsHitsUnderTheOriginalNames(t *testing.T) {
 
 func TestCallersCannotCreateUnboundedStats(t *testing.T) {
 	mapper := t.TempDir() + "/conf.yaml"
-	must(t, os.WriteFile(mapper, []byte(`mappings:
+	testutil.Must(t, os.WriteFile(mapper, []byte(`mappings:
 - {match: ., match_type: regex, action: drop, name: dropped}
 - {match: "ratelimit.service.rate_limit.*.*.total_hits", name: $1_hits, timer_type: histogram, labels: {rule: $2}}`), 0o600))
 	f := start(t, "{key: a, detailed_metric: true, "+hourly(9)+"}", vars{
@@ -52,13 +54,13 @@ func TestCallersCannotCreateUnboundedStats(t *testing.T) {
 
 func TestStatsAreSentAsLines(t *testing.T) {
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testutil.Must(t, err)
 	defer tcp.Close()
 	udp, err := net.ListenPacket("udp", "127.0.0.1:0")
-	must(t, err)
+	testutil.Must(t, err)
 	defer udp.Close()
 	file, err := os.Create(t.TempDir() + "/received")
-	must(t, err)
+	testutil.Must(t, err)
 	defer file.Close()
 	go io.Copy(file, udp.(net.Conn))
 	go func() {

@@ -11,19 +11,20 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/rlstore/rlstore/certs"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // createCerts creates a CA and a certificate for each name. mutual returns a configuration for both sides.
 func createCerts(t *testing.T, names ...string) (dir string, mutual func(own, peer string) credentials.TransportCredentials) {
 	dir = t.TempDir() + "/"
-	must(t, certs.CreateCA(dir))
+	testutil.Must(t, certs.CreateCA(dir))
 	for _, name := range names {
-		must(t, certs.CreateNode(dir, name, "test", []string{name}))
+		testutil.Must(t, certs.CreateNode(dir, name, "test", []string{name}))
 	}
 	return dir, func(own, peer string) credentials.TransportCredentials {
 		cert, errCert := tls.LoadX509KeyPair(dir+own+"/tls.crt", dir+own+"/tls.key")
 		ca, err := os.ReadFile(dir + "ca/ca.crt")
-		must(t, errors.Join(errCert, err))
+		testutil.Must(t, errors.Join(errCert, err))
 		pool := x509.NewCertPool()
 		pool.AppendCertsFromPEM(ca)
 		return credentials.NewTLS(&tls.Config{
@@ -47,8 +48,8 @@ func TestTLSChecksClientsAndReloads(t *testing.T) {
 	if call("stranger", "old") == nil {
 		t.Error("a client with another name was served")
 	}
-	must(t, os.RemoveAll(dir+"old"))
-	must(t, call("envoy", "old"))
-	must(t, os.Rename(dir+"new", dir+"old"))
-	must(t, call("envoy", "new"))
+	testutil.Must(t, os.RemoveAll(dir+"old"))
+	testutil.Must(t, call("envoy", "old"))
+	testutil.Must(t, os.Rename(dir+"new", dir+"old"))
+	testutil.Must(t, call("envoy", "new"))
 }

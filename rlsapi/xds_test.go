@@ -28,8 +28,8 @@ func TestRulesFollowTheXDSServer(t *testing.T) {
 		s, err := cache.NewSnapshot(fmt.Sprint(limit), map[string][]types.Resource{
 			rules.TypeURL: {&conf.RateLimitConfig{Name: "web", Domain: "shop", Descriptors: []*conf.RateLimitDescriptor{rule}}},
 		})
-		must(t, err)
-		must(t, snapshots.SetSnapshot(t.Context(), "envoy-ratelimit", s))
+		testutil.Must(t, err)
+		testutil.Must(t, snapshots.SetSnapshot(t.Context(), "envoy-ratelimit", s))
 	}
 	var last atomic.Pointer[discovery.DiscoveryRequest]
 	var requests atomic.Int64
@@ -38,7 +38,7 @@ func TestRulesFollowTheXDSServer(t *testing.T) {
 	}
 	serve := func() (stop func()) {
 		l, err := net.Listen("unix", dir+"xds")
-		must(t, err)
+		testutil.Must(t, err)
 		server := grpc.NewServer(grpc.Creds(mutual("gateway", "")))
 		discovery.RegisterAggregatedDiscoveryServiceServer(server, xds.NewServer(t.Context(), snapshots, xds.CallbackFuncs{
 			StreamRequestFunc: func(_ int64, r *discovery.DiscoveryRequest) error {

@@ -145,8 +145,9 @@ type prober struct {
 	withoutSnapshot, duringSnapshot []time.Duration
 }
 
-// run sends takes until ctx is done or every node has written as many snapshots as there are shards.
+// run sends takes until ctx is done or every node has written a new snapshot per shard.
 func (p *prober) run(ctx context.Context, o options, c *cluster, cl *client.Client) error {
+	want := slices.Max(p.snapshots) + o.shards
 	var window []time.Duration
 	windowStart := time.Now()
 	for pause(ctx, probeEvery) == nil {
@@ -170,7 +171,7 @@ func (p *prober) run(ctx context.Context, o options, c *cluster, cl *client.Clie
 			p.duringSnapshot = append(p.duringSnapshot, window...)
 		}
 		p.snapshots, window, windowStart = counts, nil, time.Now()
-		if slices.Min(counts) >= o.shards {
+		if slices.Min(counts) >= want {
 			break
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlgrpc"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const policies = `
@@ -39,7 +40,7 @@ func serve(t *testing.T, i *rlgrpc.Interceptor) healthpb.HealthClient {
 	t.Cleanup(s.Stop)
 	conn, err := grpc.NewClient("passthrough:///buf", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }))
-	must(t, err)
+	testutil.Must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return healthpb.NewHealthClient(conn)
 }
@@ -93,7 +94,7 @@ func TestUnaryCallsAreLimitedPerKey(t *testing.T) {
 	s := rltest.New(t, policies)
 	c := serve(t, rlgrpc.New(s.Client(), "api", byKey))
 	header, err := check(t, c, "a")
-	must(t, err)
+	testutil.Must(t, err)
 	expectHeader(t, header, "1", "0", "90")
 	header, err = check(t, c, "a")
 	expectDenied(t, err)
@@ -110,12 +111,12 @@ func TestUnaryCallsAreLimitedPerKey(t *testing.T) {
 func TestOpeningAStreamCostsAToken(t *testing.T) {
 	c := serve(t, rlgrpc.New(rltest.New(t, policies).Client(), "api", byKey))
 	watch, err := c.Watch(withKey(t, "a"), &healthpb.HealthCheckRequest{})
-	must(t, err)
+	testutil.Must(t, err)
 	if _, err := watch.Recv(); err != nil {
 		t.Fatal(err)
 	}
 	header, err := watch.Header()
-	must(t, err)
+	testutil.Must(t, err)
 	expectHeader(t, header, "1", "0", "90")
 	if watch, err = c.Watch(withKey(t, "a"), &healthpb.HealthCheckRequest{}); err != nil {
 		t.Fatal(err)
@@ -185,7 +186,7 @@ func TestByPeerUsesTheAddressOrIPv6Network(t *testing.T) {
 		"192.0.2.7:80": "192.0.2.7", "[::ffff:192.0.2.7]:80": "192.0.2.7", "[2001:db8:1:2:3::4]:80": "2001:db8:1:2::/64",
 	} {
 		a, err := net.ResolveTCPAddr("tcp", addr)
-		must(t, err)
+		testutil.Must(t, err)
 		if got := rlgrpc.ByPeer(peer.NewContext(t.Context(), &peer.Peer{Addr: a}), ""); got != want {
 			t.Errorf("%s: %q, want %q", addr, got, want)
 		}
@@ -203,12 +204,12 @@ func TestOpenFailureRulePassesWithoutHeaders(t *testing.T) {
 		s := rltest.New(t, "name: public\nlimits: [{rate: 2, per: 1s}]\non_unavailable: open\n")
 		c := serve(t, rlgrpc.New(s.Client(client.WithTimeout(100*time.Millisecond)), "public", byKey))
 		header, err := check(t, c, "a")
-		must(t, err)
+		testutil.Must(t, err)
 		expectHeader(t, header, "2", "1", "1")
 		s.SetOutage(rltest.NoLeader)
 		for range 5 {
 			header, err := check(t, c, "a")
-			must(t, err)
+			testutil.Must(t, err)
 			if len(header.Get("ratelimit-limit")) != 0 {
 				t.Errorf("got %v, want no rate-limit headers", header)
 			}
@@ -225,7 +226,7 @@ func TestCallsWithoutAValidKeyAreAnonymous(t *testing.T) {
 	c := serve(t, rlgrpc.New(s.Client(), "api", rlgrpc.WithKey(customer), rlgrpc.WithAnonymous(address)))
 	for key, limit := range map[string]string{"k1": "100", "wrong": "5"} {
 		header, err := check(t, c, key)
-		must(t, err)
+		testutil.Must(t, err)
 		if got := header.Get("ratelimit-limit"); len(got) != 1 || got[0] != limit {
 			t.Errorf("%s has the limit %q, want %s", key, got, limit)
 		}
@@ -245,12 +246,5 @@ func TestExpiredCallDoesNotFailOpen(t *testing.T) {
 		if status.Code(err) != codes.DeadlineExceeded {
 			t.Errorf("%s: got %v, want DeadlineExceeded", name, err)
 		}
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestMain(m *testing.M) {
@@ -54,7 +56,7 @@ func TestALogKeepsItsEntries(t *testing.T) {
 			case 2: // everything, as after installing a snapshot
 			default:
 				logs := commands(next, 1+rng.IntN(5), 1+rng.IntN(1500))
-				must(t, l.StoreLogs(logs))
+				testutil.Must(t, l.StoreLogs(logs))
 				for _, e := range logs {
 					want[e.Index] = *e
 				}
@@ -64,7 +66,7 @@ func TestALogKeepsItsEntries(t *testing.T) {
 			if from > to || next == first {
 				continue
 			}
-			must(t, l.DeleteRange(from, to))
+			testutil.Must(t, l.DeleteRange(from, to))
 			for i := from; i <= to; i++ {
 				delete(want, i)
 			}
@@ -81,7 +83,7 @@ func TestALogKeepsItsEntries(t *testing.T) {
 				next = first
 			}
 		}
-		must(t, errors.Join(l.Close(), d.Close()))
+		testutil.Must(t, errors.Join(l.Close(), d.Close()))
 	}
 }
 
@@ -115,14 +117,14 @@ func TestAThousandKillsLoseNoEntry(t *testing.T) {
 		kills = 50
 	}
 	rng, dir := newRand(t), filepath.Join(t.TempDir(), "wal")
-	must(t, createEntries(dir))
+	testutil.Must(t, createEntries(dir))
 	confirmed := uint64(0)
 	for kill := range kills {
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), "RLSTORE_TEST_APPEND="+dir)
 		out, err := cmd.StdoutPipe()
-		must(t, err)
-		must(t, cmd.Start())
+		testutil.Must(t, err)
+		testutil.Must(t, cmd.Start())
 		// Kill the child in mid-write, after a random number of entries.
 		var printed bytes.Buffer
 		for target, b := 1+rng.IntN(8), make([]byte, 64); target > 0; {
@@ -144,7 +146,7 @@ func TestAThousandKillsLoseNoEntry(t *testing.T) {
 		confirmed = next + uint64(len(lines)) - 2 // the last line is empty, or was cut off
 	}
 	e, err := openEntries(dir)
-	must(t, err)
+	testutil.Must(t, err)
 	defer e.Close()
 	all, err := readAll(e)
 	if _, ok := all[confirmed]; err != nil || !ok {
@@ -174,12 +176,12 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 	rng, dir := newRand(t), t.TempDir()
 	d, l := mustOpenLog(t, dir)
 	for term := range uint64(9) {
-		must(t, errors.Join(l.SetUint64(KeyTerm, term), l.Set([]byte("LastVoteCand"), fmt.Append(nil, "node ", term))))
+		testutil.Must(t, errors.Join(l.SetUint64(KeyTerm, term), l.Set([]byte("LastVoteCand"), fmt.Append(nil, "node ", term))))
 	}
 	for i := range uint64(30) {
-		must(t, l.StoreLogs(commands(1+3*i, 3, 100+rng.IntN(400))))
+		testutil.Must(t, l.StoreLogs(commands(1+3*i, 3, 100+rng.IntN(400))))
 	}
-	must(t, errors.Join(l.Close(), d.Close()))
+	testutil.Must(t, errors.Join(l.Close(), d.Close()))
 	want, term, vote, err := openAndRead(t, dir)
 	if err != nil || len(want) != 90 {
 		t.Fatalf("got %d entries and error %v, want 90", len(want), err)
@@ -191,14 +193,14 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 	files = append(files, filepath.Join(dir, "groups", "001", "votes.db"))
 	for _, file := range files {
 		content, err := os.ReadFile(file)
-		must(t, err)
+		testutil.Must(t, err)
 		if len(bytes.Trim(content, "\x00")) == 0 {
 			continue // the next segment, still empty
 		}
 		found := 0
 		for range 20 {
 			damaged, at := flipBit(rng, content)
-			must(t, replaceFile(file, damaged)) // a new file, because bbolt may keep a damaged one locked
+			testutil.Must(t, replaceFile(file, damaged)) // a new file, because bbolt may keep a damaged one locked
 			got, gotTerm, gotVote, err := openAndRead(t, dir)
 			switch {
 			case errors.Is(err, ErrDamaged):
@@ -214,7 +216,7 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 		if found == 0 && filepath.Ext(file) != ".db" { // most of a bbolt file is unused
 			t.Errorf("%s: no damage was found", file)
 		}
-		must(t, replaceFile(file, content))
+		testutil.Must(t, replaceFile(file, content))
 	}
 }
 
@@ -228,24 +230,24 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 		d, l := mustOpenLog(t, dir)
 		for range 1 + rng.IntN(12) {
 			logs := commands(next, 1+rng.IntN(4), rng.IntN(1000))
-			must(t, l.StoreLogs(logs))
+			testutil.Must(t, l.StoreLogs(logs))
 			next += uint64(len(logs))
 		}
 		// raft-wal may still be starting a new file. It is done once the log is open again.
-		must(t, errors.Join(l.Close(), d.Close()))
+		testutil.Must(t, errors.Join(l.Close(), d.Close()))
 		d, l = mustOpenLog(t, dir)
 		wal := filepath.Join(dir, "groups", "001", "wal")
 		files, err := filepath.Glob(filepath.Join(wal, "*.wal"))
-		must(t, err)
+		testutil.Must(t, err)
 		file := files[len(files)-1]
 		before, err := os.ReadFile(file)
-		must(t, err)
+		testutil.Must(t, err)
 		list, err := os.ReadFile(filepath.Join(wal, segmentsFile))
-		must(t, err)
-		must(t, l.StoreLogs(commands(next, 1+rng.IntN(4), 300+rng.IntN(1000))))
-		must(t, errors.Join(l.Close(), d.Close()))
+		testutil.Must(t, err)
+		testutil.Must(t, l.StoreLogs(commands(next, 1+rng.IntN(4), 300+rng.IntN(1000))))
+		testutil.Must(t, errors.Join(l.Close(), d.Close()))
 		torn, err := os.ReadFile(file)
-		must(t, err)
+		testutil.Must(t, err)
 		if bytes.Equal(torn, before) {
 			continue // the write went to a new file
 		}
@@ -253,22 +255,22 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 		lost := (from/512 + rng.IntN((to-1)/512-from/512+1)) * 512 // a sector with a part of the write
 		clear(torn[lost:min(lost+512, len(torn))])
 		copy(torn[min(lost, from):from], before[min(lost, from):from])
-		must(t, os.WriteFile(file, torn, 0o600))
+		testutil.Must(t, os.WriteFile(file, torn, 0o600))
 		// If the write filled the file, raft-wal may have listed the next one already. It
 		// does that only after the write is on disk.
-		must(t, os.WriteFile(filepath.Join(wal, segmentsFile), list, 0o600))
+		testutil.Must(t, os.WriteFile(filepath.Join(wal, segmentsFile), list, 0o600))
 		d, l = mustOpenLog(t, dir)
 		if last, err := l.LastIndex(); err != nil || last != next-1 {
 			t.Errorf("it ends with entry %d, want %d: %v", last, next-1, err)
 		}
 		for range 10 {
-			must(t, l.StoreLogs(commands(next, 1, 2000)))
+			testutil.Must(t, l.StoreLogs(commands(next, 1, 2000)))
 			next++
 		}
 		if all, err := readAll(l); err != nil || len(all) != int(next-1) {
 			t.Errorf("%d entries, want %d: %v", len(all), next-1, err)
 		}
-		must(t, errors.Join(l.Close(), d.Close()))
+		testutil.Must(t, errors.Join(l.Close(), d.Close()))
 	}
 }
 
@@ -277,7 +279,7 @@ func TestALogThatWasSetAsideIsMissing(t *testing.T) {
 	dir := t.TempDir()
 	d, l := mustOpenLog(t, dir)
 	defer d.Close()
-	must(t, errors.Join(l.StoreLogs(commands(7, 20, 300)), l.Close(), d.SetAside(1), d.SetAside(1)))
+	testutil.Must(t, errors.Join(l.StoreLogs(commands(7, 20, 300)), l.Close(), d.SetAside(1), d.SetAside(1)))
 	if _, err := d.OpenLog(1, false); !errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v, want ErrDamaged", err)
 	}
@@ -285,7 +287,7 @@ func TestALogThatWasSetAsideIsMissing(t *testing.T) {
 		t.Errorf("the entries and votes are not kept: %v, %v", files, err)
 	}
 	l, err := d.OpenLog(1, true)
-	must(t, err)
+	testutil.Must(t, err)
 	if all, err := readAll(l); len(all) != 0 || err != nil || l.Close() != nil {
 		t.Errorf("got %d entries and error %v, want an empty log", len(all), err)
 	}

@@ -41,7 +41,7 @@ func commands(first uint64, n, size int) (logs []*raft.Log) {
 func openLog(t *testing.T, dir string) (*Dir, Log, error) {
 	t.Helper()
 	d, err := Open(dir)
-	must(t, err)
+	testutil.Must(t, err)
 	l, err := d.OpenLog(1, true)
 	if err != nil {
 		d.Close()
@@ -52,7 +52,7 @@ func openLog(t *testing.T, dir string) (*Dir, Log, error) {
 func mustOpenLog(t *testing.T, dir string) (*Dir, Log) {
 	t.Helper()
 	d, l, err := openLog(t, dir)
-	must(t, err)
+	testutil.Must(t, err)
 	return d, l
 }
 
@@ -78,12 +78,5 @@ func flipBit(rng *rand.Rand, content []byte) ([]byte, int) {
 			b[at] ^= 1 << rng.IntN(8)
 			return b, at
 		}
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

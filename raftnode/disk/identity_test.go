@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
@@ -18,7 +19,7 @@ func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 	}
 	v.Sum = v.sum()
 	content, err := json.MarshalIndent(v, "", "  ")
-	must(t, err)
+	testutil.Must(t, err)
 	for range 500 {
 		damaged, at := flipBit(rng, content)
 		// Some flips are harmless, because JSON ignores white space and the case of field names.
@@ -39,7 +40,7 @@ func FuzzIdentity(f *testing.F) {
 		{Format: format + 1, NodeID: "n1"},
 	} {
 		b, err := json.Marshal(v)
-		must(f, err)
+		testutil.Must(f, err)
 		f.Add(b)
 	}
 	f.Add([]byte(`{"format":1,"node_id":"n1","bootstrap":{}}`))
@@ -63,7 +64,7 @@ func checkRoundTrip(t *testing.T, v Identity) {
 	t.Helper()
 	v.Sum = v.sum()
 	once, err := json.Marshal(v)
-	must(t, err)
+	testutil.Must(t, err)
 	again, err := decodeIdentity(once)
 	if err != nil {
 		t.Fatalf("%s can't be read: %v", once, err)

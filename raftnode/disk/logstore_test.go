@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // fakeLog is an in-memory log. Each write first calls the write hook, and fails if the hook does.
@@ -54,7 +56,7 @@ func newTestStore(t *testing.T, o LogStoreOptions) (*LogStore, *fakeLog) {
 	if err == nil {
 		err = errors.Join(s.StoreLogs(commands(1, 3, 8)), s.Flush(context.Background()))
 	}
-	must(t, err)
+	testutil.Must(t, err)
 	return s, f
 }
 
@@ -125,7 +127,7 @@ func TestALeaderDoesNotWaitForItsOwnDisk(t *testing.T) {
 	begun, end := f.hold()
 	store := func(first uint64, n int) {
 		t.Helper()
-		must(t, s.StoreLogs(commands(first, n, 8)))
+		testutil.Must(t, s.StoreLogs(commands(first, n, 8)))
 	}
 	store(4, 2)
 	<-begun
@@ -179,7 +181,7 @@ func TestOnlyALeadersCommandsReturnEarly(t *testing.T) {
 		leads := true
 		s, f := newTestStore(t, LogStoreOptions{Leads: func() bool { return leads }})
 		begun, end := f.hold()
-		must(t, s.StoreLogs(commands(4, 1, 8)))
+		testutil.Must(t, s.StoreLogs(commands(4, 1, 8)))
 		<-begun
 		leads = c.leads
 		done := make(chan error, 1)
@@ -205,7 +207,7 @@ func TestOnlyALeadersCommandsReturnEarly(t *testing.T) {
 func TestRemovingTheStartKeepsPendingEntries(t *testing.T) {
 	s, f := newTestStore(t, LogStoreOptions{Leads: leads})
 	begun, end := f.hold()
-	must(t, s.StoreLogs(commands(4, 2, 8)))
+	testutil.Must(t, s.StoreLogs(commands(4, 2, 8)))
 	<-begun
 	done := make(chan error)
 	go func() { done <- s.DeleteRange(1, 3) }()
@@ -226,7 +228,7 @@ func TestALeadersFailedWriteIsNeverConfirmed(t *testing.T) {
 	fatal := make(chan error, 1)
 	s, f := newTestStore(t, LogStoreOptions{Leads: leads, OnFatal: func(err error) { fatal <- err }})
 	begun, end := f.hold()
-	must(t, s.StoreLogs(commands(4, 1, 8)))
+	testutil.Must(t, s.StoreLogs(commands(4, 1, 8)))
 	<-begun
 	waited := make(chan error)
 	go func() { waited <- s.WaitFor(4) }()
@@ -246,7 +248,7 @@ func TestALeadersFailedWriteIsNeverConfirmed(t *testing.T) {
 func TestTrailingEntriesFitTheirBudget(t *testing.T) {
 	s, _ := newTestStore(t, LogStoreOptions{})
 	small, large := uint64(entrySize(commands(1, 1, 100)[0])), uint64(entrySize(commands(1, 1, 10_000)[0]))
-	must(t, errors.Join(s.DeleteRange(1, 3), s.StoreLogs(commands(10, 50, 10_000)), s.StoreLogs(commands(60, 50, 100))))
+	testutil.Must(t, errors.Join(s.DeleteRange(1, 3), s.StoreLogs(commands(10, 50, 10_000)), s.StoreLogs(commands(60, 50, 100))))
 	for _, c := range []struct{ budget, lo, hi, want uint64 }{
 		{0, 7, 1000, 7},
 		{50 * small, 7, 1000, 50},
@@ -264,12 +266,12 @@ func TestTrailingEntriesFitTheirBudget(t *testing.T) {
 func TestTheCacheIsBoundedInBytes(t *testing.T) {
 	s, _ := newTestStore(t, LogStoreOptions{})
 	for i := range uint64(100) {
-		must(t, s.StoreLogs(commands(4+i, 1, 1<<20)))
+		testutil.Must(t, s.StoreLogs(commands(4+i, 1, 1<<20)))
 		if c := s.Log.(*cachedLog); c.bytes > cacheBytes || len(c.recent) > 6 {
 			t.Fatalf("%d entries are in memory after %d", len(c.recent), i+1)
 		}
 	}
-	must(t, errors.Join(s.DeleteRange(100, 103), s.StoreLogs(commands(100, 2, 50))))
+	testutil.Must(t, errors.Join(s.DeleteRange(100, 103), s.StoreLogs(commands(100, 2, 50))))
 	if got, err := readAll(s); err != nil || len(got) != 101 || len(got[101].Data) != 50 {
 		t.Errorf("got %d entries and error %v, want 101, ending with the new ones", len(got), err)
 	}

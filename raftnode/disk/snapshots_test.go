@@ -9,12 +9,14 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func openSnapshots(t *testing.T, dir string) Snapshots {
 	t.Helper()
 	s, err := (&Dir{path: dir}).OpenSnapshots(1, hclog.NewNullLogger())
-	must(t, err)
+	testutil.Must(t, err)
 	return s
 }
 
@@ -26,7 +28,7 @@ func beginSnapshot(t *testing.T, s raft.SnapshotStore, index uint64) raft.Snapsh
 	if err == nil {
 		_, err = sink.Write([]byte("the state of a shard"))
 	}
-	must(t, err)
+	testutil.Must(t, err)
 	return sink
 }
 
@@ -34,14 +36,14 @@ func beginSnapshot(t *testing.T, s raft.SnapshotStore, index uint64) raft.Snapsh
 func takeSnapshot(t *testing.T, s raft.SnapshotStore, index uint64) string {
 	t.Helper()
 	sink := beginSnapshot(t, s, index)
-	must(t, sink.Close())
+	testutil.Must(t, sink.Close())
 	return sink.ID()
 }
 
 func indexes(t *testing.T, s raft.SnapshotStore) []uint64 {
 	t.Helper()
 	list, err := s.List()
-	must(t, err)
+	testutil.Must(t, err)
 	got := []uint64{}
 	for _, m := range list {
 		got = append(got, m.Index)
@@ -56,15 +58,15 @@ func TestAFlippedBitInASnapshotIsFoundAtTheStart(t *testing.T) {
 	for _, name := range []string{"meta.json", "state.bin"} {
 		path := filepath.Join(dir, "groups", "001", "snapshots", id, name)
 		content, err := os.ReadFile(path)
-		must(t, err)
+		testutil.Must(t, err)
 		for range 100 {
 			damaged, at := flipBit(rng, content)
-			must(t, os.WriteFile(path, damaged, 0o600))
+			testutil.Must(t, os.WriteFile(path, damaged, 0o600))
 			if err := s.Repair(0, 0); !errors.Is(err, ErrDamaged) {
 				t.Errorf("%s, byte %d: got %v, want ErrDamaged", name, at, err)
 			}
 		}
-		must(t, os.WriteFile(path, content, 0o600))
+		testutil.Must(t, os.WriteFile(path, content, 0o600))
 		if err := s.Repair(0, 0); err != nil {
 			t.Errorf("the intact %s: %v", name, err)
 		}
@@ -91,7 +93,7 @@ func TestADamagedSnapshotStaysUntilItIsReplaced(t *testing.T) {
 	dir := t.TempDir()
 	s := openSnapshots(t, dir)
 	id := takeSnapshot(t, s, 100)
-	must(t, os.WriteFile(filepath.Join(dir, "groups", "001", "snapshots", id, "state.bin"), []byte("the state of a sharp"), 0o600))
+	testutil.Must(t, os.WriteFile(filepath.Join(dir, "groups", "001", "snapshots", id, "state.bin"), []byte("the state of a sharp"), 0o600))
 	if _, _, err := s.Open(id); !errors.Is(err, ErrDamaged) {
 		t.Fatalf("got %v, want ErrDamaged", err)
 	}
@@ -133,7 +135,7 @@ func TestAnOlderSnapshotIsEnoughIfTheLogContinuesFromIt(t *testing.T) {
 			ids := map[int]string{100: takeSnapshot(t, s, 100), 200: takeSnapshot(t, s, 200)}
 			for _, index := range test.damage {
 				state := filepath.Join(dir, "groups", "001", "snapshots", ids[index], "state.bin")
-				must(t, os.WriteFile(state, []byte("the state of a sharp"), 0o600))
+				testutil.Must(t, os.WriteFile(state, []byte("the state of a sharp"), 0o600))
 			}
 			err := s.Repair(test.first, test.last)
 			if lost := errors.Is(err, ErrDamaged); lost != (test.want == nil) || !lost && err != nil {

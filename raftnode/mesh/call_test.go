@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func echo(_ context.Context, _ Identity, payload []byte) ([]byte, error) { return payload, nil }
@@ -199,7 +200,7 @@ func TestACanceledCallEndsItsHandlerAndSaysWhetherItWasSent(t *testing.T) {
 
 func TestACallToASilentPeerEnds(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testutil.Must(t, err)
 	defer ln.Close()
 	conns := make(chan net.Conn, 1)
 	go func() {
@@ -269,7 +270,7 @@ func TestAnInvalidFrameClosesTheConnection(t *testing.T) {
 	} {
 		p := newTestPort(t, 1, func(p *Port) { p.Handle(1, echo) })
 		conn, err := p.dial(t.Context(), p.addr, hello{protocol: protocolCalls}, nil)
-		must(t, err)
+		testutil.Must(t, err)
 		conn.Write(bytes)
 		conn.SetReadDeadline(time.Now().Add(time.Minute))
 		if n, err := io.Copy(io.Discard, conn); n > 0 || errors.Is(err, os.ErrDeadlineExceeded) {

@@ -5,13 +5,15 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // A process that is ending may still accept a connection, and needs a second probe.
 func TestAnOpenPortIsDialedOnlyOnce(t *testing.T) {
 	for ends, dials := range map[bool]int32{false: 1, true: 2} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		testutil.Must(t, err)
 		t.Cleanup(func() { l.Close() })
 		var dialed atomic.Int32
 		dial := func(ctx context.Context, addr string) (net.Conn, error) {

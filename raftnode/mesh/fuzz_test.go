@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // Anybody who reaches the port can send these bytes.
@@ -59,7 +60,7 @@ func FuzzHello(f *testing.F) {
 // FuzzProblem reads the errors of calls.
 func FuzzProblem(f *testing.F) {
 	b, err := json.Marshal(problemFrame{api.NewProblem(api.Overloaded, "full"), 1e9})
-	must(f, err)
+	testutil.Must(f, err)
 	f.Add(b)
 	f.Fuzz(func(t *testing.T, body []byte) {
 		_, err := frame{status: replyProblem, payload: body}.result()

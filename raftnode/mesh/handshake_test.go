@@ -96,7 +96,7 @@ func TestTheLogSaysWhatConnectsInsteadOfANode(t *testing.T) {
 				}
 			})
 			conn, err := net.Dial("tcp", p.addr)
-			must(t, err)
+			testutil.Must(t, err)
 			defer conn.Close()
 			io.WriteString(conn, c.bytes)
 			if !c.hangs {
@@ -118,7 +118,7 @@ func TestBadConnectionsCannotFloodTheLog(t *testing.T) {
 	p := newTestPort(t, 1, nil)
 	for range 50 {
 		conn, err := net.Dial("tcp", p.addr)
-		must(t, err)
+		testutil.Must(t, err)
 		io.WriteString(conn, "nonsense")
 		io.Copy(io.Discard, conn)
 		conn.Close()
@@ -131,7 +131,7 @@ func TestBadConnectionsCannotFloodTheLog(t *testing.T) {
 func TestAnHTTPRequestLearnsThatThePortIsWrong(t *testing.T) {
 	p := newTestPort(t, 1, nil)
 	resp, err := http.Get("http://" + p.addr + "/v1/cluster")
-	must(t, err)
+	testutil.Must(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "send requests to the HTTP port") {
@@ -156,7 +156,7 @@ func TestTheErrorSaysWhatAnsweredInsteadOfANode(t *testing.T) {
 		string((&RefusedError{Reason: "has a \x1b[31mred\xff message"}).answer()): "has a ?[31mred? message",
 	} {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		testutil.Must(t, err)
 		p := newTestPort(t, 1, func(p *Port) {
 			if answer == "silence" {
 				p.handshakeTimeout = 50 * time.Millisecond
@@ -187,7 +187,7 @@ func TestUnfinishedHandshakesKeepNoNodeOut(t *testing.T) {
 	})
 	for range maxHandshakes + 20 {
 		conn, err := net.Dial("tcp", p.addr)
-		must(t, err)
+		testutil.Must(t, err)
 		defer conn.Close()
 	}
 	if _, err := p.Call(t.Context(), p.addr, 1, nil); err != nil {
@@ -199,7 +199,7 @@ func TestUnfinishedHandshakesKeepNoNodeOut(t *testing.T) {
 func TestStrangersCannotInterruptAHandshake(t *testing.T) {
 	p := newTestPort(t, 1, func(p *Port) { p.handshakeTimeout = time.Hour })
 	node, err := net.Dial("tcp", p.addr)
-	must(t, err)
+	testutil.Must(t, err)
 	defer node.Close()
 	good := hello{protocol: protocolCalls, From: Identity{ClusterID: "c1", NodeID: "n1"}}.encode()
 	node.Write(good[:5])

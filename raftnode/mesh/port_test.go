@@ -65,7 +65,7 @@ func newTestPort(t testing.TB, cluster int, before func(*Port)) *testPort {
 	t.Helper()
 	leaks := goleak.IgnoreCurrent()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testutil.Must(t, err)
 	p := &testPort{addr: ln.Addr().String()}
 	p.id = Identity{NodeID: "node-" + p.addr}
 	if cluster > 0 {
@@ -93,9 +93,9 @@ func TestStreamsReachTheirGroup(t *testing.T) {
 	for _, id := range []uint32{0, 3} {
 		from, to := a.Group(id), b.Group(id)
 		out, err := from.Dial(raft.ServerAddress(to.Addr().String()), time.Second)
-		must(t, err)
+		testutil.Must(t, err)
 		in, err := to.Accept()
-		must(t, err)
+		testutil.Must(t, err)
 		text := fmt.Sprintf("group %d", id)
 		go io.WriteString(out, text)
 		got := make([]byte, len(text))
@@ -109,9 +109,9 @@ func TestAClosedGroupLeavesNoConnection(t *testing.T) {
 	a, b := newTestPort(t, 1, nil), newTestPort(t, 1, nil)
 	ga, gb := a.Group(1), b.Group(1)
 	out, err := ga.Dial(raft.ServerAddress(b.addr), time.Minute)
-	must(t, err)
+	testutil.Must(t, err)
 	in, err := gb.Accept()
-	must(t, err)
+	testutil.Must(t, err)
 	if _, err := ga.Dial(raft.ServerAddress(b.addr), time.Minute); err != nil {
 		t.Fatal(err) // b does not accept this one
 	}
@@ -130,11 +130,4 @@ func TestAClosedGroupLeavesNoConnection(t *testing.T) {
 		t.Error("a closed group dials")
 	}
 	b.Group(1) // the group can be opened again
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

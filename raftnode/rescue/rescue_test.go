@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -39,7 +40,7 @@ func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	d, err := disk.Open(path)
-	must(t, err)
+	testutil.Must(t, err)
 	self := member.Member{ID: member.ID(name), Raft: "127.0.0.1:9101"}
 	for i, s := range append([]shardLog{{first: 1, last: 3, term: 1}}, shards...) {
 		group, machine := uint32(i), newState(uint32(i))
@@ -60,18 +61,18 @@ func writeNode(t *testing.T, name, cluster string, shards ...shardLog) string {
 			machine.Index, machine.Term = l.Index, l.Term
 			if len(s.snapshots) > 0 && index == s.snapshots[0] {
 				s.snapshots = s.snapshots[1:]
-				must(t, machine.save(d, self))
+				testutil.Must(t, machine.save(d, self))
 			}
 		}
 		log, err := d.OpenLog(group, true)
-		must(t, err)
-		must(t, errors.Join(log.StoreLogs(logged), log.Close()))
+		testutil.Must(t, err)
+		testutil.Must(t, errors.Join(log.StoreLogs(logged), log.Close()))
 	}
 	id := disk.Identity{
 		NodeID: member.ID(name), ClusterID: cluster, Shards: len(shards),
 		Members: []member.Member{self, {ID: "other", Raft: "127.0.0.1:9102"}}, Complete: true, Auth: true,
 	}
-	must(t, errors.Join(disk.WriteIdentity(d, id), d.Close()))
+	testutil.Must(t, errors.Join(disk.WriteIdentity(d, id), d.Close()))
 	return path
 }
 
@@ -103,7 +104,7 @@ func entry(t *testing.T, group uint32, index uint64) *raft.Log {
 		w.Add(b, []*policy.Set{policy.Resolve(&doc)})
 		l.Data = w.Seal(index)
 	}
-	must(t, err)
+	testutil.Must(t, err)
 	return l
 }
 
@@ -115,13 +116,13 @@ func flipBit(t *testing.T, pattern, text string) {
 		t.Fatalf("%s: %v, %v", pattern, files, err)
 	}
 	b, err := os.ReadFile(files[0])
-	must(t, err)
+	testutil.Must(t, err)
 	at := bytes.Index(b, []byte(text))
 	if at < 0 {
 		t.Fatalf("no %q in %s", text, files[0])
 	}
 	b[at] ^= 1
-	must(t, os.WriteFile(files[0], b, 0o600))
+	testutil.Must(t, os.WriteFile(files[0], b, 0o600))
 }
 
 func contents(t *testing.T, dir string) map[string]string {
@@ -135,7 +136,7 @@ func contents(t *testing.T, dir string) map[string]string {
 		all[path] = string(b)
 		return err
 	})
-	must(t, err)
+	testutil.Must(t, err)
 	return all
 }
 
@@ -169,7 +170,7 @@ func TestEntriesBeforeTheDamageAreRecovered(t *testing.T) {
 			}
 			before := contents(t, dir)
 			report, err := Recover(Options{DataDir: dir, Write: true})
-			must(t, err)
+			testutil.Must(t, err)
 			g := report.Groups[1]
 			want := max(0, bucketsAt(test.index))
 			if g.Index != test.index || g.CutOff != test.cutOff || g.Lost != test.lost || g.Buckets != want {
@@ -200,7 +201,7 @@ func TestEachShardIsReadFromTheDirectoryWithItsNewestEntries(t *testing.T) {
 	n2 := writeNode(t, "n2", oldCluster, shardLog{first: 1, last: 12, term: 1}, shardLog{first: 1, last: 5, term: 1})
 	n3 := writeNode(t, "n3", oldCluster, shardLog{first: 1, last: 5, term: 1}, shardLog{first: 1, last: 7, term: 3})
 	report, err := Recover(Options{DataDir: n1, From: []string{n1, n2, n3}})
-	must(t, err)
+	testutil.Must(t, err)
 	for i, want := range []Group{{From: n1, Index: 3}, {From: n2, Index: 12}, {From: n3, Index: 7}} {
 		if got := report.Groups[i]; got.From != want.From || got.Index != want.Index {
 			t.Errorf("shard %d comes from %s, up to %d; want %s and %d", i, got.From, got.Index, want.From, want.Index)
@@ -228,7 +229,7 @@ func TestALostCatalogKeepsAuthTheMemoryLimitAndItsRevision(t *testing.T) {
 		t.Fatalf("got %+v, %v; want a lost catalog", report, err)
 	}
 	d, err := disk.Open(report.NewDataDir)
-	must(t, err)
+	testutil.Must(t, err)
 	defer d.Close()
 	s := newState(0)
 	if _, err := s.load(&source{Dir: d}); err != nil {
@@ -237,12 +238,5 @@ func TestALostCatalogKeepsAuthTheMemoryLimitAndItsRevision(t *testing.T) {
 	if v := s.catalog.View(); v.Revision < 40 || !v.Auth || v.Settings.BucketMemory != 1<<30 {
 		t.Errorf("the catalog has revision %d, auth %v and a memory limit of %d; want at least 40, true and 1 GiB",
 			v.Revision, v.Auth, v.Settings.BucketMemory)
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
