@@ -35,7 +35,8 @@ func CheckRoute(t *api.Token, r *api.Route) *api.Problem {
 	case !Has(t, r.Role):
 		return api.NewProblem(api.Forbidden, "this needs the %s role, but token %q has the %s role", r.Role, t.Name, t.Role)
 	case !r.Tenants && len(t.Namespaces) > 0:
-		return api.NewProblem(api.Forbidden, "this concerns the whole cluster, so it needs a token without namespaces; the token %s is limited to %s",
+		return api.NewProblem(api.Forbidden,
+			"this concerns the whole cluster, so it needs a token without namespaces; the token %s is limited to %s",
 			t.Name, strings.Join(t.Namespaces, ", "))
 	}
 	return nil
@@ -57,7 +58,8 @@ func CheckPolicy(t *api.Token, policy string) *api.Problem {
 	if Sees(t, policy) {
 		return nil
 	}
-	return api.NewProblem(api.Forbidden, "the token %s can only use policies of these namespaces: %s", t.Name, strings.Join(t.Namespaces, ", "))
+	return api.NewProblem(api.Forbidden, "the token %s can only use policies of these namespaces: %s",
+		t.Name, strings.Join(t.Namespaces, ", "))
 }
 
 // NewSecret returns a new token: [api.TokenPrefix] and 160 random bits.

@@ -44,7 +44,8 @@ func connectionError(u *url.URL, err error) error {
 		text = fmt.Sprintf("has a certificate for %s, not for %s. Use a name from the certificate, or create one for this name",
 			namesOf(name.Certificate), u.Hostname())
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		text = fmt.Sprintf("has a certificate that is valid from %s to %s, but it is now %s. Renew the certificate, or correct this machine's clock",
+		text = fmt.Sprintf("has a certificate that is valid from %s to %s, but it is now %s. "+
+			"Renew the certificate, or correct this machine's clock",
 			formatUTC(invalid.Cert.NotBefore), formatUTC(invalid.Cert.NotAfter), formatUTC(time.Now()))
 	case errors.Is(err, context.Canceled):
 		return err // the node may be fine

@@ -59,7 +59,8 @@ func (c *Client) checkToken(to *url.URL) error {
 		return nil
 	}
 	return fmt.Errorf("the token was not sent to %s, because others in the network could read it. Use https. "+
-		"If something else encrypts the connection, such as a service mesh, use --plain-token (in Go: client.WithPlainToken)", to.Redacted())
+		"If something else encrypts the connection, such as a service mesh, use --plain-token (in Go: client.WithPlainToken)",
+		to.Redacted())
 }
 
 // tokenChanged reloads the token file, and reports whether its token differs from the rejected one.

@@ -70,7 +70,8 @@ func (w *watchedReader) Read(p []byte) (int, error) {
 // RestoreSnapshot replaces all policies and buckets of the cluster with those of a snapshot, or changes
 // nothing. Without force, it fails unless the cluster is empty. size is the snapshot's length in bytes.
 // The client's timeout does not apply.
-func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt, size int64, force bool) (restored api.Snapshot, err error) {
+func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt,
+	size int64, force bool) (restored api.Snapshot, err error) {
 	if c.closed.Load() {
 		return restored, errClientClosed
 	}

@@ -93,7 +93,8 @@ func (m *memory) takeByRule(it *item, cost int64, d *Decision) bool {
 
 // applyRules applies failure rules to the failed requests of a batch. If err is not nil, every request
 // that was not decided from memory has failed.
-func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call, results []BatchResult, err error) ([]BatchResult, error) {
+func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call,
+	results []BatchResult, err error) ([]BatchResult, error) {
 	decided := err == nil
 	if err != nil {
 		results = cl.results

@@ -91,7 +91,8 @@ func (s *limitSet) account() string {
 // setBytes is roughly how much memory a set uses.
 const setBytes = 1 << 10
 
-var errInlineFull = opError{api.TooManyRequests, "inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
+var errInlineFull = opError{api.TooManyRequests,
+	"inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
 
 // inlineIsFull reports whether s is an inline set, and inline sets have used up their memory.
 func (m *Buckets) inlineIsFull(s *limitSet) bool {

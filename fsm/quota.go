@@ -21,4 +21,5 @@ const (
 // MaxQuotaBytes limits the memory for the records of a shard. Only simulations change it.
 var MaxQuotaBytes = 256 << 20
 
-var errOverQuota = opError{api.TooManyRequests, "your sessions, reservations, permits and request ids have used up your share of this shard's memory; wait until some have expired"}
+var errOverQuota = opError{api.TooManyRequests, "your sessions, reservations, " +
+	"permits and request ids have used up your share of this shard's memory; wait until some have expired"}

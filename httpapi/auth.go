@@ -20,7 +20,8 @@ func (s *Service) authorize(r *http.Request, route *api.Route) (*request, error)
 	req := &request{Request: r, service: s, route: route, permissions: rootToken, address: stripPort(r.RemoteAddr), endTurn: func() {}}
 	req.network = api.ClientKey(api.ParseIP(req.address))
 	if s.crossOrigin.Check(r) != nil {
-		return req, api.NewProblem(api.Forbidden, "a web page of another site sent this request; only pages of the same site can change anything")
+		return req, api.NewProblem(api.Forbidden,
+			"a web page of another site sent this request; only pages of the same site can change anything")
 	}
 	if route.Role == api.RoleNone {
 		return req, nil

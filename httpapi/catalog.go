@@ -91,7 +91,9 @@ func (s *Service) getRevisions(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	return respondIfChanged(w, r, p.Doc.Revision, api.RevisionList{Policy: p.Doc.Name, Revision: p.Doc.Revision, Revisions: p.Revisions()})
+	return respondIfChanged(w, r, p.Doc.Revision, api.RevisionList{
+		Policy: p.Doc.Name, Revision: p.Doc.Revision, Revisions: p.Revisions(),
+	})
 }
 
 // maxPage is the maximum number of overrides in a response.

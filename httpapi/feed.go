@@ -40,7 +40,8 @@ func (f *Feed) Add(e api.Event) {
 	if f.closed {
 		return
 	}
-	f.ring[f.next%feedSize] = feedEvent{e.Policy, fmt.Appendf(nil, "id: %s-%d\nevent: %s\ndata: %s\n", f.idPrefix, f.next, e.Type, encode(e))}
+	f.ring[f.next%feedSize] = feedEvent{e.Policy,
+		fmt.Appendf(nil, "id: %s-%d\nevent: %s\ndata: %s\n", f.idPrefix, f.next, e.Type, encode(e))}
 	f.next++
 	close(f.more)
 	f.more = make(chan struct{})

@@ -126,7 +126,8 @@ var (
 	descTokens = prometheus.NewDesc("rlstore_lease_tokens_total",
 		"Tokens of this node's leases: granted, and, once a lease has ended, spent or returned.", []string{"what"}, nil)
 	descBreaker = prometheus.NewDesc("rlstore_shard_breaker_open",
-		"1 while this node considers the shard unavailable, so that failure rules decide. Worry about 1 for 10 s.", []string{"shard"}, nil)
+		"1 while this node considers the shard unavailable, so that failure rules decide. Worry about 1 for 10 s.",
+		[]string{"shard"}, nil)
 	descSoftInstances = prometheus.NewDesc("rlstore_soft_instances",
 		"Processes that synced buckets of a soft policy with this node in the last minute.", []string{"policy"}, nil)
 	descSoftBound = prometheus.NewDesc("rlstore_soft_bound_tokens",

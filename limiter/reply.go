@@ -75,7 +75,9 @@ func (rb *replyBuilder) setIndex(enc []byte) int {
 // uncharged returns the result of a take that passes without being charged: because
 // its policy is off, or the store is unavailable and the failure rule says open.
 func (rb *replyBuilder) uncharged(s *policy.Set, source uint8) *api.Result {
-	rb.res = api.Result{Status: api.StatusAllowed, Set: rb.setIndex(encodeSet(&s.SetInfo, source)), OwnCommit: true, Limits: rb.res.Limits[:0]}
+	rb.res = api.Result{
+		Status: api.StatusAllowed, Set: rb.setIndex(encodeSet(&s.SetInfo, source)), OwnCommit: true, Limits: rb.res.Limits[:0],
+	}
 	for _, l := range s.Limits {
 		rb.res.Limits = append(rb.res.Limits, api.LimitValues{Remaining: l.Burst})
 	}

@@ -130,6 +130,7 @@ func (pl *plan) crossShard() *api.Problem {
 	}
 	a, b := pl.parts[0], pl.parts[1]
 	return api.NewProblem(api.CrossShard,
-		"%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; the same {tag} inside both keys puts them together, unless a policy has a pool",
+		"%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; "+
+			"the same {tag} inside both keys puts them together, unless a policy has a pool",
 		what, firstKey(a), a.shard, firstKey(b), b.shard)
 }

@@ -25,7 +25,8 @@ func (g *group) needsApproval(m Member) bool {
 // approvalMessage tells the operator how to approve this node.
 func (n *Node) approvalMessage() string {
 	if slices.ContainsFunc(n.peers.Others(), func(m Member) bool { return m.ID.Name() == n.self.ID.Name() }) {
-		return fmt.Sprintf("there is already a node %s in this cluster, and the data directory of this one was empty; if this node replaces it, run 'rlstore cluster replace %[1]s'", n.self.ID)
+		return fmt.Sprintf("there is already a node %s in this cluster, and the data directory of this one was empty; "+
+			"if this node replaces it, run 'rlstore cluster replace %[1]s'", n.self.ID)
 	}
 	return fmt.Sprintf("this node is waiting for approval; to let it join, run 'rlstore cluster approve %s'", n.self.ID)
 }
@@ -89,7 +90,8 @@ func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m Mem
 		found := slices.DeleteFunc(slices.Clone(waiting), func(m Member) bool { return m.ID.Name() != name })
 		switch {
 		case len(waiting) == 0:
-			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join; start it first, with an empty data directory and --join set to a member's raft address", name)
+			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join; "+
+				"start it first, with an empty data directory and --join set to a member's raft address", name)
 		case len(found) == 0:
 			var ids []member.ID
 			for _, w := range waiting {
@@ -99,7 +101,8 @@ func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m Mem
 		case len(found) == 1:
 			m, problem = found[0], nil
 		default:
-			problem = api.NewProblem(api.Conflict, "several nodes with the id %s are waiting to join, such as %s and %s; stop all but one", name, found[0].Raft, found[1].Raft)
+			problem = api.NewProblem(api.Conflict,
+				"several nodes with the id %s are waiting to join, such as %s and %s; stop all but one", name, found[0].Raft, found[1].Raft)
 		}
 		return problem == nil
 	})
@@ -124,7 +127,8 @@ func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, 
 			problem = api.NewProblem(api.Conflict, "%s %v", m.Raft, mesh.ErrHTTPPort)
 			return true
 		case errors.Is(err, syscall.ECONNREFUSED):
-			problem = api.NewProblem(api.Conflict, "no node is listening at %s; start %s first, with --join set to a member's raft address", m.Raft, name)
+			problem = api.NewProblem(api.Conflict,
+				"no node is listening at %s; start %s first, with --join set to a member's raft address", m.Raft, name)
 			return false
 		case err != nil:
 			problem = api.NewProblem(api.Conflict, "no response from %s: %v", m.Raft, err)
@@ -134,7 +138,8 @@ func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, 
 			return true
 		}
 		if s.ClusterID != clusterID {
-			problem = api.NewProblem(api.Conflict, "the node at %s has not found this cluster yet; its --join needs the raft address of a member", m.Raft)
+			problem = api.NewProblem(api.Conflict,
+				"the node at %s has not found this cluster yet; its --join needs the raft address of a member", m.Raft)
 			return false
 		}
 		joiner = s.Member

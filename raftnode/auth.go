@@ -34,7 +34,8 @@ func (n *Node) requireAuth(ctx context.Context) {
 func (n *Node) checkNoRootToken() error {
 	for _, m := range n.peers.Members() {
 		if s, _ := n.statusOf(m.ID); s.RootTokenFingerprint != "" {
-			return api.NewProblem(api.Conflict, "auth can't be disabled, because node %s has a root token; restart all nodes without --root-token-file first", m.ID)
+			return api.NewProblem(api.Conflict,
+				"auth can't be disabled, because node %s has a root token; restart all nodes without --root-token-file first", m.ID)
 		}
 	}
 	return nil

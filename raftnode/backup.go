@@ -93,7 +93,10 @@ func readBackup(r io.Reader, each func(*fsm.Buckets) error) (saved backup, err e
 // describe returns the summary that operators see.
 func (b *backup) describe() api.Snapshot {
 	view := b.catalog.View()
-	s := api.Snapshot{ClusterID: view.ClusterID, SavedAt: time.Unix(0, b.written).UTC().Truncate(time.Second), Shards: b.shards, Policies: []api.SnapshotPolicy{}}
+	s := api.Snapshot{
+		ClusterID: view.ClusterID, SavedAt: time.Unix(0, b.written).UTC().Truncate(time.Second),
+		Shards: b.shards, Policies: []api.SnapshotPolicy{},
+	}
 	for _, p := range view.List() {
 		s.Policies = append(s.Policies, api.SnapshotPolicy{Name: p.Name, Buckets: b.keys[p.Name]})
 	}

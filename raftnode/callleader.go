@@ -28,12 +28,14 @@ func (g *group) findLeader() member.ID {
 
 // onLeader runs f on the leader of g: directly if this node is the leader, and otherwise by calling method.
 // It retries only if nothing was applied and a retry may help. Errors are *api.Problem.
-func onLeader[Req, Resp any](ctx context.Context, g *group, method uint8, req Req, f func(context.Context, Req) (Resp, error)) (Resp, error) {
+func onLeader[Req, Resp any](ctx context.Context, g *group, method uint8, req Req,
+	f func(context.Context, Req) (Resp, error)) (Resp, error) {
 	return onLeaderOrRedirect(ctx, g, false, method, req, f)
 }
 
 // onLeaderOrRedirect is like onLeader, but with noForward, a follower returns an error that names the leader.
-func onLeaderOrRedirect[Req, Resp any](ctx context.Context, g *group, noForward bool, method uint8, req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
+func onLeaderOrRedirect[Req, Resp any](ctx context.Context, g *group, noForward bool, method uint8,
+	req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
 	timeout := findLeaderTimeout
 	if d, ok := ctx.Deadline(); ok { // leave time to tell the caller that nothing was applied
 		timeout = min(timeout, time.Until(d)*3/4)
@@ -100,7 +102,8 @@ func callOutcome(group uint32, leader member.ID, err error) error {
 	case errors.Is(err, mesh.ErrNotSent):
 		return api.NewProblem(api.NoLeader, "node %s, the leader of %s, is not responding: %v", leader, replica.Name(group), err)
 	}
-	return api.NewProblem(api.OutcomeUnknown, "node %s, the leader of %s, may have applied the request but did not respond: %v", leader, replica.Name(group), err)
+	return api.NewProblem(api.OutcomeUnknown, "node %s, the leader of %s, may have applied the request but did not respond: %v",
+		leader, replica.Name(group), err)
 }
 
 // catchUpTimeout is how long catchUp waits for this node's replica.

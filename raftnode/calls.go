@@ -51,8 +51,12 @@ func (n *Node) registerHandlers() {
 	n.port.Handle(methodForward, n.handleForward)
 	n.port.Handle(methodQuestion, n.handleQuestion)
 	n.port.Handle(bootstrap.MethodJoin, jsonHandler(n.handleJoin))
-	n.port.Handle(bootstrap.MethodPrepare, jsonHandler(func(_ context.Context, p *member.Plan) (any, error) { return nil, n.bootstrap.Prepare(p) }))
-	n.port.Handle(bootstrap.MethodStart, jsonHandler(func(_ context.Context, p *member.Plan) (any, error) { return nil, n.bootstrap.Start(p) }))
+	n.port.Handle(bootstrap.MethodPrepare, jsonHandler(func(_ context.Context, p *member.Plan) (any, error) {
+		return nil, n.bootstrap.Prepare(p)
+	}))
+	n.port.Handle(bootstrap.MethodStart, jsonHandler(func(_ context.Context, p *member.Plan) (any, error) {
+		return nil, n.bootstrap.Start(p)
+	}))
 	n.port.Handle(methodAdmit, jsonHandler(func(ctx context.Context, m *Member) (any, error) { return n.groups().admit(ctx, m) }))
 	n.port.Handle(methodTransfer, groupHandler(n, (*group).transfer))
 	n.port.Handle(methodPin, groupHandler(n, (*group).pinLeader))

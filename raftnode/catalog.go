@@ -43,7 +43,9 @@ func (c *catalogGroup) FirstEntry(stamp uint64) ([]byte, error) {
 		return nil, nil
 	}
 	id := c.env.identity.Get()
-	init := &catalogfsm.Init{ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.env.newestFormat(c.members())}
+	init := &catalogfsm.Init{
+		ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.env.newestFormat(c.members()),
+	}
 	if id.Bootstrap != nil {
 		init.BucketMemory = id.Bootstrap.BucketMemory
 	}

@@ -80,7 +80,8 @@ func (g *group) addMember(ctx context.Context, m Member) (none struct{}, err err
 		return none, removedProblem(m.ID)
 	}
 	if _, ok := g.memberNamed(m.ID.Name()); ok {
-		return none, api.NewProblem(api.Conflict, "there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'", m.ID)
+		return none, api.NewProblem(api.Conflict,
+			"there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'", m.ID)
 	}
 	g.Logger.Info("a new node joins", "peer", m.ID, "raft", m.Raft)
 	return none, g.awaitCommit(ctx, g.Raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.Raft), 0, replica.EnqueueTimeout))

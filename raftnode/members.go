@@ -68,5 +68,6 @@ func awaitApplied(ctx context.Context, applied func() bool) {
 
 // unfinishedProblem is the error for a membership change that failed after some of its steps were applied.
 func unfinishedProblem(id member.ID, change string, cause error) error {
-	return api.NewProblem(api.OutcomeUnknown, "node %s is only partly %s; repeat the request to finish. Last error: %s", id, change, api.AsProblem(cause).Detail)
+	return api.NewProblem(api.OutcomeUnknown, "node %s is only partly %s; repeat the request to finish. Last error: %s",
+		id, change, api.AsProblem(cause).Detail)
 }

@@ -19,11 +19,15 @@ type Metrics struct {
 }
 
 var (
-	descResets    = prometheus.NewDesc("rlstore_bucket_resets_total", "Buckets reset because their state was impossible, by reason. Any means a bug or bad memory.", []string{"shard", "reason"}, nil)
-	descReachable = prometheus.NewDesc("rlstore_peer_reachable", "1 if the peer answered within the last 3 s. Worry about 0 for a minute.", []string{"peer"}, nil)
-	descDiskFree  = prometheus.NewDesc("rlstore_disk_free_bytes", "Free space on the disk of the data directory. Worry below a fifth of its size.", nil, nil)
-	descDiskSize  = prometheus.NewDesc("rlstore_disk_size_bytes", "Size of the disk of the data directory.", nil, nil)
-	descJumps     = prometheus.NewDesc("rlstore_clock_jumps_total", "Jumps of this machine's clock that were ignored. If it keeps rising, check the clock.", nil, nil)
+	descResets = prometheus.NewDesc("rlstore_bucket_resets_total",
+		"Buckets reset because their state was impossible, by reason. Any means a bug or bad memory.", []string{"shard", "reason"}, nil)
+	descReachable = prometheus.NewDesc("rlstore_peer_reachable",
+		"1 if the peer answered within the last 3 s. Worry about 0 for a minute.", []string{"peer"}, nil)
+	descDiskFree = prometheus.NewDesc("rlstore_disk_free_bytes",
+		"Free space on the disk of the data directory. Worry below a fifth of its size.", nil, nil)
+	descDiskSize = prometheus.NewDesc("rlstore_disk_size_bytes", "Size of the disk of the data directory.", nil, nil)
+	descJumps    = prometheus.NewDesc("rlstore_clock_jumps_total",
+		"Jumps of this machine's clock that were ignored. If it keeps rising, check the clock.", nil, nil)
 )
 
 func newMetrics(n *Node) *Metrics {
@@ -96,31 +100,39 @@ func (g *group) collect(ch chan<- prometheus.Metric) {
 	report("term", float64(r.Term), "Raft term.")
 	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
 	report("applied_index", float64(r.Applied), "Index of the last applied entry.")
-	report("applied_lag_entries", float64(r.Commit-r.Applied), "Committed entries not applied yet. Worry about more than 16 for minutes.")
+	report("applied_lag_entries", float64(r.Commit-r.Applied),
+		"Committed entries not applied yet. Worry about more than 16 for minutes.")
 	report("log_appended_bytes_total", float64(g.Log.AppendedBytes()), "Bytes appended to the log since the start.")
-	report("repairing", oneIf(g.repair.inProgress()), "1 while this node repairs its replica, whose files were damaged. Worry if it lasts for many minutes.")
-	report("damaged_snapshots_total", float64(g.Snapshots.DamagedCount()), "Damaged snapshots since the start that this node could do without. If there are any, check the disk.")
+	report("repairing", oneIf(g.repair.inProgress()),
+		"1 while this node repairs its replica, whose files were damaged. Worry if it lasts for many minutes.")
+	report("damaged_snapshots_total", float64(g.Snapshots.DamagedCount()),
+		"Damaged snapshots since the start that this node could do without. If there are any, check the disk.")
 	s := g.env.groups().shard(g.ID)
 	if s == nil {
 		return // the catalog
 	}
 	proposals, bytes := s.Depth()
 	report("queue_proposals", float64(proposals), "Callers' batches that wait to be written to the log.")
-	report("queue_bytes", float64(bytes), "Bytes of operations that wait to be written to the log. Above 8 MiB, the shard is overloaded.")
+	report("queue_bytes", float64(bytes),
+		"Bytes of operations that wait to be written to the log. Above 8 MiB, the shard is overloaded.")
 	st := s.buckets.Stats()
 	report("buckets", float64(st.Buckets), "Live buckets.")
 	report("bucket_bytes", float64(st.Bytes), "Memory of the buckets' tables, in bytes.")
-	report("bucket_memory_bytes", float64(st.Memory), "Memory of the buckets, as it counts for bucket-memory. One policy can use half of the limit.")
+	report("bucket_memory_bytes", float64(st.Memory),
+		"Memory of the buckets, as it counts for bucket-memory. One policy can use half of the limit.")
 	report("bucket_memory_limit_bytes", float64(st.MaxShare), "The shard's share of bucket-memory; 0 if there is no limit.")
-	report("overflow_operations_total", float64(st.Overflowed), "Operations that used an overflow bucket. Any increase means too many keys.")
+	report("overflow_operations_total", float64(st.Overflowed),
+		"Operations that used an overflow bucket. Any increase means too many keys.")
 	report("dedup_ids", float64(st.DedupIDs), "Request ids in the de-duplication window.")
 	report("sessions", float64(st.Sessions), "Client sessions.")
 	report("holds", float64(st.Holds), "Open reservations, permits and leases.")
 	report("settled_holds", float64(st.Settled), "Ended reservations and permits that are still remembered.")
-	report("record_bytes", float64(st.QuotaBytes), "Estimated memory for sessions, holds and request ids. From 128 MiB, callers may be rejected.")
+	report("record_bytes", float64(st.QuotaBytes),
+		"Estimated memory for sessions, holds and request ids. From 128 MiB, callers may be rejected.")
 	report("leases", float64(st.Leases), "Open leases.")
 	report("leased_tokens", float64(st.Leased), "Tokens in open leases.")
-	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens), "Tokens of leases that expired before their holder returned them. An increase means that clients crash or lose their connection.")
+	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens),
+		"Tokens lost in leases that expired. An increase means that clients crash or lose their connection.")
 	report("buckets_dropped_total", float64(st.Dropped), "Buckets deleted because they were full again.")
 	for reason := fsm.Intact + 1; reason < fsm.CorruptionKinds; reason++ {
 		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Corrupt[reason]), shard, reason.String())

@@ -68,7 +68,8 @@ func (n *Node) openOrSetAside(gs *groups, id uint32, founders *raft.Configuratio
 // other node has the data.
 func (n *Node) moveAside(group uint32, cause error) error {
 	if !slices.ContainsFunc(n.identity.Get().Members, func(m Member) bool { return m.ID != n.self.ID }) {
-		return fmt.Errorf("%w. This is the only node of its cluster, so no other node has the data: restore a backup of data directory %s, or save what can be read with 'rlstore recover --data-dir %[2]s'", cause, n.cfg.DataDir)
+		return fmt.Errorf("%w. This is the only node of its cluster, so no other node has the data: "+
+			"restore a backup of data directory %s, or save what can be read with 'rlstore recover --data-dir %[2]s'", cause, n.cfg.DataDir)
 	}
 	if err := n.identity.SetLoss(group, &disk.Loss{Group: group}); err != nil {
 		return err
@@ -77,7 +78,8 @@ func (n *Node) moveAside(group uint32, cause error) error {
 		return fmt.Errorf("%w, and %w", cause, err)
 	}
 	n.metrics.repairs.WithLabelValues(strconv.Itoa(int(group))).Inc()
-	n.logger.Error("damaged files were moved to damaged/ in the data directory; this node can't vote until the leader has sent the data again", "shard", groupLabel(group), "error", cause)
+	n.logger.Error("damaged files were moved to damaged/ in the data directory; "+
+		"this node can't vote until the leader has sent the data again", "shard", groupLabel(group), "error", cause)
 	return nil
 }
 

@@ -99,7 +99,8 @@ func (g *group) checkRemoval(ctx context.Context, name string) (id member.ID, er
 	case len(remaining) == 0:
 		return id, api.NewProblem(api.Conflict, "node %s is the only voter of %s", id, g)
 	case len(remaining)-len(down) <= len(remaining)/2:
-		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: of the other %d voters, these are not responding: %s; start or remove them first",
+		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: "+
+			"of the other %d voters, these are not responding: %s; start or remove them first",
 			id, g, len(remaining), joinNames(down))
 	}
 	return id, nil

@@ -85,7 +85,9 @@ func (r *repair) run(ctx context.Context) {
 			case err == nil:
 				g.Logger.Info("the leader has accepted this node without a vote and is sending the data again")
 			case tries == 3 && ctx.Err() == nil: // after about 12 s; an election takes up to 3 s
-				g.Logger.Warn("no leader responds, so this node can't repair the shard. If this continues, too many replicas are damaged or down: start the undamaged ones, or see 'rlstore recover --help'", "error", err)
+				g.Logger.Warn("no leader responds, so this node can't repair the shard. "+
+					"If this continues, too many replicas are damaged or down: start the undamaged ones, or see 'rlstore recover --help'",
+					"error", err)
 			default:
 				g.Logger.Debug("the leader has not accepted this node yet", "error", err)
 			}

@@ -39,7 +39,8 @@ const (
 // RestoreSnapshot replaces all policies and buckets with a snapshot's, or changes nothing. by is the
 // requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
 // are *api.Problem.
-func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.Caller, finish catalogfsm.FinishRestore) (s api.Snapshot, err error) {
+func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.Caller,
+	finish catalogfsm.FinishRestore) (s api.Snapshot, err error) {
 	groups := n.groups()
 	if err := groups.checkFormed(); err != nil {
 		return s, err
@@ -54,7 +55,8 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 		return s, api.NewProblem(api.InvalidRequest, "this snapshot can't be restored, so nothing was changed: %v", err)
 	}
 	if format := saved.catalog.View().Format; format > n.activeFormat() {
-		return s, api.NewProblem(api.Conflict, "the snapshot has format %d, but this cluster still uses %d, so nothing was changed; upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, n.activeFormat())
+		return s, api.NewProblem(api.Conflict, "the snapshot has format %d, but this cluster still uses %d, so nothing was changed; "+
+			"upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, n.activeFormat())
 	}
 	if !finish.Replace {
 		if err := groups.checkEmpty(ctx); err != nil {
@@ -80,7 +82,8 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 		return !slices.ContainsFunc(groups.shards, func(s *shard) bool { return s.buckets.Stats().Restored < id })
 	})
 	if err != nil {
-		return s, api.NewProblem(api.OutcomeUnknown, "the policies are restored, but not all shards have replaced their buckets yet; they do so as soon as they have a leader")
+		return s, api.NewProblem(api.OutcomeUnknown,
+			"the policies are restored, but not all shards have replaced their buckets yet; they do so as soon as they have a leader")
 	}
 	return saved.describe(), nil
 }

@@ -55,7 +55,8 @@ func (n *Node) checkSpace(ctx context.Context) {
 		warning := fmt.Sprintf("its disk has only %d MiB left. Free at least %d MiB", free>>20, (need-free)>>20+1)
 		n.space.low.Store(&warning)
 		if !wasLow {
-			n.logger.Error("the disk is almost full; until there is space, this node hands its shards over, or rejects takes", "free_mib", free>>20, "needed_mib", need>>20)
+			n.logger.Error("the disk is almost full; until there is space, this node hands its shards over, or rejects takes",
+				"free_mib", free>>20, "needed_mib", need>>20)
 			n.startHandover(ctx)
 		}
 	}

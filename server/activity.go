@@ -96,7 +96,9 @@ func (s *Server) clusterTraffic(ctx context.Context, policy string, namespaces [
 }
 
 func (s *Server) clusterDenials(ctx context.Context, q api.DenialQuery, namespaces []string) api.DenialList {
-	parts, missing := askAll[api.DenialList](ctx, s, 3*time.Second, activityQuery{Denials: &q, Policy: q.Policy, Namespaces: namespaces})
+	parts, missing := askAll[api.DenialList](ctx, s, 3*time.Second, activityQuery{
+		Denials: &q, Policy: q.Policy, Namespaces: namespaces,
+	})
 	list := activity.MergeDenials(q.Limit, maps.Values(parts))
 	list.Missing = missing
 	return list

@@ -70,7 +70,8 @@ func (v *validator) checkAddresses() {
 	if errHTTP == nil && v.HTTPAdvertise != "" {
 		v.report("http-advertise", checkAdvertise(v.HTTPAdvertise, v.HTTPAddr, "--http-advertise"))
 		if v.scheme() == "https://" && strings.HasPrefix(v.HTTPAdvertise, "http://") {
-			v.reportf("http-advertise", "%s cannot be used, because the API has a certificate and speaks only HTTPS; use https://", v.HTTPAdvertise)
+			v.reportf("http-advertise", "%s cannot be used, because the API has a certificate and speaks only HTTPS; use https://",
+				v.HTTPAdvertise)
 		}
 	}
 	if errRaft == nil && v.RaftAdvertise != "" {
@@ -154,7 +155,8 @@ func checkReachable(addr, listenAddr, flag, example string) error {
 	host, _, _ := net.SplitHostPort(addr)
 	switch {
 	case isUnspecified(host) && addr == listenAddr:
-		return fmt.Errorf("other nodes cannot connect to %q, which means all addresses of this machine; set %s to one of them", addr, flag)
+		return fmt.Errorf("other nodes cannot connect to %q, which means all addresses of this machine; set %s to one of them",
+			addr, flag)
 	case isUnspecified(host):
 		return fmt.Errorf("nobody can connect to %q; add a host name or an IP address", addr)
 	case hasPortZero(addr):

@@ -140,7 +140,9 @@ func catalogEvents(before, after *catalogfsm.View) (events []api.Event) {
 			if r.Revision <= since {
 				break
 			}
-			events = append(events, api.Event{Type: api.EventPolicy, Policy: name, Change: r.Change, Override: r.Override, Revision: r.Revision})
+			events = append(events, api.Event{
+				Type: api.EventPolicy, Policy: name, Change: r.Change, Override: r.Override, Revision: r.Revision,
+			})
 			if r.Change == api.PolicyRestored { // earlier changes happened in another cluster
 				break
 			}

@@ -72,7 +72,8 @@ type Server struct {
 func (s *Server) warnings() []string {
 	list := s.certs.Warnings()
 	if s.cfg.TLSMigrate {
-		list = append(list, "--tls-migrate lets anyone who can reach the port for nodes read and change everything; when all nodes and clients use TLS, restart without it")
+		list = append(list, "--tls-migrate lets anyone who can reach the port for nodes read and change everything; "+
+			"when all nodes and clients use TLS, restart without it")
 	}
 	return list
 }

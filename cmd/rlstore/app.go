@@ -81,7 +81,8 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 		}
 		root.AddCommand(commands...)
 	}
-	section("Run nodes:", newDev(a), newServe(a), newRatelimit(a), newGroup("config", "Show a node's configuration", newConfigPrint(a)))
+	section("Run nodes:",
+		newDev(a), newServe(a), newRatelimit(a), newGroup("config", "Show a node's configuration", newConfigPrint(a)))
 	section("Use limits:",
 		newTake(a), newPeek(a), newExplain(a), newRefund(a), newReset(a),
 		newGroup("policy", "Show and change policies",
@@ -95,7 +96,8 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 			newClusterStatus(a), newClusterApprove(a), newClusterJoin(a), newClusterRemove(a), newClusterReplace(a),
 			newClusterTransfer(a), newClusterEnforcement(a), newClusterSet(a), newClusterFinalize(a)),
 		newGroup("node", "Manage a single node", newNodeHealth(a), newNodeDrain(a)),
-		newGroup("snapshot", "Back up and restore policies and buckets", newSnapshotSave(a), newSnapshotInspect(a), newSnapshotRestore(a)),
+		newGroup("snapshot", "Back up and restore policies and buckets",
+			newSnapshotSave(a), newSnapshotInspect(a), newSnapshotRestore(a)),
 		newRecover(a))
 	section("Control access:",
 		newGroup("token", "Manage access tokens", newTokenCreate(a), newTokenList(a), newTokenRevoke(a)),

@@ -55,7 +55,8 @@ even if all were denied.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.Policy, "policy", "", "`name` of an existing policy (default: bench, which allows everything and is created if needed)")
+	flags.StringVar(&o.Policy, "policy", "",
+		"`name` of an existing policy (default: bench, which allows everything and is created if needed)")
 	flags.IntVar(&o.Keys, "keys", 100_000, "`number` of different keys, 20 bytes each")
 	flags.StringVar(&o.Distribution, "distribution", load.Uniform,
 		"`distribution` of the takes over the keys: uniform, zipf (exponent 0.99) or one")

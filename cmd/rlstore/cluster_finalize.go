@@ -37,7 +37,8 @@ func runClusterFinalize(ctx context.Context, a *app, c *client.Client, o *confir
 	if err != nil {
 		return err
 	}
-	what := "This switches the cluster to the newest format that all nodes support. You can't roll back to a version that doesn't know it."
+	what := "This switches the cluster to the newest format that all nodes support. " +
+		"You can't roll back to a version that doesn't know it."
 	if err := a.confirm(o, what); err != nil {
 		return err
 	}

@@ -29,7 +29,8 @@ const (
 
 // withClient returns a RunE that connects and then calls run. Check arguments in PreRunE, so that mistakes
 // are reported even without a cluster.
-func (a *app) withClient(run func(ctx context.Context, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
+func (a *app) withClient(run func(ctx context.Context, c *client.Client, args []string) error) func(*cobra.Command,
+	[]string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		c, err := a.connect(cmd.Context())
 		if err != nil {

@@ -37,7 +37,8 @@ func (g *globals) register(flags *pflag.FlagSet) {
 	flags.DurationVar(&g.timeout, "timeout", 5*time.Second, "give up after this `duration`")
 	flags.StringVarP(&g.output, "output", "o", "table", "output `format`: table or json")
 	flags.StringVar(&g.tokenFile, "token-file", "", "`file` with an access token (default: the token in RLSTORE_TOKEN)")
-	flags.BoolVar(&g.plainToken, "plain-token", false, "also send the token without TLS; only if something else encrypts the connections")
+	flags.BoolVar(&g.plainToken, "plain-token", false,
+		"also send the token without TLS; only if something else encrypts the connections")
 	flags.StringVar(&g.tlsCA, "tls-ca", "", "PEM `file` with the CAs to trust for https endpoints")
 	flags.StringVar(&g.tlsCert, "tls-cert", "", "PEM `file` with a client certificate")
 	flags.StringVar(&g.tlsKey, "tls-key", "", "PEM `file` with the key of --tls-cert")

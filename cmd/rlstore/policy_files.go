@@ -18,7 +18,8 @@ import (
 type policyFiles struct{ paths []string }
 
 func (p *policyFiles) register(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVarP(&p.paths, "file", "f", nil, "`file` or directory with policies, or - for standard input; can be repeated")
+	cmd.Flags().StringArrayVarP(&p.paths, "file", "f", nil,
+		"`file` or directory with policies, or - for standard input; can be repeated")
 }
 
 // parseArgs adds the arguments to p.paths, and replaces each directory with its YAML and JSON files.

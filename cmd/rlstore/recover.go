@@ -61,8 +61,9 @@ func runRecover(a *app, o rescue.Options) error {
 		fmt.Fprintf(a.stderr, "damaged: %s\n", d)
 	}
 	if slices.ContainsFunc(r.Groups, func(g rescue.Group) bool { return g.Lost }) {
-		fmt.Fprintln(a.stderr, "If a shard has lost everything, look for it in the data directories of other nodes (--from), or in damaged/:\n"+
-			"https://github.com/rlstore/rlstore/blob/main/docs/repair.md#use-files-that-were-set-aside")
+		fmt.Fprintln(a.stderr,
+			"If a shard has lost everything, look for it in the data directories of other nodes (--from), or in damaged/:\n"+
+				"https://github.com/rlstore/rlstore/blob/main/docs/repair.md#use-files-that-were-set-aside")
 	}
 	if r.Groups[0].Lost {
 		fmt.Fprintln(a.stderr, "The catalog is lost: apply all policies and overrides again. The buckets keep their counts.\n"+

@@ -59,7 +59,8 @@ func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Sna
 		return s, err
 	}
 	if s, err = raftnode.InspectSnapshot(f); err != nil {
-		return s, fmt.Errorf("the snapshot failed its check and was deleted; try again, with a command line as new as the cluster: %w", err)
+		return s, fmt.Errorf("the snapshot failed its check and was deleted; "+
+			"try again, with a command line as new as the cluster: %w", err)
 	}
 	if err := os.Rename(f.Name(), file); err != nil {
 		return s, err
@@ -77,5 +78,6 @@ func snapshotSummary(s *api.Snapshot) string {
 	for _, p := range s.Policies {
 		buckets += p.Buckets
 	}
-	return fmt.Sprintf("%s and %s", describe.Count(len(s.Policies), "policy", "policies"), describe.Count(buckets, "bucket", "buckets"))
+	return fmt.Sprintf("%s and %s",
+		describe.Count(len(s.Policies), "policy", "policies"), describe.Count(buckets, "bucket", "buckets"))
 }

@@ -128,7 +128,8 @@ func runTokenRevoke(ctx context.Context, a *app, c *client.Client, o *confirmati
 		fmt.Fprintf(a.stderr, "warning: %s is the only admin token. "+
 			"If auth is on, you need a node with --root-token-file to get back in.\n", name)
 	}
-	if err := a.confirm(o, fmt.Sprintf("This revokes token %s with role %s. Requests with it will fail.", name, tokens[i].Role)); err != nil {
+	if err := a.confirm(o,
+		fmt.Sprintf("This revokes token %s with role %s. Requests with it will fail.", name, tokens[i].Role)); err != nil {
 		return err
 	}
 	if err := c.RevokeToken(ctx, name); err != nil {

@@ -54,7 +54,8 @@ func SetFormat(entry []byte, format uint8) {
 // CheckFormat returns an error if this build doesn't know a format.
 func CheckFormat(format uint8) error {
 	if format < 1 || format > Newest {
-		return fmt.Errorf("fsm: the data has format %d, and this build knows only formats up to %d: it was written by a newer rlstore", format, Newest)
+		return fmt.Errorf("fsm: the data has format %d, and this build knows only formats up to %d: "+
+			"it was written by a newer rlstore", format, Newest)
 	}
 	return nil
 }

@@ -105,9 +105,11 @@ func (c *Coalescer) Submit(p Proposal) {
 	case !c.accepting:
 		refused = NotLeader(c.group)
 	case c.diskFull:
-		refused = api.NewProblem(api.DiskFull, "the disks of all nodes that could lead shard %d are almost full; free some space", c.group)
+		refused = api.NewProblem(api.DiskFull,
+			"the disks of all nodes that could lead shard %d are almost full; free some space", c.group)
 	case !c.queue.push(p):
-		refused = api.NewProblem(api.TooManyRequests, "your requests have used up your share of the queue of shard %d; wait for some responses", c.group)
+		refused = api.NewProblem(api.TooManyRequests,
+			"your requests have used up your share of the queue of shard %d; wait for some responses", c.group)
 	}
 	c.mu.Unlock()
 	if refused != nil {

@@ -72,7 +72,8 @@ func (t *transport) deliver(rpc raft.RPC) bool {
 // answers were lost.
 func skipSnapshot(rpc raft.RPC, args *raft.InstallSnapshotRequest) {
 	_, err := io.Copy(io.Discard, rpc.Reader)
-	rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: args.Term, Success: err == nil}, err)
+	rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
+		Term: args.Term, Success: err == nil}, err)
 }
 
 // waitIdle sends Raft a call with an invalid version, which Raft rejects. Raft accepts a call only

@@ -91,7 +91,9 @@ func (r *Replica) lead(ctx context.Context) {
 		return
 	}
 	if stuck {
-		r.OnFatal(fmt.Errorf("this node is the leader of %s, but the Raft library rejects every entry because an earlier transfer is stuck (github.com/hashicorp/raft/issues/696); restart the process", r))
+		r.OnFatal(fmt.Errorf("this node is the leader of %s, "+
+			"but the Raft library rejects every entry because an earlier transfer is stuck (github.com/hashicorp/raft/issues/696); "+
+			"restart the process", r))
 		return
 	}
 	r.Logger.Info("this node is the leader", "term", r.Raft.CurrentTerm())

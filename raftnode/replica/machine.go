@@ -39,7 +39,8 @@ func (m *machine) Apply(l *raft.Log) any {
 	res, err := m.Machine.Apply(l.Index, l.Data)
 	m.replica.metrics.apply.Observe(time.Since(start).Seconds())
 	if err != nil {
-		m.broken = fmt.Errorf("can't apply entry %d of %s: %w; this node stops, because skipping an entry would make it differ from the others", l.Index, m.replica, err)
+		m.broken = fmt.Errorf("can't apply entry %d of %s: %w; "+
+			"this node stops, because skipping an entry would make it differ from the others", l.Index, m.replica, err)
 		m.replica.OnFatal(m.broken)
 		return m.broken
 	}

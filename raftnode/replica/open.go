@@ -24,7 +24,10 @@ import (
 // founders lists the members of a new group; it is nil if the node joins an existing one. complete means
 // that the node has opened all groups before, so a missing log is damage.
 func Open(cfg Config, founders *raft.Configuration, complete bool) (_ *Replica, err error) {
-	r := &Replica{Config: cfg, metrics: cfg.Metrics.forGroup(cfg.ID), transferring: semaphore.NewWeighted(1), failedTransfers: map[member.ID]time.Time{}}
+	r := &Replica{
+		Config: cfg, metrics: cfg.Metrics.forGroup(cfg.ID), transferring: semaphore.NewWeighted(1),
+		failedTransfers: map[member.ID]time.Time{},
+	}
 	hlog := slogbridge.New(slog.New(libraryLogger{r.Logger.Handler()}))
 	if err := r.openFiles(!complete || r.Loss().AwaitsDemotion(), hlog); err != nil {
 		return nil, err

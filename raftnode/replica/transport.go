@@ -79,7 +79,8 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // Workaround "early commits": a follower treats all its entries up to the leader's commit index
 // as committed. Entries beyond this call's may be from an older leader and never commit.
 // So the follower only learns of commits up to the last entry of the call.
-func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
+	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	args.LeaderCommitIndex = min(t.store.Durable(args.LeaderCommitIndex), args.PrevLogEntry+uint64(len(args.Entries)))
 	err := t.NetworkTransport.AppendEntries(id, addressWithID(id, target), args, resp)
 	if n := len(args.Entries); err == nil && resp.Success && n > 0 && t.committed != nil {
@@ -89,7 +90,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 }
 
 // InstallSnapshot implements raft.Transport.
-func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
+	args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if t.isNonvoter(id) {
 		data = t.throttle(data, args.Size)
 	}
@@ -97,17 +99,20 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 }
 
 // RequestVote implements raft.Transport.
-func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress,
+	args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	return retryIfClosed(func() error { return t.NetworkTransport.RequestVote(id, addressWithID(id, target), args, resp) })
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress,
+	args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	return retryIfClosed(func() error { return t.NetworkTransport.RequestPreVote(id, addressWithID(id, target), args, resp) })
 }
 
 // TimeoutNow implements raft.Transport.
-func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress,
+	args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	return retryIfClosed(func() error { return t.NetworkTransport.TimeoutNow(id, addressWithID(id, target), args, resp) })
 }
 
