@@ -8,7 +8,8 @@ var (
 	descExpiry = prometheus.NewDesc("rlstore_certificate_expiry_timestamp_seconds",
 		"When the certificate or its CA expires, in seconds since 1970. Renew it 14 days before.", []string{"port"}, nil)
 	descBroken = prometheus.NewDesc("rlstore_certificates_broken",
-		"1 if the newest certificate files can't be used, and the old ones stay in use. Worry about 1 for a minute.", nil, nil)
+		"1 if the newest certificate files can't be used, and the old ones stay in use. "+
+			"Investigate if it stays at 1 for a minute.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.

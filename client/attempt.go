@@ -27,7 +27,7 @@ type attempt struct {
 	closedUnused bool // it was stopped before it used its connection; used only during post
 }
 
-var errStopped = errors.New("the callers have left")
+var errStopped = errors.New("the callers are no longer waiting")
 
 // response is the result of an attempt. One of reply, problem and err is set.
 type response struct {

@@ -30,7 +30,7 @@ func awaitProbe(ctx context.Context, b *lease.Breaker, done <-chan struct{}) boo
 func (c *Client) breakerDelay() int64 { return int64(min(time.Second, c.timeout/2)) }
 
 var (
-	errNoNode      = errors.New("no node responds; calls fail at once until one does")
+	errNoNode      = errors.New("no node is responding; calls fail immediately until one does")
 	errBreakerOpen = errors.New("the shard is not responding; calls fail immediately until it is back")
 )
 
@@ -61,7 +61,7 @@ func (s *sender) recordAnswer() {
 	s.mu.Unlock()
 	if s.breaker.Success() {
 		s.c.memory.fetches.Clear()
-		s.c.logger.Info("rlstore: a shard answers again", "shard", s.shard)
+		s.c.logger.Info("rlstore: a shard is responding again", "shard", s.shard)
 	}
 }
 

@@ -58,7 +58,7 @@ func (c *Client) checkToken(to *url.URL) error {
 	if ip, err := netip.ParseAddr(to.Hostname()); err == nil && ip.IsLoopback() || to.Hostname() == "localhost" {
 		return nil
 	}
-	return fmt.Errorf("the token was not sent to %s, because others in the network could read it. Use https. "+
+	return fmt.Errorf("the token was not sent to %s, because others on the network could read it. Use https. "+
 		"If something else encrypts the connection, such as a service mesh, use --plain-token (in Go: client.WithPlainToken)",
 		to.Redacted())
 }

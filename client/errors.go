@@ -31,7 +31,7 @@ var (
 	// ErrCrossShard means that the keys of an atomic batch are in several shards.
 	ErrCrossShard = errors.New("the keys of an atomic batch must be in one shard")
 	// ErrRevisionConflict means that the policy is not at the revision of [IfMatch].
-	ErrRevisionConflict = errors.New("the policy has another revision")
+	ErrRevisionConflict = errors.New("the policy is at a different revision")
 	// ErrConflict means that the cluster's state does not allow this change of members or
 	// leaders. The [*api.Problem] says why.
 	ErrConflict = errors.New("the cluster's state does not allow this")
@@ -40,7 +40,7 @@ var (
 	// ErrNotFound means that the named object does not exist.
 	ErrNotFound = errors.New("not found")
 	// ErrAlreadySettled means that a reservation or a permit has ended in another way.
-	ErrAlreadySettled = errors.New("already settled in another way")
+	ErrAlreadySettled = errors.New("already settled differently")
 	// ErrPermitRequired means that the policy limits concurrency: use [Client.Acquire].
 	ErrPermitRequired = errors.New("the policy limits concurrency and needs a permit")
 	// ErrPermitLost is the cause of the context of [Permit.KeepAlive] if the permit may have expired.

@@ -92,7 +92,7 @@ func (s *eventStream) run(ctx context.Context) {
 				s.yield(api.Event{}, err)
 				return
 			}
-			s.c.logger.Debug("rlstore: no stream of events", "node", e.String(), "error", err)
+			s.c.logger.Debug("rlstore: no event stream", "node", e.String(), "error", err)
 			allPermanent = allPermanent && isPermanent(err) && !errors.Is(err, ErrUnavailable)
 		}
 		switch {
@@ -160,7 +160,7 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (opened bool, err
 		defer watchdog.Reset(streamIdleTimeout)
 		return s.emit(ev)
 	})
-	s.c.logger.Debug("rlstore: a stream of events has ended", "node", e.String(), "error", err)
+	s.c.logger.Debug("rlstore: an event stream has ended", "node", e.String(), "error", err)
 	return true, nil
 }
 

@@ -144,7 +144,7 @@ func (d *directory) update(cluster *api.Cluster, from string) error {
 			l.node = reachable[*s.Leader]
 		}
 		if l.node != old.node {
-			d.c.logger.LogAttrs(context.Background(), slog.LevelDebug, "rlstore: a shard has another leader",
+			d.c.logger.LogAttrs(context.Background(), slog.LevelDebug, "rlstore: a shard has a new leader",
 				slog.Uint64("shard", uint64(s.ID)), slog.Uint64("term", s.Term), slog.Bool("known", l.node != nil))
 		}
 		r.leaders[s.ID] = l

@@ -12,7 +12,7 @@ import (
 // handleReply gives callers their final results, and arranges for the other items to be retried.
 func (s *sender) handleReply(ctx context.Context, b *batch, r *api.Reply) step {
 	if r.N != len(b.items) {
-		b.recordError(errors.New("the reply does not fit the batch"))
+		b.recordError(errors.New("the reply does not match the batch"))
 		return stepFindLeader
 	}
 	s.c.policies.learn(r.Sets)

@@ -71,7 +71,7 @@ func (s *sender) sendBatch(ctx context.Context, b *batch) {
 
 var (
 	errMoved          = errors.New("the keys have moved to another shard, which would not recognize a repeated batch")
-	errRetriedTooLong = errors.New("the client has retried for too long")
+	errRetriedTooLong = errors.New("the client has been retrying for too long")
 )
 
 // reroute sends the items of a batch to the shards that now own their keys. If the old shard may

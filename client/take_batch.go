@@ -23,7 +23,7 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 		o(&cfg)
 	}
 	if cfg.atomic && len(requests) > api.MaxBatch {
-		return nil, invalidRequest("an atomic batch has at most %d requests", api.MaxBatch)
+		return nil, invalidRequest("an atomic batch can have at most %d requests", api.MaxBatch)
 	}
 	if cfg.atomic || countFitting(requests) == len(requests) {
 		return c.takeBatch(ctx, requests, cfg)
@@ -158,7 +158,7 @@ func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batch
 	if cfg.atomic {
 		if size := totalSize(parts[0].items); size > maxAtomicBytes {
 			return nil, problemError(api.NewProblem(api.PayloadTooLarge,
-				"the atomic batch is too large: %d bytes, of at most %d", size, maxAtomicBytes))
+				"the atomic batch is too large: %d bytes; the limit is %d", size, maxAtomicBytes))
 		}
 	}
 	return parts, nil

@@ -69,10 +69,10 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 	if code := twin.waitExit(t); code != 1 {
 		t.Errorf("the node ended with exit code %d, want 1", code)
 	}
-	checkOneLineError(t, twin.logSince(t, 0), "two processes run with the identity of node n2", "answers at "+original.raft, "empty data directory")
+	checkOneLineError(t, twin.logSince(t, 0), "two processes are running as node n2", "is responding at "+original.raft, "empty data directory")
 	// The copy may exit before it has contacted both nodes.
 	log := n1.logSince(t, from1) + n3.logSince(t, from3)
-	if n := strings.Count(log, "two processes run with the identity"); n < 1 || n > 2 || strings.Contains(log, "a peer has new addresses") {
+	if n := strings.Count(log, "two processes are running"); n < 1 || n > 2 || strings.Contains(log, "a peer has new addresses") {
 		t.Errorf("want one or two reports of the copy and no address change, but the other nodes logged:\n%s", log)
 	}
 	s, err := n1.status()

@@ -82,9 +82,9 @@ func outages(c *api.Cluster) (list []string) {
 	again := Plural(len(silent), "Restart it.", "Restart them.")
 	switch {
 	case LostMajority(c) && len(silent) < len(down):
-		list = append(list, fmt.Sprintf("the majority is lost: %s, so takes and changes fail.", notResponding(down)))
+		list = append(list, fmt.Sprintf("the cluster has lost its majority: %s, so takes and changes are failing.", notResponding(down)))
 	case LostMajority(c):
-		list = append(list, fmt.Sprintf("the majority is lost: %s, so takes and changes fail. %s "+
+		list = append(list, fmt.Sprintf("the cluster has lost its majority: %s, so takes and changes are failing. %s "+
 			"If you can't, see 'rlstore recover --help'.", notResponding(down), again))
 	case len(silent) == 1 && IsWaiting(c, silent[0]):
 		list = append(list, fmt.Sprintf("%s has lost its data. "+

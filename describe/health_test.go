@@ -52,8 +52,8 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		{fakeCluster(3, withLeader, "n2"), "degraded: n2 is not responding. Restart it. If the machine is lost, start a node with the same --node-id and an empty data directory, then run 'rlstore cluster replace n2'.\n"},
 		{fakeCluster(5, withLeader, "n2", "n3"), "degraded: n2 and n3 are not responding. Restart them. If a machine is lost, "},
 		{fakeCluster(2, withLeader), "healthy: 2 nodes are up, with no redundancy"},
-		{fakeCluster(2, leaderless, "n2"), "unhealthy: the majority is lost: n2 is not responding, so takes and changes fail. Restart it."},
-		{fakeCluster(3, leaderless, "n2", "n3"), "unhealthy: the majority is lost: n2 and n3 are not responding, so takes and changes fail. Restart them."},
+		{fakeCluster(2, leaderless, "n2"), "unhealthy: the cluster has lost its majority: n2 is not responding, so takes and changes are failing. Restart it."},
+		{fakeCluster(3, leaderless, "n2", "n3"), "unhealthy: the cluster has lost its majority: n2 and n3 are not responding, so takes and changes are failing. Restart them."},
 		{fakeCluster(3, leaderless), "unhealthy: no leader for the catalog and shard 1."},
 		{&api.Cluster{NodeID: "n9"}, "unhealthy: n9 is not in a cluster yet"},
 	} {

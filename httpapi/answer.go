@@ -121,7 +121,7 @@ func (a *answer) respondDenied(w http.ResponseWriter, r *request, status string)
 	binding := &a.set.Limits[a.res.Binding]
 	format := "limit %q of policy %q has %d of %d tokens left; retry in %d ms"
 	if binding.Algorithm == api.Concurrency {
-		format = "limit %q of policy %q has %d of %d permits left; retry when one is released or expires, in %d ms or earlier"
+		format = "limit %q of policy %q has %d of %d permits left; retry when one is released or expires, in %d ms or less"
 	}
 	p := api.NewProblem(api.QuotaExceeded, format, binding.Name, d.Policy, d.Remaining, d.Limit, d.RetryAfterMS)
 	p.Type = quotaExceeded

@@ -69,7 +69,7 @@ type AuditLog struct {
 func NewAuditLog(w io.Writer, r prometheus.Registerer, logger *slog.Logger) *AuditLog {
 	return &AuditLog{w, logger, promauto.With(r).NewCounter(prometheus.CounterOpts{
 		Name: "rlstore_audit_errors_total",
-		Help: "Changes that are missing in the audit log, because writing to it failed. It should be 0.",
+		Help: "Changes that are missing from the audit log because writing to it failed. It should be 0.",
 	})}
 }
 
@@ -92,7 +92,7 @@ func (l *AuditLog) write(line auditLine) {
 	}
 	if _, err := l.w.Write(encode(line)); err != nil {
 		l.errors.Inc()
-		l.logger.Error("could not write to the audit log, so this change is missing there", "error", err,
+		l.logger.Error("could not write to the audit log, so this change is missing from it", "error", err,
 			"by", line.By, "action", line.Action, "request_id", line.RequestID)
 	}
 }

@@ -21,7 +21,7 @@ func (s *Service) authorize(r *http.Request, route *api.Route) (*request, error)
 	req.network = api.ClientKey(api.ParseIP(req.address))
 	if s.crossOrigin.Check(r) != nil {
 		return req, api.NewProblem(api.Forbidden,
-			"a web page of another site sent this request; only pages of the same site can change anything")
+			"a web page on another site sent this request; only pages on the same site can change anything")
 	}
 	if route.Role == api.RoleNone {
 		return req, nil

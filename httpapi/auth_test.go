@@ -131,7 +131,7 @@ func TestAStaleCatalogDoesNotDeclareTokensInvalid(t *testing.T) {
 	node := newAuthNode(t)
 	known := node.createToken("known", api.RoleAdmin)
 	node.set(func() { node.staleView = node.catalog.View() })
-	wantProblem(t, node.do("GET", "/v1/cluster", "", "Authorization: Bearer rls_new"), api.NoLeader, "does not know all policies and tokens yet")
+	wantProblem(t, node.do("GET", "/v1/cluster", "", "Authorization: Bearer rls_new"), api.NoLeader, "does not have all the policies and tokens yet")
 	wantProblem(t, node.do("GET", "/v1/cluster", ""), api.Unauthorized, "")
 	wantResponse(t, node.do("GET", "/v1/cluster", "", known), 200)
 }
@@ -233,7 +233,7 @@ func TestOtherWebsitesCannotChangeAnything(t *testing.T) {
 			continue
 		}
 		for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Origin: https://evil.example", "Origin: null"} {
-			wantProblem(t, node.callRoute(r, "api", header), api.Forbidden, "web page of another site")
+			wantProblem(t, node.callRoute(r, "api", header), api.Forbidden, "web page on another site")
 		}
 	}
 	wantResponse(t, node.post("/v1/take", `{"policy":"api","key":"k"}`, "Sec-Fetch-Site: same-origin", "Origin: "+node.server.URL), 200)

@@ -83,7 +83,7 @@ func discardBody(r *request) {
 }
 
 func errTooLarge() error {
-	return api.NewProblem(api.PayloadTooLarge, "the body has more than %d bytes; split the request", api.MaxBody)
+	return api.NewProblem(api.PayloadTooLarge, "the body is larger than %d bytes; split the request", api.MaxBody)
 }
 
 // readJSON decodes a body that must be JSON into v.

@@ -39,7 +39,7 @@ func (s *Service) currentCatalog() (*catalogfsm.View, error) {
 		return nil, api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 	case !s.Node.CatalogCurrent():
 		return nil, api.NewProblem(api.NoLeader,
-			"this node does not know all policies and tokens yet, because it is starting or has lost contact with the catalog's leader")
+			"this node does not have all the policies and tokens yet, because it is starting or has lost contact with the catalog's leader")
 	}
 	return s.Node.Catalog(), nil
 }

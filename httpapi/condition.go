@@ -86,7 +86,7 @@ func readConditions(r *request) ([]condition, error) {
 	}
 	switch n := len(conds); {
 	case n == 0:
-		return nil, api.NewProblem(api.RevisionConflict, "no policy has the revision %.80s", strings.Join(match, ", "))
+		return nil, api.NewProblem(api.RevisionConflict, "no policy has revision %.80s", strings.Join(match, ", "))
 	case n > maxTags:
 		return nil, api.NewProblem(api.InvalidRequest, "If-Match can have up to %d revisions, not %d", maxTags, n)
 	}

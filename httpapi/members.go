@@ -26,7 +26,7 @@ func (s *Service) transferLeader(w http.ResponseWriter, r *request) error {
 	}
 	to := valueOr(req.To, "")
 	if req.To != nil && to == "" {
-		return api.NewProblem(api.InvalidRequest, "to is empty; set a node id or remove the field")
+		return api.NewProblem(api.InvalidRequest, "the 'to' field is empty; set it to a node id or remove it")
 	}
 	if err := s.beginChange(r, change{Member: to, Shard: new(shard)}); err != nil {
 		return err

@@ -137,7 +137,7 @@ func TestTransferReturnsTheNewLeaderOrAProblem(t *testing.T) {
 		{"a negative shard", "-1", `{}`, api.NotFound, `"-1"`},
 		{"a shard beyond 32 bits", "4294967296", `{}`, api.NotFound, "4294967296"},
 		{"unknown node", "1", `{"to":"n9"}`, api.InvalidRequest, "n9"},
-		{"empty node", "1", `{"to":""}`, api.InvalidRequest, "to is empty"},
+		{"empty node", "1", `{"to":""}`, api.InvalidRequest, "field is empty"},
 		{"node of the wrong type", "1", `{"to":2}`, api.InvalidRequest, "to must be a string"},
 		{"null node", "1", `{"to":null}`, api.InvalidRequest, "to can't be null"},
 		{"unknown field", "1", `{"from":"n1"}`, api.InvalidRequest, "unknown field from"},

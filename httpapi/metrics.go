@@ -24,16 +24,16 @@ func newMetrics(r prometheus.Registerer, inFlight *quota.Pool) *metrics {
 	auto := promauto.With(r)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "rlstore_http_request_bytes",
-		Help: "Estimated memory for requests in flight. From 128 MiB, callers may be rejected.",
+		Help: "Estimated memory for requests in flight. At 128 MiB or more, callers may be rejected.",
 	}, func() float64 { return float64(inFlight.Used()) })
 	return &metrics{
 		requests: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_http_requests_total",
-			Help: "HTTP requests, by route and status. Worry if more than 1% are 5xx.",
+			Help: "HTTP requests, by route and status. Investigate if more than 1% are 5xx.",
 		}, []string{"route", "status"}),
 		seconds: auto.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "rlstore_http_request_duration_seconds",
-			Help: "Time to answer an HTTP request, by route. Worry if the 99th percentile of take is above 0.1.",
+			Help: "Time to answer an HTTP request, by route. Investigate if the 99th percentile for the take route is above 0.1.",
 			// From a decision from memory to the default request timeout.
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}, []string{"route"}),

@@ -61,7 +61,7 @@ func serve(w *statusRecorder, r *request, h handler) (err error) {
 			panic(p)
 		default:
 			r.logger().Error("request panicked", "path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			err = api.NewProblem(api.Internal, "a bug in the server; its log has details for this request_id")
+			err = api.NewProblem(api.Internal, "the server hit a bug; its log has details for this request_id")
 		}
 	}()
 	if err := checkQuery(r); err != nil {
@@ -139,7 +139,8 @@ func timeoutOf(r *http.Request, limit time.Duration) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(h[0])
 	if err != nil || d <= 0 || len(h) > 1 {
-		return 0, api.NewProblem(api.InvalidRequest, `invalid %s %.80q; use one duration above 0, such as "1500ms"`, api.HeaderTimeout, h)
+		return 0, api.NewProblem(api.InvalidRequest,
+			`invalid %s %.80q; use a single duration above 0, such as "1500ms"`, api.HeaderTimeout, h)
 	}
 	return min(d-min(d/10, 100*time.Millisecond), limit), nil
 }

@@ -129,7 +129,7 @@ type settleBody struct {
 
 func (b *settleBody) fill(op *operation) error {
 	if b.Cost == nil && len(b.Costs) == 0 {
-		return api.NewProblem(api.InvalidRequest, "cost is required, or costs")
+		return api.NewProblem(api.InvalidRequest, "cost or costs is required")
 	}
 	op.Cost, op.Costs = valueOr(b.Cost, 0), api.NewCosts(b.Costs)
 	return nil

@@ -23,7 +23,7 @@ func (s *Service) putSettings(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	if req.BucketMemory == nil {
-		return api.NewProblem(api.InvalidRequest, "bucket_memory is required, such as 1GiB")
+		return api.NewProblem(api.InvalidRequest, "bucket_memory is required; use a size such as 1GiB")
 	}
 	settings := api.Settings{BucketMemory: *req.BucketMemory}
 	if _, err := s.changeCatalog(r, catalogfsm.Command{SetSettings: &catalogfsm.SetSettings{Settings: settings}}); err != nil {

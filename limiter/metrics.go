@@ -47,11 +47,11 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	return &metrics{
 		decisions: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_decisions_total",
-			Help: "Takes, reservations and permits that callers of this node asked for, by policy, who decided, and result.",
+			Help: "Takes, reservations and permits requested by this node's callers, by policy, decision source and result.",
 		}, []string{"policy", "source", "result"}),
 		refused: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_operations_refused_total",
-			Help: "Operations that got an error as their result, by problem code. Watch no-leader, overloaded and outcome-unknown.",
+			Help: "Operations that returned an error, by problem code. Watch no-leader, overloaded and outcome-unknown.",
 		}, []string{"code"}),
 		failed: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_operations_failed_total",
@@ -63,7 +63,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}),
 		retried: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_attempts_retried_total",
-			Help: "Attempts to reach a shard that failed and were repeated, by problem code. Worry if it rises for minutes.",
+			Help: "Attempts to reach a shard that failed and were retried, by problem code. Investigate if it keeps rising for minutes.",
 		}, []string{"code"}),
 	}
 }
@@ -124,14 +124,14 @@ var (
 	descKeys = prometheus.NewDesc("rlstore_spent_from_memory_keys",
 		"Keys whose takes this node decides from memory. The maximum is 65536.", nil, nil)
 	descTokens = prometheus.NewDesc("rlstore_lease_tokens_total",
-		"Tokens of this node's leases: granted, and, once a lease has ended, spent or returned.", []string{"what"}, nil)
+		"Tokens in this node's leases: granted, spent or returned. The last two are counted when a lease ends.", []string{"what"}, nil)
 	descBreaker = prometheus.NewDesc("rlstore_shard_breaker_open",
-		"1 while this node considers the shard unavailable, so that failure rules decide. Worry about 1 for 10 s.",
+		"1 while this node considers the shard unavailable and on_unavailable applies. Investigate if it stays at 1 for 10 s.",
 		[]string{"shard"}, nil)
 	descSoftInstances = prometheus.NewDesc("rlstore_soft_instances",
 		"Processes that synced buckets of a soft policy with this node in the last minute.", []string{"policy"}, nil)
 	descSoftBound = prometheus.NewDesc("rlstore_soft_bound_tokens",
-		"How far the current number of processes can exceed a limit of the policy, in tokens.", []string{"policy"}, nil)
+		"How far the current number of processes can exceed one of the policy's limits, in tokens.", []string{"policy"}, nil)
 	descSoftOvershoot = prometheus.NewDesc("rlstore_soft_overshoot_tokens",
 		"The largest overshoot of any key in the last minute, in tokens. It should stay below the bound.", []string{"policy"}, nil)
 )

@@ -28,7 +28,7 @@ func TestMetricsCountDecisionsByPolicy(t *testing.T) {
 		t.Fatal("a batch for an overloaded shard succeeded")
 	}
 	const want = `
-# HELP rlstore_decisions_total Takes, reservations and permits that callers of this node asked for, by policy, who decided, and result.
+# HELP rlstore_decisions_total Takes, reservations and permits requested by this node's callers, by policy, decision source and result.
 # TYPE rlstore_decisions_total counter
 rlstore_decisions_total{policy="api",result="allowed",source="store"} 3
 rlstore_decisions_total{policy="inline",result="allowed",source="store"} 1
@@ -40,7 +40,7 @@ rlstore_operations_failed_total{code="overloaded"} 2
 # HELP rlstore_operations_forwarded_total Operations that this node forwarded to the leader of their shard.
 # TYPE rlstore_operations_forwarded_total counter
 rlstore_operations_forwarded_total 7
-# HELP rlstore_operations_refused_total Operations that got an error as their result, by problem code. Watch no-leader, overloaded and outcome-unknown.
+# HELP rlstore_operations_refused_total Operations that returned an error, by problem code. Watch no-leader, overloaded and outcome-unknown.
 # TYPE rlstore_operations_refused_total counter
 rlstore_operations_refused_total{code="unknown-policy"} 1
 `

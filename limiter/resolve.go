@@ -113,7 +113,7 @@ func (r *resolver) resolveOne(ref *api.PolicyRef) (*policy.Set, *api.Problem) {
 	}
 	if !r.allowInline {
 		return nil, api.NewProblem(api.InvalidRequest,
-			"this server does not allow limits inside a request; name a policy, or start the server with --allow-inline-limits")
+			"this server does not allow limits in requests; use a policy, or start the server with --allow-inline-limits")
 	}
 	return parseCached(r.inline, ref.Inline, policy.ParseInline)
 }
@@ -146,9 +146,9 @@ func checkOp(op *api.Op, b *api.Batch, set *policy.Set, override bool, policyErr
 	case err != nil:
 		return api.AsProblem(err)
 	case op.RequestID != "" && !op.Kind.Charges():
-		return api.NewProblem(api.InvalidRequest, "a %s takes no request_id", op.Kind)
+		return api.NewProblem(api.InvalidRequest, "a %s can't have a request_id", op.Kind)
 	case b.Atomic && op.Kind != api.Take:
-		return api.NewProblem(api.InvalidRequest, "an atomic batch holds takes only, not a %s", op.Kind)
+		return api.NewProblem(api.InvalidRequest, "an atomic batch can only contain takes, not a %s", op.Kind)
 	case b.Atomic && op.Overdraw:
 		return api.NewProblem(api.InvalidRequest, "an atomic batch charges all takes or none, so they can't overdraw")
 	case b.Atomic && op.Costs != "":
@@ -194,7 +194,7 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *api.Batch, o Options) err
 		}
 	}
 	p := api.NewProblem(api.NoLeader,
-		"this node does not know all policies, because it is starting or has lost contact with the catalog's leader")
+		"this node does not have all the policies, because it is starting or has lost contact with the catalog's leader")
 	p.RetryAfter = retryAfter
 	return p
 }

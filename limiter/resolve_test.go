@@ -18,7 +18,7 @@ func TestInvalidOperationFailsAlone(t *testing.T) {
 	}{
 		{"no such policy", take("nope", "k"), api.UnknownPolicy, `"nope"`},
 		{"cost over the smallest burst", take("two", "k").cost(21), api.CostExceedsBurst, "20"},
-		{"peek with a request id", take("api", "k").as(api.Peek).id("x"), api.InvalidRequest, "takes no request_id"},
+		{"peek with a request id", take("api", "k").as(api.Peek).id("x"), api.InvalidRequest, "can't have a request_id"},
 	} {
 		t.Run(bad.name, func(t *testing.T) {
 			c := newFakeCluster(t)

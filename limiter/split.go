@@ -120,7 +120,7 @@ func (pl *plan) isUniform() bool {
 func (pl *plan) crossShard() *api.Problem {
 	what := "an atomic batch"
 	if !pl.batch.Atomic {
-		what = "a batch of a session"
+		what = "a batch in a session"
 	}
 	firstKey := func(part *batchPart) string {
 		for _, op := range part.batch.All() {
@@ -131,6 +131,6 @@ func (pl *plan) crossShard() *api.Problem {
 	a, b := pl.parts[0], pl.parts[1]
 	return api.NewProblem(api.CrossShard,
 		"%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; "+
-			"the same {tag} inside both keys puts them together, unless a policy has a pool",
+			"using the same {tag} in both keys puts them in one shard, unless a policy has a pool",
 		what, firstKey(a), a.shard, firstKey(b), b.shard)
 }

@@ -68,7 +68,7 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) 
 	}
 	gaveUpEarly := sendCtx.Err() != nil && timeout < minRuleTimeout
 	if !gaveUpEarly && breaker.Failure(l.now()) {
-		l.logger.Warn("a shard is not responding; the on_unavailable of each policy decides its takes",
+		l.logger.Warn("a shard is not responding; each policy's on_unavailable decides its takes",
 			"shard", part.shard, "problem", p.Code, "detail", p.Detail)
 	}
 	return l.applyRules(part, breaker, p)
@@ -100,7 +100,7 @@ func (l *Limiter) probe(breaker *lease.Breaker, part *batchPart) {
 			return
 		}
 		if breaker.Success() {
-			l.logger.Info("a shard answers again", "shard", peekPart.shard)
+			l.logger.Info("a shard is responding again", "shard", peekPart.shard)
 		}
 	}()
 }
@@ -114,7 +114,7 @@ func (l *Limiter) applyRules(part *batchPart, breaker *lease.Breaker, cause *api
 	}
 	if cause == nil {
 		cause = api.NewProblem(api.NoLeader,
-			"shard %d has not responded for %v; this node tries it again soon", part.shard, outage.Round(time.Millisecond))
+			"shard %d has not responded for %v; this node will try it again soon", part.shard, outage.Round(time.Millisecond))
 		cause.RetryAfter = retryAfter
 	}
 	var rb replyBuilder

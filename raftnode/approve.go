@@ -25,7 +25,7 @@ func (g *group) needsApproval(m Member) bool {
 // approvalMessage tells the operator how to approve this node.
 func (n *Node) approvalMessage() string {
 	if slices.ContainsFunc(n.peers.Others(), func(m Member) bool { return m.ID.Name() == n.self.ID.Name() }) {
-		return fmt.Sprintf("there is already a node %s in this cluster, and the data directory of this one was empty; "+
+		return fmt.Sprintf("there is already a node %s in this cluster, and this node's data directory was empty; "+
 			"if this node replaces it, run 'rlstore cluster replace %[1]s'", n.self.ID)
 	}
 	return fmt.Sprintf("this node is waiting for approval; to let it join, run 'rlstore cluster approve %s'", n.self.ID)

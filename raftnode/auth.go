@@ -48,6 +48,6 @@ func (c *catalogGroup) saveAuth(context.Context) {
 		return
 	}
 	if err := c.env.identity.Update(func(id *disk.Identity) error { id.Auth = auth; return nil }); err != nil {
-		c.Logger.Warn("could not save in node.json whether requests need a token; trying again", "error", err)
+		c.Logger.Warn("could not record in node.json whether requests need a token; trying again", "error", err)
 	}
 }

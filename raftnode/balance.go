@@ -25,9 +25,9 @@ func (gs *groups) balance(ctx context.Context) {
 			continue // it was logged then; other groups may still move
 		}
 		if err != nil {
-			g.Logger.Warn("could not move the leadership", "to", target, "error", err)
+			g.Logger.Warn("could not transfer leadership", "to", target, "error", err)
 		} else {
-			g.Logger.Info("moved the leadership to spread the load", "to", target)
+			g.Logger.Info("transferred leadership to spread the load", "to", target)
 		}
 		return
 	}

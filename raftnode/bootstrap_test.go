@@ -39,7 +39,7 @@ func TestANewNodeSaysWhichAddressesDoNotAnswer(t *testing.T) {
 	n := c.open(cfg, l)
 	defer n.Close()
 	testutil.Eventually(t, "the node has tried all addresses", func() bool { return n.Cluster().NoCluster != "" })
-	want := regexp.MustCompile(`^waiting for 3 more nodes: a:1 and b:1 refuse connections; d:1 is an HTTP port; use that node's raft port in --join, by default 9101; no response from c:1 \(.*no route\)\. Start them, or correct --join$`)
+	want := regexp.MustCompile(`^waiting for 3 more nodes: a:1 and b:1 are refusing connections; d:1 is an HTTP port; use that node's raft port in --join, by default 9101; no response from c:1 \(.*no route\)\. Start them, or correct --join$`)
 	if got := n.Cluster().NoCluster; !want.MatchString(got) {
 		t.Errorf("got %q, want a match for %s", got, want)
 	}

@@ -59,7 +59,7 @@ func onLeaderOrRedirect[Req, Resp any](ctx context.Context, g *group, noForward 
 		}
 		if time.Now().After(deadline) || ctx.Err() != nil {
 			if p.Code != api.DiskFull && p.Code != api.Overloaded { // these come from a leader that responds
-				p = api.NewProblem(api.NoLeader, "%s has no leader that responds; last error: %s", g, p.Detail)
+				p = api.NewProblem(api.NoLeader, "%s has no responsive leader; last error: %s", g, p.Detail)
 			}
 			p.RetryAfter = time.Second
 			return resp, p

@@ -102,7 +102,7 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForwar
 // change is ChangeCatalog on the leader. It does not wait for other nodes.
 func (c *catalogGroup) change(ctx context.Context, cmd catalogfsm.Command) (catalogAnswer, error) {
 	if err := c.changes.Acquire(ctx, 1); err != nil {
-		return catalogAnswer{}, api.NewProblem(api.NoLeader, "the leadership of the catalog is being handed over; try again")
+		return catalogAnswer{}, api.NewProblem(api.NoLeader, "leadership of the catalog is being handed over; try again")
 	}
 	defer c.changes.Release(1)
 	if !c.serving.Load() {
@@ -140,7 +140,7 @@ func (c *catalogGroup) awaitAppliedEverywhere(ctx context.Context, index uint64)
 				return
 			}
 			if err := c.awaitPeer(ctx, m, index); err != nil {
-				c.Logger.Warn("a peer has not applied a change of the catalog yet", "peer", m.ID, "error", err)
+				c.Logger.Warn("a peer has not applied a catalog change yet", "peer", m.ID, "error", err)
 			}
 		})
 	}

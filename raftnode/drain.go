@@ -73,7 +73,7 @@ func (gs *groups) giveUpLeaderships(ctx context.Context) (led, stuck int) {
 			if err == nil {
 				break
 			}
-			g.Logger.Debug("could not hand over the leadership", "to", id, "error", err)
+			g.Logger.Debug("could not hand over leadership", "to", id, "error", err)
 		}
 		if !canLeadSoon {
 			stuck++

@@ -32,7 +32,7 @@ func (n *Node) onDisconnect(ctx context.Context, id member.ID) {
 		// Read the term before the leader. Otherwise it could belong to a later leader.
 		term := g.Raft.CurrentTerm()
 		if g.Leader() == id && g.deadLeaderTerm.Swap(term) != term {
-			g.Logger.Info("the leader's process has ended", "leader", id)
+			g.Logger.Info("the leader's process has exited", "leader", id)
 			n.tasks.Go(func() { g.ElectSooner(ctx, term) })
 		}
 	}

@@ -29,7 +29,7 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 		s, err := n.peers.Ask(ctx, m) // its last status may be from before a rollback
 		if err != nil {
 			return api.NewProblem(api.Conflict,
-				"node %s is not responding and may still run an old version, so nothing was changed; start or remove it first", m.ID)
+				"node %s is not responding and may still be running an old version, so nothing was changed; start or remove it first", m.ID)
 		}
 		newest = min(newest, s.NewestFormat)
 	}
@@ -77,8 +77,8 @@ func (n *Node) saveFormat() {
 // checkFormat returns an error if this build is too old for a data directory.
 func checkFormat(id disk.Identity, dir string) error {
 	if id.ClusterFormat > header.Newest {
-		return fmt.Errorf("the cluster of data directory %s was upgraded to format %d, "+
-			"but this version of rlstore knows only formats up to %d; run a newer version", dir, id.ClusterFormat, header.Newest)
+		return fmt.Errorf("data directory %s belongs to a cluster that was upgraded to format %d, "+
+			"but this version of rlstore only supports formats up to %d; run a newer version", dir, id.ClusterFormat, header.Newest)
 	}
 	return nil
 }

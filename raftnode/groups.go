@@ -38,7 +38,8 @@ func (gs *groups) find(id uint32) (*group, error) {
 		return nil, err
 	}
 	if int64(id) >= int64(len(gs.all)) {
-		return nil, api.NewProblem(api.NotFound, "there is no shard %d; there are 1 to %d, and 0 is the catalog", id, len(gs.shards))
+		return nil, api.NewProblem(api.NotFound,
+			"there is no shard %d; shards are numbered 1 to %d, and 0 is the catalog", id, len(gs.shards))
 	}
 	return gs.all[id], nil
 }

@@ -71,6 +71,6 @@ func (n *Node) warnIfLeaderless(context.Context) {
 		}
 	}
 	if lost != nil && !n.RemovalStarted() {
-		n.logger.Warn("shards have no leader, so their requests fail; 'rlstore status' says why", "shards", lost)
+		n.logger.Warn("shards have no leader, so their requests are failing; 'rlstore status' says why", "shards", lost)
 	}
 }

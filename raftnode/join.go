@@ -83,7 +83,7 @@ func (g *group) addMember(ctx context.Context, m Member) (none struct{}, err err
 		return none, api.NewProblem(api.Conflict,
 			"there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'", m.ID)
 	}
-	g.Logger.Info("a new node joins", "peer", m.ID, "raft", m.Raft)
+	g.Logger.Info("a new node is joining", "peer", m.ID, "raft", m.Raft)
 	return none, g.awaitCommit(ctx, g.Raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.Raft), 0, replica.EnqueueTimeout))
 }
 
@@ -107,9 +107,9 @@ func (gs *groups) promote(ctx context.Context) {
 			if _, err := g.env.peers.Ask(ctx, m); err != nil || !gs.isCaughtUp(id) {
 				continue
 			}
-			g.Logger.Info("a new node has caught up and gets its vote", "peer", id)
+			g.Logger.Info("a new node has caught up and is becoming a voter", "peer", id)
 			if err := replica.Await(ctx, g.Raft.AddVoter(s.ID, s.Address, 0, replica.EnqueueTimeout)); err != nil {
-				g.Logger.Warn("could not give a node its vote; trying again", "peer", id, "error", err)
+				g.Logger.Warn("could not make a node a voter; trying again", "peer", id, "error", err)
 			}
 		}
 		g.membersLock.Release(1)

@@ -20,20 +20,22 @@ type Metrics struct {
 
 var (
 	descResets = prometheus.NewDesc("rlstore_bucket_resets_total",
-		"Buckets reset because their state was impossible, by reason. Any means a bug or bad memory.", []string{"shard", "reason"}, nil)
+		"Buckets reset because their state was impossible, by reason. Any such reset means a bug or bad memory.",
+		[]string{"shard", "reason"}, nil)
 	descReachable = prometheus.NewDesc("rlstore_peer_reachable",
-		"1 if the peer answered within the last 3 s. Worry about 0 for a minute.", []string{"peer"}, nil)
+		"1 if the peer answered within the last 3 s. Investigate if it stays at 0 for a minute.", []string{"peer"}, nil)
 	descDiskFree = prometheus.NewDesc("rlstore_disk_free_bytes",
-		"Free space on the disk of the data directory. Worry below a fifth of its size.", nil, nil)
-	descDiskSize = prometheus.NewDesc("rlstore_disk_size_bytes", "Size of the disk of the data directory.", nil, nil)
+		"Free space on the data directory's disk. Investigate if less than a fifth is free.", nil, nil)
+	descDiskSize = prometheus.NewDesc("rlstore_disk_size_bytes", "Size of the data directory's disk.", nil, nil)
 	descJumps    = prometheus.NewDesc("rlstore_clock_jumps_total",
-		"Jumps of this machine's clock that were ignored. If it keeps rising, check the clock.", nil, nil)
+		"Clock jumps on this machine that were ignored. If it keeps rising, check the clock.", nil, nil)
 )
 
 func newMetrics(n *Node) *Metrics {
 	return &Metrics{
 		node: n, replicas: replica.NewMetrics(),
-		repairs: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_shard_repairs_total", Help: "Repairs of a replica whose files were damaged, since the start. If there are any, check the disk."}, []string{"shard"}),
+		repairs: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_shard_repairs_total",
+			Help: "Repairs of a replica whose files were damaged, since startup. If there are any, check the disk."}, []string{"shard"}),
 	}
 }
 
@@ -96,43 +98,44 @@ func (g *group) collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(desc, kind, value, shard)
 	}
 	r := g.status()
-	report("leader", oneIf(g.serving.Load()), "1 if this node leads the shard and serves, else 0. The sum over all nodes should be 1.")
+	report("leader", oneIf(g.serving.Load()),
+		"1 if this node leads the shard and is serving, otherwise 0. The sum over all nodes should be 1.")
 	report("term", float64(r.Term), "Raft term.")
 	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
 	report("applied_index", float64(r.Applied), "Index of the last applied entry.")
 	report("applied_lag_entries", float64(r.Commit-r.Applied),
-		"Committed entries not applied yet. Worry about more than 16 for minutes.")
-	report("log_appended_bytes_total", float64(g.Log.AppendedBytes()), "Bytes appended to the log since the start.")
+		"Committed entries not applied yet. Investigate if it stays above 16 for minutes.")
+	report("log_appended_bytes_total", float64(g.Log.AppendedBytes()), "Bytes appended to the log since startup.")
 	report("repairing", oneIf(g.repair.inProgress()),
-		"1 while this node repairs its replica, whose files were damaged. Worry if it lasts for many minutes.")
+		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")
 	report("damaged_snapshots_total", float64(g.Snapshots.DamagedCount()),
-		"Damaged snapshots since the start that this node could do without. If there are any, check the disk.")
+		"Damaged snapshots that this node was able to do without, counted since startup. If there are any, check the disk.")
 	s := g.env.groups().shard(g.ID)
 	if s == nil {
 		return // the catalog
 	}
 	proposals, bytes := s.Depth()
-	report("queue_proposals", float64(proposals), "Callers' batches that wait to be written to the log.")
+	report("queue_proposals", float64(proposals), "Callers' batches waiting to be written to the log.")
 	report("queue_bytes", float64(bytes),
-		"Bytes of operations that wait to be written to the log. Above 8 MiB, the shard is overloaded.")
+		"Bytes of operations waiting to be written to the log. Above 8 MiB, the shard is overloaded.")
 	st := s.buckets.Stats()
 	report("buckets", float64(st.Buckets), "Live buckets.")
-	report("bucket_bytes", float64(st.Bytes), "Memory of the buckets' tables, in bytes.")
+	report("bucket_bytes", float64(st.Bytes), "Memory used by the bucket tables, in bytes.")
 	report("bucket_memory_bytes", float64(st.Memory),
-		"Memory of the buckets, as it counts for bucket-memory. One policy can use half of the limit.")
+		"Bucket memory that counts toward bucket-memory. One policy can use half of the limit.")
 	report("bucket_memory_limit_bytes", float64(st.MaxShare), "The shard's share of bucket-memory; 0 if there is no limit.")
 	report("overflow_operations_total", float64(st.Overflowed),
 		"Operations that used an overflow bucket. Any increase means too many keys.")
 	report("dedup_ids", float64(st.DedupIDs), "Request ids in the de-duplication window.")
 	report("sessions", float64(st.Sessions), "Client sessions.")
 	report("holds", float64(st.Holds), "Open reservations, permits and leases.")
-	report("settled_holds", float64(st.Settled), "Ended reservations and permits that are still remembered.")
+	report("settled_holds", float64(st.Settled), "Finished reservations and permits that are still remembered.")
 	report("record_bytes", float64(st.QuotaBytes),
-		"Estimated memory for sessions, holds and request ids. From 128 MiB, callers may be rejected.")
+		"Estimated memory for sessions, holds and request ids. At 128 MiB or more, callers may be rejected.")
 	report("leases", float64(st.Leases), "Open leases.")
 	report("leased_tokens", float64(st.Leased), "Tokens in open leases.")
 	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens),
-		"Tokens lost in leases that expired. An increase means that clients crash or lose their connection.")
+		"Tokens lost in leases that expired. An increase means that clients are crashing or losing their connections.")
 	report("buckets_dropped_total", float64(st.Dropped), "Buckets deleted because they were full again.")
 	for reason := fsm.Intact + 1; reason < fsm.CorruptionKinds; reason++ {
 		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Corrupt[reason]), shard, reason.String())

@@ -68,8 +68,9 @@ func (n *Node) openOrSetAside(gs *groups, id uint32, founders *raft.Configuratio
 // other node has the data.
 func (n *Node) moveAside(group uint32, cause error) error {
 	if !slices.ContainsFunc(n.identity.Get().Members, func(m Member) bool { return m.ID != n.self.ID }) {
-		return fmt.Errorf("%w. This is the only node of its cluster, so no other node has the data: "+
-			"restore a backup of data directory %s, or save what can be read with 'rlstore recover --data-dir %[2]s'", cause, n.cfg.DataDir)
+		return fmt.Errorf("%w. This is the only node in its cluster, so no other node has the data: "+
+			"restore a backup of data directory %s, or salvage what can be read with 'rlstore recover --data-dir %[2]s'",
+			cause, n.cfg.DataDir)
 	}
 	if err := n.identity.SetLoss(group, &disk.Loss{Group: group}); err != nil {
 		return err

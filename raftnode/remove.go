@@ -97,7 +97,7 @@ func (g *group) checkRemoval(ctx context.Context, name string) (id member.ID, er
 	down := slices.DeleteFunc(slices.Clone(remaining), responds)
 	switch {
 	case len(remaining) == 0:
-		return id, api.NewProblem(api.Conflict, "node %s is the only voter of %s", id, g)
+		return id, api.NewProblem(api.Conflict, "node %s is the only voter in %s", id, g)
 	case len(remaining)-len(down) <= len(remaining)/2:
 		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: "+
 			"of the other %d voters, these are not responding: %s; start or remove them first",
@@ -138,7 +138,7 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 	old, isMember := n.groups().catalog.memberNamed(name)
 	if isMember {
 		if _, err := n.peers.Ask(ctx, old); err == nil {
-			return api.NewProblem(api.Conflict, "node %s is a member and responds at %s; to replace it, stop it first", name, old.Raft)
+			return api.NewProblem(api.Conflict, "node %s is a member and is responding at %s; to replace it, stop it first", name, old.Raft)
 		}
 	}
 	m, err := awaitJoinRequest(ctx, n.peers, name)
@@ -172,7 +172,7 @@ func (n *Node) recordOwnRemoval(context.Context) {
 	if !n.Removed() && (n.RemovalStarted() || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
 		n.logger.Error(removedMessage)
 		if err := n.identity.Update(func(id *disk.Identity) error { id.Removed = true; return nil }); err != nil {
-			n.logger.Warn("could not save that this node was removed; trying again", "error", err)
+			n.logger.Warn("could not record that this node was removed; trying again", "error", err)
 		}
 	}
 	if n.Removed() {

@@ -193,7 +193,7 @@ func TestARunningNodeCannotBeReplaced(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
 	p := finalProblem(t, func() error { return c.nodes[0].ReplaceMember(requestContext(t), "n2") })
-	if p.Code != api.Conflict || !strings.Contains(p.Detail, "n2 is a member and responds") {
+	if p.Code != api.Conflict || !strings.Contains(p.Detail, "n2 is a member and is responding") {
 		t.Errorf("got %v, want a conflict", p)
 	}
 }

@@ -83,9 +83,9 @@ func (r *repair) run(ctx context.Context) {
 			err := r.requestDemotion(ctx)
 			switch {
 			case err == nil:
-				g.Logger.Info("the leader has accepted this node without a vote and is sending the data again")
+				g.Logger.Info("the leader has accepted this node as a non-voter and is sending the data again")
 			case tries == 3 && ctx.Err() == nil: // after about 12 s; an election takes up to 3 s
-				g.Logger.Warn("no leader responds, so this node can't repair the shard. "+
+				g.Logger.Warn("no leader is responding, so this node can't repair the shard. "+
 					"If this continues, too many replicas are damaged or down: start the undamaged ones, or see 'rlstore recover --help'",
 					"error", err)
 			default:
@@ -93,7 +93,7 @@ func (r *repair) run(ctx context.Context) {
 			}
 		case g.Raft.AppliedIndex() >= loss.Index:
 			if err := g.env.identity.SetLoss(g.ID, nil); err != nil {
-				g.Logger.Warn("could not save that the shard is repaired; trying again", "error", err)
+				g.Logger.Warn("could not record that the shard is repaired; trying again", "error", err)
 			} else {
 				g.AllowElections()
 			}

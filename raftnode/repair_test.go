@@ -208,7 +208,7 @@ func TestTheOnlyNodeDoesNotStartWithDamagedFiles(t *testing.T) {
 	flipBit(t, file, 50)
 	cfg := c.config(0)
 	cfg.Listener = c.listen(0)
-	if _, err := Open(cfg); !errors.Is(err, disk.ErrDamaged) || !strings.Contains(err.Error(), "the only node of its cluster") {
+	if _, err := Open(cfg); !errors.Is(err, disk.ErrDamaged) || !strings.Contains(err.Error(), "the only node in its cluster") {
 		t.Errorf("got %v, want ErrDamaged for the only node", err)
 	}
 	if _, err := os.Stat(file); err != nil {

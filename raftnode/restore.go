@@ -75,7 +75,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 	if err := n.retryChange(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}); err != nil {
 		return s, err
 	}
-	n.logger.Info("a snapshot replaces all policies and buckets", "saved", time.Unix(0, saved.written).UTC())
+	n.logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.written).UTC())
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	err = poll.Until(ctx, 10*time.Millisecond, func() bool {
@@ -83,7 +83,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 	})
 	if err != nil {
 		return s, api.NewProblem(api.OutcomeUnknown,
-			"the policies are restored, but not all shards have replaced their buckets yet; they do so as soon as they have a leader")
+			"the policies are restored, but not all shards have replaced their buckets yet; they will do so as soon as they have a leader")
 	}
 	return saved.describe(), nil
 }
@@ -105,10 +105,10 @@ func (n *Node) spoolToFile(r io.Reader) (*os.File, error) {
 	}
 	file.Close()
 	if err == nil {
-		return nil, api.NewProblem(api.DiskFull, "the disk of this node has too little space for the snapshot, so nothing was changed")
+		return nil, api.NewProblem(api.DiskFull, "this node does not have enough disk space for the snapshot, so nothing was changed")
 	}
 	if !errors.As(err, new(*os.PathError)) { // the error is from r, not from the file
-		return nil, api.NewProblem(api.InvalidRequest, "the upload of the snapshot failed, so nothing was changed: %v", err)
+		return nil, api.NewProblem(api.InvalidRequest, "the snapshot upload failed, so nothing was changed: %v", err)
 	}
 	return nil, api.NewProblem(api.Overloaded, "this node could not store the snapshot, so nothing was changed: %v", err)
 }
@@ -228,7 +228,7 @@ func (g *group) loadPart(ctx context.Context, p restorePart) (none struct{}, err
 		return none, api.NewProblem(api.NoLeader, "%s is not ready for a restore yet", g)
 	}
 	if g.DiskFull() {
-		return none, api.NewProblem(api.DiskFull, "the disk of node %s has too little space for the snapshot", g.NodeID)
+		return none, api.NewProblem(api.DiskFull, "node %s does not have enough disk space for the snapshot", g.NodeID)
 	}
 	entry := fsm.EncodePart(s.Time.Now(), p.ID, p.Number, p.Data)
 	if err := g.awaitCommit(ctx, s.Propose(entry)); err != nil {

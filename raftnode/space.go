@@ -39,7 +39,7 @@ func (s *diskSpace) warning() string {
 func (n *Node) checkSpace(ctx context.Context) {
 	free, total, err := n.disk.Space()
 	if err != nil {
-		n.logger.Warn("can't find out how full the disk is", "error", err)
+		n.logger.Warn("can't determine how full the disk is", "error", err)
 		return
 	}
 	n.space.free.Store(free)
@@ -55,7 +55,7 @@ func (n *Node) checkSpace(ctx context.Context) {
 		warning := fmt.Sprintf("its disk has only %d MiB left. Free at least %d MiB", free>>20, (need-free)>>20+1)
 		n.space.low.Store(&warning)
 		if !wasLow {
-			n.logger.Error("the disk is almost full; until there is space, this node hands its shards over, or rejects takes",
+			n.logger.Error("the disk is almost full; until there is space, this node will hand over its shards or reject takes",
 				"free_mib", free>>20, "needed_mib", need>>20)
 			n.startHandover(ctx)
 		}

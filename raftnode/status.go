@@ -90,7 +90,7 @@ func (n *Node) describeMember(m Member) api.ClusterNode {
 	s, ok := n.statusOf(m.ID)
 	if ok && s.RootTokenFingerprint != n.cfg.RootTokenFingerprint {
 		s.Warnings = append(slices.Clone(s.Warnings),
-			fmt.Sprintf("its root token is not that of %s; use the same --root-token-file on all nodes", n.self.ID))
+			fmt.Sprintf("its root token differs from the one on %s; use the same --root-token-file on all nodes", n.self.ID))
 	}
 	return api.ClusterNode{
 		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.Draining,
@@ -136,11 +136,11 @@ func (gs *groups) warnings() (list []string) {
 		stats := s.buckets.Stats()
 		// If a caller has reached its quota, all callers together use at least half of the memory.
 		if stats.QuotaBytes > fsm.MaxQuotaBytes/2-largeRecord {
-			list = append(list, fmt.Sprintf("shard %d rejects new sessions, "+
-				"reservations and request ids of a caller that has too many; see \"Greedy callers\" in docs/production.md", s.ID))
+			list = append(list, fmt.Sprintf("shard %d is rejecting new sessions, "+
+				"reservations and request ids from a caller that has too many; see \"Greedy callers\" in docs/production.md", s.ID))
 		}
 		if stats.Overflow > 0 {
-			list = append(list, fmt.Sprintf("shard %d has no room for all keys of %s, so new ones share overflow buckets; "+
+			list = append(list, fmt.Sprintf("shard %d does not have room for all the keys in %s, so new ones share overflow buckets; "+
 				"see \"Memory\" in docs/production.md", s.ID, cmp.Or(stats.OverflowPolicy, "a policy")))
 		}
 	}

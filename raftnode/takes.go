@@ -88,7 +88,7 @@ func (s *Shards) StalePeek(shard uint32, op api.Op, set *policy.Set) (reply []by
 	if !g.serving.Load() {
 		heard := g.Raft.LastContact()
 		if heard.IsZero() {
-			return nil, 0, api.NewProblem(api.NoLeader, "this node has not heard of a leader of shard %d yet", shard)
+			return nil, 0, api.NewProblem(api.NoLeader, "this node does not know of a leader for shard %d yet", shard)
 		}
 		age = time.Since(heard)
 	}

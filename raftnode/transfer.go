@@ -32,7 +32,7 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward 
 		return "", err
 	}
 	if _, err := onLeader(ctx, g, methodPin, id, g.pinLeader); err != nil {
-		return id.Name(), api.NewProblem(api.OutcomeUnknown, "node %s was asked to lead %s, but does not serve yet", id, g)
+		return id.Name(), api.NewProblem(api.OutcomeUnknown, "node %s was asked to lead %s, but is not serving yet", id, g)
 	}
 	return id.Name(), nil
 }
@@ -63,7 +63,7 @@ func (g *group) transfer(ctx context.Context, to string) (leader member.ID, err 
 		err = g.TransferTo(ctx, id)
 		switch {
 		case err == nil:
-			g.Logger.Info("handed the leadership over, as requested", "to", id)
+			g.Logger.Info("handed over leadership as requested", "to", id)
 			return id, nil
 		case errors.Is(err, replica.ErrCantLead):
 			err = api.NewProblem(api.Conflict, "could not hand over %s: %v", g, err)
@@ -84,7 +84,8 @@ func (g *group) checkSuccessor(ctx context.Context, id member.ID) error {
 	s, ok := g.env.peers.Status(id)
 	switch {
 	case !g.IsVoter(id):
-		return api.NewProblem(api.Conflict, "node %s has no vote in %s yet; it gets one once it has caught up with every shard", id, g)
+		return api.NewProblem(api.Conflict,
+			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id, g)
 	case g.env.isRemoved(id):
 		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id, g)
 	case !ok:

@@ -24,7 +24,7 @@ func readRootToken(path string) (*[sha256.Size]byte, error) {
 	}
 	token := string(bytes.TrimSpace(b))
 	if len(token) < minRootToken || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return nil, fmt.Errorf("--root-token-file: %s must have one line with a random token of at least %d "+
+		return nil, fmt.Errorf("--root-token-file: %s must contain one line with a random token of at least %d "+
 			"characters, without spaces", path, minRootToken)
 	}
 	hash := access.Hash(token)

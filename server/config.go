@@ -165,7 +165,7 @@ func (c Config) NewLogger(w io.Writer) *slog.Logger {
 // denialsSize parses DenialsSize. It returns 0 for "off".
 func (c Config) denialsSize() (size api.Bytes, err error) {
 	if c.DenialsSize != "off" && (size.UnmarshalText([]byte(c.DenialsSize)) != nil || size < 16<<20) {
-		return 0, fmt.Errorf("%q is not off or a size of at least 16MiB", c.DenialsSize)
+		return 0, fmt.Errorf("%q is neither 'off' nor a size of at least 16MiB", c.DenialsSize)
 	}
 	return size, nil
 }

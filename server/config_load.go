@@ -125,7 +125,7 @@ func (c *Config) readYAML(path string, text []byte) []error {
 	}
 	root := doc.Content[0]
 	if root.Kind != yaml.MappingNode {
-		return []error{fmt.Errorf("%s:%d: a configuration has lines such as \"node-id: n1\"", path, root.Line)}
+		return []error{fmt.Errorf("%s:%d: expected lines such as \"node-id: n1\"", path, root.Line)}
 	}
 	var errs []error
 	settings := c.settings()

@@ -57,7 +57,7 @@ func TestErrorsInAFileHaveTheirLine(t *testing.T) {
 		{"mapping for a list", "join: {a: b}\n", `:1: join needs a list of strings`},
 		{"no value", "join:\n", `:1: join needs a list of strings`},
 		{"out of range", "node-id: n1\nshards: 17\n", `:2: shards: 17 is out of range`},
-		{"not a mapping", "- a\n", `:1: a configuration has lines such as "node-id: n1"`},
+		{"not a mapping", "- a\n", `:1: expected lines such as "node-id: n1"`},
 		{"two documents", "shards: 1\n---\nshards: 2\n", `the file has more than one YAML document`},
 		{"not YAML", "shards: 1\na: b: c\n", `line 2`},
 	} {

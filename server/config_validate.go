@@ -127,7 +127,7 @@ func (v *validator) checkExposure() {
 	case !isLoopback(addr) && !v.httpTLS():
 		v.reportf(name, exposed, addr)
 	case !isLoopback(addr) && v.RootTokenFile == "" && !disk.RequiresTokens(v.DataDir):
-		v.reportf(name, "other machines can reach %s, but requests need no token. "+
+		v.reportf(name, "other machines can reach %s, but requests don't need a token. "+
 			"Write a random admin token to a file and set --root-token-file, or set --insecure if only trusted machines can connect", addr)
 	case !isLoopback(v.RaftAddr) && v.CertsDir == "":
 		v.reportf("raft-addr", exposed, v.RaftAddr)
@@ -155,7 +155,7 @@ func checkReachable(addr, listenAddr, flag, example string) error {
 	host, _, _ := net.SplitHostPort(addr)
 	switch {
 	case isUnspecified(host) && addr == listenAddr:
-		return fmt.Errorf("other nodes cannot connect to %q, which means all addresses of this machine; set %s to one of them",
+		return fmt.Errorf("other nodes cannot connect to %q, which means all of this machine's addresses; set %s to one of them",
 			addr, flag)
 	case isUnspecified(host):
 		return fmt.Errorf("nobody can connect to %q; add a host name or an IP address", addr)

@@ -19,7 +19,7 @@ func TestInvalidSettingsAreRefused(t *testing.T) {
 		{"address without a port", map[string]string{"http-addr": "localhost"}, `--http-addr: "localhost" is not host:port, such as 127.0.0.1:8101`},
 		{"named port", map[string]string{"raft-addr": "localhost:http"}, `--raft-addr: "localhost:http" is not host:port`},
 		{"port too large", map[string]string{"raft-addr": "localhost:70000"}, `is not host:port`},
-		{"unspecified http address", map[string]string{"http-addr": "0.0.0.0:8101"}, `http-advertise: other nodes cannot connect to "0.0.0.0:8101", which means all addresses of this machine; set --http-advertise to one of them`},
+		{"unspecified http address", map[string]string{"http-addr": "0.0.0.0:8101"}, `http-advertise: other nodes cannot connect to "0.0.0.0:8101", which means all of this machine's addresses; set --http-advertise to one of them`},
 		{"unspecified raft address", map[string]string{"raft-addr": ":9101"}, `set --raft-advertise to one of them`},
 		{"unspecified in IPv6", map[string]string{"raft-addr": "[::]:9101"}, `set --raft-advertise to one of them`},
 		{"unspecified IPv4-mapped address", map[string]string{"raft-advertise": "[::ffff:0.0.0.0]:9101"}, `--raft-advertise: nobody can connect to "[::ffff:0.0.0.0]:9101"`},

@@ -72,7 +72,7 @@ type Server struct {
 func (s *Server) warnings() []string {
 	list := s.certs.Warnings()
 	if s.cfg.TLSMigrate {
-		list = append(list, "--tls-migrate lets anyone who can reach the port for nodes read and change everything; "+
+		list = append(list, "--tls-migrate lets anyone who can reach the raft port read and change everything; "+
 			"when all nodes and clients use TLS, restart without it")
 	}
 	return list
@@ -171,10 +171,10 @@ func (s *Server) shutdown() error {
 	ctx, cancel := context.WithTimeout(context.Background(), giveBackTimeout)
 	s.limiter.GiveBack(ctx)
 	cancel()
-	s.log.Info("stopping; handing over leaderships")
+	s.log.Info("stopping; handing over leadership")
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	if err := s.node.Drain(drainCtx); err != nil {
-		s.log.Info("could not hand over all leaderships; the other nodes will elect new leaders", "error", err)
+		s.log.Info("could not hand over leadership of all shards; the other nodes will elect new leaders", "error", err)
 	}
 	cancel()
 	s.feed.Close() // ends the event streams, which would block Shutdown

@@ -53,7 +53,7 @@ func (t *Transport) Handler(upstream *url.URL) *httputil.ReverseProxy {
 				http.Error(w, "the request costs more than a limit can ever allow", http.StatusBadRequest)
 			} else {
 				if r.Context().Err() == nil {
-					cmp.Or(t.Log, slog.Default()).Error("could not pass a request on", "error", err)
+					cmp.Or(t.Log, slog.Default()).Error("could not forward a request", "error", err)
 				}
 				w.WriteHeader(http.StatusBadGateway)
 			}

@@ -40,7 +40,7 @@ func Hashed(f KeyFunc) KeyFunc {
 func ByIP(trusted ...netip.Prefix) KeyFunc {
 	for _, p := range trusted {
 		if !p.IsValid() {
-			panic("rlhttp: invalid prefix of trusted proxies")
+			panic("rlhttp: invalid trusted proxy prefix")
 		}
 	}
 	isProxy := func(ip netip.Addr) bool {

@@ -19,7 +19,7 @@ func (s *Store) exchange(r *http.Request, refuse bool) (*http.Response, error) {
 	}
 	w := httptest.NewRecorder()
 	if refuse {
-		body, err := json.Marshal(api.NewProblem(api.NoLeader, "this is an outage of rltest"))
+		body, err := json.Marshal(api.NewProblem(api.NoLeader, "rltest is simulating an outage"))
 		if err != nil {
 			return nil, err
 		}

@@ -119,7 +119,7 @@ func (s *Store) Now() time.Time { return s.clock.start.Add(s.clock.Now()) }
 // report to the store, for example to return a lease. It panics if d is negative.
 func (s *Store) Advance(d time.Duration) {
 	if d < 0 {
-		panic("rltest: time can't go back")
+		panic("rltest: time can't go backward")
 	}
 	s.clock.advanced.Add(int64(d))
 	s.node.Tick()
@@ -193,7 +193,7 @@ func (s *Store) SetOutage(o Outage) {
 	s.outage = o
 }
 
-var errLost = errors.New("rltest: the answer was lost")
+var errLost = errors.New("rltest: the response was lost")
 
 // RoundTrip implements [http.RoundTripper], so a store can be the transport of any HTTP client.
 func (s *Store) RoundTrip(r *http.Request) (*http.Response, error) {

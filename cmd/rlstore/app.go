@@ -52,7 +52,7 @@ none is lost if a machine fails.
 To try it, run 'rlstore dev'.
 
 Exit codes: 0 done or allowed, 10 denied, 11 unavailable (nothing was applied), 12 outcome
-unknown, 2 wrong usage, 1 any other error. Results go to stdout, and messages to stderr. The
+unknown, 2 invalid usage, 1 any other error. Results go to stdout, and messages to stderr. The
 global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for --endpoints.`,
 		SilenceErrors: true, // run prints them
 		SilenceUsage:  true,
@@ -101,7 +101,7 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 		newRecover(a))
 	section("Control access:",
 		newGroup("token", "Manage access tokens", newTokenCreate(a), newTokenList(a), newTokenRevoke(a)),
-		newGroup("auth", "Manage whether requests need an access token", newAuthEnable(a), newAuthDisable(a), newAuthStatus(a)),
+		newGroup("auth", "Control whether requests need an access token", newAuthEnable(a), newAuthDisable(a), newAuthStatus(a)),
 		newGroup("cert", "Create certificates for a cluster", newCertCA(a), newCertNode(a)))
 	root.AddCommand(newVersion(a))
 	root.SetHelpCommand(newHelp())

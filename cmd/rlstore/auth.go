@@ -17,11 +17,11 @@ func newAuthEnable(a *app) *cobra.Command {
 	var o confirmation
 	cmd := &cobra.Command{
 		Use:   "enable",
-		Short: "Reject requests without a sufficient access token",
-		Long: `Reject requests without a sufficient token from now on. This needs an admin token.
+		Short: "Reject requests without an access token that permits them",
+		Long: `From now on, reject requests without a token that permits them. This needs an admin token.
 To see who would be rejected, run 'rlstore auth status' first.
 
-Until you run this command, anyone can create tokens, so it lists all admin tokens. Revoke any that
+Until you run this command, anyone can create tokens, so the command lists all admin tokens. Revoke any that
 you don't recognize, and check the others with 'rlstore token list'.`,
 		Example:     `  rlstore auth enable`,
 		Annotations: writes(api.RoleAdmin),
@@ -38,7 +38,7 @@ you don't recognize, and check the others with 'rlstore token list'.`,
 			if err != nil {
 				return err
 			}
-			what := "The cluster then rejects requests without a sufficient token. To see whose, run 'rlstore auth status'."
+			what := "The cluster will reject requests without a token that permits them. To see who is affected, run 'rlstore auth status'."
 			if err := a.confirm(&o, what); err != nil {
 				return err
 			}
@@ -81,7 +81,7 @@ func newAuthDisable(a *app) *cobra.Command {
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(0, 0),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
-			if err := a.confirm(&o, "Anyone who can reach a node can then read and change everything."); err != nil {
+			if err := a.confirm(&o, "Anyone who can reach a node will be able to read and change everything."); err != nil {
 				return err
 			}
 			return a.setAuth(ctx, c, false)

@@ -35,7 +35,7 @@ func newBench(a *app) *cobra.Command {
 takes are real: they use up the policy's tokens.
 
 By default, each caller sends its next take as soon as the last one is decided. This measures
-the highest throughput. With --rate, takes are sent on a fixed schedule, and latency counts
+peak throughput. With --rate, takes are sent on a fixed schedule, and latency is measured
 from the scheduled time, so a stalled cluster affects every take that was due.
 
 Ctrl-C stops early and prints the results so far. The exit code is 0 if any take was decided,
@@ -57,13 +57,13 @@ even if all were denied.`,
 	flags := cmd.Flags()
 	flags.StringVar(&o.Policy, "policy", "",
 		"`name` of an existing policy (default: bench, which allows everything and is created if needed)")
-	flags.IntVar(&o.Keys, "keys", 100_000, "`number` of different keys, 20 bytes each")
+	flags.IntVar(&o.Keys, "keys", 100_000, "`number` of distinct keys, 20 bytes each")
 	flags.StringVar(&o.Distribution, "distribution", load.Uniform,
-		"`distribution` of the takes over the keys: uniform, zipf (exponent 0.99) or one")
+		"`distribution` of takes across keys: uniform, zipf (exponent 0.99) or one")
 	flags.IntVar(&o.Concurrency, "concurrency", 64, "`number` of concurrent callers")
 	flags.IntVar(&o.Batch, "batch", 1, "`number` of takes in each call")
 	flags.Int64Var(&o.Cost, "cost", 1, "`number` of tokens for each take")
-	flags.Int64Var(&o.Rate, "rate", 0, "`number` of takes per second, for all callers together (default: as many as possible)")
+	flags.Int64Var(&o.Rate, "rate", 0, "`number` of takes per second across all callers (default: as many as possible)")
 	flags.DurationVar(&o.Duration, "duration", 5*time.Second, "`duration` of the measurement")
 	flags.DurationVar(&o.Warmup, "warmup", time.Second, "`duration` of the warm-up")
 	flags.Uint64Var(&o.Seed, "seed", 1, "`number` that seeds the choice of keys")

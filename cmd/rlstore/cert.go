@@ -42,8 +42,8 @@ func newCertNode(a *app) *cobra.Command {
 		Long: `Create a node's certificate in a directory with the node's name. Copy the directory to the node,
 and pass it to 'rlstore serve' with --certs-dir.
 
-The certificate is valid for two years. To renew it, move the directory away, run this command again,
-and replace the files on the node. A running node notices this within 10 s.`,
+The certificate is valid for two years. To renew it, move the directory aside, run this command again,
+and replace the files on the node. A running node picks them up within 10 s.`,
 		Example: `  rlstore cert ca
   rlstore cert node n1 --host 10.0.0.1 --host n1.example.com`,
 		Annotations: offline,
@@ -78,7 +78,7 @@ and replace the files on the node. A running node notices this within 10 s.`,
 }
 
 func registerCertDir(cmd *cobra.Command, dir *string) {
-	cmd.Flags().StringVar(dir, "dir", "certs", "`directory` of the CA and all nodes")
+	cmd.Flags().StringVar(dir, "dir", "certs", "`directory` for the CA and all node certificates")
 }
 
 // printCreated prints the directory that a command has created.

@@ -14,7 +14,7 @@ func newClusterApprove(a *app) *cobra.Command {
 		Use:        "approve NODE",
 		Short:      "Let a waiting node join the cluster",
 		SuggestFor: []string{"accept", "add", "admit", "allow"},
-		Long: `Let a node join the cluster. 'rlstore status' lists the nodes that are waiting for this. First check
+		Long: `Let a node join the cluster. 'rlstore status' lists the nodes that are waiting to join. First check
 that the address belongs to your node, because a member can read and change everything.
 
 Nodes don't need approval if they have certificates (--certs-dir), or if they started the cluster.`,

@@ -72,7 +72,7 @@ func runClusterEnforcement(ctx context.Context, a *app, c *client.Client, o *edi
 // enforcementNote warns that the whole cluster denies nothing.
 func enforcementNote(enforcement string) string {
 	return fmt.Sprintf("Enforcement is %s for the whole cluster: no take is denied. "+
-		"To end this, run 'rlstore cluster enforcement enforce'.", enforcement)
+		"To resume enforcement, run 'rlstore cluster enforcement enforce'.", enforcement)
 }
 
 // warnAboutEnforcement prints a warning if enforcement is shadow or off for the whole cluster.

@@ -38,7 +38,7 @@ func runClusterFinalize(ctx context.Context, a *app, c *client.Client, o *confir
 		return err
 	}
 	what := "This switches the cluster to the newest format that all nodes support. " +
-		"You can't roll back to a version that doesn't know it."
+		"You can't roll back to a version that doesn't support it."
 	if err := a.confirm(o, what); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ func newClusterJoin(a *app) *cobra.Command {
 		Use:   "join NODE RAFT HTTP",
 		Short: "Add a running node to the cluster",
 		Long: `Add a node to the cluster and wait until it is a member. The node must already be running with
---join. RAFT is the host:port that it advertises to other nodes, and HTTP its base URL.
+--join. RAFT is the host:port that it advertises to other nodes, and HTTP is its base URL.
 
 You rarely need this command: nodes with certificates add themselves, and for others,
 'rlstore cluster approve NODE' is shorter. The new node gets a vote once it has copied all data.`,

@@ -58,7 +58,7 @@ func runClusterRemove(ctx context.Context, a *app, c *client.Client, o *removeOp
 	if hasNode(before.Nodes, id) {
 		what := fmt.Sprintf("This removes %s from the cluster permanently.", id)
 		if !describe.SurvivesFailure(&before, id) {
-			what += " The remaining cluster stops if it loses another node."
+			what += " The remaining cluster will stop if it loses another node."
 			if !o.force {
 				return unsafeRemovalError(&before, id)
 			}
@@ -89,5 +89,6 @@ func unsafeRemovalError(c *api.Cluster, id string) error {
 			return usagef("nothing was changed: %s is down; restart or replace it before you remove %s", n.ID, id)
 		}
 	}
-	return usagef("nothing was changed: without %s, the cluster stops if it loses another node. Add a node first, or use --force", id)
+	return usagef("nothing was changed: without %s, the cluster would stop if it lost another node. "+
+		"Add a node first, or use --force", id)
 }

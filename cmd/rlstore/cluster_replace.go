@@ -17,10 +17,10 @@ func newClusterReplace(a *app) *cobra.Command {
 		Use:        "replace NODE",
 		Short:      "Replace a node that has lost its data",
 		SuggestFor: []string{"reset", "repair"},
-		Long: `Replace a node whose machine or disk is lost with one that has the same id. First start the new
+		Long: `If a node's machine or disk is lost, replace it with a node that has the same id. First start the new
 one with an empty data directory. It copies all data from the other nodes.
 
-The old node can't come back, even if its disk reappears. The command fails if it is still running.`,
+The old node can't come back, even if its disk reappears. The command fails if that node is still running.`,
 		Example:     `  rlstore cluster replace n3`,
 		Annotations: writes(api.RoleAdmin),
 		Args:        argsBetween(1, 1),

@@ -27,7 +27,7 @@ func newClusterSet(a *app) *cobra.Command {
 				return nil
 			}
 			if args[0] != "bucket-memory" {
-				return usagef("unknown setting %q; there is only bucket-memory", args[0])
+				return usagef("unknown setting %q; the only setting is bucket-memory", args[0])
 			}
 			if len(args) == 1 {
 				return usagef("use 'rlstore cluster set bucket-memory VALUE'")

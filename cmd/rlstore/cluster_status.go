@@ -50,7 +50,7 @@ func runClusterStatus(ctx context.Context, a *app, c *client.Client, verbose boo
 			return err
 		}
 		if isRedacted(&cluster) {
-			return errors.New("this needs a token with the read role and without namespaces; yours only shows the addresses of the nodes")
+			return errors.New("this needs a token with the read role and no namespaces; yours can only see the nodes' addresses")
 		}
 		markStopped(&cluster)
 		// Give a leadership transfer or a new node a moment.
@@ -126,7 +126,7 @@ func writeAdvice(w io.Writer, h *describe.Health) {
 		case !hasNode(h.Nodes, n.ID):
 			fmt.Fprintf(w, "\nIf you recognize the waiting node, let it join with 'rlstore cluster approve %s'.\n", n.ID)
 		case describe.Reachable(&h.Cluster, n.ID):
-			fmt.Fprintf(w, "\nTwo nodes are named %s. Give the new one another --node-id, "+
+			fmt.Fprintf(w, "\nTwo nodes are named %s. Give the new one a different --node-id, "+
 				"or stop the old one and run 'rlstore cluster replace %[1]s'.\n", n.ID)
 		}
 	}

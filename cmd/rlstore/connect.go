@@ -59,7 +59,7 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	if errors.Is(err, client.ErrUnavailable) && len(known.Nodes) > 0 {
 		// Only the same cluster will do: the addresses may belong to another one by now.
 		if others, c, err := probeEndpoints(ctx, a.timeout/2, known.Nodes, opts); err == nil && c.ClusterID == known.ClusterID {
-			fmt.Fprintf(a.stderr, "%s; using %s of the same cluster\n", why, others[0])
+			fmt.Fprintf(a.stderr, "%s; using %s in the same cluster\n", why, others[0])
 			return a.newClient(others, opts)
 		}
 	}
@@ -188,7 +188,7 @@ func (a *app) unreachableError(err error) error {
 	case errors.As(err, &errno):
 		why = errno.Error()
 	}
-	advice := "Start the cluster, or name its nodes with --endpoints"
+	advice := "Start the cluster, or specify its nodes with --endpoints"
 	if a.endpoints[0] == defaultEndpoint {
 		advice += ". To try rlstore, run 'rlstore dev'"
 	} else if u, err := url.Parse(a.endpoints[0]); err == nil && u.Port() == "" {

@@ -57,8 +57,8 @@ exit.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.dataDir, "data-dir", "", "`directory` for the nodes' data (default: a temporary one, deleted on exit)")
-	flags.IntVar(&o.httpPort, "http-port", 8101, "API `port` of n1; n2 and n3 use the next two")
-	flags.IntVar(&o.raftPort, "raft-port", 9101, "Raft `port` of n1; n2 and n3 use the next two")
+	flags.IntVar(&o.httpPort, "http-port", 8101, "API `port` for n1; n2 and n3 use the next two")
+	flags.IntVar(&o.raftPort, "raft-port", 9101, "Raft `port` for n1; n2 and n3 use the next two")
 	flags.StringVar(&o.logLevel, "log-level", "warn", "log `level`: debug, info, warn or error")
 	return cmd
 }

@@ -38,10 +38,10 @@ func (g *globals) register(flags *pflag.FlagSet) {
 	flags.StringVarP(&g.output, "output", "o", "table", "output `format`: table or json")
 	flags.StringVar(&g.tokenFile, "token-file", "", "`file` with an access token (default: the token in RLSTORE_TOKEN)")
 	flags.BoolVar(&g.plainToken, "plain-token", false,
-		"also send the token without TLS; only if something else encrypts the connections")
+		"also send the token without TLS; use only if something else encrypts the connections")
 	flags.StringVar(&g.tlsCA, "tls-ca", "", "PEM `file` with the CAs to trust for https endpoints")
 	flags.StringVar(&g.tlsCert, "tls-cert", "", "PEM `file` with a client certificate")
-	flags.StringVar(&g.tlsKey, "tls-key", "", "PEM `file` with the key of --tls-cert")
+	flags.StringVar(&g.tlsKey, "tls-key", "", "PEM `file` containing the key for --tls-cert")
 }
 
 // complete fills in flags from the environment, and checks all of them.

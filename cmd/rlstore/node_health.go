@@ -18,12 +18,12 @@ func newNodeHealth(a *app) *cobra.Command {
 		Long: `Print the readiness checks (GET /readyz) of the node at --endpoints. The exit code is 0 if the
 node is ready, and 1 if not. To check the whole cluster, run 'rlstore status'.
 
-This also works if the node only speaks HTTPS. On the same machine, it needs no --tls-ca.`,
+This also works if the node only speaks HTTPS. On the same machine, you don't need --tls-ca.`,
 		Example: `  rlstore node health --endpoints http://127.0.0.1:8102`,
 		Args:    argsBetween(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			if len(a.endpoints) != 1 {
-				return usagef("--endpoints has %d addresses; use the one of the node", len(a.endpoints))
+				return usagef("--endpoints has %d addresses; specify only the node you want to check", len(a.endpoints))
 			}
 			return runNodeHealth(a)
 		},

@@ -26,7 +26,7 @@ func newPolicyApply(a *app) *cobra.Command {
 		Long: `Create or replace the policies in YAML or JSON files. Separate several policies with "---".
 If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
 
-If you add a pool to a policy or remove it, the policy's buckets start full again, so the command asks first.`,
+If you add or remove a policy's pool, its buckets start full again, so the command asks first.`,
 		Example: `  rlstore policy apply -f api.yaml
   rlstore policy apply -f policies/
   echo '{name: api, limits: [{rate: 100, per: 1s}]}' | rlstore policy apply -f -`,
@@ -63,7 +63,7 @@ func runPolicyApply(cmd *cobra.Command, a *app, o *applyOptions) error {
 		}
 	}
 	if len(resets) > 0 {
-		what := "This adds or removes a pool, so all buckets of these policies start full again: " + strings.Join(resets, ", ")
+		what := "This adds or removes a pool, so all buckets in these policies will start full again: " + strings.Join(resets, ", ")
 		if err := a.confirm(&o.confirmation, what); err != nil {
 			return err
 		}

@@ -51,7 +51,7 @@ func runPolicyDelete(ctx context.Context, a *app, c *client.Client, o *confirmat
 func recentUseText(ctx context.Context, c *client.Client, name string) string {
 	top, err := c.Top(ctx, api.TopTaken, api.MaxTop)
 	if err != nil {
-		return "Could not find out whether it is in use."
+		return "Could not determine whether it is in use."
 	}
 	n, busiest := 0, ""
 	for _, k := range top.Keys {

@@ -21,7 +21,7 @@ func newPolicyDiff(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff -f FILE",
 		Short: "Show what 'policy apply' would change",
-		Long: `Compare the policies in files with those of the cluster. This changes nothing.
+		Long: `Compare the policies in files with those in the cluster. This changes nothing.
 
 Exit codes: 0 no differences, 1 there are differences, 2 a file has errors.`,
 		SuggestFor:  []string{"plan"},

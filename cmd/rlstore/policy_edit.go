@@ -29,7 +29,7 @@ func (o *editOptions) options() []client.PolicyOption {
 // unnamed limit gets a neighbor, and it refills every bucket.
 func warnAboutRenamedLimits(w io.Writer, subject string, old, new []api.Limit) {
 	if dropped, added := missingLimits(old, new), missingLimits(new, old); len(dropped) > 0 && len(added) > 0 {
-		fmt.Fprintf(w, "warning: %s: limit %q starts full, because counts belong to a limit's name; to keep the counts, name it %q\n",
+		fmt.Fprintf(w, "warning: %s: limit %q starts full, because counts are tied to a limit's name; to keep the counts, name it %q\n",
 			subject, added[0], dropped[0])
 	}
 }

@@ -58,7 +58,7 @@ func newOverrideRemove(a *app) *cobra.Command {
 				return err
 			}
 			return a.print(map[string]any{"policy": name, "removed": key}, func(w io.Writer) {
-				fmt.Fprintf(w, "removed the override of %s in policy %s\n", key, name)
+				fmt.Fprintf(w, "removed the override for %s in policy %s\n", key, name)
 			})
 		}),
 	}

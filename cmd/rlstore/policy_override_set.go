@@ -28,7 +28,7 @@ func newOverrideSet(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set POLICY [KEY]",
 		Short: "Give a key or a pattern its own limits",
-		Long: `Give a key its own limits, which replace all limits of the policy. KEY can be a pattern such
+		Long: `Give a key its own limits, which replace all of the policy's limits. KEY can be a pattern such
 as 'vip:*', with one '*' at the end. An exact key wins over patterns, and a longer pattern
 over a shorter one. A limit looks like this: --limit name=burst,rate=100,per=1s,burst=200
 
@@ -53,7 +53,7 @@ func (o *overrideSetOptions) overrides(a *app, args []string) ([]api.Override, e
 		return o.fromFlags(args)
 	}
 	if len(args) > 1 || len(o.limits) > 0 || o.ttl != "" {
-		return nil, usagef("-f can't be combined with KEY, --limit or --ttl; put them into the file")
+		return nil, usagef("-f can't be combined with KEY, --limit or --ttl; put them in the file")
 	}
 	text, err := a.readFile(o.file)
 	if err != nil {

@@ -24,7 +24,7 @@ ports; see docs/envoy.md.
 
 With RLSTORE_ENDPOINTS, it keeps its counts in that cluster, and you can run any number of replicas.
 Otherwise, it runs its own node, with the flags of 'rlstore serve'. That node picks free loopback
-ports unless you choose addresses. Without --join or --bootstrap-expect, it counts alone.`,
+ports unless you choose addresses. Without --join or --bootstrap-expect, its counts aren't shared.`,
 		Example: `  # Reads the files in ./config
   RUNTIME_ROOT=. RLSTORE_ENDPOINTS=127.0.0.1:8101 rlstore ratelimit`,
 		SuggestFor: []string{"envoy", "rls"},
@@ -100,7 +100,7 @@ func (a *app) ratelimitWithNode(ctx context.Context, cmd *cobra.Command, s *rlsa
 		return err
 	}
 	if alone {
-		s.Log.Warn("this process counts alone; to share counts, set RLSTORE_ENDPOINTS", "data", cfg.DataDir, "api", node.HTTPURL())
+		s.Log.Warn("this process keeps its own counts; to share them, set RLSTORE_ENDPOINTS", "data", cfg.DataDir, "api", node.HTTPURL())
 	}
 	return node.RunWith(ctx, func(ctx context.Context) error { return rlsapi.Run(ctx, s, node.Store()) })
 }

@@ -19,13 +19,13 @@ func newRecover(a *app) *cobra.Command {
 		Use:   "recover",
 		Short: "Create a new cluster from one node's data, if most nodes are permanently lost",
 		Long: `Create a new cluster from the data directory of a stopped node. Use it only if a majority
-of the nodes will never come back. If they are merely down, start them: that loses nothing.
+of the nodes will never come back. If they are merely down, start them: that way, nothing is lost.
 
-The new cluster starts with one member, which has all policies and buckets of the old
+The new cluster starts with one member, which has all policies and buckets from the old
 directory. Changes that only other nodes had are lost. To see what would be recovered, run
 the command without --yes.
 
-The old directory is never changed. For all steps, see
+The old directory is never changed. For the full procedure, see
 https://github.com/rlstore/rlstore/blob/main/docs/production.md#lost-majority`,
 		Example: `  rlstore recover --data-dir data
   rlstore recover --data-dir data --yes`,

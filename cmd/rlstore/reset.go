@@ -26,7 +26,8 @@ func newReset(a *app) *cobra.Command {
 			}
 			result := "it has all its tokens again"
 			if s, err := c.Peek(ctx, o.policy, o.key, o.options()...); err == nil && s.Source == api.SourceOverflow {
-				result = "but it shares an overflow bucket, which can't be reset. To give it its own, raise max_keys or bucket-memory"
+				result = "but it shares an overflow bucket, which can't be reset. " +
+					"To give the key its own bucket, raise max_keys or bucket-memory"
 			}
 			return a.print(api.ResetResponse{Reset: true}, func(w io.Writer) {
 				fmt.Fprintf(w, "reset %s in policy %s; %s\n", o.key, o.policy, result)

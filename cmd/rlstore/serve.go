@@ -14,7 +14,7 @@ import (
 
 // registerSettings registers a flag for each setting of a node.
 func registerSettings(flags *pflag.FlagSet) {
-	flags.String("config", "", "YAML `file` with these settings, named like the flags")
+	flags.String("config", "", "YAML `file` containing these settings, with flag names as keys")
 	for _, s := range server.Settings {
 		if s.IsBool() {
 			flags.Bool(s.Name, false, s.About)
@@ -45,12 +45,12 @@ func newServe(a *app) *cobra.Command {
 		Use:   "serve",
 		Short: "Run a node",
 		Long: `Run one node. On SIGTERM or SIGINT, the node hands over the shards that it leads, finishes
-its requests and stops. A second signal stops it at once.
+its requests and stops. A second signal stops it immediately.
 
 Each setting can be a flag (--node-id), an environment variable (RLSTORE_NODE_ID) or a key in
-the --config file (node-id: n1). Flags win over variables, and variables win over the file.
+the --config file (node-id: n1). Flags override variables, and variables override the file.
 To see the result, run 'rlstore config print' with the same flags.`,
-		Example: `  # A cluster of one node
+		Example: `  # A single-node cluster
   rlstore serve --data-dir data --bootstrap-expect 1
 
   # The first of three nodes. Start the others the same way, with their own ids, certificates and addresses.

@@ -24,7 +24,7 @@ func newSnapshotRestore(a *app) *cobra.Command {
 		Long: `Restore the policies and buckets from a snapshot into a new cluster, with any number of nodes and shards.
 Buckets have as many tokens as when the snapshot was saved.
 
-With --force, this replaces all policies and buckets of a cluster in use. Access tokens, nodes and settings
+With --force, this replaces all policies and buckets in a cluster already in use. Access tokens, nodes and settings
 stay as they are. If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
 		Example: `  rlstore snapshot restore backup.snap
   rlstore snapshot restore backup.snap --force`,
@@ -56,7 +56,7 @@ func runSnapshotRestore(cmd *cobra.Command, a *app, o *restoreOptions, file stri
 		return err
 	}
 	if o.force {
-		what := fmt.Sprintf("This replaces all policies and buckets of the cluster with %s, saved %s UTC.",
+		what := fmt.Sprintf("This replaces all policies and buckets in the cluster with %s, saved %s UTC.",
 			snapshotSummary(&s), s.SavedAt.UTC().Format(time.DateTime))
 		if err := a.confirm(&o.confirmation, what); err != nil {
 			return err

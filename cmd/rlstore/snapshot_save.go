@@ -60,7 +60,7 @@ func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Sna
 	}
 	if s, err = raftnode.InspectSnapshot(f); err != nil {
 		return s, fmt.Errorf("the snapshot failed its check and was deleted; "+
-			"try again, with a command line as new as the cluster: %w", err)
+			"try again with a CLI version as recent as the cluster's: %w", err)
 	}
 	if err := os.Rename(f.Name(), file); err != nil {
 		return s, err

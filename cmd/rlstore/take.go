@@ -19,7 +19,7 @@ func newTake(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "take POLICY KEY [COST]",
 		Short: "Take tokens: exit code 0 if allowed, 10 if denied",
-		Long: `Take COST tokens (default 1) from the bucket of KEY in POLICY. If the policy has several
+		Long: `Take COST tokens (default 1) from the bucket for KEY in POLICY. If the policy has several
 limits, the take is charged to all of them or to none.
 
 If the cluster can't decide within --timeout, the policy's on_unavailable decides. If that is

@@ -31,7 +31,7 @@ func newTop(a *app) *cobra.Command {
 		Use:   "top",
 		Short: "Show the busiest keys and callers",
 		Long: `Show the keys with the most denied takes, or the most tokens taken, in the last one to two
-minutes. A second table shows the callers: access tokens or, without one, addresses. Requests
+minutes. A second table shows callers by access token, or by address if they have none. Requests
 are rejected if their caller has too many in flight.
 
 On a terminal, the tables update until you press q. Otherwise, and with -o json, they are
@@ -148,7 +148,7 @@ func writeTop(w io.Writer, top *api.Top) {
 	case len(top.Keys) > 0:
 		writeRow(w, "POLICY", "KEY", "DENIED", "TAKEN")
 	case top.By == api.TopDenied:
-		fmt.Fprintln(w, "No takes were denied. To see which keys take tokens, use --by taken.")
+		fmt.Fprintln(w, "No takes were denied. To see which keys are taking tokens, use --by taken.")
 	default:
 		fmt.Fprintln(w, "No recent takes.")
 	}

@@ -26,7 +26,7 @@ func newWatch(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch",
 		Short: "Print cluster events as they happen",
-		Long: `Print a line for each event until Ctrl-C: new leaders, changed policies, drained nodes, and
+		Long: `Print a line for each event until you press Ctrl-C: new leaders, changed policies, drained nodes, and
 nodes that join or leave. --timeout limits how long to look for a node, not how long to watch.
 
 The events come from one node. If it stops, the command continues with another one and prints

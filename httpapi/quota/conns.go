@@ -24,7 +24,7 @@ func LimitConns(r prometheus.Registerer) func(net.Listener) net.Listener {
 	}
 	refused := promauto.With(r).NewCounter(prometheus.CounterOpts{
 		Name: "rlstore_http_connections_refused_total",
-		Help: "Connections closed at once, because their address had too many. Any increase means a greedy caller.",
+		Help: "Connections closed immediately because their address had too many. Any increase means a greedy caller.",
 	})
 	conns := NewPool(total)
 	return func(l net.Listener) net.Listener { return &limitedListener{l, conns, refused} }

@@ -143,9 +143,9 @@ func (b *Bootstrap) unreachableHint(refused, failed []string) string {
 	}
 	switch last := len(refused) - 1; {
 	case last == 0:
-		hint = fmt.Sprintf(": %s refuses connections%s. Start it, or correct --join", refused[0], hint)
+		hint = fmt.Sprintf(": %s is refusing connections%s. Start it, or correct --join", refused[0], hint)
 	case last > 0:
-		hint = fmt.Sprintf(": %s and %s refuse connections%s. Start them, or correct --join",
+		hint = fmt.Sprintf(": %s and %s are refusing connections%s. Start them, or correct --join",
 			strings.Join(refused[:last], ", "), refused[last], hint)
 	}
 	if len(b.cfg.Join) == 0 {

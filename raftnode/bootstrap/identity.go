@@ -38,7 +38,7 @@ func Load(data disk.Disk, cfg Config) (*Identity, error) {
 		return nil, fmt.Errorf("node %s was removed from its cluster; %s", id.NodeID, ReuseHint)
 	case id.ClusterID == "" && cfg.Expect == 0 && len(cfg.Join) == 0:
 		return nil, errors.New("this node is not in a cluster yet; to join one, use --join; " +
-			"to start one of N nodes, use --bootstrap-expect N, and --join if N is more than 1")
+			"to start an N-node cluster, use --bootstrap-expect N, plus --join if N is more than 1")
 	case id.NodeID != "":
 		return i, nil
 	case name == "":

@@ -24,7 +24,7 @@ type JoinReply struct {
 func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 	for _, s := range nodes {
 		if s.ClusterID != nodes[0].ClusterID {
-			return &fatalError{fmt.Errorf("--join leads to two clusters: %s is in %s, and %s is in %s; use only addresses of one cluster",
+			return &fatalError{fmt.Errorf("--join points to two clusters: %s is in %s, and %s is in %s; use addresses from only one cluster",
 				nodes[0].Raft, nodes[0].ClusterID, s.Raft, s.ClusterID)}
 		}
 	}
@@ -58,7 +58,7 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 		// This node made a plan, but the others formed a cluster first. The plan is safe to drop,
 		// because no member starts before the coordinator.
 	default:
-		return &fatalError{fmt.Errorf("this node has agreed to start a different cluster than that of %s; "+
+		return &fatalError{fmt.Errorf("this node has agreed to start a different cluster from the one %s is in; "+
 			"to join that one, start with an empty data directory instead of %s", nodes[0].Raft, b.cfg.DataDir)}
 	}
 	b.peers.Learn(found.Members)
@@ -107,7 +107,7 @@ func (b *Bootstrap) CheckJoin(ctx context.Context) {
 		}
 		var refused *mesh.RefusedError
 		if _, err := b.peers.Ask(ctx, member.Member{Raft: addr}); errors.As(err, &refused) && !refused.Retryable {
-			b.logger.Warn("a --join address leads to another cluster; "+
+			b.logger.Warn("a --join address points to another cluster; "+
 				"this node stays in its own. To move it, start it with an empty data directory",
 				"cluster", b.identity.Get().ClusterID, "error", err)
 		}

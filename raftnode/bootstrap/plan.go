@@ -73,10 +73,10 @@ func (b *Bootstrap) tellMembers(ctx context.Context, method uint8, p *member.Pla
 // Prepare accepts a plan and writes it to disk.
 func (b *Bootstrap) Prepare(p *member.Plan) error {
 	if err := p.Check(); err != nil {
-		return api.NewProblem(api.InvalidRequest, "the plan of the new cluster is invalid: %v", err)
+		return api.NewProblem(api.InvalidRequest, "the plan for the new cluster is invalid: %v", err)
 	}
 	if !p.Has(b.cfg.Self.ID) {
-		return api.NewProblem(api.InvalidRequest, "node %s is not in the plan of the new cluster", b.cfg.Self.ID)
+		return api.NewProblem(api.InvalidRequest, "node %s is not in the plan for the new cluster", b.cfg.Self.ID)
 	}
 	return b.identity.Update(func(id *disk.Identity) error {
 		switch {
@@ -103,7 +103,7 @@ func (b *Bootstrap) Start(p *member.Plan) error {
 		}
 		accepted := id.Bootstrap
 		if accepted == nil || accepted.ClusterID != p.ClusterID {
-			return api.NewProblem(api.InvalidRequest, "node %s has not accepted the plan of this cluster", b.cfg.Self.ID)
+			return api.NewProblem(api.InvalidRequest, "node %s has not accepted the plan for this cluster", b.cfg.Self.ID)
 		}
 		id.ClusterID, id.Shards, id.Members = accepted.ClusterID, accepted.Shards, accepted.Members
 		b.peers.Learn(accepted.Members)

@@ -136,7 +136,7 @@ func (s *snapshots) hideDamaged(all []storedSnapshot) {
 			continue
 		}
 		if _, known := s.hidden.LoadOrStore(f.id, true); !known {
-			s.log.Error("a snapshot is damaged; this node moves it to damaged/ in the data directory once it has another one",
+			s.log.Error("a snapshot is damaged; this node will move it to damaged/ in the data directory once it has another one",
 				"snapshot", f.id, "error", f.damage)
 			s.damaged.Add(1)
 		}

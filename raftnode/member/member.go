@@ -44,7 +44,7 @@ func (id ID) LogValue() slog.Value { return slog.StringValue(id.Name()) }
 // Check validates an id from a file or another node.
 func (id ID) Check() error {
 	if api.CheckNodeID(id.Name()) != nil || len(id) > maxIDLength {
-		return fmt.Errorf("%.80q is not the id of a node", string(id))
+		return fmt.Errorf("%.80q is not a node id", string(id))
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func (p *Plan) Has(id ID) bool {
 // Check validates a plan.
 func (p *Plan) Check() error {
 	if len(p.Members) == 0 {
-		return errors.New("a cluster without members")
+		return errors.New("the cluster has no members")
 	}
 	return CheckCluster(p.ClusterID, p.Shards, p.Members)
 }
@@ -97,7 +97,7 @@ func CheckCluster(id string, shards int, members []Member) error {
 		return fmt.Errorf("%.40q is not a cluster id", id)
 	}
 	if shards < 1 || shards > MaxShards {
-		return fmt.Errorf("%d shards; a cluster has 1 to %d", shards, MaxShards)
+		return fmt.Errorf("%d shards; a cluster must have 1 to %d", shards, MaxShards)
 	}
 	seen := map[ID]bool{}
 	for _, m := range members {

@@ -46,7 +46,7 @@ func (p *Port) startHandshake(c *conn) {
 	}
 	p.mu.Unlock()
 	if oldest != nil {
-		p.warn("too many connections have not finished their handshake; closed the oldest of this address",
+		p.warn("too many connections have not finished their handshake; closed the oldest one from this address",
 			"remote", oldest.RemoteAddr())
 		oldest.Close()
 	}
@@ -139,13 +139,13 @@ func (p *Port) admit(c *conn, h hello) error {
 	case self.ClusterID == "":
 		return refuseForNow("is not in a cluster yet")
 	case h.From.ClusterID == "":
-		return &RefusedError{Reason: "is in a cluster, but the node that connects is not"}
+		return &RefusedError{Reason: "is in a cluster, but the connecting node is not"}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.group = p.groups[h.Group]
 	if c.group == nil {
-		return refuseForNow("does not know shard %d yet", h.Group)
+		return refuseForNow("does not know about shard %d yet", h.Group)
 	}
 	return nil
 }

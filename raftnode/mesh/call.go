@@ -46,7 +46,7 @@ func (p *Port) call(ctx context.Context, key clientKey, method uint8, payload []
 		return nil, fmt.Errorf("call to the node at %s: %w: %w", key.addr, kind, cause)
 	}
 	if len(payload) > maxPayload {
-		return nil, api.NewProblem(api.PayloadTooLarge, "a call to another node has %d bytes; the limit is %d",
+		return nil, api.NewProblem(api.PayloadTooLarge, "a call to another node is %d bytes; the limit is %d",
 			len(payload), maxPayload)
 	}
 	if err := ctx.Err(); err != nil {

@@ -64,7 +64,7 @@ func readFrame(r *bufio.Reader) (frame, error) {
 	}
 	n := int64(binary.BigEndian.Uint32(h[:])) - frameRest
 	if n < 0 || n > maxPayload {
-		return frame{}, fmt.Errorf("a frame has %d bytes; it must have %d to %d", n+frameHeader, frameHeader, maxFrame)
+		return frame{}, fmt.Errorf("a frame is %d bytes; it must be %d to %d", n+frameHeader, frameHeader, maxFrame)
 	}
 	b := make([]byte, 0, min(n, 64<<10))
 	for int64(len(b)) < n {

@@ -73,7 +73,7 @@ func readHello(r io.Reader) (h hello, err error) {
 		return h, err
 	}
 	if size > maxHello {
-		return h, fmt.Errorf("its handshake has %d bytes; the limit is %d", size, maxHello)
+		return h, fmt.Errorf("its handshake is %d bytes; the limit is %d", size, maxHello)
 	}
 	b = b[:4+size+4]
 	if _, err := io.ReadFull(r, b[4:]); err != nil {
@@ -82,9 +82,9 @@ func readHello(r io.Reader) (h hello, err error) {
 	body, sum := b[:4+size], b[4+size:]
 	switch {
 	case b[1] != version:
-		return h, &RefusedError{Reason: fmt.Sprintf("uses version %d of the protocol between nodes, not %d", version, b[1])}
+		return h, &RefusedError{Reason: fmt.Sprintf("uses version %d of the node-to-node protocol, not %d", version, b[1])}
 	case crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(sum):
-		return h, errors.New("its handshake has a wrong checksum")
+		return h, errors.New("its handshake has a bad checksum")
 	}
 	if err := json.Unmarshal(body[4:], &h); err != nil {
 		return h, fmt.Errorf("its handshake cannot be read: %w", err)
@@ -127,7 +127,7 @@ func CertificateError(err error) error {
 	case errors.As(err, &theirs):
 		return fmt.Errorf("its certificate %w", theirs.Err)
 	case errors.As(err, &op) && op.Op == "remote error":
-		return fmt.Errorf("it rejects this node's certificate (%w)", op.Err)
+		return fmt.Errorf("it rejected this node's certificate (%w)", op.Err)
 	}
 	return nil
 }

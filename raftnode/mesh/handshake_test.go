@@ -36,10 +36,10 @@ func TestANodeRefusesConnectionsThatAreNotForIt(t *testing.T) {
 		{from: 1, to: 2, stream: call, says: "belongs to another cluster"},
 		{from: 1, to: 1, node: "n2", group: 1, stream: stream, says: ", not n2", retryable: true},
 		{from: 1, to: 1, node: "n2", stream: call, says: ", not n2", retryable: true},
-		{from: 1, to: 1, group: 3, stream: stream, says: "does not know shard 3 yet", retryable: true},
+		{from: 1, to: 1, group: 3, stream: stream, says: "does not know about shard 3 yet", retryable: true},
 		{from: 1, to: 0, group: 1, stream: stream, says: "is not in a cluster yet", retryable: true},
 		{from: 0, to: 0, group: 1, stream: stream, says: "is not in a cluster yet", retryable: true},
-		{from: 0, to: 1, group: 1, stream: stream, says: "is in a cluster, but the node that connects is not"},
+		{from: 0, to: 1, group: 1, stream: stream, says: "is in a cluster, but the connecting node is not"},
 	} {
 		a, b := newTestPort(t, c.from, nil), newTestPort(t, c.to, func(p *Port) { p.Handle(1, echo) })
 		b.Group(1)
@@ -81,11 +81,11 @@ func TestTheLogSaysWhatConnectsInsteadOfANode(t *testing.T) {
 		"HTTP":          {"GET / HTTP/1.1\r\nHost: x\r\n\r\n", false, "sent an HTTP request"},
 		"TLS":           {"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", false, "a TLS handshake"},
 		"random":        {"\xde\xad\xbe\xef", false, "it began with 0xdeadbeef"},
-		"a flipped bit": {string(flipped), false, "a wrong checksum"},
+		"a flipped bit": {string(flipped), false, "a bad checksum"},
 		"cut short":     {string(good[:12]), false, "unexpected EOF"},
-		"too long":      {string([]byte{'C', version, 0xff, 0xff}), false, "its handshake has 65535 bytes"},
+		"too long":      {string([]byte{'C', version, 0xff, 0xff}), false, "its handshake is 65535 bytes"},
 		"another version": {string(other), false,
-			fmt.Sprintf("uses version %d of the protocol between nodes, not %d", version, version+1)},
+			fmt.Sprintf("uses version %d of the node-to-node protocol, not %d", version, version+1)},
 		"silent": {"", true, "did not finish the handshake in time"},
 		"stuck":  {string(good[:12]), true, "did not finish the handshake in time"},
 	} {

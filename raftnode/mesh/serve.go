@@ -33,7 +33,7 @@ type Handler func(ctx context.Context, from Identity, payload []byte) ([]byte, e
 // Handle sets the handler of a method, 0 to 125. Call it before Start.
 func (p *Port) Handle(method uint8, h Handler) {
 	if p.handlers[method] != nil {
-		panic(fmt.Sprintf("mesh: method %d has a handler already", method))
+		panic(fmt.Sprintf("mesh: method %d already has a handler", method))
 	}
 	p.handlers[method] = h
 }
@@ -111,7 +111,7 @@ func (f *frame) setResult(payload []byte, err error) {
 	case err != nil:
 		f.setProblem(err)
 	case len(payload) > maxPayload:
-		f.setProblem(api.NewProblem(api.Internal, "the reply has %d bytes; the limit is %d", len(payload), maxPayload))
+		f.setProblem(api.NewProblem(api.Internal, "the reply is %d bytes; the limit is %d", len(payload), maxPayload))
 	default:
 		f.payload = payload
 	}

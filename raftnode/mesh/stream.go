@@ -28,7 +28,7 @@ func (p *Port) Group(id uint32) raft.StreamLayer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.groups[id] != nil {
-		panic(fmt.Sprintf("mesh: group %d is open already", id))
+		panic(fmt.Sprintf("mesh: group %d is already open", id))
 	}
 	p.groups[id] = g
 	return g

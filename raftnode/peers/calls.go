@@ -152,7 +152,7 @@ func (b *Book) record(ctx context.Context, s Status, cluster string) (other stri
 			return ""
 		case !moved:
 			b.duplicateWarning.Do(func() {
-				b.cfg.Logger.Error("two processes run with the identity of one node; ignoring the newer one. "+
+				b.cfg.Logger.Error("two processes are running with the same node identity; ignoring the newer one. "+
 					"Stop it, or start it with an empty data directory",
 					"peer", s.ID, "raft", known.Raft, "ignored", s.Raft)
 			})
@@ -196,6 +196,6 @@ func (b *Book) hasMoved(ctx context.Context, known member.Member, s Status) (boo
 // duplicateNodeError is the error if another process, at addr, runs as the same node. Neither can
 // replace the other, because its disk may lack entries that the other one has confirmed.
 func duplicateNodeError(id member.ID, addr, refused string) error {
-	return fmt.Errorf("two processes run with the identity of node %s: the other one answers at %s and continues; "+
+	return fmt.Errorf("two processes are running as node %s: the other one is responding at %s and will keep running; "+
 		"leave %s stopped, or start it with an empty data directory", id, addr, refused)
 }

@@ -109,7 +109,7 @@ func (c *Coalescer) Submit(p Proposal) {
 			"the disks of all nodes that could lead shard %d are almost full; free some space", c.group)
 	case !c.queue.push(p):
 		refused = api.NewProblem(api.TooManyRequests,
-			"your requests have used up your share of the queue of shard %d; wait for some responses", c.group)
+			"your requests have used up your share of shard %d's queue; wait for some responses", c.group)
 	}
 	c.mu.Unlock()
 	if refused != nil {

@@ -36,7 +36,7 @@ func (r *Replica) StopElections() {
 	}
 	err := r.reload(func(rc *raft.ReloadableConfig) { rc.HeartbeatTimeout, rc.ElectionTimeout = Never, Never })
 	if err != nil {
-		r.Logger.Warn("this removed node still asks for votes", "error", err)
+		r.Logger.Warn("this removed node is still requesting votes", "error", err)
 	}
 }
 

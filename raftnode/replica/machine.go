@@ -40,7 +40,7 @@ func (m *machine) Apply(l *raft.Log) any {
 	m.replica.metrics.apply.Observe(time.Since(start).Seconds())
 	if err != nil {
 		m.broken = fmt.Errorf("can't apply entry %d of %s: %w; "+
-			"this node stops, because skipping an entry would make it differ from the others", l.Index, m.replica, err)
+			"this node is stopping, because skipping an entry would make it diverge from the others", l.Index, m.replica, err)
 		m.replica.OnFatal(m.broken)
 		return m.broken
 	}

@@ -22,15 +22,15 @@ func NewMetrics() *Metrics {
 	latency := prometheus.ExponentialBuckets(0.0001, 2, 16) // 0.1 ms to 3.3 s
 	return &Metrics{
 		commit: histogram("commit_seconds",
-			"Time from proposing an entry to its result, on the leader. Worry if the 99th percentile is above 0.1.", latency),
-		logWrite: histogram("log_write_seconds", "Time of one write to the shard's log, including fsync. "+
+			"Time from proposing an entry to its result, on the leader. Investigate if the 99th percentile is above 0.1.", latency),
+		logWrite: histogram("log_write_seconds", "Time for one write to the shard's log, including fsync. "+
 			"If the 99th percentile is above 0.05, the disk is too slow.", latency),
 		apply: histogram("apply_seconds",
-			"Time to apply one entry to the state machine. Worry if the 99th percentile is above 0.05.", latency),
+			"Time to apply one entry to the state machine. Investigate if the 99th percentile is above 0.05.", latency),
 		entryBytes: histogram("entry_bytes", "Size of proposed entries.", prometheus.ExponentialBuckets(64, 4, 9)),
 		entryOps:   histogram("entry_operations", "Operations in proposed entries.", prometheus.ExponentialBuckets(1, 4, 8)),
 		leaderships: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_leadership_changes_total",
-			Help: "How often this node became leader or stopped being leader. Worry about several per minute."}, shard),
+			Help: "Times this node gained or lost leadership. Investigate if there are several per minute."}, shard),
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_entries_failed_total", Help: "Entries that this node proposed without learning that they were committed. It should rise only when a leader fails."}, shard),
 	}
 }

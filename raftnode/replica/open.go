@@ -117,7 +117,7 @@ func (r *Replica) startRaft(founders *raft.Configuration, hlog hclog.Logger) err
 		}
 		err := raft.BootstrapCluster(r.raftConfig(hlog), r.Log, r.Log, r.Snapshots, r.transport, *founders)
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) { // ErrCantBootstrap: an earlier run wrote them
-			return fmt.Errorf("write the first members: %w", err)
+			return fmt.Errorf("write the initial members: %w", err)
 		}
 	}
 	var err error

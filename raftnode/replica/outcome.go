@@ -17,9 +17,9 @@ func Outcome(group uint32, err error) *api.Problem {
 	case errors.Is(err, raft.ErrNotLeader):
 		return NotLeader(group)
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return api.NewProblem(api.NoLeader, "the leadership of %s is being handed over", Name(group))
+		return api.NewProblem(api.NoLeader, "leadership of %s is being handed over", Name(group))
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return api.NewProblem(api.Overloaded, "%s is overloaded: its log accepts no more entries now", Name(group))
+		return api.NewProblem(api.Overloaded, "%s is overloaded: its log can't accept more entries right now", Name(group))
 	}
 	// ErrLeadershipLost, ErrRaftShutdown, ErrAbortedByRestore, errors of the log store, and
 	// errors of later versions of the library.

@@ -86,7 +86,7 @@ func Recover(o Options) (*Report, error) {
 
 	to := cmp.Or(o.To, filepath.Clean(o.DataDir)+"-recovered")
 	if err := os.Mkdir(to, 0o700); errors.Is(err, os.ErrExist) {
-		return nil, fmt.Errorf("%s exists already; remove it, or name another directory with --to", to)
+		return nil, fmt.Errorf("%s already exists; remove it, or specify another directory with --to", to)
 	} else if err != nil {
 		return nil, fmt.Errorf("create the new data directory: %w", err)
 	}
@@ -123,7 +123,7 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 			return all, err
 		}
 		if s.id.ClusterID == "" {
-			return all, fmt.Errorf("data directory %s belongs to no cluster, so there is nothing to recover", path)
+			return all, fmt.Errorf("data directory %s does not belong to a cluster, so there is nothing to recover", path)
 		}
 		if own := all[0].id.ClusterID; s.id.ClusterID != own {
 			return all, fmt.Errorf("the data directories belong to different clusters: %s to %s, %s to %s",
