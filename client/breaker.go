@@ -1,92 +1,88 @@
 package client
 
 import (
-	"context"
-	"errors"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"time"
-
-	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/lease"
 )
 
-// Each sender has a circuit breaker. It opens when a call fails and the shard has not answered for a
-// while. Then calls fail at once. Now and then one of them sends a peek as a probe. It waits for the probe
-// only if the breaker is stale, and only briefly.
+// breaker is a circuit breaker: when the store does not answer, only a few calls wait for
+// their timeout, and the others fail at once. The zero value is closed. It is safe for
+// concurrent use.
+//
+// A failure opens the breaker. Then it lets through one call at a time, as a probe, at
+// growing intervals. Any success closes it, even from a call that started earlier.
+type breaker struct {
+	open atomic.Bool
 
-// probeWait is enough for a healthy cluster to answer a probe.
-const probeWait = 100 * time.Millisecond
-
-// awaitProbe waits briefly for a probe to finish, and reports whether b is closed afterwards.
-func awaitProbe(ctx context.Context, b *lease.Breaker, done <-chan struct{}) bool {
-	select {
-	case <-done:
-	case <-ctx.Done():
-	case <-time.After(probeWait):
-	}
-	return !b.IsOpen()
+	mu        sync.Mutex
+	wait      int64 // nanoseconds between probes, without the jitter
+	nextProbe int64 // when the next probe may start
+	probing   bool  // a probe is running
 }
 
-// breakerDelay returns how many nanoseconds a shard must be silent before a failed call opens its breaker.
-func (c *Client) breakerDelay() int64 { return int64(min(time.Second, c.timeout/2)) }
-
-var (
-	errNoNode      = errors.New("no node is responding; calls fail immediately until one does")
-	errBreakerOpen = errors.New("the shard is not responding; calls fail immediately until it is back")
+// The wait between probes doubles from minProbeInterval up to maxProbeInterval.
+const (
+	minProbeInterval = int64(100 * time.Millisecond)
+	maxProbeInterval = int64(2 * time.Second)
+	// probeTimeout is how long to wait for the outcome of a probe. Its caller may have given up
+	// without reporting one.
+	probeTimeout = int64(10 * time.Second)
 )
 
-// admit returns an error if the item should fail at once.
-func (s *sender) admit(ctx context.Context, it *item) error {
-	if !s.breaker.IsOpen() {
-		return nil
-	}
-	if stale := s.breaker.IsStale(s.c.now()); s.breaker.Allow(s.c.now()) {
-		if it.inline || it.Kind.OnHold() {
-			return nil // the item itself is the probe
-		}
-		if done := s.probe(it.policy, it.Key); stale && it.Kind != api.Lease && awaitProbe(ctx, &s.breaker, done) {
-			return nil
-		}
-	}
-	s.mu.Lock()
-	lastErr := s.lastErr
-	s.mu.Unlock()
-	return s.c.dir.outageError(ErrUnavailable, lastErr, errBreakerOpen)
+// isOpen reports whether the breaker is open.
+func (b *breaker) isOpen() bool { return b.open.Load() }
+
+// isStale reports whether a probe has been due for a while, because there were no calls. In that case, the
+// store may have recovered long ago.
+func (b *breaker) isStale(now int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return now > b.nextProbe+int64(time.Second)
 }
 
-// recordAnswer records that the shard has answered.
-func (s *sender) recordAnswer() {
-	s.outageStart.Store(0)
-	s.mu.Lock()
-	s.silentSince = s.c.now()
-	s.mu.Unlock()
-	if s.breaker.Success() {
-		s.c.memory.fetches.Clear()
-		s.c.logger.Info("rlstore: a shard is responding again", "shard", s.shard)
+// allow reports whether a call may go to the store. If so, the caller must report its outcome
+// with recordSuccess or recordFailure.
+func (b *breaker) allow(now int64) bool {
+	if !b.open.Load() {
+		return true
 	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case !b.open.Load():
+		return true
+	case now < b.nextProbe:
+		return false
+	}
+	b.nextProbe, b.probing = now+probeTimeout, true
+	return true
 }
 
-// recordNoAnswer records that a call got no answer, because of a timeout or because its caller gave
-// up.
-func (s *sender) recordNoAnswer(why error) {
-	now := s.c.now()
-	s.mu.Lock()
-	since := s.silentSince
-	if why != nil {
-		s.lastErr = why
+// recordSuccess records that the store has answered. It reports whether this closed the breaker.
+func (b *breaker) recordSuccess() (closed bool) {
+	if !b.open.Load() {
+		return false
 	}
-	s.mu.Unlock()
-	if now-since < s.c.breakerDelay() {
-		return
-	}
-	if s.breaker.Failure(now) {
-		s.c.logger.Warn("rlstore: a shard is not responding; its calls fail immediately until it is back", "shard", s.shard, "error", why)
-	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.wait, b.probing = 0, false
+	return b.open.Swap(false)
 }
 
-// probe sends a peek to see whether the shard answers.
-func (s *sender) probe(policy, key string) (done <-chan struct{}) {
-	cl := s.c.calls.new(context.Background(), 1)
-	cl.deadline.Store(s.c.now() + int64(min(attemptTimeout, s.c.timeout)))
-	s.pushOrFail([]item{{call: cl, policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}})
-	return cl.done
+// recordFailure records that the store has not answered, or cannot decide. It reports whether this
+// opened the breaker.
+func (b *breaker) recordFailure(now int64) (opened bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	opened = !b.open.Load()
+	if !opened && !b.probing { // a call that started before the breaker opened
+		return false
+	}
+	b.probing = false
+	b.wait = min(max(2*b.wait, minProbeInterval), maxProbeInterval)
+	b.nextProbe = now + b.wait/2 + rand.Int64N(b.wait/2) // so that clients do not probe all at once
+	b.open.Store(true)
+	return opened
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/lease"
 )
 
 // unhealthyTime is how long the client prefers other nodes after a node did not answer.
@@ -51,7 +50,7 @@ type directory struct {
 	c       *Client
 	routes  atomic.Pointer[routes] // nil until a node has answered
 	first   atomic.Uint32          // selects the node to try first, to spread the load
-	breaker lease.Breaker          // used while routes is nil
+	breaker breaker                // used while routes is nil
 	secure  bool                   // use https for all advertised addresses; never changes
 
 	mu         sync.Mutex

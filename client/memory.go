@@ -141,7 +141,7 @@ func (m *memory) learn(it *item, set *api.SetInfo, res *api.Result) {
 	case set == nil:
 	case e != nil:
 		e.Learn(m.Now(), set, res)
-	case it.Kind == api.Take:
+	case it.Kind == api.Take && lease.NeedsEntry(set): // checking first saves reading the clock
 		m.Put(m.Now(), it.policy, it.Key, set, res)
 	}
 }

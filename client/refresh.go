@@ -54,9 +54,9 @@ func (d *directory) startRefresh() *refresh {
 	d.c.running.Go(func() {
 		r.err = d.askNodes(d.c.ctx)
 		if r.err == nil || errors.Is(r.err, ErrUnauthorized) { // either way, a node has answered
-			d.breaker.Success()
-		} else if d.breaker.IsOpen() {
-			d.breaker.Failure(d.c.now())
+			d.breaker.recordSuccess()
+		} else if d.breaker.isOpen() {
+			d.breaker.recordFailure(d.c.now())
 		}
 		d.mu.Lock()
 		d.refreshing, d.lastErr = nil, r.err
@@ -211,7 +211,7 @@ func (d *directory) awaitRoutes(ctx context.Context, hasRule bool) (*routes, err
 			}
 		}
 		if now := d.c.now(); !d.c.closed.Load() && now-start >= d.c.breakerDelay() {
-			d.breaker.Failure(now)
+			d.breaker.recordFailure(now)
 		}
 		return nil, newError(ErrUnavailable, underlyingError(last), d.c.stopReason(ctx))
 	}
@@ -219,10 +219,10 @@ func (d *directory) awaitRoutes(ctx context.Context, hasRule bool) (*routes, err
 
 // admit is like sender.admit, for the time before the client knows the cluster.
 func (d *directory) admit(ctx context.Context) error {
-	if !d.breaker.IsOpen() {
+	if !d.breaker.isOpen() {
 		return nil
 	}
-	if stale := d.breaker.IsStale(d.c.now()); d.breaker.Allow(d.c.now()) {
+	if stale := d.breaker.isStale(d.c.now()); d.breaker.allow(d.c.now()) {
 		if r := d.startRefresh(); stale && r != nil && awaitProbe(ctx, &d.breaker, r.done) {
 			return nil
 		}

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/rlstore/rlstore/lease"
 )
 
 const (
@@ -43,7 +41,7 @@ type sender struct {
 	silentSince int64 // last answer, or first unanswered operation if that is later; in Client.now time
 	lastErr     error // of the last call without an answer
 
-	breaker     lease.Breaker
+	breaker     breaker
 	outageStart atomic.Int64 // first failed take since the last answer, in memory.Now time; 0 if none
 }
 

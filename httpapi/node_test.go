@@ -72,6 +72,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	}
 	logger := slog.New(slog.DiscardHandler)
 	l := limiter.New(limiter.Config{Catalog: node, Log: node, Replicas: node, AllowInline: true, Logger: logger})
+	t.Cleanup(l.Close)
 	c := Config{
 		Limiter: l, Node: node, Members: fakeMembers{node}, Snapshots: fakeSnapshots{},
 		Now:     func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
@@ -132,12 +133,10 @@ func (node *testNode) Submit(shard uint32, p *limiter.Proposal) {
 	node.mu.Lock()
 	defer node.mu.Unlock()
 	switch {
-	case node.stuck:
+	case node.stuck || !p.Claim():
 		return
 	case node.fail != nil:
 		p.Done(nil, node.fail)
-		return
-	case !p.Claim():
 		return
 	}
 	var e fsm.EntryWriter

@@ -162,7 +162,7 @@ func (e *Entry) Learn(now int64, set *api.SetInfo, res *api.Result) {
 }
 
 // matchesPolicy reports whether the entry is still valid for the policy that set describes.
-func (e *Entry) matchesPolicy(set *api.SetInfo) bool { return needsEntry(set) && set.Mode == e.mode }
+func (e *Entry) matchesPolicy(set *api.SetInfo) bool { return NeedsEntry(set) && set.Mode == e.mode }
 
 // ForgetDenial makes the next take ask the store again. Call it after this process has
 // refunded tokens or reset the bucket in the store. Refunds by others are noticed later; see

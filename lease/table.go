@@ -59,10 +59,10 @@ func NewTable(cfg Config) *Table {
 	return &Table{cfg: cfg, seed: maphash.MakeSeed()}
 }
 
-// needsEntry reports whether a policy's keys have entries: those of leased and soft policies,
+// NeedsEntry reports whether a policy's keys have entries: those of leased and soft policies,
 // and those with the failure rule local. If the policy is not enforced, the store decides
 // every take.
-func needsEntry(set *api.SetInfo) bool {
+func NeedsEntry(set *api.SetInfo) bool {
 	return len(set.Limits) > 0 && set.Enforcement == api.Enforce &&
 		(set.Mode == api.Leased && set.LeaseTTL > 0 || set.Mode == api.Soft && set.SyncInterval > 0 ||
 			set.Mode == api.Strict && set.Unavailable == api.FailLocal)
@@ -90,7 +90,7 @@ func (t *Table) chain(key string) *atomic.Pointer[Entry] {
 // which Put then ends. set describes the policy; the table copies it. res is the store's
 // last answer for the key. If it is nil, the bucket counts as full until the store answers.
 func (t *Table) Put(now int64, policy, key string, set *api.SetInfo, res *api.Result) *Entry {
-	if !needsEntry(set) {
+	if !NeedsEntry(set) {
 		return nil
 	}
 	if e := t.Get(policy, key); e != nil && e.mode != set.Mode {

@@ -55,7 +55,6 @@ const (
 	refusedDraining
 	refusedOverloaded
 	refusedInternal
-	claimedNotLeader // claimed, then refused by Raft
 	unknownApplied
 	unknownLost
 	neverClaimed
@@ -93,7 +92,9 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 func inBubble(t *testing.T, test func(*testing.T, *fakeCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t)
-		defer c.giveBack()
+		for _, n := range c.nodes {
+			defer n.Close()
+		}
 		test(t, c)
 	})
 }
@@ -170,6 +171,9 @@ func (n *fakeNode) Submit(shard uint32, p *Proposal) {
 	if c.leader[shard] != n.id {
 		f = refusedNotLeader
 	}
+	if f == neverClaimed || !p.Claim() {
+		return
+	}
 	m := c.machines[shard]
 	switch f {
 	case refusedNotLeader:
@@ -182,24 +186,15 @@ func (n *fakeNode) Submit(shard uint32, p *Proposal) {
 		p.Done(nil, api.NewProblem(api.Overloaded, "fake"))
 	case refusedInternal:
 		p.Done(nil, errors.New("fake"))
-	case neverClaimed:
-	case noFault, claimedNotLeader, unknownApplied, unknownLost, claimedForever, refusedByMachine:
-		if !p.Claim() {
-			return
-		}
-		switch f {
-		case claimedNotLeader:
-			p.Done(nil, api.NewProblem(api.NotLeader, "fake"))
-		case unknownLost:
-			p.Done(nil, api.NewProblem(api.OutcomeUnknown, "fake"))
-		case unknownApplied:
-			m.apply(p)
-			p.Done(nil, api.NewProblem(api.OutcomeUnknown, "fake"))
-		case refusedByMachine:
-			p.Done(m.refuse(p, api.RequestIDReused), nil)
-		case noFault:
-			p.Done(m.apply(p), nil)
-		}
+	case unknownLost:
+		p.Done(nil, api.NewProblem(api.OutcomeUnknown, "fake"))
+	case unknownApplied:
+		m.apply(p)
+		p.Done(nil, api.NewProblem(api.OutcomeUnknown, "fake"))
+	case refusedByMachine:
+		p.Done(m.refuse(p, api.RequestIDReused), nil)
+	case noFault:
+		p.Done(m.apply(p), nil)
 	}
 }
 
@@ -277,7 +272,7 @@ func (c *fakeCluster) applied(shard uint32) int {
 func (c *fakeCluster) giveBack() {
 	for _, n := range c.nodes {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		n.GiveBack(ctx)
+		n.StopLeasing(ctx)
 		cancel()
 	}
 }

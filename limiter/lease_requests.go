@@ -1,7 +1,6 @@
 package limiter
 
 import (
-	"context"
 	"crypto/rand"
 	"time"
 
@@ -37,8 +36,8 @@ const (
 // send implements [lease.Config.Send].
 func (mb *memoryBuckets) send(r *lease.Request) {
 	shard := mb.limiter.catalog.Route(api.Slot(r.Entry().Key()))
-	if mb.ctx.Err() != nil {
-		r.End(mb.limiter.now(), mb.ctx.Err())
+	if mb.limiter.background.Err() != nil {
+		r.End(mb.limiter.now(), mb.limiter.background.Err())
 		return
 	}
 	mb.mu.Lock()
@@ -95,34 +94,23 @@ func (q *leaseQueue) sendBatch(requests []*lease.Request) error {
 			b.Add(op)
 		}
 	}
-	breaker := q.buckets.limiter.breaker(q.shard)
+	l, first := q.buckets.limiter, requests[0].Entry()
 	maybeApplied := false
 	for began := time.Now(); ; {
-		reply, err := q.attempt(b)
+		reply, err := l.doInBackground(b, requestTimeout)
 		if err == nil {
-			breaker.Success()
 			return deliver(requests, reply)
 		}
 		p := api.AsProblem(err)
 		if isUnavailable(p.Code) {
-			breaker.Failure(q.buckets.limiter.now())
+			l.beginOutage(q.shard, first.Policy(), first.Key(), p)
 		}
 		maybeApplied = maybeApplied || p.Outcome != api.NotApplied
 		retry := maybeApplied && p.Retryable && time.Since(began) <= requestRetryFor
-		if !retry || !pause(q.buckets.ctx, requestRetryWait) {
+		if !retry || !pause(l.background, requestRetryWait) {
 			return err
 		}
 	}
-}
-
-func (q *leaseQueue) attempt(b *api.Batch) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(q.buckets.ctx, requestTimeout)
-	defer cancel()
-	pl, err := q.buckets.limiter.planAndSpend(ctx, b, Options{direct: true})
-	if err != nil {
-		return nil, err
-	}
-	return q.buckets.limiter.runPlan(ctx, pl, Options{})
 }
 
 // deliver gives each request its results. It returns the last retryable error.

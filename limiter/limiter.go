@@ -85,15 +85,17 @@ type Limiter struct {
 	traffic  activity.Traffic
 	denials  *activity.Denials
 	clock    lease.Clock
-	breakers sync.Map // shard id to *lease.Breaker
+	outages  sync.Map // shard id to *outage
 	soft     softMetrics
 	waiting  func(shard uint32) int
 	hot      hotKeys
 	memory   *memoryBuckets
+
+	background context.Context // for lease requests and probes; ends with Close
+	stop       context.CancelFunc
 }
 
-// New returns a limiter. It runs goroutines only while it holds leases or soft buckets. Stop
-// them with GiveBack or Abandon.
+// New returns a limiter. Call [Limiter.Close] when you are done with it.
 func New(c Config) *Limiter {
 	l := &Limiter{
 		catalog: c.Catalog, shards: c.Log, replicas: c.Replicas,
@@ -105,6 +107,7 @@ func New(c Config) *Limiter {
 	if l.clock == nil {
 		l.clock = lease.MachineClock()
 	}
+	l.background, l.stop = context.WithCancel(context.Background())
 	l.memory = newMemoryBuckets(l)
 	if c.Registerer != nil {
 		c.Registerer.MustRegister(l)
@@ -112,8 +115,14 @@ func New(c Config) *Limiter {
 	return l
 }
 
+// Close stops all background work at once. Leases expire, unless you call [Limiter.StopLeasing] first.
+func (l *Limiter) Close() {
+	l.stop()
+	l.memory.Close(l.background)
+}
+
 // now returns the clock's time in nanoseconds. It is never 0.
-func (l *Limiter) now() int64 { return int64(l.clock.Now()) + 1 }
+func (l *Limiter) now() int64 { return l.memory.Now() }
 
 // ChunkOps is the maximum number of operations per entry with [Options.Chunked]. Applying them takes about as
 // long as one commit.
@@ -134,10 +143,11 @@ type Options struct {
 	Caller api.Caller
 
 	// direct skips leases, soft buckets and failure rules. It is for forwarded batches, and for this node's
-	// own lease requests.
+	// own.
 	direct bool
-	// mixedRules applies failure rules to peeks, too, and in batches with any kinds of operations.
-	mixedRules bool
+	// rulesForAnyBatch lets failure rules decide the takes and peeks of any batch. Without it, they apply only if the
+	// batch has nothing but takes.
+	rulesForAnyBatch bool
 }
 
 // Do decides b and returns the encoded reply (see [api.DecodeReply]), with one
@@ -169,6 +179,8 @@ func (l *Limiter) Do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 }
 
 func (l *Limiter) do(ctx context.Context, b *api.Batch, o Options) ([]byte, error) {
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
 	if err := l.awaitCatalog(ctx, b, o); err != nil {
 		return nil, err
 	}
@@ -177,6 +189,17 @@ func (l *Limiter) do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 		return nil, err
 	}
 	return l.runPlan(ctx, pl, o)
+}
+
+// doInBackground decides one of this node's own batches. No caller waits for it.
+func (l *Limiter) doInBackground(b *api.Batch, timeout time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(l.background, timeout)
+	defer cancel()
+	pl, err := l.planAndSpend(ctx, b, Options{direct: true})
+	if err != nil {
+		return nil, err
+	}
+	return l.runPlan(ctx, pl, Options{})
 }
 
 // DoForwarded decides a batch that another node forwarded because this one leads shard. It
@@ -189,6 +212,8 @@ func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) (
 		return nil, err
 	}
 	o := Options{NoForward: true, direct: true}
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
 	if err := l.awaitCatalog(ctx, b, o); err != nil {
 		return nil, err
 	}

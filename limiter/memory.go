@@ -17,16 +17,12 @@ type memoryBuckets struct {
 	*lease.Driver
 	limiter *Limiter
 
-	ctx    context.Context // ends when background work must stop
-	cancel context.CancelFunc
-
 	mu     sync.Mutex             // guards queues
 	queues map[uint32]*leaseQueue // by shard
 }
 
 func newMemoryBuckets(l *Limiter) *memoryBuckets {
 	mb := &memoryBuckets{limiter: l, queues: map[uint32]*leaseQueue{}}
-	mb.ctx, mb.cancel = context.WithCancel(context.Background())
 	mb.Driver = lease.NewDriver(l.clock, lease.Config{
 		Send: mb.send, Random: randomBits, Instance: randomBits(), Derive: encodeState,
 	})
@@ -40,20 +36,9 @@ func randomBits() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// GiveBack returns all leases and charges the store for what soft buckets have spent. From
-// then on, the log decides every take. If ctx ends first, the remaining leases expire. The
-// limiter's goroutines end soon after.
-func (l *Limiter) GiveBack(ctx context.Context) {
-	l.memory.Close(ctx)
-	l.memory.cancel()
-}
-
-// Abandon stops all work in the background at once, without returning anything. It is for a
-// node that has failed.
-func (l *Limiter) Abandon() {
-	l.memory.cancel()
-	l.memory.Close(l.memory.ctx)
-}
+// StopLeasing returns all leases and charges the store for what soft buckets have spent. From then on, the log
+// decides every take. If ctx ends first, the remaining leases expire.
+func (l *Limiter) StopLeasing(ctx context.Context) { l.memory.Close(ctx) }
 
 // entry returns a key's entry, creating it if necessary. It returns nil if the table is full.
 func (mb *memoryBuckets) entry(now int64, set *policy.Set, key string) (e *lease.Entry, created bool) {
@@ -89,7 +74,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 			waiting = append(waiting, waiter{it, e, op.Cost, out.Wait})
 			continue
 		}
-		pl.recordSpent(it, out)
+		pl.setOutcome(it, out)
 	}
 	if len(waiting) > 0 {
 		l.awaitLeases(ctx, pl, waiting)
@@ -110,22 +95,21 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 	waitCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, w := range waiting {
-		breaker := l.breaker(w.item.shard)
-		if breaker.IsOpen() {
+		if l.outage(w.item.shard).isOngoing() {
 			w.item.fromMemory = false
 			continue
 		}
 		out, err := l.memory.Await(waitCtx, w.entry, w.cost, w.request)
 		shardTimedOut := err != nil && waitCtx.Err() != nil && ctx.Err() == nil
 		if shardTimedOut && timeout >= minRuleTimeout {
-			breaker.Failure(l.now())
+			l.beginOutage(w.item.shard, w.entry.Policy(), w.entry.Key(), err)
 		}
-		pl.recordSpent(w.item, out)
+		pl.setOutcome(w.item, out)
 	}
 }
 
-// recordSpent stores a decision made from memory. If out is not a decision, the take goes to its shard.
-func (pl *plan) recordSpent(it *item, out lease.Outcome) {
+// setOutcome stores a decision made from memory. If out is not a decision, the take goes to its shard.
+func (pl *plan) setOutcome(it *item, out lease.Outcome) {
 	switch out.Verdict {
 	case lease.Allowed, lease.Denied:
 		it.index = uint16(len(pl.memoryOutcomes))

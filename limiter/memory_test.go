@@ -179,7 +179,7 @@ func TestAbandonReturnsNoLeases(t *testing.T) {
 		before := c.applied(1)
 		c.removeLeaders() // so the sync waits
 		time.Sleep(3 * time.Second)
-		n.Abandon()
+		n.Close()
 		c.setLeader(1, "n1")
 		time.Sleep(time.Minute)
 		if after := c.applied(1); before == 0 || after != before {
@@ -275,8 +275,8 @@ func TestFailureRuleDecidesWhenALeaseIsEmpty(t *testing.T) {
 				if sources[api.FromLease] == 0 || sources[tc.source] < 500 || sources[api.FromLease]+sources[tc.source] != 1000 {
 					t.Errorf("takes by source are %v, want some leased and the rest, at least 500, from source %d", sources, tc.source)
 				}
-				if longest > 2*ruleTimeout {
-					t.Errorf("a take lasted %v, want at most %v", longest, 2*ruleTimeout)
+				if longest > ruleTimeout {
+					t.Errorf("a take lasted %v, want at most %v", longest, ruleTimeout)
 				}
 			})
 		})

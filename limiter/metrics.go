@@ -10,7 +10,6 @@ import (
 
 	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/lease"
 )
 
 // displayName returns a policy's name for metrics and rankings. All inline limits share one name.
@@ -150,9 +149,9 @@ func (l *Limiter) Collect(ch chan<- prometheus.Metric) {
 	for what, n := range map[string]int64{"granted": s.Granted, "spent": s.Spent, "returned": s.Returned} {
 		ch <- prometheus.MustNewConstMetric(descTokens, prometheus.CounterValue, float64(n), what)
 	}
-	l.breakers.Range(func(shard, b any) bool {
+	l.outages.Range(func(shard, o any) bool {
 		open := 0.0
-		if b.(*lease.Breaker).IsOpen() {
+		if o.(*outage).isOngoing() {
 			open = 1
 		}
 		ch <- prometheus.MustNewConstMetric(descBreaker, prometheus.GaugeValue, open, fmt.Sprint(shard))

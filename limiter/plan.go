@@ -24,7 +24,7 @@ type plan struct {
 
 	chunked      bool // see Options
 	onlyTakes    bool // all operations are takes
-	needsRewrite bool // an override or a hot key changes some limits, or a hold's id needs another slot
+	needsRewrite bool // the batch can't be sent as it is: some limits or hold ids have changed
 }
 
 // plans recycles plans. Without it, planning takes about 25% longer.
@@ -70,7 +70,7 @@ func (l *Limiter) planAndSpend(ctx context.Context, b *api.Batch, o Options) (*p
 	if slices.ContainsFunc(pl.sets, mayDecideLocally) {
 		l.leaseHotKeys(pl)
 		local := !o.direct && !pl.mustStayWhole()
-		if local && (pl.onlyTakes || o.mixedRules) {
+		if local && (pl.onlyTakes || o.rulesForAnyBatch) {
 			pl.markFailureRules()
 		}
 		if local && pl.onlyTakes { // a peek or a refund must see the takes before it

@@ -7,23 +7,14 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// The states of a proposal. It starts as queued and changes its state only once.
-const (
-	queued    uint32 = iota
-	claimed          // the log puts it into an entry
-	withdrawn        // the caller gave up before the log claimed it
-	refused          // the log called Done without Claim
-)
-
 // Proposal is a batch that waits for a log entry of one shard.
 //
-// The log calls Claim right before it puts the batch into an entry, and then Done with the
-// answer. To refuse the batch, it calls Done without Claim. After Done, or after Claim has
-// returned false, it doesn't use the proposal any more.
+// The log calls Claim right before it puts the batch into an entry or refuses it. If Claim returns true, the
+// log must call Done once.
 type Proposal struct {
 	batch *api.Batch
 	sets  []*policy.Set
-	state atomic.Uint32
+	taken atomic.Bool // by Claim or withdraw, whichever came first
 
 	// Done sets these before it signals.
 	reply []byte
@@ -44,17 +35,14 @@ func (p *Proposal) Sets() []*policy.Set { return p.sets }
 
 // Claim reports whether the log may put the batch into an entry. If it returns false, the
 // caller has given up.
-func (p *Proposal) Claim() bool { return p.state.CompareAndSwap(queued, claimed) }
+func (p *Proposal) Claim() bool { return !p.taken.Swap(true) }
 
-// Done delivers the answer. It does nothing if the caller has withdrawn the proposal.
+// Done delivers the answer.
 func (p *Proposal) Done(reply []byte, err error) {
-	if p.state.Load() != claimed && !p.state.CompareAndSwap(queued, refused) {
-		return
-	}
 	p.reply, p.err = reply, err
 	p.signal <- struct{}{}
 }
 
 // withdraw takes the proposal back. If it returns false, the log has claimed it, and the
 // operations may be applied.
-func (p *Proposal) withdraw() bool { return p.state.CompareAndSwap(queued, withdrawn) }
+func (p *Proposal) withdraw() bool { return !p.taken.Swap(true) }

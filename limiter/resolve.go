@@ -186,8 +186,6 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *api.Batch, o Options) err
 	if l.knowsPolicies(b) || l.catalog.CatalogCurrent() {
 		return nil
 	}
-	ctx, cancel := withDefaultTimeout(ctx)
-	defer cancel()
 	for !o.NoForward && pause(ctx, minRetryWait) {
 		if l.catalog.CatalogCurrent() {
 			return nil

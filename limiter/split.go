@@ -93,6 +93,11 @@ func (part *batchPart) add(op *api.Op, set *policy.Set, refs []api.PolicyRef) {
 	part.batch.Add(*op)
 }
 
+func (part *batchPart) firstOp() *api.Op {
+	op, _, _ := api.DecodeOp(part.batch.Ops) // it has been checked
+	return &op
+}
+
 // mustStayWhole reports whether the batch must be in a single log entry.
 func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Session.Seq != 0 }
 
@@ -122,15 +127,9 @@ func (pl *plan) crossShard() *api.Problem {
 	if !pl.batch.Atomic {
 		what = "a batch in a session"
 	}
-	firstKey := func(part *batchPart) string {
-		for _, op := range part.batch.All() {
-			return op.Subject()
-		}
-		return ""
-	}
 	a, b := pl.parts[0], pl.parts[1]
 	return api.NewProblem(api.CrossShard,
 		"%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; "+
 			"using the same {tag} in both keys puts them in one shard, unless a policy has a pool",
-		what, firstKey(a), a.shard, firstKey(b), b.shard)
+		what, a.firstOp().Subject(), a.shard, b.firstOp().Subject(), b.shard)
 }

@@ -21,7 +21,7 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []api.
 		c.Op.Policy = b.Ref(c.Policy)
 		b.Add(c.Op)
 	}
-	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, Chunked: true, Caller: caller, mixedRules: true})
+	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, Chunked: true, Caller: caller, rulesForAnyBatch: true})
 	var reply *api.Reply
 	if err == nil {
 		reply, err = api.DecodeReply(encoded)

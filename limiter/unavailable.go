@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -23,15 +22,6 @@ const (
 	minRuleTimeout = ruleTimeout / 8
 )
 
-// breaker returns the circuit breaker of a shard.
-func (l *Limiter) breaker(shard uint32) *lease.Breaker {
-	b, ok := l.breakers.Load(shard)
-	if !ok {
-		b, _ = l.breakers.LoadOrStore(shard, new(lease.Breaker))
-	}
-	return b.(*lease.Breaker)
-}
-
 // isUnavailable reports whether an error means that the store could not decide.
 func isUnavailable(c api.Code) bool {
 	switch c {
@@ -44,19 +34,14 @@ func isUnavailable(c api.Code) bool {
 // sendWithRule sends takes that have a failure rule. If the shard doesn't answer in
 // time, the rules decide.
 func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
-	breaker := l.breaker(part.shard)
-	if breaker.IsOpen() {
-		if breaker.Allow(l.now()) {
-			l.probe(breaker, part)
-		}
-		return l.applyRules(part, breaker, nil)
+	if l.outage(part.shard).isOngoing() {
+		return l.applyRules(part, nil)
 	}
 	timeout := ruleTimeoutWithin(ctx)
 	sendCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reply, err := l.send(sendCtx, part, o)
 	if err == nil {
-		breaker.Success()
 		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.Unavailable == api.FailLocal }) {
 			l.learn(part.batch, part.sets, reply) // local buckets start from the last known state
 		}
@@ -67,11 +52,11 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) 
 		return nil, err
 	}
 	gaveUpEarly := sendCtx.Err() != nil && timeout < minRuleTimeout
-	if !gaveUpEarly && breaker.Failure(l.now()) {
-		l.logger.Warn("a shard is not responding; each policy's on_unavailable decides its takes",
-			"shard", part.shard, "problem", p.Code, "detail", p.Detail)
+	if !gaveUpEarly {
+		op := part.firstOp()
+		l.beginOutage(part.shard, part.sets[op.Policy].Policy, op.Key, p)
 	}
-	return l.applyRules(part, breaker, p)
+	return l.applyRules(part, p)
 }
 
 // ruleTimeoutWithin returns how long to wait for the shard, so that there is time left to answer.
@@ -82,36 +67,10 @@ func ruleTimeoutWithin(ctx context.Context) time.Duration {
 	return ruleTimeout
 }
 
-// probe sends a peek in the background to find out whether the shard answers again, so that
-// no caller has to wait for it.
-func (l *Limiter) probe(breaker *lease.Breaker, part *batchPart) {
-	op, _, err := api.DecodeOp(part.batch.Ops)
-	if err != nil {
-		return
-	}
-	peek := &api.Batch{Policies: part.batch.Policies[op.Policy : op.Policy+1]}
-	peek.Add(api.Op{Kind: api.Peek, Key: strings.Clone(op.Key)})
-	peekPart := &batchPart{shard: part.shard, batch: peek, sets: part.sets[op.Policy : op.Policy+1]}
-	go func() {
-		ctx, cancel := context.WithTimeout(l.memory.ctx, ruleTimeout)
-		defer cancel()
-		if _, err := l.send(ctx, peekPart, Options{}); err != nil && isUnavailable(api.AsProblem(err).Code) {
-			breaker.Failure(l.now())
-			return
-		}
-		if breaker.Success() {
-			l.logger.Info("a shard is responding again", "shard", peekPart.shard)
-		}
-	}()
-}
-
 // applyRules answers takes by their policies' failure rules. cause is the shard's error, or nil
 // if this node didn't ask the shard.
-func (l *Limiter) applyRules(part *batchPart, breaker *lease.Breaker, cause *api.Problem) ([]byte, error) {
-	outage := time.Duration(0)
-	if breaker.IsOpen() {
-		outage = time.Duration(l.now() - breaker.Since())
-	}
+func (l *Limiter) applyRules(part *batchPart, cause *api.Problem) ([]byte, error) {
+	outage := l.outage(part.shard).length(l.now())
 	if cause == nil {
 		cause = api.NewProblem(api.NoLeader,
 			"shard %d has not responded for %v; this node will try it again soon", part.shard, outage.Round(time.Millisecond))
@@ -159,7 +118,7 @@ func (l *Limiter) applyRule(rb *replyBuilder, op *api.Op, set *policy.Set, outag
 	return res
 }
 
-// maxPolicyBytes limits the policies that an error carries to a few hundred.
+// maxPolicyBytes limits the size of the policies in an error. That is enough for a few hundred policies.
 const maxPolicyBytes = 16 << 10
 
 // AttachPolicies attaches a batch's policies to its error if the shard is unavailable or the batch was

@@ -31,15 +31,8 @@ func TestFailOpenAllowsTakesUntilTheShardIsBack(t *testing.T) {
 			}
 		}
 		c.setLeader(1, "n1")
-		for source := api.FromOpen; source != api.FromStore; time.Sleep(50 * time.Millisecond) {
-			var err error
-			if _, source, err = n.doOne(t, take("open", k)); err != nil {
-				t.Fatal(err)
-			}
-			if time.Since(start) > time.Minute {
-				t.Fatal("the failure rule still decides a minute after the shard got a leader")
-			}
-		}
+		time.Sleep(2 * time.Second) // the documented bound; no take arrives in the meantime
+		n.wantSource(t, take("open", k), api.FromStore)
 	})
 }
 
@@ -200,7 +193,7 @@ func TestEachShardHasItsOwnBreaker(t *testing.T) {
 			n.wantSource(t, take("open", keyIn(shard, 0)), want)
 		}
 		for id := uint32(1); id <= 3; id++ {
-			if open := n.breaker(id).IsOpen(); open != (id == 2) {
+			if open := n.outage(id).isOngoing(); open != (id == 2) {
 				t.Errorf("the breaker of shard %d has open=%v, want only shard 2's open", id, open)
 			}
 		}
@@ -226,5 +219,18 @@ func TestFailureRulesApplyToPeeksAndTakesOfAdapters(t *testing.T) {
 			}
 			wantProblem(t, answers[4].Err, api.NoLeader)
 		}
+	})
+}
+
+func TestADrainedNodeNoticesTheEndOfAnOutage(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.addPolicy("open", 3, failOpen)
+		n, k := c.nodes["n1"], keyIn(1, 0)
+		n.StopLeasing(t.Context())
+		c.removeLeaders()
+		n.wantSource(t, take("open", k), api.FromOpen)
+		c.setLeader(1, "n2")
+		time.Sleep(2 * time.Second)
+		n.wantSource(t, take("open", k), api.FromStore)
 	})
 }

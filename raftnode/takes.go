@@ -50,7 +50,8 @@ func (s *Shards) Leader(shard uint32) (m Member, local, known bool) {
 	case id == "":
 		return Member{}, false, false
 	case id == s.env.self.ID:
-		return s.env.self, g.serving.Load(), g.serving.Load()
+		serving := g.serving.Load()
+		return s.env.self, serving, serving
 	}
 	m, known = s.env.peers.Member(id)
 	return m, false, known

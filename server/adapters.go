@@ -21,9 +21,9 @@ func (m members) StandDown(ctx context.Context) error {
 	if err := m.Node.StandDown(ctx); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, giveBackTimeout)
+	ctx, cancel := context.WithTimeout(ctx, returnLeasesTimeout)
 	defer cancel()
-	m.limiter.GiveBack(ctx)
+	m.limiter.StopLeasing(ctx)
 	return nil
 }
 

@@ -29,9 +29,9 @@ const (
 	// drainTimeout is for handing over leaderships. This takes milliseconds, but it is
 	// impossible without a quorum.
 	drainTimeout = 10 * time.Second
-	// giveBackTimeout is for returning leases. This takes one or two commits. Leases that are
+	// returnLeasesTimeout is for returning leases. This takes one or two commits. Leases that are
 	// not returned expire.
-	giveBackTimeout = 5 * time.Second
+	returnLeasesTimeout = 5 * time.Second
 	// finishTimeout is for answering open requests. It is longer than the deadline of a
 	// request.
 	finishTimeout = 6 * time.Second
@@ -132,7 +132,7 @@ func (s *Server) Run(ctx context.Context) error {
 	select {
 	case err := <-s.fatal:
 		s.http.Close()
-		s.limiter.Abandon()
+		s.limiter.Close()
 		return errors.Join(err, closeWithin(closeTimeout, s.node.Close))
 	case <-ctx.Done():
 	}
@@ -168,8 +168,8 @@ func (s *Server) Abort(err error) {
 
 // shutdown stops the node cleanly. The API still answers while leaderships are handed over.
 func (s *Server) shutdown() error {
-	ctx, cancel := context.WithTimeout(context.Background(), giveBackTimeout)
-	s.limiter.GiveBack(ctx)
+	ctx, cancel := context.WithTimeout(context.Background(), returnLeasesTimeout)
+	s.limiter.StopLeasing(ctx)
 	cancel()
 	s.log.Info("stopping; handing over leadership")
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
@@ -184,6 +184,7 @@ func (s *Server) shutdown() error {
 		s.log.Warn("closed requests that took too long", "error", err)
 		s.http.Close()
 	}
+	s.limiter.Close()
 	err := closeWithin(closeTimeout, s.node.Close)
 	s.log.Info("stopped")
 	select {

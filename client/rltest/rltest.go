@@ -169,7 +169,7 @@ func (s *Store) Close() {
 	for _, c := range clients {
 		c.Close() // always returns nil
 	}
-	s.limiter.GiveBack(context.Background())
+	s.limiter.Close()
 }
 
 // Outage is a fault of the store, for tests of error handling.
