@@ -16,7 +16,9 @@ type memory struct {
 	*lease.Driver
 	c *Client
 
-	fetches sync.Map // by policy name, a channel that fetchPolicy closes when it is done; cleared after each outage
+	// fetches maps the policies that fetchPolicy has asked for during this outage to channels. Each channel is
+	// closed when the nodes have responded.
+	fetches sync.Map
 }
 
 // returnTimeout is how long Close waits until leases are returned.

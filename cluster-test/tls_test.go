@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/certs"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/certs"
 )
 
 // createCerts creates a certificate for each node, and returns the flag that makes the node use it.

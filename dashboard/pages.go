@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/describe"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // maxRows is the maximum number of rows shown in a long list.

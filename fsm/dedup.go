@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fair"
+	"github.com/rlstore/rlstore/internal/fair"
 )
 
 // DedupWindow is how long a request id is remembered: 5 minutes of cluster time, in nanoseconds.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fair"
+	"github.com/rlstore/rlstore/internal/fair"
 )
 
 // settledHold records how a hold ended, so that a retry gets the same result.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fair"
+	"github.com/rlstore/rlstore/internal/fair"
 )
 
 // settledWindow is how long a settled hold is remembered: 5 minutes of cluster time, in nanoseconds.

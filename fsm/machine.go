@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fair"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/fair"
 )
 
 // Buckets is the machine of one shard. The package comment describes its contract.
@@ -31,20 +31,30 @@ type Buckets struct {
 
 	stats atomic.Pointer[Stats] // may be read without mu
 
-	// Scratch space for the entry being applied, reused to avoid allocations.
+	scratch
+}
+
+// scratch is working memory for the entry being applied. It is reused to avoid allocations, and means nothing
+// between entries.
+type scratch struct {
+	// For the whole entry.
 	now        algorithm.Moment
 	entry      opsEntry
-	caller     uint64 // of the batch
-	newBuckets int    // new buckets, and operations that found no room for one
-	upcoming   [lookahead]hashedOp
-	current    bucket
-	pool       bucket
-	res        api.Result
-	outcome    api.HoldOutcome // res.Hold points here
-	reply      replySets
-	swept      []uint64
+	newBuckets int // new buckets, and operations that found no room for one
 	events     []api.Event
-	atomic     atomicBatch
+	swept      []uint64
+
+	// For one batch.
+	caller   uint64
+	reply    replySets
+	upcoming [lookahead]hashedOp
+	atomic   atomicBatch
+
+	// For one operation.
+	current bucket          // its bucket; settling any hold and the sweep overwrite it, too
+	pool    bucket          // only storePool uses it
+	res     api.Result      // its result; recall and appendError overwrite it
+	outcome api.HoldOutcome // res.Hold points here
 }
 
 // state is everything that a snapshot contains. It is identical on all replicas that have applied the same

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fair"
+	"github.com/rlstore/rlstore/internal/fair"
 )
 
 // Bounds of the memory for client sessions, for each shard.

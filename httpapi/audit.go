@@ -11,7 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/tracing"
+	"github.com/rlstore/rlstore/internal/tracing"
 )
 
 // change describes a request for the audit log.

@@ -17,8 +17,8 @@ var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
 // authorize identifies a request's sender, and returns an error if they may not use the route. The result is
 // never nil.
 func (s *Service) authorize(r *http.Request, route *api.Route) (*request, error) {
-	req := &request{Request: r, service: s, route: route, permissions: rootToken, address: stripPort(r.RemoteAddr), endTurn: func() {}}
-	req.network = api.ClientKey(api.ParseIP(req.address))
+	req := s.newRequest(route, r.RemoteAddr)
+	req.Request = r
 	if s.crossOrigin.Check(r) != nil {
 		return req, api.NewProblem(api.Forbidden,
 			"a web page on another site sent this request; only pages on the same site can change anything")
@@ -26,13 +26,10 @@ func (s *Service) authorize(r *http.Request, route *api.Route) (*request, error)
 	if route.Role == api.RoleNone {
 		return req, nil
 	}
-	var denied error
-	req.rejectReason, denied = s.authenticate(req)
-	switch {
-	case s.Node.AuthEnabled():
-		req.permissions = req.token
-		return req, denied
-	case req.token == nil && !trustedHost(r):
+	if err := s.checkToken(req, bearerToken(r)); err != nil {
+		return req, err
+	}
+	if req.token == nil && !trustedHost(r) {
 		return req, api.NewProblem(api.Forbidden, "without a valid token, requests from a web page or to a loopback address "+
 			"need an IP address or localhost as their host, not %.100q; this protects the node from web pages in your browser", r.Host)
 	}
@@ -57,11 +54,8 @@ func (s *Service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api
 			return nil, api.Caller{}, err
 		}
 	}
-	r := &http.Request{Method: http.MethodGet, RemoteAddr: remoteAddr}
-	if secret != "" {
-		r.Header = http.Header{"Authorization": {"Bearer " + secret}}
-	}
-	req, err := s.authorize(r, &api.Route{Role: role, Tenants: true})
+	req := s.newRequest(&api.Route{Role: role, Tenants: true}, remoteAddr)
+	err := s.checkToken(req, secret)
 	if req.rejectReason != "" {
 		s.rejections.add(req)
 	}
@@ -81,16 +75,34 @@ func (s *Service) reauthorize(r *request) error {
 var errInvalidToken = api.NewProblem(api.Unauthorized,
 	"the token is not valid; it may have expired or been revoked, or belong to another cluster")
 
-// authenticate sets req.token and req.credential from the request. If the token is missing or insufficient, it
-// returns a short reason for /v1/auth, and the error to send if auth is on.
-func (s *Service) authenticate(req *request) (rejectReason string, denied error) {
-	h := req.Header["Authorization"]
+// bearerToken returns the secret in a request's Authorization header, or "" if there is no such header.
+func bearerToken(r *http.Request) string {
+	h := r.Header["Authorization"]
 	if h == nil {
-		return "no token", s.noToken[req.route.Role]
+		return ""
 	}
 	scheme, secret, _ := strings.Cut(h[0], " ")
-	if len(h) > 1 || !strings.EqualFold(scheme, "Bearer") {
-		return "unknown token", errInvalidToken
+	if len(h) > 1 || !strings.EqualFold(scheme, "Bearer") || secret == "" {
+		return "not a token" // real ones have no spaces
+	}
+	return secret
+}
+
+// checkToken sets the sender of a request and their permissions. While auth is off, it never fails.
+func (s *Service) checkToken(req *request, secret string) (denied error) {
+	req.rejectReason, denied = s.authenticate(req, secret)
+	if !s.Node.AuthEnabled() {
+		return nil
+	}
+	req.permissions = req.token
+	return denied
+}
+
+// authenticate sets req.token and req.credential. If the token is missing or insufficient, it returns a short
+// reason for /v1/auth, and the error to send if auth is on.
+func (s *Service) authenticate(req *request, secret string) (rejectReason string, denied error) {
+	if secret == "" {
+		return "no token", s.noToken[req.route.Role]
 	}
 	hash := access.Hash(secret)
 	if s.RootToken != nil && subtle.ConstantTimeCompare(hash[:], s.RootToken[:]) == 1 {

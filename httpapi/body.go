@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/httpapi/quota"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // mediaType returns the request's content type, which must be one of allowed.

@@ -44,8 +44,8 @@ type Members interface {
 	ReplaceMember(ctx context.Context, id string) error
 	// FinalizeUpgrade switches the cluster to the newest format that all members know.
 	FinalizeUpgrade(ctx context.Context) error
-	// StandDown makes this node give up all leaderships until it restarts.
-	StandDown(ctx context.Context) error
+	// Drain makes this node give up all leaderships until it restarts.
+	Drain(ctx context.Context) error
 }
 
 // Config configures the API. Limiter, Node, Members, Snapshots, Cluster, Ready and Top are required.

@@ -13,7 +13,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/describe"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // decodeJSON decodes body into v, a pointer to a struct. It rejects unknown and duplicate fields, null and

@@ -92,7 +92,7 @@ func (s *Service) finalizeUpgrade(w http.ResponseWriter, r *request) error {
 }
 
 func (s *Service) drainNode(w http.ResponseWriter, r *request) error {
-	return s.changeCluster(w, r, change{Member: s.Cluster().NodeID}, s.Members.StandDown)
+	return s.changeCluster(w, r, change{Member: s.Cluster().NodeID}, s.Members.Drain)
 }
 
 // changeCluster serves a change without parameters.

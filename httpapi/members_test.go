@@ -49,7 +49,7 @@ func (m fakeMembers) ReplaceMember(_ context.Context, id string) error {
 	return api.NewProblem(api.Conflict, "node %s still runs", id)
 }
 
-func (m fakeMembers) StandDown(context.Context) error {
+func (m fakeMembers) Drain(context.Context) error {
 	if m.leader.Local {
 		return nil
 	}

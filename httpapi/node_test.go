@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/access"
-	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/policy"
 )
@@ -71,7 +71,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 		}
 	}
 	logger := slog.New(slog.DiscardHandler)
-	l := limiter.New(limiter.Config{Catalog: node, Log: node, Replicas: node, AllowInline: true, Logger: logger})
+	l := limiter.New(limiter.Config{Catalog: node, Shards: node, Replicas: node, AllowInline: true, Logger: logger})
 	t.Cleanup(l.Close)
 	c := Config{
 		Limiter: l, Node: node, Members: fakeMembers{node}, Snapshots: fakeSnapshots{},

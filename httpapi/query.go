@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/describe"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // checkQuery rejects unknown query parameters. Otherwise, nobody would notice a typo.

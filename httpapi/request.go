@@ -9,12 +9,13 @@ import (
 	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/tracing"
+	"github.com/rlstore/rlstore/internal/tracing"
 )
 
 // request is an HTTP request with its sender, their permissions, and the resources that it holds.
 type request struct {
-	*http.Request
+	*http.Request // nil for a Redis client
+
 	service   *Service
 	route     *api.Route
 	id        string // X-Request-Id
@@ -30,6 +31,14 @@ type request struct {
 
 	reservedBytes int    // of service.inFlight
 	endTurn       func() // does nothing before awaitTurn
+}
+
+func (s *Service) newRequest(route *api.Route, remoteAddr string) *request {
+	address := stripPort(remoteAddr)
+	return &request{
+		service: s, route: route, address: address, network: api.ClientKey(api.ParseIP(address)),
+		permissions: rootToken, endTurn: func() {},
+	}
 }
 
 // caller identifies the sender for quotas and /v1/top.

@@ -114,6 +114,7 @@ func (s *Service) unboundedHandlers() map[string]handler {
 
 // ServeHTTP implements [http.Handler].
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	// mux tries one regular expression after another and copies the request, so takes skip it.
 	if h, ok := s.exact[exactRoute{r.Method, r.URL.Path}]; ok {
 		h.ServeHTTP(w, r)
 		return

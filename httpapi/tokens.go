@@ -8,8 +8,8 @@ import (
 
 	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/describe"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 func (s *Service) listTokens(w http.ResponseWriter, _ *request) error {

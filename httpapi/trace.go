@@ -7,7 +7,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/tracing"
+	"github.com/rlstore/rlstore/internal/tracing"
 )
 
 // startSpans starts the spans of a request. Probes and scrapes have none.

@@ -3,8 +3,8 @@ package limiter
 import (
 	"iter"
 
-	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/activity"
 )
 
 // Traffic returns the takes that callers of this node have asked for.

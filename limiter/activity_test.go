@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/activity"
 )
 
 func TestTopCountsTakesOnTheLeader(t *testing.T) {

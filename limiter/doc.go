@@ -30,5 +30,5 @@
 //   - A forwarded batch is never forwarded again.
 //
 // The package knows neither Raft nor HTTP. It declares the interfaces that it needs
-// ([Log], [Catalog]), and package server implements them.
+// ([Shards], [Catalog]), and package server implements them.
 package limiter

@@ -78,7 +78,7 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 			t.Fatal(err)
 		}
 		n.routes = func(slot uint16) uint32 { return table[slot] }
-		n.Limiter = New(Config{Catalog: n, Log: n, AllowInline: true})
+		n.Limiter = New(Config{Catalog: n, Shards: n, AllowInline: true})
 		c.nodes[id] = n
 	}
 	for s := range uint32(3) {

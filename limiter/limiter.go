@@ -10,8 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/lease"
 	"github.com/rlstore/rlstore/policy"
 )
@@ -43,9 +43,9 @@ type Leader struct {
 	Missing time.Duration
 }
 
-// Log sends operations to the shards. It is safe for concurrent use. Its errors are problems.
+// Shards sends operations to the shards. It is safe for concurrent use. Its errors are problems.
 // Their outcome is unknown unless it is certain that nothing was applied.
-type Log interface {
+type Shards interface {
 	// Leader returns what this node knows about a shard's leader. It doesn't block.
 	Leader(shard uint32) Leader
 	// Submit queues p for the next log entry of shard and returns at once. [Proposal.Done]
@@ -56,10 +56,10 @@ type Log interface {
 	Forward(ctx context.Context, nodeID string, shard uint32, batch []byte) (reply []byte, err error)
 }
 
-// Config configures a [Limiter]. Catalog and Log are required.
+// Config configures a [Limiter]. Catalog and Shards are required.
 type Config struct {
 	Catalog     Catalog
-	Log         Log
+	Shards      Shards
 	Replicas    Replicas              // if nil, stale peeks are refused
 	AllowInline bool                  // accept limits inside requests; must be the same on all nodes
 	Logger      *slog.Logger          // default: slog.Default()
@@ -76,7 +76,7 @@ type Config struct {
 // Limiter decides batches. It is safe for concurrent use.
 type Limiter struct {
 	catalog  Catalog
-	shards   Log
+	shards   Shards
 	replicas Replicas
 	resolver resolver
 	logger   *slog.Logger
@@ -98,7 +98,7 @@ type Limiter struct {
 // New returns a limiter. Call [Limiter.Close] when you are done with it.
 func New(c Config) *Limiter {
 	l := &Limiter{
-		catalog: c.Catalog, shards: c.Log, replicas: c.Replicas,
+		catalog: c.Catalog, shards: c.Shards, replicas: c.Replicas,
 		resolver: newResolver(c.Catalog, c.AllowInline),
 		logger:   cmp.Or(c.Logger, slog.Default()), metrics: newMetrics(c.Registerer),
 		top: activity.NewTop(), denials: c.Denials,

@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/activity"
 )
 
 // displayName returns a policy's name for metrics and rankings. All inline limits share one name.

@@ -186,7 +186,7 @@ func TestStalePeekUsesOverrides(t *testing.T) {
 	vip := keyIn(1, 0)
 	setOverrides(c, fakeOverrides{vip: testSet("small", 8, 1000)})
 	r := &fakeReplicas{}
-	l := New(Config{Catalog: c.nodes["n1"], Log: c.nodes["n1"], Replicas: r})
+	l := New(Config{Catalog: c.nodes["n1"], Shards: c.nodes["n1"], Replicas: r})
 	for key, burst := range map[string]int64{vip: 1000, keyIn(1, 1): 3} {
 		if _, _, err := l.StalePeek(batchOf(peek("small", key))); err != nil || r.set.MinBurst != burst {
 			t.Errorf("%q: got burst %d, error %v; want %d", key, r.set.MinBurst, err, burst)

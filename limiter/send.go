@@ -9,7 +9,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/tracing"
+	"github.com/rlstore/rlstore/internal/tracing"
 )
 
 const (

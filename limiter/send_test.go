@@ -166,7 +166,6 @@ func TestQueuedProposalIsWithdrawnAtTheDeadline(t *testing.T) {
 		if c.last.Claim() {
 			t.Error("the log can still claim the proposal")
 		}
-		// If the log refuses the proposal later, nothing happens.
 	})
 }
 

@@ -24,7 +24,7 @@ const (
 	methodApplied uint8 = 7 // index of the catalog's log -> nothing, once it is applied
 	methodAdmit   uint8 = 8 // Member -> all members if it needs approval, else nothing
 
-	methodQuestion uint8 = 9 // see Config.OnQuestion
+	methodQuery uint8 = 9 // see Config.OnQuery
 
 	// Calls to the leader of a group. Each sends a groupCall of the given type.
 	methodTransfer     uint8 = 10 // name of a node, or "" for any -> id of the new leader
@@ -49,7 +49,7 @@ const callTimeout = 5 * time.Second
 // registerHandlers sets the handlers of calls from other nodes.
 func (n *Node) registerHandlers() {
 	n.port.Handle(methodForward, n.handleForward)
-	n.port.Handle(methodQuestion, n.handleQuestion)
+	n.port.Handle(methodQuery, n.handleQuery)
 	n.port.Handle(bootstrap.MethodJoin, jsonHandler(n.handleJoin))
 	n.port.Handle(bootstrap.MethodPrepare, jsonHandler(func(_ context.Context, p *member.Plan) (any, error) {
 		return nil, n.bootstrap.Prepare(p)
@@ -82,12 +82,12 @@ func (n *Node) handleForward(ctx context.Context, _ mesh.Identity, req []byte) (
 	return n.cfg.OnForward(ctx, binary.LittleEndian.Uint32(req), req[4:])
 }
 
-// handleQuestion is the receiving side of [Node.AskPeers].
-func (n *Node) handleQuestion(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
+// handleQuery is the receiving side of [Node.AskPeers].
+func (n *Node) handleQuery(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
 	if _, ok := n.peers.Member(member.ID(from.NodeID)); !ok {
 		return nil, api.NewProblem(api.Conflict, "node %s is not a member of this cluster", from.NodeID)
 	}
-	return jsonHandler(func(ctx context.Context, q *json.RawMessage) (any, error) { return n.cfg.OnQuestion(ctx, *q) })(ctx, from, req)
+	return jsonHandler(func(ctx context.Context, q *json.RawMessage) (any, error) { return n.cfg.OnQuery(ctx, *q) })(ctx, from, req)
 }
 
 // handleJoin describes the cluster to a node that wants to join it.
@@ -131,16 +131,16 @@ func jsonHandler[T any](f func(context.Context, *T) (any, error)) mesh.Handler {
 	}
 }
 
-// AskPeers sends a question to Config.OnQuestion of every other member. It returns the answers by node id, and
+// AskPeers sends a query to Config.OnQuery of every other member. It returns the answers by node id, and
 // the sorted ids of the nodes that did not answer before ctx ended.
-func (n *Node) AskPeers(ctx context.Context, question any) (answers map[string]json.RawMessage, missing []string) {
+func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string) {
 	answers = map[string]json.RawMessage{}
 	var mu sync.Mutex // guards answers and missing
 	var wg sync.WaitGroup
 	for _, m := range n.peers.Others() {
 		wg.Go(func() {
 			var answer json.RawMessage
-			err := n.peers.Call(ctx, m, methodQuestion, question, &answer)
+			err := n.peers.Call(ctx, m, methodQuery, query, &answer)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {

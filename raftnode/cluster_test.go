@@ -72,9 +72,9 @@ func (c *testCluster) config(i int) Config {
 		OnForward: func(context.Context, uint32, []byte) ([]byte, error) {
 			return nil, api.NewProblem(api.NotLeader, "not in this test")
 		},
-		OnQuestion: func(context.Context, json.RawMessage) (any, error) { return i, nil },
-		Dial:       c.dial,
-		Logger:     slog.New(slog.NewTextHandler(cmp.Or(c.log, io.Discard), nil)),
+		OnQuery: func(context.Context, json.RawMessage) (any, error) { return i, nil },
+		Dial:    c.dial,
+		Logger:  slog.New(slog.NewTextHandler(cmp.Or(c.log, io.Discard), nil)),
 	}
 	if c.wall != nil {
 		cfg.WallClock = c.wall(i)

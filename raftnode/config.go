@@ -51,8 +51,8 @@ type Config struct {
 	Memory int64
 	// OnForward answers a binary batch that a peer has forwarded to this node.
 	OnForward func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)
-	// OnQuestion answers [Node.AskPeers] of another node. The answer is sent as JSON.
-	OnQuestion func(ctx context.Context, question json.RawMessage) (any, error)
+	// OnQuery answers [Node.AskPeers] of another node. The answer is sent as JSON.
+	OnQuery func(ctx context.Context, query json.RawMessage) (any, error)
 	// CertificateExpiry, if set, returns when the first of this node's certificates expires.
 	CertificateExpiry func() time.Time
 	// Warnings, if set, returns what operators should see in the status of the cluster.

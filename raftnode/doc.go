@@ -1,6 +1,6 @@
 // Package raftnode runs the Raft groups of one node: the catalog, which is group 0, and the
 // shards, which are groups 1 to N. Call [Open], wait for [Node.Formed], and stop with
-// [Node.Drain] and [Node.Close].
+// [Node.HandOver] and [Node.Close].
 //
 // Package replica runs a single group, and package bootstrap finds the cluster of a new node. This
 // package handles everything that involves several groups or nodes. The files by topic:

@@ -13,10 +13,10 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// Drain hands over all leaderships of a node that is about to stop. The node will not lead again,
-// and forwards new takes to the new leaders. Drain returns when this node has handed over all that
+// HandOver hands over all leaderships of a node that is about to stop. The node will not lead again,
+// and forwards new takes to the new leaders. HandOver returns when this node has handed over all that
 // it can, or when ctx ends. If it is a group's only voter, it serves that group until Close.
-func (n *Node) Drain(ctx context.Context) error {
+func (n *Node) HandOver(ctx context.Context) error {
 	n.draining.Add(1)
 	n.peers.AskAll(ctx) // so that no peer hands a leadership to this node
 	var led, stuck int
@@ -33,11 +33,11 @@ func (n *Node) Drain(ctx context.Context) error {
 	return nil
 }
 
-// StandDown is Drain for a node that keeps running. Until its restart, the node answers, forwards
+// Drain is HandOver for a node that keeps running. Until its restart, the node answers, forwards
 // and replicates, but leads nothing. If it is elected because the others have failed, it hands over
-// again as soon as one of them can lead. If no other node can lead, StandDown fails and changes
+// again as soon as one of them can lead. If no other node can lead, Drain fails and changes
 // nothing. Its errors are *api.Problem.
-func (n *Node) StandDown(ctx context.Context) error {
+func (n *Node) Drain(ctx context.Context) error {
 	if err := n.groups().checkFormed(); err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (n *Node) StandDown(ctx context.Context) error {
 			return api.NewProblem(api.Conflict, "node %s must keep leading %s: no other healthy node can become leader", n.self.ID, g)
 		}
 	}
-	if err := n.Drain(ctx); err != nil {
+	if err := n.HandOver(ctx); err != nil {
 		n.draining.Add(-1) // balance brings back what was handed over
 		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID, err)
 	}

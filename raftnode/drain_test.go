@@ -18,7 +18,7 @@ func TestBucketsSurviveADrainAndARestartOfAllNodes(t *testing.T) {
 	for range 4 {
 		c.mustTake(1)
 	}
-	testutil.Eventually(t, "the leader is drained", func() bool { return leader.Drain(requestContext(t)) == nil })
+	testutil.Eventually(t, "the leader is drained", func() bool { return leader.HandOver(requestContext(t)) == nil })
 	for _, g := range leader.groups().all {
 		if g.Leader() == leader.self.ID {
 			t.Errorf("the drained node still leads %s", g)
@@ -40,11 +40,11 @@ func TestBucketsSurviveADrainAndARestartOfAllNodes(t *testing.T) {
 	}
 }
 
-func TestTheLastNodeThatCanLeadDoesNotStandDown(t *testing.T) {
+func TestTheLastNodeThatCanLeadDoesNotDrain(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	for _, n := range c.nodes[:2] {
-		testutil.Eventually(t, "a node stands down", func() bool { return n.StandDown(requestContext(t)) == nil })
+		testutil.Eventually(t, "a node stands down", func() bool { return n.Drain(requestContext(t)) == nil })
 	}
 	for _, n := range c.nodes[:2] {
 		for _, g := range n.groups().all {
@@ -57,9 +57,9 @@ func TestTheLastNodeThatCanLeadDoesNotStandDown(t *testing.T) {
 	testutil.Eventually(t, "the last node knows that the others have stood down", func() bool {
 		return !last.peers.CanLead(c.nodes[0].self.ID) && !last.peers.CanLead(c.nodes[1].self.ID)
 	})
-	err := last.StandDown(requestContext(t))
+	err := last.Drain(requestContext(t))
 	if p := api.AsProblem(err); err == nil || p.Code != api.Conflict {
-		t.Fatalf("StandDown on the last node returned %v, want a conflict", err)
+		t.Fatalf("Drain on the last node returned %v, want a conflict", err)
 	}
 	if last.draining.Load() > 0 {
 		t.Error("the last node is draining after it was refused")
@@ -74,7 +74,7 @@ func TestANodeDoesNotDrainForeverAfterFailedTransfers(t *testing.T) {
 	c.start(3, joinAll)
 	_, leader := c.leader(1)
 	ctx := requestContext(t)
-	if err := leader.Drain(ctx); err == nil || ctx.Err() != nil {
+	if err := leader.HandOver(ctx); err == nil || ctx.Err() != nil {
 		t.Errorf("got %v; want an error at once, because no transfer is possible", err)
 	}
 }
@@ -83,7 +83,7 @@ func TestADrainedNodeThatIsElectedHandsOverAgain(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	_, drained := c.leader(1)
-	testutil.Eventually(t, "a node stands down", func() bool { return drained.StandDown(requestContext(t)) == nil })
+	testutil.Eventually(t, "a node stands down", func() bool { return drained.Drain(requestContext(t)) == nil })
 	term := uint64(0)
 	testutil.Eventually(t, "it is elected", func() bool {
 		_, leader := c.leader(1)
@@ -101,7 +101,7 @@ func TestADrainedNodeThatIsElectedHandsOverAgain(t *testing.T) {
 func TestTheOnlyNodeServesUntilItIsClosed(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	if err := c.nodes[0].Drain(requestContext(t)); err != nil {
+	if err := c.nodes[0].HandOver(requestContext(t)); err != nil {
 		t.Error(err)
 	}
 	c.mustTake(1)

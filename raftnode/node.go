@@ -37,7 +37,7 @@ type Node struct {
 	// unapproved is set once the members say that an operator has to approve this node; see awaitsApproval.
 	unapproved atomic.Bool
 
-	draining atomic.Int32 // how many calls of Drain and StandDown keep the node from leading
+	draining atomic.Int32 // how many calls of HandOver and Drain keep the node from leading
 	space    diskSpace
 	failOnce sync.Once
 	stop     context.CancelFunc
@@ -195,7 +195,7 @@ func (n *Node) fail(err error) {
 	})
 }
 
-// Close stops the node at once. Call Drain first to hand its leaderships over.
+// Close stops the node at once. Call HandOver first.
 //
 // Workaround "stuck shutdown": Raft's Shutdown waits for a stuck disk, and so does Close. The caller
 // must be able to give up and end the process.

@@ -87,7 +87,7 @@ func (n *Node) moveAside(group uint32, cause error) error {
 // openGroup opens and starts one group, and stores it in gs. See [replica.Open] for the parameters.
 func (n *Node) openGroup(gs *groups, id uint32, founders *raft.Configuration, complete bool) error {
 	if id == catalogID {
-		g, err := n.openReplica(id, fsm.MachineOf(n.catalog), founders, complete)
+		g, err := n.openReplica(id, fsm.Adapt(n.catalog), founders, complete)
 		if err == nil {
 			gs.all[id], gs.catalog = g, &catalogGroup{group: g, changes: semaphore.NewWeighted(maxChanges)}
 			g.Start(gs.catalog)
@@ -95,7 +95,7 @@ func (n *Node) openGroup(gs *groups, id uint32, founders *raft.Configuration, co
 		return err
 	}
 	b := fsm.NewBuckets(id)
-	g, err := n.openReplica(id, fsm.MachineOf(b), founders, complete)
+	g, err := n.openReplica(id, fsm.Adapt(b), founders, complete)
 	if err == nil {
 		gs.all[id], gs.shards[id-1] = g, &shard{g, replica.NewCoalescer(id, g, g.Time, b.Stats, g.Metrics), b}
 		g.Start(gs.shard(id))
@@ -104,7 +104,7 @@ func (n *Node) openGroup(gs *groups, id uint32, founders *raft.Configuration, co
 }
 
 // openReplica returns a group whose replica is open but not started. See [replica.Open].
-func (n *Node) openReplica(id uint32, m fsm.Machine, founders *raft.Configuration, complete bool) (g *group, err error) {
+func (n *Node) openReplica(id uint32, m fsm.Adapter, founders *raft.Configuration, complete bool) (g *group, err error) {
 	g = &group{env: n.environment, membersLock: semaphore.NewWeighted(1)}
 	if n.identity.Loss(id) != nil {
 		g.repair = &repair{group: g, start: time.Now()}

@@ -13,8 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/certs"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/servertest"

@@ -20,10 +20,10 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/tracing"
+	"github.com/rlstore/rlstore/internal/tracing/otlp"
 	"github.com/rlstore/rlstore/rlsapi/rules"
 	"github.com/rlstore/rlstore/rlsapi/stats"
-	"github.com/rlstore/rlstore/tracing"
-	"github.com/rlstore/rlstore/tracing/otlp"
 )
 
 type service struct {

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/rlstore/rlstore/certs"
+	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/access"
-	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/activity"
 )
 
 // activityQuery asks a node for its local activity. Exactly one of the first three fields is set.

@@ -15,10 +15,10 @@ type members struct {
 	limiter *limiter.Limiter
 }
 
-// StandDown hands over the node's leaderships. It also returns its leases, because the node
+// Drain hands over the node's leaderships. It also returns its leases, because the node
 // will probably be stopped.
-func (m members) StandDown(ctx context.Context) error {
-	if err := m.Node.StandDown(ctx); err != nil {
+func (m members) Drain(ctx context.Context) error {
+	if err := m.Node.Drain(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, returnLeasesTimeout)
@@ -27,10 +27,10 @@ func (m members) StandDown(ctx context.Context) error {
 	return nil
 }
 
-// shardLogs implements limiter.Log and limiter.Replicas.
-type shardLogs struct{ *raftnode.Shards }
+// nodeShards implements limiter.Shards and limiter.Replicas.
+type nodeShards struct{ *raftnode.Shards }
 
-func (s shardLogs) Leader(shard uint32) limiter.Leader {
+func (s nodeShards) Leader(shard uint32) limiter.Leader {
 	m, local, known := s.Shards.Leader(shard)
 	l := limiter.Leader{ID: string(m.ID), HTTP: m.HTTP, Local: local, Known: known}
 	if !known {
@@ -39,11 +39,11 @@ func (s shardLogs) Leader(shard uint32) limiter.Leader {
 	return l
 }
 
-func (s shardLogs) Forward(ctx context.Context, id string, shard uint32, batch []byte) ([]byte, error) {
+func (s nodeShards) Forward(ctx context.Context, id string, shard uint32, batch []byte) ([]byte, error) {
 	return s.Shards.Forward(ctx, member.ID(id), shard, withTraceParents(ctx, batch))
 }
 
-func (s shardLogs) Submit(shard uint32, p *limiter.Proposal) { s.Shards.Submit(shard, p) }
+func (s nodeShards) Submit(shard uint32, p *limiter.Proposal) { s.Shards.Submit(shard, p) }
 
 // catalog implements limiter.Catalog.
 type catalog struct{ *raftnode.Node }

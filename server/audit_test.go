@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rlstore/rlstore/certs"
+	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/certs"
+	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 

@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/tracing"
+	"github.com/rlstore/rlstore/internal/tracing"
 )
 
 // tracedMark is the first byte of a forwarded batch that carries trace context. The trace parents follow,

@@ -18,19 +18,19 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/certs"
 	"github.com/rlstore/rlstore/dashboard"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/httpapi/quota"
+	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/memnode"
+	"github.com/rlstore/rlstore/internal/tracing/otlp"
 	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/memnode"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/respapi"
-	"github.com/rlstore/rlstore/tracing/otlp"
 )
 
 // Option is for tests. It changes what users can't configure.
@@ -139,7 +139,7 @@ func (b *builder) openNode() (err error) {
 		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
 		OnForward:         b.decideForwarded,
-		OnQuestion:        b.answerPeer,
+		OnQuery:           b.answerPeer,
 		OnApply:           b.onApply,
 		OnEvents:          b.reportIfReady,
 		OnFatal:           b.Abort,
@@ -182,9 +182,9 @@ func (b *builder) addLimiter() {
 	if size, _ := b.cfg.denialsSize(); size > 0 {
 		b.denials = activity.NewDenials(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
 	}
-	shards := shardLogs{b.node.Shards}
+	shards := nodeShards{b.node.Shards}
 	b.limiter = limiter.New(limiter.Config{
-		Catalog: catalog{b.node}, Log: shards, Replicas: shards, Waiting: shards.Waiting,
+		Catalog: catalog{b.node}, Shards: shards, Replicas: shards, Waiting: shards.Waiting,
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Denials: b.denials,
 	})
 	close(b.limiterReady)
@@ -240,7 +240,7 @@ func InMemory() (api.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return limiter.New(limiter.Config{Catalog: node, Log: node}), nil
+	return limiter.New(limiter.Config{Catalog: node, Shards: node}), nil
 }
 
 // openTracer starts exporting spans, if the environment asks for it.

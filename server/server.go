@@ -14,11 +14,11 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/certs"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/raftnode"
@@ -173,7 +173,7 @@ func (s *Server) shutdown() error {
 	cancel()
 	s.log.Info("stopping; handing over leadership")
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
-	if err := s.node.Drain(drainCtx); err != nil {
+	if err := s.node.HandOver(drainCtx); err != nil {
 		s.log.Info("could not hand over leadership of all shards; the other nodes will elect new leaders", "error", err)
 	}
 	cancel()

@@ -26,13 +26,13 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/access"
-	"github.com/rlstore/rlstore/activity"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/memnode"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -83,7 +83,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		return nil, err
 	}
 	s.node = n
-	s.limiter = limiter.New(limiter.Config{Catalog: n, Log: n, Replicas: n, AllowInline: true, Clock: s.clock})
+	s.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, Replicas: n, AllowInline: true, Clock: s.clock})
 	s.handler = httpapi.New(httpapi.Config{
 		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Snapshots: unsupported{}, Cluster: n.Cluster,
 		Ready: func() []api.ReadinessCheck { return nil },

@@ -6,7 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/memnode"
+	"github.com/rlstore/rlstore/internal/memnode"
 )
 
 // unsupported stubs out membership changes and snapshots, which this store does not support.
@@ -24,7 +24,7 @@ func (unsupported) AddMember(context.Context, string, string, string) error { re
 func (unsupported) RemoveMember(context.Context, string) error              { return errSingleNode }
 func (unsupported) FinalizeUpgrade(context.Context) error                   { return errSingleNode }
 func (unsupported) ReplaceMember(context.Context, string) error             { return errSingleNode }
-func (unsupported) StandDown(context.Context) error                         { return errSingleNode }
+func (unsupported) Drain(context.Context) error                             { return errSingleNode }
 func (unsupported) SaveSnapshot(context.Context, io.Writer) error           { return errNoSnapshots }
 func (unsupported) RestoreSnapshot(context.Context, io.Reader, *catalogfsm.Caller, catalogfsm.FinishRestore) (api.Snapshot, error) {
 	return api.Snapshot{}, errNoSnapshots

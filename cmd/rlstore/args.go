@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/describe"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // argsBetween checks the number of arguments. The command's Use must name all of them, the required ones

@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/bench/load"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/describe"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // benchPolicy is the policy that bench creates. It allows everything. Each take keeps its bucket in memory

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rlstore/rlstore/certs"
+	"github.com/rlstore/rlstore/internal/certs"
 )
 
 func newCertCA(a *app) *cobra.Command {

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/certs"
+	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/raftnode"
 )

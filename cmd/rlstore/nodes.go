@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/describe"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // isRedacted reports whether the response was reduced to addresses because the token may not see more. A full

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/describe"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/policy"
 )
 

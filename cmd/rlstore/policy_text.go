@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/describe"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // policyText describes all limits of a policy in one line.

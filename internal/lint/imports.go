@@ -10,57 +10,58 @@ import (
 // their own layer.
 type layer struct {
 	dir   string
-	level int      // it may import only lower levels
-	only  []string // the only directories that it may import; nil means all lower ones
-	std   bool     // outside this module, only the standard library
+	level int    // it may import only lower levels
+	only  string // the only directories that it may import, separated by spaces; "" means all lower ones
+	std   bool   // outside this module, only the standard library
 }
 
-// layers lists every directory except those in internal/, which import nothing from the others. Layers
-// with std must not import internal/.
+// layers lists every directory. All of them may import level 0, unless std is set.
 var layers = []layer{
 	{dir: "cluster-test", level: 8},
 	{dir: "bench", level: 8},
 	{dir: "deploy", level: 8},
 	{dir: "examples", level: 8},
-	{dir: "cmd", level: 7, only: []string{"server", "raftnode", "raftnode/rescue", "snapshot", "rlsapi",
-		"tracing", "bench/load", "certs", "client", "describe", "policy", "api"}},
+	{dir: "cmd", level: 7,
+		only: "server raftnode raftnode/rescue snapshot rlsapi internal/tracing bench/load internal/certs client internal/describe policy api"},
 	{dir: "client/rltest",
-		level: 7, only: []string{"memnode", "httpapi", "limiter", "fsm", "client", "policy", "access", "activity", "api"}},
+		level: 7, only: "internal/memnode httpapi limiter fsm client policy access internal/activity api"},
 	{dir: "cluster-test/process", level: 7},
 	{dir: "server", level: 6},
-	{dir: "bench/load", level: 6, only: []string{"client", "api"}},
-	{dir: "raftnode/rescue", level: 5, only: []string{"raftnode/disk", "raftnode/member", "fsm", "snapshot", "api"}},
-	{dir: "memnode", level: 5, only: []string{"limiter", "fsm", "policy", "api"}},
-	{dir: "rlsapi", level: 5, only: []string{"policy", "tracing", "api"}},
-	{dir: "respapi", level: 5, only: []string{"access", "api"}},
-	{dir: "dashboard", level: 5, only: []string{"describe", "access", "api"}},
-	{dir: "httpapi", level: 5, only: []string{"limiter", "fsm", "policy", "access", "activity", "describe", "tracing", "fair", "api"}},
-	{dir: "raftnode", level: 5, only: []string{"raftnode/clustertime", "raftnode/disk", "raftnode/member", "raftnode/mesh",
-		"raftnode/peers", "raftnode/replica", "raftnode/bootstrap", "fsm", "policy", "snapshot", "api"}},
-	{dir: "raftnode/replica", level: 4, only: []string{"raftnode/clustertime", "raftnode/disk",
-		"raftnode/member", "raftnode/mesh", "fsm", "policy", "snapshot", "fair", "api"}},
+	{dir: "bench/load", level: 6, only: "client api"},
+	{dir: "raftnode/rescue", level: 5, only: "raftnode/disk raftnode/member fsm snapshot api"},
+	{dir: "internal/memnode", level: 5, only: "limiter fsm policy api"},
+	{dir: "rlsapi", level: 5, only: "policy internal/tracing api"},
+	{dir: "respapi", level: 5, only: "access api"},
+	{dir: "dashboard", level: 5, only: "internal/describe access api"},
+	{dir: "httpapi", level: 5,
+		only: "limiter fsm policy access internal/activity internal/describe internal/tracing internal/fair api"},
+	{dir: "raftnode", level: 5,
+		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh raftnode/peers raftnode/replica raftnode/bootstrap fsm policy snapshot api"},
+	{dir: "raftnode/replica", level: 4,
+		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh fsm policy snapshot internal/fair api"},
 	{dir: "raftnode/bootstrap",
-		level: 4, only: []string{"raftnode/disk", "raftnode/member", "raftnode/mesh", "raftnode/peers", "api"}},
-	{dir: "client/rlgrpc", level: 4, only: []string{"client", "api"}}, // not std, because it needs grpc
-	{dir: "client/rlotel", level: 4, only: []string{"client"}},
-	{dir: "raftnode/peers", level: 3, only: []string{"raftnode/clustertime", "raftnode/member", "raftnode/mesh", "api"}},
+		level: 4, only: "raftnode/disk raftnode/member raftnode/mesh raftnode/peers api"},
+	{dir: "client/rlgrpc", level: 4, only: "client api"}, // not std, because it needs grpc
+	{dir: "client/rlotel", level: 4, only: "client"},
+	{dir: "raftnode/peers", level: 3, only: "raftnode/clustertime raftnode/member raftnode/mesh api"},
 	{dir: "limiter", level: 3},
 	{dir: "fsm", level: 3},
-	{dir: "client", level: 3, only: []string{"api", "lease"}, std: true},
-	{dir: "raftnode/disk", level: 3, only: []string{"raftnode/member", "snapshot", "api"}},
-	{dir: "raftnode/member", level: 2, only: []string{"api"}},
-	{dir: "raftnode/mesh", level: 2, only: []string{"api"}},
-	{dir: "raftnode/clustertime", level: 2, only: []string{"api"}},
-	{dir: "describe", level: 2, std: true},
-	{dir: "activity", level: 2, std: true},
-	{dir: "tracing", level: 2},
+	{dir: "client", level: 3, only: "api lease", std: true},
+	{dir: "raftnode/disk", level: 3, only: "raftnode/member snapshot api"},
+	{dir: "raftnode/member", level: 2, only: "api"},
+	{dir: "raftnode/mesh", level: 2, only: "api"},
+	{dir: "raftnode/clustertime", level: 2, only: "api"},
+	{dir: "internal/describe", level: 2, std: true},
+	{dir: "internal/activity", level: 2, std: true},
+	{dir: "internal/tracing", level: 2},
 	{dir: "policy", level: 2},
 	{dir: "access", level: 2, std: true},
-	{dir: "lease", level: 2, std: true},
+	{dir: "lease", level: 2, only: "api", std: true},
 	{dir: "snapshot", level: 1},
-	{dir: "certs", level: 1},
-	{dir: "api", level: 1, std: true},
-	{dir: "fair", level: 1, std: true},
+	{dir: "internal/certs", level: 1},
+	{dir: "api", level: 1, only: "api", std: true},
+	{dir: "internal/fair", level: 1, std: true},
+	{dir: "internal", level: 0},
 	{dir: ".", level: 0, std: true},
 }
 
@@ -79,8 +80,7 @@ func layerOf(dir string) (layer, bool) {
 func findBadImports(t *tree) (found []string) {
 	for _, p := range t.pkgs {
 		from, known := layerOf(p.dir)
-		internal := strings.HasPrefix(p.dir, "internal/")
-		if !known && !internal {
+		if !known {
 			pos := slices.Concat(p.files, p.tests)[0].Package
 			found = append(found, t.finding(pos, "%s has no layer; add it to internal/lint/imports.go", p.dir))
 			continue
@@ -88,7 +88,7 @@ func findBadImports(t *tree) (found []string) {
 		for _, f := range p.files {
 			for _, spec := range f.Imports {
 				path, _ := strconv.Unquote(spec.Path.Value)
-				why := whyForbidden(from, internal, path)
+				why := whyForbidden(from, path)
 				if why != "" {
 					found = append(found, t.finding(spec.Pos(), "%s imports %s: %s", p.dir, path, why))
 				}
@@ -99,20 +99,12 @@ func findBadImports(t *tree) (found []string) {
 }
 
 // whyForbidden returns the reason why a directory must not import path, or "".
-func whyForbidden(from layer, internal bool, path string) string {
+func whyForbidden(from layer, path string) string {
 	to, ours := strings.CutPrefix(path, module+"/")
-	switch {
-	case !ours:
+	if !ours {
 		first, _, _ := strings.Cut(path, "/")
 		if from.std && strings.Contains(first, ".") {
 			return "every importer would get this dependency; use the standard library, or a package of a higher layer"
-		}
-		return ""
-	case internal:
-		return "packages in internal/ must not import others of this module; pass a value or an interface"
-	case strings.HasPrefix(to, "internal/"):
-		if from.std {
-			return "it may only import the standard library and lower layers"
 		}
 		return ""
 	}
@@ -122,10 +114,12 @@ func whyForbidden(from layer, internal bool, path string) string {
 		return "that directory has no layer; add it to internal/lint/imports.go"
 	case target.dir == from.dir:
 		return ""
+	case target.level == 0 && !from.std:
+		return ""
 	case target.level >= from.level:
 		return "imports must point down; declare a small interface here, and connect the two in a higher package"
-	case from.only != nil && !slices.Contains(from.only, target.dir):
-		return "it may only import " + strings.Join(from.only, ", ") +
+	case from.only != "" && !slices.Contains(strings.Fields(from.only), target.dir):
+		return "it may only import " + strings.ReplaceAll(from.only, " ", ", ") +
 			"; declare a small interface here, and connect the two in server"
 	}
 	return ""

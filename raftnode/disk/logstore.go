@@ -68,11 +68,11 @@ func NewLogStore(name string, l Log, o LogStoreOptions) (*LogStore, error) {
 	return s, nil
 }
 
-// exitOnError ends the calling goroutine if err is not nil.
+// goexitOnError ends the calling goroutine if err is not nil.
 //
 // Workaround "failed writes": Raft must never see the error of a write. It would panic, or
 // continue with a wrong last index.
-func exitOnError(err error) error {
+func goexitOnError(err error) error {
 	if err != nil {
 		runtime.Goexit()
 	}
@@ -103,7 +103,7 @@ func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
 	}
 	err := s.Log.GetLog(index, l)
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
-		return exitOnError(s.watchdog.fail("read", err))
+		return goexitOnError(s.watchdog.fail("read", err))
 	}
 	return err
 }
@@ -119,10 +119,10 @@ func (s *LogStore) StoreLogs(logs []*raft.Log) error {
 	s.add(logs)
 	if async {
 		go s.run()
-		return exitOnError(s.Err())
+		return goexitOnError(s.Err())
 	}
 	s.run()
-	return exitOnError(s.WaitFor(logs[len(logs)-1].Index))
+	return goexitOnError(s.WaitFor(logs[len(logs)-1].Index))
 }
 
 // append writes entries to the disk, for the queue.
@@ -145,19 +145,19 @@ func (s *LogStore) append(logs []*raft.Log) error {
 // resolve conflicts with the leader. Pending entries may be in the range, so they are flushed first.
 func (s *LogStore) DeleteRange(first, last uint64) error {
 	if err := s.Flush(context.Background()); err != nil {
-		return exitOnError(err)
+		return goexitOnError(err)
 	}
-	return exitOnError(s.watchdog.write("truncate", func() error { return s.Log.DeleteRange(first, last) }))
+	return goexitOnError(s.watchdog.write("truncate", func() error { return s.Log.DeleteRange(first, last) }))
 }
 
 // Set implements raft.StableStore.
 func (s *LogStore) Set(key, val []byte) error {
-	return exitOnError(s.watchdog.write("write to", func() error { return s.Log.Set(key, val) }))
+	return goexitOnError(s.watchdog.write("write to", func() error { return s.Log.Set(key, val) }))
 }
 
 // SetUint64 implements raft.StableStore.
 func (s *LogStore) SetUint64(key []byte, val uint64) error {
-	return exitOnError(s.watchdog.write("write to", func() error { return s.Log.SetUint64(key, val) }))
+	return goexitOnError(s.watchdog.write("write to", func() error { return s.Log.SetUint64(key, val) }))
 }
 
 // Close closes the log once pending entries are on disk. Stop Raft first.

@@ -16,7 +16,7 @@ import (
 // state is the catalog or a shard as of one log entry.
 type state struct {
 	Group
-	machine fsm.Machine
+	machine fsm.Adapter
 	catalog *catalogfsm.Machine // nil for a shard
 	buckets *fsm.Buckets        // nil for the catalog
 }
@@ -25,10 +25,10 @@ func newState(group uint32) *state {
 	s := &state{Group: Group{Shard: group}}
 	if group == 0 {
 		s.catalog = catalogfsm.New()
-		s.machine = fsm.MachineOf(s.catalog)
+		s.machine = fsm.Adapt(s.catalog)
 	} else {
 		s.buckets = fsm.NewBuckets(group)
-		s.machine = fsm.MachineOf(s.buckets)
+		s.machine = fsm.Adapt(s.buckets)
 	}
 	return s
 }

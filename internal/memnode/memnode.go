@@ -30,7 +30,7 @@ type Config struct {
 	Now          func() time.Time // must never go back
 }
 
-// Node implements [limiter.Catalog], [limiter.Log], [limiter.Replicas] and httpapi.Node, which document its
+// Node implements [limiter.Catalog], [limiter.Shards], [limiter.Replicas] and httpapi.Node, which document its
 // methods.
 type Node struct {
 	now     func() time.Time

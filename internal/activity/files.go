@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fair"
+	"github.com/rlstore/rlstore/internal/fair"
 )
 
 // file identifies a file of records, with its size when it was listed.
