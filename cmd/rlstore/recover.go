@@ -72,12 +72,12 @@ func runRecover(a *app, o rescue.Options) error {
 	fmt.Fprintln(a.stderr, "Recent changes may be missing if they reached only the other nodes.")
 	if o.Write {
 		fmt.Fprintf(a.stderr, `Created cluster %s in %s, with %s as its only member. Next:
-  1. Keep all other nodes of the old cluster stopped and move their data directories away.
+  1. Keep the other old nodes stopped, and move their data directories away.
   2. Start %[3]s with its old flags, but with --data-dir %[2]s.
-  3. Start the other nodes with empty data directories, and --join with the raft address of %[3]s.
+  3. Start the other nodes with empty data directories, and point --join at the raft address of %[3]s.
      If 'rlstore status' says that they are waiting for approval, run 'rlstore cluster approve' for each.
-  4. Delete %[4]s once the new cluster works.
-`, r.NewClusterID, r.NewDataDir, r.NodeID, r.DataDir)
+  4. Delete the old data once the new cluster works.
+`, r.NewClusterID, r.NewDataDir, r.NodeID)
 	} else {
 		fmt.Fprintf(a.stderr, "Nothing was written. "+
 			"If a majority of the nodes (%s) is permanently lost, repeat the command with --yes.\n", strings.Join(r.Members, ", "))

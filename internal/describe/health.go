@@ -110,9 +110,9 @@ func notResponding(nodes []string) string {
 
 // Summary describes a healthy cluster.
 func (h *Health) Summary() string {
-	loss := "and the cluster can lose any one of them"
-	if !SurvivesFailure(&h.Cluster, "") {
-		loss = "with no redundancy"
+	loss := "with no redundancy"
+	if spare := spareNodes(&h.Cluster, ""); spare > 0 {
+		loss = "and the cluster can lose any " + Plural(spare, "one", fmt.Sprint(spare)) + " of them"
 	}
 	return Count(len(h.Nodes), "node is up", "nodes are up") + ", " + loss
 }

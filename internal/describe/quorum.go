@@ -44,12 +44,7 @@ func leaderDiskFull(c *api.Cluster) bool {
 }
 
 // LostMajority reports whether some shard can't elect a leader.
-func LostMajority(c *api.Cluster) bool {
-	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
-		voters, up := countVoters(c, &s, "")
-		return up <= voters/2
-	})
-}
+func LostMajority(c *api.Cluster) bool { return spareNodes(c, "") < 0 }
 
 // Leaderless lists the shards that have no leader, though they have a majority.
 func Leaderless(c *api.Cluster) (shards []string) {
@@ -77,9 +72,14 @@ func countVoters(c *api.Cluster, s *api.ShardStatus, without string) (voters, up
 
 // SurvivesFailure reports whether every shard keeps a majority if any one node fails. If without names a
 // node, it assumes that this node has been removed.
-func SurvivesFailure(c *api.Cluster, without string) bool {
-	return !slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+func SurvivesFailure(c *api.Cluster, without string) bool { return spareNodes(c, without) > 0 }
+
+// spareNodes returns how many nodes can fail before a shard loses its majority.
+func spareNodes(c *api.Cluster, without string) int {
+	spare := len(c.Nodes)
+	for _, s := range c.Shards {
 		voters, up := countVoters(c, &s, without)
-		return up-1 <= voters/2
-	})
+		spare = min(spare, up-(voters/2+1))
+	}
+	return spare
 }
