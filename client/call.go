@@ -1,12 +1,10 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -18,21 +16,24 @@ import (
 // Calls are reused, so that a take allocates almost nothing. A failed call is not reused, because a
 // batch in flight may still refer to it.
 type call struct {
+	c           *Client
 	done        chan struct{} // signaled once every item has a result
-	deadline    atomic.Int64  // in Client.now time; 0 unless the client's timeout applies
 	traceparent string        // "" without a tracer
 
+	// For the client's own calls, which no caller waits for.
+	request *lease.Request // if not nil, it receives the results
+	onDone  func()         // if not nil, it runs instead of signaling done
+
 	mu      sync.Mutex
+	timeout time.Duration // counted from when the first item is queued; 0 if only the caller's context applies
+	timer   *time.Timer
+	timing  bool          // timer has been started
 	failed  bool          // the call was aborted, and accepts no more results
 	missing int           // items without a result
 	results []BatchResult // belongs to the caller after done
 	states  []itemState   // one per item
 	refusal error         // why the store last refused an item that is being retried
-
-	extra extraResults
-
-	request *lease.Request // if not nil, it receives the results, and no caller is waiting
-	memory  *memory        // the sender of request
+	extra   extraResults
 
 	oneResult [1]BatchResult // backing arrays, so that a call with one item doesn't allocate
 	oneState  [1]itemState
@@ -50,100 +51,55 @@ type itemState struct {
 	batch    *batch // nil while the item is in no batch; it has not been applied then
 }
 
-// callPool creates calls, and applies the client's timeout to them. All these calls have the same
-// timeout, so one timer is enough: it is set to the earliest deadline.
-type callPool struct {
-	c    *Client
-	pool sync.Pool // of *call; not shared with other clients, whose batches may still refer to a call
-
-	next  atomic.Int64 // when the timer fires, in Client.now time; 0 if it is not set
-	mu    sync.Mutex
-	timer *time.Timer
-}
-
-// new returns a call with n items. If ctx has no deadline, the client's timeout applies.
-func (p *callPool) new(ctx context.Context, n int) *call {
-	cl, _ := p.pool.Get().(*call)
+// newCall returns a call with n items. If ctx has no deadline, the client's timeout applies.
+func (c *Client) newCall(ctx context.Context, n int) *call {
+	cl, _ := c.calls.Get().(*call)
 	if cl == nil {
-		cl = &call{done: make(chan struct{}, 1)}
+		cl = &call{c: c, done: make(chan struct{}, 1)}
 	}
-	cl.mu.Lock() // failOverdue may have seen cl before it was reused
+	cl.mu.Lock() // Close may have seen cl before it was reused
 	defer cl.mu.Unlock()
-	cl.missing = n
+	cl.missing, cl.timeout = n, c.timeout
+	if _, ok := ctx.Deadline(); ok {
+		cl.timeout = 0
+	}
 	if n == 1 {
 		cl.results, cl.states = cl.oneResult[:], cl.oneState[:]
 	} else {
 		cl.results, cl.states = make([]BatchResult, n), make([]itemState, n)
 	}
-	if _, ok := ctx.Deadline(); !ok {
-		cl.deadline.Store(p.c.deadline())
-	} else {
-		cl.deadline.Store(0)
-	}
 	return cl
 }
 
 // recycle returns a call to the pool. Its results must not be used afterwards.
-func (p *callPool) recycle(cl *call) {
-	if cl.failed {
+func (cl *call) recycle() {
+	if cl.failed || cl.timing { // see stopTimer
 		return
 	}
 	cl.oneResult[0], cl.oneState[0] = BatchResult{}, itemState{}
 	cl.results, cl.states, cl.refusal, cl.traceparent = nil, nil, nil, ""
-	cl.extra, cl.request, cl.memory = extraResults{}, nil, nil
-	p.pool.Put(cl)
+	cl.extra, cl.request, cl.onDone = extraResults{}, nil, nil
+	cl.c.calls.Put(cl)
 }
 
-// watch makes sure that failOverdue runs at the deadline, if it is not 0.
-func (p *callPool) watch(deadline int64) {
-	isSet := func() bool { next := p.next.Load(); return next != 0 && next <= deadline }
-	if deadline == 0 || isSet() {
+// startTimer makes the call fail after a timeout, unless that is 0 or the timer is running. cl.mu is held.
+func (cl *call) startTimer(timeout time.Duration) {
+	if timeout == 0 || cl.timing || cl.failed {
 		return
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if isSet() || p.c.closed.Load() {
+	cl.timing = true
+	if cl.timer != nil {
+		cl.timer.Reset(timeout)
 		return
 	}
-	p.next.Store(deadline)
-	d := time.Duration(max(deadline-p.c.now(), 0))
-	if p.timer == nil {
-		p.timer = time.AfterFunc(d, p.failOverdue)
-	} else {
-		p.timer.Reset(d)
-	}
+	cl.timer = time.AfterFunc(timeout, func() {
+		cl.abort(fmt.Errorf("no response within the client's timeout of %v: %w", cl.c.timeout, context.DeadlineExceeded))
+	})
 }
 
-// failOverdue fails the calls whose deadline has passed, and sets the timer for the others.
-func (p *callPool) failOverdue() {
-	p.next.Store(0) // first, so that calls that are queued from now on set the timer again
-	now, next := p.c.now(), int64(0)
-	cause := fmt.Errorf("no response within the client's timeout of %v: %w", p.c.timeout, context.DeadlineExceeded)
-	for _, s := range p.c.dir.allSenders() {
-		for _, cl := range s.waitingCalls() {
-			cl.mu.Lock() // so that cl is not reused between the check and the abort
-			if d := cl.deadline.Load(); d != 0 && d <= now {
-				cl.abortAndUnlock(cause)
-			} else {
-				cl.mu.Unlock()
-				next = earliest(next, d)
-			}
-		}
-	}
-	p.watch(next)
-}
-
-// earliest returns the earlier of two deadlines. 0 means none.
-func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
-
-// stop stops the timer of a closed client.
-func (p *callPool) stop() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.timer != nil {
-		p.timer.Stop()
-	}
-}
+// stopTimer undoes startTimer. If the timer has just fired, timing stays set, so that the timer can't abort the
+// call's next user. cl.mu is held.
+func (cl *call) stopTimer() { cl.timing = cl.timing && !cl.timer.Stop() }
 
 // wait waits until every item has a result. If ctx ends first, the remaining items fail.
 func (cl *call) wait(ctx context.Context) {
@@ -169,11 +125,12 @@ func (cl *call) markAnswered(i int) {
 	if cl.missing > 0 {
 		return
 	}
-	if cl.request == nil {
+	cl.stopTimer()
+	if cl.onDone == nil {
 		cl.done <- struct{}{}
 		return
 	}
-	cl.memory.c.running.Go(func() { cl.memory.end(cl) }) // in a goroutine, because it needs locks that are held here
+	cl.c.running.Go(cl.onDone) // in a goroutine, because it needs locks that are held here
 }
 
 // detach records that item i has left its batch without being applied. refusal may be nil.
@@ -192,15 +149,11 @@ func (cl *call) detach(i int, refusal *api.Problem) {
 // abort ends the call: items without a result get an error that says whether they may have been applied.
 func (cl *call) abort(cause error) {
 	cl.mu.Lock()
-	cl.abortAndUnlock(cause)
-}
-
-// abortAndUnlock is like abort, for callers that hold cl.mu.
-func (cl *call) abortAndUnlock(cause error) {
 	if cl.failed || cl.missing == 0 {
 		cl.mu.Unlock()
 		return
 	}
+	cl.stopTimer()
 	cl.failed = true // from now on, nobody else changes results and states
 	cl.mu.Unlock()
 
@@ -215,8 +168,8 @@ func (cl *call) abortAndUnlock(cause error) {
 		}
 		cl.results[i].Err = errs[b]
 	}
-	if cl.request != nil {
-		cl.memory.end(cl)
+	if cl.onDone != nil {
+		cl.onDone()
 		return
 	}
 	cl.done <- struct{}{}

@@ -19,7 +19,7 @@ type Client struct {
 	authorization atomic.Pointer[[]string] // value of the header; nil without a token
 	start         time.Time
 	dir           *directory
-	calls         callPool
+	calls         sync.Pool // of *call
 	memory        *memory
 	policies      policyCache
 
@@ -46,7 +46,7 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	}
 	c := &Client{config: cfg, start: time.Now()}
 	c.policies.byName = map[string]*api.SetInfo{}
-	c.calls.c, c.memory = c, newMemory(c, cfg.clock)
+	c.memory = newMemory(c, cfg.clock)
 	if c.logger == nil {
 		c.logger = slog.New(slog.DiscardHandler)
 	}
@@ -86,7 +86,6 @@ func (c *Client) Close() error {
 		cl.abort(ErrClosed)
 	}
 	c.cancel()
-	c.calls.stop()
 	c.running.Wait()
 	if c.ownHTTP {
 		c.http.CloseIdleConnections()
@@ -96,9 +95,6 @@ func (c *Client) Close() error {
 
 // now returns the nanoseconds since the client was created. It is never 0.
 func (c *Client) now() int64 { return int64(time.Since(c.start)) + 1 }
-
-// deadline returns when a call that starts now times out, in Client.now time.
-func (c *Client) deadline() int64 { return c.now() + int64(c.timeout) }
 
 // withTimeout returns a context that ends with ctx or with the client. If ctx has no deadline, the
 // client's timeout applies.

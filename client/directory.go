@@ -192,13 +192,6 @@ func (d *directory) outageError(kind, lastErr, stopErr error) error {
 	return e
 }
 
-// allSenders returns the senders of all shards.
-func (d *directory) allSenders() []*sender {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.Collect(maps.Values(d.senders))
-}
-
 // spawn runs f in a goroutine that [Client.Close] waits for. It returns false if the client is closed.
 func (d *directory) spawn(f func()) bool {
 	d.mu.Lock()
@@ -212,7 +205,7 @@ func (d *directory) spawn(f func()) bool {
 // close prevents new senders, and returns the existing ones.
 func (d *directory) close() []*sender {
 	d.mu.Lock()
+	defer d.mu.Unlock()
 	d.closed = true
-	d.mu.Unlock()
-	return d.allSenders()
+	return slices.Collect(maps.Values(d.senders))
 }

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 )
 
 // SendStopped sends a batch whose callers have already left. It reports whether the client knows
@@ -43,3 +45,9 @@ func Sending(c *Client) (sending bool) {
 
 // KeysInMemory returns how many keys have a lease or a local bucket.
 func KeysInMemory(c *Client) int { return c.memory.Len() }
+
+func (d *directory) allSenders() []*sender {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Collect(maps.Values(d.senders))
+}

@@ -45,12 +45,12 @@ func FuzzReply(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, answer []byte) {
 		b := &batch{sender: s, waiting: len(kinds), progress: outcomeUnknown, session: api.Session{ID: s.session, Seq: 1}}
-		both := c.calls.new(t.Context(), 2)
+		both := c.newCall(t.Context(), 2)
 		calls := make([]*call, len(kinds))
 		for i, k := range kinds {
 			calls[i] = both
 			if places[i] == 0 && i > 0 {
-				calls[i] = c.calls.new(t.Context(), 1)
+				calls[i] = c.newCall(t.Context(), 1)
 			}
 			calls[i].states[places[i]].batch = b
 			b.items = append(b.items, item{call: calls[i], index: places[i], policy: "p", Op: api.Op{Kind: k, Key: "k", Cost: 1}})

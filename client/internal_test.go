@@ -16,7 +16,7 @@ func TestCallThatLeavesBeforeTheFirstAttemptIsNotSent(t *testing.T) {
 	c := offlineClient(t)
 	b := &batch{sender: newSender(c, 1), waiting: 2}
 	for _, key := range []string{"left", "stays"} {
-		b.items = append(b.items, item{call: c.calls.new(t.Context(), 1), policy: "p", Op: api.Op{Key: key, Cost: 1}})
+		b.items = append(b.items, item{call: c.newCall(t.Context(), 1), policy: "p", Op: api.Op{Key: key, Cost: 1}})
 	}
 	b.seal(func() {})
 	if maybeApplied, _ := b.leave(b.items[0].call); maybeApplied {

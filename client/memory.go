@@ -162,8 +162,8 @@ func (m *memory) push(req *lease.Request) error {
 	if err := s.admit(m.c.ctx, &item{policy: e.Policy(), Op: api.Op{Kind: api.Lease, Key: e.Key()}}); err != nil {
 		return err
 	}
-	cl := m.c.calls.new(context.Background(), len(req.Ops))
-	cl.request, cl.memory = req, m
+	cl := m.c.newCall(context.Background(), len(req.Ops))
+	cl.request, cl.onDone = req, func() { m.end(cl) }
 	items := make([]item, len(req.Ops))
 	for i, op := range req.Ops {
 		items[i] = item{call: cl, index: i, policy: e.Policy(), Op: op}
@@ -171,7 +171,7 @@ func (m *memory) push(req *lease.Request) error {
 	if req.Ops[len(req.Ops)-1].Kind == api.Sync {
 		// After a timeout, the next sync would charge the same tokens again. So wait for as
 		// long as the batch is retried.
-		cl.deadline.Store(m.c.now() + int64(maxRetryTime))
+		cl.timeout = maxRetryTime
 	}
 	return s.push(items)
 }
@@ -189,6 +189,6 @@ func (m *memory) end(cl *call) {
 			req.Result(i, nil, &api.Result{Status: api.StatusError})
 		}
 	}
-	m.c.calls.recycle(cl)
+	cl.recycle()
 	req.End(m.Now(), why)
 }

@@ -84,8 +84,8 @@ func (s *sender) recordNoAnswer(why error) {
 
 // probe sends a peek to see whether the shard answers.
 func (s *sender) probe(policy, key string) (done <-chan struct{}) {
-	cl := s.c.calls.new(context.Background(), 1)
-	cl.deadline.Store(s.c.now() + int64(min(attemptTimeout, s.c.timeout)))
+	cl := s.c.newCall(context.Background(), 1)
+	cl.timeout = min(attemptTimeout, s.c.timeout)
 	s.pushOrFail([]item{{call: cl, policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}})
 	return cl.done
 }

@@ -217,13 +217,11 @@ func (s *sender) applyTimeout(b *batch) {
 	if b.atomic {
 		return
 	}
-	deadline := s.c.deadline()
-	s.mu.Lock()
 	for i := range b.items {
 		if it := &b.items[i]; it.call != nil && it.Kind == api.Take && !it.inline && s.c.memory.hasRule(it.policy) {
-			it.call.deadline.CompareAndSwap(0, deadline)
+			it.call.mu.Lock()
+			it.call.startTimer(s.c.timeout)
+			it.call.mu.Unlock()
 		}
 	}
-	s.mu.Unlock()
-	s.c.calls.watch(deadline)
 }

@@ -60,8 +60,6 @@ func (s *sender) newSession() {
 // push appends items to the queue, in order. It skips items whose call has already failed. items must not
 // be empty.
 func (s *sender) push(items []item) error {
-	var deadline int64 // the earliest of the calls
-	defer func() { s.c.calls.watch(deadline) }()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -91,7 +89,7 @@ func (s *sender) push(items []item) error {
 			b.bytes += items[i].size()
 			b.waiting++
 		}
-		deadline = earliest(deadline, cl.deadline.Load())
+		cl.startTimer(cl.timeout)
 		cl.mu.Unlock()
 	}
 	if b.waiting == 0 { // it is new, and all its calls have failed
@@ -163,18 +161,11 @@ func (s *sender) work() {
 	s.mu.Unlock()
 }
 
-// close stops the sender, and returns the calls that still wait.
-func (s *sender) close() []*call {
-	s.mu.Lock()
-	s.closed = true
-	s.mu.Unlock()
-	return s.waitingCalls()
-}
-
-// waitingCalls returns the calls in all batches. A call may appear more than once.
-func (s *sender) waitingCalls() (waiting []*call) {
+// close stops the sender, and returns the calls that still wait. A call may appear more than once.
+func (s *sender) close() (waiting []*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.closed = true
 	for _, b := range slices.Concat(s.inFlight, s.queue) {
 		for i := range b.items {
 			if cl := b.items[i].call; cl != nil && (len(waiting) == 0 || waiting[len(waiting)-1] != cl) {

@@ -110,9 +110,9 @@ func (c *Client) doItem(ctx context.Context, it item, opts []TakeOption) (d Deci
 	if err := s.admit(ctx, &it); err != nil {
 		return d, extra, err
 	}
-	cl := c.calls.new(ctx, 1)
+	cl := c.newCall(ctx, 1)
 	if hasRule {
-		cl.deadline.Store(c.deadline())
+		cl.timeout = c.timeout
 	}
 	it.call, cl.traceparent = cl, traceparent
 	if err := s.push([]item{it}); err != nil {
@@ -120,7 +120,7 @@ func (c *Client) doItem(ctx context.Context, it item, opts []TakeOption) (d Deci
 	}
 	cl.wait(ctx)
 	d, extra, err = cl.results[0].Decision, cl.extra, cl.results[0].Err
-	c.calls.recycle(cl)
+	cl.recycle()
 	return d, extra, err
 }
 

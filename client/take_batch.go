@@ -71,7 +71,7 @@ func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchCon
 	if c.closed.Load() {
 		return nil, errClientClosed
 	}
-	cl := c.calls.new(ctx, len(requests))
+	cl := c.newCall(ctx, len(requests))
 	if cfg.atomic {
 		results, err := c.dispatch(ctx, cl, requests, cfg)
 		if err == nil && errors.Is(results[0].Err, ErrCrossShard) { // it concerns the whole batch
@@ -132,8 +132,8 @@ func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batch
 		}
 		it := requests[i].item()
 		it.call, it.index, it.atomic = cl, i, cfg.atomic
-		if !cfg.atomic && cl.deadline.Load() == 0 && c.memory.hasRule(it.policy) {
-			cl.deadline.Store(c.deadline())
+		if !cfg.atomic && cl.timeout == 0 && c.memory.hasRule(it.policy) {
+			cl.timeout = c.timeout
 		}
 		if err := it.check(); err != nil {
 			if cfg.atomic {
