@@ -179,7 +179,7 @@ func TestRejectedTokenIsReportedAtOnce(t *testing.T) {
 	// The failure rule must not hide the mistake, even if another node is down.
 	c := newClient(t, []string{url, down.URL}, client.WithToken("wrong"), client.WithUnavailable(client.Open), client.WithTimeout(time.Minute))
 	for i := range int32(10) {
-		if _, err := c.Take(t.Context(), "api", "k", 1); !errors.Is(err, client.ErrUnauthorized) || err.Error() != "the token is unknown or has expired" {
+		if _, err := c.Take(t.Context(), "api", "k", 1); !errors.Is(err, client.ErrUnauthorized) || err.Error() != "rlstore: the token is unknown or has expired" {
 			t.Errorf("got %v, want ErrUnauthorized with the node's explanation", err)
 		}
 		if n := g.denied.Load(); n != i+1 {

@@ -32,6 +32,8 @@ func parseEndpoint(s string) (*endpoint, error) {
 	}
 	u, err := url.Parse(strings.TrimSuffix(s, "/"))
 	switch {
+	case strings.Contains(s, ",http"):
+		return nil, invalidRequest("endpoint %q has several URLs; pass each one separately", s)
 	case err != nil:
 		return nil, newError(ErrInvalidRequest, fmt.Errorf("endpoint %q is not a base URL such as http://127.0.0.1:8101: %w",
 			s, errors.Unwrap(err)), nil)

@@ -15,9 +15,9 @@ import (
 // [context.Canceled] or [context.DeadlineExceeded].
 var (
 	// ErrUnavailable means that the store did not decide in time. Nothing was applied.
-	ErrUnavailable = errors.New("rlstore is unavailable, so nothing was applied")
+	ErrUnavailable = errors.New("the cluster is unavailable, so nothing was applied")
 	// ErrOutcomeUnknown means that the store may have applied the call, or may still do so.
-	ErrOutcomeUnknown = errors.New("rlstore may or may not have applied this")
+	ErrOutcomeUnknown = errors.New("the cluster may or may not have applied this")
 	// ErrUnknownPolicy means that there is no policy with this name.
 	ErrUnknownPolicy = errors.New("unknown policy")
 	// ErrCostExceedsBurst means that the take can never succeed.
@@ -61,8 +61,10 @@ type clientError struct {
 	unreachable []string     // nodes that don't answer
 }
 
-// Error prefers the store's explanation, and omits what would repeat it.
-func (e *clientError) Error() string {
+func (e *clientError) Error() string { return "rlstore: " + e.explain() }
+
+// explain prefers the store's explanation, and omits what would repeat it.
+func (e *clientError) explain() string {
 	text, cause := e.kind.Error(), e.cause
 	var noResponse *noResponseError
 	switch {
@@ -75,6 +77,8 @@ func (e *clientError) Error() string {
 		if errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, errBreakerOpen) || errors.Is(cause, errNoNode) {
 			cause = nil
 		}
+	case e.kind == ErrInvalidRequest && cause != nil:
+		return cause.Error()
 	case e.kind == ErrUnavailable && errors.Is(cause, ErrClosed):
 		return ErrClosed.Error() + "; nothing was applied"
 	case e.kind == ErrUnavailable && errors.Is(cause, context.Canceled):

@@ -77,11 +77,11 @@ func TestErrorsNameAllNodesThatAreDown(t *testing.T) {
 				}
 			}
 		}
-		const down = "no response from http://n1:8101, http://n2:8101, http://n3:8101 (connection refused), so nothing was applied"
+		const down = "rlstore: no response from http://n1:8101, http://n2:8101, http://n3:8101 (connection refused), so nothing was applied"
 		check(down)
 		check(down) // now the breaker is open
 		c.Close()
-		check("the client is closed; nothing was applied")
+		check("rlstore: the client is closed; nothing was applied")
 	})
 }
 
@@ -111,9 +111,9 @@ func TestErrorsSayWhatTheStoreExplains(t *testing.T) {
 			err  error
 			want string
 		}{
-			{take, "rlstore is unavailable, so nothing was applied: n1 is not in a cluster yet; 'rlstore status' says why"},
-			{policy, "rlstore is unavailable, so nothing was applied: the catalog has no leader; no response from http://down"},
-			{unknown, "there is no policy nope"},
+			{take, "rlstore: the cluster is unavailable, so nothing was applied: n1 is not in a cluster yet; 'rlstore status' says why"},
+			{policy, "rlstore: the cluster is unavailable, so nothing was applied: the catalog has no leader; no response from http://down"},
+			{unknown, "rlstore: there is no policy nope"},
 		} {
 			if tc.err == nil || tc.err.Error() != tc.want {
 				t.Errorf("got  %v\nwant %s", tc.err, tc.want)

@@ -123,14 +123,11 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Service) notFound(_ http.ResponseWriter, r *request) error {
-	hint := ""
-	switch {
-	case r.URL.Path == "/":
-		hint = "; the API is at /v1/, and the dashboard at /ui/"
-	case strings.HasPrefix(r.URL.Path, "/v1/v1/"):
-		hint = "; remove /v1 from the endpoint"
+	hint := "the API is at /v1/, the health check at /readyz, and the dashboard at /ui/"
+	if strings.HasPrefix(r.URL.Path, "/v1/v1/") {
+		hint = "remove /v1 from the endpoint"
 	}
-	return api.NewProblem(api.NotFound, "there is no route %.200q%s", r.URL.Path, hint)
+	return api.NewProblem(api.NotFound, "there is no route %.200q; %s", r.URL.Path, hint)
 }
 
 func (s *Service) methodNotAllowed(w http.ResponseWriter, r *request) error {

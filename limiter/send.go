@@ -83,8 +83,11 @@ func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, o Options) bool {
 func (l *Limiter) attempt(ctx context.Context, part *batchPart, o Options) (reply []byte, p *api.Problem) {
 	leader := l.shards.Leader(part.shard)
 	switch {
+	case leader.Missing >= defaultTimeout:
+		return nil, api.NewProblem(api.NoLeader, "shard %d has had no leader for %v, so most nodes may be down; 'rlstore status' says why",
+			part.shard, leader.Missing.Round(time.Second))
 	case !leader.Known:
-		return nil, api.NewProblem(api.NoLeader, "shard %d has no leader at the moment", part.shard)
+		return nil, api.NewProblem(api.NoLeader, "shard %d has no leader at the moment; if this continues, run 'rlstore status'", part.shard)
 	case leader.Local:
 		spans := tracing.From(ctx).Start("commit")
 		reply, p = l.submit(ctx, part)

@@ -99,7 +99,7 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 		case name == "<<":
 			c.errorf(key, at, "YAML merge keys are not supported; write out the fields")
 		case slices.Contains(known, "limits") && (name == "rate" || name == "per" || name == "burst"):
-			c.errorf(key, at, "%s belongs under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]", name)
+			c.errorf(key, at, "put this field under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]")
 			if _, ok := fields["limits"]; !ok {
 				fields["limits"] = nil // don't also report it as missing
 			}

@@ -23,6 +23,9 @@ func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
 		}
 		if err != nil {
 			line, message := syntaxError(text, err)
+			if strings.Contains(message, "expected '-' indicator") || strings.Contains(message, "expected key") {
+				message += "; check the indentation of this line and the next ones"
+			}
 			c.errorf(&yaml.Node{Line: line}, "", "invalid YAML or JSON: %s", message)
 			return
 		}

@@ -53,9 +53,9 @@ colour: blue
 `},
 		{"a limit's fields at the top level",
 			"name: a\nrate: 5\nper: 1s\nburst: 9\n", "", `
-2 rate: rate belongs under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]
-3 per: per belongs under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]
-4 burst: burst belongs under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]
+2 rate: put this field under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]
+3 per: put this field under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]
+4 burst: put this field under limits, as in limits: [{rate: 100, per: 1s, burst: 200}]
 `},
 
 		{"duplicate fields",

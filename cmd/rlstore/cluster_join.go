@@ -15,7 +15,7 @@ func newClusterJoin(a *app) *cobra.Command {
 	var m api.MemberRequest
 	return &cobra.Command{
 		Use:   "join NODE RAFT HTTP",
-		Short: "Add a running node to the cluster",
+		Short: "Like approve, but identify the node by its addresses",
 		Long: `Add a node to the cluster and wait until it is a member. The node must already be running with
 --join. RAFT is the host:port that it advertises to other nodes, and HTTP is its base URL.
 

@@ -124,7 +124,7 @@ func writeAdvice(w io.Writer, h *describe.Health) {
 	for _, n := range h.Waiting {
 		switch {
 		case !hasNode(h.Nodes, n.ID):
-			fmt.Fprintf(w, "\nIf you recognize the waiting node, let it join with 'rlstore cluster approve %s'.\n", n.ID)
+			fmt.Fprintf(w, "\nIf you recognize %s, let it join with 'rlstore cluster approve %[1]s'.\n", n.ID)
 		case describe.Reachable(&h.Cluster, n.ID):
 			fmt.Fprintf(w, "\nTwo nodes are named %s. Give the new one a different --node-id, "+
 				"or stop the old one and run 'rlstore cluster replace %[1]s'.\n", n.ID)

@@ -98,7 +98,7 @@ func probeEndpoints(ctx context.Context, timeout time.Duration, endpoints []stri
 	for _, endpoint := range endpoints {
 		c, err := client.New([]string{endpoint}, opts...)
 		if err != nil {
-			return nil, first, usagef("%s", strings.TrimPrefix(err.Error(), client.ErrInvalidRequest.Error()+": "))
+			return nil, first, usagef("%s", errorText(err))
 		}
 		go func() {
 			defer c.Close()

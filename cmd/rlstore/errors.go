@@ -15,12 +15,8 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
-// What a failed request has done, in the words of the command line.
-const (
-	nothingApplied  = ", so nothing was applied" // omitted for commands that only read
-	unavailableText = "unavailable" + nothingApplied
-	unknownText     = "the cluster may or may not have applied this"
-)
+// nothingApplied is left out of errors from commands that only read.
+const nothingApplied = ", so nothing was applied"
 
 // messageError replaces the message of the error that it wraps.
 type messageError struct {
@@ -65,16 +61,15 @@ func errorText(err error) string {
 	if errors.As(err, &message) {
 		return message.text
 	}
+	text := strings.TrimPrefix(err.Error(), "rlstore: ") // printError adds it again
 	if code := exitCode(err); code == exitUnavailable || code == exitUnknown {
-		// The client may join several errors. Print them on one line.
-		return strings.NewReplacer("\n", "; ", context.DeadlineExceeded.Error(), "timed out",
-			client.ErrUnavailable.Error(), unavailableText, client.ErrOutcomeUnknown.Error(), unknownText).Replace(err.Error())
+		return strings.NewReplacer("\n", "; ", context.DeadlineExceeded.Error(), "timed out").Replace(text)
 	}
 	var p *api.Problem
 	if !errors.As(err, &p) {
-		return err.Error()
+		return text
 	}
-	text := cmp.Or(p.Detail, p.Title)
+	text = cmp.Or(p.Detail, p.Title)
 	switch p.Code {
 	case api.Unauthorized:
 		text, _, _ = strings.Cut(text, "; send it as") // advice for HTTP clients
@@ -94,9 +89,9 @@ func errorText(err error) string {
 // that instead of the errors of individual nodes.
 func (a *app) diagnose(err error) string {
 	text := errorText(err)
-	outcome := map[int]string{exitUnavailable: unavailableText, exitUnknown: unknownText}[exitCode(err)]
+	outcome := map[int]error{exitUnavailable: client.ErrUnavailable, exitUnknown: client.ErrOutcomeUnknown}[exitCode(err)]
 	opts, err := a.clientOptions()
-	if outcome == "" || err != nil || len(a.nodes) == 0 {
+	if outcome == nil || err != nil || len(a.nodes) == 0 {
 		return text
 	}
 	_, c, err := probeEndpoints(context.Background(), 4*probeTimeout, a.nodes, opts)
@@ -107,9 +102,9 @@ func (a *app) diagnose(err error) string {
 	if !describe.LostMajority(&c) {
 		return text
 	}
-	before, _, found := strings.Cut(text, outcome) // keep what prefixError has added
+	before, _, found := strings.Cut(text, outcome.Error()) // keep what prefixError has added
 	if !found {
 		before = ""
 	}
-	return before + outcome + "; " + describe.Problems(&c)[0]
+	return before + outcome.Error() + "\n" + describe.Problems(&c)[0]
 }

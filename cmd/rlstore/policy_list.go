@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -26,6 +27,9 @@ func newPolicyList(a *app) *cobra.Command {
 			}
 			return a.print(list, func(w io.Writer) {
 				writePolicies(w, list.Policies)
+				if len(list.Policies) == 0 {
+					fmt.Fprintln(a.stderr, "There are no policies yet. To create one, see 'rlstore policy apply --help'.")
+				}
 				a.warnAboutEnforcement(ctx, c)
 			})
 		}),

@@ -33,9 +33,13 @@ the snapshot goes to stdout and isn't checked.`,
 			if args[0] == "-" {
 				return c.SaveSnapshot(ctx, a.stdout)
 			}
+			_, notFound := os.Stat(args[0])
 			s, err := saveSnapshot(ctx, c, args[0])
 			if err != nil {
 				return err
+			}
+			if notFound == nil {
+				fmt.Fprintln(a.stderr, "replaced the existing file", args[0])
 			}
 			return a.print(s, func(w io.Writer) { fmt.Fprintf(w, "saved %s to %s\n", snapshotSummary(&s), args[0]) })
 		}),

@@ -75,7 +75,7 @@ func flagError(cmd *cobra.Command, err error) error {
 
 // flagSynonyms maps flag names that other programs use to ours.
 var flagSynonyms = map[string]string{
-	"host": "endpoints", "server": "endpoints", "url": "endpoints", "json": "output", "format": "output",
+	"host": "endpoints", "server": "endpoints", "url": "endpoints", "format": "output",
 	"port": "http-port", "token": "token-file", "force": "yes",
 }
 
@@ -92,6 +92,9 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	argNames := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(cmd.Use))
 	if slices.Contains(argNames, strings.ToUpper(name)) {
 		return usagef("unknown flag --%s; write '%s'", name, strings.TrimSuffix(cmd.UseLine(), " [flags]"))
+	}
+	if name == "json" {
+		return usagef("unknown flag --json; did you mean --output json?")
 	}
 	if name == "dry-run" && cmd.Name() == "apply" {
 		return usagef(`unknown flag --dry-run; did you mean "rlstore policy diff"?`)

@@ -3,6 +3,7 @@ package describe
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -80,15 +81,21 @@ func outages(c *api.Cluster) (list []string) {
 		}
 	}
 	again := Plural(len(silent), "Restart it.", "Restart them.")
+	allWiped := len(silent) > 0 && !slices.ContainsFunc(silent, func(id string) bool { return !IsWaiting(c, id) })
 	switch {
+	case LostMajority(c) && allWiped:
+		list = append(list, fmt.Sprintf("the cluster has lost its majority: %s restarted without any data, so takes and changes "+
+			"are failing. Bring back the old data, or stop all nodes and run 'rlstore recover' on %s.", And(silent), c.NodeID))
 	case LostMajority(c) && len(silent) < len(down):
 		list = append(list, fmt.Sprintf("the cluster has lost its majority: %s, so takes and changes are failing.", notResponding(down)))
 	case LostMajority(c):
 		list = append(list, fmt.Sprintf("the cluster has lost its majority: %s, so takes and changes are failing. %s "+
 			"If you can't, see 'rlstore recover --help'.", notResponding(down), again))
-	case len(silent) == 1 && IsWaiting(c, silent[0]):
-		list = append(list, fmt.Sprintf("%s has lost its data. "+
-			"To let it copy the data from the others, run 'rlstore cluster replace %[1]s'.", silent[0]))
+	case allWiped:
+		for _, id := range silent {
+			list = append(list, fmt.Sprintf("%s has lost its data. "+
+				"To let it copy the data from the others, run 'rlstore cluster replace %[1]s'.", id))
+		}
 	case len(silent) > 0:
 		machine, id := "the machine", silent[0]
 		if len(silent) > 1 {

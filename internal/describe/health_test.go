@@ -38,6 +38,8 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 	repairing, diskFull := fakeCluster(5, withLeader), fakeCluster(1, withLeader)
 	repairing.Shards[0].Members[1].Repairing, repairing.Shards[1].Members[2].Repairing = true, true
 	diskFull.Nodes[0].Draining, diskFull.Nodes[0].Problem = true, "its disk is full"
+	wiped := fakeCluster(3, leaderless, "n2", "n3")
+	wiped.Waiting = []api.MemberRequest{{ID: "n2"}, {ID: "n3"}}
 	for _, tt := range []struct {
 		c    *api.Cluster
 		want string // prefix of the status and the problems; a blank line ends them
@@ -46,6 +48,7 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		{expired, "degraded: n2 needs attention: tls.crt has expired.\n"},
 		{repairing, "degraded: n2 had damaged files and is copying them from the other nodes. Check its disk.\nn3 had damaged files"},
 		{diskFull, "unhealthy: n1 needs attention: its disk is full.\n\n"},
+		{wiped, "unhealthy: the cluster has lost its majority: n2 and n3 restarted without any data"},
 		{needed, "degraded: n3 has just joined"},
 		{joining, "degraded: n4 has just joined and is copying the data. Wait until it can vote.\n\n"},
 		{fakeCluster(3, withLeader), "healthy: 3 nodes are up"},

@@ -123,7 +123,7 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 			return all, err
 		}
 		if s.id.ClusterID == "" {
-			return all, fmt.Errorf("data directory %s does not belong to a cluster, so there is nothing to recover", path)
+			return all, fmt.Errorf("%s is not the data directory of a cluster member; use the node's own --data-dir", path)
 		}
 		if own := all[0].id.ClusterID; s.id.ClusterID != own {
 			return all, fmt.Errorf("the data directories belong to different clusters: %s to %s, %s to %s",
