@@ -15,8 +15,8 @@ type DenialQuery struct {
 // DenialList is the response to GET /v1/denials.
 type DenialList struct {
 	Denials []Denial `json:"denials"` // newest first
-	// Unrecorded counts the denials in the time range that were dropped by a flood or a failed write.
-	// Some of them may match the query.
+	// Unrecorded counts the denials in the time range that were dropped, because too many arrived at once or
+	// a write failed. Some of them may match the query.
 	Unrecorded uint64 `json:"unrecorded"`
 	// DeletedBefore is set if a node has deleted records that the query asks for.
 	DeletedBefore time.Time `json:"deleted_before,omitzero"`
@@ -26,7 +26,7 @@ type DenialList struct {
 // Denial summarizes a run of denials of one key by one limit, each within a minute of the previous one. Cost
 // and the fields after it describe the first denial.
 type Denial struct {
-	First     time.Time `json:"first"` // by the clock of the node that was asked
+	First     time.Time `json:"first"` // by the clock of the node that received the take
 	Last      time.Time `json:"last"`
 	Count     uint64    `json:"count"`
 	Policy    string    `json:"policy"`

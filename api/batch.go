@@ -33,7 +33,7 @@ const (
 // Bridging Theory and Practice" (2014).
 //
 // For each shard, the sender numbers its batches from 1. Acked tells the state machine which
-// replies it can forget. It rejects those batches if they come again.
+// replies it can forget. The state machine rejects those batches if they arrive again.
 type Session struct {
 	ID    [16]byte
 	Seq   uint64 // 0 if the batch has no session
@@ -45,7 +45,7 @@ type PolicyRef struct {
 	Name   string
 	Inline []byte // JSON array of limits; nil if there is a name
 
-	// Denied is why the caller must not use the policy, or nil. Package httpapi sets it. It is not
+	// Denied, if not nil, says why the caller may not use the policy. Package httpapi sets it. It is not
 	// encoded.
 	Denied *Problem
 }
@@ -89,7 +89,7 @@ func (b *Batch) Ref(name string) int {
 }
 
 // All iterates over the operations. It panics if an operation is malformed,
-// which can't happen after [DecodeBatch], or if [Batch.Add] got only valid operations.
+// which can't happen after [DecodeBatch], or if only valid operations were passed to [Batch.Add].
 func (b *Batch) All() iter.Seq2[int, Op] {
 	return func(yield func(int, Op) bool) {
 		rest := b.Ops

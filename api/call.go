@@ -32,14 +32,14 @@ type Answer struct {
 	Err error
 }
 
-// Envoy and Redis clients define their limits outside the catalog. These are the policies of their buckets.
+// Envoy and Redis clients define their limits outside the catalog. Their buckets use these policy names.
 const (
 	EnvoyPolicy = "inline:envoy"
 	RedisPolicy = "inline:redis"
 )
 
-// External returns a name that stands for [EnvoyPolicy] or [RedisPolicy] with the limit l. A key has the same
-// bucket under all names of one policy, so a new limit doesn't reset what was consumed.
+// External returns a name that stands for [EnvoyPolicy] or [RedisPolicy] with the limit l. A key keeps the
+// same bucket whatever l is, so changing the limit doesn't reset its usage.
 func External(policy string, l LimitInfo) string {
 	name := append(make([]byte, 0, 80), policy...)
 	for _, n := range [...]int64{int64(l.Algorithm), l.Rate, l.Per, l.Burst} {

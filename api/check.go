@@ -8,7 +8,7 @@ import (
 // Maximum values in requests.
 const (
 	MaxKey       = 512        // bytes
-	MaxCost      = 1<<53 - 1  // tokens, also for a rate and a burst; JSON numbers are exact up to here
+	MaxCost      = 1<<53 - 1  // tokens; also caps rates and bursts; larger JSON numbers lose precision
 	MaxRequestID = 64         // bytes
 	MaxWait      = 86_400_000 // milliseconds; a day
 	MaxNodeID    = 64         // bytes
@@ -59,7 +59,7 @@ func CheckCost(cost int64) error {
 	return nil
 }
 
-// CheckMaxWait checks the longest wait of a take.
+// CheckMaxWait checks a take's maximum wait.
 func CheckMaxWait(ms int64) error {
 	if ms < 0 || ms > MaxWait {
 		return NewProblem(InvalidRequest, "max_wait_ms is %d; it must be 0 to %d (one day)", ms, MaxWait)

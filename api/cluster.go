@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// Cluster is the response to GET /v1/cluster with what the responding node knows. A token with namespaces or the
-// role take only gets what a client needs to find the leaders: the ids and HTTP addresses of the nodes,
-// whether they are reachable, the leaders and the slot map. The other fields are empty.
+// Cluster is the response to GET /v1/cluster: the cluster as the responding node sees it. A token with
+// namespaces or the take role gets only what a client needs to find the leaders: the ids and HTTP addresses
+// of the nodes, whether they are reachable, the leaders and the slot map. The other fields are empty.
 type Cluster struct {
 	ClusterID string        `json:"cluster_id"`
 	NodeID    string        `json:"node_id"` // the responding node
 	Nodes     []ClusterNode `json:"nodes"`
-	// Waiting are nodes that can't join before an operator approves them. Each entry can be the body
+	// Waiting lists the nodes that can't join until an operator approves them. Each entry can be the body
 	// of POST /v1/cluster/members.
 	Waiting []MemberRequest `json:"waiting,omitempty"`
 	Shards  []ShardStatus   `json:"shards"` // starts with the catalog, shard 0
@@ -29,8 +29,8 @@ type Cluster struct {
 	// NoCluster says why the responding node is not in a cluster yet.
 	NoCluster string `json:"no_cluster,omitempty"`
 
-	// Removed is true if the cluster has removed the responding node. The rest may be out of date
-	// then, so ask another node.
+	// Removed is true if the cluster has removed the responding node. The other fields may then be out of
+	// date, so ask another node.
 	Removed bool `json:"removed,omitempty"`
 }
 
@@ -95,7 +95,7 @@ type TransferRequest struct {
 	To string `json:"to,omitempty"` // node id; "" picks the least loaded voter
 }
 
-// TransferResponse is the response to a [TransferRequest] as soon as the new leader serves.
+// TransferResponse is the response to a [TransferRequest]. It is sent once the new leader is serving.
 type TransferResponse struct {
 	Shard  uint32 `json:"shard"`
 	Leader string `json:"leader"`

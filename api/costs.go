@@ -8,7 +8,7 @@ import (
 )
 
 // Costs gives each limit a cost. For each limit, sorted by name, it holds the name's length, the name and the
-// cost, with both numbers as uvarints. So equal costs are equal strings, and decoding allocates nothing.
+// cost, with both numbers as uvarints. As a result, equal costs are equal strings, and decoding allocates nothing.
 type Costs string
 
 // maxCosts exceeds the number of limits in any policy, including its pool.

@@ -33,7 +33,7 @@ func CutString(b []byte) (s string, rest []byte, err error) {
 }
 
 // reader decodes the binary formats. After the first error it returns zeros, so callers can check
-// err once, at the end. Operations and results are decoded without it, which is a quarter faster.
+// err once, at the end. Operations and results are decoded without it, which is 25% faster.
 type reader struct {
 	b   []byte
 	err error

@@ -15,8 +15,8 @@ const (
 
 // Hash is xxHash64 with seed 0.
 //
-// It follows https://github.com/Cyan4973/xxHash/blob/dev/doc/xxhash_spec.md. A library would be a
-// dependency of the client. A test compares the results with cespare/xxhash.
+// It follows https://github.com/Cyan4973/xxHash/blob/dev/doc/xxhash_spec.md. Using a library would add a
+// dependency to the client. A test compares the results with cespare/xxhash.
 func Hash(s string) uint64 {
 	n := uint64(len(s))
 	var h uint64

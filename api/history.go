@@ -17,7 +17,7 @@ type PolicyRevision struct {
 	Change   string `json:"change"`
 	TimeNS   uint64 `json:"time_ns"`          // cluster time of the catalog
 	At       string `json:"at,omitempty"`     // RFC 3339, by the clock of the node that received the request
-	Author   string `json:"author,omitempty"` // not verified
+	Author   string `json:"author,omitempty"` // the token's name, or else [HeaderAuthor], which is not verified
 	Reason   string `json:"reason,omitempty"`
 
 	Document   *Policy `json:"document,omitempty"`    // as stored; nil if only overrides changed

@@ -27,13 +27,13 @@ func NewHoldID(key string, random [14]byte) (id HoldID) {
 	return id
 }
 
-// WithSlot returns the id with another slot.
+// WithSlot returns a copy of the id with the given slot.
 func (id HoldID) WithSlot(slot uint16) HoldID {
 	binary.BigEndian.PutUint16(id[:], slot)
 	return id
 }
 
-// Slot returns the slot of the hold's key. It is invalid unless below [Slots].
+// Slot returns the slot of the hold's key. Only values below [Slots] are valid.
 func (id HoldID) Slot() uint16 { return binary.BigEndian.Uint16(id[:]) }
 
 // In text, an id is a prefix and 32 hexadecimal digits.

@@ -6,9 +6,9 @@ import (
 )
 
 // Inflow returns how many whole tokens flow into a token bucket in nanos nanoseconds, if rate
-// tokens flow in every per nanoseconds. Fractions of a token are counted in units of 1/per: frac
-// is the fraction from before, and left the new one, so nothing is lost to rounding. tokens is at
-// most [math.MaxUint64].
+// tokens flow in every per nanoseconds. Fractions of a token are counted in units of 1/per: frac is the
+// fraction carried over from the last call, and left is the new remainder, so nothing is lost to rounding.
+// tokens is at most [math.MaxUint64].
 func Inflow(rate, per, nanos, frac uint64) (tokens, left uint64) {
 	hi, lo := bits.Mul64(rate, nanos)
 	lo, carry := bits.Add64(lo, frac, 0)
@@ -19,8 +19,8 @@ func Inflow(rate, per, nanos, frac uint64) (tokens, left uint64) {
 	return bits.Div64(hi, lo, per)
 }
 
-// InflowTime returns the shortest time, in nanoseconds, in which [Inflow] yields this many tokens. tokens
-// must be at least 1. The result is [math.MaxUint64] if the rate is 0 or the time overflows.
+// InflowTime returns the shortest time, in nanoseconds, in which [Inflow] yields the given number of tokens.
+// tokens must be at least 1. The result is [math.MaxUint64] if the rate is 0 or the time overflows.
 func InflowTime(rate, per, tokens, frac uint64) uint64 {
 	hi, lo := bits.Mul64(tokens, per)
 	lo, borrow := bits.Sub64(lo, frac, 0)

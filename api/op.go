@@ -294,7 +294,7 @@ func (op *Op) Slot() uint16 {
 	return Slot(op.Key)
 }
 
-// Subject returns op's key, or else the id of its hold, for messages.
+// Subject identifies op in messages: it returns op's key, or the id of the hold that op acts on.
 func (op *Op) Subject() string {
 	switch op.Kind {
 	case Settle, Cancel, Extend:

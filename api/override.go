@@ -26,7 +26,7 @@ type Override struct {
 // CutPattern reports whether key is a pattern, and returns its prefix.
 func CutPattern(key string) (prefix string, pattern bool) { return strings.CutSuffix(key, "*") }
 
-// OverrideList is the response to GET /v1/policies/{name}/overrides with one page, sorted by key.
+// OverrideList is one page of the response to GET /v1/policies/{name}/overrides, sorted by key.
 type OverrideList struct {
 	Policy    string     `json:"policy"`
 	Revision  uint64     `json:"revision"` // of the policy
@@ -35,8 +35,8 @@ type OverrideList struct {
 	After     string     `json:"after,omitempty"` // if not empty, get the next page with ?after=
 }
 
-// CheckNote returns an [InvalidRequest] problem if a reason or an author's name is invalid. what
-// says which one it is.
+// CheckNote returns an [InvalidRequest] problem if a reason or an author's name is invalid. The message
+// refers to the text by the name in what.
 func CheckNote(what, text string) error {
 	if len(text) > MaxReason {
 		return NewProblem(InvalidRequest, "%s has %d bytes; the maximum is %d", what, len(text), MaxReason)

@@ -30,7 +30,7 @@ type Policy struct {
 	// X-RateLimit-Limit, X-RateLimit-Remaining and X-RateLimit-Reset.
 	Headers []string `json:"headers,omitempty"`
 
-	// Pool limits all keys together.
+	// Pool lists the limits that all keys share.
 	Pool []Limit `json:"pool,omitempty"`
 
 	// MaxKeys limits how many keys can have a bucket of their own. 0 means no limit.

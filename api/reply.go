@@ -201,7 +201,7 @@ func ReplyLen(reply []byte) int {
 	return int(binary.LittleEndian.Uint32(reply[4:]))
 }
 
-// MarkReplayed sets the flag of a stored reply that answers a retry.
+// MarkReplayed marks an encoded reply as replayed: it was stored earlier and now answers a retry.
 func MarkReplayed(reply []byte) { reply[1] |= flagReplayed }
 
 // DecodeReply decodes everything but the results. The reply shares b's memory.

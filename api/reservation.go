@@ -28,7 +28,7 @@ type ReservationResponse struct {
 // SettleRequest is the body of POST /v1/reservations/{id}/commit.
 type SettleRequest struct {
 	Cost  int64            `json:"cost"`            // the actual cost; may be 0
-	Costs map[string]int64 `json:"costs,omitempty"` // instead of Cost, for the limits with these names
+	Costs map[string]int64 `json:"costs,omitempty"` // instead of Cost; other limits keep their estimates
 }
 
 // SettleResponse is the response to the commit or cancellation of a reservation.

@@ -6,8 +6,8 @@ type Route struct {
 	Method string
 	Path   string // gorilla/mux template
 	Role   Role   // the role that a token needs
-	// Tenants means that tokens with namespaces can use the route, too. Then its handler must hide
-	// other policies from them.
+	// Tenants means that tokens with namespaces can use the route, too. Its handler must then hide policies
+	// outside those namespaces.
 	Tenants bool
 }
 
@@ -60,7 +60,7 @@ var Routes = []Route{
 	{"permit-release", "POST", "/v1/permits/{id}/release", RoleTake, tenants},
 	{"policy-list", "GET", "/v1/policies", RoleRead, tenants},
 	{"policy-post", "POST", "/v1/policies", RoleWrite, tenants},
-	// These come before the routes of policies, whose pattern would match them, too.
+	// These come before the policy routes below, whose pattern would also match these paths.
 	{"override-list", "GET", "/v1/policies/" + PolicyName + "/overrides", RoleRead, tenants},
 	{"override-put", "PUT", "/v1/policies/" + PolicyName + "/overrides", RoleWrite, tenants},
 	{"override-delete", "DELETE", "/v1/policies/" + PolicyName + "/overrides", RoleWrite, tenants},
@@ -98,7 +98,7 @@ var Routes = []Route{
 	{"openapi", "GET", "/openapi.yaml", RoleTakeOrRead, tenants},
 }
 
-// Queries lists the query parameters of each route, by the route's name. Others have none.
+// Queries lists the query parameters of each route, by the route's name. Unlisted routes have none.
 var Queries = map[string][]string{
 	"take":             {"deny_status"},
 	"peek":             {"consistency"},

@@ -143,7 +143,7 @@ func (s *SetInfo) SmallestBurst() (limit int) {
 	return limit
 }
 
-// Main returns the limit that stands for a key's usage: the first one with a unit, or else the first one.
+// Main returns the limit used to report a key's usage: the first one with a unit, or else the first one.
 func (s *SetInfo) Main() *LimitInfo {
 	return &s.Limits[max(0, slices.IndexFunc(s.Limits, func(l LimitInfo) bool { return l.Unit != "" }))]
 }
@@ -170,7 +170,7 @@ func (z ZoneShift) At() int64 { return z[0] }
 // Offset returns the new offset in seconds east of UTC.
 func (z ZoneShift) Offset() int64 { return z[1] }
 
-// Maximum values of clock changes.
+// Limits on a time zone's clock changes.
 const (
 	MaxZoneShifts = 128
 	maxZoneAt     = 1 << 33       // the year 2242, which still fits into 64 bits as nanoseconds

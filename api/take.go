@@ -38,9 +38,9 @@ type RefundRequest struct {
 	RequestID string           `json:"request_id,omitempty"`
 }
 
-// State is the state of a bucket. Limit, Remaining, RetryAfterMS and ResetAfterMS describe the
-// limit that binds: after a denial, the one with the longest wait; otherwise, the one with the
-// smallest fraction of its burst left.
+// State is the state of a bucket. Limit, Remaining, RetryAfterMS and ResetAfterMS describe the binding limit:
+// after a denial, the one with the longest wait; otherwise, the one with the smallest fraction of its burst
+// left.
 type State struct {
 	Policy       string `json:"policy"`
 	Key          string `json:"key"`
@@ -101,7 +101,7 @@ type PeekResponse struct {
 	AgeMS *int64 `json:"age_ms,omitempty"` // with ?consistency=stale: time since the node last heard from the leader
 }
 
-// RefundResponse is the response to POST /v1/refund with the state after the refund.
+// RefundResponse is the response to POST /v1/refund. It holds the state after the refund.
 type RefundResponse struct {
 	State
 	Refunded  int64 `json:"refunded"` // tokens returned to the binding limit; a bucket never exceeds its burst

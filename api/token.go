@@ -5,7 +5,7 @@ import "slices"
 // Role says what the holder of a token may do.
 type Role string
 
-// The roles of tokens. Package access says which of them includes which.
+// The roles of tokens. Package access defines which roles include others.
 const (
 	RoleTake    Role = "take"    // use policies, and find the leaders
 	RoleMetrics Role = "metrics" // GET /metrics
@@ -86,7 +86,7 @@ type Auth struct {
 	Rejected []RejectedCaller `json:"rejected"`
 }
 
-// RejectedCaller counts requests of one caller that need the same role and fail for the same reason.
+// RejectedCaller counts one caller's requests that need the same role and fail for the same reason.
 type RejectedCaller struct {
 	Token    string `json:"token,omitempty"` // name; empty if the caller has no valid token
 	Address  string `json:"address"`         // IP address

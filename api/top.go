@@ -4,7 +4,7 @@ import "time"
 
 // How GET /v1/top ranks keys.
 const (
-	TopDenied = "denied" // by denied takes, and takes that would be denied but for shadow or off
+	TopDenied = "denied" // by denied and shadowed takes
 	TopTaken  = "taken"  // by tokens taken
 )
 
@@ -15,19 +15,19 @@ const TopWindow = 2 * time.Minute
 // MaxTop is the maximum number of keys, and of callers, in a response.
 const MaxTop = 1000
 
-// Top is the response to GET /v1/top with the busiest keys and callers.
+// Top is the response to GET /v1/top. It lists the busiest keys and callers.
 type Top struct {
 	By       string      `json:"by"`
 	WindowMS int64       `json:"window_ms"` // see [TopWindow]
-	OneIn    int         `json:"one_in"`    // if n > 1, counts of keys are estimates from one in n batches
+	OneIn    int         `json:"one_in"`    // if above 1, key counts are estimated by sampling one in OneIn batches
 	Keys     []TopKey    `json:"keys"`      // busiest first
 	Callers  []TopCaller `json:"callers"`   // busiest first
 	Nodes    []string    `json:"nodes"`     // nodes included in the counts
 	Missing  []string    `json:"missing"`   // nodes that did not respond
 }
 
-// TopKey is one key. The number that ranks it is off by at most ErrorBound. If there are very many
-// keys, the other number can be too low, but never too high.
+// TopKey is one key. The count it is ranked by (Taken or Denied) is off by at most ErrorBound. With a very
+// large number of keys, the other count can be too low, but never too high.
 type TopKey struct {
 	Policy     string `json:"policy"` // "inline" for limits from requests
 	Key        string `json:"key"`

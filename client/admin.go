@@ -50,8 +50,8 @@ func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList
 // node may take, because starting over would take even longer.
 const slowAttemptTimeout = 6 * time.Second
 
-// Transfer moves the leadership of a shard to the node to, or to the least loaded node if to is
-// empty. Shard 0 is the catalog. It returns the new leader once it is ready.
+// Transfer moves the leadership of a shard to the given node. If to is empty, it picks the least loaded node.
+// Shard 0 is the catalog. It returns the new leader once it is ready.
 func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
 	req := newJSONRequest(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard))
 	req.body, req.timeout = api.TransferRequest{To: to}, slowAttemptTimeout
@@ -109,8 +109,8 @@ func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, err
 	return fetchJSON[api.Cluster](ctx, c, req)
 }
 
-// FinalizeUpgrade switches the cluster to the newest format that all nodes know. Versions of rlstore that
-// don't know it can't run in the cluster afterwards. It returns the cluster.
+// FinalizeUpgrade switches the cluster to the newest format that all nodes support. Versions of rlstore that
+// don't support it can't run in the cluster afterwards. It returns the cluster.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/finalize-upgrade")
 	req.timeout = slowAttemptTimeout

@@ -101,8 +101,8 @@ func (a *attempt) post(ctx context.Context, c *Client, to target) *response {
 	return r
 }
 
-// plainBody returns the body as a type that net/http knows, so that it writes headers and body at
-// once. Use it with guardConnection.
+// plainBody returns the body as a type that net/http recognizes, so that it sends the headers and body in one
+// write. Use it with guardConnection.
 func (a *attempt) plainBody() io.ReadCloser { return io.NopCloser(bytes.NewReader(a.body)) }
 
 // guardConnection returns a context that calls start when the request gets a connection. If the

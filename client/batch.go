@@ -29,7 +29,7 @@ type batch struct {
 	atomic    bool
 
 	progress progress
-	waiting  int                // items whose caller still waits
+	waiting  int                // items whose caller is still waiting
 	departed map[*call]bool     // calls that have failed since the batch was sealed
 	cancel   context.CancelFunc // stops the worker's retries
 	lastErr  error
@@ -62,7 +62,7 @@ func (b *batch) seal(cancel context.CancelFunc) {
 	b.progress, b.needsEncoding, b.cancel = unsent, true, cancel
 }
 
-// nextAttempt returns the next attempt to send the batch, or nil if nobody waits for it.
+// nextAttempt returns the next attempt to send the batch, or nil if nobody is waiting for it.
 func (b *batch) nextAttempt() *attempt {
 	s := b.sender
 	s.mu.Lock()
@@ -158,7 +158,7 @@ func (b *batch) assignSeq() {
 	b.session = api.Session{ID: s.session, Seq: s.seq}
 	b.needsEncoding = false
 	// Acked lets the store forget the answers up to that number. It will never apply those batches
-	// again, even if a copy arrives late. So it must be below all numbers in flight.
+	// again, even if a copy arrives late. Acked must therefore be below every sequence number in flight.
 	acked := s.seq - 1
 	for _, f := range s.inFlight {
 		if f.session.ID == s.session && f.session.Seq != 0 {

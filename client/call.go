@@ -48,7 +48,7 @@ type extraResults struct {
 // itemState tracks one item of a call.
 type itemState struct {
 	answered bool   // it has a result
-	batch    *batch // nil while the item is in no batch; it has not been applied then
+	batch    *batch // nil while the item is in no batch; in that case, it has not been applied
 }
 
 // newCall returns a call with n items. If ctx has no deadline, the client's timeout applies.
@@ -82,7 +82,8 @@ func (cl *call) recycle() {
 	cl.c.calls.Put(cl)
 }
 
-// startTimer makes the call fail after a timeout, unless that is 0 or the timer is running. cl.mu is held.
+// startTimer makes the call fail after a timeout, unless the timeout is 0 or the timer is already running.
+// cl.mu is held.
 func (cl *call) startTimer(timeout time.Duration) {
 	if timeout == 0 || cl.timing || cl.failed {
 		return

@@ -15,11 +15,11 @@ type TakeOption func(*item)
 func RequestID(id string) TakeOption { return func(it *item) { it.RequestID = id } }
 
 // MaxWait allows a take to reserve tokens that the bucket will have within d. They are charged
-// now, and [Decision.Wait] says how long to wait before using them. So callers are served in
-// turn, and each asks only once. d is rounded down to milliseconds and is at most a day.
+// now, and [Decision.Wait] says how long to wait before using them. This way, callers are served in turn, and
+// each asks only once. d is rounded down to milliseconds and is at most a day.
 //
-// If the tokens are not there yet, the store decides, even if the policy is soft. It may not know yet what
-// clients have spent since their last sync, so the limit can be exceeded by that amount.
+// If the tokens are not there yet, the store decides, even if the policy is soft. The store may not yet know
+// what clients have spent since their last sync, so the limit can be exceeded by that amount.
 func MaxWait(d time.Duration) TakeOption {
 	return func(it *item) { it.MaxWait = wholeMillis(d) }
 }
@@ -37,14 +37,14 @@ func Costs(costs map[string]int64) TakeOption {
 // wholeMillis returns d in milliseconds, rounded down.
 func wholeMillis(d time.Duration) int64 { return max(0, int64(d/time.Millisecond)) }
 
-// Inline sends limits with the call instead of the name of a policy, which must be empty. The
-// server must allow it.
+// Inline sends limits with the call instead of naming a policy. The policy argument must be empty, and the
+// server must allow inline limits.
 func Inline(limits ...api.Limit) TakeOption {
 	return func(it *item) { it.setInline(limits) }
 }
 
-// Anonymous says that the key is not an identity, but for example an address. If the policy has an anonymous
-// part, its limits apply, and [State.Policy] is "api:anonymous" instead of "api".
+// Anonymous marks the caller as unidentified; the key may be an IP address, for example. If the policy has an
+// anonymous part, that part's limits apply. Either way, [State.Policy] is "api:anonymous" instead of "api".
 func Anonymous() TakeOption {
 	return func(it *item) {
 		it.hasPolicyAndLimits = it.hasPolicyAndLimits || it.inline

@@ -87,7 +87,7 @@ type noResponseError struct {
 	err   error    // from one of the nodes
 }
 
-// Error says why in plain words. The errors of package net repeat the address, and name functions.
+// Error gives the cause in plain words, because errors from package net repeat the address and include function names.
 func (e *noResponseError) Error() string {
 	why := e.err
 	var dns *net.DNSError

@@ -28,7 +28,8 @@ type State struct {
 	// PolicyRevision is the revision of the policy that was applied.
 	PolicyRevision uint64
 	// Limits lists every limit, in the policy's order. It is empty if there is only one, except
-	// after a peek. Decisions from memory share the values that the store last reported, so don't modify it.
+	// after a peek. For decisions from memory, it holds the values that the store last reported. Those
+	// decisions share the slice, so don't modify it.
 	Limits []LimitState
 	// Commit identifies the log entry of the decision. For a lease, this is the entry that granted it, and for
 	// a soft bucket, the last sync. It is zero for "open" and "local".

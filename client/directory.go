@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// unhealthyTime is how long the client prefers other nodes after a node did not answer.
+// unhealthyTime is how long the client prefers other nodes after a node fails to respond.
 const unhealthyTime = time.Second
 
 // target is where to send a batch.
@@ -126,7 +126,7 @@ func (d *directory) all() []*endpoint {
 	return append(healthy, unhealthy...)
 }
 
-// target returns where to send a batch of a shard now.
+// target returns where to send a shard's next batch.
 func (d *directory) target(shard uint32) target {
 	var leader *endpoint
 	if r := d.routes.Load(); r != nil {

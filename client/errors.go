@@ -30,20 +30,20 @@ var (
 	ErrRequestIDReused = errors.New("the request id was used for another request")
 	// ErrCrossShard means that the keys of an atomic batch are in several shards.
 	ErrCrossShard = errors.New("the keys of an atomic batch must be in one shard")
-	// ErrRevisionConflict means that the policy is not at the revision of [IfMatch].
+	// ErrRevisionConflict means that the policy is not at the revision passed to [IfMatch].
 	ErrRevisionConflict = errors.New("the policy is at a different revision")
-	// ErrConflict means that the cluster's state does not allow this change of members or
-	// leaders. The [*api.Problem] says why.
+	// ErrConflict means that the cluster's state does not allow this change, for example to its members,
+	// leaders or tokens. The [*api.Problem] says why.
 	ErrConflict = errors.New("the cluster's state does not allow this")
 	// ErrUnauthorized means that the credentials are missing, wrong or not sufficient.
 	ErrUnauthorized = errors.New("unauthorized")
 	// ErrNotFound means that the named object does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrAlreadySettled means that a reservation or a permit has ended in another way.
+	// ErrAlreadySettled means that a reservation or a permit has already ended in a different way.
 	ErrAlreadySettled = errors.New("already settled differently")
 	// ErrPermitRequired means that the policy limits concurrency: use [Client.Acquire].
 	ErrPermitRequired = errors.New("the policy limits concurrency and needs a permit")
-	// ErrPermitLost is the cause of the context of [Permit.KeepAlive] if the permit may have expired.
+	// ErrPermitLost means that the permit may have expired. [Permit.KeepAlive] cancels its context with this cause.
 	ErrPermitLost = errors.New("the permit was not renewed in time")
 	// ErrClosed means that the client is closed. If [Client.Close] interrupted the call, the
 	// error also wraps ErrUnavailable or ErrOutcomeUnknown.

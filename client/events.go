@@ -32,17 +32,16 @@ func Past() EventsOption { return func(s *eventStream) { s.past = true } }
 // OnStream calls f with the base URL of a node whenever a stream from it starts.
 func OnStream(f func(endpoint string)) EventsOption { return func(s *eventStream) { s.onStream = f } }
 
-// Events returns the events of the cluster as they happen: elections, policy edits, drains, and
-// changes of members. It ends with ctx or with the client; the client's timeout does not apply.
-// If the loop falls behind by more events than a node remembers, it gets an [api.EventSlow], and
+// Events returns the events of the cluster as they happen: elections, policy edits, drains, membership
+// changes and usage warnings. It stops when ctx ends or the client is closed; the client's timeout does not
+// apply. If the loop falls behind by more events than a node remembers, it gets an [api.EventSlow], and
 // misses some.
 //
 // If a stream breaks, the client opens it again and continues after the last event. If it has to
 // use another node, an [api.EventGap] says that events may be missing or repeated.
 //
-// An error comes with an empty event. [ErrUnavailable] means that no node has responded for the
-// client's timeout; the client keeps trying if the loop continues. Any other error is the last
-// element.
+// An error comes with an empty event. [ErrUnavailable] means that no node has responded within the client's
+// timeout; the client keeps trying if the loop continues. Any other error ends the sequence.
 func (c *Client) Events(ctx context.Context, opts ...EventsOption) iter.Seq2[api.Event, error] {
 	return func(yield func(api.Event, error) bool) {
 		if c.closed.Load() {

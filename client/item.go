@@ -25,7 +25,7 @@ type item struct {
 const maxPolicyName = 139
 
 // check returns an error if the store would reject the item as invalid. Without this check, one
-// caller's mistake could make the store refuse a batch of many callers.
+// caller's mistake could make the store refuse a batch shared by many callers.
 func (it *item) check() error {
 	if it.MaxWait != 0 && it.Kind != api.Take {
 		return invalidRequest("MaxWait is only for takes")
@@ -59,7 +59,7 @@ func checkOp(op *api.Op) error {
 	return validationError(op.Check())
 }
 
-// isPlain reports whether a take has no options except [MaxWait].
+// isPlain reports whether a take has no options except [MaxWait] and [Anonymous].
 func (it *item) isPlain() bool {
 	return it.RequestID == "" && !it.Overdraw && it.Costs == "" && !it.inline && !it.hasPolicyAndLimits && !it.hasStrayTTL
 }
@@ -71,7 +71,7 @@ const (
 	limitBytes = 64 // an inline limit, or the cost of one limit
 )
 
-// size returns an upper bound of the item's size in a batch, without the name of its policy.
+// size returns an upper bound on the item's size in a batch, without the name of its policy.
 func (it *item) size() int {
 	n := len(it.Key) + len(it.RequestID) + len(it.Costs) + opBytes
 	if it.Hold != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // memory decides takes without the store. It serves leased and soft policies, and applies failure rules when
-// the store does not answer. Package lease counts the tokens, and memory sends the requests that it makes.
+// the store does not answer. Package lease counts the tokens, and memory sends that package's requests to the store.
 type memory struct {
 	*lease.Driver
 	c *Client
@@ -21,7 +21,7 @@ type memory struct {
 	fetches sync.Map
 }
 
-// returnTimeout is how long Close waits until leases are returned.
+// returnTimeout is how long Close waits for leases to be returned.
 const returnTimeout = time.Second
 
 func newMemory(c *Client, clock Clock) *memory {
@@ -130,7 +130,7 @@ func (m *memory) refund(d *Decision) bool {
 	return d.Source == api.SourceOpen
 }
 
-// learn updates the entry of a key from an answer of the store. set is nil if the answer has no limits.
+// learn updates a key's entry from the store's response. set is nil if the response has no limits.
 func (m *memory) learn(it *item, set *api.SetInfo, res *api.Result) {
 	if it.inline || it.Kind.OnHold() {
 		return

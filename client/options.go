@@ -54,7 +54,7 @@ func WithLogger(l *slog.Logger) Option { return func(c *config) { c.logger = l }
 // trouble.
 func WithMaxInFlight(n int) Option { return func(c *config) { c.maxInFlight = n } }
 
-// Clock measures the age of leases and local buckets. It never goes back. The default is the
+// Clock measures the age of leases and local buckets. It never runs backward. The default is the
 // machine's monotonic clock, plus the time that the machine was suspended. Package rltest has a
 // clock for tests.
 type Clock = lease.Clock

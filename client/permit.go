@@ -26,7 +26,7 @@ type Permit struct {
 	wakeups    []context.CancelFunc // tell renewLoop that validUntil has changed
 }
 
-// Acquire takes a permit of each concurrency limit of the policy, and charges one token to its other
+// Acquire takes a permit from each concurrency limit of the policy, and charges one token to its other
 // limits. If all permits are in use, the result has Allowed false; that is not an error.
 // The options are [Costs], [TTL], [RequestID], [Anonymous] and [Inline].
 //

@@ -24,7 +24,7 @@ func (c *Client) Policy(ctx context.Context, name string) (api.Policy, error) {
 }
 
 // PutPolicy creates or replaces a policy, and returns it with all defaults and its revision. It
-// returns once every reachable node applies the policy.
+// returns once every reachable node has applied the policy.
 func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOption) (api.Policy, error) {
 	p.Revision = 0 // set by the server
 	req := policyRequest(http.MethodPut, p.Name, "", opts...)
@@ -45,7 +45,7 @@ func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOp
 	return c.edit(ctx, policyRequest(http.MethodDelete, name, "", opts...), false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
 }
 
-// Revisions returns the latest changes of a policy and its overrides, newest first.
+// Revisions returns the latest changes to a policy and its overrides, newest first.
 func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, error) {
 	return fetchJSON[api.RevisionList](ctx, c, policyRequest(http.MethodGet, name, "/revisions"))
 }
@@ -69,8 +69,8 @@ func (c *Client) editPolicy(ctx context.Context, req *jsonRequest, creates bool)
 //
 // A node that was frozen may apply a request long after the client has given up and
 // retried elsewhere. That must not undo later edits. So edit reads the policy's revision first,
-// unless the caller gave one, and the change applies only to that revision. If somebody else
-// was faster, edit starts again.
+// unless the caller gave one, and the change applies only to that revision. If another change gets there
+// first, edit starts over.
 //
 // creates says whether the change may create the policy. ambiguous lists the errors that an earlier attempt
 // of the same change may have caused.

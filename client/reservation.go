@@ -43,7 +43,7 @@ func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64, op
 	return r, nil
 }
 
-// Reservation returns the reservation with an id, which any process may have created. It does
+// Reservation returns the reservation with the given id, even if another process created it. It does
 // not use the network, so Allowed is the only field of the decision that is set.
 func (c *Client) Reservation(id string) (*Reservation, error) {
 	parsed, err := api.ParseReservation(id)
@@ -54,9 +54,9 @@ func (c *Client) Reservation(id string) (*Reservation, error) {
 }
 
 // Commit settles the reservation at its final cost, which may be 0. It returns the unused
-// tokens, or charges the missing ones; the bucket may then owe up to one burst. It is safe to
+// tokens, or charges the excess; the bucket may then owe up to one burst. It is safe to
 // repeat. It fails with [ErrAlreadySettled] if the reservation was settled at another cost,
-// and with [ErrNotFound] if the store does not know it, or no longer does.
+// and with [ErrNotFound] if the store has no record of it.
 func (r *Reservation) Commit(ctx context.Context, cost int64) (Settlement, error) {
 	return r.settle(ctx, api.Op{Kind: api.Settle, Cost: cost})
 }

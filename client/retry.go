@@ -85,7 +85,7 @@ func (s *sender) reroute(ctx context.Context, b *batch) {
 }
 
 // giveUp ends a batch whose context has ended: all callers have left, the client is closed, or
-// maxRetryTime is over.
+// maxRetryTime has elapsed.
 func (s *sender) giveUp(b *batch) {
 	s.mu.Lock()
 	abandoned := b.waiting == 0 || s.closed
@@ -189,7 +189,7 @@ func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *ap
 		}
 		return stepFindLeader, 0
 	case p.Code == api.NoLeader, p.Code == api.Draining:
-		// Ignore Retry-After. It has whole seconds, and there is often a new leader sooner.
+		// Ignore Retry-After. It is rounded up to whole seconds, and there is often a new leader sooner.
 		s.c.dir.clearLeader(s.shard)
 		return stepFindLeader, 0
 	case p.Retryable:

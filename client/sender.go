@@ -149,8 +149,8 @@ func (s *sender) work() {
 		s.sendBatch(ctx, b)
 
 		cancel()
-		// Let other goroutines run first, so that their takes get into the next batch. Above all,
-		// these are the callers that this batch has just answered.
+		// Let other goroutines run first, so that their takes get into the next batch. This matters most for
+		// the callers that this batch has just answered.
 		runtime.Gosched()
 		s.mu.Lock()
 		s.inFlight = slices.DeleteFunc(s.inFlight, func(f *batch) bool { return f == b })
@@ -161,7 +161,7 @@ func (s *sender) work() {
 	s.mu.Unlock()
 }
 
-// close stops the sender, and returns the calls that still wait. A call may appear more than once.
+// close stops the sender, and returns the calls that are still waiting. A call may appear more than once.
 func (s *sender) close() (waiting []*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 // Take charges cost tokens (1 to 2^53-1) to every limit of key, or to none. If there are too
 // few tokens, the decision has Allowed false; that is not an error.
 //
-// If the policy's mode is leased or soft and there are no options except [MaxWait], most takes are decided
-// from memory. If the store does not respond, the policy's on_unavailable decides; see
+// If the policy's mode is leased or soft and there are no options except [MaxWait] and [Anonymous], most
+// takes are decided from memory. If the store does not respond, the policy's on_unavailable decides; see
 // [WithUnavailable]. [State.Source] says who decided.
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
 	it := item{policy: policy, Op: api.Op{Kind: api.Take, Key: key, Cost: cost}}

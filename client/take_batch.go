@@ -14,9 +14,8 @@ import (
 //
 // Each result has its own error. If TakeBatch itself returns an error, no request was applied.
 //
-// The client sends more than 10,000 requests, or more than about 200 kB, as several batches, one
-// after the other. It never splits an [Atomic] batch, so more than 10,000 requests or 2 MiB are
-// an error.
+// If a batch exceeds 10,000 requests or about 200 kB, the client splits it and sends the parts one after the
+// other. An [Atomic] batch is never split; it fails if it exceeds 10,000 requests or 2 MiB.
 func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...BatchOption) ([]BatchResult, error) {
 	var cfg batchConfig
 	for _, o := range opts {
@@ -88,7 +87,7 @@ func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchCon
 	return c.memory.applyRules(bounded, requests, cl, results, err)
 }
 
-// dispatch sends the requests that have no answer in cl yet to the store.
+// dispatch sends cl's unanswered requests to the store.
 func (c *Client) dispatch(ctx context.Context, cl *call, requests []Request, cfg batchConfig) (results []BatchResult, err error) {
 	traceparent, end := c.trace(ctx, "batch", requests[0].Policy)
 	defer func() {

@@ -19,7 +19,7 @@ const (
 	Closed Rule = iota
 	// Open allows the take without charging it.
 	Open
-	// Local decides by a bucket in this process, with the limits of the policy. The bucket
+	// Local uses a bucket in this process, with the policy's limits. The bucket
 	// starts at the level that the store last reported, or full. It ignores [Costs], [Overdraw] and
 	// [RequestID], and charges the take's cost to every limit.
 	Local
@@ -140,7 +140,7 @@ func (m *memory) recordOutage(it *item) time.Duration {
 // fetchPolicy asks all nodes for a policy that the client does not know. A node that can't decide sends it
 // with its error.
 //
-// In each outage, only the first takes of a policy wait for this. Later, the breaker's probes ask.
+// In each outage, only the first takes of a policy wait for this. After that, the breaker's probes fetch the policy.
 func (m *memory) fetchPolicy(ctx context.Context, policy, key string) {
 	ctx, cancel := m.c.withTimeout(ctx)
 	defer cancel()

@@ -16,13 +16,13 @@ import (
 //   - The same is true for takes of a policy with a pool. A copy of the pool's bucket passes the levels from one
 //     take to the next.
 //   - If one take is denied, all are. The results show the limits' values from before the
-//     batch. RetryAfter of the binding limit is the longest wait of the batch. After that, the
+//     batch. The binding limit's RetryAfter is the batch's longest wait. After that, the
 //     batch passes if nobody else takes tokens.
 //   - If one operation fails, all do. An operation without an error of its own gets the batch's first
 //     error. If the shard doesn't own one of the slots, all get that error, so that the caller sends the
 //     whole batch elsewhere.
-//   - Request ids are remembered with the results. If all operations are repetitions, they get
-//     their first results. If only some are, or an id occurs twice, the batch fails.
+//   - Request ids are remembered with the results. If all operations are retries, they get their original
+//     results. If only some are, or an id occurs twice, the batch fails.
 //
 // Between batches, only the buffers are kept, for reuse.
 type atomicBatch struct {
@@ -344,7 +344,7 @@ func (a *atomicBatch) store() {
 	}
 }
 
-// allow charges and describes a take of a batch that passes.
+// allow charges and describes one take in an allowed batch.
 func (c *bucketCopy) allow(res *api.Result, op *api.Op) {
 	res.Status = api.StatusAllowed
 	if wait, ok := c.take(op); ok {
@@ -356,8 +356,8 @@ func (c *bucketCopy) allow(res *api.Result, op *api.Op) {
 	}
 }
 
-// deny describes the bucket as it was before the batch, but with the waits after the earlier
-// takes of the batch.
+// deny describes the bucket as it was before the batch, except that the waits account for the batch's
+// earlier takes.
 func (c *bucketCopy) deny(res *api.Result, op *api.Op) {
 	c.describeDenial(res, op)
 	b := &c.before

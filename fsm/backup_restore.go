@@ -28,8 +28,8 @@ import (
 //	uvarint  id of the restore
 //	u8       1 replaces all buckets, 0 discards the parts
 
-// EncodePart returns an entry with a part of a restore. Nothing happens if the part is loaded already, or
-// if one before it is missing; see Stats.RestoreParts.
+// EncodePart returns an entry that carries one part of a restore. The entry has no effect if the part is
+// already loaded, or if an earlier part is missing; see Stats.RestoreParts.
 func EncodePart(stamp, id uint64, number int, part []byte) []byte {
 	e := header.Begin(make([]byte, 0, header.Size+16+len(part)), kindPart)
 	e = binary.AppendUvarint(e, id)

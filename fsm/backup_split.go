@@ -44,7 +44,7 @@ const partBytes = 256 << 10
 //     window, as if taken during the restore. Charges to the next window stay there.
 //   - A reservation keeps its age. If that puts it in an earlier sliding window, it refunds nothing.
 //   - Leased tokens count as spent.
-//   - Keys without a bucket of their own may now be in any shard, so each gets all overflow buckets.
+//   - Keys without a bucket of their own may now be in any shard, so every shard gets all overflow buckets.
 func (m *Buckets) Split(routes *[api.Slots]uint32, send func(shard uint32, part []byte) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -22,11 +22,11 @@ import (
 //     of a token is converted to the new period and rounded down. A window continues if its
 //     algorithm, period and zone are the same.
 //   - A new limit starts fresh. A removed one is forgotten.
-//   - The result is stored only if the operation changes the bucket. A peek, a denied take
-//     without Overdraw and a refund to a full bucket don't.
+//   - The result is stored only if the operation changes the bucket. Peeks, denied takes without Overdraw,
+//     and refunds to a full bucket don't change it.
 type bucket struct {
 	set    *limitSet
-	at     algorithm.Moment           // when the levels apply; a record stores only at.now
+	at     algorithm.Moment           // when the levels apply; a record stores only at.Now
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Buckets.holds.
@@ -102,7 +102,7 @@ func (b *bucket) passes(cost price) bool {
 }
 
 // charge takes cost tokens from every limit, for a caller that acts after wait. It returns
-// false if a limit can't lend that much. Then b is invalid.
+// false if a limit can't lend that much, in which case b is invalid.
 func (b *bucket) charge(cost price, wait uint64) bool {
 	ok := true
 	for i := range b.set.limits {
@@ -179,7 +179,7 @@ func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 	return given
 }
 
-// credit returns how many tokens can be charged to all limits, into debt. Concurrency limits
+// credit returns how many tokens can be charged to every limit, including as debt. Concurrency limits
 // don't count.
 func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)

@@ -58,7 +58,7 @@ func (c *Capture) Release() {
 	c.pages, c.dedupChunks, c.sessions, c.holds, c.settled = nil, nil, nil, nil, nil
 }
 
-// cow tracks copy-on-write. Memory created in an epoch before shared may still be read by a capture, so it
+// cow tracks copy-on-write. Memory whose epoch is less than cow.shared may still be read by a capture, so it
 // must be copied before it is changed.
 type cow struct {
 	epoch  uint64 // current

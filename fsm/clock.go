@@ -5,7 +5,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/calendar"
 )
 
-const maxOffset = 1<<62 - 1 // so that its sum with a stamp fits 64 bits
+const maxOffset = 1<<62 - 1 // so that its sum with a stamp fits in 64 bits
 
 const millisecond = 1_000_000 // in nanoseconds
 

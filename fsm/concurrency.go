@@ -9,8 +9,8 @@ import (
 // its cost, until it is released or expires; see [hold]. A reservation counts as a permit.
 //
 // A stored level is always fresh, because the permits themselves are counted. In memory, the
-// tokens of a level are the free slots. If there are none, extra is the stamp at which the next
-// permit expires.
+// tokens of a level are the free slots. If there are none, Extra is the stamp at which enough permits will
+// have expired to free a slot.
 
 // attachPermits sets b's live permits, and derives the levels of its concurrency limits from them.
 func (hs *holdStore) attachPermits(b *bucket, key string) {

@@ -11,7 +11,7 @@ import (
 const DedupWindow = 5 * 60 * 1_000_000_000
 
 // dedup remembers the results of operations with a request id, in the order in which they were
-// applied. It doesn't remember errors, because nothing was applied then. Each caller has its own ids.
+// applied. It doesn't remember errors, because a failed operation applies nothing. Each caller has its own ids.
 //
 // The records live in append-only chunks, so a capture can share them. A record is
 //
@@ -44,7 +44,7 @@ type dedup struct {
 type dedupEntry struct {
 	hash  uint64 // see hashID
 	stamp uint64
-	chunk uint32 // number of the chunk; chunks[0] is number first
+	chunk uint32 // number of the chunk; its index in dedup.chunks is chunk-dedup.first
 	off   uint32
 }
 

@@ -6,7 +6,7 @@
 // order of Go maps has no effect. It makes no difference whether a replica was restored from
 // a snapshot.
 //
-// The caller must do this:
+// The caller must:
 //
 //  1. Make entries with [EntryWriter] for operations, or with an Encode function for the other
 //     kinds in entry.go. Stamp them with cluster time, and have Raft commit them.
@@ -14,8 +14,8 @@
 //     goroutine. Apply keeps none of the entry's bytes. Applied.Replies has one encoded reply
 //     for each call of [EntryWriter.Add], in the same order. The caller owns the replies.
 //  3. Stop the replica if Apply returns an error. The entry is damaged, or a newer version
-//     wrote it. If the replica skipped it, it would differ from the others. The machine
-//     rejects all later entries, and makes no snapshot.
+//     wrote it. If the replica skipped it, it would diverge from the others. The machine
+//     rejects all later entries, and refuses to write a snapshot.
 //  4. For a snapshot, call [Buckets.Capture], [Capture.WriteTo] and always [Capture.Release], from
 //     any goroutine. Apply may run at the same time: it copies the pages that it changes.
 //  5. To restore a snapshot, call [Buckets.Restore]. It replaces the whole state, or nothing
@@ -24,21 +24,20 @@
 //  7. Propose a tick periodically while the shard is idle and Stats still shows buckets, request
 //     ids, sessions or holds. Ticks remove what has expired.
 //
-// The machine promises this:
+// The machine guarantees the following:
 //
 //  1. Its time comes from the entries and never goes back. If a stamp is older than the last
 //     one, the machine uses the last one.
-//  2. An operation carries its limits, as a [policy.Set]. The machine knows no policies. The
-//     name of a policy and a key identify a bucket. See bucket.go for what happens when the
-//     limits change.
+//  2. An operation carries its limits, as a [policy.Set]. The machine doesn't store policies. A policy name
+//     and a key together identify a bucket. See bucket.go for what happens when the limits change.
 //  3. A take is charged to all limits of its bucket, or to none. A denied take charges nothing,
 //     unless it sets Overdraw. A peek and a failed operation change nothing.
 //  4. An atomic batch is charged as a whole, or not at all.
 //  5. An operation fails if the shard doesn't own its slot.
-//  6. An operation with a request id is applied only once per caller within [DedupWindow]. A batch of a
-//     session is applied only once within [SessionWindow] after the last use of the session.
-//     A repetition gets the first answer.
-//  7. A hold is a reservation, a permit or a lease. It is made once under its id and settled
+//  6. An operation with a request id is applied only once per caller within [DedupWindow]. A batch in a
+//     session is applied only once within [SessionWindow] of the session's last use. A retry gets the
+//     original answer.
+//  7. A hold is a reservation, a permit or a lease. It is created once under its id and settled
 //     once; see hold_store.go. A bucket never has more permits than its concurrency limit allows.
 //     Together, a bucket's takes and the tokens spent from its leases stay within the
 //     limits; see lease_math.go.
@@ -46,7 +45,7 @@
 //     is deleted, because it is equivalent to a new one. The work for an entry depends on its
 //     size, not on the size of the state. Only the entry that ends a restore rebuilds the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
-//     counts that by [Corruption].
+//     counts the replacements by kind of [Corruption].
 //
 // To follow a take through the code, read machine.go, operation.go, bucket.go and package
 // algorithm, in that order. Buckets are stored in table.go. The snapshot_* files handle Raft

@@ -10,7 +10,7 @@ import (
 
 // makeHold applies a reserve or an acquire. fetch has read the bucket into m.current.
 //
-// The caller chose the id of the hold. So the same operation with the same id is a retry, even if the hold
+// The caller chooses the hold's id, so the same operation with the same id is a retry, even if the hold
 // has ended. It is answered as a duplicate, with the current state of the bucket.
 func (m *Buckets) makeHold(op *api.Op, keyHash, hash uint64, where place) opError {
 	b, res, cost := &m.current, &m.res, priceOf(op)
@@ -180,9 +180,8 @@ func (m *Buckets) settle(n *holdNode, by api.Kind, cost price) *settledHold {
 	return m.holds.settled.get(m.holds.settled.tail - 1)
 }
 
-// settleReservation changes the charge of h to final. It may charge each limit into debt, by at most one
-// burst. It records the actual charge in r. With per-limit costs, r describes the limit with the highest
-// estimate.
+// settleReservation changes the charge of h to final. It may put each limit up to one burst into debt. It
+// records the actual charge in r. With per-limit costs, r describes the limit with the highest estimate.
 func (m *Buckets) settleReservation(h *hold, final price, r *settledHold) {
 	r.committed = h.cost
 	uniform := h.costs == "" && final.named == "" // all limits have the same cost

@@ -20,12 +20,13 @@ const settledWindow = 5 * 60 * 1_000_000_000
 //
 //   - A hold is settled once, by an operation or when it expires. An expired reservation counts
 //     as committed or as cancelled, as its creator chose. An expired permit counts as released.
-//   - Permits are counted when a bucket is read, not stored in it. So no slot gets lost if the
+//   - Permits are counted when a bucket is read, not stored in it. So no slot is lost if the
 //     policy is edited.
 //   - Expired permits never count. Expired reservations are settled by later entries, the
 //     oldest first: 4 for each entry and 2 for each operation in it, or 4096 for a tick. An
-//     operation on an expired hold settles it first. Late settlement never gives back more.
-//   - A settled hold is remembered for [settledWindow], for repetitions of the operation that
+//     operation on an expired hold settles it first. Settling late never refunds more than
+//     settling on time would.
+//   - A settled hold is remembered for [settledWindow], for retries of the operation that
 //     settled it.
 //   - A reset of the bucket removes its holds. They are not remembered.
 //   - If the policy is off, or would deny the hold but is in shadow mode, the hold is uncharged: it costs

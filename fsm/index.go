@@ -5,8 +5,8 @@ import "math/bits"
 // index is a hash index from 32-bit tags to 32-bit values, with open addressing and linear
 // probing. It contains no pointers. Several entries may have the same tag.
 //
-// The home slot of a tag is its high bits, so the entries are nearly sorted by tag. That is why
-// the sweep can go through a range of tags.
+// The home slot of a tag is given by its high bits, so the entries are nearly sorted by tag. This lets the
+// sweep scan a range of tags.
 type index struct {
 	slots []uint64 // tag<<32 | value+1; 0 is empty
 	shift uint8    // home = tag >> shift
@@ -22,7 +22,7 @@ func makeSlot(tag, value uint32) uint64 { return uint64(tag)<<32 | uint64(value+
 func slotTag(s uint64) uint32   { return uint32(s >> 32) }
 func slotValue(s uint64) uint32 { return uint32(s) - 1 }
 
-// add adds an entry. value is below 2^32-1.
+// add adds an entry. value must be below 2^32-1.
 func (x *index) add(tag, value uint32) {
 	if (x.n+1)*5 > len(x.slots)*4 {
 		x.resize(max(minIndex, 2*len(x.slots)))
@@ -108,7 +108,7 @@ func (x *index) appendRange(dst []uint64, lo, hi uint32) []uint64 {
 	return dst
 }
 
-// first returns the first entry with a tag, or 0.
+// first returns the first entry with the given tag, or 0.
 func (x *index) first(tag uint32) uint64 {
 	if x.n == 0 {
 		return 0

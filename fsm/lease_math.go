@@ -20,11 +20,11 @@ import (
 // When a lease is settled, unspent tokens go back to the current window, because they counted
 // there. When it expires, nothing comes back.
 //
-// A lease counts exactly until it expires, even if it is removed later. To do so, a bucket is
+// A lease counts exactly until it expires, even if it is removed later. To achieve this, a bucket is
 // advanced from one expiry to the next.
 //
-// If a bucket has leases, no take can wait for its windows, because nobody knows yet what will
-// be leased then. A token bucket still lends, but at most burst-leasedTokens per take.
+// If a bucket has leases, a take can't wait for a later window, because nobody knows yet how much will be
+// leased by then. A token bucket still lends, but at most burst-leasedTokens per take.
 
 // clamp applies [algorithm.Limit.Clamp] to every limit.
 func (b *bucket) clamp() {
@@ -72,7 +72,7 @@ func (b *bucket) returnLeased(tokens int64) {
 	b.clamp()
 }
 
-// dropExpiredLeases removes the leases that have expired by b.at from b.
+// dropExpiredLeases removes b's leases that have expired by b.at.
 func (b *bucket) dropExpiredLeases() {
 	n := countExpired(b.leases, b.at.Now)
 	for _, dead := range b.leases[:n] {
@@ -81,7 +81,7 @@ func (b *bucket) dropExpiredLeases() {
 	b.leases = b.leases[n:]
 }
 
-// forecast is the future of one level if nobody takes tokens and all leases run until they
+// forecast predicts one level, assuming that nobody takes tokens and all leases run until they
 // expire.
 type forecast struct {
 	limit        *algorithm.Limit

@@ -20,7 +20,7 @@ type Buckets struct {
 
 	mu sync.RWMutex // held by Apply for a whole entry; guards everything below except stats
 	state
-	broken error // what Apply returned; nothing is applied after it
+	broken error // the first error from Apply; nothing is applied after it
 
 	// Counted since the process started; see [Stats].
 	dropped        uint64
@@ -51,7 +51,7 @@ type scratch struct {
 	atomic   atomicBatch
 
 	// For one operation.
-	current bucket          // its bucket; settling any hold and the sweep overwrite it, too
+	current bucket          // its bucket; also overwritten by the sweep and when a hold is settled
 	pool    bucket          // only storePool uses it
 	res     api.Result      // its result; recall and appendError overwrite it
 	outcome api.HoldOutcome // res.Hold points here
@@ -257,7 +257,7 @@ func (m *Buckets) Last() (stamp, index uint64) {
 	return s.Stamp, s.Index
 }
 
-// Revision returns the newest revision of the catalog that the shard still knows, from a policy or a restore.
+// Revision returns the newest catalog revision that the shard still refers to, through a policy or a restore.
 func (m *Buckets) Revision() (newest uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

@@ -70,7 +70,7 @@ func (m *Buckets) applyOp(h *hashedOp, offset uint32) opError {
 			return errOverQuota
 		}
 	}
-	if h.set.err.failed() { // after recall, because a repetition gets its first answer
+	if h.set.err.failed() { // after recall, because a retry gets its original answer
 		return h.set.err
 	}
 	if op.Costs != "" && !h.set.off {
@@ -136,7 +136,7 @@ func (m *Buckets) applyOnBucket(h *hashedOp, where place) (e opError) {
 	return e
 }
 
-// checkOp returns an error for an operation that fails whatever the state of its bucket. It
+// checkOp returns an error for an operation that would fail regardless of its bucket's state. It
 // checks only what the machine relies on. The node that made the entry has checked the rest.
 func (m *Buckets) checkOp(op *api.Op, slot uint16) opError {
 	charges := op.Kind.Charges()

@@ -28,11 +28,11 @@ import (
 // usage counts the buckets of a policy.
 type usage struct {
 	sets  int // interned sets of the policy
-	keys  int // buckets, excluding overflow buckets
+	keys  int // buckets, excluding overflow and pool buckets
 	bytes int // of all buckets, see bucketBytes
 }
 
-// indexBytes is what the index needs for a bucket, on average.
+// indexBytes is the average index space per bucket.
 const indexBytes = 16
 
 // bucketBytes returns the memory accounted to a bucket whose record has this size. Unlike actual memory use,

@@ -9,8 +9,8 @@ import "github.com/rlstore/rlstore/api"
 //   - The pool's levels are stored separately, under poolKey. The key's record and the pool's record both
 //     have a level for every limit, but each leaves the other's levels fresh. view joins the levels, and
 //     store separates them.
-//   - The newest limits of the pool stay with its bucket. If an operation uses older ones, they decide only
-//     this operation. This happens when a reservation from before an edit is settled.
+//   - The newest limits of the pool stay with its bucket. If an operation uses older ones, they apply only
+//     to that operation. This happens when a reservation from before an edit is settled.
 //   - A reset doesn't change the pool.
 //   - Adding or removing the pool gives all keys new buckets. Otherwise, the keys that happen to stay in
 //     the same shard would keep their state, while all others lose it.

@@ -3,7 +3,7 @@ package fsm
 import "github.com/rlstore/rlstore/api"
 
 // A shard keeps records for its callers: sessions with their answers, holds, and request ids. Without
-// its record, a retry could be charged twice. So none is removed before it expires. Instead, the shard
+// its record, a retry could be charged twice, so no record is removed before it expires. Instead, the shard
 // rejects a caller's new records once that caller uses as much memory as remains free.
 //
 // Replicas must agree, so the memory is estimated from what a record contains.

@@ -12,7 +12,7 @@ import (
 //	 0  u32  id of the set, only on this replica
 //	 4  u64  stamp of the last change
 //	12  u16  length of the key
-//	14  u8   number of words after the key; 0x80 if the record is dead
+//	14  u8   number of words after the key; bit 7 is set if the record is dead
 //	15       key
 //	         for each limit: i64 tokens, u64 extra, and for a sliding window
 //	         u64 next; see [algorithm.Level]

@@ -10,12 +10,12 @@ import (
 	"github.com/rlstore/rlstore/internal/fair"
 )
 
-// Bounds of the memory for client sessions, for each shard.
+// Per-shard limits on the memory used by client sessions.
 const (
 	// SessionWindow is how long a session is kept after its last use: 10 minutes of cluster
 	// time, in nanoseconds. After that, a retry starts a new session.
 	SessionWindow = 10 * 60 * 1_000_000_000
-	// MaxSessionReplies is how many answers of one session are kept. Beyond that, operations fail until
+	// MaxSessionReplies is how many answers are kept per session. Beyond that, operations fail until
 	// the session acknowledges answers.
 	MaxSessionReplies = 1024
 )
@@ -47,8 +47,8 @@ type sessionStore struct {
 	quota *fair.Share
 }
 
-// begin finds or makes the session of a batch. It returns one of three things: the stored answer
-// of a repeated batch, an error, or the session, in which to store the answer.
+// begin finds or creates a batch's session. It returns one of three things: the stored answer to a retried
+// batch, an error, or the session in which to store the answer.
 func (ss *sessionStore) begin(req *api.Session, caller, now uint64) (*session, []byte, opError) {
 	e := ss.byID[req.ID]
 	if e == nil || ss.dropIfExpired(e, now) {

@@ -22,7 +22,7 @@ const maxLimits = 20
 // replica keeps running.
 type limitSet struct {
 	// These never change. A capture reads them while Apply runs.
-	id       uint32 // only on this replica; not in replies and snapshots
+	id       uint32 // local to this replica; never appears in replies or snapshots
 	name     string // of the policy
 	keyspace string // name, plus poolMark if pooled; see pool.go
 	revision uint64

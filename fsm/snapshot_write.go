@@ -36,7 +36,7 @@ import (
 //	    uvarint sequence number; the reply
 //	7 holds, many per record, sorted by id: see hold_snapshot.go
 //	8 settled holds, many per record, oldest first: see hold_snapshot.go
-//	9 restores, once if there was one: uvarint id of the last one that ended;
+//	9 restores, at most once: uvarint id of the last one that replaced the buckets;
 //	    uvarint id of the one in progress, or 0
 //	10 a part of the restore in progress
 const (
@@ -51,10 +51,10 @@ const (
 	recRestore = 9
 	recPart    = 10
 
-	recordFill = 32 << 10 // bytes after which a record with many items ends
+	recordFill = 32 << 10 // size at which a multi-item record is flushed
 )
 
-// WriteTo writes the snapshot. It may run while the machine applies.
+// WriteTo writes the snapshot. It may run concurrently with [Buckets.Apply].
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	sw := snapshot.NewWriter(w, snapshot.Header{
 		Kind: snapshot.KindBuckets, Version: uint16(c.format),

@@ -35,7 +35,7 @@ type Stats struct {
 	Sessions       int
 	Holds          int    // live reservations, permits and leases
 	Settled        int    // remembered reservations and permits that have ended
-	QuotaBytes     int    // for sessions, holds and request ids; at most MaxQuotaBytes, except for the last answer
+	QuotaBytes     int    // for sessions, holds and request ids; may exceed MaxQuotaBytes by one answer
 	Leases         int    // how many of Holds are leases
 	Leased         uint64 // tokens of the live leases
 	Restored       uint64 // id of the last completed restore from a backup

@@ -15,7 +15,7 @@ const (
 	sweepPerNew  = 4       // and for each new bucket
 	opsPerSweep  = 8       // operations per additional bucket checked
 	sweepTick    = 4096    // buckets checked for a tick
-	sweepMaximum = 1 << 20 // so that the product in sweep fits 64 bits
+	sweepMaximum = 1 << 20 // so that the product in sweep fits in 64 bits
 )
 
 // sweep checks about budget buckets from the cursor on. With n buckets, it covers at most budget/n of the
@@ -38,7 +38,7 @@ func (m *Buckets) sweep(budget int) {
 	}
 }
 
-// sweepStripe deletes the full buckets among the first budget ones with tags from lo to lo+span. It
+// sweepStripe checks about budget buckets with tags in [lo, lo+span), and deletes the full ones. It
 // returns how many it checked and how much of span it covered.
 func (m *Buckets) sweepStripe(stripe uint8, lo, span uint64, budget int) (checked int, covered uint64) {
 	s := &m.table.stripes[stripe]

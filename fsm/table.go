@@ -12,15 +12,15 @@ import (
 // index. The index maps the tag to the bucket's record in the stripe's pages. Only
 // compaction moves a record. A record never crosses a page; see record.go for its layout.
 //
-// A bucket with one limit usually takes 31 bytes and its key, plus 10 to
-// 20 bytes in the index. At most a quarter of the records is dead.
+// A bucket with one limit usually takes 31 bytes plus its key, and another 10 to
+// 20 bytes in the index. Dead records take up at most a quarter of a stripe or one page, whichever is more.
 //
 // A capture shares the pages; see [cow]. It doesn't need the index.
 const (
 	stripes  = 256
 	hashBits = 40
 
-	// The first change of a page after a capture copies it. An entry may change thousands of
+	// A page is copied on its first write after a capture. An entry may change thousands of
 	// pages, so they are small. But a capture copies the list of pages, and takes longer if
 	// they are smaller.
 	pageShift = 10
@@ -68,7 +68,7 @@ func (s *stripe) record(loc uint32) []byte {
 // The largest record must fit into a page. If it doesn't, this won't compile.
 const _ = uint(pageSize - (recordHead + api.MaxKey + maxLimits*3*wordSize))
 
-// record returns the record that find has found.
+// record returns the record at a place returned by find.
 func (t *table) record(hash uint64, where place) []byte {
 	return t.stripes[stripeOf(hash)].record(where.loc)
 }

@@ -25,7 +25,7 @@ func warningsOf(info *api.SetInfo) (list []warning) {
 		if l.WarnAt == 0 || l.Algorithm == api.Concurrency {
 			continue
 		}
-		// The name includes the size, so that a raised budget warns again.
+		// The name includes the burst, so that a limit can warn again after it is raised.
 		name := fmt.Sprintf("%s%s%s %d", info.Policy, warningMark, l.Name, l.Burst)
 		once := api.SetInfo{Policy: name, Limits: []api.LimitInfo{{Rate: 1, Burst: 1, Per: l.Per}}}
 		if l.Algorithm == api.FixedWindow {
@@ -78,8 +78,8 @@ func (s *limitSet) estimateKey(key string, limit int) estimateKey {
 	return estimateKey{s.keyspace, key, s.names[limit]}
 }
 
-// countEstimates adds or subtracts a reservation. Warnings leave estimates out, because a generous one would use
-// up the window's only warning.
+// countEstimates adds a reservation to hs.estimates (sign 1) or subtracts it (sign -1). Warnings ignore
+// open reservations, because a generous estimate would use up the window's only warning.
 func (hs *holdStore) countEstimates(h *hold, sign int64) {
 	if h.kind != api.Reserve || h.uncharged {
 		return

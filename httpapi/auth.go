@@ -14,8 +14,8 @@ import (
 // rootToken describes the token in --root-token-file. No other token can have this name.
 var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
 
-// authorize identifies a request's sender, and returns an error if they may not use the route. The result is
-// never nil.
+// authorize identifies a request's sender, and returns an error if they may not use the route. The returned
+// request is never nil, even on error.
 func (s *Service) authorize(r *http.Request, route *api.Route) (*request, error) {
 	req := s.newRequest(route, r.RemoteAddr)
 	req.Request = r
@@ -46,8 +46,8 @@ func (s *Service) AuthorizeRead(r *http.Request) (*api.Token, error) {
 	return req.token, err
 }
 
-// AuthorizeToken checks that a token from another port has a role. It returns what the caller may do, which
-// is everything while auth is off.
+// AuthorizeToken checks that a token received on another port, such as the Redis port, has the given role. It
+// returns what the caller may do, which is everything while auth is off.
 func (s *Service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error) {
 	if role != api.RoleTake { // a stale catalog may still contain a revoked token
 		if _, err := s.currentCatalog(); err != nil {
@@ -62,8 +62,9 @@ func (s *Service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api
 	return req.permissions, req.caller(), err
 }
 
-// reauthorize authorizes the caller again, because the token may have been revoked while the body arrived. Call
-// it before a snapshot, and before any change outside the catalog. The catalog checks its own changes.
+// reauthorize authorizes the caller again, because the token may have been revoked while the body was being
+// read. Call it before a snapshot, and before any change outside the catalog. The catalog checks its own
+// changes.
 func (s *Service) reauthorize(r *request) error {
 	if _, err := s.currentCatalog(); err != nil {
 		return err

@@ -37,8 +37,8 @@ func (s *Service) takeBatch(w http.ResponseWriter, r *request) error {
 	return respondOK(w, api.BatchResponse{Results: results})
 }
 
-// parseBatch returns a batch of the valid takes, and a result for each request. Those of invalid takes already
-// have their errors.
+// parseBatch returns a batch of the valid takes, and a result for each request. The results for invalid takes
+// already contain their errors.
 func (s *Service) parseBatch(body *batchBody) (*api.Batch, []api.BatchResult, error) {
 	if len(body.Requests) == 0 { // decodeJSON rejects too many
 		return nil, nil, api.NewProblem(api.InvalidRequest, "the batch has 0 requests; it must have 1 to %d", api.MaxBatch)

@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// Node holds a copy of the catalog: policies with their overrides and history, and cluster-wide
-// enforcement.
+// Node holds a copy of the catalog: policies with their overrides and history, tokens, settings and
+// cluster-wide enforcement.
 type Node interface {
 	// Catalog returns the current copy.
 	Catalog() *catalogfsm.View
@@ -119,7 +119,7 @@ func (s *Service) listOverrides(w http.ResponseWriter, r *request) error {
 	return respondOK(w, list)
 }
 
-// changeCatalog applies a command. The catalog checks the caller's token again when it applies it.
+// changeCatalog applies a command. The catalog rechecks the caller's token as it applies the command.
 func (s *Service) changeCatalog(r *request, cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	r.change, cmd.By = changeOf(&cmd), &r.credential
 	return s.Node.ChangeCatalog(r.Context(), cmd, r.noForward)

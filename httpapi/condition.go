@@ -57,7 +57,7 @@ func (c condition) addTo(cmd *catalogfsm.Command) error {
 	return nil
 }
 
-// readConditions reads If-Match and If-None-Match of an edit. One of the conditions must be true.
+// readConditions reads an edit's If-Match and If-None-Match headers. One of the conditions must be true.
 func readConditions(r *request) ([]condition, error) {
 	match, noneMatch := r.Header.Values("If-Match"), r.Header.Values("If-None-Match")
 	switch {

@@ -18,10 +18,10 @@ import (
 type Limiter interface {
 	// Do runs a batch.
 	Do(ctx context.Context, b *api.Batch, o limiter.Options) (reply []byte, err error)
-	// AttachPolicies adds the policies of a batch to its error, if that may depend on them.
+	// AttachPolicies adds a batch's policies to its error, if the client needs them for routing or failure rules.
 	AttachPolicies(b *api.Batch, err error) error
-	// StalePeek answers a batch with one peek from this node's own replica. The answer is at
-	// most age old.
+	// StalePeek answers a batch with one peek from this node's own replica. age is an upper bound on how
+	// stale the answer is.
 	StalePeek(b *api.Batch) (reply []byte, age time.Duration, err error)
 	// NotLeader returns a problem that names the leader of a key's shard.
 	NotLeader(policy, key string) *api.Problem
@@ -32,7 +32,7 @@ type Limiter interface {
 // Members changes the nodes and leaders of the cluster. Errors are problems.
 type Members interface {
 	// Transfer transfers the leadership of a shard to a node, or to the least loaded node if to
-	// is "". It returns when the new leader serves. With noForward, it fails with [api.NotLeader]
+	// is "". It returns once the new leader is serving. With noForward, it fails with [api.NotLeader]
 	// unless this node leads the shard.
 	Transfer(ctx context.Context, shard uint32, to string, noForward bool) (leader string, err error)
 	// AddMember adds a running node to the cluster. It is idempotent. The addresses are empty if the
@@ -42,7 +42,7 @@ type Members interface {
 	RemoveMember(ctx context.Context, id string) error
 	// ReplaceMember replaces a node that has lost its disk with the waiting node of the same id.
 	ReplaceMember(ctx context.Context, id string) error
-	// FinalizeUpgrade switches the cluster to the newest format that all members know.
+	// FinalizeUpgrade switches the cluster to the newest format that all members support.
 	FinalizeUpgrade(ctx context.Context) error
 	// Drain makes this node give up all leaderships until it restarts.
 	Drain(ctx context.Context) error
@@ -58,8 +58,8 @@ type Config struct {
 	Ready     func() []api.ReadinessCheck
 	// Top returns the n busiest keys and callers, of this node or of the whole cluster.
 	Top func(ctx context.Context, by string, n int, local bool) api.Top
-	// Traffic and Denials query all nodes. Non-empty namespaces restrict the result. If nil, their
-	// routes return empty results.
+	// Traffic and Denials query all nodes. Non-empty namespaces restrict the result. If the functions are
+	// nil, their routes return empty results.
 	Traffic func(ctx context.Context, policy string, namespaces []string) api.Traffic
 	Denials func(ctx context.Context, q api.DenialQuery, namespaces []string) api.DenialList
 

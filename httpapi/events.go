@@ -49,7 +49,7 @@ func (s *Service) events(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-// sendEvents sends the events from number at onward. With follow, it keeps waiting for new ones.
+// sendEvents sends events, starting with the one whose number is at. With follow, it keeps waiting for new ones.
 func (s *Service) sendEvents(r *request, at uint64, follow bool, send func([]byte) bool) {
 	beat := time.Tick(heartbeat)
 	for {

@@ -36,7 +36,7 @@ func (a *answer) setRateLimit(h http.Header) {
 		policies = append(policies, quota)
 		states = append(states, name+";r="+decimal(min(l.Remaining, maxField))+";t="+decimal(min(a.waitSeconds(i), maxField)))
 	}
-	// Set would write "Ratelimit".
+	// Header.Set would canonicalize the name to "Ratelimit".
 	h["RateLimit-Policy"], h["RateLimit"] = []string{strings.Join(policies, ", ")}, []string{strings.Join(states, ", ")}
 }
 
@@ -53,7 +53,7 @@ func (a *answer) waitSeconds(limit int) int64 {
 // setXRateLimit sets the older X-RateLimit headers for the binding limit.
 func (a *answer) setXRateLimit(h http.Header) {
 	l, info := &a.res.Limits[a.res.Binding], &a.set.Limits[a.res.Binding]
-	// Set would write "X-Ratelimit".
+	// Header.Set would canonicalize the prefix to "X-Ratelimit".
 	h["X-RateLimit-Limit"] = []string{decimal(info.Burst)}
 	h["X-RateLimit-Remaining"] = []string{decimal(l.Remaining)}
 	h["X-RateLimit-Reset"] = []string{decimal(a.waitSeconds(a.res.Binding))}

@@ -64,7 +64,7 @@ func encode(v any) []byte {
 	return b.Bytes()
 }
 
-// noStore is the Cache-Control of all responses. They share the slice to save memory.
+// noStore is the value of the Cache-Control header. Responses share the slice to save memory.
 var noStore = []string{"no-store"}
 
 func respondBytes(w http.ResponseWriter, status int, media string, body []byte) {

@@ -34,7 +34,7 @@ func New(c Config) *Service {
 		metrics:     newMetrics(c.Registerer, inFlight),
 		rejections:  newRejections(c.Now),
 		crossOrigin: http.NewCrossOriginProtection(),
-		// Cleaning paths would answer a POST with a redirect.
+		// If it cleaned paths, the router would answer a POST with a redirect.
 		router:   mux.NewRouter().SkipClean(true),
 		exact:    make(map[exactRoute]http.Handler),
 		inFlight: inFlight,

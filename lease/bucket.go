@@ -7,8 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// bucket holds the limits of a policy for one key in this process, for the mode soft and
-// for the failure rule local.
+// bucket holds the limits of a policy for one key in this process, for soft mode and for the "local" failure rule.
 //
 // Takes spend from the pot in its fast path. When the pot is empty or old, the next take
 // refills the levels, charges them what was spent from the pot, and puts all their tokens
@@ -25,8 +24,7 @@ type bucket struct {
 	ended      bool    // no more takes
 }
 
-// potLifetime bounds the time between two refills, and so how much the order of refilling and
-// spending can matter.
+// potLifetime bounds the time between two refills, which limits the error caused by refilling before charging.
 const potLifetime = int64(10 * time.Millisecond)
 
 // newBucket returns a full bucket.
@@ -96,7 +94,7 @@ func (b *bucket) deny(now, cost int64) *denial {
 	return d
 }
 
-// fillPot puts the tokens of the levels into a new pot, and spends cost of them. Call advance
+// fillPot puts the tokens of the levels into a new pot, and spends cost tokens from it. Call advance
 // first. There must be enough tokens.
 func (b *bucket) fillPot(now, cost int64) Outcome {
 	p := &pot{state: b.state, granted: api.MaxCost, until: now + potLifetime}
@@ -146,11 +144,11 @@ func (b *bucket) fullAt(now int64) int64 {
 	return at
 }
 
-// update sets the levels to an answer of the store, which describes its bucket at some time
+// update sets the levels from the store's response, which describes the store's bucket at some time
 // between asked and now. Tokens spent here that the store does not know of are subtracted.
 //
 // The true level is at least what the store said, and at most that plus the refill since
-// asked. If the level here lies in between, it stays: it is exact if nobody else spends,
+// asked. If the local level is in that range, update keeps it: it is exact if nobody else spends,
 // however slow the store is.
 func (b *bucket) update(now, asked int64, state *StoreState) {
 	b.mu.Lock()

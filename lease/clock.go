@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Clock measures the age of leases and local buckets. It never goes back, and is safe for
+// Clock measures the age of leases and local buckets. It never runs backward, and is safe for
 // concurrent use.
 type Clock interface {
 	// Now returns the time since a fixed moment.
 	Now() time.Duration
-	// AfterFunc calls f after d in its own goroutine, later if the machine is suspended
+	// AfterFunc calls f after d in its own goroutine, or later if the machine is suspended
 	// in the meantime. stop cancels the call if f has not started yet.
 	AfterFunc(d time.Duration, f func()) (stop func())
 }
@@ -27,8 +27,8 @@ func MachineClock() Clock {
 
 var processStart = time.Now()
 
-// machineClock adds the time that the machine was suspended to the monotonic clock, which
-// stops while it is.
+// machineClock is the monotonic clock plus the time spent suspended. The monotonic clock itself stops while
+// the machine is suspended.
 //
 // The kernel knows that time, but a system call takes longer than a take from memory. So
 // the clock asks the kernel only if the wall clock has jumped, as it does when a machine

@@ -1,7 +1,6 @@
-// Package lease decides takes from memory. The tokens come from a lease, which the store has
-// already charged, from a soft bucket, which is synced with the store now and then, or from
-// a local bucket, for when the store does not answer. The Go client and the nodes share this
-// code.
+// Package lease decides takes from memory. The tokens come from a lease (charged by the store in advance), a
+// soft bucket (synced with the store periodically), or a local bucket (used when the store does not respond).
+// The Go client and the nodes share this code.
 //
 // A [Table] holds the keys, and a [Driver] runs its timers. To use them:
 //

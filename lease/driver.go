@@ -77,9 +77,9 @@ func (d *Driver) end() {
 	}
 }
 
-// Close returns every lease, and charges spent tokens that the store does not know of. After
-// it, nothing is spent from memory. Close waits until the store has answered or ctx ends. In
-// the latter case, the remaining leases expire.
+// Close returns every lease, and charges spent tokens that the store does not know about. Afterwards, nothing
+// is spent from memory. Close waits until the store has answered or ctx ends. In the latter case, the
+// remaining leases expire.
 func (d *Driver) Close(ctx context.Context) {
 	d.mu.Lock()
 	d.closed = true
@@ -119,9 +119,9 @@ func (d *Driver) Await(ctx context.Context, e *Entry, cost int64, r *Request) (O
 	return Outcome{Verdict: AskStore}, nil
 }
 
-// ApplyFailureRule applies the policy's failure rule to a take. outage is how long the store has not
-// answered. If the verdict is neither Allowed nor Denied, the take fails. source says which
-// rule decided, as in [api.SetInfo]. An outcome of the rule open has no State.
+// ApplyFailureRule applies the policy's failure rule to a take. outage is how long the store has been
+// unresponsive. If the verdict is neither Allowed nor Denied, the take fails. source says which rule decided,
+// as in [api.SetInfo]. With the "open" rule, the outcome has no State.
 func (d *Driver) ApplyFailureRule(
 	outage time.Duration, policy, key string, cost int64, set *api.SetInfo,
 ) (out Outcome, source uint8) {

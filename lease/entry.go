@@ -38,7 +38,7 @@ type StoreState struct {
 	Set     *api.SetInfo      // the policy
 	Values  []api.LimitValues // one per limit
 	Binding int               // index of the tightest limit
-	Commit  api.Commit        // of the lease or the last sync; zero before the first
+	Commit  api.Commit        // of the store's response; zero if there has been none
 	Derived any               // the result of [Config.Derive]
 
 	minBurst int64
@@ -46,9 +46,9 @@ type StoreState struct {
 
 // Entry is one key of one policy. It is safe for concurrent use.
 //
-// Most takes spend from a pot of tokens, without a lock. In mode leased, the pot holds the
-// tokens of a lease (leased.go). In mode soft, it is filled from a bucket in this process,
-// which is synced with the store (soft.go).
+// Most takes spend from a pot of tokens, without a lock. In leased mode, the pot holds the tokens of a lease
+// (leased.go). In soft mode, it is filled from a bucket in this process, which is synced with the store
+// (soft.go).
 //
 // Lock order: Entry.mu, then Table.mu, then Driver.mu.
 type Entry struct {
@@ -66,7 +66,7 @@ type Entry struct {
 	usedAt  int64      // when a take was last noticed
 	pending *Request   // the current request for a lease or a sync
 	outbox  []*Request // sent by unlockAndSend
-	local   *bucket    // for the failure rule local; nil until it is needed
+	local   *bucket    // for the "local" failure rule; nil until it is needed
 
 	leasedState
 	softState
@@ -81,8 +81,8 @@ func (e *Entry) Key() string { return e.key }
 // Mode returns the mode of the entry's policy.
 func (e *Entry) Mode() uint8 { return e.mode }
 
-// Take decides a take of cost tokens from memory if it can. A cost of 0 reads the level. Only
-// the verdict Allowed has spent tokens.
+// Take decides a take of cost tokens from memory if it can. A cost of 0 reads the level. Tokens are spent
+// only if the verdict is Allowed.
 func (e *Entry) Take(now, cost int64) Outcome {
 	// This is fastPath.take, but it also renews a lease that runs low.
 	if p := e.pot.Load(); p != nil && now < p.until {
@@ -105,9 +105,9 @@ func (e *Entry) Take(now, cost int64) Outcome {
 	return Outcome{Verdict: AskStore}
 }
 
-// TakeLocal decides a take by the failure rule local: from a bucket that only this process
+// TakeLocal decides a take under the "local" failure rule, from a bucket that only this process
 // uses. The bucket starts at the level that the store last reported, or full. The store
-// never charges what it spends.
+// never charges for tokens spent from this bucket.
 func (e *Entry) TakeLocal(now, cost int64) Outcome {
 	e.mu.Lock()
 	if e.local == nil {
@@ -120,7 +120,7 @@ func (e *Entry) TakeLocal(now, cost int64) Outcome {
 }
 
 // Refund returns tokens that were spent here to the lease or the soft bucket. It returns
-// false if this is too late: then send the refund to the store.
+// false if it is too late; in that case, send the refund to the store.
 func (e *Entry) Refund(now, tokens int64) bool {
 	switch e.mode {
 	case api.Soft:
@@ -203,8 +203,8 @@ func (e *Entry) check(now int64) int64 {
 	return now + localInterval
 }
 
-// localFullAt returns when the bucket of the failure rule local is full. An idle entry must live until then,
-// because a new entry would start with a full bucket. e.mu is held.
+// localFullAt returns when the bucket for the "local" failure rule will be full. An idle entry must live
+// until then, because a new entry would start with a full bucket. e.mu is held.
 func (e *Entry) localFullAt(now int64) int64 {
 	if e.local == nil {
 		return now

@@ -6,14 +6,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// fastPath decides most takes without a lock: from the pot, or because an earlier take was
-// denied. Either may be nil.
+// fastPath decides most takes without a lock: from the pot or from a cached denial. Either field may be nil.
 type fastPath struct {
 	pot    atomic.Pointer[pot]
 	denial atomic.Pointer[denial]
 }
 
-// take decides a take. If ok is false, it needs a lock.
+// take decides a take. If ok is false, the caller must use the slow path, which locks.
 func (f *fastPath) take(now, cost int64) (out Outcome, ok bool) {
 	if p := f.pot.Load(); p != nil && now < p.until {
 		if left, ok := p.spend(cost); ok {

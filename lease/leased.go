@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// In mode leased, the pot of the entry's fast path holds the tokens of a lease.
+// In leased mode, the pot of the entry's fast path holds the tokens of a lease.
 //
 // When the pot runs low, the entry requests the next lease. It replaces the old one, whose
 // unspent tokens are returned. If a take needs more than the pot has, it waits for a new
@@ -18,7 +18,7 @@ import (
 // sized to last for a quarter of its life, and is replaced or returned at half its life. If the new one is
 // late, the old one still ends at three quarters.
 
-// leasedState is the part of an [Entry] that only mode leased uses. Entry.mu guards it.
+// leasedState is the part of an [Entry] that only leased mode uses. Entry.mu guards it.
 type leasedState struct {
 	demand     demand
 	lastLeft   int64        // tokens left in the pot at the last check
@@ -33,7 +33,7 @@ type endedLease struct {
 	expires int64 // when to stop reporting it: after twice the TTL, because the store may have granted it late
 }
 
-// maxDenialAge bounds how late callers that were denied notice a refund, a reset or an edited
+// maxDenialAge bounds how long it takes denied callers to notice a refund, a reset or an edited
 // policy.
 const maxDenialAge = int64(time.Second)
 
@@ -57,7 +57,7 @@ func (e *Entry) takeLeased(now, cost int64) Outcome {
 	e.countDemand(now, cost)
 	if e.pending == nil {
 		if e.pot.Load() == nil && e.demand.forecast(now, e.quarterTTL()) < 2*cost {
-			return Outcome{Verdict: AskStore} // a lease would hardly serve a second take
+			return Outcome{Verdict: AskStore} // a lease is unlikely to serve a second take
 		}
 		e.closeLease(now)
 		e.requestLease(now, cost)

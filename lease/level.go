@@ -13,7 +13,7 @@ import (
 // end. If end is 0, no window has begun, and the next take begins one. Negative tokens are a
 // debt, which is paid by the refill or by later windows.
 //
-// Between two answers of the store, a sliding window is treated as a fixed one.
+// Between responses from the store, a sliding window is treated as a fixed one.
 type level struct {
 	tokens int64
 	frac   uint64
@@ -27,7 +27,7 @@ const (
 
 func isWindow(l *api.LimitInfo) bool { return l.Algorithm != api.TokenBucket }
 
-// period returns the nanoseconds of a window.
+// period returns the length of a window in nanoseconds.
 func period(l *api.LimitInfo) int64 { return int64(l.Window()) }
 
 // perToken returns the nanoseconds until the next token, rounded up. It is 0 for a window,
@@ -104,7 +104,7 @@ func (v *level) timeUntil(l *api.LimitInfo, now, want int64) int64 {
 	return v.end - now + (n-1)*period(l)
 }
 
-// setTo sets v to the level that an answer of the store describes, as of now. It is never
+// setTo sets v to the level in the store's response, as of now. It is never
 // fuller than the store's bucket, because the store rounds against the caller.
 func (v *level) setTo(l *api.LimitInfo, now int64, a api.LimitValues) {
 	retry, reset := fromMicros(a.RetryAfter), fromMicros(a.ResetAfter)

@@ -7,8 +7,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// In mode soft, a bucket in this process decides. A sync now and then charges what it has
-// spent to the store's bucket, and brings back the level of that bucket.
+// In soft mode, a bucket in this process decides takes. A periodic sync charges the spent tokens to the
+// store's bucket, and brings back the level of that bucket.
 
 const (
 	// minSyncInterval bounds how often a small bucket syncs. A bucket that refills in less than
@@ -21,7 +21,7 @@ const (
 	idleSyncs = 10
 )
 
-// softState is the part of an [Entry] that only mode soft uses.
+// softState is the part of an [Entry] that only soft mode uses.
 type softState struct {
 	soft      *bucket     // never changes
 	idle      atomic.Bool // nobody takes from the bucket, so checks are infrequent
@@ -30,7 +30,7 @@ type softState struct {
 
 // syncInterval returns the nanoseconds between two syncs. e.mu is held.
 //
-// It is at most the time in which half the burst refills. The store learns about spent
+// It is at most the time it takes to refill half the burst. The store learns about spent
 // tokens only at a sync. Until then its bucket may be full, and a full bucket gains no
 // tokens: callers would lose them at every sync if the interval were longer.
 func (e *Entry) syncInterval() int64 {

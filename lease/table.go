@@ -21,7 +21,7 @@ type Config struct {
 	// Send sends a request to the store. It must not block. The table calls it without holding
 	// a lock, so it may call back into the table.
 	Send func(*Request)
-	// Wake arranges for [Table.Tick] to be called at the time at or soon after. A later call
+	// Wake arranges for [Table.Tick] to be called at the given time or soon after. A later call
 	// with an earlier time replaces it. It must neither block nor call back.
 	Wake func(at int64)
 	// Random returns 64 random bits.
@@ -60,7 +60,7 @@ func NewTable(cfg Config) *Table {
 }
 
 // NeedsEntry reports whether a policy's keys have entries: those of leased and soft policies,
-// and those with the failure rule local. If the policy is not enforced, the store decides
+// and those with the "local" failure rule. If the policy is not enforced, the store decides
 // every take.
 func NeedsEntry(set *api.SetInfo) bool {
 	return len(set.Limits) > 0 && set.Enforcement == api.Enforce &&
@@ -86,9 +86,9 @@ func (t *Table) chain(key string) *atomic.Pointer[Entry] {
 }
 
 // Put returns the entry of a key, and creates it if needed. It returns nil if the policy
-// needs no entry, if the table is full or closed, or if the entry belongs to another mode,
-// which Put then ends. set describes the policy; the table copies it. res is the store's
-// last answer for the key. If it is nil, the bucket counts as full until the store answers.
+// needs no entry, if the table is full or closed, or if the entry has a different mode, in which case Put
+// ends the entry. set describes the policy; the table copies it. res is the store's last answer for the key.
+// If it is nil, the bucket counts as full until the store answers.
 func (t *Table) Put(now int64, policy, key string, set *api.SetInfo, res *api.Result) *Entry {
 	if !NeedsEntry(set) {
 		return nil
@@ -147,7 +147,7 @@ func (t *Table) remove(e *Entry) {
 	link.Store(e.next.Load())
 }
 
-// localInterval is how often the table checks an entry that only serves the rule local.
+// localInterval is how often the table checks an entry that exists only for the "local" failure rule.
 const localInterval = int64(10 * time.Second)
 
 // Tick runs the checks that are due: it renews and returns leases, syncs buckets, and removes idle entries.
@@ -193,8 +193,8 @@ func (t *Table) wake() {
 	}
 }
 
-// Close returns every lease, and charges spent tokens that the store does not know of.
-// After it, nothing is spent from memory. It does not wait for the requests that it sends.
+// Close returns every lease, and charges spent tokens that the store does not know about. Afterwards, nothing
+// is spent from memory. It does not wait for the requests that it sends.
 func (t *Table) Close(now int64) {
 	t.mu.Lock()
 	t.closed = true
@@ -245,7 +245,7 @@ func (t *Table) newID(key string) api.HoldID {
 	return api.NewHoldID(key, random)
 }
 
-// newState copies an answer of the store. If res is nil, the bucket is full.
+// newState copies a response from the store. If res is nil, the bucket is full.
 func (t *Table) newState(set *api.SetInfo, res *api.Result) *StoreState {
 	s := &StoreState{Set: set.Clone(), minBurst: api.MaxCost}
 	for _, l := range set.Limits {

@@ -11,7 +11,7 @@
 // The other files:
 //
 //   - lease_requests.go gets the tokens for memory.go. hot.go finds the keys that need them
-//     in mode auto.
+//     in auto mode.
 //   - unavailable.go applies failure rules while a shard has no leader, which outage.go tracks.
 //   - store.go implements [api.Store], for Envoy and Redis clients.
 //   - stale.go reads this node's own replica.
@@ -29,6 +29,6 @@
 //     if that can't charge anything twice.
 //   - A forwarded batch is never forwarded again.
 //
-// The package knows neither Raft nor HTTP. It declares the interfaces that it needs
+// The package knows nothing about Raft or HTTP. It declares the interfaces that it needs
 // ([Shards], [Catalog]), and package server implements them.
 package limiter

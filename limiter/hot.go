@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	// If at least busyQueue batches wait for a shard, its log is the bottleneck. At a
-	// moderate load far fewer wait, and the queue holds far more.
+	// If at least busyQueue batches wait for a shard, its log is the bottleneck. The value is well above the
+	// queue's length under moderate load, and well below its capacity.
 	busyQueue = 32
 	// While the log is the bottleneck, a key with hotTakes takes in a second becomes hot.
 	hotTakes = 100
-	// A key is hot for hotFor. If it had stayHotTakes takes in that time, it stays hot.
+	// A key is hot for hotFor. If it gets at least stayHotTakes takes in that time, it stays hot.
 	hotFor       = 30 * time.Second
 	stayHotTakes = 900
 	// maxHot is how many keys can be hot at the same time.
@@ -25,7 +25,7 @@ const (
 	maxCounted = 8192
 )
 
-// hotKeys tracks the hot keys of policies in mode auto. Takes of hot keys are leased. A shard's leader
+// hotKeys tracks the hot keys of policies in auto mode. Takes of hot keys are leased. A shard's leader
 // detects them, and other nodes learn them from its replies.
 type hotKeys struct {
 	mu            sync.Mutex // guards the fields below
@@ -45,7 +45,7 @@ type hotKey struct {
 	takes int // since the last change of until
 }
 
-// isHot reports whether takes of a key should be leased. The policy is in mode auto.
+// isHot reports whether takes of a key should be leased. The policy must be in auto mode.
 func (l *Limiter) isHot(set *policy.Set, key string) bool {
 	return set.HotKeys[key] || l.hot.touch(l.now(), bucketID{set.Policy, key})
 }

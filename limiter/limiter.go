@@ -68,7 +68,7 @@ type Config struct {
 
 	Denials *activity.Denials // if nil, none are recorded
 
-	// Waiting returns how many batches wait for the next log entry of a shard. In mode auto,
+	// Waiting returns how many batches are waiting for a shard's next log entry. In auto mode,
 	// keys become hot while that queue is long. If nil, only the keys named by a policy are hot.
 	Waiting func(shard uint32) int
 }
@@ -159,9 +159,9 @@ type Options struct {
 //
 // If a batch fits in one log entry of one shard and fails there, Do returns that failure
 // as its error, unless Options.ErrorsAsResults is set. If a batch needs several entries, or if some
-// of its takes were charged from memory, a failure is the result of the operations that
-// it affects, so a caller never repeats what was charged. A batch that is atomic or
-// belongs to a session always goes into one entry.
+// of its takes were charged from memory, Do reports a failure in the results of the affected operations, so a
+// caller never repeats what was charged. A batch that is atomic or belongs to a session always goes into one
+// entry.
 //
 // Without a deadline in ctx, Do gives up after [defaultTimeout].
 func (l *Limiter) Do(ctx context.Context, b *api.Batch, o Options) ([]byte, error) {

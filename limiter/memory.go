@@ -36,7 +36,7 @@ func randomBits() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// StopLeasing returns all leases and charges the store for what soft buckets have spent. From then on, the log
+// StopLeasing returns all leases and reports to the store what soft buckets have spent. From then on, the log
 // decides every take. If ctx ends first, the remaining leases expire.
 func (l *Limiter) StopLeasing(ctx context.Context) { l.memory.Close(ctx) }
 

@@ -118,7 +118,7 @@ func (pl *plan) markFailureRules() {
 	}
 }
 
-// leaseHotKeys switches the operations on hot keys to mode leased.
+// leaseHotKeys switches the operations on hot keys to leased mode.
 func (l *Limiter) leaseHotKeys(pl *plan) {
 	if !slices.ContainsFunc(pl.sets, isAuto) {
 		return

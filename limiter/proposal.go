@@ -27,7 +27,7 @@ func newProposal(b *api.Batch, sets []*policy.Set) *Proposal {
 	return &Proposal{batch: b, sets: sets, signal: make(chan struct{}, 1)}
 }
 
-// Batch returns the operations; their policies index Sets.
+// Batch returns the operations; their Policy fields are indexes into Sets.
 func (p *Proposal) Batch() *api.Batch { return p.batch }
 
 // Sets returns the limits, one set for each of Batch().Policies.

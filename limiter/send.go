@@ -14,7 +14,7 @@ import (
 
 const (
 	// defaultTimeout is for callers whose context has no deadline. It is longer than a few
-	// elections, so nobody waits for a leader that has been missing for that long.
+	// elections, so requests fail at once if a shard has had no leader for that long.
 	defaultTimeout = 5 * time.Second
 
 	// The wait between attempts starts short, because the leader may have just changed. It

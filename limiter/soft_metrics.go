@@ -63,7 +63,7 @@ func (s *softMetrics) observe(now time.Duration, b *api.Batch, sets []*policy.Se
 	}
 }
 
-// debt returns how many tokens a limit is below zero, derived from the time until the next token. For
+// debt returns how far below zero a limit is, in tokens, derived from the time until the next token. For
 // windows, it counts whole windows only.
 func debt(l *api.LimitInfo, v api.LimitValues) int64 {
 	if v.Remaining > 0 || v.RetryAfter == 0 {

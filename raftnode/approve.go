@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// needsApproval reports whether an operator has to let a new node join. That is always so if its name is
+// needsApproval reports whether an operator has to let a new node join. That is always the case if its name is
 // taken: only the operator knows whether the old node has lost its disk or is just down.
 func (g *group) needsApproval(m Member) bool {
 	_, taken := g.memberNamed(m.ID.Name())
@@ -31,7 +31,7 @@ func (n *Node) approvalMessage() string {
 	return fmt.Sprintf("this node is waiting for approval; to let it join, run 'rlstore cluster approve %s'", n.self.ID)
 }
 
-// awaitsApproval reports whether this node can't join its cluster before an operator approves it.
+// awaitsApproval reports whether this node can't join its cluster until an operator approves it.
 func (n *Node) awaitsApproval() bool {
 	return n.unapproved.Load() && !n.groups().catalog.IsMember(n.self.ID)
 }
@@ -118,7 +118,7 @@ func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, 
 		s, err := book.Ask(ctx, Member{Raft: m.Raft})
 		var refused *mesh.RefusedError
 		switch {
-		case ctx.Err() != nil && problem != nil: // keep the reason of the last complete attempt
+		case ctx.Err() != nil && problem != nil: // keep the error from the last complete attempt
 			return false
 		case errors.As(err, &refused) && !refused.Retryable:
 			problem = api.NewProblem(api.Conflict, "the node at %s is in another cluster", m.Raft)

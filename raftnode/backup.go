@@ -22,7 +22,7 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if err := groups.checkFormed(); err != nil {
 		return err
 	}
-	// Catch up with all groups before the first byte, so that the caller can still use another node.
+	// Catch up with all groups before writing anything, so that the caller can still use another node.
 	if err := groups.catalog.catchUp(ctx); err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ type backup struct {
 	shards  int
 }
 
-// readBackup checks a whole backup, and calls each with the state of every shard.
+// readBackup checks a whole backup, and passes every shard's state to the callback.
 func readBackup(r io.Reader, each func(*fsm.Buckets) error) (saved backup, err error) {
 	saved.keys = map[string]int{}
 	saved.written, err = snapshot.ReadArchive(r, func(group uint32, file io.Reader) error {

@@ -13,7 +13,7 @@ import (
 // balanceEvery is how often a node runs balance.
 const balanceEvery = 2 * time.Second
 
-// balance spreads the leaders evenly over the nodes. Each call hands over at most one leadership.
+// balance spreads the leaders evenly over the nodes. Each call hands over at most one group.
 func (gs *groups) balance(ctx context.Context) {
 	for _, g := range gs.all {
 		target := g.preferred()
@@ -22,7 +22,7 @@ func (gs *groups) balance(ctx context.Context) {
 		}
 		err := g.TransferTo(ctx, target)
 		if errors.Is(err, replica.ErrCantLead) {
-			continue // it was logged then; other groups may still move
+			continue // nothing was attempted; other groups may still move
 		}
 		if err != nil {
 			g.Logger.Warn("could not transfer leadership", "to", target, "error", err)

@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
-// The methods of calls between nodes, with their request and reply types. Package peers defines method
+// Methods for calls between nodes, with their request and reply types. Package peers defines method
 // 1, and package bootstrap defines 3 to 5.
 const (
 	methodForward uint8 = 2 // u32 shard, binary batch -> binary reply
@@ -46,7 +46,7 @@ type groupCall[T any] struct {
 // callTimeout bounds the calls that background tasks make.
 const callTimeout = 5 * time.Second
 
-// registerHandlers sets the handlers of calls from other nodes.
+// registerHandlers sets the handlers for calls from other nodes.
 func (n *Node) registerHandlers() {
 	n.port.Handle(methodForward, n.handleForward)
 	n.port.Handle(methodQuery, n.handleQuery)
@@ -131,7 +131,7 @@ func jsonHandler[T any](f func(context.Context, *T) (any, error)) mesh.Handler {
 	}
 }
 
-// AskPeers sends a query to Config.OnQuery of every other member. It returns the answers by node id, and
+// AskPeers sends a query to Config.OnQuery on every other member. It returns the answers by node id, and
 // the sorted ids of the nodes that did not answer before ctx ended.
 func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string) {
 	answers = map[string]json.RawMessage{}

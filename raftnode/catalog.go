@@ -22,11 +22,11 @@ type catalogAnswer struct {
 	Result catalogfsm.Result `json:"result"`
 }
 
-// peerApplyTimeout is how long a change of the catalog waits for peers to apply it. Slower peers count as
+// peerApplyTimeout is how long a catalog change waits for peers to apply it. Slower peers count as
 // unreachable.
 const peerApplyTimeout = 2 * time.Second
 
-// maxChanges is how many changes of the catalog may be in progress at once.
+// maxChanges is how many catalog changes may be in progress at once.
 const maxChanges = 1 << 16
 
 // catalogGroup is group 0, which replicates the catalog.

@@ -11,8 +11,8 @@ import (
 const (
 	// expireEvery is how often the leader looks for expired overrides and tokens.
 	expireEvery = time.Second
-	// catalogTick is how often the leader writes cluster time to the catalog's log while there are
-	// overrides or tokens that expire, in nanoseconds. A restart may lose at most that much time.
+	// catalogTick is how often, in nanoseconds, the leader writes cluster time to the catalog's log while
+	// anything in the catalog has an expiry time. A restart may lose at most that much time.
 	catalogTick = uint64(time.Minute)
 )
 
@@ -26,7 +26,7 @@ func (n *Node) CatalogTime() uint64 {
 	return groups.catalog.Time.Estimate(stamp)
 }
 
-// expire removes expired overrides and tokens. It runs on the catalog's leader.
+// expire removes expired overrides, tokens and restores. It runs on the catalog's leader.
 func (c *catalogGroup) expire(ctx context.Context) {
 	next := c.env.catalog.View().NextExpiry()
 	if next == math.MaxUint64 {

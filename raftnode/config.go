@@ -51,7 +51,7 @@ type Config struct {
 	Memory int64
 	// OnForward answers a binary batch that a peer has forwarded to this node.
 	OnForward func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)
-	// OnQuery answers [Node.AskPeers] of another node. The answer is sent as JSON.
+	// OnQuery answers another node's [Node.AskPeers] call. The answer is sent as JSON.
 	OnQuery func(ctx context.Context, query json.RawMessage) (any, error)
 	// CertificateExpiry, if set, returns when the first of this node's certificates expires.
 	CertificateExpiry func() time.Time
@@ -69,8 +69,8 @@ type Config struct {
 	// SnapshotBytes is how much log a group writes between two snapshots. The default is
 	// 64 MiB.
 	SnapshotBytes uint64
-	// TrailingBytes is how much log a group keeps behind a snapshot, for followers that were
-	// away for a moment. The default is 16 MiB.
+	// TrailingBytes is how much log a group keeps behind a snapshot, for followers that were briefly
+	// unreachable. The default is 16 MiB.
 	TrailingBytes uint64
 }
 

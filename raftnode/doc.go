@@ -5,7 +5,7 @@
 // Package replica runs a single group, and package bootstrap finds the cluster of a new node. This
 // package handles everything that involves several groups or nodes. The files by topic:
 //
-//   - node.go, open.go, config.go: a node starts and stops.
+//   - node.go, open.go, config.go: starting and stopping a node.
 //   - group.go, groups.go, shard.go, catalog.go, catalogexpiry.go: what a group adds to its replica.
 //   - takes.go: takes, which go to the leader of their shard.
 //   - callleader.go, balance.go, transfer.go, drain.go, failover.go: which node leads a group.

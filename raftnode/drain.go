@@ -13,12 +13,12 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// HandOver hands over all leaderships of a node that is about to stop. The node will not lead again,
-// and forwards new takes to the new leaders. HandOver returns when this node has handed over all that
-// it can, or when ctx ends. If it is a group's only voter, it serves that group until Close.
+// HandOver transfers leadership of all groups away from a node that is about to stop. The node will not
+// lead again, and forwards new takes to the new leaders. HandOver returns when this node has handed over
+// all that it can, or when ctx ends. If it is a group's only voter, it serves that group until Close.
 func (n *Node) HandOver(ctx context.Context) error {
 	n.draining.Add(1)
-	n.peers.AskAll(ctx) // so that no peer hands a leadership to this node
+	n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
 	var led, stuck int
 	err := poll.Until(ctx, 20*time.Millisecond, func() bool {
 		led, stuck = n.groups().giveUpLeaderships(ctx)
@@ -33,7 +33,7 @@ func (n *Node) HandOver(ctx context.Context) error {
 	return nil
 }
 
-// Drain is HandOver for a node that keeps running. Until its restart, the node answers, forwards
+// Drain is HandOver for a node that keeps running. Until it restarts, the node answers, forwards
 // and replicates, but leads nothing. If it is elected because the others have failed, it hands over
 // again as soon as one of them can lead. If no other node can lead, Drain fails and changes
 // nothing. Its errors are *api.Problem.

@@ -15,7 +15,7 @@ import (
 // a new leader. Half is still safe: it is the leader's lease, after which a leader without
 // contact steps down by itself.
 //
-// If the leader is paused, or its machine is off or unreachable, its port does not refuse, and
+// If the leader is paused, or its machine is off or unreachable, connections are not refused, and
 // the normal timeouts apply.
 //
 // Measured over ten crashes, this cuts the time without a leader from 2.4 s to 1.0 s.

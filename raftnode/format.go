@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
-// FinalizeUpgrade switches the cluster to the newest format that all members know. One entry of the catalog
+// FinalizeUpgrade switches the cluster to the newest format that all members know. A single catalog entry
 // decides this, and the shards follow automatically. Its errors are *api.Problem.
 func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 	catalog, err := n.groups().find(catalogID)

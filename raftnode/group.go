@@ -35,18 +35,18 @@ func (e *environment) groups() *groups { return e.opened.Load() }
 // isRemoved reports whether the cluster has removed a node.
 func (e *environment) isRemoved(id member.ID) bool { return e.catalog.View().IsRemoved(string(id)) }
 
-// group adds to a replica what the catalog and the shards have in common: finding the leader, moving the
+// group extends a replica with what the catalog and the shards have in common: finding the leader, moving the
 // leadership, and changing the members.
 type group struct {
 	*replica.Replica
 	env *environment
 
-	serving     atomic.Bool               // this node is the leader and serves
+	serving     atomic.Bool               // this node is the leader and is serving
 	pinnedUntil atomic.Pointer[time.Time] // balance leaves the leadership alone until then
 	repair      *repair                   // nil unless the group's files were damaged
 	// membersLock is a cancelable mutex. The leader holds it while it checks and changes the members.
 	membersLock    *semaphore.Weighted
-	deadLeaderTerm atomic.Uint64 // the last term whose leader's process has ended
+	deadLeaderTerm atomic.Uint64 // the last term in which the leader's process exited
 }
 
 // beginServing marks this node as the serving leader until end is called.
@@ -77,7 +77,7 @@ func (g *group) status() peers.Replica {
 	}
 }
 
-// Propose stamps an entry with the cluster's format and hands it to Raft.
+// Propose marks an entry with the cluster's format and hands it to Raft.
 func (g *group) Propose(entry []byte) raft.ApplyFuture {
 	header.SetFormat(entry, g.env.activeFormat())
 	return g.Raft.Apply(entry, replica.EnqueueTimeout)

@@ -139,7 +139,7 @@ func (n *Node) run(ctx context.Context) {
 // startTasks starts the background tasks of a node that is in a cluster. They run until ctx ends.
 func (n *Node) startTasks(ctx context.Context) {
 	groups := n.groups()
-	// This node can't serve until it has compared its catalog with the leader's, so it polls faster then.
+	// This node can't serve until it has compared its catalog with the leader's, so it polls faster until then.
 	catalogIsStale := func() bool { return groups.catalog.age() > time.Second }
 	n.tasks.Go(func() { n.peers.Run(ctx, catalogIsStale) })
 

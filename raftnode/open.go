@@ -30,7 +30,7 @@ func (n *Node) openGroups() error {
 			})
 		}
 	}
-	// Most of the work is to read snapshots and logs, so open as many groups at once as there are
+	// Most of the work is reading snapshots and logs, so open as many groups at once as there are
 	// processors.
 	gs := &groups{shards: make([]*shard, id.Shards), all: make([]*group, id.Shards+1)}
 	var opening errgroup.Group

@@ -17,7 +17,7 @@ import (
 
 // How a node is removed permanently. The node that gets the request coordinates:
 //
-//  1. It asks the leader of every group whether the group keeps a majority without the node.
+//  1. It asks the leader of every group whether the group would keep a majority without the node.
 //  2. It records in the catalog that the node is removed. From then on, the node can't join
 //     again, get a vote or become leader. The node itself learns it from the catalog, or from
 //     the next status of a peer.

@@ -16,7 +16,7 @@ import (
 
 // How a replica with damaged files is repaired. docs/repair.md explains why this is safe.
 //
-// The replica has lost entries that it confirmed, or votes. The other replicas rely on both, so
+// The replica has lost votes that it cast or entries that it confirmed. The other replicas rely on both, so
 // it must not take part in elections or commits until it has the entries again:
 //
 //  1. The node records in node.json that the group is lost, and moves its files aside.
@@ -26,13 +26,13 @@ import (
 //     of the other voters has that on disk. The answer contains the current term and an index of the
 //     log, which the node saves in node.json.
 //  4. The replica now accepts entries and snapshots from leaders of that term or later ones. It
-//     still doesn't vote: a candidate with an outdated list of members might win by its vote.
+//     still doesn't vote: a candidate with an outdated list of members might win with its vote.
 //  5. When the replica has applied all entries up to that index, it has everything that it ever
 //     confirmed. Now it is like the replica of a new node: it gets its vote when it has caught
 //     up (join.go).
 //
-// After a crash, the node continues where node.json says. If too many replicas are damaged or
-// down for a majority, there is no leader, and the replica waits.
+// After a crash, the node resumes from the step recorded in node.json. If too few healthy replicas remain
+// to form a majority, there is no leader, and the replica waits.
 
 // repair is the progress of a group's repair. It is nil if the group's files were intact when
 // the node started.
@@ -116,7 +116,7 @@ func (r *repair) requestDemotion(ctx context.Context) error {
 }
 
 // demote runs on the leader. It takes the vote away from a node that has lost its replica
-// of g. It returns the current term, and an index that covers all that the node ever confirmed.
+// of g. It returns the current term, and an index that covers everything that the node ever confirmed.
 func (g *group) demote(ctx context.Context, id member.ID) (l disk.Loss, err error) {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {

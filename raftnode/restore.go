@@ -16,13 +16,13 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// How a snapshot is restored. The node that receives it coordinates:
+// How a backup is restored. The node that receives it coordinates:
 //
-//  1. It stores the snapshot in a temporary file, and checks all of it.
+//  1. It stores the backup in a temporary file, and checks all of it.
 //  2. It begins a restore in the catalog, which gives it an id.
 //  3. It divides the buckets among the shards, and loads them into the logs, in parts. They have no
 //     effect yet. Then it does the same with the policies in the catalog's log.
-//  4. One entry of the catalog switches to the new data. Before this entry, nothing has changed, and
+//  4. A single catalog entry switches to the new data. Before this entry, nothing has changed, and
 //     after it, the restore can't fail any more.
 //  5. The leader of each shard learns the id from the catalog, and replaces the buckets of its shard.
 //
@@ -36,7 +36,7 @@ const (
 	restoreTimeout = time.Minute
 )
 
-// RestoreSnapshot replaces all policies and buckets with a snapshot's, or changes nothing. by is the
+// RestoreSnapshot replaces all policies and buckets with those in a backup, or changes nothing. by is the
 // requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
 // are *api.Problem.
 func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.Caller,

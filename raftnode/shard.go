@@ -18,7 +18,7 @@ type shard struct {
 	buckets *fsm.Buckets
 }
 
-// settingsEvery is how often the leader of a shard looks for changed settings of the cluster.
+// settingsEvery is how often the leader of a shard checks for changes to the cluster's settings.
 const settingsEvery = time.Second
 
 // FirstEntry implements [replica.Service]. The entry assigns the shard its slots.

@@ -9,7 +9,7 @@ import (
 
 // A node whose disk fills up stops writing before a write fails, because a failed write is fatal:
 //
-//  1. If less than reservedSpace is free, it hands its leaderships over. It rejects takes for shards that
+//  1. If less than reservedSpace is free, it hands over the groups it leads. It rejects takes for shards that
 //     no other node can lead.
 //  2. If less than half of that is free, it also accepts no entries from other leaders. It still
 //     votes, which needs little space.
@@ -65,13 +65,13 @@ func (n *Node) checkSpace(ctx context.Context) {
 	}
 }
 
-// startHandover gives up this node's leaderships in the background. It waits for at most a second, because
+// startHandover hands over this node's groups in the background. It waits for at most a second, because
 // takes keep filling the disk meanwhile. The balancing task retries handovers that fail.
 func (n *Node) startHandover(ctx context.Context) {
 	wait, done := context.WithTimeout(ctx, time.Second)
 	n.tasks.Go(func() {
 		defer done()
-		n.peers.AskAll(ctx) // so that no peer hands a leadership to this node
+		n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
 		n.groups().giveUpLeaderships(ctx)
 	})
 	<-wait.Done()

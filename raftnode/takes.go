@@ -28,7 +28,7 @@ func (s *Shards) Submit(shard uint32, p replica.Proposal) {
 	}
 }
 
-// Waiting returns how many proposals of a shard wait to be written to its log.
+// Waiting returns how many proposals are waiting to be written to a shard's log.
 func (s *Shards) Waiting(shard uint32) int {
 	g := s.env.groups().shard(shard)
 	if g == nil {
@@ -39,7 +39,7 @@ func (s *Shards) Waiting(shard uint32) int {
 }
 
 // Leader returns the leader of a shard. local reports whether it is this node. known is false
-// if this node knows no leader that is ready.
+// if this node doesn't know of a leader that is ready.
 func (s *Shards) Leader(shard uint32) (m Member, local, known bool) {
 	g := s.env.groups().shard(shard)
 	if g == nil {

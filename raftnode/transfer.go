@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// pinTime is how long balance leaves a leadership where an operator has put it.
+	// pinTime is how long balance leaves a group alone after an operator has chosen its leader.
 	pinTime = 10 * time.Minute
 	// newLeaderPinTime is how long balance leaves any new leader alone, which gives Transfer time to pin
 	// it.
@@ -37,7 +37,7 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward 
 	return id.Name(), nil
 }
 
-// transfer is Transfer on the leader. It does not wait until the new leader serves.
+// transfer is Transfer on the leader. It does not wait until the new leader is serving.
 func (g *group) transfer(ctx context.Context, to string) (leader member.ID, err error) {
 	if !g.serving.Load() {
 		return "", replica.NotLeader(g.ID)
@@ -102,8 +102,7 @@ func (g *group) checkSuccessor(ctx context.Context, id member.ID) error {
 	return nil
 }
 
-// pinLeader keeps the leadership of g on this node for pinTime, if this node is the new leader and
-// serves.
+// pinLeader keeps the leadership of g on this node for pinTime, if this node is the new leader and is serving.
 func (g *group) pinLeader(_ context.Context, leader member.ID) (struct{}, error) {
 	if leader != g.NodeID || !g.serving.Load() {
 		return struct{}{}, replica.NotLeader(g.ID)

@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
-// Config is the configuration of a node. The zero value of a field means its default, see
+// Config is the configuration of a node. The zero value of a field selects its default; see
 // [Config.WithDefaults].
 type Config struct {
 	// NodeID identifies the node permanently: 1 to 64 of A-Z a-z 0-9 . _ -
@@ -71,7 +71,7 @@ type Config struct {
 
 	// AllowInlineLimits accepts takes that have their own limits instead of a policy. It is
 	// off by default, because callers could then choose any limits. Envoy and Redis limits don't
-	// need it, and binary batches can carry those.
+	// need this setting, even if they arrive in a binary batch.
 	AllowInlineLimits bool
 
 	// DenialsSize is the disk space for the record of denials, or "off". Default: 256MiB.

@@ -13,7 +13,7 @@ import (
 )
 
 // eventPollInterval is how often a node looks for new leaders and members. If a shard changes its leader
-// twice in that time, only the last change becomes an event. Changes of the catalog are never missed.
+// twice in that time, only the last change becomes an event. Changes to the catalog are never missed.
 const eventPollInterval = 200 * time.Millisecond
 
 // watchEvents waits until the node is ready, then sends changes to the feed until ctx ends.
@@ -34,7 +34,7 @@ func (s *Server) watchEvents(ctx context.Context) {
 		next := s.node.Cluster()
 		s.report(clusterEvents(cluster, next))
 		cluster = next
-		s.reportCatalog() // a snapshot may have replaced the catalog without a call of onApply
+		s.reportCatalog() // a snapshot may have replaced the catalog without a call to onApply
 	}
 }
 

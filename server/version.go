@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// release is the version of this source tree. It is kept only here.
+// release is the version of this source tree. This is the only place where it is defined.
 const release = "0.2.0"
 
 // Version describes this build.

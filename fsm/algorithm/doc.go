@@ -1,7 +1,7 @@
-// Package algorithm is the arithmetic of a single limit: token bucket, fixed window, sliding window or
+// Package algorithm implements the arithmetic of a single limit: token bucket, fixed window, sliding window or
 // concurrency. It knows nothing about keys, policies or the log, and uses only integers.
 //
-// A [Limit] has the parameters, and a [Level] has the state. To decide a take:
+// A [Limit] holds the parameters, and a [Level] holds the state. To decide a take:
 //
 //  1. Start with [Limit.Fresh], or bring a stored level up to date with [Limit.Advance].
 //  2. If [Limit.Left] is at least the cost, call [Limit.Charge].

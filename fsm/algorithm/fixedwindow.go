@@ -4,7 +4,7 @@ import "github.com/rlstore/rlstore/fsm/calendar"
 
 // The fixed window admits at most burst tokens in each window of the calendar.
 //
-// Negative tokens are a debt: takes that wait have reserved tokens of later windows. Each new
+// Negative tokens are a debt: waiting takes have reserved tokens from later windows. Each new
 // window first pays the debt. A take that waits is charged to the window in which its wait
 // ends, and what is left of earlier windows is lost, so no later take overtakes it.
 //

@@ -25,7 +25,8 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 	return excess
 }
 
-// WaitLeased is like [Limit.Wait], while leasedTokens stay leased. It is not for concurrency limits.
+// WaitLeased is like [Limit.Wait], but assumes that leasedTokens stay leased. It does not support
+// concurrency limits.
 func (l *Limit) WaitLeased(v Level, at Moment, cost, leasedTokens int64) uint64 {
 	switch {
 	case l.Algorithm == api.FixedWindow:

@@ -11,7 +11,7 @@ import (
 // Bounds of a limit.
 const (
 	maxRate  = api.MaxCost
-	MaxBurst = api.MaxCost // sums of a few hundred still fit 64 bits
+	MaxBurst = api.MaxCost // the sum of a few hundred bursts still fits in 64 bits
 	minPer   = 1_000_000   // a millisecond
 	maxPer   = 366 * calendar.Day
 )
@@ -31,7 +31,7 @@ type Limit struct {
 //	token bucket     left                         fraction of a token, in units of 1/per
 //	fixed window     left in its window           start of that window, see windowStart
 //	sliding window   used in the current window   used in the previous window
-//	concurrency      free slots                   when the next permit expires, if none is free
+//	concurrency      free slots                   when a slot will be free, if none is now
 //
 // A negative number of tokens left is a debt, which never exceeds MaxBurst-burst.
 type Level struct {
@@ -62,7 +62,7 @@ func (l *Limit) Fresh(at Moment) Level {
 	return Level{Tokens: l.Burst}
 }
 
-// Why a level can be impossible.
+// Errors returned by [Limit.Check].
 var (
 	ErrTokens = errors.New("more tokens than the burst, or too large a debt")
 	ErrExtra  = errors.New("a field other than the tokens is out of range")
@@ -157,7 +157,7 @@ func (l *Limit) UntilFresh(v Level, at Moment) uint64 {
 }
 
 // Charge takes cost tokens for a caller that acts after wait, which is at least the limit's
-// own wait. It returns false if the limit can't lend that much. Then v is invalid.
+// own wait. It returns false if the limit can't lend that much, in which case v is invalid.
 func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 	switch l.Algorithm {
 	case api.FixedWindow:
@@ -181,7 +181,7 @@ func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
 	l.Charge(v, at, min(cost, most), 0)
 }
 
-// Refund gives tokens back, at most up to a fresh level, and returns how many.
+// Refund gives tokens back, stopping at a fresh level, and returns how many it gave back.
 func (l *Limit) Refund(v *Level, tokens int64) int64 {
 	switch l.Algorithm {
 	case api.TokenBucket:

@@ -2,9 +2,9 @@ package algorithm
 
 import "github.com/rlstore/rlstore/fsm/calendar"
 
-// Moment is a cluster time with the time of day, both in nanoseconds. Only fixed windows use
-// the time of day. It is cluster time plus an offset, which the leader corrects, forward or
-// back, when a majority of the members' clocks disagrees with it.
+// Moment pairs a cluster time with the time of day, both in nanoseconds. Only fixed windows use
+// the time of day, which is cluster time plus an offset. The leader corrects the offset, in either
+// direction, when a majority of the members' clocks disagree with the time of day.
 type Moment struct {
 	Now  uint64
 	Wall int64 // from 0 to calendar.MaxTime

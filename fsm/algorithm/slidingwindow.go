@@ -170,7 +170,7 @@ func (l *Limit) undoSlidingCharge(v *Level, now uint64, tokens int64, chargedAt 
 	return given
 }
 
-// MergeWindows moves what still counts of a sliding limit's previous window to the current one.
+// MergeWindows moves the tokens that still count from a sliding limit's previous window to the current one.
 func (l *Limit) MergeWindows(v *Level, now uint64) {
 	*v = slidingLevel(0, uint64(min(l.slidingUsed(*v, now)-int64(v.Next), MaxBurst)), v.Next)
 }

@@ -9,7 +9,7 @@ import (
 // The token bucket uses only integers.
 //
 // A level has whole tokens and a fraction of one, in units of 1/per. Negative tokens are a debt,
-// after an edit of the policy or a take that waits. Invariants: the fraction is less than per, and
+// left by a policy edit or a waiting take. Invariants: the fraction is less than per, and
 // it is 0 if the bucket is full.
 //
 // In dt nanoseconds, rate*dt of these units are added. Nothing is rounded: over any interval, a
@@ -28,7 +28,7 @@ func (l *Limit) checkBucket(v Level) error {
 	return nil
 }
 
-// refill adds the tokens of dt nanoseconds.
+// refill adds the tokens that accrue in dt nanoseconds.
 func (l *Limit) refill(v *Level, dt uint64) {
 	if dt == 0 || v.Tokens == l.Burst {
 		return
@@ -50,7 +50,7 @@ func (l *Limit) untilTokens(v Level, want int64) uint64 {
 	return api.InflowTime(l.Rate, l.Per, uint64(want-v.Tokens), v.fraction())
 }
 
-// refundBucket adds tokens, at most up to the burst, and returns how many it added.
+// refundBucket adds tokens, up to the burst, and returns how many it added.
 func (l *Limit) refundBucket(v *Level, tokens int64) int64 {
 	if room := l.Burst - v.Tokens; tokens >= room {
 		*v = Level{Tokens: l.Burst}
@@ -67,6 +67,6 @@ func (l *Limit) convertBucket(v Level, to *Limit) Level {
 		return Level{Tokens: to.Burst}
 	}
 	hi, lo := bits.Mul64(v.fraction(), to.Per)
-	fraction, _ := bits.Div64(hi, lo, l.Per) // hi < l.per, since the fraction is less than l.per
+	fraction, _ := bits.Div64(hi, lo, l.Per) // hi < l.Per, since the fraction is less than l.Per
 	return Level{Tokens: to.Burst - consumed, Extra: fraction}
 }

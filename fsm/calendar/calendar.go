@@ -13,7 +13,7 @@ import (
 // lasts Length nanoseconds of local time, counted from a Monday, so that weeks begin on
 // Mondays. It uses integers only.
 //
-// Clock changes of the zone, such as the start of summer time, don't interrupt a window as
+// Clock changes, such as the start of daylight saving time, don't interrupt a window as
 // long as local time stays inside it. Otherwise, a new window begins. So a day may have 23
 // or 25 hours, and the hour that occurs twice in autumn is two windows.
 //
@@ -113,7 +113,7 @@ func (c Calendar) Start(t int64) int64 {
 	}
 }
 
-// startsAt reports whether a window begins when offset i becomes valid.
+// startsAt reports whether a window begins when offset i takes effect.
 func (c Calendar) startsAt(i int) bool {
 	offset, from, _ := c.Zone.span(i)
 	before, _, _ := c.Zone.span(i - 1)
@@ -165,7 +165,7 @@ func (c Calendar) NthStart(t, n int64) (start int64, ok bool) {
 // Times are in nanoseconds.
 const (
 	Day     = 24 * 3600 * 1_000_000_000
-	MaxTime = 1 << 62 // the year 2116, so that sums fit 64 bits
+	MaxTime = 1 << 62 // the year 2116, so that sums fit in 64 bits
 	monday  = 4 * Day // 1970-01-05
 )
 
@@ -180,8 +180,8 @@ func floorDiv(a, b int64) int64 {
 // yearAndMonth returns the year and the month, 1 to 12, of a day counted from 1970-01-01.
 //
 // This function and daysUntil are from Howard Hinnant's "chrono-compatible low-level date
-// algorithms" (https://howardhinnant.github.io/date_algorithms.html). There, a year begins in
-// March, so that a leap day is its last. An era is 400 years, or 146,097 days.
+// algorithms" (https://howardhinnant.github.io/date_algorithms.html). In these algorithms, a year begins in
+// March, so that the leap day comes last. An era is 400 years, or 146,097 days.
 func yearAndMonth(days int64) (year, month int64) {
 	days += 719_468
 	era := floorDiv(days, 146_097)

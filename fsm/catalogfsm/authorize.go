@@ -11,7 +11,7 @@ type Caller struct {
 	Token []byte `json:"token,omitempty"` // SHA-256 of the caller's token, valid or not; empty if there is none
 }
 
-// authorize returns a problem if a caller must not make a change. The node that got the request has
+// authorize returns a problem if the caller isn't allowed to make a change. The node that got the request has
 // checked this, too. But its copy of the catalog may be old, and only the log determines whether auth was
 // enabled, or a token revoked, before this change.
 func (v *View) authorize(c *Command, now uint64) *api.Problem {

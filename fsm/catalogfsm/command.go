@@ -16,7 +16,7 @@ import (
 //
 // A log entry consists of a header (see package header) and the Command as JSON.
 type Command struct {
-	// By is who asked for the command over the API. It is nil if a node made the command by itself.
+	// By identifies who requested the command through the API. It is nil if a node issued the command itself.
 	By *Caller `json:"by,omitempty"`
 
 	Init           *Init           `json:"init,omitempty"`
@@ -62,7 +62,7 @@ func (c *Command) unwrap() (command, error) {
 	return set[0], nil
 }
 
-// Encode returns the entry of a command. stamp is cluster time in nanoseconds. Encode returns
+// Encode returns the log entry for a command. stamp is cluster time in nanoseconds. Encode returns
 // an error for a command that would stop the machine.
 func Encode(stamp uint64, c Command) ([]byte, error) {
 	cmd, err := c.unwrap()

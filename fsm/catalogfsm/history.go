@@ -10,8 +10,8 @@ import (
 const (
 	// maxRevisions bounds both the documents and the override changes in a policy's history.
 	maxRevisions = 20
-	// maxPastLimits is how many limits the old documents of one policy may have together. So
-	// fewer are kept if they are long.
+	// maxPastLimits caps the total number of limits in a policy's old documents, so a policy with many
+	// limits keeps fewer revisions.
 	maxPastLimits = 64
 )
 
@@ -52,7 +52,7 @@ func (h history) with(r *api.PolicyRevision) history {
 	return h
 }
 
-// Revisions returns the changes that are kept, the newest first.
+// Revisions returns the retained changes, newest first.
 func (p *Policy) Revisions() []api.PolicyRevision {
 	list := []api.PolicyRevision{}
 	for _, r := range slices.Concat(p.history.documents, p.history.overrides) {
@@ -63,7 +63,7 @@ func (p *Policy) Revisions() []api.PolicyRevision {
 }
 
 // At returns the document as of a revision, or nil if the policy never had that revision or if
-// it is not kept any more.
+// it is no longer kept.
 func (p *Policy) At(revision uint64) *api.Policy {
 	found := false
 	for _, r := range p.Revisions() {

@@ -26,16 +26,16 @@ const maxRemoved = 1_000
 
 // Machine is the state machine of the catalog.
 //
-// Every change raises the revision of the catalog by 1. A policy's revision is the catalog revision at
-// which it last changed. So a policy never has the same revision twice, even if it is deleted and created
-// again.
+// Every change raises the catalog's revision by 1; a restore may raise it by more. A policy's revision is
+// the catalog revision at which it last changed. So a policy never has the same revision twice, even if it
+// is deleted and created again.
 type Machine struct {
 	view atomic.Pointer[View]
 
 	mu     sync.Mutex // guards the rest; held by Apply for a whole entry
 	stamp  uint64     // cluster time, nanoseconds; never goes back
 	index  uint64     // of the last entry applied, even if it changed nothing
-	broken error      // what Apply returned; nothing is applied after it
+	broken error      // the first error from Apply; nothing is applied after it
 }
 
 // New returns the machine of a new, empty catalog.
@@ -60,11 +60,11 @@ func (m *Machine) Last() (stamp, index uint64) {
 type Result struct {
 	Revision  uint64       `json:"revision"`            // of the catalog, after the command
 	Policy    *api.Policy  `json:"policy,omitempty"`    // as stored, after a successful put
-	Created   bool         `json:"created,omitempty"`   // the put policy or override is new
+	Created   bool         `json:"created,omitempty"`   // the put created a new policy, override or token
 	Unchanged bool         `json:"unchanged,omitempty"` // the catalog was already in the requested state
 	Err       *api.Problem `json:"err,omitempty"`       // why the command failed and changed nothing
 
-	// Only for a successful command about overrides.
+	// Only for a successful override command.
 	Override       *api.Override `json:"override,omitempty"`        // as stored, after a put
 	PolicyRevision uint64        `json:"policy_revision,omitempty"` // current revision of the policy
 

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// maxOverrides is how many overrides all policies may have together. Each takes about 400
+	// maxOverrides caps the total number of overrides across all policies. Each takes about 400
 	// bytes on every node.
 	maxOverrides = 200_000
-	// maxPrefixes is how many different lengths the prefixes of a policy's patterns may have. A
+	// maxPrefixes caps the number of distinct prefix lengths among a policy's patterns. A
 	// take needs a lookup for each length.
 	maxPrefixes = 64
 
@@ -113,7 +113,7 @@ func (t *overrideTable) get(key string) *override {
 	return (*m)[text]
 }
 
-// with returns a copy of t with o, which replaces the one with the same key.
+// with returns a copy of t with o added, replacing any override with the same key.
 func (t *overrideTable) with(o *override) *overrideTable {
 	next := t.edit(o.doc.Key, func(m map[string]*override, text string) { m[text] = o })
 	if t.get(o.doc.Key) == nil {

@@ -45,7 +45,7 @@ func (t *Token) toAPI(now uint64) api.Token {
 	return doc
 }
 
-// expiresAt returns the cluster time at which ttl has passed. For both, 0 means never.
+// expiresAt returns the cluster time at which ttl runs out. If ttl is 0, it returns 0, which means never.
 func expiresAt(now uint64, ttl api.Duration) uint64 {
 	if ttl == 0 {
 		return 0

@@ -14,7 +14,7 @@ import (
 type View struct {
 	ClusterID string
 	Format    uint8  // the format that all nodes write; see [header.Newest]
-	Revision  uint64 // number of changes
+	Revision  uint64 // increases with every change
 	Index     uint64 // Raft index of the last entry that changed something
 	Policies  map[string]*Policy
 	SlotMap   api.SlotMap // Version is 0 if there is none yet

@@ -33,7 +33,8 @@ func Begin(dst []byte, kind uint8) []byte {
 	return append(dst, 1, kind, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 }
 
-// Seal writes the stamp and the checksum to the header, and returns the entry. It must not change afterwards.
+// Seal writes the stamp and the checksum to the header, and returns the entry. The entry must not be
+// modified afterwards.
 func Seal(entry []byte, stamp uint64) []byte {
 	binary.LittleEndian.PutUint64(entry[8:], stamp)
 	binary.LittleEndian.PutUint32(entry[4:], checksum(entry))

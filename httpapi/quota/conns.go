@@ -20,7 +20,7 @@ func LimitConns(r prometheus.Registerer) func(net.Listener) net.Listener {
 	total := maxConns
 	var files syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil {
-		total = int(min(uint64(files.Cur)/2, maxConns)) // the log and the other nodes need files, too
+		total = int(min(uint64(files.Cur)/2, maxConns)) // the log and the other nodes need file descriptors, too
 	}
 	refused := promauto.With(r).NewCounter(prometheus.CounterOpts{
 		Name: "rlstore_http_connections_refused_total",

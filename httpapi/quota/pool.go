@@ -12,8 +12,8 @@ import (
 const (
 	// TotalBytes is the limit for all requests of a node.
 	TotalBytes = 256 << 20
-	// RequestBytes is the memory for a request with a small body. So a node has at most 4096 requests
-	// in flight, more than it can answer in time.
+	// RequestBytes is the memory for a request with a small body. This limits a node to 4096 requests in
+	// flight, which is more than it can answer in time.
 	RequestBytes = 64 << 10
 	// BodyFactor is the memory per byte of a larger body: the raw body, its decoded form, the log
 	// entry and the response.
@@ -29,7 +29,7 @@ type Pool struct {
 // NewPool returns a pool of the given size.
 func NewPool(total int) *Pool { return &Pool{share: fair.Share{Total: total}} }
 
-// Take gives a caller n more, or returns false if that would exceed its share.
+// Take gives a caller n more units, or returns false if that would exceed its share.
 func (p *Pool) Take(caller uint64, n int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -43,7 +43,7 @@ func (p *Pool) Return(caller uint64, n int) {
 	p.share.Add(caller, -n)
 }
 
-// Used returns what all callers hold together.
+// Used returns the total held by all callers.
 func (p *Pool) Used() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

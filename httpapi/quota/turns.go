@@ -38,7 +38,7 @@ type callerTurns struct {
 	requests int
 }
 
-// NewTurns returns turns for as many processors as Go uses.
+// NewTurns returns a Turns sized for GOMAXPROCS processors.
 func NewTurns() *Turns {
 	return &Turns{perCaller: int64(runtime.GOMAXPROCS(0)) * turnsPerCPU, callers: map[uint64]*callerTurns{}}
 }
@@ -84,8 +84,8 @@ func (t *Turns) Begin(ctx context.Context, caller uint64, bytes int) (end func()
 	return func() { c.work.Release(n); leave() }, nil
 }
 
-// wait waits for n turns, but leaves the request half of its time. Otherwise, a caller could cause timeouts
-// and bypass a limit whose failure rule is open.
+// wait waits for n turns, but for at most half of the request's remaining time. Otherwise, a caller could
+// cause timeouts and bypass a limit whose failure rule is open.
 func (c *callerTurns) wait(ctx context.Context, n int64) error {
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)

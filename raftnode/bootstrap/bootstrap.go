@@ -19,7 +19,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// The methods of calls between nodes, with the types of request and reply. See package peers.
+// Methods for calls between nodes, with their request and reply types. See package peers.
 const (
 	MethodPrepare uint8 = 3 // member.Plan -> nothing
 	MethodStart   uint8 = 4 // member.Plan -> nothing
@@ -99,8 +99,8 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 // fatalError is an error that waiting can't fix.
 type fatalError struct{ error }
 
-// seek asks all nodes that it can find. Then it joins their cluster, or starts one if enough
-// new nodes answer. It returns nil without a cluster if another node coordinates the start.
+// seek queries every node that it can find. Then it joins their cluster, or starts one if enough
+// new nodes answer. If another node is the coordinator, seek returns nil even though there is no cluster yet.
 func (b *Bootstrap) seek(ctx context.Context) error {
 	answers, refused, failed, err := b.discover(ctx)
 	if err != nil {

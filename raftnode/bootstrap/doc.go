@@ -17,6 +17,6 @@
 //
 // If the coordinator fails in step 3, the remaining members start as soon as they see a member that has.
 //
-// All members have the plan on disk before the first one starts. So a member without the plan
-// has lost its disk, and its votes, so it must not come back under its old id.
+// All members have the plan on disk before the first one starts. A member without the plan has therefore
+// lost its disk, along with its votes, and must not come back under its old id.
 package bootstrap

@@ -16,7 +16,7 @@ type JoinReply struct {
 	ClusterID string          `json:"cluster_id"`
 	Shards    int             `json:"shards"`
 	Members   []member.Member `json:"members"`
-	Removed   bool            `json:"removed,omitempty"` // the cluster has removed the node that asks
+	Removed   bool            `json:"removed,omitempty"` // the cluster has removed the calling node
 }
 
 // join makes this node part of the cluster that the given nodes are in, as a founder or as a new member. It
@@ -98,8 +98,8 @@ func (b *Bootstrap) askToJoin(ctx context.Context, addr string) (*JoinReply, err
 	return &a, nil
 }
 
-// CheckJoin warns if the --join address of a node that is in a cluster leads to another
-// cluster. The node doesn't need --join any more, but it may be in the wrong cluster.
+// CheckJoin warns if a --join address points to a cluster other than this node's. The node doesn't need
+// --join any more, but it may be in the wrong cluster.
 func (b *Bootstrap) CheckJoin(ctx context.Context) {
 	for _, addr := range b.cfg.Join {
 		if addr == b.cfg.Self.Raft {

@@ -94,7 +94,7 @@ func (b *Bootstrap) Prepare(p *member.Plan) error {
 	})
 }
 
-// Start makes the accepted plan this node's cluster. Only p's cluster id counts: the rest is
+// Start makes the accepted plan this node's cluster. Only p's cluster id is used: the rest is
 // on disk.
 func (b *Bootstrap) Start(p *member.Plan) error {
 	return b.identity.Update(func(id *disk.Identity) error {

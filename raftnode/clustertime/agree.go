@@ -7,9 +7,9 @@ import "slices"
 //
 // The time changes only if more than half of all members are ahead of it, or more than
 // half are behind it. Then it moves to the nearest of their clocks that leaves no such
-// majority. If an odd number of members all answered, that is the median.
+// majority. If the number of members is odd and all of them answered, that is the median.
 //
-// Agree sorts clocks.
+// Agree sorts clocks in place.
 func Agree(current int64, clocks []int64, members int) int64 {
 	majority := members/2 + 1
 	if len(clocks) < majority {

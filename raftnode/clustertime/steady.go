@@ -21,7 +21,7 @@ var processStart = time.Now()
 func WallClock() int64 { return time.Now().UnixNano() }
 
 const (
-	// maxStep is the longest time between two readings that counts. If it was longer,
+	// maxStep is the longest gap between two readings that counts as elapsed time. If a gap is longer,
 	// either the clock jumped or the process did not run.
 	maxStep = int64(time.Second)
 

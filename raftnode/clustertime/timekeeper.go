@@ -10,7 +10,7 @@ import "sync"
 //
 // Invariant: between two stamps in the log, cluster time grows by no more than the time
 // that really passed, apart from the drift of the machines' clocks. A change of leader
-// keeps this, because an entry arrives after it was stamped. The time in between is lost,
+// preserves this, because an entry arrives after it was stamped. The time in between is lost,
 // so cluster time may be slow but is never fast.
 //
 // A Timekeeper is safe for concurrent use.
@@ -32,8 +32,8 @@ func NewTimekeeper(s *Steady) *Timekeeper {
 }
 
 // Arrived notes that this node got new stamps, in entries or in a snapshot. Call it before
-// they are applied. Entries without a stamp, such as those that Raft makes itself, don't
-// count: with them, the time since the last stamp would be lost at each election.
+// they are applied. Entries without a stamp, such as those that Raft makes itself, don't count. If they
+// did, the time since the last stamp would be lost at each election.
 func (t *Timekeeper) Arrived() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -59,8 +59,8 @@ func (t *Timekeeper) Now() uint64 {
 	return t.base + uint64(t.steady.Now()-t.anchor)
 }
 
-// Estimate returns roughly the cluster time on any node. lastStamp is the last one that the
-// state machine has applied. The result is too low for a moment when a newer one has
+// Estimate returns the approximate cluster time, on any node. lastStamp is the last stamp that the
+// state machine has applied. The result is briefly too low when a newer stamp has
 // arrived but is not applied yet.
 func (t *Timekeeper) Estimate(lastStamp uint64) uint64 {
 	t.mu.Lock()

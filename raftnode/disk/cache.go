@@ -10,8 +10,8 @@ import (
 // entries, and some are 2,000 times as large as others.
 const cacheBytes = 4 << 20
 
-// cachedLog keeps the newest entries of a log in memory, so that a leader reads none from disk
-// for a follower that keeps up.
+// cachedLog keeps the newest entries of a log in memory, so that a leader doesn't have to read from disk
+// for a follower that is keeping up.
 type cachedLog struct {
 	Log
 

@@ -24,7 +24,7 @@ type Disk interface {
 	OpenLog(group uint32, create bool) (Log, error)
 	// OpenSnapshots opens the snapshots of a group.
 	OpenSnapshots(group uint32, log hclog.Logger) (Snapshots, error)
-	// Space returns how many bytes are free, and how many the disk has.
+	// Space returns the disk's free and total space, in bytes.
 	Space() (free, total uint64, err error)
 	// SetAside moves all files of a group to damaged/. The group must not be open.
 	SetAside(group uint32) error

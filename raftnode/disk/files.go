@@ -9,7 +9,7 @@ import (
 // The functions in this file return when the change is on disk: they sync the directories
 // that they change, too.
 
-// replaceFile writes a file completely, or leaves the old one.
+// replaceFile replaces a file atomically.
 func replaceFile(path string, b []byte) error {
 	tmp := path + ".tmp"
 	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)

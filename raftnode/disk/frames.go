@@ -7,9 +7,8 @@ import (
 	"iter"
 )
 
-// A log file of raft-wal is a header of 32 bytes, then frames, then zeros. A frame has a
-// header of 8 bytes, with its kind and a number, and a payload that is padded to a multiple
-// of 8:
+// A raft-wal log file has a 32-byte header, then frames, then zeros. A frame has an 8-byte header, with its
+// kind and a number, and a payload that is padded to a multiple of 8:
 //
 //	1  an entry; the number is its length
 //	2  the index of a file that is full; the number is its length

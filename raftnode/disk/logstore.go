@@ -33,7 +33,7 @@ type LogStore struct {
 	appended atomic.Uint64 // see AppendedBytes
 }
 
-// LogStoreOptions are the callbacks of a [LogStore]. All but OnFatal may be nil. None of
+// LogStoreOptions are the callbacks of a [LogStore]. Only OnFatal is required. None of
 // them may call the store.
 type LogStoreOptions struct {
 	// Leads reports whether this node leads the group.
@@ -70,7 +70,7 @@ func NewLogStore(name string, l Log, o LogStoreOptions) (*LogStore, error) {
 
 // goexitOnError ends the calling goroutine if err is not nil.
 //
-// Workaround "failed writes": Raft must never see the error of a write. It would panic, or
+// Workaround "failed writes": Raft must never see a write error. It would panic, or
 // continue with a wrong last index.
 func goexitOnError(err error) error {
 	if err != nil {
@@ -162,7 +162,7 @@ func (s *LogStore) SetUint64(key []byte, val uint64) error {
 
 // Close closes the log once pending entries are on disk. Stop Raft first.
 func (s *LogStore) Close() error {
-	_ = s.Flush(context.Background()) // OnFatal got the error
+	_ = s.Flush(context.Background()) // any error was already passed to OnFatal
 	return s.Log.Close()
 }
 

@@ -30,8 +30,8 @@ func (q *queue) add(logs []*raft.Log) {
 	q.pending = append(q.pending, logs...)
 }
 
-// run writes until nothing is pending, or until the disk fails. If another goroutine does that
-// already, it returns at once.
+// run writes until nothing is pending, or until the disk fails. If another goroutine is already writing,
+// run returns at once.
 func (q *queue) run() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -19,9 +19,9 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// snapshots is Raft's snapshot store with a checksum of each snapshot's meta.json. Raft
-// has one for the state only, but meta.json says which entry the state belongs to and who
-// the members are. Raft also skips snapshots that it can't read, as if there were none.
+// snapshots is Raft's snapshot store with a checksum of each snapshot's meta.json. Raft checksums only the
+// state, but meta.json says which entry the state belongs to and who the members are. Raft also skips
+// snapshots that it can't read, as if there were none.
 //
 //	snapshots/<id>/meta.json   Raft's
 //	snapshots/<id>/state.bin   Raft's, with a CRC-64 in meta.json
@@ -117,7 +117,7 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 	return slices.DeleteFunc(list, func(m *raft.SnapshotMeta) bool { return s.isHidden(m.ID) }), err
 }
 
-// Open implements raft.SnapshotStore. Raft compares the checksum of the state.
+// Open implements raft.SnapshotStore. Raft verifies the checksum of the state.
 func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, state, err := s.SnapshotStore.Open(id)
 	if ok, _ := exists(filepath.Join(s.path, id)); !ok { // Raft has just deleted it
@@ -148,7 +148,7 @@ func (s *snapshots) isHidden(id string) bool {
 	return hidden
 }
 
-// setAside moves the hidden snapshots up to index to damaged/. The node must be able to reach that index
+// setAside moves hidden snapshots at or below index into damaged/. The node must be able to reach that index
 // without them.
 func (s *snapshots) setAside(index uint64) {
 	all, err := findSnapshots(s.path)
@@ -195,15 +195,15 @@ func (s *snapshots) Repair(first, last uint64) error {
 	return nil
 }
 
-// newestIntact returns the index of the newest snapshot whose state is intact, or 0. It
-// records the damage of newer ones.
+// newestIntact returns the index of the newest snapshot whose state is intact, or 0. It marks any newer
+// ones as damaged.
 func (s *snapshots) newestIntact(all []storedSnapshot) (index uint64, err error) {
 	for i := range all {
 		f := &all[i]
 		if f.damage != nil {
 			continue
 		}
-		_, state, err := s.SnapshotStore.Open(f.id) // compares the checksum
+		_, state, err := s.SnapshotStore.Open(f.id) // verifies the checksum
 		if err == nil {
 			return f.index, state.Close()
 		}

@@ -18,13 +18,12 @@ import (
 // votes is what Raft keeps besides the log: the current term, and the last vote. It is a
 // raft.StableStore in a bbolt file.
 //
-// Workaround "silent bbolt": a node that forgets a vote may vote twice in a term, so damage must be
-// found:
+// Workaround "silent bbolt": a node that forgets a vote may vote twice in a term, so damage must be detected:
 //
-//   - All values are one record with a checksum, because bbolt doesn't notice that a key is
+//   - All values are stored in one record with a checksum, because bbolt doesn't notice that a key is
 //     missing.
 //   - Each record is written in two transactions. A bbolt file has two roots, and if the newer
-//     one is damaged, bbolt silently uses the older one. Now both lead to the same record.
+//     one is damaged, bbolt silently uses the older one. After two writes, both lead to the same record.
 type votes struct {
 	db *raftboltdb.BoltStore
 

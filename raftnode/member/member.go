@@ -56,7 +56,7 @@ type Member struct {
 	HTTP string `json:"http"` // base URL of the API
 }
 
-// Request returns the member in the API's form, with its name instead of its id.
+// Request returns the member's API representation, with its name instead of its id.
 func (m Member) Request() api.MemberRequest {
 	return api.MemberRequest{ID: m.ID.Name(), Raft: m.Raft, HTTP: m.HTTP}
 }

@@ -72,7 +72,7 @@ func (p *Port) endHandshake(c *conn) {
 	p.handshakes = slices.DeleteFunc(p.handshakes, func(other *conn) bool { return other == c })
 }
 
-// serve does the handshake of an accepted connection. Then it hands the connection to its
+// serve performs the handshake on an accepted connection. Then it hands the connection to its
 // Raft group, or answers its calls.
 func (p *Port) serve(c *conn) {
 	h, err := p.acceptHandshake(c)
@@ -154,7 +154,8 @@ func refuseForNow(format string, args ...any) error {
 	return &RefusedError{Reason: fmt.Sprintf(format, args...), Retryable: true}
 }
 
-// warn logs something that anybody on the network can cause, at most once a second.
+// warn logs something that anybody on the network can cause, so it is limited to one message a second, with
+// a burst of five.
 func (p *Port) warn(msg string, args ...any) {
 	if p.warnings.Allow() {
 		p.cfg.Logger.Warn(msg, args...)

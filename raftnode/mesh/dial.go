@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/internal/poll"
 )
 
-// AddrOf returns an address for [Port.Call] and Raft streams. If another node answers at
-// addr, it refuses.
+// AddrOf returns an address for [Port.Call] and Raft streams. If a different node is listening at addr, it
+// refuses the connection.
 func AddrOf(nodeID, addr string) string { return nodeID + "@" + addr }
 
 // DialTCP connects to a node on the network.
@@ -50,11 +50,11 @@ func (p *Port) dial(ctx context.Context, addr string, h hello, g *group) (*conn,
 	return c, c.SetDeadline(time.Time{})
 }
 
-// probeTimeout is how long a port may take to refuse connections after the first one has closed.
-// The kernel closes the sockets of a process one after the other.
+// probeTimeout is how long to wait for a peer's port to start refusing connections after a disconnect. The
+// kernel closes an exiting process's sockets one at a time.
 const probeTimeout = 250 * time.Millisecond
 
-// PortRefuses reports whether the machine at addr refuses connections. If the peer is alive, it
+// PortRefuses reports whether the machine at addr refuses connections. If the peer is alive, PortRefuses
 // connects only once.
 func PortRefuses(ctx context.Context, dial func(context.Context, string) (net.Conn, error), addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -70,7 +70,7 @@ func PortRefuses(ctx context.Context, dial func(context.Context, string) (net.Co
 
 // closedByPeer reports whether the other side closes a new connection before ctx ends. A live node
 // waits longer than that for a handshake. The kernel may accept a connection for a process that
-// is ending, and closes it at once.
+// is exiting, and then close it at once.
 func closedByPeer(ctx context.Context, conn net.Conn) bool {
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer conn.Close()

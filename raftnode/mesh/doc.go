@@ -3,12 +3,12 @@
 //
 // To use it:
 //
-//  1. Create a [Port] with [New], set the handlers of calls with [Port.Handle], then
+//  1. Create a [Port] with [New], set the call handlers with [Port.Handle], then
 //     call [Port.Start].
 //  2. Call [Port.Group] for each Raft group. It returns the stream layer that the Raft
 //     library's network transport needs. You can add and close groups at any time.
 //  3. Send requests to other nodes with [Port.Call].
-//  4. [Port.Close] closes all connections, and returns after the last handler.
+//  4. [Port.Close] closes all connections, and waits for all handlers to return.
 //
 // # Protocol
 //

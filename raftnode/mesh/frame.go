@@ -14,7 +14,7 @@ import (
 // After the handshake, a connection for calls carries frames in both directions:
 //
 //	u32  length of the rest of the frame, big-endian
-//	u64  id of the call, big-endian; the caller counts up
+//	u64  id of the call, big-endian; the caller increments it for each call
 //	u8   method, 0 to 125; a reply has the same one with bit 7 set
 //	u8   status of a reply, 0 in a call
 //	     payload
@@ -95,7 +95,7 @@ const (
 	maxQueued = 64 << 20
 )
 
-// frameWriter writes frames in the background. All frames that wait go out together.
+// frameWriter writes frames in the background. All queued frames go out together.
 type frameWriter struct {
 	conn net.Conn
 	wake chan struct{} // capacity 1: queue is not empty

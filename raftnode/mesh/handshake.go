@@ -35,7 +35,7 @@ const (
 	protocolCalls = 'C'
 
 	version = 4
-	// maxHello is the largest JSON of a hello. Two node ids need most of it if JSON has to
+	// maxHello is the maximum size of a hello's JSON. Two node ids need most of it if JSON has to
 	// escape every byte.
 	maxHello = 2048
 )
@@ -61,7 +61,7 @@ func (h hello) encode() []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// readHello reads a hello and no byte after it. The error is io.EOF if the other side sent
+// readHello reads a hello without reading past it. The error is io.EOF if the other side sent
 // nothing, and a *RefusedError if it is a node with another protocol version.
 func readHello(r io.Reader) (h hello, err error) {
 	b := make([]byte, 4, 4+maxHello+4)
@@ -118,8 +118,8 @@ func checkProtocol(b []byte) error {
 	return fmt.Errorf("it is not an rlstore node: it began with 0x%x", b)
 }
 
-// CertificateError returns the part of an error that says which certificate was rejected, or nil. "It"
-// is the other node.
+// CertificateError returns the part of an error that says which certificate was rejected, or nil. In the
+// message, "it" refers to the other node.
 func CertificateError(err error) error {
 	var theirs *tls.CertificateVerificationError
 	var op *net.OpError
@@ -132,7 +132,7 @@ func CertificateError(err error) error {
 	return nil
 }
 
-// explainReadError rewords certificate errors and timeouts of a handshake.
+// explainReadError rewords certificate errors and timeouts during a handshake.
 func explainReadError(err error) error {
 	if cause := CertificateError(err); cause != nil {
 		return cause
@@ -174,7 +174,7 @@ func (e *RefusedError) answer() []byte {
 // ErrHTTPPort means that an address names a node's HTTP port instead of its raft port.
 var ErrHTTPPort = errors.New("speaks HTTP, so this is the wrong port; use the raft port, by default 9101")
 
-// readAnswer reads the answer to a hello and no byte after it.
+// readAnswer reads the answer to a hello without reading past it.
 func readAnswer(r io.Reader) error {
 	b := make([]byte, 2, 2+255)
 	_, err := io.ReadFull(r, b)

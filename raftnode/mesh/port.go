@@ -38,7 +38,7 @@ type Config struct {
 	Logger       *slog.Logger
 }
 
-// Port is a node's TCP port for other nodes. See the package's comment.
+// Port is a node's TCP port for other nodes. See the package comment.
 type Port struct {
 	cfg      Config
 	handlers [numMethods]Handler // fixed once started
@@ -76,8 +76,8 @@ func New(cfg Config) *Port {
 // Start begins to accept connections.
 func (p *Port) Start() { p.spawn(p.accept) }
 
-// Close closes the listener and every connection. It ends the contexts of handlers and
-// returns after the last one.
+// Close closes the listener and every connection. It cancels the handlers' contexts and waits for the
+// handlers to return.
 func (p *Port) Close() error {
 	p.mu.Lock()
 	if p.closed {

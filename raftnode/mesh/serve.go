@@ -18,8 +18,8 @@ const (
 	// overloaded. The calling node applies lower limits to its clients, so no single client can reach
 	// this one.
 	maxInFlightBytes = 256 << 20
-	// minCallBytes is how many bytes a small call counts as. So at most 16,384 calls are in
-	// progress.
+	// minCallBytes is the minimum size charged for a call, which limits a connection to 16,384
+	// calls in progress.
 	minCallBytes = 16 << 10
 )
 
@@ -27,7 +27,7 @@ const (
 // not in a cluster yet, and then the handler decides whether to answer. ctx ends when the
 // caller gives up, the connection breaks or the port closes. The handler may keep payload.
 //
-// The caller gets an error as an [api.Problem] with the same code and outcome.
+// A returned error reaches the caller as an [api.Problem] with the same code and outcome.
 type Handler func(ctx context.Context, from Identity, payload []byte) ([]byte, error)
 
 // Handle sets the handler of a method, 0 to 125. Call it before Start.
@@ -38,8 +38,7 @@ func (p *Port) Handle(method uint8, h Handler) {
 	p.handlers[method] = h
 }
 
-// serveCalls answers the calls of one connection until it ends. It returns after their
-// handlers.
+// serveCalls answers calls on one connection until it closes, then waits for their handlers to return.
 func (p *Port) serveCalls(c *conn, from Identity) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	out := newFrameWriter(c)

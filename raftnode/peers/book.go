@@ -64,7 +64,7 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// Book is what a node knows about the others. See the package's comment.
+// Book is what a node knows about the others. See the package comment.
 type Book struct {
 	cfg              Config
 	process          string // random at each start
@@ -83,7 +83,7 @@ type Book struct {
 type peer struct {
 	// Status is the last answer. Its Member and Draining are newer if the peer has asked since.
 	Status
-	lastHeard    time.Time // when its last message came; at first, when this node learned of it
+	lastHeard    time.Time // when its last message arrived; initially, when this node learned of it
 	ignoreBefore time.Time // answers to earlier requests are ignored
 	// certificateProblem is set if the last request failed because a certificate was rejected.
 	certificateProblem string
@@ -184,7 +184,8 @@ func (b *Book) Others() []member.Member {
 }
 
 // NewNodes returns the nodes that have asked this node recently and are not members, sorted by id.
-// While this node has no cluster, they have none either. After that, they want to join it.
+// Until this node is in a cluster, these are other nodes without one. After that, they are nodes that want
+// to join.
 func (b *Book) NewNodes() []member.Member {
 	b.mu.Lock()
 	defer b.mu.Unlock()

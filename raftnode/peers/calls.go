@@ -14,7 +14,7 @@ import (
 const (
 	// methodStatus exchanges the Status of two nodes. Other packages number their methods from 2.
 	methodStatus uint8 = 1
-	// askEvery is how often a node asks each other member. It is also the request's timeout.
+	// askEvery is how often a node requests each peer's status. It is also the request's timeout.
 	askEvery = time.Second
 )
 
@@ -125,7 +125,7 @@ func (b *Book) status() Status {
 func (b *Book) handleStatus(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
 	own := b.status()
 	var s Status
-	if json.Unmarshal(req, &s) == nil { // hasMoved sends none
+	if json.Unmarshal(req, &s) == nil { // hasMoved sends no status
 		own.OtherAt = b.record(ctx, s, own.ClusterID)
 	}
 	own.YouAreRemoved = b.cfg.IsRemoved(member.ID(from.NodeID))

@@ -28,7 +28,7 @@ type Status struct {
 	NewestFormat uint8 `json:"newest_format"`
 	// NewNodes are other nodes without a cluster that asked this one while it had none either.
 	NewNodes []member.Member `json:"new_nodes,omitempty"`
-	// Process is random at each start. It tells apart two processes with the same node id.
+	// Process is random at each start. It distinguishes two processes with the same node id.
 	Process string `json:"process"`
 
 	// YouAreRemoved tells the caller that the cluster has removed it.
@@ -43,7 +43,7 @@ type Status struct {
 	Asked time.Time `json:"-"`
 	// ClockAhead is Clock minus the steady clock of the node that asked, at the same moment.
 	ClockAhead int64    `json:"-"`
-	caughtUp   []uint32 // the groups in which the two nodes were at most MaxLag entries apart
+	caughtUp   []uint32 // the groups in which the peer was at most MaxLag entries behind this node
 }
 
 // Replica is the state of a node's replica of a group.
@@ -55,7 +55,7 @@ type Replica struct {
 	Applied uint64    `json:"applied"` // handed to the state machine, which may still be applying it
 	// Command is the index of the last command that the state machine has applied.
 	Command uint64 `json:"command"`
-	Serving bool   `json:"serving,omitempty"` // it is the leader and serves
+	Serving bool   `json:"serving,omitempty"` // it is the leader and is serving
 	// Lost says that the replica has lost its data, and that the leader has yet to take its vote
 	// away.
 	Lost bool `json:"lost,omitempty"`

@@ -10,7 +10,7 @@ import (
 // that counts as an error, too.
 //
 // Workaround "lost answers": after a shutdown, the library may never answer f. So the reader of
-// the channel must be able to give up, and the goroutine that waits for f may stay forever.
+// the channel must be able to give up, and the goroutine that waits for f may never exit.
 func errorChan(f raft.Future) <-chan error {
 	ch := make(chan error, 1)
 	go func() {

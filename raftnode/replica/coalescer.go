@@ -34,18 +34,18 @@ const (
 	// maxInFlight is how many entries may be in progress. While one is written and replicated,
 	// the next one fills. With more, entries would only be smaller.
 	maxInFlight = 2
-	// overlapBytes is how much must wait before a second entry starts while the first is in
+	// overlapBytes is how many bytes must be queued before a second entry starts while the first is in
 	// progress. A small second entry would cost each disk another write.
 	overlapBytes = 64 << 10
 	// tickAfter is how long a shard may be idle before the leader proposes an entry with only
-	// the time. With it, replicas delete full buckets, old request ids and idle sessions.
+	// the time. That entry lets replicas delete full buckets, old request ids and idle sessions.
 	tickAfter = 5 * time.Second
 	// outcomeTimeout is how long a closing coalescer waits for the outcome of an entry after Raft
 	// has shut down. Raft may never answer it.
 	outcomeTimeout = 100 * time.Millisecond
 )
 
-// Coalescer combines proposals into log entries. One goroutine puts everything that waits into
+// Coalescer combines proposals into log entries. One goroutine puts all queued proposals into
 // an entry as soon as there is a free slot, so entries get larger if the disk gets slower.
 // Another goroutine returns the results in order.
 type Coalescer struct {
@@ -57,7 +57,7 @@ type Coalescer struct {
 	metrics     *groupMetrics
 
 	mu        sync.Mutex // guards the fields in this block
-	leading   bool       // this node is the leader and serves
+	leading   bool       // this node is the leader and is serving
 	accepting bool       // leading, and not paused
 	diskFull  bool       // reject all proposals
 	queue     queue
@@ -145,7 +145,7 @@ func (c *Coalescer) SetDiskFull(full bool) {
 	c.diskFull = full
 }
 
-// rejectQueued stops accepting proposals, and rejects those that wait.
+// rejectQueued stops accepting proposals, and rejects those already queued.
 func (c *Coalescer) rejectQueued() {
 	c.mu.Lock()
 	c.accepting = false
@@ -160,7 +160,7 @@ func (c *Coalescer) rejectQueued() {
 }
 
 // Pause stops accepting proposals and waits until no entry is in progress. Otherwise, a
-// transfer of the leadership could leave outcomes unknown. resume is nil if Pause fails.
+// leadership transfer could leave outcomes unknown. resume is nil if Pause fails.
 func (c *Coalescer) Pause(ctx context.Context) (resume func(), err error) {
 	c.rejectQueued()
 	c.mu.Lock()
@@ -272,7 +272,7 @@ func (c *Coalescer) releaseSlot() {
 	c.signal()
 }
 
-// proposeNext proposes one entry. It returns false if nothing waits or no slot is free.
+// proposeNext proposes one entry. It returns false if too little is queued or no slot is free.
 func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 	taken := c.dequeue()
 	if taken == nil {

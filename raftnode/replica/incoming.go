@@ -86,8 +86,8 @@ func (t *transport) waitIdle() bool {
 	})
 }
 
-// isDeposed reports whether the leader of a term has a successor. Raft must answer it, so that it
-// learns the new term and steps down.
+// isDeposed reports whether the leader of a term has a successor. Raft must answer such a leader, so that
+// it learns the new term and steps down.
 func isDeposed(log storedLog, term uint64) bool {
 	current, err := log.GetUint64(disk.KeyTerm)
 	return err == nil && term < current
@@ -112,10 +112,10 @@ func covers(log storedLog, index, term uint64) bool {
 // replica's, because that log may contain the entry that makes it a voter.
 //
 // Workaround "unknown candidates": the library rejects candidates that it doesn't know as
-// voters, but its list of members may be outdated. If another voter is down, nobody might get a
-// majority. The library checks only the id in the header, so this function substitutes the id of
-// a known voter. The vote is saved under the header's address, which is the candidate's id (see
-// EncodePeer).
+// voters, but its list of members may be outdated. If another voter is down, it may be impossible
+// for any candidate to win a majority. The library checks only the id in the header, so this
+// function substitutes the id of a known voter. The vote is saved under the header's address,
+// which is the candidate's id (see EncodePeer).
 func (t *transport) substituteKnownVoter(h *raft.RPCHeader, lastIndex, lastTerm uint64, servers []raft.Server) {
 	voters := slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	if len(voters) == 0 || slices.ContainsFunc(voters, func(s raft.Server) bool { return string(s.ID) == string(h.ID) }) {

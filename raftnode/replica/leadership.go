@@ -35,7 +35,7 @@ const (
 	pauseTimeout = 5 * time.Second
 )
 
-// Start begins to serve whenever this node is the leader.
+// Start runs s whenever this node is the leader.
 func (r *Replica) Start(s Service) {
 	r.service = s
 	r.stop = spawn(context.Background(), r.watchLeadership)

@@ -18,8 +18,8 @@ type machine struct {
 	replica *Replica
 	// waitStored blocks until an entry is on this node's disk; see [disk.LogStore.WaitFor].
 	waitStored func(index uint64) error
-	// broken is why an entry was not applied. It prevents later entries and snapshots until the
-	// process has ended. Only Raft's goroutine for the state machine uses it.
+	// broken is why an entry was not applied. Once it is set, all later entries and snapshots fail until
+	// the process exits. Only Raft's state machine goroutine uses it.
 	broken error
 }
 

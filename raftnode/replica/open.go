@@ -103,7 +103,7 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 	}))
 }
 
-// startRaft writes the first members of a new group, and starts the group's Raft.
+// startRaft writes the initial members of a new group, and starts the group's Raft.
 func (r *Replica) startRaft(founders *raft.Configuration, hlog hclog.Logger) error {
 	if err := repairSnapshots(r.Log, r.Snapshots); err != nil {
 		return fmt.Errorf("read the snapshots: %w", err)
@@ -145,7 +145,7 @@ func undoPartialBootstrap(store *disk.LogStore, snaps disk.Snapshots) error {
 	return store.SetUint64(disk.KeyTerm, 0)
 }
 
-// repairSnapshots checks the newest snapshot. If it is damaged, it goes back to an older one. It
+// repairSnapshots checks the newest snapshot. If that is damaged, it falls back to an older one. It
 // fails if the log does not continue from there, because the library would panic.
 func repairSnapshots(store *disk.LogStore, snaps disk.Snapshots) error {
 	first, err := store.FirstIndex()

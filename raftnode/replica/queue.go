@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// maxQueueBytes limits what waits for one shard. A full queue is about a quarter of a second of
-	// the highest load measured.
+	// maxQueueBytes limits the size of one shard's queue. A full queue holds about a quarter of a second of
+	// work at the highest measured load.
 	maxQueueBytes = 16 << 20
 	// proposalBytes is the memory for a proposal, without its operations.
 	proposalBytes = 256

@@ -133,7 +133,7 @@ func (r *Replica) IsVoter(id member.ID) bool { return slices.Contains(r.Voters()
 func (r *Replica) Close() error {
 	r.stop()
 	stopped := r.Raft.Shutdown()
-	err := r.transport.Close() // ends calls to peers, for which Raft waits
+	err := r.transport.Close() // aborts any calls to peers that Raft is waiting on
 	err = errors.Join(err, stopped.Error())
 	r.service.Finish()
 	return errors.Join(err, r.Log.Close())

@@ -10,7 +10,7 @@ import (
 
 const (
 	// TrailingMin and trailingMax bound how many entries a group keeps behind a snapshot,
-	// whatever their size: enough for a follower that was away for a moment, but few enough to
+	// whatever their size: enough for a follower that was briefly unreachable, but few enough to
 	// read in a second.
 	TrailingMin = 64
 	trailingMax = 10_240
@@ -23,8 +23,8 @@ type snapshotCounters struct {
 }
 
 // SnapshotIfDue takes a snapshot if the group has written `every` bytes of log since the last one, or
-// if the last one is damaged. It keeps `trailing` bytes of log. The library would count entries, but
-// their sizes differ by a factor of 2,000.
+// if a damaged snapshot has been found since then. It keeps `trailing` bytes of log. The library would
+// count entries, but their sizes differ by a factor of 2,000.
 func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
 	if r.transport.copying() {
 		every *= 8 // postpone the snapshot, but keep the log bounded

@@ -3,9 +3,11 @@ package replica
 import "time"
 
 const (
-	// sparePause is the longest pause. If another follower stalls, a take waits at most this much longer.
+	// sparePause is the longest that pauseIfSpare waits. If another follower stalls, a take waits at most
+	// this much longer.
 	sparePause = 10 * time.Millisecond
-	// spareLag is how many entries end a pause. It is half the lag that still counts as caught up.
+	// spareLag is the lag, in entries, at which a pause ends early. It is half the lag that still counts as
+	// caught up.
 	spareLag = 8
 )
 

@@ -18,10 +18,10 @@ import (
 // loses the leadership, this node never accepts an entry again, even if it is elected later.
 const retryTransferAfter = 30 * time.Second
 
-// ErrCantLead means that TransferTo did not try. Another node may be able to lead.
+// ErrCantLead means that TransferTo did not attempt the transfer. Another node may be able to lead.
 var ErrCantLead = errors.New("can't become leader now")
 
-// ErrBusy means that TransferTo gave up before it asked for another leader.
+// ErrBusy means that TransferTo gave up before it started the transfer.
 var ErrBusy = errors.New("entries or another transfer are still in progress")
 
 // TransferTo makes target the leader. It first waits for the entries in progress, so that their

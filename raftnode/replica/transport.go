@@ -15,7 +15,7 @@ import (
 )
 
 // transport is a group's connection to the other nodes: the Raft library's own transport, with
-// workarounds for problems of the library. docs/raft.md lists them by name.
+// workarounds for problems in the library. docs/raft.md lists them by name.
 type transport struct {
 	*raft.NetworkTransport
 	transportConfig
@@ -77,7 +77,7 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // AppendEntries implements raft.Transport.
 //
 // Workaround "early commits": a follower treats all its entries up to the leader's commit index
-// as committed. Entries beyond this call's may be from an older leader and never commit.
+// as committed. Entries after those in this call may be from an older leader and never commit.
 // So the follower only learns of commits up to the last entry of the call.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
@@ -128,7 +128,7 @@ func addressWithID(id raft.ServerID, target raft.ServerAddress) raft.ServerAddre
 // retryIfClosed repeats a call if the peer had closed the connection.
 //
 // Workaround "dead connections": the library doesn't check the idle connections in its pool.
-// After a restart of the peer, each of them fails one call. That could be a vote or a
+// After the peer restarts, each of them fails one call. That could be a vote or a
 // transfer.
 func retryIfClosed(call func() error) (err error) {
 	for range pooledConns + 1 {

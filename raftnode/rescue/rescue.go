@@ -133,7 +133,7 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 	return all, nil
 }
 
-// read finds the state of each group and passes it to use, the catalog last. The state
+// read finds the state of each group and passes it to the callback. The catalog comes last. The state
 // of a shard may be large, so at most two are in memory at a time.
 func (r *Report) read(sources []*source, use func(*state) error) error {
 	shards := sources[0].id.Shards
@@ -211,7 +211,7 @@ func (r *Report) write(sources []*source, path string) error {
 	if err != nil {
 		return err
 	}
-	syscall.Sync() // for the names of the new directories
+	syscall.Sync() // make the new directory entries durable
 	return disk.WriteIdentity(dir, disk.Identity{
 		NodeID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
 		Complete: true, Auth: old.Auth, ClusterFormat: old.ClusterFormat,
