@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestTheComposeFileStartsThreeNodes(t *testing.T) {
@@ -24,7 +26,7 @@ func TestTheComposeFileStartsThreeNodes(t *testing.T) {
 		Services map[string]service
 		Volumes  map[string]struct{}
 	}
-	d := yaml.NewDecoder(strings.NewReader(readFile(t, "../../deploy/compose.yaml")))
+	d := yaml.NewDecoder(strings.NewReader(testutil.ReadFile(t, "../../deploy/compose.yaml")))
 	d.KnownFields(true)
 	if err := d.Decode(&file); err != nil {
 		t.Fatal(err)
@@ -33,7 +35,7 @@ func TestTheComposeFileStartsThreeNodes(t *testing.T) {
 		t.Fatalf("%d services, want 3", len(file.Services))
 	}
 	image := map[string]string{}
-	for _, v := range regexp.MustCompile(`(RLSTORE_\w+)=(\S+)`).FindAllStringSubmatch(readFile(t, "../../Dockerfile"), -1) {
+	for _, v := range regexp.MustCompile(`(RLSTORE_\w+)=(\S+)`).FindAllStringSubmatch(testutil.ReadFile(t, "../../Dockerfile"), -1) {
 		image[v[1]] = v[2]
 	}
 	for i := range 3 {
@@ -58,7 +60,7 @@ func TestTheComposeFileStartsThreeNodes(t *testing.T) {
 }
 
 func TestTheProcfileStartsThreeNodes(t *testing.T) {
-	lines := strings.Split(strings.TrimSpace(readFile(t, "../../Procfile")), "\n")
+	lines := strings.Split(strings.TrimSpace(testutil.ReadFile(t, "../../Procfile")), "\n")
 	if len(lines) != devNodes {
 		t.Fatalf("%d lines, want %d", len(lines), devNodes)
 	}

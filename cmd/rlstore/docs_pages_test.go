@@ -15,6 +15,9 @@ import (
 	"testing"
 	"time"
 	"unicode"
+
+	"github.com/rlstore/rlstore/internal/doctest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // TestPagesShowWhatHappens runs the commands on the pages for users, each page from top
@@ -64,7 +67,7 @@ start_dev() {
 }
 `, http, raft)
 
-	page := readFile(t, file)
+	page := testutil.ReadFile(t, file)
 	body, commands := pageScript(t, page)
 	script = strings.NewReplacer(":810", ":"+http, ":910", ":"+raft, ":8080", ":"+http+"9", ":8090", ":"+http+"8").Replace(script + body)
 
@@ -81,11 +84,11 @@ start_dev() {
 				t.Errorf("exit code %s of\n%s\n%s", status, c.text, got)
 			}
 		case sameOutput(page[c.start:c.end], got):
-		case *rewritePages:
+		case *doctest.Rewrite:
 			var lines []string
 			for line := range strings.Lines(strings.Trim(got, "\n")) {
 				if strings.HasPrefix(line, "{") {
-					line = wrapJSON([]byte(strings.TrimSpace(line)))
+					line = doctest.WrapJSON([]byte(strings.TrimSpace(line)))
 				}
 				lines = append(lines, strings.TrimRight(line, " \n"))
 			}
@@ -94,7 +97,7 @@ start_dev() {
 			t.Errorf("%s\nprints\n%s\nbut the page shows\n%s\nIf that is right, run go test ./cmd/rlstore -run Pages -rewrite-pages.", c.text, got, page[c.start:c.end])
 		}
 	}
-	if *rewritePages {
+	if *doctest.Rewrite {
 		if err := os.WriteFile(file, []byte(page), 0o644); err != nil {
 			t.Fatal(err)
 		}

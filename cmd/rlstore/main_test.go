@@ -14,9 +14,6 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
-
-	"github.com/rlstore/rlstore/server"
-	"github.com/rlstore/rlstore/server/servertest"
 )
 
 func TestMain(m *testing.M) {
@@ -48,20 +45,6 @@ func newTestApp(env map[string]string) (a *app, stdout, stderr *strings.Builder)
 		return value, ok
 	}
 	return &app{stdout: stdout, stderr: stderr, lookupEnv: lookup}, stdout, stderr
-}
-
-// startNode starts a cluster of one node and waits until it serves.
-func startNode(t *testing.T) *server.Server {
-	return servertest.Start(t, 1, server.Config{Shards: 1, AllowInlineLimits: true})[0]
-}
-
-func readFile(t *testing.T, path string) string {
-	t.Helper()
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
 }
 
 // usedPorts holds the results of freePorts, so that parallel tests get different ports.

@@ -1,10 +1,9 @@
-package main
+package doctest
 
 import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -16,9 +15,44 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/server/servertest"
 )
 
-var rewritePages = flag.Bool("rewrite-pages", false, "write the answers and the output of commands into the pages")
+const httpPage = "../../docs/http-api.md"
+
+func TestReferenceHasEveryRoute(t *testing.T) {
+	var have, documented []string
+	for _, r := range api.Routes {
+		path := strings.ReplaceAll(r.Path, api.PolicyName, "{name}")
+		have = append(have, r.Method+" "+path+" "+r.Name+" "+string(r.Role))
+	}
+	for _, row := range TableRows(t, httpPage, "route") {
+		documented = append(documented, strings.Join(append(row.Code(0), row.Code(1)[0], row[2]), " "))
+	}
+	CheckDocumented(t, httpPage, "route", have, documented)
+}
+
+func TestReferenceHasEveryProblemCode(t *testing.T) {
+	var have, documented []string
+	for _, c := range api.Codes {
+		retryable := "no"
+		if c.Retryable {
+			retryable = "yes"
+		}
+		have = append(have, fmt.Sprintf("`%s` %d %s `%s`", c.Code, c.Status, retryable, c.Outcome))
+	}
+	for _, row := range TableRows(t, httpPage, "code") {
+		documented = append(documented, strings.Join(row[:4], " "))
+	}
+	CheckDocumented(t, httpPage, "problem code", have, documented)
+}
+
+// startNode starts a cluster of one node and waits until it serves.
+func startNode(t *testing.T) *server.Server {
+	return servertest.Start(t, 1, server.Config{Shards: 1, AllowInlineLimits: true})[0]
+}
 
 // exchange is one example: a block with a request, and a block with its response.
 type exchange struct {
@@ -44,7 +78,7 @@ func TestHTTPExamplesMatchTheServer(t *testing.T) {
 	t.Parallel()
 	o := readOpenAPI(t)
 	node := startNode(t)
-	page := readFile(t, httpPage)
+	page := testutil.ReadFile(t, httpPage)
 	seen := map[string]bool{}
 	ids := map[string]string{} // the last id of each kind
 	var snapshot string        // the last snapshot that the server sent
@@ -66,12 +100,12 @@ func TestHTTPExamplesMatchTheServer(t *testing.T) {
 		if op != nil {
 			seen[fmt.Sprint(op["operationId"])] = true
 		}
-		if err := o.checkExchange(x.method, x.target, x.header.Get("Content-Type"), []byte(x.body), res.StatusCode, res.Header.Get("Content-Type"), body); err != nil {
+		if err := o.checkExchange(x, res, body); err != nil {
 			t.Errorf("%s (%s): %d %s\ndoes not match openapi.yaml: %v", at, path, res.StatusCode, body, err)
 		}
 		switch err := x.checkResponse(res, body); {
 		case err == nil:
-		case *rewritePages:
+		case *Rewrite:
 			request := holdID.ReplaceAllStringFunc(m[1], func(id string) string { return cmp.Or(ids[id[:4]], id) })
 			answer := formatResponse(res, body, x.wantBody)
 			page = strings.Replace(page, m[0], "```http\n"+request+"\n```\n\n```http\n"+answer+"\n```", 1)
@@ -84,7 +118,7 @@ func TestHTTPExamplesMatchTheServer(t *testing.T) {
 			t.Errorf("%s has no example of the route %s", httpPage, r.Name)
 		}
 	}
-	if *rewritePages {
+	if *Rewrite {
 		if err := os.WriteFile(httpPage, []byte(page), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -156,35 +190,9 @@ func formatResponse(res *http.Response, body []byte, before string) string {
 	case before == "…":
 		b.WriteString("\n\n…")
 	default:
-		b.WriteString("\n\n" + wrapJSON(body))
+		b.WriteString("\n\n" + WrapJSON(body))
 	}
 	return b.String()
-}
-
-// wrapJSON breaks a line of JSON after commas that are not inside strings.
-func wrapJSON(body []byte) string {
-	const width = 100
-	var out, line strings.Builder
-	inString, last := false, 0
-	for i, c := range body {
-		switch {
-		case c == '"' && (i == 0 || body[i-1] != '\\'):
-			inString = !inString
-		case c == ',' && !inString || i == len(body)-1:
-			part := string(body[last : i+1])
-			if line.Len() > 0 && line.Len()+len(part) > width {
-				out.WriteString(line.String() + "\n")
-				line.Reset()
-				line.WriteByte(' ')
-			}
-			line.WriteString(part)
-			last = i + 1
-		}
-	}
-	if last < len(body) {
-		line.Write(body[last:])
-	}
-	return out.String() + line.String()
 }
 
 // volatileFields are the fields whose values change from run to run.

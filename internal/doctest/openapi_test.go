@@ -1,4 +1,4 @@
-package main
+package doctest
 
 import (
 	"fmt"
@@ -37,7 +37,7 @@ func TestOpenAPIHasEveryRouteAndNoOther(t *testing.T) {
 			}
 		}
 	}
-	checkDocumented(t, "openapi.yaml", "route", have, documented)
+	CheckDocumented(t, "openapi.yaml", "route", have, documented)
 }
 
 // checkOperation checks that an operation describes its path parameters and its errors. It
@@ -86,7 +86,7 @@ func TestOpenAPIHasEveryProblemCode(t *testing.T) {
 	for _, c := range o.at("components", "schemas", "Code")["enum"].([]any) {
 		documented = append(documented, c.(string))
 	}
-	checkDocumented(t, "openapi.yaml", "code", have, documented)
+	CheckDocumented(t, "openapi.yaml", "code", have, documented)
 }
 
 // TestOpenAPIHasEveryField compares the schemas with the Go types that they describe.

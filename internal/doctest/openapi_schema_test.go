@@ -1,4 +1,4 @@
-package main
+package doctest
 
 import (
 	"bytes"
@@ -68,24 +68,25 @@ func (o *openAPI) operation(method, target string) (path string, op map[string]a
 }
 
 // checkExchange checks a request and its response against openapi.yaml.
-func (o *openAPI) checkExchange(method, target, media string, body []byte, status int, answerMedia string, answer []byte) error {
-	path, op := o.operation(method, target)
+func (o *openAPI) checkExchange(x *exchange, res *http.Response, answer []byte) error {
+	status, answerMedia := res.StatusCode, res.Header.Get("Content-Type")
+	path, op := o.operation(x.method, x.target)
 	if op == nil && status != http.StatusNotFound && status != http.StatusMethodNotAllowed {
-		return fmt.Errorf("openapi.yaml has no %s %s", method, target)
+		return fmt.Errorf("openapi.yaml has no %s %s", x.method, x.target)
 	}
 	if op == nil {
 		return o.checkBody(o.at("components", "responses", "Problem"), answerMedia, answer)
 	}
-	if status < 300 && len(body) > 0 {
+	if status < 300 && x.body != "" {
 		request, _ := op["requestBody"].(map[string]any)
-		if err := o.checkBody(request, media, body); err != nil {
+		if err := o.checkBody(request, x.header.Get("Content-Type"), []byte(x.body)); err != nil {
 			return fmt.Errorf("the request: %w", err)
 		}
 	}
 	response, ok := op["responses"].(map[string]any)[fmt.Sprint(status)].(map[string]any)
 	if !ok {
 		if status < 400 {
-			return fmt.Errorf("%s %s can't answer %d", method, path, status)
+			return fmt.Errorf("%s %s can't answer %d", x.method, path, status)
 		}
 		response = op["responses"].(map[string]any)["default"].(map[string]any)
 	}

@@ -1,10 +1,9 @@
-package main
+package doctest
 
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
-	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // The Dockerfile's first stage needs a registry, so the test compiles the program itself and builds only the
@@ -21,7 +22,7 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 		t.Skip("this needs root, and buildah (apt-get install buildah)")
 	}
 	t.Parallel()
-	dir := t.TempDir()
+	dir, stage := t.TempDir(), t.TempDir()
 	buildah := func(args ...string) *exec.Cmd {
 		global := []string{"--storage-driver=vfs", "--root=" + dir + "/storage", "--runroot=" + dir + "/run"}
 		cmd := exec.Command("buildah", append(global, args...)...)
@@ -39,13 +40,15 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 		return out
 	}
 
-	if err := errors.Join(os.MkdirAll(dir+"/stage/out/data", 0o755), os.WriteFile(dir+"/stage/out/ca-certificates.crt", nil, 0o644)); err != nil {
-		t.Fatal(err)
-	}
-	compile := exec.Command("go", "build", "-o", dir+"/stage/out/rlstore", ".")
+	testutil.Must(t, os.MkdirAll(stage+"/out/data", 0o755))
+	testutil.Must(t, os.WriteFile(stage+"/out/ca-certificates.crt", nil, 0o644))
+	const source = "../../cmd/rlstore"
+	_, err := os.ReadDir(source) // so that go test drops its cached result when the command changes
+	testutil.Must(t, err)
+	compile := exec.Command("go", "build", "-o", stage+"/out/rlstore", source)
 	compile.Env = append(os.Environ(), "CGO_ENABLED=0")
 	must(compile)
-	_, last, ok := strings.Cut(readFile(t, "../../Dockerfile"), "\nFROM scratch")
+	_, last, ok := strings.Cut(testutil.ReadFile(t, "../../Dockerfile"), "\nFROM scratch")
 	if !ok {
 		t.Fatal("the Dockerfile's last stage is not FROM scratch")
 	}
@@ -53,8 +56,8 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	if err := os.WriteFile(file, []byte("FROM scratch"+last), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	must(buildah("build", "--format=docker", "--build-context=build="+dir+"/stage", "--tag=rlstore", "--file="+file, dir+"/stage"))
-	must(buildah("build", "--build-context=build="+dir+"/stage", "--target=rlstore-ratelimit", "--tag=ratelimit", "--file="+file, dir+"/stage"))
+	must(buildah("build", "--format=docker", "--build-context=build="+stage, "--tag=rlstore", "--file="+file, stage))
+	must(buildah("build", "--build-context=build="+stage, "--target=rlstore-ratelimit", "--tag=ratelimit", "--file="+file, stage))
 	must(buildah("from", "--name=service", "ratelimit"))
 	if help := must(buildah("run", "service", "--", "/bin/ratelimit", "--help")); !bytes.HasPrefix(help, []byte("Run a replacement")) {
 		t.Errorf("/bin/ratelimit is not the ratelimit command:\n%s", help)
@@ -74,8 +77,7 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	config := image.Docker.Config
 
 	// The container shares this machine's network, where the default ports may be in use.
-	port := freePorts(t)
-	http, raft := fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+1)
+	http, raft := freeAddr(t), freeAddr(t)
 	run := append([]string{"run", "node", "--"}, config.Entrypoint...)
 	run = append(run, config.Cmd...)
 	node := buildah(append(run, "--bootstrap-expect=1", "--http-addr="+http, "--raft-addr="+raft)...)
@@ -91,7 +93,7 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	}
 
 	health := append([]string{"run", "--env=RLSTORE_ENDPOINTS=http://" + http, "node", "--"}, config.Healthcheck.Test[1:]...)
-	deadline := time.Now().Add(startTimeout)
+	deadline := time.Now().Add(2 * time.Minute)
 	for {
 		out, err := buildah(health...).CombinedOutput()
 		if err == nil {
@@ -104,4 +106,11 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
+}
+
+func freeAddr(t *testing.T) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	testutil.Must(t, err)
+	defer l.Close()
+	return l.Addr().String()
 }

@@ -1,4 +1,4 @@
-package main
+package doctest
 
 import (
 	"encoding/json"
@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const (
@@ -30,8 +32,8 @@ func promtool(t *testing.T, stdin string, args ...string) {
 }
 
 func TestEachAlertHasATestAndARunbook(t *testing.T) {
-	tests, runbooks := readFile(t, alertTests), readFile(t, "../../docs/runbooks.md")
-	for _, rule := range strings.Split(readFile(t, alertRules), "- alert: ")[1:] {
+	tests, runbooks := testutil.ReadFile(t, alertTests), testutil.ReadFile(t, "../../docs/runbooks.md")
+	for _, rule := range strings.Split(testutil.ReadFile(t, alertRules), "- alert: ")[1:] {
 		name, _, _ := strings.Cut(rule, "\n")
 		if !strings.Contains(tests, "- alertname: "+name+"\n") {
 			t.Errorf("%s has no test", name)
@@ -46,15 +48,15 @@ func TestEachAlertHasATestAndARunbook(t *testing.T) {
 // This relies on the metrics page, which TestReferenceHasEveryMetric keeps accurate.
 func TestAlertsAndDashboardUseMetricsThatExist(t *testing.T) {
 	exists := map[string]bool{}
-	for _, row := range tableRows(t, metricsPage, "metric") {
-		name := row.code(0)[0]
+	for _, row := range TableRows(t, metricsPage, "metric") {
+		name := row.Code(0)[0]
 		if row[1] == "histogram" {
 			name += "_bucket"
 		}
 		exists[name] = true
 	}
 	for _, file := range []string{alertRules, grafanaDashboard} {
-		for _, name := range regexp.MustCompile(`rlstore_\w+`).FindAllString(readFile(t, file), -1) {
+		for _, name := range regexp.MustCompile(`rlstore_\w+`).FindAllString(testutil.ReadFile(t, file), -1) {
 			if !exists[name] {
 				t.Errorf("%s uses %s, which doesn't exist", file, name)
 			}
@@ -66,7 +68,7 @@ func TestDashboardQueriesAreValid(t *testing.T) {
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
-	if err := json.Unmarshal([]byte(readFile(t, grafanaDashboard)), &dashboard); err != nil {
+	if err := json.Unmarshal([]byte(testutil.ReadFile(t, grafanaDashboard)), &dashboard); err != nil {
 		t.Fatal(err)
 	}
 	rules := "groups:\n- name: dashboard\n  rules:\n"

@@ -1,4 +1,4 @@
-package main
+package doctest
 
 import (
 	"log/slog"
@@ -18,6 +18,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode"
 )
 
+const metricsPage = "../../docs/metrics.md"
+
 // TestReferenceHasEveryMetric asks a node, and also the collectors, because a node doesn't show
 // metrics that have no value yet.
 func TestReferenceHasEveryMetric(t *testing.T) {
@@ -27,17 +29,17 @@ func TestReferenceHasEveryMetric(t *testing.T) {
 	}
 	for name, kind := range scrapedMetrics(t) {
 		have[name] = true
-		for _, row := range tableRows(t, metricsPage, "metric") {
+		for _, row := range TableRows(t, metricsPage, "metric") {
 			if row[0] == "`"+name+"`" && row[1] != kind {
 				t.Errorf("%s says that %s is a %s, not a %s", metricsPage, name, row[1], kind)
 			}
 		}
 	}
 	var documented []string
-	for _, row := range tableRows(t, metricsPage, "metric") {
-		documented = append(documented, row.code(0)...)
+	for _, row := range TableRows(t, metricsPage, "metric") {
+		documented = append(documented, row.Code(0)...)
 	}
-	checkDocumented(t, metricsPage, "metric", slices.Sorted(maps.Keys(have)), documented)
+	CheckDocumented(t, metricsPage, "metric", slices.Sorted(maps.Keys(have)), documented)
 }
 
 // recordingRegisterer keeps the collectors that are registered with it.
