@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -85,28 +84,5 @@ func TestNoReplyHasAZone(t *testing.T) {
 	}
 	if res, stale := decodeReply(t, r.m.StalePeek(peek("k"), s)); res[0].Limits[0].Remaining != 1 || stale.Sets[0].Zone != nil {
 		t.Fatalf("stale peek: got %+v with the set %+v, want 1 token and no zone", res[0], stale.Sets[0])
-	}
-}
-
-// A budget of 9 billion dollars a month, in millionths of a dollar, can be spent down to the last unit.
-func TestAMonthlyBudgetIsExact(t *testing.T) {
-	start, end := zoneRulesFrom.UnixNano(), zoneRulesFrom.AddDate(0, 1, 0).UnixNano()
-	length := uint64(end - start)
-	r := newRig(t)
-	r.apply(EncodeClock(0, start))
-	set := setOf(api.LimitInfo{Name: "month", Algorithm: api.FixedWindow, Rate: maxRate, Burst: maxRate})
-	for _, step := range []struct {
-		at     uint64
-		cost   int64
-		status api.Status
-		left   int64
-	}{
-		{0, maxRate - 2, api.StatusAllowed, 2},
-		{length - 1, 3, api.StatusDenied, 2},
-		{length - 1, 2, api.StatusAllowed, 0},
-		{length - 1, 1, api.StatusDenied, 0},
-		{length, maxRate, api.StatusAllowed, 0},
-	} {
-		checkResult(t, fmt.Sprint(step.at, " ", step.cost), r.applyOp(step.at, set, take("k", step.cost)), step.status, step.left)
 	}
 }

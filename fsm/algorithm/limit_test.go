@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -32,6 +33,104 @@ func TestATakePassesAfterItsWaitAndNotANanosecondSooner(t *testing.T) {
 			if leftAfter(min(wait, 1)) < cost || !l.Charge(&level, at, cost, 0) {
 				t.Fatalf("%+v: a take of %d is denied after its wait of %d ns", l, cost, wait)
 			}
+		}
+	}
+}
+
+const second = 1_000_000_000
+
+var (
+	// These allow 10 tokens in 10 seconds.
+	bucket  = Limit{Algorithm: api.TokenBucket, Rate: 10, Per: 10 * second, Burst: 10}
+	fixed   = Limit{Algorithm: api.FixedWindow, Rate: 10, Per: 10 * second, Burst: 10}
+	sliding = Limit{Algorithm: api.SlidingWindow, Rate: 10, Per: 10 * second, Burst: 10}
+)
+
+// largest returns a limit with the highest rate and burst.
+func largest(algorithm uint8, per uint64) Limit {
+	return Limit{Algorithm: algorithm, Rate: maxRate, Per: per, Burst: MaxBurst}
+}
+
+func TestRefillsAreExactAndDoNotOverflow(t *testing.T) {
+	const year, january = maxPer, 31 * calendar.Day
+	for _, tt := range []struct {
+		name  string
+		limit Limit
+		used  int64 // at the start of 1970
+		after uint64
+		want  int64
+	}{
+		{"a bucket pays its debt first", bucket, 15, 7 * second, 2},
+		{"a window pays its debt first", fixed, 25, 20 * second, 5},
+		{"7 of 10 seconds still overlap", sliding, 10, 13 * second, 3},
+		{"half of the largest bucket", largest(api.TokenBucket, year), MaxBurst, year / 2, MaxBurst / 2},
+		{"half of the largest sliding window", largest(api.SlidingWindow, year), MaxBurst, year + year/2, MaxBurst / 2},
+		{"the fastest bucket after a century", largest(api.TokenBucket, minPer), MaxBurst, 100 * year, MaxBurst},
+		{"the fastest window after a century", largest(api.FixedWindow, minPer), MaxBurst, 100 * year, MaxBurst},
+		{"the last moment of a month", largest(api.FixedWindow, 0), MaxBurst - 2, january - 1, 2},
+		{"the next month", largest(api.FixedWindow, 0), MaxBurst, january, MaxBurst},
+	} {
+		level := tt.limit.Fresh(Moment{})
+		if !tt.limit.Charge(&level, Moment{}, tt.used, 0) {
+			t.Fatalf("%s: the charge failed", tt.name)
+		}
+		tt.limit.Advance(&level, 0, Moment{}.ShiftTo(tt.after), 0)
+		if got := tt.limit.Left(level, tt.after); got != tt.want {
+			t.Errorf("%s: %d tokens are left, want %d", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestARefundStopsAtAFreshLevel(t *testing.T) {
+	for _, tt := range []struct {
+		name        string
+		limit       Limit
+		level, want Level // before and after a refund of 5
+		wantGiven   int64
+	}{
+		{"a bucket keeps its fraction", bucket, Level{Tokens: -2, Extra: 7}, Level{Tokens: 3, Extra: 7}, 5},
+		{"a full bucket has no fraction", bucket, Level{Tokens: 5, Extra: 7}, Level{Tokens: 10}, 5},
+		{"a bucket with room for 2", bucket, Level{Tokens: 8}, Level{Tokens: 10}, 2},
+		{"a window with room for 2", fixed, Level{Tokens: 8}, Level{Tokens: 10}, 2},
+		{"the latest window comes first", sliding, slidingLevel(4, 4, 2), slidingLevel(4, 1, 0), 5},
+		{"all windows are emptied", sliding, slidingLevel(1, 1, 1), Level{}, 3},
+	} {
+		got := tt.level
+		if given := tt.limit.Refund(&got, 5); got != tt.want || given != tt.wantGiven {
+			t.Errorf("%s: got %+v with %d given back, want %+v with %d", tt.name, got, given, tt.want, tt.wantGiven)
+		}
+	}
+}
+
+func TestOverdrawingLeavesADebtOfAtMostOneBurst(t *testing.T) {
+	for _, tt := range []struct {
+		name           string
+		limit          Limit
+		cost, wantLeft int64
+		wantWait       uint64 // for one token
+	}{
+		{"a small debt", bucket, 13, -3, 4 * second},
+		{"a bucket", bucket, 99, -10, 11 * second},
+		{"a fixed window has no debt", fixed, 99, 0, 10 * second},
+		{"a sliding window", sliding, 99, -10, 15.5 * second}, // then 45% of 20 tokens count
+	} {
+		level := tt.limit.Fresh(Moment{})
+		tt.limit.Overdraw(&level, Moment{}, tt.cost)
+		left, wait := tt.limit.Left(level, 0), tt.limit.Wait(level, Moment{}, 1)
+		if left != tt.wantLeft || wait != tt.wantWait {
+			t.Errorf("%s: got %d left and a wait of %d ns, want %d and %d", tt.name, left, wait, tt.wantLeft, tt.wantWait)
+		}
+	}
+}
+
+func TestALimitLendsOnlyWhatALevelCanStore(t *testing.T) {
+	for _, l := range []Limit{bucket, fixed, sliding} {
+		level := l.Fresh(Moment{})
+		if !l.Charge(&level, Moment{}, MaxBurst, 0) || l.Check(level) != nil {
+			t.Errorf("%+v can't store the largest debt", l)
+		}
+		if l.Charge(&level, Moment{}, 1, 0) {
+			t.Errorf("%+v lends more than the largest debt", l)
 		}
 	}
 }
