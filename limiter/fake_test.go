@@ -17,7 +17,7 @@ import (
 )
 
 // fakeCluster has the nodes n1 to n3 and three shards with real state machines, but without
-// Raft. Tests choose the leaders and script faults.
+// Raft. Tests choose the leaders and script faults. It can't use package memnode, which imports this one.
 type fakeCluster struct {
 	nodes map[string]*fakeNode
 
@@ -46,20 +46,22 @@ type fakeNode struct {
 }
 
 // fault is what happens to one proposal.
-type fault int
+type fault string
 
 const (
-	noFault fault = iota
-	refusedNotLeader
-	refusedNoLeader
-	refusedDraining
-	refusedOverloaded
-	refusedInternal
-	unknownApplied
-	unknownLost
-	neverClaimed
-	claimedForever
-	refusedByMachine
+	noFault          fault = ""
+	refusedInternal  fault = "an error that is not a problem"
+	refusedByMachine fault = "each operation fails"
+	unknownApplied   fault = "applied, but reported as unknown"
+	neverClaimed     fault = "stays in the queue"
+	claimedForever   fault = "leaves the queue, but gets no reply"
+
+	// These fail with a problem, and apply nothing.
+	refusedNotLeader  = fault(api.NotLeader)
+	refusedNoLeader   = fault(api.NoLeader)
+	refusedDraining   = fault(api.Draining)
+	refusedOverloaded = fault(api.Overloaded)
+	unknownLost       = fault(api.OutcomeUnknown)
 )
 
 func newFakeCluster(t testing.TB) *fakeCluster {
@@ -176,18 +178,10 @@ func (n *fakeNode) Submit(shard uint32, p *Proposal) {
 	}
 	m := c.machines[shard]
 	switch f {
-	case refusedNotLeader:
-		p.Done(nil, api.NewProblem(api.NotLeader, "fake"))
-	case refusedNoLeader:
-		p.Done(nil, api.NewProblem(api.NoLeader, "fake"))
-	case refusedDraining:
-		p.Done(nil, api.NewProblem(api.Draining, "fake"))
-	case refusedOverloaded:
-		p.Done(nil, api.NewProblem(api.Overloaded, "fake"))
+	case refusedNotLeader, refusedNoLeader, refusedDraining, refusedOverloaded, unknownLost:
+		p.Done(nil, api.NewProblem(api.Code(f), "fake"))
 	case refusedInternal:
 		p.Done(nil, errors.New("fake"))
-	case unknownLost:
-		p.Done(nil, api.NewProblem(api.OutcomeUnknown, "fake"))
 	case unknownApplied:
 		m.apply(p)
 		p.Done(nil, api.NewProblem(api.OutcomeUnknown, "fake"))
