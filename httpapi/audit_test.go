@@ -23,7 +23,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 	for _, tc := range []struct{ method, path, body, want string }{
 		{"PUT", "/v1/policies/p?reason=new", `{` + limits + `}`, `"action":"policy-put","policy":"p","reason":"new","result":"done"`},
 		{"POST", "/v1/policies", `{"name":"q",` + limits + `}`, `"action":"policy-post","policy":"q","result":"done"`},
-		{"POST", "/v1/policies/q/revert", `{"revision":9}`, `"action":"policy-revert","policy":"q","result":"done"`},
+		{"POST", "/v1/policies/q/revert", `{"revision":10}`, `"action":"policy-revert","policy":"q","result":"done"`},
 		{"PUT", "/v1/policies/p/overrides", `{"key":"vip","reason":"pays",` + limits + `}`, `"action":"override-put","policy":"p","override":"vip","reason":"pays","result":"done"`},
 		{"DELETE", "/v1/policies/p/overrides?key=vip", "", `"action":"override-delete","policy":"p","override":"vip","result":"done"`},
 		{"DELETE", "/v1/policies/p", "", `"action":"policy-delete","policy":"p","result":"done"`},

@@ -54,7 +54,7 @@ func (node *testNode) callRoute(r api.Route, policy string, headers ...string) r
 func TestEveryRouteChecksTheToken(t *testing.T) {
 	node := newAuthNode(t)
 	expired := node.createToken("expired", api.RoleAdmin)
-	node.set(func() { node.stamp += uint64(time.Hour) })
+	node.advance(time.Hour)
 	node.addPolicies("name: later\nlimits: [{rate: 1, per: 1s}]") // moves the catalog's time
 	tokens := map[api.Role]string{}
 	for _, role := range api.Roles {
@@ -130,7 +130,7 @@ func stripRequestFields(body string) string { return perRequest.ReplaceAllString
 func TestAStaleCatalogDoesNotDeclareTokensInvalid(t *testing.T) {
 	node := newAuthNode(t)
 	known := node.createToken("known", api.RoleAdmin)
-	node.set(func() { node.staleView = node.catalog.View() })
+	node.set(func() { node.staleView = node.Node.Catalog() })
 	wantProblem(t, node.do("GET", "/v1/cluster", "", "Authorization: Bearer rls_new"), api.NoLeader, "does not have all the policies and tokens yet")
 	wantProblem(t, node.do("GET", "/v1/cluster", ""), api.Unauthorized, "")
 	wantResponse(t, node.do("GET", "/v1/cluster", "", known), 200)
@@ -182,7 +182,7 @@ func TestAuthorizeTokenAllowsOnlyTakesWithAStaleCatalog(t *testing.T) {
 	if err := authorize(api.RoleWrite); err != nil {
 		t.Fatalf("write with a current catalog: got %v, want no error", err)
 	}
-	node.set(func() { node.staleView = node.catalog.View() })
+	node.set(func() { node.staleView = node.Node.Catalog() })
 	if err := authorize(api.RoleWrite); err == nil || api.AsProblem(err).Code != api.NoLeader {
 		t.Errorf("write with a stale catalog: got %v, want no-leader", err)
 	}

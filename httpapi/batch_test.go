@@ -53,8 +53,8 @@ func TestBatchResultsAndErrorsAreInOrder(t *testing.T) {
 	}
 	wantJSON(t, node.post("/v1/take/batch", `{"atomic":false,"requests":[{"policy":"api","key":"user:42"}]}`).body,
 		`{"results":[{"allowed":true,"policy":"api","key":"user:42","limit":200,"remaining":199,
-		"retry_after_ms":0,"reset_after_ms":10,"mode":"strict","source":"store","policy_revision":1,
-		"commit":{"shard":1,"index":3,"offset":0,"time_ns":93200000000},
+		"retry_after_ms":0,"reset_after_ms":10,"mode":"strict","source":"store","policy_revision":2,
+		"commit":{"shard":1,"index":11,"offset":0,"time_ns":3600000000000},
 		"wait_ms":0,"shadowed":false,"duplicate":false}]}`)
 }
 
@@ -132,7 +132,7 @@ func TestBinaryBatchesMustMatchTheirRoute(t *testing.T) {
 		{"/v1/take", op(api.Take, 201), []api.Status{api.StatusError}},
 	} {
 		r := send(tc.path, tc.batch)
-		if r.StatusCode != 200 || r.Header.Get("Content-Type") != api.MediaBatch || r.Header.Get(api.HeaderSlotMap) != "0" {
+		if r.StatusCode != 200 || r.Header.Get("Content-Type") != api.MediaBatch || r.Header.Get(api.HeaderSlotMap) != "1" {
 			t.Errorf("%s: got %s %v, want a binary reply with the slot map's version", tc.path, r.Status, r.Header)
 			continue
 		}

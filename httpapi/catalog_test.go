@@ -30,31 +30,31 @@ func TestETagFollowsAPolicysRevision(t *testing.T) {
 	wantProblem(t, put("5", "If-Match: *"), api.RevisionConflict, "")
 	wantProblem(t, put("5", `If-Match: "1"`), api.RevisionConflict, "")
 	r := put("5", "If-None-Match: *")
-	wantRevision(t, r, 201, 4)
+	wantRevision(t, r, 201, 5)
 	wantJSON(t, r.body, `{"name":"new","limits":[{"name":"burst","algorithm":"token_bucket","rate":5,"per":"1s","burst":5}],
-		"mode":"strict","on_unavailable":"closed","enforcement":"enforce","revision":4}`)
+		"mode":"strict","on_unavailable":"closed","enforcement":"enforce","revision":5}`)
 	wantProblem(t, put("5", "If-None-Match: *"), api.RevisionConflict, "")
-	wantRevision(t, put("5"), 200, 4) // unchanged
-	wantProblem(t, put("6", `If-Match: "3"`), api.RevisionConflict, "")
-	wantRevision(t, put("6", `If-Match: "4"`), 200, 5)
-	if r := node.do("GET", "/v1/policies/new", ""); r.StatusCode != 200 || r.Header.Get("ETag") != `"5"` || !strings.Contains(r.body, `"revision":5`) {
-		t.Errorf("GET: got %s %v %s, want revision 5", r.Status, r.Header, r.body)
+	wantRevision(t, put("5"), 200, 5) // unchanged
+	wantProblem(t, put("6", `If-Match: "4"`), api.RevisionConflict, "")
+	wantRevision(t, put("6", `If-Match: "5"`), 200, 6)
+	if r := node.do("GET", "/v1/policies/new", ""); r.StatusCode != 200 || r.Header.Get("ETag") != `"6"` || !strings.Contains(r.body, `"revision":6`) {
+		t.Errorf("GET: got %s %v %s, want revision 6", r.Status, r.Header, r.body)
 	}
-	if r := node.do("GET", "/v1/policies/new", "", `If-None-Match: "5"`); r.StatusCode != 304 || r.body != "" {
+	if r := node.do("GET", "/v1/policies/new", "", `If-None-Match: "6"`); r.StatusCode != 304 || r.body != "" {
 		t.Errorf("conditional GET: got %s %q, want an empty 304", r.Status, r.body)
 	}
-	if r := node.do("HEAD", "/v1/policies/new", ""); r.StatusCode != 200 || r.Header.Get("ETag") != `"5"` || r.body != "" {
-		t.Errorf("HEAD: got %s %v, want revision 5 and no body", r.Status, r.Header)
+	if r := node.do("HEAD", "/v1/policies/new", ""); r.StatusCode != 200 || r.Header.Get("ETag") != `"6"` || r.body != "" {
+		t.Errorf("HEAD: got %s %v, want revision 6 and no body", r.Status, r.Header)
 	}
-	if r := node.do("GET", "/v1/policies", ""); !strings.HasPrefix(r.body, `{"policies":[{"name":"api",`) || !strings.HasSuffix(r.body, "\"revision\":5}\n") {
-		t.Errorf("list: got %s, want the policies at revision 5", r.body)
+	if r := node.do("GET", "/v1/policies", ""); !strings.HasPrefix(r.body, `{"policies":[{"name":"api",`) || !strings.HasSuffix(r.body, "\"revision\":6}\n") {
+		t.Errorf("list: got %s, want the policies at revision 6", r.body)
 	}
-	wantRevision(t, node.do("GET", "/v1/policies", ""), 200, 5)
-	if r := node.do("GET", "/v1/policies", "", `If-None-Match: "5"`); r.StatusCode != 304 || r.body != "" {
+	wantRevision(t, node.do("GET", "/v1/policies", ""), 200, 6)
+	if r := node.do("GET", "/v1/policies", "", `If-None-Match: "6"`); r.StatusCode != 304 || r.body != "" {
 		t.Errorf("conditional list: got %s %q, want an empty 304", r.Status, r.body)
 	}
-	wantProblem(t, node.do("DELETE", "/v1/policies/new", "", `If-Match: "4"`), api.RevisionConflict, "")
-	if r := node.do("DELETE", "/v1/policies/new", "", `If-Match: "5"`); r.StatusCode != 204 || r.body != "" {
+	wantProblem(t, node.do("DELETE", "/v1/policies/new", "", `If-Match: "5"`), api.RevisionConflict, "")
+	if r := node.do("DELETE", "/v1/policies/new", "", `If-Match: "6"`); r.StatusCode != 204 || r.body != "" {
 		t.Errorf("DELETE: got %s %q, want an empty 204", r.Status, r.body)
 	}
 	wantProblem(t, node.do("DELETE", "/v1/policies/new", ""), api.UnknownPolicy, "new")
@@ -65,16 +65,16 @@ func TestPostTakesThePolicyNameFromTheBody(t *testing.T) {
 
 	const media = "Content-Type: application/yaml"
 	r := node.do("POST", "/v1/policies", yamlPolicy, media, "If-None-Match: *")
-	if r.StatusCode != 201 || r.Header.Get("Location") != "/v1/policies/ns/y" || r.Header.Get("ETag") != `"4"` {
-		t.Errorf("new: got %s %v, want 201, its location and revision 4", r.Status, r.Header)
+	if r.StatusCode != 201 || r.Header.Get("Location") != "/v1/policies/ns/y" || r.Header.Get("ETag") != `"5"` {
+		t.Errorf("new: got %s %v, want 201, its location and revision 5", r.Status, r.Header)
 	}
 	if got := node.do("GET", r.Header.Get("Location"), ""); got.StatusCode != 200 || got.body != r.body {
 		t.Errorf("at its location: got %s %s, want %s", got.Status, got.body, r.body)
 	}
-	if r := node.post("/v1/policies", `{"name":"ns/y","limits":[{"name":"burst","rate":6,"per":"1s"}]}`, `If-Match: "4"`); r.StatusCode != 200 || r.Header.Get("ETag") != `"5"` || r.Header.Get("Location") != "" {
-		t.Errorf("replaced: got %s %v, want 200 and revision 5, without a location", r.Status, r.Header)
+	if r := node.post("/v1/policies", `{"name":"ns/y","limits":[{"name":"burst","rate":6,"per":"1s"}]}`, `If-Match: "5"`); r.StatusCode != 200 || r.Header.Get("ETag") != `"6"` || r.Header.Get("Location") != "" {
+		t.Errorf("replaced: got %s %v, want 200 and revision 6, without a location", r.Status, r.Header)
 	}
-	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy, media, `If-Match: "4"`), api.RevisionConflict, "")
+	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy, media, `If-Match: "5"`), api.RevisionConflict, "")
 	wantProblem(t, node.post("/v1/policies", `{"limits":[{"rate":6,"per":"1s"}]}`), api.InvalidPolicy, "name")
 	wantProblem(t, node.post("/v1/policies", `{"name":"a/overrides","limits":[{"rate":6,"per":"1s"}]}`), api.InvalidPolicy, "name")
 	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy), api.UnsupportedMediaType, "")
@@ -176,5 +176,5 @@ func TestInvalidOverridesAndRevertsChangeNothing(t *testing.T) {
 	wantProblem(t, node.do("PUT", "/v1/policies/api/overrides", `{"key":"k",`+limits+`}`, jsonType, "If-None-Match: *"), api.InvalidRequest, "If-Match")
 	wantProblem(t, node.do("PUT", "/v1/policies/api/overrides", `{"key":"k",`+limits+`}`), api.UnsupportedMediaType, "")
 	wantProblem(t, node.do("PUT", "/v1/policies/api/overrides", `{"key":"k",`+limits+`}`, jsonType, "X-Rlstore-Author: "+strings.Repeat("a", 257)), api.InvalidRequest, "Author")
-	wantResponse(t, node.do("GET", "/v1/policies/api/overrides", ""), 200, `"revision":1,"overrides":[],"total":0`)
+	wantResponse(t, node.do("GET", "/v1/policies/api/overrides", ""), 200, `"revision":2,"overrides":[],"total":0`)
 }

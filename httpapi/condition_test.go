@@ -9,28 +9,28 @@ import (
 
 func TestConditionsMatchAnyListedRevision(t *testing.T) {
 	node := newTestNode(t)
-	// The policy api has revision 1.
+	// The policy api has revision 2.
 	for header, status := range map[string]int{
-		`"1"`: 304, `"1", "6"`: 304, `"6","1"`: 304, `W/"1"`: 304, `"6", W/"1"`: 304, `"a,b" , "1"`: 304, `, "1",`: 304, `*`: 304,
-		`"6"`: 200, `"6", "7"`: 200, `"11"`: 200, `"a, \"1\""`: 200, `1`: 200, ``: 200,
+		`"2"`: 304, `"2", "7"`: 304, `"7","2"`: 304, `W/"2"`: 304, `"7", W/"2"`: 304, `"a,b" , "2"`: 304, `, "2",`: 304, `*`: 304,
+		`"7"`: 200, `"7", "8"`: 200, `"22"`: 200, `"a, \"2\""`: 200, `2`: 200, ``: 200,
 	} {
 		if r := node.do("GET", "/v1/policies/api", "", "If-None-Match: "+header); r.StatusCode != status {
 			t.Errorf("GET, If-None-Match: %s: got %s, want %d", header, r.Status, status)
 		}
 	}
-	wantResponse(t, node.do("GET", "/v1/policies/api", "", `If-None-Match: "6"`, `If-None-Match: "1"`), 304)
+	wantResponse(t, node.do("GET", "/v1/policies/api", "", `If-None-Match: "7"`, `If-None-Match: "2"`), 304)
 	body := func(rate string) string {
 		return strings.NewReplacer("new", "api", "5", rate).Replace(newPolicy)
 	}
-	wantProblem(t, node.do("PUT", "/v1/policies/api", body("5"), `If-Match: W/"1"`, jsonType), api.RevisionConflict, "")
-	for i, headers := range [][]string{{`If-Match: "1", "2"`}, {`If-Match: "9","4"`}, {`If-Match: W/"9", "5"`}, {`If-Match: "7"`, `If-Match: "6"`}} {
+	wantProblem(t, node.do("PUT", "/v1/policies/api", body("5"), `If-Match: W/"2"`, jsonType), api.RevisionConflict, "")
+	for i, headers := range [][]string{{`If-Match: "2", "3"`}, {`If-Match: "10","5"`}, {`If-Match: W/"10", "6"`}, {`If-Match: "8"`, `If-Match: "7"`}} {
 		r := node.do("PUT", "/v1/policies/api", body("5"+strings.Repeat("0", i)), append(headers, jsonType)...)
-		if r.StatusCode != 200 || r.Header.Get("ETag") != etag(uint64(4+i)) {
-			t.Errorf("PUT, %s: got %s %s, want revision %d", headers, r.Status, r.body, 4+i)
+		if r.StatusCode != 200 || r.Header.Get("ETag") != etag(uint64(5+i)) {
+			t.Errorf("PUT, %s: got %s %s, want revision %d", headers, r.Status, r.body, 5+i)
 		}
 	}
-	wantProblem(t, node.do("DELETE", "/v1/policies/api", "", `If-Match: "1", "6"`), api.RevisionConflict, "")
-	wantResponse(t, node.do("DELETE", "/v1/policies/api", "", `If-Match: "1", "7"`), 204)
+	wantProblem(t, node.do("DELETE", "/v1/policies/api", "", `If-Match: "2", "7"`), api.RevisionConflict, "")
+	wantResponse(t, node.do("DELETE", "/v1/policies/api", "", `If-Match: "2", "8"`), 204)
 }
 
 func TestInvalidConditionsAreRejected(t *testing.T) {

@@ -52,7 +52,7 @@ func TestOffDoesNotNeedTheStore(t *testing.T) {
 	node.fail = api.NewProblem(api.NoLeader, "no leader")
 	r := node.post("/v1/take", `{"policy":"loose","key":"k","cost":5}`)
 	wantJSON(t, r.body, `{"allowed":true,"policy":"loose","key":"k","limit":2,"remaining":2,
-		"retry_after_ms":0,"reset_after_ms":0,"mode":"strict","source":"off","policy_revision":4,
+		"retry_after_ms":0,"reset_after_ms":0,"mode":"strict","source":"off","policy_revision":5,
 		"commit":{"shard":0,"index":0,"offset":0,"time_ns":0},
 		"wait_ms":0,"shadowed":false,"duplicate":false}`)
 }

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm"
 )
 
 // Whatever a caller sends, the API must answer with a result or a correct problem, and never panic.
@@ -25,7 +24,7 @@ var jsonSeeds = []string{
 }
 
 func FuzzJSONBodies(f *testing.F) {
-	node := newFuzzNode(f)
+	node := newTestNode(f)
 	urls := parseURLs(f, "/v1/take", "/v1/take/batch", "/v1/peek", "/v1/peek?consistency=stale", "/v1/refund", "/v1/reset", "/v1/take?deny_status=429")
 	for i, s := range jsonSeeds {
 		f.Add(uint8(i), []byte(s))
@@ -36,7 +35,7 @@ func FuzzJSONBodies(f *testing.F) {
 }
 
 func FuzzBinaryBodies(f *testing.F) {
-	node := newFuzzNode(f)
+	node := newTestNode(f)
 	urls := parseURLs(f, "/v1/take", "/v1/take/batch", "/v1/peek", "/v1/refund", "/v1/reset")
 	b := &api.Batch{Atomic: true, Session: api.Session{ID: [16]byte{1}, Seq: 2, Acked: 1}}
 	b.Policies = append(b.Policies, api.PolicyRef{Inline: []byte(`[{"name":"b","rate":1,"per":"1s"}]`)})
@@ -59,7 +58,7 @@ func FuzzBinaryBodies(f *testing.F) {
 
 // FuzzTargets tries any method, path, query and If-None-Match.
 func FuzzTargets(f *testing.F) {
-	node := newFuzzNode(f)
+	node := newTestNode(f)
 	methods := []string{"GET", "HEAD", "POST", "PUT", "DELETE", "BREW"}
 	for i, r := range api.Routes {
 		f.Add(uint8(i), strings.ReplaceAll(r.Path, api.PolicyName, "api"), `"1"`)
@@ -83,51 +82,10 @@ func FuzzTargets(f *testing.F) {
 	})
 }
 
-// fuzzNode resets its state before each request, so that a single input reproduces a failure.
-type fuzzNode struct {
-	*testNode
-	firstEntry    [2][]byte // first log entry of each shard
-	snapshot      []byte    // snapshot of the catalog
-	snapshotIndex uint64    // index of its last entry
-}
-
-func newFuzzNode(f *testing.F) *fuzzNode {
-	node := &fuzzNode{testNode: newTestNode(f)}
-	for s := range node.firstEntry {
-		node.firstEntry[s] = fsm.EncodeOwn(1, 1, api.EvenSlotMap(2).Ranges)
-	}
-	var snapshot bytes.Buffer
-	if _, err := node.catalog.Capture().WriteTo(&snapshot); err != nil {
-		f.Fatal(err)
-	}
-	node.snapshot = snapshot.Bytes()
-	_, node.snapshotIndex = node.catalog.Last()
-	return node
-}
-
-// reset restores the state machines that the previous request changed.
-func (node *fuzzNode) reset(t *testing.T) {
-	node.t = t
-	if _, last := node.catalog.Last(); last != node.snapshotIndex {
-		if err := node.catalog.Restore(bytes.NewReader(node.snapshot)); err != nil {
-			t.Fatal(err)
-		}
-		node.entries = node.snapshotIndex
-	}
-	for s := range uint32(2) {
-		if node.shards[s+1].Stats().Index == 1 {
-			continue
-		}
-		node.shards[s+1], node.index[s+1] = fsm.NewBuckets(s+1), 1
-		if _, err := node.shards[s+1].Apply(1, node.firstEntry[s]); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 // checkResponse sends a request and checks what must be true of every response.
-func (node *fuzzNode) checkResponse(t *testing.T, method string, u *url.URL, h http.Header, body []byte) {
-	node.reset(t)
+func (node *testNode) checkResponse(t *testing.T, method string, u *url.URL, h http.Header, body []byte) {
+	node.t = t
+	node.reset() // so that a single input reproduces a failure
 	rec := &fastRecorder{header: http.Header{}}
 	node.service.ServeHTTP(rec, (&http.Request{
 		Method: method, URL: u, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Host: "x", RequestURI: u.RequestURI(),
@@ -159,6 +117,10 @@ func (node *fuzzNode) checkResponse(t *testing.T, method string, u *url.URL, h h
 		wantWellFormed(t, got)
 	case media == api.MediaJSON && !json.Valid(got):
 		t.Errorf("%s %s %q: %q is not JSON", method, u, body, got)
+	}
+	// The node stops if a shard has rejected an entry.
+	if next := node.postFrom("192.0.2.1:1", "/v1/peek", api.MediaJSON, `{"policy":"api","key":"k"}`); next.Code >= 500 {
+		t.Errorf("%s %s %q: the next request failed: %s", method, u, body, next.Body)
 	}
 }
 

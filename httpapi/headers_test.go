@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/dunglas/httpsfv"
 
@@ -78,6 +79,7 @@ func TestXRateLimitHeadersAreOptIn(t *testing.T) {
 
 func TestRateLimitHeadersOfEachAlgorithm(t *testing.T) {
 	node := newTestNode(t)
+	node.advance(93200 * time.Millisecond)
 	node.addPolicies(`
 name: mixed
 limits:

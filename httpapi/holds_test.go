@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -36,7 +37,7 @@ func TestExpiredReservationFollowsOnExpiry(t *testing.T) {
 	} {
 		key := "k-" + rule
 		id := node.mustReserve(fmt.Sprintf(`{"limits":[{"rate":1,"per":"24h","burst":100}],"key":%q,"cost":100,"ttl":"30s","on_expiry":%q}`, key, rule))
-		node.set(func() { node.stamp += 30_000_000_000 })
+		node.advance(30 * time.Second)
 		got := decodeInto[api.SettleResponse](t, node.post("/v1/reservations/"+id+"/"+tc.path, tc.body))
 		if !got.Duplicate || got.Committed+got.Refunded != 100 || got.Refunded != tc.remaining {
 			t.Errorf("%s: got %+v, want a duplicate that refunded %d of 100", rule, got, tc.remaining)

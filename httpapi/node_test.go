@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,32 +14,29 @@ import (
 
 	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/memnode"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/policy"
 )
 
-// testNode is a node without Raft. It has the real limiter and state machines, one per shard. Cluster
-// time only changes if a test changes it.
+// testNode is a [memnode.Node] with two shards and faults, behind the real limiter and a Service. Cluster time
+// only changes if a test changes it.
 type testNode struct {
+	*memnode.Node
 	t        testing.TB
 	service  *Service
 	server   *httptest.Server
 	registry *prometheus.Registry
+	elapsed  atomic.Int64 // nanoseconds; see advance
 
-	mu      sync.Mutex
-	stamp   uint64
-	index   map[uint32]uint64
-	shards  map[uint32]*fsm.Buckets
-	leader  limiter.Leader // of shard 1 and the catalog; shard 2 is always local
-	fail    error          // if not nil, all batches fail with it
-	stuck   bool           // batches get no reply
-	catalog *catalogfsm.Machine
-	entries uint64 // in the catalog's log
-	checks  []api.ReadinessCheck
-
+	mu        sync.Mutex
+	leader    limiter.Leader // of shard 1 and the catalog; shard 2 is always local
+	fail      error          // if not nil, all batches fail with it
+	stuck     bool           // batches get no reply
+	checks    []api.ReadinessCheck
 	staleView *catalogfsm.View // if not nil, this node's copy of the catalog, which is out of date
 	changeErr error            // if not nil, changes of the catalog fail with it
 }
@@ -54,22 +52,15 @@ name: slow
 limits: [{name: hourly, rate: 2, per: 1h}]
 `
 
-// newTestNode returns a node with testPolicies, which have the revisions 1, 2 and 3.
+// newTestNode returns a node with testPolicies, which have the revisions 2, 3 and 4.
 func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	node := &testNode{
-		t: t, stamp: 93_200_000_000, index: map[uint32]uint64{}, shards: map[uint32]*fsm.Buckets{},
-		leader: limiter.Leader{ID: "n1", HTTP: "http://n1", Local: true, Known: true}, catalog: catalogfsm.New(),
+		t:        t,
+		leader:   limiter.Leader{ID: "n1", HTTP: "http://n1", Local: true, Known: true},
 		registry: prometheus.NewRegistry(),
 		checks:   []api.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
 	}
-	node.addPolicies(testPolicies)
-	for s := range uint32(2) {
-		node.shards[s+1] = fsm.NewBuckets(s + 1)
-		node.index[s+1] = 1
-		if _, err := node.shards[s+1].Apply(1, fsm.EncodeOwn(1, 1, api.EvenSlotMap(2).Ranges)); err != nil {
-			t.Fatal(err)
-		}
-	}
+	node.reset()
 	logger := slog.New(slog.DiscardHandler)
 	l := limiter.New(limiter.Config{Catalog: node, Shards: node, Replicas: node, AllowInline: true, Logger: logger})
 	t.Cleanup(l.Close)
@@ -97,18 +88,20 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	return node
 }
 
-func (node *testNode) Policy(name string) (*policy.Set, bool) {
-	return node.catalog.View().Policy(name)
+// reset gives the node new state machines, which hold only testPolicies.
+func (node *testNode) reset() {
+	var err error
+	node.Node, err = memnode.New(memnode.Config{Shards: 2, Now: func() time.Time { return time.Unix(0, node.elapsed.Load()) }})
+	testutil.Must(node.t, err)
+	node.addPolicies(testPolicies)
 }
 
-func (node *testNode) Route(slot uint16) uint32 { return uint32(slot)/(api.Slots/2) + 1 }
-func (node *testNode) SlotMapVersion() uint64   { return 1 }
-func (node *testNode) Removed() bool            { return false }
+func (node *testNode) advance(d time.Duration) { node.elapsed.Add(int64(d)) }
 
 func (node *testNode) Catalog() *catalogfsm.View {
 	node.mu.Lock()
 	defer node.mu.Unlock()
-	return cmp.Or(node.staleView, node.catalog.View())
+	return cmp.Or(node.staleView, node.Node.Catalog())
 }
 
 func (node *testNode) CatalogCurrent() bool {
@@ -116,9 +109,8 @@ func (node *testNode) CatalogCurrent() bool {
 	defer node.mu.Unlock()
 	return node.staleView == nil
 }
-func (node *testNode) AuthEnabled() bool    { return node.Catalog().Auth }
-func (node *testNode) RemovalStarted() bool { return false }
-func (node *testNode) CatalogTime() uint64  { now, _ := node.catalog.Last(); return now }
+
+func (node *testNode) AuthEnabled() bool { return node.Catalog().Auth }
 
 func (node *testNode) Leader(shard uint32) limiter.Leader {
 	node.mu.Lock()
@@ -133,30 +125,12 @@ func (node *testNode) Submit(shard uint32, p *limiter.Proposal) {
 	node.mu.Lock()
 	defer node.mu.Unlock()
 	switch {
-	case node.stuck || !p.Claim():
-		return
-	case node.fail != nil:
+	case node.stuck:
+	case node.fail == nil:
+		node.Node.Submit(shard, p)
+	case p.Claim():
 		p.Done(nil, node.fail)
-		return
 	}
-	var e fsm.EntryWriter
-	e.Add(p.Batch(), p.Sets())
-	node.index[shard]++
-	a, err := node.shards[shard].Apply(node.index[shard], e.Seal(node.stamp))
-	if err != nil {
-		node.t.Error(err) // in a real cluster, this entry would stop all replicas
-		p.Done(nil, err)
-		return
-	}
-	p.Done(a.Replies[0], nil)
-}
-
-func (node *testNode) Forward(context.Context, string, uint32, []byte) ([]byte, error) {
-	return nil, api.NewProblem(api.NoLeader, "there are no peers here")
-}
-
-func (node *testNode) StalePeek(shard uint32, op api.Op, set *policy.Set) ([]byte, time.Duration, error) {
-	return node.shards[shard].StalePeek(op, set), 1500 * time.Microsecond, nil
 }
 
 // addPolicies adds the policies in a YAML stream.
@@ -167,9 +141,7 @@ func (node *testNode) addPolicies(documents string) {
 		node.t.Fatal(errs)
 	}
 	for _, d := range docs {
-		if _, err := node.ChangeCatalog(node.t.Context(), catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: d.Policy}}, false); err != nil {
-			node.t.Fatal(err)
-		}
+		node.mustChange(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: d.Policy}})
 	}
 }
 
@@ -190,20 +162,13 @@ func (node *testNode) ChangeCatalog(_ context.Context, c catalogfsm.Command, noF
 	if node.changeErr != nil {
 		return catalogfsm.Result{}, node.changeErr
 	}
-	entry, err := catalogfsm.Encode(node.stamp, c)
-	if err != nil {
-		return catalogfsm.Result{}, api.NewProblem(api.InvalidRequest, "%v", err)
-	}
-	node.entries++
-	res, err := node.catalog.Apply(node.entries, entry)
-	switch {
-	case err != nil:
-		node.t.Error(err)
-		return catalogfsm.Result{}, err
-	case res.Err != nil:
-		return *res, res.Err
-	}
-	return *res, nil
+	return node.Change(c)
+}
+
+func (node *testNode) mustChange(c catalogfsm.Command) {
+	node.t.Helper()
+	_, err := node.Change(c)
+	testutil.Must(node.t, err)
 }
 
 // checkLeader returns a problem if another node leads the catalog and the caller forbids forwarding.
@@ -243,18 +208,14 @@ func (node *testNode) createToken(name string, role api.Role, namespaces ...stri
 	node.t.Helper()
 	secret := access.NewSecret()
 	hash := access.Hash(secret)
-	if _, err := node.ChangeCatalog(node.t.Context(), catalogfsm.Command{PutToken: &catalogfsm.PutToken{
+	node.mustChange(catalogfsm.Command{PutToken: &catalogfsm.PutToken{
 		Token: catalogfsm.Token{Hash: hash[:], Token: api.Token{Name: name, Role: role, Namespaces: namespaces}},
 		TTL:   api.Duration(time.Hour),
-	}}, false); err != nil {
-		node.t.Fatal(err)
-	}
+	}})
 	return "Authorization: Bearer " + secret
 }
 
 func (node *testNode) setAuth(enabled bool) {
 	node.t.Helper()
-	if _, err := node.ChangeCatalog(node.t.Context(), catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: enabled}}, false); err != nil {
-		node.t.Fatal(err)
-	}
+	node.mustChange(catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: enabled}})
 }

@@ -18,7 +18,7 @@ func TestClusterEnforcementAppliesToTakes(t *testing.T) {
 func TestEnforcementSaysWhoSetItAndWhy(t *testing.T) {
 	node := newTestNode(t)
 	wantJSON(t, node.do("GET", enforcementPath, "").body, `{"enforcement":"enforce"}`)
-	const want = `{"enforcement":"shadow","author":"ann","reason":"a trial","at":"2026-01-02T03:04:05Z","revision":4}`
+	const want = `{"enforcement":"shadow","author":"ann","reason":"a trial","at":"2026-01-02T03:04:05Z","revision":5}`
 	put := node.do("PUT", enforcementPath+"?reason=a+trial", `{"enforcement":"shadow"}`, jsonType, "X-Rlstore-Author: ann")
 	wantJSON(t, put.body, want)
 	wantJSON(t, node.do("GET", enforcementPath, "").body, want)
