@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -16,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 func TestAClosedNodeDoesNotChangeTheCatalog(t *testing.T) {
@@ -55,20 +57,25 @@ func TestACatalogWriteWaitsForTheNodesOwnCopy(t *testing.T) {
 	}
 }
 
+// The write runs on a fake clock, so the peer can't go silent because the machine is slow.
 func TestACatalogWriteWaitsForAFailingPeerUnlessItIsDead(t *testing.T) {
 	t.Parallel()
-	for dialErr, wantWait := range map[error]bool{syscall.ECONNRESET: true, syscall.ECONNREFUSED: false} {
-		t.Run(dialErr.Error(), func(t *testing.T) {
-			t.Parallel()
-			c := startCluster(t, 2)
-			c.closeAll()
-			c.dial = func(context.Context, string) (net.Conn, error) { return nil, dialErr }
-			c.reopen(0)
-			ctx, cancel := context.WithTimeout(t.Context(), peerApplyTimeout/2)
-			defer cancel()
-			c.nodes[0].groups().catalog.awaitAppliedEverywhere(ctx, 0)
-			if waited := ctx.Err() != nil; waited != wantWait && !c.nodes[0].peers.IsSilent(c.ids[1]) {
-				t.Errorf("waited = %v, want %v", waited, wantWait)
+	c := startCluster(t, 2)
+	n := c.nodes[0]
+	c.closeAll()
+	for dialErr, want := range map[error]time.Duration{syscall.ECONNRESET: peerApplyTimeout, syscall.ECONNREFUSED: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			port := mesh.New(mesh.Config{
+				Listener: c.listen(0),
+				Identity: func() mesh.Identity { return mesh.Identity{} },
+				Dial:     func(context.Context, string) (net.Conn, error) { return nil, dialErr },
+			})
+			defer port.Close()
+			n.peers = peers.New(peers.Config{Self: n.self, Members: n.peers.Members(), Port: port})
+			start := time.Now()
+			n.groups().catalog.awaitAppliedEverywhere(t.Context(), 0)
+			if got := time.Since(start); got != want {
+				t.Errorf("%v: the write waited for %v, want %v", dialErr, got, want)
 			}
 		})
 	}
