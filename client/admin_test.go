@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -110,15 +109,6 @@ func TestTokensNamedWithDotsCanBeRevoked(t *testing.T) {
 		}
 		if err := c.RevokeToken(t.Context(), name); err != nil {
 			t.Errorf("revoking %q: %v", name, err)
-		}
-	}
-}
-
-func TestPolicyNameCannotAddressAnotherRoute(t *testing.T) {
-	c := rltest.New(t, apiPolicy).Client()
-	for _, name := range []string{"api/overrides", "api/revisions", "api/revert"} {
-		if p, err := c.Policy(t.Context(), name); !errors.Is(err, client.ErrInvalidRequest) {
-			t.Errorf("%s: got %+v, %v; want ErrInvalidRequest", name, p, err)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func TestPoliciesCanBeCreatedEditedAndDeleted(t *testing.T) {
 
 func TestInvalidPolicyNamesAreRejected(t *testing.T) {
 	c := rltest.New(t, "").Client()
-	for _, name := range []string{"", "/", "a/", "../cluster", "a/b/c"} {
+	for _, name := range []string{"", "/", "a/", "../cluster", "a/b/c", "a/overrides", "a/revisions", "a/revert"} {
 		_, get := c.Policy(t.Context(), name)
 		_, list := c.Overrides(t.Context(), name)
 		_, put := c.PutOverride(t.Context(), name, api.Override{Key: "k"})

@@ -234,28 +234,18 @@ func TestStaleSessionAfterALostReplyLeavesTheOutcomeUnknown(t *testing.T) {
 	}
 }
 
-func TestRefusedOperationsBackOff(t *testing.T) {
+func TestRefusedOperationsBackOffAndKeepTheirReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newInMemoryFake(t, 1, 1)
 		f.full = true
-		if _, err := f.client(t, client.WithTimeout(time.Second)).Take(t.Context(), "api", "k", 1); !errors.Is(err, client.ErrUnavailable) {
-			t.Errorf("got %v, want ErrUnavailable", err)
+		_, err := f.client(t, client.WithTimeout(time.Second)).Take(t.Context(), "api", "k", 1)
+		if !errors.Is(err, client.ErrUnavailable) || api.AsProblem(err).Code != api.Overloaded {
+			t.Errorf("got %v, want ErrUnavailable with the problem overloaded", err)
 		}
 		f.locked(func() {
 			if f.batches > 15 || f.refreshes != 1 {
 				t.Errorf("got %d batches and %d refreshes in 1s, want at most 15 and 1", f.batches, f.refreshes)
 			}
 		})
-	})
-}
-
-func TestTimeoutAfterARefusalKeepsItsReason(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 1, 1)
-		f.full = true
-		_, err := f.client(t).Take(t.Context(), "api", "k", 1)
-		if p, ok := errors.AsType[*api.Problem](err); !ok || p.Code != api.Overloaded {
-			t.Errorf("got %v, want it to wrap the problem overloaded", err)
-		}
 	})
 }

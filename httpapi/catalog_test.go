@@ -93,6 +93,7 @@ func TestEditsHonorForwardNever(t *testing.T) {
 		}
 		wantProblem(t, node.do(method, "/v1/policies/new", newPolicy, jsonType, "X-Rlstore-Forward: always"), api.InvalidRequest, `"always"`)
 	}
+	wantProblem(t, node.do("PUT", enforcementPath, `{"enforcement":"off"}`, jsonType, neverForward), api.NotLeader, "")
 	wantProblem(t, node.do("GET", "/v1/policies/new", ""), api.UnknownPolicy, "")
 	wantResponse(t, node.do("PUT", "/v1/policies/new", newPolicy, jsonType), 201)
 	node.set(func() { node.leader.Local = true })

@@ -85,6 +85,7 @@ func TestForwardNeverReturnsTheLeader(t *testing.T) {
 		t.Errorf("got %s, want leader n2, shard 1 and slot map 1", r.body)
 	}
 	wantProblem(t, node.post("/v1/take", body, "X-Rlstore-Forward: always"), api.InvalidRequest, "never")
+	wantProblem(t, node.post("/v1/explain", body, neverForward), api.NotLeader, "")
 	node.set(func() { node.leader.Known = false })
 	wantProblem(t, node.post("/v1/take", body, neverForward), api.NoLeader, "")
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -51,11 +50,4 @@ func TestInvalidExplainRequestsAreRejected(t *testing.T) {
 	} {
 		wantProblem(t, node.post("/v1/explain", body), code, "")
 	}
-}
-
-func TestExplainHonorsForwardNever(t *testing.T) {
-	node := newTestNode(t)
-	node.set(func() { node.leader.Local = false })
-	key := keyInShard(1)
-	wantProblem(t, node.post("/v1/explain", fmt.Sprintf(`{"policy":"api","key":%q}`, key), neverForward), api.NotLeader, "")
 }

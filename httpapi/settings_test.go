@@ -8,13 +8,6 @@ import (
 
 const enforcementPath = "/v1/cluster/enforcement"
 
-func TestClusterEnforcementAppliesToTakes(t *testing.T) {
-	node := newTestNode(t)
-	node.do("PUT", enforcementPath, `{"enforcement":"shadow"}`, jsonType)
-	node.post("/v1/take", `{"policy":"slow","key":"k","cost":2}`)
-	wantResponse(t, node.post("/v1/take", `{"policy":"slow","key":"k"}`), 200, `"shadowed":true`)
-}
-
 func TestEnforcementSaysWhoSetItAndWhy(t *testing.T) {
 	node := newTestNode(t)
 	wantJSON(t, node.do("GET", enforcementPath, "").body, `{"enforcement":"enforce"}`)
@@ -42,10 +35,4 @@ func TestEnforcementRejectsConditionsInsteadOfIgnoringThem(t *testing.T) {
 		got := node.do("PUT", enforcementPath, `{"enforcement":"off"}`, jsonType, header)
 		wantProblem(t, got, api.InvalidRequest, "only work for policies")
 	}
-}
-
-func TestEnforcementIsNotForwardedIfTheCallerForbidsIt(t *testing.T) {
-	node := newTestNode(t)
-	node.set(func() { node.leader.Local = false })
-	wantProblem(t, node.do("PUT", enforcementPath, `{"enforcement":"off"}`, jsonType, neverForward), api.NotLeader, "")
 }

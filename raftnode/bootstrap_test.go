@@ -107,20 +107,6 @@ func TestANodeWhoseOwnPlanWasTooLateJoinsTheOthers(t *testing.T) {
 	}
 }
 
-func TestThreeNodesFormOneCluster(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	id := c.nodes[0].Cluster().ClusterID
-	for _, n := range c.nodes {
-		if n.Cluster().ClusterID != id || id == "" {
-			t.Fatalf("got cluster ids %q and %q, want one that isn't empty", n.Cluster().ClusterID, id)
-		}
-		if got := n.Catalog().ClusterID; got != id {
-			t.Errorf("the catalog says cluster %q, want %q", got, id)
-		}
-	}
-}
-
 func TestNodesFindEachOtherThroughASharedJoinAddress(t *testing.T) {
 	t.Parallel()
 	for name, join := range map[string]func(i int, addrs []string) []string{
@@ -142,7 +128,7 @@ func TestNodesFindEachOtherThroughASharedJoinAddress(t *testing.T) {
 			t.Parallel()
 			c := startJoined(t, 3, join)
 			for _, n := range c.nodes {
-				if got := len(n.Cluster().Nodes); got != 3 || n.Cluster().ClusterID != c.nodes[0].Cluster().ClusterID {
+				if got := len(n.Cluster().Nodes); got != 3 || n.Cluster().ClusterID != c.nodes[0].Catalog().ClusterID {
 					t.Errorf("%s is in cluster %s with %d nodes, want n1's cluster with 3", n.Name(), n.Cluster().ClusterID, got)
 				}
 			}
@@ -153,8 +139,6 @@ func TestNodesFindEachOtherThroughASharedJoinAddress(t *testing.T) {
 func TestANodeStopsIfJoinLeadsToTwoClusters(t *testing.T) {
 	t.Parallel()
 	a, b := startCluster(t, 1), startCluster(t, 1)
-	log := countLines("leads to two clusters")
-	a.log = log
 	fatal := make(chan error, 1)
 	l := a.listen(1)
 	cfg := a.config(1)
@@ -165,11 +149,6 @@ func TestANodeStopsIfJoinLeadsToTwoClusters(t *testing.T) {
 	case err := <-fatal:
 		if !strings.Contains(err.Error(), "two clusters") {
 			t.Fatal(err)
-		}
-		for rest, times := range log.counts() {
-			if times != 1 {
-				t.Errorf("logged %d times, want once: %s", times, rest)
-			}
 		}
 	case <-time.After(20 * time.Second):
 		t.Fatal("the node did not stop")

@@ -226,7 +226,7 @@ func TestANodeThatLostItsDiskWaitsToBeReplaced(t *testing.T) {
 	}
 }
 
-func TestANodeThatLostItsDiskIsReplaced(t *testing.T) {
+func TestANodeThatLostItsDiskIsReplacedForGood(t *testing.T) {
 	t.Parallel()
 	c, _ := startWithLostDisk(t)
 	// Two operators replace it at the same time. The slower one may be told that n3 responds again.
@@ -244,13 +244,7 @@ func TestANodeThatLostItsDiskIsReplaced(t *testing.T) {
 	if got := memberIDs(c.nodes[1]); !slices.Equal(got, []string{"n1", "n2", "n3"}) {
 		t.Errorf("the members are %v, want n1, n2 and n3", got)
 	}
-}
 
-func TestTheOldDiskOfAReplacedNodeIsRefused(t *testing.T) {
-	t.Parallel()
-	c, _ := startWithLostDisk(t)
-	mustSucceed(t, func() error { return c.nodes[0].ReplaceMember(requestContext(t), "n3") })
-	c.awaitReady()
 	c.close(2)
 	c.reopen(2)
 	testutil.Eventually(t, "the old disk is refused", func() bool { return strings.Contains(failedCheck(c.nodes[2], "member"), "was removed") })

@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -33,18 +32,6 @@ func TestATransferredLeadershipStays(t *testing.T) {
 		}
 		c.mustTake(1)
 	}
-}
-
-func TestATransferWithoutATargetPicksAMember(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	mustSucceed(t, func() error {
-		got, err := c.nodes[0].Transfer(requestContext(t), 0, "", false)
-		if err == nil && !slices.Contains([]string{"n1", "n2", "n3"}, got) {
-			t.Errorf("the catalog went to %q, want a member", got)
-		}
-		return err
-	})
 }
 
 func TestBalanceMovesOnlyLeadershipsThatAreNotPinned(t *testing.T) {
@@ -96,13 +83,15 @@ func TestTransferExplainsWhyItIsImpossible(t *testing.T) {
 	c.close(gone)
 	testutil.Eventually(t, "the leader notices that the node is down", func() bool { _, ok := leader.peers.Status(c.ids[gone]); return !ok })
 	refused("a node that is down", transfer(1, id), api.Conflict)
-	mustSucceed(t, func() error {
-		got, err := other.Transfer(requestContext(t), 1, "", false)
-		if err == nil && got != leader.Name() && got != other.Name() {
-			t.Errorf("a transfer to any node chose %q, want a running node", got)
-		}
-		return err
-	})
+	for group := range uint32(2) {
+		mustSucceed(t, func() error {
+			got, err := other.Transfer(requestContext(t), group, "", false)
+			if err == nil && got != leader.Name() && got != other.Name() {
+				t.Errorf("a transfer to any node chose %q, want a running node", got)
+			}
+			return err
+		})
+	}
 }
 
 func TestTheOutcomeOfAnInterruptedTransferIsUnknown(t *testing.T) {
