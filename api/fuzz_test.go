@@ -48,7 +48,8 @@ func FuzzDecodeReply(f *testing.F) {
 	b := BeginReply(nil, 13, Commit{Shard: 1})
 	for _, r := range []Result{
 		{Status: StatusAllowed, Limits: []LimitValues{{1, 2, 3}}},
-		{Status: StatusDenied, Set: 1, Binding: 1, Limits: make([]LimitValues, 2), Duplicate: true, OwnCommit: true, Commit: Commit{Shard: 3}},
+		{Status: StatusDenied, Set: 1, Binding: 1, Limits: make([]LimitValues, 2),
+			Duplicate: true, OwnCommit: true, Commit: Commit{Shard: 3}},
 		{Status: StatusRefunded, Limits: []LimitValues{{1, 2, 3}}, Refunded: 7},
 		{Status: StatusReset},
 		{Status: StatusError, Code: NoLeader, Detail: "x"},
@@ -115,7 +116,8 @@ func FuzzCutSetInfo(f *testing.F) {
 	}}))
 	f.Add(AppendSetInfo(nil, &SetInfo{Policy: "p", Enforcement: Shadow, Limits: []LimitInfo{
 		{Name: "m", Algorithm: FixedWindow, Rate: 9, Burst: 9}}, Zone: []ZoneShift{{0, 3600}, {1774746000, 7200}}}))
-	f.Add(AppendSetInfo(nil, &SetInfo{Policy: "p", Mode: Leased, LeaseTTL: 5000, Unavailable: FailLocal, UnavailableFor: 60000, Source: FromLease}))
+	f.Add(AppendSetInfo(nil,
+		&SetInfo{Policy: "p", Mode: Leased, LeaseTTL: 5000, Unavailable: FailLocal, UnavailableFor: 60000, Source: FromLease}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, rest, err := CutSetInfo(b)
 		if err != nil {
@@ -158,7 +160,8 @@ func FuzzProblemJSON(f *testing.F) {
 }
 
 func FuzzPolicyJSON(f *testing.F) {
-	f.Add([]byte(`{"name":"api","limits":[{"name":"burst","rate":100,"per":"1s","burst":200},{"rate":1,"per":"24h"}],"mode":"strict","revision":18446744073709551615}`))
+	f.Add([]byte(`{"name":"api","limits":[{"name":"burst","rate":100,"per":"1s","burst":200},` +
+		`{"rate":1,"per":"24h"}],"mode":"strict","revision":18446744073709551615}`))
 	f.Add([]byte(`{"limits":[{"per":"-1h0m0.000000001s","rate":-9223372036854775808}]}`))
 	f.Add([]byte(`{"limits":null}`))
 	f.Fuzz(func(t *testing.T, b []byte) {

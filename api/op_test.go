@@ -82,8 +82,10 @@ func TestOperationsKeepTheirLayout(t *testing.T) {
 		{Op{Kind: Acquire, Cost: 1, Key: "k", Hold: &Hold{ID: id, TTL: 5}}, "\x07\x00\x01\x01k" + raw + "\x05"},
 		{Op{Kind: Renew, Hold: &Hold{ID: id, TTL: 5}}, "\x08" + raw + "\x05"},
 		{Op{Kind: Release, Hold: &Hold{ID: id}}, "\x09" + raw},
-		{Op{Kind: Lease, Policy: 1, Cost: 100, Key: "k", Hold: &Hold{ID: id, TTL: 300, Need: 7}}, "\x0a\x01\x64\x01k" + raw + "\xac\x02\x07"},
-		{Op{Kind: Sync, Policy: 1, Cost: 0, Key: "k", RequestID: "r", Instance: 0x0807060504030201}, "\x1b\x01\x00\x01k\x01r\x01\x02\x03\x04\x05\x06\x07\x08"},
+		{Op{Kind: Lease, Policy: 1, Cost: 100, Key: "k", Hold: &Hold{ID: id, TTL: 300, Need: 7}},
+			"\x0a\x01\x64\x01k" + raw + "\xac\x02\x07"},
+		{Op{Kind: Sync, Policy: 1, Cost: 0, Key: "k", RequestID: "r", Instance: 0x0807060504030201},
+			"\x1b\x01\x00\x01k\x01r\x01\x02\x03\x04\x05\x06\x07\x08"},
 	} {
 		if got := string(AppendOp(nil, tt.op)); got != tt.want {
 			t.Errorf("%v is % x, want % x", tt.op.Kind, got, tt.want)

@@ -66,10 +66,14 @@ func TestAdminCallsSendTheRightRequests(t *testing.T) {
 	who, why := client.Author("ann"), client.Reason("a trial")
 	for want, call := range map[string]func() error{
 		`PUT /v1/policies/ns/p/overrides ann"7" {"key":"vip:*","limits":null,"reason":"a trial","ttl":"1h"}`: func() error {
-			_, err := c.PutOverride(t.Context(), "ns/p", api.Override{Key: "vip:*", TTL: api.Duration(time.Hour), ExpiresInMS: 7}, who, why, client.IfMatch(7))
+			_, err := c.PutOverride(t.Context(), "ns/p", api.Override{
+				Key: "vip:*", TTL: api.Duration(time.Hour), ExpiresInMS: 7,
+			}, who, why, client.IfMatch(7))
 			return err
 		},
-		`DELETE /v1/policies/p/overrides?key=vip%3A%2A&reason=a+trial ann `: func() error { return c.DeleteOverride(t.Context(), "p", "vip:*", who, why) },
+		`DELETE /v1/policies/p/overrides?key=vip%3A%2A&reason=a+trial ann `: func() error {
+			return c.DeleteOverride(t.Context(), "p", "vip:*", who, why)
+		},
 		`POST /v1/policies/p/revert?reason=a+trial ann {"revision":3}`: func() error {
 			_, err := c.Revert(t.Context(), "p", 3, who, why)
 			return err

@@ -7,6 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const withAnonymous = `
@@ -32,9 +33,10 @@ func TestAnonymousTakesHaveTheirOwnLimits(t *testing.T) {
 		spend := func(want bool) client.Decision {
 			t.Helper()
 			d, err := c.Take(t.Context(), policy, "192.0.2.7", 1, client.Anonymous())
-			if err != nil || d.Allowed != want || d.Limit != 5 || d.Policy != api.Anonymous(policy) {
-				t.Fatalf("%s: got %+v %v, want allowed=%v under the anonymous limit of 5", policy, d, err, want)
-			}
+			testutil.Must(t, err)
+			testutil.Equal(t, policy+": allowed", d.Allowed, want)
+			testutil.Equal(t, policy+": limit", d.Limit, 5)
+			testutil.Equal(t, "policy", d.Policy, api.Anonymous(policy))
 			return d
 		}
 		for range 4 {
@@ -47,11 +49,12 @@ func TestAnonymousTakesHaveTheirOwnLimits(t *testing.T) {
 		spend(false)
 	}
 	batch, err := c.TakeBatch(t.Context(), []client.Request{
-		{Policy: "api", Key: "192.0.2.8", Cost: 5, Anonymous: true}, {Policy: "api", Key: "192.0.2.8", Cost: 5}, {Policy: "api", Key: "192.0.2.8", Anonymous: true},
+		{Policy: "api", Key: "192.0.2.8", Cost: 5, Anonymous: true},
+		{Policy: "api", Key: "192.0.2.8", Cost: 5}, {Policy: "api", Key: "192.0.2.8", Anonymous: true},
 	})
-	if err != nil || !batch[0].Allowed || !batch[1].Allowed || batch[1].Remaining != 95 || batch[2].Allowed {
-		t.Errorf("got %+v %v, want allowed, allowed with 95 left, denied", batch, err)
-	}
+	testutil.Must(t, err)
+	testutil.Equal(t, "allowed", [3]bool{batch[0].Allowed, batch[1].Allowed, batch[2].Allowed}, [3]bool{true, true, false})
+	testutil.Equal(t, "left in the main bucket", batch[1].Remaining, 95)
 	x, err := c.Explain(t.Context(), "api", "192.0.2.8", 1, client.Anonymous())
 	if err != nil || x.Passes || x.Limit != 5 {
 		t.Errorf("got %+v %v, want a denial by the limit of 5", x, err)
@@ -70,7 +73,11 @@ func TestAnonymousTakesUseTheMainLimitsByDefault(t *testing.T) {
 
 func TestOverridesApplyToAnonymousTakes(t *testing.T) {
 	c := rltest.New(t, withAnonymous).Client()
-	if _, err := c.PutOverride(t.Context(), "api", api.Override{Key: "192.0.2.*", Limits: []api.Limit{{Name: "default", Rate: 50, Per: api.Duration(time.Second)}}}); err != nil {
+	_, err := c.PutOverride(t.Context(), "api", api.Override{
+		Key:    "192.0.2.*",
+		Limits: []api.Limit{{Name: "default", Rate: 50, Per: api.Duration(time.Second)}},
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, opts := range [][]client.TakeOption{nil, {client.Anonymous()}, nil} {

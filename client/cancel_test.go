@@ -54,7 +54,9 @@ func TestEndedContextReportsWhetherTheTakeMayBeApplied(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err = rs[0].Err; !errors.Is(err, tc.want) || errors.Is(err, tc.not) || !errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+				err = rs[0].Err
+				if !errors.Is(err, tc.want) || errors.Is(err, tc.not) ||
+					!errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("canceled: got %v, want %q and Canceled", err, tc.want)
 				}
 				if err = rs[1].Err; !errors.Is(err, client.ErrInvalidRequest) {
@@ -105,7 +107,8 @@ func TestCanceledTakeLeavesQueue(t *testing.T) {
 		close(gate)
 		wg.Wait()
 		if f.spent("canceled") != 0 || f.spent("other") != 1 || f.spent("first") != 2 {
-			t.Errorf("canceled, other and first were charged %d, %d and %d, want 0, 1 and 2", f.spent("canceled"), f.spent("other"), f.spent("first"))
+			t.Errorf("canceled, other and first were charged %d, %d and %d, want 0, 1 and 2",
+				f.spent("canceled"), f.spent("other"), f.spent("first"))
 		}
 	})
 }
@@ -189,7 +192,8 @@ func TestTimeoutAppliesOnlyWithoutDeadline(t *testing.T) {
 		hang := make(chan struct{})
 		f.inject(func(int, *api.Batch) *fault { return &fault{wait: hang} })
 		start := time.Now()
-		if _, err := other.Take(context.Background(), "api", "k", 1); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrOutcomeUnknown) {
+		_, err := other.Take(context.Background(), "api", "k", 1)
+		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrOutcomeUnknown) {
 			t.Errorf("in flight: got %v, want DeadlineExceeded and ErrOutcomeUnknown", err)
 		}
 		// A call with its own deadline stays. Those queued behind it still time out.
@@ -198,7 +202,8 @@ func TestTimeoutAppliesOnlyWithoutDeadline(t *testing.T) {
 		synctest.Wait() // until it is in flight
 		for range 5 {
 			behind.Go(func() {
-				if _, err := c.Take(context.Background(), "api", "k", 1); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrUnavailable) {
+				_, err := c.Take(context.Background(), "api", "k", 1)
+				if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrUnavailable) {
 					t.Errorf("queued: got %v, want DeadlineExceeded and ErrUnavailable", err)
 				}
 			})

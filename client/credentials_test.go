@@ -24,7 +24,8 @@ func TestTokenNeedsTLSOrLoopback(t *testing.T) {
 		if ok != (err == nil) {
 			t.Errorf("%s: got %v, want success=%v", endpoint, err, ok)
 		}
-		if !ok && (!errors.Is(err, client.ErrInvalidRequest) || !strings.Contains(err.Error(), "WithPlainToken") || strings.Contains(err.Error(), "secret")) {
+		if !ok && (!errors.Is(err, client.ErrInvalidRequest) ||
+			!strings.Contains(err.Error(), "WithPlainToken") || strings.Contains(err.Error(), "secret")) {
 			t.Errorf("%s: got %v, want ErrInvalidRequest that suggests WithPlainToken and hides the token", endpoint, err)
 		}
 		if c != nil {
@@ -164,7 +165,8 @@ func TestTokenFileCanBeReplacedWithoutRestart(t *testing.T) {
 	g.token.Store("second")
 	write("second")
 	expectAllowed(t, c, "k")
-	if _, err := c.PutPolicy(t.Context(), api.Policy{Name: "p", Limits: []api.Limit{{Rate: 1, Per: api.Duration(time.Second)}}}); err != nil {
+	_, err := c.PutPolicy(t.Context(), api.Policy{Name: "p", Limits: []api.Limit{{Rate: 1, Per: api.Duration(time.Second)}}})
+	if err != nil {
 		t.Error(err)
 	}
 	if n := f.spent("k"); n != 2 {
@@ -177,9 +179,11 @@ func TestRejectedTokenIsReportedAtOnce(t *testing.T) {
 	down := httptest.NewServer(nil)
 	down.Close()
 	// The failure rule must not hide the mistake, even if another node is down.
-	c := newClient(t, []string{url, down.URL}, client.WithToken("wrong"), client.WithUnavailable(client.Open), client.WithTimeout(time.Minute))
+	c := newClient(t, []string{url, down.URL}, client.WithToken("wrong"),
+		client.WithUnavailable(client.Open), client.WithTimeout(time.Minute))
 	for i := range int32(10) {
-		if _, err := c.Take(t.Context(), "api", "k", 1); !errors.Is(err, client.ErrUnauthorized) || err.Error() != "rlstore: the token is unknown or has expired" {
+		_, err := c.Take(t.Context(), "api", "k", 1)
+		if !errors.Is(err, client.ErrUnauthorized) || err.Error() != "rlstore: the token is unknown or has expired" {
 			t.Errorf("got %v, want ErrUnauthorized with the node's explanation", err)
 		}
 		if n := g.denied.Load(); n != i+1 {

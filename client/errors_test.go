@@ -51,7 +51,9 @@ func TestTimeoutErrorsAreConcise(t *testing.T) {
 				if !errors.Is(err, kind) || !errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("%s: error %d is %v, want %q and DeadlineExceeded", tc.name, i, err, kind)
 				}
-				if text := err.Error(); strings.Contains(text, "\n") || strings.Count(text, context.DeadlineExceeded.Error()) > 1 || i > 0 && !strings.Contains(text, "http://n1 (") {
+				text := err.Error()
+				if strings.Contains(text, "\n") || strings.Count(text, context.DeadlineExceeded.Error()) > 1 ||
+					i > 0 && !strings.Contains(text, "http://n1 (") {
 					t.Errorf("%s: error %d reads %q, want one line that names the node and repeats nothing", tc.name, i, text)
 				}
 			}
@@ -143,7 +145,8 @@ func TestWrongBaseURLFailsAtOnce(t *testing.T) {
 			if !errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.says) {
 				t.Errorf("take: got %v, want %q with %q", err, tc.want, tc.says)
 			}
-			if _, err = c.Cluster(t.Context()); tc.name != "another API" && (!errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.says)) {
+			_, err = c.Cluster(t.Context())
+			if tc.name != "another API" && (!errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.says)) {
 				t.Errorf("cluster: got %v, want %q with %q", err, tc.want, tc.says)
 			}
 			// With another endpoint that works, it does no harm.

@@ -39,8 +39,8 @@ func FuzzReply(f *testing.F) {
 	f.Add(reply(allowed, api.Result{Status: api.StatusDenied, Limits: two}, api.Result{Status: api.StatusState, Limits: two},
 		api.Result{Status: api.StatusRefunded, Limits: two, Refunded: 2}, api.Result{Status: api.StatusReset}))
 	f.Add(reply(api.Result{Status: api.StatusReset}, allowed, allowed, allowed, allowed))
-	f.Add(reply(allowed, api.Result{Status: api.StatusError, Code: api.SessionStale}, api.Result{Status: api.StatusError, Code: api.NoLeader},
-		api.Result{Status: api.StatusError, Code: api.OutcomeUnknown}, api.Result{Status: api.StatusError, Code: api.InvalidPolicy, Detail: "x"}))
+	failed := func(code api.Code) api.Result { return api.Result{Status: api.StatusError, Code: code, Detail: "x"} }
+	f.Add(reply(allowed, failed(api.SessionStale), failed(api.NoLeader), failed(api.OutcomeUnknown), failed(api.InvalidPolicy)))
 	f.Add(reply(allowed))
 
 	f.Fuzz(func(t *testing.T, answer []byte) {
@@ -116,11 +116,16 @@ func FuzzProblem(f *testing.F) {
 	f.Add(504, api.MediaProblem, []byte(`{"code":"outcome-unknown","status":"504"}`))
 	at := &http.Request{URL: &url.URL{Scheme: "http", Host: "n1:8101"}}
 	f.Fuzz(func(t *testing.T, status int, media string, body []byte) {
-		p := parseProblem(&http.Response{StatusCode: status, Header: http.Header{"Content-Type": {media}, "Retry-After": {media}}, Request: at}, body)
+		p := parseProblem(&http.Response{
+			StatusCode: status,
+			Header:     http.Header{"Content-Type": {media}, "Retry-After": {media}},
+			Request:    at,
+		}, body)
 		if p.Code == "" || p.Outcome != api.NotApplied && p.Outcome != api.Unknown || p.RetryAfter < 0 {
 			t.Fatalf("%d %s %q became the problem %+v, want a code and an outcome", status, media, body, p)
 		}
-		if foreign := !strings.HasPrefix(strings.ToLower(strings.TrimSpace(media)), api.MediaProblem); foreign && status >= 500 && p.Outcome != api.Unknown {
+		foreign := !strings.HasPrefix(strings.ToLower(strings.TrimSpace(media)), api.MediaProblem)
+		if foreign && status >= 500 && p.Outcome != api.Unknown {
 			t.Fatalf("status %d without a problem document became %+v, want an unknown outcome", status, p)
 		}
 		err := problemError(p)
@@ -146,7 +151,8 @@ func FuzzCluster(f *testing.F) {
 	}
 	f.Add(good)
 	f.Add([]byte(`{"node_id":"n1","slot_map":{"version":1,"ranges":[{"from":0,"to":65535,"shard":1}]}}`))
-	f.Add([]byte(`{"node_id":"n1","nodes":[{"id":"n1","http":"http://[::1"}],"slot_map":{"version":1,"ranges":[{"from":0,"to":4095,"shard":4294967295}]},"shards":[{"id":4294967295,"leader":"n1","term":18446744073709551615}]}`))
+	f.Add([]byte(`{"node_id":"n1","nodes":[{"id":"n1","http":"http://[::1"}],"slot_map":{"version":1,"ranges":[{"from":0,` +
+		`"to":4095,"shard":4294967295}]},"shards":[{"id":4294967295,"leader":"n1","term":18446744073709551615}]}`))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		var cluster api.Cluster
 		if json.Unmarshal(body, &cluster) != nil {

@@ -43,7 +43,8 @@ func TestPoliciesCanBeCreatedEditedAndDeleted(t *testing.T) {
 		t.Errorf("got %+v, %v; want 2 policies at revision %d", list, err, edited)
 	}
 	var problem *api.Problem
-	if _, err = c.PutPolicyYAML(ctx, "x", []byte("name: x")); !errors.Is(err, client.ErrInvalidPolicy) || !errors.As(err, &problem) || len(problem.Errors) != 1 {
+	_, err = c.PutPolicyYAML(ctx, "x", []byte("name: x"))
+	if !errors.Is(err, client.ErrInvalidPolicy) || !errors.As(err, &problem) || len(problem.Errors) != 1 {
 		t.Errorf("got %v, want ErrInvalidPolicy with one mistake", err)
 	}
 	if err = c.DeletePolicy(ctx, "team/web", client.IfMatch(created)); !errors.Is(err, client.ErrRevisionConflict) {
@@ -227,7 +228,8 @@ func TestEditWithoutLeaderIsNotApplied(t *testing.T) {
 			})
 			c := newClient(t, []string{"http://n1"}, withTransport(searching), client.WithTimeout(timeout))
 			_, err := c.PutPolicy(t.Context(), api.Policy{Name: "p"}, client.IfMatch(1))
-			if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
+			if !errors.Is(err, client.ErrUnavailable) ||
+				errors.Is(err, client.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("within %v: got %v, want ErrUnavailable and DeadlineExceeded, not ErrOutcomeUnknown", timeout, err)
 			}
 			if timeout == 5*time.Second && attempts < 3 {

@@ -229,7 +229,8 @@ func TestStaleSessionAfterALostReplyLeavesTheOutcomeUnknown(t *testing.T) {
 		}
 		return &fault{problem: api.NewProblem(api.SessionStale, "the session has acknowledged it")}
 	})
-	if _, err := c.Take(longDeadline(t), "api", "k", 1); !errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, client.ErrRequestIDReused) {
+	_, err := c.Take(longDeadline(t), "api", "k", 1)
+	if !errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, client.ErrRequestIDReused) {
 		t.Errorf("got %v, want ErrOutcomeUnknown, not ErrRequestIDReused", err)
 	}
 }

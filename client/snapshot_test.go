@@ -20,7 +20,11 @@ func snapshotClient(t *testing.T, bodies ...io.Reader) *client.Client {
 		if body == nil {
 			return nil, io.ErrUnexpectedEOF
 		}
-		return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {api.MediaSnapshot}}, Body: io.NopCloser(body)}, nil
+		return &http.Response{
+			StatusCode: http.StatusOK,
+			Header:     http.Header{"Content-Type": {api.MediaSnapshot}},
+			Body:       io.NopCloser(body),
+		}, nil
 	})))
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestEachRequestOfABatchHasItsOwnError(t *testing.T) {
@@ -69,21 +70,23 @@ func TestAtomicBatchNeedsOneShard(t *testing.T) {
 		}
 		return nil
 	})
-	a, b := f.keyIn(1, 1), f.keyIn(2, 1)
-	if _, err := c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: a}, {Policy: "api", Key: b}}, client.Atomic()); !errors.Is(err, client.ErrCrossShard) ||
-		!strings.Contains(err.Error(), "shards 1 and 2") {
+	takeBoth := func(a, b string) ([]client.BatchResult, error) {
+		return c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: a}, {Policy: "api", Key: b}}, client.Atomic())
+	}
+	_, err := takeBoth(f.keyIn(1, 1), f.keyIn(2, 1))
+	if !errors.Is(err, client.ErrCrossShard) || !strings.Contains(err.Error(), "shards 1 and 2") {
 		t.Errorf("got %v, want ErrCrossShard that names both shards", err)
 	}
-	if _, err := c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: "{u}a"}, {Policy: "api"}}, client.Atomic()); !errors.Is(err, client.ErrInvalidRequest) {
+	if _, err := takeBoth("{u}a", ""); !errors.Is(err, client.ErrInvalidRequest) {
 		t.Errorf("got %v, want ErrInvalidRequest", err)
 	}
 	if _, err := c.TakeBatch(ctx, make([]client.Request, api.MaxBatch+1), client.Atomic()); !errors.Is(err, client.ErrInvalidRequest) {
 		t.Errorf("got %v, want ErrInvalidRequest", err)
 	}
-	rs, err := c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: "{u}a"}, {Policy: "api", Key: "{u}b"}}, client.Atomic())
-	if err != nil || !rs[0].Allowed || !rs[1].Allowed || atomics.Load() != 2 {
-		t.Errorf("got %+v, %v, %v; want both allowed, and 2 atomic batches sent", rs, err, atomics.Load())
-	}
+	rs, err := takeBoth("{u}a", "{u}b")
+	testutil.Must(t, err)
+	testutil.Equal(t, "both are allowed", rs[0].Allowed && rs[1].Allowed, true)
+	testutil.Equal(t, "atomic batches sent", atomics.Load(), 2)
 }
 
 // Keys in other shards must not count as moved, or the client would requeue the batch in a busy loop.

@@ -47,9 +47,10 @@ func TestTakePeekAndResetReportTheBucketState(t *testing.T) {
 	}
 
 	s, err := c.Peek(ctx, "api", "user:42")
-	if err != nil || s.Remaining != 990 || len(s.Limits) != 1 || s.Limits[0].Name != "burst" {
-		t.Errorf("peek: got %+v, %v; want 990 left of the limit burst", s, err)
-	}
+	testutil.Must(t, err)
+	testutil.Equal(t, "tokens in a peek", s.Remaining, 990)
+	testutil.Equal(t, "limits", len(s.Limits), 1)
+	testutil.Equal(t, "limit", s.Limits[0].Name, "burst")
 	if err := c.Reset(ctx, "api", "user:42"); err != nil {
 		t.Error(err)
 	}

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const rules = `
@@ -73,7 +75,8 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 		f.inject(func(int, *api.Batch) *fault { return &fault{wait: make(chan struct{})} })
 		began := time.Now()
 		for i := range 1000 {
-			if _, err := c.Take(t.Context(), "new", "k", 1); !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrOutcomeUnknown) {
+			_, err := c.Take(t.Context(), "new", "k", 1)
+			if !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrOutcomeUnknown) {
 				t.Fatalf("take %d: got %v, want ErrUnavailable or ErrOutcomeUnknown", i, err)
 			}
 		}
@@ -170,7 +173,8 @@ func TestFailureRulesIgnoreResetsAndAtomicBatches(t *testing.T) {
 		if err := c.Reset(t.Context(), "open", "a"); !errors.Is(err, client.ErrUnavailable) {
 			t.Errorf("reset: got %v, want ErrUnavailable", err)
 		}
-		if results, err := c.TakeBatch(t.Context(), []client.Request{{Policy: "open", Key: "a"}}, client.Atomic()); err == nil && results[0].Err == nil {
+		results, err := c.TakeBatch(t.Context(), []client.Request{{Policy: "open", Key: "a"}}, client.Atomic())
+		if err == nil && results[0].Err == nil {
 			t.Errorf("atomic batch: got %+v, want an error", results[0])
 		}
 	})
@@ -184,7 +188,12 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 			return api.SetInfo{Policy: policy, Revision: revision, Unavailable: rule,
 				Limits: []api.LimitInfo{{Name: "only", Rate: 1, Per: int64(time.Hour), Burst: 2}}}
 		}
-		told := []api.SetInfo{set("local", 7, api.FailLocal), set("closed", 8, api.FailClosed), set("local", 6, api.FailOpen), set("closed", 5, api.FailOpen)}
+		told := []api.SetInfo{
+			set("local", 7, api.FailLocal),
+			set("closed", 8, api.FailClosed),
+			set("local", 6, api.FailOpen),
+			set("closed", 5, api.FailOpen),
+		}
 		f := newInMemoryFake(t, 3, 1)
 		f.inject(func(int, *api.Batch) *fault {
 			p := api.NewProblem(api.NoLeader, "nobody leads")
@@ -201,9 +210,10 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 		began := time.Now()
 		for i, allowed := range []bool{true, true, false} {
 			d, err := c.Take(long, "local", "k", 1)
-			if err != nil || d.Source != "local" || d.Allowed != allowed || d.PolicyRevision != 7 {
-				t.Errorf("take %d: got %+v, %v; want allowed=%v by a local bucket at revision 7", i, d, err, allowed)
-			}
+			testutil.Must(t, err)
+			testutil.Equal(t, fmt.Sprintf("take %d is allowed", i), d.Allowed, allowed)
+			testutil.Equal(t, "source", d.Source, "local")
+			testutil.Equal(t, "revision", d.PolicyRevision, 7)
 		}
 		if d := time.Since(began); d > 1100*time.Millisecond { // the breaker fails the others at once
 			t.Errorf("three takes took %v, want one timeout of 1s", d)
@@ -266,12 +276,17 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 
 func TestSoftBucketDoesNotDecideTakesWithOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, "{name: api, mode: soft, on_unavailable: closed, limits: [{name: tokens, rate: 100, per: 1s}]}", rltest.Running())
+		store := rltest.New(t, "{name: api, mode: soft, on_unavailable: closed, limits: [{name: tokens, rate: 100, per: 1s}]}",
+			rltest.Running())
 		c := store.Client()
 		expectAllowed(t, c, "k")
 		store.SetOutage(rltest.NoLeader)
 		costs := map[string]int64{"tokens": 50}
-		for name, opt := range map[string]client.TakeOption{"Costs": client.Costs(costs), "Overdraw": client.Overdraw(), "RequestID": client.RequestID("r")} {
+		for name, opt := range map[string]client.TakeOption{
+			"Costs":     client.Costs(costs),
+			"Overdraw":  client.Overdraw(),
+			"RequestID": client.RequestID("r"),
+		} {
 			if d, err := c.Take(t.Context(), "api", "k", 1, opt); !errors.Is(err, client.ErrUnavailable) {
 				t.Errorf("%s: got %+v, %v; want ErrUnavailable", name, d, err)
 			}

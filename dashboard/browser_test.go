@@ -41,7 +41,8 @@ func newBrowser(t *testing.T) *browser {
 	for lines := bufio.NewScanner(out); port == 0 && lines.Scan(); {
 		fmt.Sscanf(lines.Text(), "ChromeDriver was started successfully on port %d", &port)
 	}
-	args := strings.Fields("--headless --disable-gpu --disable-quic --no-first-run --disable-background-networking --disable-component-update --disable-sync --hide-scrollbars")
+	args := strings.Fields("--headless --disable-gpu --disable-quic --no-first-run " +
+		"--disable-background-networking --disable-component-update --disable-sync --hide-scrollbars")
 	if os.Geteuid() == 0 {
 		args = append(args, "--no-sandbox")
 	}

@@ -28,7 +28,8 @@ func render(t *testing.T, values string) map[string][]runtime.Object {
 	}
 	decoder := serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDeserializer()
 	objects := map[string][]runtime.Object{}
-	for _, doc := range strings.Split(run(t, "helm", "template", "rlstore", "helm/rlstore", "--namespace=limits", "--set="+values), "---\n")[1:] {
+	rendered := run(t, "helm", "template", "rlstore", "helm/rlstore", "--namespace=limits", "--set="+values)
+	for _, doc := range strings.Split(rendered, "---\n")[1:] {
 		object, kind, err := decoder.Decode([]byte(doc), nil, nil)
 		if err != nil {
 			t.Fatalf("%v\n%s", err, doc)
@@ -80,7 +81,8 @@ func TestTheCertificateHasAllNamesOfANode(t *testing.T) {
 
 func TestTheChartAsksForCertificates(t *testing.T) {
 	need(t, "helm")
-	if out, err := exec.Command("helm", "template", "helm/rlstore").CombinedOutput(); err == nil || !strings.Contains(string(out), "tls.certManager") {
+	out, err := exec.Command("helm", "template", "helm/rlstore").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "tls.certManager") {
 		t.Errorf("without certificates, helm printed %s (%v)", out, err)
 	}
 }

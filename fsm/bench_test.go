@@ -105,7 +105,8 @@ func BenchmarkApplyKinds(b *testing.B) {
 			return op
 		}}},
 		{"pair of a reservation", plain, []opMaker{hold(api.Reserve), end(api.Settle)}},
-		{"pair of a permit", setOf(api.LimitInfo{Name: "c", Algorithm: api.Concurrency, Burst: 10}), []opMaker{hold(api.Acquire), end(api.Release)}},
+		{"pair of a permit", setOf(api.LimitInfo{Name: "c", Algorithm: api.Concurrency, Burst: 10}),
+			[]opMaker{hold(api.Acquire), end(api.Release)}},
 		{"pair of a lease", policy.NewSet(leased), []opMaker{func(n, i int) api.Op {
 			op := hold(api.Lease)(n, i)
 			op.Hold.Need = 1

@@ -9,7 +9,10 @@ import (
 )
 
 func fixedWindow(per int64) *policy.Set {
-	return policy.NewSet(api.SetInfo{Policy: "w", Limits: []api.LimitInfo{{Name: "w", Algorithm: api.FixedWindow, Rate: 2, Per: per, Burst: 2}}})
+	return policy.NewSet(api.SetInfo{
+		Policy: "w",
+		Limits: []api.LimitInfo{{Name: "w", Algorithm: api.FixedWindow, Rate: 2, Per: per, Burst: 2}},
+	})
 }
 
 // The clock is 18 days ahead for a minute. The tokens of 17 December are used up before that.
@@ -77,7 +80,11 @@ func TestNoReplyHasAZone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := policy.NewSet(api.SetInfo{Policy: "d", Zone: rules, Limits: []api.LimitInfo{{Name: "d", Algorithm: api.FixedWindow, Rate: 2, Per: day, Burst: 2}}})
+	s := policy.NewSet(api.SetInfo{
+		Policy: "d",
+		Zone:   rules,
+		Limits: []api.LimitInfo{{Name: "d", Algorithm: api.FixedWindow, Rate: 2, Per: day, Burst: 2}},
+	})
 	_, reply := r.applyBatch(second, batchOf(take("k", 1)), s)
 	if reply.Sets[0].Zone != nil {
 		t.Fatalf("got the set %+v, want no zone", reply.Sets[0])

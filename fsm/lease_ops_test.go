@@ -25,7 +25,12 @@ func TestLeasesOfOneBucketAreBounded(t *testing.T) {
 	s := testSet("p", 1, 1, maxPer, maxBurst)
 	var b api.Batch
 	for i := range maxLeases {
-		b.Add(api.Op{Kind: api.Lease, Key: "k", Cost: 1, Hold: &api.Hold{ID: api.NewHoldID("k", [14]byte{1: byte(i), 2: byte(i >> 8)}), TTL: 1000, Need: 1}})
+		b.Add(api.Op{
+			Kind: api.Lease,
+			Key:  "k",
+			Cost: 1,
+			Hold: &api.Hold{ID: api.NewHoldID("k", [14]byte{1: byte(i), 2: byte(i >> 8)}), TTL: 1000, Need: 1},
+		})
 	}
 	r.applyBatch(0, &b, s)
 	if res := r.applyOp(0, s, lease("k", 1, 1, 1, 1000)); res.Code != api.Overloaded {

@@ -46,7 +46,8 @@ func TestTheTableIsCompacted(t *testing.T) {
 		t.Fatalf("%d bytes of pages for %d bytes of records, want at most %d", pages*pageSize, live, most)
 	}
 	for i := range keys {
-		if res := r.applyOp(0, two, api.Op{Kind: api.Peek, Key: fmt.Sprint(11, "/", i)}); res.Limits[0].Remaining != 3 || res.Limits[1].Remaining != 4 {
+		res := r.applyOp(0, two, api.Op{Kind: api.Peek, Key: fmt.Sprint(11, "/", i)})
+		if res.Limits[0].Remaining != 3 || res.Limits[1].Remaining != 4 {
 			t.Fatalf("bucket %d has %+v left, want 3 and 4 tokens", i, res.Limits)
 		}
 	}

@@ -111,7 +111,8 @@ func TestEveryRouteChecksTheToken(t *testing.T) {
 			continue
 		}
 		exists, missingPolicy := node.callRoute(r, "other/api", tenant), node.callRoute(r, "other/nil", tenant)
-		if !strings.Contains(exists.body, `"status":403`) || stripRequestFields(exists.body) != stripRequestFields(missingPolicy.body) || exists.StatusCode != missingPolicy.StatusCode {
+		if !strings.Contains(exists.body, `"status":403`) ||
+			stripRequestFields(exists.body) != stripRequestFields(missingPolicy.body) || exists.StatusCode != missingPolicy.StatusCode {
 			t.Errorf("%s outside of the namespaces: %s %s; if there is no such policy: %s %s",
 				r.Name, exists.Status, exists.body, missingPolicy.Status, missingPolicy.body)
 		}
@@ -131,7 +132,8 @@ func TestAStaleCatalogDoesNotDeclareTokensInvalid(t *testing.T) {
 	node := newAuthNode(t)
 	known := node.createToken("known", api.RoleAdmin)
 	node.set(func() { node.staleView = node.Node.Catalog() })
-	wantProblem(t, node.do("GET", "/v1/cluster", "", "Authorization: Bearer rls_new"), api.NoLeader, "does not have all the policies and tokens yet")
+	wantProblem(t, node.do("GET", "/v1/cluster", "", "Authorization: Bearer rls_new"),
+		api.NoLeader, "does not have all the policies and tokens yet")
 	wantProblem(t, node.do("GET", "/v1/cluster", ""), api.Unauthorized, "")
 	wantResponse(t, node.do("GET", "/v1/cluster", "", known), 200)
 }
@@ -164,7 +166,8 @@ func TestARestartedNodeChangesNothingForARevokedToken(t *testing.T) {
 	node.do("DELETE", "/v1/tokens/boss", "", boss)
 	node.set(func() { node.staleView = old })
 	for _, c := range writeRequests {
-		if got := node.do(c.method, c.path, c.body, boss, "Content-Type: "+mediaOf(c.body)); got.StatusCode != 401 && got.StatusCode != 503 {
+		got := node.do(c.method, c.path, c.body, boss, "Content-Type: "+mediaOf(c.body))
+		if got.StatusCode != 401 && got.StatusCode != 503 {
 			t.Errorf("%s %s: got %s %s, want 401 or 503", c.method, c.path, got.Status, got.body)
 		}
 	}
@@ -222,7 +225,8 @@ func TestAChangeNeedsATokenIfAuthIsEnabledWhileItArrives(t *testing.T) {
 
 func TestTheAuthorIsTheToken(t *testing.T) {
 	node := newAuthNode(t)
-	node.do("PUT", "/v1/policies/p", `{"limits":[{"rate":1,"per":"1s"}]}`, jsonType, "X-Rlstore-Author: somebody else", node.createToken("ann", api.RoleWrite))
+	node.do("PUT", "/v1/policies/p", `{"limits":[{"rate":1,"per":"1s"}]}`,
+		jsonType, "X-Rlstore-Author: somebody else", node.createToken("ann", api.RoleWrite))
 	wantResponse(t, node.do("GET", "/v1/policies/p/revisions", "", rootAuth), 200, `"author":"ann"`)
 }
 
@@ -232,7 +236,9 @@ func TestOtherWebsitesCannotChangeAnything(t *testing.T) {
 		if r.Method == http.MethodGet {
 			continue
 		}
-		for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Origin: https://evil.example", "Origin: null"} {
+		for _, header := range []string{
+			"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Origin: https://evil.example", "Origin: null",
+		} {
 			wantProblem(t, node.callRoute(r, "api", header), api.Forbidden, "web page on another site")
 		}
 	}
@@ -244,7 +250,8 @@ func TestDNSRebindingDoesNotReachALoopbackAddress(t *testing.T) {
 	node := newTestNode(t)
 	admin := node.createToken("boss", api.RoleAdmin)
 	send := func(r api.Route, host, auth string) int {
-		req, err := http.NewRequest(r.Method, node.server.URL+strings.NewReplacer(api.PolicyName, "api", "{name}", "x", "{id}", "1").Replace(r.Path)+"?wrong", nil)
+		req, err := http.NewRequest(r.Method,
+			node.server.URL+strings.NewReplacer(api.PolicyName, "api", "{name}", "x", "{id}", "1").Replace(r.Path)+"?wrong", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

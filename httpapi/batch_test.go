@@ -72,7 +72,8 @@ func TestAtomicBatchChargesAllOrNone(t *testing.T) {
 	if !strings.Contains(r.body, `"remaining":1,`) {
 		t.Error("a denied atomic batch charged tokens: ", r.body)
 	}
-	wantProblem(t, node.post("/v1/take/batch", `{"atomic":true,"requests":[{"policy":"api","key":"user:42"},{"policy":"api","key":"`+keyInShard(2)+`"}]}`),
+	wantProblem(t, node.post("/v1/take/batch",
+		`{"atomic":true,"requests":[{"policy":"api","key":"user:42"},{"policy":"api","key":"`+keyInShard(2)+`"}]}`),
 		api.CrossShard, "user:42")
 	wantProblem(t, node.post("/v1/take/batch", `{"atomic":true,"requests":[{"policy":"api","key":"k"},{"policy":"api","key":""}]}`),
 		api.InvalidRequest, "request 1: ")

@@ -27,8 +27,9 @@ func TestErrorsReachClientsThatSendTheWholeBodyFirst(t *testing.T) {
 	const size = 13 << 20 // more than fits into network buffers
 	body := strings.Repeat("x", size)
 	for name, tc := range map[string]struct{ head, body, status string }{
-		"a length":       {"POST /v1/take HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 13631488", body, "413"},
-		"chunks":         {"POST /v1/take HTTP/1.1\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked", "d00000\r\n" + body + "\r\n0\r\n\r\n", "413"},
+		"a length": {"POST /v1/take HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 13631488", body, "413"},
+		"chunks": {"POST /v1/take HTTP/1.1\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked",
+			"d00000\r\n" + body + "\r\n0\r\n\r\n", "413"},
 		"no media type":  {"POST /v1/take HTTP/1.1\r\nContent-Length: 13631488", body, "415"},
 		"no such route":  {"POST /v1/nothing HTTP/1.1\r\nContent-Length: 13631488", body, "404"},
 		"another method": {"PUT /v1/take HTTP/1.1\r\nContent-Length: 13631488", body, "405"},
@@ -52,7 +53,9 @@ func TestErrorsReachClientsThatSendTheWholeBodyFirst(t *testing.T) {
 func TestExpectContinueGetsTheErrorBeforeTheBody(t *testing.T) {
 	node := newTestNode(t)
 	conn := dial(t, node.server.Listener.Addr())
-	io.WriteString(conn, "POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nExpect: 100-continue\r\nContent-Length: 13631488\r\n\r\n")
+	io.WriteString(conn,
+		"POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"+
+			"Expect: 100-continue\r\nContent-Length: 13631488\r\n\r\n")
 	answer := make([]byte, len("HTTP/1.1 413"))
 	if _, err := io.ReadFull(conn, answer); err != nil || string(answer) != "HTTP/1.1 413" {
 		t.Errorf("got %q, error %v; want status 413", answer, err)

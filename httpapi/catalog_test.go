@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/limiter"
 )
 
@@ -37,16 +38,17 @@ func TestETagFollowsAPolicysRevision(t *testing.T) {
 	wantRevision(t, put("5"), 200, 5) // unchanged
 	wantProblem(t, put("6", `If-Match: "4"`), api.RevisionConflict, "")
 	wantRevision(t, put("6", `If-Match: "5"`), 200, 6)
-	if r := node.do("GET", "/v1/policies/new", ""); r.StatusCode != 200 || r.Header.Get("ETag") != `"6"` || !strings.Contains(r.body, `"revision":6`) {
-		t.Errorf("GET: got %s %v %s, want revision 6", r.Status, r.Header, r.body)
-	}
+	r = node.do("GET", "/v1/policies/new", "")
+	wantRevision(t, r, 200, 6)
+	wantResponse(t, r, 200, `"revision":6`)
 	if r := node.do("GET", "/v1/policies/new", "", `If-None-Match: "6"`); r.StatusCode != 304 || r.body != "" {
 		t.Errorf("conditional GET: got %s %q, want an empty 304", r.Status, r.body)
 	}
 	if r := node.do("HEAD", "/v1/policies/new", ""); r.StatusCode != 200 || r.Header.Get("ETag") != `"6"` || r.body != "" {
 		t.Errorf("HEAD: got %s %v, want revision 6 and no body", r.Status, r.Header)
 	}
-	if r := node.do("GET", "/v1/policies", ""); !strings.HasPrefix(r.body, `{"policies":[{"name":"api",`) || !strings.HasSuffix(r.body, "\"revision\":6}\n") {
+	r = node.do("GET", "/v1/policies", "")
+	if !strings.HasPrefix(r.body, `{"policies":[{"name":"api",`) || !strings.HasSuffix(r.body, "\"revision\":6}\n") {
 		t.Errorf("list: got %s, want the policies at revision 6", r.body)
 	}
 	wantRevision(t, node.do("GET", "/v1/policies", ""), 200, 6)
@@ -62,24 +64,21 @@ func TestETagFollowsAPolicysRevision(t *testing.T) {
 
 func TestPostTakesThePolicyNameFromTheBody(t *testing.T) {
 	node := newTestNode(t)
-
-	const media = "Content-Type: application/yaml"
-	r := node.do("POST", "/v1/policies", yamlPolicy, media, "If-None-Match: *")
-	if r.StatusCode != 201 || r.Header.Get("Location") != "/v1/policies/ns/y" || r.Header.Get("ETag") != `"5"` {
-		t.Errorf("new: got %s %v, want 201, its location and revision 5", r.Status, r.Header)
-	}
+	r := node.do("POST", "/v1/policies", yamlPolicy, yamlType, "If-None-Match: *")
+	wantRevision(t, r, 201, 5)
+	testutil.Equal(t, "location", r.Header.Get("Location"), "/v1/policies/ns/y")
 	if got := node.do("GET", r.Header.Get("Location"), ""); got.StatusCode != 200 || got.body != r.body {
 		t.Errorf("at its location: got %s %s, want %s", got.Status, got.body, r.body)
 	}
-	if r := node.post("/v1/policies", `{"name":"ns/y","limits":[{"name":"burst","rate":6,"per":"1s"}]}`, `If-Match: "5"`); r.StatusCode != 200 || r.Header.Get("ETag") != `"6"` || r.Header.Get("Location") != "" {
-		t.Errorf("replaced: got %s %v, want 200 and revision 6, without a location", r.Status, r.Header)
-	}
-	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy, media, `If-Match: "5"`), api.RevisionConflict, "")
+	r = node.post("/v1/policies", `{"name":"ns/y","limits":[{"name":"burst","rate":6,"per":"1s"}]}`, `If-Match: "5"`)
+	wantRevision(t, r, 200, 6)
+	testutil.Equal(t, "location of a replaced policy", r.Header.Get("Location"), "")
+	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy, yamlType, `If-Match: "5"`), api.RevisionConflict, "")
 	wantProblem(t, node.post("/v1/policies", `{"limits":[{"rate":6,"per":"1s"}]}`), api.InvalidPolicy, "name")
 	wantProblem(t, node.post("/v1/policies", `{"name":"a/overrides","limits":[{"rate":6,"per":"1s"}]}`), api.InvalidPolicy, "name")
 	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy), api.UnsupportedMediaType, "")
 	node.set(func() { node.leader.Local = false })
-	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy, media, neverForward), api.NotLeader, "")
+	wantProblem(t, node.do("POST", "/v1/policies", yamlPolicy, yamlType, neverForward), api.NotLeader, "")
 }
 
 func TestEditsHonorForwardNever(t *testing.T) {
@@ -88,10 +87,11 @@ func TestEditsHonorForwardNever(t *testing.T) {
 
 	for _, method := range []string{"PUT", "DELETE"} {
 		p := wantProblem(t, node.do(method, "/v1/policies/new", newPolicy, jsonType, neverForward), api.NotLeader, "")
-		if p.Leader != "http://n2" || p.Shard == nil || *p.Shard != 0 || p.SlotMapVersion != 1 {
-			t.Errorf("%s: the problem says leader %q, shard %v, slot map %d; want n2, 0 and 1", method, p.Leader, p.Shard, p.SlotMapVersion)
-		}
-		wantProblem(t, node.do(method, "/v1/policies/new", newPolicy, jsonType, "X-Rlstore-Forward: always"), api.InvalidRequest, `"always"`)
+		testutil.Equal(t, "leader", p.Leader, "http://n2")
+		testutil.Equal(t, "shard", *p.Shard, 0)
+		testutil.Equal(t, "slot map", p.SlotMapVersion, 1)
+		wantProblem(t, node.do(method, "/v1/policies/new", newPolicy, jsonType, "X-Rlstore-Forward: always"),
+			api.InvalidRequest, `"always"`)
 	}
 	wantProblem(t, node.do("PUT", enforcementPath, `{"enforcement":"off"}`, jsonType, neverForward), api.NotLeader, "")
 	wantProblem(t, node.do("GET", "/v1/policies/new", ""), api.UnknownPolicy, "")
@@ -114,14 +114,15 @@ func TestPoliciesCanBeSentAsYAML(t *testing.T) {
 
 func TestInvalidPoliciesAreRejected(t *testing.T) {
 	node := newTestNode(t)
-	p := wantProblem(t, node.do("PUT", "/v1/policies/bad", "name: bad\nlimits:\n  - {name: a, rate: 0, per: 1s}\nmood: x\n", "Content-Type: application/yaml"), api.InvalidPolicy, "")
+	p := wantProblem(t, node.do("PUT", "/v1/policies/bad", "name: bad\nlimits:\n  - {name: a, rate: 0, per: 1s}\nmood: x\n", yamlType),
+		api.InvalidPolicy, "")
 	if len(p.Errors) != 2 || p.Errors[0].Line == 0 {
 		t.Errorf("the errors are not all listed: %+v", p.Errors)
 	}
-	wantProblem(t, node.do("PUT", "/v1/policies/other", yamlPolicy, "Content-Type: application/yaml"), api.InvalidPolicy, "name")
-	wantProblem(t, node.do("PUT", "/v1/policies/UPPER", yamlPolicy, "Content-Type: application/yaml"), api.InvalidRequest, "UPPER")
-	wantProblem(t, node.do("PUT", "/v1/policies/api/revisions", yamlPolicy, "Content-Type: application/yaml"), api.InvalidRequest, "reserved")
-	wantProblem(t, node.do("PUT", "/v1/policies/big", strings.Repeat("# x\n", 2<<20), "Content-Type: application/yaml"), api.PayloadTooLarge, "")
+	wantProblem(t, node.do("PUT", "/v1/policies/other", yamlPolicy, yamlType), api.InvalidPolicy, "name")
+	wantProblem(t, node.do("PUT", "/v1/policies/UPPER", yamlPolicy, yamlType), api.InvalidRequest, "UPPER")
+	wantProblem(t, node.do("PUT", "/v1/policies/api/revisions", yamlPolicy, yamlType), api.InvalidRequest, "reserved")
+	wantProblem(t, node.do("PUT", "/v1/policies/big", strings.Repeat("# x\n", 2<<20), yamlType), api.PayloadTooLarge, "")
 }
 
 func TestInvalidOverridesAndRevertsChangeNothing(t *testing.T) {
@@ -174,8 +175,10 @@ func TestInvalidOverridesAndRevertsChangeNothing(t *testing.T) {
 			t.Errorf("%s %.80s %.80s: %s does not say %q", tc.method, tc.target, tc.body, r.body, tc.detail)
 		}
 	}
-	wantProblem(t, node.do("PUT", "/v1/policies/api/overrides", `{"key":"k",`+limits+`}`, jsonType, "If-None-Match: *"), api.InvalidRequest, "If-Match")
+	wantProblem(t, node.do("PUT", "/v1/policies/api/overrides", `{"key":"k",`+limits+`}`, jsonType, "If-None-Match: *"),
+		api.InvalidRequest, "If-Match")
 	wantProblem(t, node.do("PUT", "/v1/policies/api/overrides", `{"key":"k",`+limits+`}`), api.UnsupportedMediaType, "")
-	wantProblem(t, node.do("PUT", "/v1/policies/api/overrides", `{"key":"k",`+limits+`}`, jsonType, "X-Rlstore-Author: "+strings.Repeat("a", 257)), api.InvalidRequest, "Author")
+	wantProblem(t, node.do("PUT", "/v1/policies/api/overrides", `{"key":"k",`+limits+`}`,
+		jsonType, "X-Rlstore-Author: "+strings.Repeat("a", 257)), api.InvalidRequest, "Author")
 	wantResponse(t, node.do("GET", "/v1/policies/api/overrides", ""), 200, `"revision":2,"overrides":[],"total":0`)
 }

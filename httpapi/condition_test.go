@@ -23,7 +23,9 @@ func TestConditionsMatchAnyListedRevision(t *testing.T) {
 		return strings.NewReplacer("new", "api", "5", rate).Replace(newPolicy)
 	}
 	wantProblem(t, node.do("PUT", "/v1/policies/api", body("5"), `If-Match: W/"2"`, jsonType), api.RevisionConflict, "")
-	for i, headers := range [][]string{{`If-Match: "2", "3"`}, {`If-Match: "10","5"`}, {`If-Match: W/"10", "6"`}, {`If-Match: "8"`, `If-Match: "7"`}} {
+	for i, headers := range [][]string{
+		{`If-Match: "2", "3"`}, {`If-Match: "10","5"`}, {`If-Match: W/"10", "6"`}, {`If-Match: "8"`, `If-Match: "7"`},
+	} {
 		r := node.do("PUT", "/v1/policies/api", body("5"+strings.Repeat("0", i)), append(headers, jsonType)...)
 		if r.StatusCode != 200 || r.Header.Get("ETag") != etag(uint64(5+i)) {
 			t.Errorf("PUT, %s: got %s %s, want revision %d", headers, r.Status, r.body, 5+i)
@@ -63,5 +65,6 @@ func TestInvalidConditionsAreRejected(t *testing.T) {
 		wantProblem(t, node.do("PUT", "/v1/policies/new", newPolicy, tc.header, jsonType), tc.code, "")
 	}
 	wantProblem(t, node.do("DELETE", "/v1/policies/new", "", "If-None-Match: *"), api.InvalidRequest, "If-Match")
-	wantProblem(t, node.do("PUT", "/v1/policies/new", newPolicy, "If-Match: *", "If-None-Match: *", jsonType), api.InvalidRequest, "not both")
+	wantProblem(t, node.do("PUT", "/v1/policies/new", newPolicy, "If-Match: *", "If-None-Match: *", jsonType),
+		api.InvalidRequest, "not both")
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/limiter"
 )
 
@@ -26,9 +27,11 @@ func TestMaxWaitBooksFutureTokens(t *testing.T) {
 	} {
 		r := node.post("/v1/take", fmt.Sprintf(`{"policy":"slow","key":"k","cost":%d,"max_wait_ms":%d}`, tc.cost, tc.maxWaitMS))
 		d := decodeInto[api.Decision](t, r)
-		if d.Allowed != tc.allowed || d.WaitMS != tc.waitMS || d.Remaining != 0 || tc.allowed != (d.RetryAfterMS == 0) {
-			t.Errorf("take %d: got %+v, want %+v", i, d, tc)
-		}
+		name := fmt.Sprint("take ", i)
+		testutil.Equal(t, name+": allowed", d.Allowed, tc.allowed)
+		testutil.Equal(t, name+": wait", d.WaitMS, tc.waitMS)
+		testutil.Equal(t, name+": remaining", d.Remaining, 0)
+		testutil.Equal(t, name+": has a retry time", d.RetryAfterMS > 0, !tc.allowed)
 	}
 	// It also works in a batch.
 	r := node.post("/v1/take/batch", `{"requests":[{"policy":"slow","key":"k","max_wait_ms":86400000},{"policy":"slow","key":"k"}]}`)
@@ -73,7 +76,8 @@ func TestInlineLimitsAreValidatedAndApplied(t *testing.T) {
 
 func TestInlineLimitsMustBeEnabled(t *testing.T) {
 	node := newTestNode(t, func(c *Config) { c.AllowInline = false })
-	wantProblem(t, node.post("/v1/take", `{"limits":[{"name":"b","rate":3,"per":"1s"}],"key":"k"}`), api.InvalidRequest, "--allow-inline-limits")
+	wantProblem(t, node.post("/v1/take", `{"limits":[{"name":"b","rate":3,"per":"1s"}],"key":"k"}`),
+		api.InvalidRequest, "--allow-inline-limits")
 }
 
 func TestForwardNeverReturnsTheLeader(t *testing.T) {
@@ -81,9 +85,10 @@ func TestForwardNeverReturnsTheLeader(t *testing.T) {
 	const body = `{"policy":"api","key":"user:42"}`
 	node.set(func() { node.leader = limiter.Leader{ID: "n2", HTTP: "http://n2", Known: true} })
 	r := node.post("/v1/take", body, neverForward)
-	if p := wantProblem(t, r, api.NotLeader, ""); p.Leader != "http://n2" || p.Shard == nil || *p.Shard != 1 || p.SlotMapVersion != 1 {
-		t.Errorf("got %s, want leader n2, shard 1 and slot map 1", r.body)
-	}
+	p := wantProblem(t, r, api.NotLeader, "")
+	testutil.Equal(t, "leader", p.Leader, "http://n2")
+	testutil.Equal(t, "shard", *p.Shard, 1)
+	testutil.Equal(t, "slot map", p.SlotMapVersion, 1)
 	wantProblem(t, node.post("/v1/take", body, "X-Rlstore-Forward: always"), api.InvalidRequest, "never")
 	wantProblem(t, node.post("/v1/explain", body, neverForward), api.NotLeader, "")
 	node.set(func() { node.leader.Known = false })
@@ -97,10 +102,15 @@ func TestShardErrorsReachTheCaller(t *testing.T) {
 		node.set(func() { node.fail = api.NewProblem(code, "fake") })
 		wantProblem(t, node.post("/v1/take", body), code, "fake")
 		wantProblem(t, node.post("/v1/take/batch", `{"atomic":true,"requests":[`+body+`]}`), code, "fake")
-		for name, requests := range map[string]string{"one": body, "two": body + "," + body, "one invalid": body + `,{"policy":"nope","key":"k"}`} {
+		for name, requests := range map[string]string{
+			"one":         body,
+			"two":         body + "," + body,
+			"one invalid": body + `,{"policy":"nope","key":"k"}`,
+		} {
 			r := node.post("/v1/take/batch", `{"requests":[`+requests+`]}`)
 			var res api.BatchResponse
-			if err := json.Unmarshal([]byte(r.body), &res); err != nil || r.StatusCode != 200 || len(res.Results) != 1+strings.Count(requests, "},{") {
+			err := json.Unmarshal([]byte(r.body), &res)
+			if err != nil || r.StatusCode != 200 || len(res.Results) != 1+strings.Count(requests, "},{") {
 				t.Fatalf("%s: got %s %s, want a result for each request", name, r.Status, r.body)
 			}
 			for i, result := range res.Results {
@@ -147,10 +157,12 @@ on_unavailable: local
 		t.Helper()
 		r := node.post("/v1/take", `{"policy":"`+policy+`","key":"k"}`)
 		d := decodeInto[api.Decision](t, r)
-		if d.Mode != mode || d.Source != source || d.Allowed != allowed || d.Remaining != remaining || d.Allowed == (d.RetryAfterMS > 0) ||
-			(d.Commit == noCommit) != (source != "store") {
-			t.Errorf("%s: %s\nwant mode %s, source %s, allowed %v, remaining %d", policy, r.body, mode, source, allowed, remaining)
-		}
+		testutil.Equal(t, "mode", d.Mode, mode)
+		testutil.Equal(t, "source", d.Source, source)
+		testutil.Equal(t, "allowed", d.Allowed, allowed)
+		testutil.Equal(t, "remaining", d.Remaining, remaining)
+		testutil.Equal(t, "has a retry time", d.RetryAfterMS > 0, !allowed)
+		testutil.Equal(t, "has a commit", d.Commit != noCommit, source == "store")
 	}
 	take("soft", "soft", "soft", true, 1)
 	take("soft", "soft", "soft", true, 0)
@@ -166,13 +178,13 @@ on_unavailable: local
 	take("local", "strict", "local", false, 0)
 
 	// In a batch, each policy follows its own on_unavailable. "api" is closed.
-	r := node.post("/v1/take/batch", `{"requests":[{"policy":"open","key":"k"},{"policy":"api","key":"k"},{"policy":"soft","key":"other"}]}`)
+	r := node.post("/v1/take/batch",
+		`{"requests":[{"policy":"open","key":"k"},{"policy":"api","key":"k"},{"policy":"soft","key":"other"}]}`)
 	var out api.BatchResponse
 	if err := json.Unmarshal([]byte(r.body), &out); err != nil || len(out.Results) != 3 {
 		t.Fatalf("got %d %s, want 3 results", r.StatusCode, r.body)
 	}
-	if got := out.Results; got[0].Decision == nil || got[0].Source != "open" || got[1].Error == nil || got[1].Error.Code != api.Overloaded ||
-		got[2].Decision == nil || got[2].Source != "soft" {
-		t.Errorf("got %s, want open, overloaded and soft", r.body)
-	}
+	testutil.Equal(t, "source of the open policy", out.Results[0].Source, "open")
+	testutil.Equal(t, "error of the closed policy", out.Results[1].Error.Code, api.Overloaded)
+	testutil.Equal(t, "source of the soft policy", out.Results[2].Source, "soft")
 }

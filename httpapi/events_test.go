@@ -39,7 +39,8 @@ func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 		t.Fatalf("got %s %s, want a stream of 3 events", all.Status, all.body)
 	}
 	rest := node.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: "+ids[1][1])
-	if !strings.Contains(rest.body, `"policy":"c"`) || strings.Contains(rest.body, `"policy":"b"`) || strings.Contains(rest.body, "event: gap") {
+	if !strings.Contains(rest.body, `"policy":"c"`) ||
+		strings.Contains(rest.body, `"policy":"b"`) || strings.Contains(rest.body, "event: gap") {
 		t.Errorf("after the second event: got %s, want only the third", rest.body)
 	}
 	other := node.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: elsewhere-2")
@@ -134,7 +135,9 @@ func TestIdleStreamSendsHeartbeats(t *testing.T) {
 		time.Sleep(3*heartbeat + time.Second)
 		s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1", Change: "begun"})
 		synctest.Wait()
-		if got := w.Body.String(); strings.Count(got, ":\n\n") != 3 || !strings.HasSuffix(got, "-1\nevent: drain\ndata: {\"type\":\"drain\",\"node\":\"n1\",\"change\":\"begun\"}\n\n") {
+		got := w.Body.String()
+		if strings.Count(got, ":\n\n") != 3 ||
+			!strings.HasSuffix(got, "-1\nevent: drain\ndata: {\"type\":\"drain\",\"node\":\"n1\",\"change\":\"begun\"}\n\n") {
 			t.Errorf("got the stream %q, want 3 heartbeats and the event", got)
 		}
 	})

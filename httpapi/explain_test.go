@@ -16,7 +16,12 @@ func TestExplainAcceptsAnyCostWithoutEnforcement(t *testing.T) {
 			t.Errorf("%s: the take returned %s, want it allowed", enforcement, got.body)
 		}
 		got := node.post("/v1/explain", `{"policy":"two","key":"k","cost":11}`).body
-		for _, part := range []string{`"passes":false,"cost":11,`, `"limit":10,"remaining":10,"retry_after_ms":0,`, `"binding":"second"`, `"enforcement":"` + enforcement + `"`} {
+		for _, part := range []string{
+			`"passes":false,"cost":11,`,
+			`"limit":10,"remaining":10,"retry_after_ms":0,`,
+			`"binding":"second"`,
+			`"enforcement":"` + enforcement + `"`,
+		} {
 			if !strings.Contains(got, part) {
 				t.Errorf("%s: no %s in %s", enforcement, part, got)
 			}
@@ -27,7 +32,8 @@ func TestExplainAcceptsAnyCostWithoutEnforcement(t *testing.T) {
 // The cost does not matter for concurrency limits, so it can be above max.
 func TestExplainIgnoresTheCostForPermits(t *testing.T) {
 	node := newTestNode(t)
-	node.do("PUT", "/v1/policies/jobs", `{"limits":[{"name":"jobs","algorithm":"concurrency","max":2},{"name":"starts","rate":10,"per":"1h"}]}`, jsonType)
+	node.do("PUT", "/v1/policies/jobs",
+		`{"limits":[{"name":"jobs","algorithm":"concurrency","max":2},{"name":"starts","rate":10,"per":"1h"}]}`, jsonType)
 	if got := node.post("/v1/explain", `{"policy":"jobs","key":"k","cost":5}`).body; !strings.Contains(got, `"passes":true`) {
 		t.Errorf("got %s, want passes to be true", got)
 	}

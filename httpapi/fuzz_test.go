@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // Whatever a caller sends, the API must answer with a result or a correct problem, and never panic.
@@ -25,7 +26,8 @@ var jsonSeeds = []string{
 
 func FuzzJSONBodies(f *testing.F) {
 	node := newTestNode(f)
-	urls := parseURLs(f, "/v1/take", "/v1/take/batch", "/v1/peek", "/v1/peek?consistency=stale", "/v1/refund", "/v1/reset", "/v1/take?deny_status=429")
+	urls := parseURLs(f, "/v1/take", "/v1/take/batch", "/v1/peek",
+		"/v1/peek?consistency=stale", "/v1/refund", "/v1/reset", "/v1/take?deny_status=429")
 	for i, s := range jsonSeeds {
 		f.Add(uint8(i), []byte(s))
 	}
@@ -105,9 +107,11 @@ func (node *testNode) checkResponse(t *testing.T, method string, u *url.URL, h h
 		if p.Code == api.QuotaExceeded { // a denied take, with the status that the caller asked for
 			break
 		}
-		if i.Status != rec.status || i.Status != p.Status || i.Outcome != p.Outcome || p.Detail == "" || p.Type != api.ProblemType+string(p.Code) {
-			t.Errorf("%s %s %q: got %d %s, want a problem that matches its code", method, u, body, rec.status, got)
-		}
+		testutil.Equal(t, "HTTP status", rec.status, i.Status)
+		testutil.Equal(t, "status", p.Status, i.Status)
+		testutil.Equal(t, "outcome", p.Outcome, i.Outcome)
+		testutil.Equal(t, "type", p.Type, api.ProblemType+string(p.Code))
+		testutil.Equal(t, "has a detail", p.Detail != "", true)
 		if rec.status >= 500 {
 			t.Errorf("%s %s %q: got %d %s, want a status below 500", method, u, body, rec.status, got)
 		}

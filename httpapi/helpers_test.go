@@ -17,6 +17,7 @@ import (
 // Request headers, for [testNode.do].
 const (
 	jsonType     = "Content-Type: application/json"
+	yamlType     = "Content-Type: application/yaml"
 	neverForward = "X-Rlstore-Forward: never"
 )
 

@@ -36,7 +36,8 @@ func TestExpiredReservationFollowsOnExpiry(t *testing.T) {
 		"cancel": {"cancel", `{}`, "commit", `{"cost":100}`, 100},
 	} {
 		key := "k-" + rule
-		id := node.mustReserve(fmt.Sprintf(`{"limits":[{"rate":1,"per":"24h","burst":100}],"key":%q,"cost":100,"ttl":"30s","on_expiry":%q}`, key, rule))
+		const body = `{"limits":[{"rate":1,"per":"24h","burst":100}],"key":%q,"cost":100,"ttl":"30s","on_expiry":%q}`
+		id := node.mustReserve(fmt.Sprintf(body, key, rule))
 		node.advance(30 * time.Second)
 		got := decodeInto[api.SettleResponse](t, node.post("/v1/reservations/"+id+"/"+tc.path, tc.body))
 		if !got.Duplicate || got.Committed+got.Refunded != 100 || got.Refunded != tc.remaining {
@@ -121,7 +122,8 @@ func TestInvalidHoldRequestsChargeNothing(t *testing.T) {
 		{"release with a body", "/v1/permits/" + unknown.Permit() + "/release", `{"ttl":"1s"}`, api.InvalidRequest, "ttl"},
 		{"release of a reservation", "/v1/permits/" + id + "/release", `{}`, api.InvalidRequest, "rsv_"},
 		{"a permit without a concurrency limit", "/v1/permits", `{"policy":"api","key":"k"}`, api.InvalidRequest, "no concurrency limit"},
-		{"a permit with on_expiry", "/v1/permits", `{"policy":"api","key":"k","on_expiry":"cancel"}`, api.InvalidRequest, "unknown field on_expiry"},
+		{"a permit with on_expiry", "/v1/permits",
+			`{"policy":"api","key":"k","on_expiry":"cancel"}`, api.InvalidRequest, "unknown field on_expiry"},
 		{"a permit with too short a ttl", "/v1/permits", `{"policy":"api","key":"k","ttl":"1ns"}`, api.InvalidRequest, "ttl"},
 	} {
 		t.Run(tc.name, func(t *testing.T) { wantProblem(t, node.post(tc.path, tc.body), tc.code, tc.detail) })
@@ -152,14 +154,16 @@ func TestHoldsWorkInBinaryBatches(t *testing.T) {
 		}
 		return res
 	}
-	if res := firstResult(postBinary("/v1/reservations", &b)); res.Status != api.StatusHeld || res.Hold.ID != id || res.Limits[0].Remaining != 100 {
+	res := firstResult(postBinary("/v1/reservations", &b))
+	if res.Status != api.StatusHeld || res.Hold.ID != id || res.Limits[0].Remaining != 100 {
 		t.Fatalf("got %+v, want the hold, with 100 tokens left", res)
 	}
 	var commit api.Batch
 	commit.Add(api.Op{Kind: api.Settle, Cost: 40, Hold: &api.Hold{ID: id}})
 	wantProblem(t, postBinary("/v1/reservations/"+newHoldID("k").Reservation()+"/commit", &commit), api.InvalidRequest, "a different id")
 	wantProblem(t, postBinary("/v1/reservations/"+id.Reservation()+"/cancel", &commit), api.InvalidRequest, "only accepts cancel")
-	if res := firstResult(postBinary("/v1/reservations/"+id.Reservation()+"/commit", &commit)); res.Status != api.StatusSettled || res.Hold.Refunded != 60 {
+	res = firstResult(postBinary("/v1/reservations/"+id.Reservation()+"/commit", &commit))
+	if res.Status != api.StatusSettled || res.Hold.Refunded != 60 {
 		t.Fatalf("got %+v, want it settled, with 60 refunded", res)
 	}
 	// Several kinds of operations, in several shards.

@@ -147,7 +147,8 @@ func TestTransferReturnsTheNewLeaderOrAProblem(t *testing.T) {
 			wantProblem(t, node.post("/v1/cluster/shards/"+tc.shard+"/transfer", tc.body), tc.code, tc.detail)
 		})
 	}
-	wantProblem(t, node.do("POST", "/v1/cluster/shards/1/transfer", `{"to":"n1"}`, "Content-Type: text/plain"), api.UnsupportedMediaType, "text/plain")
+	wantProblem(t, node.do("POST", "/v1/cluster/shards/1/transfer", `{"to":"n1"}`, "Content-Type: text/plain"),
+		api.UnsupportedMediaType, "text/plain")
 	node.set(func() { node.leader.Local = false })
 	wantProblem(t, node.post("/v1/cluster/shards/1/transfer", `{"to":"n1"}`, neverForward), api.NotLeader, "")
 }

@@ -34,7 +34,12 @@ func (g garbageLimiter) Do(context.Context, *api.Batch, limiter.Options) ([]byte
 func TestBugsAre500sAndDoNotBlockOtherRequests(t *testing.T) {
 	empty := api.FinishReply(api.BeginReply(nil, 0, api.Commit{}), 0, nil)
 	reset := api.FinishReply(api.AppendResult(api.BeginReply(nil, 1, api.Commit{}), &api.Result{Status: api.StatusReset}), 0, nil)
-	for name, l := range map[string]Limiter{"panic": panickingLimiter{}, "no reply": garbageLimiter{}, "no result": garbageLimiter{reply: empty}, "another kind of result": garbageLimiter{reply: reset}} {
+	for name, l := range map[string]Limiter{
+		"panic":                  panickingLimiter{},
+		"no reply":               garbageLimiter{},
+		"no result":              garbageLimiter{reply: empty},
+		"another kind of result": garbageLimiter{reply: reset},
+	} {
 		node := newTestNode(t, func(c *Config) { c.Limiter = l })
 		node.service.inFlight = quota.NewPool(2 * quota.RequestBytes)
 		for range 2 {
@@ -87,7 +92,9 @@ func TestCallersCanShortenTheTimeout(t *testing.T) {
 }
 
 func TestTimeoutEndsBeforeTheCallersAndWithinTheNodes(t *testing.T) {
-	for header, want := range map[string]time.Duration{"": time.Second, "500ms": 450 * time.Millisecond, "10s": time.Second, "1050ms": 950 * time.Millisecond} {
+	for header, want := range map[string]time.Duration{
+		"": time.Second, "500ms": 450 * time.Millisecond, "10s": time.Second, "1050ms": 950 * time.Millisecond,
+	} {
 		r := httptest.NewRequest("POST", "/v1/take", nil)
 		if header != "" {
 			r.Header.Set(api.HeaderTimeout, header)

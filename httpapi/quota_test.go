@@ -39,7 +39,8 @@ func TestStalledRequestsDoNotBlockOtherCallers(t *testing.T) {
 	if rec.Header().Get("Retry-After") == "" || !strings.Contains(rec.Body.String(), string(api.TooManyRequests)) {
 		t.Errorf("the attacker got %v %s, want too-many-requests with Retry-After", rec.Header(), rec.Body)
 	}
-	if top := node.do("GET", "/v1/top", "").body; !strings.Contains(top, `"address":"192.0.2.1",`) || strings.Contains(top, `"rejected":0`) {
+	top := node.do("GET", "/v1/top", "").body
+	if !strings.Contains(top, `"address":"192.0.2.1",`) || strings.Contains(top, `"rejected":0`) {
 		t.Errorf("the busiest callers don't include the attacker: %s", top)
 	}
 	for i := range 100 {

@@ -12,7 +12,9 @@ import (
 func TestRejectionsAreCountedWhileAuthIsOff(t *testing.T) {
 	node := newTestNode(t)
 	node.addPolicies(teamPolicies)
-	taker, tenant, admin := node.createToken("taker", api.RoleTake), node.createToken("tenant", api.RoleTake, "team"), node.createToken("boss", api.RoleAdmin)
+	taker := node.createToken("taker", api.RoleTake)
+	tenant := node.createToken("tenant", api.RoleTake, "team")
+	admin := node.createToken("boss", api.RoleAdmin)
 	for _, h := range []string{"X-A: b", taker, tenant, admin, "Authorization: Bearer rls_wrong"} {
 		for range 2 {
 			wantResponse(t, node.post("/v1/take", `{"policy":"other/api","key":"k"}`, h), 200)

@@ -66,7 +66,9 @@ func TestEachOperationOfABatchIsChecked(t *testing.T) {
 	if got.StatusCode != 200 || strings.Count(got.body, `"forbidden"`) != 3 || strings.Count(got.body, `"allowed":true`) != 1 {
 		t.Errorf("got %s %s, want 1 take allowed and 3 forbidden", got.Status, got.body)
 	}
-	wantProblem(t, node.post("/v1/take/batch", `{"atomic":true,"requests":[{"policy":"team/api","key":"k"},{"policy":"other/api","key":"k"}]}`, tenant), api.Forbidden, "request 1")
+	wantProblem(t, node.post("/v1/take/batch",
+		`{"atomic":true,"requests":[{"policy":"team/api","key":"k"},{"policy":"other/api","key":"k"}]}`, tenant),
+		api.Forbidden, "request 1")
 
 	b := &api.Batch{}
 	for _, kind := range []api.Kind{api.Take, api.Reset} {
@@ -116,7 +118,8 @@ func TestClientsSeeOnlyWhereTheLeadersAre(t *testing.T) {
 		c.Cluster = func() api.Cluster {
 			return api.Cluster{
 				Nodes: []api.ClusterNode{{
-					ID: n1, HTTP: "http://n1", Reachable: true, Raft: "secret", Version: "secret", Warnings: []string{"secret"}, Problem: "secret",
+					ID: n1, HTTP: "http://n1", Reachable: true, Raft: "secret",
+					Version: "secret", Warnings: []string{"secret"}, Problem: "secret",
 				}},
 				Shards:  []api.ShardStatus{{Leader: &n1, Term: 2, Members: []api.MemberStatus{{ID: "secret"}}}},
 				Waiting: []api.MemberRequest{{ID: "secret"}}, Enforcement: "secret",
@@ -124,14 +127,16 @@ func TestClientsSeeOnlyWhereTheLeadersAre(t *testing.T) {
 		}
 	})
 	for who, token := range map[string]string{
-		"root": rootAuth, "read": node.createToken("reader", api.RoleRead), "take": node.createToken("taker", api.RoleTake), "tenant": node.createToken("tenant", api.RoleAdmin, "team"),
+		"root": rootAuth, "read": node.createToken("reader", api.RoleRead),
+		"take": node.createToken("taker", api.RoleTake), "tenant": node.createToken("tenant", api.RoleAdmin, "team"),
 	} {
 		secrets := 7
 		if who == "take" || who == "tenant" {
 			secrets = 0
 		}
 		got := node.do("GET", "/v1/cluster", "", token).body
-		if strings.Count(got, "secret") != secrets || !strings.Contains(got, "http://n1") || !strings.Contains(got, `"leader":"n1","term":2`) {
+		if strings.Count(got, "secret") != secrets ||
+			!strings.Contains(got, "http://n1") || !strings.Contains(got, `"leader":"n1","term":2`) {
 			t.Errorf("%s sees %s, want the leaders and %d secrets", who, got, secrets)
 		}
 	}

@@ -28,10 +28,11 @@ func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 	go srv.Serve(l)
 	defer srv.Close()
 	for name, sent := range map[string]string{
-		"silent":         "",
-		"half a header":  "POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-",
-		"half a body":    "POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{",
-		"half a chunk":   "POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n40\r\n{",
+		"silent":        "",
+		"half a header": "POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-",
+		"half a body":   "POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{",
+		"half a chunk": "POST /v1/take HTTP/1.1\r\nHost: localhost\r\n" +
+			"Content-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n40\r\n{",
 		"a large header": "GET /livez HTTP/1.1\r\nHost: localhost\r\nX: " + strings.Repeat("x", 64<<10) + "\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -23,7 +23,9 @@ func (s fakeSnapshots) SaveSnapshot(_ context.Context, w io.Writer) error {
 	return s.err
 }
 
-func (fakeSnapshots) RestoreSnapshot(_ context.Context, r io.Reader, _ *catalogfsm.Caller, _ catalogfsm.FinishRestore) (api.Snapshot, error) {
+func (fakeSnapshots) RestoreSnapshot(
+	_ context.Context, r io.Reader, _ *catalogfsm.Caller, _ catalogfsm.FinishRestore,
+) (api.Snapshot, error) {
 	_, err := io.Copy(io.Discard, r)
 	return api.Snapshot{}, err
 }

@@ -51,7 +51,8 @@ func TestNothingIsSpentTwice(t *testing.T) {
 				t.Errorf("%d tokens more than burst and rate allow", w.meter.excess)
 			}
 			if w.meter.total == 0 || w.store.returned == 0 || w.store.expired == 0 {
-				t.Errorf("admitted %d, returned %d, expired %d: some cases did not happen", w.meter.total, w.store.returned, w.store.expired)
+				t.Errorf("admitted %d, returned %d, expired %d: some cases did not happen",
+					w.meter.total, w.store.returned, w.store.expired)
 			}
 			t.Logf("admitted %d of %d; leases: charged %d, spent %d, returned %d, expired %d", w.meter.total,
 				w.store.burst+w.store.rate*8, w.store.charged, w.store.spent, w.store.returned, w.store.expired)

@@ -59,7 +59,8 @@ func TestHotKeysAreLeasedUntilTheyCoolDown(t *testing.T) {
 		}
 		// The key stays hot while it is busy, and cools down when it is idle.
 		for range 3 {
-			if bySource := leader.takeRepeatedly(t, k, int(hotFor/time.Millisecond)); bySource[api.FromLease] < int(hotFor/time.Millisecond)-10 {
+			bySource := leader.takeRepeatedly(t, k, int(hotFor/time.Millisecond))
+			if bySource[api.FromLease] < int(hotFor/time.Millisecond)-10 {
 				t.Errorf("a key that stays hot: takes by source are %v, want nearly all leased", bySource)
 			}
 		}

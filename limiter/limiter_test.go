@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestResultsAreInRequestOrderAcrossShards(t *testing.T) {
@@ -20,12 +21,9 @@ func TestResultsAreInRequestOrderAcrossShards(t *testing.T) {
 	next := map[uint32]uint32{}
 	for i, res := range all {
 		shard := uint32(i*7%3) + 1
-		if res.Status != api.StatusAllowed || !res.OwnCommit || res.Commit.Shard != shard || res.Commit.Index != 2 {
-			t.Fatalf("result %d: got %+v, want it allowed by shard %d", i, res, shard)
-		}
-		if res.Commit.Offset != next[shard] {
-			t.Fatalf("result %d: offset %d in shard %d; want %d", i, res.Commit.Offset, shard, next[shard])
-		}
+		testutil.Equal(t, "status", res.Status, api.StatusAllowed)
+		testutil.Equal(t, "has its own commit", res.OwnCommit, true)
+		testutil.Equal(t, "commit", res.Commit, api.Commit{Shard: shard, Index: 2, Offset: next[shard], TimeNS: stamp})
 		next[shard]++
 		if got := r.Sets[res.Set].Policy; got != ops[i].policy {
 			t.Fatalf("result %d refers to policy %q; want %q", i, got, ops[i].policy)

@@ -41,7 +41,8 @@ func TestTakesOfDisabledPoliciesSkipTheLog(t *testing.T) {
 		}
 	}
 	// If all policies are off, even a session's batch skips the log.
-	if pl, err := c.nodes["n1"].planAndSpend(t.Context(), inSession(batchOf(take("small", k)), 2), Options{}); err != nil || len(pl.parts) != 0 {
+	pl, err := c.nodes["n1"].planAndSpend(t.Context(), inSession(batchOf(take("small", k)), 2), Options{})
+	if err != nil || len(pl.parts) != 0 {
 		t.Errorf("got the plan %+v, error %v; want no parts", pl, err)
 	}
 }

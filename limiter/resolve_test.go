@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/policy"
 )
 
@@ -73,7 +74,11 @@ func TestRetryGetsItsFirstAnswerAfterPolicyChange(t *testing.T) {
 		code api.Code // of a new take of the same cost
 	}{
 		{"edited", func(n *fakeNode) {
-			n.sets["api"] = policy.NewSet(api.SetInfo{Policy: "api", Revision: 9, Limits: []api.LimitInfo{{Name: "l", Rate: 1, Per: 1e9, Burst: 3}}})
+			n.sets["api"] = policy.NewSet(api.SetInfo{
+				Policy:   "api",
+				Revision: 9,
+				Limits:   []api.LimitInfo{{Name: "l", Rate: 1, Per: 1e9, Burst: 3}},
+			})
 		}, api.CostExceedsBurst},
 		{"deleted", func(n *fakeNode) { delete(n.sets, "api") }, api.UnknownPolicy},
 	} {
@@ -164,9 +169,10 @@ func TestBatchWithOverridesIsNotSplit(t *testing.T) {
 	n := c.nodes["n1"]
 	b := atomically(batchOf(take("small", keyIn(1, 1)), take("small", vip).cost(900), take("small", keyIn(1, 1))))
 	pl, err := n.planAndSpend(t.Context(), b, Options{})
-	if err != nil || !pl.whole || len(pl.parts[0].sets) != 2 || !pl.parts[0].batch.Atomic {
-		t.Fatalf("got the plan %+v, error %v; want one atomic part with 2 sets", pl, err)
-	}
+	testutil.Must(t, err)
+	testutil.Equal(t, "whole", pl.whole, true)
+	testutil.Equal(t, "sets", len(pl.parts[0].sets), 2)
+	testutil.Equal(t, "atomic", pl.parts[0].batch.Atomic, true)
 	r, all := n.mustDo(t, b)
 	if r.Commit.Index != 2 || all[1].OwnCommit || all[1].Limits[0].Remaining != 100 {
 		t.Errorf("got %+v, want a single commit that leaves the override 100 tokens", all)

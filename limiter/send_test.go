@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestLeaderChangesAreRetried(t *testing.T) {
@@ -221,19 +222,19 @@ func TestNoForwardReturnsTheLeader(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		n := c.nodes["n1"]
 		noForward := Options{NoForward: true}
+		wantLeader := func(err error, leader string) {
+			t.Helper()
+			p := wantProblem(t, err, api.NotLeader)
+			testutil.Equal(t, "leader", p.Leader, leader)
+			testutil.Equal(t, "shard", *p.Shard, 2)
+			testutil.Equal(t, "slot map", p.SlotMapVersion, 42)
+		}
 		start := time.Now()
 		_, err := n.Do(t.Context(), batchOf(take("api", keyIn(2, 0))), noForward)
-		p := wantProblem(t, err, api.NotLeader)
-		if p.Leader != "http://n2" || p.Shard == nil || *p.Shard != 2 || p.SlotMapVersion != 42 {
-			t.Errorf("Do: got %+v, want leader n2, shard 2 and slot map 42", p)
-		}
-		if p := n.NotLeader("", keyIn(2, 0)); p.Leader != "http://n2" || p.Shard == nil || *p.Shard != 2 || p.SlotMapVersion != 42 {
-			t.Errorf("NotLeader: got %+v, want leader n2, shard 2 and slot map 42", p)
-		}
+		wantLeader(err, "http://n2")
+		wantLeader(n.NotLeader("", keyIn(2, 0)), "http://n2")
 		c.setLeader(2, "")
-		if p := n.NotLeader("", keyIn(2, 0)); p.Code != api.NotLeader || p.Leader != "" || p.Shard == nil || *p.Shard != 2 {
-			t.Errorf("without a leader: got %+v, want not-leader for shard 2, without an address", p)
-		}
+		wantLeader(n.NotLeader("", keyIn(2, 0)), "")
 		_, err = n.Do(t.Context(), batchOf(take("api", keyIn(2, 0))), noForward)
 		wantProblem(t, err, api.NoLeader)
 		if time.Since(start) != 0 {

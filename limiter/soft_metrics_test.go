@@ -21,7 +21,8 @@ func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 		b.Add(api.Op{Kind: api.Take, Cost: 1, Key: "k"})
 		reply := api.BeginReply(nil, 2, api.Commit{})
 		for range 2 { // the take's result must be ignored
-			reply = api.AppendResult(reply, &api.Result{Status: api.StatusState, Limits: []api.LimitValues{{RetryAfter: uint64(retry.Microseconds())}}})
+			reply = api.AppendResult(reply,
+				&api.Result{Status: api.StatusState, Limits: []api.LimitValues{{RetryAfter: uint64(retry.Microseconds())}}})
 		}
 		s.observe(now, &b, sets, api.FinishReply(reply, 0, [][]byte{sets[0].Encoded}))
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // largeBatch returns 10,000 takes of one shard. Each has a policy and a request id of its
@@ -96,7 +97,8 @@ func TestShardsKnowTheCallerOfASplitAndForwardedBatch(t *testing.T) {
 		_, all := c.nodes[tt.node].mustDo(t, b)
 		for i, res := range all {
 			if res.Status != api.StatusAllowed || res.Duplicate != tt.duplicate {
-				t.Errorf("caller %d through %s, result %d: got %+v, want it allowed with duplicate=%v", tt.caller, tt.node, i, res, tt.duplicate)
+				t.Errorf("caller %d through %s, result %d: got %+v, want it allowed with duplicate=%v",
+					tt.caller, tt.node, i, res, tt.duplicate)
 			}
 		}
 	}
@@ -115,9 +117,9 @@ func TestBatchOfOneShardIsSentUnchanged(t *testing.T) {
 	if !bytes.Equal(b.Ops, before) {
 		t.Error("the operations were changed")
 	}
-	if r.Commit.Shard != 1 || r.Commit.Index != 2 || len(all) != 3 || all[0].OwnCommit {
-		t.Errorf("got %+v, want shard 1's reply unchanged", r)
-	}
+	testutil.Equal(t, "commit", r.Commit, api.Commit{Shard: 1, Index: 2, TimeNS: stamp})
+	testutil.Equal(t, "results", len(all), 3)
+	testutil.Equal(t, "a result has its own commit", all[0].OwnCommit, false)
 	if all[0].Limits[0].Remaining != 99 || all[1].Limits[1].Remaining != 18 || all[2].Limits[0].Remaining != 99 {
 		t.Errorf("got %+v, want 99, 18 and 99 tokens left", all)
 	}

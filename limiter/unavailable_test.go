@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func failOpen(s *api.SetInfo) { s.Unavailable = api.FailOpen }
@@ -23,9 +24,10 @@ func TestFailOpenAllowsTakesUntilTheShardIsBack(t *testing.T) {
 		start := time.Now()
 		for i := range 9 { // more than the burst
 			res, source, err := n.doOne(t, take("open", k))
-			if err != nil || res.Status != api.StatusAllowed || source != api.FromOpen || res.Commit != (api.Commit{}) {
-				t.Fatalf("take %d: got %+v from source %d, error %v; want it allowed by the rule, without a commit", i, res, source, err)
-			}
+			testutil.Must(t, err)
+			testutil.Equal(t, "status", res.Status, api.StatusAllowed)
+			testutil.Equal(t, "source", source, api.FromOpen)
+			testutil.Equal(t, "commit", res.Commit, api.Commit{})
 			if waited := time.Since(start); waited > ruleTimeout {
 				t.Fatalf("take %d came after %v; only the first may wait, for %v", i, waited, ruleTimeout)
 			}
@@ -52,9 +54,10 @@ func TestFailLocalContinuesFromTheLastKnownState(t *testing.T) {
 				if i >= left {
 					want = api.StatusDenied
 				}
-				if err != nil || res.Status != want || source != api.FromLocal || res.Commit != (api.Commit{}) {
-					t.Errorf("take %d of %d: got %+v from source %d, error %v; want %v from the local bucket", i, left, res, source, err, want)
-				}
+				testutil.Must(t, err)
+				testutil.Equal(t, fmt.Sprintf("take %d of %d", i, left), res.Status, want)
+				testutil.Equal(t, "source", source, api.FromLocal)
+				testutil.Equal(t, "commit", res.Commit, api.Commit{})
 				if res.Status == api.StatusDenied && res.Limits[0].RetryAfter == 0 {
 					t.Errorf("got the denial %+v, want a RetryAfter", res)
 				}

@@ -142,7 +142,8 @@ sync_interval: 5ms
 7 sync_interval: must be 10ms to 1m, not 5ms
 `},
 		{"more fields of other modes, and a fraction of a millisecond",
-			"name: a\nmode: leased\nlease_ttl: 100ms1us\nsync_interval: 1s\non_unavailable: open\non_unavailable_for: 1ms\nlimits: [{rate: 1, per: 1s}]", "", `
+			"name: a\nmode: leased\nlease_ttl: 100ms1us\nsync_interval: 1s\n" +
+				"on_unavailable: open\non_unavailable_for: 1ms\nlimits: [{rate: 1, per: 1s}]", "", `
 3 lease_ttl: must be a whole number of milliseconds, not 100.001ms
 4 sync_interval: sync_interval only works with mode soft; remove it
 6 on_unavailable_for: must be 1s to 8784h, not 1ms
@@ -181,7 +182,8 @@ sync_interval: 5ms
 2 time_zone: time_zone only works with fixed_window limits; remove it
 `},
 		{"duplicate names of limits",
-			"name: a\nlimits:\n- {name: x, rate: 1, per: 1s}\n- {name: x, rate: 1, per: 1s}\n- {name: limit-4, rate: 1, per: 1s}\n- {rate: 1, per: 1s}", "", `
+			"name: a\nlimits:\n- {name: x, rate: 1, per: 1s}\n- {name: x, rate: 1, per: 1s}\n" +
+				"- {name: limit-4, rate: 1, per: 1s}\n- {rate: 1, per: 1s}", "", `
 4 limits[1].name: duplicate name "x", also used by limits[0]
 6 limits[3].name: duplicate name "limit-4", also used by limits[2]
 `},

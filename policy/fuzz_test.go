@@ -47,7 +47,8 @@ func FuzzParseInline(f *testing.F) {
 	f.Add([]byte(`[{"name":"b","rate":1,"per":"1s"}]`))
 	f.Add([]byte(`[{"rate":100,"per":"1m0s","burst":200},{"algorithm":"token_bucket","rate":5,"per":"24h"}]`))
 	f.Add([]byte(`[{"rate":1e3,"per":1}]`))
-	f.Add([]byte(`[{"algorithm":"fixed_window","rate":5,"per":"month"},{"algorithm":"sliding_window","rate":5,"per":"1s"},{"algorithm":"concurrency","max":5}]`))
+	f.Add([]byte(`[{"algorithm":"fixed_window","rate":5,"per":"month"},` +
+		`{"algorithm":"sliding_window","rate":5,"per":"1s"},{"algorithm":"concurrency","max":5}]`))
 	f.Add([]byte(`{"limits":null}`))
 	f.Fuzz(func(t *testing.T, limits []byte) {
 		set, err := ParseInline(limits)

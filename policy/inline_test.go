@@ -69,7 +69,8 @@ func TestInvalidInlineLimitsAreExplained(t *testing.T) {
 		`[]`:                                 "0 limits: the list is empty; add a limit such as {rate: 100, per: 1s}\n",
 		`[{"rate":0,"per":"1m"}]`:            "0 limits[0].rate: must be 1 to 9007199254740991, not 0\n",
 		`[{"rate":5,"per":"1m","per":"2m"}]`: "0 limits[0].per: duplicate field\n",
-		`[{"rate":5,"per":"1m","a":1}]`:      "0 limits[0].a: unknown field \"a\"; use name, algorithm, rate, per, burst, max, unit, warn_at\n",
+		`[{"rate":5,"per":"1m","a":1}]`: "0 limits[0].a: unknown field \"a\"; " +
+			"use name, algorithm, rate, per, burst, max, unit, warn_at\n",
 	}
 	for text, want := range cases {
 		_, err := ParseInline([]byte(text))

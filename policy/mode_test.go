@@ -26,9 +26,13 @@ func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 	}
 	for doc, want := range map[string]numbers{
 		limits: {},
-		limits + "mode: leased\non_unavailable: open":                                              {mode: api.Leased, ttl: 5000, unavailable: api.FailOpen},
-		limits + "mode: soft\nsync_interval: 250ms\non_unavailable: local\non_unavailable_for: 1m": {mode: api.Soft, sync: 250, unavailable: api.FailLocal, atMost: 60000},
-		limits + "mode: auto\nlease_ttl: 2s\nhot_keys: [x]":                                        {hot: true},
+		limits + "mode: leased\non_unavailable: open": {
+			mode: api.Leased, ttl: 5000, unavailable: api.FailOpen,
+		},
+		limits + "mode: soft\nsync_interval: 250ms\non_unavailable: local\non_unavailable_for: 1m": {
+			mode: api.Soft, sync: 250, unavailable: api.FailLocal, atMost: 60000,
+		},
+		limits + "mode: auto\nlease_ttl: 2s\nhot_keys: [x]": {hot: true},
 	} {
 		s := Resolve(mustParse(t, doc))
 		got := numbers{s.Mode, s.Unavailable, s.LeaseTTL, s.SyncInterval, s.UnavailableFor, s.Hot != nil}

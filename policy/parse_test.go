@@ -37,7 +37,8 @@ func TestParseFillsInDefaults(t *testing.T) {
 		want               api.Policy
 	}{
 		{"a full document does not change",
-			"name: api\nlimits:\n  - {name: burst, algorithm: token_bucket, rate: 100, per: 1s, burst: 200}\nmode: strict\non_unavailable: closed\nenforcement: enforce\n", "",
+			"name: api\nlimits:\n  - {name: burst, algorithm: token_bucket, rate: 100, per: 1s, burst: 200}\n" +
+				"mode: strict\non_unavailable: closed\nenforcement: enforce\n", "",
 			normalized("api", api.Limit{Name: "burst", Algorithm: "token_bucket", Rate: 100, Per: second, Burst: 200})},
 		{"burst defaults to rate, and the name of a single limit to default",
 			"name: api\nlimits: [{rate: 5, per: 1m}]", "",
@@ -87,7 +88,8 @@ enforcement: off
 			api.Policy{Name: "a", Mode: "soft", SyncInterval: second, OnUnavailable: "closed", Enforcement: "enforce",
 				Limits: []api.Limit{fivePerMinute}}},
 		{"all fields of mode auto and on_unavailable open",
-			"name: a\nmode: auto\nlease_ttl: 100ms\nhot_keys: [x, 'user:{7}']\non_unavailable: open\non_unavailable_for: 60s\nlimits: [{rate: 5, per: 1m}]", "",
+			"name: a\nmode: auto\nlease_ttl: 100ms\nhot_keys: [x, 'user:{7}']\n" +
+				"on_unavailable: open\non_unavailable_for: 60s\nlimits: [{rate: 5, per: 1m}]", "",
 			api.Policy{Name: "a", Mode: "auto", LeaseTTL: minLeaseTTL, HotKeys: []string{"x", "user:{7}"},
 				OnUnavailable: "open", OnUnavailableFor: minute, Enforcement: "enforce",
 				Limits: []api.Limit{fivePerMinute}}},
@@ -151,7 +153,8 @@ func TestParseAllUsesLineNumbersOfTheFile(t *testing.T) {
 		t.Errorf("got  %+v\nwant %+v", docs, want)
 	}
 
-	docs, errs = ParseAll([]byte("name: a\nlimits: [{rate: 5, per: 1m}]\n---\nname: b\nlimits: [{rate: -6, per: 1m}]\n---\nname: a\nlimits: [{rate: 5, per: 1m}]\n---\nname: [\n"))
+	docs, errs = ParseAll([]byte("name: a\nlimits: [{rate: 5, per: 1m}]\n---\nname: b\n" +
+		"limits: [{rate: -6, per: 1m}]\n---\nname: a\nlimits: [{rate: 5, per: 1m}]\n---\nname: [\n"))
 	if got, want := formatErrors(errs), `5 limits[0].rate: must be 1 to 9007199254740991, not -6
 7 name: duplicate name "a", also defined on line 1
 10 : invalid YAML or JSON: did not find expected node content

@@ -45,7 +45,8 @@ func TestAddMemberChecksTheNode(t *testing.T) {
 		return slices.Contains(c.nodes[0].identity.Get().Members, added) && slices.Contains(c.nodes[1].identity.Get().Members, added)
 	})
 	refused("a wrong id", api.MemberRequest{ID: "n9", Raft: want.Raft, HTTP: want.HTTP}, api.InvalidRequest, "is n3, not n9")
-	refused("a wrong URL", api.MemberRequest{ID: "n3", Raft: want.Raft, HTTP: "http://h:1"}, api.InvalidRequest, "URL of n3 is "+want.HTTP+", not http://h:1")
+	refused("a wrong URL", api.MemberRequest{ID: "n3", Raft: want.Raft, HTTP: "http://h:1"},
+		api.InvalidRequest, "URL of n3 is "+want.HTTP+", not http://h:1")
 	refused("the id of the receiving node", api.MemberRequest{ID: "n1", Raft: want.Raft, HTTP: want.HTTP}, api.InvalidRequest, "not n1")
 
 	web := httptest.NewServer(nil)

@@ -47,7 +47,9 @@ func TestANodeWithARootTokenEnablesAuthEverywhere(t *testing.T) {
 	}
 	testutil.Eventually(t, "it warns that another node has no root token", func() bool {
 		return slices.ContainsFunc(c.nodes[0].Cluster().Nodes, func(n api.ClusterNode) bool {
-			return n.ID != c.nodes[0].Name() && slices.ContainsFunc(n.Warnings, func(w string) bool { return strings.Contains(w, "--root-token-file") })
+			return n.ID != c.nodes[0].Name() && slices.ContainsFunc(n.Warnings, func(w string) bool {
+				return strings.Contains(w, "--root-token-file")
+			})
 		})
 	})
 }

@@ -39,7 +39,8 @@ func TestANewNodeSaysWhichAddressesDoNotAnswer(t *testing.T) {
 	n := c.open(cfg, l)
 	defer n.Close()
 	testutil.Eventually(t, "the node has tried all addresses", func() bool { return n.Cluster().NoCluster != "" })
-	want := regexp.MustCompile(`^waiting for 3 more nodes: a:1 and b:1 are refusing connections; d:1 is an HTTP port; use that node's raft port in --join, by default 9101; no response from c:1 \(.*no route\)\. Start them, or correct --join$`)
+	want := regexp.MustCompile(`^waiting for 3 more nodes: a:1 and b:1 are refusing connections; d:1 is an HTTP port; ` +
+		`use that node's raft port in --join, by default 9101; no response from c:1 \(.*no route\)\. Start them, or correct --join$`)
 	if got := n.Cluster().NoCluster; !want.MatchString(got) {
 		t.Errorf("got %q, want a match for %s", got, want)
 	}
@@ -93,7 +94,11 @@ func TestANodeWhoseOwnPlanWasTooLateJoinsTheOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own := member.Plan{ClusterID: member.NewClusterID(), Shards: 2, Members: []member.Member{{ID: member.ID(cfg.Name), Raft: cfg.RaftAdvertise}, {ID: "n9", Raft: "127.0.0.1:1"}}}
+	own := member.Plan{
+		ClusterID: member.NewClusterID(),
+		Shards:    2,
+		Members:   []member.Member{{ID: member.ID(cfg.Name), Raft: cfg.RaftAdvertise}, {ID: "n9", Raft: "127.0.0.1:1"}},
+	}
 	if err := disk.WriteIdentity(d, disk.Identity{NodeID: member.ID(cfg.Name), Bootstrap: &own}); err != nil {
 		t.Fatal(err)
 	}

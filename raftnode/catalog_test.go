@@ -148,7 +148,9 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 func TestAnInvalidCatalogWriteReturnsItsProblem(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	_, err := c.nodes[0].ChangeCatalog(requestContext(t), catalogfsm.Command{SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: "on"}}, false)
+	_, err := c.nodes[0].ChangeCatalog(requestContext(t), catalogfsm.Command{
+		SetEnforcement: &catalogfsm.SetEnforcement{Enforcement: "on"},
+	}, false)
 	if p := api.AsProblem(err); err == nil || p.Code != api.InvalidRequest || !strings.HasPrefix(p.Detail, "enforcement: ") {
 		t.Fatalf("got %v, want invalid-request about the enforcement", err)
 	}

@@ -27,7 +27,10 @@ func TestAnOverrideExpiresOnEveryNodeAfterAChangeOfLeader(t *testing.T) {
 		Name: "p", Mode: "strict", OnUnavailable: "closed", Enforcement: "enforce", Limits: limits,
 	}}})
 	change(catalogfsm.Command{PutOverride: &catalogfsm.PutOverride{Policy: "p", Override: api.Override{Key: "k", Limits: limits}}})
-	change(catalogfsm.Command{PutOverride: &catalogfsm.PutOverride{Policy: "p", Override: api.Override{Key: "vip:*", Limits: limits, TTL: api.Duration(2 * time.Second)}}})
+	change(catalogfsm.Command{PutOverride: &catalogfsm.PutOverride{
+		Policy:   "p",
+		Override: api.Override{Key: "vip:*", Limits: limits, TTL: api.Duration(2 * time.Second)},
+	}})
 	put := c.nodes[0].CatalogTime()
 	if _, err := c.nodes[0].Transfer(ctx, 0, "", false); err != nil {
 		t.Fatal(err)

@@ -89,7 +89,8 @@ func TestADrainedNodeThatIsElectedHandsOverAgain(t *testing.T) {
 		_, leader := c.leader(1)
 		g := leader.groups().all[1]
 		term = g.Raft.CurrentTerm()
-		return leader != drained && replica.Await(requestContext(t), g.Raft.LeadershipTransferToServer(raft.ServerID(drained.self.ID), raft.ServerAddress(drained.cfg.RaftAdvertise))) == nil
+		id, addr := raft.ServerID(drained.self.ID), raft.ServerAddress(drained.cfg.RaftAdvertise)
+		return leader != drained && replica.Await(requestContext(t), g.Raft.LeadershipTransferToServer(id, addr)) == nil
 	})
 	testutil.Eventually(t, "another one leads again", func() bool {
 		_, leader := c.leader(1)

@@ -81,7 +81,8 @@ func TestANodeRefusesCallsForAnotherNodeAtItsOldAddress(t *testing.T) {
 	move(1, left)
 	c.reopen(0)
 	var refused *mesh.RefusedError
-	if _, err := c.nodes[0].peers.Ask(t.Context(), Member{ID: c.ids[2], Raft: left}); !errors.As(err, &refused) || !strings.Contains(err.Error(), "is "+string(c.ids[1])+", not "+string(c.ids[2])) {
+	_, err := c.nodes[0].peers.Ask(t.Context(), Member{ID: c.ids[2], Raft: left})
+	if !errors.As(err, &refused) || !strings.Contains(err.Error(), "is "+string(c.ids[1])+", not "+string(c.ids[2])) {
 		t.Errorf("a call to n3's old address returned %v, want a refusal by n2", err)
 	}
 	testutil.Eventually(t, "n1 knows the new addresses", func() bool {

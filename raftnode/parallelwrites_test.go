@@ -84,6 +84,9 @@ func TestAnEntryIsDoneOnceItsLeaderHasItOnDisk(t *testing.T) {
 		t.Error(r.err)
 	}
 	for _, n := range c.nodes {
-		testutil.Eventually(t, "every node has applied it", func() bool { _, applied := n.groups().shard(1).Machine.Last(); return applied >= second })
+		testutil.Eventually(t, "every node has applied it", func() bool {
+			_, applied := n.groups().shard(1).Machine.Last()
+			return applied >= second
+		})
 	}
 }

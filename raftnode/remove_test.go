@@ -164,7 +164,9 @@ func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	mustSucceed(t, func() error {
-		_, err := c.nodes[0].ChangeCatalog(requestContext(t), catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(c.ids[2])}}, false)
+		_, err := c.nodes[0].ChangeCatalog(requestContext(t), catalogfsm.Command{
+			RemoveMember: &catalogfsm.RemoveMember{ID: string(c.ids[2])},
+		}, false)
 		return err
 	})
 	g, err := c.nodes[0].groups().find(2)
@@ -221,7 +223,8 @@ func TestANodeThatLostItsDiskWaitsToBeReplaced(t *testing.T) {
 	if s := failedCheck(c.nodes[2], "member"); !strings.Contains(s, "rlstore cluster replace n3") {
 		t.Errorf("the check says %q, want the replace command", s)
 	}
-	if p := finalProblem(t, func() error { return c.nodes[0].AddMember(requestContext(t), "n3", "", "") }); !strings.Contains(p.Detail, "cluster replace n3") {
+	p := finalProblem(t, func() error { return c.nodes[0].AddMember(requestContext(t), "n3", "", "") })
+	if !strings.Contains(p.Detail, "cluster replace n3") {
 		t.Errorf("approving the node returned %v, want the replace command", p)
 	}
 }
@@ -247,7 +250,9 @@ func TestANodeThatLostItsDiskIsReplacedForGood(t *testing.T) {
 
 	c.close(2)
 	c.reopen(2)
-	testutil.Eventually(t, "the old disk is refused", func() bool { return strings.Contains(failedCheck(c.nodes[2], "member"), "was removed") })
+	testutil.Eventually(t, "the old disk is refused", func() bool {
+		return strings.Contains(failedCheck(c.nodes[2], "member"), "was removed")
+	})
 	if s := c.nodes[0].groups().all[1].Voters(); slices.Contains(s, c.nodes[2].self.ID) {
 		t.Errorf("the old disk votes: %q", s)
 	}

@@ -92,7 +92,9 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 	}{
 		{"a snapshot", "groups/001/snapshots/*/state.bin", func(b []byte) []byte { b[60] ^= 4; return b }, 1},
 		{"the entries", "groups/002/wal/*.wal", func(b []byte) []byte { b[200] ^= 4; return b }, 2},
-		{"the votes", "groups/000/votes.db", func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("CurrentTerm"), []byte("CurrentTurm")) }, 0},
+		{"the votes", "groups/000/votes.db", func(b []byte) []byte {
+			return bytes.ReplaceAll(b, []byte("CurrentTerm"), []byte("CurrentTurm"))
+		}, 0},
 	} {
 		t.Log("damaging", tt.name)
 		c.mustTake(1)
@@ -120,7 +122,8 @@ func TestDamagedFilesAreRepairedByTheLeader(t *testing.T) {
 			return inAllGroups(n, func(g *group) bool { return !g.repair.inProgress() && g.IsVoter(c.ids[damaged]) })
 		})
 		c.awaitReady()
-		if list := filesSetAside(t, dir); !slices.ContainsFunc(list, func(f string) bool { return filepath.Ext(f) == filepath.Ext(tt.file) }) {
+		list := filesSetAside(t, dir)
+		if !slices.ContainsFunc(list, func(f string) bool { return filepath.Ext(f) == filepath.Ext(tt.file) }) {
 			t.Errorf("%s was not moved aside: %v", tt.file, list)
 		}
 		if err := os.RemoveAll(filepath.Join(dir, "damaged")); err != nil {
@@ -161,13 +164,15 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 			head := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.ids[0]), Addr: []byte(c.addrs[0])}
 			for what, call := range map[string]func() error{
 				"vote": func() error {
-					return n1.RequestVote(id, at, &raft.RequestVoteRequest{RPCHeader: head, Term: 1000, LastLogIndex: 1000}, &raft.RequestVoteResponse{})
+					return n1.RequestVote(id, at,
+						&raft.RequestVoteRequest{RPCHeader: head, Term: 1000, LastLogIndex: 1000}, &raft.RequestVoteResponse{})
 				},
 				"entries": func() error {
 					return n1.AppendEntries(id, at, &raft.AppendEntriesRequest{RPCHeader: head, Term: 1000}, &raft.AppendEntriesResponse{})
 				},
 				"snapshot": func() error {
-					return n1.InstallSnapshot(id, at, &raft.InstallSnapshotRequest{RPCHeader: head, Term: 1000, Size: 3}, &raft.InstallSnapshotResponse{}, strings.NewReader("abc"))
+					return n1.InstallSnapshot(id, at, &raft.InstallSnapshotRequest{RPCHeader: head, Term: 1000, Size: 3},
+						&raft.InstallSnapshotResponse{}, strings.NewReader("abc"))
 				},
 			} {
 				testutil.Eventually(t, "it rejects "+what, func() bool {

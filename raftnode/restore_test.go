@@ -127,7 +127,8 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	flipped := bytes.Clone(file)
 	flipped[len(file)/2] ^= 1
 	for name, bad := range map[string][]byte{
-		"a damaged file": flipped, "a file that is cut off": file[:len(file)-1], "another kind of file": []byte("PK\x03\x04"), "no data": nil,
+		"a damaged file": flipped, "a file that is cut off": file[:len(file)-1],
+		"another kind of file": []byte("PK\x03\x04"), "no data": nil,
 	} {
 		checkUnchanged(name, c.restore(requestContext(t), 0, bad, true))
 	}
@@ -149,7 +150,9 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	// The next restore succeeds although a leader dies.
 	before := c.nodes[0].groups().shard(1).buckets.Stats().Restoring
 	wg.Go(func() {
-		testutil.Eventually(t, "the second restore has begun", func() bool { return c.nodes[0].groups().shard(1).buckets.Stats().Restoring > before })
+		testutil.Eventually(t, "the second restore has begun", func() bool {
+			return c.nodes[0].groups().shard(1).buckets.Stats().Restoring > before
+		})
 		awaitFirstPart()
 		for shard := uint32(1); shard <= 2; shard++ {
 			if at, _ := c.leader(shard); at != 0 {

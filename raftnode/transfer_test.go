@@ -81,7 +81,10 @@ func TestTransferExplainsWhyItIsImpossible(t *testing.T) {
 	gone := (at + 2) % 3
 	id := c.nodes[gone].Name()
 	c.close(gone)
-	testutil.Eventually(t, "the leader notices that the node is down", func() bool { _, ok := leader.peers.Status(c.ids[gone]); return !ok })
+	testutil.Eventually(t, "the leader notices that the node is down", func() bool {
+		_, ok := leader.peers.Status(c.ids[gone])
+		return !ok
+	})
 	refused("a node that is down", transfer(1, id), api.Conflict)
 	for group := range uint32(2) {
 		mustSucceed(t, func() error {

@@ -12,7 +12,8 @@ import (
 )
 
 func TestPrometheusCountsHitsUnderTheOriginalNames(t *testing.T) {
-	f := start(t, "{key: a, value: 'v*', descriptors: [{key: b, value_to_metric: true, shadow_mode: true, "+hourly(10)+"}]}, {key: p, policy: missing}", vars{
+	rule := "{key: a, value: 'v*', descriptors: [{key: b, value_to_metric: true, shadow_mode: true, " + hourly(10) + "}]}"
+	f := start(t, rule+", {key: p, policy: missing}", vars{
 		"USE_PROMETHEUS": "1",
 	})
 	f.play("a=v1,b=10.0.0.1:80,+9 a=v1,b=10.0.0.1:80,+4 z=1,5/DAY -> OK 1/10 0/10 4/5")

@@ -44,7 +44,8 @@ func TestATokenIsShownOnlyOnce(t *testing.T) {
 	})
 	status, body := send(t, s, "POST", "/v1/tokens", root, `{"name":"ci","role":"admin"}`)
 	var created api.CreatedToken
-	if err := json.Unmarshal([]byte(body), &created); err != nil || status != http.StatusCreated || !strings.HasPrefix(created.Secret, api.TokenPrefix) {
+	err := json.Unmarshal([]byte(body), &created)
+	if err != nil || status != http.StatusCreated || !strings.HasPrefix(created.Secret, api.TokenPrefix) {
 		t.Fatalf("got %d %s, want 201 and a secret", status, body)
 	}
 
@@ -72,7 +73,7 @@ func TestATokenIsShownOnlyOnce(t *testing.T) {
 	}
 	wantNoSecret("the log", log.b.String())
 	files := 0
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || path == rootFile {
 			return err
 		}

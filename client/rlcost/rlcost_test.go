@@ -35,7 +35,9 @@ type budget struct{ tokens, slots int64 }
 
 // newTransport estimates 600 tokens out of 1000. left returns the tokens and slots that remain.
 func newTransport(t *testing.T, base http.RoundTripper) (_ *Transport, left func() budget) {
-	c := rltest.New(t, "{name: p, limits: [{name: tokens, algorithm: fixed_window, rate: 1000, per: month}, {algorithm: concurrency, max: 1}]}", rltest.Running()).Client()
+	c := rltest.New(t,
+		"{name: p, limits: [{name: tokens, algorithm: fixed_window, rate: 1000, per: month}, {algorithm: concurrency, max: 1}]}",
+		rltest.Running()).Client()
 	relay := func(w io.Writer, resp *http.Response) (Costs, error) {
 		var n int64
 		_, err := fmt.Fscan(io.TeeReader(resp.Body, w), &n)

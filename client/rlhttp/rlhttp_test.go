@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log"
 	"net/http"
 	"net/http/httptest"
@@ -18,6 +19,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlhttp"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const policies = `
@@ -72,10 +74,11 @@ func TestDeniedRequestGets429WithAProblem(t *testing.T) {
 	if err := json.NewDecoder(r.Body).Decode(&p); err != nil {
 		t.Fatal(err)
 	}
-	if p.Type != "https://iana.org/assignments/http-problem-types#quota-exceeded" || p.Status != 429 || p.Instance != "/things" ||
-		p.Title == "" || len(p.Violated) != 1 || p.Violated[0] != "burst" {
-		t.Errorf("got %+v, want quota-exceeded for /things and the limit burst", p)
-	}
+	testutil.Equal(t, "type", p.Type, "https://iana.org/assignments/http-problem-types#quota-exceeded")
+	testutil.Equal(t, "status", p.Status, 429)
+	testutil.Equal(t, "instance", p.Instance, "/things")
+	testutil.Equal(t, "has a title", p.Title != "", true)
+	testutil.Equal(t, "violated limits", fmt.Sprint(p.Violated), "[burst]")
 	s.Advance(500 * time.Millisecond)
 	expectStatus(t, get(h), 200)
 }

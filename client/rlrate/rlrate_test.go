@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlrate"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // limiter has the methods that rate.Limiter and rlrate.Limiter share.
@@ -51,21 +52,24 @@ const tenPerSecond = "name: api\nlimits: [{rate: 10, per: 1s}]"
 
 func TestAllowTakesAllTokensOrNone(t *testing.T) {
 	l := rlrate.New(rltest.New(t, tenPerSecond).Client(), "api", "k")
-	if !l.Allow() || !l.AllowN(time.Now(), 4) || l.AllowN(time.Now(), 6) || !l.AllowN(time.Now(), 0) {
-		t.Error("of takes of 1, 4, 6 and 0 tokens, want only the third denied")
-	}
-	if l.Tokens() != 5 || l.TokensAt(time.Now().Add(time.Hour)) != 5 || l.Burst() != 10 || l.Limit() != 10 {
-		t.Errorf("got %v tokens, burst %v, limit %v; want 5, 10, 10", l.Tokens(), l.Burst(), l.Limit())
-	}
+	testutil.Equal(t, "Allow", l.Allow(), true)
+	testutil.Equal(t, "AllowN(4)", l.AllowN(time.Now(), 4), true)
+	testutil.Equal(t, "AllowN(6)", l.AllowN(time.Now(), 6), false)
+	testutil.Equal(t, "AllowN(0)", l.AllowN(time.Now(), 0), true)
+	testutil.Equal(t, "Tokens", l.Tokens(), 5)
+	testutil.Equal(t, "TokensAt", l.TokensAt(time.Now().Add(time.Hour)), 5)
+	testutil.Equal(t, "Burst", l.Burst(), 10)
+	testutil.Equal(t, "Limit", l.Limit(), 10)
 }
 
 func TestCanceledReservationsAreRefundedOnce(t *testing.T) {
 	l := rlrate.New(rltest.New(t, tenPerSecond).Client(), "api", "k")
 	l.AllowN(time.Now(), 5)
 	r := l.ReserveN(time.Now(), 5)
-	if !r.OK() || r.Delay() != 0 || r.DelayFrom(time.Now()) != 0 || l.Tokens() != 0 {
-		t.Errorf("available tokens: got OK=%v, delay %v, %v left; want true, 0s, 0", r.OK(), r.Delay(), l.Tokens())
-	}
+	testutil.Equal(t, "OK", r.OK(), true)
+	testutil.Equal(t, "Delay", r.Delay(), 0)
+	testutil.Equal(t, "DelayFrom", r.DelayFrom(time.Now()), 0)
+	testutil.Equal(t, "Tokens", l.Tokens(), 0)
 	later := l.ReserveN(time.Now(), 5)
 	if d := later.Delay(); !later.OK() || d <= 0 || d > 500*time.Millisecond {
 		t.Errorf("future tokens: got OK=%v, delay %v; want true, up to 500ms", later.OK(), later.Delay())
@@ -145,9 +149,11 @@ func TestLimiterDeniesWithoutStore(t *testing.T) {
 	store := rltest.New(t, tenPerSecond)
 	store.SetOutage(rltest.NoLeader)
 	l := rlrate.New(store.Client(client.WithTimeout(50*time.Millisecond)), "api", "k")
-	if l.Allow() || l.Reserve().OK() || l.Burst() != 0 || l.Limit() != 0 || l.Tokens() != 0 {
-		t.Error("got a nonzero result during an outage, want only false and 0")
-	}
+	testutil.Equal(t, "Allow", l.Allow(), false)
+	testutil.Equal(t, "Reserve", l.Reserve().OK(), false)
+	testutil.Equal(t, "Burst", l.Burst(), 0)
+	testutil.Equal(t, "Limit", l.Limit(), 0)
+	testutil.Equal(t, "Tokens", l.Tokens(), 0)
 	if err := l.Wait(t.Context()); !errors.Is(err, client.ErrUnavailable) {
 		t.Errorf("got %v, want ErrUnavailable", err)
 	}

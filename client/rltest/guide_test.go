@@ -232,7 +232,8 @@ func TestTheGuideShowsWhatRuns(t *testing.T) {
 			}
 		}
 	}
-	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(text+read("../../docs/choose-a-policy.md")+read("../../README.md"), -1)
+	pages := text + read("../../docs/choose-a-policy.md") + read("../../README.md")
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(pages, -1)
 	if len(blocks) < 5 {
 		t.Fatalf("the guide has %d blocks of Go, want at least 5", len(blocks))
 	}

@@ -141,7 +141,8 @@ func TestOverridesExpireByTheStoresTime(t *testing.T) {
 
 func TestInlineLimitsAreAllowed(t *testing.T) {
 	c := rltest.New(t, "").Client()
-	if d, err := c.Take(t.Context(), "", "k", 1, client.Inline(api.Limit{Rate: 3, Per: api.Duration(time.Second)})); err != nil || d.Limit != 3 {
+	d, err := c.Take(t.Context(), "", "k", 1, client.Inline(api.Limit{Rate: 3, Per: api.Duration(time.Second)}))
+	if err != nil || d.Limit != 3 {
 		t.Errorf("got %+v, %v; want limit 3", d, err)
 	}
 }

@@ -35,7 +35,8 @@ func TestTokensRestrictRolesAndNamespaces(t *testing.T) {
 		{"another role", put(shop), api.Forbidden, "write role"},
 	} {
 		var p *api.Problem
-		if !errors.Is(tc.err, client.ErrUnauthorized) || !errors.As(tc.err, &p) || p.Code != tc.code || !strings.Contains(tc.err.Error(), tc.says) {
+		if !errors.Is(tc.err, client.ErrUnauthorized) || !errors.As(tc.err, &p) ||
+			p.Code != tc.code || !strings.Contains(tc.err.Error(), tc.says) {
 			t.Errorf("%s: got %v, want %s: … %s …", tc.name, tc.err, tc.code, tc.says)
 		}
 	}

@@ -12,7 +12,13 @@ func TestStatusShowsNoNumbersForUnreachableReplicas(t *testing.T) {
 	leader := "n1"
 	s := api.Cluster{
 		NodeID: "n1",
-		Nodes:  []api.ClusterNode{{ID: "n1", Reachable: true}, {ID: "n2", Reachable: true}, {ID: "n3"}, {ID: "n4", Reachable: true}, {ID: "n5", Reachable: true}},
+		Nodes: []api.ClusterNode{
+			{ID: "n1", Reachable: true},
+			{ID: "n2", Reachable: true},
+			{ID: "n3"},
+			{ID: "n4", Reachable: true},
+			{ID: "n5", Reachable: true},
+		},
 		Shards: []api.ShardStatus{{ID: 1, Leader: &leader, Term: 3, Members: []api.MemberStatus{
 			{ID: "n1", Voter: true, CommitIndex: 20, AppliedIndex: 20},
 			{ID: "n2", Voter: true, CommitIndex: 20, AppliedIndex: 18, Lag: 2},

@@ -94,7 +94,8 @@ start_dev() {
 			}
 			page = page[:c.start] + strings.Join(lines, "\n") + "\n" + page[c.end:]
 		default:
-			t.Errorf("%s\nprints\n%s\nbut the page shows\n%s\nIf that is right, run go test ./cmd/rlstore -run Pages -rewrite-pages.", c.text, got, page[c.start:c.end])
+			t.Errorf("%s\nprints\n%s\nbut the page shows\n%s\nIf that is right, run go test ./cmd/rlstore -run Pages -rewrite-pages.",
+				c.text, got, page[c.start:c.end])
 		}
 	}
 	if *doctest.Rewrite {

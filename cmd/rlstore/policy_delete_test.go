@@ -12,7 +12,8 @@ func TestPolicyDeleteWarnsAboutAnonymousTakes(t *testing.T) {
 	t.Parallel()
 	node := servertest.Start(t, 1, server.Config{Shards: 1})[0]
 	a, _, stderr := newTestApp(map[string]string{"RLSTORE_ENDPOINTS": node.HTTPURL(), "RLSTORE_TIMEOUT": "2m"})
-	a.stdin = strings.NewReader("{name: api, limits: [{rate: 5, per: 1s}], anonymous: {limits: [{rate: 5, per: 1s}], pool: [{rate: 50, per: 1s}]}}")
+	a.stdin = strings.NewReader("{name: api, limits: [{rate: 5, per: 1s}], " +
+		"anonymous: {limits: [{rate: 5, per: 1s}], pool: [{rate: 50, per: 1s}]}}")
 	for _, line := range []string{"policy apply -f -", "take api visitor --anonymous", "policy delete api"} {
 		a.run(strings.Fields(line))
 	}

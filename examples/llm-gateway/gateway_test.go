@@ -19,7 +19,8 @@ func gateway(t *testing.T, reply string) (call func(path, body string) (*httptes
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		dump, _ := httputil.DumpRequest(r, true)
 		stream := strings.Contains(reply, "data:")
-		if text := string(dump); strings.Contains(text, "sk-change-me") || strings.Contains(text, `"include_usage":true`) != (stream && !isAnthropic(r)) {
+		text := string(dump)
+		if strings.Contains(text, "sk-change-me") || strings.Contains(text, `"include_usage":true`) != (stream && !isAnthropic(r)) {
 			t.Errorf("the provider got %s, want no customer key, and include_usage only for OpenAI streams", dump)
 		}
 		if stream {
@@ -33,7 +34,9 @@ func gateway(t *testing.T, reply string) (call func(path, body string) (*httptes
 		t.Fatal(err)
 	}
 	cfg.OpenAI, cfg.Anthropic = provider.URL, provider.URL
-	store := rltest.New(t, `{name: llm-pro, limits: [{name: tokens, rate: 6000, per: 1m}, {name: dollars, algorithm: fixed_window, rate: 100000, per: month}]}`).Client()
+	store := rltest.New(t,
+		`{name: llm-pro, limits: [{name: tokens, rate: 6000, per: 1m}, `+
+			`{name: dollars, algorithm: fixed_window, rate: 100000, per: month}]}`).Client()
 	meter := &rlcost.Transport{Client: store, Price: cfg.price}
 	routes, _ := cfg.routes(meter)
 	return func(path, body string) (*httptest.ResponseRecorder, string) {
@@ -52,7 +55,8 @@ func TestUsageOfBothStylesIsCharged(t *testing.T) {
 		usage       = `{"choices":[],"usage":{"prompt_tokens":100,"completion_tokens":10,"prompt_tokens_details":{"cached_tokens":80}}}`
 		last        = "data: " + usage + "\n\n"
 		chunks      = `data: {"choices":[{}],"usage":null}` + "\n\n" + last + "data: [DONE]\n\n"
-		start       = "event: message_start\r\n" + `data: {"message":{"usage":{"input_tokens":10,"cache_read_input_tokens":100,"cache_creation_input_tokens":4,"output_tokens":1}}}` + "\r\n\r\n"
+		start       = "event: message_start\r\n" + `data: {"message":{"usage":{"input_tokens":10,` +
+			`"cache_read_input_tokens":100,"cache_creation_input_tokens":4,"output_tokens":1}}}` + "\r\n\r\n"
 	)
 	for _, c := range []struct{ path, request, reply, hidden, want string }{
 		{openAIPath, gpt + `,"Model":"claude-sonnet-4-5"}`, usage, "", "110 250"},
@@ -74,7 +78,8 @@ func TestErrorsLookLikeTheProviders(t *testing.T) {
 		{openAIPath, "7000", "400 Bad", "too large for your plan"},
 		{openAIPath, "-1", "400 Bad", "max_tokens"},
 		{openAIPath, "1", "200 OK"},
-		{openAIPath, "142", "429 Too", "Retry-After: 2\r", "Retry-After-Ms: 1500", "X-Should-Retry: true", "X-Ratelimit-Remaining-Tokens: 0", `"code":"rate_limit_exceeded"`},
+		{openAIPath, "142", "429 Too", "Retry-After: 2\r", "Retry-After-Ms: 1500",
+			"X-Should-Retry: true", "X-Ratelimit-Remaining-Tokens: 0", `"code":"rate_limit_exceeded"`},
 		{anthropicPath, "142", "Anthropic-Ratelimit-Tokens-Limit: 6000", `"type":"rate_limit_error"},"type":"error"`},
 		{openAIPath, "5000", "X-Should-Retry: false", "insufficient_quota"},
 	} {

@@ -24,11 +24,17 @@ func TestEncodeRejectsCommandsThatWouldStopTheMachine(t *testing.T) {
 		"no cluster id":           {Init: &Init{SlotMap: api.EvenSlotMap(1)}},
 		"override without key":    {PutOverride: &PutOverride{Policy: "a", Override: api.Override{Limits: testPolicy(t, "a", 1).Limits}}},
 		"override without policy": {PutOverride: &PutOverride{Override: api.Override{Key: "k", Limits: testPolicy(t, "a", 1).Limits}}},
-		"override with revision":  {PutOverride: &PutOverride{Policy: "a", Override: api.Override{Key: "k", Limits: testPolicy(t, "a", 1).Limits, Revision: 3}}},
-		"a long reason":           {SetEnforcement: &SetEnforcement{Enforcement: "off", Note: Note{Reason: strings.Repeat("x", api.MaxReason+1)}}},
-		"unknown enforcement":     {SetEnforcement: &SetEnforcement{Enforcement: "on"}},
-		"no slot map":             {Init: &Init{ClusterID: "c"}},
-		"slot map with a gap":     {Init: &Init{ClusterID: "c", SlotMap: holes}},
+		"override with revision": {PutOverride: &PutOverride{
+			Policy:   "a",
+			Override: api.Override{Key: "k", Limits: testPolicy(t, "a", 1).Limits, Revision: 3},
+		}},
+		"a long reason": {SetEnforcement: &SetEnforcement{
+			Enforcement: "off",
+			Note:        Note{Reason: strings.Repeat("x", api.MaxReason+1)},
+		}},
+		"unknown enforcement": {SetEnforcement: &SetEnforcement{Enforcement: "on"}},
+		"no slot map":         {Init: &Init{ClusterID: "c"}},
+		"slot map with a gap": {Init: &Init{ClusterID: "c", SlotMap: holes}},
 	} {
 		if _, err := Encode(1, cmd); err == nil {
 			t.Errorf("%s: Encode succeeded, want an error", name)

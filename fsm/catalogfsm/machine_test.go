@@ -94,7 +94,8 @@ func TestCatalogsWithTheSameLogAreEqual(t *testing.T) {
 }
 
 func TestAnUnknownEntryStopsTheMachine(t *testing.T) {
-	limits := `"limits":[{"name":"x","algorithm":"token_bucket","rate":1,"per":"1s","burst":1}],"on_unavailable":"closed","enforcement":"enforce"`
+	limits := `"limits":[{"name":"x","algorithm":"token_bucket","rate":1,"per":"1s","burst":1}],` +
+		`"on_unavailable":"closed","enforcement":"enforce"`
 	cases := map[string]struct {
 		entry []byte
 		says  string
@@ -178,9 +179,10 @@ func TestOldRemovedNodesAreForgotten(t *testing.T) {
 		applyNext(t, m, 1, Command{RemoveMember: &RemoveMember{ID: fmt.Sprintf("n%d", i)}})
 	}
 	v := restoreSnapshot(t, takeSnapshot(t, m)).View()
-	if len(v.Removed) != maxRemoved || v.IsRemoved("n1") || !v.IsRemoved("n2") || !v.IsRemoved(fmt.Sprintf("n%d", maxRemoved+1)) {
-		t.Errorf("got %d removed nodes starting at %s, want %d starting at n2", len(v.Removed), v.Removed[0], maxRemoved)
-	}
+	testutil.Equal(t, "removed nodes", len(v.Removed), maxRemoved)
+	testutil.Equal(t, "n1 is removed", v.IsRemoved("n1"), false)
+	testutil.Equal(t, "n2 is removed", v.IsRemoved("n2"), true)
+	testutil.Equal(t, "the last node is removed", v.IsRemoved(fmt.Sprintf("n%d", maxRemoved+1)), true)
 }
 
 // A recovered catalog keeps its policies, and the remaining node may be a member again.
@@ -192,7 +194,8 @@ func TestResetClusterKeepsThePolicies(t *testing.T) {
 		t.Fatal(err)
 	}
 	v := restoreSnapshot(t, takeSnapshot(t, m)).View()
-	if v.ClusterID != "new" || v.Revision != before.Revision+100 || v.IsRemoved(removed) || len(v.Policies) != len(before.Policies) {
-		t.Errorf("got %+v, want the new id and revision, the old policies, and %s no longer removed", v, removed)
-	}
+	testutil.Equal(t, "cluster id", v.ClusterID, "new")
+	testutil.Equal(t, "revision", v.Revision, before.Revision+100)
+	testutil.Equal(t, "the node is still removed", v.IsRemoved(removed), false)
+	testutil.Equal(t, "policies", len(v.Policies), len(before.Policies))
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // restartingCatalog restarts from its own snapshot after each command.
@@ -65,10 +66,11 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 	}
 
 	v := r.m.View()
-	if v.ClusterID != "new" || len(v.tokens) != 1 || v.Auth || v.Enforcement.Enforcement != api.EnforcementEnforce ||
-		v.Restored != id {
-		t.Errorf("the restore has changed the cluster: %+v", v)
-	}
+	testutil.Equal(t, "cluster id", v.ClusterID, "new")
+	testutil.Equal(t, "tokens", len(v.tokens), 1)
+	testutil.Equal(t, "auth", v.Auth, false)
+	testutil.Equal(t, "enforcement", v.Enforcement.Enforcement, api.EnforcementEnforce)
+	testutil.Equal(t, "restore id", v.Restored, id)
 	if len(v.Policies) != 2 {
 		t.Fatalf("got the policies %v, want a and b", v.List())
 	}

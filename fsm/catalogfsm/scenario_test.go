@@ -78,7 +78,8 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		return s.apply(Command{Init: &Init{ClusterID: arg(0), SlotMap: m}})
 	case "put":
 		return s.apply(Command{PutPolicy: &PutPolicy{
-			Policy: testPolicy(s.t, arg(0), int(s.number(arg(1)))), IfMatch: match, AnyMatch: condition == "any", NoneMatch: condition == "none", Note: note,
+			Policy: testPolicy(s.t, arg(0), int(s.number(arg(1)))), IfMatch: match,
+			AnyMatch: condition == "any", NoneMatch: condition == "none", Note: note,
 		}})
 	case "delete":
 		return s.apply(Command{DeletePolicy: &DeletePolicy{Name: arg(0), IfMatch: match, AnyMatch: condition == "any"}})
@@ -86,7 +87,9 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		return s.apply(Command{RemoveMember: &RemoveMember{ID: arg(0)}})
 	case "override":
 		o := api.Override{Key: arg(1), Limits: testPolicy(s.t, "p", int(s.number(arg(2)))).Limits, TTL: ttl}
-		return s.apply(Command{PutOverride: &PutOverride{Policy: arg(0), Override: o, IfMatch: match, AnyMatch: condition == "any", Note: note}})
+		return s.apply(Command{
+			PutOverride: &PutOverride{Policy: arg(0), Override: o, IfMatch: match, AnyMatch: condition == "any", Note: note},
+		})
 	case "clear":
 		return s.apply(Command{DeleteOverride: &DeleteOverride{Policy: arg(0), Key: arg(1), IfMatch: match, Note: note}})
 	case "token":

@@ -17,11 +17,13 @@ func TestABadCatalogSnapshotChangesNothing(t *testing.T) {
 		body string
 	}
 	head := rec{recHead, `{"cluster_id":"c","revision":9,"index":4,"slot_map":{"version":0,"ranges":null}}`}
+	const limits = `"limits":[{"name":"x","algorithm":"token_bucket","rate":1,"per":"1s","burst":1}]`
 	pol := func(name string, revision int) rec {
-		return rec{recPolicy, fmt.Sprintf(`{"name":%q,"limits":[{"name":"x","algorithm":"token_bucket","rate":1,"per":"1s","burst":1}],"mode":"strict","on_unavailable":"closed","enforcement":"enforce","revision":%d}`, name, revision)}
+		const defaults = `"mode":"strict","on_unavailable":"closed","enforcement":"enforce"`
+		return rec{recPolicy, fmt.Sprintf(`{"name":%q,%s,%s,"revision":%d}`, name, limits, defaults, revision)}
 	}
 	over := func(key string, revision int) rec {
-		return rec{recOverride, fmt.Sprintf(`{"key":%q,"limits":[{"name":"x","algorithm":"token_bucket","rate":1,"per":"1s","burst":1}],"revision":%d}`, key, revision)}
+		return rec{recOverride, fmt.Sprintf(`{"key":%q,%s,"revision":%d}`, key, limits, revision)}
 	}
 	file := func(h snapshot.Header, recs ...rec) []byte {
 		var b bytes.Buffer
@@ -42,26 +44,30 @@ func TestABadCatalogSnapshotChangesNothing(t *testing.T) {
 	}
 	restoreSnapshot(t, file(h, head, pol("a", 1), over("k", 1), over("k*", 1), pol("b", 9))) // the building blocks themselves are valid
 	for name, bad := range map[string][]byte{
-		"truncated":                good[:len(good)-1],
-		"wrong kind":               file(other(func(h *snapshot.Header) { h.Kind = snapshot.KindBuckets }), head),
-		"wrong shard":              file(other(func(h *snapshot.Header) { h.Shard = 1 }), head),
-		"a newer version":          file(other(func(h *snapshot.Header) { h.Version++ }), head),
-		"changed after its index":  file(other(func(h *snapshot.Header) { h.Index = 3 }), head),
-		"empty":                    file(h),
-		"no head":                  file(h, pol("a", 1)),
-		"two heads":                file(h, head, head),
-		"an empty token":           file(h, head, rec{recToken, "{}"}),
-		"unsorted policies":        file(h, head, pol("b", 1), pol("a", 2)),
-		"a policy twice":           file(h, head, pol("a", 1), pol("a", 2)),
-		"no revision":              file(h, head, pol("a", 0)),
-		"a later revision":         file(h, head, pol("a", 10)),
-		"an unknown field":         file(h, head, rec{recPolicy, strings.Replace(pol("a", 1).body, "{", `{"x":1,`, 1)}),
-		"an unsupported mode":      file(h, head, rec{recPolicy, strings.Replace(pol("a", 1).body, "strict", "soft", 1)}),
-		"a node removed twice":     file(h, rec{recHead, strings.Replace(head.body, "{", `{"removed":["n1","n1"],`, 1)}),
-		"an empty removed id":      file(h, rec{recHead, strings.Replace(head.body, "{", `{"removed":[""],`, 1)}),
-		"unknown enforcement":      file(h, rec{recHead, strings.Replace(head.body, "{", `{"enforcement":{"enforcement":"x","revision":1},`, 1)}),
-		"history without policy":   file(h, head, rec{recRevision, `{"revision":1,"change":"override-set","time_ns":1}`}),
-		"unsorted history":         file(h, head, pol("a", 5), rec{recRevision, `{"revision":3,"change":"x","time_ns":1}`}, rec{recRevision, `{"revision":2,"change":"x","time_ns":1}`}),
+		"truncated":               good[:len(good)-1],
+		"wrong kind":              file(other(func(h *snapshot.Header) { h.Kind = snapshot.KindBuckets }), head),
+		"wrong shard":             file(other(func(h *snapshot.Header) { h.Shard = 1 }), head),
+		"a newer version":         file(other(func(h *snapshot.Header) { h.Version++ }), head),
+		"changed after its index": file(other(func(h *snapshot.Header) { h.Index = 3 }), head),
+		"empty":                   file(h),
+		"no head":                 file(h, pol("a", 1)),
+		"two heads":               file(h, head, head),
+		"an empty token":          file(h, head, rec{recToken, "{}"}),
+		"unsorted policies":       file(h, head, pol("b", 1), pol("a", 2)),
+		"a policy twice":          file(h, head, pol("a", 1), pol("a", 2)),
+		"no revision":             file(h, head, pol("a", 0)),
+		"a later revision":        file(h, head, pol("a", 10)),
+		"an unknown field":        file(h, head, rec{recPolicy, strings.Replace(pol("a", 1).body, "{", `{"x":1,`, 1)}),
+		"an unsupported mode":     file(h, head, rec{recPolicy, strings.Replace(pol("a", 1).body, "strict", "soft", 1)}),
+		"a node removed twice":    file(h, rec{recHead, strings.Replace(head.body, "{", `{"removed":["n1","n1"],`, 1)}),
+		"an empty removed id":     file(h, rec{recHead, strings.Replace(head.body, "{", `{"removed":[""],`, 1)}),
+		"unknown enforcement": file(h, rec{
+			recHead,
+			strings.Replace(head.body, "{", `{"enforcement":{"enforcement":"x","revision":1},`, 1),
+		}),
+		"history without policy": file(h, head, rec{recRevision, `{"revision":1,"change":"override-set","time_ns":1}`}),
+		"unsorted history": file(h, head, pol("a", 5),
+			rec{recRevision, `{"revision":3,"change":"x","time_ns":1}`}, rec{recRevision, `{"revision":2,"change":"x","time_ns":1}`}),
 		"history from the future":  file(h, head, pol("a", 5), rec{recRevision, `{"revision":6,"change":"x","time_ns":1}`}),
 		"overrides twice":          file(h, head, pol("a", 5), over("k", 1), over("k", 2)),
 		"unsorted overrides":       file(h, head, pol("a", 5), over("l", 1), over("k", 2)),

@@ -16,7 +16,10 @@ func TestTopCountsDecay(t *testing.T) {
 	for _, step := range []struct {
 		at   time.Duration
 		want uint64
-	}{{topHalfLife - 1, 50}, {topHalfLife, 25}, {3*topHalfLife - 1, 12}, {4 * topHalfLife, 3}, {6 * topHalfLife, 0}, {1000 * topHalfLife, 0}} {
+	}{
+		{topHalfLife - 1, 50}, {topHalfLife, 25}, {3*topHalfLife - 1, 12},
+		{4 * topHalfLife, 3}, {6 * topHalfLife, 0}, {1000 * topHalfLife, 0},
+	} {
 		got := uint64(0)
 		if keys := top.Read(step.at, api.TopTaken).Keys; len(keys) == 1 {
 			got = keys[0].Taken
@@ -29,11 +32,17 @@ func TestTopCountsDecay(t *testing.T) {
 
 func TestMergeTopAddsErrorBounds(t *testing.T) {
 	parts := map[string]TopPart{
-		"n1": {OneIn: 1, Floor: 5, Keys: []api.TopKey{{Policy: "p", Key: "both", Denied: 40, ErrorBound: 5}, {Policy: "p", Key: "one", Denied: 30, ErrorBound: 2}}},
+		"n1": {OneIn: 1, Floor: 5, Keys: []api.TopKey{
+			{Policy: "p", Key: "both", Denied: 40, ErrorBound: 5},
+			{Policy: "p", Key: "one", Denied: 30, ErrorBound: 2},
+		}},
 		"n2": {OneIn: 4, Floor: 8, Keys: []api.TopKey{{Policy: "p", Key: "both", Denied: 20, ErrorBound: 8}}},
 	}
 	got := MergeTop(api.TopDenied, 5, parts)
-	want := fmt.Sprint([]api.TopKey{{Policy: "p", Key: "both", Denied: 60, ErrorBound: 13}, {Policy: "p", Key: "one", Denied: 30, ErrorBound: 10}})
+	want := fmt.Sprint([]api.TopKey{
+		{Policy: "p", Key: "both", Denied: 60, ErrorBound: 13},
+		{Policy: "p", Key: "one", Denied: 30, ErrorBound: 10},
+	})
 	if fmt.Sprint(got.Keys) != want || got.OneIn != 4 {
 		t.Errorf("got %+v, want %s", got, want)
 	}

@@ -44,7 +44,9 @@ func TestEventsSayWhatHappened(t *testing.T) {
 		"api created, revision 7":      {Type: api.EventPolicy, Policy: "api", Change: "created", Revision: 7},
 		"n2 is no longer draining":     {Type: api.EventDrain, Node: "n2", Change: "ended"},
 
-		"the pool has used 8 of 10 (policy api, limit daily)": {Type: api.EventWarning, Policy: "api", LimitName: "daily", Used: 8, Limit: 10},
+		"the pool has used 8 of 10 (policy api, limit daily)": {
+			Type: api.EventWarning, Policy: "api", LimitName: "daily", Used: 8, Limit: 10,
+		},
 	} {
 		if got := Event(e); got != want {
 			t.Errorf("got %q, want %q", got, want)

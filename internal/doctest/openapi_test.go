@@ -93,20 +93,20 @@ func TestOpenAPIHasEveryProblemCode(t *testing.T) {
 func TestOpenAPIHasEveryField(t *testing.T) {
 	o := readOpenAPI(t)
 	types := map[string]any{
-		"TakeRequest": api.TakeRequest{}, "BatchRequest": api.BatchRequest{}, "KeyRequest": api.KeyRequest{}, "RefundRequest": api.RefundRequest{},
-		"Decision": api.Decision{}, "LimitState": api.LimitState{}, "Commit": api.Commit{}, "PeekResponse": api.PeekResponse{},
-		"RefundResponse": api.RefundResponse{}, "ResetResponse": api.ResetResponse{}, "BatchResponse": api.BatchResponse{},
-		"ReservationRequest": api.ReservationRequest{}, "ReservationResponse": api.ReservationResponse{}, "SettleRequest": api.SettleRequest{},
-		"SettleResponse": api.SettleResponse{}, "PermitRequest": api.PermitRequest{}, "PermitResponse": api.PermitResponse{},
-		"RenewRequest": api.RenewRequest{}, "RenewResponse": api.RenewResponse{}, "ReleaseResponse": api.ReleaseResponse{},
-		"ExplainRequest": api.ExplainRequest{}, "Explanation": api.Explanation{},
-		"Limit": api.Limit{}, "Policy": api.Policy{}, "PolicyDocument": api.Policy{}, "PolicyList": api.PolicyList{},
-		"OverrideList": api.OverrideList{}, "PolicyRevision": api.PolicyRevision{}, "RevisionList": api.RevisionList{}, "RevertRequest": api.RevertRequest{},
-		"Enforcement": api.Enforcement{}, "Cluster": api.Cluster{}, "Node": api.ClusterNode{}, "Shard": api.ShardStatus{}, "Replica": api.MemberStatus{},
-		"SlotMap": api.SlotMap{}, "SlotRange": api.SlotRange{}, "MemberRequest": api.MemberRequest{}, "TransferRequest": api.TransferRequest{},
-		"NewToken": api.NewToken{}, "Token": api.Token{}, "CreatedToken": api.CreatedToken{}, "TokenList": api.TokenList{},
-		"Auth": api.Auth{}, "RejectedCaller": api.RejectedCaller{},
-		"TransferResponse": api.TransferResponse{}, "Event": api.Event{}, "Version": api.Version{}, "FieldError": api.FieldError{}, "Problem": api.Problem{},
+		"PolicyDocument": api.Policy{}, "Node": api.ClusterNode{}, "Shard": api.ShardStatus{}, "Replica": api.MemberStatus{},
+	}
+	for _, v := range []any{ // these have the same name as their schema
+		api.TakeRequest{}, api.BatchRequest{}, api.KeyRequest{}, api.RefundRequest{}, api.Decision{}, api.LimitState{},
+		api.Commit{}, api.PeekResponse{}, api.RefundResponse{}, api.ResetResponse{}, api.BatchResponse{},
+		api.ReservationRequest{}, api.ReservationResponse{}, api.SettleRequest{}, api.SettleResponse{},
+		api.PermitRequest{}, api.PermitResponse{}, api.RenewRequest{}, api.RenewResponse{}, api.ReleaseResponse{},
+		api.ExplainRequest{}, api.Explanation{}, api.Limit{}, api.Policy{}, api.PolicyList{}, api.OverrideList{},
+		api.PolicyRevision{}, api.RevisionList{}, api.RevertRequest{}, api.Enforcement{}, api.Cluster{}, api.SlotMap{},
+		api.SlotRange{}, api.MemberRequest{}, api.TransferRequest{}, api.NewToken{}, api.Token{}, api.CreatedToken{},
+		api.TokenList{}, api.Auth{}, api.RejectedCaller{}, api.TransferResponse{}, api.Event{}, api.Version{},
+		api.FieldError{}, api.Problem{},
+	} {
+		types[reflect.TypeOf(v).Name()] = v
 	}
 	for name, v := range types {
 		var have []string

@@ -134,7 +134,8 @@ func TestMissingPackageCommentsAreFound(t *testing.T) {
 	}{
 		{"no comment", map[string]string{"api/a.go": "package api\n"}, "api/a.go:1: package api has no comment"},
 		{"a comment in one file", map[string]string{"api/a.go": "package api\n", "api/b.go": "// Package api is.\npackage api\n"}, ""},
-		{"a comment only in a test", map[string]string{"api/a.go": "package api\n", "api/b_test.go": "// Package api is.\npackage api\n"}, "has no comment"},
+		{"a comment only in a test",
+			map[string]string{"api/a.go": "package api\n", "api/b_test.go": "// Package api is.\npackage api\n"}, "has no comment"},
 		{"only a directive", map[string]string{"api/a.go": "//go:build linux\npackage api\n"}, "has no comment"},
 		{"only tests", map[string]string{"api/a_test.go": "// Package api is.\npackage api\n"}, ""},
 		{"test data", map[string]string{"api/testdata/a.go": "package a\n"}, ""},
@@ -159,11 +160,14 @@ func TestNondeterministicCodeIsFound(t *testing.T) {
 		{"map behind a name", "type m map[int]int\nfunc f(m m) {\n\tfor range m {\n\t}\n}", "ranges over a map"},
 		{"map behind a type parameter", "func f[M ~map[int]int](m M) {\n\tfor range m {\n\t}\n}", "ranges over a map"},
 		{"map iterator", "import \"maps\"\nfunc f(m map[int]int) { for range maps.Keys(m) { } }", "calls maps.Keys"},
-		{"sorted map iterator", "import (\n\"maps\"\n\"slices\"\n)\nfunc f(m map[int]int) []int { return slices.Sorted(maps.Keys(m)) }", ""},
+		{"sorted map iterator",
+			"import (\n\"maps\"\n\"slices\"\n)\nfunc f(m map[int]int) []int { return slices.Sorted(maps.Keys(m)) }", ""},
 		{"clone of a map", "import \"maps\"\nfunc f(m map[int]int) map[int]int { return maps.Clone(m) }", ""},
 		{"map by reflection", "import \"reflect\"\nfunc f(v reflect.Value) { v.MapKeys() }", "calls (reflect.Value).MapKeys"},
-		{"exempted map", "func f(m map[int]int) (n int) {\n\tfor _, v := range m { // order-free: a sum\n\t\tn += v\n\t}\n\treturn n\n}", ""},
-		{"exempted from above", "func f(m map[int]int) (n int) {\n\t// order-free: a sum\n\tfor _, v := range m {\n\t\tn += v\n\t}\n\treturn n\n}", ""},
+		{"exempted map",
+			"func f(m map[int]int) (n int) {\n\tfor _, v := range m { // order-free: a sum\n\t\tn += v\n\t}\n\treturn n\n}", ""},
+		{"exempted from above",
+			"func f(m map[int]int) (n int) {\n\t// order-free: a sum\n\tfor _, v := range m {\n\t\tn += v\n\t}\n\treturn n\n}", ""},
 		{"exemption without a reason", "func f(m map[int]int) {\n\tfor range m { // order-free:\n\t}\n}", "ranges over a map"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -20,3 +20,11 @@ func ReadFile(t testing.TB, path string) string {
 	Must(t, err)
 	return string(text)
 }
+
+// Equal fails the test if got differs from want, and lets it continue.
+func Equal[T comparable](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %+v, want %+v", what, got, want)
+	}
+}

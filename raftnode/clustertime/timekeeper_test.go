@@ -153,7 +153,8 @@ func (c *simCluster) commit() {
 				c.t.Fatalf("entry %d is stamped %d, the one before it %d", c.committed+1, b.stamp, a.stamp)
 			}
 			if got, passed := b.stamp-a.stamp, b.stamped-a.stamped; got > uint64(passed) {
-				c.t.Fatalf("between entries %d and %d cluster time grew by %v in %v", c.committed, c.committed+1, time.Duration(got), time.Duration(passed))
+				c.t.Fatalf("between entries %d and %d cluster time grew by %v in %v",
+					c.committed, c.committed+1, time.Duration(got), time.Duration(passed))
 			}
 		}
 	}

@@ -175,8 +175,10 @@ func TestOnlyALeadersCommandsReturnEarly(t *testing.T) {
 		"a follower's command": {false, func(s *LogStore) error { return s.StoreLogs(commands(5, 1, 8)) }},
 		"a change of members":  {true, func(s *LogStore) error { return s.StoreLogs(entry(raft.LogConfiguration)) }},
 		"a first entry":        {true, func(s *LogStore) error { return s.StoreLogs(entry(raft.LogNoop)) }},
-		"one of two":           {true, func(s *LogStore) error { return s.StoreLogs(append(entry(raft.LogBarrier), commands(6, 1, 8)...)) }},
-		"removing the end":     {false, func(s *LogStore) error { return s.DeleteRange(2, 4) }},
+		"one of two": {true, func(s *LogStore) error {
+			return s.StoreLogs(append(entry(raft.LogBarrier), commands(6, 1, 8)...))
+		}},
+		"removing the end": {false, func(s *LogStore) error { return s.DeleteRange(2, 4) }},
 	} {
 		leads := true
 		s, f := newTestStore(t, LogStoreOptions{Leads: func() bool { return leads }})

@@ -26,8 +26,9 @@ func TestAnImpossibleClusterIsRefused(t *testing.T) {
 		"too many shards":             {ClusterID: id, Shards: MaxShards + 1, Members: some},
 		"a member without id":         {ClusterID: id, Shards: 1, Members: []Member{{Raft: "h:1"}}},
 		"a member without an address": {ClusterID: id, Shards: 1, Members: []Member{{ID: "n1"}}},
-		"a member with a long id":     {ClusterID: id, Shards: 1, Members: []Member{{ID: ID(strings.Repeat("x", api.MaxNodeID+1)), Raft: "h:1"}}},
-		"one member twice":            {ClusterID: id, Shards: 1, Members: append(some, some...)},
+		"a member with a long id": {ClusterID: id, Shards: 1,
+			Members: []Member{{ID: ID(strings.Repeat("x", api.MaxNodeID+1)), Raft: "h:1"}}},
+		"one member twice": {ClusterID: id, Shards: 1, Members: append(some, some...)},
 	} {
 		if p.Check() == nil {
 			t.Errorf("%s is accepted", name)

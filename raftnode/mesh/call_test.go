@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"reflect"
 	"sync"
 	"testing"
 	"time"
@@ -75,9 +76,8 @@ func TestTheCallerGetsTheHandlersProblem(t *testing.T) {
 	})
 	_, err := b.Call(t.Context(), b.addr, 1, nil)
 	var p *api.Problem
-	if !errors.As(err, &p) || p.Code != sent.Code || p.Outcome != sent.Outcome || p.Detail != sent.Detail ||
-		p.Shard == nil || *p.Shard != 0 || p.RetryAfter != sent.RetryAfter || p.Status != sent.Status || !p.Retryable {
-		t.Errorf("got %+v, want %+v", p, sent)
+	if !errors.As(err, &p) || !reflect.DeepEqual(p, sent) {
+		t.Errorf("got %#v, want %#v", err, sent)
 	}
 	if _, err := b.Call(t.Context(), b.addr, 2, nil); !errors.As(err, &p) || p.Code != api.Internal || p.Outcome != api.Unknown {
 		t.Errorf("a plain error: got %v, want internal with an unknown outcome", err)

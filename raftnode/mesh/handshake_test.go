@@ -213,7 +213,9 @@ func TestStrangersCannotInterruptAHandshake(t *testing.T) {
 		}
 		defer conn.Close()
 	}
-	testutil.Eventually(t, "most strangers are gone", func() bool { return strings.Contains(p.logged(), "closed") && p.openConns() == maxHandshakes })
+	testutil.Eventually(t, "most strangers are gone", func() bool {
+		return strings.Contains(p.logged(), "closed") && p.openConns() == maxHandshakes
+	})
 	node.Write(good[5:])
 	if err := readAnswer(node); err != nil {
 		t.Errorf("the node %v", err)

@@ -110,7 +110,10 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 		return Status{ClusterID: "c1", Replicas: []Replica{{Group: 0, Applied: 9}, {Group: 1, Applied: 990}, {Group: 2, Applied: 900}}}
 	}})
 	a := startBook(t, "a", "c1", listen(t), Config{Members: []member.Member{b.cfg.Self}, Status: func() Status {
-		return Status{ClusterID: "c1", Replicas: []Replica{{Group: 0, Commit: 5}, {Group: 1, Commit: 1000}, {Group: 2, Commit: 1000}, {Group: 3}}}
+		return Status{
+			ClusterID: "c1",
+			Replicas:  []Replica{{Group: 0, Commit: 5}, {Group: 1, Commit: 1000}, {Group: 2, Commit: 1000}, {Group: 3}},
+		}
 	}})
 	if _, ok := a.Status("b"); ok {
 		t.Error("b is reachable before it was asked")

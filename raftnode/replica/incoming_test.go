@@ -64,7 +64,9 @@ func headerOf(id string) raft.RPCHeader {
 // Entry 1 is the list of members, of term 1.
 func (f *follower) append(first, last, commit uint64) {
 	f.t.Helper()
-	args := &raft.AppendEntriesRequest{RPCHeader: headerOf("c"), Term: 2, PrevLogEntry: first - 1, PrevLogTerm: 2, LeaderCommitIndex: commit}
+	args := &raft.AppendEntriesRequest{
+		RPCHeader: headerOf("c"), Term: 2, PrevLogEntry: first - 1, PrevLogTerm: 2, LeaderCommitIndex: commit,
+	}
 	if first == 2 {
 		args.PrevLogTerm = 1
 	}
@@ -90,8 +92,11 @@ func (f *follower) offer(leaderTerm, index, term uint64) (resp raft.InstallSnaps
 	f.t.Helper()
 	const state = "a state that is as long as this sentence"
 	args := &raft.InstallSnapshotRequest{
-		RPCHeader: headerOf("c"), Term: leaderTerm, SnapshotVersion: raft.SnapshotVersionMax, LastLogIndex: index, LastLogTerm: term, Size: int64(len(state)),
-		ConfigurationIndex: 1, Configuration: raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "b", Address: "b"}, {ID: "c", Address: "c"}}}),
+		RPCHeader: headerOf("c"), Term: leaderTerm, SnapshotVersion: raft.SnapshotVersionMax,
+		LastLogIndex: index, LastLogTerm: term, Size: int64(len(state)),
+		ConfigurationIndex: 1, Configuration: raft.EncodeConfiguration(raft.Configuration{
+			Servers: []raft.Server{{ID: "b", Address: "b"}, {ID: "c", Address: "c"}},
+		}),
 	}
 	if err := f.caller.InstallSnapshot("b", "", args, &resp, strings.NewReader(state)); err != nil {
 		f.t.Fatal(err)
@@ -183,11 +188,15 @@ func TestAnUnknownCandidateGetsAVoteIfItsLogIsNewer(t *testing.T) {
 			// The header claims to be from the leader, because the follower rejects others
 			// while it has one.
 			var pre raft.RequestPreVoteResponse
-			if err := f.caller.RequestPreVote("b", "", &raft.RequestPreVoteRequest{RPCHeader: asLeader(c.id), Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &pre); err != nil || pre.Granted != c.want {
+			err := f.caller.RequestPreVote("b", "",
+				&raft.RequestPreVoteRequest{RPCHeader: asLeader(c.id), Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &pre)
+			if err != nil || pre.Granted != c.want {
 				t.Errorf("pre-vote: %+v, error %v; want granted = %v", pre, err, c.want)
 			}
 			var vote raft.RequestVoteResponse
-			if err := f.caller.RequestVote("b", "", &raft.RequestVoteRequest{RPCHeader: asLeader(c.id), Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &vote); err != nil || vote.Granted != c.want {
+			err = f.caller.RequestVote("b", "",
+				&raft.RequestVoteRequest{RPCHeader: asLeader(c.id), Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &vote)
+			if err != nil || vote.Granted != c.want {
 				t.Errorf("vote: %+v, error %v; want granted = %v", vote, err, c.want)
 			}
 		})
@@ -200,8 +209,12 @@ func TestAVoteIsForANodeAndNotForItsAddress(t *testing.T) {
 		t.Helper()
 		var resp raft.RequestVoteResponse
 		err := f.caller.RequestVote("b", "", &raft.RequestVoteRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: f.caller.EncodePeer(raft.ServerID(id), raft.ServerAddress(addr))},
-			Term:      4, LastLogIndex: 9, LastLogTerm: 3,
+			RPCHeader: raft.RPCHeader{
+				ProtocolVersion: raft.ProtocolVersionMax,
+				ID:              []byte(id),
+				Addr:            f.caller.EncodePeer(raft.ServerID(id), raft.ServerAddress(addr)),
+			},
+			Term: 4, LastLogIndex: 9, LastLogTerm: 3,
 		}, &resp)
 		if err != nil {
 			t.Fatal(err)

@@ -44,16 +44,19 @@ func TestANodeRefusesCallsForAnUnknownNodeAtItsAddress(t *testing.T) {
 	}()
 	for name, call := range map[string]func() error{
 		"AppendEntries": func() error {
-			return nodes[0].AppendEntries("gone", at, &raft.AppendEntriesRequest{RPCHeader: head, Term: 7, PrevLogEntry: 3}, &raft.AppendEntriesResponse{})
+			return nodes[0].AppendEntries("gone", at,
+				&raft.AppendEntriesRequest{RPCHeader: head, Term: 7, PrevLogEntry: 3}, &raft.AppendEntriesResponse{})
 		},
 		"InstallSnapshot": func() error {
-			return nodes[0].InstallSnapshot("gone", at, &raft.InstallSnapshotRequest{RPCHeader: head, Term: 7, Size: 1}, &raft.InstallSnapshotResponse{}, strings.NewReader("s"))
+			return nodes[0].InstallSnapshot("gone", at, &raft.InstallSnapshotRequest{RPCHeader: head, Term: 7, Size: 1},
+				&raft.InstallSnapshotResponse{}, strings.NewReader("s"))
 		},
 		"RequestVote": func() error {
 			return nodes[0].RequestVote("gone", at, &raft.RequestVoteRequest{RPCHeader: head, Term: 7}, &raft.RequestVoteResponse{})
 		},
 		"RequestPreVote": func() error {
-			return nodes[0].RequestPreVote("gone", at, &raft.RequestPreVoteRequest{RPCHeader: head, Term: 7}, &raft.RequestPreVoteResponse{})
+			return nodes[0].RequestPreVote("gone", at,
+				&raft.RequestPreVoteRequest{RPCHeader: head, Term: 7}, &raft.RequestPreVoteResponse{})
 		},
 		"TimeoutNow": func() error {
 			return nodes[0].TimeoutNow("gone", at, &raft.TimeoutNowRequest{RPCHeader: head}, &raft.TimeoutNowResponse{})

@@ -173,9 +173,10 @@ func TestEntriesBeforeTheDamageAreRecovered(t *testing.T) {
 			testutil.Must(t, err)
 			g := report.Groups[1]
 			want := max(0, bucketsAt(test.index))
-			if g.Index != test.index || g.CutOff != test.cutOff || g.Lost != test.lost || g.Buckets != want {
-				t.Errorf("got %+v; want %d buckets", g, want)
-			}
+			testutil.Equal(t, "index", g.Index, test.index)
+			testutil.Equal(t, "cut off", g.CutOff, test.cutOff)
+			testutil.Equal(t, "lost", g.Lost, test.lost)
+			testutil.Equal(t, "buckets", g.Buckets, want)
 			if (test.cutOff || test.lost) && len(report.Damaged) == 0 {
 				t.Error("the report does not say what is damaged")
 			}
@@ -188,10 +189,12 @@ func TestEntriesBeforeTheDamageAreRecovered(t *testing.T) {
 				}
 			}
 			again, err := Recover(Options{DataDir: report.NewDataDir})
-			if err != nil || again.ClusterID != report.NewClusterID || again.ClusterID == oldCluster || len(again.Damaged) > 0 ||
-				again.Groups[1].Buckets != g.Buckets || again.Groups[0].Policies != 1 {
-				t.Errorf("the new directory holds %+v: %v", again, err)
-			}
+			testutil.Must(t, err)
+			testutil.Equal(t, "cluster id", again.ClusterID, report.NewClusterID)
+			testutil.Equal(t, "the cluster id is new", again.ClusterID != oldCluster, true)
+			testutil.Equal(t, "damaged files", len(again.Damaged), 0)
+			testutil.Equal(t, "buckets", again.Groups[1].Buckets, g.Buckets)
+			testutil.Equal(t, "policies", again.Groups[0].Policies, 1)
 		})
 	}
 }

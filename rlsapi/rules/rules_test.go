@@ -22,8 +22,9 @@ func TestErrorsMatchEnvoyproxyRatelimit(t *testing.T) {
 		limit("unit: day, unlimited: true"):                "should not specify rate limit unit when unlimited",
 		limit("unit: day, replaces: [{}]"):                 "should not have an empty replaces entry",
 		limit("unit: day, name: x, replaces: [{name: x}]"): "replaces should not contain name of same descriptor",
-		rule("{key: k, share_threshold: true}"):            "share_threshold can only be used with wildcard values (containing '*'), but found key 'k'",
-		limit("unit: day, burst: 3"):                       "burst needs",
+		rule("{key: k, share_threshold: true}"): "share_threshold " +
+			"can only be used with wildcard values (containing '*'), but found key 'k'",
+		limit("unit: day, burst: 3"): "burst needs",
 	} {
 		d, err := Parse("f.yaml", []byte(text))
 		if err == nil {
