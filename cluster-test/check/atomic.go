@@ -19,7 +19,7 @@ func (o *oracle) applyAtomic(ops []logOp) []candidate {
 	for i := range ops {
 		op := &ops[i]
 		switch code := o.validate(op); {
-		case op.kind != take: // "Only takes may be in it."
+		case op.kind != Take: // "Only takes may be in it."
 			wrong[i] = api.InvalidRequest
 		case code != "":
 			wrong[i] = code

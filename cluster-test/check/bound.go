@@ -110,11 +110,11 @@ func (p *place) gaveBack() []returned {
 // verdict returns the verdict in an answer.
 func (op *Op) verdict() verdict {
 	switch {
-	case (op.Kind == take || op.makesHold()) && op.Answer.Allowed:
+	case (op.Kind == Take || op.makesHold()) && op.Answer.Allowed:
 		return allowed
-	case op.Kind == take || op.makesHold():
+	case op.Kind == Take || op.makesHold():
 		return denied
-	case op.Kind == refund:
+	case op.Kind == Refund:
 		return refunded
 	}
 	return peeked
@@ -196,7 +196,7 @@ func (s *stretch) giveBack(tokens int64) {
 
 // admits returns the tokens that an operation got. All tokens of a lease or a reservation count at once.
 func (op *Op) admits() int64 {
-	if op.Kind == leases {
+	if op.Kind == Lease {
 		return op.Answer.Granted
 	}
 	return op.cost()

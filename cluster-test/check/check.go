@@ -137,13 +137,13 @@ func (op *Op) malformed() string {
 	case !slices.Contains(kinds[:], op.Kind):
 		return "its kind is invalid"
 	case op.Hold != nil && (len(op.Hold) != 16 || !op.makesHold() && !op.actsOnHold()),
-		op.Hold == nil && (op.Kind == leases || op.actsOnHold()):
+		op.Hold == nil && (op.Kind == Lease || op.actsOnHold()):
 		return "its hold is missing, unexpected, or not 16 bytes long"
-	case op.offLog() && (op.Kind != take || op.Atomic != 0):
+	case op.offLog() && (op.Kind != Take || op.Atomic != 0):
 		return "only takes outside atomic batches can be decided without the log"
 	case op.Outcome == Done && op.Answer == nil:
 		return "it is done, but has no answer"
-	case op.Outcome == Done && op.Answer.Commit == nil && op.Kind != reset && op.Kind != renew && op.Kind != release:
+	case op.Outcome == Done && op.Answer.Commit == nil && op.Kind != Reset && op.Kind != Renew && op.Kind != Release:
 		return "it is done, but has no commit"
 	case op.Outcome == Done && (op.Return < op.Call || op.Return == Forever):
 		return "it is done, but its return time is missing or too early"
@@ -153,19 +153,19 @@ func (op *Op) malformed() string {
 
 // placed reports whether the answer names a place in a log.
 func (op *Op) placed() bool {
-	return op.Outcome == Done && op.Answer != nil && op.Answer.Commit != nil && op.Kind != reset && !op.offLog()
+	return op.Outcome == Done && op.Answer != nil && op.Answer.Commit != nil && op.Kind != Reset && !op.offLog()
 }
 
 // is reports whether l is this operation.
 func (op *Op) is(l *logOp) bool {
 	if op.actsOnHold() {
-		return op.Kind == l.kind && op.cost() == l.cost && slices.Equal(op.Hold, l.hold[:]) && (op.Kind != renew || op.ttl() == l.ttl)
+		return op.Kind == l.kind && op.cost() == l.cost && slices.Equal(op.Hold, l.hold[:]) && (op.Kind != Renew || op.ttl() == l.ttl)
 	}
 	policy := op.Policy == l.set.policy || op.Policy == "" && strings.HasPrefix(l.set.policy, inlinePrefix)
 	if op.makesHold() && (op.RequestID == "" || !op.Answer.Duplicate) { // a duplicate can have other values
 		switch {
 		case op.Need != l.need, op.Hold != nil && !slices.Equal(op.Hold[2:], l.hold[2:]), // "nodes change the slot"
-			op.Kind != leases && (op.ttl() != l.ttl || op.CancelOnExpiry != (l.rule == 1)):
+			op.Kind != Lease && (op.ttl() != l.ttl || op.CancelOnExpiry != (l.rule == 1)):
 			return false
 		}
 	}
@@ -179,11 +179,11 @@ func (op *Op) inline() bool { return op.Policy == "" || strings.HasPrefix(op.Pol
 const inlinePrefix = "inline:"
 
 // makesHold reports whether the operation makes a hold.
-func (op *Op) makesHold() bool { return op.Kind == reserve || op.Kind == acquire || op.Kind == leases }
+func (op *Op) makesHold() bool { return op.Kind == Reserve || op.Kind == Acquire || op.Kind == Lease }
 
 // actsOnHold reports whether the operation changes an existing hold.
 func (op *Op) actsOnHold() bool {
-	return op.Kind == commit || op.Kind == cancel || op.Kind == renew || op.Kind == release
+	return op.Kind == Commit || op.Kind == Cancel || op.Kind == Renew || op.Kind == Release
 }
 
 // ttl is the lifetime of the hold in milliseconds: "30s if it is not given".
@@ -191,9 +191,9 @@ func (op *Op) ttl() int64 { return cmp.Or(op.TTLMS, 30_000) }
 
 func (op *Op) cost() int64 {
 	switch op.Kind {
-	case take, refund, reserve, acquire:
+	case Take, Refund, Reserve, Acquire:
 		return max(op.Cost, 1)
-	case leases, syncs, commit:
+	case Lease, Sync, Commit:
 		return op.Cost
 	}
 	return 0

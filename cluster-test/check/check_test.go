@@ -63,7 +63,7 @@ func TestCorrectHistoriesWithReservationsAndPermitsPass(t *testing.T) {
 			switch {
 			case op.Code == api.AlreadySettled:
 				told.late++
-			case a == nil || !op.actsOnHold() && op.Kind != reserve && op.Kind != acquire:
+			case a == nil || !op.actsOnHold() && op.Kind != Reserve && op.Kind != Acquire:
 			case a.Duplicate:
 				told.again++
 			case a.Charged > 0:
@@ -72,7 +72,7 @@ func TestCorrectHistoriesWithReservationsAndPermitsPass(t *testing.T) {
 				told.back++
 			case a.Shadowed:
 				told.shadowed++
-			case op.Kind == renew:
+			case op.Kind == Renew:
 				told.renewed++
 			}
 		}

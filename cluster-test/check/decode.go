@@ -24,25 +24,8 @@ const (
 	entryCatalog = 64 // all changes of the catalog
 )
 
-// kinds lists the names of operations by their number in the log.
-var kinds = [...]string{take, peek, refund, reset, reserve, commit, cancel, acquire, renew, release, leases, syncs, extend}
-
-// A history uses the same names.
-const (
-	take    = "take"
-	peek    = "peek"
-	refund  = "refund"
-	reset   = "reset"
-	reserve = "reserve"
-	commit  = "commit" // of a reservation or a lease
-	cancel  = "cancel"
-	acquire = "acquire"
-	renew   = "renew"
-	release = "release"
-	leases  = "lease"
-	syncs   = "sync"
-	extend  = "extend" // renews a reservation
-)
+// kinds lists the kinds of operations by their number in the log.
+var kinds = [...]OpKind{Take, Peek, Refund, Reset, Reserve, Commit, Cancel, Acquire, Renew, Release, Lease, Sync, Extend}
 
 const (
 	maxBatch  = 10_000 // operations of a group
@@ -71,7 +54,7 @@ type logGroup struct {
 }
 
 type logOp struct {
-	kind      string
+	kind      OpKind
 	set       *limitSet
 	cost      int64
 	costs     string // per limit; see [price]
@@ -91,15 +74,15 @@ type logOp struct {
 
 // makesHold reports whether the operation makes a hold, and actsOnHold whether it changes an existing one.
 func (op *logOp) makesHold() bool {
-	return op.kind == reserve || op.kind == acquire || op.kind == leases
+	return op.kind == Reserve || op.kind == Acquire || op.kind == Lease
 }
 
 func (op *logOp) actsOnHold() bool {
-	return op.kind == commit || op.kind == cancel || op.kind == extend || op.kind == renew || op.kind == release
+	return op.kind == Commit || op.kind == Cancel || op.kind == Extend || op.kind == Renew || op.kind == Release
 }
 
 // renews reports whether the operation gives an existing hold a new TTL.
-func (op *logOp) renews() bool { return op.kind == renew || op.kind == extend }
+func (op *logOp) renews() bool { return op.kind == Renew || op.kind == Extend }
 
 type slotRange struct {
 	from, to uint16
@@ -291,13 +274,13 @@ func decodeGroup(c *cursor, table []*limitSet) (g logGroup, err error) {
 func decodeOp(c *cursor, sets []*limitSet) (op logOp, err error) {
 	head := c.fixed(1)
 	kind := head & 0x0f
-	if kind >= uint64(len(kinds)) || head&0xa0 != 0 && kinds[kind] != take {
+	if kind >= uint64(len(kinds)) || head&0xa0 != 0 && kinds[kind] != Take {
 		return op, fmt.Errorf("its first byte is %#x", head)
 	}
 	op.kind = kinds[kind]
-	if head&0x40 != 0 && op.kind != peek {
+	if head&0x40 != 0 && op.kind != Peek {
 		op.costs, head = c.text(), head&^0x40
-		if op.costs == "" || !slices.Contains([]string{take, refund, reserve, commit, acquire}, op.kind) {
+		if op.costs == "" || !slices.Contains([]OpKind{Take, Refund, Reserve, Commit, Acquire}, op.kind) {
 			return op, fmt.Errorf("it is a %s with the costs %q", op.kind, op.costs)
 		}
 	}
@@ -309,7 +292,7 @@ func decodeOp(c *cursor, sets []*limitSet) (op logOp, err error) {
 		return op, fmt.Errorf("it names policy %d of %d", at, len(sets))
 	}
 	op.set, op.overdraw = sets[at], head&0x80 != 0
-	if op.kind != peek && op.kind != reset || head&0x40 != 0 {
+	if op.kind != Peek && op.kind != Reset || head&0x40 != 0 {
 		op.cost = c.positive()
 	}
 	if head&0x20 != 0 {
@@ -330,13 +313,13 @@ func decodeOp(c *cursor, sets []*limitSet) (op logOp, err error) {
 		op.ttl = c.positive()
 	}
 	switch op.kind {
-	case reserve:
+	case Reserve:
 		flags := byte(c.fixed(1))
 		op.rule, op.slots = flags&^2, flags&2 != 0
 		c.bad = c.bad || op.rule > 1
-	case leases:
+	case Lease:
 		op.need = c.positive()
-	case syncs:
+	case Sync:
 		op.instance = c.fixed(8)
 	}
 	if c.bad {
@@ -354,7 +337,7 @@ func decodeHoldOp(c *cursor, head uint64, op logOp) (logOp, error) {
 	if head&^0x0f != 0 {
 		return op, fmt.Errorf("its first byte is %#x", head)
 	}
-	if op.kind == commit {
+	if op.kind == Commit {
 		op.cost = c.positive()
 	}
 	copy(op.hold[:], c.bytes(16))

@@ -125,15 +125,15 @@ func (o *oracle) lapse(name bucketName, id [16]byte, sure bool) {
 // chose, and a permit as released." Leases are forgotten.
 func (b *bucket) lapse(name bucketName, id [16]byte) (e *ending, changed bool) {
 	switch h := b.find(id); {
-	case h.kind == leases:
+	case h.kind == Lease:
 		b.drop(id)
 		return nil, false
-	case h.kind == acquire:
-		return b.settle(name, id, release, price{})
+	case h.kind == Acquire:
+		return b.settle(name, id, Release, price{})
 	case h.cancels:
-		return b.settle(name, id, cancel, price{})
+		return b.settle(name, id, Cancel, price{})
 	default:
-		return b.settle(name, id, commit, h.price())
+		return b.settle(name, id, Commit, h.price())
 	}
 }
 

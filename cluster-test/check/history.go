@@ -16,6 +16,26 @@ const (
 	Unknown    Outcome = "unknown"     // it may have been applied once, at any time after Call
 )
 
+// OpKind is what an operation does.
+type OpKind string
+
+// The kinds of operations.
+const (
+	Take    OpKind = "take"
+	Peek    OpKind = "peek"
+	Refund  OpKind = "refund"
+	Reset   OpKind = "reset"
+	Reserve OpKind = "reserve"
+	Commit  OpKind = "commit" // of a reservation or a lease
+	Cancel  OpKind = "cancel" // of a reservation or a lease
+	Acquire OpKind = "acquire"
+	Renew   OpKind = "renew" // of a permit
+	Release OpKind = "release"
+	Lease   OpKind = "lease"
+	Sync    OpKind = "sync"
+	Extend  OpKind = "extend" // renews a reservation
+)
+
 // Op is a request and its answer. If a caller or the Go client sends a request again with the same id, all
 // attempts are one Op.
 type Op struct {
@@ -23,9 +43,7 @@ type Op struct {
 	Call   int64 `json:"call"`   // ns on the recorder's clock
 	Return int64 `json:"return"` // ns; Forever if there was no answer
 
-	// Kind is take, peek, refund, reset, reserve, acquire, lease or sync. For existing holds, it is commit,
-	// cancel, renew or release.
-	Kind string `json:"kind"`
+	Kind OpKind `json:"kind"`
 	// Policy and Key can be empty for operations on existing holds.
 	Policy    string `json:"policy"`
 	Key       string `json:"key"`

@@ -14,7 +14,7 @@ import (
 // be returned. A permit takes one slot in each concurrency limit, and so does a reservation.
 type hold struct {
 	id        [16]byte
-	kind      string // of the operation that made it
+	kind      OpKind // of the operation that made it
 	cost      int64  // what was charged to each limit that has tokens; for a lease, the tokens granted
 	costs     string // per limit; see [price]
 	expires   uint64 // "A hold lives while the stamp is below its expiry."
@@ -30,14 +30,14 @@ func (h *hold) aliveAt(now uint64) bool { return h.expires > now }
 
 // madeBy reports whether the operation may have made the hold.
 func (h *hold) madeBy(op *logOp) bool {
-	return h.kind == op.kind && (h.price() == op.price() || h.kind == leases) && h.key == op.key && h.set.policy == op.set.policy
+	return h.kind == op.kind && (h.price() == op.price() || h.kind == Lease) && h.key == op.key && h.set.policy == op.set.policy
 }
 
 // ending records how a reservation or a permit ended. Leases leave no record.
 type ending struct {
 	of   hold
 	name bucketName
-	by   string // commit, cancel or release
+	by   OpKind // commit, cancel or release
 	cost price  // what a commit asked for
 	at   uint64
 
@@ -122,7 +122,7 @@ func (b *bucket) withHolds(holds []hold, at instant) *bucket {
 
 func chargedLeases(holds []hold) (n int) {
 	for i := range holds {
-		if holds[i].kind == leases && !holds[i].uncharged {
+		if holds[i].kind == Lease && !holds[i].uncharged {
 			n++
 		}
 	}
@@ -133,7 +133,7 @@ func chargedLeases(holds []hold) (n int) {
 // count."
 func (b *bucket) permits() (expiries []uint64) {
 	for i := range b.holds {
-		if h := &b.holds[i]; (h.kind == acquire || h.kind == reserve && h.set.permits) && !h.uncharged && h.aliveAt(b.at.now) {
+		if h := &b.holds[i]; (h.kind == Acquire || h.kind == Reserve && h.set.permits) && !h.uncharged && h.aliveAt(b.at.now) {
 			expiries = append(expiries, h.expires)
 		}
 	}
@@ -201,9 +201,9 @@ func decideHold(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		return fail(code), false
 	case known: // "answered as a duplicate, with the bucket as it is now"
 		return held(holdRetried), false
-	case op.kind == reserve && !op.slots && b.set.permits && !b.set.off:
+	case op.kind == Reserve && !op.slots && b.set.permits && !b.set.off:
 		return fail(api.PermitRequired), false
-	case op.kind == acquire && !b.set.permits: // "Under a policy without a concurrency limit"
+	case op.kind == Acquire && !b.set.permits: // "Under a policy without a concurrency limit"
 		return fail(api.InvalidRequest), false
 	case enforced && op.price().exceedsBurst(b.set):
 		return fail(api.CostExceedsBurst), false
@@ -234,11 +234,11 @@ func decideHold(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 
 // settle ends a reservation or a permit. It returns the ending, and whether the store writes the bucket. With
 // warn_at, it does so even if no level changed, which matters after an edit or a clock correction.
-func (b *bucket) settle(name bucketName, id [16]byte, by string, cost price) (e *ending, changed bool) {
+func (b *bucket) settle(name bucketName, id [16]byte, by OpKind, cost price) (e *ending, changed bool) {
 	h := b.drop(id)
 	e = &ending{of: h, name: name, by: by, cost: cost, at: b.at.now}
 	switch {
-	case h.kind == acquire, h.uncharged:
+	case h.kind == Acquire, h.uncharged:
 		return e, false
 	case h.costs != "" || cost.costs != "":
 		return e, b.settlePerLimit(e) || h.set.warns
@@ -390,7 +390,7 @@ func (o *oracle) actOnHold(op *logOp, name bucketName, stored, b *bucket) candid
 	h, at := b.find(op.hold), b.at
 	var out outcome
 	changed := false
-	switch ofPermit := op.kind == renew || op.kind == release; {
+	switch ofPermit := op.kind == Renew || op.kind == Release; {
 	case !h.aliveAt(at.now): // "one that is operated on is settled before"
 		var e *ending
 		e, changed = b.lapse(name, op.hold)
@@ -399,13 +399,13 @@ func (o *oracle) actOnHold(op *logOp, name bucketName, stored, b *bucket) candid
 		if e != nil {
 			out.back = e.given
 		}
-	case (h.kind == acquire) != ofPermit, h.kind == leases && (op.kind == extend || op.costs != ""):
+	case (h.kind == Acquire) != ofPermit, h.kind == Lease && (op.kind == Extend || op.costs != ""):
 		out = fail(api.NotFound)
 	case op.renews():
 		b.holds = slices.Clone(b.holds)
 		out = outcome{verdict: renewed, answer: &Answer{}, due: at.now + uint64(op.ttl)*1e6}
 		b.find(op.hold).expires = out.due
-	case h.kind == leases:
+	case h.kind == Lease:
 		out, changed = settleLease(op, b)
 	case h.costs != "" && op.cost != 0, // "If the reservation has costs, commit it with costs."
 		op.price().misnames(h.set, h.price()):
@@ -431,7 +431,7 @@ func (e *ending) answer() *Answer {
 // gets the same answer; any other fails with already-settled. Expiry counts as a commit, cancel or release.
 func repeat(op *logOp, e *ending) outcome {
 	switch {
-	case e == nil || (e.of.kind == acquire) != (op.kind == renew || op.kind == release):
+	case e == nil || (e.of.kind == Acquire) != (op.kind == Renew || op.kind == Release):
 		return fail(api.NotFound)
 	case e.by != op.kind || e.cost != op.price():
 		return fail(api.AlreadySettled)
@@ -452,7 +452,7 @@ func (o *oracle) idUsedElsewhere(op *logOp, in bucketName) (may, sure bool) {
 		all := true
 		for _, b := range o.stored(name) {
 			h := b.find(op.hold)
-			has := h != nil && (h.kind != leases || op.kind != leases || h.aliveAt(o.now))
+			has := h != nil && (h.kind != Lease || op.kind != Lease || h.aliveAt(o.now))
 			may, all = may || has, all && has
 		}
 		sure = sure || all

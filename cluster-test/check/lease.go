@@ -21,7 +21,7 @@ func (b *bucket) leased() (sum int64) {
 }
 
 // counts reports whether a hold is a charged lease that has not expired.
-func (h *hold) counts(now uint64) bool { return h.kind == leases && !h.uncharged && h.aliveAt(now) }
+func (h *hold) counts(now uint64) bool { return h.kind == Lease && !h.uncharged && h.aliveAt(now) }
 
 // nextExpiry returns when the next lease expires. "When it expires nothing
 // comes back."
@@ -173,7 +173,7 @@ func decideLease(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		a.Allowed, a.Granted = true, n
 		return outcome{verdict: v, answer: a}
 	}
-	if h := b.find(op.hold); h != nil && h.kind == leases && !h.aliveAt(b.at.now) {
+	if h := b.find(op.hold); h != nil && h.kind == Lease && !h.aliveAt(b.at.now) {
 		b.drop(op.hold)
 	}
 	switch known, code := isRetry(op, b, e); {
@@ -207,7 +207,7 @@ func decideLease(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		ttl = min(ttl, b.set.leaseTTL)
 	}
 	h := hold{
-		id: op.hold, kind: leases, cost: op.cost, expires: b.at.now + uint64(ttl)*1e6, set: op.set, made: b.at.now, key: op.key,
+		id: op.hold, kind: Lease, cost: op.cost, expires: b.at.now + uint64(ttl)*1e6, set: op.set, made: b.at.now, key: op.key,
 	}
 	switch {
 	case b.set.off:

@@ -46,7 +46,7 @@ func decidedOp(op *Op) bool {
 	return op.placed() && !op.Stale && !op.Answer.Duplicate && op.Atomic == 0
 }
 
-func allowedTake(op *Op) bool { return decidedOp(op) && op.Kind == take && op.Answer.Allowed }
+func allowedTake(op *Op) bool { return decidedOp(op) && op.Kind == Take && op.Answer.Allowed }
 
 // Each history is correct except for one error.
 func TestWrongHistoriesAreFound(t *testing.T) {
@@ -58,10 +58,10 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 	for seed := range uint64(24) {
 		holds = append(holds, newWorld(t, 7000+seed, holding()).run(700).input())
 	}
-	held := func(kind string) func(*Op) bool {
+	held := func(kind OpKind) func(*Op) bool {
 		return func(op *Op) bool { return op.placed() && op.Kind == kind && !op.Answer.Duplicate }
 	}
-	made := func(kind string) func(*Op) bool {
+	made := func(kind OpKind) func(*Op) bool {
 		return func(op *Op) bool { return held(kind)(op) && op.Answer.Allowed }
 	}
 	for _, lie := range []struct {
@@ -70,56 +70,56 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 		tell func(*liar)
 	}{
 		{"holds: a reservation has another id", WrongAnswer, func(l *liar) {
-			a, b := l.op(made(reserve)), l.op(made(reserve))
+			a, b := l.op(made(Reserve)), l.op(made(Reserve))
 			a.Answer.Hold = b.Answer.Hold
 			l.skipped = l.skipped || a == b
 		}},
 		{"holds: nobody asked for a reservation", Unasked, func(l *liar) {
-			op := l.op(func(op *Op) bool { return made(reserve)(op) && op.RequestID == "" && !l.unknownLike(op) })
+			op := l.op(func(op *Op) bool { return made(Reserve)(op) && op.RequestID == "" && !l.unknownLike(op) })
 			id := op.Answer.Hold
 			l.History.Ops = slices.DeleteFunc(l.History.Ops, func(o Op) bool {
-				return o.Kind == reserve && (slices.Equal(o.Hold, id) || o.Answer != nil && slices.Equal(o.Answer.Hold, id))
+				return o.Kind == Reserve && (slices.Equal(o.Hold, id) || o.Answer != nil && slices.Equal(o.Answer.Hold, id))
 			})
 		}},
 		{"holds: a permit has another TTL", OtherPlace, func(l *liar) {
-			l.op(made(acquire)).TTLMS = 77
+			l.op(made(Acquire)).TTLMS = 77
 		}},
 		{"holds: a commit returns one token too many", WrongAnswer, func(l *liar) {
-			l.op(held(commit)).Answer.Given++
+			l.op(held(Commit)).Answer.Given++
 		}},
 		{"holds: a cancel is reported as a commit", OtherPlace, func(l *liar) {
-			l.op(held(cancel)).Kind = commit
+			l.op(held(Cancel)).Kind = Commit
 		}},
 		{"holds: a repeated commit is reported as the first", OtherPlace, func(l *liar) {
-			op := l.op(func(op *Op) bool { return op.placed() && op.Kind == commit && op.Answer.Duplicate })
+			op := l.op(func(op *Op) bool { return op.placed() && op.Kind == Commit && op.Answer.Duplicate })
 			op.Answer.Duplicate = false
 		}},
 		{"holds: an applied commit is reported as not applied", NotAppliedWas, func(l *liar) {
-			op := l.op(held(commit))
+			op := l.op(held(Commit))
 			if slices.ContainsFunc(l.History.Ops, func(o Op) bool {
-				return o.Kind == commit && slices.Equal(o.Hold, op.Hold) && o.Outcome != NotApplied && o.Call != op.Call
+				return o.Kind == Commit && slices.Equal(o.Hold, op.Hold) && o.Outcome != NotApplied && o.Call != op.Call
 			}) {
 				l.skipped = true
 			}
 			op.Outcome, op.Answer = NotApplied, nil
 		}},
 		{"holds: a release names an unknown permit", OtherPlace, func(l *liar) {
-			op := l.op(held(release))
+			op := l.op(held(Release))
 			op.Hold = slices.Clone(op.Hold)
 			op.Hold[15] ^= 1
 		}},
 		{"holds: a renewal is in no log", LostCharge, func(l *liar) {
-			l.op(held(renew)).Answer.Commit.Index = 1 << 40
+			l.op(held(Renew)).Answer.Commit.Index = 1 << 40
 		}},
 		{"holds: a release without a place is in no log", LostCharge, func(l *liar) {
-			op := l.op(held(release))
+			op := l.op(held(Release))
 			op.Hold = slices.Clone(op.Hold)
 			op.Hold[15] ^= 1
 			op.Answer.Commit = nil
 		}},
 		{"holds: there are more permits than slots, seen without logs", OverAdmitted, func(l *liar) {
 			l.Replicas = nil
-			op := l.op(made(acquire))
+			op := l.op(made(Acquire))
 			for i := range byte(4) { // of three
 				id := slices.Clone(op.Answer.Hold)
 				id[14] ^= i + 1
@@ -148,7 +148,7 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 			l.op(allowedTake).Answer.Commit.Index = 1 << 40
 		}},
 		{"a stale peek is reported as a linearizable one", OtherPlace, func(l *liar) {
-			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Kind == peek })
+			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Kind == Peek })
 			was := l.op(func(o *Op) bool { return allowedTake(o) && o.Key == op.Key && o.Return < op.Call })
 			op.Answer.Commit = was.Answer.Commit
 		}},
@@ -191,12 +191,12 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 			l.skipped = l.skipped || n < 2
 		}},
 		{"a reset is in no log", LostReset, func(l *liar) {
-			op := l.op(func(op *Op) bool { return op.Kind == reset && op.Outcome == Done })
+			op := l.op(func(op *Op) bool { return op.Kind == Reset && op.Outcome == Done })
 			op.Key = "another key"
 		}},
 		{"retry_after_ms is 1 ms too short", WrongAnswer, func(l *liar) {
 			op := l.op(func(op *Op) bool {
-				return decidedOp(op) && op.Kind == take && !op.Answer.Allowed && op.Answer.Limits == nil
+				return decidedOp(op) && op.Kind == Take && !op.Answer.Allowed && op.Answer.Limits == nil
 			})
 			op.Answer.RetryAfterMS--
 		}},
@@ -211,11 +211,11 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 			op.Answer.bind(other)
 		}},
 		{"a refund exceeds the burst", WrongAnswer, func(l *liar) {
-			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Kind == refund })
+			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Kind == Refund })
 			op.Answer.Remaining = op.Answer.Limit + 1
 		}},
 		{"a refund returns more than fits", WrongAnswer, func(l *liar) {
-			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Kind == refund })
+			op := l.op(func(op *Op) bool { return decidedOp(op) && op.Kind == Refund })
 			op.Answer.Refunded++
 		}},
 		{"the answer has another revision", WrongAnswer, func(l *liar) {

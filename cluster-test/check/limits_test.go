@@ -17,21 +17,21 @@ func TestTheOracleOfTokenBucketsMatchesValuesCalculatedByHand(t *testing.T) {
 	b := fresh(set, instant{})
 	for i, step := range []struct {
 		at   uint64 // ns
-		kind string
+		kind OpKind
 		cost int64
 		want string // verdict, remaining, retry-after, reset-after, refunded
 	}{
-		{0, take, 8, "allowed 2 0 2667 0"},
-		{0, take, 3, "denied 2 334 2667 0"},
-		{333_333_333, take, 3, "denied 2 1 2334 0"}, // a nanosecond too early
-		{333_333_334, take, 3, "allowed 0 0 3334 0"},
-		{333_333_334, peek, 0, "told 0 334 3334 0"},
-		{333_333_334, refund, 4, "refunded 4 0 2000 4"},
-		{333_333_334, refund, 20, "refunded 10 0 0 6"},
-		{333_333_334, take, 11, "refused cost-exceeds-burst"},
-		{333_333_334, take, 10, "allowed 0 0 3334 0"},
-		{5_000_000_000, take, 10, "allowed 0 0 3334 0"},
-		{9_000_000_000, take, 1, "allowed 9 0 334 0"},
+		{0, Take, 8, "allowed 2 0 2667 0"},
+		{0, Take, 3, "denied 2 334 2667 0"},
+		{333_333_333, Take, 3, "denied 2 1 2334 0"}, // a nanosecond too early
+		{333_333_334, Take, 3, "allowed 0 0 3334 0"},
+		{333_333_334, Peek, 0, "told 0 334 3334 0"},
+		{333_333_334, Refund, 4, "refunded 4 0 2000 4"},
+		{333_333_334, Refund, 20, "refunded 10 0 0 6"},
+		{333_333_334, Take, 11, "refused cost-exceeds-burst"},
+		{333_333_334, Take, 10, "allowed 0 0 3334 0"},
+		{5_000_000_000, Take, 10, "allowed 0 0 3334 0"},
+		{9_000_000_000, Take, 1, "allowed 9 0 334 0"},
 	} {
 		b.advance(instant{now: step.at})
 		out, _ := decide(&logOp{kind: step.kind, set: set, key: "k", cost: step.cost}, b, nil)

@@ -54,7 +54,7 @@ func (c *checker) checkLinearizable() {
 			names = append(names, name)
 		}
 		byKey[name] = append(byKey[name], at)
-		if op.makesHold() || op.actsOnHold() || op.Kind == syncs || op.offLog() || op.overflowed() {
+		if op.makesHold() || op.actsOnHold() || op.Kind == Sync || op.offLog() || op.overflowed() {
 			beyond[name] = true
 		}
 	}
@@ -171,7 +171,7 @@ func (c *checker) linearHistory(ops []int, set *limitSet) (history []porcupine.O
 	for _, at := range ops {
 		op := &c.h.Ops[at]
 		switch {
-		case op.Atomic != 0 && op.Outcome == Done && op.Kind == take && !op.Answer.Allowed:
+		case op.Atomic != 0 && op.Outcome == Done && op.Kind == Take && !op.Answer.Allowed:
 			continue // answered for the whole group; it changes nothing
 		case op.RequestID == "":
 			merged = append(merged, op)
@@ -221,7 +221,7 @@ func linearModel(set *limitSet) porcupine.Model {
 			if in.op.Outcome == Unknown {
 				return s.maybe(in, full)
 			}
-			if in.op.Kind == reset {
+			if in.op.Kind == Reset {
 				return []any{s.reset(full)}
 			}
 			if next, ok := s.answer(in); ok {
@@ -237,11 +237,11 @@ func linearModel(set *limitSet) porcupine.Model {
 func (s linearState) maybe(in linearInput, full linearState) []any {
 	applied := s
 	switch {
-	case in.op.Kind == take && in.op.cost() <= in.set.minBurst:
+	case in.op.Kind == Take && in.op.cost() <= in.set.minBurst:
 		applied.charged += in.op.cost()
-	case in.op.Kind == refund:
+	case in.op.Kind == Refund:
 		applied.given += in.op.cost()
-	case in.op.Kind == reset:
+	case in.op.Kind == Reset:
 		applied = s.reset(full)
 	default:
 		return []any{s}
@@ -275,14 +275,14 @@ func (s linearState) answer(in linearInput) (next linearState, ok bool) {
 		r.lo, r.hi = r.flow(s.lo[i], s.hi[i], a.Commit.TimeNS-s.now, s.charged, s.given)
 		next := int64(1) // the cost that retry-after is about
 		switch {
-		case in.op.Kind == take && a.Allowed:
+		case in.op.Kind == Take && a.Allowed:
 			r.atLeast(in.op.cost() * l.per)
 			r.lo, r.hi = r.lo-in.op.cost()*l.per, r.hi-in.op.cost()*l.per
 			next = 0
-		case in.op.Kind == take:
+		case in.op.Kind == Take:
 			next = in.op.cost()
 			waits = waits || v.RetryAfterMS > 0
-		case in.op.Kind == refund:
+		case in.op.Kind == Refund:
 			switch {
 			case len(limits) > 1: // it is unclear which limit the answer describes
 			case a.Refunded < in.op.cost(): // the refund filled the bucket
@@ -308,7 +308,7 @@ func (s linearState) answer(in linearInput) (next linearState, ok bool) {
 		}
 		s.lo[i], s.hi[i] = r.lo, r.hi
 	}
-	if in.op.Kind == take && !a.Allowed && !waits {
+	if in.op.Kind == Take && !a.Allowed && !waits {
 		return s, false
 	}
 	s.now, s.charged, s.given = a.Commit.TimeNS, 0, 0

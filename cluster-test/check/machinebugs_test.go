@@ -62,12 +62,12 @@ var machineBugs = []struct {
 		before: (*brokenMachine).forgive}},
 	{name: "ignores refunds", want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: func(m *brokenMachine, g *logGroup) {
-			if len(g.ops) == 1 && g.ops[0].kind == refund {
+			if len(g.ops) == 1 && g.ops[0].kind == Refund {
 				m.kept = m.snapshot()
 			}
 		}}},
 	{name: "charges one token too many", want: []Kind{WrongAnswer}, m: brokenMachine{
-		change: changeOps(func(op *logOp) { op.cost++ }, take)}},
+		change: changeOps(func(op *logOp) { op.cost++ }, Take)}},
 	{name: "uses one bucket for all keys with the same tag", want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: changeOps(func(op *logOp) { op.key = op.key[:min(3, len(op.key))] })}},
 	{name: "allows everything", world: hot, want: []Kind{OverAdmitted, WrongAnswer, NotLinearizable}, m: brokenMachine{
@@ -99,9 +99,9 @@ var machineBugs = []struct {
 			})
 		}}},
 	{name: "refills a bucket with leases too much", want: []Kind{WrongAnswer}, m: brokenMachine{
-		change: changeOps(func(op *logOp) { op.ttl = 1 }, leases)}},
+		change: changeOps(func(op *logOp) { op.ttl = 1 }, Lease)}},
 	{name: "does not charge tokens that a sync reports", want: []Kind{WrongAnswer}, m: brokenMachine{
-		change: changeOps(func(op *logOp) { op.cost = 0 }, syncs)}},
+		change: changeOps(func(op *logOp) { op.cost = 0 }, Sync)}},
 	{name: "charges reservations twice", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: func(m *brokenMachine, index uint64, entry []byte) {
 			if isTakes(entry) {
@@ -109,8 +109,8 @@ var machineBugs = []struct {
 					anonymous(g)
 					g.atomic = false
 					for i := range g.ops {
-						if g.ops[i].kind != reserve {
-							g.ops[i] = logOp{kind: peek, set: anySet, key: "k"}
+						if g.ops[i].kind != Reserve {
+							g.ops[i] = logOp{kind: Peek, set: anySet, key: "k"}
 						}
 						g.ops[i].hold[15] ^= 0xff
 					}
@@ -121,7 +121,7 @@ var machineBugs = []struct {
 		before: (*brokenMachine).repay,
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
 			m.settled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
-				if op.kind == cancel {
+				if op.kind == Cancel {
 					return out.Refunded
 				}
 				return 0
@@ -131,7 +131,7 @@ var machineBugs = []struct {
 		before: (*brokenMachine).repay,
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
 			m.settled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
-				if op.kind == commit {
+				if op.kind == Commit {
 					return -out.Refunded
 				}
 				return 0
@@ -145,13 +145,13 @@ var machineBugs = []struct {
 			})
 		}}},
 	{name: "never settles expired reservations", world: holding, want: []Kind{WrongAnswer, OtherPlace}, m: brokenMachine{
-		change: changeOps(func(op *logOp) { op.ttl = api.MaxTTL }, reserve)}},
+		change: changeOps(func(op *logOp) { op.ttl = api.MaxTTL }, Reserve)}},
 	{name: "commits expired reservations instead of cancelling them", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: changeOps(func(op *logOp) { op.rule = 0 })}},
 	{name: "commits cancelled reservations", world: holding, want: []Kind{OtherPlace}, m: brokenMachine{
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
 			m.results(entry, replies, func(op *logOp, res *api.Result) {
-				if op.kind == commit && res.Code == api.AlreadySettled {
+				if op.kind == Commit && res.Code == api.AlreadySettled {
 					*res = api.Result{Status: api.StatusSettled, Hold: &api.HoldOutcome{Committed: op.cost}}
 				}
 			})
@@ -159,26 +159,26 @@ var machineBugs = []struct {
 	{name: "reports a repeated commit as the first", world: holding, want: []Kind{OtherPlace}, m: brokenMachine{
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
 			m.results(entry, replies, func(op *logOp, res *api.Result) {
-				res.Duplicate = res.Duplicate && op.kind != commit
+				res.Duplicate = res.Duplicate && op.kind != Commit
 			})
 		}}},
 	{name: "does not expire permits in time", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
-		change: changeOps(func(op *logOp) { op.ttl = api.MaxTTL }, acquire)}},
+		change: changeOps(func(op *logOp) { op.ttl = api.MaxTTL }, Acquire)}},
 	{name: "renews expired permits", world: holding, want: []Kind{OtherPlace}, m: brokenMachine{
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
 			m.results(entry, replies, func(op *logOp, res *api.Result) {
-				if op.kind == renew && res.Code == api.AlreadySettled {
+				if op.kind == Renew && res.Code == api.AlreadySettled {
 					*res = api.Result{Status: api.StatusRenewed}
 				}
 			})
 		}}},
 	{name: "does not renew permits", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
-		change: changeOps(func(op *logOp) { op.ttl = 1 }, renew)}},
+		change: changeOps(func(op *logOp) { op.ttl = 1 }, Renew)}},
 	{name: "grants more permits than slots", world: holding, want: []Kind{OverAdmitted, WrongAnswer}, m: brokenMachine{
 		before: func(m *brokenMachine, index uint64, entry []byte) {
 			var b api.Batch
 			for id, h := range m.made {
-				if h.op.kind == acquire {
+				if h.op.kind == Acquire {
 					b.Add(api.Op{Kind: api.Release, Hold: &api.Hold{ID: id}})
 				}
 				delete(m.made, id)
@@ -197,7 +197,7 @@ var machineBugs = []struct {
 			}
 		}}},
 	{name: "refunds tokens of an earlier window", world: steadyCalendar, want: []Kind{WrongAnswer}, m: brokenMachine{
-		change: changeOps(func(op *logOp) { op.cost *= 2 }, refund)}},
+		change: changeOps(func(op *logOp) { op.cost *= 2 }, Refund)}},
 	{name: "does not ignore clock jumps", world: steadyCalendar, want: []Kind{WrongAnswer}, m: brokenMachine{
 		jumps: true}},
 	{name: "does not charge takes that wait", world: steadyCalendar, want: []Kind{WrongAnswer, OverAdmitted}, m: brokenMachine{
@@ -239,7 +239,7 @@ func TestBugsInTheStateMachineAreFound(t *testing.T) {
 }
 
 // changeOps applies f to the operations of these kinds, or to all if there are no kinds.
-func changeOps(f func(*logOp), kinds ...string) func(*brokenMachine, *logGroup) {
+func changeOps(f func(*logOp), kinds ...OpKind) func(*brokenMachine, *logGroup) {
 	return func(_ *brokenMachine, g *logGroup) {
 		for i := range g.ops {
 			if kinds == nil || slices.Contains(kinds, g.ops[i].kind) {

@@ -227,7 +227,7 @@ func forgetAll(t testing.TB, entry []byte) []byte {
 		g.atomic = false
 		anonymous(g)
 		for i := range g.ops {
-			g.ops[i].kind, g.ops[i].maxWait, g.ops[i].overdraw = reset, 0, false
+			g.ops[i].kind, g.ops[i].maxWait, g.ops[i].overdraw = Reset, 0, false
 		}
 	})
 }

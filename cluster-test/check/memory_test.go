@@ -33,7 +33,7 @@ func (s *script) send(ns int64, session api.Session, ids ...string) {
 	for _, id := range ids {
 		b.batch.Add(api.Op{Kind: api.Take, Cost: 1, Key: "k", RequestID: id})
 		b.ops = append(b.ops, len(s.h.Ops))
-		s.h.Ops = append(s.h.Ops, Op{Client: 1, Call: s.now, Kind: take, Policy: "slow", Key: "k", Cost: 1, RequestID: id, Greedy: true})
+		s.h.Ops = append(s.h.Ops, Op{Client: 1, Call: s.now, Kind: Take, Policy: "slow", Key: "k", Cost: 1, RequestID: id, Greedy: true})
 	}
 	s.pending = append(s.pending, b)
 	s.seal(s.s, 100)

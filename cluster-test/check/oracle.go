@@ -137,12 +137,12 @@ func slotInID(id [16]byte) int { return int(id[0])<<8 | int(id[1]) }
 
 // validate returns an error code if the operation fails for any state of its bucket.
 func (o *oracle) validate(op *logOp) api.Code {
-	charges := op.kind == take || op.kind == refund || op.makesHold() || op.kind == syncs
+	charges := op.kind == Take || op.kind == Refund || op.makesHold() || op.kind == Sync
 	switch {
 	case len(op.key) < 1 || len(op.key) > api.MaxKey,
-		charges && (op.cost < 1 && op.kind != syncs || op.cost > api.MaxCost),
+		charges && (op.cost < 1 && op.kind != Sync || op.cost > api.MaxCost),
 		op.makesHold() && (op.ttl < 1 || op.ttl > api.MaxTTL || slotInID(op.hold) != op.set.slot(op.key)),
-		op.kind == leases && (op.need < 1 || op.need > op.cost || op.requestID != ""),
+		op.kind == Lease && (op.need < 1 || op.need > op.cost || op.requestID != ""),
 		len(op.requestID) > api.MaxRequestID,
 		op.requestID != "" && !charges:
 		return api.InvalidRequest
@@ -220,7 +220,7 @@ func (o *oracle) candidatesFor(op *logOp, name bucketName) (candidates []candida
 					out.use(name)
 					after := stored
 					switch {
-					case op.kind == reset: // "It takes the bucket's reservations and permits along"
+					case op.kind == Reset: // "It takes the bucket's reservations and permits along"
 						after = nil
 					case changed:
 						after = b
@@ -339,7 +339,7 @@ func (o *oracle) remember(p *place, i int, candidates []candidate) {
 // hold, or nil.
 func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 	switch op.kind {
-	case take:
+	case Take:
 		if b.set.off { // "a take passes, and nothing is charged"
 			a := b.describe(b.scarcest(), 0)
 			a.Allowed = true
@@ -370,15 +370,15 @@ func decide(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 		a := b.describe(b.scarcest(), 0)
 		a.Allowed, a.WaitMS = true, millis(wait)
 		return outcome{verdict: allowed, answer: a}, true
-	case reserve, acquire:
+	case Reserve, Acquire:
 		return decideHold(op, b, e)
-	case leases:
+	case Lease:
 		return decideLease(op, b, e)
-	case syncs:
+	case Sync:
 		return decideSync(op, b)
-	case peek: // "the bucket's state"; when a take of 1 would pass
+	case Peek: // "the bucket's state"; when a take of 1 would pass
 		return outcome{verdict: peeked, answer: b.describe(b.scarcest(), 1)}, false
-	case refund: // "give tokens back (never above the burst)"
+	case Refund: // "give tokens back (never above the burst)"
 		var given []int64
 		for i, v := range b.levels {
 			l := &b.set.limits[i]

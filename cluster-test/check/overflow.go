@@ -41,7 +41,7 @@ func overflowName(s *limitSet, key string) bucketName {
 // names returns the buckets that an operation may use. others is how many buckets its atomic group may already have created.
 func (o *oracle) names(op *logOp, others int) []bucketName {
 	own := op.name()
-	if op.kind == reset || op.set.off || o.hasRoom(op, others) || o.mustExist(own) {
+	if op.kind == Reset || op.set.off || o.hasRoom(op, others) || o.mustExist(own) {
 		return []bucketName{own}
 	}
 	shared := overflowName(op.set, op.key)
@@ -130,7 +130,7 @@ func (o *oracle) holdInOtherBucket(op *logOp, in bucketName) (made *hold, sure b
 		}
 		all := true
 		for _, b := range o.stored(name) {
-			if h := b.find(op.hold); h != nil && h.madeBy(op) && (h.kind != leases || h.aliveAt(o.now)) {
+			if h := b.find(op.hold); h != nil && h.madeBy(op) && (h.kind != Lease || h.aliveAt(o.now)) {
 				made = h
 			} else {
 				all = false

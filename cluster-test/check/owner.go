@@ -50,7 +50,7 @@ func (c *checker) checkOwners(places [][]*place) {
 	for _, q := range c.requests() {
 		op := &c.h.Ops[q.ops[0]]
 		switch {
-		case op.Kind == peek || op.malformed() != "" || op.placed() || op.offLog() && !op.mayHaveBeenSent():
+		case op.Kind == Peek || op.malformed() != "" || op.placed() || op.offLog() && !op.mayHaveBeenSent():
 		case op.Outcome != NotApplied && op.holdKey() != "":
 		case op.Outcome == NotApplied:
 			// Only to report NotAppliedWas instead of Unasked.
@@ -94,7 +94,7 @@ func (c *checker) windows(shard []*place) {
 
 // unowned returns the places at p that a request must explain: p itself, or the atomic group that starts there.
 func (p *place) unowned() []*place {
-	if !p.verdict.decided() || p.op.kind == peek || p.isInternal() {
+	if !p.verdict.decided() || p.op.kind == Peek || p.isInternal() {
 		return nil
 	}
 	ps := []*place{p}
@@ -115,18 +115,18 @@ func (p *place) unowned() []*place {
 // holdKey identifies all attempts of an operation on a reservation or a permit. It is "" for other operations. Nodes may
 // change the first two bytes of the id.
 func (op *logOp) holdKey() string {
-	if op.actsOnHold() || op.makesHold() && op.kind != leases {
-		return op.kind + string(op.hold[2:])
+	if op.actsOnHold() || op.makesHold() && op.kind != Lease {
+		return string(op.kind) + string(op.hold[2:])
 	}
 	return ""
 }
 
 // holdKey is also "" if the caller doesn't know the id.
 func (op *Op) holdKey() string {
-	if op.Hold == nil || op.Kind == leases {
+	if op.Hold == nil || op.Kind == Lease {
 		return ""
 	}
-	return op.Kind + string(op.Hold[2:])
+	return string(op.Kind) + string(op.Hold[2:])
 }
 
 // byHold returns the requests that may have been applied, by holdKey.
@@ -153,14 +153,14 @@ func (c *checker) checkHoldOpsLogged(places [][]*place) {
 	byHold := map[string][]*place{}
 	for _, shard := range places {
 		for _, p := range shard {
-			if k := p.op.kind; (k == renew || k == release) && p.verdict != failed && p.verdict != replayed {
+			if k := p.op.kind; (k == Renew || k == Release) && p.verdict != failed && p.verdict != replayed {
 				byHold[p.op.holdKey()] = append(byHold[p.op.holdKey()], p)
 			}
 		}
 	}
 	for at := range c.h.Ops {
 		op := &c.h.Ops[at]
-		if op.Kind != renew && op.Kind != release || op.Outcome != Done || op.placed() || op.malformed() != "" {
+		if op.Kind != Renew && op.Kind != Release || op.Outcome != Done || op.placed() || op.malformed() != "" {
 			continue
 		}
 		if !slices.ContainsFunc(byHold[op.holdKey()], func(p *place) bool { return c.explains(at, p) && op.Return >= p.early }) {
@@ -174,7 +174,7 @@ func (c *checker) checkHoldOpsLogged(places [][]*place) {
 func (c *checker) explains(at int, p *place) bool {
 	op := &c.h.Ops[at]
 	return op.Call <= p.late && op.cost() == p.op.cost &&
-		(op.ttl() == p.op.ttl || p.op.kind != renew && !p.op.makesHold())
+		(op.ttl() == p.op.ttl || p.op.kind != Renew && !p.op.makesHold())
 }
 
 // request is an operation or an atomic batch of the history.
@@ -216,9 +216,9 @@ func (c *checker) sign(q *request) string {
 		}
 		id := op.RequestID
 		switch {
-		case op.Kind == reserve || op.Kind == acquire:
+		case op.Kind == Reserve || op.Kind == Acquire:
 			id += fmt.Sprint(" ", op.ttl(), op.CancelOnExpiry)
-		case op.Kind == renew:
+		case op.Kind == Renew:
 			id = fmt.Sprintf("%x %d", op.Hold, op.ttl())
 		default:
 			id += fmt.Sprintf("%x", op.Hold)
@@ -233,11 +233,11 @@ func signPlaces(ps []*place) string {
 	for _, p := range ps {
 		id := p.op.requestID
 		switch kind := p.op.kind; {
-		case kind == reserve || kind == acquire:
+		case kind == Reserve || kind == Acquire:
 			id += fmt.Sprint(" ", p.op.ttl, p.op.rule == 1)
-		case kind == renew:
+		case kind == Renew:
 			id = fmt.Sprintf("%x %d", p.op.hold, p.op.ttl)
-		case kind == leases || p.op.actsOnHold():
+		case kind == Lease || p.op.actsOnHold():
 			id += fmt.Sprintf("%x", p.op.hold)
 		}
 		signOne(&b, p.group != nil, p.op.kind, p.op.set.policy, p.op.key, p.op.cost, id)
@@ -245,7 +245,7 @@ func signPlaces(ps []*place) string {
 	return b.String()
 }
 
-func signOne(b *strings.Builder, atomic bool, kind, policy, key string, cost int64, id string) {
+func signOne(b *strings.Builder, atomic bool, kind OpKind, policy, key string, cost int64, id string) {
 	if strings.HasPrefix(policy, inlinePrefix) {
 		policy = "" // a recorder may leave it out; see Op.is
 	}

@@ -23,7 +23,7 @@ func (s *limitSet) slots() (least int64) {
 
 // granted reports whether an operation got a new permit that counts.
 func (op *Op) granted() bool {
-	return op.Kind == acquire && op.verdict() == allowed && !op.Answer.Shadowed && !op.Answer.Duplicate
+	return op.Kind == Acquire && op.verdict() == allowed && !op.Answer.Shadowed && !op.Answer.Duplicate
 }
 
 // checkSlots counts the current permits at each new one in a shard's log.
@@ -39,7 +39,7 @@ func (c *checker) checkSlots(places []*place) {
 		switch {
 		case p.verdict == wasReset:
 			delete(alive, name)
-		case p.op.kind == release && p.verdict != failed:
+		case p.op.kind == Release && p.verdict != failed:
 			delete(held, p.op.hold)
 		case p.verdict == renewed: // a renewal can also shorten the TTL
 			expires := p.time + uint64(p.op.ttl)*1e6
@@ -139,15 +139,15 @@ func (c *checker) shorten(byName map[bucketName][]*tenure, byID map[string]*tenu
 			continue
 		}
 		switch op.Kind {
-		case renew: // it may shorten the TTL, and a delayed retry may undo later renewals
+		case Renew: // it may shorten the TTL, and a delayed retry may undo later renewals
 			if t := byID[string(op.Hold)]; t != nil {
 				t.to = min(t.to, c.until(op))
 			}
-		case release:
+		case Release:
 			if t := byID[string(op.Hold)]; t != nil {
 				t.to = min(t.to, op.Call)
 			}
-		case reset:
+		case Reset:
 			for _, t := range byName[bucketName{op.Policy, op.Key}] {
 				if op.Outcome != Done || op.Return >= c.h.Ops[t.at].Call {
 					t.to = min(t.to, op.Call)

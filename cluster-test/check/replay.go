@@ -177,7 +177,7 @@ func (rp *replay) settle(places []*place, candidates []candidate) {
 	for i, p := range places {
 		out := agree[0].outcomes[i]
 		p.verdict, p.in = out.verdict, out.in
-		if p.op.kind == leases && out.answer != nil {
+		if p.op.kind == Lease && out.answer != nil {
 			p.granted = out.answer.Granted
 		}
 		if p.op.actsOnHold() {
@@ -239,7 +239,7 @@ func (rp *replay) differs(places []*place, claims [][]int, w candidate) (wrong [
 				wrong = append(wrong, Violation{OtherPlace, fmt.Sprintf("%s was told %s, but there it was %s %s",
 					op.describe(at), p, out.verdict, out.code)})
 			default:
-				if diff := op.Answer.differs(out.answer, p.time, op.Kind == peek); diff != "" {
+				if diff := op.Answer.differs(out.answer, p.time, op.Kind == Peek); diff != "" {
 					wrong = append(wrong, Violation{WrongAnswer, fmt.Sprintf("%s at %s: %s", op.describe(at), p, diff)})
 				}
 			}
@@ -279,7 +279,7 @@ func (rp *replay) differsStale(op *Op) string {
 		for _, b := range possible(stored, set, rp.o.instant()) {
 			b.adopt(set)
 			for _, b := range rp.o.join(b) {
-				out, _ := decide(&logOp{kind: peek, set: set, key: op.Key}, b, nil)
+				out, _ := decide(&logOp{kind: Peek, set: set, key: op.Key}, b, nil)
 				out.answer.Source = op.Answer.Source
 				diff = op.Answer.differs(out.answer, rp.o.now, true)
 				if diff == "" {

@@ -9,7 +9,7 @@ import (
 )
 
 // Kind is a kind of violation.
-type Kind string
+type Kind OpKind
 
 // The kinds of violations.
 const (

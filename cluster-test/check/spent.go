@@ -35,7 +35,7 @@ func (op *Op) mayHaveBeenSent() bool { return op.offLog() && op.Answer.Source !=
 // lease.
 func (p *place) isInternal() bool {
 	switch {
-	case p.op.kind == leases || p.op.kind == syncs:
+	case p.op.kind == Lease || p.op.kind == Sync:
 		return p.op.set.mode != api.Strict
 	case p.lease != nil:
 		return p.lease.set.mode != api.Strict
@@ -58,10 +58,10 @@ func (c *checker) checkOffLog(places [][]*place) {
 	for at := range c.h.Ops {
 		op := &c.h.Ops[at]
 		name := bucketName{op.Policy, op.Key}
-		if op.Outcome != NotApplied && (op.Kind == refund || op.Kind == reset) {
+		if op.Outcome != NotApplied && (op.Kind == Refund || op.Kind == Reset) {
 			beyond[name] = true
 		}
-		if op.Kind != take || op.Outcome != Done || op.malformed() != "" {
+		if op.Kind != Take || op.Outcome != Done || op.malformed() != "" {
 			continue
 		}
 		if op.offLog() {
@@ -148,7 +148,7 @@ func (c *checker) lendings(places [][]*place) *lendings {
 		expires := map[[16]byte]uint64{}
 		for _, p := range shard {
 			switch {
-			case p.op.kind == leases && (p.verdict == allowed || p.verdict == holdRetried):
+			case p.op.kind == Lease && (p.verdict == allowed || p.verdict == holdRetried):
 				ttl := p.op.ttl
 				if p.op.set.leaseTTL > 0 {
 					ttl = min(ttl, p.op.set.leaseTTL)

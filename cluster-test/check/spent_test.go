@@ -91,7 +91,7 @@ func (w *spenders) run(takes int) *spenders {
 		p.carry()
 	}
 	for i := range 8 { // enough to reach each shard
-		w.procs[0].ask(Op{Client: 1, Call: w.now, Kind: take, Policy: "slow", Key: fmt.Sprint("end", i), Cost: 1}, true)
+		w.procs[0].ask(Op{Client: 1, Call: w.now, Kind: Take, Policy: "slow", Key: fmt.Sprint("end", i), Cost: 1}, true)
 		w.pass(2)
 	}
 	return w
@@ -148,7 +148,7 @@ func (p *spender) carry() {
 // take makes a take, which is decided from memory, by the log, or by a failure rule.
 func (p *spender) take(name, key string, cost int64) {
 	w, set := p.w, p.w.sets[name]
-	op := Op{Client: len(w.h.Ops), Call: w.now, Kind: take, Policy: name, Key: key, Cost: cost, Return: Forever, Outcome: Unknown}
+	op := Op{Client: len(w.h.Ops), Call: w.now, Kind: Take, Policy: name, Key: key, Cost: cost, Return: Forever, Outcome: Unknown}
 	fresh := p.table.Get(name, key) == nil
 	e := p.table.Put(w.now, name, key, &set.SetInfo, nil)
 	for range 3 {
@@ -338,7 +338,7 @@ func TestWrongTakesFromMemoryAreFound(t *testing.T) {
 // Nodes and clients get leases for themselves only if the policy's mode allows it.
 func TestLeasesOfStrictPoliciesNeedARequest(t *testing.T) {
 	in := newWorld(t, 7, right(2)).run(700).input()
-	at := slices.IndexFunc(in.History.Ops, func(op Op) bool { return op.Kind == leases && op.Outcome == Done && op.Answer.Allowed })
+	at := slices.IndexFunc(in.History.Ops, func(op Op) bool { return op.Kind == Lease && op.Outcome == Done && op.Answer.Allowed })
 	if at < 0 {
 		t.Fatal("nobody leased")
 	}

@@ -304,9 +304,9 @@ func (w *world) answer(b *sent, encoded []byte) {
 				w.holds = append(w.holds, lent{op.Kind, op.Policy, op.Key, res.Hold.ID, op.Cost})
 			}
 		case api.StatusLeased:
-			w.leases = append(w.leases, lent{leases, op.Policy, op.Key, res.Hold.ID, res.Hold.Granted})
+			w.leases = append(w.leases, lent{Lease, op.Policy, op.Key, res.Hold.ID, res.Hold.Granted})
 		}
-		if len(res.Limits) == 1 && op.Kind != peek {
+		if len(res.Limits) == 1 && op.Kind != Peek {
 			op.Answer.Limits = nil
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // lent is a hold of a caller.
 type lent struct {
-	kind        string
+	kind        OpKind
 	policy, key string
 	id          [16]byte
 	granted     int64
@@ -69,8 +69,8 @@ func (w *world) ask() {
 		return
 	}
 	first := &w.h.Ops[b.ops[0]]
-	safe := first.RequestID != "" || first.actsOnHold() && first.Policy != "" || first.Kind == reserve || first.Kind == acquire
-	if !atomic && first.RequestID == "" && client < 6 && !slices.Contains([]string{peek, refund, reset}, first.Kind) { // through the Go client
+	safe := first.RequestID != "" || first.actsOnHold() && first.Policy != "" || first.Kind == Reserve || first.Kind == Acquire
+	if !atomic && first.RequestID == "" && client < 6 && !slices.Contains([]OpKind{Peek, Refund, Reset}, first.Kind) { // through the Go client
 		at := client*100 + int(b.shard.id)
 		if w.session[at] == nil || w.chance(2) {
 			w.session[at] = &api.Session{ID: [16]byte{byte(w.rnd.Uint32()), byte(at), byte(w.rnd.Uint32()), byte(w.rnd.Uint32())}}
@@ -100,7 +100,7 @@ func (w *world) ask() {
 func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atomic bool) {
 	names := []string{"api", "two", "slow"}
 	op := Op{
-		Client: client, Call: w.now, Kind: take, Policy: names[w.rnd.IntN(3)],
+		Client: client, Call: w.now, Kind: Take, Policy: names[w.rnd.IntN(3)],
 		Key: fmt.Sprint(tag, w.rnd.IntN(3)), Cost: 1 + w.rnd.Int64N(4),
 	}
 	if atomic {
@@ -112,7 +112,7 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 	if atomic && b.batch.N > 0 { // all of them or none, or the batch could not be sent again
 		withID = w.h.Ops[b.ops[0]].RequestID != ""
 	}
-	if withID && (op.Kind == take || op.Kind == refund || op.Kind == reserve || op.Kind == acquire) {
+	if withID && (op.Kind == Take || op.Kind == Refund || op.Kind == Reserve || op.Kind == Acquire) {
 		w.ids++
 		op.RequestID = fmt.Sprint("id", w.ids)
 		if !atomic && w.chance(10) { // another client sends the same request with the same id
@@ -143,7 +143,7 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 		b.sets = append(b.sets, set)
 	}
 	var most int64 // how long it may wait
-	if w.windows && op.Kind == take && w.chance(30) {
+	if w.windows && op.Kind == Take && w.chance(30) {
 		most = w.rnd.Int64N(10_000)
 		op.Overdraw = most%4 == 0 && op.Atomic == 0 && op.RequestID == ""
 		if op.Overdraw {
@@ -158,7 +158,7 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 	if op.makesHold() {
 		o.Hold = w.newHold(&op)
 	}
-	if op.Kind == syncs {
+	if op.Kind == Sync {
 		o.Instance = uint64(client)
 	}
 	b.batch.Add(o)
@@ -170,27 +170,27 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 func (w *world) chooseKind(op *Op) {
 	switch n := w.rnd.IntN(100); {
 	case n < 15:
-		op.Kind, op.Cost = peek, 0
+		op.Kind, op.Cost = Peek, 0
 	case n < 25:
-		op.Kind = refund
+		op.Kind = Refund
 	case n < 28:
-		op.Kind, op.Cost = reset, 0
+		op.Kind, op.Cost = Reset, 0
 	case w.strict:
 	case n < 38 || w.holding && n < 55:
-		op.Kind = reserve
+		op.Kind = Reserve
 		op.CancelOnExpiry = w.chance(50)
 	case n < 45 || w.holding:
-		op.Kind, op.Policy = acquire, []string{"jobs", "one"}[w.rnd.IntN(2)]
+		op.Kind, op.Policy = Acquire, []string{"jobs", "one"}[w.rnd.IntN(2)]
 	case n < 58:
-		op.Kind, op.Need = leases, 1+w.rnd.Int64N(op.Cost)
+		op.Kind, op.Need = Lease, 1+w.rnd.Int64N(op.Cost)
 	case n < 63:
-		op.Kind = syncs
+		op.Kind = Sync
 		op.Cost--
 	}
 	if !w.strict && w.chance(5) {
 		op.Policy = []string{"jobs", "one"}[w.rnd.IntN(2)]
 	}
-	if w.chance(2) && op.Kind != leases {
+	if w.chance(2) && op.Kind != Lease {
 		op.Cost *= 5
 	}
 }
@@ -200,7 +200,7 @@ func (w *world) newHold(op *Op) *api.Hold {
 	w.last++
 	serial := [14]byte{byte(w.last), byte(w.last >> 8), byte(w.last >> 16), 1}
 	h := &api.Hold{ID: api.NewHoldID(op.Key, serial), TTL: 1 + w.rnd.Int64N(3000), Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}
-	if op.Kind == leases {
+	if op.Kind == Lease {
 		op.Hold = h.ID[:]
 		return h
 	}
@@ -221,22 +221,22 @@ func (w *world) newHold(op *Op) *api.Hold {
 // act adds an operation on a hold to a batch. Sometimes it doesn't fit the hold, or the hold has ended.
 func (w *world) act(b *sent, client int, l lent) {
 	op := Op{
-		Client: client, Call: w.now, Kind: commit, Policy: l.policy,
+		Client: client, Call: w.now, Kind: Commit, Policy: l.policy,
 		Key: l.key, Cost: w.rnd.Int64N(2*l.granted + 2), Hold: l.id[:],
 	}
 	switch w.rnd.IntN(3) {
 	case 0:
-		op.Kind, op.Cost = cancel, 0
+		op.Kind, op.Cost = Cancel, 0
 	case 1:
 		op.Cost = l.granted
 		if w.chance(40) { // possibly more than the bucket may owe
 			op.Cost *= 10
 		}
 	}
-	if (l.kind == acquire) != w.chance(5) {
-		op.Kind, op.Cost = release, 0
+	if (l.kind == Acquire) != w.chance(5) {
+		op.Kind, op.Cost = Release, 0
 		if w.chance(50) {
-			op.Kind, op.TTLMS = renew, 1+w.rnd.Int64N(3000)
+			op.Kind, op.TTLMS = Renew, 1+w.rnd.Int64N(3000)
 		}
 	}
 	if w.chance(3) { // an unknown hold
@@ -251,12 +251,12 @@ func (w *world) act(b *sent, client int, l lent) {
 // end adds the end of a lease to a batch.
 func (w *world) end(b *sent, client int, l lent) {
 	op := Op{
-		Client: client, Call: w.now, Kind: commit, Policy: l.policy,
+		Client: client, Call: w.now, Kind: Commit, Policy: l.policy,
 		Key: l.key, Cost: w.rnd.Int64N(l.granted + 1), Hold: l.id[:],
 	}
 	switch w.rnd.IntN(5) {
 	case 0:
-		op.Kind, op.Cost = cancel, 0
+		op.Kind, op.Cost = Cancel, 0
 	case 1:
 		op.Cost = 2 * l.granted
 	}
@@ -274,7 +274,7 @@ func (w *world) peekStale(client int, tag string) {
 	if !ok || !known {
 		return
 	}
-	w.h.Ops = append(w.h.Ops, Op{Client: client, Call: w.now, Kind: peek, Policy: "two", Key: tag + "0", Stale: true})
+	w.h.Ops = append(w.h.Ops, Op{Client: client, Call: w.now, Kind: Peek, Policy: "two", Key: tag + "0", Stale: true})
 	b := &sent{ops: []int{len(w.h.Ops) - 1}}
 	w.answer(b, m.StalePeek(api.Op{Kind: api.Peek, Key: tag + "0"}, set))
 }

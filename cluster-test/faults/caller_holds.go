@@ -29,14 +29,14 @@ func (c *caller) hold() {
 		return
 	}
 	p := c.plan.Holds[c.rng.IntN(len(c.plan.Holds))]
-	op := check.Op{Kind: "reserve", Policy: p.Name, Key: fmt.Sprintf("hold-%d", c.rng.IntN(c.plan.Keys)), Cost: 1 + c.rng.Int64N(20)}
+	op := check.Op{Kind: check.Reserve, Policy: p.Name, Key: fmt.Sprintf("hold-%d", c.rng.IntN(c.plan.Keys)), Cost: 1 + c.rng.Int64N(20)}
 	if p.Limits[0].Max > 0 {
-		op.Kind, op.Cost = "acquire", 1
+		op.Kind, op.Cost = check.Acquire, 1
 	}
 	if c.rng.IntN(4) > 0 {
 		op.TTLMS = 200 + c.rng.Int64N(6000)
 	}
-	op.CancelOnExpiry = op.Kind == "reserve" && c.rng.IntN(2) == 0
+	op.CancelOnExpiry = op.Kind == check.Reserve && c.rng.IntN(2) == 0
 	var a *check.Answer
 	switch c.rng.IntN(4) {
 	case 0:
@@ -48,7 +48,7 @@ func (c *caller) hold() {
 		a = c.viaClient(op)
 	}
 	if a != nil && a.Hold != nil {
-		c.holds = append(c.holds, held{op.Policy, op.Key, a.Hold, op.Cost, op.Kind == "acquire"})
+		c.holds = append(c.holds, held{op.Policy, op.Key, a.Hold, op.Cost, op.Kind == check.Acquire})
 	}
 }
 
@@ -57,20 +57,20 @@ func (c *caller) act(h held) {
 	op := check.Op{Policy: h.policy, Key: h.key, Hold: h.id}
 	switch {
 	case !h.isPermit && c.rng.IntN(3) == 0:
-		op.Kind = "cancel"
+		op.Kind = check.Cancel
 	case !h.isPermit:
-		op.Kind, op.Cost = "commit", c.rng.Int64N(2*h.cost)
+		op.Kind, op.Cost = check.Commit, c.rng.Int64N(2*h.cost)
 	case c.rng.IntN(2) == 0:
-		op.Kind, op.TTLMS = "renew", 200+c.rng.Int64N(4000)
+		op.Kind, op.TTLMS = check.Renew, 200+c.rng.Int64N(4000)
 		c.holds = append(c.holds, h)
 	default:
-		op.Kind = "release"
+		op.Kind = check.Release
 	}
 	for range 1 + c.rng.IntN(8)/7 {
 		switch {
 		case !h.isPermit && c.rng.IntN(2) == 0:
 			c.viaClient(op)
-		case op.Kind == "renew":
+		case op.Kind == check.Renew:
 			c.viaHTTP(op, 1, time.Second) // each attempt extends the time
 		default:
 			c.viaHTTP(op, 1+c.rng.IntN(4), time.Second)

@@ -17,7 +17,7 @@ func (c *caller) offLogTake() check.Op {
 	if c.rng.IntN(8) == 0 {
 		key = forgiven
 	}
-	return check.Op{Kind: "take", Policy: p.Name, Key: key, Cost: 1 + c.rng.Int64N(3)}
+	return check.Op{Kind: check.Take, Policy: p.Name, Key: key, Cost: 1 + c.rng.Int64N(3)}
 }
 
 const (
@@ -46,11 +46,11 @@ func (c *caller) spendHTTP() {
 	op := c.offLogTake()
 	switch n := c.rng.IntN(20); {
 	case op.Key == forgiven && n < 6:
-		op.Kind = "refund"
+		op.Kind = check.Refund
 	case op.Key == forgiven && n < 9:
-		op.Kind, op.Cost = "reset", 0
+		op.Kind, op.Cost = check.Reset, 0
 	case n < 1:
-		op.Kind, op.Cost = "peek", 0
+		op.Kind, op.Cost = check.Peek, 0
 	case n < 3:
 		op.RequestID = c.newRequestID()
 	}
@@ -60,7 +60,7 @@ func (c *caller) spendHTTP() {
 // drainIdleBucket empties a soft bucket that nobody uses between visits. If a node forgets it too early, too much is
 // allowed.
 func (c *caller) drainIdleBucket() {
-	op := check.Op{Kind: "take", Policy: softBudget, Key: "visited", Cost: 1}
+	op := check.Op{Kind: check.Take, Policy: softBudget, Key: "visited", Cost: 1}
 	node := c.anyNode(requestTimeout)
 	for range 50 {
 		if a, err := c.journal.recordOne(op, node.Send); err != nil || !a.Allowed {

@@ -11,20 +11,20 @@ import (
 func (c *caller) throughClient() {
 	switch n := c.rng.IntN(20); {
 	case n < 12:
-		c.viaClient(c.newOp("take"))
+		c.viaClient(c.newOp(check.Take))
 	case n < 15:
-		c.viaClient(c.newOp("refund"))
+		c.viaClient(c.newOp(check.Refund))
 	case n < 19:
-		c.viaClient(c.newOp("peek"))
+		c.viaClient(c.newOp(check.Peek))
 	default:
-		c.viaClient(c.newOp("reset"))
+		c.viaClient(c.newOp(check.Reset))
 	}
 }
 
 // batch takes from several buckets with one call.
 func (c *caller) batch() {
 	if c.rng.IntN(4) == 0 {
-		c.viaBatch(func() check.Op { return c.newOp("take") })
+		c.viaBatch(func() check.Op { return c.newOp(check.Take) })
 	}
 }
 
@@ -32,13 +32,13 @@ func (c *caller) batch() {
 // request id. Some outcomes stay unknown.
 func (c *caller) throughHTTP() {
 	timeout := upTo(c.rng, 30*time.Millisecond)
-	op := c.newOp("take")
+	op := c.newOp(check.Take)
 	switch c.rng.IntN(10) {
 	case 0:
-		c.viaHTTP(c.newOp("peek"), 1, timeout)
+		c.viaHTTP(c.newOp(check.Peek), 1, timeout)
 		return
 	case 1, 2:
-		op = c.newOp("refund")
+		op = c.newOp(check.Refund)
 	}
 	op.RequestID = c.newRequestID()
 	c.viaHTTP(op, 1+c.rng.IntN(8), timeout)
@@ -52,7 +52,7 @@ func (c *caller) takeAtomic() {
 	ops := make([]check.Op, 2+c.rng.IntN(2))
 	tag, number := c.rng.IntN(c.plan.Keys), c.journal.unique()
 	for i := range ops {
-		ops[i] = c.newOp("take")
+		ops[i] = c.newOp(check.Take)
 		ops[i].Key, ops[i].Atomic = fmt.Sprintf("{tag-%d}-%d", tag, c.rng.IntN(3)), number
 	}
 	c.journal.record(ops, func() { c.anyNode(time.Second).SendBatch(ops) })
@@ -60,7 +60,7 @@ func (c *caller) takeAtomic() {
 
 // peekStale peeks at a node's own copy.
 func (c *caller) peekStale() {
-	op := c.newOp("peek")
+	op := c.newOp(check.Peek)
 	op.Stale = true
 	c.viaHTTP(op, 1, time.Second)
 }

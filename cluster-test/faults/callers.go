@@ -140,16 +140,16 @@ func (c *caller) viaHTTP(op check.Op, attempts int, timeout time.Duration) *chec
 func (c *caller) newRequestID() string { return fmt.Sprint("r", c.journal.unique()) }
 
 // newOp returns an operation on a random bucket.
-func (c *caller) newOp(kind string) check.Op {
+func (c *caller) newOp(kind check.OpKind) check.Op {
 	p := c.plan.Policies[c.rng.IntN(len(c.plan.Policies))]
 	op := check.Op{Kind: kind, Policy: p.Name, Key: c.own}
 	if c.rng.IntN(4) > 0 {
 		op.Key = fmt.Sprintf("shared-%d", c.rng.IntN(c.plan.Keys))
 	}
-	if kind == "take" || kind == "refund" {
+	if kind == check.Take || kind == check.Refund {
 		op.Cost = 1 + c.rng.Int64N(8) // no burst is lower
 	}
-	if kind == "take" && c.rng.IntN(4) == 0 {
+	if kind == check.Take && c.rng.IntN(4) == 0 {
 		op.MaxWaitMS = 1 + c.rng.Int64N(3000)
 	}
 	return op

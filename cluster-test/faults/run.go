@@ -274,7 +274,7 @@ func (w *world) stopCallers() {
 // lastPeeks peeks at all shared buckets after the last fault. No peek may fail.
 func (w *world) lastPeeks(ctx context.Context, j *journal, cl *send.Client) {
 	peek := func(p api.Policy, key string) {
-		op := check.Op{Kind: "peek", Policy: p.Name, Key: key}
+		op := check.Op{Kind: check.Peek, Policy: p.Name, Key: key}
 		_, err := j.recordOne(op, func(op *check.Op) (*check.Answer, error) { return cl.Send(ctx, op) })
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			w.violation("a peek failed without any fault: %v", err)

@@ -17,7 +17,7 @@ type Client struct {
 
 // CanSend reports whether c can send op. The Go client can renew and release only the permits that it acquired.
 func (c *Client) CanSend(op *check.Op) bool {
-	if op.Kind != "renew" && op.Kind != "release" {
+	if op.Kind != check.Renew && op.Kind != check.Release {
 		return true
 	}
 	return c.permit(op) != nil
@@ -34,20 +34,20 @@ func (c *Client) permit(op *check.Op) *client.Permit {
 // Send sends op, which must not be a lease or a sync. The answer is valid only if there is no error.
 func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) {
 	switch op.Kind {
-	case "take":
+	case check.Take:
 		d, err := c.Take(ctx, op.Policy, op.Key, op.Cost, options(op)...)
 		return fromDecision(&d), err
-	case "refund":
+	case check.Refund:
 		r, err := c.RefundN(ctx, op.Policy, op.Key, op.Cost, options(op)...)
 		a := fromState(&r.State)
 		a.Refunded, a.Duplicate = r.Refunded, r.Duplicate
 		return a, err
-	case "peek":
+	case check.Peek:
 		s, err := c.Peek(ctx, op.Policy, op.Key)
 		return fromState(&s), err
-	case "reset":
+	case check.Reset:
 		return &check.Answer{}, c.Reset(ctx, op.Policy, op.Key)
-	case "reserve":
+	case check.Reserve:
 		r, err := c.Reserve(ctx, op.Policy, op.Key, op.Cost, options(op)...)
 		if err != nil {
 			return nil, err
@@ -55,9 +55,9 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) 
 		a := fromDecision(&r.Decision)
 		a.Hold = holdID(r.ID)
 		return a, nil
-	case "commit", "cancel":
+	case check.Commit, check.Cancel:
 		return c.settle(ctx, op)
-	case "acquire":
+	case check.Acquire:
 		p, err := c.Acquire(ctx, op.Policy, op.Key, options(op)...)
 		if err != nil {
 			return nil, err
@@ -67,9 +67,9 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) 
 			c.permits.Store(api.HoldID(a.Hold), p)
 		}
 		return a, nil
-	case "renew":
+	case check.Renew:
 		return &check.Answer{}, c.permit(op).Renew(ctx, millis(op.TTLMS))
-	case "release":
+	case check.Release:
 		return &check.Answer{}, c.permit(op).Release(ctx)
 	}
 	panic("the Go client can't send a " + op.Kind)
@@ -81,7 +81,7 @@ func (c *Client) settle(ctx context.Context, op *check.Op) (*check.Answer, error
 		panic(err) // the id came from the store
 	}
 	var s client.Settlement
-	if op.Kind == "cancel" {
+	if op.Kind == check.Cancel {
 		s, err = r.Cancel(ctx)
 	} else {
 		s, err = r.Commit(ctx, op.Cost)

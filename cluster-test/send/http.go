@@ -89,7 +89,7 @@ func markUnknown(err error) error {
 // Send sends op as JSON. It must not be a lease or a sync. The answer is valid only if there is no error.
 func (h HTTP) Send(op *check.Op) (*check.Answer, error) {
 	path, body := request(op)
-	if op.Kind == "reset" {
+	if op.Kind == check.Reset {
 		return &check.Answer{}, h.Call(context.Background(), "POST", path, body, nil)
 	}
 	var r response
@@ -140,31 +140,31 @@ func (h HTTP) SendBinary(b *api.Batch) (*check.Answer, error) {
 func request(op *check.Op) (path string, body any) {
 	ttl := api.Duration(millis(op.TTLMS))
 	switch op.Kind {
-	case "take":
+	case check.Take:
 		return "/v1/take", takeRequest(op)
-	case "refund":
+	case check.Refund:
 		return "/v1/refund", api.RefundRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, RequestID: op.RequestID}
-	case "peek", "reset":
-		path = "/v1/" + op.Kind
+	case check.Peek, check.Reset:
+		path = "/v1/" + string(op.Kind)
 		if op.Stale {
 			path += "?consistency=stale"
 		}
 		return path, api.KeyRequest{Policy: op.Policy, Key: op.Key}
-	case "reserve":
+	case check.Reserve:
 		r := api.ReservationRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
 		if op.CancelOnExpiry {
 			r.OnExpiry = api.ExpiryCancels
 		}
 		return "/v1/reservations", r
-	case "commit":
+	case check.Commit:
 		return "/v1/reservations/" + api.HoldID(op.Hold).Reservation() + "/commit", api.SettleRequest{Cost: op.Cost}
-	case "cancel":
+	case check.Cancel:
 		return "/v1/reservations/" + api.HoldID(op.Hold).Reservation() + "/cancel", struct{}{}
-	case "acquire":
+	case check.Acquire:
 		return "/v1/permits", api.PermitRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
-	case "renew":
+	case check.Renew:
 		return "/v1/permits/" + api.HoldID(op.Hold).Permit() + "/renew", api.RenewRequest{TTL: ttl}
-	case "release":
+	case check.Release:
 		return "/v1/permits/" + api.HoldID(op.Hold).Permit() + "/release", struct{}{}
 	}
 	panic("there is no route for a " + op.Kind)
@@ -187,7 +187,7 @@ type response struct {
 }
 
 func (r *response) answer(op *check.Op) *check.Answer {
-	if op.Kind == "commit" || op.Kind == "cancel" {
+	if op.Kind == check.Commit || op.Kind == check.Cancel {
 		return &check.Answer{Committed: r.Committed, Given: r.Refunded, Charged: r.Charged, Duplicate: r.Duplicate, Commit: &r.Commit}
 	}
 	return &check.Answer{

@@ -38,11 +38,11 @@ func (c *caller) run(ctx context.Context) {
 		case k < 44:
 			c.batch(true)
 		case k < 50:
-			c.viaClient(c.newOp("refund"))
+			c.viaClient(c.newOp(check.Refund))
 		case k < 56:
-			c.viaClient(c.newOp("peek"))
+			c.viaClient(c.newOp(check.Peek))
 		case k < 58:
-			c.viaClient(c.newOp("reset"))
+			c.viaClient(c.newOp(check.Reset))
 		case k < 68:
 			c.lease()
 		case k < 75:
@@ -63,7 +63,7 @@ func (c *caller) run(ctx context.Context) {
 const anonymous = "pooled:anonymous"
 
 // newOp returns an operation on a random bucket.
-func (c *caller) newOp(kind string) *check.Op {
+func (c *caller) newOp(kind check.OpKind) *check.Op {
 	op := &check.Op{Kind: kind, Policy: c.anyPolicy(), Key: fmt.Sprintf("{t%d}-%d", c.rng.IntN(6), c.rng.IntN(2))}
 	switch c.rng.IntN(40) {
 	case 0:
@@ -73,17 +73,17 @@ func (c *caller) newOp(kind string) *check.Op {
 	case 2, 3, 4:
 		op.Policy = anonymous
 	}
-	if kind == "peek" || kind == "reset" {
+	if kind == check.Peek || kind == check.Reset {
 		return op
 	}
 	op.Cost = 1 + c.rng.Int64N(3)
 	if c.rng.IntN(10) == 0 {
 		op.Cost = 1 + c.rng.Int64N(30)
 	}
-	if kind != "lease" && c.rng.IntN(3) == 0 {
+	if kind != check.Lease && c.rng.IntN(3) == 0 {
 		op.RequestID = c.w.nextID()
 	}
-	if kind == "take" {
+	if kind == check.Take {
 		op.MaxWaitMS = c.maxWaitMS()
 	}
 	return op
@@ -159,7 +159,7 @@ func (c *caller) maxWaitMS() int64 {
 }
 
 func (c *caller) take() {
-	op := c.newOp("take")
+	op := c.newOp(check.Take)
 	if c.rng.IntN(16) == 0 {
 		op.MaxWaitMS, op.Overdraw = 0, true
 	}
@@ -171,7 +171,7 @@ func (c *caller) batch(atomic bool) {
 	ops := make([]check.Op, 1+c.rng.IntN(4))
 	tag, number := c.rng.IntN(6), c.w.serial.Add(1)
 	for i := range ops {
-		ops[i] = *c.newOp("take")
+		ops[i] = *c.newOp(check.Take)
 		if !atomic {
 			continue
 		}
@@ -186,9 +186,9 @@ func (c *caller) batch(atomic bool) {
 // post takes or refunds over HTTP. With a request id, it tries again if there is no answer, sometimes
 // with two nodes at the same time. Without one, the outcome stays unknown.
 func (c *caller) post(withID bool) {
-	op := c.newOp("take")
+	op := c.newOp(check.Take)
 	if c.rng.IntN(5) == 0 {
-		op = c.newOp("refund")
+		op = c.newOp(check.Refund)
 	}
 	if !withID {
 		op.RequestID = ""

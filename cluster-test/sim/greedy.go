@@ -20,7 +20,7 @@ func init() { fsm.MaxQuotaBytes = recordBytes }
 func (c *caller) runGreedy(ctx context.Context) {
 	for pause(ctx, upTo(c.rng, c.w.pace)) == nil {
 		op := &check.Op{
-			Greedy: true, Kind: "take", Cost: 1 + c.rng.Int64N(3),
+			Greedy: true, Kind: check.Take, Cost: 1 + c.rng.Int64N(3),
 			Policy: c.anyPolicy(), Key: fmt.Sprintf("{t%d}-%0500d", c.rng.IntN(6), c.rng.Uint64()),
 		}
 		b := &api.Batch{}
@@ -32,7 +32,7 @@ func (c *caller) runGreedy(ctx context.Context) {
 			op.RequestID = fmt.Sprintf("%064d", c.rng.Uint64())
 			take.RequestID = op.RequestID
 		default:
-			op.Kind, op.TTLMS = "reserve", api.MaxTTL
+			op.Kind, op.TTLMS = check.Reserve, api.MaxTTL
 			take.Kind, take.Hold = api.Reserve, &api.Hold{ID: c.newHoldID(op.Key), TTL: op.TTLMS}
 			op.Hold = take.Hold.ID[:]
 		}

@@ -7,7 +7,7 @@ import (
 
 // held is a reservation, a permit or a lease of a caller. It may have ended.
 type held struct {
-	kind        string // reserve, acquire or lease
+	kind        check.OpKind // reserve, acquire or lease
 	policy, key string
 	id          api.HoldID
 	cost        int64 // for a lease, the tokens granted
@@ -24,10 +24,10 @@ func (c *caller) hold() {
 		c.act(h)
 		return
 	}
-	op := c.newOp("reserve")
+	op := c.newOp(check.Reserve)
 	op.Cost, op.CancelOnExpiry = 1+c.rng.Int64N(5), c.rng.IntN(2) == 0
 	if c.rng.IntN(2) == 0 {
-		op.Kind, op.CancelOnExpiry = "acquire", false
+		op.Kind, op.CancelOnExpiry = check.Acquire, false
 		if c.rng.IntN(6) > 0 {
 			op.Policy = "jobs"
 		}
@@ -40,7 +40,7 @@ func (c *caller) hold() {
 	case way == 0:
 		c.holdByBatch(op)
 	case way == 1:
-		if op.Kind == "acquire" {
+		if op.Kind == check.Acquire {
 			op.Cost = 1 // the Go client's default
 		}
 		c.viaClient(op)
@@ -63,7 +63,7 @@ func (c *caller) holdByBatch(op *check.Op) {
 	op.Hold, op.RequestID = h.ID[:], ""
 	b := &api.Batch{}
 	kind := api.Reserve
-	if op.Kind == "acquire" {
+	if op.Kind == check.Acquire {
 		kind = api.Acquire
 	}
 	b.Add(api.Op{Kind: kind, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Hold: h})
@@ -72,19 +72,19 @@ func (c *caller) holdByBatch(op *check.Op) {
 
 // act settles a reservation, or renews or releases a permit.
 func (c *caller) act(h held) {
-	op := &check.Op{Policy: h.policy, Key: h.key, Hold: h.id[:], Kind: "commit", Cost: c.rng.Int64N(2*h.cost + 2)}
+	op := &check.Op{Policy: h.policy, Key: h.key, Hold: h.id[:], Kind: check.Commit, Cost: c.rng.Int64N(2*h.cost + 2)}
 	k := c.rng.IntN(4)
 	switch {
-	case h.kind == "acquire" && k < 2:
-		op.Kind, op.Cost, op.TTLMS = "renew", 0, 1+c.rng.Int64N(4000)
-	case h.kind == "acquire":
-		op.Kind, op.Cost = "release", 0
+	case h.kind == check.Acquire && k < 2:
+		op.Kind, op.Cost, op.TTLMS = check.Renew, 0, 1+c.rng.Int64N(4000)
+	case h.kind == check.Acquire:
+		op.Kind, op.Cost = check.Release, 0
 	case k == 0:
-		op.Kind, op.Cost = "cancel", 0
+		op.Kind, op.Cost = check.Cancel, 0
 	case k == 1: // possibly more than the bucket may owe
 		op.Cost = c.rng.Int64N(200)
 	}
-	if op.Kind == "renew" {
+	if op.Kind == check.Renew {
 		c.holds = append(c.holds, h)
 	}
 	if c.rng.IntN(2) == 0 && c.cl.CanSend(op) {
@@ -97,15 +97,15 @@ func (c *caller) act(h held) {
 // lease gets a lease, ends one, or reports tokens that were spent without one. It sends a binary
 // batch without a session, once.
 func (c *caller) lease() {
-	op := c.newOp("lease")
+	op := c.newOp(check.Lease)
 	b := &api.Batch{}
 	switch k := c.rng.IntN(10); {
 	case k < 4 && len(c.leases) > 0:
 		l := c.leases[0]
 		c.leases = c.leases[1:]
-		op.Kind, op.Policy, op.Key, op.Cost, op.Hold = "commit", l.policy, l.key, c.rng.Int64N(l.cost+2), l.id[:]
+		op.Kind, op.Policy, op.Key, op.Cost, op.Hold = check.Commit, l.policy, l.key, c.rng.Int64N(l.cost+2), l.id[:]
 		if k == 0 {
-			op.Kind, op.Cost = "cancel", 0
+			op.Kind, op.Cost = check.Cancel, 0
 			b.Add(api.Op{Kind: api.Cancel, Hold: &api.Hold{ID: l.id}})
 			break
 		}
@@ -115,7 +115,7 @@ func (c *caller) lease() {
 		op.Hold, op.Need = h.ID[:], h.Need
 		b.Add(api.Op{Kind: api.Lease, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Hold: h})
 	default:
-		op.Kind = "sync"
+		op.Kind = check.Sync
 		op.Cost--
 		b.Add(api.Op{Kind: api.Sync, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Instance: uint64(c.id)})
 	}

@@ -48,7 +48,7 @@ func Run(t *testing.T, seed uint64) *Result {
 	for i := range r.History.Ops {
 		op := &r.History.Ops[i]
 		r.Ops[string(op.Outcome)]++
-		if op.Kind == "take" && op.Outcome == check.Done && op.Answer.Source != "store" {
+		if op.Kind == check.Take && op.Outcome == check.Done && op.Answer.Source != "store" {
 			r.Ops["from "+op.Answer.Source]++
 		}
 		if op.Code == api.TooManyRequests {

@@ -32,7 +32,7 @@ var offLogPolicies = []api.Policy{
 // offLogTake returns a random take from one of these policies.
 func (c *caller) offLogTake() check.Op {
 	key := fmt.Sprintf("{t%d}-0", c.rng.IntN(2))
-	return check.Op{Kind: "take", Policy: pick(c.rng, offLogPolicies).Name, Key: key, Cost: 1 + c.rng.Int64N(3)}
+	return check.Op{Kind: check.Take, Policy: pick(c.rng, offLogPolicies).Name, Key: key, Cost: 1 + c.rng.Int64N(3)}
 }
 
 // spend repeats such a take a few times, because only busy buckets get leases.

@@ -266,7 +266,7 @@ func (w *world) peekEverything() {
 	for _, n := range w.members() {
 		for _, policy := range policies {
 			for tag := range 6 {
-				op := &check.Op{Kind: "peek", Policy: policy, Key: fmt.Sprintf("{t%d}-0", tag)}
+				op := &check.Op{Kind: check.Peek, Policy: policy, Key: fmt.Sprintf("{t%d}-0", tag)}
 				err := c.sendUntil(deadline, n, op)
 				if err != nil && op.Code != api.UnknownPolicy {
 					w.rec.report("there are no faults, but a peek of %s %s through %s fails: %v", policy, op.Key, n.id, err)
