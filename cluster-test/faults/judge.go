@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/workload"
 )
 
 func checkVerb(_ context.Context, args []string) error {
@@ -43,7 +44,7 @@ const slack = 20 * time.Millisecond
 
 // judge checks the files of a run and completes its report.
 func judge(dir string, r *report) error {
-	h, processes, err := readHistory(dir)
+	h, processes, err := readHistory(dir, r)
 	if err != nil {
 		return err
 	}
@@ -82,8 +83,8 @@ func judge(dir string, r *report) error {
 	return nil
 }
 
-// readHistory reads the journals of all callers.
-func readHistory(dir string) (h *check.History, processes int, err error) {
+// readHistory reads the journals of all callers, and adds the violations in them to r.
+func readHistory(dir string, r *report) (h *check.History, processes int, err error) {
 	files, err := filepath.Glob(filepath.Join(dir, "journal.*.jsonl"))
 	if err != nil {
 		return nil, 0, err
@@ -94,8 +95,9 @@ func readHistory(dir string) (h *check.History, processes int, err error) {
 		if err != nil {
 			return nil, 0, err
 		}
-		err = readJournal(f, h)
+		violations, err := workload.ReadJournal(f, h)
 		f.Close()
+		r.Violations = append(r.Violations, violations...)
 		if err != nil {
 			return nil, 0, fmt.Errorf("%s: %w", name, err)
 		}

@@ -11,17 +11,14 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/process"
-	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
 func runVerb(ctx context.Context, args []string) error {
@@ -186,21 +183,19 @@ func (w *world) work(ctx context.Context) error {
 	if err := w.form(ctx); err != nil {
 		return fmt.Errorf("the cluster did not form: %w", err)
 	}
-	j, err := newJournal(w.path("journal.0.jsonl"), 0)
+	journal, err := os.Create(w.path("journal.0.jsonl"))
 	if err != nil {
 		return err
 	}
-	defer j.close()
-	operator, err := client.New(w.urls(), client.WithHTTPClient(w.operator), client.WithTimeout(20*time.Second))
+	defer journal.Close()
+	cl, err := newClient(w.addrs(), client.WithHTTPClient(w.operator), client.WithTimeout(20*time.Second))
 	if err != nil {
 		return err
 	}
-	defer operator.Close()
-	cl := &send.Client{Client: operator}
-	for _, p := range slices.Concat(w.plan.Policies, w.plan.OffLog, w.plan.Holds) {
-		if err := put(j, cl, p); err != nil {
-			return err
-		}
+	defer cl.Close()
+	operator := w.plan.workload(journal, 0, w.addrs()).NewCaller(1, rand.New(rand.NewPCG(w.plan.Seed, 2)), cl, w.operator)
+	if err := operator.CreatePolicies(); err != nil {
+		return err
 	}
 	if err := w.startCallers(); err != nil {
 		return err
@@ -223,15 +218,15 @@ func (w *world) work(ctx context.Context) error {
 	wait(ctx, 2*time.Second) // for some requests without faults
 	w.stopCallers()
 	if back {
-		w.lastPeeks(ctx, j, cl)
+		operator.PeekEverything(w.addrs())
 	}
 	w.stopNodes()
 	return nil
 }
 
-func (w *world) urls() (list []string) {
+func (w *world) addrs() (list []string) {
 	for _, n := range w.members() {
-		list = append(list, "http://"+n.http())
+		list = append(list, n.http())
 	}
 	return list
 }
@@ -267,27 +262,6 @@ func (w *world) stopCallers() {
 			p.Kill()
 		} else if err := p.Err(); err != nil {
 			w.violation("callers ended with %v; see callers.log", err)
-		}
-	}
-}
-
-// lastPeeks peeks at all shared buckets after the last fault. No peek may fail.
-func (w *world) lastPeeks(ctx context.Context, j *journal, cl *send.Client) {
-	peek := func(p api.Policy, key string) {
-		op := check.Op{Kind: check.Peek, Policy: p.Name, Key: key}
-		_, err := j.recordOne(op, func(op *check.Op) (*check.Answer, error) { return cl.Send(ctx, op) })
-		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
-			w.violation("a peek failed without any fault: %v", err)
-		}
-	}
-	for _, p := range w.plan.Policies {
-		for i := range w.plan.Keys {
-			peek(p, fmt.Sprintf("shared-%d", i))
-		}
-	}
-	for _, p := range w.plan.OffLog {
-		for i := range hotKeys {
-			peek(p, fmt.Sprintf("hot-%d", i))
 		}
 	}
 }

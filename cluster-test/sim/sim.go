@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/workload"
 )
 
 // Result is the result of one simulation.
@@ -38,8 +39,11 @@ func Run(t *testing.T, seed uint64) *Result {
 			r.VirtualMS = time.Since(w.start).Milliseconds()
 		})
 	}()
-	r.Seed, r.Faults, r.History, r.Log = seed, w.counts, &w.rec.h, w.log.buf.String()
-	r.Violations = w.rec.wrong
+	r.Seed, r.Faults, r.History, r.Log = seed, w.counts, &check.History{}, w.log.buf.String()
+	var err error
+	if r.Violations, err = workload.ReadJournal(&w.recorded, r.History); err != nil {
+		t.Fatal(err)
+	}
 	for _, n := range w.nodes {
 		r.Replicas = append(r.Replicas, &check.Replica{Node: n.id, Entries: n.applied})
 		r.Entries = max(r.Entries, len(n.applied))

@@ -3,18 +3,15 @@ package sim
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/send"
+	"github.com/rlstore/rlstore/cluster-test/workload"
 )
 
 // world is one simulation.
@@ -24,10 +21,12 @@ type world struct {
 	start time.Time
 	net   *network
 	log   *logBuffer
-	rec   *recorder
 
-	nodes    []*node // only for the main goroutine
-	policies []string
+	load     *workload.Workload
+	journal  *workload.Journal
+	recorded bytes.Buffer // what journal has written
+
+	nodes []*node // only for the main goroutine
 
 	addressMu sync.Mutex
 	addresses []string // of the nodes' APIs; only grows
@@ -35,7 +34,6 @@ type world struct {
 	// These depend on the seed.
 	shards        int
 	snapshotBytes uint64
-	pace          time.Duration // average pause of a caller
 	callers       int
 	greedy        int           // callers that take as much as they can
 	faults        time.Duration // how long faults happen
@@ -43,7 +41,6 @@ type world struct {
 	counts map[string]int // faults by kind
 	starts int            // of node processes; only for the main goroutine
 
-	serial atomic.Int64 // numbers request ids and atomic batches
 }
 
 // source returns the random source for one purpose. A change to one purpose doesn't affect others.
@@ -55,13 +52,11 @@ func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] 
 // upTo returns a random duration below d.
 func upTo(rng *rand.Rand, d time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(d))) }
 
-func (w *world) nextID() string { return fmt.Sprint("r-", w.serial.Add(1)) }
-
 // The purposes of random sources.
 const (
 	ofPlan = iota
 	ofNetwork
-	ofEditor
+	ofPolicies
 	ofDisks   = 100
 	ofCallers = 1000
 )
@@ -70,10 +65,13 @@ func newWorld(seed uint64) *world {
 	w := &world{seed: seed, start: time.Now(), log: &logBuffer{}, counts: map[string]int{}}
 	w.rng = w.source(ofPlan)
 	w.net = newNetwork(w.source(ofNetwork))
-	w.rec = &recorder{start: w.start}
+	w.journal = workload.NewJournal(&w.recorded, 0, func() int64 { return int64(time.Since(w.start)) })
+	w.load = &workload.Workload{
+		Policies: workload.NewPolicies(w.source(ofPolicies), true), Journal: w.journal, Nodes: w.known,
+		Pace: time.Duration(5+w.rng.IntN(40)) * time.Millisecond,
+	}
 	w.shards = 1 + w.rng.IntN(2)
 	w.snapshotBytes = 4096 << w.rng.IntN(5)
-	w.pace = time.Duration(5+w.rng.IntN(40)) * time.Millisecond
 	w.callers = 3 + w.rng.IntN(4)
 	w.greedy = w.rng.IntN(3)
 	w.faults = time.Duration(6+w.rng.IntN(14)) * time.Second
@@ -128,36 +126,39 @@ func (w *world) logf(format string, args ...any) {
 	fmt.Fprintf(w.log, "time=%s SIMULATION "+format+"\n", append([]any{time.Now().Format("15:04:05.000")}, args...)...)
 }
 
-// run runs the simulation and reports to w.rec what went wrong.
+// run runs the simulation and reports to w.journal what went wrong.
 func (w *world) run() {
 	defer w.stop()
 	for _, n := range w.nodes {
 		if err := n.start(); err != nil {
-			w.rec.report("node %s did not start on an empty disk: %v", n.id, err)
+			w.journal.Report("node %s did not start on an empty disk: %v", n.id, err)
 			return
 		}
 	}
 	nemesis := &nemesis{w: w, rng: w.rng, op: w.caller(w.callers + 3)}
 	defer nemesis.op.close()
 	if err := w.waitReady(nemesis); err != nil {
-		w.rec.report("the cluster did not form: %v", err)
+		w.journal.Report("the cluster did not form: %v", err)
 		return
 	}
-	ed := w.editor()
+	ed := w.caller(w.callers)
 	defer ed.close()
-	w.createPolicies(ed)
+	if err := ed.CreatePolicies(); err != nil {
+		w.journal.Report("%v", err)
+		return
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	wg.Go(func() { ed.run(ctx) })
+	wg.Go(func() { ed.RunEditor(ctx, 3*time.Second) })
 	for i := range w.callers {
 		c := w.caller(i)
 		defer c.close()
-		wg.Go(func() { c.run(ctx) })
+		wg.Go(func() { c.Run(ctx) })
 	}
 	for i := range w.greedy {
 		c := w.caller(w.callers + 4 + i)
 		defer c.close()
-		wg.Go(func() { c.runGreedy(ctx) })
+		wg.Go(func() { c.RunGreedy(ctx) })
 	}
 	nemesis.run(w.faults)
 	nemesis.healAll()
@@ -165,7 +166,7 @@ func (w *world) run() {
 	cancel()
 	wg.Wait()
 	if err != nil {
-		w.rec.report("the cluster was not ready a minute after the last fault ended: %v", err)
+		w.journal.Report("the cluster was not ready a minute after the last fault ended: %v", err)
 		return
 	}
 	w.peekEverything()
@@ -205,6 +206,13 @@ func (w *world) ready(c *caller) error {
 // callerHost returns the host of a caller. It is an IP address, because nodes tell callers apart by that.
 func callerHost(i int) string { return fmt.Sprintf("192.0.2.%d", 1+i) }
 
+// caller has its own host and connections.
+type caller struct {
+	*workload.Caller
+	cl   *client.Client
+	http *http.Client
+}
+
 func (w *world) caller(i int) *caller {
 	var urls []string
 	for _, a := range w.known() {
@@ -215,7 +223,11 @@ func (w *world) caller(i int) *caller {
 	if err != nil {
 		panic(err)
 	}
-	return &caller{w: w, id: i + 1, rng: w.source(ofCallers + uint64(i)), http: hc, cl: &send.Client{Client: cl}}
+	return &caller{Caller: w.load.NewCaller(i+1, w.source(ofCallers+uint64(i)), &send.Client{Client: cl}, hc), cl: cl, http: hc}
+}
+
+func (c *caller) node(addr string, timeout time.Duration) send.HTTP {
+	return send.HTTP{Client: c.http, Addr: addr, Timeout: timeout}
 }
 
 func (c *caller) close() {
@@ -223,73 +235,14 @@ func (c *caller) close() {
 	c.http.CloseIdleConnections()
 }
 
-func (w *world) editor() *editor {
-	e := &editor{caller: *w.caller(w.callers), known: map[string]api.Policy{}}
-	e.rng = w.source(ofEditor)
-	return e
-}
-
-// createPolicies creates the policies that callers use.
-func (w *world) createPolicies(e *editor) {
-	w.policies = []string{"tight", "wide", "double", "window", "pooled", "jobs"} // the last one is for permits
-	first := []api.Policy{
-		{Name: "tight", Limits: []api.Limit{{Name: "only", Rate: 7, Per: api.Duration(100 * time.Millisecond), Burst: 5}}},
-		{Name: "wide", Limits: []api.Limit{{Name: "only", Rate: 200, Per: api.Duration(time.Second), Burst: 50}}},
-		{Name: "window", MaxKeys: 10, Limits: []api.Limit{
-			{Name: "a", Algorithm: "fixed_window", Rate: 30, Per: api.Duration(2 * time.Second)},
-			{Name: "b", Algorithm: "sliding_window", Rate: 20, Per: api.Duration(time.Second)},
-		}},
-		pooled(w.rng, api.Policy{Name: "pooled", Limits: []api.Limit{{Name: "only", Rate: 50, Per: api.Duration(time.Second), Burst: 10}}}),
-		{Name: "double", Limits: []api.Limit{drawLimit(w.rng, "a"), drawLimit(w.rng, "b")}},
-		{Name: "jobs", Limits: []api.Limit{
-			{Name: "only", Algorithm: "concurrency", Max: 2},
-			{Name: "a", Rate: 50, Per: api.Duration(time.Second), Burst: 20},
-		}},
-	}
-	for _, p := range append(first, offLogPolicies...) {
-		for e.known[p.Name].Revision == 0 {
-			e.put(p)
-		}
-	}
-}
-
-// peekEverything adds the state of every bucket to the history, as seen by every node. No peek may
-// fail.
 func (w *world) peekEverything() {
 	c := w.caller(w.callers + 2)
 	defer c.close()
-	policies := append([]string{anonymous}, w.policies...)
-	for _, p := range offLogPolicies {
-		policies = append(policies, p.Name)
-	}
-	deadline := time.Now().Add(30 * time.Second)
+	var addrs []string
 	for _, n := range w.members() {
-		for _, policy := range policies {
-			for tag := range 6 {
-				op := &check.Op{Kind: check.Peek, Policy: policy, Key: fmt.Sprintf("{t%d}-0", tag)}
-				err := c.sendUntil(deadline, n, op)
-				if err != nil && op.Code != api.UnknownPolicy {
-					w.rec.report("there are no faults, but a peek of %s %s through %s fails: %v", policy, op.Key, n.id, err)
-					return
-				}
-			}
-		}
+		addrs = append(addrs, n.http())
 	}
-}
-
-// sendUntil sends op to n, and retries temporary errors until the deadline.
-func (c *caller) sendUntil(deadline time.Time, n *node, op *check.Op) (err error) {
-	c.record(op, func() (a *check.Answer, _ error) {
-		for {
-			a, err = c.node(n.http(), 5*time.Second).Send(op)
-			p, isProblem := errors.AsType[*api.Problem](err)
-			if err == nil || isProblem && !p.Retryable || time.Now().After(deadline) {
-				return a, err
-			}
-			time.Sleep(50 * time.Millisecond)
-		}
-	})
-	return err
+	c.PeekEverything(addrs)
 }
 
 // stop ends every node with SIGTERM.
@@ -298,7 +251,7 @@ func (w *world) stop() {
 	for _, n := range w.nodes {
 		wg.Go(func() {
 			if err := n.terminate(); err != nil {
-				w.rec.report("node %s did not stop cleanly: %v", n.id, err)
+				w.journal.Report("node %s did not stop cleanly: %v", n.id, err)
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"github.com/rlstore/rlstore/api"
@@ -15,7 +15,7 @@ type held struct {
 
 // hold makes a reservation or a permit, or uses an earlier one. It uses the Go client, HTTP or a
 // binary batch.
-func (c *caller) hold() {
+func (c *Caller) hold() {
 	if len(c.holds) > 0 && c.rng.IntN(2) == 0 {
 		h := c.holds[0]
 		if c.rng.IntN(10) < 7 { // otherwise, use it again later
@@ -36,7 +36,11 @@ func (c *caller) hold() {
 	if c.rng.IntN(8) == 0 {
 		op.TTLMS = 24 * 3600 * 1000
 	}
-	switch way := c.rng.IntN(3); {
+	way := c.rng.IntN(3)
+	if way > 0 && c.rng.IntN(8) == 0 {
+		op.TTLMS = 0 // the default, which binary batches don't have
+	}
+	switch {
 	case way == 0:
 		c.holdByBatch(op)
 	case way == 1:
@@ -55,7 +59,7 @@ func (c *caller) hold() {
 }
 
 // holdByBatch chooses the id itself, sometimes one that is already used.
-func (c *caller) holdByBatch(op *check.Op) {
+func (c *Caller) holdByBatch(op *check.Op) {
 	h := &api.Hold{ID: c.newHoldID(op.Key), TTL: op.TTLMS, CancelOnExpiry: op.CancelOnExpiry}
 	if n := len(c.holds); n > 0 && c.holds[n-1].key == op.Key && c.rng.IntN(2) == 0 {
 		h.ID = c.holds[n-1].id
@@ -71,7 +75,7 @@ func (c *caller) holdByBatch(op *check.Op) {
 }
 
 // act settles a reservation, or renews or releases a permit.
-func (c *caller) act(h held) {
+func (c *Caller) act(h held) {
 	op := &check.Op{Policy: h.policy, Key: h.key, Hold: h.id[:], Kind: check.Commit, Cost: c.rng.Int64N(2*h.cost + 2)}
 	k := c.rng.IntN(4)
 	switch {
@@ -96,7 +100,7 @@ func (c *caller) act(h held) {
 
 // lease gets a lease, ends one, or reports tokens that were spent without one. It sends a binary
 // batch without a session, once.
-func (c *caller) lease() {
+func (c *Caller) lease() {
 	op := c.newOp(check.Lease)
 	b := &api.Batch{}
 	switch k := c.rng.IntN(10); {
@@ -125,7 +129,7 @@ func (c *caller) lease() {
 	}
 }
 
-func (c *caller) newHoldID(key string) api.HoldID {
+func (c *Caller) newHoldID(key string) api.HoldID {
 	random := c.random()
 	return api.NewHoldID(key, [14]byte(random[:]))
 }

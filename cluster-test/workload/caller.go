@@ -1,4 +1,4 @@
-package sim
+package workload
 
 import (
 	"context"
@@ -15,9 +15,9 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
-// caller sends one request at a time.
-type caller struct {
-	w    *world
+// Caller sends one request at a time.
+type Caller struct {
+	w    *Workload
 	id   int
 	rng  *rand.Rand
 	cl   *send.Client
@@ -27,12 +27,20 @@ type caller struct {
 	holds  []held
 }
 
-// run sends requests until ctx ends, and waits for the last answer.
-func (c *caller) run(ctx context.Context) {
-	for pause(ctx, c.w.pace/2+upTo(c.rng, c.w.pace)) == nil {
+// Run sends requests until ctx ends, and waits for the last answer.
+func (c *Caller) Run(ctx context.Context) {
+	for pause(ctx, c.w.Pace/2+upTo(c.rng, c.w.Pace)) {
 		switch k := c.rng.IntN(100); {
-		case k < 30:
+		case k < 14:
 			c.take()
+		case k < 24:
+			c.plainOp()
+		case k < 26:
+			c.peekStale()
+		case k < 29:
+			c.disturbOffLog()
+		case k < 30:
+			c.drainIdleBucket()
 		case k < 38:
 			c.batch(false)
 		case k < 44:
@@ -59,12 +67,16 @@ func (c *caller) run(ctx context.Context) {
 	}
 }
 
-// anonymous stands for anonymous takes of the policy pooled.
-const anonymous = "pooled:anonymous"
+// tags is the number of hash tags. Each has two keys.
+const tags = 6
+
+func taggedKey(tag, n int) string { return fmt.Sprintf("{t%d}-%d", tag, n) }
+
+func (c *Caller) newRequestID() string { return fmt.Sprint("r-", c.w.Journal.unique()) }
 
 // newOp returns an operation on a random bucket.
-func (c *caller) newOp(kind check.OpKind) *check.Op {
-	op := &check.Op{Kind: kind, Policy: c.anyPolicy(), Key: fmt.Sprintf("{t%d}-%d", c.rng.IntN(6), c.rng.IntN(2))}
+func (c *Caller) newOp(kind check.OpKind) *check.Op {
+	op := &check.Op{Kind: kind, Policy: c.anyPolicy(), Key: taggedKey(c.rng.IntN(tags), c.rng.IntN(2))}
 	switch c.rng.IntN(40) {
 	case 0:
 		op.Policy = "nobody-has-written-it"
@@ -81,7 +93,7 @@ func (c *caller) newOp(kind check.OpKind) *check.Op {
 		op.Cost = 1 + c.rng.Int64N(30)
 	}
 	if kind != check.Lease && c.rng.IntN(3) == 0 {
-		op.RequestID = c.w.nextID()
+		op.RequestID = c.newRequestID()
 	}
 	if kind == check.Take {
 		op.MaxWaitMS = c.maxWaitMS()
@@ -89,37 +101,57 @@ func (c *caller) newOp(kind check.OpKind) *check.Op {
 	return op
 }
 
-// anyPolicy returns a random policy other than the one for permits.
-func (c *caller) anyPolicy() string { return pick(c.rng, c.w.policies[:len(c.w.policies)-1]) }
+func (c *Caller) anyPolicy() string { return pick(c.rng, c.w.Policies.general).Name }
+
+// plainOp sends an operation to a bucket without holds, waits or edits. Only such buckets are checked for
+// linearizability.
+func (c *Caller) plainOp() {
+	kind := check.Take
+	if c.rng.IntN(3) == 0 {
+		kind = pick(c.rng, []check.OpKind{check.Peek, check.Peek, check.Refund, check.Refund, check.Reset})
+	}
+	op := c.newOp(kind)
+	op.Policy, op.MaxWaitMS = pick(c.rng, c.w.Policies.plain).Name, 0
+	if op.RequestID == "" {
+		c.viaClient(op)
+	} else {
+		c.viaJSON(op, 1+c.rng.IntN(8))
+	}
+}
+
+// peekStale peeks at a node's own copy.
+func (c *Caller) peekStale() {
+	op := c.newOp(check.Peek)
+	op.Stale = true
+	c.viaJSON(op, 1)
+}
 
 // record calls request, which sends op, and adds op with its result to the history.
-func (c *caller) record(op *check.Op, request func() (*check.Answer, error)) {
-	op.Client, op.Call = c.id, c.w.rec.now()
-	a, err := request()
-	send.Conclude(op, a, err)
-	c.w.rec.add(*op)
+func (c *Caller) record(op *check.Op, request func() (*check.Answer, error)) {
+	ops := []check.Op{*op}
+	c.w.Journal.record(c.id, ops, func() {
+		a, err := request()
+		send.Conclude(&ops[0], a, err)
+	})
+	*op = ops[0]
 }
 
 // viaClient sends op with the Go client.
-func (c *caller) viaClient(op *check.Op) {
+func (c *Caller) viaClient(op *check.Op) {
 	ctx, cancel := c.requestContext()
 	defer cancel()
 	c.record(op, func() (*check.Answer, error) { return c.cl.Send(ctx, op) })
 }
 
 // viaBatch sends takes with one call of the Go client.
-func (c *caller) viaBatch(takes []check.Op) {
+func (c *Caller) viaBatch(takes []check.Op) {
 	ctx, cancel := c.requestContext()
 	defer cancel()
-	for i := range takes {
-		takes[i].Client, takes[i].Call = c.id, c.w.rec.now()
-	}
-	c.cl.SendBatch(ctx, takes)
-	c.w.rec.add(takes...)
+	c.w.Journal.record(c.id, takes, func() { c.cl.SendBatch(ctx, takes) })
 }
 
 // viaJSON sends op to random nodes until one answers, at most attempts times. It often gives up on a node early.
-func (c *caller) viaJSON(op *check.Op, attempts int) {
+func (c *Caller) viaJSON(op *check.Op, attempts int) {
 	c.record(op, func() (*check.Answer, error) {
 		return send.Retry(attempts, func(attempt int) (*check.Answer, error) {
 			if attempt > 0 {
@@ -134,7 +166,7 @@ func (c *caller) viaJSON(op *check.Op, attempts int) {
 }
 
 // viaBinary sends b, which contains only op, to a random node.
-func (c *caller) viaBinary(op *check.Op, b *api.Batch) {
+func (c *Caller) viaBinary(op *check.Op, b *api.Batch) {
 	c.record(op, func() (*check.Answer, error) { return c.anyNode(requestTimeout).SendBinary(b) })
 }
 
@@ -142,7 +174,7 @@ func (c *caller) viaBinary(op *check.Op, b *api.Batch) {
 const requestTimeout = 3 * time.Second
 
 // requestContext returns the context for a call of the Go client.
-func (c *caller) requestContext() (context.Context, context.CancelFunc) {
+func (c *Caller) requestContext() (context.Context, context.CancelFunc) {
 	d := 5 * time.Second
 	if c.rng.IntN(4) == 0 { // so short that callers often give up during the commit
 		d = upTo(c.rng, 20*time.Millisecond)
@@ -151,14 +183,14 @@ func (c *caller) requestContext() (context.Context, context.CancelFunc) {
 }
 
 // maxWaitMS chooses how long a take may wait, usually 0.
-func (c *caller) maxWaitMS() int64 {
+func (c *Caller) maxWaitMS() int64 {
 	if c.rng.IntN(4) > 0 {
 		return 0
 	}
 	return 1 + c.rng.Int64N(5000)
 }
 
-func (c *caller) take() {
+func (c *Caller) take() {
 	op := c.newOp(check.Take)
 	if c.rng.IntN(16) == 0 {
 		op.MaxWaitMS, op.Overdraw = 0, true
@@ -167,9 +199,9 @@ func (c *caller) take() {
 }
 
 // batch takes from several buckets with one call. If atomic, they are in the same shard.
-func (c *caller) batch(atomic bool) {
+func (c *Caller) batch(atomic bool) {
 	ops := make([]check.Op, 1+c.rng.IntN(4))
-	tag, number := c.rng.IntN(6), c.w.serial.Add(1)
+	tag, number := c.rng.IntN(tags), c.w.Journal.unique()
 	for i := range ops {
 		ops[i] = *c.newOp(check.Take)
 		if !atomic {
@@ -178,14 +210,18 @@ func (c *caller) batch(atomic bool) {
 		if strings.HasPrefix(ops[i].Policy, "pooled") != strings.HasPrefix(ops[0].Policy, "pooled") {
 			ops[i].Policy = ops[0].Policy // its keys are in another shard
 		}
-		ops[i].Key, ops[i].Atomic = fmt.Sprintf("{t%d}-%d", tag, c.rng.IntN(2)), number
+		ops[i].Key, ops[i].Atomic = taggedKey(tag, c.rng.IntN(2)), number
 	}
-	c.viaBatch(ops)
+	if c.rng.IntN(3) == 0 {
+		c.w.Journal.record(c.id, ops, func() { c.anyNode(requestTimeout).SendBatch(ops) })
+	} else {
+		c.viaBatch(ops)
+	}
 }
 
 // post takes or refunds over HTTP. With a request id, it tries again if there is no answer, sometimes
 // with two nodes at the same time. Without one, the outcome stays unknown.
-func (c *caller) post(withID bool) {
+func (c *Caller) post(withID bool) {
 	op := c.newOp(check.Take)
 	if c.rng.IntN(5) == 0 {
 		op = c.newOp(check.Refund)
@@ -195,7 +231,7 @@ func (c *caller) post(withID bool) {
 		c.viaJSON(op, 1)
 		return
 	}
-	op.RequestID = c.w.nextID()
+	op.RequestID = c.newRequestID()
 	if c.rng.IntN(8) == 0 {
 		c.record(op, func() (*check.Answer, error) { return c.postToTwoNodes(op) })
 	} else {
@@ -204,7 +240,7 @@ func (c *caller) post(withID bool) {
 }
 
 // postToTwoNodes sends the same request to two nodes at the same time. Both must return the same decision.
-func (c *caller) postToTwoNodes(op *check.Op) (*check.Answer, error) {
+func (c *Caller) postToTwoNodes(op *check.Op) (*check.Answer, error) {
 	var answers [2]*check.Answer
 	var errs [2]error
 	var wg sync.WaitGroup
@@ -222,20 +258,52 @@ func (c *caller) postToTwoNodes(op *check.Op) (*check.Answer, error) {
 	case errs[1] != nil:
 		return a, nil
 	case *a.Commit != *b.Commit || a.Allowed != b.Allowed || a.Refunded != b.Refunded:
-		c.w.rec.report("request %s was sent twice and got different answers: %+v at %+v and %+v at %+v",
+		c.w.Journal.Report("request %s was sent twice and got different answers: %+v at %+v and %+v at %+v",
 			op.RequestID, a, a.Commit, b, b.Commit)
 	case !a.Duplicate && !b.Duplicate: // both can be duplicates, because nodes also send requests again
-		c.w.rec.report("request %s was sent twice, but neither answer is a duplicate", op.RequestID)
+		c.w.Journal.Report("request %s was sent twice, but neither answer is a duplicate", op.RequestID)
 	case a.Duplicate:
 		return b, nil
 	}
 	return a, nil
 }
 
-func (c *caller) anyNode(timeout time.Duration) send.HTTP {
-	return c.node(pick(c.rng, c.w.known()), timeout)
+func (c *Caller) anyNode(timeout time.Duration) send.HTTP {
+	return c.node(pick(c.rng, c.w.Nodes()), timeout)
 }
 
-func (c *caller) node(addr string, timeout time.Duration) send.HTTP {
+func (c *Caller) node(addr string, timeout time.Duration) send.HTTP {
 	return send.HTTP{Client: c.http, Addr: addr, Timeout: timeout}
+}
+
+// PeekEverything records the state of each policy's buckets, as seen by each of these nodes. Call it after the
+// last fault, because no peek may fail.
+func (c *Caller) PeekEverything(nodes []string) {
+	deadline := time.Now().Add(30 * time.Second)
+	for _, addr := range nodes {
+		for _, p := range append(c.w.Policies.all(), api.Policy{Name: anonymous}) {
+			for tag := range tags {
+				op := &check.Op{Kind: check.Peek, Policy: p.Name, Key: taggedKey(tag, 0)}
+				if err := c.sendUntil(deadline, addr, op); err != nil && op.Code != api.UnknownPolicy {
+					c.w.Journal.Report("there are no faults, but a peek of %s %s fails: %v", p.Name, op.Key, err)
+					return
+				}
+			}
+		}
+	}
+}
+
+// sendUntil sends op to a node, and retries temporary errors until the deadline.
+func (c *Caller) sendUntil(deadline time.Time, addr string, op *check.Op) (err error) {
+	c.record(op, func() (a *check.Answer, _ error) {
+		for {
+			a, err = c.node(addr, 5*time.Second).Send(op)
+			p, isProblem := errors.AsType[*api.Problem](err)
+			if err == nil || isProblem && !p.Retryable || time.Now().After(deadline) {
+				return a, err
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+	})
+	return err
 }
