@@ -60,9 +60,9 @@ func launch() error {
 		return err
 	}
 	const nodes = 3
-	join, err := process.FreeAddrs(nodes)
-	if err != nil {
-		return err
+	var join []string
+	for range nodes {
+		join = append(join, process.FreeAddr())
 	}
 	shards, _ := strconv.Atoi(os.Getenv("RLSTORE_BENCH_SHARDS")) // 0 is the default
 	ctx, cancel := context.WithCancel(context.Background())

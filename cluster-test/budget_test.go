@@ -34,9 +34,9 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 	t.Cleanup(provider.Close)
 	gateway := startGateway(t, fmt.Sprintf("endpoints: [%s]\nopenai: %s\ncustomers: {key: {name: acme, policy: %s}}\nmodels: {m: {input: 1, output: 1}}",
 
-		c.nodes[0].url(), provider.URL, p.Name))
+		c.nodes[0].URL(), provider.URL, p.Name))
 	ask := func(int) error {
-		req, _ := http.NewRequest(http.MethodPost, gateway.url()+"/v1/chat/completions", strings.NewReader(`{"model":"m","max_tokens":93}`))
+		req, _ := http.NewRequest(http.MethodPost, gateway.URL()+"/v1/chat/completions", strings.NewReader(`{"model":"m","max_tokens":93}`))
 		req.Header.Set("X-Api-Key", "key")
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
@@ -69,7 +69,7 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 			inFlight.Load(), l)
 	}
 	eventually(t, "there is exactly one warning", func() error {
-		resp, err := http.Get(other.url() + "/v1/events?follow=false")
+		resp, err := http.Get(other.URL() + "/v1/events?follow=false")
 		if err != nil {
 			return err
 		}
@@ -83,14 +83,14 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 
 func startGateway(t *testing.T, config string) *node {
 	dir := t.TempDir()
-	n := newNode(t, dir, "gateway")
-	n.bin, n.args = dir+"/llm-gateway", []string{"-config", dir + "/config"}
-	out, err := exec.Command("go", "build", "-o", n.bin, "../examples/llm-gateway").CombinedOutput()
-	if err := errors.Join(err, os.WriteFile(dir+"/config", []byte(config+"\nlisten: "+n.http), 0o600)); err != nil {
+	n := newNode(dir, "gateway")
+	n.Bin, n.Args = dir+"/llm-gateway", []string{"-config", dir + "/config"}
+	out, err := exec.Command("go", "build", "-o", n.Bin, "../examples/llm-gateway").CombinedOutput()
+	if err := errors.Join(err, os.WriteFile(dir+"/config", []byte(config+"\nlisten: "+n.HTTP), 0o600)); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	n.start(t)
 	t.Cleanup(n.killIfRunning)
-	eventually(t, "the gateway listens", func() error { _, err := http.Head(n.url()); return err })
+	eventually(t, "the gateway listens", func() error { _, err := http.Head(n.URL()); return err })
 	return n
 }

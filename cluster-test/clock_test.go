@@ -31,7 +31,7 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 	fastLoad := startLoad(t, cl, h, fast.Name, []string{"k", "l"}, 6)
 	jump := func(n *node, d time.Duration) {
 		t.Helper()
-		t.Logf("%v: the clock of %s jumps by %v", h.now().Round(time.Millisecond), n.id, d)
+		t.Logf("%v: the clock of %s jumps by %v", h.now().Round(time.Millisecond), n.ID, d)
 		clocks[n].jump(t, d)
 		fastLoad.waitForAnswers(t, 20)
 	}
@@ -45,7 +45,7 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 		jump(followers[1], time.Hour)
 		jump(leader, -2*hours)
 		for _, n := range c.nodes {
-			eventually(t, n.id+" notices that its clock jumped", func() error {
+			eventually(t, n.ID+" notices that its clock jumped", func() error {
 				jumps, err := n.metric("rlstore_clock_jumps_total")
 				if err == nil && jumps == 0 {
 					err = errNotYet
@@ -94,9 +94,9 @@ type movableClock struct {
 
 func newClock(t testing.TB, c *cluster, n *node) *movableClock {
 	t.Helper()
-	m := &movableClock{file: filepath.Join(c.root, n.id+".clock")}
+	m := &movableClock{file: filepath.Join(c.root, n.ID+".clock")}
 	m.jump(t, 0)
-	n.env = append(n.env, clockEnv+"="+m.file)
+	n.Env = append(n.Env, clockEnv+"="+m.file)
 	return m
 }
 

@@ -9,24 +9,26 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 // useRatelimit makes a node run Envoy's service with a limit of 100 per user, and returns its HTTP address.
 func useRatelimit(t *testing.T, n *node) string {
-	dir, addr := t.TempDir(), freeAddr(t)
+	dir, addr := t.TempDir(), process.FreeAddr()
 	const config = "{domain: shop, descriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 100}}]}"
 	if err := os.WriteFile(dir+"/shop.yaml", []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.args[0] = "ratelimit"
-	n.env = append(n.env, "RUNTIME_ROOT="+dir, "RUNTIME_APPDIRECTORY=.", "PORT="+port(addr), "GRPC_PORT=0", "DEBUG_PORT=0")
+	n.Args[0] = "ratelimit"
+	n.Env = append(n.Env, "RUNTIME_ROOT="+dir, "RUNTIME_APPDIRECTORY=.", "PORT="+port(addr), "GRPC_PORT=0", "DEBUG_PORT=0")
 	return addr
 }
 
 // startRatelimit runs the service without any flags.
 func startRatelimit(t *testing.T, env ...string) (*node, string) {
-	n := newNode(t, t.TempDir(), "ratelimit")
-	n.args, n.env = n.args[:1], append([]string{"KUBERNETES_SERVICE_HOST="}, env...)
+	n := newNode(t.TempDir(), "ratelimit")
+	n.Args, n.Env = n.Args[:1], append([]string{"KUBERNETES_SERVICE_HOST="}, env...)
 	addr := useRatelimit(t, n)
 	n.start(t)
 	t.Cleanup(n.killIfRunning)
@@ -62,7 +64,7 @@ func TestEnvoyReplicasAdmitExactlyTheLimitWhileTheLeaderIsKilled(t *testing.T) {
 	c, user := sharedCluster(t), unique("user")
 	var replicas [2]string
 	for i := range replicas {
-		_, replicas[i] = startRatelimit(t, "RLSTORE_ENDPOINTS="+c.nodes[i].url(), "RLSTORE_TIMEOUT=1m")
+		_, replicas[i] = startRatelimit(t, "RLSTORE_ENDPOINTS="+c.nodes[i].URL(), "RLSTORE_TIMEOUT=1m")
 		mustHit(t, replicas[i], 0, true)
 	}
 	var admitted atomic.Int64
@@ -94,8 +96,8 @@ func TestEnvoyReplicasFormACluster(t *testing.T) {
 func TestAnEnvoyServiceRefusesToCountAloneOnKubernetes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	pod, _ := startRatelimit(t, "KUBERNETES_SERVICE_HOST=10.0.0.1")
-	if pod.waitExit(t) == 0 || !strings.Contains(pod.logSince(t, 0), "RLSTORE_STANDALONE") {
-		t.Errorf("want a failure that mentions RLSTORE_STANDALONE, got: %s", pod.logSince(t, 0))
+	if pod.waitExit(t) == 0 || !strings.Contains(pod.Log.Since(0), "RLSTORE_STANDALONE") {
+		t.Errorf("want a failure that mentions RLSTORE_STANDALONE, got: %s", pod.Log.Since(0))
 	}
 }
 
@@ -115,7 +117,7 @@ func TestASingleEnvoyServiceKeepsItsCounts(t *testing.T) {
 	other, addr := startRatelimit(t) // the directory is locked by the first service
 	mustHit(t, addr, 100, true)
 	mustHit(t, addr, 1, false)
-	if log := other.logSince(t, 0); !strings.Contains(log, "in memory") {
+	if log := other.Log.Since(0); !strings.Contains(log, "in memory") {
 		t.Errorf("want a warning that counts are kept in memory, got: %s", log)
 	}
 }

@@ -84,7 +84,7 @@ func TestKillingAllNodesLosesAndRefillsNothing(t *testing.T) {
 		n.signal(t, syscall.SIGKILL)
 	}
 	for _, n := range c.nodes {
-		<-n.proc.Ended()
+		<-n.Proc.Ended()
 	}
 	killed := h.now()
 	outage(2 * time.Second) // would refill 20 tokens

@@ -12,17 +12,18 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 // sendAs sends a binary batch with a token.
 func (n *node) sendAs(secret string, b *api.Batch) ([]byte, error) {
-	req, err := http.NewRequest("POST", n.url()+"/v1/take/batch", bytes.NewReader(api.AppendBatch(nil, b)))
+	req, err := http.NewRequest("POST", n.URL()+"/v1/take/batch", bytes.NewReader(api.AppendBatch(nil, b)))
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Content-Type", api.MediaBatch)
 	req.Header.Set("Authorization", "Bearer "+secret)
-	resp, err := httpClient.Do(req)
+	resp, err := process.HTTPClient.Do(req)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +163,7 @@ func TestInventedKeysDoNotExhaustMemory(t *testing.T) {
 	for _, n := range c.nodes {
 		for shard := 1; shard <= shards; shard++ {
 			if used, most := metric(n, "bucket_memory_bytes", shard), metric(n, "bucket_memory_limit_bytes", shard); used > most {
-				t.Errorf("the buckets of shard %d use %.0f bytes on node %s; the limit is %.0f", shard, used, n.id, most)
+				t.Errorf("the buckets of shard %d use %.0f bytes on node %s; the limit is %.0f", shard, used, n.ID, most)
 			}
 		}
 	}

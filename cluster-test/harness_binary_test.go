@@ -25,11 +25,11 @@ const (
 
 // useTestBinary makes n run in the test binary.
 func useTestBinary(n *node, env ...string) {
-	n.bin = "/proc/self/exe"
+	n.Bin = "/proc/self/exe"
 	if exe, err := os.Executable(); err == nil {
-		n.bin = exe
+		n.Bin = exe
 	}
-	n.env = append(env, nodeEnv+"=1")
+	n.Env = append(env, nodeEnv+"=1")
 }
 
 // snapshotOften makes n write a snapshot after every 64 KiB of log.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -28,14 +29,9 @@ func newCluster(t testing.TB, configure func(*node)) *cluster {
 	t.Helper()
 	root := newDir(t)
 	c := &cluster{root: root}
-	var join []string
-	for i := range 3 {
-		n := newNode(t, root, fmt.Sprintf("n%d", i+1), "--bootstrap-expect=3")
-		join = append(join, n.raft)
+	for _, member := range process.NewCluster(rlstoreBinary, root, 3) {
+		n := &node{*member}
 		c.nodes = append(c.nodes, n)
-	}
-	for _, n := range c.nodes {
-		n.args = append(n.args, "--join="+strings.Join(join, ","))
 		if configure != nil {
 			configure(n)
 		}
@@ -124,14 +120,14 @@ func (c *cluster) killAll() {
 
 // dumpLogsOnFailure prints what the nodes logged during this test if it fails.
 func (c *cluster) dumpLogsOnFailure(t testing.TB) {
-	from := make(map[*node]int64)
+	from := make(map[*node]int)
 	for _, n := range c.nodes {
-		from[n] = n.logSize()
+		from[n] = n.Log.Size()
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
 			for _, n := range c.nodes {
-				t.Logf("log of %s:\n%s", n.id, n.tail(from[n]))
+				t.Logf("log of %s:\n%s", n.ID, n.Log.Tail(from[n], tailLines))
 			}
 		}
 	})
@@ -139,7 +135,7 @@ func (c *cluster) dumpLogsOnFailure(t testing.TB) {
 
 // node returns the node with this id, or nil.
 func (c *cluster) node(id string) *node {
-	i := slices.IndexFunc(c.nodes, func(n *node) bool { return n.id == id })
+	i := slices.IndexFunc(c.nodes, func(n *node) bool { return n.ID == id })
 	if i < 0 {
 		return nil
 	}
@@ -155,7 +151,7 @@ func (c *cluster) client(t testing.TB) *client.Client {
 	t.Helper()
 	var urls []string
 	for _, n := range c.nodes {
-		urls = append(urls, n.url())
+		urls = append(urls, n.URL())
 	}
 	cl, err := client.New(urls, client.WithTimeout(waitTimeout))
 	if err != nil {
@@ -207,7 +203,7 @@ func (c *cluster) leader(t testing.TB, shard uint32, among ...*node) *node {
 				return err
 			}
 			if int(shard) >= len(s.Shards) || s.Shards[shard].Leader == nil {
-				return fmt.Errorf("node %s knows no leader", n.id)
+				return fmt.Errorf("node %s knows no leader", n.ID)
 			}
 			switch l := *s.Shards[shard].Leader; {
 			case id == "":
@@ -248,8 +244,8 @@ func (c *cluster) waitBalanced(t testing.TB) {
 				led[*shard.Leader]++
 			}
 			for _, o := range c.nodes {
-				if led[o.id] < (len(s.Shards)-1)/len(c.nodes) {
-					return fmt.Errorf("%s counts these shards per leader: %v", n.id, led)
+				if led[o.ID] < (len(s.Shards)-1)/len(c.nodes) {
+					return fmt.Errorf("%s counts these shards per leader: %v", n.ID, led)
 				}
 			}
 		}
@@ -271,7 +267,7 @@ func (c *cluster) allVote() error {
 			return err
 		}
 		if len(s.Nodes) != len(c.nodes) || len(s.Shards) != shards+1 {
-			return fmt.Errorf("%s knows %d nodes and %d shards", n.id, len(s.Nodes), len(s.Shards))
+			return fmt.Errorf("%s knows %d nodes and %d shards", n.ID, len(s.Nodes), len(s.Shards))
 		}
 		for _, shard := range s.Shards {
 			voters := 0
@@ -281,7 +277,7 @@ func (c *cluster) allVote() error {
 				}
 			}
 			if voters != len(c.nodes) {
-				return fmt.Errorf("%s sees %d voters of shard %d", n.id, voters, shard.ID)
+				return fmt.Errorf("%s sees %d voters of shard %d", n.ID, voters, shard.ID)
 			}
 		}
 	}

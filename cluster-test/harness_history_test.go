@@ -216,7 +216,7 @@ func (c *cluster) checkSpent(t testing.TB, h *history, p api.Policy, key string,
 	}
 	for _, n := range c.nodes {
 		if s := n.mustPeek(t, p.Name, key); s.Remaining != p.Limits[0].Burst-want {
-			t.Errorf("%s says that %d tokens of %s %s are left, want %d", n.id, s.Remaining, p.Name, key, p.Limits[0].Burst-want)
+			t.Errorf("%s says that %d tokens of %s %s are left, want %d", n.ID, s.Remaining, p.Name, key, p.Limits[0].Burst-want)
 		}
 	}
 }

@@ -1,12 +1,10 @@
 package clustertest
 
 import (
-	"bufio"
 	"bytes"
-	"crypto/tls"
+	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
@@ -16,17 +14,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
-
-// httpClient is for requests without the Go client.
-var httpClient = &http.Client{
-	Timeout: waitTimeout,
-	Transport: &http.Transport{
-		MaxIdleConnsPerHost: 256,
-		IdleConnTimeout:     10 * time.Second,
-		TLSClientConfig:     &tls.Config{InsecureSkipVerify: true},
-	},
-}
 
 // call sends in as JSON and decodes the answer into out; both can be nil. If the node answers with
 // a problem, call returns an *api.Problem.
@@ -38,14 +27,14 @@ func (n *node) call(method, path string, in, out any) error {
 			return err
 		}
 	}
-	req, err := http.NewRequest(method, n.url()+path, bytes.NewReader(body))
+	req, err := http.NewRequest(method, n.URL()+path, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
 	if in != nil {
 		req.Header.Set("Content-Type", api.MediaJSON)
 	}
-	resp, err := httpClient.Do(req)
+	resp, err := process.HTTPClient.Do(req)
 	if err != nil {
 		return err
 	}
@@ -92,7 +81,7 @@ func (n *node) mustTake(t testing.TB, r api.TakeRequest) api.Decision {
 	t.Helper()
 	d, err := n.takeWithRetry(r)
 	if err != nil {
-		t.Fatalf("take from %s: %v", n.id, err)
+		t.Fatalf("take from %s: %v", n.ID, err)
 	}
 	return d
 }
@@ -101,7 +90,7 @@ func (n *node) mustPeek(t testing.TB, policy, key string) (s api.PeekResponse) {
 	t.Helper()
 	err := retry(func() (err error) { s, err = n.peek(policy, key, ""); return err })
 	if err != nil {
-		t.Fatalf("peek through %s: %v", n.id, err)
+		t.Fatalf("peek through %s: %v", n.ID, err)
 	}
 	return s
 }
@@ -137,19 +126,16 @@ func (c *cluster) putHundredTokens(t testing.TB, name string) api.Policy {
 
 // metric returns the value of a metric. name includes its labels.
 func (n *node) metric(name string) (float64, error) {
-	resp, err := httpClient.Get(n.url() + "/metrics")
+	page, err := n.Get(context.Background(), "/metrics")
 	if err != nil {
 		return 0, err
 	}
-	defer resp.Body.Close()
-	lines := bufio.NewScanner(resp.Body)
-	for lines.Scan() {
-		if value, ok := strings.CutPrefix(lines.Text(), name+" "); ok {
-			_, _ = io.Copy(io.Discard, resp.Body)
+	for line := range strings.SplitSeq(string(page), "\n") {
+		if value, ok := strings.CutPrefix(line, name+" "); ok {
 			return strconv.ParseFloat(value, 64)
 		}
 	}
-	return 0, fmt.Errorf("node %s has no metric %s", n.id, name)
+	return 0, fmt.Errorf("node %s has no metric %s", n.ID, name)
 }
 
 // status returns what n knows about its cluster.

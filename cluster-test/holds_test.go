@@ -71,7 +71,7 @@ func TestReservationsAreExactWhileTheLeaderIsKilled(t *testing.T) {
 	for _, n := range c.nodes {
 		if s := n.mustPeek(t, p.Name, "k"); s.Remaining != want {
 			t.Errorf("%s has %d tokens left; %d are committed and %d reserved, so want %d",
-				n.id, s.Remaining, committed.Load(), outstanding.Load(), want)
+				n.ID, s.Remaining, committed.Load(), outstanding.Load(), want)
 		}
 	}
 }

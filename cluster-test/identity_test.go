@@ -21,7 +21,7 @@ func TestANodeWithNewAddressesIsFound(t *testing.T) {
 	}
 	moved := c.nodes[1]
 	moved.kill(t)
-	moved.changePorts(t)
+	moved.changePorts()
 	moved.start(t)
 	moved.waitReady(t)
 	eventually(t, "all nodes know its new addresses", func() error {
@@ -31,8 +31,8 @@ func TestANodeWithNewAddressesIsFound(t *testing.T) {
 				return err
 			}
 			for _, m := range s.Nodes {
-				if m.ID == moved.id && (m.HTTP != moved.url() || m.Raft != moved.raft || !m.Reachable) {
-					return fmt.Errorf("%s says %+v", n.id, m)
+				if m.ID == moved.ID && (m.HTTP != moved.URL() || m.Raft != moved.Raft || !m.Reachable) {
+					return fmt.Errorf("%s says %+v", n.ID, m)
 				}
 			}
 		}
@@ -53,10 +53,10 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 	original := c.nodes[1]
 	original.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k", Cost: new(int64(10))})
 	root := newDir(t)
-	twin := newNode(t, root, original.id)
+	twin := newNode(root, original.ID)
 	t.Cleanup(twin.killIfRunning)
 	original.freeze(t) // so that the copy is consistent
-	err := os.CopyFS(twin.dir, os.DirFS(original.dir))
+	err := os.CopyFS(twin.Dir, os.DirFS(original.Dir))
 	original.thaw(t)
 	if err != nil {
 		t.Fatal(err)
@@ -64,14 +64,14 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 	original.waitReady(t)
 
 	n1, n3 := c.nodes[0], c.nodes[2]
-	from1, from3 := n1.logSize(), n3.logSize()
+	from1, from3 := n1.Log.Size(), n3.Log.Size()
 	twin.start(t)
 	if code := twin.waitExit(t); code != 1 {
 		t.Errorf("the node ended with exit code %d, want 1", code)
 	}
-	checkOneLineError(t, twin.logSince(t, 0), "two processes are running as node n2", "is responding at "+original.raft, "empty data directory")
+	checkOneLineError(t, twin.Log.Since(0), "two processes are running as node n2", "is responding at "+original.Raft, "empty data directory")
 	// The copy may exit before it has contacted both nodes.
-	log := n1.logSince(t, from1) + n3.logSince(t, from3)
+	log := n1.Log.Since(from1) + n3.Log.Since(from3)
 	if n := strings.Count(log, "two processes are running"); n < 1 || n > 2 || strings.Contains(log, "a peer has new addresses") {
 		t.Errorf("want one or two reports of the copy and no address change, but the other nodes logged:\n%s", log)
 	}
@@ -80,7 +80,7 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range s.Nodes {
-		if m.ID == original.id && (m.HTTP != original.url() || m.Raft != original.raft || !m.Reachable) {
+		if m.ID == original.ID && (m.HTTP != original.URL() || m.Raft != original.Raft || !m.Reachable) {
 			t.Errorf("n1 reports %+v, want the original node at its old addresses", m)
 		}
 	}
@@ -98,8 +98,8 @@ func TestAWipedNodeWaitsUntilItIsReplaced(t *testing.T) {
 		n.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k", Cost: new(int64(10 + i))})
 	}
 	wiped.kill(t)
-	mustRename(t, wiped.dir, wiped.dir+".aside")
-	from := wiped.logSize()
+	mustRename(t, wiped.Dir, wiped.Dir+".aside")
+	from := wiped.Log.Size()
 	wiped.start(t)
 	wiped.waitForLog(t, from, "rlstore cluster replace n3")
 	wiped.kill(t)
@@ -108,10 +108,10 @@ func TestAWipedNodeWaitsUntilItIsReplaced(t *testing.T) {
 	}
 
 	// With its old directory, it can start again.
-	if err := os.RemoveAll(wiped.dir); err != nil {
+	if err := os.RemoveAll(wiped.Dir); err != nil {
 		t.Fatal(err)
 	}
-	mustRename(t, wiped.dir+".aside", wiped.dir)
+	mustRename(t, wiped.Dir+".aside", wiped.Dir)
 	wiped.start(t)
 	wiped.waitReady(t)
 	if s := wiped.mustPeek(t, p.Name, "k"); s.Remaining != 67 {

@@ -36,13 +36,13 @@ func TestMovingLeadersFailsNoTake(t *testing.T) {
 		through, to := c.nodes[rng.IntN(3)], c.nodes[rng.IntN(3)]
 		var done api.TransferResponse
 		err := retry(func() error {
-			return through.call("POST", fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard), api.TransferRequest{To: to.id}, &done)
+			return through.call("POST", fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard), api.TransferRequest{To: to.ID}, &done)
 		})
 		switch p := (*api.Problem)(nil); {
 		case errors.As(err, &p) && p.Code == api.Conflict && strings.Contains(p.Detail, "last attempt failed"):
 			continue // the previous transfer timed out on a slow machine, so the shard is backing off
-		case err != nil || done.Leader != to.id || done.Shard != shard:
-			t.Fatalf("move shard %d to %s through %s: %+v, %v", shard, to.id, through.id, done, err)
+		case err != nil || done.Leader != to.ID || done.Shard != shard:
+			t.Fatalf("move shard %d to %s through %s: %+v, %v", shard, to.ID, through.ID, done, err)
 		}
 		moved++
 		l.waitForAnswers(t, 10)

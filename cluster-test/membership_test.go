@@ -20,7 +20,7 @@ func TestAFourthNodeJoinsAndVotesInEveryShard(t *testing.T) {
 	l := startLoad(t, cl, h, p.Name, []string{"k"}, 4)
 	l.waitForAnswers(t, 20)
 
-	fourth := newNode(t, c.root, "n4", "--join="+c.nodes[0].raft+","+c.nodes[1].raft)
+	fourth := newNode(c.root, "n4", "--join="+c.nodes[0].Raft+","+c.nodes[1].Raft)
 	t.Cleanup(fourth.killIfRunning)
 	old := c.nodes
 	c.nodes = append(c.nodes, fourth)
@@ -62,19 +62,19 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 	remove := func(through *node, id string) (s api.Cluster) {
 		t.Helper()
 		if err := retry(func() error { return through.call("DELETE", "/v1/cluster/members/"+id, nil, &s) }); err != nil {
-			t.Fatalf("remove %s through %s: %v", id, through.id, err)
+			t.Fatalf("remove %s through %s: %v", id, through.ID, err)
 		}
 		return s
 	}
-	from := gone.logSize()
-	if s := remove(rest[0], gone.id); len(s.Nodes) != 2 {
+	from := gone.Log.Size()
+	if s := remove(rest[0], gone.ID); len(s.Nodes) != 2 {
 		t.Errorf("after the removal, the nodes are %+v, want two", s.Nodes)
 	}
 	eventually(t, "the removed node says that it was removed", func() error {
-		if err := gone.ready(); err == nil || !strings.Contains(err.Error(), "[-]member failed: this node was removed") {
+		if err := gone.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "[-]member failed: this node was removed") {
 			return fmt.Errorf("ready: %v", err)
 		}
-		if !strings.Contains(gone.logSince(t, from), "this node was removed from the cluster") {
+		if !strings.Contains(gone.Log.Since(from), "this node was removed from the cluster") {
 			return errNotYet
 		}
 		return nil
@@ -82,30 +82,30 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 	for _, n := range rest {
 		eventually(t, "the other nodes forget it", func() error {
 			s, err := n.status()
-			if err != nil || len(s.Nodes) != 2 || n.remembers(t, gone.id) {
-				return fmt.Errorf("%s still knows %+v: %w", n.id, s.Nodes, err)
+			if err != nil || len(s.Nodes) != 2 || n.remembers(t, gone.ID) {
+				return fmt.Errorf("%s still knows %+v: %w", n.ID, s.Nodes, err)
 			}
 			return nil
 		})
 	}
 	checkRemovedNode(t, gone, p, keys[0])
 	l.waitForAnswers(t, 100)
-	remove(rest[1], gone.id) // removing it again is not an error
+	remove(rest[1], gone.ID) // removing it again is not an error
 	gone.terminate(t)
 	gone.start(t)
 	if code := gone.waitExit(t); code != 1 {
 		t.Errorf("the removed node started again and ended with exit code %d, want 1", code)
 	}
-	checkOneLineError(t, gone.logSince(t, from), "node "+gone.id+" was removed from its cluster", "empty data directory")
+	checkOneLineError(t, gone.Log.Since(from), "node "+gone.ID+" was removed from its cluster", "empty data directory")
 
-	fresh := newNode(t, c.root, "n4", "--join="+rest[0].raft)
+	fresh := newNode(c.root, "n4", "--join="+rest[0].Raft)
 	t.Cleanup(fresh.killIfRunning)
 	c.nodes = append(rest, fresh)
 	fresh.start(t)
-	m := api.MemberRequest{ID: fresh.id, Raft: fresh.raft, HTTP: fresh.url()}
+	m := api.MemberRequest{ID: fresh.ID, Raft: fresh.Raft, HTTP: fresh.URL()}
 	var s api.Cluster
 	if err := retry(func() error { return rest[1].call("POST", "/v1/cluster/members", m, &s) }); err != nil || len(s.Nodes) != 3 {
-		t.Errorf("add %s: %+v, %v", fresh.id, s.Nodes, err)
+		t.Errorf("add %s: %+v, %v", fresh.ID, s.Nodes, err)
 	}
 	fresh.waitReady(t)
 	eventually(t, "the new node is a voter in every group", c.allVote)
@@ -118,15 +118,15 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 	eventually(t, "the others notice that a node is down", func() error {
 		for _, n := range []*node{rest[1], fresh} {
 			s, err := n.status()
-			if err != nil || slices.ContainsFunc(s.Nodes, func(m api.ClusterNode) bool { return m.ID == rest[0].id && m.Reachable }) {
-				return fmt.Errorf("%s knows %+v: %w", n.id, s.Nodes, err)
+			if err != nil || slices.ContainsFunc(s.Nodes, func(m api.ClusterNode) bool { return m.ID == rest[0].ID && m.Reachable }) {
+				return fmt.Errorf("%s knows %+v: %w", n.ID, s.Nodes, err)
 			}
 		}
 		return nil
 	})
-	err := retry(func() error { return rest[1].call("DELETE", "/v1/cluster/members/"+fresh.id, nil, nil) })
-	if p := api.AsProblem(err); p.Code != api.Conflict || !strings.Contains(p.Detail, rest[0].id) {
-		t.Errorf("a removal that would cost the majority: %v, want a conflict that names %s", err, rest[0].id)
+	err := retry(func() error { return rest[1].call("DELETE", "/v1/cluster/members/"+fresh.ID, nil, nil) })
+	if p := api.AsProblem(err); p.Code != api.Conflict || !strings.Contains(p.Detail, rest[0].ID) {
+		t.Errorf("a removal that would cost the majority: %v, want a conflict that names %s", err, rest[0].ID)
 	}
 	rest[0].start(t)
 	rest[0].waitReady(t)
@@ -149,7 +149,7 @@ func checkRemovedNode(t *testing.T, gone *node, p api.Policy, key string) {
 	}
 	eventually(t, "the removed node knows who leads", func() error {
 		s, err := gone.status()
-		if err != nil || len(s.Nodes) != 2 || s.Shards[1].Leader == nil || *s.Shards[1].Leader == gone.id {
+		if err != nil || len(s.Nodes) != 2 || s.Shards[1].Leader == nil || *s.Shards[1].Leader == gone.ID {
 			return fmt.Errorf("it says %+v: %w", s, err)
 		}
 		return nil
@@ -159,7 +159,7 @@ func checkRemovedNode(t *testing.T, gone *node, p api.Policy, key string) {
 // remembers reports whether the node has stored the address of another one.
 func (n *node) remembers(t testing.TB, id string) bool {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join(n.dir, "node.json"))
+	b, err := os.ReadFile(filepath.Join(n.Dir, "node.json"))
 	if err != nil {
 		t.Fatal(err)
 	}

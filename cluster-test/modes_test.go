@@ -230,7 +230,7 @@ func TestSoftBucketsOfThreeNodesStayWithinTheirBound(t *testing.T) {
 	})
 	for _, n := range c.nodes {
 		if d := n.mustTake(t, api.TakeRequest{Policy: name, Key: "k"}); d.Allowed {
-			t.Errorf("%s allowed a take from an overdrawn bucket: %+v", n.id, d)
+			t.Errorf("%s allowed a take from an overdrawn bucket: %+v", n.ID, d)
 		}
 	}
 }

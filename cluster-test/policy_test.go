@@ -16,11 +16,11 @@ func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
 	usesPolicy := func(n *node, p api.Policy, key string) error {
 		d, err := n.takeWithRetry(api.TakeRequest{Policy: name, Key: key})
 		if err != nil {
-			return fmt.Errorf("take through %s after revision %d was written: %w", n.id, p.Revision, err)
+			return fmt.Errorf("take through %s after revision %d was written: %w", n.ID, p.Revision, err)
 		}
 		if d.PolicyRevision != p.Revision || d.Limit != p.Limits[0].Burst {
 			return fmt.Errorf("%s used revision %d with burst %d, want revision %d with burst %d",
-				n.id, d.PolicyRevision, d.Limit, p.Revision, p.Limits[0].Burst)
+				n.ID, d.PolicyRevision, d.Limit, p.Revision, p.Limits[0].Burst)
 		}
 		return nil
 	}
@@ -40,12 +40,12 @@ func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
 				return err
 			})
 			if err != nil {
-				t.Fatalf("delete through %s: %v", writer.id, err)
+				t.Fatalf("delete through %s: %v", writer.ID, err)
 			}
 			startCallers(t, len(up), func(j int) error {
 				_, err := up[j].takeWithRetry(api.TakeRequest{Policy: name, Key: fmt.Sprint(i)})
 				if err == nil || api.AsProblem(err).Code != api.UnknownPolicy {
-					return fmt.Errorf("take through %s after the delete: %v, want %s", up[j].id, err, api.UnknownPolicy)
+					return fmt.Errorf("take through %s after the delete: %v, want %s", up[j].ID, err, api.UnknownPolicy)
 				}
 				return nil
 			})()
@@ -73,7 +73,7 @@ func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
 			t.Fatal(err)
 		}
 		if fmt.Sprint(lists[i]) != fmt.Sprint(lists[0]) {
-			t.Errorf("%s lists %v\n%s lists %v", n.id, lists[i], c.nodes[0].id, lists[0])
+			t.Errorf("%s lists %v\n%s lists %v", n.ID, lists[i], c.nodes[0].ID, lists[0])
 		}
 	}
 }
@@ -101,14 +101,14 @@ func TestAStartingNodeKnowsAllPolicies(t *testing.T) {
 			case err == nil:
 				answered++
 			case errors.As(err, &p) && !p.Retryable:
-				t.Fatalf("%s, after %d answers: %v", n.id, answered, err)
+				t.Fatalf("%s, after %d answers: %v", n.ID, answered, err)
 			default:
 				return err
 			}
 			if err := n.call("GET", "/v1/policies/"+name, nil, nil); err != nil {
-				t.Fatalf("%s used the policy before, but now: %v", n.id, err)
+				t.Fatalf("%s used the policy before, but now: %v", n.ID, err)
 			}
-			return n.ready()
+			return n.Ready(t.Context())
 		})
 	}
 }

@@ -55,7 +55,7 @@ func TestTakesThroughAllNodesAdmitExactlyThePool(t *testing.T) {
 	}
 	for _, n := range c.nodes {
 		if s := n.mustPeek(t, p.Name, "another key"); s.Remaining != 0 || len(s.Limits) != 2 || s.Limits[0].Remaining != 20 {
-			t.Errorf("%s says that the bucket is %+v; only the pool should be empty", n.id, s.State)
+			t.Errorf("%s says that the bucket is %+v; only the pool should be empty", n.ID, s.State)
 		}
 	}
 }

@@ -26,7 +26,7 @@ type recoveryReport struct {
 // runRecover creates a new cluster from the node's data directory, and replaces the directory.
 func (n *node) runRecover(t *testing.T) (report recoveryReport) {
 	t.Helper()
-	cmd := exec.Command(rlstoreBinary, "recover", "-o", "json", "--data-dir", n.dir, "--yes")
+	cmd := exec.Command(rlstoreBinary, "recover", "-o", "json", "--data-dir", n.Dir, "--yes")
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -36,8 +36,8 @@ func (n *node) runRecover(t *testing.T) (report recoveryReport) {
 	if err := json.Unmarshal(out, &report); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	mustRename(t, n.dir, n.dir+".old")
-	mustRename(t, report.NewDataDir, n.dir)
+	mustRename(t, n.Dir, n.Dir+".old")
+	mustRename(t, report.NewDataDir, n.Dir)
 	return report
 }
 
@@ -69,7 +69,7 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	for _, n := range c.nodes {
 		n.kill(t)
 	}
-	if err := os.RemoveAll(filepath.Join(survivor.dir, "groups", fmt.Sprintf("%03d", lost))); err != nil {
+	if err := os.RemoveAll(filepath.Join(survivor.Dir, "groups", fmt.Sprintf("%03d", lost))); err != nil {
 		t.Fatal(err)
 	}
 	left[keyIn(lost, "recovered")] = 100
@@ -86,10 +86,10 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 		t.Errorf("its cluster is %s, want %s; %v", s.ClusterID, report.NewClusterID, err)
 	}
 
-	old, from := c.nodes[1], survivor.logSize()
+	old, from := c.nodes[1], survivor.Log.Size()
 	old.start(t)
 	eventually(t, "a node with old data is refused", func() error {
-		if log := survivor.logSince(t, from) + old.logSince(t, 0); !strings.Contains(log, "belongs to another cluster") {
+		if log := survivor.Log.Since(from) + old.Log.Since(0); !strings.Contains(log, "belongs to another cluster") {
 			return errors.New("neither log says so")
 		}
 		return nil
@@ -97,9 +97,9 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	old.kill(t)
 
 	for _, n := range c.nodes[1:] {
-		mustRename(t, n.dir, n.dir+".old")
+		mustRename(t, n.Dir, n.Dir+".old")
 		n.start(t)
-		survivor.approve(t, n.id)
+		survivor.approve(t, n.ID)
 	}
 	c.startAll(t)
 	eventually(t, "all three vote", func() error {

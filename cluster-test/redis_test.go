@@ -10,14 +10,16 @@ import (
 
 	"github.com/go-redis/redis_rate/v10"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 func TestRedisConnectionsKeepALimitWhileTheLeaderIsKilled(t *testing.T) {
 	t.Parallel()
 	ports := map[*node]string{}
 	c := startCluster(t, func(n *node) {
-		ports[n] = freeAddr(t)
-		n.args = append(n.args, "--redis-addr="+ports[n])
+		ports[n] = process.FreeAddr()
+		n.Args = append(n.Args, "--redis-addr="+ports[n])
 	})
 	limit := redis_rate.Limit{Rate: 1, Period: 24 * time.Hour, Burst: 2000}
 	var admitted, unknown atomic.Int64

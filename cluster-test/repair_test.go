@@ -20,9 +20,9 @@ import (
 // returns the file's name.
 func (n *node) flipBit(t testing.TB, pattern string, at int) string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(n.dir, pattern))
+	files, err := filepath.Glob(filepath.Join(n.Dir, pattern))
 	if err != nil || len(files) == 0 {
-		t.Fatalf("node %s has no %s: %v", n.id, pattern, err)
+		t.Fatalf("node %s has no %s: %v", n.ID, pattern, err)
 	}
 	modified := func(path string) time.Time { // names don't sort: 3-1012 is newer than 3-589
 		info, err := os.Stat(path)
@@ -46,7 +46,7 @@ func (n *node) flipBit(t testing.TB, pattern string, at int) string {
 // hasSetAside reports whether the node has moved a file of that name to damaged/.
 func (n *node) hasSetAside(name string) bool {
 	found := false
-	_ = filepath.WalkDir(filepath.Join(n.dir, "damaged"), func(_ string, d fs.DirEntry, err error) error {
+	_ = filepath.WalkDir(filepath.Join(n.Dir, "damaged"), func(_ string, d fs.DirEntry, err error) error {
 		found = found || err == nil && d.Name() == name
 		return nil
 	})
@@ -86,7 +86,7 @@ func TestFlippedBitsOnOneNodeAreRepaired(t *testing.T) {
 	damaged := c.nodes[2]
 	// Small entries, so that the log behind a damaged snapshot isn't enough to replace it.
 	filler := []client.Request{{Policy: p.Name, Key: fmt.Sprintf("%s{%s}", strings.Repeat("x", 200), key), Cost: 1}}
-	from := damaged.logSize()
+	from := damaged.Log.Size()
 	eventually(t, "the node has truncated the log of shard 1 twice", func() error {
 		for range 50 {
 			if _, err := cl.TakeBatch(context.Background(), filler); err != nil {
@@ -94,7 +94,7 @@ func TestFlippedBitsOnOneNodeAreRepaired(t *testing.T) {
 			}
 		}
 		taken := 0
-		for line := range strings.Lines(damaged.logSince(t, from)) {
+		for line := range strings.Lines(damaged.Log.Since(from)) {
 			if strings.Contains(line, `msg="snapshot taken"`) && strings.Contains(line, " shard=1 ") {
 				taken++
 			}
@@ -117,14 +117,14 @@ func TestFlippedBitsOnOneNodeAreRepaired(t *testing.T) {
 			damaged.kill(t)
 			name := damaged.flipBit(t, kind.file, kind.at)
 			take()
-			from := damaged.logSize()
+			from := damaged.Log.Size()
 			damaged.start(t)
 			damaged.waitReady(t)
 			eventually(t, "the node votes again", func() error {
 				if err := c.allRepaired(); err != nil {
 					return err
 				}
-				if !strings.Contains(damaged.logSince(t, from), "can vote again") {
+				if !strings.Contains(damaged.Log.Since(from), "can vote again") {
 					return errors.New("its log does not say so")
 				}
 				return nil
@@ -163,7 +163,7 @@ func TestFlippedBitsOnEveryNodeStopTheShardButDeleteNothing(t *testing.T) {
 	}
 	damaged := ""
 	for _, n := range c.nodes {
-		if err := os.CopyFS(n.dir+".backup", os.DirFS(n.dir)); err != nil {
+		if err := os.CopyFS(n.Dir+".backup", os.DirFS(n.Dir)); err != nil {
 			t.Fatal(err)
 		}
 		damaged = n.flipBit(t, "groups/001/wal/*.wal", 50)
@@ -171,9 +171,9 @@ func TestFlippedBitsOnEveryNodeStopTheShardButDeleteNothing(t *testing.T) {
 	}
 	eventually(t, "every node says why it can't serve", func() error {
 		for _, n := range c.nodes {
-			err := n.ready()
+			err := n.Ready(t.Context())
 			if err == nil {
-				t.Fatalf("%s is ready without its data", n.id)
+				t.Fatalf("%s is ready without its data", n.ID)
 			}
 			if !n.running() {
 				t.Fatal(err)
@@ -190,11 +190,11 @@ func TestFlippedBitsOnEveryNodeStopTheShardButDeleteNothing(t *testing.T) {
 	}
 	for _, n := range c.nodes {
 		if !n.hasSetAside(damaged) {
-			t.Errorf("%s did not keep the damaged file", n.id)
+			t.Errorf("%s did not keep the damaged file", n.ID)
 		}
 		n.kill(t)
-		mustRename(t, n.dir, n.dir+".damaged")
-		mustRename(t, n.dir+".backup", n.dir)
+		mustRename(t, n.Dir, n.Dir+".damaged")
+		mustRename(t, n.Dir+".backup", n.Dir)
 	}
 	c.startAll(t)
 	if s := c.nodes[0].mustPeek(t, p.Name, "k"); s.Remaining != 67 {

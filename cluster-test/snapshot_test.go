@@ -27,9 +27,9 @@ func TestANodeCatchesUpFromASnapshot(t *testing.T) {
 	}
 	take()
 	away.kill(t)
-	others := map[*node]int64{}
+	others := map[*node]int{}
 	for _, n := range c.others(away) {
-		others[n] = n.logSize()
+		others[n] = n.Log.Size()
 	}
 
 	var filler []client.Request
@@ -52,11 +52,11 @@ func TestANodeCatchesUpFromASnapshot(t *testing.T) {
 			}
 		}
 		for n, from := range others {
-			log := n.logSince(t, from)
+			log := n.Log.Since(from)
 			for shard := range shards {
 				taken := regexp.MustCompile(fmt.Sprintf(`(?m)msg="snapshot taken".* shard=%d `, shard+1)).FindAllString(log, -1)
 				if len(taken) < 2 {
-					return fmt.Errorf("%s has written %d snapshots of shard %d", n.id, len(taken), shard+1)
+					return fmt.Errorf("%s has written %d snapshots of shard %d", n.ID, len(taken), shard+1)
 				}
 			}
 		}
@@ -64,8 +64,8 @@ func TestANodeCatchesUpFromASnapshot(t *testing.T) {
 	})
 	take()
 
-	back := away.logSize()
-	away.args = append(away.args, "--log-level=debug") // shows the messages of the Raft library
+	back := away.Log.Size()
+	away.Args = append(away.Args, "--log-level=debug") // shows the messages of the Raft library
 	away.start(t)
 	away.waitReady(t)
 	eventually(t, "all replicas have applied the same entries", func() error {
@@ -85,7 +85,7 @@ func TestANodeCatchesUpFromASnapshot(t *testing.T) {
 		}
 		return nil
 	})
-	log := away.logSince(t, back)
+	log := away.Log.Since(back)
 	for shard := range shards {
 		if !regexp.MustCompile(fmt.Sprintf(`(?mi)installed remote snapshot.* shard=%d\b`, shard+1)).MatchString(log) {
 			t.Errorf("the node got no snapshot of shard %d, so this test shows nothing", shard+1)

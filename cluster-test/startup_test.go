@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 // A node that can't start exits at once and says what to do. A running cluster is not affected.
@@ -16,13 +17,13 @@ func TestAFailedStartSaysWhyInOneSentence(t *testing.T) {
 	c.nodes[0].mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k"})
 
 	root := newDir(t)
-	used := newNode(t, root, "used", "--bootstrap-expect=1")
+	used := newNode(root, "used", "--bootstrap-expect=1")
 	t.Cleanup(used.killIfRunning)
 	used.start(t)
 	used.waitReady(t)
 	used.terminate(t)
 	newer := filepath.Join(root, "newer")
-	if err := os.CopyFS(newer, os.DirFS(used.dir)); err != nil {
+	if err := os.CopyFS(newer, os.DirFS(used.Dir)); err != nil {
 		t.Fatal(err)
 	}
 	identity, err := os.ReadFile(filepath.Join(newer, "node.json"))
@@ -58,40 +59,40 @@ func TestAFailedStartSaysWhyInOneSentence(t *testing.T) {
 		code  int
 		want  []string
 	}{
-		{"directory of another node", "x1", []string{"--data-dir=" + used.dir}, 1, []string{"belongs to node used", "--node-id is x1"}},
+		{"directory of another node", "x1", []string{"--data-dir=" + used.Dir}, 1, []string{"belongs to node used", "--node-id is x1"}},
 		{"directory of a newer version", "used",
 			[]string{"--data-dir=" + newer}, 1, []string{"has format 99", "start with an empty directory"}},
 		{"damaged node.json", "x3", []string{"--data-dir=" + torn}, 1, []string{"node.json is damaged"}},
-		{"directory in use", "n1", []string{"--data-dir=" + c.nodes[0].dir}, 1, []string{"in use by another process", "--data-dir"}},
+		{"directory in use", "n1", []string{"--data-dir=" + c.nodes[0].Dir}, 1, []string{"in use by another process", "--data-dir"}},
 		{"directory is a file", "x5", []string{"--data-dir=" + plainFile}, 1, []string{plainFile}},
-		{"http port in use", "x6", []string{"--http-addr=" + c.nodes[0].http}, 1, []string{c.nodes[0].http, "in use", "--http-addr"}},
-		{"raft port in use", "x7", []string{"--raft-addr=" + c.nodes[0].raft}, 1, []string{c.nodes[0].raft, "in use", "--raft-addr"}},
+		{"http port in use", "x6", []string{"--http-addr=" + c.nodes[0].HTTP}, 1, []string{c.nodes[0].HTTP, "in use", "--http-addr"}},
+		{"raft port in use", "x7", []string{"--raft-addr=" + c.nodes[0].Raft}, 1, []string{c.nodes[0].Raft, "in use", "--raft-addr"}},
 		{"no http address to advertise", "x8",
-			[]string{"--http-addr=0.0.0.0:" + port(freeAddr(t))}, 2, []string{"0.0.0.0", "--http-advertise"}},
-		{"no raft address to advertise", "x9", []string{"--raft-addr=:" + port(freeAddr(t))}, 2, []string{"--raft-advertise"}},
+			[]string{"--http-addr=0.0.0.0:" + port(process.FreeAddr())}, 2, []string{"0.0.0.0", "--http-advertise"}},
+		{"no raft address to advertise", "x9", []string{"--raft-addr=:" + port(process.FreeAddr())}, 2, []string{"--raft-advertise"}},
 		{"unknown key", "x10", []string{"--config=" + config}, 2, []string{"rlstore.yaml:3", "raft_address"}},
 		{"missing config file", "x11", []string{"--config=" + config + ".gone"}, 2, []string{"rlstore.yaml.gone"}},
 		{"unknown flag", "x12", []string{"--raft-address=127.0.0.1:1"}, 2, []string{"--raft-address"}},
 		{"invalid node id", "x13", []string{"--node-id=a/b"}, 2, []string{"node-id", "a/b"}},
 		{"no cluster to create or join", "x14", nil, 1, []string{"--bootstrap-expect", "--join"}},
-		{"id of a running node", "n1", []string{"--bootstrap-expect=3", "--join=" + c.nodes[0].raft}, 1, []string{"n1", "--node-id"}},
+		{"id of a running node", "n1", []string{"--bootstrap-expect=3", "--join=" + c.nodes[0].Raft}, 1, []string{"n1", "--node-id"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			n := newNode(t, root, test.id, test.flags...)
-			n.log = filepath.Join(root, strings.ReplaceAll(test.name, " ", "-")+".log")
+			n := newNode(root, test.id, test.flags...)
+			n.Log = process.Log(filepath.Join(root, strings.ReplaceAll(test.name, " ", "-")+".log"))
 			t.Cleanup(n.killIfRunning)
 			n.start(t)
 			if code := n.waitExit(t); code != test.code {
 				t.Errorf("exit code %d, want %d", code, test.code)
 			}
-			checkOneLineError(t, n.logSince(t, 0), test.want...)
+			checkOneLineError(t, n.Log.Since(0), test.want...)
 		})
 	}
 
 	for _, n := range c.nodes {
 		n.waitReady(t) // a shard is briefly unavailable while leaders are rebalanced
 		if s := n.mustPeek(t, p.Name, "k"); s.Remaining != 99 {
-			t.Errorf("%s says that %d tokens are left, want 99", n.id, s.Remaining)
+			t.Errorf("%s says that %d tokens are left, want 99", n.ID, s.Remaining)
 		}
 	}
 }

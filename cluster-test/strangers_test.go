@@ -24,12 +24,12 @@ func TestSilentConnectionsDoNotKeepANodeFromBecomingReady(t *testing.T) {
 			c := newCluster(t, nil)
 			if name == "TLS" {
 				for n, certs := range c.createCerts(t) {
-					n.args, n.tls = append(n.args, certs), true
+					n.Args, n.TLS = append(n.Args, certs), true
 				}
 			}
 			victim := c.nodes[0]
-			victim.args = append([]string{"-c", `ulimit -n 1024 && exec "$0" "$@"`, victim.bin}, victim.args...)
-			victim.bin = "/bin/sh"
+			victim.Args = append([]string{"-c", `ulimit -n 1024 && exec "$0" "$@"`, victim.Bin}, victim.Args...)
+			victim.Bin = "/bin/sh"
 			c.startForTest(t)
 			victim.terminate(t)
 			ctx, stop := context.WithCancel(t.Context())
@@ -37,7 +37,7 @@ func TestSilentConnectionsDoNotKeepANodeFromBecomingReady(t *testing.T) {
 			var connected atomic.Int64
 			wait := startCallers(t, 3000, func(int) error {
 				for ctx.Err() == nil {
-					conn, err := new(net.Dialer).DialContext(ctx, "tcp", victim.raft)
+					conn, err := new(net.Dialer).DialContext(ctx, "tcp", victim.Raft)
 					if err != nil {
 						outage(50 * time.Millisecond) // the node is still down
 						continue
@@ -68,7 +68,7 @@ func TestStrangersGetNoDataAndNoVote(t *testing.T) {
 	// More than half of all nodes would be strangers.
 	var strangers []*node
 	for i := range 4 {
-		s := newNode(t, c.root, fmt.Sprintf("s%d", i), "--bootstrap-expect=3", "--join="+c.nodes[0].raft)
+		s := newNode(c.root, fmt.Sprintf("s%d", i), "--bootstrap-expect=3", "--join="+c.nodes[0].Raft)
 		t.Cleanup(s.killIfRunning)
 		s.start(t)
 		strangers = append(strangers, s)
@@ -84,8 +84,8 @@ func TestStrangersGetNoDataAndNoVote(t *testing.T) {
 	}
 	for _, s := range strangers {
 		eventually(t, "a stranger says what to do", func() error {
-			command := "run 'rlstore cluster approve " + s.id + "'"
-			if err := s.ready(); err == nil || !strings.Contains(err.Error(), command) || !strings.Contains(s.logSince(t, 0), command) {
+			command := "run 'rlstore cluster approve " + s.ID + "'"
+			if err := s.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), command) || !strings.Contains(s.Log.Since(0), command) {
 				return fmt.Errorf("ready: %v", err)
 			}
 			return nil
@@ -122,7 +122,7 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 	}
 
 	root := newDir(t)
-	stranger := newNode(t, root, "stranger", "--bootstrap-expect=1")
+	stranger := newNode(root, "stranger", "--bootstrap-expect=1")
 	t.Cleanup(stranger.killIfRunning)
 	stranger.start(t)
 	stranger.waitReady(t)
@@ -130,16 +130,16 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 	stranger.mustTake(t, api.TakeRequest{Policy: other.Name, Key: "k", Cost: new(int64(20))})
 	stranger.terminate(t)
 
-	from := c.nodes[0].logSize()
-	strangerFrom := stranger.logSize()
-	stranger.args = append(stranger.args, "--join="+c.nodes[0].raft)
+	from := c.nodes[0].Log.Size()
+	strangerFrom := stranger.Log.Size()
+	stranger.Args = append(stranger.Args, "--join="+c.nodes[0].Raft)
 	stranger.start(t)
 	stranger.waitReady(t)
 	eventually(t, "both sides log the mistake", func() error {
-		if log := c.nodes[0].logSince(t, from); !strings.Contains(log, "another cluster") || !strings.Contains(log, "stranger") {
+		if log := c.nodes[0].Log.Since(from); !strings.Contains(log, "another cluster") || !strings.Contains(log, "stranger") {
 			return errors.New("n1 has not logged it")
 		}
-		if log := stranger.logSince(t, strangerFrom); !strings.Contains(log, "another cluster") {
+		if log := stranger.Log.Since(strangerFrom); !strings.Contains(log, "another cluster") {
 			return errors.New("the other node has not logged it")
 		}
 		return nil
@@ -191,12 +191,12 @@ func TestGarbageOnThePortsDoesNoHarm(t *testing.T) {
 		}
 	}()
 	for _, n := range c.nodes {
-		for _, addr := range []string{n.http, n.raft} {
+		for _, addr := range []string{n.HTTP, n.Raft} {
 			for range 4 {
 				for _, m := range messages {
 					conn, err := net.Dial("tcp", addr)
 					if err != nil {
-						t.Fatalf("dial %s of %s: %v", addr, n.id, err)
+						t.Fatalf("dial %s of %s: %v", addr, n.ID, err)
 					}
 					open = append(open, conn)
 					// Writing may fail, because the node can close the connection.

@@ -22,10 +22,10 @@ func (c *cluster) createCerts(t testing.TB) (flags map[*node]string) {
 	}
 	flags = map[*node]string{}
 	for _, n := range c.nodes {
-		if err := certs.CreateNode(dir, n.id, "rlstore", nil); err != nil {
+		if err := certs.CreateNode(dir, n.ID, "rlstore", nil); err != nil {
 			t.Fatal(err)
 		}
-		flags[n] = "--certs-dir=" + dir + "/" + n.id
+		flags[n] = "--certs-dir=" + dir + "/" + n.ID
 	}
 	return flags
 }
@@ -41,7 +41,7 @@ func (c *cluster) secureClient(t testing.TB) *client.Client {
 	roots.AppendCertsFromPEM(pem)
 	var urls []string
 	for _, n := range c.nodes {
-		urls = append(urls, "https://"+n.http)
+		urls = append(urls, "https://"+n.HTTP)
 	}
 	cl, err := client.New(urls, client.WithTimeout(waitTimeout), client.WithTLS(&tls.Config{RootCAs: roots}))
 	if err != nil {
@@ -71,7 +71,7 @@ func TestMovingToTLSFailsNoTake(t *testing.T) {
 	flags := c.createCerts(t)
 	l := startLoad(t, c.client(t), h, p.Name, keys, 4)
 	l.waitForAnswers(t, 20)
-	restart(func(n *node) { n.args = append(n.args, flags[n], "--tls-migrate") })
+	restart(func(n *node) { n.Args = append(n.Args, flags[n], "--tls-migrate") })
 	var cluster api.Cluster
 	if err := c.nodes[0].call("GET", "/v1/cluster", nil, &cluster); err != nil || !strings.Contains(fmt.Sprint(cluster.Nodes), "--tls-migrate") {
 		t.Errorf("nothing warns about --tls-migrate: %+v, %v", cluster.Nodes, err)
@@ -82,8 +82,8 @@ func TestMovingToTLSFailsNoTake(t *testing.T) {
 	l = startLoad(t, c.secureClient(t), h, p.Name, keys, 4)
 	l.waitForAnswers(t, 20)
 	restart(func(n *node) {
-		n.args = append(n.args, "--tls-migrate=false") // the last value wins
-		n.tls = true
+		n.Args = append(n.Args, "--tls-migrate=false") // the last value wins
+		n.TLS = true
 	})
 	l.waitForAnswers(t, 20)
 	l.finish(t)
@@ -91,8 +91,8 @@ func TestMovingToTLSFailsNoTake(t *testing.T) {
 
 	// Now nobody gets in without TLS.
 	insecure := *c.nodes[0]
-	insecure.tls = false
-	if err := insecure.ready(); err == nil {
+	insecure.TLS = false
+	if err := insecure.Ready(t.Context()); err == nil {
 		t.Error("the API still answers without TLS")
 	}
 }

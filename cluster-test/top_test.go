@@ -46,5 +46,5 @@ func TestTopCoversAllNodesAndNamesMissingOnes(t *testing.T) {
 	keys = slices.DeleteFunc(keys, func(key string) bool { return c.leaderOf(t, key) == gone })
 	gone.freeze(t)
 	defer gone.thaw(t)
-	top(keys, gone.id)
+	top(keys, gone.ID)
 }

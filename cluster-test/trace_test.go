@@ -20,6 +20,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlotel"
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 // collector receives spans over OTLP.
@@ -74,12 +75,12 @@ const (
 func TestEachTakeIsOneTrace(t *testing.T) {
 	t.Parallel()
 	spans, env := newCollector(t)
-	c := startCluster(t, func(n *node) { n.env, n.args = env, append(n.args, "--log-level=debug") })
+	c := startCluster(t, func(n *node) { n.Env, n.Args = env, append(n.Args, "--log-level=debug") })
 	p := c.nodes[0].putBucketPolicy(t, "traced", 1, year, 1000)
 
 	// These takes share batches.
 	recorded := tracetest.NewSpanRecorder()
-	cl, err := client.New([]string{c.nodes[0].url()}, client.WithTimeout(waitTimeout),
+	cl, err := client.New([]string{c.nodes[0].URL()}, client.WithTimeout(waitTimeout),
 		client.WithTracer(rlotel.New(sdk.NewTracerProvider(sdk.WithSpanProcessor(recorded)))))
 	if err != nil {
 		t.Fatal(err)
@@ -91,10 +92,10 @@ func TestEachTakeIsOneTrace(t *testing.T) {
 	}
 
 	take := func(n *node, policy string) (problem api.Problem) {
-		req, _ := http.NewRequest("POST", n.url()+"/v1/take", strings.NewReader(`{"key":"k","policy":"`+policy+`"}`))
+		req, _ := http.NewRequest("POST", n.URL()+"/v1/take", strings.NewReader(`{"key":"k","policy":"`+policy+`"}`))
 		req.Header.Set("Content-Type", api.MediaJSON)
 		req.Header.Set("traceparent", "00-"+someTrace+"-"+someSpan+"-01")
-		resp, err := httpClient.Do(req)
+		resp, err := process.HTTPClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +110,7 @@ func TestEachTakeIsOneTrace(t *testing.T) {
 	if problem := take(c.nodes[0], "unknown"); problem.TraceID != someTrace {
 		t.Errorf("the problem has the trace id %q, want %q", problem.TraceID, someTrace)
 	}
-	if !strings.Contains(c.nodes[0].logSince(t, 0), "trace_id="+someTrace) {
+	if !strings.Contains(c.nodes[0].Log.Since(0), "trace_id="+someTrace) {
 		t.Error("the log lacks the trace id")
 	}
 }

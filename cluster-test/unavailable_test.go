@@ -58,7 +58,7 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 	if allowed != 2 {
 		t.Errorf("%d takes were allowed, want 2, because 3 of 5 tokens were taken before", allowed)
 	}
-	fresh, err := client.New([]string{survivor.url()})
+	fresh, err := client.New([]string{survivor.URL()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 	t.Parallel()
 	old, next := header.Newest, header.Newest+1
-	oldBuild := func(n *node) { n.bin, n.env = rlstoreBinary, nil }
+	oldBuild := func(n *node) { n.Bin, n.Env = rlstoreBinary, nil }
 	newBuild := func(n *node) { useTestBinary(n, formatEnv+"=1", snapshotsEnv+"=4096,65536") }
 	c := startCluster(t, nil)
 	p := c.nodes[0].putBucketPolicy(t, unique("upgrade"), 1, year, 100_000_000)
@@ -59,16 +59,16 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 	n3.waitForFormat(t, api.Format{Active: next, Newest: next})
 
 	n3.terminate(t)
-	from := n3.logSize()
+	from := n3.Log.Size()
 	oldBuild(n3)
 	n3.start(t)
-	if code := n3.waitExit(t); code == 0 || !strings.Contains(n3.logSince(t, from), fmt.Sprint("was upgraded to format ", next)) {
-		t.Errorf("the old build ended with exit code %d:\n%s", code, n3.logSince(t, from))
+	if code := n3.waitExit(t); code == 0 || !strings.Contains(n3.Log.Since(from), fmt.Sprint("was upgraded to format ", next)) {
+		t.Errorf("the old build ended with exit code %d:\n%s", code, n3.Log.Since(from))
 	}
 	newBuild(n3)
 	c.startAll(t)
 
-	n4 := newNode(t, c.root, "n4", "--join="+n3.raft)
+	n4 := newNode(c.root, "n4", "--join="+n3.Raft)
 	n4.start(t)
 	defer n4.killIfRunning()
 	n4.waitForLog(t, 0, "needs a newer version")
@@ -80,11 +80,11 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 // waitForFormat waits until n reports a format, and has written a snapshot of shard 1 in it.
 func (n *node) waitForFormat(t *testing.T, want api.Format) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s has the format %+v", n.id, want), func() error {
+	eventually(t, fmt.Sprintf("%s has the format %+v", n.ID, want), func() error {
 		if s, err := n.status(); err != nil || s.Format != want {
 			return fmt.Errorf("it has %+v (%v)", s.Format, err)
 		}
-		files, _ := filepath.Glob(filepath.Join(n.dir, "groups/001/snapshots/*[0-9]/state.bin"))
+		files, _ := filepath.Glob(filepath.Join(n.Dir, "groups/001/snapshots/*[0-9]/state.bin"))
 		for _, file := range files {
 			b, _ := os.ReadFile(file) // the node may just have deleted it
 			if r, err := snapshot.NewReader(bytes.NewReader(b)); err == nil && r.Header().Version == uint16(want.Active) {

@@ -52,12 +52,12 @@ func (r *run) envoy(ctx context.Context) error {
 }
 
 func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) error {
-	addrs, errPort := process.FreeAddrs(1)
+	addr := process.FreeAddr()
 	dir, err := r.folder("envoy")
-	if err := errors.Join(errPort, err); err != nil {
+	if err != nil {
 		return err
 	}
-	_, port, _ := net.SplitHostPort(addrs[0])
+	_, port, _ := net.SplitHostPort(addr)
 	config := fmt.Appendf(nil, "{domain: d, descriptors: [{key: k, rate_limit: {unit: hour, requests_per_unit: %d}}]}", burst)
 	env := []string{
 		"RUNTIME_ROOT=" + dir, "RUNTIME_SUBDIRECTORY=r", "RUNTIME_WATCH_ROOT=false",
@@ -67,7 +67,7 @@ func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) er
 	if err != nil {
 		return err
 	}
-	conn, err := grpc.NewClient(addrs[0], grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticConnWindowSize(1<<20))
+	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticConnWindowSize(1<<20))
 	if err != nil {
 		return err
 	}

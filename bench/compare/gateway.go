@@ -24,19 +24,19 @@ func (r *run) gateway(ctx context.Context) error {
 	}))
 	defer provider.Close()
 	urls, errCluster := r.cluster(ctx, 3)
-	addrs, errPort := process.FreeAddrs(1)
+	addr := process.FreeAddr()
 	dir, err := r.folder("gateway")
-	if err := errors.Join(errCluster, errPort, err); err != nil {
+	if err := errors.Join(errCluster, err); err != nil {
 		return err
 	}
-	config := fmt.Appendf(nil, "{listen: %q, endpoints: [%q], openai: %q, customers: {'': {name: acme, policy: llm}}, models: {m: {input: 1, output: 1}}}", addrs[0], urls[0], provider.URL)
+	config := fmt.Appendf(nil, "{listen: %q, endpoints: [%q], openai: %q, customers: {'': {name: acme, policy: llm}}, models: {m: {input: 1, output: 1}}}", addr, urls[0], provider.URL)
 	err = errors.Join(os.WriteFile(dir+"/config", config, 0o600), os.WriteFile(dir+"/plan.yaml", []byte(plan), 0o600))
 	_, errPlan := output(ctx, r.rlstore, "policy", "apply", "-f", dir+"/plan.yaml", "--endpoints", urls[0])
 	_, errBuild := output(ctx, "go", "build", "-o", dir, "./examples/llm-gateway")
 	if err := errors.Join(err, errPlan, errBuild, r.start(dir+"/llm-gateway", "-config", dir+"/config")); err != nil {
 		return err
 	}
-	for name, url := range map[string]string{"provider p50": provider.URL, "gateway p50": "http://" + addrs[0]} {
+	for name, url := range map[string]string{"provider p50": provider.URL, "gateway p50": "http://" + addr} {
 		if err := eventually(ctx, name, func() bool { return complete(url) }); err != nil {
 			return err
 		}

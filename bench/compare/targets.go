@@ -3,9 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log"
 	"net"
@@ -51,24 +49,24 @@ func (r *run) redis(ctx context.Context, name string, args ...string) error {
 }
 
 func (r *run) startRedis(ctx context.Context, args ...string) (s *redisStore, err error) {
-	addrs, errPort := process.FreeAddrs(1)
+	addr := process.FreeAddr()
 	dir, err := r.folder("redis")
-	if err := errors.Join(errPort, err); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	_, port, _ := net.SplitHostPort(addrs[0])
+	_, port, _ := net.SplitHostPort(addr)
 	if err := r.start("redis-server", append(args, "--port", port, "--bind", "127.0.0.1", "--dir", dir, "--save", "")...); err != nil {
 		return nil, err
 	}
-	err = eventually(ctx, "redis", func() bool { s, err = dialRedis(addrs[0]); return err == nil })
+	err = eventually(ctx, "redis", func() bool { s, err = dialRedis(addr); return err == nil })
 	return s, err
 }
 
 func (r *run) etcd(ctx context.Context) error {
 	const members = 3
-	addrs, err := process.FreeAddrs(2 * members)
-	if err != nil {
-		return err
+	var addrs [2 * members]string
+	for i := range addrs {
+		addrs[i] = process.FreeAddr()
 	}
 	var peers []string
 	for i := range members {
@@ -129,25 +127,19 @@ func (r *run) engine(ctx context.Context, program string) error {
 }
 
 func (r *run) bare(ctx context.Context) error {
-	addrs, err := process.FreeAddrs(1)
-	if err != nil {
-		return err
-	}
+	addr := process.FreeAddr()
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	if err := r.start(self, "-serve-bare", addrs[0]); err != nil {
+	if err := r.start(self, "-serve-bare", addr); err != nil {
 		return err
 	}
-	if err := eventually(ctx, "the bare handler", func() bool { return answers(ctx, "http://"+addrs[0]) }); err != nil {
+	if err := eventually(ctx, "the bare handler", func() bool { return answers(ctx, "http://"+addr) }); err != nil {
 		return err
 	}
-	return r.wrk(ctx, "bare", "http://"+addrs[0])
+	return r.wrk(ctx, "bare", "http://"+addr)
 }
-
-// anyCert accepts the certificates that secure creates.
-var anyCert = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 
 // answers reports whether an HTTP server responds.
 func answers(ctx context.Context, url string) bool {
@@ -155,7 +147,7 @@ func answers(ctx context.Context, url string) bool {
 	if err != nil {
 		return false
 	}
-	res, err := anyCert.Do(req)
+	res, err := process.HTTPClient.Do(req)
 	if err != nil {
 		return false
 	}
@@ -165,37 +157,23 @@ func answers(ctx context.Context, url string) bool {
 
 // cluster starts nodes with default settings except flags, and returns their URLs.
 func (r *run) cluster(ctx context.Context, nodes int, flags ...string) ([]string, error) {
-	addrs, err := process.FreeAddrs(3 * nodes)
+	dir, err := r.folder("rlstore")
 	if err != nil {
 		return nil, err
 	}
-	r.redisAddr = addrs[2*nodes]
-	scheme := "http://"
-	if slices.Contains(flags, "--certs-dir") {
-		scheme = "https://"
+	c := process.NewCluster(r.rlstore, dir, nodes, flags...)
+	r.redisAddr = process.FreeAddr()
+	c[0].Args = append(c[0].Args, "--redis-addr", r.redisAddr)
+	for _, n := range c {
+		n.TLS = slices.Contains(flags, "--certs-dir")
 	}
-	var urls []string
-	for i := range nodes {
-		dir, err := r.folder("rlstore")
-		if err != nil {
-			return nil, err
-		}
-		args := append([]string{"serve", "--node-id", fmt.Sprintf("n%d", i+1), "--data-dir", dir,
-			"--http-addr", addrs[i], "--raft-addr", addrs[nodes+i], "--bootstrap-expect", strconv.Itoa(nodes),
-			"--join", strings.Join(addrs[nodes:2*nodes], ","), "--redis-addr", addrs[2*nodes+i]}, flags...)
-		if err := r.start(r.rlstore, args...); err != nil {
-			return nil, err
-		}
-		urls = append(urls, scheme+addrs[i])
+	if err := c.Start(ctx); err != nil {
+		return nil, err
 	}
-	return urls, eventually(ctx, "rlstore", func() bool {
-		for _, u := range urls {
-			if !answers(ctx, u+"/readyz") {
-				return false
-			}
-		}
-		return true
-	})
+	for _, n := range c {
+		r.procs = append(r.procs, n.Proc)
+	}
+	return c.URLs(), nil
 }
 
 // ours measures three nodes with default settings.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -33,8 +34,8 @@ func measureFull(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	defer c.kill()
-	cl, err := client.New(c.urls(), client.WithTimeout(time.Minute))
+	defer c.nodes.Kill()
+	cl, err := client.New(c.nodes.URLs(), client.WithTimeout(time.Minute))
 	if err != nil {
 		return err
 	}
@@ -124,17 +125,17 @@ func measureLoad(ctx context.Context, o options, c *cluster, cl *client.Client) 
 		return err
 	}
 	for i, n := range c.nodes {
-		fmt.Printf("load      %s wrote %d snapshots\n", n.id, p.snapshots[i]-before[i])
+		fmt.Printf("load      %s wrote %d snapshots\n", n.ID, p.snapshots[i]-before[i])
 	}
 	fmt.Printf("load      %.0f takes/s\n", float64(takes.Load())/time.Since(start).Seconds())
 	printLatencies("without a snapshot", p.withoutSnapshot)
 	printLatencies("with snapshots", p.duringSnapshot)
 	for _, n := range c.nodes {
-		apply, err := n.worstApply(ctx)
+		apply, err := worstApply(ctx, n)
 		if err != nil {
 			return err
 		}
-		fmt.Printf("load      %s applied every entry within %v\n", n.id, apply)
+		fmt.Printf("load      %s applied every entry within %v\n", n.ID, apply)
 	}
 	return nil
 }
@@ -191,24 +192,24 @@ func printLatencies(what string, d []time.Duration) {
 // measureRestart measures how long a node, and then all nodes together, need to start again.
 func (c *cluster) measureRestart(ctx context.Context, buckets int) error {
 	n := c.nodes[len(c.nodes)-1]
-	if err := n.stop(); err != nil {
+	if err := errors.Join(n.Proc.Signal(syscall.SIGTERM), n.Proc.Err()); err != nil {
 		return err
 	}
 	start := time.Now()
-	if err := n.start(); err != nil {
+	if err := n.Start(); err != nil {
 		return err
 	}
-	if err := n.waitReady(ctx); err != nil {
+	if err := n.WaitReady(ctx); err != nil {
 		return err
 	}
-	fmt.Printf("restart   %s was ready after %v\n", n.id, time.Since(start).Round(10*time.Millisecond))
+	fmt.Printf("restart   %s was ready after %v\n", n.ID, time.Since(start).Round(10*time.Millisecond))
 	if err := c.waitBuckets(ctx, buckets); err != nil {
 		return err
 	}
-	fmt.Printf("restart   %s had all buckets after %v\n", n.id, time.Since(start).Round(10*time.Millisecond))
-	c.kill()
+	fmt.Printf("restart   %s had all buckets after %v\n", n.ID, time.Since(start).Round(10*time.Millisecond))
+	c.nodes.Kill()
 	start = time.Now()
-	if err := c.start(ctx); err != nil {
+	if err := c.nodes.Start(ctx); err != nil {
 		return err
 	}
 	fmt.Printf("restart   all three nodes were killed and were ready after %v\n", time.Since(start).Round(10*time.Millisecond))
@@ -242,12 +243,12 @@ func (c *cluster) waitBuckets(ctx context.Context, n int) error {
 	defer cancel()
 	for _, node := range c.nodes {
 		for {
-			got, err := node.metric(ctx, "rlstore_shard_buckets")
+			got, err := metric(ctx, node, "rlstore_shard_buckets")
 			if err == nil && int(got) == n {
 				break
 			}
 			if pause(ctx, 100*time.Millisecond) != nil {
-				return fmt.Errorf("node %s has %.0f buckets, want %d: %w", node.id, got, n, err)
+				return fmt.Errorf("node %s has %.0f buckets, want %d: %w", node.ID, got, n, err)
 			}
 		}
 	}

@@ -19,6 +19,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 type options struct {
@@ -69,13 +71,24 @@ func run(ctx context.Context, o options) (err error) {
 	return nil
 }
 
+type cluster struct{ nodes process.Cluster }
+
+// startCluster starts three new nodes in dir and waits until they are ready.
+func startCluster(ctx context.Context, bin, dir string, shards int) (*cluster, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	nodes := process.NewCluster(bin, dir, 3, fmt.Sprint("--shards=", shards))
+	return &cluster{nodes}, nodes.Start(ctx)
+}
+
 // measureIdle measures the processor time of an idle cluster.
 func measureIdle(ctx context.Context, o options) error {
 	c, err := startCluster(ctx, o.bin, filepath.Join(o.dir, "idle"), o.idleShards)
 	if err != nil {
 		return err
 	}
-	defer c.kill()
+	defer c.nodes.Kill()
 	// Each node moves at most one leader every two seconds until they are balanced.
 	settle := 10*time.Second + time.Duration(o.idleShards)*time.Second/2
 	fmt.Printf("idle      %d shards on three nodes; waiting %v until the leaders are balanced\n", o.idleShards, settle)

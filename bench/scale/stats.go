@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 // memory is the memory usage of a process in bytes, from /proc.
@@ -18,8 +20,8 @@ type memory struct {
 	file           int64 // mapped files, which the kernel can drop at any time
 }
 
-func (n *node) memory() (m memory, err error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.proc.PID()))
+func memoryOf(n *process.Node) (m memory, err error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Proc.PID()))
 	if err != nil {
 		return m, err
 	}
@@ -40,12 +42,12 @@ func (n *node) memory() (m memory, err error) {
 
 func (c *cluster) printMemory(phase string) error {
 	for _, n := range c.nodes {
-		m, err := n.memory()
+		m, err := memoryOf(n)
 		if err != nil {
 			return err
 		}
 		fmt.Printf("%-9s %s uses %s of memory (heap %s, files %s); the maximum was %s\n",
-			phase, n.id, gib(m.resident), gib(m.anonymous), gib(m.file), gib(m.peak))
+			phase, n.ID, gib(m.resident), gib(m.anonymous), gib(m.file), gib(m.peak))
 	}
 	return nil
 }
@@ -55,7 +57,7 @@ func gib(b int64) string { return fmt.Sprintf("%.3f GiB", float64(b)/(1<<30)) }
 // cpuTime returns the CPU time that all nodes have used so far.
 func (c *cluster) cpuTime() (sum time.Duration, err error) {
 	for _, n := range c.nodes {
-		used, err := n.proc.CPUTime()
+		used, err := n.Proc.CPUTime()
 		if err != nil {
 			return 0, err
 		}
@@ -65,8 +67,8 @@ func (c *cluster) cpuTime() (sum time.Duration, err error) {
 }
 
 // metric returns the sum of a metric over all labels.
-func (n *node) metric(ctx context.Context, name string) (sum float64, err error) {
-	page, err := n.get(ctx, "/metrics")
+func metric(ctx context.Context, n *process.Node, name string) (sum float64, err error) {
+	page, err := n.Get(ctx, "/metrics")
 	if err != nil {
 		return 0, err
 	}
@@ -87,7 +89,7 @@ func (n *node) metric(ctx context.Context, name string) (sum float64, err error)
 // snapshotCounts returns how many snapshots each node has logged.
 func (c *cluster) snapshotCounts() (counts []int, err error) {
 	for _, n := range c.nodes {
-		log, err := os.ReadFile(n.log)
+		log, err := os.ReadFile(string(n.Log))
 		if err != nil {
 			return nil, err
 		}
@@ -97,8 +99,8 @@ func (c *cluster) snapshotCounts() (counts []int, err error) {
 }
 
 // worstApply returns an upper bound on the time that the node took to apply any entry.
-func (n *node) worstApply(ctx context.Context) (time.Duration, error) {
-	page, err := n.get(ctx, "/metrics")
+func worstApply(ctx context.Context, n *process.Node) (time.Duration, error) {
+	page, err := n.Get(ctx, "/metrics")
 	if err != nil {
 		return 0, err
 	}

@@ -129,13 +129,13 @@ func strikeBitFlip(ctx context.Context, af *activeFault) error {
 	n.mu.Lock()
 	n.damaged = file
 	n.mu.Unlock()
-	from := n.logSize()
+	from := n.log().Size()
 	if err := n.start(); err != nil {
 		return err
 	}
 	n.waitReady(ctx, 8*time.Second)
 	if !n.running() { // repairing failed, which is allowed only if the disk is full
-		output := n.logSince(from)
+		output := n.log().Since(from)
 		if err := checkDamageReport(output, file); err != nil {
 			af.violation("bit-flip: %v", err)
 		} else if !strings.Contains(output, syscall.ENOSPC.Error()) {
@@ -237,14 +237,14 @@ func strikeLostDisk(ctx context.Context, af *activeFault) error {
 	if err := n.wipe(); err != nil {
 		return err
 	}
-	from := n.logSize()
+	from := n.log().Size()
 	if err := n.start(); err != nil {
 		return err
 	}
 	n.expectEnd()
 	p := n.process()
 	if wait(ctx, 100*time.Millisecond) && p.EndsWithin(8*time.Second) {
-		if out := n.logSince(from); !strings.Contains(out, "lost its votes") {
+		if out := n.log().Since(from); !strings.Contains(out, "lost its votes") {
 			af.violation("lost-disk: %s doesn't say why it must not start:\n%s", n.id, out)
 		}
 	} // otherwise, it has not reached another node, so it has not voted

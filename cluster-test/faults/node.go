@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -76,11 +75,11 @@ func (w *world) newNode(id string, slot int, flags ...string) (*node, error) {
 	return n, nil
 }
 
-func (n *node) data() string    { return filepath.Join(n.dir, "data") }
-func (n *node) control() string { return filepath.Join(n.dir, "control") }
-func (n *node) log() string     { return filepath.Join(n.dir, "log") }
-func (n *node) http() string    { return net.JoinHostPort(n.host, httpPort) }
-func (n *node) raft() string    { return net.JoinHostPort(n.host, raftPort) }
+func (n *node) data() string     { return filepath.Join(n.dir, "data") }
+func (n *node) control() string  { return filepath.Join(n.dir, "control") }
+func (n *node) log() process.Log { return process.Log(filepath.Join(n.dir, "log")) }
+func (n *node) http() string     { return net.JoinHostPort(n.host, httpPort) }
+func (n *node) raft() string     { return net.JoinHostPort(n.host, raftPort) }
 
 // setClock sets how far the node's clock is ahead of the machine's.
 func (n *node) setClock(off time.Duration) error {
@@ -105,7 +104,7 @@ func (n *node) start() error {
 	}
 	cmd := n.net.command(n.slot, exe, n.args...)
 	cmd.Env = append(append(os.Environ(), cmd.Env...), controlEnv+"="+n.control())
-	p, err := process.Start(cmd, n.log())
+	p, err := process.Start(cmd, string(n.log()))
 	if err != nil {
 		return fmt.Errorf("start node %s: %w", n.id, err)
 	}
@@ -167,9 +166,7 @@ func (n *node) status(ctx context.Context) (s api.Cluster, err error) {
 
 // waitReady waits until the node can serve or has ended, but at most for timeout.
 func (n *node) waitReady(ctx context.Context, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	_ = poll.Until(ctx, pollEvery, func() bool { return !n.running() || n.ready(ctx) == nil })
+	_ = n.process().WaitFor(ctx, timeout, n.ready)
 }
 
 const pollEvery = 25 * time.Millisecond
@@ -178,13 +175,6 @@ const pollEvery = 25 * time.Millisecond
 func retry(ctx context.Context, f func() error) (err error) {
 	_ = poll.Until(ctx, pollEvery, func() bool { err = f(); return err == nil })
 	return err
-}
-
-// tail returns the last lines of the node's log.
-func (n *node) tail(most int) string {
-	b, _ := os.ReadFile(n.log())
-	lines := strings.Split(strings.TrimRight(string(b), "\n"), "\n")
-	return strings.Join(lines[max(0, len(lines)-most):], "\n")
 }
 
 // wipe deletes everything in the data directory.
@@ -222,19 +212,4 @@ func (n *node) retire() error {
 		return unmount(n.data())
 	}
 	return nil
-}
-
-// logSize returns the current size of the node's log.
-func (n *node) logSize() int64 {
-	info, err := os.Stat(n.log())
-	if err != nil {
-		return 0
-	}
-	return info.Size()
-}
-
-// logSince returns what the node has logged since its log had this size.
-func (n *node) logSince(offset int64) string {
-	b, _ := os.ReadFile(n.log())
-	return string(b[min(offset, int64(len(b))):])
 }

@@ -274,7 +274,7 @@ func (w *world) stopNodes() {
 			if err := n.terminate(); err != nil {
 				w.violation("%v", err)
 			} else if err := n.process().Err(); err != nil {
-				w.violation("node %s ended with %v after SIGTERM\n%s", n.id, err, n.tail(20))
+				w.violation("node %s ended with %v after SIGTERM\n%s", n.id, err, n.log().Tail(0, 20))
 			}
 		})
 	}

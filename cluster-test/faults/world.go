@@ -223,11 +223,11 @@ func (w *world) handleExit(ctx context.Context, n *node, damaged string) error {
 		return nil
 	}
 	if damaged == "" {
-		w.violation("node %s ended without a fault: %v\n%s", n.id, n.process().Err(), n.tail(40))
+		w.violation("node %s ended without a fault: %v\n%s", n.id, n.process().Err(), n.log().Tail(0, 40))
 		return n.start()
 	}
 	w.logf("node %s ended because it is damaged", n.id)
-	if err := checkDamageReport(n.tail(60), damaged); err != nil {
+	if err := checkDamageReport(n.log().Tail(0, 60), damaged); err != nil {
 		w.violation("%v", err)
 	}
 	if err := w.replace(ctx, n); err != nil {

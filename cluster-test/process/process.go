@@ -5,9 +5,9 @@ package process
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"runtime"
@@ -16,6 +16,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/poll"
 )
 
 // Process is a running or ended process.
@@ -122,17 +124,12 @@ func (p *Process) EndsWithin(d time.Duration) bool {
 	}
 }
 
-// FreeAddrs returns n unused loopback addresses.
-func FreeAddrs(n int) (addrs []string, err error) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close() // keep it open until the end, so that the ports differ
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
+// WaitFor calls ready until it returns nil. If the process or the time ends first, it returns the last error.
+func (p *Process) WaitFor(ctx context.Context, timeout time.Duration, ready func(context.Context) error) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	_ = poll.Until(ctx, 10*time.Millisecond, func() bool { err = ready(ctx); return err == nil || !p.Running() })
+	return err
 }
 
 // CPUTime returns the processor time that the process has used. It needs /proc.
