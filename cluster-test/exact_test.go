@@ -68,7 +68,7 @@ func TestKillingAllNodesLosesAndRefillsNothing(t *testing.T) {
 	c := sharedCluster(t)
 	slow := c.nodes[0].putBucketPolicy(t, unique("killed-slow"), 1, year, 1_000_000)
 	fast := c.nodes[0].putBucketPolicy(t, unique("killed-fast"), 10, time.Second, 100)
-	h, cl := newHistory(slow, fast), c.client(t)
+	h, cl := newHistory(slow), c.client(t)
 
 	request := api.TakeRequest{Policy: slow.Name, Key: "id", Cost: new(int64(7)), RequestID: unique("before")}
 	first := c.nodes[0].mustTake(t, request)
@@ -77,7 +77,9 @@ func TestKillingAllNodesLosesAndRefillsNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.record(called, &drained)
+	if !drained.Allowed || drained.Remaining != 0 {
+		t.Fatalf("a take of the whole burst returned %+v", drained)
+	}
 	l := startLoad(t, cl, h, slow.Name, []string{"a", "b", "c"}, 12)
 	l.waitForAnswers(t, 200)
 	for _, n := range c.nodes {
@@ -103,15 +105,12 @@ func TestKillingAllNodesLosesAndRefillsNothing(t *testing.T) {
 	}
 	s := c.nodes[2].mustPeek(t, fast.Name, "k")
 	uptime := h.now() - restarted + killed - called
-	if passed := time.Duration(s.Commit.TimeNS - drained.Commit.TimeNS); passed > uptime {
+	passed := time.Duration(s.Commit.TimeNS - drained.Commit.TimeNS)
+	if passed > uptime {
 		t.Errorf("%v of cluster time passed, but the nodes only ran for %v", passed, uptime)
 	}
-	o := newOracle(10, time.Second, 100)
-	o.advance(drained.Commit.TimeNS)
-	o.take(100)
-	o.advance(s.Commit.TimeNS)
-	if s.Remaining != o.remaining() {
-		t.Errorf("%d tokens left, the oracle says %d", s.Remaining, o.remaining())
+	if want := min(100, int64(10*passed/time.Second)); s.Remaining != want {
+		t.Errorf("%d tokens left after %v, want %d", s.Remaining, passed, want)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -15,57 +14,34 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
-// call sends in as JSON and decodes the answer into out; both can be nil. If the node answers with
-// a problem, call returns an *api.Problem.
+func (n *node) api() send.HTTP {
+	return send.HTTP{Client: process.HTTPClient, Addr: n.HTTP, TLS: n.TLS, Timeout: waitTimeout}
+}
+
+// call is like [send.HTTP.Call], but fails if the answer has a field that out lacks.
 func (n *node) call(method, path string, in, out any) error {
-	var body []byte
-	if in != nil {
-		var err error
-		if body, err = json.Marshal(in); err != nil {
-			return err
-		}
-	}
-	req, err := http.NewRequest(method, n.URL()+path, bytes.NewReader(body))
-	if err != nil {
+	var answer []byte
+	if err := n.api().Call(context.Background(), method, path, in, &answer); err != nil || out == nil {
 		return err
 	}
-	if in != nil {
-		req.Header.Set("Content-Type", api.MediaJSON)
-	}
-	resp, err := process.HTTPClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	var answer bytes.Buffer
-	if _, err := answer.ReadFrom(resp.Body); err != nil {
-		return err
-	}
-	if resp.StatusCode >= 300 {
-		var p api.Problem
-		if err := json.Unmarshal(answer.Bytes(), &p); err != nil || p.Code == "" {
-			return fmt.Errorf("%s %s: status %d: %.300s", req.Method, req.URL, resp.StatusCode, answer.Bytes())
-		}
-		return &p
-	}
-	if out == nil {
-		return nil
-	}
-	dec := json.NewDecoder(&answer)
+	dec := json.NewDecoder(bytes.NewReader(answer))
 	dec.DisallowUnknownFields()
 	return dec.Decode(out)
 }
 
 // take sends one request to n.
 func (n *node) take(r api.TakeRequest) (d api.Decision, err error) {
-	return d, n.call("POST", "/v1/take", r, &d)
+	err = n.call("POST", "/v1/take", r, &d)
+	return d, err
 }
 
 // peek returns a bucket's state. query can be "?consistency=stale".
 func (n *node) peek(policy, key, query string) (s api.PeekResponse, err error) {
-	return s, n.call("POST", "/v1/peek"+query, api.KeyRequest{Policy: policy, Key: key}, &s)
+	err = n.call("POST", "/v1/peek"+query, api.KeyRequest{Policy: policy, Key: key}, &s)
+	return s, err
 }
 
 // takeWithRetry repeats a take with the same request id until it is decided.
@@ -139,9 +115,9 @@ func (n *node) metric(name string) (float64, error) {
 }
 
 // status returns what n knows about its cluster.
-func (n *node) status() (api.Cluster, error) {
-	var s api.Cluster
-	return s, n.call("GET", "/v1/cluster", nil, &s)
+func (n *node) status() (s api.Cluster, err error) {
+	err = n.call("GET", "/v1/cluster", nil, &s)
+	return s, err
 }
 
 // approve lets a waiting node join through n.

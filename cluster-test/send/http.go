@@ -20,6 +20,7 @@ import (
 type HTTP struct {
 	Client  *http.Client
 	Addr    string // host:port
+	TLS     bool
 	Timeout time.Duration
 }
 
@@ -45,7 +46,11 @@ func (h HTTP) call(ctx context.Context, method, path string, in, out any) (err e
 	}
 	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+h.Addr+path, bytes.NewReader(body))
+	scheme := "http://"
+	if h.TLS {
+		scheme = "https://"
+	}
+	req, err := http.NewRequestWithContext(ctx, method, scheme+h.Addr+path, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
