@@ -50,7 +50,7 @@ func (p plan) workload(journal io.Writer, process int, nodes []string) *workload
 	}
 }
 
-const callersPerProcess = 13
+const callersPerProcess = 16
 
 // runCallers runs callers that share one Go client.
 func runCallers(ctx context.Context, load *workload.Workload, seed uint64, process int) error {
@@ -71,9 +71,14 @@ func runCallers(ctx context.Context, load *workload.Workload, seed uint64, proce
 	for i := range callersPerProcess {
 		id := process*callersPerProcess + i
 		c := load.NewCaller(id, rand.New(rand.NewPCG(seed, uint64(id))), cl, hc)
-		if process == 1 && i == 0 {
+		switch {
+		case process == 1 && i == 0:
 			wg.Go(func() { c.RunEditor(ctx, time.Second) })
-		} else {
+		case i < 4:
+			wg.Go(func() { c.RunOffLog(ctx) })
+		case i < 6:
+			wg.Go(func() { c.RunPlain(ctx) })
+		default:
 			wg.Go(func() { c.Run(ctx) })
 		}
 	}

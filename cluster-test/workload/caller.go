@@ -29,7 +29,7 @@ type Caller struct {
 
 // Run sends requests until ctx ends, and waits for the last answer.
 func (c *Caller) Run(ctx context.Context) {
-	for pause(ctx, c.w.Pace/2+upTo(c.rng, c.w.Pace)) {
+	for c.pause(ctx) {
 		switch k := c.rng.IntN(100); {
 		case k < 14:
 			c.take()
@@ -67,6 +67,8 @@ func (c *Caller) Run(ctx context.Context) {
 	}
 }
 
+func (c *Caller) pause(ctx context.Context) bool { return pause(ctx, c.w.Pace/2+upTo(c.rng, c.w.Pace)) }
+
 // tags is the number of hash tags. Each has two keys.
 const tags = 6
 
@@ -103,6 +105,13 @@ func (c *Caller) newOp(kind check.OpKind) *check.Op {
 
 func (c *Caller) anyPolicy() string { return pick(c.rng, c.w.Policies.general).Name }
 
+// RunPlain is like Run, but uses only the buckets that are checked for linearizability.
+func (c *Caller) RunPlain(ctx context.Context) {
+	for c.pause(ctx) {
+		c.plainOp()
+	}
+}
+
 // plainOp sends an operation to a bucket without holds, waits or edits. Only such buckets are checked for
 // linearizability.
 func (c *Caller) plainOp() {
@@ -112,6 +121,9 @@ func (c *Caller) plainOp() {
 	}
 	op := c.newOp(kind)
 	op.Policy, op.MaxWaitMS = pick(c.rng, c.w.Policies.plain).Name, 0
+	if c.rng.IntN(3) == 0 {
+		op.Key = fmt.Sprint("own-", c.id) // shared keys can get too many operations for that check
+	}
 	if op.RequestID == "" {
 		c.viaClient(op)
 	} else {

@@ -1,6 +1,8 @@
 package workload
 
 import (
+	"context"
+
 	"github.com/rlstore/rlstore/cluster-test/check"
 )
 
@@ -14,6 +16,13 @@ func (c *Caller) offLogTake() check.Op {
 		key = refundedKey
 	}
 	return check.Op{Kind: check.Take, Policy: pick(c.rng, c.w.Policies.offLog).Name, Key: key, Cost: 1 + c.rng.Int64N(3)}
+}
+
+// RunOffLog is like Run, but sends only such takes. So it keeps spending while other callers wait for a leader.
+func (c *Caller) RunOffLog(ctx context.Context) {
+	for c.pause(ctx) {
+		c.spend()
+	}
 }
 
 // spend repeats such a take a few times, because only busy buckets get leases.

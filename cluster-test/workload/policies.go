@@ -46,6 +46,8 @@ func NewPolicies(rng *rand.Rand, overflow bool) Policies {
 			{Name: "only", Algorithm: "concurrency", Max: 2}, bucket("a", 50, time.Second, 20),
 		}},
 		plain: []api.Policy{
+			{Name: "fast", Limits: oneBucket(1+rng.Int64N(9), 100*time.Millisecond, 8)},
+			{Name: "slow", Limits: oneBucket(1+rng.Int64N(9), time.Second, 30)},
 			{Name: "budget", Limits: oneBucket(1, year, 2000)},
 			{Name: "two", Limits: []api.Limit{bucket("second", 1+rng.Int64N(9), time.Second, 8), bucket("minute", 100, time.Minute, 30)}},
 		},
