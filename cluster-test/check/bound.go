@@ -21,7 +21,8 @@ import (
 // the log decides which window it is.
 type stretch struct {
 	set      *limitSet
-	admitted int64
+	admitted []int64 // by each limit
+	returned int64
 	cluster  []*big.Int         // the lowest bracket of each limit, by cluster time
 	real     []*big.Int         // the same by the recorder's clock; t[i] is the call, and t[j] the return
 	windows  []map[window]int64 // the tokens of each window of each limit
@@ -36,7 +37,7 @@ func (c *checker) checkBounds(places []*place) {
 		for _, r := range p.gaveBack() {
 			for _, name := range []bucketName{r.name, {r.name.policy, poolKey}} {
 				if s := stretches[name]; s != nil && r.tokens > 0 {
-					s.admitted -= r.tokens
+					s.returned += r.tokens
 					s.giveBack(r.tokens)
 				}
 			}
@@ -79,7 +80,7 @@ func (c *checker) bound(stretches map[bucketName]*stretch, name bucketName, set 
 	s := stretches[name]
 	if s == nil || s.set.revision != set.revision {
 		s = &stretch{
-			set: set, cluster: make([]*big.Int, len(set.limits)),
+			set: set, admitted: make([]int64, len(set.limits)), cluster: make([]*big.Int, len(set.limits)),
 			real: make([]*big.Int, len(set.limits)), windows: make([]map[window]int64, len(set.limits)),
 		}
 		stretches[name] = s
@@ -90,9 +91,9 @@ func (c *checker) bound(stretches map[bucketName]*stretch, name bucketName, set 
 	switch {
 	case set.off || op != nil && op.Answer.Shadowed: // nothing is charged
 	case what == refunded && op != nil && len(p.op.set.limits) == 1:
-		s.admitted -= op.Answer.Refunded
+		s.returned += op.Answer.Refunded
 	case what == refunded: // the answer doesn't say how much each limit got
-		s.admitted -= p.op.cost
+		s.returned += p.op.cost
 	case op != nil:
 		s.admit(c, p, op)
 	}
@@ -125,23 +126,27 @@ func (s *stretch) admit(c *checker, p *place, op *Op) {
 	c.report.Intervals++
 	t := int64(op.Answer.Commit.TimeNS)
 	wait := op.Answer.WaitMS * 1e6
-	before := s.admitted
-	s.admitted += op.admits()
 	for i := range s.set.limits {
 		l := &s.set.limits[i]
+		if cost, named := op.Costs[l.name]; named && cost == 0 { // "A limit whose cost is 0 is skipped."
+			continue
+		}
 		if l.algorithm != api.TokenBucket {
 			s.window(c, p, op, i)
 			continue
 		}
+		before := s.admitted[i] - s.returned
+		s.admitted[i] += op.admits(l)
+		after := s.admitted[i] - s.returned
 		begin(l, &s.cluster[i], before, t)
-		if excess := over(l, s.cluster[i], s.admitted, t+wait); excess > 0 {
+		if excess := over(l, s.cluster[i], after, t+wait); excess > 0 {
 			c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of cluster time",
 				op.describe(p.owner), p, l.name, s.set, excess)
 		}
 		if !op.Answer.Duplicate { // a duplicate may have been admitted before its call
 			begin(l, &s.real[i], before, op.Call)
 		}
-		if excess := over(l, s.real[i], s.admitted, op.Return+wait+int64(c.in.Slack)); excess > 0 {
+		if excess := over(l, s.real[i], after, op.Return+wait+int64(c.in.Slack)); excess > 0 {
 			c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of the recorder's clock",
 				op.describe(p.owner), p, l.name, s.set, excess)
 		}
@@ -178,7 +183,7 @@ func (s *stretch) window(c *checker, p *place, op *Op, i int) {
 	if s.windows[i] == nil {
 		s.windows[i] = map[window]int64{}
 	}
-	s.windows[i][at] += op.admits()
+	s.windows[i][at] += op.admits(l)
 	if excess := s.windows[i][at] - l.rate; excess > 0 {
 		c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in one window",
 			op.describe(p.owner), p, l.name, s.set, excess)
@@ -194,12 +199,12 @@ func (s *stretch) giveBack(tokens int64) {
 	}
 }
 
-// admits returns the tokens that an operation got. All tokens of a lease or a reservation count at once.
-func (op *Op) admits() int64 {
+// admits returns the tokens that an operation got from l. All tokens of a lease or a reservation count at once.
+func (op *Op) admits(l *limit) int64 {
 	if op.Kind == Lease {
 		return op.Answer.Granted
 	}
-	return op.cost()
+	return op.price().of(l)
 }
 
 // bracket is tokens*per - rate*ns.

@@ -143,7 +143,7 @@ func (op *Op) malformed() string {
 		return "only takes outside atomic batches can be decided without the log"
 	case op.Outcome == Done && op.Answer == nil:
 		return "it is done, but has no answer"
-	case op.Outcome == Done && op.Answer.Commit == nil && op.Kind != Reset && op.Kind != Renew && op.Kind != Release:
+	case op.Outcome == Done && op.Answer.Commit == nil && op.Kind != Reset && !op.renews() && op.Kind != Release:
 		return "it is done, but has no commit"
 	case op.Outcome == Done && (op.Return < op.Call || op.Return == Forever):
 		return "it is done, but its return time is missing or too early"
@@ -159,7 +159,7 @@ func (op *Op) placed() bool {
 // is reports whether l is this operation.
 func (op *Op) is(l *logOp) bool {
 	if op.actsOnHold() {
-		return op.Kind == l.kind && op.cost() == l.cost && slices.Equal(op.Hold, l.hold[:]) && (op.Kind != Renew || op.ttl() == l.ttl)
+		return op.Kind == l.kind && op.cost() == l.cost && slices.Equal(op.Hold, l.hold[:]) && (!op.renews() || op.ttl() == l.ttl)
 	}
 	policy := op.Policy == l.set.policy || op.Policy == "" && strings.HasPrefix(l.set.policy, inlinePrefix)
 	if op.makesHold() && (op.RequestID == "" || !op.Answer.Duplicate) { // a duplicate can have other values
@@ -169,7 +169,7 @@ func (op *Op) is(l *logOp) bool {
 			return false
 		}
 	}
-	return policy && op.Kind == l.kind && op.Key == l.key && op.cost() == l.cost && op.RequestID == l.requestID
+	return policy && op.Kind == l.kind && op.Key == l.key && op.price() == l.price() && op.RequestID == l.requestID
 }
 
 // inline reports whether the limits came with the request.
@@ -183,8 +183,10 @@ func (op *Op) makesHold() bool { return op.Kind == Reserve || op.Kind == Acquire
 
 // actsOnHold reports whether the operation changes an existing hold.
 func (op *Op) actsOnHold() bool {
-	return op.Kind == Commit || op.Kind == Cancel || op.Kind == Renew || op.Kind == Release
+	return op.Kind == Commit || op.Kind == Cancel || op.renews() || op.Kind == Release
 }
+
+func (op *Op) renews() bool { return op.Kind == Renew || op.Kind == Extend }
 
 // ttl is the lifetime of the hold in milliseconds: "30s if it is not given".
 func (op *Op) ttl() int64 { return cmp.Or(op.TTLMS, 30_000) }

@@ -51,10 +51,12 @@ type Op struct {
 	RequestID string `json:"request_id,omitempty"`
 	MaxWaitMS int64  `json:"max_wait_ms,omitempty"` // of a take
 	Overdraw  bool   `json:"overdraw,omitempty"`
+	// Costs overrides Cost for the named limits. Check supports it only for takes.
+	Costs map[string]int64 `json:"costs,omitempty"`
 	// Hold is the 16-byte id of the hold. It is nil if the store chose it; then the answer has it.
 	Hold           []byte `json:"hold,omitempty"`
 	Need           int64  `json:"need,omitempty"`             // of a lease: the minimum number of tokens
-	TTLMS          int64  `json:"ttl_ms,omitempty"`           // of a reserve, an acquire or a renew; 0 means 30 s
+	TTLMS          int64  `json:"ttl_ms,omitempty"`           // of a reserve, an acquire, a renew or an extend; 0 means 30 s
 	CancelOnExpiry bool   `json:"cancel_on_expiry,omitempty"` // of a reserve
 	// Atomic is the number of an atomic batch, above 0. Its takes are in the order of the batch, with the same
 	// Client, Call, Return and Outcome.
@@ -94,7 +96,7 @@ type Answer struct {
 	Committed int64 `json:"committed,omitempty"`
 	Given     int64 `json:"given,omitempty"`
 	Charged   int64 `json:"charged,omitempty"`
-	// Commit is nil for a reset, and can be nil for a renew or a release.
+	// Commit is nil for a reset, and can be nil for a renew, an extend or a release.
 	Commit *api.Commit `json:"commit,omitempty"`
 }
 

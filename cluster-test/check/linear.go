@@ -103,7 +103,7 @@ func (c *checker) linearSet(policy string, ops []int, edited bool) (set *limitSe
 	unknown := int64(0) // tokens that may have moved unseen
 	for _, at := range ops {
 		op := &c.h.Ops[at]
-		if op.Overdraw { // the replay checks debts
+		if op.Overdraw || op.Costs != nil { // the replay checks debts and per-limit costs
 			return nil
 		}
 		if op.Outcome == Unknown {

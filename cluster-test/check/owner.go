@@ -153,14 +153,14 @@ func (c *checker) checkHoldOpsLogged(places [][]*place) {
 	byHold := map[string][]*place{}
 	for _, shard := range places {
 		for _, p := range shard {
-			if k := p.op.kind; (k == Renew || k == Release) && p.verdict != failed && p.verdict != replayed {
+			if (p.op.renews() || p.op.kind == Release) && p.verdict != failed && p.verdict != replayed {
 				byHold[p.op.holdKey()] = append(byHold[p.op.holdKey()], p)
 			}
 		}
 	}
 	for at := range c.h.Ops {
 		op := &c.h.Ops[at]
-		if op.Kind != Renew && op.Kind != Release || op.Outcome != Done || op.placed() || op.malformed() != "" {
+		if !op.renews() && op.Kind != Release || op.Outcome != Done || op.placed() || op.malformed() != "" {
 			continue
 		}
 		if !slices.ContainsFunc(byHold[op.holdKey()], func(p *place) bool { return c.explains(at, p) && op.Return >= p.early }) {
@@ -174,7 +174,7 @@ func (c *checker) checkHoldOpsLogged(places [][]*place) {
 func (c *checker) explains(at int, p *place) bool {
 	op := &c.h.Ops[at]
 	return op.Call <= p.late && op.cost() == p.op.cost &&
-		(op.ttl() == p.op.ttl || p.op.kind != Renew && !p.op.makesHold())
+		(op.ttl() == p.op.ttl || !p.op.renews() && !p.op.makesHold())
 }
 
 // request is an operation or an atomic batch of the history.
@@ -218,12 +218,12 @@ func (c *checker) sign(q *request) string {
 		switch {
 		case op.Kind == Reserve || op.Kind == Acquire:
 			id += fmt.Sprint(" ", op.ttl(), op.CancelOnExpiry)
-		case op.Kind == Renew:
+		case op.renews():
 			id = fmt.Sprintf("%x %d", op.Hold, op.ttl())
 		default:
 			id += fmt.Sprintf("%x", op.Hold)
 		}
-		signOne(&b, op.Atomic != 0, op.Kind, name.policy, name.key, op.cost(), id)
+		signOne(&b, op.Atomic != 0, op.Kind, name.policy, name.key, op.price(), id)
 	}
 	return b.String()
 }
@@ -235,21 +235,21 @@ func signPlaces(ps []*place) string {
 		switch kind := p.op.kind; {
 		case kind == Reserve || kind == Acquire:
 			id += fmt.Sprint(" ", p.op.ttl, p.op.rule == 1)
-		case kind == Renew:
+		case p.op.renews():
 			id = fmt.Sprintf("%x %d", p.op.hold, p.op.ttl)
 		case kind == Lease || p.op.actsOnHold():
 			id += fmt.Sprintf("%x", p.op.hold)
 		}
-		signOne(&b, p.group != nil, p.op.kind, p.op.set.policy, p.op.key, p.op.cost, id)
+		signOne(&b, p.group != nil, p.op.kind, p.op.set.policy, p.op.key, p.op.price(), id)
 	}
 	return b.String()
 }
 
-func signOne(b *strings.Builder, atomic bool, kind OpKind, policy, key string, cost int64, id string) {
+func signOne(b *strings.Builder, atomic bool, kind OpKind, policy, key string, cost price, id string) {
 	if strings.HasPrefix(policy, inlinePrefix) {
 		policy = "" // a recorder may leave it out; see Op.is
 	}
-	fmt.Fprintf(b, "%v %s %q %q %d %q\n", atomic, kind, policy, key, cost, id)
+	fmt.Fprintf(b, "%v %s %q %q %#v %q\n", atomic, kind, policy, key, cost, id)
 }
 
 // matching holds the places and requests with the same signature.

@@ -19,6 +19,7 @@ type price struct {
 // flat returns a price that is the same for all limits.
 func flat(cost int64) price { return price{cost: cost} }
 
+func (op *Op) price() price    { return price{op.cost(), string(api.NewCosts(op.Costs))} }
 func (op *logOp) price() price { return price{op.cost, op.costs} }
 func (h *hold) price() price   { return price{h.cost, h.costs} }
 

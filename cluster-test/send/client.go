@@ -55,8 +55,8 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) 
 		a := fromDecision(&r.Decision)
 		a.Hold = holdID(r.ID)
 		return a, nil
-	case check.Commit, check.Cancel:
-		return c.settle(ctx, op)
+	case check.Commit, check.Cancel, check.Extend:
+		return c.useReservation(ctx, op)
 	case check.Acquire:
 		p, err := c.Acquire(ctx, op.Policy, op.Key, options(op)...)
 		if err != nil {
@@ -75,10 +75,13 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) 
 	panic("the Go client can't send a " + op.Kind)
 }
 
-func (c *Client) settle(ctx context.Context, op *check.Op) (*check.Answer, error) {
+func (c *Client) useReservation(ctx context.Context, op *check.Op) (*check.Answer, error) {
 	r, err := c.Reservation(api.HoldID(op.Hold).Reservation())
 	if err != nil {
 		panic(err) // the id came from the store
+	}
+	if op.Kind == check.Extend {
+		return &check.Answer{}, r.Renew(ctx, millis(op.TTLMS))
 	}
 	var s client.Settlement
 	if op.Kind == check.Cancel {
@@ -96,7 +99,7 @@ func (c *Client) SendBatch(ctx context.Context, takes []check.Op) {
 	var requests []client.Request
 	for _, op := range takes {
 		requests = append(requests, client.Request{
-			Policy: op.Policy, Key: op.Key, Cost: op.Cost, RequestID: op.RequestID, MaxWait: millis(op.MaxWaitMS),
+			Policy: op.Policy, Key: op.Key, Cost: op.Cost, Costs: op.Costs, RequestID: op.RequestID, MaxWait: millis(op.MaxWaitMS),
 		})
 	}
 	var opts []client.BatchOption
@@ -115,7 +118,7 @@ func (c *Client) SendBatch(ctx context.Context, takes []check.Op) {
 }
 
 func options(op *check.Op) []client.TakeOption {
-	opts := []client.TakeOption{client.RequestID(op.RequestID), client.MaxWait(millis(op.MaxWaitMS))}
+	opts := []client.TakeOption{client.Costs(op.Costs), client.RequestID(op.RequestID), client.MaxWait(millis(op.MaxWaitMS))}
 	if op.Overdraw {
 		opts = append(opts, client.Overdraw())
 	}

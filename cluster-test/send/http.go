@@ -165,6 +165,8 @@ func request(op *check.Op) (path string, body any) {
 		return "/v1/reservations/" + api.HoldID(op.Hold).Reservation() + "/commit", api.SettleRequest{Cost: op.Cost}
 	case check.Cancel:
 		return "/v1/reservations/" + api.HoldID(op.Hold).Reservation() + "/cancel", struct{}{}
+	case check.Extend:
+		return "/v1/reservations/" + api.HoldID(op.Hold).Reservation() + "/renew", api.RenewRequest{TTL: ttl}
 	case check.Acquire:
 		return "/v1/permits", api.PermitRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
 	case check.Renew:
@@ -177,7 +179,8 @@ func request(op *check.Op) (path string, body any) {
 
 func takeRequest(op *check.Op) api.TakeRequest {
 	return api.TakeRequest{
-		Policy: op.Policy, Key: op.Key, Cost: &op.Cost, RequestID: op.RequestID, MaxWaitMS: op.MaxWaitMS, Overdraw: op.Overdraw,
+		Policy: op.Policy, Key: op.Key, Cost: &op.Cost, Costs: op.Costs,
+		RequestID: op.RequestID, MaxWaitMS: op.MaxWaitMS, Overdraw: op.Overdraw,
 	}
 }
 

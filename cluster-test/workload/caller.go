@@ -99,6 +99,9 @@ func (c *Caller) newOp(kind check.OpKind) *check.Op {
 	}
 	if kind == check.Take {
 		op.MaxWaitMS = c.maxWaitMS()
+		if c.rng.IntN(8) == 0 { // the policy may have no limit with this name
+			op.Costs = map[string]int64{pick(c.rng, []string{"only", "a", "pool"}): c.rng.Int64N(6)}
+		}
 	}
 	return op
 }
@@ -120,7 +123,7 @@ func (c *Caller) plainOp() {
 		kind = pick(c.rng, []check.OpKind{check.Peek, check.Peek, check.Refund, check.Refund, check.Reset})
 	}
 	op := c.newOp(kind)
-	op.Policy, op.MaxWaitMS = pick(c.rng, c.w.Policies.plain).Name, 0
+	op.Policy, op.MaxWaitMS, op.Costs = pick(c.rng, c.w.Policies.plain).Name, 0, nil
 	if c.rng.IntN(3) == 0 {
 		op.Key = fmt.Sprint("own-", c.id) // shared keys can get too many operations for that check
 	}

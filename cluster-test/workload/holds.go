@@ -74,7 +74,7 @@ func (c *Caller) holdByBatch(op *check.Op) {
 	c.viaBinary(op, b)
 }
 
-// act settles a reservation, or renews or releases a permit.
+// act settles or extends a reservation, or renews or releases a permit.
 func (c *Caller) act(h held) {
 	op := &check.Op{Policy: h.policy, Key: h.key, Hold: h.id[:], Kind: check.Commit, Cost: c.rng.Int64N(2*h.cost + 2)}
 	k := c.rng.IntN(4)
@@ -83,12 +83,14 @@ func (c *Caller) act(h held) {
 		op.Kind, op.Cost, op.TTLMS = check.Renew, 0, 1+c.rng.Int64N(4000)
 	case h.kind == check.Acquire:
 		op.Kind, op.Cost = check.Release, 0
+	case c.rng.IntN(4) == 0:
+		op.Kind, op.Cost, op.TTLMS = check.Extend, 0, 1+c.rng.Int64N(4000)
 	case k == 0:
 		op.Kind, op.Cost = check.Cancel, 0
 	case k == 1: // possibly more than the bucket may owe
 		op.Cost = c.rng.Int64N(200)
 	}
-	if op.Kind == check.Renew {
+	if op.Kind == check.Renew || op.Kind == check.Extend {
 		c.holds = append(c.holds, h)
 	}
 	if c.rng.IntN(2) == 0 && c.cl.CanSend(op) {
