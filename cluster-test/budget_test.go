@@ -32,7 +32,8 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 		io.WriteString(w, `{"usage":{"prompt_tokens":10,"completion_tokens":93}}`)
 	}))
 	t.Cleanup(provider.Close)
-	gateway := startGateway(t, fmt.Sprintf("endpoints: [%s]\nopenai: %s\ncustomers: {key: {name: acme, policy: %s}}\nmodels: {m: {input: 1, output: 1}}",
+	gateway := startGateway(t, fmt.Sprintf("endpoints: [%s]\nopenai: %s\n"+
+		"customers: {key: {name: acme, policy: %s}}\nmodels: {m: {input: 1, output: 1}}",
 
 		c.nodes[0].URL(), provider.URL, p.Name))
 	ask := func(int) error {

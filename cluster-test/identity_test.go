@@ -69,7 +69,8 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 	if code := twin.waitExit(t); code != 1 {
 		t.Errorf("the node ended with exit code %d, want 1", code)
 	}
-	checkOneLineError(t, twin.Log.Since(0), "two processes are running as node n2", "is responding at "+original.Raft, "empty data directory")
+	checkOneLineError(t, twin.Log.Since(0),
+		"two processes are running as node n2", "is responding at "+original.Raft, "empty data directory")
 	// The copy may exit before it has contacted both nodes.
 	log := n1.Log.Since(from1) + n3.Log.Since(from3)
 	if n := strings.Count(log, "two processes are running"); n < 1 || n > 2 || strings.Contains(log, "a peer has new addresses") {

@@ -64,7 +64,8 @@ func TestAtomicBatchesAndHoldsUseThePool(t *testing.T) {
 	c := sharedCluster(t)
 	p := c.nodes[0].putPolicy(t, api.Policy{
 		Name:   unique("pool-holds"),
-		Limits: []api.Limit{{Rate: 1, Per: api.Duration(year), Burst: 20}}, Pool: []api.Limit{{Rate: 1, Per: api.Duration(year), Burst: 30}},
+		Limits: []api.Limit{{Rate: 1, Per: api.Duration(year), Burst: 20}},
+		Pool:   []api.Limit{{Rate: 1, Per: api.Duration(year), Burst: 30}},
 	})
 	cl, ctx := c.client(t), context.Background()
 	checkPool := func(want int64) {
@@ -74,7 +75,9 @@ func TestAtomicBatchesAndHoldsUseThePool(t *testing.T) {
 		}
 	}
 	// This client doesn't know the policy yet, and the keys would be in different shards without a pool.
-	results, err := cl.TakeBatch(ctx, []client.Request{{Policy: p.Name, Key: keyIn(1, "a"), Cost: 5}, {Policy: p.Name, Key: keyIn(2, "b"), Cost: 10}}, client.Atomic())
+	results, err := cl.TakeBatch(ctx, []client.Request{
+		{Policy: p.Name, Key: keyIn(1, "a"), Cost: 5}, {Policy: p.Name, Key: keyIn(2, "b"), Cost: 10},
+	}, client.Atomic())
 	if err != nil || !results[0].Allowed || !results[1].Allowed {
 		t.Fatalf("the batch returned %+v (%v), want both takes allowed", results, err)
 	}

@@ -185,7 +185,8 @@ func TestFlippedBitsOnEveryNodeStopTheShardButDeleteNothing(t *testing.T) {
 		return nil
 	})
 	var problem *api.Problem
-	if _, err := c.nodes[0].take(api.TakeRequest{Policy: p.Name, Key: keyIn(1, "flipped")}); !errors.As(err, &problem) || problem.Outcome != api.NotApplied {
+	_, err := c.nodes[0].take(api.TakeRequest{Policy: p.Name, Key: keyIn(1, "flipped")})
+	if !errors.As(err, &problem) || problem.Outcome != api.NotApplied {
 		t.Errorf("a take returned %v, want a problem that says it was not applied", err)
 	}
 	for _, n := range c.nodes {

@@ -85,7 +85,8 @@ func TestStrangersGetNoDataAndNoVote(t *testing.T) {
 	for _, s := range strangers {
 		eventually(t, "a stranger says what to do", func() error {
 			command := "run 'rlstore cluster approve " + s.ID + "'"
-			if err := s.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), command) || !strings.Contains(s.Log.Since(0), command) {
+			if err := s.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), command) ||
+				!strings.Contains(s.Log.Since(0), command) {
 				return fmt.Errorf("ready: %v", err)
 			}
 			return nil

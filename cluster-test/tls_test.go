@@ -73,7 +73,8 @@ func TestMovingToTLSFailsNoTake(t *testing.T) {
 	l.waitForAnswers(t, 20)
 	restart(func(n *node) { n.Args = append(n.Args, flags[n], "--tls-migrate") })
 	var cluster api.Cluster
-	if err := c.nodes[0].call("GET", "/v1/cluster", nil, &cluster); err != nil || !strings.Contains(fmt.Sprint(cluster.Nodes), "--tls-migrate") {
+	err := c.nodes[0].call("GET", "/v1/cluster", nil, &cluster)
+	if err != nil || !strings.Contains(fmt.Sprint(cluster.Nodes), "--tls-migrate") {
 		t.Errorf("nothing warns about --tls-migrate: %+v, %v", cluster.Nodes, err)
 	}
 	l.waitForAnswers(t, 20)

@@ -63,7 +63,8 @@ func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) er
 		"RUNTIME_ROOT=" + dir, "RUNTIME_SUBDIRECTORY=r", "RUNTIME_WATCH_ROOT=false",
 		"DISABLE_STATS=true", "PORT=0", "DEBUG_PORT=0", "GRPC_PORT=" + port,
 	}
-	err = errors.Join(os.MkdirAll(dir+"/r/config", 0o700), os.WriteFile(dir+"/r/config/d.yaml", config, 0o600), r.start("env", append(env, command...)...))
+	err = errors.Join(os.MkdirAll(dir+"/r/config", 0o700), os.WriteFile(dir+"/r/config/d.yaml", config, 0o600),
+		r.start("env", append(env, command...)...))
 	if err != nil {
 		return err
 	}
@@ -75,7 +76,9 @@ func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) er
 	service := rls.NewRateLimitServiceClient(conn)
 	take := single(func(ctx context.Context, key string) (bool, error) {
 		entries := []*common.RateLimitDescriptor_Entry{{Key: "k", Value: key}}
-		resp, err := service.ShouldRateLimit(ctx, &rls.RateLimitRequest{Domain: "d", Descriptors: []*common.RateLimitDescriptor{{Entries: entries}}})
+		resp, err := service.ShouldRateLimit(ctx, &rls.RateLimitRequest{
+			Domain: "d", Descriptors: []*common.RateLimitDescriptor{{Entries: entries}},
+		})
 		return err == nil && resp.Statuses[0].LimitRemaining > 0, err
 	})
 	if err := eventually(ctx, name, func() bool { ok, _ := take(ctx, "first"); return ok }); err != nil {

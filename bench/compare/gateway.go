@@ -29,7 +29,8 @@ func (r *run) gateway(ctx context.Context) error {
 	if err := errors.Join(errCluster, err); err != nil {
 		return err
 	}
-	config := fmt.Appendf(nil, "{listen: %q, endpoints: [%q], openai: %q, customers: {'': {name: acme, policy: llm}}, models: {m: {input: 1, output: 1}}}", addr, urls[0], provider.URL)
+	config := fmt.Appendf(nil, "{listen: %q, endpoints: [%q], openai: %q, "+
+		"customers: {'': {name: acme, policy: llm}}, models: {m: {input: 1, output: 1}}}", addr, urls[0], provider.URL)
 	err = errors.Join(os.WriteFile(dir+"/config", config, 0o600), os.WriteFile(dir+"/plan.yaml", []byte(plan), 0o600))
 	_, errPlan := output(ctx, r.rlstore, "policy", "apply", "-f", dir+"/plan.yaml", "--endpoints", urls[0])
 	_, errBuild := output(ctx, "go", "build", "-o", dir, "./examples/llm-gateway")

@@ -155,7 +155,8 @@ func (r *run) victim(ctx context.Context, urls []string) (*load.Result, error) {
 	}
 	defer c.Close()
 	// Buckets don't refill, so the nodes keep them.
-	if _, err := c.PutPolicy(ctx, api.Policy{Name: defaultPolicy, Limits: []api.Limit{{Rate: 1, Per: api.Duration(24 * time.Hour), Burst: burst}}}); err != nil {
+	daily := []api.Limit{{Rate: 1, Per: api.Duration(24 * time.Hour), Burst: burst}}
+	if _, err := c.PutPolicy(ctx, api.Policy{Name: defaultPolicy, Limits: daily}); err != nil {
 		return nil, err
 	}
 	l := r.load(16, 1)

@@ -100,7 +100,8 @@ func (r *run) measureGrowth(ctx context.Context, out io.Writer) error {
 			}
 			used := r.processorTime() - before
 			line(s.what, strconv.Itoa(s.nodes), shards, amount(float64(c.Keys)), amount(float64(c.Concurrency)), amount(float64(c.Batch)),
-				amount(result.TakesPerSecond), amount(result.Latency.P50), amount(result.Latency.P99), amount(1e6*used/float64(result.Takes)))
+				amount(result.TakesPerSecond), amount(result.Latency.P50), amount(result.Latency.P99),
+				amount(1e6*used/float64(result.Takes)))
 		}
 		r.stop()
 		r.lab.dir = disk

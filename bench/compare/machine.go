@@ -29,7 +29,8 @@ func (r *run) conditions(ctx context.Context) string {
 		fmt.Sprintf("fdatasync of 4 KiB: p50 %.2f ms; with 9 files in parallel, %s a second",
 			r.figures.median("1 syncs p50"), amount(r.figures.median("9 syncs"))),
 		fmt.Sprintf("%d keys, %s per measurement", r.keys, r.duration),
-		runtime.Version(), version(r.rlstore, "version"), version("redis-server", "--version"), version("etcd", "--version"), version("wrk", "-v"),
+		runtime.Version(), version(r.rlstore, "version"),
+		version("redis-server", "--version"), version("etcd", "--version"), version("wrk", "-v"),
 	}, "\n")
 }
 

@@ -113,7 +113,8 @@ func (r *run) engine(ctx context.Context, program string) error {
 	if err != nil {
 		return err
 	}
-	out, err := output(ctx, "env", "TMPDIR="+dir, program, "-test.run", "^$", "-test.bench", "^BenchmarkEngine$", "-test.benchtime", r.duration.String())
+	out, err := output(ctx, "env", "TMPDIR="+dir, program,
+		"-test.run", "^$", "-test.bench", "^BenchmarkEngine$", "-test.benchtime", r.duration.String())
 	if err != nil {
 		return err
 	}

@@ -279,7 +279,8 @@ func TestProgressDescribesTheLastSecond(t *testing.T) {
 		var reports []Progress
 		c := testConfig()
 		c.Duration = 3500 * time.Millisecond
-		if _, err := Run(t.Context(), &fakeStore{delay: 3 * time.Millisecond, stall: stall}, c, func(p Progress) { reports = append(reports, p) }); err != nil {
+		report := func(p Progress) { reports = append(reports, p) }
+		if _, err := Run(t.Context(), &fakeStore{delay: 3 * time.Millisecond, stall: stall}, c, report); err != nil {
 			t.Fatal(err)
 		}
 		if len(reports) != 3 || reports[2].Elapsed != 3*time.Second || reports[2].TakesPerSecond < 1300 ||
@@ -332,7 +333,9 @@ func TestWriteHDRUsesTheHdrHistogramFormat(t *testing.T) {
 		if err := r.WriteHDR(&hdr); err != nil {
 			t.Fatal(err)
 		}
-		if text := hdr.String(); !strings.Contains(text, "1/(1-Percentile)") || !strings.Contains(text, "#[Mean    =       10.00") || !strings.Contains(text, "Total count    =          800]") {
+		if text := hdr.String(); !strings.Contains(text, "1/(1-Percentile)") ||
+			!strings.Contains(text, "#[Mean    =       10.00") ||
+			!strings.Contains(text, "Total count    =          800]") {
 			t.Errorf("want a header, a mean of 10 and a count of 800, got\n%s", text)
 		}
 	})

@@ -147,7 +147,8 @@ func (s *stretch) admit(c *checker, p *place, op *Op) {
 			begin(l, &s.real[i], before, op.Call)
 		}
 		if excess := over(l, s.real[i], after, op.Return+wait+int64(c.in.Slack)); excess > 0 {
-			c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of the recorder's clock",
+			c.report.add(OverAdmitted,
+				"with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of the recorder's clock",
 				op.describe(p.owner), p, l.name, s.set, excess)
 		}
 	}

@@ -49,10 +49,14 @@ func id(n byte) (id [16]byte) {
 func TestTheOracleOfHoldsMatchesValuesCalculatedByHand(t *testing.T) {
 	const s = 1_000_000_000
 	bucket := one(1, 1, time.Second, 10)
-	window := resolve(&api.Policy{Name: "w", Revision: 1, Limits: []api.Limit{{Name: "l", Algorithm: "sliding_window", Rate: 10, Per: api.Duration(10 * time.Second)}}})
+	window := resolve(&api.Policy{Name: "w", Revision: 1, Limits: []api.Limit{
+		{Name: "l", Algorithm: "sliding_window", Rate: 10, Per: api.Duration(10 * time.Second)},
+	}})
 	slots := resolve(&api.Policy{Name: "s", Revision: 1, Limits: []api.Limit{{Name: "c", Algorithm: "concurrency", Max: 2}}})
 	fewer := resolve(&api.Policy{Name: "s", Revision: 2, Limits: []api.Limit{{Name: "c", Algorithm: "concurrency", Max: 1}}})
-	tokens := resolve(&api.Policy{Name: "s", Revision: 3, Limits: []api.Limit{{Name: "c", Rate: 1, Per: api.Duration(time.Second), Burst: 5}}})
+	tokens := resolve(&api.Policy{Name: "s", Revision: 3, Limits: []api.Limit{
+		{Name: "c", Rate: 1, Per: api.Duration(time.Second), Burst: 5},
+	}})
 	makes := func(kind OpKind, set *limitSet, n byte, cost, ttl int64, rule byte) logOp {
 		return logOp{kind: kind, set: set, key: "k", hold: id(n), cost: cost, ttl: ttl, rule: rule}
 	}

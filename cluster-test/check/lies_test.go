@@ -180,7 +180,8 @@ func TestWrongHistoriesAreFound(t *testing.T) {
 			a := l.op(func(op *Op) bool { return allowedTake(op) && op.RequestID == "" && !l.unknownLike(op) })
 			n := 0
 			for i := range l.History.Ops {
-				if o := &l.History.Ops[i]; o.Atomic == 0 && o.Kind == a.Kind && o.Key == a.Key && o.Policy == a.Policy && o.Cost == a.Cost && o.RequestID == "" && decidedOp(o) {
+				if o := &l.History.Ops[i]; o.Atomic == 0 && o.Kind == a.Kind && o.Key == a.Key &&
+					o.Policy == a.Policy && o.Cost == a.Cost && o.RequestID == "" && decidedOp(o) {
 					n++
 					if o != a {
 						o.Outcome, o.Answer, o.Key = Unknown, nil, "another key"

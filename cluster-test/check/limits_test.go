@@ -9,7 +9,9 @@ import (
 )
 
 func one(revision uint64, rate int64, per time.Duration, burst int64) *limitSet {
-	return resolve(&api.Policy{Name: "p", Revision: revision, Limits: []api.Limit{{Name: "l", Rate: rate, Per: api.Duration(per), Burst: burst}}})
+	return resolve(&api.Policy{Name: "p", Revision: revision, Limits: []api.Limit{
+		{Name: "l", Rate: rate, Per: api.Duration(per), Burst: burst},
+	}})
 }
 
 func TestTheOracleOfTokenBucketsMatchesValuesCalculatedByHand(t *testing.T) {

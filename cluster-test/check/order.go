@@ -56,8 +56,8 @@ func (c *checker) realTime(ops []int) {
 	for _, at := range ops {
 		op := &c.h.Ops[at]
 		if latest >= 0 && op.Return < c.h.Ops[latest].Call {
-			c.report.add(OrderInverted, "%s returned before %s was called, but comes after it in shard %d: index %d, offset %d after index %d, offset %d",
-
+			c.report.add(OrderInverted, "%s returned before %s was called, but comes after it in shard %d: "+
+				"index %d, offset %d after index %d, offset %d",
 				op.describe(at), c.h.Ops[latest].describe(latest), op.Answer.Commit.Shard,
 				op.Answer.Commit.Index, op.Answer.Commit.Offset, c.h.Ops[latest].Answer.Commit.Index, c.h.Ops[latest].Answer.Commit.Offset)
 		}

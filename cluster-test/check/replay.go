@@ -231,7 +231,8 @@ func (rp *replay) differs(places []*place, claims [][]int, w candidate) (wrong [
 			op := &rp.c.h.Ops[at]
 			switch {
 			case out.verdict == repeated && !op.Answer.Duplicate:
-				wrong = append(wrong, Violation{DoubleCharge, fmt.Sprintf("%s was decided at %s, but its request id was already decided at %s",
+				wrong = append(wrong, Violation{DoubleCharge, fmt.Sprintf(
+					"%s was decided at %s, but its request id was already decided at %s",
 					op.describe(at), p, out.first)})
 			case out.answer == nil,
 				out.verdict == holdRetried && !op.Answer.Duplicate,

@@ -90,8 +90,8 @@ func (c *checker) checkOffLog(places [][]*place) {
 			c.report.Leases++
 		}
 		if excess := l.sum - max(0, l.granted-l.back); excess > 0 {
-			c.report.add(OverSpent, "of the %d tokens of the lease at %s %d were given back, and %d were spent in %d takes: %d too many; the last is %s",
-
+			c.report.add(OverSpent, "of the %d tokens of the lease at %s %d were given back, "+
+				"and %d were spent in %d takes: %d too many; the last is %s",
 				l.granted, l.place, l.back, l.sum, len(l.spent), excess, c.h.Ops[l.spent[len(l.spent)-1]].describe(l.spent[len(l.spent)-1]))
 		}
 	}
@@ -245,8 +245,8 @@ func (c *checker) within(p promise, ops []*Op) {
 			}
 			ns := acts(op) - first.Call + int64(c.in.Slack)
 			if most := p.most(ns); sum > most {
-				c.report.add(OverAdmitted, "the limit %s of the %s policy %s lets %d tokens through in %v, and from %v on %d were admitted on %q",
-
+				c.report.add(OverAdmitted, "the limit %s of the %s policy %s lets %d tokens through in %v, "+
+					"and from %v on %d were admitted on %q",
 					p.limit.name, p.what, first.Policy, most, time.Duration(ns), time.Duration(first.Call), sum, first.Key)
 				return
 			}

@@ -81,7 +81,8 @@ func (w *spenders) run(takes int) *spenders {
 			p.carry()
 		}
 		p := w.procs[w.rnd.IntN(len(w.procs))]
-		p.take([]string{"leased", "leased", "soft", "soft", "local", "open"}[w.rnd.IntN(6)], fmt.Sprint("k", w.rnd.IntN(2)), 1+w.rnd.Int64N(3))
+		policy := []string{"leased", "leased", "soft", "soft", "local", "open"}[w.rnd.IntN(6)]
+		p.take(policy, fmt.Sprint("k", w.rnd.IntN(2)), 1+w.rnd.Int64N(3))
 		w.pass(2)
 	}
 	w.now += 2e9

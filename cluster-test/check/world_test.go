@@ -132,7 +132,9 @@ func newWorld(t testing.TB, seed uint64, s setup) *world {
 		return w
 	}
 	w.edit("api", api.Limit{Name: "burst", Rate: 10, Per: api.Duration(time.Second), Burst: 10})
-	w.edit("two", api.Limit{Name: "a", Rate: 3, Per: api.Duration(time.Second), Burst: 5}, api.Limit{Name: "b", Rate: 7, Per: api.Duration(7 * time.Second / 2), Burst: 6})
+	w.edit("two",
+		api.Limit{Name: "a", Rate: 3, Per: api.Duration(time.Second), Burst: 5},
+		api.Limit{Name: "b", Rate: 7, Per: api.Duration(7 * time.Second / 2), Burst: 6})
 	w.edit("slow", api.Limit{Name: "daily", Rate: 100, Per: api.Duration(24 * time.Hour), Burst: 30})
 	w.jobs()
 	return w
@@ -227,7 +229,9 @@ func (w *world) step() {
 		case 0:
 			w.edit("api", api.Limit{Name: "burst", Rate: rate, Per: api.Duration(time.Second), Burst: burst})
 		case 1:
-			w.edit("two", api.Limit{Name: "a", Rate: rate, Per: api.Duration(time.Second), Burst: burst}, api.Limit{Name: "c", Rate: 2, Per: api.Duration(time.Second), Burst: burst})
+			w.edit("two",
+				api.Limit{Name: "a", Rate: rate, Per: api.Duration(time.Second), Burst: burst},
+				api.Limit{Name: "c", Rate: 2, Per: api.Duration(time.Second), Burst: burst})
 		case 2:
 			w.edit("two", api.Limit{Name: "b", Rate: rate, Per: api.Duration(3 * time.Second), Burst: burst})
 		default:
@@ -291,7 +295,8 @@ func (w *world) answer(b *sent, encoded []byte) {
 		op.Return = back
 		if res.Status == api.StatusError {
 			op.Outcome, op.Code = NotApplied, res.Code
-			if b.twice && b.batch.Session.Seq == 0 && op.RequestID == "" && (op.makesHold() || op.actsOnHold()) { // the first may have been applied
+			if b.twice && b.batch.Session.Seq == 0 && op.RequestID == "" && (op.makesHold() || op.actsOnHold()) {
+				// the first may have been applied
 				op.Outcome, op.Return = Unknown, Forever
 			}
 			continue

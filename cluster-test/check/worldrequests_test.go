@@ -70,7 +70,8 @@ func (w *world) ask() {
 	}
 	first := &w.h.Ops[b.ops[0]]
 	safe := first.RequestID != "" || first.actsOnHold() && first.Policy != "" || first.Kind == Reserve || first.Kind == Acquire
-	if !atomic && first.RequestID == "" && client < 6 && !slices.Contains([]OpKind{Peek, Refund, Reset}, first.Kind) { // through the Go client
+	if !atomic && first.RequestID == "" && client < 6 && !slices.Contains([]OpKind{Peek, Refund, Reset}, first.Kind) {
+		// through the Go client
 		at := client*100 + int(b.shard.id)
 		if w.session[at] == nil || w.chance(2) {
 			w.session[at] = &api.Session{ID: [16]byte{byte(w.rnd.Uint32()), byte(at), byte(w.rnd.Uint32()), byte(w.rnd.Uint32())}}
@@ -118,7 +119,8 @@ func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atom
 		if !atomic && w.chance(10) { // another client sends the same request with the same id
 			for i := len(w.h.Ops) - 1; i >= max(0, len(w.h.Ops)-40); i-- {
 				if o := &w.h.Ops[i]; o.RequestID != "" && o.Atomic == 0 && view.Route(api.Slot(o.Key)) == b.shard.id {
-					op.Kind, op.Policy, op.Key, op.Cost, op.RequestID, op.CancelOnExpiry = o.Kind, o.Policy, o.Key, o.Cost, o.RequestID, o.CancelOnExpiry
+					op.Kind, op.Policy, op.Key, op.Cost = o.Kind, o.Policy, o.Key, o.Cost
+					op.RequestID, op.CancelOnExpiry = o.RequestID, o.CancelOnExpiry
 					break
 				}
 			}
@@ -243,7 +245,9 @@ func (w *world) act(b *sent, client int, l lent) {
 		id := api.NewHoldID(l.key, [14]byte{byte(w.rnd.Uint32()), 2})
 		op.Hold, op.Policy, op.Key = id[:], "", ""
 	}
-	b.batch.Add(api.Op{Kind: api.Kind(slices.Index(kinds[:], op.Kind)), Cost: op.Cost, Hold: &api.Hold{ID: [16]byte(op.Hold), TTL: op.TTLMS}})
+	b.batch.Add(api.Op{
+		Kind: api.Kind(slices.Index(kinds[:], op.Kind)), Cost: op.Cost, Hold: &api.Hold{ID: [16]byte(op.Hold), TTL: op.TTLMS},
+	})
 	b.ops = append(b.ops, len(w.h.Ops))
 	w.h.Ops = append(w.h.Ops, op)
 }

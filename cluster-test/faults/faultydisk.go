@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
@@ -109,7 +110,9 @@ type faultySnapshots struct {
 	disk *faultyDisk
 }
 
-func (s *faultySnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport) (raft.SnapshotSink, error) {
+func (s *faultySnapshots) Create(
+	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, ci uint64, t raft.Transport,
+) (raft.SnapshotSink, error) {
 	sink, err := s.Snapshots.Create(v, index, term, c, ci, t)
 	if err != nil {
 		return nil, err

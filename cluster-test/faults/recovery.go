@@ -46,7 +46,8 @@ func recoveryVerb(ctx context.Context, args []string) error {
 	}
 	slices.Sort(outages)
 	fmt.Printf("killed %d leaders; takes waited %v to %v, median %v\n",
-		len(outages), outages[0].Round(time.Millisecond), outages[len(outages)-1].Round(time.Millisecond), outages[len(outages)/2].Round(time.Millisecond))
+		len(outages), outages[0].Round(time.Millisecond), outages[len(outages)-1].Round(time.Millisecond),
+		outages[len(outages)/2].Round(time.Millisecond))
 	if worst := outages[len(outages)-1]; worst > maxOutage {
 		return fmt.Errorf("takes waited up to %v, want at most %v", worst, maxOutage)
 	}
