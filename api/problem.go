@@ -146,6 +146,7 @@ type Problem struct {
 
 	// Policies holds the policies of a binary batch whose shard is unavailable. The client needs them
 	// to follow on_unavailable. See [Problem.PolicySets].
+	// A misrouted batch gets them, too. A set without limits means that the policy does not exist.
 	Policies []byte `json:"policies,omitempty"`
 
 	// RetryAfter is the Retry-After header, which is in whole seconds, rounded up. 0 means that

@@ -23,6 +23,10 @@ type policyCache struct {
 func (c *policyCache) learn(sets []api.SetInfo) (changed bool) {
 	for i := range sets {
 		set := &sets[i]
+		if len(set.Limits) == 0 {
+			c.forget(set.Policy)
+			continue
+		}
 		c.mu.RLock()
 		isNew := c.isNew(set)
 		c.mu.RUnlock()
@@ -42,11 +46,20 @@ func (c *policyCache) learn(sets []api.SetInfo) (changed bool) {
 	return changed
 }
 
+// forget removes a policy that no longer exists, along with its anonymous part.
+func (c *policyCache) forget(name string) {
+	name, _ = api.CutAnonymous(name)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.byName, name)
+	delete(c.byName, api.Anonymous(name))
+}
+
 // isNew reports whether set should replace what the client knows about its policy. c.mu is held.
 func (c *policyCache) isNew(set *api.SetInfo) bool {
 	known := c.byName[set.Policy]
 	switch {
-	case set.Policy == "" || strings.HasPrefix(set.Policy, "inline:") || len(set.Limits) == 0:
+	case set.Policy == "" || strings.HasPrefix(set.Policy, "inline:"):
 		return false
 	case known == nil:
 		return len(c.byName) < maxPolicies

@@ -125,7 +125,8 @@ const maxPolicyBytes = 16 << 10
 // misrouted. Clients need them to apply failure rules, and to route the keys of pools.
 func (l *Limiter) AttachPolicies(b *api.Batch, err error) error {
 	p := api.AsProblem(err)
-	if !isUnavailable(p.Code) && p.Code != api.NotLeader && p.Code != api.CrossShard {
+	misrouted := p.Code == api.NotLeader || p.Code == api.CrossShard
+	if !isUnavailable(p.Code) && !misrouted {
 		return err
 	}
 	var encoded []byte
@@ -133,6 +134,9 @@ func (l *Limiter) AttachPolicies(b *api.Batch, err error) error {
 		// The client uses these limits for all keys, so overrides and hot keys don't matter here.
 		ref := &b.Policies[i]
 		s, ok := l.catalog.Policy(ref.Name)
+		if !ok && misrouted && !api.IsExternal(ref.Name) { // the client may still route by the pool of a deleted policy
+			s, ok = policy.Unknown(ref.Name), true
+		}
 		if !ok || ref.Inline != nil || ref.Denied != nil || len(encoded)+len(s.Encoded) > maxPolicyBytes {
 			continue
 		}

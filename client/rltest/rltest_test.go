@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlrate"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -169,5 +170,31 @@ func TestOpenRejectsAnInvalidPolicy(t *testing.T) {
 	var p *api.Problem
 	if !errors.As(err, &p) || p.Code != api.InvalidPolicy {
 		t.Errorf("got %v, want an invalid-policy problem", err)
+	}
+}
+
+// The client sends all keys of a pool to one shard. Without the policy, they belong to different ones.
+func TestADeletedPoolDoesNotBlockOtherPolicies(t *testing.T) {
+	c := rltest.New(t, `
+{name: pooled, limits: [{rate: 10, per: 1s}], pool: [{rate: 100, per: 1s}]}
+---
+{name: other, limits: [{rate: 10, per: 1s}]}
+`).Client()
+	_, err := c.Take(t.Context(), "pooled", "k", 1)
+	testutil.Must(t, err)
+	testutil.Must(t, c.DeletePolicy(t.Context(), "pooled"))
+
+	var requests []client.Request
+	for _, key := range strings.Fields("a b c d e f g h") {
+		requests = append(requests, client.Request{Policy: "other", Key: key},
+			client.Request{Policy: "pooled", Key: key, Anonymous: true}, client.Request{Policy: "pooled", Key: key})
+	}
+	results, err := c.TakeBatch(t.Context(), requests)
+	testutil.Must(t, err)
+	want := map[string]error{"pooled": client.ErrUnknownPolicy, "other": nil}
+	for i, r := range requests {
+		if !errors.Is(results[i].Err, want[r.Policy]) {
+			t.Errorf("%s, key %s: got the error %v, want %v", r.Policy, r.Key, results[i].Err, want[r.Policy])
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -99,8 +100,9 @@ func (c *Caller) newOp(kind check.OpKind) *check.Op {
 	}
 	if kind == check.Take {
 		op.MaxWaitMS = c.maxWaitMS()
-		if c.rng.IntN(8) == 0 { // the policy may have no limit with this name
-			op.Costs = map[string]int64{pick(c.rng, []string{"only", "a", "pool"}): c.rng.Int64N(6)}
+		if c.rng.IntN(8) == 0 { // an edit or an override may have removed this limit
+			p := pick(c.rng, c.w.Policies.general)
+			op.Policy, op.Costs = p.Name, map[string]int64{pick(c.rng, slices.Concat(p.Limits, p.Pool)).Name: c.rng.Int64N(6)}
 		}
 	}
 	return op
