@@ -11,6 +11,7 @@ import (
 // runPlan sends the plan's parts to their shards and merges the answers. It frees the plan.
 func (l *Limiter) runPlan(ctx context.Context, pl *plan, o Options) ([]byte, error) {
 	defer pl.free()
+	defer l.forgetDenials(pl)
 	if len(pl.parts) > 1 {
 		l.dispatchAll(ctx, pl.parts, o)
 	} else if len(pl.parts) == 1 {

@@ -62,6 +62,8 @@ const (
 	refusedDraining   = fault(api.Draining)
 	refusedOverloaded = fault(api.Overloaded)
 	unknownLost       = fault(api.OutcomeUnknown)
+
+	slowCommit fault = "slow commit" // succeeds after 2 ms
 )
 
 func newFakeCluster(t testing.TB) *fakeCluster {
@@ -187,6 +189,9 @@ func (n *fakeNode) Submit(shard uint32, p *Proposal) {
 		p.Done(nil, api.NewProblem(api.OutcomeUnknown, "fake"))
 	case refusedByMachine:
 		p.Done(m.refuse(p, api.RequestIDReused), nil)
+	case slowCommit:
+		reply := m.apply(p)
+		time.AfterFunc(2*time.Millisecond, func() { p.Done(reply, nil) })
 	case noFault:
 		p.Done(m.apply(p), nil)
 	}

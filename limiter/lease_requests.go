@@ -94,7 +94,7 @@ func (q *leaseQueue) sendBatch(requests []*lease.Request) error {
 			b.Add(op)
 		}
 	}
-	l, first := q.buckets.limiter, requests[0].Entry()
+	l := q.buckets.limiter
 	maybeApplied := false
 	for began := time.Now(); ; {
 		reply, err := l.doInBackground(b, requestTimeout)
@@ -103,7 +103,7 @@ func (q *leaseQueue) sendBatch(requests []*lease.Request) error {
 		}
 		p := api.AsProblem(err)
 		if isUnavailable(p.Code) {
-			l.beginOutage(q.shard, first.Policy(), first.Key(), p)
+			l.beginOutage(q.shard, p)
 		}
 		maybeApplied = maybeApplied || p.Outcome != api.NotApplied
 		retry := maybeApplied && p.Retryable && time.Since(began) <= requestRetryFor

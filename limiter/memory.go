@@ -102,7 +102,7 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 		out, err := l.memory.Await(waitCtx, w.entry, w.cost, w.request)
 		shardTimedOut := err != nil && waitCtx.Err() != nil && ctx.Err() == nil
 		if shardTimedOut && timeout >= minRuleTimeout {
-			l.beginOutage(w.item.shard, w.entry.Policy(), w.entry.Key(), err)
+			l.beginOutage(w.item.shard, err)
 		}
 		pl.setOutcome(w.item, out)
 	}
@@ -131,6 +131,20 @@ func (l *Limiter) learn(b *api.Batch, sets []*policy.Set, reply []byte) {
 			e.Learn(now, info, res)
 		} else if sets[op.Policy].Unavailable == api.FailLocal {
 			l.memory.Put(now, info.Policy, op.Key, info, res)
+		}
+	}
+}
+
+// forgetDenials lets takes use the tokens that a plan's refunds and resets have freed.
+func (l *Limiter) forgetDenials(pl *plan) {
+	if pl.onlyTakes {
+		return
+	}
+	for i, op := range pl.batch.All() {
+		if it := &pl.items[i]; it.forShard() && (op.Kind == api.Refund || op.Kind == api.Reset) {
+			if e := l.memory.Get(it.set.Policy, op.Key); e != nil {
+				e.ForgetDenial()
+			}
 		}
 	}
 }

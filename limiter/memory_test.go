@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func leased(s *api.SetInfo) {
@@ -300,4 +301,17 @@ func TestChargedTakeIsNotReportedAsFailed(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestResetEndsTheDenialsOfALease(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.addPolicy("leased", 3, leased)
+		n, k := c.nodes["n1"], keyIn(1, 0)
+		for range 10 {
+			n.mustDo(t, batchOf(take("leased", k)))
+		}
+		n.mustDo(t, batchOf(take("leased", k).as(api.Reset).cost(0)))
+		_, results := n.mustDo(t, batchOf(take("leased", k)))
+		testutil.Equal(t, "status", results[0].Status, api.StatusAllowed)
+	})
 }

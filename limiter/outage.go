@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"cmp"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -32,22 +33,33 @@ func (l *Limiter) outage(shard uint32) *outage {
 	return o.(*outage)
 }
 
-// beginOutage marks a shard as unavailable, until it answers a peek at the bucket that has just failed.
-func (l *Limiter) beginOutage(shard uint32, policy, key string, cause error) {
+// beginOutage marks a shard as unavailable, until it answers a probe.
+func (l *Limiter) beginOutage(shard uint32, cause error) {
 	o := l.outage(shard)
 	if !o.start.CompareAndSwap(0, l.now()) {
 		return
 	}
 	l.logger.Warn("a shard is not responding; each policy's on_unavailable decides its takes", "shard", shard, "error", cause)
-	var peek api.Batch
-	peek.Add(api.Op{Kind: api.Peek, Policy: peek.Ref(policy), Key: key})
+	probe := l.newProbe(shard)
 	go func() {
 		for pause(l.background, probeInterval) {
-			if _, err := l.doInBackground(&peek, ruleTimeout); err == nil || !isUnavailable(api.AsProblem(err).Code) {
+			if _, err := l.doInBackground(probe, ruleTimeout); err == nil || !isUnavailable(api.AsProblem(err).Code) {
 				o.start.Store(0)
 				l.logger.Info("a shard is responding again", "shard", shard)
 				return
 			}
 		}
 	}()
+}
+
+// newProbe returns a peek for a shard. It has its own limit, because a policy could be deleted during the outage.
+func (l *Limiter) newProbe(shard uint32) *api.Batch {
+	key := "probe"
+	for i := 0; i < api.Slots && l.catalog.Route(api.Slot(key)) != shard; i++ {
+		key = "probe-" + strconv.Itoa(i)
+	}
+	limit := api.External(api.RedisPolicy, api.LimitInfo{Rate: 1, Per: int64(time.Second), Burst: 1})
+	b := new(api.Batch)
+	b.Add(api.Op{Kind: api.Peek, Policy: b.Ref(limit), Key: key})
+	return b
 }

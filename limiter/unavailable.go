@@ -53,8 +53,7 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) 
 	}
 	gaveUpEarly := sendCtx.Err() != nil && timeout < minRuleTimeout
 	if !gaveUpEarly {
-		op := part.firstOp()
-		l.beginOutage(part.shard, part.sets[op.Policy].Policy, op.Key, p)
+		l.beginOutage(part.shard, p)
 	}
 	return l.applyRules(part, p)
 }
@@ -62,7 +61,8 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) 
 // ruleTimeoutWithin returns how long to wait for the shard, so that there is time left to answer.
 func ruleTimeoutWithin(ctx context.Context) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
-		return min(ruleTimeout, time.Until(end)-answerMargin)
+		left := time.Until(end)
+		return min(ruleTimeout, left-min(answerMargin, left/4))
 	}
 	return ruleTimeout
 }

@@ -187,6 +187,34 @@ func TestShortDeadlineDoesNotOpenTheBreaker(t *testing.T) {
 	})
 }
 
+// Envoy's default timeout is 20 ms.
+func TestShortDeadlineStillWaitsForAHealthyShard(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.addPolicy("open", 3, failOpen)
+		for _, timeout := range []time.Duration{5 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond} {
+			c.injectFaults(1, slowCommit)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			reply, err := c.nodes["n1"].Do(ctx, batchOf(take("open", keyIn(1, 0))), Options{})
+			testutil.Must(t, err)
+			r, _ := decodeReply(t, reply)
+			testutil.Equal(t, fmt.Sprint("source with a timeout of ", timeout), r.Sets[0].Source, api.FromStore)
+		}
+	})
+}
+
+func TestDeletingAPolicyDoesNotEndAnOutage(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.addPolicy("open", 3, failOpen)
+		c.setLeader(1, "")
+		n := c.nodes["n1"]
+		n.wantSource(t, take("open", keyIn(1, 0)), api.FromOpen)
+		delete(n.sets, "open")
+		time.Sleep(time.Minute)
+		testutil.Equal(t, "ongoing", n.outage(1).isOngoing(), true)
+	})
+}
+
 func TestEachShardHasItsOwnBreaker(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.addPolicy("open", 3, failOpen)
