@@ -25,7 +25,8 @@ type call struct {
 	onDone  func()         // if not nil, it runs instead of signaling done
 
 	mu      sync.Mutex
-	timeout time.Duration // counted from when the first item is queued; 0 if only the caller's context applies
+	start   int64         // in Client.now time
+	timeout time.Duration // counted from start; 0 if only the caller's context applies
 	timer   *time.Timer
 	timing  bool          // timer has been started
 	failed  bool          // the call was aborted, and accepts no more results
@@ -59,7 +60,7 @@ func (c *Client) newCall(ctx context.Context, n int) *call {
 	}
 	cl.mu.Lock() // Close may have seen cl before it was reused
 	defer cl.mu.Unlock()
-	cl.missing, cl.timeout = n, c.timeout
+	cl.missing, cl.start, cl.timeout = n, c.now(), c.timeout
 	if _, ok := ctx.Deadline(); ok {
 		cl.timeout = 0
 	}
@@ -82,13 +83,14 @@ func (cl *call) recycle() {
 	cl.c.calls.Put(cl)
 }
 
-// startTimer makes the call fail after a timeout, unless the timeout is 0 or the timer is already running.
-// cl.mu is held.
+// startTimer makes the call fail when timeout has passed since its start, unless timeout is 0 or the timer is
+// already running. cl.mu is held.
 func (cl *call) startTimer(timeout time.Duration) {
 	if timeout == 0 || cl.timing || cl.failed {
 		return
 	}
 	cl.timing = true
+	timeout -= time.Duration(cl.c.now() - cl.start)
 	if cl.timer != nil {
 		cl.timer.Reset(timeout)
 		return

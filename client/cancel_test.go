@@ -259,3 +259,24 @@ func TestCloseEndsWaitingCalls(t *testing.T) {
 		t.Errorf("got %v, want ErrClosed", err)
 	}
 }
+
+func TestTheTimeoutIncludesFindingTheCluster(t *testing.T) {
+	for name, take := range map[string]func(context.Context, *client.Client){
+		"single": func(ctx context.Context, c *client.Client) { c.Take(ctx, "api", "k", 1) },
+		"batch": func(ctx context.Context, c *client.Client) {
+			c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: "k"}})
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newInMemoryFake(t, 1, 1)
+			f.setLeader(1, -1)
+			slow := roundTripper(func(r *http.Request) (*http.Response, error) {
+				time.Sleep(300 * time.Millisecond)
+				return f.RoundTrip(r)
+			})
+			start := time.Now()
+			take(t.Context(), f.client(t, withTransport(slow), client.WithTimeout(time.Second)))
+			testutil.Equal(t, name, time.Since(start), time.Second)
+		})
+	}
+}

@@ -323,7 +323,11 @@ func (f *fake) decide(node int, b *api.Batch, direct bool) ([]byte, *api.Problem
 		sh.sessions[b.Session.ID] = session
 	}
 	if b.Session.Seq <= session.acked {
-		return nil, api.NewProblem(api.SessionStale, "the session has acknowledged %d", b.Session.Seq)
+		reply := api.BeginReply(nil, b.N, api.Commit{Shard: shard})
+		for range b.N {
+			reply = api.AppendResult(reply, &api.Result{Status: api.StatusError, Code: api.SessionStale})
+		}
+		return api.FinishReply(reply, 0, nil), nil
 	}
 	session.acked = max(session.acked, b.Session.Acked)
 	if reply := slices.Clone(session.replies[b.Session.Seq]); reply != nil {

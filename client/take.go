@@ -102,6 +102,7 @@ func (c *Client) doItem(ctx context.Context, it item, opts []TakeOption) (d Deci
 	traceparent, end := c.trace(ctx, it.Kind.String(), it.policy)
 	defer func() { end(err) }()
 	hasRule := it.Kind == api.Take && c.memory.hasRule(it.policy)
+	start := c.now()
 	r, err := c.dir.awaitRoutes(ctx, hasRule)
 	if err != nil {
 		return d, extra, err
@@ -114,7 +115,7 @@ func (c *Client) doItem(ctx context.Context, it item, opts []TakeOption) (d Deci
 	if hasRule {
 		cl.timeout = c.timeout
 	}
-	it.call, cl.traceparent = cl, traceparent
+	it.call, cl.start, cl.traceparent = cl, start, traceparent
 	if err := s.push([]item{it}); err != nil {
 		return d, extra, err
 	}
