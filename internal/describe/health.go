@@ -80,7 +80,6 @@ func outages(c *api.Cluster) (list []string) {
 			down, silent = append(down, n.ID), append(silent, n.ID)
 		}
 	}
-	again := Plural(len(silent), "Restart it.", "Restart them.")
 	allWiped := len(silent) > 0 && !slices.ContainsFunc(silent, func(id string) bool { return !IsWaiting(c, id) })
 	switch {
 	case LostMajority(c) && allWiped:
@@ -90,25 +89,36 @@ func outages(c *api.Cluster) (list []string) {
 		list = append(list, fmt.Sprintf("the cluster has lost its majority: %s, so takes and changes are failing.", notResponding(down)))
 	case LostMajority(c):
 		list = append(list, fmt.Sprintf("the cluster has lost its majority: %s, so takes and changes are failing. %s "+
-			"If you can't, see 'rlstore recover --help'.", notResponding(down), again))
-	case allWiped:
-		for _, id := range silent {
-			list = append(list, fmt.Sprintf("%s has lost its data. "+
-				"To let it copy the data from the others, run 'rlstore cluster replace %[1]s'.", id))
-		}
-	case len(silent) > 0:
-		machine, id := "the machine", silent[0]
-		if len(silent) > 1 {
-			machine, id = "a machine", "NODE"
-		}
-		list = append(list, fmt.Sprintf("%s. %s If %s is lost, start a node with the same --node-id and an empty data directory, "+
-			"then run 'rlstore cluster replace %s'.",
-			notResponding(silent), again, machine, id))
+			"If you can't, see 'rlstore recover --help'.", notResponding(down), Plural(len(silent), "Restart it.", "Restart them.")))
+	default:
+		list = adviseOnSilentNodes(c, silent)
 	}
 	for _, id := range joining {
 		list = append(list, id+" has just joined and is copying the data. Wait until it can vote.")
 	}
 	return list
+}
+
+// adviseOnSilentNodes says how to bring nodes back to a cluster that still has its majority.
+func adviseOnSilentNodes(c *api.Cluster, silent []string) (list []string) {
+	var stopped []string
+	for _, id := range silent {
+		if !IsWaiting(c, id) {
+			stopped = append(stopped, id)
+			continue
+		}
+		list = append(list, fmt.Sprintf("%s has lost its data. "+
+			"To let it copy the data from the others, run 'rlstore cluster replace %[1]s'.", id))
+	}
+	if len(stopped) == 0 {
+		return list
+	}
+	restart, id := "Restart it. If the machine", stopped[0]
+	if len(stopped) > 1 {
+		restart, id = "Restart them. If a machine", "NODE"
+	}
+	return append(list, fmt.Sprintf("%s. %s is lost, start a node with the same --node-id and an empty data directory, "+
+		"then run 'rlstore cluster replace %s'.", notResponding(stopped), restart, id))
 }
 
 func notResponding(nodes []string) string {

@@ -40,6 +40,8 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 	diskFull.Nodes[0].Draining, diskFull.Nodes[0].Problem = true, "its disk is full"
 	wiped := fakeCluster(3, leaderless, "n2", "n3")
 	wiped.Waiting = []api.MemberRequest{{ID: "n2"}, {ID: "n3"}}
+	oneWiped := fakeCluster(5, withLeader, "n2", "n3")
+	oneWiped.Waiting = []api.MemberRequest{{ID: "n2"}}
 	for _, tt := range []struct {
 		c    *api.Cluster
 		want string // prefix of the status and the problems; a blank line ends them
@@ -49,6 +51,7 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		{repairing, "degraded: n2 had damaged files and is copying them from the other nodes. Check its disk.\nn3 had damaged files"},
 		{diskFull, "unhealthy: n1 needs attention: its disk is full.\n\n"},
 		{wiped, "unhealthy: the cluster has lost its majority: n2 and n3 restarted without any data"},
+		{oneWiped, "degraded: n2 has lost its data. To let it copy the data from the others, run 'rlstore cluster replace n2'.\nn3 is not"},
 		{needed, "degraded: n3 has just joined"},
 		{joining, "degraded: n4 has just joined and is copying the data. Wait until it can vote.\n\n"},
 		{fakeCluster(3, withLeader), "healthy: 3 nodes are up"},
