@@ -20,7 +20,7 @@ type Client struct {
 	start         time.Time
 	dir           *directory
 	calls         sync.Pool // of *call
-	memory        *memory
+	memory        *memoryBuckets
 	policies      policyCache
 
 	ctx     context.Context // ends with Close
@@ -46,7 +46,7 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	}
 	c := &Client{config: cfg, start: time.Now()}
 	c.policies.byName = map[string]*api.SetInfo{}
-	c.memory = newMemory(c, cfg.clock)
+	c.memory = newMemoryBuckets(c, cfg.clock)
 	if c.logger == nil {
 		c.logger = slog.New(slog.DiscardHandler)
 	}

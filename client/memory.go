@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -10,9 +9,9 @@ import (
 	"github.com/rlstore/rlstore/lease"
 )
 
-// memory decides takes without the store. It serves leased and soft policies, and applies failure rules when
-// the store does not answer. Package lease counts the tokens, and memory sends that package's requests to the store.
-type memory struct {
+// memoryBuckets decides takes without the store. It serves leased and soft policies, and applies failure rules when
+// the store does not answer. Package lease counts the tokens, and this type sends its requests to the store.
+type memoryBuckets struct {
 	*lease.Driver
 	c *Client
 
@@ -24,14 +23,12 @@ type memory struct {
 // returnTimeout is how long Close waits for leases to be returned.
 const returnTimeout = time.Second
 
-func newMemory(c *Client, clock Clock) *memory {
+func newMemoryBuckets(c *Client, clock Clock) *memoryBuckets {
 	if clock == nil {
 		clock = lease.MachineClock()
 	}
-	m := &memory{c: c}
-	m.Driver = lease.NewDriver(clock, lease.Config{
-		Send: m.send, Random: rand.Uint64, Instance: rand.Uint64(), Derive: limitsOf,
-	})
+	m := &memoryBuckets{c: c}
+	m.Driver = lease.NewDriver(clock, m.send, limitsOf)
 	return m
 }
 
@@ -46,7 +43,7 @@ func limitsOf(state *lease.StoreState) any {
 
 // take decides a take from memory. It may wait for a lease. If ok is false, the store must
 // decide.
-func (m *memory) take(ctx context.Context, policy, key string, cost int64, d *Decision) (ok bool, err error) {
+func (m *memoryBuckets) take(ctx context.Context, policy, key string, cost int64, d *Decision) (ok bool, err error) {
 	e := m.Get(policy, key)
 	if e == nil {
 		return false, nil
@@ -67,7 +64,7 @@ func (m *memory) take(ctx context.Context, policy, key string, cost int64, d *De
 }
 
 // takeNow is like take, but does not wait for a lease.
-func (m *memory) takeNow(policy, key string, cost int64, d *Decision) (ok bool) {
+func (m *memoryBuckets) takeNow(policy, key string, cost int64, d *Decision) (ok bool) {
 	e := m.Get(policy, key)
 	if e == nil {
 		return false
@@ -78,7 +75,7 @@ func (m *memory) takeNow(policy, key string, cost int64, d *Decision) (ok bool) 
 
 // takeAll decides as many requests as possible from memory. It reports whether nothing is left for
 // the store.
-func (m *memory) takeAll(requests []Request, cl *call) bool {
+func (m *memoryBuckets) takeAll(requests []Request, cl *call) bool {
 	if m.Len() == 0 {
 		return false
 	}
@@ -116,7 +113,7 @@ func (d *Decision) setOutcome(e *lease.Entry, out *lease.Outcome, cost int64) bo
 }
 
 // refund returns tokens that were spent from memory. If it returns false, the store must do so.
-func (m *memory) refund(d *Decision) bool {
+func (m *memoryBuckets) refund(d *Decision) bool {
 	e := m.Get(d.Policy, d.Key)
 	switch d.Source {
 	case api.SourceLease, api.SourceSoft:
@@ -131,7 +128,7 @@ func (m *memory) refund(d *Decision) bool {
 }
 
 // learn updates a key's entry from the store's response. set is nil if the response has no limits.
-func (m *memory) learn(it *item, set *api.SetInfo, res *api.Result) {
+func (m *memoryBuckets) learn(it *item, set *api.SetInfo, res *api.Result) {
 	if it.inline || it.Kind.OnHold() {
 		return
 	}
@@ -149,14 +146,14 @@ func (m *memory) learn(it *item, set *api.SetInfo, res *api.Result) {
 }
 
 // send sends a request to the store. If that is impossible now, the request ends at once.
-func (m *memory) send(req *lease.Request) {
+func (m *memoryBuckets) send(req *lease.Request) {
 	if err := m.push(req); err != nil {
 		req.End(m.Now(), err)
 	}
 }
 
 // push queues a request in the shard of its key.
-func (m *memory) push(req *lease.Request) error {
+func (m *memoryBuckets) push(req *lease.Request) error {
 	e := req.Entry()
 	s := m.c.dir.routes.Load().bySlot[api.Slot(e.Key())] // known, because the store has answered before
 	if err := s.admit(m.c.ctx, &item{policy: e.Policy(), Op: api.Op{Kind: api.Lease, Key: e.Key()}}); err != nil {
@@ -177,7 +174,7 @@ func (m *memory) push(req *lease.Request) error {
 }
 
 // end ends the request of a call. The caller must not hold a lock, because this may send more requests.
-func (m *memory) end(cl *call) {
+func (m *memoryBuckets) end(cl *call) {
 	var why error
 	req := cl.request
 	for i := range cl.results {

@@ -46,7 +46,7 @@ func isAuthError(err error) bool {
 
 // applyRule applies the failure rule of a policy to a take or peek that failed with err. It returns
 // false if the error stands.
-func (m *memory) applyRule(ctx context.Context, it *item, err error, d *Decision) bool {
+func (m *memoryBuckets) applyRule(ctx context.Context, it *item, err error, d *Decision) bool {
 	if !isUnavailable(err) || it.inline || it.policy == "" || it.Kind != api.Take && it.Kind != api.Peek {
 		return false
 	}
@@ -62,7 +62,7 @@ func (m *memory) applyRule(ctx context.Context, it *item, err error, d *Decision
 }
 
 // takeByRule decides a take of cost tokens without the store. It returns false if the take must fail.
-func (m *memory) takeByRule(it *item, cost int64, d *Decision) bool {
+func (m *memoryBuckets) takeByRule(it *item, cost int64, d *Decision) bool {
 	policy, key, set := it.policy, it.Key, m.c.policies.get(it.policy)
 	open := Decision{Allowed: true, Cost: cost, State: State{Policy: policy, Key: key, Source: api.SourceOpen}}
 	if set == nil {
@@ -93,7 +93,7 @@ func (m *memory) takeByRule(it *item, cost int64, d *Decision) bool {
 
 // applyRules applies failure rules to the failed requests of a batch. If err is not nil, every request
 // that was not decided from memory has failed.
-func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call,
+func (m *memoryBuckets) applyRules(ctx context.Context, requests []Request, cl *call,
 	results []BatchResult, err error) ([]BatchResult, error) {
 	decided := err == nil
 	if err != nil {
@@ -119,7 +119,7 @@ func (m *memory) applyRules(ctx context.Context, requests []Request, cl *call,
 
 // hasRule reports whether a failure rule may decide takes of a policy. Then the client's timeout
 // applies even if the context has a later deadline.
-func (m *memory) hasRule(policy string) bool {
+func (m *memoryBuckets) hasRule(policy string) bool {
 	if set := m.c.policies.get(policy); set != nil {
 		return set.Unavailable != api.FailClosed
 	}
@@ -127,7 +127,7 @@ func (m *memory) hasRule(policy string) bool {
 }
 
 // recordOutage records that a take has failed, and returns how long its shard has been failing.
-func (m *memory) recordOutage(it *item) time.Duration {
+func (m *memoryBuckets) recordOutage(it *item) time.Duration {
 	r, now := m.c.dir.routes.Load(), m.Now()
 	if r == nil {
 		return 0
@@ -141,7 +141,7 @@ func (m *memory) recordOutage(it *item) time.Duration {
 // with its error.
 //
 // In each outage, only the first takes of a policy wait for this. After that, the breaker's probes fetch the policy.
-func (m *memory) fetchPolicy(ctx context.Context, policy, key string) {
+func (m *memoryBuckets) fetchPolicy(ctx context.Context, policy, key string) {
 	ctx, cancel := m.c.withTimeout(ctx)
 	defer cancel()
 	done := make(chan struct{})

@@ -106,7 +106,7 @@ func (a *atomicBatch) copyOf(key string, keyHash uint64, s *limitSet) *bucketCop
 	}
 	a.copies = append(a.copies, bucketCopy{hash: hash, key: key, sameHash: last})
 	c := &a.copies[len(a.copies)-1]
-	c.where = a.m.fetch(&c.b, hash, key, s)
+	c.where = a.m.loadBucket(&c.b, hash, key, s)
 	if !c.where.found {
 		if !isOverflowKey(key) && !a.m.hasRoom(s, key) {
 			a.copies = a.copies[:len(a.copies)-1]
@@ -221,7 +221,7 @@ func (a *atomicBatch) tryOp(op *api.Op, s *limitSet) opError {
 			a.ids = map[string]struct{}{}
 		}
 		a.ids[op.RequestID] = struct{}{}
-		found, e := a.m.recall(op.RequestID, hashID(op.RequestID, a.m.caller), fingerprint(op, s, keyHash))
+		found, e := a.m.findRequestID(op.RequestID, hashID(op.RequestID, a.m.caller), fingerprint(op, s, keyHash))
 		if e.failed() {
 			return e
 		}
@@ -297,7 +297,7 @@ func (a *atomicBatch) finish(dst []byte, in *batch) ([]byte, error) {
 			id, fp = hashID(op.RequestID, m.caller), fingerprint(&op, s, keyHash)
 		}
 		if a.duplicates > 0 {
-			m.recall(op.RequestID, id, fp)
+			m.findRequestID(op.RequestID, id, fp)
 			dst = api.AppendResult(dst, res)
 			continue
 		}

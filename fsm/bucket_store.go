@@ -2,9 +2,10 @@ package fsm
 
 import "github.com/rlstore/rlstore/fsm/algorithm"
 
-// view unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket]. If the bucket
-// is missing or corrupt, b starts fresh. reason says what was corrupt. view changes nothing in m.
-func (m *Buckets) view(b *bucket, hash uint64, key string, s *limitSet, now algorithm.Moment) (where place, reason Corruption) {
+// viewBucket unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket]. If the bucket
+// is missing or corrupt, b starts fresh. reason says what was corrupt. viewBucket changes nothing in m.
+func (m *Buckets) viewBucket(b *bucket, hash uint64, key string, s *limitSet,
+	now algorithm.Moment) (where place, reason Corruption) {
 	where = m.table.find(hash, s.keyspace, key, &m.sets)
 	if where.found {
 		reason = b.load(m.table.record(hash, where), &m.sets, m.stamp)
@@ -30,15 +31,15 @@ func (m *Buckets) view(b *bucket, hash uint64, key string, s *limitSet, now algo
 	}
 	if b.set.pooled && key != poolKey {
 		var pool bucket
-		m.view(&pool, b.set.poolHash(), poolKey, b.set, now)
+		m.viewBucket(&pool, b.set.poolHash(), poolKey, b.set, now)
 		b.joinPool(&pool)
 	}
 	return where, reason
 }
 
-// fetch is like view, but for an operation that may change the bucket. It deletes a corrupt record.
-func (m *Buckets) fetch(b *bucket, hash uint64, key string, s *limitSet) place {
-	where, reason := m.view(b, hash, key, s, m.now)
+// loadBucket is like viewBucket, but for an operation that may change the bucket. It deletes a corrupt record.
+func (m *Buckets) loadBucket(b *bucket, hash uint64, key string, s *limitSet) place {
+	where, reason := m.viewBucket(b, hash, key, s, m.now)
 	if reason != Intact {
 		m.corrupt[reason]++
 		m.table.drop(hash, where.loc, &m.sets)
@@ -47,7 +48,7 @@ func (m *Buckets) fetch(b *bucket, hash uint64, key string, s *limitSet) place {
 	return where
 }
 
-// store writes a changed bucket to where fetch found it.
+// store writes a changed bucket to where loadBucket found it.
 func (m *Buckets) store(hash uint64, where place, key string, b *bucket) {
 	m.storeKey(hash, where, key, b)
 	if b.set.pooled {

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// makeHold applies a reserve or an acquire. fetch has read the bucket into m.current.
+// makeHold applies a reserve or an acquire. loadBucket has read the bucket into m.current.
 //
 // The caller chooses the hold's id, so the same operation with the same id is a retry, even if the hold
 // has ended. It is answered as a duplicate, with the current state of the bucket.
@@ -189,7 +189,7 @@ func (m *Buckets) settleReservation(h *hold, final price, r *settledHold) {
 		return
 	}
 	b, hash := &m.current, h.bucketHash()
-	where := m.fetch(b, hash, h.key, h.set)
+	where := m.loadBucket(b, hash, h.key, h.set)
 	if uniform {
 		final.defaultCost = min(final.defaultCost, h.cost+b.credit())
 	}

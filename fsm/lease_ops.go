@@ -23,12 +23,12 @@ const maxLeases = 4096
 //   - A repeated request gets the same tokens again while the lease lives.
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
 
-// makeLease applies a lease operation. fetch has read the bucket into m.current.
+// makeLease applies a lease operation. loadBucket has read the bucket into m.current.
 func (m *Buckets) makeLease(op *api.Op, s *limitSet, keyHash, hash uint64, where place) opError {
 	b, res := &m.current, &m.res
 	if n := m.holds.byID[op.Hold.ID]; n != nil && n.kind == api.Lease && n.expires <= m.stamp {
 		m.expireLease(n)
-		where = m.fetch(b, hash, op.Key, s)
+		where = m.loadBucket(b, hash, op.Key, s)
 	}
 	asked := *op
 	asked.Cost = 0 // see hold.fingerprint
@@ -95,7 +95,7 @@ func (m *Buckets) settleLease(n *holdNode, spent int64) *settledHold {
 		return r
 	}
 	b, hash := &m.current, h.bucketHash()
-	where := m.fetch(b, hash, h.key, h.set)
+	where := m.loadBucket(b, hash, h.key, h.set)
 	m.holds.remove(n, &m.sets)
 	m.holds.attachLeases(b, hash, h.key)
 	if spent < h.cost {

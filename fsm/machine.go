@@ -53,7 +53,7 @@ type scratch struct {
 	// For one operation.
 	current bucket          // its bucket; also overwritten by the sweep and when a hold is settled
 	pool    bucket          // only storePool uses it
-	res     api.Result      // its result; recall and appendError overwrite it
+	res     api.Result      // its result; findRequestID and appendError overwrite it
 	outcome api.HoldOutcome // res.Hold points here
 }
 

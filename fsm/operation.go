@@ -63,14 +63,14 @@ func (m *Buckets) applyOp(h *hashedOp, offset uint32) opError {
 	var id, fp uint64
 	if op.RequestID != "" {
 		id, fp = hashID(op.RequestID, m.caller), fingerprint(op, h.set, h.keyHash)
-		if found, e := m.recall(op.RequestID, id, fp); found || e.failed() {
+		if found, e := m.findRequestID(op.RequestID, id, fp); found || e.failed() {
 			return e
 		}
 		if !m.quota.Fits(m.caller, requestIDBytes+len(op.RequestID)) {
 			return errOverQuota
 		}
 	}
-	if h.set.err.failed() { // after recall, because a retry gets its original answer
+	if h.set.err.failed() { // after findRequestID, because a retry gets its original answer
 		return h.set.err
 	}
 	if op.Costs != "" && !h.set.off {
@@ -78,7 +78,7 @@ func (m *Buckets) applyOp(h *hashedOp, offset uint32) opError {
 			return e
 		}
 	}
-	where := m.fetch(&m.current, h.hash, op.Key, h.set)
+	where := m.loadBucket(&m.current, h.hash, op.Key, h.set)
 	overflow := !where.found && op.Kind != api.Reset && !m.hasRoom(h.set, op.Key)
 	if overflow {
 		where = m.redirectToOverflow(h)
@@ -103,7 +103,7 @@ func (m *Buckets) redirectToOverflow(h *hashedOp) place {
 	m.newBuckets++ // so that the sweep makes room
 	h.op.Key = h.set.overflowKey(h.keyHash)
 	h.hash = h.set.bucketHash(api.Hash(h.op.Key))
-	return m.fetch(&m.current, h.hash, h.op.Key, h.set)
+	return m.loadBucket(&m.current, h.hash, h.op.Key, h.set)
 }
 
 // applyOnBucket applies an operation to the fetched bucket, and stores the bucket if it has changed.

@@ -40,12 +40,12 @@ func (m *Buckets) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
 		return fail(s.err)
 	}
 	var b bucket
-	where, _ := m.view(&b, s.bucketHash(keyHash), op.Key, s, m.moment())
+	where, _ := m.viewBucket(&b, s.bucketHash(keyHash), op.Key, s, m.moment())
 	*sets = [][]byte{b.set.inReply}
 	s.usage = cmp.Or(m.sets.usage[s.account()], &usage{})
 	if !where.found && !m.hasRoom(s, op.Key) {
 		shared := s.overflowKey(keyHash)
-		m.view(&b, s.bucketHash(api.Hash(shared)), shared, s, m.moment())
+		m.viewBucket(&b, s.bucketHash(api.Hash(shared)), shared, s, m.moment())
 		*sets = [][]byte{b.set.overflowVariant().inReply}
 	}
 	res := api.Result{Status: api.StatusState}

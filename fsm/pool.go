@@ -7,7 +7,7 @@ import "github.com/rlstore/rlstore/api"
 //
 //   - All keys live in the shard that the policy's name hashes to.
 //   - The pool's levels are stored separately, under poolKey. The key's record and the pool's record both
-//     have a level for every limit, but each leaves the other's levels fresh. view joins the levels, and
+//     have a level for every limit, but each leaves the other's levels fresh. viewBucket joins the levels, and
 //     store separates them.
 //   - The newest limits of the pool stay with its bucket. If an operation uses older ones, they apply only
 //     to that operation. This happens when a reservation from before an edit is settled.
@@ -38,7 +38,7 @@ func (b *bucket) joinPool(from *bucket) {
 // storePool stores b's pool levels.
 func (m *Buckets) storePool(b *bucket) {
 	hash := b.set.poolHash()
-	where := m.fetch(&m.pool, hash, poolKey, b.set)
+	where := m.loadBucket(&m.pool, hash, poolKey, b.set)
 	m.pool.joinPool(b)
 	m.table.put(hash, where, poolKey, &m.pool, &m.sets)
 }

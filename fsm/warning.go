@@ -50,7 +50,7 @@ func (m *Buckets) warn(w *warning, key string, b *bucket) {
 	s, _ := m.sets.intern(w.set) // made from a valid set
 	var once bucket
 	hash := s.bucketHash(api.Hash(key))
-	where := m.fetch(&once, hash, key, s)
+	where := m.loadBucket(&once, hash, key, s)
 	if !once.passes(flat(1)) || !where.found && !m.hasRoom(s, key) {
 		return
 	}

@@ -87,7 +87,7 @@ func (s *Service) decideBatch(r *request, b *api.Batch, results []api.BatchResul
 		case err == nil:
 			results[i].Decision = new(a.decision())
 		case a.res.Code == api.NotLeader:
-			results[i].Error = s.Limiter.NotLeader(a.policy.Name, a.Key)
+			results[i].Error = s.Limiter.NotLeaderForKey(a.policy.Name, a.Key)
 		case a.res.Status == api.StatusError:
 			results[i].Error = api.AsProblem(err)
 		default:

@@ -24,7 +24,7 @@ type Limiter interface {
 	// stale the answer is.
 	StalePeek(b *api.Batch) (reply []byte, age time.Duration, err error)
 	// NotLeader returns a problem that names the leader of a key's shard.
-	NotLeader(policy, key string) *api.Problem
+	NotLeaderForKey(policy, key string) *api.Problem
 	// CountRejected counts a request that never reached Do, because its caller is over quota.
 	CountRejected(c api.Caller)
 }

@@ -2,6 +2,8 @@ package lease
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/binary"
 	"sync"
 	"time"
 
@@ -22,17 +24,17 @@ type Driver struct {
 	done      chan struct{}
 }
 
-// NewDriver returns a driver with an empty table. It sets [Config.Wake] itself.
-func NewDriver(clock Clock, cfg Config) *Driver {
+// NewDriver returns a driver with an empty table. For send and derive, see [Config].
+func NewDriver(clock Clock, send func(*Request), derive func(*StoreState) any) *Driver {
 	d := &Driver{clock: clock, stopTimer: func() {}, done: make(chan struct{})}
 	d.closeDone = sync.OnceFunc(func() { close(d.done) })
-	send := cfg.Send
-	cfg.Send = func(r *Request) {
-		d.begin()
-		send(r)
-	}
-	cfg.Wake, cfg.onRequestEnd = d.wake, d.end
-	d.Table = NewTable(cfg)
+	d.Table = NewTable(Config{
+		Send: func(r *Request) {
+			d.begin()
+			send(r)
+		},
+		Wake: d.wake, Random: randomBits, Instance: randomBits(), Derive: derive, onRequestEnd: d.end,
+	})
 	return d
 }
 
@@ -137,4 +139,11 @@ func (d *Driver) ApplyFailureRule(
 		return Outcome{}, api.FromStore // the table is full
 	}
 	return e.TakeLocal(d.Now(), cost), api.FromLocal
+}
+
+// randomBits returns secure random bits. Anyone who could guess the id of a lease could end it.
+func randomBits() uint64 {
+	var b [8]byte
+	rand.Read(b[:]) // never fails
+	return binary.LittleEndian.Uint64(b[:])
 }

@@ -3,7 +3,6 @@ package lease
 import (
 	"context"
 	"io"
-	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,9 +18,9 @@ func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
 	const timeout = time.Minute
 	for _, latency := range []time.Duration{time.Second, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			d := NewDriver(stoppedClock{}, Config{Random: rand.Uint64, Send: func(r *Request) {
+			d := NewDriver(stoppedClock{}, func(r *Request) {
 				time.AfterFunc(latency, func() { r.End(1, io.ErrUnexpectedEOF) })
-			}})
+			}, nil)
 			d.Put(d.Now(), "p", "k", new(softSet(10, 10)), nil).Take(d.Now(), 1)
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()

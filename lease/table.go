@@ -15,8 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Config configures a table. Send and Random are required; so is Wake, unless a [Driver]
-// runs the table.
+// Config configures a table. Send, Wake and Random are required.
 type Config struct {
 	// Send sends a request to the store. It must not block. The table calls it without holding
 	// a lock, so it may call back into the table.

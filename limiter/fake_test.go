@@ -150,7 +150,7 @@ func (n *fakeNode) Leader(shard uint32) Leader {
 		id = n.leader[shard]
 	}
 	if id == "" {
-		return Leader{Missing: time.Since(n.changed[shard])}
+		return Leader{LeaderlessFor: time.Since(n.changed[shard])}
 	}
 	return Leader{ID: id, HTTP: "http://" + id, Local: id == n.id, Known: true}
 }

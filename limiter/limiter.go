@@ -39,8 +39,8 @@ type Leader struct {
 	Local bool   // this node leads the shard and accepts operations
 	Known bool   // if false, the fields above are empty
 
-	// Missing is how long the shard has had no leader, as far as this node knows.
-	Missing time.Duration
+	// LeaderlessFor is how long the shard has had no leader, as far as this node knows.
+	LeaderlessFor time.Duration
 }
 
 // Shards sends operations to the shards. It is safe for concurrent use. Its errors are problems.

@@ -2,8 +2,6 @@ package limiter
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
@@ -23,17 +21,8 @@ type memoryBuckets struct {
 
 func newMemoryBuckets(l *Limiter) *memoryBuckets {
 	mb := &memoryBuckets{limiter: l, queues: map[uint32]*leaseQueue{}}
-	mb.Driver = lease.NewDriver(l.clock, lease.Config{
-		Send: mb.send, Random: randomBits, Instance: randomBits(), Derive: encodeState,
-	})
+	mb.Driver = lease.NewDriver(l.clock, mb.send, encodeState)
 	return mb
-}
-
-// randomBits returns secure random bits. Anyone who could guess the id of a lease could end it.
-func randomBits() uint64 {
-	var b [8]byte
-	rand.Read(b[:]) // never fails
-	return binary.LittleEndian.Uint64(b[:])
 }
 
 // StopLeasing returns all leases and reports to the store what soft buckets have spent. From then on, the log
@@ -112,7 +101,7 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 func (pl *plan) setOutcome(it *item, out lease.Outcome) {
 	switch out.Verdict {
 	case lease.Allowed, lease.Denied:
-		it.index = uint16(len(pl.memoryOutcomes))
+		it.outcome = uint16(len(pl.memoryOutcomes))
 		pl.memoryOutcomes = append(pl.memoryOutcomes, out)
 	default:
 		it.fromMemory = false

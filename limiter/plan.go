@@ -48,9 +48,10 @@ type item struct {
 	set            *policy.Set  // its limits; nil if it acts on a hold
 	problem        *api.Problem // if it is invalid
 	shard          uint32
-	index          uint16 // index in plan.memoryOutcomes if fromMemory, else in plan.parts
+	part           uint16 // index in plan.parts, if a shard decides
+	outcome        uint16 // index in plan.memoryOutcomes, if fromMemory
 	kind           api.Kind
-	off            bool // it passes, because its policy is off
+	off            bool // it passes, because its policy's enforcement is off
 	fromMemory     bool // this node decides it from memory
 	hasFailureRule bool // the policy's failure rule decides if the shard can't
 }
@@ -62,7 +63,7 @@ func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fro
 func (l *Limiter) planAndSpend(ctx context.Context, b *api.Batch, o Options) (*plan, error) {
 	pl := newPlan(b)
 	pl.chunked = o.Chunked && !pl.mustStayWhole()
-	l.resolver.check(pl)
+	l.resolver.resolveItems(pl)
 	if err := pl.checkAtomic(); err != nil {
 		return nil, err
 	}

@@ -39,9 +39,9 @@ func merge(pl *plan) []byte {
 		case it.off:
 			dst = api.AppendResult(dst, rb.uncharged(it.set, api.FromStore))
 		case it.fromMemory:
-			dst = api.AppendResult(dst, rb.fromMemory(&pl.memoryOutcomes[it.index], false))
+			dst = api.AppendResult(dst, rb.fromMemory(&pl.memoryOutcomes[it.outcome], false))
 		default:
-			dst = rb.appendNext(dst, pl.parts[it.index], replies[it.index], renumbered[it.index])
+			dst = rb.appendNext(dst, pl.parts[it.part], replies[it.part], renumbered[it.part])
 		}
 	}
 	dst = api.FinishReply(dst, 0, rb.sets)

@@ -30,8 +30,8 @@ func newResolver(catalog Catalog, allowInline bool) resolver {
 	return resolver{catalog, allowInline, inline, external}
 }
 
-// check finds the limits and the shard of each operation, or what is wrong with it.
-func (r *resolver) check(pl *plan) {
+// resolveItems finds the limits and the shard of each operation, or what is wrong with it.
+func (r *resolver) resolveItems(pl *plan) {
 	b := pl.batch
 	var unresolved []*api.Problem
 	pl.sets, unresolved = r.resolve(b.Policies)

@@ -70,7 +70,7 @@ func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, o Options) bool {
 	case api.NotLeader, api.NoLeader:
 		leader := l.shards.Leader(part.shard)
 		reachable := leader.Local || !o.NoForward // with NoForward, the caller looks for the leader itself
-		return p.Outcome == api.NotApplied && reachable && leader.Missing < defaultTimeout
+		return p.Outcome == api.NotApplied && reachable && leader.LeaderlessFor < defaultTimeout
 	case api.Draining:
 		return p.Outcome == api.NotApplied
 	case api.OutcomeUnknown:
@@ -83,11 +83,13 @@ func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, o Options) bool {
 func (l *Limiter) attempt(ctx context.Context, part *batchPart, o Options) (reply []byte, p *api.Problem) {
 	leader := l.shards.Leader(part.shard)
 	switch {
-	case leader.Missing >= defaultTimeout:
-		return nil, api.NewProblem(api.NoLeader, "shard %d has had no leader for %v, so most nodes may be down; 'rlstore status' says why",
-			part.shard, leader.Missing.Round(time.Second))
+	case leader.LeaderlessFor >= defaultTimeout:
+		return nil, api.NewProblem(api.NoLeader,
+			"shard %d has had no leader for %v, so most nodes may be down; 'rlstore status' says why",
+			part.shard, leader.LeaderlessFor.Round(time.Second))
 	case !leader.Known:
-		return nil, api.NewProblem(api.NoLeader, "shard %d has no leader at the moment; if this continues, run 'rlstore status'", part.shard)
+		return nil, api.NewProblem(api.NoLeader,
+			"shard %d has no leader at the moment; if this continues, run 'rlstore status'", part.shard)
 	case leader.Local:
 		spans := tracing.From(ctx).Start("commit")
 		reply, p = l.submit(ctx, part)
@@ -205,9 +207,9 @@ func refusesRetry(b *api.Batch, reply []byte) bool {
 	return false
 }
 
-// NotLeader returns the error for a key whose shard this node doesn't lead. Unlike a result in a reply, it
+// NotLeaderForKey returns the error for a key whose shard this node doesn't lead. Unlike a result in a reply, it
 // includes the leader's address.
-func (l *Limiter) NotLeader(policy, key string) *api.Problem {
+func (l *Limiter) NotLeaderForKey(policy, key string) *api.Problem {
 	slot := api.Slot(key)
 	if s, ok := l.catalog.Policy(policy); ok {
 		slot = s.Slot(key)

@@ -232,9 +232,9 @@ func TestNoForwardReturnsTheLeader(t *testing.T) {
 		start := time.Now()
 		_, err := n.Do(t.Context(), batchOf(take("api", keyIn(2, 0))), noForward)
 		wantLeader(err, "http://n2")
-		wantLeader(n.NotLeader("", keyIn(2, 0)), "http://n2")
+		wantLeader(n.NotLeaderForKey("", keyIn(2, 0)), "http://n2")
 		c.setLeader(2, "")
-		wantLeader(n.NotLeader("", keyIn(2, 0)), "")
+		wantLeader(n.NotLeaderForKey("", keyIn(2, 0)), "")
 		_, err = n.Do(t.Context(), batchOf(take("api", keyIn(2, 0))), noForward)
 		wantProblem(t, err, api.NoLeader)
 		if time.Since(start) != 0 {

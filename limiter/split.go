@@ -45,7 +45,7 @@ func (pl *plan) split(slotMapVersion uint64) error {
 			continue
 		}
 		n := pl.partFor(it)
-		it.index = uint16(n)
+		it.part = uint16(n)
 		part := pl.parts[n]
 		part.add(&op, it.set, b.Policies)
 		// Takes with a failure rule are not sent in chunks: late chunks would time out and pass unchecked.

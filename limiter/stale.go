@@ -28,7 +28,7 @@ func (l *Limiter) StalePeek(b *api.Batch) (reply []byte, age time.Duration, err 
 		return nil, 0, err
 	}
 	pl := &plan{batch: b, items: make([]item, 1)}
-	l.resolver.check(pl)
+	l.resolver.resolveItems(pl)
 	it := &pl.items[0]
 	if it.problem != nil {
 		return nil, 0, it.problem

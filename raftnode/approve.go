@@ -19,7 +19,7 @@ import (
 // taken: only the operator knows whether the old node has lost its disk or is just down.
 func (g *group) needsApproval(m Member) bool {
 	_, taken := g.memberNamed(m.ID.Name())
-	return !g.env.cfg.AutoApprove || taken
+	return !g.state.cfg.AutoApprove || taken
 }
 
 // approvalMessage tells the operator how to approve this node.

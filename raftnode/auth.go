@@ -43,11 +43,11 @@ func (n *Node) checkNoRootToken() error {
 
 // saveAuth keeps node.json up to date for [Node.AuthEnabled].
 func (c *catalogGroup) saveAuth(context.Context) {
-	current, auth := c.env.groups().catalogCurrent(), c.env.catalog.View().Auth
-	if !current || c.env.identity.Get().Auth == auth {
+	current, auth := c.state.groups().catalogCurrent(), c.state.catalog.View().Auth
+	if !current || c.state.identity.Get().Auth == auth {
 		return
 	}
-	if err := c.env.identity.Update(func(id *disk.Identity) error { id.Auth = auth; return nil }); err != nil {
+	if err := c.state.identity.Update(func(id *disk.Identity) error { id.Auth = auth; return nil }); err != nil {
 		c.Logger.Warn("could not record in node.json whether requests need a token; trying again", "error", err)
 	}
 }

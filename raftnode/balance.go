@@ -17,7 +17,7 @@ const balanceEvery = 2 * time.Second
 func (gs *groups) balance(ctx context.Context) {
 	for _, g := range gs.all {
 		target := g.preferred()
-		if !g.serving.Load() || g.isPinned() || target == "" || target == g.NodeID || !g.env.peers.IsCaughtUp(target, g.ID) {
+		if !g.serving.Load() || g.isPinned() || target == "" || target == g.NodeID || !g.state.peers.IsCaughtUp(target, g.ID) {
 			continue
 		}
 		err := g.TransferTo(ctx, target)
@@ -48,7 +48,7 @@ func (g *group) preferred() member.ID {
 	}
 	for i := range k {
 		id := voters[(start+i*step)%k]
-		if id == g.NodeID && !g.env.identity.Get().Removed || g.env.peers.CanLead(id) {
+		if id == g.NodeID && !g.state.identity.Get().Removed || g.state.peers.CanLead(id) {
 			return id
 		}
 	}
@@ -58,11 +58,11 @@ func (g *group) preferred() member.ID {
 // successors returns the peers that can take over the leadership of g, least loaded first.
 func (g *group) successors() (ids []member.ID) {
 	load := map[member.ID]int{}
-	for _, other := range g.env.groups().all {
+	for _, other := range g.state.groups().all {
 		load[other.Leader()]++
 	}
 	for _, id := range g.Voters() {
-		if g.env.peers.CanLead(id) {
+		if g.state.peers.CanLead(id) {
 			ids = append(ids, id)
 		}
 	}

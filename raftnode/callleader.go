@@ -20,8 +20,8 @@ const findLeaderTimeout = 3 * time.Second
 // findLeader returns the id of the group's leader as far as this node or its peers know, or "".
 func (g *group) findLeader() member.ID {
 	id := g.Leader()
-	if (g.env.identity.Get().Removed || g.repair.isLost()) && id != g.NodeID { // such a replica gets no heartbeats
-		return cmp.Or(g.env.peers.LeaderOf(g.ID), id)
+	if (g.state.identity.Get().Removed || g.repair.isLost()) && id != g.NodeID { // such a replica gets no heartbeats
+		return cmp.Or(g.state.peers.LeaderOf(g.ID), id)
 	}
 	return id
 }
@@ -74,8 +74,8 @@ func onLeaderOrRedirect[Req, Resp any](ctx context.Context, g *group, noForward 
 // redirectToLeader returns an error that names the leader of g.
 func (g *group) redirectToLeader() error {
 	p := replica.NotLeader(g.ID)
-	p.SlotMapVersion = g.env.catalog.View().SlotMapVersion()
-	if m, ok := g.env.peers.Member(g.findLeader()); ok {
+	p.SlotMapVersion = g.state.catalog.View().SlotMapVersion()
+	if m, ok := g.state.peers.Member(g.findLeader()); ok {
 		p.Leader = m.HTTP
 	}
 	return p
@@ -83,11 +83,11 @@ func (g *group) redirectToLeader() error {
 
 // callLeader calls the leader of g; leader is "" if there is none. Its errors are *api.Problem.
 func (g *group) callLeader(ctx context.Context, leader member.ID, method uint8, req, resp any) error {
-	m, ok := g.env.peers.Member(leader)
+	m, ok := g.state.peers.Member(leader)
 	if leader == "" || !ok {
 		return api.NewProblem(api.NoLeader, "%s has no leader at the moment", g)
 	}
-	return callOutcome(g.ID, leader, g.env.peers.Call(ctx, m, method, req, resp))
+	return callOutcome(g.ID, leader, g.state.peers.Call(ctx, m, method, req, resp))
 }
 
 // callOutcome turns the error of a call to a leader into a problem that says whether the call may have been

@@ -131,8 +131,8 @@ func jsonHandler[T any](f func(context.Context, *T) (any, error)) mesh.Handler {
 	}
 }
 
-// AskPeers sends a query to Config.OnQuery on every other member. It returns the answers by node id, and
-// the sorted ids of the nodes that did not answer before ctx ended.
+// AskPeers sends a query to Config.OnQuery on every other member. It returns the answers by node name, and
+// the sorted names of the nodes that did not answer before ctx ended.
 func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string) {
 	answers = map[string]json.RawMessage{}
 	var mu sync.Mutex // guards answers and missing

@@ -39,12 +39,12 @@ type catalogGroup struct {
 
 // FirstEntry implements [replica.Service]. The entry sets the cluster's id, slot map and format.
 func (c *catalogGroup) FirstEntry(stamp uint64) ([]byte, error) {
-	if c.env.catalog.View().SlotMapVersion() > 0 {
+	if c.state.catalog.View().SlotMapVersion() > 0 {
 		return nil, nil
 	}
-	id := c.env.identity.Get()
+	id := c.state.identity.Get()
 	init := &catalogfsm.Init{
-		ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.env.newestFormat(c.members()),
+		ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.state.newestFormat(c.members()),
 	}
 	if id.Bootstrap != nil {
 		init.BucketMemory = id.Bootstrap.BucketMemory
@@ -131,12 +131,12 @@ func (c *catalogGroup) awaitAppliedEverywhere(ctx context.Context, index uint64)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, m := range c.members() {
-		if m.ID != c.NodeID && c.env.peers.IsSilent(m.ID) {
+		if m.ID != c.NodeID && c.state.peers.IsSilent(m.ID) {
 			continue
 		}
 		wg.Go(func() {
 			if m.ID == c.NodeID {
-				_ = awaitIndex(ctx, c.env.catalog, index)
+				_ = awaitIndex(ctx, c.state.catalog, index)
 				return
 			}
 			if err := c.awaitPeer(ctx, m, index); err != nil {
@@ -151,8 +151,8 @@ func (c *catalogGroup) awaitAppliedEverywhere(ctx context.Context, index uint64)
 // may still trust its copy (see CatalogCurrent), unless the peer's process has ended or it has gone silent.
 func (c *catalogGroup) awaitPeer(ctx context.Context, m Member, index uint64) (err error) {
 	_ = poll.Until(ctx, 20*time.Millisecond, func() bool {
-		err = c.env.peers.Call(ctx, m, methodApplied, index, nil)
-		return err == nil || errors.Is(err, syscall.ECONNREFUSED) || c.env.peers.IsSilent(m.ID)
+		err = c.state.peers.Call(ctx, m, methodApplied, index, nil)
+		return err == nil || errors.Is(err, syscall.ECONNREFUSED) || c.state.peers.IsSilent(m.ID)
 	})
 	return err
 }
@@ -175,7 +175,7 @@ func (gs *groups) catalogCurrent() bool { return gs.formed() && gs.catalog.age()
 
 // age returns how long ago this node's copy of the catalog was last known to be up to date.
 func (c *catalogGroup) age() time.Duration {
-	if c.env.identity.Get().Removed || c.env.catalog.View().SlotMapVersion() == 0 {
+	if c.state.identity.Get().Removed || c.state.catalog.View().SlotMapVersion() == 0 {
 		return replica.Never
 	}
 	if c.serving.Load() {
@@ -184,9 +184,9 @@ func (c *catalogGroup) age() time.Duration {
 	}
 	// A serving leader has applied every change that was confirmed before this node asked for its
 	// status.
-	s, _ := c.env.peers.Status(c.Leader())
+	s, _ := c.state.peers.Status(c.Leader())
 	r, ok := s.Replica(catalogID)
-	if _, command := c.env.catalog.Last(); ok && r.Serving && command >= r.Command {
+	if _, command := c.state.catalog.Last(); ok && r.Serving && command >= r.Command {
 		c.currentAt.Store(&s.Asked)
 	}
 	if at := c.currentAt.Load(); at != nil {

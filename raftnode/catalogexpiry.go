@@ -28,12 +28,12 @@ func (n *Node) CatalogTime() uint64 {
 
 // expire removes expired overrides, tokens and restores. It runs on the catalog's leader.
 func (c *catalogGroup) expire(ctx context.Context) {
-	next := c.env.catalog.View().NextExpiry()
+	next := c.state.catalog.View().NextExpiry()
 	if next == math.MaxUint64 {
 		return
 	}
 	now := c.Time.Now()
-	if stamp, _ := c.env.catalog.Last(); now < next && now < stamp+catalogTick {
+	if stamp, _ := c.state.catalog.Last(); now < next && now < stamp+catalogTick {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)

@@ -64,7 +64,7 @@ func (gs *groups) giveUpLeaderships(ctx context.Context) (led, stuck int) {
 		led++
 		canLeadSoon := false
 		for _, id := range g.successors() {
-			if !g.env.peers.IsCaughtUp(id, g.ID) {
+			if !g.state.peers.IsCaughtUp(id, g.ID) {
 				canLeadSoon = true
 				continue
 			}

@@ -77,7 +77,7 @@ func TestNobodyWaitsForAPeerWhoseProcessHasEnded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{environment: &environment{cfg: Config{Name: "a", Dial: mesh.DialTCP}, peers: peers.New(peers.Config{
+	n := &Node{nodeState: &nodeState{cfg: Config{Name: "a", Dial: mesh.DialTCP}, peers: peers.New(peers.Config{
 		Port: mesh.New(mesh.Config{}), Members: []Member{{ID: "b", Raft: l.Addr().String()}},
 	})}}
 	n.opened.Store(&groups{})

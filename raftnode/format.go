@@ -39,26 +39,26 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 
 // activeFormat returns the format that the cluster has agreed on. At startup, node.json is ahead of the
 // catalog.
-func (e *environment) activeFormat() uint8 {
-	return max(e.catalog.View().Format, e.identity.Get().ClusterFormat)
+func (s *nodeState) activeFormat() uint8 {
+	return max(s.catalog.View().Format, s.identity.Get().ClusterFormat)
 }
 
 // newestFormat returns the newest format that all members are known to support.
-func (e *environment) newestFormat(members []Member) uint8 {
+func (s *nodeState) newestFormat(members []Member) uint8 {
 	newest := header.Newest
 	for _, m := range members {
-		if s, ok := e.peers.Status(m.ID); ok {
-			newest = min(newest, s.NewestFormat)
-		} else if m.ID != e.self.ID {
+		if status, ok := s.peers.Status(m.ID); ok {
+			newest = min(newest, status.NewestFormat)
+		} else if m.ID != s.self.ID {
 			newest = 0
 		}
 	}
-	return max(newest, e.activeFormat())
+	return max(newest, s.activeFormat())
 }
 
 // raiseFormat switches an idle shard to the cluster's format. Every entry carries the format, so a tick is enough.
 func (s *shard) raiseFormat() {
-	if s.buckets.Stats().Format < s.env.activeFormat() {
+	if s.buckets.Stats().Format < s.state.activeFormat() {
 		s.Propose(fsm.EncodeTick(s.Time.Now()))
 	}
 }

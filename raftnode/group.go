@@ -18,8 +18,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// environment is what this node knows about its cluster. The node and its groups share it.
-type environment struct {
+// nodeState is what this node knows about its cluster. The node and its groups share it.
+type nodeState struct {
 	cfg      Config
 	self     Member // this node
 	identity *bootstrap.Identity
@@ -30,16 +30,16 @@ type environment struct {
 }
 
 // groups returns this node's groups.
-func (e *environment) groups() *groups { return e.opened.Load() }
+func (s *nodeState) groups() *groups { return s.opened.Load() }
 
 // isRemoved reports whether the cluster has removed a node.
-func (e *environment) isRemoved(id member.ID) bool { return e.catalog.View().IsRemoved(string(id)) }
+func (s *nodeState) isRemoved(id member.ID) bool { return s.catalog.View().IsRemoved(string(id)) }
 
 // group extends a replica with what the catalog and the shards have in common: finding the leader, moving the
 // leadership, and changing the members.
 type group struct {
 	*replica.Replica
-	env *environment
+	state *nodeState
 
 	serving     atomic.Bool               // this node is the leader and is serving
 	pinnedUntil atomic.Pointer[time.Time] // balance leaves the leadership alone until then
@@ -79,7 +79,7 @@ func (g *group) status() peers.Replica {
 
 // Propose marks an entry with the cluster's format and hands it to Raft.
 func (g *group) Propose(entry []byte) raft.ApplyFuture {
-	header.SetFormat(entry, g.env.activeFormat())
+	header.SetFormat(entry, g.state.activeFormat())
 	return g.Raft.Apply(entry, replica.EnqueueTimeout)
 }
 

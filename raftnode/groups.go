@@ -62,7 +62,7 @@ func (gs *groups) status() (list []peers.Replica) {
 
 // isCaughtUp reports whether a peer is close behind this node in every group.
 func (gs *groups) isCaughtUp(id member.ID) bool {
-	return !slices.ContainsFunc(gs.all, func(g *group) bool { return !g.env.peers.IsCaughtUp(id, g.ID) })
+	return !slices.ContainsFunc(gs.all, func(g *group) bool { return !g.state.peers.IsCaughtUp(id, g.ID) })
 }
 
 // joinedMembers returns the members of all groups, with the addresses at which they joined. It returns nil

@@ -48,7 +48,7 @@ func (gs *groups) admit(ctx context.Context, m *Member) (members []Member, err e
 	if err != nil {
 		return nil, err
 	}
-	if catalog.env.isRemoved(m.ID) {
+	if catalog.state.isRemoved(m.ID) {
 		return nil, removedProblem(m.ID)
 	}
 	if !catalog.IsMember(m.ID) && catalog.needsApproval(*m) {
@@ -58,7 +58,7 @@ func (gs *groups) admit(ctx context.Context, m *Member) (members []Member, err e
 		if !g.serving.Load() || g.IsMember(m.ID) {
 			continue
 		}
-		g.env.peers.Learn([]Member{*m})
+		g.state.peers.Learn([]Member{*m})
 		if _, err := g.addMember(ctx, *m); err != nil {
 			return nil, err
 		}
@@ -76,7 +76,7 @@ func (g *group) addMember(ctx context.Context, m Member) (none struct{}, err err
 	if g.IsMember(m.ID) {
 		return none, nil
 	}
-	if g.env.isRemoved(m.ID) {
+	if g.state.isRemoved(m.ID) {
 		return none, removedProblem(m.ID)
 	}
 	if _, ok := g.memberNamed(m.ID.Name()); ok {
@@ -96,15 +96,15 @@ func (gs *groups) promote(ctx context.Context) {
 		}
 		for _, s := range g.Servers() {
 			id := member.ID(s.ID)
-			if s.Suffrage != raft.Nonvoter || !gs.isCaughtUp(id) || g.env.isRemoved(id) {
+			if s.Suffrage != raft.Nonvoter || !gs.isCaughtUp(id) || g.state.isRemoved(id) {
 				continue
 			}
 			// Ask again, because a voter that is down makes every majority harder to reach.
-			m, ok := g.env.peers.Member(id)
+			m, ok := g.state.peers.Member(id)
 			if !ok {
 				continue
 			}
-			if _, err := g.env.peers.Ask(ctx, m); err != nil || !gs.isCaughtUp(id) {
+			if _, err := g.state.peers.Ask(ctx, m); err != nil || !gs.isCaughtUp(id) {
 				continue
 			}
 			g.Logger.Info("a new node has caught up and is becoming a voter", "peer", id)

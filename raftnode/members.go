@@ -18,7 +18,7 @@ import (
 func (g *group) members() []Member {
 	var list []Member
 	for _, s := range g.Servers() {
-		m, ok := g.env.peers.Member(member.ID(s.ID))
+		m, ok := g.state.peers.Member(member.ID(s.ID))
 		if !ok {
 			m = Member{ID: member.ID(s.ID), Raft: string(s.Address)}
 		}

@@ -110,7 +110,7 @@ func (g *group) collect(ch chan<- prometheus.Metric) {
 		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")
 	report("damaged_snapshots_total", float64(g.Snapshots.DamagedCount()),
 		"Damaged snapshots that this node was able to do without, counted since startup. If there are any, check the disk.")
-	s := g.env.groups().shard(g.ID)
+	s := g.state.groups().shard(g.ID)
 	if s == nil {
 		return // the catalog
 	}

@@ -24,7 +24,7 @@ type Member = member.Member
 
 // Node is the running node of this process: its Raft groups, raft port and background tasks.
 type Node struct {
-	*environment
+	*nodeState
 	Shards  *Shards
 	logger  *slog.Logger
 	disk    disk.Disk
@@ -94,7 +94,7 @@ func Open(cfg Config) (_ *Node, err error) {
 // newNode wires up the parts of a node without starting them.
 func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *bootstrap.Identity) *Node {
 	n := &Node{
-		environment: &environment{
+		nodeState: &nodeState{
 			cfg: cfg, self: boot.Self, identity: id, steady: clustertime.NewSteady(cfg.Clock), catalog: catalogfsm.New(),
 		},
 		logger: cfg.Logger.With("node", boot.Self.ID), disk: data, formed: make(chan struct{}),
@@ -105,7 +105,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *bootstrap.Id
 		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Identity: n.hello,
 		Dial: cfg.Dial, OnDisconnect: func(ctx context.Context, id string) { n.onDisconnect(ctx, member.ID(id)) }, Logger: n.logger,
 	})
-	n.Shards = &Shards{n.environment, n.port}
+	n.Shards = &Shards{n.nodeState, n.port}
 	n.peers = peers.New(peers.Config{
 		Self: n.self, Members: id.Get().Members, Port: n.port, Clock: n.steady, Status: n.status,
 		Joined:    func() []Member { return n.groups().joinedMembers() },

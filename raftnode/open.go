@@ -105,7 +105,7 @@ func (n *Node) openGroup(gs *groups, id uint32, founders *raft.Configuration, co
 
 // openReplica returns a group whose replica is open but not started. See [replica.Open].
 func (n *Node) openReplica(id uint32, m fsm.Adapter, founders *raft.Configuration, complete bool) (g *group, err error) {
-	g = &group{env: n.environment, membersLock: semaphore.NewWeighted(1)}
+	g = &group{state: n.nodeState, membersLock: semaphore.NewWeighted(1)}
 	if n.identity.Loss(id) != nil {
 		g.repair = &repair{group: g, start: time.Now()}
 	}

@@ -86,11 +86,11 @@ func (g *group) checkRemoval(ctx context.Context, name string) (id member.ID, er
 		if voter == g.NodeID {
 			return true
 		}
-		m, known := g.env.peers.Member(voter)
-		if !known || g.env.peers.IsSilent(voter) {
+		m, known := g.state.peers.Member(voter)
+		if !known || g.state.peers.IsSilent(voter) {
 			return false
 		}
-		s, err := g.env.peers.Ask(ctx, m) // its last status may be 3 s old
+		s, err := g.state.peers.Ask(ctx, m) // its last status may be 3 s old
 		r, ok := s.Replica(g.ID)
 		return err == nil && ok && !r.Lost
 	}

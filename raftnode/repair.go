@@ -47,7 +47,7 @@ func (r *repair) loss() *disk.Loss {
 	if r == nil {
 		return nil
 	}
-	return r.group.env.identity.Loss(r.group.ID)
+	return r.group.state.identity.Loss(r.group.ID)
 }
 
 // isLost reports whether the leader has yet to take the vote away.
@@ -92,7 +92,7 @@ func (r *repair) run(ctx context.Context) {
 				g.Logger.Debug("the leader has not accepted this node yet", "error", err)
 			}
 		case g.Raft.AppliedIndex() >= loss.Index:
-			if err := g.env.identity.SetLoss(g.ID, nil); err != nil {
+			if err := g.state.identity.SetLoss(g.ID, nil); err != nil {
 				g.Logger.Warn("could not record that the shard is repaired; trying again", "error", err)
 			} else {
 				g.AllowElections()
@@ -112,7 +112,7 @@ func (r *repair) requestDemotion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return g.env.identity.SetLoss(g.ID, &l)
+	return g.state.identity.SetLoss(g.ID, &l)
 }
 
 // demote runs on the leader. It takes the vote away from a node that has lost its replica
@@ -124,7 +124,7 @@ func (g *group) demote(ctx context.Context, id member.ID) (l disk.Loss, err erro
 	}
 	defer unlock()
 	switch {
-	case g.env.isRemoved(id):
+	case g.state.isRemoved(id):
 		return l, removedProblem(id)
 	case id == g.NodeID:
 		return l, api.NewProblem(api.InvalidRequest, "node %s is the leader of %s, so it has not lost its data", id, g)

@@ -121,7 +121,7 @@ func (gs *groups) checkEmpty(ctx context.Context) error {
 		}
 		s := gs.shard(g.ID)
 		hasBuckets := s != nil && s.buckets.Stats().Buckets > 0
-		if hasBuckets || len(g.env.catalog.View().Policies) > 0 {
+		if hasBuckets || len(g.state.catalog.View().Policies) > 0 {
 			return catalogfsm.ErrInUse
 		}
 	}
@@ -217,11 +217,11 @@ type restorePart struct {
 
 // loadPart runs on the leader of a shard, and appends a part to its log.
 func (g *group) loadPart(ctx context.Context, p restorePart) (none struct{}, err error) {
-	s := g.env.groups().shard(g.ID)
+	s := g.state.groups().shard(g.ID)
 	if s == nil || !g.serving.Load() {
 		return none, replica.NotLeader(g.ID)
 	}
-	view := g.env.catalog.View()
+	view := g.state.catalog.View()
 	catalogIsBehind := view.Revision < p.ID
 	finishingLastRestore := view.Restored != 0 && s.buckets.Stats().Restoring == view.Restored
 	if catalogIsBehind || finishingLastRestore {
@@ -243,7 +243,7 @@ func (g *group) loadPart(ctx context.Context, p restorePart) (none struct{}, err
 // finishRestore proposes an entry that activates or discards the loaded parts, once the catalog has finished
 // or abandoned the restore.
 func (s *shard) finishRestore() {
-	view, id := s.env.catalog.View(), s.buckets.Stats().Restoring
+	view, id := s.state.catalog.View(), s.buckets.Stats().Restoring
 	catalogIsBehind := id > view.Revision
 	if id == 0 || catalogIsBehind || id == view.Restoring() {
 		return

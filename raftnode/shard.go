@@ -26,7 +26,7 @@ func (s *shard) FirstEntry(stamp uint64) ([]byte, error) {
 	if s.buckets.Stats().SlotMapVersion > 0 {
 		return nil, nil
 	}
-	view := s.env.catalog.View()
+	view := s.state.catalog.View()
 	if view.SlotMapVersion() == 0 {
 		return nil, errors.New("the catalog has no slot map yet")
 	}
@@ -61,7 +61,7 @@ func (s *shard) Serve(ctx context.Context) {
 
 // syncMemoryLimit proposes the cluster's bucket memory limit if the shard's limit differs.
 func (s *shard) syncMemoryLimit() {
-	current, limit := s.env.groups().catalogCurrent(), int64(s.env.catalog.View().Settings.BucketMemory)
+	current, limit := s.state.groups().catalogCurrent(), int64(s.state.catalog.View().Settings.BucketMemory)
 	if current && limit != s.buckets.Stats().MaxMemory {
 		s.Propose(fsm.EncodeMemory(s.Time.Now(), limit))
 	}

@@ -110,7 +110,7 @@ func (g *group) describe() api.ShardStatus {
 		id := member.ID(server.ID)
 		replica, ok := own, true
 		if id != g.NodeID {
-			peer, _ := g.env.peers.Status(id)
+			peer, _ := g.state.peers.Status(id)
 			replica, ok = peer.Replica(g.ID)
 		}
 		m := api.MemberStatus{ID: id.Name(), Voter: server.Suffrage == raft.Voter}

@@ -14,14 +14,14 @@ import (
 
 // Shards routes takes to the leader of their shard, on this node or another.
 type Shards struct {
-	env  *environment
-	port *mesh.Port
+	state *nodeState
+	port  *mesh.Port
 }
 
 // Submit proposes p to a shard. If this node is not the shard's leader, p is completed at once
 // as not applied.
 func (s *Shards) Submit(shard uint32, p replica.Proposal) {
-	if g := s.env.groups().shard(shard); g != nil {
+	if g := s.state.groups().shard(shard); g != nil {
 		g.Submit(p)
 	} else if p.Claim() {
 		p.Done(nil, replica.NotLeader(shard))
@@ -30,7 +30,7 @@ func (s *Shards) Submit(shard uint32, p replica.Proposal) {
 
 // Waiting returns how many proposals are waiting to be written to a shard's log.
 func (s *Shards) Waiting(shard uint32) int {
-	g := s.env.groups().shard(shard)
+	g := s.state.groups().shard(shard)
 	if g == nil {
 		return 0
 	}
@@ -41,7 +41,7 @@ func (s *Shards) Waiting(shard uint32) int {
 // Leader returns the leader of a shard. local reports whether it is this node. known is false
 // if this node doesn't know of a leader that is ready.
 func (s *Shards) Leader(shard uint32) (m Member, local, known bool) {
-	g := s.env.groups().shard(shard)
+	g := s.state.groups().shard(shard)
 	if g == nil {
 		return Member{}, false, false
 	}
@@ -49,18 +49,18 @@ func (s *Shards) Leader(shard uint32) (m Member, local, known bool) {
 	switch {
 	case id == "":
 		return Member{}, false, false
-	case id == s.env.self.ID:
+	case id == s.state.self.ID:
 		serving := g.serving.Load()
-		return s.env.self, serving, serving
+		return s.state.self, serving, serving
 	}
-	m, known = s.env.peers.Member(id)
+	m, known = s.state.peers.Member(id)
 	return m, false, known
 }
 
 // Leaderless returns how long a shard has had no leader, as far as this node knows. It is 0 if there
 // is one.
 func (s *Shards) Leaderless(shard uint32) time.Duration {
-	if g := s.env.groups().shard(shard); g != nil {
+	if g := s.state.groups().shard(shard); g != nil {
 		return g.Leaderless()
 	}
 	return 0
@@ -69,7 +69,7 @@ func (s *Shards) Leaderless(shard uint32) time.Duration {
 // Forward sends a binary batch to the leader of a shard. Its errors are *api.Problem: NoLeader
 // if the batch did not arrive, OutcomeUnknown if it may have arrived.
 func (s *Shards) Forward(ctx context.Context, nodeID member.ID, shard uint32, batch []byte) ([]byte, error) {
-	m, ok := s.env.peers.Member(nodeID)
+	m, ok := s.state.peers.Member(nodeID)
 	if !ok {
 		return nil, api.NewProblem(api.NoLeader, "the address of node %s is unknown", nodeID)
 	}
@@ -82,7 +82,7 @@ func (s *Shards) Forward(ctx context.Context, nodeID member.ID, shard uint32, ba
 // StalePeek reads a bucket from this node's replica. age is how long ago the replica last heard
 // from its leader; it is 0 on the leader.
 func (s *Shards) StalePeek(shard uint32, op api.Op, set *policy.Set) (reply []byte, age time.Duration, err error) {
-	g := s.env.groups().shard(shard)
+	g := s.state.groups().shard(shard)
 	if g == nil {
 		return nil, 0, api.NewProblem(api.NoLeader, "this node has no shard %d yet", shard)
 	}

@@ -20,14 +20,14 @@ const (
 // clocks agree with it. There is no need to wait for the entry, because later takes come after
 // it in the log.
 func (s *shard) correctTimeOfDay() {
-	now := s.env.steady.Now()
+	now := s.state.steady.Now()
 	var clocks []int64
 	voters := s.Voters()
 	members := len(voters)
 	for _, id := range voters {
 		if id == s.NodeID {
-			clocks = append(clocks, s.env.cfg.WallClock())
-		} else if peer, ok := s.env.peers.Status(id); ok {
+			clocks = append(clocks, s.state.cfg.WallClock())
+		} else if peer, ok := s.state.peers.Status(id); ok {
 			clocks = append(clocks, now+peer.ClockAhead)
 		}
 	}

@@ -81,22 +81,22 @@ func (g *group) transfer(ctx context.Context, to string) (leader member.ID, err 
 
 // checkSuccessor returns an error if a node can't become leader of g, which this node leads.
 func (g *group) checkSuccessor(ctx context.Context, id member.ID) error {
-	s, ok := g.env.peers.Status(id)
+	s, ok := g.state.peers.Status(id)
 	switch {
 	case !g.IsVoter(id):
 		return api.NewProblem(api.Conflict,
 			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id, g)
-	case g.env.isRemoved(id):
+	case g.state.isRemoved(id):
 		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id, g)
 	case !ok:
 		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id, g)
 	case s.Draining:
 		return api.NewProblem(api.Conflict, "node %s is draining, so it can't lead %s", id, g)
 	}
-	if !g.env.peers.IsCaughtUp(id, g.ID) {
-		_, _ = g.env.peers.Ask(ctx, s.Member) // it may have caught up since its last status
+	if !g.state.peers.IsCaughtUp(id, g.ID) {
+		_, _ = g.state.peers.Ask(ctx, s.Member) // it may have caught up since its last status
 	}
-	if !g.env.peers.IsCaughtUp(id, g.ID) {
+	if !g.state.peers.IsCaughtUp(id, g.ID) {
 		return api.NewProblem(api.Conflict, "node %s has not caught up with %s yet; try again when its lag is small", id, g)
 	}
 	return nil

@@ -34,7 +34,7 @@ func (s nodeShards) Leader(shard uint32) limiter.Leader {
 	m, local, known := s.Shards.Leader(shard)
 	l := limiter.Leader{ID: string(m.ID), HTTP: m.HTTP, Local: local, Known: known}
 	if !known {
-		l.Missing = s.Leaderless(shard)
+		l.LeaderlessFor = s.Leaderless(shard)
 	}
 	return l
 }

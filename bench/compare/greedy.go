@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/bench/load"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/load"
 )
 
 // attackFor is the longest time that an attacker runs.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/rlstore/rlstore/bench/load"
+	"github.com/rlstore/rlstore/internal/load"
 )
 
 // inMemory is a directory without a disk, so fsync costs nothing.

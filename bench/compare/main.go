@@ -27,7 +27,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rlstore/rlstore/bench/load"
+	"github.com/rlstore/rlstore/internal/load"
 )
 
 func main() {

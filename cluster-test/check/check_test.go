@@ -11,9 +11,9 @@ import (
 func TestCorrectHistoriesPass(t *testing.T) {
 	covered := map[string]int{}
 	for seed := range uint64(80) {
-		world := right(1 + int(seed%3))
+		world := defaultSetup(1 + int(seed%3))
 		if seed%4 == 0 {
-			world = hot()
+			world = hotKeysSetup()
 		}
 		r := mustPass(t, seed, newWorld(t, seed, world).run(1200).input())
 		for name, n := range map[string]int{
@@ -32,7 +32,7 @@ func TestCorrectHistoriesPass(t *testing.T) {
 func TestCorrectHistoriesWithWindowsPass(t *testing.T) {
 	var waited, shadowed, intervals int
 	for seed := range uint64(60) {
-		world := calendar()
+		world := calendarSetup()
 		world.steady = seed%3 == 0
 		w := newWorld(t, 5000+seed, world).run(1200)
 		r := mustPass(t, seed, w.input())
@@ -53,7 +53,7 @@ func TestCorrectHistoriesWithWindowsPass(t *testing.T) {
 func TestCorrectHistoriesWithReservationsAndPermitsPass(t *testing.T) {
 	var told struct{ permits, again, late, charged, back, shadowed, renewed int }
 	for seed := range uint64(40) {
-		world := holding()
+		world := holdsSetup()
 		world.windows, world.steady = seed%2 == 0, seed%3 == 0
 		w := newWorld(t, 6000+seed, world).run(1200)
 		r := mustPass(t, seed, w.input())
@@ -85,7 +85,7 @@ func TestCorrectHistoriesWithReservationsAndPermitsPass(t *testing.T) {
 func TestCorrectHistoriesWithOverflowBucketsPass(t *testing.T) {
 	told := map[bool]int{}
 	for seed := range uint64(40) {
-		w := newWorld(t, 9000+seed, crowded()).run(1200)
+		w := newWorld(t, 9000+seed, crowdedSetup()).run(1200)
 		mustPass(t, seed, w.input())
 		for i := range w.h.Ops {
 			told[w.h.Ops[i].overflowed()]++
@@ -99,7 +99,7 @@ func TestCorrectHistoriesWithOverflowBucketsPass(t *testing.T) {
 func TestCorrectHistoriesPassWithoutLogs(t *testing.T) {
 	keys := 0
 	for seed := range uint64(20) {
-		in := newWorld(t, 3000+seed, hot()).run(800).input()
+		in := newWorld(t, 3000+seed, hotKeysSetup()).run(800).input()
 		in.Replicas = nil
 		r := mustPass(t, seed, in)
 		keys += r.Keys
@@ -111,7 +111,7 @@ func TestCorrectHistoriesPassWithoutLogs(t *testing.T) {
 
 // BenchmarkCheck checks 200,000 operations, which should take at most 20 s.
 func BenchmarkCheck(b *testing.B) {
-	world := right(3)
+	world := defaultSetup(3)
 	world.tags = 200
 	w := newWorld(b, 1, world)
 	for len(w.h.Ops) < 200_000 {

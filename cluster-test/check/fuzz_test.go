@@ -12,7 +12,7 @@ import (
 
 // The decoder must accept everything that the store accepts, and encoding its result must give the same entry.
 func FuzzDecode(f *testing.F) {
-	w := newWorld(f, 1, right(1)).run(100)
+	w := newWorld(f, 1, defaultSetup(1)).run(100)
 	for _, e := range append(w.log0, w.groups[0].entries...) {
 		f.Add(e.Data)
 	}
@@ -47,7 +47,7 @@ func FuzzDecode(f *testing.F) {
 
 // If the file ends in the middle of a line, only that line is lost.
 func FuzzReadReplica(f *testing.F) {
-	w := newWorld(f, 1, right(1)).run(40)
+	w := newWorld(f, 1, defaultSetup(1)).run(40)
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	for _, e := range w.groups[0].entries[:4] {

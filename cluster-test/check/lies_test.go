@@ -52,11 +52,11 @@ func allowedTake(op *Op) bool { return decidedOp(op) && op.Kind == Take && op.An
 func TestWrongHistoriesAreFound(t *testing.T) {
 	var truths []Input
 	for seed := range uint64(24) {
-		truths = append(truths, newWorld(t, 1000+seed, right(2)).run(700).input())
+		truths = append(truths, newWorld(t, 1000+seed, defaultSetup(2)).run(700).input())
 	}
 	var holds []Input // correct inputs with reservations and permits
 	for seed := range uint64(24) {
-		holds = append(holds, newWorld(t, 7000+seed, holding()).run(700).input())
+		holds = append(holds, newWorld(t, 7000+seed, holdsSetup()).run(700).input())
 	}
 	held := func(kind OpKind) func(*Op) bool {
 		return func(op *Op) bool { return op.placed() && op.Kind == kind && !op.Answer.Duplicate }

@@ -21,7 +21,7 @@ var machineBugs = []struct {
 	{name: "sometimes charges an entry twice", want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: func(m *brokenMachine, index uint64, entry []byte) {
 			if sometimes(m, entry) {
-				m.extra(index, rebuild(m.t, entry, anonymous))
+				m.applyUnlogged(index, rebuild(m.t, entry, anonymous))
 			}
 		}}},
 	{name: "sometimes loses the charges of an entry", want: []Kind{WrongAnswer}, m: brokenMachine{
@@ -44,7 +44,7 @@ var machineBugs = []struct {
 		change: changeOps(func(op *logOp) { op.requestID = "" })}},
 	{name: "ignores sessions", want: []Kind{DoubleCharge}, m: brokenMachine{
 		change: func(_ *brokenMachine, g *logGroup) { g.seq, g.acked = 0, 0 }}},
-	{name: "refills twice", world: hot, want: []Kind{WrongAnswer, OverAdmitted}, m: brokenMachine{
+	{name: "refills twice", world: hotKeysSetup, want: []Kind{WrongAnswer, OverAdmitted}, m: brokenMachine{
 		speed: 2}},
 	{name: "forgets the time of the last entry when it restarts", want: []Kind{TimeWentBack, WrongAnswer}, m: brokenMachine{
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
@@ -55,11 +55,11 @@ var machineBugs = []struct {
 			}
 		}}},
 	{name: "has a clock that is 2 % fast", fast: 2, want: []Kind{TimeRanAhead}},
-	{name: "has a clock that is twice as fast", fast: 100, world: hot, want: []Kind{TimeRanAhead, OverAdmitted}},
+	{name: "has a clock that is twice as fast", fast: 100, world: hotKeysSetup, want: []Kind{TimeRanAhead, OverAdmitted}},
 	{name: "charges only a part of an atomic batch", want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: func(_ *brokenMachine, g *logGroup) { g.atomic = false }}},
 	{name: "fills the bucket when a policy changes", want: []Kind{WrongAnswer}, m: brokenMachine{
-		before: (*brokenMachine).forgive}},
+		before: (*brokenMachine).resetRevisedBuckets}},
 	{name: "ignores refunds", want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: func(m *brokenMachine, g *logGroup) {
 			if len(g.ops) == 1 && g.ops[0].kind == Refund {
@@ -70,31 +70,31 @@ var machineBugs = []struct {
 		change: changeOps(func(op *logOp) { op.cost++ }, Take)}},
 	{name: "uses one bucket for all keys with the same tag", want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: changeOps(func(op *logOp) { op.key = op.key[:min(3, len(op.key))] })}},
-	{name: "allows everything", world: hot, want: []Kind{OverAdmitted, WrongAnswer, NotLinearizable}, m: brokenMachine{
+	{name: "allows everything", world: hotKeysSetup, want: []Kind{OverAdmitted, WrongAnswer, NotLinearizable}, m: brokenMachine{
 		after: (*brokenMachine).admitAll}},
-	{name: "ignores max_keys", world: crowded, want: []Kind{WrongAnswer}, m: brokenMachine{
+	{name: "ignores max_keys", world: crowdedSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: func(*brokenMachine, *logGroup) {}}}, // without max_keys, because setOf doesn't know it
-	{name: "allows everything in overflow buckets", world: crowded, want: []Kind{OverAdmitted, WrongAnswer}, m: brokenMachine{
+	{name: "allows everything in overflow buckets", world: crowdedSetup, want: []Kind{OverAdmitted, WrongAnswer}, m: brokenMachine{
 		after: (*brokenMachine).admitAll}},
 	{name: "does not charge leases", want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: (*brokenMachine).repay,
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.leased(entry, replies, func(op *logOp, granted int64) { m.debts = append(m.debts, repayment{op, granted, 0}) })
+			m.eachNewLease(entry, replies, func(op *logOp, granted int64) { m.debts = append(m.debts, repayment{op, granted, 0}) })
 		}}},
 	{name: "returns the rest of a lease twice", want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: func(m *brokenMachine, index uint64, entry []byte) {
 			m.repay(index, entry)
-			m.acted(entry, func(op, made *logOp, granted int64) {
+			m.eachEndedLease(entry, func(op, made *logOp, granted int64) {
 				m.debts = append(m.debts, repayment{made, max(0, granted-op.cost), 0})
 			})
 		},
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.leased(entry, replies, func(op *logOp, granted int64) {})
+			m.eachNewLease(entry, replies, func(op *logOp, granted int64) {})
 		}}},
 	{name: "returns the tokens of expired leases", want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: (*brokenMachine).repay,
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.leased(entry, replies, func(op *logOp, granted int64) {
+			m.eachNewLease(entry, replies, func(op *logOp, granted int64) {
 				m.debts = append(m.debts, repayment{op, granted, stampOf(entry) + uint64(op.ttl)*1e6})
 			})
 		}}},
@@ -102,10 +102,10 @@ var machineBugs = []struct {
 		change: changeOps(func(op *logOp) { op.ttl = 1 }, Lease)}},
 	{name: "does not charge tokens that a sync reports", want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: changeOps(func(op *logOp) { op.cost = 0 }, Sync)}},
-	{name: "charges reservations twice", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+	{name: "charges reservations twice", world: holdsSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: func(m *brokenMachine, index uint64, entry []byte) {
 			if isTakes(entry) {
-				m.extra(index, rebuild(m.t, entry, func(g *logGroup) {
+				m.applyUnlogged(index, rebuild(m.t, entry, func(g *logGroup) {
 					anonymous(g)
 					g.atomic = false
 					for i := range g.ops {
@@ -117,64 +117,64 @@ var machineBugs = []struct {
 				}))
 			}
 		}}},
-	{name: "returns the tokens of cancelled reservations twice", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+	{name: "returns the tokens of cancelled reservations twice", world: holdsSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: (*brokenMachine).repay,
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.settled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
+			m.repaySettled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
 				if op.kind == Cancel {
 					return out.Refunded
 				}
 				return 0
 			})
 		}}},
-	{name: "does not return the rest of a reservation", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+	{name: "does not return the rest of a reservation", world: holdsSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: (*brokenMachine).repay,
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.settled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
+			m.repaySettled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
 				if op.kind == Commit {
 					return -out.Refunded
 				}
 				return 0
 			})
 		}}},
-	{name: "lets a commit owe more than one burst", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+	{name: "lets a commit owe more than one burst", world: holdsSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: (*brokenMachine).repay,
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.settled(entry, replies, func(op, made *logOp, out *api.HoldOutcome) int64 {
+			m.repaySettled(entry, replies, func(op, made *logOp, out *api.HoldOutcome) int64 {
 				return min(0, made.cost+out.Charged-op.cost)
 			})
 		}}},
-	{name: "never settles expired reservations", world: holding, want: []Kind{WrongAnswer, OtherPlace}, m: brokenMachine{
+	{name: "never settles expired reservations", world: holdsSetup, want: []Kind{WrongAnswer, OtherPlace}, m: brokenMachine{
 		change: changeOps(func(op *logOp) { op.ttl = api.MaxTTL }, Reserve)}},
-	{name: "commits expired reservations instead of cancelling them", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+	{name: "commits expired reservations instead of cancelling them", world: holdsSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: changeOps(func(op *logOp) { op.rule = 0 })}},
-	{name: "commits cancelled reservations", world: holding, want: []Kind{OtherPlace}, m: brokenMachine{
+	{name: "commits cancelled reservations", world: holdsSetup, want: []Kind{OtherPlace}, m: brokenMachine{
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.results(entry, replies, func(op *logOp, res *api.Result) {
+			m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
 				if op.kind == Commit && res.Code == api.AlreadySettled {
 					*res = api.Result{Status: api.StatusSettled, Hold: &api.HoldOutcome{Committed: op.cost}}
 				}
 			})
 		}}},
-	{name: "reports a repeated commit as the first", world: holding, want: []Kind{OtherPlace}, m: brokenMachine{
+	{name: "reports a repeated commit as the first", world: holdsSetup, want: []Kind{OtherPlace}, m: brokenMachine{
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.results(entry, replies, func(op *logOp, res *api.Result) {
+			m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
 				res.Duplicate = res.Duplicate && op.kind != Commit
 			})
 		}}},
-	{name: "does not expire permits in time", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+	{name: "does not expire permits in time", world: holdsSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: changeOps(func(op *logOp) { op.ttl = api.MaxTTL }, Acquire)}},
-	{name: "renews expired permits", world: holding, want: []Kind{OtherPlace}, m: brokenMachine{
+	{name: "renews expired permits", world: holdsSetup, want: []Kind{OtherPlace}, m: brokenMachine{
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.results(entry, replies, func(op *logOp, res *api.Result) {
+			m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
 				if op.kind == Renew && res.Code == api.AlreadySettled {
 					*res = api.Result{Status: api.StatusRenewed}
 				}
 			})
 		}}},
-	{name: "does not renew permits", world: holding, want: []Kind{WrongAnswer}, m: brokenMachine{
+	{name: "does not renew permits", world: holdsSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		change: changeOps(func(op *logOp) { op.ttl = 1 }, Renew)}},
-	{name: "grants more permits than slots", world: holding, want: []Kind{OverAdmitted, WrongAnswer}, m: brokenMachine{
+	{name: "grants more permits than slots", world: holdsSetup, want: []Kind{OverAdmitted, WrongAnswer}, m: brokenMachine{
 		before: func(m *brokenMachine, index uint64, entry []byte) {
 			var b api.Batch
 			for id, h := range m.made {
@@ -186,14 +186,14 @@ var machineBugs = []struct {
 			if b.N > 0 {
 				var e fsm.EntryWriter
 				e.Add(&b, nil)
-				m.extra(index, e.Seal(stampOf(entry)))
+				m.applyUnlogged(index, e.Seal(stampOf(entry)))
 			}
 		},
-		after: (*brokenMachine).held}},
+		after: (*brokenMachine).recordHolds}},
 	{name: "allows the tokens of a window twice", world: steadyCalendar, want: []Kind{WrongAnswer, OverAdmitted}, m: brokenMachine{
 		before: func(m *brokenMachine, index uint64, entry []byte) {
 			if isTakes(entry) && m.rnd.IntN(4) == 0 {
-				m.extra(index, forgetAll(m.t, entry))
+				m.applyUnlogged(index, forgetAll(m.t, entry))
 			}
 		}}},
 	{name: "refunds tokens of an earlier window", world: steadyCalendar, want: []Kind{WrongAnswer}, m: brokenMachine{
@@ -212,7 +212,7 @@ func TestBugsInTheStateMachineAreFound(t *testing.T) {
 	for _, fault := range machineBugs {
 		t.Run(fault.name, func(t *testing.T) {
 			for seed := range uint64(8) {
-				world := right(2)
+				world := defaultSetup(2)
 				if fault.world != nil {
 					world = fault.world()
 				}
@@ -254,7 +254,7 @@ func isTakes(entry []byte) bool { return entry[1] == entryTakes }
 func sometimes(m *brokenMachine, entry []byte) bool { return isTakes(entry) && m.rnd.IntN(100) < 6 }
 
 func steadyCalendar() setup {
-	s := calendar()
+	s := calendarSetup()
 	s.steady = true
 	return s
 }

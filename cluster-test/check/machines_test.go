@@ -88,8 +88,8 @@ func (m *brokenMachine) Apply(index uint64, entry []byte) ([][]byte, error) {
 // restarts returns how often the machine was restored.
 func (m *brokenMachine) restarts() int { return m.applied / 4 }
 
-// extra applies an entry that is not in the log before index.
-func (m *brokenMachine) extra(index uint64, entry []byte) {
+// applyUnlogged applies an entry that is not in the log before index.
+func (m *brokenMachine) applyUnlogged(index uint64, entry []byte) {
 	if _, err := m.inner.Apply(index-1, entry); err != nil {
 		m.t.Fatal(err)
 	}
@@ -127,13 +127,13 @@ func (m *brokenMachine) repay(index uint64, entry []byte) {
 	if b.N > 0 {
 		var e fsm.EntryWriter
 		e.Add(&b, sets)
-		m.extra(index, e.Seal(stampOf(entry)))
+		m.applyUnlogged(index, e.Seal(stampOf(entry)))
 	}
 }
 
-// leased calls its function for each new lease of an entry.
-func (m *brokenMachine) leased(entry []byte, replies [][]byte, tell func(op *logOp, granted int64)) {
-	m.results(entry, replies, func(op *logOp, res *api.Result) {
+// eachNewLease calls its function for each new lease of an entry.
+func (m *brokenMachine) eachNewLease(entry []byte, replies [][]byte, tell func(op *logOp, granted int64)) {
+	m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
 		if _, known := m.made[op.hold]; res.Status == api.StatusLeased && !known {
 			m.made[op.hold] = repayment{op, res.Hold.Granted, 0}
 			tell(op, res.Hold.Granted)
@@ -141,9 +141,9 @@ func (m *brokenMachine) leased(entry []byte, replies [][]byte, tell func(op *log
 	})
 }
 
-// results calls tell for each result of an entry, except for repeated requests of a session. tell can change the
+// eachResult calls tell for each result of an entry, except for repeated requests of a session. tell can change the
 // result.
-func (m *brokenMachine) results(entry []byte, replies [][]byte, tell func(op *logOp, res *api.Result)) {
+func (m *brokenMachine) eachResult(entry []byte, replies [][]byte, tell func(op *logOp, res *api.Result)) {
 	d, err := decode(entry, map[string]*limitSet{})
 	if err != nil {
 		m.t.Fatal(err)
@@ -176,20 +176,20 @@ func (m *brokenMachine) results(entry []byte, replies [][]byte, tell func(op *lo
 	}
 }
 
-// held records the new reservations and permits of an entry.
-func (m *brokenMachine) held(entry []byte, replies [][]byte) {
-	m.results(entry, replies, func(op *logOp, res *api.Result) {
+// recordHolds records the new reservations and permits of an entry.
+func (m *brokenMachine) recordHolds(entry []byte, replies [][]byte) {
+	m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
 		if res.Status == api.StatusHeld && !res.Duplicate {
 			m.made[op.hold] = repayment{op, op.cost, 0}
 		}
 	})
 }
 
-// settled records the new holds of an entry, and calls its function for each settled reservation. The function returns
+// repaySettled records the new holds of an entry, and calls its function for each settled reservation. The function returns
 // how many tokens to return to the bucket.
-func (m *brokenMachine) settled(entry []byte, replies [][]byte, back func(op, made *logOp, out *api.HoldOutcome) int64) {
-	m.held(entry, replies)
-	m.results(entry, replies, func(op *logOp, res *api.Result) {
+func (m *brokenMachine) repaySettled(entry []byte, replies [][]byte, back func(op, made *logOp, out *api.HoldOutcome) int64) {
+	m.recordHolds(entry, replies)
+	m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
 		made, ok := m.made[op.hold]
 		if ok && res.Status == api.StatusSettled && !res.Duplicate {
 			m.debts = append(m.debts, repayment{made.op, back(op, made.op, res.Hold), 0})
@@ -197,8 +197,8 @@ func (m *brokenMachine) settled(entry []byte, replies [][]byte, back func(op, ma
 	})
 }
 
-// acted calls its function for each lease that ends in an entry.
-func (m *brokenMachine) acted(entry []byte, tell func(op, made *logOp, granted int64)) {
+// eachEndedLease calls its function for each lease that ends in an entry.
+func (m *brokenMachine) eachEndedLease(entry []byte, tell func(op, made *logOp, granted int64)) {
 	d, err := decode(entry, map[string]*limitSet{})
 	if err != nil {
 		m.t.Fatal(err)
@@ -232,8 +232,8 @@ func forgetAll(t testing.TB, entry []byte) []byte {
 	})
 }
 
-// forgive resets the buckets of a policy with a new revision.
-func (m *brokenMachine) forgive(index uint64, entry []byte) {
+// resetRevisedBuckets resets the buckets of a policy with a new revision.
+func (m *brokenMachine) resetRevisedBuckets(index uint64, entry []byte) {
 	d, err := decode(entry, map[string]*limitSet{})
 	if err != nil || d.kind != entryTakes {
 		return
@@ -256,13 +256,13 @@ func (m *brokenMachine) forgive(index uint64, entry []byte) {
 	if resets.N > 0 {
 		var e fsm.EntryWriter
 		e.Add(&resets, sets)
-		m.extra(index, e.Seal(d.stamp))
+		m.applyUnlogged(index, e.Seal(d.stamp))
 	}
 }
 
 // admitAll changes every denial in the answers to an allowed take.
 func (m *brokenMachine) admitAll(entry []byte, replies [][]byte) {
-	m.results(entry, replies, func(_ *logOp, res *api.Result) {
+	m.eachResult(entry, replies, func(_ *logOp, res *api.Result) {
 		if res.Status == api.StatusDenied {
 			res.Status = api.StatusAllowed
 		}

@@ -15,7 +15,7 @@ type script struct {
 }
 
 func newScript(t *testing.T) *script {
-	world := right(1)
+	world := defaultSetup(1)
 	world.steady = true
 	w := newWorld(t, 1, world)
 	return &script{w, w.groups[0]}
@@ -25,7 +25,7 @@ func newScript(t *testing.T) *script {
 func (s *script) send(ns int64, session api.Session, ids ...string) {
 	s.now = ns
 	view := s.catalog.View()
-	b := &sent{shard: s.s, heard: true, copies: 1}
+	b := &sentBatch{shard: s.s, heard: true, copies: 1}
 	b.batch.Session = session
 	set, _ := view.Policy("slow")
 	b.sets = append(b.sets, set)
@@ -36,7 +36,7 @@ func (s *script) send(ns int64, session api.Session, ids ...string) {
 		s.h.Ops = append(s.h.Ops, Op{Client: 1, Call: s.now, Kind: Take, Policy: "slow", Key: "k", Cost: 1, RequestID: id, Greedy: true})
 	}
 	s.pending = append(s.pending, b)
-	s.seal(s.s, 100)
+	s.commitSome(s.s, 100)
 	s.now += 1e9
 }
 
@@ -96,7 +96,7 @@ func TestTheOracleForgetsSessionsWhenTheStoreDoes(t *testing.T) {
 }
 
 func TestClusterTimeMayBeFastWithinTheSlack(t *testing.T) {
-	world := hot()
+	world := hotKeysSetup()
 	world.fast = 1
 	in := newWorld(t, 5, world).run(400).input()
 	if r := Check(in); r.ByKind[TimeRanAhead] == 0 {

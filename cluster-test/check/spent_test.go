@@ -34,7 +34,7 @@ type spender struct {
 var errCutOff = errors.New("cut off")
 
 func newSpenders(t testing.TB, seed uint64) *spenders {
-	w := &spenders{world: newWorld(t, seed, hot()), sets: map[string]*policy.Set{}}
+	w := &spenders{world: newWorld(t, seed, hotKeysSetup()), sets: map[string]*policy.Set{}}
 	limits := func(rate, burst int64) []api.Limit {
 		return []api.Limit{{Name: "l", Algorithm: "token_bucket", Rate: rate, Per: api.Duration(time.Second), Burst: burst}}
 	}
@@ -69,7 +69,7 @@ func newSpenders(t testing.TB, seed uint64) *spenders {
 // run makes takes, and at the end peeks at each shard.
 func (w *spenders) run(takes int) *spenders {
 	for range takes {
-		w.pass(8)
+		w.advanceClock(8)
 		for _, p := range w.procs {
 			if w.chance(1) {
 				p.cut = !p.cut
@@ -83,7 +83,7 @@ func (w *spenders) run(takes int) *spenders {
 		p := w.procs[w.rnd.IntN(len(w.procs))]
 		policy := []string{"leased", "leased", "soft", "soft", "local", "open"}[w.rnd.IntN(6)]
 		p.take(policy, fmt.Sprint("k", w.rnd.IntN(2)), 1+w.rnd.Int64N(3))
-		w.pass(2)
+		w.advanceClock(2)
 	}
 	w.now += 2e9
 	for _, p := range w.procs {
@@ -93,7 +93,7 @@ func (w *spenders) run(takes int) *spenders {
 	}
 	for i := range 8 { // enough to reach each shard
 		w.procs[0].ask(Op{Client: 1, Call: w.now, Kind: Take, Policy: "slow", Key: fmt.Sprint("end", i), Cost: 1}, true)
-		w.pass(2)
+		w.advanceClock(2)
 	}
 	return w
 }
@@ -169,7 +169,7 @@ func (p *spender) take(name, key string, cost int64) {
 	case !p.cut:
 		p.ask(op, true)
 	case name == "open":
-		w.pass(1)
+		w.advanceClock(1)
 		op.Outcome, op.Return = Done, w.now
 		op.Answer = &Answer{Allowed: true, Source: fromOpen, Revision: set.Revision, Commit: &api.Commit{}}
 		p.rule(op)
@@ -184,14 +184,14 @@ func (p *spender) ask(op Op, heard bool) {
 	w := p.w
 	shard := w.groups[w.catalog.View().Route(api.Slot(op.Key))-1]
 	set, _ := w.catalog.View().Policy(op.Policy)
-	b := &sent{shard: shard, heard: heard, copies: 1, sets: []*policy.Set{set}, ops: []int{len(w.h.Ops)}}
+	b := &sentBatch{shard: shard, heard: heard, copies: 1, sets: []*policy.Set{set}, ops: []int{len(w.h.Ops)}}
 	b.batch.Add(api.Op{Kind: api.Take, Policy: b.batch.Ref(op.Policy), Cost: op.Cost, Key: op.Key})
 	if op.Client >= len(w.busy) {
 		op.Client = 0
 	}
 	w.h.Ops = append(w.h.Ops, op)
 	w.pending = append(w.pending, b)
-	w.seal(shard, 100)
+	w.commitSome(shard, 100)
 	w.busy[op.Client] = 0
 }
 
@@ -338,7 +338,7 @@ func TestWrongTakesFromMemoryAreFound(t *testing.T) {
 
 // Nodes and clients get leases for themselves only if the policy's mode allows it.
 func TestLeasesOfStrictPoliciesNeedARequest(t *testing.T) {
-	in := newWorld(t, 7, right(2)).run(700).input()
+	in := newWorld(t, 7, defaultSetup(2)).run(700).input()
 	at := slices.IndexFunc(in.History.Ops, func(op Op) bool { return op.Kind == Lease && op.Outcome == Done && op.Answer.Allowed })
 	if at < 0 {
 		t.Fatal("nobody leased")

@@ -30,10 +30,10 @@ type world struct {
 	session map[int]*api.Session // of some clients and shards
 	ids     int
 	batches int64
-	pending []*sent
-	leases  []lent // given, and not ended yet
-	holds   []lent // reservations and permits that callers know about; some have ended
-	last    int    // number of the last one that was asked for
+	pending []*sentBatch
+	leases  []callerHold // given, and not ended yet
+	holds   []callerHold // reservations and permits that callers know about; some have ended
+	last    int          // number of the last one that was asked for
 }
 
 // setup configures a world.
@@ -49,35 +49,35 @@ type setup struct {
 	machineOf func(shard uint32) machine
 }
 
-// right has many keys, and policies change.
-func right(shards int) setup {
-	return setup{shards: shards, tags: 6, machineOf: func(shard uint32) machine { return rightMachine{fsm.NewBuckets(shard)} }}
+// defaultSetup has many keys, and policies change.
+func defaultSetup(shards int) setup {
+	return setup{shards: shards, tags: 6, machineOf: func(shard uint32) machine { return correctMachine{fsm.NewBuckets(shard)} }}
 }
 
-// calendar has windows, and clocks jump.
-func calendar() setup {
-	s := right(2)
+// calendarSetup has windows, and clocks jump.
+func calendarSetup() setup {
+	s := defaultSetup(2)
 	s.tags, s.windows = 2, true
 	return s
 }
 
-// holding has reservations and permits of few keys.
-func holding() setup {
-	s := right(2)
+// holdsSetup has reservations and permits of few keys.
+func holdsSetup() setup {
+	s := defaultSetup(2)
 	s.tags, s.steady, s.holding = 1, true, true
 	return s
 }
 
-// crowded has more keys than its policies allow, so overflow buckets decide for some.
-func crowded() setup {
-	s := right(2)
+// crowdedSetup has more keys than its policies allow, so overflow buckets decide for some.
+func crowdedSetup() setup {
+	s := defaultSetup(2)
 	s.maxKeys = 4
 	return s
 }
 
-// hot has few keys, and policies don't change.
-func hot() setup {
-	s := right(2)
+// hotKeysSetup has few keys, and policies don't change.
+func hotKeysSetup() setup {
+	s := defaultSetup(2)
 	s.tags, s.steady, s.strict = 1, true, true
 	return s
 }
@@ -97,10 +97,10 @@ type machine interface {
 	Apply(index uint64, entry []byte) ([][]byte, error)
 }
 
-// rightMachine is the store's state machine.
-type rightMachine struct{ *fsm.Buckets }
+// correctMachine is the store's state machine.
+type correctMachine struct{ *fsm.Buckets }
 
-func (m rightMachine) Apply(index uint64, entry []byte) ([][]byte, error) {
+func (m correctMachine) Apply(index uint64, entry []byte) ([][]byte, error) {
 	a, err := m.Buckets.Apply(index, entry)
 	if err != nil {
 		return nil, err
@@ -123,20 +123,20 @@ func newWorld(t testing.TB, seed uint64, s setup) *world {
 	}
 	if w.windows {
 		for _, s := range w.groups {
-			w.append(s, fsm.EncodeClock(w.stamp(s), w.wall()))
+			w.append(s, fsm.EncodeClock(w.stamp(s), w.timeOfDay()))
 		}
-		w.edit("api", w.window("fixed_window", "burst"))
-		w.edit("two", w.window("sliding_window", "a"), w.window("token_bucket", "b"))
-		w.edit("slow", w.window("fixed_window", "daily"), w.window("sliding_window", "b"))
-		w.jobs()
+		w.editPolicy("api", w.randomWindow("fixed_window", "burst"))
+		w.editPolicy("two", w.randomWindow("sliding_window", "a"), w.randomWindow("token_bucket", "b"))
+		w.editPolicy("slow", w.randomWindow("fixed_window", "daily"), w.randomWindow("sliding_window", "b"))
+		w.storePermitPolicies()
 		return w
 	}
-	w.edit("api", api.Limit{Name: "burst", Rate: 10, Per: api.Duration(time.Second), Burst: 10})
-	w.edit("two",
+	w.editPolicy("api", api.Limit{Name: "burst", Rate: 10, Per: api.Duration(time.Second), Burst: 10})
+	w.editPolicy("two",
 		api.Limit{Name: "a", Rate: 3, Per: api.Duration(time.Second), Burst: 5},
 		api.Limit{Name: "b", Rate: 7, Per: api.Duration(7 * time.Second / 2), Burst: 6})
-	w.edit("slow", api.Limit{Name: "daily", Rate: 100, Per: api.Duration(24 * time.Hour), Burst: 30})
-	w.jobs()
+	w.editPolicy("slow", api.Limit{Name: "daily", Rate: 100, Per: api.Duration(24 * time.Hour), Burst: 30})
+	w.storePermitPolicies()
 	return w
 }
 
@@ -163,8 +163,8 @@ func (w *world) append(s *worldShard, e []byte) [][]byte {
 
 func (w *world) chance(percent int) bool { return w.rnd.IntN(100) < percent }
 
-// pass waits for up to ms milliseconds.
-func (w *world) pass(ms int) { w.now += 1 + w.rnd.Int64N(int64(ms)*1e6) }
+// advanceClock waits for up to ms milliseconds.
+func (w *world) advanceClock(ms int) { w.now += 1 + w.rnd.Int64N(int64(ms)*1e6) }
 
 // run runs this many steps, and then waits for all answers.
 func (w *world) run(steps int) *world {
@@ -178,23 +178,23 @@ func (w *world) run(steps int) *world {
 // drain waits for all answers.
 func (w *world) drain() {
 	for len(w.pending) > 0 {
-		w.seal(w.pending[0].shard, 100)
+		w.commitSome(w.pending[0].shard, 100)
 	}
 }
 
 func (w *world) step() {
-	w.pass(20)
+	w.advanceClock(20)
 	switch n := w.rnd.IntN(1000); {
 	case n < 600:
-		w.ask()
+		w.sendRequest()
 	case n < 950:
 		if len(w.pending) > 0 {
-			w.seal(w.pending[w.rnd.IntN(len(w.pending))].shard, 80)
+			w.commitSome(w.pending[w.rnd.IntN(len(w.pending))].shard, 80)
 		}
 	case n < 965:
 		s := w.groups[w.rnd.IntN(len(w.groups))]
 		if w.windows {
-			w.append(s, fsm.EncodeClock(w.stamp(s), w.wall()))
+			w.append(s, fsm.EncodeClock(w.stamp(s), w.timeOfDay()))
 			return
 		}
 		w.append(s, fsm.EncodeTick(w.stamp(s)))
@@ -208,36 +208,36 @@ func (w *world) step() {
 		names := []string{"burst", "a", "b", "daily"}
 		switch w.rnd.IntN(6) {
 		case 0:
-			w.except(w.window(w.any(), "burst"))
+			w.addOverride(w.randomWindow(w.randomAlgorithm(), "burst"))
 		case 1:
-			w.remove("slow")
-			w.edit("slow", w.window(w.any(), "daily"))
+			w.deletePolicy("slow")
+			w.editPolicy("slow", w.randomWindow(w.randomAlgorithm(), "daily"))
 		case 2:
-			w.edit("two", w.window(w.any(), "a"), w.window(w.any(), "b"))
+			w.editPolicy("two", w.randomWindow(w.randomAlgorithm(), "a"), w.randomWindow(w.randomAlgorithm(), "b"))
 		default:
 			policy := []string{"api", "two", "slow"}[w.rnd.IntN(3)]
-			w.edit(policy, w.window(w.any(), names[w.rnd.IntN(4)]))
+			w.editPolicy(policy, w.randomWindow(w.randomAlgorithm(), names[w.rnd.IntN(4)]))
 		}
 	case n < 994 && !w.steady:
 		rate, burst := w.rnd.Int64N(20)+1, w.rnd.Int64N(15)+3
 		switch w.rnd.IntN(7) {
 		case 4, 5:
-			w.except(api.Limit{Name: "burst", Algorithm: "token_bucket", Rate: rate, Per: api.Duration(time.Second), Burst: burst})
+			w.addOverride(api.Limit{Name: "burst", Algorithm: "token_bucket", Rate: rate, Per: api.Duration(time.Second), Burst: burst})
 		case 6:
-			w.command(catalogfsm.Command{DeleteOverride: &catalogfsm.DeleteOverride{Policy: "api", Key: w.pattern()}})
+			w.command(catalogfsm.Command{DeleteOverride: &catalogfsm.DeleteOverride{Policy: "api", Key: w.randomPattern()}})
 			w.command(catalogfsm.Command{Expire: &catalogfsm.Expire{}})
 		case 0:
-			w.edit("api", api.Limit{Name: "burst", Rate: rate, Per: api.Duration(time.Second), Burst: burst})
+			w.editPolicy("api", api.Limit{Name: "burst", Rate: rate, Per: api.Duration(time.Second), Burst: burst})
 		case 1:
-			w.edit("two",
+			w.editPolicy("two",
 				api.Limit{Name: "a", Rate: rate, Per: api.Duration(time.Second), Burst: burst},
 				api.Limit{Name: "c", Rate: 2, Per: api.Duration(time.Second), Burst: burst})
 		case 2:
-			w.edit("two", api.Limit{Name: "b", Rate: rate, Per: api.Duration(3 * time.Second), Burst: burst})
+			w.editPolicy("two", api.Limit{Name: "b", Rate: rate, Per: api.Duration(3 * time.Second), Burst: burst})
 		default:
 			w.command(catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: fmt.Sprintf("n%d", len(w.h.Edits)%7)}})
-			w.remove("slow")
-			w.edit("slow", api.Limit{Name: "daily", Rate: 100, Per: api.Duration(24 * time.Hour), Burst: burst})
+			w.deletePolicy("slow")
+			w.editPolicy("slow", api.Limit{Name: "daily", Rate: 100, Per: api.Duration(24 * time.Hour), Burst: burst})
 		}
 	case n < 998:
 		w.now += int64(w.rnd.IntN(5000)) * 1e6
@@ -248,11 +248,11 @@ func (w *world) step() {
 	}
 }
 
-// seal makes an entry of some of a shard's batches.
-func (w *world) seal(s *worldShard, percent int) {
+// commitSome makes an entry of some of a shard's batches.
+func (w *world) commitSome(s *worldShard, percent int) {
 	var e fsm.EntryWriter
-	var sealed []*sent
-	w.pending = slices.DeleteFunc(w.pending, func(b *sent) bool {
+	var sealed []*sentBatch
+	w.pending = slices.DeleteFunc(w.pending, func(b *sentBatch) bool {
 		if b.shard != s || !w.chance(percent) {
 			return false
 		}
@@ -273,13 +273,13 @@ func (w *world) seal(s *worldShard, percent int) {
 		} else if b.heard {
 			w.answer(b, reply)
 		} else {
-			w.fails(b, Unknown, api.OutcomeUnknown)
+			w.failBatch(b, Unknown, api.OutcomeUnknown)
 		}
 	}
 }
 
 // answer delivers the answers of a batch.
-func (w *world) answer(b *sent, encoded []byte) {
+func (w *world) answer(b *sentBatch, encoded []byte) {
 	reply, err := api.DecodeReply(encoded)
 	if err != nil {
 		w.t.Fatal(err)
@@ -306,10 +306,10 @@ func (w *world) answer(b *sent, encoded []byte) {
 		switch res.Status {
 		case api.StatusHeld:
 			if w.chance(80) { // else it is left to expire
-				w.holds = append(w.holds, lent{op.Kind, op.Policy, op.Key, res.Hold.ID, op.Cost})
+				w.holds = append(w.holds, callerHold{op.Kind, op.Policy, op.Key, res.Hold.ID, op.Cost})
 			}
 		case api.StatusLeased:
-			w.leases = append(w.leases, lent{Lease, op.Policy, op.Key, res.Hold.ID, res.Hold.Granted})
+			w.leases = append(w.leases, callerHold{Lease, op.Policy, op.Key, res.Hold.ID, res.Hold.Granted})
 		}
 		if len(res.Limits) == 1 && op.Kind != Peek {
 			op.Answer.Limits = nil

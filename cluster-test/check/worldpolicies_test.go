@@ -8,16 +8,16 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 )
 
-// jobs stores the policies for permits.
-func (w *world) jobs() {
+// storePermitPolicies stores the policies for permits.
+func (w *world) storePermitPolicies() {
 	if w.strict {
 		return
 	}
-	w.edit("jobs", w.slots(), w.window("token_bucket", "b"))
-	w.edit("one", w.slots())
+	w.editPolicy("jobs", w.concurrencyLimit(), w.randomWindow("token_bucket", "b"))
+	w.editPolicy("one", w.concurrencyLimit())
 }
 
-func (w *world) slots() api.Limit {
+func (w *world) concurrencyLimit() api.Limit {
 	return api.Limit{Name: "slots", Algorithm: "concurrency", Max: 1 + w.rnd.Int64N(3)}
 }
 
@@ -37,8 +37,8 @@ func (w *world) command(cmd catalogfsm.Command) *catalogfsm.Result {
 	return res
 }
 
-// edit changes a policy. Sometimes, the answer is lost.
-func (w *world) edit(name string, limits ...api.Limit) {
+// editPolicy changes a policy. Sometimes, the answer is lost.
+func (w *world) editPolicy(name string, limits ...api.Limit) {
 	for i := range limits {
 		limits[i].Algorithm = cmp.Or(limits[i].Algorithm, "token_bucket")
 	}
@@ -55,9 +55,9 @@ func (w *world) edit(name string, limits ...api.Limit) {
 		doc.ZoneRules = zoneRules
 	}
 	e := Edit{Name: name, Call: w.now, Outcome: Done}
-	w.pass(2)
+	w.advanceClock(2)
 	res := w.command(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
-	w.pass(2)
+	w.advanceClock(2)
 	e.Return, e.Policy = w.now, res.Policy
 	if w.chance(10) {
 		e.Return, e.Policy, e.Outcome = Forever, nil, Unknown
@@ -65,16 +65,16 @@ func (w *world) edit(name string, limits ...api.Limit) {
 	w.h.Edits = append(w.h.Edits, e)
 }
 
-// wall returns the time of day of a leader, which sometimes jumps.
-func (w *world) wall() int64 {
+// timeOfDay returns the time of day of a leader, which sometimes jumps.
+func (w *world) timeOfDay() int64 {
 	if w.chance(30) {
 		w.skew = w.rnd.Int64N(6e9) - 3e9
 	}
 	return midnight.UnixNano() + w.now + w.skew
 }
 
-// window returns a random window.
-func (w *world) window(algorithm, name string) api.Limit {
+// randomWindow returns a random window.
+func (w *world) randomWindow(algorithm, name string) api.Limit {
 	pers := []time.Duration{500 * time.Millisecond, 2 * time.Second, 8 * time.Second, time.Minute, time.Hour, 7 * 24 * time.Hour}
 	l := api.Limit{Name: name, Algorithm: algorithm, Rate: 3 + w.rnd.Int64N(20), Per: api.Duration(pers[w.rnd.IntN(len(pers))])}
 	switch {
@@ -86,30 +86,30 @@ func (w *world) window(algorithm, name string) api.Limit {
 	return l
 }
 
-// any returns a limit with a random algorithm.
-func (w *world) any() string {
+// randomAlgorithm returns a limit with a random algorithm.
+func (w *world) randomAlgorithm() string {
 	return []string{"token_bucket", "fixed_window", "sliding_window"}[w.rnd.IntN(3)]
 }
 
-// pattern returns a random key or pattern.
-func (w *world) pattern() string {
+// randomPattern returns a random key or pattern.
+func (w *world) randomPattern() string {
 	return []string{"*", "{1}*", "{2}0", "{2}0*", "{0}1", "{0}1*", "{", "{*"}[w.rnd.IntN(8)]
 }
 
-// except adds an override to the policy api.
-func (w *world) except(l api.Limit) {
-	o := api.Override{Key: w.pattern(), Limits: []api.Limit{l}}
+// addOverride adds an override to the policy api.
+func (w *world) addOverride(l api.Limit) {
+	o := api.Override{Key: w.randomPattern(), Limits: []api.Limit{l}}
 	if w.chance(40) {
 		o.TTL = api.Duration(time.Second)
 	}
 	w.command(catalogfsm.Command{PutOverride: &catalogfsm.PutOverride{Policy: "api", Override: o}})
 }
 
-func (w *world) remove(name string) {
+func (w *world) deletePolicy(name string) {
 	call := w.now
-	w.pass(2)
+	w.advanceClock(2)
 	res := w.command(catalogfsm.Command{DeletePolicy: &catalogfsm.DeletePolicy{Name: name}})
-	w.pass(2)
+	w.advanceClock(2)
 	if res.Err == nil {
 		w.h.Edits = append(w.h.Edits, Edit{Name: name, Call: call, Return: w.now, Outcome: Done, Deletion: true})
 	}
@@ -120,15 +120,15 @@ func (w *world) editJobs() {
 	name := []string{"jobs", "one", "two"}[w.rnd.IntN(3)]
 	switch w.rnd.IntN(6) {
 	case 0:
-		w.edit(name, w.window("token_bucket", "slots"), w.window("token_bucket", "b"))
+		w.editPolicy(name, w.randomWindow("token_bucket", "slots"), w.randomWindow("token_bucket", "b"))
 	case 1:
-		w.remove("one")
-		w.edit("one", w.slots())
+		w.deletePolicy("one")
+		w.editPolicy("one", w.concurrencyLimit())
 	case 2:
-		l := w.slots()
+		l := w.concurrencyLimit()
 		l.Name = "b"
-		w.edit(name, l)
+		w.editPolicy(name, l)
 	default:
-		w.edit(name, w.slots(), w.window("token_bucket", "b"))
+		w.editPolicy(name, w.concurrencyLimit(), w.randomWindow("token_bucket", "b"))
 	}
 }

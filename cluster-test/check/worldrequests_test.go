@@ -10,16 +10,16 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// lent is a hold of a caller.
-type lent struct {
+// callerHold is a hold of a caller.
+type callerHold struct {
 	kind        OpKind
 	policy, key string
 	id          [16]byte
 	granted     int64
 }
 
-// sent is a batch that is not in the log yet.
-type sent struct {
+// sentBatch is a batch that is not in the log yet.
+type sentBatch struct {
 	shard  *worldShard
 	batch  api.Batch
 	sets   []*policy.Set
@@ -29,8 +29,8 @@ type sent struct {
 	heard  bool  // the last answer arrives
 }
 
-// ask sends a request from an idle client.
-func (w *world) ask() {
+// sendRequest sends a request from an idle client.
+func (w *world) sendRequest() {
 	client := w.rnd.IntN(len(w.busy))
 	if w.busy[client] > w.now {
 		return
@@ -44,25 +44,25 @@ func (w *world) ask() {
 		w.peekStale(client, tag)
 		return
 	}
-	b := &sent{shard: w.groups[view.Route(api.Slot(tag))-1], copies: 1, heard: true}
+	b := &sentBatch{shard: w.groups[view.Route(api.Slot(tag))-1], copies: 1, heard: true}
 	n, atomic := 1, w.chance(10)
 	if atomic {
 		n = 2 + w.rnd.IntN(3)
 		w.batches++
 		b.batch.Atomic = true
 	}
-	hasTag := func(l lent) bool { return strings.HasPrefix(l.key, tag) }
+	hasTag := func(l callerHold) bool { return strings.HasPrefix(l.key, tag) }
 	if at := slices.IndexFunc(w.leases, hasTag); at >= 0 && !atomic && w.chance(50) {
-		w.end(b, client, w.leases[at])
+		w.addLeaseEnd(b, client, w.leases[at])
 		w.leases = slices.Delete(w.leases, at, at+1)
 	} else if at := slices.IndexFunc(w.holds, hasTag); at >= 0 && !atomic && (w.chance(40) || w.holding && len(w.holds) > 3) {
-		w.act(b, client, w.holds[at])
+		w.addHoldOp(b, client, w.holds[at])
 		if w.chance(60) { // otherwise, try to end it again later
 			w.holds = slices.Delete(w.holds, at, at+1)
 		}
 	} else {
 		for range n {
-			w.add(b, view, client, tag, atomic)
+			w.addOp(b, view, client, tag, atomic)
 		}
 	}
 	if len(b.ops) == 0 {
@@ -84,10 +84,10 @@ func (w *world) ask() {
 	w.busy[client] = Forever
 	switch n := w.rnd.IntN(100); {
 	case n < 4:
-		w.fails(b, NotApplied, api.NoLeader)
+		w.failBatch(b, NotApplied, api.NoLeader)
 		return
 	case n < 7:
-		w.fails(b, Unknown, api.OutcomeUnknown)
+		w.failBatch(b, Unknown, api.OutcomeUnknown)
 		return
 	case n < 12:
 		b.heard = false
@@ -97,8 +97,8 @@ func (w *world) ask() {
 	w.pending = append(w.pending, b)
 }
 
-// add adds an operation to a batch.
-func (w *world) add(b *sent, view *catalogfsm.View, client int, tag string, atomic bool) {
+// addOp adds an operation to a batch.
+func (w *world) addOp(b *sentBatch, view *catalogfsm.View, client int, tag string, atomic bool) {
 	names := []string{"api", "two", "slow"}
 	op := Op{
 		Client: client, Call: w.now, Kind: Take, Policy: names[w.rnd.IntN(3)],
@@ -220,8 +220,8 @@ func (w *world) newHold(op *Op) *api.Hold {
 	return h
 }
 
-// act adds an operation on a hold to a batch. Sometimes it doesn't fit the hold, or the hold has ended.
-func (w *world) act(b *sent, client int, l lent) {
+// addHoldOp adds an operation on a hold to a batch. Sometimes it doesn't fit the hold, or the hold has ended.
+func (w *world) addHoldOp(b *sentBatch, client int, l callerHold) {
 	op := Op{
 		Client: client, Call: w.now, Kind: Commit, Policy: l.policy,
 		Key: l.key, Cost: w.rnd.Int64N(2*l.granted + 2), Hold: l.id[:],
@@ -252,8 +252,8 @@ func (w *world) act(b *sent, client int, l lent) {
 	w.h.Ops = append(w.h.Ops, op)
 }
 
-// end adds the end of a lease to a batch.
-func (w *world) end(b *sent, client int, l lent) {
+// addLeaseEnd adds the end of a lease to a batch.
+func (w *world) addLeaseEnd(b *sentBatch, client int, l callerHold) {
 	op := Op{
 		Client: client, Call: w.now, Kind: Commit, Policy: l.policy,
 		Key: l.key, Cost: w.rnd.Int64N(l.granted + 1), Hold: l.id[:],
@@ -273,18 +273,18 @@ func (w *world) end(b *sent, client int, l lent) {
 func (w *world) peekStale(client int, tag string) {
 	view := w.views[len(w.views)-1]
 	s := w.groups[view.Route(api.Slot(tag))-1]
-	m, ok := s.machine.(rightMachine)
+	m, ok := s.machine.(correctMachine)
 	set, known := view.Policy("two")
 	if !ok || !known {
 		return
 	}
 	w.h.Ops = append(w.h.Ops, Op{Client: client, Call: w.now, Kind: Peek, Policy: "two", Key: tag + "0", Stale: true})
-	b := &sent{ops: []int{len(w.h.Ops) - 1}}
+	b := &sentBatch{ops: []int{len(w.h.Ops) - 1}}
 	w.answer(b, m.StalePeek(api.Op{Kind: api.Peek, Key: tag + "0"}, set))
 }
 
-// fails ends a batch without an answer.
-func (w *world) fails(b *sent, o Outcome, code api.Code) {
+// failBatch ends a batch without an answer.
+func (w *world) failBatch(b *sentBatch, o Outcome, code api.Code) {
 	back := w.now + w.rnd.Int64N(5e6)
 	for _, at := range b.ops {
 		op := &w.h.Ops[at]

@@ -19,11 +19,11 @@ var clusterFaults = []fault{
 }
 
 func strikeAdd(ctx context.Context, af *activeFault) error {
-	slot := af.spareSlot()
-	if slot == 0 {
-		return fmt.Errorf("%w: no slot is free", errNotNow)
+	site := af.spareSite()
+	if site == 0 {
+		return fmt.Errorf("%w: no site is free", errNotNow)
 	}
-	n, err := af.add(slot)
+	n, err := af.add(site)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (w *world) replace(ctx context.Context, n *node) error {
 	if err := n.retire(); err != nil {
 		return err
 	}
-	next, err := w.add(n.slot)
+	next, err := w.add(n.site)
 	if err != nil {
 		return err
 	}

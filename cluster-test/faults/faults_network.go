@@ -17,11 +17,11 @@ var networkFaults = []fault{
 	{"slow-link", "a node can send only 24 KiB/s", time.Second, 6 * time.Second, strikeSlow},
 }
 
-// slots returns the members' slots in random order.
-func (af *activeFault) slots() []int {
+// sites returns the members' sites in random order.
+func (af *activeFault) sites() []int {
 	var list []int
 	for _, n := range af.members() {
-		list = append(list, n.slot)
+		list = append(list, n.site)
 	}
 	af.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 	return list
@@ -38,7 +38,7 @@ func (af *activeFault) sever(ctx context.Context, which []link) error {
 }
 
 func strikeHalves(ctx context.Context, af *activeFault) error {
-	s := af.slots()
+	s := af.sites()
 	half := len(s) / 2
 	cut := bothWays(s[:half], s[half:])
 	which := "callers reach both"
@@ -46,24 +46,24 @@ func strikeHalves(ctx context.Context, af *activeFault) error {
 		cut = append(cut, bothWays([]int{callers}, s[half:])...)
 		which = "callers reach the first"
 	}
-	af.note("slots %v from %v for %v, %s", s[:half], s[half:], af.Lasts, which)
+	af.note("sites %v from %v for %v, %s", s[:half], s[half:], af.Lasts, which)
 	return af.sever(ctx, cut)
 }
 
 func strikeOneWay(ctx context.Context, af *activeFault) error {
-	s := af.slots()
+	s := af.sites()
 	from := 1 + af.rng.IntN(len(s)-1)
-	af.note("from slots %v to %v for %v", s[:from], s[from:], af.Lasts)
+	af.note("from sites %v to %v for %v", s[:from], s[from:], af.Lasts)
 	return af.sever(ctx, between(s[:from], s[from:]))
 }
 
 func strikeBridge(ctx context.Context, af *activeFault) error {
-	s := af.slots()
+	s := af.sites()
 	if len(s) < 3 {
 		return fmt.Errorf("%w: too few nodes", errNotNow)
 	}
 	half := len(s) / 2
-	af.note("slots %v from %v for %v, %d reaches both", s[:half], s[half+1:], af.Lasts, s[half])
+	af.note("sites %v from %v for %v, %d reaches both", s[:half], s[half+1:], af.Lasts, s[half])
 	return af.sever(ctx, bothWays(s[:half], s[half+1:]))
 }
 
@@ -74,22 +74,22 @@ func strikeIsolate(ctx context.Context, af *activeFault) error {
 		return fmt.Errorf("%w: shard %d has no leader", errNotNow, shard)
 	}
 	af.note("%s, the leader of shard %d, for %v", leader.id, shard, af.Lasts)
-	return af.sever(ctx, bothWays([]int{leader.slot}, af.slots()))
+	return af.sever(ctx, bothWays([]int{leader.site}, af.sites()))
 }
 
 func strikeLostAnswers(ctx context.Context, af *activeFault) error {
-	s := af.slots()
+	s := af.sites()
 	to := []int{callers}
 	if af.rng.IntN(2) == 0 {
 		to = append(to, s...)
 	}
-	af.note("from slot %d to %v for %v", s[0], to, af.Lasts)
+	af.note("from site %d to %v for %v", s[0], to, af.Lasts)
 	return af.sever(ctx, between(s[:1], to))
 }
 
 func strikeFlapping(ctx context.Context, af *activeFault) error {
-	s := af.slots()
-	af.note("slot %d for %v", s[0], af.Lasts)
+	s := af.sites()
+	af.note("site %d for %v", s[0], af.Lasts)
 	for end := time.Now().Add(af.Lasts); time.Now().Before(end) && ctx.Err() == nil; {
 		mend, err := af.links.sever(bothWays(s[:1], append(s[1:], callers)))
 		if err != nil {
@@ -107,11 +107,11 @@ func strikeFlapping(ctx context.Context, af *activeFault) error {
 func strikeSlow(ctx context.Context, af *activeFault) error {
 	af.slowMu.Lock() // only one at a time
 	defer af.slowMu.Unlock()
-	slot := af.slots()[0]
-	af.note("slot %d for %v", slot, af.Lasts)
-	if err := af.net.setSlow(slot, true); err != nil {
+	site := af.sites()[0]
+	af.note("site %d for %v", site, af.Lasts)
+	if err := af.net.setSlow(site, true); err != nil {
 		return err
 	}
 	wait(ctx, af.Lasts)
-	return af.net.setSlow(slot, false)
+	return af.net.setSlow(site, false)
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// loopback is the network for machines without namespaces. Each slot has an address of 127.0.0.0/8. A
+// loopback is the network for machines without namespaces. Each site has an address of 127.0.0.0/8. A
 // link is cut while a certain file exists: then the sender holds its data back. New connections still open,
 // but nothing arrives.
 //
@@ -30,14 +30,14 @@ const (
 
 var loopbacks atomic.Int64
 
-func newLoopback(slots int) (network, error) {
+func newLoopback(sites int) (network, error) {
 	dir, err := os.MkdirTemp("", "rlstore-links-")
 	if err != nil {
 		return nil, err
 	}
 	pid, run := os.Getpid(), loopbacks.Add(1)
 	n := &loopback{dir: dir, prefix: fmt.Sprintf("127.%d.%d.", 1+(pid+int(run))%254, 1+pid/254%254)}
-	l, err := net.Listen("tcp", net.JoinHostPort(n.host(slots), "0"))
+	l, err := net.Listen("tcp", net.JoinHostPort(n.host(sites), "0"))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("this machine supports neither network namespaces nor all of 127.0.0.0/8: %w",
 			err), n.close())
@@ -45,16 +45,16 @@ func newLoopback(slots int) (network, error) {
 	return n, l.Close()
 }
 
-func (n *loopback) host(slot int) string {
-	if slot == callers {
+func (n *loopback) host(site int) string {
+	if site == callers {
 		return n.prefix + "200"
 	}
-	return n.prefix + strconv.Itoa(slot)
+	return n.prefix + strconv.Itoa(site)
 }
 
-func (n *loopback) command(slot int, name string, args ...string) *exec.Cmd {
+func (n *loopback) command(site int, name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(name, args...)
-	cmd.Env = []string{linksEnv + "=" + n.dir, hostEnv + "=" + n.host(slot)}
+	cmd.Env = []string{linksEnv + "=" + n.dir, hostEnv + "=" + n.host(site)}
 	return cmd
 }
 
@@ -72,8 +72,8 @@ func (n *loopback) setLink(from, to int, open bool) error {
 	return os.WriteFile(file, nil, 0o600)
 }
 
-func (n *loopback) setSlow(slot int, slow bool) error {
-	file := linkFile(n.dir, n.host(slot), "slow")
+func (n *loopback) setSlow(site int, slow bool) error {
+	file := linkFile(n.dir, n.host(site), "slow")
 	if !slow {
 		return os.Remove(file)
 	}

@@ -8,22 +8,22 @@ import (
 	"sync"
 )
 
-// callers is the slot of the callers. Nodes have the slots from 1.
+// callers is the site of the callers. Nodes have the sites from 1.
 const callers = 0
 
-// network connects the processes of a run. Each slot has its own address. Links can be cut in each
-// direction, but the runner always reaches every slot.
+// network connects the processes of a run. A site is like a machine: it has its own address. Links can be cut in each
+// direction, but the runner always reaches every site.
 type network interface {
-	// host returns the address of a slot.
-	host(slot int) string
-	// command is like exec.Command, for a process in a slot.
-	command(slot int, name string, args ...string) *exec.Cmd
+	// host returns the address of a site.
+	host(site int) string
+	// command is like exec.Command, for a process in a site.
+	command(site int, name string, args ...string) *exec.Cmd
 	// dial connects the runner to an address.
 	dial(ctx context.Context, network, addr string) (net.Conn, error)
-	// setLink opens or cuts the link from one slot to another.
+	// setLink opens or cuts the link from one site to another.
 	setLink(from, to int, open bool) error
-	// setSlow limits what a slot can send to slowLink.
-	setSlow(slot int, slow bool) error
+	// setSlow limits what a site can send to slowLink.
+	setSlow(site int, slow bool) error
 	close() error
 	// about describes the network for the report.
 	about() string
@@ -71,7 +71,7 @@ func (l *links) sever(which []link) (mend func() error, err error) {
 	}, nil
 }
 
-// between returns the links from all slots of a to all slots of b.
+// between returns the links from all sites of a to all sites of b.
 func between(a, b []int) (list []link) {
 	for _, from := range a {
 		for _, to := range b {

@@ -17,14 +17,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// namespaces has one network namespace per slot, and one with a bridge between them. A cut link loses
+// namespaces has one network namespace per site, and one with a bridge between them. A cut link loses
 // packets, so connections stay open, as if a cable was unplugged.
 //
 // All names start with nsPrefix and the runner's process id, so that later runs can remove what a killed
 // one has left.
 type namespaces struct {
 	prefix string
-	slots  int
+	sites  int
 	inside int // file descriptor of the callers' namespace
 }
 
@@ -44,7 +44,7 @@ func newNamespaces(n int) (_ network, err error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("network namespaces need root")
 	}
-	ns := &namespaces{prefix: fmt.Sprintf("%s%d-%d-", nsPrefix, os.Getpid(), runs.Add(1)), slots: n + 1, inside: -1}
+	ns := &namespaces{prefix: fmt.Sprintf("%s%d-%d-", nsPrefix, os.Getpid(), runs.Add(1)), sites: n + 1, inside: -1}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, ns.close())
@@ -60,15 +60,15 @@ func newNamespaces(n int) (_ network, err error) {
 	if err := ip("-n", bridge, "link", "set", "br0", "up"); err != nil {
 		return nil, err
 	}
-	for slot := range ns.slots {
-		name, port := ns.name(slot), "port"+strconv.Itoa(slot)
+	for site := range ns.sites {
+		name, port := ns.name(site), "port"+strconv.Itoa(site)
 		for _, args := range [][]string{
 			{"netns", "add", name},
 			{"link", "add", "eth0", "netns", name, "type", "veth", "peer", "name", port, "netns", bridge},
 			{"-n", bridge, "link", "set", port, "master", "br0", "up"},
 			{"-n", name, "link", "set", "lo", "up"},
 			{"-n", name, "link", "set", "eth0", "up"},
-			{"-n", name, "addr", "add", ns.host(slot) + "/24", "dev", "eth0"},
+			{"-n", name, "addr", "add", ns.host(site) + "/24", "dev", "eth0"},
 		} {
 			if err := ip(args...); err != nil {
 				return nil, err
@@ -92,17 +92,17 @@ func tool(name string, args ...string) error {
 	return nil
 }
 
-func (ns *namespaces) name(slot int) string { return ns.prefix + strconv.Itoa(slot) }
+func (ns *namespaces) name(site int) string { return ns.prefix + strconv.Itoa(site) }
 
-func (ns *namespaces) host(slot int) string {
-	if slot == callers {
+func (ns *namespaces) host(site int) string {
+	if site == callers {
 		return subnet + "200"
 	}
-	return subnet + strconv.Itoa(slot)
+	return subnet + strconv.Itoa(site)
 }
 
-func (ns *namespaces) command(slot int, name string, args ...string) *exec.Cmd {
-	return exec.Command("ip", append([]string{"netns", "exec", ns.name(slot), name}, args...)...)
+func (ns *namespaces) command(site int, name string, args ...string) *exec.Cmd {
+	return exec.Command("ip", append([]string{"netns", "exec", ns.name(site), name}, args...)...)
 }
 
 // dial connects from the operator's address. The thread that enters the namespace stays locked, so it ends
@@ -130,11 +130,11 @@ func (ns *namespaces) setLink(from, to int, open bool) error {
 	return ip("-n", ns.name(from), "neigh", "replace", ns.host(to), "lladdr", nowhere, "dev", "eth0", "nud", "permanent")
 }
 
-func (ns *namespaces) setSlow(slot int, slow bool) error {
+func (ns *namespaces) setSlow(site int, slow bool) error {
 	if !slow {
-		return tool("tc", "-n", ns.name(slot), "qdisc", "del", "dev", "eth0", "root")
+		return tool("tc", "-n", ns.name(site), "qdisc", "del", "dev", "eth0", "root")
 	}
-	return tool("tc", "-n", ns.name(slot), "qdisc", "add", "dev", "eth0", "root", "tbf",
+	return tool("tc", "-n", ns.name(site), "qdisc", "add", "dev", "eth0", "root", "tbf",
 		"rate", strconv.Itoa(8*slowLink)+"bit", "burst", "4kb", "latency", "3s")
 }
 

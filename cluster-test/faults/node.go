@@ -27,10 +27,10 @@ const (
 const diskSize = 96
 
 // node is a member of the cluster. A member that loses its disk is retired, and a new one gets its
-// slot.
+// site.
 type node struct {
 	id    string
-	slot  int
+	site  int
 	host  string
 	dir   string // has data/, control/ and log
 	args  []string
@@ -48,9 +48,9 @@ type node struct {
 }
 
 // newNode creates a member, but doesn't start it.
-func (w *world) newNode(id string, slot int, flags ...string) (*node, error) {
+func (w *world) newNode(id string, site int, flags ...string) (*node, error) {
 	n := &node{
-		id: id, slot: slot, host: w.net.host(slot), dir: w.path(id), net: w.net,
+		id: id, site: site, host: w.net.host(site), dir: w.path(id), net: w.net,
 		held: make(chan struct{}, 1),
 	}
 	n.api = send.HTTP{Client: w.operator, Addr: n.http(), Timeout: 5 * time.Second}
@@ -102,7 +102,7 @@ func (n *node) start() error {
 	if err != nil {
 		return err
 	}
-	cmd := n.net.command(n.slot, exe, n.args...)
+	cmd := n.net.command(n.site, exe, n.args...)
 	cmd.Env = append(append(os.Environ(), cmd.Env...), controlEnv+"="+n.control())
 	p, err := process.Start(cmd, string(n.log()))
 	if err != nil {

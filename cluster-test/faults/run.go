@@ -169,13 +169,13 @@ func (w *world) conclude() error {
 }
 
 // newNetwork uses network namespaces if possible.
-func newNetwork(slots int, loopback bool) (network, error) {
+func newNetwork(sites int, loopback bool) (network, error) {
 	if !loopback {
-		if n, err := newNamespaces(slots); err == nil {
+		if n, err := newNamespaces(sites); err == nil {
 			return n, nil
 		}
 	}
-	return newLoopback(slots)
+	return newLoopback(sites)
 }
 
 // work starts the cluster, runs the plan, and stops the cluster.

@@ -80,18 +80,18 @@ func (w *world) find(id string) *node {
 	return nil
 }
 
-// lastSlot leaves one slot for a node that joins.
-func (w *world) lastSlot() int { return w.plan.Nodes + 1 }
+// lastSite leaves one site for a node that joins.
+func (w *world) lastSite() int { return w.plan.Nodes + 1 }
 
-// spareSlot returns a slot without a member, or 0.
-func (w *world) spareSlot() int {
+// spareSite returns a site without a member, or 0.
+func (w *world) spareSite() int {
 	taken := map[int]bool{}
 	for _, n := range w.members() {
-		taken[n.slot] = true
+		taken[n.site] = true
 	}
-	for slot := 1; slot <= w.lastSlot(); slot++ {
-		if !taken[slot] {
-			return slot
+	for site := 1; site <= w.lastSite(); site++ {
+		if !taken[site] {
+			return site
 		}
 	}
 	return 0
@@ -99,8 +99,8 @@ func (w *world) spareSlot() int {
 
 // form starts the first nodes and waits until all are ready.
 func (w *world) form(ctx context.Context) error {
-	for slot := 1; slot <= w.plan.Nodes; slot++ {
-		if _, err := w.add(slot, fmt.Sprintf("--bootstrap-expect=%d",
+	for site := 1; site <= w.plan.Nodes; site++ {
+		if _, err := w.add(site, fmt.Sprintf("--bootstrap-expect=%d",
 			w.plan.Nodes), fmt.Sprintf("--shards=%d", w.plan.Shards)); err != nil {
 			return err
 		}
@@ -109,16 +109,16 @@ func (w *world) form(ctx context.Context) error {
 }
 
 // add starts a new node, which joins the cluster.
-func (w *world) add(slot int, flags ...string) (*node, error) {
+func (w *world) add(site int, flags ...string) (*node, error) {
 	var join []string
-	for s := 1; s <= w.lastSlot(); s++ {
+	for s := 1; s <= w.lastSite(); s++ {
 		join = append(join, w.net.host(s)+":"+raftPort)
 	}
 	w.mu.Lock()
 	w.serial++
 	id := fmt.Sprintf("n%d", w.serial)
 	w.mu.Unlock()
-	n, err := w.newNode(id, slot, append(flags, "--join="+strings.Join(join, ","))...)
+	n, err := w.newNode(id, site, append(flags, "--join="+strings.Join(join, ","))...)
 	if err != nil {
 		return nil, err
 	}
@@ -181,8 +181,8 @@ func (w *world) startKillable() (err error) {
 func (w *world) newCallers() (*process.Process, error) {
 	w.processes++
 	var endpoints []string
-	for slot := 1; slot <= w.lastSlot(); slot++ {
-		endpoints = append(endpoints, w.net.host(slot)+":"+httpPort)
+	for site := 1; site <= w.lastSite(); site++ {
+		endpoints = append(endpoints, w.net.host(site)+":"+httpPort)
 	}
 	exe, err := os.Executable()
 	if err != nil {

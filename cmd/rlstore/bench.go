@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/bench/load"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/load"
 )
 
 // benchPolicy is the policy that bench creates. It allows everything. Each take keeps its bucket in memory

@@ -46,7 +46,7 @@ const (
 )
 
 // Coalescer combines proposals into log entries. One goroutine puts all queued proposals into
-// an entry as soon as there is a free slot, so entries get larger if the disk gets slower.
+// an entry as soon as the log has room for one, so entries get larger if the disk gets slower.
 // Another goroutine returns the results in order.
 type Coalescer struct {
 	group       uint32
@@ -65,7 +65,7 @@ type Coalescer struct {
 	inFlight  int                  // entries in progress
 	idle      chan struct{}        // if not nil, closed when inFlight becomes 0
 
-	wake     chan struct{}      // capacity 1: the queue is not empty, or a slot is free
+	wake     chan struct{}      // capacity 1: the queue is not empty, or an entry is done
 	proposed chan proposedEntry // capacity maxInFlight
 	stop     chan struct{}
 	loops    sync.WaitGroup
@@ -229,7 +229,7 @@ func (c *Coalescer) proposeLoop() {
 	}
 }
 
-// dequeue removes the next entry's proposals from the queue, and occupies one of the maxInFlight slots. It
+// dequeue removes the next entry's proposals from the queue, and counts the entry as in flight. It
 // returns nil if it isn't time for another entry yet.
 func (c *Coalescer) dequeue() []Proposal {
 	c.mu.Lock()
@@ -260,8 +260,8 @@ func (c *Coalescer) dequeue() []Proposal {
 	return taken
 }
 
-// releaseSlot makes room for another entry.
-func (c *Coalescer) releaseSlot() {
+// entryDone makes room for another entry.
+func (c *Coalescer) entryDone() {
 	c.mu.Lock()
 	c.inFlight--
 	if c.inFlight == 0 && c.idle != nil {
@@ -272,7 +272,7 @@ func (c *Coalescer) releaseSlot() {
 	c.signal()
 }
 
-// proposeNext proposes one entry. It returns false if too little is queued or no slot is free.
+// proposeNext proposes one entry. It returns false if too little is queued or too much is in flight.
 func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 	taken := c.dequeue()
 	if taken == nil {
@@ -287,7 +287,7 @@ func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 		}
 	}
 	if len(claimed) == 0 {
-		c.releaseSlot()
+		c.entryDone()
 		return true
 	}
 	ops := w.Ops()
@@ -298,7 +298,7 @@ func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 	return true
 }
 
-// proposeTick proposes an entry with only the time, if a slot is free.
+// proposeTick proposes an entry with only the time, unless too many are in flight.
 func (c *Coalescer) proposeTick() {
 	c.mu.Lock()
 	ok := c.accepting && c.inFlight < maxInFlight
@@ -327,7 +327,7 @@ func (c *Coalescer) completeLoop() {
 				p.Done(applied.Replies[i], nil)
 			}
 		}
-		c.releaseSlot()
+		c.entryDone()
 	}
 }
 

@@ -5,8 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/client"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/rlstore/rlstore/client"
 )
 
 // phase is the warm-up or the measurement.
