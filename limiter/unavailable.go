@@ -51,8 +51,8 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) 
 	if !isUnavailable(p.Code) || errors.Is(ctx.Err(), context.Canceled) {
 		return nil, err
 	}
-	gaveUpEarly := sendCtx.Err() != nil && timeout < minRuleTimeout
-	if !gaveUpEarly {
+	// A take with a short deadline can fail even though the shard is healthy.
+	if max(timeout, l.shards.Leader(part.shard).LeaderlessFor) >= minRuleTimeout || p.Code == api.DiskFull {
 		l.beginOutage(part.shard, p)
 	}
 	return l.applyRules(part, p)

@@ -172,18 +172,17 @@ func TestShortDeadlineDoesNotOpenTheBreaker(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.addPolicy("open", 3, func(s *api.SetInfo) { s.Unavailable, s.UnavailableFor = api.FailOpen, 1000 })
 		time.Sleep(time.Minute)
-		c.injectFaults(1, neverClaimed)
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		defer cancel()
 		n := c.nodes["n1"]
-		reply, err := n.Do(ctx, batchOf(take("open", keyIn(1, 0))), Options{})
-		if err != nil {
-			t.Fatal(err)
+		for _, f := range []fault{neverClaimed, refusedNotLeader} {
+			c.injectFaults(1, f)
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+			defer cancel()
+			reply, err := n.Do(ctx, batchOf(take("open", keyIn(1, 0))), Options{})
+			testutil.Must(t, err)
+			r, _ := decodeReply(t, reply)
+			testutil.Equal(t, "source", r.Sets[0].Source, api.FromOpen)
+			n.wantSource(t, take("open", keyIn(1, 1)), api.FromStore)
 		}
-		if r, _ := decodeReply(t, reply); r.Sets[0].Source != api.FromOpen {
-			t.Errorf("got the sets %+v, want the source open", r.Sets)
-		}
-		n.wantSource(t, take("open", keyIn(1, 1)), api.FromStore)
 	})
 }
 
