@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -124,11 +125,17 @@ func (b *batch) leave(cl *call) (maybeApplied bool, lastErr error) {
 			b.attempt.mustNotSend = true
 		}
 	}
-	if b.waiting == 0 {
+	if b.abandoned() && b.progress == sent {
+		time.AfterFunc(probeWait, b.cancel) // a reply would show that the shard is healthy, and keep the breaker closed
+		s.startWorker()
+	} else if b.abandoned() {
 		b.cancel()
 	}
 	return b.progress >= sent, b.lastErr
 }
+
+// abandoned reports whether the last caller has left without an answer. sender.mu is held.
+func (b *batch) abandoned() bool { return b.waiting == 0 && b.departed != nil }
 
 // keepOnly marks all items as answered, except those at the given indexes, which must be ascending.
 func (b *batch) keepOnly(indexes []int) {
@@ -158,10 +165,10 @@ func (b *batch) assignSeq() {
 	b.session = api.Session{ID: s.session, Seq: s.seq}
 	b.needsEncoding = false
 	// Acked lets the store forget the answers up to that number. It will never apply those batches
-	// again, even if a copy arrives late. Acked must therefore be below every sequence number in flight.
+	// again, even if a copy arrives late. Acked must therefore be below every batch that a caller waits for.
 	acked := s.seq - 1
 	for _, f := range s.inFlight {
-		if f.session.ID == s.session && f.session.Seq != 0 {
+		if f.session.ID == s.session && f.session.Seq != 0 && !f.abandoned() {
 			acked = min(acked, f.session.Seq-1)
 		}
 	}

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -106,6 +107,14 @@ func newFakeWithoutNodes(t testing.TB, nodes int, shards uint32) *fake {
 
 // RoundTrip implements [http.RoundTripper], for the nodes of newInMemoryFake.
 func (f *fake) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Body != nil {
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			return nil, err
+		}
+		r = r.Clone(r.Context())
+		r.Body = io.NopCloser(bytes.NewReader(body))
+	}
 	w, done := httptest.NewRecorder(), make(chan error, 1)
 	go func() {
 		defer func() {

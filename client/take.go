@@ -19,14 +19,14 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	if len(opts) > 0 {
 		it = applyOptions(it, opts)
 	}
-	decided := false
-	if c.memory.Len() > 0 && cost > 0 && it.isPlain() && ctx.Err() == nil {
+	decided, inTime := false, ctx.Err() == nil
+	if c.memory.Len() > 0 && cost > 0 && it.isPlain() && inTime {
 		decided, err = c.memory.take(ctx, it.policy, key, cost, &d)
 	}
 	if !decided || err == nil && !d.Allowed && it.MaxWait > 0 { // only the store can reserve tokens
 		d, _, err = c.doItem(ctx, it, nil)
 	}
-	if err != nil && c.memory.applyRule(ctx, &it, err, &d) {
+	if err != nil && inTime && c.memory.applyRule(ctx, &it, err, &d) {
 		return d, nil
 	}
 	return d, err

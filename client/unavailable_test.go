@@ -1,10 +1,12 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -342,5 +344,39 @@ func TestLocalPeekSaysWhetherATakeWouldBeAllowed(t *testing.T) {
 				t.Errorf("cost %d: got %+v, want allowed=%v", cost, a, want)
 			}
 		}
+	})
+}
+
+// Otherwise, a loop that takes until it gets an error would run forever, and without a limit.
+func TestFailureRuleDoesNotApplyIfTheContextHadAlreadyEnded(t *testing.T) {
+	c := rltest.New(t, rules).Client()
+	mustTake(t, c, "open", "k")
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if d, err := c.Take(ctx, "open", "k", 1); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %+v and error %v, want DeadlineExceeded", d, err)
+	}
+}
+
+func TestImpatientCallersDoNotOpenTheBreaker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newInMemoryFake(t, 1, 1)
+		var logged bytes.Buffer
+		c := f.client(t, client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+		expectAllowed(t, c, "k")
+		f.inject(func(int, *api.Batch) *fault {
+			committed := make(chan struct{})
+			time.AfterFunc(20*time.Millisecond, func() { close(committed) })
+			return &fault{wait: committed}
+		})
+		for range 500 {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+			defer cancel()
+			go c.Take(ctx, "api", "k", 1)
+			time.Sleep(3 * time.Millisecond)
+		}
+		c.Close()
+		synctest.Wait()
+		testutil.Equal(t, "log", logged.String(), "")
 	})
 }

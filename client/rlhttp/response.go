@@ -55,14 +55,18 @@ func (c *config) allowAfterError(w http.ResponseWriter, r *http.Request, err err
 	case c.failOpen && r.Context().Err() == nil && (unavailable || errors.Is(err, client.ErrUnknownPolicy)):
 		return true
 	case unavailable:
-		w.Header().Set("Retry-After", "1")
-		respondProblem(w, r, http.StatusServiceUnavailable, "", "Rate limiting is unavailable; retry later", nil)
+		respondUnavailable(w, r)
 	case errors.Is(err, client.ErrInvalidRequest):
 		respondProblem(w, r, http.StatusBadRequest, "", "The request has an invalid rate limit key or cost", nil)
 	default:
 		respondProblem(w, r, http.StatusInternalServerError, "", "Rate limiting is misconfigured", nil)
 	}
 	return false
+}
+
+func respondUnavailable(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Retry-After", "1")
+	respondProblem(w, r, http.StatusServiceUnavailable, "", "Rate limiting is unavailable; retry later", nil)
 }
 
 // setHeaders sets the headers of draft-ietf-httpapi-ratelimit-headers, as the nodes do. For each

@@ -135,6 +135,10 @@ func (c *config) allow(t Taker, w http.ResponseWriter, r *http.Request) bool {
 		}
 		return c.allowAfterError(w, r, err)
 	}
+	if r.Context().Err() != nil { // or a tiny deadline would let a failure rule bypass the limit
+		respondUnavailable(w, r)
+		return false
+	}
 	setHeaders(w.Header(), &d)
 	if d.Allowed {
 		return true

@@ -275,6 +275,20 @@ func TestCanceledRequestDoesNotFailOpen(t *testing.T) {
 	expectStatus(t, w.Result(), 503)
 }
 
+func TestRequestPastItsDeadlineDoesNotPassByAFailureRule(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := rltest.New(t, "{name: open, on_unavailable: open, limits: [{rate: 1, per: 1h}]}")
+		h := rlhttp.New(s.Client(), "open")(hello)
+		expectStatus(t, get(h), 200)
+		s.SetOutage(rltest.NoLeader) // so that the deadline passes during the take
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+		expectStatus(t, w.Result(), 503)
+	})
+}
+
 func TestDenialFromMemoryShowsTheExhaustedLimit(t *testing.T) {
 	s := rltest.New(t, "{name: soft, mode: soft, limits: [{name: hour, rate: 2, per: 1h}, {name: day, rate: 100, per: 24h}]}")
 	h := rlhttp.New(s.Client(), "soft")(hello)

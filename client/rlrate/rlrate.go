@@ -26,7 +26,8 @@ import (
 //     callers are served in turn.
 //   - If a take fails, nothing is allowed. Allow and Reserve log one such error every 10 seconds
 //     with [log/slog]. To handle errors yourself, use [client.Client.Take].
-//   - Cancel returns the tokens even after the delay has passed.
+//   - Cancel returns the tokens even after the delay has passed, and even if later callers are waiting. A new
+//     caller may then get the same turn as the last of them. The average rate still holds.
 //   - There is no SetLimit and no SetBurst: edit the policy instead.
 //
 // A Limiter has no state and is safe for concurrent use.
