@@ -24,7 +24,7 @@ func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
 		if err != nil {
 			line, message := syntaxError(text, err)
 			if strings.Contains(message, "expected '-' indicator") || strings.Contains(message, "expected key") {
-				message += "; check the indentation of this line and the next ones"
+				message += "; check the indentation of this line and the following lines"
 			}
 			c.errorf(&yaml.Node{Line: line}, "", "invalid YAML or JSON: %s", message)
 			return
@@ -39,7 +39,7 @@ func (c *checker) eachDocument(text []byte, fn func(*yaml.Node)) {
 // identifies the document and must be unique in the file.
 func (c *checker) readFile(file []byte, field string, read func(*yaml.Node) (name string)) {
 	if len(file) > maxFileBytes {
-		c.errorf(firstLine, "", "the file has %d bytes; the maximum is %d", len(file), maxFileBytes)
+		c.errorf(firstLine, "", "the file is %d bytes; the maximum is %d", len(file), maxFileBytes)
 		return
 	}
 	lines := map[string]int{} // by name

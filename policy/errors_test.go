@@ -250,7 +250,7 @@ sync_interval: 5ms
 1 : invalid YAML or JSON: did not find expected ',' or '}'
 `},
 		{"a document that is too large", strings.Repeat(" ", maxDocumentBytes+1), "", `
-1 : the document has 65537 bytes; the maximum is 65536
+1 : the document is 65537 bytes; the maximum is 65536
 `},
 	}
 	for _, c := range cases {

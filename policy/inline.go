@@ -20,7 +20,7 @@ func ParseInline(jsonLimits []byte) (*Set, error) {
 	var limits []api.Limit
 	switch {
 	case len(jsonLimits) > maxDocumentBytes:
-		c.errorf(nil, "limits", "limits have %d bytes; the maximum is %d", len(jsonLimits), maxDocumentBytes)
+		c.errorf(nil, "limits", "the limits are %d bytes; the maximum is %d", len(jsonLimits), maxDocumentBytes)
 	case !json.Valid(jsonLimits):
 		c.errorf(nil, "limits", "invalid JSON")
 	default:

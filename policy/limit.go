@@ -60,7 +60,8 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 		l := &limits[i]
 		switch {
 		case l.Name != "" && strings.HasPrefix(l.Name, poolName) != pool:
-			c.errorf(v, at+".name", "invalid name %s: the names of a pool's limits begin with pool, and others don't", quote(l.Name))
+			c.errorf(v, at+".name", "invalid name %s: pool limit names must start with 'pool'; other names must not",
+				quote(l.Name))
 		case l.Name == "" && len(n.Content) == 1:
 			l.Name = soleName
 		case l.Name == "":

@@ -88,7 +88,8 @@ func (c *checker) checkLocalDecisions(n *yaml.Node, path string, p *api.Policy) 
 	case usesAlgorithm(p, concurrency):
 		c.errorf(n, path, "%s does not work with concurrency limits; remove the field", quote(n.Value))
 	case len(p.Pool) > 0 || p.Anonymous != nil && len(p.Anonymous.Pool) > 0:
-		c.errorf(n, path, "%s does not work with a pool, because only the store can charge that; remove the field", quote(n.Value))
+		c.errorf(n, path, "%s does not work with a pool, which only the store can charge; remove the field",
+			quote(n.Value))
 	}
 }
 

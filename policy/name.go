@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-const nameRule = "use 1 to 64 of a-z, 0-9, '.', '_' and '-', starting with a letter or digit"
+const nameRule = "use 1 to 64 characters from a-z, 0-9, '.', '_' and '-', starting with a letter or digit"
 
 // reserved words can't follow a namespace, because /v1/policies/ns/overrides lists the
 // overrides of policy ns.

@@ -61,7 +61,7 @@ const (
 func Parse(doc []byte, name string) (api.Policy, []api.FieldError) {
 	var c checker
 	if len(doc) > maxDocumentBytes {
-		c.errorf(firstLine, "", "the document has %d bytes; the maximum is %d", len(doc), maxDocumentBytes)
+		c.errorf(firstLine, "", "the document is %d bytes; the maximum is %d", len(doc), maxDocumentBytes)
 		return api.Policy{}, c.errors()
 	}
 	var nodes []*yaml.Node

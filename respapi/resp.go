@@ -134,7 +134,7 @@ type argParser struct{ err error }
 func (p *argParser) whole(name, text string) int64 {
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 0 {
-		p.err = api.NewProblem(api.InvalidRequest, "%s must be a whole number and not negative, but is %.40q", name, text)
+		p.err = api.NewProblem(api.InvalidRequest, "%s must be a non-negative whole number, not %.40q", name, text)
 	}
 	return n
 }
@@ -142,7 +142,7 @@ func (p *argParser) whole(name, text string) int64 {
 func (p *argParser) positive(name, text string) float64 {
 	n, err := strconv.ParseFloat(text, 64)
 	if err != nil || n <= 0 || math.IsNaN(n) || math.IsInf(n, 0) {
-		p.err = api.NewProblem(api.InvalidRequest, "%s must be a number above 0, but is %.40q", name, text)
+		p.err = api.NewProblem(api.InvalidRequest, "%s must be a number above 0, not %.40q", name, text)
 	}
 	return n
 }

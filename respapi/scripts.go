@@ -27,7 +27,8 @@ var scripts = map[string]struct {
 	"a82138cfb0cc9aa6e05d666c1f912744aefbe711": {1, 5, (*conn).traefik}, // from 3.4.0
 }
 
-var errUnknownScript = errors.New("ERR rlstore runs no Lua. It only knows the scripts of redis_rate v9.1.2 and v10, " +
+var errUnknownScript = errors.New("ERR rlstore doesn't run Lua. It only knows scripts from " +
+	"redis_rate v9.1.2 and v10, " +
 	"Spring Cloud Gateway 2.0.0 to 5.0.3, and Traefik 3.4.0 and later; otherwise, use RL.TAKE or CL.THROTTLE")
 
 func hashScript(text string) (sha string, known bool) {

@@ -50,7 +50,7 @@ func TestTraefikScriptBorrowsOnlyWithinTheLongestWait(t *testing.T) {
 func TestUnknownScriptsAreRejected(t *testing.T) {
 	playInBothProtocols(t, `
 		EVALSHA abc 0 -> NOSCRIPT
-		EVAL return 0 -> ERR rlstore runs no Lua
+		EVAL return 0 -> ERR rlstore doesn't run Lua
 		SCRIPT EXISTS abc eec77786d43c65f7fd568900b5d2b63b692318dc -> [0,1]
 	`)
 }

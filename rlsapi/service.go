@@ -85,7 +85,8 @@ func (s *service) awaitStore(ctx context.Context) {
 		err := s.store.Decide(ctx, []api.Call{{Policy: policy, Op: api.Op{Kind: api.Peek, Key: "probe"}}})[0].Err
 		if err != nil && ctx.Err() == nil {
 			s.logThrottle.Do(func() {
-				s.Log.Error("the ports stay closed until the cluster works; check RLSTORE_ENDPOINTS, RLSTORE_TOKEN and RLSTORE_TLS_CA",
+				s.Log.Error("the ports stay closed until the cluster is available; "+
+					"check RLSTORE_ENDPOINTS, RLSTORE_TOKEN and RLSTORE_TLS_CA",
 					"error", err)
 			})
 		}

@@ -90,7 +90,7 @@ func create(dir, base string, t *x509.Certificate, ca *tls.Certificate) error {
 	}
 	err := os.Mkdir(dir, 0o755)
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s exists already, so nothing was changed. To replace it, move it away first", dir)
+		return fmt.Errorf("%s already exists, so nothing was changed. To replace it, move it aside first", dir)
 	}
 	if err != nil {
 		return err

@@ -21,7 +21,7 @@ func TestKeysAreSecretAndNeverOverwritten(t *testing.T) {
 	}
 	before, err := os.ReadFile(dir + "/n1/tls.key")
 	testutil.Must(t, err)
-	if err := CreateNode(dir, "n1", "c", nil); err == nil || !strings.Contains(err.Error(), "exists already") {
+	if err := CreateNode(dir, "n1", "c", nil); err == nil || !strings.Contains(err.Error(), "already exists") {
 		t.Errorf("a second key for n1: %v", err)
 	}
 	after, err := os.ReadFile(dir + "/n1/tls.key")

@@ -6,7 +6,8 @@ import (
 
 var (
 	descExpiry = prometheus.NewDesc("rlstore_certificate_expiry_timestamp_seconds",
-		"When the certificate or its CA expires, in seconds since 1970. Renew it 14 days before.", []string{"port"}, nil)
+		"When the certificate or its CA expires, in seconds since 1970. Renew it 14 days early.",
+		[]string{"port"}, nil)
 	descBroken = prometheus.NewDesc("rlstore_certificates_broken",
 		"1 if the newest certificate files can't be used, and the old ones stay in use. "+
 			"Investigate if it stays at 1 for a minute.", nil, nil)

@@ -101,7 +101,7 @@ func (s *Store) checkReplacement(next *bundle) error {
 	old := s.current.Load()
 	if old.node != nil && time.Now().Before(old.node.expires) {
 		if _, err := verify(next.node.chain(), old.roots, s.files.ClusterName); err != nil {
-			return fmt.Errorf("%s is from another CA than before, so the other nodes would reject it. "+
+			return fmt.Errorf("%s is from a different CA than before, so the other nodes would reject it. "+
 				"To change the CA, first add the new one to %s on all nodes", next.node.file, caFile)
 		}
 	}

@@ -63,7 +63,7 @@ func TestNewCertificatesAreUsedWithoutARestart(t *testing.T) {
 
 	for want, dir := range map[string]string{
 		"tls.crt: no such file": t.TempDir(),
-		"from another CA":       first + "/n1",
+		"from a different CA":   first + "/n1",
 		"not valid for n1":      second + "/n2",
 	} {
 		log.Reset()

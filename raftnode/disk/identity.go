@@ -76,7 +76,7 @@ func ReadIdentity(d Disk, path string) (id Identity, err error) {
 	id, err = decodeIdentity(b)
 	if err != nil && id.Format > 0 && id.Format != format {
 		return id, fmt.Errorf("data directory %s has format %d, but this version of rlstore uses format %d; "+
-			"run the version that wrote it, or start with an empty directory, which loses its policies and buckets",
+			"run the version that wrote it, or start with an empty directory and lose the policies and buckets",
 			path, id.Format, format)
 	}
 	if err != nil {
@@ -113,7 +113,7 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 	}
 	for _, l := range id.Lost {
 		if int64(l.Group) > int64(id.Shards) {
-			return id, fmt.Errorf("shard %d is lost, and there are %d", l.Group, id.Shards)
+			return id, fmt.Errorf("shard %d is marked as lost, but the shard count is %d", l.Group, id.Shards)
 		}
 	}
 	if id.Bootstrap != nil {

@@ -26,7 +26,8 @@ type Files struct {
 func (f *Files) Watch(ctx context.Context, log *slog.Logger, load Loader) {
 	loaded := f.fingerprint()
 	if _, err := os.Stat(f.Dir); errors.Is(err, fs.ErrNotExist) {
-		log.Warn("the directory of the configuration doesn't exist, so all requests are allowed; check RUNTIME_ROOT", "dir", f.Dir)
+		log.Warn("the configuration directory doesn't exist, so all requests are allowed; check RUNTIME_ROOT",
+			"dir", f.Dir)
 		_ = load(nil, nil)
 	} else {
 		_ = load(f.read()) // load reports its errors
