@@ -136,7 +136,7 @@ func (d *Driver) ApplyFailureRule(
 	}
 	e := d.Put(d.Now(), policy, key, set, nil)
 	if e == nil {
-		return Outcome{}, api.FromStore // the table is full
+		return Outcome{}, api.FromStore // see Put for the reasons
 	}
 	return e.TakeLocal(d.Now(), cost), api.FromLocal
 }

@@ -85,8 +85,8 @@ func (t *Table) chain(key string) *atomic.Pointer[Entry] {
 }
 
 // Put returns the entry of a key, and creates it if needed. It returns nil if the policy
-// needs no entry, if the table is full or closed, or if the entry has a different mode, in which case Put
-// ends the entry. set describes the policy; the table copies it. res is the store's last answer for the key.
+// needs no entry, if the table is full or closed, or if the entry has a different mode, in which case the
+// entry ends soon. set describes the policy; the table copies it. res is the store's last answer for the key.
 // If it is nil, the bucket counts as full until the store answers.
 func (t *Table) Put(now int64, policy, key string, set *api.SetInfo, res *api.Result) *Entry {
 	if !NeedsEntry(set) {

@@ -3,6 +3,8 @@ package limiter
 import (
 	"context"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/lease"
@@ -13,7 +15,8 @@ import (
 // for example those that use HTTP directly. The Go client has its own.
 type memoryBuckets struct {
 	*lease.Driver
-	limiter *Limiter
+	limiter    *Limiter
+	afterDrain atomic.Pointer[lease.Driver] // holds the buckets of the local rule once Driver is closed
 
 	mu     sync.Mutex             // guards queues
 	queues map[uint32]*leaseQueue // by shard
@@ -27,7 +30,20 @@ func newMemoryBuckets(l *Limiter) *memoryBuckets {
 
 // StopLeasing returns all leases and reports to the store what soft buckets have spent. From then on, the log
 // decides every take. If ctx ends first, the remaining leases expire.
-func (l *Limiter) StopLeasing(ctx context.Context) { l.memory.Close(ctx) }
+func (l *Limiter) StopLeasing(ctx context.Context) {
+	l.memory.afterDrain.CompareAndSwap(nil, lease.NewDriver(l.clock, nil, encodeState))
+	l.memory.Close(ctx)
+}
+
+// takeByRule is like [lease.Driver.ApplyFailureRule], but also works after StopLeasing.
+func (mb *memoryBuckets) takeByRule(outage time.Duration, set *policy.Set, key string, cost int64) (lease.Outcome, uint8) {
+	if d := mb.afterDrain.Load(); d != nil {
+		strict := set.SetInfo
+		strict.Mode = api.Strict // so that d never sends a request
+		return d.ApplyFailureRule(outage, set.Policy, key, cost, &strict)
+	}
+	return mb.ApplyFailureRule(outage, set.Policy, key, cost, &set.SetInfo)
+}
 
 // entry returns a key's entry, creating it if necessary. It returns nil if the table is full.
 func (mb *memoryBuckets) entry(now int64, set *policy.Set, key string) (e *lease.Entry, created bool) {

@@ -17,7 +17,7 @@ const (
 	// ruleTimeout is how long a take waits for its shard before the failure rule decides. Most
 	// elections are faster.
 	ruleTimeout = 2 * time.Second
-	// minRuleTimeout is how long a take must have waited to count as evidence that the shard
+	// minRuleTimeout is how much time a take must have had for its failure to show that the shard
 	// is unavailable. Commits are much faster.
 	minRuleTimeout = ruleTimeout / 8
 )
@@ -48,11 +48,12 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) 
 		return reply, nil
 	}
 	p := api.AsProblem(err)
-	if !isUnavailable(p.Code) || errors.Is(ctx.Err(), context.Canceled) {
+	if !isUnavailable(p.Code) || timeout <= 0 || errors.Is(ctx.Err(), context.Canceled) {
 		return nil, err
 	}
-	// A take with a short deadline can fail even though the shard is healthy.
-	if max(timeout, l.shards.Leader(part.shard).LeaderlessFor) >= minRuleTimeout || p.Code == api.DiskFull {
+	// A take with a short deadline can fail even though the shard is healthy, so look for other evidence.
+	leaderless := l.shards.Leader(part.shard).LeaderlessFor >= minRuleTimeout
+	if timeout >= minRuleTimeout || leaderless || p.Code == api.DiskFull {
 		l.beginOutage(part.shard, p)
 	}
 	return l.applyRules(part, p)
@@ -101,7 +102,7 @@ func (l *Limiter) applyRule(rb *replyBuilder, op *api.Op, set *policy.Set, outag
 	} else if op.Kind != api.Take {
 		return nil
 	}
-	switch out, source := l.memory.ApplyFailureRule(outage, set.Policy, op.Key, cost, &set.SetInfo); {
+	switch out, source := l.memory.takeByRule(outage, set, op.Key, cost); {
 	case out.Verdict == lease.AskStore:
 		return nil
 	case source == api.FromOpen:

@@ -264,3 +264,31 @@ func TestADrainedNodeNoticesTheEndOfAnOutage(t *testing.T) {
 		n.wantSource(t, take("open", k), api.FromStore)
 	})
 }
+
+func TestADrainedNodeStillHasLocalBuckets(t *testing.T) {
+	for _, mode := range []func(*api.SetInfo){func(*api.SetInfo) {}, leased, soft} {
+		inBubble(t, func(t *testing.T, c *fakeCluster) {
+			c.addPolicy("local", 1, func(s *api.SetInfo) {
+				mode(s)
+				s.Unavailable, s.Limits[0].Per = api.FailLocal, int64(time.Hour)
+			})
+			n, k := c.nodes["n1"], keyIn(1, 0)
+			n.StopLeasing(t.Context())
+			c.removeLeaders()
+			_, results := n.mustDo(t, batchOf(take("local", k), take("local", k)))
+			testutil.Equal(t, "first take", results[0].Status, api.StatusAllowed)
+			testutil.Equal(t, "second take", results[1].Status, api.StatusDenied)
+		})
+	}
+}
+
+func TestFailureRuleDoesNotApplyIfTheDeadlineHadAlreadyPassed(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.addPolicy("open", 3, failOpen)
+		c.injectFaults(1, neverClaimed)
+		ctx, cancel := context.WithTimeout(t.Context(), 0)
+		defer cancel()
+		_, err := c.nodes["n1"].Do(ctx, batchOf(take("open", keyIn(1, 0))), Options{})
+		wantProblem(t, err, api.Overloaded)
+	})
+}
