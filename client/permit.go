@@ -21,6 +21,8 @@ type Permit struct {
 	id  api.HoldID
 	ttl time.Duration
 
+	renewing chan struct{} // capacity 1; renewals take turns, so that validUntil follows the last one applied
+
 	mu         sync.Mutex
 	validUntil time.Time            // the permit is valid at least until then, by the local clock
 	wakeups    []context.CancelFunc // tell renewLoop that validUntil has changed
@@ -40,7 +42,7 @@ func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOp
 		return nil, err
 	}
 	p := &Permit{Decision: d, c: c, id: extra.hold.ID, ttl: time.Duration(hold.TTL) * time.Millisecond}
-	p.validUntil = began.Add(p.ttl)
+	p.validUntil, p.renewing = began.Add(p.ttl), make(chan struct{}, 1)
 	if d.Allowed {
 		p.ID = p.id.Permit()
 	}
@@ -61,6 +63,12 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	it := item{Op: api.Op{Kind: api.Renew, Hold: &api.Hold{ID: p.id, TTL: api.Millis(ttl)}}}
 	if err := it.check(); err != nil {
 		return err
+	}
+	select {
+	case p.renewing <- struct{}{}:
+		defer func() { <-p.renewing }()
+	case <-ctx.Done():
+		return newError(ErrUnavailable, nil, ctx.Err())
 	}
 	until := time.Now().Add(ttl)
 	p.mu.Lock()

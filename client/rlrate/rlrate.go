@@ -75,6 +75,9 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
+	if ctx.Err() != nil && (d.Source == api.SourceOpen || d.Source == api.SourceLocal) {
+		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), client.ErrOutcomeUnknown) // the store may be healthy
+	}
 	if !d.Allowed {
 		return fmt.Errorf("rlstore: policy %s allows %s to take %d tokens only after %v: %w",
 			l.policy, l.key, n, d.RetryAfter, context.DeadlineExceeded)

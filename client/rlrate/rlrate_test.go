@@ -220,3 +220,17 @@ mode: soft
 		}
 	})
 }
+
+func TestWaitFailsAtItsDeadlineDespiteAFailureRule(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := rltest.New(t, "{name: open, on_unavailable: open, limits: [{rate: 1, per: 1h}]}")
+		l := rlrate.New(s.Client(), "open", "k")
+		l.Allow()
+		s.SetOutage(rltest.NoLeader) // so that the deadline passes during the take
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if err := l.Wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want DeadlineExceeded", err)
+		}
+	})
+}
