@@ -35,7 +35,7 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	f := failover{c: c, req: req}
+	f := jsonAttempts{c: c, req: req}
 	var wait backoff
 	for !f.tryNodes(ctx) {
 		if f.outOfTime(ctx) || sleep(ctx, wait.next(0)) != nil || f.outOfTime(ctx) {
@@ -45,8 +45,8 @@ func (c *Client) doJSON(ctx context.Context, req *jsonRequest) (maybeApplied boo
 	return f.maybeApplied, f.err
 }
 
-// failover tracks the attempts of one call of [Client.doJSON].
-type failover struct {
+// jsonAttempts tracks the attempts of one call of [Client.doJSON].
+type jsonAttempts struct {
 	c   *Client
 	req *jsonRequest
 
@@ -57,7 +57,7 @@ type failover struct {
 }
 
 // tryNodes tries each node at most once. It reports whether f.err, which may be nil, is the final result.
-func (f *failover) tryNodes(ctx context.Context) (final bool) {
+func (f *jsonAttempts) tryNodes(ctx context.Context) (final bool) {
 	allPermanent := f.req.changesNothing() // a read gives up if no retry can help at any node
 	for _, e := range f.c.dir.all() {
 		if f.tryNode(ctx, e) {
@@ -75,7 +75,7 @@ func (f *failover) tryNodes(ctx context.Context) (final bool) {
 }
 
 // tryNode is like tryNodes, for one node.
-func (f *failover) tryNode(ctx context.Context, e *endpoint) (final bool) {
+func (f *jsonAttempts) tryNode(ctx context.Context, e *endpoint) (final bool) {
 	attemptCtx, cancel := context.WithTimeout(ctx, cmp.Or(f.req.timeout, attemptTimeout))
 	defer cancel()
 	if f.err = f.req.send(attemptCtx, f.c, e); f.err == nil {
@@ -102,13 +102,13 @@ func (f *failover) tryNode(ctx context.Context, e *endpoint) (final bool) {
 const minAttemptTime = 100 * time.Millisecond
 
 // outOfTime reports whether it is too late for another attempt.
-func (f *failover) outOfTime(ctx context.Context) bool {
+func (f *jsonAttempts) outOfTime(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ctx.Err() != nil || ok && !f.req.changesNothing() && time.Until(deadline) < minAttemptTime
 }
 
 // timeoutError returns the error for a request that ended without a final result.
-func (f *failover) timeoutError(ctx context.Context) error {
+func (f *jsonAttempts) timeoutError(ctx context.Context) error {
 	kind := ErrUnavailable
 	if f.maybeApplied {
 		kind = ErrOutcomeUnknown

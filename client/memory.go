@@ -60,7 +60,7 @@ func (m *memoryBuckets) take(ctx context.Context, policy, key string, cost int64
 	case err != nil:
 		return true, err
 	}
-	return d.setOutcome(e, &out, cost), nil
+	return d.setFromMemory(e, &out, cost), nil
 }
 
 // takeNow is like take, but does not wait for a lease.
@@ -70,7 +70,7 @@ func (m *memoryBuckets) takeNow(policy, key string, cost int64, d *Decision) (ok
 		return false
 	}
 	out := e.Take(m.Now(), cost)
-	return d.setOutcome(e, &out, cost)
+	return d.setFromMemory(e, &out, cost)
 }
 
 // takeAll decides as many requests as possible from memory. It reports whether nothing is left for
@@ -88,9 +88,9 @@ func (m *memoryBuckets) takeAll(requests []Request, cl *call) bool {
 	return cl.missing == 0
 }
 
-// setOutcome sets d to the decision of a lease or a soft bucket. It returns false if the outcome
-// is not a decision.
-func (d *Decision) setOutcome(e *lease.Entry, out *lease.Outcome, cost int64) bool {
+// setFromMemory sets d to the decision of a lease or a soft bucket. It returns false if out is
+// neither allowed nor denied.
+func (d *Decision) setFromMemory(e *lease.Entry, out *lease.Decision, cost int64) bool {
 	if out.Verdict != lease.Allowed && out.Verdict != lease.Denied {
 		return false
 	}

@@ -88,10 +88,10 @@ func (s *sender) reroute(ctx context.Context, b *batch) {
 // maxRetryTime has elapsed.
 func (s *sender) giveUp(b *batch) {
 	s.mu.Lock()
-	abandoned := b.waiting == 0 || s.closed
+	nobodyWaits := b.waiting == 0 || s.closed
 	s.mu.Unlock()
 	switch {
-	case abandoned:
+	case nobodyWaits:
 	case b.progress >= sent:
 		failAll(b.items, newError(ErrOutcomeUnknown, b.lastErr, errRetriedTooLong))
 	default:

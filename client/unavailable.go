@@ -84,7 +84,7 @@ func (m *memoryBuckets) takeByRule(it *item, cost int64, d *Decision) bool {
 		d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 		return true
 	}
-	if e := m.Get(policy, key); e == nil || !d.setOutcome(e, &out, cost) {
+	if e := m.Get(policy, key); e == nil || !d.setFromMemory(e, &out, cost) {
 		return false
 	}
 	d.Source, d.Commit = api.SourceLocal, api.Commit{}

@@ -26,7 +26,7 @@ import (
 //
 // Between batches, only the buffers are kept, for reuse.
 type atomicBatch struct {
-	m *Buckets
+	m *Machine
 
 	copies  []bucketCopy
 	byHash  map[uint64]int32     // the last copy with this hash
@@ -82,7 +82,7 @@ func (a *atomicBatch) reset() {
 
 // count adds delta, 1 or -1, to the usage counters if the bucket is new. This stops a single batch from
 // exceeding the key and memory limits.
-func (c *bucketCopy) count(m *Buckets, delta int) {
+func (c *bucketCopy) count(m *Machine, delta int) {
 	if c.countedAs != nil {
 		m.table.count(c.countedAs.usage, recordSize(len(c.key), c.countedAs.words), c.key[0], delta)
 	}

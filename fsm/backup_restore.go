@@ -21,7 +21,7 @@ import (
 //
 //	uvarint  id of the restore
 //	uvarint  number of the part; 0 begins the restore and is empty
-//	         a snapshot, see [Buckets.Split]
+//	         a snapshot, see [Machine.Split]
 //
 // Kind 7, restore: ends the restore in progress, if it has this id.
 //
@@ -70,7 +70,7 @@ func (br *backupRestore) addPart(body []byte) error {
 }
 
 // finishRestore applies an entry made by [EncodeRestore].
-func (m *Buckets) finishRestore(body []byte) error {
+func (m *Machine) finishRestore(body []byte) error {
 	r := reader{b: body}
 	id, replace := r.uvarint(), r.fixed(1) != 0
 	if err := r.end(); err != nil || id != m.backup.id || id == 0 {

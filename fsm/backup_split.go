@@ -15,7 +15,7 @@ func (c *Capture) ForBackup() *Capture {
 }
 
 // CountKeys returns how many buckets each policy has, excluding overflow, pool and warning buckets.
-func (m *Buckets) CountKeys() map[string]int {
+func (m *Machine) CountKeys() map[string]int {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	keys := map[string]int{}
@@ -45,7 +45,7 @@ const partBytes = 256 << 10
 //   - A reservation keeps its age. If that puts it in an earlier sliding window, it refunds nothing.
 //   - Leased tokens count as spent.
 //   - Keys without a bucket of their own may now be in any shard, so every shard gets all overflow buckets.
-func (m *Buckets) Split(routes *[api.Slots]uint32, send func(shard uint32, part []byte) error) error {
+func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, part []byte) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := splitter{from: m, send: send}
@@ -78,16 +78,16 @@ func (m *Buckets) Split(routes *[api.Slots]uint32, send func(shard uint32, part 
 	return nil
 }
 
-// splitter holds the state of one call to [Buckets.Split].
+// splitter holds the state of one call to [Machine.Split].
 type splitter struct {
-	from  *Buckets
-	parts []*Buckets // by shard; the first is unused
+	from  *Machine
+	parts []*Machine // by shard; the first is unused
 	send  func(shard uint32, part []byte) error
 }
 
 // newPart returns an empty machine with the same format and time as the source.
-func (s *splitter) newPart() *Buckets {
-	p := NewBuckets(0)
+func (s *splitter) newPart() *Machine {
+	p := New(0)
 	p.format, p.stamp, p.wallOffset = s.from.format, s.from.stamp, s.from.wallOffset
 	return p
 }

@@ -15,7 +15,7 @@ import (
 // restoreBackup restores m into a new cluster, and returns a rig for each shard, indexed by shard number. The
 // cluster's time starts at stamp, and its time of day is wall. To simulate failures, it randomly repeats
 // parts and restarts replicas.
-func restoreBackup(t testing.TB, r *rand.Rand, m *Buckets, shards int, stamp uint64, wall int64) []*rig {
+func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uint64, wall int64) []*rig {
 	t.Helper()
 	slots := api.EvenSlotMap(uint32(shards))
 	table, err := slots.Table()
@@ -25,7 +25,7 @@ func restoreBackup(t testing.TB, r *rand.Rand, m *Buckets, shards int, stamp uin
 	const id = 7
 	rigs := make([]*rig, shards+1)
 	for i := 1; i <= shards; i++ {
-		rigs[i] = &rig{t: t, m: NewBuckets(uint32(i))}
+		rigs[i] = &rig{t: t, m: New(uint32(i))}
 		rigs[i].apply(EncodeOwn(stamp, 1, slots.Ranges))
 		rigs[i].applyOp(stamp, testSet("old", 1, 1, maxPer, 5), take(keyIn(table, i), 1)) // to be replaced
 		rigs[i].apply(EncodePart(stamp, id, 0, nil))
@@ -69,7 +69,7 @@ func keyIn(table *[api.Slots]uint32, shard int) string {
 }
 
 // stalePeek returns the state of a bucket.
-func stalePeek(t testing.TB, m *Buckets, s *policy.Set, key string) api.Result {
+func stalePeek(t testing.TB, m *Machine, s *policy.Set, key string) api.Result {
 	t.Helper()
 	res, _ := decodeReply(t, m.StalePeek(peek(key), s))
 	return res[0]
@@ -110,7 +110,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 }
 
 // compareBucket checks that a key has the same state in both machines. It returns false if it skipped the key.
-func compareBucket(t *testing.T, original, restored *Buckets, s *policy.Set, key string) bool {
+func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key string) bool {
 	decoded, err := newSet(string(s.Encoded))
 	if err != nil {
 		t.Fatal(err)

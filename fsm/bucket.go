@@ -29,7 +29,7 @@ type bucket struct {
 	at     algorithm.Moment           // when the levels apply; a record stores only at.Now
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
 
-	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Buckets.holds.
+	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.
 	permits []*holdNode
 
 	// The live leases, sorted by expiry. Usually there are none. See lease_math.go.

@@ -4,7 +4,7 @@ import "github.com/rlstore/rlstore/fsm/algorithm"
 
 // viewBucket unpacks a bucket into b, advanced to now and with the limits that apply; see [bucket]. If the bucket
 // is missing or corrupt, b starts fresh. reason says what was corrupt. viewBucket changes nothing in m.
-func (m *Buckets) viewBucket(b *bucket, hash uint64, key string, s *limitSet,
+func (m *Machine) viewBucket(b *bucket, hash uint64, key string, s *limitSet,
 	now algorithm.Moment) (where place, reason Corruption) {
 	where = m.table.find(hash, s.keyspace, key, &m.sets)
 	if where.found {
@@ -38,7 +38,7 @@ func (m *Buckets) viewBucket(b *bucket, hash uint64, key string, s *limitSet,
 }
 
 // loadBucket is like viewBucket, but for an operation that may change the bucket. It deletes a corrupt record.
-func (m *Buckets) loadBucket(b *bucket, hash uint64, key string, s *limitSet) place {
+func (m *Machine) loadBucket(b *bucket, hash uint64, key string, s *limitSet) place {
 	where, reason := m.viewBucket(b, hash, key, s, m.now)
 	if reason != Intact {
 		m.corrupt[reason]++
@@ -49,7 +49,7 @@ func (m *Buckets) loadBucket(b *bucket, hash uint64, key string, s *limitSet) pl
 }
 
 // store writes a changed bucket to where loadBucket found it.
-func (m *Buckets) store(hash uint64, where place, key string, b *bucket) {
+func (m *Machine) store(hash uint64, where place, key string, b *bucket) {
 	m.storeKey(hash, where, key, b)
 	if b.set.pooled {
 		m.storePool(b)
@@ -57,7 +57,7 @@ func (m *Buckets) store(hash uint64, where place, key string, b *bucket) {
 }
 
 // storeKey stores the key's own levels, but not the pool's, and emits any warnings that are due.
-func (m *Buckets) storeKey(hash uint64, where place, key string, b *bucket) {
+func (m *Machine) storeKey(hash uint64, where place, key string, b *bucket) {
 	if !where.found {
 		m.newBuckets++
 	}

@@ -8,7 +8,7 @@ import (
 // machine copies what it changes.
 type Capture struct {
 	metadata
-	m      *Buckets
+	m      *Machine
 	broken error
 
 	sets        []*limitSet
@@ -23,7 +23,7 @@ type Capture struct {
 
 // Capture returns the current state, for [Capture.WriteTo]. It may be called from any goroutine.
 // It copies a pointer for each KiB of buckets, each session and each hold.
-func (m *Buckets) Capture() *Capture {
+func (m *Machine) Capture() *Capture {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &Capture{

@@ -201,7 +201,7 @@ func (d *dedup) dropOldest(sets *setStore) {
 
 // findRequestID looks up a request id. If the id is known, findRequestID puts the original result in m.res, marked as a
 // duplicate.
-func (m *Buckets) findRequestID(id string, hash, fp uint64) (found bool, e opError) {
+func (m *Machine) findRequestID(id string, hash, fp uint64) (found bool, e opError) {
 	rec := m.dedup.find(id, hash, m.stamp)
 	if rec == nil {
 		return false, opError{}

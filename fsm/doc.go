@@ -1,4 +1,4 @@
-// Package fsm implements [Buckets], the replicated state machine that decides every take in one shard. This
+// Package fsm implements [Machine], the replicated state machine that decides every take in one shard. This
 // page is its contract. The catalog's state machine is in package catalogfsm.
 //
 // The machine is deterministic: its state and its answers depend only on the entries that it
@@ -10,17 +10,17 @@
 //
 //  1. Make entries with [EntryWriter] for operations, or with an Encode function for the other
 //     kinds in entry.go. Stamp them with cluster time, and have Raft commit them.
-//  2. Pass each committed entry to [Buckets.Apply] once, in the order of the log, from one
+//  2. Pass each committed entry to [Machine.Apply] once, in the order of the log, from one
 //     goroutine. Apply keeps none of the entry's bytes. Applied.Replies has one encoded reply
 //     for each call of [EntryWriter.Add], in the same order. The caller owns the replies.
 //  3. Stop the replica if Apply returns an error. The entry is damaged, or a newer version
 //     wrote it. If the replica skipped it, it would diverge from the others. The machine
 //     rejects all later entries, and refuses to write a snapshot.
-//  4. For a snapshot, call [Buckets.Capture], [Capture.WriteTo] and always [Capture.Release], from
+//  4. For a snapshot, call [Machine.Capture], [Capture.WriteTo] and always [Capture.Release], from
 //     any goroutine. Apply may run at the same time: it copies the pages that it changes.
-//  5. To restore a snapshot, call [Buckets.Restore]. It replaces the whole state, or nothing
+//  5. To restore a snapshot, call [Machine.Restore]. It replaces the whole state, or nothing
 //     if it fails.
-//  6. [Buckets.StalePeek] and [Buckets.Stats] may be called from any goroutine.
+//  6. [Machine.StalePeek] and [Machine.Stats] may be called from any goroutine.
 //  7. Propose a tick periodically while the shard is idle and Stats still shows buckets, request
 //     ids, sessions or holds. Ticks remove what has expired.
 //

@@ -22,7 +22,7 @@ func FuzzEntry(f *testing.F) {
 	own := ownAllSlots()
 	in := bufio.NewReaderSize(nil, 256<<10) // reused; otherwise, most of the time goes into allocating it
 	f.Fuzz(func(t *testing.T, kind uint8, later uint64, body []byte) {
-		one, two := NewBuckets(testShard), NewBuckets(testShard)
+		one, two := New(testShard), New(testShard)
 		applyToBoth(t, one, two, 1, own)
 		e := append(header.Begin(make([]byte, 0, header.Size+len(body)), kind), body...)
 		header.Seal(e, 7)
@@ -30,7 +30,7 @@ func FuzzEntry(f *testing.F) {
 			return
 		}
 		in.Reset(bytes.NewReader(takeSnapshot(t, one)))
-		two = NewBuckets(testShard)
+		two = New(testShard)
 		if err := two.Restore(in); err != nil {
 			t.Fatalf("the machine can't restore its own snapshot: %v", err)
 		}
@@ -43,7 +43,7 @@ func FuzzEntry(f *testing.F) {
 
 // applyToBoth applies an entry to two machines in the same state, and checks that they agree. It reports
 // whether they accepted the entry. If not, it checks that the first one has stopped.
-func applyToBoth(t *testing.T, one, two *Buckets, index uint64, entry []byte) bool {
+func applyToBoth(t *testing.T, one, two *Machine, index uint64, entry []byte) bool {
 	t.Helper()
 	a, err := one.Apply(index, entry)
 	b, err2 := two.Apply(index, entry)

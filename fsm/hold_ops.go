@@ -12,7 +12,7 @@ import (
 //
 // The caller chooses the hold's id, so the same operation with the same id is a retry, even if the hold
 // has ended. It is answered as a duplicate, with the current state of the bucket.
-func (m *Buckets) makeHold(op *api.Op, keyHash, hash uint64, where place) opError {
+func (m *Machine) makeHold(op *api.Op, keyHash, hash uint64, where place) opError {
 	b, res, cost := &m.current, &m.res, priceOf(op)
 	tooHigh := cost.checkBurst(b.set)
 	known, e := m.holds.isRetry(op, fingerprint(op, b.set, keyHash), m.stamp)
@@ -62,7 +62,7 @@ func (m *Buckets) makeHold(op *api.Op, keyHash, hash uint64, where place) opErro
 }
 
 // expiry returns the stamp ttl milliseconds from now.
-func (m *Buckets) expiry(ttl int64) uint64 {
+func (m *Machine) expiry(ttl int64) uint64 {
 	return m.stamp + min(uint64(ttl)*millisecond, math.MaxUint64-m.stamp)
 }
 
@@ -96,7 +96,7 @@ func (hs *holdStore) isRetry(op *api.Op, fp, now uint64) (bool, opError) {
 }
 
 // applyOnHold applies an operation on an existing hold. The result is in m.res.
-func (m *Buckets) applyOnHold(op *api.Op) opError {
+func (m *Machine) applyOnHold(op *api.Op) opError {
 	if err := op.Check(); err != nil {
 		p := api.AsProblem(err)
 		return opError{p.Code, p.Detail}
@@ -136,7 +136,7 @@ func (m *Buckets) applyOnHold(op *api.Op) opError {
 
 // applyOnSettled applies an operation to a hold that has ended. It succeeds only if it repeats the operation
 // that ended the hold.
-func (m *Buckets) applyOnSettled(op *api.Op) opError {
+func (m *Machine) applyOnSettled(op *api.Op) opError {
 	r := m.holds.settled.find(op.Hold.ID, m.stamp)
 	switch {
 	case r == nil || r.permit != actsOnPermit(op.Kind):
@@ -156,7 +156,7 @@ func errUnknownHold(op *api.Op) opError {
 }
 
 // reportSettled writes the outcome of a settled hold to m.res.
-func (m *Buckets) reportSettled(r *settledHold) {
+func (m *Machine) reportSettled(r *settledHold) {
 	if r.permit {
 		m.res.Status = api.StatusReleased
 		return
@@ -167,7 +167,7 @@ func (m *Buckets) reportSettled(r *settledHold) {
 }
 
 // settle ends a hold and returns its record. cost is the final cost if by is api.Settle.
-func (m *Buckets) settle(n *holdNode, by api.Kind, cost price) *settledHold {
+func (m *Machine) settle(n *holdNode, by api.Kind, cost price) *settledHold {
 	r := settledHold{
 		id: n.id, by: by, permit: n.kind == api.Acquire,
 		fingerprint: n.fingerprint(), cost: cost.id(), at: m.stamp, caller: n.caller,
@@ -182,7 +182,7 @@ func (m *Buckets) settle(n *holdNode, by api.Kind, cost price) *settledHold {
 
 // settleReservation changes the charge of h to final. It may put each limit up to one burst into debt. It
 // records the actual charge in r. With per-limit costs, r describes the limit with the highest estimate.
-func (m *Buckets) settleReservation(h *hold, final price, r *settledHold) {
+func (m *Machine) settleReservation(h *hold, final price, r *settledHold) {
 	r.committed = h.cost
 	uniform := h.costs == "" && final.named == "" // all limits have the same cost
 	if uniform && final.defaultCost == h.cost && h.set.warnings == nil {
@@ -217,7 +217,7 @@ func (m *Buckets) settleReservation(h *hold, final price, r *settledHold) {
 }
 
 // expireHold settles an expired hold.
-func (m *Buckets) expireHold(n *holdNode) {
+func (m *Machine) expireHold(n *holdNode) {
 	if n.kind == api.Lease {
 		m.expireLease(n)
 		return
@@ -234,7 +234,7 @@ func (m *Buckets) expireHold(n *holdNode) {
 }
 
 // expireHolds settles at most budget expired holds, the oldest first.
-func (m *Buckets) expireHolds(budget int) {
+func (m *Machine) expireHolds(budget int) {
 	for ; budget > 0 && len(m.holds.byExpiry) > 0 && m.holds.byExpiry[0].expires <= m.stamp; budget-- {
 		m.expireHold(m.holds.byExpiry[0])
 	}

@@ -24,7 +24,7 @@ const maxLeases = 4096
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
 
 // makeLease applies a lease operation. loadBucket has read the bucket into m.current.
-func (m *Buckets) makeLease(op *api.Op, s *limitSet, keyHash, hash uint64, where place) opError {
+func (m *Machine) makeLease(op *api.Op, s *limitSet, keyHash, hash uint64, where place) opError {
 	b, res := &m.current, &m.res
 	if n := m.holds.byID[op.Hold.ID]; n != nil && n.kind == api.Lease && n.expires <= m.stamp {
 		m.expireLease(n)
@@ -88,7 +88,7 @@ func (m *Buckets) makeLease(op *api.Op, s *limitSet, keyHash, hash uint64, where
 }
 
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
-func (m *Buckets) settleLease(n *holdNode, spent int64) *settledHold {
+func (m *Machine) settleLease(n *holdNode, spent int64) *settledHold {
 	h, r := n.hold, &settledHold{by: api.Settle}
 	if h.uncharged {
 		m.holds.remove(n, &m.sets)
@@ -111,7 +111,7 @@ func (m *Buckets) settleLease(n *holdNode, spent int64) *settledHold {
 
 // expireLease removes an expired lease. It first advances the stored bucket past the expiry, because the
 // lease's effect on the refill can't be computed once it is gone.
-func (m *Buckets) expireLease(n *holdNode) {
+func (m *Machine) expireLease(n *holdNode) {
 	if h := n.hold; !h.uncharged {
 		m.expiredTokens += uint64(h.cost)
 		b, hash := &m.current, h.bucketHash()
@@ -144,7 +144,7 @@ func (hs *holdStore) attachLeases(b *bucket, hash uint64, key string) {
 }
 
 // advanceLeased advances a stored bucket to the given moment, stopping at each lease's expiry.
-func (m *Buckets) advanceLeased(b *bucket, hash uint64, key string, at algorithm.Moment) {
+func (m *Machine) advanceLeased(b *bucket, hash uint64, key string, at algorithm.Moment) {
 	m.holds.loadLeases(b, hash, key)
 	for b.leasedTokens != 0 && b.leases[0].expires <= at.Now {
 		b.advance(at.ShiftTo(b.leases[0].expires))

@@ -14,8 +14,8 @@ import (
 	"github.com/rlstore/rlstore/internal/fair"
 )
 
-// Buckets is the machine of one shard. The package comment describes its contract.
-type Buckets struct {
+// Machine is the state machine of one shard. The package comment describes its contract.
+type Machine struct {
 	shard uint32
 
 	mu sync.RWMutex // held by Apply for a whole entry; guards everything below except stats
@@ -102,10 +102,10 @@ type Applied struct {
 	Events []api.Event
 }
 
-// NewBuckets returns the machine of a new shard. It owns no slots until it applies an entry made by
+// New returns the machine of a new shard. It owns no slots until it applies an entry made by
 // [EncodeOwn].
-func NewBuckets(shard uint32) *Buckets {
-	m := &Buckets{shard: shard, state: newState()}
+func New(shard uint32) *Machine {
+	m := &Machine{shard: shard, state: newState()}
 	m.atomic.m = m
 	m.publish()
 	return m
@@ -113,7 +113,7 @@ func NewBuckets(shard uint32) *Buckets {
 
 // Apply applies one committed entry. index is its index in the log. After an error, the
 // replica must stop; see the package comment.
-func (m *Buckets) Apply(index uint64, entry []byte) (*Applied, error) {
+func (m *Machine) Apply(index uint64, entry []byte) (*Applied, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.broken != nil {
@@ -128,7 +128,7 @@ func (m *Buckets) Apply(index uint64, entry []byte) (*Applied, error) {
 	return a, nil
 }
 
-func (m *Buckets) apply(index uint64, entry []byte) (*Applied, error) {
+func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	if index <= m.index {
 		return nil, fmt.Errorf("fsm: the entries up to index %d have been applied already", m.index)
 	}
@@ -167,7 +167,7 @@ func (m *Buckets) apply(index uint64, entry []byte) (*Applied, error) {
 	return a, nil
 }
 
-func (m *Buckets) applyOps(body []byte) (replies [][]byte, err error) {
+func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
 	if err := m.entry.decode(body, &m.sets); err != nil {
 		return nil, err
 	}
@@ -179,7 +179,7 @@ func (m *Buckets) applyOps(body []byte) (replies [][]byte, err error) {
 	return replies, nil
 }
 
-func (m *Buckets) applyTick(body []byte) error {
+func (m *Machine) applyTick(body []byte) error {
 	if len(body) != 0 {
 		return errors.New("a tick must have no body")
 	}
@@ -189,7 +189,7 @@ func (m *Buckets) applyTick(body []byte) error {
 }
 
 // expire settles at most budget expired holds, and removes expired records.
-func (m *Buckets) expire(budget int) {
+func (m *Machine) expire(budget int) {
 	m.expireHolds(budget)
 	budget += forgetAlways
 	m.dedup.expire(m.stamp, budget, &m.sets)
@@ -199,7 +199,7 @@ func (m *Buckets) expire(budget int) {
 
 // applyBatches returns the reply of every batch. They share one buffer, but a caller may append
 // to each.
-func (m *Buckets) applyBatches() ([][]byte, error) {
+func (m *Machine) applyBatches() ([][]byte, error) {
 	batches := m.entry.batches
 	buf := make([]byte, 0, estimateReplyBytes(batches))
 	replies := make([][]byte, len(batches))
@@ -215,7 +215,7 @@ func (m *Buckets) applyBatches() ([][]byte, error) {
 }
 
 // applyBatch appends a batch's reply to dst.
-func (m *Buckets) applyBatch(dst []byte, in *batch) ([]byte, error) {
+func (m *Machine) applyBatch(dst []byte, in *batch) ([]byte, error) {
 	m.caller = in.caller
 	var s *session
 	if in.session.Seq != 0 {
@@ -252,13 +252,13 @@ func (m *Buckets) applyBatch(dst []byte, in *batch) ([]byte, error) {
 }
 
 // Last returns the stamp and the index of the last applied entry.
-func (m *Buckets) Last() (stamp, index uint64) {
+func (m *Machine) Last() (stamp, index uint64) {
 	s := m.Stats()
 	return s.Stamp, s.Index
 }
 
 // Revision returns the newest catalog revision that the shard still refers to, through a policy or a restore.
-func (m *Buckets) Revision() (newest uint64) {
+func (m *Machine) Revision() (newest uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	newest = max(m.backup.restored, m.backup.id)

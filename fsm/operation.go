@@ -19,7 +19,7 @@ type hashedOp struct {
 var errTrailingBytes = errors.New("there are bytes after its last operation")
 
 // applyEach applies the operations of a batch in order.
-func (m *Buckets) applyEach(dst []byte, in *batch) (_ []byte, err error) {
+func (m *Machine) applyEach(dst []byte, in *batch) (_ []byte, err error) {
 	ops := in.ops
 	for first := 0; first < in.n; first += lookahead {
 		next := m.upcoming[:min(lookahead, in.n-first)]
@@ -50,7 +50,7 @@ func (m *Buckets) applyEach(dst []byte, in *batch) (_ []byte, err error) {
 }
 
 // applyOp applies an operation that is not in an atomic batch. The result is in m.res.
-func (m *Buckets) applyOp(h *hashedOp, offset uint32) opError {
+func (m *Machine) applyOp(h *hashedOp, offset uint32) opError {
 	op := &h.op
 	if h.set == nil {
 		return m.applyOnHold(op)
@@ -98,7 +98,7 @@ func (m *Buckets) applyOp(h *hashedOp, offset uint32) opError {
 }
 
 // redirectToOverflow points an operation at its key's overflow bucket, and fetches that bucket.
-func (m *Buckets) redirectToOverflow(h *hashedOp) place {
+func (m *Machine) redirectToOverflow(h *hashedOp) place {
 	m.overflowed, m.overflowPolicy = m.overflowed+1, h.set.name
 	m.newBuckets++ // so that the sweep makes room
 	h.op.Key = h.set.overflowKey(h.keyHash)
@@ -107,7 +107,7 @@ func (m *Buckets) redirectToOverflow(h *hashedOp) place {
 }
 
 // applyOnBucket applies an operation to the fetched bucket, and stores the bucket if it has changed.
-func (m *Buckets) applyOnBucket(h *hashedOp, where place) (e opError) {
+func (m *Machine) applyOnBucket(h *hashedOp, where place) (e opError) {
 	op, b, res := &h.op, &m.current, &m.res
 	changed := false
 	switch op.Kind {
@@ -138,7 +138,7 @@ func (m *Buckets) applyOnBucket(h *hashedOp, where place) (e opError) {
 
 // checkOp returns an error for an operation that would fail regardless of its bucket's state. It
 // checks only what the machine relies on. The node that made the entry has checked the rest.
-func (m *Buckets) checkOp(op *api.Op, slot uint16) opError {
+func (m *Machine) checkOp(op *api.Op, slot uint16) opError {
 	charges := op.Kind.Charges()
 	switch {
 	case (op.Kind.MakesHold() || op.Costs != "") && op.Check() != nil,
@@ -160,7 +160,7 @@ func (m *Buckets) checkOp(op *api.Op, slot uint16) opError {
 
 func validKeyLen(key string) bool { return 1 <= len(key) && len(key) <= api.MaxKey }
 
-func (m *Buckets) errNotOwned(slot uint16) opError {
+func (m *Machine) errNotOwned(slot uint16) opError {
 	return opError{api.NotLeader, fmt.Sprintf("shard %d does not own slot %d", m.shard, slot)}
 }
 

@@ -17,7 +17,7 @@ func TestTheOracleAgrees(t *testing.T) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
 		log.budgets = round%5 != 0
-		r := &rig{t: t, m: NewBuckets(testShard)}
+		r := &rig{t: t, m: New(testShard)}
 		oracle := check.NewShard(testShard)
 		entry := ownAllSlots()
 		for range 1000 {

@@ -59,7 +59,7 @@ func (o *ownership) share(limit int64) int {
 }
 
 // hasRoom reports whether a key may get a new bucket.
-func (m *Buckets) hasRoom(s *limitSet, key string) bool {
+func (m *Machine) hasRoom(s *limitSet, key string) bool {
 	if s.maxKeys == 0 && m.maxMemory == 0 || s.off {
 		return true
 	}
@@ -75,7 +75,7 @@ func (m *Buckets) hasRoom(s *limitSet, key string) bool {
 }
 
 // freeMemory returns the unused part of the shard's share of the bucket memory.
-func (m *Buckets) freeMemory() int { return m.owned.share(m.maxMemory) - m.table.memory }
+func (m *Machine) freeMemory() int { return m.owned.share(m.maxMemory) - m.table.memory }
 
 // inlineAccount is the policy name prefix of all inline limits.
 const inlineAccount = "inline:"
@@ -95,7 +95,7 @@ var errInlineFull = opError{api.TooManyRequests,
 	"inline limits have used up their share of the bucket memory; use fewer different limits, or a policy"}
 
 // inlineIsFull reports whether s is an inline set, and inline sets have used up their memory.
-func (m *Buckets) inlineIsFull(s *limitSet) bool {
+func (m *Machine) inlineIsFull(s *limitSet) bool {
 	return m.maxMemory != 0 && s.account() == inlineAccount && s.usage.bytes+s.usage.sets*setBytes > 3*m.freeMemory()
 }
 

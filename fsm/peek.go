@@ -10,7 +10,7 @@ import (
 // StalePeek answers a peek without the log. The answer is as of the last entry that this
 // replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
 // goroutine, and returns a reply with one result. It ignores op.Cost and reports the wait for one token.
-func (m *Buckets) StalePeek(op api.Op, ps *policy.Set) []byte {
+func (m *Machine) StalePeek(op api.Op, ps *policy.Set) []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	var sets [][]byte
@@ -21,7 +21,7 @@ func (m *Buckets) StalePeek(op api.Op, ps *policy.Set) []byte {
 }
 
 // peek must not write to m, not even to its scratch space, because it runs under the read lock.
-func (m *Buckets) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
+func (m *Machine) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
 	fail := func(e opError) api.Result {
 		return api.Result{Status: api.StatusError, Code: e.code, Detail: e.detail}
 	}

@@ -36,7 +36,7 @@ func (b *bucket) joinPool(from *bucket) {
 }
 
 // storePool stores b's pool levels.
-func (m *Buckets) storePool(b *bucket) {
+func (m *Machine) storePool(b *bucket) {
 	hash := b.set.poolHash()
 	where := m.loadBucket(&m.pool, hash, poolKey, b.set)
 	m.pool.joinPool(b)

@@ -27,27 +27,27 @@ func estimateReplyBytes(batches []batch) (size int) {
 }
 
 // failBatch answers all operations of a batch with the same error.
-func (m *Buckets) failBatch(dst []byte, in *batch, e opError) []byte {
+func (m *Machine) failBatch(dst []byte, in *batch, e opError) []byte {
 	start := len(dst)
 	dst = api.BeginReply(dst, in.n, m.commit(in.offset))
 	return api.FinishReply(m.appendErrors(dst, e, in.n), start, nil)
 }
 
 // appendErrors appends the same error n times.
-func (m *Buckets) appendErrors(dst []byte, e opError, n int) []byte {
+func (m *Machine) appendErrors(dst []byte, e opError, n int) []byte {
 	for range n {
 		dst = m.appendError(dst, e)
 	}
 	return dst
 }
 
-func (m *Buckets) appendError(dst []byte, e opError) []byte {
+func (m *Machine) appendError(dst []byte, e opError) []byte {
 	m.res = api.Result{Status: api.StatusError, Code: e.code, Detail: e.detail, Limits: m.res.Limits[:0]}
 	return api.AppendResult(dst, &m.res)
 }
 
 // commit returns the position of an operation in the log. offset is its number in the entry.
-func (m *Buckets) commit(offset uint32) api.Commit {
+func (m *Machine) commit(offset uint32) api.Commit {
 	return api.Commit{Shard: m.shard, Index: m.index, Offset: offset, TimeNS: m.stamp}
 }
 

@@ -12,7 +12,7 @@ import (
 // rig applies entries to a machine and decodes the results.
 type rig struct {
 	t     testing.TB
-	m     *Buckets
+	m     *Machine
 	index uint64
 	last  *Applied // result of the last entry
 	w     EntryWriter
@@ -22,7 +22,7 @@ const testShard = 1
 
 // newRig returns a rig whose machine owns every slot.
 func newRig(t testing.TB) *rig {
-	r := &rig{t: t, m: NewBuckets(testShard)}
+	r := &rig{t: t, m: New(testShard)}
 	r.apply(ownAllSlots())
 	return r
 }
@@ -84,21 +84,21 @@ func (r *rig) restart() {
 }
 
 // cloneMachine copies a machine by way of a snapshot.
-func cloneMachine(t testing.TB, m *Buckets) *Buckets {
+func cloneMachine(t testing.TB, m *Machine) *Machine {
 	t.Helper()
 	return restoreSnapshot(t, m.shard, takeSnapshot(t, m))
 }
 
-func restoreSnapshot(t testing.TB, shard uint32, file []byte) *Buckets {
+func restoreSnapshot(t testing.TB, shard uint32, file []byte) *Machine {
 	t.Helper()
-	m := NewBuckets(shard)
+	m := New(shard)
 	if err := m.Restore(bytes.NewReader(file)); err != nil {
 		t.Fatal(err)
 	}
 	return m
 }
 
-func takeSnapshot(t testing.TB, m *Buckets) []byte {
+func takeSnapshot(t testing.TB, m *Machine) []byte {
 	t.Helper()
 	c := m.Capture()
 	defer c.Release()

@@ -17,7 +17,7 @@ import (
 //
 // Checksums catch accidental damage, but a backup can be forged. So Restore also rejects buckets and holds
 // that the table can't store.
-func (m *Buckets) Restore(r io.Reader) error {
+func (m *Machine) Restore(r io.Reader) error {
 	in, err := snapshot.NewReader(r)
 	if err != nil {
 		return err

@@ -38,7 +38,7 @@ func TestADamagedSnapshotChangesNothing(t *testing.T) {
 
 func TestRestoreRejectsAnotherShardsSnapshot(t *testing.T) {
 	file := takeSnapshot(t, newRig(t).m)
-	if err := NewBuckets(testShard + 1).Restore(bytes.NewReader(file)); err == nil {
+	if err := New(testShard + 1).Restore(bytes.NewReader(file)); err == nil {
 		t.Fatal("another shard restored the snapshot")
 	}
 }
@@ -76,7 +76,7 @@ func TestRestoreRejectsWhatTheTableCannotStore(t *testing.T) {
 	} {
 		set := testSet("p", 1, slices.Repeat([]int64{1, day, 5}, tc.limits)...)
 		for typ, item := range craftItems(strings.Repeat("k", tc.keyLen), tc.limits) {
-			err := NewBuckets(testShard).Restore(craftSnapshot(t, set.Encoded, typ, item))
+			err := New(testShard).Restore(craftSnapshot(t, set.Encoded, typ, item))
 			if (err == nil) != tc.valid {
 				t.Errorf("%s, record type %d: got error %v, want valid = %t", tc.name, typ, err, tc.valid)
 			}
@@ -89,7 +89,7 @@ func TestRestoreRejectsAPoolWithoutAName(t *testing.T) {
 	info := testSet("", 1, 1, day, 5, 1, day, 5).SetInfo
 	info.Pool, info.Limits[1].WarnAt = 1, 50
 	file := craftSnapshot(t, api.AppendSetInfo(nil, &info), recHolds, craftItems("k", 2)[recHolds])
-	if err := NewBuckets(testShard).Restore(file); err == nil {
+	if err := New(testShard).Restore(file); err == nil {
 		t.Error("Restore accepted the snapshot")
 	}
 }
@@ -106,7 +106,7 @@ func FuzzRestore(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, set []byte, typ uint8, payload []byte) {
-		m := NewBuckets(testShard)
+		m := New(testShard)
 		if typ < recMeta || typ > recPart || m.Restore(craftSnapshot(t, set, typ, payload)) != nil {
 			return
 		}

@@ -54,7 +54,7 @@ const (
 	recordFill = 32 << 10 // size at which a multi-item record is flushed
 )
 
-// WriteTo writes the snapshot. It may run concurrently with [Buckets.Apply].
+// WriteTo writes the snapshot. It may run concurrently with [Machine.Apply].
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	sw := snapshot.NewWriter(w, snapshot.Header{
 		Kind: snapshot.KindBuckets, Version: uint16(c.format),

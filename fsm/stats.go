@@ -53,7 +53,7 @@ type Stats struct {
 }
 
 // publish makes the state after an entry available to Stats.
-func (m *Buckets) publish() {
+func (m *Machine) publish() {
 	m.stats.Store(&Stats{
 		Format:             m.format,
 		Index:              m.index,
@@ -86,4 +86,4 @@ func (m *Buckets) publish() {
 }
 
 // Stats returns the statistics as of the last entry. It may be called from any goroutine.
-func (m *Buckets) Stats() Stats { return *m.stats.Load() }
+func (m *Machine) Stats() Stats { return *m.stats.Load() }

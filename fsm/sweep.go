@@ -20,7 +20,7 @@ const (
 
 // sweep checks about budget buckets from the cursor on. With n buckets, it covers at most budget/n of the
 // hash space. It never stops between equal hashes.
-func (m *Buckets) sweep(budget int) {
+func (m *Machine) sweep(budget int) {
 	if m.table.n == 0 {
 		return
 	}
@@ -40,7 +40,7 @@ func (m *Buckets) sweep(budget int) {
 
 // sweepStripe checks about budget buckets with tags in [lo, lo+span), and deletes the full ones. It
 // returns how many it checked and how much of span it covered.
-func (m *Buckets) sweepStripe(stripe uint8, lo, span uint64, budget int) (checked int, covered uint64) {
+func (m *Machine) sweepStripe(stripe uint8, lo, span uint64, budget int) (checked int, covered uint64) {
 	s := &m.table.stripes[stripe]
 	m.swept = s.index.appendRange(m.swept[:0], uint32(lo), uint32(lo+span-1))
 	if len(m.swept) > budget { // stop after a whole tag, because all replicas must delete the same buckets

@@ -37,7 +37,7 @@ func warningsOf(info *api.SetInfo) (list []warning) {
 }
 
 // warn adds an event to the entry's result if b has reached the threshold of w.
-func (m *Buckets) warn(w *warning, key string, b *bucket) {
+func (m *Machine) warn(w *warning, key string, b *bucket) {
 	l := &b.set.limits[w.limit]
 	used := l.Burst - l.Left(b.levels[w.limit], b.at.Now) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
 	shown := key

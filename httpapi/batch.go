@@ -82,7 +82,7 @@ func (s *Service) decideBatch(r *request, b *api.Batch, results []api.BatchResul
 		for results[i].Error != nil {
 			i++
 		}
-		a := answer{operation: operation{op, b.Policies[op.Policy]}}
+		a := opResult{operation: operation{op, b.Policies[op.Policy]}}
 		switch err := a.decodeNext(reply); {
 		case err == nil:
 			results[i].Decision = new(a.decision())

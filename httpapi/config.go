@@ -23,7 +23,7 @@ type Limiter interface {
 	// StalePeek answers a batch with one peek from this node's own replica. age is an upper bound on how
 	// stale the answer is.
 	StalePeek(b *api.Batch) (reply []byte, age time.Duration, err error)
-	// NotLeader returns a problem that names the leader of a key's shard.
+	// NotLeaderForKey returns a problem that names the leader of a key's shard.
 	NotLeaderForKey(policy, key string) *api.Problem
 	// CountRejected counts a request that never reached Do, because its caller is over quota.
 	CountRejected(c api.Caller)

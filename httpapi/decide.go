@@ -78,8 +78,8 @@ func checkRoute(b *api.Batch, kind api.Kind, hold *api.Hold) error {
 }
 
 // runOne completes op from body and runs it. A stale peek reads this node's own replica.
-func (s *Service) runOne(r *request, op api.Op, body opBody, stale bool) (*answer, error) {
-	a := &answer{operation: operation{Op: op}}
+func (s *Service) runOne(r *request, op api.Op, body opBody, stale bool) (*opResult, error) {
+	a := &opResult{operation: operation{Op: op}}
 	err := s.parseOperation(&a.operation, body)
 	if err != nil {
 		return nil, err

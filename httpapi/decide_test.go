@@ -127,7 +127,7 @@ func TestShardErrorsReachTheCaller(t *testing.T) {
 }
 
 func TestReplyWithTooFewResultsIsAnError(t *testing.T) {
-	if err := new(answer).decodeNext(&api.Reply{}); err == nil || err.Error() != "the reply has only 0 results" {
+	if err := new(opResult).decodeNext(&api.Reply{}); err == nil || err.Error() != "the reply has only 0 results" {
 		t.Errorf("got the error %v, want one about the missing result", err)
 	}
 }

@@ -17,6 +17,6 @@
 //
 // A request passes through router.go, middleware.go and auth.go, and package quota limits what it may use. Its
 // handler parses it with query.go, body.go and json.go, and replies with respond.go. Takes and other
-// operations are parsed in operation.go, run in decide.go or batch.go, and turned into JSON in answer.go.
+// operations are parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go.
 // Other handlers are grouped by resource.
 package httpapi

@@ -13,7 +13,7 @@ import (
 )
 
 // setRateLimitHeaders sets the standard headers, and the older ones if the policy asks for them.
-func (s *Service) setRateLimitHeaders(h http.Header, a *answer) {
+func (s *Service) setRateLimitHeaders(h http.Header, a *opResult) {
 	a.setRateLimit(h)
 	name, _ := api.CutAnonymous(a.set.Policy)
 	if p, ok := s.Node.Catalog().Policies[name]; ok && slices.Contains(p.Doc.Headers, policy.XRateLimit) {
@@ -24,7 +24,7 @@ func (s *Service) setRateLimitHeaders(h http.Header, a *answer) {
 // setRateLimit sets the headers of draft-ietf-httpapi-ratelimit-headers. For each limit they list the quota
 // q, the window w (for a bucket, the time it takes to fill), the remaining tokens r, and the wait t. Times
 // are in seconds.
-func (a *answer) setRateLimit(h http.Header) {
+func (a *opResult) setRateLimit(h http.Header) {
 	var policies, states []string
 	for i, l := range a.res.Limits {
 		info := &a.set.Limits[i]
@@ -42,7 +42,7 @@ func (a *answer) setRateLimit(h http.Header) {
 
 // waitSeconds returns the time until a limit is full, or after a denial, until the same take would
 // be allowed.
-func (a *answer) waitSeconds(limit int) int64 {
+func (a *opResult) waitSeconds(limit int) int64 {
 	l := a.res.Limits[limit]
 	if a.res.Status == api.StatusDenied && l.RetryAfter > 0 {
 		return ceilDiv(l.RetryAfter, 1e6)
@@ -51,7 +51,7 @@ func (a *answer) waitSeconds(limit int) int64 {
 }
 
 // setXRateLimit sets the older X-RateLimit headers for the binding limit.
-func (a *answer) setXRateLimit(h http.Header) {
+func (a *opResult) setXRateLimit(h http.Header) {
 	l, info := &a.res.Limits[a.res.Binding], &a.set.Limits[a.res.Binding]
 	// Header.Set would canonicalize the prefix to "X-Ratelimit".
 	h["X-RateLimit-Limit"] = []string{decimal(info.Burst)}

@@ -19,7 +19,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
-		a := answer{set: &api.SetInfo{}, res: api.Result{Status: api.StatusAllowed}}
+		a := opResult{set: &api.SetInfo{}, res: api.Result{Status: api.StatusAllowed}}
 		var policies, states httpsfv.List
 		for i := range 1 + rng.IntN(4) {
 			info := api.LimitInfo{

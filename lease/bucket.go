@@ -37,19 +37,19 @@ func newBucket(fast *fastPath, state *StoreState, now int64) *bucket {
 }
 
 // take decides a take that the fast path could not.
-func (b *bucket) take(now, cost int64) Outcome {
+func (b *bucket) take(now, cost int64) Decision {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if out, ok := b.fast.take(now, cost); ok {
 		return out
 	}
 	if b.ended || cost > b.state.minBurst {
-		return Outcome{Verdict: AskStore} // the store explains why a cost is too high
+		return Decision{Verdict: AskStore} // the store explains why a cost is too high
 	}
 	b.used = true
 	b.advance(now)
 	if d := b.deny(now, cost); d != nil {
-		return d.outcome(now, cost)
+		return d.decision(now, cost)
 	}
 	return b.fillPot(now, cost)
 }
@@ -96,7 +96,7 @@ func (b *bucket) deny(now, cost int64) *denial {
 
 // fillPot puts the tokens of the levels into a new pot, and spends cost tokens from it. Call advance
 // first. There must be enough tokens.
-func (b *bucket) fillPot(now, cost int64) Outcome {
+func (b *bucket) fillPot(now, cost int64) Decision {
 	p := &pot{state: b.state, granted: api.MaxCost, until: now + potLifetime}
 	for i := range b.levels {
 		v := &b.levels[i]

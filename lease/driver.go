@@ -102,15 +102,15 @@ const maxWaits = 3
 
 // Await waits for the lease that [Entry.Take] has requested, and decides the take. It fails
 // with the error of ctx, or with [Request.Err] if there is no lease.
-func (d *Driver) Await(ctx context.Context, e *Entry, cost int64, r *Request) (Outcome, error) {
+func (d *Driver) Await(ctx context.Context, e *Entry, cost int64, r *Request) (Decision, error) {
 	for range maxWaits {
 		select {
 		case <-r.Done():
 		case <-ctx.Done():
-			return Outcome{}, ctx.Err()
+			return Decision{}, ctx.Err()
 		}
 		if r.Err() != nil {
-			return Outcome{}, r.Err()
+			return Decision{}, r.Err()
 		}
 		out := e.Take(d.Now(), cost)
 		if out.Verdict != Wait {
@@ -118,25 +118,25 @@ func (d *Driver) Await(ctx context.Context, e *Entry, cost int64, r *Request) (O
 		}
 		r = out.Wait
 	}
-	return Outcome{Verdict: AskStore}, nil
+	return Decision{Verdict: AskStore}, nil
 }
 
 // ApplyFailureRule applies the policy's failure rule to a take. outage is how long the store has been
 // unresponsive. If the verdict is neither Allowed nor Denied, the take fails. source says which rule decided,
-// as in [api.SetInfo]. With the "open" rule, the outcome has no State.
+// as in [api.SetInfo]. With the "open" rule, the decision has no State.
 func (d *Driver) ApplyFailureRule(
 	outage time.Duration, policy, key string, cost int64, set *api.SetInfo,
-) (out Outcome, source uint8) {
+) (out Decision, source uint8) {
 	switch {
 	case set.Unavailable == api.FailClosed,
 		set.UnavailableFor > 0 && outage >= time.Duration(set.UnavailableFor)*time.Millisecond:
-		return Outcome{}, api.FromStore
+		return Decision{}, api.FromStore
 	case set.Unavailable == api.FailOpen || set.Enforcement != api.Enforce:
-		return Outcome{Verdict: Allowed}, api.FromOpen
+		return Decision{Verdict: Allowed}, api.FromOpen
 	}
 	e := d.Put(d.Now(), policy, key, set, nil)
 	if e == nil {
-		return Outcome{}, api.FromStore // see Put for the reasons
+		return Decision{}, api.FromStore // see Put for the reasons
 	}
 	return e.TakeLocal(d.Now(), cost), api.FromLocal
 }

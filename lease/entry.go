@@ -15,11 +15,11 @@ const (
 	AskStore Verdict = iota // send the take to the store: a lease would not pay off, or the cost is too high
 	Allowed                 // the tokens were spent
 	Denied                  // there were too few tokens
-	Wait                    // a lease was requested; call Take again once Outcome.Wait is done
+	Wait                    // a lease was requested; call Take again once Decision.Wait is done
 )
 
-// Outcome is the result of a take.
-type Outcome struct {
+// Decision is the result of a take.
+type Decision struct {
 	Verdict Verdict
 
 	// For Allowed and Denied. Times are nanoseconds from now.
@@ -83,7 +83,7 @@ func (e *Entry) Mode() uint8 { return e.mode }
 
 // Take decides a take of cost tokens from memory if it can. A cost of 0 reads the level. Tokens are spent
 // only if the verdict is Allowed.
-func (e *Entry) Take(now, cost int64) Outcome {
+func (e *Entry) Take(now, cost int64) Decision {
 	// This is fastPath.take, but it also renews a lease that runs low.
 	if p := e.pot.Load(); p != nil && now < p.until {
 		if left, ok := p.spend(cost); ok {
@@ -94,7 +94,7 @@ func (e *Entry) Take(now, cost int64) Outcome {
 		}
 	}
 	if d := e.denied(now, cost); d != nil {
-		return d.outcome(now, cost)
+		return d.decision(now, cost)
 	}
 	switch e.mode {
 	case api.Soft:
@@ -102,13 +102,13 @@ func (e *Entry) Take(now, cost int64) Outcome {
 	case api.Leased:
 		return e.takeLeased(now, cost)
 	}
-	return Outcome{Verdict: AskStore}
+	return Decision{Verdict: AskStore}
 }
 
 // TakeLocal decides a take under the "local" failure rule, from a bucket that only this process
 // uses. The bucket starts at the level that the store last reported, or full. The store
 // never charges for tokens spent from this bucket.
-func (e *Entry) TakeLocal(now, cost int64) Outcome {
+func (e *Entry) TakeLocal(now, cost int64) Decision {
 	e.mu.Lock()
 	if e.local == nil {
 		e.local = newBucket(new(fastPath), e.state, now)

@@ -13,16 +13,16 @@ type fastPath struct {
 }
 
 // take decides a take. If ok is false, the caller must use the slow path, which locks.
-func (f *fastPath) take(now, cost int64) (out Outcome, ok bool) {
+func (f *fastPath) take(now, cost int64) (out Decision, ok bool) {
 	if p := f.pot.Load(); p != nil && now < p.until {
 		if left, ok := p.spend(cost); ok {
 			return p.allowed(now, left), true
 		}
 	}
 	if d := f.denied(now, cost); d != nil {
-		return d.outcome(now, cost), true
+		return d.decision(now, cost), true
 	}
-	return Outcome{}, false
+	return Decision{}, false
 }
 
 // denied returns the denial that applies to a take, or nil.
@@ -96,9 +96,9 @@ func (p *pot) spent() int64 { return p.granted - p.tokens.Load() }
 // close closes the pot and returns the tokens that were spent from it. Call it only once.
 func (p *pot) close() (spent int64) { return p.granted - p.tokens.Swap(potClosed) }
 
-// allowed returns the outcome of an allowed take. left is what remains in the pot.
-func (p *pot) allowed(now, left int64) Outcome {
-	return Outcome{
+// allowed returns the decision of an allowed take. left is what remains in the pot.
+func (p *pot) allowed(now, left int64) Decision {
+	return Decision{
 		Verdict: Allowed, Binding: p.binding, State: p.state, Remaining: left + p.extra,
 		ResetAfter: max(0, p.resetAt-now) + (p.granted-left)*p.perToken,
 	}
@@ -117,8 +117,8 @@ type denial struct {
 	state    *StoreState
 }
 
-func (d *denial) outcome(now, cost int64) Outcome {
-	return Outcome{
+func (d *denial) decision(now, cost int64) Decision {
+	return Decision{
 		Verdict: Denied, Binding: d.binding, State: d.state, Remaining: d.left,
 		RetryAfter: max(1, d.retryAt-now) + (cost-d.minCost)*d.perToken, ResetAfter: max(1, d.resetAt-now),
 	}

@@ -44,25 +44,25 @@ func (e *Entry) ttl() int64 { return fromMillis(e.state.Set.LeaseTTL) }
 func (e *Entry) quarterTTL() int64 { return e.ttl() / 4 }
 
 // takeLeased decides a take that the fast path could not.
-func (e *Entry) takeLeased(now, cost int64) Outcome {
+func (e *Entry) takeLeased(now, cost int64) Decision {
 	e.mu.Lock()
 	defer e.unlockAndSend()
 	if out, ok := e.fastPath.take(now, cost); ok { // a new lease has arrived in the meantime
 		return out
 	}
 	if e.ending || cost > e.state.minBurst {
-		return Outcome{Verdict: AskStore}
+		return Decision{Verdict: AskStore}
 	}
 	e.usedAt = now
 	e.countDemand(now, cost)
 	if e.pending == nil {
 		if e.pot.Load() == nil && e.demand.forecast(now, e.quarterTTL()) < 2*cost {
-			return Outcome{Verdict: AskStore} // a lease is unlikely to serve a second take
+			return Decision{Verdict: AskStore} // a lease is unlikely to serve a second take
 		}
 		e.closeLease(now)
 		e.requestLease(now, cost)
 	}
-	return Outcome{Verdict: Wait, Wait: e.pending}
+	return Decision{Verdict: Wait, Wait: e.pending}
 }
 
 // renew requests the next lease because p runs low. It does so only once per pot.

@@ -199,7 +199,7 @@ func (p *peer) try(w *waiter) {
 }
 
 // admit records tokens spent from memory.
-func (p *peer) admit(out Outcome, cost int64) {
+func (p *peer) admit(out Decision, cost int64) {
 	w := p.w
 	w.meter.admit(w.now, cost)
 	p.spent += cost

@@ -44,7 +44,7 @@ func (e *Entry) syncInterval() int64 {
 }
 
 // takeSoft decides a take that the fast path could not.
-func (e *Entry) takeSoft(now, cost int64) Outcome {
+func (e *Entry) takeSoft(now, cost int64) Decision {
 	out := e.soft.take(now, cost)
 	if e.idle.Load() && e.idle.CompareAndSwap(true, false) {
 		e.mu.Lock()

@@ -20,7 +20,7 @@ func (l *Limiter) runPlan(ctx context.Context, pl *plan, o Options) ([]byte, err
 		if part.err == nil && pl.whole {
 			return part.reply, nil
 		}
-		if part.err != nil && len(pl.memoryOutcomes) == 0 { // takes charged from memory must not be reported as failed
+		if part.err != nil && len(pl.memoryDecisions) == 0 { // takes charged from memory must not be reported as failed
 			asResults := o.ErrorsAsResults && !part.batch.Atomic && part.err.Code != api.NotLeader
 			if !asResults {
 				return nil, part.err

@@ -199,7 +199,7 @@ func (n *fakeNode) Submit(shard uint32, p *Proposal) {
 
 // machine is a shard's state machine. All its entries have the same time.
 type machine struct {
-	*fsm.Buckets
+	*fsm.Machine
 	index   uint64
 	applied int // takes and refunds
 	largest int // bytes of an entry
@@ -208,7 +208,7 @@ type machine struct {
 const stamp = 1e9
 
 func newMachine(shard uint32) *machine {
-	m := &machine{Buckets: fsm.NewBuckets(shard)}
+	m := &machine{Machine: fsm.New(shard)}
 	m.entry(fsm.EncodeOwn(stamp, 1, api.EvenSlotMap(3).Ranges))
 	return m
 }

@@ -36,7 +36,7 @@ func (l *Limiter) StopLeasing(ctx context.Context) {
 }
 
 // takeByRule is like [lease.Driver.ApplyFailureRule], but also works after StopLeasing.
-func (mb *memoryBuckets) takeByRule(outage time.Duration, set *policy.Set, key string, cost int64) (lease.Outcome, uint8) {
+func (mb *memoryBuckets) takeByRule(outage time.Duration, set *policy.Set, key string, cost int64) (lease.Decision, uint8) {
 	if d := mb.afterDrain.Load(); d != nil {
 		strict := set.SetInfo
 		strict.Mode = api.Strict // so that d never sends a request
@@ -79,7 +79,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 			waiting = append(waiting, waiter{it, e, op.Cost, out.Wait})
 			continue
 		}
-		pl.setOutcome(it, out)
+		pl.setDecision(it, out)
 	}
 	if len(waiting) > 0 {
 		l.awaitLeases(ctx, pl, waiting)
@@ -109,16 +109,16 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 		if shardTimedOut && timeout >= minRuleTimeout {
 			l.beginOutage(w.item.shard, err)
 		}
-		pl.setOutcome(w.item, out)
+		pl.setDecision(w.item, out)
 	}
 }
 
-// setOutcome stores a decision made from memory. If out is not a decision, the take goes to its shard.
-func (pl *plan) setOutcome(it *item, out lease.Outcome) {
+// setDecision stores a decision made from memory. If it is neither allowed nor denied, the take goes to its shard.
+func (pl *plan) setDecision(it *item, out lease.Decision) {
 	switch out.Verdict {
 	case lease.Allowed, lease.Denied:
-		it.outcome = uint16(len(pl.memoryOutcomes))
-		pl.memoryOutcomes = append(pl.memoryOutcomes, out)
+		it.decision = uint16(len(pl.memoryDecisions))
+		pl.memoryDecisions = append(pl.memoryDecisions, out)
 	default:
 		it.fromMemory = false
 	}

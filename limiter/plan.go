@@ -18,9 +18,9 @@ type plan struct {
 	sets  []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
 	items []item        // one for each operation
 
-	parts          []*batchPart    // for the shards
-	whole          bool            // parts[0] is the entire batch, in order
-	memoryOutcomes []lease.Outcome // decisions from memory
+	parts           []*batchPart     // for the shards
+	whole           bool             // parts[0] is the entire batch, in order
+	memoryDecisions []lease.Decision // decisions from memory
 
 	chunked      bool // see Options
 	onlyTakes    bool // all operations are takes
@@ -49,7 +49,7 @@ type item struct {
 	problem        *api.Problem // if it is invalid
 	shard          uint32
 	part           uint16 // index in plan.parts, if a shard decides
-	outcome        uint16 // index in plan.memoryOutcomes, if fromMemory
+	decision       uint16 // index in plan.memoryDecisions, if fromMemory
 	kind           api.Kind
 	off            bool // it passes, because its policy's enforcement is off
 	fromMemory     bool // this node decides it from memory

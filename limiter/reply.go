@@ -39,7 +39,7 @@ func merge(pl *plan) []byte {
 		case it.off:
 			dst = api.AppendResult(dst, rb.uncharged(it.set, api.FromStore))
 		case it.fromMemory:
-			dst = api.AppendResult(dst, rb.fromMemory(&pl.memoryOutcomes[it.outcome], false))
+			dst = api.AppendResult(dst, rb.fromMemory(&pl.memoryDecisions[it.decision], false))
 		default:
 			dst = rb.appendNext(dst, pl.parts[it.part], replies[it.part], renumbered[it.part])
 		}
@@ -87,7 +87,7 @@ func (rb *replyBuilder) uncharged(s *policy.Set, source uint8) *api.Result {
 // fromMemory returns the result of a decision made from memory. Only the binding limit is up to date; the others show
 // the last values from the shard. byRule means that the failure rule "local" decided, rather than a lease or
 // a soft bucket.
-func (rb *replyBuilder) fromMemory(out *lease.Outcome, byRule bool) *api.Result {
+func (rb *replyBuilder) fromMemory(out *lease.Decision, byRule bool) *api.Result {
 	state := out.State
 	rb.res = api.Result{Status: api.StatusDenied, Binding: out.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
 	if out.Verdict == lease.Allowed {

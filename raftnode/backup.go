@@ -67,7 +67,7 @@ type backup struct {
 }
 
 // readBackup checks a whole backup, and passes every shard's state to the callback.
-func readBackup(r io.Reader, each func(*fsm.Buckets) error) (saved backup, err error) {
+func readBackup(r io.Reader, each func(*fsm.Machine) error) (saved backup, err error) {
 	saved.keys = map[string]int{}
 	saved.written, err = snapshot.ReadArchive(r, func(group uint32, file io.Reader) error {
 		if group == catalogID {
@@ -75,7 +75,7 @@ func readBackup(r io.Reader, each func(*fsm.Buckets) error) (saved backup, err e
 			return saved.catalog.Restore(file)
 		}
 		saved.shards++
-		b := fsm.NewBuckets(group)
+		b := fsm.New(group)
 		if err := b.Restore(file); err != nil {
 			return err
 		}
@@ -110,7 +110,7 @@ func (b *backup) describe() api.Snapshot {
 
 // InspectSnapshot checks a whole backup written by [Node.SaveSnapshot], and describes it.
 func InspectSnapshot(r io.Reader) (api.Snapshot, error) {
-	saved, err := readBackup(r, func(*fsm.Buckets) error { return nil })
+	saved, err := readBackup(r, func(*fsm.Machine) error { return nil })
 	if err != nil {
 		return api.Snapshot{}, err
 	}

@@ -17,7 +17,7 @@ func TestASnapshotHasEveryConfirmedTake(t *testing.T) {
 			var file bytes.Buffer
 			mustSucceed(t, func() error { file.Reset(); return n.SaveSnapshot(t.Context(), &file) })
 			shard := uint32(0)
-			_, err := readBackup(&file, func(b *fsm.Buckets) error {
+			_, err := readBackup(&file, func(b *fsm.Machine) error {
 				shard++
 				if got := tokensLeft(t, b, keyOf(n, shard)); got != want {
 					t.Errorf("node %d saved shard %d with %d tokens left, want %d", i+1, shard, got, want)

@@ -87,12 +87,12 @@ func (g *group) callLeader(ctx context.Context, leader member.ID, method uint8, 
 	if leader == "" || !ok {
 		return api.NewProblem(api.NoLeader, "%s has no leader at the moment", g)
 	}
-	return callOutcome(g.ID, leader, g.state.peers.Call(ctx, m, method, req, resp))
+	return callProblem(g.ID, leader, g.state.peers.Call(ctx, m, method, req, resp))
 }
 
-// callOutcome turns the error of a call to a leader into a problem that says whether the call may have been
+// callProblem turns the error of a call to a leader into a problem that says whether the call may have been
 // applied.
-func callOutcome(group uint32, leader member.ID, err error) error {
+func callProblem(group uint32, leader member.ID, err error) error {
 	var p *api.Problem
 	switch {
 	case err == nil:

@@ -86,7 +86,7 @@ func (g *group) Propose(entry []byte) raft.ApplyFuture {
 // awaitCommit waits for a proposed entry. Its error says whether the entry may have been applied.
 func (g *group) awaitCommit(ctx context.Context, f raft.Future) error {
 	if err := replica.Await(ctx, f); err != nil {
-		return replica.Outcome(g.ID, err)
+		return replica.ProblemFor(g.ID, err)
 	}
 	return nil
 }

@@ -188,7 +188,7 @@ func mustSucceed(t *testing.T, f func() error) {
 }
 
 // tokensLeft returns how many tokens a bucket of testSet has left.
-func tokensLeft(t *testing.T, b *fsm.Buckets, key string) int64 {
+func tokensLeft(t *testing.T, b *fsm.Machine, key string) int64 {
 	t.Helper()
 	var res api.Result
 	testutil.Eventually(t, "the replica knows its slots", func() bool {

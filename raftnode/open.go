@@ -94,7 +94,7 @@ func (n *Node) openGroup(gs *groups, id uint32, founders *raft.Configuration, co
 		}
 		return err
 	}
-	b := fsm.NewBuckets(id)
+	b := fsm.New(id)
 	g, err := n.openReplica(id, fsm.Adapt(b), founders, complete)
 	if err == nil {
 		gs.all[id], gs.shards[id-1] = g, &shard{g, replica.NewCoalescer(id, g, g.Time, b.Stats, g.Metrics), b}
@@ -104,7 +104,7 @@ func (n *Node) openGroup(gs *groups, id uint32, founders *raft.Configuration, co
 }
 
 // openReplica returns a group whose replica is open but not started. See [replica.Open].
-func (n *Node) openReplica(id uint32, m fsm.Adapter, founders *raft.Configuration, complete bool) (g *group, err error) {
+func (n *Node) openReplica(id uint32, m fsm.AnyMachine, founders *raft.Configuration, complete bool) (g *group, err error) {
 	g = &group{state: n.nodeState, membersLock: semaphore.NewWeighted(1)}
 	if n.identity.Loss(id) != nil {
 		g.repair = &repair{group: g, start: time.Now()}

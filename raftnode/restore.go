@@ -50,7 +50,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.
 		return s, err
 	}
 	defer file.Close()
-	saved, err := readBackup(file, func(*fsm.Buckets) error { return nil })
+	saved, err := readBackup(file, func(*fsm.Machine) error { return nil })
 	if err != nil {
 		return s, api.NewProblem(api.InvalidRequest, "this snapshot can't be restored, so nothing was changed: %v", err)
 	}
@@ -152,7 +152,7 @@ func (n *Node) loadBackup(ctx context.Context, id uint64, file *os.File, catalog
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	if _, err := readBackup(file, func(b *fsm.Buckets) error { return b.Split(table, send) }); err != nil {
+	if _, err := readBackup(file, func(b *fsm.Machine) error { return b.Split(table, send) }); err != nil {
 		return err
 	}
 	var policies bytes.Buffer

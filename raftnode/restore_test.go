@@ -25,7 +25,7 @@ func makeBackup(t *testing.T, keys int) []byte {
 	t.Helper()
 	var file bytes.Buffer
 	a := snapshot.NewArchiveWriter(&file, time.Now().UnixNano())
-	b := fsm.NewBuckets(1)
+	b := fsm.New(1)
 	index := uint64(0)
 	apply := func(entry []byte) {
 		index++

@@ -15,7 +15,7 @@ import (
 type shard struct {
 	*group
 	*replica.Coalescer
-	buckets *fsm.Buckets
+	buckets *fsm.Machine
 }
 
 // settingsEvery is how often the leader of a shard checks for changes to the cluster's settings.

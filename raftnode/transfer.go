@@ -71,7 +71,7 @@ func (g *group) transfer(ctx context.Context, to string) (leader member.ID, err 
 		case errors.Is(err, replica.ErrBusy):
 			return "", api.NewProblem(api.Overloaded, "could not hand over %s: %v", g, err)
 		}
-		if p := replica.Outcome(g.ID, err); p.Outcome != api.Unknown {
+		if p := replica.ProblemFor(g.ID, err); p.Outcome != api.Unknown {
 			return "", p
 		}
 		return "", api.NewProblem(api.OutcomeUnknown, "node %s may or may not have become leader of %s: %v", id, g, err)

@@ -13,7 +13,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-func TestATransferredLeadershipStays(t *testing.T) {
+// On a slow machine, an election may move the leadership again, so this only checks nodes that still lead.
+func TestATransferPinsTheNewLeader(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	preferred := c.awaitPreferredLeader(1)

@@ -13,18 +13,15 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/dashboard"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/certs"
-	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/internal/tracing/otlp"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/raftnode"
@@ -232,15 +229,6 @@ func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, err
 func CannotWrite(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOTDIR) ||
 		errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrInUse)
-}
-
-// InMemory returns a store without a disk, other nodes or policies. It only knows [api.External] limits.
-func InMemory() (api.Store, error) {
-	node, err := memnode.New(memnode.Config{Shards: 1, BucketMemory: 256 << 20, Now: time.Now})
-	if err != nil {
-		return nil, err
-	}
-	return limiter.New(limiter.Config{Catalog: node, Shards: node}), nil
 }
 
 // openTracer starts exporting spans, if the environment asks for it.

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// applyAtomic returns the possible results of an atomic group: it "charges all or none". The quotes in this file are from
+// applyAtomic returns the possible results of an atomic group: it "charges all or none". The rules are in
 // fsm/atomic.go.
 func (o *oracle) applyAtomic(ops []logOp) []candidate {
 	// Errors that don't depend on the buckets.

@@ -22,7 +22,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		sets := map[string]*limitSet{}
 		d, err := decode(data, sets)
-		if _, refused := fsm.NewBuckets(1).Apply(1, data); refused == nil && err != nil {
+		if _, refused := fsm.New(1).Apply(1, data); refused == nil && err != nil {
 			t.Fatalf("the store accepts an entry that the decoder rejects: %v", err)
 		}
 		if err != nil || d.kind != entryTakes {

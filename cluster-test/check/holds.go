@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file models reservations and permits. The quotes are from docs/http-api.md and fsm/hold_store.go.
+// This file models reservations and permits. The rules are in docs/http-api.md and fsm/hold_store.go.
 
 // hold is a reservation, a permit or a lease (see lease.go). A reservation's tokens are charged but can still
 // be returned. A permit takes one slot in each concurrency limit, and so does a reservation.
@@ -54,12 +54,12 @@ const (
 	settledTick  = 4096
 )
 
-// endMemory remembers the possible endings of each hold, usually one. A nil ending means that it has not ended, or
+// endings remembers the possible endings of each hold, usually one. A nil ending means that it has not ended, or
 // that the shard has forgotten it.
-type endMemory map[[16]byte][]*ending
+type endings map[[16]byte][]*ending
 
 // recall returns the possible endings of a hold.
-func (m endMemory) recall(id [16]byte, now uint64) []*ending {
+func (m endings) recall(id [16]byte, now uint64) []*ending {
 	may, ok := m[id]
 	if !ok {
 		return []*ending{nil}
@@ -73,7 +73,7 @@ func (m endMemory) recall(id [16]byte, now uint64) []*ending {
 	return may
 }
 
-func (m endMemory) add(id [16]byte, may []*ending) {
+func (m endings) add(id [16]byte, may []*ending) {
 	var distinct []*ending
 	for _, e := range may {
 		if !slices.ContainsFunc(distinct, func(d *ending) bool { return d == e || d != nil && e != nil && *d == *e }) {

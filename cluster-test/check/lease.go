@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file models leases. The quotes are from fsm/lease_ops.go and fsm/lease_math.go.
+// This file models leases. The rules are in fsm/lease_ops.go and fsm/lease_math.go.
 
 // leased returns how many tokens are in leases.
 func (b *bucket) leased() (sum int64) {

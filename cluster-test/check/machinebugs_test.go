@@ -223,7 +223,7 @@ func TestBugsInTheStateMachineAreFound(t *testing.T) {
 				world.fast = fault.fast
 				world.machineOf = func(shard uint32) machine {
 					m := fault.m
-					m.t, m.inner, m.rnd = t, fsm.NewBuckets(shard), rand.New(rand.NewPCG(seed, 3))
+					m.t, m.inner, m.rnd = t, fsm.New(shard), rand.New(rand.NewPCG(seed, 3))
 					return &m
 				}
 				w := newWorld(t, 2000+seed, world)

@@ -19,7 +19,7 @@ import (
 type brokenMachine struct {
 	t       testing.TB
 	rnd     *rand.Rand
-	inner   *fsm.Buckets
+	inner   *fsm.Machine
 	applied int // entries
 
 	// before can apply other entries to inner first. change returns the entry that inner gets. after can change

@@ -22,7 +22,7 @@ type oracle struct {
 	where    map[[16]byte][]bucketName // where holds with this id may have been made
 	due      []dueHold                 // when holds may expire, the earliest first
 	back     []returned                // refunds from expired reservations, until the replay collects them
-	ends     endMemory
+	ends     endings
 	ids      idMemory
 	sessions sessionMemory
 }
@@ -30,7 +30,7 @@ type oracle struct {
 func newOracle(shard uint32) *oracle {
 	return &oracle{
 		shard: shard, buckets: map[bucketName][]*bucket{}, keys: map[string]int{}, where: map[[16]byte][]bucketName{},
-		ends: endMemory{}, ids: idMemory{}, sessions: sessionMemory{},
+		ends: endings{}, ids: idMemory{}, sessions: sessionMemory{},
 	}
 }
 

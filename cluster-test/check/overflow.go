@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file models overflow buckets. The quotes are from fsm/overflow.go. The model doesn't know how many buckets
+// This file models overflow buckets. The rules are in fsm/overflow.go. The model doesn't know how many buckets
 // the store has, because it doesn't know which full ones were dropped. So it believes an answer that there was room or not,
 // unless the key certainly had a bucket, or the buckets that the store may have or must have decide it.
 

@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file models per-limit costs. The quotes are from docs/policies.md.
+// This file models per-limit costs. The rules are in docs/policies.md.
 
 // price is what an operation costs. "Each named limit gets its own cost, and the others get cost. A limit
 // whose cost is 0 is skipped."

@@ -52,21 +52,21 @@ func (c *checker) checkOffLog(places [][]*place) {
 	}
 	lent := c.lendings(places)
 	takes := map[bucket][]*Op{}
-	var order []bucket              // the keys of takes, so that reports are deterministic
-	beyond := map[bucketName]bool{} // refunded or reset: more may pass
-	some := map[bucketName]bool{}   // with a take that was decided elsewhere
+	var order []bucket                       // the keys of takes, so that reports are deterministic
+	refundedOrReset := map[bucketName]bool{} // these may allow more than their limit
+	hasOffLogTake := map[bucketName]bool{}
 	for at := range c.h.Ops {
 		op := &c.h.Ops[at]
 		name := bucketName{op.Policy, op.Key}
 		if op.Outcome != NotApplied && (op.Kind == Refund || op.Kind == Reset) {
-			beyond[name] = true
+			refundedOrReset[name] = true
 		}
 		if op.Kind != Take || op.Outcome != Done || op.malformed() != "" {
 			continue
 		}
 		if op.offLog() {
 			c.report.Elsewhere[op.Answer.Source]++
-			some[name] = true
+			hasOffLogTake[name] = true
 			if !c.mayDecide(op) {
 				c.report.add(WrongSource, "%s was decided by the source %q, but its policy doesn't allow that",
 					op.describe(at), op.Answer.Source)
@@ -97,7 +97,7 @@ func (c *checker) checkOffLog(places [][]*place) {
 	}
 	for _, b := range order {
 		doc, set := c.catalog.docs[setKey{b.policy, b.revision}], c.numbersOf(b.policy, b.key, b.revision)
-		if doc == nil || set == nil || !some[b.bucketName] || beyond[b.bucketName] {
+		if doc == nil || set == nil || !hasOffLogTake[b.bucketName] || refundedOrReset[b.bucketName] {
 			continue
 		}
 		c.intervals(doc, set, takes[b])

@@ -206,7 +206,7 @@ func (p *spender) rule(op Op) {
 	p.w.h.Ops[at] = op
 }
 
-func (p *spender) decided(op Op, out *spending.Outcome, source string) bool {
+func (p *spender) decided(op Op, out *spending.Decision, source string) bool {
 	if out.Verdict != spending.Allowed && out.Verdict != spending.Denied {
 		return false
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file models windows. The quotes are from docs/policies.md.
+// This file models windows. The rules are in docs/policies.md.
 
 // maxWall is the latest time of day, in the year 2116. Later windows never start.
 const maxWall = 1 << 62

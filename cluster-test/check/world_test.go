@@ -20,38 +20,38 @@ type world struct {
 
 	setup
 	now     int64 // ns on the recorder's clock
-	skew    int64 // of the leaders' wall clocks
+	skew    int64 // how far the leaders' wall clocks are off
 	h       History
 	groups  []*worldShard
 	catalog *catalogfsm.Machine
-	log0    []Entry              // the catalog's
+	log0    []Entry              // the catalog's log
 	views   []*catalogfsm.View   // newest last
-	busy    []int64              // of each client: until when it waits for an answer
-	session map[int]*api.Session // of some clients and shards
+	busy    []int64              // when each client stops waiting for its answer
+	session map[int]*api.Session // by client and shard; not every client uses sessions
 	ids     int
 	batches int64
 	pending []*sentBatch
-	leases  []callerHold // given, and not ended yet
+	leases  []callerHold // leases that have not ended yet
 	holds   []callerHold // reservations and permits that callers know about; some have ended
-	last    int          // number of the last one that was asked for
+	last    int          // number of the last hold that was requested
 }
 
 // setup configures a world.
 type setup struct {
 	shards    int
-	tags      int   // each with a few keys; few tags make hot keys
+	tags      int   // each tag has a few keys; few tags make hot keys
 	steady    bool  // policies are not edited
 	windows   bool  // policies have limits of all algorithms, and takes wait
 	strict    bool  // there are neither holds nor syncs
-	holding   bool  // most of it is about reservations and permits
-	maxKeys   int64 // of each policy, or 0
-	fast      int64 // by how many percent cluster time runs fast; 0 is right
+	holding   bool  // most operations are on reservations and permits
+	maxKeys   int64 // each policy's max_keys, or 0
+	fast      int64 // how much too fast cluster time runs, in percent
 	machineOf func(shard uint32) machine
 }
 
 // defaultSetup has many keys, and policies change.
 func defaultSetup(shards int) setup {
-	return setup{shards: shards, tags: 6, machineOf: func(shard uint32) machine { return correctMachine{fsm.NewBuckets(shard)} }}
+	return setup{shards: shards, tags: 6, machineOf: func(shard uint32) machine { return correctMachine{fsm.New(shard)} }}
 }
 
 // calendarSetup has windows, and clocks jump.
@@ -98,10 +98,10 @@ type machine interface {
 }
 
 // correctMachine is the store's state machine.
-type correctMachine struct{ *fsm.Buckets }
+type correctMachine struct{ *fsm.Machine }
 
 func (m correctMachine) Apply(index uint64, entry []byte) ([][]byte, error) {
-	a, err := m.Buckets.Apply(index, entry)
+	a, err := m.Machine.Apply(index, entry)
 	if err != nil {
 		return nil, err
 	}

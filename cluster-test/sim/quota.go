@@ -16,7 +16,7 @@ func init() { fsm.MaxQuotaBytes = recordBytes }
 func (w *world) findMemoryShortages(replicas []*check.Replica) (over map[api.Commit]bool, sources map[api.Commit]string) {
 	over, sources = map[api.Commit]bool{}, map[api.Commit]string{}
 	for group := uint32(1); group <= uint32(w.shards); group++ {
-		m := fsm.NewBuckets(group)
+		m := fsm.New(group)
 		for _, e := range entriesOf(replicas, group) {
 			a, err := m.Apply(e.Index, e.Data)
 			if err != nil {

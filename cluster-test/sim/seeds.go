@@ -30,8 +30,8 @@ type Summary struct {
 // even on a slow machine, it must have a deadlock.
 const hangTimeout = 10 * time.Minute
 
-// Child is the environment variable with the seed for a child process.
-const Child = "RLSTORE_SIM_SEED"
+// seedEnv is the environment variable with the seed for a child process.
+const seedEnv = "RLSTORE_SIM_SEED"
 
 // RunSeeds simulates the seeds first to last, each in its own process, and calls done with one
 // summary at a time. If a process fails, that is a violation.
@@ -58,7 +58,7 @@ func runSeed(ctx context.Context, seed uint64) Summary {
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints all goroutines
 	cmd.WaitDelay = 10 * time.Second
 	// A second processor or garbage collection would make the run unrepeatable; see the overlay.
-	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", Child, seed), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=1500MiB")
+	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", seedEnv, seed), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=1500MiB")
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()

@@ -14,7 +14,7 @@ import (
 // file for the logs of all nodes.
 func TestSeed(t *testing.T) {
 	seed := uint64(1)
-	child := os.Getenv(Child)
+	child := os.Getenv(seedEnv)
 	if child != "" {
 		var err error
 		if seed, err = strconv.ParseUint(child, 10, 64); err != nil {
@@ -54,8 +54,8 @@ func TestSeeds(t *testing.T) {
 		virtual += time.Duration(s.VirtualMS) * time.Millisecond
 		if len(s.Violations) > 0 {
 			failed++
-			t.Errorf("seed %d, digest %s:\n%s\nto repeat it: %s=%d go test ./cluster-test/sim -run 'TestSeed$'",
-				s.Seed, s.Digest, strings.Join(s.Violations, "\n"), Child, s.Seed)
+			t.Errorf("seed %d, digest %s:\n%s\nto run this seed repeatably: make sim SIM_SEEDS=%[1]d-%[1]d",
+				s.Seed, s.Digest, strings.Join(s.Violations, "\n"))
 		}
 		if runs%1000 == 0 {
 			fmt.Printf("%d seeds, %d failed, %v\n", runs, failed, time.Since(start).Round(time.Second))

@@ -51,11 +51,11 @@ func entriesOf(replicas []*check.Replica, group uint32) []check.Entry {
 	return slices.SortedFunc(maps.Values(log), func(a, b check.Entry) int { return cmp.Compare(a.Index, b.Index) })
 }
 
-func newMachine(group uint32) fsm.Adapter {
+func newMachine(group uint32) fsm.AnyMachine {
 	if group == 0 {
 		return fsm.Adapt(catalogfsm.New())
 	}
-	return fsm.Adapt(fsm.NewBuckets(group))
+	return fsm.Adapt(fsm.New(group))
 }
 
 // encodeSnapshot returns the snapshot, or the error as text.

@@ -36,7 +36,7 @@ type Node struct {
 	now     func() time.Time
 	start   time.Time
 	catalog *catalogfsm.Machine
-	shards  []*fsm.Buckets // shard 1 is at index 0
+	shards  []*fsm.Machine // shard 1 is at index 0
 
 	mu       sync.Mutex // held while an entry is applied
 	index    uint64     // of the last entry of any group
@@ -51,7 +51,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	for i := range cfg.Shards {
-		shard := fsm.NewBuckets(i + 1)
+		shard := fsm.New(i + 1)
 		n.shards = append(n.shards, shard)
 		n.apply(shard, fsm.EncodeOwn(n.CatalogTime(), slots.Version, slots.Ranges))
 		n.apply(shard, fsm.EncodeClock(n.CatalogTime(), n.now().UnixNano()))
@@ -63,7 +63,7 @@ func New(cfg Config) (*Node, error) {
 }
 
 // apply applies an entry to a shard. n.mu is held, or n is not shared yet.
-func (n *Node) apply(shard *fsm.Buckets, entry []byte) *fsm.Applied {
+func (n *Node) apply(shard *fsm.Machine, entry []byte) *fsm.Applied {
 	n.index++
 	applied, err := shard.Apply(n.index, entry)
 	n.applyErr = cmp.Or(n.applyErr, err)

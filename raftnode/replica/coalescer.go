@@ -134,7 +134,7 @@ func (c *Coalescer) SetLeading(leading bool) {
 	c.leading, c.accepting = leading, leading
 	c.mu.Unlock()
 	if !leading {
-		c.rejectQueued()
+		c.stopAccepting()
 	}
 }
 
@@ -145,8 +145,8 @@ func (c *Coalescer) SetDiskFull(full bool) {
 	c.diskFull = full
 }
 
-// rejectQueued stops accepting proposals, and rejects those already queued.
-func (c *Coalescer) rejectQueued() {
+// stopAccepting stops accepting proposals, and rejects those already queued.
+func (c *Coalescer) stopAccepting() {
 	c.mu.Lock()
 	c.accepting = false
 	refused := c.queue.waiting
@@ -162,7 +162,7 @@ func (c *Coalescer) rejectQueued() {
 // Pause stops accepting proposals and waits until no entry is in progress. Otherwise, a
 // leadership transfer could leave outcomes unknown. resume is nil if Pause fails.
 func (c *Coalescer) Pause(ctx context.Context) (resume func(), err error) {
-	c.rejectQueued()
+	c.stopAccepting()
 	c.mu.Lock()
 	if c.inFlight == 0 {
 		c.mu.Unlock()
@@ -317,7 +317,7 @@ func (c *Coalescer) completeLoop() {
 		err := c.awaitOutcome(e.future)
 		c.metrics.observeCommit(time.Since(e.start), err)
 		if err != nil {
-			problem := Outcome(c.group, err)
+			problem := ProblemFor(c.group, err)
 			for _, p := range e.proposals {
 				p.Done(nil, problem)
 			}

@@ -14,7 +14,7 @@ import (
 
 // machine connects a state machine to the Raft library.
 type machine struct {
-	fsm.Adapter
+	fsm.AnyMachine
 	replica *Replica
 	// waitStored blocks until an entry is on this node's disk; see [disk.LogStore.WaitFor].
 	waitStored func(index uint64) error
@@ -24,7 +24,7 @@ type machine struct {
 }
 
 func newMachine(r *Replica) *machine {
-	return &machine{Adapter: r.Machine, replica: r, waitStored: r.Log.WaitFor}
+	return &machine{AnyMachine: r.Machine, replica: r, waitStored: r.Log.WaitFor}
 }
 
 // Apply implements raft.FSM. It returns an error if the entry was not applied.
@@ -36,7 +36,7 @@ func (m *machine) Apply(l *raft.Log) any {
 		return m.broken
 	}
 	start := time.Now()
-	res, err := m.Adapter.Apply(l.Index, l.Data)
+	res, err := m.AnyMachine.Apply(l.Index, l.Data)
 	m.replica.metrics.apply.Observe(time.Since(start).Seconds())
 	if err != nil {
 		m.broken = fmt.Errorf("can't apply entry %d of %s: %w; "+
@@ -63,7 +63,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	m.replica.Time.Arrived()
-	if err := m.Adapter.Restore(r); err != nil {
+	if err := m.AnyMachine.Restore(r); err != nil {
 		return fmt.Errorf("restore a snapshot of %s: %w", m.replica, err)
 	}
 	return nil

@@ -24,7 +24,7 @@ func TestNothingIsAppliedAfterAWriteThatFailed(t *testing.T) {
 			}
 			return nil
 		},
-		Adapter: fsm.Adapter{
+		AnyMachine: fsm.AnyMachine{
 			Apply:   func(index uint64, _ []byte) (any, error) { applied = append(applied, index); return nil, nil },
 			Capture: func() snapshot.State { t.Error("the state was captured for a snapshot"); return nil },
 		},

@@ -9,10 +9,10 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Outcome converts the Raft library's error for an entry. Only the errors that the library
+// ProblemFor converts the Raft library's error for an entry. Only the errors that the library
 // returns before it appends the entry mean "not applied". After any other error, the next
 // leader may still commit the entry, so its outcome is unknown.
-func Outcome(group uint32, err error) *api.Problem {
+func ProblemFor(group uint32, err error) *api.Problem {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):
 		return NotLeader(group)

@@ -25,7 +25,7 @@ func TestOnlyErrorsBeforeTheAppendMeanNotApplied(t *testing.T) {
 		{fmt.Errorf("wrapped: %w", raft.ErrNotLeader), api.NotLeader},
 		{fmt.Errorf("wrapped: %w", raft.ErrLeadershipLost), api.OutcomeUnknown},
 	} {
-		p := Outcome(3, tc.err)
+		p := ProblemFor(3, tc.err)
 		if p.Code != tc.want {
 			t.Errorf("Outcome(%v) = %s, want %s", tc.err, p.Code, tc.want)
 		}

@@ -23,7 +23,7 @@ import (
 type Config struct {
 	ID        uint32 // of the group; 0 is the catalog
 	NodeID    member.ID
-	Machine   fsm.Adapter
+	Machine   fsm.AnyMachine
 	Time      *clustertime.Timekeeper // created before the log is opened
 	Disk      disk.Disk
 	Port      *mesh.Port

@@ -46,7 +46,7 @@ func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
 	}
 	defer resume()
 	err = Await(ctx, r.Raft.LeadershipTransferToServer(raft.ServerID(target), addr))
-	if err != nil && Outcome(r.ID, err).Outcome == api.Unknown {
+	if err != nil && ProblemFor(r.ID, err).Outcome == api.Unknown {
 		r.failedTransfers[target] = time.Now()
 	}
 	return err

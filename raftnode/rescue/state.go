@@ -16,9 +16,9 @@ import (
 // state is the catalog or a shard as of one log entry.
 type state struct {
 	Group
-	machine fsm.Adapter
+	machine fsm.AnyMachine
 	catalog *catalogfsm.Machine // nil for a shard
-	buckets *fsm.Buckets        // nil for the catalog
+	buckets *fsm.Machine        // nil for the catalog
 }
 
 func newState(group uint32) *state {
@@ -27,7 +27,7 @@ func newState(group uint32) *state {
 		s.catalog = catalogfsm.New()
 		s.machine = fsm.Adapt(s.catalog)
 	} else {
-		s.buckets = fsm.NewBuckets(group)
+		s.buckets = fsm.New(group)
 		s.machine = fsm.Adapt(s.buckets)
 	}
 	return s

@@ -76,7 +76,7 @@ func (s *Shards) Forward(ctx context.Context, nodeID member.ID, shard uint32, ba
 	req := make([]byte, 4, 4+len(batch))
 	binary.LittleEndian.PutUint32(req, shard)
 	reply, err := s.port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), methodForward, append(req, batch...))
-	return reply, callOutcome(shard, nodeID, err)
+	return reply, callProblem(shard, nodeID, err)
 }
 
 // StalePeek reads a bucket from this node's replica. age is how long ago the replica last heard

@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/policy"
 )
 
-// answer is an operation with its result, which will be sent as JSON.
-type answer struct {
+// opResult is an operation with its result, which will be sent as JSON.
+type opResult struct {
 	operation
 	res   api.Result
 	set   *api.SetInfo // nil if the result has no bucket state, for example after a reset
@@ -18,7 +18,7 @@ type answer struct {
 }
 
 // decodeNext reads a's result from a reply. If the operation has failed, it returns that problem.
-func (a *answer) decodeNext(reply *api.Reply) error {
+func (a *opResult) decodeNext(reply *api.Reply) error {
 	if ok, err := reply.Next(&a.res); !ok {
 		return cmp.Or(err, fmt.Errorf("the reply has only %d results", reply.N))
 	}
@@ -37,7 +37,7 @@ func (a *answer) decodeNext(reply *api.Reply) error {
 }
 
 // response returns the body of a response with status 200.
-func (a *answer) response() any {
+func (a *opResult) response() any {
 	res := &a.res
 	switch a.Kind {
 	case api.Peek:
@@ -68,7 +68,7 @@ func (a *answer) response() any {
 }
 
 // state returns the state of the bucket. It lists all limits if there are several or listLimits is set.
-func (a *answer) state(listLimits bool) api.State {
+func (a *opResult) state(listLimits bool) api.State {
 	binding, info := &a.res.Limits[a.res.Binding], &a.set.Limits[a.res.Binding]
 	s := api.State{
 		Policy: a.set.Policy, Key: a.Key,
@@ -91,7 +91,7 @@ func (a *answer) state(listLimits bool) api.State {
 	return s
 }
 
-func (a *answer) decision() api.Decision {
+func (a *opResult) decision() api.Decision {
 	d := api.Decision{
 		Allowed: a.res.Allowed(a.set), State: a.state(false), Duplicate: a.res.Duplicate,
 		WaitMS: ceilDiv(a.res.Wait, 1e3), Shadowed: a.res.Shadowed,
@@ -111,7 +111,7 @@ type denial struct {
 const quotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exceeded"
 
 // respondDenied reports a denial with the status that the caller asked for, "403" or "429".
-func (a *answer) respondDenied(w http.ResponseWriter, r *request, status string) {
+func (a *opResult) respondDenied(w http.ResponseWriter, r *request, status string) {
 	d := a.decision()
 	w.Header().Set("Retry-After", decimal(a.waitSeconds(a.res.Binding)))
 	if status == "403" {

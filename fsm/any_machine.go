@@ -6,22 +6,22 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// Adapter is what [Buckets] and the catalog have in common.
-type Adapter struct {
+// AnyMachine is what [Machine] and the catalog have in common.
+type AnyMachine struct {
 	Apply   func(index uint64, entry []byte) (result any, err error)
 	Last    func() (stamp, index uint64) // of the last applied entry
 	Capture func() snapshot.State
 	Restore func(io.Reader) error
 }
 
-// Adapt adapts a concrete state machine to [Adapter].
+// Adapt adapts a concrete state machine to [AnyMachine].
 func Adapt[R any, S snapshot.State](m interface {
 	Apply(index uint64, entry []byte) (R, error)
 	Last() (stamp, index uint64)
 	Capture() S
 	Restore(io.Reader) error
-}) Adapter {
-	return Adapter{
+}) AnyMachine {
+	return AnyMachine{
 		Apply:   func(i uint64, e []byte) (any, error) { return m.Apply(i, e) },
 		Last:    m.Last,
 		Capture: func() snapshot.State { return m.Capture() },
