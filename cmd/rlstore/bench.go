@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -142,6 +143,9 @@ func writeBench(w io.Writer, r *load.Result) {
 	writeRow(w, "takes/s", fmt.Sprintf("%.0f", r.TakesPerSecond))
 	writeRow(w, "takes", fmt.Sprintf("%d in %.3g s: %d allowed, %d denied", r.Takes, r.DurationS, r.Allowed, r.Denied))
 	writeRow(w, "errors", fmt.Sprintf("%d not applied, %d unknown", r.NotApplied, r.Unknown))
+	if r.LastError != nil {
+		writeRow(w, "", "the last one: "+strings.TrimPrefix(r.LastError.Error(), "rlstore: "))
+	}
 	l := r.Latency
 	writeRow(w, "latency", fmt.Sprintf("p50 %g ms, p90 %g ms, p99 %g ms, p99.9 %g ms, max %g ms", l.P50, l.P90, l.P99, l.P999, l.Max))
 	writeRow(w, "load", fmt.Sprintf("policy %s, cost %d, %s over %s (seed %d), %s, %d per call, %s",

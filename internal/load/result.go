@@ -31,6 +31,7 @@ type Result struct {
 	NotApplied     int64   `json:"not_applied"`
 	Unknown        int64   `json:"unknown"`
 	Unsent         int64   `json:"unsent"` // takes of an open loop that were not sent because no caller was free
+	LastError      error   `json:"-"`
 
 	Latency     Latency      `json:"latency_ms"`
 	Percentiles []Percentile `json:"percentiles"`
@@ -64,7 +65,7 @@ func (r *recorder) result(c Config, elapsed time.Duration) *Result {
 		WarmupS: c.Warmup.Seconds(), DurationS: round(elapsed.Seconds()),
 		Takes: n.decided(), TakesPerSecond: round(float64(n.decided()) / elapsed.Seconds()),
 		Allowed: n.allowed, Denied: n.denied,
-		Errors: n.failed(), NotApplied: n.notApplied, Unknown: n.unknown,
+		Errors: n.failed(), NotApplied: n.notApplied, Unknown: n.unknown, LastError: n.lastErr,
 		histogram: h,
 	}
 	at := func(p float64) float64 { return millis(float64(h.ValueAtPercentile(p))) }
