@@ -14,8 +14,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// unhealthyTime is how long the client prefers other nodes after a node fails to respond.
-const unhealthyTime = time.Second
+// unhealthyTime is how long the client prefers other nodes after a node fails to respond. It outlasts the
+// next attempt, so that a call doesn't wait for the same silent node twice.
+const unhealthyTime = attemptTimeout + time.Second
 
 // target is where to send a batch.
 //

@@ -20,11 +20,14 @@ const findLeaderTimeout = 3 * time.Second
 // findLeader returns the id of the group's leader as far as this node or its peers know, or "".
 func (g *group) findLeader() member.ID {
 	id := g.Leader()
-	if (g.state.identity.Get().Removed || g.repair.isLost()) && id != g.NodeID { // such a replica gets no heartbeats
+	if !g.getsHeartbeats() && id != g.NodeID {
 		return cmp.Or(g.state.peers.LeaderOf(g.ID), id)
 	}
 	return id
 }
+
+// getsHeartbeats is false for a replica that was removed or has lost its data.
+func (g *group) getsHeartbeats() bool { return !g.state.identity.Get().Removed && !g.repair.isLost() }
 
 // onLeader runs f on the leader of g: directly if this node is the leader, and otherwise by calling method.
 // It retries only if nothing was applied and a retry may help. Errors are *api.Problem.

@@ -91,3 +91,21 @@ func TestNobodyWaitsForAPeerWhoseProcessHasEnded(t *testing.T) {
 		t.Error("a peer with a closed port does not count as silent")
 	}
 }
+
+func TestFollowersSendNoTakesToASilentLeader(t *testing.T) {
+	t.Parallel()
+	c, at := startWithSlowElections(t)
+	silent, n := c.nodes[at], c.nodes[(at+1)%3]
+	g := n.groups().all[1]
+	testutil.Eventually(t, "the follower hears from its leader", func() bool {
+		leader, _, _ := n.Shards.Leader(1)
+		return leader.ID == silent.self.ID
+	})
+	testutil.Must(t, silent.groups().all[1].Raft.Shutdown().Error()) // its port stays open
+	testutil.Eventually(t, "the follower misses its leader", func() bool {
+		return time.Since(g.Raft.LastContact()) > slowTimeout || g.Leader() != silent.self.ID
+	})
+	if leader, _, _ := n.Shards.Leader(1); leader.ID == silent.self.ID {
+		t.Errorf("takes still go to %s", silent.Name())
+	}
+}

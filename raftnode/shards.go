@@ -52,6 +52,9 @@ func (s *Shards) Leader(shard uint32) (m Member, local, known bool) {
 	case id == s.state.self.ID:
 		serving := g.serving.Load()
 		return s.state.self, serving, serving
+	case time.Since(g.Raft.LastContact()) > g.ElectionTimeout && g.getsHeartbeats():
+		// Raft can take three times as long to give up on a silent leader. Takes sent there would time out.
+		return Member{}, false, false
 	}
 	m, known = s.state.peers.Member(id)
 	return m, false, known

@@ -12,7 +12,7 @@ import (
 
 func main() {
 	c, err := client.New([]string{"http://127.0.0.1:8101", "http://127.0.0.1:8102", "http://127.0.0.1:8103"},
-		client.WithTimeout(3*time.Second)) // electing a new leader can take a second
+		client.WithTimeout(5*time.Second)) // electing a new leader can take a few seconds
 	if err != nil {
 		log.Fatal(err)
 	}
