@@ -15,7 +15,7 @@ import (
 )
 
 // unhealthyTime is how long the client prefers other nodes after a node fails to respond. It outlasts the
-// next attempt, so that a call doesn't wait for the same silent node twice.
+// next attempt, so that a call rarely waits for the same silent node twice.
 const unhealthyTime = attemptTimeout + time.Second
 
 // target is where to send a batch.

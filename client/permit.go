@@ -64,11 +64,13 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	if err := it.check(); err != nil {
 		return err
 	}
+	waiting, cancel := p.c.withTimeout(ctx)
+	defer cancel()
 	select {
 	case p.renewing <- struct{}{}:
 		defer func() { <-p.renewing }()
-	case <-ctx.Done():
-		return newError(ErrUnavailable, nil, ctx.Err())
+	case <-waiting.Done():
+		return newError(ErrUnavailable, nil, p.c.stopReason(waiting))
 	}
 	until := time.Now().Add(ttl)
 	p.mu.Lock()

@@ -7,8 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const workers = "name: workers\nlimits: [{algorithm: concurrency, max: 1}]"
@@ -85,5 +87,23 @@ func TestKeepAliveAssumesThatAnUnansweredRenewalShortenedTheTTL(t *testing.T) {
 		if err := context.Cause(held); !errors.Is(err, client.ErrPermitLost) {
 			t.Errorf("got %v, want ErrPermitLost", err)
 		}
+	})
+}
+
+// Otherwise, the client could believe in a long renewal although the store has applied a short one after it.
+func TestRenewalsOfAPermitTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := rltest.New(t, "{name: jobs, limits: [{algorithm: concurrency, max: 1}]}")
+		p, err := store.Client(client.WithTimeout(time.Second)).Acquire(t.Context(), "jobs", "k")
+		testutil.Must(t, err)
+		store.SetOutage(rltest.NoLeader)
+		go p.Renew(longDeadline(t), time.Minute)
+		synctest.Wait()
+		start := time.Now()
+		err = p.Renew(t.Context(), time.Second)
+		if _, sent := errors.AsType[*api.Problem](err); sent || !errors.Is(err, client.ErrUnavailable) {
+			t.Errorf("got %v, want a timeout before the renewal is sent", err)
+		}
+		testutil.Equal(t, "wait", time.Since(start), time.Second)
 	})
 }

@@ -14,7 +14,7 @@ type AnyMachine struct {
 	Restore func(io.Reader) error
 }
 
-// Adapt adapts a concrete state machine to [AnyMachine].
+// Adapt returns m as an [AnyMachine]. An interface won't do, because the machines return different types.
 func Adapt[R any, S snapshot.State](m interface {
 	Apply(index uint64, entry []byte) (R, error)
 	Last() (stamp, index uint64)

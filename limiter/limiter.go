@@ -119,6 +119,9 @@ func New(c Config) *Limiter {
 func (l *Limiter) Close() {
 	l.stop()
 	l.memory.Close(l.background)
+	if d := l.memory.afterDrain.Load(); d != nil {
+		d.Close(l.background)
+	}
 }
 
 // now returns the clock's time in nanoseconds. It is never 0.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/lease"
@@ -28,24 +27,25 @@ func newMemoryBuckets(l *Limiter) *memoryBuckets {
 	return mb
 }
 
-// StopLeasing returns all leases and reports to the store what soft buckets have spent. From then on, the log
-// decides every take. If ctx ends first, the remaining leases expire.
+// StopLeasing returns all leases and reports to the store what soft buckets have spent. From then on,
+// all policies are strict. If ctx ends first, the remaining leases expire.
 func (l *Limiter) StopLeasing(ctx context.Context) {
 	l.memory.afterDrain.CompareAndSwap(nil, lease.NewDriver(l.clock, nil, encodeState))
 	l.memory.Close(ctx)
 }
 
-// takeByRule is like [lease.Driver.ApplyFailureRule], but also works after StopLeasing.
-func (mb *memoryBuckets) takeByRule(outage time.Duration, set *policy.Set, key string, cost int64) (lease.Decision, uint8) {
-	if d := mb.afterDrain.Load(); d != nil {
-		strict := set.SetInfo
-		strict.Mode = api.Strict // so that d never sends a request
-		return d.ApplyFailureRule(outage, set.Policy, key, cost, &strict)
+// localBuckets returns the driver that holds the buckets of the local rule, and the limits to pass to it.
+func (mb *memoryBuckets) localBuckets(set *api.SetInfo) (*lease.Driver, *api.SetInfo) {
+	d := mb.afterDrain.Load()
+	if d == nil {
+		return mb.Driver, set
 	}
-	return mb.ApplyFailureRule(outage, set.Policy, key, cost, &set.SetInfo)
+	strict := *set
+	strict.Mode = api.Strict // so that d never sends a request
+	return d, &strict
 }
 
-// entry returns a key's entry, creating it if necessary. It returns nil if the table is full.
+// entry returns a key's entry, creating it if necessary. It may return nil; see [lease.Table.Put].
 func (mb *memoryBuckets) entry(now int64, set *policy.Set, key string) (e *lease.Entry, created bool) {
 	e = mb.Get(set.Policy, key)
 	if e != nil && e.Mode() == set.Mode {
@@ -131,11 +131,11 @@ func (l *Limiter) learn(b *api.Batch, sets []*policy.Set, reply []byte) {
 		if res.Status.Bare() || res.Duplicate || op.Kind.OnHold() {
 			continue
 		}
-		info := &r.Sets[res.Set]
-		if e := l.memory.Get(info.Policy, op.Key); e != nil {
+		buckets, info := l.memory.localBuckets(&r.Sets[res.Set])
+		if e := buckets.Get(info.Policy, op.Key); e != nil {
 			e.Learn(now, info, res)
 		} else if sets[op.Policy].Unavailable == api.FailLocal {
-			l.memory.Put(now, info.Policy, op.Key, info, res)
+			buckets.Put(now, info.Policy, op.Key, info, res)
 		}
 	}
 }

@@ -102,7 +102,8 @@ func (l *Limiter) applyRule(rb *replyBuilder, op *api.Op, set *policy.Set, outag
 	} else if op.Kind != api.Take {
 		return nil
 	}
-	switch out, source := l.memory.takeByRule(outage, set, op.Key, cost); {
+	buckets, info := l.memory.localBuckets(&set.SetInfo)
+	switch out, source := buckets.ApplyFailureRule(outage, set.Policy, op.Key, cost, info); {
 	case out.Verdict == lease.AskStore:
 		return nil
 	case source == api.FromOpen:

@@ -268,12 +268,13 @@ func TestADrainedNodeNoticesTheEndOfAnOutage(t *testing.T) {
 func TestADrainedNodeStillHasLocalBuckets(t *testing.T) {
 	for _, mode := range []func(*api.SetInfo){func(*api.SetInfo) {}, leased, soft} {
 		inBubble(t, func(t *testing.T, c *fakeCluster) {
-			c.addPolicy("local", 1, func(s *api.SetInfo) {
+			c.addPolicy("local", 2, func(s *api.SetInfo) {
 				mode(s)
 				s.Unavailable, s.Limits[0].Per = api.FailLocal, int64(time.Hour)
 			})
 			n, k := c.nodes["n1"], keyIn(1, 0)
 			n.StopLeasing(t.Context())
+			n.wantSource(t, take("local", k), api.FromStore)
 			c.removeLeaders()
 			_, results := n.mustDo(t, batchOf(take("local", k), take("local", k)))
 			testutil.Equal(t, "first take", results[0].Status, api.StatusAllowed)

@@ -7,7 +7,7 @@
 //
 //   - node.go, open.go, config.go: starting and stopping a node.
 //   - group.go, groups.go, shard.go, catalog.go, catalogexpiry.go: what a group adds to its replica.
-//   - shards.go: takes, which go to the leader of their shard.
+//   - takes.go: takes, which go to the leader of their shard.
 //   - callleader.go, balance.go, transfer.go, drain.go, failover.go: which node leads a group.
 //   - members.go, join.go, approve.go, remove.go, repair.go: which nodes belong to a group and may vote.
 //   - timeofday.go: the time of day of a shard, for calendar windows.

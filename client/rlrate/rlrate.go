@@ -75,8 +75,9 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
+	// If the deadline made a failure rule decide, the bucket may well be empty.
 	if ctx.Err() != nil && (d.Source == api.SourceOpen || d.Source == api.SourceLocal) {
-		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), client.ErrOutcomeUnknown) // the store may be healthy
+		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), client.ErrOutcomeUnknown)
 	}
 	if !d.Allowed {
 		return fmt.Errorf("rlstore: policy %s allows %s to take %d tokens only after %v: %w",

@@ -217,7 +217,7 @@ func (c *checker) intervals(doc *api.Policy, set *limitSet, ops []*Op) {
 		switch {
 		case doc.Mode == "leased" || doc.Mode == "auto": // leases allow no overshoot
 			c.within(promise{"leased", l, l.admits}, ops)
-		case doc.Mode == "soft" && c.in.Instances > 0: // "(I - 1) × (B + 2 × r × S)"
+		case doc.Mode == "soft" && c.in.Instances > 0: // (instances - 1) × (burst + 2 × rate × sync interval)
 			unheard := int64(doc.SyncInterval) + int64(c.in.Silence)
 			c.within(promise{"soft", l, func(ns int64) int64 {
 				if l.algorithm != api.TokenBucket { // a window with rate R can be exceeded by (I-1)*R
