@@ -63,7 +63,7 @@ func (b *batch) seal(cancel context.CancelFunc) {
 	b.progress, b.needsEncoding, b.cancel = unsent, true, cancel
 }
 
-// nextAttempt returns the next attempt to send the batch, or nil if nobody is waiting for it.
+// nextAttempt prepares another request for the batch. It returns nil if no caller is waiting.
 func (b *batch) nextAttempt() *attempt {
 	s := b.sender
 	s.mu.Lock()
@@ -165,7 +165,7 @@ func (b *batch) assignSeq() {
 	b.session = api.Session{ID: s.session, Seq: s.seq}
 	b.needsEncoding = false
 	// Acked lets the store forget the answers up to that number. It will never apply those batches
-	// again, even if a copy arrives late. Acked must therefore be below every batch that a caller waits for.
+	// again, even if a copy arrives late. Acked must therefore be below every batch that still has callers.
 	acked := s.seq - 1
 	for _, f := range s.inFlight {
 		if f.session.ID == s.session && f.session.Seq != 0 && !f.abandoned() {

@@ -83,7 +83,7 @@ func (cl *call) recycle() {
 	cl.c.calls.Put(cl)
 }
 
-// startTimer makes the call fail when timeout has passed since its start, unless timeout is 0 or the timer is
+// startTimer makes the call fail at cl.start plus timeout. It does nothing if timeout is 0 or the timer is
 // already running. cl.mu is held.
 func (cl *call) startTimer(timeout time.Duration) {
 	if timeout == 0 || cl.timing || cl.failed {

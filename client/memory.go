@@ -10,7 +10,7 @@ import (
 )
 
 // memoryBuckets decides takes without the store. It serves leased and soft policies, and applies failure rules when
-// the store does not answer. Package lease counts the tokens, and this type sends its requests to the store.
+// the store does not answer. Package lease counts the tokens; this type connects it to the store.
 type memoryBuckets struct {
 	*lease.Driver
 	c *Client

@@ -178,7 +178,7 @@ func TestLateEditIsIgnored(t *testing.T) {
 				t.Fatal(err)
 			}
 			put(3)
-			time.Sleep(2 * time.Second) // until the client tries the frozen node again
+			time.Sleep(time.Minute) // until the client tries the frozen node again
 		}
 		synctest.Wait()
 		mu.Lock()

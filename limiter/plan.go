@@ -18,9 +18,9 @@ type plan struct {
 	sets  []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
 	items []item        // one for each operation
 
-	parts           []*batchPart     // for the shards
-	whole           bool             // parts[0] is the entire batch, in order
-	memoryDecisions []lease.Decision // decisions from memory
+	parts           []*batchPart // for the shards
+	whole           bool         // parts[0] is the entire batch, in order
+	memoryDecisions []lease.Decision
 
 	chunked      bool // see Options
 	onlyTakes    bool // all operations are takes

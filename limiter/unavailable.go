@@ -17,8 +17,7 @@ const (
 	// ruleTimeout is how long a take waits for its shard before the failure rule decides. Most
 	// elections are faster.
 	ruleTimeout = 2 * time.Second
-	// minRuleTimeout is how much time a take must have had for its failure to show that the shard
-	// is unavailable. Commits are much faster.
+	// minRuleTimeout is the shortest timeout that counts as a sign of an outage. Commits are much faster.
 	minRuleTimeout = ruleTimeout / 8
 )
 

@@ -135,7 +135,7 @@ func (c *config) allow(t Taker, w http.ResponseWriter, r *http.Request) bool {
 		}
 		return c.allowAfterError(w, r, err)
 	}
-	if r.Context().Err() != nil { // or a tiny deadline would let a failure rule bypass the limit
+	if r.Context().Err() != nil { // otherwise, callers could bypass an "open" policy with a tiny deadline
 		respondUnavailable(w, r)
 		return false
 	}

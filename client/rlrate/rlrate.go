@@ -26,8 +26,8 @@ import (
 //     callers are served in turn.
 //   - If a take fails, nothing is allowed. Allow and Reserve log one such error every 10 seconds
 //     with [log/slog]. To handle errors yourself, use [client.Client.Take].
-//   - Cancel returns the tokens even after the delay has passed, and even if later callers are waiting. A new
-//     caller may then get the same turn as the last of them. The average rate still holds.
+//   - Cancel returns the tokens even after the delay has passed, and even if later callers are waiting. Two
+//     callers may then proceed at the same time. The average rate still holds.
 //   - There is no SetLimit and no SetBurst: edit the policy instead.
 //
 // A Limiter has no state and is safe for concurrent use.
@@ -75,7 +75,7 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
-	// If the deadline made a failure rule decide, the bucket may well be empty.
+	// A failure rule must not let Wait succeed after its deadline.
 	if ctx.Err() != nil && (d.Source == api.SourceOpen || d.Source == api.SourceLocal) {
 		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), client.ErrOutcomeUnknown)
 	}

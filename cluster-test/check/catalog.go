@@ -395,7 +395,7 @@ func (c *checker) checkSets() {
 		doc := c.catalog.sets[setKey{s.policy, s.revision}]
 		switch {
 		case s.revision == 0 && s.refusal == api.UnknownPolicy:
-		case s.policy == api.RedisPolicy: // its limit comes with each request, as in a node's probes
+		case s.String() == "inline:redis@0 limit=1/1000000000ns/1": // nodes probe an unavailable shard with this limit
 		case strings.HasPrefix(s.policy, inlinePrefix):
 			// "inline:name=rate/per/burst with a comma between limits"
 			if s.policy != inlineName(s) || s.revision != 0 {

@@ -144,7 +144,7 @@ func writeBench(w io.Writer, r *load.Result) {
 	writeRow(w, "takes", fmt.Sprintf("%d in %.3g s: %d allowed, %d denied", r.Takes, r.DurationS, r.Allowed, r.Denied))
 	writeRow(w, "errors", fmt.Sprintf("%d not applied, %d unknown", r.NotApplied, r.Unknown))
 	if r.LastError != nil {
-		writeRow(w, "", "the last one: "+strings.TrimPrefix(r.LastError.Error(), "rlstore: "))
+		writeRow(w, "", "last error: "+strings.TrimPrefix(r.LastError.Error(), "rlstore: "))
 	}
 	l := r.Latency
 	writeRow(w, "latency", fmt.Sprintf("p50 %g ms, p90 %g ms, p99 %g ms, p99.9 %g ms, max %g ms", l.P50, l.P90, l.P99, l.P999, l.Max))

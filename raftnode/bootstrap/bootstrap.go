@@ -100,7 +100,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 type fatalError struct{ error }
 
 // seek queries every node that it can find. Then it joins their cluster, or starts one if enough
-// new nodes answer. If another node is the coordinator, seek returns nil even though there is no cluster yet.
+// new nodes answer. A nil error doesn't mean that the cluster exists: another node may be the one to start it.
 func (b *Bootstrap) seek(ctx context.Context) error {
 	answers, refused, failed, err := b.discover(ctx)
 	if err != nil {
