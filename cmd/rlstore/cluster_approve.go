@@ -2,14 +2,11 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/describe"
 )
 
 func newClusterApprove(a *app) *cobra.Command {
@@ -26,13 +23,7 @@ Nodes don't need approval if they have certificates (--certs-dir), or if they st
 		Args:        argsBetween(1, 1),
 		PreRunE:     checkNodeArg,
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
-			cluster, err := c.Cluster(ctx)
-			if err != nil {
-				return err
-			}
-			if hasNode(cluster.Nodes, args[0]) && !describe.IsWaiting(&cluster, args[0]) {
-				return a.print(cluster, func(w io.Writer) { fmt.Fprintf(w, "nothing changed: %s is already a member\n", args[0]) })
-			}
+			// Send the request even if the node is listed as a member: it may have joined only some shards.
 			return runClusterJoin(ctx, a, c, api.MemberRequest{ID: args[0]})
 		}),
 	}
