@@ -7,10 +7,10 @@ FAULTS_RUNS   ?= 1
 SIM_SEEDS   ?= 1-200
 BENCH       ?= .
 SCALE       ?=
-VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.go)
+VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' internal/server/version.go)
 
 # These packages use many goroutines, so their tests run with the race detector. The slowest one starts first.
-RACE    = ./raftnode/... ./internal/activity ./internal/certs ./internal/load ./client/... ./httpapi/... ./lease/... ./limiter/... ./respapi/... ./rlsapi/... ./server/...
+RACE    = ./raftnode/... ./internal/activity ./internal/certs ./internal/load ./client/... ./httpapi/... ./internal/lease/... ./internal/limiter/... ./respapi/... ./rlsapi/... ./internal/server/...
 CLUSTER = ./cluster-test/...
 
 .DEFAULT_GOAL := help
@@ -103,7 +103,7 @@ fuzz: ## run each fuzz test for 10s; FUZZTIME=1m or 1000000x changes that
 .PHONY: screenshots
 screenshots: ## take pictures of the dashboard in bin/screenshots, and update those of the docs
 	mkdir -p bin/screenshots
-	$(GO) test ./dashboard -count 1 -run Screenshots -screenshots "$$PWD/bin/screenshots"
+	$(GO) test ./internal/dashboard -count 1 -run Screenshots -screenshots "$$PWD/bin/screenshots"
 	cp bin/screenshots/{dashboard-light,dashboard-dark,key}.png docs/images
 
 .PHONY: fmt

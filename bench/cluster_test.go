@@ -19,7 +19,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
-	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/internal/server"
 )
 
 const keys = 100_000

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/lease"
+	"github.com/rlstore/rlstore/internal/lease"
 )
 
 // call is a caller that waits for the results of its items.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/lease"
+	"github.com/rlstore/rlstore/internal/lease"
 )
 
 // memoryBuckets decides takes without the store. It serves leased and soft policies, and applies failure rules when

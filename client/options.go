@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/rlstore/rlstore/lease"
+	"github.com/rlstore/rlstore/internal/lease"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/server"
 	"github.com/rlstore/rlstore/raftnode"
-	"github.com/rlstore/rlstore/server"
 )
 
 // Some tests need things that no flag of rlstore provides: clocks that they can move, or

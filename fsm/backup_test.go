@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/policy"
 )
 
 // restoreBackup restores m into a new cluster, and returns a rig for each shard, indexed by shard number. The

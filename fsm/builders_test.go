@@ -5,7 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/calendar"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 const second = 1_000_000_000

@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // The entries of a bucket shard. Each begins with a header (see package header), followed by one of these

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // holdSet returns a policy with a token bucket that is not refilled during a test, and a

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/policy"
 )
 
 // holders simulates clients that lease tokens from one bucket, while others take from it through the log.

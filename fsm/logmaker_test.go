@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // logMaker makes random logs with all kinds of entries and operations, edits of policies,

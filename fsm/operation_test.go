@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // A replica must keep running if it can decode an entry.

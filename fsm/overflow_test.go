@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/policy"
 )
 
 // slowSet returns a set whose buckets take a day to refill a token.

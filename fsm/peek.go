@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // StalePeek answers a peek without the log. The answer is as of the last entry that this

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // rig applies entries to a machine and decodes the results.

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/access"
 )
 
 // rootToken describes the token in --root-token-file. No other token can have this name.

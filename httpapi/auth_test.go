@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/access"
 )
 
 // sufficientRoles maps a route's role to the token roles that satisfy it.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/internal/limiter"
 )
 
 type batchBody struct {

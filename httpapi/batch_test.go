@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/internal/limiter"
 )
 
 func TestBatchResultsAndErrorsAreInOrder(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // Node holds a copy of the catalog: policies with their overrides and history, tokens, settings and

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/limiter"
 )
 
 const yamlPolicy = "name: ns/y\nlimits:\n  - {name: burst, rate: 5, per: 1s}\n"

@@ -11,7 +11,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/internal/limiter"
 )
 
 // Limiter is what the API needs from a [limiter.Limiter].

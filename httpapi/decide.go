@@ -8,7 +8,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/internal/limiter"
 )
 
 // operation returns the handler for a single operation, such as a take or a refund.

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/limiter"
 )
 
 func TestMaxWaitBooksFutureTokens(t *testing.T) {

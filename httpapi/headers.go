@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // setRateLimitHeaders sets the standard headers, and the older ones if the policy asks for them.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/httpapi/quota"
-	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/internal/limiter"
 )
 
 // panickingLimiter simulates a bug.

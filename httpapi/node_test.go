@@ -12,14 +12,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/policy"
 )
 
 // testNode is a [memnode.Node] with two shards and faults, behind the real limiter and a Service. Cluster time

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // opResult is an operation with its result, which will be sent as JSON.

@@ -11,8 +11,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/rlstore/rlstore"
-	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/access"
 )
 
 const mediaText = "text/plain; charset=utf-8"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/replica"

@@ -15,9 +15,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/servertest"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/server"
-	"github.com/rlstore/rlstore/server/servertest"
 )
 
 func TestUnsupportedCommandsLeaveTheConnectionUsable(t *testing.T) {

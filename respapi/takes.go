@@ -3,8 +3,8 @@ package respapi
 import (
 	"math"
 
-	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/access"
 )
 
 // take handles RL.TAKE policy key [cost [request_id]].

@@ -25,15 +25,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
-	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // Store is an in-memory rlstore. It is safe for concurrent use.

@@ -11,9 +11,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	spending "github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
-	spending "github.com/rlstore/rlstore/lease"
-	"github.com/rlstore/rlstore/policy"
 )
 
 // spenders simulates processes that take from leases and soft buckets with package lease. Some answers are lost.

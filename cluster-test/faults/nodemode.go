@@ -13,9 +13,9 @@ import (
 
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/server"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
-	"github.com/rlstore/rlstore/server"
 )
 
 // controlEnv names a directory with files that a node and its runner share:

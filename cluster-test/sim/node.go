@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/internal/server"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
-	"github.com/rlstore/rlstore/server"
 )
 
 // node is a machine. Its disk and clocks survive its processes.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/internal/server"
 )
 
 // devNodes is the smallest number of nodes that survives the loss of one.

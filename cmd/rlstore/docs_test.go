@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/internal/doctest"
-	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/internal/server"
 )
 
 const commandsPage = "../../docs/commands.md"

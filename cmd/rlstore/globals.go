@@ -13,7 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/nearest"
-	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/internal/server"
 )
 
 const defaultEndpoint = "http://127.0.0.1:8101"

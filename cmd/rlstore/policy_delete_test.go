@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rlstore/rlstore/server"
-	"github.com/rlstore/rlstore/server/servertest"
+	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/servertest"
 )
 
 func TestPolicyDeleteWarnsAboutAnonymousTakes(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/server"
 	"github.com/rlstore/rlstore/internal/tracing"
 	"github.com/rlstore/rlstore/rlsapi"
-	"github.com/rlstore/rlstore/server"
 )
 
 func newRatelimit(a *app) *cobra.Command {

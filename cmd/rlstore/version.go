@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/internal/server"
 )
 
 func newVersion(a *app) *cobra.Command {

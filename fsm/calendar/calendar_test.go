@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/policy"
 )
 
 const second = int64(time.Second)

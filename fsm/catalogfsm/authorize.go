@@ -1,8 +1,8 @@
 package catalogfsm
 
 import (
-	"github.com/rlstore/rlstore/access"
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/access"
 )
 
 // Caller identifies who requested a command through the API.

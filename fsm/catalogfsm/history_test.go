@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 func TestTheHistoryIsBounded(t *testing.T) {

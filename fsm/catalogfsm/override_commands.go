@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // PutOverride adds an override to a policy, or replaces the one with the same key.

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // Policy is a policy with its overrides and history. It is immutable.

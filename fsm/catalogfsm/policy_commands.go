@@ -9,7 +9,7 @@ import (
 	"reflect"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // PutPolicy creates or replaces a policy.

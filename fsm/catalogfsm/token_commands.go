@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // maxTokens is how many tokens a catalog may have. It exists for the same reasons as [maxPolicies].

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // View is the catalog as of one change. It is deeply immutable.

@@ -15,9 +15,9 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/server/servertest"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/server"
-	"github.com/rlstore/rlstore/server/servertest"
 )
 
 const httpPage = "../../docs/http-api.md"

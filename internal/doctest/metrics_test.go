@@ -14,7 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/certs"
-	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/raftnode"
 )
 

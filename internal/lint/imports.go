@@ -22,33 +22,33 @@ var layers = []layer{
 	{dir: "deploy", level: 8},
 	{dir: "examples", level: 8},
 	{dir: "cmd", level: 7,
-		only: "server raftnode raftnode/rescue snapshot rlsapi internal/tracing internal/load internal/certs client " +
-			"internal/describe policy api"},
+		only: "internal/server raftnode raftnode/rescue snapshot rlsapi internal/tracing internal/load internal/certs client " +
+			"internal/describe internal/policy api"},
 	{dir: "client/rltest",
-		level: 7, only: "internal/memnode httpapi limiter fsm client policy access internal/activity api"},
+		level: 7, only: "internal/memnode httpapi internal/limiter fsm client internal/policy internal/access internal/activity api"},
 	{dir: "cluster-test/process", level: 7},
-	{dir: "server", level: 6},
+	{dir: "internal/server", level: 6},
 	{dir: "internal/load", level: 6, only: "client api"},
 	{dir: "raftnode/rescue", level: 5, only: "raftnode/disk raftnode/member fsm snapshot api"},
-	{dir: "internal/memnode", level: 5, only: "limiter fsm policy api"},
-	{dir: "rlsapi", level: 5, only: "policy internal/tracing api"},
-	{dir: "respapi", level: 5, only: "access api"},
-	{dir: "dashboard", level: 5, only: "internal/describe access api"},
+	{dir: "internal/memnode", level: 5, only: "internal/limiter fsm internal/policy api"},
+	{dir: "rlsapi", level: 5, only: "internal/policy internal/tracing api"},
+	{dir: "respapi", level: 5, only: "internal/access api"},
+	{dir: "internal/dashboard", level: 5, only: "internal/describe internal/access api"},
 	{dir: "httpapi", level: 5,
-		only: "limiter fsm policy access internal/activity internal/describe internal/tracing internal/fair api"},
+		only: "internal/limiter fsm internal/policy internal/access internal/activity internal/describe internal/tracing internal/fair api"},
 	{dir: "raftnode", level: 5,
 		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh raftnode/peers raftnode/replica raftnode/bootstrap " +
-			"fsm policy snapshot api"},
+			"fsm internal/policy snapshot api"},
 	{dir: "raftnode/replica", level: 4,
-		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh fsm policy snapshot internal/fair api"},
+		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh fsm internal/policy snapshot internal/fair api"},
 	{dir: "raftnode/bootstrap",
 		level: 4, only: "raftnode/disk raftnode/member raftnode/mesh raftnode/peers api"},
 	{dir: "client/rlgrpc", level: 4, only: "client api"}, // not std, because it needs grpc
 	{dir: "client/rlotel", level: 4, only: "client"},
 	{dir: "raftnode/peers", level: 3, only: "raftnode/clustertime raftnode/member raftnode/mesh api"},
-	{dir: "limiter", level: 3},
+	{dir: "internal/limiter", level: 3},
 	{dir: "fsm", level: 3},
-	{dir: "client", level: 3, only: "api lease", std: true},
+	{dir: "client", level: 3, only: "api internal/lease", std: true},
 	{dir: "raftnode/disk", level: 3, only: "raftnode/member snapshot api"},
 	{dir: "raftnode/member", level: 2, only: "api"},
 	{dir: "raftnode/mesh", level: 2, only: "api"},
@@ -56,9 +56,9 @@ var layers = []layer{
 	{dir: "internal/describe", level: 2, std: true},
 	{dir: "internal/activity", level: 2, std: true},
 	{dir: "internal/tracing", level: 2},
-	{dir: "policy", level: 2},
-	{dir: "access", level: 2, std: true},
-	{dir: "lease", level: 2, only: "api", std: true},
+	{dir: "internal/policy", level: 2},
+	{dir: "internal/access", level: 2, std: true},
+	{dir: "internal/lease", level: 2, only: "api", std: true},
 	{dir: "snapshot", level: 1},
 	{dir: "internal/certs", level: 1},
 	{dir: "api", level: 1, only: "api", std: true},
@@ -122,7 +122,7 @@ func whyForbidden(from layer, path string) string {
 		return "imports must point down; declare a small interface here, and connect the two in a higher package"
 	case from.only != "" && !slices.Contains(strings.Fields(from.only), target.dir):
 		return "it may only import " + strings.ReplaceAll(from.only, " ", ", ") +
-			"; declare a small interface here, and connect the two in server"
+			"; declare a small interface here, and connect the two in internal/server"
 	}
 	return ""
 }

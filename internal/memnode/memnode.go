@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 const (

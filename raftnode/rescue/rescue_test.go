@@ -15,8 +15,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/policy"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 )

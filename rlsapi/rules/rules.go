@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/policy"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // Config maps each domain to its root rule. It never changes once it is built.

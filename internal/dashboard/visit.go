@@ -1,0 +1,89 @@
+package dashboard
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/access"
+)
+
+// visit is one request for a page. Templates read its exported fields.
+type visit struct {
+	*http.Request
+	Page    string     // name of the template
+	Token   *api.Token // nil while auth is off
+	Data    any
+	Problem *api.Problem
+
+	api    API
+	secret string
+}
+
+// CanWrite reports whether the visitor may reset buckets and add overrides.
+func (v *visit) CanWrite() bool { return v.Token == nil || access.Has(v.Token, api.RoleWrite) }
+
+// SeesCluster reports whether the visitor may see the state of the nodes.
+func (v *visit) SeesCluster() bool { return v.Token == nil || len(v.Token.Namespaces) == 0 }
+
+// authorize sets Token, or returns why the visitor can't use the dashboard.
+func (v *visit) authorize() (err error) {
+	v.Token, err = v.api.AuthorizeRead(v.apiRequest())
+	return err
+}
+
+// apiRequest returns a request to the API with the visitor's address, host and token.
+func (v *visit) apiRequest() *http.Request {
+	r := v.WithContext(v.Context()) // a shallow copy
+	r.Header = http.Header{"Content-Type": {api.MediaJSON}, "Origin": v.Header["Origin"], "Sec-Fetch-Site": {"same-origin"}}
+	if v.secret != "" {
+		r.Header.Set("Authorization", "Bearer "+v.secret)
+	}
+	return r
+}
+
+// send calls the API's handler in this process, and returns the response body or the problem.
+func (v *visit) send(method, target string, body any) ([]byte, error) {
+	text, err := json.Marshal(body)
+	if err != nil {
+		return nil, err
+	}
+	r, w := v.apiRequest(), httptest.NewRecorder()
+	path, query, _ := strings.Cut(target, "?")
+	r.Method, r.URL = method, &url.URL{Path: path, RawQuery: query}
+	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
+	v.api.ServeHTTP(w, r)
+	if w.Code < 300 {
+		return w.Body.Bytes(), nil
+	}
+	problem := new(api.Problem)
+	if err := json.Unmarshal(w.Body.Bytes(), problem); err != nil {
+		return nil, err
+	}
+	return nil, problem
+}
+
+// call is like send, but decodes the response into answer.
+func (v *visit) call(method, target string, body, answer any) error {
+	text, err := v.send(method, target, body)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, answer)
+}
+
+func (v *visit) get(target string, answer any) error {
+	return v.call(http.MethodGet, target, nil, answer)
+}
+
+// formInt returns a field of the form, or 0.
+func (v *visit) formInt(field string) int64 {
+	n, _ := strconv.ParseInt(v.FormValue(field), 10, 64)
+	return n
+}

@@ -1,0 +1,121 @@
+package limiter
+
+import (
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+const (
+	// If at least busyQueue batches wait for a shard, its log is the bottleneck. The value is well above the
+	// queue's length under moderate load, and well below its capacity.
+	busyQueue = 32
+	// While the log is the bottleneck, a key with hotTakes takes in a second becomes hot.
+	hotTakes = 100
+	// A key is hot for hotFor. If it gets at least stayHotTakes takes in that time, it stays hot.
+	hotFor       = 30 * time.Second
+	stayHotTakes = 900
+	// maxHot is how many keys can be hot at the same time.
+	maxHot = 1024
+	// maxCounted is how many keys are counted each second. A busy key is almost certainly among the first.
+	maxCounted = 8192
+)
+
+// hotKeys tracks the hot keys of policies in auto mode. Takes of hot keys are leased. A shard's leader
+// detects them, and other nodes learn them from its replies.
+type hotKeys struct {
+	mu            sync.Mutex // guards the fields below
+	keys          map[bucketID]*hotKey
+	counts        map[bucketID]*int // takes in the current second, while the log was the bottleneck
+	countingSince int64
+	sweptAt       int64 // when expired keys were last deleted
+}
+
+type bucketID struct{ policy, key string }
+
+// clone copies the strings, which may point into a request's body.
+func (id bucketID) clone() bucketID { return bucketID{strings.Clone(id.policy), strings.Clone(id.key)} }
+
+type hotKey struct {
+	until int64
+	takes int // since the last change of until
+}
+
+// isHot reports whether takes of a key should be leased. The policy must be in auto mode.
+func (l *Limiter) isHot(set *policy.Set, key string) bool {
+	return set.HotKeys[key] || l.hot.touch(l.now(), bucketID{set.Policy, key})
+}
+
+// touch reports whether a key is hot. If it is, the take counts toward keeping it hot.
+func (h *hotKeys) touch(now int64, id bucketID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	k := h.keys[id]
+	switch {
+	case k == nil:
+		return false
+	case now < k.until:
+		k.takes++
+		return true
+	case k.takes >= stayHotTakes:
+		*k = hotKey{until: now + int64(hotFor)}
+		return true
+	}
+	delete(h.keys, id)
+	return false
+}
+
+// mark makes a key hot. It doesn't retain id. The caller must hold h.mu.
+func (h *hotKeys) mark(now int64, id bucketID) {
+	if now-h.sweptAt >= int64(hotFor) { // keys that have gone silent must not fill the table
+		maps.DeleteFunc(h.keys, func(_ bucketID, k *hotKey) bool { return now-k.until >= int64(time.Second) })
+		h.sweptAt = now
+	}
+	if h.keys[id] != nil || len(h.keys) >= maxHot {
+		return
+	}
+	if h.keys == nil {
+		h.keys = map[bucketID]*hotKey{}
+	}
+	h.keys[id.clone()] = &hotKey{until: now + int64(hotFor)}
+}
+
+// count counts the takes of each key, and makes those with many takes hot. The leader of a
+// shard calls it while many batches wait.
+func (h *hotKeys) count(now int64, part *batchPart) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.counts == nil || now-h.countingSince >= int64(time.Second) {
+		h.counts, h.countingSince = map[bucketID]*int{}, now
+	}
+	for _, op := range part.batch.All() {
+		if op.Kind != api.Take || !isAuto(part.sets[op.Policy]) {
+			continue
+		}
+		id := bucketID{part.sets[op.Policy].Policy, op.Key}
+		if n := h.counts[id]; n != nil {
+			*n++
+			if *n >= hotTakes {
+				h.mark(now, id)
+			}
+		} else if len(h.counts) < maxCounted {
+			h.counts[id.clone()] = new(1)
+		}
+	}
+}
+
+// learn marks the keys that are hot according to the leader's reply.
+func (h *hotKeys) learn(now int64, part *batchPart, reply []byte) {
+	r := decodeUnlessReplayed(reply)
+	for op, res := range results(part.batch, r) {
+		if op.Kind == api.Take && !res.Status.Bare() && isAuto(part.sets[op.Policy]) && r.Sets[res.Set].Mode == api.Leased {
+			h.mu.Lock()
+			h.mark(now, bucketID{part.sets[op.Policy].Policy, op.Key})
+			h.mu.Unlock()
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package limiter
+
+import (
+	"crypto/rand"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/lease"
+)
+
+// leaseQueue sends this node's lease requests and syncs to one shard, one batch at a time. Each shard has
+// its own session, so a retry never applies a batch twice. A goroutine runs only while the queue is not
+// empty.
+type leaseQueue struct {
+	buckets *memoryBuckets
+	shard   uint32
+	session api.Session
+
+	queue   []*lease.Request // guarded by buckets.mu
+	running bool             // guarded by buckets.mu
+}
+
+const (
+	// maxRequestOps bounds the operations of a batch. It must fit in one log entry, because a
+	// session's batch can't be split.
+	maxRequestOps = 256
+	// requestTimeout is for one attempt.
+	requestTimeout = 5 * time.Second
+	// requestRetryFor is how long a batch with an unknown outcome is tried again. Shards
+	// remember a session for longer. If the node gives up, any leases that the batch obtained
+	// expire, and the tokens that it reported as spent may be charged twice.
+	requestRetryFor  = 2 * time.Minute
+	requestRetryWait = 500 * time.Millisecond
+)
+
+// send implements [lease.Config.Send].
+func (mb *memoryBuckets) send(r *lease.Request) {
+	shard := mb.limiter.catalog.Route(api.Slot(r.Entry().Key()))
+	if mb.limiter.background.Err() != nil {
+		r.End(mb.limiter.now(), mb.limiter.background.Err())
+		return
+	}
+	mb.mu.Lock()
+	defer mb.mu.Unlock()
+	q := mb.queues[shard]
+	if q == nil {
+		q = &leaseQueue{buckets: mb, shard: shard}
+		rand.Read(q.session.ID[:]) // never fails
+		mb.queues[shard] = q
+	}
+	q.queue = append(q.queue, r)
+	if !q.running {
+		q.running = true
+		go q.run()
+	}
+}
+
+func (q *leaseQueue) run() {
+	for requests := q.next(); len(requests) > 0; requests = q.next() {
+		err := q.sendBatch(requests)
+		now := q.buckets.limiter.now()
+		for _, r := range requests {
+			r.End(now, err)
+		}
+	}
+}
+
+// next takes the requests for one batch from the queue. If there are none, run ends.
+func (q *leaseQueue) next() []*lease.Request {
+	q.buckets.mu.Lock()
+	defer q.buckets.mu.Unlock()
+	n, ops := 0, 0
+	for n < len(q.queue) && (n == 0 || ops+len(q.queue[n].Ops) <= maxRequestOps) {
+		ops += len(q.queue[n].Ops)
+		n++
+	}
+	requests := q.queue[:n:n]
+	q.queue = q.queue[n:]
+	q.running = n > 0
+	return requests
+}
+
+// sendBatch sends one batch and delivers the results. The error applies to requests without a result.
+func (q *leaseQueue) sendBatch(requests []*lease.Request) error {
+	q.session.Acked = q.session.Seq
+	q.session.Seq++
+	b := &api.Batch{Session: q.session}
+	for _, r := range requests {
+		ref := b.Ref(r.Entry().Policy())
+		for _, op := range r.Ops {
+			if !op.Kind.OnHold() {
+				op.Policy = ref
+			}
+			b.Add(op)
+		}
+	}
+	l := q.buckets.limiter
+	maybeApplied := false
+	for began := time.Now(); ; {
+		reply, err := l.doInBackground(b, requestTimeout)
+		if err == nil {
+			return deliver(requests, reply)
+		}
+		p := api.AsProblem(err)
+		if isUnavailable(p.Code) {
+			l.beginOutage(q.shard, p)
+		}
+		maybeApplied = maybeApplied || p.Outcome != api.NotApplied
+		retry := maybeApplied && p.Retryable && time.Since(began) <= requestRetryFor
+		if !retry || !pause(l.background, requestRetryWait) {
+			return err
+		}
+	}
+}
+
+// deliver gives each request its results. It returns the last retryable error.
+func deliver(requests []*lease.Request, encoded []byte) (last error) {
+	reply, err := api.DecodeReply(encoded)
+	if err != nil {
+		return api.NewProblem(api.OutcomeUnknown, "%v", err)
+	}
+	for _, r := range requests {
+		for i := range r.Ops {
+			var res api.Result
+			if _, err := reply.Next(&res); err != nil {
+				return api.NewProblem(api.OutcomeUnknown, "%v", err)
+			}
+			switch {
+			case !res.Status.Bare():
+				r.Result(i, &reply.Sets[res.Set], &res)
+			case res.Status != api.StatusError || !res.Code.Info().Retryable:
+				r.Result(i, nil, &res)
+			default:
+				last = res.Problem()
+			}
+		}
+	}
+	return last
+}

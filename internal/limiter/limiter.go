@@ -1,0 +1,232 @@
+package limiter
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// Catalog is this node's copy of the catalog: the policies and the slot map. It is safe for
+// concurrent use, and as fast as a map.
+type Catalog interface {
+	// CatalogCurrent reports whether the copy is up to date. If not, it may lack policies.
+	CatalogCurrent() bool
+	// Removed reports whether the node was removed from its cluster. Then the copy is out of
+	// date, and the node must not decide anything.
+	Removed() bool
+	// Policy returns the limits of a policy.
+	Policy(name string) (*policy.Set, bool)
+	// Route returns the shard that owns a slot.
+	Route(slot uint16) (shard uint32)
+	// SlotMapVersion returns the version of the map that Route reads.
+	SlotMapVersion() uint64
+}
+
+// Leader is what this node knows about a shard's leader.
+type Leader struct {
+	ID    string // node id
+	HTTP  string // base URL of its API; may be empty
+	Local bool   // this node leads the shard and accepts operations
+	Known bool   // if false, the fields above are empty
+
+	// LeaderlessFor is how long the shard has had no leader, as far as this node knows.
+	LeaderlessFor time.Duration
+}
+
+// Shards sends operations to the shards. It is safe for concurrent use. Its errors are problems.
+// Their outcome is unknown unless it is certain that nothing was applied.
+type Shards interface {
+	// Leader returns what this node knows about a shard's leader. It doesn't block.
+	Leader(shard uint32) Leader
+	// Submit queues p for the next log entry of shard and returns at once. [Proposal.Done]
+	// delivers the reply, or [api.NotLeader] if this node doesn't lead the shard.
+	Submit(shard uint32, p *Proposal)
+	// Forward sends an encoded batch to another node, which calls [Limiter.DoForwarded], and
+	// returns the answer. If ctx ends, the outcome is unknown.
+	Forward(ctx context.Context, nodeID string, shard uint32, batch []byte) (reply []byte, err error)
+}
+
+// Config configures a [Limiter]. Catalog and Shards are required.
+type Config struct {
+	Catalog     Catalog
+	Shards      Shards
+	Replicas    Replicas              // if nil, stale peeks are refused
+	AllowInline bool                  // accept limits inside requests; must be the same on all nodes
+	Logger      *slog.Logger          // default: slog.Default()
+	Registerer  prometheus.Registerer // for metrics; can be nil
+	Clock       lease.Clock           // default: lease.MachineClock()
+
+	Denials *activity.Denials // if nil, none are recorded
+
+	// Waiting returns how many batches are waiting for a shard's next log entry. In auto mode,
+	// keys become hot while that queue is long. If nil, only the keys named by a policy are hot.
+	Waiting func(shard uint32) int
+}
+
+// Limiter decides batches. It is safe for concurrent use.
+type Limiter struct {
+	catalog  Catalog
+	shards   Shards
+	replicas Replicas
+	resolver resolver
+	logger   *slog.Logger
+	metrics  *metrics
+	top      *activity.Top
+	traffic  activity.Traffic
+	denials  *activity.Denials
+	clock    lease.Clock
+	outages  sync.Map // shard id to *outage
+	soft     softMetrics
+	waiting  func(shard uint32) int
+	hot      hotKeys
+	memory   *memoryBuckets
+
+	background context.Context // for lease requests and probes; ends with Close
+	stop       context.CancelFunc
+}
+
+// New returns a limiter. Call [Limiter.Close] when you are done with it.
+func New(c Config) *Limiter {
+	l := &Limiter{
+		catalog: c.Catalog, shards: c.Shards, replicas: c.Replicas,
+		resolver: newResolver(c.Catalog, c.AllowInline),
+		logger:   cmp.Or(c.Logger, slog.Default()), metrics: newMetrics(c.Registerer),
+		top: activity.NewTop(), denials: c.Denials,
+		clock: c.Clock, waiting: c.Waiting,
+	}
+	if l.clock == nil {
+		l.clock = lease.MachineClock()
+	}
+	l.background, l.stop = context.WithCancel(context.Background())
+	l.memory = newMemoryBuckets(l)
+	if c.Registerer != nil {
+		c.Registerer.MustRegister(l)
+	}
+	return l
+}
+
+// Close stops all background work at once. Leases expire, unless you call [Limiter.StopLeasing] first.
+func (l *Limiter) Close() {
+	l.stop()
+	l.memory.Close(l.background)
+	if d := l.memory.afterDrain.Load(); d != nil {
+		d.Close(l.background)
+	}
+}
+
+// now returns the clock's time in nanoseconds. It is never 0.
+func (l *Limiter) now() int64 { return l.memory.Now() }
+
+// ChunkOps is the maximum number of operations per entry with [Options.Chunked]. Applying them takes about as
+// long as one commit.
+const ChunkOps = 128
+
+// Options are a caller's options for a batch.
+type Options struct {
+	// NoForward makes Do return [api.NotLeader], with the leader's address, instead of
+	// forwarding the batch. If there is no leader, Do returns [api.NoLeader] at once.
+	NoForward bool
+	// ErrorsAsResults makes Do report a failure as the result of each operation, even if the whole
+	// batch failed. [api.NotLeader] and the failure of an atomic batch are still errors.
+	ErrorsAsResults bool
+	// Chunked puts at most [ChunkOps] operations into each log entry, unless the batch must stay whole. That
+	// takes longer, but other callers wait for one chunk instead of the whole batch.
+	Chunked bool
+	// Caller identifies the sender for [Limiter.Top]. If empty, no caller is counted.
+	Caller api.Caller
+
+	// direct skips leases, soft buckets and failure rules. It is for forwarded batches, and for this node's
+	// own.
+	direct bool
+	// rulesForAnyBatch lets failure rules decide the takes and peeks of any batch. Without it, they apply only if the
+	// batch has nothing but takes.
+	rulesForAnyBatch bool
+}
+
+// Do decides b and returns the encoded reply (see [api.DecodeReply]), with one
+// result for each operation, in order.
+//
+// b must be well-formed, as [api.DecodeBatch] returns it. Do checks the values of its
+// operations and doesn't change b. After a failure the log may still read b, so the caller
+// must not reuse its memory.
+//
+// If a batch fits in one log entry of one shard and fails there, Do returns that failure
+// as its error, unless Options.ErrorsAsResults is set. If a batch needs several entries, or if some
+// of its takes were charged from memory, Do reports a failure in the results of the affected operations, so a
+// caller never repeats what was charged. A batch that is atomic or belongs to a session always goes into one
+// entry.
+//
+// Without a deadline in ctx, Do gives up after [defaultTimeout].
+func (l *Limiter) Do(ctx context.Context, b *api.Batch, o Options) ([]byte, error) {
+	reply, err := l.do(ctx, b, o)
+	if err != nil {
+		code := api.AsProblem(err).Code
+		l.metrics.failed.WithLabelValues(string(code)).Add(float64(b.N))
+		if code == api.TooManyRequests {
+			l.CountRejected(o.Caller)
+		}
+		return nil, err
+	}
+	l.record(o.Caller, b, reply)
+	return reply, nil
+}
+
+func (l *Limiter) do(ctx context.Context, b *api.Batch, o Options) ([]byte, error) {
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	if err := l.awaitCatalog(ctx, b, o); err != nil {
+		return nil, err
+	}
+	pl, err := l.planAndSpend(ctx, b, o)
+	if err != nil {
+		return nil, err
+	}
+	return l.runPlan(ctx, pl, o)
+}
+
+// doInBackground decides one of this node's own batches. No caller waits for it.
+func (l *Limiter) doInBackground(b *api.Batch, timeout time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(l.background, timeout)
+	defer cancel()
+	pl, err := l.planAndSpend(ctx, b, Options{direct: true})
+	if err != nil {
+		return nil, err
+	}
+	return l.runPlan(ctx, pl, Options{})
+}
+
+// DoForwarded decides a batch that another node forwarded because this one leads shard. It
+// checks the batch like any other, with this node's own catalog. If this node doesn't lead
+// shard, or a key belongs to another shard, it returns [api.NotLeader]. The caller must not
+// reuse the memory of batch.
+func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
+	b, err := api.DecodeBatch(batch)
+	if err != nil {
+		return nil, err
+	}
+	o := Options{NoForward: true, direct: true}
+	ctx, cancel := withDefaultTimeout(ctx)
+	defer cancel()
+	if err := l.awaitCatalog(ctx, b, o); err != nil {
+		return nil, err
+	}
+	pl, err := l.planAndSpend(ctx, b, o)
+	if err != nil {
+		return nil, err
+	}
+	otherShard := func(part *batchPart) bool { return part.shard != shard }
+	if !l.shards.Leader(shard).Local || slices.ContainsFunc(pl.parts, otherShard) {
+		return nil, l.notLeader(shard)
+	}
+	return l.runPlan(ctx, pl, o)
+}

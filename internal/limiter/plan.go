@@ -1,0 +1,144 @@
+package limiter
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// plan records who decides each operation of a batch.
+type plan struct {
+	batch *api.Batch
+	sets  []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
+	items []item        // one for each operation
+
+	parts           []*batchPart // for the shards
+	whole           bool         // parts[0] is the entire batch, in order
+	memoryDecisions []lease.Decision
+
+	chunked      bool // see Options
+	onlyTakes    bool // all operations are takes
+	needsRewrite bool // the batch can't be sent as it is: some limits or hold ids have changed
+}
+
+// plans recycles plans. Without it, planning takes about 25% longer.
+var plans = sync.Pool{New: func() any { return new(plan) }}
+
+func newPlan(b *api.Batch) *plan {
+	pl := plans.Get().(*plan)
+	pl.batch, pl.items, pl.onlyTakes = b, slices.Grow(pl.items, b.N)[:b.N], true
+	return pl
+}
+
+// free returns pl to the pool.
+func (pl *plan) free() {
+	clear(pl.items)
+	*pl = plan{items: pl.items[:0]}
+	plans.Put(pl)
+}
+
+// item is one operation of a plan. If none of problem, off and fromMemory is set, a shard decides.
+type item struct {
+	set            *policy.Set  // its limits; nil if it acts on a hold
+	problem        *api.Problem // if it is invalid
+	shard          uint32
+	part           uint16 // index in plan.parts, if a shard decides
+	decision       uint16 // index in plan.memoryDecisions, if fromMemory
+	kind           api.Kind
+	off            bool // it passes, because its policy's enforcement is off
+	fromMemory     bool // this node decides it from memory
+	hasFailureRule bool // the policy's failure rule decides if the shard can't
+}
+
+func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fromMemory }
+
+// planAndSpend checks b, decides what it can from memory, and splits the rest by shard. If it returns an error,
+// nothing was charged.
+func (l *Limiter) planAndSpend(ctx context.Context, b *api.Batch, o Options) (*plan, error) {
+	pl := newPlan(b)
+	pl.chunked = o.Chunked && !pl.mustStayWhole()
+	l.resolver.resolveItems(pl)
+	if err := pl.checkAtomic(); err != nil {
+		return nil, err
+	}
+	pl.allowUnenforced()
+	if slices.ContainsFunc(pl.sets, mayDecideLocally) {
+		l.leaseHotKeys(pl)
+		local := !o.direct && !pl.mustStayWhole()
+		if local && (pl.onlyTakes || o.rulesForAnyBatch) {
+			pl.markFailureRules()
+		}
+		if local && pl.onlyTakes { // a peek or a refund must see the takes before it
+			l.decideFromMemory(ctx, pl)
+		}
+	}
+	return pl, pl.split(l.catalog.SlotMapVersion())
+}
+
+// checkAtomic returns an error if the batch is atomic and has an invalid operation.
+func (pl *plan) checkAtomic() error {
+	if !pl.batch.Atomic {
+		return nil
+	}
+	for i := range pl.items {
+		if bad := pl.items[i].problem; bad != nil {
+			p := *bad
+			p.Detail = fmt.Sprintf("request %d: %s", i, cmp.Or(p.Detail, p.Title))
+			return &p
+		}
+	}
+	return nil
+}
+
+// allowUnenforced lets takes pass if their policy is off. If the batch must stay whole, either all
+// of it passes or all of it goes to its shard.
+func (pl *plan) allowUnenforced() {
+	off := func(it item) bool { return it.kind == api.Take && it.problem == nil && it.set.Enforcement == api.Off }
+	if !slices.ContainsFunc(pl.sets, isOff) {
+		return
+	}
+	if pl.mustStayWhole() && slices.ContainsFunc(pl.items, func(it item) bool { return !off(it) }) {
+		return
+	}
+	for i := range pl.items {
+		pl.items[i].off = off(pl.items[i])
+	}
+}
+
+// markFailureRules marks the operations whose policies have a failure rule.
+func (pl *plan) markFailureRules() {
+	for i := range pl.items {
+		it := &pl.items[i]
+		it.hasFailureRule = it.set != nil && it.set.Unavailable != api.FailClosed
+	}
+}
+
+// leaseHotKeys switches the operations on hot keys to leased mode.
+func (l *Limiter) leaseHotKeys(pl *plan) {
+	if !slices.ContainsFunc(pl.sets, isAuto) {
+		return
+	}
+	for i, op := range pl.batch.All() {
+		it := &pl.items[i]
+		if it.forShard() && isAuto(it.set) && (op.Kind == api.Lease || l.isHot(it.set, op.Key)) {
+			it.set, pl.needsRewrite = it.set.Hot, true
+		}
+	}
+}
+
+// mayDecideLocally reports whether a lease, a soft bucket or a failure rule may decide a policy's takes.
+func mayDecideLocally(s *policy.Set) bool {
+	return s != nil && (s.Mode != api.Strict || s.Unavailable != api.FailClosed || isAuto(s))
+}
+
+func isOff(s *policy.Set) bool  { return s != nil && s.Enforcement == api.Off }
+func isSoft(s *policy.Set) bool { return s.Mode == api.Soft }
+
+// isAuto reports whether the policy's keys can become hot.
+func isAuto(s *policy.Set) bool { return s != nil && s.Hot != nil }

@@ -1,0 +1,149 @@
+package limiter
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// merge builds the reply of a batch from the results of its shards and of this node, in
+// the order of the operations.
+func merge(pl *plan) []byte {
+	replies := make([]*api.Reply, len(pl.parts))
+	renumbered := make([][]int, len(pl.parts)) // for each reply, the new indexes of its sets
+	var rb replyBuilder
+	size, replayed := 0, false
+	for n, part := range pl.parts {
+		if part.err != nil {
+			continue
+		}
+		r, err := api.DecodeReply(part.reply)
+		if err != nil {
+			part.err = api.NewProblem(api.OutcomeUnknown, "shard %d: %v", part.shard, err)
+			continue
+		}
+		replies[n] = r
+		size += len(part.reply)
+		replayed = replayed || r.Replayed
+		for i := range r.Sets {
+			renumbered[n] = append(renumbered[n], rb.setIndex(api.AppendSetInfo(nil, &r.Sets[i])))
+		}
+	}
+	// Each result now has its own commit, which nearly always fits in 24 bytes.
+	dst := api.BeginReply(make([]byte, 0, size+24*pl.batch.N+64), pl.batch.N, api.Commit{})
+	for i := range pl.items {
+		it := &pl.items[i]
+		switch {
+		case it.problem != nil:
+			dst = appendError(dst, it.problem)
+		case it.off:
+			dst = api.AppendResult(dst, rb.uncharged(it.set, api.FromStore))
+		case it.fromMemory:
+			dst = api.AppendResult(dst, rb.fromMemory(&pl.memoryDecisions[it.decision], false))
+		default:
+			dst = rb.appendNext(dst, pl.parts[it.part], replies[it.part], renumbered[it.part])
+		}
+	}
+	dst = api.FinishReply(dst, 0, rb.sets)
+	if replayed {
+		api.MarkReplayed(dst)
+	}
+	return dst
+}
+
+// replyBuilder encodes results, and collects the sets of limits that they refer to.
+type replyBuilder struct {
+	sets  [][]byte
+	known map[string]int // index in sets, by encoding
+	res   api.Result     // reused for each result
+}
+
+// setIndex returns the index of an encoded set in the reply. It adds the set if it is new.
+func (rb *replyBuilder) setIndex(enc []byte) int {
+	i, ok := rb.known[string(enc)]
+	if !ok {
+		if rb.known == nil {
+			rb.known = map[string]int{}
+		}
+		i = len(rb.sets)
+		rb.known[string(enc)] = i
+		rb.sets = append(rb.sets, enc)
+	}
+	return i
+}
+
+// uncharged returns the result of a take that passes without being charged: because
+// its policy is off, or the store is unavailable and the failure rule says open.
+func (rb *replyBuilder) uncharged(s *policy.Set, source uint8) *api.Result {
+	rb.res = api.Result{
+		Status: api.StatusAllowed, Set: rb.setIndex(encodeSet(&s.SetInfo, source)), OwnCommit: true, Limits: rb.res.Limits[:0],
+	}
+	for _, l := range s.Limits {
+		rb.res.Limits = append(rb.res.Limits, api.LimitValues{Remaining: l.Burst})
+	}
+	return &rb.res
+}
+
+// fromMemory returns the result of a decision made from memory. Only the binding limit is up to date; the others show
+// the last values from the shard. byRule means that the failure rule "local" decided, rather than a lease or
+// a soft bucket.
+func (rb *replyBuilder) fromMemory(out *lease.Decision, byRule bool) *api.Result {
+	state := out.State
+	rb.res = api.Result{Status: api.StatusDenied, Binding: out.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
+	if out.Verdict == lease.Allowed {
+		rb.res.Status = api.StatusAllowed
+	}
+	if byRule {
+		rb.res.Set = rb.setIndex(encodeSet(state.Set, api.FromLocal))
+	} else {
+		rb.res.Set, rb.res.Commit = rb.setIndex(state.Derived.([]byte)), state.Commit
+	}
+	rb.res.Limits = append(rb.res.Limits, state.Values...)
+	for i := range rb.res.Limits {
+		rb.res.Limits[i].RetryAfter = 0
+	}
+	rb.res.Limits[out.Binding] = api.LimitValues{
+		Remaining: max(0, out.Remaining), RetryAfter: ceilMicros(out.RetryAfter), ResetAfter: ceilMicros(out.ResetAfter),
+	}
+	return &rb.res
+}
+
+// appendNext appends the next result in a part's reply, or the part's error. renumbered maps the
+// set indexes of r to those of the merged reply.
+func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *api.Reply, renumbered []int) []byte {
+	if part.err != nil {
+		return appendError(dst, part.err)
+	}
+	if _, err := r.Next(&rb.res); err != nil {
+		part.err = api.NewProblem(api.OutcomeUnknown, "shard %d: its response is malformed: %v", part.shard, err)
+		return appendError(dst, part.err)
+	}
+	rb.res.OwnCommit = true
+	if !rb.res.Status.Bare() {
+		rb.res.Set = renumbered[rb.res.Set]
+	}
+	return api.AppendResult(dst, &rb.res)
+}
+
+func appendError(dst []byte, p *api.Problem) []byte {
+	return api.AppendResult(dst, &api.Result{Status: api.StatusError, Code: p.Code, Detail: p.Detail})
+}
+
+// encodeSet encodes a set for a reply.
+func encodeSet(s *api.SetInfo, source uint8) []byte {
+	info := *s
+	info.Zone, info.MaxKeys, info.Source = nil, 0, source
+	return api.AppendSetInfo(nil, &info)
+}
+
+// encodeState implements [lease.Config.Derive]. It encodes the set once for all decisions that a
+// lease or a soft bucket will make.
+func encodeState(s *lease.StoreState) any {
+	source := api.FromLease
+	if s.Set.Mode == api.Soft {
+		source = api.FromSoft
+	}
+	return encodeSet(s.Set, source)
+}
+
+func ceilMicros(ns int64) uint64 { return (uint64(max(0, ns)) + 999) / 1000 }

@@ -1,0 +1,209 @@
+package limiter
+
+import (
+	"context"
+	"strings"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// The cache of parsed inline limits.
+const (
+	cacheEntries   = 4096
+	maxCachedBytes = 2048 // bytes of JSON; longer limits are not cached
+)
+
+// resolver looks up the limits of a batch and checks its operations.
+type resolver struct {
+	catalog     Catalog
+	allowInline bool
+	inline      *lru.Cache[string, *policy.Set] // parsed limits by their JSON
+	external    *lru.Cache[string, *policy.Set] // parsed limits by their [api.External] name
+}
+
+func newResolver(catalog Catalog, allowInline bool) resolver {
+	inline, _ := lru.New[string, *policy.Set](cacheEntries) // fails only for a size of 0
+	external, _ := lru.New[string, *policy.Set](cacheEntries)
+	return resolver{catalog, allowInline, inline, external}
+}
+
+// resolveItems finds the limits and the shard of each operation, or what is wrong with it.
+func (r *resolver) resolveItems(pl *plan) {
+	b := pl.batch
+	var unresolved []*api.Problem
+	pl.sets, unresolved = r.resolve(b.Policies)
+	for i, op := range b.All() {
+		it := &pl.items[i]
+		it.kind = op.Kind
+		var set *policy.Set
+		var policyErr *api.Problem
+		if !op.Kind.OnHold() {
+			set = pl.sets[op.Policy]
+			it.set = limitsOf(set, op.Key)
+			pl.needsRewrite = pl.needsRewrite || it.set != set
+			if unresolved != nil {
+				policyErr = unresolved[op.Policy]
+			}
+		}
+		it.problem = checkOp(&op, b, it.set, it.set != set, policyErr)
+		if it.problem == nil {
+			slot := slotOf(&op, it.set)
+			it.shard = r.catalog.Route(slot)
+			pl.needsRewrite = pl.needsRewrite || op.Kind.MakesHold() && op.Hold.ID.Slot() != slot
+		}
+		pl.onlyTakes = pl.onlyTakes && op.Kind == api.Take
+	}
+}
+
+// slotOf returns the slot of an operation. s is nil if the operation acts on a hold.
+func slotOf(op *api.Op, s *policy.Set) uint16 {
+	if op.Kind.OnHold() {
+		return op.Hold.ID.Slot()
+	}
+	return s.Slot(op.Key)
+}
+
+// limitsOf returns the key's override if it has one, and otherwise s, which may be nil.
+func limitsOf(s *policy.Set, key string) *policy.Set {
+	if s != nil && s.Overrides != nil {
+		if o := s.Overrides.Override(key); o != nil {
+			return o
+		}
+	}
+	return s
+}
+
+// resolve returns each policy's limits and problem. problems is nil if there are none. An unknown policy gets
+// both a problem and an empty set; [checkOp] explains why.
+func (r *resolver) resolve(refs []api.PolicyRef) (sets []*policy.Set, problems []*api.Problem) {
+	sets = make([]*policy.Set, len(refs))
+	for i := range refs {
+		var p *api.Problem
+		sets[i], p = r.resolveOne(&refs[i])
+		if p != nil {
+			if problems == nil {
+				problems = make([]*api.Problem, len(refs))
+			}
+			problems[i] = p
+		}
+	}
+	return sets, problems
+}
+
+func (r *resolver) resolveOne(ref *api.PolicyRef) (*policy.Set, *api.Problem) {
+	if ref.Denied != nil {
+		return nil, ref.Denied
+	}
+	if api.IsExternal(ref.Name) {
+		return parseCached(r.external, ref.Name, policy.ParseExternal)
+	}
+	if ref.Inline == nil {
+		if s, ok := r.catalog.Policy(ref.Name); ok {
+			return s, nil
+		}
+		name, _ := api.CutAnonymous(ref.Name)
+		unknown := api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
+		if policy.CheckName(name) != nil {
+			return nil, unknown // no policy ever had this name
+		}
+		return policy.Unknown(ref.Name), unknown
+	}
+	if !r.allowInline {
+		return nil, api.NewProblem(api.InvalidRequest,
+			"this server does not allow limits in requests; use a policy, or start the server with --allow-inline-limits")
+	}
+	return parseCached(r.inline, ref.Inline, policy.ParseInline)
+}
+
+func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text T,
+	parse func(T) (*policy.Set, error)) (*policy.Set, *api.Problem) {
+	if s, ok := cache.Get(string(text)); ok {
+		return s, nil
+	}
+	s, err := parse(text)
+	if err != nil {
+		return nil, api.AsProblem(err)
+	}
+	if len(text) <= maxCachedBytes {
+		cache.Add(strings.Clone(string(text)), s)
+	}
+	return s, nil
+}
+
+// checkOp returns a problem if an operation must not reach a log. policyErr is the problem with its policy,
+// if any. override means that set comes from an override.
+//
+// An operation with a request id or a session may be a retry. It must get its original result, even if the
+// policy has since been changed or deleted. Only the shard knows that result, so the shard checks the policy
+// of such operations.
+func checkOp(op *api.Op, b *api.Batch, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
+	maybeRetry := op.RequestID != "" || b.Session.Seq != 0
+	err := op.Check()
+	switch {
+	case err != nil:
+		return api.AsProblem(err)
+	case op.RequestID != "" && !op.Kind.Charges():
+		return api.NewProblem(api.InvalidRequest, "a %s can't have a request_id", op.Kind)
+	case b.Atomic && op.Kind != api.Take:
+		return api.NewProblem(api.InvalidRequest, "an atomic batch can only contain takes, not a %s", op.Kind)
+	case b.Atomic && op.Overdraw:
+		return api.NewProblem(api.InvalidRequest, "an atomic batch charges all takes or none, so they can't overdraw")
+	case b.Atomic && op.Costs != "":
+		return api.NewProblem(api.InvalidRequest, "takes in an atomic batch can't have costs; use cost")
+	case b.NoReset && op.Kind == api.Reset:
+		return api.NewProblem(api.Forbidden, "a reset needs the %s role", api.RoleWrite)
+	case op.Kind.OnHold():
+		return nil
+	case policyErr != nil && (!maybeRetry || set == nil):
+		return policyErr
+	case !maybeRetry && exceedsBurst(op, set):
+		source := "the policy"
+		if override {
+			source = "the key's override"
+		}
+		return api.NewProblem(api.CostExceedsBurst,
+			"the cost is %d, but the smallest burst of %s is %d, so the take can never pass", op.Cost, source, set.MinBurst)
+	}
+	return nil
+}
+
+// exceedsBurst reports whether a take or a peek costs more than its bucket can ever hold.
+func exceedsBurst(op *api.Op, set *policy.Set) bool {
+	return (op.Kind == api.Take || op.Kind == api.Peek) && op.Cost > set.MinBurst &&
+		set.Enforcement == api.Enforce && !op.Overdraw && op.Costs == ""
+}
+
+// awaitCatalog waits for the catalog to catch up if b names an unknown policy. A node that has just started
+// or was cut off must not claim that a policy doesn't exist. With NoForward it fails at once, because the
+// caller can ask another node.
+func (l *Limiter) awaitCatalog(ctx context.Context, b *api.Batch, o Options) error {
+	if l.catalog.Removed() {
+		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
+	}
+	if l.knowsPolicies(b) || l.catalog.CatalogCurrent() {
+		return nil
+	}
+	for !o.NoForward && pause(ctx, minRetryWait) {
+		if l.catalog.CatalogCurrent() {
+			return nil
+		}
+	}
+	p := api.NewProblem(api.NoLeader,
+		"this node does not have all the policies, because it is starting or has lost contact with the catalog's leader")
+	p.RetryAfter = retryAfter
+	return p
+}
+
+func (l *Limiter) knowsPolicies(b *api.Batch) bool {
+	for i := range b.Policies {
+		if p := &b.Policies[i]; p.Inline == nil && p.Denied == nil && !api.IsExternal(p.Name) {
+			if _, ok := l.catalog.Policy(p.Name); !ok {
+				return false
+			}
+		}
+	}
+	return l.catalog.SlotMapVersion() > 0
+}

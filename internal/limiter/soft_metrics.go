@@ -1,0 +1,104 @@
+package limiter
+
+import (
+	"maps"
+	"math"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// softMetrics tracks how many processes use each soft policy, and by how much they exceed it.
+// The leader of a shard learns that from the syncs of their buckets.
+type softMetrics struct {
+	mu       sync.Mutex
+	policies map[string]*softPolicy
+}
+
+type softPolicy struct {
+	set         *policy.Set              // the newest limits
+	instances   map[uint64]time.Duration // when each process last synced
+	overshoot   int64                    // the highest in the last minute, in tokens
+	overshootAt time.Duration
+}
+
+const (
+	// softRetention is how long a process is counted after its last sync. It equals the longest
+	// sync interval of a policy.
+	softRetention = time.Minute
+	// maxInstances is how many processes are counted for a policy.
+	maxInstances = 4096
+)
+
+// observe records the syncs in a batch. It retains neither b nor reply.
+func (s *softMetrics) observe(now time.Duration, b *api.Batch, sets []*policy.Set, reply []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := decodeUnlessReplayed(reply)
+	for op, res := range results(b, r) {
+		if op.Kind != api.Sync || res.Status.Bare() || !isSoft(sets[op.Policy]) {
+			continue
+		}
+		set := sets[op.Policy]
+		p := s.policies[set.Policy]
+		if p == nil {
+			if s.policies == nil {
+				s.policies = map[string]*softPolicy{}
+			}
+			p = &softPolicy{instances: map[uint64]time.Duration{}}
+			s.policies[strings.Clone(set.Policy)] = p
+		}
+		p.set = set
+		if _, known := p.instances[op.Instance]; known || len(p.instances) < maxInstances {
+			p.instances[op.Instance] = now
+		}
+		for i, v := range res.Limits {
+			if d := debt(&r.Sets[res.Set].Limits[i], v); d >= p.overshoot || now-p.overshootAt > softRetention {
+				p.overshoot, p.overshootAt = d, now
+			}
+		}
+	}
+}
+
+// debt returns how far below zero a limit is, in tokens, derived from the time until the next token. For
+// windows, it counts whole windows only.
+func debt(l *api.LimitInfo, v api.LimitValues) int64 {
+	if v.Remaining > 0 || v.RetryAfter == 0 {
+		return 0
+	}
+	periods := float64(v.RetryAfter-1) * 1000 // RetryAfter was rounded up
+	if l.Algorithm == api.TokenBucket {
+		periods /= float64(l.Per)
+	} else {
+		periods = math.Floor(periods / float64(l.Window()))
+	}
+	return int64(min(periods*float64(l.Rate), api.MaxCost))
+}
+
+type softValues struct{ instances, bound, overshoot int64 }
+
+// values returns the metrics of each policy that was synced in the last minute, and forgets the others.
+func (s *softMetrics) values(now time.Duration) map[string]softValues {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := map[string]softValues{}
+	for name, p := range s.policies {
+		maps.DeleteFunc(p.instances, func(_ uint64, last time.Duration) bool { return now-last > softRetention })
+		if len(p.instances) == 0 {
+			delete(s.policies, name)
+			continue
+		}
+		if now-p.overshootAt > softRetention {
+			p.overshoot = 0
+		}
+		bound := int64(0)
+		for i := range p.set.Limits {
+			bound = max(bound, policy.SoftBound(&p.set.Limits[i], time.Duration(p.set.SyncInterval)*time.Millisecond, len(p.instances)))
+		}
+		all[name] = softValues{int64(len(p.instances)), bound, p.overshoot}
+	}
+	return all
+}

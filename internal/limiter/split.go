@@ -1,0 +1,135 @@
+package limiter
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// batchPart is the part of a batch that one shard decides in one log entry.
+type batchPart struct {
+	shard          uint32
+	batch          *api.Batch
+	sets           []*policy.Set
+	hasFailureRule bool // its policies have failure rules
+
+	setsSize int  // bytes of its sets in a log entry
+	full     bool // further operations go to another entry
+
+	// The outcome, once known.
+	reply []byte
+	err   *api.Problem
+}
+
+// maxPartBytes is the size in bytes at which a part is full. The last operation can exceed it,
+// but with its limits it takes less than 8 KiB, so the part still fits in a log entry.
+const maxPartBytes = api.MaxEntry - 8<<10
+
+// setSize returns how many bytes a set needs in a log entry: its encoding, length and
+// index.
+func setSize(s *policy.Set) int { return len(s.Encoded) + 6 }
+
+// split creates the parts for the shards. Each contains only the limits that its operations
+// need, and fits in one log entry. Most batches need a single part and stay as they are.
+func (pl *plan) split(slotMapVersion uint64) error {
+	b := pl.batch
+	pl.whole = pl.isUniform()
+	if pl.whole {
+		pl.parts = []*batchPart{{shard: pl.items[0].shard, hasFailureRule: pl.items[0].hasFailureRule, batch: b, sets: pl.sets}}
+		return nil
+	}
+	for i, op := range b.All() {
+		it := &pl.items[i]
+		if !it.forShard() {
+			continue
+		}
+		n := pl.partFor(it)
+		it.part = uint16(n)
+		part := pl.parts[n]
+		part.add(&op, it.set, b.Policies)
+		// Takes with a failure rule are not sent in chunks: late chunks would time out and pass unchecked.
+		chunkFull := pl.chunked && !part.hasFailureRule && part.batch.N == ChunkOps
+		entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setsSize >= maxPartBytes
+		part.full = chunkFull || entryFull
+	}
+	if len(pl.parts) > 1 && pl.mustStayWhole() {
+		p := pl.crossShard()
+		p.SlotMapVersion = slotMapVersion
+		return p
+	}
+	pl.whole = len(pl.parts) == 1 && pl.parts[0].batch.N == b.N
+	return nil
+}
+
+// partFor returns the index of a part with room for an operation. It adds a part if there is none.
+func (pl *plan) partFor(it *item) int {
+	for n, part := range pl.parts {
+		if part.shard == it.shard && part.hasFailureRule == it.hasFailureRule && !part.full {
+			return n
+		}
+	}
+	b, n := pl.batch, len(pl.parts)
+	pl.parts = append(pl.parts, &batchPart{shard: it.shard, hasFailureRule: it.hasFailureRule, batch: &api.Batch{
+		Atomic: b.Atomic, Session: b.Session, Caller: b.Caller, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
+	}})
+	return n
+}
+
+// add appends op with its limits. It changes op.Policy from an index in refs to an index in part.sets.
+func (part *batchPart) add(op *api.Op, set *policy.Set, refs []api.PolicyRef) {
+	if !op.Kind.OnHold() {
+		ref := refs[op.Policy]
+		op.Policy = slices.Index(part.sets, set)
+		if op.Policy < 0 {
+			op.Policy = len(part.sets)
+			part.sets, part.batch.Policies = append(part.sets, set), append(part.batch.Policies, ref)
+			part.setsSize += setSize(set)
+		}
+	}
+	if op.Kind.MakesHold() {
+		op.Hold.ID = op.Hold.ID.WithSlot(slotOf(op, set))
+	}
+	part.batch.Add(*op)
+}
+
+func (part *batchPart) firstOp() *api.Op {
+	op, _, _ := api.DecodeOp(part.batch.Ops) // it has been checked
+	return &op
+}
+
+// mustStayWhole reports whether the batch must be in a single log entry.
+func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Session.Seq != 0 }
+
+// isUniform reports whether the batch can be sent unchanged, as a single part.
+func (pl *plan) isUniform() bool {
+	first := &pl.items[0]
+	for i := range pl.items {
+		if it := &pl.items[i]; !it.forShard() || it.shard != first.shard || it.hasFailureRule != first.hasFailureRule {
+			return false
+		}
+	}
+	if pl.needsRewrite || pl.chunked || slices.Contains(pl.sets, nil) {
+		return false
+	}
+	size := len(pl.batch.Ops) + 64 // for the entry's own fields
+	for _, s := range pl.sets {
+		size += setSize(s)
+	}
+	return size <= api.MaxEntry || pl.mustStayWhole()
+}
+
+// crossShard returns the error for a batch that must stay whole but has keys in several shards. A
+// session numbers its batches for each shard separately. If a batch went to a second
+// shard, its number might already belong to another batch there.
+func (pl *plan) crossShard() *api.Problem {
+	what := "an atomic batch"
+	if !pl.batch.Atomic {
+		what = "a batch in a session"
+	}
+	a, b := pl.parts[0], pl.parts[1]
+	return api.NewProblem(api.CrossShard,
+		"%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; "+
+			"using the same {tag} in both keys puts them in one shard, unless a policy has a pool",
+		what, a.firstOp().Subject(), a.shard, b.firstOp().Subject(), b.shard)
+}

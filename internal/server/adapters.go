@@ -1,0 +1,53 @@
+package server
+
+import (
+	"context"
+
+	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/raftnode"
+	"github.com/rlstore/rlstore/raftnode/member"
+)
+
+// members implements httpapi.Members.
+type members struct {
+	*raftnode.Node
+	limiter *limiter.Limiter
+}
+
+// Drain hands over the node's leaderships. It also returns its leases, because the node
+// will probably be stopped.
+func (m members) Drain(ctx context.Context) error {
+	if err := m.Node.Drain(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, returnLeasesTimeout)
+	defer cancel()
+	m.limiter.StopLeasing(ctx)
+	return nil
+}
+
+// nodeShards implements limiter.Shards and limiter.Replicas.
+type nodeShards struct{ *raftnode.Shards }
+
+func (s nodeShards) Leader(shard uint32) limiter.Leader {
+	m, local, known := s.Shards.Leader(shard)
+	l := limiter.Leader{ID: string(m.ID), HTTP: m.HTTP, Local: local, Known: known}
+	if !known {
+		l.LeaderlessFor = s.Leaderless(shard)
+	}
+	return l
+}
+
+func (s nodeShards) Forward(ctx context.Context, id string, shard uint32, batch []byte) ([]byte, error) {
+	return s.Shards.Forward(ctx, member.ID(id), shard, withTraceParents(ctx, batch))
+}
+
+func (s nodeShards) Submit(shard uint32, p *limiter.Proposal) { s.Shards.Submit(shard, p) }
+
+// catalog implements limiter.Catalog.
+type catalog struct{ *raftnode.Node }
+
+func (c catalog) Policy(name string) (*policy.Set, bool) { return c.Catalog().Policy(name) }
+func (c catalog) Route(slot uint16) uint32               { return c.Catalog().Route(slot) }
+func (c catalog) SlotMapVersion() uint64                 { return c.Catalog().SlotMapVersion() }

@@ -1,0 +1,258 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/httpapi/quota"
+	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/dashboard"
+	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/tracing/otlp"
+	"github.com/rlstore/rlstore/raftnode"
+	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/respapi"
+)
+
+// Option is for tests. It changes what users can't configure.
+type Option func(*builder)
+
+// builder holds a server under construction, and the state that only [New] needs.
+type builder struct {
+	*Server
+	httpListener, raftListener, redisListener net.Listener
+
+	nodeChanges []func(*raftnode.Config)
+	rootToken   *[sha256.Size]byte
+	registry    *prometheus.Registry
+}
+
+// WithListeners replaces the listeners for the API and for other nodes. The server
+// closes them.
+func WithListeners(api, nodes net.Listener) Option {
+	return func(b *builder) { b.httpListener, b.raftListener = api, nodes }
+}
+
+// WithNode changes the configuration of package raftnode, for example the clock, the disk or
+// the network.
+func WithNode(change func(*raftnode.Config)) Option {
+	return func(b *builder) { b.nodeChanges = append(b.nodeChanges, change) }
+}
+
+// New opens the node's listeners and its data directory. It doesn't wait for the cluster.
+func New(cfg Config, opts ...Option) (*Server, error) {
+	cfg = cfg.WithDefaults()
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	s := &Server{
+		cfg: cfg, log: cfg.Logger, feed: httpapi.NewFeed(),
+		ready: make(chan struct{}), limiterReady: make(chan struct{}), fatal: make(chan error, 1),
+	}
+	b := &builder{Server: s, registry: prometheus.NewRegistry()}
+	for _, opt := range opts {
+		opt(b)
+	}
+	for _, step := range []func() error{b.openFiles, b.openPorts, b.openNode, b.openTracer} {
+		if err := step(); err != nil {
+			b.closeAll()
+			return nil, err
+		}
+	}
+	b.addLimiter()
+	b.addAPI()
+	return s, nil
+}
+
+// openFiles opens the files that the configuration names.
+func (b *builder) openFiles() (err error) {
+	cfg := &b.cfg
+	if cfg.httpTLS() {
+		files := certs.Files{
+			Dir: cfg.CertsDir, ClusterName: cfg.ClusterName, HTTPCert: cfg.HTTPTLSCert, HTTPKey: cfg.HTTPTLSKey, Host: cfg.httpHost(),
+		}
+		if b.certs, err = certs.Open(files, b.log); err != nil {
+			return fmt.Errorf("cannot use the certificates: %w", err)
+		}
+		b.registry.MustRegister(b.certs)
+	}
+	if b.rootToken, err = readRootToken(cfg.RootTokenFile); err != nil {
+		return err
+	}
+	auditFile, err := openAuditLog(cfg.AuditLog)
+	if err != nil {
+		return err
+	}
+	b.audit = httpapi.NewAuditLog(auditFile, b.registry, b.log)
+	return nil
+}
+
+// openPorts listens on all ports, and puts their actual addresses into the configuration.
+func (b *builder) openPorts() (err error) {
+	cfg := &b.cfg
+	if b.httpListener == nil {
+		if b.httpListener, err = listen("http", cfg.HTTPAddr, net.KeepAliveConfig{}); err != nil {
+			return err
+		}
+	}
+	if b.raftListener == nil {
+		if b.raftListener, err = listen("raft", cfg.RaftAddr, mesh.KeepAlive); err != nil {
+			return err
+		}
+	}
+	if cfg.RedisAddr != "" {
+		if b.redisListener, err = listen("redis", cfg.RedisAddr, net.KeepAliveConfig{}); err != nil {
+			return err
+		}
+		cfg.RedisAddr = b.redisListener.Addr().String()
+	}
+	cfg.HTTPAdvertise = cmp.Or(cfg.HTTPAdvertise, cfg.scheme()+b.httpListener.Addr().String())
+	cfg.RaftAdvertise = cmp.Or(cfg.RaftAdvertise, b.raftListener.Addr().String())
+	return nil
+}
+
+func (b *builder) openNode() (err error) {
+	cfg := &b.cfg
+	nc := raftnode.Config{
+		Name: cfg.NodeID, DataDir: cfg.DataDir,
+		RaftAdvertise: cfg.RaftAdvertise, HTTPAdvertise: cfg.HTTPAdvertise,
+		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards,
+		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
+
+		OnForward:         b.decideForwarded,
+		OnQuery:           b.answerPeer,
+		OnApply:           b.onApply,
+		OnEvents:          b.reportIfReady,
+		OnFatal:           b.Abort,
+		Warnings:          b.warnings,
+		Problem:           b.certs.Problem,
+		CertificateExpiry: b.certs.Expiry,
+	}
+	if conf := b.certs.Node(); conf != nil {
+		nc.Listener = certs.Listen(b.raftListener, conf, cfg.TLSMigrate)
+		nc.Dial = certs.Dial(mesh.DialTCP, conf, cfg.TLSMigrate)
+		nc.AutoApprove = !cfg.TLSMigrate // only nodes with a certificate can connect
+	}
+	if b.rootToken != nil {
+		nc.RootTokenFingerprint = hex.EncodeToString(b.rootToken[:4])
+	}
+	for _, change := range b.nodeChanges {
+		change(&nc)
+	}
+	if b.node, err = raftnode.Open(nc); err != nil {
+		return err
+	}
+	b.baseline = b.node.Cluster()
+	b.log = b.log.With("node", b.node.Name())
+	return nil
+}
+
+// closeAll closes what a failed [New] has opened.
+func (b *builder) closeAll() {
+	if b.node != nil {
+		b.node.Close()
+	}
+	for _, l := range []net.Listener{b.httpListener, b.raftListener, b.redisListener} {
+		if l != nil {
+			l.Close()
+		}
+	}
+}
+
+func (b *builder) addLimiter() {
+	if size, _ := b.cfg.denialsSize(); size > 0 {
+		b.denials = activity.NewDenials(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
+	}
+	shards := nodeShards{b.node.Shards}
+	b.limiter = limiter.New(limiter.Config{
+		Catalog: catalog{b.node}, Shards: shards, Replicas: shards, Waiting: shards.Waiting,
+		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Denials: b.denials,
+	})
+	close(b.limiterReady)
+}
+
+// addAPI sets up the ports for HTTP and Redis clients.
+func (b *builder) addAPI() {
+	b.registry.MustRegister(b.node.Metrics(), b.node.GroupMetrics(), buildInfo(),
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	handler := httpapi.New(httpapi.Config{
+		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Snapshots: b.node,
+		Cluster: b.node.Cluster, Ready: b.node.Ready, Events: b.feed, Version: Version(),
+		Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
+		RootToken: b.rootToken, Audit: b.audit, AllowInline: b.cfg.AllowInlineLimits,
+		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
+	})
+	limit := quota.LimitConns(b.registry)
+	forClients := func(l net.Listener) net.Listener {
+		if conf := b.certs.API(); conf != nil {
+			return certs.Listen(limit(l), conf, b.cfg.TLSMigrate)
+		}
+		return limit(l)
+	}
+	b.listener = forClients(b.httpListener)
+	b.http = httpapi.NewServer(dashboard.Wrap(handler, b.cfg.UIKeyLength), b.log)
+	if b.redisListener != nil {
+		b.redis = &respapi.Server{Listener: forClients(b.redisListener), Authorize: handler.AuthorizeToken, Decide: b.limiter.DecideFor}
+	}
+}
+
+// listen opens a TCP listener. name is the prefix of its flag, such as "http" for --http-addr.
+func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, error) {
+	config := net.ListenConfig{KeepAliveConfig: keepAlive}
+	l, err := config.Listen(context.Background(), "tcp", addr)
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		return nil, fmt.Errorf("the %s address %s is in use by another process; stop it or set --%s-addr", name, addr, name)
+	case err != nil:
+		return nil, fmt.Errorf("cannot listen on the %s address: %w", name, err)
+	}
+	return l, nil
+}
+
+// CannotWrite reports whether [New] failed because the data directory is not writable, or is in use.
+func CannotWrite(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOTDIR) ||
+		errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrInUse)
+}
+
+// openTracer starts exporting spans, if the environment asks for it.
+func (b *builder) openTracer() error {
+	protocol, err := otlp.Protocol()
+	if err == nil {
+		service := map[string]string{"service.name": "rlstore", "service.version": release, "service.instance.id": b.node.Name()}
+		b.tracer, b.stopTracer, err = otlp.Open(protocol, service, b.log)
+	}
+	return err
+}
+
+// openAuditLog opens the audit log for appending. It returns nil if path is "". The file stays open
+// until the process ends.
+func openAuditLog(path string) (io.Writer, error) {
+	switch path {
+	case "":
+		return nil, nil
+	case "-":
+		return os.Stdout, nil
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("cannot open the audit log: %w", err)
+	}
+	return f, nil
+}

@@ -1,0 +1,227 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode"
+	"github.com/rlstore/rlstore/respapi"
+)
+
+const (
+	// drainTimeout is for handing over leaderships. This takes milliseconds, but it is
+	// impossible without a quorum.
+	drainTimeout = 10 * time.Second
+	// returnLeasesTimeout is for returning leases. This takes one or two commits. Leases that are
+	// not returned expire.
+	returnLeasesTimeout = 5 * time.Second
+	// finishTimeout is for answering open requests. It is longer than the deadline of a
+	// request.
+	finishTimeout = 6 * time.Second
+	// closeTimeout is for stopping Raft. This takes milliseconds, unless the disk is stuck.
+	closeTimeout = 10 * time.Second
+
+	// readyPollInterval is how often a starting node checks whether it is ready.
+	readyPollInterval = 20 * time.Millisecond
+)
+
+// Server is one node.
+type Server struct {
+	cfg      Config
+	log      *slog.Logger
+	node     *raftnode.Node
+	limiter  *limiter.Limiter
+	denials  *activity.Denials // nil if none are recorded
+	http     *http.Server
+	feed     *httpapi.Feed
+	listener net.Listener
+	redis    *respapi.Server // nil without --redis-addr
+	certs    *certs.Store    // nil without TLS
+	ready    chan struct{}
+	audit    *httpapi.AuditLog
+	baseline api.Cluster // the first events are relative to this; see watchReady
+	fatal    chan error  // capacity 1
+
+	reportedMu sync.Mutex
+	reported   *catalogfsm.View // the catalog as of the last event; nil until the node is ready
+
+	limiterReady chan struct{} // closed once limiter is set; other nodes can call before that
+
+	tracer     trace.TracerProvider // nil if no spans are exported
+	stopTracer func()
+}
+
+// warnings returns the issues that need an operator's attention.
+func (s *Server) warnings() []string {
+	list := s.certs.Warnings()
+	if s.cfg.TLSMigrate {
+		list = append(list, "--tls-migrate lets anyone who can reach the raft port read and change everything; "+
+			"when all nodes and clients use TLS, restart without it")
+	}
+	return list
+}
+
+// Ready returns a channel that is closed when the node is ready: all shards have a leader.
+func (s *Server) Ready() <-chan struct{} { return s.ready }
+
+// Store returns direct access to the buckets, bypassing authorization.
+func (s *Server) Store() api.Store { return s.limiter }
+
+// HTTPURL returns the URL of the node's API.
+func (s *Server) HTTPURL() string { return s.cfg.HTTPAdvertise }
+
+// RaftAddr returns the address where other nodes reach this one.
+func (s *Server) RaftAddr() string { return s.cfg.RaftAdvertise }
+
+// RedisAddr returns the address of the Redis port, or "".
+func (s *Server) RedisAddr() string { return s.cfg.RedisAddr }
+
+// Cluster returns the state of the cluster as this node knows it.
+func (s *Server) Cluster() api.Cluster { return s.node.Cluster() }
+
+// NodeID returns the configured or generated id.
+func (s *Server) NodeID() string { return s.node.Name() }
+
+// Run serves until ctx ends. Then it hands over the leaderships, answers the open requests and
+// stops. After a fatal error it stops at once and returns the error.
+func (s *Server) Run(ctx context.Context) error {
+	defer s.stopTracer()
+	go func() {
+		if err := s.http.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
+			s.Abort(fmt.Errorf("the API stopped listening: %w", err))
+		}
+	}()
+	s.log.Info("serving", "http", s.cfg.HTTPAdvertise, "raft", s.cfg.RaftAdvertise)
+
+	var background sync.WaitGroup
+	defer background.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	running, stopRunning := context.WithCancel(context.Background()) // includes the shutdown
+	defer stopRunning()
+	background.Go(func() { s.watchReady(ctx) })
+	background.Go(func() { s.watchEvents(running) })
+	if s.certs != nil {
+		background.Go(func() { s.certs.Run(running) })
+	}
+	if s.denials != nil {
+		background.Go(func() { s.denials.Run(running, s.node.DiskLow, s.log) })
+	}
+	var redis sync.WaitGroup
+	if s.redis != nil {
+		redis.Go(func() { s.redis.Serve(ctx) })
+	}
+
+	select {
+	case err := <-s.fatal:
+		s.http.Close()
+		s.limiter.Close()
+		return errors.Join(err, closeWithin(closeTimeout, s.node.Close))
+	case <-ctx.Done():
+	}
+	redis.Wait()
+	return s.shutdown()
+}
+
+// RunWith is like Run, but also runs a service that needs the node. The service starts once the node is ready,
+// and stops first.
+func (s *Server) RunWith(ctx context.Context, service func(context.Context) error) error {
+	nodeCtx, stopNode := context.WithCancel(context.Background())
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return s.Run(nodeCtx) })
+	group.Go(func() error {
+		defer stopNode()
+		select {
+		case <-s.ready:
+			return service(ctx)
+		case <-ctx.Done():
+			return nil
+		}
+	})
+	return group.Wait()
+}
+
+// Abort makes Run stop at once and return err. Only the first call has an effect.
+func (s *Server) Abort(err error) {
+	select {
+	case s.fatal <- err:
+	default:
+	}
+}
+
+// shutdown stops the node cleanly. The API still answers while leaderships are handed over.
+func (s *Server) shutdown() error {
+	ctx, cancel := context.WithTimeout(context.Background(), returnLeasesTimeout)
+	s.limiter.StopLeasing(ctx)
+	cancel()
+	s.log.Info("stopping; handing over leadership")
+	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	if err := s.node.HandOver(drainCtx); err != nil {
+		s.log.Info("could not hand over leadership of all shards; the other nodes will elect new leaders", "error", err)
+	}
+	cancel()
+	s.feed.Close() // ends the event streams, which would block Shutdown
+	finishCtx, cancel := context.WithTimeout(context.Background(), finishTimeout)
+	defer cancel()
+	if err := s.http.Shutdown(finishCtx); err != nil {
+		s.log.Warn("closed requests that took too long", "error", err)
+		s.http.Close()
+	}
+	s.limiter.Close()
+	err := closeWithin(closeTimeout, s.node.Close)
+	s.log.Info("stopped")
+	select {
+	case fatal := <-s.fatal:
+		return errors.Join(fatal, err)
+	default:
+		return err
+	}
+}
+
+// closeWithin calls closeNode and waits for it, but not longer than d. A stuck disk must not
+// keep the process alive.
+func closeWithin(d time.Duration, closeNode func() error) error {
+	closed := make(chan error, 1)
+	go func() { closed <- closeNode() }()
+	select {
+	case err := <-closed:
+		return err
+	case <-time.After(d):
+		return fmt.Errorf("the node did not stop within %v; the disk may be stuck", d)
+	}
+}
+
+// watchReady closes ready when all checks pass.
+func (s *Server) watchReady(ctx context.Context) {
+	fails := func(c api.ReadinessCheck) bool { return !c.OK }
+	if poll.Until(ctx, readyPollInterval, func() bool { return !slices.ContainsFunc(s.node.Ready(), fails) }) != nil {
+		return
+	}
+	now := s.node.Cluster()
+	if len(s.baseline.Shards) == 0 { // the node is new
+		s.baseline = now
+	}
+	s.baseline.Shards = now.Shards // keep the old members, so that changes during the downtime become events
+	s.reportedMu.Lock()
+	s.reported = s.node.Catalog()
+	s.reportedMu.Unlock()
+	close(s.ready)
+	s.log.Info("ready")
+}
