@@ -1,9 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -105,8 +105,10 @@ func (b *batch) leave(cl *call) (maybeApplied bool, lastErr error) {
 	for i := range b.items {
 		if b.items[i].call == cl {
 			b.waiting--
+			s.setProbe(&b.items[i])
 		}
 	}
+	s.lastErr = cmp.Or(b.lastErr, s.lastErr)
 	if b.progress == queued {
 		b.items = slices.DeleteFunc(b.items, func(it item) bool { return it.call == cl })
 		if len(b.items) == 0 {
@@ -125,10 +127,7 @@ func (b *batch) leave(cl *call) (maybeApplied bool, lastErr error) {
 			b.attempt.mustNotSend = true
 		}
 	}
-	if b.abandoned() && b.progress == sent {
-		time.AfterFunc(probeWait, b.cancel) // a reply would show that the shard is healthy, and keep the breaker closed
-		s.startWorker()
-	} else if b.abandoned() {
+	if b.abandoned() {
 		b.cancel()
 	}
 	return b.progress >= sent, b.lastErr

@@ -1,88 +1,76 @@
 package client
 
 import (
-	"math/rand/v2"
-	"sync"
-	"sync/atomic"
+	"errors"
+	"log/slog"
 	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/breaker"
 )
 
-// breaker is a circuit breaker: when the store does not answer, only a few calls wait for
-// their timeout, and the others fail at once. The zero value is closed. It is safe for
-// concurrent use.
-//
-// A failure opens the breaker. Then it lets through one call at a time, as a probe, at
-// growing intervals. Any success closes it, even from a call that started earlier.
-type breaker struct {
-	open atomic.Bool
+// Each sender has a circuit breaker. The directory has another one, for the time before a node has responded.
 
-	mu        sync.Mutex
-	wait      int64 // nanoseconds between probes, without the jitter
-	nextProbe int64 // when the next probe may start
-	probing   bool  // a probe is running
-}
-
-// The wait between probes doubles from minProbeInterval up to maxProbeInterval.
-const (
-	minProbeInterval = int64(100 * time.Millisecond)
-	maxProbeInterval = int64(2 * time.Second)
-	// probeTimeout is how long to wait for the outcome of a probe. Its caller may have given up
-	// without reporting one.
-	probeTimeout = int64(10 * time.Second)
+var (
+	errNoNode      = errors.New("no node is responding; calls fail immediately until one does")
+	errBreakerOpen = errors.New("the shard is not responding; calls fail immediately until it is back")
 )
 
-// isOpen reports whether the breaker is open.
-func (b *breaker) isOpen() bool { return b.open.Load() }
-
-// isStale reports whether a probe has been due for a while, because there were no calls. In that case, the
-// store may have recovered long ago.
-func (b *breaker) isStale(now int64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return now > b.nextProbe+int64(time.Second)
+// newBreaker returns a breaker whose log messages are about subject.
+func (c *Client) newBreaker(subject string, logger *slog.Logger, probe func() error) *breaker.Breaker {
+	return breaker.New(c.ctx, breaker.Config{
+		Delay: min(time.Second, c.timeout/2),
+		Now:   c.clock.Now,
+		Probe: probe,
+		Go:    func(f func()) { c.dir.spawn(f) },
+		OnOpen: func(cause error) {
+			logger.Warn("rlstore: "+subject+" is not responding; its calls fail immediately until it is back", "error", cause)
+		},
+		OnClose: func() {
+			c.policyFetches.Clear()
+			logger.Info("rlstore: " + subject + " is responding again")
+		},
+	})
 }
 
-// allow reports whether a call may go to the store. If so, the caller must report its outcome
-// with recordSuccess or recordFailure.
-func (b *breaker) allow(now int64) bool {
-	if !b.open.Load() {
-		return true
+// submit is like push, but fails at once if the breaker is open.
+func (s *sender) submit(items []item) {
+	if !s.breaker.IsOpen() {
+		s.push(items)
+		return
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	switch {
-	case !b.open.Load():
-		return true
-	case now < b.nextProbe:
-		return false
-	}
-	b.nextProbe, b.probing = now+probeTimeout, true
-	return true
+	s.mu.Lock()
+	s.setProbe(&items[0])
+	lastErr := s.lastErr
+	s.mu.Unlock()
+	failAll(items, s.c.dir.outageError(ErrUnavailable, lastErr, errBreakerOpen))
 }
 
-// recordSuccess records that the store has answered. It reports whether this closed the breaker.
-func (b *breaker) recordSuccess() (closed bool) {
-	if !b.open.Load() {
-		return false
+// setProbe makes the next probe peek at the bucket of a failed item. The client's token may not be valid for
+// other policies. s.mu is held.
+func (s *sender) setProbe(it *item) {
+	if !it.Kind.OnHold() {
+		s.probeItem = item{policy: it.policy, inline: it.inline, Op: api.Op{Kind: api.Peek, Key: it.Key}}
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.wait, b.probing = 0, false
-	return b.open.Swap(false)
 }
 
-// recordFailure records that the store has not answered, or cannot decide. It reports whether this
-// opened the breaker.
-func (b *breaker) recordFailure(now int64) (opened bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	opened = !b.open.Load()
-	if !opened && !b.probing { // a call that started before the breaker opened
-		return false
+// probeTimeout leaves time to give up on a silent leader and find the new one, however short the callers'
+// timeouts are.
+const probeTimeout = 2*attemptTimeout + refreshTimeout
+
+// probe returns nil if the shard answers, even with an error.
+func (s *sender) probe() error {
+	s.mu.Lock()
+	it := s.probeItem
+	s.mu.Unlock()
+	if it.Key == "" {
+		return s.c.dir.refresh(s.c.ctx) // only operations on holds have failed; let the next one try
 	}
-	b.probing = false
-	b.wait = min(max(2*b.wait, minProbeInterval), maxProbeInterval)
-	b.nextProbe = now + b.wait/2 + rand.Int64N(b.wait/2) // so that clients do not probe all at once
-	b.open.Store(true)
-	return opened
+	it.call = s.c.newCall(1, probeTimeout)
+	s.push([]item{it})
+	it.call.wait(s.c.ctx)
+	if err := it.call.results[0].Err; isUnavailable(err) || errors.Is(err, ErrClosed) {
+		return err
+	}
+	return nil
 }

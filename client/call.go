@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/membucket"
 )
 
 // call is a caller that waits for the results of its items.
@@ -17,15 +18,12 @@ import (
 // batch in flight may still refer to it.
 type call struct {
 	c           *Client
-	done        chan struct{} // signaled once every item has a result
-	traceparent string        // "" without a tracer
-
-	// For the client's own calls, which no caller waits for.
-	request *lease.Request // if not nil, it receives the results
-	onDone  func()         // if not nil, it runs instead of signaling done
+	done        chan struct{}      // signaled once every item has a result
+	traceparent string             // "" without a tracer
+	request     *membucket.Request // if not nil, it receives the results
 
 	mu      sync.Mutex
-	start   int64         // in Client.now time
+	start   time.Time
 	timeout time.Duration // counted from start; 0 if only the caller's context applies
 	timer   *time.Timer
 	timing  bool          // timer has been started
@@ -38,6 +36,7 @@ type call struct {
 
 	oneResult [1]BatchResult // backing arrays, so that a call with one item doesn't allocate
 	oneState  [1]itemState
+	oneItem   [1]item
 }
 
 // extraResults are results of single operations that are not part of a [Decision].
@@ -52,18 +51,15 @@ type itemState struct {
 	batch    *batch // nil while the item is in no batch; in that case, it has not been applied
 }
 
-// newCall returns a call with n items. If ctx has no deadline, the client's timeout applies.
-func (c *Client) newCall(ctx context.Context, n int) *call {
+// newCall returns a call with n items.
+func (c *Client) newCall(n int, timeout time.Duration) *call {
 	cl, _ := c.calls.Get().(*call)
 	if cl == nil {
 		cl = &call{c: c, done: make(chan struct{}, 1)}
 	}
 	cl.mu.Lock() // Close may have seen cl before it was reused
 	defer cl.mu.Unlock()
-	cl.missing, cl.start, cl.timeout = n, c.now(), c.timeout
-	if _, ok := ctx.Deadline(); ok {
-		cl.timeout = 0
-	}
+	cl.missing, cl.start, cl.timeout = n, time.Now(), timeout
 	if n == 1 {
 		cl.results, cl.states = cl.oneResult[:], cl.oneState[:]
 	} else {
@@ -77,9 +73,9 @@ func (cl *call) recycle() {
 	if cl.failed || cl.timing { // see stopTimer
 		return
 	}
-	cl.oneResult[0], cl.oneState[0] = BatchResult{}, itemState{}
+	cl.oneResult[0], cl.oneState[0], cl.oneItem[0] = BatchResult{}, itemState{}, item{}
 	cl.results, cl.states, cl.refusal, cl.traceparent = nil, nil, nil, ""
-	cl.extra, cl.request, cl.onDone = extraResults{}, nil, nil
+	cl.extra, cl.request = extraResults{}, nil
 	cl.c.calls.Put(cl)
 }
 
@@ -90,7 +86,7 @@ func (cl *call) startTimer(timeout time.Duration) {
 		return
 	}
 	cl.timing = true
-	timeout -= time.Duration(cl.c.now() - cl.start)
+	timeout -= time.Since(cl.start)
 	if cl.timer != nil {
 		cl.timer.Reset(timeout)
 		return
@@ -114,6 +110,16 @@ func (cl *call) wait(ctx context.Context) {
 	}
 }
 
+// firstError returns the first error among the results, or nil. The call is done.
+func (cl *call) firstError() error {
+	for i := range cl.results {
+		if err := cl.results[i].Err; err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // answerEarly records that item i needs no answer from the store. No item of the call is queued yet.
 func (cl *call) answerEarly(i int, err error) {
 	cl.results[i].Err, cl.states[i].answered = err, true
@@ -125,15 +131,19 @@ func (cl *call) answerEarly(i int, err error) {
 func (cl *call) markAnswered(i int) {
 	cl.states[i].answered = true
 	cl.missing--
-	if cl.missing > 0 {
+	if cl.missing == 0 {
+		cl.stopTimer()
+		cl.finish()
+	}
+}
+
+// finish passes the results to whoever is waiting for them.
+func (cl *call) finish() {
+	if cl.request != nil {
+		go cl.endLeaseRequest()
 		return
 	}
-	cl.stopTimer()
-	if cl.onDone == nil {
-		cl.done <- struct{}{}
-		return
-	}
-	cl.c.running.Go(cl.onDone) // in a goroutine, because it needs locks that are held here
+	cl.done <- struct{}{}
 }
 
 // detach records that item i has left its batch without being applied. refusal may be nil.
@@ -171,11 +181,7 @@ func (cl *call) abort(cause error) {
 		}
 		cl.results[i].Err = errs[b]
 	}
-	if cl.onDone != nil {
-		cl.onDone()
-		return
-	}
-	cl.done <- struct{}{}
+	cl.finish()
 }
 
 // leave removes the call's items from a batch, and returns their error. If b is nil, they are in no
@@ -186,7 +192,7 @@ func (cl *call) leave(b *batch, cause error) error {
 	}
 	maybeApplied, lastErr := b.leave(cl)
 	if !errors.Is(cause, ErrClosed) {
-		b.sender.recordNoAnswer(lastErr)
+		b.sender.breaker.RecordFailure(cl.start, cmp.Or(lastErr, cause))
 	}
 	if maybeApplied {
 		return b.sender.c.dir.outageError(ErrOutcomeUnknown, lastErr, cause)

@@ -82,3 +82,12 @@ type batchConfig struct{ atomic bool }
 // Atomic charges all requests of a batch or none. Their keys must be in the same shard: keys
 // that contain the same {tag} always are.
 func Atomic() BatchOption { return func(c *batchConfig) { c.atomic = true } }
+
+// applyOptions returns a copy of the item with options applied. A separate function keeps the item of a
+// take without options off the heap.
+func applyOptions(it item, opts []TakeOption) item {
+	for _, o := range opts {
+		o(&it)
+	}
+	return it
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/membucket"
 )
 
 // Client is a client of a cluster. It is safe for concurrent use; create one per process.
@@ -17,11 +18,11 @@ type Client struct {
 	config
 	ownHTTP       bool                     // the client created its HTTP transport, so Close closes it
 	authorization atomic.Pointer[[]string] // value of the header; nil without a token
-	start         time.Time
 	dir           *directory
-	calls         sync.Pool // of *call
-	memory        *memoryBuckets
+	calls         sync.Pool        // of *call
+	memory        *membucket.Table // leases, soft buckets and local buckets
 	policies      policyCache
+	policyFetches sync.Map // see fetchPolicy
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
@@ -44,9 +45,12 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	case cfg.http != nil && cfg.tls != nil:
 		return nil, newError(ErrInvalidRequest, errors.New("WithTLS and WithHTTPClient can't be combined"), nil)
 	}
-	c := &Client{config: cfg, start: time.Now()}
+	c := &Client{config: cfg}
 	c.policies.byName = map[string]*api.SetInfo{}
-	c.memory = newMemoryBuckets(c, cfg.clock)
+	if c.clock == nil {
+		c.clock = membucket.MachineClock()
+	}
+	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.sendLeaseRequest, Derive: limitsOf})
 	if c.logger == nil {
 		c.logger = slog.New(slog.DiscardHandler)
 	}
@@ -60,12 +64,15 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, newError(ErrInvalidRequest, err, nil)
 	}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
 	if c.dir, err = newDirectory(c, endpoints); err != nil {
 		return nil, err
 	}
-	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c, nil
 }
+
+// returnTimeout is how long Close waits for leases to be returned.
+const returnTimeout = time.Second
 
 // Close closes the client. It first returns leases and charges what soft buckets have spent,
 // which takes at most a second. Calls that are still waiting return [ErrClosed], together with
@@ -87,14 +94,20 @@ func (c *Client) Close() error {
 	}
 	c.cancel()
 	c.running.Wait()
+	c.memory.AwaitRequests(context.Background()) // they have all failed by now
 	if c.ownHTTP {
 		c.http.CloseIdleConnections()
 	}
 	return nil
 }
 
-// now returns the nanoseconds since the client was created. It is never 0.
-func (c *Client) now() int64 { return int64(time.Since(c.start)) + 1 }
+// timeoutFor returns the client's timeout, or 0 if ctx has its own deadline.
+func (c *Client) timeoutFor(ctx context.Context) time.Duration {
+	if _, ok := ctx.Deadline(); ok {
+		return 0
+	}
+	return c.timeout
+}
 
 // withTimeout returns a context that ends with ctx or with the client. If ctx has no deadline, the
 // client's timeout applies.

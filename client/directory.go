@@ -11,12 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/breaker"
 )
-
-// unhealthyTime is how long the client prefers other nodes after a node fails to respond. It outlasts the
-// next attempt, so that a call rarely waits for the same silent node twice.
-const unhealthyTime = attemptTimeout + time.Second
 
 // target is where to send a batch.
 //
@@ -29,29 +25,12 @@ type target struct {
 	forward bool
 }
 
-// routes says where each key belongs. It is never changed, only replaced.
-type routes struct {
-	policies    *policyCache
-	version     uint64 // of the slot map
-	bySlot      *[api.Slots]*sender
-	leaders     map[uint32]leader // by shard
-	unreachable []string          // base URLs of nodes that the reporting node can't reach
-}
-
-type leader struct {
-	node *endpoint // nil if unknown
-	term uint64    // newest known term of the shard
-}
-
-// sender returns the sender of an item's shard.
-func (r *routes) sender(it *item) *sender { return r.bySlot[r.policies.slot(it)] }
-
 // directory knows the nodes, the slot map and the leaders.
 type directory struct {
 	c       *Client
 	routes  atomic.Pointer[routes] // nil until a node has answered
 	first   atomic.Uint32          // selects the node to try first, to spread the load
-	breaker breaker                // used while routes is nil
+	breaker *breaker.Breaker       // used while routes is nil
 	secure  bool                   // use https for all advertised addresses; never changes
 
 	mu         sync.Mutex
@@ -65,6 +44,7 @@ type directory struct {
 
 func newDirectory(c *Client, seeds []string) (*directory, error) {
 	d := &directory{c: c, senders: map[uint32]*sender{}}
+	d.breaker = c.newBreaker("the cluster", c.logger, d.probe)
 	if len(seeds) == 0 {
 		return nil, newError(ErrInvalidRequest, errors.New("no endpoints"), nil)
 	}
@@ -114,11 +94,11 @@ func (d *directory) all() []*endpoint {
 	d.mu.Lock()
 	nodes := d.nodes
 	d.mu.Unlock()
-	first, now := int(d.first.Add(1)%uint32(len(nodes))), d.c.now()
+	first := int(d.first.Add(1) % uint32(len(nodes)))
 	healthy, unhealthy := make([]*endpoint, 0, len(nodes)), []*endpoint(nil)
 	for i := range nodes {
 		switch e := nodes[(first+i)%len(nodes)]; {
-		case e.healthy(now):
+		case e.healthy():
 			healthy = append(healthy, e)
 		case e.tokenErr == nil:
 			unhealthy = append(unhealthy, e)
@@ -133,7 +113,7 @@ func (d *directory) target(shard uint32) target {
 	if r := d.routes.Load(); r != nil {
 		leader = r.leaders[shard].node
 	}
-	if leader != nil && leader.healthy(d.c.now()) {
+	if leader != nil && leader.healthy() {
 		return target{node: leader}
 	}
 	return target{node: d.all()[0], forward: leader != nil}
@@ -141,8 +121,10 @@ func (d *directory) target(shard uint32) target {
 
 // markUnhealthy makes the client prefer other nodes for a while.
 func (d *directory) markUnhealthy(e *endpoint, why error) {
-	d.c.logger.Warn("rlstore: a node is not responding", "node", e.String(), "error", why)
-	e.unhealthyUntil.Store(d.c.now() + int64(unhealthyTime))
+	if e.healthy() {
+		d.c.logger.Warn("rlstore: a node is not responding", "node", e.String(), "error", why)
+	}
+	e.failedAt.Store(new(time.Now()))
 }
 
 // setLeader records the leader that a node has named. It returns false if the address is invalid.
@@ -153,7 +135,7 @@ func (d *directory) setLeader(shard uint32, address string) bool {
 	if err != nil {
 		return false
 	}
-	e.unhealthyUntil.Store(0) // another node says that it works
+	e.failedAt.Store(nil) // another node says that it works
 	d.replaceLeader(shard, e)
 	return true
 }
@@ -175,9 +157,7 @@ func (d *directory) replaceLeader(shard uint32, node *endpoint) {
 
 // outageError is like newError, but also names the nodes that don't respond.
 func (d *directory) outageError(kind, lastErr, stopErr error) error {
-	d.mu.Lock()
-	refreshErr := d.lastErr
-	d.mu.Unlock()
+	refreshErr := d.refreshError()
 	if noResponse := new(noResponseError); errors.As(lastErr, &noResponse) {
 		switch {
 		case errors.As(refreshErr, &noResponse):

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 	"sync/atomic"
+	"time"
 )
 
 // endpoint is the address of a node, and what the client knows about its health.
@@ -15,14 +16,15 @@ type endpoint struct {
 
 	tokenErr error // if not nil, the token must not go to this node, so takes reach it through other nodes
 
-	unhealthyUntil atomic.Int64 // in Client.now time
+	failedAt atomic.Pointer[time.Time] // when it last failed to respond, or nil
 }
 
 // String returns the base URL without a password.
 func (e *endpoint) String() string { return e.base.Redacted() }
 
-func (e *endpoint) healthy(now int64) bool {
-	return e.tokenErr == nil && e.unhealthyUntil.Load() <= now
+func (e *endpoint) healthy() bool {
+	failedAt := e.failedAt.Load()
+	return e.tokenErr == nil && (failedAt == nil || time.Since(*failedAt) >= unhealthyTime)
 }
 
 // parseEndpoint parses a base URL. Without a scheme, it is http.
@@ -46,3 +48,7 @@ func parseEndpoint(s string) (*endpoint, error) {
 	}
 	return &endpoint{base: u, batch: batch}, nil
 }
+
+// unhealthyTime is how long the client prefers other nodes after a node fails to respond. It outlasts the
+// next attempt, so that a call rarely waits for the same silent node twice.
+const unhealthyTime = attemptTimeout + time.Second

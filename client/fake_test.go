@@ -38,9 +38,7 @@ type fake struct {
 	refreshes int // number of GET /v1/cluster
 	fault     func(node int, b *api.Batch) *fault
 
-	table        *[api.Slots]uint32 // caches slots.Table() for tableVersion
-	tableVersion uint64
-	advertised   map[int]string // addresses of nodes, if not their own
+	advertised map[int]string // addresses of nodes, if not their own
 
 	// handleBatch may be set to answer batches. It reports whether it has done so.
 	handleBatch func(w http.ResponseWriter, b *api.Batch) bool
@@ -182,14 +180,9 @@ func (f *fake) batchCount() (n int) {
 }
 
 func (f *fake) shardOf(key string) uint32 {
-	if f.tableVersion != f.slots.Version {
-		var err error
-		if f.table, err = f.slots.Table(); err != nil {
-			panic(err)
-		}
-		f.tableVersion = f.slots.Version
-	}
-	return f.table[api.Slot(key)]
+	slot := api.Slot(key)
+	i := slices.IndexFunc(f.slots.Ranges, func(r api.SlotRange) bool { return slot <= r.To })
+	return f.slots.Ranges[i].Shard
 }
 
 // keyIn returns a key of a shard. Each n gives a different key.
@@ -284,7 +277,6 @@ func (f *fake) serveBatch(node int, w http.ResponseWriter, r *http.Request) {
 	var reply []byte
 	if p == nil {
 		f.mu.Lock()
-		w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(f.slots.Version, 10))
 		reply, p = f.decide(node, b, direct)
 		f.mu.Unlock()
 	}

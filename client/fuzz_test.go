@@ -45,12 +45,12 @@ func FuzzReply(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, answer []byte) {
 		b := &batch{sender: s, waiting: len(kinds), progress: outcomeUnknown, session: api.Session{ID: s.session, Seq: 1}}
-		both := c.newCall(t.Context(), 2)
+		both := c.newCall(2, 0)
 		calls := make([]*call, len(kinds))
 		for i, k := range kinds {
 			calls[i] = both
 			if places[i] == 0 && i > 0 {
-				calls[i] = c.newCall(t.Context(), 1)
+				calls[i] = c.newCall(1, 0)
 			}
 			calls[i].states[places[i]].batch = b
 			b.items = append(b.items, item{call: calls[i], index: places[i], policy: "p", Op: api.Op{Kind: k, Key: "k", Cost: 1}})
@@ -59,7 +59,7 @@ func FuzzReply(f *testing.F) {
 		r.reply, r.err = api.DecodeReply(answer)
 		want := statuses(answer)
 		next, _ := s.handle(t.Context(), to, &attempt{batch: b}, r)
-		to.node.unhealthyUntil.Store(0)
+		to.node.failedAt.Store(nil)
 		open := 0
 		for i := range b.items {
 			cl, at := calls[i], places[i]

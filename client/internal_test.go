@@ -16,7 +16,7 @@ func TestCallThatLeavesBeforeTheFirstAttemptIsNotSent(t *testing.T) {
 	c := offlineClient(t)
 	b := &batch{sender: newSender(c, 1), waiting: 2}
 	for _, key := range []string{"left", "stays"} {
-		b.items = append(b.items, item{call: c.newCall(t.Context(), 1), policy: "p", Op: api.Op{Key: key, Cost: 1}})
+		b.items = append(b.items, item{call: c.newCall(1, 0), policy: "p", Op: api.Op{Key: key, Cost: 1}})
 	}
 	b.seal(func() {})
 	if maybeApplied, _ := b.leave(b.items[0].call); maybeApplied {
@@ -79,7 +79,7 @@ func TestCanceledEventStreamLeavesTheNodeHealthy(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	node := c.dir.all()[0]
-	if _, err := (&eventStream{c: c}).follow(ctx, node); !node.healthy(c.now()) {
+	if _, err := (&eventStream{c: c}).follow(ctx, node); !node.healthy() {
 		t.Errorf("the node counts as unhealthy after %v", err)
 	}
 }

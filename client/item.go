@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/membucket"
 )
 
 // item is one operation, and the place for its result.
@@ -59,9 +60,9 @@ func checkOp(op *api.Op) error {
 	return validationError(op.Check())
 }
 
-// isPlain reports whether a take has no options except [MaxWait] and [Anonymous].
-func (it *item) isPlain() bool {
-	return it.RequestID == "" && !it.Overdraw && it.Costs == "" && !it.inline && !it.hasPolicyAndLimits && !it.hasStrayTTL
+// isPlainTake reports whether it is a take with no options except [MaxWait] and [Anonymous].
+func (it *item) isPlainTake() bool {
+	return it.Kind == api.Take && it.Cost > 0 && membucket.CanDecide(&it.Op) && !it.inline && !it.hasStrayTTL
 }
 
 // Estimated sizes in a batch.
@@ -124,7 +125,7 @@ func newItems() []item { return *itemSlices.Get().(*[]item) }
 
 // freeItems returns items to the pool. They must not be used afterwards.
 func freeItems(items []item) {
-	if cap(items) <= 2*maxItems {
+	if cap(items) <= 2*api.MaxBatch {
 		clear(items)
 		items = items[:0]
 		itemSlices.Put(&items)

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/membucket"
 )
 
 const (
@@ -57,7 +57,7 @@ func WithMaxInFlight(n int) Option { return func(c *config) { c.maxInFlight = n 
 // Clock measures the age of leases and local buckets. It never runs backward. The default is the
 // machine's monotonic clock, plus the time that the machine was suspended. Package rltest has a
 // clock for tests.
-type Clock = lease.Clock
+type Clock = membucket.Clock
 
 // WithClock sets the clock for leases and local buckets. Timeouts always use the machine's clock.
 func WithClock(clock Clock) Option { return func(c *config) { c.clock = clock } }

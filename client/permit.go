@@ -37,7 +37,7 @@ type Permit struct {
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
 	hold := newHold(key)
 	began := time.Now()
-	d, extra, err := c.doItem(ctx, item{policy: policy, Op: api.Op{Kind: api.Acquire, Key: key, Cost: 1, Hold: hold}}, opts)
+	d, extra, err := c.sendOne(ctx, item{policy: policy, Op: api.Op{Kind: api.Acquire, Key: key, Cost: 1, Hold: hold}}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 		p.setValidUntil(until)
 	}
 	p.mu.Unlock()
-	_, _, err := p.c.doItem(ctx, it, nil)
+	_, _, err := p.c.sendOne(ctx, it, nil)
 	if err == nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -102,7 +102,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	_, _, err := p.c.doItem(ctx, item{Op: api.Op{Kind: api.Release, Hold: &api.Hold{ID: p.id}}}, nil)
+	_, _, err := p.c.sendOne(ctx, item{Op: api.Op{Kind: api.Release, Hold: &api.Hold{ID: p.id}}}, nil)
 	return err
 }
 

@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"maps"
+	"math"
 	"net/http"
 	"slices"
 	"time"
@@ -19,13 +21,6 @@ const refreshTimeout = time.Second
 type refresh struct {
 	done chan struct{}
 	err  error // valid after done
-}
-
-// refreshIfOlder starts a refresh if the client's slot map is older than version.
-func (d *directory) refreshIfOlder(version uint64) {
-	if d.routes.Load().version < version {
-		d.startRefresh()
-	}
 }
 
 // refresh gets the state of the cluster from a node.
@@ -53,11 +48,6 @@ func (d *directory) startRefresh() *refresh {
 	d.refreshing = r
 	d.c.running.Go(func() {
 		r.err = d.askNodes(d.c.ctx)
-		if r.err == nil || errors.Is(r.err, ErrUnauthorized) { // either way, a node has answered
-			d.breaker.recordSuccess()
-		} else if d.breaker.isOpen() {
-			d.breaker.recordFailure(d.c.now())
-		}
 		d.mu.Lock()
 		d.refreshing, d.lastErr = nil, r.err
 		d.mu.Unlock()
@@ -102,8 +92,8 @@ func (d *directory) askNodes(ctx context.Context) error {
 	return last
 }
 
-// update applies the state of the cluster as one node sees it. It ignores older slot maps and
-// terms, because that node may lag behind.
+// update applies the state of the cluster as one node sees it. It ignores older terms, because that node may
+// lag behind.
 func (d *directory) update(cluster *api.Cluster, from string) error {
 	if cluster.NodeID == "" {
 		return newError(ErrInvalidRequest, &notANodeError{from, errors.New("the response has no node id")}, nil)
@@ -118,21 +108,21 @@ func (d *directory) update(cluster *api.Cluster, from string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
-		return nil
+		return errClientClosed
 	}
 	reachable, unreachable := d.updateNodes(cluster)
-	r := &routes{policies: &d.c.policies, leaders: map[uint32]leader{}, unreachable: unreachable}
-	if old := d.routes.Load(); old != nil {
-		r.version, r.bySlot, r.leaders = old.version, old.bySlot, maps.Clone(old.leaders)
+	r := &routes{
+		policies: &d.c.policies, clusterID: cluster.ClusterID, unreachable: unreachable,
+		bySlot: new([api.Slots]*sender), leaders: map[uint32]leader{},
 	}
-	if r.bySlot == nil || cluster.SlotMap.Version > r.version {
-		r.version, r.bySlot = cluster.SlotMap.Version, new([api.Slots]*sender)
-		for slot, shard := range table {
-			if d.senders[shard] == nil {
-				d.senders[shard] = newSender(d.c, shard)
-			}
-			r.bySlot[slot] = d.senders[shard]
+	for slot, shard := range table {
+		if d.senders[shard] == nil {
+			d.senders[shard] = newSender(d.c, shard)
 		}
+		r.bySlot[slot] = d.senders[shard]
+	}
+	if old := d.routes.Load(); old != nil && old.clusterID == r.clusterID { // a restored cluster has new terms
+		maps.Copy(r.leaders, old.leaders)
 	}
 	for _, s := range cluster.Shards {
 		old := r.leaders[s.ID]
@@ -175,59 +165,45 @@ func (d *directory) updateNodes(cluster *api.Cluster) (reachable map[string]*end
 	return reachable, unreachable
 }
 
-// awaitRoutes returns the routes. It waits until a node has answered. If hasRule is true, a failure rule can
-// decide instead, so the client's timeout applies even if ctx has a later deadline.
-func (d *directory) awaitRoutes(ctx context.Context, hasRule bool) (*routes, error) {
+// awaitRoutes returns the routes. If no node has answered yet, it waits until one does, ctx ends, or the
+// timeout passes. 0 means no timeout.
+func (d *directory) awaitRoutes(ctx context.Context, timeout time.Duration) (*routes, error) {
 	if r := d.routes.Load(); r != nil {
 		return r, nil
 	}
-	if err := d.admit(ctx); err != nil {
-		return nil, err
+	if d.breaker.IsOpen() {
+		return nil, newError(ErrUnavailable, underlyingError(d.refreshError()), errNoNode)
 	}
-	start := d.c.now()
-	ctx, cancel := d.c.withTimeout(ctx)
+	start := time.Now()
+	ctx, cancel := d.c.untilClosed(context.WithTimeout(ctx, cmp.Or(timeout, math.MaxInt64)))
 	defer cancel()
-	if hasRule {
-		ctx, cancel = context.WithTimeout(ctx, d.c.timeout)
-		defer cancel()
+	if err := d.connect(ctx); ctx.Err() == nil {
+		return d.routes.Load(), err
 	}
+	d.breaker.RecordFailure(start, d.refreshError())
+	return nil, newError(ErrUnavailable, underlyingError(d.refreshError()), d.c.stopReason(ctx))
+}
+
+// connect refreshes until the routes are known, a retry can't help at any node, or ctx ends.
+func (d *directory) connect(ctx context.Context) error {
 	var wait backoff
-	var last error
 	for {
 		err := d.refresh(ctx)
-		if r := d.routes.Load(); r != nil {
-			return r, nil
+		if err == nil || isPermanent(err) || sleep(ctx, wait.next(0)) != nil {
+			return err
 		}
-		if errors.Is(err, ErrClosed) || d.c.closed.Load() {
-			return nil, errClientClosed
-		}
-		if isPermanent(err) { // at all nodes
-			return nil, err
-		}
-		if ctx.Err() == nil {
-			last = err
-			if sleep(ctx, wait.next(0)) == nil {
-				continue
-			}
-		}
-		if now := d.c.now(); !d.c.closed.Load() && now-start >= d.c.breakerDelay() {
-			d.breaker.recordFailure(now)
-		}
-		return nil, newError(ErrUnavailable, underlyingError(last), d.c.stopReason(ctx))
 	}
 }
 
-// admit is like sender.admit, for the time before the client knows the cluster.
-func (d *directory) admit(ctx context.Context) error {
-	if !d.breaker.isOpen() {
-		return nil
-	}
-	if stale := d.breaker.isStale(d.c.now()); d.breaker.allow(d.c.now()) {
-		if r := d.startRefresh(); stale && r != nil && awaitProbe(ctx, &d.breaker, r.done) {
-			return nil
-		}
-	}
+// probe waits until a node answers, even with an error.
+func (d *directory) probe() error {
+	d.connect(d.c.ctx)
+	return d.c.ctx.Err()
+}
+
+// refreshError returns the error of the last refresh.
+func (d *directory) refreshError() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return newError(ErrUnavailable, underlyingError(d.lastErr), errNoNode)
+	return d.lastErr
 }

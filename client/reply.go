@@ -129,26 +129,29 @@ func (c *Client) setResult(it *item, sets []api.SetInfo, r *api.Result, err erro
 	if err != nil || cl.request != nil {
 		return
 	}
-	out := &cl.results[it.index].Decision
-	out.Key, out.Commit, out.Cost, out.Duplicate = it.Key, r.Commit, it.Cost, r.Duplicate
-	out.costs = it.Costs
+	d := &cl.results[it.index].Decision
+	d.Key, d.Commit, d.Cost, d.Duplicate = it.Key, r.Commit, it.Cost, r.Duplicate
+	d.costs = it.Costs
 	if it.inline {
-		out.inline = it.policy
+		d.inline = it.policy
 	} else {
-		out.Policy = it.policy
+		d.Policy = it.policy
 	}
 	if r.Hold != nil {
 		cl.extra.hold = *r.Hold
 	}
-	c.memory.learn(it, set, r)
+	if it.Kind == api.Refund || it.Kind == api.Reset {
+		c.memory.ForgetDenial(it.policy, it.Key)
+	}
 	if set == nil {
 		return
 	}
-	out.Allowed = r.Allowed(set) && (r.Status != api.StatusState || it.Kind == api.Peek)
-	out.Wait, out.Shadowed = micros(r.Wait), r.Shadowed
-	out.State.fill(set, r, it.Kind == api.Peek)
+	c.memory.Learn(it.policy, &it.Op, set, r)
+	d.Allowed = r.Allowed(set) && (r.Status != api.StatusState || it.Kind == api.Peek)
+	d.Wait, d.Shadowed = micros(r.Wait), r.Shadowed
+	d.State.fill(set, r, it.Kind == api.Peek)
 	if it.Kind == api.Take {
-		out.Source = set.SourceName()
+		d.Source = set.SourceName()
 		return
 	}
 	cl.extra.refunded = r.Refunded

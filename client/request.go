@@ -22,26 +22,15 @@ type Request struct {
 	kind api.Kind // a take, unless it comes from Decide
 }
 
-// policy returns the policy name to send, which differs for anonymous requests.
-func (r *Request) policy() string {
-	if r.Anonymous {
-		return api.Anonymous(r.Policy)
-	}
-	return r.Policy
-}
-
-// isPlainTake reports whether r can be decided from memory. It avoids the cost of building an item.
-func (r *Request) isPlainTake() bool {
-	return r.kind == api.Take && r.Cost >= 0 &&
-		r.RequestID == "" && r.MaxWait == 0 && !r.Overdraw && r.Costs == nil && r.Limits == nil
-}
-
 // item returns the operation for a request.
-func (r *Request) item() item {
-	it := item{policy: r.policy(), Op: api.Op{
+func (r *Request) item(cl *call, index int) item {
+	it := item{call: cl, index: index, policy: r.Policy, Op: api.Op{
 		Kind: r.kind, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: api.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
 	}}
+	if r.Anonymous {
+		it.policy = api.Anonymous(r.Policy)
+	}
 	if r.Limits != nil {
 		it.setInline(r.Limits)
 	}

@@ -32,7 +32,7 @@ type Settlement struct {
 // error. Until it is settled, it also holds a slot of each concurrency limit. The options are [Costs],
 // [TTL], [CancelOnExpiry], [RequestID], [Anonymous] and [Inline].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (*Reservation, error) {
-	d, extra, err := c.doItem(ctx, item{policy: policy, Op: api.Op{Kind: api.Reserve, Key: key, Cost: cost, Hold: newHold(key)}}, opts)
+	d, extra, err := c.sendOne(ctx, item{policy: policy, Op: api.Op{Kind: api.Reserve, Key: key, Cost: cost, Hold: newHold(key)}}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
 	if !r.Allowed {
 		return invalidRequest("the reservation was denied, so there is nothing to renew")
 	}
-	_, _, err := r.c.doItem(ctx, item{Op: api.Op{Kind: api.Extend, Hold: &api.Hold{ID: r.id, TTL: api.Millis(ttl)}}}, nil)
+	_, _, err := r.c.sendOne(ctx, item{Op: api.Op{Kind: api.Extend, Hold: &api.Hold{ID: r.id, TTL: api.Millis(ttl)}}}, nil)
 	return err
 }
 
@@ -89,7 +89,7 @@ func (r *Reservation) settle(ctx context.Context, op api.Op) (Settlement, error)
 		return Settlement{}, invalidRequest("the reservation was denied, so there is nothing to commit or cancel")
 	}
 	op.Hold = &api.Hold{ID: r.id}
-	d, extra, err := r.c.doItem(ctx, item{Op: op}, nil)
+	d, extra, err := r.c.sendOne(ctx, item{Op: op}, nil)
 	if err != nil {
 		return Settlement{}, err
 	}

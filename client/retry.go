@@ -99,18 +99,11 @@ func (s *sender) giveUp(b *batch) {
 	}
 }
 
-// hasMoved reports whether an item of the batch now belongs to another shard.
-func (s *sender) hasMoved(b *batch) bool {
-	r := s.c.dir.routes.Load()
-	if b.atomic { // it goes to the shard of its first item
-		return r.sender(&b.items[0]) != s
-	}
-	for i := range b.items {
-		if r.sender(&b.items[i]) != s {
-			return true
-		}
-	}
-	return false
+// hasMoved reports whether an item of the batch now belongs to another shard. That happens when the client learns
+// that a policy has a pool, or when a restored cluster with other shards has replaced the old one.
+func (s *sender) hasMoved(b *batch) (moved bool) {
+	s.c.dir.routes.Load().split(b.items, func(owner *sender, _ []item) { moved = moved || owner != s })
+	return moved
 }
 
 // requeue queues items again, in the shards that now own their keys. None of them was applied. If
@@ -128,19 +121,7 @@ func (s *sender) requeue(ctx context.Context, items []item, refusal *api.Problem
 		s.mu.Unlock()
 		sleep(ctx, wait)
 	}
-	r := s.c.dir.routes.Load()
-	parts := map[*sender][]item{}
-	atomic := len(items) > 0 && items[0].atomic // an atomic batch has no other items
-	for _, it := range items {
-		to := r.sender(&it)
-		if atomic {
-			to = r.sender(&items[0]) // the store says whether the others are in the same shard
-		}
-		parts[to] = append(parts[to], it)
-	}
-	for to, part := range parts {
-		to.pushOrFail(part)
-	}
+	s.c.dir.routes.Load().split(items, (*sender).push)
 }
 
 // handle processes the response to an attempt. It answers the callers whose result is final, and
@@ -163,7 +144,7 @@ func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response)
 		return s.handleProblem(ctx, to, a, r.problem)
 	}
 	a.end(false, nil)
-	s.recordAnswer()
+	s.breaker.RecordSuccess()
 	return s.handleReply(ctx, a.batch, r.reply), 0
 }
 
@@ -176,15 +157,14 @@ func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *ap
 	notApplied := p.Outcome == api.NotApplied
 	a.end(notApplied, p)
 	if notApplied && !p.Retryable && p.Code != api.NotLeader {
-		s.recordAnswer()
+		s.breaker.RecordSuccess()
 	}
 	switch {
 	case !notApplied:
 		return stepFindLeader, 0
 	case p.Code == api.NotLeader:
 		sameShard := p.Shard == nil || *p.Shard == s.shard
-		slotMapCurrent := p.SlotMapVersion <= s.c.dir.routes.Load().version
-		if sameShard && slotMapCurrent && s.c.dir.setLeader(s.shard, p.Leader) && s.c.dir.target(s.shard) != to {
+		if sameShard && s.c.dir.setLeader(s.shard, p.Leader) && s.c.dir.target(s.shard) != to {
 			return stepRedirect, 0
 		}
 		return stepFindLeader, 0
@@ -214,11 +194,8 @@ func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *ap
 // applyTimeout applies the client's timeout to waiting takes whose policy has turned out to have a failure
 // rule.
 func (s *sender) applyTimeout(b *batch) {
-	if b.atomic {
-		return
-	}
 	for i := range b.items {
-		if it := &b.items[i]; it.call != nil && it.Kind == api.Take && !it.inline && s.c.memory.hasRule(it.policy) {
+		if it := &b.items[i]; it.call != nil && s.c.hasFailureRule(it) {
 			it.call.mu.Lock()
 			it.call.startTimer(s.c.timeout)
 			it.call.mu.Unlock()

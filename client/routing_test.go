@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -87,6 +89,7 @@ func TestDeadLeaderIsReplaced(t *testing.T) {
 	}
 }
 
+// A cluster that was restored from a backup can have other shards. Its slot map has version 1 again.
 func TestTakesFollowSlotMapChanges(t *testing.T) {
 	f := newFake(t, 2, 2)
 	c := f.client(t)
@@ -95,7 +98,7 @@ func TestTakesFollowSlotMapChanges(t *testing.T) {
 	expectAllowed(t, c, b)
 	// All keys move to shard 2.
 	f.locked(func() {
-		f.slots = api.SlotMap{Version: 2, Ranges: []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: 2}}}
+		f.slots = api.SlotMap{Version: 1, Ranges: []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: 2}}}
 	})
 	var wg sync.WaitGroup
 	for range 20 {
@@ -109,7 +112,6 @@ func TestTakesFollowSlotMapChanges(t *testing.T) {
 	// The keys are spread over three shards.
 	f.locked(func() {
 		f.slots = api.EvenSlotMap(3)
-		f.slots.Version = 3
 		f.shards[3] = &fakeShard{leader: 0, term: 1, sessions: map[[16]byte]*fakeSession{}}
 	})
 	reqs := make([]client.Request, 300)
@@ -156,7 +158,7 @@ func TestMovedBatchWithUnknownOutcomeFails(t *testing.T) {
 	f.inject(func(int, *api.Batch) *fault {
 		return &fault{loseReply: true, then: func() {
 			f.locked(func() {
-				f.slots = api.SlotMap{Version: 2, Ranges: []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: 2}}}
+				f.slots = api.SlotMap{Version: 1, Ranges: []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: 2}}}
 				f.fault = nil
 			})
 		}}
@@ -168,4 +170,23 @@ func TestMovedBatchWithUnknownOutcomeFails(t *testing.T) {
 	if n := f.spent(k); n != 2 {
 		t.Errorf("charged %d, want 2", n)
 	}
+}
+
+func TestImpatientClientLeavesAFrozenLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newInMemoryFake(t, 3, 1)
+		c := f.client(t, client.WithTimeout(100*time.Millisecond))
+		mustTake(t, c, "api", "k") // on node 1
+		f.inject(func(node int, _ *api.Batch) *fault {
+			if node == 1 {
+				return &fault{wait: make(chan struct{})}
+			}
+			return nil
+		})
+		f.setLeader(1, 2)
+		for began := time.Now(); time.Since(began) < 3*time.Second; time.Sleep(50 * time.Millisecond) {
+			c.Take(t.Context(), "api", "k", 1)
+		}
+		mustTake(t, c, "api", "k")
+	})
 }

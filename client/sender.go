@@ -6,8 +6,9 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/breaker"
 )
 
 const (
@@ -18,15 +19,16 @@ const (
 	maxRetryTime = 60 * time.Second
 )
 
-// sender sends the operations of one shard. JSON requests use failover.go instead.
+// sender sends the operations of one shard. JSON requests use json_retry.go instead.
 //
 // A call has one item per operation. The sender groups items into batches, and queues them. A worker is a
 // goroutine that sends each batch in one or more attempts, until the queue is empty.
 //
-// Lock order: sender.mu, then call.mu, then the locks of package lease.
+// Lock order: sender.mu, then call.mu, then the locks of package membucket.
 type sender struct {
-	c     *Client
-	shard uint32
+	c       *Client
+	shard   uint32
+	breaker *breaker.Breaker
 
 	mu       sync.Mutex
 	closed   bool
@@ -38,15 +40,13 @@ type sender struct {
 	seq      uint64  // last sequence number used in the session
 	refusals backoff // grows only while the shard refuses everything, because the wait occupies a worker
 
-	silentSince int64 // last answer, or first unanswered operation if that is later; in Client.now time
-	lastErr     error // of the last call without an answer
-
-	breaker     breaker
-	outageStart atomic.Int64 // first failed take since the last answer, in memory.Now time; 0 if none
+	lastErr   error // of the last call without an answer
+	probeItem item  // see setProbe
 }
 
 func newSender(c *Client, shard uint32) *sender {
 	s := &sender{c: c, shard: shard}
+	s.breaker = c.newBreaker("a shard", c.logger.With("shard", shard), s.probe)
 	s.newSession()
 	return s
 }
@@ -59,14 +59,12 @@ func (s *sender) newSession() {
 
 // push appends items to the queue, in order. It skips items whose call has already failed. items must not
 // be empty.
-func (s *sender) push(items []item) error {
+func (s *sender) push(items []item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return errClientClosed
-	}
-	if len(s.queue) == 0 && len(s.inFlight) == 0 {
-		s.silentSince = s.c.now()
+		failAll(items, errClientClosed)
+		return
 	}
 	var b *batch
 	exclusive := needsOwnBatch(items)
@@ -94,24 +92,16 @@ func (s *sender) push(items []item) error {
 	}
 	if b.waiting == 0 { // it is new, and all its calls have failed
 		s.queue = s.queue[:len(s.queue)-1]
-		return nil
+		return
 	}
 	s.startWorker()
-	return nil
-}
-
-// pushOrFail is like push, but passes an error to the callers.
-func (s *sender) pushOrFail(items []item) {
-	if err := s.push(items); err != nil {
-		failAll(items, err)
-	}
 }
 
 // startWorker starts a worker if one is needed. s.mu is held.
 //
 // While a small batch is in flight, it is better to let the next one grow than to send it at once:
 // benchmarks with a busy store show this. So there is a second batch in flight only if it is large,
-// or if all others have run into errors or lost their callers.
+// or if all others have run into errors.
 func (s *sender) startWorker() {
 	if len(s.queue) <= s.starting || s.workers >= s.c.maxInFlight || s.closed {
 		return
@@ -121,7 +111,7 @@ func (s *sender) startWorker() {
 		queued += len(b.items)
 	}
 	for _, b := range s.inFlight {
-		if b.lastErr == nil && !b.abandoned() && queued < largeQueue {
+		if b.lastErr == nil && queued < largeQueue {
 			return
 		}
 	}

@@ -21,14 +21,7 @@ func (c *Client) Decide(ctx context.Context, calls []api.Call) []api.Answer {
 			requests[i].Costs = maps.Collect(call.Costs.All())
 		}
 	}
-	var results []BatchResult
-	var err error
-	if len(calls) == 1 && api.IsExternal(calls[0].Policy) { // the usual case, and much cheaper than a batch
-		d, _, err := c.doItem(ctx, requests[0].item(), nil)
-		results = []BatchResult{{d, err}}
-	} else {
-		results, err = c.TakeBatch(ctx, requests)
-	}
+	results, err := c.TakeBatch(ctx, requests)
 	answers := slices.Repeat([]api.Answer{{Err: err}}, len(calls))
 	for i, r := range results {
 		answers[i] = api.Answer{

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -19,23 +20,26 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	if len(opts) > 0 {
 		it = applyOptions(it, opts)
 	}
-	decided, inTime := false, ctx.Err() == nil
-	if c.memory.Len() > 0 && cost > 0 && it.isPlain() && inTime {
-		decided, err = c.memory.take(ctx, it.policy, key, cost, &d)
+	if err := c.checkOpen(ctx); err != nil {
+		return d, cmp.Or(it.check(), err)
+	}
+	decided := false
+	if it.isPlainTake() {
+		decided, err = c.takeFromMemory(ctx, &it, &d)
 	}
 	if !decided || err == nil && !d.Allowed && it.MaxWait > 0 { // only the store can reserve tokens
-		d, _, err = c.doItem(ctx, it, nil)
+		d, _, err = c.sendOne(ctx, it, nil)
 	}
-	if err != nil && inTime && c.memory.applyRule(ctx, &it, err, &d) {
-		return d, nil
+	if err != nil {
+		return c.decideWithoutStore(ctx, &it, err)
 	}
-	return d, err
+	return d, nil
 }
 
 // Peek returns the state of a bucket without changing it. It includes every take that was
 // decided before the call.
 func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOption) (State, error) {
-	d, _, err := c.doItem(ctx, item{policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}, opts)
+	d, _, err := c.sendOne(ctx, item{policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}, opts)
 	return d.State, err
 }
 
@@ -56,7 +60,7 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, op
 // the store remembers the first (see [RequestID]). If the take was decided from memory, the caller must
 // make sure to refund it only once.
 func (c *Client) Refund(ctx context.Context, d Decision) error {
-	if !d.Allowed || d.Shadowed || d.Source == api.SourceOff || c.memory.refund(&d) {
+	if !d.Allowed || d.Shadowed || d.Source == api.SourceOff || c.memory.Refund(d.Policy, d.Key, d.Source, d.Cost) {
 		return nil
 	}
 	// The commit identifies the decision.
@@ -68,68 +72,19 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 	if d.inline != "" {
 		it.policy, it.inline = d.inline, true
 	}
-	_, _, err := c.doItem(ctx, it, nil)
+	_, _, err := c.sendOne(ctx, it, nil)
 	return err
 }
 
 // RefundN returns cost tokens to key. Two calls refund twice, unless they share a [RequestID].
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (RefundResult, error) {
 	it := item{policy: policy, Op: api.Op{Kind: api.Refund, Key: key, Cost: cost}}
-	d, extra, err := c.doItem(ctx, it, opts)
+	d, extra, err := c.sendOne(ctx, it, opts)
 	return RefundResult{State: d.State, Refunded: extra.refunded, Duplicate: d.Duplicate}, err
 }
 
 // Reset makes a bucket full again.
 func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOption) error {
-	_, _, err := c.doItem(ctx, item{policy: policy, Op: api.Op{Kind: api.Reset, Key: key}}, opts)
+	_, _, err := c.sendOne(ctx, item{policy: policy, Op: api.Op{Kind: api.Reset, Key: key}}, opts)
 	return err
-}
-
-// doItem sends one item to the store and waits for the answer.
-func (c *Client) doItem(ctx context.Context, it item, opts []TakeOption) (d Decision, extra extraResults, err error) {
-	if len(opts) > 0 {
-		it = applyOptions(it, opts)
-	}
-	if err := it.check(); err != nil {
-		return d, extra, err
-	}
-	if err := ctx.Err(); err != nil {
-		return d, extra, newError(ErrUnavailable, nil, err)
-	}
-	if c.closed.Load() {
-		return d, extra, errClientClosed
-	}
-	traceparent, end := c.trace(ctx, it.Kind.String(), it.policy)
-	defer func() { end(err) }()
-	hasRule := it.Kind == api.Take && c.memory.hasRule(it.policy)
-	start := c.now()
-	r, err := c.dir.awaitRoutes(ctx, hasRule)
-	if err != nil {
-		return d, extra, err
-	}
-	s := r.sender(&it)
-	if err := s.admit(ctx, &it); err != nil {
-		return d, extra, err
-	}
-	cl := c.newCall(ctx, 1)
-	if hasRule {
-		cl.timeout = c.timeout
-	}
-	it.call, cl.start, cl.traceparent = cl, start, traceparent
-	if err := s.push([]item{it}); err != nil {
-		return d, extra, err
-	}
-	cl.wait(ctx)
-	d, extra, err = cl.results[0].Decision, cl.extra, cl.results[0].Err
-	cl.recycle()
-	return d, extra, err
-}
-
-// applyOptions returns a copy of the item with options applied. A separate function keeps the item of a
-// take without options off the heap.
-func applyOptions(it item, opts []TakeOption) item {
-	for _, o := range opts {
-		o(&it)
-	}
-	return it
 }

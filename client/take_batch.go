@@ -21,11 +21,13 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	for _, o := range opts {
 		o(&cfg)
 	}
-	if cfg.atomic && len(requests) > api.MaxBatch {
-		return nil, invalidRequest("an atomic batch can have at most %d requests", api.MaxBatch)
-	}
-	if cfg.atomic || countFitting(requests) == len(requests) {
-		return c.takeBatch(ctx, requests, cfg)
+	switch {
+	case len(requests) == 0:
+		return nil, nil
+	case cfg.atomic:
+		return c.takeAtomically(ctx, requests)
+	case countFitting(requests) == len(requests):
+		return c.takeBatch(ctx, requests)
 	}
 	// All parts share one timeout.
 	ctx, cancel := c.withTimeout(ctx)
@@ -34,7 +36,7 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	for len(requests) > 0 {
 		part := requests[:countFitting(requests)]
 		requests = requests[len(part):]
-		rs, err := c.takeBatch(ctx, part, cfg)
+		rs, err := c.takeBatch(ctx, part)
 		if err != nil && len(results) == 0 {
 			return nil, err
 		}
@@ -60,111 +62,77 @@ func countFitting(requests []Request) int {
 }
 
 // takeBatch is like TakeBatch, for requests that fit in one batch.
-func (c *Client) takeBatch(ctx context.Context, requests []Request, cfg batchConfig) ([]BatchResult, error) {
-	if len(requests) == 0 {
-		return nil, nil
+func (c *Client) takeBatch(ctx context.Context, requests []Request) ([]BatchResult, error) {
+	if err := c.checkOpen(ctx); err != nil {
+		return nil, err
 	}
-	if err := ctx.Err(); err != nil {
-		return nil, newError(ErrUnavailable, nil, err)
-	}
-	if c.closed.Load() {
-		return nil, errClientClosed
-	}
-	cl := c.newCall(ctx, len(requests))
-	if cfg.atomic {
-		results, err := c.dispatch(ctx, cl, requests, cfg)
-		if err == nil && errors.Is(results[0].Err, ErrCrossShard) { // it concerns the whole batch
-			return nil, results[0].Err
-		}
-		return results, err
-	}
-	if c.memory.takeAll(requests, cl) {
+	cl := c.newCall(len(requests), c.timeoutFor(ctx))
+	items := c.itemsForStore(cl, requests)
+	defer freeItems(items)
+	if len(items) == 0 {
 		return cl.results, nil
 	}
-	bounded, cancel := c.withTimeout(ctx)
+	connected := c.send(ctx, "batch", items)
+	if cl.firstError() == nil {
+		return cl.results, nil
+	}
+	ctx, cancel := context.WithDeadline(ctx, cl.start.Add(c.timeout))
 	defer cancel()
-	results, err := c.dispatch(ctx, cl, requests, cfg)
-	return c.memory.applyRules(bounded, requests, cl, results, err)
-}
-
-// dispatch sends cl's unanswered requests to the store.
-func (c *Client) dispatch(ctx context.Context, cl *call, requests []Request, cfg batchConfig) (results []BatchResult, err error) {
-	traceparent, end := c.trace(ctx, "batch", requests[0].Policy)
-	defer func() {
-		failed := err
-		for i := 0; i < len(results) && failed == nil && traceparent != ""; i++ {
-			failed = results[i].Err
+	for i := range items {
+		if r := &cl.results[items[i].index]; r.Err != nil {
+			r.Decision, r.Err = c.decideWithoutStore(ctx, &items[i], r.Err)
 		}
-		end(failed)
-	}()
-	cl.traceparent = traceparent
-	r, err := c.dir.awaitRoutes(ctx, !cfg.atomic && c.defaultRule == Open)
-	if err != nil {
-		return nil, err
 	}
-	parts, err := c.splitByShard(r, cl, requests, cfg)
-	if err != nil {
-		return nil, err
+	if !connected && !slices.ContainsFunc(cl.results, func(r BatchResult) bool { return r.Err == nil }) {
+		return nil, cl.results[items[0].index].Err
 	}
-	if len(parts) == 0 { // every request was invalid
-		return cl.results, nil
-	}
-	for _, p := range parts {
-		if err := p.sender.admit(ctx, &p.items[0]); err != nil {
-			failAll(p.items, err)
-			continue
-		}
-		p.sender.pushOrFail(p.items)
-		freeItems(p.items)
-	}
-	cl.wait(ctx)
 	return cl.results, nil
 }
 
-// splitByShard groups the unanswered requests of a call by shard. Invalid ones get their error as a result.
-func (c *Client) splitByShard(r *routes, cl *call, requests []Request, cfg batchConfig) ([]shardPart, error) {
-	parts := make([]shardPart, 0, 8)
-	at := 0 // index of the last part used
+// itemsForStore answers the requests that are invalid or can be decided from memory, and returns the others.
+func (c *Client) itemsForStore(cl *call, requests []Request) []item {
+	items := newItems()
 	for i := range requests {
-		if cl.states[i].answered {
-			continue
-		}
-		it := requests[i].item()
-		it.call, it.index, it.atomic = cl, i, cfg.atomic
-		if !cfg.atomic && cl.timeout == 0 && c.memory.hasRule(it.policy) {
-			cl.timeout = c.timeout
+		it := requests[i].item(cl, i)
+		if it.isPlainTake() && it.MaxWait == 0 {
+			if local := c.memory.Take(it.policy, it.Key, it.Cost); cl.results[i].setFromMemory(&it, &local) {
+				cl.answerEarly(i, nil)
+				continue
+			}
 		}
 		if err := it.check(); err != nil {
-			if cfg.atomic {
-				return nil, fmt.Errorf("request %d: %w", i, err)
-			}
 			cl.answerEarly(i, err)
 			continue
 		}
-		s := r.sender(&it)
-		if cfg.atomic && len(parts) > 0 {
-			s = parts[0].sender // the store says whether all keys are in the same shard
-		}
-		if len(parts) == 0 || parts[at].sender != s {
-			at = slices.IndexFunc(parts, func(p shardPart) bool { return p.sender == s })
-			if at < 0 {
-				at = len(parts)
-				parts = append(parts, shardPart{sender: s, items: newItems()})
-			}
-		}
-		parts[at].items = append(parts[at].items, it)
+		items = append(items, it)
 	}
-	if cfg.atomic {
-		if size := totalSize(parts[0].items); size > maxAtomicBytes {
-			return nil, problemError(api.NewProblem(api.PayloadTooLarge,
-				"the atomic batch is too large: %d bytes; the limit is %d", size, maxAtomicBytes))
-		}
-	}
-	return parts, nil
+	return items
 }
 
-// shardPart is the part of a batch that goes to one shard.
-type shardPart struct {
-	sender *sender
-	items  []item
+// takeAtomically is TakeBatch with [Atomic].
+func (c *Client) takeAtomically(ctx context.Context, requests []Request) ([]BatchResult, error) {
+	if len(requests) > api.MaxBatch {
+		return nil, invalidRequest("an atomic batch can have at most %d requests", api.MaxBatch)
+	}
+	if err := c.checkOpen(ctx); err != nil {
+		return nil, err
+	}
+	cl := c.newCall(len(requests), c.timeoutFor(ctx))
+	items := make([]item, len(requests))
+	for i := range requests {
+		items[i] = requests[i].item(cl, i)
+		items[i].atomic = true
+		if err := items[i].check(); err != nil {
+			return nil, fmt.Errorf("request %d: %w", i, err)
+		}
+	}
+	if size := totalSize(items); size > maxAtomicBytes {
+		return nil, problemError(api.NewProblem(api.PayloadTooLarge,
+			"the atomic batch is too large: %d bytes; the limit is %d", size, maxAtomicBytes))
+	}
+	connected := c.send(ctx, "batch", items)
+	if err := cl.results[0].Err; !connected || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
+		return nil, err
+	}
+	return cl.results, nil
 }

@@ -15,14 +15,6 @@ type Tracer func(ctx context.Context, operation, policy string) (traceparent str
 // WithTracer makes calls part of their caller's trace.
 func WithTracer(t Tracer) Option { return func(c *config) { c.tracer = t } }
 
-// trace starts the span of a call.
-func (c *Client) trace(ctx context.Context, operation, policy string) (traceparent string, end func(error)) {
-	if c.tracer == nil {
-		return "", func(error) {}
-	}
-	return c.tracer(ctx, operation, policy)
-}
-
 // setTraces lists the sampled traces of a batch in the request headers. If none is sampled, it sends an
 // unsampled one, so that the node doesn't start its own trace.
 func (b *batch) setTraces(h http.Header) {

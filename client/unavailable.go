@@ -1,13 +1,12 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/membucket"
 )
 
 // Rule is a failure rule: it decides a take if the store does not respond. Policies set it with
@@ -44,108 +43,61 @@ func isAuthError(err error) bool {
 	return errors.As(err, &p) && (p.Code == api.Unauthorized || p.Code == api.Forbidden)
 }
 
-// applyRule applies the failure rule of a policy to a take or peek that failed with err. It returns
-// false if the error stands.
-func (m *memoryBuckets) applyRule(ctx context.Context, it *item, err error, d *Decision) bool {
-	if !isUnavailable(err) || it.inline || it.policy == "" || it.Kind != api.Take && it.Kind != api.Peek {
+// hasFailureRule reports whether a failure rule may decide a take. Then the client's timeout applies even if the
+// context has a later deadline.
+func (c *Client) hasFailureRule(it *item) bool {
+	if it.Kind != api.Take || it.inline || it.atomic {
 		return false
 	}
-	if m.c.policies.get(it.policy) == nil && errors.Is(err, errBreakerOpen) && ctx.Err() == nil {
-		m.fetchPolicy(ctx, it.policy, it.Key) // after other errors, the nodes were asked already
-	}
-	if it.Kind == api.Take {
-		return m.takeByRule(it, it.Cost, d)
-	}
-	ok := m.takeByRule(it, 0, d)
-	d.Allowed = ok && (d.Source == api.SourceOpen || d.Remaining >= it.Cost)
-	return ok
-}
-
-// takeByRule decides a take of cost tokens without the store. It returns false if the take must fail.
-func (m *memoryBuckets) takeByRule(it *item, cost int64, d *Decision) bool {
-	policy, key, set := it.policy, it.Key, m.c.policies.get(it.policy)
-	open := Decision{Allowed: true, Cost: cost, State: State{Policy: policy, Key: key, Source: api.SourceOpen}}
-	if set == nil {
-		if m.c.defaultRule == Open {
-			*d = open
-		}
-		return m.c.defaultRule == Open
-	}
-	if set.Mode == api.Soft && set.Enforcement == api.Enforce && it.isPlain() {
-		// A soft bucket in this process can decide without the store.
-		m.Put(m.Now(), policy, key, set, nil)
-		if m.takeNow(policy, key, cost, d) {
-			return true
-		}
-	}
-	out, source := m.ApplyFailureRule(m.recordOutage(it), policy, key, cost, set)
-	if source == api.FromOpen {
-		*d = open
-		d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
-		return true
-	}
-	if e := m.Get(policy, key); e == nil || !d.setFromMemory(e, &out, cost) {
-		return false
-	}
-	d.Source, d.Commit = api.SourceLocal, api.Commit{}
-	return true
-}
-
-// applyRules applies failure rules to the failed requests of a batch. If err is not nil, every request
-// that was not decided from memory has failed.
-func (m *memoryBuckets) applyRules(ctx context.Context, requests []Request, cl *call,
-	results []BatchResult, err error) ([]BatchResult, error) {
-	decided := err == nil
-	if err != nil {
-		results = cl.results
-		for i := range results {
-			if cl.states[i].answered {
-				decided = true
-			} else {
-				results[i].Err = err
-			}
-		}
-	}
-	for i := range results {
-		if res := &results[i]; res.Err != nil && m.applyRule(ctx, new(requests[i].item()), res.Err, &res.Decision) {
-			res.Err, decided = nil, true
-		}
-	}
-	if !decided {
-		return nil, err
-	}
-	return results, nil
-}
-
-// hasRule reports whether a failure rule may decide takes of a policy. Then the client's timeout
-// applies even if the context has a later deadline.
-func (m *memoryBuckets) hasRule(policy string) bool {
-	if set := m.c.policies.get(policy); set != nil {
+	if set := c.policies.get(it.policy); set != nil {
 		return set.Unavailable != api.FailClosed
 	}
-	return m.c.defaultRule == Open
+	return c.defaultRule == Open
 }
 
-// recordOutage records that a take has failed, and returns how long its shard has been failing.
-func (m *memoryBuckets) recordOutage(it *item) time.Duration {
-	r, now := m.c.dir.routes.Load(), m.Now()
-	if r == nil {
-		return 0
+// decideWithoutStore decides a take or peek that failed with err. If it can't, it returns err.
+func (c *Client) decideWithoutStore(ctx context.Context, it *item, err error) (d Decision, _ error) {
+	if !isUnavailable(err) || it.inline || it.Kind != api.Take && it.Kind != api.Peek {
+		return d, err
 	}
-	start := &r.sender(it).outageStart
-	start.CompareAndSwap(0, now)
-	return time.Duration(now - cmp.Or(start.Load(), now)) // an answer may have just cleared it
+	if c.policies.get(it.policy) == nil && errors.Is(err, errBreakerOpen) && ctx.Err() == nil {
+		c.fetchPolicy(ctx, it.policy, it.Key) // after other errors, the nodes were asked already
+	}
+	open := Decision{Allowed: true, Cost: it.Cost, State: State{Policy: it.policy, Key: it.Key, Source: api.SourceOpen}}
+	set := c.policies.get(it.policy)
+	if set == nil && c.defaultRule == Open {
+		return open, nil
+	} else if set == nil {
+		return d, err
+	}
+	var local membucket.Decision
+	if set.Mode == api.Soft {
+		local = c.memory.Decide(it.policy, &it.Op, set)
+	}
+	if !local.Final() {
+		outage := c.dir.routes.Load().sender(it).breaker.Outage() // there are routes, because a node has sent set
+		local = c.memory.ApplyFailureRule(it.policy, &it.Op, set, outage)
+	}
+	switch {
+	case local.Source == api.FromOpen:
+		open.Mode, open.PolicyRevision = set.ModeName(), set.Revision
+		return open, nil
+	case d.setFromMemory(it, &local):
+		return d, nil
+	}
+	return d, err
 }
 
 // fetchPolicy asks all nodes for a policy that the client does not know. A node that can't decide sends it
 // with its error.
 //
-// In each outage, only the first takes of a policy wait for this. After that, the breaker's probes fetch the policy.
-func (m *memoryBuckets) fetchPolicy(ctx context.Context, policy, key string) {
-	ctx, cancel := m.c.withTimeout(ctx)
+// In each outage, only the first takes of a policy wait for this: c.policyFetches maps its name to a channel
+// that is closed when the nodes have responded. After that, the breaker's probes fetch the policy.
+func (c *Client) fetchPolicy(ctx context.Context, policy, key string) {
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	done := make(chan struct{})
-	if first, asked := m.fetches.LoadOrStore(policy, done); asked {
+	if first, asked := c.policyFetches.LoadOrStore(policy, done); asked {
 		select {
 		case <-first.(chan struct{}):
 		case <-ctx.Done():
@@ -154,14 +106,14 @@ func (m *memoryBuckets) fetchPolicy(ctx context.Context, policy, key string) {
 	}
 	defer close(done)
 	it := item{policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}
-	b := &batch{sender: m.c.dir.routes.Load().sender(&it), items: []item{it}}
+	b := &batch{sender: c.dir.routes.Load().sender(&it), items: []item{it}}
 	body := b.encode()
 	var asking sync.WaitGroup
-	for _, e := range m.c.dir.all() {
+	for _, e := range c.dir.all() {
 		asking.Go(func() {
-			r := (&attempt{batch: b, body: body}).post(ctx, m.c, target{node: e})
+			r := (&attempt{batch: b, body: body}).post(ctx, c, target{node: e})
 			defer r.free()
-			if r.problem != nil && m.c.policies.learn(r.problem.PolicySets()) || r.reply != nil && m.c.policies.learn(r.reply.Sets) {
+			if r.problem != nil && c.policies.learn(r.problem.PolicySets()) || r.reply != nil && c.policies.learn(r.reply.Sets) {
 				cancel() // one answer is enough
 			}
 		})

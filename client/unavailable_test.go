@@ -60,6 +60,7 @@ func TestBreakerFailsCallsAtOnce(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second) // nobody asks
 		store.SetOutage(rltest.Healthy)
+		time.Sleep(500 * time.Millisecond) // the documented bound
 		if _, err := c.Take(t.Context(), "closed", "k", 1); err != nil {
 			t.Errorf("the first take after the outage: %v", err)
 		}

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -11,12 +12,12 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	spending "github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// spenders simulates processes that take from leases and soft buckets with package lease. Some answers are lost.
+// spenders simulates processes that take from leases and soft buckets with package membucket. Some answers are lost.
 type spenders struct {
 	*world
 	sets  map[string]*policy.Set
@@ -24,11 +25,21 @@ type spenders struct {
 }
 
 type spender struct {
-	w     *spenders
-	table *spending.Table
-	asks  []*spending.Request
-	wake  int64
-	cut   bool // from the store
+	w      *spenders
+	table  *membucket.Table
+	asks   []*membucket.Request
+	wake   int64
+	onWake func()
+	cut    bool // from the store
+}
+
+// Now implements [membucket.Clock].
+func (p *spender) Now() time.Duration { return time.Duration(p.w.now) }
+
+// AfterFunc implements [membucket.Clock]. A table has only one timer.
+func (p *spender) AfterFunc(d time.Duration, f func()) (stop func()) {
+	p.wake, p.onWake = p.w.now+int64(d), f
+	return func() { p.wake = Forever }
 }
 
 var errCutOff = errors.New("cut off")
@@ -55,11 +66,11 @@ func newSpenders(t testing.TB, seed uint64) *spenders {
 		}
 		w.sets[doc.Name] = set
 	}
-	for i := range 3 {
+	for range 3 {
 		p := &spender{w: w, wake: Forever}
-		p.table = spending.NewTable(spending.Config{
-			Send: func(a *spending.Request) { p.asks = append(p.asks, a) }, Wake: func(at int64) { p.wake = at },
-			Random: w.rnd.Uint64, Instance: uint64(i + 1),
+		p.table = membucket.NewTable(membucket.Config{
+			Send: func(a *membucket.Request) { p.asks = append(p.asks, a) }, Clock: p,
+			Random: w.rnd.Uint64,
 		})
 		w.procs = append(w.procs, p)
 	}
@@ -76,7 +87,7 @@ func (w *spenders) run(takes int) *spenders {
 			}
 			if w.now >= p.wake {
 				p.wake = Forever
-				p.table.Tick(w.now)
+				p.onWake()
 			}
 			p.carry()
 		}
@@ -86,9 +97,11 @@ func (w *spenders) run(takes int) *spenders {
 		w.advanceClock(2)
 	}
 	w.now += 2e9
+	noWait, cancel := context.WithCancel(context.Background())
+	cancel()
 	for _, p := range w.procs {
 		p.cut = false
-		p.table.Close(w.now)
+		p.table.Close(noWait)
 		p.carry()
 	}
 	for i := range 8 { // enough to reach each shard
@@ -110,21 +123,21 @@ func (p *spender) carry() {
 		a := p.asks[0]
 		p.asks = p.asks[1:]
 		if p.cut && p.w.chance(70) {
-			a.End(p.w.now, errCutOff)
+			a.End(errCutOff)
 			continue
 		}
-		e, b := a.Entry(), &api.Batch{}
-		ref := b.Ref(e.Policy())
+		b := &api.Batch{}
+		ref := b.Ref(a.Policy)
 		for _, op := range a.Ops {
 			op.Policy = ref
 			b.Add(op)
 		}
-		shard := p.w.groups[p.w.catalog.View().Route(api.Slot(e.Key()))-1]
+		shard := p.w.groups[p.w.catalog.View().Route(api.Slot(a.Key))-1]
 		var entry fsm.EntryWriter
-		entry.Add(b, []*policy.Set{p.w.sets[e.Policy()]})
+		entry.Add(b, []*policy.Set{p.w.sets[a.Policy]})
 		encoded := p.w.append(shard, entry.Seal(p.w.stamp(shard)))[0]
 		if p.cut {
-			a.End(p.w.now, errCutOff)
+			a.End(errCutOff)
 			continue
 		}
 		reply, err := api.DecodeReply(encoded)
@@ -142,7 +155,7 @@ func (p *spender) carry() {
 			}
 			a.Result(i, set, &res)
 		}
-		a.End(p.w.now, nil)
+		a.End(nil)
 	}
 }
 
@@ -150,14 +163,10 @@ func (p *spender) carry() {
 func (p *spender) take(name, key string, cost int64) {
 	w, set := p.w, p.w.sets[name]
 	op := Op{Client: len(w.h.Ops), Call: w.now, Kind: Take, Policy: name, Key: key, Cost: cost, Return: Forever, Outcome: Unknown}
-	fresh := p.table.Get(name, key) == nil
-	e := p.table.Put(w.now, name, key, &set.SetInfo, nil)
+	take := &api.Op{Kind: api.Take, Key: key, Cost: cost}
 	for range 3 {
-		if e == nil || fresh && set.Mode == api.Leased {
-			break
-		}
-		out := e.Take(w.now, cost)
-		if out.Verdict != spending.Wait {
+		out := p.table.Decide(name, take, &set.SetInfo)
+		if out.Verdict != membucket.Wait {
 			if p.decided(op, &out, map[uint8]string{api.Leased: fromLease, api.Soft: fromSoft}[set.Mode]) {
 				return
 			}
@@ -174,7 +183,7 @@ func (p *spender) take(name, key string, cost int64) {
 		op.Answer = &Answer{Allowed: true, Source: fromOpen, Revision: set.Revision, Commit: &api.Commit{}}
 		p.rule(op)
 	case name == "local":
-		out := e.TakeLocal(w.now, cost)
+		out := p.table.ApplyFailureRule(name, take, &set.SetInfo, 0)
 		p.decided(op, &out, fromLocal)
 	}
 }
@@ -206,13 +215,13 @@ func (p *spender) rule(op Op) {
 	p.w.h.Ops[at] = op
 }
 
-func (p *spender) decided(op Op, out *spending.Decision, source string) bool {
-	if out.Verdict != spending.Allowed && out.Verdict != spending.Denied {
+func (p *spender) decided(op Op, out *membucket.Decision, source string) bool {
+	if out.Verdict != membucket.Allowed && out.Verdict != membucket.Denied {
 		return false
 	}
 	commit := out.State.Commit
 	op.Outcome, op.Return = Done, p.w.now+1
-	op.Answer = &Answer{Allowed: out.Verdict == spending.Allowed, Source: source, Revision: out.State.Set.Revision, Commit: &commit}
+	op.Answer = &Answer{Allowed: out.Verdict == membucket.Allowed, Source: source, Revision: out.State.Set.Revision, Commit: &commit}
 	p.w.h.Ops = append(p.w.h.Ops, op)
 	return true
 }

@@ -2,22 +2,24 @@ package limiter
 
 import (
 	"crypto/rand"
+	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/membucket"
 )
 
 // leaseQueue sends this node's lease requests and syncs to one shard, one batch at a time. Each shard has
 // its own session, so a retry never applies a batch twice. A goroutine runs only while the queue is not
 // empty.
 type leaseQueue struct {
-	buckets *memoryBuckets
+	limiter *Limiter
 	shard   uint32
 	session api.Session
 
-	queue   []*lease.Request // guarded by buckets.mu
-	running bool             // guarded by buckets.mu
+	mu      sync.Mutex
+	queue   []*membucket.Request
+	running bool
 }
 
 const (
@@ -33,21 +35,25 @@ const (
 	requestRetryWait = 500 * time.Millisecond
 )
 
-// send implements [lease.Config.Send].
-func (mb *memoryBuckets) send(r *lease.Request) {
-	shard := mb.limiter.catalog.Route(api.Slot(r.Entry().Key()))
-	if mb.limiter.background.Err() != nil {
-		r.End(mb.limiter.now(), mb.limiter.background.Err())
+// queueLeaseRequest implements [membucket.Config.Send].
+func (l *Limiter) queueLeaseRequest(r *membucket.Request) {
+	if err := l.background.Err(); err != nil {
+		r.End(err)
 		return
 	}
-	mb.mu.Lock()
-	defer mb.mu.Unlock()
-	q := mb.queues[shard]
-	if q == nil {
-		q = &leaseQueue{buckets: mb, shard: shard}
-		rand.Read(q.session.ID[:]) // never fails
-		mb.queues[shard] = q
+	shard := l.catalog.Route(api.Slot(r.Key))
+	q, ok := l.leaseQueues.Load(shard)
+	if !ok {
+		var session api.Session
+		rand.Read(session.ID[:]) // never fails
+		q, _ = l.leaseQueues.LoadOrStore(shard, &leaseQueue{limiter: l, shard: shard, session: session})
 	}
+	q.(*leaseQueue).push(r)
+}
+
+func (q *leaseQueue) push(r *membucket.Request) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	q.queue = append(q.queue, r)
 	if !q.running {
 		q.running = true
@@ -58,17 +64,16 @@ func (mb *memoryBuckets) send(r *lease.Request) {
 func (q *leaseQueue) run() {
 	for requests := q.next(); len(requests) > 0; requests = q.next() {
 		err := q.sendBatch(requests)
-		now := q.buckets.limiter.now()
 		for _, r := range requests {
-			r.End(now, err)
+			r.End(err)
 		}
 	}
 }
 
 // next takes the requests for one batch from the queue. If there are none, run ends.
-func (q *leaseQueue) next() []*lease.Request {
-	q.buckets.mu.Lock()
-	defer q.buckets.mu.Unlock()
+func (q *leaseQueue) next() []*membucket.Request {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	n, ops := 0, 0
 	for n < len(q.queue) && (n == 0 || ops+len(q.queue[n].Ops) <= maxRequestOps) {
 		ops += len(q.queue[n].Ops)
@@ -81,12 +86,12 @@ func (q *leaseQueue) next() []*lease.Request {
 }
 
 // sendBatch sends one batch and delivers the results. The error applies to requests without a result.
-func (q *leaseQueue) sendBatch(requests []*lease.Request) error {
+func (q *leaseQueue) sendBatch(requests []*membucket.Request) error {
 	q.session.Acked = q.session.Seq
 	q.session.Seq++
 	b := &api.Batch{Session: q.session}
 	for _, r := range requests {
-		ref := b.Ref(r.Entry().Policy())
+		ref := b.Ref(r.Policy)
 		for _, op := range r.Ops {
 			if !op.Kind.OnHold() {
 				op.Policy = ref
@@ -94,16 +99,17 @@ func (q *leaseQueue) sendBatch(requests []*lease.Request) error {
 			b.Add(op)
 		}
 	}
-	l := q.buckets.limiter
+	l := q.limiter
 	maybeApplied := false
 	for began := time.Now(); ; {
 		reply, err := l.doInBackground(b, requestTimeout)
 		if err == nil {
+			l.breaker(q.shard).RecordSuccess()
 			return deliver(requests, reply)
 		}
 		p := api.AsProblem(err)
-		if isUnavailable(p.Code) {
-			l.beginOutage(q.shard, p)
+		if isUnavailable(p) {
+			l.breaker(q.shard).RecordFailure(began, p)
 		}
 		maybeApplied = maybeApplied || p.Outcome != api.NotApplied
 		retry := maybeApplied && p.Retryable && time.Since(began) <= requestRetryFor
@@ -114,7 +120,7 @@ func (q *leaseQueue) sendBatch(requests []*lease.Request) error {
 }
 
 // deliver gives each request its results. It returns the last retryable error.
-func deliver(requests []*lease.Request, encoded []byte) (last error) {
+func deliver(requests []*membucket.Request, encoded []byte) (last error) {
 	reply, err := api.DecodeReply(encoded)
 	if err != nil {
 		return api.NewProblem(api.OutcomeUnknown, "%v", err)

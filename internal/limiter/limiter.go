@@ -12,7 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
-	"github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -64,7 +64,7 @@ type Config struct {
 	AllowInline bool                  // accept limits inside requests; must be the same on all nodes
 	Logger      *slog.Logger          // default: slog.Default()
 	Registerer  prometheus.Registerer // for metrics; can be nil
-	Clock       lease.Clock           // default: lease.MachineClock()
+	Clock       membucket.Clock       // default: membucket.MachineClock()
 
 	Denials *activity.Denials // if nil, none are recorded
 
@@ -75,21 +75,22 @@ type Config struct {
 
 // Limiter decides batches. It is safe for concurrent use.
 type Limiter struct {
-	catalog  Catalog
-	shards   Shards
-	replicas Replicas
-	resolver resolver
-	logger   *slog.Logger
-	metrics  *metrics
-	top      *activity.Top
-	traffic  activity.Traffic
-	denials  *activity.Denials
-	clock    lease.Clock
-	outages  sync.Map // shard id to *outage
-	soft     softMetrics
-	waiting  func(shard uint32) int
-	hot      hotKeys
-	memory   *memoryBuckets
+	catalog     Catalog
+	shards      Shards
+	replicas    Replicas
+	resolver    resolver
+	logger      *slog.Logger
+	metrics     *metrics
+	top         *activity.Top
+	traffic     activity.Traffic
+	denials     *activity.Denials
+	clock       membucket.Clock
+	breakers    sync.Map // shard id to *breaker.Breaker
+	soft        softMetrics
+	waiting     func(shard uint32) int
+	hot         hotKeys
+	memory      *membucket.Table // leases and buckets for callers without a session; the Go client has its own
+	leaseQueues sync.Map         // shard id to *leaseQueue
 
 	background context.Context // for lease requests and probes; ends with Close
 	stop       context.CancelFunc
@@ -105,10 +106,10 @@ func New(c Config) *Limiter {
 		clock: c.Clock, waiting: c.Waiting,
 	}
 	if l.clock == nil {
-		l.clock = lease.MachineClock()
+		l.clock = membucket.MachineClock()
 	}
 	l.background, l.stop = context.WithCancel(context.Background())
-	l.memory = newMemoryBuckets(l)
+	l.memory = membucket.NewTable(membucket.Config{Clock: l.clock, Send: l.queueLeaseRequest, Derive: encodeState})
 	if c.Registerer != nil {
 		c.Registerer.MustRegister(l)
 	}
@@ -119,13 +120,10 @@ func New(c Config) *Limiter {
 func (l *Limiter) Close() {
 	l.stop()
 	l.memory.Close(l.background)
-	if d := l.memory.afterDrain.Load(); d != nil {
-		d.Close(l.background)
-	}
 }
 
 // now returns the clock's time in nanoseconds. It is never 0.
-func (l *Limiter) now() int64 { return l.memory.Now() }
+func (l *Limiter) now() int64 { return int64(l.clock.Now()) + 1 }
 
 // ChunkOps is the maximum number of operations per entry with [Options.Chunked]. Applying them takes about as
 // long as one commit.

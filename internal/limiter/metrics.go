@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/breaker"
 )
 
 // displayName returns a policy's name for metrics and rankings. All inline limits share one name.
@@ -149,9 +150,9 @@ func (l *Limiter) Collect(ch chan<- prometheus.Metric) {
 	for what, n := range map[string]int64{"granted": s.Granted, "spent": s.Spent, "returned": s.Returned} {
 		ch <- prometheus.MustNewConstMetric(descTokens, prometheus.CounterValue, float64(n), what)
 	}
-	l.outages.Range(func(shard, o any) bool {
+	l.breakers.Range(func(shard, b any) bool {
 		open := 0.0
-		if o.(*outage).isOngoing() {
+		if b.(*breaker.Breaker).IsOpen() {
 			open = 1
 		}
 		ch <- prometheus.MustNewConstMetric(descBreaker, prometheus.GaugeValue, open, fmt.Sprint(shard))

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -20,7 +20,7 @@ type plan struct {
 
 	parts           []*batchPart // for the shards
 	whole           bool         // parts[0] is the entire batch, in order
-	memoryDecisions []lease.Decision
+	memoryDecisions []membucket.Decision
 
 	chunked      bool // see Options
 	onlyTakes    bool // all operations are takes

@@ -2,7 +2,7 @@ package limiter
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/lease"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -39,7 +39,7 @@ func merge(pl *plan) []byte {
 		case it.off:
 			dst = api.AppendResult(dst, rb.uncharged(it.set, api.FromStore))
 		case it.fromMemory:
-			dst = api.AppendResult(dst, rb.fromMemory(&pl.memoryDecisions[it.decision], false))
+			dst = api.AppendResult(dst, rb.fromMemory(it.set, &pl.memoryDecisions[it.decision]))
 		default:
 			dst = rb.appendNext(dst, pl.parts[it.part], replies[it.part], renumbered[it.part])
 		}
@@ -84,16 +84,18 @@ func (rb *replyBuilder) uncharged(s *policy.Set, source uint8) *api.Result {
 	return &rb.res
 }
 
-// fromMemory returns the result of a decision made from memory. Only the binding limit is up to date; the others show
-// the last values from the shard. byRule means that the failure rule "local" decided, rather than a lease or
-// a soft bucket.
-func (rb *replyBuilder) fromMemory(out *lease.Decision, byRule bool) *api.Result {
-	state := out.State
-	rb.res = api.Result{Status: api.StatusDenied, Binding: out.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
-	if out.Verdict == lease.Allowed {
+// fromMemory returns the result of a decision made from memory. Only the binding limit is up to date; the
+// others show the last values from the shard.
+func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *api.Result {
+	if d.Source == api.FromOpen {
+		return rb.uncharged(set, d.Source)
+	}
+	state := d.State
+	rb.res = api.Result{Status: api.StatusDenied, Binding: d.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
+	if d.Verdict == membucket.Allowed {
 		rb.res.Status = api.StatusAllowed
 	}
-	if byRule {
+	if d.Source == api.FromLocal {
 		rb.res.Set = rb.setIndex(encodeSet(state.Set, api.FromLocal))
 	} else {
 		rb.res.Set, rb.res.Commit = rb.setIndex(state.Derived.([]byte)), state.Commit
@@ -102,8 +104,8 @@ func (rb *replyBuilder) fromMemory(out *lease.Decision, byRule bool) *api.Result
 	for i := range rb.res.Limits {
 		rb.res.Limits[i].RetryAfter = 0
 	}
-	rb.res.Limits[out.Binding] = api.LimitValues{
-		Remaining: max(0, out.Remaining), RetryAfter: ceilMicros(out.RetryAfter), ResetAfter: ceilMicros(out.ResetAfter),
+	rb.res.Limits[d.Binding] = api.LimitValues{
+		Remaining: max(0, d.Remaining), RetryAfter: ceilMicros(d.RetryAfter), ResetAfter: ceilMicros(d.ResetAfter),
 	}
 	return &rb.res
 }
@@ -136,9 +138,9 @@ func encodeSet(s *api.SetInfo, source uint8) []byte {
 	return api.AppendSetInfo(nil, &info)
 }
 
-// encodeState implements [lease.Config.Derive]. It encodes the set once for all decisions that a
+// encodeState implements [membucket.Config.Derive]. It encodes the set once for all decisions that a
 // lease or a soft bucket will make.
-func encodeState(s *lease.StoreState) any {
+func encodeState(s *membucket.StoreState) any {
 	source := api.FromLease
 	if s.Set.Mode == api.Soft {
 		source = api.FromSoft

@@ -1,0 +1,117 @@
+// Package breaker has the circuit breaker that the Go client and the nodes use for each shard. During an
+// outage, only the first calls wait for their timeout. Later ones fail at once.
+//
+// A failed call doesn't prove much, because its deadline may have been very short. So a failure starts probes
+// in the background, and the breaker opens only if nothing succeeds for a while. Any success closes the breaker
+// and ends the probes.
+package breaker
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Config configures a breaker. All fields are required.
+type Config struct {
+	// Delay is how long the shard must be silent before a failure opens the breaker.
+	Delay time.Duration
+	// Probe returns nil if the shard answers.
+	Probe func() error
+	// Go starts the goroutine for the probes.
+	Go func(func())
+	// OnOpen and OnClose report changes. They must not use the breaker.
+	OnOpen  func(cause error)
+	OnClose func()
+	// Now is the clock for [Breaker.Outage].
+	Now func() time.Duration
+}
+
+// Breaker is a circuit breaker. It is safe for concurrent use.
+type Breaker struct {
+	cfg  Config
+	open atomic.Bool
+	ctx  context.Context
+
+	mu          sync.Mutex
+	probing     bool
+	lastSuccess time.Time
+	failing     bool          // there was a failure since lastSuccess; if not, ignore the fields below
+	failedAt    time.Duration // of the first such failure, by Config.Now
+	silentSince time.Time     // the earliest start of a failed call
+}
+
+// New returns a closed breaker. Once ctx ends, it starts no more probes.
+func New(ctx context.Context, cfg Config) *Breaker {
+	return &Breaker{ctx: ctx, cfg: cfg, lastSuccess: time.Now()}
+}
+
+// IsOpen reports whether calls should fail at once.
+func (b *Breaker) IsOpen() bool { return b.open.Load() }
+
+// Outage returns how long calls have been failing.
+func (b *Breaker) Outage() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.failing {
+		return 0
+	}
+	return b.cfg.Now() - b.failedAt
+}
+
+// RecordSuccess records that the shard has answered.
+func (b *Breaker) RecordSuccess() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.lastSuccess, b.failing = time.Now(), false
+	if b.open.Swap(false) {
+		b.cfg.OnClose()
+	}
+}
+
+// RecordFailure records that a call got no answer. start is when it began to wait.
+func (b *Breaker) RecordFailure(start time.Time, cause error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.ctx.Err() != nil {
+		return
+	}
+	if !b.failing {
+		b.failing, b.failedAt, b.silentSince = true, b.cfg.Now(), start
+	} else if start.Before(b.silentSince) {
+		b.silentSince = start
+	}
+	silence := min(time.Since(b.silentSince), time.Since(b.lastSuccess))
+	if silence >= b.cfg.Delay && !b.open.Swap(true) {
+		b.cfg.OnOpen(cause)
+	}
+	if !b.probing {
+		b.probing = true
+		b.cfg.Go(b.probeWhileFailing)
+	}
+}
+
+func (b *Breaker) probeWhileFailing() {
+	for b.awaitNextProbe() {
+		start := time.Now()
+		if err := b.cfg.Probe(); err != nil {
+			b.RecordFailure(start, err)
+		} else {
+			b.RecordSuccess()
+		}
+	}
+}
+
+// awaitNextProbe pauses, and reports whether a probe is still needed. The pause leaves most of Delay for
+// the probe's answer.
+func (b *Breaker) awaitNextProbe() bool {
+	select {
+	case <-time.After(b.cfg.Delay / 10):
+	case <-b.ctx.Done():
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.probing = b.failing && b.ctx.Err() == nil
+	return b.probing
+}

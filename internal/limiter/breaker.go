@@ -1,0 +1,48 @@
+package limiter
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/breaker"
+)
+
+// breaker returns a shard's circuit breaker. While it is open, failure rules decide at once.
+func (l *Limiter) breaker(shard uint32) *breaker.Breaker {
+	b, ok := l.breakers.Load(shard)
+	if !ok {
+		b, _ = l.breakers.LoadOrStore(shard, l.newBreaker(shard))
+	}
+	return b.(*breaker.Breaker)
+}
+
+func (l *Limiter) newBreaker(shard uint32) *breaker.Breaker {
+	return breaker.New(l.background, breaker.Config{
+		Delay: ruleTimeout / 2,
+		Now:   l.clock.Now,
+		Go:    func(f func()) { go f() },
+		Probe: func() error {
+			if _, err := l.doInBackground(l.newProbe(shard), ruleTimeout); isUnavailable(err) {
+				return err
+			}
+			return nil
+		},
+		OnOpen: func(cause error) {
+			l.logger.Warn("a shard is not responding; each policy's on_unavailable decides its takes", "shard", shard, "error", cause)
+		},
+		OnClose: func() { l.logger.Info("a shard is responding again", "shard", shard) },
+	})
+}
+
+// newProbe returns a peek for a shard. It has its own limit, because a policy could be deleted during the outage.
+func (l *Limiter) newProbe(shard uint32) *api.Batch {
+	key := "probe"
+	for i := 0; i < api.Slots && l.catalog.Route(api.Slot(key)) != shard; i++ {
+		key = "probe-" + strconv.Itoa(i)
+	}
+	limit := api.External(api.RedisPolicy, api.LimitInfo{Rate: 1, Per: int64(time.Second), Burst: 1})
+	b := new(api.Batch)
+	b.Add(api.Op{Kind: api.Peek, Policy: b.Ref(limit), Key: key})
+	return b
+}

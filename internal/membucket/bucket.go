@@ -1,0 +1,234 @@
+package membucket
+
+import (
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// bucket holds the limits of a policy for one key in this process, for soft mode and for the "local" failure rule.
+//
+// Takes spend from the pot in its fast path. When the pot is empty or old, the next take
+// refills the levels, charges them what was spent from the pot, and puts all their tokens
+// into a new pot. Refilling comes first, so a pot never admits more than the levels would.
+type bucket struct {
+	source uint8 // api.FromSoft or api.FromLocal
+	fast   *fastPath
+
+	mu         sync.Mutex
+	state      *StoreState
+	refilledAt int64   // when levels were last refilled
+	levels     []level // one per limit in state.Set; they include the tokens in the pot
+	spent      int64   // tokens that no sync has reported yet
+	used       bool    // there was a take since the last sync
+	ended      bool    // no more takes
+}
+
+// potLifetime bounds the time between two refills, which limits the error caused by refilling before charging.
+const potLifetime = int64(10 * time.Millisecond)
+
+// newBucket returns a full bucket.
+func newBucket(source uint8, fast *fastPath, state *StoreState, now int64) *bucket {
+	b := &bucket{source: source, fast: fast, state: state, refilledAt: now, levels: make([]level, len(state.Set.Limits))}
+	for i := range b.levels {
+		b.levels[i] = level{tokens: state.Set.Limits[i].Burst}
+	}
+	return b
+}
+
+// take decides a take that the fast path could not.
+func (b *bucket) take(now, cost int64) Decision {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if d, ok := b.fast.take(now, cost); ok {
+		return d
+	}
+	if b.ended || cost > b.state.minBurst {
+		return Decision{Verdict: AskStore} // the store explains why a cost is too high
+	}
+	b.used = true
+	b.advance(now)
+	if d := b.deny(now, cost); d != nil {
+		return d.decision(now, cost)
+	}
+	return b.fillPot(now, cost)
+}
+
+// peek is like take, but spends nothing.
+func (b *bucket) peek(now, cost int64) Decision {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	cost = max(1, cost)
+	if b.ended || cost > b.state.minBurst {
+		return Decision{Verdict: AskStore}
+	}
+	b.advance(now)
+	defer b.advance(now) // empties the fast path, so that the next take wakes an idle entry
+	if d := b.deny(now, cost); d != nil {
+		return d.decision(now, cost)
+	}
+	return b.fillPot(now, 0)
+}
+
+// advance closes the pot, refills the levels, and charges them what was spent. b.mu is held.
+func (b *bucket) advance(now int64) {
+	now = max(now, b.refilledAt)
+	var spent int64
+	if p := b.fast.pot.Swap(nil); p != nil {
+		spent = p.close()
+	}
+	b.fast.denial.Store(nil)
+	for i := range b.levels {
+		l := &b.state.Set.Limits[i]
+		b.levels[i].advance(l, b.refilledAt, now)
+		b.levels[i].charge(l, now, spent)
+	}
+	b.refilledAt = now
+	b.spent += spent
+	b.used = b.used || spent > 0
+}
+
+// deny remembers and returns the denial of a take. It returns nil if there are enough tokens.
+// Call advance first: there must be no pot, so that the next allowed take ends the denial.
+func (b *bucket) deny(now, cost int64) *denial {
+	wait, binding := int64(0), 0
+	for i := range b.levels {
+		if w := b.levels[i].timeUntil(&b.state.Set.Limits[i], now, cost); w > wait {
+			wait, binding = w, i
+		}
+	}
+	if wait == 0 {
+		return nil
+	}
+	l, v := &b.state.Set.Limits[binding], &b.levels[binding]
+	d := &denial{
+		source: b.source, minCost: cost, maxCost: cost, binding: binding, state: b.state, left: max(0, v.tokens),
+		retryAt: now + wait, resetAt: now + v.timeUntil(l, now, l.Burst),
+		until: now + min(wait, potLifetime), // not longer, so that the next sync notices the demand
+	}
+	b.fast.denial.Store(d)
+	return d
+}
+
+// fillPot puts the tokens of the levels into a new pot, and spends cost tokens from it. Call advance
+// first. There must be enough tokens.
+func (b *bucket) fillPot(now, cost int64) Decision {
+	p := &pot{source: b.source, state: b.state, granted: api.MaxCost, until: now + potLifetime}
+	for i := range b.levels {
+		v := &b.levels[i]
+		p.granted = min(p.granted, v.tokens)
+		if v.end != 0 {
+			p.until = min(p.until, v.end)
+		}
+		if b.tighter(i, p.binding) {
+			p.binding = i
+		}
+	}
+	l, v := &b.state.Set.Limits[p.binding], &b.levels[p.binding]
+	p.extra = v.tokens - p.granted
+	p.perToken = perToken(l)
+	switch {
+	case !isWindow(l):
+		p.resetAt = now + v.timeUntil(l, now, l.Burst)
+	case v.end != 0:
+		p.resetAt = v.end
+	default:
+		p.resetAt = now + period(l)
+	}
+	left := p.granted - cost
+	p.tokens.Store(left)
+	b.fast.pot.Store(p)
+	return p.allowed(now, left)
+}
+
+// tighter reports whether limit i has fewer tokens than limit j, each relative to its burst.
+func (b *bucket) tighter(i, j int) bool {
+	l := b.state.Set.Limits
+	return api.Tighter(b.levels[i].tokens, l[i].Burst, b.levels[j].tokens, l[j].Burst)
+}
+
+// fullAt returns when the bucket will be full if nobody takes from it.
+func (b *bucket) fullAt(now int64) int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.advance(now)
+	at := now
+	for i := range b.levels {
+		l := &b.state.Set.Limits[i]
+		at = max(at, now+b.levels[i].timeUntil(l, now, l.Burst))
+	}
+	return at
+}
+
+// update sets the levels from the store's response, which describes the store's bucket at some time
+// between asked and now. Tokens spent here that the store does not know of are subtracted.
+//
+// The true level is at least what the store said, and at most that plus the refill since
+// asked. If the local level is in that range, update keeps it: it is exact if nobody else spends,
+// however slow the store is.
+func (b *bucket) update(now, asked int64, state *StoreState) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.advance(now)
+	edited := b.state.Set.Revision != state.Set.Revision || len(b.levels) != len(state.Set.Limits)
+	if edited {
+		b.levels = make([]level, len(state.Set.Limits))
+	}
+	b.state = state
+	for i := range b.levels {
+		l, v := &state.Set.Limits[i], &b.levels[i]
+		local := *v
+		v.setTo(l, now, state.Values[i])
+		v.charge(l, now, b.spent)
+		if !edited && !isWindow(l) && v.less(local) {
+			v.refill(l, now-asked)
+			if local.less(*v) {
+				*v = local
+			}
+		}
+	}
+}
+
+// refund returns tokens that were spent here. It returns false if the store has already been
+// told about them.
+func (b *bucket) refund(now, tokens int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.advance(now)
+	if b.spent < tokens {
+		return false
+	}
+	b.spent -= tokens
+	for i := range b.levels {
+		b.levels[i].refund(&b.state.Set.Limits[i], tokens)
+	}
+	return true
+}
+
+// drainSpent returns the spent tokens, which the caller charges in the store, and whether
+// there was a take since the last call.
+func (b *bucket) drainSpent(now int64) (spent int64, used bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.advance(now)
+	spent, used = b.spent, b.used
+	b.spent, b.used = 0, false
+	return spent, used
+}
+
+// restoreSpent takes back tokens from drainSpent that the store has not charged.
+func (b *bucket) restoreSpent(tokens int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.spent += tokens
+	b.used = b.used || tokens > 0
+}
+
+// end makes sure that nothing more is spent.
+func (b *bucket) end(now int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.advance(now)
+	b.ended = true
+}

@@ -1,0 +1,95 @@
+package membucket
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+// A local bucket never admits more than burst and rate allow. Under constant demand, it
+// admits not much less, unless the bucket is tiny.
+func TestALocalBucketIsExact(t *testing.T) {
+	seed := testutil.Seed(t)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	for range 50 {
+		rate, per, burst := 1+rng.Int64N(1000), 1+rng.Int64N(10*second), 1+rng.Int64N(1000)
+		set := &api.SetInfo{Limits: []api.LimitInfo{{Rate: rate, Per: per, Burst: burst}}}
+		table := newTestTable()
+		b := newBucket(api.FromSoft, new(fastPath), table.newState(set, nil), 1)
+		m := meter{rate: rate, per: per, burst: burst, level: burst * per, at: 1}
+		now, denied := int64(1), 0
+		for range 5000 {
+			now += rng.Int64N(2*per/rate + 1)
+			cost := 1 + rng.Int64N(min(3, burst))
+			d := b.take(now, cost)
+			if d.Verdict == Allowed {
+				m.admit(now, cost)
+				continue
+			}
+			denied++
+			// The same take succeeds after RetryAfter.
+			if rng.IntN(10) == 0 {
+				now += d.RetryAfter
+				d = b.take(now, cost)
+				if d.Verdict != Allowed {
+					t.Fatalf("rate %d per %d, burst %d: denied again after RetryAfter: %+v", rate, per, burst, d)
+				}
+				m.admit(now, cost)
+			}
+		}
+		if m.excess > 0 {
+			t.Fatalf("rate %d per %d, burst %d: %d over the limit", rate, per, burst, m.excess)
+		}
+		if denied > 0 && burst > 50 && float64(m.total) < 0.9*float64(rate)*(float64(now)/float64(per)) {
+			t.Errorf("rate %d per %d, burst %d: only %d passed; want 90%% of the rate", rate, per, burst, m.total)
+		}
+	}
+}
+
+// A local window begins with the first take, or ends when the store says.
+func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
+	set := &api.SetInfo{Limits: []api.LimitInfo{{Algorithm: api.FixedWindow, Rate: 10, Per: second, Burst: 10}}}
+	table := newTestTable()
+	b := newBucket(api.FromSoft, new(fastPath), table.newState(set, nil), 1)
+	drain := func(now int64) (n int64) {
+		for b.take(now, 1).Verdict == Allowed {
+			n++
+		}
+		return n
+	}
+	updateFromStore := func(now int64, v api.LimitValues) {
+		state := table.newState(set, nil)
+		state.Values = []api.LimitValues{v}
+		b.drainSpent(now)
+		b.update(now, now, state)
+	}
+	start := 5 * second
+	for _, step := range []struct {
+		at, want int64
+		store    *api.LimitValues
+	}{
+		{at: start, want: 10},
+		{at: start + second - 1, want: 0},
+		{at: start + second, want: 10},
+		{at: start + 5*second + second/2, want: 10},
+		{at: start + 6*second, want: 10}, // the windows still begin at the same times
+		// In the store, the window ends in 300 ms and has 4 tokens left.
+		{at: start + 6*second + 1, store: &api.LimitValues{Remaining: 4, ResetAfter: 300_000}, want: 4},
+		{at: start + 6*second + 300_000_000, want: 0},
+		{at: start + 6*second + 300_000_001, want: 10},
+		// The store's bucket is in debt, and has a token again in 1.5 seconds.
+		{at: start + 10*second, store: &api.LimitValues{RetryAfter: 1_500_000, ResetAfter: 2_500_000}, want: 0},
+		{at: start + 11*second + second/2, want: 1},
+		{at: start + 12*second + second/2, want: 10},
+	} {
+		if step.store != nil {
+			updateFromStore(step.at, *step.store)
+		}
+		if n := drain(step.at); n != step.want {
+			t.Errorf("at %v: %d pass, want %d", time.Duration(step.at), n, step.want)
+		}
+	}
+}

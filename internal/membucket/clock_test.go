@@ -1,0 +1,70 @@
+package membucket
+
+import (
+	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Not even the first take after a suspension spends from an expired lease. Adjusting the wall
+// clock changes nothing.
+func TestALeaseExpiresWhileTheMachineIsSuspended(t *testing.T) {
+	wall, awake, boot := int64(1e18), int64(1e12), int64(1e13)
+	clock := newMachineClock(func() int64 { return boot }, func() int64 { return awake },
+		func() (int64, int64) { return wall, awake })
+	table := newTestTable()
+	set := leasedSet(1000, 1000) // its leases last 2 seconds
+	now := func() int64 { return int64(clock.Now()) + 1 }
+	e := table.put(now(), "p", "k", &set, nil)
+	e.take(now(), 1)
+	grant(t, &set, table.at(now()).sent[0], 100)
+	pass := func(d int64) { wall, awake, boot = wall+d, awake+d, boot+d }
+
+	for _, step := range []int64{3600 * second, -7200 * second} {
+		pass(second / 2)
+		wall += step
+		if d := e.take(now(), 1); d.Verdict != Allowed {
+			t.Errorf("after the wall clock was set: got %+v, want it allowed", d)
+		}
+	}
+	pass(second / 1000) // while the kernel stops the processes and starts them again
+	wall, boot = wall+60*second, boot+60*second
+	if d := e.take(now(), 1); d.Verdict == Allowed {
+		t.Error("tokens of an expired lease were spent after the machine was suspended for a minute")
+	}
+	if got, want := clock.Now(), 61*time.Second+time.Millisecond; got != want {
+		t.Errorf("the clock says %v, want %v", got, want)
+	}
+}
+
+// TestBootTimeCountsSuspension runs this test again in a time namespace whose boot clock is a
+// day ahead of its monotonic clock, as if the machine had been suspended.
+func TestBootTimeCountsSuspension(t *testing.T) {
+	const env, day = "RLSTORE_PRINT_BOOT_TIME", 24 * 3600 * second
+	if os.Getenv(env) != "" {
+		os.Stdout.WriteString("\nboot time " + strconv.FormatInt(bootTime(), 10) + "\n")
+		return
+	}
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux counts that time")
+	}
+	if d, err := exec.Command("unshare", "--user", "--time", "--boottime", "86400", "true").CombinedOutput(); err != nil {
+		t.Skipf("cannot create a time namespace: %v: %s", err, d)
+	}
+	cmd := exec.Command("unshare", "--user", "--time", "--boottime", "86400", os.Args[0], "-test.run=^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), env+"=1")
+	d, err := cmd.CombinedOutput()
+	_, line, _ := strings.Cut(string(d), "\nboot time ")
+	line, _, _ = strings.Cut(line, "\n")
+	there, bad := strconv.ParseInt(line, 10, 64)
+	if err != nil || bad != nil {
+		t.Fatalf("cannot read the boot time from the child process (%v, %v): %s", err, bad, d)
+	}
+	if ahead := there - bootTime(); ahead > day || ahead < day-3600*second {
+		t.Errorf("the clock is ahead by %v instead of a day", time.Duration(ahead))
+	}
+}

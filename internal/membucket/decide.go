@@ -1,0 +1,124 @@
+package membucket
+
+import (
+	"context"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// CanDecide reports whether a lease or a soft bucket can decide op. Only the store handles these options.
+func CanDecide(op *api.Op) bool { return op.RequestID == "" && !op.Overdraw && op.Costs == "" }
+
+// Take decides a take from a lease or a soft bucket, if [Table.Learn] has seen the key. Tokens are spent only
+// if the verdict is Allowed.
+func (t *Table) Take(policy, key string, cost int64) Decision {
+	e := t.entries.get(policy, key)
+	if e == nil {
+		return Decision{Verdict: AskStore}
+	}
+	return e.take(t.now(), cost)
+}
+
+// Decide is like Take, for callers that know the key's limits. A soft bucket also answers peeks.
+func (t *Table) Decide(policy string, op *api.Op, set *api.SetInfo) Decision {
+	if mode, ok := t.modeOf(set); !ok || mode == api.Strict || !CanDecide(op) {
+		return Decision{Verdict: AskStore}
+	}
+	now, e := t.now(), t.entries.get(policy, op.Key)
+	if e == nil || e.mode != set.Mode {
+		e = t.put(now, policy, op.Key, set, nil)
+		if e == nil || e.mode == api.Leased { // a key's first take needs no lease; there may be no second one
+			return Decision{Verdict: AskStore}
+		}
+	}
+	switch {
+	case op.Kind == api.Take:
+		return e.take(now, op.Cost)
+	case op.Kind == api.Peek && e.mode == api.Soft:
+		return e.soft.peek(now, op.Cost)
+	}
+	return Decision{Verdict: AskStore}
+}
+
+// maxWaits is how many times a take waits for a lease. If other callers spend it each time, the
+// take goes to the store.
+const maxWaits = 3
+
+// Await finishes a take of cost tokens whose verdict was Wait. It fails if ctx ends, or with the error of the
+// request for the lease.
+func (t *Table) Await(ctx context.Context, d Decision, cost int64) (Decision, error) {
+	for range maxWaits {
+		r := d.request
+		select {
+		case <-r.done:
+		case <-ctx.Done():
+			return Decision{}, ctx.Err()
+		}
+		if r.err != nil {
+			return Decision{}, r.err
+		}
+		if d = r.entry.take(t.now(), cost); d.Verdict != Wait {
+			return d, nil
+		}
+	}
+	return Decision{Verdict: AskStore}, nil
+}
+
+// ApplyFailureRule decides a take or a peek by the policy's on_unavailable. outage is how long the store has
+// been unresponsive. If the verdict is AskStore, the operation must fail.
+func (t *Table) ApplyFailureRule(policy string, op *api.Op, set *api.SetInfo, outage time.Duration) Decision {
+	expired := set.UnavailableFor > 0 && int64(outage) >= fromMillis(set.UnavailableFor)
+	switch {
+	case set.Unavailable == api.FailClosed, expired, op.Kind != api.Take && op.Kind != api.Peek:
+		return Decision{Verdict: AskStore}
+	case set.Unavailable == api.FailOpen || set.Enforcement != api.Enforce:
+		return Decision{Verdict: Allowed, Source: api.FromOpen}
+	}
+	now := t.now()
+	e := t.put(now, policy, op.Key, set, nil)
+	if e == nil {
+		return Decision{Verdict: AskStore}
+	}
+	if op.Kind == api.Peek {
+		return e.localBucket(now).peek(now, op.Cost)
+	}
+	return e.localBucket(now).take(now, op.Cost)
+}
+
+// Refund returns tokens to the [api.State.Source] that they were taken from. If it returns false, the store
+// has charged them, and must refund them.
+func (t *Table) Refund(policy, key, source string, tokens int64) bool {
+	now, e := t.now(), t.entries.get(policy, key)
+	switch source {
+	case api.SourceLease, api.SourceSoft:
+		return e != nil && e.refund(now, tokens)
+	case api.SourceLocal:
+		if e != nil {
+			e.localBucket(now).refund(now, tokens)
+		}
+		return true
+	}
+	return source == api.SourceOpen
+}
+
+// Learn records the store's answer to an operation that was not part of a [Request]. That is how the table
+// finds new keys and edited policies. It keeps neither set nor res, and sends nothing.
+func (t *Table) Learn(policy string, op *api.Op, set *api.SetInfo, res *api.Result) {
+	if res.Duplicate || op.Kind.OnHold() {
+		return
+	}
+	if e := t.entries.get(policy, op.Key); e != nil {
+		e.learn(t.now(), set, res)
+	} else if _, needed := t.modeOf(set); needed && op.Kind == api.Take {
+		t.add(t.now(), policy, op.Key, set, res)
+	}
+}
+
+// ForgetDenial makes the next take ask the store again. Call it after this process has refunded tokens or
+// reset the bucket in the store.
+func (t *Table) ForgetDenial(policy, key string) {
+	if e := t.entries.get(policy, key); e != nil {
+		e.denial.Store(nil)
+	}
+}

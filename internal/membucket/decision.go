@@ -1,0 +1,63 @@
+package membucket
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Verdict says what happened to a take.
+type Verdict uint8
+
+// The verdicts.
+const (
+	AskStore Verdict = iota // send the take to the store: a lease would not pay off, or the cost is too high
+	Allowed                 // the tokens were spent
+	Denied                  // there were too few tokens
+	Wait                    // a lease was requested; call [Table.Await]
+)
+
+// Decision is the result of a take.
+type Decision struct {
+	Verdict Verdict
+
+	// For Allowed and Denied. Times are nanoseconds from now.
+	Source     uint8 // as in [api.SetInfo]. With api.FromOpen, the fields below are empty
+	Binding    int   // index in State.Set.Limits of the tightest limit
+	Remaining  int64 // whole tokens left in the bucket, as far as this process knows
+	RetryAfter int64 // 0 if allowed
+	ResetAfter int64
+	State      *StoreState
+
+	request *Request // for Wait
+}
+
+// Final reports whether the take was allowed or denied.
+func (d *Decision) Final() bool { return d.Verdict == Allowed || d.Verdict == Denied }
+
+// StoreState is what the store last said about a bucket. It never changes.
+type StoreState struct {
+	Set     *api.SetInfo      // the policy
+	Values  []api.LimitValues // one per limit
+	Binding int               // index of the tightest limit
+	Commit  api.Commit        // of the store's response; zero if there has been none
+	Derived any               // the result of [Config.Derive]
+
+	minBurst int64
+}
+
+// newState copies a response from the store. If res is nil, the bucket is full.
+func (t *Table) newState(set *api.SetInfo, res *api.Result) *StoreState {
+	s := &StoreState{Set: set.Clone(), minBurst: api.MaxCost}
+	for _, l := range set.Limits {
+		s.minBurst = min(s.minBurst, l.Burst)
+		s.Values = append(s.Values, api.LimitValues{Remaining: l.Burst})
+	}
+	if res != nil {
+		s.Values, s.Binding, s.Commit = slices.Clone(res.Limits), res.Binding, res.Commit
+	}
+	if t.cfg.Derive != nil {
+		s.Derived = t.cfg.Derive(s)
+	}
+	return s
+}

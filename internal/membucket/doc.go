@@ -1,0 +1,28 @@
+// Package membucket decides takes from memory. The tokens come from a lease (charged by the store in advance),
+// a soft bucket (synced with the store periodically), or a local bucket (used when the store does not respond).
+// The Go client and the nodes share this code.
+//
+// To use it:
+//
+//  1. Create a [Table], with a function that sends each [Request] to the store.
+//  2. Call [Table.Take] or [Table.Decide] for each take, and do what the [Verdict] says.
+//  3. If the store decides a take, pass its answer to [Table.Learn]. If it does not answer, call
+//     [Table.ApplyFailureRule].
+//  4. Call [Table.Close] to return all leases.
+//
+// # Guarantees
+//
+//   - A lease never spends more than it was granted. It is used for at most three quarters
+//     of its life, counted from before the request. So the store learns what was spent
+//     before the lease expires, even if clocks run at slightly different speeds.
+//   - The store learns exactly how much of a lease was spent, once nobody can spend from it
+//     any more. If the lease arrived too late or not at all, it is reported as unspent.
+//   - A denial is remembered until the store's retry time, but for at most one second. So
+//     callers that were denied may notice a refund, a reset or an edited policy up to a
+//     second late. Callers that are allowed notice an edit when their lease ends.
+//   - A lease that nobody uses for half its life is returned within the next quarter.
+//   - If I processes share a soft bucket with burst B and rate r, and sync every S (including
+//     the time that a sync takes), they exceed the limit by at most (I-1)*(B+2rS) tokens over
+//     any period, as long as syncs succeed. For a window of rate R, they exceed it by at most
+//     (I-1)*R per window. A restarted process counts as a new one.
+package membucket

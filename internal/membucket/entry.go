@@ -1,0 +1,180 @@
+package membucket
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// entry is one key of one policy. It is safe for concurrent use.
+//
+// Most takes spend from a pot of tokens, without a lock. In leased mode, the pot holds the tokens of a lease
+// (leased.go). In soft mode, it is filled from a bucket in this process, which is synced with the store
+// (soft.go).
+//
+// Lock order: entry.mu, then Table.mu.
+type entry struct {
+	table       *Table
+	next        atomic.Pointer[entry] // in the same chain of the index
+	policy, key string
+	mode        uint8 // never changes; if the policy's mode does, the key gets a new entry
+
+	fastPath // spends from the lease or the soft bucket
+
+	mu      sync.Mutex
+	ending  bool // the next check ends the entry; until then, only soft and local buckets still spend
+	ended   bool // removed from the table
+	state   *StoreState
+	usedAt  int64      // when a take was last noticed
+	pending *Request   // the current request for a lease or a sync
+	outbox  []*Request // sent by unlockAndSend
+	local   *bucket    // for the "local" failure rule; nil until it is needed
+
+	leasedState
+	softState
+}
+
+// take decides a take from the lease or the soft bucket, if it can.
+func (e *entry) take(now, cost int64) Decision {
+	// This is fastPath.take, but it also renews a lease that runs low.
+	if p := e.pot.Load(); p != nil && now < p.until {
+		if left, ok := p.spend(cost); ok {
+			if left < p.renewBelow && !p.renewed.Load() {
+				e.renew(now, p)
+			}
+			return p.allowed(now, left)
+		}
+	}
+	if d := e.denied(now, cost); d != nil {
+		return d.decision(now, cost)
+	}
+	switch e.mode {
+	case api.Soft:
+		return e.takeSoft(now, cost)
+	case api.Leased:
+		return e.takeLeased(now, cost)
+	}
+	return Decision{Verdict: AskStore}
+}
+
+// localBucket returns the bucket for the "local" failure rule. It starts at the level that the store last
+// reported, or full. The store never charges for tokens spent from it.
+func (e *entry) localBucket(now int64) *bucket {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.local == nil {
+		e.local = newBucket(api.FromLocal, new(fastPath), e.state, now)
+	}
+	e.usedAt = now
+	return e.local
+}
+
+// refund returns tokens that were spent here to the lease or the soft bucket. It returns
+// false if it is too late; in that case, send the refund to the store.
+func (e *entry) refund(now, tokens int64) bool {
+	switch e.mode {
+	case api.Soft:
+		return e.soft.refund(now, tokens)
+	case api.Leased:
+		p := e.pot.Load()
+		return p != nil && now < p.until && p.refund(tokens)
+	}
+	return false
+}
+
+// learn implements [Table.Learn]. If the policy's mode has changed, the next check ends the entry.
+func (e *entry) learn(now int64, set *api.SetInfo, res *api.Result) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.usedAt = now
+	switch {
+	case e.ending:
+	case !e.matchesPolicy(set):
+		e.ending = true
+		e.closeLease(now)
+		e.denial.Store(nil)
+		e.table.schedule(e, now)
+	case e.mode == api.Strict && res != nil:
+		e.update(now, e.table.newState(set, res))
+	}
+}
+
+// matchesPolicy reports whether the entry is still valid for the policy that set describes.
+func (e *entry) matchesPolicy(set *api.SetInfo) bool {
+	mode, ok := e.table.modeOf(set)
+	return ok && mode == e.mode
+}
+
+// update stores what the store said. e.mu is held.
+func (e *entry) update(now int64, state *StoreState) {
+	e.state = state
+	if state.Set.Unavailable != api.FailLocal {
+		return
+	}
+	if e.local == nil {
+		e.local = newBucket(api.FromLocal, new(fastPath), state, now)
+	}
+	e.local.drainSpent(now) // the store never charges it
+	e.local.update(now, now, state)
+}
+
+// check runs the entry's periodic maintenance, and returns when to check again. 0 means never.
+func (e *entry) check(now int64) int64 {
+	e.mu.Lock()
+	defer e.unlockAndSend()
+	switch {
+	case e.ended:
+		return 0
+	case e.ending:
+		e.end(now)
+		return 0
+	case e.mode == api.Leased:
+		return e.checkLeased(now)
+	case e.mode == api.Soft:
+		return e.checkSoft(now)
+	case now-e.usedAt >= localInterval && e.localFullAt(now) <= now:
+		e.end(now)
+		return 0
+	}
+	return now + localInterval
+}
+
+// localFullAt returns when the bucket for the "local" failure rule will be full. An idle entry must live
+// until then, because a new entry would start with a full bucket. e.mu is held.
+func (e *entry) localFullAt(now int64) int64 {
+	if e.local == nil {
+		return now
+	}
+	return e.local.fullAt(now)
+}
+
+// end returns the lease or sends a final sync, and removes the entry from the table. e.mu is held.
+func (e *entry) end(now int64) {
+	if e.ended {
+		return
+	}
+	e.ending, e.ended = true, true
+	switch e.mode {
+	case api.Leased:
+		e.endLeased(now)
+	case api.Soft:
+		e.endSoft(now)
+	}
+	e.table.remove(e)
+}
+
+// unlockAndSend releases e.mu and sends the waiting requests.
+func (e *entry) unlockAndSend() {
+	requests := e.outbox
+	e.outbox = nil
+	e.mu.Unlock()
+	for _, r := range requests {
+		r.answered = make([]bool, len(r.Ops))
+		e.table.cfg.Send(r)
+	}
+}
+
+// localInterval is how often the table checks an entry that exists only for the "local" failure rule.
+const localInterval = int64(10 * time.Second)

@@ -1,0 +1,127 @@
+package membucket
+
+import (
+	"sync/atomic"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// fastPath decides most takes without a lock: from the pot or from a cached denial. Either field may be nil.
+type fastPath struct {
+	pot    atomic.Pointer[pot]
+	denial atomic.Pointer[denial]
+}
+
+// take decides a take. If ok is false, the caller must use the slow path, which locks.
+func (f *fastPath) take(now, cost int64) (_ Decision, ok bool) {
+	if p := f.pot.Load(); p != nil && now < p.until {
+		if left, ok := p.spend(cost); ok {
+			return p.allowed(now, left), true
+		}
+	}
+	if d := f.denied(now, cost); d != nil {
+		return d.decision(now, cost), true
+	}
+	return Decision{}, false
+}
+
+// denied returns the denial that applies to a take, or nil.
+func (f *fastPath) denied(now, cost int64) *denial {
+	if d := f.denial.Load(); d != nil && now < d.until && cost >= d.minCost && cost <= d.maxCost {
+		return d
+	}
+	return nil
+}
+
+// pot holds tokens that may be spent from memory until a certain time. They are already
+// charged, in the store or in a local bucket. Concurrent takes share only an atomic counter,
+// not a lock.
+type pot struct {
+	tokens  atomic.Int64 // tokens left, or potClosed
+	renewed atomic.Bool  // the next lease was requested, because this one runs low
+
+	// These never change.
+	source     uint8
+	until      int64 // when the pot expires
+	granted    int64 // tokens at the start
+	renewBelow int64 // with fewer tokens left, the next lease is requested
+	extra      int64 // tokens of the bucket that are not in the pot
+	binding    int   // index in state.Set.Limits of the tightest limit
+	state      *StoreState
+
+	// If nobody spends from the pot, the bucket is full at resetAt. Each token spent adds
+	// perToken nanoseconds. For a lease, perToken is 0: the store has already charged all its
+	// tokens, so resetAt counts them as spent.
+	resetAt, perToken int64
+
+	// Only for a lease.
+	id          api.HoldID
+	requestedAt int64
+
+	counted int64 // spent tokens already added to the demand; guarded by entry.mu
+}
+
+// potClosed is the value of pot.tokens once nothing more may be spent.
+const potClosed = -1
+
+// spend takes cost tokens, or none.
+func (p *pot) spend(cost int64) (left int64, ok bool) {
+	for {
+		have := p.tokens.Load()
+		if have < cost {
+			return 0, false
+		}
+		if p.tokens.CompareAndSwap(have, have-cost) {
+			return have - cost, true
+		}
+	}
+}
+
+// refund returns spent tokens to the pot. It returns false if the pot is closed or the tokens
+// cannot have come from it.
+func (p *pot) refund(tokens int64) bool {
+	for {
+		have := p.tokens.Load()
+		if have < 0 || have+tokens > p.granted {
+			return false
+		}
+		if p.tokens.CompareAndSwap(have, have+tokens) {
+			return true
+		}
+	}
+}
+
+// spent returns the tokens spent so far. The pot must not be closed.
+func (p *pot) spent() int64 { return p.granted - p.tokens.Load() }
+
+// close closes the pot and returns the tokens that were spent from it. Call it only once.
+func (p *pot) close() (spent int64) { return p.granted - p.tokens.Swap(potClosed) }
+
+// allowed returns the decision of an allowed take. left is what remains in the pot.
+func (p *pot) allowed(now, left int64) Decision {
+	return Decision{
+		Verdict: Allowed, Source: p.source, Binding: p.binding, State: p.state, Remaining: left + p.extra,
+		ResetAfter: max(0, p.resetAt-now) + (p.granted-left)*p.perToken,
+	}
+}
+
+// denial is a cached denial. Until it expires, it applies to all takes of minCost to maxCost tokens.
+type denial struct {
+	minCost, maxCost int64
+
+	source   uint8
+	until    int64
+	retryAt  int64 // when a take of minCost may succeed
+	perToken int64 // how much longer to wait for each additional token
+	resetAt  int64 // when the bucket will be full
+	left     int64
+	binding  int
+	state    *StoreState
+}
+
+func (d *denial) decision(now, cost int64) Decision {
+	return Decision{
+		Verdict: Denied, Source: d.source, Binding: d.binding, State: d.state, Remaining: d.left,
+		RetryAfter: max(1, d.retryAt-now) + (cost-d.minCost)*d.perToken, ResetAfter: max(1, d.resetAt-now),
+	}
+}

@@ -1,0 +1,244 @@
+package membucket
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// In leased mode, the pot of the entry's fast path holds the tokens of a lease.
+//
+// When the pot runs low, the entry requests the next lease. It replaces the old one, whose
+// unspent tokens are returned. If a take needs more than the pot has, it waits for a new
+// lease. In that case the old lease is returned first, in the same batch, so that its tokens
+// can be part of the new one.
+//
+// If a lease expires before the store learns what was spent, all of it counts as spent. So a lease is
+// sized to last for a quarter of its life, and is replaced or returned at half its life. If the new one is
+// late, the old one still ends at three quarters.
+
+// leasedState is the part of an [entry] that only leased mode uses. entry.mu guards it.
+type leasedState struct {
+	demand     demand
+	lastLeft   int64        // tokens left in the pot at the last check
+	unreported []endedLease // the store does not know yet what was spent from them
+	reporting  int          // requests under way that only report leases that have ended
+}
+
+// endedLease is a lease that this process no longer spends from.
+type endedLease struct {
+	id      api.HoldID
+	spent   int64
+	expires int64 // when to stop reporting it: after twice the TTL, because the store may have granted it late
+}
+
+// maxDenialAge bounds how long it takes denied callers to notice a refund, a reset or an edited
+// policy.
+const maxDenialAge = int64(time.Second)
+
+// ttl returns the lifetime of a lease in nanoseconds.
+func (e *entry) ttl() int64 { return fromMillis(e.state.Set.LeaseTTL) }
+
+// quarterTTL returns a quarter of a lease's life. An entry is checked that often.
+func (e *entry) quarterTTL() int64 { return e.ttl() / 4 }
+
+// takeLeased decides a take that the fast path could not.
+func (e *entry) takeLeased(now, cost int64) Decision {
+	e.mu.Lock()
+	defer e.unlockAndSend()
+	if d, ok := e.fastPath.take(now, cost); ok { // a new lease has arrived in the meantime
+		return d
+	}
+	if e.ending || cost > e.state.minBurst {
+		return Decision{Verdict: AskStore}
+	}
+	e.usedAt = now
+	e.countDemand(now, cost)
+	if e.pending == nil {
+		if e.pot.Load() == nil && e.demand.forecast(now, e.quarterTTL()) < 2*cost {
+			return Decision{Verdict: AskStore} // a lease is unlikely to serve a second take
+		}
+		e.closeLease(now)
+		e.requestLease(now, cost)
+	}
+	return Decision{Verdict: Wait, request: e.pending}
+}
+
+// renew requests the next lease because p runs low. It does so only once per pot.
+func (e *entry) renew(now int64, p *pot) {
+	if !p.renewed.CompareAndSwap(false, true) {
+		return
+	}
+	e.mu.Lock()
+	defer e.unlockAndSend()
+	if e.ending || e.pending != nil || e.pot.Load() != p {
+		return
+	}
+	if d := e.denial.Load(); d != nil && now < d.until {
+		return
+	}
+	e.usedAt = now
+	e.countDemand(now, 0)
+	e.requestLease(now, 1)
+}
+
+// countDemand adds wanted tokens to the demand, plus those spent since the last call. e.mu is held.
+func (e *entry) countDemand(now, wanted int64) {
+	if p := e.pot.Load(); p != nil {
+		spent := p.spent()
+		wanted += spent - p.counted
+		p.counted = spent
+	}
+	e.demand.add(now, e.quarterTTL(), wanted)
+}
+
+// requestLease requests a lease of at least need tokens, and reports leases that have ended.
+// e.mu is held, and e.pending is nil.
+func (e *entry) requestLease(now, need int64) {
+	want := min(max(need, e.demand.forecast(now, e.quarterTTL())), e.state.minBurst)
+	r := e.newRequest(now, e.drainUnreported(now))
+	r.need = need
+	r.Ops = append(r.Ops, api.Op{
+		Kind: api.Lease, Key: e.key, Cost: want,
+		Hold: &api.Hold{ID: e.table.newID(e.key), TTL: e.state.Set.LeaseTTL, Need: need},
+	})
+	e.queuePending(r)
+}
+
+// drainUnreported returns the ended leases to report. It drops those that have expired in the
+// store. e.mu is held.
+func (e *entry) drainUnreported(now int64) []endedLease {
+	expired := func(l endedLease) bool { return now >= l.expires }
+	ended := slices.DeleteFunc(e.unreported, expired)
+	e.unreported = nil
+	return ended
+}
+
+// reportEnded reports ended leases, if there are any. e.mu is held.
+func (e *entry) reportEnded(now int64) {
+	if ended := e.drainUnreported(now); len(ended) > 0 {
+		e.reporting++
+		e.outbox = append(e.outbox, e.newRequest(now, ended))
+	}
+}
+
+// closeLease ends the current lease, if there is one. e.mu is held.
+func (e *entry) closeLease(now int64) {
+	p := e.pot.Load()
+	if p == nil || e.mode != api.Leased {
+		return
+	}
+	e.countDemand(now, 0)
+	e.pot.Store(nil)
+	spent := p.close()
+	e.demand.add(now, e.quarterTTL(), spent-p.counted)
+	e.unreported = append(e.unreported, endedLease{p.id, spent, p.requestedAt + 2*e.ttl()})
+	e.table.stats.spent.add(spent)
+}
+
+// handleLeaseResult starts the granted lease, or returns it if it can't be used. e.mu is held.
+func (e *entry) handleLeaseResult(now int64, r *Request) {
+	e.table.stats.granted.add(r.granted)
+	hold := r.Ops[r.leaseOrSync].Hold
+	ttl := fromMillis(hold.TTL)
+	until := r.createdAt + ttl/4*3
+	failed := !r.answered[r.leaseOrSync]
+	usable := r.granted > 0 && now < until && !e.ending && e.matchesPolicy(r.state.Set)
+	if !usable && (r.granted > 0 || failed) {
+		// The store may have granted the lease; nothing was spent from it.
+		e.unreported = append(e.unreported, endedLease{hold.ID, 0, r.createdAt + 2*ttl})
+	}
+	switch {
+	case failed:
+		return // a later request reports the lease
+	case r.rejected || !e.matchesPolicy(r.state.Set):
+		e.end(now)
+	default:
+		e.update(now, r.state)
+		if usable {
+			e.startLease(now, r, until)
+		} else if r.granted == 0 {
+			e.cacheDenial(now, r)
+		}
+	}
+	e.reportEnded(now)
+}
+
+// startLease replaces the current lease with a new one. e.mu is held.
+func (e *entry) startLease(now int64, r *Request, until int64) {
+	e.closeLease(now)
+	v := r.state.Values[r.state.Binding]
+	p := &pot{
+		source: api.FromLease, id: r.Ops[r.leaseOrSync].Hold.ID, requestedAt: r.createdAt, until: until,
+		granted: r.granted, renewBelow: r.granted / 4, extra: v.Remaining,
+		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfter),
+	}
+	p.tokens.Store(r.granted)
+	e.lastLeft = r.granted
+	e.denial.Store(nil)
+	e.pot.Store(p)
+}
+
+// cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. e.mu is held.
+func (e *entry) cacheDenial(now int64, r *Request) {
+	v := r.state.Values[r.state.Binding]
+	retry := max(1, fromMicros(v.RetryAfter))
+	e.denial.Store(&denial{
+		source: api.FromLease, minCost: r.need, maxCost: r.state.minBurst,
+		state: r.state, binding: r.state.Binding, left: v.Remaining,
+		perToken: perToken(&r.state.Set.Limits[r.state.Binding]),
+		retryAt:  now + retry, until: now + min(retry, maxDenialAge),
+		resetAt: now + fromMicros(v.ResetAfter),
+	})
+}
+
+// checkLeased renews or closes an aging lease, and ends an idle entry. It returns when to check again. 0
+// means never. e.mu is held.
+func (e *entry) checkLeased(now int64) int64 {
+	next := now + e.quarterTTL()
+	p := e.pot.Load()
+	if p == nil {
+		allSettled := e.pending == nil && e.reporting == 0 && len(e.unreported) == 0
+		if allSettled && now-e.usedAt >= e.ttl()/2 && e.localFullAt(now) <= now {
+			e.end(now)
+			return 0
+		}
+		e.reportEnded(now)
+		return next
+	}
+	e.countDemand(now, 0)
+	if left := p.tokens.Load(); left != e.lastLeft {
+		e.lastLeft, e.usedAt = left, now
+	}
+	half := p.requestedAt + e.ttl()/2
+	switch {
+	case now >= p.until || now-e.usedAt >= e.ttl()/2:
+		e.closeLease(now)
+	case now < half:
+		next = min(next, half)
+	case e.pending != nil: // the next lease is on its way
+	case e.demand.forecast(now, e.quarterTTL()) > 1:
+		e.requestLease(now, 1)
+	default:
+		e.closeLease(now)
+	}
+	e.reportEnded(now)
+	return next
+}
+
+// endLeased returns the lease. e.mu is held.
+func (e *entry) endLeased(now int64) {
+	e.closeLease(now)
+	e.denial.Store(nil)
+	e.reportEnded(now)
+}
+
+// newID returns a new id for a lease on key.
+func (t *Table) newID(key string) api.HoldID {
+	var random [14]byte
+	binary.LittleEndian.PutUint64(random[:], t.cfg.Random())
+	binary.LittleEndian.PutUint64(random[6:], t.cfg.Random())
+	return api.NewHoldID(key, random)
+}

@@ -1,0 +1,168 @@
+package membucket
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+func leasedSet(rate, burst int64) api.SetInfo {
+	return api.SetInfo{Policy: "p", Revision: 1, Mode: api.Leased, LeaseTTL: 2000,
+		Limits: []api.LimitInfo{{Name: "l", Rate: rate, Per: second, Burst: burst}}}
+}
+
+// Hundreds of processes take leases on one bucket. Their clocks drift; they crash, lose their
+// connection, and lose messages. After every step of the store, charged = spent + returned +
+// expired + outstanding. Each lease is settled for exactly what was spent, and nothing is
+// spent from it afterwards. No period admits more than burst and rate allow.
+func TestNothingIsSpentTwice(t *testing.T) {
+	first := testutil.Seed(t)
+	for seed := first; seed < first+2; seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(seed, 0))
+			w := newWorld(t, seed, leasedSet(200+rng.Int64N(20_000), 100+rng.Int64N(5000)))
+			var peers []*peer
+			for range 200 {
+				p := w.newPeer()
+				p.clockRate += rng.Int64N(20_001) - 10_000 // up to 1% off
+				p.offset += rng.Int64N(1e15)
+				p.delay = 1 + rng.Int64N(20_000_000)
+				p.lossy = rng.IntN(3) == 0
+				peers = append(peers, p)
+				startWorkload(w, p, rng)
+			}
+			w.run(8 * second)
+			for _, p := range peers {
+				if !p.dead {
+					p.partitioned, p.lossy = false, false
+					p.table.Close(noWait())
+				}
+			}
+			w.run(16 * second)
+			w.store.advance(w.now)
+			w.store.checkBalance()
+			if w.store.outstanding != 0 {
+				t.Errorf("%d tokens are still outstanding at the end", w.store.outstanding)
+			}
+			if w.meter.excess > 0 {
+				t.Errorf("%d tokens more than burst and rate allow", w.meter.excess)
+			}
+			if w.meter.total == 0 || w.store.returned == 0 || w.store.expired == 0 {
+				t.Errorf("admitted %d, returned %d, expired %d: some cases did not happen",
+					w.meter.total, w.store.returned, w.store.expired)
+			}
+			t.Logf("admitted %d of %d; leases: charged %d, spent %d, returned %d, expired %d", w.meter.total,
+				w.store.burst+w.store.rate*8, w.store.charged, w.store.spent, w.store.returned, w.store.expired)
+		})
+	}
+}
+
+// startWorkload makes p take tokens for 8 seconds. Now and then it idles, loses its connection or crashes.
+func startWorkload(w *world, p *peer, rng *rand.Rand) {
+	pause := 1 + rng.Int64N(second/2)
+	var work func()
+	work = func() {
+		if p.dead || w.now > 8*second {
+			return
+		}
+		for range 1 + rng.IntN(5) {
+			p.take(1 + rng.Int64N(4))
+		}
+		switch rng.IntN(300) {
+		case 0:
+			p.dead = true
+			return
+		case 1:
+			p.partitioned = true
+			w.after(rng.Int64N(5*second), func() { p.partitioned = false })
+		case 2: // idle for a while
+			w.after(3*second, work)
+			return
+		}
+		w.after(rng.Int64N(2*pause), work)
+	}
+	w.after(rng.Int64N(second), work)
+}
+
+// grant answers a request with a lease of up to limit tokens.
+func grant(t *testing.T, set *api.SetInfo, r *Request, limit int64) (granted int64) {
+	t.Helper()
+	for i := range r.Ops {
+		op := &r.Ops[i]
+		res := &api.Result{Status: api.StatusSettled, Hold: &api.HoldOutcome{}}
+		if op.Kind == api.Lease {
+			granted = max(op.Hold.Need, min(op.Cost, limit))
+			res = &api.Result{
+				Status: api.StatusLeased, Limits: []api.LimitValues{{Remaining: 50, ResetAfter: 1000}},
+				Hold: &api.HoldOutcome{ID: op.Hold.ID, Granted: granted},
+			}
+		}
+		r.Result(i, set, res)
+	}
+	r.End(nil)
+	return granted
+}
+
+// The life of a lease is counted from before the request.
+func TestALateLeaseIsNotSpent(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		table := newTestTable()
+		set := leasedSet(1000, 1000)
+		e := table.put(1, "p", "k", &set, nil)
+		e.take(2, 1)
+		at := 2 * second * 3 / 4
+		if late {
+			at += 10
+		}
+		if want := grant(t, &set, table.at(at).sent[0], 100); table.Stats().Granted != want {
+			t.Errorf("late=%v: got %+v, want %d granted", late, table.Stats(), want)
+		}
+		if got := e.take(at, 1).Verdict == Allowed; got == late {
+			t.Errorf("late=%v, allowed=%v; want only a timely lease to be spent", late, got)
+		}
+		if late && (len(table.sent) < 2 || table.sent[1].Ops[0].Kind != api.Settle || table.sent[1].Ops[0].Cost != 0) {
+			t.Error("the late lease was not returned")
+		}
+	}
+}
+
+// A denial applies to takes of at least the same cost, until the store's retry time, but for at
+// most a second.
+func TestADenialIsRemembered(t *testing.T) {
+	table := newTestTable()
+	set := leasedSet(10, 10)
+	deny := func(now int64, retry uint64) {
+		t.Helper()
+		r := table.at(now).sent[len(table.sent)-1]
+		r.Result(len(r.Ops)-1, &set,
+			&api.Result{Status: api.StatusDenied, Limits: []api.LimitValues{{RetryAfter: retry, ResetAfter: retry}}})
+		r.End(nil)
+	}
+	e := table.put(1, "p", "k", &set, nil)
+	e.take(10, 5)
+	deny(20, 300_000)
+	if d := e.take(second/10, 5); d.Verdict != Denied || d.RetryAfter != 300_000_000+20-second/10 {
+		t.Errorf("got %+v, want a denial until the store's retry time", d)
+	}
+	if d := e.take(second/10, 2); d.Verdict != Wait {
+		t.Errorf("a smaller take was not sent to the store: %+v", d)
+	}
+	deny(second/10, 5_000_000)
+	if d := e.take(second, 2); d.Verdict != Denied || d.RetryAfter != 5*second+second/10-second {
+		t.Errorf("got %+v, want a denial until the store's retry time", d)
+	}
+	if d := e.take(second, 11); d.Verdict != AskStore {
+		t.Errorf("the store should explain that this exceeds the burst: %+v", d)
+	}
+	if d := e.take(second+second/10, 2); d.Verdict != Wait {
+		t.Errorf("the denial is older than a second: got %+v, want Wait", d)
+	}
+	deny(second+second/10, 5_000_000)
+	table.ForgetDenial("p", "k")
+	if d := e.take(second+second/10, 2); d.Verdict != Wait {
+		t.Errorf("the denial was not forgotten: %+v", d)
+	}
+}

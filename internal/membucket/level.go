@@ -1,0 +1,147 @@
+package membucket
+
+import (
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// level is the state of one limit of a local bucket.
+//
+// For a token bucket, tokens counts whole tokens, and frac the fraction, in units of 1/per
+// token, as in the store. For a window, tokens counts those left in the window that ends at
+// end. If end is 0, no window has begun, and the next take begins one. Negative tokens are a
+// debt, which is paid by the refill or by later windows.
+//
+// Between responses from the store, a sliding window is treated as a fixed one.
+type level struct {
+	tokens int64
+	frac   uint64
+	end    int64
+}
+
+const (
+	minTokens = -1 << 53       // largest debt
+	forever   = int64(1) << 61 // nanoseconds; small enough to be added to a time
+)
+
+func isWindow(l *api.LimitInfo) bool { return l.Algorithm != api.TokenBucket }
+
+// period returns the length of a window in nanoseconds.
+func period(l *api.LimitInfo) int64 { return int64(l.Window()) }
+
+// perToken returns the nanoseconds until the next token, rounded up. It is 0 for a window,
+// whose tokens all return at once.
+func perToken(l *api.LimitInfo) int64 {
+	if isWindow(l) {
+		return 0
+	}
+	return min((l.Per+l.Rate-1)/l.Rate, forever/l.Burst)
+}
+
+// advance moves v from one time to a later one.
+func (v *level) advance(l *api.LimitInfo, from, to int64) {
+	switch {
+	case !isWindow(l):
+		v.refill(l, to-from)
+	case v.end != 0 && to >= v.end:
+		n := (to-v.end)/period(l) + 1 // windows that have begun since
+		if v.tokens >= 0 || n > (l.Burst-v.tokens)/l.Burst {
+			v.tokens = l.Burst
+		} else {
+			v.tokens = min(l.Burst, v.tokens+n*l.Burst)
+		}
+		v.end += n * period(l)
+	}
+}
+
+// refill adds the tokens that accrue in dt nanoseconds.
+func (v *level) refill(l *api.LimitInfo, dt int64) {
+	tokens, frac := api.Inflow(uint64(l.Rate), uint64(l.Per), uint64(max(0, dt)), v.frac)
+	if v.tokens >= l.Burst || tokens >= uint64(l.Burst-v.tokens) {
+		*v = level{tokens: l.Burst}
+		return
+	}
+	v.tokens, v.frac = v.tokens+int64(tokens), frac
+}
+
+// less reports whether v has fewer tokens than w. Both describe the same token bucket.
+func (v level) less(w level) bool {
+	return v.tokens < w.tokens || v.tokens == w.tokens && v.frac < w.frac
+}
+
+// charge subtracts tokens. The result may be a debt.
+func (v *level) charge(l *api.LimitInfo, now, tokens int64) {
+	if tokens > 0 && v.end == 0 && isWindow(l) {
+		v.end = now + period(l)
+	}
+	v.tokens = max(v.tokens-tokens, minTokens)
+}
+
+// refund adds tokens, up to the burst.
+func (v *level) refund(l *api.LimitInfo, tokens int64) {
+	v.tokens += tokens
+	if v.tokens >= l.Burst {
+		v.tokens, v.frac = l.Burst, 0
+	}
+}
+
+// timeUntil returns the nanoseconds until there are want tokens. want is at most the burst.
+func (v *level) timeUntil(l *api.LimitInfo, now, want int64) int64 {
+	switch {
+	case v.tokens >= want:
+		return 0
+	case !isWindow(l):
+		return int64(min(api.InflowTime(uint64(l.Rate), uint64(l.Per), uint64(want-v.tokens), v.frac), uint64(forever)))
+	}
+	n := int64(1) // windows to wait for
+	if v.tokens < 0 {
+		n = (want - v.tokens + l.Burst - 1) / l.Burst
+	}
+	if n > forever/period(l) {
+		return forever
+	}
+	return v.end - now + (n-1)*period(l)
+}
+
+// setTo sets v to the level in the store's response, as of now. It is never
+// fuller than the store's bucket, because the store rounds against the caller.
+func (v *level) setTo(l *api.LimitInfo, now int64, a api.LimitValues) {
+	retry, reset := fromMicros(a.RetryAfter), fromMicros(a.ResetAfter)
+	if !isWindow(l) {
+		*v = fullAfter(l, reset)
+		// If rounding moved the level across a whole token, trust the store's count.
+		if a.Remaining > 0 && v.tokens != a.Remaining || a.Remaining == 0 && v.tokens > 0 {
+			*v = level{tokens: a.Remaining}
+		}
+		return
+	}
+	switch {
+	case a.Remaining >= l.Burst:
+		v.tokens = l.Burst // end stays as it is
+	case a.Remaining > 0 || retry == 0:
+		v.tokens, v.end = a.Remaining, now+min(reset, period(l))
+	case retry >= reset: // the next window will be full
+		v.tokens, v.end = 0, now+retry
+	default: // in debt: the next window will have at least one token
+		v.tokens, v.end = 1-l.Burst, now+retry
+	}
+}
+
+// fullAfter returns the level of a token bucket that will be full after reset nanoseconds.
+func fullAfter(l *api.LimitInfo, reset int64) level {
+	tokens, frac := api.Inflow(uint64(l.Rate), uint64(l.Per), uint64(reset), 0)
+	if frac > 0 {
+		tokens, frac = tokens+1, uint64(l.Per)-frac
+	}
+	if tokens > uint64(l.Burst-minTokens) {
+		return level{tokens: minTokens}
+	}
+	return level{tokens: l.Burst - int64(tokens), frac: frac}
+}
+
+// fromMillis converts milliseconds to nanoseconds.
+func fromMillis(ms int64) int64 { return ms * int64(time.Millisecond) }
+
+// fromMicros converts microseconds to nanoseconds, at most forever.
+func fromMicros(us uint64) int64 { return int64(min(us, uint64(forever)/1000) * 1000) }

@@ -1,0 +1,29 @@
+package membucket
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+// A level computed from an answer of the store is never fuller than the store's bucket, even
+// one in debt. It lacks at most a token and the refill of a microsecond.
+func TestALevelFromTheStoreIsNeverTooFull(t *testing.T) {
+	seed := testutil.Seed(t)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	for range 2000 {
+		l := api.LimitInfo{Rate: 1 + rng.Int64N(1_000_000), Per: 1_000_000 + rng.Int64N(1000*second), Burst: 1 + rng.Int64N(1_000_000)}
+		s := newModelStore(t, api.SetInfo{Limits: []api.LimitInfo{l}})
+		s.level -= rng.Int64N(2*l.Burst+1)*l.Per + rng.Int64N(l.Per)
+		full := s.level
+		v := api.LimitValues{Remaining: max(0, s.level/s.per), RetryAfter: s.microsUntil(1), ResetAfter: s.microsUntil(l.Burst)}
+		var got level
+		got.setTo(&l, 1, v)
+		units := got.tokens*l.Per + int64(got.frac)
+		if units > full || full-units > l.Per+2000*l.Rate {
+			t.Fatalf("%+v: the store says %+v, which is read as %d of %d", l, v, units, full)
+		}
+	}
+}

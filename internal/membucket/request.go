@@ -1,0 +1,124 @@
+package membucket
+
+import (
+	"context"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Request asks the store to apply operations on one key: in this order, in one batch.
+// Retry it only within a session, which makes sure that it is applied once.
+//
+// The caller passes each answer to Result, and then calls End once, even if some operations
+// got no answer.
+type Request struct {
+	Policy, Key string
+	Ops         []api.Op
+
+	entry       *entry
+	createdAt   int64
+	ended       []endedLease // reported by the first operations
+	leaseOrSync int          // index in Ops of the lease or the last sync; -1 if there is none
+	need        int64        // the smallest lease that helps
+	final       bool         // the sync of an ended bucket; if it fails, it is not repeated
+	done        chan struct{}
+
+	// The answers.
+	answered []bool      // per operation: the store applied it, or rejected it permanently
+	state    *StoreState // from the answer to leaseOrSync
+	granted  int64       // tokens of the new lease
+	rejected bool        // the store rejected leaseOrSync permanently
+	err      error       // why there is no answer to leaseOrSync
+}
+
+// newRequest returns a request that reports leases that have ended. e.mu is held.
+func (e *entry) newRequest(now int64, ended []endedLease) *Request {
+	e.table.countRequests(1)
+	r := &Request{Policy: e.policy, Key: e.key, entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{})}
+	for _, l := range ended {
+		r.Ops = append(r.Ops, api.Op{Kind: api.Settle, Cost: l.spent, Hold: &api.Hold{ID: l.id}})
+	}
+	return r
+}
+
+// queuePending queues a request whose last operation is a lease or a sync. e.mu is held, and
+// e.pending is nil.
+func (e *entry) queuePending(r *Request) {
+	r.leaseOrSync = len(r.Ops) - 1
+	e.pending = r
+	e.outbox = append(e.outbox, r)
+}
+
+// Result records the final result of operation i: the store applied it, or rejected it in a
+// way that a retry would not change. set describes the policy and may be nil. Result keeps
+// neither set nor res. Calls must not overlap.
+func (r *Request) Result(i int, set *api.SetInfo, res *api.Result) {
+	r.answered[i] = true
+	switch {
+	case r.Ops[i].Kind == api.Settle:
+		if res.Hold != nil {
+			r.entry.table.stats.returned.add(res.Hold.Refunded)
+		}
+	case res.Status == api.StatusError || set == nil || len(set.Limits) == 0:
+		r.rejected = true
+	default:
+		r.state = r.entry.table.newState(set, res)
+		if res.Status == api.StatusLeased && res.Hold != nil {
+			r.granted = res.Hold.Granted
+		}
+	}
+}
+
+// End ends the request. Operations without a result may or may not have been applied; err then
+// says what went wrong, and must not be nil.
+func (r *Request) End(err error) {
+	e := r.entry
+	now := e.table.now()
+	if r.leaseOrSync >= 0 && !r.answered[r.leaseOrSync] {
+		r.err = err
+	}
+	e.mu.Lock()
+	for i, l := range r.ended {
+		if !r.answered[i] {
+			e.unreported = append(e.unreported, l)
+		}
+	}
+	switch {
+	case r.leaseOrSync < 0:
+		e.reporting--
+	case r.Ops[r.leaseOrSync].Kind == api.Sync:
+		e.pending = nil
+		e.handleSyncResult(now, r)
+	default:
+		e.pending = nil
+		e.handleLeaseResult(now, r)
+	}
+	e.unlockAndSend()
+	close(r.done)
+	e.table.countRequests(-1)
+}
+
+// countRequests adds n to the number of open requests.
+func (t *Table) countRequests(n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.requests == 0 {
+		t.noRequests = make(chan struct{})
+	}
+	if t.requests += n; t.requests == 0 {
+		close(t.noRequests)
+	}
+}
+
+// AwaitRequests waits until no request is open, or until ctx ends.
+func (t *Table) AwaitRequests(ctx context.Context) {
+	t.mu.Lock()
+	open, done := t.requests, t.noRequests
+	t.mu.Unlock()
+	if open > 0 {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+}

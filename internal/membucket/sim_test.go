@@ -1,0 +1,218 @@
+package membucket
+
+import (
+	"errors"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sort"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+var errLost = errors.New("lost")
+
+const second = int64(time.Second)
+
+// world runs events in virtual time.
+type world struct {
+	rng    *rand.Rand
+	now    int64
+	events []event // by time, then in the order they were added
+	store  *modelStore
+	meter  meter
+}
+
+type event struct {
+	at int64
+	do func()
+}
+
+func newWorld(t *testing.T, seed uint64, set api.SetInfo) *world {
+	l := set.Limits[0]
+	return &world{
+		rng: rand.New(rand.NewPCG(seed, 1)), store: newModelStore(t, set),
+		meter: meter{rate: l.Rate, per: l.Per, burst: l.Burst, level: l.Burst * l.Per},
+	}
+}
+
+func (w *world) after(d int64, f func()) {
+	at := w.now + max(0, d)
+	i := sort.Search(len(w.events), func(i int) bool { return w.events[i].at > at })
+	w.events = slices.Insert(w.events, i, event{at, f})
+}
+
+// run runs events until there are none left, or until end.
+func (w *world) run(end int64) {
+	for len(w.events) > 0 && w.events[0].at <= end {
+		e := w.events[0]
+		w.events = w.events[1:]
+		w.now = e.at
+		e.do()
+	}
+	w.now = end
+}
+
+// peer is a process that takes tokens.
+type peer struct {
+	w           *world
+	table       *Table
+	clockRate   int64 // microseconds on its clock per real second
+	offset      int64
+	delay       int64 // one way, at most
+	lossy       bool  // some messages are lost
+	partitioned bool  // all messages are lost
+	dead        bool
+	syncsLate   bool // its first sync comes as late as possible
+	wakes       int
+	spent       int64
+	waiting     []*waiter
+}
+
+type waiter struct {
+	cost    int64
+	round   int
+	request *Request
+}
+
+func (w *world) newPeer() *peer {
+	p := &peer{w: w, clockRate: 1_000_000, delay: 3_000_000, offset: 1}
+	random := func() uint64 {
+		if p.syncsLate {
+			return math.MaxUint64 - math.MaxUint64%uint64(w.store.set.SyncInterval*1_000_000) - 1
+		}
+		return w.rng.Uint64()
+	}
+	p.table = NewTable(Config{Clock: p, Random: random, Send: p.send})
+	return p
+}
+
+// Now implements [Clock].
+func (p *peer) Now() time.Duration { return time.Duration(p.now() - 1) }
+
+// AfterFunc implements [Clock].
+func (p *peer) AfterFunc(d time.Duration, f func()) (stop func()) {
+	p.wakes++
+	stopped := false
+	p.w.after(int64(d)*1_000_000/p.clockRate+1, func() {
+		if !p.dead && !stopped {
+			f()
+		}
+	})
+	return func() { stopped = true }
+}
+
+// createEntry creates the entry without asking the store.
+func (p *peer) createEntry() { p.table.put(p.now(), "p", "k", &p.w.store.set, nil) }
+
+// now returns the time of the peer's clock.
+func (p *peer) now() int64 {
+	return p.offset + p.w.now/1_000_000*p.clockRate + p.w.now%1_000_000*p.clockRate/1_000_000
+}
+
+// latency returns how long a message takes.
+func (p *peer) latency() int64 { return 1 + p.w.rng.Int64N(p.delay) }
+
+func (p *peer) lost() bool { return p.partitioned || p.lossy && p.w.rng.IntN(10) == 0 }
+
+// send delivers a request and its answer. Either may get lost; then the request times out.
+func (p *peer) send(req *Request) {
+	ended := false
+	end := func(results []*api.Result) {
+		if p.dead || ended {
+			return
+		}
+		ended = true
+		for i, r := range results {
+			req.Result(i, &p.w.store.set, r)
+		}
+		req.End(errLost)
+		p.wake()
+	}
+	p.w.after(100_000_000, func() { end(nil) })
+	if p.lost() {
+		return
+	}
+	p.w.after(p.latency(), func() {
+		var results []*api.Result
+		for i := range req.Ops {
+			results = append(results, p.w.store.apply(p.w.now, &req.Ops[i]))
+		}
+		if !p.lost() {
+			p.w.after(p.latency(), func() { end(results) })
+		}
+	})
+}
+
+// wake continues the takes that waited for a request.
+func (p *peer) wake() {
+	waiting := p.waiting
+	p.waiting = nil
+	for _, w := range waiting {
+		select {
+		case <-w.request.done:
+			if w.request.err == nil {
+				p.try(w)
+			}
+		default:
+			p.waiting = append(p.waiting, w)
+		}
+	}
+}
+
+func (p *peer) take(cost int64) {
+	p.try(&waiter{cost: cost})
+}
+
+func (p *peer) try(w *waiter) {
+	set := &p.w.store.set
+	if e := p.table.entries.get("p", "k"); e != nil && w.round < maxWaits {
+		switch d := e.take(p.now(), w.cost); d.Verdict {
+		case Allowed:
+			p.admit(d, w.cost)
+			return
+		case Denied:
+			return
+		case Wait:
+			w.round++
+			w.request = d.request
+			p.waiting = append(p.waiting, w)
+			return
+		}
+	}
+	if p.lost() {
+		return
+	}
+	op := &api.Op{Kind: api.Take, Key: "k", Cost: w.cost}
+	p.w.after(p.latency(), func() {
+		res := p.w.store.apply(p.w.now, op)
+		if res.Status == api.StatusAllowed {
+			p.w.meter.admit(p.w.now, op.Cost)
+		}
+		p.w.after(p.latency(), func() {
+			if p.dead {
+				return
+			}
+			if e := p.table.put(p.now(), "p", "k", set, res); e != nil {
+				e.learn(p.now(), set, res)
+			}
+		})
+	})
+}
+
+// admit records tokens spent from memory.
+func (p *peer) admit(d Decision, cost int64) {
+	w := p.w
+	w.meter.admit(w.now, cost)
+	p.spent += cost
+	if w.store.set.Mode != api.Leased {
+		return
+	}
+	l := w.store.byIndex[d.State.Commit.Index]
+	l.admitted += cost
+	if l.settled || l.admitted > l.granted {
+		w.store.t.Fatalf("spending from a lease of %d, of which %d are spent; settled: %v", l.granted, l.admitted, l.settled)
+	}
+}

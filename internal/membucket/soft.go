@@ -1,0 +1,142 @@
+package membucket
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// In soft mode, a bucket in this process decides takes. A periodic sync charges the spent tokens to the
+// store's bucket, and brings back the level of that bucket.
+
+const (
+	// minSyncInterval bounds how often a small bucket syncs. A bucket that refills in less than
+	// twice this time loses some tokens at each sync.
+	minSyncInterval = int64(10 * time.Millisecond)
+
+	// idleSyncs is how many of the policy's intervals may pass without a take. Then the
+	// entry ends if its bucket is full. Otherwise it stays idle until the bucket is full or there
+	// is a take.
+	idleSyncs = 10
+)
+
+// softState is the part of an [entry] that only soft mode uses.
+type softState struct {
+	soft      *bucket     // never changes
+	idle      atomic.Bool // nobody takes from the bucket, so checks are infrequent
+	nextCheck int64       // guarded by entry.mu
+}
+
+// syncInterval returns the nanoseconds between two syncs. e.mu is held.
+//
+// It is at most the time it takes to refill half the burst. The store learns about spent
+// tokens only at a sync. Until then its bucket may be full, and a full bucket gains no
+// tokens: callers would lose them at every sync if the interval were longer.
+func (e *entry) syncInterval() int64 {
+	d := fromMillis(e.state.Set.SyncInterval)
+	for i := range e.state.Set.Limits {
+		if l := &e.state.Set.Limits[i]; !isWindow(l) {
+			d = min(d, max(minSyncInterval, l.Burst*perToken(l)/2))
+		}
+	}
+	return d
+}
+
+// takeSoft decides a take that the fast path could not.
+func (e *entry) takeSoft(now, cost int64) Decision {
+	d := e.soft.take(now, cost)
+	if e.idle.Load() && e.idle.CompareAndSwap(true, false) {
+		e.mu.Lock()
+		at := now + e.syncInterval()
+		e.nextCheck = at
+		e.mu.Unlock()
+		e.table.schedule(e, at)
+	}
+	return d
+}
+
+// checkSoft syncs if there was a take since the last sync, and returns when to check again.
+// 0 means never. e.mu is held.
+func (e *entry) checkSoft(now int64) int64 {
+	if now < e.nextCheck { // takeSoft has scheduled a newer check
+		return 0
+	}
+	e.nextCheck = now + e.syncInterval()
+	if e.pending != nil { // if that sync fails, its tokens are part of the next one
+		e.nextCheck = now + e.syncInterval()/4
+		return e.nextCheck
+	}
+	idle := now-e.usedAt >= idleSyncs*fromMillis(e.state.Set.SyncInterval)
+	e.idle.Store(idle) // before drainSpent, so that any later take schedules a check
+	spent, used := e.soft.drainSpent(now)
+	switch {
+	case used:
+		e.idle.Store(false)
+		e.usedAt = now
+		e.sync(now, spent)
+	case idle:
+		full := max(e.soft.fullAt(now), e.localFullAt(now))
+		if full <= now {
+			e.end(now)
+			return 0
+		}
+		// Back off exponentially, instead of sleeping until the bucket is full. A take leaves this check in the
+		// queue, and such obsolete checks must not pile up.
+		e.nextCheck = max(e.nextCheck, min(full, now+(now-e.usedAt)))
+	}
+	return e.nextCheck
+}
+
+// sync charges spent tokens to the store's bucket. e.mu is held, and e.pending is nil.
+func (e *entry) sync(now, spent int64) {
+	r := e.newRequest(now, nil)
+	r.final = e.ended
+	// An operation charges at most [api.MaxCost].
+	for {
+		n := min(spent, api.MaxCost)
+		r.Ops = append(r.Ops, api.Op{Kind: api.Sync, Key: e.key, Cost: n, Instance: e.table.instance})
+		spent -= n
+		if spent == 0 {
+			break
+		}
+	}
+	e.queuePending(r)
+}
+
+// handleSyncResult adopts the store's level, and keeps uncharged tokens for the next sync. e.mu is held.
+func (e *entry) handleSyncResult(now int64, r *Request) {
+	var failed int64
+	for i := range r.Ops {
+		if !r.answered[i] {
+			failed += r.Ops[i].Cost
+		}
+	}
+	e.soft.restoreSpent(failed)
+	switch {
+	case e.ended:
+		if !r.final {
+			e.finalSync(now)
+		}
+	case r.rejected || r.state != nil && !e.matchesPolicy(r.state.Set):
+		e.end(now)
+	case r.state != nil:
+		e.update(now, r.state)
+		e.soft.update(now, r.createdAt, r.state)
+	}
+}
+
+// endSoft ends the bucket. If a sync is under way, handleSyncResult charges the rest. e.mu is held.
+func (e *entry) endSoft(now int64) {
+	e.soft.end(now)
+	if e.pending == nil {
+		e.finalSync(now)
+	}
+}
+
+// finalSync charges what an ended bucket has spent since the last sync. e.mu is held.
+func (e *entry) finalSync(now int64) {
+	if spent, _ := e.soft.drainSpent(now); spent > 0 {
+		e.sync(now, spent)
+	}
+}

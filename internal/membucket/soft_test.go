@@ -1,0 +1,247 @@
+package membucket
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+const syncEvery = second
+
+func softSet(rate, burst int64) api.SetInfo {
+	return api.SetInfo{Policy: "p", Revision: 1, Mode: api.Soft,
+		// An answer that takes longer than 100 ms counts as lost.
+		SyncInterval: (syncEvery - 100_000_000) / 1_000_000,
+		Limits:       []api.LimitInfo{{Name: "l", Rate: rate, Per: second, Burst: burst}}}
+}
+
+// maxExcess returns by how much the instances may exceed a limit.
+func maxExcess(instances, rate, burst int64) int64 {
+	return (instances - 1) * (burst + 2*rate*syncEvery/second)
+}
+
+// Instances start and stop at random. They never exceed the limit by
+// more than the bound, and every token that they spend is charged.
+func TestSoftStaysWithinItsBound(t *testing.T) {
+	first := testutil.Seed(t)
+	for seed := first; seed < first+8; seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(seed, 0))
+			rate, burst, n := 1+rng.Int64N(500), 1+rng.Int64N(1000), 2+rng.Int64N(9)
+			w := newWorld(t, seed, softSet(rate, burst))
+			var peers []*peer
+			for range n {
+				p := w.newPeer()
+				p.offset += rng.Int64N(1e15)
+				p.delay = 1 + rng.Int64N(40_000_000)
+				p.createEntry()
+				peers = append(peers, p)
+				pause := 1 + rng.Int64N(second/20)
+				var work func()
+				work = func() {
+					if w.now > 21*second {
+						return
+					}
+					p.take(1 + rng.Int64N(3))
+					d := rng.Int64N(2 * pause)
+					if rng.IntN(100) == 0 {
+						d = rng.Int64N(3 * second) // the others go on
+					}
+					w.after(d, work)
+				}
+				w.after(rng.Int64N(second), work)
+			}
+			w.run(21 * second)
+			var spent int64
+			for _, p := range peers {
+				p.table.Close(noWait())
+				spent += p.spent
+			}
+			w.run(22 * second)
+			if w.meter.excess > maxExcess(n, rate, burst) {
+				t.Errorf("%d instances, rate %d, burst %d: %d over the limit, bound %d",
+					n, rate, burst, w.meter.excess, maxExcess(n, rate, burst))
+			}
+			if spent == 0 || w.store.synced != spent {
+				t.Errorf("spent %d, charged %d", spent, w.store.synced)
+			}
+		})
+	}
+}
+
+// Instances that each spend all they can before they learn about the others come close to the
+// bound. So the bound is not needlessly high.
+func TestTheSoftBoundIsReached(t *testing.T) {
+	const n, rate, burst = 10, 100, 200
+	w := newWorld(t, 1, softSet(rate, burst))
+	for range n {
+		p := w.newPeer()
+		p.syncsLate = true
+		p.delay = 49_000_000
+		p.createEntry()
+		var work func()
+		work = func() {
+			for e := p.table.entries.get("p", "k"); ; {
+				d := e.take(p.now(), 1)
+				if d.Verdict != Allowed {
+					break
+				}
+				p.admit(d, 1)
+			}
+			if w.now < 5*second {
+				w.after(5_000_000, work)
+			}
+		}
+		w.after(0, work)
+	}
+	w.run(6 * second)
+	most := maxExcess(n, rate, burst)
+	t.Logf("%d over the limit; the bound is %d", w.meter.excess, most)
+	if w.meter.excess > most || 10*w.meter.excess < 6*most {
+		t.Errorf("%d over the limit; the bound is %d, want 60%% to 100%% of it", w.meter.excess, most)
+	}
+}
+
+// An instance that learns of a debt admits nothing until it is paid.
+func TestADebtIsPaidBeforeAnythingIsAdmitted(t *testing.T) {
+	w := newWorld(t, 1, softSet(10, 20))
+	p := w.newPeer()
+	p.createEntry()
+	w.store.apply(0, &api.Op{Kind: api.Sync, Key: "k", Cost: 70}) // by others; the level is now -50
+	w.after(0, func() { p.take(1) })
+	w.run(2 * second)
+	for ; w.now < 10*second; w.run(w.now + second/10) {
+		p.take(1)
+		if p.spent > 1 {
+			break
+		}
+	}
+	if w.now < 5*second || w.now > 5*second+3*second/2 {
+		t.Errorf("the debt should be paid after 5 seconds, but took %v", time.Duration(w.now))
+	}
+}
+
+// Takes that pass while a sync is under way are charged, too, even if the bucket ends before
+// the store answers. If there is no answer, one more sync charges everything.
+func TestClosingDuringASyncChargesEverything(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		table := newTestTable()
+		set := softSet(100, 100)
+		e := table.put(1, "p", "k", &set, nil)
+		e.take(2, 1)
+		table.at(second).tick()
+		for range 50 {
+			e.take(second, 1)
+		}
+		table.Close(noWait())
+		if len(table.sent) != 1 || table.sent[0].Ops[0].Cost != 1 || e.take(second, 1).Verdict == Allowed {
+			t.Fatalf("got %d requests; want one sync of 1 token, and no takes after Close", len(table.sent))
+		}
+		want := int64(51)
+		if !lost {
+			table.sent[0].Result(0, &set, &api.Result{Status: api.StatusState, Limits: make([]api.LimitValues, 1)})
+			want = 50
+		}
+		table.sent[0].End(errLost)
+		if len(table.sent) != 2 || table.sent[1].Ops[0].Cost != want {
+			t.Fatalf("lost %v: %d requests; the last one charges %d, want %d", lost, len(table.sent), table.sent[len(table.sent)-1].Ops[0].Cost, want)
+		}
+		table.sent[1].End(errLost)
+		if len(table.sent) != 2 {
+			t.Error("a closed table repeats its last sync")
+		}
+	}
+}
+
+// A single instance never exceeds the limit. However slow the store is, it falls short by no more than
+// the refill of one sync interval, unless its bucket refills in less than twice minSyncInterval.
+func TestASingleSoftInstanceAdmitsAlmostTheLimit(t *testing.T) {
+	const rate, duration = 1000, 20 * second
+	for _, tc := range []struct {
+		name       string
+		burst      int64
+		delay      time.Duration
+		minAllowed int64
+	}{
+		{"fast store", 200, time.Millisecond, 20_080},
+		{"slow store", 200, 45 * time.Millisecond, 20_080},
+		{"refills in two intervals", 20, time.Millisecond, 20_000},
+		{"refills in one interval", 10, time.Millisecond, 18_000},
+		{"refills at once", 1, time.Millisecond, 8000},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			w := newWorld(t, 1, softSet(rate, tc.burst))
+			p := w.newPeer()
+			p.delay = int64(tc.delay)
+			p.createEntry()
+			for ; w.now < duration; w.run(w.now + int64(300*time.Microsecond)) {
+				p.take(1)
+			}
+			if w.meter.excess > 0 || p.spent < tc.minAllowed {
+				t.Errorf("allowed %d takes, %d over the limit; want at least %d, none over", p.spent, w.meter.excess, tc.minAllowed)
+			}
+		})
+	}
+}
+
+// A caller that returns after a while finds the bucket as it was, even if nodes create the
+// entry again.
+func TestAnIdleSoftBucketIsRemembered(t *testing.T) {
+	set := softSet(1, 20)
+	set.Limits[0].Per = 10 * second // full again after 200
+	w := newWorld(t, 1, set)
+	p := w.newPeer()
+	passed := 0
+	for range 12 { // each time, take all tokens
+		e := p.table.put(p.now(), "p", "k", &set, nil)
+		for e.take(p.now(), 1).Verdict == Allowed {
+			passed++
+		}
+		w.run(w.now + 15*second)
+	}
+	if passed < 20 || passed > 20+12*15/10 {
+		t.Errorf("%d takes were allowed, want the burst of 20 plus a refill of at most 18", passed)
+	}
+	w.run(w.now + 230*second)
+	if n := p.table.Len(); n != 0 {
+		t.Errorf("%d entries of full buckets remain", n)
+	}
+}
+
+// A bucket that takes an hour to refill is not checked every second in that time. A caller
+// that returns is charged as soon as any other.
+func TestAnIdleSoftBucketRests(t *testing.T) {
+	set := softSet(1, 20)
+	set.Limits[0].Per = 180 * second // full again after an hour
+	w := newWorld(t, 1, set)
+	p := w.newPeer()
+	e := p.table.put(p.now(), "p", "k", &set, nil)
+	for range 20 {
+		if d := e.take(p.now(), 1); d.Verdict != Allowed {
+			t.Fatalf("the take was not allowed: %v", d.Verdict)
+		}
+	}
+	w.run(w.now + 10*second)
+	for range 5 {
+		before, charged := p.wakes, w.store.synced
+		w.run(w.now + 10*60*second)
+		if n := p.wakes - before; n > 20 {
+			t.Errorf("the entry was checked %d times in ten minutes, want at most 20", n)
+		}
+		if d := e.take(p.now(), 1); d.Verdict != Allowed {
+			t.Fatalf("after ten minutes the take was not allowed: %v", d.Verdict)
+		}
+		w.run(w.now + syncEvery)
+		if n := w.store.synced - charged; n != 1 {
+			t.Errorf("%d tokens were charged a second later, want 1", n)
+		}
+	}
+	w.run(w.now + 2*3600*second)
+	if n := p.table.Len(); n != 0 {
+		t.Errorf("%d entries of full buckets remain", n)
+	}
+}

@@ -1,0 +1,165 @@
+package membucket
+
+import (
+	"container/heap"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Config configures a table. Clock and Send are required.
+type Config struct {
+	Clock Clock
+	// Send sends a request to the store. It must not block. The table calls it without holding
+	// a lock, so it may call back into the table.
+	Send func(*Request)
+	// Derive computes [StoreState.Derived]: something that all decisions based on the same
+	// state share.
+	Derive func(*StoreState) any
+	// Random returns 64 random bits. Only simulations set it.
+	Random func() uint64
+}
+
+// maxEntries limits the keys of a table. The store decides the takes of all others.
+const maxEntries = 1 << 16
+
+// Table holds the keys whose tokens are spent from memory. It is safe for concurrent use.
+type Table struct {
+	cfg      Config
+	instance uint64 // identifies this process among those that spend from the same soft buckets
+	entries  index
+	stats    struct{ granted, spent, returned saturatingCounter }
+	drained  atomic.Bool // set with mu held
+
+	mu         sync.Mutex
+	closed     bool
+	checks     checkQueue // when to check each entry
+	timerAt    int64      // when tick runs next; 0 if there is no timer
+	stopTimer  func()
+	requests   int           // created, but not ended
+	noRequests chan struct{} // closed when requests drops to 0
+}
+
+// NewTable returns an empty table.
+func NewTable(cfg Config) *Table {
+	if cfg.Random == nil {
+		cfg.Random = secureRandom
+	}
+	return &Table{cfg: cfg, instance: cfg.Random(), stopTimer: func() {}}
+}
+
+// secureRandom returns bits that nobody can predict. Anyone who could guess the id of a lease could end it.
+func secureRandom() uint64 {
+	var b [8]byte
+	rand.Read(b[:]) // never fails
+	return binary.LittleEndian.Uint64(b[:])
+}
+
+// now returns the clock's time in nanoseconds. It is never 0.
+func (t *Table) now() int64 { return int64(t.cfg.Clock.Now()) + 1 }
+
+// Len returns the number of keys.
+func (t *Table) Len() int { return int(t.entries.count.Load()) }
+
+// modeOf returns the mode of a policy's entries, or false if it needs none. A strict policy needs them only
+// for the "local" failure rule.
+func (t *Table) modeOf(set *api.SetInfo) (mode uint8, ok bool) {
+	fromMemory := set.Mode == api.Leased && set.LeaseTTL > 0 || set.Mode == api.Soft && set.SyncInterval > 0
+	switch {
+	case len(set.Limits) == 0 || set.Enforcement != api.Enforce:
+		return 0, false
+	case fromMemory && !t.drained.Load():
+		return set.Mode, true
+	}
+	return api.Strict, set.Unavailable == api.FailLocal
+}
+
+// put returns the entry of a key, and creates it if needed. res is the store's last answer for the key. If it
+// is nil, a new bucket counts as full until the store answers.
+//
+// put returns nil if the policy needs no entry, if the table is full or closed, or if the entry has a
+// different mode, in which case the entry ends soon.
+func (t *Table) put(now int64, policy, key string, set *api.SetInfo, res *api.Result) *entry {
+	e := t.entries.get(policy, key)
+	if e == nil {
+		return t.add(now, policy, key, set, res)
+	}
+	if !e.matchesPolicy(set) {
+		e.learn(now, set, nil)
+		return nil
+	}
+	return e
+}
+
+// add is the slow path of put.
+func (t *Table) add(now int64, policy, key string, set *api.SetInfo, res *api.Result) *entry {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.entries.get(policy, key); e != nil {
+		return e
+	}
+	mode, ok := t.modeOf(set)
+	if !ok || t.closed || t.Len() >= maxEntries {
+		return nil
+	}
+	e := &entry{
+		table: t, policy: strings.Clone(policy), key: strings.Clone(key), mode: mode,
+		usedAt: now, state: t.newState(set, res),
+	}
+	firstCheck := now + localInterval
+	switch mode {
+	case api.Leased:
+		e.demand.add(now, e.quarterTTL(), 1)
+		firstCheck = now + e.quarterTTL()
+	case api.Soft:
+		e.soft = newBucket(api.FromSoft, &e.fastPath, e.state, now)
+		if res != nil {
+			e.soft.update(now, now, e.state)
+		}
+		// A random delay, so that entries created together do not sync together.
+		firstCheck = now + 1 + int64(t.cfg.Random()%uint64(e.syncInterval()))
+	}
+	if res != nil {
+		e.update(now, e.state)
+	}
+	t.entries.add(e)
+	heap.Push(&t.checks, check{firstCheck, e})
+	t.setTimer()
+	return e
+}
+
+// remove removes an entry. e.mu is held.
+func (t *Table) remove(e *entry) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.entries.remove(e)
+}
+
+// Drain returns every lease, and charges spent tokens that the store does not know about. From then on, the
+// table treats all policies as strict. Drain waits until the store has answered. If ctx ends first, the
+// remaining leases expire.
+func (t *Table) Drain(ctx context.Context) {
+	t.mu.Lock()
+	t.drained.Store(true)
+	t.mu.Unlock()
+	t.entries.each(func(e *entry) {
+		e.mu.Lock()
+		defer e.unlockAndSend()
+		e.end(t.now())
+	})
+	t.AwaitRequests(ctx)
+}
+
+// Close is like Drain, but also stops the timer. The table stays empty.
+func (t *Table) Close(ctx context.Context) {
+	t.mu.Lock()
+	t.closed, t.checks = true, nil
+	t.stopTimer()
+	t.mu.Unlock()
+	t.Drain(ctx)
+}

@@ -1,0 +1,93 @@
+package membucket
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+// testTable is a table whose requests nobody answers. Its clock moves only with at, and has no timers.
+type testTable struct {
+	*Table
+	time int64
+	sent []*Request
+}
+
+func newTestTable() *testTable {
+	t := &testTable{time: 1}
+	t.Table = NewTable(Config{Clock: t, Send: func(r *Request) { t.sent = append(t.sent, r) }})
+	return t
+}
+
+func (t *testTable) Now() time.Duration                     { return time.Duration(t.time - 1) }
+func (t *testTable) AfterFunc(time.Duration, func()) func() { return func() {} }
+
+// at sets the clock.
+func (t *testTable) at(now int64) *testTable {
+	t.time = now
+	return t
+}
+
+// noWait returns a context that has ended.
+func noWait() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+func takeOp(cost int64) *api.Op { return &api.Op{Kind: api.Take, Key: "k", Cost: cost} }
+
+func TestAFullTableRejectsNewKeys(t *testing.T) {
+	table, set := newTestTable(), softSet(10, 10)
+	for i := range maxEntries {
+		table.put(1, "p", fmt.Sprint(i), &set, nil)
+	}
+	testutil.Equal(t, "verdict of a full table", table.Decide("p", takeOp(1), &set).Verdict, AskStore)
+	table.at(60 * second).tick()
+	testutil.Equal(t, "verdict after idle keys have left", table.Decide("p", takeOp(1), &set).Verdict, Allowed)
+	table.Close(noWait())
+	testutil.Equal(t, "verdict of a closed table", table.Decide("p", takeOp(1), &set).Verdict, AskStore)
+	testutil.Equal(t, "keys of a closed table", table.Len(), 0)
+}
+
+// The store decides takes of strict policies, and of those that are not enforced.
+func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
+	table := newTestTable()
+	for name, change := range map[string]func(*api.SetInfo){
+		"strict": func(s *api.SetInfo) { s.Mode = api.Strict },
+		"shadow": func(s *api.SetInfo) { s.Enforcement = api.Shadow },
+		"off":    func(s *api.SetInfo) { s.Enforcement = api.Off },
+		"empty":  func(s *api.SetInfo) { s.Limits = nil },
+	} {
+		set := leasedSet(10, 10)
+		change(&set)
+		if table.put(1, "p", name, &set, nil) != nil {
+			t.Errorf("%s: an entry was created", name)
+		}
+	}
+}
+
+func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
+	const timeout = time.Minute
+	for _, latency := range []time.Duration{time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			table := NewTable(Config{Clock: newTestTable(), Send: func(r *Request) {
+				time.AfterFunc(latency, func() { r.End(io.ErrUnexpectedEOF) })
+			}})
+			table.Decide("p", takeOp(1), new(softSet(10, 10)))
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			began := time.Now()
+			table.Close(ctx)
+			if got, want := time.Since(began), min(latency, timeout); got != want {
+				t.Errorf("Close took %v, want %v", got, want)
+			}
+		})
+	}
+}
