@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -16,6 +17,8 @@ const (
 	maxBatchBytes = api.MaxEntry / 4 * 3
 	// maxAtomicBytes limits the size of an atomic batch. Even with its policies, it stays below api.MaxBody.
 	maxAtomicBytes = 2 << 20
+	// abandonDelay is how long a request may continue without callers. Canceling it closes its connection.
+	abandonDelay = 100 * time.Millisecond
 )
 
 // batch is a group of operations that are sent in one request, with one sequence number.
@@ -127,7 +130,10 @@ func (b *batch) leave(cl *call) (maybeApplied bool, lastErr error) {
 			b.attempt.mustNotSend = true
 		}
 	}
-	if b.abandoned() {
+	if b.abandoned() && b.progress == sent {
+		time.AfterFunc(abandonDelay, b.cancel)
+		s.startWorker()
+	} else if b.abandoned() {
 		b.cancel()
 	}
 	return b.progress >= sent, b.lastErr

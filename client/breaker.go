@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -40,13 +41,18 @@ func (s *sender) submit(items []item) {
 		return
 	}
 	s.mu.Lock()
-	s.setProbe(&items[0])
 	lastErr := s.lastErr
 	s.mu.Unlock()
 	failAll(items, s.c.dir.outageError(ErrUnavailable, lastErr, errBreakerOpen))
 }
 
-// setProbe makes the next probe peek at the bucket of a failed item. The client's token may not be valid for
+// isFromShard reports whether a reply shows that the shard works. A node needs no shard to reject an invalid
+// operation, or to allow a take whose policy is off.
+func isFromShard(r *api.Reply) bool {
+	return r.Commit.Index != 0 || slices.ContainsFunc(r.Sets, func(s api.SetInfo) bool { return s.Enforcement != api.Off })
+}
+
+// setProbe makes the next probe peek at an item's bucket. The client's token may not be valid for
 // other policies. s.mu is held.
 func (s *sender) setProbe(it *item) {
 	if !it.Kind.OnHold() {
@@ -64,12 +70,12 @@ func (s *sender) probe() error {
 	it := s.probeItem
 	s.mu.Unlock()
 	if it.Key == "" {
-		return s.c.dir.refresh(s.c.ctx) // only operations on holds have failed; let the next one try
+		return nil // the client knows no key of this shard, so let the next call try
 	}
 	it.call = s.c.newCall(1, probeTimeout)
 	s.push([]item{it})
 	it.call.wait(s.c.ctx)
-	if err := it.call.results[0].Err; isUnavailable(err) || errors.Is(err, ErrClosed) {
+	if err := it.call.results[0].Err; isUnavailable(err) || s.c.closed.Load() {
 		return err
 	}
 	return nil

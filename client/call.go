@@ -54,7 +54,7 @@ type itemState struct {
 // newCall returns a call with n items.
 func (c *Client) newCall(n int, timeout time.Duration) *call {
 	cl, _ := c.calls.Get().(*call)
-	if cl == nil {
+	if cl == nil || c.closed.Load() { // Close may abort a recycled call
 		cl = &call{c: c, done: make(chan struct{}, 1)}
 	}
 	cl.mu.Lock() // Close may have seen cl before it was reused

@@ -22,7 +22,7 @@ type Client struct {
 	calls         sync.Pool        // of *call
 	memory        *membucket.Table // leases, soft buckets and local buckets
 	policies      policyCache
-	policyFetches sync.Map // see fetchPolicy
+	policyFetches sync.Map // name to policyFetch
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
@@ -76,8 +76,8 @@ const returnTimeout = time.Second
 
 // Close closes the client. It first returns leases and charges what soft buckets have spent,
 // which takes at most a second. Calls that are still waiting return [ErrClosed], together with
-// an error that says whether they may have been applied. When Close returns, none of the
-// client's goroutines is running.
+// an error that says whether they may have been applied. When Close returns, the client
+// has no requests in flight.
 func (c *Client) Close() error {
 	if c.closed.Swap(true) {
 		return nil

@@ -23,6 +23,7 @@ import (
 type target struct {
 	node    *endpoint
 	forward bool
+	guess   bool // the shard has no known leader
 }
 
 // directory knows the nodes, the slot map and the leaders.
@@ -116,7 +117,7 @@ func (d *directory) target(shard uint32) target {
 	if leader != nil && leader.healthy() {
 		return target{node: leader}
 	}
-	return target{node: d.all()[0], forward: leader != nil}
+	return target{node: d.all()[0], forward: leader != nil, guess: leader == nil}
 }
 
 // markUnhealthy makes the client prefer other nodes for a while.

@@ -142,7 +142,7 @@ func (f *fake) client(t testing.TB, opts ...client.Option) *client.Client {
 		urls = append(urls, s.URL)
 	}
 	if f.local != nil {
-		opts = append(opts, withTransport(f))
+		opts = slices.Insert(opts, 0, withTransport(f))
 	}
 	return newClient(t, urls, opts...)
 }

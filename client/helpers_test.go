@@ -84,3 +84,11 @@ func mustTake(t *testing.T, c *client.Client, policy, key string) {
 		t.Fatal(err)
 	}
 }
+
+// takeWithin takes a token from the policy "api" with a deadline.
+func takeWithin(timeout time.Duration, c *client.Client, key string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	_, err := c.Take(ctx, "api", key, 1)
+	return err
+}

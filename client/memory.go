@@ -15,13 +15,15 @@ import (
 func (c *Client) takeFromMemory(ctx context.Context, it *item, d *Decision) (ok bool, err error) {
 	local := c.memory.Take(it.policy, it.Key, it.Cost)
 	if local.Verdict == membucket.Wait {
-		local, err = c.memory.Await(ctx, local, it.Cost)
+		start := time.Now()
+		if local, err = c.memory.Await(ctx, local, it.Cost); err != nil && err == ctx.Err() {
+			c.dir.routes.Load().sender(it).breaker.RecordFailure(start, err)
+			return true, newError(ErrUnavailable, nil, err)
+		}
 	}
 	switch {
 	case err == nil:
 		return d.setFromMemory(it, &local), nil
-	case err == ctx.Err():
-		return true, newError(ErrUnavailable, nil, err)
 	case isUnavailable(err): // even if the lease was granted, the take was not applied
 		return true, newError(ErrUnavailable, underlyingError(err), nil)
 	}

@@ -55,6 +55,12 @@ func (c *policyCache) forget(name string) {
 	delete(c.byName, api.Anonymous(name))
 }
 
+func (c *policyCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.byName)
+}
+
 // isNew reports whether set should replace what the client knows about its policy. c.mu is held.
 func (c *policyCache) isNew(set *api.SetInfo) bool {
 	known := c.byName[set.Policy]

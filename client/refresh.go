@@ -121,8 +121,10 @@ func (d *directory) update(cluster *api.Cluster, from string) error {
 		}
 		r.bySlot[slot] = d.senders[shard]
 	}
-	if old := d.routes.Load(); old != nil && old.clusterID == r.clusterID { // a restored cluster has new terms
+	if old := d.routes.Load(); old != nil && old.clusterID == r.clusterID {
 		maps.Copy(r.leaders, old.leaders)
+	} else {
+		d.c.policies.clear() // a restored cluster may have lower terms and revisions
 	}
 	for _, s := range cluster.Shards {
 		old := r.leaders[s.ID]
@@ -168,6 +170,9 @@ func (d *directory) updateNodes(cluster *api.Cluster) (reachable map[string]*end
 // awaitRoutes returns the routes. If no node has answered yet, it waits until one does, ctx ends, or the
 // timeout passes. 0 means no timeout.
 func (d *directory) awaitRoutes(ctx context.Context, timeout time.Duration) (*routes, error) {
+	if err := d.c.checkOpen(ctx); err != nil {
+		return nil, err
+	}
 	if r := d.routes.Load(); r != nil {
 		return r, nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -54,7 +55,7 @@ func (s *sender) sendBatch(ctx context.Context, b *batch) {
 				s.reroute(ctx, b)
 				return
 			}
-			if redirects < maxRedirects && s.c.dir.target(s.shard) != to {
+			if better := s.c.dir.target(s.shard); redirects < maxRedirects && better != to && !better.guess {
 				next = stepRedirect
 			}
 		}
@@ -101,9 +102,12 @@ func (s *sender) giveUp(b *batch) {
 
 // hasMoved reports whether an item of the batch now belongs to another shard. That happens when the client learns
 // that a policy has a pool, or when a restored cluster with other shards has replaced the old one.
-func (s *sender) hasMoved(b *batch) (moved bool) {
-	s.c.dir.routes.Load().split(b.items, func(owner *sender, _ []item) { moved = moved || owner != s })
-	return moved
+func (s *sender) hasMoved(b *batch) bool {
+	r := s.c.dir.routes.Load()
+	if b.atomic { // it goes to the shard of its first item
+		return r.sender(&b.items[0]) != s
+	}
+	return slices.ContainsFunc(b.items, func(it item) bool { return r.sender(&it) != s })
 }
 
 // requeue queues items again, in the shards that now own their keys. None of them was applied. If
@@ -144,7 +148,9 @@ func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response)
 		return s.handleProblem(ctx, to, a, r.problem)
 	}
 	a.end(false, nil)
-	s.breaker.RecordSuccess()
+	if isFromShard(r.reply) {
+		s.breaker.RecordSuccess()
+	}
 	return s.handleReply(ctx, a.batch, r.reply), 0
 }
 
@@ -156,9 +162,6 @@ func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *ap
 	}
 	notApplied := p.Outcome == api.NotApplied
 	a.end(notApplied, p)
-	if notApplied && !p.Retryable && p.Code != api.NotLeader {
-		s.breaker.RecordSuccess()
-	}
 	switch {
 	case !notApplied:
 		return stepFindLeader, 0

@@ -30,48 +30,29 @@ func TestStoredRefusalIsRetried(t *testing.T) {
 	}
 }
 
-func TestLostReplyIsNotChargedTwice(t *testing.T) {
-	f := newFake(t, 3, 2)
-	c := f.client(t)
-	for _, ft := range []fault{
-		{loseReply: true},
-		{loseRequest: true},
-		{problem: api.NewProblem(api.OutcomeUnknown, "lost leadership")},
-		{problem: api.NewProblem(api.Internal, "a bug")},
+func TestRetriedTakeIsChargedOnce(t *testing.T) {
+	faults := map[string]fault{"lost reply": {loseReply: true}, "lost request": {loseRequest: true}}
+	for _, code := range []api.Code{
+		api.OutcomeUnknown, api.Internal, api.Overloaded, api.Draining, api.NoLeader, api.NotLeader, api.TooManyRequests,
 	} {
-		before := f.spent("k")
-		var attempts atomic.Int32
-		f.inject(func(int, *api.Batch) *fault {
-			if attempts.Add(1) <= 2 {
-				return &ft
-			}
-			return nil
-		})
-		expectAllowed(t, c, "k")
-		if n := f.spent("k") - before; n != 1 || attempts.Load() < 3 {
-			t.Errorf("%+v: charged %d in %d attempts, want 1 in at least 3", ft, n, attempts.Load())
-		}
+		faults[string(code)] = fault{problem: api.NewProblem(code, "not now")}
 	}
-}
-
-func TestRetriesAfterNotApplied(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 2, 1)
-		c := f.client(t)
-		for _, code := range []api.Code{api.Overloaded, api.Draining, api.NoLeader, api.NotLeader, api.TooManyRequests} {
-			var attempts atomic.Int32
-			f.inject(func(int, *api.Batch) *fault {
-				if attempts.Add(1) <= 3 {
-					return &fault{problem: api.NewProblem(code, "not now")}
-				}
-				return nil
+	for name, ft := range faults {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newInMemoryFake(t, 1, 1)
+				f.inject(func(int, *api.Batch) *fault {
+					if f.batchCount() <= 3 {
+						return &ft
+					}
+					return nil
+				})
+				expectAllowed(t, f.client(t), "k")
+				testutil.Equal(t, "attempts", f.batchCount(), 4)
+				testutil.Equal(t, "charged", f.spent("k"), 1)
 			})
-			expectAllowed(t, c, "k")
-			if attempts.Load() != 4 {
-				t.Errorf("%s: %d attempts, want 4", code, attempts.Load())
-			}
-		}
-	})
+		})
+	}
 }
 
 func TestRetryAfterIsObeyed(t *testing.T) {

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 )
 
@@ -29,7 +28,7 @@ func (c *Client) sendOne(ctx context.Context, it item, opts []TakeOption) (Decis
 	if len(opts) > 0 {
 		it = applyOptions(it, opts)
 	}
-	if err := cmp.Or(it.check(), c.checkOpen(ctx)); err != nil {
+	if err := it.check(); err != nil {
 		return Decision{}, extraResults{}, err
 	}
 	cl := c.newCall(1, c.timeoutFor(ctx))
@@ -40,8 +39,8 @@ func (c *Client) sendOne(ctx context.Context, it item, opts []TakeOption) (Decis
 }
 
 // send sends the unanswered items of one call to their shards, and waits until each has a result. It returns
-// false if no node has ever responded. operation is for the tracer.
-func (c *Client) send(ctx context.Context, operation string, items []item) (connected bool) {
+// false if it could not start, for example because no node has ever responded. operation is for the tracer.
+func (c *Client) send(ctx context.Context, operation string, items []item) (started bool) {
 	cl := items[0].call
 	if c.tracer != nil {
 		var end func(error)

@@ -66,6 +66,9 @@ func (s *sender) push(items []item) {
 		failAll(items, errClientClosed)
 		return
 	}
+	if s.probeItem.Key == "" { // in case only operations on holds fail later
+		s.setProbe(&items[0])
+	}
 	var b *batch
 	exclusive := needsOwnBatch(items)
 	if n := len(s.queue); n > 0 && !exclusive {
@@ -101,7 +104,7 @@ func (s *sender) push(items []item) {
 //
 // While a small batch is in flight, it is better to let the next one grow than to send it at once:
 // benchmarks with a busy store show this. So there is a second batch in flight only if it is large,
-// or if all others have run into errors.
+// or if all others have run into errors or lost their callers.
 func (s *sender) startWorker() {
 	if len(s.queue) <= s.starting || s.workers >= s.c.maxInFlight || s.closed {
 		return
@@ -111,7 +114,7 @@ func (s *sender) startWorker() {
 		queued += len(b.items)
 	}
 	for _, b := range s.inFlight {
-		if b.lastErr == nil && queued < largeQueue {
+		if b.lastErr == nil && !b.abandoned() && queued < largeQueue {
 			return
 		}
 	}

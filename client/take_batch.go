@@ -21,9 +21,11 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	for _, o := range opts {
 		o(&cfg)
 	}
-	switch {
+	switch err := c.checkOpen(ctx); {
 	case len(requests) == 0:
 		return nil, nil
+	case err != nil:
+		return nil, err
 	case cfg.atomic:
 		return c.takeAtomically(ctx, requests)
 	case countFitting(requests) == len(requests):
@@ -63,16 +65,13 @@ func countFitting(requests []Request) int {
 
 // takeBatch is like TakeBatch, for requests that fit in one batch.
 func (c *Client) takeBatch(ctx context.Context, requests []Request) ([]BatchResult, error) {
-	if err := c.checkOpen(ctx); err != nil {
-		return nil, err
-	}
 	cl := c.newCall(len(requests), c.timeoutFor(ctx))
 	items := c.itemsForStore(cl, requests)
 	defer freeItems(items)
 	if len(items) == 0 {
 		return cl.results, nil
 	}
-	connected := c.send(ctx, "batch", items)
+	started := c.send(ctx, "batch", items)
 	if cl.firstError() == nil {
 		return cl.results, nil
 	}
@@ -83,7 +82,7 @@ func (c *Client) takeBatch(ctx context.Context, requests []Request) ([]BatchResu
 			r.Decision, r.Err = c.decideWithoutStore(ctx, &items[i], r.Err)
 		}
 	}
-	if !connected && !slices.ContainsFunc(cl.results, func(r BatchResult) bool { return r.Err == nil }) {
+	if !started && !slices.ContainsFunc(cl.results, func(r BatchResult) bool { return r.Err == nil }) {
 		return nil, cl.results[items[0].index].Err
 	}
 	return cl.results, nil
@@ -114,9 +113,6 @@ func (c *Client) takeAtomically(ctx context.Context, requests []Request) ([]Batc
 	if len(requests) > api.MaxBatch {
 		return nil, invalidRequest("an atomic batch can have at most %d requests", api.MaxBatch)
 	}
-	if err := c.checkOpen(ctx); err != nil {
-		return nil, err
-	}
 	cl := c.newCall(len(requests), c.timeoutFor(ctx))
 	items := make([]item, len(requests))
 	for i := range requests {
@@ -130,8 +126,8 @@ func (c *Client) takeAtomically(ctx context.Context, requests []Request) ([]Batc
 		return nil, problemError(api.NewProblem(api.PayloadTooLarge,
 			"the atomic batch is too large: %d bytes; the limit is %d", size, maxAtomicBytes))
 	}
-	connected := c.send(ctx, "batch", items)
-	if err := cl.results[0].Err; !connected || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
+	started := c.send(ctx, "batch", items)
+	if err := cl.results[0].Err; !started || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
 		return nil, err
 	}
 	return cl.results, nil

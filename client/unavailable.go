@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"sync"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
@@ -86,37 +85,4 @@ func (c *Client) decideWithoutStore(ctx context.Context, it *item, err error) (d
 		return d, nil
 	}
 	return d, err
-}
-
-// fetchPolicy asks all nodes for a policy that the client does not know. A node that can't decide sends it
-// with its error.
-//
-// In each outage, only the first takes of a policy wait for this: c.policyFetches maps its name to a channel
-// that is closed when the nodes have responded. After that, the breaker's probes fetch the policy.
-func (c *Client) fetchPolicy(ctx context.Context, policy, key string) {
-	ctx, cancel := c.withTimeout(ctx)
-	defer cancel()
-	done := make(chan struct{})
-	if first, asked := c.policyFetches.LoadOrStore(policy, done); asked {
-		select {
-		case <-first.(chan struct{}):
-		case <-ctx.Done():
-		}
-		return
-	}
-	defer close(done)
-	it := item{policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}
-	b := &batch{sender: c.dir.routes.Load().sender(&it), items: []item{it}}
-	body := b.encode()
-	var asking sync.WaitGroup
-	for _, e := range c.dir.all() {
-		asking.Go(func() {
-			r := (&attempt{batch: b, body: body}).post(ctx, c, target{node: e})
-			defer r.free()
-			if r.problem != nil && c.policies.learn(r.problem.PolicySets()) || r.reply != nil && c.policies.learn(r.reply.Sets) {
-				cancel() // one answer is enough
-			}
-		})
-	}
-	asking.Wait()
 }

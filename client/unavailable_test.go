@@ -1,13 +1,12 @@
 package client_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,55 +38,6 @@ name: soft
 limits: [{rate: 100, per: 1s}]
 mode: soft
 `
-
-// In an outage, the first call waits for its timeout, and the others fail at once. After the outage, the
-// client finds the store by itself.
-func TestBreakerFailsCallsAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, rules, rltest.Running())
-		c := store.Client(client.WithTimeout(2 * time.Second))
-		mustTake(t, c, "closed", "k")
-		store.SetOutage(rltest.NoLeader)
-		began := time.Now()
-		for i := range 1000 {
-			_, err := c.Take(t.Context(), "closed", "k", 1)
-			if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown) {
-				t.Fatalf("take %d: got %v, want ErrUnavailable, not ErrOutcomeUnknown", i, err)
-			}
-			if d := time.Since(began); d > 2*time.Second+time.Millisecond {
-				t.Fatalf("take %d was answered after %v, want at most 2s", i, d)
-			}
-		}
-		time.Sleep(20 * time.Second) // nobody asks
-		store.SetOutage(rltest.Healthy)
-		time.Sleep(500 * time.Millisecond) // the documented bound
-		if _, err := c.Take(t.Context(), "closed", "k", 1); err != nil {
-			t.Errorf("the first take after the outage: %v", err)
-		}
-	})
-}
-
-// The client can't learn a new policy if no node answers. It must not keep trying in each call.
-func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 3, 1)
-		const timeout = 5 * time.Second
-		c := f.client(t, client.WithTimeout(timeout))
-		defer c.Close()
-		mustTake(t, c, "api", "k")
-		f.inject(func(int, *api.Batch) *fault { return &fault{wait: make(chan struct{})} })
-		began := time.Now()
-		for i := range 1000 {
-			_, err := c.Take(t.Context(), "new", "k", 1)
-			if !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrOutcomeUnknown) {
-				t.Fatalf("take %d: got %v, want ErrUnavailable or ErrOutcomeUnknown", i, err)
-			}
-		}
-		if d := time.Since(began); d > 2*timeout {
-			t.Errorf("a thousand calls took %v, want at most %v", d, 2*timeout)
-		}
-	})
-}
 
 func TestFailureRuleIgnoresCanceledTakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -359,25 +309,46 @@ func TestFailureRuleDoesNotApplyIfTheContextHadAlreadyEnded(t *testing.T) {
 	}
 }
 
-func TestImpatientCallersDoNotOpenTheBreaker(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 1, 1)
-		var logged bytes.Buffer
-		c := f.client(t, client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
-		expectAllowed(t, c, "k")
-		f.inject(func(int, *api.Batch) *fault {
-			committed := make(chan struct{})
-			time.AfterFunc(20*time.Millisecond, func() { close(committed) })
-			return &fault{wait: committed}
+func TestFailureRuleExpiresForImpatientCallers(t *testing.T) {
+	const policy = "{name: api, limits: [{rate: 1000, per: 1s}], mode: %s, on_unavailable: open, on_unavailable_for: 1s}"
+	for _, mode := range []string{"strict", "leased"} {
+		synctest.Test(t, func(t *testing.T) {
+			store := rltest.New(t, fmt.Sprintf(policy, mode), rltest.Running())
+			c := store.Client()
+			mustTake(t, c, "api", "k")
+			store.SetOutage(rltest.NoLeader)
+			for start := time.Now(); takeWithin(50*time.Millisecond, c, "k") == nil; time.Sleep(10 * time.Millisecond) {
+				if time.Since(start) > 1200*time.Millisecond {
+					t.Fatalf("%s: the rule still applies after %v", mode, time.Since(start))
+				}
+			}
 		})
-		for range 500 {
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-			defer cancel()
-			go c.Take(ctx, "api", "k", 1)
-			time.Sleep(3 * time.Millisecond)
+	}
+}
+
+func TestHotKeyKeepsItsLevelInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := rltest.New(t, "{name: api, limits: [{rate: 10, per: 1h}], mode: auto, hot_keys: [hot], on_unavailable: local}",
+			rltest.Running())
+		c := store.Client()
+		mustTake(t, c, "api", "cold")
+		for range 12 {
+			mustTake(t, c, "api", "hot")
 		}
-		c.Close()
-		synctest.Wait()
-		testutil.Equal(t, "log", logged.String(), "")
+		store.SetOutage(rltest.NoLeader)
+		for range 3 {
+			time.Sleep(2 * time.Second)
+			if d, err := c.Take(t.Context(), "api", "hot", 1); err != nil || d.Allowed {
+				t.Errorf("got %+v, %v; want a denial", d, err)
+			}
+		}
+	})
+}
+
+func TestFailureRulesDecideAllPartsOfALargeBatch(t *testing.T) {
+	duringOutage(t, func(t *testing.T, c *client.Client) {
+		results, err := c.TakeBatch(t.Context(), slices.Repeat([]client.Request{{Policy: "open", Key: "k"}}, api.MaxBatch+1))
+		testutil.Must(t, err)
+		testutil.Equal(t, "source of the last take", results[api.MaxBatch].Source, api.SourceOpen)
 	})
 }

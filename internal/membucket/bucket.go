@@ -45,7 +45,7 @@ func (b *bucket) take(now, cost int64) Decision {
 		return d
 	}
 	if b.ended || cost > b.state.minBurst {
-		return Decision{Verdict: AskStore} // the store explains why a cost is too high
+		return Decision{Verdict: Undecided} // the store explains why a cost is too high
 	}
 	b.used = true
 	b.advance(now)
@@ -61,7 +61,7 @@ func (b *bucket) peek(now, cost int64) Decision {
 	defer b.mu.Unlock()
 	cost = max(1, cost)
 	if b.ended || cost > b.state.minBurst {
-		return Decision{Verdict: AskStore}
+		return Decision{Verdict: Undecided}
 	}
 	b.advance(now)
 	defer b.advance(now) // empties the fast path, so that the next take wakes an idle entry

@@ -19,7 +19,7 @@ func TestALeaseExpiresWhileTheMachineIsSuspended(t *testing.T) {
 	table := newTestTable()
 	set := leasedSet(1000, 1000) // its leases last 2 seconds
 	now := func() int64 { return int64(clock.Now()) + 1 }
-	e := table.put(now(), "p", "k", &set, nil)
+	e := table.add(now(), "p", "k", &set, nil)
 	e.take(now(), 1)
 	grant(t, &set, table.at(now()).sent[0], 100)
 	pass := func(d int64) { wall, awake, boot = wall+d, awake+d, boot+d }

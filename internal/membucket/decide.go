@@ -15,30 +15,32 @@ func CanDecide(op *api.Op) bool { return op.RequestID == "" && !op.Overdraw && o
 func (t *Table) Take(policy, key string, cost int64) Decision {
 	e := t.entries.get(policy, key)
 	if e == nil {
-		return Decision{Verdict: AskStore}
+		return Decision{Verdict: Undecided}
 	}
 	return e.take(t.now(), cost)
 }
 
-// Decide is like Take, for callers that know the key's limits. A soft bucket also answers peeks.
+// Decide is like Take, but adds an unknown key with the given limits. A soft bucket also answers peeks.
 func (t *Table) Decide(policy string, op *api.Op, set *api.SetInfo) Decision {
 	if mode, ok := t.modeOf(set); !ok || mode == api.Strict || !CanDecide(op) {
-		return Decision{Verdict: AskStore}
+		return Decision{Verdict: Undecided}
 	}
 	now, e := t.now(), t.entries.get(policy, op.Key)
-	if e == nil || e.mode != set.Mode {
-		e = t.put(now, policy, op.Key, set, nil)
+	if e == nil {
+		e = t.add(now, policy, op.Key, set, nil)
 		if e == nil || e.mode == api.Leased { // a key's first take needs no lease; there may be no second one
-			return Decision{Verdict: AskStore}
+			return Decision{Verdict: Undecided}
 		}
 	}
 	switch {
+	case e.mode != set.Mode:
+		e.retire(now)
 	case op.Kind == api.Take:
 		return e.take(now, op.Cost)
 	case op.Kind == api.Peek && e.mode == api.Soft:
 		return e.soft.peek(now, op.Cost)
 	}
-	return Decision{Verdict: AskStore}
+	return Decision{Verdict: Undecided}
 }
 
 // maxWaits is how many times a take waits for a lease. If other callers spend it each time, the
@@ -62,23 +64,25 @@ func (t *Table) Await(ctx context.Context, d Decision, cost int64) (Decision, er
 			return d, nil
 		}
 	}
-	return Decision{Verdict: AskStore}, nil
+	return Decision{Verdict: Undecided}, nil
 }
 
 // ApplyFailureRule decides a take or a peek by the policy's on_unavailable. outage is how long the store has
-// been unresponsive. If the verdict is AskStore, the operation must fail.
+// been unresponsive. If the verdict is Undecided, the operation must fail.
 func (t *Table) ApplyFailureRule(policy string, op *api.Op, set *api.SetInfo, outage time.Duration) Decision {
 	expired := set.UnavailableFor > 0 && int64(outage) >= fromMillis(set.UnavailableFor)
 	switch {
 	case set.Unavailable == api.FailClosed, expired, op.Kind != api.Take && op.Kind != api.Peek:
-		return Decision{Verdict: AskStore}
+		return Decision{Verdict: Undecided}
 	case set.Unavailable == api.FailOpen || set.Enforcement != api.Enforce:
 		return Decision{Verdict: Allowed, Source: api.FromOpen}
 	}
-	now := t.now()
-	e := t.put(now, policy, op.Key, set, nil)
+	now, e := t.now(), t.entries.get(policy, op.Key)
 	if e == nil {
-		return Decision{Verdict: AskStore}
+		e = t.add(now, policy, op.Key, set, nil)
+	}
+	if e == nil {
+		return Decision{Verdict: Undecided}
 	}
 	if op.Kind == api.Peek {
 		return e.localBucket(now).peek(now, op.Cost)

@@ -49,7 +49,7 @@ func TestLocalBucketLimitsTakesAndAcceptsRefunds(t *testing.T) {
 	testutil.Equal(t, "the burst", take(10), Allowed)
 	testutil.Equal(t, "one more", take(1), Denied)
 	table.Refund("p", "k", api.SourceLocal, 2)
-	testutil.Equal(t, "without an outage", table.Take("p", "k", 1).Verdict, AskStore)
+	testutil.Equal(t, "without an outage", table.Take("p", "k", 1).Verdict, Undecided)
 	testutil.Equal(t, "the refunded tokens", take(2), Allowed)
 }
 

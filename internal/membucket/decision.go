@@ -11,10 +11,10 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	AskStore Verdict = iota // send the take to the store: a lease would not pay off, or the cost is too high
-	Allowed                 // the tokens were spent
-	Denied                  // there were too few tokens
-	Wait                    // a lease was requested; call [Table.Await]
+	Undecided Verdict = iota // only the store can decide, for example because a lease would not pay off
+	Allowed                  // the tokens were spent
+	Denied                   // there were too few tokens
+	Wait                     // a lease was requested; call [Table.Await]
 )
 
 // Decision is the result of a take.

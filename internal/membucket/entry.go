@@ -56,7 +56,7 @@ func (e *entry) take(now, cost int64) Decision {
 	case api.Leased:
 		return e.takeLeased(now, cost)
 	}
-	return Decision{Verdict: AskStore}
+	return Decision{Verdict: Undecided}
 }
 
 // localBucket returns the bucket for the "local" failure rule. It starts at the level that the store last
@@ -84,20 +84,29 @@ func (e *entry) refund(now, tokens int64) bool {
 	return false
 }
 
-// learn implements [Table.Learn]. If the policy's mode has changed, the next check ends the entry.
+// learn implements [Table.Learn].
 func (e *entry) learn(now int64, set *api.SetInfo, res *api.Result) {
+	if !e.matchesPolicy(set) {
+		e.retire(now)
+		return
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.usedAt = now
-	switch {
-	case e.ending:
-	case !e.matchesPolicy(set):
+	if e.mode == api.Strict { // other modes learn from their own requests
+		e.update(now, e.table.newState(set, res))
+	}
+}
+
+// retire makes the next check end the entry, because its policy's mode has changed.
+func (e *entry) retire(now int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if !e.ending {
 		e.ending = true
 		e.closeLease(now)
 		e.denial.Store(nil)
 		e.table.schedule(e, now)
-	case e.mode == api.Strict && res != nil:
-		e.update(now, e.table.newState(set, res))
 	}
 }
 

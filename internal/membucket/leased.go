@@ -52,13 +52,13 @@ func (e *entry) takeLeased(now, cost int64) Decision {
 		return d
 	}
 	if e.ending || cost > e.state.minBurst {
-		return Decision{Verdict: AskStore}
+		return Decision{Verdict: Undecided}
 	}
 	e.usedAt = now
 	e.countDemand(now, cost)
 	if e.pending == nil {
 		if e.pot.Load() == nil && e.demand.forecast(now, e.quarterTTL()) < 2*cost {
-			return Decision{Verdict: AskStore} // a lease is unlikely to serve a second take
+			return Decision{Verdict: Undecided} // a lease is unlikely to serve a second take
 		}
 		e.closeLease(now)
 		e.requestLease(now, cost)

@@ -111,7 +111,7 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		table := newTestTable()
 		set := leasedSet(1000, 1000)
-		e := table.put(1, "p", "k", &set, nil)
+		e := table.add(1, "p", "k", &set, nil)
 		e.take(2, 1)
 		at := 2 * second * 3 / 4
 		if late {
@@ -141,7 +141,7 @@ func TestADenialIsRemembered(t *testing.T) {
 			&api.Result{Status: api.StatusDenied, Limits: []api.LimitValues{{RetryAfter: retry, ResetAfter: retry}}})
 		r.End(nil)
 	}
-	e := table.put(1, "p", "k", &set, nil)
+	e := table.add(1, "p", "k", &set, nil)
 	e.take(10, 5)
 	deny(20, 300_000)
 	if d := e.take(second/10, 5); d.Verdict != Denied || d.RetryAfter != 300_000_000+20-second/10 {
@@ -154,7 +154,7 @@ func TestADenialIsRemembered(t *testing.T) {
 	if d := e.take(second, 2); d.Verdict != Denied || d.RetryAfter != 5*second+second/10-second {
 		t.Errorf("got %+v, want a denial until the store's retry time", d)
 	}
-	if d := e.take(second, 11); d.Verdict != AskStore {
+	if d := e.take(second, 11); d.Verdict != Undecided {
 		t.Errorf("the store should explain that this exceeds the burst: %+v", d)
 	}
 	if d := e.take(second+second/10, 2); d.Verdict != Wait {

@@ -105,7 +105,7 @@ func (p *peer) AfterFunc(d time.Duration, f func()) (stop func()) {
 }
 
 // createEntry creates the entry without asking the store.
-func (p *peer) createEntry() { p.table.put(p.now(), "p", "k", &p.w.store.set, nil) }
+func (p *peer) createEntry() { p.table.add(p.now(), "p", "k", &p.w.store.set, nil) }
 
 // now returns the time of the peer's clock.
 func (p *peer) now() int64 {
@@ -195,7 +195,7 @@ func (p *peer) try(w *waiter) {
 			if p.dead {
 				return
 			}
-			if e := p.table.put(p.now(), "p", "k", set, res); e != nil {
+			if e := p.table.add(p.now(), "p", "k", set, res); e != nil {
 				e.learn(p.now(), set, res)
 			}
 		})

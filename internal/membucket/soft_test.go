@@ -131,7 +131,7 @@ func TestClosingDuringASyncChargesEverything(t *testing.T) {
 	for _, lost := range []bool{false, true} {
 		table := newTestTable()
 		set := softSet(100, 100)
-		e := table.put(1, "p", "k", &set, nil)
+		e := table.add(1, "p", "k", &set, nil)
 		e.take(2, 1)
 		table.at(second).tick()
 		for range 50 {
@@ -197,7 +197,7 @@ func TestAnIdleSoftBucketIsRemembered(t *testing.T) {
 	p := w.newPeer()
 	passed := 0
 	for range 12 { // each time, take all tokens
-		e := p.table.put(p.now(), "p", "k", &set, nil)
+		e := p.table.add(p.now(), "p", "k", &set, nil)
 		for e.take(p.now(), 1).Verdict == Allowed {
 			passed++
 		}
@@ -219,7 +219,7 @@ func TestAnIdleSoftBucketRests(t *testing.T) {
 	set.Limits[0].Per = 180 * second // full again after an hour
 	w := newWorld(t, 1, set)
 	p := w.newPeer()
-	e := p.table.put(p.now(), "p", "k", &set, nil)
+	e := p.table.add(p.now(), "p", "k", &set, nil)
 	for range 20 {
 		if d := e.take(p.now(), 1); d.Verdict != Allowed {
 			t.Fatalf("the take was not allowed: %v", d.Verdict)

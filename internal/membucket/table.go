@@ -79,24 +79,9 @@ func (t *Table) modeOf(set *api.SetInfo) (mode uint8, ok bool) {
 	return api.Strict, set.Unavailable == api.FailLocal
 }
 
-// put returns the entry of a key, and creates it if needed. res is the store's last answer for the key. If it
-// is nil, a new bucket counts as full until the store answers.
-//
-// put returns nil if the policy needs no entry, if the table is full or closed, or if the entry has a
-// different mode, in which case the entry ends soon.
-func (t *Table) put(now int64, policy, key string, set *api.SetInfo, res *api.Result) *entry {
-	e := t.entries.get(policy, key)
-	if e == nil {
-		return t.add(now, policy, key, set, res)
-	}
-	if !e.matchesPolicy(set) {
-		e.learn(now, set, nil)
-		return nil
-	}
-	return e
-}
-
-// add is the slow path of put.
+// add returns the entry of a key, and creates it if needed. res is the store's last answer for the key. If it
+// is nil, a new bucket counts as full until the store answers. add returns nil if the policy needs no entry,
+// or if the table is full or closed.
 func (t *Table) add(now int64, policy, key string, set *api.SetInfo, res *api.Result) *entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -46,13 +46,13 @@ func takeOp(cost int64) *api.Op { return &api.Op{Kind: api.Take, Key: "k", Cost:
 func TestAFullTableRejectsNewKeys(t *testing.T) {
 	table, set := newTestTable(), softSet(10, 10)
 	for i := range maxEntries {
-		table.put(1, "p", fmt.Sprint(i), &set, nil)
+		table.add(1, "p", fmt.Sprint(i), &set, nil)
 	}
-	testutil.Equal(t, "verdict of a full table", table.Decide("p", takeOp(1), &set).Verdict, AskStore)
+	testutil.Equal(t, "verdict of a full table", table.Decide("p", takeOp(1), &set).Verdict, Undecided)
 	table.at(60 * second).tick()
 	testutil.Equal(t, "verdict after idle keys have left", table.Decide("p", takeOp(1), &set).Verdict, Allowed)
 	table.Close(noWait())
-	testutil.Equal(t, "verdict of a closed table", table.Decide("p", takeOp(1), &set).Verdict, AskStore)
+	testutil.Equal(t, "verdict of a closed table", table.Decide("p", takeOp(1), &set).Verdict, Undecided)
 	testutil.Equal(t, "keys of a closed table", table.Len(), 0)
 }
 
@@ -67,7 +67,7 @@ func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
 	} {
 		set := leasedSet(10, 10)
 		change(&set)
-		if table.put(1, "p", name, &set, nil) != nil {
+		if table.add(1, "p", name, &set, nil) != nil {
 			t.Errorf("%s: an entry was created", name)
 		}
 	}
