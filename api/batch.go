@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"iter"
+
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // The binary batch, version 1. Clients send it with the content type [MediaBatch], and nodes
@@ -153,45 +155,43 @@ func DecodeBatch(body []byte) (*Batch, error) {
 }
 
 func decodeBatch(body []byte) (*Batch, error) {
-	r := reader{b: body}
-	if v := r.byte(); v != batchVersion && r.err == nil {
+	r := wire.NewReader(body)
+	if v := r.Byte(); v != batchVersion && r.Err() == nil {
 		return nil, fmt.Errorf("unsupported version %d; this node uses version %d", v, batchVersion)
 	}
-	flags := r.byte()
+	flags := r.Byte()
 	if flags&^(flagAtomic|flagSession|flagCaller) != 0 {
 		return nil, fmt.Errorf("unknown flags %#02x", flags)
 	}
 	b := &Batch{Atomic: flags&flagAtomic != 0}
 	if s := &b.Session; flags&flagSession != 0 {
-		r.fixed(s.ID[:])
-		s.Seq, s.Acked = r.uvarint(), r.uvarint()
-		if s.Acked >= s.Seq && r.err == nil {
+		copy(s.ID[:], r.Bytes(16))
+		s.Seq, s.Acked = r.Uvarint(), r.Uvarint()
+		if s.Acked >= s.Seq && r.Err() == nil {
 			return nil, fmt.Errorf("session sequence number %d is already acknowledged (up to %d)", s.Seq, s.Acked)
 		}
 	}
 	if flags&flagCaller != 0 {
-		var caller [8]byte
-		r.fixed(caller[:])
-		b.Caller = binary.LittleEndian.Uint64(caller[:])
+		b.Caller = r.Fixed(8)
 	}
-	n := r.number(0, MaxBatch)
+	n := r.Number(0, MaxBatch)
 	b.Policies = make([]PolicyRef, 0, min(n, 16))
 	for range n {
-		inline := r.byte()
-		s := r.string()
+		inline := r.Byte()
+		s := r.Text()
 		switch {
-		case r.err != nil || inline > 1:
-			return nil, errMalformed
+		case r.Err() != nil || inline > 1:
+			return nil, wire.ErrMalformed
 		case inline == 1:
 			b.Policies = append(b.Policies, PolicyRef{Inline: []byte(s)})
 		default:
 			b.Policies = append(b.Policies, PolicyRef{Name: s})
 		}
 	}
-	b.N = int(r.number(1, MaxBatch))
-	b.Ops = r.b
-	if r.err != nil {
-		return nil, r.err
+	b.N = int(r.Number(1, MaxBatch))
+	b.Ops = r.Rest()
+	if r.Err() != nil {
+		return nil, r.Err()
 	}
 	rest := b.Ops
 	for i := range b.N {

@@ -2,7 +2,7 @@
 // codes, the mapping of keys to slots, and the binary format used by the Go client and
 // between nodes.
 //
-// It imports only the standard library, so the client adds no other dependencies.
+// It depends only on the standard library, so the client adds no other dependencies.
 //
 // The API is stable. Fields and codes can be added, but not renamed, and a change to a binary
 // layout gets a new version number.

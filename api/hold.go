@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"strings"
+
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // How long a hold lives, in milliseconds.
@@ -106,19 +108,19 @@ func appendHold(dst []byte, op *Op) []byte {
 	return dst
 }
 
-// hold decodes what appendHold wrote.
-func (r *reader) hold(kind Kind) *Hold {
+// readHold decodes what appendHold wrote.
+func readHold(r *wire.Reader, kind Kind) *Hold {
 	h := new(Hold)
-	r.fixed(h.ID[:])
+	copy(h.ID[:], r.Bytes(16))
 	if kind.setsTTL() {
-		h.TTL = r.number(0, maxNumber)
+		h.TTL = r.Number(0, maxNumber)
 	}
 	switch kind {
 	case Reserve:
-		flags := r.number(0, holdCancelOnExpiry|holdSlots)
+		flags := r.Number(0, holdCancelOnExpiry|holdSlots)
 		h.CancelOnExpiry, h.Slots = flags&holdCancelOnExpiry != 0, flags&holdSlots != 0
 	case Lease:
-		h.Need = r.number(0, maxNumber)
+		h.Need = r.Number(0, maxNumber)
 	}
 	return h
 }
@@ -181,16 +183,16 @@ func appendHoldOutcome(dst []byte, r *Result) []byte {
 	return dst
 }
 
-// holdOutcome decodes what appendHoldOutcome wrote for a result with status s.
-func (r *reader) holdOutcome(s Status) *HoldOutcome {
+// readHoldOutcome decodes what appendHoldOutcome wrote for a result with status s.
+func readHoldOutcome(r *wire.Reader, s Status) *HoldOutcome {
 	o := new(HoldOutcome)
 	if s == StatusSettled {
-		o.Committed, o.Refunded, o.Charged = r.number(0, maxNumber), r.number(0, maxNumber), r.number(0, maxNumber)
+		o.Committed, o.Refunded, o.Charged = r.Number(0, maxNumber), r.Number(0, maxNumber), r.Number(0, maxNumber)
 		return o
 	}
-	r.fixed(o.ID[:])
+	copy(o.ID[:], r.Bytes(16))
 	if s == StatusLeased {
-		o.Granted = r.number(0, maxNumber)
+		o.Granted = r.Number(0, maxNumber)
 	}
 	return o
 }

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Kind is what an operation does.
@@ -169,79 +171,49 @@ func AppendOp(dst []byte, op Op) []byte {
 // DecodeOp decodes the first operation in b and returns the bytes after it. Key and RequestID
 // share b's memory. DecodeOp checks only the encoding; use [Op.Check] to check the values.
 func DecodeOp(b []byte) (op Op, rest []byte, err error) {
-	if len(b) == 0 {
-		return op, nil, errMalformed
-	}
-	head := b[0]
-	b = b[1:]
+	r := wire.NewReader(b)
+	head := r.Byte()
 	op.Kind, op.Overdraw = Kind(head&0x0f), head&opOverdraw != 0
 	if head&opCost != 0 && op.Kind.allowsCosts() {
-		var costs string
-		if costs, b, err = CutString(b); err != nil || costs == "" {
-			return op, nil, errMalformed
+		op.Costs, head = Costs(r.Text()), head&^opCost
+		if op.Costs == "" {
+			return op, nil, wire.ErrMalformed
 		}
-		op.Costs, head = Costs(costs), head&^opCost
 	}
 	onlyForTake, onlyForPeek := head&(opMaxWait|opOverdraw) != 0, head&opCost != 0
 	if op.Kind > Extend || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
-	if op.Kind.OnHold() {
-		if head != byte(op.Kind) {
-			return op, nil, fmt.Errorf("invalid flags %#02x for a %s", head, op.Kind)
-		}
-		r := reader{b: b}
-		if op.Kind.hasCost() {
-			op.Cost = r.number(0, maxNumber)
-		}
-		op.Hold = r.hold(op.Kind)
-		return op, r.b, r.err
+	onHold := op.Kind.OnHold()
+	if onHold && head != byte(op.Kind) {
+		return op, nil, fmt.Errorf("invalid flags %#02x for a %s", head, op.Kind)
 	}
-	v, n := uvarint(b)
-	if n <= 0 || v > MaxBatch {
-		return op, nil, errMalformed
+
+	if !onHold {
+		op.Policy = int(r.Number(0, MaxBatch))
 	}
-	op.Policy = int(v)
-	b = b[n:]
-	if op.Kind.hasCost() || head&opCost != 0 {
-		v, n = uvarint(b)
-		if n <= 0 || v > maxNumber || v == 0 && head&opCost != 0 {
-			return op, nil, errMalformed
-		}
-		op.Cost = int64(v)
-		b = b[n:]
+	if op.Kind.hasCost() {
+		op.Cost = r.Number(0, maxNumber)
+	} else if head&opCost != 0 {
+		op.Cost = r.Number(1, maxNumber)
 	}
 	if head&opMaxWait != 0 {
-		v, n = uvarint(b)
-		if n <= 0 || v == 0 || v > maxNumber {
-			return op, nil, errMalformed
-		}
-		op.MaxWait = int64(v)
-		b = b[n:]
+		op.MaxWait = r.Number(1, maxNumber)
 	}
-	if op.Key, b, err = CutString(b); err != nil {
-		return op, nil, err
+	if !onHold {
+		op.Key = r.Text()
 	}
 	if head&opRequestID != 0 {
-		if op.RequestID, b, err = CutString(b); err != nil {
-			return op, nil, err
-		}
-		if op.RequestID == "" {
-			return op, nil, errors.New("empty request id")
+		if op.RequestID = r.Text(); op.RequestID == "" {
+			r.Fail(errors.New("empty request id"))
 		}
 	}
-	switch {
-	case op.Kind.MakesHold():
-		r := reader{b: b}
-		op.Hold = r.hold(op.Kind)
-		b, err = r.b, r.err
-	case op.Kind == Sync:
-		if len(b) < 8 {
-			return op, nil, errMalformed
-		}
-		op.Instance, b = binary.LittleEndian.Uint64(b), b[8:]
+	if onHold || op.Kind.MakesHold() {
+		op.Hold = readHold(r, op.Kind)
+	} else if op.Kind == Sync {
+		op.Instance = r.Fixed(8)
 	}
-	return op, b, err
+	return op, r.Rest(), r.Err()
 }
 
 // Check returns an [InvalidRequest] problem if a value of the operation is invalid.

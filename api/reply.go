@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // The binary reply, version 1, answers a binary batch. The state machine writes it, and usually
@@ -116,8 +118,8 @@ type Reply struct {
 	Commit   Commit // of the first result
 	Sets     []SetInfo
 
-	results []byte // the rest, still encoded
-	next    int    // index of the first result in results
+	results wire.Reader // the rest, still encoded
+	next    int         // index of the first result in results
 }
 
 // BeginReply appends the header of a reply with n results to dst. Then call [AppendResult] for each
@@ -215,14 +217,14 @@ func DecodeReply(b []byte) (*Reply, error) {
 
 func decodeReply(b []byte) (*Reply, error) {
 	if len(b) < replyHeaderSize {
-		return nil, errMalformed
+		return nil, wire.ErrMalformed
 	}
 	if b[0] != replyVersion {
 		return nil, fmt.Errorf("unsupported version %d; this client uses version %d", b[0], replyVersion)
 	}
 	size := uint64(binary.LittleEndian.Uint32(b[8:]))
 	if size > uint64(len(b)-replyHeaderSize) {
-		return nil, errMalformed
+		return nil, wire.ErrMalformed
 	}
 	r := &Reply{
 		Replayed: b[1]&flagReplayed != 0,
@@ -233,29 +235,29 @@ func decodeReply(b []byte) (*Reply, error) {
 			TimeNS: binary.LittleEndian.Uint64(b[24:]),
 			Offset: binary.LittleEndian.Uint32(b[32:]),
 		},
-		results: b[replyHeaderSize : replyHeaderSize+size],
+		results: *wire.NewReader(b[replyHeaderSize : replyHeaderSize+size]),
 	}
 	if r.N > MaxBatch {
 		return nil, fmt.Errorf("too many results: %d", r.N)
 	}
-	rest := reader{b: b[replyHeaderSize+size:]}
-	for range rest.number(0, MaxBatch) {
-		r.Sets = append(r.Sets, rest.setInfo())
-		if rest.err != nil {
+	rest := wire.NewReader(b[replyHeaderSize+size:])
+	for range rest.Number(0, MaxBatch) {
+		r.Sets = append(r.Sets, readSetInfo(rest))
+		if rest.Err() != nil {
 			break
 		}
 	}
-	if len(rest.b) != 0 {
-		return nil, fmt.Errorf("%d bytes after the end", len(rest.b))
+	if rest.Len() != 0 {
+		return nil, fmt.Errorf("%d bytes after the end", rest.Len())
 	}
-	return r, rest.err
+	return r, rest.Err()
 }
 
 // Next decodes the next result into res, and reuses res.Limits. It returns false after the last
 // result. res.Detail shares the reply's memory.
 func (r *Reply) Next(res *Result) (bool, error) {
 	if r.next == r.N {
-		if len(r.results) != 0 {
+		if r.results.Len() != 0 {
 			return false, errors.New("malformed binary reply: bytes after the last result")
 		}
 		return false, nil
@@ -267,21 +269,17 @@ func (r *Reply) Next(res *Result) (bool, error) {
 	return true, nil
 }
 
-// decodeResult decodes one result. It runs once per take, so it avoids the slower [reader] for the common
-// statuses.
-func (r *Reply) decodeResult(res *Result) (err error) {
-	b := r.results
-	if len(b) == 0 {
-		return errMalformed
-	}
-	head := b[0]
-	b = b[1:]
-	if status := Status(head & statusMask); status > StatusLeased || head&resultWait != 0 && status != StatusAllowed ||
-		head&resultShadow != 0 && status != StatusAllowed && status != StatusHeld && status != StatusLeased {
-		return fmt.Errorf("unknown status %#02x", head)
+func (r *Reply) decodeResult(res *Result) error {
+	in := &r.results
+	head := in.Byte()
+	status := Status(head & statusMask)
+	granted := status == StatusAllowed || status == StatusHeld || status == StatusLeased
+	if status > StatusLeased || head&resultWait != 0 && status != StatusAllowed || head&resultShadow != 0 && !granted {
+		in.Fail(fmt.Errorf("unknown status %#02x", head))
+		return in.Err()
 	}
 	// Setting the fields one by one is faster: it skips those that rarely change.
-	res.Status, res.Duplicate = Status(head&statusMask), head&resultDup != 0
+	res.Status, res.Duplicate = status, head&resultDup != 0
 	res.Shadowed, res.OwnCommit = head&resultShadow != 0, head&resultCommit != 0
 	res.Commit = r.Commit
 	res.Commit.Offset += uint32(r.next)
@@ -294,77 +292,32 @@ func (r *Reply) decodeResult(res *Result) (err error) {
 		res.Code, res.Detail = "", ""
 	}
 	if res.OwnCommit {
-		var v [4]uint64
-		for i := range v {
-			if v[i], b, err = CutUvarint(b); err != nil {
-				return err
-			}
-		}
-		res.Commit = Commit{Shard: uint32(v[0]), Index: v[1], Offset: uint32(v[2]), TimeNS: v[3]}
+		res.Commit = Commit{Shard: uint32(in.Uvarint()), Index: in.Uvarint(), Offset: uint32(in.Uvarint()), TimeNS: in.Uvarint()}
 	}
-	switch res.Status {
+	if !status.Bare() {
+		set, binding := in.Uvarint(), in.Uvarint()
+		if set >= uint64(len(r.Sets)) || binding >= uint64(len(r.Sets[set].Limits)) {
+			in.Fail(fmt.Errorf("no limit %d in set %d; the reply has %d sets", binding, set, len(r.Sets)))
+			return in.Err()
+		}
+		res.Set, res.Binding = int(set), int(binding)
+		for range r.Sets[set].Limits {
+			values := LimitValues{Remaining: in.Number(0, maxNumber), RetryAfter: in.Uvarint(), ResetAfter: in.Uvarint()}
+			res.Limits = append(res.Limits, values)
+		}
+	}
+	switch status {
 	case StatusError:
-		if len(b) == 0 {
-			return errMalformed
-		}
-		res.Code = CodeNumber(b[0])
-		res.Detail, r.results, err = CutString(b[1:])
-		return err
-	case StatusReset, StatusReleased, StatusRenewed:
-		r.results = b
-		return nil
-	case StatusSettled:
-		h := reader{b: b}
-		res.Hold = h.holdOutcome(res.Status)
-		r.results = h.b
-		return h.err
-	}
-	var set, binding uint64
-	if set, b, err = CutUvarint(b); err != nil {
-		return err
-	}
-	if binding, b, err = CutUvarint(b); err != nil {
-		return err
-	}
-	if set >= uint64(len(r.Sets)) || binding >= uint64(len(r.Sets[set].Limits)) {
-		return fmt.Errorf("no limit %d in set %d; the reply has %d sets", binding, set, len(r.Sets))
-	}
-	res.Set, res.Binding = int(set), int(binding)
-	for range r.Sets[set].Limits {
-		var v LimitValues
-		var rem uint64
-		if rem, b, err = CutUvarint(b); err != nil || rem > maxNumber {
-			return errMalformed
-		}
-		v.Remaining = int64(rem)
-		if v.RetryAfter, b, err = CutUvarint(b); err != nil {
-			return err
-		}
-		if v.ResetAfter, b, err = CutUvarint(b); err != nil {
-			return err
-		}
-		res.Limits = append(res.Limits, v)
-	}
-	switch res.Status {
+		res.Code, res.Detail = CodeNumber(in.Byte()), in.Text()
 	case StatusRefunded:
-		var v uint64
-		if v, b, err = CutUvarint(b); err != nil || v > maxNumber {
-			return errMalformed
-		}
-		res.Refunded = int64(v)
-	case StatusHeld, StatusLeased:
-		h := reader{b: b}
-		res.Hold = h.holdOutcome(res.Status)
-		b = h.b
-		if h.err != nil {
-			return h.err
-		}
+		res.Refunded = in.Number(0, maxNumber)
+	case StatusHeld, StatusLeased, StatusSettled:
+		res.Hold = readHoldOutcome(in, status)
 	}
 	if head&resultWait != 0 {
-		if res.Wait, b, err = CutUvarint(b); err != nil || res.Wait == 0 {
-			return errMalformed
+		if res.Wait = in.Uvarint(); res.Wait == 0 {
+			in.Fail(wire.ErrMalformed)
 		}
 	}
-	r.results = b
-	return nil
+	return in.Err()
 }

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // The encoding of a SetInfo:
@@ -135,14 +137,14 @@ func appendZone(dst []byte, zone []ZoneShift) []byte {
 // CutSetInfo decodes the set at the start of b, encoded by [AppendSetInfo]. The result shares b's
 // memory.
 func CutSetInfo(b []byte) (s SetInfo, rest []byte, err error) {
-	r := reader{b: b}
-	s = r.setInfo()
-	return s, r.b, r.err
+	r := wire.NewReader(b)
+	s = readSetInfo(r)
+	return s, r.Rest(), r.Err()
 }
 
-func (r *reader) setInfo() (s SetInfo) {
-	s.Policy, s.Revision = r.string(), r.uvarint()
-	n := r.uvarint()
+func readSetInfo(r *wire.Reader) (s SetInfo) {
+	s.Policy, s.Revision = r.Text(), r.Uvarint()
+	n := r.Uvarint()
 	flags := n &^ setCountMask
 	switch flags &^ (setZone | setModes | setSource | setKeys | setPool | setUnits) {
 	case 0:
@@ -151,81 +153,75 @@ func (r *reader) setInfo() (s SetInfo) {
 	case setOff:
 		s.Enforcement = Off
 	default:
-		r.fail(fmt.Errorf("unknown flags %#x", flags))
+		r.Fail(fmt.Errorf("unknown flags %#x", flags))
 	}
 	n &= setCountMask
 	if n > maxSetLimits {
-		r.fail(fmt.Errorf("too many limits: %d", n))
+		r.Fail(fmt.Errorf("too many limits: %d", n))
 		return s
 	}
 	s.Limits = make([]LimitInfo, n)
 	for i := range s.Limits {
 		s.Limits[i] = LimitInfo{
-			Name: r.string(), Algorithm: r.byte(),
-			Rate: r.number(0, maxNumber), Per: r.number(0, maxNumber), Burst: r.number(0, maxNumber),
+			Name: r.Text(), Algorithm: r.Byte(),
+			Rate: r.Number(0, maxNumber), Per: r.Number(0, maxNumber), Burst: r.Number(0, maxNumber),
 		}
 	}
 	if flags&setZone != 0 {
-		s.Zone = r.zone()
+		s.Zone = readZone(r)
 	}
 	if flags&setModes != 0 {
-		r.modes(&s)
+		readModes(r, &s)
 	}
 	if flags&setSource != 0 {
-		s.Source = r.byte()
+		s.Source = r.Byte()
 		if s.Source == FromStore || s.Source > FromOverflow {
-			r.fail(errMalformed)
+			r.Fail(wire.ErrMalformed)
 		}
 	}
 	if flags&setKeys != 0 {
-		s.MaxKeys = r.number(1, maxNumber)
+		s.MaxKeys = r.Number(1, maxNumber)
 	}
 	if flags&setPool != 0 {
-		s.Pool = int(r.byte())
+		s.Pool = int(r.Byte())
 		if s.Pool < 1 || s.Pool >= len(s.Limits) {
-			r.fail(errMalformed)
+			r.Fail(wire.ErrMalformed)
 		}
 	}
 	if flags&setUnits != 0 {
 		for i := range s.Limits {
-			s.Limits[i].Unit, s.Limits[i].WarnAt = r.string(), r.byte()
+			s.Limits[i].Unit, s.Limits[i].WarnAt = r.Text(), r.Byte()
 		}
 	}
 	return s
 }
 
-func (r *reader) modes(s *SetInfo) {
-	b := r.byte()
+func readModes(r *wire.Reader, s *SetInfo) {
+	b := r.Byte()
 	s.Mode, s.Unavailable = b&0x0f, b>>4
 	if s.Mode > Soft || s.Unavailable > FailLocal || s.Mode == Strict && s.Unavailable == FailClosed {
-		r.fail(fmt.Errorf("invalid mode %d with on_unavailable %d", s.Mode, s.Unavailable))
+		r.Fail(fmt.Errorf("invalid mode %d with on_unavailable %d", s.Mode, s.Unavailable))
 	}
 	switch s.Mode {
 	case Leased:
-		s.LeaseTTL = r.number(1, maxSetMillis)
+		s.LeaseTTL = r.Number(1, maxSetMillis)
 	case Soft:
-		s.SyncInterval = r.number(1, maxSetMillis)
+		s.SyncInterval = r.Number(1, maxSetMillis)
 	}
 	if s.Unavailable != FailClosed {
-		s.UnavailableFor = r.number(0, maxSetMillis)
+		s.UnavailableFor = r.Number(0, maxSetMillis)
 	}
 }
 
-func (r *reader) zone() []ZoneShift {
-	zone := make([]ZoneShift, r.number(1, MaxZoneShifts))
+func readZone(r *wire.Reader) []ZoneShift {
+	zone := make([]ZoneShift, r.Number(1, MaxZoneShifts))
 	at := int64(0)
 	for i := range zone {
-		at += r.number(0, maxZoneAt)
-		offset, n := binary.Varint(r.b)
-		if n <= 0 {
-			r.fail(errMalformed)
-			return nil
-		}
-		r.b = r.b[n:]
-		zone[i] = ZoneShift{at, offset}
+		at += r.Number(0, maxZoneAt)
+		zone[i] = ZoneShift{at, r.Varint()}
 	}
 	if err := CheckZone(zone); err != nil {
-		r.fail(err)
+		r.Fail(err)
 	}
 	return zone
 }

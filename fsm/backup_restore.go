@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -56,24 +57,24 @@ type backupRestore struct {
 
 // addPart applies an entry made by [EncodePart].
 func (br *backupRestore) addPart(body []byte) error {
-	r := reader{b: body}
-	id, number := r.uvarint(), r.uvarint()
+	r := wire.NewReader(body)
+	id, number := r.Uvarint(), r.Uvarint()
 	switch {
-	case r.bad:
-		return errShort
+	case r.Err() != nil:
+		return wire.ErrMalformed
 	case number == 0 && id > max(br.id, br.restored):
 		br.id, br.parts = id, nil
 	case number == uint64(len(br.parts))+1 && id == br.id:
-		br.parts = append(br.parts, bytes.Clone(r.b))
+		br.parts = append(br.parts, bytes.Clone(r.Rest()))
 	}
 	return nil
 }
 
 // finishRestore applies an entry made by [EncodeRestore].
 func (m *Machine) finishRestore(body []byte) error {
-	r := reader{b: body}
-	id, replace := r.uvarint(), r.fixed(1) != 0
-	if err := r.end(); err != nil || id != m.backup.id || id == 0 {
+	r := wire.NewReader(body)
+	id, replace := r.Uvarint(), r.Byte() != 0
+	if err := r.End(); err != nil || id != m.backup.id || id == 0 {
 		return err
 	}
 	parts := m.backup.parts

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // DedupWindow is how long a request id is remembered: 5 minutes of cluster time, in nanoseconds.
@@ -222,32 +223,32 @@ func (m *Machine) findRequestID(id string, hash, fp uint64) (found bool, e opErr
 // decodeDedupRecord reads a record's result into res. It returns the record's size, or 0 if the record is
 // truncated.
 func decodeDedupRecord(rec []byte, res *api.Result) int {
-	r := reader{b: rec}
-	r.bytes(dedupHead)
-	r.bytes(r.fixed(1)) // the id
-	status, binding, limits := r.fixed(1), r.fixed(1), r.fixed(1)
+	r := wire.NewReader(rec)
+	r.Bytes(dedupHead)
+	r.Bytes(r.Fixed(1)) // the id
+	status, binding, limits := r.Byte(), r.Byte(), r.Byte()
 	if limits&dedupHasCaller != 0 {
 		limits &^= dedupHasCaller
-		r.bytes(8)
+		r.Bytes(8)
 	}
 	*res = api.Result{
 		Status: api.Status(status &^ (dedupOverflow | dedupHasWait | dedupShadowed)), Binding: int(binding), Limits: res.Limits[:0],
 		Duplicate: true, OwnCommit: true, Shadowed: status&dedupShadowed != 0,
-		Commit:   api.Commit{Shard: uint32(r.fixed(4)), Index: r.fixed(8), Offset: uint32(r.fixed(4)), TimeNS: r.fixed(8)},
-		Refunded: int64(r.uvarint()),
+		Commit:   api.Commit{Shard: uint32(r.Fixed(4)), Index: r.Fixed(8), Offset: uint32(r.Fixed(4)), TimeNS: r.Fixed(8)},
+		Refunded: int64(r.Uvarint()),
 	}
 	if status&dedupHasWait != 0 {
-		res.Wait = r.uvarint()
+		res.Wait = r.Uvarint()
 	}
 	for range limits {
-		res.Limits = append(res.Limits, api.LimitValues{Remaining: int64(r.uvarint()), RetryAfter: r.uvarint(), ResetAfter: r.uvarint()})
+		res.Limits = append(res.Limits, api.LimitValues{Remaining: int64(r.Uvarint()), RetryAfter: r.Uvarint(), ResetAfter: r.Uvarint()})
 	}
 	if res.Status == api.StatusHeld {
 		res.Hold = new(api.HoldOutcome)
-		copy(res.Hold.ID[:], r.bytes(16))
+		copy(res.Hold.ID[:], r.Bytes(16))
 	}
-	if r.bad {
+	if r.Err() != nil {
 		return 0
 	}
-	return len(rec) - len(r.b)
+	return len(rec) - r.Len()
 }

@@ -1,11 +1,11 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // batch is a decoded batch of an entry. Its operations are still encoded.
@@ -30,12 +30,12 @@ type opsEntry struct {
 // decode reads the body of an entry, except the operations of the batches. It interns the sets.
 // It allocates no more than a constant times len(body).
 func (e *opsEntry) decode(body []byte, sets *setStore) error {
-	r := reader{b: body}
+	r := wire.NewReader(body)
 	e.sets, e.batchSets, e.batches, e.ops = e.sets[:0], e.batchSets[:0], e.batches[:0], 0
-	for n := r.uvarint(); uint64(len(e.sets)) < n; {
-		encoded := r.text()
-		if r.bad {
-			return errShort
+	for n := r.Uvarint(); uint64(len(e.sets)) < n; {
+		encoded := r.Text()
+		if r.Err() != nil {
+			return wire.ErrMalformed
 		}
 		s, err := sets.intern(encoded)
 		if err != nil {
@@ -43,8 +43,8 @@ func (e *opsEntry) decode(body []byte, sets *setStore) error {
 		}
 		e.sets = append(e.sets, s)
 	}
-	for len(r.b) > 0 {
-		in, err := e.decodeBatch(&r)
+	for r.Len() > 0 {
+		in, err := e.decodeBatch(r)
 		if err != nil {
 			return fmt.Errorf("batch %d: %w", len(e.batches), err)
 		}
@@ -57,38 +57,38 @@ func (e *opsEntry) decode(body []byte, sets *setStore) error {
 	return nil
 }
 
-func (e *opsEntry) decodeBatch(r *reader) (in batch, err error) {
-	flags := r.fixed(1)
+func (e *opsEntry) decodeBatch(r *wire.Reader) (in batch, err error) {
+	flags := r.Byte()
 	if flags&^(flagAtomic|flagSession|flagCaller) != 0 {
 		return in, fmt.Errorf("unknown flags %#02x", flags)
 	}
 	in.atomic, in.offset = flags&flagAtomic != 0, uint32(e.ops)
 	if flags&flagSession != 0 {
-		copy(in.session.ID[:], r.bytes(16))
-		in.session.Seq, in.session.Acked = r.uvarint(), r.uvarint()
+		copy(in.session.ID[:], r.Bytes(16))
+		in.session.Seq, in.session.Acked = r.Uvarint(), r.Uvarint()
 		if in.session.Acked >= in.session.Seq {
 			return in, fmt.Errorf("session sequence %d with %d acknowledged", in.session.Seq, in.session.Acked)
 		}
 	}
 	if flags&flagCaller != 0 {
-		in.caller = r.fixed(8)
+		in.caller = r.Fixed(8)
 	}
 	first := len(e.batchSets)
-	for n := r.uvarint(); n > 0; n-- {
-		i := r.uvarint()
-		if r.bad || i >= uint64(len(e.sets)) {
+	for n := r.Uvarint(); n > 0; n-- {
+		i := r.Uvarint()
+		if r.Err() != nil || i >= uint64(len(e.sets)) {
 			return in, fmt.Errorf("set %d of %d", i, len(e.sets))
 		}
 		e.batchSets = append(e.batchSets, e.sets[i])
 	}
 	in.sets = e.batchSets[first:len(e.batchSets):len(e.batchSets)]
-	n := r.uvarint()
+	n := r.Uvarint()
 	if n == 0 || n > api.MaxBatch {
 		return in, fmt.Errorf("%d operations, not 1 to %d", n, api.MaxBatch)
 	}
-	in.n, in.ops = int(n), r.bytes(r.uvarint())
-	if r.bad || in.n > len(in.ops)/3 { // the shortest operation has 3 bytes
-		return in, errShort
+	in.n, in.ops = int(n), r.Bytes(r.Uvarint())
+	if r.Err() != nil || in.n > len(in.ops)/3 { // the shortest operation has 3 bytes
+		return in, wire.ErrMalformed
 	}
 	return in, nil
 }
@@ -110,35 +110,33 @@ func (in *batch) decodeOp(ops []byte) (op api.Op, s *limitSet, rest []byte, err 
 
 // decodeOwn reads the body of an entry made by [EncodeOwn].
 func decodeOwn(body []byte, shard uint32) (o ownership, err error) {
-	r := reader{b: body}
-	o.version = r.uvarint()
-	for n := r.uvarint(); n > 0 && !r.bad; n-- {
-		from, to, owner := r.fixed(2), r.fixed(2), r.fixed(4)
+	r := wire.NewReader(body)
+	o.version = r.Uvarint()
+	for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
+		from, to, owner := r.Fixed(2), r.Fixed(2), r.Fixed(4)
 		if err := o.add(from, to, owner == uint64(shard)); err != nil {
 			return o, err
 		}
 	}
-	return o, r.end()
+	return o, r.End()
 }
 
 // decodeClock reads the body of an entry made by [EncodeClock].
 func decodeClock(body []byte) (offset int64, err error) {
-	if len(body) != 8 {
-		return 0, errors.New("the offset of the clock does not have 8 bytes")
-	}
-	offset = int64(binary.LittleEndian.Uint64(body))
+	r := wire.NewReader(body)
+	offset = int64(r.Fixed(8))
 	if offset < -maxOffset || offset > maxOffset {
 		return 0, errors.New("the offset of the clock is out of range")
 	}
-	return offset, nil
+	return offset, r.End()
 }
 
 // decodeMemory reads the body of an entry made by [EncodeMemory].
 func decodeMemory(body []byte) (limit int64, err error) {
-	r := reader{b: body}
-	limit = int64(r.uvarint())
+	r := wire.NewReader(body)
+	limit = int64(r.Uvarint())
 	if limit < 0 || limit > maxMemoryLimit {
 		return 0, errors.New("the limit of the memory is out of range")
 	}
-	return limit, r.end()
+	return limit, r.End()
 }

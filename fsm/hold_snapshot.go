@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A hold in a snapshot:
@@ -98,10 +99,10 @@ func (c *Capture) writeSettledHolds(out *itemWriter) {
 	out.flush()
 }
 
-func (sr *snapshotReader) readHold(r *reader) {
+func (sr *snapshotReader) readHold(r *wire.Reader) {
 	h := &hold{kind: api.Reserve}
-	copy(h.id[:], r.bytes(16))
-	flags := r.fixed(1)
+	copy(h.id[:], r.Bytes(16))
+	flags := r.Byte()
 	switch {
 	case flags&holdPermit != 0:
 		h.kind = api.Acquire
@@ -110,40 +111,40 @@ func (sr *snapshotReader) readHold(r *reader) {
 	}
 	h.cancelOnExpiry, h.uncharged = flags&holdCancel != 0, flags&holdUncharged != 0
 	if flags&holdCosts != 0 {
-		h.costs = api.Costs(strings.Clone(r.text()))
+		h.costs = api.Costs(strings.Clone(r.Text()))
 	}
-	h.set = sr.set(r.uvarint())
-	h.key = strings.Clone(r.text())
+	h.set = sr.set(r.Uvarint())
+	h.key = strings.Clone(r.Text())
 	h.keyHash = api.Hash(h.key)
 	if flags&holdOverflow != 0 {
-		h.keyHash = r.fixed(8)
+		h.keyHash = r.Fixed(8)
 	}
-	h.cost = int64(r.uvarint())
-	h.createdAt = sr.state.stamp - r.uvarint()
-	h.expires = h.createdAt + r.uvarint()
+	h.cost = int64(r.Uvarint())
+	h.createdAt = sr.state.stamp - r.Uvarint()
+	h.expires = h.createdAt + r.Uvarint()
 	h.createdAt -= sr.backupAge
 	if flags&holdCaller != 0 {
-		h.caller = r.fixed(8)
+		h.caller = r.Fixed(8)
 	}
-	if r.bad || !storable(h.set, h.key) || h.id.Slot() >= api.Slots {
-		r.fail()
+	if r.Err() != nil || !storable(h.set, h.key) || h.id.Slot() >= api.Slots {
+		r.Fail(wire.ErrMalformed)
 		return
 	}
 	sr.state.holds.add(h)
 }
 
-func (sr *snapshotReader) readSettledHold(r *reader) {
+func (sr *snapshotReader) readSettledHold(r *wire.Reader) {
 	h := settledHold{}
-	copy(h.id[:], r.bytes(16))
-	how := r.fixed(1)
+	copy(h.id[:], r.Bytes(16))
+	how := r.Byte()
 	h.by, h.expired = api.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
-	h.permit, h.fingerprint = h.by == api.Release, r.fixed(8)
-	h.at = sr.state.stamp - r.uvarint()
-	h.cost, h.committed, h.refunded, h.charged = int64(r.uvarint()), int64(r.uvarint()), int64(r.uvarint()), int64(r.uvarint())
+	h.permit, h.fingerprint = h.by == api.Release, r.Fixed(8)
+	h.at = sr.state.stamp - r.Uvarint()
+	h.cost, h.committed, h.refunded, h.charged = int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
 	if how&settledHasCaller != 0 {
-		h.caller = r.fixed(8)
+		h.caller = r.Fixed(8)
 	}
-	if !r.bad {
+	if r.Err() == nil {
 		sr.state.holds.settled.add(h)
 	}
 }

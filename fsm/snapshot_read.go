@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -66,33 +67,33 @@ type snapshotReader struct {
 }
 
 func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
-	r := reader{b: payload}
-	var item func(*reader)
+	r := wire.NewReader(payload)
+	var item func(*wire.Reader)
 	switch typ {
 	case recMeta:
-		return sr.readMeta(&r)
+		return sr.readMeta(r)
 	case recSet:
 		s, err := sr.state.sets.intern(string(payload))
 		sr.sets = append(sr.sets, s)
 		return err
 	case recSession:
 		s := &session{}
-		copy(s.id[:], r.bytes(16))
-		s.lastUsed, s.acked = r.uvarint(), r.uvarint()
-		if len(r.b) > 0 {
-			s.caller = r.fixed(8)
+		copy(s.id[:], r.Bytes(16))
+		s.lastUsed, s.acked = r.Uvarint(), r.Uvarint()
+		if r.Len() > 0 {
+			s.caller = r.Fixed(8)
 		}
 		sr.session = s
 		sr.state.sessions.add(s)
-		return r.end()
+		return r.End()
 	case recReply:
-		if seq := r.uvarint(); sr.session != nil {
-			sr.state.sessions.store(sr.session, seq, r.b)
+		if seq := r.Uvarint(); sr.session != nil {
+			sr.state.sessions.store(sr.session, seq, r.Rest())
 		}
 		return nil
 	case recRestore:
-		sr.state.backup.restored, sr.state.backup.id = r.uvarint(), r.uvarint()
-		return r.end()
+		sr.state.backup.restored, sr.state.backup.id = r.Uvarint(), r.Uvarint()
+		return r.End()
 	case recPart:
 		sr.state.backup.parts = append(sr.state.backup.parts, bytes.Clone(payload))
 		return nil
@@ -107,25 +108,25 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	default:
 		return errors.New("the type is unknown")
 	}
-	for len(r.b) > 0 {
-		item(&r)
+	for r.Len() > 0 {
+		item(r)
 	}
-	return r.end()
+	return r.End()
 }
 
-func (sr *snapshotReader) readMeta(r *reader) error {
+func (sr *snapshotReader) readMeta(r *wire.Reader) error {
 	st := &sr.state
-	st.sweepCursor, st.owned.version = r.uvarint(), r.uvarint()
-	for n := r.uvarint(); n > 0 && !r.bad; n-- {
-		if err := st.owned.add(r.fixed(2), r.fixed(2), true); err != nil {
+	st.sweepCursor, st.owned.version = r.Uvarint(), r.Uvarint()
+	for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
+		if err := st.owned.add(r.Fixed(2), r.Fixed(2), true); err != nil {
 			return err
 		}
 	}
-	st.wallOffset = r.varint()
-	if len(r.b) > 0 {
-		st.maxMemory = int64(r.uvarint())
+	st.wallOffset = r.Varint()
+	if r.Len() > 0 {
+		st.maxMemory = int64(r.Uvarint())
 	}
-	return r.end()
+	return r.End()
 }
 
 // set returns the set with number n, or nil if there is none.
@@ -144,36 +145,36 @@ func storable(s *limitSet, key string) bool {
 	return !s.pooled || s.warnings == nil || validKeyLen(poolWarningKey(s.name))
 }
 
-func (sr *snapshotReader) readBucket(r *reader) {
-	b := bucket{set: sr.set(r.uvarint())}
-	b.at.Now = sr.state.stamp - r.uvarint()
-	key := r.text()
+func (sr *snapshotReader) readBucket(r *wire.Reader) {
+	b := bucket{set: sr.set(r.Uvarint())}
+	b.at.Now = sr.state.stamp - r.Uvarint()
+	key := r.Text()
 	if !storable(b.set, key) {
-		r.fail()
+		r.Fail(wire.ErrMalformed)
 		return
 	}
 	for i := range b.set.limits {
-		b.levels[i] = algorithm.Level{Tokens: r.varint(), Extra: r.uvarint()}
+		b.levels[i] = algorithm.Level{Tokens: r.Varint(), Extra: r.Uvarint()}
 		if b.set.limits[i].Algorithm == api.SlidingWindow {
-			b.levels[i].Next = r.uvarint()
+			b.levels[i].Next = r.Uvarint()
 		}
 	}
-	if !r.bad {
+	if r.Err() == nil {
 		hash := b.set.bucketHash(api.Hash(key))
 		sr.state.table.put(hash, sr.mergeOverflow(&b, hash, key), key, &b, &sr.state.sets)
 	}
 }
 
-func (sr *snapshotReader) readRequestID(r *reader) {
-	size := decodeDedupRecord(r.b, &sr.res)
-	rec := bytes.Clone(r.bytes(uint64(size)))
+func (sr *snapshotReader) readRequestID(r *wire.Reader) {
+	size := decodeDedupRecord(r.Rest(), &sr.res)
+	rec := bytes.Clone(r.Bytes(uint64(size)))
 	if size == 0 {
-		r.fail()
+		r.Fail(wire.ErrMalformed)
 		return
 	}
 	s := sr.set(uint64(binary.LittleEndian.Uint32(rec)))
 	if s == nil {
-		r.fail()
+		r.Fail(wire.ErrMalformed)
 		return
 	}
 	binary.LittleEndian.PutUint32(rec, s.id)

@@ -61,9 +61,10 @@ var layers = []layer{
 	{dir: "internal/membucket", level: 2, only: "api", std: true},
 	{dir: "snapshot", level: 1},
 	{dir: "internal/certs", level: 1},
-	{dir: "api", level: 1, only: "api", std: true},
 	{dir: "internal/breaker", level: 1, std: true},
+	{dir: "api", level: 1, only: "internal/wire", std: true},
 	{dir: "internal/fair", level: 1, std: true},
+	{dir: "internal/wire", level: 0, std: true},
 	{dir: "internal", level: 0},
 	{dir: ".", level: 0, std: true},
 }

@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"encoding/binary"
@@ -20,8 +20,13 @@ func TestUvarintMatchesEncodingBinary(t *testing.T) {
 			b = append(b, byte(r.Uint32()))
 		}
 		b = b[:len(b)-r.IntN(min(len(b), 4))]
-		v, n := uvarint(b)
-		if wantV, wantN := binary.Uvarint(b); v != wantV || n != wantN {
+		in := NewReader(b)
+		v := in.Uvarint()
+		n := len(b) - in.Len()
+		if in.Err() != nil {
+			n = 0
+		}
+		if wantV, wantN := binary.Uvarint(b); v != wantV || n != max(0, wantN) {
 			t.Fatalf("% x is %d in %d bytes, want %d in %d", b, v, n, wantV, wantN)
 		}
 	}

@@ -1,0 +1,123 @@
+// Package wire reads the fields of rlstore's binary formats: batches, replies, log entries and snapshots.
+package wire
+
+import (
+	"encoding/binary"
+	"errors"
+	"math/bits"
+	"unsafe"
+)
+
+// ErrMalformed is the error for a field that can't be decoded.
+var ErrMalformed = errors.New("unexpected end, or a number is out of range")
+
+// Reader decodes fields in order. After the first error it has no bytes left and returns zeros, so callers
+// can check Err once, at the end. The slices and strings that it returns share the input's memory.
+type Reader struct {
+	b   []byte
+	off int // of the next field; advancing it is faster than reslicing b
+	err error
+}
+
+// NewReader returns a reader of b.
+func NewReader(b []byte) *Reader { return &Reader{b: b} }
+
+// Len returns the number of unread bytes.
+func (r *Reader) Len() int { return len(r.b) - r.off }
+
+// Rest returns the unread bytes, without consuming them.
+func (r *Reader) Rest() []byte { return r.b[r.off:] }
+
+// Fail stops the reader with err, unless it has failed already.
+func (r *Reader) Fail(err error) {
+	if r.err == nil {
+		r.err, r.off = err, len(r.b)
+	}
+}
+
+// Err returns the first error.
+func (r *Reader) Err() error { return r.err }
+
+// End is like Err, but unread bytes are an error, too.
+func (r *Reader) End() error {
+	if r.Len() > 0 {
+		return ErrMalformed
+	}
+	return r.err
+}
+
+// Byte reads one byte.
+func (r *Reader) Byte() byte {
+	if r.Len() == 0 {
+		r.Fail(ErrMalformed)
+		return 0
+	}
+	r.off++
+	return r.b[r.off-1]
+}
+
+// Bytes reads n bytes.
+func (r *Reader) Bytes(n uint64) []byte {
+	if n > uint64(r.Len()) {
+		r.Fail(ErrMalformed)
+		return nil
+	}
+	start := r.off
+	r.off += int(n)
+	return r.b[start:r.off]
+}
+
+// Text reads a uvarint length, and a string of that length.
+func (r *Reader) Text() string {
+	b := r.Bytes(r.Uvarint())
+	return unsafe.String(unsafe.SliceData(b), len(b))
+}
+
+// Fixed reads a little-endian integer of size bytes.
+func (r *Reader) Fixed(size uint64) uint64 {
+	var b [8]byte
+	copy(b[:], r.Bytes(size))
+	return binary.LittleEndian.Uint64(b[:])
+}
+
+// Uvarint reads a number in the encoding of [binary.AppendUvarint].
+func (r *Reader) Uvarint() uint64 { return uint64(r.Number(0, 1<<64-1)) }
+
+// Varint reads a number in the encoding of [binary.AppendVarint].
+func (r *Reader) Varint() int64 {
+	zigzag := r.Uvarint()
+	return int64(zigzag>>1) ^ -int64(zigzag&1)
+}
+
+// Number reads a uvarint between low and high, inclusive.
+func (r *Reader) Number(low, high uint64) int64 {
+	var v uint64
+	var size int
+	switch {
+	case r.Len() > 0 && r.b[r.off] < 0x80:
+		v, size = uint64(r.b[r.off]), 1
+	case r.Len() >= 8 && ^binary.LittleEndian.Uint64(r.Rest())&highBits != 0:
+		v, size = uvarintInWord(binary.LittleEndian.Uint64(r.Rest()))
+	default:
+		v, size = binary.Uvarint(r.Rest())
+	}
+	if size <= 0 || v < low || v > high {
+		r.Fail(ErrMalformed)
+		return 0
+	}
+	r.off += size
+	return int64(v)
+}
+
+const highBits = 0x8080808080808080
+
+// uvarintInWord is a faster [binary.Uvarint] for a number that ends within the 8 bytes of x. The first byte
+// whose highest bit is 0 ends the number. Three shifts then join the lower 7 bits of each byte.
+func uvarintInWord(x uint64) (v uint64, size int) {
+	stop := ^x & highBits
+	x &= (stop ^ (stop - 1)) &^ highBits
+	x = x&0x007f007f007f007f | x&0x7f007f007f007f00>>1
+	x = x&0x00003fff00003fff | x&0x3fff00003fff0000>>2
+	x = x&0x000000000fffffff | x&0x0fffffff00000000>>4
+	return x, bits.TrailingZeros64(stop)/8 + 1
+}
