@@ -49,10 +49,7 @@ type atomicError struct {
 // bucketCopy is a batch's working copy of a bucket. Its key aliases the entry.
 type bucketCopy struct {
 	b         bucket
-	before    bucket // b without the charges of the batch
-	hash      uint64
-	key       string
-	where     place
+	before    bucket    // b without the charges of the batch
 	spent     int64     // by the batch so far, and charged to b
 	pool      *poolCopy // nil if b has none
 	countedAs *limitSet // the limits under which a new bucket was counted; nil if it isn't new
@@ -84,7 +81,7 @@ func (a *atomicBatch) reset() {
 // exceeding the key and memory limits.
 func (c *bucketCopy) count(m *Machine, delta int) {
 	if c.countedAs != nil {
-		m.table.count(c.countedAs.usage, recordSize(len(c.key), c.countedAs.words), c.key[0], delta)
+		m.countBucket(c.countedAs, c.b.key, delta)
 	}
 }
 
@@ -97,17 +94,17 @@ func (a *atomicBatch) copyOf(key string, keyHash uint64, s *limitSet) *bucketCop
 		last = -1
 	}
 	for i := last; i >= 0; i = a.copies[i].sameHash {
-		if c := &a.copies[i]; c.key == key && c.b.set.keyspace == s.keyspace {
+		if c := &a.copies[i]; c.b.key == key && c.b.set.keyspace == s.keyspace {
 			c.b.adopt(s)
 			c.before.adopt(s)
 			a.joinPool(c)
 			return c
 		}
 	}
-	a.copies = append(a.copies, bucketCopy{hash: hash, key: key, sameHash: last})
+	a.copies = append(a.copies, bucketCopy{sameHash: last})
 	c := &a.copies[len(a.copies)-1]
-	c.where = a.m.loadBucket(&c.b, hash, key, s)
-	if !c.where.found {
+	a.m.loadBucket(&c.b, s, key, hash)
+	if !c.b.place.Found {
 		if !isOverflowKey(key) && !a.m.hasRoom(s, key) {
 			a.copies = a.copies[:len(a.copies)-1]
 			a.m.newBuckets++
@@ -238,7 +235,7 @@ func (a *atomicBatch) tryOp(op *api.Op, s *limitSet) opError {
 		return s.err
 	}
 	c := a.copyOf(op.Key, keyHash, s)
-	if !c.where.found && a.m.inlineIsFull(s) {
+	if !c.b.place.Found && a.m.inlineIsFull(s) {
 		return errInlineFull
 	}
 	if c.b.set.concurrency && !c.b.set.off {
@@ -310,7 +307,7 @@ func (a *atomicBatch) finish(dst []byte, in *batch) ([]byte, error) {
 		} else {
 			c.allow(res, &op)
 		}
-		overflow := isOverflowKey(c.key)
+		overflow := isOverflowKey(c.b.key)
 		if overflow {
 			m.overflowed, m.overflowPolicy = m.overflowed+1, s.name
 		}
@@ -333,8 +330,8 @@ func (a *atomicBatch) store() {
 		c := &a.copies[i]
 		// Storing the copies before this one may have moved its record.
 		if c.spent > 0 {
-			c.where = m.table.find(c.hash, c.b.set.keyspace, c.key, &m.sets)
-			m.storeKey(c.hash, c.where, c.key, &c.b)
+			c.b.place = m.findRecord(c.b.set, c.b.key, c.b.place.Hash)
+			m.storeKey(&c.b)
 		}
 	}
 	for _, p := range a.pools { // order-free: they have different buckets

@@ -86,7 +86,7 @@ func (m *Machine) finishRestore(body []byte) error {
 	sr := snapshotReader{state: newState()}
 	sr.state.quota.Total, sr.state.stamp = m.quota.Total, m.stamp
 	for _, part := range parts {
-		if err := sr.readPart(part, m.now.Wall); err != nil {
+		if err := sr.readPart(part, m.moment().Wall); err != nil {
 			return err
 		}
 	}
@@ -119,24 +119,19 @@ func (sr *snapshotReader) readPart(part []byte, wall int64) error {
 	return sr.readAll(in)
 }
 
-// mergeOverflow returns where to store b in the new state. If an earlier part contained the same overflow
-// bucket, b keeps the lower level of each limit.
-func (sr *snapshotReader) mergeOverflow(b *bucket, hash uint64, key string) place {
-	if !isOverflowKey(key) {
-		return place{}
-	}
-	st := &sr.state
-	where := st.table.find(hash, b.set.keyspace, key, &st.sets)
+// mergeOverflow prepares b to replace the same overflow bucket from an earlier part, if there is one. b keeps
+// the lower level of each limit.
+func (st *state) mergeOverflow(b *bucket) {
+	b.place = st.findRecord(b.set, b.key, b.place.Hash)
 	var old bucket
-	if !where.found || old.load(st.table.record(hash, where), &st.sets, st.stamp) != Intact {
-		return where
+	if !b.place.Found || old.unpack(st.table.Get(b.place), &st.sets, st.stamp) != Intact {
+		return
 	}
 	for i := range b.set.limits {
 		if lim := &b.set.limits[i]; lim.Left(old.levels[i], b.at.Now) < lim.Left(b.levels[i], b.at.Now) {
 			b.levels[i] = old.levels[i]
 		}
 	}
-	return where
 }
 
 func (c *Capture) writeBackupRestore(w *snapshot.Writer) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
 // ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
@@ -54,12 +55,12 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, part 
 			s.parts = append(s.parts, s.newPart())
 		}
 	}
-	for i := range m.table.stripes {
-		for _, p := range m.table.stripes[i].pages {
-			for r := range p.records {
-				if err := s.addBucket(routes, r); err != nil {
-					return err
-				}
+	buckets := m.table.Capture()
+	defer buckets.Release()
+	for _, stripe := range buckets.Stripes {
+		for rec := range stripe.Records {
+			if err := s.addBucket(routes, rec); err != nil {
+				return err
 			}
 		}
 	}
@@ -92,40 +93,40 @@ func (s *splitter) newPart() *Machine {
 	return p
 }
 
-// addBucket copies the bucket in record r to the part for its new shard.
-func (s *splitter) addBucket(routes *[api.Slots]uint32, r []byte) error {
-	m, b, key := s.from, &s.from.current, string(recordKey(r))
-	if b.load(r, &m.sets, m.stamp) != Intact {
+// addBucket copies a bucket to the part for its new shard.
+func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error {
+	m, b := s.from, bucket{key: rec.Key()}
+	if b.unpack(rec, &m.sets, m.stamp) != Intact {
 		return nil // corrupt, so the key gets a fresh bucket
 	}
-	keyHash, slot := b.set.hashAndSlot(key)
+	keyHash, slot := b.set.hashAndSlot(b.key)
 	if policy, _, isWarning := strings.Cut(b.set.name, warningMark); isWarning && m.sets.usage[policy+poolMark] != nil {
 		slot = api.Slot(poolWarningKey(policy)) // a key's warnings follow it to the pool's shard
 	}
-	hash := b.set.bucketHash(keyHash)
-	m.advanceLeased(b, hash, key, m.moment())
+	b.place.Hash = b.set.bucketHash(keyHash)
+	m.advanceLeased(&b)
 	for i := range b.set.limits {
 		if l, v := &b.set.limits[i], &b.levels[i]; l.Algorithm == api.SlidingWindow {
 			l.MergeWindows(v, b.at.Now)
 		}
 	}
-	if !isOverflowKey(key) || b.set.pooled {
-		return s.put(routes[slot], hash, key, *b)
+	if !isOverflowKey(b.key) || b.set.pooled {
+		return s.put(routes[slot], b)
 	}
 	for shard := range s.parts[1:] {
-		if err := s.put(uint32(shard+1), hash, key, *b); err != nil {
+		if err := s.put(uint32(shard+1), b); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *splitter) put(shard uint32, hash uint64, key string, b bucket) (err error) {
+func (s *splitter) put(shard uint32, b bucket) (err error) {
 	p := s.parts[shard]
 	if b.set, err = p.sets.intern(string(b.set.encoded)); err != nil {
 		return err
 	}
-	p.table.put(hash, place{}, key, &b, &p.sets)
+	p.putRecord(&b)
 	return s.flushIfFull(shard)
 }
 
@@ -150,7 +151,7 @@ func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 }
 
 func (s *splitter) flushIfFull(shard uint32) error {
-	if p := s.parts[shard]; p.table.bytes+p.quota.Used() < partBytes {
+	if p := s.parts[shard]; p.table.Bytes()+p.quota.Used() < partBytes {
 		return nil
 	}
 	return s.flush(shard)
@@ -159,7 +160,7 @@ func (s *splitter) flushIfFull(shard uint32) error {
 // flush sends what has been collected for a shard.
 func (s *splitter) flush(shard uint32) error {
 	p := s.parts[shard]
-	if p.table.n == 0 && len(p.holds.byExpiry) == 0 {
+	if p.table.Len() == 0 && len(p.holds.byExpiry) == 0 {
 		return nil
 	}
 	s.parts[shard] = s.newPart()

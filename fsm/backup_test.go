@@ -116,9 +116,9 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key
 		t.Fatal(err)
 	}
 	hash := decoded.bucketHash(api.Hash(key))
-	where := original.table.find(hash, decoded.keyspace, key, &original.sets)
+	where := original.findRecord(decoded, key, hash)
 	var b bucket
-	if !where.found || b.load(original.table.record(hash, where), &original.sets, original.stamp) != Intact {
+	if !where.Found || b.unpack(original.table.Get(where), &original.sets, original.stamp) != Intact {
 		return false // the key is unused, or uses an overflow bucket
 	}
 	leased := original.holds.leaseCount[hash] > 0

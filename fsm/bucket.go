@@ -4,6 +4,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
 // bucket is the unpacked state of one key under one policy.
@@ -25,6 +26,9 @@ import (
 //   - The result is stored only if the operation changes the bucket. Peeks, denied takes without Overdraw,
 //     and refunds to a full bucket don't change it.
 type bucket struct {
+	key   string      // may alias the entry
+	place table.Place // of its record; storing or deleting any bucket makes it invalid
+
 	set    *limitSet
 	at     algorithm.Moment           // when the levels apply; a record stores only at.Now
 	levels [maxLimits]algorithm.Level // only the first len(set.limits) are used
@@ -39,7 +43,7 @@ type bucket struct {
 	leasedTokens int64 // their sum
 }
 
-// init makes b a new, full bucket.
+// init gives b the levels of a new, full bucket.
 func (b *bucket) init(s *limitSet, at algorithm.Moment) {
 	b.set, b.at, b.leases, b.leasedTokens = s, at, nil, 0
 	for i := range s.limits {

@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"slices"
+
+	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
 // Capture is the state as of one entry. It shares memory with the machine. Until Release, the
@@ -12,13 +14,11 @@ type Capture struct {
 	broken error
 
 	sets        []*limitSet
-	pages       [][]*page
-	buckets     int
+	buckets     *table.Capture
 	dedupChunks [][]byte
 	sessions    []*session
 	holds       []*hold
 	settled     [][]settledHold
-	cow         *cow
 }
 
 // Capture returns the current state, for [Capture.WriteTo]. It may be called from any goroutine.
@@ -31,13 +31,11 @@ func (m *Machine) Capture() *Capture {
 		metadata:    m.metadata,
 		broken:      m.broken,
 		sets:        slices.Clone(m.sets.byID),
-		pages:       m.table.pageList(),
-		buckets:     m.table.n,
+		buckets:     m.table.Capture(),
 		dedupChunks: slices.Clone(m.dedup.chunks),
-		sessions:    m.sessions.list(),
+		sessions:    m.sessions.capture(),
 		holds:       m.holds.list(),
 		settled:     slices.Clone(m.holds.settled.chunks),
-		cow:         m.table.cow,
 	}
 	// The first chunk of each queue may begin with items that were already removed.
 	if m.dedup.n > 0 {
@@ -46,7 +44,6 @@ func (m *Machine) Capture() *Capture {
 	if len(c.settled) > 0 {
 		c.settled[0] = c.settled[0][m.holds.settled.head%settledChunk:]
 	}
-	c.cow.capture()
 	return c
 }
 
@@ -54,28 +51,6 @@ func (m *Machine) Capture() *Capture {
 func (c *Capture) Release() {
 	c.m.mu.Lock()
 	defer c.m.mu.Unlock()
-	c.cow.release()
-	c.pages, c.dedupChunks, c.sessions, c.holds, c.settled = nil, nil, nil, nil, nil
-}
-
-// cow tracks copy-on-write. Memory whose epoch is less than cow.shared may still be read by a capture, so it
-// must be copied before it is changed.
-type cow struct {
-	epoch  uint64 // current
-	shared uint64
-	open   int // number of captures
-}
-
-func (c *cow) capture() {
-	c.epoch++
-	c.shared = c.epoch
-	c.open++
-}
-
-// release ends one capture. When the last one ends, nothing is shared any more.
-func (c *cow) release() {
-	c.open--
-	if c.open == 0 {
-		c.shared = 0
-	}
+	c.buckets.Release()
+	c.buckets, c.dedupChunks, c.sessions, c.holds, c.settled = nil, nil, nil, nil, nil
 }

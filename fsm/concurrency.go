@@ -13,11 +13,11 @@ import (
 // have expired to free a slot.
 
 // attachPermits sets b's live permits, and derives the levels of its concurrency limits from them.
-func (hs *holdStore) attachPermits(b *bucket, key string) {
+func (hs *holdStore) attachPermits(b *bucket) {
 	if !b.set.concurrency {
 		return
 	}
-	b.permits = hs.permits(b.set.keyspace, key, b.at.Now)
+	b.permits = hs.permits(b.set.keyspace, b.key, b.at.Now)
 	held := int64(len(b.permits))
 	for i := range b.set.limits {
 		l := &b.set.limits[i]

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/internal/hashindex"
 	"github.com/rlstore/rlstore/internal/fair"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -32,7 +33,7 @@ type dedup struct {
 	ring  []dedupEntry // n records from head on, oldest first; the length is a power of two
 	head  int
 	n     int
-	index index // tag: high bits of hash; value: position in ring
+	index hashindex.Index // tag: high bits of hash; value: position in ring
 
 	chunks [][]byte
 	first  uint32 // number of chunks[0]
@@ -73,15 +74,8 @@ func (d *dedup) record(r *dedupEntry) []byte { return d.chunks[r.chunk-d.first][
 
 // find returns the record of a request id with this hash, or nil if there is none or it has expired.
 func (d *dedup) find(id string, hash, now uint64) []byte {
-	if d.n == 0 {
-		return nil
-	}
-	tag, mask := uint32(hash>>32), len(d.index.slots)-1
-	for i := d.index.home(tag); d.index.slots[i] != 0; i = (i + 1) & mask {
-		if slotTag(d.index.slots[i]) != tag {
-			continue
-		}
-		r := &d.ring[slotValue(d.index.slots[i])]
+	for i := range d.index.Lookup(uint32(hash >> 32)) {
+		r := &d.ring[i]
 		if r.hash != hash || expired(r.stamp, now, DedupWindow) {
 			continue
 		}
@@ -159,17 +153,17 @@ func (d *dedup) appendRecord(rec []byte, hash, stamp uint64) {
 func (d *dedup) push(r dedupEntry) {
 	if d.n == len(d.ring) {
 		bigger := make([]dedupEntry, max(16, 2*len(d.ring)))
-		d.index = index{}
+		d.index = hashindex.Index{}
 		for i := range d.n {
 			bigger[i] = d.ring[(d.head+i)&(len(d.ring)-1)]
-			d.index.add(uint32(bigger[i].hash>>32), uint32(i))
+			d.index.Add(uint32(bigger[i].hash>>32), uint32(i))
 		}
 		d.ring, d.head = bigger, 0
 	}
 	i := (d.head + d.n) & (len(d.ring) - 1)
 	d.ring[i] = r
 	d.n++
-	d.index.add(uint32(r.hash>>32), uint32(i))
+	d.index.Add(uint32(r.hash>>32), uint32(i))
 }
 
 // expire forgets at most budget records that have expired.
@@ -186,7 +180,7 @@ func (d *dedup) dropOldest(sets *setStore) {
 	if s := sets.get(binary.LittleEndian.Uint32(d.record(r))); s != nil {
 		sets.unref(s)
 	}
-	d.index.remove(uint32(r.hash>>32), uint32(d.head))
+	d.index.Remove(uint32(r.hash>>32), uint32(d.head))
 	d.head = (d.head + 1) & (len(d.ring) - 1)
 	d.n--
 	if d.n == 0 {

@@ -48,6 +48,6 @@
 //     counts the replacements by kind of [Corruption].
 //
 // To follow a take through the code, read machine.go, operation.go, bucket.go and package
-// algorithm, in that order. Buckets are stored in table.go. The snapshot_* files handle Raft
-// snapshots, and the backup_* files handle backups.
+// algorithm, in that order. Buckets are stored by bucket_store.go, record.go and package table.
+// The snapshot_* files handle Raft snapshots, and the backup_* files handle backups.
 package fsm

@@ -12,7 +12,7 @@ import (
 //
 // The caller chooses the hold's id, so the same operation with the same id is a retry, even if the hold
 // has ended. It is answered as a duplicate, with the current state of the bucket.
-func (m *Machine) makeHold(op *api.Op, keyHash, hash uint64, where place) opError {
+func (m *Machine) makeHold(op *api.Op, keyHash uint64) opError {
 	b, res, cost := &m.current, &m.res, priceOf(op)
 	tooHigh := cost.checkBurst(b.set)
 	known, e := m.holds.isRetry(op, fingerprint(op, b.set, keyHash), m.stamp)
@@ -31,21 +31,21 @@ func (m *Machine) makeHold(op *api.Op, keyHash, hash uint64, where place) opErro
 		res.Status = api.StatusDenied
 		b.describeDenial(res, cost, 0)
 		return opError{}
-	case !m.quota.Fits(m.caller, holdBytes+len(op.Key)+len(op.Costs)):
+	case !m.quota.Fits(m.caller, holdBytes+len(b.key)+len(op.Costs)):
 		return errOverQuota
 	default:
 		h := &hold{
 			id: op.Hold.ID, kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry,
 			uncharged: b.set.off || !b.passes(cost),
-			set:       b.set, key: strings.Clone(op.Key), keyHash: keyHash,
+			set:       b.set, key: strings.Clone(b.key), keyHash: keyHash,
 			cost: op.Cost, costs: api.Costs(strings.Clone(string(op.Costs))),
 			createdAt: m.stamp, expires: m.expiry(op.Hold.TTL), caller: m.caller,
 		}
 		m.holds.add(h)
 		if !h.uncharged {
 			b.charge(cost, 0)
-			m.store(hash, where, op.Key, b)
-			m.holds.attachPermits(b, op.Key)
+			m.store(b)
+			m.holds.attachPermits(b)
 		} else if b.set.shadow {
 			res.Shadowed = true
 		}
@@ -188,8 +188,8 @@ func (m *Machine) settleReservation(h *hold, final price, r *settledHold) {
 	if uniform && final.defaultCost == h.cost && h.set.warnings == nil {
 		return
 	}
-	b, hash := &m.current, h.bucketHash()
-	where := m.loadBucket(b, hash, h.key, h.set)
+	b := new(bucket)
+	m.loadBucket(b, h.set, h.key, h.bucketHash())
 	if uniform {
 		final.defaultCost = min(final.defaultCost, h.cost+b.credit())
 	}
@@ -212,7 +212,7 @@ func (m *Machine) settleReservation(h *hold, final price, r *settledHold) {
 		}
 	}
 	if changed || h.set.warnings != nil {
-		m.store(hash, where, h.key, b)
+		m.store(b)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/algorithm"
 )
 
 // maxLeases is how many leases one bucket may have; further requests fail as overloaded. The bound matters
@@ -24,11 +23,11 @@ const maxLeases = 4096
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
 
 // makeLease applies a lease operation. loadBucket has read the bucket into m.current.
-func (m *Machine) makeLease(op *api.Op, s *limitSet, keyHash, hash uint64, where place) opError {
+func (m *Machine) makeLease(op *api.Op, s *limitSet, keyHash uint64) opError {
 	b, res := &m.current, &m.res
 	if n := m.holds.byID[op.Hold.ID]; n != nil && n.kind == api.Lease && n.expires <= m.stamp {
 		m.expireLease(n)
-		where = m.loadBucket(b, hash, op.Key, s)
+		m.loadBucket(b, s, b.key, b.place.Hash)
 	}
 	asked := *op
 	asked.Cost = 0 // see hold.fingerprint
@@ -50,7 +49,7 @@ func (m *Machine) makeLease(op *api.Op, s *limitSet, keyHash, hash uint64, where
 		res.Status = api.StatusDenied
 		b.describeDenial(res, flat(need), 0)
 		return opError{}
-	case !m.quota.Fits(m.caller, holdBytes+len(op.Key)):
+	case !m.quota.Fits(m.caller, holdBytes+len(b.key)):
 		return errOverQuota
 	case len(b.leases) >= maxLeases:
 		return opError{api.Overloaded, "the bucket has as many leases as it can store"}
@@ -66,13 +65,13 @@ func (m *Machine) makeLease(op *api.Op, s *limitSet, keyHash, hash uint64, where
 		}
 		m.holds.add(&hold{
 			id: op.Hold.ID, kind: api.Lease, uncharged: uncharged,
-			set: b.set, key: strings.Clone(op.Key), keyHash: keyHash, cost: m.outcome.Granted,
+			set: b.set, key: strings.Clone(b.key), keyHash: keyHash, cost: m.outcome.Granted,
 			createdAt: m.stamp, expires: m.expiry(ttl), caller: m.caller,
 		})
 		if !uncharged {
 			b.charge(flat(m.outcome.Granted), 0)
-			m.holds.attachLeases(b, hash, op.Key)
-			m.store(hash, where, op.Key, b)
+			m.holds.attachLeases(b)
+			m.store(b)
 		} else if b.set.shadow {
 			res.Shadowed = true
 		}
@@ -94,10 +93,10 @@ func (m *Machine) settleLease(n *holdNode, spent int64) *settledHold {
 		m.holds.remove(n, &m.sets)
 		return r
 	}
-	b, hash := &m.current, h.bucketHash()
-	where := m.loadBucket(b, hash, h.key, h.set)
+	b := new(bucket)
+	m.loadBucket(b, h.set, h.key, h.bucketHash())
 	m.holds.remove(n, &m.sets)
-	m.holds.attachLeases(b, hash, h.key)
+	m.holds.attachLeases(b)
 	if spent < h.cost {
 		r.refunded = h.cost - spent
 		b.returnLeased(r.refunded)
@@ -105,7 +104,7 @@ func (m *Machine) settleLease(n *holdNode, spent int64) *settledHold {
 		b.charge(flat(r.charged), 0)
 	}
 	r.committed = h.cost + r.charged - r.refunded
-	m.store(hash, where, h.key, b)
+	m.store(b)
 	return r
 }
 
@@ -114,41 +113,41 @@ func (m *Machine) settleLease(n *holdNode, spent int64) *settledHold {
 func (m *Machine) expireLease(n *holdNode) {
 	if h := n.hold; !h.uncharged {
 		m.expiredTokens += uint64(h.cost)
-		b, hash := &m.current, h.bucketHash()
-		where := m.table.find(hash, h.set.keyspace, h.key, &m.sets)
-		if where.found && b.load(m.table.record(hash, where), &m.sets, m.stamp) == Intact {
-			m.advanceLeased(b, hash, h.key, m.now)
-			m.store(hash, where, h.key, b)
+		b := &bucket{key: h.key, place: m.findRecord(h.set, h.key, h.bucketHash())}
+		if b.place.Found && b.unpack(m.table.Get(b.place), &m.sets, m.stamp) == Intact {
+			m.advanceLeased(b)
+			m.store(b)
 		}
 	}
 	m.holds.remove(n, &m.sets)
 }
 
 // loadLeases sets b's leases to those that are live at b.at.
-func (hs *holdStore) loadLeases(b *bucket, hash uint64, key string) {
+func (hs *holdStore) loadLeases(b *bucket) {
 	b.leases, b.leasedTokens = nil, 0
-	if hs.leaseCount[hash] == 0 {
+	if hs.allLeases == 0 || hs.leaseCount[b.place.Hash] == 0 {
 		return
 	}
-	if holds := hs.byBucket[bucketName{b.set.keyspace, key}]; holds != nil {
+	if holds := hs.byBucket[bucketName{b.set.keyspace, b.key}]; holds != nil {
 		b.leases, b.leasedTokens = holds.leases, holds.leasedTokens
 		b.dropExpiredLeases()
 	}
 }
 
 // attachLeases loads b's leases, and clamps its levels accordingly.
-func (hs *holdStore) attachLeases(b *bucket, hash uint64, key string) {
-	if hs.loadLeases(b, hash, key); b.leasedTokens != 0 {
+func (hs *holdStore) attachLeases(b *bucket) {
+	if hs.loadLeases(b); b.leasedTokens != 0 {
 		b.clamp()
 	}
 }
 
-// advanceLeased advances a stored bucket to the given moment, stopping at each lease's expiry.
-func (m *Machine) advanceLeased(b *bucket, hash uint64, key string, at algorithm.Moment) {
-	m.holds.loadLeases(b, hash, key)
-	for b.leasedTokens != 0 && b.leases[0].expires <= at.Now {
-		b.advance(at.ShiftTo(b.leases[0].expires))
+// advanceLeased advances a stored bucket to the last entry, stopping at each lease's expiry.
+func (m *Machine) advanceLeased(b *bucket) {
+	now := m.moment()
+	m.holds.loadLeases(b)
+	for b.leasedTokens != 0 && b.leases[0].expires <= now.Now {
+		b.advance(now.ShiftTo(b.leases[0].expires))
 		b.dropExpiredLeases()
 	}
-	b.advance(at)
+	b.advance(now)
 }

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/fair"
 )
 
@@ -38,21 +38,18 @@ type Machine struct {
 // between entries.
 type scratch struct {
 	// For the whole entry.
-	now        algorithm.Moment
 	entry      opsEntry
 	newBuckets int // new buckets, and operations that found no room for one
 	events     []api.Event
-	swept      []uint64
 
 	// For one batch.
 	caller   uint64
 	reply    replySets
-	upcoming [lookahead]hashedOp
+	upcoming [table.MaxPrefetch]hashedOp
 	atomic   atomicBatch
 
 	// For one operation.
-	current bucket          // its bucket; also overwritten by the sweep and when a hold is settled
-	pool    bucket          // only storePool uses it
+	current bucket          // its bucket
 	res     api.Result      // its result; findRequestID and appendError overwrite it
 	outcome api.HoldOutcome // res.Hold points here
 }
@@ -62,11 +59,14 @@ type scratch struct {
 type state struct {
 	metadata
 	sets     setStore
-	table    table
+	table    *table.Table
 	dedup    dedup
 	sessions sessionStore
 	holds    holdStore
 	quota    *fair.Share // memory used by dedup, sessions and holds; see quota.go
+
+	bucketMemory    int // of all buckets; see bucketBytes
+	overflowBuckets int
 }
 
 // metadata is the part of the state that can be copied by assignment.
@@ -82,13 +82,13 @@ type metadata struct {
 }
 
 func newState() state {
-	shared, quota := &cow{}, &fair.Share{Total: MaxQuotaBytes}
+	quota := &fair.Share{Total: MaxQuotaBytes}
 	return state{
 		metadata: metadata{format: 1},
 		sets:     setStore{byBytes: map[string]*limitSet{}, usage: map[string]*usage{}},
-		table:    table{cow: shared},
+		table:    new(table.Table),
 		dedup:    dedup{quota: quota},
-		sessions: sessionStore{byID: map[[16]byte]*list.Element{}, byUse: list.New(), cow: shared, quota: quota},
+		sessions: sessionStore{byID: map[[16]byte]*list.Element{}, byUse: list.New(), quota: quota},
 		holds:    newHolds(quota),
 		quota:    quota,
 	}
@@ -137,7 +137,6 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		return nil, err
 	}
 	m.format, m.index, m.stamp = max(m.format, header.Format(entry)), index, max(m.stamp, stamp)
-	m.now = m.moment()
 	m.newBuckets = 0
 	a := &Applied{}
 	switch kind {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
 // hashedOp is an operation with the hashes that locate its bucket.
@@ -21,8 +22,9 @@ var errTrailingBytes = errors.New("there are bytes after its last operation")
 // applyEach applies the operations of a batch in order.
 func (m *Machine) applyEach(dst []byte, in *batch) (_ []byte, err error) {
 	ops := in.ops
-	for first := 0; first < in.n; first += lookahead {
-		next := m.upcoming[:min(lookahead, in.n-first)]
+	for first := 0; first < in.n; first += table.MaxPrefetch {
+		next := m.upcoming[:min(table.MaxPrefetch, in.n-first)]
+		var hashes [table.MaxPrefetch]uint64
 		for i := range next {
 			h := &next[i]
 			if h.op, h.set, ops, err = in.decodeOp(ops); err != nil {
@@ -31,9 +33,10 @@ func (m *Machine) applyEach(dst []byte, in *batch) (_ []byte, err error) {
 			if h.set != nil {
 				h.keyHash, h.slot = h.set.hashAndSlot(h.op.Key)
 				h.hash = h.set.bucketHash(h.keyHash)
+				hashes[i] = h.hash
 			}
 		}
-		m.table.prefetch(next)
+		m.table.Prefetch(hashes[:len(next)])
 		for i := range next {
 			if e := m.applyOp(&next[i], in.offset+uint32(first+i)); e.failed() {
 				dst = m.appendError(dst, e)
@@ -78,15 +81,16 @@ func (m *Machine) applyOp(h *hashedOp, offset uint32) opError {
 			return e
 		}
 	}
-	where := m.loadBucket(&m.current, h.hash, op.Key, h.set)
-	overflow := !where.found && op.Kind != api.Reset && !m.hasRoom(h.set, op.Key)
+	b := &m.current
+	m.loadBucket(b, h.set, op.Key, h.hash)
+	overflow := !b.place.Found && op.Kind != api.Reset && !m.hasRoom(h.set, op.Key)
 	if overflow {
-		where = m.redirectToOverflow(h)
+		m.redirectToOverflow(h)
 	}
-	if !where.found && op.Kind.Charges() && m.inlineIsFull(h.set) {
+	if !b.place.Found && op.Kind.Charges() && m.inlineIsFull(h.set) {
 		return errInlineFull
 	}
-	if e := m.applyOnBucket(h, where); e.failed() || op.Kind == api.Reset { // a reset's result has no limits
+	if e := m.applyOnBucket(h); e.failed() || op.Kind == api.Reset { // a reset's result has no limits
 		return e
 	}
 
@@ -98,16 +102,16 @@ func (m *Machine) applyOp(h *hashedOp, offset uint32) opError {
 }
 
 // redirectToOverflow points an operation at its key's overflow bucket, and fetches that bucket.
-func (m *Machine) redirectToOverflow(h *hashedOp) place {
+func (m *Machine) redirectToOverflow(h *hashedOp) {
 	m.overflowed, m.overflowPolicy = m.overflowed+1, h.set.name
 	m.newBuckets++ // so that the sweep makes room
 	h.op.Key = h.set.overflowKey(h.keyHash)
 	h.hash = h.set.bucketHash(api.Hash(h.op.Key))
-	return m.loadBucket(&m.current, h.hash, h.op.Key, h.set)
+	m.loadBucket(&m.current, h.set, h.op.Key, h.hash)
 }
 
 // applyOnBucket applies an operation to the fetched bucket, and stores the bucket if it has changed.
-func (m *Machine) applyOnBucket(h *hashedOp, where place) (e opError) {
+func (m *Machine) applyOnBucket(h *hashedOp) (e opError) {
 	op, b, res := &h.op, &m.current, &m.res
 	changed := false
 	switch op.Kind {
@@ -120,18 +124,16 @@ func (m *Machine) applyOnBucket(h *hashedOp, where place) (e opError) {
 	case api.Peek:
 		return b.peek(op, res)
 	case api.Reserve, api.Acquire:
-		return m.makeHold(op, h.keyHash, h.hash, where)
+		return m.makeHold(op, h.keyHash)
 	case api.Lease:
-		return m.makeLease(op, h.set, h.keyHash, h.hash, where)
+		return m.makeLease(op, h.set, h.keyHash)
 	case api.Reset:
 		res.Status = api.StatusReset
-		if where.found {
-			m.table.drop(h.hash, where.loc, &m.sets)
-		}
+		m.deleteRecord(b)
 		m.holds.drop(h.set.keyspace, op.Key, &m.sets)
 	}
 	if changed {
-		m.store(h.hash, where, op.Key, b)
+		m.store(b)
 	}
 	return e
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
 // Two settings bound the memory for buckets: each policy's MaxKeys, and the cluster's bucket memory (see
@@ -35,21 +36,20 @@ type usage struct {
 // indexBytes is the average index space per bucket.
 const indexBytes = 16
 
-// bucketBytes returns the memory accounted to a bucket whose record has this size. Unlike actual memory use,
-// it is the same on all replicas.
-func bucketBytes(size int) int { return size + indexBytes }
+// bucketBytes returns the memory accounted to a key's bucket. Unlike actual memory use, it is the same on
+// all replicas.
+func (s *limitSet) bucketBytes(key string) int {
+	return table.RecordSize(len(key), s.words) + indexBytes
+}
 
-// count updates the counters when a bucket is added (delta 1) or removed (delta -1). The first byte of the
-// key distinguishes overflow and pool buckets from ordinary ones.
-func (t *table) count(u *usage, size int, firstKeyByte byte, delta int) {
-	u.bytes += delta * bucketBytes(size)
-	t.memory += delta * bucketBytes(size)
-	switch firstKeyByte {
-	case overflowMark:
-		t.overflow += delta
-	case poolKey[0]:
-	default:
-		u.keys += delta
+// countBucket updates the counters when a bucket is added (delta 1) or removed (delta -1).
+func (st *state) countBucket(s *limitSet, key string, delta int) {
+	s.usage.bytes += delta * s.bucketBytes(key)
+	st.bucketMemory += delta * s.bucketBytes(key)
+	if isOverflowKey(key) {
+		st.overflowBuckets += delta
+	} else if !strings.HasPrefix(key, poolKey) {
+		s.usage.keys += delta
 	}
 }
 
@@ -70,12 +70,12 @@ func (m *Machine) hasRoom(s *limitSet, key string) bool {
 	if s.maxKeys != 0 && s.usage.keys >= keys {
 		return false
 	}
-	size := bucketBytes(recordSize(len(key), s.words))
+	size := s.bucketBytes(key)
 	return m.maxMemory == 0 || s.usage.bytes+size <= m.freeMemory()-size
 }
 
 // freeMemory returns the unused part of the shard's share of the bucket memory.
-func (m *Machine) freeMemory() int { return m.owned.share(m.maxMemory) - m.table.memory }
+func (m *Machine) freeMemory() int { return m.owned.share(m.maxMemory) - m.bucketMemory }
 
 // inlineAccount is the policy name prefix of all inline limits.
 const inlineAccount = "inline:"
@@ -103,7 +103,7 @@ func (m *Machine) inlineIsFull(s *limitSet) bool {
 // callers can't use control characters.
 const overflowMark = 0
 
-func isOverflowKey(key string) bool { return key[0] == overflowMark }
+func isOverflowKey(key string) bool { return key != "" && key[0] == overflowMark }
 
 // overflowKey returns the key of the overflow bucket for a key with this hash.
 func (s *limitSet) overflowKey(keyHash uint64) string {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
@@ -87,7 +88,7 @@ func TestBucketsStayWithinTheirMemory(t *testing.T) {
 		if st.Overflowed == before.Overflowed {
 			t.Fatalf("100,000 keys of policy %d fit into %d bytes", i, limit)
 		}
-		free, overflow := limit-before.Memory, 1024*bucketBytes(recordSize(11, 2))
+		free, overflow := limit-before.Memory, 1024*(table.RecordSize(11, 2)+indexBytes)
 		if own := st.Memory - before.Memory; own < free/2-overflow || own > free/2+overflow {
 			t.Errorf("policy %d uses %d of %d free bytes, want half", i, own, free)
 		}

@@ -40,12 +40,12 @@ func (m *Machine) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
 		return fail(s.err)
 	}
 	var b bucket
-	where, _ := m.viewBucket(&b, s.bucketHash(keyHash), op.Key, s, m.moment())
+	m.viewBucket(&b, s, op.Key, s.bucketHash(keyHash))
 	*sets = [][]byte{b.set.inReply}
 	s.usage = cmp.Or(m.sets.usage[s.account()], &usage{})
-	if !where.found && !m.hasRoom(s, op.Key) {
+	if !b.place.Found && !m.hasRoom(s, op.Key) {
 		shared := s.overflowKey(keyHash)
-		m.viewBucket(&b, s.bucketHash(api.Hash(shared)), shared, s, m.moment())
+		m.viewBucket(&b, s, shared, s.hashOf(shared))
 		*sets = [][]byte{b.set.overflowVariant().inReply}
 	}
 	res := api.Result{Status: api.StatusState}

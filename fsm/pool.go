@@ -37,8 +37,8 @@ func (b *bucket) joinPool(from *bucket) {
 
 // storePool stores b's pool levels.
 func (m *Machine) storePool(b *bucket) {
-	hash := b.set.poolHash()
-	where := m.loadBucket(&m.pool, hash, poolKey, b.set)
-	m.pool.joinPool(b)
-	m.table.put(hash, where, poolKey, &m.pool, &m.sets)
+	var pool bucket
+	m.loadBucket(&pool, b.set, poolKey, b.set.poolHash())
+	pool.joinPool(b)
+	m.putRecord(&pool)
 }

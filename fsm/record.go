@@ -5,68 +5,33 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
-// A record is the packed form of a bucket in the table. Integers are little-endian:
-//
-//	 0  u32  id of the set, only on this replica
-//	 4  u64  stamp of the last change
-//	12  u16  length of the key
-//	14  u8   number of words after the key; bit 7 is set if the record is dead
-//	15       key
-//	         for each limit: i64 tokens, u64 extra, and for a sliding window
-//	         u64 next; see [algorithm.Level]
-const (
-	// Offsets within a record.
-	offStamp   = 4
-	offKeyLen  = 12
-	offWords   = 14
-	recordHead = 15 // where the key begins
+// In a [table.Record], each limit has two little-endian words: i64 tokens and u64 extra. A sliding window
+// has a third, u64 next. See [algorithm.Level].
+const wordSize = table.WordSize
 
-	wordSize   = 8
-	recordDead = 0x80
-)
+// The largest bucket must fit into a record. If it doesn't, this won't compile.
+const _ = uint(table.MaxPayload - (api.MaxKey + maxLimits*3*wordSize))
 
-func recordSetID(r []byte) uint32 { return binary.LittleEndian.Uint32(r) }
-func recordKeyLen(r []byte) int   { return int(binary.LittleEndian.Uint16(r[offKeyLen:])) }
-
-// recordKey returns the key, or nil if the record is too short.
-func recordKey(r []byte) []byte {
-	if n := recordKeyLen(r); recordHead+n <= len(r) {
-		return r[recordHead : recordHead+n]
-	}
-	return nil
-}
-
-func recordSize(keyLen, words int) int { return recordHead + keyLen + words*wordSize }
-
-// sizeOf returns the size of the record at the start of r.
-func sizeOf(r []byte) int {
-	return recordSize(recordKeyLen(r), int(r[offWords]&^recordDead))
-}
-
-// load unpacks a record into b. If the record is corrupt, it returns why, and b is invalid.
-func (b *bucket) load(r []byte, sets *setStore, now uint64) Corruption {
-	s := sets.get(recordSetID(r))
-	if s == nil || s.err.failed() || s.words != int(r[offWords]) {
+// unpack reads b's set, stamp and levels from a record. If the record is corrupt, it returns why, and b is invalid.
+func (b *bucket) unpack(rec table.Record, sets *setStore, now uint64) Corruption {
+	s, words := sets.get(rec.SetID()), rec.Words()
+	if s == nil || s.err.failed() || len(words) != s.words*wordSize {
 		return badSet
 	}
-	b.set, b.leases, b.leasedTokens, b.at.Now = s, nil, 0, binary.LittleEndian.Uint64(r[offStamp:])
+	b.set, b.leases, b.leasedTokens, b.at.Now = s, nil, 0, rec.Stamp()
 	if b.at.Now > now {
 		return futureStamp
 	}
-	levels := recordHead + recordKeyLen(r)
-	if levels+s.words*wordSize > len(r) {
-		return badSet
-	}
-	r = r[levels:]
 	for i := range s.limits {
 		l, v := &s.limits[i], &b.levels[i]
-		*v = algorithm.Level{Tokens: int64(binary.LittleEndian.Uint64(r)), Extra: binary.LittleEndian.Uint64(r[wordSize:])}
-		r = r[2*wordSize:]
+		*v = algorithm.Level{Tokens: int64(binary.LittleEndian.Uint64(words)), Extra: binary.LittleEndian.Uint64(words[wordSize:])}
+		words = words[2*wordSize:]
 		if l.Algorithm == api.SlidingWindow {
-			v.Next = binary.LittleEndian.Uint64(r)
-			r = r[wordSize:]
+			v.Next = binary.LittleEndian.Uint64(words)
+			words = words[wordSize:]
 		}
 		if err := l.Check(*v); err == algorithm.ErrTokens {
 			return badTokens
@@ -77,21 +42,60 @@ func (b *bucket) load(r []byte, sets *setStore, now uint64) Corruption {
 	return Intact
 }
 
-// pack writes b to a record, except for the key.
-func (b *bucket) pack(r []byte, keyLen int) {
-	binary.LittleEndian.PutUint32(r, b.set.id)
-	binary.LittleEndian.PutUint64(r[offStamp:], b.at.Now)
-	binary.LittleEndian.PutUint16(r[offKeyLen:], uint16(keyLen))
-	r[offWords] = uint8(b.set.words)
-	r = r[recordHead+keyLen:]
+// pack is the inverse of unpack.
+func (b *bucket) pack(rec table.Record) {
+	rec.PutHeader(b.set.id, b.at.Now)
+	words := rec.Words()
 	for i := range b.set.limits {
 		v := &b.levels[i]
-		binary.LittleEndian.PutUint64(r, uint64(v.Tokens))
-		binary.LittleEndian.PutUint64(r[wordSize:], v.Extra)
-		r = r[2*wordSize:]
+		binary.LittleEndian.PutUint64(words, uint64(v.Tokens))
+		binary.LittleEndian.PutUint64(words[wordSize:], v.Extra)
+		words = words[2*wordSize:]
 		if b.set.limits[i].Algorithm == api.SlidingWindow {
-			binary.LittleEndian.PutUint64(r, v.Next)
-			r = r[wordSize:]
+			binary.LittleEndian.PutUint64(words, v.Next)
+			words = words[wordSize:]
 		}
+	}
+}
+
+// findRecord looks up the bucket of a key under the policy of s. A record with an unknown set matches on its
+// key alone, so that unpack can report the corruption.
+func (st *state) findRecord(s *limitSet, key string, hash uint64) table.Place {
+	return st.table.Find(hash, key, func(setID uint32) bool {
+		stored := st.sets.get(setID)
+		return stored == s || stored == nil || stored.keyspace == s.keyspace
+	})
+}
+
+// putRecord replaces or adds b's record.
+func (st *state) putRecord(b *bucket) {
+	b.set.refs++
+	if b.place.Found {
+		rec := st.table.Edit(b.place)
+		if old := st.sets.get(rec.SetID()); old.words == b.set.words {
+			st.sets.unref(old)
+			b.pack(rec)
+			return
+		}
+		st.deleteRecord(b)
+	}
+	b.pack(st.table.Insert(b.place.Hash, b.key, b.set.words))
+	st.countBucket(b.set, b.key, 1)
+}
+
+// deleteRecord deletes b's record, if it has one.
+func (st *state) deleteRecord(b *bucket) {
+	if b.place.Found {
+		st.releaseRecord(st.table.Get(b.place))
+		st.table.Delete(b.place)
+		b.place.Found = false
+	}
+}
+
+// releaseRecord updates the counters for a record that is about to be deleted. It may be corrupt.
+func (st *state) releaseRecord(rec table.Record) {
+	if s := st.sets.get(rec.SetID()); s != nil {
+		st.countBucket(s, rec.Key(), -1)
+		st.sets.unref(s)
 	}
 }

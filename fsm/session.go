@@ -25,7 +25,7 @@ const (
 //
 // Invariant: acked < replies[0].seq < replies[1].seq and so on.
 type session struct {
-	epoch    uint64 // cow.epoch when it was made; see sessionStore.makeWritable
+	captured bool // a capture may be reading the other fields; see sessionStore.makeWritable
 	id       [16]byte
 	caller   uint64 // the owner, who created it
 	lastUsed uint64 // stamp of the last use
@@ -43,7 +43,6 @@ type storedReply struct {
 type sessionStore struct {
 	byID  map[[16]byte]*list.Element
 	byUse *list.List // of *session, the least recently used first
-	cow   *cow
 	quota *fair.Share
 }
 
@@ -55,7 +54,7 @@ func (ss *sessionStore) begin(req *api.Session, caller, now uint64) (*session, [
 		if !ss.quota.Fits(caller, sessionBytes) {
 			return nil, nil, errOverQuota
 		}
-		e = ss.add(&session{epoch: ss.cow.epoch, id: req.ID, caller: caller})
+		e = ss.add(&session{id: req.ID, caller: caller})
 	}
 	ss.byUse.MoveToBack(e)
 	s := ss.makeWritable(e)
@@ -130,21 +129,23 @@ func (ss *sessionStore) dropIfExpired(e *list.Element, now uint64) (dropped bool
 	return true
 }
 
-// makeWritable returns e's session, after replacing it with a copy if a capture shares it.
+// makeWritable returns e's session, after replacing it with a copy if a capture may share it.
 func (ss *sessionStore) makeWritable(e *list.Element) *session {
-	if s := e.Value.(*session); s.epoch < ss.cow.shared {
+	if s := e.Value.(*session); s.captured {
 		clone := *s
-		clone.epoch, clone.replies = ss.cow.epoch, slices.Clone(s.replies)
+		clone.captured, clone.replies = false, slices.Clone(s.replies)
 		e.Value = &clone
 	}
 	return e.Value.(*session)
 }
 
-// list returns the sessions, the least recently used first.
-func (ss *sessionStore) list() []*session {
-	l := make([]*session, 0, len(ss.byID))
+// capture freezes the sessions and returns them, the least recently used first.
+func (ss *sessionStore) capture() []*session {
+	all := make([]*session, 0, len(ss.byID))
 	for e := ss.byUse.Front(); e != nil; e = e.Next() {
-		l = append(l, e.Value.(*session))
+		s := e.Value.(*session)
+		s.captured = true
+		all = append(all, s)
 	}
-	return l
+	return all
 }

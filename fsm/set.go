@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
 // maxLimits allows 16 limits per key, and 4 for the pool.
@@ -147,11 +148,14 @@ func (s *limitSet) enforced() bool { return !s.off && !s.shadow }
 func (s *limitSet) indexOf(name string) int { return slices.Index(s.names, name) }
 
 // bucketHash returns the hash of a bucket, which decides where the table stores it and when the
-// sweep looks at it. It has 40 bits; the top 8 are the stripe. keyHash is api.Hash of the key. It needs
-// mixing because its low bits select the slot, so they vary little within a shard.
+// sweep looks at it. keyHash is api.Hash of the key. It needs mixing because its low bits select the slot,
+// so they vary little within a shard.
 func (s *limitSet) bucketHash(keyHash uint64) uint64 {
-	return mix(keyHash^s.nameHash) >> (64 - hashBits)
+	return mix(keyHash^s.nameHash) >> (64 - table.HashBits)
 }
+
+// hashOf returns the bucketHash of a key.
+func (s *limitSet) hashOf(key string) uint64 { return s.bucketHash(api.Hash(key)) }
 
 // mix is the last step of MurmurHash3. It is a bijection, so it adds no collisions.
 func mix(x uint64) uint64 {

@@ -148,8 +148,8 @@ func storable(s *limitSet, key string) bool {
 func (sr *snapshotReader) readBucket(r *wire.Reader) {
 	b := bucket{set: sr.set(r.Uvarint())}
 	b.at.Now = sr.state.stamp - r.Uvarint()
-	key := r.Text()
-	if !storable(b.set, key) {
+	b.key = r.Text()
+	if !storable(b.set, b.key) {
 		r.Fail(wire.ErrMalformed)
 		return
 	}
@@ -160,8 +160,11 @@ func (sr *snapshotReader) readBucket(r *wire.Reader) {
 		}
 	}
 	if r.Err() == nil {
-		hash := b.set.bucketHash(api.Hash(key))
-		sr.state.table.put(hash, sr.mergeOverflow(&b, hash, key), key, &b, &sr.state.sets)
+		b.place.Hash = b.set.hashOf(b.key)
+		if isOverflowKey(b.key) {
+			sr.state.mergeOverflow(&b)
+		}
+		sr.state.putRecord(&b)
 	}
 }
 

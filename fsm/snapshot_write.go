@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -133,31 +134,31 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 	type item struct {
 		hash uint64
 		set  *limitSet
-		rec  []byte
+		rec  table.Record
 	}
 	var items []item
 	view := setStore{byID: c.sets}
 	var b bucket
-	n := 0
-	for _, pages := range c.pages {
+	intact := 0
+	for _, stripe := range c.buckets.Stripes {
 		items = items[:0]
-		for _, p := range pages {
-			for r := range p.records {
-				if b.load(r, &view, c.stamp) == Intact {
-					items = append(items, item{b.set.bucketHash(api.Hash(string(recordKey(r)))), b.set, r})
-				}
+		for rec := range stripe.Records {
+			if b.unpack(rec, &view, c.stamp) == Intact {
+				items = append(items, item{b.set.hashOf(rec.Key()), b.set, rec})
 			}
 		}
 		slices.SortFunc(items, func(x, y item) int {
-			return cmp.Or(cmp.Compare(x.hash, y.hash), cmp.Compare(x.set.keyspace, y.set.keyspace),
-				bytes.Compare(recordKey(x.rec), recordKey(y.rec)))
+			if x.hash != y.hash {
+				return cmp.Compare(x.hash, y.hash)
+			}
+			return cmp.Or(cmp.Compare(x.set.keyspace, y.set.keyspace), cmp.Compare(x.rec.Key(), y.rec.Key()))
 		})
-		n += len(items)
+		intact += len(items)
 		for _, it := range items {
-			b.load(it.rec, &view, c.stamp)
+			b.unpack(it.rec, &view, c.stamp)
 			out.buf = binary.AppendUvarint(out.buf, uint64(setNumbers[it.set.id]))
 			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.Now)
-			out.buf = api.AppendBytes(out.buf, recordKey(it.rec))
+			out.buf = api.AppendString(out.buf, it.rec.Key())
 			for i := range it.set.limits {
 				out.buf = binary.AppendVarint(out.buf, b.levels[i].Tokens)
 				out.buf = binary.AppendUvarint(out.buf, b.levels[i].Extra)
@@ -168,8 +169,8 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 			out.endItem()
 		}
 	}
-	if n != c.buckets {
-		return fmt.Errorf("fsm: %d of %d buckets are damaged, so there is no snapshot", c.buckets-n, c.buckets)
+	if total := c.buckets.Len; intact != total {
+		return fmt.Errorf("fsm: %d of %d buckets are damaged, so there is no snapshot", total-intact, total)
 	}
 	out.flush()
 	return nil

@@ -46,8 +46,8 @@ func TestTicksDeleteAllBucketsOfAnIdleShard(t *testing.T) {
 		}
 		r.apply(EncodeTick(second))
 	}
-	if st := r.m.Stats(); st.Dropped != keys || st.Sets != 0 || st.Bytes > stripes*2*pageSize {
-		t.Fatalf("got %+v, want %d dropped, no sets and at most 2 pages per stripe", st, keys)
+	if st := r.m.Stats(); st.Dropped != keys || st.Sets != 0 || st.Bytes > 512<<10 {
+		t.Fatalf("got %+v, want %d dropped, no sets and at most 512 KiB", st, keys)
 	}
 	if ticks < keys/sweepTick {
 		t.Fatalf("%d ticks deleted %d buckets, too many for one tick", ticks, keys)

@@ -37,8 +37,8 @@ func warningsOf(info *api.SetInfo) (list []warning) {
 }
 
 // warn adds an event to the entry's result if b has reached the threshold of w.
-func (m *Machine) warn(w *warning, key string, b *bucket) {
-	l := &b.set.limits[w.limit]
+func (m *Machine) warn(w *warning, b *bucket) {
+	key, l := b.key, &b.set.limits[w.limit]
 	used := l.Burst - l.Left(b.levels[w.limit], b.at.Now) - m.holds.estimates[b.set.estimateKey(key, w.limit)]
 	shown := key
 	if w.limit >= b.set.keyLimits {
@@ -49,13 +49,12 @@ func (m *Machine) warn(w *warning, key string, b *bucket) {
 	}
 	s, _ := m.sets.intern(w.set) // made from a valid set
 	var once bucket
-	hash := s.bucketHash(api.Hash(key))
-	where := m.loadBucket(&once, hash, key, s)
-	if !once.passes(flat(1)) || !where.found && !m.hasRoom(s, key) {
+	m.loadBucket(&once, s, key, s.hashOf(key))
+	if !once.passes(flat(1)) || !once.place.Found && !m.hasRoom(s, key) {
 		return
 	}
 	once.charge(flat(1), 0)
-	m.storeKey(hash, where, key, &once)
+	m.storeKey(&once)
 	m.events = append(m.events, api.Event{
 		Type: api.EventWarning, Policy: b.set.name, Key: strings.Clone(shown),
 		LimitName: b.set.names[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,

@@ -1,4 +1,4 @@
-package fsm
+package hashindex
 
 import (
 	"maps"
@@ -13,22 +13,22 @@ func TestTheIndexBehavesLikeAMap(t *testing.T) {
 	seed := testutil.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	for _, spread := range []uint32{1, 1 << 8, 1 << 24} { // tags in few homes, and in many
-		var x index
-		have := map[uint64]bool{} // tag<<32 | value
+		var x Index
+		have := map[Entry]bool{}
 		for step := range 20_000 {
 			// It grows in the first half and shrinks in the second.
 			tag := rnd.Uint32N(256) * spread
 			value := rnd.Uint32N(100)
-			k := uint64(tag)<<32 | uint64(value)
+			k := makeEntry(tag, value)
 			switch grow := step < 10_000; {
 			case !have[k] && grow:
-				x.add(tag, value)
+				x.Add(tag, value)
 				have[k] = true
 			case have[k] && (!grow || rnd.IntN(3) == 0):
-				x.remove(tag, value)
+				x.Remove(tag, value)
 				delete(have, k)
 			}
-			if (x.find(tag, value) >= 0) != have[k] {
+			if slices.Contains(slices.Collect(x.Lookup(tag)), value) != have[k] {
 				t.Fatalf("step %d: tag %d value %d: found %v, want %v", step, tag, value, !have[k], have[k])
 			}
 			if step%100 != 0 {
@@ -38,13 +38,13 @@ func TestTheIndexBehavesLikeAMap(t *testing.T) {
 			if lo > hi {
 				lo, hi = hi, lo
 			}
-			var want []uint64
+			var want []Entry
 			for k := range maps.Keys(have) {
-				if uint32(k>>32) >= lo && uint32(k>>32) <= hi {
-					want = append(want, k+1)
+				if k.Tag() >= lo && k.Tag() <= hi {
+					want = append(want, k)
 				}
 			}
-			got := x.appendRange(nil, lo, hi)
+			got := x.AppendRange(nil, lo, hi)
 			slices.Sort(got)
 			slices.Sort(want)
 			if !slices.Equal(got, want) {
@@ -54,7 +54,7 @@ func TestTheIndexBehavesLikeAMap(t *testing.T) {
 		if x.n != len(have) {
 			t.Fatalf("the index counts %d entries, want %d", x.n, len(have))
 		}
-		if len(x.slots) > 8*max(x.n, minIndex) {
+		if len(x.slots) > 8*max(x.n, minSlots) {
 			t.Fatalf("got %d slots for %d entries, want at most 8 per entry", len(x.slots), x.n)
 		}
 	}

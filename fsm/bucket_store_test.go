@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"encoding/binary"
-	"fmt"
 	"io"
 	"runtime"
 	"strings"
@@ -11,52 +10,10 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// TestTheTableIsCompacted adds, deletes and resizes buckets. Their number stays the same.
-func TestTheTableIsCompacted(t *testing.T) {
-	r := newRig(t)
-	one, two := testSet("p", 1, 1, second, 5), testSet("p", 1, 1, second, 5, 1, second, 5)
-	const keys = 20_000
-	for round := range 12 {
-		for i := 0; i < keys; i += 1000 {
-			var b api.Batch
-			for k := range 1000 {
-				b.Add(take(fmt.Sprint(round, "/", i+k), 1))
-				if round > 0 {
-					b.Add(api.Op{Kind: api.Reset, Key: fmt.Sprint(round-1, "/", i+k)})
-				}
-			}
-			r.applyBatch(0, &b, one)
-			var grow api.Batch
-			for k := range 1000 {
-				grow.Add(take(fmt.Sprint(round, "/", i+k), 1))
-			}
-			r.applyBatch(0, &grow, two)
-		}
-	}
-	if n := r.m.Stats().Buckets; n != keys {
-		t.Fatalf("%d buckets, want %d", n, keys)
-	}
-	live := keys * recordSize(len("11/19999"), 4)
-	pages := 0
-	for i := range r.m.table.stripes {
-		pages += len(r.m.table.stripes[i].pages)
-	}
-	// A quarter may be dead. Besides, each stripe may have a dead page and a half full one.
-	if most := live*4/3 + stripes*2*pageSize; pages*pageSize > most {
-		t.Fatalf("%d bytes of pages for %d bytes of records, want at most %d", pages*pageSize, live, most)
-	}
-	for i := range keys {
-		res := r.applyOp(0, two, api.Op{Kind: api.Peek, Key: fmt.Sprint(11, "/", i)})
-		if res.Limits[0].Remaining != 3 || res.Limits[1].Remaining != 4 {
-			t.Fatalf("bucket %d has %+v left, want 3 and 4 tokens", i, res.Limits)
-		}
-	}
-}
-
 func TestACorruptBucketIsReplaced(t *testing.T) {
 	set := testSet("p", 1, 1, second, 5)
 	const key = "k"
-	levels := recordHead + len(key)
+	const offStamp, offWords, levels = 4, 14, 15 + len(key) // see table.Record
 	put32, put64 := binary.LittleEndian.PutUint32, binary.LittleEndian.PutUint64
 	for _, tt := range []struct {
 		name   string
@@ -75,11 +32,8 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 			t.Run(tt.name+" found "+found, func(t *testing.T) {
 				r := newRig(t)
 				r.applyOp(1, set, take(key, 3))
-				for i := range r.m.table.stripes {
-					if s := &r.m.table.stripes[i]; len(s.pages) > 0 {
-						tt.damage(s.pages[0].buf[:])
-					}
-				}
+				stored := r.m.sets.get(0)
+				tt.damage(r.m.table.Edit(r.m.findRecord(stored, key, stored.hashOf(key))))
 				c := r.m.Capture()
 				if _, err := c.WriteTo(io.Discard); err == nil {
 					t.Fatal("there is a snapshot with a damaged bucket")

@@ -1,0 +1,134 @@
+// Package hashindex maps 32-bit hashes, called tags, to 32-bit values. Unlike a Go map, it stores no keys,
+// needs only 10 to 20 bytes per entry, and can list a range of tags.
+package hashindex
+
+import (
+	"iter"
+	"math/bits"
+)
+
+// Index uses open addressing and linear probing. Several entries may have the same tag. The high bits of a
+// tag are its home slot, so the entries are nearly sorted by tag. The zero value is an empty index.
+type Index struct {
+	slots []Entry // 0 is empty
+	shift uint8   // home = tag >> shift
+	n     int     // slots in use, at most 80%
+}
+
+const minSlots = 8 // all sizes are powers of two
+
+func (x *Index) home(tag uint32) int { return int(tag >> x.shift) }
+
+// Entry is a tag with its value. Entries sort by tag.
+type Entry uint64
+
+func makeEntry(tag, value uint32) Entry { return Entry(tag)<<32 | Entry(value+1) }
+
+// Tag returns the entry's tag.
+func (e Entry) Tag() uint32 { return uint32(e >> 32) }
+
+// Value returns the entry's value.
+func (e Entry) Value() uint32 { return uint32(e) - 1 }
+
+// Lookup iterates over the values with a tag.
+func (x *Index) Lookup(tag uint32) iter.Seq[uint32] {
+	return func(yield func(uint32) bool) {
+		if x.n == 0 {
+			return
+		}
+		for i := x.home(tag); x.slots[i] != 0; i = (i + 1) & (len(x.slots) - 1) {
+			if e := x.slots[i]; e.Tag() == tag && !yield(e.Value()) {
+				return
+			}
+		}
+	}
+}
+
+// Add adds an entry. value must be below 2^32-1.
+func (x *Index) Add(tag, value uint32) {
+	if (x.n+1)*5 > len(x.slots)*4 {
+		x.resize(max(minSlots, 2*len(x.slots)))
+	}
+	x.place(makeEntry(tag, value))
+	x.n++
+}
+
+func (x *Index) place(e Entry) {
+	mask := len(x.slots) - 1
+	i := x.home(e.Tag())
+	for x.slots[i] != 0 {
+		i = (i + 1) & mask
+	}
+	x.slots[i] = e
+}
+
+func (x *Index) resize(size int) {
+	old := x.slots
+	x.slots = make([]Entry, size)
+	x.shift = uint8(32 - bits.TrailingZeros(uint(size)))
+	for _, e := range old {
+		if e != 0 {
+			x.place(e)
+		}
+	}
+}
+
+// UpdateAll replaces each value with update(value).
+func (x *Index) UpdateAll(update func(value uint32) uint32) {
+	for i, e := range x.slots {
+		if e != 0 {
+			x.slots[i] = makeEntry(e.Tag(), update(e.Value()))
+		}
+	}
+}
+
+// Remove removes an entry, which must exist.
+func (x *Index) Remove(tag, value uint32) {
+	gap, mask := x.home(tag), len(x.slots)-1
+	for ; x.slots[gap] != makeEntry(tag, value); gap = (gap + 1) & mask {
+		if x.slots[gap] == 0 {
+			panic("hashindex: no such entry")
+		}
+	}
+	for i := (gap + 1) & mask; x.slots[i] != 0; i = (i + 1) & mask {
+		home := x.home(x.slots[i].Tag())
+		if (i-home)&mask >= (i-gap)&mask { // it may move to the gap
+			x.slots[gap] = x.slots[i]
+			gap = i
+		}
+	}
+	x.slots[gap] = 0
+	x.n--
+	if len(x.slots) > minSlots && x.n*8 < len(x.slots) {
+		x.resize(len(x.slots) / 2)
+	}
+}
+
+// AppendRange appends the entries with tags from lo to hi, in no particular order.
+func (x *Index) AppendRange(dst []Entry, lo, hi uint32) []Entry {
+	if x.n == 0 {
+		return dst
+	}
+	mask, start := len(x.slots)-1, x.home(lo)
+	last := x.home(hi) - start
+	for step := 0; step <= mask; step++ {
+		e := x.slots[(start+step)&mask]
+		switch tag := e.Tag(); {
+		case e == 0:
+			if step >= last {
+				return dst
+			}
+		case lo <= tag && tag <= hi:
+			dst = append(dst, e)
+		}
+	}
+	return dst
+}
+
+// Touch reads the first slot that a lookup of tag would read, to bring it into the processor's cache.
+func (x *Index) Touch(tag uint32) Entry {
+	if x.n == 0 {
+		return 0
+	}
+	return x.slots[x.home(tag)]
+}

@@ -1,0 +1,186 @@
+// Package table stores the buckets of a shard in memory that the garbage collector does not scan. It is a
+// hash table of [Record] values with cheap snapshots; see [Table.Capture]. It is not safe for concurrent use.
+//
+// A hash has 40 bits: 8 for one of 256 stripes, and 32 for a tag in the stripe's index. The index maps the
+// tag to the record in the stripe's pages. A record never crosses a page, and only compaction moves it.
+//
+// A bucket with one limit usually takes 31 bytes plus its key, and another 10 to
+// 20 bytes in the index. Dead records take up at most a quarter of a stripe or one page, whichever is more.
+package table
+
+import (
+	"encoding/binary"
+
+	"github.com/rlstore/rlstore/fsm/internal/hashindex"
+)
+
+// HashBits is the size of a hash.
+const HashBits = 40
+
+const (
+	stripes = 1 << (HashBits - 32)
+
+	// A page is copied on its first write after a capture. A log entry may change thousands of
+	// pages, so they are small. But a capture copies the list of pages, and takes longer if
+	// they are smaller.
+	pageShift = 10
+	pageSize  = 1<<pageShift - 16
+)
+
+// Table is a set of records. The zero value is empty.
+type Table struct {
+	stripes [stripes]stripe
+	records int
+	bytes   int // of all records, including dead ones
+
+	epoch        uint64 // captures so far
+	openCaptures int    // while there are any, pages of earlier epochs must not change
+
+	swept []hashindex.Entry // buffer for sweepStripe
+}
+
+type stripe struct {
+	index hashindex.Index // its values are addresses: page << pageShift | offset
+	pages []*page
+	bytes int // of all records, including dead ones
+	dead  int // bytes of dead records
+}
+
+// page is 1 KiB, including its two counters.
+type page struct {
+	epoch uint64 // Table.epoch when it was made
+	used  uint64 // bytes of buf
+	buf   [pageSize]byte
+}
+
+// Place says where a record is, or would be. Once any record is deleted, only Hash is still valid.
+type Place struct {
+	Hash  uint64
+	Found bool
+	addr  uint32
+}
+
+func (t *Table) stripeOf(hash uint64) *stripe { return &t.stripes[uint8(hash>>32)] }
+func tagOf(hash uint64) uint32                { return uint32(hash) }
+
+func (s *stripe) record(addr uint32) Record {
+	return s.pages[addr>>pageShift].buf[addr&(1<<pageShift-1):]
+}
+
+// Len returns the number of records.
+func (t *Table) Len() int { return t.records }
+
+// Bytes returns the size of the records, including deleted ones that still take up space.
+func (t *Table) Bytes() int { return t.bytes }
+
+// Find looks for a record that has this hash and key, and a set that matches.
+func (t *Table) Find(hash uint64, key string, matches func(setID uint32) bool) Place {
+	s := t.stripeOf(hash)
+	for addr := range s.index.Lookup(tagOf(hash)) {
+		if r := s.record(addr); r.Key() == key && matches(r.SetID()) {
+			return Place{hash, true, addr}
+		}
+	}
+	return Place{Hash: hash}
+}
+
+// Get returns a record that was found, for reading.
+func (t *Table) Get(at Place) Record { return t.stripeOf(at.Hash).record(at.addr) }
+
+// Edit returns a record that was found, so that the caller can change its header and its words.
+func (t *Table) Edit(at Place) Record {
+	s := t.stripeOf(at.Hash)
+	t.unshare(s, int(at.addr>>pageShift))
+	return s.record(at.addr)
+}
+
+// Insert adds a record, and returns it so that the caller can fill in its header and its words.
+func (t *Table) Insert(hash uint64, key string, words int) Record {
+	s := t.stripeOf(hash)
+	r, addr := t.allocate(s, RecordSize(len(key), words))
+	binary.LittleEndian.PutUint16(r[offKeyLen:], uint16(len(key)))
+	r[offWords] = uint8(words)
+	copy(r[offKey:], key)
+	s.index.Add(tagOf(hash), addr)
+	s.bytes += len(r)
+	t.bytes += len(r)
+	t.records++
+	return r
+}
+
+// Delete removes a record that was found.
+func (t *Table) Delete(at Place) {
+	s := t.stripeOf(at.Hash)
+	t.markDead(s, tagOf(at.Hash), at.addr)
+	t.compact(s)
+}
+
+// markDead removes a record without moving any other.
+func (t *Table) markDead(s *stripe, tag, addr uint32) {
+	s.index.Remove(tag, addr)
+	t.unshare(s, int(addr>>pageShift))
+	r := s.record(addr)
+	r[offWords] |= dead
+	s.dead += r.size()
+	t.records--
+}
+
+// allocate reserves size bytes in the last page of a stripe, or in a new page if they don't fit.
+func (t *Table) allocate(s *stripe, size int) (r Record, addr uint32) {
+	last := len(s.pages) - 1
+	if last < 0 || s.pages[last].used+uint64(size) > pageSize {
+		s.pages = append(s.pages, &page{epoch: t.epoch})
+		last++
+	}
+	t.unshare(s, last)
+	p := s.pages[last]
+	start := p.used
+	p.used += uint64(size)
+	return p.buf[start:p.used], uint32(last)<<pageShift | uint32(start)
+}
+
+// compact rewrites a stripe once its dead records exceed both one page and a quarter of its size.
+func (t *Table) compact(s *stripe) {
+	if s.dead <= pageSize || s.dead*4 <= s.bytes {
+		return
+	}
+	old := *s
+	s.pages = make([]*page, 0, len(old.pages))
+	s.index.UpdateAll(func(from uint32) uint32 {
+		r := old.record(from)
+		moved, to := t.allocate(s, r.size())
+		copy(moved, r)
+		return to
+	})
+	t.bytes -= s.dead
+	s.bytes -= s.dead
+	s.dead = 0
+}
+
+// MaxPrefetch is how many records can be prefetched at once.
+const MaxPrefetch = 32
+
+// Prefetch brings the records with these hashes into the processor's cache. Ignore its result.
+//
+// A lookup spends most of its time waiting for memory: first for the index, then for the record. In
+// these short loops, the processor waits for many of them at the same time. Go has no prefetch
+// instruction, so the loops add up what they read, and noinline keeps the compiler from dropping the sum.
+//
+//go:noinline
+func (t *Table) Prefetch(hashes []uint64) (sum uint64) {
+	for _, hash := range hashes {
+		sum += uint64(t.stripeOf(hash).index.Touch(tagOf(hash)))
+	}
+	places := make([]Place, 0, MaxPrefetch)
+	for _, hash := range hashes {
+		for addr := range t.stripeOf(hash).index.Lookup(tagOf(hash)) {
+			places = append(places, Place{hash, true, addr})
+			break
+		}
+	}
+	for _, at := range places {
+		r := t.Get(at)
+		sum += uint64(r[0] + r[min(len(r), 64)-1]) // a record often spans two cache lines
+	}
+	return sum
+}
