@@ -1,14 +1,14 @@
 package fsm
 
 import (
-	"fmt"
+	"cmp"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 )
 
-// atomicBatch decides an atomic batch on copies of its buckets, in two passes. The first pass
-// charges the copies, into debt if necessary, and decides whether the batch passes. The second
-// one starts again and writes the results. The copies are stored only if the batch passes.
+// atomicBatch decides an atomic batch. It charges each take to a copy of its bucket, and prepares two results
+// for it: one in case the batch passes, and one in case it doesn't. The copies are stored only if it passes.
 //
 //   - A batch may contain only takes. Their Costs and Overdraw are ignored; package limiter rejects them.
 //   - If several takes use the same bucket, each sees the charges of the earlier ones.
@@ -23,355 +23,294 @@ import (
 //     whole batch elsewhere.
 //   - Request ids are remembered with the results. If all operations are retries, they get their original
 //     results. If only some are, or an id occurs twice, the batch fails.
-//
-// Between batches, only the buffers are kept, for reuse.
 type atomicBatch struct {
-	m *Machine
+	takes  []atomicTake
+	copies []bucketCopy         // in the order of their first use
+	byName map[bucketName]int   // index into copies
+	pools  map[string]*poolCopy // by limitSet.keyspace
 
-	copies  []bucketCopy
-	byHash  map[uint64]int32     // the last copy with this hash
-	pools   map[string]*poolCopy // by set.keyspace
-	ids     map[string]struct{}
-	idBytes int // memory needed to remember ids
+	requestIDs map[string]bool
+	idBytes    int // see Machine.admit
 
-	errs        []atomicError
-	notOwned    opError
-	duplicates  int    // operations whose request id is remembered
-	longestWait uint64 // among the denied takes
 	denied      bool
+	longestWait uint64 // among the denied takes
 }
 
-type atomicError struct {
-	op int
-	opError
+// atomicTake is an operation of an atomic batch, with its possible answers.
+type atomicTake struct {
+	op         operation
+	err        opError
+	ifAllowed  result // for a retry, the original result
+	ifDenied   result
+	redirected bool // to an overflow bucket
 }
 
-// bucketCopy is a batch's working copy of a bucket. Its key aliases the entry.
+// bucketCopy is a batch's working copy of a bucket.
 type bucketCopy struct {
-	b         bucket
-	before    bucket    // b without the charges of the batch
-	spent     int64     // by the batch so far, and charged to b
-	pool      *poolCopy // nil if b has none
-	countedAs *limitSet // the limits under which a new bucket was counted; nil if it isn't new
-	sameHash  int32     // an earlier copy with the same hash, or -1
+	bucket
+	before bucket    // without the charges of the batch
+	spent  int64     // by the batch so far
+	pool   *poolCopy // nil if the policy has none
+
+	// A new bucket is counted under these limits while the batch runs, so that a single batch can't exceed the key
+	// and memory limits.
+	countedAs *limitSet
 }
 
 // poolCopy holds the levels of a pool after the last take of the batch that uses it.
 type poolCopy struct {
-	b     bucket
+	bucket
 	spent int64
 }
 
-func (a *atomicBatch) reset() {
-	for i := range a.copies {
-		a.copies[i].count(a.m, -1)
+// applyAtomic applies all operations of a batch, or none.
+func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
+	a := &m.buffers.atomic
+	a.begin(in.n)
+	defer a.end(m)
+	var firstErr, notOwned opError
+	retries := 0
+	for i := range a.takes {
+		t := &a.takes[i]
+		if err := in.decodeNext(&t.op); err != nil {
+			return err
+		}
+		switch t.err = a.try(m, t); {
+		case t.err.code == api.NotLeader:
+			notOwned = cmp.Or(notOwned, t.err)
+		case t.err.failed():
+			firstErr = cmp.Or(firstErr, t.err)
+		case t.ifAllowed.Duplicate:
+			retries++
+		}
 	}
-	const keep = 1024 // don't pin the memory of an unusually large batch
-	if cap(a.copies) > keep {
-		a.copies, a.byHash = nil, nil
+	switch {
+	case notOwned.failed():
+		reply.addErrors(notOwned, in.n)
+	case firstErr.failed():
+		for i := range a.takes {
+			reply.addErrors(cmp.Or(a.takes[i].err, firstErr), 1)
+		}
+	case 0 < retries && retries < in.n:
+		reply.addErrors(errPartialRetry, in.n)
+	default:
+		a.answer(m, reply)
+		if !a.denied {
+			a.store(m)
+		}
 	}
-	clear(a.copies)
-	a.copies = a.copies[:0]
-	clear(a.byHash)
-	clear(a.pools)
-	clear(a.ids)
+	return nil
 }
 
-// count adds delta, 1 or -1, to the usage counters if the bucket is new. This stops a single batch from
-// exceeding the key and memory limits.
-func (c *bucketCopy) count(m *Machine, delta int) {
-	if c.countedAs != nil {
-		m.countBucket(c.countedAs, c.b.key, delta)
+var errPartialRetry = opError{api.RequestIDReused, "some operations of the atomic batch repeat a request_id and others do not"}
+
+// begin prepares for a batch of n operations.
+func (a *atomicBatch) begin(n int) {
+	if a.byName == nil {
+		a.byName, a.pools, a.requestIDs = map[bucketName]int{}, map[string]*poolCopy{}, map[string]bool{}
 	}
+	a.takes, a.copies = slices.Grow(a.takes[:0], n)[:n], a.copies[:0]
+	a.idBytes, a.denied, a.longestWait = 0, false, 0
+}
+
+// end discards the copies, and everything else that aliases the entry.
+func (a *atomicBatch) end(m *Machine) {
+	for i := range a.copies {
+		if c := &a.copies[i]; c.countedAs != nil {
+			m.countBucket(c.countedAs, c.key, -1)
+		}
+	}
+	if len(a.takes) > 1024 { // don't pin the memory of an unusually large batch
+		*a = atomicBatch{}
+	}
+	for i := range a.takes {
+		t := &a.takes[i]
+		t.op, t.redirected = operation{}, false
+		t.ifAllowed.reset()
+		t.ifDenied.reset()
+	}
+	clear(a.copies)
+	clear(a.byName)
+	clear(a.pools)
+	clear(a.requestIDs)
+}
+
+// try is the counterpart of [Machine.applyOp]. It charges a take to its copy, and prepares its results.
+func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
+	op := &t.op
+	if op.Kind != api.Take {
+		return opError{api.InvalidRequest, "an atomic batch holds takes only, not a " + op.Kind.String()}
+	}
+	if e := m.checkOp(op); e.failed() {
+		return e
+	}
+	if op.RequestID != "" {
+		if a.requestIDs[op.RequestID] {
+			return opError{api.RequestIDReused, "the atomic batch has the request_id " + op.RequestID + " twice"}
+		}
+		a.requestIDs[op.RequestID] = true
+	}
+	if e := m.admit(op, &t.ifAllowed, &a.idBytes); e.failed() || t.ifAllowed.Duplicate {
+		return e
+	}
+	c := a.copyOf(m, op.set, op.Key, op.bucketHash)
+	a.joinPool(c)
+	total, burst := c.totalAndBurst(op.Cost)
+	switch {
+	case !c.place.Found && m.inlineIsFull(op.set):
+		return errInlineFull
+	case c.set.concurrency && !c.set.off:
+		return errPermitRequired(c.set)
+	case total > burst && c.set.enforced():
+		return errExceedsBurst(total, burst, c.set)
+	}
+
+	t.redirected = c.key != op.Key
+	allowed, denied := &t.ifAllowed, &t.ifDenied
+	allowed.Status, allowed.set, allowed.overflow = api.StatusAllowed, c.set, isOverflowKey(c.key)
+	denied.Status, denied.set, denied.overflow = api.StatusDenied, c.set, isOverflowKey(c.key)
+	c.describeWaits(denied, op)
+	c.describeBefore(denied)
+	switch wait, ok := c.spend(op); {
+	case ok:
+		allowed.Wait = micros(wait)
+		c.describe(allowed, 0)
+	case c.set.shadow:
+		allowed.Shadowed = true
+		c.describeWaits(allowed, op)
+	default:
+		a.denied, a.longestWait = true, max(a.longestWait, wait)
+	}
+	return opError{}
 }
 
 // copyOf returns the batch's copy of a bucket, creating it on first use. If there is no room for a new
 // bucket, it returns a copy of the key's overflow bucket.
-func (a *atomicBatch) copyOf(key string, keyHash uint64, s *limitSet) *bucketCopy {
-	hash := s.bucketHash(keyHash)
-	last, ok := a.byHash[hash]
-	if !ok {
-		last = -1
+func (a *atomicBatch) copyOf(m *Machine, s *limitSet, key string, hash uint64) *bucketCopy {
+	name := bucketName{s.keyspace, key}
+	if i, ok := a.byName[name]; ok {
+		c := &a.copies[i]
+		c.adopt(s)
+		c.before.adopt(s)
+		return c
 	}
-	for i := last; i >= 0; i = a.copies[i].sameHash {
-		if c := &a.copies[i]; c.b.key == key && c.b.set.keyspace == s.keyspace {
-			c.b.adopt(s)
-			c.before.adopt(s)
-			a.joinPool(c)
-			return c
-		}
+	i := len(a.copies)
+	a.copies = append(a.copies, bucketCopy{})
+	c := &a.copies[i]
+	m.loadBucket(&c.bucket, s, key, hash)
+	if !m.fits(&c.bucket) && !isOverflowKey(key) {
+		a.copies = slices.Delete(a.copies, i, i+1)
+		m.effects.newBuckets++ // answer counts it again, which format 1 requires
+		key = s.overflowKey(api.Hash(key))
+		return a.copyOf(m, s, key, s.hashOf(key))
 	}
-	a.copies = append(a.copies, bucketCopy{sameHash: last})
-	c := &a.copies[len(a.copies)-1]
-	a.m.loadBucket(&c.b, s, key, hash)
-	if !c.b.place.Found {
-		if !isOverflowKey(key) && !a.m.hasRoom(s, key) {
-			a.copies = a.copies[:len(a.copies)-1]
-			a.m.newBuckets++
-			key = s.overflowKey(keyHash)
-			return a.copyOf(key, api.Hash(key), s)
-		}
+	if !c.place.Found {
 		c.countedAs = s
-		c.count(a.m, 1)
+		m.countBucket(s, key, 1)
 	}
-	c.before = c.b
-	if a.byHash == nil {
-		a.byHash = map[uint64]int32{}
-	}
-	a.byHash[hash] = int32(len(a.copies) - 1)
-	a.joinPool(c)
+	c.before = c.bucket
+	a.byName[name] = i
 	return c
 }
 
 // joinPool updates a copy with the current levels of its pool.
 func (a *atomicBatch) joinPool(c *bucketCopy) {
-	if !c.b.set.pooled {
+	if !c.set.pooled {
 		return
 	}
-	c.pool = a.pools[c.b.set.keyspace]
-	if c.pool != nil {
-		c.b.joinPool(&c.pool.b)
-		return
+	if a.pools[c.set.keyspace] == nil {
+		a.pools[c.set.keyspace] = &poolCopy{bucket: c.bucket}
 	}
-	if a.pools == nil {
-		a.pools = map[string]*poolCopy{}
+	c.pool = a.pools[c.set.keyspace]
+	c.joinPool(&c.pool.bucket)
+}
+
+// answer writes the results of a batch without errors, and remembers its request ids.
+func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
+	for i := range a.takes {
+		t := &a.takes[i]
+		res := &t.ifAllowed
+		if a.denied {
+			res = &t.ifDenied
+			res.Limits[res.Binding].RetryAfter = micros(a.longestWait)
+		}
+		if t.redirected {
+			m.countOverflow(t.op.set)
+		}
+		if t.op.RequestID != "" && !res.Duplicate {
+			m.dedup.add(&t.op, res, m.commit(t.op.offset))
+		}
+		reply.add(res)
 	}
-	c.pool = &poolCopy{b: c.b}
-	a.pools[c.b.set.keyspace] = c.pool
+}
+
+// store writes the charged copies back to the table.
+func (a *atomicBatch) store(m *Machine) {
+	for i := range a.copies {
+		if c := &a.copies[i]; c.spent > 0 {
+			c.place = m.findRecord(c.set, c.key, c.place.Hash) // storing the others may have moved it
+			m.storeKey(&c.bucket)
+		}
+	}
+	for _, pool := range a.pools { // order-free: they have different buckets
+		if pool.spent > 0 {
+			m.storePool(&pool.bucket)
+		}
+	}
 }
 
 // totalAndBurst returns the batch's total charge including cost, and the burst that it must fit into. They
 // refer to the pool if its burst is exceeded, and otherwise to the key.
 func (c *bucketCopy) totalAndBurst(cost int64) (total, burst int64) {
-	if c.pool != nil && c.pool.spent+cost > c.b.set.poolBurst {
-		return c.pool.spent + cost, c.b.set.poolBurst
+	if c.pool != nil && c.pool.spent+cost > c.set.poolBurst {
+		return c.pool.spent + cost, c.set.poolBurst
 	}
-	return c.spent + cost, c.b.set.minBurst
+	return c.spent + cost, c.set.minBurst
 }
 
-// apply appends the results of an atomic batch.
-func (a *atomicBatch) apply(dst []byte, in *batch) ([]byte, error) {
-	m := a.m
-	defer a.reset()
-	if err := a.try(in); err != nil {
-		return nil, err
-	}
-	m.reply.begin() // the first pass may have added sets
-	switch {
-	case a.notOwned.failed():
-		return m.appendErrors(dst, a.notOwned, in.n), nil
-	case len(a.errs) > 0:
-		errs := a.errs
-		for i := range in.n {
-			e := a.errs[0].opError
-			if len(errs) > 0 && errs[0].op == i {
-				e, errs = errs[0].opError, errs[1:]
-			}
-			dst = m.appendError(dst, e)
-		}
-		return dst, nil
-	case a.duplicates > 0 && a.duplicates < in.n:
-		e := opError{api.RequestIDReused, "some operations of the atomic batch repeat a request_id and others do not"}
-		return m.appendErrors(dst, e, in.n), nil
-	}
-	return a.finish(dst, in)
-}
-
-// try is the first pass. It collects errors and decides whether the batch is denied.
-func (a *atomicBatch) try(in *batch) error {
-	a.errs, a.notOwned, a.duplicates, a.longestWait, a.denied = a.errs[:0], opError{}, 0, 0, false
-	a.idBytes = 0
-	ops := in.ops
-	for i := range in.n {
-		op, s, rest, err := in.decodeOp(ops)
-		if err != nil {
-			return fmt.Errorf("operation %d: %w", i, err)
-		}
-		ops = rest
-		if e := a.tryOp(&op, s); e.code == api.NotLeader {
-			if !a.notOwned.failed() {
-				a.notOwned = e
-			}
-		} else if e.failed() {
-			a.errs = append(a.errs, atomicError{i, e})
-		}
-	}
-	if len(ops) != 0 {
-		return errTrailingBytes
-	}
-	return nil
-}
-
-func (a *atomicBatch) tryOp(op *api.Op, s *limitSet) opError {
-	if op.Kind != api.Take {
-		return opError{api.InvalidRequest, "an atomic batch holds takes only, not a " + op.Kind.String()}
-	}
-	keyHash, slot := s.hashAndSlot(op.Key)
-	if e := a.m.checkOp(op, slot); e.failed() {
-		return e
-	}
-	if op.RequestID != "" {
-		if _, twice := a.ids[op.RequestID]; twice {
-			return opError{api.RequestIDReused, "the atomic batch has the request_id " + op.RequestID + " twice"}
-		}
-		if a.ids == nil {
-			a.ids = map[string]struct{}{}
-		}
-		a.ids[op.RequestID] = struct{}{}
-		found, e := a.m.findRequestID(op.RequestID, hashID(op.RequestID, a.m.caller), fingerprint(op, s, keyHash))
-		if e.failed() {
-			return e
-		}
-		if found {
-			a.duplicates++
-			return opError{}
-		}
-		a.idBytes += requestIDBytes + len(op.RequestID)
-		if !a.m.quota.Fits(a.m.caller, a.idBytes) {
-			return errOverQuota
-		}
-	}
-	if s.err.failed() {
-		return s.err
-	}
-	c := a.copyOf(op.Key, keyHash, s)
-	if !c.b.place.Found && a.m.inlineIsFull(s) {
-		return errInlineFull
-	}
-	if c.b.set.concurrency && !c.b.set.off {
-		return errPermitRequired(c.b.set)
-	}
-	if total, burst := c.totalAndBurst(op.Cost); total > burst && c.b.set.enforced() {
-		return errExceedsBurst(total, burst, c.b.set)
-	}
-	if w, ok := c.take(op); !ok && !c.b.set.shadow {
-		a.denied, a.longestWait = true, max(a.longestWait, w)
-	}
-	return opError{}
-}
-
-// take charges a take of the batch to the copy. If ok is false, the take is denied, and would
-// pass after wait. It is charged anyway, so that later takes in the batch report longer waits. Shadow mode
-// skips that charge, because it denies nothing.
-func (c *bucketCopy) take(op *api.Op) (wait uint64, ok bool) {
-	if c.b.set.off {
+// spend charges a take to the copy. If ok is false, the take is denied, and would pass after wait. It is charged
+// anyway, so that later takes in the batch report longer waits. Shadow mode skips that charge, because it denies nothing.
+func (c *bucketCopy) spend(op *operation) (wait uint64, ok bool) {
+	if c.set.off {
 		return 0, true
 	}
-	if total, burst := c.totalAndBurst(op.Cost); total > burst && c.b.set.shadow {
-		return 0, false
+	cost := flat(op.Cost)
+	if total, burst := c.totalAndBurst(op.Cost); total <= burst {
+		wait, ok = c.borrow(cost, op.MaxWait)
 	}
-	if wait, ok = c.b.borrow(flat(op.Cost), op.MaxWait); !ok {
-		retry := c.b.retryAfter(wait, flat(op.Cost), op.MaxWait)
-		if c.b.set.shadow {
-			return retry, false
+	if !ok {
+		if c.set.shadow {
+			return 0, false
 		}
-		c.b.charge(flat(op.Cost), wait)
+		retry := c.retryAfter(wait, cost, op.MaxWait)
+		c.charge(cost, wait)
 		wait = retry
 	}
 	c.spent += op.Cost
 	if c.pool != nil {
-		c.pool.b = c.b
+		c.pool.bucket = c.bucket
 		c.pool.spent += op.Cost
 	}
 	return wait, ok
 }
 
-// finish is the second pass, for a batch without errors.
-func (a *atomicBatch) finish(dst []byte, in *batch) ([]byte, error) {
-	m, res := a.m, &a.m.res
-	a.reset()
-	ops := in.ops
-	for i := range in.n {
-		op, s, rest, err := in.decodeOp(ops)
-		if err != nil {
-			return nil, err
-		}
-		ops = rest
-		keyHash := api.Hash(op.Key)
-		*res = api.Result{Limits: res.Limits[:0]}
-		var id, fp uint64
-		if op.RequestID != "" {
-			id, fp = hashID(op.RequestID, m.caller), fingerprint(&op, s, keyHash)
-		}
-		if a.duplicates > 0 {
-			m.findRequestID(op.RequestID, id, fp)
-			dst = api.AppendResult(dst, res)
-			continue
-		}
-		c := a.copyOf(op.Key, keyHash, s)
-		if a.denied {
-			res.Status = api.StatusDenied
-			c.deny(res, &op)
-			res.Limits[res.Binding].RetryAfter = micros(a.longestWait)
-			c.take(&op)
-		} else {
-			c.allow(res, &op)
-		}
-		overflow := isOverflowKey(c.b.key)
-		if overflow {
-			m.overflowed, m.overflowPolicy = m.overflowed+1, s.name
-		}
-		res.Set = m.reply.index(c.b.set, overflow)
-		dst = api.AppendResult(dst, res)
-		if op.RequestID != "" {
-			m.dedup.add(op.RequestID, m.caller, id, fp, c.b.set, overflow, res, m.commit(in.offset+uint32(i)))
-		}
-	}
-	if !a.denied {
-		a.store()
-	}
-	return dst, nil
-}
-
-// store writes the charged copies back to the table.
-func (a *atomicBatch) store() {
-	m := a.m
-	for i := range a.copies {
-		c := &a.copies[i]
-		// Storing the copies before this one may have moved its record.
-		if c.spent > 0 {
-			c.b.place = m.findRecord(c.b.set, c.b.key, c.b.place.Hash)
-			m.storeKey(&c.b)
-		}
-	}
-	for _, p := range a.pools { // order-free: they have different buckets
-		if p.spent > 0 {
-			m.storePool(&p.b)
-		}
-	}
-}
-
-// allow charges and describes one take in an allowed batch.
-func (c *bucketCopy) allow(res *api.Result, op *api.Op) {
-	res.Status = api.StatusAllowed
-	if wait, ok := c.take(op); ok {
-		res.Wait = micros(wait)
-		c.b.describe(res, 0)
+// describeWaits describes the copy as if it denied op.
+func (c *bucketCopy) describeWaits(res *result, op *operation) {
+	if op.Cost > c.set.minBurst { // only if the limits are not enforced; no wait would help
+		c.describe(res, 0)
 	} else {
-		res.Shadowed = true
-		c.describeDenial(res, op)
+		c.describeDenial(res, flat(op.Cost), op.MaxWait)
 	}
 }
 
-// deny describes the bucket as it was before the batch, except that the waits account for the batch's
-// earlier takes.
-func (c *bucketCopy) deny(res *api.Result, op *api.Op) {
-	c.describeDenial(res, op)
+// describeBefore replaces the values in res with those from before the batch, except for the waits.
+func (c *bucketCopy) describeBefore(res *result) {
 	b := &c.before
 	for i := range b.set.limits {
-		l, v := &b.set.limits[i], b.levels[i]
-		res.Limits[i].Remaining = max(0, l.Left(v, b.at.Now))
+		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Now))
 		res.Limits[i].ResetAfter = micros(b.untilFresh(i))
 	}
 	if b.set.concurrency {
 		b.describePermits(res)
-	}
-}
-
-func (c *bucketCopy) describeDenial(res *api.Result, op *api.Op) {
-	if op.Cost > c.b.set.minBurst { // only in shadow mode; no wait would help
-		c.b.describe(res, 0)
-	} else {
-		c.b.describeDenial(res, flat(op.Cost), op.MaxWait)
 	}
 }

@@ -160,7 +160,7 @@ func BenchmarkTokenBucketTake(b *testing.B) {
 	}
 	var u bucket
 	u.init(s, algorithm.Moment{})
-	res := api.Result{Limits: make([]api.LimitValues, 0, 1)}
+	var res result
 	for i := range b.N {
 		u.advance(algorithm.Moment{Now: uint64(i) * 10_000_000})
 		if !u.passes(flat(1)) {

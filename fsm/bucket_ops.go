@@ -6,7 +6,7 @@ import (
 )
 
 // take applies a take and describes the bucket in res. It reports whether b has changed.
-func (b *bucket) take(op *api.Op, res *api.Result) (changed bool, e opError) {
+func (b *bucket) take(op *operation, res *result) (changed bool, e opError) {
 	res.Status = api.StatusAllowed
 	cost := priceOf(op)
 	switch tooHigh := cost.checkBurst(b.set); {
@@ -42,7 +42,7 @@ func (b *bucket) take(op *api.Op, res *api.Result) (changed bool, e opError) {
 }
 
 // deny marks res as denied, or as shadowed in shadow mode.
-func (b *bucket) deny(res *api.Result, cost price, maxWait int64) {
+func (b *bucket) deny(res *result, cost price, maxWait int64) {
 	res.Shadowed = b.set.shadow
 	if !res.Shadowed {
 		res.Status = api.StatusDenied
@@ -51,7 +51,7 @@ func (b *bucket) deny(res *api.Result, cost price, maxWait int64) {
 }
 
 // peek describes the bucket in res, for a take of op.Cost.
-func (b *bucket) peek(op *api.Op, res *api.Result) opError {
+func (b *bucket) peek(op *operation, res *result) opError {
 	res.Status = api.StatusState
 	switch {
 	case op.Cost > b.set.minBurst && b.set.enforced():
@@ -68,7 +68,7 @@ func (b *bucket) peek(op *api.Op, res *api.Result) opError {
 
 // refund gives cost tokens back to every limit, and describes the bucket in res. It returns
 // false if every limit was full.
-func (b *bucket) refund(res *api.Result, cost price) (changed bool) {
+func (b *bucket) refund(res *result, cost price) (changed bool) {
 	res.Status = api.StatusRefunded
 	var given [maxLimits]int64
 	for i := range b.set.limits {
@@ -85,7 +85,7 @@ func (b *bucket) refund(res *api.Result, cost price) (changed bool) {
 }
 
 // sync charges tokens that a caller has already spent from memory, and describes the bucket in res.
-func (b *bucket) sync(op *api.Op, res *api.Result) (changed bool, e opError) {
+func (b *bucket) sync(op *operation, res *result) (changed bool, e opError) {
 	if (b.set.concurrency || b.set.pooled) && !b.set.off {
 		return false, errNotFromMemory(b.set)
 	}
@@ -101,7 +101,7 @@ func (b *bucket) sync(op *api.Op, res *api.Result) (changed bool, e opError) {
 // describe writes the values of every limit to res. The binding limit is the one with the
 // fewest tokens relative to its burst; the first wins a tie. RetryAfter is the wait for a take of nextCost
 // tokens. Pass 0 after an allowed take, which needs no retry.
-func (b *bucket) describe(res *api.Result, nextCost int64) {
+func (b *bucket) describe(res *result, nextCost int64) {
 	res.Limits = res.Limits[:0]
 	var least int64 // tokens left in the binding limit
 	for i := range b.set.limits {
@@ -128,7 +128,7 @@ func (b *bucket) describe(res *api.Result, nextCost int64) {
 
 // describeDenial describes the bucket for a denied take of cost that may wait for up to maxWait
 // milliseconds. The binding limit is the one with the longest wait.
-func (b *bucket) describeDenial(res *api.Result, cost price, maxWait int64) {
+func (b *bucket) describeDenial(res *result, cost price, maxWait int64) {
 	b.describe(res, 0)
 	var longest uint64
 	for i := range b.set.limits {

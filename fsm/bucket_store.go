@@ -45,7 +45,7 @@ func (m *Machine) store(b *bucket) {
 // storeKey stores the key's own levels, but not the pool's, and emits any warnings that are due.
 func (m *Machine) storeKey(b *bucket) {
 	if !b.place.Found {
-		m.newBuckets++
+		m.effects.newBuckets++
 	}
 	if b.set.concurrency {
 		b.clearPermits()

@@ -43,7 +43,7 @@ func (b *bucket) clearPermits() {
 
 // describePermits sets ResetAfter for the concurrency limits, whose slots are all free when the
 // last permit has expired.
-func (b *bucket) describePermits(res *api.Result) {
+func (b *bucket) describePermits(res *result) {
 	var last uint64
 	if n := len(b.permits); n > 0 {
 		last = b.permits[n-1].expires - b.at.Now

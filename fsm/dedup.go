@@ -65,21 +65,28 @@ func hashID(id string, caller uint64) uint64 { return api.Hash(id) ^ caller }
 
 // fingerprint identifies an operation. A retry has the same fingerprint, even if the policy was edited in
 // between.
-func fingerprint(op *api.Op, s *limitSet, keyHash uint64) uint64 {
-	f := mix(s.nameHash + uint64(op.Kind))
-	return mix(mix(f^keyHash) ^ uint64(priceOf(op).id()))
+func fingerprint(kind api.Kind, s *limitSet, keyHash uint64, cost price) uint64 {
+	if kind == api.Lease { // its hold doesn't record how much it asked for
+		cost.defaultCost = 0
+	}
+	kindAndPolicy := mix(s.nameHash + uint64(kind))
+	return mix(mix(kindAndPolicy^keyHash) ^ uint64(cost.id()))
+}
+
+func (op *operation) fingerprint() uint64 {
+	return fingerprint(op.Kind, op.set, op.keyHash, priceOf(op))
 }
 
 func (d *dedup) record(r *dedupEntry) []byte { return d.chunks[r.chunk-d.first][r.off:] }
 
-// find returns the record of a request id with this hash, or nil if there is none or it has expired.
-func (d *dedup) find(id string, hash, now uint64) []byte {
-	for i := range d.index.Lookup(uint32(hash >> 32)) {
+// find returns the record of op's request id, or nil if there is none or it has expired.
+func (d *dedup) find(op *operation, now uint64) []byte {
+	for i := range d.index.Lookup(uint32(op.idHash >> 32)) {
 		r := &d.ring[i]
-		if r.hash != hash || expired(r.stamp, now, DedupWindow) {
+		if r.hash != op.idHash || expired(r.stamp, now, DedupWindow) {
 			continue
 		}
-		if rec := d.record(r); string(requestIDOf(rec)) == id {
+		if rec := d.record(r); string(requestIDOf(rec)) == op.RequestID {
 			return rec
 		}
 	}
@@ -87,17 +94,17 @@ func (d *dedup) find(id string, hash, now uint64) []byte {
 }
 
 // add remembers a result. find must have returned nil for its id.
-func (d *dedup) add(id string, caller, hash, fp uint64, s *limitSet, overflow bool, res *api.Result, c api.Commit) {
-	s.refs++
+func (d *dedup) add(op *operation, res *result, c api.Commit) {
+	res.set.refs++
 	r := d.scratch[:0]
-	r = binary.LittleEndian.AppendUint32(r, s.id)
-	r = binary.LittleEndian.AppendUint64(r, fp)
-	r = append(r, byte(len(id)))
-	r = append(r, id...)
-	flags := flagIf(overflow, dedupOverflow) | flagIf(res.Wait != 0, dedupHasWait) | flagIf(res.Shadowed, dedupShadowed)
-	r = append(r, byte(res.Status)|flags, byte(res.Binding), byte(len(res.Limits))|flagIf(caller != 0, dedupHasCaller))
-	if caller != 0 {
-		r = binary.LittleEndian.AppendUint64(r, caller)
+	r = binary.LittleEndian.AppendUint32(r, res.set.id)
+	r = binary.LittleEndian.AppendUint64(r, op.fingerprint())
+	r = append(r, byte(len(op.RequestID)))
+	r = append(r, op.RequestID...)
+	flags := flagIf(res.overflow, dedupOverflow) | flagIf(res.Wait != 0, dedupHasWait) | flagIf(res.Shadowed, dedupShadowed)
+	r = append(r, byte(res.Status)|flags, byte(res.Binding), byte(len(res.Limits))|flagIf(op.caller != 0, dedupHasCaller))
+	if op.caller != 0 {
+		r = binary.LittleEndian.AppendUint64(r, op.caller)
 	}
 	r = binary.LittleEndian.AppendUint32(r, c.Shard)
 	r = binary.LittleEndian.AppendUint64(r, c.Index)
@@ -113,10 +120,10 @@ func (d *dedup) add(id string, caller, hash, fp uint64, s *limitSet, overflow bo
 		r = binary.AppendUvarint(r, v.ResetAfter)
 	}
 	if res.Status == api.StatusHeld {
-		r = append(r, res.Hold.ID[:]...)
+		r = append(r, res.outcome.ID[:]...)
 	}
 	d.scratch = r
-	d.appendRecord(r, hash, c.TimeNS)
+	d.appendRecord(r, op.idHash, c.TimeNS)
 }
 
 // requestIDOf returns the request id in a record.
@@ -194,29 +201,23 @@ func (d *dedup) dropOldest(sets *setStore) {
 	}
 }
 
-// findRequestID looks up a request id. If the id is known, findRequestID puts the original result in m.res, marked as a
-// duplicate.
-func (m *Machine) findRequestID(id string, hash, fp uint64) (found bool, e opError) {
-	rec := m.dedup.find(id, hash, m.stamp)
-	if rec == nil {
-		return false, opError{}
+// replay answers op with the result in rec, the record of its request id.
+func (m *Machine) replay(rec []byte, op *operation, res *result) opError {
+	id := op.RequestID
+	if binary.LittleEndian.Uint64(rec[4:]) != op.fingerprint() {
+		return opError{api.RequestIDReused, "the request_id " + id + " was used for another operation, policy, key or cost"}
 	}
-	if binary.LittleEndian.Uint64(rec[4:]) != fp {
-		return false, opError{api.RequestIDReused, "the request_id " + id + " was used for another operation, policy, key or cost"}
-	}
-	s := m.sets.get(binary.LittleEndian.Uint32(rec))
+	res.set = m.sets.get(binary.LittleEndian.Uint32(rec))
 	// A damaged record must not look like a new request, which would be charged twice.
-	if s == nil || decodeDedupRecord(rec, &m.res) == 0 || len(m.res.Limits) != len(s.limits) || m.res.Binding >= len(s.limits) {
-		return false, opError{api.Internal, "the stored result of the request_id " + id + " is damaged; this request was not applied"}
+	if res.set == nil || decodeDedupRecord(rec, res) == 0 || len(res.Limits) != len(res.set.limits) || res.Binding >= len(res.Limits) {
+		return opError{api.Internal, "the stored result of the request_id " + id + " is damaged; this request was not applied"}
 	}
-	status := rec[dedupHead+1+len(id)]
-	m.res.Set = m.reply.index(s, status&dedupOverflow != 0)
-	return true, opError{}
+	return opError{}
 }
 
 // decodeDedupRecord reads a record's result into res. It returns the record's size, or 0 if the record is
 // truncated.
-func decodeDedupRecord(rec []byte, res *api.Result) int {
+func decodeDedupRecord(rec []byte, res *result) int {
 	r := wire.NewReader(rec)
 	r.Bytes(dedupHead)
 	r.Bytes(r.Fixed(1)) // the id
@@ -225,7 +226,8 @@ func decodeDedupRecord(rec []byte, res *api.Result) int {
 		limits &^= dedupHasCaller
 		r.Bytes(8)
 	}
-	*res = api.Result{
+	res.overflow = status&dedupOverflow != 0
+	res.Result = api.Result{
 		Status: api.Status(status &^ (dedupOverflow | dedupHasWait | dedupShadowed)), Binding: int(binding), Limits: res.Limits[:0],
 		Duplicate: true, OwnCommit: true, Shadowed: status&dedupShadowed != 0,
 		Commit:   api.Commit{Shard: uint32(r.Fixed(4)), Index: r.Fixed(8), Offset: uint32(r.Fixed(4)), TimeNS: r.Fixed(8)},
@@ -238,8 +240,7 @@ func decodeDedupRecord(rec []byte, res *api.Result) int {
 		res.Limits = append(res.Limits, api.LimitValues{Remaining: int64(r.Uvarint()), RetryAfter: r.Uvarint(), ResetAfter: r.Uvarint()})
 	}
 	if res.Status == api.StatusHeld {
-		res.Hold = new(api.HoldOutcome)
-		copy(res.Hold.ID[:], r.Bytes(16))
+		copy(res.outcome.ID[:], r.Bytes(16))
 	}
 	if r.Err() != nil {
 		return 0

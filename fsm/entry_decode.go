@@ -14,9 +14,10 @@ type batch struct {
 	session api.Session
 	caller  uint64      // see api.Batch
 	sets    []*limitSet // of its policies
-	n       int
-	ops     []byte // aliases the entry
-	offset  uint32 // number of its first operation in the entry
+	n       int         // operations
+	decoded int         // how many of them decodeNext has returned
+	ops     []byte      // the others; aliases the entry
+	offset  uint32      // number of its first operation in the entry
 }
 
 // opsEntry is a decoded entry of operations.
@@ -93,19 +94,26 @@ func (e *opsEntry) decodeBatch(r *wire.Reader) (in batch, err error) {
 	return in, nil
 }
 
-// decodeOp decodes the first operation of ops, and returns the rest of ops. s is the operation's
-// set, or nil if it acts on a hold.
-func (in *batch) decodeOp(ops []byte) (op api.Op, s *limitSet, rest []byte, err error) {
-	if op, rest, err = api.DecodeOp(ops); err != nil {
-		return op, nil, nil, err
+// decodeNext decodes the batch's next operation into op.
+func (in *batch) decodeNext(op *operation) (err error) {
+	if op.Op, in.ops, err = api.DecodeOp(in.ops); err != nil {
+		return fmt.Errorf("operation %d: %w", in.decoded, err)
 	}
-	if op.Kind.OnHold() {
-		return op, nil, rest, nil
+	op.caller, op.offset = in.caller, in.offset+uint32(in.decoded)
+	if op.RequestID != "" {
+		op.idHash = hashID(op.RequestID, op.caller)
 	}
-	if op.Policy >= len(in.sets) {
-		return op, nil, nil, fmt.Errorf("policy %d of %d", op.Policy, len(in.sets))
+	if !op.Kind.OnHold() {
+		if op.Policy >= len(in.sets) {
+			return fmt.Errorf("operation %d: policy %d of %d", in.decoded, op.Policy, len(in.sets))
+		}
+		op.locate(in.sets[op.Policy])
 	}
-	return op, in.sets[op.Policy], rest, nil
+	in.decoded++
+	if in.decoded == in.n && len(in.ops) != 0 {
+		return errors.New("there are bytes after its last operation")
+	}
+	return nil
 }
 
 // decodeOwn reads the body of an entry made by [EncodeOwn].

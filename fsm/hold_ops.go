@@ -8,14 +8,14 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// makeHold applies a reserve or an acquire. loadBucket has read the bucket into m.current.
+// makeHold applies a reserve or an acquire.
 //
 // The caller chooses the hold's id, so the same operation with the same id is a retry, even if the hold
 // has ended. It is answered as a duplicate, with the current state of the bucket.
-func (m *Machine) makeHold(op *api.Op, keyHash uint64) opError {
-	b, res, cost := &m.current, &m.res, priceOf(op)
+func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
+	cost := priceOf(op)
 	tooHigh := cost.checkBurst(b.set)
-	known, e := m.holds.isRetry(op, fingerprint(op, b.set, keyHash), m.stamp)
+	known, e := m.holds.isRetry(op, m.stamp)
 	switch {
 	case e.failed():
 		return e
@@ -31,16 +31,11 @@ func (m *Machine) makeHold(op *api.Op, keyHash uint64) opError {
 		res.Status = api.StatusDenied
 		b.describeDenial(res, cost, 0)
 		return opError{}
-	case !m.quota.Fits(m.caller, holdBytes+len(b.key)+len(op.Costs)):
+	case !m.quota.Fits(op.caller, holdBytes+len(b.key)+len(op.Costs)):
 		return errOverQuota
 	default:
-		h := &hold{
-			id: op.Hold.ID, kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry,
-			uncharged: b.set.off || !b.passes(cost),
-			set:       b.set, key: strings.Clone(b.key), keyHash: keyHash,
-			cost: op.Cost, costs: api.Costs(strings.Clone(string(op.Costs))),
-			createdAt: m.stamp, expires: m.expiry(op.Hold.TTL), caller: m.caller,
-		}
+		h := m.newHold(op, b)
+		h.uncharged = b.set.off || !b.passes(cost)
 		m.holds.add(h)
 		if !h.uncharged {
 			b.charge(cost, 0)
@@ -51,14 +46,23 @@ func (m *Machine) makeHold(op *api.Op, keyHash uint64) opError {
 		}
 	}
 	res.Status = api.StatusHeld
-	m.outcome = api.HoldOutcome{ID: op.Hold.ID}
-	res.Hold = &m.outcome
+	res.outcome.ID = op.Hold.ID
 	if res.Shadowed && !tooHigh.failed() {
 		b.describeDenial(res, cost, 0)
 	} else {
 		b.describe(res, 0)
 	}
 	return opError{}
+}
+
+// newHold returns the hold that op asks for.
+func (m *Machine) newHold(op *operation, b *bucket) *hold {
+	return &hold{
+		id: op.Hold.ID, kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry,
+		set: b.set, key: strings.Clone(b.key), keyHash: op.keyHash,
+		cost: op.Cost, costs: api.Costs(strings.Clone(string(op.Costs))),
+		createdAt: m.stamp, expires: m.expiry(op.Hold.TTL), caller: op.caller,
+	}
 }
 
 // expiry returns the stamp ttl milliseconds from now.
@@ -79,13 +83,13 @@ func errNotFromMemory(s *limitSet) opError {
 }
 
 // isRetry reports whether op repeats the operation that created the hold with its id. It fails if a different
-// operation created that hold. fp is op's fingerprint.
-func (hs *holdStore) isRetry(op *api.Op, fp, now uint64) (bool, opError) {
+// operation created that hold.
+func (hs *holdStore) isRetry(op *operation, now uint64) (bool, opError) {
 	var same bool // compare kinds too, because an attacker can craft equal fingerprints
-	if n := hs.byID[op.Hold.ID]; n != nil {
-		same = n.kind == op.Kind && n.fingerprint() == fp
-	} else if r := hs.settled.find(op.Hold.ID, now); r != nil {
-		same = op.Kind != api.Lease && r.fingerprint == fp // settled leases are never remembered
+	if live := hs.byID[op.Hold.ID]; live != nil {
+		same = live.kind == op.Kind && live.fingerprint() == op.fingerprint()
+	} else if ended := hs.settled.find(op.Hold.ID, now); ended != nil {
+		same = op.Kind != api.Lease && ended.fingerprint == op.fingerprint() // settled leases are never remembered
 	} else {
 		return false, opError{}
 	}
@@ -95,8 +99,8 @@ func (hs *holdStore) isRetry(op *api.Op, fp, now uint64) (bool, opError) {
 	return true, opError{}
 }
 
-// applyOnHold applies an operation on an existing hold. The result is in m.res.
-func (m *Machine) applyOnHold(op *api.Op) opError {
+// applyOnHold applies an operation on an existing hold.
+func (m *Machine) applyOnHold(op *operation, res *result) opError {
 	if err := op.Check(); err != nil {
 		p := api.AsProblem(err)
 		return opError{p.Code, p.Detail}
@@ -104,86 +108,84 @@ func (m *Machine) applyOnHold(op *api.Op) opError {
 	if slot := op.Hold.ID.Slot(); !m.owned.has(slot) {
 		return m.errNotOwned(slot)
 	}
-	m.res = api.Result{Limits: m.res.Limits[:0]}
-	n := m.holds.byID[op.Hold.ID]
-	if n != nil && n.expires <= m.stamp {
-		m.expireHold(n)
-		n = nil
+	live := m.holds.byID[op.Hold.ID]
+	if live != nil && live.expires <= m.stamp {
+		m.expireHold(live)
+		live = nil
 	}
-	if n == nil {
-		return m.applyOnSettled(op)
+	if live == nil {
+		return m.applyOnSettled(op, res)
 	}
-	wrongKind := (n.kind == api.Acquire) != actsOnPermit(op.Kind)
+	wrongKind := (live.kind == api.Acquire) != actsOnPermit(op.Kind)
 	needsReservation := op.Kind == api.Extend || op.Costs != ""
 	switch {
-	case wrongKind, n.kind == api.Lease && needsReservation:
+	case wrongKind, live.kind == api.Lease && needsReservation:
 		return errUnknownHold(op)
 	case op.Kind == api.Renew, op.Kind == api.Extend:
-		m.holds.renew(n, m.expiry(op.Hold.TTL))
-		m.res.Status = api.StatusRenewed
-	case n.kind == api.Lease:
-		m.reportSettled(m.settleLease(n, op.Cost))
-	case n.costs != "" && op.Cost != 0:
+		m.holds.renew(live, m.expiry(op.Hold.TTL))
+		res.Status = api.StatusRenewed
+	case live.kind == api.Lease:
+		res.reportSettled(m.settleLease(live, op.Cost))
+	case live.costs != "" && op.Cost != 0:
 		return opError{api.InvalidRequest, "the reservation has a cost per limit, so commit it with costs"}
 	default:
-		if e := n.set.checkNames(op.Costs, n.costs); e.failed() {
+		if e := live.set.checkNames(op.Costs, live.costs); e.failed() {
 			return e
 		}
-		m.reportSettled(m.settle(n, op.Kind, priceOf(op)))
+		res.reportSettled(m.settle(live, op.Kind, priceOf(op)))
 	}
 	return opError{}
 }
 
 // applyOnSettled applies an operation to a hold that has ended. It succeeds only if it repeats the operation
 // that ended the hold.
-func (m *Machine) applyOnSettled(op *api.Op) opError {
-	r := m.holds.settled.find(op.Hold.ID, m.stamp)
+func (m *Machine) applyOnSettled(op *operation, res *result) opError {
+	ended := m.holds.settled.find(op.Hold.ID, m.stamp)
 	switch {
-	case r == nil || r.permit != actsOnPermit(op.Kind):
+	case ended == nil || ended.permit != actsOnPermit(op.Kind):
 		return errUnknownHold(op)
-	case r.by != op.Kind || op.Kind == api.Settle && r.cost != priceOf(op).id():
-		return opError{api.AlreadySettled, r.String()}
+	case ended.by != op.Kind || op.Kind == api.Settle && ended.cost != priceOf(op).id():
+		return opError{api.AlreadySettled, ended.String()}
 	}
-	m.reportSettled(r)
-	m.res.Duplicate = true
+	res.reportSettled(ended)
+	res.Duplicate = true
 	return opError{}
 }
 
 func actsOnPermit(k api.Kind) bool { return k == api.Renew || k == api.Release }
 
-func errUnknownHold(op *api.Op) opError {
+func errUnknownHold(op *operation) opError {
 	return opError{api.NotFound, op.Subject() + " is unknown: it never existed, it ended long ago, or its bucket was reset"}
 }
 
-// reportSettled writes the outcome of a settled hold to m.res.
-func (m *Machine) reportSettled(r *settledHold) {
-	if r.permit {
-		m.res.Status = api.StatusReleased
+// reportSettled writes the outcome of a settled hold to res.
+func (res *result) reportSettled(ended *settledHold) {
+	if ended.permit {
+		res.Status = api.StatusReleased
 		return
 	}
-	m.res.Status = api.StatusSettled
-	m.outcome = api.HoldOutcome{Committed: r.committed, Refunded: r.refunded, Charged: r.charged}
-	m.res.Hold = &m.outcome
+	res.Status = api.StatusSettled
+	res.outcome = api.HoldOutcome{Committed: ended.committed, Refunded: ended.refunded, Charged: ended.charged}
 }
 
 // settle ends a hold and returns its record. cost is the final cost if by is api.Settle.
-func (m *Machine) settle(n *holdNode, by api.Kind, cost price) *settledHold {
-	r := settledHold{
-		id: n.id, by: by, permit: n.kind == api.Acquire,
-		fingerprint: n.fingerprint(), cost: cost.id(), at: m.stamp, caller: n.caller,
+func (m *Machine) settle(live *holdNode, by api.Kind, cost price) *settledHold {
+	ended := settledHold{
+		id: live.id, by: by, permit: live.kind == api.Acquire,
+		fingerprint: live.fingerprint(), cost: cost.id(), at: m.stamp, caller: live.caller,
 	}
-	m.holds.remove(n, &m.sets)
-	if n.kind == api.Reserve && !n.uncharged {
-		m.settleReservation(n.hold, cost, &r)
+	m.holds.remove(live, &m.sets)
+	if live.kind == api.Reserve && !live.uncharged {
+		m.settleReservation(live.hold, cost, &ended)
 	}
-	m.holds.settled.add(r)
+	m.holds.settled.add(ended)
 	return m.holds.settled.get(m.holds.settled.tail - 1)
 }
 
 // settleReservation changes the charge of h to final. It may put each limit up to one burst into debt. It
-// records the actual charge in r. With per-limit costs, r describes the limit with the highest estimate.
-func (m *Machine) settleReservation(h *hold, final price, r *settledHold) {
-	r.committed = h.cost
+// records the actual charge in ended. With per-limit costs, ended describes the limit with the highest estimate.
+func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
+	ended.committed = h.cost
 	uniform := h.costs == "" && final.named == "" // all limits have the same cost
 	if uniform && final.defaultCost == h.cost && h.set.warnings == nil {
 		return
@@ -207,8 +209,9 @@ func (m *Machine) settleReservation(h *hold, final price, r *settledHold) {
 			l.Charge(&b.levels[i], b.at, charged, 0)
 		}
 		changed = changed || refunded+charged > 0
-		if estimate > highest || estimate == highest && refunded+charged > r.refunded+r.charged {
-			highest, r.refunded, r.charged, r.committed = estimate, refunded, charged, estimate+charged-refunded
+		if estimate > highest || estimate == highest && refunded+charged > ended.refunded+ended.charged {
+			highest = estimate
+			ended.refunded, ended.charged, ended.committed = refunded, charged, estimate+charged-refunded
 		}
 	}
 	if changed || h.set.warnings != nil {
@@ -217,20 +220,20 @@ func (m *Machine) settleReservation(h *hold, final price, r *settledHold) {
 }
 
 // expireHold settles an expired hold.
-func (m *Machine) expireHold(n *holdNode) {
-	if n.kind == api.Lease {
-		m.expireLease(n)
+func (m *Machine) expireHold(live *holdNode) {
+	if live.kind == api.Lease {
+		m.expireLease(live)
 		return
 	}
 	by, cost := api.Release, price{}
 	switch {
-	case n.kind == api.Acquire:
-	case n.cancelOnExpiry:
+	case live.kind == api.Acquire:
+	case live.cancelOnExpiry:
 		by = api.Cancel
 	default:
-		by, cost = api.Settle, n.price()
+		by, cost = api.Settle, live.price()
 	}
-	m.settle(n, by, cost).expired = true
+	m.settle(live, by, cost).expired = true
 }
 
 // expireHolds settles at most budget expired holds, the oldest first.

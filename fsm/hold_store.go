@@ -53,11 +53,7 @@ func (h *hold) price() price { return price{h.cost, h.costs} }
 
 // fingerprint returns the fingerprint of the operation that created h.
 func (h *hold) fingerprint() uint64 {
-	op := api.Op{Kind: h.kind, Cost: h.cost, Costs: h.costs}
-	if h.kind == api.Lease { // it may have been granted less than it asked for
-		op.Cost = 0
-	}
-	return fingerprint(&op, h.set, h.keyHash)
+	return fingerprint(h.kind, h.set, h.keyHash, h.price())
 }
 
 // bucketHash returns the hash of the bucket; see limitSet.bucketHash.

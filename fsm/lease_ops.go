@@ -1,10 +1,6 @@
 package fsm
 
-import (
-	"strings"
-
-	"github.com/rlstore/rlstore/api"
-)
+import "github.com/rlstore/rlstore/api"
 
 // maxLeases is how many leases one bucket may have; further requests fail as overloaded. The bound matters
 // because describing a bucket visits each of its leases.
@@ -22,25 +18,21 @@ const maxLeases = 4096
 //   - A repeated request gets the same tokens again while the lease lives.
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
 
-// makeLease applies a lease operation. loadBucket has read the bucket into m.current.
-func (m *Machine) makeLease(op *api.Op, s *limitSet, keyHash uint64) opError {
-	b, res := &m.current, &m.res
-	if n := m.holds.byID[op.Hold.ID]; n != nil && n.kind == api.Lease && n.expires <= m.stamp {
-		m.expireLease(n)
-		m.loadBucket(b, s, b.key, b.place.Hash)
+// makeLease applies a lease operation.
+func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
+	if live := m.holds.byID[op.Hold.ID]; live != nil && live.kind == api.Lease && live.expires <= m.stamp {
+		m.expireLease(live)
+		m.loadBucket(b, op.set, b.key, b.place.Hash)
 	}
-	asked := *op
-	asked.Cost = 0 // see hold.fingerprint
-	known, e := m.holds.isRetry(op, fingerprint(&asked, b.set, keyHash), m.stamp)
+	known, e := m.holds.isRetry(op, m.stamp)
 	if e.failed() {
 		return e
 	}
 	need, want := op.Hold.Need, op.Cost
-	m.outcome = api.HoldOutcome{ID: op.Hold.ID, Granted: want}
 	switch available := b.available(); {
 	case known:
 		res.Duplicate = true
-		m.outcome.Granted = m.holds.byID[op.Hold.ID].cost
+		res.outcome.Granted = m.holds.byID[op.Hold.ID].cost
 	case !b.set.off && (b.set.concurrency || b.set.pooled):
 		return errNotFromMemory(b.set)
 	case !b.set.off && need > b.set.minBurst:
@@ -49,27 +41,24 @@ func (m *Machine) makeLease(op *api.Op, s *limitSet, keyHash uint64) opError {
 		res.Status = api.StatusDenied
 		b.describeDenial(res, flat(need), 0)
 		return opError{}
-	case !m.quota.Fits(m.caller, holdBytes+len(b.key)):
+	case !m.quota.Fits(op.caller, holdBytes+len(b.key)):
 		return errOverQuota
 	case len(b.leases) >= maxLeases:
 		return opError{api.Overloaded, "the bucket has as many leases as it can store"}
 	default:
-		uncharged := b.set.off || need > available
-		if !uncharged {
+		h := m.newHold(op, b)
+		h.uncharged = b.set.off || need > available
+		if !h.uncharged {
 			share := available / int64(len(b.leases)+2)
-			m.outcome.Granted = max(need, min(want, share))
+			h.cost = max(need, min(want, share))
 		}
-		ttl := op.Hold.TTL
 		if b.set.leaseTTL != 0 {
-			ttl = min(ttl, b.set.leaseTTL)
+			h.expires = min(h.expires, m.expiry(b.set.leaseTTL))
 		}
-		m.holds.add(&hold{
-			id: op.Hold.ID, kind: api.Lease, uncharged: uncharged,
-			set: b.set, key: strings.Clone(b.key), keyHash: keyHash, cost: m.outcome.Granted,
-			createdAt: m.stamp, expires: m.expiry(ttl), caller: m.caller,
-		})
-		if !uncharged {
-			b.charge(flat(m.outcome.Granted), 0)
+		m.holds.add(h)
+		res.outcome.Granted = h.cost
+		if !h.uncharged {
+			b.charge(flat(h.cost), 0)
 			m.holds.attachLeases(b)
 			m.store(b)
 		} else if b.set.shadow {
@@ -77,7 +66,7 @@ func (m *Machine) makeLease(op *api.Op, s *limitSet, keyHash uint64) opError {
 		}
 	}
 	res.Status = api.StatusLeased
-	res.Hold = &m.outcome
+	res.outcome.ID = op.Hold.ID
 	if res.Shadowed {
 		b.describeDenial(res, flat(need), 0)
 	} else {
@@ -87,31 +76,31 @@ func (m *Machine) makeLease(op *api.Op, s *limitSet, keyHash uint64) opError {
 }
 
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
-func (m *Machine) settleLease(n *holdNode, spent int64) *settledHold {
-	h, r := n.hold, &settledHold{by: api.Settle}
+func (m *Machine) settleLease(live *holdNode, spent int64) *settledHold {
+	h, ended := live.hold, &settledHold{by: api.Settle}
 	if h.uncharged {
-		m.holds.remove(n, &m.sets)
-		return r
+		m.holds.remove(live, &m.sets)
+		return ended
 	}
 	b := new(bucket)
 	m.loadBucket(b, h.set, h.key, h.bucketHash())
-	m.holds.remove(n, &m.sets)
+	m.holds.remove(live, &m.sets)
 	m.holds.attachLeases(b)
 	if spent < h.cost {
-		r.refunded = h.cost - spent
-		b.returnLeased(r.refunded)
-	} else if r.charged = min(spent-h.cost, b.credit()); r.charged > 0 {
-		b.charge(flat(r.charged), 0)
+		ended.refunded = h.cost - spent
+		b.returnLeased(ended.refunded)
+	} else if ended.charged = min(spent-h.cost, b.credit()); ended.charged > 0 {
+		b.charge(flat(ended.charged), 0)
 	}
-	r.committed = h.cost + r.charged - r.refunded
+	ended.committed = h.cost + ended.charged - ended.refunded
 	m.store(b)
-	return r
+	return ended
 }
 
 // expireLease removes an expired lease. It first advances the stored bucket past the expiry, because the
 // lease's effect on the refill can't be computed once it is gone.
-func (m *Machine) expireLease(n *holdNode) {
-	if h := n.hold; !h.uncharged {
+func (m *Machine) expireLease(live *holdNode) {
+	if h := live.hold; !h.uncharged {
 		m.expiredTokens += uint64(h.cost)
 		b := &bucket{key: h.key, place: m.findRecord(h.set, h.key, h.bucketHash())}
 		if b.place.Found && b.unpack(m.table.Get(b.place), &m.sets, m.stamp) == Intact {
@@ -119,7 +108,7 @@ func (m *Machine) expireLease(n *holdNode) {
 			m.store(b)
 		}
 	}
-	m.holds.remove(n, &m.sets)
+	m.holds.remove(live, &m.sets)
 }
 
 // loadLeases sets b's leases to those that are live at b.at.

@@ -13,7 +13,7 @@ func TestALeaseIsNotARetryOfAReservation(t *testing.T) {
 	r.applyOp(0, s, reserve("k", 1, 1, 60_000))
 	r.applyOp(0, s, settle("k", 1, 1))
 	for _, set := range r.m.sets.byBytes {
-		r.m.holds.settled.get(0).fingerprint = fingerprint(&api.Op{Kind: api.Lease}, set, api.Hash("k"))
+		r.m.holds.settled.get(0).fingerprint = fingerprint(api.Lease, set, api.Hash("k"), price{})
 	}
 	if res := r.applyOp(0, s, lease("k", 1, 1, 1, 60_000)); res.Code != api.RequestIDReused {
 		t.Errorf("lease: got %+v, want request-id-reused", res)

@@ -31,27 +31,23 @@ type Machine struct {
 
 	stats atomic.Pointer[Stats] // may be read without mu
 
-	scratch
+	effects effects
+	buffers buffers
 }
 
-// scratch is working memory for the entry being applied. It is reused to avoid allocations, and means nothing
-// between entries.
-type scratch struct {
-	// For the whole entry.
-	entry      opsEntry
-	newBuckets int // new buckets, and operations that found no room for one
+// effects collects what storing buckets means for the entry being applied. Each entry starts with none.
+type effects struct {
+	newBuckets int // including those that found no room; they set the pace of the sweep
 	events     []api.Event
+}
 
-	// For one batch.
-	caller   uint64
-	reply    replySets
-	upcoming [table.MaxPrefetch]hashedOp
-	atomic   atomicBatch
-
-	// For one operation.
-	current bucket          // its bucket
-	res     api.Result      // its result; findRequestID and appendError overwrite it
-	outcome api.HoldOutcome // res.Hold points here
+// buffers only saves allocations. Each field belongs to one function, which passes it to others as an argument.
+type buffers struct {
+	entry  opsEntry                     // applyOps
+	reply  replyWriter                  // applyBatch
+	ops    [table.MaxPrefetch]operation // applyEach
+	result result                       // applyEach
+	atomic atomicBatch                  // applyAtomic
 }
 
 // state is everything that a snapshot contains. It is identical on all replicas that have applied the same
@@ -106,7 +102,6 @@ type Applied struct {
 // [EncodeOwn].
 func New(shard uint32) *Machine {
 	m := &Machine{shard: shard, state: newState()}
-	m.atomic.m = m
 	m.publish()
 	return m
 }
@@ -119,13 +114,13 @@ func (m *Machine) Apply(index uint64, entry []byte) (*Applied, error) {
 	if m.broken != nil {
 		return nil, m.broken
 	}
-	a, err := m.apply(index, entry)
+	applied, err := m.apply(index, entry)
 	if err != nil {
 		m.broken = fmt.Errorf("shard %d, log index %d: %w", m.shard, index, err)
 		return nil, m.broken
 	}
 	m.publish()
-	return a, nil
+	return applied, nil
 }
 
 func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
@@ -137,11 +132,11 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		return nil, err
 	}
 	m.format, m.index, m.stamp = max(m.format, header.Format(entry)), index, max(m.stamp, stamp)
-	m.newBuckets = 0
-	a := &Applied{}
+	m.effects = effects{}
+	applied := &Applied{}
 	switch kind {
 	case kindOps:
-		a.Replies, err = m.applyOps(body)
+		applied.Replies, err = m.applyOps(body)
 	case kindOwn:
 		m.owned, err = decodeOwn(body, m.shard)
 	case kindTick:
@@ -160,21 +155,22 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	if err != nil {
 		return nil, fmt.Errorf("fsm: the entry is malformed: %w", err)
 	}
-	a.Events, m.events = m.events, nil
+	applied.Events = m.effects.events
 	m.sets.collect()
-	clear(m.entry.batches)
-	return a, nil
+	return applied, nil
 }
 
 func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
-	if err := m.entry.decode(body, &m.sets); err != nil {
+	entry := &m.buffers.entry
+	if err := entry.decode(body, &m.sets); err != nil {
 		return nil, err
 	}
-	m.expire(sweepAlways + 2*m.entry.ops)
-	if replies, err = m.applyBatches(); err != nil {
+	m.expire(sweepAlways + 2*entry.ops)
+	if replies, err = m.applyBatches(entry.batches); err != nil {
 		return nil, err
 	}
-	m.sweep(sweepAlways + m.entry.ops/opsPerSweep + m.newBuckets*sweepPerNew)
+	clear(entry.batches) // so that body can be freed
+	m.sweep(sweepAlways + entry.ops/opsPerSweep + m.effects.newBuckets*sweepPerNew)
 	return replies, nil
 }
 
@@ -198,8 +194,7 @@ func (m *Machine) expire(budget int) {
 
 // applyBatches returns the reply of every batch. They share one buffer, but a caller may append
 // to each.
-func (m *Machine) applyBatches() ([][]byte, error) {
-	batches := m.entry.batches
+func (m *Machine) applyBatches(batches []batch) ([][]byte, error) {
 	buf := make([]byte, 0, estimateReplyBytes(batches))
 	replies := make([][]byte, len(batches))
 	for i := range batches {
@@ -214,40 +209,29 @@ func (m *Machine) applyBatches() ([][]byte, error) {
 }
 
 // applyBatch appends a batch's reply to dst.
-func (m *Machine) applyBatch(dst []byte, in *batch) ([]byte, error) {
-	m.caller = in.caller
-	var s *session
-	if in.session.Seq != 0 {
-		var stored []byte
-		var e opError
-		s, stored, e = m.sessions.begin(&in.session, in.caller, m.stamp)
-		if e.failed() {
-			return m.failBatch(dst, in, e), nil
-		}
-		if stored != nil {
-			start := len(dst)
-			dst = append(dst, stored...)
-			api.MarkReplayed(dst[start:])
-			return dst, nil
-		}
-	}
+func (m *Machine) applyBatch(dst []byte, in *batch) (_ []byte, err error) {
 	start := len(dst)
-	dst = api.BeginReply(dst, in.n, m.commit(in.offset))
-	m.reply.begin()
-	var err error
-	if in.atomic {
-		dst, err = m.atomic.apply(dst, in)
-	} else {
-		dst, err = m.applyEach(dst, in)
+	session, stored, rejection := m.sessions.begin(&in.session, in.caller, m.stamp)
+	if stored != nil {
+		dst = append(dst, stored...)
+		api.MarkReplayed(dst[start:])
+		return dst, nil
 	}
-	if err != nil {
-		return nil, err
+	reply := &m.buffers.reply
+	reply.begin(dst, in.n, m.commit(in.offset))
+	switch {
+	case rejection.failed():
+		reply.addErrors(rejection, in.n)
+	case in.atomic:
+		err = m.applyAtomic(in, reply)
+	default:
+		err = m.applyEach(in, reply)
 	}
-	dst = api.FinishReply(dst, start, m.reply.encoded)
-	if s != nil {
-		m.sessions.store(s, in.session.Seq, dst[start:])
+	dst = reply.finish()
+	if session != nil && err == nil {
+		m.sessions.store(session, in.session.Seq, dst[start:])
 	}
-	return dst, nil
+	return dst, err
 }
 
 // Last returns the stamp and the index of the last applied entry.

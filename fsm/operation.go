@@ -1,118 +1,122 @@
 package fsm
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 )
 
-// hashedOp is an operation with the hashes that locate its bucket.
-type hashedOp struct {
-	op      api.Op    // aliases the entry
-	set     *limitSet // nil for an operation on a hold, which knows its bucket
-	keyHash uint64    // api.Hash of the key
-	hash    uint64    // of the bucket
-	slot    uint16
+// operation is a decoded operation, with everything that its batch says about it.
+type operation struct {
+	api.Op        // aliases the entry
+	caller uint64 // see api.Batch
+	offset uint32 // its number in the entry
+
+	// These locate its bucket. An operation on a hold has none of them, because the hold knows its bucket.
+	set        *limitSet
+	slot       uint16
+	keyHash    uint64 // api.Hash of the key
+	bucketHash uint64
+
+	idHash uint64 // hashID of its request id, if it has one
 }
 
-var errTrailingBytes = errors.New("there are bytes after its last operation")
+// locate finds the slot and the bucket of op's key under the limits in s.
+func (op *operation) locate(s *limitSet) {
+	op.keyHash, op.slot = s.hashAndSlot(op.Key)
+	op.set, op.bucketHash = s, s.bucketHash(op.keyHash)
+}
 
 // applyEach applies the operations of a batch in order.
-func (m *Machine) applyEach(dst []byte, in *batch) (_ []byte, err error) {
-	ops := in.ops
-	for first := 0; first < in.n; first += table.MaxPrefetch {
-		next := m.upcoming[:min(table.MaxPrefetch, in.n-first)]
-		var hashes [table.MaxPrefetch]uint64
-		for i := range next {
-			h := &next[i]
-			if h.op, h.set, ops, err = in.decodeOp(ops); err != nil {
-				return nil, fmt.Errorf("operation %d: %w", first+i, err)
+func (m *Machine) applyEach(in *batch, reply *replyWriter) error {
+	var b bucket
+	var hashes [table.MaxPrefetch]uint64
+	res := &m.buffers.result
+	for in.decoded < in.n {
+		ops := m.buffers.ops[:min(table.MaxPrefetch, in.n-in.decoded)]
+		for i := range ops {
+			if err := in.decodeNext(&ops[i]); err != nil {
+				return err
 			}
-			if h.set != nil {
-				h.keyHash, h.slot = h.set.hashAndSlot(h.op.Key)
-				h.hash = h.set.bucketHash(h.keyHash)
-				hashes[i] = h.hash
-			}
+			hashes[i] = ops[i].bucketHash
 		}
-		m.table.Prefetch(hashes[:len(next)])
-		for i := range next {
-			if e := m.applyOp(&next[i], in.offset+uint32(first+i)); e.failed() {
-				dst = m.appendError(dst, e)
+		if len(ops) > 1 {
+			m.table.Prefetch(hashes[:len(ops)])
+		}
+		for i := range ops {
+			res.reset()
+			if e := m.applyOp(&ops[i], &b, res); e.failed() {
+				reply.addErrors(e, 1)
 			} else {
-				dst = api.AppendResult(dst, &m.res)
+				reply.add(res)
 			}
 		}
-		clear(next) // so that the entry can be freed
+		clear(ops) // so that the entry can be freed
 	}
-	if len(ops) != 0 {
-		return nil, errTrailingBytes
-	}
-	return dst, nil
+	return nil
 }
 
-// applyOp applies an operation that is not in an atomic batch. The result is in m.res.
-func (m *Machine) applyOp(h *hashedOp, offset uint32) opError {
-	op := &h.op
-	if h.set == nil {
-		return m.applyOnHold(op)
+// applyOp applies an operation that is not in an atomic batch. It loads the operation's bucket into b.
+func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
+	if op.Kind.OnHold() {
+		return m.applyOnHold(op, res)
 	}
-	if e := m.checkOp(op, h.slot); e.failed() {
+	if e := m.checkOp(op); e.failed() {
 		return e
 	}
-	res := &m.res
-	*res = api.Result{Limits: res.Limits[:0]}
-	var id, fp uint64
-	if op.RequestID != "" {
-		id, fp = hashID(op.RequestID, m.caller), fingerprint(op, h.set, h.keyHash)
-		if found, e := m.findRequestID(op.RequestID, id, fp); found || e.failed() {
-			return e
-		}
-		if !m.quota.Fits(m.caller, requestIDBytes+len(op.RequestID)) {
-			return errOverQuota
-		}
+	var idBytes int
+	if e := m.admit(op, res, &idBytes); e.failed() || res.Duplicate {
+		return e
 	}
-	if h.set.err.failed() { // after findRequestID, because a retry gets its original answer
-		return h.set.err
-	}
-	if op.Costs != "" && !h.set.off {
-		if e := h.set.checkNames(op.Costs, ""); e.failed() {
+	if op.Costs != "" && !op.set.off {
+		if e := op.set.checkNames(op.Costs, ""); e.failed() {
 			return e
 		}
 	}
-	b := &m.current
-	m.loadBucket(b, h.set, op.Key, h.hash)
-	overflow := !b.place.Found && op.Kind != api.Reset && !m.hasRoom(h.set, op.Key)
-	if overflow {
-		m.redirectToOverflow(h)
+	m.loadBucket(b, op.set, op.Key, op.bucketHash)
+	if op.Kind == api.Reset {
+		m.deleteRecord(b)
+		m.holds.drop(op.set.keyspace, op.Key, &m.sets)
+		res.Status = api.StatusReset
+		return opError{}
 	}
-	if !b.place.Found && op.Kind.Charges() && m.inlineIsFull(h.set) {
+	if !m.fits(b) {
+		key := op.set.overflowKey(op.keyHash)
+		m.loadBucket(b, op.set, key, op.set.hashOf(key))
+		m.countOverflow(op.set)
+		res.overflow = true
+	}
+	if !b.place.Found && op.Kind.Charges() && m.inlineIsFull(op.set) {
 		return errInlineFull
 	}
-	if e := m.applyOnBucket(h); e.failed() || op.Kind == api.Reset { // a reset's result has no limits
+	if e := m.applyOnBucket(op, b, res); e.failed() {
 		return e
 	}
-
-	res.Set = m.reply.index(m.current.set, overflow)
+	res.set = b.set
 	if op.RequestID != "" {
-		m.dedup.add(op.RequestID, m.caller, id, fp, m.current.set, overflow, res, m.commit(offset))
+		m.dedup.add(op, res, m.commit(op.offset))
 	}
 	return opError{}
 }
 
-// redirectToOverflow points an operation at its key's overflow bucket, and fetches that bucket.
-func (m *Machine) redirectToOverflow(h *hashedOp) {
-	m.overflowed, m.overflowPolicy = m.overflowed+1, h.set.name
-	m.newBuckets++ // so that the sweep makes room
-	h.op.Key = h.set.overflowKey(h.keyHash)
-	h.hash = h.set.bucketHash(api.Hash(h.op.Key))
-	m.loadBucket(&m.current, h.set, h.op.Key, h.hash)
+// admit decides whether a valid operation goes on to its bucket. A retry doesn't: admit puts its original result
+// into res, marked as a duplicate. idBytes sums up the request ids that were admitted but are not remembered yet.
+func (m *Machine) admit(op *operation, res *result, idBytes *int) opError {
+	if op.RequestID != "" {
+		if rec := m.dedup.find(op, m.stamp); rec != nil {
+			return m.replay(rec, op, res)
+		}
+		*idBytes += requestIDBytes + len(op.RequestID)
+		if !m.quota.Fits(op.caller, *idBytes) {
+			return errOverQuota
+		}
+	}
+	return op.set.err // last, because a retry gets its original answer even if the policy is gone
 }
 
-// applyOnBucket applies an operation to the fetched bucket, and stores the bucket if it has changed.
-func (m *Machine) applyOnBucket(h *hashedOp) (e opError) {
-	op, b, res := &h.op, &m.current, &m.res
+// applyOnBucket applies an operation to its loaded bucket, and stores the bucket if it has changed.
+func (m *Machine) applyOnBucket(op *operation, b *bucket, res *result) (e opError) {
 	changed := false
 	switch op.Kind {
 	case api.Take:
@@ -124,13 +128,9 @@ func (m *Machine) applyOnBucket(h *hashedOp) (e opError) {
 	case api.Peek:
 		return b.peek(op, res)
 	case api.Reserve, api.Acquire:
-		return m.makeHold(op, h.keyHash)
+		return m.makeHold(op, b, res)
 	case api.Lease:
-		return m.makeLease(op, h.set, h.keyHash)
-	case api.Reset:
-		res.Status = api.StatusReset
-		m.deleteRecord(b)
-		m.holds.drop(h.set.keyspace, op.Key, &m.sets)
+		return m.makeLease(op, b, res)
 	}
 	if changed {
 		m.store(b)
@@ -140,7 +140,7 @@ func (m *Machine) applyOnBucket(h *hashedOp) (e opError) {
 
 // checkOp returns an error for an operation that would fail regardless of its bucket's state. It
 // checks only what the machine relies on. The node that made the entry has checked the rest.
-func (m *Machine) checkOp(op *api.Op, slot uint16) opError {
+func (m *Machine) checkOp(op *operation) opError {
 	charges := op.Kind.Charges()
 	switch {
 	case (op.Kind.MakesHold() || op.Costs != "") && op.Check() != nil,
@@ -150,12 +150,12 @@ func (m *Machine) checkOp(op *api.Op, slot uint16) opError {
 		len(op.RequestID) > api.MaxRequestID:
 		p := api.AsProblem(op.Check())
 		return opError{p.Code, p.Detail}
-	case op.Kind.MakesHold() && op.Hold.ID.Slot() != slot:
+	case op.Kind.MakesHold() && op.Hold.ID.Slot() != op.slot:
 		return opError{api.InvalidRequest, "the id of the hold has another slot than the key"}
 	case op.RequestID != "" && !charges:
 		return opError{api.InvalidRequest, "a " + op.Kind.String() + " takes no request_id"}
-	case !m.owned.has(slot):
-		return m.errNotOwned(slot)
+	case !m.owned.has(op.slot):
+		return m.errNotOwned(op.slot)
 	}
 	return opError{}
 }

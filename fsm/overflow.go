@@ -58,6 +58,16 @@ func (o *ownership) share(limit int64) int {
 	return int((uint64(limit)*uint64(o.n) + api.Slots - 1) / api.Slots)
 }
 
+// fits reports whether a loaded bucket may be stored.
+func (m *Machine) fits(b *bucket) bool { return b.place.Found || m.hasRoom(b.set, b.key) }
+
+// countOverflow records that an operation had to use an overflow bucket.
+func (m *Machine) countOverflow(s *limitSet) {
+	m.overflowed++
+	m.overflowPolicy = s.name
+	m.effects.newBuckets++ // so that the sweep makes room
+}
+
 // hasRoom reports whether a key may get a new bucket.
 func (m *Machine) hasRoom(s *limitSet, key string) bool {
 	if s.maxKeys == 0 && m.maxMemory == 0 || s.off {

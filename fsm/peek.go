@@ -13,42 +13,43 @@ import (
 func (m *Machine) StalePeek(op api.Op, ps *policy.Set) []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
+	var res result
 	var sets [][]byte
-	res := m.peek(&op, ps, &sets)
-	reply := api.BeginReply(nil, 1, m.commit(0))
-	reply = api.AppendResult(reply, &res)
+	switch e := m.peek(&operation{Op: op}, ps, &res); {
+	case e.failed():
+		res.Result = e.result()
+	case res.overflow:
+		sets = [][]byte{res.set.overflowVariant().inReply}
+	default:
+		sets = [][]byte{res.set.inReply}
+	}
+	reply := api.BeginReply(nil, 1, m.commit(0)) // a replyWriter would write to the set
+	reply = api.AppendResult(reply, &res.Result)
 	return api.FinishReply(reply, 0, sets)
 }
 
-// peek must not write to m, not even to its scratch space, because it runs under the read lock.
-func (m *Machine) peek(op *api.Op, ps *policy.Set, sets *[][]byte) api.Result {
-	fail := func(e opError) api.Result {
-		return api.Result{Status: api.StatusError, Code: e.code, Detail: e.detail}
-	}
+// peek must not write to m, not even to its buffers, because it runs under the read lock.
+func (m *Machine) peek(op *operation, ps *policy.Set, res *result) opError {
 	s, err := newSet(string(ps.Encoded))
 	switch {
 	case err != nil:
-		return fail(opError{api.InvalidRequest, err.Error()})
+		return opError{api.InvalidRequest, err.Error()}
 	case op.Kind != api.Peek:
-		return fail(opError{api.InvalidRequest, "a " + op.Kind.String() + " needs the log"})
+		return opError{api.InvalidRequest, "a " + op.Kind.String() + " needs the log"}
 	}
-	keyHash, slot := s.hashAndSlot(op.Key)
-	if e := m.checkOp(op, slot); e.failed() {
-		return fail(e)
-	}
-	if s.err.failed() {
-		return fail(s.err)
+	s.usage = cmp.Or(m.sets.usage[s.account()], &usage{})
+	op.locate(s)
+	if e := cmp.Or(m.checkOp(op), s.err); e.failed() {
+		return e
 	}
 	var b bucket
-	m.viewBucket(&b, s, op.Key, s.bucketHash(keyHash))
-	*sets = [][]byte{b.set.inReply}
-	s.usage = cmp.Or(m.sets.usage[s.account()], &usage{})
-	if !b.place.Found && !m.hasRoom(s, op.Key) {
-		shared := s.overflowKey(keyHash)
-		m.viewBucket(&b, s, shared, s.hashOf(shared))
-		*sets = [][]byte{b.set.overflowVariant().inReply}
+	m.viewBucket(&b, s, op.Key, op.bucketHash)
+	if !m.fits(&b) {
+		key := s.overflowKey(op.keyHash)
+		m.viewBucket(&b, s, key, s.hashOf(key))
+		res.overflow = true
 	}
-	res := api.Result{Status: api.StatusState}
-	b.describe(&res, 1)
-	return res
+	res.Status, res.set = api.StatusState, b.set
+	b.describe(res, 1)
+	return opError{}
 }

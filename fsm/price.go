@@ -13,7 +13,7 @@ type price struct {
 	named       api.Costs
 }
 
-func priceOf(op *api.Op) price { return price{op.Cost, op.Costs} }
+func priceOf(op *operation) price { return price{op.Cost, op.Costs} }
 
 // flat returns the same cost for all limits.
 func flat(cost int64) price { return price{defaultCost: cost} }

@@ -12,6 +12,25 @@ type opError struct {
 
 func (e opError) failed() bool { return e.code != "" }
 
+func (e opError) result() api.Result {
+	return api.Result{Status: api.StatusError, Code: e.code, Detail: e.detail}
+}
+
+// result is the answer to an operation that did not fail.
+type result struct {
+	api.Result           // replyWriter fills in Set and Hold
+	set        *limitSet // what Limits describes; nil if there are none
+	overflow   bool      // an overflow bucket made the decision
+	outcome    api.HoldOutcome
+}
+
+// reset clears res, but keeps its memory.
+func (res *result) reset() {
+	limits := res.Limits[:0]
+	*res = result{}
+	res.Limits = limits
+}
+
 // estimateReplyBytes returns a capacity that the replies to these batches rarely exceed.
 func estimateReplyBytes(batches []batch) (size int) {
 	const perReply, perResult, perLimit = 64, 3, 12
@@ -26,55 +45,60 @@ func estimateReplyBytes(batches []batch) (size int) {
 	return min(size, 1<<20)
 }
 
-// failBatch answers all operations of a batch with the same error.
-func (m *Machine) failBatch(dst []byte, in *batch, e opError) []byte {
-	start := len(dst)
-	dst = api.BeginReply(dst, in.n, m.commit(in.offset))
-	return api.FinishReply(m.appendErrors(dst, e, in.n), start, nil)
-}
-
-// appendErrors appends the same error n times.
-func (m *Machine) appendErrors(dst []byte, e opError, n int) []byte {
-	for range n {
-		dst = m.appendError(dst, e)
-	}
-	return dst
-}
-
-func (m *Machine) appendError(dst []byte, e opError) []byte {
-	m.res = api.Result{Status: api.StatusError, Code: e.code, Detail: e.detail, Limits: m.res.Limits[:0]}
-	return api.AppendResult(dst, &m.res)
-}
-
 // commit returns the position of an operation in the log. offset is its number in the entry.
 func (m *Machine) commit(offset uint32) api.Commit {
 	return api.Commit{Shard: m.shard, Index: m.index, Offset: offset, TimeNS: m.stamp}
 }
 
-// replySets numbers the sets of one reply in the order of their first use.
-type replySets struct {
-	serial  uint64 // identifies the current reply; see limitSet.replySerial
-	encoded [][]byte
+// replyWriter encodes one reply after another.
+type replyWriter struct {
+	buf    []byte
+	start  int      // of the current reply in buf
+	sets   [][]byte // of the current reply, in the order of their first use
+	serial uint64   // identifies the current reply; see limitSet.replySerial
 }
 
-func (r *replySets) begin() {
-	r.serial++
-	clear(r.encoded)
-	r.encoded = r.encoded[:0]
+// begin starts a reply with n results at the end of dst.
+func (w *replyWriter) begin(dst []byte, n int, first api.Commit) {
+	w.buf, w.start = api.BeginReply(dst, n, first), len(dst)
+	w.serial++
 }
 
-// index returns the number of s in the reply, adding it on first use. overflow is true if an overflow bucket
-// made the decision.
-func (r *replySets) index(s *limitSet, overflow bool) int {
+// finish returns dst with the complete reply appended.
+func (w *replyWriter) finish() []byte {
+	dst := api.FinishReply(w.buf, w.start, w.sets)
+	clear(w.sets)
+	w.buf, w.sets = nil, w.sets[:0]
+	return dst
+}
+
+func (w *replyWriter) add(res *result) {
+	if res.set != nil {
+		res.Set = w.setIndex(res.set, res.overflow)
+	}
+	res.Hold = &res.outcome
+	w.buf = api.AppendResult(w.buf, &res.Result)
+}
+
+// addErrors adds the same error n times.
+func (w *replyWriter) addErrors(e opError, n int) {
+	res := e.result()
+	for range n {
+		w.buf = api.AppendResult(w.buf, &res)
+	}
+}
+
+// setIndex returns the number of s, or of its overflow variant, in the reply. It adds the set on first use.
+func (w *replyWriter) setIndex(s *limitSet, overflow bool) int {
 	if overflow {
 		if s.overflow == nil {
 			s.overflow = s.overflowVariant()
 		}
 		s = s.overflow
 	}
-	if s.replySerial != r.serial {
-		s.replySerial, s.replyIndex = r.serial, len(r.encoded)
-		r.encoded = append(r.encoded, s.inReply)
+	if s.replySerial != w.serial {
+		s.replySerial, s.replyIndex = w.serial, len(w.sets)
+		w.sets = append(w.sets, s.inReply)
 	}
 	return s.replyIndex
 }

@@ -47,17 +47,20 @@ type sessionStore struct {
 }
 
 // begin finds or creates a batch's session. It returns one of three things: the stored answer to a retried
-// batch, an error, or the session in which to store the answer.
+// batch, an error, or the session in which to store the answer. A batch without a session gets none of them.
 func (ss *sessionStore) begin(req *api.Session, caller, now uint64) (*session, []byte, opError) {
-	e := ss.byID[req.ID]
-	if e == nil || ss.dropIfExpired(e, now) {
+	if req.Seq == 0 {
+		return nil, nil, opError{}
+	}
+	elem := ss.byID[req.ID]
+	if elem == nil || ss.dropIfExpired(elem, now) {
 		if !ss.quota.Fits(caller, sessionBytes) {
 			return nil, nil, errOverQuota
 		}
-		e = ss.add(&session{id: req.ID, caller: caller})
+		elem = ss.add(&session{id: req.ID, caller: caller})
 	}
-	ss.byUse.MoveToBack(e)
-	s := ss.makeWritable(e)
+	ss.byUse.MoveToBack(elem)
+	s := ss.makeWritable(elem)
 	s.lastUsed = now
 	ss.ack(s, req.Acked)
 	if req.Seq <= s.acked {
@@ -78,10 +81,10 @@ func (ss *sessionStore) begin(req *api.Session, caller, now uint64) (*session, [
 
 // add adds a session as the most recently used.
 func (ss *sessionStore) add(s *session) *list.Element {
-	e := ss.byUse.PushBack(s)
-	ss.byID[s.id] = e
+	elem := ss.byUse.PushBack(s)
+	ss.byID[s.id] = elem
 	ss.quota.Add(s.caller, sessionBytes)
-	return e
+	return elem
 }
 
 // store keeps a copy of the answer to seq.
@@ -115,12 +118,12 @@ func (ss *sessionStore) expire(now uint64, budget int) {
 	}
 }
 
-func (ss *sessionStore) dropIfExpired(e *list.Element, now uint64) (dropped bool) {
-	s := e.Value.(*session)
+func (ss *sessionStore) dropIfExpired(elem *list.Element, now uint64) (dropped bool) {
+	s := elem.Value.(*session)
 	if !expired(s.lastUsed, now, SessionWindow) {
 		return false
 	}
-	ss.byUse.Remove(e)
+	ss.byUse.Remove(elem)
 	delete(ss.byID, s.id)
 	ss.quota.Add(s.caller, -sessionBytes)
 	for _, r := range s.replies {
@@ -129,21 +132,21 @@ func (ss *sessionStore) dropIfExpired(e *list.Element, now uint64) (dropped bool
 	return true
 }
 
-// makeWritable returns e's session, after replacing it with a copy if a capture may share it.
-func (ss *sessionStore) makeWritable(e *list.Element) *session {
-	if s := e.Value.(*session); s.captured {
+// makeWritable returns elem's session, after replacing it with a copy if a capture may share it.
+func (ss *sessionStore) makeWritable(elem *list.Element) *session {
+	if s := elem.Value.(*session); s.captured {
 		clone := *s
 		clone.captured, clone.replies = false, slices.Clone(s.replies)
-		e.Value = &clone
+		elem.Value = &clone
 	}
-	return e.Value.(*session)
+	return elem.Value.(*session)
 }
 
 // capture freezes the sessions and returns them, the least recently used first.
 func (ss *sessionStore) capture() []*session {
 	all := make([]*session, 0, len(ss.byID))
-	for e := ss.byUse.Front(); e != nil; e = e.Next() {
-		s := e.Value.(*session)
+	for elem := ss.byUse.Front(); elem != nil; elem = elem.Next() {
+		s := elem.Value.(*session)
 		s.captured = true
 		all = append(all, s)
 	}

@@ -53,7 +53,7 @@ type limitSet struct {
 
 	refs int // the buckets, remembered request ids and live holds that use it
 
-	// The set's index in the reply with this serial number; see replySets.
+	// The set's index in the reply with this serial number; see replyWriter.
 	replySerial uint64
 	replyIndex  int
 

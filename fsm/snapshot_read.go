@@ -62,7 +62,7 @@ type snapshotReader struct {
 	state     state
 	sets      []*limitSet // by number
 	session   *session    // owner of the reply records that follow
-	res       api.Result
+	res       result
 	backupAge uint64 // nanoseconds between saving a backup and restoring it
 }
 

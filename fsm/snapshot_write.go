@@ -177,7 +177,7 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 }
 
 func (c *Capture) writeRequestIDs(setNumbers []uint32, out *itemWriter) error {
-	var res api.Result
+	var res result
 	for _, chunk := range c.dedupChunks {
 		for rest := chunk; len(rest) > 0; {
 			size := decodeDedupRecord(rest, &res)

@@ -50,12 +50,12 @@ func (m *Machine) warn(w *warning, b *bucket) {
 	s, _ := m.sets.intern(w.set) // made from a valid set
 	var once bucket
 	m.loadBucket(&once, s, key, s.hashOf(key))
-	if !once.passes(flat(1)) || !once.place.Found && !m.hasRoom(s, key) {
+	if !once.passes(flat(1)) || !m.fits(&once) {
 		return
 	}
 	once.charge(flat(1), 0)
 	m.storeKey(&once)
-	m.events = append(m.events, api.Event{
+	m.effects.events = append(m.effects.events, api.Event{
 		Type: api.EventWarning, Policy: b.set.name, Key: strings.Clone(shown),
 		LimitName: b.set.names[w.limit], Used: used, Limit: l.Burst, Unit: w.unit,
 	})
