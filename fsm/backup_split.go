@@ -11,7 +11,8 @@ import (
 // ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
 // unfinished restores. Call it before [Capture.WriteTo]. It returns c.
 func (c *Capture) ForBackup() *Capture {
-	c.dedupChunks, c.sessions, c.settled, c.backup = nil, nil, nil, backupRestore{}
+	c.requestIDs, c.settled = queue[dedupEntry]{}, queue[settledHold]{}
+	c.sessions, c.backup = nil, backupRestore{}
 	return c
 }
 

@@ -13,12 +13,12 @@ type Capture struct {
 	m      *Machine
 	broken error
 
-	sets        []*limitSet
-	buckets     *table.Capture
-	dedupChunks [][]byte
-	sessions    []*session
-	holds       []*hold
-	settled     [][]settledHold
+	sets       []*limitSet
+	buckets    *table.Capture
+	requestIDs queue[dedupEntry]
+	sessions   []*session
+	holds      []*hold
+	settled    queue[settledHold]
 }
 
 // Capture returns the current state, for [Capture.WriteTo]. It may be called from any goroutine.
@@ -26,25 +26,17 @@ type Capture struct {
 func (m *Machine) Capture() *Capture {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := &Capture{
-		m:           m,
-		metadata:    m.metadata,
-		broken:      m.broken,
-		sets:        slices.Clone(m.sets.byID),
-		buckets:     m.table.Capture(),
-		dedupChunks: slices.Clone(m.dedup.chunks),
-		sessions:    m.sessions.capture(),
-		holds:       m.holds.list(),
-		settled:     slices.Clone(m.holds.settled.chunks),
+	return &Capture{
+		m:          m,
+		metadata:   m.metadata,
+		broken:     m.broken,
+		sets:       slices.Clone(m.sets.byID),
+		buckets:    m.table.Capture(),
+		requestIDs: m.dedup.capture(),
+		sessions:   m.sessions.capture(),
+		holds:      m.holds.list(),
+		settled:    m.holds.settled.capture(),
 	}
-	// The first chunk of each queue may begin with items that were already removed.
-	if m.dedup.n > 0 {
-		c.dedupChunks[0] = m.dedup.record(&m.dedup.ring[m.dedup.head])
-	}
-	if len(c.settled) > 0 {
-		c.settled[0] = c.settled[0][m.holds.settled.head%settledChunk:]
-	}
-	return c
 }
 
 // Release stops sharing memory with the machine. Call it once, from any goroutine.
@@ -52,5 +44,5 @@ func (c *Capture) Release() {
 	c.m.mu.Lock()
 	defer c.m.mu.Unlock()
 	c.buckets.Release()
-	c.buckets, c.dedupChunks, c.sessions, c.holds, c.settled = nil, nil, nil, nil, nil
+	*c = Capture{}
 }

@@ -15,7 +15,7 @@ const DedupWindow = 5 * 60 * 1_000_000_000
 // dedup remembers the results of operations with a request id, in the order in which they were
 // applied. It doesn't remember errors, because a failed operation applies nothing. Each caller has its own ids.
 //
-// The records live in append-only chunks, so a capture can share them. A record is
+// A record is the same in memory and in a snapshot:
 //
 //	u32      id of its set, or the number of the set in a snapshot
 //	u64      fingerprint
@@ -30,25 +30,24 @@ const DedupWindow = 5 * 60 * 1_000_000_000
 //	         for each limit: uvarint remaining, retry-after, reset-after
 //	16 bytes id of the hold, if the operation made one
 type dedup struct {
-	ring  []dedupEntry // n records from head on, oldest first; the length is a power of two
-	head  int
-	n     int
-	index hashindex.Index // tag: high bits of hash; value: position in ring
-
-	chunks [][]byte
-	first  uint32 // number of chunks[0]
-
+	queue[dedupEntry]
+	index   hashindex.Index // see indexTag and indexValue
+	chunk   []byte          // the latest records; the garbage collector frees older chunks
 	scratch []byte
 	quota   *fair.Share
 }
 
-// dedupEntry locates a record, and caches the fields that find and expire need.
+// dedupEntry is a record, with the fields that find and expire need.
 type dedupEntry struct {
-	hash  uint64 // see hashID
-	stamp uint64
-	chunk uint32 // number of the chunk; its index in dedup.chunks is chunk-dedup.first
-	off   uint32
+	record []byte
+	hash   uint64 // see hashID
+	stamp  uint64
 }
+
+// The index maps the high bits of hashID to the low bits of a number in the queue. The quota keeps the
+// queue much shorter than 2³¹.
+func indexTag(idHash uint64) uint32   { return uint32(idHash >> 32) }
+func indexValue(number uint64) uint32 { return uint32(number % (1 << 31)) }
 
 const (
 	dedupChunk = 64 << 10
@@ -77,53 +76,49 @@ func (op *operation) fingerprint() uint64 {
 	return fingerprint(op.Kind, op.set, op.keyHash, priceOf(op))
 }
 
-func (d *dedup) record(r *dedupEntry) []byte { return d.chunks[r.chunk-d.first][r.off:] }
-
 // find returns the record of op's request id, or nil if there is none or it has expired.
 func (d *dedup) find(op *operation, now uint64) []byte {
-	for i := range d.index.Lookup(uint32(op.idHash >> 32)) {
-		r := &d.ring[i]
-		if r.hash != op.idHash || expired(r.stamp, now, DedupWindow) {
-			continue
-		}
-		if rec := d.record(r); string(requestIDOf(rec)) == op.RequestID {
-			return rec
+	for value := range d.index.Lookup(indexTag(op.idHash)) {
+		position := indexValue(uint64(value) - d.head)
+		e := d.get(d.head + uint64(position))
+		if e.hash == op.idHash && !expired(e.stamp, now, DedupWindow) && string(requestIDOf(e.record)) == op.RequestID {
+			return e.record
 		}
 	}
 	return nil
 }
 
 // add remembers a result. find must have returned nil for its id.
-func (d *dedup) add(op *operation, res *result, c api.Commit) {
+func (d *dedup) add(op *operation, res *result, commit api.Commit) {
 	res.set.refs++
-	r := d.scratch[:0]
-	r = binary.LittleEndian.AppendUint32(r, res.set.id)
-	r = binary.LittleEndian.AppendUint64(r, op.fingerprint())
-	r = append(r, byte(len(op.RequestID)))
-	r = append(r, op.RequestID...)
+	rec := d.scratch[:0]
+	rec = binary.LittleEndian.AppendUint32(rec, res.set.id)
+	rec = binary.LittleEndian.AppendUint64(rec, op.fingerprint())
+	rec = append(rec, byte(len(op.RequestID)))
+	rec = append(rec, op.RequestID...)
 	flags := flagIf(res.overflow, dedupOverflow) | flagIf(res.Wait != 0, dedupHasWait) | flagIf(res.Shadowed, dedupShadowed)
-	r = append(r, byte(res.Status)|flags, byte(res.Binding), byte(len(res.Limits))|flagIf(op.caller != 0, dedupHasCaller))
+	rec = append(rec, byte(res.Status)|flags, byte(res.Binding), byte(len(res.Limits))|flagIf(op.caller != 0, dedupHasCaller))
 	if op.caller != 0 {
-		r = binary.LittleEndian.AppendUint64(r, op.caller)
+		rec = binary.LittleEndian.AppendUint64(rec, op.caller)
 	}
-	r = binary.LittleEndian.AppendUint32(r, c.Shard)
-	r = binary.LittleEndian.AppendUint64(r, c.Index)
-	r = binary.LittleEndian.AppendUint32(r, c.Offset)
-	r = binary.LittleEndian.AppendUint64(r, c.TimeNS)
-	r = binary.AppendUvarint(r, uint64(res.Refunded))
+	rec = binary.LittleEndian.AppendUint32(rec, commit.Shard)
+	rec = binary.LittleEndian.AppendUint64(rec, commit.Index)
+	rec = binary.LittleEndian.AppendUint32(rec, commit.Offset)
+	rec = binary.LittleEndian.AppendUint64(rec, commit.TimeNS)
+	rec = binary.AppendUvarint(rec, uint64(res.Refunded))
 	if res.Wait != 0 {
-		r = binary.AppendUvarint(r, res.Wait)
+		rec = binary.AppendUvarint(rec, res.Wait)
 	}
 	for _, v := range res.Limits {
-		r = binary.AppendUvarint(r, uint64(v.Remaining))
-		r = binary.AppendUvarint(r, v.RetryAfter)
-		r = binary.AppendUvarint(r, v.ResetAfter)
+		rec = binary.AppendUvarint(rec, uint64(v.Remaining))
+		rec = binary.AppendUvarint(rec, v.RetryAfter)
+		rec = binary.AppendUvarint(rec, v.ResetAfter)
 	}
 	if res.Status == api.StatusHeld {
-		r = append(r, res.outcome.ID[:]...)
+		rec = append(rec, res.outcome.ID[:]...)
 	}
-	d.scratch = r
-	d.appendRecord(r, op.idHash, c.TimeNS)
+	d.scratch = rec
+	d.appendRecord(rec, op.idHash, commit.TimeNS)
 }
 
 // requestIDOf returns the request id in a record.
@@ -146,58 +141,28 @@ func (d *dedup) count(rec []byte, delta int) {
 // appendRecord adds a copy of a whole record.
 func (d *dedup) appendRecord(rec []byte, hash, stamp uint64) {
 	d.count(rec, 1)
-	n := len(d.chunks)
-	if n == 0 || cap(d.chunks[n-1])-len(d.chunks[n-1]) < len(rec) {
-		d.chunks = append(d.chunks, make([]byte, 0, dedupChunk))
-		n++
+	if cap(d.chunk)-len(d.chunk) < len(rec) {
+		d.chunk = make([]byte, 0, dedupChunk)
 	}
-	chunk := &d.chunks[n-1]
-	d.push(dedupEntry{hash: hash, stamp: stamp, chunk: d.first + uint32(n-1), off: uint32(len(*chunk))})
-	*chunk = append(*chunk, rec...)
-}
-
-// push adds r to the ring and the index.
-func (d *dedup) push(r dedupEntry) {
-	if d.n == len(d.ring) {
-		bigger := make([]dedupEntry, max(16, 2*len(d.ring)))
-		d.index = hashindex.Index{}
-		for i := range d.n {
-			bigger[i] = d.ring[(d.head+i)&(len(d.ring)-1)]
-			d.index.Add(uint32(bigger[i].hash>>32), uint32(i))
-		}
-		d.ring, d.head = bigger, 0
-	}
-	i := (d.head + d.n) & (len(d.ring) - 1)
-	d.ring[i] = r
-	d.n++
-	d.index.Add(uint32(r.hash>>32), uint32(i))
+	start := len(d.chunk)
+	d.chunk = append(d.chunk, rec...)
+	number := d.push(dedupEntry{d.chunk[start:], hash, stamp})
+	d.index.Add(indexTag(hash), indexValue(number))
 }
 
 // expire forgets at most budget records that have expired.
 func (d *dedup) expire(now uint64, budget int, sets *setStore) {
-	for ; budget > 0 && d.n > 0 && expired(d.ring[d.head].stamp, now, DedupWindow); budget-- {
-		d.dropOldest(sets)
-	}
-}
-
-// dropOldest removes the oldest record, and its chunk if it was the last one there.
-func (d *dedup) dropOldest(sets *setStore) {
-	r := &d.ring[d.head]
-	d.count(d.record(r), -1)
-	if s := sets.get(binary.LittleEndian.Uint32(d.record(r))); s != nil {
-		sets.unref(s)
-	}
-	d.index.Remove(uint32(r.hash>>32), uint32(d.head))
-	d.head = (d.head + 1) & (len(d.ring) - 1)
-	d.n--
-	if d.n == 0 {
-		*d = dedup{scratch: d.scratch, quota: d.quota}
-		return
-	}
-	for d.ring[d.head].chunk != d.first {
-		d.chunks[0] = nil
-		d.chunks = d.chunks[1:]
-		d.first++
+	for ; budget > 0 && d.len() > 0 && expired(d.oldest().stamp, now, DedupWindow); budget-- {
+		e := d.oldest()
+		d.count(e.record, -1)
+		if s := sets.get(binary.LittleEndian.Uint32(e.record)); s != nil {
+			sets.unref(s)
+		}
+		d.index.Remove(indexTag(e.hash), indexValue(d.head))
+		d.pop()
+		if d.len() == 0 { // an idle shard keeps no chunks
+			*d = dedup{quota: d.quota}
+		}
 	}
 }
 

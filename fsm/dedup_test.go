@@ -36,7 +36,7 @@ func TestADamagedRequestIDIsNotChargedAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
 			r.applyOp(1, set, op)
-			damage(r.m.dedup.chunks[0])
+			damage(r.m.dedup.oldest().record)
 			if res := r.applyOp(1, set, op); res.Status != api.StatusError || res.Code != api.Internal {
 				t.Errorf("got %+v, want %s", res, api.Internal)
 			}

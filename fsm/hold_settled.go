@@ -21,84 +21,55 @@ type settledHold struct {
 	committed, refunded, charged int64 // see api.HoldOutcome
 }
 
-// settledHolds is a queue of recently settled holds, oldest first. Its chunks are append-only, so a capture
-// can share them.
+// settledHolds remembers recently settled holds.
 type settledHolds struct {
-	chunks     [][]settledHold // each has capacity settledChunk; the first contains head
-	head, tail uint64          // numbers of the oldest settled hold and of the next new one
-	byID       map[api.HoldID]uint64
-	quota      *fair.Share
-}
-
-const settledChunk = 256
-
-func (q *settledHolds) len() int { return int(q.tail - q.head) }
-
-func (q *settledHolds) get(n uint64) *settledHold {
-	return &q.chunks[n/settledChunk-q.head/settledChunk][n%settledChunk]
+	queue[settledHold]
+	byID  map[api.HoldID]uint64 // numbers in the queue
+	quota *fair.Share
 }
 
 // find returns how a hold ended, or nil if that is not remembered.
 func (q *settledHolds) find(id api.HoldID, now uint64) *settledHold {
-	n, ok := q.byID[id]
-	if !ok {
-		return nil
-	}
-	if r := q.get(n); !expired(r.at, now, settledWindow) {
-		return r
+	if n, ok := q.byID[id]; ok && !expired(q.get(n).at, now, settledWindow) {
+		return q.get(n)
 	}
 	return nil
 }
 
-func (q *settledHolds) add(r settledHold) {
-	q.quota.Add(r.caller, settledBytes)
-	if q.tail%settledChunk == 0 {
-		q.chunks = append(q.chunks, make([]settledHold, 0, settledChunk))
-	}
-	last := &q.chunks[len(q.chunks)-1]
-	*last = append(*last, r)
-	q.byID[r.id] = q.tail
-	q.tail++
-}
-
-// dropOldest removes the oldest settled hold, and its chunk once that is used up.
-func (q *settledHolds) dropOldest() {
-	r := q.get(q.head)
-	if q.byID[r.id] == q.head { // otherwise, the id was used again
-		delete(q.byID, r.id)
-	}
-	q.quota.Add(r.caller, -settledBytes)
-	q.head++
-	if q.head%settledChunk == 0 {
-		q.chunks[0] = nil
-		q.chunks = q.chunks[1:]
-	}
+func (q *settledHolds) add(h settledHold) {
+	q.quota.Add(h.caller, settledBytes)
+	q.byID[h.id] = q.push(h)
 }
 
 // expire forgets at most budget settled holds that are older than [settledWindow].
 func (q *settledHolds) expire(now uint64, budget int) {
-	for ; budget > 0 && q.len() > 0 && expired(q.get(q.head).at, now, settledWindow); budget-- {
-		q.dropOldest()
+	for ; budget > 0 && q.len() > 0 && expired(q.oldest().at, now, settledWindow); budget-- {
+		h := q.oldest()
+		if q.byID[h.id] == q.head { // otherwise, the id was used again
+			delete(q.byID, h.id)
+		}
+		q.quota.Add(h.caller, -settledBytes)
+		q.pop()
 	}
 }
 
 // String says how the hold ended.
-func (r *settledHold) String() string {
+func (h *settledHold) String() string {
 	switch {
-	case r.permit && r.expired:
+	case h.permit && h.expired:
 		return "the permit has expired"
-	case r.permit:
+	case h.permit:
 		return "the permit was released"
-	case r.by == api.Cancel && r.expired:
+	case h.by == api.Cancel && h.expired:
 		return "the reservation has expired and was cancelled"
-	case r.by == api.Cancel:
+	case h.by == api.Cancel:
 		return "the reservation was cancelled"
-	case r.cost < 0 && r.expired:
+	case h.cost < 0 && h.expired:
 		return "the reservation has expired and was committed with its costs"
-	case r.cost < 0:
+	case h.cost < 0:
 		return "the reservation was committed with other costs"
-	case r.expired:
-		return fmt.Sprintf("the reservation has expired and was committed with its cost of %d", r.cost)
+	case h.expired:
+		return fmt.Sprintf("the reservation has expired and was committed with its cost of %d", h.cost)
 	}
-	return fmt.Sprintf("the reservation was committed with a cost of %d", r.cost)
+	return fmt.Sprintf("the reservation was committed with a cost of %d", h.cost)
 }

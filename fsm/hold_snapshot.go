@@ -82,19 +82,17 @@ func (c *Capture) writeHolds(setNumbers []uint32, out *itemWriter) {
 }
 
 func (c *Capture) writeSettledHolds(out *itemWriter) {
-	for _, chunk := range c.settled {
-		for _, h := range chunk {
-			how := byte(h.by) | flagIf(h.expired, settledByExpiry) | flagIf(h.caller != 0, settledHasCaller)
-			out.buf = append(append(out.buf, h.id[:]...), how)
-			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.fingerprint)
-			for _, v := range [...]uint64{c.stamp - h.at, uint64(h.cost), uint64(h.committed), uint64(h.refunded), uint64(h.charged)} {
-				out.buf = binary.AppendUvarint(out.buf, v)
-			}
-			if h.caller != 0 {
-				out.buf = binary.LittleEndian.AppendUint64(out.buf, h.caller)
-			}
-			out.endItem()
+	for h := range c.settled.all {
+		how := byte(h.by) | flagIf(h.expired, settledByExpiry) | flagIf(h.caller != 0, settledHasCaller)
+		out.buf = append(append(out.buf, h.id[:]...), how)
+		out.buf = binary.LittleEndian.AppendUint64(out.buf, h.fingerprint)
+		for _, v := range [...]uint64{c.stamp - h.at, uint64(h.cost), uint64(h.committed), uint64(h.refunded), uint64(h.charged)} {
+			out.buf = binary.AppendUvarint(out.buf, v)
 		}
+		if h.caller != 0 {
+			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.caller)
+		}
+		out.endItem()
 	}
 	out.flush()
 }

@@ -178,17 +178,13 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 
 func (c *Capture) writeRequestIDs(setNumbers []uint32, out *itemWriter) error {
 	var res result
-	for _, chunk := range c.dedupChunks {
-		for rest := chunk; len(rest) > 0; {
-			size := decodeDedupRecord(rest, &res)
-			if size == 0 {
-				return errors.New("fsm: a stored request id is damaged")
-			}
-			out.buf = binary.LittleEndian.AppendUint32(out.buf, setNumbers[binary.LittleEndian.Uint32(rest)])
-			out.buf = append(out.buf, rest[4:size]...)
-			rest = rest[size:]
-			out.endItem()
+	for e := range c.requestIDs.all {
+		if decodeDedupRecord(e.record, &res) != len(e.record) {
+			return errors.New("fsm: a stored request id is damaged")
 		}
+		out.buf = binary.LittleEndian.AppendUint32(out.buf, setNumbers[binary.LittleEndian.Uint32(e.record)])
+		out.buf = append(out.buf, e.record[4:]...)
+		out.endItem()
 	}
 	out.flush()
 	return nil

@@ -65,7 +65,7 @@ func (m *Machine) publish() {
 		MaxMemory:          m.maxMemory,
 		MaxShare:           m.owned.share(m.maxMemory),
 		Sets:               len(m.sets.byBytes),
-		DedupIDs:           m.dedup.n,
+		DedupIDs:           m.dedup.len(),
 		Sessions:           len(m.sessions.byID),
 		Holds:              len(m.holds.byID),
 		Settled:            m.holds.settled.len(),
