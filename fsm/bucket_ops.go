@@ -108,9 +108,13 @@ func (b *bucket) describe(res *result, nextCost int64) {
 		l := &b.set.limits[i]
 		v := b.levels[i]
 		left := l.Left(v, b.at.Now)
-		retry, reset := l.Wait(v, b.at, nextCost), l.UntilFresh(v, b.at)
+		var retry uint64
+		if nextCost != 0 {
+			retry = b.limitWait(i, nextCost)
+		}
+		reset := l.UntilFresh(v, b.at)
 		if b.leasedTokens != 0 {
-			retry, reset = b.limitWait(i, nextCost), b.untilFresh(i)
+			reset = b.untilFresh(i)
 		}
 		res.Limits = append(res.Limits, api.LimitValues{
 			Remaining:  max(0, left),

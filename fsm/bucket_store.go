@@ -7,11 +7,14 @@ func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (r
 	if b.place.Found {
 		reason = b.unpack(m.table.Get(b.place), &m.sets, m.stamp)
 	}
-	if b.place.Found && reason == Intact {
-		m.advanceLeased(b)
-	} else {
+	switch {
+	case !b.place.Found || reason != Intact:
 		b.init(s, m.moment())
 		m.holds.attachLeases(b)
+	case m.holds.allLeases > 0:
+		m.advanceLeased(b)
+	default:
+		b.advance(m.moment())
 	}
 	m.holds.attachPermits(b)
 	if b.set != s {

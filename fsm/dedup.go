@@ -77,15 +77,16 @@ func (op *operation) fingerprint() uint64 {
 }
 
 // find returns the record of op's request id, or nil if there is none or it has expired.
-func (d *dedup) find(op *operation, now uint64) []byte {
-	for value := range d.index.Lookup(indexTag(op.idHash)) {
+func (d *dedup) find(op *operation, now uint64) (record []byte) {
+	d.index.Find(indexTag(op.idHash), func(value uint32) bool {
 		position := indexValue(uint64(value) - d.head)
 		e := d.get(d.head + uint64(position))
 		if e.hash == op.idHash && !expired(e.stamp, now, DedupWindow) && string(requestIDOf(e.record)) == op.RequestID {
-			return e.record
+			record = e.record
 		}
-	}
-	return nil
+		return record != nil
+	})
+	return record
 }
 
 // add remembers a result. find must have returned nil for its id.

@@ -114,7 +114,7 @@ func (m *Machine) expireLease(live *holdNode) {
 // loadLeases sets b's leases to those that are live at b.at.
 func (hs *holdStore) loadLeases(b *bucket) {
 	b.leases, b.leasedTokens = nil, 0
-	if hs.allLeases == 0 || hs.leaseCount[b.place.Hash] == 0 {
+	if hs.leaseCount[b.place.Hash] == 0 {
 		return
 	}
 	if holds := hs.byBucket[bucketName{b.set.keyspace, b.key}]; holds != nil {

@@ -27,7 +27,8 @@ func (b *bucket) unpack(rec table.Record, sets *setStore, now uint64) Corruption
 	}
 	for i := range s.limits {
 		l, v := &s.limits[i], &b.levels[i]
-		*v = algorithm.Level{Tokens: int64(binary.LittleEndian.Uint64(words)), Extra: binary.LittleEndian.Uint64(words[wordSize:])}
+		pair := (*[2 * wordSize]byte)(words) // saves bounds checks
+		*v = algorithm.Level{Tokens: int64(binary.LittleEndian.Uint64(pair[:])), Extra: binary.LittleEndian.Uint64(pair[wordSize:])}
 		words = words[2*wordSize:]
 		if l.Algorithm == api.SlidingWindow {
 			v.Next = binary.LittleEndian.Uint64(words)
@@ -48,8 +49,9 @@ func (b *bucket) pack(rec table.Record) {
 	words := rec.Words()
 	for i := range b.set.limits {
 		v := &b.levels[i]
-		binary.LittleEndian.PutUint64(words, uint64(v.Tokens))
-		binary.LittleEndian.PutUint64(words[wordSize:], v.Extra)
+		pair := (*[2 * wordSize]byte)(words)
+		binary.LittleEndian.PutUint64(pair[:], uint64(v.Tokens))
+		binary.LittleEndian.PutUint64(pair[wordSize:], v.Extra)
 		words = words[2*wordSize:]
 		if b.set.limits[i].Algorithm == api.SlidingWindow {
 			binary.LittleEndian.PutUint64(words, v.Next)

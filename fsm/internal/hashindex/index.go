@@ -2,10 +2,7 @@
 // needs only 10 to 20 bytes per entry, and can list a range of tags.
 package hashindex
 
-import (
-	"iter"
-	"math/bits"
-)
+import "math/bits"
 
 // Index uses open addressing and linear probing. Several entries may have the same tag. The high bits of a
 // tag are its home slot, so the entries are nearly sorted by tag. The zero value is an empty index.
@@ -30,18 +27,15 @@ func (e Entry) Tag() uint32 { return uint32(e >> 32) }
 // Value returns the entry's value.
 func (e Entry) Value() uint32 { return uint32(e) - 1 }
 
-// Lookup iterates over the values with a tag.
-func (x *Index) Lookup(tag uint32) iter.Seq[uint32] {
-	return func(yield func(uint32) bool) {
-		if x.n == 0 {
-			return
-		}
-		for i := x.home(tag); x.slots[i] != 0; i = (i + 1) & (len(x.slots) - 1) {
-			if e := x.slots[i]; e.Tag() == tag && !yield(e.Value()) {
-				return
-			}
+// Find returns the first entry with this tag whose value matches, or 0.
+func (x *Index) Find(tag uint32, matches func(value uint32) bool) Entry {
+	for i := int(tag >> x.shift); x.n > 0; i++ {
+		e := x.slots[i&(len(x.slots)-1)]
+		if e == 0 || e.Tag() == tag && matches(e.Value()) {
+			return e
 		}
 	}
+	return 0
 }
 
 // Add adds an entry. value must be below 2^32-1.

@@ -28,7 +28,7 @@ func TestTheIndexBehavesLikeAMap(t *testing.T) {
 				x.Remove(tag, value)
 				delete(have, k)
 			}
-			if slices.Contains(slices.Collect(x.Lookup(tag)), value) != have[k] {
+			if found := x.Find(tag, func(v uint32) bool { return v == value }); (found == k) != have[k] {
 				t.Fatalf("step %d: tag %d value %d: found %v, want %v", step, tag, value, !have[k], have[k])
 			}
 			if step%100 != 0 {

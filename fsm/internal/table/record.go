@@ -33,19 +33,22 @@ const MaxPayload = pageSize - offKey
 // RecordSize returns the size of a record in bytes.
 func RecordSize(keyLen, words int) int { return offKey + keyLen + words*WordSize }
 
-func (r Record) keyLen() int { return int(binary.LittleEndian.Uint16(r[offKeyLen:])) }
+// head returns the fields before the key. As an array, they need only one bounds check.
+func (r Record) head() *[offKey]byte { return (*[offKey]byte)(r) }
+
+func (r Record) keyLen() int { return int(binary.LittleEndian.Uint16(r.head()[offKeyLen:])) }
 func (r Record) size() int   { return RecordSize(r.keyLen(), int(r[offWords]&^dead)) }
 
 // SetID returns the id of the bucket's limits.
-func (r Record) SetID() uint32 { return binary.LittleEndian.Uint32(r) }
+func (r Record) SetID() uint32 { return binary.LittleEndian.Uint32(r.head()[:]) }
 
 // Stamp returns the time of the last change.
-func (r Record) Stamp() uint64 { return binary.LittleEndian.Uint64(r[offStamp:]) }
+func (r Record) Stamp() uint64 { return binary.LittleEndian.Uint64(r.head()[offStamp:]) }
 
 // PutHeader changes what SetID and Stamp return.
 func (r Record) PutHeader(setID uint32, stamp uint64) {
-	binary.LittleEndian.PutUint32(r, setID)
-	binary.LittleEndian.PutUint64(r[offStamp:], stamp)
+	binary.LittleEndian.PutUint32(r.head()[:], setID)
+	binary.LittleEndian.PutUint64(r.head()[offStamp:], stamp)
 }
 
 // Key returns the key, or "" if its length is corrupt. It needs no copy, because the table never overwrites a key.

@@ -76,12 +76,11 @@ func (t *Table) Bytes() int { return t.bytes }
 // Find looks for a record that has this hash and key, and a set that matches.
 func (t *Table) Find(hash uint64, key string, matches func(setID uint32) bool) Place {
 	s := t.stripeOf(hash)
-	for addr := range s.index.Lookup(tagOf(hash)) {
-		if r := s.record(addr); r.Key() == key && matches(r.SetID()) {
-			return Place{hash, true, addr}
-		}
-	}
-	return Place{Hash: hash}
+	e := s.index.Find(tagOf(hash), func(addr uint32) bool {
+		r := s.record(addr)
+		return r.Key() == key && matches(r.SetID())
+	})
+	return Place{hash, e != 0, e.Value()}
 }
 
 // Get returns a record that was found, for reading.
@@ -171,16 +170,15 @@ func (t *Table) Prefetch(hashes []uint64) (sum uint64) {
 	for _, hash := range hashes {
 		sum += uint64(t.stripeOf(hash).index.Touch(tagOf(hash)))
 	}
-	places := make([]Place, 0, MaxPrefetch)
-	for _, hash := range hashes {
-		for addr := range t.stripeOf(hash).index.Lookup(tagOf(hash)) {
-			places = append(places, Place{hash, true, addr})
-			break
-		}
+	var entries [MaxPrefetch]hashindex.Entry
+	for i, hash := range hashes {
+		entries[i] = t.stripeOf(hash).index.Find(tagOf(hash), func(uint32) bool { return true })
 	}
-	for _, at := range places {
-		r := t.Get(at)
-		sum += uint64(r[0] + r[min(len(r), 64)-1]) // a record often spans two cache lines
+	for i, hash := range hashes {
+		if entries[i] != 0 {
+			r := t.stripeOf(hash).record(entries[i].Value())
+			sum += uint64(r[0] + r[min(len(r), 64)-1]) // a record often spans two cache lines
+		}
 	}
 	return sum
 }
