@@ -5,8 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/rlstore/rlstore/fsm/algorithm"
-	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
@@ -114,7 +112,7 @@ func (sr *snapshotReader) readPart(part []byte, wall int64) error {
 		return err
 	}
 	// A reservation must not give back tokens to a window that began after the backup was saved.
-	saved := algorithm.Moment{Now: h.TimeNS, Wall: algorithm.ClampWall(int64(min(h.TimeNS, calendar.MaxTime)) + sr.state.wallOffset)}
+	saved := momentAt(h.TimeNS, sr.state.wallOffset)
 	sr.backupAge, sr.sets = uint64(max(0, wall-saved.Wall)), nil
 	return sr.readAll(in)
 }

@@ -10,8 +10,10 @@ const maxOffset = 1<<62 - 1 // so that its sum with a stamp fits in 64 bits
 const millisecond = 1_000_000 // in nanoseconds
 
 // moment returns the moment of the last entry.
-func (s *state) moment() algorithm.Moment {
-	return algorithm.Moment{Now: s.stamp, Wall: algorithm.ClampWall(int64(min(s.stamp, calendar.MaxTime)) + s.wallOffset)}
+func (s *state) moment() algorithm.Moment { return momentAt(s.stamp, s.wallOffset) }
+
+func momentAt(stamp uint64, wallOffset int64) algorithm.Moment {
+	return algorithm.Moment{Now: stamp, Wall: algorithm.ClampWall(int64(min(stamp, calendar.MaxTime)) + wallOffset)}
 }
 
 // micros rounds nanoseconds up to microseconds.

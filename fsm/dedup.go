@@ -99,9 +99,7 @@ func (d *dedup) add(op *operation, res *result, commit api.Commit) {
 	rec = append(rec, op.RequestID...)
 	flags := flagIf(res.overflow, dedupOverflow) | flagIf(res.Wait != 0, dedupHasWait) | flagIf(res.Shadowed, dedupShadowed)
 	rec = append(rec, byte(res.Status)|flags, byte(res.Binding), byte(len(res.Limits))|flagIf(op.caller != 0, dedupHasCaller))
-	if op.caller != 0 {
-		rec = binary.LittleEndian.AppendUint64(rec, op.caller)
-	}
+	rec = appendCaller(rec, op.caller)
 	rec = binary.LittleEndian.AppendUint32(rec, commit.Shard)
 	rec = binary.LittleEndian.AppendUint64(rec, commit.Index)
 	rec = binary.LittleEndian.AppendUint32(rec, commit.Offset)
@@ -175,7 +173,8 @@ func (m *Machine) replay(rec []byte, op *operation, res *result) opError {
 	}
 	res.set = m.sets.get(binary.LittleEndian.Uint32(rec))
 	// A damaged record must not look like a new request, which would be charged twice.
-	if res.set == nil || decodeDedupRecord(rec, res) == 0 || len(res.Limits) != len(res.set.limits) || res.Binding >= len(res.Limits) {
+	truncated := decodeDedupRecord(rec, res) == 0
+	if truncated || res.set == nil || len(res.Limits) != len(res.set.limits) || res.Binding >= len(res.Limits) {
 		return opError{api.Internal, "the stored result of the request_id " + id + " is damaged; this request was not applied"}
 	}
 	return opError{}
@@ -203,7 +202,8 @@ func decodeDedupRecord(rec []byte, res *result) int {
 		res.Wait = r.Uvarint()
 	}
 	for range limits {
-		res.Limits = append(res.Limits, api.LimitValues{Remaining: int64(r.Uvarint()), RetryAfter: r.Uvarint(), ResetAfter: r.Uvarint()})
+		values := api.LimitValues{Remaining: int64(r.Uvarint()), RetryAfter: r.Uvarint(), ResetAfter: r.Uvarint()}
+		res.Limits = append(res.Limits, values)
 	}
 	if res.Status == api.StatusHeld {
 		copy(res.outcome.ID[:], r.Bytes(16))

@@ -68,7 +68,6 @@ const (
 type EntryWriter struct {
 	sets    []byte // the table of sets, without its leading count
 	batches []byte
-	numSets int // sets in the table
 	ops     int
 
 	bySet   map[*policy.Set]int
@@ -77,7 +76,7 @@ type EntryWriter struct {
 
 // Reset removes everything that was added.
 func (w *EntryWriter) Reset() {
-	w.sets, w.batches, w.numSets, w.ops = w.sets[:0], w.batches[:0], 0, 0
+	w.sets, w.batches, w.ops = w.sets[:0], w.batches[:0], 0
 	clear(w.bySet)
 	clear(w.byBytes)
 }
@@ -93,9 +92,7 @@ func (w *EntryWriter) Add(b *api.Batch, sets []*policy.Set) {
 		w.batches = binary.AppendUvarint(w.batches, b.Session.Seq)
 		w.batches = binary.AppendUvarint(w.batches, b.Session.Acked)
 	}
-	if b.Caller != 0 {
-		w.batches = binary.LittleEndian.AppendUint64(w.batches, b.Caller)
-	}
+	w.batches = appendCaller(w.batches, b.Caller)
 	w.batches = binary.AppendUvarint(w.batches, uint64(len(sets)))
 	for _, s := range sets {
 		w.batches = binary.AppendUvarint(w.batches, uint64(w.setIndex(s)))
@@ -115,8 +112,7 @@ func (w *EntryWriter) setIndex(s *policy.Set) int {
 	}
 	i, ok := w.byBytes[string(s.Encoded)]
 	if !ok {
-		i = w.numSets
-		w.numSets++
+		i = len(w.byBytes)
 		w.byBytes[string(s.Encoded)] = i
 		w.sets = api.AppendBytes(w.sets, s.Encoded)
 	}
@@ -134,7 +130,7 @@ func (w *EntryWriter) Ops() int { return w.ops }
 // added.
 func (w *EntryWriter) Seal(stamp uint64) []byte {
 	e := header.Begin(make([]byte, 0, w.Size()), kindOps)
-	e = binary.AppendUvarint(e, uint64(w.numSets))
+	e = binary.AppendUvarint(e, uint64(len(w.byBytes)))
 	e = append(e, w.sets...)
 	e = append(e, w.batches...)
 	return header.Seal(e, stamp)
@@ -185,4 +181,12 @@ func flagIf(on bool, flag byte) byte {
 		return flag
 	}
 	return 0
+}
+
+// appendCaller appends a caller, unless it is 0. All stored formats omit that one.
+func appendCaller(dst []byte, caller uint64) []byte {
+	if caller == 0 {
+		return dst
+	}
+	return binary.LittleEndian.AppendUint64(dst, caller)
 }

@@ -178,8 +178,7 @@ func (m *Machine) settle(live *holdNode, by api.Kind, cost price) *settledHold {
 	if live.kind == api.Reserve && !live.uncharged {
 		m.settleReservation(live.hold, cost, &ended)
 	}
-	m.holds.settled.add(ended)
-	return m.holds.settled.get(m.holds.settled.tail - 1)
+	return m.holds.settled.add(ended)
 }
 
 // settleReservation changes the charge of h to final. It may put each limit up to one burst into debt. It

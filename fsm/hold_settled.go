@@ -36,9 +36,12 @@ func (q *settledHolds) find(id api.HoldID, now uint64) *settledHold {
 	return nil
 }
 
-func (q *settledHolds) add(h settledHold) {
+// add returns the stored copy of h.
+func (q *settledHolds) add(h settledHold) *settledHold {
 	q.quota.Add(h.caller, settledBytes)
-	q.byID[h.id] = q.push(h)
+	n := q.push(h)
+	q.byID[h.id] = n
+	return q.get(n)
 }
 
 // expire forgets at most budget settled holds that are older than [settledWindow].

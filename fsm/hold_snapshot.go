@@ -73,9 +73,7 @@ func (c *Capture) writeHolds(setNumbers []uint32, out *itemWriter) {
 		out.buf = binary.AppendUvarint(out.buf, uint64(h.cost))
 		out.buf = binary.AppendUvarint(out.buf, c.stamp-h.createdAt)
 		out.buf = binary.AppendUvarint(out.buf, h.expires-h.createdAt)
-		if h.caller != 0 {
-			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.caller)
-		}
+		out.buf = appendCaller(out.buf, h.caller)
 		out.endItem()
 	}
 	out.flush()
@@ -89,9 +87,7 @@ func (c *Capture) writeSettledHolds(out *itemWriter) {
 		for _, v := range [...]uint64{c.stamp - h.at, uint64(h.cost), uint64(h.committed), uint64(h.refunded), uint64(h.charged)} {
 			out.buf = binary.AppendUvarint(out.buf, v)
 		}
-		if h.caller != 0 {
-			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.caller)
-		}
+		out.buf = appendCaller(out.buf, h.caller)
 		out.endItem()
 	}
 	out.flush()

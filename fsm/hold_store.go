@@ -97,6 +97,39 @@ func (b *bucketHolds) sortedList(n *holdNode) *[]*holdNode {
 	return nil
 }
 
+func (b *bucketHolds) add(n *holdNode) {
+	if list := b.sortedList(n); list != nil {
+		i, _ := slices.BinarySearchFunc(*list, n, compareExpiry)
+		*list = slices.Insert(*list, i, n)
+		return
+	}
+	n.older, n.newer = b.others, nil
+	if n.older != nil {
+		n.older.newer = n
+	}
+	b.others = n
+}
+
+func (b *bucketHolds) remove(n *holdNode) {
+	switch list := b.sortedList(n); {
+	case list == nil:
+		if n.older != nil {
+			n.older.newer = n.newer
+		}
+		if n.newer != nil {
+			n.newer.older = n.older
+		} else {
+			b.others = n.older
+		}
+	case (*list)[0] == n: // fast path: holds usually expire in order
+		(*list)[0] = nil
+		*list = (*list)[1:]
+	default:
+		i, _ := slices.BinarySearchFunc(*list, n, compareExpiry)
+		*list = slices.Delete(*list, i, i+1)
+	}
+}
+
 // holdStore indexes the holds of a shard. Every live hold is in byID, byBucket and byExpiry.
 type holdStore struct {
 	byID     map[api.HoldID]*holdNode
@@ -162,15 +195,7 @@ func (hs *holdStore) add(h *hold) {
 	if h.kind == api.Lease {
 		hs.countLease(n, 1)
 	}
-	if l := b.sortedList(n); l != nil {
-		insertSorted(l, n)
-		return
-	}
-	n.older = b.others
-	if n.older != nil {
-		n.older.newer = n
-	}
-	b.others = n
+	b.add(n)
 }
 
 // remove undoes add.
@@ -182,18 +207,7 @@ func (hs *holdStore) remove(n *holdNode, sets *setStore) {
 	if n.kind == api.Lease {
 		hs.countLease(n, -1)
 	}
-	if l := n.bucket.sortedList(n); l != nil {
-		removeSorted(l, n)
-	} else {
-		if n.older != nil {
-			n.older.newer = n.newer
-		}
-		if n.newer != nil {
-			n.newer.older = n.older
-		} else {
-			n.bucket.others = n.older
-		}
-	}
+	n.bucket.remove(n)
 	if len(n.bucket.permits) == 0 && len(n.bucket.leases) == 0 && n.bucket.others == nil {
 		delete(hs.byBucket, n.bucket.name)
 	}
@@ -219,14 +233,9 @@ func (hs *holdStore) countLease(n *holdNode, delta int) {
 func (hs *holdStore) renew(n *holdNode, expires uint64) {
 	h := *n.hold
 	h.expires = expires
-	l := n.bucket.sortedList(n)
-	if l != nil {
-		removeSorted(l, n)
-	}
+	n.bucket.remove(n)
 	n.hold = &h
-	if l != nil {
-		insertSorted(l, n)
-	}
+	n.bucket.add(n)
 	heap.Fix(&hs.byExpiry, n.heapIndex)
 }
 
@@ -236,33 +245,12 @@ func (hs *holdStore) drop(keyspace, key string, sets *setStore) {
 	if b == nil {
 		return
 	}
-	for len(b.permits) > 0 {
-		hs.remove(b.permits[len(b.permits)-1], sets)
-	}
-	for len(b.leases) > 0 {
-		hs.remove(b.leases[len(b.leases)-1], sets)
+	for _, n := range slices.Concat(b.permits, b.leases) {
+		hs.remove(n, sets)
 	}
 	for b.others != nil {
 		hs.remove(b.others, sets)
 	}
-}
-
-// searchSorted returns the position of n in a list that is sorted by expiry.
-func searchSorted(l []*holdNode, n *holdNode) int {
-	i, _ := slices.BinarySearchFunc(l, n, compareExpiry)
-	return i
-}
-
-func insertSorted(l *[]*holdNode, n *holdNode) { *l = slices.Insert(*l, searchSorted(*l, n), n) }
-
-func removeSorted(l *[]*holdNode, n *holdNode) {
-	i := searchSorted(*l, n)
-	if i == 0 { // fast path: holds usually expire in order
-		(*l)[0] = nil
-		*l = (*l)[1:]
-		return
-	}
-	*l = slices.Delete(*l, i, i+1)
 }
 
 // expiryHeap is a min-heap of holds, ordered by expiry.

@@ -196,9 +196,7 @@ func (c *Capture) writeSessions(w *snapshot.Writer) {
 		buf = append(buf[:0], s.id[:]...)
 		buf = binary.AppendUvarint(buf, s.lastUsed)
 		buf = binary.AppendUvarint(buf, s.acked)
-		if s.caller != 0 {
-			buf = binary.LittleEndian.AppendUint64(buf, s.caller)
-		}
+		buf = appendCaller(buf, s.caller)
 		w.Record(recSession, buf)
 		for _, r := range s.replies {
 			buf = binary.AppendUvarint(buf[:0], r.seq)
