@@ -11,20 +11,20 @@ import (
 )
 
 // readAllLimits reads limits, pool and max_keys from a policy or its anonymous part.
-func (c *checker) readAllLimits(n *yaml.Node, path string, f fieldMap) (limits, pool []api.Limit, maxKeys int64) {
-	limits = c.readRequiredLimits(n, path, f)
-	if v := f["pool"]; v != nil {
+func (c *checker) readAllLimits(n *yaml.Node, path string, fields fieldMap) (limits, pool []api.Limit, maxKeys int64) {
+	limits = c.readRequiredLimits(n, path, fields)
+	if v := fields["pool"]; v != nil {
 		pool = c.readLimits(v, joinPath(path, "pool"), true)
 	}
-	if v := f["max_keys"]; v != nil {
+	if v := fields["max_keys"]; v != nil {
 		maxKeys, _ = c.readWholeNumber(v, joinPath(path, "max_keys"), maxKeyCount)
 	}
 	return limits, pool, maxKeys
 }
 
 // readRequiredLimits reads the "limits" field, and reports it if it is missing.
-func (c *checker) readRequiredLimits(n *yaml.Node, path string, f fieldMap) []api.Limit {
-	v := c.require(n, path, f, "limits", "missing; add a list such as [{rate: 100, per: 1s}]")
+func (c *checker) readRequiredLimits(n *yaml.Node, path string, fields fieldMap) []api.Limit {
+	v := c.require(n, path, fields, "limits", "missing; add a list such as [{rate: 100, per: 1s}]")
 	if v == nil {
 		return nil
 	}
@@ -82,35 +82,35 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 // readLimit reads one limit. Its name is "" if the document has none.
 func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 	l := api.Limit{Algorithm: tokenBucket}
-	f, ok := c.readMapping(n, path, "{rate: 100, per: 1s}", limitFields)
+	fields, ok := c.readMapping(n, path, "{rate: 100, per: 1s}", limitFields)
 	if !ok {
 		return l
 	}
-	if v := f["name"]; v != nil {
+	if v := fields["name"]; v != nil {
 		if s, ok := c.readText(v, path+".name"); ok && !validNamePart(s) {
 			c.errorf(v, path+".name", "invalid name %s: %s", quote(s), nameRule)
 		} else {
 			l.Name = s
 		}
 	}
-	if v := f["algorithm"]; v != nil {
+	if v := fields["algorithm"]; v != nil {
 		l.Algorithm = c.readChoice(v, path+".algorithm", algorithms)
 	}
-	if v := f["unit"]; v != nil {
+	if v := fields["unit"]; v != nil {
 		if l.Unit, ok = c.readText(v, path+".unit"); ok && !validNamePart(strings.ToLower(l.Unit)) {
 			c.errorf(v, path+".unit", "invalid unit %s; use one word, such as tokens or microdollars", quote(l.Unit))
 		}
 	}
-	if v := f["warn_at"]; v != nil {
+	if v := fields["warn_at"]; v != nil {
 		l.WarnAt = v.Value
 		if parsePercent(l.WarnAt) == 0 {
 			c.errorf(v, path+".warn_at", "must be a whole percentage from 1%% to 100%%, such as 80%%")
 		}
 	}
 	if l.Algorithm == concurrency {
-		c.readMax(n, path, f, &l)
+		c.readMax(n, path, fields, &l)
 	} else {
-		c.readRate(n, path, f, &l)
+		c.readRate(n, path, fields, &l)
 	}
 	return l
 }
@@ -125,28 +125,28 @@ func parsePercent(text string) uint8 {
 }
 
 // readMax reads the max of a concurrency limit, and rejects the other algorithms' fields.
-func (c *checker) readMax(n *yaml.Node, path string, f fieldMap, l *api.Limit) {
+func (c *checker) readMax(n *yaml.Node, path string, fields fieldMap, l *api.Limit) {
 	for _, name := range []string{"rate", "per", "burst", "warn_at"} {
-		if v := f[name]; v != nil {
+		if v := fields[name]; v != nil {
 			c.errorf(v, path+"."+name, "concurrency limits have no %s; remove it", name)
 		}
 	}
-	v := c.require(n, path, f, "max", "missing; add the number of permits that can be held at the same time, such as 10")
+	v := c.require(n, path, fields, "max", "missing; add the number of permits that can be held at the same time, such as 10")
 	if v != nil {
 		l.Max, _ = c.readWholeNumber(v, path+".max", api.MaxCost)
 	}
 }
 
 // readRate reads the rate, period and burst of a token bucket or window.
-func (c *checker) readRate(n *yaml.Node, path string, f fieldMap, l *api.Limit) {
-	if v := f["max"]; v != nil {
+func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Limit) {
+	if v := fields["max"]; v != nil {
 		c.errorf(v, path+".max", "only concurrency limits have max; use rate and per")
 	}
 	rateOK, perOK := false, false
-	if v := c.require(n, path, f, "rate", "missing; add the tokens per period, such as 100"); v != nil {
+	if v := c.require(n, path, fields, "rate", "missing; add the tokens per period, such as 100"); v != nil {
 		l.Rate, rateOK = c.readWholeNumber(v, path+".rate", api.MaxCost)
 	}
-	if v := c.require(n, path, f, "per", "missing; add the length of the period, such as 1s or 24h"); v != nil {
+	if v := c.require(n, path, fields, "per", "missing; add the length of the period, such as 1s or 24h"); v != nil {
 		if l.Algorithm == fixedWindow && v.Value == "month" {
 			l.Per = api.Month
 		} else {
@@ -154,14 +154,14 @@ func (c *checker) readRate(n *yaml.Node, path string, f fieldMap, l *api.Limit) 
 		}
 	}
 	if perOK && l.Algorithm == fixedWindow && day%l.Per != 0 && l.Per%(7*day) != 0 {
-		c.errorf(f["per"], path+".per",
+		c.errorf(fields["per"], path+".per",
 			"fixed windows can't last %s; use a length that divides a day, such as 1m, 6h or 24h, or 168h for a week, or month", l.Per)
 	}
 	// Cluster time has a resolution of one nanosecond.
 	if rateOK && perOK && l.Rate > int64(l.Per) {
-		c.errorf(f["rate"], path+".rate", "%d per %s is too fast; the maximum is 10^9 per second", l.Rate, l.Per)
+		c.errorf(fields["rate"], path+".rate", "%d per %s is too fast; the maximum is 10^9 per second", l.Rate, l.Per)
 	}
-	v := f["burst"]
+	v := fields["burst"]
 	if l.Algorithm != tokenBucket {
 		if v != nil {
 			c.errorf(v, path+".burst", "only token_bucket limits have burst; remove it")

@@ -42,8 +42,8 @@ const (
 )
 
 // readMode reads mode and the fields that only some modes have.
-func (c *checker) readMode(f fieldMap, p *api.Policy) {
-	if v := f["mode"]; v != nil {
+func (c *checker) readMode(fields fieldMap, p *api.Policy) {
+	if v := fields["mode"]; v != nil {
 		p.Mode = c.readChoice(v, "mode", modes)
 		if p.Mode != strict {
 			c.checkLocalDecisions(v, "mode", p)
@@ -53,29 +53,29 @@ func (c *checker) readMode(f fieldMap, p *api.Policy) {
 	if leases {
 		p.LeaseTTL = defaultLeaseTTL
 	}
-	if v := f["lease_ttl"]; v != nil && c.checkApplies(v, "lease_ttl", leases, "mode leased or auto") {
+	if v := fields["lease_ttl"]; v != nil && c.checkApplies(v, "lease_ttl", leases, "mode leased or auto") {
 		p.LeaseTTL = c.readMillis(v, "lease_ttl", minLeaseTTL, maxLeaseTTL)
 	}
 	if p.Mode == soft {
 		p.SyncInterval = defaultSyncInterval
 	}
-	if v := f["sync_interval"]; v != nil && c.checkApplies(v, "sync_interval", p.Mode == soft, "mode soft") {
+	if v := fields["sync_interval"]; v != nil && c.checkApplies(v, "sync_interval", p.Mode == soft, "mode soft") {
 		p.SyncInterval = c.readMillis(v, "sync_interval", minSyncInterval, maxSyncInterval)
 	}
-	if v := f["hot_keys"]; v != nil && c.checkApplies(v, "hot_keys", p.Mode == auto, "mode auto") {
+	if v := fields["hot_keys"]; v != nil && c.checkApplies(v, "hot_keys", p.Mode == auto, "mode auto") {
 		p.HotKeys = c.readHotKeys(v, "hot_keys")
 	}
 }
 
 // readOnUnavailable reads on_unavailable and on_unavailable_for.
-func (c *checker) readOnUnavailable(f fieldMap, p *api.Policy) {
-	if v := f["on_unavailable"]; v != nil {
+func (c *checker) readOnUnavailable(fields fieldMap, p *api.Policy) {
+	if v := fields["on_unavailable"]; v != nil {
 		p.OnUnavailable = c.readChoice(v, "on_unavailable", failureRules)
 		if p.OnUnavailable != closed {
 			c.checkLocalDecisions(v, "on_unavailable", p)
 		}
 	}
-	v := f["on_unavailable_for"]
+	v := fields["on_unavailable_for"]
 	if v != nil && c.checkApplies(v, "on_unavailable_for", p.OnUnavailable != closed, "on_unavailable open or local") {
 		p.OnUnavailableFor = c.readMillis(v, "on_unavailable_for", minUnavailableFor, maxUnavailableFor)
 	}

@@ -48,11 +48,11 @@ func ParseOverrides(file []byte) ([]api.Override, []api.FieldError) {
 }
 
 func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
-	f, ok := c.readMapping(n, "", "{key: vip:*, limits: [{rate: 100, per: 1s}]}", overrideFields)
+	fields, ok := c.readMapping(n, "", "{key: vip:*, limits: [{rate: 100, per: 1s}]}", overrideFields)
 	if !ok {
 		return o
 	}
-	if v := c.require(n, "", f, "key", "key is required; write a key, or a pattern such as vip:*"); v != nil {
+	if v := c.require(n, "", fields, "key", "key is required; write a key, or a pattern such as vip:*"); v != nil {
 		if o.Key, ok = c.readText(v, "key"); ok {
 			c.addProblem(v, "key", api.CheckKey(o.Key))
 			if strings.Contains(strings.TrimSuffix(o.Key, "*"), "*") {
@@ -60,16 +60,16 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 			}
 		}
 	}
-	o.Limits = c.readRequiredLimits(n, "", f)
-	if v := f["reason"]; v != nil {
+	o.Limits = c.readRequiredLimits(n, "", fields)
+	if v := fields["reason"]; v != nil {
 		if o.Reason, ok = c.readText(v, "reason"); ok {
 			c.addProblem(v, "reason", api.CheckNote("reason", o.Reason))
 		}
 	}
-	if v := f["ttl"]; v != nil {
+	if v := fields["ttl"]; v != nil {
 		o.TTL, _ = c.readDuration(v, "ttl", minOverrideTTL, maxOverrideTTL)
 	}
-	if v := f["expires_in_ms"]; v != nil {
+	if v := fields["expires_in_ms"]; v != nil {
 		c.errorf(v, "expires_in_ms", "only the server sets this field; use ttl, such as 720h")
 	}
 	return o

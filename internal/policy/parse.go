@@ -134,30 +134,30 @@ func defaultPolicy(name string) api.Policy {
 // readPolicy reads a whole document. The result is valid only if there were no errors.
 func (c *checker) readPolicy(n *yaml.Node, name string) api.Policy {
 	p := defaultPolicy(name)
-	f, ok := c.readMapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", policyFields)
+	fields, ok := c.readMapping(n, "", "{name: api, limits: [{rate: 100, per: 1s}]}", policyFields)
 	if !ok {
 		return p
 	}
-	c.readName(n, f, &p)
-	p.Limits, p.Pool, p.MaxKeys = c.readAllLimits(n, "", f)
-	if v := f["anonymous"]; v != nil {
+	c.readName(n, fields, &p)
+	p.Limits, p.Pool, p.MaxKeys = c.readAllLimits(n, "", fields)
+	if v := fields["anonymous"]; v != nil {
 		p.Anonymous = &api.AnonymousPolicy{}
-		if f, ok := c.readMapping(v, "anonymous", "{limits: [{rate: 5, per: 1s}]}", anonymousFields); ok {
-			p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys = c.readAllLimits(v, "anonymous", f)
+		if fields, ok := c.readMapping(v, "anonymous", "{limits: [{rate: 5, per: 1s}]}", anonymousFields); ok {
+			p.Anonymous.Limits, p.Anonymous.Pool, p.Anonymous.MaxKeys = c.readAllLimits(v, "anonymous", fields)
 		}
 	}
-	c.readMode(f, &p)
-	c.readOnUnavailable(f, &p)
-	if v := f["enforcement"]; v != nil {
+	c.readMode(fields, &p)
+	c.readOnUnavailable(fields, &p)
+	if v := fields["enforcement"]; v != nil {
 		p.Enforcement = c.readChoice(v, "enforcement", enforcements)
 	}
-	if v := f["time_zone"]; v != nil {
+	if v := fields["time_zone"]; v != nil {
 		p.TimeZone = c.readTimeZone(v, "time_zone", &p)
 	}
-	if v := f["headers"]; v != nil {
+	if v := fields["headers"]; v != nil {
 		p.Headers = c.readHeaders(v, "headers")
 	}
-	if v := f["revision"]; v != nil {
+	if v := fields["revision"]; v != nil {
 		_, err := strconv.ParseUint(v.Value, 10, 64)
 		if v.Kind != yaml.ScalarNode || v.Style&quotedStyle != 0 || err != nil {
 			c.errorf(v, "revision", "must be a whole number; the server sets it, so you can remove the field")
@@ -188,8 +188,8 @@ func (c *checker) readHeaders(n *yaml.Node, path string) []string {
 }
 
 // readName reads the name into p.Name, which holds the name from the URL, if any.
-func (c *checker) readName(n *yaml.Node, f fieldMap, p *api.Policy) {
-	v, ok := f["name"]
+func (c *checker) readName(n *yaml.Node, fields fieldMap, p *api.Policy) {
+	v, ok := fields["name"]
 	switch {
 	case ok && v == nil:
 		return
