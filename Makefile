@@ -54,6 +54,8 @@ unit: ## test the packages that need no race detector
 race: ## test the other packages with the race detector
 	@# bbolt is built without checkptr, which would end the process when a test damages its file.
 	$(GO) test -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' $(RACE)
+	@# Of the state machine's tests, only these write snapshots or peek while entries are applied.
+	$(GO) test -race -run 'TestReplicasAgree|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
 .PHONY: cluster
 cluster: ## test real and simulated clusters with faults
