@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -68,7 +69,7 @@ func (e *entries) GetLog(index uint64, l *raft.Log) (err error) {
 
 // verify checks an entry that was read at an index, and removes its checksum.
 func verify(l *raft.Log, index uint64) error {
-	l.AppendedAt = l.AppendedAt.UTC() // the zone is not in the checksum
+	l.AppendedAt = time.Unix(l.AppendedAt.Unix(), int64(l.AppendedAt.Nanosecond())).UTC() // keep only what the checksum covers
 	ext := l.Extensions
 	if len(ext) < 4 || l.Index != index {
 		return damageError{fmt.Errorf("entry %d is missing", index)}

@@ -251,7 +251,7 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 		if bytes.Equal(torn, before) {
 			continue // the write went to a new file
 		}
-		from, to := len(bytes.TrimRight(before, "\x00")), len(bytes.TrimRight(torn, "\x00"))
+		from, to := readIntactPrefix(before).end, len(bytes.TrimRight(torn, "\x00"))
 		lost := (from/512 + rng.IntN((to-1)/512-from/512+1)) * 512 // a sector with a part of the write
 		clear(torn[lost:min(lost+512, len(torn))])
 		copy(torn[min(lost, from):from], before[min(lost, from):from])

@@ -93,6 +93,10 @@ func readIntactPrefix(b []byte) (intact intactPrefix) {
 //
 // If an intact batch follows, it is always damage, because a write starts only when the one
 // before is on disk.
+//
+// A damaged length could hide an end frame, so isTorn looks for one everywhere, even inside entries. If an
+// unfinished write happens to stop at data that looks like one, it counts as damage. That is the safe
+// mistake: the node copies the shard from its leader.
 func isTorn(rest []byte, offset int) bool {
 	const sector = 512
 	last := 0 // offset just past the last end frame

@@ -25,15 +25,16 @@ func newRand(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 0))
 }
 
-// commands makes n entries of size bytes each.
+// commands makes n entries of size bytes each. None of them contains the header of an end frame (see
+// [isTorn]), which a time with zero nanoseconds could.
 func commands(first uint64, n, size int) (logs []*raft.Log) {
 	for i := range uint64(n) {
 		data := bytes.Repeat([]byte{byte(first+i) | 1}, size)
 		if size >= 8 {
 			binary.BigEndian.PutUint64(data, first+i)
 		}
-		logs = append(logs,
-			&raft.Log{Index: first + i, Term: 1, Type: raft.LogCommand, Data: data, AppendedAt: time.Unix(int64(i), 0).UTC()})
+		at := time.Unix(int64(i), 123456789).UTC()
+		logs = append(logs, &raft.Log{Index: first + i, Term: 1, Type: raft.LogCommand, Data: data, AppendedAt: at})
 	}
 	return logs
 }
