@@ -127,7 +127,7 @@ func (b *batch) leave(cl *call) (maybeApplied bool, lastErr error) {
 		// Stop the current attempt before it sends anything. The next one omits the items of cl.
 		b.needsEncoding = true
 		if b.attempt != nil {
-			b.attempt.mustNotSend = true
+			b.attempt.stopped = true
 		}
 	}
 	if b.abandoned() && b.progress == sent {

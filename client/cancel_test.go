@@ -159,25 +159,18 @@ func TestCanceledTakeLeavesBatchBetweenAttempts(t *testing.T) {
 
 // If all callers leave while a batch waits for a connection, it must not be sent.
 func TestStoppedAttemptSendsNothing(t *testing.T) {
-	for name, opts := range map[string][]client.Option{
-		"own transport":    nil,
-		"custom transport": {withTransport(&http.Transport{})},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := newFake(t, 1, 1)
-			c := f.client(t, opts...)
-			expectAllowed(t, c, "k") // leaves an idle connection
-			before := f.batchCount()
-			for range 3 {
-				if !client.SendStopped(t.Context(), c) {
-					t.Error("the client does not know that nothing was sent")
-				}
-			}
-			expectAllowed(t, c, "k")
-			if n := f.batchCount() - before; n != 1 {
-				t.Errorf("%d batches arrived, one was sent", n)
-			}
-		})
+	f := newFake(t, 1, 1)
+	c := f.client(t)
+	expectAllowed(t, c, "k") // leaves an idle connection
+	before := f.batchCount()
+	for range 3 {
+		if !client.SendStopped(t.Context(), c) {
+			t.Error("the client does not know that nothing was sent")
+		}
+	}
+	expectAllowed(t, c, "k")
+	if n := f.batchCount() - before; n != 1 {
+		t.Errorf("%d batches arrived, one was sent", n)
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 
 // endpoint is the address of a node, and what the client knows about its health.
 type endpoint struct {
-	base  *url.URL // without a trailing slash
-	batch *url.URL // for binary batches; shared by requests, never changed
+	base    *url.URL // without a trailing slash
+	streams streamPool
 
 	tokenErr error // if not nil, the token must not go to this node, so takes reach it through other nodes
 
@@ -42,11 +42,7 @@ func parseEndpoint(s string) (*endpoint, error) {
 	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "":
 		return nil, newError(ErrInvalidRequest, fmt.Errorf("endpoint %q is not a base URL such as http://127.0.0.1:8101", s), nil)
 	}
-	batch := u.JoinPath("/v1/take/batch")
-	if !strings.HasPrefix(batch.Path, "/") { // JoinPath returns a relative path if u has none
-		batch.Path = "/" + batch.Path
-	}
-	return &endpoint{base: u, batch: batch}, nil
+	return &endpoint{base: u, streams: streamPool{idle: make(chan *stream, maxIdleConns)}}, nil
 }
 
 // unhealthyTime is how long the client prefers other nodes after a node fails to respond. It outlasts the

@@ -11,8 +11,8 @@ import (
 // that nothing was sent.
 func SendStopped(ctx context.Context, c *Client) bool {
 	s := c.dir.allSenders()[0]
-	a := &attempt{batch: &batch{sender: s, progress: unsent}, body: []byte("must not be sent"), mustNotSend: true}
-	r := a.post(ctx, c, c.dir.target(s.shard))
+	a := &attempt{batch: &batch{sender: s, progress: unsent}, body: []byte("must not be sent"), stopped: true}
+	r := a.send(ctx, c, c.dir.target(s.shard))
 	return errors.Is(r.err, errStopped) && a.batch.progress == unsent
 }
 
@@ -41,6 +41,19 @@ func Sending(c *Client) (sending bool) {
 		s.mu.Unlock()
 	}
 	return sending
+}
+
+// IdleStreams returns how many open streams are waiting for a batch. No batch may be in flight.
+func IdleStreams(c *Client) (n int) {
+	for _, node := range c.dir.all() {
+		for range len(node.streams.idle) {
+			if s := <-node.streams.idle; s.usable() {
+				node.streams.idle <- s
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // KeysInMemory returns how many keys have a lease or a local bucket.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -53,23 +54,18 @@ func TestInlineLimitsDoNotFillThePolicyCache(t *testing.T) {
 	}
 }
 
-func TestBatchHeadersPreferSampledTraces(t *testing.T) {
-	for name, c := range map[string]struct {
-		traceparents  []string
-		first, others string
-	}{
-		"none sampled":       {[]string{"a-00", "b-00"}, "b-00", ""},
-		"some sampled":       {[]string{"a-00", "b-01", "b-01", "c-01", "d-03"}, "b-01", "c-01,d-03"},
-		"flags with letters": {[]string{"a-0a", "b-0b"}, "b-0b", ""},
+func TestABatchPrefersSampledTraces(t *testing.T) {
+	for name, c := range map[string]struct{ calls, want string }{
+		"none sampled":       {"a-00 b-00", "b-00"},
+		"some sampled":       {"a-00 b-01 b-01 c-01 d-03", "b-01 c-01 d-03"},
+		"flags with letters": {"a-0a b-0b", "b-0b"},
 	} {
 		var b batch
-		for _, traceparent := range c.traceparents {
+		for traceparent := range strings.FieldsSeq(c.calls) {
 			b.items = append(b.items, item{call: &call{traceparent: traceparent}})
 		}
-		h := http.Header{}
-		b.setTraces(h)
-		if h.Get(api.HeaderTrace) != c.first || h.Get(api.HeaderTraces) != c.others {
-			t.Errorf("%s: got %v, want %q and %q", name, h, c.first, c.others)
+		if got := strings.Join(b.traces(), " "); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }

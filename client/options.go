@@ -39,8 +39,8 @@ type Option func(*config)
 func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = d } }
 
 // WithHTTPClient sets the HTTP client for all requests. Its transport should keep a few idle
-// connections per node. [Client.Close] does not close them. Redirects are never followed. It
-// can't be combined with [WithTLS].
+// connections per node. [Client.Close] does not close them. Redirects are never followed. Every
+// batch is then an HTTP request, which is a little slower. It can't be combined with [WithTLS].
 func WithHTTPClient(h *http.Client) Option { return func(c *config) { c.http = h } }
 
 // WithTLS sets the TLS configuration for https endpoints.

@@ -52,7 +52,7 @@ func (c *Client) askForPolicy(policy, key string) {
 	var asking sync.WaitGroup
 	for _, e := range c.dir.all() {
 		asking.Go(func() {
-			r := (&attempt{batch: b, body: body}).post(ctx, c, target{node: e})
+			r := (&attempt{batch: b, body: body}).send(ctx, c, target{node: e})
 			defer r.free()
 			if r.problem != nil && c.policies.learn(r.problem.PolicySets()) || r.reply != nil && c.policies.learn(r.reply.Sets) {
 				cancel() // one answer is enough

@@ -37,7 +37,7 @@ func (s *sender) sendBatch(ctx context.Context, b *batch) {
 			return
 		}
 		to := s.c.dir.target(s.shard)
-		r := a.post(ctx, s.c, to)
+		r := a.send(ctx, s.c, to)
 		next, minWait := s.handle(ctx, to, a, r)
 		r.free()
 		if next == stepDone {

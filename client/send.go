@@ -9,7 +9,7 @@ import (
 //	Client.send         finds the shard of each item of a call    routes.go, directory.go
 //	sender.submit       fails the item if the shard is down       breaker.go
 //	sender.push         adds it to a batch                        sender.go, batch.go
-//	sender.sendBatch    makes attempts until one gets a reply     retry.go, attempt.go
+//	sender.sendBatch    makes attempts until one gets a reply     retry.go, attempt.go, stream.go
 //	sender.handleReply  passes the result to the call             reply.go, call.go
 
 // checkOpen returns an error if it is too late to start a call.

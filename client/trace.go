@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"net/http"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -15,10 +14,9 @@ type Tracer func(ctx context.Context, operation, policy string) (traceparent str
 // WithTracer makes calls part of their caller's trace.
 func WithTracer(t Tracer) Option { return func(c *config) { c.tracer = t } }
 
-// setTraces lists the sampled traces of a batch in the request headers. If none is sampled, it sends an
-// unsampled one, so that the node doesn't start its own trace.
-func (b *batch) setTraces(h http.Header) {
-	var sampled []string
+// traces returns the traceparents of a batch's sampled calls. If none is sampled, it returns an unsampled one,
+// so that the node doesn't start its own trace.
+func (b *batch) traces() (sampled []string) {
 	last := ""
 	for i := range b.items {
 		if cl := b.items[i].call; cl != nil && cl.traceparent != "" && cl.traceparent != last {
@@ -29,11 +27,8 @@ func (b *batch) setTraces(h http.Header) {
 			}
 		}
 	}
-	switch {
-	case len(sampled) > 0:
-		h.Set(api.HeaderTrace, sampled[0])
-		h.Set(api.HeaderTraces, strings.Join(sampled[1:], ","))
-	case last != "":
-		h.Set(api.HeaderTrace, last)
+	if len(sampled) == 0 && last != "" {
+		return []string{last}
 	}
+	return sampled
 }

@@ -18,8 +18,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// newTransport returns a transport with enough idle connections for the batches of all shards,
-// even if one node leads them all.
+const (
+	// maxIdleConns is enough for the batches of all shards, even if one node leads them all.
+	maxIdleConns = 128
+	// idleTimeout is how long an idle connection may be reused. Nodes close it after two minutes.
+	idleTimeout = 90 * time.Second
+)
+
 func newTransport(t *tls.Config) *http.Transport {
 	d := &net.Dialer{Timeout: attemptTimeout, KeepAlive: 15 * time.Second}
 	return &http.Transport{
@@ -27,8 +32,8 @@ func newTransport(t *tls.Config) *http.Transport {
 		DialContext:         d.DialContext,
 		TLSClientConfig:     t,
 		TLSHandshakeTimeout: attemptTimeout,
-		MaxIdleConnsPerHost: 128,
-		IdleConnTimeout:     90 * time.Second,
+		MaxIdleConnsPerHost: maxIdleConns,
+		IdleConnTimeout:     idleTimeout,
 		DisableCompression:  true,
 		WriteBufferSize:     64 << 10,
 		ReadBufferSize:      64 << 10,
@@ -98,9 +103,9 @@ func readBody(buf *bytes.Buffer, resp *http.Response) error {
 // parseProblem returns the problem in an unsuccessful response. A response without a problem document comes from
 // an intermediary such as a proxy. Its outcome is unknown, unless the status blames the request.
 func parseProblem(resp *http.Response, body []byte) *api.Problem {
-	p := new(api.Problem)
+	p := decodeProblem(body)
 	media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
-	if media != api.MediaProblem || json.Unmarshal(body, p) != nil || p.Code == "" {
+	if media != api.MediaProblem || p == nil {
 		code := api.OutcomeUnknown
 		switch s := resp.StatusCode; {
 		case bytes.Contains(body, []byte("HTTP request to an HTTPS server")): // sent by net/http
@@ -121,11 +126,20 @@ func parseProblem(resp *http.Response, body []byte) *api.Problem {
 		}
 		p = api.NewProblem(code, "%s responded with %s: %.200q", resp.Request.URL.Host, resp.Status, body)
 	}
-	if p.Outcome != api.NotApplied && p.Outcome != api.Unknown {
-		p.Outcome = p.Code.Info().Outcome
-	}
 	if s, err := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16); err == nil {
 		p.RetryAfter = time.Duration(s) * time.Second
+	}
+	return p
+}
+
+// decodeProblem decodes a problem document. It returns nil if body is something else.
+func decodeProblem(body []byte) *api.Problem {
+	p := new(api.Problem)
+	if json.Unmarshal(body, p) != nil || p.Code == "" {
+		return nil
+	}
+	if p.Outcome != api.NotApplied && p.Outcome != api.Unknown {
+		p.Outcome = p.Code.Info().Outcome
 	}
 	return p
 }

@@ -105,6 +105,7 @@ func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *api.Batch) e
 	if err != nil {
 		return s.Limiter.AttachPolicies(b, err)
 	}
+	s.offerStream(w, r)
 	respondBytes(w, http.StatusOK, api.MediaBatch, reply)
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 
 const (
 	heartbeat    = 15 * time.Second // proxies close connections that look idle
-	writeTimeout = 10 * time.Second // for each write to a stream
+	eventTimeout = 10 * time.Second // for each write to a stream
 )
 
 // events streams server-sent events until the caller disconnects or is too slow, or the node stops.
@@ -35,7 +35,7 @@ func (s *Service) events(w http.ResponseWriter, r *request) error {
 	w.Header()["Cache-Control"] = noStore
 	w.WriteHeader(http.StatusOK)
 	send := func(text []byte) bool {
-		rc.SetWriteDeadline(time.Now().Add(writeTimeout))
+		rc.SetWriteDeadline(time.Now().Add(eventTimeout))
 		_, err := w.Write(text)
 		return err == nil && rc.Flush() == nil
 	}

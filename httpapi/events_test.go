@@ -149,8 +149,8 @@ func TestStuckReaderIsDisconnected(t *testing.T) {
 		start := time.Now()
 		s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
 		<-ended
-		if d := time.Since(start); d != writeTimeout {
-			t.Errorf("disconnected after %v, want %v", d, writeTimeout)
+		if d := time.Since(start); d != eventTimeout {
+			t.Errorf("disconnected after %v, want %v", d, eventTimeout)
 		}
 		if n := promtest.ToFloat64(s.metrics.droppedEvents); n != 1 {
 			t.Errorf("%v events count as dropped, want 1", n)

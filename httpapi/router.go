@@ -115,11 +115,14 @@ func (s *Service) unboundedHandlers() map[string]handler {
 // ServeHTTP implements [http.Handler].
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// mux tries one regular expression after another and copies the request, so takes skip it.
-	if h, ok := s.exact[exactRoute{r.Method, r.URL.Path}]; ok {
+	switch h := s.exact[exactRoute{r.Method, r.URL.Path}]; {
+	case h == nil:
+		s.router.ServeHTTP(w, r)
+	case s.wantsStream(r):
+		s.serveStream(w, r, h)
+	default:
 		h.ServeHTTP(w, r)
-		return
 	}
-	s.router.ServeHTTP(w, r)
 }
 
 func (s *Service) notFound(_ http.ResponseWriter, r *request) error {

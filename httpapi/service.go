@@ -45,20 +45,25 @@ func New(c Config) *Service {
 	return s
 }
 
+const (
+	// readTimeout is enough for the largest body, 4 MiB, at 2 Mbit/s.
+	readTimeout = 20 * time.Second
+	// writeTimeout starts after a request's headers, so it includes reading the body and the work.
+	writeTimeout = 40 * time.Second
+	// idleTimeout is longer than the 90 s of Go's HTTP client. If the server closed an idle connection first, a
+	// request could get lost.
+	idleTimeout = 2 * time.Minute
+)
+
 // NewServer returns an HTTP server for handler, with timeouts that close slow and half-open connections
 // within two minutes.
 func NewServer(handler http.Handler, logger *slog.Logger) *http.Server {
 	return &http.Server{
-		Handler: handler,
-		// Headers fit into one or two packets.
-		ReadHeaderTimeout: 5 * time.Second,
-		// Enough for the largest body, 4 MiB, at 2 Mbit/s.
-		ReadTimeout: 20 * time.Second,
-		// Starts after the headers, so it includes reading the body and the work.
-		WriteTimeout: 40 * time.Second,
-		// Go's HTTP client closes idle connections after 90 s. If the server closed them first, a
-		// request could get lost.
-		IdleTimeout: 2 * time.Minute,
+		Handler:           handler,
+		ReadHeaderTimeout: 5 * time.Second, // headers fit into one or two packets
+		ReadTimeout:       readTimeout,
+		WriteTimeout:      writeTimeout,
+		IdleTimeout:       idleTimeout,
 		// The default of 1 MiB is far more than the API needs.
 		MaxHeaderBytes: 32 << 10,
 		// Answer "OPTIONS *" with a 404 problem, like any unknown route.

@@ -48,7 +48,7 @@ var layers = []layer{
 	{dir: "raftnode/peers", level: 3, only: "raftnode/clustertime raftnode/member raftnode/mesh api"},
 	{dir: "internal/limiter", level: 3},
 	{dir: "fsm", level: 3},
-	{dir: "client", level: 3, only: "api internal/breaker internal/membucket", std: true},
+	{dir: "client", level: 3, only: "api internal/breaker internal/membucket internal/wire", std: true},
 	{dir: "raftnode/disk", level: 3, only: "raftnode/member snapshot api"},
 	{dir: "raftnode/member", level: 2, only: "api"},
 	{dir: "raftnode/mesh", level: 2, only: "api"},

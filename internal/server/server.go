@@ -51,6 +51,7 @@ type Server struct {
 	denials  *activity.Denials // nil if none are recorded
 	http     *http.Server
 	feed     *httpapi.Feed
+	streams  *httpapi.Streams
 	listener net.Listener
 	redis    *respapi.Server // nil without --redis-addr
 	certs    *certs.Store    // nil without TLS
@@ -131,7 +132,9 @@ func (s *Server) Run(ctx context.Context) error {
 
 	select {
 	case err := <-s.fatal:
+		stop()
 		s.http.Close()
+		s.streams.Close(ctx) // doesn't wait
 		s.limiter.Close()
 		return errors.Join(err, closeWithin(closeTimeout, s.node.Close))
 	case <-ctx.Done():
@@ -180,7 +183,7 @@ func (s *Server) shutdown() error {
 	s.feed.Close() // ends the event streams, which would block Shutdown
 	finishCtx, cancel := context.WithTimeout(context.Background(), finishTimeout)
 	defer cancel()
-	if err := s.http.Shutdown(finishCtx); err != nil {
+	if err := errors.Join(s.http.Shutdown(finishCtx), s.streams.Close(finishCtx)); err != nil {
 		s.log.Warn("closed requests that took too long", "error", err)
 		s.http.Close()
 	}

@@ -1,4 +1,5 @@
 // Package wire reads the fields of rlstore's binary formats: batches, replies, log entries and snapshots.
+// It also defines the frames in which the Go client sends its batches.
 package wire
 
 import (

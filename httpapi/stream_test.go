@@ -1,0 +1,144 @@
+package httpapi
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// testStream is the client's end of a stream.
+type testStream struct {
+	t    *testing.T
+	conn net.Conn
+	in   *bufio.Reader
+}
+
+func withStreams(c *Config) { c.Streams = NewStreams() }
+
+// openStream upgrades a connection. header is one more line of the request.
+func (node *testNode) openStream(t *testing.T, header string) testStream {
+	t.Helper()
+	conn := dial(t, node.server.Listener.Addr())
+	fmt.Fprintf(conn, "POST /v1/take/batch HTTP/1.1\r\nHost: localhost\r\nContent-Type: %s\r\nUpgrade: %s\r\n%s\r\n\r\n",
+		api.MediaBatch, wire.StreamProtocol, header)
+	s := testStream{t, conn, bufio.NewReader(conn)}
+	resp, err := http.ReadResponse(s.in, nil)
+	testutil.Must(t, err)
+	testutil.Equal(t, "the status of the upgrade", resp.StatusCode, http.StatusSwitchingProtocols)
+	return s
+}
+
+func (s testStream) send(batch []byte) {
+	s.t.Helper()
+	_, err := s.conn.Write(append(wire.Frame{Length: uint32(len(batch))}.Begin(), batch...))
+	testutil.Must(s.t, err)
+}
+
+// want reads a response with the given problem, or with a reply if code is empty.
+func (s testStream) want(code api.Code) wire.Frame {
+	s.t.Helper()
+	frame, err := wire.ReadFrame(s.in)
+	testutil.Must(s.t, err)
+	body := make([]byte, frame.Length)
+	_, err = io.ReadFull(s.in, body)
+	testutil.Must(s.t, err)
+	var p api.Problem
+	if frame.Status == http.StatusOK {
+		_, err = api.DecodeReply(body)
+	} else {
+		err = json.Unmarshal(body, &p)
+	}
+	if err != nil || p.Code != code {
+		s.t.Fatalf("got status %d, body %q and error %v; want the code %q", frame.Status, body, err, code)
+	}
+	return frame
+}
+
+func (s testStream) wantClosed() {
+	s.t.Helper()
+	if rest, err := io.ReadAll(s.in); len(rest) > 0 || err != nil {
+		s.t.Errorf("got %q and error %v, want the end of the stream", rest, err)
+	}
+}
+
+var takeBatch = func() []byte {
+	b := &api.Batch{}
+	b.Add(api.Op{Kind: api.Take, Policy: b.Ref("api"), Key: "k", Cost: 1})
+	return api.AppendBatch(nil, b)
+}()
+
+func TestAStreamChecksTheTokenOfEveryBatch(t *testing.T) {
+	node := newAuthNode(t, withStreams)
+	anonymous, known := node.openStream(t, "Accept: */*"), node.openStream(t, node.createToken("gateway", api.RoleTake))
+	anonymous.send(takeBatch)
+	anonymous.want(api.Unauthorized)
+	known.send(takeBatch)
+	known.want("")
+	wantResponse(t, node.do("DELETE", "/v1/tokens/gateway", "", rootAuth), http.StatusNoContent)
+	known.send(takeBatch)
+	known.want(api.Unauthorized)
+}
+
+func TestAStreamOutlivesErrors(t *testing.T) {
+	node := newTestNode(t, withStreams)
+	s := node.openStream(t, "Accept: */*")
+	s.send([]byte("not a batch"))
+	s.want(api.InvalidRequest)
+	s.send(make([]byte, api.MaxBody+1))
+	s.want(api.PayloadTooLarge)
+	node.set(func() { node.fail = api.NewProblem(api.Overloaded, "busy") })
+	s.send(takeBatch)
+	testutil.Equal(t, "the seconds until a retry", s.want(api.Overloaded).RetryAfter, 1)
+	node.set(func() { node.fail = nil })
+	s.send(takeBatch)
+	testutil.Equal(t, "the seconds until a retry", s.want("").RetryAfter, 0)
+}
+
+// The client would treat an error about the body as final, although it only needs to send the batch again.
+func TestABatchThatIsCutOffGetsNoAnswer(t *testing.T) {
+	s := newTestNode(t, withStreams).openStream(t, "Accept: */*")
+	_, err := s.conn.Write(append(wire.Frame{Length: uint32(len(takeBatch) + 1)}.Begin(), takeBatch...))
+	testutil.Must(t, err)
+	testutil.Must(t, s.conn.(*net.TCPConn).CloseWrite())
+	s.wantClosed()
+}
+
+// gatedLimiter announces each batch on its channel, and then waits for a signal on it.
+type gatedLimiter struct {
+	Limiter
+	gate chan struct{}
+}
+
+func (l gatedLimiter) Do(ctx context.Context, b *api.Batch, o limiter.Options) ([]byte, error) {
+	l.gate <- struct{}{}
+	<-l.gate
+	return l.Limiter.Do(ctx, b, o)
+}
+
+func TestClosingStreamsWaitsForTheirBatches(t *testing.T) {
+	gate := make(chan struct{})
+	node := newTestNode(t, withStreams, func(c *Config) { c.Limiter = gatedLimiter{c.Limiter, gate} })
+	idle, busy := node.openStream(t, "Accept: */*"), node.openStream(t, "Accept: */*")
+	busy.send(takeBatch)
+	<-gate
+	closed := make(chan error, 1)
+	go func() { closed <- node.service.Streams.Close(t.Context()) }()
+	idle.wantClosed()
+	if len(closed) > 0 {
+		t.Error("Close returned before the batch was answered")
+	}
+	gate <- struct{}{}
+	busy.want("")
+	busy.wantClosed()
+	testutil.Must(t, <-closed)
+}

@@ -1,0 +1,34 @@
+package wire
+
+import (
+	"encoding/binary"
+	"io"
+)
+
+// StreamProtocol is the value of the Upgrade header for a stream. On a stream, the Go client sends a frame with a
+// binary batch, and the node answers with a frame that has the status and body of an HTTP response. Then the
+// client may send the next one.
+const StreamProtocol = "rlstore-batches"
+
+// Frame is the header of a message on a stream. The fields are big-endian, and the body follows them.
+type Frame struct {
+	Length     uint32 // of the body
+	Status     uint16 // 0 in requests
+	RetryAfter uint16 // in seconds; 0 if there is none
+}
+
+const frameBytes = 8
+
+// Begin returns the encoded header, with room to append the body.
+func (f Frame) Begin() []byte {
+	b := binary.BigEndian.AppendUint32(make([]byte, 0, frameBytes+f.Length), f.Length)
+	b = binary.BigEndian.AppendUint16(b, f.Status)
+	return binary.BigEndian.AppendUint16(b, f.RetryAfter)
+}
+
+// ReadFrame reads a header. The caller must read the body next.
+func ReadFrame(r io.Reader) (Frame, error) {
+	var b [frameBytes]byte
+	_, err := io.ReadFull(r, b[:])
+	return Frame{binary.BigEndian.Uint32(b[:]), binary.BigEndian.Uint16(b[4:]), binary.BigEndian.Uint16(b[6:])}, err
+}
