@@ -34,7 +34,7 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/TakeRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The decision. If the take is denied, allowed is false."
@@ -46,7 +46,7 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
           content:
             application/json: {schema: {$ref: "#/components/schemas/Decision"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         "403":
           description: "Denied, with ?deny_status=403; or another problem"
           headers:
@@ -85,13 +85,13 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/BatchRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "One result per request, in the same order"
           content:
             application/json: {schema: {$ref: "#/components/schemas/BatchResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/peek:
     post:
@@ -106,13 +106,13 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/KeyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The bucket's state"
           content:
             application/json: {schema: {$ref: "#/components/schemas/PeekResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/refund:
     post:
@@ -126,13 +126,13 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/RefundRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The state after the refund"
           content:
             application/json: {schema: {$ref: "#/components/schemas/RefundResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/reset:
     post:
@@ -146,13 +146,13 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/KeyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The bucket was reset"
           content:
             application/json: {schema: {$ref: "#/components/schemas/ResetResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/explain:
     post:
@@ -298,7 +298,7 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/ReservationRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The decision, with a reservation ID if allowed"
@@ -310,7 +310,7 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
           content:
             application/json: {schema: {$ref: "#/components/schemas/ReservationResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         "403":
           description: "Denied, with ?deny_status=403; or another problem"
           headers:
@@ -348,13 +348,13 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/SettleRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The final cost"
           content:
             application/json: {schema: {$ref: "#/components/schemas/SettleResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/reservations/{id}/cancel:
     post:
@@ -368,13 +368,13 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/EmptyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The final cost"
           content:
             application/json: {schema: {$ref: "#/components/schemas/SettleResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/reservations/{id}/renew:
     post:
@@ -388,13 +388,13 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/RenewRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The reservation was extended"
           content:
             application/json: {schema: {$ref: "#/components/schemas/RenewResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/permits:
     post:
@@ -409,7 +409,7 @@ paths:
         required: true
         content:
           application/json: {schema: {$ref: "#/components/schemas/PermitRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The decision, with a permit ID if allowed"
@@ -421,7 +421,7 @@ paths:
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
           content:
             application/json: {schema: {$ref: "#/components/schemas/PermitResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         "403":
           description: "Denied, with ?deny_status=403; or another problem"
           headers:
@@ -458,13 +458,13 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/RenewRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The permit was extended"
           content:
             application/json: {schema: {$ref: "#/components/schemas/RenewResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/permits/{id}/release:
     post:
@@ -478,13 +478,13 @@ paths:
       requestBody:
         content:
           application/json: {schema: {$ref: "#/components/schemas/EmptyRequest"}}
-          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see api/batch.go"}}
+          application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary batch; see internal/wire/batch.go"}}
       responses:
         "200":
           description: "The permit was released"
           content:
             application/json: {schema: {$ref: "#/components/schemas/ReleaseResponse"}}
-            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see api/reply.go"}}
+            application/vnd.rlstore.batch: {schema: {type: string, format: binary, description: "a binary reply; see internal/wire/reply.go"}}
         default: {$ref: "#/components/responses/Problem"}
   /v1/policies:
     get:
@@ -1877,7 +1877,7 @@ components:
         leader: {type: string, description: "for not-leader: base URL of the leader"}
         shard: {type: integer, minimum: 0}
         slot_map_version: {type: integer, minimum: 0}
-        policies: {type: string, format: byte, description: "for binary batches: the policies, so that the client can follow on_unavailable; encoded as in api/setinfo_encoding.go"}
+        policies: {type: string, format: byte, description: "for binary batches: the policies, so that the client can follow on_unavailable; encoded as in internal/wire/setinfo_encoding.go"}
     Code:
       description: The kind of problem; see docs/http-api.md
       enum:

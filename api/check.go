@@ -19,11 +19,6 @@ const (
 // MaxMemberID bounds a member's internal id, in bytes: a node id plus a suffix for its data directory.
 const MaxMemberID = MaxNodeID + 16
 
-// MaxEntry is the maximum size of a log entry in bytes, including the limits that its operations need. Larger
-// entries gain nothing and delay the next one. Only atomic batches and session batches may exceed it, because
-// they can't be split.
-const MaxEntry = 256 << 10
-
 // Millis returns d in milliseconds, rounded up.
 func Millis(d time.Duration) int64 {
 	ms := int64(d / time.Millisecond)

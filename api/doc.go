@@ -1,11 +1,9 @@
 // Package api defines the HTTP API of rlstore: request and response types, routes, problem
-// codes, the mapping of keys to slots, and the binary format used by the Go client and
-// between nodes.
+// codes, and the mapping of keys to slots.
 //
 // It depends only on the standard library, so the client adds no other dependencies.
 //
-// The API is stable. Fields and codes can be added, but not renamed, and a change to a binary
-// layout gets a new version number.
+// The API is stable. Fields and codes can be added, but not renamed.
 //
 // A request has one of three outcomes:
 //

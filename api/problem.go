@@ -144,27 +144,13 @@ type Problem struct {
 	Shard          *uint32 `json:"shard,omitempty"`
 	SlotMapVersion uint64  `json:"slot_map_version,omitempty"`
 
-	// Policies holds the policies of a binary batch whose shard is unavailable. The client needs them
-	// to follow on_unavailable. See [Problem.PolicySets].
-	// A misrouted batch gets them, too. A set without limits means that the policy does not exist.
+	// Policies holds the encoded policies of a binary batch that was misrouted, or whose shard is unavailable.
+	// The Go client needs them to find the shard and to follow on_unavailable.
 	Policies []byte `json:"policies,omitempty"`
 
 	// RetryAfter is the Retry-After header, which is in whole seconds, rounded up. 0 means that
 	// there is none.
 	RetryAfter time.Duration `json:"-"`
-}
-
-// PolicySets decodes Policies, a sequence of sets encoded by [AppendSetInfo]. It stops at the first
-// malformed one. The sets share memory with Policies.
-func (p *Problem) PolicySets() (sets []SetInfo) {
-	for rest := p.Policies; len(rest) > 0; {
-		set, after, err := CutSetInfo(rest)
-		if err != nil {
-			break
-		}
-		sets, rest = append(sets, set), after
-	}
-	return sets
 }
 
 // FieldError is one error in a document.

@@ -39,3 +39,9 @@ type SettleResponse struct {
 	Duplicate bool   `json:"duplicate"` // the reservation had already been settled this way
 	Commit    Commit `json:"commit"`
 }
+
+// How long a reservation or permit lives, in milliseconds.
+const (
+	MaxTTL     = 24 * 60 * 60 * 1000
+	DefaultTTL = 30 * 1000
+)

@@ -56,6 +56,18 @@ type State struct {
 	Commit         Commit       `json:"commit"`
 }
 
+// Values of [State.Source]: what made the decision.
+const (
+	SourceStore = "store"
+	SourceLease = "lease"
+	SourceSoft  = "soft"
+	SourceOpen  = "open"
+	SourceLocal = "local"
+	SourceOff   = "off" // enforcement is off
+
+	SourceOverflow = "overflow" // the store, from a bucket that many keys share, because there was no room for a new one
+)
+
 // LimitState is the state of one limit of a bucket.
 type LimitState struct {
 	Name         string `json:"name"`

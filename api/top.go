@@ -52,5 +52,5 @@ type Caller struct {
 	Address string `json:"address,omitempty"` // for IPv6, the /64 network
 }
 
-// Hash returns the value of [Batch.Caller].
+// Hash returns the number that identifies the caller in quotas and in the log.
 func (c Caller) Hash() uint64 { return Hash(c.Token + c.Address) }

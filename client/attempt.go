@@ -32,7 +32,7 @@ var errStopped = errors.New("the callers are no longer waiting")
 
 // response is the result of an attempt. One of reply, problem and err is set.
 type response struct {
-	reply   *api.Reply // points into buf
+	reply   *wire.Reply // points into buf
 	problem *api.Problem
 	err     error
 	buf     *bytes.Buffer
@@ -108,7 +108,7 @@ func (a *attempt) post(ctx context.Context, c *Client, to target, traces []strin
 	case resp.StatusCode != http.StatusOK:
 		r.problem = parseProblem(resp, r.buf.Bytes())
 	default:
-		r.reply, r.err = api.DecodeReply(r.buf.Bytes())
+		r.reply, r.err = wire.DecodeReply(r.buf.Bytes())
 	}
 	return r, resp.Header.Get("Upgrade") == wire.StreamProtocol
 }

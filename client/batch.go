@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const (
@@ -14,7 +14,7 @@ const (
 	maxItems = 4096
 	// maxBatchBytes limits the size of a shared batch. It leaves room for the limits, so that
 	// the batch fits in one log entry.
-	maxBatchBytes = api.MaxEntry / 4 * 3
+	maxBatchBytes = wire.MaxEntry / 4 * 3
 	// maxAtomicBytes limits the size of an atomic batch. Even with its policies, it stays below api.MaxBody.
 	maxAtomicBytes = 2 << 20
 	// abandonDelay is how long a request may continue without callers. Canceling it closes its connection.
@@ -39,7 +39,7 @@ type batch struct {
 	lastErr  error
 
 	attempt       *attempt // in flight, or nil
-	session       api.Session
+	session       wire.Session
 	body          []byte // the encoded request
 	needsEncoding bool   // the body must be encoded before the next attempt
 }
@@ -167,7 +167,7 @@ func (b *batch) assignSeq() {
 		b.items = slices.DeleteFunc(b.items, func(it item) bool { return b.departed[it.call] })
 	}
 	s.seq++
-	b.session = api.Session{ID: s.session, Seq: s.seq}
+	b.session = wire.Session{ID: s.session, Seq: s.seq}
 	b.needsEncoding = false
 	// Acked lets the store forget the answers up to that number. It will never apply those batches
 	// again, even if a copy arrives late. Acked must therefore be below every batch that still has callers.
@@ -192,14 +192,14 @@ func (b *batch) unanswered() []item {
 
 // encode encodes the request. Only the worker that sends the batch calls it.
 func (b *batch) encode() []byte {
-	out := api.Batch{Atomic: b.atomic, Session: b.session, Ops: make([]byte, 0, b.bytes)}
+	out := wire.Batch{Atomic: b.atomic, Session: b.session, Ops: make([]byte, 0, b.bytes)}
 	indexes := map[string]int{} // into out.Policies; inline limits are JSON, so they never equal a name
 	var last *item              // the previous item with a policy
 	policy := 0                 // index of its policy
 	for i := range b.items {
 		it := &b.items[i]
 		op := it.Op
-		if !it.Kind.OnHold() {
+		if !it.Kind.ActsOnHold() {
 			if last == nil || last.policy != it.policy || last.inline != it.inline {
 				policy = addPolicy(&out, it, indexes)
 			}
@@ -207,17 +207,17 @@ func (b *batch) encode() []byte {
 		}
 		out.Add(op)
 	}
-	return api.AppendBatch(make([]byte, 0, len(out.Ops)+64+32*len(out.Policies)), &out)
+	return wire.AppendBatch(make([]byte, 0, len(out.Ops)+64+32*len(out.Policies)), &out)
 }
 
 // addPolicy returns the index of an item's policy in the batch. It adds the policy if it is new.
-func addPolicy(out *api.Batch, it *item, indexes map[string]int) int {
+func addPolicy(out *wire.Batch, it *item, indexes map[string]int) int {
 	if i, ok := indexes[it.policy]; ok {
 		return i
 	}
-	p := api.PolicyRef{Name: it.policy}
+	p := wire.PolicyRef{Name: it.policy}
 	if it.inline {
-		p = api.PolicyRef{Inline: []byte(it.policy)}
+		p = wire.PolicyRef{Inline: []byte(it.policy)}
 	}
 	i := len(out.Policies)
 	indexes[it.policy] = i

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Each sender has a circuit breaker. The directory has another one, for the time before a node has responded.
@@ -48,15 +48,15 @@ func (s *sender) submit(items []item) {
 
 // isFromShard reports whether a reply shows that the shard works. A node needs no shard to reject an invalid
 // operation, or to allow a take whose policy is off.
-func isFromShard(r *api.Reply) bool {
-	return r.Commit.Index != 0 || slices.ContainsFunc(r.Sets, func(s api.SetInfo) bool { return s.Enforcement != api.Off })
+func isFromShard(r *wire.Reply) bool {
+	return r.Commit.Index != 0 || slices.ContainsFunc(r.Sets, func(s wire.SetInfo) bool { return s.Enforcement != wire.Off })
 }
 
 // setProbe makes the next probe peek at an item's bucket. The client's token may not be valid for
 // other policies. s.mu is held.
 func (s *sender) setProbe(it *item) {
-	if !it.Kind.OnHold() {
-		s.probeItem = item{policy: it.policy, inline: it.inline, Op: api.Op{Kind: api.Peek, Key: it.Key}}
+	if !it.Kind.ActsOnHold() {
+		s.probeItem = item{policy: it.policy, inline: it.inline, Op: wire.Op{Kind: wire.Peek, Key: it.Key}}
 	}
 }
 

@@ -10,10 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // In an outage, the first call waits for its timeout, and the others fail at once. After the outage, the
@@ -51,7 +51,7 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 		c := f.client(t, client.WithTimeout(timeout))
 		defer c.Close()
 		mustTake(t, c, "api", "k")
-		f.inject(func(int, *api.Batch) *fault { return &fault{wait: make(chan struct{})} })
+		f.inject(func(int, *wire.Batch) *fault { return &fault{wait: make(chan struct{})} })
 		began := time.Now()
 		for i := range 1000 {
 			_, err := c.Take(t.Context(), "new", "k", 1)
@@ -71,7 +71,7 @@ func TestImpatientCallersDoNotOpenTheBreaker(t *testing.T) {
 		var logged bytes.Buffer
 		c := f.client(t, client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
 		expectAllowed(t, c, "k")
-		f.inject(func(int, *api.Batch) *fault {
+		f.inject(func(int, *wire.Batch) *fault {
 			committed := make(chan struct{})
 			time.AfterFunc(20*time.Millisecond, func() { close(committed) })
 			return &fault{wait: committed}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // call is a caller that waits for the results of its items.
@@ -42,7 +43,7 @@ type call struct {
 // extraResults are results of single operations that are not part of a [Decision].
 type extraResults struct {
 	refunded int64
-	hold     api.HoldOutcome
+	hold     wire.HoldOutcome
 }
 
 // itemState tracks one item of a call.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // TakeOption is an option for a single call.
@@ -31,7 +32,7 @@ func Overdraw() TakeOption { return func(it *item) { it.Overdraw = true } }
 // Costs gives limits their own costs, by name. The cost of the call applies to the other limits. The store
 // decides such calls, whatever the policy's mode.
 func Costs(costs map[string]int64) TakeOption {
-	return func(it *item) { it.Costs = api.NewCosts(costs) }
+	return func(it *item) { it.Costs = wire.NewCosts(costs) }
 }
 
 // wholeMillis returns d in milliseconds, rounded down.

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This needs synctest: on a busy machine, a real deadline may pass before anything was sent.
@@ -38,7 +39,7 @@ func TestEndedContextReportsWhetherTheTakeMayBeApplied(t *testing.T) {
 				if tc.hangs {
 					tc.fault.wait = make(chan struct{})
 				}
-				f.inject(func(int, *api.Batch) *fault { return &tc.fault })
+				f.inject(func(int, *wire.Batch) *fault { return &tc.fault })
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
 				_, err := c.Take(ctx, "api", "k", 1)
@@ -80,7 +81,7 @@ func blockFirstBatch(t *testing.T, wg *sync.WaitGroup) (f *fake, c *client.Clien
 	c = f.client(t, client.WithMaxInFlight(1))
 	expectAllowed(t, c, "first")
 	gate = make(chan struct{})
-	f.inject(func(int, *api.Batch) *fault { return &fault{wait: gate} })
+	f.inject(func(int, *wire.Batch) *fault { return &fault{wait: gate} })
 	before := f.batchCount()
 	wg.Go(func() { expectAllowed(t, c, "first") })
 	testutil.Eventually(t, "a batch in flight", func() bool { return f.batchCount() == before+1 })
@@ -132,7 +133,7 @@ func TestCanceledTakeLeavesBatchBetweenAttempts(t *testing.T) {
 
 		// Both are in one batch, which the store rejects until the first caller is gone.
 		var refused atomic.Int32
-		f.inject(func(_ int, b *api.Batch) *fault {
+		f.inject(func(_ int, b *wire.Batch) *fault {
 			select {
 			case <-left:
 				return nil
@@ -183,7 +184,7 @@ func TestTimeoutAppliesOnlyWithoutDeadline(t *testing.T) {
 		expectAllowed(t, c, "k")
 		expectAllowed(t, other, "k")
 		hang := make(chan struct{})
-		f.inject(func(int, *api.Batch) *fault { return &fault{wait: hang} })
+		f.inject(func(int, *wire.Batch) *fault { return &fault{wait: hang} })
 		start := time.Now()
 		_, err := other.Take(context.Background(), "api", "k", 1)
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrOutcomeUnknown) {
@@ -216,7 +217,7 @@ func TestCloseEndsWaitingCalls(t *testing.T) {
 	expectAllowed(t, c, "k")
 	hang := make(chan struct{})
 	defer close(hang)
-	f.inject(func(int, *api.Batch) *fault { return &fault{wait: hang} })
+	f.inject(func(int, *wire.Batch) *fault { return &fault{wait: hang} })
 	before := f.batchCount()
 	errs := make(chan error, 2)
 	take := func() {

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Client is a client of a cluster. It is safe for concurrent use; create one per process.
@@ -46,7 +46,7 @@ func New(endpoints []string, opts ...Option) (*Client, error) {
 		return nil, newError(ErrInvalidRequest, errors.New("WithTLS and WithHTTPClient can't be combined"), nil)
 	}
 	c := &Client{config: cfg}
-	c.policies.byName = map[string]*api.SetInfo{}
+	c.policies.byName = map[string]*wire.SetInfo{}
 	if c.clock == nil {
 		c.clock = membucket.MachineClock()
 	}

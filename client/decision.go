@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // State describes a bucket. If a policy has several limits, the fields from LimitName to Window
@@ -56,8 +57,8 @@ type Decision struct {
 	Shadowed  bool          // the take exceeds a limit that is not enforced; nothing was charged
 	Duplicate bool          // the request id was seen before, and this repeats the original response
 
-	inline string    // JSON of inline limits, for Refund
-	costs  api.Costs // for Refund
+	inline string     // JSON of inline limits, for Refund
+	costs  wire.Costs // for Refund
 }
 
 // BatchResult is the result of one request of a batch. If Err is not nil, ignore the Decision.

@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // fake is a cluster for tests of routing and retries. Unlike rltest, it has several nodes, leaders and slots
@@ -36,12 +37,12 @@ type fake struct {
 	batches   int // number of batches received
 	direct    int // batches that must not be forwarded
 	refreshes int // number of GET /v1/cluster
-	fault     func(node int, b *api.Batch) *fault
+	fault     func(node int, b *wire.Batch) *fault
 
 	advertised map[int]string // addresses of nodes, if not their own
 
 	// handleBatch may be set to answer batches. It reports whether it has done so.
-	handleBatch func(w http.ResponseWriter, b *api.Batch) bool
+	handleBatch func(w http.ResponseWriter, b *wire.Batch) bool
 }
 
 type fakeShard struct {
@@ -163,7 +164,7 @@ func (f *fake) setLeader(shard uint32, node int) {
 }
 
 // inject sets a function that chooses a fault for each batch.
-func (f *fake) inject(fault func(node int, b *api.Batch) *fault) {
+func (f *fake) inject(fault func(node int, b *wire.Batch) *fault) {
 	f.locked(func() { f.fault = fault })
 }
 
@@ -241,7 +242,7 @@ func (f *fake) serveBatch(node int, w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, api.NewProblem(api.UnsupportedMediaType, "not a batch"))
 		return
 	}
-	b, err := api.DecodeBatch(body)
+	b, err := wire.DecodeBatch(body)
 	if err != nil {
 		writeProblem(w, api.AsProblem(err))
 		return
@@ -295,7 +296,7 @@ func (f *fake) serveBatch(node int, w http.ResponseWriter, r *http.Request) {
 }
 
 // decide checks that a batch has reached the right node, and applies it unless it is a duplicate. f.mu is held.
-func (f *fake) decide(node int, b *api.Batch, direct bool) ([]byte, *api.Problem) {
+func (f *fake) decide(node int, b *wire.Batch, direct bool) ([]byte, *api.Problem) {
 	var shard uint32
 	for _, op := range b.All() {
 		s := f.shardOf(op.Key)
@@ -324,15 +325,15 @@ func (f *fake) decide(node int, b *api.Batch, direct bool) ([]byte, *api.Problem
 		sh.sessions[b.Session.ID] = session
 	}
 	if b.Session.Seq <= session.acked {
-		reply := api.BeginReply(nil, b.N, api.Commit{Shard: shard})
+		reply := wire.BeginReply(nil, b.N, api.Commit{Shard: shard})
 		for range b.N {
-			reply = api.AppendResult(reply, &api.Result{Status: api.StatusError, Code: api.SessionStale})
+			reply = wire.AppendResult(reply, &wire.Result{Status: wire.StatusError, Code: api.SessionStale})
 		}
-		return api.FinishReply(reply, 0, nil), nil
+		return wire.FinishReply(reply, 0, nil), nil
 	}
 	session.acked = max(session.acked, b.Session.Acked)
 	if reply := slices.Clone(session.replies[b.Session.Seq]); reply != nil {
-		api.MarkReplayed(reply)
+		wire.MarkReplayed(reply)
 		return reply, nil
 	}
 	reply := f.apply(shard, b)
@@ -341,19 +342,19 @@ func (f *fake) decide(node int, b *api.Batch, direct bool) ([]byte, *api.Problem
 }
 
 // apply charges the takes of a batch, and returns the reply. f.mu is held.
-func (f *fake) apply(shard uint32, b *api.Batch) []byte {
+func (f *fake) apply(shard uint32, b *wire.Batch) []byte {
 	f.shards[shard].index++
-	reply := api.BeginReply(nil, b.N, api.Commit{Shard: shard, Index: f.shards[shard].index})
+	reply := wire.BeginReply(nil, b.N, api.Commit{Shard: shard, Index: f.shards[shard].index})
 	for _, op := range b.All() {
-		res := api.Result{Status: api.StatusState, Limits: make([]api.LimitValues, 1)}
+		res := wire.Result{Status: wire.StatusState, Limits: make([]wire.LimitValues, 1)}
 		if f.full {
-			res = api.Result{Status: api.StatusError, Code: api.Overloaded, Detail: "full"}
-		} else if op.Kind == api.Take {
-			res.Status = api.StatusAllowed
+			res = wire.Result{Status: wire.StatusError, Code: api.Overloaded, Detail: "full"}
+		} else if op.Kind == wire.Take {
+			res.Status = wire.StatusAllowed
 			f.charged[strings.Clone(op.Key)] += op.Cost
 		}
-		reply = api.AppendResult(reply, &res)
+		reply = wire.AppendResult(reply, &res)
 	}
-	set := api.SetInfo{Policy: "api", Revision: 1, Limits: []api.LimitInfo{{Name: "burst", Rate: 1, Per: 1, Burst: 1}}}
-	return api.FinishReply(reply, 0, [][]byte{api.AppendSetInfo(nil, &set)})
+	set := wire.SetInfo{Policy: "api", Revision: 1, Limits: []wire.LimitInfo{{Name: "burst", Rate: 1, Per: 1, Burst: 1}}}
+	return wire.FinishReply(reply, 0, [][]byte{wire.AppendSetInfo(nil, &set)})
 }

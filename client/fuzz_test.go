@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Whatever a node answers, the client must not panic, and must not report a take as allowed unless
@@ -19,32 +20,32 @@ import (
 // kinds and callers.
 func FuzzReply(f *testing.F) {
 	c := offlineClient(f)
-	s := c.dir.routes.Load().sender(&item{Op: api.Op{Key: "k"}})
+	s := c.dir.routes.Load().sender(&item{Op: wire.Op{Key: "k"}})
 	to := c.dir.target(s.shard)
-	kinds := []api.Kind{api.Take, api.Take, api.Peek, api.Refund, api.Reset}
+	kinds := []wire.Kind{wire.Take, wire.Take, wire.Peek, wire.Refund, wire.Reset}
 	places := []int{0, 1, 0, 0, 0} // index of each operation in its call: the first two share one
 
-	set := api.AppendSetInfo(nil, &api.SetInfo{Policy: "p", Revision: 3, Limits: []api.LimitInfo{
+	set := wire.AppendSetInfo(nil, &wire.SetInfo{Policy: "p", Revision: 3, Limits: []wire.LimitInfo{
 		{Name: "a", Rate: 1, Per: 1e9, Burst: 10}, {Name: "b", Rate: 1, Per: 1e9, Burst: 20},
 	}})
-	reply := func(results ...api.Result) []byte {
-		b := api.BeginReply(nil, len(results), api.Commit{Shard: 1, Index: 7})
+	reply := func(results ...wire.Result) []byte {
+		b := wire.BeginReply(nil, len(results), api.Commit{Shard: 1, Index: 7})
 		for _, r := range results {
-			b = api.AppendResult(b, &r)
+			b = wire.AppendResult(b, &r)
 		}
-		return api.FinishReply(b, 0, [][]byte{set})
+		return wire.FinishReply(b, 0, [][]byte{set})
 	}
-	two := make([]api.LimitValues, 2)
-	allowed := api.Result{Status: api.StatusAllowed, Limits: two}
-	f.Add(reply(allowed, api.Result{Status: api.StatusDenied, Limits: two}, api.Result{Status: api.StatusState, Limits: two},
-		api.Result{Status: api.StatusRefunded, Limits: two, Refunded: 2}, api.Result{Status: api.StatusReset}))
-	f.Add(reply(api.Result{Status: api.StatusReset}, allowed, allowed, allowed, allowed))
-	failed := func(code api.Code) api.Result { return api.Result{Status: api.StatusError, Code: code, Detail: "x"} }
+	two := make([]wire.LimitValues, 2)
+	allowed := wire.Result{Status: wire.StatusAllowed, Limits: two}
+	f.Add(reply(allowed, wire.Result{Status: wire.StatusDenied, Limits: two}, wire.Result{Status: wire.StatusState, Limits: two},
+		wire.Result{Status: wire.StatusRefunded, Limits: two, Refunded: 2}, wire.Result{Status: wire.StatusReset}))
+	f.Add(reply(wire.Result{Status: wire.StatusReset}, allowed, allowed, allowed, allowed))
+	failed := func(code api.Code) wire.Result { return wire.Result{Status: wire.StatusError, Code: code, Detail: "x"} }
 	f.Add(reply(allowed, failed(api.SessionStale), failed(api.NoLeader), failed(api.OutcomeUnknown), failed(api.InvalidPolicy)))
 	f.Add(reply(allowed))
 
 	f.Fuzz(func(t *testing.T, answer []byte) {
-		b := &batch{sender: s, waiting: len(kinds), progress: outcomeUnknown, session: api.Session{ID: s.session, Seq: 1}}
+		b := &batch{sender: s, waiting: len(kinds), progress: outcomeUnknown, session: wire.Session{ID: s.session, Seq: 1}}
 		both := c.newCall(2, 0)
 		calls := make([]*call, len(kinds))
 		for i, k := range kinds {
@@ -53,10 +54,10 @@ func FuzzReply(f *testing.F) {
 				calls[i] = c.newCall(1, 0)
 			}
 			calls[i].states[places[i]].batch = b
-			b.items = append(b.items, item{call: calls[i], index: places[i], policy: "p", Op: api.Op{Kind: k, Key: "k", Cost: 1}})
+			b.items = append(b.items, item{call: calls[i], index: places[i], policy: "p", Op: wire.Op{Kind: k, Key: "k", Cost: 1}})
 		}
 		r := &response{}
-		r.reply, r.err = api.DecodeReply(answer)
+		r.reply, r.err = wire.DecodeReply(answer)
 		want := statuses(answer)
 		next, _ := s.handle(t.Context(), to, &attempt{batch: b}, r)
 		to.node.failedAt.Store(nil)
@@ -74,8 +75,8 @@ func FuzzReply(f *testing.F) {
 			if d.Err == nil && (d.Key != "k" || d.Remaining < 0 || d.RetryAfter < 0 || d.ResetAfter < 0) {
 				t.Errorf("operation %d: got %+v, want key k and no negative values", i, d)
 			}
-			allowed := want[i] == api.StatusAllowed || want[i] == api.StatusHeld
-			if d.Allowed != allowed && want[i] != api.StatusState || (d.Err != nil) != (want[i] == api.StatusError) {
+			allowed := want[i] == wire.StatusAllowed || want[i] == wire.StatusHeld
+			if d.Allowed != allowed && want[i] != wire.StatusState || (d.Err != nil) != (want[i] == wire.StatusError) {
 				t.Errorf("operation %d has the status %d, and has the result %+v", i, want[i], d)
 			}
 		}
@@ -86,12 +87,12 @@ func FuzzReply(f *testing.F) {
 }
 
 // statuses returns the status of each result that can be decoded.
-func statuses(reply []byte) (list []api.Status) {
-	r, err := api.DecodeReply(reply)
+func statuses(reply []byte) (list []wire.Status) {
+	r, err := wire.DecodeReply(reply)
 	if err != nil {
 		return nil
 	}
-	var res api.Result
+	var res wire.Result
 	for {
 		if ok, err := r.Next(&res); !ok || err != nil {
 			return list
@@ -170,7 +171,7 @@ func FuzzCluster(f *testing.F) {
 		}
 		r := d.routes.Load()
 		for _, key := range []string{"k", "{tag}k", ""} {
-			if s := r.sender(&item{Op: api.Op{Key: key}}); s == nil || s.shard == 0 || d.target(s.shard).node == nil {
+			if s := r.sender(&item{Op: wire.Op{Key: key}}); s == nil || s.shard == 0 || d.target(s.shard).node == nil {
 				t.Fatalf("key %q has no shard", key)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A call that was told that nothing was applied must not be sent afterwards.
@@ -17,13 +18,13 @@ func TestCallThatLeavesBeforeTheFirstAttemptIsNotSent(t *testing.T) {
 	c := offlineClient(t)
 	b := &batch{sender: newSender(c, 1), waiting: 2}
 	for _, key := range []string{"left", "stays"} {
-		b.items = append(b.items, item{call: c.newCall(1, 0), policy: "p", Op: api.Op{Key: key, Cost: 1}})
+		b.items = append(b.items, item{call: c.newCall(1, 0), policy: "p", Op: wire.Op{Key: key, Cost: 1}})
 	}
 	b.seal(func() {})
 	if maybeApplied, _ := b.leave(b.items[0].call); maybeApplied {
 		t.Error("the take counts as possibly applied, although nothing was sent")
 	}
-	got, err := api.DecodeBatch(b.nextAttempt().body)
+	got, err := wire.DecodeBatch(b.nextAttempt().body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,11 +46,11 @@ func TestErrorKindsMatchOutcomes(t *testing.T) {
 
 func TestInlineLimitsDoNotFillThePolicyCache(t *testing.T) {
 	cache := &offlineClient(t).policies
-	limits := make([]api.LimitInfo, 1)
+	limits := make([]wire.LimitInfo, 1)
 	for i := range maxPolicies {
-		cache.learn([]api.SetInfo{{Policy: fmt.Sprintf("inline:a=%d/1s/1", i), Limits: limits}})
+		cache.learn([]wire.SetInfo{{Policy: fmt.Sprintf("inline:a=%d/1s/1", i), Limits: limits}})
 	}
-	if !cache.learn([]api.SetInfo{{Policy: "api", Revision: 1, Limits: limits}}) {
+	if !cache.learn([]wire.SetInfo{{Policy: "api", Revision: 1, Limits: limits}}) {
 		t.Error("the cache has no room for a named policy")
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // item is one operation, and the place for its result.
@@ -18,7 +19,7 @@ type item struct {
 	hasPolicyAndLimits bool   // the caller gave limits and a policy, which is an error
 	hasStrayTTL        bool   // the caller gave TTL or CancelOnExpiry for another kind of call, which is an error
 	atomic             bool   // it belongs to an atomic batch
-	api.Op                    // without its Policy
+	wire.Op                   // without its Policy
 }
 
 // maxPolicyName is the longest valid policy name: 64 bytes each for namespace and name, a slash, and the
@@ -28,7 +29,7 @@ const maxPolicyName = 139
 // check returns an error if the store would reject the item as invalid. Without this check, one
 // caller's mistake could make the store refuse a batch shared by many callers.
 func (it *item) check() error {
-	if it.MaxWait != 0 && it.Kind != api.Take {
+	if it.MaxWait != 0 && it.Kind != wire.Take {
 		return invalidRequest("MaxWait is only for takes")
 	}
 	if it.hasStrayTTL {
@@ -37,7 +38,7 @@ func (it *item) check() error {
 	if err := checkOp(&it.Op); err != nil {
 		return err
 	}
-	if it.Kind.OnHold() {
+	if it.Kind.ActsOnHold() {
 		return nil
 	}
 	if it.policy == "" || it.hasPolicyAndLimits {
@@ -49,12 +50,12 @@ func (it *item) check() error {
 	return nil
 }
 
-// checkOp is like [api.Op.Check], with plainer messages for the two most common mistakes.
-func checkOp(op *api.Op) error {
+// checkOp is like [wire.Op.Check], with plainer messages for the two most common mistakes.
+func checkOp(op *wire.Op) error {
 	switch {
-	case op.Key == "" && !op.Kind.OnHold():
+	case op.Key == "" && !op.Kind.ActsOnHold():
 		return invalidRequest("the key must not be empty")
-	case op.Cost < 1 && (op.Kind == api.Take || op.Kind == api.Refund || op.Kind == api.Reserve):
+	case op.Cost < 1 && (op.Kind == wire.Take || op.Kind == wire.Refund || op.Kind == wire.Reserve):
 		return invalidRequest("the cost must be at least 1, not %d", op.Cost)
 	}
 	return validationError(op.Check())
@@ -62,7 +63,7 @@ func checkOp(op *api.Op) error {
 
 // isPlainTake reports whether it is a take with no options except [MaxWait] and [Anonymous].
 func (it *item) isPlainTake() bool {
-	return it.Kind == api.Take && it.Cost > 0 && membucket.CanDecide(&it.Op) && !it.inline && !it.hasStrayTTL
+	return it.Kind == wire.Take && it.Cost > 0 && membucket.CanDecide(&it.Op) && !it.inline && !it.hasStrayTTL
 }
 
 // Estimated sizes in a batch.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Package membucket decides the takes of leased and soft policies. This file connects it to the client.
@@ -42,9 +43,9 @@ func (d *Decision) setFromMemory(it *item, local *membucket.Decision) bool {
 	d.RetryAfter, d.ResetAfter = time.Duration(local.RetryAfter), time.Duration(local.ResetAfter)
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 	switch local.Source {
-	case api.FromLease:
+	case wire.FromLease:
 		d.Source, d.Commit = api.SourceLease, local.State.Commit
-	case api.FromSoft:
+	case wire.FromSoft:
 		d.Source, d.Commit = api.SourceSoft, local.State.Commit
 	default:
 		d.Source = api.SourceLocal
@@ -67,7 +68,7 @@ func limitsOf(state *membucket.StoreState) any {
 // sendLeaseRequest implements [membucket.Config.Send].
 func (c *Client) sendLeaseRequest(req *membucket.Request) {
 	timeout := c.timeout
-	if req.Ops[len(req.Ops)-1].Kind == api.Sync {
+	if req.Ops[len(req.Ops)-1].Kind == wire.Sync {
 		// After a timeout, the next sync would charge the same tokens again. So wait for as
 		// long as the batch is retried.
 		timeout = maxRetryTime
@@ -87,7 +88,7 @@ func (cl *call) endLeaseRequest() {
 	for i := range cl.results {
 		err := cl.results[i].Err
 		if isAuthError(err) { // so that later takes ask the store, and get the same error
-			cl.request.Result(i, nil, &api.Result{Status: api.StatusError})
+			cl.request.Result(i, nil, &wire.Result{Status: wire.StatusError})
 		}
 		lastErr = cmp.Or(err, lastErr)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Permit is a slot of a concurrency limit. It expires unless
@@ -18,7 +19,7 @@ type Permit struct {
 	ID       string // "pmt_01f3…"; "" if denied
 
 	c   *Client
-	id  api.HoldID
+	id  wire.HoldID
 	ttl time.Duration
 
 	renewing chan struct{} // capacity 1; renewals take turns, so that validUntil follows the last one applied
@@ -37,7 +38,7 @@ type Permit struct {
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
 	hold := newHold(key)
 	began := time.Now()
-	d, extra, err := c.sendOne(ctx, item{policy: policy, Op: api.Op{Kind: api.Acquire, Key: key, Cost: 1, Hold: hold}}, opts)
+	d, extra, err := c.sendOne(ctx, item{policy: policy, Op: wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +61,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	it := item{Op: api.Op{Kind: api.Renew, Hold: &api.Hold{ID: p.id, TTL: api.Millis(ttl)}}}
+	it := item{Op: wire.Op{Kind: wire.Renew, Hold: &wire.Hold{ID: p.id, TTL: api.Millis(ttl)}}}
 	if err := it.check(); err != nil {
 		return err
 	}
@@ -102,7 +103,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	_, _, err := p.c.sendOne(ctx, item{Op: api.Op{Kind: api.Release, Hold: &api.Hold{ID: p.id}}}, nil)
+	_, _, err := p.c.sendOne(ctx, item{Op: wire.Op{Kind: wire.Release, Hold: &wire.Hold{ID: p.id}}}, nil)
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // maxPolicies is how many policies the client remembers.
@@ -15,12 +16,12 @@ const maxPolicies = 4096
 // policyCache holds the newest known revision of each policy, for routing and failure rules.
 type policyCache struct {
 	mu       sync.RWMutex
-	byName   map[string]*api.SetInfo
+	byName   map[string]*wire.SetInfo
 	hasPools atomic.Bool // some policy has had a pool
 }
 
 // learn remembers the policies in a response, and reports whether any was new.
-func (c *policyCache) learn(sets []api.SetInfo) (changed bool) {
+func (c *policyCache) learn(sets []wire.SetInfo) (changed bool) {
 	for i := range sets {
 		set := &sets[i]
 		if len(set.Limits) == 0 {
@@ -62,7 +63,7 @@ func (c *policyCache) clear() {
 }
 
 // isNew reports whether set should replace what the client knows about its policy. c.mu is held.
-func (c *policyCache) isNew(set *api.SetInfo) bool {
+func (c *policyCache) isNew(set *wire.SetInfo) bool {
 	known := c.byName[set.Policy]
 	switch {
 	case set.Policy == "" || strings.HasPrefix(set.Policy, "inline:"):
@@ -71,7 +72,7 @@ func (c *policyCache) isNew(set *api.SetInfo) bool {
 		return len(c.byName) < maxPolicies
 	case set.Revision != known.Revision:
 		return set.Revision > known.Revision // a follower that lags may send an older one
-	case set.Unavailable == api.FailClosed && set.Mode != api.Soft:
+	case set.Unavailable == wire.FailClosed && set.Mode != wire.ModeSoft:
 		return false // the client never decides by these limits
 	}
 	// Overrides and the cluster's enforcement don't show in the revision. The latest set wins, because in an
@@ -81,7 +82,7 @@ func (c *policyCache) isNew(set *api.SetInfo) bool {
 
 // get returns the newest known revision of a policy, or nil. For an anonymous name, it falls back to
 // the main policy, which may not have an anonymous part.
-func (c *policyCache) get(name string) *api.SetInfo {
+func (c *policyCache) get(name string) *wire.SetInfo {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	known := c.byName[name]
@@ -96,7 +97,7 @@ func (c *policyCache) get(name string) *api.SetInfo {
 // slot returns the slot of an item. If the client does not know yet that the item's policy has a pool, the slot
 // may be wrong. Then the node refuses the batch, and sends the policy with its error.
 func (c *policyCache) slot(it *item) uint16 {
-	if it.Kind.OnHold() {
+	if it.Kind.ActsOnHold() {
 		return it.Hold.ID.Slot()
 	}
 	if c.hasPools.Load() && !it.inline {

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // While a breaker is open, no takes reach the nodes. So the client must ask them for the failure rules of
@@ -46,7 +46,7 @@ func (c *Client) fetchPolicy(ctx context.Context, policy, key string) {
 func (c *Client) askForPolicy(policy, key string) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.timeout)
 	defer cancel()
-	it := item{policy: policy, Op: api.Op{Kind: api.Peek, Key: key}}
+	it := item{policy: policy, Op: wire.Op{Kind: wire.Peek, Key: key}}
 	b := &batch{sender: c.dir.routes.Load().sender(&it), items: []item{it}}
 	body := b.encode()
 	var asking sync.WaitGroup
@@ -54,7 +54,7 @@ func (c *Client) askForPolicy(policy, key string) {
 		asking.Go(func() {
 			r := (&attempt{batch: b, body: body}).send(ctx, c, target{node: e})
 			defer r.free()
-			if r.problem != nil && c.policies.learn(r.problem.PolicySets()) || r.reply != nil && c.policies.learn(r.reply.Sets) {
+			if r.problem != nil && c.policies.learn(wire.SetsOf(r.problem)) || r.reply != nil && c.policies.learn(r.reply.Sets) {
 				cancel() // one answer is enough
 			}
 		})

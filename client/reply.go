@@ -7,10 +7,11 @@ import (
 	"unique"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // handleReply gives callers their final results, and arranges for the other items to be retried.
-func (s *sender) handleReply(ctx context.Context, b *batch, r *api.Reply) step {
+func (s *sender) handleReply(ctx context.Context, b *batch, r *wire.Reply) step {
 	if r.N != len(b.items) {
 		b.recordError(errors.New("the reply does not match the batch"))
 		return stepFindLeader
@@ -73,10 +74,10 @@ func (l *retryList) triage(b *batch, i int, p *api.Problem) error {
 }
 
 // deliverResults passes each final result of a reply to its caller, and returns the remaining items.
-func (s *sender) deliverResults(b *batch, r *api.Reply) (retry retryList) {
+func (s *sender) deliverResults(b *batch, r *wire.Reply) (retry retryList) {
 	retry.maybeApplied = b.progress == outcomeUnknown && !r.Replayed // a replayed reply is final
 	var (
-		res       api.Result
+		res       wire.Result
 		malformed error
 		locked    *call // consecutive items often share a call, so keep it locked
 	)
@@ -92,7 +93,7 @@ func (s *sender) deliverResults(b *batch, r *api.Reply) (retry retryList) {
 		case malformed != nil:
 			retry.indexes, retry.lastErr, retry.maybeApplied = append(retry.indexes, i), malformed, true
 			continue
-		case res.Status == api.StatusError:
+		case res.Status == wire.StatusError:
 			if err = retry.triage(b, i, api.NewProblem(res.Code, "%s", res.Detail)); err == nil {
 				continue
 			}
@@ -116,9 +117,9 @@ func (s *sender) deliverResults(b *batch, r *api.Reply) (retry retryList) {
 }
 
 // setResult sets the result of an item, or its error. The lock of the item's call is held.
-func (c *Client) setResult(it *item, sets []api.SetInfo, r *api.Result, err error) {
+func (c *Client) setResult(it *item, sets []wire.SetInfo, r *wire.Result, err error) {
 	cl := it.call
-	var set *api.SetInfo
+	var set *wire.SetInfo
 	if !r.Status.Bare() {
 		set = &sets[r.Set]
 	}
@@ -140,17 +141,17 @@ func (c *Client) setResult(it *item, sets []api.SetInfo, r *api.Result, err erro
 	if r.Hold != nil {
 		cl.extra.hold = *r.Hold
 	}
-	if it.Kind == api.Refund || it.Kind == api.Reset {
+	if it.Kind == wire.Refund || it.Kind == wire.Reset {
 		c.memory.ForgetDenial(it.policy, it.Key)
 	}
 	if set == nil {
 		return
 	}
 	c.memory.Learn(it.policy, &it.Op, set, r)
-	d.Allowed = r.Allowed(set) && (r.Status != api.StatusState || it.Kind == api.Peek)
+	d.Allowed = r.Allowed(set) && (r.Status != wire.StatusState || it.Kind == wire.Peek)
 	d.Wait, d.Shadowed = micros(r.Wait), r.Shadowed
-	d.State.fill(set, r, it.Kind == api.Peek)
-	if it.Kind == api.Take {
+	d.State.fill(set, r, it.Kind == wire.Peek)
+	if it.Kind == wire.Take {
 		d.Source = set.SourceName()
 		return
 	}
@@ -158,12 +159,12 @@ func (c *Client) setResult(it *item, sets []api.SetInfo, r *api.Result, err erro
 }
 
 // fill sets all fields of s that describe the policy's limits and mode.
-func (s *State) fill(set *api.SetInfo, r *api.Result, peek bool) {
+func (s *State) fill(set *wire.SetInfo, r *wire.Result, peek bool) {
 	tightest := limitState(&set.Limits[r.Binding], r.Limits[r.Binding])
 	s.LimitName, s.Limit, s.Remaining = tightest.Name, tightest.Limit, tightest.Remaining
 	s.RetryAfter, s.ResetAfter, s.Window = tightest.RetryAfter, tightest.ResetAfter, tightest.Window
 	s.Mode, s.Source = set.ModeName(), api.SourceStore
-	if set.Source == api.FromOverflow {
+	if set.Source == wire.FromOverflow {
 		s.Source = api.SourceOverflow
 	}
 	s.PolicyRevision = set.Revision
@@ -176,7 +177,7 @@ func (s *State) fill(set *api.SetInfo, r *api.Result, peek bool) {
 	}
 }
 
-func limitState(l *api.LimitInfo, v api.LimitValues) LimitState {
+func limitState(l *wire.LimitInfo, v wire.LimitValues) LimitState {
 	return LimitState{
 		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining,
 		RetryAfter: micros(v.RetryAfter), ResetAfter: micros(v.ResetAfter), Window: l.Window(),

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Request is one take of a batch.
@@ -19,13 +20,13 @@ type Request struct {
 	Overdraw  bool             // see [Overdraw]
 	Costs     map[string]int64 // see [Costs]
 
-	kind api.Kind // a take, unless it comes from Decide
+	kind wire.Kind // a take, unless it comes from Decide
 }
 
 // item returns the operation for a request.
 func (r *Request) item(cl *call, index int) item {
-	it := item{call: cl, index: index, policy: r.Policy, Op: api.Op{
-		Kind: r.kind, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: api.NewCosts(r.Costs),
+	it := item{call: cl, index: index, policy: r.Policy, Op: wire.Op{
+		Kind: r.kind, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
 	}}
 	if r.Anonymous {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Reservation holds tokens that were charged as an estimate. Settle it once the real cost is known. It is
@@ -15,7 +16,7 @@ type Reservation struct {
 	ID       string // "rsv_01f3…"; any process can settle the reservation with it; "" if denied
 
 	c  *Client
-	id api.HoldID
+	id wire.HoldID
 }
 
 // Settlement is how a reservation ended.
@@ -32,7 +33,7 @@ type Settlement struct {
 // error. Until it is settled, it also holds a slot of each concurrency limit. The options are [Costs],
 // [TTL], [CancelOnExpiry], [RequestID], [Anonymous] and [Inline].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (*Reservation, error) {
-	d, extra, err := c.sendOne(ctx, item{policy: policy, Op: api.Op{Kind: api.Reserve, Key: key, Cost: cost, Hold: newHold(key)}}, opts)
+	d, extra, err := c.sendOne(ctx, item{policy: policy, Op: wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key)}}, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +47,7 @@ func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64, op
 // Reservation returns the reservation with the given id, even if another process created it. It does
 // not use the network, so Allowed is the only field of the decision that is set.
 func (c *Client) Reservation(id string) (*Reservation, error) {
-	parsed, err := api.ParseReservation(id)
+	parsed, err := wire.ParseReservation(id)
 	if err != nil {
 		return nil, validationError(err)
 	}
@@ -58,7 +59,7 @@ func (c *Client) Reservation(id string) (*Reservation, error) {
 // repeat. It fails with [ErrAlreadySettled] if the reservation was settled at another cost,
 // and with [ErrNotFound] if the store has no record of it.
 func (r *Reservation) Commit(ctx context.Context, cost int64) (Settlement, error) {
-	return r.settle(ctx, api.Op{Kind: api.Settle, Cost: cost})
+	return r.settle(ctx, wire.Op{Kind: wire.Settle, Cost: cost})
 }
 
 // CommitCosts is like [Reservation.Commit], with a cost per limit. Limits that it doesn't name keep their
@@ -67,7 +68,7 @@ func (r *Reservation) CommitCosts(ctx context.Context, costs map[string]int64) (
 	if len(costs) == 0 {
 		return Settlement{}, invalidRequest("costs must name at least one limit")
 	}
-	return r.settle(ctx, api.Op{Kind: api.Settle, Costs: api.NewCosts(costs)})
+	return r.settle(ctx, wire.Op{Kind: wire.Settle, Costs: wire.NewCosts(costs)})
 }
 
 // Renew extends the reservation to ttl from now. It fails like [Permit.Renew].
@@ -75,20 +76,20 @@ func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
 	if !r.Allowed {
 		return invalidRequest("the reservation was denied, so there is nothing to renew")
 	}
-	_, _, err := r.c.sendOne(ctx, item{Op: api.Op{Kind: api.Extend, Hold: &api.Hold{ID: r.id, TTL: api.Millis(ttl)}}}, nil)
+	_, _, err := r.c.sendOne(ctx, item{Op: wire.Op{Kind: wire.Extend, Hold: &wire.Hold{ID: r.id, TTL: api.Millis(ttl)}}}, nil)
 	return err
 }
 
 // Cancel returns all tokens of the reservation. It fails like [Reservation.Commit].
 func (r *Reservation) Cancel(ctx context.Context) (Settlement, error) {
-	return r.settle(ctx, api.Op{Kind: api.Cancel})
+	return r.settle(ctx, wire.Op{Kind: wire.Cancel})
 }
 
-func (r *Reservation) settle(ctx context.Context, op api.Op) (Settlement, error) {
+func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error) {
 	if !r.Allowed {
 		return Settlement{}, invalidRequest("the reservation was denied, so there is nothing to commit or cancel")
 	}
-	op.Hold = &api.Hold{ID: r.id}
+	op.Hold = &wire.Hold{ID: r.id}
 	d, extra, err := r.c.sendOne(ctx, item{Op: op}, nil)
 	if err != nil {
 		return Settlement{}, err
@@ -100,8 +101,8 @@ func (r *Reservation) settle(ctx context.Context, op api.Op) (Settlement, error)
 }
 
 // newHold returns a hold with a random id and the default TTL.
-func newHold(key string) *api.Hold {
+func newHold(key string) *wire.Hold {
 	var random [14]byte
 	rand.Read(random[:]) // never fails
-	return &api.Hold{ID: api.NewHoldID(key, random), TTL: api.DefaultTTL, Slots: true}
+	return &wire.Hold{ID: wire.NewHoldID(key, random), TTL: api.DefaultTTL, Slots: true}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // maxRedirects is how many redirects in a row are followed without backing off.
@@ -157,7 +158,7 @@ func (s *sender) handle(ctx context.Context, to target, a *attempt, r *response)
 // handleProblem handles an error that concerns the whole batch.
 func (s *sender) handleProblem(ctx context.Context, to target, a *attempt, p *api.Problem) (next step, minWait time.Duration) {
 	b := a.batch
-	if s.c.policies.learn(p.PolicySets()) {
+	if s.c.policies.learn(wire.SetsOf(p)) {
 		s.applyTimeout(b)
 	}
 	notApplied := p.Outcome == api.NotApplied

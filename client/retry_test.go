@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // The client gets the stored reply to its first attempt, which says that nothing was applied. So it must
@@ -21,7 +22,7 @@ import (
 func TestStoredRefusalIsRetried(t *testing.T) {
 	f := newFake(t, 3, 1)
 	f.full = true
-	f.inject(func(int, *api.Batch) *fault {
+	f.inject(func(int, *wire.Batch) *fault {
 		return &fault{loseReply: f.batchCount() == 1, then: func() { f.locked(func() { f.full = false }) }}
 	})
 	expectAllowed(t, f.client(t), "k")
@@ -41,7 +42,7 @@ func TestRetriedTakeIsChargedOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newInMemoryFake(t, 1, 1)
-				f.inject(func(int, *api.Batch) *fault {
+				f.inject(func(int, *wire.Batch) *fault {
 					if f.batchCount() <= 3 {
 						return &ft
 					}
@@ -60,7 +61,7 @@ func TestRetryAfterIsObeyed(t *testing.T) {
 		f := newInMemoryFake(t, 2, 1)
 		c := f.client(t)
 		var attempts atomic.Int32
-		f.inject(func(int, *api.Batch) *fault {
+		f.inject(func(int, *wire.Batch) *fault {
 			if attempts.Add(1) > 1 {
 				return nil
 			}
@@ -81,8 +82,8 @@ func TestFailingBatchDoesNotBlockOthers(t *testing.T) {
 	c := f.client(t)
 	expectAllowed(t, c, "k")
 	var refused atomic.Int32
-	f.inject(func(_ int, b *api.Batch) *fault {
-		if op, _, _ := api.DecodeOp(b.Ops); op.Key != "stuck" {
+	f.inject(func(_ int, b *wire.Batch) *fault {
+		if op, _, _ := wire.DecodeOp(b.Ops); op.Key != "stuck" {
 			return nil
 		}
 		refused.Add(1)
@@ -118,7 +119,7 @@ func TestChargesAddUpUnderFaults(t *testing.T) {
 		defer mu.Unlock()
 		return rnd.IntN(n)
 	}
-	f.inject(func(_ int, b *api.Batch) *fault {
+	f.inject(func(_ int, b *wire.Batch) *fault {
 		switch randN(16) {
 		case 0:
 			return &fault{loseReply: true}
@@ -204,7 +205,7 @@ func TestStaleSessionAfterALostReplyLeavesTheOutcomeUnknown(t *testing.T) {
 	f := newFake(t, 1, 1)
 	c := f.client(t)
 	var attempts atomic.Int32
-	f.inject(func(int, *api.Batch) *fault {
+	f.inject(func(int, *wire.Batch) *fault {
 		if attempts.Add(1) == 1 {
 			return &fault{loseReply: true}
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestSendsToTheLeader(t *testing.T) {
@@ -132,15 +133,15 @@ func TestTakesFollowSlotMapChanges(t *testing.T) {
 func TestMovedItemsAreSentAgain(t *testing.T) {
 	f := newFake(t, 1, 1)
 	var replies atomic.Int32
-	f.handleBatch = func(w http.ResponseWriter, b *api.Batch) bool {
+	f.handleBatch = func(w http.ResponseWriter, b *wire.Batch) bool {
 		if replies.Add(1) > 1 {
 			return false
 		}
-		reply := api.BeginReply(nil, b.N, api.Commit{Shard: 1, Index: 1})
+		reply := wire.BeginReply(nil, b.N, api.Commit{Shard: 1, Index: 1})
 		for range b.N {
-			reply = api.AppendResult(reply, &api.Result{Status: api.StatusError, Code: api.NotLeader, Detail: "the slot has moved"})
+			reply = wire.AppendResult(reply, &wire.Result{Status: wire.StatusError, Code: api.NotLeader, Detail: "the slot has moved"})
 		}
-		w.Write(api.FinishReply(reply, 0, nil))
+		w.Write(wire.FinishReply(reply, 0, nil))
 		return true
 	}
 	c := f.client(t)
@@ -155,7 +156,7 @@ func TestMovedBatchWithUnknownOutcomeFails(t *testing.T) {
 	c := f.client(t)
 	k := f.keyIn(1, 1)
 	expectAllowed(t, c, k)
-	f.inject(func(int, *api.Batch) *fault {
+	f.inject(func(int, *wire.Batch) *fault {
 		return &fault{loseReply: true, then: func() {
 			f.locked(func() {
 				f.slots = api.SlotMap{Version: 1, Ranges: []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: 2}}}
@@ -177,7 +178,7 @@ func TestImpatientClientLeavesAFrozenLeader(t *testing.T) {
 		f := newInMemoryFake(t, 3, 1)
 		c := f.client(t, client.WithTimeout(100*time.Millisecond))
 		mustTake(t, c, "api", "k") // on node 1
-		f.inject(func(node int, _ *api.Batch) *fault {
+		f.inject(func(node int, _ *wire.Batch) *fault {
 			if node == 1 {
 				return &fault{wait: make(chan struct{})}
 			}

@@ -127,7 +127,7 @@ func (s *stream) readResponses() {
 			return
 		}
 		if frame.Status == http.StatusOK {
-			r.reply, r.err = api.DecodeReply(body)
+			r.reply, r.err = wire.DecodeReply(body)
 		} else if r.problem = decodeProblem(body); r.problem != nil {
 			r.problem.RetryAfter = time.Duration(frame.RetryAfter) * time.Second
 		} else {

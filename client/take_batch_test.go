@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestEachRequestOfABatchHasItsOwnError(t *testing.T) {
@@ -64,7 +65,7 @@ func TestAtomicBatchNeedsOneShard(t *testing.T) {
 	c := f.client(t)
 	ctx := longDeadline(t)
 	var atomics atomic.Int32
-	f.inject(func(_ int, b *api.Batch) *fault {
+	f.inject(func(_ int, b *wire.Batch) *fault {
 		if b.Atomic {
 			atomics.Add(1)
 		}

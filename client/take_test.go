@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestTakePeekAndResetReportTheBucketState(t *testing.T) {
@@ -155,7 +156,7 @@ func TestConcurrentTakesShareABatch(t *testing.T) {
 	// The first batch stays in flight until all other takes are queued.
 	gate := make(chan struct{})
 	arrived := make(chan int, 1000)
-	f.inject(func(_ int, b *api.Batch) *fault {
+	f.inject(func(_ int, b *wire.Batch) *fault {
 		arrived <- b.N
 		return &fault{wait: gate}
 	})

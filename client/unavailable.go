@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Rule is a failure rule: it decides a take if the store does not respond. Policies set it with
@@ -45,18 +46,18 @@ func isAuthError(err error) bool {
 // hasFailureRule reports whether a failure rule may decide a take. Then the client's timeout applies even if the
 // context has a later deadline.
 func (c *Client) hasFailureRule(it *item) bool {
-	if it.Kind != api.Take || it.inline || it.atomic {
+	if it.Kind != wire.Take || it.inline || it.atomic {
 		return false
 	}
 	if set := c.policies.get(it.policy); set != nil {
-		return set.Unavailable != api.FailClosed
+		return set.Unavailable != wire.FailClosed
 	}
 	return c.defaultRule == Open
 }
 
 // decideWithoutStore decides a take or peek that failed with err. If it can't, it returns err.
 func (c *Client) decideWithoutStore(ctx context.Context, it *item, err error) (d Decision, _ error) {
-	if !isUnavailable(err) || it.inline || it.Kind != api.Take && it.Kind != api.Peek {
+	if !isUnavailable(err) || it.inline || it.Kind != wire.Take && it.Kind != wire.Peek {
 		return d, err
 	}
 	if c.policies.get(it.policy) == nil && errors.Is(err, errBreakerOpen) && ctx.Err() == nil {
@@ -70,7 +71,7 @@ func (c *Client) decideWithoutStore(ctx context.Context, it *item, err error) (d
 		return d, err
 	}
 	var local membucket.Decision
-	if set.Mode == api.Soft {
+	if set.Mode == wire.ModeSoft {
 		local = c.memory.Decide(it.policy, &it.Op, set)
 	}
 	if !local.Final() {
@@ -78,7 +79,7 @@ func (c *Client) decideWithoutStore(ctx context.Context, it *item, err error) (d
 		local = c.memory.ApplyFailureRule(it.policy, &it.Op, set, outage)
 	}
 	switch {
-	case local.Source == api.FromOpen:
+	case local.Source == wire.FromOpen:
 		open.Mode, open.PolicyRevision = set.ModeName(), set.Revision
 		return open, nil
 	case d.setFromMemory(it, &local):

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const rules = `
@@ -137,21 +138,21 @@ func TestFailureRulesIgnoreResetsAndAtomicBatches(t *testing.T) {
 // starts during an outage.
 func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		set := func(policy string, revision uint64, rule uint8) api.SetInfo {
-			return api.SetInfo{Policy: policy, Revision: revision, Unavailable: rule,
-				Limits: []api.LimitInfo{{Name: "only", Rate: 1, Per: int64(time.Hour), Burst: 2}}}
+		set := func(policy string, revision uint64, rule wire.FailureRule) wire.SetInfo {
+			return wire.SetInfo{Policy: policy, Revision: revision, Unavailable: rule,
+				Limits: []wire.LimitInfo{{Name: "only", Rate: 1, Per: int64(time.Hour), Burst: 2}}}
 		}
-		told := []api.SetInfo{
-			set("local", 7, api.FailLocal),
-			set("closed", 8, api.FailClosed),
-			set("local", 6, api.FailOpen),
-			set("closed", 5, api.FailOpen),
+		told := []wire.SetInfo{
+			set("local", 7, wire.FailLocal),
+			set("closed", 8, wire.FailClosed),
+			set("local", 6, wire.FailOpen),
+			set("closed", 5, wire.FailOpen),
 		}
 		f := newInMemoryFake(t, 3, 1)
-		f.inject(func(int, *api.Batch) *fault {
+		f.inject(func(int, *wire.Batch) *fault {
 			p := api.NewProblem(api.NoLeader, "nobody leads")
 			for i := range told { // the older revisions come from a node that lags
-				p.Policies = api.AppendSetInfo(p.Policies, &told[i])
+				p.Policies = wire.AppendSetInfo(p.Policies, &told[i])
 			}
 			p.Policies = append(p.Policies, "trailing bytes that are no policy"...)
 			return &fault{problem: p}
@@ -216,7 +217,7 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 		}
 
 		store.SetOutage(rltest.NoLeader)
-		if a := c.Decide(ctx, []api.Call{{Policy: "local", Op: api.Op{Kind: api.Peek, Key: "peeked"}}})[0]; !a.Allowed {
+		if a := c.Decide(ctx, []wire.Call{{Policy: "local", Op: wire.Op{Kind: wire.Peek, Key: "peeked"}}})[0]; !a.Allowed {
 			t.Errorf("a peek: got %+v, want it allowed", a)
 		}
 		for key, opts := range map[string][]client.TakeOption{"new": nil, "peeked": nil, "anonymous": {client.Anonymous()}} {
@@ -290,8 +291,8 @@ func TestLocalPeekSaysWhetherATakeWouldBeAllowed(t *testing.T) {
 		mustTake(t, c, "api", "k")
 		store.SetOutage(rltest.NoLeader)
 		for cost, want := range map[int64]bool{2: true, 3: false} {
-			peek := api.Call{Policy: "api", Op: api.Op{Kind: api.Peek, Key: "k", Cost: cost}}
-			if a := c.Decide(t.Context(), []api.Call{peek})[0]; a.Err != nil || a.Allowed != want {
+			peek := wire.Call{Policy: "api", Op: wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}}
+			if a := c.Decide(t.Context(), []wire.Call{peek})[0]; a.Err != nil || a.Allowed != want {
 				t.Errorf("cost %d: got %+v, want allowed=%v", cost, a, want)
 			}
 		}

@@ -13,11 +13,12 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // sendAs sends a binary batch with a token.
-func (n *node) sendAs(secret string, b *api.Batch) ([]byte, error) {
-	req, err := http.NewRequest("POST", n.URL()+"/v1/take/batch", bytes.NewReader(api.AppendBatch(nil, b)))
+func (n *node) sendAs(secret string, b *wire.Batch) ([]byte, error) {
+	req, err := http.NewRequest("POST", n.URL()+"/v1/take/batch", bytes.NewReader(wire.AppendBatch(nil, b)))
 	if err != nil {
 		return nil, err
 	}
@@ -45,24 +46,24 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 	}
 	greedy, other := token("greedy"), token("other")
 	made := 0
-	reserve := func(secret string, count int) (last api.Result) {
+	reserve := func(secret string, count int) (last wire.Result) {
 		t.Helper()
-		b := new(api.Batch)
+		b := new(wire.Batch)
 		for range count {
 			made++
-			id := api.NewHoldID("k", [14]byte{byte(made), byte(made >> 8), byte(made >> 16)})
-			b.Add(api.Op{Kind: api.Reserve, Policy: b.Ref(p.Name), Key: "k", Cost: 1, Hold: &api.Hold{ID: id, TTL: api.MaxTTL}})
+			id := wire.NewHoldID("k", [14]byte{byte(made), byte(made >> 8), byte(made >> 16)})
+			b.Add(wire.Op{Kind: wire.Reserve, Policy: b.Ref(p.Name), Key: "k", Cost: 1, Hold: &wire.Hold{ID: id, TTL: api.MaxTTL}})
 		}
 		body, err := n.sendAs(secret, b)
 		if err != nil {
 			t.Fatal(err)
 		}
-		reply, err := api.DecodeReply(body)
+		reply, err := wire.DecodeReply(body)
 		if err != nil {
 			t.Fatalf("%.300s: %v", body, err)
 		}
 		for more := true; more && err == nil; {
-			var res api.Result
+			var res wire.Result
 			if more, err = reply.Next(&res); more {
 				last = res
 			}
@@ -70,7 +71,7 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 		return last
 	}
 	const tooMany = 1_000_000
-	for made < tooMany && reserve(greedy, api.MaxBatch).Status == api.StatusHeld {
+	for made < tooMany && reserve(greedy, api.MaxBatch).Status == wire.StatusHeld {
 	}
 	if res := reserve(greedy, 1); res.Code != api.TooManyRequests {
 		t.Errorf("after %d reservations, the caller gets %+v, want %s", made, res, api.TooManyRequests)
@@ -82,7 +83,7 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 		}
 		return err
 	})
-	if res := reserve(other, api.MaxBatch); res.Status != api.StatusHeld {
+	if res := reserve(other, api.MaxBatch); res.Status != wire.StatusHeld {
 		t.Errorf("another caller gets %+v, want a reservation", res)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // atomicBatch decides an atomic batch. It charges each take to a copy of its bucket, and prepares two results
@@ -138,7 +139,7 @@ func (a *atomicBatch) end(m *Machine) {
 // try is the counterpart of [Machine.applyOp]. It charges a take to its copy, and prepares its results.
 func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 	op := &t.op
-	if op.Kind != api.Take {
+	if op.Kind != wire.Take {
 		return opError{api.InvalidRequest, "an atomic batch holds takes only, not a " + op.Kind.String()}
 	}
 	if e := m.checkOp(op); e.failed() {
@@ -167,8 +168,8 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 
 	t.redirected = c.key != op.Key
 	allowed, denied := &t.ifAllowed, &t.ifDenied
-	allowed.Status, allowed.set, allowed.overflow = api.StatusAllowed, c.set, isOverflowKey(c.key)
-	denied.Status, denied.set, denied.overflow = api.StatusDenied, c.set, isOverflowKey(c.key)
+	allowed.Status, allowed.set, allowed.overflow = wire.StatusAllowed, c.set, isOverflowKey(c.key)
+	denied.Status, denied.set, denied.overflow = wire.StatusDenied, c.set, isOverflowKey(c.key)
 	c.describeWaits(denied, op)
 	c.describeBefore(denied)
 	switch wait, ok := c.spend(op); {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // ForBackup removes what a backup must not contain: request ids, sessions, settled holds and
@@ -66,7 +67,7 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, part 
 		}
 	}
 	for _, n := range m.holds.byExpiry {
-		if n.kind != api.Lease {
+		if n.kind != wire.Lease {
 			if err := s.addHold(routes[n.id.Slot()], n.hold); err != nil {
 				return err
 			}
@@ -107,7 +108,7 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 	b.place.Hash = b.set.bucketHash(keyHash)
 	m.advanceLeased(&b)
 	for i := range b.set.limits {
-		if l, v := &b.set.limits[i], &b.levels[i]; l.Algorithm == api.SlidingWindow {
+		if l, v := &b.set.limits[i], &b.levels[i]; l.Algorithm == wire.SlidingWindow {
 			l.MergeWindows(v, b.at.Now)
 		}
 	}
@@ -142,7 +143,7 @@ func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 	for _, l := range h.set.limits {
 		// Only a fraction of a charge to the previous window still counts as used. Backdate the hold, so that
 		// settling it refunds nothing.
-		if l.Algorithm == api.SlidingWindow && s.from.stamp/l.Per != old.createdAt/l.Per {
+		if l.Algorithm == wire.SlidingWindow && s.from.stamp/l.Per != old.createdAt/l.Per {
 			age = max(age, 2*l.Per)
 		}
 	}

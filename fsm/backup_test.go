@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // restoreBackup restores m into a new cluster, and returns a rig for each shard, indexed by shard number. The
@@ -69,7 +70,7 @@ func keyIn(table *[api.Slots]uint32, shard int) string {
 }
 
 // stalePeek returns the state of a bucket.
-func stalePeek(t testing.TB, m *Machine, s *policy.Set, key string) api.Result {
+func stalePeek(t testing.TB, m *Machine, s *policy.Set, key string) wire.Result {
 	t.Helper()
 	res, _ := decodeReply(t, m.StalePeek(peek(key), s))
 	return res[0]
@@ -132,7 +133,7 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key
 	}
 	for i, w := range want.Limits {
 		g := got.Limits[i]
-		if leased || edited || s.Limits[i].Algorithm == api.SlidingWindow { // these refill at a different time
+		if leased || edited || s.Limits[i].Algorithm == wire.SlidingWindow { // these refill at a different time
 			g.RetryAfter, g.ResetAfter = w.RetryAfter, w.ResetAfter
 		}
 		if g != w {
@@ -145,14 +146,14 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key
 // Time passes between saving a backup and restoring it.
 func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	daily := policy.NewSet(api.SetInfo{Policy: "daily", Revision: 1, Limits: []api.LimitInfo{
-		{Name: "a", Algorithm: api.FixedWindow, Rate: 10, Per: day, Burst: 10}}})
+	daily := policy.NewSet(wire.SetInfo{Policy: "daily", Revision: 1, Limits: []wire.LimitInfo{
+		{Name: "a", Algorithm: wire.FixedWindow, Rate: 10, Per: day, Burst: 10}}})
 	old := newRig(t)
 	noon := int64(20_000*day + day/2)
 	old.apply(EncodeClock(5*second, noon))
 	old.applyOp(5*second, daily, take("k", 4))
-	id := api.NewHoldID("k", [14]byte{1})
-	old.applyOp(5*second, daily, api.Op{Kind: api.Reserve, Key: "k", Cost: 3, Hold: &api.Hold{ID: id, TTL: 60_000}})
+	id := wire.NewHoldID("k", [14]byte{1})
+	old.applyOp(5*second, daily, wire.Op{Kind: wire.Reserve, Key: "k", Cost: 3, Hold: &wire.Hold{ID: id, TTL: 60_000}})
 
 	for _, tc := range []struct {
 		name              string
@@ -170,7 +171,7 @@ func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 		if tc.left == 10 {
 			m.applyOp(now, daily, take("k", 2))
 		}
-		if res := m.applyOp(now, daily, api.Op{Kind: api.Cancel, Hold: &api.Hold{ID: id}}); res.Status != api.StatusSettled {
+		if res := m.applyOp(now, daily, wire.Op{Kind: wire.Cancel, Hold: &wire.Hold{ID: id}}); res.Status != wire.StatusSettled {
 			t.Fatalf("%s: the reservation is lost: %+v", tc.name, res)
 		}
 		if got := stalePeek(t, m.m, daily, "k").Limits[0].Remaining; got != tc.afterCancel {
@@ -181,7 +182,7 @@ func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 
 func TestCountKeysIgnoresWarningBuckets(t *testing.T) {
 	r := newRig(t)
-	r.applyOp(0, setOf(api.LimitInfo{Name: "a", Rate: 10, Per: day, Burst: 10, WarnAt: 50}), take("k", 9))
+	r.applyOp(0, setOf(wire.LimitInfo{Name: "a", Rate: 10, Per: day, Burst: 10, WarnAt: 50}), take("k", 9))
 	if got := r.m.Stats().Buckets; got != 2 {
 		t.Fatalf("got %d buckets, want one for the key and one for its warning", got)
 	}
@@ -201,7 +202,7 @@ func TestCountKeysCountsAnonymousKeysUnderTheirPolicy(t *testing.T) {
 }
 
 func TestAPooledKeyDoesNotWarnAgainAfterARestore(t *testing.T) {
-	s := policy.NewSet(api.SetInfo{Policy: "p", Revision: 1, Pool: 1, Limits: []api.LimitInfo{
+	s := policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1, Pool: 1, Limits: []wire.LimitInfo{
 		{Name: "key", Rate: 10, Per: day, Burst: 10, WarnAt: 50},
 		{Name: "pool", Rate: 10, Per: day, Burst: 10, WarnAt: 50},
 	}})
@@ -210,7 +211,7 @@ func TestAPooledKeyDoesNotWarnAgainAfterARestore(t *testing.T) {
 		old := newRig(t)
 		old.applyOp(0, s, take(key, 8))
 		r := restoreBackup(t, rand.New(rand.NewPCG(1, 2)), old.m, 2, 0, 0)[routes[s.Slot(key)]]
-		checkResult(t, key, r.applyOp(0, s, take(key, 1)), api.StatusAllowed, 1, 1)
+		checkResult(t, key, r.applyOp(0, s, take(key, 1)), wire.StatusAllowed, 1, 1)
 		if before, after := len(old.last.Events), len(r.last.Events); before != 2 || after != 0 {
 			t.Errorf("%s: got %d warnings before the restore and %d after, want 2 and 0", key, before, after)
 		}

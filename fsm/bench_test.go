@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // workload is a populated machine, with entries of takes that can be applied repeatedly.
@@ -23,7 +24,7 @@ func newWorkload(t testing.TB, keys, ops, entries int) *workload {
 	set := []*policy.Set{testSet("api", 1, 100, second, 1_000_000)}
 	name := func(i int) string { return fmt.Sprintf("user:%08d", i) }
 	for i := 0; i < keys; {
-		var b api.Batch
+		var b wire.Batch
 		for range min(api.MaxBatch, keys-i) {
 			b.Add(take(name(i), 1000))
 			i++
@@ -37,7 +38,7 @@ func newWorkload(t testing.TB, keys, ops, entries int) *workload {
 		w.w.Reset()
 		const perCaller = 100
 		for left := ops; left > 0; left -= perCaller {
-			var b api.Batch
+			var b wire.Batch
 			for range min(left, perCaller) {
 				seed = seed*6364136223846793005 + 1442695040888963407
 				b.Add(take(name(int(seed>>33)%keys), 1))
@@ -69,26 +70,26 @@ func BenchmarkApply(b *testing.B) {
 // operations on as many keys. A pair is a hold that is made and ended, in two entries.
 func BenchmarkApplyKinds(b *testing.B) {
 	const ops, hour = 1000, 3600 * int64(second)
-	limit := func(algorithm uint8) api.LimitInfo {
-		return api.LimitInfo{Name: fmt.Sprintf("l%d", algorithm), Algorithm: algorithm, Rate: 1e9, Per: hour, Burst: 1e9}
+	limit := func(algorithm wire.Algorithm) wire.LimitInfo {
+		return wire.LimitInfo{Name: fmt.Sprintf("l%d", algorithm), Algorithm: algorithm, Rate: 1e9, Per: hour, Burst: 1e9}
 	}
-	token, fixed, sliding := limit(api.TokenBucket), limit(api.FixedWindow), limit(api.SlidingWindow)
+	token, fixed, sliding := limit(wire.TokenBucket), limit(wire.FixedWindow), limit(wire.SlidingWindow)
 	plain := setOf(token)
 	leased := plain.SetInfo
-	leased.Mode, leased.LeaseTTL = api.Leased, 5000
+	leased.Mode, leased.LeaseTTL = wire.ModeLeased, 5000
 	key := func(i int) string { return fmt.Sprintf("user:%08d", i) }
-	id := func(n, i int) api.HoldID {
-		return api.NewHoldID(key(i), [14]byte{byte(n), byte(n >> 8), byte(n >> 16), byte(i), byte(i >> 8)})
+	id := func(n, i int) wire.HoldID {
+		return wire.NewHoldID(key(i), [14]byte{byte(n), byte(n >> 8), byte(n >> 16), byte(i), byte(i >> 8)})
 	}
-	type opMaker func(round, i int) api.Op
-	takes := func(_, i int) api.Op { return take(key(i), 1) }
-	hold := func(kind api.Kind) opMaker {
-		return func(n, i int) api.Op {
-			return api.Op{Kind: kind, Key: key(i), Cost: 1, Hold: &api.Hold{ID: id(n, i), TTL: 5000}}
+	type opMaker func(round, i int) wire.Op
+	takes := func(_, i int) wire.Op { return take(key(i), 1) }
+	hold := func(kind wire.Kind) opMaker {
+		return func(n, i int) wire.Op {
+			return wire.Op{Kind: kind, Key: key(i), Cost: 1, Hold: &wire.Hold{ID: id(n, i), TTL: 5000}}
 		}
 	}
-	end := func(kind api.Kind) opMaker {
-		return func(n, i int) api.Op { return api.Op{Kind: kind, Cost: 1, Hold: &api.Hold{ID: id(n, i)}} }
+	end := func(kind wire.Kind) opMaker {
+		return func(n, i int) wire.Op { return wire.Op{Kind: kind, Cost: 1, Hold: &wire.Hold{ID: id(n, i)}} }
 	}
 	for _, kind := range []struct {
 		name string
@@ -99,28 +100,28 @@ func BenchmarkApplyKinds(b *testing.B) {
 		{"take of a fixed window", setOf(fixed), []opMaker{takes}},
 		{"take of a sliding window", setOf(sliding), []opMaker{takes}},
 		{"take of all three", setOf(token, fixed, sliding), []opMaker{takes}},
-		{"take that may wait", plain, []opMaker{func(_, i int) api.Op {
+		{"take that may wait", plain, []opMaker{func(_, i int) wire.Op {
 			op := take(key(i), 1)
 			op.MaxWait = 1000
 			return op
 		}}},
-		{"pair of a reservation", plain, []opMaker{hold(api.Reserve), end(api.Settle)}},
-		{"pair of a permit", setOf(api.LimitInfo{Name: "c", Algorithm: api.Concurrency, Burst: 10}),
-			[]opMaker{hold(api.Acquire), end(api.Release)}},
-		{"pair of a lease", policy.NewSet(leased), []opMaker{func(n, i int) api.Op {
-			op := hold(api.Lease)(n, i)
+		{"pair of a reservation", plain, []opMaker{hold(wire.Reserve), end(wire.Settle)}},
+		{"pair of a permit", setOf(wire.LimitInfo{Name: "c", Algorithm: wire.Concurrency, Burst: 10}),
+			[]opMaker{hold(wire.Acquire), end(wire.Release)}},
+		{"pair of a lease", policy.NewSet(leased), []opMaker{func(n, i int) wire.Op {
+			op := hold(wire.Lease)(n, i)
 			op.Hold.Need = 1
 			return op
-		}, end(api.Settle)}},
-		{"sync of a soft bucket", plain, []opMaker{func(_, i int) api.Op {
-			return api.Op{Kind: api.Sync, Key: key(i), Cost: 1, Instance: 1}
+		}, end(wire.Settle)}},
+		{"sync of a soft bucket", plain, []opMaker{func(_, i int) wire.Op {
+			return wire.Op{Kind: wire.Sync, Key: key(i), Cost: 1, Instance: 1}
 		}}},
 	} {
 		b.Run(kind.name, func(b *testing.B) {
 			r := newRig(b)
 			round := func(n int, apply func(entry []byte) [][]byte) (replies [][]byte) {
 				for _, op := range kind.ops {
-					var batch api.Batch
+					var batch wire.Batch
 					for i := range ops {
 						batch.Add(op(n, i))
 					}
@@ -133,7 +134,7 @@ func BenchmarkApplyKinds(b *testing.B) {
 			for _, reply := range round(0, r.apply) {
 				results, _ := decodeReply(b, reply)
 				for i := range results {
-					if s := results[i].Status; s == api.StatusDenied || s == api.StatusError {
+					if s := results[i].Status; s == wire.StatusDenied || s == wire.StatusError {
 						b.Fatalf("operation %d is %v: %v", i, s, results[i].Code)
 					}
 				}
@@ -173,7 +174,7 @@ func BenchmarkTokenBucketTake(b *testing.B) {
 
 func BenchmarkEntryWriter(b *testing.B) {
 	set := []*policy.Set{testSet("api", 1, 100, second, 200)}
-	var batch api.Batch
+	var batch wire.Batch
 	for i := range 100 {
 		batch.Add(take(fmt.Sprintf("user:%08d", i), 1))
 	}

@@ -5,6 +5,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // bucket is the unpacked state of one key under one policy.
@@ -150,7 +151,7 @@ func (b *bucket) retryAfter(wait uint64, cost price, maxWait int64) uint64 {
 	}
 	retry := wait - min(wait, uint64(maxWait)*millisecond)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.Algorithm == api.SlidingWindow && passesAt >= l.Per { // it lends one window ahead
+		if l := &b.set.limits[i]; l.Algorithm == wire.SlidingWindow && passesAt >= l.Per { // it lends one window ahead
 			begins := (passesAt/l.Per - 1) * l.Per
 			retry = max(retry, begins-min(begins, b.at.Now))
 		}
@@ -188,7 +189,7 @@ func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.Algorithm != api.Concurrency {
+		if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
 			least = min(least, l.Credit(b.levels[i], b.at.Now))
 		}
 	}

@@ -1,13 +1,14 @@
 package fsm
 
 import (
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // take applies a take and describes the bucket in res. It reports whether b has changed.
 func (b *bucket) take(op *operation, res *result) (changed bool, e opError) {
-	res.Status = api.StatusAllowed
+	res.Status = wire.StatusAllowed
 	cost := priceOf(op)
 	switch tooHigh := cost.checkBurst(b.set); {
 	case b.set.off:
@@ -45,14 +46,14 @@ func (b *bucket) take(op *operation, res *result) (changed bool, e opError) {
 func (b *bucket) deny(res *result, cost price, maxWait int64) {
 	res.Shadowed = b.set.shadow
 	if !res.Shadowed {
-		res.Status = api.StatusDenied
+		res.Status = wire.StatusDenied
 	}
 	b.describeDenial(res, cost, maxWait)
 }
 
 // peek describes the bucket in res, for a take of op.Cost.
 func (b *bucket) peek(op *operation, res *result) opError {
-	res.Status = api.StatusState
+	res.Status = wire.StatusState
 	switch {
 	case op.Cost > b.set.minBurst && b.set.enforced():
 		return errExceedsBurst(op.Cost, b.set.minBurst, b.set)
@@ -69,7 +70,7 @@ func (b *bucket) peek(op *operation, res *result) opError {
 // refund gives cost tokens back to every limit, and describes the bucket in res. It returns
 // false if every limit was full.
 func (b *bucket) refund(res *result, cost price) (changed bool) {
-	res.Status = api.StatusRefunded
+	res.Status = wire.StatusRefunded
 	var given [maxLimits]int64
 	for i := range b.set.limits {
 		l, v := &b.set.limits[i], &b.levels[i]
@@ -89,7 +90,7 @@ func (b *bucket) sync(op *operation, res *result) (changed bool, e opError) {
 	if (b.set.concurrency || b.set.pooled) && !b.set.off {
 		return false, errNotFromMemory(b.set)
 	}
-	res.Status = api.StatusState
+	res.Status = wire.StatusState
 	changed = op.Cost > 0 && !b.set.off
 	if changed {
 		b.chargeSpent(op.Cost)
@@ -116,12 +117,12 @@ func (b *bucket) describe(res *result, nextCost int64) {
 		if b.leasedTokens != 0 {
 			reset = b.untilFresh(i)
 		}
-		res.Limits = append(res.Limits, api.LimitValues{
+		res.Limits = append(res.Limits, wire.LimitValues{
 			Remaining:  max(0, left),
 			RetryAfter: micros(retry),
 			ResetAfter: micros(reset),
 		})
-		if i == 0 || api.Tighter(left, l.Burst, least, b.set.limits[res.Binding].Burst) {
+		if i == 0 || tokenmath.Tighter(left, l.Burst, least, b.set.limits[res.Binding].Burst) {
 			res.Binding, least = i, left
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestACorruptBucketIsReplaced(t *testing.T) {
@@ -42,7 +42,7 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 				want := tt.want
 				switch found {
 				case "by a take":
-					if res := r.applyOp(1, set, take(key, 5)); res.Status != api.StatusAllowed {
+					if res := r.applyOp(1, set, take(key, 5)); res.Status != wire.StatusAllowed {
 						t.Fatalf("got %+v, want a fresh bucket to allow the take", res)
 					}
 				case "by a tick":

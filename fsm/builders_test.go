@@ -6,6 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const second = 1_000_000_000
@@ -13,47 +14,47 @@ const second = 1_000_000_000
 // testSet returns a set of token buckets named a, b and so on. numbers lists the rate, period (in
 // nanoseconds) and burst of each.
 func testSet(name string, revision uint64, numbers ...int64) *policy.Set {
-	info := api.SetInfo{Policy: name, Revision: revision}
+	info := wire.SetInfo{Policy: name, Revision: revision}
 	for i := 0; i < len(numbers); i += 3 {
-		info.Limits = append(info.Limits, api.LimitInfo{
+		info.Limits = append(info.Limits, wire.LimitInfo{
 			Name: string(rune('a' + i/3)), Rate: numbers[i], Per: numbers[i+1], Burst: numbers[i+2],
 		})
 	}
 	return policy.NewSet(info)
 }
 
-func setOf(limits ...api.LimitInfo) *policy.Set {
-	return policy.NewSet(api.SetInfo{Policy: "p", Revision: 1, Limits: limits})
+func setOf(limits ...wire.LimitInfo) *policy.Set {
+	return policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1, Limits: limits})
 }
 
-func batchOf(ops ...api.Op) *api.Batch {
-	b := new(api.Batch)
+func batchOf(ops ...wire.Op) *wire.Batch {
+	b := new(wire.Batch)
 	for _, op := range ops {
 		b.Add(op)
 	}
 	return b
 }
 
-func take(key string, cost int64) api.Op { return api.Op{Kind: api.Take, Key: key, Cost: cost} }
+func take(key string, cost int64) wire.Op { return wire.Op{Kind: wire.Take, Key: key, Cost: cost} }
 
-func peek(key string) api.Op { return api.Op{Kind: api.Peek, Key: key} }
+func peek(key string) wire.Op { return wire.Op{Kind: wire.Peek, Key: key} }
 
-func holdID(key string, n byte) api.HoldID { return api.NewHoldID(key, [14]byte{n}) }
+func holdID(key string, n byte) wire.HoldID { return wire.NewHoldID(key, [14]byte{n}) }
 
-func reserve(key string, n byte, cost, ttlMS int64) api.Op {
-	return api.Op{Kind: api.Reserve, Key: key, Cost: cost, Hold: &api.Hold{ID: holdID(key, n), TTL: ttlMS}}
+func reserve(key string, n byte, cost, ttlMS int64) wire.Op {
+	return wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: &wire.Hold{ID: holdID(key, n), TTL: ttlMS}}
 }
 
-func acquire(key string, n byte, ttlMS int64) api.Op {
-	return api.Op{Kind: api.Acquire, Key: key, Cost: 1, Hold: &api.Hold{ID: holdID(key, n), TTL: ttlMS}}
+func acquire(key string, n byte, ttlMS int64) wire.Op {
+	return wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: &wire.Hold{ID: holdID(key, n), TTL: ttlMS}}
 }
 
-func settle(key string, n byte, cost int64) api.Op {
-	return api.Op{Kind: api.Settle, Cost: cost, Hold: &api.Hold{ID: holdID(key, n)}}
+func settle(key string, n byte, cost int64) wire.Op {
+	return wire.Op{Kind: wire.Settle, Cost: cost, Hold: &wire.Hold{ID: holdID(key, n)}}
 }
 
-func lease(key string, n byte, want, need, ttlMS int64) api.Op {
-	return api.Op{Kind: api.Lease, Key: key, Cost: want, Hold: &api.Hold{ID: holdID(key, n), TTL: ttlMS, Need: need}}
+func lease(key string, n byte, want, need, ttlMS int64) wire.Op {
+	return wire.Op{Kind: wire.Lease, Key: key, Cost: want, Hold: &wire.Hold{ID: holdID(key, n), TTL: ttlMS, Need: need}}
 }
 
 // ownAllSlots returns an entry that assigns every slot to the test shard.

@@ -1,8 +1,8 @@
 package fsm
 
 import (
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // The concurrency limit allows at most burst live permits. A permit takes one slot, whatever
@@ -21,7 +21,7 @@ func (hs *holdStore) attachPermits(b *bucket) {
 	held := int64(len(b.permits))
 	for i := range b.set.limits {
 		l := &b.set.limits[i]
-		if l.Algorithm != api.Concurrency {
+		if l.Algorithm != wire.Concurrency {
 			continue
 		}
 		v := algorithm.Level{Tokens: l.Burst - held}
@@ -35,7 +35,7 @@ func (hs *holdStore) attachPermits(b *bucket) {
 // clearPermits resets the concurrency levels to fresh, which is how they are stored.
 func (b *bucket) clearPermits() {
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.Algorithm == api.Concurrency {
+		if l := &b.set.limits[i]; l.Algorithm == wire.Concurrency {
 			b.levels[i] = algorithm.Level{Tokens: l.Burst}
 		}
 	}
@@ -49,7 +49,7 @@ func (b *bucket) describePermits(res *result) {
 		last = b.permits[n-1].expires - b.at.Now
 	}
 	for i := range b.set.limits {
-		if b.set.limits[i].Algorithm == api.Concurrency {
+		if b.set.limits[i].Algorithm == wire.Concurrency {
 			res.Limits[i].ResetAfter = micros(last)
 		}
 	}

@@ -64,8 +64,8 @@ func hashID(id string, caller uint64) uint64 { return api.Hash(id) ^ caller }
 
 // fingerprint identifies an operation. A retry has the same fingerprint, even if the policy was edited in
 // between.
-func fingerprint(kind api.Kind, s *limitSet, keyHash uint64, cost price) uint64 {
-	if kind == api.Lease { // its hold doesn't record how much it asked for
+func fingerprint(kind wire.Kind, s *limitSet, keyHash uint64, cost price) uint64 {
+	if kind == wire.Lease { // its hold doesn't record how much it asked for
 		cost.defaultCost = 0
 	}
 	kindAndPolicy := mix(s.nameHash + uint64(kind))
@@ -113,7 +113,7 @@ func (d *dedup) add(op *operation, res *result, commit api.Commit) {
 		rec = binary.AppendUvarint(rec, v.RetryAfter)
 		rec = binary.AppendUvarint(rec, v.ResetAfter)
 	}
-	if res.Status == api.StatusHeld {
+	if res.Status == wire.StatusHeld {
 		rec = append(rec, res.outcome.ID[:]...)
 	}
 	d.scratch = rec
@@ -192,8 +192,8 @@ func decodeDedupRecord(rec []byte, res *result) int {
 		r.Bytes(8)
 	}
 	res.overflow = status&dedupOverflow != 0
-	res.Result = api.Result{
-		Status: api.Status(status &^ (dedupOverflow | dedupHasWait | dedupShadowed)), Binding: int(binding), Limits: res.Limits[:0],
+	res.Result = wire.Result{
+		Status: wire.Status(status &^ (dedupOverflow | dedupHasWait | dedupShadowed)), Binding: int(binding), Limits: res.Limits[:0],
 		Duplicate: true, OwnCommit: true, Shadowed: status&dedupShadowed != 0,
 		Commit:   api.Commit{Shard: uint32(r.Fixed(4)), Index: r.Fixed(8), Offset: uint32(r.Fixed(4)), TimeNS: r.Fixed(8)},
 		Refunded: int64(r.Uvarint()),
@@ -202,10 +202,10 @@ func decodeDedupRecord(rec []byte, res *result) int {
 		res.Wait = r.Uvarint()
 	}
 	for range limits {
-		values := api.LimitValues{Remaining: int64(r.Uvarint()), RetryAfter: r.Uvarint(), ResetAfter: r.Uvarint()}
+		values := wire.LimitValues{Remaining: int64(r.Uvarint()), RetryAfter: r.Uvarint(), ResetAfter: r.Uvarint()}
 		res.Limits = append(res.Limits, values)
 	}
-	if res.Status == api.StatusHeld {
+	if res.Status == wire.StatusHeld {
 		copy(res.outcome.ID[:], r.Bytes(16))
 	}
 	if r.Err() != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestEachCallerHasItsOwnRequestIDs(t *testing.T) {
@@ -13,9 +14,9 @@ func TestEachCallerHasItsOwnRequestIDs(t *testing.T) {
 	set := testSet("p", 1, 1, second, 100)
 	for caller := range uint64(3) {
 		for i := range 2 {
-			b := &api.Batch{Caller: caller}
-			b.Add(api.Op{Kind: api.Take, Key: fmt.Sprint(caller), Cost: 1, RequestID: "id"})
-			if res, _ := r.applyBatch(0, b, set); res[0].Duplicate != (i == 1) || res[0].Status != api.StatusAllowed {
+			b := &wire.Batch{Caller: caller}
+			b.Add(wire.Op{Kind: wire.Take, Key: fmt.Sprint(caller), Cost: 1, RequestID: "id"})
+			if res, _ := r.applyBatch(0, b, set); res[0].Duplicate != (i == 1) || res[0].Status != wire.StatusAllowed {
 				t.Errorf("take %d of caller %d: got %+v, want it allowed, and only take 2 a duplicate", i+1, caller, res[0])
 			}
 		}
@@ -25,7 +26,7 @@ func TestEachCallerHasItsOwnRequestIDs(t *testing.T) {
 // A repetition gets its first answer or an error. It must never be charged again.
 func TestADamagedRequestIDIsNotChargedAgain(t *testing.T) {
 	set := testSet("p", 1, 1, second, 5)
-	op := api.Op{Kind: api.Take, Key: "k", Cost: 2, RequestID: "id"}
+	op := wire.Op{Kind: wire.Take, Key: "k", Cost: 2, RequestID: "id"}
 	const fields = dedupHead + 1 + len("id") // status, binding limit, number of limits
 	for name, damage := range map[string]func(rec []byte){
 		"an unknown set":            func(rec []byte) { binary.LittleEndian.PutUint32(rec, 99) },
@@ -37,7 +38,7 @@ func TestADamagedRequestIDIsNotChargedAgain(t *testing.T) {
 			r := newRig(t)
 			r.applyOp(1, set, op)
 			damage(r.m.dedup.oldest().record)
-			if res := r.applyOp(1, set, op); res.Status != api.StatusError || res.Code != api.Internal {
+			if res := r.applyOp(1, set, op); res.Status != wire.StatusError || res.Code != api.Internal {
 				t.Errorf("got %+v, want %s", res, api.Internal)
 			}
 			if res := r.applyOp(1, set, peek("k")); res.Limits[0].Remaining != 3 {

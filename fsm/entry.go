@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // The entries of a bucket shard. Each begins with a header (see package header), followed by one of these
@@ -16,7 +17,7 @@ import (
 // Kind 1, ops: operations from any number of callers. Each caller has a batch.
 //
 //	uvarint  number of distinct sets of limits; each
-//	           uvarint  length, and the bytes of api.AppendSetInfo
+//	           uvarint  length, and the bytes of wire.AppendSetInfo
 //	batches, at least 1, until the end of the entry; each
 //	  u8       flags: 1 atomic, 2 session, 4 caller; other bits are 0
 //	           if session: 16 bytes id, uvarint seq, uvarint acked
@@ -25,7 +26,7 @@ import (
 //	             uvarint  index of its set in the table above
 //	  uvarint  number of operations, 1 to 10,000
 //	  uvarint  length in bytes of the operations, then the operations as in the binary
-//	           batch of package api
+//	           batch of package wire
 //
 // Kind 2, own: the slots that the shard owns from now on.
 //
@@ -82,9 +83,9 @@ func (w *EntryWriter) Reset() {
 }
 
 // Add adds b as a batch. sets has one set for each of b's policies. Add copies b and doesn't
-// check it: b must come from api.DecodeBatch or have the same form. A malformed entry stops all
+// check it: b must come from wire.DecodeBatch or have the same form. A malformed entry stops all
 // replicas of the shard.
-func (w *EntryWriter) Add(b *api.Batch, sets []*policy.Set) {
+func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Set) {
 	flags := flagIf(b.Atomic, flagAtomic) | flagIf(b.Session.Seq != 0, flagSession) | flagIf(b.Caller != 0, flagCaller)
 	w.batches = append(w.batches, flags)
 	if b.Session.Seq != 0 {
@@ -98,7 +99,7 @@ func (w *EntryWriter) Add(b *api.Batch, sets []*policy.Set) {
 		w.batches = binary.AppendUvarint(w.batches, uint64(w.setIndex(s)))
 	}
 	w.batches = binary.AppendUvarint(w.batches, uint64(b.N))
-	w.batches = api.AppendBytes(w.batches, b.Ops)
+	w.batches = wire.AppendBytes(w.batches, b.Ops)
 	w.ops += b.N
 }
 
@@ -114,7 +115,7 @@ func (w *EntryWriter) setIndex(s *policy.Set) int {
 	if !ok {
 		i = len(w.byBytes)
 		w.byBytes[string(s.Encoded)] = i
-		w.sets = api.AppendBytes(w.sets, s.Encoded)
+		w.sets = wire.AppendBytes(w.sets, s.Encoded)
 	}
 	w.bySet[s] = i
 	return i

@@ -11,8 +11,8 @@ import (
 // batch is a decoded batch of an entry. Its operations are still encoded.
 type batch struct {
 	atomic  bool
-	session api.Session
-	caller  uint64      // see api.Batch
+	session wire.Session
+	caller  uint64      // see wire.Batch
 	sets    []*limitSet // of its policies
 	n       int         // operations
 	decoded int         // how many of them decodeNext has returned
@@ -96,14 +96,14 @@ func (e *opsEntry) decodeBatch(r *wire.Reader) (in batch, err error) {
 
 // decodeNext decodes the batch's next operation into op.
 func (in *batch) decodeNext(op *operation) (err error) {
-	if op.Op, in.ops, err = api.DecodeOp(in.ops); err != nil {
+	if op.Op, in.ops, err = wire.DecodeOp(in.ops); err != nil {
 		return fmt.Errorf("operation %d: %w", in.decoded, err)
 	}
 	op.caller, op.offset = in.caller, in.offset+uint32(in.decoded)
 	if op.RequestID != "" {
 		op.idHash = hashID(op.RequestID, op.caller)
 	}
-	if !op.Kind.OnHold() {
+	if !op.Kind.ActsOnHold() {
 		if op.Policy >= len(in.sets) {
 			return fmt.Errorf("operation %d: policy %d of %d", in.decoded, op.Policy, len(in.sets))
 		}

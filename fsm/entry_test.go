@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // bodyEntry returns an entry with a valid header and this body.
@@ -19,15 +20,15 @@ func bodyEntry(kind uint8, body []byte) []byte {
 
 func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 	set := testSet("p", 1, 1, second, 5)
-	batch := func(change func(b *api.Batch)) []byte {
-		var b api.Batch
+	batch := func(change func(b *wire.Batch)) []byte {
+		var b wire.Batch
 		b.Add(take("k", 1))
 		change(&b)
 		var w EntryWriter
 		w.Add(&b, []*policy.Set{set})
 		return w.Seal(7)
 	}
-	good := batch(func(*api.Batch) {})
+	good := batch(func(*wire.Batch) {})
 	withByte := func(i int, v byte) []byte {
 		e := bytes.Clone(good)
 		e[i] = v
@@ -36,7 +37,7 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 	}
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)-1] ^= 1
-	notCanonical := api.AppendBytes([]byte{1}, append(bytes.Clone(set.Encoded), 0))
+	notCanonical := wire.AppendBytes([]byte{1}, append(bytes.Clone(set.Encoded), 0))
 	for _, tt := range []struct {
 		name  string
 		entry []byte
@@ -52,12 +53,12 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 		{"a set that is not canonical", bodyEntry(kindOps, notCanonical), "canonical"},
 		{"unknown flags", bodyEntry(kindOps, []byte{0, 8}), "flags"},
 		{"a set that is not in the table", bodyEntry(kindOps, []byte{0, 0, 1, 0, 1, 3, 0, 0, 0}), "set 0 of 0"},
-		{"a policy that is not in the batch", batch(func(b *api.Batch) { b.Ops[1] = 1 }), "policy 1 of 1"},
-		{"no operations", batch(func(b *api.Batch) { b.N = 0 }), "0 operations"},
-		{"too many operations for the bytes", batch(func(b *api.Batch) { b.N = 9 }), "malformed"},
-		{"more operations than announced", batch(func(b *api.Batch) { b.Add(take("l", 1)); b.N = 1 }), "bytes after its last operation"},
-		{"an unknown operation", batch(func(b *api.Batch) { b.Ops[0] = 15 }), "unknown operation"},
-		{"a session that acknowledges itself", batch(func(b *api.Batch) { b.Session = api.Session{Seq: 1, Acked: 1} }), "acknowledged"},
+		{"a policy that is not in the batch", batch(func(b *wire.Batch) { b.Ops[1] = 1 }), "policy 1 of 1"},
+		{"no operations", batch(func(b *wire.Batch) { b.N = 0 }), "0 operations"},
+		{"too many operations for the bytes", batch(func(b *wire.Batch) { b.N = 9 }), "malformed"},
+		{"more operations than announced", batch(func(b *wire.Batch) { b.Add(take("l", 1)); b.N = 1 }), "bytes after its last operation"},
+		{"an unknown operation", batch(func(b *wire.Batch) { b.Ops[0] = 15 }), "unknown operation"},
+		{"a session that acknowledges itself", batch(func(b *wire.Batch) { b.Session = wire.Session{Seq: 1, Acked: 1} }), "acknowledged"},
 		{"a tick with a body", bodyEntry(kindTick, []byte{1}), "must have no body"},
 		{"ranges cut short", bodyEntry(kindOwn, []byte{1, 1, 0}), "unexpected end"},
 		{"a slot that does not exist", EncodeOwn(7, 1, []api.SlotRange{{From: 0, To: api.Slots, Shard: 1}}), "slots 0 to 4096"},
@@ -85,7 +86,7 @@ func TestTheEntryWriterKeepsEqualSetsOnce(t *testing.T) {
 	var w EntryWriter
 	for range 2 { // the second time with its memory reused
 		w.Reset()
-		var b api.Batch
+		var b wire.Batch
 		b.Add(take("k", 1))
 		w.Add(&b, []*policy.Set{testSet("p", 1, 1, second, 5)})
 		one := w.Size()

@@ -4,14 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func fixedWindow(per int64) *policy.Set {
-	return policy.NewSet(api.SetInfo{
+	return policy.NewSet(wire.SetInfo{
 		Policy: "w",
-		Limits: []api.LimitInfo{{Name: "w", Algorithm: api.FixedWindow, Rate: 2, Per: per, Burst: 2}},
+		Limits: []wire.LimitInfo{{Name: "w", Algorithm: wire.FixedWindow, Rate: 2, Per: per, Burst: 2}},
 	})
 }
 
@@ -42,19 +42,19 @@ func TestWindowsAreRightAfterTheClockIsSetBack(t *testing.T) {
 			r.applyOp(0, set, take("k", 2))
 			r.apply(EncodeClock(0, at("2027-01-04 10:00:00")))
 			r.apply(EncodeTick(0)) // must not delete the bucket
-			if tt.used && r.applyOp(0, set, take("k", 2)).Status != api.StatusAllowed {
+			if tt.used && r.applyOp(0, set, take("k", 2)).Status != wire.StatusAllowed {
 				t.Fatal("no window began when the clock was set ahead")
 			}
 			const now = 60 * second
 			r.apply(EncodeClock(now, begin+now))
 			wait := uint64(at(tt.next) - begin - now)
-			if res := r.applyOp(now, set, take("k", 1)); res.Status != api.StatusDenied || res.Limits[0].RetryAfter != wait/1000 {
+			if res := r.applyOp(now, set, take("k", 1)); res.Status != wire.StatusDenied || res.Limits[0].RetryAfter != wait/1000 {
 				t.Errorf("got %+v, want a wait of %v", res, time.Duration(wait))
 			}
-			if res := r.applyOp(now+wait-1, set, take("k", 1)); res.Status != api.StatusDenied {
+			if res := r.applyOp(now+wait-1, set, take("k", 1)); res.Status != wire.StatusDenied {
 				t.Errorf("a take passes before %s", tt.next)
 			}
-			if res := r.applyOp(now+wait, set, take("k", 1)); res.Status != api.StatusAllowed {
+			if res := r.applyOp(now+wait, set, take("k", 1)); res.Status != wire.StatusAllowed {
 				t.Errorf("no take passes at %s", tt.next)
 			}
 		})
@@ -68,7 +68,7 @@ func TestAWindowIsNotRepeatedAfterTheClockIsSetAhead(t *testing.T) {
 		r.apply(EncodeClock(0, days*day))
 		r.applyOp(0, set, take("k", 1))
 	}
-	if res := r.applyOp(0, set, take("k", 1)); res.Status != api.StatusDenied {
+	if res := r.applyOp(0, set, take("k", 1)); res.Status != wire.StatusDenied {
 		t.Errorf("a day has added its tokens twice: %+v", res)
 	}
 }
@@ -80,10 +80,10 @@ func TestNoReplyHasAZone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := policy.NewSet(api.SetInfo{
+	s := policy.NewSet(wire.SetInfo{
 		Policy: "d",
 		Zone:   rules,
-		Limits: []api.LimitInfo{{Name: "d", Algorithm: api.FixedWindow, Rate: 2, Per: day, Burst: 2}},
+		Limits: []wire.LimitInfo{{Name: "d", Algorithm: wire.FixedWindow, Rate: 2, Per: day, Burst: 2}},
 	})
 	_, reply := r.applyBatch(second, batchOf(take("k", 1)), s)
 	if reply.Sets[0].Zone != nil {

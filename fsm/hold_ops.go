@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // makeHold applies a reserve or an acquire.
@@ -21,14 +22,14 @@ func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 		return e
 	case known: // even if the policy has changed
 		res.Duplicate = true
-	case op.Kind == api.Reserve && !op.Hold.Slots && b.set.concurrency && !b.set.off:
+	case op.Kind == wire.Reserve && !op.Hold.Slots && b.set.concurrency && !b.set.off:
 		return errPermitRequired(b.set)
-	case op.Kind == api.Acquire && !b.set.concurrency:
+	case op.Kind == wire.Acquire && !b.set.concurrency:
 		return opError{api.InvalidRequest, fmt.Sprintf("policy %q has no concurrency limit, so it has no permits", b.set.name)}
 	case b.set.enforced() && tooHigh.failed():
 		return tooHigh
 	case b.set.enforced() && !b.passes(cost):
-		res.Status = api.StatusDenied
+		res.Status = wire.StatusDenied
 		b.describeDenial(res, cost, 0)
 		return opError{}
 	case !m.quota.Fits(op.caller, holdBytes+len(b.key)+len(op.Costs)):
@@ -45,7 +46,7 @@ func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 			res.Shadowed = true
 		}
 	}
-	res.Status = api.StatusHeld
+	res.Status = wire.StatusHeld
 	res.outcome.ID = op.Hold.ID
 	if res.Shadowed && !tooHigh.failed() {
 		b.describeDenial(res, cost, 0)
@@ -60,7 +61,7 @@ func (m *Machine) newHold(op *operation, b *bucket) *hold {
 	return &hold{
 		id: op.Hold.ID, kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry,
 		set: b.set, key: strings.Clone(b.key), keyHash: op.keyHash,
-		cost: op.Cost, costs: api.Costs(strings.Clone(string(op.Costs))),
+		cost: op.Cost, costs: wire.Costs(strings.Clone(string(op.Costs))),
 		createdAt: m.stamp, expires: m.expiry(op.Hold.TTL), caller: op.caller,
 	}
 }
@@ -89,7 +90,7 @@ func (hs *holdStore) isRetry(op *operation, now uint64) (bool, opError) {
 	if live := hs.byID[op.Hold.ID]; live != nil {
 		same = live.kind == op.Kind && live.fingerprint() == op.fingerprint()
 	} else if ended := hs.settled.find(op.Hold.ID, now); ended != nil {
-		same = op.Kind != api.Lease && ended.fingerprint == op.fingerprint() // settled leases are never remembered
+		same = op.Kind != wire.Lease && ended.fingerprint == op.fingerprint() // settled leases are never remembered
 	} else {
 		return false, opError{}
 	}
@@ -116,15 +117,15 @@ func (m *Machine) applyOnHold(op *operation, res *result) opError {
 	if live == nil {
 		return m.applyOnSettled(op, res)
 	}
-	wrongKind := (live.kind == api.Acquire) != actsOnPermit(op.Kind)
-	needsReservation := op.Kind == api.Extend || op.Costs != ""
+	wrongKind := (live.kind == wire.Acquire) != actsOnPermit(op.Kind)
+	needsReservation := op.Kind == wire.Extend || op.Costs != ""
 	switch {
-	case wrongKind, live.kind == api.Lease && needsReservation:
+	case wrongKind, live.kind == wire.Lease && needsReservation:
 		return errUnknownHold(op)
-	case op.Kind == api.Renew, op.Kind == api.Extend:
+	case op.Kind == wire.Renew, op.Kind == wire.Extend:
 		m.holds.renew(live, m.expiry(op.Hold.TTL))
-		res.Status = api.StatusRenewed
-	case live.kind == api.Lease:
+		res.Status = wire.StatusRenewed
+	case live.kind == wire.Lease:
 		res.reportSettled(m.settleLease(live, op.Cost))
 	case live.costs != "" && op.Cost != 0:
 		return opError{api.InvalidRequest, "the reservation has a cost per limit, so commit it with costs"}
@@ -144,7 +145,7 @@ func (m *Machine) applyOnSettled(op *operation, res *result) opError {
 	switch {
 	case ended == nil || ended.permit != actsOnPermit(op.Kind):
 		return errUnknownHold(op)
-	case ended.by != op.Kind || op.Kind == api.Settle && ended.cost != priceOf(op).id():
+	case ended.by != op.Kind || op.Kind == wire.Settle && ended.cost != priceOf(op).id():
 		return opError{api.AlreadySettled, ended.String()}
 	}
 	res.reportSettled(ended)
@@ -152,7 +153,7 @@ func (m *Machine) applyOnSettled(op *operation, res *result) opError {
 	return opError{}
 }
 
-func actsOnPermit(k api.Kind) bool { return k == api.Renew || k == api.Release }
+func actsOnPermit(k wire.Kind) bool { return k == wire.Renew || k == wire.Release }
 
 func errUnknownHold(op *operation) opError {
 	return opError{api.NotFound, op.Subject() + " is unknown: it never existed, it ended long ago, or its bucket was reset"}
@@ -161,21 +162,21 @@ func errUnknownHold(op *operation) opError {
 // reportSettled writes the outcome of a settled hold to res.
 func (res *result) reportSettled(ended *settledHold) {
 	if ended.permit {
-		res.Status = api.StatusReleased
+		res.Status = wire.StatusReleased
 		return
 	}
-	res.Status = api.StatusSettled
-	res.outcome = api.HoldOutcome{Committed: ended.committed, Refunded: ended.refunded, Charged: ended.charged}
+	res.Status = wire.StatusSettled
+	res.outcome = wire.HoldOutcome{Committed: ended.committed, Refunded: ended.refunded, Charged: ended.charged}
 }
 
-// settle ends a hold and returns its record. cost is the final cost if by is api.Settle.
-func (m *Machine) settle(live *holdNode, by api.Kind, cost price) *settledHold {
+// settle ends a hold and returns its record. cost is the final cost if by is wire.Settle.
+func (m *Machine) settle(live *holdNode, by wire.Kind, cost price) *settledHold {
 	ended := settledHold{
-		id: live.id, by: by, permit: live.kind == api.Acquire,
+		id: live.id, by: by, permit: live.kind == wire.Acquire,
 		fingerprint: live.fingerprint(), cost: cost.id(), at: m.stamp, caller: live.caller,
 	}
 	m.holds.remove(live, &m.sets)
-	if live.kind == api.Reserve && !live.uncharged {
+	if live.kind == wire.Reserve && !live.uncharged {
 		m.settleReservation(live.hold, cost, &ended)
 	}
 	return m.holds.settled.add(ended)
@@ -203,7 +204,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		var refunded, charged int64
 		if cost < estimate {
 			refunded = b.undoCharge(i, estimate-cost, h)
-		} else if charged = cost - estimate; l.Algorithm != api.Concurrency {
+		} else if charged = cost - estimate; l.Algorithm != wire.Concurrency {
 			charged = min(charged, l.Credit(b.levels[i], b.at.Now))
 			l.Charge(&b.levels[i], b.at, charged, 0)
 		}
@@ -220,17 +221,17 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 
 // expireHold settles an expired hold.
 func (m *Machine) expireHold(live *holdNode) {
-	if live.kind == api.Lease {
+	if live.kind == wire.Lease {
 		m.expireLease(live)
 		return
 	}
-	by, cost := api.Release, price{}
+	by, cost := wire.Release, price{}
 	switch {
-	case live.kind == api.Acquire:
+	case live.kind == wire.Acquire:
 	case live.cancelOnExpiry:
-		by = api.Cancel
+		by = wire.Cancel
 	default:
-		by, cost = api.Settle, live.price()
+		by, cost = wire.Settle, live.price()
 	}
 	m.settle(live, by, cost).expired = true
 }

@@ -3,14 +3,14 @@ package fsm
 import (
 	"fmt"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // settledHold records how a hold ended, so that a retry gets the same result.
 type settledHold struct {
-	id          api.HoldID
-	by          api.Kind // Settle, Cancel or Release, even if it expired
+	id          wire.HoldID
+	by          wire.Kind // Settle, Cancel or Release, even if it expired
 	permit      bool
 	expired     bool
 	fingerprint uint64 // fingerprint of the operation that made it
@@ -18,18 +18,18 @@ type settledHold struct {
 	at          uint64 // stamp
 	caller      uint64 // who made it
 
-	committed, refunded, charged int64 // see api.HoldOutcome
+	committed, refunded, charged int64 // see wire.HoldOutcome
 }
 
 // settledHolds remembers recently settled holds.
 type settledHolds struct {
 	queue[settledHold]
-	byID  map[api.HoldID]uint64 // numbers in the queue
+	byID  map[wire.HoldID]uint64 // numbers in the queue
 	quota *fair.Share
 }
 
 // find returns how a hold ended, or nil if that is not remembered.
-func (q *settledHolds) find(id api.HoldID, now uint64) *settledHold {
+func (q *settledHolds) find(id wire.HoldID, now uint64) *settledHold {
 	if n, ok := q.byID[id]; ok && !expired(q.get(n).at, now, settledWindow) {
 		return q.get(n)
 	}
@@ -63,9 +63,9 @@ func (h *settledHold) String() string {
 		return "the permit has expired"
 	case h.permit:
 		return "the permit was released"
-	case h.by == api.Cancel && h.expired:
+	case h.by == wire.Cancel && h.expired:
 		return "the reservation has expired and was cancelled"
-	case h.by == api.Cancel:
+	case h.by == wire.Cancel:
 		return "the reservation was cancelled"
 	case h.cost < 0 && h.expired:
 		return "the reservation has expired and was committed with its costs"

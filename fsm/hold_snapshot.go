@@ -58,15 +58,15 @@ func (hs *holdStore) list() []*hold {
 func (c *Capture) writeHolds(setNumbers []uint32, out *itemWriter) {
 	slices.SortFunc(c.holds, func(a, b *hold) int { return bytes.Compare(a.id[:], b.id[:]) })
 	for _, h := range c.holds {
-		flags := flagIf(h.kind == api.Acquire, holdPermit) | flagIf(h.kind == api.Lease, holdLease) |
+		flags := flagIf(h.kind == wire.Acquire, holdPermit) | flagIf(h.kind == wire.Lease, holdLease) |
 			flagIf(h.cancelOnExpiry, holdCancel) | flagIf(h.uncharged, holdUncharged) |
 			flagIf(isOverflowKey(h.key), holdOverflow) | flagIf(h.caller != 0, holdCaller) | flagIf(h.costs != "", holdCosts)
 		out.buf = append(append(out.buf, h.id[:]...), flags)
 		if h.costs != "" {
-			out.buf = api.AppendString(out.buf, string(h.costs))
+			out.buf = wire.AppendString(out.buf, string(h.costs))
 		}
 		out.buf = binary.AppendUvarint(out.buf, uint64(setNumbers[h.set.id]))
-		out.buf = api.AppendString(out.buf, h.key)
+		out.buf = wire.AppendString(out.buf, h.key)
 		if isOverflowKey(h.key) {
 			out.buf = binary.LittleEndian.AppendUint64(out.buf, h.keyHash)
 		}
@@ -94,18 +94,18 @@ func (c *Capture) writeSettledHolds(out *itemWriter) {
 }
 
 func (sr *snapshotReader) readHold(r *wire.Reader) {
-	h := &hold{kind: api.Reserve}
+	h := &hold{kind: wire.Reserve}
 	copy(h.id[:], r.Bytes(16))
 	flags := r.Byte()
 	switch {
 	case flags&holdPermit != 0:
-		h.kind = api.Acquire
+		h.kind = wire.Acquire
 	case flags&holdLease != 0:
-		h.kind = api.Lease
+		h.kind = wire.Lease
 	}
 	h.cancelOnExpiry, h.uncharged = flags&holdCancel != 0, flags&holdUncharged != 0
 	if flags&holdCosts != 0 {
-		h.costs = api.Costs(strings.Clone(r.Text()))
+		h.costs = wire.Costs(strings.Clone(r.Text()))
 	}
 	h.set = sr.set(r.Uvarint())
 	h.key = strings.Clone(r.Text())
@@ -131,8 +131,8 @@ func (sr *snapshotReader) readSettledHold(r *wire.Reader) {
 	h := settledHold{}
 	copy(h.id[:], r.Bytes(16))
 	how := r.Byte()
-	h.by, h.expired = api.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
-	h.permit, h.fingerprint = h.by == api.Release, r.Fixed(8)
+	h.by, h.expired = wire.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
+	h.permit, h.fingerprint = h.by == wire.Release, r.Fixed(8)
 	h.at = sr.state.stamp - r.Uvarint()
 	h.cost, h.committed, h.refunded, h.charged = int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
 	if how&settledHasCaller != 0 {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // settledWindow is how long a settled hold is remembered: 5 minutes of cluster time, in nanoseconds.
@@ -35,18 +35,18 @@ const settledWindow = 5 * 60 * 1_000_000_000
 //
 // A hold is never changed, only replaced, because a capture shares it.
 type hold struct {
-	id             api.HoldID
-	kind           api.Kind  // of the operation that made it: Reserve, Acquire, or Lease
-	cancelOnExpiry bool      // a reservation that is cancelled when it expires
-	set            *limitSet // the limits that it was charged to
-	key            string    // of the bucket
-	keyHash        uint64    // api.Hash of the key that the caller asked for, which may have no bucket
-	cost           int64     // charged to each limit, except concurrency limits
-	costs          api.Costs // per-limit costs, which override cost
-	uncharged      bool      // the policy was not enforced
-	createdAt      uint64    // stamp
-	expires        uint64    // the first stamp at which it is expired
-	caller         uint64    // who made it
+	id             wire.HoldID
+	kind           wire.Kind  // of the operation that made it: Reserve, Acquire, or Lease
+	cancelOnExpiry bool       // a reservation that is cancelled when it expires
+	set            *limitSet  // the limits that it was charged to
+	key            string     // of the bucket
+	keyHash        uint64     // api.Hash of the key that the caller asked for, which may have no bucket
+	cost           int64      // charged to each limit, except concurrency limits
+	costs          wire.Costs // per-limit costs, which override cost
+	uncharged      bool       // the policy was not enforced
+	createdAt      uint64     // stamp
+	expires        uint64     // the first stamp at which it is expired
+	caller         uint64     // who made it
 }
 
 func (h *hold) price() price { return price{h.cost, h.costs} }
@@ -89,9 +89,9 @@ type bucketHolds struct {
 func (b *bucketHolds) sortedList(n *holdNode) *[]*holdNode {
 	switch {
 	case n.uncharged:
-	case n.kind == api.Acquire, n.kind == api.Reserve && n.set.concurrency:
+	case n.kind == wire.Acquire, n.kind == wire.Reserve && n.set.concurrency:
 		return &b.permits
-	case n.kind == api.Lease:
+	case n.kind == wire.Lease:
 		return &b.leases
 	}
 	return nil
@@ -132,7 +132,7 @@ func (b *bucketHolds) remove(n *holdNode) {
 
 // holdStore indexes the holds of a shard. Every live hold is in byID, byBucket and byExpiry.
 type holdStore struct {
-	byID     map[api.HoldID]*holdNode
+	byID     map[wire.HoldID]*holdNode
 	byBucket map[bucketName]*bucketHolds
 	byExpiry expiryHeap
 	settled  settledHolds
@@ -149,8 +149,8 @@ type holdStore struct {
 func newHolds(quota *fair.Share) holdStore {
 	return holdStore{
 		quota: quota, estimates: map[estimateKey]int64{},
-		byID: map[api.HoldID]*holdNode{}, byBucket: map[bucketName]*bucketHolds{}, leaseCount: map[uint64]int{},
-		settled: settledHolds{byID: map[api.HoldID]uint64{}, quota: quota},
+		byID: map[wire.HoldID]*holdNode{}, byBucket: map[bucketName]*bucketHolds{}, leaseCount: map[uint64]int{},
+		settled: settledHolds{byID: map[wire.HoldID]uint64{}, quota: quota},
 	}
 }
 
@@ -192,7 +192,7 @@ func (hs *holdStore) add(h *hold) {
 	n := &holdNode{hold: h, bucket: b}
 	hs.byID[h.id] = n
 	heap.Push(&hs.byExpiry, n)
-	if h.kind == api.Lease {
+	if h.kind == wire.Lease {
 		hs.countLease(n, 1)
 	}
 	b.add(n)
@@ -204,7 +204,7 @@ func (hs *holdStore) remove(n *holdNode, sets *setStore) {
 	hs.countEstimates(n.hold, -1)
 	hs.quota.Add(n.caller, -holdBytes-len(n.key)-len(n.costs))
 	heap.Remove(&hs.byExpiry, n.heapIndex)
-	if n.kind == api.Lease {
+	if n.kind == wire.Lease {
 		hs.countLease(n, -1)
 	}
 	n.bucket.remove(n)

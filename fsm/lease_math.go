@@ -1,8 +1,8 @@
 package fsm
 
 import (
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // How leases change the levels of their bucket.
@@ -39,7 +39,7 @@ func (b *bucket) canLend(cost price) bool {
 		return true
 	}
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.Algorithm != api.TokenBucket || cost.forLimit(b.set, i) > l.Burst-b.leasedTokens {
+		if l := &b.set.limits[i]; l.Algorithm != wire.TokenBucket || cost.forLimit(b.set, i) > l.Burst-b.leasedTokens {
 			return false
 		}
 	}
@@ -50,7 +50,7 @@ func (b *bucket) canLend(cost price) bool {
 func (b *bucket) available() int64 {
 	least := int64(algorithm.MaxBurst)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.Algorithm != api.Concurrency {
+		if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
 			least = min(least, l.Left(b.levels[i], b.at.Now))
 		}
 	}
@@ -107,7 +107,7 @@ func (f *forecast) expire(n *holdNode) {
 // that all leases run until they expire.
 func (b *bucket) limitWait(i int, cost int64) uint64 {
 	l := &b.set.limits[i]
-	if b.leasedTokens == 0 || cost == 0 || l.Algorithm == api.Concurrency {
+	if b.leasedTokens == 0 || cost == 0 || l.Algorithm == wire.Concurrency {
 		return l.Wait(b.levels[i], b.at, cost)
 	}
 	f := b.forecast(i)
@@ -127,7 +127,7 @@ func (b *bucket) limitWait(i int, cost int64) uint64 {
 // leases run until they expire.
 func (b *bucket) untilFresh(i int) uint64 {
 	l := &b.set.limits[i]
-	if b.leasedTokens == 0 || l.Algorithm == api.Concurrency {
+	if b.leasedTokens == 0 || l.Algorithm == wire.Concurrency {
 		return l.UntilFresh(b.levels[i], b.at)
 	}
 	f := b.forecast(i)

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // holders simulates clients that lease tokens from one bucket, while others take from it through the log.
@@ -32,7 +32,7 @@ type holders struct {
 }
 
 type holderLease struct {
-	id             api.HoldID
+	id             wire.HoldID
 	granted, spent int64
 	expires        uint64
 }
@@ -57,24 +57,24 @@ func (h *holders) spend(l *holderLease, most int64) {
 
 func (h *holders) requestLease(want, need, ttlMS int64) {
 	h.next++
-	l := &holderLease{id: api.NewHoldID("k", [14]byte{1, byte(h.next), byte(h.next >> 8), byte(h.next >> 16)})}
-	res := h.r.applyOp(h.now, h.s, api.Op{Kind: api.Lease, Key: "k", Cost: want, Hold: &api.Hold{ID: l.id, TTL: ttlMS, Need: need}})
-	if res.Status == api.StatusLeased {
+	l := &holderLease{id: wire.NewHoldID("k", [14]byte{1, byte(h.next), byte(h.next >> 8), byte(h.next >> 16)})}
+	res := h.r.applyOp(h.now, h.s, wire.Op{Kind: wire.Lease, Key: "k", Cost: want, Hold: &wire.Hold{ID: l.id, TTL: ttlMS, Need: need}})
+	if res.Status == wire.StatusLeased {
 		l.granted, l.expires = res.Hold.Granted, h.now+uint64(ttlMS)*millisecond
 		h.charged += l.granted
 		h.live = append(h.live, l)
 		if l.granted < need || l.granted > want {
 			h.t.Fatalf("granted %d tokens, want at most %d and at least %d", l.granted, want, need)
 		}
-	} else if res.Status != api.StatusDenied {
+	} else if res.Status != wire.StatusDenied {
 		h.t.Fatalf("got %+v, want a lease or a denial", res)
 	}
 }
 
 func (h *holders) settle(i int) {
 	l := h.live[i]
-	res := h.r.applyOp(h.now, h.s, api.Op{Kind: api.Settle, Cost: l.spent, Hold: &api.Hold{ID: l.id}})
-	if res.Status != api.StatusSettled || res.Hold.Committed != l.spent || res.Hold.Refunded != l.granted-l.spent {
+	res := h.r.applyOp(h.now, h.s, wire.Op{Kind: wire.Settle, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
+	if res.Status != wire.StatusSettled || res.Hold.Committed != l.spent || res.Hold.Refunded != l.granted-l.spent {
 		h.t.Fatalf("a lease of %d, of which %d are spent: %+v, %+v", l.granted, l.spent, res, res.Hold)
 	}
 	h.spentAndSettled += l.spent
@@ -87,7 +87,7 @@ func (h *holders) drain(cost int64) {
 	for _, l := range h.live {
 		h.spend(l, l.granted)
 	}
-	for h.r.applyOp(h.now, h.s, take("k", cost)).Status == api.StatusAllowed {
+	for h.r.applyOp(h.now, h.s, take("k", cost)).Status == wire.StatusAllowed {
 		h.admit(cost)
 	}
 }
@@ -129,11 +129,11 @@ func (h *holders) checkConservation() {
 // must hold over every interval.
 func TestHoldersNeverExceedALimit(t *testing.T) {
 	seed := testutil.Seed(t)
-	for _, l := range []api.LimitInfo{
-		{Algorithm: api.TokenBucket, Rate: 49_000, Per: 7 * second, Burst: 20_000},
-		{Algorithm: api.TokenBucket, Rate: 100, Per: second, Burst: 300},
-		{Algorithm: api.FixedWindow, Rate: 20_000, Per: 10 * second, Burst: 20_000},
-		{Algorithm: api.SlidingWindow, Rate: 20_000, Per: 10 * second, Burst: 20_000},
+	for _, l := range []wire.LimitInfo{
+		{Algorithm: wire.TokenBucket, Rate: 49_000, Per: 7 * second, Burst: 20_000},
+		{Algorithm: wire.TokenBucket, Rate: 100, Per: second, Burst: 300},
+		{Algorithm: wire.FixedWindow, Rate: 20_000, Per: 10 * second, Burst: 20_000},
+		{Algorithm: wire.SlidingWindow, Rate: 20_000, Per: 10 * second, Burst: 20_000},
 	} {
 		t.Run(fmt.Sprintf("algorithm %d, burst %d", l.Algorithm, l.Burst), func(t *testing.T) {
 			l.Name = "l"
@@ -157,7 +157,7 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 					h.drain(l.Burst / 100)
 				case n < 98:
 					cost := 1 + h.rand.Int64N(l.Burst/100)
-					if h.r.applyOp(h.now, h.s, take("k", cost)).Status == api.StatusAllowed {
+					if h.r.applyOp(h.now, h.s, take("k", cost)).Status == wire.StatusAllowed {
 						h.admit(cost)
 					}
 				case n < 99:
@@ -177,7 +177,7 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 				}
 			}
 			switch l.Algorithm {
-			case api.TokenBucket:
+			case wire.TokenBucket:
 				h.checkBucket(l)
 			default:
 				h.checkWindows(l)
@@ -193,7 +193,7 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 
 // checkBucket checks that no interval admitted more than the burst plus the refill. It counts in units of
 // 1/per tokens.
-func (h *holders) checkBucket(l api.LimitInfo) {
+func (h *holders) checkBucket(l wire.LimitInfo) {
 	var sum, most int64 // admitted so far; the largest excess over the refill in any interval
 	lowest := int64(0)  // minimum of sum-refill so far
 	for _, a := range h.admitted {
@@ -213,7 +213,7 @@ func (h *holders) checkBucket(l api.LimitInfo) {
 }
 
 // checkWindows checks how many tokens passed in each window.
-func (h *holders) checkWindows(l api.LimitInfo) {
+func (h *holders) checkWindows(l wire.LimitInfo) {
 	passed := map[uint64]int64{}
 	most := int64(0)
 	for _, a := range h.admitted {

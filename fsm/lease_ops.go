@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/rlstore/rlstore/api"
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
 
 // maxLeases is how many leases one bucket may have; further requests fail as overloaded. The bound matters
 // because describing a bucket visits each of its leases.
@@ -20,7 +23,7 @@ const maxLeases = 4096
 
 // makeLease applies a lease operation.
 func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
-	if live := m.holds.byID[op.Hold.ID]; live != nil && live.kind == api.Lease && live.expires <= m.stamp {
+	if live := m.holds.byID[op.Hold.ID]; live != nil && live.kind == wire.Lease && live.expires <= m.stamp {
 		m.expireLease(live)
 		m.loadBucket(b, op.set, b.key, b.place.Hash)
 	}
@@ -38,7 +41,7 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 	case !b.set.off && need > b.set.minBurst:
 		return errExceedsBurst(need, b.set.minBurst, b.set)
 	case b.set.enforced() && need > available:
-		res.Status = api.StatusDenied
+		res.Status = wire.StatusDenied
 		b.describeDenial(res, flat(need), 0)
 		return opError{}
 	case !m.quota.Fits(op.caller, holdBytes+len(b.key)):
@@ -65,7 +68,7 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 			res.Shadowed = true
 		}
 	}
-	res.Status = api.StatusLeased
+	res.Status = wire.StatusLeased
 	res.outcome.ID = op.Hold.ID
 	if res.Shadowed {
 		b.describeDenial(res, flat(need), 0)
@@ -77,7 +80,7 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
 func (m *Machine) settleLease(live *holdNode, spent int64) *settledHold {
-	h, ended := live.hold, &settledHold{by: api.Settle}
+	h, ended := live.hold, &settledHold{by: wire.Settle}
 	if h.uncharged {
 		m.holds.remove(live, &m.sets)
 		return ended

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // An attacker can compute a reservation and a lease with equal fingerprints.
@@ -13,7 +14,7 @@ func TestALeaseIsNotARetryOfAReservation(t *testing.T) {
 	r.applyOp(0, s, reserve("k", 1, 1, 60_000))
 	r.applyOp(0, s, settle("k", 1, 1))
 	for _, set := range r.m.sets.byBytes {
-		r.m.holds.settled.get(0).fingerprint = fingerprint(api.Lease, set, api.Hash("k"), price{})
+		r.m.holds.settled.get(0).fingerprint = fingerprint(wire.Lease, set, api.Hash("k"), price{})
 	}
 	if res := r.applyOp(0, s, lease("k", 1, 1, 1, 60_000)); res.Code != api.RequestIDReused {
 		t.Errorf("lease: got %+v, want request-id-reused", res)
@@ -23,20 +24,20 @@ func TestALeaseIsNotARetryOfAReservation(t *testing.T) {
 func TestLeasesOfOneBucketAreBounded(t *testing.T) {
 	r := newRig(t)
 	s := testSet("p", 1, 1, maxPer, maxBurst)
-	var b api.Batch
+	var b wire.Batch
 	for i := range maxLeases {
-		b.Add(api.Op{
-			Kind: api.Lease,
+		b.Add(wire.Op{
+			Kind: wire.Lease,
 			Key:  "k",
 			Cost: 1,
-			Hold: &api.Hold{ID: api.NewHoldID("k", [14]byte{1: byte(i), 2: byte(i >> 8)}), TTL: 1000, Need: 1},
+			Hold: &wire.Hold{ID: wire.NewHoldID("k", [14]byte{1: byte(i), 2: byte(i >> 8)}), TTL: 1000, Need: 1},
 		})
 	}
 	r.applyBatch(0, &b, s)
 	if res := r.applyOp(0, s, lease("k", 1, 1, 1, 1000)); res.Code != api.Overloaded {
 		t.Errorf("one lease too many: got %+v, want %s", res, api.Overloaded)
 	}
-	if res := r.applyOp(second, s, lease("k", 1, 1, 1, 1000)); res.Status != api.StatusLeased {
+	if res := r.applyOp(second, s, lease("k", 1, 1, 1, 1000)); res.Status != wire.StatusLeased {
 		t.Errorf("after the leases expired: got %+v, want a lease", res)
 	}
 	r.restart()

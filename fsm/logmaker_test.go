@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // logMaker makes random logs with all kinds of entries and operations, edits of policies,
@@ -83,23 +84,23 @@ func (l *logMaker) editPolicy() {
 		numbers[2] = maxBurst + 1 // out of bounds
 	}
 	info := testSet(l.sets[i].Policy, l.revision-uint64(l.IntN(3)), numbers...).SetInfo
-	info.Enforcement = uint8(max(0, l.IntN(8)-5))
+	info.Enforcement = wire.Enforcement(max(0, l.IntN(8)-5))
 	if l.IntN(4) == 0 {
 		info.MaxKeys = 1 + l.Int64N(3)
 	}
 	if l.IntN(4) == 0 {
-		info.Mode, info.LeaseTTL = api.Leased, 1+l.Int64N(2000)
+		info.Mode, info.LeaseTTL = wire.ModeLeased, 1+l.Int64N(2000)
 	}
 	for k := range info.Limits {
 		n := &info.Limits[k]
-		n.Algorithm = uint8(l.IntN(3))
-		if n.Algorithm != api.TokenBucket && n.Burst <= maxBurst {
+		n.Algorithm = wire.Algorithm(l.IntN(3))
+		if n.Algorithm != wire.TokenBucket && n.Burst <= maxBurst {
 			n.Burst = n.Rate
 		}
 		if l.budgets {
 			n.WarnAt = uint8(l.IntN(3) * 25)
 		}
-		if n.Algorithm == api.FixedWindow && l.IntN(3) == 0 {
+		if n.Algorithm == wire.FixedWindow && l.IntN(3) == 0 {
 			n.Per, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
 		}
 	}
@@ -145,7 +146,7 @@ func (l *logMaker) cost() int64 {
 func withSlots(s *policy.Set, slots int64) *policy.Set {
 	info := s.SetInfo
 	name := []string{"", "b", "slots"}[min(len(info.Limits), 2)]
-	info.Limits = append(slices.Clip(info.Limits), api.LimitInfo{Name: name, Algorithm: api.Concurrency, Burst: slots})
+	info.Limits = append(slices.Clip(info.Limits), wire.LimitInfo{Name: name, Algorithm: wire.Concurrency, Burst: slots})
 	return policy.NewSet(info)
 }
 
@@ -153,19 +154,19 @@ func withSlots(s *policy.Set, slots int64) *policy.Set {
 func withPool(s *policy.Set, numbers ...int64) *policy.Set {
 	info := s.SetInfo
 	info.Pool = 1
-	info.Limits = append(slices.Clip(info.Limits), api.LimitInfo{Name: "pool", Rate: numbers[0], Per: numbers[1], Burst: numbers[2]})
+	info.Limits = append(slices.Clip(info.Limits), wire.LimitInfo{Name: "pool", Rate: numbers[0], Per: numbers[1], Burst: numbers[2]})
 	return policy.NewSet(info)
 }
 
-func (l *logMaker) batch() (*api.Batch, []*policy.Set) {
-	b := &api.Batch{Atomic: l.IntN(5) == 0, Caller: l.Uint64N(4)}
+func (l *logMaker) batch() (*wire.Batch, []*policy.Set) {
+	b := &wire.Batch{Atomic: l.IntN(5) == 0, Caller: l.Uint64N(4)}
 	if l.IntN(4) == 0 {
 		i := l.IntN(len(l.seqs))
 		if l.IntN(3) > 0 {
 			l.seqs[i]++
 		}
 		seq := max(1, l.seqs[i])
-		b.Session = api.Session{ID: [16]byte{byte(i)}, Seq: seq, Acked: l.Uint64N(seq)}
+		b.Session = wire.Session{ID: [16]byte{byte(i)}, Seq: seq, Acked: l.Uint64N(seq)}
 	}
 	for range 1 + l.IntN(6) {
 		b.Add(l.op(b.Atomic))
@@ -174,34 +175,34 @@ func (l *logMaker) batch() (*api.Batch, []*policy.Set) {
 }
 
 // op returns a random operation. An atomic batch gets only takes.
-func (l *logMaker) op(atomic bool) api.Op {
-	op := api.Op{Kind: api.Take, Policy: l.IntN(len(l.sets)), Key: fmt.Sprint("key", l.IntN(l.keys))}
+func (l *logMaker) op(atomic bool) wire.Op {
+	op := wire.Op{Kind: wire.Take, Policy: l.IntN(len(l.sets)), Key: fmt.Sprint("key", l.IntN(l.keys))}
 	if !atomic {
-		op.Kind = []api.Kind{api.Take, api.Take, api.Take, api.Peek, api.Refund, api.Reset,
-			api.Reserve, api.Settle, api.Cancel, api.Acquire, api.Renew, api.Release, api.Lease, api.Lease, api.Sync}[l.IntN(15)]
+		op.Kind = []wire.Kind{wire.Take, wire.Take, wire.Take, wire.Peek, wire.Refund, wire.Reset,
+			wire.Reserve, wire.Settle, wire.Cancel, wire.Acquire, wire.Renew, wire.Release, wire.Lease, wire.Lease, wire.Sync}[l.IntN(15)]
 	}
-	if op.Kind >= api.Reserve && op.Kind != api.Sync {
-		op.Hold = &api.Hold{
-			ID:             api.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(l.sets[op.Policy].Slot(op.Key)),
-			CancelOnExpiry: op.Kind == api.Reserve && l.IntN(2) == 0,
+	if op.Kind >= wire.Reserve && op.Kind != wire.Sync {
+		op.Hold = &wire.Hold{
+			ID:             wire.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(l.sets[op.Policy].Slot(op.Key)),
+			CancelOnExpiry: op.Kind == wire.Reserve && l.IntN(2) == 0,
 		}
-		if op.Kind.MakesHold() || op.Kind == api.Renew {
+		if op.Kind.MakesHold() || op.Kind == wire.Renew {
 			op.Hold.TTL = 1 + l.Int64N(3000)
 		}
 	}
-	if op.Kind.OnHold() {
+	if op.Kind.ActsOnHold() {
 		op.Policy, op.Key = 0, ""
 	}
-	if op.Kind == api.Settle {
+	if op.Kind == wire.Settle {
 		op.Cost = l.cost() * l.Int64N(3)
 	}
 	if op.Kind.Charges() {
 		op.Cost = l.cost()
-		if op.Kind == api.Lease {
+		if op.Kind == wire.Lease {
 			op.Hold.Need = 1 + l.Int64N(op.Cost)
 			return op
 		}
-		if op.Kind == api.Take && l.IntN(3) == 0 {
+		if op.Kind == wire.Take && l.IntN(3) == 0 {
 			op.MaxWait = 1 + l.Int64N(20_000)
 		}
 		if l.IntN(3) == 0 {
@@ -214,23 +215,23 @@ func (l *logMaker) op(atomic bool) api.Op {
 	return op
 }
 
-func (l *logMaker) addBudgetOptions(op *api.Op) {
+func (l *logMaker) addBudgetOptions(op *wire.Op) {
 	switch op.Kind {
-	case api.Renew:
-		op.Kind = api.Extend
-	case api.Take, api.Refund, api.Reserve, api.Acquire, api.Settle:
+	case wire.Renew:
+		op.Kind = wire.Extend
+	case wire.Take, wire.Refund, wire.Reserve, wire.Acquire, wire.Settle:
 		costs := map[string]int64{}
 		for _, limit := range l.sets[op.Policy].Limits {
 			if l.IntN(3) > 0 {
 				costs[limit.Name] = min(api.MaxCost, l.cost()*l.Int64N(3))
 			}
 		}
-		op.Costs = api.NewCosts(costs)
-		if op.Kind == api.Settle && l.IntN(10) > 0 { // a commit with both is invalid
+		op.Costs = wire.NewCosts(costs)
+		if op.Kind == wire.Settle && l.IntN(10) > 0 { // a commit with both is invalid
 			op.Cost = 0
 		}
-		op.Overdraw = op.Kind == api.Take && op.MaxWait == 0 && l.IntN(2) == 0
-		if op.Kind == api.Reserve {
+		op.Overdraw = op.Kind == wire.Take && op.MaxWait == 0 && l.IntN(2) == 0
+		if op.Kind == wire.Reserve {
 			op.Hold.Slots = true
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Machine is the state machine of one shard. The package comment describes its contract.
@@ -214,7 +215,7 @@ func (m *Machine) applyBatch(dst []byte, in *batch) (_ []byte, err error) {
 	session, stored, rejection := m.sessions.begin(&in.session, in.caller, m.stamp)
 	if stored != nil {
 		dst = append(dst, stored...)
-		api.MarkReplayed(dst[start:])
+		wire.MarkReplayed(dst[start:])
 		return dst, nil
 	}
 	reply := &m.buffers.reply

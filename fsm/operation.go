@@ -5,13 +5,14 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // operation is a decoded operation, with everything that its batch says about it.
 type operation struct {
-	api.Op        // aliases the entry
-	caller uint64 // see api.Batch
-	offset uint32 // its number in the entry
+	wire.Op        // aliases the entry
+	caller  uint64 // see wire.Batch
+	offset  uint32 // its number in the entry
 
 	// These locate its bucket. An operation on a hold has none of them, because the hold knows its bucket.
 	set        *limitSet
@@ -59,7 +60,7 @@ func (m *Machine) applyEach(in *batch, reply *replyWriter) error {
 
 // applyOp applies an operation that is not in an atomic batch. It loads the operation's bucket into b.
 func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
-	if op.Kind.OnHold() {
+	if op.Kind.ActsOnHold() {
 		return m.applyOnHold(op, res)
 	}
 	if e := m.checkOp(op); e.failed() {
@@ -75,10 +76,10 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		}
 	}
 	m.loadBucket(b, op.set, op.Key, op.bucketHash)
-	if op.Kind == api.Reset {
+	if op.Kind == wire.Reset {
 		m.deleteRecord(b)
 		m.holds.drop(op.set.keyspace, op.Key, &m.sets)
-		res.Status = api.StatusReset
+		res.Status = wire.StatusReset
 		return opError{}
 	}
 	if !m.fits(b) {
@@ -119,17 +120,17 @@ func (m *Machine) admit(op *operation, res *result, idBytes *int) opError {
 func (m *Machine) applyOnBucket(op *operation, b *bucket, res *result) (e opError) {
 	changed := false
 	switch op.Kind {
-	case api.Take:
+	case wire.Take:
 		changed, e = b.take(op, res)
-	case api.Refund:
+	case wire.Refund:
 		changed = b.refund(res, priceOf(op))
-	case api.Sync:
+	case wire.Sync:
 		changed, e = b.sync(op, res)
-	case api.Peek:
+	case wire.Peek:
 		return b.peek(op, res)
-	case api.Reserve, api.Acquire:
+	case wire.Reserve, wire.Acquire:
 		return m.makeHold(op, b, res)
-	case api.Lease:
+	case wire.Lease:
 		return m.makeLease(op, b, res)
 	}
 	if changed {
@@ -145,7 +146,7 @@ func (m *Machine) checkOp(op *operation) opError {
 	switch {
 	case (op.Kind.MakesHold() || op.Costs != "") && op.Check() != nil,
 		!validKeyLen(op.Key),
-		charges && (op.Cost < 1 && op.Kind != api.Sync || op.Cost < 0 || op.Cost > api.MaxCost),
+		charges && (op.Cost < 1 && op.Kind != wire.Sync || op.Cost < 0 || op.Cost > api.MaxCost),
 		op.MaxWait < 0 || op.MaxWait > api.MaxWait,
 		len(op.RequestID) > api.MaxRequestID:
 		p := api.AsProblem(op.Check())

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A replica must keep running if it can decode an entry.
@@ -43,13 +44,13 @@ func TestInvalidLimitsFailOnlyTheOperation(t *testing.T) {
 func TestAnInvalidOperationFailsWithoutEffect(t *testing.T) {
 	r := newRig(t)
 	good := testSet("p", 1, 1, second, 5)
-	for name, op := range map[string]api.Op{
+	for name, op := range map[string]wire.Op{
 		"cost 0":          take("k", 0),
 		"cost too high":   take("k", api.MaxCost+1),
 		"no key":          take("", 1),
 		"key too long":    take(strings.Repeat("k", 513), 1),
-		"id too long":     {Kind: api.Take, Key: "k", Cost: 1, RequestID: strings.Repeat("i", 65)},
-		"an id on a peek": {Kind: api.Peek, Key: "k", RequestID: "i"},
+		"id too long":     {Kind: wire.Take, Key: "k", Cost: 1, RequestID: strings.Repeat("i", 65)},
+		"an id on a peek": {Kind: wire.Peek, Key: "k", RequestID: "i"},
 	} {
 		if res := r.applyOp(0, good, op); res.Code != api.InvalidRequest {
 			t.Errorf("%s: got %+v, want %s", name, res, api.InvalidRequest)

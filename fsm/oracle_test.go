@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // TestTheOracleAgrees compares each reply to random logs with the oracle of package check,
@@ -49,26 +49,26 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			if log.IntN(2) == 0 {
 				op.MaxWait = log.Int64N(5000)
 			}
-			r.applyOp(now, set, api.Op{Kind: api.Sync, Key: op.Key, Cost: 1}) // a denied take does not store an edit
+			r.applyOp(now, set, wire.Op{Kind: wire.Sync, Key: op.Key, Cost: 1}) // a denied take does not store an edit
 			file := takeSnapshot(t, r.m)
-			at := func(now uint64) api.Result {
+			at := func(now uint64) wire.Result {
 				c := &rig{t: t, m: restoreSnapshot(t, testShard, file), index: r.index}
 				return c.applyOp(now, set, op)
 			}
 			denied := at(now)
-			if denied.Status != api.StatusDenied {
+			if denied.Status != wire.StatusDenied {
 				continue
 			}
 			denials++
 			wait := denied.Limits[denied.Binding].RetryAfter * 1000
-			if res := at(now + wait); res.Status != api.StatusAllowed {
+			if res := at(now + wait); res.Status != wire.StatusAllowed {
 				t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, and then gets %+v",
 					round, op.Cost, op.MaxWait, wait, res)
 			}
 			// RetryAfter is only an upper bound if an expiring reservation can give tokens back, or if the take may
 			// wait.
 			if st := r.m.Stats(); op.MaxWait == 0 && st.Holds == st.Leases {
-				if res := at(now + wait - 1000); res.Status != api.StatusDenied {
+				if res := at(now + wait - 1000); res.Status != wire.StatusDenied {
 					t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, but passes earlier",
 						round, op.Cost, op.MaxWait, wait)
 				}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Two settings bound the memory for buckets: each policy's MaxKeys, and the cluster's bucket memory (see
@@ -126,7 +127,7 @@ func (s *limitSet) overflowKey(keyHash uint64) string {
 // overflowVariant returns a stand-in for s that tells the caller that an overflow bucket made the decision.
 // It is only good for replies.
 func (s *limitSet) overflowVariant() *limitSet {
-	info, _, _ := api.CutSetInfo(s.inReply)
-	info.Source = api.FromOverflow
-	return &limitSet{inReply: api.AppendSetInfo(nil, &info)}
+	info, _, _ := wire.CutSetInfo(s.inReply)
+	info.Source = wire.FromOverflow
+	return &limitSet{inReply: wire.AppendSetInfo(nil, &info)}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // slowSet returns a set whose buckets take a day to refill a token.
@@ -19,7 +20,7 @@ func slowSet(name string, maxKeys int64) *policy.Set {
 }
 
 // statusAndSource applies an operation, and returns its status and source.
-func (r *rig) statusAndSource(stamp uint64, s *policy.Set, op api.Op) (api.Status, string) {
+func (r *rig) statusAndSource(stamp uint64, s *policy.Set, op wire.Op) (wire.Status, string) {
 	r.t.Helper()
 	res, reply := r.applyBatch(stamp, batchOf(op), s)
 	return res[0].Status, reply.Sets[res[0].Set].SourceName()
@@ -39,7 +40,7 @@ func TestKeysBeyondTheMaximumShareOverflowBuckets(t *testing.T) {
 		if source != api.SourceOverflow {
 			t.Fatalf("key %d beyond the maximum got the source %s, want an overflow bucket", i, source)
 		}
-		if status == api.StatusAllowed {
+		if status == wire.StatusAllowed {
 			allowed++
 		}
 	}
@@ -50,7 +51,7 @@ func TestKeysBeyondTheMaximumShareOverflowBuckets(t *testing.T) {
 		key := fmt.Sprint("old", i)
 		for n := range 5 {
 			status, source := r.statusAndSource(1, s, take(key, 1))
-			if source != api.SourceStore || (status == api.StatusAllowed) != (n < 4) {
+			if source != api.SourceStore || (status == wire.StatusAllowed) != (n < 4) {
 				t.Fatalf("take %d of %s has status %d and source %s", n, key, status, source)
 			}
 		}
@@ -78,7 +79,7 @@ func TestBucketsStayWithinTheirMemory(t *testing.T) {
 			t.Fatalf("the first key of policy %d got the source %s, want its own bucket", i, source)
 		}
 		for range 20 {
-			b := api.Batch{Atomic: rnd.IntN(2) == 0}
+			b := wire.Batch{Atomic: rnd.IntN(2) == 0}
 			for range 5000 {
 				b.Add(take(fmt.Sprint(rnd.Uint64()), 1))
 			}
@@ -103,7 +104,7 @@ func TestInventedInlineLimitsLeaveRoomForPolicies(t *testing.T) {
 	r := newRig(t)
 	r.apply(EncodeMemory(0, limit))
 	for i := range 300 {
-		b := api.Batch{Atomic: i%2 == 0}
+		b := wire.Batch{Atomic: i%2 == 0}
 		for key := range 300 {
 			b.Add(take(fmt.Sprint(key), 1))
 		}

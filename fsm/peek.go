@@ -5,12 +5,13 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // StalePeek answers a peek without the log. The answer is as of the last entry that this
 // replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
 // goroutine, and returns a reply with one result. It ignores op.Cost and reports the wait for one token.
-func (m *Machine) StalePeek(op api.Op, ps *policy.Set) []byte {
+func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	var res result
@@ -23,9 +24,9 @@ func (m *Machine) StalePeek(op api.Op, ps *policy.Set) []byte {
 	default:
 		sets = [][]byte{res.set.inReply}
 	}
-	reply := api.BeginReply(nil, 1, m.commit(0)) // a replyWriter would write to the set
-	reply = api.AppendResult(reply, &res.Result)
-	return api.FinishReply(reply, 0, sets)
+	reply := wire.BeginReply(nil, 1, m.commit(0)) // a replyWriter would write to the set
+	reply = wire.AppendResult(reply, &res.Result)
+	return wire.FinishReply(reply, 0, sets)
 }
 
 // peek must not write to m, not even to its buffers, because it runs under the read lock.
@@ -34,7 +35,7 @@ func (m *Machine) peek(op *operation, ps *policy.Set, res *result) opError {
 	switch {
 	case err != nil:
 		return opError{api.InvalidRequest, err.Error()}
-	case op.Kind != api.Peek:
+	case op.Kind != wire.Peek:
 		return opError{api.InvalidRequest, "a " + op.Kind.String() + " needs the log"}
 	}
 	s.usage = cmp.Or(m.sets.usage[s.account()], &usage{})
@@ -49,7 +50,7 @@ func (m *Machine) peek(op *operation, ps *policy.Set, res *result) opError {
 		m.viewBucket(&b, s, key, s.hashOf(key))
 		res.overflow = true
 	}
-	res.Status, res.set = api.StatusState, b.set
+	res.Status, res.set = wire.StatusState, b.set
 	b.describe(res, 1)
 	return opError{}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Each entry charges 2 tokens, so an odd number is never left. The race detector
@@ -41,7 +42,7 @@ func TestAStalePeekNeverSeesHalfAnEntry(t *testing.T) {
 func TestAStalePeekRejectsOtherOperations(t *testing.T) {
 	r := newRig(t)
 	set := testSet("p", 1, 1, second, 5)
-	for _, op := range []api.Op{take("k", 1), {Kind: api.Refund, Key: "k", Cost: 1}, {Kind: api.Reset, Key: "k"}, {Kind: api.Peek}} {
+	for _, op := range []wire.Op{take("k", 1), {Kind: wire.Refund, Key: "k", Cost: 1}, {Kind: wire.Reset, Key: "k"}, {Kind: wire.Peek}} {
 		if res, _ := decodeReply(t, r.m.StalePeek(op, set)); res[0].Code != api.InvalidRequest {
 			t.Errorf("%v of %q: got %+v, want %s", op.Kind, op.Key, res[0], api.InvalidRequest)
 		}

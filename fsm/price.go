@@ -5,12 +5,13 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // price is what an operation costs each limit. A limit whose cost is 0 is neither checked nor charged.
 type price struct {
 	defaultCost int64 // for the limits that are not named
-	named       api.Costs
+	named       wire.Costs
 }
 
 func priceOf(op *operation) price { return price{op.Cost, op.Costs} }
@@ -28,7 +29,7 @@ func (p price) forLimit(s *limitSet, i int) int64 {
 
 // needs is like forLimit, but a concurrency limit always needs one slot.
 func (p price) needs(s *limitSet, i int) int64 {
-	if s.limits[i].Algorithm == api.Concurrency {
+	if s.limits[i].Algorithm == wire.Concurrency {
 		return 1
 	}
 	return p.forLimit(s, i)
@@ -61,13 +62,13 @@ func (p price) checkBurst(s *limitSet) opError {
 
 // checkNames catches typos. An unknown name is harmless if every limit has its own cost, for example because an
 // override has fewer limits than its policy. The names in checked have already been validated.
-func (s *limitSet) checkNames(costs, checked api.Costs) opError {
+func (s *limitSet) checkNames(costs, checked wire.Costs) opError {
 	for name := range costs.All() {
 		if s.indexOf(name) >= 0 || checked.Of(name, -1) >= 0 {
 			continue
 		}
 		for i, l := range s.limits {
-			if l.Algorithm != api.Concurrency && costs.Of(s.names[i], -1) < 0 {
+			if l.Algorithm != wire.Concurrency && costs.Of(s.names[i], -1) < 0 {
 				return opError{api.InvalidRequest,
 					fmt.Sprintf("policy %q has no limit %q for this key; its limits are %s", s.name, name, strings.Join(s.names, ", "))}
 			}

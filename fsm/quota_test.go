@@ -5,43 +5,44 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // quotaFillers lists the ways in which a caller can use up its quota. Each function returns the ith batch.
-var quotaFillers = map[string]func(i int) *api.Batch{
-	"new sessions": func(i int) *api.Batch {
-		b := &api.Batch{Session: api.Session{ID: [16]byte{byte(i), byte(i >> 8)}, Seq: 1}}
+var quotaFillers = map[string]func(i int) *wire.Batch{
+	"new sessions": func(i int) *wire.Batch {
+		b := &wire.Batch{Session: wire.Session{ID: [16]byte{byte(i), byte(i >> 8)}, Seq: 1}}
 		b.Add(peek("k"))
 		return b
 	},
-	"answers": func(i int) *api.Batch {
-		b := &api.Batch{Session: api.Session{ID: [16]byte{1}, Seq: uint64(i + 1)}}
+	"answers": func(i int) *wire.Batch {
+		b := &wire.Batch{Session: wire.Session{ID: [16]byte{1}, Seq: uint64(i + 1)}}
 		for range 100 {
 			b.Add(peek("k"))
 		}
 		return b
 	},
-	"reservations": func(i int) *api.Batch {
+	"reservations": func(i int) *wire.Batch {
 		return batchOf(nthReservation(i))
 	},
-	"settled reservations": func(i int) *api.Batch {
+	"settled reservations": func(i int) *wire.Batch {
 		op := nthReservation(i)
-		return batchOf(op, api.Op{Kind: api.Cancel, Hold: &api.Hold{ID: op.Hold.ID}})
+		return batchOf(op, wire.Op{Kind: wire.Cancel, Hold: &wire.Hold{ID: op.Hold.ID}})
 	},
-	"request ids": func(i int) *api.Batch {
-		return batchOf(api.Op{Kind: api.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint(i)})
+	"request ids": func(i int) *wire.Batch {
+		return batchOf(wire.Op{Kind: wire.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint(i)})
 	},
-	"request ids in atomic batches": func(i int) *api.Batch {
-		b := &api.Batch{Atomic: true}
-		b.Add(api.Op{Kind: api.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint("a", i)})
-		b.Add(api.Op{Kind: api.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint("b", i)})
+	"request ids in atomic batches": func(i int) *wire.Batch {
+		b := &wire.Batch{Atomic: true}
+		b.Add(wire.Op{Kind: wire.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint("a", i)})
+		b.Add(wire.Op{Kind: wire.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint("b", i)})
 		return b
 	},
 }
 
-func nthReservation(i int) api.Op {
-	id := api.NewHoldID("k", [14]byte{byte(i), byte(i >> 8)})
-	return api.Op{Kind: api.Reserve, Key: "k", Cost: 1, Hold: &api.Hold{ID: id, TTL: 1000}}
+func nthReservation(i int) wire.Op {
+	id := wire.NewHoldID("k", [14]byte{byte(i), byte(i >> 8)})
+	return wire.Op{Kind: wire.Reserve, Key: "k", Cost: 1, Hold: &wire.Hold{ID: id, TTL: 1000}}
 }
 
 func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
@@ -51,17 +52,17 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
 			r.m.quota.Total = total
-			send := func(caller uint64, stamp uint64, b *api.Batch) api.Result {
+			send := func(caller uint64, stamp uint64, b *wire.Batch) wire.Result {
 				b.Caller = caller
 				res, _ := r.applyBatch(stamp, b, set)
 				return res[0]
 			}
-			first := func() *api.Batch {
-				return batchOf(api.Op{Kind: api.Take, Key: "k", Cost: 1, RequestID: "0"})
+			first := func() *wire.Batch {
+				return batchOf(wire.Op{Kind: wire.Take, Key: "k", Cost: 1, RequestID: "0"})
 			}
 			send(2, 0, first())
 			n := 0
-			for ; send(1, 0, batch(n)).Status != api.StatusError; n++ {
+			for ; send(1, 0, batch(n)).Status != wire.StatusError; n++ {
 				if n > total {
 					t.Fatal("there is no limit")
 				}
@@ -76,7 +77,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 				t.Errorf("the retry of another caller is not recognized: %+v", res)
 			}
 			for other, batch := range quotaFillers {
-				if res := send(3, 0, batch(0)); res.Status == api.StatusError {
+				if res := send(3, 0, batch(0)); res.Status == wire.StatusError {
 					t.Errorf("%s of another caller: %s %s", other, res.Code, res.Detail)
 				}
 			}
@@ -86,7 +87,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 			if used := r.m.quota.Used(); used != 0 {
 				t.Errorf("%d bytes are still used after everything has expired", used)
 			}
-			if res := send(1, 2*SessionWindow, batch(n)); res.Status == api.StatusError {
+			if res := send(1, 2*SessionWindow, batch(n)); res.Status == wire.StatusError {
 				t.Errorf("after everything has expired: %s %s", res.Code, res.Detail)
 			}
 		})

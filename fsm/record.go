@@ -6,6 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // In a [table.Record], each limit has two little-endian words: i64 tokens and u64 extra. A sliding window
@@ -30,7 +31,7 @@ func (b *bucket) unpack(rec table.Record, sets *setStore, now uint64) Corruption
 		pair := (*[2 * wordSize]byte)(words) // saves bounds checks
 		*v = algorithm.Level{Tokens: int64(binary.LittleEndian.Uint64(pair[:])), Extra: binary.LittleEndian.Uint64(pair[wordSize:])}
 		words = words[2*wordSize:]
-		if l.Algorithm == api.SlidingWindow {
+		if l.Algorithm == wire.SlidingWindow {
 			v.Next = binary.LittleEndian.Uint64(words)
 			words = words[wordSize:]
 		}
@@ -53,7 +54,7 @@ func (b *bucket) pack(rec table.Record) {
 		binary.LittleEndian.PutUint64(pair[:], uint64(v.Tokens))
 		binary.LittleEndian.PutUint64(pair[wordSize:], v.Extra)
 		words = words[2*wordSize:]
-		if b.set.limits[i].Algorithm == api.SlidingWindow {
+		if b.set.limits[i].Algorithm == wire.SlidingWindow {
 			binary.LittleEndian.PutUint64(words, v.Next)
 			words = words[wordSize:]
 		}

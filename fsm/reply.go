@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // opError says why an operation was not applied. The zero value means success.
@@ -12,16 +13,16 @@ type opError struct {
 
 func (e opError) failed() bool { return e.code != "" }
 
-func (e opError) result() api.Result {
-	return api.Result{Status: api.StatusError, Code: e.code, Detail: e.detail}
+func (e opError) result() wire.Result {
+	return wire.Result{Status: wire.StatusError, Code: e.code, Detail: e.detail}
 }
 
 // result is the answer to an operation that did not fail.
 type result struct {
-	api.Result           // replyWriter fills in Set and Hold
-	set        *limitSet // what Limits describes; nil if there are none
-	overflow   bool      // an overflow bucket made the decision
-	outcome    api.HoldOutcome
+	wire.Result           // replyWriter fills in Set and Hold
+	set         *limitSet // what Limits describes; nil if there are none
+	overflow    bool      // an overflow bucket made the decision
+	outcome     wire.HoldOutcome
 }
 
 // reset clears res, but keeps its memory.
@@ -60,13 +61,13 @@ type replyWriter struct {
 
 // begin starts a reply with n results at the end of dst.
 func (w *replyWriter) begin(dst []byte, n int, first api.Commit) {
-	w.buf, w.start = api.BeginReply(dst, n, first), len(dst)
+	w.buf, w.start = wire.BeginReply(dst, n, first), len(dst)
 	w.serial++
 }
 
 // finish returns dst with the complete reply appended.
 func (w *replyWriter) finish() []byte {
-	dst := api.FinishReply(w.buf, w.start, w.sets)
+	dst := wire.FinishReply(w.buf, w.start, w.sets)
 	clear(w.sets)
 	w.buf, w.sets = nil, w.sets[:0]
 	return dst
@@ -77,14 +78,14 @@ func (w *replyWriter) add(res *result) {
 		res.Set = w.setIndex(res.set, res.overflow)
 	}
 	res.Hold = &res.outcome
-	w.buf = api.AppendResult(w.buf, &res.Result)
+	w.buf = wire.AppendResult(w.buf, &res.Result)
 }
 
 // addErrors adds the same error n times.
 func (w *replyWriter) addErrors(e opError, n int) {
 	res := e.result()
 	for range n {
-		w.buf = api.AppendResult(w.buf, &res)
+		w.buf = wire.AppendResult(w.buf, &res)
 	}
 }
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // rig applies entries to a machine and decodes the results.
@@ -39,22 +39,22 @@ func (r *rig) apply(entry []byte) [][]byte {
 }
 
 // applyBatch applies an entry with one batch and decodes its reply.
-func (r *rig) applyBatch(stamp uint64, b *api.Batch, sets ...*policy.Set) ([]api.Result, *api.Reply) {
+func (r *rig) applyBatch(stamp uint64, b *wire.Batch, sets ...*policy.Set) ([]wire.Result, *wire.Reply) {
 	r.t.Helper()
 	r.w.Reset()
 	r.w.Add(b, sets)
 	return decodeReply(r.t, r.apply(r.w.Seal(stamp))[0])
 }
 
-func decodeReply(t testing.TB, b []byte) ([]api.Result, *api.Reply) {
+func decodeReply(t testing.TB, b []byte) ([]wire.Result, *wire.Reply) {
 	t.Helper()
-	reply, err := api.DecodeReply(b)
+	reply, err := wire.DecodeReply(b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var out []api.Result
+	var out []wire.Result
 	for {
-		var res api.Result
+		var res wire.Result
 		more, err := reply.Next(&res)
 		if err != nil {
 			t.Fatal(err)
@@ -67,7 +67,7 @@ func decodeReply(t testing.TB, b []byte) ([]api.Result, *api.Reply) {
 }
 
 // applyOp applies an entry with one operation and returns its result.
-func (r *rig) applyOp(stamp uint64, s *policy.Set, op api.Op) api.Result {
+func (r *rig) applyOp(stamp uint64, s *policy.Set, op wire.Op) wire.Result {
 	r.t.Helper()
 	res, _ := r.applyBatch(stamp, batchOf(op), s)
 	return res[0]
@@ -113,16 +113,16 @@ func takeSnapshot(t testing.TB, m *Machine) []byte {
 	return file.Bytes()
 }
 
-var statusNames = map[api.Status]string{
-	api.StatusAllowed: "allowed", api.StatusDenied: "denied", api.StatusState: "state",
-	api.StatusRefunded: "refunded", api.StatusReset: "reset", api.StatusHeld: "held", api.StatusLeased: "leased",
-	api.StatusSettled: "settled", api.StatusReleased: "released", api.StatusRenewed: "renewed",
+var statusNames = map[wire.Status]string{
+	wire.StatusAllowed: "allowed", wire.StatusDenied: "denied", wire.StatusState: "state",
+	wire.StatusRefunded: "refunded", wire.StatusReset: "reset", wire.StatusHeld: "held", wire.StatusLeased: "leased",
+	wire.StatusSettled: "settled", wire.StatusReleased: "released", wire.StatusRenewed: "renewed",
 }
 
 // checkResult checks a result's status and the tokens left in each limit.
-func checkResult(t *testing.T, what string, r api.Result, status api.Status, left ...int64) {
+func checkResult(t *testing.T, what string, r wire.Result, status wire.Status, left ...int64) {
 	t.Helper()
-	sameTokens := slices.EqualFunc(r.Limits, left, func(v api.LimitValues, n int64) bool { return v.Remaining == n })
+	sameTokens := slices.EqualFunc(r.Limits, left, func(v wire.LimitValues, n int64) bool { return v.Remaining == n })
 	if r.Status != status || r.Duplicate || !sameTokens {
 		t.Errorf("%s: got %+v, want %s with %v left", what, r, statusNames[status], left)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // TestScenarios runs the transcripts in testdata/scenarios. Commands:
@@ -43,21 +44,21 @@ func TestScenarios(t *testing.T) {
 	})
 }
 
-var algorithmsByName = map[string]uint8{"fixed": api.FixedWindow, "sliding": api.SlidingWindow, "slots": api.Concurrency}
+var algorithmsByName = map[string]wire.Algorithm{"fixed": wire.FixedWindow, "sliding": wire.SlidingWindow, "slots": wire.Concurrency}
 
 // defaultOps contains the operation for each command, before its arguments are applied.
-var defaultOps = map[string]api.Op{
-	"take":       {Kind: api.Take, Cost: 1},
-	"peek":       {Kind: api.Peek},
-	"peek-stale": {Kind: api.Peek},
-	"refund":     {Kind: api.Refund, Cost: 1},
-	"reset":      {Kind: api.Reset},
-	"reserve":    {Kind: api.Reserve, Cost: 1},
-	"acquire":    {Kind: api.Acquire, Cost: 1},
-	"lease":      {Kind: api.Lease, Cost: 1},
-	"settle":     {Kind: api.Settle},
-	"cancel":     {Kind: api.Cancel},
-	"release":    {Kind: api.Release},
+var defaultOps = map[string]wire.Op{
+	"take":       {Kind: wire.Take, Cost: 1},
+	"peek":       {Kind: wire.Peek},
+	"peek-stale": {Kind: wire.Peek},
+	"refund":     {Kind: wire.Refund, Cost: 1},
+	"reset":      {Kind: wire.Reset},
+	"reserve":    {Kind: wire.Reserve, Cost: 1},
+	"acquire":    {Kind: wire.Acquire, Cost: 1},
+	"lease":      {Kind: wire.Lease, Cost: 1},
+	"settle":     {Kind: wire.Settle},
+	"cancel":     {Kind: wire.Cancel},
+	"release":    {Kind: wire.Release},
 }
 
 type scenario struct {
@@ -124,9 +125,9 @@ func (s *scenario) policy(d *datadriven.TestData) string {
 	if err != nil {
 		d.Fatalf(s.t, "%v", err)
 	}
-	info := api.SetInfo{Policy: d.CmdArgs[0].Key, Revision: revision}
+	info := wire.SetInfo{Policy: d.CmdArgs[0].Key, Revision: revision}
 	for line := range strings.Lines(d.Input) { // none: the policy is unknown
-		var l api.LimitInfo
+		var l wire.LimitInfo
 		var per string
 		if _, err := fmt.Sscan(line, &l.Name, &l.Rate, &per, &l.Burst); err != nil {
 			d.Fatalf(s.t, "%q: %v", line, err)
@@ -152,7 +153,7 @@ func (s *scenario) policy(d *datadriven.TestData) string {
 	return ""
 }
 
-func (s *scenario) op(d *datadriven.TestData, line string) (api.Op, *policy.Set) {
+func (s *scenario) op(d *datadriven.TestData, line string) (wire.Op, *policy.Set) {
 	f := strings.Fields(line)
 	op, ok := defaultOps[f[0]]
 	if !ok {
@@ -174,18 +175,18 @@ func (s *scenario) op(d *datadriven.TestData, line string) (api.Op, *policy.Set)
 		}
 	}
 	switch id := holdID(op.Key, holdNumber).WithSlot(set.Slot(op.Key)); {
-	case op.Kind == api.Lease:
-		op.Hold = &api.Hold{ID: id, TTL: 60_000, Need: 1}
+	case op.Kind == wire.Lease:
+		op.Hold = &wire.Hold{ID: id, TTL: 60_000, Need: 1}
 	case op.Kind.MakesHold():
-		op.Hold = &api.Hold{ID: id, TTL: 60_000}
-	case op.Kind.OnHold():
-		op.Hold, op.Key = &api.Hold{ID: id}, ""
+		op.Hold = &wire.Hold{ID: id, TTL: 60_000}
+	case op.Kind.ActsOnHold():
+		op.Hold, op.Key = &wire.Hold{ID: id}, ""
 	}
 	return op, set
 }
 
 func (s *scenario) batch(d *datadriven.TestData, lines string, atomic bool) string {
-	b := &api.Batch{Atomic: atomic}
+	b := &wire.Batch{Atomic: atomic}
 	var sets []*policy.Set
 	for _, line := range strings.Split(strings.TrimSpace(lines), "\n") {
 		op, set := s.op(d, line)
@@ -215,18 +216,18 @@ func (s *scenario) batch(d *datadriven.TestData, lines string, atomic bool) stri
 	return out.String()
 }
 
-func formatResult(r *api.Result, reply *api.Reply) string {
+func formatResult(r *wire.Result, reply *wire.Reply) string {
 	var out strings.Builder
 	switch r.Status {
-	case api.StatusError:
+	case wire.StatusError:
 		return fmt.Sprintf("%s: %s\n", r.Code, r.Detail)
-	case api.StatusReset, api.StatusReleased:
+	case wire.StatusReset, wire.StatusReleased:
 		return statusNames[r.Status] + "\n"
-	case api.StatusSettled:
+	case wire.StatusSettled:
 		return fmt.Sprintf("committed %d, refunded %d, charged %d\n", r.Hold.Committed, r.Hold.Refunded, r.Hold.Charged)
-	case api.StatusLeased:
+	case wire.StatusLeased:
 		fmt.Fprintf(&out, "leased %d", r.Hold.Granted)
-	case api.StatusRefunded:
+	case wire.StatusRefunded:
 		fmt.Fprintf(&out, "refunded %d", r.Refunded)
 	default:
 		out.WriteString(statusNames[r.Status])

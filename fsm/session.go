@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Per-shard limits on the memory used by client sessions.
@@ -48,7 +49,7 @@ type sessionStore struct {
 
 // begin finds or creates a batch's session. It returns one of three things: the stored answer to a retried
 // batch, an error, or the session in which to store the answer. A batch without a session gets none of them.
-func (ss *sessionStore) begin(req *api.Session, caller, now uint64) (*session, []byte, opError) {
+func (ss *sessionStore) begin(req *wire.Session, caller, now uint64) (*session, []byte, opError) {
 	if req.Seq == 0 {
 		return nil, nil, opError{}
 	}

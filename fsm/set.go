@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // maxLimits allows 16 limits per key, and 4 for the pool.
@@ -60,29 +61,29 @@ type limitSet struct {
 	overflow *limitSet // caches overflowVariant
 }
 
-// newSet decodes what api.AppendSetInfo wrote. It copies encoded.
+// newSet decodes what wire.AppendSetInfo wrote. It copies encoded.
 func newSet(encoded string) (*limitSet, error) {
 	own := []byte(encoded)
-	info, rest, err := api.CutSetInfo(own)
+	info, rest, err := wire.CutSetInfo(own)
 	if err != nil {
 		return nil, err
 	}
-	if len(rest) != 0 || !bytes.Equal(api.AppendSetInfo(nil, &info), own) {
+	if len(rest) != 0 || !bytes.Equal(wire.AppendSetInfo(nil, &info), own) {
 		return nil, errors.New("it is not encoded in the canonical form")
 	}
 	s := &limitSet{
 		name: info.Policy, keyspace: info.Policy, keyLimits: len(info.Limits) - info.Pool, revision: info.Revision,
 		encoded: own, inReply: own, err: checkSet(&info),
-		shadow: info.Enforcement == api.Shadow, off: info.Enforcement == api.Off,
+		shadow: info.Enforcement == wire.Shadow, off: info.Enforcement == wire.Off,
 		leaseTTL: info.LeaseTTL, maxKeys: info.MaxKeys,
 	}
 	s.warnings = warningsOf(&info)
 	z := calendar.NewZone(info.Zone)
 	if z != nil || s.maxKeys != 0 {
 		info.Zone, info.MaxKeys = nil, 0
-		s.inReply = api.AppendSetInfo(nil, &info)
+		s.inReply = wire.AppendSetInfo(nil, &info)
 	}
-	s.limitsHash = api.Hash(string(api.AppendSetInfo(nil, &api.SetInfo{Limits: info.Limits})))
+	s.limitsHash = api.Hash(string(wire.AppendSetInfo(nil, &wire.SetInfo{Limits: info.Limits})))
 	s.nameHash = bits.RotateLeft64(api.Hash(info.Policy), 31) * 0x9e3779b97f4a7c15
 	if info.Pool > 0 {
 		s.pooled, s.slot, s.keyspace = true, info.Slot(""), info.Policy+poolMark
@@ -91,12 +92,12 @@ func newSet(encoded string) (*limitSet, error) {
 	for i, l := range info.Limits {
 		s.names = append(s.names, l.Name)
 		lim := algorithm.Limit{Rate: uint64(l.Rate), Per: uint64(l.Per), Burst: l.Burst, Algorithm: l.Algorithm}
-		if l.Algorithm == api.FixedWindow {
+		if l.Algorithm == wire.FixedWindow {
 			lim.Zone = z
 		}
 		s.limits = append(s.limits, lim)
 		s.words += lim.Words()
-		if l.Algorithm == api.Concurrency {
+		if l.Algorithm == wire.Concurrency {
 			s.concurrency = true
 		} else {
 			s.minBurst = min(s.minBurst, l.Burst)
@@ -109,7 +110,7 @@ func newSet(encoded string) (*limitSet, error) {
 }
 
 // checkSet returns the error that every operation gets if the set is invalid.
-func checkSet(info *api.SetInfo) opError {
+func checkSet(info *wire.SetInfo) opError {
 	if len(info.Limits) == 0 {
 		return opError{api.UnknownPolicy, fmt.Sprintf("there is no policy %.140q", info.Policy)}
 	}
@@ -120,13 +121,13 @@ func checkSet(info *api.SetInfo) opError {
 }
 
 // describeInvalidLimits says what is wrong with the limits, or returns "" if they are valid.
-func describeInvalidLimits(info *api.SetInfo) string {
+func describeInvalidLimits(info *wire.SetInfo) string {
 	if len(info.Limits) > maxLimits {
 		return fmt.Sprintf("policy %q has %d limits, but may have only %d", info.Policy, len(info.Limits), maxLimits)
 	}
 	for i, l := range info.Limits {
 		switch {
-		case l.Algorithm > api.Concurrency:
+		case l.Algorithm > wire.Concurrency:
 			return fmt.Sprintf("limit %q of policy %q has the unknown algorithm %d", l.Name, info.Policy, l.Algorithm)
 		case !algorithm.InBounds(l):
 			return fmt.Sprintf("limit %q of policy %q is out of bounds: rate %d per %d ns, burst %d",

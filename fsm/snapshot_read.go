@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -155,7 +154,7 @@ func (sr *snapshotReader) readBucket(r *wire.Reader) {
 	}
 	for i := range b.set.limits {
 		b.levels[i] = algorithm.Level{Tokens: r.Varint(), Extra: r.Uvarint()}
-		if b.set.limits[i].Algorithm == api.SlidingWindow {
+		if b.set.limits[i].Algorithm == wire.SlidingWindow {
 			b.levels[i].Next = r.Uvarint()
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -58,8 +59,8 @@ func craftSnapshot(t testing.TB, set []byte, typ uint8, payload []byte) io.Reade
 func craftItems(key string, limits int) map[uint8][]byte {
 	const set, age, cost, ttl = 0, 0, 1, 1
 	return map[uint8][]byte{
-		recBuckets: append(api.AppendString([]byte{set, age}, key), make([]byte, 2*limits)...),
-		recHolds:   append(api.AppendString(append(make([]byte, 16), holdCancel, set), key), cost, age, ttl),
+		recBuckets: append(wire.AppendString([]byte{set, age}, key), make([]byte, 2*limits)...),
+		recHolds:   append(wire.AppendString(append(make([]byte, 16), holdCancel, set), key), cost, age, ttl),
 	}
 }
 
@@ -88,7 +89,7 @@ func TestRestoreRejectsWhatTheTableCannotStore(t *testing.T) {
 func TestRestoreRejectsAPoolWithoutAName(t *testing.T) {
 	info := testSet("", 1, 1, day, 5, 1, day, 5).SetInfo
 	info.Pool, info.Limits[1].WarnAt = 1, 50
-	file := craftSnapshot(t, api.AppendSetInfo(nil, &info), recHolds, craftItems("k", 2)[recHolds])
+	file := craftSnapshot(t, wire.AppendSetInfo(nil, &info), recHolds, craftItems("k", 2)[recHolds])
 	if err := New(testShard).Restore(file); err == nil {
 		t.Error("Restore accepted the snapshot")
 	}
@@ -96,13 +97,13 @@ func TestRestoreRejectsAPoolWithoutAName(t *testing.T) {
 
 // FuzzRestore checks that a backup that Restore accepts can't stop the replicas that it is sent to.
 func FuzzRestore(f *testing.F) {
-	for algorithm := range api.Concurrency + 1 {
-		limits := []api.LimitInfo{
+	for algorithm := range wire.Concurrency + 1 {
+		limits := []wire.LimitInfo{
 			{Name: "key", Algorithm: algorithm, Rate: 5, Per: day, Burst: 5},
 			{Name: "pool", Rate: 5, Per: day, Burst: 5, WarnAt: 1},
 		}
 		for typ, item := range craftItems("k", len(limits)) {
-			f.Add(api.AppendSetInfo(nil, &api.SetInfo{Policy: "p", Limits: limits, Pool: 1}), typ, item)
+			f.Add(wire.AppendSetInfo(nil, &wire.SetInfo{Policy: "p", Limits: limits, Pool: 1}), typ, item)
 		}
 	}
 	f.Fuzz(func(t *testing.T, set []byte, typ uint8, payload []byte) {

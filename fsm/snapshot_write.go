@@ -9,8 +9,8 @@ import (
 	"io"
 	"slices"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -24,7 +24,7 @@ import (
 //	    varint offset of the time of day;
 //	    uvarint limit of the bucket memory, if there is one
 //	2 sets, one per record, sorted by their bytes and numbered from 0:
-//	    the bytes of api.AppendSetInfo
+//	    the bytes of wire.AppendSetInfo
 //	3 buckets, many per record, sorted by hash, policy and key; each:
 //	    uvarint number of the set; uvarint age: the stamp of the header minus
 //	    the bucket's stamp; uvarint length, key; for each limit: varint tokens,
@@ -158,11 +158,11 @@ func (c *Capture) writeBuckets(setNumbers []uint32, out *itemWriter) error {
 			b.unpack(it.rec, &view, c.stamp)
 			out.buf = binary.AppendUvarint(out.buf, uint64(setNumbers[it.set.id]))
 			out.buf = binary.AppendUvarint(out.buf, c.stamp-b.at.Now)
-			out.buf = api.AppendString(out.buf, it.rec.Key())
+			out.buf = wire.AppendString(out.buf, it.rec.Key())
 			for i := range it.set.limits {
 				out.buf = binary.AppendVarint(out.buf, b.levels[i].Tokens)
 				out.buf = binary.AppendUvarint(out.buf, b.levels[i].Extra)
-				if it.set.limits[i].Algorithm == api.SlidingWindow {
+				if it.set.limits[i].Algorithm == wire.SlidingWindow {
 					out.buf = binary.AppendUvarint(out.buf, b.levels[i].Next)
 				}
 			}

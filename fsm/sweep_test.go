@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Each take has a new key. Buckets are full again after a second.
@@ -15,7 +15,7 @@ func TestUnusedBucketsAreDeleted(t *testing.T) {
 		const perSecond = 5000
 		next := 0
 		for next < 8*perSecond {
-			var b api.Batch
+			var b wire.Batch
 			for range ops {
 				b.Add(take(fmt.Sprint("key", next), 1))
 				next++
@@ -33,7 +33,7 @@ func TestTicksDeleteAllBucketsOfAnIdleShard(t *testing.T) {
 	set := testSet("p", 1, 1, second, 5)
 	const keys = 50_000
 	for i := 0; i < keys; i += 10_000 {
-		var b api.Batch
+		var b wire.Batch
 		for k := range 10_000 {
 			b.Add(take(fmt.Sprint("key", i+k), 1))
 		}

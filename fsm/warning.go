@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // warning is the warn_at of a limit. Warnings are rate-limited like anything else: each takes the only token
@@ -20,18 +21,18 @@ type warning struct {
 // warningMark is part of the policy name of every hidden warning bucket. No real name contains it.
 const warningMark = " warns of "
 
-func warningsOf(info *api.SetInfo) (list []warning) {
+func warningsOf(info *wire.SetInfo) (list []warning) {
 	for i, l := range info.Limits {
-		if l.WarnAt == 0 || l.Algorithm == api.Concurrency {
+		if l.WarnAt == 0 || l.Algorithm == wire.Concurrency {
 			continue
 		}
 		// The name includes the burst, so that a limit can warn again after it is raised.
 		name := fmt.Sprintf("%s%s%s %d", info.Policy, warningMark, l.Name, l.Burst)
-		once := api.SetInfo{Policy: name, Limits: []api.LimitInfo{{Rate: 1, Burst: 1, Per: l.Per}}}
-		if l.Algorithm == api.FixedWindow {
-			once.Limits[0].Algorithm, once.Zone = api.FixedWindow, info.Zone
+		once := wire.SetInfo{Policy: name, Limits: []wire.LimitInfo{{Rate: 1, Burst: 1, Per: l.Per}}}
+		if l.Algorithm == wire.FixedWindow {
+			once.Limits[0].Algorithm, once.Zone = wire.FixedWindow, info.Zone
 		}
-		list = append(list, warning{i, (l.Burst*int64(l.WarnAt) + 99) / 100, l.Unit, string(api.AppendSetInfo(nil, &once))})
+		list = append(list, warning{i, (l.Burst*int64(l.WarnAt) + 99) / 100, l.Unit, string(wire.AppendSetInfo(nil, &once))})
 	}
 	return list
 }
@@ -80,7 +81,7 @@ func (s *limitSet) estimateKey(key string, limit int) estimateKey {
 // countEstimates adds a reservation to hs.estimates (sign 1) or subtracts it (sign -1). Warnings ignore
 // open reservations, because a generous estimate would use up the window's only warning.
 func (hs *holdStore) countEstimates(h *hold, sign int64) {
-	if h.kind != api.Reserve || h.uncharged {
+	if h.kind != wire.Reserve || h.uncharged {
 		return
 	}
 	for _, w := range h.set.warnings {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // sufficientRoles maps a route's role to the token roles that satisfy it.
@@ -140,9 +141,9 @@ func TestAStaleCatalogDoesNotDeclareTokensInvalid(t *testing.T) {
 
 // resetBatch is a binary batch with one reset.
 var resetBatch = func() string {
-	b := &api.Batch{}
-	b.Add(api.Op{Kind: api.Reset, Policy: b.Ref("api"), Key: "k"})
-	return string(api.AppendBatch(nil, b))
+	b := &wire.Batch{}
+	b.Add(wire.Op{Kind: wire.Reset, Policy: b.Ref("api"), Key: "k"})
+	return string(wire.AppendBatch(nil, b))
 }()
 
 // writeRequests are requests that change the catalog, members, leaders or buckets, except takes.

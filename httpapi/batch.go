@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 type batchBody struct {
@@ -39,15 +40,15 @@ func (s *Service) takeBatch(w http.ResponseWriter, r *request) error {
 
 // parseBatch returns a batch of the valid takes, and a result for each request. The results for invalid takes
 // already contain their errors.
-func (s *Service) parseBatch(body *batchBody) (*api.Batch, []api.BatchResult, error) {
+func (s *Service) parseBatch(body *batchBody) (*wire.Batch, []api.BatchResult, error) {
 	if len(body.Requests) == 0 { // decodeJSON rejects too many
 		return nil, nil, api.NewProblem(api.InvalidRequest, "the batch has 0 requests; it must have 1 to %d", api.MaxBatch)
 	}
-	b, results := &api.Batch{Atomic: body.Atomic}, make([]api.BatchResult, len(body.Requests))
+	b, results := &wire.Batch{Atomic: body.Atomic}, make([]api.BatchResult, len(body.Requests))
 	type policyID struct{ name, limits string }
 	indexes := map[policyID]int{} // into b.Policies
 	for i := range body.Requests {
-		op := operation{Op: api.Op{Kind: api.Take}}
+		op := operation{Op: wire.Op{Kind: wire.Take}}
 		if err := s.parseOperation(&op, &body.Requests[i]); err != nil {
 			p := api.AsProblem(err)
 			if body.Atomic {
@@ -68,12 +69,12 @@ func (s *Service) parseBatch(body *batchBody) (*api.Batch, []api.BatchResult, er
 }
 
 // decideBatch runs a batch from parseBatch, and fills in the results that have no error yet.
-func (s *Service) decideBatch(r *request, b *api.Batch, results []api.BatchResult) error {
+func (s *Service) decideBatch(r *request, b *wire.Batch, results []api.BatchResult) error {
 	encoded, err := s.runBatch(r, b, limiter.Options{ErrorsAsResults: true})
 	if err != nil {
 		return err
 	}
-	reply, err := api.DecodeReply(encoded)
+	reply, err := wire.DecodeReply(encoded)
 	if err != nil {
 		return err
 	}
@@ -88,7 +89,7 @@ func (s *Service) decideBatch(r *request, b *api.Batch, results []api.BatchResul
 			results[i].Decision = new(a.decision())
 		case a.res.Code == api.NotLeader:
 			results[i].Error = s.Limiter.NotLeaderForKey(a.policy.Name, a.Key)
-		case a.res.Status == api.StatusError:
+		case a.res.Status == wire.StatusError:
 			results[i].Error = api.AsProblem(err)
 		default:
 			return err
@@ -99,7 +100,7 @@ func (s *Service) decideBatch(r *request, b *api.Batch, results []api.BatchResul
 }
 
 // serveBinary runs a binary batch and sends a binary reply.
-func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *api.Batch) error {
+func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) error {
 	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(s.Node.Catalog().SlotMapVersion(), 10))
 	reply, err := s.runBatch(r, b, limiter.Options{})
 	if err != nil {
@@ -112,9 +113,9 @@ func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *api.Batch) e
 
 // runBatch runs a batch with the caller's permissions. It ends the caller's turn, so that a response that is
 // read slowly doesn't hold up their other requests.
-func (s *Service) runBatch(r *request, b *api.Batch, o limiter.Options) ([]byte, error) {
+func (s *Service) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte, error) {
 	defer r.endTurn()
-	if b.Has(api.Reset) {
+	if b.Has(wire.Reset) {
 		if err := s.reauthorize(r); err != nil {
 			return nil, err
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestBatchResultsAndErrorsAreInOrder(t *testing.T) {
@@ -109,49 +110,49 @@ func TestProblemsInABatchAreComplete(t *testing.T) {
 
 func TestBinaryBatchesMustMatchTheirRoute(t *testing.T) {
 	node := newTestNode(t)
-	op := func(kind api.Kind, cost int64) *api.Batch {
-		b := &api.Batch{}
-		b.Add(api.Op{Kind: kind, Policy: b.Ref("api"), Cost: cost, Key: "user:42"})
+	op := func(kind wire.Kind, cost int64) *wire.Batch {
+		b := &wire.Batch{}
+		b.Add(wire.Op{Kind: kind, Policy: b.Ref("api"), Cost: cost, Key: "user:42"})
 		return b
 	}
-	send := func(path string, b *api.Batch) response {
-		return node.do("POST", path, string(api.AppendBatch(nil, b)), "Content-Type: "+api.MediaBatch)
+	send := func(path string, b *wire.Batch) response {
+		return node.do("POST", path, string(wire.AppendBatch(nil, b)), "Content-Type: "+api.MediaBatch)
 	}
-	all := op(api.Take, 10)
-	all.Ops = append(all.Ops, append(append(op(api.Peek, 0).Ops, op(api.Refund, 3).Ops...), op(api.Reset, 0).Ops...)...)
+	all := op(wire.Take, 10)
+	all.Ops = append(all.Ops, append(append(op(wire.Peek, 0).Ops, op(wire.Refund, 3).Ops...), op(wire.Reset, 0).Ops...)...)
 	all.N = 4
 	for _, tc := range []struct {
 		path   string
-		batch  *api.Batch
-		status []api.Status
+		batch  *wire.Batch
+		status []wire.Status
 	}{
-		{"/v1/take", op(api.Take, 1), []api.Status{api.StatusAllowed}},
-		{"/v1/peek", op(api.Peek, 0), []api.Status{api.StatusState}},
-		{"/v1/refund", op(api.Refund, 1), []api.Status{api.StatusRefunded}},
-		{"/v1/reset", op(api.Reset, 0), []api.Status{api.StatusReset}},
-		{"/v1/take/batch", all, []api.Status{api.StatusAllowed, api.StatusState, api.StatusRefunded, api.StatusReset}},
-		{"/v1/take", op(api.Take, 201), []api.Status{api.StatusError}},
+		{"/v1/take", op(wire.Take, 1), []wire.Status{wire.StatusAllowed}},
+		{"/v1/peek", op(wire.Peek, 0), []wire.Status{wire.StatusState}},
+		{"/v1/refund", op(wire.Refund, 1), []wire.Status{wire.StatusRefunded}},
+		{"/v1/reset", op(wire.Reset, 0), []wire.Status{wire.StatusReset}},
+		{"/v1/take/batch", all, []wire.Status{wire.StatusAllowed, wire.StatusState, wire.StatusRefunded, wire.StatusReset}},
+		{"/v1/take", op(wire.Take, 201), []wire.Status{wire.StatusError}},
 	} {
 		r := send(tc.path, tc.batch)
 		if r.StatusCode != 200 || r.Header.Get("Content-Type") != api.MediaBatch || r.Header.Get(api.HeaderSlotMap) != "1" {
 			t.Errorf("%s: got %s %v, want a binary reply with the slot map's version", tc.path, r.Status, r.Header)
 			continue
 		}
-		rep, err := api.DecodeReply([]byte(r.body))
+		rep, err := wire.DecodeReply([]byte(r.body))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i, want := range tc.status {
-			var res api.Result
+			var res wire.Result
 			if ok, err := rep.Next(&res); !ok || err != nil || res.Status != want {
 				t.Errorf("%s: result %d: got %+v, error %v; want %v", tc.path, i, res, err, want)
 			}
 		}
 	}
-	wantProblem(t, send("/v1/take", op(api.Peek, 0)), api.InvalidRequest, "operation 0 is a peek")
+	wantProblem(t, send("/v1/take", op(wire.Peek, 0)), api.InvalidRequest, "operation 0 is a peek")
 	wantProblem(t, send("/v1/reset", all), api.InvalidRequest, "operation 0 is a take")
-	wantProblem(t, send("/v1/peek?consistency=stale", op(api.Peek, 0)), api.InvalidRequest, "stale")
-	wantProblem(t, send("/v1/take?deny_status=429", op(api.Take, 1)), api.InvalidRequest, "deny_status")
+	wantProblem(t, send("/v1/peek?consistency=stale", op(wire.Peek, 0)), api.InvalidRequest, "stale")
+	wantProblem(t, send("/v1/take?deny_status=429", op(wire.Take, 1)), api.InvalidRequest, "deny_status")
 	wantProblem(t, node.do("POST", "/v1/take", "junk", "Content-Type: "+api.MediaBatch), api.InvalidRequest, "binary batch")
 	wantProblem(t, node.do("POST", "/v1/take", "", "Content-Type: "+api.MediaBatch), api.InvalidRequest, "binary batch")
 }

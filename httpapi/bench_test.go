@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // BenchmarkTake compares a JSON take, with a log that answers at once, to a minimal handler that
@@ -45,13 +46,13 @@ func BenchmarkTake(b *testing.B) {
 
 // BenchmarkTokens shows what it costs to check a token, for a single take and for a batch of 1,000.
 func BenchmarkTokens(b *testing.B) {
-	batch := &api.Batch{}
+	batch := &wire.Batch{}
 	for i := range 1000 {
-		batch.Add(api.Op{Kind: api.Take, Policy: batch.Ref("team/api"), Key: fmt.Sprint("bench:key:", i), Cost: 1})
+		batch.Add(wire.Op{Kind: wire.Take, Policy: batch.Ref("team/api"), Key: fmt.Sprint("bench:key:", i), Cost: 1})
 	}
 	for name, req := range map[string]struct{ path, media, body string }{
 		"take":  {"/v1/take", api.MediaJSON, `{"policy":"team/api","key":"bench:key:000000042"}`},
-		"batch": {"/v1/take/batch", api.MediaBatch, string(api.AppendBatch(nil, batch))},
+		"batch": {"/v1/take/batch", api.MediaBatch, string(wire.AppendBatch(nil, batch))},
 	} {
 		for _, auth := range []string{"off", "role", "namespace"} {
 			b.Run(name+"/auth="+auth, func(b *testing.B) {

@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // mediaType returns the request's content type, which must be one of allowed.
@@ -116,7 +117,7 @@ func readDocument(r *request) ([]byte, error) {
 
 // readOperations reads a request's body, and waits for the caller's turn before decoding it. A JSON body is
 // decoded into v; a binary one is returned as a batch.
-func readOperations(r *request, v any, optional bool) (binary *api.Batch, err error) {
+func readOperations(r *request, v any, optional bool) (binary *wire.Batch, err error) {
 	if optional && r.ContentLength == 0 {
 		return nil, r.awaitTurn()
 	}
@@ -132,7 +133,7 @@ func readOperations(r *request, v any, optional bool) (binary *api.Batch, err er
 		return nil, err
 	}
 	if media == api.MediaBatch {
-		return api.DecodeBatch(body)
+		return wire.DecodeBatch(body)
 	}
 	return nil, decodeJSON(body, v)
 }

@@ -12,17 +12,18 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Limiter is what the API needs from a [limiter.Limiter].
 type Limiter interface {
 	// Do runs a batch.
-	Do(ctx context.Context, b *api.Batch, o limiter.Options) (reply []byte, err error)
+	Do(ctx context.Context, b *wire.Batch, o limiter.Options) (reply []byte, err error)
 	// AttachPolicies adds a batch's policies to its error, if the client needs them for routing or failure rules.
-	AttachPolicies(b *api.Batch, err error) error
+	AttachPolicies(b *wire.Batch, err error) error
 	// StalePeek answers a batch with one peek from this node's own replica. age is an upper bound on how
 	// stale the answer is.
-	StalePeek(b *api.Batch) (reply []byte, age time.Duration, err error)
+	StalePeek(b *wire.Batch) (reply []byte, age time.Duration, err error)
 	// NotLeaderForKey returns a problem that names the leader of a key's shard.
 	NotLeaderForKey(policy, key string) *api.Problem
 	// CountRejected counts a request that never reached Do, because its caller is over quota.

@@ -9,10 +9,11 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // operation returns the handler for a single operation, such as a take or a refund.
-func (s *Service) operation(kind api.Kind) handler {
+func (s *Service) operation(kind wire.Kind) handler {
 	return func(w http.ResponseWriter, r *request) error {
 		q := parseQuery(r) // checkQuery has made sure that the route has these parameters
 		denyStatus := q.choice("deny_status", "429", "403")
@@ -22,7 +23,7 @@ func (s *Service) operation(kind api.Kind) handler {
 			return err
 		}
 		body := newOpBody(kind)
-		binary, err := readOperations(r, body, kind.OnHold())
+		binary, err := readOperations(r, body, kind.ActsOnHold())
 		switch {
 		case err != nil:
 			return err
@@ -35,14 +36,14 @@ func (s *Service) operation(kind api.Kind) handler {
 			return s.serveBinary(w, r, binary)
 		}
 
-		a, err := s.runOne(r, api.Op{Kind: kind, Hold: hold}, body, stale)
+		a, err := s.runOne(r, wire.Op{Kind: kind, Hold: hold}, body, stale)
 		if err != nil {
 			return err
 		}
-		if kind == api.Take || kind.MakesHold() {
+		if kind == wire.Take || kind.MakesHold() {
 			s.setRateLimitHeaders(w.Header(), a)
 		}
-		if a.res.Status == api.StatusDenied && denyStatus != "" {
+		if a.res.Status == wire.StatusDenied && denyStatus != "" {
 			a.respondDenied(w, r, denyStatus)
 			return nil
 		}
@@ -51,20 +52,20 @@ func (s *Service) operation(kind api.Kind) handler {
 }
 
 // holdInPath returns the reservation or permit in the URL, or nil if this kind of operation has none.
-func holdInPath(r *request, kind api.Kind) (*api.Hold, error) {
-	if !kind.OnHold() {
+func holdInPath(r *request, kind wire.Kind) (*wire.Hold, error) {
+	if !kind.ActsOnHold() {
 		return nil, nil
 	}
-	parse := api.ParseReservation
-	if kind == api.Renew || kind == api.Release {
-		parse = api.ParsePermit
+	parse := wire.ParseReservation
+	if kind == wire.Renew || kind == wire.Release {
+		parse = wire.ParsePermit
 	}
 	id, err := parse(mux.Vars(r.Request)["id"])
-	return &api.Hold{ID: id}, err
+	return &wire.Hold{ID: id}, err
 }
 
 // checkRoute checks that all operations of a binary batch match the URL. hold may be nil.
-func checkRoute(b *api.Batch, kind api.Kind, hold *api.Hold) error {
+func checkRoute(b *wire.Batch, kind wire.Kind, hold *wire.Hold) error {
 	for i, op := range b.All() {
 		if hold != nil && (op.Hold == nil || op.Hold.ID != hold.ID) {
 			return api.NewProblem(api.InvalidRequest, "operation %d has a different id than the URL", i)
@@ -78,15 +79,15 @@ func checkRoute(b *api.Batch, kind api.Kind, hold *api.Hold) error {
 }
 
 // runOne completes op from body and runs it. A stale peek reads this node's own replica.
-func (s *Service) runOne(r *request, op api.Op, body opBody, stale bool) (*opResult, error) {
+func (s *Service) runOne(r *request, op wire.Op, body opBody, stale bool) (*opResult, error) {
 	a := &opResult{operation: operation{Op: op}}
 	err := s.parseOperation(&a.operation, body)
 	if err != nil {
 		return nil, err
 	}
-	var b api.Batch
-	if !op.Kind.OnHold() {
-		b.Policies = []api.PolicyRef{a.policy}
+	var b wire.Batch
+	if !op.Kind.ActsOnHold() {
+		b.Policies = []wire.PolicyRef{a.policy}
 	}
 	b.Add(a.Op)
 
@@ -102,7 +103,7 @@ func (s *Service) runOne(r *request, op api.Op, body opBody, stale bool) (*opRes
 	if err != nil {
 		return nil, err
 	}
-	reply, err := api.DecodeReply(encoded)
+	reply, err := wire.DecodeReply(encoded)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +115,7 @@ func (s *Service) parseOperation(op *operation, body opBody) error {
 	if err := body.fill(op); err != nil {
 		return err
 	}
-	if !s.AllowInline && (op.policy.Inline != nil || api.IsExternal(op.policy.Name)) {
+	if !s.AllowInline && (op.policy.Inline != nil || wire.IsExternal(op.policy.Name)) {
 		return api.NewProblem(api.InvalidRequest,
 			"this server does not accept limits in requests; use a policy, or start the server with --allow-inline-limits")
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestMaxWaitBooksFutureTokens(t *testing.T) {
@@ -127,7 +128,7 @@ func TestShardErrorsReachTheCaller(t *testing.T) {
 }
 
 func TestReplyWithTooFewResultsIsAnError(t *testing.T) {
-	if err := new(opResult).decodeNext(&api.Reply{}); err == nil || err.Error() != "the reply has only 0 results" {
+	if err := new(opResult).decodeNext(&wire.Reply{}); err == nil || err.Error() != "the reply has only 0 results" {
 		t.Errorf("got the error %v, want one about the missing result", err)
 	}
 }

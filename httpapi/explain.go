@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 type explainBody struct {
@@ -28,7 +29,7 @@ func (s *Service) explain(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	key := &keyBody{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}
-	a, err := s.runOne(r, api.Op{Kind: api.Peek, Cost: cost}, key, false)
+	a, err := s.runOne(r, wire.Op{Kind: wire.Peek, Cost: cost}, key, false)
 	if err != nil {
 		return err
 	}

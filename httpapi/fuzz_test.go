@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Whatever a caller sends, the API must answer with a result or a correct problem, and never panic.
@@ -39,20 +40,20 @@ func FuzzJSONBodies(f *testing.F) {
 func FuzzBinaryBodies(f *testing.F) {
 	node := newTestNode(f)
 	urls := parseURLs(f, "/v1/take", "/v1/take/batch", "/v1/peek", "/v1/refund", "/v1/reset")
-	b := &api.Batch{Atomic: true, Session: api.Session{ID: [16]byte{1}, Seq: 2, Acked: 1}}
-	b.Policies = append(b.Policies, api.PolicyRef{Inline: []byte(`[{"name":"b","rate":1,"per":"1s"}]`)})
-	for _, k := range []api.Kind{api.Take, api.Peek, api.Refund, api.Reset} {
-		op := api.Op{Kind: k, Policy: b.Ref("two"), Cost: 1, Key: fmt.Sprint("k", k)}
-		if k == api.Take || k == api.Refund {
+	b := &wire.Batch{Atomic: true, Session: wire.Session{ID: [16]byte{1}, Seq: 2, Acked: 1}}
+	b.Policies = append(b.Policies, wire.PolicyRef{Inline: []byte(`[{"name":"b","rate":1,"per":"1s"}]`)})
+	for _, k := range []wire.Kind{wire.Take, wire.Peek, wire.Refund, wire.Reset} {
+		op := wire.Op{Kind: k, Policy: b.Ref("two"), Cost: 1, Key: fmt.Sprint("k", k)}
+		if k == wire.Take || k == wire.Refund {
 			op.RequestID = fmt.Sprint("id", k)
 		}
 		b.Add(op)
-		one := &api.Batch{Policies: b.Policies, N: 1, Ops: api.AppendOp(nil, op)}
-		f.Add(uint8(k), api.AppendBatch(nil, one))
+		one := &wire.Batch{Policies: b.Policies, N: 1, Ops: wire.AppendOp(nil, op)}
+		f.Add(uint8(k), wire.AppendBatch(nil, one))
 	}
-	f.Add(uint8(1), api.AppendBatch(nil, b))
+	f.Add(uint8(1), wire.AppendBatch(nil, b))
 	b.Atomic = false
-	f.Add(uint8(1), api.AppendBatch(nil, b))
+	f.Add(uint8(1), wire.AppendBatch(nil, b))
 	f.Fuzz(func(t *testing.T, path uint8, body []byte) {
 		node.checkResponse(t, "POST", urls[int(path)%len(urls)], http.Header{"Content-Type": {api.MediaBatch}}, body)
 	})
@@ -129,11 +130,11 @@ func (node *testNode) checkResponse(t *testing.T, method string, u *url.URL, h h
 }
 
 func wantWellFormed(t *testing.T, reply []byte) {
-	r, err := api.DecodeReply(reply)
+	r, err := wire.DecodeReply(reply)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var res api.Result
+	var res wire.Result
 	for more := true; more; {
 		if more, err = r.Next(&res); err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // setRateLimitHeaders sets the standard headers, and the older ones if the policy asks for them.
@@ -44,7 +45,7 @@ func (a *opResult) setRateLimit(h http.Header) {
 // be allowed.
 func (a *opResult) waitSeconds(limit int) int64 {
 	l := a.res.Limits[limit]
-	if a.res.Status == api.StatusDenied && l.RetryAfter > 0 {
+	if a.res.Status == wire.StatusDenied && l.RetryAfter > 0 {
 		return ceilDiv(l.RetryAfter, 1e6)
 	}
 	return ceilDiv(l.ResetAfter, 1e6)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // The headers are written by hand. A library for structured fields must produce the same bytes.
@@ -19,22 +20,22 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
-		a := opResult{set: &api.SetInfo{}, res: api.Result{Status: api.StatusAllowed}}
+		a := opResult{set: &wire.SetInfo{}, res: wire.Result{Status: wire.StatusAllowed}}
 		var policies, states httpsfv.List
 		for i := range 1 + rng.IntN(4) {
-			info := api.LimitInfo{
-				Name: fmt.Sprintf("l%d._-", i), Algorithm: uint8(rng.IntN(4)),
+			info := wire.LimitInfo{
+				Name: fmt.Sprintf("l%d._-", i), Algorithm: wire.Algorithm(rng.IntN(4)),
 				Rate: 1 + rng.Int64N(api.MaxCost), Per: 1 + rng.Int64N(1<<50), Burst: 1 + rng.Int64N(api.MaxCost),
 			}
-			if info.Algorithm == api.Concurrency {
+			if info.Algorithm == wire.Concurrency {
 				info.Rate, info.Per = 0, 0
 			}
-			v := api.LimitValues{Remaining: rng.Int64N(api.MaxCost), ResetAfter: rng.Uint64()}
+			v := wire.LimitValues{Remaining: rng.Int64N(api.MaxCost), ResetAfter: rng.Uint64()}
 			a.set.Limits, a.res.Limits = append(a.set.Limits, info), append(a.res.Limits, v)
 
 			p := httpsfv.NewItem(info.Name)
 			p.Params.Add("q", min(info.Burst, maxField))
-			if info.Algorithm != api.Concurrency {
+			if info.Algorithm != wire.Concurrency {
 				p.Params.Add("w", ceilDiv(uint64(info.Window()), 1e9))
 			}
 			s := httpsfv.NewItem(info.Name)
@@ -108,7 +109,7 @@ func TestTimesAreRoundedUp(t *testing.T) {
 		{1 << 30, 1e9, 1<<31 - 1, 2},
 		{0, 1, 1, 9_223_372_037},
 	} {
-		info := api.LimitInfo{Rate: tc.rate, Per: tc.per, Burst: tc.burst}
+		info := wire.LimitInfo{Rate: tc.rate, Per: tc.per, Burst: tc.burst}
 		if got := ceilDiv(uint64(info.Window()), 1e9); got != tc.want {
 			t.Errorf("%+v: got a window of %d s, want %d", info, got, tc.want)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func (node *testNode) remaining(policy, key string) int64 {
@@ -78,7 +79,7 @@ func TestReservationsOfADeletedPolicyCanBeSettled(t *testing.T) {
 func TestInvalidHoldRequestsChargeNothing(t *testing.T) {
 	node := newTestNode(t)
 	id := node.mustReserve(`{"policy":"api","key":"k","cost":10}`)
-	unknown := api.NewHoldID("k", [14]byte{1})
+	unknown := wire.NewHoldID("k", [14]byte{1})
 	alteredID := id[:len(id)-1] + map[bool]string{true: "0", false: "1"}[id[len(id)-1] != '0']
 	for _, tc := range []struct {
 		name, path, body string
@@ -136,50 +137,50 @@ func TestInvalidHoldRequestsChargeNothing(t *testing.T) {
 func TestHoldsWorkInBinaryBatches(t *testing.T) {
 	node := newTestNode(t)
 	id := newHoldID("k")
-	var b api.Batch
-	b.Add(api.Op{Kind: api.Reserve, Policy: b.Ref("api"), Key: "k", Cost: 100, Hold: &api.Hold{ID: id, TTL: 1000}})
-	postBinary := func(path string, b *api.Batch) response {
+	var b wire.Batch
+	b.Add(wire.Op{Kind: wire.Reserve, Policy: b.Ref("api"), Key: "k", Cost: 100, Hold: &wire.Hold{ID: id, TTL: 1000}})
+	postBinary := func(path string, b *wire.Batch) response {
 		t.Helper()
-		return node.do("POST", path, string(api.AppendBatch(nil, b)), "Content-Type: "+api.MediaBatch)
+		return node.do("POST", path, string(wire.AppendBatch(nil, b)), "Content-Type: "+api.MediaBatch)
 	}
-	firstResult := func(r response) api.Result {
+	firstResult := func(r response) wire.Result {
 		t.Helper()
-		rep, err := api.DecodeReply([]byte(r.body))
+		rep, err := wire.DecodeReply([]byte(r.body))
 		if err != nil {
 			t.Fatalf("%v: %s %s", err, r.Status, r.body)
 		}
-		var res api.Result
+		var res wire.Result
 		if ok, err := rep.Next(&res); !ok {
 			t.Fatal(err)
 		}
 		return res
 	}
 	res := firstResult(postBinary("/v1/reservations", &b))
-	if res.Status != api.StatusHeld || res.Hold.ID != id || res.Limits[0].Remaining != 100 {
+	if res.Status != wire.StatusHeld || res.Hold.ID != id || res.Limits[0].Remaining != 100 {
 		t.Fatalf("got %+v, want the hold, with 100 tokens left", res)
 	}
-	var commit api.Batch
-	commit.Add(api.Op{Kind: api.Settle, Cost: 40, Hold: &api.Hold{ID: id}})
+	var commit wire.Batch
+	commit.Add(wire.Op{Kind: wire.Settle, Cost: 40, Hold: &wire.Hold{ID: id}})
 	wantProblem(t, postBinary("/v1/reservations/"+newHoldID("k").Reservation()+"/commit", &commit), api.InvalidRequest, "a different id")
 	wantProblem(t, postBinary("/v1/reservations/"+id.Reservation()+"/cancel", &commit), api.InvalidRequest, "only accepts cancel")
 	res = firstResult(postBinary("/v1/reservations/"+id.Reservation()+"/commit", &commit))
-	if res.Status != api.StatusSettled || res.Hold.Refunded != 60 {
+	if res.Status != wire.StatusSettled || res.Hold.Refunded != 60 {
 		t.Fatalf("got %+v, want it settled, with 60 refunded", res)
 	}
 	// Several kinds of operations, in several shards.
-	var mixed api.Batch
+	var mixed wire.Batch
 	other := newHoldID("another")
-	mixed.Add(api.Op{Kind: api.Reserve, Policy: mixed.Ref("api"), Key: "another", Cost: 5, Hold: &api.Hold{ID: other, TTL: 1000}})
-	mixed.Add(api.Op{Kind: api.Settle, Cost: 40, Hold: &api.Hold{ID: id}})
-	mixed.Add(api.Op{Kind: api.Take, Policy: mixed.Ref("two"), Key: "k", Cost: 5})
-	mixed.Add(api.Op{Kind: api.Cancel, Hold: &api.Hold{ID: other}})
+	mixed.Add(wire.Op{Kind: wire.Reserve, Policy: mixed.Ref("api"), Key: "another", Cost: 5, Hold: &wire.Hold{ID: other, TTL: 1000}})
+	mixed.Add(wire.Op{Kind: wire.Settle, Cost: 40, Hold: &wire.Hold{ID: id}})
+	mixed.Add(wire.Op{Kind: wire.Take, Policy: mixed.Ref("two"), Key: "k", Cost: 5})
+	mixed.Add(wire.Op{Kind: wire.Cancel, Hold: &wire.Hold{ID: other}})
 	r := postBinary("/v1/take/batch", &mixed)
-	rep, err := api.DecodeReply([]byte(r.body))
+	rep, err := wire.DecodeReply([]byte(r.body))
 	if err != nil {
 		t.Fatalf("%v: %s %s", err, r.Status, r.body)
 	}
-	for i, want := range []api.Status{api.StatusHeld, api.StatusSettled, api.StatusAllowed, api.StatusSettled} {
-		var res api.Result
+	for i, want := range []wire.Status{wire.StatusHeld, wire.StatusSettled, wire.StatusAllowed, wire.StatusSettled} {
+		var res wire.Result
 		if ok, err := rep.Next(&res); !ok || res.Status != want {
 			t.Errorf("result %d: %+v, %v; want %v", i, res, err, want)
 		}

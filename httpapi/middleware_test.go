@@ -12,12 +12,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // panickingLimiter simulates a bug.
 type panickingLimiter struct{ Limiter }
 
-func (panickingLimiter) Do(context.Context, *api.Batch, limiter.Options) ([]byte, error) {
+func (panickingLimiter) Do(context.Context, *wire.Batch, limiter.Options) ([]byte, error) {
 	panic("a bug")
 }
 
@@ -27,13 +28,13 @@ type garbageLimiter struct {
 	reply []byte
 }
 
-func (g garbageLimiter) Do(context.Context, *api.Batch, limiter.Options) ([]byte, error) {
+func (g garbageLimiter) Do(context.Context, *wire.Batch, limiter.Options) ([]byte, error) {
 	return g.reply, nil
 }
 
 func TestBugsAre500sAndDoNotBlockOtherRequests(t *testing.T) {
-	empty := api.FinishReply(api.BeginReply(nil, 0, api.Commit{}), 0, nil)
-	reset := api.FinishReply(api.AppendResult(api.BeginReply(nil, 1, api.Commit{}), &api.Result{Status: api.StatusReset}), 0, nil)
+	empty := wire.FinishReply(wire.BeginReply(nil, 0, api.Commit{}), 0, nil)
+	reset := wire.FinishReply(wire.AppendResult(wire.BeginReply(nil, 1, api.Commit{}), &wire.Result{Status: wire.StatusReset}), 0, nil)
 	for name, l := range map[string]Limiter{
 		"panic":                  panickingLimiter{},
 		"no reply":               garbageLimiter{},

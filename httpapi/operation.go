@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // operation is an operation with its policy.
 type operation struct {
-	api.Op
-	policy api.PolicyRef // empty for operations on a hold
+	wire.Op
+	policy wire.PolicyRef // empty for operations on a hold
 }
 
 // opBody is the JSON body of an operation. The types below have the same fields as those in package api, but
@@ -21,21 +22,21 @@ type opBody interface {
 	fill(op *operation) error
 }
 
-func newOpBody(kind api.Kind) opBody {
+func newOpBody(kind wire.Kind) opBody {
 	switch kind {
-	case api.Take:
+	case wire.Take:
 		return new(takeBody)
-	case api.Peek, api.Reset:
+	case wire.Peek, wire.Reset:
 		return new(keyBody)
-	case api.Refund:
+	case wire.Refund:
 		return new(costBody)
-	case api.Acquire:
+	case wire.Acquire:
 		return new(permitBody)
-	case api.Reserve:
+	case wire.Reserve:
 		return new(reservationBody)
-	case api.Settle:
+	case wire.Settle:
 		return new(settleBody)
-	case api.Renew, api.Extend:
+	case wire.Renew, wire.Extend:
 		return new(renewBody)
 	}
 	return new(emptyBody)
@@ -59,7 +60,7 @@ func (b *keyBody) fill(op *operation) error {
 	case b.Key == nil:
 		return api.NewProblem(api.InvalidRequest, "key is required")
 	}
-	op.Key, op.policy = *b.Key, api.PolicyRef{Name: valueOr(b.Policy, ""), Inline: b.Limits}
+	op.Key, op.policy = *b.Key, wire.PolicyRef{Name: valueOr(b.Policy, ""), Inline: b.Limits}
 	if b.Anonymous {
 		op.policy.Name = api.Anonymous(*b.Policy)
 	}
@@ -77,7 +78,7 @@ func (b *costBody) fill(op *operation) error {
 	if b.RequestID != nil && *b.RequestID == "" {
 		return api.NewProblem(api.InvalidRequest, "request_id is empty; set it or remove the field")
 	}
-	op.Cost, op.Costs, op.RequestID = valueOr(b.Cost, 1), api.NewCosts(b.Costs), valueOr(b.RequestID, "")
+	op.Cost, op.Costs, op.RequestID = valueOr(b.Cost, 1), wire.NewCosts(b.Costs), valueOr(b.RequestID, "")
 	return b.keyBody.fill(op)
 }
 
@@ -101,7 +102,7 @@ func (b *permitBody) fill(op *operation) error {
 	if err := b.costBody.fill(op); err != nil {
 		return err
 	}
-	op.Hold = &api.Hold{ID: newHoldID(op.Key), Slots: true}
+	op.Hold = &wire.Hold{ID: newHoldID(op.Key), Slots: true}
 	return b.renewBody.fill(op)
 }
 
@@ -131,7 +132,7 @@ func (b *settleBody) fill(op *operation) error {
 	if b.Cost == nil && len(b.Costs) == 0 {
 		return api.NewProblem(api.InvalidRequest, "cost or costs is required")
 	}
-	op.Cost, op.Costs = valueOr(b.Cost, 0), api.NewCosts(b.Costs)
+	op.Cost, op.Costs = valueOr(b.Cost, 0), wire.NewCosts(b.Costs)
 	return nil
 }
 
@@ -165,8 +166,8 @@ func valueOr[T any](field *T, fallback T) T {
 }
 
 // newHoldID returns an id that can't be guessed: anyone who knows it can settle the hold.
-func newHoldID(key string) api.HoldID {
+func newHoldID(key string) wire.HoldID {
 	var random [14]byte
 	rand.Read(random[:]) // never fails
-	return api.NewHoldID(key, random)
+	return wire.NewHoldID(key, random)
 }

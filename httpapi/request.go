@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/tracing"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // request is an HTTP request with its sender, their permissions, and the resources that it holds.
@@ -103,7 +104,7 @@ func (r *request) checkPolicy(name string) error {
 }
 
 // restrict marks the forbidden operations of a batch, so that only those fail.
-func (r *request) restrict(b *api.Batch) {
+func (r *request) restrict(b *wire.Batch) {
 	b.NoReset = !access.Has(r.permissions, api.RoleWrite)
 	for i := range b.Policies {
 		if err := r.checkPolicy(b.Policies[i].Name); err != nil {

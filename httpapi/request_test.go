@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Each caller has its own request ids, so a duplicate shows that two requests had the same caller.
@@ -41,18 +42,18 @@ func TestACallerIsATokenOrAnAddress(t *testing.T) {
 
 func TestABatchCantPretendToBeFromAnotherCaller(t *testing.T) {
 	node := newTestNode(t)
-	take := func(address string, caller uint64) *api.Reply {
-		b := &api.Batch{Caller: caller}
-		b.Add(api.Op{Kind: api.Take, Policy: b.Ref("api"), Key: "k", Cost: 1, RequestID: "id"})
-		rec := node.postFrom(address, "/v1/take/batch", api.MediaBatch, string(api.AppendBatch(nil, b)))
-		reply, err := api.DecodeReply(rec.Body.Bytes())
+	take := func(address string, caller uint64) *wire.Reply {
+		b := &wire.Batch{Caller: caller}
+		b.Add(wire.Op{Kind: wire.Take, Policy: b.Ref("api"), Key: "k", Cost: 1, RequestID: "id"})
+		rec := node.postFrom(address, "/v1/take/batch", api.MediaBatch, string(wire.AppendBatch(nil, b)))
+		reply, err := wire.DecodeReply(rec.Body.Bytes())
 		if err != nil {
 			t.Fatal(rec.Body, err)
 		}
 		return reply
 	}
 	take("192.0.2.1:1", 0)
-	var res api.Result
+	var res wire.Result
 	if _, err := take("192.0.2.2:1", api.Hash("192.0.2.1")).Next(&res); err != nil || res.Duplicate {
 		t.Errorf("another caller's request id was found: %+v, %v", res, err)
 	}
@@ -70,19 +71,19 @@ func TestEachOperationOfABatchIsChecked(t *testing.T) {
 		`{"atomic":true,"requests":[{"policy":"team/api","key":"k"},{"policy":"other/api","key":"k"}]}`, tenant),
 		api.Forbidden, "request 1")
 
-	b := &api.Batch{}
-	for _, kind := range []api.Kind{api.Take, api.Reset} {
+	b := &wire.Batch{}
+	for _, kind := range []wire.Kind{wire.Take, wire.Reset} {
 		for _, policy := range []string{"team/api", "other/api"} {
-			b.Add(api.Op{Kind: kind, Policy: b.Ref(policy), Key: "k", Cost: 1})
+			b.Add(wire.Op{Kind: kind, Policy: b.Ref(policy), Key: "k", Cost: 1})
 		}
 	}
-	got = node.do("POST", "/v1/take/batch", string(api.AppendBatch(nil, b)), "Content-Type: "+api.MediaBatch, tenant)
-	rep, err := api.DecodeReply([]byte(got.body))
+	got = node.do("POST", "/v1/take/batch", string(wire.AppendBatch(nil, b)), "Content-Type: "+api.MediaBatch, tenant)
+	rep, err := wire.DecodeReply([]byte(got.body))
 	if err != nil {
 		t.Fatal(got.Status, err)
 	}
 	for i, want := range []api.Code{"", api.Forbidden, api.Forbidden, api.Forbidden} {
-		var res api.Result
+		var res wire.Result
 		if _, err := rep.Next(&res); err != nil || res.Code != want {
 			t.Errorf("operation %d: %+v, %v; want %q", i, res, err, want)
 		}

@@ -7,18 +7,19 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // opResult is an operation with its result, which will be sent as JSON.
 type opResult struct {
 	operation
-	res   api.Result
-	set   *api.SetInfo // nil if the result has no bucket state, for example after a reset
-	ageMS *int64       // only for a stale peek
+	res   wire.Result
+	set   *wire.SetInfo // nil if the result has no bucket state, for example after a reset
+	ageMS *int64        // only for a stale peek
 }
 
 // decodeNext reads a's result from a reply. If the operation has failed, it returns that problem.
-func (a *opResult) decodeNext(reply *api.Reply) error {
+func (a *opResult) decodeNext(reply *wire.Reply) error {
 	if ok, err := reply.Next(&a.res); !ok {
 		return cmp.Or(err, fmt.Errorf("the reply has only %d results", reply.N))
 	}
@@ -27,7 +28,7 @@ func (a *opResult) decodeNext(reply *api.Reply) error {
 			return err
 		}
 	}
-	if a.res.Status == api.StatusError {
+	if a.res.Status == wire.StatusError {
 		return a.res.Problem()
 	}
 	if !a.res.Status.Bare() {
@@ -40,28 +41,28 @@ func (a *opResult) decodeNext(reply *api.Reply) error {
 func (a *opResult) response() any {
 	res := &a.res
 	switch a.Kind {
-	case api.Peek:
+	case wire.Peek:
 		return api.PeekResponse{State: a.state(true), AgeMS: a.ageMS}
-	case api.Refund:
+	case wire.Refund:
 		return api.RefundResponse{State: a.state(false), Refunded: res.Refunded, Duplicate: res.Duplicate}
-	case api.Reset:
+	case wire.Reset:
 		return api.ResetResponse{Reset: true}
-	case api.Reserve:
+	case wire.Reserve:
 		if res.Hold != nil {
 			return api.ReservationResponse{Decision: a.decision(), ReservationID: res.Hold.ID.Reservation()}
 		}
-	case api.Acquire:
+	case wire.Acquire:
 		if res.Hold != nil {
 			return api.PermitResponse{Decision: a.decision(), PermitID: res.Hold.ID.Permit()}
 		}
-	case api.Settle, api.Cancel:
+	case wire.Settle, wire.Cancel:
 		return api.SettleResponse{
 			Committed: res.Hold.Committed, Refunded: res.Hold.Refunded, Charged: res.Hold.Charged,
 			Duplicate: res.Duplicate, Commit: res.Commit,
 		}
-	case api.Renew, api.Extend:
+	case wire.Renew, wire.Extend:
 		return api.RenewResponse{Renewed: true, TTLMS: a.Hold.TTL, Commit: res.Commit}
-	case api.Release:
+	case wire.Release:
 		return api.ReleaseResponse{Released: true, Duplicate: res.Duplicate, Commit: res.Commit}
 	}
 	return a.decision() // a take or a denial
@@ -77,7 +78,7 @@ func (a *opResult) state(listLimits bool) api.State {
 		Mode: a.set.ModeName(), Source: api.SourceStore, PolicyRevision: a.set.Revision,
 		Commit: a.res.Commit,
 	}
-	if a.set.Source == api.FromOverflow {
+	if a.set.Source == wire.FromOverflow {
 		s.Source = api.SourceOverflow
 	}
 	if listLimits || len(a.set.Limits) > 1 {
@@ -120,7 +121,7 @@ func (a *opResult) respondDenied(w http.ResponseWriter, r *request, status strin
 	}
 	binding := &a.set.Limits[a.res.Binding]
 	format := "limit %q of policy %q has %d of %d tokens left; retry in %d ms"
-	if binding.Algorithm == api.Concurrency {
+	if binding.Algorithm == wire.Concurrency {
 		format = "limit %q of policy %q has %d of %d permits left; retry when one is released or expires, in %d ms or less"
 	}
 	p := api.NewProblem(api.QuotaExceeded, format, binding.Name, d.Policy, d.Remaining, d.Limit, d.RetryAfterMS)

@@ -7,6 +7,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // noRoute stands for requests that match no route.
@@ -48,20 +49,20 @@ func (s *Service) addRoutes() {
 // caller's memory quota.
 func (s *Service) boundedHandlers() map[string]handler {
 	return map[string]handler{
-		"take":       s.operation(api.Take),
+		"take":       s.operation(wire.Take),
 		"take-batch": s.takeBatch,
-		"peek":       s.operation(api.Peek),
-		"refund":     s.operation(api.Refund),
-		"reset":      s.operation(api.Reset),
+		"peek":       s.operation(wire.Peek),
+		"refund":     s.operation(wire.Refund),
+		"reset":      s.operation(wire.Reset),
 		"explain":    s.explain,
 
-		"reserve":            s.operation(api.Reserve),
-		"reservation-commit": s.operation(api.Settle),
-		"reservation-cancel": s.operation(api.Cancel),
-		"reservation-renew":  s.operation(api.Extend),
-		"acquire":            s.operation(api.Acquire),
-		"permit-renew":       s.operation(api.Renew),
-		"permit-release":     s.operation(api.Release),
+		"reserve":            s.operation(wire.Reserve),
+		"reservation-commit": s.operation(wire.Settle),
+		"reservation-cancel": s.operation(wire.Cancel),
+		"reservation-renew":  s.operation(wire.Extend),
+		"acquire":            s.operation(wire.Acquire),
+		"permit-renew":       s.operation(wire.Renew),
+		"permit-release":     s.operation(wire.Release),
 
 		"policy-list":      s.listPolicies,
 		"policy-post":      s.edit(putPolicyCommand),

@@ -54,7 +54,7 @@ func (s testStream) want(code api.Code) wire.Frame {
 	testutil.Must(s.t, err)
 	var p api.Problem
 	if frame.Status == http.StatusOK {
-		_, err = api.DecodeReply(body)
+		_, err = wire.DecodeReply(body)
 	} else {
 		err = json.Unmarshal(body, &p)
 	}
@@ -72,9 +72,9 @@ func (s testStream) wantClosed() {
 }
 
 var takeBatch = func() []byte {
-	b := &api.Batch{}
-	b.Add(api.Op{Kind: api.Take, Policy: b.Ref("api"), Key: "k", Cost: 1})
-	return api.AppendBatch(nil, b)
+	b := &wire.Batch{}
+	b.Add(wire.Op{Kind: wire.Take, Policy: b.Ref("api"), Key: "k", Cost: 1})
+	return wire.AppendBatch(nil, b)
 }()
 
 func TestAStreamChecksTheTokenOfEveryBatch(t *testing.T) {
@@ -119,7 +119,7 @@ type gatedLimiter struct {
 	gate chan struct{}
 }
 
-func (l gatedLimiter) Do(ctx context.Context, b *api.Batch, o limiter.Options) ([]byte, error) {
+func (l gatedLimiter) Do(ctx context.Context, b *wire.Batch, o limiter.Options) ([]byte, error) {
 	l.gate <- struct{}{}
 	<-l.gate
 	return l.Limiter.Do(ctx, b, o)

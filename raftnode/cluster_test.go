@@ -18,6 +18,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -208,7 +209,7 @@ func (c *testCluster) leader(shard uint32) (int, *Node) {
 }
 
 // mustTake sends a take to the shard's leader. It tries again if the leader changes.
-func (c *testCluster) mustTake(shard uint32) (res api.Result) {
+func (c *testCluster) mustTake(shard uint32) (res wire.Result) {
 	c.t.Helper()
 	c.takes++
 	id := fmt.Sprintf("take-%d", c.takes)

@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -86,7 +87,7 @@ func keyOf(n *Node, shard uint32) string {
 
 // proposal is a take that nobody withdraws.
 type proposal struct {
-	batch  api.Batch
+	batch  wire.Batch
 	result chan proposalResult
 }
 
@@ -95,10 +96,10 @@ type proposalResult struct {
 	err   error
 }
 
-var testSet = policy.NewSet(api.SetInfo{Policy: "p", Revision: 1,
-	Limits: []api.LimitInfo{{Name: "l", Rate: 1, Per: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
+var testSet = policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1,
+	Limits: []wire.LimitInfo{{Name: "l", Rate: 1, Per: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
 
-func (p *proposal) Batch() *api.Batch            { return &p.batch }
+func (p *proposal) Batch() *wire.Batch           { return &p.batch }
 func (p *proposal) Sets() []*policy.Set          { return []*policy.Set{testSet} }
 func (p *proposal) Claim() bool                  { return true }
 func (p *proposal) Done(reply []byte, err error) { p.result <- proposalResult{bytes.Clone(reply), err} }
@@ -106,23 +107,23 @@ func (p *proposal) Done(reply []byte, err error) { p.result <- proposalResult{by
 // submit proposes one take with a request id.
 func submit(n *Node, shard uint32, id string) <-chan proposalResult {
 	p := &proposal{result: make(chan proposalResult, 1)}
-	p.batch.Add(api.Op{Kind: api.Take, Policy: p.batch.Ref("p"), Cost: 1, Key: keyOf(n, shard), RequestID: id})
+	p.batch.Add(wire.Op{Kind: wire.Take, Policy: p.batch.Ref("p"), Cost: 1, Key: keyOf(n, shard), RequestID: id})
 	n.Shards.Submit(shard, p)
 	return p.result
 }
 
 // take proposes one take with a request id, and returns its result.
-func take(t *testing.T, n *Node, shard uint32, id string) (api.Result, error) {
+func take(t *testing.T, n *Node, shard uint32, id string) (wire.Result, error) {
 	t.Helper()
 	p := <-submit(n, shard, id)
 	if p.err != nil {
-		return api.Result{}, p.err
+		return wire.Result{}, p.err
 	}
-	r, err := api.DecodeReply(p.reply)
+	r, err := wire.DecodeReply(p.reply)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var res api.Result
+	var res wire.Result
 	if ok, err := r.Next(&res); !ok || err != nil {
 		t.Fatalf("reply without a result: %v", err)
 	}
@@ -190,14 +191,14 @@ func mustSucceed(t *testing.T, f func() error) {
 // tokensLeft returns how many tokens a bucket of testSet has left.
 func tokensLeft(t *testing.T, b *fsm.Machine, key string) int64 {
 	t.Helper()
-	var res api.Result
+	var res wire.Result
 	testutil.Eventually(t, "the replica knows its slots", func() bool {
-		r, err := api.DecodeReply(b.StalePeek(api.Op{Kind: api.Peek, Key: key}, testSet))
+		r, err := wire.DecodeReply(b.StalePeek(wire.Op{Kind: wire.Peek, Key: key}, testSet))
 		if err != nil {
 			t.Fatal(err)
 		}
 		ok, err := r.Next(&res)
-		return ok && err == nil && res.Status == api.StatusState
+		return ok && err == nil && res.Status == wire.StatusState
 	})
 	return res.Limits[0].Remaining
 }

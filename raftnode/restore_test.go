@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -36,9 +37,9 @@ func makeBackup(t *testing.T, keys int) []byte {
 	apply(fsm.EncodeOwn(1, 1, api.EvenSlotMap(1).Ranges))
 	for k := 0; k < keys; {
 		var w fsm.EntryWriter
-		var takes api.Batch
+		var takes wire.Batch
 		for end := min(keys, k+api.MaxBatch); k < end; k++ {
-			takes.Add(api.Op{Kind: api.Take, Key: fmt.Sprint("k", k), Cost: 3})
+			takes.Add(wire.Op{Kind: wire.Take, Key: fmt.Sprint("k", k), Cost: 3})
 		}
 		w.Add(&takes, []*policy.Set{testSet})
 		apply(w.Seal(1))
@@ -210,7 +211,7 @@ func (c *testCluster) takeFrom(key string) error {
 	shard := c.nodes[0].Catalog().Route(api.Slot(key))
 	_, n := c.leader(shard)
 	p := &proposal{result: make(chan proposalResult, 1)}
-	p.batch.Add(api.Op{Kind: api.Take, Policy: p.batch.Ref("p"), Cost: 1, Key: key, RequestID: key})
+	p.batch.Add(wire.Op{Kind: wire.Take, Policy: p.batch.Ref("p"), Cost: 1, Key: key, RequestID: key})
 	n.Shards.Submit(shard, p)
 	return (<-p.result).err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/replica"
@@ -84,7 +85,7 @@ func (s *Shards) Forward(ctx context.Context, nodeID member.ID, shard uint32, ba
 
 // StalePeek reads a bucket from this node's replica. age is how long ago the replica last heard
 // from its leader; it is 0 on the leader.
-func (s *Shards) StalePeek(shard uint32, op api.Op, set *policy.Set) (reply []byte, age time.Duration, err error) {
+func (s *Shards) StalePeek(shard uint32, op wire.Op, set *policy.Set) (reply []byte, age time.Duration, err error) {
 	g := s.state.groups().shard(shard)
 	if g == nil {
 		return nil, 0, api.NewProblem(api.NoLeader, "this node has no shard %d yet", shard)

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestOnlyTheLeaderOfAShardDecidesTakes(t *testing.T) {
@@ -12,11 +13,11 @@ func TestOnlyTheLeaderOfAShardDecidesTakes(t *testing.T) {
 	for shard := uint32(1); shard <= 2; shard++ {
 		for want := int64(9); want >= 0; want-- {
 			res := c.mustTake(shard)
-			if res.Status != api.StatusAllowed || res.Limits[0].Remaining != want {
+			if res.Status != wire.StatusAllowed || res.Limits[0].Remaining != want {
 				t.Fatalf("shard %d: %+v, want allowed with %d left", shard, res, want)
 			}
 		}
-		if res := c.mustTake(shard); res.Status != api.StatusDenied {
+		if res := c.mustTake(shard); res.Status != wire.StatusDenied {
 			t.Fatalf("shard %d: %+v, want denied", shard, res)
 		}
 		at := c.awaitPreferredLeader(shard)

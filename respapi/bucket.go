@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // bucket is a token bucket whose limit comes from the command instead of a policy.
@@ -24,26 +25,26 @@ func newBucket(key string, burst int64, rate, period float64) bucket {
 		period = rate * interval
 	}
 	burst = min(burst, api.MaxCost)
-	limit := api.LimitInfo{Rate: int64(rate), Per: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
+	limit := wire.LimitInfo{Rate: int64(rate), Per: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
 	return bucket{
-		policy:   api.External(api.RedisPolicy, limit),
-		key:      api.FitKey(key),
+		policy:   wire.External(wire.RedisPolicy, limit),
+		key:      wire.FitKey(key),
 		burst:    burst,
 		interval: time.Duration(limit.Per).Seconds() / rate,
 	}
 }
 
 // call returns a take, or a peek if the cost is 0 or can never be allowed.
-func (b bucket) call(cost int64) api.Call {
+func (b bucket) call(cost int64) wire.Call {
 	if cost == 0 || cost > b.burst {
-		return api.Call{Policy: b.policy, Op: api.Op{Kind: api.Peek, Key: b.key}}
+		return wire.Call{Policy: b.policy, Op: wire.Op{Kind: wire.Peek, Key: b.key}}
 	}
-	return api.Call{Policy: b.policy, Op: api.Op{Kind: api.Take, Key: b.key, Cost: cost}}
+	return wire.Call{Policy: b.policy, Op: wire.Op{Kind: wire.Take, Key: b.key, Cost: cost}}
 }
 
 // result interprets the answer to b.call(cost). wait is the number of seconds until the cost would fit,
 // even if it exceeds the burst.
-func (b bucket) result(cost int64, a api.Answer) (allowed bool, left int64, wait float64) {
+func (b bucket) result(cost int64, a wire.Answer) (allowed bool, left int64, wait float64) {
 	if cost > b.burst {
 		return false, min(a.Remaining, b.burst), a.ResetAfter.Seconds() + float64(cost-b.burst)*b.interval
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // conn is a client's connection. Commands that arrive together are decided in one batch.
@@ -26,12 +27,12 @@ type conn struct {
 	token    *api.Token // nil until authorize has checked the secret
 	caller   api.Caller
 	deadline time.Time
-	calls    []api.Call
+	calls    []wire.Call
 	replies  []any // in command order, with one pendingReply per call
 }
 
 // pendingReply makes a reply from the answer to a call.
-type pendingReply func(api.Answer) any
+type pendingReply func(wire.Answer) any
 
 func (c *conn) serve() {
 	defer c.flush()
@@ -77,7 +78,7 @@ func (c *conn) flush() error {
 }
 
 // queue adds a call to the batch. The command must return queue's result as its reply.
-func (c *conn) queue(call api.Call, reply pendingReply) any {
+func (c *conn) queue(call wire.Call, reply pendingReply) any {
 	if err := call.Check(); err != nil {
 		return err
 	}
@@ -87,7 +88,7 @@ func (c *conn) queue(call api.Call, reply pendingReply) any {
 
 // finishBatch decides the batch and encodes all replies so far.
 func (c *conn) finishBatch() {
-	var answers []api.Answer
+	var answers []wire.Answer
 	if len(c.calls) > 0 {
 		answers = c.decide(c.calls...)
 	}
@@ -104,7 +105,7 @@ func (c *conn) finishBatch() {
 	c.calls, c.replies = nil, nil
 }
 
-func (c *conn) decide(calls ...api.Call) []api.Answer {
+func (c *conn) decide(calls ...wire.Call) []wire.Answer {
 	ctx, cancel := context.WithDeadline(context.Background(), c.deadline)
 	defer cancel()
 	return c.Decide(ctx, c.caller, calls)

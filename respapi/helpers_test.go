@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/respapi"
 )
 
@@ -28,7 +29,7 @@ func startServer(t *testing.T) (*rltest.Store, string) {
 		Authorize: func(string, string, api.Role) (*api.Token, api.Caller, error) {
 			return &api.Token{Role: api.RoleAdmin}, api.Caller{}, nil
 		},
-		Decide: func(_ context.Context, _ api.Caller, calls []api.Call) []api.Answer {
+		Decide: func(_ context.Context, _ api.Caller, calls []wire.Call) []wire.Answer {
 			return c.Decide(t.Context(), calls)
 		},
 	}).Serve(t.Context())

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const (
@@ -23,8 +24,8 @@ type Server struct {
 	Listener net.Listener
 	// Authorize returns what a caller may do, or a problem if it lacks the role.
 	Authorize func(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error)
-	// Decide is [api.Store.Decide] on behalf of a caller.
-	Decide func(context.Context, api.Caller, []api.Call) []api.Answer
+	// Decide is [wire.Store.Decide] on behalf of a caller.
+	Decide func(context.Context, api.Caller, []wire.Call) []wire.Answer
 }
 
 // Serve runs until ctx ends. It answers all commands that it has started, so that clients don't repeat them.

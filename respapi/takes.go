@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // take handles RL.TAKE policy key [cost [request_id]].
@@ -13,7 +14,7 @@ func (c *conn) take(args []string) any {
 		return problem
 	}
 	var p argParser
-	call := api.Call{Policy: args[0], Op: api.Op{Kind: api.Take, Key: args[1], Cost: 1}}
+	call := wire.Call{Policy: args[0], Op: wire.Op{Kind: wire.Take, Key: args[1], Cost: 1}}
 	if len(args) > 2 {
 		call.Cost = p.whole("cost", args[2])
 		if p.err != nil {
@@ -23,7 +24,7 @@ func (c *conn) take(args []string) any {
 	if len(args) > 3 {
 		call.RequestID = args[3]
 	}
-	return c.queue(call, func(a api.Answer) any {
+	return c.queue(call, func(a wire.Answer) any {
 		if a.Allowed {
 			a.RetryAfter = 0 // a shadowed denial is allowed, but still carries a wait
 		}
@@ -43,7 +44,7 @@ func (c *conn) throttle(args []string) any {
 	if p.err != nil {
 		return p.err
 	}
-	return c.queue(b.call(cost), func(a api.Answer) any {
+	return c.queue(b.call(cost), func(a wire.Answer) any {
 		allowed, left, wait := b.result(cost, a)
 		if allowed || cost > b.burst {
 			wait = -1 // there is nothing to wait for
@@ -57,11 +58,11 @@ func (c *conn) del(keys []string) any {
 	if _, _, err := c.Authorize(c.secret, c.addr, api.RoleWrite); err != nil {
 		return err
 	}
-	var calls []api.Call
+	var calls []wire.Call
 	for _, key := range keys {
 		peek := newBucket(key, 1, 1, 1).call(0) // any limit finds the key's bucket
 		reset := peek
-		reset.Kind = api.Reset
+		reset.Kind = wire.Reset
 		calls = append(calls, peek, reset)
 	}
 	c.finishBatch()

@@ -11,6 +11,7 @@ import (
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/rlsapi/rules"
 )
 
@@ -31,7 +32,7 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 	if s.freeDenials {
 		err = s.chargeIfAllowed(ctx, descriptors, checks)
 	} else {
-		err = s.askStore(ctx, api.Take, checks)
+		err = s.askStore(ctx, wire.Take, checks)
 	}
 	if err != nil {
 		s.stats.Add(callStats, "redis_error", 1) // existing alerts use this name
@@ -85,7 +86,7 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 // planChecks returns one check for each limit that applies.
 func (s *service) planChecks(descriptors []descriptor) (checks []check) {
 	add := func(d *descriptor, l *rules.Limit, policy, key string) {
-		call := api.Call{Policy: policy, Op: api.Op{Kind: api.Peek, Key: api.FitKey(key), Cost: d.hits}}
+		call := wire.Call{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: wire.FitKey(key), Cost: d.hits}}
 		checks = append(checks, check{descriptor: d, limit: l, call: call})
 	}
 	replaced := replacedNames(descriptors)
@@ -126,16 +127,16 @@ func replacedNames(descriptors []descriptor) (names []string) {
 }
 
 // askStore sends the checks to the store as takes or as peeks, and records the answers.
-func (s *service) askStore(ctx context.Context, kind api.Kind, checks []check) (err error) {
+func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) (err error) {
 	if len(checks) == 0 {
 		return nil
 	}
-	calls := make([]api.Call, len(checks))
+	calls := make([]wire.Call, len(checks))
 	for i, c := range checks {
 		c.descriptor.tightest = nil // record picks it again
 		calls[i] = c.call
-		if c.call.Cost > 0 && kind == api.Take {
-			calls[i].Kind, calls[i].Overdraw = api.Take, !s.freeDenials
+		if c.call.Cost > 0 && kind == wire.Take {
+			calls[i].Kind, calls[i].Overdraw = wire.Take, !s.freeDenials
 		}
 	}
 	for i, a := range s.store.Decide(ctx, calls) {
@@ -166,20 +167,20 @@ const refundTimeout = 100 * time.Millisecond
 // chargeIfAllowed charges all checks or none. Their keys may be in different shards, so it peeks first. If
 // another request then wins the race, it gives the hits back. If that fails, they stay charged.
 func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor, checks []check) error {
-	if err := s.askStore(ctx, api.Peek, checks); err != nil || s.denies(descriptors) {
+	if err := s.askStore(ctx, wire.Peek, checks); err != nil || s.denies(descriptors) {
 		return err
 	}
 	began := time.Now()
-	err := s.askStore(ctx, api.Take, checks)
+	err := s.askStore(ctx, wire.Take, checks)
 	if err == nil && !s.denies(descriptors) {
 		return nil
 	}
-	var refunds []api.Call
+	var refunds []wire.Call
 	for _, c := range checks {
 		isBucket := c.limit != nil && !c.limit.IsCounter()
 		inSameWindow := c.ResetAfter-time.Since(began) > refundTimeout
 		if c.charged && (isBucket || inSameWindow) {
-			c.call.Kind = api.Refund
+			c.call.Kind = wire.Refund
 			refunds = append(refunds, c.call)
 		}
 	}

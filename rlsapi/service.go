@@ -1,5 +1,5 @@
 // Package rlsapi is Envoy's rate-limit service (RLS), with the settings, ports and responses of
-// envoyproxy/ratelimit. It keeps its counts in an [api.Store]. Start reading in decide.go.
+// envoyproxy/ratelimit. It keeps its counts in an [wire.Store]. Start reading in decide.go.
 package rlsapi
 
 import (
@@ -18,17 +18,17 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/tracing"
 	"github.com/rlstore/rlstore/internal/tracing/otlp"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/rlsapi/rules"
 	"github.com/rlstore/rlstore/rlsapi/stats"
 )
 
 type service struct {
 	*Settings
-	store       api.Store
+	store       wire.Store
 	config      atomic.Pointer[rules.Config] // nil until a valid configuration is loaded
 	stats       *stats.Stats
 	health      *health.Server
@@ -37,7 +37,7 @@ type service struct {
 }
 
 // Run serves until ctx ends and the calls in progress have finished.
-func Run(ctx context.Context, settings *Settings, store api.Store) error {
+func Run(ctx context.Context, settings *Settings, store wire.Store) error {
 	tracer, stopTracer, err := otlp.Open(settings.traceProtocol, settings.traceService, settings.Log,
 		sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(settings.traceRate))))
 	if err != nil {
@@ -80,9 +80,9 @@ func Run(ctx context.Context, settings *Settings, store api.Store) error {
 // awaitStore waits until the store responds. A wrong address or token must stall the rollout, because Envoy
 // allows everything while it gets errors.
 func (s *service) awaitStore(ctx context.Context) {
-	policy := api.External(api.EnvoyPolicy, api.LimitInfo{Rate: 1, Per: int64(time.Second), Burst: 1})
+	policy := wire.External(wire.EnvoyPolicy, wire.LimitInfo{Rate: 1, Per: int64(time.Second), Burst: 1})
 	_ = poll.Until(ctx, time.Second, func() bool {
-		err := s.store.Decide(ctx, []api.Call{{Policy: policy, Op: api.Op{Kind: api.Peek, Key: "probe"}}})[0].Err
+		err := s.store.Decide(ctx, []wire.Call{{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: "probe"}}})[0].Err
 		if err != nil && ctx.Err() == nil {
 			s.logThrottle.Do(func() {
 				s.Log.Error("the ports stay closed until the cluster is available; "+

@@ -20,6 +20,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/load"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // attackFor is the longest time that an attacker runs.
@@ -35,25 +36,25 @@ type attack struct {
 
 var attacks = []attack{
 	{"new sessions", 16, api.MediaBatch, func() io.Reader {
-		return takesOf(1, func(b *api.Batch, op *api.Op) { b.Session = api.Session{ID: random(), Seq: 1} })
+		return takesOf(1, func(b *wire.Batch, op *wire.Op) { b.Session = wire.Session{ID: random(), Seq: 1} })
 	}},
 	{"responses kept for retries", 4, api.MediaBatch, func() io.Reader {
-		return takesOf(api.MaxBatch, func(b *api.Batch, op *api.Op) { b.Session = api.Session{ID: random(), Seq: 1} })
+		return takesOf(api.MaxBatch, func(b *wire.Batch, op *wire.Op) { b.Session = wire.Session{ID: random(), Seq: 1} })
 	}},
 	{"reservations for a day", 4, api.MediaBatch, func() io.Reader {
-		return takesOf(api.MaxBatch, func(_ *api.Batch, op *api.Op) {
-			op.Kind, op.Hold = api.Reserve, &api.Hold{ID: api.NewHoldID(op.Key, [14]byte([]byte(rand.Text()))), TTL: api.MaxTTL}
+		return takesOf(api.MaxBatch, func(_ *wire.Batch, op *wire.Op) {
+			op.Kind, op.Hold = wire.Reserve, &wire.Hold{ID: wire.NewHoldID(op.Key, [14]byte([]byte(rand.Text()))), TTL: api.MaxTTL}
 		})
 	}},
 	{"new request ids", 4, api.MediaBatch, func() io.Reader {
-		return takesOf(api.MaxBatch, func(_ *api.Batch, op *api.Op) { op.RequestID = rand.Text() })
+		return takesOf(api.MaxBatch, func(_ *wire.Batch, op *wire.Op) { op.RequestID = rand.Text() })
 	}},
 	{"requests without a body", 4200, api.MediaJSON, func() io.Reader { r, _ := io.Pipe(); return r }},
 	{"JSON bodies of 4 MiB", 16, api.MediaJSON, func() io.Reader {
 		return strings.NewReader(`{"requests":[` + strings.Repeat(`{},`, api.MaxBody/3-10) + `{}]}`)
 	}},
 	{"new keys", 4, api.MediaBatch, func() io.Reader {
-		return takesOf(api.MaxBatch, func(_ *api.Batch, op *api.Op) { op.Key = rand.Text() })
+		return takesOf(api.MaxBatch, func(_ *wire.Batch, op *wire.Op) { op.Key = rand.Text() })
 	}},
 	{"busy connections", 1000, api.MediaJSON, func() io.Reader {
 		return strings.NewReader(`{"requests":[{"policy":"bench","key":"` + rand.Text()[:2] + `"}]}`)
@@ -66,15 +67,15 @@ func random() (id [16]byte) {
 }
 
 // takesOf returns a batch of n takes after change.
-func takesOf(n int, change func(*api.Batch, *api.Op)) io.Reader {
-	b := new(api.Batch)
+func takesOf(n int, change func(*wire.Batch, *wire.Op)) io.Reader {
+	b := new(wire.Batch)
 	key := rand.Text()[:2]
 	for range n {
-		op := api.Op{Kind: api.Take, Policy: b.Ref(defaultPolicy), Key: key, Cost: 1}
+		op := wire.Op{Kind: wire.Take, Policy: b.Ref(defaultPolicy), Key: key, Cost: 1}
 		change(b, &op)
 		b.Add(op)
 	}
-	return bytes.NewReader(api.AppendBatch(nil, b))
+	return bytes.NewReader(wire.AppendBatch(nil, b))
 }
 
 // from returns an HTTP client with an address of its own.

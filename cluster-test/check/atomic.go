@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // applyAtomic returns the possible results of an atomic group: it "charges all or none". The rules are in
@@ -82,7 +83,7 @@ func (t *trial) exceedsBurst(name bucketName, b *bucket, cost int64) bool {
 		if i >= b.set.keyLimits() {
 			spent = t.spent[bucketName{name.policy, poolKey}]
 		}
-		if l := &b.set.limits[i]; l.algorithm != api.Concurrency && spent+cost > l.burst {
+		if l := &b.set.limits[i]; l.algorithm != wire.Concurrency && spent+cost > l.burst {
 			return true
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"math/big"
 	"slices"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // stretch is a period during which a bucket had the same limits and was not reset. In any interval of it:
@@ -131,7 +131,7 @@ func (s *stretch) admit(c *checker, p *place, op *Op) {
 		if cost, named := op.Costs[l.name]; named && cost == 0 { // "A limit whose cost is 0 is skipped."
 			continue
 		}
-		if l.algorithm != api.TokenBucket {
+		if l.algorithm != wire.TokenBucket {
 			s.window(c, p, op, i)
 			continue
 		}
@@ -160,9 +160,9 @@ func (l *limit) windowAt(p *place, waitMS int64) (w window, ok bool) {
 	var ends [2]window // for the shortest and the longest wait, because answers round up to milliseconds
 	for i, ns := range []int64{max(0, waitMS*1e6-999_999), waitMS * 1e6} {
 		switch l.algorithm {
-		case api.FixedWindow:
+		case wire.FixedWindow:
 			ends[i] = window{l.windowOf(p.at.wall + ns), p.at.wall - int64(p.at.now)}
-		case api.SlidingWindow:
+		case wire.SlidingWindow:
 			ends[i].start = l.number(p.at.now + uint64(ns))
 		default:
 			return w, false

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // bucketName identifies a bucket.
@@ -127,7 +128,7 @@ func possible(stored *bucket, s *limitSet, at instant) []*bucket {
 // left returns the remaining tokens or slots of a limit. It can be negative.
 func (b *bucket) left(i int) int64 {
 	l := &b.set.limits[i]
-	if l.algorithm == api.Concurrency {
+	if l.algorithm == wire.Concurrency {
 		return l.burst - int64(len(b.permits()))
 	}
 	return l.left(b.levels[i], b.at)
@@ -238,7 +239,7 @@ func (b *bucket) untilRetry(wait uint64, cost price, most int64) uint64 {
 
 // windowNumber returns the number of the sliding window, or 0 if the limit has none.
 func (l *limit) windowNumber(now uint64) uint64 {
-	if l.algorithm != api.SlidingWindow {
+	if l.algorithm != wire.SlidingWindow {
 		return 0
 	}
 	return uint64(l.number(now))

@@ -8,10 +8,11 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This decoder follows the documentation of the header in package fsm/header, of entries in fsm/entry.go, of
-// operations in api/op.go, and of limits in api/setinfo_encoding.go. It shares no code with the decoders of the store.
+// operations in internal/wire/op.go, and of limits in internal/wire/setinfo_encoding.go. It shares no code with the decoders of the store.
 
 // The kinds of entries.
 const (
@@ -374,7 +375,7 @@ func decodeSet(raw []byte) (*limitSet, error) {
 	}
 	s.shadow, s.off = flags&1 != 0, flags&2 != 0
 	for range n {
-		l := limit{name: c.text(), algorithm: byte(c.fixed(1)), rate: c.positive(), per: c.positive(), burst: c.positive()}
+		l := limit{name: c.text(), algorithm: wire.Algorithm(c.fixed(1)), rate: c.positive(), per: c.positive(), burst: c.positive()}
 		s.limits = append(s.limits, l)
 	}
 	if flags&4 != 0 {
@@ -383,7 +384,7 @@ func decodeSet(raw []byte) (*limitSet, error) {
 			return nil, err
 		}
 		for i := range s.limits {
-			if l := &s.limits[i]; l.algorithm == api.FixedWindow {
+			if l := &s.limits[i]; l.algorithm == wire.FixedWindow {
 				l.zone = zone
 			}
 		}
@@ -403,7 +404,7 @@ func decodeSet(raw []byte) (*limitSet, error) {
 		for i := range s.limits {
 			l := &s.limits[i]
 			l.unit, l.warnAt = c.text(), uint8(c.fixed(1))
-			s.warns = s.warns || l.warnAt > 0 && l.algorithm != api.Concurrency
+			s.warns = s.warns || l.warnAt > 0 && l.algorithm != wire.Concurrency
 		}
 	}
 	switch {
@@ -423,7 +424,7 @@ func decodeModes(c *cursor, s *limitSet) {
 	if both == 0 || mode > 2 || unavailable > 2 {
 		c.bad = true
 	}
-	s.mode = uint8(mode)
+	s.mode = wire.Mode(mode)
 	if mode > 0 {
 		ms := c.positive()
 		c.bad = c.bad || ms == 0

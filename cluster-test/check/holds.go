@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file models reservations and permits. The rules are in docs/http-api.md and fsm/hold_store.go.
@@ -269,7 +270,7 @@ func (b *bucket) settlePerLimit(e *ending) (changed bool) {
 		}
 		var given, charged int64
 		switch {
-		case l.algorithm == api.Concurrency: // has no tokens, yet the response can describe it
+		case l.algorithm == wire.Concurrency: // has no tokens, yet the response can describe it
 			charged = max(0, final-estimate)
 		case final < estimate:
 			given = b.undoLimit(&e.of, i, estimate-final)
@@ -289,7 +290,7 @@ func (b *bucket) settlePerLimit(e *ending) (changed bool) {
 func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.algorithm != api.Concurrency {
+		if l := &b.set.limits[i]; l.algorithm != wire.Concurrency {
 			least = min(least, b.creditOf(i))
 		}
 	}
@@ -322,11 +323,11 @@ func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
 	had := &h.set.limits[j]
 	switch same := l.per == had.per && slices.Equal(l.zone, had.zone); {
 	case l.algorithm != had.algorithm:
-	case l.algorithm == api.TokenBucket:
+	case l.algorithm == wire.TokenBucket:
 		given = l.giveBack(v, b.at, tokens)
-	case l.algorithm == api.FixedWindow && same && l.windowOf(b.at.to(h.made).wall) == l.last(v, b.at.wall):
+	case l.algorithm == wire.FixedWindow && same && l.windowOf(b.at.to(h.made).wall) == l.last(v, b.at.wall):
 		given = l.giveBack(v, b.at, tokens)
-	case l.algorithm == api.SlidingWindow && same:
+	case l.algorithm == wire.SlidingWindow && same:
 		if ago := v.start - l.number(h.made); ago == 0 || ago == 1 {
 			given = min(tokens, v.spent[1-ago])
 			v.spent[1-ago] -= given

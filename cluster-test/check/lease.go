@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file models leases. The rules are in fsm/lease_ops.go and fsm/lease_math.go.
@@ -42,14 +43,14 @@ func (l *limit) clamp(v *level, leased int64) int64 {
 		return 0
 	}
 	switch l.algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		most := new(big.Int).Mul(big.NewInt(l.burst-leased), l.bigPer)
 		before := l.tokens(v.units)
 		if v.units.Cmp(most) > 0 {
 			v.units.Set(most)
 		}
 		return before - l.tokens(v.units)
-	case api.FixedWindow, api.SlidingWindow:
+	case wire.FixedWindow, wire.SlidingWindow:
 		own := &v.spent[l.running()]
 		by := max(0, leased-*own)
 		*own += by
@@ -60,7 +61,7 @@ func (l *limit) clamp(v *level, leased int64) int64 {
 
 // running returns the index of the current window in level.spent.
 func (l *limit) running() int {
-	if l.algorithm == api.SlidingWindow {
+	if l.algorithm == wire.SlidingWindow {
 		return 1
 	}
 	return 0
@@ -99,9 +100,9 @@ func (l *limit) untilIn(v *level, at instant, cost, leased int64) uint64 {
 		return never
 	}
 	switch l.algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		return l.wait(v.units, cost)
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		n := int64(1)
 		if debt := v.spent[0] - l.rate; debt > 0 {
 			n = (debt + cost + brings - 1) / brings
@@ -121,7 +122,7 @@ func (b *bucket) until(i int, cost int64) uint64 {
 	switch {
 	case cost == 0:
 		return 0
-	case l.algorithm == api.Concurrency:
+	case l.algorithm == wire.Concurrency:
 		return b.untilSlot(l)
 	case b.leased() == 0:
 		return l.until(b.levels[i], b.at, cost)
@@ -143,7 +144,7 @@ func (b *bucket) until(i int, cost int64) uint64 {
 
 // untilFresh returns the time until the limit is full.
 func (b *bucket) untilFresh(i int) uint64 {
-	if b.set.limits[i].algorithm == api.Concurrency {
+	if b.set.limits[i].algorithm == wire.Concurrency {
 		return b.untilSlots()
 	}
 	c := b.clone()
@@ -162,7 +163,7 @@ func (b *bucket) untilFresh(i int) uint64 {
 func (b *bucket) lends(cost price) bool {
 	leased := b.leased()
 	return leased == 0 || !slices.ContainsFunc(b.set.limits, func(l limit) bool {
-		return l.algorithm != api.TokenBucket || cost.of(&l) > l.burst-leased
+		return l.algorithm != wire.TokenBucket || cost.of(&l) > l.burst-leased
 	})
 }
 
@@ -193,7 +194,7 @@ func decideLease(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 	}
 	available, others := int64(maxNumber), int64(0)
 	for i := range b.levels {
-		if b.set.limits[i].algorithm != api.Concurrency {
+		if b.set.limits[i].algorithm != wire.Concurrency {
 			available = min(available, b.left(i))
 		}
 	}
@@ -249,9 +250,9 @@ func settleLease(op *logOp, b *bucket) (out outcome, changed bool) {
 	}
 	for i, v := range b.levels { // leased tokens count in the current window, so they return to it
 		switch n := &b.set.limits[i]; n.algorithm {
-		case api.TokenBucket:
+		case wire.TokenBucket:
 			n.give(v.units, back)
-		case api.FixedWindow, api.SlidingWindow:
+		case wire.FixedWindow, wire.SlidingWindow:
 			v.spent[n.running()] = max(0, v.spent[n.running()]-back)
 		}
 	}
@@ -273,7 +274,7 @@ func decideSync(op *logOp, b *bucket) (out outcome, changed bool) {
 	if changed {
 		for i, v := range b.levels {
 			l := &b.set.limits[i]
-			if l.algorithm != api.TokenBucket {
+			if l.algorithm != wire.TokenBucket {
 				own := &v.spent[l.running()]
 				*own = min(*own+op.cost, maxNumber)
 				continue

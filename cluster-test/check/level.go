@@ -4,7 +4,7 @@ import (
 	"math/big"
 	"slices"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // instant is a cluster time and the shard's time of day, both in nanoseconds.
@@ -44,18 +44,18 @@ func (v *level) equal(o *level) bool {
 // fresh returns the level of an unused limit.
 func (l *limit) fresh(at instant) *level {
 	switch l.algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		return &level{units: new(big.Int).Set(l.full)}
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		return &level{start: l.windowOf(at.wall)}
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		return &level{start: l.number(at.now)}
 	}
 	return &level{} // what counts is the permits themselves
 }
 
 func (l *limit) isFresh(v *level) bool {
-	if l.algorithm == api.TokenBucket {
+	if l.algorithm == wire.TokenBucket {
 		return v.units.Cmp(l.full) >= 0
 	}
 	return v.spent == [3]int64{}
@@ -64,11 +64,11 @@ func (l *limit) isFresh(v *level) bool {
 // advance changes the time from from to at while this many tokens are leased.
 func (l *limit) advance(v *level, from uint64, at instant, leased int64) {
 	switch l.algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		l.refill(v.units, at.now-from)
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		l.turn(v, from, at, leased)
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		l.slide(v, at.now, leased)
 	}
 }
@@ -76,9 +76,9 @@ func (l *limit) advance(v *level, from uint64, at instant, leased int64) {
 // left returns the remaining tokens, which are negative for a debt.
 func (l *limit) left(v *level, at instant) int64 {
 	switch l.algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		return l.tokens(v.units)
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		left := l.burst - l.slidingUsed(v, at.now)
 		if v.spent[2] > 0 { // "while it does, its running window is closed"
 			left = min(left, 0)
@@ -91,11 +91,11 @@ func (l *limit) left(v *level, at instant) int64 {
 // until returns the nanoseconds until a take is allowed.
 func (l *limit) until(v *level, at instant, cost int64) uint64 {
 	switch l.algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		return l.wait(v.units, cost)
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		return l.untilWindow(v, at.wall, cost)
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		return l.untilSliding(v, at.now, cost, 0)
 	}
 	return 0
@@ -104,13 +104,13 @@ func (l *limit) until(v *level, at instant, cost int64) uint64 {
 // untilFresh returns "the time until nothing counts any more".
 func (l *limit) untilFresh(v *level, at instant) uint64 {
 	switch {
-	case l.algorithm == api.TokenBucket:
+	case l.algorithm == wire.TokenBucket:
 		return l.untilFull(v.units)
 	case l.isFresh(v):
 		return 0
-	case l.algorithm == api.FixedWindow:
+	case l.algorithm == wire.FixedWindow:
 		return l.untilWindow(v, at.wall, l.burst)
-	case l.algorithm == api.SlidingWindow:
+	case l.algorithm == wire.SlidingWindow:
 		last := slices.IndexFunc([]int64{v.spent[2], v.spent[1], v.spent[0]}, func(n int64) bool { return n > 0 })
 		return uint64(3-last)*uint64(l.per) - at.now%uint64(l.per)
 	}
@@ -121,13 +121,13 @@ func (l *limit) untilFresh(v *level, at instant) uint64 {
 // its burst".
 func (l *limit) spend(v *level, at instant, cost int64, wait uint64) bool {
 	switch l.algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		l.charge(v.units, cost)
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		if !l.spendWindow(v, at.wall, cost, wait) {
 			return false
 		}
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		return l.spendSliding(v, at.now, cost, wait)
 	default:
 		return true
@@ -138,11 +138,11 @@ func (l *limit) spend(v *level, at instant, cost int64, wait uint64) bool {
 // giveBack returns tokens to the limit, as many as fit, and returns how many.
 func (l *limit) giveBack(v *level, at instant, tokens int64) (given int64) {
 	switch l.algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		given = min(tokens, l.burst-l.left(v, at))
 		l.give(v.units, tokens)
 		return given
-	case api.FixedWindow, api.SlidingWindow: // what was charged last goes back first
+	case wire.FixedWindow, wire.SlidingWindow: // what was charged last goes back first
 		for i := range slices.Backward(v.spent[:]) {
 			n := min(tokens-given, v.spent[i])
 			v.spent[i] -= n
@@ -157,23 +157,23 @@ func (l *limit) giveBack(v *level, at instant, tokens int64) (given int64) {
 func (l *limit) carry(v *level, at instant, left int64, to *limit) *level {
 	same := l.algorithm == to.algorithm
 	switch {
-	case same && l.algorithm == api.TokenBucket:
+	case same && l.algorithm == wire.TokenBucket:
 		return &level{units: l.edit(v.units, to)}
 	case same && l.per == to.per && slices.Equal(l.zone, to.zone):
 		return v.clone()
 	}
 	used := l.burst - left
-	if l.algorithm == api.SlidingWindow {
+	if l.algorithm == wire.SlidingWindow {
 		used = l.slidingUsed(v, at.now)
 	}
 	used = min(max(used, 0), maxNumber)
 	c := to.fresh(at)
 	switch to.algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		to.charge(c.units, used)
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		c.spent[0] = used
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		c.spent[1] = used
 	}
 	return c

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // The model of the token bucket counts in units of 1/per tokens, so that all values are integers: in dt
@@ -17,21 +18,21 @@ type limitSet struct {
 	policy   string
 	revision uint64
 	limits   []limit
-	minBurst int64    // the smallest burst, which is the largest cost that can pass
-	refusal  api.Code // the error for every operation if the limits are invalid
-	shadow   bool     // denied takes are allowed anyway
-	off      bool     // a take passes, and is not charged
-	permits  bool     // there is a concurrency limit, so takes are rejected
-	warns    bool     // a limit has warn_at
-	pool     int      // how many of the last limits belong to the pool
-	maxKeys  int64    // how many keys may have their own buckets; 0 means no limit
-	leaseTTL int64    // maximum lifetime of a lease in milliseconds, or 0
-	mode     uint8    // a constant from package api; auto is leased here
+	minBurst int64     // the smallest burst, which is the largest cost that can pass
+	refusal  api.Code  // the error for every operation if the limits are invalid
+	shadow   bool      // denied takes are allowed anyway
+	off      bool      // a take passes, and is not charged
+	permits  bool      // there is a concurrency limit, so takes are rejected
+	warns    bool      // a limit has warn_at
+	pool     int       // how many of the last limits belong to the pool
+	maxKeys  int64     // how many keys may have their own buckets; 0 means no limit
+	leaseTTL int64     // maximum lifetime of a lease in milliseconds, or 0
+	mode     wire.Mode // auto is leased here
 }
 
 type limit struct {
 	name      string
-	algorithm uint8           // a constant from package api
+	algorithm wire.Algorithm
 	rate, per int64           // rate tokens every per nanoseconds; per is 0 for a monthly window
 	burst     int64           // capacity; a window's rate, or a concurrency limit's slots
 	zone      []api.ZoneShift // of a fixed window
@@ -58,7 +59,7 @@ func (s *limitSet) complete() {
 		l := &s.limits[i]
 		l.bigRate, l.bigPer = big.NewInt(l.rate), big.NewInt(l.per)
 		l.full = new(big.Int).Mul(big.NewInt(l.burst), l.bigPer)
-		if l.algorithm == api.Concurrency {
+		if l.algorithm == wire.Concurrency {
 			s.permits = true // a permit takes one slot, whatever its cost
 		} else {
 			s.minBurst = min(s.minBurst, l.burst)
@@ -79,12 +80,12 @@ func (s *limitSet) complete() {
 // valid reports whether the numbers are within bounds.
 func (l *limit) valid() bool {
 	within := l.burst >= 1 && l.burst <= maxNumber
-	if l.algorithm == api.Concurrency {
+	if l.algorithm == wire.Concurrency {
 		return within && l.rate == 0 && l.per == 0
 	}
-	month := l.algorithm == api.FixedWindow && l.per == 0
-	return within && l.algorithm < api.Concurrency && l.rate >= 1 && l.rate <= maxNumber &&
-		(l.per >= minPer && l.per <= maxPer || month) && (l.algorithm == api.TokenBucket || l.burst == l.rate)
+	month := l.algorithm == wire.FixedWindow && l.per == 0
+	return within && l.algorithm < wire.Concurrency && l.rate >= 1 && l.rate <= maxNumber &&
+		(l.per >= minPer && l.per <= maxPer || month) && (l.algorithm == wire.TokenBucket || l.burst == l.rate)
 }
 
 // same reports whether both have the same limits.
@@ -115,22 +116,22 @@ func resolve(p *api.Policy) *limitSet {
 	s := &limitSet{policy: p.Name, revision: p.Revision, pool: len(p.Pool)} // enforcement is left out, because the cluster can override it
 	switch p.Mode {
 	case "leased", "auto":
-		s.mode = api.Leased
+		s.mode = wire.ModeLeased
 	case "soft":
-		s.mode = api.Soft
+		s.mode = wire.ModeSoft
 	}
 	for _, l := range slices.Concat(p.Limits, p.Pool) {
 		n := limit{name: l.Name, rate: l.Rate, per: int64(l.Per), burst: l.Burst}
 		switch l.Algorithm {
 		case "fixed_window":
-			n.algorithm, n.burst, n.zone = api.FixedWindow, l.Rate, p.ZoneRules
+			n.algorithm, n.burst, n.zone = wire.FixedWindow, l.Rate, p.ZoneRules
 			if l.Per == api.Month {
 				n.per = 0
 			}
 		case "sliding_window":
-			n.algorithm, n.burst = api.SlidingWindow, l.Rate
+			n.algorithm, n.burst = wire.SlidingWindow, l.Rate
 		case "concurrency":
-			n.algorithm, n.burst = api.Concurrency, l.Max
+			n.algorithm, n.burst = wire.Concurrency, l.Max
 		}
 		s.limits = append(s.limits, n)
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file checks linearizability without the logs: is there an order of the operations on a key that explains
@@ -122,13 +123,13 @@ func (c *checker) linearSet(policy string, ops []int, edited bool) (set *limitSe
 			return nil
 		}
 	}
-	if set == nil || set.mode != api.Strict || set.pool > 0 || len(set.limits) > linearLimits ||
+	if set == nil || set.mode != wire.ModeStrict || set.pool > 0 || len(set.limits) > linearLimits ||
 		c.outlived(ops) || c.off(setKey{policy, set.revision}) {
 		return nil
 	}
 	for i := range set.limits {
 		l := &set.limits[i]
-		if l.algorithm != api.TokenBucket { // the replay and the bounds check cover windows
+		if l.algorithm != wire.TokenBucket { // the replay and the bounds check cover windows
 			return nil
 		}
 		if !l.full.IsInt64() || l.full.Int64() > linearUnits || unknown > linearUnits/l.per {

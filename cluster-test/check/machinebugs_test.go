@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // machineBugs lists bugs, and the violations that each one must cause.
@@ -120,7 +121,7 @@ var machineBugs = []struct {
 	{name: "returns the tokens of cancelled reservations twice", world: holdsSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: (*brokenMachine).repay,
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.repaySettled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
+			m.repaySettled(entry, replies, func(op, _ *logOp, out *wire.HoldOutcome) int64 {
 				if op.kind == Cancel {
 					return out.Refunded
 				}
@@ -130,7 +131,7 @@ var machineBugs = []struct {
 	{name: "does not return the rest of a reservation", world: holdsSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: (*brokenMachine).repay,
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.repaySettled(entry, replies, func(op, _ *logOp, out *api.HoldOutcome) int64 {
+			m.repaySettled(entry, replies, func(op, _ *logOp, out *wire.HoldOutcome) int64 {
 				if op.kind == Commit {
 					return -out.Refunded
 				}
@@ -140,7 +141,7 @@ var machineBugs = []struct {
 	{name: "lets a commit owe more than one burst", world: holdsSetup, want: []Kind{WrongAnswer}, m: brokenMachine{
 		before: (*brokenMachine).repay,
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.repaySettled(entry, replies, func(op, made *logOp, out *api.HoldOutcome) int64 {
+			m.repaySettled(entry, replies, func(op, made *logOp, out *wire.HoldOutcome) int64 {
 				return min(0, made.cost+out.Charged-op.cost)
 			})
 		}}},
@@ -150,15 +151,15 @@ var machineBugs = []struct {
 		change: changeOps(func(op *logOp) { op.rule = 0 })}},
 	{name: "commits cancelled reservations", world: holdsSetup, want: []Kind{OtherPlace}, m: brokenMachine{
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
+			m.eachResult(entry, replies, func(op *logOp, res *wire.Result) {
 				if op.kind == Commit && res.Code == api.AlreadySettled {
-					*res = api.Result{Status: api.StatusSettled, Hold: &api.HoldOutcome{Committed: op.cost}}
+					*res = wire.Result{Status: wire.StatusSettled, Hold: &wire.HoldOutcome{Committed: op.cost}}
 				}
 			})
 		}}},
 	{name: "reports a repeated commit as the first", world: holdsSetup, want: []Kind{OtherPlace}, m: brokenMachine{
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
+			m.eachResult(entry, replies, func(op *logOp, res *wire.Result) {
 				res.Duplicate = res.Duplicate && op.kind != Commit
 			})
 		}}},
@@ -166,9 +167,9 @@ var machineBugs = []struct {
 		change: changeOps(func(op *logOp) { op.ttl = api.MaxTTL }, Acquire)}},
 	{name: "renews expired permits", world: holdsSetup, want: []Kind{OtherPlace}, m: brokenMachine{
 		after: func(m *brokenMachine, entry []byte, replies [][]byte) {
-			m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
+			m.eachResult(entry, replies, func(op *logOp, res *wire.Result) {
 				if op.kind == Renew && res.Code == api.AlreadySettled {
-					*res = api.Result{Status: api.StatusRenewed}
+					*res = wire.Result{Status: wire.StatusRenewed}
 				}
 			})
 		}}},
@@ -176,10 +177,10 @@ var machineBugs = []struct {
 		change: changeOps(func(op *logOp) { op.ttl = 1 }, Renew)}},
 	{name: "grants more permits than slots", world: holdsSetup, want: []Kind{OverAdmitted, WrongAnswer}, m: brokenMachine{
 		before: func(m *brokenMachine, index uint64, entry []byte) {
-			var b api.Batch
+			var b wire.Batch
 			for id, h := range m.made {
 				if h.op.kind == Acquire {
-					b.Add(api.Op{Kind: api.Release, Hold: &api.Hold{ID: id}})
+					b.Add(wire.Op{Kind: wire.Release, Hold: &wire.Hold{ID: id}})
 				}
 				delete(m.made, id)
 			}

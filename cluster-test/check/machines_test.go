@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // brokenMachine is the store's state machine with a bug.
@@ -108,15 +108,15 @@ func (m *brokenMachine) snapshot() *bytes.Buffer {
 
 // repay makes the repayments that are due.
 func (m *brokenMachine) repay(index uint64, entry []byte) {
-	var b api.Batch
+	var b wire.Batch
 	var sets []*policy.Set
 	m.debts = slices.DeleteFunc(m.debts, func(d repayment) bool {
 		if d.after > stampOf(entry) {
 			return false
 		}
-		op := api.Op{Kind: api.Refund, Policy: len(sets), Key: d.op.key, Cost: d.tokens}
+		op := wire.Op{Kind: wire.Refund, Policy: len(sets), Key: d.op.key, Cost: d.tokens}
 		if d.tokens < 0 {
-			op.Kind, op.Cost = api.Sync, -d.tokens
+			op.Kind, op.Cost = wire.Sync, -d.tokens
 		}
 		if d.tokens != 0 {
 			b.Add(op)
@@ -133,8 +133,8 @@ func (m *brokenMachine) repay(index uint64, entry []byte) {
 
 // eachNewLease calls its function for each new lease of an entry.
 func (m *brokenMachine) eachNewLease(entry []byte, replies [][]byte, tell func(op *logOp, granted int64)) {
-	m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
-		if _, known := m.made[op.hold]; res.Status == api.StatusLeased && !known {
+	m.eachResult(entry, replies, func(op *logOp, res *wire.Result) {
+		if _, known := m.made[op.hold]; res.Status == wire.StatusLeased && !known {
 			m.made[op.hold] = repayment{op, res.Hold.Granted, 0}
 			tell(op, res.Hold.Granted)
 		}
@@ -143,7 +143,7 @@ func (m *brokenMachine) eachNewLease(entry []byte, replies [][]byte, tell func(o
 
 // eachResult calls tell for each result of an entry, except for repeated requests of a session. tell can change the
 // result.
-func (m *brokenMachine) eachResult(entry []byte, replies [][]byte, tell func(op *logOp, res *api.Result)) {
+func (m *brokenMachine) eachResult(entry []byte, replies [][]byte, tell func(op *logOp, res *wire.Result)) {
 	d, err := decode(entry, map[string]*limitSet{})
 	if err != nil {
 		m.t.Fatal(err)
@@ -152,7 +152,7 @@ func (m *brokenMachine) eachResult(entry []byte, replies [][]byte, tell func(op 
 		m.made = map[[16]byte]repayment{}
 	}
 	for i := range d.groups {
-		r, err := api.DecodeReply(replies[i])
+		r, err := wire.DecodeReply(replies[i])
 		if err != nil {
 			m.t.Fatal(err)
 		}
@@ -161,25 +161,25 @@ func (m *brokenMachine) eachResult(entry []byte, replies [][]byte, tell func(op 
 		}
 		var sets [][]byte
 		for _, s := range r.Sets {
-			sets = append(sets, api.AppendSetInfo(nil, &s))
+			sets = append(sets, wire.AppendSetInfo(nil, &s))
 		}
-		out := api.BeginReply(nil, r.N, r.Commit)
-		var res api.Result
+		out := wire.BeginReply(nil, r.N, r.Commit)
+		var res wire.Result
 		for k := range d.groups[i].ops {
 			if ok, err := r.Next(&res); !ok || err != nil {
 				m.t.Fatal(ok, err)
 			}
 			tell(&d.groups[i].ops[k], &res)
-			out = api.AppendResult(out, &res)
+			out = wire.AppendResult(out, &res)
 		}
-		replies[i] = api.FinishReply(out, 0, sets)
+		replies[i] = wire.FinishReply(out, 0, sets)
 	}
 }
 
 // recordHolds records the new reservations and permits of an entry.
 func (m *brokenMachine) recordHolds(entry []byte, replies [][]byte) {
-	m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
-		if res.Status == api.StatusHeld && !res.Duplicate {
+	m.eachResult(entry, replies, func(op *logOp, res *wire.Result) {
+		if res.Status == wire.StatusHeld && !res.Duplicate {
 			m.made[op.hold] = repayment{op, op.cost, 0}
 		}
 	})
@@ -187,11 +187,11 @@ func (m *brokenMachine) recordHolds(entry []byte, replies [][]byte) {
 
 // repaySettled records the new holds of an entry, and calls its function for each settled reservation. The function returns
 // how many tokens to return to the bucket.
-func (m *brokenMachine) repaySettled(entry []byte, replies [][]byte, back func(op, made *logOp, out *api.HoldOutcome) int64) {
+func (m *brokenMachine) repaySettled(entry []byte, replies [][]byte, back func(op, made *logOp, out *wire.HoldOutcome) int64) {
 	m.recordHolds(entry, replies)
-	m.eachResult(entry, replies, func(op *logOp, res *api.Result) {
+	m.eachResult(entry, replies, func(op *logOp, res *wire.Result) {
 		made, ok := m.made[op.hold]
-		if ok && res.Status == api.StatusSettled && !res.Duplicate {
+		if ok && res.Status == wire.StatusSettled && !res.Duplicate {
 			m.debts = append(m.debts, repayment{made.op, back(op, made.op, res.Hold), 0})
 		}
 	})
@@ -241,13 +241,13 @@ func (m *brokenMachine) resetRevisedBuckets(index uint64, entry []byte) {
 	if m.seen == nil {
 		m.seen = map[string]uint64{}
 	}
-	var resets api.Batch
+	var resets wire.Batch
 	var sets []*policy.Set
 	for _, g := range d.groups {
 		for _, op := range g.ops {
 			name := op.set.policy + " " + op.key
 			if op.set.refusal == "" && m.seen[name] != 0 && op.set.revision > m.seen[name] {
-				resets.Add(api.Op{Kind: api.Reset, Policy: len(sets), Key: op.key})
+				resets.Add(wire.Op{Kind: wire.Reset, Policy: len(sets), Key: op.key})
 				sets = append(sets, setOf(op.set))
 			}
 			m.seen[name] = max(m.seen[name], op.set.revision)
@@ -262,9 +262,9 @@ func (m *brokenMachine) resetRevisedBuckets(index uint64, entry []byte) {
 
 // admitAll changes every denial in the answers to an allowed take.
 func (m *brokenMachine) admitAll(entry []byte, replies [][]byte) {
-	m.eachResult(entry, replies, func(_ *logOp, res *api.Result) {
-		if res.Status == api.StatusDenied {
-			res.Status = api.StatusAllowed
+	m.eachResult(entry, replies, func(_ *logOp, res *wire.Result) {
+		if res.Status == wire.StatusDenied {
+			res.Status = wire.StatusAllowed
 		}
 	})
 }
@@ -273,18 +273,18 @@ func (m *brokenMachine) admitAll(entry []byte, replies [][]byte) {
 var anySet = one(1, 1, time.Second, 1)
 
 func setOf(s *limitSet) *policy.Set {
-	info := api.SetInfo{Policy: s.policy, Revision: s.revision}
+	info := wire.SetInfo{Policy: s.policy, Revision: s.revision}
 	if s.leaseTTL > 0 {
-		info.Mode, info.LeaseTTL = api.Leased, s.leaseTTL
+		info.Mode, info.LeaseTTL = wire.ModeLeased, s.leaseTTL
 	}
 	switch {
 	case s.shadow:
-		info.Enforcement = api.Shadow
+		info.Enforcement = wire.Shadow
 	case s.off:
-		info.Enforcement = api.Off
+		info.Enforcement = wire.Off
 	}
 	for _, l := range s.limits {
-		info.Limits = append(info.Limits, api.LimitInfo{Name: l.name, Algorithm: l.algorithm, Rate: l.rate, Per: l.per, Burst: l.burst})
+		info.Limits = append(info.Limits, wire.LimitInfo{Name: l.name, Algorithm: l.algorithm, Rate: l.rate, Per: l.per, Burst: l.burst})
 		if l.zone != nil {
 			info.Zone = l.zone
 		}
@@ -305,15 +305,15 @@ func rebuild(t testing.TB, entry []byte, f func(g *logGroup)) []byte {
 	for i := range d.groups {
 		g := &d.groups[i]
 		f(g)
-		b := api.Batch{Atomic: g.atomic, Session: api.Session{ID: g.session, Seq: g.seq, Acked: g.acked}}
+		b := wire.Batch{Atomic: g.atomic, Session: wire.Session{ID: g.session, Seq: g.seq, Acked: g.acked}}
 		var sets []*policy.Set
 		for _, op := range g.ops {
-			o := api.Op{
-				Kind: api.Kind(slices.Index(kinds[:], op.kind)), Policy: len(sets), Cost: op.cost, Key: op.key,
+			o := wire.Op{
+				Kind: wire.Kind(slices.Index(kinds[:], op.kind)), Policy: len(sets), Cost: op.cost, Key: op.key,
 				RequestID: op.requestID, MaxWait: op.maxWait, Overdraw: op.overdraw, Instance: op.instance,
 			}
 			if op.makesHold() || op.actsOnHold() {
-				o.Hold = &api.Hold{ID: op.hold, TTL: op.ttl, Need: op.need, CancelOnExpiry: op.rule == 1}
+				o.Hold = &wire.Hold{ID: op.hold, TTL: op.ttl, Need: op.need, CancelOnExpiry: op.rule == 1}
 			}
 			b.Add(o)
 			if op.actsOnHold() {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // script sends batches at fixed times.
@@ -22,7 +23,7 @@ func newScript(t *testing.T) *script {
 }
 
 // send applies a batch of takes at ns.
-func (s *script) send(ns int64, session api.Session, ids ...string) {
+func (s *script) send(ns int64, session wire.Session, ids ...string) {
 	s.now = ns
 	view := s.catalog.View()
 	b := &sentBatch{shard: s.s, heard: true, copies: 1}
@@ -31,7 +32,7 @@ func (s *script) send(ns int64, session api.Session, ids ...string) {
 	b.sets = append(b.sets, set)
 	b.batch.Ref("slow")
 	for _, id := range ids {
-		b.batch.Add(api.Op{Kind: api.Take, Cost: 1, Key: "k", RequestID: id})
+		b.batch.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: "k", RequestID: id})
 		b.ops = append(b.ops, len(s.h.Ops))
 		s.h.Ops = append(s.h.Ops, Op{Client: 1, Call: s.now, Kind: Take, Policy: "slow", Key: "k", Cost: 1, RequestID: id, Greedy: true})
 	}
@@ -59,11 +60,11 @@ func (s *script) want(t *testing.T, what, want string) {
 func TestTheOracleForgetsRequestIDsWhenTheStoreDoes(t *testing.T) {
 	s := newScript(t)
 	const start = 10e9
-	s.send(start, api.Session{}, "id")
+	s.send(start, wire.Session{}, "id")
 	first := s.last()
-	s.send(start+fsm.DedupWindow-1, api.Session{}, "id")
+	s.send(start+fsm.DedupWindow-1, wire.Session{}, "id")
 	s.want(t, "the last nanosecond of the window", "duplicate=true "+first[len("duplicate=false "):])
-	s.send(start+fsm.DedupWindow, api.Session{}, "id")
+	s.send(start+fsm.DedupWindow, wire.Session{}, "id")
 	s.want(t, "after the window", fmt.Sprintf("duplicate=false index=%d", s.s.index))
 	if r := mustPass(t, 1, s.input()); r.Duplicates != 1 {
 		t.Errorf("%d duplicates", r.Duplicates)
@@ -73,7 +74,7 @@ func TestTheOracleForgetsRequestIDsWhenTheStoreDoes(t *testing.T) {
 // A session repeats an answer until it is acknowledged, or until the session has been idle for too long.
 func TestTheOracleForgetsSessionsWhenTheStoreDoes(t *testing.T) {
 	s := newScript(t)
-	session := func(seq, acked uint64) api.Session { return api.Session{ID: [16]byte{1}, Seq: seq, Acked: acked} }
+	session := func(seq, acked uint64) wire.Session { return wire.Session{ID: [16]byte{1}, Seq: seq, Acked: acked} }
 	const start = 10e9
 	s.send(start, session(1, 0), "")
 	first := s.last()

@@ -7,6 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // oracle is a simple model of a shard. Sometimes the logs and answers don't tell the exact state of a bucket, so it
@@ -410,7 +411,7 @@ func (b *bucket) overdraw(cost price) (over bool) {
 	for i := 0; over && i < len(b.levels); i++ {
 		l := &b.set.limits[i]
 		floor := max(-l.burst, l.burst-maxNumber)
-		if l.algorithm == api.FixedWindow {
+		if l.algorithm == wire.FixedWindow {
 			floor = 0
 		}
 		if room := b.left(i) - floor; room > 0 && cost.of(l) > 0 {

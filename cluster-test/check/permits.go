@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // "There are never more than max permits alive by cluster time; after an edit that
@@ -14,7 +14,7 @@ import (
 // slots returns how many permits are allowed, or 0 without a concurrency limit.
 func (s *limitSet) slots() (least int64) {
 	for i := range s.limits {
-		if l := &s.limits[i]; l.algorithm == api.Concurrency && (least == 0 || l.burst < least) {
+		if l := &s.limits[i]; l.algorithm == wire.Concurrency && (least == 0 || l.burst < least) {
 			least = l.burst
 		}
 	}

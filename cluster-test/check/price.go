@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file models per-limit costs. The rules are in docs/policies.md.
@@ -13,13 +13,13 @@ import (
 // whose cost is 0 is skipped."
 type price struct {
 	cost  int64
-	costs string // encoded as in the log, which keeps prices comparable; see [api.Costs]
+	costs string // encoded as in the log, which keeps prices comparable; see [wire.Costs]
 }
 
 // flat returns a price that is the same for all limits.
 func flat(cost int64) price { return price{cost: cost} }
 
-func (op *Op) price() price    { return price{op.cost(), string(api.NewCosts(op.Costs))} }
+func (op *Op) price() price    { return price{op.cost(), string(wire.NewCosts(op.Costs))} }
 func (op *logOp) price() price { return price{op.cost, op.costs} }
 func (h *hold) price() price   { return price{h.cost, h.costs} }
 
@@ -46,7 +46,7 @@ func (p price) lookup(limit string) (cost int64, named bool) {
 
 // of returns how many tokens or slots l must have available.
 func (p price) of(l *limit) int64 {
-	if l.algorithm == api.Concurrency {
+	if l.algorithm == wire.Concurrency {
 		return 1 // "one slot [...], whatever its cost"
 	}
 	cost, _ := p.lookup(l.name)
@@ -68,6 +68,6 @@ func (p price) misnames(s *limitSet, estimate price) bool {
 	}
 	return unknown && slices.ContainsFunc(s.limits, func(l limit) bool {
 		_, named := p.lookup(l.name)
-		return !named && l.algorithm != api.Concurrency
+		return !named && l.algorithm != wire.Concurrency
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Shard checks the replies of a shard's state machine with the oracle, including errors. The state machine must have the
@@ -55,7 +56,7 @@ func (s *Shard) group(g *logGroup, places []*place, encoded []byte) error {
 		state, first, code := s.o.sessions.begin(g, s.o.now)
 		if first != nil {
 			want := bytes.Clone(s.replies[first])
-			if api.MarkReplayed(want); !bytes.Equal(encoded, want) {
+			if wire.MarkReplayed(want); !bytes.Equal(encoded, want) {
 				return errors.New("a retry of the session did not get the first reply")
 			}
 			return nil
@@ -66,11 +67,11 @@ func (s *Shard) group(g *logGroup, places []*place, encoded []byte) error {
 			s.replies[places[0]] = encoded
 		}
 	}
-	reply, err := api.DecodeReply(encoded)
+	reply, err := wire.DecodeReply(encoded)
 	if err != nil {
 		return err
 	}
-	results := make([]api.Result, len(places))
+	results := make([]wire.Result, len(places))
 	for i := range results {
 		if more, err := reply.Next(&results[i]); err != nil || !more {
 			return fmt.Errorf("no result for operation %d: %w", i, err)
@@ -96,7 +97,7 @@ func (s *Shard) group(g *logGroup, places []*place, encoded []byte) error {
 }
 
 // agree continues with the possible states that explain the results.
-func (s *Shard) agree(places []*place, results []api.Result, reply *api.Reply, candidates []candidate) error {
+func (s *Shard) agree(places []*place, results []wire.Result, reply *wire.Reply, candidates []candidate) error {
 	var first error // why the first candidate does not explain them
 	agree := slices.DeleteFunc(slices.Clone(candidates), func(w candidate) bool {
 		for i, p := range places {
@@ -125,16 +126,16 @@ func (s *Shard) agree(places []*place, results []api.Result, reply *api.Reply, c
 }
 
 // statuses lists the valid statuses for each verdict.
-var statuses = map[verdict][]api.Status{
-	denied: {api.StatusDenied}, allowed: {api.StatusAllowed, api.StatusHeld, api.StatusLeased}, peeked: {api.StatusState},
-	refunded: {api.StatusRefunded}, wasReset: {api.StatusReset}, synced: {api.StatusState},
-	settled: {api.StatusSettled, api.StatusReleased}, renewed: {api.StatusRenewed},
+var statuses = map[verdict][]wire.Status{
+	denied: {wire.StatusDenied}, allowed: {wire.StatusAllowed, wire.StatusHeld, wire.StatusLeased}, peeked: {wire.StatusState},
+	refunded: {wire.StatusRefunded}, wasReset: {wire.StatusReset}, synced: {wire.StatusState},
+	settled: {wire.StatusSettled, wire.StatusReleased}, renewed: {wire.StatusRenewed},
 }
 
 // differs returns how a result differs from the oracle's, or "".
-func (s *Shard) differs(p *place, out *outcome, res *api.Result, reply *api.Reply) string {
+func (s *Shard) differs(p *place, out *outcome, res *wire.Result, reply *wire.Reply) string {
 	switch {
-	case out.verdict == failed || res.Status == api.StatusError:
+	case out.verdict == failed || res.Status == wire.StatusError:
 		if res.Code != out.code || out.verdict != failed {
 			return fmt.Sprintf("the error is %q, want %q", res.Code, out.code)
 		}
@@ -152,30 +153,30 @@ func (s *Shard) differs(p *place, out *outcome, res *api.Result, reply *api.Repl
 }
 
 // AnswerOf converts a result to an answer with all limits.
-func AnswerOf(res *api.Result, reply *api.Reply) *Answer {
+func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	a := &Answer{
-		Allowed:  res.Status == api.StatusAllowed || res.Status == api.StatusLeased || res.Status == api.StatusHeld,
+		Allowed:  res.Status == wire.StatusAllowed || res.Status == wire.StatusLeased || res.Status == wire.StatusHeld,
 		Refunded: res.Refunded, Duplicate: res.Duplicate, Shadowed: res.Shadowed, WaitMS: int64(res.Wait+999) / 1000,
 	}
-	if res.Status == api.StatusReset {
+	if res.Status == wire.StatusReset {
 		return a
 	}
 	commit := res.Commit
 	a.Commit = &commit
 	switch res.Status {
-	case api.StatusSettled:
+	case wire.StatusSettled:
 		a.Committed, a.Given, a.Charged = res.Hold.Committed, res.Hold.Refunded, res.Hold.Charged
 		return a
-	case api.StatusReleased, api.StatusRenewed:
+	case wire.StatusReleased, wire.StatusRenewed:
 		return a
-	case api.StatusHeld:
+	case wire.StatusHeld:
 		a.Hold = bytes.Clone(res.Hold.ID[:])
-	case api.StatusLeased:
+	case wire.StatusLeased:
 		a.Granted = res.Hold.Granted
 	}
 	set := &reply.Sets[res.Set]
 	a.Revision = set.Revision
-	if set.Source == api.FromOverflow {
+	if set.Source == wire.FromOverflow {
 		a.Source = api.SourceOverflow
 	}
 	for i, v := range res.Limits {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file checks takes that were decided without the log: from a lease, a soft bucket, or by a failure rule.
@@ -36,9 +37,9 @@ func (op *Op) mayHaveBeenSent() bool { return op.offLog() && op.Answer.Source !=
 func (p *place) isInternal() bool {
 	switch {
 	case p.op.kind == Lease || p.op.kind == Sync:
-		return p.op.set.mode != api.Strict
+		return p.op.set.mode != wire.ModeStrict
 	case p.lease != nil:
-		return p.lease.set.mode != api.Strict
+		return p.lease.set.mode != wire.ModeStrict
 	}
 	return false
 }
@@ -211,7 +212,7 @@ func (c *checker) intervals(doc *api.Policy, set *limitSet, ops []*Op) {
 	n := int64(c.in.Instances)
 	for i := range set.limits {
 		l := &set.limits[i]
-		if l.algorithm == api.Concurrency || l.per == 0 {
+		if l.algorithm == wire.Concurrency || l.per == 0 {
 			continue
 		}
 		switch {
@@ -220,7 +221,7 @@ func (c *checker) intervals(doc *api.Policy, set *limitSet, ops []*Op) {
 		case doc.Mode == "soft" && c.in.Instances > 0: // (instances - 1) × (burst + 2 × rate × sync interval)
 			unheard := int64(doc.SyncInterval) + int64(c.in.Silence)
 			c.within(promise{"soft", l, func(ns int64) int64 {
-				if l.algorithm != api.TokenBucket { // a window with rate R can be exceeded by (I-1)*R
+				if l.algorithm != wire.TokenBucket { // a window with rate R can be exceeded by (I-1)*R
 					return mulSat(n, l.admits(ns))
 				}
 				return addSat(l.admits(ns), mulSat(n-1, addSat(l.burst, l.refillIn(2*min(unheard, ns)))))
@@ -256,7 +257,7 @@ func (c *checker) within(p promise, ops []*Op) {
 
 // admits returns how much a limit can admit in an interval. For windows, the worst interval starts at the end of one.
 func (l *limit) admits(ns int64) int64 {
-	if l.algorithm != api.TokenBucket {
+	if l.algorithm != wire.TokenBucket {
 		return addSat(2*l.rate, l.refillIn(ns))
 	}
 	return addSat(l.burst, l.refillIn(ns))

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // spenders simulates processes that take from leases and soft buckets with package membucket. Some answers are lost.
@@ -126,7 +127,7 @@ func (p *spender) carry() {
 			a.End(errCutOff)
 			continue
 		}
-		b := &api.Batch{}
+		b := &wire.Batch{}
 		ref := b.Ref(a.Policy)
 		for _, op := range a.Ops {
 			op.Policy = ref
@@ -140,16 +141,16 @@ func (p *spender) carry() {
 			a.End(errCutOff)
 			continue
 		}
-		reply, err := api.DecodeReply(encoded)
+		reply, err := wire.DecodeReply(encoded)
 		if err != nil {
 			p.w.t.Fatal(err)
 		}
 		for i := range a.Ops {
-			var res api.Result
+			var res wire.Result
 			if ok, err := reply.Next(&res); !ok || err != nil {
 				p.w.t.Fatal(err)
 			}
-			var set *api.SetInfo
+			var set *wire.SetInfo
 			if !res.Status.Bare() {
 				set = &reply.Sets[res.Set]
 			}
@@ -163,11 +164,11 @@ func (p *spender) carry() {
 func (p *spender) take(name, key string, cost int64) {
 	w, set := p.w, p.w.sets[name]
 	op := Op{Client: len(w.h.Ops), Call: w.now, Kind: Take, Policy: name, Key: key, Cost: cost, Return: Forever, Outcome: Unknown}
-	take := &api.Op{Kind: api.Take, Key: key, Cost: cost}
+	take := &wire.Op{Kind: wire.Take, Key: key, Cost: cost}
 	for range 3 {
 		out := p.table.Decide(name, take, &set.SetInfo)
 		if out.Verdict != membucket.Wait {
-			if p.decided(op, &out, map[uint8]string{api.Leased: fromLease, api.Soft: fromSoft}[set.Mode]) {
+			if p.decided(op, &out, map[wire.Mode]string{wire.ModeLeased: fromLease, wire.ModeSoft: fromSoft}[set.Mode]) {
 				return
 			}
 			break
@@ -194,7 +195,7 @@ func (p *spender) ask(op Op, heard bool) {
 	shard := w.groups[w.catalog.View().Route(api.Slot(op.Key))-1]
 	set, _ := w.catalog.View().Policy(op.Policy)
 	b := &sentBatch{shard: shard, heard: heard, copies: 1, sets: []*policy.Set{set}, ops: []int{len(w.h.Ops)}}
-	b.batch.Add(api.Op{Kind: api.Take, Policy: b.batch.Ref(op.Policy), Cost: op.Cost, Key: op.Key})
+	b.batch.Add(wire.Op{Kind: wire.Take, Policy: b.batch.Ref(op.Policy), Cost: op.Cost, Key: op.Key})
 	if op.Client >= len(w.busy) {
 		op.Client = 0
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // world makes random histories and logs with the store's state machines. It simulates callers, lost answers, retries and new
@@ -24,10 +25,10 @@ type world struct {
 	h       History
 	groups  []*worldShard
 	catalog *catalogfsm.Machine
-	log0    []Entry              // the catalog's log
-	views   []*catalogfsm.View   // newest last
-	busy    []int64              // when each client stops waiting for its answer
-	session map[int]*api.Session // by client and shard; not every client uses sessions
+	log0    []Entry               // the catalog's log
+	views   []*catalogfsm.View    // newest last
+	busy    []int64               // when each client stops waiting for its answer
+	session map[int]*wire.Session // by client and shard; not every client uses sessions
 	ids     int
 	batches int64
 	pending []*sentBatch
@@ -111,7 +112,7 @@ func (m correctMachine) Apply(index uint64, entry []byte) ([][]byte, error) {
 func newWorld(t testing.TB, seed uint64, s setup) *world {
 	w := &world{
 		t: t, setup: s, rnd: rand.New(rand.NewPCG(seed, 1)), now: int64(time.Second),
-		catalog: catalogfsm.New(), busy: make([]int64, 12), session: map[int]*api.Session{},
+		catalog: catalogfsm.New(), busy: make([]int64, 12), session: map[int]*wire.Session{},
 	}
 	w.views = append(w.views, w.catalog.View())
 	m := api.EvenSlotMap(uint32(s.shards))
@@ -280,12 +281,12 @@ func (w *world) commitSome(s *worldShard, percent int) {
 
 // answer delivers the answers of a batch.
 func (w *world) answer(b *sentBatch, encoded []byte) {
-	reply, err := api.DecodeReply(encoded)
+	reply, err := wire.DecodeReply(encoded)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	back := w.now + w.rnd.Int64N(5e6)
-	var res api.Result
+	var res wire.Result
 	for _, at := range b.ops {
 		if ok, err := reply.Next(&res); err != nil || !ok {
 			w.t.Fatalf("no result for operation %d: %v", at, err)
@@ -293,7 +294,7 @@ func (w *world) answer(b *sentBatch, encoded []byte) {
 		op := &w.h.Ops[at]
 		w.busy[op.Client] = back + 1
 		op.Return = back
-		if res.Status == api.StatusError {
+		if res.Status == wire.StatusError {
 			op.Outcome, op.Code = NotApplied, res.Code
 			if b.twice && b.batch.Session.Seq == 0 && op.RequestID == "" && (op.makesHold() || op.actsOnHold()) {
 				// the first may have been applied
@@ -304,11 +305,11 @@ func (w *world) answer(b *sentBatch, encoded []byte) {
 		op.Outcome = Done
 		op.Answer = AnswerOf(&res, reply)
 		switch res.Status {
-		case api.StatusHeld:
+		case wire.StatusHeld:
 			if w.chance(80) { // else it is left to expire
 				w.holds = append(w.holds, callerHold{op.Kind, op.Policy, op.Key, res.Hold.ID, op.Cost})
 			}
-		case api.StatusLeased:
+		case wire.StatusLeased:
 			w.leases = append(w.leases, callerHold{Lease, op.Policy, op.Key, res.Hold.ID, res.Hold.Granted})
 		}
 		if len(res.Limits) == 1 && op.Kind != Peek {

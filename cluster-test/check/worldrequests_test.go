@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // callerHold is a hold of a caller.
@@ -21,7 +22,7 @@ type callerHold struct {
 // sentBatch is a batch that is not in the log yet.
 type sentBatch struct {
 	shard  *worldShard
-	batch  api.Batch
+	batch  wire.Batch
 	sets   []*policy.Set
 	ops    []int // in the history
 	copies int   // times that it will be in the log; all but the last answer are lost
@@ -74,7 +75,7 @@ func (w *world) sendRequest() {
 		// through the Go client
 		at := client*100 + int(b.shard.id)
 		if w.session[at] == nil || w.chance(2) {
-			w.session[at] = &api.Session{ID: [16]byte{byte(w.rnd.Uint32()), byte(at), byte(w.rnd.Uint32()), byte(w.rnd.Uint32())}}
+			w.session[at] = &wire.Session{ID: [16]byte{byte(w.rnd.Uint32()), byte(at), byte(w.rnd.Uint32()), byte(w.rnd.Uint32())}}
 		}
 		w.session[at].Acked = w.session[at].Seq
 		w.session[at].Seq++
@@ -141,7 +142,7 @@ func (w *world) addOp(b *sentBatch, view *catalogfsm.View, client int, tag strin
 	at := slices.Index(b.sets, set)
 	if at < 0 {
 		at = len(b.sets)
-		b.batch.Policies = append(b.batch.Policies, api.PolicyRef{Name: op.Policy})
+		b.batch.Policies = append(b.batch.Policies, wire.PolicyRef{Name: op.Policy})
 		b.sets = append(b.sets, set)
 	}
 	var most int64 // how long it may wait
@@ -153,8 +154,8 @@ func (w *world) addOp(b *sentBatch, view *catalogfsm.View, client int, tag strin
 		}
 		op.MaxWaitMS = most
 	}
-	o := api.Op{
-		Kind: api.Kind(slices.Index(kinds[:], op.Kind)), Policy: at, Cost: op.Cost,
+	o := wire.Op{
+		Kind: wire.Kind(slices.Index(kinds[:], op.Kind)), Policy: at, Cost: op.Cost,
 		Key: op.Key, RequestID: op.RequestID, MaxWait: most, Overdraw: op.Overdraw,
 	}
 	if op.makesHold() {
@@ -198,10 +199,10 @@ func (w *world) chooseKind(op *Op) {
 }
 
 // newHold chooses the id and the TTL of the hold that op makes.
-func (w *world) newHold(op *Op) *api.Hold {
+func (w *world) newHold(op *Op) *wire.Hold {
 	w.last++
 	serial := [14]byte{byte(w.last), byte(w.last >> 8), byte(w.last >> 16), 1}
-	h := &api.Hold{ID: api.NewHoldID(op.Key, serial), TTL: 1 + w.rnd.Int64N(3000), Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}
+	h := &wire.Hold{ID: wire.NewHoldID(op.Key, serial), TTL: 1 + w.rnd.Int64N(3000), Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}
 	if op.Kind == Lease {
 		op.Hold = h.ID[:]
 		return h
@@ -212,7 +213,7 @@ func (w *world) newHold(op *Op) *api.Hold {
 	}
 	if len(w.holds) > 0 && w.chance(5) { // an id that was used
 		used := w.holds[w.rnd.IntN(len(w.holds))].id
-		h.ID = api.NewHoldID(op.Key, [14]byte(used[2:]))
+		h.ID = wire.NewHoldID(op.Key, [14]byte(used[2:]))
 	}
 	if w.chance(50) { // the caller chose the id
 		op.Hold = h.ID[:]
@@ -242,11 +243,11 @@ func (w *world) addHoldOp(b *sentBatch, client int, l callerHold) {
 		}
 	}
 	if w.chance(3) { // an unknown hold
-		id := api.NewHoldID(l.key, [14]byte{byte(w.rnd.Uint32()), 2})
+		id := wire.NewHoldID(l.key, [14]byte{byte(w.rnd.Uint32()), 2})
 		op.Hold, op.Policy, op.Key = id[:], "", ""
 	}
-	b.batch.Add(api.Op{
-		Kind: api.Kind(slices.Index(kinds[:], op.Kind)), Cost: op.Cost, Hold: &api.Hold{ID: [16]byte(op.Hold), TTL: op.TTLMS},
+	b.batch.Add(wire.Op{
+		Kind: wire.Kind(slices.Index(kinds[:], op.Kind)), Cost: op.Cost, Hold: &wire.Hold{ID: [16]byte(op.Hold), TTL: op.TTLMS},
 	})
 	b.ops = append(b.ops, len(w.h.Ops))
 	w.h.Ops = append(w.h.Ops, op)
@@ -264,7 +265,7 @@ func (w *world) addLeaseEnd(b *sentBatch, client int, l callerHold) {
 	case 1:
 		op.Cost = 2 * l.granted
 	}
-	b.batch.Add(api.Op{Kind: api.Kind(slices.Index(kinds[:], op.Kind)), Cost: op.Cost, Hold: &api.Hold{ID: l.id}})
+	b.batch.Add(wire.Op{Kind: wire.Kind(slices.Index(kinds[:], op.Kind)), Cost: op.Cost, Hold: &wire.Hold{ID: l.id}})
 	b.ops = append(b.ops, len(w.h.Ops))
 	w.h.Ops = append(w.h.Ops, op)
 }
@@ -280,7 +281,7 @@ func (w *world) peekStale(client int, tag string) {
 	}
 	w.h.Ops = append(w.h.Ops, Op{Client: client, Call: w.now, Kind: Peek, Policy: "two", Key: tag + "0", Stale: true})
 	b := &sentBatch{ops: []int{len(w.h.Ops) - 1}}
-	w.answer(b, m.StalePeek(api.Op{Kind: api.Peek, Key: tag + "0"}, set))
+	w.answer(b, m.StalePeek(wire.Op{Kind: wire.Peek, Key: tag + "0"}, set))
 }
 
 // failBatch ends a batch without an answer.

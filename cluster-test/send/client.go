@@ -7,12 +7,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Client sends operations with the Go client.
 type Client struct {
 	*client.Client
-	permits sync.Map // *client.Permit by api.HoldID
+	permits sync.Map // *client.Permit by wire.HoldID
 }
 
 // CanSend reports whether c can send op. The Go client can renew and release only the permits that it acquired.
@@ -25,7 +26,7 @@ func (c *Client) CanSend(op *check.Op) bool {
 
 // permit returns the permit that op acts on, or nil if c did not acquire it.
 func (c *Client) permit(op *check.Op) *client.Permit {
-	if p, ok := c.permits.Load(api.HoldID(op.Hold)); ok {
+	if p, ok := c.permits.Load(wire.HoldID(op.Hold)); ok {
 		return p.(*client.Permit)
 	}
 	return nil
@@ -64,7 +65,7 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) 
 		}
 		a := fromDecision(&p.Decision)
 		if a.Hold = holdID(p.ID); a.Hold != nil {
-			c.permits.Store(api.HoldID(a.Hold), p)
+			c.permits.Store(wire.HoldID(a.Hold), p)
 		}
 		return a, nil
 	case check.Renew:
@@ -76,7 +77,7 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) 
 }
 
 func (c *Client) useReservation(ctx context.Context, op *check.Op) (*check.Answer, error) {
-	r, err := c.Reservation(api.HoldID(op.Hold).Reservation())
+	r, err := c.Reservation(wire.HoldID(op.Hold).Reservation())
 	if err != nil {
 		panic(err) // the id came from the store
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // HTTP sends requests to one node, without retries.
@@ -24,7 +25,7 @@ type HTTP struct {
 	Timeout time.Duration
 }
 
-// Call sends in and decodes the response into out. Both are JSON, except that in can be an *api.Batch and out
+// Call sends in and decodes the response into out. Both are JSON, except that in can be an *wire.Batch and out
 // a *[]byte. Both can be nil. If the node responds with a problem, the error wraps an *api.Problem.
 func (h HTTP) Call(ctx context.Context, method, path string, in, out any) error {
 	err := h.call(ctx, method, path, in, out)
@@ -37,8 +38,8 @@ func (h HTTP) Call(ctx context.Context, method, path string, in, out any) error 
 func (h HTTP) call(ctx context.Context, method, path string, in, out any) (err error) {
 	var body []byte
 	media := api.MediaJSON
-	if b, ok := in.(*api.Batch); ok {
-		body, media = api.AppendBatch(nil, b), api.MediaBatch
+	if b, ok := in.(*wire.Batch); ok {
+		body, media = wire.AppendBatch(nil, b), api.MediaBatch
 	} else if in != nil {
 		if body, err = json.Marshal(in); err != nil {
 			return err
@@ -123,20 +124,20 @@ func (h HTTP) SendBatch(takes []check.Op) {
 }
 
 // SendBinary sends a binary batch with one operation.
-func (h HTTP) SendBinary(b *api.Batch) (*check.Answer, error) {
+func (h HTTP) SendBinary(b *wire.Batch) (*check.Answer, error) {
 	var encoded []byte
 	if err := h.Call(context.Background(), "POST", "/v1/take/batch", b, &encoded); err != nil {
 		return nil, err
 	}
-	var res api.Result
-	reply, err := api.DecodeReply(encoded)
+	var res wire.Result
+	reply, err := wire.DecodeReply(encoded)
 	if err == nil {
 		_, err = reply.Next(&res)
 	}
 	if err != nil {
 		return nil, markUnknown(err)
 	}
-	if res.Status == api.StatusError {
+	if res.Status == wire.StatusError {
 		return nil, markUnknown(api.NewProblem(res.Code, "%s", res.Detail))
 	}
 	return check.AnswerOf(&res, reply), nil
@@ -162,17 +163,17 @@ func request(op *check.Op) (path string, body any) {
 		}
 		return "/v1/reservations", r
 	case check.Commit:
-		return "/v1/reservations/" + api.HoldID(op.Hold).Reservation() + "/commit", api.SettleRequest{Cost: op.Cost}
+		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/commit", api.SettleRequest{Cost: op.Cost}
 	case check.Cancel:
-		return "/v1/reservations/" + api.HoldID(op.Hold).Reservation() + "/cancel", struct{}{}
+		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/cancel", struct{}{}
 	case check.Extend:
-		return "/v1/reservations/" + api.HoldID(op.Hold).Reservation() + "/renew", api.RenewRequest{TTL: ttl}
+		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/renew", api.RenewRequest{TTL: ttl}
 	case check.Acquire:
 		return "/v1/permits", api.PermitRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
 	case check.Renew:
-		return "/v1/permits/" + api.HoldID(op.Hold).Permit() + "/renew", api.RenewRequest{TTL: ttl}
+		return "/v1/permits/" + wire.HoldID(op.Hold).Permit() + "/renew", api.RenewRequest{TTL: ttl}
 	case check.Release:
-		return "/v1/permits/" + api.HoldID(op.Hold).Permit() + "/release", struct{}{}
+		return "/v1/permits/" + wire.HoldID(op.Hold).Permit() + "/release", struct{}{}
 	}
 	panic("there is no route for a " + op.Kind)
 }

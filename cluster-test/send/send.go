@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Conclude adds the result of a request to op.
@@ -52,10 +53,10 @@ func Retry(attempts int, try func(attempt int) (*check.Answer, error)) (*check.A
 
 // holdID returns the bytes of the id of a reservation or a permit, or nil if it is invalid.
 func holdID(text string) []byte {
-	if id, err := api.ParseReservation(text); err == nil {
+	if id, err := wire.ParseReservation(text); err == nil {
 		return id[:]
 	}
-	if id, err := api.ParsePermit(text); err == nil {
+	if id, err := wire.ParsePermit(text); err == nil {
 		return id[:]
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // recordBytes is how much memory a shard has for the records of callers. It is so small that greedy
@@ -24,16 +25,16 @@ func (w *world) findMemoryShortages(replicas []*check.Replica) (over map[api.Com
 			}
 			at := api.Commit{Shard: group, Index: e.Index}
 			for _, encoded := range a.Replies {
-				r, err := api.DecodeReply(encoded)
+				r, err := wire.DecodeReply(encoded)
 				if err != nil {
 					panic(err)
 				}
-				var res api.Result
+				var res wire.Result
 				for range r.N {
 					if _, err := r.Next(&res); err != nil {
 						panic(err)
 					}
-					if res.Status == api.StatusError && res.Code == api.TooManyRequests {
+					if res.Status == wire.StatusError && res.Code == api.TooManyRequests {
 						over[at] = true
 					} else if !res.Status.Bare() {
 						sources[at] = r.Sets[res.Set].SourceName()

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/send"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Caller sends one request at a time.
@@ -183,7 +184,7 @@ func (c *Caller) viaJSON(op *check.Op, attempts int) {
 }
 
 // viaBinary sends b, which contains only op, to a random node.
-func (c *Caller) viaBinary(op *check.Op, b *api.Batch) {
+func (c *Caller) viaBinary(op *check.Op, b *wire.Batch) {
 	c.record(op, func() (*check.Answer, error) { return c.anyNode(requestTimeout).SendBinary(b) })
 }
 

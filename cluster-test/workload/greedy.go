@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // RunGreedy takes as much as the store allows, until ctx ends. Each session, reservation, request id
@@ -16,17 +17,17 @@ func (c *Caller) RunGreedy(ctx context.Context) {
 			Greedy: true, Kind: check.Take, Cost: 1 + c.rng.Int64N(3),
 			Policy: c.anyPolicy(), Key: fmt.Sprintf("{t%d}-%0500d", c.rng.IntN(tags), c.rng.Uint64()),
 		}
-		b := &api.Batch{}
-		take := api.Op{Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost}
+		b := &wire.Batch{}
+		take := wire.Op{Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost}
 		switch c.rng.IntN(4) {
 		case 0:
-			b.Session = api.Session{ID: c.random(), Seq: 1}
+			b.Session = wire.Session{ID: c.random(), Seq: 1}
 		case 1:
 			op.RequestID = fmt.Sprintf("%064d", c.rng.Uint64())
 			take.RequestID = op.RequestID
 		default:
 			op.Kind, op.TTLMS = check.Reserve, api.MaxTTL
-			take.Kind, take.Hold = api.Reserve, &api.Hold{ID: c.newHoldID(op.Key), TTL: op.TTLMS}
+			take.Kind, take.Hold = wire.Reserve, &wire.Hold{ID: c.newHoldID(op.Key), TTL: op.TTLMS}
 			op.Hold = take.Hold.ID[:]
 		}
 		b.Add(take)

@@ -1,15 +1,15 @@
 package workload
 
 import (
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // held is a reservation, a permit or a lease of a caller. It may have ended.
 type held struct {
 	kind        check.OpKind // reserve, acquire or lease
 	policy, key string
-	id          api.HoldID
+	id          wire.HoldID
 	cost        int64 // for a lease, the tokens granted
 }
 
@@ -54,23 +54,23 @@ func (c *Caller) hold() {
 		c.viaJSON(op, 1+c.rng.IntN(4))
 	}
 	if a := op.Answer; a != nil && a.Hold != nil && c.rng.IntN(6) > 0 { // otherwise, it expires
-		c.holds = append(c.holds, held{op.Kind, op.Policy, op.Key, api.HoldID(a.Hold), op.Cost})
+		c.holds = append(c.holds, held{op.Kind, op.Policy, op.Key, wire.HoldID(a.Hold), op.Cost})
 	}
 }
 
 // holdByBatch chooses the id itself, sometimes one that is already used.
 func (c *Caller) holdByBatch(op *check.Op) {
-	h := &api.Hold{ID: c.newHoldID(op.Key), TTL: op.TTLMS, CancelOnExpiry: op.CancelOnExpiry}
+	h := &wire.Hold{ID: c.newHoldID(op.Key), TTL: op.TTLMS, CancelOnExpiry: op.CancelOnExpiry}
 	if n := len(c.holds); n > 0 && c.holds[n-1].key == op.Key && c.rng.IntN(2) == 0 {
 		h.ID = c.holds[n-1].id
 	}
 	op.Hold, op.RequestID = h.ID[:], ""
-	b := &api.Batch{}
-	kind := api.Reserve
+	b := &wire.Batch{}
+	kind := wire.Reserve
 	if op.Kind == check.Acquire {
-		kind = api.Acquire
+		kind = wire.Acquire
 	}
-	b.Add(api.Op{Kind: kind, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Hold: h})
+	b.Add(wire.Op{Kind: kind, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Hold: h})
 	c.viaBinary(op, b)
 }
 
@@ -104,7 +104,7 @@ func (c *Caller) act(h held) {
 // batch without a session, once.
 func (c *Caller) lease() {
 	op := c.newOp(check.Lease)
-	b := &api.Batch{}
+	b := &wire.Batch{}
 	switch k := c.rng.IntN(10); {
 	case k < 4 && len(c.leases) > 0:
 		l := c.leases[0]
@@ -112,26 +112,26 @@ func (c *Caller) lease() {
 		op.Kind, op.Policy, op.Key, op.Cost, op.Hold = check.Commit, l.policy, l.key, c.rng.Int64N(l.cost+2), l.id[:]
 		if k == 0 {
 			op.Kind, op.Cost = check.Cancel, 0
-			b.Add(api.Op{Kind: api.Cancel, Hold: &api.Hold{ID: l.id}})
+			b.Add(wire.Op{Kind: wire.Cancel, Hold: &wire.Hold{ID: l.id}})
 			break
 		}
-		b.Add(api.Op{Kind: api.Settle, Cost: op.Cost, Hold: &api.Hold{ID: l.id}})
+		b.Add(wire.Op{Kind: wire.Settle, Cost: op.Cost, Hold: &wire.Hold{ID: l.id}})
 	case k < 9:
-		h := &api.Hold{ID: c.newHoldID(op.Key), TTL: 1 + c.rng.Int64N(4000), Need: 1 + c.rng.Int64N(op.Cost)}
+		h := &wire.Hold{ID: c.newHoldID(op.Key), TTL: 1 + c.rng.Int64N(4000), Need: 1 + c.rng.Int64N(op.Cost)}
 		op.Hold, op.Need = h.ID[:], h.Need
-		b.Add(api.Op{Kind: api.Lease, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Hold: h})
+		b.Add(wire.Op{Kind: wire.Lease, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Hold: h})
 	default:
 		op.Kind = check.Sync
 		op.Cost--
-		b.Add(api.Op{Kind: api.Sync, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Instance: uint64(c.id)})
+		b.Add(wire.Op{Kind: wire.Sync, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Instance: uint64(c.id)})
 	}
 	c.viaBinary(op, b)
 	if a := op.Answer; a != nil && a.Granted > 0 {
-		c.leases = append(c.leases, held{op.Kind, op.Policy, op.Key, api.HoldID(op.Hold), a.Granted})
+		c.leases = append(c.leases, held{op.Kind, op.Policy, op.Key, wire.HoldID(op.Hold), a.Granted})
 	}
 }
 
-func (c *Caller) newHoldID(key string) api.HoldID {
+func (c *Caller) newHoldID(key string) wire.HoldID {
 	random := c.random()
-	return api.NewHoldID(key, [14]byte(random[:]))
+	return wire.NewHoldID(key, [14]byte(random[:]))
 }

@@ -1,15 +1,13 @@
 package algorithm
 
-import (
-	"github.com/rlstore/rlstore/api"
-)
+import "github.com/rlstore/rlstore/internal/wire"
 
 // Clamp caps the tokens left at burst-leasedTokens, and returns how many it removed.
 func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 	switch l.Algorithm {
-	case api.Concurrency:
+	case wire.Concurrency:
 		return 0
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		excess := max(0, leasedTokens-v.Tokens)
 		v.Tokens += excess
 		return excess
@@ -19,7 +17,7 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 		return 0
 	}
 	v.Tokens -= excess
-	if l.Algorithm == api.TokenBucket {
+	if l.Algorithm == wire.TokenBucket {
 		v.Extra = 0 // the fraction of a token
 	}
 	return excess
@@ -29,9 +27,9 @@ func (l *Limit) Clamp(v *Level, leasedTokens int64) int64 {
 // concurrency limits.
 func (l *Limit) WaitLeased(v Level, at Moment, cost, leasedTokens int64) uint64 {
 	switch {
-	case l.Algorithm == api.FixedWindow:
+	case l.Algorithm == wire.FixedWindow:
 		return l.windowWait(v, at.Wall, cost, leasedTokens)
-	case l.Algorithm == api.SlidingWindow:
+	case l.Algorithm == wire.SlidingWindow:
 		return l.slidingWait(v, at.Now, cost, leasedTokens)
 	case cost > l.Burst-leasedTokens:
 		return Never
@@ -42,9 +40,9 @@ func (l *Limit) WaitLeased(v Level, at Moment, cost, leasedTokens int64) uint64 
 // ReturnLeased gives back the unspent tokens of a lease. Call [Limit.Clamp] afterwards.
 func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 	switch l.Algorithm {
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		v.Tokens = max(0, v.Tokens-tokens)
-	case api.TokenBucket, api.FixedWindow:
+	case wire.TokenBucket, wire.FixedWindow:
 		v.Tokens += tokens
 	}
 }
@@ -52,9 +50,9 @@ func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 // ChargeSpent charges tokens that were already spent. The debt may grow as large as a level can store.
 func (l *Limit) ChargeSpent(v *Level, cost int64) {
 	switch l.Algorithm {
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		v.Tokens = min(v.Tokens+cost, MaxBurst)
-	case api.TokenBucket, api.FixedWindow:
+	case wire.TokenBucket, wire.FixedWindow:
 		v.Tokens = max(v.Tokens-cost, l.Burst-MaxBurst)
 	}
 }

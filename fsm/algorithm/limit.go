@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Bounds of a limit.
@@ -21,7 +22,7 @@ const (
 type Limit struct {
 	Rate, Per uint64
 	Burst     int64 // the most that may pass at once
-	Algorithm uint8
+	Algorithm wire.Algorithm
 	Zone      *calendar.Zone // only for a fixed window
 }
 
@@ -42,7 +43,7 @@ type Level struct {
 
 // Words returns how many 64-bit words a level occupies in a record.
 func (l *Limit) Words() int {
-	if l.Algorithm == api.SlidingWindow {
+	if l.Algorithm == wire.SlidingWindow {
 		return 3
 	}
 	return 2
@@ -54,9 +55,9 @@ const Never = math.MaxUint64
 // Fresh returns the level of a new bucket.
 func (l *Limit) Fresh(at Moment) Level {
 	switch l.Algorithm {
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		return l.freshWindow(at)
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		return Level{}
 	}
 	return Level{Tokens: l.Burst}
@@ -71,11 +72,11 @@ var (
 // Check returns the invariant that v violates, or nil.
 func (l *Limit) Check(v Level) error {
 	switch l.Algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		return l.checkBucket(v)
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		return l.checkWindow(v)
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		return l.checkSliding(v)
 	}
 	if v != (Level{Tokens: l.Burst}) {
@@ -88,11 +89,11 @@ func (l *Limit) Check(v Level) error {
 // leaves out leasedTokens.
 func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 	switch l.Algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		l.refill(v, at.Now-from)
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		l.advanceWindow(v, from, at, leasedTokens)
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		l.slide(v, from, at.Now, leasedTokens)
 	}
 }
@@ -100,11 +101,11 @@ func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 // IsFresh reports whether a level that was last updated at cluster time from has fully recovered by the given
 // moment.
 func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
-	if l.Algorithm == api.FixedWindow {
+	if l.Algorithm == wire.FixedWindow {
 		return l.isFreshWindow(v, at.Now-from)
 	}
 	l.Advance(&v, from, at, 0)
-	if l.Algorithm == api.SlidingWindow {
+	if l.Algorithm == wire.SlidingWindow {
 		return v == Level{}
 	}
 	return v.Tokens == l.Burst
@@ -112,7 +113,7 @@ func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 
 // Left returns how many whole tokens are left. A negative result is a debt.
 func (l *Limit) Left(v Level, now uint64) int64 {
-	if l.Algorithm == api.SlidingWindow {
+	if l.Algorithm == wire.SlidingWindow {
 		return l.slidingLeft(v, now)
 	}
 	return v.Tokens
@@ -126,11 +127,11 @@ func (l *Limit) Wait(v Level, at Moment, cost int64) uint64 {
 		return 0
 	}
 	switch l.Algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		return l.untilTokens(v, cost)
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		return l.windowWait(v, at.Wall, cost, 0)
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		return l.slidingWait(v, at.Now, cost, 0)
 	}
 	if v.Tokens >= 1 { // a slot is free
@@ -143,14 +144,14 @@ func (l *Limit) Wait(v Level, at Moment, cost int64) uint64 {
 // a concurrency limit.
 func (l *Limit) UntilFresh(v Level, at Moment) uint64 {
 	switch l.Algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		return l.untilTokens(v, l.Burst)
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		if v.Tokens == l.Burst {
 			return 0
 		}
 		return l.windowWait(v, at.Wall, l.Burst, 0)
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		return l.slidingReset(v, at.Now)
 	}
 	return 0
@@ -160,11 +161,11 @@ func (l *Limit) UntilFresh(v Level, at Moment) uint64 {
 // own wait. It returns false if the limit can't lend that much, in which case v is invalid.
 func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 	switch l.Algorithm {
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		return l.chargeWindow(v, at.Wall, cost, wait)
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		return l.chargeSliding(v, at.Now, cost, wait)
-	case api.Concurrency:
+	case wire.Concurrency:
 		return true // counted by its permits
 	}
 	v.Tokens -= cost
@@ -175,7 +176,7 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 // starts full.
 func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
 	most := l.Credit(*v, at.Now)
-	if l.Algorithm == api.FixedWindow {
+	if l.Algorithm == wire.FixedWindow {
 		most = max(0, v.Tokens)
 	}
 	l.Charge(v, at, min(cost, most), 0)
@@ -184,11 +185,11 @@ func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
 // Refund gives tokens back, stopping at a fresh level, and returns how many it gave back.
 func (l *Limit) Refund(v *Level, tokens int64) int64 {
 	switch l.Algorithm {
-	case api.TokenBucket:
+	case wire.TokenBucket:
 		return l.refundBucket(v, tokens)
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		return l.refundSliding(v, tokens)
-	case api.Concurrency:
+	case wire.Concurrency:
 		return 0
 	}
 	tokens = min(tokens, l.Burst-v.Tokens)
@@ -206,11 +207,11 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 		return 0
 	}
 	switch l.Algorithm {
-	case api.FixedWindow:
+	case wire.FixedWindow:
 		if l.calendar().Start(at.ShiftTo(chargedAt).Wall) != l.lastWindow(*v, at.Wall) {
 			return 0
 		}
-	case api.SlidingWindow:
+	case wire.SlidingWindow:
 		return l.undoSlidingCharge(v, at.Now, tokens, chargedAt)
 	}
 	return l.Refund(v, tokens)
@@ -225,23 +226,23 @@ func (l *Limit) Credit(v Level, now uint64) int64 {
 // compatible reports whether two limits use the same algorithm and the same windows, if they have any.
 func (l *Limit) compatible(other *Limit) bool {
 	return l.Algorithm == other.Algorithm &&
-		(l.Algorithm == api.TokenBucket || l.Per == other.Per && l.Zone.Equal(other.Zone))
+		(l.Algorithm == wire.TokenBucket || l.Per == other.Per && l.Zone.Equal(other.Zone))
 }
 
 // Convert translates a level of l into a level of another limit after a policy edit. Used tokens stay used.
 // v must already be advanced to the given moment.
 func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	switch {
-	case l.Algorithm == api.TokenBucket && l.compatible(to):
+	case l.Algorithm == wire.TokenBucket && l.compatible(to):
 		return l.convertBucket(v, to)
-	case l.Algorithm == api.SlidingWindow && l.compatible(to):
+	case l.Algorithm == wire.SlidingWindow && l.compatible(to):
 		return v // the windows stay the same
-	case l.Algorithm == api.FixedWindow && l.compatible(to):
+	case l.Algorithm == wire.FixedWindow && l.compatible(to):
 		v.Tokens += to.Burst - l.Burst
 		return v
 	}
 	used := l.Burst - v.Tokens
-	if l.Algorithm == api.SlidingWindow {
+	if l.Algorithm == wire.SlidingWindow {
 		used = l.slidingUsed(v, at.Now)
 	}
 	if used <= 0 {
@@ -249,7 +250,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	}
 	used = min(used, MaxBurst)
 	v = to.Fresh(at)
-	if to.Algorithm == api.SlidingWindow {
+	if to.Algorithm == wire.SlidingWindow {
 		v.Tokens = used
 	} else {
 		v.Tokens -= used
@@ -258,13 +259,13 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 }
 
 // InBounds reports whether the arithmetic of this package can handle l.
-func InBounds(l api.LimitInfo) bool {
+func InBounds(l wire.LimitInfo) bool {
 	burstOK := 1 <= l.Burst && l.Burst <= MaxBurst
-	if l.Algorithm == api.Concurrency && l.Rate == 0 && l.Per == 0 {
+	if l.Algorithm == wire.Concurrency && l.Rate == 0 && l.Per == 0 {
 		return burstOK
 	}
-	monthly := l.Algorithm == api.FixedWindow && l.Per == 0
+	monthly := l.Algorithm == wire.FixedWindow && l.Per == 0
 	perOK := monthly || minPer <= l.Per && l.Per <= maxPer
-	rateOK := 1 <= l.Rate && l.Rate <= maxRate && (l.Algorithm == api.TokenBucket || l.Rate == l.Burst)
+	rateOK := 1 <= l.Rate && l.Rate <= maxRate && (l.Algorithm == wire.TokenBucket || l.Rate == l.Burst)
 	return burstOK && perOK && rateOK
 }

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestATakePassesAfterItsWaitAndNotANanosecondSooner(t *testing.T) {
@@ -15,7 +15,7 @@ func TestATakePassesAfterItsWaitAndNotANanosecondSooner(t *testing.T) {
 	for range 300 {
 		rate := 1 + r.Int64N(1000)
 		l := Limit{Rate: uint64(rate), Burst: rate, Per: minPer + r.Uint64N(uint64(time.Hour))}
-		l.Algorithm = []uint8{api.TokenBucket, api.FixedWindow, api.SlidingWindow}[r.IntN(3)]
+		l.Algorithm = []wire.Algorithm{wire.TokenBucket, wire.FixedWindow, wire.SlidingWindow}[r.IntN(3)]
 		at := Moment{Now: r.Uint64N(maxPer), Wall: r.Int64N(maxPer)}
 		level := l.Fresh(at)
 		leftAfter := func(d uint64) int64 {
@@ -41,13 +41,13 @@ const second = 1_000_000_000
 
 var (
 	// These allow 10 tokens in 10 seconds.
-	bucket  = Limit{Algorithm: api.TokenBucket, Rate: 10, Per: 10 * second, Burst: 10}
-	fixed   = Limit{Algorithm: api.FixedWindow, Rate: 10, Per: 10 * second, Burst: 10}
-	sliding = Limit{Algorithm: api.SlidingWindow, Rate: 10, Per: 10 * second, Burst: 10}
+	bucket  = Limit{Algorithm: wire.TokenBucket, Rate: 10, Per: 10 * second, Burst: 10}
+	fixed   = Limit{Algorithm: wire.FixedWindow, Rate: 10, Per: 10 * second, Burst: 10}
+	sliding = Limit{Algorithm: wire.SlidingWindow, Rate: 10, Per: 10 * second, Burst: 10}
 )
 
 // largest returns a limit with the highest rate and burst.
-func largest(algorithm uint8, per uint64) Limit {
+func largest(algorithm wire.Algorithm, per uint64) Limit {
 	return Limit{Algorithm: algorithm, Rate: maxRate, Per: per, Burst: MaxBurst}
 }
 
@@ -63,12 +63,12 @@ func TestRefillsAreExactAndDoNotOverflow(t *testing.T) {
 		{"a bucket pays its debt first", bucket, 15, 7 * second, 2},
 		{"a window pays its debt first", fixed, 25, 20 * second, 5},
 		{"7 of 10 seconds still overlap", sliding, 10, 13 * second, 3},
-		{"half of the largest bucket", largest(api.TokenBucket, year), MaxBurst, year / 2, MaxBurst / 2},
-		{"half of the largest sliding window", largest(api.SlidingWindow, year), MaxBurst, year + year/2, MaxBurst / 2},
-		{"the fastest bucket after a century", largest(api.TokenBucket, minPer), MaxBurst, 100 * year, MaxBurst},
-		{"the fastest window after a century", largest(api.FixedWindow, minPer), MaxBurst, 100 * year, MaxBurst},
-		{"the last moment of a month", largest(api.FixedWindow, 0), MaxBurst - 2, january - 1, 2},
-		{"the next month", largest(api.FixedWindow, 0), MaxBurst, january, MaxBurst},
+		{"half of the largest bucket", largest(wire.TokenBucket, year), MaxBurst, year / 2, MaxBurst / 2},
+		{"half of the largest sliding window", largest(wire.SlidingWindow, year), MaxBurst, year + year/2, MaxBurst / 2},
+		{"the fastest bucket after a century", largest(wire.TokenBucket, minPer), MaxBurst, 100 * year, MaxBurst},
+		{"the fastest window after a century", largest(wire.FixedWindow, minPer), MaxBurst, 100 * year, MaxBurst},
+		{"the last moment of a month", largest(wire.FixedWindow, 0), MaxBurst - 2, january - 1, 2},
+		{"the next month", largest(wire.FixedWindow, 0), MaxBurst, january, MaxBurst},
 	} {
 		level := tt.limit.Fresh(Moment{})
 		if !tt.limit.Charge(&level, Moment{}, tt.used, 0) {

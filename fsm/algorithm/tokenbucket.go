@@ -3,7 +3,7 @@ package algorithm
 import (
 	"math/bits"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/tokenmath"
 )
 
 // The token bucket uses only integers.
@@ -33,7 +33,7 @@ func (l *Limit) refill(v *Level, dt uint64) {
 	if dt == 0 || v.Tokens == l.Burst {
 		return
 	}
-	tokens, fraction := api.Inflow(l.Rate, l.Per, dt, v.fraction())
+	tokens, fraction := tokenmath.Inflow(l.Rate, l.Per, dt, v.fraction())
 	if tokens >= uint64(l.Burst-v.Tokens) {
 		*v = Level{Tokens: l.Burst}
 		return
@@ -47,7 +47,7 @@ func (l *Limit) untilTokens(v Level, want int64) uint64 {
 	if v.Tokens >= want {
 		return 0
 	}
-	return api.InflowTime(l.Rate, l.Per, uint64(want-v.Tokens), v.fraction())
+	return tokenmath.InflowTime(l.Rate, l.Per, uint64(want-v.Tokens), v.fraction())
 }
 
 // refundBucket adds tokens, up to the burst, and returns how many it added.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Traffic returns the takes that callers of this node have asked for.
@@ -27,7 +28,7 @@ func (l *Limiter) CountRejected(c api.Caller) {
 }
 
 // decisions iterates over the takes, reservations and permits of b, for [activity.Top].
-func decisions(b *api.Batch, reply []byte) iter.Seq[api.TopKey] {
+func decisions(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
 	return func(yield func(api.TopKey) bool) {
 		r := decodeUnlessReplayed(reply)
 		for op, res := range results(b, r) {
@@ -36,7 +37,7 @@ func decisions(b *api.Batch, reply []byte) iter.Seq[api.TopKey] {
 			}
 			set := &r.Sets[res.Set]
 			d := api.TopKey{Policy: displayName(set.Policy), Key: op.Key}
-			if res.Status == api.StatusDenied || res.Shadowed {
+			if res.Status == wire.StatusDenied || res.Shadowed {
 				d.Denied = 1
 			} else {
 				d.Taken = uint64(op.Costs.Of(set.Main().Name, op.Cost))
@@ -49,12 +50,12 @@ func decisions(b *api.Batch, reply []byte) iter.Seq[api.TopKey] {
 }
 
 // denials iterates over the denied and shadowed operations of b. Each is only valid until the next one.
-func denials(b *api.Batch, reply []byte) iter.Seq[*api.Denial] {
+func denials(b *wire.Batch, reply []byte) iter.Seq[*api.Denial] {
 	return func(yield func(*api.Denial) bool) {
 		r := decodeUnlessReplayed(reply)
 		var d api.Denial
 		for op, res := range results(b, r) {
-			denied := res.Status == api.StatusDenied || res.Shadowed && res.Status != api.StatusLeased
+			denied := res.Status == wire.StatusDenied || res.Shadowed && res.Status != wire.StatusLeased
 			if res.Duplicate || !denied {
 				continue
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestTopCountsTakesOnTheLeader(t *testing.T) {
@@ -19,7 +20,7 @@ func TestTopCountsTakesOnTheLeader(t *testing.T) {
 	}
 	do(n2, take("small", heavy).cost(2), take("small", heavy).cost(2), take("small", heavy).cost(3), take("api", light))
 	do(n1, take("api", light).id("a"), take("api", light).id("a"), take("small", light).cost(4),
-		peek("api", light), take("api", light).as(api.Refund))
+		peek("api", light), take("api", light).as(wire.Refund))
 	top := func(by string, n int) api.Top {
 		return activity.MergeTop(by, n, map[string]activity.TopPart{"n1": n1.Top(by), "n2": n2.Top(by)})
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // BenchmarkPlan plans a batch of 1,000 takes of different keys. With the policy "small", one
@@ -20,10 +20,10 @@ func BenchmarkPlan(b *testing.B) {
 	setOverrides(c, keys)
 	for _, policy := range []string{"api", "small"} {
 		b.Run(policy, func(b *testing.B) {
-			var batch api.Batch
+			var batch wire.Batch
 			batch.Ref(policy)
 			for i := range 1000 {
-				batch.Add(api.Op{Kind: api.Take, Cost: 1, Key: fmt.Sprintf("user{1}:%d", i)})
+				batch.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: fmt.Sprintf("user{1}:%d", i)})
 			}
 			b.ReportAllocs()
 			for b.Loop() {
@@ -42,10 +42,10 @@ func BenchmarkPlan(b *testing.B) {
 func BenchmarkDecideFromMemory(b *testing.B) {
 	c := newFakeCluster(b)
 	defer c.giveBack()
-	big := func(change func(*api.SetInfo)) func(*api.SetInfo) {
-		return func(s *api.SetInfo) { change(s); s.Limits[0].Per = 1e9 }
+	big := func(change func(*wire.SetInfo)) func(*wire.SetInfo) {
+		return func(s *wire.SetInfo) { change(s); s.Limits[0].Per = 1e9 }
 	}
-	c.addPolicy("strict", 1<<31-1, big(func(*api.SetInfo) {}))
+	c.addPolicy("strict", 1<<31-1, big(func(*wire.SetInfo) {}))
 	c.addPolicy("leased", 1<<31-1, big(leased))
 	c.addPolicy("soft", 1<<31-1, big(soft))
 	n, key := c.nodes["n1"], keyIn(1, 0)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // breaker returns a shard's circuit breaker. While it is open, failure rules decide at once.
@@ -36,13 +37,13 @@ func (l *Limiter) newBreaker(shard uint32) *breaker.Breaker {
 }
 
 // newProbe returns a peek for a shard. It has its own limit, because a policy could be deleted during the outage.
-func (l *Limiter) newProbe(shard uint32) *api.Batch {
+func (l *Limiter) newProbe(shard uint32) *wire.Batch {
 	key := "probe"
 	for i := 0; i < api.Slots && l.catalog.Route(api.Slot(key)) != shard; i++ {
 		key = "probe-" + strconv.Itoa(i)
 	}
-	limit := api.External(api.RedisPolicy, api.LimitInfo{Rate: 1, Per: int64(time.Second), Burst: 1})
-	b := new(api.Batch)
-	b.Add(api.Op{Kind: api.Peek, Policy: b.Ref(limit), Key: key})
+	limit := wire.External(wire.RedisPolicy, wire.LimitInfo{Rate: 1, Per: int64(time.Second), Burst: 1})
+	b := new(wire.Batch)
+	b.Add(wire.Op{Kind: wire.Peek, Policy: b.Ref(limit), Key: key})
 	return b
 }

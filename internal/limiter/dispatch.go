@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // runPlan sends the plan's parts to their shards and merges the answers. It frees the plan.
@@ -71,15 +72,15 @@ func (l *Limiter) dispatch(ctx context.Context, part *batchPart, o Options) {
 // atomicError returns the error of an atomic batch that the shard refused. In that case all
 // results have the same error.
 func atomicError(reply []byte) error {
-	r, err := api.DecodeReply(reply)
+	r, err := wire.DecodeReply(reply)
 	if err != nil {
 		return api.NewProblem(api.OutcomeUnknown, "%v", err)
 	}
-	var res api.Result
+	var res wire.Result
 	if _, err := r.Next(&res); err != nil {
 		return api.NewProblem(api.OutcomeUnknown, "%v", err)
 	}
-	if res.Status != api.StatusError {
+	if res.Status != wire.StatusError {
 		return nil
 	}
 	return res.Problem()

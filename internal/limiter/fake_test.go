@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // fakeCluster has the nodes n1 to n3 and three shards with real state machines, but without
@@ -105,15 +106,15 @@ func inBubble(t *testing.T, test func(*testing.T, *fakeCluster)) {
 
 // testSet returns a policy with a limit for each burst. Each limit refills in a second.
 func testSet(name string, revision uint64, bursts ...int64) *policy.Set {
-	info := api.SetInfo{Policy: name, Revision: revision}
+	info := wire.SetInfo{Policy: name, Revision: revision}
 	for i, b := range bursts {
-		info.Limits = append(info.Limits, api.LimitInfo{Name: fmt.Sprintf("l%d", i), Rate: b, Per: 1e9, Burst: b})
+		info.Limits = append(info.Limits, wire.LimitInfo{Name: fmt.Sprintf("l%d", i), Rate: b, Per: 1e9, Burst: b})
 	}
 	return policy.NewSet(info)
 }
 
 // addPolicy adds a policy with one limit to every node. change can modify it.
-func (c *fakeCluster) addPolicy(name string, burst int64, change func(*api.SetInfo)) {
+func (c *fakeCluster) addPolicy(name string, burst int64, change func(*wire.SetInfo)) {
 	info := testSet(name, 10, burst).SetInfo
 	change(&info)
 	for _, n := range c.nodes {
@@ -224,24 +225,24 @@ func (m *machine) entry(e []byte) [][]byte {
 }
 
 func (m *machine) refuse(p *Proposal, code api.Code) []byte {
-	reply := api.BeginReply(nil, p.Batch().N, api.Commit{})
+	reply := wire.BeginReply(nil, p.Batch().N, api.Commit{})
 	for range p.Batch().N {
-		reply = api.AppendResult(reply, &api.Result{Status: api.StatusError, Code: code, Detail: "fake"})
+		reply = wire.AppendResult(reply, &wire.Result{Status: wire.StatusError, Code: code, Detail: "fake"})
 	}
-	return api.FinishReply(reply, 0, nil)
+	return wire.FinishReply(reply, 0, nil)
 }
 
 func (m *machine) apply(p *Proposal) []byte {
 	var w fsm.EntryWriter
 	w.Add(p.Batch(), p.Sets())
 	reply := m.entry(w.Seal(stamp))[0]
-	r, err := api.DecodeReply(reply)
+	r, err := wire.DecodeReply(reply)
 	if err != nil {
 		panic(err)
 	}
-	var res api.Result
+	var res wire.Result
 	for ok, _ := r.Next(&res); ok && !r.Replayed; ok, _ = r.Next(&res) {
-		if !res.Duplicate && (res.Status == api.StatusAllowed || res.Status == api.StatusRefunded) {
+		if !res.Duplicate && (res.Status == wire.StatusAllowed || res.Status == wire.StatusRefunded) {
 			m.applied++
 		}
 	}
@@ -287,7 +288,7 @@ func repeat(f fault, n int) []fault { return slices.Repeat([]fault{f}, n) }
 // fakeReplicas records the limits of the last stale peek.
 type fakeReplicas struct{ set *policy.Set }
 
-func (r *fakeReplicas) StalePeek(_ uint32, _ api.Op, s *policy.Set) ([]byte, time.Duration, error) {
+func (r *fakeReplicas) StalePeek(_ uint32, _ wire.Op, s *policy.Set) ([]byte, time.Duration, error) {
 	r.set = s
 	return nil, 0, nil
 }

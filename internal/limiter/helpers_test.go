@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // keyIn returns the n-th key of a shard.
@@ -28,25 +29,25 @@ func keyIn(shard uint32, n int) string {
 // namedOp is an operation with the name of its policy instead of an index.
 type namedOp struct {
 	policy string
-	api.Op
+	wire.Op
 }
 
 func take(policy, key string) namedOp {
-	return namedOp{policy, api.Op{Kind: api.Take, Cost: 1, Key: key}}
+	return namedOp{policy, wire.Op{Kind: wire.Take, Cost: 1, Key: key}}
 }
 
-func peek(policy, key string) namedOp { return take(policy, key).as(api.Peek).cost(0) }
+func peek(policy, key string) namedOp { return take(policy, key).as(wire.Peek).cost(0) }
 
-func (o namedOp) id(id string) namedOp  { o.RequestID = id; return o }
-func (o namedOp) cost(c int64) namedOp  { o.Cost = c; return o }
-func (o namedOp) as(k api.Kind) namedOp { o.Kind = k; return o }
+func (o namedOp) id(id string) namedOp   { o.RequestID = id; return o }
+func (o namedOp) cost(c int64) namedOp   { o.Cost = c; return o }
+func (o namedOp) as(k wire.Kind) namedOp { o.Kind = k; return o }
 func (o namedOp) lease() namedOp {
-	o.Kind, o.Hold = api.Lease, &api.Hold{ID: api.NewHoldID(o.Key, [14]byte{1}), TTL: 1000, Need: 1}
+	o.Kind, o.Hold = wire.Lease, &wire.Hold{ID: wire.NewHoldID(o.Key, [14]byte{1}), TTL: 1000, Need: 1}
 	return o
 }
 
-func batchOf(ops ...namedOp) *api.Batch {
-	b := &api.Batch{}
+func batchOf(ops ...namedOp) *wire.Batch {
+	b := &wire.Batch{}
 	for _, o := range ops {
 		o.Policy = b.Ref(o.policy)
 		b.Add(o.Op)
@@ -54,10 +55,10 @@ func batchOf(ops ...namedOp) *api.Batch {
 	return b
 }
 
-func atomically(b *api.Batch) *api.Batch { b.Atomic = true; return b }
+func atomically(b *wire.Batch) *wire.Batch { b.Atomic = true; return b }
 
-func inSession(b *api.Batch, seq uint64) *api.Batch {
-	b.Session = api.Session{ID: [16]byte{1}, Seq: seq}
+func inSession(b *wire.Batch, seq uint64) *wire.Batch {
+	b.Session = wire.Session{ID: [16]byte{1}, Seq: seq}
 	return b
 }
 
@@ -69,7 +70,7 @@ func shortDeadline(t testing.TB) context.Context {
 }
 
 // mustDo sends a batch that must not fail as a whole, and decodes the reply.
-func (n *fakeNode) mustDo(t testing.TB, b *api.Batch) (*api.Reply, []api.Result) {
+func (n *fakeNode) mustDo(t testing.TB, b *wire.Batch) (*wire.Reply, []wire.Result) {
 	t.Helper()
 	reply, err := n.Do(t.Context(), b, Options{})
 	if err != nil {
@@ -79,24 +80,24 @@ func (n *fakeNode) mustDo(t testing.TB, b *api.Batch) (*api.Reply, []api.Result)
 }
 
 // wantSource sends a single operation and checks who decided it.
-func (n *fakeNode) wantSource(t *testing.T, op namedOp, want uint8) {
+func (n *fakeNode) wantSource(t *testing.T, op namedOp, want wire.Source) {
 	t.Helper()
 	res, source, err := n.doOne(t, op)
-	if err != nil || res.Status == api.StatusError || source != want {
+	if err != nil || res.Status == wire.StatusError || source != want {
 		t.Fatalf("got %+v from source %d, error %v; want a decision from source %d", res, source, err, want)
 	}
 }
 
 // decodeReply returns all results of a reply.
-func decodeReply(t testing.TB, reply []byte) (*api.Reply, []api.Result) {
+func decodeReply(t testing.TB, reply []byte) (*wire.Reply, []wire.Result) {
 	t.Helper()
-	r, err := api.DecodeReply(reply)
+	r, err := wire.DecodeReply(reply)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all []api.Result
+	var all []wire.Result
 	for {
-		var res api.Result
+		var res wire.Result
 		ok, err := r.Next(&res)
 		if err != nil {
 			t.Fatal(err)
@@ -122,17 +123,17 @@ func wantProblem(t testing.TB, err error, code api.Code) *api.Problem {
 }
 
 // doOne sends a single operation. It returns the result and who decided.
-func (n *fakeNode) doOne(t *testing.T, op namedOp) (api.Result, uint8, error) {
+func (n *fakeNode) doOne(t *testing.T, op namedOp) (wire.Result, wire.Source, error) {
 	t.Helper()
 	reply, err := n.Do(t.Context(), batchOf(op), Options{})
 	if err != nil {
-		return api.Result{}, 0, err
+		return wire.Result{}, 0, err
 	}
 	r, all := decodeReply(t, reply)
 	if len(all) != 1 {
 		t.Fatalf("got %d results, want 1", len(all))
 	}
-	if all[0].Status == api.StatusError {
+	if all[0].Status == wire.StatusError {
 		return all[0], 0, nil
 	}
 	return all[0], r.Sets[all[0].Set].Source, nil

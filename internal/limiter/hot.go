@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const (
@@ -93,7 +93,7 @@ func (h *hotKeys) count(now int64, part *batchPart) {
 		h.counts, h.countingSince = map[bucketID]*int{}, now
 	}
 	for _, op := range part.batch.All() {
-		if op.Kind != api.Take || !isAuto(part.sets[op.Policy]) {
+		if op.Kind != wire.Take || !isAuto(part.sets[op.Policy]) {
 			continue
 		}
 		id := bucketID{part.sets[op.Policy].Policy, op.Key}
@@ -112,7 +112,7 @@ func (h *hotKeys) count(now int64, part *batchPart) {
 func (h *hotKeys) learn(now int64, part *batchPart, reply []byte) {
 	r := decodeUnlessReplayed(reply)
 	for op, res := range results(part.batch, r) {
-		if op.Kind == api.Take && !res.Status.Bare() && isAuto(part.sets[op.Policy]) && r.Sets[res.Set].Mode == api.Leased {
+		if op.Kind == wire.Take && !res.Status.Bare() && isAuto(part.sets[op.Policy]) && r.Sets[res.Set].Mode == wire.ModeLeased {
 			h.mu.Lock()
 			h.mark(now, bucketID{part.sets[op.Policy].Policy, op.Key})
 			h.mu.Unlock()

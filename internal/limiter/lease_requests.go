@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // leaseQueue sends this node's lease requests and syncs to one shard, one batch at a time. Each shard has
@@ -15,7 +16,7 @@ import (
 type leaseQueue struct {
 	limiter *Limiter
 	shard   uint32
-	session api.Session
+	session wire.Session
 
 	mu      sync.Mutex
 	queue   []*membucket.Request
@@ -44,7 +45,7 @@ func (l *Limiter) queueLeaseRequest(r *membucket.Request) {
 	shard := l.catalog.Route(api.Slot(r.Key))
 	q, ok := l.leaseQueues.Load(shard)
 	if !ok {
-		var session api.Session
+		var session wire.Session
 		rand.Read(session.ID[:]) // never fails
 		q, _ = l.leaseQueues.LoadOrStore(shard, &leaseQueue{limiter: l, shard: shard, session: session})
 	}
@@ -89,11 +90,11 @@ func (q *leaseQueue) next() []*membucket.Request {
 func (q *leaseQueue) sendBatch(requests []*membucket.Request) error {
 	q.session.Acked = q.session.Seq
 	q.session.Seq++
-	b := &api.Batch{Session: q.session}
+	b := &wire.Batch{Session: q.session}
 	for _, r := range requests {
 		ref := b.Ref(r.Policy)
 		for _, op := range r.Ops {
-			if !op.Kind.OnHold() {
+			if !op.Kind.ActsOnHold() {
 				op.Policy = ref
 			}
 			b.Add(op)
@@ -121,20 +122,20 @@ func (q *leaseQueue) sendBatch(requests []*membucket.Request) error {
 
 // deliver gives each request its results. It returns the last retryable error.
 func deliver(requests []*membucket.Request, encoded []byte) (last error) {
-	reply, err := api.DecodeReply(encoded)
+	reply, err := wire.DecodeReply(encoded)
 	if err != nil {
 		return api.NewProblem(api.OutcomeUnknown, "%v", err)
 	}
 	for _, r := range requests {
 		for i := range r.Ops {
-			var res api.Result
+			var res wire.Result
 			if _, err := reply.Next(&res); err != nil {
 				return api.NewProblem(api.OutcomeUnknown, "%v", err)
 			}
 			switch {
 			case !res.Status.Bare():
 				r.Result(i, &reply.Sets[res.Set], &res)
-			case res.Status != api.StatusError || !res.Code.Info().Retryable:
+			case res.Status != wire.StatusError || !res.Code.Info().Retryable:
 				r.Result(i, nil, &res)
 			default:
 				last = res.Problem()

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Catalog is this node's copy of the catalog: the policies and the slot map. It is safe for
@@ -151,10 +152,10 @@ type Options struct {
 	rulesForAnyBatch bool
 }
 
-// Do decides b and returns the encoded reply (see [api.DecodeReply]), with one
+// Do decides b and returns the encoded reply (see [wire.DecodeReply]), with one
 // result for each operation, in order.
 //
-// b must be well-formed, as [api.DecodeBatch] returns it. Do checks the values of its
+// b must be well-formed, as [wire.DecodeBatch] returns it. Do checks the values of its
 // operations and doesn't change b. After a failure the log may still read b, so the caller
 // must not reuse its memory.
 //
@@ -165,7 +166,7 @@ type Options struct {
 // entry.
 //
 // Without a deadline in ctx, Do gives up after [defaultTimeout].
-func (l *Limiter) Do(ctx context.Context, b *api.Batch, o Options) ([]byte, error) {
+func (l *Limiter) Do(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
 	reply, err := l.do(ctx, b, o)
 	if err != nil {
 		code := api.AsProblem(err).Code
@@ -179,7 +180,7 @@ func (l *Limiter) Do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 	return reply, nil
 }
 
-func (l *Limiter) do(ctx context.Context, b *api.Batch, o Options) ([]byte, error) {
+func (l *Limiter) do(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
 	if err := l.awaitCatalog(ctx, b, o); err != nil {
@@ -193,7 +194,7 @@ func (l *Limiter) do(ctx context.Context, b *api.Batch, o Options) ([]byte, erro
 }
 
 // doInBackground decides one of this node's own batches. No caller waits for it.
-func (l *Limiter) doInBackground(b *api.Batch, timeout time.Duration) ([]byte, error) {
+func (l *Limiter) doInBackground(b *wire.Batch, timeout time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(l.background, timeout)
 	defer cancel()
 	pl, err := l.planAndSpend(ctx, b, Options{direct: true})
@@ -208,7 +209,7 @@ func (l *Limiter) doInBackground(b *api.Batch, timeout time.Duration) ([]byte, e
 // shard, or a key belongs to another shard, it returns [api.NotLeader]. The caller must not
 // reuse the memory of batch.
 func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
-	b, err := api.DecodeBatch(batch)
+	b, err := wire.DecodeBatch(batch)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestResultsAreInRequestOrderAcrossShards(t *testing.T) {
@@ -21,7 +22,7 @@ func TestResultsAreInRequestOrderAcrossShards(t *testing.T) {
 	next := map[uint32]uint32{}
 	for i, res := range all {
 		shard := uint32(i*7%3) + 1
-		testutil.Equal(t, "status", res.Status, api.StatusAllowed)
+		testutil.Equal(t, "status", res.Status, wire.StatusAllowed)
 		testutil.Equal(t, "has its own commit", res.OwnCommit, true)
 		testutil.Equal(t, "commit", res.Commit, api.Commit{Shard: shard, Index: 2, Offset: next[shard], TimeNS: stamp})
 		next[shard]++
@@ -54,7 +55,7 @@ func TestSessionBatchCanBeRetriedThroughAnotherNode(t *testing.T) {
 	c.nodes["n1"].mustDo(t, batchOf(take("api", keyIn(1, 0)).id("x")))
 	for _, node := range []string{"n1", "n2"} {
 		b := inSession(batchOf(take("api", keyIn(2, 0)).id("x"), take("api", keyIn(2, 1))), 1)
-		if r, all := c.nodes[node].mustDo(t, b); all[0].Status != api.StatusAllowed || r.Replayed != (node == "n2") {
+		if r, all := c.nodes[node].mustDo(t, b); all[0].Status != wire.StatusAllowed || r.Replayed != (node == "n2") {
 			t.Errorf("through %s: got %+v, replayed %v; want it allowed, and replayed only through n2", node, all, r.Replayed)
 		}
 	}
@@ -89,16 +90,16 @@ func TestFailedShardFailsOnlyItsOwnTakes(t *testing.T) {
 				t.Errorf("result %d: %q, want %q", i, res.Code, want[i])
 			}
 		}
-		if all[0].Status != api.StatusAllowed {
+		if all[0].Status != wire.StatusAllowed {
 			t.Errorf("the healthy shard's take: got %+v, want it allowed", all[0])
 		}
 	})
 }
 
 func TestForwardedBatchIsChecked(t *testing.T) {
-	enc := func(b *api.Batch) []byte { return api.AppendBatch(nil, b) }
+	enc := func(b *wire.Batch) []byte { return wire.AppendBatch(nil, b) }
 	good := take("api", keyIn(1, 0))
-	inline := &api.Batch{Policies: []api.PolicyRef{{Inline: []byte(`[{"name":"x","rate":5,"per":"1s"}]`)}}}
+	inline := &wire.Batch{Policies: []wire.PolicyRef{{Inline: []byte(`[{"name":"x","rate":5,"per":"1s"}]`)}}}
 	inline.Add(good.Op)
 	for _, tc := range []struct {
 		name  string

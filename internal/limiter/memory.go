@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // StopLeasing returns all leases and reports to the store what soft buckets have spent. From then on,
@@ -65,7 +65,7 @@ func (pl *plan) setDecision(it *item, d membucket.Decision) {
 }
 
 // learn updates this node's buckets from a shard's reply.
-func (l *Limiter) learn(b *api.Batch, reply []byte) {
+func (l *Limiter) learn(b *wire.Batch, reply []byte) {
 	r := decodeUnlessReplayed(reply)
 	for op, res := range results(b, r) {
 		if !res.Status.Bare() {
@@ -81,7 +81,7 @@ func (l *Limiter) forgetDenials(pl *plan) {
 		return
 	}
 	for i, op := range pl.batch.All() {
-		if it := &pl.items[i]; it.forShard() && (op.Kind == api.Refund || op.Kind == api.Reset) {
+		if it := &pl.items[i]; it.forShard() && (op.Kind == wire.Refund || op.Kind == wire.Reset) {
 			l.memory.ForgetDenial(it.set.Policy, op.Key)
 		}
 	}

@@ -8,15 +8,16 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
-func leased(s *api.SetInfo) {
-	s.Mode, s.LeaseTTL = api.Leased, 5000
+func leased(s *wire.SetInfo) {
+	s.Mode, s.LeaseTTL = wire.ModeLeased, 5000
 	s.Limits[0].Per = int64(time.Hour)
 }
 
-func soft(s *api.SetInfo) {
-	s.Mode, s.SyncInterval = api.Soft, 1000
+func soft(s *wire.SetInfo) {
+	s.Mode, s.SyncInterval = wire.ModeSoft, 1000
 	s.Limits[0].Per = int64(time.Hour)
 }
 
@@ -24,11 +25,11 @@ func soft(s *api.SetInfo) {
 func (c *fakeCluster) tokensLeft(shard uint32, policy, key string) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r, err := api.DecodeReply(c.machines[shard].StalePeek(api.Op{Kind: api.Peek, Key: key}, c.nodes["n1"].sets[policy]))
+	r, err := wire.DecodeReply(c.machines[shard].StalePeek(wire.Op{Kind: wire.Peek, Key: key}, c.nodes["n1"].sets[policy]))
 	if err != nil {
 		panic(err)
 	}
-	var res api.Result
+	var res wire.Result
 	r.Next(&res)
 	return res.Limits[0].Remaining
 }
@@ -40,7 +41,7 @@ func TestLeasesSaveProposalsAndReturnUnusedTokens(t *testing.T) {
 		k := keyIn(1, 0)
 		var mu sync.Mutex
 		var wg sync.WaitGroup
-		allowed := map[uint8]int64{}
+		allowed := map[wire.Source]int64{}
 		for _, n := range c.nodes { // each node holds leases of its own
 			for range 4 {
 				wg.Go(func() {
@@ -51,10 +52,10 @@ func TestLeasesSaveProposalsAndReturnUnusedTokens(t *testing.T) {
 							return
 						}
 						mu.Lock()
-						if res.Status == api.StatusAllowed {
+						if res.Status == wire.StatusAllowed {
 							allowed[source]++
 						}
-						if source == api.FromLease && res.Commit.Index == 0 {
+						if source == wire.FromLease && res.Commit.Index == 0 {
 							t.Errorf("got %+v, want the commit that granted the lease", res)
 						}
 						mu.Unlock()
@@ -65,7 +66,7 @@ func TestLeasesSaveProposalsAndReturnUnusedTokens(t *testing.T) {
 		}
 		wg.Wait()
 		submits, _ := c.counts()
-		if n := allowed[api.FromLease]; n < 500 || n+allowed[api.FromStore] != 720 {
+		if n := allowed[wire.FromLease]; n < 500 || n+allowed[wire.FromStore] != 720 {
 			t.Errorf("allowed by source: %v; want all 720, at least 500 of them leased", allowed)
 		}
 		if submits > 200 {
@@ -75,7 +76,7 @@ func TestLeasesSaveProposalsAndReturnUnusedTokens(t *testing.T) {
 		if got := c.tokensLeft(1, "l", k); got != 10_000-720 {
 			t.Errorf("the store has %d tokens left, want 10000-720", got)
 		}
-		c.nodes["n1"].wantSource(t, take("l", k), api.FromStore)
+		c.nodes["n1"].wantSource(t, take("l", k), wire.FromStore)
 	})
 }
 
@@ -92,7 +93,7 @@ func TestLeasesOfManyNodesNeverExceedTheBurst(t *testing.T) {
 					for range 50 {
 						if res, _, err := n.doOne(t, take("l", k)); err != nil {
 							t.Error(err)
-						} else if res.Status == api.StatusAllowed {
+						} else if res.Status == wire.StatusAllowed {
 							mu.Lock()
 							passed++
 							mu.Unlock()
@@ -116,7 +117,7 @@ func TestSoftTakesAreChargedByTheNextSync(t *testing.T) {
 		k := keyIn(1, 0)
 		for id, n := range c.nodes {
 			for i := range 30 {
-				if res, source, err := n.doOne(t, take("s", k)); err != nil || res.Status != api.StatusAllowed || source != api.FromSoft {
+				if res, source, err := n.doOne(t, take("s", k)); err != nil || res.Status != wire.StatusAllowed || source != wire.FromSoft {
 					t.Fatalf("%s, take %d: got %+v from source %d, error %v; want it allowed by the soft bucket", id, i, res, source, err)
 				}
 			}
@@ -128,7 +129,7 @@ func TestSoftTakesAreChargedByTheNextSync(t *testing.T) {
 		if got := c.tokensLeft(1, "s", k); got != 10 {
 			t.Errorf("the store has %d tokens left, want 10", got)
 		}
-		c.nodes["n1"].wantSource(t, take("s", k), api.FromSoft)
+		c.nodes["n1"].wantSource(t, take("s", k), wire.FromSoft)
 		c.giveBack()
 		if got := c.tokensLeft(1, "s", k); got != 9 {
 			t.Errorf("at the end the store has %d tokens left, want 9", got)
@@ -172,7 +173,7 @@ func TestAbandonReturnsNoLeases(t *testing.T) {
 		n, k := c.nodes["n1"], keyIn(1, 0)
 		for range 30 {
 			for _, p := range []string{"s", "l"} {
-				if res, _, err := n.doOne(t, take(p, k)); err != nil || res.Status != api.StatusAllowed {
+				if res, _, err := n.doOne(t, take(p, k)); err != nil || res.Status != wire.StatusAllowed {
 					t.Fatalf("%s: got %+v, error %v; want the take allowed", p, res, err)
 				}
 			}
@@ -195,7 +196,7 @@ func TestSomeTakesAlwaysGoToTheLog(t *testing.T) {
 		n, k := c.nodes["n1"], keyIn(1, 0)
 		waits := take("s", k)
 		waits.MaxWait = 5
-		for name, b := range map[string]*api.Batch{
+		for name, b := range map[string]*wire.Batch{
 			"request id": batchOf(take("s", k).id("x")),
 			"max wait":   batchOf(waits),
 			"atomic":     atomically(batchOf(take("s", k))),
@@ -207,17 +208,17 @@ func TestSomeTakesAlwaysGoToTheLog(t *testing.T) {
 				t.Fatal(name, err)
 			}
 			r, all := decodeReply(t, reply)
-			if r.Sets[all[0].Set].Source != api.FromStore || all[0].Commit.Index == 0 && r.Commit.Index == 0 {
+			if r.Sets[all[0].Set].Source != wire.FromStore || all[0].Commit.Index == 0 && r.Commit.Index == 0 {
 				t.Errorf("%s: got %+v with sets %+v, want a decision from the log", name, all[0], r.Sets)
 			}
 		}
 		// A forwarded take goes to the log, too.
-		body := api.AppendBatch(nil, batchOf(take("s", k)))
+		body := wire.AppendBatch(nil, batchOf(take("s", k)))
 		reply, err := n.DoForwarded(t.Context(), 1, body)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, _ := decodeReply(t, reply); r.Sets[0].Source != api.FromStore || r.Commit.Index == 0 {
+		if r, _ := decodeReply(t, reply); r.Sets[0].Source != wire.FromStore || r.Commit.Index == 0 {
 			t.Errorf("a forwarded take was decided from memory: %+v", r)
 		}
 	})
@@ -236,7 +237,7 @@ func TestBatchIsPartlyDecidedFromMemory(t *testing.T) {
 		r, all := n.mustDo(t, batchOf(ops...))
 		for i, res := range all[:40] {
 			set := r.Sets[res.Set]
-			if set.Policy != ops[i].policy || (set.Source == api.FromSoft) != (ops[i].policy == "s") || res.Status != api.StatusAllowed {
+			if set.Policy != ops[i].policy || (set.Source == wire.FromSoft) != (ops[i].policy == "s") || res.Status != wire.StatusAllowed {
 				t.Errorf("take %d of %s: got %+v with set %+v, want it allowed in its policy's mode", i, ops[i].policy, res, set)
 			}
 		}
@@ -247,13 +248,16 @@ func TestBatchIsPartlyDecidedFromMemory(t *testing.T) {
 }
 
 func TestFailureRuleDecidesWhenALeaseIsEmpty(t *testing.T) {
-	for name, tc := range map[string]struct{ rule, source uint8 }{
-		"open":  {api.FailOpen, api.FromOpen},
-		"local": {api.FailLocal, api.FromLocal},
+	for name, tc := range map[string]struct {
+		rule   wire.FailureRule
+		source wire.Source
+	}{
+		"open":  {wire.FailOpen, wire.FromOpen},
+		"local": {wire.FailLocal, wire.FromLocal},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *fakeCluster) {
-				c.addPolicy("l", 1000, func(s *api.SetInfo) { leased(s); s.Unavailable = tc.rule })
+				c.addPolicy("l", 1000, func(s *wire.SetInfo) { leased(s); s.Unavailable = tc.rule })
 				n, k := c.nodes["n1"], keyIn(1, 0)
 				for range 100 {
 					if _, _, err := n.doOne(t, take("l", k)); err != nil {
@@ -262,7 +266,7 @@ func TestFailureRuleDecidesWhenALeaseIsEmpty(t *testing.T) {
 					time.Sleep(time.Millisecond)
 				}
 				c.removeLeaders()
-				sources := map[uint8]int{}
+				sources := map[wire.Source]int{}
 				var longest time.Duration
 				for range 1000 {
 					start := time.Now()
@@ -273,7 +277,7 @@ func TestFailureRuleDecidesWhenALeaseIsEmpty(t *testing.T) {
 					longest = max(longest, time.Since(start))
 					sources[source]++
 				}
-				if sources[api.FromLease] == 0 || sources[tc.source] < 500 || sources[api.FromLease]+sources[tc.source] != 1000 {
+				if sources[wire.FromLease] == 0 || sources[tc.source] < 500 || sources[wire.FromLease]+sources[tc.source] != 1000 {
 					t.Errorf("takes by source are %v, want some leased and the rest, at least 500, from source %d", sources, tc.source)
 				}
 				if longest > ruleTimeout {
@@ -295,7 +299,7 @@ func TestChargedTakeIsNotReportedAsFailed(t *testing.T) {
 					t.Fatalf("the first take was charged, but the whole batch failed: %v", err)
 				}
 				_, all := decodeReply(t, reply)
-				if all[0].Status != api.StatusAllowed || all[1].Status != api.StatusError || all[1].Code.Info().Outcome != api.NotApplied {
+				if all[0].Status != wire.StatusAllowed || all[1].Status != wire.StatusError || all[1].Code.Info().Outcome != api.NotApplied {
 					t.Errorf("got %+v, want the first take allowed and the second not applied", all)
 				}
 			})
@@ -310,8 +314,8 @@ func TestResetEndsTheDenialsOfALease(t *testing.T) {
 		for range 10 {
 			n.mustDo(t, batchOf(take("leased", k)))
 		}
-		n.mustDo(t, batchOf(take("leased", k).as(api.Reset).cost(0)))
+		n.mustDo(t, batchOf(take("leased", k).as(wire.Reset).cost(0)))
 		_, results := n.mustDo(t, batchOf(take("leased", k)))
-		testutil.Equal(t, "status", results[0].Status, api.StatusAllowed)
+		testutil.Equal(t, "status", results[0].Status, wire.StatusAllowed)
 	})
 }

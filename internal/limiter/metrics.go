@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // displayName returns a policy's name for metrics and rankings. All inline limits share one name.
@@ -77,25 +78,25 @@ func (l *Limiter) ForgetPolicy(policy string) {
 }
 
 // record adds the results of a batch to the metrics and to the node's activity.
-func (l *Limiter) record(caller api.Caller, b *api.Batch, reply []byte) {
+func (l *Limiter) record(caller api.Caller, b *wire.Batch, reply []byte) {
 	var t activity.Tally
 	now := time.Now()
 	r := decodeUnlessReplayed(reply)
 	counts := make([][len(resultNames)]int, len(r.Sets))
-	var res api.Result
+	var res wire.Result
 	for ok, err := r.Next(&res); ok && err == nil; ok, err = r.Next(&res) {
 		switch {
-		case res.Status == api.StatusError:
+		case res.Status == wire.StatusError:
 			l.metrics.refused.WithLabelValues(string(res.Code)).Inc()
 			if res.Code == api.TooManyRequests {
 				t.Rejected = 1
 			}
 		case !isNewDecision(&res):
-		case res.Status == api.StatusDenied:
+		case res.Status == wire.StatusDenied:
 			counts[res.Set][resultDenied]++
 		case res.Shadowed:
 			counts[res.Set][resultShadowed]++
-		case r.Sets[res.Set].Enforcement == api.Off:
+		case r.Sets[res.Set].Enforcement == wire.Off:
 			counts[res.Set][resultOff]++
 		default:
 			counts[res.Set][resultAllowed]++

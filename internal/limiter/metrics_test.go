@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestMetricsCountDecisionsByPolicy(t *testing.T) {
@@ -17,8 +17,8 @@ func TestMetricsCountDecisionsByPolicy(t *testing.T) {
 	n.metrics = newMetrics(reg)
 	k := keyIn(2, 0)
 	b := batchOf(take("small", k), take("small", k).cost(2), take("small", k), take("api", k), take("nope", k), take("api", keyIn(1, 0)))
-	b.Policies = append(b.Policies, api.PolicyRef{Inline: []byte(`[{"name":"x","rate":5,"per":"1s"}]`)})
-	b.Add(api.Op{Kind: api.Take, Cost: 1, Key: k, Policy: len(b.Policies) - 1})
+	b.Policies = append(b.Policies, wire.PolicyRef{Inline: []byte(`[{"name":"x","rate":5,"per":"1s"}]`)})
+	b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: k, Policy: len(b.Policies) - 1})
 	n.mustDo(t, b)
 	for range 2 { // the second is a duplicate
 		n.mustDo(t, batchOf(take("api", k).id("x")))

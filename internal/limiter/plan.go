@@ -10,11 +10,12 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // plan records who decides each operation of a batch.
 type plan struct {
-	batch *api.Batch
+	batch *wire.Batch
 	sets  []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
 	items []item        // one for each operation
 
@@ -30,7 +31,7 @@ type plan struct {
 // plans recycles plans. Without it, planning takes about 25% longer.
 var plans = sync.Pool{New: func() any { return new(plan) }}
 
-func newPlan(b *api.Batch) *plan {
+func newPlan(b *wire.Batch) *plan {
 	pl := plans.Get().(*plan)
 	pl.batch, pl.items, pl.onlyTakes = b, slices.Grow(pl.items, b.N)[:b.N], true
 	return pl
@@ -50,7 +51,7 @@ type item struct {
 	shard          uint32
 	part           uint16 // index in plan.parts, if a shard decides
 	decision       uint16 // index in plan.memoryDecisions, if fromMemory
-	kind           api.Kind
+	kind           wire.Kind
 	off            bool // it passes, because its policy's enforcement is off
 	fromMemory     bool // this node decides it from memory
 	hasFailureRule bool // the policy's failure rule decides if the shard can't
@@ -60,7 +61,7 @@ func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fro
 
 // planAndSpend checks b, decides what it can from memory, and splits the rest by shard. If it returns an error,
 // nothing was charged.
-func (l *Limiter) planAndSpend(ctx context.Context, b *api.Batch, o Options) (*plan, error) {
+func (l *Limiter) planAndSpend(ctx context.Context, b *wire.Batch, o Options) (*plan, error) {
 	pl := newPlan(b)
 	pl.chunked = o.Chunked && !pl.mustStayWhole()
 	l.resolver.resolveItems(pl)
@@ -99,7 +100,7 @@ func (pl *plan) checkAtomic() error {
 // allowUnenforced lets takes pass if their policy is off. If the batch must stay whole, either all
 // of it passes or all of it goes to its shard.
 func (pl *plan) allowUnenforced() {
-	off := func(it item) bool { return it.kind == api.Take && it.problem == nil && it.set.Enforcement == api.Off }
+	off := func(it item) bool { return it.kind == wire.Take && it.problem == nil && it.set.Enforcement == wire.Off }
 	if !slices.ContainsFunc(pl.sets, isOff) {
 		return
 	}
@@ -115,7 +116,7 @@ func (pl *plan) allowUnenforced() {
 func (pl *plan) markFailureRules() {
 	for i := range pl.items {
 		it := &pl.items[i]
-		it.hasFailureRule = it.set != nil && it.set.Unavailable != api.FailClosed
+		it.hasFailureRule = it.set != nil && it.set.Unavailable != wire.FailClosed
 	}
 }
 
@@ -126,7 +127,7 @@ func (l *Limiter) leaseHotKeys(pl *plan) {
 	}
 	for i, op := range pl.batch.All() {
 		it := &pl.items[i]
-		if it.forShard() && isAuto(it.set) && (op.Kind == api.Lease || l.isHot(it.set, op.Key)) {
+		if it.forShard() && isAuto(it.set) && (op.Kind == wire.Lease || l.isHot(it.set, op.Key)) {
 			it.set, pl.needsRewrite = it.set.Hot, true
 		}
 	}
@@ -134,11 +135,11 @@ func (l *Limiter) leaseHotKeys(pl *plan) {
 
 // mayDecideLocally reports whether a lease, a soft bucket or a failure rule may decide a policy's takes.
 func mayDecideLocally(s *policy.Set) bool {
-	return s != nil && (s.Mode != api.Strict || s.Unavailable != api.FailClosed || isAuto(s))
+	return s != nil && (s.Mode != wire.ModeStrict || s.Unavailable != wire.FailClosed || isAuto(s))
 }
 
-func isOff(s *policy.Set) bool  { return s != nil && s.Enforcement == api.Off }
-func isSoft(s *policy.Set) bool { return s.Mode == api.Soft }
+func isOff(s *policy.Set) bool  { return s != nil && s.Enforcement == wire.Off }
+func isSoft(s *policy.Set) bool { return s.Mode == wire.ModeSoft }
 
 // isAuto reports whether the policy's keys can become hot.
 func isAuto(s *policy.Set) bool { return s != nil && s.Hot != nil }

@@ -3,8 +3,8 @@ package limiter
 import (
 	"sync/atomic"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Proposal is a batch that waits for a log entry of one shard.
@@ -12,7 +12,7 @@ import (
 // The log calls Claim right before it puts the batch into an entry or refuses it. If Claim returns true, the
 // log must call Done once.
 type Proposal struct {
-	batch *api.Batch
+	batch *wire.Batch
 	sets  []*policy.Set
 	taken atomic.Bool // by Claim or withdraw, whichever came first
 
@@ -23,12 +23,12 @@ type Proposal struct {
 	signal chan struct{} // capacity 1, so Done never blocks
 }
 
-func newProposal(b *api.Batch, sets []*policy.Set) *Proposal {
+func newProposal(b *wire.Batch, sets []*policy.Set) *Proposal {
 	return &Proposal{batch: b, sets: sets, signal: make(chan struct{}, 1)}
 }
 
 // Batch returns the operations; their Policy fields are indexes into Sets.
-func (p *Proposal) Batch() *api.Batch { return p.batch }
+func (p *Proposal) Batch() *wire.Batch { return p.batch }
 
 // Sets returns the limits, one set for each of Batch().Policies.
 func (p *Proposal) Sets() []*policy.Set { return p.sets }

@@ -4,12 +4,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // merge builds the reply of a batch from the results of its shards and of this node, in
 // the order of the operations.
 func merge(pl *plan) []byte {
-	replies := make([]*api.Reply, len(pl.parts))
+	replies := make([]*wire.Reply, len(pl.parts))
 	renumbered := make([][]int, len(pl.parts)) // for each reply, the new indexes of its sets
 	var rb replyBuilder
 	size, replayed := 0, false
@@ -17,7 +18,7 @@ func merge(pl *plan) []byte {
 		if part.err != nil {
 			continue
 		}
-		r, err := api.DecodeReply(part.reply)
+		r, err := wire.DecodeReply(part.reply)
 		if err != nil {
 			part.err = api.NewProblem(api.OutcomeUnknown, "shard %d: %v", part.shard, err)
 			continue
@@ -26,27 +27,27 @@ func merge(pl *plan) []byte {
 		size += len(part.reply)
 		replayed = replayed || r.Replayed
 		for i := range r.Sets {
-			renumbered[n] = append(renumbered[n], rb.setIndex(api.AppendSetInfo(nil, &r.Sets[i])))
+			renumbered[n] = append(renumbered[n], rb.setIndex(wire.AppendSetInfo(nil, &r.Sets[i])))
 		}
 	}
 	// Each result now has its own commit, which nearly always fits in 24 bytes.
-	dst := api.BeginReply(make([]byte, 0, size+24*pl.batch.N+64), pl.batch.N, api.Commit{})
+	dst := wire.BeginReply(make([]byte, 0, size+24*pl.batch.N+64), pl.batch.N, api.Commit{})
 	for i := range pl.items {
 		it := &pl.items[i]
 		switch {
 		case it.problem != nil:
 			dst = appendError(dst, it.problem)
 		case it.off:
-			dst = api.AppendResult(dst, rb.uncharged(it.set, api.FromStore))
+			dst = wire.AppendResult(dst, rb.uncharged(it.set, wire.FromStore))
 		case it.fromMemory:
-			dst = api.AppendResult(dst, rb.fromMemory(it.set, &pl.memoryDecisions[it.decision]))
+			dst = wire.AppendResult(dst, rb.fromMemory(it.set, &pl.memoryDecisions[it.decision]))
 		default:
 			dst = rb.appendNext(dst, pl.parts[it.part], replies[it.part], renumbered[it.part])
 		}
 	}
-	dst = api.FinishReply(dst, 0, rb.sets)
+	dst = wire.FinishReply(dst, 0, rb.sets)
 	if replayed {
-		api.MarkReplayed(dst)
+		wire.MarkReplayed(dst)
 	}
 	return dst
 }
@@ -55,7 +56,7 @@ func merge(pl *plan) []byte {
 type replyBuilder struct {
 	sets  [][]byte
 	known map[string]int // index in sets, by encoding
-	res   api.Result     // reused for each result
+	res   wire.Result    // reused for each result
 }
 
 // setIndex returns the index of an encoded set in the reply. It adds the set if it is new.
@@ -74,29 +75,29 @@ func (rb *replyBuilder) setIndex(enc []byte) int {
 
 // uncharged returns the result of a take that passes without being charged: because
 // its policy is off, or the store is unavailable and the failure rule says open.
-func (rb *replyBuilder) uncharged(s *policy.Set, source uint8) *api.Result {
-	rb.res = api.Result{
-		Status: api.StatusAllowed, Set: rb.setIndex(encodeSet(&s.SetInfo, source)), OwnCommit: true, Limits: rb.res.Limits[:0],
+func (rb *replyBuilder) uncharged(s *policy.Set, source wire.Source) *wire.Result {
+	rb.res = wire.Result{
+		Status: wire.StatusAllowed, Set: rb.setIndex(encodeSet(&s.SetInfo, source)), OwnCommit: true, Limits: rb.res.Limits[:0],
 	}
 	for _, l := range s.Limits {
-		rb.res.Limits = append(rb.res.Limits, api.LimitValues{Remaining: l.Burst})
+		rb.res.Limits = append(rb.res.Limits, wire.LimitValues{Remaining: l.Burst})
 	}
 	return &rb.res
 }
 
 // fromMemory returns the result of a decision made from memory. Only the binding limit is up to date; the
 // others show the last values from the shard.
-func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *api.Result {
-	if d.Source == api.FromOpen {
+func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *wire.Result {
+	if d.Source == wire.FromOpen {
 		return rb.uncharged(set, d.Source)
 	}
 	state := d.State
-	rb.res = api.Result{Status: api.StatusDenied, Binding: d.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
+	rb.res = wire.Result{Status: wire.StatusDenied, Binding: d.Binding, OwnCommit: true, Limits: rb.res.Limits[:0]}
 	if d.Verdict == membucket.Allowed {
-		rb.res.Status = api.StatusAllowed
+		rb.res.Status = wire.StatusAllowed
 	}
-	if d.Source == api.FromLocal {
-		rb.res.Set = rb.setIndex(encodeSet(state.Set, api.FromLocal))
+	if d.Source == wire.FromLocal {
+		rb.res.Set = rb.setIndex(encodeSet(state.Set, wire.FromLocal))
 	} else {
 		rb.res.Set, rb.res.Commit = rb.setIndex(state.Derived.([]byte)), state.Commit
 	}
@@ -104,7 +105,7 @@ func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *api.
 	for i := range rb.res.Limits {
 		rb.res.Limits[i].RetryAfter = 0
 	}
-	rb.res.Limits[d.Binding] = api.LimitValues{
+	rb.res.Limits[d.Binding] = wire.LimitValues{
 		Remaining: max(0, d.Remaining), RetryAfter: ceilMicros(d.RetryAfter), ResetAfter: ceilMicros(d.ResetAfter),
 	}
 	return &rb.res
@@ -112,7 +113,7 @@ func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *api.
 
 // appendNext appends the next result in a part's reply, or the part's error. renumbered maps the
 // set indexes of r to those of the merged reply.
-func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *api.Reply, renumbered []int) []byte {
+func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *wire.Reply, renumbered []int) []byte {
 	if part.err != nil {
 		return appendError(dst, part.err)
 	}
@@ -124,26 +125,26 @@ func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *api.Reply, re
 	if !rb.res.Status.Bare() {
 		rb.res.Set = renumbered[rb.res.Set]
 	}
-	return api.AppendResult(dst, &rb.res)
+	return wire.AppendResult(dst, &rb.res)
 }
 
 func appendError(dst []byte, p *api.Problem) []byte {
-	return api.AppendResult(dst, &api.Result{Status: api.StatusError, Code: p.Code, Detail: p.Detail})
+	return wire.AppendResult(dst, &wire.Result{Status: wire.StatusError, Code: p.Code, Detail: p.Detail})
 }
 
 // encodeSet encodes a set for a reply.
-func encodeSet(s *api.SetInfo, source uint8) []byte {
+func encodeSet(s *wire.SetInfo, source wire.Source) []byte {
 	info := *s
 	info.Zone, info.MaxKeys, info.Source = nil, 0, source
-	return api.AppendSetInfo(nil, &info)
+	return wire.AppendSetInfo(nil, &info)
 }
 
 // encodeState implements [membucket.Config.Derive]. It encodes the set once for all decisions that a
 // lease or a soft bucket will make.
 func encodeState(s *membucket.StoreState) any {
-	source := api.FromLease
-	if s.Set.Mode == api.Soft {
-		source = api.FromSoft
+	source := wire.FromLease
+	if s.Set.Mode == wire.ModeSoft {
+		source = wire.FromSoft
 	}
 	return encodeSet(s.Set, source)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // The cache of parsed inline limits.
@@ -21,7 +22,7 @@ type resolver struct {
 	catalog     Catalog
 	allowInline bool
 	inline      *lru.Cache[string, *policy.Set] // parsed limits by their JSON
-	external    *lru.Cache[string, *policy.Set] // parsed limits by their [api.External] name
+	external    *lru.Cache[string, *policy.Set] // parsed limits by their [wire.External] name
 }
 
 func newResolver(catalog Catalog, allowInline bool) resolver {
@@ -40,7 +41,7 @@ func (r *resolver) resolveItems(pl *plan) {
 		it.kind = op.Kind
 		var set *policy.Set
 		var policyErr *api.Problem
-		if !op.Kind.OnHold() {
+		if !op.Kind.ActsOnHold() {
 			set = pl.sets[op.Policy]
 			it.set = limitsOf(set, op.Key)
 			pl.needsRewrite = pl.needsRewrite || it.set != set
@@ -54,13 +55,13 @@ func (r *resolver) resolveItems(pl *plan) {
 			it.shard = r.catalog.Route(slot)
 			pl.needsRewrite = pl.needsRewrite || op.Kind.MakesHold() && op.Hold.ID.Slot() != slot
 		}
-		pl.onlyTakes = pl.onlyTakes && op.Kind == api.Take
+		pl.onlyTakes = pl.onlyTakes && op.Kind == wire.Take
 	}
 }
 
 // slotOf returns the slot of an operation. s is nil if the operation acts on a hold.
-func slotOf(op *api.Op, s *policy.Set) uint16 {
-	if op.Kind.OnHold() {
+func slotOf(op *wire.Op, s *policy.Set) uint16 {
+	if op.Kind.ActsOnHold() {
 		return op.Hold.ID.Slot()
 	}
 	return s.Slot(op.Key)
@@ -78,7 +79,7 @@ func limitsOf(s *policy.Set, key string) *policy.Set {
 
 // resolve returns each policy's limits and problem. problems is nil if there are none. An unknown policy gets
 // both a problem and an empty set; [checkOp] explains why.
-func (r *resolver) resolve(refs []api.PolicyRef) (sets []*policy.Set, problems []*api.Problem) {
+func (r *resolver) resolve(refs []wire.PolicyRef) (sets []*policy.Set, problems []*api.Problem) {
 	sets = make([]*policy.Set, len(refs))
 	for i := range refs {
 		var p *api.Problem
@@ -93,11 +94,11 @@ func (r *resolver) resolve(refs []api.PolicyRef) (sets []*policy.Set, problems [
 	return sets, problems
 }
 
-func (r *resolver) resolveOne(ref *api.PolicyRef) (*policy.Set, *api.Problem) {
+func (r *resolver) resolveOne(ref *wire.PolicyRef) (*policy.Set, *api.Problem) {
 	if ref.Denied != nil {
 		return nil, ref.Denied
 	}
-	if api.IsExternal(ref.Name) {
+	if wire.IsExternal(ref.Name) {
 		return parseCached(r.external, ref.Name, policy.ParseExternal)
 	}
 	if ref.Inline == nil {
@@ -139,7 +140,7 @@ func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text 
 // An operation with a request id or a session may be a retry. It must get its original result, even if the
 // policy has since been changed or deleted. Only the shard knows that result, so the shard checks the policy
 // of such operations.
-func checkOp(op *api.Op, b *api.Batch, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
+func checkOp(op *wire.Op, b *wire.Batch, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
 	maybeRetry := op.RequestID != "" || b.Session.Seq != 0
 	err := op.Check()
 	switch {
@@ -147,15 +148,15 @@ func checkOp(op *api.Op, b *api.Batch, set *policy.Set, override bool, policyErr
 		return api.AsProblem(err)
 	case op.RequestID != "" && !op.Kind.Charges():
 		return api.NewProblem(api.InvalidRequest, "a %s can't have a request_id", op.Kind)
-	case b.Atomic && op.Kind != api.Take:
+	case b.Atomic && op.Kind != wire.Take:
 		return api.NewProblem(api.InvalidRequest, "an atomic batch can only contain takes, not a %s", op.Kind)
 	case b.Atomic && op.Overdraw:
 		return api.NewProblem(api.InvalidRequest, "an atomic batch charges all takes or none, so they can't overdraw")
 	case b.Atomic && op.Costs != "":
 		return api.NewProblem(api.InvalidRequest, "takes in an atomic batch can't have costs; use cost")
-	case b.NoReset && op.Kind == api.Reset:
+	case b.NoReset && op.Kind == wire.Reset:
 		return api.NewProblem(api.Forbidden, "a reset needs the %s role", api.RoleWrite)
-	case op.Kind.OnHold():
+	case op.Kind.ActsOnHold():
 		return nil
 	case policyErr != nil && (!maybeRetry || set == nil):
 		return policyErr
@@ -171,15 +172,15 @@ func checkOp(op *api.Op, b *api.Batch, set *policy.Set, override bool, policyErr
 }
 
 // exceedsBurst reports whether a take or a peek costs more than its bucket can ever hold.
-func exceedsBurst(op *api.Op, set *policy.Set) bool {
-	return (op.Kind == api.Take || op.Kind == api.Peek) && op.Cost > set.MinBurst &&
-		set.Enforcement == api.Enforce && !op.Overdraw && op.Costs == ""
+func exceedsBurst(op *wire.Op, set *policy.Set) bool {
+	return (op.Kind == wire.Take || op.Kind == wire.Peek) && op.Cost > set.MinBurst &&
+		set.Enforcement == wire.Enforce && !op.Overdraw && op.Costs == ""
 }
 
 // awaitCatalog waits for the catalog to catch up if b names an unknown policy. A node that has just started
 // or was cut off must not claim that a policy doesn't exist. With NoForward it fails at once, because the
 // caller can ask another node.
-func (l *Limiter) awaitCatalog(ctx context.Context, b *api.Batch, o Options) error {
+func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, o Options) error {
 	if l.catalog.Removed() {
 		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 	}
@@ -197,9 +198,9 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *api.Batch, o Options) err
 	return p
 }
 
-func (l *Limiter) knowsPolicies(b *api.Batch) bool {
+func (l *Limiter) knowsPolicies(b *wire.Batch) bool {
 	for i := range b.Policies {
-		if p := &b.Policies[i]; p.Inline == nil && p.Denied == nil && !api.IsExternal(p.Name) {
+		if p := &b.Policies[i]; p.Inline == nil && p.Denied == nil && !wire.IsExternal(p.Name) {
 			if _, ok := l.catalog.Policy(p.Name); !ok {
 				return false
 			}

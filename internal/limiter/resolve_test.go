@@ -7,6 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestInvalidOperationFailsAlone(t *testing.T) {
@@ -19,7 +20,7 @@ func TestInvalidOperationFailsAlone(t *testing.T) {
 	}{
 		{"no such policy", take("nope", "k"), api.UnknownPolicy, `"nope"`},
 		{"cost over the smallest burst", take("two", "k").cost(21), api.CostExceedsBurst, "20"},
-		{"peek with a request id", take("api", "k").as(api.Peek).id("x"), api.InvalidRequest, "can't have a request_id"},
+		{"peek with a request id", take("api", "k").as(wire.Peek).id("x"), api.InvalidRequest, "can't have a request_id"},
 	} {
 		t.Run(bad.name, func(t *testing.T) {
 			c := newFakeCluster(t)
@@ -28,10 +29,10 @@ func TestInvalidOperationFailsAlone(t *testing.T) {
 			for i, res := range all {
 				switch {
 				case i == 1 || i == 3:
-					if res.Status != api.StatusError || res.Code != bad.code || !strings.Contains(res.Detail, bad.says) {
+					if res.Status != wire.StatusError || res.Code != bad.code || !strings.Contains(res.Detail, bad.says) {
 						t.Errorf("result %d: got %s %q, want %s with %q", i, res.Code, res.Detail, bad.code, bad.says)
 					}
-				case res.Status != api.StatusAllowed:
+				case res.Status != wire.StatusAllowed:
 					t.Errorf("result %d: got %+v, want it allowed", i, res)
 				}
 			}
@@ -59,8 +60,8 @@ func TestInvalidOperationFailsAlone(t *testing.T) {
 func TestRefundMayExceedBurst(t *testing.T) {
 	// The take may have been under an older revision with a larger burst.
 	c := newFakeCluster(t)
-	_, all := c.nodes["n1"].mustDo(t, batchOf(take("small", "k").as(api.Refund).cost(50)))
-	if all[0].Status != api.StatusRefunded {
+	_, all := c.nodes["n1"].mustDo(t, batchOf(take("small", "k").as(wire.Refund).cost(50)))
+	if all[0].Status != wire.StatusRefunded {
 		t.Errorf("got %+v, want a refund", all[0])
 	}
 }
@@ -74,10 +75,10 @@ func TestRetryGetsItsFirstAnswerAfterPolicyChange(t *testing.T) {
 		code api.Code // of a new take of the same cost
 	}{
 		{"edited", func(n *fakeNode) {
-			n.sets["api"] = policy.NewSet(api.SetInfo{
+			n.sets["api"] = policy.NewSet(wire.SetInfo{
 				Policy:   "api",
 				Revision: 9,
-				Limits:   []api.LimitInfo{{Name: "l", Rate: 1, Per: 1e9, Burst: 3}},
+				Limits:   []wire.LimitInfo{{Name: "l", Rate: 1, Per: 1e9, Burst: 3}},
 			})
 		}, api.CostExceedsBurst},
 		{"deleted", func(n *fakeNode) { delete(n.sets, "api") }, api.UnknownPolicy},
@@ -85,20 +86,20 @@ func TestRetryGetsItsFirstAnswerAfterPolicyChange(t *testing.T) {
 		t.Run(edit.name, func(t *testing.T) {
 			c := newFakeCluster(t)
 			n := c.nodes["n1"]
-			single := func() *api.Batch { return batchOf(take("api", keyIn(1, 0)).cost(5).id("r")) }
-			whole := func() *api.Batch {
+			single := func() *wire.Batch { return batchOf(take("api", keyIn(1, 0)).cost(5).id("r")) }
+			whole := func() *wire.Batch {
 				return inSession(batchOf(take("api", keyIn(1, 1)).cost(5), take("api", keyIn(1, 2))), 1)
 			}
-			for _, b := range []*api.Batch{single(), whole()} {
+			for _, b := range []*wire.Batch{single(), whole()} {
 				n.mustDo(t, b)
 			}
 			edit.do(n)
 
 			_, all := n.mustDo(t, single())
-			if all[0].Status != api.StatusAllowed || !all[0].Duplicate {
+			if all[0].Status != wire.StatusAllowed || !all[0].Duplicate {
 				t.Errorf("the same request id: got %+v, want an allowed duplicate", all[0])
 			}
-			if r, all := n.mustDo(t, whole()); !r.Replayed || all[0].Status != api.StatusAllowed || all[1].Status != api.StatusAllowed {
+			if r, all := n.mustDo(t, whole()); !r.Replayed || all[0].Status != wire.StatusAllowed || all[1].Status != wire.StatusAllowed {
 				t.Errorf("the same session number: got %+v, replayed %v; want a replay with both allowed", all, r.Replayed)
 			}
 			for name, op := range map[string]namedOp{
@@ -118,7 +119,7 @@ func TestRemovedNodeRefusesEverything(t *testing.T) {
 	n.removed.Store(true)
 	b := batchOf(take("api", keyIn(1, 0)))
 	_, asked := n.Do(t.Context(), b, Options{})
-	_, forwarded := n.DoForwarded(t.Context(), 1, api.AppendBatch(nil, b))
+	_, forwarded := n.DoForwarded(t.Context(), 1, wire.AppendBatch(nil, b))
 	n.replicas = &fakeReplicas{}
 	_, _, stale := n.StalePeek(batchOf(peek("api", keyIn(1, 0))))
 	for what, err := range map[string]error{"a caller": asked, "a peer": forwarded, "a stale peek": stale} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/tracing"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const (
@@ -101,7 +102,7 @@ func (l *Limiter) attempt(ctx context.Context, part *batchPart, o Options) (repl
 	default:
 		reply, p = l.forward(ctx, leader.ID, part)
 	}
-	if p == nil && api.ReplyLen(reply) != part.batch.N {
+	if p == nil && wire.ReplyLen(reply) != part.batch.N {
 		// The caller used this session number for two batches, and got the answer to the first.
 		p = api.NewProblem(api.OutcomeUnknown, "shard %d returned the wrong number of results", part.shard)
 		p.Retryable = false
@@ -152,7 +153,7 @@ func (l *Limiter) submit(ctx context.Context, part *batchPart) ([]byte, *api.Pro
 // forward sends a part to the node that leads its shard.
 func (l *Limiter) forward(ctx context.Context, node string, part *batchPart) ([]byte, *api.Problem) {
 	l.metrics.forwarded.Add(float64(part.batch.N))
-	body := api.AppendBatch(make([]byte, 0, len(part.batch.Ops)+128), part.batch)
+	body := wire.AppendBatch(make([]byte, 0, len(part.batch.Ops)+128), part.batch)
 	reply, err := l.shards.Forward(ctx, node, part.shard, body)
 	if err != nil {
 		return nil, problemFromLog(err)
@@ -178,13 +179,13 @@ func problemFromLog(err error) *api.Problem {
 // Resets are not repeatable: a second one would also undo the takes after the first.
 // Neither are leases: a shard recognizes a lease only until it ends, and then a retry would
 // create another one that nobody uses.
-func repeatable(b *api.Batch) bool {
+func repeatable(b *wire.Batch) bool {
 	if b.Session.Seq != 0 {
 		return true
 	}
 	for _, op := range b.All() {
-		knownByHoldID := op.Kind.OnHold() || op.Kind.MakesHold() && op.Kind != api.Lease
-		if op.Kind != api.Peek && op.RequestID == "" && !knownByHoldID {
+		knownByHoldID := op.Kind.ActsOnHold() || op.Kind.MakesHold() && op.Kind != wire.Lease
+		if op.Kind != wire.Peek && op.RequestID == "" && !knownByHoldID {
 			return false
 		}
 	}
@@ -195,12 +196,12 @@ func repeatable(b *api.Batch) bool {
 // have applied. This happens to operations on holds: between the attempts, the policy may
 // have been deleted, or the hold may have ended. With a request id or a session, the shard
 // returns the first answer before it checks anything else.
-func refusesRetry(b *api.Batch, reply []byte) bool {
+func refusesRetry(b *wire.Batch, reply []byte) bool {
 	if b.Session.Seq != 0 {
 		return false
 	}
 	for op, res := range results(b, decodeUnlessReplayed(reply)) {
-		if res.Status == api.StatusError && op.RequestID == "" && op.Hold != nil {
+		if res.Status == wire.StatusError && op.RequestID == "" && op.Hold != nil {
 			return true
 		}
 	}

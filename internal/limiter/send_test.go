@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestLeaderChangesAreRetried(t *testing.T) {
@@ -24,7 +25,7 @@ func TestLeaderChangesAreRetried(t *testing.T) {
 				inBubble(t, func(t *testing.T, c *fakeCluster) {
 					c.injectFaults(1, tc.faults...)
 					_, all := c.nodes[node].mustDo(t, batchOf(take("api", keyIn(1, 0))))
-					if all[0].Status != api.StatusAllowed || all[0].Limits[0].Remaining != 99 {
+					if all[0].Status != wire.StatusAllowed || all[0].Limits[0].Remaining != 99 {
 						t.Errorf("got %+v, want it allowed with 99 tokens left", all[0])
 					}
 					if n := c.applied(1); n != 1 {
@@ -50,15 +51,15 @@ func TestUnknownOutcomeIsRetriedOnlyIfSafe(t *testing.T) {
 	k := keyIn(1, 0)
 	for _, tc := range []struct {
 		name    string
-		batch   *api.Batch
+		batch   *wire.Batch
 		retried bool
 	}{
 		{"take", batchOf(take("api", k)), false},
 		{"take with a request id", batchOf(take("api", k).id("a")), true},
-		{"refund", batchOf(take("api", k).as(api.Refund)), false},
-		{"refund with a request id", batchOf(take("api", k).as(api.Refund).id("b")), true},
+		{"refund", batchOf(take("api", k).as(wire.Refund)), false},
+		{"refund with a request id", batchOf(take("api", k).as(wire.Refund).id("b")), true},
 		{"peek", batchOf(peek("api", k)), true},
-		{"reset", batchOf(take("api", k).as(api.Reset).cost(0)), false},
+		{"reset", batchOf(take("api", k).as(wire.Reset).cost(0)), false},
 		{"lease", batchOf(take("api", k).lease()), false},
 		{"lease in a session", inSession(batchOf(take("api", k).lease()), 1), true},
 		{"one of two with an id", batchOf(take("api", k).id("c"), take("api", k)), false},
@@ -125,17 +126,17 @@ func TestUnknownOutcomeStaysUnknown(t *testing.T) {
 // the first one may still have been applied.
 func TestRefusedRetryOfAHoldIsUnknown(t *testing.T) {
 	k := keyIn(1, 0)
-	hold := &api.Hold{ID: api.NewHoldID(k, [14]byte{1}), TTL: 1000}
+	hold := &wire.Hold{ID: wire.NewHoldID(k, [14]byte{1}), TTL: 1000}
 	held := func(o namedOp) namedOp { o.Hold = hold; return o }
 	for name, tc := range map[string]struct {
-		batch       *api.Batch
+		batch       *wire.Batch
 		wantUnknown bool
 	}{
-		"a reservation":                   {batchOf(held(take("api", k).as(api.Reserve))), true},
-		"a permit":                        {batchOf(held(take("api", k).as(api.Acquire))), true},
-		"a renewal":                       {&api.Batch{N: 1, Ops: api.AppendOp(nil, api.Op{Kind: api.Renew, Hold: hold})}, true},
-		"a reservation with a request id": {batchOf(held(take("api", k).as(api.Reserve).id("x"))), false},
-		"a reservation in a session":      {inSession(batchOf(held(take("api", k).as(api.Reserve))), 1), false},
+		"a reservation":                   {batchOf(held(take("api", k).as(wire.Reserve))), true},
+		"a permit":                        {batchOf(held(take("api", k).as(wire.Acquire))), true},
+		"a renewal":                       {&wire.Batch{N: 1, Ops: wire.AppendOp(nil, wire.Op{Kind: wire.Renew, Hold: hold})}, true},
+		"a reservation with a request id": {batchOf(held(take("api", k).as(wire.Reserve).id("x"))), false},
+		"a reservation in a session":      {inSession(batchOf(held(take("api", k).as(wire.Reserve))), 1), false},
 		"a take with a request id":        {batchOf(take("api", k).id("y")), false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // softMetrics tracks how many processes use each soft policy, and by how much they exceed it.
@@ -34,12 +35,12 @@ const (
 )
 
 // observe records the syncs in a batch. It retains neither b nor reply.
-func (s *softMetrics) observe(now time.Duration, b *api.Batch, sets []*policy.Set, reply []byte) {
+func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.Set, reply []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := decodeUnlessReplayed(reply)
 	for op, res := range results(b, r) {
-		if op.Kind != api.Sync || res.Status.Bare() || !isSoft(sets[op.Policy]) {
+		if op.Kind != wire.Sync || res.Status.Bare() || !isSoft(sets[op.Policy]) {
 			continue
 		}
 		set := sets[op.Policy]
@@ -65,12 +66,12 @@ func (s *softMetrics) observe(now time.Duration, b *api.Batch, sets []*policy.Se
 
 // debt returns how far below zero a limit is, in tokens, derived from the time until the next token. For
 // windows, it counts whole windows only.
-func debt(l *api.LimitInfo, v api.LimitValues) int64 {
+func debt(l *wire.LimitInfo, v wire.LimitValues) int64 {
 	if v.Remaining > 0 || v.RetryAfter == 0 {
 		return 0
 	}
 	periods := float64(v.RetryAfter-1) * 1000 // RetryAfter was rounded up
-	if l.Algorithm == api.TokenBucket {
+	if l.Algorithm == wire.TokenBucket {
 		periods /= float64(l.Per)
 	} else {
 		periods = math.Floor(periods / float64(l.Window()))

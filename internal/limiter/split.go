@@ -5,12 +5,13 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // batchPart is the part of a batch that one shard decides in one log entry.
 type batchPart struct {
 	shard          uint32
-	batch          *api.Batch
+	batch          *wire.Batch
 	sets           []*policy.Set
 	hasFailureRule bool // its policies have failure rules
 
@@ -24,7 +25,7 @@ type batchPart struct {
 
 // maxPartBytes is the size in bytes at which a part is full. The last operation can exceed it,
 // but with its limits it takes less than 8 KiB, so the part still fits in a log entry.
-const maxPartBytes = api.MaxEntry - 8<<10
+const maxPartBytes = wire.MaxEntry - 8<<10
 
 // setSize returns how many bytes a set needs in a log entry: its encoding, length and
 // index.
@@ -70,15 +71,15 @@ func (pl *plan) partFor(it *item) int {
 		}
 	}
 	b, n := pl.batch, len(pl.parts)
-	pl.parts = append(pl.parts, &batchPart{shard: it.shard, hasFailureRule: it.hasFailureRule, batch: &api.Batch{
+	pl.parts = append(pl.parts, &batchPart{shard: it.shard, hasFailureRule: it.hasFailureRule, batch: &wire.Batch{
 		Atomic: b.Atomic, Session: b.Session, Caller: b.Caller, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 	}})
 	return n
 }
 
 // add appends op with its limits. It changes op.Policy from an index in refs to an index in part.sets.
-func (part *batchPart) add(op *api.Op, set *policy.Set, refs []api.PolicyRef) {
-	if !op.Kind.OnHold() {
+func (part *batchPart) add(op *wire.Op, set *policy.Set, refs []wire.PolicyRef) {
+	if !op.Kind.ActsOnHold() {
 		ref := refs[op.Policy]
 		op.Policy = slices.Index(part.sets, set)
 		if op.Policy < 0 {
@@ -93,8 +94,8 @@ func (part *batchPart) add(op *api.Op, set *policy.Set, refs []api.PolicyRef) {
 	part.batch.Add(*op)
 }
 
-func (part *batchPart) firstOp() *api.Op {
-	op, _, _ := api.DecodeOp(part.batch.Ops) // it has been checked
+func (part *batchPart) firstOp() *wire.Op {
+	op, _, _ := wire.DecodeOp(part.batch.Ops) // it has been checked
 	return &op
 }
 
@@ -116,7 +117,7 @@ func (pl *plan) isUniform() bool {
 	for _, s := range pl.sets {
 		size += setSize(s)
 	}
-	return size <= api.MaxEntry || pl.mustStayWhole()
+	return size <= wire.MaxEntry || pl.mustStayWhole()
 }
 
 // crossShard returns the error for a batch that must stay whole but has keys in several shards. A

@@ -8,19 +8,20 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // largeBatch returns 10,000 takes of one shard. Each has a policy and a request id of its
 // own, but every hundredth takes from the same bucket of 100 tokens.
-func largeBatch(c *fakeCluster) *api.Batch {
-	b := &api.Batch{Policies: []api.PolicyRef{{Name: "api"}}}
+func largeBatch(c *fakeCluster) *wire.Batch {
+	b := &wire.Batch{Policies: []wire.PolicyRef{{Name: "api"}}}
 	for i := range api.MaxBatch {
-		op := api.Op{Kind: api.Take, Cost: 1, Key: keyIn(1, 0), RequestID: fmt.Sprint(i)}
+		op := wire.Op{Kind: wire.Take, Cost: 1, Key: keyIn(1, 0), RequestID: fmt.Sprint(i)}
 		if i%100 != 0 {
 			name := fmt.Sprintf("policy%d", i)
-			c.addPolicy(name, 1, func(*api.SetInfo) {})
+			c.addPolicy(name, 1, func(*wire.SetInfo) {})
 			op.Policy = len(b.Policies)
-			b.Policies = append(b.Policies, api.PolicyRef{Name: name})
+			b.Policies = append(b.Policies, wire.PolicyRef{Name: name})
 		}
 		b.Add(op)
 	}
@@ -32,7 +33,7 @@ func TestLargeBatchIsSplitIntoSeveralEntries(t *testing.T) {
 		node    string // n1 leads the shard, the others forward
 		options Options
 		largest int // bytes of an entry
-	}{{"n1", Options{}, api.MaxEntry}, {"n2", Options{}, api.MaxEntry}, {"n3", Options{Chunked: true}, ChunkOps * 100}} {
+	}{{"n1", Options{}, wire.MaxEntry}, {"n2", Options{}, wire.MaxEntry}, {"n3", Options{Chunked: true}, ChunkOps * 100}} {
 		c := newFakeCluster(t)
 		for try := range 2 {
 			reply, err := c.nodes[tt.node].Do(t.Context(), largeBatch(c), tt.options)
@@ -41,7 +42,7 @@ func TestLargeBatchIsSplitIntoSeveralEntries(t *testing.T) {
 			}
 			_, all := decodeReply(t, reply)
 			for i, res := range all {
-				if res.Status != api.StatusAllowed || res.Duplicate != (try == 1) {
+				if res.Status != wire.StatusAllowed || res.Duplicate != (try == 1) {
 					t.Fatalf("try %d, result %d: got %+v, want it allowed, and a duplicate only in the retry", try, i, res)
 				}
 				if i%100 == 0 && res.Limits[0].Remaining != int64(99-i/100) {
@@ -65,7 +66,7 @@ func TestFailedEntryFailsOnlyItsOwnTakes(t *testing.T) {
 	allowed := 0
 	for i, res := range all {
 		switch {
-		case res.Status == api.StatusAllowed:
+		case res.Status == wire.StatusAllowed:
 			allowed++
 		case res.Code != api.Overloaded:
 			t.Fatalf("result %d: got %+v, want allowed or overloaded", i, res)
@@ -90,13 +91,13 @@ func TestShardsKnowTheCallerOfASplitAndForwardedBatch(t *testing.T) {
 		caller    uint64
 		duplicate bool
 	}{{"n1", 1, false}, {"n2", 2, false}, {"n3", 1, true}, {"n1", 2, true}} {
-		b := &api.Batch{Caller: tt.caller, Policies: []api.PolicyRef{{Name: "api"}}}
+		b := &wire.Batch{Caller: tt.caller, Policies: []wire.PolicyRef{{Name: "api"}}}
 		for shard := range uint32(3) {
-			b.Add(api.Op{Kind: api.Take, Cost: 1, Key: keyIn(shard+1, 0), RequestID: "id"})
+			b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: keyIn(shard+1, 0), RequestID: "id"})
 		}
 		_, all := c.nodes[tt.node].mustDo(t, b)
 		for i, res := range all {
-			if res.Status != api.StatusAllowed || res.Duplicate != tt.duplicate {
+			if res.Status != wire.StatusAllowed || res.Duplicate != tt.duplicate {
 				t.Errorf("caller %d through %s, result %d: got %+v, want it allowed with duplicate=%v",
 					tt.caller, tt.node, i, res, tt.duplicate)
 			}
@@ -139,7 +140,7 @@ func TestAtomicBatchMustStayInOneShard(t *testing.T) {
 		}
 	}
 	_, all := c.nodes["n1"].mustDo(t, atomically(batchOf(take("api", "a{t}"), take("two", "b{t}"))))
-	if len(all) != 2 || all[1].Status != api.StatusAllowed {
+	if len(all) != 2 || all[1].Status != wire.StatusAllowed {
 		t.Errorf("keys with the same tag: got %+v, want both allowed", all)
 	}
 }

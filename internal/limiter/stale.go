@@ -6,22 +6,23 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Replicas reads this node's own replicas of the shards. It is safe for concurrent use.
 type Replicas interface {
 	// StalePeek answers one peek. age is the time since this node last heard from the
 	// shard's leader. The answer may lack takes that are newer than that.
-	StalePeek(shard uint32, op api.Op, set *policy.Set) (reply []byte, age time.Duration, err error)
+	StalePeek(shard uint32, op wire.Op, set *policy.Set) (reply []byte, age time.Duration, err error)
 }
 
 // StalePeek answers a batch of one peek from this node's own replica. It needs no leader.
-func (l *Limiter) StalePeek(b *api.Batch) (reply []byte, age time.Duration, err error) {
+func (l *Limiter) StalePeek(b *wire.Batch) (reply []byte, age time.Duration, err error) {
 	if l.replicas == nil {
 		return nil, 0, api.NewProblem(api.InvalidRequest, "stale peeks are not supported on this node")
 	}
-	op, _, err := api.DecodeOp(b.Ops)
-	if err != nil || b.N != 1 || op.Kind != api.Peek {
+	op, _, err := wire.DecodeOp(b.Ops)
+	if err != nil || b.N != 1 || op.Kind != wire.Peek {
 		return nil, 0, api.NewProblem(api.InvalidRequest, "only a single peek can be stale")
 	}
 	if err := l.awaitCatalog(context.Background(), b, Options{NoForward: true}); err != nil { // without waiting

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A policy can have a failure rule. It decides takes while their shard is unavailable.
@@ -47,7 +48,7 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) 
 	switch {
 	case err == nil:
 		b.RecordSuccess()
-		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.Unavailable == api.FailLocal }) {
+		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.Unavailable == wire.FailLocal }) {
 			l.learn(part.batch, reply) // local buckets start from the last known state
 		}
 	case isUnavailable(err) && !errors.Is(ctx.Err(), context.Canceled):
@@ -69,7 +70,7 @@ func ruleTimeoutWithin(ctx context.Context) time.Duration {
 // applyFailureRules answers a part without its shard. Operations that no rule decides fail with cause.
 func (l *Limiter) applyFailureRules(part *batchPart, outage time.Duration, cause *api.Problem) ([]byte, error) {
 	var rb replyBuilder
-	dst := api.BeginReply(nil, part.batch.N, api.Commit{})
+	dst := wire.BeginReply(nil, part.batch.N, api.Commit{})
 	failed := 0
 	for _, op := range part.batch.All() {
 		set := part.sets[op.Policy]
@@ -80,15 +81,15 @@ func (l *Limiter) applyFailureRules(part *batchPart, outage time.Duration, cause
 			continue
 		}
 		res := rb.fromMemory(set, &d)
-		if op.Kind == api.Peek {
-			res.Status = api.StatusState
+		if op.Kind == wire.Peek {
+			res.Status = wire.StatusState
 		}
-		dst = api.AppendResult(dst, res)
+		dst = wire.AppendResult(dst, res)
 	}
 	if failed == part.batch.N {
 		return nil, cause
 	}
-	return api.FinishReply(dst, 0, rb.sets), nil
+	return wire.FinishReply(dst, 0, rb.sets), nil
 }
 
 // maxPolicyBytes limits the size of the policies in an error. That is enough for a few hundred policies.
@@ -96,7 +97,7 @@ const maxPolicyBytes = 16 << 10
 
 // AttachPolicies attaches a batch's policies to its error if the shard is unavailable or the batch was
 // misrouted. Clients need them to apply failure rules, and to route the keys of pools.
-func (l *Limiter) AttachPolicies(b *api.Batch, err error) error {
+func (l *Limiter) AttachPolicies(b *wire.Batch, err error) error {
 	p := api.AsProblem(err)
 	misrouted := p.Code == api.NotLeader || p.Code == api.CrossShard
 	if !isUnavailable(p) && !misrouted {
@@ -107,7 +108,7 @@ func (l *Limiter) AttachPolicies(b *api.Batch, err error) error {
 		// The client uses these limits for all keys, so overrides and hot keys don't matter here.
 		ref := &b.Policies[i]
 		s, ok := l.catalog.Policy(ref.Name)
-		if !ok && misrouted && !api.IsExternal(ref.Name) { // the client may still route by the pool of a deleted policy
+		if !ok && misrouted && !wire.IsExternal(ref.Name) { // the client may still route by the pool of a deleted policy
 			s, ok = policy.Unknown(ref.Name), true
 		}
 		if !ok || ref.Inline != nil || ref.Denied != nil || len(encoded)+len(s.Encoded) > maxPolicyBytes {
@@ -115,7 +116,7 @@ func (l *Limiter) AttachPolicies(b *api.Batch, err error) error {
 		}
 		info := s.SetInfo
 		info.Zone, info.MaxKeys = nil, 0 // as in replies
-		encoded = api.AppendSetInfo(encoded, &info)
+		encoded = wire.AppendSetInfo(encoded, &info)
 	}
 	if encoded == nil {
 		return err

@@ -9,15 +9,16 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
-func failOpen(s *api.SetInfo) { s.Unavailable = api.FailOpen }
+func failOpen(s *wire.SetInfo) { s.Unavailable = wire.FailOpen }
 
 func TestFailOpenAllowsTakesUntilTheShardIsBack(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.addPolicy("open", 3, failOpen)
 		n, k := c.nodes["n1"], keyIn(1, 0)
-		if res, source, err := n.doOne(t, take("open", k)); err != nil || res.Limits[0].Remaining != 2 || source != api.FromStore {
+		if res, source, err := n.doOne(t, take("open", k)); err != nil || res.Limits[0].Remaining != 2 || source != wire.FromStore {
 			t.Fatalf("got %+v from source %d, error %v; want 2 tokens left in the store", res, source, err)
 		}
 		c.removeLeaders()
@@ -25,8 +26,8 @@ func TestFailOpenAllowsTakesUntilTheShardIsBack(t *testing.T) {
 		for i := range 9 { // more than the burst
 			res, source, err := n.doOne(t, take("open", k))
 			testutil.Must(t, err)
-			testutil.Equal(t, "status", res.Status, api.StatusAllowed)
-			testutil.Equal(t, "source", source, api.FromOpen)
+			testutil.Equal(t, "status", res.Status, wire.StatusAllowed)
+			testutil.Equal(t, "source", source, wire.FromOpen)
 			testutil.Equal(t, "commit", res.Commit, api.Commit{})
 			if waited := time.Since(start); waited > ruleTimeout {
 				t.Fatalf("take %d came after %v; only the first may wait, for %v", i, waited, ruleTimeout)
@@ -34,31 +35,31 @@ func TestFailOpenAllowsTakesUntilTheShardIsBack(t *testing.T) {
 		}
 		c.setLeader(1, "n1")
 		time.Sleep(2 * time.Second) // the documented bound; no take arrives in the meantime
-		n.wantSource(t, take("open", k), api.FromStore)
+		n.wantSource(t, take("open", k), wire.FromStore)
 	})
 }
 
 func TestFailLocalContinuesFromTheLastKnownState(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.addPolicy("local", 4, func(s *api.SetInfo) {
-			s.Unavailable = api.FailLocal
+		c.addPolicy("local", 4, func(s *wire.SetInfo) {
+			s.Unavailable = wire.FailLocal
 			s.Limits[0].Per = int64(time.Hour) // so that the bucket doesn't refill
 		})
 		n, known, fresh := c.nodes["n1"], keyIn(1, 0), keyIn(1, 1)
-		n.wantSource(t, take("local", known).cost(3), api.FromStore)
+		n.wantSource(t, take("local", known).cost(3), wire.FromStore)
 		c.removeLeaders()
 		for key, left := range map[string]int{known: 1, fresh: 4} {
 			for i := range left + 2 {
 				res, source, err := n.doOne(t, take("local", key))
-				want := api.StatusAllowed
+				want := wire.StatusAllowed
 				if i >= left {
-					want = api.StatusDenied
+					want = wire.StatusDenied
 				}
 				testutil.Must(t, err)
 				testutil.Equal(t, fmt.Sprintf("take %d of %d", i, left), res.Status, want)
-				testutil.Equal(t, "source", source, api.FromLocal)
+				testutil.Equal(t, "source", source, wire.FromLocal)
 				testutil.Equal(t, "commit", res.Commit, api.Commit{})
-				if res.Status == api.StatusDenied && res.Limits[0].RetryAfter == 0 {
+				if res.Status == wire.StatusDenied && res.Limits[0].RetryAfter == 0 {
 					t.Errorf("got the denial %+v, want a RetryAfter", res)
 				}
 			}
@@ -68,12 +69,12 @@ func TestFailLocalContinuesFromTheLastKnownState(t *testing.T) {
 
 func TestFailureRuleExpires(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.addPolicy("open", 3, func(s *api.SetInfo) { s.Unavailable, s.UnavailableFor = api.FailOpen, 10_000 })
+		c.addPolicy("open", 3, func(s *wire.SetInfo) { s.Unavailable, s.UnavailableFor = wire.FailOpen, 10_000 })
 		c.removeLeaders()
 		n, k := c.nodes["n1"], keyIn(1, 0)
-		n.wantSource(t, take("open", k), api.FromOpen)
+		n.wantSource(t, take("open", k), wire.FromOpen)
 		time.Sleep(9 * time.Second)
-		n.wantSource(t, take("open", k), api.FromOpen)
+		n.wantSource(t, take("open", k), wire.FromOpen)
 		time.Sleep(time.Second)
 		start := time.Now()
 		_, _, err := n.doOne(t, take("open", k))
@@ -89,11 +90,11 @@ func TestFailureRulesApplyOnlyToTakes(t *testing.T) {
 		c.addPolicy("open", 3, failOpen)
 		c.removeLeaders()
 		n, k := c.nodes["n1"], keyIn(1, 0)
-		for name, b := range map[string]*api.Batch{
+		for name, b := range map[string]*wire.Batch{
 			"closed":  batchOf(take("small", k)),
-			"refund":  batchOf(take("open", k).as(api.Refund)),
+			"refund":  batchOf(take("open", k).as(wire.Refund)),
 			"peek":    batchOf(peek("open", k)),
-			"reset":   batchOf(take("open", k).as(api.Reset).cost(0)),
+			"reset":   batchOf(take("open", k).as(wire.Reset).cost(0)),
 			"atomic":  atomically(batchOf(take("open", k))),
 			"session": inSession(batchOf(take("open", k)), 1),
 			"mixed":   batchOf(take("open", k), peek("open", k)),
@@ -112,7 +113,7 @@ func TestFailureRulesApplyOnlyToTakes(t *testing.T) {
 				if res.Code != api.NoLeader {
 					t.Errorf("take %d: got %+v, want no-leader", i, res)
 				}
-			} else if res.Status != api.StatusAllowed || r.Sets[res.Set].Source != api.FromOpen {
+			} else if res.Status != wire.StatusAllowed || r.Sets[res.Set].Source != wire.FromOpen {
 				t.Errorf("take %d: got %+v with sets %+v, want it allowed by the rule", i, res, r.Sets)
 			}
 		}
@@ -124,16 +125,16 @@ func TestFailureRulesApplyOnlyToTakes(t *testing.T) {
 func TestClientsGetPoliciesWithTheError(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.addPolicy("open", 3, failOpen)
-		c.addPolicy("soft", 5, func(s *api.SetInfo) { s.Mode, s.SyncInterval = api.Soft, 100 })
+		c.addPolicy("soft", 5, func(s *wire.SetInfo) { s.Mode, s.SyncInterval = wire.ModeSoft, 100 })
 		n, k := c.nodes["n1"], keyIn(1, 0)
 		c.removeLeaders()
 		b := inSession(batchOf(take("small", k), take("open", k), take("soft", k), take("nowhere", k)), 1)
 		_, err := n.Do(shortDeadline(t), b, Options{})
 		var got []string
-		for _, s := range wantProblem(t, n.AttachPolicies(b, err), api.NoLeader).PolicySets() {
+		for _, s := range wire.SetsOf(wantProblem(t, n.AttachPolicies(b, err), api.NoLeader)) {
 			got = append(got, fmt.Sprintf("%s %d %d %d", s.Policy, s.Mode, s.Unavailable, s.Limits[0].Burst))
 		}
-		want := []string{"small 0 0 3", "open 0 1 3", fmt.Sprintf("soft %d 0 5", api.Soft)}
+		want := []string{"small 0 0 3", "open 0 1 3", fmt.Sprintf("soft %d 0 5", wire.ModeSoft)}
 		if !slices.Equal(got, want) {
 			t.Errorf("got the policies %q, want %q", got, want)
 		}
@@ -149,7 +150,7 @@ func TestFailureRuleDecidesAfterAnyOutage(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *fakeCluster) {
 				c.addPolicy("open", 3, failOpen)
 				c.injectFaults(1, repeat(f, 200)...) // enough for all retries
-				c.nodes["n1"].wantSource(t, take("open", keyIn(1, 0)), api.FromOpen)
+				c.nodes["n1"].wantSource(t, take("open", keyIn(1, 0)), wire.FromOpen)
 			})
 		})
 	}
@@ -164,13 +165,13 @@ func TestCancelledTakeDoesNotOpenTheBreaker(t *testing.T) {
 		if reply, err := c.nodes["n1"].Do(ctx, batchOf(take("open", keyIn(1, 0))), Options{}); err == nil {
 			t.Errorf("got the reply %x, want an error", reply)
 		}
-		c.nodes["n1"].wantSource(t, take("open", keyIn(1, 1)), api.FromStore)
+		c.nodes["n1"].wantSource(t, take("open", keyIn(1, 1)), wire.FromStore)
 	})
 }
 
 func TestShortDeadlineDoesNotOpenTheBreaker(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.addPolicy("open", 3, func(s *api.SetInfo) { s.Unavailable, s.UnavailableFor = api.FailOpen, 1000 })
+		c.addPolicy("open", 3, func(s *wire.SetInfo) { s.Unavailable, s.UnavailableFor = wire.FailOpen, 1000 })
 		time.Sleep(time.Minute)
 		n := c.nodes["n1"]
 		for _, f := range []fault{neverClaimed, refusedNotLeader} {
@@ -180,8 +181,8 @@ func TestShortDeadlineDoesNotOpenTheBreaker(t *testing.T) {
 			reply, err := n.Do(ctx, batchOf(take("open", keyIn(1, 0))), Options{})
 			testutil.Must(t, err)
 			r, _ := decodeReply(t, reply)
-			testutil.Equal(t, "source", r.Sets[0].Source, api.FromOpen)
-			n.wantSource(t, take("open", keyIn(1, 1)), api.FromStore)
+			testutil.Equal(t, "source", r.Sets[0].Source, wire.FromOpen)
+			n.wantSource(t, take("open", keyIn(1, 1)), wire.FromStore)
 		}
 	})
 }
@@ -197,7 +198,7 @@ func TestShortDeadlineStillWaitsForAHealthyShard(t *testing.T) {
 			reply, err := c.nodes["n1"].Do(ctx, batchOf(take("open", keyIn(1, 0))), Options{})
 			testutil.Must(t, err)
 			r, _ := decodeReply(t, reply)
-			testutil.Equal(t, fmt.Sprint("source with a timeout of ", timeout), r.Sets[0].Source, api.FromStore)
+			testutil.Equal(t, fmt.Sprint("source with a timeout of ", timeout), r.Sets[0].Source, wire.FromStore)
 		}
 	})
 }
@@ -207,7 +208,7 @@ func TestDeletingAPolicyDoesNotEndAnOutage(t *testing.T) {
 		c.addPolicy("open", 3, failOpen)
 		c.setLeader(1, "")
 		n := c.nodes["n1"]
-		n.wantSource(t, take("open", keyIn(1, 0)), api.FromOpen)
+		n.wantSource(t, take("open", keyIn(1, 0)), wire.FromOpen)
 		delete(n.sets, "open")
 		time.Sleep(time.Minute)
 		testutil.Equal(t, "ongoing", n.breaker(1).IsOpen(), true)
@@ -219,7 +220,7 @@ func TestEachShardHasItsOwnBreaker(t *testing.T) {
 		c.addPolicy("open", 3, failOpen)
 		c.setLeader(2, "")
 		n := c.nodes["n1"]
-		for shard, want := range map[uint32]uint8{1: api.FromStore, 2: api.FromOpen, 3: api.FromStore} {
+		for shard, want := range map[uint32]wire.Source{1: wire.FromStore, 2: wire.FromOpen, 3: wire.FromStore} {
 			n.wantSource(t, take("open", keyIn(shard, 0)), want)
 		}
 		for id := uint32(1); id <= 3; id++ {
@@ -234,12 +235,12 @@ func TestEachShardHasItsOwnBreaker(t *testing.T) {
 func TestFailureRulesApplyToPeeksAndTakesOfAdapters(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.addPolicy("open", 1, failOpen)
-		c.addPolicy("local", 1, func(s *api.SetInfo) { s.Unavailable, s.Limits[0].Per = api.FailLocal, int64(time.Hour) })
+		c.addPolicy("local", 1, func(s *wire.SetInfo) { s.Unavailable, s.Limits[0].Per = wire.FailLocal, int64(time.Hour) })
 		c.removeLeaders()
 		for policy, want := range map[string][]bool{"open": {true, true, true, true}, "local": {true, true, false, false}} {
-			var calls []api.Call
-			for _, kind := range []api.Kind{api.Peek, api.Take, api.Peek, api.Take, api.Refund} {
-				calls = append(calls, api.Call{Policy: policy, Op: api.Op{Kind: kind, Key: "k", Cost: 1}})
+			var calls []wire.Call
+			for _, kind := range []wire.Kind{wire.Peek, wire.Take, wire.Peek, wire.Take, wire.Refund} {
+				calls = append(calls, wire.Call{Policy: policy, Op: wire.Op{Kind: kind, Key: "k", Cost: 1}})
 			}
 			answers := c.nodes["n1"].Decide(t.Context(), calls)
 			for i, allowed := range want {
@@ -258,27 +259,27 @@ func TestADrainedNodeNoticesTheEndOfAnOutage(t *testing.T) {
 		n, k := c.nodes["n1"], keyIn(1, 0)
 		n.StopLeasing(t.Context())
 		c.removeLeaders()
-		n.wantSource(t, take("open", k), api.FromOpen)
+		n.wantSource(t, take("open", k), wire.FromOpen)
 		c.setLeader(1, "n2")
 		time.Sleep(2 * time.Second)
-		n.wantSource(t, take("open", k), api.FromStore)
+		n.wantSource(t, take("open", k), wire.FromStore)
 	})
 }
 
 func TestADrainedNodeStillHasLocalBuckets(t *testing.T) {
-	for _, mode := range []func(*api.SetInfo){func(*api.SetInfo) {}, leased, soft} {
+	for _, mode := range []func(*wire.SetInfo){func(*wire.SetInfo) {}, leased, soft} {
 		inBubble(t, func(t *testing.T, c *fakeCluster) {
-			c.addPolicy("local", 2, func(s *api.SetInfo) {
+			c.addPolicy("local", 2, func(s *wire.SetInfo) {
 				mode(s)
-				s.Unavailable, s.Limits[0].Per = api.FailLocal, int64(time.Hour)
+				s.Unavailable, s.Limits[0].Per = wire.FailLocal, int64(time.Hour)
 			})
 			n, k := c.nodes["n1"], keyIn(1, 0)
 			n.StopLeasing(t.Context())
-			n.wantSource(t, take("local", k), api.FromStore)
+			n.wantSource(t, take("local", k), wire.FromStore)
 			c.removeLeaders()
 			_, results := n.mustDo(t, batchOf(take("local", k), take("local", k)))
-			testutil.Equal(t, "first take", results[0].Status, api.StatusAllowed)
-			testutil.Equal(t, "second take", results[1].Status, api.StatusDenied)
+			testutil.Equal(t, "first take", results[0].Status, wire.StatusAllowed)
+			testutil.Equal(t, "second take", results[1].Status, wire.StatusDenied)
 		})
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // bucket holds the limits of a policy for one key in this process, for soft mode and for the "local" failure rule.
@@ -13,7 +15,7 @@ import (
 // refills the levels, charges them what was spent from the pot, and puts all their tokens
 // into a new pot. Refilling comes first, so a pot never admits more than the levels would.
 type bucket struct {
-	source uint8 // api.FromSoft or api.FromLocal
+	source wire.Source // wire.FromSoft or wire.FromLocal
 	fast   *fastPath
 
 	mu         sync.Mutex
@@ -29,7 +31,7 @@ type bucket struct {
 const potLifetime = int64(10 * time.Millisecond)
 
 // newBucket returns a full bucket.
-func newBucket(source uint8, fast *fastPath, state *StoreState, now int64) *bucket {
+func newBucket(source wire.Source, fast *fastPath, state *StoreState, now int64) *bucket {
 	b := &bucket{source: source, fast: fast, state: state, refilledAt: now, levels: make([]level, len(state.Set.Limits))}
 	for i := range b.levels {
 		b.levels[i] = level{tokens: state.Set.Limits[i].Burst}
@@ -145,7 +147,7 @@ func (b *bucket) fillPot(now, cost int64) Decision {
 // tighter reports whether limit i has fewer tokens than limit j, each relative to its burst.
 func (b *bucket) tighter(i, j int) bool {
 	l := b.state.Set.Limits
-	return api.Tighter(b.levels[i].tokens, l[i].Burst, b.levels[j].tokens, l[j].Burst)
+	return tokenmath.Tighter(b.levels[i].tokens, l[i].Burst, b.levels[j].tokens, l[j].Burst)
 }
 
 // fullAt returns when the bucket will be full if nobody takes from it.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A local bucket never admits more than burst and rate allow. Under constant demand, it
@@ -16,9 +16,9 @@ func TestALocalBucketIsExact(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 50 {
 		rate, per, burst := 1+rng.Int64N(1000), 1+rng.Int64N(10*second), 1+rng.Int64N(1000)
-		set := &api.SetInfo{Limits: []api.LimitInfo{{Rate: rate, Per: per, Burst: burst}}}
+		set := &wire.SetInfo{Limits: []wire.LimitInfo{{Rate: rate, Per: per, Burst: burst}}}
 		table := newTestTable()
-		b := newBucket(api.FromSoft, new(fastPath), table.newState(set, nil), 1)
+		b := newBucket(wire.FromSoft, new(fastPath), table.newState(set, nil), 1)
 		m := meter{rate: rate, per: per, burst: burst, level: burst * per, at: 1}
 		now, denied := int64(1), 0
 		for range 5000 {
@@ -51,25 +51,25 @@ func TestALocalBucketIsExact(t *testing.T) {
 
 // A local window begins with the first take, or ends when the store says.
 func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
-	set := &api.SetInfo{Limits: []api.LimitInfo{{Algorithm: api.FixedWindow, Rate: 10, Per: second, Burst: 10}}}
+	set := &wire.SetInfo{Limits: []wire.LimitInfo{{Algorithm: wire.FixedWindow, Rate: 10, Per: second, Burst: 10}}}
 	table := newTestTable()
-	b := newBucket(api.FromSoft, new(fastPath), table.newState(set, nil), 1)
+	b := newBucket(wire.FromSoft, new(fastPath), table.newState(set, nil), 1)
 	drain := func(now int64) (n int64) {
 		for b.take(now, 1).Verdict == Allowed {
 			n++
 		}
 		return n
 	}
-	updateFromStore := func(now int64, v api.LimitValues) {
+	updateFromStore := func(now int64, v wire.LimitValues) {
 		state := table.newState(set, nil)
-		state.Values = []api.LimitValues{v}
+		state.Values = []wire.LimitValues{v}
 		b.drainSpent(now)
 		b.update(now, now, state)
 	}
 	start := 5 * second
 	for _, step := range []struct {
 		at, want int64
-		store    *api.LimitValues
+		store    *wire.LimitValues
 	}{
 		{at: start, want: 10},
 		{at: start + second - 1, want: 0},
@@ -77,11 +77,11 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 		{at: start + 5*second + second/2, want: 10},
 		{at: start + 6*second, want: 10}, // the windows still begin at the same times
 		// In the store, the window ends in 300 ms and has 4 tokens left.
-		{at: start + 6*second + 1, store: &api.LimitValues{Remaining: 4, ResetAfter: 300_000}, want: 4},
+		{at: start + 6*second + 1, store: &wire.LimitValues{Remaining: 4, ResetAfter: 300_000}, want: 4},
 		{at: start + 6*second + 300_000_000, want: 0},
 		{at: start + 6*second + 300_000_001, want: 10},
 		// The store's bucket is in debt, and has a token again in 1.5 seconds.
-		{at: start + 10*second, store: &api.LimitValues{RetryAfter: 1_500_000, ResetAfter: 2_500_000}, want: 0},
+		{at: start + 10*second, store: &wire.LimitValues{RetryAfter: 1_500_000, ResetAfter: 2_500_000}, want: 0},
 		{at: start + 11*second + second/2, want: 1},
 		{at: start + 12*second + second/2, want: 10},
 	} {

@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // CanDecide reports whether a lease or a soft bucket can decide op. Only the store handles these options.
-func CanDecide(op *api.Op) bool { return op.RequestID == "" && !op.Overdraw && op.Costs == "" }
+func CanDecide(op *wire.Op) bool { return op.RequestID == "" && !op.Overdraw && op.Costs == "" }
 
 // Take decides a take from a lease or a soft bucket, if [Table.Learn] has seen the key. Tokens are spent only
 // if the verdict is Allowed.
@@ -21,23 +22,23 @@ func (t *Table) Take(policy, key string, cost int64) Decision {
 }
 
 // Decide is like Take, but adds an unknown key with the given limits. A soft bucket also answers peeks.
-func (t *Table) Decide(policy string, op *api.Op, set *api.SetInfo) Decision {
-	if mode, ok := t.modeOf(set); !ok || mode == api.Strict || !CanDecide(op) {
+func (t *Table) Decide(policy string, op *wire.Op, set *wire.SetInfo) Decision {
+	if mode, ok := t.modeOf(set); !ok || mode == wire.ModeStrict || !CanDecide(op) {
 		return Decision{Verdict: Undecided}
 	}
 	now, e := t.now(), t.entries.get(policy, op.Key)
 	if e == nil {
 		e = t.add(now, policy, op.Key, set, nil)
-		if e == nil || e.mode == api.Leased { // a key's first take needs no lease; there may be no second one
+		if e == nil || e.mode == wire.ModeLeased { // a key's first take needs no lease; there may be no second one
 			return Decision{Verdict: Undecided}
 		}
 	}
 	switch {
 	case e.mode != set.Mode:
 		e.retire(now)
-	case op.Kind == api.Take:
+	case op.Kind == wire.Take:
 		return e.take(now, op.Cost)
-	case op.Kind == api.Peek && e.mode == api.Soft:
+	case op.Kind == wire.Peek && e.mode == wire.ModeSoft:
 		return e.soft.peek(now, op.Cost)
 	}
 	return Decision{Verdict: Undecided}
@@ -69,13 +70,13 @@ func (t *Table) Await(ctx context.Context, d Decision, cost int64) (Decision, er
 
 // ApplyFailureRule decides a take or a peek by the policy's on_unavailable. outage is how long the store has
 // been unresponsive. If the verdict is Undecided, the operation must fail.
-func (t *Table) ApplyFailureRule(policy string, op *api.Op, set *api.SetInfo, outage time.Duration) Decision {
+func (t *Table) ApplyFailureRule(policy string, op *wire.Op, set *wire.SetInfo, outage time.Duration) Decision {
 	expired := set.UnavailableFor > 0 && int64(outage) >= fromMillis(set.UnavailableFor)
 	switch {
-	case set.Unavailable == api.FailClosed, expired, op.Kind != api.Take && op.Kind != api.Peek:
+	case set.Unavailable == wire.FailClosed, expired, op.Kind != wire.Take && op.Kind != wire.Peek:
 		return Decision{Verdict: Undecided}
-	case set.Unavailable == api.FailOpen || set.Enforcement != api.Enforce:
-		return Decision{Verdict: Allowed, Source: api.FromOpen}
+	case set.Unavailable == wire.FailOpen || set.Enforcement != wire.Enforce:
+		return Decision{Verdict: Allowed, Source: wire.FromOpen}
 	}
 	now, e := t.now(), t.entries.get(policy, op.Key)
 	if e == nil {
@@ -84,7 +85,7 @@ func (t *Table) ApplyFailureRule(policy string, op *api.Op, set *api.SetInfo, ou
 	if e == nil {
 		return Decision{Verdict: Undecided}
 	}
-	if op.Kind == api.Peek {
+	if op.Kind == wire.Peek {
 		return e.localBucket(now).peek(now, op.Cost)
 	}
 	return e.localBucket(now).take(now, op.Cost)
@@ -108,13 +109,13 @@ func (t *Table) Refund(policy, key, source string, tokens int64) bool {
 
 // Learn records the store's answer to an operation that was not part of a [Request]. That is how the table
 // finds new keys and edited policies. It keeps neither set nor res, and sends nothing.
-func (t *Table) Learn(policy string, op *api.Op, set *api.SetInfo, res *api.Result) {
-	if res.Duplicate || op.Kind.OnHold() {
+func (t *Table) Learn(policy string, op *wire.Op, set *wire.SetInfo, res *wire.Result) {
+	if res.Duplicate || op.Kind.ActsOnHold() {
 		return
 	}
 	if e := t.entries.get(policy, op.Key); e != nil {
 		e.learn(t.now(), set, res)
-	} else if _, needed := t.modeOf(set); needed && op.Kind == api.Take {
+	} else if _, needed := t.modeOf(set); needed && op.Kind == wire.Take {
 		t.add(t.now(), policy, op.Key, set, res)
 	}
 }

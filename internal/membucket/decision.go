@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Verdict says what happened to a take.
@@ -22,10 +23,10 @@ type Decision struct {
 	Verdict Verdict
 
 	// For Allowed and Denied. Times are nanoseconds from now.
-	Source     uint8 // as in [api.SetInfo]. With api.FromOpen, the fields below are empty
-	Binding    int   // index in State.Set.Limits of the tightest limit
-	Remaining  int64 // whole tokens left in the bucket, as far as this process knows
-	RetryAfter int64 // 0 if allowed
+	Source     wire.Source // with wire.FromOpen, the fields below are empty
+	Binding    int         // index in State.Set.Limits of the tightest limit
+	Remaining  int64       // whole tokens left in the bucket, as far as this process knows
+	RetryAfter int64       // 0 if allowed
 	ResetAfter int64
 	State      *StoreState
 
@@ -37,21 +38,21 @@ func (d *Decision) Final() bool { return d.Verdict == Allowed || d.Verdict == De
 
 // StoreState is what the store last said about a bucket. It never changes.
 type StoreState struct {
-	Set     *api.SetInfo      // the policy
-	Values  []api.LimitValues // one per limit
-	Binding int               // index of the tightest limit
-	Commit  api.Commit        // of the store's response; zero if there has been none
-	Derived any               // the result of [Config.Derive]
+	Set     *wire.SetInfo      // the policy
+	Values  []wire.LimitValues // one per limit
+	Binding int                // index of the tightest limit
+	Commit  api.Commit         // of the store's response; zero if there has been none
+	Derived any                // the result of [Config.Derive]
 
 	minBurst int64
 }
 
 // newState copies a response from the store. If res is nil, the bucket is full.
-func (t *Table) newState(set *api.SetInfo, res *api.Result) *StoreState {
+func (t *Table) newState(set *wire.SetInfo, res *wire.Result) *StoreState {
 	s := &StoreState{Set: set.Clone(), minBurst: api.MaxCost}
 	for _, l := range set.Limits {
 		s.minBurst = min(s.minBurst, l.Burst)
-		s.Values = append(s.Values, api.LimitValues{Remaining: l.Burst})
+		s.Values = append(s.Values, wire.LimitValues{Remaining: l.Burst})
 	}
 	if res != nil {
 		s.Values, s.Binding, s.Commit = slices.Clone(res.Limits), res.Binding, res.Commit

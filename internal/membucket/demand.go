@@ -1,6 +1,9 @@
 package membucket
 
-import "github.com/rlstore/rlstore/api"
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/tokenmath"
+)
 
 // demand estimates how many tokens callers will request within the next horizon, based on roughly the
 // previous horizon.
@@ -35,6 +38,6 @@ const maxGrowth = 4
 
 // scale returns n*num/den, capped at [api.MaxCost].
 func scale(n, num, den int64) int64 {
-	tokens, _ := api.Inflow(uint64(n), uint64(den), uint64(num), 0)
+	tokens, _ := tokenmath.Inflow(uint64(n), uint64(den), uint64(num), 0)
 	return int64(min(tokens, api.MaxCost))
 }

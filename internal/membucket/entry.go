@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // entry is one key of one policy. It is safe for concurrent use.
@@ -19,7 +19,7 @@ type entry struct {
 	table       *Table
 	next        atomic.Pointer[entry] // in the same chain of the index
 	policy, key string
-	mode        uint8 // never changes; if the policy's mode does, the key gets a new entry
+	mode        wire.Mode // never changes; if the policy's mode does, the key gets a new entry
 
 	fastPath // spends from the lease or the soft bucket
 
@@ -51,9 +51,9 @@ func (e *entry) take(now, cost int64) Decision {
 		return d.decision(now, cost)
 	}
 	switch e.mode {
-	case api.Soft:
+	case wire.ModeSoft:
 		return e.takeSoft(now, cost)
-	case api.Leased:
+	case wire.ModeLeased:
 		return e.takeLeased(now, cost)
 	}
 	return Decision{Verdict: Undecided}
@@ -65,7 +65,7 @@ func (e *entry) localBucket(now int64) *bucket {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.local == nil {
-		e.local = newBucket(api.FromLocal, new(fastPath), e.state, now)
+		e.local = newBucket(wire.FromLocal, new(fastPath), e.state, now)
 	}
 	e.usedAt = now
 	return e.local
@@ -75,9 +75,9 @@ func (e *entry) localBucket(now int64) *bucket {
 // false if it is too late; in that case, send the refund to the store.
 func (e *entry) refund(now, tokens int64) bool {
 	switch e.mode {
-	case api.Soft:
+	case wire.ModeSoft:
 		return e.soft.refund(now, tokens)
-	case api.Leased:
+	case wire.ModeLeased:
 		p := e.pot.Load()
 		return p != nil && now < p.until && p.refund(tokens)
 	}
@@ -85,7 +85,7 @@ func (e *entry) refund(now, tokens int64) bool {
 }
 
 // learn implements [Table.Learn].
-func (e *entry) learn(now int64, set *api.SetInfo, res *api.Result) {
+func (e *entry) learn(now int64, set *wire.SetInfo, res *wire.Result) {
 	if !e.matchesPolicy(set) {
 		e.retire(now)
 		return
@@ -93,7 +93,7 @@ func (e *entry) learn(now int64, set *api.SetInfo, res *api.Result) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.usedAt = now
-	if e.mode == api.Strict { // other modes learn from their own requests
+	if e.mode == wire.ModeStrict { // other modes learn from their own requests
 		e.update(now, e.table.newState(set, res))
 	}
 }
@@ -111,7 +111,7 @@ func (e *entry) retire(now int64) {
 }
 
 // matchesPolicy reports whether the entry is still valid for the policy that set describes.
-func (e *entry) matchesPolicy(set *api.SetInfo) bool {
+func (e *entry) matchesPolicy(set *wire.SetInfo) bool {
 	mode, ok := e.table.modeOf(set)
 	return ok && mode == e.mode
 }
@@ -119,11 +119,11 @@ func (e *entry) matchesPolicy(set *api.SetInfo) bool {
 // update stores what the store said. e.mu is held.
 func (e *entry) update(now int64, state *StoreState) {
 	e.state = state
-	if state.Set.Unavailable != api.FailLocal {
+	if state.Set.Unavailable != wire.FailLocal {
 		return
 	}
 	if e.local == nil {
-		e.local = newBucket(api.FromLocal, new(fastPath), state, now)
+		e.local = newBucket(wire.FromLocal, new(fastPath), state, now)
 	}
 	e.local.drainSpent(now) // the store never charges it
 	e.local.update(now, now, state)
@@ -139,9 +139,9 @@ func (e *entry) check(now int64) int64 {
 	case e.ending:
 		e.end(now)
 		return 0
-	case e.mode == api.Leased:
+	case e.mode == wire.ModeLeased:
 		return e.checkLeased(now)
-	case e.mode == api.Soft:
+	case e.mode == wire.ModeSoft:
 		return e.checkSoft(now)
 	case now-e.usedAt >= localInterval && e.localFullAt(now) <= now:
 		e.end(now)
@@ -166,9 +166,9 @@ func (e *entry) end(now int64) {
 	}
 	e.ending, e.ended = true, true
 	switch e.mode {
-	case api.Leased:
+	case wire.ModeLeased:
 		e.endLeased(now)
-	case api.Soft:
+	case wire.ModeSoft:
 		e.endSoft(now)
 	}
 	e.table.remove(e)

@@ -3,7 +3,7 @@ package membucket
 import (
 	"sync/atomic"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // fastPath decides most takes without a lock: from the pot or from a cached denial. Either field may be nil.
@@ -41,7 +41,7 @@ type pot struct {
 	renewed atomic.Bool  // the next lease was requested, because this one runs low
 
 	// These never change.
-	source     uint8
+	source     wire.Source
 	until      int64 // when the pot expires
 	granted    int64 // tokens at the start
 	renewBelow int64 // with fewer tokens left, the next lease is requested
@@ -55,7 +55,7 @@ type pot struct {
 	resetAt, perToken int64
 
 	// Only for a lease.
-	id          api.HoldID
+	id          wire.HoldID
 	requestedAt int64
 
 	counted int64 // spent tokens already added to the demand; guarded by entry.mu
@@ -109,7 +109,7 @@ func (p *pot) allowed(now, left int64) Decision {
 type denial struct {
 	minCost, maxCost int64
 
-	source   uint8
+	source   wire.Source
 	until    int64
 	retryAt  int64 // when a take of minCost may succeed
 	perToken int64 // how much longer to wait for each additional token

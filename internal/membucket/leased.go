@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // In leased mode, the pot of the entry's fast path holds the tokens of a lease.
@@ -29,7 +29,7 @@ type leasedState struct {
 
 // endedLease is a lease that this process no longer spends from.
 type endedLease struct {
-	id      api.HoldID
+	id      wire.HoldID
 	spent   int64
 	expires int64 // when to stop reporting it: after twice the TTL, because the store may have granted it late
 }
@@ -100,9 +100,9 @@ func (e *entry) requestLease(now, need int64) {
 	want := min(max(need, e.demand.forecast(now, e.quarterTTL())), e.state.minBurst)
 	r := e.newRequest(now, e.drainUnreported(now))
 	r.need = need
-	r.Ops = append(r.Ops, api.Op{
-		Kind: api.Lease, Key: e.key, Cost: want,
-		Hold: &api.Hold{ID: e.table.newID(e.key), TTL: e.state.Set.LeaseTTL, Need: need},
+	r.Ops = append(r.Ops, wire.Op{
+		Kind: wire.Lease, Key: e.key, Cost: want,
+		Hold: &wire.Hold{ID: e.table.newID(e.key), TTL: e.state.Set.LeaseTTL, Need: need},
 	})
 	e.queuePending(r)
 }
@@ -127,7 +127,7 @@ func (e *entry) reportEnded(now int64) {
 // closeLease ends the current lease, if there is one. e.mu is held.
 func (e *entry) closeLease(now int64) {
 	p := e.pot.Load()
-	if p == nil || e.mode != api.Leased {
+	if p == nil || e.mode != wire.ModeLeased {
 		return
 	}
 	e.countDemand(now, 0)
@@ -171,7 +171,7 @@ func (e *entry) startLease(now int64, r *Request, until int64) {
 	e.closeLease(now)
 	v := r.state.Values[r.state.Binding]
 	p := &pot{
-		source: api.FromLease, id: r.Ops[r.leaseOrSync].Hold.ID, requestedAt: r.createdAt, until: until,
+		source: wire.FromLease, id: r.Ops[r.leaseOrSync].Hold.ID, requestedAt: r.createdAt, until: until,
 		granted: r.granted, renewBelow: r.granted / 4, extra: v.Remaining,
 		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfter),
 	}
@@ -186,7 +186,7 @@ func (e *entry) cacheDenial(now int64, r *Request) {
 	v := r.state.Values[r.state.Binding]
 	retry := max(1, fromMicros(v.RetryAfter))
 	e.denial.Store(&denial{
-		source: api.FromLease, minCost: r.need, maxCost: r.state.minBurst,
+		source: wire.FromLease, minCost: r.need, maxCost: r.state.minBurst,
 		state: r.state, binding: r.state.Binding, left: v.Remaining,
 		perToken: perToken(&r.state.Set.Limits[r.state.Binding]),
 		retryAt:  now + retry, until: now + min(retry, maxDenialAge),
@@ -236,9 +236,9 @@ func (e *entry) endLeased(now int64) {
 }
 
 // newID returns a new id for a lease on key.
-func (t *Table) newID(key string) api.HoldID {
+func (t *Table) newID(key string) wire.HoldID {
 	var random [14]byte
 	binary.LittleEndian.PutUint64(random[:], t.cfg.Random())
 	binary.LittleEndian.PutUint64(random[6:], t.cfg.Random())
-	return api.NewHoldID(key, random)
+	return wire.NewHoldID(key, random)
 }

@@ -5,13 +5,13 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
-func leasedSet(rate, burst int64) api.SetInfo {
-	return api.SetInfo{Policy: "p", Revision: 1, Mode: api.Leased, LeaseTTL: 2000,
-		Limits: []api.LimitInfo{{Name: "l", Rate: rate, Per: second, Burst: burst}}}
+func leasedSet(rate, burst int64) wire.SetInfo {
+	return wire.SetInfo{Policy: "p", Revision: 1, Mode: wire.ModeLeased, LeaseTTL: 2000,
+		Limits: []wire.LimitInfo{{Name: "l", Rate: rate, Per: second, Burst: burst}}}
 }
 
 // Hundreds of processes take leases on one bucket. Their clocks drift; they crash, lose their
@@ -88,16 +88,16 @@ func startWorkload(w *world, p *peer, rng *rand.Rand) {
 }
 
 // grant answers a request with a lease of up to limit tokens.
-func grant(t *testing.T, set *api.SetInfo, r *Request, limit int64) (granted int64) {
+func grant(t *testing.T, set *wire.SetInfo, r *Request, limit int64) (granted int64) {
 	t.Helper()
 	for i := range r.Ops {
 		op := &r.Ops[i]
-		res := &api.Result{Status: api.StatusSettled, Hold: &api.HoldOutcome{}}
-		if op.Kind == api.Lease {
+		res := &wire.Result{Status: wire.StatusSettled, Hold: &wire.HoldOutcome{}}
+		if op.Kind == wire.Lease {
 			granted = max(op.Hold.Need, min(op.Cost, limit))
-			res = &api.Result{
-				Status: api.StatusLeased, Limits: []api.LimitValues{{Remaining: 50, ResetAfter: 1000}},
-				Hold: &api.HoldOutcome{ID: op.Hold.ID, Granted: granted},
+			res = &wire.Result{
+				Status: wire.StatusLeased, Limits: []wire.LimitValues{{Remaining: 50, ResetAfter: 1000}},
+				Hold: &wire.HoldOutcome{ID: op.Hold.ID, Granted: granted},
 			}
 		}
 		r.Result(i, set, res)
@@ -123,7 +123,7 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 		if got := e.take(at, 1).Verdict == Allowed; got == late {
 			t.Errorf("late=%v, allowed=%v; want only a timely lease to be spent", late, got)
 		}
-		if late && (len(table.sent) < 2 || table.sent[1].Ops[0].Kind != api.Settle || table.sent[1].Ops[0].Cost != 0) {
+		if late && (len(table.sent) < 2 || table.sent[1].Ops[0].Kind != wire.Settle || table.sent[1].Ops[0].Cost != 0) {
 			t.Error("the late lease was not returned")
 		}
 	}
@@ -138,7 +138,7 @@ func TestADenialIsRemembered(t *testing.T) {
 		t.Helper()
 		r := table.at(now).sent[len(table.sent)-1]
 		r.Result(len(r.Ops)-1, &set,
-			&api.Result{Status: api.StatusDenied, Limits: []api.LimitValues{{RetryAfter: retry, ResetAfter: retry}}})
+			&wire.Result{Status: wire.StatusDenied, Limits: []wire.LimitValues{{RetryAfter: retry, ResetAfter: retry}}})
 		r.End(nil)
 	}
 	e := table.add(1, "p", "k", &set, nil)

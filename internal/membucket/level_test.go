@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A level computed from an answer of the store is never fuller than the store's bucket, even
@@ -14,11 +14,11 @@ func TestALevelFromTheStoreIsNeverTooFull(t *testing.T) {
 	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
-		l := api.LimitInfo{Rate: 1 + rng.Int64N(1_000_000), Per: 1_000_000 + rng.Int64N(1000*second), Burst: 1 + rng.Int64N(1_000_000)}
-		s := newModelStore(t, api.SetInfo{Limits: []api.LimitInfo{l}})
+		l := wire.LimitInfo{Rate: 1 + rng.Int64N(1_000_000), Per: 1_000_000 + rng.Int64N(1000*second), Burst: 1 + rng.Int64N(1_000_000)}
+		s := newModelStore(t, wire.SetInfo{Limits: []wire.LimitInfo{l}})
 		s.level -= rng.Int64N(2*l.Burst+1)*l.Per + rng.Int64N(l.Per)
 		full := s.level
-		v := api.LimitValues{Remaining: max(0, s.level/s.per), RetryAfter: s.microsUntil(1), ResetAfter: s.microsUntil(l.Burst)}
+		v := wire.LimitValues{Remaining: max(0, s.level/s.per), RetryAfter: s.microsUntil(1), ResetAfter: s.microsUntil(l.Burst)}
 		var got level
 		got.setTo(&l, 1, v)
 		units := got.tokens*l.Per + int64(got.frac)

@@ -6,18 +6,19 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // modelStore is a model of the store with one key and one token bucket. Its level is exact: it
 // counts tokens times per.
 type modelStore struct {
 	t           *testing.T
-	set         api.SetInfo
+	set         wire.SetInfo
 	rate, per   int64
 	burst       int64
 	at, level   int64 // syncs can make level negative
 	index       uint64
-	leases      map[api.HoldID]*modelLease
+	leases      map[wire.HoldID]*modelLease
 	byIndex     map[uint64]*modelLease
 	charged     int64 // tokens of all leases so far
 	spent       int64 // as reported by the holders
@@ -35,11 +36,11 @@ type modelLease struct {
 	admitted         int64
 }
 
-func newModelStore(t *testing.T, set api.SetInfo) *modelStore {
+func newModelStore(t *testing.T, set wire.SetInfo) *modelStore {
 	l := set.Limits[0]
 	return &modelStore{
 		t: t, set: set, rate: l.Rate, per: l.Per, burst: l.Burst, level: l.Burst * l.Per,
-		leases: map[api.HoldID]*modelLease{}, byIndex: map[uint64]*modelLease{},
+		leases: map[wire.HoldID]*modelLease{}, byIndex: map[uint64]*modelLease{},
 	}
 }
 
@@ -47,7 +48,7 @@ func newModelStore(t *testing.T, set api.SetInfo) *modelStore {
 // against the burst until then.
 func (s *modelStore) advance(now int64) {
 	for now >= s.nextExpiry {
-		var first api.HoldID
+		var first wire.HoldID
 		s.nextExpiry = math.MaxInt64
 		for id, l := range s.leases {
 			if l.expires < s.nextExpiry || l.expires == s.nextExpiry && slices.Compare(id[:], first[:]) < 0 {
@@ -70,25 +71,25 @@ func (s *modelStore) refill(now int64) {
 }
 
 // apply applies one operation and returns the answer.
-func (s *modelStore) apply(now int64, op *api.Op) *api.Result {
+func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 	s.index++
 	s.advance(now)
-	res := &api.Result{Commit: api.Commit{Index: s.index}}
+	res := &wire.Result{Commit: api.Commit{Index: s.index}}
 	cost, have := op.Cost, s.level/s.per
 	if s.level < 0 {
 		have = 0
 	}
 	switch op.Kind {
-	case api.Take:
-		res.Status = api.StatusDenied
+	case wire.Take:
+		res.Status = wire.StatusDenied
 		if have >= cost {
-			res.Status = api.StatusAllowed
+			res.Status = wire.StatusAllowed
 			s.level -= cost * s.per
 			cost = 0
 		}
-	case api.Lease:
+	case wire.Lease:
 		cost = op.Hold.Need
-		res.Status = api.StatusDenied
+		res.Status = wire.StatusDenied
 		if have >= cost {
 			granted := max(cost, min(op.Cost, have/int64(len(s.leases)+2)))
 			l := &modelLease{granted: granted, expires: now + op.Hold.TTL*1_000_000}
@@ -97,13 +98,13 @@ func (s *modelStore) apply(now int64, op *api.Op) *api.Result {
 			s.level -= granted * s.per
 			s.charged += granted
 			s.outstanding += granted
-			res.Status, res.Hold = api.StatusLeased, &api.HoldOutcome{ID: op.Hold.ID, Granted: granted}
+			res.Status, res.Hold = wire.StatusLeased, &wire.HoldOutcome{ID: op.Hold.ID, Granted: granted}
 			cost = 0
 		}
-	case api.Settle:
+	case wire.Settle:
 		l := s.leases[op.Hold.ID]
 		if l == nil {
-			res.Status, res.Code = api.StatusError, api.NotFound
+			res.Status, res.Code = wire.StatusError, api.NotFound
 			return res
 		}
 		if op.Cost != l.admitted {
@@ -115,21 +116,21 @@ func (s *modelStore) apply(now int64, op *api.Op) *api.Result {
 		s.spent += op.Cost
 		s.returned += l.granted - op.Cost
 		s.level = min(s.level+(l.granted-op.Cost)*s.per, (s.burst-s.outstanding)*s.per)
-		res.Status, res.Hold = api.StatusSettled, &api.HoldOutcome{Committed: op.Cost, Refunded: l.granted - op.Cost}
+		res.Status, res.Hold = wire.StatusSettled, &wire.HoldOutcome{Committed: op.Cost, Refunded: l.granted - op.Cost}
 		return res
-	case api.Sync:
-		res.Status = api.StatusState
+	case wire.Sync:
+		res.Status = wire.StatusState
 		s.synced += cost
 		s.level -= cost * s.per
 		cost = 1
 	}
 	s.checkBalance()
-	res.Limits = []api.LimitValues{{
+	res.Limits = []wire.LimitValues{{
 		Remaining: max(0, s.level/s.per), ResetAfter: s.microsUntil(s.burst),
 	}}
 	if cost > 0 {
 		res.Limits[0].RetryAfter = s.microsUntil(cost)
-		if op.Kind != api.Sync && cost > s.burst-s.outstanding {
+		if op.Kind != wire.Sync && cost > s.burst-s.outstanding {
 			res.Limits[0].RetryAfter = uint64(second / 1000) // leases have to end first
 		}
 	}

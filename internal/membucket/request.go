@@ -3,7 +3,7 @@ package membucket
 import (
 	"context"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Request asks the store to apply operations on one key: in this order, in one batch.
@@ -13,7 +13,7 @@ import (
 // got no answer.
 type Request struct {
 	Policy, Key string
-	Ops         []api.Op
+	Ops         []wire.Op
 
 	entry       *entry
 	createdAt   int64
@@ -36,7 +36,7 @@ func (e *entry) newRequest(now int64, ended []endedLease) *Request {
 	e.table.countRequests(1)
 	r := &Request{Policy: e.policy, Key: e.key, entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{})}
 	for _, l := range ended {
-		r.Ops = append(r.Ops, api.Op{Kind: api.Settle, Cost: l.spent, Hold: &api.Hold{ID: l.id}})
+		r.Ops = append(r.Ops, wire.Op{Kind: wire.Settle, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
 	}
 	return r
 }
@@ -52,18 +52,18 @@ func (e *entry) queuePending(r *Request) {
 // Result records the final result of operation i: the store applied it, or rejected it in a
 // way that a retry would not change. set describes the policy and may be nil. Result keeps
 // neither set nor res. Calls must not overlap.
-func (r *Request) Result(i int, set *api.SetInfo, res *api.Result) {
+func (r *Request) Result(i int, set *wire.SetInfo, res *wire.Result) {
 	r.answered[i] = true
 	switch {
-	case r.Ops[i].Kind == api.Settle:
+	case r.Ops[i].Kind == wire.Settle:
 		if res.Hold != nil {
 			r.entry.table.stats.returned.add(res.Hold.Refunded)
 		}
-	case res.Status == api.StatusError || set == nil || len(set.Limits) == 0:
+	case res.Status == wire.StatusError || set == nil || len(set.Limits) == 0:
 		r.rejected = true
 	default:
 		r.state = r.entry.table.newState(set, res)
-		if res.Status == api.StatusLeased && res.Hold != nil {
+		if res.Status == wire.StatusLeased && res.Hold != nil {
 			r.granted = res.Hold.Granted
 		}
 	}
@@ -86,7 +86,7 @@ func (r *Request) End(err error) {
 	switch {
 	case r.leaseOrSync < 0:
 		e.reporting--
-	case r.Ops[r.leaseOrSync].Kind == api.Sync:
+	case r.Ops[r.leaseOrSync].Kind == wire.Sync:
 		e.pending = nil
 		e.handleSyncResult(now, r)
 	default:

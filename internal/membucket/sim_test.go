@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 var errLost = errors.New("lost")
@@ -30,7 +30,7 @@ type event struct {
 	do func()
 }
 
-func newWorld(t *testing.T, seed uint64, set api.SetInfo) *world {
+func newWorld(t *testing.T, seed uint64, set wire.SetInfo) *world {
 	l := set.Limits[0]
 	return &world{
 		rng: rand.New(rand.NewPCG(seed, 1)), store: newModelStore(t, set),
@@ -120,7 +120,7 @@ func (p *peer) lost() bool { return p.partitioned || p.lossy && p.w.rng.IntN(10)
 // send delivers a request and its answer. Either may get lost; then the request times out.
 func (p *peer) send(req *Request) {
 	ended := false
-	end := func(results []*api.Result) {
+	end := func(results []*wire.Result) {
 		if p.dead || ended {
 			return
 		}
@@ -136,7 +136,7 @@ func (p *peer) send(req *Request) {
 		return
 	}
 	p.w.after(p.latency(), func() {
-		var results []*api.Result
+		var results []*wire.Result
 		for i := range req.Ops {
 			results = append(results, p.w.store.apply(p.w.now, &req.Ops[i]))
 		}
@@ -185,10 +185,10 @@ func (p *peer) try(w *waiter) {
 	if p.lost() {
 		return
 	}
-	op := &api.Op{Kind: api.Take, Key: "k", Cost: w.cost}
+	op := &wire.Op{Kind: wire.Take, Key: "k", Cost: w.cost}
 	p.w.after(p.latency(), func() {
 		res := p.w.store.apply(p.w.now, op)
-		if res.Status == api.StatusAllowed {
+		if res.Status == wire.StatusAllowed {
 			p.w.meter.admit(p.w.now, op.Cost)
 		}
 		p.w.after(p.latency(), func() {
@@ -207,7 +207,7 @@ func (p *peer) admit(d Decision, cost int64) {
 	w := p.w
 	w.meter.admit(w.now, cost)
 	p.spent += cost
-	if w.store.set.Mode != api.Leased {
+	if w.store.set.Mode != wire.ModeLeased {
 		return
 	}
 	l := w.store.byIndex[d.State.Commit.Index]

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // In soft mode, a bucket in this process decides takes. A periodic sync charges the spent tokens to the
@@ -95,7 +96,7 @@ func (e *entry) sync(now, spent int64) {
 	// An operation charges at most [api.MaxCost].
 	for {
 		n := min(spent, api.MaxCost)
-		r.Ops = append(r.Ops, api.Op{Kind: api.Sync, Key: e.key, Cost: n, Instance: e.table.instance})
+		r.Ops = append(r.Ops, wire.Op{Kind: wire.Sync, Key: e.key, Cost: n, Instance: e.table.instance})
 		spent -= n
 		if spent == 0 {
 			break

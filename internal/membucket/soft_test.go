@@ -6,17 +6,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const syncEvery = second
 
-func softSet(rate, burst int64) api.SetInfo {
-	return api.SetInfo{Policy: "p", Revision: 1, Mode: api.Soft,
+func softSet(rate, burst int64) wire.SetInfo {
+	return wire.SetInfo{Policy: "p", Revision: 1, Mode: wire.ModeSoft,
 		// An answer that takes longer than 100 ms counts as lost.
 		SyncInterval: (syncEvery - 100_000_000) / 1_000_000,
-		Limits:       []api.LimitInfo{{Name: "l", Rate: rate, Per: second, Burst: burst}}}
+		Limits:       []wire.LimitInfo{{Name: "l", Rate: rate, Per: second, Burst: burst}}}
 }
 
 // maxExcess returns by how much the instances may exceed a limit.
@@ -111,7 +111,7 @@ func TestADebtIsPaidBeforeAnythingIsAdmitted(t *testing.T) {
 	w := newWorld(t, 1, softSet(10, 20))
 	p := w.newPeer()
 	p.createEntry()
-	w.store.apply(0, &api.Op{Kind: api.Sync, Key: "k", Cost: 70}) // by others; the level is now -50
+	w.store.apply(0, &wire.Op{Kind: wire.Sync, Key: "k", Cost: 70}) // by others; the level is now -50
 	w.after(0, func() { p.take(1) })
 	w.run(2 * second)
 	for ; w.now < 10*second; w.run(w.now + second/10) {
@@ -143,7 +143,7 @@ func TestClosingDuringASyncChargesEverything(t *testing.T) {
 		}
 		want := int64(51)
 		if !lost {
-			table.sent[0].Result(0, &set, &api.Result{Status: api.StatusState, Limits: make([]api.LimitValues, 1)})
+			table.sent[0].Result(0, &set, &wire.Result{Status: wire.StatusState, Limits: make([]wire.LimitValues, 1)})
 			want = 50
 		}
 		table.sent[0].End(errLost)

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Config configures a table. Clock and Send are required.
@@ -68,21 +68,21 @@ func (t *Table) Len() int { return int(t.entries.count.Load()) }
 
 // modeOf returns the mode of a policy's entries, or false if it needs none. A strict policy needs them only
 // for the "local" failure rule.
-func (t *Table) modeOf(set *api.SetInfo) (mode uint8, ok bool) {
-	fromMemory := set.Mode == api.Leased && set.LeaseTTL > 0 || set.Mode == api.Soft && set.SyncInterval > 0
+func (t *Table) modeOf(set *wire.SetInfo) (mode wire.Mode, ok bool) {
+	fromMemory := set.Mode == wire.ModeLeased && set.LeaseTTL > 0 || set.Mode == wire.ModeSoft && set.SyncInterval > 0
 	switch {
-	case len(set.Limits) == 0 || set.Enforcement != api.Enforce:
+	case len(set.Limits) == 0 || set.Enforcement != wire.Enforce:
 		return 0, false
 	case fromMemory && !t.drained.Load():
 		return set.Mode, true
 	}
-	return api.Strict, set.Unavailable == api.FailLocal
+	return wire.ModeStrict, set.Unavailable == wire.FailLocal
 }
 
 // add returns the entry of a key, and creates it if needed. res is the store's last answer for the key. If it
 // is nil, a new bucket counts as full until the store answers. add returns nil if the policy needs no entry,
 // or if the table is full or closed.
-func (t *Table) add(now int64, policy, key string, set *api.SetInfo, res *api.Result) *entry {
+func (t *Table) add(now int64, policy, key string, set *wire.SetInfo, res *wire.Result) *entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.entries.get(policy, key); e != nil {
@@ -98,11 +98,11 @@ func (t *Table) add(now int64, policy, key string, set *api.SetInfo, res *api.Re
 	}
 	firstCheck := now + localInterval
 	switch mode {
-	case api.Leased:
+	case wire.ModeLeased:
 		e.demand.add(now, e.quarterTTL(), 1)
 		firstCheck = now + e.quarterTTL()
-	case api.Soft:
-		e.soft = newBucket(api.FromSoft, &e.fastPath, e.state, now)
+	case wire.ModeSoft:
+		e.soft = newBucket(wire.FromSoft, &e.fastPath, e.state, now)
 		if res != nil {
 			e.soft.update(now, now, e.state)
 		}

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // testTable is a table whose requests nobody answers. Its clock moves only with at, and has no timers.
@@ -41,7 +41,7 @@ func noWait() context.Context {
 	return ctx
 }
 
-func takeOp(cost int64) *api.Op { return &api.Op{Kind: api.Take, Key: "k", Cost: cost} }
+func takeOp(cost int64) *wire.Op { return &wire.Op{Kind: wire.Take, Key: "k", Cost: cost} }
 
 func TestAFullTableRejectsNewKeys(t *testing.T) {
 	table, set := newTestTable(), softSet(10, 10)
@@ -59,11 +59,11 @@ func TestAFullTableRejectsNewKeys(t *testing.T) {
 // The store decides takes of strict policies, and of those that are not enforced.
 func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
 	table := newTestTable()
-	for name, change := range map[string]func(*api.SetInfo){
-		"strict": func(s *api.SetInfo) { s.Mode = api.Strict },
-		"shadow": func(s *api.SetInfo) { s.Enforcement = api.Shadow },
-		"off":    func(s *api.SetInfo) { s.Enforcement = api.Off },
-		"empty":  func(s *api.SetInfo) { s.Limits = nil },
+	for name, change := range map[string]func(*wire.SetInfo){
+		"strict": func(s *wire.SetInfo) { s.Mode = wire.ModeStrict },
+		"shadow": func(s *wire.SetInfo) { s.Enforcement = wire.Shadow },
+		"off":    func(s *wire.SetInfo) { s.Enforcement = wire.Off },
+		"empty":  func(s *wire.SetInfo) { s.Limits = nil },
 	} {
 		set := leasedSet(10, 10)
 		change(&set)

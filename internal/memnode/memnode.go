@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const (
@@ -143,7 +144,7 @@ func (n *Node) Forward(context.Context, string, uint32, []byte) ([]byte, error) 
 	return nil, errors.ErrUnsupported // this node leads all shards
 }
 
-func (n *Node) StalePeek(shard uint32, op api.Op, set *policy.Set) ([]byte, time.Duration, error) {
+func (n *Node) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
 	return n.shards[shard-1].StalePeek(op, set), 0, nil
 }
 

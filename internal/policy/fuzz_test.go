@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func FuzzParse(f *testing.F) {
@@ -58,8 +59,8 @@ func FuzzParseInline(f *testing.F) {
 			}
 			return
 		}
-		again, rest, err := api.CutSetInfo(set.Encoded)
-		if err != nil || len(rest) != 0 || !bytes.Equal(api.AppendSetInfo(nil, &again), set.Encoded) {
+		again, rest, err := wire.CutSetInfo(set.Encoded)
+		if err != nil || len(rest) != 0 || !bytes.Equal(wire.AppendSetInfo(nil, &again), set.Encoded) {
 			t.Fatalf("the encoding %x does not decode to the same limits: %v", set.Encoded, err)
 		}
 		if CheckName(set.Policy) == nil || set.Revision != 0 || len(set.Limits) == 0 {
@@ -67,8 +68,8 @@ func FuzzParseInline(f *testing.F) {
 		}
 		for _, l := range set.Limits {
 			rated := l.Rate >= 1 && l.Rate <= api.MaxCost &&
-				(l.Per >= int64(minPer) && l.Per <= int64(maxPer) || l.Algorithm == api.FixedWindow && l.Per == 0)
-			if rated == (l.Algorithm == api.Concurrency) || l.Burst < 1 || l.Burst > api.MaxCost || l.Algorithm > api.Concurrency {
+				(l.Per >= int64(minPer) && l.Per <= int64(maxPer) || l.Algorithm == wire.FixedWindow && l.Per == 0)
+			if rated == (l.Algorithm == wire.Concurrency) || l.Burst < 1 || l.Burst > api.MaxCost || l.Algorithm > wire.Concurrency {
 				t.Fatalf("out of bounds: %+v", l)
 			}
 		}

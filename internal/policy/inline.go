@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // ParseInline resolves limits that are part of a request: a JSON array with the same rules as
@@ -54,18 +55,18 @@ func inlineName(limits []api.Limit) string {
 	return "inline:" + strings.Join(parts, ",")
 }
 
-// ParseExternal returns the limits for a name that [api.External] made.
+// ParseExternal returns the limits for a name that [wire.External] made.
 func ParseExternal(name string) (*Set, error) {
-	info := api.SetInfo{Limits: []api.LimitInfo{{Name: "limit"}}}
+	info := wire.SetInfo{Limits: []wire.LimitInfo{{Name: "limit"}}}
 	l := &info.Limits[0]
 	_, err := fmt.Sscan(name, &info.Policy, &l.Algorithm, &l.Rate, &l.Per, &l.Burst)
 	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost
 	periodOK := l.Per >= int64(minPer) && l.Per <= int64(maxPer)
-	if err != nil || l.Algorithm > api.FixedWindow || !amountsOK || !periodOK {
+	if err != nil || l.Algorithm > wire.FixedWindow || !amountsOK || !periodOK {
 		return nil, api.NewProblem(api.InvalidRequest, "the rate and the burst must be 1 to %d, and the period 1 ms to 366 days",
 			api.MaxCost)
 	}
-	if l.Algorithm == api.FixedWindow && l.Per > int64(day) {
+	if l.Algorithm == wire.FixedWindow && l.Per > int64(day) {
 		// Envoy counts windows from 1970-01-01, four days before the Monday where our calendar starts.
 		info.Zone = []api.ZoneShift{{0, 4 * 24 * 3600}}
 	}

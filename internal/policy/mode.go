@@ -10,6 +10,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Bounds of fields that belong to a mode or to on_unavailable.
@@ -140,10 +142,10 @@ func (c *checker) readHotKeys(n *yaml.Node, path string) []string {
 // SoftBound returns how far this many instances can exceed a soft limit in any interval, in tokens.
 // An instance learns of the others' spending within two syncs. Until then, all instances but one may
 // overspend by the burst and, for a token bucket, by the refill. The result is capped at [math.MaxInt64].
-func SoftBound(l *api.LimitInfo, syncInterval time.Duration, instances int) int64 {
+func SoftBound(l *wire.LimitInfo, syncInterval time.Duration, instances int) int64 {
 	each := uint64(l.Burst)
-	if l.Algorithm == api.TokenBucket {
-		tokens, _ := api.Inflow(uint64(l.Rate), uint64(l.Per), 2*uint64(syncInterval), uint64(l.Per)-1) // rounded up
+	if l.Algorithm == wire.TokenBucket {
+		tokens, _ := tokenmath.Inflow(uint64(l.Rate), uint64(l.Per), 2*uint64(syncInterval), uint64(l.Per)-1) // rounded up
 		each += min(tokens, math.MaxInt64-api.MaxCost)
 	}
 	high, low := bits.Mul64(each, uint64(max(0, instances-1)))

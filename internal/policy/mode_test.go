@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func mustParse(t *testing.T, doc string) *api.Policy {
@@ -20,17 +21,18 @@ func mustParse(t *testing.T, doc string) *api.Policy {
 func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 	const limits = "name: a\nlimits: [{rate: 5, per: 1m}]\n"
 	type numbers struct {
-		mode, unavailable uint8
+		mode              wire.Mode
+		unavailable       wire.FailureRule
 		ttl, sync, atMost int64
 		hot               bool
 	}
 	for doc, want := range map[string]numbers{
 		limits: {},
 		limits + "mode: leased\non_unavailable: open": {
-			mode: api.Leased, ttl: 5000, unavailable: api.FailOpen,
+			mode: wire.ModeLeased, ttl: 5000, unavailable: wire.FailOpen,
 		},
 		limits + "mode: soft\nsync_interval: 250ms\non_unavailable: local\non_unavailable_for: 1m": {
-			mode: api.Soft, sync: 250, unavailable: api.FailLocal, atMost: 60000,
+			mode: wire.ModeSoft, sync: 250, unavailable: wire.FailLocal, atMost: 60000,
 		},
 		limits + "mode: auto\nlease_ttl: 2s\nhot_keys: [x]": {hot: true},
 	} {
@@ -39,7 +41,7 @@ func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 		if got != want {
 			t.Errorf("%s\ngot  %+v\nwant %+v", doc, got, want)
 		}
-		if want.hot && (s.Hot.Mode != api.Leased || s.Hot.LeaseTTL != 2000 || !s.HotKeys["x"] || s.HotKeys["y"]) {
+		if want.hot && (s.Hot.Mode != wire.ModeLeased || s.Hot.LeaseTTL != 2000 || !s.HotKeys["x"] || s.HotKeys["y"]) {
 			t.Errorf("the set of hot keys is %+v; listed are %v", s.Hot.SetInfo, s.HotKeys)
 		}
 	}
@@ -57,21 +59,21 @@ func TestOverridesWithConcurrencyLimitsIgnoreTheMode(t *testing.T) {
 		p := mustParse(t, "name: a\nlimits: [{rate: 5, per: 1m}]\non_unavailable: open\nmode: "+mode)
 		p.Limits = []api.Limit{{Name: "c", Algorithm: concurrency, Max: 3}}
 		s := Resolve(p)
-		if s.Mode != api.Strict || s.Unavailable != api.FailClosed || s.Hot != nil {
+		if s.Mode != wire.ModeStrict || s.Unavailable != wire.FailClosed || s.Hot != nil {
 			t.Errorf("%s: got %+v, want strict and closed", mode, s.SetInfo)
 		}
 		p.Limits = []api.Limit{{Name: "d", Algorithm: tokenBucket, Rate: 1, Per: minute, Burst: 1}}
 		s = Resolve(p)
-		if s.Unavailable != api.FailOpen {
+		if s.Unavailable != wire.FailOpen {
 			t.Errorf("%s: an override lost on_unavailable: %+v", mode, s.SetInfo)
 		}
 	}
 }
 
 func TestSoftBoundGrowsWithInstancesAndSyncInterval(t *testing.T) {
-	bucket := api.LimitInfo{Rate: 10, Per: int64(time.Second), Burst: 100}
+	bucket := wire.LimitInfo{Rate: 10, Per: int64(time.Second), Burst: 100}
 	for _, c := range []struct {
-		limit     api.LimitInfo
+		limit     wire.LimitInfo
 		sync      time.Duration
 		instances int
 		want      int64
@@ -80,8 +82,8 @@ func TestSoftBoundGrowsWithInstancesAndSyncInterval(t *testing.T) {
 		{bucket, time.Second, 0, 0},
 		{bucket, time.Second, 3, 2 * (100 + 20)},
 		{bucket, 10 * time.Millisecond, 2, 100 + 1}, // 0.2 tokens flow in, rounded up
-		{api.LimitInfo{Algorithm: api.FixedWindow, Rate: 7, Burst: 7}, time.Second, 4, 21},
-		{api.LimitInfo{Rate: api.MaxCost, Per: int64(3 * time.Second), Burst: api.MaxCost}, time.Minute, 1 << 40, math.MaxInt64},
+		{wire.LimitInfo{Algorithm: wire.FixedWindow, Rate: 7, Burst: 7}, time.Second, 4, 21},
+		{wire.LimitInfo{Rate: api.MaxCost, Per: int64(3 * time.Second), Burst: api.MaxCost}, time.Minute, 1 << 40, math.MaxInt64},
 	} {
 		if got := SoftBound(&c.limit, c.sync, c.instances); got != c.want {
 			t.Errorf("%+v, %v, %d instances: got %d, want %d", c.limit, c.sync, c.instances, got, c.want)

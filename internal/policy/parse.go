@@ -36,7 +36,7 @@ var (
 
 	headers = choice{XRateLimit}
 
-	// A value's index is its number in package api. Mode auto has no number there.
+	// A value's index is its number in package wire. Mode auto has no number there.
 	modes        = choice{strict, leased, soft, auto}
 	failureRules = choice{"closed", "open", "local"}
 	enforcements = choice{"enforce", "shadow", "off"}

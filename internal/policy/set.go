@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Set holds the limits of one policy at one revision, as plain numbers. That is all a state
 // machine needs to decide a take. Many takes share a Set, so nobody may change it.
 type Set struct {
-	api.SetInfo
+	wire.SetInfo
 
 	// Encoded is SetInfo as it appears in log entries and replies. Equal sets have equal
 	// encodings.
@@ -38,8 +39,8 @@ func Anonymous(p *api.Policy) *api.Policy {
 }
 
 // NewSet returns the set for info.
-func NewSet(info api.SetInfo) *Set {
-	s := &Set{SetInfo: info, Encoded: api.AppendSetInfo(nil, &info)}
+func NewSet(info wire.SetInfo) *Set {
+	s := &Set{SetInfo: info, Encoded: wire.AppendSetInfo(nil, &info)}
 	if len(info.Limits) > 0 {
 		s.MinBurst = api.MaxCost
 	}
@@ -52,28 +53,28 @@ func NewSet(info api.SetInfo) *Set {
 // Unknown returns the set for a policy that does not exist. It has no limits, and operations
 // with it fail with [api.UnknownPolicy]. They still go through the log: a retry must get its
 // first answer if the policy existed back then.
-func Unknown(name string) *Set { return NewSet(api.SetInfo{Policy: name}) }
+func Unknown(name string) *Set { return NewSet(wire.SetInfo{Policy: name}) }
 
 // Resolve returns the set of a normalized policy.
 func Resolve(p *api.Policy) *Set {
-	info := api.SetInfo{
+	info := wire.SetInfo{
 		Policy: p.Name, Revision: p.Revision, MaxKeys: p.MaxKeys, Pool: len(p.Pool),
-		Enforcement: uint8(max(0, slices.Index(enforcements, p.Enforcement))),
+		Enforcement: wire.Enforcement(max(0, slices.Index(enforcements, p.Enforcement))),
 	}
 	for _, l := range slices.Concat(p.Limits, p.Pool) {
-		n := api.LimitInfo{
-			Name: l.Name, Algorithm: uint8(max(0, slices.Index(algorithms, l.Algorithm))),
+		n := wire.LimitInfo{
+			Name: l.Name, Algorithm: wire.Algorithm(max(0, slices.Index(algorithms, l.Algorithm))),
 			Rate: l.Rate, Per: int64(l.Per), Burst: l.Burst, Unit: l.Unit, WarnAt: parsePercent(l.WarnAt),
 		}
 		switch n.Algorithm {
-		case api.FixedWindow:
+		case wire.FixedWindow:
 			n.Burst, info.Zone = l.Rate, p.ZoneRules
 			if l.Per == api.Month {
 				n.Per = 0
 			}
-		case api.SlidingWindow:
+		case wire.SlidingWindow:
 			n.Burst = l.Rate
-		case api.Concurrency:
+		case wire.Concurrency:
 			n.Burst = l.Max
 		}
 		info.Limits = append(info.Limits, n)
@@ -83,7 +84,7 @@ func Resolve(p *api.Policy) *Set {
 	if p.Mode == auto {
 		q := *p
 		q.Mode = leased
-		if hot := Resolve(&q); hot.Mode == api.Leased { // a concurrency limit keeps it strict
+		if hot := Resolve(&q); hot.Mode == wire.ModeLeased { // a concurrency limit keeps it strict
 			s.Hot, s.HotKeys = hot, make(map[string]bool, len(p.HotKeys))
 			for _, k := range p.HotKeys {
 				s.HotKeys[k] = true
@@ -95,21 +96,21 @@ func Resolve(p *api.Policy) *Set {
 
 // resolveModes fills in the fields of mode and on_unavailable. They stay zero with a
 // concurrency limit, which an override can add to any policy: then only the store decides.
-func resolveModes(p *api.Policy, info *api.SetInfo) {
+func resolveModes(p *api.Policy, info *wire.SetInfo) {
 	for _, l := range info.Limits {
-		if l.Algorithm == api.Concurrency {
+		if l.Algorithm == wire.Concurrency {
 			return
 		}
 	}
 	millis := func(d api.Duration) int64 { return time.Duration(d).Milliseconds() }
 	switch p.Mode {
 	case leased:
-		info.Mode, info.LeaseTTL = api.Leased, millis(p.LeaseTTL)
+		info.Mode, info.LeaseTTL = wire.ModeLeased, millis(p.LeaseTTL)
 	case soft:
-		info.Mode, info.SyncInterval = api.Soft, millis(p.SyncInterval)
+		info.Mode, info.SyncInterval = wire.ModeSoft, millis(p.SyncInterval)
 	}
-	info.Unavailable = uint8(max(0, slices.Index(failureRules, p.OnUnavailable)))
-	if info.Unavailable != api.FailClosed {
+	info.Unavailable = wire.FailureRule(max(0, slices.Index(failureRules, p.OnUnavailable)))
+	if info.Unavailable != wire.FailClosed {
 		info.UnavailableFor = millis(p.OnUnavailableFor)
 	}
 }

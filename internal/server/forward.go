@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/tracing"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // tracedMark is the first byte of a forwarded batch that carries trace context. The trace parents follow,
@@ -15,7 +16,7 @@ const tracedMark = 0
 // withTraceParents adds the current traces to a batch that goes to another node.
 func withTraceParents(ctx context.Context, batch []byte) []byte {
 	if parents := tracing.From(ctx).Parents(); parents != "" {
-		return append(api.AppendString([]byte{tracedMark}, parents), batch...)
+		return append(wire.AppendString([]byte{tracedMark}, parents), batch...)
 	}
 	return batch
 }
@@ -31,7 +32,7 @@ func (s *Server) decideForwarded(ctx context.Context, shard uint32, batch []byte
 	if !traced {
 		return s.limiter.DoForwarded(ctx, shard, batch)
 	}
-	parents, batch, err := api.CutString(batch)
+	parents, batch, err := wire.CutString(batch)
 	if err != nil {
 		return nil, api.NewProblem(api.InvalidRequest, "the traces of a forwarded batch are malformed")
 	}

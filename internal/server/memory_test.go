@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestInMemoryEnforcesExternalLimits(t *testing.T) {
@@ -12,10 +12,10 @@ func TestInMemoryEnforcesExternalLimits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hourly := api.LimitInfo{Algorithm: api.TokenBucket, Rate: 1, Per: int64(time.Hour), Burst: 1}
-	take := api.Call{Policy: api.External(api.EnvoyPolicy, hourly), Op: api.Op{Kind: api.Take, Key: "k", Cost: 1}}
+	hourly := wire.LimitInfo{Algorithm: wire.TokenBucket, Rate: 1, Per: int64(time.Hour), Burst: 1}
+	take := wire.Call{Policy: wire.External(wire.EnvoyPolicy, hourly), Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}}
 	for i, want := range []bool{true, false} {
-		if got := store.Decide(t.Context(), []api.Call{take})[0]; got.Err != nil || got.Allowed != want {
+		if got := store.Decide(t.Context(), []wire.Call{take})[0]; got.Err != nil || got.Allowed != want {
 			t.Errorf("take %d: got %+v, want Allowed = %v", i, got, want)
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/respapi"
 )
@@ -83,7 +84,7 @@ func (s *Server) warnings() []string {
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
 // Store returns direct access to the buckets, bypassing authorization.
-func (s *Server) Store() api.Store { return s.limiter }
+func (s *Server) Store() wire.Store { return s.limiter }
 
 // HTTPURL returns the URL of the node's API.
 func (s *Server) HTTPURL() string { return s.cfg.HTTPAdvertise }

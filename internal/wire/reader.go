@@ -1,5 +1,3 @@
-// Package wire reads the fields of rlstore's binary formats: batches, replies, log entries and snapshots.
-// It also defines the frames in which the Go client sends its batches.
 package wire
 
 import (

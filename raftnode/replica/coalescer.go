@@ -10,13 +10,14 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 )
 
 // Proposal is one caller's operations on one shard.
 type Proposal interface {
 	// Batch returns the operations.
-	Batch() *api.Batch
+	Batch() *wire.Batch
 	// Sets returns the limits of each of Batch().Policies.
 	Sets() []*policy.Set
 	// Claim is called once, right before the proposal goes into an entry. It returns false if
@@ -250,7 +251,7 @@ func (c *Coalescer) dequeue() []Proposal {
 				size += len(s.Encoded)
 			}
 		}
-		if len(taken) > 0 && size > api.MaxEntry {
+		if len(taken) > 0 && size > wire.MaxEntry {
 			break
 		}
 		taken = append(taken, p)

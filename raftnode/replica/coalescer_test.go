@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 )
 
@@ -56,7 +57,7 @@ func (f *fakeFuture) fail(err error) { f.err = err; close(f.done) }
 
 // fakeProposal counts what happens to it.
 type fakeProposal struct {
-	batch     *api.Batch
+	batch     *wire.Batch
 	sets      []*policy.Set
 	withdrawn atomic.Bool
 	done      chan struct{}
@@ -65,16 +66,16 @@ type fakeProposal struct {
 	err       error
 }
 
-var testSet = policy.NewSet(api.SetInfo{Policy: "p", Revision: 1,
-	Limits: []api.LimitInfo{{Name: "l", Rate: 1, Per: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
+var testSet = policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1,
+	Limits: []wire.LimitInfo{{Name: "l", Rate: 1, Per: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
 
 func newProposal(key string) *fakeProposal {
-	b := &api.Batch{}
-	b.Add(api.Op{Kind: api.Take, Policy: b.Ref("p"), Cost: 1, Key: key})
+	b := &wire.Batch{}
+	b.Add(wire.Op{Kind: wire.Take, Policy: b.Ref("p"), Cost: 1, Key: key})
 	return &fakeProposal{batch: b, sets: []*policy.Set{testSet}, done: make(chan struct{})}
 }
 
-func (p *fakeProposal) Batch() *api.Batch   { return p.batch }
+func (p *fakeProposal) Batch() *wire.Batch  { return p.batch }
 func (p *fakeProposal) Sets() []*policy.Set { return p.sets }
 func (p *fakeProposal) Claim() bool         { return !p.withdrawn.Load() }
 func (p *fakeProposal) Done(reply []byte, err error) {
@@ -156,7 +157,7 @@ func TestTheSizeOfAnEntryIncludesItsLimits(t *testing.T) {
 		p := newProposal("k")
 		for range 1000 {
 			set := *testSet
-			set.Encoded = api.AppendSetInfo(nil, &api.SetInfo{Policy: rand.Text(), Limits: testSet.Limits})
+			set.Encoded = wire.AppendSetInfo(nil, &wire.SetInfo{Policy: rand.Text(), Limits: testSet.Limits})
 			p.sets = append(p.sets, &set)
 		}
 		c.Submit(p)
@@ -170,8 +171,8 @@ func TestTheSizeOfAnEntryIncludesItsLimits(t *testing.T) {
 		case <-last.done:
 			return
 		case e := <-log:
-			if len(e.entry) > api.MaxEntry {
-				t.Errorf("an entry of %d bytes, want %d at most", len(e.entry), api.MaxEntry)
+			if len(e.entry) > wire.MaxEntry {
+				t.Errorf("an entry of %d bytes, want %d at most", len(e.entry), wire.MaxEntry)
 			}
 			e.commit(make([]string, 21)...)
 		}

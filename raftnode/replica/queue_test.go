@@ -4,13 +4,13 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // proposalOfSize returns a proposal with the given number of bytes of operations.
 func proposalOfSize(caller uint64, bytes int) *fakeProposal {
-	return &fakeProposal{batch: &api.Batch{Caller: caller, Ops: make([]byte, bytes)}}
+	return &fakeProposal{batch: &wire.Batch{Caller: caller, Ops: make([]byte, bytes)}}
 }
 
 func TestCallersTakeTurns(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
@@ -98,8 +99,8 @@ func entry(t *testing.T, group uint32, index uint64) *raft.Log {
 		l.Data = fsm.EncodeOwn(index, 1, []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: group}})
 	default:
 		doc.Revision = 40 // newer than the catalog
-		b := &api.Batch{}
-		b.Add(api.Op{Kind: api.Take, Policy: b.Ref("p"), Cost: 1, Key: fmt.Sprintf("key-%d.", index)})
+		b := &wire.Batch{}
+		b.Add(wire.Op{Kind: wire.Take, Policy: b.Ref("p"), Cost: 1, Key: fmt.Sprintf("key-%d.", index)})
 		var w fsm.EntryWriter
 		w.Add(b, []*policy.Set{policy.Resolve(&doc)})
 		l.Data = w.Seal(index)

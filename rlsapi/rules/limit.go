@@ -10,6 +10,7 @@ import (
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Unit is a unit of time. All of Envoy's messages use the same numbers for the units.
@@ -59,7 +60,7 @@ func (l *Limit) IsCounter() bool { return l.Algorithm != "token_bucket" }
 // Prepare checks l and sets its remaining fields.
 func (l *Limit) Prepare() error {
 	unit := Unit(rls.RateLimitResponse_RateLimit_Unit_value[strings.ToUpper(l.Unit)])
-	info := api.LimitInfo{Algorithm: api.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, Per: int64(unitLengths[unit])}
+	info := wire.LimitInfo{Algorithm: wire.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, Per: int64(unitLengths[unit])}
 	l.Suffix = " " + strings.ToLower(l.Unit)
 	switch {
 	case l.Unlimited && info.Per != 0:
@@ -70,7 +71,7 @@ func (l *Limit) Prepare() error {
 		return errors.New("a token_bucket needs requests_per_unit above 0")
 	case !l.IsCounter():
 		l.Burst, l.Suffix = cmp.Or(l.Burst, l.Requests), l.Suffix+" bucket"
-		info.Algorithm, info.Rate, info.Burst = api.TokenBucket, int64(l.Requests), int64(l.Burst)
+		info.Algorithm, info.Rate, info.Burst = wire.TokenBucket, int64(l.Requests), int64(l.Burst)
 	case l.Algorithm != "" && l.Algorithm != "fixed_window":
 		return fmt.Errorf("invalid algorithm '%s'; use fixed_window or token_bucket", l.Algorithm)
 	case l.Burst != 0:
@@ -84,7 +85,7 @@ func (l *Limit) Prepare() error {
 			return errors.New("replaces should not contain name of same descriptor")
 		}
 	}
-	l.Policy = api.External(api.EnvoyPolicy, info)
+	l.Policy = wire.External(wire.EnvoyPolicy, info)
 	l.Current = &rls.RateLimitResponse_RateLimit{Name: l.Name, RequestsPerUnit: l.Requests, Unit: unit}
 	return nil
 }

@@ -1,17 +1,11 @@
-package api
+package wire
 
 import (
 	"encoding/binary"
 	"encoding/hex"
 	"strings"
 
-	"github.com/rlstore/rlstore/internal/wire"
-)
-
-// How long a hold lives, in milliseconds.
-const (
-	MaxTTL     = 24 * 60 * 60 * 1000
-	DefaultTTL = 30 * 1000
+	"github.com/rlstore/rlstore/api"
 )
 
 // HoldID identifies a hold: a reservation, a permit or a lease. The node or client that sends the
@@ -24,7 +18,7 @@ type HoldID [16]byte
 
 // NewHoldID returns the id of a hold on key.
 func NewHoldID(key string, random [14]byte) (id HoldID) {
-	binary.BigEndian.PutUint16(id[:], Slot(key))
+	binary.BigEndian.PutUint16(id[:], api.Slot(key))
 	copy(id[2:], random[:])
 	return id
 }
@@ -35,7 +29,7 @@ func (id HoldID) WithSlot(slot uint16) HoldID {
 	return id
 }
 
-// Slot returns the slot of the hold's key. Only values below [Slots] are valid.
+// Slot returns the slot of the hold's key. Only values below [api.Slots] are valid.
 func (id HoldID) Slot() uint16 { return binary.BigEndian.Uint16(id[:]) }
 
 // In text, an id is a prefix and 32 hexadecimal digits.
@@ -50,19 +44,19 @@ func (id HoldID) Reservation() string { return reservationPrefix + hex.EncodeToS
 // Permit returns the id of a permit as text, such as "pmt_01f3…".
 func (id HoldID) Permit() string { return permitPrefix + hex.EncodeToString(id[:]) }
 
-// ParseReservation parses the id of a reservation. Errors are [InvalidRequest] problems.
+// ParseReservation parses the id of a reservation. Errors are [api.InvalidRequest] problems.
 func ParseReservation(s string) (HoldID, error) {
 	return parseHoldID("reservation", reservationPrefix, s)
 }
 
-// ParsePermit parses the id of a permit. Errors are [InvalidRequest] problems.
+// ParsePermit parses the id of a permit. Errors are [api.InvalidRequest] problems.
 func ParsePermit(s string) (HoldID, error) { return parseHoldID("permit", permitPrefix, s) }
 
 func parseHoldID(what, prefix, s string) (id HoldID, err error) {
 	digits, ok := strings.CutPrefix(s, prefix)
 	raw, err := hex.DecodeString(digits)
-	if !ok || err != nil || len(raw) != len(id) || strings.ToLower(digits) != digits || HoldID(raw).Slot() >= Slots {
-		return id, NewProblem(InvalidRequest, "invalid %s id %.80q; it must be %s and 32 lowercase hex digits", what, s, prefix)
+	if !ok || err != nil || len(raw) != len(id) || strings.ToLower(digits) != digits || HoldID(raw).Slot() >= api.Slots {
+		return id, api.NewProblem(api.InvalidRequest, "invalid %s id %.80q; it must be %s and 32 lowercase hex digits", what, s, prefix)
 	}
 	return HoldID(raw), nil
 }
@@ -109,7 +103,7 @@ func appendHold(dst []byte, op *Op) []byte {
 }
 
 // readHold decodes what appendHold wrote.
-func readHold(r *wire.Reader, kind Kind) *Hold {
+func readHold(r *Reader, kind Kind) *Hold {
 	h := new(Hold)
 	copy(h.ID[:], r.Bytes(16))
 	if kind.setsTTL() {
@@ -129,15 +123,15 @@ func readHold(r *wire.Reader, kind Kind) *Hold {
 func (op *Op) checkHold() error {
 	switch h := op.Hold; {
 	case h == nil:
-		return NewProblem(InvalidRequest, "a %s must have a hold id", op.Kind)
-	case h.ID.Slot() >= Slots:
-		return NewProblem(InvalidRequest, "the hold id has slot %d; the highest slot is %d", h.ID.Slot(), Slots-1)
-	case op.Kind.setsTTL() && (h.TTL < 1 || h.TTL > MaxTTL):
-		return NewProblem(InvalidRequest, "ttl is %d ms; it must be 1ms to 24h", h.TTL)
+		return api.NewProblem(api.InvalidRequest, "a %s must have a hold id", op.Kind)
+	case h.ID.Slot() >= api.Slots:
+		return api.NewProblem(api.InvalidRequest, "the hold id has slot %d; the highest slot is %d", h.ID.Slot(), api.Slots-1)
+	case op.Kind.setsTTL() && (h.TTL < 1 || h.TTL > api.MaxTTL):
+		return api.NewProblem(api.InvalidRequest, "ttl is %d ms; it must be 1ms to 24h", h.TTL)
 	case op.Kind == Lease && (h.Need < 1 || h.Need > op.Cost):
-		return NewProblem(InvalidRequest, "a lease of up to %d tokens needs %d; it must need 1 to %d", op.Cost, h.Need, op.Cost)
+		return api.NewProblem(api.InvalidRequest, "a lease of up to %d tokens needs %d; it must need 1 to %d", op.Cost, h.Need, op.Cost)
 	case op.Kind == Lease && op.RequestID != "":
-		return NewProblem(InvalidRequest, "a lease can't have a request_id; retry it with the same hold id")
+		return api.NewProblem(api.InvalidRequest, "a lease can't have a request_id; retry it with the same hold id")
 	}
 	return nil
 }
@@ -146,11 +140,11 @@ func (op *Op) checkHold() error {
 func (op *Op) checkOnHold() error {
 	switch {
 	case op.Key != "" || op.RequestID != "":
-		return NewProblem(InvalidRequest, "a %s can't have a key or a request_id", op.Kind)
+		return api.NewProblem(api.InvalidRequest, "a %s can't have a key or a request_id", op.Kind)
 	case op.Costs != "" && op.Cost != 0:
-		return NewProblem(InvalidRequest, "a commit has either cost or costs, not both")
-	case op.Kind == Settle && (op.Cost < 0 || op.Cost > MaxCost):
-		return NewProblem(InvalidRequest, "cost is %d; it must be 0 to %d", op.Cost, MaxCost)
+		return api.NewProblem(api.InvalidRequest, "a commit has either cost or costs, not both")
+	case op.Kind == Settle && (op.Cost < 0 || op.Cost > api.MaxCost):
+		return api.NewProblem(api.InvalidRequest, "cost is %d; it must be 0 to %d", op.Cost, api.MaxCost)
 	}
 	return op.checkHold()
 }
@@ -184,7 +178,7 @@ func appendHoldOutcome(dst []byte, r *Result) []byte {
 }
 
 // readHoldOutcome decodes what appendHoldOutcome wrote for a result with status s.
-func readHoldOutcome(r *wire.Reader, s Status) *HoldOutcome {
+func readHoldOutcome(r *Reader, s Status) *HoldOutcome {
 	o := new(HoldOutcome)
 	if s == StatusSettled {
 		o.Committed, o.Refunded, o.Charged = r.Number(0, maxNumber), r.Number(0, maxNumber), r.Number(0, maxNumber)

@@ -1,14 +1,14 @@
-package api
+package wire
 
 import (
 	"encoding/binary"
 	"fmt"
 	"iter"
 
-	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/api"
 )
 
-// The binary batch, version 1. Clients send it with the content type [MediaBatch], and nodes
+// The binary batch, version 1. Clients send it with the content type [api.MediaBatch], and nodes
 // forward it to each other. Log entries store the operations in the same encoding.
 //
 //	u8       version, 1
@@ -49,7 +49,7 @@ type PolicyRef struct {
 
 	// Denied, if not nil, says why the caller may not use the policy. Package httpapi sets it. It is not
 	// encoded.
-	Denied *Problem
+	Denied *api.Problem
 }
 
 // Batch is a batch whose operations are still encoded. [Batch.All] decodes them.
@@ -145,17 +145,17 @@ func AppendBatch(dst []byte, b *Batch) []byte {
 
 // DecodeBatch decodes a batch and checks its encoding, including all operations. The caller
 // must check their values with [Op.Check]. The batch shares body's memory. Errors are
-// [InvalidRequest] problems.
+// [api.InvalidRequest] problems.
 func DecodeBatch(body []byte) (*Batch, error) {
 	b, err := decodeBatch(body)
 	if err != nil {
-		return nil, NewProblem(InvalidRequest, "malformed binary batch: %v", err)
+		return nil, api.NewProblem(api.InvalidRequest, "malformed binary batch: %v", err)
 	}
 	return b, nil
 }
 
 func decodeBatch(body []byte) (*Batch, error) {
-	r := wire.NewReader(body)
+	r := NewReader(body)
 	if v := r.Byte(); v != batchVersion && r.Err() == nil {
 		return nil, fmt.Errorf("unsupported version %d; this node uses version %d", v, batchVersion)
 	}
@@ -174,21 +174,21 @@ func decodeBatch(body []byte) (*Batch, error) {
 	if flags&flagCaller != 0 {
 		b.Caller = r.Fixed(8)
 	}
-	n := r.Number(0, MaxBatch)
+	n := r.Number(0, api.MaxBatch)
 	b.Policies = make([]PolicyRef, 0, min(n, 16))
 	for range n {
 		inline := r.Byte()
 		s := r.Text()
 		switch {
 		case r.Err() != nil || inline > 1:
-			return nil, wire.ErrMalformed
+			return nil, ErrMalformed
 		case inline == 1:
 			b.Policies = append(b.Policies, PolicyRef{Inline: []byte(s)})
 		default:
 			b.Policies = append(b.Policies, PolicyRef{Name: s})
 		}
 	}
-	b.N = int(r.Number(1, MaxBatch))
+	b.N = int(r.Number(1, api.MaxBatch))
 	b.Ops = r.Rest()
 	if r.Err() != nil {
 		return nil, r.Err()
@@ -200,7 +200,7 @@ func decodeBatch(body []byte) (*Batch, error) {
 		if op, rest, err = DecodeOp(rest); err != nil {
 			return nil, fmt.Errorf("operation %d: %w", i, err)
 		}
-		if op.Policy >= len(b.Policies) && !op.Kind.OnHold() {
+		if op.Policy >= len(b.Policies) && !op.Kind.ActsOnHold() {
 			return nil, fmt.Errorf("operation %d: no policy %d; the batch has %d", i, op.Policy, len(b.Policies))
 		}
 		b.kinds |= 1 << op.Kind
@@ -210,3 +210,8 @@ func decodeBatch(body []byte) (*Batch, error) {
 	}
 	return b, nil
 }
+
+// MaxEntry is the maximum size of a log entry in bytes, including the limits that its operations need. Larger
+// entries gain nothing and delay the next one. Only atomic batches and session batches may exceed it, because
+// they can't be split.
+const MaxEntry = 256 << 10

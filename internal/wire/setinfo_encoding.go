@@ -1,11 +1,11 @@
-package api
+package wire
 
 import (
 	"encoding/binary"
 	"fmt"
 	"slices"
 
-	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/api"
 )
 
 // The encoding of a SetInfo:
@@ -62,7 +62,7 @@ func AppendSetInfo(dst []byte, s *SetInfo) []byte {
 	if len(s.Zone) > 0 {
 		n |= setZone
 	}
-	if s.Mode != Strict || s.Unavailable != FailClosed {
+	if s.Mode != ModeStrict || s.Unavailable != FailClosed {
 		n |= setModes
 	}
 	if s.Source != FromStore {
@@ -81,7 +81,7 @@ func AppendSetInfo(dst []byte, s *SetInfo) []byte {
 	for i := range s.Limits {
 		l := &s.Limits[i]
 		dst = AppendString(dst, l.Name)
-		dst = append(dst, l.Algorithm)
+		dst = append(dst, byte(l.Algorithm))
 		dst = binary.AppendUvarint(dst, uint64(l.Rate))
 		dst = binary.AppendUvarint(dst, uint64(l.Per))
 		dst = binary.AppendUvarint(dst, uint64(l.Burst))
@@ -93,7 +93,7 @@ func AppendSetInfo(dst []byte, s *SetInfo) []byte {
 		dst = appendModes(dst, s)
 	}
 	if n&setSource != 0 {
-		dst = append(dst, s.Source)
+		dst = append(dst, byte(s.Source))
 	}
 	if n&setKeys != 0 {
 		dst = binary.AppendUvarint(dst, uint64(s.MaxKeys))
@@ -110,11 +110,11 @@ func AppendSetInfo(dst []byte, s *SetInfo) []byte {
 }
 
 func appendModes(dst []byte, s *SetInfo) []byte {
-	dst = append(dst, s.Mode|s.Unavailable<<4)
+	dst = append(dst, byte(s.Mode)|byte(s.Unavailable)<<4)
 	switch s.Mode {
-	case Leased:
+	case ModeLeased:
 		dst = binary.AppendUvarint(dst, uint64(s.LeaseTTL))
-	case Soft:
+	case ModeSoft:
 		dst = binary.AppendUvarint(dst, uint64(s.SyncInterval))
 	}
 	if s.Unavailable != FailClosed {
@@ -123,7 +123,7 @@ func appendModes(dst []byte, s *SetInfo) []byte {
 	return dst
 }
 
-func appendZone(dst []byte, zone []ZoneShift) []byte {
+func appendZone(dst []byte, zone []api.ZoneShift) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(zone)))
 	before := int64(0)
 	for _, z := range zone {
@@ -137,12 +137,12 @@ func appendZone(dst []byte, zone []ZoneShift) []byte {
 // CutSetInfo decodes the set at the start of b, encoded by [AppendSetInfo]. The result shares b's
 // memory.
 func CutSetInfo(b []byte) (s SetInfo, rest []byte, err error) {
-	r := wire.NewReader(b)
+	r := NewReader(b)
 	s = readSetInfo(r)
 	return s, r.Rest(), r.Err()
 }
 
-func readSetInfo(r *wire.Reader) (s SetInfo) {
+func readSetInfo(r *Reader) (s SetInfo) {
 	s.Policy, s.Revision = r.Text(), r.Uvarint()
 	n := r.Uvarint()
 	flags := n &^ setCountMask
@@ -163,7 +163,7 @@ func readSetInfo(r *wire.Reader) (s SetInfo) {
 	s.Limits = make([]LimitInfo, n)
 	for i := range s.Limits {
 		s.Limits[i] = LimitInfo{
-			Name: r.Text(), Algorithm: r.Byte(),
+			Name: r.Text(), Algorithm: Algorithm(r.Byte()),
 			Rate: r.Number(0, maxNumber), Per: r.Number(0, maxNumber), Burst: r.Number(0, maxNumber),
 		}
 	}
@@ -174,9 +174,9 @@ func readSetInfo(r *wire.Reader) (s SetInfo) {
 		readModes(r, &s)
 	}
 	if flags&setSource != 0 {
-		s.Source = r.Byte()
+		s.Source = Source(r.Byte())
 		if s.Source == FromStore || s.Source > FromOverflow {
-			r.Fail(wire.ErrMalformed)
+			r.Fail(ErrMalformed)
 		}
 	}
 	if flags&setKeys != 0 {
@@ -185,7 +185,7 @@ func readSetInfo(r *wire.Reader) (s SetInfo) {
 	if flags&setPool != 0 {
 		s.Pool = int(r.Byte())
 		if s.Pool < 1 || s.Pool >= len(s.Limits) {
-			r.Fail(wire.ErrMalformed)
+			r.Fail(ErrMalformed)
 		}
 	}
 	if flags&setUnits != 0 {
@@ -196,16 +196,16 @@ func readSetInfo(r *wire.Reader) (s SetInfo) {
 	return s
 }
 
-func readModes(r *wire.Reader, s *SetInfo) {
+func readModes(r *Reader, s *SetInfo) {
 	b := r.Byte()
-	s.Mode, s.Unavailable = b&0x0f, b>>4
-	if s.Mode > Soft || s.Unavailable > FailLocal || s.Mode == Strict && s.Unavailable == FailClosed {
+	s.Mode, s.Unavailable = Mode(b&0x0f), FailureRule(b>>4)
+	if s.Mode > ModeSoft || s.Unavailable > FailLocal || s.Mode == ModeStrict && s.Unavailable == FailClosed {
 		r.Fail(fmt.Errorf("invalid mode %d with on_unavailable %d", s.Mode, s.Unavailable))
 	}
 	switch s.Mode {
-	case Leased:
+	case ModeLeased:
 		s.LeaseTTL = r.Number(1, maxSetMillis)
-	case Soft:
+	case ModeSoft:
 		s.SyncInterval = r.Number(1, maxSetMillis)
 	}
 	if s.Unavailable != FailClosed {
@@ -213,15 +213,28 @@ func readModes(r *wire.Reader, s *SetInfo) {
 	}
 }
 
-func readZone(r *wire.Reader) []ZoneShift {
-	zone := make([]ZoneShift, r.Number(1, MaxZoneShifts))
+func readZone(r *Reader) []api.ZoneShift {
+	zone := make([]api.ZoneShift, r.Number(1, api.MaxZoneShifts))
 	at := int64(0)
 	for i := range zone {
-		at += r.Number(0, maxZoneAt)
-		zone[i] = ZoneShift{at, r.Varint()}
+		at += r.Number(0, maxNumber)
+		zone[i] = api.ZoneShift{at, r.Varint()}
 	}
-	if err := CheckZone(zone); err != nil {
+	if err := api.CheckZone(zone); err != nil {
 		r.Fail(err)
 	}
 	return zone
+}
+
+// SetsOf decodes the policies of a problem, a sequence of sets encoded by [AppendSetInfo]. A set without limits
+// means that the policy does not exist. SetsOf stops at the first malformed set. The sets share p's memory.
+func SetsOf(p *api.Problem) (sets []SetInfo) {
+	for rest := p.Policies; len(rest) > 0; {
+		set, after, err := CutSetInfo(rest)
+		if err != nil {
+			break
+		}
+		sets, rest = append(sets, set), after
+	}
+	return sets
 }

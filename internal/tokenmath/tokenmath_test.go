@@ -1,4 +1,4 @@
-package api
+package tokenmath
 
 import (
 	"math"
@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -44,8 +45,8 @@ func TestInflowIsExact(t *testing.T) {
 func TestTighterIsExact(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	for range 100_000 {
-		burst, other := 1+rng.Int64N(MaxCost)>>rng.IntN(53), 1+rng.Int64N(MaxCost)>>rng.IntN(53)
-		tokens := burst - rng.Int64N(2*MaxCost)>>rng.IntN(54)
+		burst, other := 1+rng.Int64N(api.MaxCost)>>rng.IntN(53), 1+rng.Int64N(api.MaxCost)>>rng.IntN(53)
+		tokens := burst - rng.Int64N(2*api.MaxCost)>>rng.IntN(54)
 		left := new(big.Rat).Mul(big.NewRat(tokens, burst), big.NewRat(other, 1)) // of the other burst
 		down := new(big.Int).Div(left.Num(), left.Denom()).Int64()
 		for _, otherTokens := range []int64{down - 1, down, down + 1, -down} {

@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -27,9 +28,9 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 	for range 1 + r.IntN(20) {
 		op := Op{Kind: Kind(r.IntN(len(kindNames)))}
 		if op.Kind.hasCost() {
-			op.Cost = 1 + r.Int64N(MaxCost)
+			op.Cost = 1 + r.Int64N(api.MaxCost)
 		}
-		if !op.Kind.OnHold() {
+		if !op.Kind.ActsOnHold() {
 			op.Policy = r.IntN(len(b.Policies))
 			op.Key = string(bytes.Repeat([]byte("k"), 1+r.IntN(300)))
 			if r.IntN(3) == 0 {
@@ -41,7 +42,7 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 		} else if op.Kind >= Reserve {
 			op.Hold = &Hold{ID: NewHoldID(op.Key, [14]byte{byte(r.Uint32()), 13: byte(r.Uint32())})}
 			if op.Kind.setsTTL() {
-				op.Hold.TTL = 1 + r.Int64N(MaxTTL)
+				op.Hold.TTL = 1 + r.Int64N(api.MaxTTL)
 			}
 			op.Hold.Slots = op.Kind == Reserve && r.IntN(2) == 0
 			op.Hold.CancelOnExpiry = op.Kind == Reserve && r.IntN(2) == 0
@@ -50,11 +51,11 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 			}
 		}
 		if op.Kind == Take && r.IntN(3) == 0 {
-			op.MaxWait = 1 + r.Int64N(MaxWait)
+			op.MaxWait = 1 + r.Int64N(api.MaxWait)
 		}
 		op.Overdraw = op.Kind == Take && op.MaxWait == 0 && r.IntN(3) == 0
 		if op.Kind.allowsCosts() && r.IntN(3) == 0 {
-			op.Costs = NewCosts(map[string]int64{"in": r.Int64N(MaxCost), "out": 0})
+			op.Costs = NewCosts(map[string]int64{"in": r.Int64N(api.MaxCost), "out": 0})
 		}
 		ops = append(ops, op)
 		b.Add(op)

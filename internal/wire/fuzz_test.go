@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"bytes"
@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"testing"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 func FuzzDecodeBatch(f *testing.F) {
@@ -18,7 +20,7 @@ func FuzzDecodeBatch(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		b, err := DecodeBatch(body)
 		if err != nil {
-			if AsProblem(err).Code != InvalidRequest {
+			if api.AsProblem(err).Code != api.InvalidRequest {
 				t.Fatalf("%v is not an invalid request", err)
 			}
 			return
@@ -28,9 +30,9 @@ func FuzzDecodeBatch(f *testing.F) {
 			if err != nil || !reflect.DeepEqual(again, op) || len(rest) != 0 {
 				t.Fatalf("operation %d, %+v, came back as %+v, %v", i, op, again, err)
 			}
-			if err := op.Check(); err != nil && AsProblem(err).Code != InvalidRequest {
+			if err := op.Check(); err != nil && api.AsProblem(err).Code != api.InvalidRequest {
 				t.Fatalf("%v is not an invalid request", err)
-			} else if err == nil && op.Slot() >= Slots {
+			} else if err == nil && op.Slot() >= api.Slots {
 				t.Fatalf("%q has slot %d", op.Subject(), op.Slot())
 			}
 		}
@@ -45,14 +47,14 @@ func FuzzDecodeBatch(f *testing.F) {
 func FuzzDecodeReply(f *testing.F) {
 	set := AppendSetInfo(nil, &SetInfo{Policy: "p", Limits: []LimitInfo{{Name: "l", Rate: 1, Per: 1, Burst: 1}}})
 	two := AppendSetInfo(nil, &SetInfo{Policy: "q", Revision: 9, Limits: []LimitInfo{{Name: "a"}, {Name: "b"}}})
-	b := BeginReply(nil, 13, Commit{Shard: 1})
+	b := BeginReply(nil, 13, api.Commit{Shard: 1})
 	for _, r := range []Result{
 		{Status: StatusAllowed, Limits: []LimitValues{{1, 2, 3}}},
 		{Status: StatusDenied, Set: 1, Binding: 1, Limits: make([]LimitValues, 2),
-			Duplicate: true, OwnCommit: true, Commit: Commit{Shard: 3}},
+			Duplicate: true, OwnCommit: true, Commit: api.Commit{Shard: 3}},
 		{Status: StatusRefunded, Limits: []LimitValues{{1, 2, 3}}, Refunded: 7},
 		{Status: StatusReset},
-		{Status: StatusError, Code: NoLeader, Detail: "x"},
+		{Status: StatusError, Code: api.NoLeader, Detail: "x"},
 		{Status: StatusAllowed, Limits: []LimitValues{{1, 2, 3}}, Shadowed: true},
 		{Status: StatusAllowed, Limits: []LimitValues{{1, 2, 3}}, Wait: 9},
 		{Status: StatusHeld, Limits: []LimitValues{{1, 2, 3}}, Hold: &HoldOutcome{ID: HoldID{1, 2}}},
@@ -70,7 +72,7 @@ func FuzzDecodeReply(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if r.N > MaxBatch {
+		if r.N > api.MaxBatch {
 			t.Fatalf("%d results, more than a batch can have", r.N)
 		}
 		once, err := reencode(t, r)
@@ -115,9 +117,9 @@ func FuzzCutSetInfo(f *testing.F) {
 		{Name: "burst", Rate: 100, Per: 1e9, Burst: 200}, {Name: "daily", Algorithm: 255, Rate: 1 << 62, Per: 864e11, Burst: 0},
 	}}))
 	f.Add(AppendSetInfo(nil, &SetInfo{Policy: "p", Enforcement: Shadow, Limits: []LimitInfo{
-		{Name: "m", Algorithm: FixedWindow, Rate: 9, Burst: 9}}, Zone: []ZoneShift{{0, 3600}, {1774746000, 7200}}}))
+		{Name: "m", Algorithm: FixedWindow, Rate: 9, Burst: 9}}, Zone: []api.ZoneShift{{0, 3600}, {1774746000, 7200}}}))
 	f.Add(AppendSetInfo(nil,
-		&SetInfo{Policy: "p", Mode: Leased, LeaseTTL: 5000, Unavailable: FailLocal, UnavailableFor: 60000, Source: FromLease}))
+		&SetInfo{Policy: "p", Mode: ModeLeased, LeaseTTL: 5000, Unavailable: FailLocal, UnavailableFor: 60000, Source: FromLease}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, rest, err := CutSetInfo(b)
 		if err != nil {
@@ -135,9 +137,9 @@ func FuzzCutSetInfo(f *testing.F) {
 
 func FuzzProblemJSON(f *testing.F) {
 	shard := uint32(3)
-	p := NewProblem(NotLeader, "shard %d is led by another node", shard)
+	p := api.NewProblem(api.NotLeader, "shard %d is led by another node", shard)
 	p.Leader, p.Shard, p.SlotMapVersion = "http://127.0.0.1:8102", &shard, 7
-	for _, p := range []*Problem{p, {Code: InvalidPolicy, Errors: []FieldError{{Line: 3, Path: "limits[0].rate", Message: "no"}}}, {}} {
+	for _, p := range []*api.Problem{p, {Code: api.InvalidPolicy, Errors: []api.FieldError{{Line: 3, Path: "limits[0].rate", Message: "no"}}}, {}} {
 		b, err := json.Marshal(p)
 		if err != nil {
 			f.Fatal(err)
@@ -145,11 +147,11 @@ func FuzzProblemJSON(f *testing.F) {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		p := new(Problem)
+		p := new(api.Problem)
 		if json.Unmarshal(b, p) != nil {
 			return
 		}
-		if p.Error() == "" || AsProblem(p) != p || !errors.Is(p, p) {
+		if p.Error() == "" || api.AsProblem(p) != p || !errors.Is(p, p) {
 			t.Fatalf("%+v does not work as an error", p)
 		}
 		if i := p.Code.Info(); i.Code != p.Code || i.Status == 0 || i.Outcome == "" {
@@ -165,7 +167,7 @@ func FuzzPolicyJSON(f *testing.F) {
 	f.Add([]byte(`{"limits":[{"per":"-1h0m0.000000001s","rate":-9223372036854775808}]}`))
 	f.Add([]byte(`{"limits":null}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		p := new(Policy)
+		p := new(api.Policy)
 		if json.Unmarshal(b, p) == nil {
 			checkRoundTrip(t, p)
 		}
@@ -181,7 +183,7 @@ func FuzzDurationText(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var d, again Duration
+		var d, again api.Duration
 		if d.UnmarshalJSON(text) != nil {
 			return
 		}

@@ -1,9 +1,11 @@
-package api
+package wire
 
 import (
 	"bytes"
 	"reflect"
 	"testing"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 // This pins the layout described in setinfo_encoding.go.
@@ -21,7 +23,7 @@ func TestSetsKeepTheirLayout(t *testing.T) {
 			[]byte{1, 'p', 0, 0x81, 1, 1, 'a', 3, 0, 0, 9}},
 		{SetInfo{
 			Policy:         "p",
-			Mode:           Leased,
+			Mode:           ModeLeased,
 			Unavailable:    FailLocal,
 			LeaseTTL:       5000,
 			UnavailableFor: 300,
@@ -31,7 +33,7 @@ func TestSetsKeepTheirLayout(t *testing.T) {
 		{SetInfo{
 			Policy:       "p",
 			Enforcement:  Shadow,
-			Mode:         Soft,
+			Mode:         ModeSoft,
 			SyncInterval: 1000,
 			Source:       FromSoft,
 			Limits:       []LimitInfo{{Name: "a", Rate: 1, Per: 2, Burst: 3}},
@@ -53,7 +55,7 @@ func TestSetsKeepTheirLayout(t *testing.T) {
 			Policy:      "p",
 			Enforcement: Off,
 			Limits:      []LimitInfo{{Name: "a", Algorithm: FixedWindow, Rate: 9, Burst: 9}},
-			Zone:        []ZoneShift{{0, 3600}, {300, -1}},
+			Zone:        []api.ZoneShift{{0, 3600}, {300, -1}},
 		},
 			[]byte{1, 'p', 0, 0x81, 6, 1, 'a', 1, 9, 0, 9, 2, 0, 0xa0, 0x38, 0xac, 2, 1}},
 	} {

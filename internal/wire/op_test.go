@@ -1,8 +1,10 @@
-package api
+package wire
 
 import (
 	"errors"
 	"testing"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 func TestInvalidOperationsAreRejected(t *testing.T) {
@@ -13,18 +15,18 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 		"reserve of nothing":         {Kind: Reserve, Key: "k", Cost: 0, Hold: &Hold{ID: id, TTL: 1}},
 		"reserve without a key":      {Kind: Reserve, Key: "", Cost: 1, Hold: &Hold{ID: id, TTL: 1}},
 		"reserve without a TTL":      {Kind: Reserve, Key: "k", Cost: 1, Hold: &Hold{ID: id, TTL: 0}},
-		"acquire for too long":       {Kind: Acquire, Key: "k", Cost: 1, Hold: &Hold{ID: id, TTL: MaxTTL + 1}},
-		"acquire of too much":        {Kind: Acquire, Key: "k", Cost: MaxCost + 1, Hold: &Hold{ID: id, TTL: 1}},
+		"acquire for too long":       {Kind: Acquire, Key: "k", Cost: 1, Hold: &Hold{ID: id, TTL: api.MaxTTL + 1}},
+		"acquire of too much":        {Kind: Acquire, Key: "k", Cost: api.MaxCost + 1, Hold: &Hold{ID: id, TTL: 1}},
 		"lease without a need":       {Kind: Lease, Key: "k", Cost: 5, Hold: &Hold{ID: id, TTL: 1}},
 		"lease below its need":       {Kind: Lease, Key: "k", Cost: 5, Hold: &Hold{ID: id, TTL: 1, Need: 6}},
 		"lease without a TTL":        {Kind: Lease, Key: "k", Cost: 5, Hold: &Hold{ID: id, TTL: 0, Need: 1}},
 		"lease with a request id":    {Kind: Lease, Key: "k", Cost: 5, RequestID: "r", Hold: &Hold{ID: id, TTL: 1, Need: 1}},
-		"lease of too much":          {Kind: Lease, Key: "k", Cost: MaxCost + 1, Hold: &Hold{ID: id, TTL: 1, Need: 1}},
+		"lease of too much":          {Kind: Lease, Key: "k", Cost: api.MaxCost + 1, Hold: &Hold{ID: id, TTL: 1, Need: 1}},
 		"negative sync":              {Kind: Sync, Key: "k", Cost: -1},
-		"sync of too much":           {Kind: Sync, Key: "k", Cost: MaxCost + 1},
+		"sync of too much":           {Kind: Sync, Key: "k", Cost: api.MaxCost + 1},
 		"sync without a key":         {Kind: Sync, Cost: 1},
 		"negative commit":            {Kind: Settle, Cost: -1, Hold: &Hold{ID: id}},
-		"commit of too much":         {Kind: Settle, Cost: MaxCost + 1, Hold: &Hold{ID: id}},
+		"commit of too much":         {Kind: Settle, Cost: api.MaxCost + 1, Hold: &Hold{ID: id}},
 		"commit with a key":          {Kind: Settle, Cost: 1, Key: "k", Hold: &Hold{ID: id}},
 		"cancel without a hold":      {Kind: Cancel},
 		"cancel with a request id":   {Kind: Cancel, RequestID: "r", Hold: &Hold{ID: id}},
@@ -38,7 +40,7 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 		"truncated costs":            {Kind: Take, Key: "k", Cost: 1, Costs: costs[:2]},
 		"negative costs":             {Kind: Take, Key: "k", Cost: 1, Costs: NewCosts(map[string]int64{"x": -1})},
 	} {
-		if err := op.Check(); !errors.Is(err, &Problem{Code: InvalidRequest}) {
+		if err := op.Check(); !errors.Is(err, &api.Problem{Code: api.InvalidRequest}) {
 			t.Errorf("%s: got %v, want an invalid-request problem", name, err)
 		}
 	}
@@ -47,14 +49,14 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 func TestValidOperationsAreAccepted(t *testing.T) {
 	id := NewHoldID("k", [14]byte{1})
 	for _, op := range []Op{
-		{Kind: Reserve, Key: "k", Cost: 1, RequestID: "r", Hold: &Hold{ID: id, TTL: MaxTTL}},
+		{Kind: Reserve, Key: "k", Cost: 1, RequestID: "r", Hold: &Hold{ID: id, TTL: api.MaxTTL}},
 		{Kind: Settle, Cost: 0, Hold: &Hold{ID: id}},
 		{Kind: Renew, Hold: &Hold{ID: id, TTL: 1}},
 		{Kind: Lease, Key: "k", Cost: 5, Hold: &Hold{ID: id, TTL: 1, Need: 5}},
 		{Kind: Sync, Key: "k"},
 		{Kind: Extend, Hold: &Hold{ID: id, TTL: 1}},
 		{Kind: Take, Key: "k", Cost: 1, Overdraw: true, Costs: NewCosts(map[string]int64{"x": 0})},
-		{Kind: Sync, Key: "k", Cost: MaxCost, RequestID: "r", Instance: 1},
+		{Kind: Sync, Key: "k", Cost: api.MaxCost, RequestID: "r", Instance: 1},
 	} {
 		if err := op.Check(); err != nil {
 			t.Errorf("%+v was rejected: %v", op, err)

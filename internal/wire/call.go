@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"context"
@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 // Store is what adapters for other protocols need. Both a node's limiter and the Go client implement it.
@@ -55,7 +57,7 @@ func IsExternal(name string) bool {
 
 // FitKey turns any text into a valid key. It hashes the text only if it has to.
 func FitKey(text string) string {
-	if CheckKey(text) == nil {
+	if api.CheckKey(text) == nil {
 		return text
 	}
 	return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(text)))

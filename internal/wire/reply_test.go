@@ -1,16 +1,18 @@
-package api
+package wire
 
 import (
 	"reflect"
 	"testing"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 func TestReplyRoundTrip(t *testing.T) {
 	set := SetInfo{Policy: "api", Revision: 7, Limits: []LimitInfo{
 		{Name: "burst", Rate: 100, Per: 1e9, Burst: 200}, {Name: "daily", Rate: 100000, Per: 864e11, Burst: 100000},
 	}}
-	own := Commit{Shard: 9, Index: 1 << 40, Offset: 77, TimeNS: 1 << 50}
-	at := Commit{Shard: 3, Index: 884213, Offset: 17, TimeNS: 93200000000}
+	own := api.Commit{Shard: 9, Index: 1 << 40, Offset: 77, TimeNS: 1 << 50}
+	at := api.Commit{Shard: 3, Index: 884213, Offset: 17, TimeNS: 93200000000}
 	two := []LimitValues{{199, 0, 10_000}, {5, 1 << 33, 1 << 40}}
 	results := []Result{
 		{Status: StatusAllowed, Binding: 1, Limits: two},
@@ -18,7 +20,7 @@ func TestReplyRoundTrip(t *testing.T) {
 		{Status: StatusState, Limits: two},
 		{Status: StatusRefunded, Limits: two, Refunded: 12},
 		{Status: StatusReset},
-		{Status: StatusError, Code: CostExceedsBurst, Detail: "too much"},
+		{Status: StatusError, Code: api.CostExceedsBurst, Detail: "too much"},
 		{Status: StatusAllowed, Limits: two, Wait: 1 << 40},
 		{Status: StatusAllowed, Limits: two, Shadowed: true, OwnCommit: true, Commit: own},
 		{Status: StatusLeased, Limits: two, Hold: &HoldOutcome{ID: HoldID{1, 15: 2}, Granted: 300}},
@@ -77,7 +79,7 @@ func TestReplyRoundTrip(t *testing.T) {
 
 func BenchmarkDecodeReply(b *testing.B) {
 	const n = 1000
-	reply := BeginReply(nil, n, Commit{Shard: 1, Index: 1 << 20, TimeNS: 1 << 50})
+	reply := BeginReply(nil, n, api.Commit{Shard: 1, Index: 1 << 20, TimeNS: 1 << 50})
 	res := Result{Status: StatusAllowed, Limits: make([]LimitValues, 1)}
 	for i := range n {
 		res.Limits[0] = LimitValues{Remaining: int64(2_000_000_000 - i), ResetAfter: 3_600_000_000 * uint64(i)}

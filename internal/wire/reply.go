@@ -1,11 +1,11 @@
-package api
+package wire
 
 import (
 	"encoding/binary"
 	"errors"
 	"fmt"
 
-	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/api"
 )
 
 // The binary reply, version 1, answers a binary batch. The state machine writes it, and usually
@@ -87,21 +87,21 @@ type LimitValues struct {
 type Result struct {
 	Status    Status
 	Duplicate bool
-	Shadowed  bool   // allowed only because enforcement is shadow
-	OwnCommit bool   // encode Commit with this result
-	Commit    Commit // always set after decoding
-	Set       int    // index into Reply.Sets
-	Binding   int    // index into Limits of the binding limit
+	Shadowed  bool       // allowed only because enforcement is shadow
+	OwnCommit bool       // encode Commit with this result
+	Commit    api.Commit // always set after decoding
+	Set       int        // index into Reply.Sets
+	Binding   int        // index into Limits of the binding limit
 	Limits    []LimitValues
 	Refunded  int64
 	Wait      uint64       // how long an allowed take must wait, in microseconds, rounded up
 	Hold      *HoldOutcome // only for StatusHeld, StatusLeased and StatusSettled
-	Code      Code         // only for StatusError
+	Code      api.Code     // only for StatusError
 	Detail    string       // only for StatusError
 }
 
 // Problem returns the error of a result with [StatusError].
-func (r *Result) Problem() *Problem { return NewProblem(r.Code, "%s", r.Detail) }
+func (r *Result) Problem() *api.Problem { return api.NewProblem(r.Code, "%s", r.Detail) }
 
 // Allowed reports whether a take or hold was granted. For a peek, it reports whether a take would be.
 func (r *Result) Allowed(set *SetInfo) bool {
@@ -114,17 +114,17 @@ func (r *Result) Allowed(set *SetInfo) bool {
 // Reply is a reply whose results are still encoded. [Reply.Next] decodes them.
 type Reply struct {
 	Replayed bool
-	N        int    // number of results
-	Commit   Commit // of the first result
+	N        int        // number of results
+	Commit   api.Commit // of the first result
 	Sets     []SetInfo
 
-	results wire.Reader // the rest, still encoded
-	next    int         // index of the first result in results
+	results Reader // the rest, still encoded
+	next    int    // index of the first result in results
 }
 
 // BeginReply appends the header of a reply with n results to dst. Then call [AppendResult] for each
 // result, and [FinishReply].
-func BeginReply(dst []byte, n int, c Commit) []byte {
+func BeginReply(dst []byte, n int, c api.Commit) []byte {
 	var h [replyHeaderSize]byte
 	h[0] = replyVersion
 	binary.LittleEndian.PutUint32(h[4:], uint32(n))
@@ -217,31 +217,31 @@ func DecodeReply(b []byte) (*Reply, error) {
 
 func decodeReply(b []byte) (*Reply, error) {
 	if len(b) < replyHeaderSize {
-		return nil, wire.ErrMalformed
+		return nil, ErrMalformed
 	}
 	if b[0] != replyVersion {
 		return nil, fmt.Errorf("unsupported version %d; this client uses version %d", b[0], replyVersion)
 	}
 	size := uint64(binary.LittleEndian.Uint32(b[8:]))
 	if size > uint64(len(b)-replyHeaderSize) {
-		return nil, wire.ErrMalformed
+		return nil, ErrMalformed
 	}
 	r := &Reply{
 		Replayed: b[1]&flagReplayed != 0,
 		N:        int(binary.LittleEndian.Uint32(b[4:])),
-		Commit: Commit{
+		Commit: api.Commit{
 			Shard:  binary.LittleEndian.Uint32(b[12:]),
 			Index:  binary.LittleEndian.Uint64(b[16:]),
 			TimeNS: binary.LittleEndian.Uint64(b[24:]),
 			Offset: binary.LittleEndian.Uint32(b[32:]),
 		},
-		results: *wire.NewReader(b[replyHeaderSize : replyHeaderSize+size]),
+		results: *NewReader(b[replyHeaderSize : replyHeaderSize+size]),
 	}
-	if r.N > MaxBatch {
+	if r.N > api.MaxBatch {
 		return nil, fmt.Errorf("too many results: %d", r.N)
 	}
-	rest := wire.NewReader(b[replyHeaderSize+size:])
-	for range rest.Number(0, MaxBatch) {
+	rest := NewReader(b[replyHeaderSize+size:])
+	for range rest.Number(0, api.MaxBatch) {
 		r.Sets = append(r.Sets, readSetInfo(rest))
 		if rest.Err() != nil {
 			break
@@ -292,7 +292,7 @@ func (r *Reply) decodeResult(res *Result) error {
 		res.Code, res.Detail = "", ""
 	}
 	if res.OwnCommit {
-		res.Commit = Commit{Shard: uint32(in.Uvarint()), Index: in.Uvarint(), Offset: uint32(in.Uvarint()), TimeNS: in.Uvarint()}
+		res.Commit = api.Commit{Shard: uint32(in.Uvarint()), Index: in.Uvarint(), Offset: uint32(in.Uvarint()), TimeNS: in.Uvarint()}
 	}
 	if !status.Bare() {
 		set, binding := in.Uvarint(), in.Uvarint()
@@ -308,7 +308,7 @@ func (r *Reply) decodeResult(res *Result) error {
 	}
 	switch status {
 	case StatusError:
-		res.Code, res.Detail = CodeNumber(in.Byte()), in.Text()
+		res.Code, res.Detail = api.CodeNumber(in.Byte()), in.Text()
 	case StatusRefunded:
 		res.Refunded = in.Number(0, maxNumber)
 	case StatusHeld, StatusLeased, StatusSettled:
@@ -316,7 +316,7 @@ func (r *Reply) decodeResult(res *Result) error {
 	}
 	if head&resultWait != 0 {
 		if res.Wait = in.Uvarint(); res.Wait == 0 {
-			in.Fail(wire.ErrMalformed)
+			in.Fail(ErrMalformed)
 		}
 	}
 	return in.Err()

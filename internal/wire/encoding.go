@@ -1,25 +1,16 @@
-package api
+package wire
 
 import (
 	"encoding/binary"
-
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // maxNumber is the largest number that is decoded into an int64.
 const maxNumber = 1 << 62
 
-// CutUvarint decodes the uvarint at the start of b.
-func CutUvarint(b []byte) (v uint64, rest []byte, err error) {
-	r := wire.NewReader(b)
-	v = r.Uvarint()
-	return v, r.Rest(), r.Err()
-}
-
 // CutString decodes the string at the start of b, encoded by [AppendString]. The string shares b's
 // memory, so b must not change while the string is in use.
 func CutString(b []byte) (s string, rest []byte, err error) {
-	r := wire.NewReader(b)
+	r := NewReader(b)
 	s = r.Text()
 	return s, r.Rest(), r.Err()
 }

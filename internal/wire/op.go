@@ -1,11 +1,11 @@
-package api
+package wire
 
 import (
 	"encoding/binary"
 	"errors"
 	"fmt"
 
-	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/api"
 )
 
 // Kind is what an operation does.
@@ -61,9 +61,9 @@ func (k Kind) Charges() bool { return k == Take || k == Refund || k == Sync || k
 // policy and a key.
 func (k Kind) MakesHold() bool { return k == Reserve || k == Acquire || k == Lease }
 
-// OnHold reports whether operations of this kind act on an existing hold. They have its id instead
+// ActsOnHold reports whether operations of this kind act on an existing hold. They have its id instead
 // of a policy and a key.
-func (k Kind) OnHold() bool {
+func (k Kind) ActsOnHold() bool {
 	return k == Settle || k == Cancel || k == Extend || k == Renew || k == Release
 }
 
@@ -78,12 +78,12 @@ func (k Kind) allowsCosts() bool {
 type Op struct {
 	Kind      Kind
 	Overdraw  bool   // for a Take: charge it even if it is denied
-	Policy    int    // index into Batch.Policies; 0 if OnHold
+	Policy    int    // index into Batch.Policies; 0 if ActsOnHold
 	Cost      int64  // 1 to MaxCost; may be 0 for Settle and Sync, and for a Peek, where 0 means 1
 	Costs     Costs  // overrides Cost for the named limits; a Settle keeps the estimate for the rest
-	Key       string // "" if OnHold
+	Key       string // "" if ActsOnHold
 	RequestID string // "" if there is none
-	MaxWait   int64  // for a Take: longest wait in milliseconds, 0 to [MaxWait]
+	MaxWait   int64  // for a Take: longest wait in milliseconds, 0 to [api.MaxWait]
 	Hold      *Hold  // for the kinds that make a hold or act on one, else nil
 	Instance  uint64 // for a Sync: identifies the process that spent the tokens
 }
@@ -125,7 +125,7 @@ const (
 //	flags                   u8: 1 cancel on expiry, 2 hold slots
 //	instance                u64, little-endian
 func AppendOp(dst []byte, op Op) []byte {
-	onHold := op.Kind.OnHold()
+	onHold := op.Kind.ActsOnHold()
 	peekCost := op.Kind == Peek && op.Cost != 0
 	head := byte(op.Kind)
 	if op.RequestID != "" && !onHold {
@@ -171,26 +171,26 @@ func AppendOp(dst []byte, op Op) []byte {
 // DecodeOp decodes the first operation in b and returns the bytes after it. Key and RequestID
 // share b's memory. DecodeOp checks only the encoding; use [Op.Check] to check the values.
 func DecodeOp(b []byte) (op Op, rest []byte, err error) {
-	r := wire.NewReader(b)
+	r := NewReader(b)
 	head := r.Byte()
 	op.Kind, op.Overdraw = Kind(head&0x0f), head&opOverdraw != 0
 	if head&opCost != 0 && op.Kind.allowsCosts() {
 		op.Costs, head = Costs(r.Text()), head&^opCost
 		if op.Costs == "" {
-			return op, nil, wire.ErrMalformed
+			return op, nil, ErrMalformed
 		}
 	}
 	onlyForTake, onlyForPeek := head&(opMaxWait|opOverdraw) != 0, head&opCost != 0
 	if op.Kind > Extend || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
-	onHold := op.Kind.OnHold()
+	onHold := op.Kind.ActsOnHold()
 	if onHold && head != byte(op.Kind) {
 		return op, nil, fmt.Errorf("invalid flags %#02x for a %s", head, op.Kind)
 	}
 
 	if !onHold {
-		op.Policy = int(r.Number(0, MaxBatch))
+		op.Policy = int(r.Number(0, api.MaxBatch))
 	}
 	if op.Kind.hasCost() {
 		op.Cost = r.Number(0, maxNumber)
@@ -216,34 +216,34 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 	return op, r.Rest(), r.Err()
 }
 
-// Check returns an [InvalidRequest] problem if a value of the operation is invalid.
+// Check returns an [api.InvalidRequest] problem if a value of the operation is invalid.
 func (op *Op) Check() error {
 	if op.Costs != "" {
 		if err := op.checkCosts(); err != nil {
 			return err
 		}
 	}
-	if op.Kind.OnHold() {
+	if op.Kind.ActsOnHold() {
 		return op.checkOnHold()
 	}
-	if err := CheckKey(op.Key); err != nil {
+	if err := api.CheckKey(op.Key); err != nil {
 		return err
 	}
 	switch {
 	case op.Kind == Sync:
-		if op.Cost < 0 || op.Cost > MaxCost {
-			return NewProblem(InvalidRequest, "cost is %d; the cost of a sync must be 0 to %d", op.Cost, MaxCost)
+		if op.Cost < 0 || op.Cost > api.MaxCost {
+			return api.NewProblem(api.InvalidRequest, "cost is %d; the cost of a sync must be 0 to %d", op.Cost, api.MaxCost)
 		}
 	case op.Kind.hasCost() || op.Kind == Peek && op.Cost != 0:
-		if err := CheckCost(op.Cost); err != nil {
+		if err := api.CheckCost(op.Cost); err != nil {
 			return err
 		}
 	}
 	if op.Overdraw && (op.Kind != Take || op.MaxWait != 0) {
-		return NewProblem(InvalidRequest, "overdraw is only for takes that don't wait")
+		return api.NewProblem(api.InvalidRequest, "overdraw is only for takes that don't wait")
 	}
 	if op.MaxWait != 0 {
-		if err := CheckMaxWait(op.MaxWait); err != nil {
+		if err := api.CheckMaxWait(op.MaxWait); err != nil {
 			return err
 		}
 	}
@@ -253,17 +253,17 @@ func (op *Op) Check() error {
 		}
 	}
 	if op.RequestID != "" {
-		return CheckRequestID(op.RequestID)
+		return api.CheckRequestID(op.RequestID)
 	}
 	return nil
 }
 
 // Slot returns the slot of op's key.
 func (op *Op) Slot() uint16 {
-	if op.Kind.OnHold() {
+	if op.Kind.ActsOnHold() {
 		return op.Hold.ID.Slot()
 	}
-	return Slot(op.Key)
+	return api.Slot(op.Key)
 }
 
 // Subject identifies op in messages: it returns op's key, or the id of the hold that op acts on.

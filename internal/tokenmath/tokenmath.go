@@ -1,4 +1,6 @@
-package api
+// Package tokenmath is the exact arithmetic of token buckets, which the state machine and the buckets in memory
+// share.
+package tokenmath
 
 import (
 	"math"

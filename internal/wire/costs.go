@@ -1,10 +1,12 @@
-package api
+package wire
 
 import (
 	"encoding/binary"
 	"iter"
 	"maps"
 	"slices"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 // Costs gives each limit a cost. For each limit, sorted by name, it holds the name's length, the name and the
@@ -56,16 +58,16 @@ func (c Costs) Of(limit string, fallback int64) int64 {
 
 func (op *Op) checkCosts() error {
 	if !op.Kind.allowsCosts() {
-		return NewProblem(InvalidRequest, "a %s can't have costs", op.Kind)
+		return api.NewProblem(api.InvalidRequest, "a %s can't have costs", op.Kind)
 	}
 	n := 0
 	for name, cost := range op.Costs.All() {
 		n++
 		if n > maxCosts || name == "" || len(name) > 64 {
-			return NewProblem(InvalidRequest, "costs can have up to %d names of limits, each with 1 to 64 bytes", maxCosts)
+			return api.NewProblem(api.InvalidRequest, "costs can have up to %d names of limits, each with 1 to 64 bytes", maxCosts)
 		}
-		if cost < 0 || cost > MaxCost {
-			return NewProblem(InvalidRequest, "the cost for %q is %d; it must be 0 to %d", name, cost, MaxCost)
+		if cost < 0 || cost > api.MaxCost {
+			return api.NewProblem(api.InvalidRequest, "the cost for %q is %d; it must be 0 to %d", name, cost, api.MaxCost)
 		}
 	}
 	return nil

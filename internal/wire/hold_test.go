@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"errors"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -18,8 +19,8 @@ func TestHoldIDsCarryTheirSlotAndRoundTripAsText(t *testing.T) {
 			random[i] = byte(r.Uint32())
 		}
 		id := NewHoldID(key, random)
-		if id.Slot() != Slot(key) {
-			t.Fatalf("the id of a hold on %q has slot %d, the key %d", key, id.Slot(), Slot(key))
+		if id.Slot() != api.Slot(key) {
+			t.Fatalf("the id of a hold on %q has slot %d, the key %d", key, id.Slot(), api.Slot(key))
 		}
 		for _, form := range []struct {
 			text  string
@@ -29,7 +30,7 @@ func TestHoldIDsCarryTheirSlotAndRoundTripAsText(t *testing.T) {
 			if back, err := form.parse(form.text); err != nil || back != id {
 				t.Fatalf("%s came back as %s, %v", form.text, back.Permit(), err)
 			}
-			if _, err := form.other(form.text); AsProblem(err).Code != InvalidRequest {
+			if _, err := form.other(form.text); api.AsProblem(err).Code != api.InvalidRequest {
 				t.Fatalf("%s was accepted as the other kind of id: %v", form.text, err)
 			}
 		}
@@ -42,7 +43,7 @@ func TestMalformedHoldIDsAreRejected(t *testing.T) {
 		"", "rsv_", good[4:], good[:len(good)-1], good + "0", strings.ToUpper(good), "rsv_" + strings.ToUpper(good[4:]),
 		strings.Replace(good, good[30:], "zzzzzz", 1), "rsv_ffff" + good[8:], " " + good,
 	} {
-		if _, err := ParseReservation(s); !errors.Is(err, &Problem{Code: InvalidRequest}) {
+		if _, err := ParseReservation(s); !errors.Is(err, &api.Problem{Code: api.InvalidRequest}) {
 			t.Errorf("%q: got %v, want an invalid-request problem", s, err)
 		}
 	}

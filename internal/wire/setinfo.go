@@ -1,0 +1,165 @@
+package wire
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/tokenmath"
+)
+
+// Algorithm is how a limit counts tokens.
+type Algorithm uint8
+
+// The values of [Algorithm].
+const (
+	TokenBucket   Algorithm = 0
+	FixedWindow   Algorithm = 1
+	SlidingWindow Algorithm = 2
+	Concurrency   Algorithm = 3
+)
+
+// Enforcement says whether a policy denies takes.
+type Enforcement uint8
+
+// The values of [Enforcement].
+const (
+	Enforce Enforcement = 0
+	Shadow  Enforcement = 1 // tokens are counted, but no take is denied
+	Off     Enforcement = 2 // all takes are allowed, and nothing is counted
+)
+
+// Mode says who decides takes. With mode auto, each key is either strict or leased.
+type Mode uint8
+
+// The values of [Mode].
+const (
+	ModeStrict Mode = 0 // the log decides every take
+	ModeLeased Mode = 1 // tokens are charged first, then spent from memory
+	ModeSoft   Mode = 2 // tokens are spent from memory first, then charged
+)
+
+// FailureRule says what happens to takes while the store is unavailable.
+type FailureRule uint8
+
+// The values of [FailureRule].
+const (
+	FailClosed FailureRule = 0 // they fail
+	FailOpen   FailureRule = 1 // they are allowed
+	FailLocal  FailureRule = 2 // a local bucket decides
+)
+
+// Source says what made a decision.
+type Source uint8
+
+// The values of [Source].
+const (
+	FromStore Source = 0
+	FromLease Source = 1
+	FromSoft  Source = 2
+	FromOpen  Source = 3 // the store was unavailable, and on_unavailable is open
+	FromLocal Source = 4 // the store was unavailable, and on_unavailable is local
+
+	FromOverflow Source = 5 // the store, from a bucket that many keys share
+)
+
+var (
+	modeNames   = [...]string{"strict", "leased", "soft"}
+	sourceNames = [...]string{api.SourceStore, api.SourceLease, api.SourceSoft, api.SourceOpen, api.SourceLocal, api.SourceOverflow}
+)
+
+// LimitInfo is a limit as plain numbers.
+type LimitInfo struct {
+	Name      string
+	Algorithm Algorithm
+	Rate      int64  // tokens per Per; 0 for a concurrency limit
+	Per       int64  // nanoseconds; 0 for a month and for a concurrency limit
+	Burst     int64  // the capacity: a bucket's burst, a window's rate, or a concurrency limit's max
+	Unit      string // what its tokens stand for; may be ""
+	WarnAt    uint8  // percent; 0 means never
+}
+
+// Window returns how long a window lasts, or how long an empty token bucket takes to fill. A
+// calendar month counts as 31 days. A concurrency limit has no window: the result is 0.
+func (l *LimitInfo) Window() time.Duration {
+	switch {
+	case l.Algorithm == FixedWindow && l.Per == 0:
+		return 31 * 24 * time.Hour
+	case l.Algorithm != TokenBucket:
+		return time.Duration(l.Per)
+	}
+	return time.Duration(min(tokenmath.InflowTime(uint64(l.Rate), uint64(l.Per), uint64(l.Burst), 0), math.MaxInt64))
+}
+
+// SetInfo is a policy as plain numbers.
+type SetInfo struct {
+	Policy      string
+	Revision    uint64
+	Limits      []LimitInfo
+	Enforcement Enforcement
+	Zone        []api.ZoneShift // time zone of fixed windows; nil means UTC
+	MaxKeys     int64           // maximum number of live buckets; 0 means no limit; only in log entries
+	Pool        int             // the last Pool entries of Limits are shared by all keys
+
+	Mode        Mode
+	Unavailable FailureRule
+
+	// In milliseconds.
+	LeaseTTL       int64 // only with ModeLeased
+	SyncInterval   int64 // only with ModeSoft
+	UnavailableFor int64 // only with FailOpen and FailLocal; 0 means no limit
+
+	Source Source // what made the decision; only in replies
+}
+
+// Slot returns the slot of a key. If the policy has a pool, all its keys are in the same one.
+func (s *SetInfo) Slot(key string) uint16 {
+	if s.Pool == 0 {
+		return api.Slot(key)
+	}
+	policy, _ := api.CutAnonymous(s.Policy)
+	return api.Slot(policy)
+}
+
+// Clone returns a copy that stays valid after the buffer s was decoded from is reused. The copy shares only
+// Zone with s.
+func (s *SetInfo) Clone() *SetInfo {
+	c := *s
+	c.Policy, c.Limits = strings.Clone(s.Policy), slices.Clone(s.Limits)
+	for i := range c.Limits {
+		l := &c.Limits[i]
+		l.Name, l.Unit = strings.Clone(l.Name), strings.Clone(l.Unit)
+	}
+	return &c
+}
+
+// SmallestBurst returns the index of the limit with the smallest burst. Takes with a higher cost can
+// never be allowed. It ignores concurrency limits, where cost doesn't matter, and returns -1 if
+// there are no others.
+func (s *SetInfo) SmallestBurst() (limit int) {
+	limit = -1
+	for i := range s.Limits {
+		if l := &s.Limits[i]; l.Algorithm != Concurrency && (limit < 0 || l.Burst < s.Limits[limit].Burst) {
+			limit = i
+		}
+	}
+	return limit
+}
+
+// Main returns the limit used to report a key's usage: the first one with a unit, or else the first one.
+func (s *SetInfo) Main() *LimitInfo {
+	return &s.Limits[max(0, slices.IndexFunc(s.Limits, func(l LimitInfo) bool { return l.Unit != "" }))]
+}
+
+// ModeName returns the value of [api.State.Mode].
+func (s *SetInfo) ModeName() string { return modeNames[s.Mode] }
+
+// SourceName returns the value of [api.State.Source].
+func (s *SetInfo) SourceName() string {
+	if s.Enforcement == Off {
+		return api.SourceOff
+	}
+	return sourceNames[s.Source]
+}
