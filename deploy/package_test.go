@@ -13,6 +13,9 @@ const rlstore = "../bin/rlstore"
 func need(t *testing.T, programs ...string) {
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
+			if os.Getenv("TEST_NEED_PROGRAMS") != "" {
+				t.Fatal(err)
+			}
 			t.Skipf("this needs %s; .ci/run installs it", p)
 		}
 	}

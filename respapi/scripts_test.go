@@ -56,11 +56,10 @@ func TestUnknownScriptsAreRejected(t *testing.T) {
 }
 
 func TestRedisRateGetsTheSameResultsAsWithRedis(t *testing.T) {
+	testutil.NeedProgram(t, "redis-server")
 	socket := t.TempDir() + "/s"
 	process := exec.CommandContext(t.Context(), "redis-server", "--port", "0", "--unixsocket", socket, "--save", "")
-	if err := process.Start(); err != nil {
-		t.Skip("this needs redis-server (apt-get install redis-server): ", err)
-	}
+	testutil.Must(t, process.Start())
 	t.Cleanup(func() { process.Wait() })
 	testutil.Eventually(t, "Redis listens", func() bool {
 		_, err := os.Stat(socket)

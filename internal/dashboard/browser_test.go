@@ -29,10 +29,8 @@ type object = map[string]any
 const tab, enter = "\uE004", "\uE007"
 
 func newBrowser(t *testing.T) *browser {
+	testutil.NeedProgram(t, "chromedriver")
 	driver := exec.Command("chromedriver", "--port=0")
-	if driver.Err != nil {
-		t.Skip("this needs chromedriver (apt-get install chromium-driver)")
-	}
 	out, err := driver.StdoutPipe()
 	testutil.Must(t, err)
 	testutil.Must(t, driver.Start())

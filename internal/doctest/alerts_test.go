@@ -21,9 +21,7 @@ const (
 
 func promtool(t *testing.T, stdin string, args ...string) {
 	t.Helper()
-	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip("this needs promtool (apt-get install prometheus)")
-	}
+	testutil.NeedProgram(t, "promtool")
 	cmd := exec.Command("promtool", args...)
 	cmd.Stdin = strings.NewReader(stdin)
 	if out, err := cmd.CombinedOutput(); err != nil {

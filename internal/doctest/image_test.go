@@ -18,8 +18,9 @@ import (
 // The Dockerfile's first stage needs a registry, so the test compiles the program itself and builds only the
 // later stages. The node runs as the image's user, in the image's /data.
 func TestTheImageRunsAHealthyNode(t *testing.T) {
-	if _, err := exec.LookPath("buildah"); err != nil || os.Getuid() != 0 {
-		t.Skip("this needs root, and buildah (apt-get install buildah)")
+	testutil.NeedProgram(t, "buildah")
+	if os.Getuid() != 0 {
+		t.Skip("this needs root")
 	}
 	t.Parallel()
 	dir, stage := t.TempDir(), t.TempDir()

@@ -4,6 +4,7 @@ package testutil
 import (
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"strconv"
 	"testing"
 	"time"
@@ -30,5 +31,16 @@ func Eventually(t testing.TB, what string, done func() bool) {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting for this: %s", what)
 		}
+	}
+}
+
+// NeedProgram skips the test if a program is not installed. If TEST_NEED_PROGRAMS is set, the test fails instead.
+func NeedProgram(t testing.TB, name string) {
+	t.Helper()
+	if _, err := exec.LookPath(name); err != nil {
+		if os.Getenv("TEST_NEED_PROGRAMS") != "" {
+			t.Fatal(err)
+		}
+		t.Skipf("this needs %s; .ci/run installs it", name)
 	}
 }
