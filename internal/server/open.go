@@ -156,11 +156,25 @@ func (b *builder) openNode() (err error) {
 		change(&nc)
 	}
 	if b.node, err = raftnode.Open(nc); err != nil {
-		return err
+		return dataDirError{err}
 	}
 	b.baseline = b.node.Cluster()
 	b.log = b.log.With("node", b.node.Name())
 	return nil
+}
+
+// dataDirError is an error from opening the data directory.
+type dataDirError struct{ error }
+
+func (e dataDirError) Unwrap() error { return e.error }
+
+// CannotWrite reports whether [New] failed because the data directory is not writable, or is in use.
+func CannotWrite(err error) bool {
+	if !errors.As(err, new(dataDirError)) || errors.Is(err, disk.ErrDamaged) {
+		return false
+	}
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOTDIR) ||
+		errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrInUse)
 }
 
 // closeAll closes what a failed [New] has opened.
@@ -223,12 +237,6 @@ func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, err
 		return nil, fmt.Errorf("cannot listen on the %s address: %w", name, err)
 	}
 	return l, nil
-}
-
-// CannotWrite reports whether [New] failed because the data directory is not writable, or is in use.
-func CannotWrite(err error) bool {
-	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.ENOTDIR) ||
-		errors.Is(err, fs.ErrNotExist) || errors.Is(err, disk.ErrInUse)
 }
 
 // openTracer starts exporting spans, if the environment asks for it.
