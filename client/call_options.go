@@ -22,7 +22,7 @@ func RequestID(id string) TakeOption { return func(it *item) { it.RequestID = id
 // If the tokens are not there yet, the store decides, even if the policy is soft. The store may not yet know
 // what clients have spent since their last sync, so the limit can be exceeded by that amount.
 func MaxWait(d time.Duration) TakeOption {
-	return func(it *item) { it.MaxWait = wholeMillis(d) }
+	return func(it *item) { it.MaxWaitMS = wholeMillis(d) }
 }
 
 // Overdraw charges a take even if it is denied, for example because the work has already been done. The
@@ -59,7 +59,7 @@ func TTL(d time.Duration) TakeOption {
 	return func(it *item) {
 		it.hasStrayTTL = it.Hold == nil
 		if !it.hasStrayTTL {
-			it.Hold.TTL = api.Millis(d)
+			it.Hold.TTLMS = api.Millis(d)
 		}
 	}
 }

@@ -355,6 +355,6 @@ func (f *fake) apply(shard uint32, b *wire.Batch) []byte {
 		}
 		reply = wire.AppendResult(reply, &res)
 	}
-	set := wire.SetInfo{Policy: "api", Revision: 1, Limits: []wire.LimitInfo{{Name: "burst", Rate: 1, Per: 1, Burst: 1}}}
+	set := wire.SetInfo{Policy: "api", Revision: 1, Limits: []wire.LimitInfo{{Name: "burst", Rate: 1, PerNS: 1, Burst: 1}}}
 	return wire.FinishReply(reply, 0, [][]byte{wire.AppendSetInfo(nil, &set)})
 }

@@ -26,7 +26,7 @@ func FuzzReply(f *testing.F) {
 	places := []int{0, 1, 0, 0, 0} // index of each operation in its call: the first two share one
 
 	set := wire.AppendSetInfo(nil, &wire.SetInfo{Policy: "p", Revision: 3, Limits: []wire.LimitInfo{
-		{Name: "a", Rate: 1, Per: 1e9, Burst: 10}, {Name: "b", Rate: 1, Per: 1e9, Burst: 20},
+		{Name: "a", Rate: 1, PerNS: 1e9, Burst: 10}, {Name: "b", Rate: 1, PerNS: 1e9, Burst: 20},
 	}})
 	reply := func(results ...wire.Result) []byte {
 		b := wire.BeginReply(nil, len(results), api.Commit{Shard: 1, Index: 7})

@@ -29,7 +29,7 @@ const maxPolicyName = 139
 // check returns an error if the store would reject the item as invalid. Without this check, one
 // caller's mistake could make the store refuse a batch shared by many callers.
 func (it *item) check() error {
-	if it.MaxWait != 0 && it.Kind != wire.Take {
+	if it.MaxWaitMS != 0 && it.Kind != wire.Take {
 		return invalidRequest("MaxWait is only for takes")
 	}
 	if it.hasStrayTTL {

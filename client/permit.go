@@ -42,7 +42,7 @@ func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOp
 	if err != nil {
 		return nil, err
 	}
-	p := &Permit{Decision: d, c: c, id: extra.hold.ID, ttl: time.Duration(hold.TTL) * time.Millisecond}
+	p := &Permit{Decision: d, c: c, id: extra.hold.ID, ttl: time.Duration(hold.TTLMS) * time.Millisecond}
 	p.validUntil, p.renewing = began.Add(p.ttl), make(chan struct{}, 1)
 	if d.Allowed {
 		p.ID = p.id.Permit()
@@ -61,7 +61,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	it := item{Op: wire.Op{Kind: wire.Renew, Hold: &wire.Hold{ID: p.id, TTL: api.Millis(ttl)}}}
+	it := item{Op: wire.Op{Kind: wire.Renew, Hold: &wire.Hold{ID: p.id, TTLMS: api.Millis(ttl)}}}
 	if err := it.check(); err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func (c *policyCache) clear() {
 func (c *policyCache) isNew(set *wire.SetInfo) bool {
 	known := c.byName[set.Policy]
 	switch {
-	case set.Policy == "" || strings.HasPrefix(set.Policy, "inline:"):
+	case set.Policy == "" || strings.HasPrefix(set.Policy, wire.InlinePrefix):
 		return false
 	case known == nil:
 		return len(c.byName) < maxPolicies

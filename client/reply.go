@@ -120,7 +120,7 @@ func (s *sender) deliverResults(b *batch, r *wire.Reply) (retry retryList) {
 func (c *Client) setResult(it *item, sets []wire.SetInfo, r *wire.Result, err error) {
 	cl := it.call
 	var set *wire.SetInfo
-	if !r.Status.Bare() {
+	if r.Status.HasLimits() {
 		set = &sets[r.Set]
 	}
 	if cl.request != nil && r.Code != api.SessionStale {
@@ -149,7 +149,7 @@ func (c *Client) setResult(it *item, sets []wire.SetInfo, r *wire.Result, err er
 	}
 	c.memory.Learn(it.policy, &it.Op, set, r)
 	d.Allowed = r.Allowed(set) && (r.Status != wire.StatusState || it.Kind == wire.Peek)
-	d.Wait, d.Shadowed = micros(r.Wait), r.Shadowed
+	d.Wait, d.Shadowed = micros(r.WaitUS), r.Shadowed
 	d.State.fill(set, r, it.Kind == wire.Peek)
 	if it.Kind == wire.Take {
 		d.Source = set.SourceName()
@@ -180,7 +180,7 @@ func (s *State) fill(set *wire.SetInfo, r *wire.Result, peek bool) {
 func limitState(l *wire.LimitInfo, v wire.LimitValues) LimitState {
 	return LimitState{
 		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining,
-		RetryAfter: micros(v.RetryAfter), ResetAfter: micros(v.ResetAfter), Window: l.Window(),
+		RetryAfter: micros(v.RetryAfterUS), ResetAfter: micros(v.ResetAfterUS), Window: l.Window(),
 	}
 }
 

@@ -27,7 +27,7 @@ type Request struct {
 func (r *Request) item(cl *call, index int) item {
 	it := item{call: cl, index: index, policy: r.Policy, Op: wire.Op{
 		Kind: r.kind, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
-		RequestID: r.RequestID, MaxWait: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
+		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
 	}}
 	if r.Anonymous {
 		it.policy = api.Anonymous(r.Policy)

@@ -76,7 +76,7 @@ func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
 	if !r.Allowed {
 		return invalidRequest("the reservation was denied, so there is nothing to renew")
 	}
-	_, _, err := r.c.sendOne(ctx, item{Op: wire.Op{Kind: wire.Extend, Hold: &wire.Hold{ID: r.id, TTL: api.Millis(ttl)}}}, nil)
+	_, _, err := r.c.sendOne(ctx, item{Op: wire.Op{Kind: wire.Extend, Hold: &wire.Hold{ID: r.id, TTLMS: api.Millis(ttl)}}}, nil)
 	return err
 }
 
@@ -104,5 +104,5 @@ func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error
 func newHold(key string) *wire.Hold {
 	var random [14]byte
 	rand.Read(random[:]) // never fails
-	return &wire.Hold{ID: wire.NewHoldID(key, random), TTL: api.DefaultTTL, Slots: true}
+	return &wire.Hold{ID: wire.NewHoldID(key, random), TTLMS: api.DefaultTTL}
 }

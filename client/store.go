@@ -15,7 +15,7 @@ func (c *Client) Decide(ctx context.Context, calls []wire.Call) []wire.Answer {
 	for i, call := range calls {
 		requests[i] = Request{
 			kind: call.Kind, Policy: call.Policy, Key: call.Key, Cost: call.Cost, RequestID: call.RequestID,
-			MaxWait: time.Duration(call.MaxWait) * time.Millisecond, Overdraw: call.Overdraw,
+			MaxWait: time.Duration(call.MaxWaitMS) * time.Millisecond, Overdraw: call.Overdraw,
 		}
 		if call.Costs != "" {
 			requests[i].Costs = maps.Collect(call.Costs.All())

@@ -28,7 +28,7 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	if it.isPlainTake() {
 		decided, err = c.takeFromMemory(ctx, &it, &d)
 	}
-	if !decided || err == nil && !d.Allowed && it.MaxWait > 0 { // only the store can reserve tokens
+	if !decided || err == nil && !d.Allowed && it.MaxWaitMS > 0 { // only the store can reserve tokens
 		d, _, err = c.sendOne(ctx, it, nil)
 	}
 	if err != nil {

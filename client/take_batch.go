@@ -93,7 +93,7 @@ func (c *Client) itemsForStore(cl *call, requests []Request) []item {
 	items := newItems()
 	for i := range requests {
 		it := requests[i].item(cl, i)
-		if it.isPlainTake() && it.MaxWait == 0 {
+		if it.isPlainTake() && it.MaxWaitMS == 0 {
 			if local := c.memory.Take(it.policy, it.Key, it.Cost); cl.results[i].setFromMemory(&it, &local) {
 				cl.answerEarly(i, nil)
 				continue

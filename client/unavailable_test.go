@@ -140,7 +140,7 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set := func(policy string, revision uint64, rule wire.FailureRule) wire.SetInfo {
 			return wire.SetInfo{Policy: policy, Revision: revision, Unavailable: rule,
-				Limits: []wire.LimitInfo{{Name: "only", Rate: 1, Per: int64(time.Hour), Burst: 2}}}
+				Limits: []wire.LimitInfo{{Name: "only", Rate: 1, PerNS: int64(time.Hour), Burst: 2}}}
 		}
 		told := []wire.SetInfo{
 			set("local", 7, wire.FailLocal),

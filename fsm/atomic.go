@@ -174,7 +174,7 @@ func (a *atomicBatch) try(m *Machine, t *atomicTake) opError {
 	c.describeBefore(denied)
 	switch wait, ok := c.spend(op); {
 	case ok:
-		allowed.Wait = micros(wait)
+		allowed.WaitUS = ceilMicros(wait)
 		c.describe(allowed, 0)
 	case c.set.shadow:
 		allowed.Shadowed = true
@@ -233,7 +233,7 @@ func (a *atomicBatch) answer(m *Machine, reply *replyWriter) {
 		res := &t.ifAllowed
 		if a.denied {
 			res = &t.ifDenied
-			res.Limits[res.Binding].RetryAfter = micros(a.longestWait)
+			res.Limits[res.Binding].RetryAfterUS = ceilMicros(a.longestWait)
 		}
 		if t.redirected {
 			m.countOverflow(t.op.set)
@@ -277,13 +277,13 @@ func (c *bucketCopy) spend(op *operation) (wait uint64, ok bool) {
 	}
 	cost := flat(op.Cost)
 	if total, burst := c.totalAndBurst(op.Cost); total <= burst {
-		wait, ok = c.borrow(cost, op.MaxWait)
+		wait, ok = c.borrow(cost, op.MaxWaitMS)
 	}
 	if !ok {
 		if c.set.shadow {
 			return 0, false
 		}
-		retry := c.retryAfter(wait, cost, op.MaxWait)
+		retry := c.retryAfter(wait, cost, op.MaxWaitMS)
 		c.charge(cost, wait)
 		wait = retry
 	}
@@ -300,7 +300,7 @@ func (c *bucketCopy) describeWaits(res *result, op *operation) {
 	if op.Cost > c.set.minBurst { // only if the limits are not enforced; no wait would help
 		c.describe(res, 0)
 	} else {
-		c.describeDenial(res, flat(op.Cost), op.MaxWait)
+		c.describeDenial(res, flat(op.Cost), op.MaxWaitMS)
 	}
 }
 
@@ -309,7 +309,7 @@ func (c *bucketCopy) describeBefore(res *result) {
 	b := &c.before
 	for i := range b.set.limits {
 		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Now))
-		res.Limits[i].ResetAfter = micros(b.untilFresh(i))
+		res.Limits[i].ResetAfterUS = ceilMicros(b.untilFresh(i))
 	}
 	if b.set.concurrency {
 		b.describePermits(res)

@@ -134,7 +134,7 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key
 	for i, w := range want.Limits {
 		g := got.Limits[i]
 		if leased || edited || s.Limits[i].Algorithm == wire.SlidingWindow { // these refill at a different time
-			g.RetryAfter, g.ResetAfter = w.RetryAfter, w.ResetAfter
+			g.RetryAfterUS, g.ResetAfterUS = w.RetryAfterUS, w.ResetAfterUS
 		}
 		if g != w {
 			t.Fatalf("policy %s, key %s, limit %d: got %+v, want %+v", s.Policy, key, i, g, w)
@@ -147,13 +147,13 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key
 func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	daily := policy.NewSet(wire.SetInfo{Policy: "daily", Revision: 1, Limits: []wire.LimitInfo{
-		{Name: "a", Algorithm: wire.FixedWindow, Rate: 10, Per: day, Burst: 10}}})
+		{Name: "a", Algorithm: wire.FixedWindow, Rate: 10, PerNS: day, Burst: 10}}})
 	old := newRig(t)
 	noon := int64(20_000*day + day/2)
 	old.apply(EncodeClock(5*second, noon))
 	old.applyOp(5*second, daily, take("k", 4))
 	id := wire.NewHoldID("k", [14]byte{1})
-	old.applyOp(5*second, daily, wire.Op{Kind: wire.Reserve, Key: "k", Cost: 3, Hold: &wire.Hold{ID: id, TTL: 60_000}})
+	old.applyOp(5*second, daily, wire.Op{Kind: wire.Reserve, Key: "k", Cost: 3, Hold: &wire.Hold{ID: id, TTLMS: 60_000}})
 
 	for _, tc := range []struct {
 		name              string
@@ -182,7 +182,7 @@ func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 
 func TestCountKeysIgnoresWarningBuckets(t *testing.T) {
 	r := newRig(t)
-	r.applyOp(0, setOf(wire.LimitInfo{Name: "a", Rate: 10, Per: day, Burst: 10, WarnAt: 50}), take("k", 9))
+	r.applyOp(0, setOf(wire.LimitInfo{Name: "a", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50}), take("k", 9))
 	if got := r.m.Stats().Buckets; got != 2 {
 		t.Fatalf("got %d buckets, want one for the key and one for its warning", got)
 	}
@@ -203,8 +203,8 @@ func TestCountKeysCountsAnonymousKeysUnderTheirPolicy(t *testing.T) {
 
 func TestAPooledKeyDoesNotWarnAgainAfterARestore(t *testing.T) {
 	s := policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1, Pool: 1, Limits: []wire.LimitInfo{
-		{Name: "key", Rate: 10, Per: day, Burst: 10, WarnAt: 50},
-		{Name: "pool", Rate: 10, Per: day, Burst: 10, WarnAt: 50},
+		{Name: "key", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50},
+		{Name: "pool", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50},
 	}})
 	routes, _ := api.EvenSlotMap(2).Table()
 	for _, key := range []string{keyIn(routes, 1), keyIn(routes, 2)} {

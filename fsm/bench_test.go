@@ -71,12 +71,12 @@ func BenchmarkApply(b *testing.B) {
 func BenchmarkApplyKinds(b *testing.B) {
 	const ops, hour = 1000, 3600 * int64(second)
 	limit := func(algorithm wire.Algorithm) wire.LimitInfo {
-		return wire.LimitInfo{Name: fmt.Sprintf("l%d", algorithm), Algorithm: algorithm, Rate: 1e9, Per: hour, Burst: 1e9}
+		return wire.LimitInfo{Name: fmt.Sprintf("l%d", algorithm), Algorithm: algorithm, Rate: 1e9, PerNS: hour, Burst: 1e9}
 	}
 	token, fixed, sliding := limit(wire.TokenBucket), limit(wire.FixedWindow), limit(wire.SlidingWindow)
 	plain := setOf(token)
 	leased := plain.SetInfo
-	leased.Mode, leased.LeaseTTL = wire.ModeLeased, 5000
+	leased.Mode, leased.LeaseTTLMS = wire.ModeLeased, 5000
 	key := func(i int) string { return fmt.Sprintf("user:%08d", i) }
 	id := func(n, i int) wire.HoldID {
 		return wire.NewHoldID(key(i), [14]byte{byte(n), byte(n >> 8), byte(n >> 16), byte(i), byte(i >> 8)})
@@ -85,7 +85,7 @@ func BenchmarkApplyKinds(b *testing.B) {
 	takes := func(_, i int) wire.Op { return take(key(i), 1) }
 	hold := func(kind wire.Kind) opMaker {
 		return func(n, i int) wire.Op {
-			return wire.Op{Kind: kind, Key: key(i), Cost: 1, Hold: &wire.Hold{ID: id(n, i), TTL: 5000}}
+			return wire.Op{Kind: kind, Key: key(i), Cost: 1, Hold: &wire.Hold{ID: id(n, i), TTLMS: 5000}}
 		}
 	}
 	end := func(kind wire.Kind) opMaker {
@@ -102,7 +102,7 @@ func BenchmarkApplyKinds(b *testing.B) {
 		{"take of all three", setOf(token, fixed, sliding), []opMaker{takes}},
 		{"take that may wait", plain, []opMaker{func(_, i int) wire.Op {
 			op := take(key(i), 1)
-			op.MaxWait = 1000
+			op.MaxWaitMS = 1000
 			return op
 		}}},
 		{"pair of a reservation", plain, []opMaker{hold(wire.Reserve), end(wire.Settle)}},

@@ -30,15 +30,15 @@ func (b *bucket) take(op *operation, res *result) (changed bool, e opError) {
 		return false, opError{}
 	}
 	wait, ok := uint64(0), b.passes(cost) && b.charge(cost, 0)
-	if !ok && op.MaxWait != 0 {
-		wait, ok = b.borrow(cost, op.MaxWait)
+	if !ok && op.MaxWaitMS != 0 {
+		wait, ok = b.borrow(cost, op.MaxWaitMS)
 	}
 	if ok {
-		res.Wait = micros(wait)
+		res.WaitUS = ceilMicros(wait)
 		b.describe(res, 0)
 		return true, opError{}
 	}
-	b.deny(res, cost, op.MaxWait)
+	b.deny(res, cost, op.MaxWaitMS)
 	return false, opError{}
 }
 
@@ -118,9 +118,9 @@ func (b *bucket) describe(res *result, nextCost int64) {
 			reset = b.untilFresh(i)
 		}
 		res.Limits = append(res.Limits, wire.LimitValues{
-			Remaining:  max(0, left),
-			RetryAfter: micros(retry),
-			ResetAfter: micros(reset),
+			Remaining:    max(0, left),
+			RetryAfterUS: ceilMicros(retry),
+			ResetAfterUS: ceilMicros(reset),
 		})
 		if i == 0 || tokenmath.Tighter(left, l.Burst, least, b.set.limits[res.Binding].Burst) {
 			res.Binding, least = i, left
@@ -144,9 +144,9 @@ func (b *bucket) describeDenial(res *result, cost price, maxWait int64) {
 		if w != algorithm.Never {
 			w -= min(w, uint64(maxWait)*millisecond)
 		}
-		res.Limits[i].RetryAfter = micros(w)
+		res.Limits[i].RetryAfterUS = ceilMicros(w)
 	}
 	if maxWait != 0 {
-		res.Limits[res.Binding].RetryAfter = micros(b.retryAfter(longest, cost, maxWait))
+		res.Limits[res.Binding].RetryAfterUS = ceilMicros(b.retryAfter(longest, cost, maxWait))
 	}
 }

@@ -17,7 +17,7 @@ func testSet(name string, revision uint64, numbers ...int64) *policy.Set {
 	info := wire.SetInfo{Policy: name, Revision: revision}
 	for i := 0; i < len(numbers); i += 3 {
 		info.Limits = append(info.Limits, wire.LimitInfo{
-			Name: string(rune('a' + i/3)), Rate: numbers[i], Per: numbers[i+1], Burst: numbers[i+2],
+			Name: string(rune('a' + i/3)), Rate: numbers[i], PerNS: numbers[i+1], Burst: numbers[i+2],
 		})
 	}
 	return policy.NewSet(info)
@@ -42,11 +42,11 @@ func peek(key string) wire.Op { return wire.Op{Kind: wire.Peek, Key: key} }
 func holdID(key string, n byte) wire.HoldID { return wire.NewHoldID(key, [14]byte{n}) }
 
 func reserve(key string, n byte, cost, ttlMS int64) wire.Op {
-	return wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: &wire.Hold{ID: holdID(key, n), TTL: ttlMS}}
+	return wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: &wire.Hold{ID: holdID(key, n), TTLMS: ttlMS}}
 }
 
 func acquire(key string, n byte, ttlMS int64) wire.Op {
-	return wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: &wire.Hold{ID: holdID(key, n), TTL: ttlMS}}
+	return wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: &wire.Hold{ID: holdID(key, n), TTLMS: ttlMS}}
 }
 
 func settle(key string, n byte, cost int64) wire.Op {
@@ -54,7 +54,7 @@ func settle(key string, n byte, cost int64) wire.Op {
 }
 
 func lease(key string, n byte, want, need, ttlMS int64) wire.Op {
-	return wire.Op{Kind: wire.Lease, Key: key, Cost: want, Hold: &wire.Hold{ID: holdID(key, n), TTL: ttlMS, Need: need}}
+	return wire.Op{Kind: wire.Lease, Key: key, Cost: want, Hold: &wire.Hold{ID: holdID(key, n), TTLMS: ttlMS, Need: need}}
 }
 
 // ownAllSlots returns an entry that assigns every slot to the test shard.

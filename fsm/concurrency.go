@@ -50,7 +50,7 @@ func (b *bucket) describePermits(res *result) {
 	}
 	for i := range b.set.limits {
 		if b.set.limits[i].Algorithm == wire.Concurrency {
-			res.Limits[i].ResetAfter = micros(last)
+			res.Limits[i].ResetAfterUS = ceilMicros(last)
 		}
 	}
 }

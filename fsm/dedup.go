@@ -97,7 +97,7 @@ func (d *dedup) add(op *operation, res *result, commit api.Commit) {
 	rec = binary.LittleEndian.AppendUint64(rec, op.fingerprint())
 	rec = append(rec, byte(len(op.RequestID)))
 	rec = append(rec, op.RequestID...)
-	flags := flagIf(res.overflow, dedupOverflow) | flagIf(res.Wait != 0, dedupHasWait) | flagIf(res.Shadowed, dedupShadowed)
+	flags := flagIf(res.overflow, dedupOverflow) | flagIf(res.WaitUS != 0, dedupHasWait) | flagIf(res.Shadowed, dedupShadowed)
 	rec = append(rec, byte(res.Status)|flags, byte(res.Binding), byte(len(res.Limits))|flagIf(op.caller != 0, dedupHasCaller))
 	rec = appendCaller(rec, op.caller)
 	rec = binary.LittleEndian.AppendUint32(rec, commit.Shard)
@@ -105,13 +105,13 @@ func (d *dedup) add(op *operation, res *result, commit api.Commit) {
 	rec = binary.LittleEndian.AppendUint32(rec, commit.Offset)
 	rec = binary.LittleEndian.AppendUint64(rec, commit.TimeNS)
 	rec = binary.AppendUvarint(rec, uint64(res.Refunded))
-	if res.Wait != 0 {
-		rec = binary.AppendUvarint(rec, res.Wait)
+	if res.WaitUS != 0 {
+		rec = binary.AppendUvarint(rec, res.WaitUS)
 	}
 	for _, v := range res.Limits {
 		rec = binary.AppendUvarint(rec, uint64(v.Remaining))
-		rec = binary.AppendUvarint(rec, v.RetryAfter)
-		rec = binary.AppendUvarint(rec, v.ResetAfter)
+		rec = binary.AppendUvarint(rec, v.RetryAfterUS)
+		rec = binary.AppendUvarint(rec, v.ResetAfterUS)
 	}
 	if res.Status == wire.StatusHeld {
 		rec = append(rec, res.outcome.ID[:]...)
@@ -199,10 +199,10 @@ func decodeDedupRecord(rec []byte, res *result) int {
 		Refunded: int64(r.Uvarint()),
 	}
 	if status&dedupHasWait != 0 {
-		res.Wait = r.Uvarint()
+		res.WaitUS = r.Uvarint()
 	}
 	for range limits {
-		values := wire.LimitValues{Remaining: int64(r.Uvarint()), RetryAfter: r.Uvarint(), ResetAfter: r.Uvarint()}
+		values := wire.LimitValues{Remaining: int64(r.Uvarint()), RetryAfterUS: r.Uvarint(), ResetAfterUS: r.Uvarint()}
 		res.Limits = append(res.Limits, values)
 	}
 	if res.Status == wire.StatusHeld {

@@ -11,7 +11,7 @@ import (
 func fixedWindow(per int64) *policy.Set {
 	return policy.NewSet(wire.SetInfo{
 		Policy: "w",
-		Limits: []wire.LimitInfo{{Name: "w", Algorithm: wire.FixedWindow, Rate: 2, Per: per, Burst: 2}},
+		Limits: []wire.LimitInfo{{Name: "w", Algorithm: wire.FixedWindow, Rate: 2, PerNS: per, Burst: 2}},
 	})
 }
 
@@ -48,7 +48,7 @@ func TestWindowsAreRightAfterTheClockIsSetBack(t *testing.T) {
 			const now = 60 * second
 			r.apply(EncodeClock(now, begin+now))
 			wait := uint64(at(tt.next) - begin - now)
-			if res := r.applyOp(now, set, take("k", 1)); res.Status != wire.StatusDenied || res.Limits[0].RetryAfter != wait/1000 {
+			if res := r.applyOp(now, set, take("k", 1)); res.Status != wire.StatusDenied || res.Limits[0].RetryAfterUS != wait/1000 {
 				t.Errorf("got %+v, want a wait of %v", res, time.Duration(wait))
 			}
 			if res := r.applyOp(now+wait-1, set, take("k", 1)); res.Status != wire.StatusDenied {
@@ -83,7 +83,7 @@ func TestNoReplyHasAZone(t *testing.T) {
 	s := policy.NewSet(wire.SetInfo{
 		Policy: "d",
 		Zone:   rules,
-		Limits: []wire.LimitInfo{{Name: "d", Algorithm: wire.FixedWindow, Rate: 2, Per: day, Burst: 2}},
+		Limits: []wire.LimitInfo{{Name: "d", Algorithm: wire.FixedWindow, Rate: 2, PerNS: day, Burst: 2}},
 	})
 	_, reply := r.applyBatch(second, batchOf(take("k", 1)), s)
 	if reply.Sets[0].Zone != nil {

@@ -22,7 +22,7 @@ func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 		return e
 	case known: // even if the policy has changed
 		res.Duplicate = true
-	case op.Kind == wire.Reserve && !op.Hold.Slots && b.set.concurrency && !b.set.off:
+	case op.Kind == wire.Reserve && op.Hold.NoPermit && b.set.concurrency && !b.set.off:
 		return errPermitRequired(b.set)
 	case op.Kind == wire.Acquire && !b.set.concurrency:
 		return opError{api.InvalidRequest, fmt.Sprintf("policy %q has no concurrency limit, so it has no permits", b.set.name)}
@@ -62,7 +62,7 @@ func (m *Machine) newHold(op *operation, b *bucket) *hold {
 		id: op.Hold.ID, kind: op.Kind, cancelOnExpiry: op.Hold.CancelOnExpiry,
 		set: b.set, key: strings.Clone(b.key), keyHash: op.keyHash,
 		cost: op.Cost, costs: wire.Costs(strings.Clone(string(op.Costs))),
-		createdAt: m.stamp, expires: m.expiry(op.Hold.TTL), caller: op.caller,
+		createdAt: m.stamp, expires: m.expiry(op.Hold.TTLMS), caller: op.caller,
 	}
 }
 
@@ -123,7 +123,7 @@ func (m *Machine) applyOnHold(op *operation, res *result) opError {
 	case wrongKind, live.kind == wire.Lease && needsReservation:
 		return errUnknownHold(op)
 	case op.Kind == wire.Renew, op.Kind == wire.Extend:
-		m.holds.renew(live, m.expiry(op.Hold.TTL))
+		m.holds.renew(live, m.expiry(op.Hold.TTLMS))
 		res.Status = wire.StatusRenewed
 	case live.kind == wire.Lease:
 		res.reportSettled(m.settleLease(live, op.Cost))

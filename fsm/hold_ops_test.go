@@ -11,7 +11,7 @@ import (
 // holdSet returns a policy with a token bucket that is not refilled during a test, and a
 // concurrency limit unless slots is 0.
 func holdSet(name string, revision uint64, burst, slots int64) *policy.Set {
-	info := wire.SetInfo{Policy: name, Revision: revision, Limits: []wire.LimitInfo{{Name: "a", Rate: 1, Per: maxPer, Burst: burst}}}
+	info := wire.SetInfo{Policy: name, Revision: revision, Limits: []wire.LimitInfo{{Name: "a", Rate: 1, PerNS: maxPer, Burst: burst}}}
 	if slots > 0 {
 		info.Limits = append(info.Limits, wire.LimitInfo{Name: "c", Algorithm: wire.Concurrency, Burst: slots})
 	}
@@ -57,7 +57,7 @@ func TestADeniedAtomicBatchSaysWhenPermitsExpire(t *testing.T) {
 	b.Add(wire.Op{Kind: wire.Take, Policy: 0, Key: "k", Cost: 1})
 	b.Add(wire.Op{Kind: wire.Take, Policy: 1, Key: "k", Cost: 1})
 	res, _ := r.applyBatch(second, &b, off, empty)
-	if slots := res[0].Limits[1]; res[0].Status != wire.StatusDenied || slots.Remaining != 2 || slots.ResetAfter != 4_000_000 {
+	if slots := res[0].Limits[1]; res[0].Status != wire.StatusDenied || slots.Remaining != 2 || slots.ResetAfterUS != 4_000_000 {
 		t.Errorf("got %+v, want a denial with 2 free slots that resets after 4s", res[0])
 	}
 }

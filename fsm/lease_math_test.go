@@ -58,7 +58,7 @@ func (h *holders) spend(l *holderLease, most int64) {
 func (h *holders) requestLease(want, need, ttlMS int64) {
 	h.next++
 	l := &holderLease{id: wire.NewHoldID("k", [14]byte{1, byte(h.next), byte(h.next >> 8), byte(h.next >> 16)})}
-	res := h.r.applyOp(h.now, h.s, wire.Op{Kind: wire.Lease, Key: "k", Cost: want, Hold: &wire.Hold{ID: l.id, TTL: ttlMS, Need: need}})
+	res := h.r.applyOp(h.now, h.s, wire.Op{Kind: wire.Lease, Key: "k", Cost: want, Hold: &wire.Hold{ID: l.id, TTLMS: ttlMS, Need: need}})
 	if res.Status == wire.StatusLeased {
 		l.granted, l.expires = res.Hold.Granted, h.now+uint64(ttlMS)*millisecond
 		h.charged += l.granted
@@ -130,10 +130,10 @@ func (h *holders) checkConservation() {
 func TestHoldersNeverExceedALimit(t *testing.T) {
 	seed := testutil.Seed(t)
 	for _, l := range []wire.LimitInfo{
-		{Algorithm: wire.TokenBucket, Rate: 49_000, Per: 7 * second, Burst: 20_000},
-		{Algorithm: wire.TokenBucket, Rate: 100, Per: second, Burst: 300},
-		{Algorithm: wire.FixedWindow, Rate: 20_000, Per: 10 * second, Burst: 20_000},
-		{Algorithm: wire.SlidingWindow, Rate: 20_000, Per: 10 * second, Burst: 20_000},
+		{Algorithm: wire.TokenBucket, Rate: 49_000, PerNS: 7 * second, Burst: 20_000},
+		{Algorithm: wire.TokenBucket, Rate: 100, PerNS: second, Burst: 300},
+		{Algorithm: wire.FixedWindow, Rate: 20_000, PerNS: 10 * second, Burst: 20_000},
+		{Algorithm: wire.SlidingWindow, Rate: 20_000, PerNS: 10 * second, Burst: 20_000},
 	} {
 		t.Run(fmt.Sprintf("algorithm %d, burst %d", l.Algorithm, l.Burst), func(t *testing.T) {
 			l.Name = "l"
@@ -201,14 +201,14 @@ func (h *holders) checkBucket(l wire.LimitInfo) {
 		if before := sum - refill; before < lowest || sum == 0 {
 			lowest = before
 		}
-		sum += a.tokens * l.Per
+		sum += a.tokens * l.PerNS
 		most = max(most, sum-refill-lowest)
 	}
-	if most > l.Burst*l.Per {
-		h.t.Errorf("%d tokens more than the refill passed, with a burst of %d", most/l.Per, l.Burst)
+	if most > l.Burst*l.PerNS {
+		h.t.Errorf("%d tokens more than the refill passed, with a burst of %d", most/l.PerNS, l.Burst)
 	}
-	if most < l.Burst*l.Per*3/4 {
-		h.t.Errorf("at most %d tokens more than the refill passed, too few for this test", most/l.Per)
+	if most < l.Burst*l.PerNS*3/4 {
+		h.t.Errorf("at most %d tokens more than the refill passed, too few for this test", most/l.PerNS)
 	}
 }
 
@@ -217,10 +217,10 @@ func (h *holders) checkWindows(l wire.LimitInfo) {
 	passed := map[uint64]int64{}
 	most := int64(0)
 	for _, a := range h.admitted {
-		w := a.at / uint64(l.Per)
+		w := a.at / uint64(l.PerNS)
 		passed[w] += a.tokens
 		if passed[w] > l.Rate {
-			h.t.Fatalf("%d tokens passed in the window that begins at %d ns", passed[w], w*uint64(l.Per))
+			h.t.Fatalf("%d tokens passed in the window that begins at %d ns", passed[w], w*uint64(l.PerNS))
 		}
 		most = max(most, passed[w])
 	}

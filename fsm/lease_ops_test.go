@@ -30,7 +30,7 @@ func TestLeasesOfOneBucketAreBounded(t *testing.T) {
 			Kind: wire.Lease,
 			Key:  "k",
 			Cost: 1,
-			Hold: &wire.Hold{ID: wire.NewHoldID("k", [14]byte{1: byte(i), 2: byte(i >> 8)}), TTL: 1000, Need: 1},
+			Hold: &wire.Hold{ID: wire.NewHoldID("k", [14]byte{1: byte(i), 2: byte(i >> 8)}), TTLMS: 1000, Need: 1},
 		})
 	}
 	r.applyBatch(0, &b, s)

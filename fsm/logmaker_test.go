@@ -89,7 +89,7 @@ func (l *logMaker) editPolicy() {
 		info.MaxKeys = 1 + l.Int64N(3)
 	}
 	if l.IntN(4) == 0 {
-		info.Mode, info.LeaseTTL = wire.ModeLeased, 1+l.Int64N(2000)
+		info.Mode, info.LeaseTTLMS = wire.ModeLeased, 1+l.Int64N(2000)
 	}
 	for k := range info.Limits {
 		n := &info.Limits[k]
@@ -101,7 +101,7 @@ func (l *logMaker) editPolicy() {
 			n.WarnAt = uint8(l.IntN(3) * 25)
 		}
 		if n.Algorithm == wire.FixedWindow && l.IntN(3) == 0 {
-			n.Per, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
+			n.PerNS, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
 		}
 	}
 	l.sets[i] = policy.NewSet(info)
@@ -154,7 +154,7 @@ func withSlots(s *policy.Set, slots int64) *policy.Set {
 func withPool(s *policy.Set, numbers ...int64) *policy.Set {
 	info := s.SetInfo
 	info.Pool = 1
-	info.Limits = append(slices.Clip(info.Limits), wire.LimitInfo{Name: "pool", Rate: numbers[0], Per: numbers[1], Burst: numbers[2]})
+	info.Limits = append(slices.Clip(info.Limits), wire.LimitInfo{Name: "pool", Rate: numbers[0], PerNS: numbers[1], Burst: numbers[2]})
 	return policy.NewSet(info)
 }
 
@@ -185,9 +185,10 @@ func (l *logMaker) op(atomic bool) wire.Op {
 		op.Hold = &wire.Hold{
 			ID:             wire.NewHoldID(op.Key, [14]byte{byte(l.IntN(20))}).WithSlot(l.sets[op.Policy].Slot(op.Key)),
 			CancelOnExpiry: op.Kind == wire.Reserve && l.IntN(2) == 0,
+			NoPermit:       op.Kind == wire.Reserve && l.IntN(10) == 0,
 		}
 		if op.Kind.MakesHold() || op.Kind == wire.Renew {
-			op.Hold.TTL = 1 + l.Int64N(3000)
+			op.Hold.TTLMS = 1 + l.Int64N(3000)
 		}
 	}
 	if op.Kind.ActsOnHold() {
@@ -203,7 +204,7 @@ func (l *logMaker) op(atomic bool) wire.Op {
 			return op
 		}
 		if op.Kind == wire.Take && l.IntN(3) == 0 {
-			op.MaxWait = 1 + l.Int64N(20_000)
+			op.MaxWaitMS = 1 + l.Int64N(20_000)
 		}
 		if l.IntN(3) == 0 {
 			op.RequestID = fmt.Sprint("id", l.IntN(300))
@@ -230,9 +231,6 @@ func (l *logMaker) addBudgetOptions(op *wire.Op) {
 		if op.Kind == wire.Settle && l.IntN(10) > 0 { // a commit with both is invalid
 			op.Cost = 0
 		}
-		op.Overdraw = op.Kind == wire.Take && op.MaxWait == 0 && l.IntN(2) == 0
-		if op.Kind == wire.Reserve {
-			op.Hold.Slots = true
-		}
+		op.Overdraw = op.Kind == wire.Take && op.MaxWaitMS == 0 && l.IntN(2) == 0
 	}
 }

@@ -147,7 +147,7 @@ func (m *Machine) checkOp(op *operation) opError {
 	case (op.Kind.MakesHold() || op.Costs != "") && op.Check() != nil,
 		!validKeyLen(op.Key),
 		charges && (op.Cost < 1 && op.Kind != wire.Sync || op.Cost < 0 || op.Cost > api.MaxCost),
-		op.MaxWait < 0 || op.MaxWait > api.MaxWait,
+		op.MaxWaitMS < 0 || op.MaxWaitMS > api.MaxWait,
 		len(op.RequestID) > api.MaxRequestID:
 		p := api.AsProblem(op.Check())
 		return opError{p.Code, p.Detail}

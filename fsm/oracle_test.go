@@ -47,7 +47,7 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			now := max(log.now, r.m.stamp)
 			set, op := log.sets[log.IntN(pooledSet)], take(fmt.Sprint("key", log.IntN(3)), 1+log.Int64N(8))
 			if log.IntN(2) == 0 {
-				op.MaxWait = log.Int64N(5000)
+				op.MaxWaitMS = log.Int64N(5000)
 			}
 			r.applyOp(now, set, wire.Op{Kind: wire.Sync, Key: op.Key, Cost: 1}) // a denied take does not store an edit
 			file := takeSnapshot(t, r.m)
@@ -60,17 +60,17 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 				continue
 			}
 			denials++
-			wait := denied.Limits[denied.Binding].RetryAfter * 1000
+			wait := denied.Limits[denied.Binding].RetryAfterUS * 1000
 			if res := at(now + wait); res.Status != wire.StatusAllowed {
 				t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, and then gets %+v",
-					round, op.Cost, op.MaxWait, wait, res)
+					round, op.Cost, op.MaxWaitMS, wait, res)
 			}
 			// RetryAfter is only an upper bound if an expiring reservation can give tokens back, or if the take may
 			// wait.
-			if st := r.m.Stats(); op.MaxWait == 0 && st.Holds == st.Leases {
+			if st := r.m.Stats(); op.MaxWaitMS == 0 && st.Holds == st.Leases {
 				if res := at(now + wait - 1000); res.Status != wire.StatusDenied {
 					t.Fatalf("round %d: a take of %d that may wait %d ms is denied for %d ns, but passes earlier",
-						round, op.Cost, op.MaxWait, wait)
+						round, op.Cost, op.MaxWaitMS, wait)
 				}
 			}
 		}

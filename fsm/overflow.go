@@ -88,13 +88,10 @@ func (m *Machine) hasRoom(s *limitSet, key string) bool {
 // freeMemory returns the unused part of the shard's share of the bucket memory.
 func (m *Machine) freeMemory() int { return m.owned.share(m.maxMemory) - m.bucketMemory }
 
-// inlineAccount is the policy name prefix of all inline limits.
-const inlineAccount = "inline:"
-
 // account returns the name under which the set's usage is counted.
 func (s *limitSet) account() string {
-	if strings.HasPrefix(s.keyspace, inlineAccount) {
-		return inlineAccount
+	if strings.HasPrefix(s.keyspace, wire.InlinePrefix) {
+		return wire.InlinePrefix
 	}
 	return s.keyspace
 }
@@ -107,7 +104,7 @@ var errInlineFull = opError{api.TooManyRequests,
 
 // inlineIsFull reports whether s is an inline set, and inline sets have used up their memory.
 func (m *Machine) inlineIsFull(s *limitSet) bool {
-	return m.maxMemory != 0 && s.account() == inlineAccount && s.usage.bytes+s.usage.sets*setBytes > 3*m.freeMemory()
+	return m.maxMemory != 0 && s.account() == wire.InlinePrefix && s.usage.bytes+s.usage.sets*setBytes > 3*m.freeMemory()
 }
 
 // overflowMark is the first byte of the keys of overflow buckets. No other key starts with it, because

@@ -13,11 +13,11 @@ import (
 // The machine is restored from a snapshot after each step.
 func TestEachLimitIsChargedItsOwnCost(t *testing.T) {
 	set := policy.NewSet(wire.SetInfo{Policy: "p", Limits: []wire.LimitInfo{
-		{Name: "calls", Algorithm: wire.FixedWindow, Rate: 5, Burst: 5, Per: day},
-		{Name: "words", Algorithm: wire.FixedWindow, Rate: 100, Burst: 100, Per: day, WarnAt: 80},
+		{Name: "calls", Algorithm: wire.FixedWindow, Rate: 5, Burst: 5, PerNS: day},
+		{Name: "words", Algorithm: wire.FixedWindow, Rate: 100, Burst: 100, PerNS: day, WarnAt: 80},
 	}})
 	words := func(n int64) wire.Costs { return wire.NewCosts(map[string]int64{"words": n}) }
-	hold := &wire.Hold{ID: wire.NewHoldID("k", [14]byte{}), TTL: 1000}
+	hold := &wire.Hold{ID: wire.NewHoldID("k", [14]byte{}), TTLMS: 1000}
 	r := newRig(t)
 	for _, step := range []struct {
 		name string
@@ -32,7 +32,7 @@ func TestEachLimitIsChargedItsOwnCost(t *testing.T) {
 		{"negative cost", wire.Op{Costs: words(-1)}, 0, "4 70 invalid-request"},
 		{"misspelled limit", wire.Op{Costs: wire.NewCosts(map[string]int64{"wrods": 1})}, 0, "4 70 invalid-request"},
 		{"reserve", wire.Op{Kind: wire.Reserve, Costs: words(50), Hold: hold}, 0, "3 20"},
-		{"extend", wire.Op{Kind: wire.Extend, Hold: &wire.Hold{ID: hold.ID, TTL: 100_000}}, 0, "3 20"},
+		{"extend", wire.Op{Kind: wire.Extend, Hold: &wire.Hold{ID: hold.ID, TTLMS: 100_000}}, 0, "3 20"},
 		{"settle without costs", wire.Op{Kind: wire.Settle, Cost: 10, Hold: hold}, time.Minute, "3 20 invalid-request"},
 		{"settle", wire.Op{Kind: wire.Settle, Costs: words(10), Hold: hold}, 0, "3 60"},
 		{"settle again", wire.Op{Kind: wire.Settle, Costs: words(10), Hold: hold}, 0, "3 60"},

@@ -42,7 +42,7 @@ var quotaFillers = map[string]func(i int) *wire.Batch{
 
 func nthReservation(i int) wire.Op {
 	id := wire.NewHoldID("k", [14]byte{byte(i), byte(i >> 8)})
-	return wire.Op{Kind: wire.Reserve, Key: "k", Cost: 1, Hold: &wire.Hold{ID: id, TTL: 1000}}
+	return wire.Op{Kind: wire.Reserve, Key: "k", Cost: 1, Hold: &wire.Hold{ID: id, TTLMS: 1000}}
 }
 
 func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {

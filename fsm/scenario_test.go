@@ -136,7 +136,7 @@ func (s *scenario) policy(d *datadriven.TestData) string {
 		if err != nil {
 			d.Fatalf(s.t, "%v", err)
 		}
-		l.Per = int64(p)
+		l.PerNS = int64(p)
 		for _, option := range strings.Fields(line)[4:] {
 			if algorithm, ok := algorithmsByName[option]; ok {
 				l.Algorithm = algorithm
@@ -176,9 +176,9 @@ func (s *scenario) op(d *datadriven.TestData, line string) (wire.Op, *policy.Set
 	}
 	switch id := holdID(op.Key, holdNumber).WithSlot(set.Slot(op.Key)); {
 	case op.Kind == wire.Lease:
-		op.Hold = &wire.Hold{ID: id, TTL: 60_000, Need: 1}
+		op.Hold = &wire.Hold{ID: id, TTLMS: 60_000, Need: 1}
 	case op.Kind.MakesHold():
-		op.Hold = &wire.Hold{ID: id, TTL: 60_000}
+		op.Hold = &wire.Hold{ID: id, TTLMS: 60_000}
 	case op.Kind.ActsOnHold():
 		op.Hold, op.Key = &wire.Hold{ID: id}, ""
 	}
@@ -240,11 +240,11 @@ func formatResult(r *wire.Result, reply *wire.Reply) string {
 			mark = "*"
 		}
 		fmt.Fprintf(&out, "  %s%s %d/%d", set.Limits[i].Name, mark, v.Remaining, set.Limits[i].Burst)
-		if v.RetryAfter > 0 {
-			fmt.Fprintf(&out, " retry %s", formatMicros(v.RetryAfter))
+		if v.RetryAfterUS > 0 {
+			fmt.Fprintf(&out, " retry %s", formatMicros(v.RetryAfterUS))
 		}
-		if v.ResetAfter > 0 {
-			fmt.Fprintf(&out, " full %s", formatMicros(v.ResetAfter))
+		if v.ResetAfterUS > 0 {
+			fmt.Fprintf(&out, " full %s", formatMicros(v.ResetAfterUS))
 		}
 	}
 	if r.Duplicate {

@@ -75,7 +75,7 @@ func newSet(encoded string) (*limitSet, error) {
 		name: info.Policy, keyspace: info.Policy, keyLimits: len(info.Limits) - info.Pool, revision: info.Revision,
 		encoded: own, inReply: own, err: checkSet(&info),
 		shadow: info.Enforcement == wire.Shadow, off: info.Enforcement == wire.Off,
-		leaseTTL: info.LeaseTTL, maxKeys: info.MaxKeys,
+		leaseTTL: info.LeaseTTLMS, maxKeys: info.MaxKeys,
 	}
 	s.warnings = warningsOf(&info)
 	z := calendar.NewZone(info.Zone)
@@ -91,7 +91,7 @@ func newSet(encoded string) (*limitSet, error) {
 	s.minBurst, s.poolBurst = api.MaxCost, api.MaxCost
 	for i, l := range info.Limits {
 		s.names = append(s.names, l.Name)
-		lim := algorithm.Limit{Rate: uint64(l.Rate), Per: uint64(l.Per), Burst: l.Burst, Algorithm: l.Algorithm}
+		lim := algorithm.Limit{Rate: uint64(l.Rate), Per: uint64(l.PerNS), Burst: l.Burst, Algorithm: l.Algorithm}
 		if l.Algorithm == wire.FixedWindow {
 			lim.Zone = z
 		}
@@ -131,7 +131,7 @@ func describeInvalidLimits(info *wire.SetInfo) string {
 			return fmt.Sprintf("limit %q of policy %q has the unknown algorithm %d", l.Name, info.Policy, l.Algorithm)
 		case !algorithm.InBounds(l):
 			return fmt.Sprintf("limit %q of policy %q is out of bounds: rate %d per %d ns, burst %d",
-				l.Name, info.Policy, l.Rate, l.Per, l.Burst)
+				l.Name, info.Policy, l.Rate, l.PerNS, l.Burst)
 		}
 		for _, other := range info.Limits[:i] {
 			if other.Name == l.Name {

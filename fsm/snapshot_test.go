@@ -99,8 +99,8 @@ func TestRestoreRejectsAPoolWithoutAName(t *testing.T) {
 func FuzzRestore(f *testing.F) {
 	for algorithm := range wire.Concurrency + 1 {
 		limits := []wire.LimitInfo{
-			{Name: "key", Algorithm: algorithm, Rate: 5, Per: day, Burst: 5},
-			{Name: "pool", Rate: 5, Per: day, Burst: 5, WarnAt: 1},
+			{Name: "key", Algorithm: algorithm, Rate: 5, PerNS: day, Burst: 5},
+			{Name: "pool", Rate: 5, PerNS: day, Burst: 5, WarnAt: 1},
 		}
 		for typ, item := range craftItems("k", len(limits)) {
 			f.Add(wire.AppendSetInfo(nil, &wire.SetInfo{Policy: "p", Limits: limits, Pool: 1}), typ, item)

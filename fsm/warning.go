@@ -28,7 +28,7 @@ func warningsOf(info *wire.SetInfo) (list []warning) {
 		}
 		// The name includes the burst, so that a limit can warn again after it is raised.
 		name := fmt.Sprintf("%s%s%s %d", info.Policy, warningMark, l.Name, l.Burst)
-		once := wire.SetInfo{Policy: name, Limits: []wire.LimitInfo{{Rate: 1, Burst: 1, Per: l.Per}}}
+		once := wire.SetInfo{Policy: name, Limits: []wire.LimitInfo{{Rate: 1, Burst: 1, PerNS: l.PerNS}}}
 		if l.Algorithm == wire.FixedWindow {
 			once.Limits[0].Algorithm, once.Zone = wire.FixedWindow, info.Zone
 		}

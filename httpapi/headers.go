@@ -45,10 +45,10 @@ func (a *opResult) setRateLimit(h http.Header) {
 // be allowed.
 func (a *opResult) waitSeconds(limit int) int64 {
 	l := a.res.Limits[limit]
-	if a.res.Status == wire.StatusDenied && l.RetryAfter > 0 {
-		return ceilDiv(l.RetryAfter, 1e6)
+	if a.res.Status == wire.StatusDenied && l.RetryAfterUS > 0 {
+		return ceilDiv(l.RetryAfterUS, 1e6)
 	}
-	return ceilDiv(l.ResetAfter, 1e6)
+	return ceilDiv(l.ResetAfterUS, 1e6)
 }
 
 // setXRateLimit sets the older X-RateLimit headers for the binding limit.

@@ -25,12 +25,12 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 		for i := range 1 + rng.IntN(4) {
 			info := wire.LimitInfo{
 				Name: fmt.Sprintf("l%d._-", i), Algorithm: wire.Algorithm(rng.IntN(4)),
-				Rate: 1 + rng.Int64N(api.MaxCost), Per: 1 + rng.Int64N(1<<50), Burst: 1 + rng.Int64N(api.MaxCost),
+				Rate: 1 + rng.Int64N(api.MaxCost), PerNS: 1 + rng.Int64N(1<<50), Burst: 1 + rng.Int64N(api.MaxCost),
 			}
 			if info.Algorithm == wire.Concurrency {
-				info.Rate, info.Per = 0, 0
+				info.Rate, info.PerNS = 0, 0
 			}
-			v := wire.LimitValues{Remaining: rng.Int64N(api.MaxCost), ResetAfter: rng.Uint64()}
+			v := wire.LimitValues{Remaining: rng.Int64N(api.MaxCost), ResetAfterUS: rng.Uint64()}
 			a.set.Limits, a.res.Limits = append(a.set.Limits, info), append(a.res.Limits, v)
 
 			p := httpsfv.NewItem(info.Name)
@@ -40,7 +40,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 			}
 			s := httpsfv.NewItem(info.Name)
 			s.Params.Add("r", min(v.Remaining, maxField))
-			s.Params.Add("t", min(ceilDiv(v.ResetAfter, 1e6), maxField))
+			s.Params.Add("t", min(ceilDiv(v.ResetAfterUS, 1e6), maxField))
 			policies, states = append(policies, p), append(states, s)
 		}
 		h := http.Header{}
@@ -109,7 +109,7 @@ func TestTimesAreRoundedUp(t *testing.T) {
 		{1 << 30, 1e9, 1<<31 - 1, 2},
 		{0, 1, 1, 9_223_372_037},
 	} {
-		info := wire.LimitInfo{Rate: tc.rate, Per: tc.per, Burst: tc.burst}
+		info := wire.LimitInfo{Rate: tc.rate, PerNS: tc.per, Burst: tc.burst}
 		if got := ceilDiv(uint64(info.Window()), 1e9); got != tc.want {
 			t.Errorf("%+v: got a window of %d s, want %d", info, got, tc.want)
 		}

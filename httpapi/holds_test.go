@@ -138,7 +138,7 @@ func TestHoldsWorkInBinaryBatches(t *testing.T) {
 	node := newTestNode(t)
 	id := newHoldID("k")
 	var b wire.Batch
-	b.Add(wire.Op{Kind: wire.Reserve, Policy: b.Ref("api"), Key: "k", Cost: 100, Hold: &wire.Hold{ID: id, TTL: 1000}})
+	b.Add(wire.Op{Kind: wire.Reserve, Policy: b.Ref("api"), Key: "k", Cost: 100, Hold: &wire.Hold{ID: id, TTLMS: 1000}})
 	postBinary := func(path string, b *wire.Batch) response {
 		t.Helper()
 		return node.do("POST", path, string(wire.AppendBatch(nil, b)), "Content-Type: "+api.MediaBatch)
@@ -170,7 +170,7 @@ func TestHoldsWorkInBinaryBatches(t *testing.T) {
 	// Several kinds of operations, in several shards.
 	var mixed wire.Batch
 	other := newHoldID("another")
-	mixed.Add(wire.Op{Kind: wire.Reserve, Policy: mixed.Ref("api"), Key: "another", Cost: 5, Hold: &wire.Hold{ID: other, TTL: 1000}})
+	mixed.Add(wire.Op{Kind: wire.Reserve, Policy: mixed.Ref("api"), Key: "another", Cost: 5, Hold: &wire.Hold{ID: other, TTLMS: 1000}})
 	mixed.Add(wire.Op{Kind: wire.Settle, Cost: 40, Hold: &wire.Hold{ID: id}})
 	mixed.Add(wire.Op{Kind: wire.Take, Policy: mixed.Ref("two"), Key: "k", Cost: 5})
 	mixed.Add(wire.Op{Kind: wire.Cancel, Hold: &wire.Hold{ID: other}})

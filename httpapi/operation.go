@@ -89,7 +89,7 @@ type takeBody struct {
 }
 
 func (b *takeBody) fill(op *operation) error {
-	op.MaxWait, op.Overdraw = b.MaxWaitMS, b.Overdraw
+	op.MaxWaitMS, op.Overdraw = b.MaxWaitMS, b.Overdraw
 	return b.costBody.fill(op)
 }
 
@@ -102,7 +102,7 @@ func (b *permitBody) fill(op *operation) error {
 	if err := b.costBody.fill(op); err != nil {
 		return err
 	}
-	op.Hold = &wire.Hold{ID: newHoldID(op.Key), Slots: true}
+	op.Hold = &wire.Hold{ID: newHoldID(op.Key)}
 	return b.renewBody.fill(op)
 }
 
@@ -142,14 +142,14 @@ type renewBody struct {
 
 func (b *renewBody) fill(op *operation) error {
 	if b.TTL == nil {
-		op.Hold.TTL = api.DefaultTTL
+		op.Hold.TTLMS = api.DefaultTTL
 		return nil
 	}
 	ttl, err := time.ParseDuration(*b.TTL)
 	if err != nil || ttl < time.Millisecond || ttl > api.MaxTTL*time.Millisecond {
 		return api.NewProblem(api.InvalidRequest, `ttl is %.80q; it must be 1ms to 24h, such as "30s"`, *b.TTL)
 	}
-	op.Hold.TTL = api.Millis(ttl)
+	op.Hold.TTLMS = api.Millis(ttl)
 	return nil
 }
 

@@ -31,7 +31,7 @@ func (a *opResult) decodeNext(reply *wire.Reply) error {
 	if a.res.Status == wire.StatusError {
 		return a.res.Problem()
 	}
-	if !a.res.Status.Bare() {
+	if a.res.Status.HasLimits() {
 		a.set = &reply.Sets[a.res.Set]
 	}
 	return nil
@@ -61,7 +61,7 @@ func (a *opResult) response() any {
 			Duplicate: res.Duplicate, Commit: res.Commit,
 		}
 	case wire.Renew, wire.Extend:
-		return api.RenewResponse{Renewed: true, TTLMS: a.Hold.TTL, Commit: res.Commit}
+		return api.RenewResponse{Renewed: true, TTLMS: a.Hold.TTLMS, Commit: res.Commit}
 	case wire.Release:
 		return api.ReleaseResponse{Released: true, Duplicate: res.Duplicate, Commit: res.Commit}
 	}
@@ -74,7 +74,7 @@ func (a *opResult) state(listLimits bool) api.State {
 	s := api.State{
 		Policy: a.set.Policy, Key: a.Key,
 		Limit: info.Burst, Remaining: binding.Remaining,
-		RetryAfterMS: ceilDiv(binding.RetryAfter, 1e3), ResetAfterMS: ceilDiv(binding.ResetAfter, 1e3),
+		RetryAfterMS: ceilDiv(binding.RetryAfterUS, 1e3), ResetAfterMS: ceilDiv(binding.ResetAfterUS, 1e3),
 		Mode: a.set.ModeName(), Source: api.SourceStore, PolicyRevision: a.set.Revision,
 		Commit: a.res.Commit,
 	}
@@ -85,7 +85,7 @@ func (a *opResult) state(listLimits bool) api.State {
 		for i, l := range a.res.Limits {
 			s.Limits = append(s.Limits, api.LimitState{
 				Name: a.set.Limits[i].Name, Limit: a.set.Limits[i].Burst, Remaining: l.Remaining, Unit: a.set.Limits[i].Unit,
-				RetryAfterMS: ceilDiv(l.RetryAfter, 1e3), ResetAfterMS: ceilDiv(l.ResetAfter, 1e3),
+				RetryAfterMS: ceilDiv(l.RetryAfterUS, 1e3), ResetAfterMS: ceilDiv(l.ResetAfterUS, 1e3),
 			})
 		}
 	}
@@ -95,7 +95,7 @@ func (a *opResult) state(listLimits bool) api.State {
 func (a *opResult) decision() api.Decision {
 	d := api.Decision{
 		Allowed: a.res.Allowed(a.set), State: a.state(false), Duplicate: a.res.Duplicate,
-		WaitMS: ceilDiv(a.res.Wait, 1e3), Shadowed: a.res.Shadowed,
+		WaitMS: ceilDiv(a.res.WaitUS, 1e3), Shadowed: a.res.Shadowed,
 	}
 	d.Source = a.set.SourceName()
 	return d
@@ -129,7 +129,7 @@ func (a *opResult) respondDenied(w http.ResponseWriter, r *request, status strin
 	r.stamp(p)
 	var violated []string
 	for i, limit := range a.res.Limits {
-		if limit.RetryAfter > 0 {
+		if limit.RetryAfterUS > 0 {
 			violated = append(violated, a.set.Limits[i].Name)
 		}
 	}

@@ -97,7 +97,7 @@ type proposalResult struct {
 }
 
 var testSet = policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1,
-	Limits: []wire.LimitInfo{{Name: "l", Rate: 1, Per: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
+	Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
 
 func (p *proposal) Batch() *wire.Batch           { return &p.batch }
 func (p *proposal) Sets() []*policy.Set          { return []*policy.Set{testSet} }

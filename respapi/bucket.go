@@ -25,12 +25,12 @@ func newBucket(key string, burst int64, rate, period float64) bucket {
 		period = rate * interval
 	}
 	burst = min(burst, api.MaxCost)
-	limit := wire.LimitInfo{Rate: int64(rate), Per: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
+	limit := wire.LimitInfo{Rate: int64(rate), PerNS: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
 	return bucket{
 		policy:   wire.External(wire.RedisPolicy, limit),
 		key:      wire.FitKey(key),
 		burst:    burst,
-		interval: time.Duration(limit.Per).Seconds() / rate,
+		interval: time.Duration(limit.PerNS).Seconds() / rate,
 	}
 }
 

@@ -158,13 +158,13 @@ func (c *conn) traefik(key string, args []string) any {
 	}
 	call := b.call(1)
 	if call.Kind == wire.Take {
-		call.MaxWait = min(maxWait/1000, api.MaxWait)
+		call.MaxWaitMS = min(maxWait/1000, api.MaxWait)
 	}
 	return c.queue(call, func(a wire.Answer) any {
 		wait := float64(a.Wait.Microseconds())
 		if allowed, _, retry := b.result(1, a); !allowed {
 			// Traefik denies only if the wait exceeds maxWait, which we rounded down to milliseconds.
-			wait = max(math.Round(retry*1e6)+float64(call.MaxWait*1000), float64(maxWait)+1)
+			wait = max(math.Round(retry*1e6)+float64(call.MaxWaitMS*1000), float64(maxWait)+1)
 		}
 		left := float64(b.burst) - a.ResetAfter.Seconds()/b.interval
 		if wait == 0 {

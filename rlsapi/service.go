@@ -80,7 +80,7 @@ func Run(ctx context.Context, settings *Settings, store wire.Store) error {
 // awaitStore waits until the store responds. A wrong address or token must stall the rollout, because Envoy
 // allows everything while it gets errors.
 func (s *service) awaitStore(ctx context.Context) {
-	policy := wire.External(wire.EnvoyPolicy, wire.LimitInfo{Rate: 1, Per: int64(time.Second), Burst: 1})
+	policy := wire.External(wire.EnvoyPolicy, wire.LimitInfo{Rate: 1, PerNS: int64(time.Second), Burst: 1})
 	_ = poll.Until(ctx, time.Second, func() bool {
 		err := s.store.Decide(ctx, []wire.Call{{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: "probe"}}})[0].Err
 		if err != nil && ctx.Err() == nil {

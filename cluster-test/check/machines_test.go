@@ -275,7 +275,7 @@ var anySet = one(1, 1, time.Second, 1)
 func setOf(s *limitSet) *policy.Set {
 	info := wire.SetInfo{Policy: s.policy, Revision: s.revision}
 	if s.leaseTTL > 0 {
-		info.Mode, info.LeaseTTL = wire.ModeLeased, s.leaseTTL
+		info.Mode, info.LeaseTTLMS = wire.ModeLeased, s.leaseTTL
 	}
 	switch {
 	case s.shadow:
@@ -284,7 +284,7 @@ func setOf(s *limitSet) *policy.Set {
 		info.Enforcement = wire.Off
 	}
 	for _, l := range s.limits {
-		info.Limits = append(info.Limits, wire.LimitInfo{Name: l.name, Algorithm: l.algorithm, Rate: l.rate, Per: l.per, Burst: l.burst})
+		info.Limits = append(info.Limits, wire.LimitInfo{Name: l.name, Algorithm: l.algorithm, Rate: l.rate, PerNS: l.per, Burst: l.burst})
 		if l.zone != nil {
 			info.Zone = l.zone
 		}
@@ -310,10 +310,10 @@ func rebuild(t testing.TB, entry []byte, f func(g *logGroup)) []byte {
 		for _, op := range g.ops {
 			o := wire.Op{
 				Kind: wire.Kind(slices.Index(kinds[:], op.kind)), Policy: len(sets), Cost: op.cost, Key: op.key,
-				RequestID: op.requestID, MaxWait: op.maxWait, Overdraw: op.overdraw, Instance: op.instance,
+				RequestID: op.requestID, MaxWaitMS: op.maxWait, Overdraw: op.overdraw, Instance: op.instance,
 			}
 			if op.makesHold() || op.actsOnHold() {
-				o.Hold = &wire.Hold{ID: op.hold, TTL: op.ttl, Need: op.need, CancelOnExpiry: op.rule == 1}
+				o.Hold = &wire.Hold{ID: op.hold, TTLMS: op.ttl, Need: op.need, CancelOnExpiry: op.rule == 1}
 			}
 			b.Add(o)
 			if op.actsOnHold() {

@@ -78,7 +78,7 @@ func (s *Shard) group(g *logGroup, places []*place, encoded []byte) error {
 		}
 	}
 	for i, p := range places {
-		if r := &results[i]; !r.Status.Bare() {
+		if r := &results[i]; r.Status.HasLimits() {
 			p.op.source = sourceOf(AnswerOf(r, reply))
 		}
 	}
@@ -156,7 +156,7 @@ func (s *Shard) differs(p *place, out *outcome, res *wire.Result, reply *wire.Re
 func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	a := &Answer{
 		Allowed:  res.Status == wire.StatusAllowed || res.Status == wire.StatusLeased || res.Status == wire.StatusHeld,
-		Refunded: res.Refunded, Duplicate: res.Duplicate, Shadowed: res.Shadowed, WaitMS: int64(res.Wait+999) / 1000,
+		Refunded: res.Refunded, Duplicate: res.Duplicate, Shadowed: res.Shadowed, WaitMS: int64(res.WaitUS+999) / 1000,
 	}
 	if res.Status == wire.StatusReset {
 		return a
@@ -182,7 +182,7 @@ func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
 	for i, v := range res.Limits {
 		a.Limits = append(a.Limits, api.LimitState{
 			Name: set.Limits[i].Name, Limit: set.Limits[i].Burst, Remaining: v.Remaining,
-			RetryAfterMS: int64(v.RetryAfter+999) / 1000, ResetAfterMS: int64(v.ResetAfter+999) / 1000,
+			RetryAfterMS: int64(v.RetryAfterUS+999) / 1000, ResetAfterMS: int64(v.ResetAfterUS+999) / 1000,
 		})
 	}
 	a.bind(res.Binding)

@@ -151,7 +151,7 @@ func (p *spender) carry() {
 				p.w.t.Fatal(err)
 			}
 			var set *wire.SetInfo
-			if !res.Status.Bare() {
+			if res.Status.HasLimits() {
 				set = &reply.Sets[res.Set]
 			}
 			a.Result(i, set, &res)

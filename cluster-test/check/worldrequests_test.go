@@ -156,7 +156,7 @@ func (w *world) addOp(b *sentBatch, view *catalogfsm.View, client int, tag strin
 	}
 	o := wire.Op{
 		Kind: wire.Kind(slices.Index(kinds[:], op.Kind)), Policy: at, Cost: op.Cost,
-		Key: op.Key, RequestID: op.RequestID, MaxWait: most, Overdraw: op.Overdraw,
+		Key: op.Key, RequestID: op.RequestID, MaxWaitMS: most, Overdraw: op.Overdraw,
 	}
 	if op.makesHold() {
 		o.Hold = w.newHold(&op)
@@ -202,14 +202,14 @@ func (w *world) chooseKind(op *Op) {
 func (w *world) newHold(op *Op) *wire.Hold {
 	w.last++
 	serial := [14]byte{byte(w.last), byte(w.last >> 8), byte(w.last >> 16), 1}
-	h := &wire.Hold{ID: wire.NewHoldID(op.Key, serial), TTL: 1 + w.rnd.Int64N(3000), Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}
+	h := &wire.Hold{ID: wire.NewHoldID(op.Key, serial), TTLMS: 1 + w.rnd.Int64N(3000), Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}
 	if op.Kind == Lease {
 		op.Hold = h.ID[:]
 		return h
 	}
-	op.TTLMS = h.TTL
+	op.TTLMS = h.TTLMS
 	if w.chance(10) { // the default
-		op.TTLMS, h.TTL = 0, 30_000
+		op.TTLMS, h.TTLMS = 0, 30_000
 	}
 	if len(w.holds) > 0 && w.chance(5) { // an id that was used
 		used := w.holds[w.rnd.IntN(len(w.holds))].id
@@ -247,7 +247,7 @@ func (w *world) addHoldOp(b *sentBatch, client int, l callerHold) {
 		op.Hold, op.Policy, op.Key = id[:], "", ""
 	}
 	b.batch.Add(wire.Op{
-		Kind: wire.Kind(slices.Index(kinds[:], op.Kind)), Cost: op.Cost, Hold: &wire.Hold{ID: [16]byte(op.Hold), TTL: op.TTLMS},
+		Kind: wire.Kind(slices.Index(kinds[:], op.Kind)), Cost: op.Cost, Hold: &wire.Hold{ID: [16]byte(op.Hold), TTLMS: op.TTLMS},
 	})
 	b.ops = append(b.ops, len(w.h.Ops))
 	w.h.Ops = append(w.h.Ops, op)

@@ -36,7 +36,7 @@ func (w *world) findMemoryShortages(replicas []*check.Replica) (over map[api.Com
 					}
 					if res.Status == wire.StatusError && res.Code == api.TooManyRequests {
 						over[at] = true
-					} else if !res.Status.Bare() {
+					} else if res.Status.HasLimits() {
 						sources[at] = r.Sets[res.Set].SourceName()
 					}
 					at.Offset++

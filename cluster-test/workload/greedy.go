@@ -27,7 +27,7 @@ func (c *Caller) RunGreedy(ctx context.Context) {
 			take.RequestID = op.RequestID
 		default:
 			op.Kind, op.TTLMS = check.Reserve, api.MaxTTL
-			take.Kind, take.Hold = wire.Reserve, &wire.Hold{ID: c.newHoldID(op.Key), TTL: op.TTLMS}
+			take.Kind, take.Hold = wire.Reserve, &wire.Hold{ID: c.newHoldID(op.Key), TTLMS: op.TTLMS}
 			op.Hold = take.Hold.ID[:]
 		}
 		b.Add(take)

@@ -60,7 +60,7 @@ func (c *Caller) hold() {
 
 // holdByBatch chooses the id itself, sometimes one that is already used.
 func (c *Caller) holdByBatch(op *check.Op) {
-	h := &wire.Hold{ID: c.newHoldID(op.Key), TTL: op.TTLMS, CancelOnExpiry: op.CancelOnExpiry}
+	h := &wire.Hold{ID: c.newHoldID(op.Key), TTLMS: op.TTLMS, CancelOnExpiry: op.CancelOnExpiry}
 	if n := len(c.holds); n > 0 && c.holds[n-1].key == op.Key && c.rng.IntN(2) == 0 {
 		h.ID = c.holds[n-1].id
 	}
@@ -117,7 +117,7 @@ func (c *Caller) lease() {
 		}
 		b.Add(wire.Op{Kind: wire.Settle, Cost: op.Cost, Hold: &wire.Hold{ID: l.id}})
 	case k < 9:
-		h := &wire.Hold{ID: c.newHoldID(op.Key), TTL: 1 + c.rng.Int64N(4000), Need: 1 + c.rng.Int64N(op.Cost)}
+		h := &wire.Hold{ID: c.newHoldID(op.Key), TTLMS: 1 + c.rng.Int64N(4000), Need: 1 + c.rng.Int64N(op.Cost)}
 		op.Hold, op.Need = h.ID[:], h.Need
 		b.Add(wire.Op{Kind: wire.Lease, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Hold: h})
 	default:

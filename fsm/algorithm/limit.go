@@ -261,11 +261,11 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 // InBounds reports whether the arithmetic of this package can handle l.
 func InBounds(l wire.LimitInfo) bool {
 	burstOK := 1 <= l.Burst && l.Burst <= MaxBurst
-	if l.Algorithm == wire.Concurrency && l.Rate == 0 && l.Per == 0 {
+	if l.Algorithm == wire.Concurrency && l.Rate == 0 && l.PerNS == 0 {
 		return burstOK
 	}
-	monthly := l.Algorithm == wire.FixedWindow && l.Per == 0
-	perOK := monthly || minPer <= l.Per && l.Per <= maxPer
+	monthly := l.Algorithm == wire.FixedWindow && l.PerNS == 0
+	perOK := monthly || minPer <= l.PerNS && l.PerNS <= maxPer
 	rateOK := 1 <= l.Rate && l.Rate <= maxRate && (l.Algorithm == wire.TokenBucket || l.Rate == l.Burst)
 	return burstOK && perOK && rateOK
 }

@@ -16,7 +16,7 @@ func (l *Limiter) Top(by string) activity.TopPart {
 	p := l.top.Read(l.clock.Now(), by)
 	for i, k := range p.Keys {
 		if set, ok := l.catalog.Policy(k.Policy); ok {
-			p.Keys[i].Unit = limitsOf(set, k.Key).Main().Unit
+			p.Keys[i].Unit = limitsOf(set, k.Key).UsageLimit().Unit
 		}
 	}
 	return p
@@ -40,7 +40,7 @@ func decisions(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
 			if res.Status == wire.StatusDenied || res.Shadowed {
 				d.Denied = 1
 			} else {
-				d.Taken = uint64(op.Costs.Of(set.Main().Name, op.Cost))
+				d.Taken = uint64(op.Costs.Of(set.UsageLimit().Name, op.Cost))
 			}
 			if !yield(d) {
 				return

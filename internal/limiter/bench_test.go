@@ -43,7 +43,7 @@ func BenchmarkDecideFromMemory(b *testing.B) {
 	c := newFakeCluster(b)
 	defer c.giveBack()
 	big := func(change func(*wire.SetInfo)) func(*wire.SetInfo) {
-		return func(s *wire.SetInfo) { change(s); s.Limits[0].Per = 1e9 }
+		return func(s *wire.SetInfo) { change(s); s.Limits[0].PerNS = 1e9 }
 	}
 	c.addPolicy("strict", 1<<31-1, big(func(*wire.SetInfo) {}))
 	c.addPolicy("leased", 1<<31-1, big(leased))

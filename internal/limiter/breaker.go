@@ -42,7 +42,7 @@ func (l *Limiter) newProbe(shard uint32) *wire.Batch {
 	for i := 0; i < api.Slots && l.catalog.Route(api.Slot(key)) != shard; i++ {
 		key = "probe-" + strconv.Itoa(i)
 	}
-	limit := wire.External(wire.RedisPolicy, wire.LimitInfo{Rate: 1, Per: int64(time.Second), Burst: 1})
+	limit := wire.External(wire.RedisPolicy, wire.LimitInfo{Rate: 1, PerNS: int64(time.Second), Burst: 1})
 	b := new(wire.Batch)
 	b.Add(wire.Op{Kind: wire.Peek, Policy: b.Ref(limit), Key: key})
 	return b

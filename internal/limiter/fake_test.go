@@ -108,7 +108,7 @@ func inBubble(t *testing.T, test func(*testing.T, *fakeCluster)) {
 func testSet(name string, revision uint64, bursts ...int64) *policy.Set {
 	info := wire.SetInfo{Policy: name, Revision: revision}
 	for i, b := range bursts {
-		info.Limits = append(info.Limits, wire.LimitInfo{Name: fmt.Sprintf("l%d", i), Rate: b, Per: 1e9, Burst: b})
+		info.Limits = append(info.Limits, wire.LimitInfo{Name: fmt.Sprintf("l%d", i), Rate: b, PerNS: 1e9, Burst: b})
 	}
 	return policy.NewSet(info)
 }

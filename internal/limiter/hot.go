@@ -112,7 +112,7 @@ func (h *hotKeys) count(now int64, part *batchPart) {
 func (h *hotKeys) learn(now int64, part *batchPart, reply []byte) {
 	r := decodeUnlessReplayed(reply)
 	for op, res := range results(part.batch, r) {
-		if op.Kind == wire.Take && !res.Status.Bare() && isAuto(part.sets[op.Policy]) && r.Sets[res.Set].Mode == wire.ModeLeased {
+		if op.Kind == wire.Take && res.Status.HasLimits() && isAuto(part.sets[op.Policy]) && r.Sets[res.Set].Mode == wire.ModeLeased {
 			h.mu.Lock()
 			h.mark(now, bucketID{part.sets[op.Policy].Policy, op.Key})
 			h.mu.Unlock()

@@ -133,7 +133,7 @@ func deliver(requests []*membucket.Request, encoded []byte) (last error) {
 				return api.NewProblem(api.OutcomeUnknown, "%v", err)
 			}
 			switch {
-			case !res.Status.Bare():
+			case res.Status.HasLimits():
 				r.Result(i, &reply.Sets[res.Set], &res)
 			case res.Status != wire.StatusError || !res.Code.Info().Retryable:
 				r.Result(i, nil, &res)

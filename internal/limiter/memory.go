@@ -18,7 +18,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 	var waiting []waiter
 	for i, op := range pl.batch.All() {
 		it := &pl.items[i]
-		if !it.forShard() || op.MaxWait > 0 {
+		if !it.forShard() || op.MaxWaitMS > 0 {
 			continue
 		}
 		if d := l.memory.Decide(it.set.Policy, &op, &it.set.SetInfo); d.Final() {
@@ -68,7 +68,7 @@ func (pl *plan) setDecision(it *item, d membucket.Decision) {
 func (l *Limiter) learn(b *wire.Batch, reply []byte) {
 	r := decodeUnlessReplayed(reply)
 	for op, res := range results(b, r) {
-		if !res.Status.Bare() {
+		if res.Status.HasLimits() {
 			set := &r.Sets[res.Set]
 			l.memory.Learn(set.Policy, &op, set, res)
 		}

@@ -12,13 +12,13 @@ import (
 )
 
 func leased(s *wire.SetInfo) {
-	s.Mode, s.LeaseTTL = wire.ModeLeased, 5000
-	s.Limits[0].Per = int64(time.Hour)
+	s.Mode, s.LeaseTTLMS = wire.ModeLeased, 5000
+	s.Limits[0].PerNS = int64(time.Hour)
 }
 
 func soft(s *wire.SetInfo) {
-	s.Mode, s.SyncInterval = wire.ModeSoft, 1000
-	s.Limits[0].Per = int64(time.Hour)
+	s.Mode, s.SyncIntervalMS = wire.ModeSoft, 1000
+	s.Limits[0].PerNS = int64(time.Hour)
 }
 
 // tokensLeft returns how many tokens a bucket has according to its shard.
@@ -195,7 +195,7 @@ func TestSomeTakesAlwaysGoToTheLog(t *testing.T) {
 		c.addPolicy("s", 100, soft)
 		n, k := c.nodes["n1"], keyIn(1, 0)
 		waits := take("s", k)
-		waits.MaxWait = 5
+		waits.MaxWaitMS = 5
 		for name, b := range map[string]*wire.Batch{
 			"request id": batchOf(take("s", k).id("x")),
 			"max wait":   batchOf(waits),

@@ -16,7 +16,7 @@ import (
 
 // displayName returns a policy's name for metrics and rankings. All inline limits share one name.
 func displayName(policy string) string {
-	if strings.HasPrefix(policy, "inline:") {
+	if strings.HasPrefix(policy, wire.InlinePrefix) {
 		return "inline"
 	}
 	return policy

@@ -103,10 +103,10 @@ func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *wire
 	}
 	rb.res.Limits = append(rb.res.Limits, state.Values...)
 	for i := range rb.res.Limits {
-		rb.res.Limits[i].RetryAfter = 0
+		rb.res.Limits[i].RetryAfterUS = 0
 	}
 	rb.res.Limits[d.Binding] = wire.LimitValues{
-		Remaining: max(0, d.Remaining), RetryAfter: ceilMicros(d.RetryAfter), ResetAfter: ceilMicros(d.ResetAfter),
+		Remaining: max(0, d.Remaining), RetryAfterUS: ceilMicros(d.RetryAfter), ResetAfterUS: ceilMicros(d.ResetAfter),
 	}
 	return &rb.res
 }
@@ -122,7 +122,7 @@ func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *wire.Reply, r
 		return appendError(dst, part.err)
 	}
 	rb.res.OwnCommit = true
-	if !rb.res.Status.Bare() {
+	if rb.res.Status.HasLimits() {
 		rb.res.Set = renumbered[rb.res.Set]
 	}
 	return wire.AppendResult(dst, &rb.res)

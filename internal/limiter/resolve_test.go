@@ -78,7 +78,7 @@ func TestRetryGetsItsFirstAnswerAfterPolicyChange(t *testing.T) {
 			n.sets["api"] = policy.NewSet(wire.SetInfo{
 				Policy:   "api",
 				Revision: 9,
-				Limits:   []wire.LimitInfo{{Name: "l", Rate: 1, Per: 1e9, Burst: 3}},
+				Limits:   []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 3}},
 			})
 		}, api.CostExceedsBurst},
 		{"deleted", func(n *fakeNode) { delete(n.sets, "api") }, api.UnknownPolicy},

@@ -126,7 +126,7 @@ func TestUnknownOutcomeStaysUnknown(t *testing.T) {
 // the first one may still have been applied.
 func TestRefusedRetryOfAHoldIsUnknown(t *testing.T) {
 	k := keyIn(1, 0)
-	hold := &wire.Hold{ID: wire.NewHoldID(k, [14]byte{1}), TTL: 1000}
+	hold := &wire.Hold{ID: wire.NewHoldID(k, [14]byte{1}), TTLMS: 1000}
 	held := func(o namedOp) namedOp { o.Hold = hold; return o }
 	for name, tc := range map[string]struct {
 		batch       *wire.Batch

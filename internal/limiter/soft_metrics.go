@@ -40,7 +40,7 @@ func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.S
 	defer s.mu.Unlock()
 	r := decodeUnlessReplayed(reply)
 	for op, res := range results(b, r) {
-		if op.Kind != wire.Sync || res.Status.Bare() || !isSoft(sets[op.Policy]) {
+		if op.Kind != wire.Sync || !res.Status.HasLimits() || !isSoft(sets[op.Policy]) {
 			continue
 		}
 		set := sets[op.Policy]
@@ -67,12 +67,12 @@ func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.S
 // debt returns how far below zero a limit is, in tokens, derived from the time until the next token. For
 // windows, it counts whole windows only.
 func debt(l *wire.LimitInfo, v wire.LimitValues) int64 {
-	if v.Remaining > 0 || v.RetryAfter == 0 {
+	if v.Remaining > 0 || v.RetryAfterUS == 0 {
 		return 0
 	}
-	periods := float64(v.RetryAfter-1) * 1000 // RetryAfter was rounded up
+	periods := float64(v.RetryAfterUS-1) * 1000 // RetryAfter was rounded up
 	if l.Algorithm == wire.TokenBucket {
-		periods /= float64(l.Per)
+		periods /= float64(l.PerNS)
 	} else {
 		periods = math.Floor(periods / float64(l.Window()))
 	}
@@ -97,7 +97,7 @@ func (s *softMetrics) values(now time.Duration) map[string]softValues {
 		}
 		bound := int64(0)
 		for i := range p.set.Limits {
-			bound = max(bound, policy.SoftBound(&p.set.Limits[i], time.Duration(p.set.SyncInterval)*time.Millisecond, len(p.instances)))
+			bound = max(bound, policy.SoftBound(&p.set.Limits[i], time.Duration(p.set.SyncIntervalMS)*time.Millisecond, len(p.instances)))
 		}
 		all[name] = softValues{int64(len(p.instances)), bound, p.overshoot}
 	}

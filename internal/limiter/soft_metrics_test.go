@@ -12,7 +12,7 @@ import (
 
 func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 	info := testSet("s", 1, 100).SetInfo // 100 a second, burst 100
-	info.Mode, info.SyncInterval = wire.ModeSoft, 500
+	info.Mode, info.SyncIntervalMS = wire.ModeSoft, 500
 	sets := []*policy.Set{policy.NewSet(info)}
 	var s softMetrics
 	sync := func(now time.Duration, instance uint64, retry time.Duration) {
@@ -23,7 +23,7 @@ func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 		reply := wire.BeginReply(nil, 2, api.Commit{})
 		for range 2 { // the take's result must be ignored
 			reply = wire.AppendResult(reply,
-				&wire.Result{Status: wire.StatusState, Limits: []wire.LimitValues{{RetryAfter: uint64(retry.Microseconds())}}})
+				&wire.Result{Status: wire.StatusState, Limits: []wire.LimitValues{{RetryAfterUS: uint64(retry.Microseconds())}}})
 		}
 		s.observe(now, &b, sets, wire.FinishReply(reply, 0, [][]byte{sets[0].Encoded}))
 	}
@@ -51,15 +51,15 @@ func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
 }
 
 func TestDebtOfWindowsCountsWholeWindows(t *testing.T) {
-	l := wire.LimitInfo{Algorithm: wire.FixedWindow, Rate: 7, Per: int64(time.Minute), Burst: 7}
+	l := wire.LimitInfo{Algorithm: wire.FixedWindow, Rate: 7, PerNS: int64(time.Minute), Burst: 7}
 	for wait, want := range map[time.Duration]int64{0: 0, time.Second: 0, time.Minute: 0, 61 * time.Second: 7, 3 * time.Minute: 14} {
-		if got := debt(&l, wire.LimitValues{RetryAfter: uint64(wait.Microseconds())}); got != want {
+		if got := debt(&l, wire.LimitValues{RetryAfterUS: uint64(wait.Microseconds())}); got != want {
 			t.Errorf("%v: got %d, want %d", wait, got, want)
 		}
 	}
-	l.Per = 0 // a month
+	l.PerNS = 0 // a month
 	for days, want := range map[int]int64{1: 0, 31: 0, 62: 7} {
-		if got := debt(&l, wire.LimitValues{RetryAfter: uint64(days) * 24 * 3600 * 1e6}); got != want {
+		if got := debt(&l, wire.LimitValues{RetryAfterUS: uint64(days) * 24 * 3600 * 1e6}); got != want {
 			t.Errorf("%d days of a monthly limit: got %d, want %d", days, got, want)
 		}
 	}

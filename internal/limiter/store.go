@@ -38,7 +38,7 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []wire
 			answers[i].Err = api.NewProblem(api.OutcomeUnknown, "%v", err)
 		case res.Status == wire.StatusError:
 			answers[i].Err = res.Problem()
-		case !res.Status.Bare():
+		case res.Status.HasLimits():
 			answers[i] = answerOf(&res, &reply.Sets[res.Set])
 		}
 	}
@@ -50,6 +50,6 @@ func answerOf(res *wire.Result, set *wire.SetInfo) wire.Answer {
 	limit, v := &set.Limits[res.Binding], res.Limits[res.Binding]
 	return wire.Answer{
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
-		RetryAfter: micros(v.RetryAfter), ResetAfter: micros(v.ResetAfter), Window: limit.Window(), Wait: micros(res.Wait),
+		RetryAfter: micros(v.RetryAfterUS), ResetAfter: micros(v.ResetAfterUS), Window: limit.Window(), Wait: micros(res.WaitUS),
 	}
 }

@@ -43,7 +43,7 @@ func TestFailLocalContinuesFromTheLastKnownState(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.addPolicy("local", 4, func(s *wire.SetInfo) {
 			s.Unavailable = wire.FailLocal
-			s.Limits[0].Per = int64(time.Hour) // so that the bucket doesn't refill
+			s.Limits[0].PerNS = int64(time.Hour) // so that the bucket doesn't refill
 		})
 		n, known, fresh := c.nodes["n1"], keyIn(1, 0), keyIn(1, 1)
 		n.wantSource(t, take("local", known).cost(3), wire.FromStore)
@@ -59,7 +59,7 @@ func TestFailLocalContinuesFromTheLastKnownState(t *testing.T) {
 				testutil.Equal(t, fmt.Sprintf("take %d of %d", i, left), res.Status, want)
 				testutil.Equal(t, "source", source, wire.FromLocal)
 				testutil.Equal(t, "commit", res.Commit, api.Commit{})
-				if res.Status == wire.StatusDenied && res.Limits[0].RetryAfter == 0 {
+				if res.Status == wire.StatusDenied && res.Limits[0].RetryAfterUS == 0 {
 					t.Errorf("got the denial %+v, want a RetryAfter", res)
 				}
 			}
@@ -69,7 +69,7 @@ func TestFailLocalContinuesFromTheLastKnownState(t *testing.T) {
 
 func TestFailureRuleExpires(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.addPolicy("open", 3, func(s *wire.SetInfo) { s.Unavailable, s.UnavailableFor = wire.FailOpen, 10_000 })
+		c.addPolicy("open", 3, func(s *wire.SetInfo) { s.Unavailable, s.UnavailableForMS = wire.FailOpen, 10_000 })
 		c.removeLeaders()
 		n, k := c.nodes["n1"], keyIn(1, 0)
 		n.wantSource(t, take("open", k), wire.FromOpen)
@@ -125,7 +125,7 @@ func TestFailureRulesApplyOnlyToTakes(t *testing.T) {
 func TestClientsGetPoliciesWithTheError(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.addPolicy("open", 3, failOpen)
-		c.addPolicy("soft", 5, func(s *wire.SetInfo) { s.Mode, s.SyncInterval = wire.ModeSoft, 100 })
+		c.addPolicy("soft", 5, func(s *wire.SetInfo) { s.Mode, s.SyncIntervalMS = wire.ModeSoft, 100 })
 		n, k := c.nodes["n1"], keyIn(1, 0)
 		c.removeLeaders()
 		b := inSession(batchOf(take("small", k), take("open", k), take("soft", k), take("nowhere", k)), 1)
@@ -171,7 +171,7 @@ func TestCancelledTakeDoesNotOpenTheBreaker(t *testing.T) {
 
 func TestShortDeadlineDoesNotOpenTheBreaker(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.addPolicy("open", 3, func(s *wire.SetInfo) { s.Unavailable, s.UnavailableFor = wire.FailOpen, 1000 })
+		c.addPolicy("open", 3, func(s *wire.SetInfo) { s.Unavailable, s.UnavailableForMS = wire.FailOpen, 1000 })
 		time.Sleep(time.Minute)
 		n := c.nodes["n1"]
 		for _, f := range []fault{neverClaimed, refusedNotLeader} {
@@ -235,7 +235,7 @@ func TestEachShardHasItsOwnBreaker(t *testing.T) {
 func TestFailureRulesApplyToPeeksAndTakesOfAdapters(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.addPolicy("open", 1, failOpen)
-		c.addPolicy("local", 1, func(s *wire.SetInfo) { s.Unavailable, s.Limits[0].Per = wire.FailLocal, int64(time.Hour) })
+		c.addPolicy("local", 1, func(s *wire.SetInfo) { s.Unavailable, s.Limits[0].PerNS = wire.FailLocal, int64(time.Hour) })
 		c.removeLeaders()
 		for policy, want := range map[string][]bool{"open": {true, true, true, true}, "local": {true, true, false, false}} {
 			var calls []wire.Call
@@ -271,7 +271,7 @@ func TestADrainedNodeStillHasLocalBuckets(t *testing.T) {
 		inBubble(t, func(t *testing.T, c *fakeCluster) {
 			c.addPolicy("local", 2, func(s *wire.SetInfo) {
 				mode(s)
-				s.Unavailable, s.Limits[0].Per = wire.FailLocal, int64(time.Hour)
+				s.Unavailable, s.Limits[0].PerNS = wire.FailLocal, int64(time.Hour)
 			})
 			n, k := c.nodes["n1"], keyIn(1, 0)
 			n.StopLeasing(t.Context())

@@ -16,7 +16,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 50 {
 		rate, per, burst := 1+rng.Int64N(1000), 1+rng.Int64N(10*second), 1+rng.Int64N(1000)
-		set := &wire.SetInfo{Limits: []wire.LimitInfo{{Rate: rate, Per: per, Burst: burst}}}
+		set := &wire.SetInfo{Limits: []wire.LimitInfo{{Rate: rate, PerNS: per, Burst: burst}}}
 		table := newTestTable()
 		b := newBucket(wire.FromSoft, new(fastPath), table.newState(set, nil), 1)
 		m := meter{rate: rate, per: per, burst: burst, level: burst * per, at: 1}
@@ -51,7 +51,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 
 // A local window begins with the first take, or ends when the store says.
 func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
-	set := &wire.SetInfo{Limits: []wire.LimitInfo{{Algorithm: wire.FixedWindow, Rate: 10, Per: second, Burst: 10}}}
+	set := &wire.SetInfo{Limits: []wire.LimitInfo{{Algorithm: wire.FixedWindow, Rate: 10, PerNS: second, Burst: 10}}}
 	table := newTestTable()
 	b := newBucket(wire.FromSoft, new(fastPath), table.newState(set, nil), 1)
 	drain := func(now int64) (n int64) {
@@ -77,11 +77,11 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 		{at: start + 5*second + second/2, want: 10},
 		{at: start + 6*second, want: 10}, // the windows still begin at the same times
 		// In the store, the window ends in 300 ms and has 4 tokens left.
-		{at: start + 6*second + 1, store: &wire.LimitValues{Remaining: 4, ResetAfter: 300_000}, want: 4},
+		{at: start + 6*second + 1, store: &wire.LimitValues{Remaining: 4, ResetAfterUS: 300_000}, want: 4},
 		{at: start + 6*second + 300_000_000, want: 0},
 		{at: start + 6*second + 300_000_001, want: 10},
 		// The store's bucket is in debt, and has a token again in 1.5 seconds.
-		{at: start + 10*second, store: &wire.LimitValues{RetryAfter: 1_500_000, ResetAfter: 2_500_000}, want: 0},
+		{at: start + 10*second, store: &wire.LimitValues{RetryAfterUS: 1_500_000, ResetAfterUS: 2_500_000}, want: 0},
 		{at: start + 11*second + second/2, want: 1},
 		{at: start + 12*second + second/2, want: 10},
 	} {

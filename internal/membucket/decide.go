@@ -71,7 +71,7 @@ func (t *Table) Await(ctx context.Context, d Decision, cost int64) (Decision, er
 // ApplyFailureRule decides a take or a peek by the policy's on_unavailable. outage is how long the store has
 // been unresponsive. If the verdict is Undecided, the operation must fail.
 func (t *Table) ApplyFailureRule(policy string, op *wire.Op, set *wire.SetInfo, outage time.Duration) Decision {
-	expired := set.UnavailableFor > 0 && int64(outage) >= fromMillis(set.UnavailableFor)
+	expired := set.UnavailableForMS > 0 && int64(outage) >= fromMillis(set.UnavailableForMS)
 	switch {
 	case set.Unavailable == wire.FailClosed, expired, op.Kind != wire.Take && op.Kind != wire.Peek:
 		return Decision{Verdict: Undecided}

@@ -37,7 +37,7 @@ func TestFailureRules(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			set := localSet()
-			set.Unavailable, set.Enforcement, set.UnavailableFor = c.rule, c.enforcement, 60_000
+			set.Unavailable, set.Enforcement, set.UnavailableForMS = c.rule, c.enforcement, 60_000
 			d := newTestTable().ApplyFailureRule("p", &wire.Op{Kind: c.kind, Key: "k", Cost: 1}, set, c.outage)
 			testutil.Equal(t, "source", d.Source, c.want)
 			testutil.Equal(t, "allowed", d.Verdict == Allowed, c.want != decidedByNobody)
@@ -57,9 +57,9 @@ func TestLocalBucketLimitsTakesAndAcceptsRefunds(t *testing.T) {
 
 func TestLocalPeekChecksEveryLimit(t *testing.T) {
 	table, set := newTestTable(), localSet()
-	set.Limits = append(set.Limits, wire.LimitInfo{Rate: 1000, Per: second, Burst: 1000})
+	set.Limits = append(set.Limits, wire.LimitInfo{Rate: 1000, PerNS: second, Burst: 1000})
 	// The second limit is tighter, relative to its burst, but the first has fewer tokens.
-	levels := []wire.LimitValues{{Remaining: 5, ResetAfter: 500_000}, {Remaining: 100, ResetAfter: 900_000}}
+	levels := []wire.LimitValues{{Remaining: 5, ResetAfterUS: 500_000}, {Remaining: 100, ResetAfterUS: 900_000}}
 	table.Learn("p", takeOp(1), set, &wire.Result{Limits: levels})
 	for cost, want := range map[int64]Verdict{4: Allowed, 5: Allowed, 6: Denied} {
 		d := table.ApplyFailureRule("p", &wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}, set, 0)
@@ -70,7 +70,7 @@ func TestLocalPeekChecksEveryLimit(t *testing.T) {
 func TestStoreAnswerReplacesTheLocalLevel(t *testing.T) {
 	table, set := newTestTable(), localSet()
 	table.ApplyFailureRule("p", takeOp(10), set, 0)
-	table.Learn("p", takeOp(1), set, &wire.Result{Limits: []wire.LimitValues{{Remaining: 3, ResetAfter: 700_000}}})
+	table.Learn("p", takeOp(1), set, &wire.Result{Limits: []wire.LimitValues{{Remaining: 3, ResetAfterUS: 700_000}}})
 	if d := table.ApplyFailureRule("p", takeOp(4), set, 0); d.Verdict != Denied || d.Remaining != 3 || d.RetryAfter != second/10 {
 		t.Errorf("got %+v, want a denial for 100ms with 3 left", d)
 	}

@@ -39,7 +39,7 @@ type endedLease struct {
 const maxDenialAge = int64(time.Second)
 
 // ttl returns the lifetime of a lease in nanoseconds.
-func (e *entry) ttl() int64 { return fromMillis(e.state.Set.LeaseTTL) }
+func (e *entry) ttl() int64 { return fromMillis(e.state.Set.LeaseTTLMS) }
 
 // quarterTTL returns a quarter of a lease's life. An entry is checked that often.
 func (e *entry) quarterTTL() int64 { return e.ttl() / 4 }
@@ -102,7 +102,7 @@ func (e *entry) requestLease(now, need int64) {
 	r.need = need
 	r.Ops = append(r.Ops, wire.Op{
 		Kind: wire.Lease, Key: e.key, Cost: want,
-		Hold: &wire.Hold{ID: e.table.newID(e.key), TTL: e.state.Set.LeaseTTL, Need: need},
+		Hold: &wire.Hold{ID: e.table.newID(e.key), TTLMS: e.state.Set.LeaseTTLMS, Need: need},
 	})
 	e.queuePending(r)
 }
@@ -142,7 +142,7 @@ func (e *entry) closeLease(now int64) {
 func (e *entry) handleLeaseResult(now int64, r *Request) {
 	e.table.stats.granted.add(r.granted)
 	hold := r.Ops[r.leaseOrSync].Hold
-	ttl := fromMillis(hold.TTL)
+	ttl := fromMillis(hold.TTLMS)
 	until := r.createdAt + ttl/4*3
 	failed := !r.answered[r.leaseOrSync]
 	usable := r.granted > 0 && now < until && !e.ending && e.matchesPolicy(r.state.Set)
@@ -173,7 +173,7 @@ func (e *entry) startLease(now int64, r *Request, until int64) {
 	p := &pot{
 		source: wire.FromLease, id: r.Ops[r.leaseOrSync].Hold.ID, requestedAt: r.createdAt, until: until,
 		granted: r.granted, renewBelow: r.granted / 4, extra: v.Remaining,
-		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfter),
+		state: r.state, binding: r.state.Binding, resetAt: now + fromMicros(v.ResetAfterUS),
 	}
 	p.tokens.Store(r.granted)
 	e.lastLeft = r.granted
@@ -184,13 +184,13 @@ func (e *entry) startLease(now int64, r *Request, until int64) {
 // cacheDenial caches the denial of a lease. It also applies to takes of at least the same size. e.mu is held.
 func (e *entry) cacheDenial(now int64, r *Request) {
 	v := r.state.Values[r.state.Binding]
-	retry := max(1, fromMicros(v.RetryAfter))
+	retry := max(1, fromMicros(v.RetryAfterUS))
 	e.denial.Store(&denial{
 		source: wire.FromLease, minCost: r.need, maxCost: r.state.minBurst,
 		state: r.state, binding: r.state.Binding, left: v.Remaining,
 		perToken: perToken(&r.state.Set.Limits[r.state.Binding]),
 		retryAt:  now + retry, until: now + min(retry, maxDenialAge),
-		resetAt: now + fromMicros(v.ResetAfter),
+		resetAt: now + fromMicros(v.ResetAfterUS),
 	})
 }
 

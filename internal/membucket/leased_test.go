@@ -10,8 +10,8 @@ import (
 )
 
 func leasedSet(rate, burst int64) wire.SetInfo {
-	return wire.SetInfo{Policy: "p", Revision: 1, Mode: wire.ModeLeased, LeaseTTL: 2000,
-		Limits: []wire.LimitInfo{{Name: "l", Rate: rate, Per: second, Burst: burst}}}
+	return wire.SetInfo{Policy: "p", Revision: 1, Mode: wire.ModeLeased, LeaseTTLMS: 2000,
+		Limits: []wire.LimitInfo{{Name: "l", Rate: rate, PerNS: second, Burst: burst}}}
 }
 
 // Hundreds of processes take leases on one bucket. Their clocks drift; they crash, lose their
@@ -96,7 +96,7 @@ func grant(t *testing.T, set *wire.SetInfo, r *Request, limit int64) (granted in
 		if op.Kind == wire.Lease {
 			granted = max(op.Hold.Need, min(op.Cost, limit))
 			res = &wire.Result{
-				Status: wire.StatusLeased, Limits: []wire.LimitValues{{Remaining: 50, ResetAfter: 1000}},
+				Status: wire.StatusLeased, Limits: []wire.LimitValues{{Remaining: 50, ResetAfterUS: 1000}},
 				Hold: &wire.HoldOutcome{ID: op.Hold.ID, Granted: granted},
 			}
 		}
@@ -138,7 +138,7 @@ func TestADenialIsRemembered(t *testing.T) {
 		t.Helper()
 		r := table.at(now).sent[len(table.sent)-1]
 		r.Result(len(r.Ops)-1, &set,
-			&wire.Result{Status: wire.StatusDenied, Limits: []wire.LimitValues{{RetryAfter: retry, ResetAfter: retry}}})
+			&wire.Result{Status: wire.StatusDenied, Limits: []wire.LimitValues{{RetryAfterUS: retry, ResetAfterUS: retry}}})
 		r.End(nil)
 	}
 	e := table.add(1, "p", "k", &set, nil)

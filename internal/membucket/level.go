@@ -37,7 +37,7 @@ func perToken(l *wire.LimitInfo) int64 {
 	if isWindow(l) {
 		return 0
 	}
-	return min((l.Per+l.Rate-1)/l.Rate, forever/l.Burst)
+	return min((l.PerNS+l.Rate-1)/l.Rate, forever/l.Burst)
 }
 
 // advance moves v from one time to a later one.
@@ -58,7 +58,7 @@ func (v *level) advance(l *wire.LimitInfo, from, to int64) {
 
 // refill adds the tokens that accrue in dt nanoseconds.
 func (v *level) refill(l *wire.LimitInfo, dt int64) {
-	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.Per), uint64(max(0, dt)), v.frac)
+	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), uint64(max(0, dt)), v.frac)
 	if v.tokens >= l.Burst || tokens >= uint64(l.Burst-v.tokens) {
 		*v = level{tokens: l.Burst}
 		return
@@ -93,7 +93,7 @@ func (v *level) timeUntil(l *wire.LimitInfo, now, want int64) int64 {
 	case v.tokens >= want:
 		return 0
 	case !isWindow(l):
-		return int64(min(tokenmath.InflowTime(uint64(l.Rate), uint64(l.Per), uint64(want-v.tokens), v.frac), uint64(forever)))
+		return int64(min(tokenmath.InflowTime(uint64(l.Rate), uint64(l.PerNS), uint64(want-v.tokens), v.frac), uint64(forever)))
 	}
 	n := int64(1) // windows to wait for
 	if v.tokens < 0 {
@@ -108,7 +108,7 @@ func (v *level) timeUntil(l *wire.LimitInfo, now, want int64) int64 {
 // setTo sets v to the level in the store's response, as of now. It is never
 // fuller than the store's bucket, because the store rounds against the caller.
 func (v *level) setTo(l *wire.LimitInfo, now int64, a wire.LimitValues) {
-	retry, reset := fromMicros(a.RetryAfter), fromMicros(a.ResetAfter)
+	retry, reset := fromMicros(a.RetryAfterUS), fromMicros(a.ResetAfterUS)
 	if !isWindow(l) {
 		*v = fullAfter(l, reset)
 		// If rounding moved the level across a whole token, trust the store's count.
@@ -131,9 +131,9 @@ func (v *level) setTo(l *wire.LimitInfo, now int64, a wire.LimitValues) {
 
 // fullAfter returns the level of a token bucket that will be full after reset nanoseconds.
 func fullAfter(l *wire.LimitInfo, reset int64) level {
-	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.Per), uint64(reset), 0)
+	tokens, frac := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), uint64(reset), 0)
 	if frac > 0 {
-		tokens, frac = tokens+1, uint64(l.Per)-frac
+		tokens, frac = tokens+1, uint64(l.PerNS)-frac
 	}
 	if tokens > uint64(l.Burst-minTokens) {
 		return level{tokens: minTokens}

@@ -14,15 +14,15 @@ func TestALevelFromTheStoreIsNeverTooFull(t *testing.T) {
 	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
-		l := wire.LimitInfo{Rate: 1 + rng.Int64N(1_000_000), Per: 1_000_000 + rng.Int64N(1000*second), Burst: 1 + rng.Int64N(1_000_000)}
+		l := wire.LimitInfo{Rate: 1 + rng.Int64N(1_000_000), PerNS: 1_000_000 + rng.Int64N(1000*second), Burst: 1 + rng.Int64N(1_000_000)}
 		s := newModelStore(t, wire.SetInfo{Limits: []wire.LimitInfo{l}})
-		s.level -= rng.Int64N(2*l.Burst+1)*l.Per + rng.Int64N(l.Per)
+		s.level -= rng.Int64N(2*l.Burst+1)*l.PerNS + rng.Int64N(l.PerNS)
 		full := s.level
-		v := wire.LimitValues{Remaining: max(0, s.level/s.per), RetryAfter: s.microsUntil(1), ResetAfter: s.microsUntil(l.Burst)}
+		v := wire.LimitValues{Remaining: max(0, s.level/s.per), RetryAfterUS: s.microsUntil(1), ResetAfterUS: s.microsUntil(l.Burst)}
 		var got level
 		got.setTo(&l, 1, v)
-		units := got.tokens*l.Per + int64(got.frac)
-		if units > full || full-units > l.Per+2000*l.Rate {
+		units := got.tokens*l.PerNS + int64(got.frac)
+		if units > full || full-units > l.PerNS+2000*l.Rate {
 			t.Fatalf("%+v: the store says %+v, which is read as %d of %d", l, v, units, full)
 		}
 	}

@@ -39,7 +39,7 @@ type modelLease struct {
 func newModelStore(t *testing.T, set wire.SetInfo) *modelStore {
 	l := set.Limits[0]
 	return &modelStore{
-		t: t, set: set, rate: l.Rate, per: l.Per, burst: l.Burst, level: l.Burst * l.Per,
+		t: t, set: set, rate: l.Rate, per: l.PerNS, burst: l.Burst, level: l.Burst * l.PerNS,
 		leases: map[wire.HoldID]*modelLease{}, byIndex: map[uint64]*modelLease{},
 	}
 }
@@ -92,7 +92,7 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 		res.Status = wire.StatusDenied
 		if have >= cost {
 			granted := max(cost, min(op.Cost, have/int64(len(s.leases)+2)))
-			l := &modelLease{granted: granted, expires: now + op.Hold.TTL*1_000_000}
+			l := &modelLease{granted: granted, expires: now + op.Hold.TTLMS*1_000_000}
 			s.nextExpiry = min(s.nextExpiry, l.expires)
 			s.leases[op.Hold.ID], s.byIndex[s.index] = l, l
 			s.level -= granted * s.per
@@ -126,12 +126,12 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 	}
 	s.checkBalance()
 	res.Limits = []wire.LimitValues{{
-		Remaining: max(0, s.level/s.per), ResetAfter: s.microsUntil(s.burst),
+		Remaining: max(0, s.level/s.per), ResetAfterUS: s.microsUntil(s.burst),
 	}}
 	if cost > 0 {
-		res.Limits[0].RetryAfter = s.microsUntil(cost)
+		res.Limits[0].RetryAfterUS = s.microsUntil(cost)
 		if op.Kind != wire.Sync && cost > s.burst-s.outstanding {
-			res.Limits[0].RetryAfter = uint64(second / 1000) // leases have to end first
+			res.Limits[0].RetryAfterUS = uint64(second / 1000) // leases have to end first
 		}
 	}
 	return res

@@ -34,7 +34,7 @@ func newWorld(t *testing.T, seed uint64, set wire.SetInfo) *world {
 	l := set.Limits[0]
 	return &world{
 		rng: rand.New(rand.NewPCG(seed, 1)), store: newModelStore(t, set),
-		meter: meter{rate: l.Rate, per: l.Per, burst: l.Burst, level: l.Burst * l.Per},
+		meter: meter{rate: l.Rate, per: l.PerNS, burst: l.Burst, level: l.Burst * l.PerNS},
 	}
 }
 
@@ -81,7 +81,7 @@ func (w *world) newPeer() *peer {
 	p := &peer{w: w, clockRate: 1_000_000, delay: 3_000_000, offset: 1}
 	random := func() uint64 {
 		if p.syncsLate {
-			return math.MaxUint64 - math.MaxUint64%uint64(w.store.set.SyncInterval*1_000_000) - 1
+			return math.MaxUint64 - math.MaxUint64%uint64(w.store.set.SyncIntervalMS*1_000_000) - 1
 		}
 		return w.rng.Uint64()
 	}

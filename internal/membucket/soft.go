@@ -35,7 +35,7 @@ type softState struct {
 // tokens only at a sync. Until then its bucket may be full, and a full bucket gains no
 // tokens: callers would lose them at every sync if the interval were longer.
 func (e *entry) syncInterval() int64 {
-	d := fromMillis(e.state.Set.SyncInterval)
+	d := fromMillis(e.state.Set.SyncIntervalMS)
 	for i := range e.state.Set.Limits {
 		if l := &e.state.Set.Limits[i]; !isWindow(l) {
 			d = min(d, max(minSyncInterval, l.Burst*perToken(l)/2))
@@ -68,7 +68,7 @@ func (e *entry) checkSoft(now int64) int64 {
 		e.nextCheck = now + e.syncInterval()/4
 		return e.nextCheck
 	}
-	idle := now-e.usedAt >= idleSyncs*fromMillis(e.state.Set.SyncInterval)
+	idle := now-e.usedAt >= idleSyncs*fromMillis(e.state.Set.SyncIntervalMS)
 	e.idle.Store(idle) // before drainSpent, so that any later take schedules a check
 	spent, used := e.soft.drainSpent(now)
 	switch {

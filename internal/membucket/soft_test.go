@@ -15,8 +15,8 @@ const syncEvery = second
 func softSet(rate, burst int64) wire.SetInfo {
 	return wire.SetInfo{Policy: "p", Revision: 1, Mode: wire.ModeSoft,
 		// An answer that takes longer than 100 ms counts as lost.
-		SyncInterval: (syncEvery - 100_000_000) / 1_000_000,
-		Limits:       []wire.LimitInfo{{Name: "l", Rate: rate, Per: second, Burst: burst}}}
+		SyncIntervalMS: (syncEvery - 100_000_000) / 1_000_000,
+		Limits:         []wire.LimitInfo{{Name: "l", Rate: rate, PerNS: second, Burst: burst}}}
 }
 
 // maxExcess returns by how much the instances may exceed a limit.
@@ -192,7 +192,7 @@ func TestASingleSoftInstanceAdmitsAlmostTheLimit(t *testing.T) {
 // entry again.
 func TestAnIdleSoftBucketIsRemembered(t *testing.T) {
 	set := softSet(1, 20)
-	set.Limits[0].Per = 10 * second // full again after 200
+	set.Limits[0].PerNS = 10 * second // full again after 200
 	w := newWorld(t, 1, set)
 	p := w.newPeer()
 	passed := 0
@@ -216,7 +216,7 @@ func TestAnIdleSoftBucketIsRemembered(t *testing.T) {
 // that returns is charged as soon as any other.
 func TestAnIdleSoftBucketRests(t *testing.T) {
 	set := softSet(1, 20)
-	set.Limits[0].Per = 180 * second // full again after an hour
+	set.Limits[0].PerNS = 180 * second // full again after an hour
 	w := newWorld(t, 1, set)
 	p := w.newPeer()
 	e := p.table.add(p.now(), "p", "k", &set, nil)

@@ -68,7 +68,7 @@ func FuzzParseInline(f *testing.F) {
 		}
 		for _, l := range set.Limits {
 			rated := l.Rate >= 1 && l.Rate <= api.MaxCost &&
-				(l.Per >= int64(minPer) && l.Per <= int64(maxPer) || l.Algorithm == wire.FixedWindow && l.Per == 0)
+				(l.PerNS >= int64(minPer) && l.PerNS <= int64(maxPer) || l.Algorithm == wire.FixedWindow && l.PerNS == 0)
 			if rated == (l.Algorithm == wire.Concurrency) || l.Burst < 1 || l.Burst > api.MaxCost || l.Algorithm > wire.Concurrency {
 				t.Fatalf("out of bounds: %+v", l)
 			}

@@ -52,21 +52,21 @@ func inlineName(limits []api.Limit) string {
 			parts[i] = fmt.Sprintf("%s=%s:%d/%s", l.Name, l.Algorithm, l.Rate, l.Per)
 		}
 	}
-	return "inline:" + strings.Join(parts, ",")
+	return wire.InlinePrefix + strings.Join(parts, ",")
 }
 
 // ParseExternal returns the limits for a name that [wire.External] made.
 func ParseExternal(name string) (*Set, error) {
 	info := wire.SetInfo{Limits: []wire.LimitInfo{{Name: "limit"}}}
 	l := &info.Limits[0]
-	_, err := fmt.Sscan(name, &info.Policy, &l.Algorithm, &l.Rate, &l.Per, &l.Burst)
+	_, err := fmt.Sscan(name, &info.Policy, &l.Algorithm, &l.Rate, &l.PerNS, &l.Burst)
 	amountsOK := min(l.Rate, l.Burst) >= 1 && max(l.Rate, l.Burst) <= api.MaxCost
-	periodOK := l.Per >= int64(minPer) && l.Per <= int64(maxPer)
+	periodOK := l.PerNS >= int64(minPer) && l.PerNS <= int64(maxPer)
 	if err != nil || l.Algorithm > wire.FixedWindow || !amountsOK || !periodOK {
 		return nil, api.NewProblem(api.InvalidRequest, "the rate and the burst must be 1 to %d, and the period 1 ms to 366 days",
 			api.MaxCost)
 	}
-	if l.Algorithm == wire.FixedWindow && l.Per > int64(day) {
+	if l.Algorithm == wire.FixedWindow && l.PerNS > int64(day) {
 		// Envoy counts windows from 1970-01-01, four days before the Monday where our calendar starts.
 		info.Zone = []api.ZoneShift{{0, 4 * 24 * 3600}}
 	}

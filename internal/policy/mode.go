@@ -145,7 +145,7 @@ func (c *checker) readHotKeys(n *yaml.Node, path string) []string {
 func SoftBound(l *wire.LimitInfo, syncInterval time.Duration, instances int) int64 {
 	each := uint64(l.Burst)
 	if l.Algorithm == wire.TokenBucket {
-		tokens, _ := tokenmath.Inflow(uint64(l.Rate), uint64(l.Per), 2*uint64(syncInterval), uint64(l.Per)-1) // rounded up
+		tokens, _ := tokenmath.Inflow(uint64(l.Rate), uint64(l.PerNS), 2*uint64(syncInterval), uint64(l.PerNS)-1) // rounded up
 		each += min(tokens, math.MaxInt64-api.MaxCost)
 	}
 	high, low := bits.Mul64(each, uint64(max(0, instances-1)))

@@ -37,11 +37,11 @@ func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 		limits + "mode: auto\nlease_ttl: 2s\nhot_keys: [x]": {hot: true},
 	} {
 		s := Resolve(mustParse(t, doc))
-		got := numbers{s.Mode, s.Unavailable, s.LeaseTTL, s.SyncInterval, s.UnavailableFor, s.Hot != nil}
+		got := numbers{s.Mode, s.Unavailable, s.LeaseTTLMS, s.SyncIntervalMS, s.UnavailableForMS, s.Hot != nil}
 		if got != want {
 			t.Errorf("%s\ngot  %+v\nwant %+v", doc, got, want)
 		}
-		if want.hot && (s.Hot.Mode != wire.ModeLeased || s.Hot.LeaseTTL != 2000 || !s.HotKeys["x"] || s.HotKeys["y"]) {
+		if want.hot && (s.Hot.Mode != wire.ModeLeased || s.Hot.LeaseTTLMS != 2000 || !s.HotKeys["x"] || s.HotKeys["y"]) {
 			t.Errorf("the set of hot keys is %+v; listed are %v", s.Hot.SetInfo, s.HotKeys)
 		}
 	}
@@ -71,7 +71,7 @@ func TestOverridesWithConcurrencyLimitsIgnoreTheMode(t *testing.T) {
 }
 
 func TestSoftBoundGrowsWithInstancesAndSyncInterval(t *testing.T) {
-	bucket := wire.LimitInfo{Rate: 10, Per: int64(time.Second), Burst: 100}
+	bucket := wire.LimitInfo{Rate: 10, PerNS: int64(time.Second), Burst: 100}
 	for _, c := range []struct {
 		limit     wire.LimitInfo
 		sync      time.Duration
@@ -83,7 +83,7 @@ func TestSoftBoundGrowsWithInstancesAndSyncInterval(t *testing.T) {
 		{bucket, time.Second, 3, 2 * (100 + 20)},
 		{bucket, 10 * time.Millisecond, 2, 100 + 1}, // 0.2 tokens flow in, rounded up
 		{wire.LimitInfo{Algorithm: wire.FixedWindow, Rate: 7, Burst: 7}, time.Second, 4, 21},
-		{wire.LimitInfo{Rate: api.MaxCost, Per: int64(3 * time.Second), Burst: api.MaxCost}, time.Minute, 1 << 40, math.MaxInt64},
+		{wire.LimitInfo{Rate: api.MaxCost, PerNS: int64(3 * time.Second), Burst: api.MaxCost}, time.Minute, 1 << 40, math.MaxInt64},
 	} {
 		if got := SoftBound(&c.limit, c.sync, c.instances); got != c.want {
 			t.Errorf("%+v, %v, %d instances: got %d, want %d", c.limit, c.sync, c.instances, got, c.want)

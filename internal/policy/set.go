@@ -64,13 +64,13 @@ func Resolve(p *api.Policy) *Set {
 	for _, l := range slices.Concat(p.Limits, p.Pool) {
 		n := wire.LimitInfo{
 			Name: l.Name, Algorithm: wire.Algorithm(max(0, slices.Index(algorithms, l.Algorithm))),
-			Rate: l.Rate, Per: int64(l.Per), Burst: l.Burst, Unit: l.Unit, WarnAt: parsePercent(l.WarnAt),
+			Rate: l.Rate, PerNS: int64(l.Per), Burst: l.Burst, Unit: l.Unit, WarnAt: parsePercent(l.WarnAt),
 		}
 		switch n.Algorithm {
 		case wire.FixedWindow:
 			n.Burst, info.Zone = l.Rate, p.ZoneRules
 			if l.Per == api.Month {
-				n.Per = 0
+				n.PerNS = 0
 			}
 		case wire.SlidingWindow:
 			n.Burst = l.Rate
@@ -105,12 +105,12 @@ func resolveModes(p *api.Policy, info *wire.SetInfo) {
 	millis := func(d api.Duration) int64 { return time.Duration(d).Milliseconds() }
 	switch p.Mode {
 	case leased:
-		info.Mode, info.LeaseTTL = wire.ModeLeased, millis(p.LeaseTTL)
+		info.Mode, info.LeaseTTLMS = wire.ModeLeased, millis(p.LeaseTTL)
 	case soft:
-		info.Mode, info.SyncInterval = wire.ModeSoft, millis(p.SyncInterval)
+		info.Mode, info.SyncIntervalMS = wire.ModeSoft, millis(p.SyncInterval)
 	}
 	info.Unavailable = wire.FailureRule(max(0, slices.Index(failureRules, p.OnUnavailable)))
 	if info.Unavailable != wire.FailClosed {
-		info.UnavailableFor = millis(p.OnUnavailableFor)
+		info.UnavailableForMS = millis(p.OnUnavailableFor)
 	}
 }

@@ -12,7 +12,7 @@ func TestInMemoryEnforcesExternalLimits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hourly := wire.LimitInfo{Algorithm: wire.TokenBucket, Rate: 1, Per: int64(time.Hour), Burst: 1}
+	hourly := wire.LimitInfo{Algorithm: wire.TokenBucket, Rate: 1, PerNS: int64(time.Hour), Burst: 1}
 	take := wire.Call{Policy: wire.External(wire.EnvoyPolicy, hourly), Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}}
 	for i, want := range []bool{true, false} {
 		if got := store.Decide(t.Context(), []wire.Call{take})[0]; got.Err != nil || got.Allowed != want {

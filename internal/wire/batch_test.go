@@ -42,18 +42,18 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 		} else if op.Kind >= Reserve {
 			op.Hold = &Hold{ID: NewHoldID(op.Key, [14]byte{byte(r.Uint32()), 13: byte(r.Uint32())})}
 			if op.Kind.setsTTL() {
-				op.Hold.TTL = 1 + r.Int64N(api.MaxTTL)
+				op.Hold.TTLMS = 1 + r.Int64N(api.MaxTTL)
 			}
-			op.Hold.Slots = op.Kind == Reserve && r.IntN(2) == 0
+			op.Hold.NoPermit = op.Kind == Reserve && r.IntN(2) == 0
 			op.Hold.CancelOnExpiry = op.Kind == Reserve && r.IntN(2) == 0
 			if op.Kind == Lease {
 				op.Hold.Need = 1 + r.Int64N(op.Cost)
 			}
 		}
 		if op.Kind == Take && r.IntN(3) == 0 {
-			op.MaxWait = 1 + r.Int64N(api.MaxWait)
+			op.MaxWaitMS = 1 + r.Int64N(api.MaxWait)
 		}
-		op.Overdraw = op.Kind == Take && op.MaxWait == 0 && r.IntN(3) == 0
+		op.Overdraw = op.Kind == Take && op.MaxWaitMS == 0 && r.IntN(3) == 0
 		if op.Kind.allowsCosts() && r.IntN(3) == 0 {
 			op.Costs = NewCosts(map[string]int64{"in": r.Int64N(api.MaxCost), "out": 0})
 		}
@@ -96,7 +96,7 @@ func TestBatchesKeepTheirLayout(t *testing.T) {
 	b := &Batch{Atomic: true, Session: Session{ID: [16]byte{0: 0xaa, 15: 0xbb}, Seq: 300, Acked: 2}}
 	b.Add(Op{Kind: Take, Policy: b.Ref("api"), Cost: 5, Key: "k1", RequestID: "r"})
 	b.Add(Op{Kind: Peek, Policy: b.Ref("api"), Key: "k2"})
-	b.Add(Op{Kind: Take, Policy: b.Ref("api"), Cost: 5, Key: "k3", MaxWait: 300})
+	b.Add(Op{Kind: Take, Policy: b.Ref("api"), Cost: 5, Key: "k3", MaxWaitMS: 300})
 	want := []byte{
 		1, 1 | 2,
 		0xaa, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xbb, 0xac, 2, 2,

@@ -34,17 +34,20 @@ type Answer struct {
 	Err error
 }
 
+// InlinePrefix begins the name of every set of limits that comes with a request instead of from the catalog.
+const InlinePrefix = "inline:"
+
 // Envoy and Redis clients define their limits outside the catalog. Their buckets use these policy names.
 const (
-	EnvoyPolicy = "inline:envoy"
-	RedisPolicy = "inline:redis"
+	EnvoyPolicy = InlinePrefix + "envoy"
+	RedisPolicy = InlinePrefix + "redis"
 )
 
 // External returns a name that stands for [EnvoyPolicy] or [RedisPolicy] with the limit l. A key keeps the
 // same bucket whatever l is, so changing the limit doesn't reset its usage.
 func External(policy string, l LimitInfo) string {
 	name := append(make([]byte, 0, 80), policy...)
-	for _, n := range [...]int64{int64(l.Algorithm), l.Rate, l.Per, l.Burst} {
+	for _, n := range [...]int64{int64(l.Algorithm), l.Rate, l.PerNS, l.Burst} {
 		name = strconv.AppendInt(append(name, ' '), n, 10)
 	}
 	return string(name)

@@ -45,7 +45,7 @@ func FuzzDecodeBatch(f *testing.F) {
 }
 
 func FuzzDecodeReply(f *testing.F) {
-	set := AppendSetInfo(nil, &SetInfo{Policy: "p", Limits: []LimitInfo{{Name: "l", Rate: 1, Per: 1, Burst: 1}}})
+	set := AppendSetInfo(nil, &SetInfo{Policy: "p", Limits: []LimitInfo{{Name: "l", Rate: 1, PerNS: 1, Burst: 1}}})
 	two := AppendSetInfo(nil, &SetInfo{Policy: "q", Revision: 9, Limits: []LimitInfo{{Name: "a"}, {Name: "b"}}})
 	b := BeginReply(nil, 13, api.Commit{Shard: 1})
 	for _, r := range []Result{
@@ -56,7 +56,7 @@ func FuzzDecodeReply(f *testing.F) {
 		{Status: StatusReset},
 		{Status: StatusError, Code: api.NoLeader, Detail: "x"},
 		{Status: StatusAllowed, Limits: []LimitValues{{1, 2, 3}}, Shadowed: true},
-		{Status: StatusAllowed, Limits: []LimitValues{{1, 2, 3}}, Wait: 9},
+		{Status: StatusAllowed, Limits: []LimitValues{{1, 2, 3}}, WaitUS: 9},
 		{Status: StatusHeld, Limits: []LimitValues{{1, 2, 3}}, Hold: &HoldOutcome{ID: HoldID{1, 2}}},
 		{Status: StatusHeld, Limits: []LimitValues{{1, 2, 3}}, Hold: &HoldOutcome{ID: HoldID{1, 2}}, Shadowed: true},
 		{Status: StatusSettled, Hold: &HoldOutcome{Committed: 70, Refunded: 30}},
@@ -114,12 +114,12 @@ func reencode(t *testing.T, r *Reply) ([]byte, error) {
 func FuzzCutSetInfo(f *testing.F) {
 	f.Add(AppendSetInfo(nil, &SetInfo{Policy: "inline:a=1/1s/1"}))
 	f.Add(AppendSetInfo(nil, &SetInfo{Policy: "ns/p", Revision: 1 << 63, Limits: []LimitInfo{
-		{Name: "burst", Rate: 100, Per: 1e9, Burst: 200}, {Name: "daily", Algorithm: 255, Rate: 1 << 62, Per: 864e11, Burst: 0},
+		{Name: "burst", Rate: 100, PerNS: 1e9, Burst: 200}, {Name: "daily", Algorithm: 255, Rate: 1 << 62, PerNS: 864e11, Burst: 0},
 	}}))
 	f.Add(AppendSetInfo(nil, &SetInfo{Policy: "p", Enforcement: Shadow, Limits: []LimitInfo{
 		{Name: "m", Algorithm: FixedWindow, Rate: 9, Burst: 9}}, Zone: []api.ZoneShift{{0, 3600}, {1774746000, 7200}}}))
 	f.Add(AppendSetInfo(nil,
-		&SetInfo{Policy: "p", Mode: ModeLeased, LeaseTTL: 5000, Unavailable: FailLocal, UnavailableFor: 60000, Source: FromLease}))
+		&SetInfo{Policy: "p", Mode: ModeLeased, LeaseTTLMS: 5000, Unavailable: FailLocal, UnavailableForMS: 60000, Source: FromLease}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, rest, err := CutSetInfo(b)
 		if err != nil {

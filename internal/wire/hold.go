@@ -64,16 +64,19 @@ func parseHoldID(what, prefix, s string) (id HoldID, err error) {
 // Hold contains the arguments of an operation that creates or changes a hold.
 type Hold struct {
 	ID             HoldID
-	TTL            int64 // for Reserve, Acquire, Lease, Renew and Extend: milliseconds from now, 1 to MaxTTL
+	TTLMS          int64 // for Reserve, Acquire, Lease, Renew and Extend: from now, 1 to [api.MaxTTL]
 	CancelOnExpiry bool  // for a Reserve: if it expires, return its tokens instead of keeping the charge
-	Slots          bool  // for a Reserve: hold a slot of each concurrency limit; only old log entries lack it
 	Need           int64 // for a Lease: fewest tokens that are useful, 1 to the cost
+
+	// NoPermit makes a Reserve fail under a concurrency limit, where it would otherwise count as a permit.
+	// Nothing sends this any more, but logs in format 1 may contain it.
+	NoPermit bool
 }
 
 // Flags in the encoding of a Reserve.
 const (
 	holdCancelOnExpiry = 1
-	holdSlots          = 2
+	holdIsPermit       = 2
 )
 
 // appendHold appends the encoding of op.Hold.
@@ -84,7 +87,7 @@ func appendHold(dst []byte, op *Op) []byte {
 	}
 	dst = append(dst, h.ID[:]...)
 	if op.Kind.setsTTL() {
-		dst = binary.AppendUvarint(dst, uint64(h.TTL))
+		dst = binary.AppendUvarint(dst, uint64(h.TTLMS))
 	}
 	switch op.Kind {
 	case Reserve:
@@ -92,8 +95,8 @@ func appendHold(dst []byte, op *Op) []byte {
 		if h.CancelOnExpiry {
 			flags |= holdCancelOnExpiry
 		}
-		if h.Slots {
-			flags |= holdSlots
+		if !h.NoPermit {
+			flags |= holdIsPermit
 		}
 		dst = append(dst, flags)
 	case Lease:
@@ -107,12 +110,12 @@ func readHold(r *Reader, kind Kind) *Hold {
 	h := new(Hold)
 	copy(h.ID[:], r.Bytes(16))
 	if kind.setsTTL() {
-		h.TTL = r.Number(0, maxNumber)
+		h.TTLMS = r.Number(0, maxNumber)
 	}
 	switch kind {
 	case Reserve:
-		flags := r.Number(0, holdCancelOnExpiry|holdSlots)
-		h.CancelOnExpiry, h.Slots = flags&holdCancelOnExpiry != 0, flags&holdSlots != 0
+		flags := r.Number(0, holdCancelOnExpiry|holdIsPermit)
+		h.CancelOnExpiry, h.NoPermit = flags&holdCancelOnExpiry != 0, flags&holdIsPermit == 0
 	case Lease:
 		h.Need = r.Number(0, maxNumber)
 	}
@@ -126,8 +129,8 @@ func (op *Op) checkHold() error {
 		return api.NewProblem(api.InvalidRequest, "a %s must have a hold id", op.Kind)
 	case h.ID.Slot() >= api.Slots:
 		return api.NewProblem(api.InvalidRequest, "the hold id has slot %d; the highest slot is %d", h.ID.Slot(), api.Slots-1)
-	case op.Kind.setsTTL() && (h.TTL < 1 || h.TTL > api.MaxTTL):
-		return api.NewProblem(api.InvalidRequest, "ttl is %d ms; it must be 1ms to 24h", h.TTL)
+	case op.Kind.setsTTL() && (h.TTLMS < 1 || h.TTLMS > api.MaxTTL):
+		return api.NewProblem(api.InvalidRequest, "ttl is %d ms; it must be 1ms to 24h", h.TTLMS)
 	case op.Kind == Lease && (h.Need < 1 || h.Need > op.Cost):
 		return api.NewProblem(api.InvalidRequest, "a lease of up to %d tokens needs %d; it must need 1 to %d", op.Cost, h.Need, op.Cost)
 	case op.Kind == Lease && op.RequestID != "":

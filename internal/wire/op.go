@@ -83,7 +83,7 @@ type Op struct {
 	Costs     Costs  // overrides Cost for the named limits; a Settle keeps the estimate for the rest
 	Key       string // "" if ActsOnHold
 	RequestID string // "" if there is none
-	MaxWait   int64  // for a Take: longest wait in milliseconds, 0 to [api.MaxWait]
+	MaxWaitMS int64  // for a Take: longest wait, 0 to [api.MaxWait]
 	Hold      *Hold  // for the kinds that make a hold or act on one, else nil
 	Instance  uint64 // for a Sync: identifies the process that spent the tokens
 }
@@ -122,7 +122,7 @@ const (
 //	need                    uvarint, the fewest tokens that are useful
 //	wait, ttl               uvarint milliseconds
 //	hold                    16 bytes id
-//	flags                   u8: 1 cancel on expiry, 2 hold slots
+//	flags                   u8: 1 cancel on expiry, 2 counts as a permit
 //	instance                u64, little-endian
 func AppendOp(dst []byte, op Op) []byte {
 	onHold := op.Kind.ActsOnHold()
@@ -131,7 +131,7 @@ func AppendOp(dst []byte, op Op) []byte {
 	if op.RequestID != "" && !onHold {
 		head |= opRequestID
 	}
-	if op.MaxWait != 0 {
+	if op.MaxWaitMS != 0 {
 		head |= opMaxWait
 	}
 	if peekCost || op.Costs != "" {
@@ -150,8 +150,8 @@ func AppendOp(dst []byte, op Op) []byte {
 	if op.Kind.hasCost() || peekCost {
 		dst = binary.AppendUvarint(dst, uint64(op.Cost))
 	}
-	if op.MaxWait != 0 {
-		dst = binary.AppendUvarint(dst, uint64(op.MaxWait))
+	if op.MaxWaitMS != 0 {
+		dst = binary.AppendUvarint(dst, uint64(op.MaxWaitMS))
 	}
 	if !onHold {
 		dst = AppendString(dst, op.Key)
@@ -198,7 +198,7 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 		op.Cost = r.Number(1, maxNumber)
 	}
 	if head&opMaxWait != 0 {
-		op.MaxWait = r.Number(1, maxNumber)
+		op.MaxWaitMS = r.Number(1, maxNumber)
 	}
 	if !onHold {
 		op.Key = r.Text()
@@ -239,11 +239,11 @@ func (op *Op) Check() error {
 			return err
 		}
 	}
-	if op.Overdraw && (op.Kind != Take || op.MaxWait != 0) {
+	if op.Overdraw && (op.Kind != Take || op.MaxWaitMS != 0) {
 		return api.NewProblem(api.InvalidRequest, "overdraw is only for takes that don't wait")
 	}
-	if op.MaxWait != 0 {
-		if err := api.CheckMaxWait(op.MaxWait); err != nil {
+	if op.MaxWaitMS != 0 {
+		if err := api.CheckMaxWait(op.MaxWaitMS); err != nil {
 			return err
 		}
 	}

@@ -71,16 +71,16 @@ const (
 	StatusLeased   // a lease of HoldOutcome.Granted tokens was granted
 )
 
-// Bare reports whether results with this status have no bucket state.
-func (s Status) Bare() bool {
-	return s == StatusReset || s == StatusError || s >= StatusSettled && s <= StatusRenewed
+// HasLimits reports whether results with this status describe the limits of a bucket.
+func (s Status) HasLimits() bool {
+	return s <= StatusRefunded || s == StatusHeld || s == StatusLeased
 }
 
 // LimitValues is the state of one limit in a result.
 type LimitValues struct {
-	Remaining  int64  // whole tokens
-	RetryAfter uint64 // microseconds, rounded up
-	ResetAfter uint64 // microseconds, rounded up
+	Remaining    int64  // whole tokens
+	RetryAfterUS uint64 // rounded up
+	ResetAfterUS uint64 // rounded up
 }
 
 // Result is the result of one operation.
@@ -94,7 +94,7 @@ type Result struct {
 	Binding   int        // index into Limits of the binding limit
 	Limits    []LimitValues
 	Refunded  int64
-	Wait      uint64       // how long an allowed take must wait, in microseconds, rounded up
+	WaitUS    uint64       // how long an allowed take must wait, rounded up
 	Hold      *HoldOutcome // only for StatusHeld, StatusLeased and StatusSettled
 	Code      api.Code     // only for StatusError
 	Detail    string       // only for StatusError
@@ -106,7 +106,7 @@ func (r *Result) Problem() *api.Problem { return api.NewProblem(r.Code, "%s", r.
 // Allowed reports whether a take or hold was granted. For a peek, it reports whether a take would be.
 func (r *Result) Allowed(set *SetInfo) bool {
 	if r.Status == StatusState {
-		return r.Limits[r.Binding].RetryAfter == 0 || set.Enforcement != Enforce
+		return r.Limits[r.Binding].RetryAfterUS == 0 || set.Enforcement != Enforce
 	}
 	return r.Status == StatusAllowed || r.Status == StatusHeld
 }
@@ -147,7 +147,7 @@ func AppendResult(dst []byte, r *Result) []byte {
 	if r.Shadowed {
 		head |= resultShadow
 	}
-	if r.Wait != 0 {
+	if r.WaitUS != 0 {
 		head |= resultWait
 	}
 	dst = append(dst, head)
@@ -170,8 +170,8 @@ func AppendResult(dst []byte, r *Result) []byte {
 	dst = binary.AppendUvarint(dst, uint64(r.Binding))
 	for i := range r.Limits {
 		dst = binary.AppendUvarint(dst, uint64(r.Limits[i].Remaining))
-		dst = binary.AppendUvarint(dst, r.Limits[i].RetryAfter)
-		dst = binary.AppendUvarint(dst, r.Limits[i].ResetAfter)
+		dst = binary.AppendUvarint(dst, r.Limits[i].RetryAfterUS)
+		dst = binary.AppendUvarint(dst, r.Limits[i].ResetAfterUS)
 	}
 	switch r.Status {
 	case StatusRefunded:
@@ -179,8 +179,8 @@ func AppendResult(dst []byte, r *Result) []byte {
 	case StatusHeld, StatusLeased:
 		dst = appendHoldOutcome(dst, r)
 	}
-	if r.Wait != 0 {
-		dst = binary.AppendUvarint(dst, r.Wait)
+	if r.WaitUS != 0 {
+		dst = binary.AppendUvarint(dst, r.WaitUS)
 	}
 	return dst
 }
@@ -283,7 +283,7 @@ func (r *Reply) decodeResult(res *Result) error {
 	res.Shadowed, res.OwnCommit = head&resultShadow != 0, head&resultCommit != 0
 	res.Commit = r.Commit
 	res.Commit.Offset += uint32(r.next)
-	res.Set, res.Binding, res.Refunded, res.Wait = 0, 0, 0, 0
+	res.Set, res.Binding, res.Refunded, res.WaitUS = 0, 0, 0, 0
 	res.Limits = res.Limits[:0]
 	if res.Hold != nil {
 		res.Hold = nil
@@ -294,7 +294,7 @@ func (r *Reply) decodeResult(res *Result) error {
 	if res.OwnCommit {
 		res.Commit = api.Commit{Shard: uint32(in.Uvarint()), Index: in.Uvarint(), Offset: uint32(in.Uvarint()), TimeNS: in.Uvarint()}
 	}
-	if !status.Bare() {
+	if status.HasLimits() {
 		set, binding := in.Uvarint(), in.Uvarint()
 		if set >= uint64(len(r.Sets)) || binding >= uint64(len(r.Sets[set].Limits)) {
 			in.Fail(fmt.Errorf("no limit %d in set %d; the reply has %d sets", binding, set, len(r.Sets)))
@@ -302,7 +302,7 @@ func (r *Reply) decodeResult(res *Result) error {
 		}
 		res.Set, res.Binding = int(set), int(binding)
 		for range r.Sets[set].Limits {
-			values := LimitValues{Remaining: in.Number(0, maxNumber), RetryAfter: in.Uvarint(), ResetAfter: in.Uvarint()}
+			values := LimitValues{Remaining: in.Number(0, maxNumber), RetryAfterUS: in.Uvarint(), ResetAfterUS: in.Uvarint()}
 			res.Limits = append(res.Limits, values)
 		}
 	}
@@ -315,7 +315,7 @@ func (r *Reply) decodeResult(res *Result) error {
 		res.Hold = readHoldOutcome(in, status)
 	}
 	if head&resultWait != 0 {
-		if res.Wait = in.Uvarint(); res.Wait == 0 {
+		if res.WaitUS = in.Uvarint(); res.WaitUS == 0 {
 			in.Fail(ErrMalformed)
 		}
 	}

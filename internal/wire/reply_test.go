@@ -9,7 +9,7 @@ import (
 
 func TestReplyRoundTrip(t *testing.T) {
 	set := SetInfo{Policy: "api", Revision: 7, Limits: []LimitInfo{
-		{Name: "burst", Rate: 100, Per: 1e9, Burst: 200}, {Name: "daily", Rate: 100000, Per: 864e11, Burst: 100000},
+		{Name: "burst", Rate: 100, PerNS: 1e9, Burst: 200}, {Name: "daily", Rate: 100000, PerNS: 864e11, Burst: 100000},
 	}}
 	own := api.Commit{Shard: 9, Index: 1 << 40, Offset: 77, TimeNS: 1 << 50}
 	at := api.Commit{Shard: 3, Index: 884213, Offset: 17, TimeNS: 93200000000}
@@ -21,7 +21,7 @@ func TestReplyRoundTrip(t *testing.T) {
 		{Status: StatusRefunded, Limits: two, Refunded: 12},
 		{Status: StatusReset},
 		{Status: StatusError, Code: api.CostExceedsBurst, Detail: "too much"},
-		{Status: StatusAllowed, Limits: two, Wait: 1 << 40},
+		{Status: StatusAllowed, Limits: two, WaitUS: 1 << 40},
 		{Status: StatusAllowed, Limits: two, Shadowed: true, OwnCommit: true, Commit: own},
 		{Status: StatusLeased, Limits: two, Hold: &HoldOutcome{ID: HoldID{1, 15: 2}, Granted: 300}},
 		{Status: StatusState, Limits: two},
@@ -82,10 +82,10 @@ func BenchmarkDecodeReply(b *testing.B) {
 	reply := BeginReply(nil, n, api.Commit{Shard: 1, Index: 1 << 20, TimeNS: 1 << 50})
 	res := Result{Status: StatusAllowed, Limits: make([]LimitValues, 1)}
 	for i := range n {
-		res.Limits[0] = LimitValues{Remaining: int64(2_000_000_000 - i), ResetAfter: 3_600_000_000 * uint64(i)}
+		res.Limits[0] = LimitValues{Remaining: int64(2_000_000_000 - i), ResetAfterUS: 3_600_000_000 * uint64(i)}
 		reply = AppendResult(reply, &res)
 	}
-	set := AppendSetInfo(nil, &SetInfo{Policy: "bench", Revision: 1, Limits: []LimitInfo{{Rate: 1, Per: 3600e9, Burst: 2e9}}})
+	set := AppendSetInfo(nil, &SetInfo{Policy: "bench", Revision: 1, Limits: []LimitInfo{{Rate: 1, PerNS: 3600e9, Burst: 2e9}}})
 	reply = FinishReply(reply, 0, [][]byte{set})
 	b.ReportAllocs()
 	for b.Loop() {

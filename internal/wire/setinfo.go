@@ -74,8 +74,8 @@ var (
 type LimitInfo struct {
 	Name      string
 	Algorithm Algorithm
-	Rate      int64  // tokens per Per; 0 for a concurrency limit
-	Per       int64  // nanoseconds; 0 for a month and for a concurrency limit
+	Rate      int64  // tokens per period; 0 for a concurrency limit
+	PerNS     int64  // 0 for a month and for a concurrency limit
 	Burst     int64  // the capacity: a bucket's burst, a window's rate, or a concurrency limit's max
 	Unit      string // what its tokens stand for; may be ""
 	WarnAt    uint8  // percent; 0 means never
@@ -85,12 +85,12 @@ type LimitInfo struct {
 // calendar month counts as 31 days. A concurrency limit has no window: the result is 0.
 func (l *LimitInfo) Window() time.Duration {
 	switch {
-	case l.Algorithm == FixedWindow && l.Per == 0:
+	case l.Algorithm == FixedWindow && l.PerNS == 0:
 		return 31 * 24 * time.Hour
 	case l.Algorithm != TokenBucket:
-		return time.Duration(l.Per)
+		return time.Duration(l.PerNS)
 	}
-	return time.Duration(min(tokenmath.InflowTime(uint64(l.Rate), uint64(l.Per), uint64(l.Burst), 0), math.MaxInt64))
+	return time.Duration(min(tokenmath.InflowTime(uint64(l.Rate), uint64(l.PerNS), uint64(l.Burst), 0), math.MaxInt64))
 }
 
 // SetInfo is a policy as plain numbers.
@@ -106,10 +106,9 @@ type SetInfo struct {
 	Mode        Mode
 	Unavailable FailureRule
 
-	// In milliseconds.
-	LeaseTTL       int64 // only with ModeLeased
-	SyncInterval   int64 // only with ModeSoft
-	UnavailableFor int64 // only with FailOpen and FailLocal; 0 means no limit
+	LeaseTTLMS       int64 // only with ModeLeased
+	SyncIntervalMS   int64 // only with ModeSoft
+	UnavailableForMS int64 // only with FailOpen and FailLocal; 0 means no limit
 
 	Source Source // what made the decision; only in replies
 }
@@ -148,8 +147,8 @@ func (s *SetInfo) SmallestBurst() (limit int) {
 	return limit
 }
 
-// Main returns the limit used to report a key's usage: the first one with a unit, or else the first one.
-func (s *SetInfo) Main() *LimitInfo {
+// UsageLimit returns the limit used to report a key's usage: the first one with a unit, or else the first one.
+func (s *SetInfo) UsageLimit() *LimitInfo {
 	return &s.Limits[max(0, slices.IndexFunc(s.Limits, func(l LimitInfo) bool { return l.Unit != "" }))]
 }
 

@@ -83,7 +83,7 @@ func AppendSetInfo(dst []byte, s *SetInfo) []byte {
 		dst = AppendString(dst, l.Name)
 		dst = append(dst, byte(l.Algorithm))
 		dst = binary.AppendUvarint(dst, uint64(l.Rate))
-		dst = binary.AppendUvarint(dst, uint64(l.Per))
+		dst = binary.AppendUvarint(dst, uint64(l.PerNS))
 		dst = binary.AppendUvarint(dst, uint64(l.Burst))
 	}
 	if len(s.Zone) > 0 {
@@ -113,12 +113,12 @@ func appendModes(dst []byte, s *SetInfo) []byte {
 	dst = append(dst, byte(s.Mode)|byte(s.Unavailable)<<4)
 	switch s.Mode {
 	case ModeLeased:
-		dst = binary.AppendUvarint(dst, uint64(s.LeaseTTL))
+		dst = binary.AppendUvarint(dst, uint64(s.LeaseTTLMS))
 	case ModeSoft:
-		dst = binary.AppendUvarint(dst, uint64(s.SyncInterval))
+		dst = binary.AppendUvarint(dst, uint64(s.SyncIntervalMS))
 	}
 	if s.Unavailable != FailClosed {
-		dst = binary.AppendUvarint(dst, uint64(s.UnavailableFor))
+		dst = binary.AppendUvarint(dst, uint64(s.UnavailableForMS))
 	}
 	return dst
 }
@@ -164,7 +164,7 @@ func readSetInfo(r *Reader) (s SetInfo) {
 	for i := range s.Limits {
 		s.Limits[i] = LimitInfo{
 			Name: r.Text(), Algorithm: Algorithm(r.Byte()),
-			Rate: r.Number(0, maxNumber), Per: r.Number(0, maxNumber), Burst: r.Number(0, maxNumber),
+			Rate: r.Number(0, maxNumber), PerNS: r.Number(0, maxNumber), Burst: r.Number(0, maxNumber),
 		}
 	}
 	if flags&setZone != 0 {
@@ -204,12 +204,12 @@ func readModes(r *Reader, s *SetInfo) {
 	}
 	switch s.Mode {
 	case ModeLeased:
-		s.LeaseTTL = r.Number(1, maxSetMillis)
+		s.LeaseTTLMS = r.Number(1, maxSetMillis)
 	case ModeSoft:
-		s.SyncInterval = r.Number(1, maxSetMillis)
+		s.SyncIntervalMS = r.Number(1, maxSetMillis)
 	}
 	if s.Unavailable != FailClosed {
-		s.UnavailableFor = r.Number(0, maxSetMillis)
+		s.UnavailableForMS = r.Number(0, maxSetMillis)
 	}
 }
 

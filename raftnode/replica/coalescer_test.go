@@ -67,7 +67,7 @@ type fakeProposal struct {
 }
 
 var testSet = policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1,
-	Limits: []wire.LimitInfo{{Name: "l", Rate: 1, Per: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
+	Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
 
 func newProposal(key string) *fakeProposal {
 	b := &wire.Batch{}

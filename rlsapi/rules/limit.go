@@ -60,12 +60,12 @@ func (l *Limit) IsCounter() bool { return l.Algorithm != "token_bucket" }
 // Prepare checks l and sets its remaining fields.
 func (l *Limit) Prepare() error {
 	unit := Unit(rls.RateLimitResponse_RateLimit_Unit_value[strings.ToUpper(l.Unit)])
-	info := wire.LimitInfo{Algorithm: wire.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, Per: int64(unitLengths[unit])}
+	info := wire.LimitInfo{Algorithm: wire.FixedWindow, Rate: api.MaxCost, Burst: api.MaxCost, PerNS: int64(unitLengths[unit])}
 	l.Suffix = " " + strings.ToLower(l.Unit)
 	switch {
-	case l.Unlimited && info.Per != 0:
+	case l.Unlimited && info.PerNS != 0:
 		return errors.New("should not specify rate limit unit when unlimited")
-	case !l.Unlimited && info.Per == 0:
+	case !l.Unlimited && info.PerNS == 0:
 		return fmt.Errorf("invalid rate limit unit '%s'", l.Unit)
 	case !l.IsCounter() && l.Requests == 0:
 		return errors.New("a token_bucket needs requests_per_unit above 0")
