@@ -54,14 +54,6 @@ func CheckCost(cost int64) error {
 	return nil
 }
 
-// CheckMaxWait checks a take's maximum wait.
-func CheckMaxWait(ms int64) error {
-	if ms < 0 || ms > MaxWait {
-		return NewProblem(InvalidRequest, "max_wait_ms is %d; it must be 0 to %d (one day)", ms, MaxWait)
-	}
-	return nil
-}
-
 // CheckNodeID checks a node id. Ids must work without quotes in file names, URLs, metric labels
 // and logs.
 func CheckNodeID(id string) error {

@@ -135,10 +135,3 @@ func isBaseURL(u *url.URL) bool {
 func isPrintableAddr(addr string) bool {
 	return len(addr) <= len("https://:65535")+253 && !strings.ContainsFunc(addr, func(r rune) bool { return r <= ' ' || r > '~' })
 }
-
-// ReadinessCheck is one of the conditions that /readyz reports.
-type ReadinessCheck struct {
-	Name   string
-	OK     bool
-	Detail string // why it failed
-}

@@ -1,4 +1,4 @@
-// Package api defines the HTTP API of rlstore: request and response types, routes, problem
+// Package api defines the HTTP API of rlstore: request and response types, headers, problem
 // codes, and the mapping of keys to slots.
 //
 // It depends only on the standard library, so the client adds no other dependencies.

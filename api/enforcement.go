@@ -18,13 +18,3 @@ type Enforcement struct {
 	At       string `json:"at,omitempty"`       // RFC 3339, by the clock of the node that received the request
 	Revision uint64 `json:"revision,omitempty"` // of the catalog
 }
-
-// Milder returns the milder of two enforcements. Unknown values count as [EnforcementEnforce].
-func Milder(a, b string) string {
-	for _, e := range []string{EnforcementOff, EnforcementShadow} {
-		if a == e || b == e {
-			return e
-		}
-	}
-	return EnforcementEnforce
-}

@@ -122,3 +122,14 @@ type PolicyList struct {
 	Policies []Policy `json:"policies"`
 	Revision uint64   `json:"revision"` // of the catalog
 }
+
+// ZoneShift is a clock change of a time zone: its Unix time in seconds, and the new offset in
+// seconds east of UTC. In a list, the first one has time 0 but also applies to earlier times, and
+// the last one applies forever.
+type ZoneShift [2]int64
+
+// At returns the Unix time of the clock change in seconds.
+func (z ZoneShift) At() int64 { return z[0] }
+
+// Offset returns the new offset in seconds east of UTC.
+func (z ZoneShift) Offset() int64 { return z[1] }

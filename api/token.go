@@ -5,7 +5,7 @@ import "slices"
 // Role says what the holder of a token may do.
 type Role string
 
-// The roles of tokens. Package access defines which roles include others.
+// The roles of tokens. A higher role can include lower ones.
 const (
 	RoleTake    Role = "take"    // use policies, and find the leaders
 	RoleMetrics Role = "metrics" // GET /metrics

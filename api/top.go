@@ -51,6 +51,3 @@ type Caller struct {
 	Token   string `json:"token,omitempty"`   // name
 	Address string `json:"address,omitempty"` // for IPv6, the /64 network
 }
-
-// Hash returns the number that identifies the caller in quotas and in the log.
-func (c Caller) Hash() uint64 { return Hash(c.Token + c.Address) }

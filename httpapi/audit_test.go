@@ -54,7 +54,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 			t.Errorf("%s %s: %s, and the log has %s; want %s", tc.method, tc.path, got.Status, line, tc.want)
 		}
 	}
-	for _, r := range api.Routes {
+	for _, r := range Routes {
 		privileged := r.Role == api.RoleWrite || r.Role == api.RoleAdmin
 		exempt := r.Method == "GET" || r.Name == "reset" // operations on buckets are not audited
 		if privileged && !exempt && !strings.Contains(log.String(), `"action":"`+r.Name+`"`) {

@@ -16,7 +16,7 @@ var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
 
 // authorize identifies a request's sender, and returns an error if they may not use the route. The returned
 // request is never nil, even on error.
-func (s *Service) authorize(r *http.Request, route *api.Route) (*request, error) {
+func (s *Service) authorize(r *http.Request, route *Route) (*request, error) {
 	req := s.newRequest(route, r.RemoteAddr)
 	req.Request = r
 	if s.crossOrigin.Check(r) != nil {
@@ -39,7 +39,7 @@ func (s *Service) authorize(r *http.Request, route *api.Route) (*request, error)
 // AuthorizeRead returns a request's token, or a problem if it lacks the read role. While auth is off, the
 // token is nil.
 func (s *Service) AuthorizeRead(r *http.Request) (*api.Token, error) {
-	req, err := s.authorize(r, &api.Route{Role: api.RoleRead, Tenants: true})
+	req, err := s.authorize(r, &Route{Role: api.RoleRead, Scope: access.Namespaced})
 	if !s.Node.AuthEnabled() {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (s *Service) AuthorizeToken(secret, remoteAddr string, role api.Role) (*api
 			return nil, api.Caller{}, err
 		}
 	}
-	req := s.newRequest(&api.Route{Role: role, Tenants: true}, remoteAddr)
+	req := s.newRequest(&Route{Role: role, Scope: access.Namespaced}, remoteAddr)
 	err := s.checkToken(req, secret)
 	if req.rejectReason != "" {
 		s.rejections.add(req)
@@ -126,7 +126,7 @@ func (s *Service) authenticate(req *request, secret string) (rejectReason string
 		return "expired token", errInvalidToken
 	}
 	req.token = &t.Token
-	if p := access.CheckRoute(req.token, req.route); p != nil {
+	if p := access.CheckRole(req.token, req.route.Role, req.route.Scope); p != nil {
 		rejectReason = "role " + string(t.Role)
 		if len(t.Namespaces) > 0 {
 			rejectReason += ", with namespaces"

@@ -35,9 +35,9 @@ var withoutPolicy = []string{
 }
 
 // callRoute sends a valid request about a policy.
-func (node *testNode) callRoute(r api.Route, policy string, headers ...string) response {
+func (node *testNode) callRoute(r Route, policy string, headers ...string) response {
 	node.t.Helper()
-	path := strings.NewReplacer(api.PolicyName, policy, "{name}", "nobody", "{id}", "1").Replace(r.Path)
+	path := strings.NewReplacer(PolicyName, policy, "{name}", "nobody", "{id}", "1").Replace(r.Path)
 	body := fmt.Sprintf(`{"policy":%q,"key":"k"}`, policy)
 	switch r.Name {
 	case "events":
@@ -64,7 +64,7 @@ func TestEveryRouteChecksTheToken(t *testing.T) {
 	tenant := node.createToken("tenant", api.RoleAdmin, "team", "team2")
 
 	const accepted = 0 // any status but 401 and 403
-	for _, r := range api.Routes {
+	for _, r := range Routes {
 		want := func(who string, got response, code int) {
 			t.Helper()
 			refused := got.StatusCode == http.StatusUnauthorized || got.StatusCode == http.StatusForbidden
@@ -103,7 +103,7 @@ func TestEveryRouteChecksTheToken(t *testing.T) {
 			continue
 		}
 		inside := node.callRoute(r, "team/api", tenant)
-		if !r.Tenants {
+		if r.Scope == access.ClusterWide {
 			want("namespaces", inside, http.StatusForbidden)
 			continue
 		}
@@ -233,7 +233,7 @@ func TestTheAuthorIsTheToken(t *testing.T) {
 
 func TestOtherWebsitesCannotChangeAnything(t *testing.T) {
 	node := newTestNode(t)
-	for _, r := range api.Routes {
+	for _, r := range Routes {
 		if r.Method == http.MethodGet {
 			continue
 		}
@@ -250,9 +250,9 @@ func TestOtherWebsitesCannotChangeAnything(t *testing.T) {
 func TestDNSRebindingDoesNotReachALoopbackAddress(t *testing.T) {
 	node := newTestNode(t)
 	admin := node.createToken("boss", api.RoleAdmin)
-	send := func(r api.Route, host, auth string) int {
+	send := func(r Route, host, auth string) int {
 		req, err := http.NewRequest(r.Method,
-			node.server.URL+strings.NewReplacer(api.PolicyName, "api", "{name}", "x", "{id}", "1").Replace(r.Path)+"?wrong", nil)
+			node.server.URL+strings.NewReplacer(PolicyName, "api", "{name}", "x", "{id}", "1").Replace(r.Path)+"?wrong", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -269,7 +269,7 @@ func TestDNSRebindingDoesNotReachALoopbackAddress(t *testing.T) {
 		resp.Body.Close()
 		return resp.StatusCode
 	}
-	for _, r := range api.Routes {
+	for _, r := range Routes {
 		if r.Role == api.RoleNone {
 			continue
 		}
@@ -300,7 +300,7 @@ func TestDNSRebindingDoesNotReachALoopbackAddress(t *testing.T) {
 	}
 
 	node.setAuth(true)
-	if got := send(api.Routes[0], "rl.example.com", "Authorization: Bearer rls_expired"); got != 401 {
+	if got := send(Routes[0], "rl.example.com", "Authorization: Bearer rls_expired"); got != 401 {
 		t.Errorf("behind a local proxy, with an invalid token: got %d, want 401", got)
 	}
 }

@@ -121,7 +121,7 @@ func (s *Service) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte
 		}
 	}
 	r.restrict(b)
-	b.Caller, o.Caller, o.NoForward = r.caller().Hash(), r.caller(), r.noForward
+	b.Caller, o.Caller, o.NoForward = wire.CallerID(r.caller()), r.caller(), r.noForward
 	o.Chunked = b.N > limiter.ChunkOps && s.turns.Shared()
 	return s.Limiter.Do(r.Context(), b, o)
 }

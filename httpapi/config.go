@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -56,7 +57,7 @@ type Config struct {
 	Members   Members
 	Snapshots Snapshots
 	Cluster   func() api.Cluster
-	Ready     func() []api.ReadinessCheck
+	Ready     func() []describe.ReadinessCheck
 	// Top returns the n busiest keys and callers, of this node or of the whole cluster.
 	Top func(ctx context.Context, by string, n int, local bool) api.Top
 	// Traffic and Denials query all nodes. Non-empty namespaces restrict the result. If the functions are

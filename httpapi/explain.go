@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -47,7 +48,7 @@ func (s *Service) explain(w http.ResponseWriter, r *request) error {
 	out := api.Explanation{
 		State: a.state(true), Cost: cost, Binding: a.set.Limits[a.res.Binding].Name,
 		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: clusterEnforcement,
-		Enforcement: api.Milder(p.Doc.Enforcement, clusterEnforcement),
+		Enforcement: policy.Milder(p.Doc.Enforcement, clusterEnforcement),
 		Slot:        a.set.Slot(*req.Key), Shard: a.res.Commit.Shard,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst

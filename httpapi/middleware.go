@@ -18,7 +18,7 @@ import (
 )
 
 // wrap adds what all routes share: tracing, authorization, metrics, logging, auditing and error responses.
-func (s *Service) wrap(route *api.Route, h handler) http.Handler {
+func (s *Service) wrap(route *Route, h handler) http.Handler {
 	m := s.metrics.route(route.Name)
 	return http.HandlerFunc(func(rw http.ResponseWriter, raw *http.Request) {
 		w := &statusRecorder{ResponseWriter: rw}

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -36,7 +37,7 @@ type testNode struct {
 	leader    limiter.Leader // of shard 1 and the catalog; shard 2 is always local
 	fail      error          // if not nil, all batches fail with it
 	stuck     bool           // batches get no reply
-	checks    []api.ReadinessCheck
+	checks    []describe.ReadinessCheck
 	staleView *catalogfsm.View // if not nil, this node's copy of the catalog, which is out of date
 	changeErr error            // if not nil, changes of the catalog fail with it
 }
@@ -58,7 +59,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 		t:        t,
 		leader:   limiter.Leader{ID: "n1", HTTP: "http://n1", Local: true, Known: true},
 		registry: prometheus.NewRegistry(),
-		checks:   []api.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
+		checks:   []describe.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
 	}
 	node.reset()
 	logger := slog.New(slog.DiscardHandler)
@@ -68,7 +69,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 		Limiter: l, Node: node, Members: fakeMembers{node}, Snapshots: fakeSnapshots{},
 		Now:     func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster: func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
-		Ready:   func() []api.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
+		Ready:   func() []describe.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
 		Top: func(_ context.Context, by string, n int, local bool) api.Top {
 			top := activity.MergeTop(by, n, map[string]activity.TopPart{"n1": l.Top(by)})
 			if !local {

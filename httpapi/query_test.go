@@ -21,10 +21,10 @@ func TestParameterWithoutValueIsTrue(t *testing.T) {
 
 func TestUnknownQueryParametersAreRejected(t *testing.T) {
 	node := newTestNode(t, func(c *Config) { c.Events = NewFeed() })
-	for _, r := range api.Routes {
-		path := strings.NewReplacer(api.PolicyName, "api", "{id}", "1").Replace(r.Path)
+	for _, r := range Routes {
+		path := strings.NewReplacer(PolicyName, "api", "{id}", "1").Replace(r.Path)
 		detail := "this route has none"
-		if known := api.Queries[r.Name]; known != nil {
+		if known := Queries[r.Name]; known != nil {
 			detail = "use " + describe.Or(known)
 		}
 		got := node.do(r.Method, path+"?deny_staus=429", "")

@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // stall sends the headers of a take, but never its body.
@@ -90,7 +91,7 @@ func TestHostileBodiesNeedBoundedMemory(t *testing.T) {
 func TestRequestsForBucketsNeedATurn(t *testing.T) {
 	node := newTestNode(t)
 	for _, address := range []string{"192.0.2.1", "127.0.0.1"} { // a lone caller would need no turn
-		if _, err := node.service.turns.Begin(t.Context(), api.Caller{Address: address}.Hash(), quota.TotalBytes); err != nil {
+		if _, err := node.service.turns.Begin(t.Context(), wire.CallerID(api.Caller{Address: address}), quota.TotalBytes); err != nil {
 			t.Fatal(err)
 		}
 	}

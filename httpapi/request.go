@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/clientip"
 	"github.com/rlstore/rlstore/internal/tracing"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -18,13 +19,13 @@ type request struct {
 	*http.Request // nil for a Redis client
 
 	service   *Service
-	route     *api.Route
+	route     *Route
 	id        string // X-Request-Id
 	noForward bool   // fail instead of forwarding to a leader
 	change    change // for the audit log; empty if the request changes nothing
 
 	address      string            // the sender's IP address
-	network      string            // see [api.ClientKey]
+	network      string            // see [clientip.Key]
 	token        *api.Token        // nil if there is no valid token
 	permissions  *api.Token        // token, or rootToken if auth is off
 	credential   catalogfsm.Caller // the token for the catalog's log, valid or not
@@ -34,10 +35,10 @@ type request struct {
 	endTurn       func() // does nothing before awaitTurn
 }
 
-func (s *Service) newRequest(route *api.Route, remoteAddr string) *request {
+func (s *Service) newRequest(route *Route, remoteAddr string) *request {
 	address := stripPort(remoteAddr)
 	return &request{
-		service: s, route: route, address: address, network: api.ClientKey(api.ParseIP(address)),
+		service: s, route: route, address: address, network: clientip.Key(clientip.Parse(address)),
 		permissions: rootToken, endTurn: func() {},
 	}
 }
@@ -59,7 +60,7 @@ func stripPort(address string) string {
 
 // reserve charges n more bytes to the caller's memory quota, or fails if it is used up.
 func (r *request) reserve(n int) error {
-	if !r.service.inFlight.Take(r.caller().Hash(), n) {
+	if !r.service.inFlight.Take(wire.CallerID(r.caller()), n) {
 		r.service.Limiter.CountRejected(r.caller())
 		return api.NewProblem(api.TooManyRequests,
 			"your requests have used up your share of this node's memory; wait for some responses, or use another node")
@@ -70,7 +71,7 @@ func (r *request) reserve(n int) error {
 
 // awaitTurn waits until the caller may run another batch.
 func (r *request) awaitTurn() error {
-	end, err := r.service.turns.Begin(r.Context(), r.caller().Hash(), r.reservedBytes)
+	end, err := r.service.turns.Begin(r.Context(), wire.CallerID(r.caller()), r.reservedBytes)
 	if err != nil {
 		r.service.Limiter.CountRejected(r.caller())
 		return err
@@ -82,7 +83,7 @@ func (r *request) awaitTurn() error {
 // release frees the request's turn and memory.
 func (r *request) release() {
 	r.endTurn()
-	r.service.inFlight.Return(r.caller().Hash(), r.reservedBytes)
+	r.service.inFlight.Return(wire.CallerID(r.caller()), r.reservedBytes)
 }
 
 // canSee reports whether the caller may see a policy.

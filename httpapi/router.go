@@ -11,7 +11,7 @@ import (
 )
 
 // noRoute stands for requests that match no route.
-var noRoute = &api.Route{Name: "none", Role: api.RoleNone}
+var noRoute = &Route{Name: "none", Role: api.RoleNone}
 
 // exactRoute is a route without variables in its path.
 type exactRoute struct{ method, path string }
@@ -21,7 +21,7 @@ type handler func(w http.ResponseWriter, r *request) error
 
 func (s *Service) addRoutes() {
 	bounded, unbounded := s.boundedHandlers(), s.unboundedHandlers()
-	for _, r := range api.Routes {
+	for _, r := range Routes {
 		methods := []string{r.Method}
 		if r.Method == http.MethodGet {
 			methods = append(methods, http.MethodHead)

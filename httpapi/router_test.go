@@ -14,7 +14,7 @@ import (
 func TestRouterServesAllRoutes(t *testing.T) {
 	node := newTestNode(t)
 	table := map[string]bool{}
-	for _, r := range api.Routes {
+	for _, r := range Routes {
 		table[r.Name+" "+r.Method+" "+r.Path] = true
 	}
 	err := node.service.router.Walk(func(r *mux.Route, _ *mux.Router, _ []*mux.Route) error {
@@ -32,7 +32,7 @@ func TestRouterServesAllRoutes(t *testing.T) {
 			}
 			id := r.GetName() + " " + m + " " + path
 			if !table[id] {
-				t.Errorf("%s is served, but not in api.Routes", id)
+				t.Errorf("%s is served, but not in Routes", id)
 			}
 			delete(table, id)
 		}
@@ -42,10 +42,10 @@ func TestRouterServesAllRoutes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for id := range table {
-		t.Errorf("%s is in api.Routes, but not served", id)
+		t.Errorf("%s is in Routes, but not served", id)
 	}
-	if n := len(node.service.boundedHandlers()) + len(node.service.unboundedHandlers()); n != len(api.Routes) {
-		t.Errorf("%d handlers for %d routes", n, len(api.Routes))
+	if n := len(node.service.boundedHandlers()) + len(node.service.unboundedHandlers()); n != len(Routes) {
+		t.Errorf("%d handlers for %d routes", n, len(Routes))
 	}
 }
 
@@ -84,7 +84,7 @@ func TestUnknownRoutesAndMethodsGetProblems(t *testing.T) {
 // The router must find the same routes as the shortcut for exact paths.
 func TestExactRoutesMatchTheRouter(t *testing.T) {
 	s := newTestNode(t).service
-	for _, r := range api.Routes {
+	for _, r := range Routes {
 		var match mux.RouteMatch
 		req := httptest.NewRequest(r.Method, r.Path, nil)
 		_, exact := s.exact[exactRoute{r.Method, r.Path}]

@@ -25,7 +25,7 @@ type Service struct {
 	crossOrigin *http.CrossOriginProtection // rejects cross-site request forgery
 }
 
-// New returns a service with all routes in [api.Routes].
+// New returns a service with all routes in [Routes].
 func New(c Config) *Service {
 	c = c.withDefaults()
 	inFlight := quota.NewPool(quota.TotalBytes)

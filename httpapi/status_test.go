@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 func TestFailedCheckAffectsReadinessButNotLiveness(t *testing.T) {
@@ -23,7 +24,7 @@ func TestFailedCheckAffectsReadinessButNotLiveness(t *testing.T) {
 		{"/livez", false, 200, "ok\n"},
 	} {
 		node.set(func() {
-			node.checks[1] = api.ReadinessCheck{Name: "shards", OK: tc.ready, Detail: "shard 3 has no leader"}
+			node.checks[1] = describe.ReadinessCheck{Name: "shards", OK: tc.ready, Detail: "shard 3 has no leader"}
 		})
 		r := node.do("GET", tc.path, "")
 		if r.StatusCode != tc.status || r.body != tc.body {

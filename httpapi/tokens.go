@@ -85,7 +85,7 @@ func (s *Service) putAuth(w http.ResponseWriter, r *request) error {
 		return api.NewProblem(api.Unauthorized,
 			"this needs a valid token with the admin role; create one with \"rlstore token create NAME --role admin\", and send it")
 	}
-	if denied := access.CheckRoute(r.token, r.route); denied != nil {
+	if denied := access.CheckRole(r.token, r.route.Role, r.route.Scope); denied != nil {
 		return denied
 	}
 	if req.Enabled == nil {

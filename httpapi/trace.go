@@ -11,7 +11,7 @@ import (
 )
 
 // startSpans starts the spans of a request. Probes and scrapes have none.
-func (s *Service) startSpans(r *http.Request, route *api.Route) (*http.Request, tracing.Spans) {
+func (s *Service) startSpans(r *http.Request, route *Route) (*http.Request, tracing.Spans) {
 	parents := r.Header.Get(api.HeaderTrace)
 	if s.Tracer == nil && parents == "" || !strings.HasPrefix(route.Path, "/v1/") {
 		return r, nil
@@ -23,11 +23,11 @@ func (s *Service) startSpans(r *http.Request, route *api.Route) (*http.Request, 
 	return r.WithContext(ctx), spans
 }
 
-func pathTemplate(route *api.Route) string {
-	return strings.Replace(route.Path, api.PolicyName, "{name}", 1)
+func pathTemplate(route *Route) string {
+	return strings.Replace(route.Path, PolicyName, "{name}", 1)
 }
 
-func endSpans(spans tracing.Spans, route *api.Route, status int, err error) {
+func endSpans(spans tracing.Spans, route *Route, status int, err error) {
 	if status < http.StatusInternalServerError {
 		err = nil // by convention, a caller's mistake is not the server's error
 	}

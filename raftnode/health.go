@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
@@ -13,14 +13,14 @@ import (
 const notInCluster = "this node is not in a cluster yet; 'rlstore status' says why"
 
 // Ready returns the readiness checks. The node can serve if all of them are OK.
-func (n *Node) Ready() []api.ReadinessCheck {
+func (n *Node) Ready() []describe.ReadinessCheck {
 	notMember := ""
 	if n.Removed() {
 		notMember = removedMessage
 	} else if n.awaitsApproval() {
 		notMember = n.approvalMessage()
 	}
-	checks := []api.ReadinessCheck{
+	checks := []describe.ReadinessCheck{
 		{Name: "cluster", OK: n.groups().formed(), Detail: notInCluster},
 		{Name: "member", OK: notMember == "", Detail: notMember},
 		{Name: "draining", OK: n.draining.Load() == 0, Detail: "this node is drained or shutting down"},
@@ -35,7 +35,7 @@ func (n *Node) Ready() []api.ReadinessCheck {
 		if detail == "" && g.ID == catalogID && !n.CatalogCurrent() {
 			detail = "this node has not caught up yet"
 		}
-		checks = append(checks, api.ReadinessCheck{Name: name, OK: detail == "", Detail: detail})
+		checks = append(checks, describe.ReadinessCheck{Name: name, OK: detail == "", Detail: detail})
 	}
 	return checks
 }

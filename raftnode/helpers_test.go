@@ -15,6 +15,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -67,7 +68,7 @@ func reserveAddr(t *testing.T) string {
 }
 
 func isReady(n *Node) bool {
-	return !slices.ContainsFunc(n.Ready(), func(c api.ReadinessCheck) bool { return !c.OK })
+	return !slices.ContainsFunc(n.Ready(), func(c describe.ReadinessCheck) bool { return !c.OK })
 }
 
 // inAllGroups reports whether n has opened its groups and ok holds for each of them.

@@ -6,8 +6,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/clientip"
 )
 
 // KeyFunc returns the key to charge for a call, or "" if the call has none. ctx carries the call's metadata
@@ -22,7 +22,7 @@ func ByPeer(ctx context.Context, _ string) string {
 	if !ok || p.Addr == nil {
 		return ""
 	}
-	return api.ClientKey(api.ParseIP(p.Addr.String())) // "" without an IP address, as on a Unix socket
+	return clientip.Key(clientip.Parse(p.Addr.String())) // "" without an IP address, as on a Unix socket
 }
 
 // ByMetadata charges the value of a metadata key, for example an API key that has already been verified.

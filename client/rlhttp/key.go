@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/clientip"
 )
 
 // ByHeader uses a header's value as the key, for example a customer id that your gateway has set. A
@@ -47,16 +47,16 @@ func ByIP(trusted ...netip.Prefix) KeyFunc {
 		return slices.ContainsFunc(trusted, func(p netip.Prefix) bool { return p.Contains(ip) })
 	}
 	return func(r *http.Request) string {
-		ip := api.ParseIP(r.RemoteAddr)
+		ip := clientip.Parse(r.RemoteAddr)
 		hops := strings.Join(r.Header.Values("X-Forwarded-For"), ",")
 		for isProxy(ip) {
 			i := strings.LastIndexByte(hops, ',')
-			from := api.ParseIP(strings.TrimSpace(hops[i+1:]))
+			from := clientip.Parse(strings.TrimSpace(hops[i+1:]))
 			if !from.IsValid() {
 				break
 			}
 			ip, hops = from, hops[:max(i, 0)]
 		}
-		return api.ClientKey(ip) // "" without an IP address, as on a Unix socket
+		return clientip.Key(ip) // "" without an IP address, as on a Unix socket
 	}
 }

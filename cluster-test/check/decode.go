@@ -440,7 +440,7 @@ func decodeModes(c *cursor, s *limitSet) {
 // decodeZone reads the clock changes of a time zone.
 func decodeZone(c *cursor) (zone []api.ZoneShift, err error) {
 	n, at := c.uvarint(), int64(0)
-	if n < 1 || n > api.MaxZoneShifts {
+	if n < 1 || n > wire.MaxZoneShifts {
 		return nil, fmt.Errorf("its time zone has %d shifts", n)
 	}
 	for range n {
@@ -452,5 +452,5 @@ func decodeZone(c *cursor) (zone []api.ZoneShift, err error) {
 		c.bytes(uint64(k))
 		zone = append(zone, api.ZoneShift{at, offset})
 	}
-	return zone, api.CheckZone(zone)
+	return zone, wire.CheckZone(zone)
 }

@@ -28,9 +28,9 @@ func (v *View) authorize(c *Command, now uint64) *api.Problem {
 	}
 	name := c.policyName()
 	if name == "" {
-		return access.CheckRoute(&t.Token, &api.Route{Role: api.RoleAdmin})
+		return access.CheckRole(&t.Token, api.RoleAdmin, access.ClusterWide)
 	}
-	if denied := access.CheckRoute(&t.Token, &api.Route{Role: api.RoleWrite, Tenants: true}); denied != nil {
+	if denied := access.CheckRole(&t.Token, api.RoleWrite, access.Namespaced); denied != nil {
 		return denied
 	}
 	return access.CheckPolicy(&t.Token, name)

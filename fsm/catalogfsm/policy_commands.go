@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // PutPolicy creates or replaces a policy.
@@ -29,7 +30,7 @@ func (cmd *PutPolicy) check() error {
 
 // checkNormalized returns an error unless [policy.Parse] could have returned p.
 func checkNormalized(p *api.Policy) error {
-	if err := api.CheckZone(p.ZoneRules); err != nil {
+	if err := wire.CheckZone(p.ZoneRules); err != nil {
 		return api.NewProblem(api.InvalidPolicy, "%v", err)
 	}
 	plain := *p

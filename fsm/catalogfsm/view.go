@@ -93,7 +93,7 @@ func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
 		p.anonymous = v.resolve(*part, o, history{})
 		p.anonymous.generation++
 	}
-	p.enforcement = api.Milder(doc.Enforcement, v.Enforcement.Enforcement)
+	p.enforcement = policy.Milder(doc.Enforcement, v.Enforcement.Enforcement)
 	doc.Enforcement = p.enforcement
 	p.Set = policy.Resolve(&doc)
 	if o.n > 0 {

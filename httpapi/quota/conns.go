@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/clientip"
 )
 
 // maxConns limits the connections. Each needs about 20 KiB, or 50 KiB with TLS.
@@ -43,7 +44,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		caller := api.Hash(api.ClientKey(api.ParseIP(c.RemoteAddr().String())))
+		caller := api.Hash(clientip.Key(clientip.Parse(c.RemoteAddr().String())))
 		if l.conns.Take(caller, 1) {
 			return &limitedConn{Conn: c, release: sync.OnceFunc(func() { l.conns.Return(caller, 1) })}, nil
 		}

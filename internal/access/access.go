@@ -1,7 +1,7 @@
-// Package access decides what a caller may do with a token. It knows only tokens, routes and policy
+// Package access decides what a caller may do with a token. It knows only tokens, roles and policy
 // names, so every entry point can use it.
 //
-// Call [CheckRoute] once per request. It checks the role, and whether the route allows tokens with
+// Call [CheckRole] once per request. It checks the role, and whether the request allows tokens with
 // namespaces. If the request is about policies, also call [CheckPolicy] for each. To filter lists, use
 // [Sees].
 package access
@@ -29,12 +29,21 @@ func Has(t *api.Token, role api.Role) bool {
 	return t.Role == role || slices.Contains(includes[t.Role], role)
 }
 
-// CheckRoute returns an [api.Forbidden] problem if t must not use a route.
-func CheckRoute(t *api.Token, r *api.Route) *api.Problem {
+// Scope says whether tokens with namespaces may make a request.
+type Scope uint8
+
+// The values of [Scope].
+const (
+	ClusterWide Scope = iota // they may not
+	Namespaced               // they may, but must not see policies outside their namespaces
+)
+
+// CheckRole returns an [api.Forbidden] problem if t must not make a request that needs this role and has this scope.
+func CheckRole(t *api.Token, role api.Role, scope Scope) *api.Problem {
 	switch {
-	case !Has(t, r.Role):
-		return api.NewProblem(api.Forbidden, "this needs the %s role, but token %q has the %s role", r.Role, t.Name, t.Role)
-	case !r.Tenants && len(t.Namespaces) > 0:
+	case !Has(t, role):
+		return api.NewProblem(api.Forbidden, "this needs the %s role, but token %q has the %s role", role, t.Name, t.Role)
+	case scope == ClusterWide && len(t.Namespaces) > 0:
 		return api.NewProblem(api.Forbidden,
 			"this concerns the whole cluster, so it needs a token without namespaces; the token %s is limited to %s",
 			t.Name, strings.Join(t.Namespaces, ", "))

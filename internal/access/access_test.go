@@ -17,7 +17,7 @@ func TestARouteAdmitsOnlyRolesThatIncludeItsOwn(t *testing.T) {
 		api.RoleAdmin:      {api.RoleAdmin},
 	} {
 		for _, role := range api.Roles {
-			got := CheckRoute(&api.Token{Role: role}, &api.Route{Role: needed}) == nil
+			got := CheckRole(&api.Token{Role: role}, needed, ClusterWide) == nil
 			if want := slices.Contains(admitted, role); got != want {
 				t.Errorf("role %q on a route for %q: admitted = %t, want %t", role, needed, got, want)
 			}
@@ -27,11 +27,11 @@ func TestARouteAdmitsOnlyRolesThatIncludeItsOwn(t *testing.T) {
 
 func TestNamespacesKeepEvenAnAdminOffClusterWideRoutes(t *testing.T) {
 	token := &api.Token{Role: api.RoleAdmin, Namespaces: []string{"shop"}}
-	if p := CheckRoute(token, &api.Route{Role: api.RoleRead}); p == nil || p.Code != api.Forbidden {
+	if p := CheckRole(token, api.RoleRead, ClusterWide); p == nil || p.Code != api.Forbidden {
 		t.Errorf("a cluster-wide route: got %v, want forbidden", p)
 	}
-	if p := CheckRoute(token, &api.Route{Role: api.RoleRead, Tenants: true}); p != nil {
-		t.Errorf("a route for tenants: got %v, want no problem", p)
+	if p := CheckRole(token, api.RoleRead, Namespaced); p != nil {
+		t.Errorf("a namespaced route: got %v, want no problem", p)
 	}
 }
 

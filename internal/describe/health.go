@@ -9,6 +9,13 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
+// ReadinessCheck is one of the conditions that /readyz reports.
+type ReadinessCheck struct {
+	Name   string
+	OK     bool
+	Detail string // why it failed
+}
+
 // Health is a cluster as one of its nodes sees it, with our verdict.
 type Health struct {
 	api.Cluster

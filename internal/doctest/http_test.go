@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/server"
 	"github.com/rlstore/rlstore/internal/server/servertest"
 	"github.com/rlstore/rlstore/internal/testutil"
@@ -24,8 +25,8 @@ const httpPage = "../../docs/http-api.md"
 
 func TestReferenceHasEveryRoute(t *testing.T) {
 	var have, documented []string
-	for _, r := range api.Routes {
-		path := strings.ReplaceAll(r.Path, api.PolicyName, "{name}")
+	for _, r := range httpapi.Routes {
+		path := strings.ReplaceAll(r.Path, httpapi.PolicyName, "{name}")
 		have = append(have, r.Method+" "+path+" "+r.Name+" "+string(r.Role))
 	}
 	for _, row := range TableRows(t, httpPage, "route") {
@@ -113,7 +114,7 @@ func TestHTTPExamplesMatchTheServer(t *testing.T) {
 			t.Errorf("%s: %v\nthe response was\n%s", at, err, formatResponse(res, body, ""))
 		}
 	}
-	for _, r := range api.Routes {
+	for _, r := range httpapi.Routes {
 		if !seen[r.Name] {
 			t.Errorf("%s has no example of the route %s", httpPage, r.Name)
 		}

@@ -10,19 +10,20 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi"
 )
 
 var pathParameter = regexp.MustCompile(`\{([a-z]+)(:[^{}]*(\{[^{}]*\}[^{}]*)*)?\}`)
 
 // openAPIPath returns a route's path without patterns.
 func openAPIPath(path string) string {
-	return pathParameter.ReplaceAllString(strings.ReplaceAll(path, api.PolicyName, "{name}"), "{$1}")
+	return pathParameter.ReplaceAllString(strings.ReplaceAll(path, httpapi.PolicyName, "{name}"), "{$1}")
 }
 
 func TestOpenAPIHasEveryRouteAndNoOther(t *testing.T) {
 	o := readOpenAPI(t)
 	var have, documented []string
-	for _, r := range api.Routes {
+	for _, r := range httpapi.Routes {
 		have = append(have, r.Method+" "+openAPIPath(r.Path)+" "+r.Name)
 	}
 	for path, item := range o.at("paths") {
@@ -30,7 +31,7 @@ func TestOpenAPIHasEveryRouteAndNoOther(t *testing.T) {
 			op := op.(map[string]any)
 			documented = append(documented, fmt.Sprint(strings.ToUpper(method), " ", path, " ", op["operationId"]))
 			query := o.checkOperation(path, op)
-			known := slices.Sorted(slices.Values(api.Queries[op["operationId"].(string)]))
+			known := slices.Sorted(slices.Values(httpapi.Queries[op["operationId"].(string)]))
 			slices.Sort(query)
 			if !slices.Equal(query, known) {
 				t.Errorf("%s %s accepts the parameters %v, but openapi.yaml lists %v", method, path, known, query)

@@ -154,3 +154,13 @@ func SoftBound(l *wire.LimitInfo, syncInterval time.Duration, instances int) int
 	}
 	return int64(low)
 }
+
+// Milder returns the milder of two enforcements. Unknown values count as [api.EnforcementEnforce].
+func Milder(a, b string) string {
+	for _, e := range []string{api.EnforcementOff, api.EnforcementShadow} {
+		if a == e || b == e {
+			return e
+		}
+	}
+	return api.EnforcementEnforce
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Supported returns an error if this version can't apply a normalized policy. Replicas check
@@ -22,7 +23,7 @@ func Supported(p *api.Policy) error {
 		failureRules.check("on_unavailable", p.OnUnavailable),
 		enforcements.check("enforcement", p.Enforcement),
 		supportedModes(p),
-		api.CheckZone(p.ZoneRules),
+		wire.CheckZone(p.ZoneRules),
 	)
 	for _, h := range p.Headers {
 		err = cmp.Or(err, headers.check("header", h))

@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // zoneYears is how many years of clock changes are stored with a policy. After that, its last
@@ -65,7 +66,7 @@ func ZoneRules(name string, now time.Time) ([]api.ZoneShift, error) {
 	rules := []api.ZoneShift{{0, offset}}
 	// Time.ZoneBounds misses changes of some zones. No zone changes twice in six hours.
 	const step = 6 * 3600
-	for t, end := first.Unix(), first.AddDate(zoneYears+1, 0, 0).Unix(); t < end && len(rules) < api.MaxZoneShifts; t += step {
+	for t, end := first.Unix(), first.AddDate(zoneYears+1, 0, 0).Unix(); t < end && len(rules) < wire.MaxZoneShifts; t += step {
 		if offsetAt(t+step) == offset {
 			continue
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestZoneRulesMatchTheTimeZoneDatabase(t *testing.T) {
@@ -17,7 +18,7 @@ func TestZoneRulesMatchTheTimeZoneDatabase(t *testing.T) {
 			t.Fatal(err)
 		}
 		rules, err := ZoneRules(name, now)
-		if err != nil || api.CheckZone(rules) != nil || len(rules) == 0 {
+		if err != nil || wire.CheckZone(rules) != nil || len(rules) == 0 {
 			t.Fatalf("%s: got %v, %v; want valid rules", name, rules, err)
 		}
 		i := 0

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi"
 )
 
 // syncBuffer is a log that several goroutines write to.
@@ -59,8 +60,8 @@ func TestATokenIsShownOnlyOnce(t *testing.T) {
 		}
 	}
 	for _, token := range []string{created.Secret, root, created.Secret + "x"} {
-		for _, r := range api.Routes {
-			path := strings.NewReplacer(api.PolicyName, "p", "{name}", "ci2", "{id}", "1").Replace(r.Path)
+		for _, r := range httpapi.Routes {
+			path := strings.NewReplacer(httpapi.PolicyName, "p", "{name}", "ci2", "{id}", "1").Replace(r.Path)
 			if r.Name == "events" {
 				path += "?follow=false"
 			}

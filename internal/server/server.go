@@ -19,6 +19,7 @@ import (
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/activity"
 	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -214,7 +215,7 @@ func closeWithin(d time.Duration, closeNode func() error) error {
 
 // watchReady closes ready when all checks pass.
 func (s *Server) watchReady(ctx context.Context) {
-	fails := func(c api.ReadinessCheck) bool { return !c.OK }
+	fails := func(c describe.ReadinessCheck) bool { return !c.OK }
 	if poll.Until(ctx, readyPollInterval, func() bool { return !slices.ContainsFunc(s.node.Ready(), fails) }) != nil {
 		return
 	}

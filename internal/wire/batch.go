@@ -60,14 +60,16 @@ type Batch struct {
 	N        int    // number of operations
 	Ops      []byte // encoded by [AppendOp]
 
-	// Caller identifies who sent the batch to the cluster: a hash of the token's name or of the client
-	// address. It is 0 for the nodes themselves.
+	// Caller identifies who sent the batch to the cluster: see [CallerID]. It is 0 for the nodes themselves.
 	Caller uint64
 
 	NoReset bool // the caller must not reset buckets; set by package httpapi, not encoded
 
 	kinds uint16 // a bit for each kind of operation
 }
+
+// CallerID returns the number that identifies a caller in quotas and in the log.
+func CallerID(c api.Caller) uint64 { return api.Hash(c.Token + c.Address) }
 
 // Add appends an operation.
 func (b *Batch) Add(op Op) {

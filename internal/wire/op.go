@@ -242,10 +242,8 @@ func (op *Op) Check() error {
 	if op.Overdraw && (op.Kind != Take || op.MaxWaitMS != 0) {
 		return api.NewProblem(api.InvalidRequest, "overdraw is only for takes that don't wait")
 	}
-	if op.MaxWaitMS != 0 {
-		if err := api.CheckMaxWait(op.MaxWaitMS); err != nil {
-			return err
-		}
+	if op.MaxWaitMS < 0 || op.MaxWaitMS > api.MaxWait {
+		return api.NewProblem(api.InvalidRequest, "max_wait_ms is %d; it must be 0 to %d (one day)", op.MaxWaitMS, api.MaxWait)
 	}
 	if op.Kind.MakesHold() {
 		if err := op.checkHold(); err != nil {

@@ -123,17 +123,6 @@ func appendModes(dst []byte, s *SetInfo) []byte {
 	return dst
 }
 
-func appendZone(dst []byte, zone []api.ZoneShift) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(zone)))
-	before := int64(0)
-	for _, z := range zone {
-		dst = binary.AppendUvarint(dst, uint64(z.At()-before))
-		dst = binary.AppendVarint(dst, z.Offset())
-		before = z.At()
-	}
-	return dst
-}
-
 // CutSetInfo decodes the set at the start of b, encoded by [AppendSetInfo]. The result shares b's
 // memory.
 func CutSetInfo(b []byte) (s SetInfo, rest []byte, err error) {
@@ -211,19 +200,6 @@ func readModes(r *Reader, s *SetInfo) {
 	if s.Unavailable != FailClosed {
 		s.UnavailableForMS = r.Number(0, maxSetMillis)
 	}
-}
-
-func readZone(r *Reader) []api.ZoneShift {
-	zone := make([]api.ZoneShift, r.Number(1, api.MaxZoneShifts))
-	at := int64(0)
-	for i := range zone {
-		at += r.Number(0, maxNumber)
-		zone[i] = api.ZoneShift{at, r.Varint()}
-	}
-	if err := api.CheckZone(zone); err != nil {
-		r.Fail(err)
-	}
-	return zone
 }
 
 // SetsOf decodes the policies of a problem, a sequence of sets encoded by [AppendSetInfo]. A set without limits

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/clientip"
 )
 
 func (p *Port) accept() {
@@ -35,7 +35,7 @@ func (p *Port) accept() {
 
 // startHandshake counts c against maxHandshakes, and evicts another connection if necessary.
 func (p *Port) startHandshake(c *conn) {
-	c.from = api.ClientKey(api.ParseIP(c.RemoteAddr().String()))
+	c.from = clientip.Key(clientip.Parse(c.RemoteAddr().String()))
 	p.mu.Lock()
 	p.handshakes = append(p.handshakes, c)
 	var oldest *conn

@@ -108,7 +108,7 @@ type conn struct {
 	net.Conn
 	port  *Port
 	group *group // nil if it is for calls; guarded by port.mu
-	from  string // see api.ClientKey; only set if the port has accepted it
+	from  string // see clientip.Key; only set if the port has accepted it
 }
 
 func (c *conn) Close() error {

@@ -1,17 +1,11 @@
-package api
+package wire
 
-import "fmt"
+import (
+	"encoding/binary"
+	"fmt"
 
-// ZoneShift is a clock change of a time zone: its Unix time in seconds, and the new offset in
-// seconds east of UTC. In a list, the first one has time 0 but also applies to earlier times, and
-// the last one applies forever.
-type ZoneShift [2]int64
-
-// At returns the Unix time of the clock change in seconds.
-func (z ZoneShift) At() int64 { return z[0] }
-
-// Offset returns the new offset in seconds east of UTC.
-func (z ZoneShift) Offset() int64 { return z[1] }
+	"github.com/rlstore/rlstore/api"
+)
 
 // Limits on a time zone's clock changes.
 const (
@@ -21,7 +15,7 @@ const (
 )
 
 // CheckZone returns an error if a list of clock changes is invalid.
-func CheckZone(zone []ZoneShift) error {
+func CheckZone(zone []api.ZoneShift) error {
 	if len(zone) > MaxZoneShifts {
 		return fmt.Errorf("too many clock changes: %d; the maximum is %d", len(zone), MaxZoneShifts)
 	}
@@ -32,4 +26,28 @@ func CheckZone(zone []ZoneShift) error {
 		}
 	}
 	return nil
+}
+
+func appendZone(dst []byte, zone []api.ZoneShift) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(zone)))
+	before := int64(0)
+	for _, z := range zone {
+		dst = binary.AppendUvarint(dst, uint64(z.At()-before))
+		dst = binary.AppendVarint(dst, z.Offset())
+		before = z.At()
+	}
+	return dst
+}
+
+func readZone(r *Reader) []api.ZoneShift {
+	zone := make([]api.ZoneShift, r.Number(1, MaxZoneShifts))
+	at := int64(0)
+	for i := range zone {
+		at += r.Number(0, maxNumber)
+		zone[i] = api.ZoneShift{at, r.Varint()}
+	}
+	if err := CheckZone(zone); err != nil {
+		r.Fail(err)
+	}
+	return zone
 }

@@ -1,13 +1,14 @@
-package api
+// Package clientip identifies callers by their IP addresses.
+package clientip
 
 import (
 	"net/netip"
 	"strings"
 )
 
-// ParseIP returns the IP address in s, which may also have brackets, a port and a zone. An IPv4-mapped
+// Parse returns the IP address in s, which may also have brackets, a port and a zone. An IPv4-mapped
 // IPv6 address becomes IPv4. If s has no IP address, the result is invalid.
-func ParseIP(s string) netip.Addr {
+func Parse(s string) netip.Addr {
 	ip, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(s, "["), "]"))
 	if err != nil {
 		withPort, _ := netip.ParseAddrPort(s)
@@ -16,10 +17,10 @@ func ParseIP(s string) netip.Addr {
 	return ip.Unmap().WithZone("")
 }
 
-// ClientKey identifies a client by its address, for example "192.0.2.7". For IPv6, it returns the /64
+// Key identifies a client by its address, for example "192.0.2.7". For IPv6, it returns the /64
 // network, for example "2001:db8:0:1::/64", because a client usually owns all addresses in it. If ip is
 // invalid, it returns "".
-func ClientKey(ip netip.Addr) string {
+func Key(ip netip.Addr) string {
 	switch {
 	case ip.Is4():
 		return ip.String()

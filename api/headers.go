@@ -1,0 +1,24 @@
+package api
+
+// Media types.
+const (
+	MediaJSON    = "application/json"
+	MediaYAML    = "application/yaml"
+	MediaProblem = "application/problem+json"
+	MediaEvents  = "text/event-stream"
+	MediaBatch   = "application/vnd.rlstore.batch"
+)
+
+// Headers.
+const (
+	HeaderRequestID = "X-Request-Id"
+	HeaderForward   = "X-Rlstore-Forward"  // "never" makes a node answer not-leader instead of forwarding
+	HeaderAuthor    = "X-Rlstore-Author"   // who edits a policy, for its history; not verified
+	HeaderTimeout   = "X-Rlstore-Timeout"  // how long the caller waits, such as "1500ms"; the node responds in time
+	HeaderSlotMap   = "X-Rlstore-Slot-Map" // slot map version, in all binary responses
+	HeaderTrace     = "Traceparent"        // W3C Trace Context
+	HeaderTraces    = "X-Rlstore-Traces"   // more traceparents of a batch, separated by commas
+)
+
+// MaxTraces is how many traces one request can be part of.
+const MaxTraces = 128
