@@ -48,7 +48,7 @@ var layers = []layer{
 	{dir: "raftnode/peers", level: 4, only: "raftnode/clustertime raftnode/member raftnode/mesh api"},
 	{dir: "internal/limiter", level: 4},
 	{dir: "fsm", level: 4},
-	{dir: "client", level: 4, only: "api internal/clientip internal/breaker internal/membucket internal/wire", std: true},
+	{dir: "client", level: 4, only: "api internal/breaker internal/clientip internal/membucket internal/wire", std: true},
 	{dir: "raftnode/disk", level: 4, only: "raftnode/member snapshot api"},
 	{dir: "raftnode/member", level: 3, only: "api"},
 	{dir: "raftnode/mesh", level: 3, only: "api"},
