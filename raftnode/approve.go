@@ -69,7 +69,7 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 // addToAllGroups asks the leader of every group to add m.
 func (n *Node) addToAllGroups(ctx context.Context, m Member) error {
 	for _, g := range n.groups().all {
-		if _, err := onLeader(ctx, g, methodAddMember, m, g.addMember); err != nil {
+		if _, err := onLeader(ctx, g, peers.MethodAddMember, m, g.addMember); err != nil {
 			if g.ID == catalogID { // the first group, so nothing else has changed
 				return err
 			}
@@ -97,7 +97,7 @@ func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m Mem
 			for _, w := range waiting {
 				ids = append(ids, w.ID)
 			}
-			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join, only %s", name, joinNames(ids))
+			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join, only %s", name, member.Names(ids))
 		case len(found) == 1:
 			m, problem = found[0], nil
 		default:

@@ -6,6 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // AuthEnabled reports whether requests need a token. If this node's catalog may be stale, for example right
@@ -23,7 +24,7 @@ func (n *Node) requireAuth(ctx context.Context) {
 	if n.cfg.RootTokenFingerprint == "" || n.catalog.View().Auth {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
 	if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: true}}, false); err != nil {
 		n.logger.Debug("could not enable auth; trying again", "error", err)

@@ -99,9 +99,7 @@ func TestANodeWhoseOwnPlanWasTooLateJoinsTheOthers(t *testing.T) {
 		Shards:    2,
 		Members:   []member.Member{{ID: member.ID(cfg.Name), Raft: cfg.RaftAdvertise}, {ID: "n9", Raft: "127.0.0.1:1"}},
 	}
-	if err := disk.WriteIdentity(d, disk.Identity{NodeID: member.ID(cfg.Name), Bootstrap: &own}); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, disk.Identity{NodeID: member.ID(cfg.Name), Bootstrap: &own}.Save(d))
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -114,7 +115,7 @@ const catchUpTimeout = 10 * time.Second
 
 // catchUp waits until this node's replica has applied every command that was confirmed before the call.
 func (g *group) catchUp(ctx context.Context) error {
-	index, err := onLeader(ctx, g, methodLastCommand, struct{}{}, g.lastCommand)
+	index, err := onLeader(ctx, g, peers.MethodLastCommand, struct{}{}, g.lastCommand)
 	if err != nil {
 		return err
 	}

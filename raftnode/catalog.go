@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -88,7 +89,7 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForwar
 		}
 	}
 	catalog := n.groups().catalog
-	answer, err := onLeaderOrRedirect(ctx, catalog.group, noForward, methodCatalog, c, catalog.change)
+	answer, err := onLeaderOrRedirect(ctx, catalog.group, noForward, peers.MethodCatalog, c, catalog.change)
 	switch {
 	case err != nil:
 		return catalogfsm.Result{}, err
@@ -151,7 +152,7 @@ func (c *catalogGroup) awaitAppliedEverywhere(ctx context.Context, index uint64)
 // may still trust its copy (see CatalogCurrent), unless the peer's process has ended or it has gone silent.
 func (c *catalogGroup) awaitPeer(ctx context.Context, m Member, index uint64) (err error) {
 	_ = poll.Until(ctx, 20*time.Millisecond, func() bool {
-		err = c.state.peers.Call(ctx, m, methodApplied, index, nil)
+		err = c.state.peers.Call(ctx, m, peers.MethodApplied, index, nil)
 		return err == nil || errors.Is(err, syscall.ECONNREFUSED) || c.state.peers.IsSilent(m.ID)
 	})
 	return err

@@ -67,7 +67,7 @@ func TestACatalogWriteWaitsForAFailingPeerUnlessItIsDead(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			port := mesh.New(mesh.Config{
 				Listener: c.listen(0),
-				Identity: func() mesh.Identity { return mesh.Identity{} },
+				Self:     func() mesh.Node { return mesh.Node{} },
 				Dial:     func(context.Context, string) (net.Conn, error) { return nil, dialErr },
 			})
 			defer port.Close()

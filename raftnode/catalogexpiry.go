@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 const (
@@ -36,7 +37,7 @@ func (c *catalogGroup) expire(ctx context.Context) {
 	if stamp, _ := c.state.catalog.Last(); now < next && now < stamp+catalogTick {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
 	if _, err := c.change(ctx, catalogfsm.Command{Expire: &catalogfsm.Expire{}}); err != nil {
 		c.Logger.Debug("could not remove expired overrides and tokens; trying again", "error", err)

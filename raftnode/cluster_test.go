@@ -186,7 +186,7 @@ func (c *testCluster) awaitReady() {
 func (c *testCluster) awaitVoters(i int, want string) {
 	c.t.Helper()
 	testutil.Eventually(c.t, "the voters of every group are "+want, func() bool {
-		return inAllGroups(c.nodes[i], func(g *group) bool { return joinNames(g.Voters()) == want })
+		return inAllGroups(c.nodes[i], func(g *group) bool { return member.Names(g.Voters()) == want })
 	})
 }
 

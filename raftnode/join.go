@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -27,9 +28,9 @@ func (n *Node) joinGroups(ctx context.Context) bool {
 		return true
 	}
 	for _, m := range n.peers.Others() {
-		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+		callCtx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 		var members []Member
-		if err := n.peers.Call(callCtx, m, methodAdmit, n.self, &members); err != nil {
+		if err := n.peers.Call(callCtx, m, peers.MethodAdmit, n.self, &members); err != nil {
 			n.logger.Debug("could not ask to be added", "peer", m.ID, "error", err)
 		}
 		cancel()

@@ -27,7 +27,7 @@ func TestANodeCanJoinThroughOneThatHasJustJoined(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := disk.Identity{NodeID: member.ID(cfg.Name), ClusterID: cluster, Shards: 2, Members: members}
-	if err := errors.Join(disk.WriteIdentity(d, id), d.Close()); err != nil {
+	if err := errors.Join(id.Save(d), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	c.nodes = append(c.nodes, c.open(cfg, fourth))

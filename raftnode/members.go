@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -36,15 +35,6 @@ func (g *group) memberNamed(name string) (m Member, ok bool) {
 		}
 	}
 	return m, false
-}
-
-// joinNames formats a list of nodes for error messages.
-func joinNames(ids []member.ID) string {
-	var list []string
-	for _, id := range ids {
-		list = append(list, id.Name())
-	}
-	return strings.Join(list, ", ")
 }
 
 // lockMembers lets the leader of g change its members, one change at a time.

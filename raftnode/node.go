@@ -92,7 +92,7 @@ func Open(cfg Config) (_ *Node, err error) {
 }
 
 // newNode wires up the parts of a node without starting them.
-func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *bootstrap.Identity) *Node {
+func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.IdentityFile) *Node {
 	n := &Node{
 		nodeState: &nodeState{
 			cfg: cfg, self: boot.Self, identity: id, steady: clustertime.NewSteady(cfg.Clock), catalog: catalogfsm.New(),
@@ -102,7 +102,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *bootstrap.Id
 	n.opened.Store(&groups{})
 	n.metrics = newMetrics(n)
 	n.port = mesh.New(mesh.Config{
-		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Identity: n.hello,
+		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Self: n.hello,
 		Dial: cfg.Dial, OnDisconnect: func(ctx context.Context, id string) { n.onDisconnect(ctx, member.ID(id)) }, Logger: n.logger,
 	})
 	n.Shards = &Shards{n.nodeState, n.port}
@@ -110,7 +110,10 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *bootstrap.Id
 		Self: n.self, Members: id.Get().Members, Port: n.port, Clock: n.steady, Status: n.status,
 		Joined:    func() []Member { return n.groups().joinedMembers() },
 		IsRemoved: n.isRemoved,
-		Save:      n.identity.SetMembers, OnFatal: n.fail, Logger: n.logger,
+		Save: func(members []Member) error {
+			return id.Update(func(id *disk.Identity) error { id.Members = members; return nil })
+		},
+		OnFatal: n.fail, Logger: n.logger,
 	})
 	n.bootstrap = bootstrap.New(boot, id, n.peers, n.logger)
 	n.registerHandlers()

@@ -4,8 +4,8 @@ import (
 	"sync/atomic"
 
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
+	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
@@ -14,7 +14,7 @@ import (
 type nodeState struct {
 	cfg      Config
 	self     Member // this node
-	identity *bootstrap.Identity
+	identity *disk.IdentityFile
 	peers    *peers.Book
 	steady   *clustertime.Steady
 	catalog  *catalogfsm.Machine

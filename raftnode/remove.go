@@ -9,9 +9,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -39,7 +39,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 	}
 	var id member.ID
 	for _, g := range n.groups().all {
-		found, err := onLeader(ctx, g, methodCheckRemoval, name, g.checkRemoval)
+		found, err := onLeader(ctx, g, peers.MethodCheckRemoval, name, g.checkRemoval)
 		if err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 		}
 	}
 	for _, g := range append(slices.Clone(n.groups().all[1:]), catalog) {
-		if _, err := onLeader(ctx, g, methodRemove, id, g.removeMember); err != nil {
+		if _, err := onLeader(ctx, g, peers.MethodRemove, id, g.removeMember); err != nil {
 			return unfinishedProblem(id, "removed", err)
 		}
 	}
@@ -101,7 +101,7 @@ func (g *group) checkRemoval(ctx context.Context, name string) (id member.ID, er
 	case len(remaining)-len(down) <= len(remaining)/2:
 		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: "+
 			"of the other %d voters, these are not responding: %s; start or remove them first",
-			id, g, len(remaining), joinNames(down))
+			id, g, len(remaining), member.Names(down))
 	}
 	return id, nil
 }
@@ -159,11 +159,11 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 
 // removedProblem is the error for a change that would bring a removed node back.
 func removedProblem(id member.ID) error {
-	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id, bootstrap.ReuseHint)
+	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id, member.ReuseHint)
 }
 
 // removedMessage is what a removed node logs, and reports in its readiness check.
-const removedMessage = "this node was removed from the cluster; " + bootstrap.ReuseHint
+const removedMessage = "this node was removed from the cluster; " + member.ReuseHint
 
 // recordOwnRemoval records that the cluster has removed this node, if the catalog or a peer says so.
 // The node keeps running, so that it can say so and redirect clients.

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -174,7 +175,7 @@ func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustSucceed(t, func() error {
-		_, err := onLeader(requestContext(t), g, methodRemove, c.ids[2], g.removeMember)
+		_, err := onLeader(requestContext(t), g, peers.MethodRemove, c.ids[2], g.removeMember)
 		return err
 	})
 	if got := memberIDs(c.nodes[0]); !slices.Contains(got, "n3") {

@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -106,9 +107,9 @@ func (r *repair) run(ctx context.Context) {
 // requestDemotion asks the leader to take this node's vote away, after which the replica accepts entries.
 func (r *repair) requestDemotion(ctx context.Context) error {
 	g := r.group
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
-	l, err := onLeader(ctx, g, methodDemote, g.NodeID, g.demote)
+	l, err := onLeader(ctx, g, peers.MethodDemote, g.NodeID, g.demote)
 	if err != nil {
 		return err
 	}

@@ -155,7 +155,7 @@ func TestALostReplicaAnswersNothingUntilItsVoteIsTakenAway(t *testing.T) {
 	}
 	checkRefusesAll := func() {
 		t.Helper()
-		port := mesh.New(mesh.Config{Dial: mesh.DialTCP, Identity: c.nodes[0].hello})
+		port := mesh.New(mesh.Config{Dial: mesh.DialTCP, Self: c.nodes[0].hello})
 		for _, g := range c.nodes[0].groups().all {
 			n1 := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: port.Group(g.ID), Timeout: time.Minute})
 			defer n1.Close()

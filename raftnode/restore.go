@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -140,7 +141,7 @@ func (n *Node) loadBackup(ctx context.Context, id uint64, file *os.File, catalog
 		g, p := groups.all[shard], restorePart{id, next[shard], data}
 		next[shard]++
 		return retryStep(ctx, func() error {
-			_, err := onLeader(ctx, g, methodLoad, p, g.loadPart)
+			_, err := onLeader(ctx, g, peers.MethodLoad, p, g.loadPart)
 			return err
 		})
 	}

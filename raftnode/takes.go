@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -79,7 +80,7 @@ func (s *Shards) Forward(ctx context.Context, nodeID member.ID, shard uint32, ba
 	}
 	req := make([]byte, 4, 4+len(batch))
 	binary.LittleEndian.PutUint32(req, shard)
-	reply, err := s.port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), methodForward, append(req, batch...))
+	reply, err := s.port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), peers.MethodForward, append(req, batch...))
 	return reply, callProblem(shard, nodeID, err)
 }
 

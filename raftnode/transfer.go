@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
@@ -27,11 +28,11 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward 
 	if err != nil {
 		return "", err
 	}
-	id, err := onLeaderOrRedirect(ctx, g, noForward, methodTransfer, to, g.transfer)
+	id, err := onLeaderOrRedirect(ctx, g, noForward, peers.MethodTransfer, to, g.transfer)
 	if err != nil {
 		return "", err
 	}
-	if _, err := onLeader(ctx, g, methodPin, id, g.pinLeader); err != nil {
+	if _, err := onLeader(ctx, g, peers.MethodPin, id, g.pinLeader); err != nil {
 		return id.Name(), api.NewProblem(api.OutcomeUnknown, "node %s was asked to lead %s, but is not serving yet", id, g)
 	}
 	return id.Name(), nil
@@ -46,7 +47,7 @@ func (g *group) transfer(ctx context.Context, to string) (leader member.ID, err 
 	if to != "" {
 		m, ok := g.memberNamed(to)
 		if !ok {
-			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s", to, g, joinNames(g.Voters()))
+			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s", to, g, member.Names(g.Voters()))
 		}
 		if m.ID == g.NodeID {
 			return m.ID, nil

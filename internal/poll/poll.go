@@ -23,6 +23,13 @@ func Until(ctx context.Context, interval time.Duration, done func() bool) error 
 	return nil
 }
 
+// Within is like [Until], but also gives up after timeout. It reports whether done returned true.
+func Within(ctx context.Context, timeout, interval time.Duration, done func() bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return Until(ctx, interval, done) == nil
+}
+
 // Every calls f at once and then every interval until ctx ends.
 func Every(ctx context.Context, interval time.Duration, f func(context.Context)) {
 	_ = Until(ctx, interval, func() bool { f(ctx); return false })

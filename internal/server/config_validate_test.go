@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
@@ -65,9 +66,7 @@ func TestAddressesForOtherMachinesNeedCertificatesAndTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := disk.WriteIdentity(d, disk.Identity{NodeID: "n1", Auth: true}); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, disk.Identity{NodeID: "n1", Auth: true}.Save(d))
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -14,16 +14,10 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
-)
-
-// Methods for calls between nodes, with their request and reply types. See package peers.
-const (
-	MethodPrepare uint8 = 3 // member.Plan -> nothing
-	MethodStart   uint8 = 4 // member.Plan -> nothing
-	MethodJoin    uint8 = 5 // member.Member -> JoinReply; changes nothing
 )
 
 const (
@@ -31,8 +25,6 @@ const (
 	// warnSeekEvery is how often the node logs why it is not in a cluster yet. The first warning is
 	// delayed as well, which leaves time to start all nodes.
 	warnSeekEvery = 5 * time.Second
-	// callTimeout bounds each Prepare or Start call, and one whole round of Join calls.
-	callTimeout = 5 * time.Second
 )
 
 // Config holds the flags that say how to find or start a cluster.
@@ -49,15 +41,18 @@ type Config struct {
 // Bootstrap finds or starts the cluster of a new node.
 type Bootstrap struct {
 	cfg      Config
-	identity *Identity
+	identity *disk.IdentityFile
 	peers    *peers.Book
 	logger   *slog.Logger
 	reason   atomic.Pointer[string] // see Reason
 }
 
-// New returns the bootstrap of a node. Register handlers for Prepare and Start before calling Run.
-func New(cfg Config, id *Identity, p *peers.Book, logger *slog.Logger) *Bootstrap {
-	return &Bootstrap{cfg: cfg, identity: id, peers: p, logger: logger}
+// New returns the bootstrap of a node. Start the node's port after that, because New sets handlers.
+func New(cfg Config, id *disk.IdentityFile, book *peers.Book, logger *slog.Logger) *Bootstrap {
+	b := &Bootstrap{cfg: cfg, identity: id, peers: book, logger: logger}
+	peers.Handle(book, peers.MethodPrepare, func(_ context.Context, p member.Plan) (any, error) { return nil, b.prepare(&p) })
+	peers.Handle(book, peers.MethodStart, func(_ context.Context, p member.Plan) (any, error) { return nil, b.start(&p) })
+	return b
 }
 
 // Reason returns why the node is not in a cluster yet, or "" if it has just started.

@@ -1,5 +1,4 @@
-// Package bootstrap finds or starts the cluster of a new node, and keeps node.json, which says who
-// the node is.
+// Package bootstrap finds or starts the cluster of a new node.
 //
 // Call [Load] first. If the node is not in a cluster, call [Bootstrap.Run].
 //

@@ -28,7 +28,7 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 				nodes[0].Raft, nodes[0].ClusterID, s.Raft, s.ClusterID)}
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
 	var found *JoinReply
 	var failure error
@@ -53,7 +53,7 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 	switch {
 	case plan == nil:
 	case plan.ClusterID == found.ClusterID:
-		return b.Start(plan)
+		return b.start(plan)
 	case plan.Members[0].ID == b.cfg.Self.ID:
 		// This node made a plan, but the others formed a cluster first. The plan is safe to drop,
 		// because no member starts before the coordinator.
@@ -76,7 +76,7 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 // join.
 func (b *Bootstrap) askToJoin(ctx context.Context, addr string) (*JoinReply, error) {
 	var a JoinReply
-	if err := b.peers.Call(ctx, member.Member{Raft: addr}, MethodJoin, b.cfg.Self, &a); err != nil {
+	if err := b.peers.Call(ctx, member.Member{Raft: addr}, peers.MethodJoin, b.cfg.Self, &a); err != nil {
 		return nil, fmt.Errorf("join the cluster of %s: %w", addr, err)
 	}
 	if err := member.CheckCluster(a.ClusterID, a.Shards, a.Members); err != nil {
@@ -87,7 +87,7 @@ func (b *Bootstrap) askToJoin(ctx context.Context, addr string) (*JoinReply, err
 	case plan != nil && plan.ClusterID == a.ClusterID: // a member from the start
 		return &a, nil
 	case a.Removed:
-		return nil, &fatalError{fmt.Errorf("node %s was removed from the cluster of %s; %s", b.cfg.Self.ID, addr, ReuseHint)}
+		return nil, &fatalError{fmt.Errorf("node %s was removed from the cluster of %s; %s", b.cfg.Self.ID, addr, member.ReuseHint)}
 	}
 	for _, m := range a.Members {
 		if m.Raft == b.cfg.Self.Raft && m.ID.Name() != b.cfg.Self.ID.Name() {

@@ -43,16 +43,16 @@ func (b *Bootstrap) startCluster(ctx context.Context, nodes map[string]peers.Sta
 
 // coordinate takes all members through both steps of a plan. It is safe to retry.
 func (b *Bootstrap) coordinate(ctx context.Context, p *member.Plan) error {
-	if err := b.Prepare(p); err != nil {
+	if err := b.prepare(p); err != nil {
 		return err
 	}
-	if err := b.tellMembers(ctx, MethodPrepare, p); err != nil {
+	if err := b.tellMembers(ctx, peers.MethodPrepare, p); err != nil {
 		return err
 	}
-	if err := b.Start(p); err != nil {
+	if err := b.start(p); err != nil {
 		return err
 	}
-	return b.tellMembers(ctx, MethodStart, p)
+	return b.tellMembers(ctx, peers.MethodStart, p)
 }
 
 func (b *Bootstrap) tellMembers(ctx context.Context, method uint8, p *member.Plan) error {
@@ -60,7 +60,7 @@ func (b *Bootstrap) tellMembers(ctx context.Context, method uint8, p *member.Pla
 		if m.ID == b.cfg.Self.ID {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 		err := b.peers.Call(ctx, m, method, p, nil)
 		cancel()
 		if err != nil {
@@ -70,8 +70,8 @@ func (b *Bootstrap) tellMembers(ctx context.Context, method uint8, p *member.Pla
 	return nil
 }
 
-// Prepare accepts a plan and writes it to disk.
-func (b *Bootstrap) Prepare(p *member.Plan) error {
+// prepare accepts a plan and writes it to disk.
+func (b *Bootstrap) prepare(p *member.Plan) error {
 	if err := p.Check(); err != nil {
 		return api.NewProblem(api.InvalidRequest, "the plan for the new cluster is invalid: %v", err)
 	}
@@ -94,9 +94,9 @@ func (b *Bootstrap) Prepare(p *member.Plan) error {
 	})
 }
 
-// Start makes the accepted plan this node's cluster. Only p's cluster id is used: the rest is
+// start makes the accepted plan this node's cluster. Only p's cluster id is used: the rest is
 // on disk.
-func (b *Bootstrap) Start(p *member.Plan) error {
+func (b *Bootstrap) start(p *member.Plan) error {
 	return b.identity.Update(func(id *disk.Identity) error {
 		if id.ClusterID == p.ClusterID {
 			return nil

@@ -23,14 +23,13 @@ func TestANodeStartsOnlyTheFirstPlanThatItAccepts(t *testing.T) {
 	identity, err := Load(data, cfg)
 	testutil.Must(t, err)
 	cfg.Self = member.Member{ID: identity.Get().NodeID, Raft: "n1:9101"}
-	book := peers.New(peers.Config{Self: cfg.Self, Port: mesh.New(mesh.Config{})})
 
 	planOf := func(members ...member.Member) *member.Plan {
 		return &member.Plan{ClusterID: member.NewClusterID(), Shards: 2, Members: members}
 	}
 	first, second := planOf(cfg.Self), planOf(cfg.Self)
 	oldDisk := member.Member{ID: "n1#old", Raft: cfg.Self.Raft}
-	prepare, start := (*Bootstrap).Prepare, (*Bootstrap).Start
+	prepare, start := (*Bootstrap).prepare, (*Bootstrap).start
 	for _, step := range []struct {
 		name                 string
 		call                 func(*Bootstrap, *member.Plan) error
@@ -51,6 +50,7 @@ func TestANodeStartsOnlyTheFirstPlanThatItAccepts(t *testing.T) {
 	} {
 		identity, err = Load(data, cfg)
 		testutil.Must(t, err)
+		book := peers.New(peers.Config{Self: cfg.Self, Port: mesh.New(mesh.Config{})})
 		err = step.call(New(cfg, identity, book, nil), step.plan)
 		if !strings.Contains(fmt.Sprint(err), cmp.Or(step.wantErr, "<nil>")) {
 			t.Fatalf("%s: got the error %v, want %q", step.name, err, step.wantErr)

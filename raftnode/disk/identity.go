@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/rlstore/rlstore/raftnode/member"
 )
@@ -12,7 +15,7 @@ import (
 // format is the version of the data directory's layout.
 const format = 4
 
-// Identity is node.json: who this node is, and which cluster it belongs to.
+// Identity is the content of node.json: who this node is, and which cluster it belongs to.
 type Identity struct {
 	Format    int             `json:"format"`
 	NodeID    member.ID       `json:"node_id"`
@@ -48,16 +51,6 @@ type Loss struct {
 // AwaitsDemotion reports whether the leader has yet to take the replica's vote away. l may be nil.
 func (l *Loss) AwaitsDemotion() bool { return l != nil && l.Index == 0 }
 
-// LossOf returns a copy of a group's loss, or nil.
-func (id *Identity) LossOf(group uint32) *Loss {
-	for _, l := range id.Lost {
-		if l.Group == group {
-			return &l
-		}
-	}
-	return nil
-}
-
 func (id Identity) sum() string {
 	id.Sum = ""
 	b, err := json.Marshal(id)
@@ -67,29 +60,96 @@ func (id Identity) sum() string {
 	return fmt.Sprintf("%08x", crc32.Checksum(b, castagnoli))
 }
 
-// ReadIdentity reads node.json. path names the data directory in errors.
-func ReadIdentity(d Disk, path string) (id Identity, err error) {
+// IdentityFile is node.json, with a copy in memory. It is safe for concurrent use.
+type IdentityFile struct {
+	disk Disk
+
+	mu      sync.Mutex               // held by Update
+	current atomic.Pointer[Identity] // replaced, never changed
+}
+
+// OpenIdentity reads node.json. If there is none, the identity is zero. path names the data directory in errors.
+func OpenIdentity(d Disk, path string) (*IdentityFile, error) {
 	b, err := d.ReadIdentity()
-	if b == nil || err != nil {
-		return id, err
+	if err != nil {
+		return nil, err
 	}
-	id, err = decodeIdentity(b)
-	if err != nil && id.Format > 0 && id.Format != format {
-		return id, fmt.Errorf("data directory %s has format %d, but this version of rlstore uses format %d; "+
+	var id Identity
+	if b != nil {
+		id, err = decodeIdentity(b)
+	}
+	switch {
+	case err != nil && id.Format > 0 && id.Format != format:
+		return nil, fmt.Errorf("data directory %s has format %d, but this version of rlstore uses format %d; "+
 			"run the version that wrote it, or start with an empty directory and lose the policies and buckets",
 			path, id.Format, format)
+	case err != nil:
+		return nil, fmt.Errorf("%s is damaged: %w; restore it, or start with an empty directory", filepath.Join(path, "node.json"), err)
 	}
-	if err != nil {
-		return id, fmt.Errorf("%s is damaged: %w; restore it, or start with an empty directory", filepath.Join(path, "node.json"), err)
+	f := &IdentityFile{disk: d}
+	f.current.Store(&id)
+	return f, nil
+}
+
+// Get returns the identity.
+func (f *IdentityFile) Get() Identity { return *f.current.Load() }
+
+// Update changes the identity on disk and then in memory. If change or the write fails, the
+// identity stays as it was.
+func (f *IdentityFile) Update(change func(*Identity) error) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	next := f.Get()
+	if err := change(&next); err != nil {
+		return err
 	}
-	return id, nil
+	if err := next.Save(f.disk); err != nil {
+		return err
+	}
+	f.current.Store(&next)
+	return nil
+}
+
+// Loss returns the progress of a group's repair, or nil if it has all its data.
+func (f *IdentityFile) Loss(group uint32) *Loss {
+	for _, l := range f.current.Load().Lost {
+		if l.Group == group {
+			return &l
+		}
+	}
+	return nil
+}
+
+// SetLoss records the progress of a group's repair; nil means that it is repaired.
+func (f *IdentityFile) SetLoss(group uint32, loss *Loss) error {
+	return f.Update(func(id *Identity) error {
+		id.Lost = slices.DeleteFunc(slices.Clone(id.Lost), func(l Loss) bool { return l.Group == group })
+		if loss != nil {
+			id.Lost = append(id.Lost, *loss)
+		}
+		return nil
+	})
 }
 
 // RequiresTokens reports whether the cluster of a data directory requires tokens, as far as its node
 // knows. It doesn't lock the directory.
 func RequiresTokens(path string) bool {
-	id, err := ReadIdentity(&Dir{path: path}, path)
-	return err == nil && id.Auth
+	f, err := OpenIdentity(&Dir{path: path}, path)
+	return err == nil && f.Get().Auth
+}
+
+// Save replaces node.json. A running node uses [IdentityFile.Update] instead.
+func (id Identity) Save(d Disk) error {
+	id.Format = format
+	id.Sum = id.sum()
+	b, err := json.MarshalIndent(id, "", "  ")
+	if err != nil {
+		return err
+	}
+	if err := d.WriteIdentity(append(b, '\n')); err != nil {
+		return fmt.Errorf("write node.json: %w", err)
+	}
+	return nil
 }
 
 // decodeIdentity checks everything that the node relies on later.
@@ -120,18 +180,4 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 		return id, id.Bootstrap.Check()
 	}
 	return id, nil
-}
-
-// WriteIdentity replaces node.json.
-func WriteIdentity(d Disk, id Identity) error {
-	id.Format = format
-	id.Sum = id.sum()
-	b, err := json.MarshalIndent(id, "", "  ")
-	if err != nil {
-		return err
-	}
-	if err := d.WriteIdentity(append(b, '\n')); err != nil {
-		return fmt.Errorf("write node.json: %w", err)
-	}
-	return nil
 }

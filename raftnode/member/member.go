@@ -49,6 +49,18 @@ func (id ID) Check() error {
 	return nil
 }
 
+// Names formats a list of nodes for messages.
+func Names(ids []ID) string {
+	var list []string
+	for _, id := range ids {
+		list = append(list, id.Name())
+	}
+	return strings.Join(list, ", ")
+}
+
+// ReuseHint tells the operator how to reuse a removed node.
+const ReuseHint = "to use it again, start it with an empty data directory"
+
 // Member is one node of the cluster.
 type Member struct {
 	ID   ID     `json:"id"`

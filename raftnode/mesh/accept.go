@@ -124,7 +124,7 @@ func (p *Port) acceptHandshake(c *conn) (h hello, err error) {
 // admit returns a *RefusedError if this node must not accept the connection. It sets the
 // group of a Raft stream.
 func (p *Port) admit(c *conn, h hello) error {
-	self := p.cfg.Identity()
+	self := p.cfg.Self()
 	switch {
 	case inDifferentClusters(self, h.From):
 		return &RefusedError{Reason: "belongs to another cluster"}

@@ -85,7 +85,7 @@ type clientKey struct {
 	// self is this node's identity in the handshake. After the node has joined a cluster,
 	// its calls need a new connection: on the old one, the peer believes that the node is
 	// not in a cluster.
-	self Identity
+	self Node
 }
 
 // client is the calling side of a connection.
@@ -101,7 +101,7 @@ type client struct {
 
 // client returns the connection for key. If there is none, it connects.
 func (p *Port) client(ctx context.Context, key clientKey) (*client, error) {
-	key.self = p.cfg.Identity()
+	key.self = p.cfg.Self()
 	p.mu.Lock()
 	c := p.clients[key]
 	if c == nil && !p.closed {

@@ -27,9 +27,9 @@ var KeepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interva
 type Config struct {
 	Listener  net.Listener // the port closes it
 	Advertise string       // the address at which other nodes reach Listener
-	// Identity returns this node's identity. It runs at each handshake and each call, so it
+	// Self describes this node. It runs at each handshake and each call, so it
 	// must be cheap. The cluster id may change from "" to an id while the port is open.
-	Identity func() Identity
+	Self func() Node
 	// Dial connects to another node's address, as DialTCP does.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// OnDisconnect runs after a connection for calls from another node has ended. Its ctx

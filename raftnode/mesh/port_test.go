@@ -23,17 +23,17 @@ type testPort struct {
 	addr string
 
 	mu  sync.Mutex
-	id  Identity
+	id  Node
 	log bytes.Buffer
 }
 
-func (p *testPort) identity() Identity {
+func (p *testPort) self() Node {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.id
 }
 
-func (p *testPort) setIdentity(id Identity) {
+func (p *testPort) setSelf(id Node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.id = id
@@ -67,12 +67,12 @@ func newTestPort(t testing.TB, cluster int, before func(*Port)) *testPort {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
 	p := &testPort{addr: ln.Addr().String()}
-	p.id = Identity{NodeID: "node-" + p.addr}
+	p.id = Node{NodeID: "node-" + p.addr}
 	if cluster > 0 {
 		p.id.ClusterID = fmt.Sprintf("c%d", cluster)
 	}
 	p.Port = New(Config{
-		Listener: ln, Dial: DialTCP, Advertise: p.addr, Identity: p.identity, Logger: slog.New(slog.NewTextHandler(p, nil)),
+		Listener: ln, Dial: DialTCP, Advertise: p.addr, Self: p.self, Logger: slog.New(slog.NewTextHandler(p, nil)),
 	})
 	if before != nil {
 		before(p.Port)

@@ -28,7 +28,7 @@ const (
 // caller gives up, the connection breaks or the port closes. The handler may keep payload.
 //
 // A returned error reaches the caller as an [api.Problem] with the same code and outcome.
-type Handler func(ctx context.Context, from Identity, payload []byte) ([]byte, error)
+type Handler func(ctx context.Context, from Node, payload []byte) ([]byte, error)
 
 // Handle sets the handler of a method, 0 to 125. Call it before Start.
 func (p *Port) Handle(method uint8, h Handler) {
@@ -39,7 +39,7 @@ func (p *Port) Handle(method uint8, h Handler) {
 }
 
 // serveCalls answers calls on one connection until it closes, then waits for their handlers to return.
-func (p *Port) serveCalls(c *conn, from Identity) {
+func (p *Port) serveCalls(c *conn, from Node) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	out := newFrameWriter(c)
 	var tasks sync.WaitGroup
@@ -54,7 +54,7 @@ func (p *Port) serveCalls(c *conn, from Identity) {
 }
 
 // readCalls starts a handler for each incoming call. It returns when the connection must be closed.
-func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frameWriter, tasks *sync.WaitGroup) {
+func (p *Port) readCalls(ctx context.Context, c *conn, from Node, out *frameWriter, tasks *sync.WaitGroup) {
 	serving := semaphore.NewWeighted(maxInFlightBytes)
 	var cancels sync.Map // of the calls in progress, by id
 	r := bufio.NewReaderSize(c, 64<<10)
@@ -68,7 +68,7 @@ func (p *Port) readCalls(ctx context.Context, c *conn, from Identity, out *frame
 		if err != nil || f.method&replyBit != 0 {
 			return
 		}
-		if inDifferentClusters(p.cfg.Identity(), from) {
+		if inDifferentClusters(p.cfg.Self(), from) {
 			return // this node has joined another cluster since the handshake
 		}
 		reply := frame{id: f.id, method: f.method | replyBit}

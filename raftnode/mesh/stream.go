@@ -57,7 +57,7 @@ func (g *group) offer(c *conn) {
 func (g *group) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(g.ctx, timeout)
 	defer cancel()
-	c, err := g.port.dial(ctx, string(address), hello{protocol: protocolRaft, Group: g.id, From: g.port.cfg.Identity()}, g)
+	c, err := g.port.dial(ctx, string(address), hello{protocol: protocolRaft, Group: g.id, From: g.port.cfg.Self()}, g)
 	if err != nil {
 		return nil, fmt.Errorf("shard %d: %w", g.id, err)
 	}

@@ -5,7 +5,7 @@
 //
 //  1. Create a [Book] with [New]. Start its port after that, because New sets a handler.
 //  2. Once the node is in a cluster, call [Book.Run]. Before that, find a cluster with [Book.Ask].
-//  3. Call other nodes with [Book.Call].
+//  3. Call other nodes with [Book.Call], and answer them with [Handle].
 //
 // The package promises:
 //
@@ -225,6 +225,9 @@ func (b *Book) Status(id member.ID) (s Status, ok bool) {
 		return p.Status, true
 	}
 }
+
+// IsRemoved reports whether the cluster has removed a node, or has begun to.
+func (b *Book) IsRemoved(id member.ID) bool { return b.cfg.IsRemoved(id) }
 
 // CanLead reports whether another member is reachable, and neither draining nor removed.
 func (b *Book) CanLead(id member.ID) bool {

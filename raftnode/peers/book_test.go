@@ -34,7 +34,7 @@ func startBook(t *testing.T, id, cluster string, l net.Listener, cfg Config) *Bo
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	port := mesh.New(mesh.Config{
 		Listener: l, Dial: mesh.DialTCP, Advertise: l.Addr().String(), Logger: cfg.Logger,
-		Identity: func() mesh.Identity { return mesh.Identity{NodeID: id, ClusterID: cluster} },
+		Self: func() mesh.Node { return mesh.Node{NodeID: id, ClusterID: cluster} },
 	})
 	cfg.Port, cfg.Self = port, member.Member{ID: member.ID(id), Raft: l.Addr().String()}
 	cfg.Clock = clustertime.NewSteady(clustertime.MonotonicClock)

@@ -3,20 +3,38 @@ package peers
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"sync"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
+// The methods for calls between nodes, with their request and reply types. All but MethodForward use JSON.
 const (
-	// methodStatus exchanges the Status of two nodes. Other packages number their methods from 2.
-	methodStatus uint8 = 1
-	// askEvery is how often a node requests each peer's status. It is also the request's timeout.
-	askEvery = time.Second
+	methodStatus  uint8 = 1 // Status -> Status
+	MethodForward uint8 = 2 // u32 shard, binary batch -> binary reply
+	MethodPrepare uint8 = 3 // member.Plan -> nothing
+	MethodStart   uint8 = 4 // member.Plan -> nothing
+	MethodJoin    uint8 = 5 // member.Member -> bootstrap.JoinReply; changes nothing
+	MethodApplied uint8 = 7 // index of the catalog's log -> nothing, once it is applied
+	MethodAdmit   uint8 = 8 // member.Member -> all members if it needs approval, else nothing
+	MethodQuery   uint8 = 9 // see raftnode.Config.OnQuery
+
+	// Calls to the leader of a group. The request comes with the group's id.
+	MethodCatalog      uint8 = 6  // catalogfsm.Command -> its index and result
+	MethodTransfer     uint8 = 10 // name of a node, or "" for any -> id of the new leader
+	MethodPin          uint8 = 11 // id of the new leader -> nothing
+	MethodAddMember    uint8 = 12 // member.Member -> nothing
+	MethodCheckRemoval uint8 = 13 // name of a node -> its id, or "" if it is not a member
+	MethodRemove       uint8 = 14 // node id -> nothing
+	MethodDemote       uint8 = 15 // node id -> disk.Loss
+	MethodLastCommand  uint8 = 16 // nothing -> index of the last applied command
+	MethodLoad         uint8 = 17 // a part of a backup -> nothing
 )
+
+// CallTimeout bounds the calls that background tasks make.
+const CallTimeout = 5 * time.Second
 
 // Call sends req to a node as JSON, and decodes the answer into resp; either may be nil. If to has
 // no ID, any node at the address may answer. The errors are those of [mesh.Port.Call].
@@ -43,159 +61,17 @@ func (b *Book) Call(ctx context.Context, to member.Member, method uint8, req, re
 	return json.Unmarshal(answer, resp)
 }
 
-// Run asks every other member for its status once a second, until ctx ends. While hurry returns
-// true, it asks five times a second.
-func (b *Book) Run(ctx context.Context, hurry func() bool) {
-	for {
-		start := time.Now()
-		b.AskAll(ctx)
-		interval := askEvery
-		if hurry() {
-			interval /= 5
+// Handle makes f answer the calls of a method. Call it before the port starts.
+func Handle[Req any](b *Book, method uint8, f func(context.Context, Req) (any, error)) {
+	b.cfg.Port.Handle(method, func(ctx context.Context, _ mesh.Node, body []byte) ([]byte, error) {
+		var req Req
+		if err := json.Unmarshal(body, &req); err != nil {
+			return nil, api.NewProblem(api.InvalidRequest, "invalid call between nodes: %v", err)
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(time.Until(start.Add(interval))):
+		resp, err := f(ctx, req)
+		if err != nil || resp == nil {
+			return nil, err
 		}
-	}
-}
-
-// AskAll asks every other member for its status once.
-func (b *Book) AskAll(ctx context.Context) {
-	b.syncMembers()
-	b.save()
-	var wg sync.WaitGroup
-	for _, m := range b.Others() {
-		wg.Go(func() { _, _ = b.Ask(ctx, m) })
-	}
-	wg.Wait()
-}
-
-// Ask sends this node's status to another node, and returns the other's. If to has no ID, any node
-// at the address may answer.
-func (b *Book) Ask(ctx context.Context, to member.Member) (s Status, err error) {
-	callCtx, cancel := context.WithTimeout(ctx, askEvery)
-	defer cancel()
-	own := b.status()
-	asked, before := time.Now(), b.cfg.Clock.Now()
-	err = b.Call(callCtx, to, methodStatus, own, &s)
-	b.recordCertificateProblem(to.ID, err)
-	if err != nil {
-		return s, err
-	}
-	s.Asked, s.ClockAhead = asked, s.Clock-(before+b.cfg.Clock.Now())/2
-	for _, r := range own.Replicas {
-		if theirs, ok := s.Replica(r.Group); ok && !theirs.Lost && theirs.Applied+MaxLag >= r.Commit {
-			s.caughtUp = append(s.caughtUp, r.Group)
-		}
-	}
-	if s.OtherAt != "" && s.ClusterID == own.ClusterID {
-		b.cfg.OnFatal(duplicateNodeError(own.ID, s.OtherAt, "this one"))
-	}
-	if other := b.record(ctx, s, own.ClusterID); other != "" {
-		return s, duplicateNodeError(s.ID, other, "the one at "+s.Raft)
-	}
-	return s, nil
-}
-
-// recordCertificateProblem remembers whether a request to a member failed because of a certificate.
-func (b *Book) recordCertificateProblem(id member.ID, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.members[id]; p != nil {
-		p.certificateProblem = ""
-		if cause := mesh.CertificateError(err); cause != nil {
-			p.certificateProblem = cause.Error() + ". Replace the files in its --certs-dir"
-		}
-	}
-}
-
-// status returns the status of this node.
-func (b *Book) status() Status {
-	s := b.cfg.Status()
-	s.Member, s.Process = b.cfg.Self, b.process
-	if s.ClusterID == "" {
-		s.NewNodes = b.NewNodes()
-	}
-	return s
-}
-
-// handleStatus answers methodStatus.
-func (b *Book) handleStatus(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
-	own := b.status()
-	var s Status
-	if json.Unmarshal(req, &s) == nil { // hasMoved sends no status
-		own.OtherAt = b.record(ctx, s, own.ClusterID)
-	}
-	own.YouAreRemoved = b.cfg.IsRemoved(member.ID(from.NodeID))
-	return json.Marshal(own)
-}
-
-// record stores another node's status if that node is in the given cluster. If two processes run as the same
-// node, record ignores the newer one and returns the address of the older one.
-func (b *Book) record(ctx context.Context, s Status, cluster string) (other string) {
-	if s.ID == b.cfg.Self.ID || s.ClusterID != cluster {
-		return ""
-	}
-	known, ok := b.Member(s.ID)
-	if cluster == "" || !ok {
-		if r := s.Member.Request(); s.Raft != "" && r.Check() == nil && !b.cfg.IsRemoved(s.ID) {
-			b.addNew(s.Member)
-		}
-		return ""
-	}
-	if known.Raft != s.Raft {
-		moved, err := b.hasMoved(ctx, known, s)
-		switch {
-		case err != nil:
-			return ""
-		case !moved:
-			b.duplicateWarning.Do(func() {
-				b.cfg.Logger.Error("two processes are running with the same node identity; ignoring the newer one. "+
-					"Stop it, or start it with an empty data directory",
-					"peer", s.ID, "raft", known.Raft, "ignored", s.Raft)
-			})
-			return known.Raft
-		}
-	}
-	defer b.save()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.members[s.ID]
-	if p == nil || p.Member != known {
-		return "" // it has changed meanwhile; the next status comes in a second
-	}
-	switch {
-	case s.Asked.IsZero(): // the peer's own request, which may be arbitrarily old
-		p.Member, p.Draining = s.Member, s.Draining
-	case s.Asked.Before(p.ignoreBefore):
-		return ""
-	default:
-		p.Status, p.ignoreBefore = s, s.Asked
-	}
-	p.lastHeard = time.Now()
-	if s.Raft != known.Raft {
-		b.cfg.Logger.Info("a peer has new addresses", "peer", s.ID, "raft", s.Raft, "http", s.HTTP)
-	}
-	return ""
-}
-
-// hasMoved reports whether a member has left its old address, meaning that no other process answers there
-// under its id. It fails only if ctx ends.
-func (b *Book) hasMoved(ctx context.Context, known member.Member, s Status) (bool, error) {
-	callCtx, cancel := context.WithTimeout(ctx, askEvery*3/4) // ctx may end after askEvery, see Ask
-	defer cancel()
-	var old Status
-	if err := b.Call(callCtx, known, methodStatus, nil, &old); err != nil {
-		return true, ctx.Err()
-	}
-	return old.ClusterID != s.ClusterID || old.Process == s.Process, nil
-}
-
-// duplicateNodeError is the error if another process, at addr, runs as the same node. Neither can
-// replace the other, because its disk may lack entries that the other one has confirmed.
-func duplicateNodeError(id member.ID, addr, refused string) error {
-	return fmt.Errorf("two processes are running as node %s: the other one is responding at %s and will keep running; "+
-		"leave %s stopped, or start it with an empty data directory", id, addr, refused)
+		return json.Marshal(resp)
+	})
 }

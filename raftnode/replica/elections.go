@@ -21,9 +21,7 @@ func (r *Replica) ElectSooner(ctx context.Context, term uint64) {
 	timeout := r.ElectionTimeout
 	r.swapTimeouts(timeout, timeout/2)
 	defer r.swapTimeouts(timeout/2, timeout)
-	ctx, cancel := context.WithTimeout(ctx, electSoonerFor*timeout)
-	defer cancel()
-	_ = poll.Until(ctx, timeout/10, func() bool { return r.Leader() != "" && r.Raft.CurrentTerm() != term })
+	poll.Within(ctx, electSoonerFor*timeout, timeout/10, func() bool { return r.Leader() != "" && r.Raft.CurrentTerm() != term })
 }
 
 // AllowElections lets a repaired replica stand for election.

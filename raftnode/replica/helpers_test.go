@@ -117,7 +117,7 @@ func openTransports(t *testing.T, ids ...string) (list []testTransport) {
 		members = append(members, member.Member{ID: member.ID(id), Raft: ln.Addr().String()})
 		m := mesh.New(mesh.Config{
 			Listener: ln, Dial: mesh.DialTCP, Advertise: ln.Addr().String(), Logger: slog.New(slog.DiscardHandler),
-			Identity: func() mesh.Identity { return mesh.Identity{ClusterID: "c1", NodeID: id} },
+			Self: func() mesh.Node { return mesh.Node{ClusterID: "c1", NodeID: id} },
 		})
 		p := peers.New(peers.Config{Port: m})
 		tr := newIdleTransport(m, p, 1, emptyLog(t))

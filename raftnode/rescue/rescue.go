@@ -119,10 +119,11 @@ func openSources(dataDir string, from []string) (all []*source, err error) {
 		}
 		s := &source{Dir: dir, path: path}
 		all = append(all, s)
-		if s.id, err = disk.ReadIdentity(dir, path); err != nil {
+		identity, err := disk.OpenIdentity(dir, path)
+		if err != nil {
 			return all, err
 		}
-		if s.id.ClusterID == "" {
+		if s.id = identity.Get(); s.id.ClusterID == "" {
 			return all, fmt.Errorf("%s is not the data directory of a cluster member; use the node's own --data-dir", path)
 		}
 		if own := all[0].id.ClusterID; s.id.ClusterID != own {
@@ -212,8 +213,8 @@ func (r *Report) write(sources []*source, path string) error {
 		return err
 	}
 	syscall.Sync() // make the new directory entries durable
-	return disk.WriteIdentity(dir, disk.Identity{
+	return disk.Identity{
 		NodeID: self.ID, ClusterID: r.NewClusterID, Shards: old.Shards, Members: []member.Member{self},
 		Complete: true, Auth: old.Auth, ClusterFormat: old.ClusterFormat,
-	})
+	}.Save(dir)
 }
