@@ -16,7 +16,7 @@ func (s *Service) traffic(w http.ResponseWriter, r *request) error {
 	if q.err != nil {
 		return q.err
 	}
-	return respondOK(w, s.Traffic(r.Context(), policy, r.permissions.Namespaces))
+	return respondOK(w, s.Traffic(r.Context(), policy, r.Namespaces()))
 }
 
 func (s *Service) denials(w http.ResponseWriter, r *request) error {
@@ -28,7 +28,7 @@ func (s *Service) denials(w http.ResponseWriter, r *request) error {
 	if q.err != nil {
 		return q.err
 	}
-	return respondOK(w, s.Denials(r.Context(), filter, r.permissions.Namespaces))
+	return respondOK(w, s.Denials(r.Context(), filter, r.Namespaces()))
 }
 
 const defaultTop = 20 // keys, and as many callers
@@ -42,14 +42,14 @@ func (s *Service) top(w http.ResponseWriter, r *request) error {
 	}
 	// Other teams' keys may fill the list, so fetch the maximum before filtering.
 	fetch := n
-	if !r.canSeeAll() {
+	if !r.SeesAll() {
 		fetch = api.MaxTop
 	}
 	top := s.Top(r.Context(), by, fetch, node == "local")
-	if !r.canSeeAll() {
-		top.Keys = slices.DeleteFunc(top.Keys, func(k api.TopKey) bool { return !r.canSee(k.Policy) })
+	if !r.SeesAll() {
+		top.Keys = slices.DeleteFunc(top.Keys, func(k api.TopKey) bool { return !r.Sees(k.Policy) })
 		top.Keys = top.Keys[:min(n, len(top.Keys))]
-		top.Callers = slices.DeleteFunc(top.Callers, func(other api.TopCaller) bool { return other.Caller != r.caller() })
+		top.Callers = slices.DeleteFunc(top.Callers, func(other api.TopCaller) bool { return other.Caller != r.Caller() })
 	}
 	return respondOK(w, top)
 }

@@ -108,7 +108,7 @@ func (l *AuditLog) Event(e api.Event) {
 // beginChange reauthorizes the caller, and marks the request for the audit log. Call it before a change that
 // doesn't go through changeCatalog.
 func (s *Service) beginChange(r *request, what change) error {
-	err := s.reauthorize(r)
+	err := r.reauthorize()
 	if err == nil {
 		r.change = what
 	}
@@ -121,11 +121,11 @@ func (s *Service) audit(r *request, err error) {
 		return
 	}
 	line := auditLine{
-		Time: s.Now().UTC().Format(time.RFC3339Nano), Address: r.address, Action: r.route.Name, change: r.change,
+		Time: s.Now().UTC().Format(time.RFC3339Nano), Address: r.Address, Action: r.route.Name, change: r.change,
 		Result: "done", RequestID: r.id, TraceID: tracing.From(r.Context()).TraceID(),
 	}
-	if r.token != nil {
-		line.By = r.token.Name
+	if r.Token != nil {
+		line.By = r.Token.Name
 	}
 	if err != nil {
 		p := api.AsProblem(err)

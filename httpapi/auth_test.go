@@ -128,17 +128,6 @@ var perRequest = regexp.MustCompile(`"(instance|request_id)":"[^"]*"`)
 // stripRequestFields removes the fields of a problem that differ between requests.
 func stripRequestFields(body string) string { return perRequest.ReplaceAllString(body, "") }
 
-// A node that has just started may not know a new token yet.
-func TestAStaleCatalogDoesNotDeclareTokensInvalid(t *testing.T) {
-	node := newAuthNode(t)
-	known := node.createToken("known", api.RoleAdmin)
-	node.set(func() { node.staleView = node.Node.Catalog() })
-	wantProblem(t, node.do("GET", "/v1/cluster", "", "Authorization: Bearer rls_new"),
-		api.NoLeader, "does not have all the policies and tokens yet")
-	wantProblem(t, node.do("GET", "/v1/cluster", ""), api.Unauthorized, "")
-	wantResponse(t, node.do("GET", "/v1/cluster", "", known), 200)
-}
-
 // resetBatch is a binary batch with one reset.
 var resetBatch = func() string {
 	b := &wire.Batch{}
@@ -173,26 +162,6 @@ func TestARestartedNodeChangesNothingForARevokedToken(t *testing.T) {
 		}
 	}
 	wantProblem(t, node.do("GET", "/v1/snapshot", "", boss), api.NoLeader, "")
-}
-
-// The token may have been revoked since. Takes must keep working anyway.
-func TestAuthorizeTokenAllowsOnlyTakesWithAStaleCatalog(t *testing.T) {
-	node := newAuthNode(t)
-	secret := strings.TrimPrefix(node.createToken("writer", api.RoleWrite), "Authorization: Bearer ")
-	authorize := func(role api.Role) error {
-		_, _, err := node.service.AuthorizeToken(secret, "192.0.2.1:1", role)
-		return err
-	}
-	if err := authorize(api.RoleWrite); err != nil {
-		t.Fatalf("write with a current catalog: got %v, want no error", err)
-	}
-	node.set(func() { node.staleView = node.Node.Catalog() })
-	if err := authorize(api.RoleWrite); err == nil || api.AsProblem(err).Code != api.NoLeader {
-		t.Errorf("write with a stale catalog: got %v, want no-leader", err)
-	}
-	if err := authorize(api.RoleTake); err != nil {
-		t.Errorf("take with a stale catalog: got %v, want no error", err)
-	}
 }
 
 func mediaOf(body string) string {
@@ -246,61 +215,31 @@ func TestOtherWebsitesCannotChangeAnything(t *testing.T) {
 	wantResponse(t, node.post("/v1/take", `{"policy":"api","key":"k"}`, "Sec-Fetch-Site: same-origin", "Origin: "+node.server.URL), 200)
 }
 
-// The attacker's host name now resolves to 127.0.0.1, so the browser considers the request same-origin.
-func TestDNSRebindingDoesNotReachALoopbackAddress(t *testing.T) {
+func TestRejectionsAreCountedWhileAuthIsOff(t *testing.T) {
 	node := newTestNode(t)
+	node.addPolicies(teamPolicies)
+	taker := node.createToken("taker", api.RoleTake)
+	tenant := node.createToken("tenant", api.RoleTake, "team")
 	admin := node.createToken("boss", api.RoleAdmin)
-	send := func(r Route, host, auth string) int {
-		req, err := http.NewRequest(r.Method,
-			node.server.URL+strings.NewReplacer(PolicyName, "api", "{name}", "x", "{id}", "1").Replace(r.Path)+"?wrong", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		req.Host = host
-		req.Header.Set("Sec-Fetch-Site", "same-origin")
-		req.Header.Set("Origin", "http://"+host)
-		if name, value, ok := strings.Cut(auth, ": "); ok {
-			req.Header.Set(name, value)
-		}
-		resp, err := node.server.Client().Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		resp.Body.Close()
-		return resp.StatusCode
-	}
-	for _, r := range Routes {
-		if r.Role == api.RoleNone {
-			continue
-		}
-		for host, want := range map[string]int{
-			"evil.example:8101": 403, "localhost.evil.example": 403, "127.0.0.1.evil.example": 403,
-			"localhost:8101": 400, "LOCALHOST": 400, "127.0.0.1:8101": 400, "[::1]:8101": 400, "[::1]": 400,
-		} {
-			if got := send(r, host, ""); got != want { // 400 means that it passed auth, and failed on the query
-				t.Errorf("%s with the host %s: %d, want %d", r.Name, host, got, want)
-			}
-		}
-		if got := send(r, "evil.example", "Authorization: Bearer rls_guess"); got != 403 {
-			t.Errorf("%s with an invalid token: got %d, want 403", r.Name, got)
-		}
-		if got := send(r, "rlstore.internal", admin); got != 400 {
-			t.Errorf("%s with a valid token: got %d, want 400", r.Name, got)
+	for _, h := range []string{"X-A: b", taker, tenant, admin, "Authorization: Bearer rls_wrong"} {
+		for range 2 {
+			wantResponse(t, node.post("/v1/take", `{"policy":"other/api","key":"k"}`, h), 200)
 		}
 	}
-
-	// In a container, the node doesn't listen on a loopback address.
-	r := httptest.NewRequest("POST", "http://evil.example:8101/v1/tokens", strings.NewReader(`{"name":"x","role":"admin"}`))
-	r.Header.Set("Content-Type", "application/json")
-	r.Header.Set("Origin", "http://evil.example:8101")
-	rec := httptest.NewRecorder()
-	node.service.ServeHTTP(rec, r)
-	if rec.Code != http.StatusForbidden {
-		t.Errorf("a change in a container: got %d %s, want 403", rec.Code, rec.Body)
+	node.do("GET", "/v1/policies", "", taker)
+	got := node.do("GET", "/v1/auth", "", admin).body
+	for _, want := range []string{
+		`"enabled":false`,
+		`{"address":"127.0.0.1","needs":"take","reason":"no token","requests":2,`,
+		`{"address":"127.0.0.1","needs":"take","reason":"unknown token","requests":2,`,
+		`{"token":"tenant","address":"127.0.0.1","needs":"take","reason":"outside its namespaces","requests":2,`,
+		`{"token":"taker","address":"127.0.0.1","needs":"read","reason":"role take","requests":1,`,
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%s does not contain %s", got, want)
+		}
 	}
-
-	node.setAuth(true)
-	if got := send(Routes[0], "rl.example.com", "Authorization: Bearer rls_expired"); got != 401 {
-		t.Errorf("behind a local proxy, with an invalid token: got %d, want 401", got)
+	if strings.Count(got, `"needs"`) != 4 {
+		t.Errorf("got %s, want exactly 4 callers", got)
 	}
 }

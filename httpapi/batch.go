@@ -116,12 +116,12 @@ func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) 
 func (s *Service) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte, error) {
 	defer r.endTurn()
 	if b.Has(wire.Reset) {
-		if err := s.reauthorize(r); err != nil {
+		if err := r.reauthorize(); err != nil {
 			return nil, err
 		}
 	}
 	r.restrict(b)
-	b.Caller, o.Caller, o.NoForward = wire.CallerID(r.caller()), r.caller(), r.noForward
+	b.Caller, o.Caller, o.NoForward = wire.CallerID(r.Caller()), r.Caller(), r.noForward
 	o.Chunked = b.N > limiter.ChunkOps && s.turns.Shared()
 	return s.Limiter.Do(r.Context(), b, o)
 }

@@ -99,7 +99,7 @@ func putPolicyCommand(r *request, name string, note catalogfsm.Note) (cmd catalo
 		return cmd, policy.Problem(errs)
 	}
 	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: doc, Note: note}
-	return cmd, r.checkPolicy(doc.Name) // the URL may have no name
+	return cmd, r.CheckPolicy(doc.Name) // the URL may have no name
 }
 
 // revertCommand restores the document of an earlier revision. Reading it from this node's copy is fine,
@@ -159,7 +159,7 @@ func deleteOverrideCommand(r *request, name string, note catalogfsm.Note) (cmd c
 // readNote reads who makes a change, and why.
 func (s *Service) readNote(r *request) (n catalogfsm.Note, err error) {
 	n.Author, n.At = r.Header.Get(api.HeaderAuthor), s.Now().UTC().Format(time.RFC3339)
-	if t := r.token; t != nil {
+	if t := r.Token; t != nil {
 		n.Author = t.Name
 	}
 	q := parseQuery(r)

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"log/slog"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -50,10 +50,11 @@ type Members interface {
 	Drain(ctx context.Context) error
 }
 
-// Config configures the API. Limiter, Node, Members, Snapshots, Cluster, Ready and Top are required.
+// Config configures the API. Limiter, Node, Guard, Members, Snapshots, Cluster, Ready and Top are required.
 type Config struct {
 	Limiter   Limiter
 	Node      Node
+	Guard     *auth.Guard
 	Members   Members
 	Snapshots Snapshots
 	Cluster   func() api.Cluster
@@ -68,15 +69,12 @@ type Config struct {
 	// Now returns the time that is recorded with changes. Nil means [time.Now].
 	Now func() time.Time
 
-	Events  *Feed    // served at /v1/events; nil means an empty feed
-	Streams *Streams // if nil, the Go client must send each batch as a request
+	Events  *Feed     // served at /v1/events; nil means an empty feed
+	Audit   *AuditLog // can be nil
+	Streams *Streams  // if nil, the Go client must send each batch as a request
 
 	Version     api.Version
 	AllowInline bool // accept limits in JSON requests; the limiter must allow them, too
-
-	// RootToken is the SHA-256 of a token that may do everything.
-	RootToken *[sha256.Size]byte
-	Audit     *AuditLog // can be nil
 
 	Metrics    prometheus.Gatherer   // served at /metrics; nil means an empty page
 	Registerer prometheus.Registerer // registers the metrics of this package; can be nil

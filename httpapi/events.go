@@ -53,11 +53,11 @@ func (s *Service) events(w http.ResponseWriter, r *request) error {
 func (s *Service) sendEvents(r *request, at uint64, follow bool, send func([]byte) bool) {
 	beat := time.Tick(heartbeat)
 	for {
-		current, err := s.authorize(r.Request, r.route)
+		sender, err := s.Guard.Check(r.Request, r.route.Role, r.route.Scope)
 		if err != nil {
 			return // the token has expired or was revoked, or auth was enabled
 		}
-		b := s.Events.since(at, current)
+		b := s.Events.since(at, sender.Sees)
 		if b.missed {
 			s.metrics.droppedEvents.Add(float64(b.next - at))
 			send(streamEvent(api.EventSlow))

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -54,7 +55,7 @@ func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 	if !strings.Contains(late.body, "event: gap") || strings.Count(late.body, "event: drain") != feedSize {
 		t.Errorf("after a dropped event: got %.200s, want a gap and the whole feed", late.body)
 	}
-	if !f.since(1, &request{permissions: rootToken}).missed {
+	if !f.since(1, func(string) bool { return true }).missed {
 		t.Error("since doesn't report that event 1 was dropped")
 	}
 	wantProblem(t, node.do("GET", "/v1/events?follow=maybe", ""), api.InvalidRequest, "follow")
@@ -194,5 +195,21 @@ func TestAStreamOfEventsEndsWithItsToken(t *testing.T) {
 	feed.Add(api.Event{Type: api.EventMember, Node: "secret"})
 	if body := <-ended; strings.Contains(body, "secret") {
 		t.Errorf("the stream continued after its token was revoked: %s", body)
+	}
+}
+
+func TestAStreamOfEventsIsOneRejectedRequest(t *testing.T) {
+	feed := NewFeed()
+	node := newTestNode(t, func(c *Config) { c.Events = feed })
+	ended := make(chan string)
+	go func() { ended <- node.do("GET", "/v1/events?past", "").body }()
+	node.awaitStream()
+	for i := range 3 {
+		feed.Add(api.Event{Type: api.EventMember, Node: fmt.Sprint(i)})
+	}
+	feed.Close()
+	<-ended
+	if list := node.service.Guard.Status().Rejected; len(list) != 1 || list[0].Requests != 1 {
+		t.Errorf("got the rejections %+v, want a single request", list)
 	}
 }

@@ -66,13 +66,13 @@ type backlog struct {
 	closed bool            // no more events will follow
 }
 
-// since returns the events that r may see, starting with event number at.
-func (f *Feed) since(at uint64, r *request) backlog {
+// since returns the events from number at onward whose policy is visible.
+func (f *Feed) since(at uint64, visible func(policy string) bool) backlog {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	b := backlog{next: f.next, more: f.more, missed: at+feedSize < f.next, closed: f.closed}
 	for ; !b.missed && at < f.next; at++ {
-		if e := &f.ring[at%feedSize]; r.canSee(e.policy) {
+		if e := &f.ring[at%feedSize]; visible(e.policy) {
 			b.text = append(b.text, e.text...)
 		}
 	}

@@ -24,8 +24,8 @@ func (s *Service) wrap(route *Route, h handler) http.Handler {
 		w := &statusRecorder{ResponseWriter: rw}
 		start := time.Now()
 		raw, spans := s.startSpans(raw, route)
-		r, err := s.authorize(raw, route)
-		r.id = requestID(raw)
+		sender, err := s.Guard.Admit(raw, route.Role, route.Scope)
+		r := &request{Request: raw, Sender: sender, service: s, route: route, id: requestID(raw), endTurn: func() {}}
 		w.Header()[api.HeaderRequestID] = []string{r.id}
 		defer func() {
 			if spans != nil {
@@ -38,9 +38,6 @@ func (s *Service) wrap(route *Route, h handler) http.Handler {
 					"remote", r.RemoteAddr)
 			}
 		}()
-		if r.rejectReason != "" {
-			s.rejections.add(r)
-		}
 		if err == nil {
 			err = serve(w, r, h)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
@@ -66,7 +67,8 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	l := limiter.New(limiter.Config{Catalog: node, Shards: node, Replicas: node, AllowInline: true, Logger: logger})
 	t.Cleanup(l.Close)
 	c := Config{
-		Limiter: l, Node: node, Members: fakeMembers{node}, Snapshots: fakeSnapshots{},
+		Limiter: l, Node: node, Guard: auth.NewGuard(node, new(access.Hash("rls_root"))),
+		Members: fakeMembers{node}, Snapshots: fakeSnapshots{},
 		Now:     func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster: func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
 		Ready:   func() []describe.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },
@@ -109,6 +111,13 @@ func (node *testNode) CatalogCurrent() bool {
 	node.mu.Lock()
 	defer node.mu.Unlock()
 	return node.staleView == nil
+}
+
+func (node *testNode) FreshCatalog() (*catalogfsm.View, error) {
+	if !node.CatalogCurrent() {
+		return nil, api.NewProblem(api.NoLeader, "the catalog is stale")
+	}
+	return node.Catalog(), nil
 }
 
 func (node *testNode) AuthEnabled() bool { return node.Catalog().Auth }
@@ -194,11 +203,9 @@ limits: [{rate: 100, per: 1s}]
 
 const rootAuth = "Authorization: Bearer rls_root"
 
-// newAuthNode returns a node with a root token, so auth is on. It has the policies team/api and
-// other/api.
+// newAuthNode returns a node with auth on, and with teamPolicies.
 func newAuthNode(t testing.TB, change ...func(*Config)) *testNode {
-	hash := access.Hash("rls_root")
-	node := newTestNode(t, append(change, func(c *Config) { c.RootToken = &hash })...)
+	node := newTestNode(t, change...)
 	node.setAuth(true)
 	node.addPolicies(teamPolicies)
 	return node

@@ -85,7 +85,7 @@ func (q *queryParser) flag(name string, fallback bool) bool {
 func (q *queryParser) policy(r *request) string {
 	name := q.text("policy")
 	if name != "" && q.err == nil {
-		q.err = r.checkPolicy(name)
+		q.err = r.CheckPolicy(name)
 	}
 	return name
 }

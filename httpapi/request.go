@@ -2,21 +2,19 @@ package httpapi
 
 import (
 	"log/slog"
-	"net"
 	"net/http"
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/access"
-	"github.com/rlstore/rlstore/internal/clientip"
+	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/tracing"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// request is an HTTP request with its sender, their permissions, and the resources that it holds.
+// request is an HTTP request with its sender and the resources that it holds.
 type request struct {
-	*http.Request // nil for a Redis client
+	*http.Request
+	auth.Sender
 
 	service   *Service
 	route     *Route
@@ -24,44 +22,25 @@ type request struct {
 	noForward bool   // fail instead of forwarding to a leader
 	change    change // for the audit log; empty if the request changes nothing
 
-	address      string            // the sender's IP address
-	network      string            // see [clientip.Key]
-	token        *api.Token        // nil if there is no valid token
-	permissions  *api.Token        // token, or rootToken if auth is off
-	credential   catalogfsm.Caller // the token for the catalog's log, valid or not
-	rejectReason string            // why auth rejects the request, or would if it were on
-
 	reservedBytes int    // of service.inFlight
 	endTurn       func() // does nothing before awaitTurn
 }
 
-func (s *Service) newRequest(route *Route, remoteAddr string) *request {
-	address := stripPort(remoteAddr)
-	return &request{
-		service: s, route: route, address: address, network: clientip.Key(clientip.Parse(address)),
-		permissions: rootToken, endTurn: func() {},
+// reauthorize checks the sender again, because the token may have been revoked while the body was being
+// read. Call it before a snapshot, and before any change outside the catalog. The catalog checks its own
+// changes.
+func (r *request) reauthorize() error {
+	if _, err := r.service.Node.FreshCatalog(); err != nil {
+		return err
 	}
-}
-
-// caller identifies the sender for quotas and /v1/top.
-func (r *request) caller() api.Caller {
-	if r.token != nil {
-		return api.Caller{Token: r.token.Name}
-	}
-	return api.Caller{Address: r.network}
-}
-
-func stripPort(address string) string {
-	if host, _, err := net.SplitHostPort(address); err == nil {
-		return host
-	}
-	return address
+	_, err := r.service.Guard.Check(r.Request, r.route.Role, r.route.Scope)
+	return err
 }
 
 // reserve charges n more bytes to the caller's memory quota, or fails if it is used up.
 func (r *request) reserve(n int) error {
-	if !r.service.inFlight.Take(wire.CallerID(r.caller()), n) {
-		r.service.Limiter.CountRejected(r.caller())
+	if !r.service.inFlight.Take(wire.CallerID(r.Caller()), n) {
+		r.service.Limiter.CountRejected(r.Caller())
 		return api.NewProblem(api.TooManyRequests,
 			"your requests have used up your share of this node's memory; wait for some responses, or use another node")
 	}
@@ -71,9 +50,9 @@ func (r *request) reserve(n int) error {
 
 // awaitTurn waits until the caller may run another batch.
 func (r *request) awaitTurn() error {
-	end, err := r.service.turns.Begin(r.Context(), wire.CallerID(r.caller()), r.reservedBytes)
+	end, err := r.service.turns.Begin(r.Context(), wire.CallerID(r.Caller()), r.reservedBytes)
 	if err != nil {
-		r.service.Limiter.CountRejected(r.caller())
+		r.service.Limiter.CountRejected(r.Caller())
 		return err
 	}
 	r.endTurn = sync.OnceFunc(end)
@@ -83,32 +62,14 @@ func (r *request) awaitTurn() error {
 // release frees the request's turn and memory.
 func (r *request) release() {
 	r.endTurn()
-	r.service.inFlight.Return(wire.CallerID(r.caller()), r.reservedBytes)
-}
-
-// canSee reports whether the caller may see a policy.
-func (r *request) canSee(policy string) bool { return access.Sees(r.permissions, policy) }
-
-// canSeeAll reports whether the caller may see all policies.
-func (r *request) canSeeAll() bool { return len(r.permissions.Namespaces) == 0 }
-
-// checkPolicy returns a problem if the caller must not use a policy.
-func (r *request) checkPolicy(name string) error {
-	if r.token != nil && r.rejectReason == "" && !access.Sees(r.token, name) {
-		r.rejectReason = "outside its namespaces"
-		r.service.rejections.add(r)
-	}
-	if denied := access.CheckPolicy(r.permissions, name); denied != nil {
-		return denied
-	}
-	return nil
+	r.service.inFlight.Return(wire.CallerID(r.Caller()), r.reservedBytes)
 }
 
 // restrict marks the forbidden operations of a batch, so that only those fail.
 func (r *request) restrict(b *wire.Batch) {
-	b.NoReset = !access.Has(r.permissions, api.RoleWrite)
+	b.NoReset = !r.Has(api.RoleWrite)
 	for i := range b.Policies {
-		if err := r.checkPolicy(b.Policies[i].Name); err != nil {
+		if err := r.CheckPolicy(b.Policies[i].Name); err != nil {
 			b.Policies[i].Denied = api.AsProblem(err)
 		}
 	}

@@ -33,8 +33,6 @@ func (s *Service) addRoutes() {
 		if h == nil {
 			panic("httpapi: no handler for the route " + r.Name)
 		}
-		s.noToken[r.Role] = api.NewProblem(api.Unauthorized,
-			"this needs a token with the %s role; send it as \"Authorization: Bearer rls_…\"", r.Role)
 		wrapped := s.wrap(&r, h)
 		s.router.Handle(r.Path, wrapped).Methods(methods...).Name(r.Name)
 		if !strings.Contains(r.Path, "{") {

@@ -8,7 +8,7 @@ import (
 )
 
 func (s *Service) getSettings(w http.ResponseWriter, _ *request) error {
-	view, err := s.currentCatalog()
+	view, err := s.Node.FreshCatalog()
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (s *Service) putSettings(w http.ResponseWriter, r *request) error {
 }
 
 func (s *Service) getEnforcement(w http.ResponseWriter, _ *request) error {
-	view, err := s.currentCatalog()
+	view, err := s.Node.FreshCatalog()
 	if err != nil {
 		return err
 	}

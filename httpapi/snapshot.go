@@ -25,7 +25,7 @@ type Snapshots interface {
 const stallTimeout = time.Minute
 
 func (s *Service) saveSnapshot(w http.ResponseWriter, r *request) error {
-	if err := s.reauthorize(r); err != nil {
+	if err := r.reauthorize(); err != nil {
 		return err
 	}
 	w.Header()["Cache-Control"] = noStore
@@ -67,7 +67,7 @@ func (s *Service) restoreSnapshot(w http.ResponseWriter, r *request) error {
 	}
 	rc := http.NewResponseController(w)
 	rc.SetWriteDeadline(time.Time{})
-	by, finish := &r.credential, catalogfsm.FinishRestore{Replace: force, Note: note}
+	by, finish := &r.Credential, catalogfsm.FinishRestore{Replace: force, Note: note}
 	restored, err := s.Snapshots.RestoreSnapshot(r.Context(), stallReader{r.Body, rc}, by, finish)
 	if err != nil {
 		return err

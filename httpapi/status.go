@@ -12,7 +12,6 @@ import (
 
 	"github.com/rlstore/rlstore"
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/access"
 )
 
 const mediaText = "text/plain; charset=utf-8"
@@ -49,7 +48,7 @@ func (s *Service) readyz(w http.ResponseWriter, r *request) error {
 
 func (s *Service) serveMetrics(w http.ResponseWriter, r *request) error {
 	metrics := s.Metrics
-	if !r.canSeeAll() {
+	if !r.SeesAll() {
 		metrics = prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return r.visibleMetrics(s.Metrics) })
 	}
 	promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}).ServeHTTP(w, r.Request)
@@ -61,7 +60,7 @@ func (r *request) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, 
 	families, err := all.Gather()
 	for _, f := range families {
 		f.Metric = slices.DeleteFunc(f.Metric, func(m *dto.Metric) bool {
-			return !slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName() == "policy" && r.canSee(l.GetValue()) })
+			return !slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool { return l.GetName() == "policy" && r.Sees(l.GetValue()) })
 		})
 	}
 	return slices.DeleteFunc(families, func(f *dto.MetricFamily) bool { return len(f.Metric) == 0 }), err
@@ -80,7 +79,7 @@ func (s *Service) cluster(w http.ResponseWriter, r *request) error {
 	if cluster.Shards == nil {
 		cluster.Shards = []api.ShardStatus{}
 	}
-	if !r.canSeeAll() || !access.Has(r.permissions, api.RoleRead) {
+	if !r.SeesAll() || !r.Has(api.RoleRead) {
 		cluster = routingInfo(&cluster)
 	}
 	return respondOK(w, cluster)

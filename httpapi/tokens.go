@@ -13,7 +13,7 @@ import (
 )
 
 func (s *Service) listTokens(w http.ResponseWriter, _ *request) error {
-	view, err := s.currentCatalog()
+	view, err := s.Node.FreshCatalog()
 	if err != nil {
 		return err
 	}
@@ -68,9 +68,7 @@ func (s *Service) revokeToken(w http.ResponseWriter, r *request) error {
 }
 
 func (s *Service) getAuth(w http.ResponseWriter, _ *request) error {
-	return respondOK(w, api.Auth{
-		Enabled: s.Node.AuthEnabled(), RootToken: s.RootToken != nil, Rejected: s.rejections.recent(),
-	})
+	return respondOK(w, s.Guard.Status())
 }
 
 func (s *Service) putAuth(w http.ResponseWriter, r *request) error {
@@ -81,11 +79,11 @@ func (s *Service) putAuth(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	// Require an admin token even while auth is off, so that nobody locks themselves out.
-	if r.token == nil {
+	if r.Token == nil {
 		return api.NewProblem(api.Unauthorized,
 			"this needs a valid token with the admin role; create one with \"rlstore token create NAME --role admin\", and send it")
 	}
-	if denied := access.CheckRole(r.token, r.route.Role, r.route.Scope); denied != nil {
+	if denied := access.CheckRole(r.Token, r.route.Role, r.route.Scope); denied != nil {
 		return denied
 	}
 	if req.Enabled == nil {

@@ -81,7 +81,7 @@ func (n *Node) ChangeCatalog(ctx context.Context, c catalogfsm.Command, noForwar
 		return catalogfsm.Result{}, err
 	}
 	if n.RemovalStarted() {
-		return catalogfsm.Result{}, api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
+		return catalogfsm.Result{}, errRemoved
 	}
 	if c.SetAuth != nil && !c.SetAuth.Enabled {
 		if err := n.checkNoRootToken(); err != nil {
@@ -194,4 +194,18 @@ func (c *catalogGroup) age() time.Duration {
 		return time.Since(*at)
 	}
 	return replica.Never
+}
+
+var errRemoved = api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
+
+// FreshCatalog returns this node's copy of the catalog, or a problem if it may be out of date.
+func (n *Node) FreshCatalog() (*catalogfsm.View, error) {
+	switch {
+	case n.RemovalStarted():
+		return nil, errRemoved
+	case !n.CatalogCurrent():
+		return nil, api.NewProblem(api.NoLeader,
+			"this node does not have all the policies and tokens yet, because it is starting or has lost contact with the catalog's leader")
+	}
+	return n.Catalog(), nil
 }

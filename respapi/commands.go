@@ -61,7 +61,7 @@ func (c *conn) run(words []string) any {
 		if err := c.authorize(); err != nil {
 			return err
 		}
-		if cmd.needs == unscopedToken && len(c.token.Namespaces) > 0 {
+		if cmd.needs == unscopedToken && !c.sender.SeesAll() {
 			return api.NewProblem(api.Forbidden, "a token with namespaces can only use RL.TAKE")
 		}
 	}
@@ -69,11 +69,13 @@ func (c *conn) run(words []string) any {
 }
 
 // authorize checks the token once per batch, because it may expire or be revoked.
-func (c *conn) authorize() (err error) {
-	if c.token == nil {
-		if c.token, c.caller, err = c.Authorize(c.secret, c.addr, api.RoleTake); err != nil {
-			c.token = nil
-		}
+func (c *conn) authorize() error {
+	if c.sender != nil {
+		return nil
+	}
+	sender, err := c.Guard.AdmitToken(c.secret, c.addr, api.RoleTake)
+	if err == nil {
+		c.sender = &sender
 	}
 	return err
 }

@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -24,8 +24,7 @@ type conn struct {
 	out     []byte // encoded replies that have not been sent yet
 
 	// The current batch.
-	token    *api.Token // nil until authorize has checked the secret
-	caller   api.Caller
+	sender   *auth.Sender // nil until authorize has checked the secret
 	deadline time.Time
 	calls    []wire.Call
 	replies  []any // in command order, with one pendingReply per call
@@ -59,7 +58,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	n, err := c.socket.Read(p)
-	c.token, c.deadline = nil, time.Now().Add(decideTimeout)
+	c.sender, c.deadline = nil, time.Now().Add(decideTimeout)
 	return n, err
 }
 
@@ -108,5 +107,5 @@ func (c *conn) finishBatch() {
 func (c *conn) decide(calls ...wire.Call) []wire.Answer {
 	ctx, cancel := context.WithDeadline(context.Background(), c.deadline)
 	defer cancel()
-	return c.Decide(ctx, c.caller, calls)
+	return c.Decide(ctx, c.sender.Caller(), calls)
 }

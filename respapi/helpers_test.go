@@ -13,6 +13,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/respapi"
@@ -23,12 +25,12 @@ func startServer(t *testing.T) (*rltest.Store, string) {
 	store := rltest.New(t, "{name: api, limits: [{rate: 10, per: 1s}]}")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
+	authOff, err := memnode.New(memnode.Config{Shards: 1, Now: time.Now})
+	testutil.Must(t, err)
 	c := store.Client()
 	go (&respapi.Server{
 		Listener: l,
-		Authorize: func(string, string, api.Role) (*api.Token, api.Caller, error) {
-			return &api.Token{Role: api.RoleAdmin}, api.Caller{}, nil
-		},
+		Guard:    auth.NewGuard(authOff, nil),
 		Decide: func(_ context.Context, _ api.Caller, calls []wire.Call) []wire.Answer {
 			return c.Decide(t.Context(), calls)
 		},

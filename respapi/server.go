@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -22,8 +23,7 @@ const (
 // Server is the Redis port of a node.
 type Server struct {
 	Listener net.Listener
-	// Authorize returns what a caller may do, or a problem if it lacks the role.
-	Authorize func(secret, remoteAddr string, role api.Role) (*api.Token, api.Caller, error)
+	Guard    *auth.Guard
 	// Decide is [wire.Store.Decide] on behalf of a caller.
 	Decide func(context.Context, api.Caller, []wire.Call) []wire.Answer
 }

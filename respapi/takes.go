@@ -4,14 +4,13 @@ import (
 	"math"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // take handles RL.TAKE policy key [cost [request_id]].
 func (c *conn) take(args []string) any {
-	if problem := access.CheckPolicy(c.token, args[0]); problem != nil {
-		return problem
+	if err := c.sender.CheckPolicy(args[0]); err != nil {
+		return err
 	}
 	var p argParser
 	call := wire.Call{Policy: args[0], Op: wire.Op{Kind: wire.Take, Key: args[1], Cost: 1}}
@@ -55,7 +54,7 @@ func (c *conn) throttle(args []string) any {
 
 // del resets buckets, and returns how many were not full.
 func (c *conn) del(keys []string) any {
-	if _, _, err := c.Authorize(c.secret, c.addr, api.RoleWrite); err != nil {
+	if _, err := c.Guard.AdmitToken(c.secret, c.addr, api.RoleWrite); err != nil {
 		return err
 	}
 	var calls []wire.Call

@@ -31,6 +31,7 @@ import (
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/memnode"
@@ -87,6 +88,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 	s.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, Replicas: n, AllowInline: true, Clock: s.clock})
 	s.handler = httpapi.New(httpapi.Config{
 		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Snapshots: unsupported{}, Cluster: n.Cluster,
+		Guard: auth.NewGuard(n, nil),
 		Ready: func() []describe.ReadinessCheck { return nil },
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
 			return activity.MergeTop(by, count, map[string]activity.TopPart{memnode.ID: s.limiter.Top(by)})

@@ -13,19 +13,15 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/auth"
 )
 
 //go:embed static templates
 var files embed.FS
 
-// API is what the dashboard needs from httpapi.Service.
-type API interface {
-	http.Handler
-	AuthorizeRead(*http.Request) (*api.Token, error)
-}
-
 type dashboard struct {
-	api       API
+	api       http.Handler
+	guard     *auth.Guard
 	templates *template.Template
 }
 
@@ -33,9 +29,9 @@ const maxFormBytes = 16 << 10
 
 // Wrap returns a handler that serves the dashboard alongside the API. If keyLength is not 0, pages show only
 // that many characters of a key.
-func Wrap(next API, keyLength int) http.Handler {
+func Wrap(next http.Handler, guard *auth.Guard, keyLength int) http.Handler {
 	templates := template.Must(template.New("").Funcs(templateFuncs(keyLength)).ParseFS(files, "templates/*"))
-	d := &dashboard{api: next, templates: templates}
+	d := &dashboard{api: next, guard: guard, templates: templates}
 	routes := http.NewServeMux()
 	routes.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
 	routes.Handle("GET /ui/static/", http.StripPrefix("/ui", http.FileServerFS(files)))
@@ -79,7 +75,7 @@ func (d *dashboard) page(name string, load func(*visit) (any, error)) http.Handl
 		if c, err := r.Cookie(cookieName); err == nil {
 			v.secret, _ = url.QueryUnescape(c.Value)
 		}
-		err := v.authorize()
+		err := d.authorize(v)
 		if err == nil {
 			v.Data, err = load(v)
 		}

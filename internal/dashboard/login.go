@@ -25,7 +25,7 @@ func (d *dashboard) login(w http.ResponseWriter, r *http.Request) {
 		d.render(w, v)
 		return
 	}
-	if err := v.authorize(); err != nil {
+	if err := d.authorize(v); err != nil {
 		v.Problem = api.AsProblem(err)
 		d.render(w, v)
 		return

@@ -22,7 +22,7 @@ type visit struct {
 	Data    any
 	Problem *api.Problem
 
-	api    API
+	api    http.Handler
 	secret string
 }
 
@@ -32,9 +32,12 @@ func (v *visit) CanWrite() bool { return v.Token == nil || access.Has(v.Token, a
 // SeesCluster reports whether the visitor may see the state of the nodes.
 func (v *visit) SeesCluster() bool { return v.Token == nil || len(v.Token.Namespaces) == 0 }
 
-// authorize sets Token, or returns why the visitor can't use the dashboard.
-func (v *visit) authorize() (err error) {
-	v.Token, err = v.api.AuthorizeRead(v.apiRequest())
+// authorize sets v.Token, or returns why the visitor can't use the dashboard.
+func (d *dashboard) authorize(v *visit) error {
+	sender, err := d.guard.Check(v.apiRequest(), api.RoleRead, access.Namespaced)
+	if d.guard.Enabled() {
+		v.Token = sender.Token
+	}
 	return err
 }
 

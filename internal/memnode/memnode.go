@@ -155,11 +155,11 @@ func (n *Node) ChangeCatalog(_ context.Context, cmd catalogfsm.Command, _ bool) 
 // CatalogTime returns the cluster time of all groups. It starts at one hour, because 0 means "never".
 func (n *Node) CatalogTime() uint64 { return uint64(time.Hour + n.now().Sub(n.start)) }
 
-func (n *Node) Catalog() *catalogfsm.View              { return n.catalog.View() }
-func (n *Node) CatalogCurrent() bool                   { return true }
-func (n *Node) AuthEnabled() bool                      { return n.Catalog().Auth }
-func (n *Node) Removed() bool                          { return false }
-func (n *Node) RemovalStarted() bool                   { return false }
-func (n *Node) Policy(name string) (*policy.Set, bool) { return n.Catalog().Policy(name) }
-func (n *Node) Route(slot uint16) uint32               { return n.Catalog().Route(slot) }
-func (n *Node) SlotMapVersion() uint64                 { return n.Catalog().SlotMapVersion() }
+func (n *Node) Catalog() *catalogfsm.View               { return n.catalog.View() }
+func (n *Node) CatalogCurrent() bool                    { return true }
+func (n *Node) AuthEnabled() bool                       { return n.Catalog().Auth }
+func (n *Node) Removed() bool                           { return false }
+func (n *Node) FreshCatalog() (*catalogfsm.View, error) { return n.Catalog(), nil }
+func (n *Node) Policy(name string) (*policy.Set, bool)  { return n.Catalog().Policy(name) }
+func (n *Node) Route(slot uint16) uint32                { return n.Catalog().Route(slot) }
+func (n *Node) SlotMapVersion() uint64                  { return n.Catalog().SlotMapVersion() }

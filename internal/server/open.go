@@ -20,6 +20,7 @@ import (
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/dashboard"
 	"github.com/rlstore/rlstore/internal/limiter"
@@ -205,11 +206,12 @@ func (b *builder) addLimiter() {
 func (b *builder) addAPI() {
 	b.registry.MustRegister(b.node.Metrics(), b.node.GroupMetrics(), buildInfo(),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	guard := auth.NewGuard(b.node, b.rootToken)
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Snapshots: b.node,
 		Cluster: b.node.Cluster, Ready: b.node.Ready, Events: b.feed, Streams: b.streams, Version: Version(),
 		Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
-		RootToken: b.rootToken, Audit: b.audit, AllowInline: b.cfg.AllowInlineLimits,
+		Guard: guard, Audit: b.audit, AllowInline: b.cfg.AllowInlineLimits,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
 	})
 	limit := quota.LimitConns(b.registry)
@@ -220,9 +222,9 @@ func (b *builder) addAPI() {
 		return limit(l)
 	}
 	b.listener = forClients(b.httpListener)
-	b.http = httpapi.NewServer(dashboard.Wrap(handler, b.cfg.UIKeyLength), b.log)
+	b.http = httpapi.NewServer(dashboard.Wrap(handler, guard, b.cfg.UIKeyLength), b.log)
 	if b.redisListener != nil {
-		b.redis = &respapi.Server{Listener: forClients(b.redisListener), Authorize: handler.AuthorizeToken, Decide: b.limiter.DecideFor}
+		b.redis = &respapi.Server{Listener: forClients(b.redisListener), Guard: guard, Decide: b.limiter.DecideFor}
 	}
 }
 

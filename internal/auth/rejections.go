@@ -1,4 +1,4 @@
-package httpapi
+package auth
 
 import (
 	"slices"
@@ -17,7 +17,6 @@ const (
 
 // rejections counts the requests that auth rejects, or would reject if it were on.
 type rejections struct {
-	now  func() time.Time
 	mu   sync.Mutex                                         // guards list
 	list *simplelru.LRU[api.RejectedCaller, rejectionCount] // the keys' Requests and LastAt are empty
 }
@@ -27,21 +26,24 @@ type rejectionCount struct {
 	last     time.Time
 }
 
-func newRejections(now func() time.Time) *rejections {
+func newRejections() *rejections {
 	list, _ := simplelru.NewLRU[api.RejectedCaller, rejectionCount](maxRejections, nil) // fails only for a size of 0
-	return &rejections{now: now, list: list}
+	return &rejections{list: list}
 }
 
-// add counts a rejected request.
-func (r *rejections) add(req *request) {
-	key := api.RejectedCaller{Address: req.address, Reason: req.rejectReason, Needs: req.route.Role}
-	if req.token != nil {
-		key.Token = req.token.Name
+// add counts a request, if it has a reason for rejection.
+func (r *rejections) add(s *Sender) {
+	if s.rejectReason == "" {
+		return
+	}
+	key := api.RejectedCaller{Address: s.Address, Reason: s.rejectReason, Needs: s.role}
+	if s.Token != nil {
+		key.Token = s.Token.Name
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old, _ := r.list.Peek(key)
-	r.list.Add(key, rejectionCount{old.requests + 1, r.now()})
+	r.list.Add(key, rejectionCount{old.requests + 1, time.Now()})
 }
 
 // recent returns the rejections of the last hour, the newest first.
@@ -50,7 +52,7 @@ func (r *rejections) recent() []api.RejectedCaller {
 	defer r.mu.Unlock()
 	list := []api.RejectedCaller{}
 	for _, c := range slices.Backward(r.list.Keys()) {
-		if n, _ := r.list.Peek(c); r.now().Sub(n.last) < rejectionRetention {
+		if n, _ := r.list.Peek(c); time.Since(n.last) < rejectionRetention {
 			c.Requests, c.LastAt = n.requests, n.last.UTC().Format(time.RFC3339)
 			list = append(list, c)
 		}

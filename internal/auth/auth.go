@@ -1,0 +1,118 @@
+// Package auth finds out who has sent a request, and whether to admit it. The HTTP API, the dashboard and the
+// Redis port share one [Guard]. Package access has the rules for roles and namespaces.
+//
+// While auth is off, every sender may do everything. Tokens are still checked, so that [Guard.Status] can show
+// who would be locked out.
+package auth
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/access"
+)
+
+// Node holds a copy of the catalog, which has the tokens.
+type Node interface {
+	// Catalog returns the copy, which may be out of date.
+	Catalog() *catalogfsm.View
+	// FreshCatalog returns the copy if it is up to date, and otherwise a problem. Its code is [api.Draining] if
+	// the node was removed from the cluster, so that the copy will never catch up.
+	FreshCatalog() (*catalogfsm.View, error)
+	// CatalogTime returns the catalog's cluster time. It can lag slightly, but is never ahead.
+	CatalogTime() uint64
+	// AuthEnabled reports whether requests need a token.
+	AuthEnabled() bool
+}
+
+// Guard checks the senders of requests. It is safe for concurrent use.
+type Guard struct {
+	node       Node
+	rootHash   *[sha256.Size]byte
+	rejections *rejections
+}
+
+// NewGuard returns a guard for a node. rootHash is the SHA-256 of a token that may do everything, or nil.
+func NewGuard(node Node, rootHash *[sha256.Size]byte) *Guard {
+	return &Guard{node: node, rootHash: rootHash, rejections: newRejections()}
+}
+
+// Enabled reports whether auth is on.
+func (g *Guard) Enabled() bool { return g.node.AuthEnabled() }
+
+// Status returns the response to GET /v1/auth.
+func (g *Guard) Status() api.Auth {
+	return api.Auth{Enabled: g.Enabled(), RootToken: g.rootHash != nil, Rejected: g.rejections.recent()}
+}
+
+// AdmitToken is like [Guard.Admit], for protocols other than HTTP. secret is "" if there is no token.
+func (g *Guard) AdmitToken(secret, remoteAddr string, role api.Role) (Sender, error) {
+	if role != api.RoleTake { // a stale catalog may still contain a revoked token
+		if _, err := g.node.FreshCatalog(); err != nil {
+			return Sender{}, err
+		}
+	}
+	s := g.newSender(remoteAddr, role, access.Namespaced)
+	err := g.checkToken(&s, secret)
+	g.rejections.add(&s)
+	return s, err
+}
+
+// checkToken fills in s from its secret. While auth is off, it never fails.
+func (g *Guard) checkToken(s *Sender, secret string) (denied error) {
+	s.rejectReason = "no token"
+	if secret != "" {
+		s.rejectReason, denied = g.identify(s, secret)
+	}
+	if !g.Enabled() {
+		return nil
+	}
+	s.permissions = s.Token
+	if secret == "" {
+		return api.NewProblem(api.Unauthorized,
+			"this needs a token with the %s role; send it as \"Authorization: Bearer rls_…\"", s.role)
+	}
+	return denied
+}
+
+// rootToken describes the token in --root-token-file. No other token can have this name.
+var rootToken = &api.Token{Name: "root token", Role: api.RoleAdmin}
+
+var errInvalidToken = api.NewProblem(api.Unauthorized,
+	"the token is not valid; it may have expired or been revoked, or belong to another cluster")
+
+// identify sets s.Token and s.Credential. If the token is invalid or insufficient, it returns a short reason for
+// [Guard.Status], and the error to send if auth is on.
+func (g *Guard) identify(s *Sender, secret string) (rejectReason string, denied error) {
+	hash := access.Hash(secret)
+	if g.rootHash != nil && subtle.ConstantTimeCompare(hash[:], g.rootHash[:]) == 1 {
+		s.Token, s.Credential.Root = rootToken, true
+		return "", nil
+	}
+	s.Credential.Token = hash[:]
+	t := g.node.Catalog().Token(hash)
+	if t == nil {
+		view, err := g.node.FreshCatalog()
+		if err != nil { // the token may be new
+			return "", err
+		}
+		t = view.Token(hash)
+	}
+	switch {
+	case t == nil:
+		return "unknown token", errInvalidToken
+	case t.Expired(g.node.CatalogTime()):
+		return "expired token", errInvalidToken
+	}
+	s.Token = &t.Token
+	if p := access.CheckRole(s.Token, s.role, s.scope); p != nil {
+		rejectReason = "role " + string(t.Role)
+		if len(t.Namespaces) > 0 {
+			rejectReason += ", with namespaces"
+		}
+		return rejectReason, p
+	}
+	return "", nil
+}

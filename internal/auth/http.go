@@ -1,0 +1,69 @@
+package auth
+
+import (
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/access"
+)
+
+// Admit returns the sender of a request, and a problem if they must not make it. It counts the request for
+// [Guard.Status] if auth rejects it, or would if it were on.
+func (g *Guard) Admit(r *http.Request, role api.Role, scope access.Scope) (Sender, error) {
+	s, err := g.Check(r, role, scope)
+	g.rejections.add(&s)
+	return s, err
+}
+
+// crossOrigin rejects cross-site request forgery.
+var crossOrigin http.CrossOriginProtection
+
+// Check is like [Guard.Admit], but counts nothing. Use it to check a request again.
+func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Sender, error) {
+	s := g.newSender(r.RemoteAddr, role, scope)
+	if crossOrigin.Check(r) != nil {
+		return s, api.NewProblem(api.Forbidden,
+			"a web page on another site sent this request; only pages on the same site can change anything")
+	}
+	if role == api.RoleNone {
+		return s, nil
+	}
+	if err := g.checkToken(&s, bearerToken(r)); err != nil {
+		return s, err
+	}
+	if s.Token == nil && !trustedHost(r) {
+		return s, api.NewProblem(api.Forbidden, "without a valid token, requests from a web page or to a loopback address "+
+			"need an IP address or localhost as their host, not %.100q; this protects the node from web pages in your browser", r.Host)
+	}
+	return s, nil
+}
+
+// bearerToken returns the secret in a request's Authorization header, or "" if there is no such header.
+func bearerToken(r *http.Request) string {
+	h := r.Header["Authorization"]
+	if h == nil {
+		return ""
+	}
+	scheme, secret, _ := strings.Cut(h[0], " ")
+	if len(h) > 1 || !strings.EqualFold(scheme, "Bearer") || secret == "" {
+		return "not a token" // real ones have no spaces
+	}
+	return secret
+}
+
+// trustedHost guards against DNS rebinding, in which a web page points its own host name at this machine so
+// that the browser treats the node as the page's site. Requests to a loopback address must therefore use an
+// IP address or localhost as their Host. So must requests with an Origin, which browsers add to every write.
+// That protects nodes in containers, which don't listen on loopback.
+func trustedHost(r *http.Request) bool {
+	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	if r.Header["Origin"] == nil && (local == nil || !local.IP.IsLoopback()) {
+		return true
+	}
+	name := stripPort(r.Host)
+	_, err := netip.ParseAddr(strings.Trim(name, "[]"))
+	return err == nil || strings.EqualFold(name, "localhost")
+}

@@ -1,0 +1,72 @@
+package auth
+
+import (
+	"net"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/clientip"
+)
+
+// Sender is who has sent a request. Ask what they may do only if the guard has admitted them.
+type Sender struct {
+	Address    string            // IP address
+	Token      *api.Token        // nil if there is no valid token
+	Credential catalogfsm.Caller // the token for the catalog's log, valid or not
+
+	network     string     // see [clientip.Key]
+	permissions *api.Token // Token, or rootToken while auth is off
+
+	role         api.Role // that the request needs
+	scope        access.Scope
+	rejectReason string // why auth rejects the request, or would if it were on
+	rejections   *rejections
+}
+
+func (g *Guard) newSender(remoteAddr string, role api.Role, scope access.Scope) Sender {
+	address := stripPort(remoteAddr)
+	return Sender{
+		Address: address, network: clientip.Key(clientip.Parse(address)), permissions: rootToken,
+		role: role, scope: scope, rejections: g.rejections,
+	}
+}
+
+func stripPort(address string) string {
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		return host
+	}
+	return address
+}
+
+// Caller identifies the sender for quotas and /v1/top.
+func (s *Sender) Caller() api.Caller {
+	if s.Token != nil {
+		return api.Caller{Token: s.Token.Name}
+	}
+	return api.Caller{Address: s.network}
+}
+
+// Has reports whether the sender has a role, or one that includes it.
+func (s *Sender) Has(role api.Role) bool { return access.Has(s.permissions, role) }
+
+// Namespaces returns the namespaces that the sender is limited to, if any.
+func (s *Sender) Namespaces() []string { return s.permissions.Namespaces }
+
+// SeesAll reports whether the sender may see all policies, and the state of the cluster.
+func (s *Sender) SeesAll() bool { return len(s.permissions.Namespaces) == 0 }
+
+// Sees reports whether the sender may see a policy.
+func (s *Sender) Sees(policy string) bool { return access.Sees(s.permissions, policy) }
+
+// CheckPolicy returns a problem if the sender must not use a policy. Like [Guard.Admit], it counts the request.
+func (s *Sender) CheckPolicy(name string) error {
+	if s.Token != nil && s.rejectReason == "" && !access.Sees(s.Token, name) {
+		s.rejectReason = "outside its namespaces"
+		s.rejections.add(s)
+	}
+	if denied := access.CheckPolicy(s.permissions, name); denied != nil {
+		return denied
+	}
+	return nil
+}
