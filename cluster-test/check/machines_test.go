@@ -313,7 +313,7 @@ func rebuild(t testing.TB, entry []byte, f func(g *logGroup)) []byte {
 				RequestID: op.requestID, MaxWaitMS: op.maxWait, Overdraw: op.overdraw, Instance: op.instance,
 			}
 			if op.makesHold() || op.actsOnHold() {
-				o.Hold = &wire.Hold{ID: op.hold, TTLMS: op.ttl, Need: op.need, CancelOnExpiry: op.rule == 1}
+				o.Hold = &wire.Hold{ID: op.hold, TTLMS: op.ttl, Need: op.need, CancelOnExpiry: op.rule == 1, NoPermit: !op.slots}
 			}
 			b.Add(o)
 			if op.actsOnHold() {

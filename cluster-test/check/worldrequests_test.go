@@ -203,6 +203,7 @@ func (w *world) newHold(op *Op) *wire.Hold {
 	w.last++
 	serial := [14]byte{byte(w.last), byte(w.last >> 8), byte(w.last >> 16), 1}
 	h := &wire.Hold{ID: wire.NewHoldID(op.Key, serial), TTLMS: 1 + w.rnd.Int64N(3000), Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}
+	h.NoPermit = true
 	if op.Kind == Lease {
 		op.Hold = h.ID[:]
 		return h
