@@ -8,10 +8,10 @@ import (
 
 // AnyMachine is what [Machine] and the catalog have in common.
 type AnyMachine struct {
-	Apply   func(index uint64, entry []byte) (result any, err error)
-	Last    func() (stamp, index uint64) // of the last applied entry
-	Capture func() snapshot.State
-	Restore func(io.Reader) error
+	Apply        func(index uint64, entry []byte) (result any, err error)
+	Last         func() (stamp, index uint64) // of the last applied entry
+	Capture      func() snapshot.State
+	LoadSnapshot func(io.Reader) error
 }
 
 // Adapt returns m as an [AnyMachine]. An interface won't do, because the machines return different types.
@@ -19,12 +19,12 @@ func Adapt[R any, S snapshot.State](m interface {
 	Apply(index uint64, entry []byte) (R, error)
 	Last() (stamp, index uint64)
 	Capture() S
-	Restore(io.Reader) error
+	LoadSnapshot(io.Reader) error
 }) AnyMachine {
 	return AnyMachine{
-		Apply:   func(i uint64, e []byte) (any, error) { return m.Apply(i, e) },
-		Last:    m.Last,
-		Capture: func() snapshot.State { return m.Capture() },
-		Restore: m.Restore,
+		Apply:        func(i uint64, e []byte) (any, error) { return m.Apply(i, e) },
+		Last:         m.Last,
+		Capture:      func() snapshot.State { return m.Capture() },
+		LoadSnapshot: m.LoadSnapshot,
 	}
 }

@@ -239,7 +239,7 @@ func benchmarkSnapshot(b *testing.B, keys int) {
 		file := takeSnapshot(b, w.m)
 		b.ResetTimer()
 		for range b.N {
-			if err := New(testShard).Restore(bytes.NewReader(file)); err != nil {
+			if err := New(testShard).LoadSnapshot(bytes.NewReader(file)); err != nil {
 				b.Fatal(err)
 			}
 		}

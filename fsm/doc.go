@@ -3,7 +3,7 @@
 //
 // The machine is deterministic: its state and its answers depend only on the entries that it
 // has applied. It uses no clock, no floats, no random numbers and no goroutines, and the
-// order of Go maps has no effect. It makes no difference whether a replica was restored from
+// order of Go maps has no effect. It makes no difference whether a replica has loaded
 // a snapshot.
 //
 // The caller must:
@@ -18,7 +18,7 @@
 //     rejects all later entries, and refuses to write a snapshot.
 //  4. For a snapshot, call [Machine.Capture], [Capture.WriteTo] and always [Capture.Release], from
 //     any goroutine. Apply may run at the same time: it copies the pages that it changes.
-//  5. To restore a snapshot, call [Machine.Restore]. It replaces the whole state, or nothing
+//  5. To load a snapshot, call [Machine.LoadSnapshot]. It replaces the whole state, or nothing
 //     if it fails.
 //  6. [Machine.StalePeek] and [Machine.Stats] may be called from any goroutine.
 //  7. Propose a tick periodically while the shard is idle and Stats still shows buckets, request

@@ -60,7 +60,7 @@ func replayLog(t *testing.T, path string) {
 			if !bytes.Equal(takeSnapshot(t, r.m), recorded) {
 				t.Fatalf("the snapshot after entry %d has changed", r.index)
 			}
-			if err := r.m.Restore(bytes.NewReader(recorded)); err != nil {
+			if err := r.m.LoadSnapshot(bytes.NewReader(recorded)); err != nil {
 				t.Fatal(err)
 			}
 		}

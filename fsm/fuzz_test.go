@@ -31,7 +31,7 @@ func FuzzEntry(f *testing.F) {
 		}
 		in.Reset(bytes.NewReader(takeSnapshot(t, one)))
 		two = New(testShard)
-		if err := two.Restore(in); err != nil {
+		if err := two.LoadSnapshot(in); err != nil {
 			t.Fatalf("the machine can't restore its own snapshot: %v", err)
 		}
 		header.Seal(e, later)

@@ -77,7 +77,7 @@ func (r *rig) applyOp(stamp uint64, s *policy.Set, op wire.Op) wire.Result {
 func (r *rig) restart() {
 	r.t.Helper()
 	file := takeSnapshot(r.t, r.m)
-	r.m = restoreSnapshot(r.t, r.m.shard, file)
+	r.m = loadSnapshot(r.t, r.m.shard, file)
 	if !bytes.Equal(takeSnapshot(r.t, r.m), file) {
 		r.t.Fatal("the restored machine's snapshot differs from the original")
 	}
@@ -86,13 +86,13 @@ func (r *rig) restart() {
 // cloneMachine copies a machine by way of a snapshot.
 func cloneMachine(t testing.TB, m *Machine) *Machine {
 	t.Helper()
-	return restoreSnapshot(t, m.shard, takeSnapshot(t, m))
+	return loadSnapshot(t, m.shard, takeSnapshot(t, m))
 }
 
-func restoreSnapshot(t testing.TB, shard uint32, file []byte) *Machine {
+func loadSnapshot(t testing.TB, shard uint32, file []byte) *Machine {
 	t.Helper()
 	m := New(shard)
-	if err := m.Restore(bytes.NewReader(file)); err != nil {
+	if err := m.LoadSnapshot(bytes.NewReader(file)); err != nil {
 		t.Fatal(err)
 	}
 	return m

@@ -13,11 +13,11 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// Restore replaces the state with a snapshot. If it fails, the state is unchanged.
+// LoadSnapshot replaces the state with a snapshot. If it fails, the state is unchanged.
 //
-// Checksums catch accidental damage, but a backup can be forged. So Restore also rejects buckets and holds
+// Checksums catch accidental damage, but a backup can be forged. So LoadSnapshot also rejects buckets and holds
 // that the table can't store.
-func (m *Machine) Restore(r io.Reader) error {
+func (m *Machine) LoadSnapshot(r io.Reader) error {
 	in, err := snapshot.NewReader(r)
 	if err != nil {
 		return err

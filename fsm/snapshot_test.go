@@ -25,21 +25,21 @@ func TestADamagedSnapshotChangesNothing(t *testing.T) {
 	for i := 0; i < len(file); i += 1 + len(file)/5 {
 		bad := bytes.Clone(file)
 		bad[i] ^= 0x10
-		if err := m.Restore(bytes.NewReader(bad)); err == nil {
-			t.Fatalf("Restore accepted a snapshot with byte %d of %d changed", i, len(file))
+		if err := m.LoadSnapshot(bytes.NewReader(bad)); err == nil {
+			t.Fatalf("LoadSnapshot accepted a snapshot with byte %d of %d changed", i, len(file))
 		}
-		if err := m.Restore(bytes.NewReader(file[:i])); err == nil {
-			t.Fatalf("Restore accepted a snapshot with only %d of %d bytes", i, len(file))
+		if err := m.LoadSnapshot(bytes.NewReader(file[:i])); err == nil {
+			t.Fatalf("LoadSnapshot accepted a snapshot with only %d of %d bytes", i, len(file))
 		}
 	}
 	if !bytes.Equal(file, takeSnapshot(t, m)) {
-		t.Fatal("a failed restore changed the state")
+		t.Fatal("a failed load changed the state")
 	}
 }
 
-func TestRestoreRejectsAnotherShardsSnapshot(t *testing.T) {
+func TestLoadSnapshotRejectsAnotherShardsSnapshot(t *testing.T) {
 	file := takeSnapshot(t, newRig(t).m)
-	if err := New(testShard + 1).Restore(bytes.NewReader(file)); err == nil {
+	if err := New(testShard + 1).LoadSnapshot(bytes.NewReader(file)); err == nil {
 		t.Fatal("another shard restored the snapshot")
 	}
 }
@@ -64,7 +64,7 @@ func craftItems(key string, limits int) map[uint8][]byte {
 	}
 }
 
-func TestRestoreRejectsWhatTheTableCannotStore(t *testing.T) {
+func TestLoadSnapshotRejectsWhatTheTableCannotStore(t *testing.T) {
 	for _, tc := range []struct {
 		name           string
 		keyLen, limits int
@@ -77,7 +77,7 @@ func TestRestoreRejectsWhatTheTableCannotStore(t *testing.T) {
 	} {
 		set := testSet("p", 1, slices.Repeat([]int64{1, day, 5}, tc.limits)...)
 		for typ, item := range craftItems(strings.Repeat("k", tc.keyLen), tc.limits) {
-			err := New(testShard).Restore(craftSnapshot(t, set.Encoded, typ, item))
+			err := New(testShard).LoadSnapshot(craftSnapshot(t, set.Encoded, typ, item))
 			if (err == nil) != tc.valid {
 				t.Errorf("%s, record type %d: got error %v, want valid = %t", tc.name, typ, err, tc.valid)
 			}
@@ -86,16 +86,16 @@ func TestRestoreRejectsWhatTheTableCannotStore(t *testing.T) {
 }
 
 // The policy's name becomes a key when its pool warns.
-func TestRestoreRejectsAPoolWithoutAName(t *testing.T) {
+func TestLoadSnapshotRejectsAPoolWithoutAName(t *testing.T) {
 	info := testSet("", 1, 1, day, 5, 1, day, 5).SetInfo
 	info.Pool, info.Limits[1].WarnAt = 1, 50
 	file := craftSnapshot(t, wire.AppendSetInfo(nil, &info), recHolds, craftItems("k", 2)[recHolds])
-	if err := New(testShard).Restore(file); err == nil {
-		t.Error("Restore accepted the snapshot")
+	if err := New(testShard).LoadSnapshot(file); err == nil {
+		t.Error("LoadSnapshot accepted the snapshot")
 	}
 }
 
-// FuzzRestore checks that a backup that Restore accepts can't stop the replicas that it is sent to.
+// FuzzRestore checks that a backup that LoadSnapshot accepts can't stop the replicas that it is sent to.
 func FuzzRestore(f *testing.F) {
 	for algorithm := range wire.Concurrency + 1 {
 		limits := []wire.LimitInfo{
@@ -108,7 +108,7 @@ func FuzzRestore(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, set []byte, typ uint8, payload []byte) {
 		m := New(testShard)
-		if typ < recMeta || typ > recPart || m.Restore(craftSnapshot(t, set, typ, payload)) != nil {
+		if typ < recMeta || typ > recPart || m.LoadSnapshot(craftSnapshot(t, set, typ, payload)) != nil {
 			return
 		}
 		r := restoreBackup(t, rand.New(rand.NewPCG(1, 2)), m, 1, second, day)[1]

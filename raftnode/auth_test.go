@@ -69,7 +69,7 @@ func TestAuthStaysEnabledWhileTheCatalogCatchesUp(t *testing.T) {
 	for range 50 {
 		n.catalog = catalogfsm.New()
 		restored := make(chan error, 1)
-		go func() { restored <- n.catalog.Restore(bytes.NewReader(current.Bytes())) }()
+		go func() { restored <- n.catalog.LoadSnapshot(bytes.NewReader(current.Bytes())) }()
 		for len(restored) == 0 {
 			if !n.AuthEnabled() {
 				t.Fatal("auth was disabled for a moment")

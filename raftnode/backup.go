@@ -72,11 +72,11 @@ func readBackup(r io.Reader, each func(*fsm.Machine) error) (saved backup, err e
 	saved.written, err = snapshot.ReadArchive(r, func(group uint32, file io.Reader) error {
 		if group == catalogID {
 			saved.catalog = catalogfsm.New()
-			return saved.catalog.Restore(file)
+			return saved.catalog.LoadSnapshot(file)
 		}
 		saved.shards++
 		b := fsm.New(group)
-		if err := b.Restore(file); err != nil {
+		if err := b.LoadSnapshot(file); err != nil {
 			return err
 		}
 		for policy, n := range b.CountKeys() {

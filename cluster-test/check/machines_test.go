@@ -76,7 +76,7 @@ func (m *brokenMachine) Apply(index uint64, entry []byte) ([][]byte, error) {
 		}
 	}
 	if m.kept != nil {
-		err = m.inner.Restore(m.kept)
+		err = m.inner.LoadSnapshot(m.kept)
 		m.kept = nil
 	}
 	if m.after != nil {

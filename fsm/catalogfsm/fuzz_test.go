@@ -36,7 +36,7 @@ func FuzzEntry(f *testing.F) {
 				t.Fatal("the machines differ")
 			}
 			again := New()
-			if err := again.Restore(bytes.NewReader(after)); err != nil || !bytes.Equal(takeSnapshot(t, again), after) {
+			if err := again.LoadSnapshot(bytes.NewReader(after)); err != nil || !bytes.Equal(takeSnapshot(t, again), after) {
 				t.Fatalf("the restored state differs: %v", err)
 			}
 			return

@@ -52,10 +52,10 @@ func takeSnapshot(t testing.TB, m *Machine) []byte {
 	return b.Bytes()
 }
 
-func restoreSnapshot(t testing.TB, file []byte) *Machine {
+func loadSnapshot(t testing.TB, file []byte) *Machine {
 	t.Helper()
 	m := New()
-	if err := m.Restore(bytes.NewReader(file)); err != nil {
+	if err := m.LoadSnapshot(bytes.NewReader(file)); err != nil {
 		t.Fatal(err)
 	}
 	return m

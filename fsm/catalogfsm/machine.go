@@ -135,7 +135,7 @@ type NewCluster struct {
 	Settings api.Settings
 }
 
-// ResetCluster reassigns a restored catalog to a new cluster. Call it before the catalog is used.
+// ResetCluster reassigns a loaded catalog to a new cluster. Call it before the catalog is used.
 func (m *Machine) ResetCluster(c NewCluster) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

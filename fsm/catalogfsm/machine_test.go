@@ -82,7 +82,7 @@ func TestCatalogsWithTheSameLogAreEqual(t *testing.T) {
 			t.Fatalf("index %d: the states differ", index)
 		}
 		if rng.IntN(4) == 0 {
-			b = restoreSnapshot(t, file)
+			b = loadSnapshot(t, file)
 		}
 		views, lists = append(views, a.View()), append(lists, a.View().List())
 	}
@@ -178,7 +178,7 @@ func TestOldRemovedNodesAreForgotten(t *testing.T) {
 	for i := range maxRemoved + 2 {
 		applyNext(t, m, 1, Command{RemoveMember: &RemoveMember{ID: fmt.Sprintf("n%d", i)}})
 	}
-	v := restoreSnapshot(t, takeSnapshot(t, m)).View()
+	v := loadSnapshot(t, takeSnapshot(t, m)).View()
 	testutil.Equal(t, "removed nodes", len(v.Removed), maxRemoved)
 	testutil.Equal(t, "n1 is removed", v.IsRemoved("n1"), false)
 	testutil.Equal(t, "n2 is removed", v.IsRemoved("n2"), true)
@@ -193,7 +193,7 @@ func TestResetClusterKeepsThePolicies(t *testing.T) {
 	if err := m.ResetCluster(NewCluster{ID: "new", Revision: before.Revision + 100, Node: removed}); err != nil {
 		t.Fatal(err)
 	}
-	v := restoreSnapshot(t, takeSnapshot(t, m)).View()
+	v := loadSnapshot(t, takeSnapshot(t, m)).View()
 	testutil.Equal(t, "cluster id", v.ClusterID, "new")
 	testutil.Equal(t, "revision", v.Revision, before.Revision+100)
 	testutil.Equal(t, "the node is still removed", v.IsRemoved(removed), false)

@@ -117,7 +117,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 	case "enforce":
 		return s.apply(Command{SetEnforcement: &SetEnforcement{Enforcement: arg(0), Note: note}})
 	case "restart":
-		s.m = restoreSnapshot(s.t, takeSnapshot(s.t, s.m))
+		s.m = loadSnapshot(s.t, takeSnapshot(s.t, s.m))
 		return ""
 	}
 	return s.query(d)

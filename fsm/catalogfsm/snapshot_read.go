@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// Restore replaces the state with a snapshot. If it fails, the state is unchanged.
-func (m *Machine) Restore(r io.Reader) error {
+// LoadSnapshot replaces the state with a snapshot. If it fails, the state is unchanged.
+func (m *Machine) LoadSnapshot(r io.Reader) error {
 	h, v, err := readSnapshot(r)
 	if err != nil {
 		return err
@@ -36,13 +36,13 @@ func readSnapshot(r io.Reader) (h snapshot.Header, v *View, err error) {
 	if err := h.Check(snapshot.Header{Kind: snapshot.KindCatalog, Version: uint16(header.Newest)}); err != nil {
 		return h, nil, err
 	}
-	var p restoredPolicy // the policy being read
-	var token Token      // the previous token
+	var p loadedPolicy // the policy being read
+	var token Token    // the previous token
 	for {
 		typ, payload, err := in.Next()
 		switch {
 		case err == io.EOF && v != nil:
-			v.addRestored(&p)
+			v.addLoaded(&p)
 			v.Format = uint8(h.Version)
 			return h, v, nil
 		case err == io.EOF:
@@ -56,7 +56,7 @@ func readSnapshot(r io.Reader) (h snapshot.Header, v *View, err error) {
 		case typ == recPart && v != nil && p.doc.Name == "":
 			v.restoring.parts = append(v.restoring.parts, bytes.Clone(payload))
 		case typ == recPolicy && v != nil:
-			v.addRestored(&p)
+			v.addLoaded(&p)
 			p, err = v.readPolicy(payload, p.doc.Name)
 		case typ == recRevision && p.doc.Name != "":
 			err = p.readRevision(payload)
@@ -119,15 +119,15 @@ func (v *View) readToken(payload []byte, previous string) (t Token, err error) {
 	return t, nil
 }
 
-// restoredPolicy collects the records of a policy.
-type restoredPolicy struct {
+// loadedPolicy collects the records of a policy.
+type loadedPolicy struct {
 	doc       api.Policy
 	history   history
 	overrides []*override
 }
 
 // readPolicy reads the first record of a policy. previous is the name of the policy before it.
-func (v *View) readPolicy(payload []byte, previous string) (p restoredPolicy, err error) {
+func (v *View) readPolicy(payload []byte, previous string) (p loadedPolicy, err error) {
 	if err := decodeStrict(payload, &p.doc); err != nil {
 		return p, err
 	}
@@ -141,7 +141,7 @@ func (v *View) readPolicy(payload []byte, previous string) (p restoredPolicy, er
 	return p, nil
 }
 
-func (p *restoredPolicy) readRevision(payload []byte) error {
+func (p *loadedPolicy) readRevision(payload []byte) error {
 	r := new(api.PolicyRevision)
 	if err := decodeStrict(payload, r); err != nil {
 		return err
@@ -164,7 +164,7 @@ func (p *restoredPolicy) readRevision(payload []byte) error {
 	return nil
 }
 
-func (p *restoredPolicy) readOverride(payload []byte) error {
+func (p *loadedPolicy) readOverride(payload []byte) error {
 	var s storedOverride
 	if err := decodeStrict(payload, &s); err != nil {
 		return err
@@ -184,8 +184,8 @@ func (p *restoredPolicy) readOverride(payload []byte) error {
 	return nil
 }
 
-// addRestored adds p to v, unless no policy has been read yet.
-func (v *View) addRestored(p *restoredPolicy) {
+// addLoaded adds p to v, unless no policy has been read yet.
+func (v *View) addLoaded(p *loadedPolicy) {
 	if p.doc.Name == "" {
 		return
 	}

@@ -42,7 +42,7 @@ func TestABadCatalogSnapshotChangesNothing(t *testing.T) {
 		change(&o)
 		return o
 	}
-	restoreSnapshot(t, file(h, head, pol("a", 1), over("k", 1), over("k*", 1), pol("b", 9))) // the building blocks themselves are valid
+	loadSnapshot(t, file(h, head, pol("a", 1), over("k", 1), over("k*", 1), pol("b", 9))) // the building blocks themselves are valid
 	for name, bad := range map[string][]byte{
 		"truncated":               good[:len(good)-1],
 		"wrong kind":              file(other(func(h *snapshot.Header) { h.Kind = snapshot.KindBuckets }), head),
@@ -76,8 +76,8 @@ func TestABadCatalogSnapshotChangesNothing(t *testing.T) {
 		"a bad slot map":           file(h, rec{recHead, strings.Replace(head.body, `"version":0`, `"version":1`, 1)}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if m.Restore(bytes.NewReader(bad)) == nil {
-				t.Error("Restore succeeded, want an error")
+			if m.LoadSnapshot(bytes.NewReader(bad)) == nil {
+				t.Error("LoadSnapshot succeeded, want an error")
 			}
 			if !bytes.Equal(takeSnapshot(t, m), good) {
 				t.Error("the state has changed")

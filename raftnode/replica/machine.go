@@ -63,7 +63,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	m.replica.Time.Arrived()
-	if err := m.AnyMachine.Restore(r); err != nil {
+	if err := m.AnyMachine.LoadSnapshot(r); err != nil {
 		return fmt.Errorf("restore a snapshot of %s: %w", m.replica, err)
 	}
 	return nil

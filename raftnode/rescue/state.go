@@ -75,7 +75,7 @@ func (s *state) restore(path string) error {
 		return err
 	}
 	defer f.Close()
-	return s.machine.Restore(f)
+	return s.machine.LoadSnapshot(f)
 }
 
 // completeReport counts the policies or buckets. A lost group starts over as a new one.

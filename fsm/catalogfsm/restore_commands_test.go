@@ -20,7 +20,7 @@ func (r *restartingCatalog) apply(stamp uint64, cmd Command) *Result {
 	r.t.Helper()
 	res := applyNext(r.t, r.m, stamp, cmd)
 	file := takeSnapshot(r.t, r.m)
-	r.m = restoreSnapshot(r.t, file)
+	r.m = loadSnapshot(r.t, file)
 	if !bytes.Equal(takeSnapshot(r.t, r.m), file) {
 		r.t.Fatal("the snapshot of the restored catalog differs")
 	}
