@@ -212,7 +212,7 @@ func TestOtherWebsitesCannotChangeAnything(t *testing.T) {
 			wantProblem(t, node.callRoute(r, "api", header), api.Forbidden, "web page on another site")
 		}
 	}
-	wantResponse(t, node.post("/v1/take", `{"policy":"api","key":"k"}`, "Sec-Fetch-Site: same-origin", "Origin: "+node.server.URL), 200)
+	wantResponse(t, node.post("/v1/take", `{"policy":"api","key":"k"}`, "Sec-Fetch-Site: same-origin", "Origin: http://"+node.addr), 200)
 }
 
 func TestRejectionsAreCountedWhileAuthIsOff(t *testing.T) {

@@ -106,7 +106,7 @@ func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) 
 	if err != nil {
 		return s.Limiter.AttachPolicies(b, err)
 	}
-	s.offerStream(w, r)
+	offerStream(w, r.Request)
 	respondBytes(w, http.StatusOK, api.MediaBatch, reply)
 	return nil
 }

@@ -62,7 +62,7 @@ func readBody(r *request) ([]byte, error) {
 		switch {
 		case len(body) > api.MaxBody:
 			return nil, errTooLarge()
-		case errors.Is(err, io.EOF):
+		case errors.Is(err, io.EOF) && int64(len(body)) >= r.ContentLength: // a stream can end early
 			return body, nil
 		case err != nil:
 			return nil, api.NewProblem(api.InvalidRequest, "reading the body failed after %d bytes: %v", len(body), err)

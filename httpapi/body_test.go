@@ -35,7 +35,7 @@ func TestErrorsReachClientsThatSendTheWholeBodyFirst(t *testing.T) {
 		"another method": {"PUT /v1/take HTTP/1.1\r\nContent-Length: 13631488", body, "405"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn := dial(t, node.server.Listener.Addr())
+			conn := dial(t, node.addr)
 			if _, err := io.WriteString(conn, tc.head+"\r\nHost: localhost\r\n\r\n"+tc.body); err != nil {
 				t.Fatalf("sending: %v", err)
 			}
@@ -52,7 +52,7 @@ func TestErrorsReachClientsThatSendTheWholeBodyFirst(t *testing.T) {
 
 func TestExpectContinueGetsTheErrorBeforeTheBody(t *testing.T) {
 	node := newTestNode(t)
-	conn := dial(t, node.server.Listener.Addr())
+	conn := dial(t, node.addr)
 	io.WriteString(conn,
 		"POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"+
 			"Expect: 100-continue\r\nContent-Length: 13631488\r\n\r\n")

@@ -69,9 +69,8 @@ type Config struct {
 	// Now returns the time that is recorded with changes. Nil means [time.Now].
 	Now func() time.Time
 
-	Events  *Feed     // served at /v1/events; nil means an empty feed
-	Audit   *AuditLog // can be nil
-	Streams *Streams  // if nil, the Go client must send each batch as a request
+	Events *Feed     // served at /v1/events; nil means an empty feed
+	Audit  *AuditLog // can be nil
 
 	Version     api.Version
 	AllowInline bool // accept limits in JSON requests; the limiter must allow them, too

@@ -67,7 +67,7 @@ func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 func TestStreamEndsWhenTheFeedCloses(t *testing.T) {
 	f := NewFeed()
 	node := newTestNode(t, func(c *Config) { c.Events = f })
-	resp, err := http.Get(node.server.URL + "/v1/events")
+	resp, err := http.Get("http://" + node.addr + "/v1/events")
 	if err != nil {
 		t.Fatal(err)
 	}

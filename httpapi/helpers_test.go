@@ -30,7 +30,7 @@ type response struct {
 // do sends a request. Headers look like "Name: value".
 func (node *testNode) do(method, path, body string, headers ...string) response {
 	node.t.Helper()
-	req, err := http.NewRequest(method, node.server.URL+path, strings.NewReader(body))
+	req, err := http.NewRequest(method, "http://"+node.addr+path, strings.NewReader(body))
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func (node *testNode) do(method, path, body string, headers ...string) response 
 		name, value, _ := strings.Cut(h, ": ")
 		req.Header.Add(name, value)
 	}
-	resp, err := node.server.Client().Do(req)
+	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -144,9 +144,9 @@ func decodeInto[T any](t testing.TB, r response) (v T) {
 }
 
 // dial opens a raw connection, which is closed when the test ends.
-func dial(t *testing.T, addr net.Addr) net.Conn {
+func dial(t *testing.T, addr string) net.Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", addr.String())
+	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}

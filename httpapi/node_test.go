@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"net/http/httptest"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -30,7 +30,8 @@ type testNode struct {
 	*memnode.Node
 	t        testing.TB
 	service  *Service
-	server   *httptest.Server
+	server   *Server
+	addr     string // of server
 	registry *prometheus.Registry
 	elapsed  atomic.Int64 // nanoseconds; see advance
 
@@ -86,8 +87,8 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 		f(&c)
 	}
 	node.service = New(c)
-	node.server = httptest.NewServer(node.service)
-	t.Cleanup(node.server.Close)
+	node.server = NewServer(node.service, logger)
+	node.addr = listen(t, node.server)
 	return node
 }
 
@@ -226,4 +227,13 @@ func (node *testNode) createToken(name string, role api.Role, namespaces ...stri
 func (node *testNode) setAuth(enabled bool) {
 	node.t.Helper()
 	node.mustChange(catalogfsm.Command{SetAuth: &catalogfsm.SetAuth{Enabled: enabled}})
+}
+
+// listen runs a server until the test ends, and returns its address.
+func listen(t testing.TB, server *Server) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	testutil.Must(t, err)
+	go server.Serve(l)
+	t.Cleanup(server.Close)
+	return l.Addr().String()
 }

@@ -117,8 +117,8 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch h := s.exact[exactRoute{r.Method, r.URL.Path}]; {
 	case h == nil:
 		s.router.ServeHTTP(w, r)
-	case s.wantsStream(r):
-		s.serveStream(w, r, h)
+	case wantsStream(r):
+		streamServer(r).serveStream(w, r, h)
 	default:
 		h.ServeHTTP(w, r)
 	}

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"io"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -36,7 +37,7 @@ func TestTruncatedSnapshotIsAnError(t *testing.T) {
 	wantProblem(t, early.do("GET", "/v1/snapshot", ""), api.NoLeader, "shard 2")
 
 	late := newTestNode(t, func(c *Config) { c.Snapshots = fakeSnapshots{strings.Repeat("x", 1<<20), lost} })
-	resp, err := late.server.Client().Get(late.server.URL + "/v1/snapshot")
+	resp, err := http.Get("http://" + late.addr + "/v1/snapshot")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -23,18 +24,17 @@ type testStream struct {
 	in   *bufio.Reader
 }
 
-func withStreams(c *Config) { c.Streams = NewStreams() }
-
 // openStream upgrades a connection. header is one more line of the request.
 func (node *testNode) openStream(t *testing.T, header string) testStream {
 	t.Helper()
-	conn := dial(t, node.server.Listener.Addr())
+	conn := dial(t, node.addr)
 	fmt.Fprintf(conn, "POST /v1/take/batch HTTP/1.1\r\nHost: localhost\r\nContent-Type: %s\r\nUpgrade: %s\r\n%s\r\n\r\n",
 		api.MediaBatch, wire.StreamProtocol, header)
 	s := testStream{t, conn, bufio.NewReader(conn)}
 	resp, err := http.ReadResponse(s.in, nil)
 	testutil.Must(t, err)
 	testutil.Equal(t, "the status of the upgrade", resp.StatusCode, http.StatusSwitchingProtocols)
+	testutil.Equal(t, "the length of its request id", len(resp.Header.Get(api.HeaderRequestID)), 32)
 	return s
 }
 
@@ -78,7 +78,7 @@ var takeBatch = func() []byte {
 }()
 
 func TestAStreamChecksTheTokenOfEveryBatch(t *testing.T) {
-	node := newAuthNode(t, withStreams)
+	node := newAuthNode(t)
 	anonymous, known := node.openStream(t, "Accept: */*"), node.openStream(t, node.createToken("gateway", api.RoleTake))
 	anonymous.send(takeBatch)
 	anonymous.want(api.Unauthorized)
@@ -90,7 +90,7 @@ func TestAStreamChecksTheTokenOfEveryBatch(t *testing.T) {
 }
 
 func TestAStreamOutlivesErrors(t *testing.T) {
-	node := newTestNode(t, withStreams)
+	node := newTestNode(t)
 	s := node.openStream(t, "Accept: */*")
 	s.send([]byte("not a batch"))
 	s.want(api.InvalidRequest)
@@ -105,12 +105,24 @@ func TestAStreamOutlivesErrors(t *testing.T) {
 }
 
 // The client would treat an error about the body as final, although it only needs to send the batch again.
-func TestABatchThatIsCutOffGetsNoAnswer(t *testing.T) {
-	s := newTestNode(t, withStreams).openStream(t, "Accept: */*")
+func TestABatchThatIsCutOffIsNeitherAppliedNorAnswered(t *testing.T) {
+	node := newTestNode(t)
+	s := node.openStream(t, "Accept: */*")
 	_, err := s.conn.Write(append(wire.Frame{Length: uint32(len(takeBatch) + 1)}.Begin(), takeBatch...))
 	testutil.Must(t, err)
 	testutil.Must(t, s.conn.(*net.TCPConn).CloseWrite())
 	s.wantClosed()
+	testutil.Equal(t, "the tokens left", node.remaining("api", "k"), 200)
+}
+
+func TestAnUnreadReplyCountsAgainstTheMemoryQuota(t *testing.T) {
+	huge := make([]byte, 64<<20) // more than fits into network buffers
+	node := newTestNode(t, func(c *Config) { c.Limiter = garbageLimiter{reply: huge} })
+	s := node.openStream(t, "Accept: */*")
+	s.send(takeBatch)
+	_, err := wire.ReadFrame(s.in)
+	testutil.Must(t, err)
+	testutil.Equal(t, "the bytes in flight", node.service.inFlight.Used(), quota.RequestBytes)
 }
 
 // gatedLimiter announces each batch on its channel, and then waits for a signal on it.
@@ -125,20 +137,31 @@ func (l gatedLimiter) Do(ctx context.Context, b *wire.Batch, o limiter.Options) 
 	return l.Limiter.Do(ctx, b, o)
 }
 
-func TestClosingStreamsWaitsForTheirBatches(t *testing.T) {
+func TestShutdownWaitsForTheBatchesOfStreams(t *testing.T) {
 	gate := make(chan struct{})
-	node := newTestNode(t, withStreams, func(c *Config) { c.Limiter = gatedLimiter{c.Limiter, gate} })
+	node := newTestNode(t, func(c *Config) { c.Limiter = gatedLimiter{c.Limiter, gate} })
 	idle, busy := node.openStream(t, "Accept: */*"), node.openStream(t, "Accept: */*")
 	busy.send(takeBatch)
 	<-gate
 	closed := make(chan error, 1)
-	go func() { closed <- node.service.Streams.Close(t.Context()) }()
+	go func() { closed <- node.server.Shutdown(t.Context()) }()
 	idle.wantClosed()
 	if len(closed) > 0 {
-		t.Error("Close returned before the batch was answered")
+		t.Error("Shutdown returned before the batch was answered")
 	}
 	gate <- struct{}{}
 	busy.want("")
 	busy.wantClosed()
 	testutil.Must(t, <-closed)
+}
+
+func TestCloseEndsABusyStream(t *testing.T) {
+	gate := make(chan struct{})
+	node := newTestNode(t, func(c *Config) { c.Limiter = gatedLimiter{c.Limiter, gate} })
+	busy := node.openStream(t, "Accept: */*")
+	busy.send(takeBatch)
+	<-gate
+	node.server.Close()
+	busy.wantClosed()
+	gate <- struct{}{}
 }

@@ -63,7 +63,7 @@ func New(cfg Config, opts ...Option) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, feed: httpapi.NewFeed(), streams: httpapi.NewStreams(),
+		cfg: cfg, log: cfg.Logger, feed: httpapi.NewFeed(),
 		ready: make(chan struct{}), limiterReady: make(chan struct{}), fatal: make(chan error, 1),
 	}
 	b := &builder{Server: s, registry: prometheus.NewRegistry()}
@@ -209,7 +209,7 @@ func (b *builder) addAPI() {
 	guard := auth.NewGuard(b.node, b.rootToken)
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Snapshots: b.node,
-		Cluster: b.node.Cluster, Ready: b.node.Ready, Events: b.feed, Streams: b.streams, Version: Version(),
+		Cluster: b.node.Cluster, Ready: b.node.Ready, Events: b.feed, Version: Version(),
 		Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
 		Guard: guard, Audit: b.audit, AllowInline: b.cfg.AllowInlineLimits,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,

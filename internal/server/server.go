@@ -51,9 +51,8 @@ type Server struct {
 	node     *raftnode.Node
 	limiter  *limiter.Limiter
 	denials  *activity.Denials // nil if none are recorded
-	http     *http.Server
+	http     *httpapi.Server
 	feed     *httpapi.Feed
-	streams  *httpapi.Streams
 	listener net.Listener
 	redis    *respapi.Server // nil without --redis-addr
 	certs    *certs.Store    // nil without TLS
@@ -136,7 +135,6 @@ func (s *Server) Run(ctx context.Context) error {
 	case err := <-s.fatal:
 		stop()
 		s.http.Close()
-		s.streams.Close(ctx) // doesn't wait
 		s.limiter.Close()
 		return errors.Join(err, closeWithin(closeTimeout, s.node.Close))
 	case <-ctx.Done():
@@ -185,7 +183,7 @@ func (s *Server) shutdown() error {
 	s.feed.Close() // ends the event streams, which would block Shutdown
 	finishCtx, cancel := context.WithTimeout(context.Background(), finishTimeout)
 	defer cancel()
-	if err := errors.Join(s.http.Shutdown(finishCtx), s.streams.Close(finishCtx)); err != nil {
+	if err := s.http.Shutdown(finishCtx); err != nil {
 		s.log.Warn("closed requests that took too long", "error", err)
 		s.http.Close()
 	}

@@ -15,18 +15,14 @@ import (
 
 func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 	node := newTestNode(t)
-	srv := NewServer(node.service, node.service.Logger)
+	server := NewServer(node.service, node.service.Logger)
+	srv := server.http
 	if srv.ReadHeaderTimeout == 0 || srv.ReadTimeout == 0 || srv.WriteTimeout == 0 || srv.IdleTimeout == 0 || srv.MaxHeaderBytes == 0 {
 		t.Fatal("a limit is not set")
 	}
 	// Shorter than in production, to make the test fast.
 	srv.ReadHeaderTimeout, srv.ReadTimeout, srv.IdleTimeout = 100*time.Millisecond, 200*time.Millisecond, 100*time.Millisecond
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	go srv.Serve(l)
-	defer srv.Close()
+	addr := listen(t, server)
 	for name, sent := range map[string]string{
 		"silent":        "",
 		"half a header": "POST /v1/take HTTP/1.1\r\nHost: localhost\r\nContent-",
@@ -36,7 +32,7 @@ func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 		"a large header": "GET /livez HTTP/1.1\r\nHost: localhost\r\nX: " + strings.Repeat("x", 64<<10) + "\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn := dial(t, l.Addr())
+			conn := dial(t, addr)
 			io.WriteString(conn, sent)
 			answer, err := io.ReadAll(conn)
 			if ne, ok := err.(net.Error); ok && ne.Timeout() {
@@ -54,13 +50,6 @@ func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 
 func TestOnlyMalformedRequestsAreAnsweredByNetHTTP(t *testing.T) {
 	node := newTestNode(t)
-	srv := NewServer(node.service, node.service.Logger)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	go srv.Serve(l)
-	defer srv.Close()
 	for name, tc := range map[string]struct {
 		sent      string
 		status    int
@@ -76,7 +65,7 @@ func TestOnlyMalformedRequestsAreAnsweredByNetHTTP(t *testing.T) {
 		"expectation":       {"POST /v1/take HTTP/1.1\r\nHost: localhost\r\nExpect: miracles\r\nContent-Length: 1\r\n\r\n", 417, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn := dial(t, l.Addr())
+			conn := dial(t, node.addr)
 			io.WriteString(conn, tc.sent)
 			r, err := http.ReadResponse(bufio.NewReader(conn), nil)
 			if err != nil {

@@ -1,0 +1,78 @@
+package httpapi
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/poll"
+)
+
+const (
+	// readTimeout is enough for the largest body, 4 MiB, at 2 Mbit/s.
+	readTimeout = 20 * time.Second
+	// writeTimeout starts after a request's headers, so it includes reading the body and the work.
+	writeTimeout = 40 * time.Second
+	// idleTimeout is longer than the 90 s of Go's HTTP client. If the server closed an idle connection first, a
+	// request could get lost.
+	idleTimeout = 2 * time.Minute
+)
+
+// Server is an HTTP server that also has streams (see stream.go). [http.Server] alone would forget a connection
+// once it is upgraded.
+type Server struct {
+	http        *http.Server
+	openStreams atomic.Int64
+
+	stopping       context.Context // ends with Shutdown or Close
+	beginStop      context.CancelFunc
+	cancelRequests context.CancelFunc // ends the contexts of all requests, which closes the streams
+}
+
+// serverKey is the key of the *Server in a request's context.
+type serverKey struct{}
+
+// NewServer returns a server for handler, with timeouts that close slow and half-open connections within two
+// minutes.
+func NewServer(handler http.Handler, logger *slog.Logger) *Server {
+	s := new(Server)
+	base := context.WithValue(context.Background(), serverKey{}, s)
+	base, s.cancelRequests = context.WithCancel(base)
+	s.stopping, s.beginStop = context.WithCancel(base)
+	s.http = &http.Server{
+		Handler:           handler,
+		BaseContext:       func(net.Listener) context.Context { return base },
+		ReadHeaderTimeout: 5 * time.Second, // headers fit into one or two packets
+		ReadTimeout:       readTimeout,
+		WriteTimeout:      writeTimeout,
+		IdleTimeout:       idleTimeout,
+		// The default of 1 MiB is far more than the API needs.
+		MaxHeaderBytes: 32 << 10,
+		// Answer "OPTIONS *" with a 404 problem, like any unknown route.
+		DisableGeneralOptionsHandler: true,
+		ErrorLog:                     slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
+	}
+	return s
+}
+
+// Serve is like [http.Server.Serve].
+func (s *Server) Serve(l net.Listener) error { return s.http.Serve(l) }
+
+// Shutdown answers the requests and batches that have arrived, and closes all connections. If ctx ends first, it
+// returns an error, and the caller should call Close.
+func (s *Server) Shutdown(ctx context.Context) error {
+	s.beginStop()
+	if err := s.http.Shutdown(ctx); err != nil {
+		return err
+	}
+	return poll.Until(ctx, time.Millisecond, func() bool { return s.openStreams.Load() == 0 })
+}
+
+// Close closes all connections at once.
+func (s *Server) Close() {
+	s.http.Close()
+	s.cancelRequests()
+}
