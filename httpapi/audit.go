@@ -107,7 +107,7 @@ func (l *AuditLog) Event(e api.Event) {
 
 // beginChange reauthorizes the caller, and marks the request for the audit log. Call it before a change that
 // doesn't go through changeCatalog.
-func (s *Service) beginChange(r *request, what change) error {
+func (r *request) beginChange(what change) error {
 	err := r.reauthorize()
 	if err == nil {
 		r.change = what

@@ -23,7 +23,7 @@ func (s *Service) takeBatch(w http.ResponseWriter, r *request) error {
 	if binary != nil {
 		return s.serveBinary(w, r, binary)
 	}
-	b, results, err := s.parseBatch(&body)
+	b, results, err := body.parse()
 	if err == nil && b.N > 0 {
 		err = s.decideBatch(r, b, results)
 	}
@@ -38,9 +38,9 @@ func (s *Service) takeBatch(w http.ResponseWriter, r *request) error {
 	return respondOK(w, api.BatchResponse{Results: results})
 }
 
-// parseBatch returns a batch of the valid takes, and a result for each request. The results for invalid takes
+// parse returns a batch of the valid takes, and a result for each request. The results for invalid takes
 // already contain their errors.
-func (s *Service) parseBatch(body *batchBody) (*wire.Batch, []api.BatchResult, error) {
+func (body *batchBody) parse() (*wire.Batch, []api.BatchResult, error) {
 	if len(body.Requests) == 0 { // decodeJSON rejects too many
 		return nil, nil, api.NewProblem(api.InvalidRequest, "the batch has 0 requests; it must have 1 to %d", api.MaxBatch)
 	}
@@ -49,7 +49,7 @@ func (s *Service) parseBatch(body *batchBody) (*wire.Batch, []api.BatchResult, e
 	indexes := map[policyID]int{} // into b.Policies
 	for i := range body.Requests {
 		op := operation{Op: wire.Op{Kind: wire.Take}}
-		if err := s.parseOperation(&op, &body.Requests[i]); err != nil {
+		if err := op.parse(&body.Requests[i]); err != nil {
 			p := api.AsProblem(err)
 			if body.Atomic {
 				return nil, nil, api.NewProblem(p.Code, "request %d: %s", i, p.Detail)
@@ -68,7 +68,7 @@ func (s *Service) parseBatch(body *batchBody) (*wire.Batch, []api.BatchResult, e
 	return b, results, nil
 }
 
-// decideBatch runs a batch from parseBatch, and fills in the results that have no error yet.
+// decideBatch runs a batch from [batchBody.parse], and fills in the results that have no error yet.
 func (s *Service) decideBatch(r *request, b *wire.Batch, results []api.BatchResult) error {
 	encoded, err := s.runBatch(r, b, limiter.Options{ErrorsAsResults: true})
 	if err != nil {
@@ -83,13 +83,13 @@ func (s *Service) decideBatch(r *request, b *wire.Batch, results []api.BatchResu
 		for results[i].Error != nil {
 			i++
 		}
-		a := opResult{operation: operation{op, b.Policies[op.Policy]}}
-		switch err := a.decodeNext(reply); {
+		res := result{op: operation{op, b.Policies[op.Policy]}}
+		switch err := res.decodeNext(reply); {
 		case err == nil:
-			results[i].Decision = new(a.decision())
-		case a.res.Code == api.NotLeader:
-			results[i].Error = s.Limiter.NotLeaderForKey(a.policy.Name, a.Key)
-		case a.res.Status == wire.StatusError:
+			results[i].Decision = new(res.decision())
+		case res.Code == api.NotLeader:
+			results[i].Error = s.Limiter.NotLeaderForKey(res.op.policy.Name, res.op.Key)
+		case res.Status == wire.StatusError:
 			results[i].Error = api.AsProblem(err)
 		default:
 			return err

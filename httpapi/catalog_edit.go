@@ -14,8 +14,8 @@ import (
 type commandReader func(r *request, name string, note catalogfsm.Note) (catalogfsm.Command, error)
 
 // edit serves a change to the catalog.
-func (s *Service) edit(readCommand commandReader) handler {
-	return func(w http.ResponseWriter, r *request) error {
+func edit(readCommand commandReader) handler {
+	return func(s *Service, w http.ResponseWriter, r *request) error {
 		name, err := policyName(r)
 		if err != nil {
 			return err
@@ -104,26 +104,21 @@ func putPolicyCommand(r *request, name string, note catalogfsm.Note) (cmd catalo
 
 // revertCommand restores the document of an earlier revision. Reading it from this node's copy is fine,
 // because the document of a revision never changes.
-func (s *Service) revertCommand(r *request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
-	var req struct {
-		Revision *int64 `json:"revision"`
-	}
+func revertCommand(r *request, name string, note catalogfsm.Note) (cmd catalogfsm.Command, err error) {
+	var req api.RevertRequest
 	if err := readJSON(r, &req); err != nil {
 		return cmd, err
 	}
-	switch {
-	case req.Revision == nil:
-		return cmd, api.NewProblem(api.InvalidRequest, "revision is required")
-	case *req.Revision < 1:
-		return cmd, api.NewProblem(api.InvalidRequest, "revision is %d; it must be 1 or more", *req.Revision)
+	if req.Revision == 0 {
+		return cmd, api.NewProblem(api.InvalidRequest, "revision is required, and must be 1 or more")
 	}
-	p, err := s.policy(name)
+	p, err := r.service.policy(name)
 	if err != nil {
 		return cmd, err
 	}
-	doc := p.At(uint64(*req.Revision))
+	doc := p.At(req.Revision)
 	if doc == nil {
-		return cmd, api.NewProblem(api.NotFound, "policy %s has no revision %d in its history", name, *req.Revision)
+		return cmd, api.NewProblem(api.NotFound, "policy %s has no revision %d in its history", name, req.Revision)
 	}
 	cmd.PutPolicy = &catalogfsm.PutPolicy{Policy: *doc, Note: note, RevertedTo: doc.Revision}
 	return cmd, nil

@@ -72,8 +72,7 @@ type Config struct {
 	Events *Feed     // served at /v1/events; nil means an empty feed
 	Audit  *AuditLog // can be nil
 
-	Version     api.Version
-	AllowInline bool // accept limits in JSON requests; the limiter must allow them, too
+	Version api.Version
 
 	Metrics    prometheus.Gatherer   // served at /metrics; nil means an empty page
 	Registerer prometheus.Registerer // registers the metrics of this package; can be nil

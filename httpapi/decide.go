@@ -12,9 +12,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// operation returns the handler for a single operation, such as a take or a refund.
-func (s *Service) operation(kind wire.Kind) handler {
-	return func(w http.ResponseWriter, r *request) error {
+// operate returns the handler for a single operation, such as a take or a refund.
+func operate(kind wire.Kind) handler {
+	return func(s *Service, w http.ResponseWriter, r *request) error {
 		q := parseQuery(r) // checkQuery has made sure that the route has these parameters
 		denyStatus := q.choice("deny_status", "429", "403")
 		stale := q.choice("consistency", "linearizable", "stale") == "stale"
@@ -36,18 +36,18 @@ func (s *Service) operation(kind wire.Kind) handler {
 			return s.serveBinary(w, r, binary)
 		}
 
-		a, err := s.runOne(r, wire.Op{Kind: kind, Hold: hold}, body, stale)
+		res, err := s.runOne(r, wire.Op{Kind: kind, Hold: hold}, body, stale)
 		if err != nil {
 			return err
 		}
 		if kind == wire.Take || kind.MakesHold() {
-			s.setRateLimitHeaders(w.Header(), a)
+			s.setRateLimitHeaders(w.Header(), res)
 		}
-		if a.res.Status == wire.StatusDenied && denyStatus != "" {
-			a.respondDenied(w, r, denyStatus)
+		if res.Status == wire.StatusDenied && denyStatus != "" {
+			res.respondDenied(w, r, denyStatus)
 			return nil
 		}
-		return respondOK(w, a.response())
+		return respondOK(w, res.response())
 	}
 }
 
@@ -79,24 +79,24 @@ func checkRoute(b *wire.Batch, kind wire.Kind, hold *wire.Hold) error {
 }
 
 // runOne completes op from body and runs it. A stale peek reads this node's own replica.
-func (s *Service) runOne(r *request, op wire.Op, body opBody, stale bool) (*opResult, error) {
-	a := &opResult{operation: operation{Op: op}}
-	err := s.parseOperation(&a.operation, body)
+func (s *Service) runOne(r *request, op wire.Op, body opBody, stale bool) (*result, error) {
+	res := &result{op: operation{Op: op}}
+	err := res.op.parse(body)
 	if err != nil {
 		return nil, err
 	}
 	var b wire.Batch
 	if !op.Kind.ActsOnHold() {
-		b.Policies = []wire.PolicyRef{a.policy}
+		b.Policies = []wire.PolicyRef{res.op.policy}
 	}
-	b.Add(a.Op)
+	b.Add(res.op.Op)
 
 	var encoded []byte
 	if stale {
 		r.restrict(&b)
 		var age time.Duration
 		encoded, age, err = s.Limiter.StalePeek(&b)
-		a.ageMS = new(api.Millis(max(age, 0)))
+		res.ageMS = new(api.Millis(max(age, 0)))
 	} else {
 		encoded, err = s.runBatch(r, &b, limiter.Options{})
 	}
@@ -107,17 +107,5 @@ func (s *Service) runOne(r *request, op wire.Op, body opBody, stale bool) (*opRe
 	if err != nil {
 		return nil, err
 	}
-	return a, a.decodeNext(reply)
-}
-
-// parseOperation completes op from body and checks it.
-func (s *Service) parseOperation(op *operation, body opBody) error {
-	if err := body.fill(op); err != nil {
-		return err
-	}
-	if !s.AllowInline && (op.policy.Inline != nil || wire.IsExternal(op.policy.Name)) {
-		return api.NewProblem(api.InvalidRequest,
-			"this server does not accept limits in requests; use a policy, or start the server with --allow-inline-limits")
-	}
-	return op.Check()
+	return res, res.decodeNext(reply)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestMaxWaitBooksFutureTokens(t *testing.T) {
@@ -76,9 +75,12 @@ func TestInlineLimitsAreValidatedAndApplied(t *testing.T) {
 }
 
 func TestInlineLimitsMustBeEnabled(t *testing.T) {
-	node := newTestNode(t, func(c *Config) { c.AllowInline = false })
+	node := newTestNode(t, func(c *Config) {
+		c.Limiter = limiter.New(limiter.Config{Catalog: c.Node.(*testNode), Shards: c.Node.(*testNode)})
+	})
 	wantProblem(t, node.post("/v1/take", `{"limits":[{"name":"b","rate":3,"per":"1s"}],"key":"k"}`),
 		api.InvalidRequest, "--allow-inline-limits")
+	wantProblem(t, node.post("/v1/take", `{"policy":"inline:redis 0 3 1000000000 3","key":"k"}`), api.InvalidRequest, "reserved")
 }
 
 func TestForwardNeverReturnsTheLeader(t *testing.T) {
@@ -124,12 +126,6 @@ func TestShardErrorsReachTheCaller(t *testing.T) {
 				}
 			}
 		}
-	}
-}
-
-func TestReplyWithTooFewResultsIsAnError(t *testing.T) {
-	if err := new(opResult).decodeNext(&wire.Reply{}); err == nil || err.Error() != "the reply has only 0 results" {
-		t.Errorf("got the error %v, want one about the missing result", err)
 	}
 }
 

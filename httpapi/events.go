@@ -57,22 +57,22 @@ func (s *Service) sendEvents(r *request, at uint64, follow bool, send func([]byt
 		if err != nil {
 			return // the token has expired or was revoked, or auth was enabled
 		}
-		b := s.Events.since(at, sender.Sees)
-		if b.missed {
-			s.metrics.droppedEvents.Add(float64(b.next - at))
+		backlog := s.Events.since(at, sender.Sees)
+		if backlog.missed {
+			s.metrics.droppedEvents.Add(float64(backlog.next - at))
 			send(streamEvent(api.EventSlow))
 			return
 		}
-		if len(b.text) > 0 && !send(b.text) {
-			s.metrics.droppedEvents.Add(float64(b.next - at))
+		if len(backlog.text) > 0 && !send(backlog.text) {
+			s.metrics.droppedEvents.Add(float64(backlog.next - at))
 			return
 		}
-		if b.closed || !follow {
+		if backlog.closed || !follow {
 			return
 		}
-		at = b.next
+		at = backlog.next
 		select {
-		case <-b.more:
+		case <-backlog.more:
 		case <-r.Context().Done():
 			return
 		case <-beat:

@@ -30,7 +30,7 @@ func (s *Service) explain(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	key := &keyBody{Policy: req.Policy, Key: req.Key, Anonymous: req.Anonymous}
-	a, err := s.runOne(r, wire.Op{Kind: wire.Peek, Cost: cost}, key, false)
+	res, err := s.runOne(r, wire.Op{Kind: wire.Peek, Cost: cost}, key, false)
 	if err != nil {
 		return err
 	}
@@ -39,17 +39,17 @@ func (s *Service) explain(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	clusterEnforcement := s.Node.Catalog().Enforcement.Enforcement
-	tightest := a.set.SmallestBurst()
+	tightest := res.set.SmallestBurst()
 	// A cost above the burst only gets here if the policy is not enforced.
-	exceedsBurst := tightest >= 0 && cost > a.set.Limits[tightest].Burst
+	exceedsBurst := tightest >= 0 && cost > res.set.Limits[tightest].Burst
 	if exceedsBurst {
-		a.res.Binding = tightest
+		res.Binding = tightest
 	}
 	out := api.Explanation{
-		State: a.state(true), Cost: cost, Binding: a.set.Limits[a.res.Binding].Name,
+		State: res.state(true), Cost: cost, Binding: res.set.Limits[res.Binding].Name,
 		PolicyEnforcement: p.Doc.Enforcement, ClusterEnforcement: clusterEnforcement,
 		Enforcement: policy.Milder(p.Doc.Enforcement, clusterEnforcement),
-		Slot:        a.set.Slot(*req.Key), Shard: a.res.Commit.Shard,
+		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst
 	if override, ok := p.Matching(*req.Key, s.Node.CatalogTime()); ok {

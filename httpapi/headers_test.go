@@ -20,7 +20,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
-		a := opResult{set: &wire.SetInfo{}, res: wire.Result{Status: wire.StatusAllowed}}
+		res := result{set: &wire.SetInfo{}, Result: wire.Result{Status: wire.StatusAllowed}}
 		var policies, states httpsfv.List
 		for i := range 1 + rng.IntN(4) {
 			info := wire.LimitInfo{
@@ -31,7 +31,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 				info.Rate, info.PerNS = 0, 0
 			}
 			v := wire.LimitValues{Remaining: rng.Int64N(api.MaxCost), ResetAfterUS: rng.Uint64()}
-			a.set.Limits, a.res.Limits = append(a.set.Limits, info), append(a.res.Limits, v)
+			res.set.Limits, res.Limits = append(res.set.Limits, info), append(res.Limits, v)
 
 			p := httpsfv.NewItem(info.Name)
 			p.Params.Add("q", min(info.Burst, maxField))
@@ -44,7 +44,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 			policies, states = append(policies, p), append(states, s)
 		}
 		h := http.Header{}
-		a.setRateLimit(h)
+		res.setRateLimit(h)
 		for name, list := range map[string]httpsfv.List{"RateLimit-Policy": policies, "RateLimit": states} {
 			want, err := httpsfv.Marshal(list)
 			if err != nil {

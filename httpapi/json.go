@@ -87,6 +87,7 @@ var kindNames = map[reflect.Kind]string{
 	reflect.String: "a string",
 	reflect.Bool:   "true or false",
 	reflect.Int64:  "a whole number below 2^63",
+	reflect.Uint64: "a positive whole number",
 }
 
 var arrayIndex = regexp.MustCompile(`/(\d+)\b`)

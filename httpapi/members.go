@@ -28,7 +28,7 @@ func (s *Service) transferLeader(w http.ResponseWriter, r *request) error {
 	if req.To != nil && to == "" {
 		return api.NewProblem(api.InvalidRequest, "the 'to' field is empty; set it to a node id or remove it")
 	}
-	if err := s.beginChange(r, change{Member: to, Shard: new(shard)}); err != nil {
+	if err := r.beginChange(change{Member: to, Shard: new(shard)}); err != nil {
 		return err
 	}
 	leader, err := s.Members.Transfer(r.Context(), uint32(shard), to, r.noForward)
@@ -38,69 +38,47 @@ func (s *Service) transferLeader(w http.ResponseWriter, r *request) error {
 	return respondOK(w, api.TransferResponse{Shard: uint32(shard), Leader: leader})
 }
 
-type memberBody struct {
-	ID   *string `json:"id"`
-	Raft string  `json:"raft"`
-	HTTP string  `json:"http"`
-}
-
 func (s *Service) addMember(w http.ResponseWriter, r *request) error {
-	var req memberBody
-	if err := readJSON(r, &req); err != nil {
+	var m api.MemberRequest
+	if err := readJSON(r, &m); err != nil {
 		return err
 	}
-	if req.ID == nil {
-		return api.NewProblem(api.InvalidRequest, "id is required")
-	}
-	m := api.MemberRequest{ID: *req.ID, Raft: req.Raft, HTTP: req.HTTP}
 	if err := m.Check(); err != nil {
 		return err
 	}
-	if err := s.beginChange(r, change{Member: m.ID}); err != nil {
-		return err
-	}
-	if err := s.Members.AddMember(r.Context(), m.ID, m.Raft, m.HTTP); err != nil {
-		return err
-	}
-	return s.cluster(w, r)
+	return s.changeCluster(w, r, change{Member: m.ID}, func(ctx context.Context) error {
+		return s.Members.AddMember(ctx, m.ID, m.Raft, m.HTTP)
+	})
 }
 
-func (s *Service) removeMember(w http.ResponseWriter, r *request) error {
-	return s.changeMember(w, r, s.Members.RemoveMember)
-}
-
-func (s *Service) replaceMember(w http.ResponseWriter, r *request) error {
-	return s.changeMember(w, r, s.Members.ReplaceMember)
-}
-
-func (s *Service) changeMember(w http.ResponseWriter, r *request, apply func(ctx context.Context, id string) error) error {
-	id := mux.Vars(r.Request)["id"]
-	if err := api.CheckNodeID(id); err != nil {
-		return err
+// changeMember returns a handler that changes the node in the URL.
+func changeMember(apply func(m Members, ctx context.Context, id string) error) handler {
+	return func(s *Service, w http.ResponseWriter, r *request) error {
+		id := mux.Vars(r.Request)["id"]
+		if err := api.CheckNodeID(id); err != nil {
+			return err
+		}
+		return s.changeCluster(w, r, change{Member: id}, func(ctx context.Context) error { return apply(s.Members, ctx, id) })
 	}
-	if err := s.beginChange(r, change{Member: id}); err != nil {
-		return err
-	}
-	if err := apply(r.Context(), id); err != nil {
-		return err
-	}
-	return s.cluster(w, r)
 }
 
 func (s *Service) finalizeUpgrade(w http.ResponseWriter, r *request) error {
+	if err := readOptionalJSON(r, &emptyBody{}); err != nil {
+		return err
+	}
 	return s.changeCluster(w, r, change{Upgrade: "finalized"}, s.Members.FinalizeUpgrade)
 }
 
 func (s *Service) drainNode(w http.ResponseWriter, r *request) error {
-	return s.changeCluster(w, r, change{Member: s.Cluster().NodeID}, s.Members.Drain)
-}
-
-// changeCluster serves a change without parameters.
-func (s *Service) changeCluster(w http.ResponseWriter, r *request, what change, apply func(context.Context) error) error {
 	if err := readOptionalJSON(r, &emptyBody{}); err != nil {
 		return err
 	}
-	if err := s.beginChange(r, what); err != nil {
+	return s.changeCluster(w, r, change{Member: s.Cluster().NodeID}, s.Members.Drain)
+}
+
+// changeCluster applies a change, and responds with the new state of the cluster.
+func (s *Service) changeCluster(w http.ResponseWriter, r *request, what change, apply func(context.Context) error) error {
+	if err := r.beginChange(what); err != nil {
 		return err
 	}
 	if err := apply(r.Context()); err != nil {

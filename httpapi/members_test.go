@@ -70,7 +70,7 @@ func TestAddMemberValidatesIDAndAddresses(t *testing.T) {
 		detail          string
 	}{
 		{"unreachable node", "h4:9101", "h5:9101", api.Conflict, "h5:9101"},
-		{"no id", `"id":"n4",`, ``, api.InvalidRequest, "id is required"},
+		{"no id", `"id":"n4",`, ``, api.InvalidRequest, `invalid node id ""`},
 		{"no raft", `"raft":"h4:9101",`, ``, api.InvalidRequest, `raft: invalid address ""`},
 		{"no http", `,"http":"http://h4:8101"`, ``, api.InvalidRequest, `http: invalid URL ""`},
 		{"empty id", `"n4"`, `""`, api.InvalidRequest, `invalid node id ""`},

@@ -39,7 +39,7 @@ func (s *Service) wrap(route *Route, h handler) http.Handler {
 			}
 		}()
 		if err == nil {
-			err = serve(w, r, h)
+			err = s.serve(w, r, h)
 		}
 		s.audit(r, err)
 		if err != nil {
@@ -49,7 +49,7 @@ func (s *Service) wrap(route *Route, h handler) http.Handler {
 }
 
 // serve checks the query and runs h. It turns panics into errors, except [http.ErrAbortHandler].
-func serve(w *statusRecorder, r *request, h handler) (err error) {
+func (s *Service) serve(w *statusRecorder, r *request, h handler) (err error) {
 	defer func() {
 		p := recover()
 		switch {
@@ -64,12 +64,12 @@ func serve(w *statusRecorder, r *request, h handler) (err error) {
 	if err := checkQuery(r); err != nil {
 		return err
 	}
-	return h(w, r)
+	return h(s, w, r)
 }
 
 // bounded gives h a deadline, and charges its requests to the caller's memory quota.
-func (s *Service) bounded(h handler) handler {
-	return func(w http.ResponseWriter, r *request) error {
+func bounded(h handler) handler {
+	return func(s *Service, w http.ResponseWriter, r *request) error {
 		if err := r.reserve(quota.RequestBytes); err != nil {
 			return err
 		}
@@ -85,7 +85,7 @@ func (s *Service) bounded(h handler) handler {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
 		r.Request, r.noForward = r.WithContext(ctx), forward == "never"
-		return h(w, r)
+		return h(s, w, r)
 	}
 }
 

@@ -81,7 +81,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 			return top
 		},
 		Version: api.Version{Version: "v0.0.1", GoVersion: "go1"},
-		Logger:  logger, Registerer: node.registry, Metrics: node.registry, AllowInline: true,
+		Logger:  logger, Registerer: node.registry, Metrics: node.registry,
 	}
 	for _, f := range change {
 		f(&c)

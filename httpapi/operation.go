@@ -15,8 +15,17 @@ type operation struct {
 	policy wire.PolicyRef // empty for operations on a hold
 }
 
-// opBody is the JSON body of an operation. The types below have the same fields as those in package api, but
-// with pointers or raw JSON where a missing field differs from a zero value.
+// parse completes op from body and checks it.
+func (op *operation) parse(body opBody) error {
+	if err := body.fill(op); err != nil {
+		return err
+	}
+	return op.Check()
+}
+
+// opBody is the JSON body of an operation. The types below declare each field once, and a test compares them with
+// the request types in package api. Those are only good for sending: they can't tell a missing field from an
+// empty one, and package policy needs the text of the limits to list their mistakes.
 type opBody interface {
 	// fill copies the fields to op, which already has its kind and the hold in the URL.
 	fill(op *operation) error
@@ -59,6 +68,8 @@ func (b *keyBody) fill(op *operation) error {
 		return api.NewProblem(api.InvalidRequest, "anonymous only works with a policy, not with limits; remove it")
 	case b.Key == nil:
 		return api.NewProblem(api.InvalidRequest, "key is required")
+	case b.Policy != nil && wire.IsExternal(*b.Policy): // such a name contains its own limit
+		return api.NewProblem(api.InvalidRequest, "policy names that begin with %s are reserved", wire.InlinePrefix)
 	}
 	op.Key, op.policy = *b.Key, wire.PolicyRef{Name: valueOr(b.Policy, ""), Inline: b.Limits}
 	if b.Anonymous {

@@ -1,11 +1,14 @@
 package httpapi
 
 import (
+	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // batchOfSize returns the JSON of a batch of n takes.
@@ -141,15 +144,16 @@ func TestRequestIDCannotBeReusedForAnotherTake(t *testing.T) {
 	wantProblem(t, node.post("/v1/take", `{"policy":"api","key":"k","cost":2,"request_id":"x"}`), api.RequestIDReused, "x")
 }
 
-func TestRequestTypesHaveTheSameFieldsAsInPackageAPI(t *testing.T) {
-	for _, pair := range [][2]reflect.Type{
-		{reflect.TypeFor[takeBody](), reflect.TypeFor[api.TakeRequest]()},
-		{reflect.TypeFor[batchBody](), reflect.TypeFor[api.BatchRequest]()},
-		{reflect.TypeFor[keyBody](), reflect.TypeFor[api.KeyRequest]()},
-		{reflect.TypeFor[costBody](), reflect.TypeFor[api.RefundRequest]()},
+func TestBodiesHaveTheFieldsOfTheRequestsInPackageAPI(t *testing.T) {
+	fields := func(v any) string {
+		return strings.Join(slices.Sorted(slices.Values(fieldNames(reflect.TypeOf(v)))), " ")
+	}
+	for _, pair := range [][2]any{
+		{takeBody{}, api.TakeRequest{}}, {batchBody{}, api.BatchRequest{}}, {keyBody{}, api.KeyRequest{}},
+		{costBody{}, api.RefundRequest{}}, {permitBody{}, api.PermitRequest{}}, {reservationBody{}, api.ReservationRequest{}},
+		{settleBody{}, api.SettleRequest{}}, {renewBody{}, api.RenewRequest{}}, {explainBody{}, api.ExplainRequest{}},
+		{tokenBody{}, api.NewToken{}}, {transferBody{}, api.TransferRequest{}},
 	} {
-		if got, want := fieldNames(pair[0]), fieldNames(pair[1]); !reflect.DeepEqual(got, want) {
-			t.Errorf("%s has the fields %v, but %s has %v", pair[0], got, pair[1], want)
-		}
+		testutil.Equal(t, fmt.Sprintf("the fields of %T", pair[0]), fields(pair[0]), fields(pair[1]))
 	}
 }

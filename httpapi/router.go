@@ -7,7 +7,6 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // noRoute stands for requests that match no route.
@@ -16,98 +15,26 @@ var noRoute = &Route{Name: "none", Role: api.RoleNone}
 // exactRoute is a route without variables in its path.
 type exactRoute struct{ method, path string }
 
-// handler is like [http.HandlerFunc], but returns an error instead of writing it.
-type handler func(w http.ResponseWriter, r *request) error
-
 func (s *Service) addRoutes() {
-	bounded, unbounded := s.boundedHandlers(), s.unboundedHandlers()
-	for _, r := range Routes {
-		methods := []string{r.Method}
-		if r.Method == http.MethodGet {
-			methods = append(methods, http.MethodHead)
-		}
-		h := unbounded[r.Name]
-		if bounded[r.Name] != nil {
-			h = s.bounded(bounded[r.Name])
-		}
-		if h == nil {
-			panic("httpapi: no handler for the route " + r.Name)
-		}
-		wrapped := s.wrap(&r, h)
-		s.router.Handle(r.Path, wrapped).Methods(methods...).Name(r.Name)
-		if !strings.Contains(r.Path, "{") {
-			s.exact[exactRoute{r.Method, r.Path}] = wrapped
-		}
+	for _, r := range boundedRoutes {
+		s.addRoute(&r, bounded(r.handler))
 	}
-	s.router.NotFoundHandler = s.wrap(noRoute, s.notFound)
-	s.router.MethodNotAllowedHandler = s.wrap(noRoute, s.methodNotAllowed)
+	for _, r := range unboundedRoutes {
+		s.addRoute(&r, r.handler)
+	}
+	s.router.NotFoundHandler = s.wrap(noRoute, (*Service).notFound)
+	s.router.MethodNotAllowedHandler = s.wrap(noRoute, (*Service).methodNotAllowed)
 }
 
-// boundedHandlers returns, by route name, the handlers whose requests have a deadline and count against the
-// caller's memory quota.
-func (s *Service) boundedHandlers() map[string]handler {
-	return map[string]handler{
-		"take":       s.operation(wire.Take),
-		"take-batch": s.takeBatch,
-		"peek":       s.operation(wire.Peek),
-		"refund":     s.operation(wire.Refund),
-		"reset":      s.operation(wire.Reset),
-		"explain":    s.explain,
-
-		"reserve":            s.operation(wire.Reserve),
-		"reservation-commit": s.operation(wire.Settle),
-		"reservation-cancel": s.operation(wire.Cancel),
-		"reservation-renew":  s.operation(wire.Extend),
-		"acquire":            s.operation(wire.Acquire),
-		"permit-renew":       s.operation(wire.Renew),
-		"permit-release":     s.operation(wire.Release),
-
-		"policy-list":      s.listPolicies,
-		"policy-post":      s.edit(putPolicyCommand),
-		"policy-get":       s.getPolicy,
-		"policy-put":       s.edit(putPolicyCommand),
-		"policy-delete":    s.edit(deletePolicyCommand),
-		"override-list":    s.listOverrides,
-		"override-put":     s.edit(putOverrideCommand),
-		"override-delete":  s.edit(deleteOverrideCommand),
-		"policy-revisions": s.getRevisions,
-		"policy-revert":    s.edit(s.revertCommand),
-
-		"enforcement-get":  s.getEnforcement,
-		"enforcement-put":  s.edit(setEnforcementCommand),
-		"settings-get":     s.getSettings,
-		"settings-put":     s.putSettings,
-		"cluster":          s.cluster,
-		"member-add":       s.addMember,
-		"member-remove":    s.removeMember,
-		"member-replace":   s.replaceMember,
-		"finalize-upgrade": s.finalizeUpgrade,
-		"leader-transfer":  s.transferLeader,
-		"node-drain":       s.drainNode,
-
-		"token-list":   s.listTokens,
-		"token-create": s.createToken,
-		"token-revoke": s.revokeToken,
-		"auth-get":     s.getAuth,
-		"auth-put":     s.putAuth,
-
-		"top":     s.top,
-		"traffic": s.traffic,
-		"denials": s.denials,
+func (s *Service) addRoute(r *Route, h handler) {
+	methods := []string{r.Method}
+	if r.Method == http.MethodGet {
+		methods = append(methods, http.MethodHead)
 	}
-}
-
-// unboundedHandlers returns the other handlers. Probes must work under overload, and streams have no deadline.
-func (s *Service) unboundedHandlers() map[string]handler {
-	return map[string]handler{
-		"snapshot-save":    s.saveSnapshot,
-		"snapshot-restore": s.restoreSnapshot,
-		"events":           s.events,
-		"livez":            s.livez,
-		"readyz":           s.readyz,
-		"metrics":          s.serveMetrics,
-		"version":          s.version,
-		"openapi":          s.openAPI,
+	wrapped := s.wrap(r, h)
+	s.router.Handle(r.Path, wrapped).Methods(methods...).Name(r.Name)
+	if !strings.Contains(r.Path, "{") {
+		s.exact[exactRoute{r.Method, r.Path}] = wrapped
 	}
 }
 

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -10,44 +9,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 )
-
-func TestRouterServesAllRoutes(t *testing.T) {
-	node := newTestNode(t)
-	table := map[string]bool{}
-	for _, r := range Routes {
-		table[r.Name+" "+r.Method+" "+r.Path] = true
-	}
-	err := node.service.router.Walk(func(r *mux.Route, _ *mux.Router, _ []*mux.Route) error {
-		path, err := r.GetPathTemplate()
-		if err != nil {
-			return err
-		}
-		methods, err := r.GetMethods()
-		if err != nil {
-			return err
-		}
-		for _, m := range methods {
-			if m == http.MethodHead {
-				continue // comes with GET
-			}
-			id := r.GetName() + " " + m + " " + path
-			if !table[id] {
-				t.Errorf("%s is served, but not in Routes", id)
-			}
-			delete(table, id)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for id := range table {
-		t.Errorf("%s is in Routes, but not served", id)
-	}
-	if n := len(node.service.boundedHandlers()) + len(node.service.unboundedHandlers()); n != len(Routes) {
-		t.Errorf("%d handlers for %d routes", n, len(Routes))
-	}
-}
 
 func TestUnknownRoutesAndMethodsGetProblems(t *testing.T) {
 	node := newTestNode(t)

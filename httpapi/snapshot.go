@@ -62,7 +62,7 @@ func (s *Service) restoreSnapshot(w http.ResponseWriter, r *request) error {
 	if _, err := mediaType(r, api.MediaSnapshot); err != nil {
 		return err
 	}
-	if err := s.beginChange(r, change{Snapshot: "restored"}); err != nil {
+	if err := r.beginChange(change{Snapshot: "restored"}); err != nil {
 		return err
 	}
 	rc := http.NewResponseController(w)

@@ -93,7 +93,6 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		Top: func(_ context.Context, by string, count int, _ bool) api.Top {
 			return activity.MergeTop(by, count, map[string]activity.TopPart{memnode.ID: s.limiter.Top(by)})
 		},
-		AllowInline: true,
 	})
 	if policies == "" {
 		return s, nil

@@ -211,7 +211,7 @@ func (b *builder) addAPI() {
 		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Snapshots: b.node,
 		Cluster: b.node.Cluster, Ready: b.node.Ready, Events: b.feed, Version: Version(),
 		Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
-		Guard: guard, Audit: b.audit, AllowInline: b.cfg.AllowInlineLimits,
+		Guard: guard, Audit: b.audit,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
 	})
 	limit := quota.LimitConns(b.registry)
