@@ -19,8 +19,7 @@ type app struct {
 	stdout    io.Writer // for results
 	stderr    io.Writer // for everything else
 	lookupEnv func(string) (string, bool)
-	environ   []string // NAME=VALUE pairs
-	cacheDir  string   // if empty, addresses are not cached
+	cacheDir  string // if empty, addresses are not cached
 
 	// Set by connect.
 	nodes  []string // base URLs of the nodes that responded
@@ -70,7 +69,6 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 	root.Flags().BoolVar(&version, "version", false, "print the version")
 	a.globals.register(root.PersistentFlags())
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		a.warnAboutTypos(root)
 		return a.globals.complete(cmd, a.lookupEnv)
 	}
 	root.SetFlagErrorFunc(flagError)

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/nearest"
 	"github.com/rlstore/rlstore/internal/server"
 )
 
@@ -48,7 +47,7 @@ func (g *globals) register(flags *pflag.FlagSet) {
 func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool)) error {
 	var envErr error
 	cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) {
-		name := envName(f.Name)
+		name := server.Setting{Name: f.Name}.Env()
 		if v, _ := lookup(name); v != "" && !f.Changed && envErr == nil {
 			if err := f.Value.Set(v); err != nil {
 				envErr = invalidValue(name, v, f, fmt.Errorf("%s: %w", name, err))
@@ -76,26 +75,6 @@ func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool
 		return usagef("--tls-cert and --tls-key must be used together")
 	}
 	return nil
-}
-
-// envName returns the name of the environment variable for a flag.
-func envName(flag string) string { return server.Setting{Name: flag}.Env() }
-
-// warnAboutTypos warns about environment variables that look like misspellings of ours. It ignores other unknown
-// RLSTORE_ variables, because Kubernetes sets some for a service named rlstore.
-func (a *app) warnAboutTypos(root *cobra.Command) {
-	known := []string{"token", "config", "standalone"}
-	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
-	for _, s := range server.Settings {
-		known = append(known, s.Name)
-	}
-	for _, v := range a.environ {
-		name, _, _ := strings.Cut(v, "=")
-		rest, ours := strings.CutPrefix(name, "RLSTORE_")
-		if meant := nearest.Word(strings.ReplaceAll(rest, "_", "-"), known); ours && meant != "" && envName(meant) != name {
-			fmt.Fprintf(a.stderr, "warning: ignoring %s; did you mean %s?\n", name, envName(meant))
-		}
-	}
 }
 
 // wantsJSON reports whether results are printed as JSON.

@@ -8,7 +8,7 @@ import (
 
 func main() {
 	cache, _ := os.UserCacheDir() // "" if there is none
-	a := &app{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, lookupEnv: os.LookupEnv, environ: os.Environ(), cacheDir: cache}
+	a := &app{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, lookupEnv: os.LookupEnv, cacheDir: cache}
 	args := os.Args[1:]
 	if filepath.Base(os.Args[0]) == "ratelimit" { // manifests for envoyproxy/ratelimit run /bin/ratelimit
 		args = append([]string{"ratelimit"}, args...)

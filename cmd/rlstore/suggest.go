@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -62,53 +61,27 @@ func flagError(cmd *cobra.Command, err error) error {
 	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 		return noSuchCommand(cmd, args)
 	}
-	var unknown *pflag.NotExistError
-	if errors.As(err, &unknown) {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		return unknownFlag(cmd, unknown)
 	}
-	var invalid *pflag.InvalidValueError
-	if errors.As(err, &invalid) {
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		return invalidValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), err)
 	}
 	return &usageError{err}
 }
 
-// flagSynonyms maps flag names that other programs use to ours.
-var flagSynonyms = map[string]string{
-	"host": "endpoints", "server": "endpoints", "url": "endpoints", "format": "output",
-	"port": "http-port", "token": "token-file", "force": "yes",
-}
-
-// unknownFlag reports an unknown flag, and suggests what the user may have meant.
+// unknownFlag reports an unknown flag, and suggests one with a similar name.
 func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
-	if s := err.GetSpecifiedShortnames(); s != "" {
-		if strings.Contains(cmd.Use, "COST") && s[0] >= '0' && s[0] <= '9' { // "-1" is a negative cost, not a flag
-			_, err := parseCost("-" + s)
-			return err
-		}
-		return usagef("unknown flag -%s", err.GetSpecifiedName())
-	}
-	name := err.GetSpecifiedName()
-	argNames := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(cmd.Use))
-	if slices.Contains(argNames, strings.ToUpper(name)) {
-		return usagef("unknown flag --%s; write '%s'", name, strings.TrimSuffix(cmd.UseLine(), " [flags]"))
-	}
-	if name == "json" {
-		return usagef("unknown flag --json; did you mean --output json?")
-	}
-	if name == "dry-run" && cmd.Name() == "apply" {
-		return usagef(`unknown flag --dry-run; did you mean "rlstore policy diff"?`)
+	typed := err.GetSpecifiedName()
+	if err.GetSpecifiedShortnames() != "" {
+		return usagef("unknown flag -%s", typed)
 	}
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
-	meant := flagSynonyms[name]
-	if !slices.Contains(known, meant) {
-		meant = nearest.Word(name, known)
+	if meant := nearest.Word(typed, known); meant != "" {
+		return usagef("unknown flag --%s; did you mean --%s?", typed, meant)
 	}
-	if meant != "" {
-		return usagef("unknown flag --%s; did you mean --%s?", name, meant)
-	}
-	return usagef("unknown flag --%s", name)
+	return usagef("unknown flag --%s", typed)
 }
 
 // invalidValue returns the error for a value that f doesn't accept. source names the flag or environment
