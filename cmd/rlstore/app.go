@@ -114,7 +114,7 @@ func newGroup(use, short string, subcommands ...*cobra.Command) *cobra.Command {
 	g := &cobra.Command{Use: use, Short: short}
 	requireSubcommand(g, subcommands)
 	g.AddCommand(subcommands...)
-	if !slices.ContainsFunc(subcommands, func(c *cobra.Command) bool { return annotation(c, keyOffline) == "" }) {
+	if !slices.ContainsFunc(subcommands, func(c *cobra.Command) bool { return !isOffline(c) }) {
 		g.Annotations = offline
 	}
 	return g

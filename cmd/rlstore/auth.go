@@ -24,7 +24,7 @@ To see who would be rejected, run 'rlstore auth status' first.
 Until you run this command, anyone can create tokens, so the command lists all admin tokens. Revoke any that
 you don't recognize, and check the others with 'rlstore token list'.`,
 		Example:     `  rlstore auth enable`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(0, 0),
 		PreRunE: func(*cobra.Command, []string) error {
 			if a.token == "" && a.tokenFile == "" {
@@ -78,7 +78,7 @@ func newAuthDisable(a *app) *cobra.Command {
 		Use:         "disable",
 		Short:       "Accept all requests, with or without an access token",
 		Example:     `  rlstore auth disable`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(0, 0),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			if err := a.confirm(&o, "Anyone who can reach a node will be able to read and change everything."); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
@@ -23,7 +24,7 @@ func newAuthStatus(a *app) *cobra.Command {
 		Long: `Show whether requests need a token, and whose requests were rejected in the last hour. Before
 'rlstore auth enable', these are the requests that would have been rejected.`,
 		Example:     `  rlstore auth status`,
-		Annotations: reads(""),
+		Annotations: needs(api.RoleRead),
 		Args:        argsBetween(0, 0),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			return runAuthStatus(ctx, a, c)
@@ -49,7 +50,7 @@ func runAuthStatus(ctx context.Context, a *app, c *client.Client) error {
 	}
 	// Each node knows only its own callers.
 	all := map[api.RejectedCaller]api.RejectedCaller{} // keyed by all fields except Requests and LastAt
-	for i, url := range a.nodeURLs(&cluster) {
+	for i, url := range discover.NodeURLs(&cluster, a.endpoints) {
 		list, err := a.rejectedBy(ctx, url)
 		if err != nil {
 			s.Missing = append(s.Missing, cluster.Nodes[i].ID)
@@ -70,11 +71,7 @@ func runAuthStatus(ctx context.Context, a *app, c *client.Client) error {
 
 // rejectedBy returns the callers that one node has rejected, or would have.
 func (a *app) rejectedBy(ctx context.Context, endpoint string) ([]api.RejectedCaller, error) {
-	opts, err := a.clientOptions()
-	if err != nil {
-		return nil, err
-	}
-	c, err := client.New([]string{endpoint}, opts...)
+	c, err := a.newClient([]string{endpoint})
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ that the address belongs to your node, because a member can read and change ever
 
 Nodes don't need approval if they have certificates (--certs-dir), or if they started the cluster.`,
 		Example:     `  rlstore cluster approve n4`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		PreRunE:     checkNodeArg,
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {

@@ -22,7 +22,7 @@ func newClusterFinalize(a *app) *cobra.Command {
 Until you run this command, upgraded nodes write the old format, so you can roll them back. Afterwards,
 versions that don't support the new format refuse to start.`,
 		Example:     `  rlstore cluster finalize-upgrade`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(0, 0),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			return runClusterFinalize(ctx, a, c, &o)

@@ -22,7 +22,7 @@ func newClusterJoin(a *app) *cobra.Command {
 You rarely need this command: nodes with certificates add themselves, and for others,
 'rlstore cluster approve NODE' is shorter. The new node gets a vote once it has copied all data.`,
 		Example:     `  rlstore cluster join n4 10.0.0.4:9101 http://10.0.0.4:8101`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(3, 3),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			m = api.MemberRequest{ID: args[0], Raft: args[1], HTTP: args[2]}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
@@ -33,7 +34,7 @@ empty data directory.
 To replace a node, add the new one first. If the remaining cluster can't survive another
 failure, this command needs --force.`,
 		Example:     `  rlstore cluster remove n3`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		PreRunE:     checkNodeArg,
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
@@ -50,7 +51,7 @@ func runClusterRemove(ctx context.Context, a *app, c *client.Client, o *removeOp
 	if err != nil {
 		return err
 	}
-	markStopped(&before)
+	discover.MarkStopped(&before)
 	if describe.LostMajority(&before) {
 		return client.ErrUnavailable // diagnose says which nodes are missing
 	}

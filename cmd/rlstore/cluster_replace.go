@@ -22,7 +22,7 @@ one with an empty data directory. It copies all data from the other nodes.
 
 The old node can't come back, even if its disk reappears. The command fails if that node is still running.`,
 		Example:     `  rlstore cluster replace n3`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		PreRunE:     checkNodeArg,
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {

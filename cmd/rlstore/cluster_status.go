@@ -15,6 +15,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
@@ -32,7 +33,7 @@ is unhealthy if takes fail.
 Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds.`,
 		Example: `  rlstore status
   rlstore status -o json`,
-		Annotations: reads(api.RoleRead),
+		Annotations: needs(api.RoleRead),
 		Args:        argsBetween(0, 0),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			return runClusterStatus(ctx, a, c, verbose)
@@ -49,10 +50,10 @@ func runClusterStatus(ctx context.Context, a *app, c *client.Client, verbose boo
 		if cluster, err = c.Cluster(ctx); err != nil {
 			return err
 		}
-		if isRedacted(&cluster) {
+		if discover.IsRedacted(&cluster) {
 			return errors.New("this needs a token with the read role and no namespaces; yours can only see the nodes' addresses")
 		}
-		markStopped(&cluster)
+		discover.MarkStopped(&cluster)
 		// Give a leadership transfer or a new node a moment.
 		justJoined := func(n api.ClusterNode) bool { return !n.Reachable && describe.AwaitsVote(&cluster, n.ID) }
 		settled := len(describe.Leaderless(&cluster)) == 0 && !slices.ContainsFunc(cluster.Nodes, justJoined)

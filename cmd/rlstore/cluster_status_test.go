@@ -44,11 +44,3 @@ func TestStatusShowsNoNumbersForUnreachableReplicas(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
 	}
 }
-
-func TestNodesBehindATunnelDoNotCountAsStopped(t *testing.T) {
-	c := &api.Cluster{NodeID: "n1", Nodes: []api.ClusterNode{{ID: "n1", HTTP: "http://127.0.0.1:1", Reachable: true}}}
-	markStopped(c)
-	if !c.Nodes[0].Reachable {
-		t.Error("the node that has responded counts as stopped")
-	}
-}

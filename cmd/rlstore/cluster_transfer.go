@@ -24,7 +24,7 @@ spread the load.`,
 		SuggestFor: []string{"leader", "move", "move-leader"},
 		Example: `  rlstore cluster transfer 2
   rlstore cluster transfer catalog n3`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(1, 2),
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
 			shard, err = parseShard(args[0])

@@ -25,7 +25,7 @@ from LEFT onward describe the first of them. Times are in this machine's time zo
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
-		Annotations: reads(api.RoleRead),
+		Annotations: needs(api.RoleRead),
 		Args:        argsBetween(0, 0),
 		PreRunE: func(*cobra.Command, []string) error {
 			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {

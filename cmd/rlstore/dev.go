@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -87,9 +88,11 @@ func runDev(ctx context.Context, a *app, o *devOptions) error {
 		}
 		cfg.Logger = cfg.NewLogger(a.stderr)
 		s, err := server.New(cfg)
+		if taken, ok := errors.AsType[*server.AddressInUseError](err); ok {
+			return fmt.Errorf("the %s address %s is in use by another process; stop it or set --%[1]s-port", taken.Name, taken.Addr)
+		}
 		if err != nil {
-			devFlags := strings.NewReplacer("--http-addr", "--http-port", "--raft-addr", "--raft-port")
-			return &messageError{devFlags.Replace(err.Error()), err}
+			return err
 		}
 		nodes = append(nodes, s)
 	}

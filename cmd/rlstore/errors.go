@@ -5,75 +5,74 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/describe"
 )
 
-// nothingApplied is left out of errors from commands that only read.
-const nothingApplied = ", so nothing was applied"
+// errorPrefix starts each line of an error message. The client's errors already have it.
+const errorPrefix = "rlstore: "
 
-// messageError replaces the message of the error that it wraps.
-type messageError struct {
-	text string
-	err  error
+// prefixError says which of several things an error is about, such as "policy api".
+func prefixError(subject string, err error) error { return &subjectError{subject, err} }
+
+type subjectError struct {
+	subject string
+	err     error
 }
 
-func (e *messageError) Error() string { return e.text }
-func (e *messageError) Unwrap() error { return e.err }
-
-// prefixError says which of several things an error is about.
-func prefixError(what string, err error) error {
-	return &messageError{what + ": " + errorText(err), err}
-}
+func (e *subjectError) Error() string { return e.subject + ": " + errorText(e.err) }
+func (e *subjectError) Unwrap() error { return e.err }
 
 // printError tells the user why a command has failed.
 func (a *app) printError(cmd *cobra.Command, err error) {
-	text := a.diagnose(err)
-	if role := annotation(cmd, keyRole); role != "" {
-		// Most commands start with a read, so the server names a weaker role than the command needs.
-		text = neededRole.ReplaceAllString(text, "${1}"+role)
-	}
-	if annotation(cmd, keyReadOnly) != "" {
-		text = strings.Replace(text, nothingApplied, "", 1)
-	}
-	var usage *usageError
-	if errors.As(err, &usage) && !strings.HasSuffix(text, "?") { // a suggestion is enough help
-		text += fmt.Sprintf("; see '%s --help'", cmd.CommandPath())
-	}
-	for line := range strings.Lines(text) {
-		fmt.Fprintf(a.stderr, "rlstore: %s\n", strings.TrimSuffix(line, "\n"))
+	for line := range strings.SplitSeq(a.explain(cmd, err), "\n") {
+		fmt.Fprintln(a.stderr, errorPrefix+strings.TrimPrefix(line, errorPrefix))
 	}
 }
 
-// neededRole matches the start of the server's message for a token that may not read.
-var neededRole = regexp.MustCompile(`^(this needs (?:a token with )?the )(?:take or read|read)`)
+// explain is like errorText, but adds what follows from the command, its flags and the state of the cluster.
+func (a *app) explain(cmd *cobra.Command, err error) string {
+	if e, ok := errors.AsType[*subjectError](err); ok {
+		return e.subject + ": " + a.explain(cmd, e.err)
+	}
+	text := errorText(err)
+	switch code := exitCode(err); {
+	case code == exitUsage && !strings.HasSuffix(text, "?"): // a suggestion is enough help
+		return fmt.Sprintf("%s; see '%s --help'", text, cmd.CommandPath())
+	case outcomes[code] != nil:
+		if why := a.lostMajority(); why != "" { // it says more than the errors of individual nodes
+			return outcomes[code].Error() + "\n" + why
+		}
+	case errors.Is(err, &api.Problem{Code: api.Unauthorized}):
+		if a.token == "" && a.tokenFile == "" {
+			// The server's explanation is for HTTP clients, and names only the role for finding the nodes.
+			text = "this needs an access token"
+			if role := cmd.Annotations[keyRole]; role != "" {
+				text = fmt.Sprintf("this needs a token with the %s role", role)
+			}
+		}
+		return text + "; set RLSTORE_TOKEN or use --token-file"
+	}
+	return text
+}
+
+// outcomes has the errors behind the exit codes of requests that the cluster didn't decide.
+var outcomes = map[int]error{exitUnavailable: client.ErrUnavailable, exitUnknown: client.ErrOutcomeUnknown}
 
 // errorText returns the message to show for an error. If the server rejected the request, that is the
 // server's explanation.
 func errorText(err error) string {
-	var message *messageError
-	if errors.As(err, &message) {
-		return message.text
+	p, rejected := errors.AsType[*api.Problem](err)
+	if !rejected || outcomes[exitCode(err)] != nil {
+		text := strings.TrimPrefix(err.Error(), errorPrefix)
+		return strings.ReplaceAll(text, context.DeadlineExceeded.Error(), "timed out")
 	}
-	text := strings.TrimPrefix(err.Error(), "rlstore: ") // printError adds it again
-	if code := exitCode(err); code == exitUnavailable || code == exitUnknown {
-		return strings.NewReplacer("\n", "; ", context.DeadlineExceeded.Error(), "timed out").Replace(text)
-	}
-	var p *api.Problem
-	if !errors.As(err, &p) {
-		return text
-	}
-	text = cmp.Or(p.Detail, p.Title)
+	text := cmp.Or(p.Detail, p.Title)
 	switch p.Code {
-	case api.Unauthorized:
-		text, _, _ = strings.Cut(text, "; send it as") // advice for HTTP clients
-		text += "; set RLSTORE_TOKEN or use --token-file"
 	case api.UnknownPolicy:
 		text += "; 'rlstore policy list' shows all policies"
 	case api.PermitRequired:
@@ -83,28 +82,4 @@ func errorText(err error) string {
 		text += fmt.Sprintf("\nline %d: %s: %s", e.Line, e.Path, e.Message)
 	}
 	return text
-}
-
-// diagnose is like errorText, but first checks whether the cluster has lost its majority. If so, it reports
-// that instead of the errors of individual nodes.
-func (a *app) diagnose(err error) string {
-	text := errorText(err)
-	outcome := map[int]error{exitUnavailable: client.ErrUnavailable, exitUnknown: client.ErrOutcomeUnknown}[exitCode(err)]
-	opts, err := a.clientOptions()
-	if outcome == nil || err != nil || len(a.nodes) == 0 {
-		return text
-	}
-	_, c, err := probeEndpoints(context.Background(), 4*probeTimeout, a.nodes, opts)
-	if err != nil || isRedacted(&c) {
-		return text
-	}
-	markStopped(&c)
-	if !describe.LostMajority(&c) {
-		return text
-	}
-	before, _, found := strings.Cut(text, outcome.Error()) // keep what prefixError has added
-	if !found {
-		before = ""
-	}
-	return before + outcome.Error() + "\n" + describe.Problems(&c)[0]
 }

@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestEachKindOfFailureHasItsExitCode(t *testing.T) {
@@ -20,12 +23,13 @@ func TestEachKindOfFailureHasItsExitCode(t *testing.T) {
 	}{
 		{"done", nil, 0, ""},
 		{"denied", errDenied, 10, "denied"},
-		{"unavailable", errors.Join(client.ErrUnavailable, context.DeadlineExceeded), 11, "the cluster is unavailable, so nothing was applied; timed out"},
+		{"unavailable", fmt.Errorf("%w: %w", client.ErrUnavailable, context.DeadlineExceeded),
+			11, "the cluster is unavailable, so nothing was applied: timed out"},
 		{"unknown", fmt.Errorf("%w: %w", client.ErrOutcomeUnknown, context.Canceled),
 			12, "the cluster may or may not have applied this: context canceled"},
 		{"some unknown, some not applied", errors.Join(client.ErrUnavailable, client.ErrOutcomeUnknown),
-			12, "the cluster is unavailable, so nothing was applied; the cluster may or may not have applied this"},
-		{"usage", usagef("no"), 2, "no"},
+			12, "the cluster is unavailable, so nothing was applied\nthe cluster may or may not have applied this"},
+		{"usage", usagef("no"), 2, "no; see 'rlstore --help'"},
 		{"refused", fmt.Errorf("%w: %w", client.ErrUnknownPolicy, refused),
 			1, `there is no policy "x"; 'rlstore policy list' shows all policies`},
 		{"refused one of several", prefixError("policy x", refused), 1,
@@ -41,8 +45,8 @@ func TestEachKindOfFailureHasItsExitCode(t *testing.T) {
 			if got := exitCode(tt.err); got != tt.code {
 				t.Errorf("exit code %d, want %d", got, tt.code)
 			}
-			if tt.err != nil && errorText(tt.err) != tt.message {
-				t.Errorf("got message %q, want %q", errorText(tt.err), tt.message)
+			if tt.err != nil {
+				testutil.Equal(t, "message", new(app).explain(&cobra.Command{Use: "rlstore"}, tt.err), tt.message)
 			}
 		})
 	}

@@ -19,7 +19,7 @@ func newExplain(a *app) *cobra.Command {
 		Short: "Show why a take would be allowed or denied, without taking tokens",
 		Example: `  rlstore explain demo user:42
   rlstore explain demo user:42 15`,
-		Annotations: reads(""),
+		Annotations: needs(api.RoleTakeOrRead),
 		Args:        argsBetween(2, 3),
 		PreRunE:     o.parseArgs,
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {

@@ -80,9 +80,9 @@ func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool
 // wantsJSON reports whether results are printed as JSON.
 func (g *globals) wantsJSON() bool { return g.output == "json" }
 
-// clientOptions returns the client options that the global flags select.
-func (g *globals) clientOptions() ([]client.Option, error) {
-	opts := []client.Option{client.WithTimeout(g.timeout)}
+// newClient returns a client for these nodes, with the options that the global flags select.
+func (g *globals) newClient(nodes []string, opts ...client.Option) (*client.Client, error) {
+	opts = append(opts, client.WithTimeout(g.timeout))
 	if g.tokenFile != "" {
 		opts = append(opts, client.WithTokenFile(g.tokenFile))
 	} else {
@@ -98,7 +98,11 @@ func (g *globals) clientOptions() ([]client.Option, error) {
 		}
 		opts = append(opts, client.WithTLS(conf))
 	}
-	return opts, nil
+	c, err := client.New(nodes, opts...)
+	if err != nil {
+		return nil, &usageError{err}
+	}
+	return c, nil
 }
 
 func (g *globals) tlsConfig() (*tls.Config, error) {

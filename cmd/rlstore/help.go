@@ -10,7 +10,7 @@ func init() { cobra.EnableCommandSorting = false } // the most useful commands c
 // hideUnusedFlags hides global flags from a command's help if the command doesn't use them.
 func hideUnusedFlags(show func(*cobra.Command) error) func(*cobra.Command) error {
 	return func(cmd *cobra.Command) error {
-		if annotation(cmd, keyOffline) != "" {
+		if isOffline(cmd) {
 			cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "output" || cmd.Name() == "serve" })
 		}
 		return show(cmd)

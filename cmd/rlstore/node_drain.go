@@ -22,7 +22,7 @@ answers requests and replicates data. The command fails if no other node can tak
 
 You don't need this command to stop a node: SIGTERM does the same.`,
 		Example:     `  rlstore node drain n2`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		PreRunE:     checkNodeArg,
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {

@@ -16,7 +16,7 @@ func newPeek(a *app) *cobra.Command {
 		Use:         "peek POLICY KEY",
 		Short:       "Show a key's tokens without taking any",
 		Example:     `  rlstore peek demo user:42`,
-		Annotations: reads(""),
+		Annotations: needs(api.RoleTakeOrRead),
 		Args:        argsBetween(2, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {

@@ -31,7 +31,7 @@ If you add or remove a policy's pool, its buckets start full again, so the comma
   rlstore policy apply -f policies/
   echo '{name: api, limits: [{rate: 100, per: 1s}]}' | rlstore policy apply -f -`,
 		SuggestFor:  []string{"add", "create", "edit", "put", "set", "update"},
-		Annotations: writes(api.RoleWrite),
+		Annotations: needs(api.RoleWrite),
 		Args:        cobra.ArbitraryArgs,
 		PreRunE:     o.files.parseArgs,
 		RunE:        func(cmd *cobra.Command, _ []string) error { return runPolicyApply(cmd, a, &o) },
@@ -53,7 +53,7 @@ func runPolicyApply(cmd *cobra.Command, a *app, o *applyOptions) error {
 	}
 	before, resets := make([]api.Policy, len(docs)), []string{}
 	for i, d := range docs {
-		before[i], err = c.Policy(cmd.Context(), d.Policy.Name)
+		before[i], err = readBeforeEdit(cmd.Context(), c, d.Policy.Name)
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return prefixError("policy "+d.Policy.Name, err)
 		}

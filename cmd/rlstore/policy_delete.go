@@ -18,7 +18,7 @@ func newPolicyDelete(a *app) *cobra.Command {
 		Short:       "Delete a policy; later takes that use it will fail",
 		Aliases:     []string{"remove", "rm"},
 		Example:     `  rlstore policy delete api`,
-		Annotations: writes(api.RoleWrite),
+		Annotations: needs(api.RoleWrite),
 		Args:        argsBetween(1, 1),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
 			return runPolicyDelete(ctx, a, c, &o, args[0])
@@ -30,7 +30,7 @@ func newPolicyDelete(a *app) *cobra.Command {
 
 func runPolicyDelete(ctx context.Context, a *app, c *client.Client, o *confirmation, name string) error {
 	if !o.yes {
-		if _, err := c.Policy(ctx, name); err != nil {
+		if _, err := readBeforeEdit(ctx, c, name); err != nil {
 			return err
 		}
 		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.", name, recentUseText(ctx, c, name))

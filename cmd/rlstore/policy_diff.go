@@ -26,7 +26,7 @@ func newPolicyDiff(a *app) *cobra.Command {
 Exit codes: 0 no differences, 1 there are differences, 2 a file has errors.`,
 		SuggestFor:  []string{"plan"},
 		Example:     `  rlstore policy diff -f api.yaml`,
-		Annotations: reads(""),
+		Annotations: needs(api.RoleRead),
 		Args:        cobra.ArbitraryArgs,
 		PreRunE:     input.parseArgs,
 		RunE:        func(cmd *cobra.Command, _ []string) error { return runPolicyDiff(cmd, a, input.paths) },

@@ -25,6 +25,15 @@ func (o *editOptions) options() []client.PolicyOption {
 	return []client.PolicyOption{client.Author(o.author), client.Reason(o.reason)}
 }
 
+// readBeforeEdit returns a policy that a command is about to change.
+func readBeforeEdit(ctx context.Context, c *client.Client, name string) (api.Policy, error) {
+	p, err := c.Policy(ctx, name)
+	if errors.Is(err, &api.Problem{Code: api.Forbidden}) { // the server only names the role for reading
+		err = fmt.Errorf("%s; to change the policy, you need the write role", errorText(err))
+	}
+	return p, err
+}
+
 // warnAboutRenamedLimits warns if an edit drops one name and adds another. That happens by accident when an
 // unnamed limit gets a neighbor, and it refills every bucket.
 func warnAboutRenamedLimits(w io.Writer, subject string, old, new []api.Limit) {

@@ -17,7 +17,7 @@ func newPolicyGet(a *app) *cobra.Command {
 		Short:       "Print a policy as YAML, ready for 'policy apply'",
 		SuggestFor:  []string{"cat", "describe", "export", "show"},
 		Example:     `  rlstore policy get api > api.yaml`,
-		Annotations: reads(""),
+		Annotations: needs(api.RoleRead),
 		Args:        argsBetween(1, 1),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
 			p, err := c.Policy(ctx, args[0])

@@ -16,7 +16,7 @@ func newPolicyHistory(a *app) *cobra.Command {
 		Use:         "history NAME",
 		Short:       "Show recent changes to a policy and its overrides",
 		Example:     `  rlstore policy history api`,
-		Annotations: reads(""),
+		Annotations: needs(api.RoleRead),
 		Args:        argsBetween(1, 1),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
 			list, err := c.Revisions(ctx, args[0])

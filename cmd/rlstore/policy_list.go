@@ -18,7 +18,7 @@ func newPolicyList(a *app) *cobra.Command {
 		Aliases: []string{"ls"},
 		Example: `  rlstore policy list
   rlstore policy list -o json`,
-		Annotations: reads(""),
+		Annotations: needs(api.RoleRead),
 		Args:        argsBetween(0, 0),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			list, err := c.Policies(ctx)

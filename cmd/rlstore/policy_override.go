@@ -18,7 +18,7 @@ func newOverrideList(a *app) *cobra.Command {
 		Short:       "List a policy's overrides",
 		Aliases:     []string{"ls"},
 		Example:     `  rlstore policy override list api`,
-		Annotations: reads(""),
+		Annotations: needs(api.RoleRead),
 		Args:        argsBetween(1, 1),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
 			name := args[0]
@@ -50,7 +50,7 @@ func newOverrideRemove(a *app) *cobra.Command {
 		Aliases:     []string{"delete", "remove"},
 		SuggestFor:  []string{"unset"},
 		Example:     `  rlstore policy override rm api 'vip:*'`,
-		Annotations: writes(api.RoleWrite),
+		Annotations: needs(api.RoleWrite),
 		Args:        argsBetween(2, 2),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
 			name, key := args[0], args[1]

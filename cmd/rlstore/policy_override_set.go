@@ -36,7 +36,7 @@ With -f, the overrides come from a YAML file with the fields key, limits, reason
 Separate several overrides with "---".`,
 		Example:     `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h`,
 		SuggestFor:  []string{"add", "apply", "create", "put"},
-		Annotations: writes(api.RoleWrite),
+		Annotations: needs(api.RoleWrite),
 		Args:        argsBetween(1, 2),
 		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideSet(cmd, a, &o, args) },
 	}

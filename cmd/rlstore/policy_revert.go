@@ -21,7 +21,7 @@ func newPolicyRevert(a *app) *cobra.Command {
 revision and doesn't change overrides.`,
 		SuggestFor:  []string{"restore", "rollback", "undo"},
 		Example:     `  rlstore policy revert api 12`,
-		Annotations: writes(api.RoleWrite),
+		Annotations: needs(api.RoleWrite),
 		Args:        argsBetween(2, 2),
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
 			revision, err = strconv.ParseUint(args[1], 10, 63)

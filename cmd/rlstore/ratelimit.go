@@ -49,11 +49,7 @@ func runRatelimit(cmd *cobra.Command, a *app) error {
 	if a.getenv("GOGC") == "" {
 		debug.SetGCPercent(800) // the heap is tiny, so the default would collect many times a second
 	}
-	opts, err := a.clientOptions()
-	if err != nil {
-		return err
-	}
-	c, err := client.New(a.endpoints, append(opts, client.WithLogger(s.Log), client.WithTracer(tracing.Client))...)
+	c, err := a.newClient(a.endpoints, client.WithLogger(s.Log), client.WithTracer(tracing.Client))
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ func newRefund(a *app) *cobra.Command {
 		Short: "Give tokens back",
 		Example: `  rlstore refund demo user:42
   rlstore refund demo user:42 5 --request-id order-1234`,
-		Annotations: writes(api.RoleTake),
+		Annotations: needs(api.RoleTake),
 		Args:        argsBetween(2, 3),
 		PreRunE:     o.parseArgs,
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {

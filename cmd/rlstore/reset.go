@@ -17,7 +17,7 @@ func newReset(a *app) *cobra.Command {
 		Use:         "reset POLICY KEY",
 		Short:       "Give a key all its tokens back",
 		Example:     `  rlstore reset demo user:42`,
-		Annotations: writes(api.RoleWrite),
+		Annotations: needs(api.RoleWrite),
 		Args:        argsBetween(2, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {

@@ -39,7 +39,7 @@ func inspectSnapshot(f *os.File) (api.Snapshot, error) {
 	case damage.Offset == 0:
 		return s, fmt.Errorf("%s is not an rlstore snapshot", f.Name())
 	}
-	return s, &messageError{fmt.Sprintf("%s is damaged at byte %d. Use another backup.", f.Name(), damage.Offset), err}
+	return s, fmt.Errorf("%s is damaged at byte %d; use another backup", f.Name(), damage.Offset)
 }
 
 func runSnapshotInspect(a *app, file string) error {

@@ -28,7 +28,7 @@ With --force, this replaces all policies and buckets in a cluster already in use
 stay as they are. If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
 		Example: `  rlstore snapshot restore backup.snap
   rlstore snapshot restore backup.snap --force`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		RunE:        func(cmd *cobra.Command, args []string) error { return runSnapshotRestore(cmd, a, &o, args[0]) },
 	}

@@ -30,7 +30,7 @@ have been taken.`,
   rlstore take demo user:42 && ./send-mail.sh
   rlstore take demo user:42 --wait 1m && ./send-mail.sh   # waits for its turn`,
 		SuggestFor:  []string{"acquire", "allow", "check", "hit", "limit"},
-		Annotations: writes(api.RoleTake),
+		Annotations: needs(api.RoleTake),
 		Args:        argsBetween(2, 3),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			flag := "--max-wait"

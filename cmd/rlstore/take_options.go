@@ -41,7 +41,7 @@ func (o *takeOptions) parseArgs(_ *cobra.Command, args []string) error {
 		return usagef("KEY must not be empty")
 	}
 	if err := api.CheckKey(o.key); err != nil {
-		return usagef("%s", errorText(err))
+		return &usageError{err}
 	}
 	if len(args) < 3 {
 		return nil

@@ -33,7 +33,7 @@ With --namespace, the token can only use and see policies whose names begin with
 		Example: `  rlstore token create checkout --role take --namespace shop > checkout.token
   rlstore token create me --role admin > me.token`,
 		SuggestFor:  []string{"add", "new"},
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			if t.Role == "" {
@@ -47,7 +47,7 @@ With --namespace, the token can only use and see policies whose names begin with
 			}
 			t.Name = args[0]
 			if err := t.Check(); err != nil {
-				return usagef("%s", errorText(err))
+				return &usageError{err}
 			}
 			return nil
 		},
@@ -72,7 +72,7 @@ func newTokenList(a *app) *cobra.Command {
 		Short:       "List all access tokens, without their secrets",
 		Aliases:     []string{"ls"},
 		Example:     `  rlstore token list`,
-		Annotations: reads(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(0, 0),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			tokens, err := c.Tokens(ctx)
@@ -105,7 +105,7 @@ func newTokenRevoke(a *app) *cobra.Command {
 		Short:       "Revoke an access token; requests with it will fail",
 		SuggestFor:  []string{"delete", "remove", "rm"},
 		Example:     `  rlstore token revoke checkout`,
-		Annotations: writes(api.RoleAdmin),
+		Annotations: needs(api.RoleAdmin),
 		Args:        argsBetween(1, 1),
 		RunE: a.withClient(func(ctx context.Context, c *client.Client, args []string) error {
 			return runTokenRevoke(ctx, a, c, &o, args[0])

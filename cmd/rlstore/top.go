@@ -38,7 +38,7 @@ On a terminal, the tables update until you press q. Otherwise, and with -o json,
 printed once.`,
 		Example: `  rlstore top
   rlstore top --by taken -n 5`,
-		Annotations: reads(api.RoleRead),
+		Annotations: needs(api.RoleRead),
 		Args:        argsBetween(0, 0),
 		PreRunE: func(*cobra.Command, []string) error {
 			switch {

@@ -228,13 +228,23 @@ func (b *builder) addAPI() {
 	}
 }
 
+// AddressInUseError means that another process listens on one of a node's addresses.
+type AddressInUseError struct {
+	Name string // "http", "raft" or "redis"
+	Addr string
+}
+
+func (e *AddressInUseError) Error() string {
+	return fmt.Sprintf("the %s address %s is in use by another process; stop it or set --%[1]s-addr", e.Name, e.Addr)
+}
+
 // listen opens a TCP listener. name is the prefix of its flag, such as "http" for --http-addr.
 func listen(name, addr string, keepAlive net.KeepAliveConfig) (net.Listener, error) {
 	config := net.ListenConfig{KeepAliveConfig: keepAlive}
 	l, err := config.Listen(context.Background(), "tcp", addr)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, fmt.Errorf("the %s address %s is in use by another process; stop it or set --%s-addr", name, addr, name)
+		return nil, &AddressInUseError{name, addr}
 	case err != nil:
 		return nil, fmt.Errorf("cannot listen on the %s address: %w", name, err)
 	}

@@ -2,42 +2,13 @@ package main
 
 import (
 	"encoding/json"
-	"io"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
-
-// Someone may name all nodes in one terminal, and only one in the next.
-func TestCachedAddressesHelpWithAnyEndpointOfTheCluster(t *testing.T) {
-	var cluster api.Cluster
-	handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(cluster) })
-	n1, n2 := httptest.NewServer(handler), httptest.NewServer(handler)
-	t.Cleanup(n1.Close)
-	t.Cleanup(n2.Close)
-	cluster = api.Cluster{ClusterID: "c", NodeID: "n2", Nodes: []api.ClusterNode{{ID: "n1", HTTP: n1.URL}, {ID: "n2", HTTP: n2.URL}}}
-
-	cache := t.TempDir()
-	connect := func(endpoints ...string) []string {
-		a := &app{stderr: io.Discard, cacheDir: cache, globals: globals{endpoints: endpoints, timeout: time.Minute}}
-		c, err := a.connect(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.Close()
-		return a.nodes
-	}
-	connect(n1.URL, n2.URL)
-	n1.Close()
-	if nodes := connect(n1.URL); !slices.Equal(nodes, []string{n2.URL}) {
-		t.Errorf("connected to %q, want n2 at %s", nodes, n2.URL)
-	}
-}
 
 // If the endpoint is down, commands use the cached address of another node. Without certificates,
 // another program may have that address by now.

@@ -1,0 +1,156 @@
+// Package discover finds the nodes that a command should talk to.
+//
+// The Go client learns about other nodes from the first one that responds, and remembers them while it runs. A
+// command is too short-lived for that: if its only endpoint is down, it needs addresses from an earlier run. It
+// also shouldn't wait for one silent endpoint after another, or trust a node that has left the cluster.
+package discover
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+const (
+	// patience is how long the endpoints have to respond before we also ask other nodes. It is also how long a
+	// node may refuse connections in each round: it may be starting.
+	patience = 500 * time.Millisecond
+	// stragglerWait is how long we wait for more nodes once one has responded.
+	stragglerWait = 100 * time.Millisecond
+)
+
+// Finder finds the members of a cluster that respond.
+type Finder struct {
+	Endpoints []string // base URLs; at least one
+	NewClient func(endpoints []string, opts ...client.Option) (*client.Client, error)
+	Cache     Cache
+}
+
+// Found is the result of [Finder.Find].
+type Found struct {
+	URLs    []string    // of the members that have responded
+	Cluster api.Cluster // as the first of them sees it
+	Detour  string      // why URLs has other nodes than the endpoints, or ""
+}
+
+// Find asks the endpoints. If none responds quickly, it asks them again until ctx ends, together with the other
+// known nodes of their cluster. If that fails too, the error says what is wrong with each endpoint.
+func (f *Finder) Find(ctx context.Context) (*Found, error) {
+	quick, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	found, err := f.ask(quick, members{})
+	if errors.Is(err, client.ErrUnavailable) && ctx.Err() == nil {
+		others, why := f.Cache.load(f.Endpoints), strings.Join(f.Endpoints, ", ")+" is not responding"
+		if outsider, ok := errors.AsType[*notMemberError](err); ok {
+			others, why = f.membersOf(&outsider.cluster), outsider.Error()
+		}
+		if found, err = f.ask(ctx, others); err == nil && !slices.Contains(f.Endpoints, found.URLs[0]) {
+			found.Detour = why
+			return found, nil
+		}
+	}
+	if err == nil {
+		f.Cache.save(f.Endpoints, f.membersOf(&found.Cluster))
+	}
+	return found, err
+}
+
+// ask probes the endpoints and others concurrently.
+func (f *Finder) ask(ctx context.Context, others members) (*Found, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		url     string
+		cluster api.Cluster
+		err     error
+	}
+	urls := slices.Compact(slices.Sorted(slices.Values(slices.Concat(f.Endpoints, others.URLs))))
+	answers := make(chan answer, len(urls))
+	for _, url := range urls {
+		go func() {
+			cluster, err := f.probe(ctx, url)
+			answers <- answer{url, cluster, err}
+		}()
+	}
+
+	var found *Found
+	errs := make([]error, len(f.Endpoints))
+	for range urls {
+		a := <-answers
+		endpoint := slices.Index(f.Endpoints, a.url)
+		switch {
+		case a.err != nil && endpoint >= 0:
+			errs[endpoint] = a.err
+		case a.err != nil:
+		case endpoint < 0 && a.cluster.ClusterID != others.ClusterID: // the address belongs to another cluster by now
+		case found == nil:
+			found = &Found{URLs: []string{a.url}, Cluster: a.cluster}
+			time.AfterFunc(stragglerWait, cancel)
+		case a.cluster.ClusterID == found.Cluster.ClusterID:
+			found.URLs = append(found.URLs, a.url)
+		}
+	}
+	if found != nil {
+		return found, nil
+	}
+	for _, err := range errs {
+		if err != nil && !errors.Is(err, client.ErrUnavailable) {
+			return nil, err // for example, a node has rejected the token
+		}
+	}
+	return nil, errors.Join(errs...)
+}
+
+// probe asks one node about its cluster. A slow node has until ctx ends, but one that refuses connections doesn't.
+func (f *Finder) probe(ctx context.Context, url string) (api.Cluster, error) {
+	c, err := f.NewClient([]string{url})
+	if err != nil {
+		return api.Cluster{}, err
+	}
+	defer c.Close()
+	quick, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	cluster, err := c.Cluster(quick)
+	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, syscall.ECONNREFUSED) && ctx.Err() == nil {
+		cluster, err = c.Cluster(ctx)
+	}
+	if cluster.Removed || describe.IsWaiting(&cluster, cluster.NodeID) {
+		return cluster, &notMemberError{cluster}
+	}
+	return cluster, err
+}
+
+func (f *Finder) membersOf(c *api.Cluster) members {
+	return members{ClusterID: c.ClusterID, URLs: NodeURLs(c, f.Endpoints)}
+}
+
+// NodeURLs returns the base URLs of all nodes. Like the client, it uses https for all of them if the
+// endpoints do.
+func NodeURLs(c *api.Cluster, endpoints []string) (urls []string) {
+	for _, n := range c.Nodes {
+		if rest, plain := strings.CutPrefix(n.HTTP, "http://"); plain && strings.HasPrefix(endpoints[0], "https://") {
+			n.HTTP = "https://" + rest
+		}
+		urls = append(urls, n.HTTP)
+	}
+	return urls
+}
+
+// notMemberError means that a node responds, but is not a member of its cluster.
+type notMemberError struct{ cluster api.Cluster }
+
+func (e *notMemberError) Error() string {
+	if !e.cluster.Removed {
+		return e.cluster.NodeID + " is waiting for approval to join the cluster"
+	}
+	return e.cluster.NodeID + " was removed from the cluster and should be stopped"
+}
+
+func (e *notMemberError) Unwrap() error { return client.ErrUnavailable }

@@ -1,0 +1,81 @@
+package discover
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+// Nothing listens on these ports.
+const down, alsoDown = "http://127.0.0.1:1", "http://127.0.0.1:2"
+
+// startNode returns the URL of a node that reports its cluster and the other members after a delay.
+func startNode(t *testing.T, delay time.Duration, clusterID string, others ...string) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c := api.Cluster{ClusterID: clusterID}
+		for _, url := range append([]string{"http://" + r.Host}, others...) {
+			c.Nodes = append(c.Nodes, api.ClusterNode{HTTP: url})
+		}
+		select {
+		case <-time.After(delay):
+			json.NewEncoder(w).Encode(c)
+		case <-r.Context().Done():
+		}
+	}))
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+func newClient(endpoints []string, _ ...client.Option) (*client.Client, error) {
+	return client.New(endpoints, client.WithTimeout(time.Minute))
+}
+
+func checkFinds(t *testing.T, cache Cache, endpoint, want string) {
+	t.Helper()
+	f := Finder{Endpoints: []string{endpoint}, NewClient: newClient, Cache: cache}
+	found, err := f.Find(t.Context())
+	testutil.Must(t, err)
+	if !slices.Equal(found.URLs, []string{want}) || (found.Detour == "") != (endpoint == want) {
+		t.Errorf("with endpoint %s, found %q with detour %q, want %s", endpoint, found.URLs, found.Detour, want)
+	}
+}
+
+// Someone may name one node in one terminal, and another in the next.
+func TestCachedAddressesHelpWithAnyEndpointOfTheCluster(t *testing.T) {
+	cache, frozen := Cache(t.TempDir()), startNode(t, time.Hour, "c")
+	up := startNode(t, 0, "c", down, frozen)
+	checkFinds(t, cache, up, up)
+	checkFinds(t, cache, down, up)
+	checkFinds(t, cache, frozen, up)
+}
+
+func TestASlowEndpointGetsMoreTime(t *testing.T) {
+	slow := startNode(t, patience+patience/5, "c")
+	checkFinds(t, "", slow, slow)
+}
+
+func TestACachedAddressOfAnotherClusterIsNotUsed(t *testing.T) {
+	f := Finder{Endpoints: []string{down, alsoDown}, NewClient: newClient, Cache: Cache(t.TempDir())}
+	f.Cache.save(f.Endpoints, members{ClusterID: "c", URLs: []string{startNode(t, 0, "other")}})
+	found, err := f.Find(t.Context())
+	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), down) || !strings.Contains(err.Error(), alsoDown) {
+		t.Errorf("got %+v (%v), want ErrUnavailable for both endpoints", found, err)
+	}
+}
+
+func TestNodesBehindATunnelDoNotCountAsStopped(t *testing.T) {
+	c := &api.Cluster{NodeID: "n1", Nodes: []api.ClusterNode{{ID: "n1", HTTP: down, Reachable: true}}}
+	MarkStopped(c)
+	if !c.Nodes[0].Reachable {
+		t.Error("the node that has responded counts as stopped")
+	}
+}
