@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/doctest"
 	"github.com/rlstore/rlstore/internal/server"
 )
@@ -34,8 +35,7 @@ func TestReferenceHasEverySetting(t *testing.T) {
 // commands, which are all alike, it returns only the first.
 func allCommands() (root *cobra.Command, leaves []*cobra.Command) {
 	a, _, _ := newTestApp(nil)
-	root = a.newRoot()
-	root.InitDefaultCompletionCmd()
+	root = newRoot(a)
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
 		children := c.Commands()
@@ -117,7 +117,7 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 
 func TestReferenceHasEveryExitCode(t *testing.T) {
 	var have, documented []string
-	for _, code := range []int{exitOK, exitFailed, exitUsage, exitDenied, exitUnavailable, exitUnknown} {
+	for _, code := range []int{cli.ExitOK, cli.ExitFailed, cli.ExitUsage, cli.ExitDenied, cli.ExitUnavailable, cli.ExitUnknown} {
 		have = append(have, fmt.Sprint(code))
 	}
 	for _, row := range doctest.TableRows(t, commandsPage, "exit code") {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
+
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 )
 
 func TestMain(m *testing.M) {
@@ -38,13 +40,13 @@ func (m leakFree) Run() int {
 const startTimeout = 2 * time.Minute
 
 // newTestApp returns an app with this environment, and the buffers that receive its output.
-func newTestApp(env map[string]string) (a *app, stdout, stderr *strings.Builder) {
+func newTestApp(env map[string]string) (a *cli.App, stdout, stderr *strings.Builder) {
 	stdout, stderr = new(strings.Builder), new(strings.Builder)
 	lookup := func(name string) (string, bool) {
 		value, ok := env[name]
 		return value, ok
 	}
-	return &app{stdout: stdout, stderr: stderr, lookupEnv: lookup}, stdout, stderr
+	return &cli.App{Stdout: stdout, Stderr: stderr, LookupEnv: lookup}, stdout, stderr
 }
 
 // usedPorts holds the results of freePorts, so that parallel tests get different ports.

@@ -144,7 +144,7 @@ func startDev(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("dev was not ready in %s", startTimeout)
 	}
 	var urls []string
-	for i := range devNodes {
+	for i := range 3 {
 		urls = append(urls, "http://127.0.0.1:"+strconv.Itoa(http+i))
 	}
 	ts.Setenv("RLSTORE_ENDPOINTS", strings.Join(urls, ","))

@@ -38,6 +38,14 @@ func ShardName(id uint32) string {
 	return fmt.Sprintf("shard %d", id)
 }
 
+// ShardID formats a shard's id the way users write it on the command line.
+func ShardID(id uint32) string {
+	if id == 0 {
+		return "catalog"
+	}
+	return fmt.Sprint(id)
+}
+
 // Millis formats a duration with at most two units, such as "14d 9h". Below a minute it is exact, such as
 // "1.5s".
 func Millis(ms int64) string {

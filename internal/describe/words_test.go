@@ -42,8 +42,12 @@ func TestEventsSayWhatHappened(t *testing.T) {
 		"the catalog has no leader":    {Type: api.EventLeader},
 		"n2 leads the catalog, term 4": {Type: api.EventLeader, Node: "n2", Term: 4},
 		"api created, revision 7":      {Type: api.EventPolicy, Policy: "api", Change: "created", Revision: 7},
+		"shard 3 has no leader":        {Type: api.EventLeader, Shard: new(uint32(3))},
+		"n1 is draining":               {Type: api.EventDrain, Node: "n1", Change: "begun"},
 		"n2 is no longer draining":     {Type: api.EventDrain, Node: "n2", Change: "ended"},
 
+		"api override-set vip:*, revision 9":        {Type: api.EventPolicy, Policy: "api", Change: "override-set", Override: "vip:*", Revision: 9},
+		"shadow for the whole cluster, revision 11": {Type: api.EventEnforcement, Change: "shadow", Revision: 11},
 		"the pool has used 8 of 10 (policy api, limit daily)": {
 			Type: api.EventWarning, Policy: "api", LimitName: "daily", Used: 8, Limit: 10,
 		},

@@ -1,0 +1,132 @@
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/testutil"
+)
+
+// These tests need a node to do something that a real one doesn't do on demand.
+
+// startEventServer streams text, and then keeps the stream open.
+func startEventServer(t *testing.T, text string) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/v1/events" {
+			w.Header().Set("Content-Type", api.MediaJSON)
+			io.WriteString(w, `{"node_id":"n1"}`)
+			return
+		}
+		w.Header().Set("Content-Type", api.MediaEvents)
+		io.WriteString(w, text)
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	}))
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+func TestWatchEndsCleanlyWithCtrlC(t *testing.T) {
+	stderr, write := io.Pipe()
+	a, out, _ := newTestApp(nil)
+	a.Stderr = write
+	code := make(chan int, 1)
+	go func() {
+		defer write.Close()
+		code <- a.Run(newRoot(a), []string{"watch", "--timeout", "1s", "--endpoints", startEventServer(t, ": hello\n\n")})
+	}()
+	in := bufio.NewScanner(stderr)
+	if !in.Scan() || !strings.HasPrefix(in.Text(), "watching http://") {
+		t.Fatalf("got the first line %q, want the address being watched", in.Text())
+	}
+	if err := syscall.Kill(syscall.Getpid(), syscall.SIGINT); err != nil { // the command has installed its handler by now
+		t.Fatal(err)
+	}
+	for in.Scan() {
+		t.Errorf("unexpected message %q", in.Text())
+	}
+	if c := <-code; c != cli.ExitOK || out.Len() > 0 {
+		t.Errorf("got exit code %d and output %q, want 0 and none", c, out)
+	}
+}
+
+func TestWatchPrintsTheSelectedEventsAndAllGaps(t *testing.T) {
+	url := startEventServer(t, `data: {"type":"leader","at":"T","shard":3}
+
+data: {"type":"gap"}
+
+data: {"type":"member","at":"T","node":"n4","change":"joined"}
+
+`)
+	a, out, _ := newTestApp(nil)
+	testutil.Equal(t, "exit code", a.Run(newRoot(a), strings.Fields("watch -n 2 --type member --endpoints "+url)), cli.ExitOK)
+	testutil.Equal(t, "output", out.String(), "gap  events may be missing here\nT  member  n4 joined\n")
+}
+
+// Until auth is on, anyone can create tokens.
+func TestAuthEnableShowsAdminTokensThatWereCreatedMeanwhile(t *testing.T) {
+	tokens := `{"name":"boss","role":"admin"}`
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		switch r.Method + r.URL.Path {
+		case "GET/v1/tokens":
+			io.WriteString(w, `{"tokens":[`+tokens+`]}`)
+		case "PUT/v1/auth":
+			tokens += `,{"name":"intruder","role":"admin"}`
+			io.WriteString(w, `{"enabled":true}`)
+		default:
+			io.WriteString(w, `{"node_id":"n1"}`)
+		}
+	}))
+	defer s.Close()
+	a, _, stderr := newTestApp(map[string]string{"RLSTORE_TOKEN": "rls_boss"})
+	code := a.Run(newRoot(a), []string{"auth", "enable", "--yes", "--endpoints", s.URL})
+	if code != cli.ExitOK || strings.Count(stderr.String(), "boss") != 1 || !strings.Contains(stderr.String(), "intruder") {
+		t.Errorf("got exit code %d and this output, want 0 and each token listed once:\n%s", code, stderr)
+	}
+}
+
+// If the endpoint is down, commands use the cached address of another node. Without certificates,
+// another program may have that address by now.
+func TestCachedAddressesDoNotGetAPlainToken(t *testing.T) {
+	var received atomic.Int32
+	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "" {
+			received.Add(1)
+		}
+	}))
+	t.Cleanup(other.Close)
+	var cluster api.Cluster
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(cluster) }))
+	t.Cleanup(node.Close)
+	cluster = api.Cluster{ClusterID: "c", NodeID: "n1", Nodes: []api.ClusterNode{{ID: "n1", HTTP: node.URL}, {ID: "n2", HTTP: other.URL}}}
+
+	env := map[string]string{"RLSTORE_ENDPOINTS": node.URL, "RLSTORE_TOKEN": "rls_secret", "RLSTORE_TIMEOUT": "1s"}
+	cache := t.TempDir()
+	list := func() {
+		a, _, _ := newTestApp(env)
+		a.CacheDir = cache
+		a.Run(newRoot(a), []string{"policy", "list"})
+	}
+	list() // saves the addresses
+	node.Close()
+	env["RLSTORE_PLAIN_TOKEN"] = "true"
+	list()
+	if received.Load() != 0 {
+		t.Error("the token was sent to a cached address")
+	}
+	env["RLSTORE_PLAIN_TOKEN"] = ""
+	list()
+	if received.Load() == 0 {
+		t.Error("the cached address was not used at all, so this test proves nothing")
+	}
+}

@@ -1,0 +1,108 @@
+package backupcmd
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/raftnode/rescue"
+)
+
+// NewRecover returns the recover command.
+func NewRecover(a *cli.App) *cobra.Command {
+	var o rescue.Options
+	cmd := &cobra.Command{
+		Use:   "recover",
+		Short: "Create a new cluster from one node's data, if most nodes are permanently lost",
+		Long: `Create a new cluster from the data directory of a stopped node. Use it only if a majority
+of the nodes will never come back. If they are merely down, start them: that way, nothing is lost.
+
+The new cluster starts with one member, which has all policies and buckets from the old
+directory. Changes that only other nodes had are lost. To see what would be recovered, run
+the command without --yes.
+
+The old directory is never changed. For the full procedure, see
+https://github.com/rlstore/rlstore/blob/main/docs/production.md#lost-majority`,
+		Example: `  rlstore recover --data-dir data
+  rlstore recover --data-dir data --yes`,
+		Annotations: cli.Offline,
+		Args:        cli.ArgsBetween(0, 0),
+		RunE: func(*cobra.Command, []string) error {
+			if o.DataDir == "" {
+				return cli.Usagef("recover needs --data-dir")
+			}
+			return runRecover(a, o)
+		},
+	}
+	cmd.Flags().StringVar(&o.DataDir, "data-dir", "", "data `directory` of the stopped node that starts the new cluster")
+	cmd.Flags().StringArrayVar(&o.From, "from", nil,
+		"data `directory` of another stopped node; each shard comes from the directory with the most data; can be repeated")
+	cmd.Flags().StringVar(&o.To, "to", "", "new `directory` to create (default: --data-dir with -recovered appended)")
+	cmd.Flags().BoolVar(&o.Write, "yes", false, "create the new cluster; without this flag, only report what was found")
+	return cmd
+}
+
+func runRecover(a *cli.App, o rescue.Options) error {
+	r, err := rescue.Recover(o)
+	if err != nil {
+		return err
+	}
+	err = a.Print(r, func(w io.Writer) {
+		cli.WriteRow(w, "SHARD", "ENDS AT", "LAST CHANGE", "FROM", "HOLDS", "LOST")
+		for i := range r.Groups {
+			writeRecovered(w, &r.Groups[i])
+		}
+	})
+	for _, d := range r.Damaged {
+		fmt.Fprintf(a.Stderr, "damaged: %s\n", d)
+	}
+	if slices.ContainsFunc(r.Groups, func(g rescue.Group) bool { return g.Lost }) {
+		fmt.Fprintln(a.Stderr,
+			"If a shard has lost everything, look for it in the data directories of other nodes (--from), or in damaged/:\n"+
+				"https://github.com/rlstore/rlstore/blob/main/docs/repair.md#use-files-that-were-set-aside")
+	}
+	if r.Groups[0].Lost {
+		fmt.Fprintln(a.Stderr, "The catalog is lost: apply all policies and overrides again. The buckets keep their counts.\n"+
+			"If auth was on, it stays on: start the nodes with --root-token-file, and create new tokens.")
+	}
+	fmt.Fprintln(a.Stderr, "Recent changes may be missing if they reached only the other nodes.")
+	if o.Write {
+		fmt.Fprintf(a.Stderr, `Created cluster %s in %s, with %s as its only member. Next:
+  1. Keep the other old nodes stopped, and move their data directories away.
+  2. Start %[3]s with its old flags, but with --data-dir %[2]s.
+  3. Start the other nodes with empty data directories, and point --join at the raft address of %[3]s.
+     If 'rlstore status' says that they are waiting for approval, run 'rlstore cluster approve' for each.
+  4. Delete the old data once the new cluster works.
+`, r.NewClusterID, r.NewDataDir, r.NodeID)
+	} else {
+		fmt.Fprintf(a.Stderr, "Nothing was written. "+
+			"If a majority of the nodes (%s) is permanently lost, repeat the command with --yes.\n", strings.Join(r.Members, ", "))
+	}
+	return err
+}
+
+func writeRecovered(w io.Writer, g *rescue.Group) {
+	name := describe.ShardID(g.Shard)
+	holds := describe.Count(g.Policies, "policy", "policies")
+	if g.Shard > 0 {
+		holds = describe.Count(g.Buckets, "bucket", "buckets")
+	}
+	if g.Lost {
+		cli.WriteRow(w, name, "-", "-", "-", "nothing", "everything")
+		return
+	}
+	lastChange, lost := "-", "-"
+	if !g.Time.IsZero() {
+		lastChange = g.Time.Format(time.DateTime) + " UTC"
+	}
+	if g.CutOff {
+		lost = fmt.Sprintf("entries after %d", g.Index)
+	}
+	cli.WriteRow(w, name, fmt.Sprintf("index %d, term %d", g.Index, g.Term), lastChange, g.From, holds, lost)
+}

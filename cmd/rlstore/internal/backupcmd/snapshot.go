@@ -1,0 +1,203 @@
+// Package backupcmd has the commands that save a cluster's data and bring it back: snapshot and recover.
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/raftnode"
+	"github.com/rlstore/rlstore/snapshot"
+)
+
+// NewSnapshot returns the snapshot commands.
+func NewSnapshot(a *cli.App) *cobra.Command {
+	return cli.NewGroup("snapshot", "Back up and restore policies and buckets", newSave(a), newInspect(a), newRestore(a))
+}
+
+func newSave(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:        "save FILE",
+		Short:      "Save all policies and buckets to a file",
+		SuggestFor: []string{"backup", "create", "rlstore backup"},
+		Long: `Save all policies, overrides and buckets to a file while the cluster keeps serving. The file also
+contains open reservations and permits, but no access tokens.
+
+FILE is created or replaced only after the whole snapshot has arrived and passed a check. If FILE is -,
+the snapshot goes to stdout and isn't checked.`,
+		Example:     "  rlstore snapshot save backup.snap",
+		Annotations: cli.Needs(api.RoleAdmin),
+		Args:        cli.ArgsBetween(1, 1),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			if args[0] == "-" {
+				return c.SaveSnapshot(ctx, a.Stdout)
+			}
+			_, notFound := os.Stat(args[0])
+			s, err := saveSnapshot(ctx, c, args[0])
+			if err != nil {
+				return err
+			}
+			if notFound == nil {
+				fmt.Fprintln(a.Stderr, "replaced the existing file", args[0])
+			}
+			return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "saved %s to %s\n", snapshotSummary(&s), args[0]) })
+		}),
+	}
+}
+
+// saveSnapshot downloads a snapshot to a temporary file, checks it, and renames it to file.
+func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Snapshot, err error) {
+	ctx, stop := cli.UntilSignal(ctx) // so that Ctrl-C removes the temporary file
+	defer stop()
+	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".incomplete-*")
+	if err != nil {
+		return s, fmt.Errorf("can't create %s: %w", file, errors.Unwrap(err))
+	}
+	defer os.Remove(f.Name()) // fails after the rename
+	defer f.Close()
+	if err := errors.Join(c.SaveSnapshot(ctx, f), f.Sync()); err != nil {
+		return s, err
+	}
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return s, err
+	}
+	if s, err = raftnode.InspectSnapshot(f); err != nil {
+		return s, fmt.Errorf("the snapshot failed its check and was deleted; "+
+			"try again with a CLI version as recent as the cluster's: %w", err)
+	}
+	if err := os.Rename(f.Name(), file); err != nil {
+		return s, err
+	}
+	if dir, err := os.Open(filepath.Dir(file)); err == nil {
+		_ = dir.Sync() // makes the rename durable; some file systems don't support it
+		dir.Close()
+	}
+	return s, nil
+}
+
+// snapshotSummary summarizes a snapshot, such as "3 policies and 12 buckets".
+func snapshotSummary(s *api.Snapshot) string {
+	buckets := s.OtherBuckets
+	for _, p := range s.Policies {
+		buckets += p.Buckets
+	}
+	return fmt.Sprintf("%s and %s",
+		describe.Count(len(s.Policies), "policy", "policies"), describe.Count(buckets, "bucket", "buckets"))
+}
+
+func newInspect(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:         "inspect FILE",
+		Short:       "Check a snapshot and list its policies and bucket counts",
+		SuggestFor:  []string{"check", "list", "show", "verify"},
+		Example:     "  rlstore snapshot inspect backup.snap",
+		Annotations: cli.Offline,
+		Args:        cli.ArgsBetween(1, 1),
+		RunE:        func(_ *cobra.Command, args []string) error { return runInspect(a, args[0]) },
+	}
+}
+
+// inspectSnapshot checks the snapshot in a file, and describes it.
+func inspectSnapshot(f *os.File) (api.Snapshot, error) {
+	s, err := raftnode.InspectSnapshot(f)
+	var damage *snapshot.CorruptError
+	switch {
+	case err == nil:
+		return s, nil
+	case !errors.As(err, &damage):
+		return s, fmt.Errorf("%s can't be restored: %w", f.Name(), err)
+	case damage.Offset == 0:
+		return s, fmt.Errorf("%s is not an rlstore snapshot", f.Name())
+	}
+	return s, fmt.Errorf("%s is damaged at byte %d; use another backup", f.Name(), damage.Offset)
+}
+
+func runInspect(a *cli.App, file string) error {
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	s, err := inspectSnapshot(f)
+	if err != nil {
+		return err
+	}
+	return a.Print(s, func(w io.Writer) {
+		fmt.Fprintf(w, "saved %s UTC from cluster %s with %s\n",
+			s.SavedAt.UTC().Format(time.DateTime), s.ClusterID, describe.Count(s.Shards, "shard", "shards"))
+		cli.WriteRow(w, "POLICY", "BUCKETS")
+		for _, p := range s.Policies {
+			cli.WriteRow(w, p.Name, p.Buckets)
+		}
+		if s.OtherBuckets > 0 {
+			cli.WriteRow(w, "(deleted policies and inline limits)", s.OtherBuckets)
+		}
+	})
+}
+
+type restoreOptions struct {
+	cli.Confirmation
+	force bool
+}
+
+func newRestore(a *cli.App) *cobra.Command {
+	var o restoreOptions
+	cmd := &cobra.Command{
+		Use:   "restore FILE",
+		Short: "Restore the policies and buckets from a snapshot",
+		Long: `Restore the policies and buckets from a snapshot into a new cluster, with any number of nodes and shards.
+Buckets have as many tokens as when the snapshot was saved.
+
+With --force, this replaces all policies and buckets in a cluster already in use. Access tokens, nodes and settings
+stay as they are. If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
+		Example: `  rlstore snapshot restore backup.snap
+  rlstore snapshot restore backup.snap --force`,
+		Annotations: cli.Needs(api.RoleAdmin),
+		Args:        cli.ArgsBetween(1, 1),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runRestore(cmd, a, &o, args[0]) },
+	}
+	o.Register(cmd)
+	cmd.Flags().BoolVar(&o.force, "force", false, "replace all policies and buckets in the cluster")
+	return cmd
+}
+
+func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) error {
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	s, err := inspectSnapshot(f)
+	if err != nil {
+		return err
+	}
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
+	c, err := a.Connect(cmd.Context())
+	if err != nil {
+		return err
+	}
+	if o.force {
+		what := fmt.Sprintf("This replaces all policies and buckets in the cluster with %s, saved %s UTC.",
+			snapshotSummary(&s), s.SavedAt.UTC().Format(time.DateTime))
+		if err := a.Confirm(&o.Confirmation, what); err != nil {
+			return err
+		}
+	}
+	if s, err = c.RestoreSnapshot(cmd.Context(), f, size, o.force); err != nil {
+		return err
+	}
+	return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "restored %s\n", snapshotSummary(&s)) })
+}

@@ -1,0 +1,100 @@
+package bucketcmd
+
+import (
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+)
+
+// bucketOptions holds the arguments and flags of the commands that act on one bucket.
+type bucketOptions struct {
+	policy, key string
+	cost        int64
+	requestID   requestID
+	maxWait     time.Duration
+	sleep       bool // --wait: sleep until the tokens are available
+	verbose     bool
+	anonymous   bool
+}
+
+func (o *bucketOptions) registerAnonymous(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&o.anonymous, "anonymous", false, "use the policy's anonymous limits, for keys such as IP addresses")
+}
+
+func (o *bucketOptions) registerVerbose(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "also show the policy's revision and the log entry")
+}
+
+func (o *bucketOptions) registerRequestID(cmd *cobra.Command) {
+	cmd.Flags().Var(&o.requestID, "request-id", "`id` that makes retries safe: if you use it again, you get the first result")
+}
+
+// parseArgs reads POLICY KEY [COST].
+func (o *bucketOptions) parseArgs(_ *cobra.Command, args []string) error {
+	o.policy, o.key, o.cost = args[0], args[1], 1
+	if o.key == "" {
+		return cli.Usagef("KEY must not be empty")
+	}
+	if err := api.CheckKey(o.key); err != nil {
+		return cli.InvalidUsage(err)
+	}
+	if len(args) < 3 {
+		return nil
+	}
+	var err error
+	o.cost, err = parseCost(args[2])
+	return err
+}
+
+func parseCost(s string) (int64, error) {
+	cost, err := strconv.ParseInt(s, 10, 64)
+	if err != nil {
+		return 0, cli.Usagef("invalid COST %q; use a whole number", s)
+	}
+	if cost < 1 {
+		return 0, cli.Usagef("COST must be at least 1, not %d", cost)
+	}
+	if cost > api.MaxCost {
+		return 0, cli.Usagef("COST must be at most %d", api.MaxCost)
+	}
+	return cost, nil
+}
+
+func (o *bucketOptions) options() []client.TakeOption {
+	var opts []client.TakeOption
+	if o.anonymous {
+		opts = append(opts, client.Anonymous())
+	}
+	if o.requestID != "" {
+		opts = append(opts, client.RequestID(string(o.requestID)))
+	}
+	if o.maxWait > 0 {
+		opts = append(opts, client.MaxWait(o.maxWait))
+	}
+	return opts
+}
+
+// requestID is the value of --request-id. It must not be empty: in a script, that usually
+// means an unset variable, and retries would not be safe.
+type requestID string
+
+// Set implements [pflag.Value].
+func (id *requestID) Set(s string) error {
+	if s == "" {
+		return errors.New("it is empty; use 1 to 64 bytes, or leave the flag out")
+	}
+	*id = requestID(s)
+	return api.CheckRequestID(s)
+}
+
+// String implements [pflag.Value].
+func (id *requestID) String() string { return string(*id) }
+
+// Type implements [pflag.Value].
+func (id *requestID) Type() string { return "id" }

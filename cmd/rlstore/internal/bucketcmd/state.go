@@ -1,0 +1,77 @@
+package bucketcmd
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+// apiState converts a state so that it prints the same JSON as the API.
+func apiState(s client.State) api.State {
+	out := api.State{
+		Policy: s.Policy, Key: s.Key, Limit: s.Limit, Remaining: s.Remaining,
+		RetryAfterMS: api.Millis(s.RetryAfter), ResetAfterMS: api.Millis(s.ResetAfter),
+		Mode: s.Mode, Source: s.Source, PolicyRevision: s.PolicyRevision, Commit: s.Commit,
+	}
+	for _, l := range s.Limits {
+		out.Limits = append(out.Limits, api.LimitState{
+			Name: l.Name, Unit: l.Unit, Limit: l.Limit, Remaining: l.Remaining,
+			RetryAfterMS: api.Millis(l.RetryAfter), ResetAfterMS: api.Millis(l.ResetAfter),
+		})
+	}
+	return out
+}
+
+// writeState describes a bucket in one line, such as "allowed  199 of 200 left, full in 10ms".
+// If there are several limits, each gets another line. With verbose, it adds the policy's revision
+// and the log entry.
+func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
+	fmt.Fprint(w, verdict)
+	if s.Limit > 0 { // 0 if on_unavailable is open: nothing was counted
+		fmt.Fprintf(w, "  %s", levelText(bindingUnit(s), s.Remaining, s.Limit, s.RetryAfterMS, s.ResetAfterMS))
+	}
+	if verbose {
+		fmt.Fprintf(w, " (policy %s, revision %d", s.Policy, s.PolicyRevision)
+		if s.Commit.Index > 0 { // 0 if the take is not in the log
+			fmt.Fprintf(w, ", shard %d index %d", s.Commit.Shard, s.Commit.Index)
+		}
+		fmt.Fprint(w, ")")
+	}
+	fmt.Fprintln(w)
+	if len(s.Limits) < 2 {
+		return
+	}
+	for _, l := range s.Limits {
+		cli.WriteRow(w, "  "+l.Name, levelText(l.Unit, l.Remaining, l.Limit, l.RetryAfterMS, l.ResetAfterMS))
+	}
+}
+
+// bindingUnit returns the unit of the limit that s summarizes, or "" if s lists no limits.
+func bindingUnit(s api.State) string {
+	for _, l := range s.Limits {
+		if l.Limit == s.Limit && l.Remaining == s.Remaining {
+			return l.Unit
+		}
+	}
+	return ""
+}
+
+// levelText says how full a bucket is, such as "0 of 5 left, retry in 1s, full in 5s".
+func levelText(unit string, remaining, limit, retryMS, resetMS int64) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s left", describe.Amounts(unit, remaining, limit))
+	if retryMS > 0 {
+		fmt.Fprintf(&b, ", retry in %s", describe.Millis(retryMS))
+	}
+	if resetMS > 0 {
+		fmt.Fprintf(&b, ", full in %s", describe.Millis(resetMS))
+	} else {
+		b.WriteString(", full")
+	}
+	return b.String()
+}

@@ -1,0 +1,121 @@
+// Package bucketcmd has the commands that act on one key's bucket: take, peek, explain, refund and reset.
+package bucketcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+// NewTake returns the take command.
+func NewTake(a *cli.App) *cobra.Command {
+	var o bucketOptions
+	cmd := &cobra.Command{
+		Use:   "take POLICY KEY [COST]",
+		Short: "Take tokens: exit code 0 if allowed, 10 if denied",
+		Long: `Take COST tokens (default 1) from the bucket for KEY in POLICY. If the policy has several
+limits, the take is charged to all of them or to none.
+
+If the cluster can't decide within --timeout, the policy's on_unavailable decides. If that is
+"closed", the command fails: exit code 11 means that nothing was taken, and 12 that tokens may
+have been taken.`,
+		Example: `  rlstore take demo user:42
+  rlstore take demo user:42 5
+  rlstore take demo user:42 && ./send-mail.sh
+  rlstore take demo user:42 --wait 1m && ./send-mail.sh   # waits for its turn`,
+		SuggestFor:  []string{"acquire", "allow", "check", "hit", "limit"},
+		Annotations: cli.Needs(api.RoleTake),
+		Args:        cli.ArgsBetween(2, 3),
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			flag := "--max-wait"
+			o.sleep = cmd.Flags().Changed("wait")
+			if o.sleep {
+				flag = "--wait"
+				if cmd.Flags().Changed("max-wait") {
+					return cli.Usagef("use --wait or --max-wait, not both")
+				}
+			}
+			if o.maxWait < 0 || o.maxWait > api.MaxWait*time.Millisecond {
+				return cli.Usagef("invalid %s %v; use 0s to 24h", flag, o.maxWait)
+			}
+			return o.parseArgs(cmd, args)
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runTake(ctx, a, c, &o)
+		}),
+	}
+	o.registerVerbose(cmd)
+	o.registerAnonymous(cmd)
+	o.registerRequestID(cmd)
+	cmd.Flags().DurationVar(&o.maxWait, "max-wait", 0, "like --wait, but return immediately and print how long to wait")
+	cmd.Flags().DurationVar(&o.maxWait, "wait", 0, "wait up to this `duration` for tokens")
+	return cmd
+}
+
+func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions) error {
+	d, err := c.Take(ctx, o.policy, o.key, o.cost, o.options()...)
+	if err != nil {
+		return err
+	}
+	if o.sleep {
+		time.Sleep(d.Wait)
+		d.Wait = 0
+	}
+	answer := api.Decision{
+		Allowed: d.Allowed, State: apiState(d.State),
+		WaitMS: api.Millis(d.Wait), Shadowed: d.Shadowed, Duplicate: d.Duplicate,
+	}
+	err = a.Print(answer, func(w io.Writer) { writeState(w, verdictText(&answer), answer.State, o.verbose) })
+	if err != nil {
+		return fmt.Errorf("the take was decided, but the result could not be printed: %w", err)
+	}
+	if !d.Allowed {
+		return cli.ErrDenied
+	}
+	return nil
+}
+
+// verdictText returns "allowed" or "denied", followed by anything unusual about the decision.
+func verdictText(d *api.Decision) string {
+	verdict := "denied "
+	if d.Allowed {
+		verdict = "allowed"
+	}
+	var notes []string
+	if d.Duplicate {
+		notes = append(notes, "repeated request id")
+	}
+	if d.Shadowed {
+		notes = append(notes, "enforcement is shadow; otherwise denied")
+	}
+	if note := sourceNotes[d.Source]; note != "" {
+		notes = append(notes, note)
+	}
+	if d.WaitMS > 0 {
+		notes = append(notes, "wait "+describe.Millis(d.WaitMS)+" first")
+	}
+	if notes != nil {
+		verdict += " (" + strings.Join(notes, "; ") + ")"
+	}
+	return verdict
+}
+
+// sourceNotes explain decisions that did not come from the key's own bucket in the store.
+var sourceNotes = map[string]string{
+	api.SourceOverflow: "too many keys, so this one shares a bucket",
+
+	api.SourceLease: "from a lease",
+	api.SourceSoft:  "counted locally",
+	api.SourceOpen:  "the cluster is not responding; on_unavailable is open",
+	api.SourceLocal: "the cluster is not responding; on_unavailable is local",
+	api.SourceOff:   "enforcement is off",
+}

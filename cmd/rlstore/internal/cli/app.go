@@ -1,0 +1,78 @@
+// Package cli has what all commands share: the global flags, the connection to a cluster, output, confirmations,
+// error messages and exit codes.
+//
+// A command is a function that takes the [App] and returns a cobra command. It checks its arguments in PreRunE,
+// gets a client from [App.WithClient], and prints its result with [App.Print]. It returns errors instead of
+// printing them.
+package cli
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/client"
+)
+
+// App is one run of the program.
+type App struct {
+	globals
+
+	Stdin     io.Reader
+	Stdout    io.Writer // for results
+	Stderr    io.Writer // for everything else
+	LookupEnv func(string) (string, bool)
+	CacheDir  string // if empty, addresses are not cached
+
+	// Set by Connect.
+	nodes  []string // base URLs of the nodes that responded
+	client *client.Client
+}
+
+// Install adds the global flags, help, completion and usage errors to a complete tree of commands.
+func (a *App) Install(root *cobra.Command) {
+	root.SetIn(a.Stdin)
+	root.SetOut(a.Stdout)
+	root.SetErr(a.Stderr)
+	a.globals.register(root.PersistentFlags())
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return a.globals.complete(cmd, a.LookupEnv) }
+	root.SilenceErrors, root.SilenceUsage = true, true // Run prints errors
+	root.Args = noSuchCommand
+	root.SetFlagErrorFunc(flagError)
+	root.SetHelpCommand(newHelp())
+	root.SetUsageFunc(hideUnusedFlags(root.UsageFunc()))
+	addCompletion(root)
+	a.completePolicies(root)
+}
+
+// Run executes one command line and returns the exit code. Call [App.Install] first.
+func (a *App) Run(root *cobra.Command, args []string) int {
+	root.SetArgs(args)
+	cmd, err := root.ExecuteC()
+	if a.client != nil {
+		a.client.Close()
+	}
+	if err != nil && !errors.Is(err, ErrDenied) && !errors.Is(err, ErrReported) {
+		a.printError(cmd, err)
+	}
+	return exitCode(err)
+}
+
+// Getenv returns the value of an environment variable, or "".
+func (a *App) Getenv(name string) string {
+	value, _ := a.LookupEnv(name)
+	return value
+}
+
+// UntilSignal returns a context that is canceled by SIGTERM, SIGINT or any of the other signals. A second
+// signal kills the process.
+func UntilSignal(ctx context.Context, others ...os.Signal) (context.Context, context.CancelFunc) {
+	ctx, stop := signal.NotifyContext(ctx, append(others, syscall.SIGTERM, syscall.SIGINT)...)
+	context.AfterFunc(ctx, stop)
+	return ctx, stop
+}

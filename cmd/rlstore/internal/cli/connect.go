@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+type runE = func(*cobra.Command, []string) error
+
+// WithClient returns a RunE that connects and then calls run. Check arguments in PreRunE, so that mistakes
+// are reported even without a cluster.
+func (a *App) WithClient(run func(ctx context.Context, c *client.Client, args []string) error) runE {
+	return func(cmd *cobra.Command, args []string) error {
+		c, err := a.Connect(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return run(cmd.Context(), c, args)
+	}
+}
+
+// Connect returns a client for the nodes that respond. The client is closed when the command ends.
+func (a *App) Connect(ctx context.Context) (*client.Client, error) {
+	c, err := a.NewClient(a.Endpoints) // only to check the flags
+	if err != nil {
+		return nil, err
+	}
+	c.Close()
+	finder := discover.Finder{Endpoints: a.Endpoints, NewClient: a.NewClient}
+	if a.CacheDir != "" && !a.plainToken { // a cached address may now belong to another program, which must not see the token
+		finder.Cache = discover.Cache(filepath.Join(a.CacheDir, "rlstore"))
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	found, err := finder.Find(ctx)
+	if err != nil {
+		return nil, a.withAdvice(err)
+	}
+	if found.Detour != "" {
+		fmt.Fprintf(a.Stderr, "%s; using %s in the same cluster\n", found.Detour, found.URLs[0])
+	}
+	a.nodes = found.URLs
+	a.client, err = a.NewClient(a.nodes)
+	return a.client, err
+}
+
+// withAdvice adds what to do if no endpoint has responded.
+func (a *App) withAdvice(err error) error {
+	if _, responded := errors.AsType[*api.Problem](err); responded || !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	advice := "Start the cluster, or specify its nodes with --endpoints"
+	if a.Endpoints[0] == DefaultEndpoint {
+		advice += ". To try rlstore, run 'rlstore dev'"
+	} else if u, err := url.Parse(a.Endpoints[0]); err == nil && u.Port() == "" {
+		advice = "Is the port missing? The default is 8101"
+	}
+	return fmt.Errorf("%w. %s", err, advice)
+}
+
+// lostMajority checks whether the cluster has lost its majority. If so, it says which nodes are missing.
+// Otherwise, it returns "".
+func (a *App) lostMajority() string {
+	if a.nodes == nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	finder := discover.Finder{Endpoints: a.nodes, NewClient: a.NewClient}
+	found, err := finder.Find(ctx)
+	if err != nil || discover.IsRedacted(&found.Cluster) {
+		return ""
+	}
+	discover.MarkStopped(&found.Cluster)
+	if !describe.LostMajority(&found.Cluster) {
+		return ""
+	}
+	return describe.Problems(&found.Cluster)[0]
+}
+
+// EnsurePolicy creates p, unless a policy with its name exists.
+func EnsurePolicy(ctx context.Context, c *client.Client, p api.Policy) (created bool, err error) {
+	if _, err := c.Policy(ctx, p.Name); !errors.Is(err, client.ErrUnknownPolicy) {
+		return false, err
+	}
+	_, err = c.PutPolicy(ctx, p)
+	return err == nil, err
+}

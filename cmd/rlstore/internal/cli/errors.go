@@ -1,0 +1,85 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+)
+
+// errorPrefix starts each line of an error message. The client's errors already have it.
+const errorPrefix = "rlstore: "
+
+// PrefixError says which of several things an error is about, such as "policy api".
+func PrefixError(subject string, err error) error { return &subjectError{subject, err} }
+
+type subjectError struct {
+	subject string
+	err     error
+}
+
+func (e *subjectError) Error() string { return e.subject + ": " + ErrorText(e.err) }
+func (e *subjectError) Unwrap() error { return e.err }
+
+// printError tells the user why a command has failed.
+func (a *App) printError(cmd *cobra.Command, err error) {
+	for line := range strings.SplitSeq(a.explain(cmd, err), "\n") {
+		fmt.Fprintln(a.Stderr, errorPrefix+strings.TrimPrefix(line, errorPrefix))
+	}
+}
+
+// explain is like ErrorText, but adds what follows from the command, its flags and the state of the cluster.
+func (a *App) explain(cmd *cobra.Command, err error) string {
+	if e, ok := errors.AsType[*subjectError](err); ok {
+		return e.subject + ": " + a.explain(cmd, e.err)
+	}
+	text := ErrorText(err)
+	switch code := exitCode(err); {
+	case code == ExitUsage && !strings.HasSuffix(text, "?"): // a suggestion is enough help
+		return fmt.Sprintf("%s; see '%s --help'", text, cmd.CommandPath())
+	case outcomes[code] != nil:
+		if why := a.lostMajority(); why != "" { // it says more than the errors of individual nodes
+			return outcomes[code].Error() + "\n" + why
+		}
+	case errors.Is(err, &api.Problem{Code: api.Unauthorized}):
+		if !a.HasToken() {
+			// The server's explanation is for HTTP clients, and names only the role for finding the nodes.
+			text = "this needs an access token"
+			if role := cmd.Annotations[keyRole]; role != "" {
+				text = fmt.Sprintf("this needs a token with the %s role", role)
+			}
+		}
+		return text + "; set RLSTORE_TOKEN or use --token-file"
+	}
+	return text
+}
+
+// outcomes has the errors behind the exit codes of requests that the cluster didn't decide.
+var outcomes = map[int]error{ExitUnavailable: client.ErrUnavailable, ExitUnknown: client.ErrOutcomeUnknown}
+
+// ErrorText returns the message to show for an error. If the server rejected the request, that is the
+// server's explanation.
+func ErrorText(err error) string {
+	p, rejected := errors.AsType[*api.Problem](err)
+	if !rejected || outcomes[exitCode(err)] != nil {
+		text := strings.TrimPrefix(err.Error(), errorPrefix)
+		return strings.ReplaceAll(text, context.DeadlineExceeded.Error(), "timed out")
+	}
+	text := cmp.Or(p.Detail, p.Title)
+	switch p.Code {
+	case api.UnknownPolicy:
+		text += "; 'rlstore policy list' shows all policies"
+	case api.PermitRequired:
+		text += "; get one with POST /v1/permits, or with Acquire in Go"
+	}
+	for _, e := range p.Errors {
+		text += fmt.Sprintf("\nline %d: %s: %s", e.Line, e.Path, e.Message)
+	}
+	return text
+}

@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/rlstore/rlstore/client"
+)
+
+// Scripts rely on these exit codes.
+const (
+	ExitOK          = 0  // done, or allowed
+	ExitFailed      = 1  // any other failure; also: policy diff found changes, status found problems
+	ExitUsage       = 2  // wrong usage or configuration
+	ExitDenied      = 10 // the take was denied
+	ExitUnavailable = 11 // nothing was applied
+	ExitUnknown     = 12 // the request may have been applied
+)
+
+// These errors end a command that has already printed its result. They only set the exit code.
+var (
+	ErrDenied   = errors.New("denied")
+	ErrReported = errors.New("see the output")
+)
+
+type usageError struct{ err error }
+
+func (e *usageError) Error() string { return e.err.Error() }
+func (e *usageError) Unwrap() error { return e.err }
+
+// InvalidUsage marks err as a mistake in the command line or in the configuration.
+func InvalidUsage(err error) error { return &usageError{err} }
+
+// Usagef is like InvalidUsage, for a formatted message.
+func Usagef(format string, args ...any) error {
+	return &usageError{fmt.Errorf(format, args...)}
+}
+
+func exitCode(err error) int {
+	var usage *usageError
+	switch {
+	case err == nil:
+		return ExitOK
+	case errors.Is(err, ErrDenied):
+		return ExitDenied
+	case errors.As(err, &usage):
+		return ExitUsage
+	case errors.Is(err, client.ErrOutcomeUnknown): // takes precedence if err wraps both
+		return ExitUnknown
+	case errors.Is(err, client.ErrUnavailable):
+		return ExitUnavailable
+	}
+	return ExitFailed
+}

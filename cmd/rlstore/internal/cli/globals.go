@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/server"
+)
+
+// DefaultEndpoint is where a node with default settings listens.
+const DefaultEndpoint = "http://127.0.0.1:8101"
+
+// globals are the flags that all commands share.
+type globals struct {
+	Endpoints  []string
+	Timeout    time.Duration
+	output     string
+	token      string // from RLSTORE_TOKEN, because others can see flags in the process list
+	tokenFile  string
+	plainToken bool
+	tlsCA      string
+	tlsCert    string
+	tlsKey     string
+}
+
+func (g *globals) register(flags *pflag.FlagSet) {
+	flags.StringSliceVar(&g.Endpoints, "endpoints", []string{DefaultEndpoint},
+		"comma-separated base `URLs` of nodes; one is enough to find the others")
+	flags.DurationVar(&g.Timeout, "timeout", 5*time.Second, "give up after this `duration`")
+	flags.StringVarP(&g.output, "output", "o", "table", "output `format`: table or json")
+	flags.StringVar(&g.tokenFile, "token-file", "", "`file` with an access token (default: the token in RLSTORE_TOKEN)")
+	flags.BoolVar(&g.plainToken, "plain-token", false,
+		"also send the token without TLS; use only if something else encrypts the connections")
+	flags.StringVar(&g.tlsCA, "tls-ca", "", "PEM `file` with the CAs to trust for https endpoints")
+	flags.StringVar(&g.tlsCert, "tls-cert", "", "PEM `file` with a client certificate")
+	flags.StringVar(&g.tlsKey, "tls-key", "", "PEM `file` containing the key for --tls-cert")
+}
+
+// complete fills in flags from the environment, and checks all of them.
+func (g *globals) complete(cmd *cobra.Command, lookup func(string) (string, bool)) error {
+	var envErr error
+	cmd.Root().PersistentFlags().VisitAll(func(f *pflag.Flag) {
+		name := server.Setting{Name: f.Name}.Env()
+		if v, _ := lookup(name); v != "" && !f.Changed && envErr == nil {
+			if err := f.Value.Set(v); err != nil {
+				envErr = invalidValue(name, v, f, fmt.Errorf("%s: %w", name, err))
+			}
+		}
+	})
+	g.token, _ = lookup("RLSTORE_TOKEN")
+	for i, e := range g.Endpoints {
+		g.Endpoints[i] = strings.TrimSpace(e)
+		if !strings.Contains(e, "://") {
+			g.Endpoints[i] = "http://" + g.Endpoints[i]
+		}
+	}
+	validOutput := g.output == "table" || g.WantsJSON() || g.output == "yaml" && cmd.CommandPath() == "rlstore policy get"
+	switch {
+	case envErr != nil:
+		return envErr
+	case !validOutput:
+		return Usagef("invalid --output %q; use table or json", g.output)
+	case g.Timeout <= 0:
+		return Usagef("invalid --timeout %s; it must be above 0", g.Timeout)
+	case g.token != "" && g.tokenFile != "" && !cmd.Root().PersistentFlags().Changed("token-file"):
+		return Usagef("RLSTORE_TOKEN and RLSTORE_TOKEN_FILE are both set; unset one of them, or use --token-file")
+	case (g.tlsCert == "") != (g.tlsKey == ""):
+		return Usagef("--tls-cert and --tls-key must be used together")
+	}
+	return nil
+}
+
+// HasToken reports whether the user has provided an access token.
+func (g *globals) HasToken() bool { return g.token != "" || g.tokenFile != "" }
+
+// WantsJSON reports whether results are printed as JSON.
+func (g *globals) WantsJSON() bool { return g.output == "json" }
+
+// NewClient returns a client for these nodes, with the options that the global flags select.
+func (g *globals) NewClient(nodes []string, opts ...client.Option) (*client.Client, error) {
+	opts = append(opts, client.WithTimeout(g.Timeout))
+	if g.tokenFile != "" {
+		opts = append(opts, client.WithTokenFile(g.tokenFile))
+	} else {
+		opts = append(opts, client.WithToken(g.token))
+	}
+	if g.plainToken {
+		opts = append(opts, client.WithPlainToken())
+	}
+	if g.tlsCA != "" || g.tlsCert != "" {
+		conf, err := g.TLSConfig()
+		if err != nil {
+			return nil, InvalidUsage(err)
+		}
+		opts = append(opts, client.WithTLS(conf))
+	}
+	c, err := client.New(nodes, opts...)
+	if err != nil {
+		return nil, InvalidUsage(err)
+	}
+	return c, nil
+}
+
+// TLSConfig loads the certificates that the global flags name. RootCAs is nil without --tls-ca.
+func (g *globals) TLSConfig() (*tls.Config, error) {
+	conf := &tls.Config{MinVersion: tls.VersionTLS12}
+	if g.tlsCA != "" {
+		pem, err := os.ReadFile(g.tlsCA)
+		if err != nil {
+			return nil, fmt.Errorf("--tls-ca: %w", err)
+		}
+		conf.RootCAs = x509.NewCertPool()
+		if !conf.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("--tls-ca: no certificate in %s", g.tlsCA)
+		}
+	}
+	if g.tlsCert != "" {
+		cert, err := tls.LoadX509KeyPair(g.tlsCert, g.tlsKey)
+		if err != nil {
+			return nil, fmt.Errorf("--tls-cert and --tls-key: %w", err)
+		}
+		conf.Certificates = []tls.Certificate{cert}
+	}
+	return conf, nil
+}

@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/nearest"
+)
+
+// noSuchCommand reports the first argument as an unknown command, and suggests others.
+func noSuchCommand(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	if args[0] == "undrain" { // the nearest command does the opposite
+		return Usagef("unknown command %q; to undo a drain, restart the node", args[0])
+	}
+	near := cmd.SuggestionsFor(args[0]) // by prefix or SuggestFor; typos are tried last
+	if len(near) == 0 {
+		if other := findInOtherGroups(cmd, args[0]); other != "" {
+			return Usagef("unknown command %q; did you mean %q?", args[0], other)
+		}
+		cmd.SuggestionsMinimumDistance = min(2, len(args[0])/2)
+		near = cmd.SuggestionsFor(args[0])
+	}
+	if len(near) == 0 {
+		return Usagef("unknown command %q", args[0])
+	}
+	for i, name := range near {
+		near[i] = fmt.Sprintf("%q", cmd.CommandPath()+" "+name)
+	}
+	return Usagef("unknown command %q; did you mean %s?", args[0], describe.Or(near))
+}
+
+// findInOtherGroups searches all groups for a command with this name, or with a matching SuggestFor such as
+// "rlstore node list". It returns the shortest path, or "".
+func findInOtherGroups(group *cobra.Command, name string) (best string) {
+	typed := group.CommandPath() + " " + name
+	var search func(*cobra.Command)
+	search = func(c *cobra.Command) {
+		path := c.CommandPath()
+		if (c.Name() == name || slices.Contains(c.SuggestFor, typed)) && (best == "" || len(path) < len(best)) {
+			best = path
+		}
+		for _, child := range c.Commands() {
+			search(child)
+		}
+	}
+	search(group.Root())
+	return best
+}
+
+// flagError turns a flag parsing error into a usage error. If the flag follows an unknown command, it reports
+// the command instead.
+func flagError(cmd *cobra.Command, err error) error {
+	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
+		return noSuchCommand(cmd, args)
+	}
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		return unknownFlag(cmd, unknown)
+	}
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		return invalidValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), err)
+	}
+	return InvalidUsage(err)
+}
+
+// unknownFlag reports an unknown flag, and suggests one with a similar name.
+func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
+	typed := err.GetSpecifiedName()
+	if err.GetSpecifiedShortnames() != "" {
+		return Usagef("unknown flag -%s", typed)
+	}
+	var known []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
+	if meant := nearest.Word(typed, known); meant != "" {
+		return Usagef("unknown flag --%s; did you mean --%s?", typed, meant)
+	}
+	return Usagef("unknown flag --%s", typed)
+}
+
+// invalidValue returns the error for a value that f doesn't accept. source names the flag or environment
+// variable that the value came from.
+func invalidValue(source, value string, f *pflag.Flag, err error) error {
+	// For these types, pflag's errors mention Go functions, which mean nothing to users.
+	wanted := map[string]string{
+		"bool": "true or false", "duration": "a duration such as 5s or 72h",
+		"int": "a whole number", "int64": "a whole number", "uint64": "a whole number",
+	}
+	if want := wanted[f.Value.Type()]; want != "" {
+		return Usagef("invalid %s %q; use %s", source, value, want)
+	}
+	return InvalidUsage(err)
+}

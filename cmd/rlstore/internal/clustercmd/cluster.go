@@ -1,0 +1,19 @@
+// Package clustercmd has the commands that show and change the nodes, leaders and settings of a cluster.
+package clustercmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+)
+
+// NewCluster returns the cluster commands.
+func NewCluster(a *cli.App) *cobra.Command {
+	return cli.NewGroup("cluster", "Show and change nodes and leaders",
+		NewStatus(a), newApprove(a), newJoin(a), newRemove(a), newReplace(a), newTransfer(a), newEnforcement(a), newSet(a), newFinalize(a))
+}
+
+// NewNode returns the node commands.
+func NewNode(a *cli.App) *cobra.Command {
+	return cli.NewGroup("node", "Manage a single node", newHealth(a), newDrain(a))
+}

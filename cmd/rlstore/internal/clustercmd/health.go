@@ -1,0 +1,66 @@
+package clustercmd
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+)
+
+func newHealth(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "health",
+		Short: "Check whether a single node is ready, for example in a container's health check",
+		Long: `Print the readiness checks (GET /readyz) of the node at --endpoints. The exit code is 0 if the
+node is ready, and 1 if not. To check the whole cluster, run 'rlstore status'.
+
+This also works if the node only speaks HTTPS. On the same machine, you don't need --tls-ca.`,
+		Example: `  rlstore node health --endpoints http://127.0.0.1:8102`,
+		Args:    cli.ArgsBetween(0, 0),
+		RunE: func(*cobra.Command, []string) error {
+			if len(a.Endpoints) != 1 {
+				return cli.Usagef("--endpoints has %d addresses; specify only the node you want to check", len(a.Endpoints))
+			}
+			return runHealth(a)
+		},
+	}
+}
+
+// runHealth doesn't use package client, because that would retry until --timeout.
+func runHealth(a *cli.App) error {
+	endpoint, err := url.Parse(strings.TrimSuffix(a.Endpoints[0], "/"))
+	if err != nil {
+		return cli.InvalidUsage(err)
+	}
+	tlsConfig, err := a.TLSConfig()
+	if err != nil {
+		return cli.InvalidUsage(err)
+	}
+	// The request carries no secrets, and loopback traffic can't be intercepted.
+	host := endpoint.Hostname()
+	tlsConfig.InsecureSkipVerify = tlsConfig.RootCAs == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
+	c := http.Client{Timeout: a.Timeout, Transport: &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}}
+	resp, err := c.Get(endpoint.String() + "/readyz?verbose")
+	if err == nil && resp.StatusCode == http.StatusBadRequest && endpoint.Scheme == "http" {
+		resp.Body.Close() // the node only speaks HTTPS
+		endpoint.Scheme = "https"
+		resp, err = c.Get(endpoint.String() + "/readyz?verbose")
+	}
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if _, err := io.Copy(a.Stdout, resp.Body); err != nil {
+		return err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("the node at %s is not ready", a.Endpoints[0])
+	}
+	return nil
+}

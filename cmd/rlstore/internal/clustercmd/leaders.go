@@ -1,0 +1,108 @@
+package clustercmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+func newTransfer(a *cli.App) *cobra.Command {
+	var shard uint32
+	var to string
+	return &cobra.Command{
+		Use:   "transfer SHARD [NODE]",
+		Short: "Make another node the leader of a shard",
+		Long: `Make NODE the leader of a shard. Without NODE, the cluster chooses the least loaded node.
+SHARD is a number or "catalog". After ten minutes, the cluster may move the leader again to
+spread the load.`,
+		SuggestFor: []string{"leader", "move", "move-leader"},
+		Example: `  rlstore cluster transfer 2
+  rlstore cluster transfer catalog n3`,
+		Annotations: cli.Needs(api.RoleAdmin),
+		Args:        cli.ArgsBetween(1, 2),
+		PreRunE: func(_ *cobra.Command, args []string) (err error) {
+			shard, err = parseShard(args[0])
+			if err != nil {
+				return err
+			}
+			if len(args) == 2 {
+				to = args[1]
+				if to == "" {
+					return cli.Usagef("NODE is empty; use a node's id, or leave it out")
+				}
+			}
+			return nil
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			leader, err := c.Transfer(ctx, shard, to)
+			if err != nil {
+				return err
+			}
+			return a.Print(api.TransferResponse{Shard: shard, Leader: leader}, func(w io.Writer) {
+				fmt.Fprintf(w, "%s now leads %s\n", leader, describe.ShardName(shard))
+			})
+		}),
+	}
+}
+
+// parseShard is the reverse of describe.ShardID.
+func parseShard(s string) (uint32, error) {
+	if s == "catalog" {
+		return 0, nil
+	}
+	n, err := strconv.ParseUint(s, 10, 32)
+	if err != nil {
+		return 0, cli.Usagef("invalid SHARD %q; use a number or \"catalog\"", s)
+	}
+	return uint32(n), nil
+}
+
+func newDrain(a *cli.App) *cobra.Command {
+	var o cli.Confirmation
+	cmd := &cobra.Command{
+		Use:        "drain NODE",
+		Short:      "Move all leaders away from a node until it restarts",
+		SuggestFor: []string{"cordon", "evict", "stop"},
+		Long: `Hand over every shard that a node leads. Until the node restarts, it doesn't lead any shards, but still
+answers requests and replicates data. The command fails if no other node can take over.
+
+You don't need this command to stop a node: SIGTERM does the same.`,
+		Example:     `  rlstore node drain n2`,
+		Annotations: cli.Needs(api.RoleAdmin),
+		Args:        cli.ArgsBetween(1, 1),
+		PreRunE:     cli.CheckNodeArg,
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runDrain(ctx, a, c, &o, args[0])
+		}),
+	}
+	o.Register(cmd)
+	return cmd
+}
+
+func runDrain(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, id string) error {
+	cluster, err := c.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	if !hasNode(cluster.Nodes, id) {
+		return fmt.Errorf("there is no node %q in this cluster", id)
+	}
+	if err := a.Confirm(o, fmt.Sprintf("This drains %s: it will not lead any shards until it restarts.", id)); err != nil {
+		return err
+	}
+	s, err := c.Drain(ctx, id)
+	if err != nil {
+		return err
+	}
+	return a.Print(s, func(w io.Writer) {
+		fmt.Fprintf(w, "drained %s; it will not lead any shards until it restarts\n", id)
+	})
+}

@@ -1,0 +1,201 @@
+package clustercmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+func newJoin(a *cli.App) *cobra.Command {
+	var m api.MemberRequest
+	return &cobra.Command{
+		Use:   "join NODE RAFT HTTP",
+		Short: "Like approve, but identify the node by its addresses",
+		Long: `Add a node to the cluster and wait until it is a member. The node must already be running with
+--join. RAFT is the host:port that it advertises to other nodes, and HTTP is its base URL.
+
+You rarely need this command: nodes with certificates add themselves, and for others,
+'rlstore cluster approve NODE' is shorter. The new node gets a vote once it has copied all data.`,
+		Example:     `  rlstore cluster join n4 10.0.0.4:9101 http://10.0.0.4:8101`,
+		Annotations: cli.Needs(api.RoleAdmin),
+		Args:        cli.ArgsBetween(3, 3),
+		PreRunE: func(_ *cobra.Command, args []string) error {
+			m = api.MemberRequest{ID: args[0], Raft: args[1], HTTP: args[2]}
+			if err := m.Check(); err != nil {
+				return cli.InvalidUsage(err)
+			}
+			return nil
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runJoin(ctx, a, c, m)
+		}),
+	}
+}
+
+func runJoin(ctx context.Context, a *cli.App, c *client.Client, m api.MemberRequest) error {
+	s, err := c.AddMember(ctx, m)
+	if err != nil {
+		return err
+	}
+	return a.Print(s, func(w io.Writer) {
+		fmt.Fprintf(w, "%s has joined; %s\n", m.ID, membersText(&s))
+	})
+}
+
+func newApprove(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:        "approve NODE",
+		Short:      "Let a waiting node join the cluster",
+		SuggestFor: []string{"accept", "add", "admit", "allow"},
+		Long: `Let a node join the cluster. 'rlstore status' lists the nodes that are waiting to join. First check
+that the address belongs to your node, because a member can read and change everything.
+
+Nodes don't need approval if they have certificates (--certs-dir), or if they started the cluster.`,
+		Example:     `  rlstore cluster approve n4`,
+		Annotations: cli.Needs(api.RoleAdmin),
+		Args:        cli.ArgsBetween(1, 1),
+		PreRunE:     cli.CheckNodeArg,
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			// Send the request even if the node is listed as a member: it may have joined only some shards.
+			return runJoin(ctx, a, c, api.MemberRequest{ID: args[0]})
+		}),
+	}
+}
+
+type removeOptions struct {
+	cli.Confirmation
+	force bool
+}
+
+func newRemove(a *cli.App) *cobra.Command {
+	var o removeOptions
+	cmd := &cobra.Command{
+		Use:        "remove NODE",
+		Short:      "Remove a node from the cluster permanently",
+		SuggestFor: []string{"delete", "evict", "kick", "leave", "rm"},
+		Long: `Remove a node from the cluster permanently, whether it is running or lost. A running node first
+hands over the shards that it leads; stop it afterwards. If the command is interrupted, run
+it again.
+
+A removed node can't come back with its data. To use the machine again, start a node with an
+empty data directory.
+
+To replace a node, add the new one first. If the remaining cluster can't survive another
+failure, this command needs --force.`,
+		Example:     `  rlstore cluster remove n3`,
+		Annotations: cli.Needs(api.RoleAdmin),
+		Args:        cli.ArgsBetween(1, 1),
+		PreRunE:     cli.CheckNodeArg,
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runRemove(ctx, a, c, &o, args[0])
+		}),
+	}
+	o.Register(cmd)
+	cmd.Flags().BoolVar(&o.force, "force", false, "remove the node even if the remaining cluster can't survive another failure")
+	return cmd
+}
+
+func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptions, id string) error {
+	before, err := c.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	discover.MarkStopped(&before)
+	if describe.LostMajority(&before) {
+		return client.ErrUnavailable // diagnose says which nodes are missing
+	}
+	// Removing a node that is already gone changes nothing.
+	if hasNode(before.Nodes, id) {
+		what := fmt.Sprintf("This removes %s from the cluster permanently.", id)
+		if !describe.SurvivesFailure(&before, id) {
+			what += " The remaining cluster will stop if it loses another node."
+			if !o.force {
+				return unsafeRemovalError(&before, id)
+			}
+		}
+		if err := a.Confirm(&o.Confirmation, what); err != nil {
+			return err
+		}
+	}
+	s, err := c.RemoveMember(ctx, id)
+	if err != nil {
+		return err
+	}
+	return a.Print(s, func(w io.Writer) {
+		fmt.Fprintf(w, "removed %s; %s\n", id, membersText(&s))
+		if describe.Reachable(&before, id) {
+			fmt.Fprintf(w, "%s is still running; stop it.\n", id)
+		}
+	})
+}
+
+// unsafeRemovalError explains why the cluster could not survive a failure without this node.
+func unsafeRemovalError(c *api.Cluster, id string) error {
+	for _, n := range c.Nodes {
+		if n.ID != id && describe.AwaitsVote(c, n.ID) {
+			return fmt.Errorf("nothing was changed: %s can't vote yet; try again when 'rlstore status' no longer shows 'no vote yet'", n.ID)
+		}
+		if n.ID != id && !n.Reachable {
+			return cli.Usagef("nothing was changed: %s is down; restart or replace it before you remove %s", n.ID, id)
+		}
+	}
+	return cli.Usagef("nothing was changed: without %s, the cluster would stop if it lost another node. "+
+		"Add a node first, or use --force", id)
+}
+
+func newReplace(a *cli.App) *cobra.Command {
+	var o cli.Confirmation
+	cmd := &cobra.Command{
+		Use:        "replace NODE",
+		Short:      "Replace a node that has lost its data",
+		SuggestFor: []string{"reset", "repair"},
+		Long: `If a node's machine or disk is lost, replace it with a node that has the same id. First start the new
+one with an empty data directory. It copies all data from the other nodes.
+
+The old node can't come back, even if its disk reappears. The command fails if that node is still running.`,
+		Example:     `  rlstore cluster replace n3`,
+		Annotations: cli.Needs(api.RoleAdmin),
+		Args:        cli.ArgsBetween(1, 1),
+		PreRunE:     cli.CheckNodeArg,
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			id := args[0]
+			what := fmt.Sprintf("This replaces %s with the node that is waiting under the same id. "+
+				"The old data directory of %[1]s can't be used again.", id)
+			if err := a.Confirm(&o, what); err != nil {
+				return err
+			}
+			s, err := c.ReplaceMember(ctx, id)
+			if err != nil {
+				return err
+			}
+			return a.Print(s, func(w io.Writer) {
+				fmt.Fprintf(w, "replaced %s, which is now copying the data; %s\n", id, membersText(&s))
+			})
+		}),
+	}
+	o.Register(cmd)
+	return cmd
+}
+
+// membersText describes the cluster after a membership change.
+func membersText(c *api.Cluster) string {
+	var ids []string
+	for _, n := range c.Nodes {
+		ids = append(ids, n.ID)
+	}
+	return "the nodes are now " + strings.Join(ids, ", ")
+}
+
+func hasNode(nodes []api.ClusterNode, id string) bool {
+	return slices.ContainsFunc(nodes, func(n api.ClusterNode) bool { return n.ID == id })
+}

@@ -1,0 +1,163 @@
+package clustercmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+func newEnforcement(a *cli.App) *cobra.Command {
+	var o cli.EditOptions
+	values := []string{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff}
+	cmd := &cobra.Command{
+		Use:   "enforcement [VALUE]",
+		Short: "Show or set cluster-wide enforcement",
+		Long: `Show or set enforcement for the whole cluster. VALUE is one of:
+
+  enforce  each policy does what its own "enforcement" says (default)
+  shadow   no take is denied; responses say which ones would have been
+  off      takes are always allowed and not counted
+
+This has no effect on policies that are already more relaxed.`,
+		Example: `  rlstore cluster enforcement
+  rlstore cluster enforcement shadow --reason "investigating wrong denials"`,
+		ValidArgs: values,
+		Args:      cli.ArgsBetween(0, 1),
+		PreRunE: func(_ *cobra.Command, args []string) error {
+			if len(args) == 1 && !slices.Contains(values, args[0]) {
+				return cli.Usagef("invalid VALUE %q; use %s", args[0], describe.Or(values))
+			}
+			return nil
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runEnforcement(ctx, a, c, &o, args)
+		}),
+	}
+	o.Register(cmd)
+	return cmd
+}
+
+func runEnforcement(ctx context.Context, a *cli.App, c *client.Client, o *cli.EditOptions, args []string) error {
+	var err error
+	var e api.Enforcement
+	if len(args) == 0 {
+		e, err = c.Enforcement(ctx)
+	} else {
+		e, err = c.SetEnforcement(ctx, args[0], o.Options()...)
+	}
+	if err != nil {
+		return err
+	}
+	if len(args) > 0 && args[0] != api.EnforcementEnforce {
+		fmt.Fprintln(a.Stderr, "warning: all takes are allowed until you run 'rlstore cluster enforcement enforce'")
+	}
+	return a.Print(e, func(w io.Writer) {
+		fmt.Fprint(w, e.Enforcement)
+		for _, part := range []struct{ name, value string }{{"since", e.At}, {"by", e.Author}, {"reason:", e.Reason}} {
+			if part.value != "" {
+				fmt.Fprintf(w, ", %s %s", part.name, part.value)
+			}
+		}
+		fmt.Fprintln(w)
+	})
+}
+
+func newSet(a *cli.App) *cobra.Command {
+	var s api.Settings
+	return &cobra.Command{
+		Use:   "set [NAME VALUE]",
+		Short: "Show or change cluster settings",
+		Long: `Show the cluster settings, or change one:
+
+  bucket-memory  limits the memory for buckets on each node, such as 1GiB. Beyond that, new keys
+                 share overflow buckets`,
+		Example: "  rlstore cluster set bucket-memory 1GiB",
+		Args:    cli.ArgsBetween(0, 2),
+		PreRunE: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return nil
+			}
+			if args[0] != "bucket-memory" {
+				return cli.Usagef("unknown setting %q; the only setting is bucket-memory", args[0])
+			}
+			if len(args) == 1 {
+				return cli.Usagef("use 'rlstore cluster set bucket-memory VALUE'")
+			}
+			if err := s.BucketMemory.UnmarshalText([]byte(args[1])); err != nil {
+				return cli.InvalidUsage(err)
+			}
+			return nil
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			var err error
+			if len(args) == 0 {
+				s, err = c.Settings(ctx)
+			} else {
+				s, err = c.SetSettings(ctx, s)
+			}
+			if err != nil {
+				return err
+			}
+			return a.Print(s, func(w io.Writer) {
+				memory := s.BucketMemory.String()
+				if s.BucketMemory == 0 {
+					memory = "no limit"
+				}
+				fmt.Fprintf(w, "bucket-memory  %s\n", memory)
+			})
+		}),
+	}
+}
+
+func newFinalize(a *cli.App) *cobra.Command {
+	var o cli.Confirmation
+	cmd := &cobra.Command{
+		Use:        "finalize-upgrade",
+		Short:      "Switch to the newest data format after an upgrade",
+		SuggestFor: []string{"upgrade"},
+		Long: `Switch the cluster to the newest data format that all nodes support. All nodes must be running.
+
+Until you run this command, upgraded nodes write the old format, so you can roll them back. Afterwards,
+versions that don't support the new format refuse to start.`,
+		Example:     `  rlstore cluster finalize-upgrade`,
+		Annotations: cli.Needs(api.RoleAdmin),
+		Args:        cli.ArgsBetween(0, 0),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runFinalize(ctx, a, c, &o)
+		}),
+	}
+	o.Register(cmd)
+	return cmd
+}
+
+func runFinalize(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation) error {
+	before, err := c.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	what := "This switches the cluster to the newest format that all nodes support. " +
+		"You can't roll back to a version that doesn't support it."
+	if err := a.Confirm(o, what); err != nil {
+		return err
+	}
+	after, err := c.FinalizeUpgrade(ctx)
+	if err != nil {
+		return err
+	}
+	return a.Print(after, func(w io.Writer) {
+		if after.Format.Active == before.Format.Active {
+			fmt.Fprintf(w, "nothing changed: format %d is the newest that all nodes support; "+
+				"'rlstore status' shows their versions\n", after.Format.Active)
+		} else {
+			fmt.Fprintf(w, "switched from format %d to %d\n", before.Format.Active, after.Format.Active)
+		}
+	})
+}

@@ -1,0 +1,180 @@
+package clustercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/discover"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+// NewStatus returns the status command.
+func NewStatus(a *cli.App) *cobra.Command {
+	var verbose bool
+	cmd := &cobra.Command{
+		Use:        "status",
+		Short:      "Show the cluster's health and nodes",
+		SuggestFor: []string{"health", "info", "list", "ls", "members", "rlstore node list", "nodes", "peers"},
+		Long: `Show whether the cluster is healthy, what to do if it isn't, and a row for each node.
+
+A cluster is degraded if it works but needs attention, for example because a node is down. It
+is unhealthy if takes fail.
+
+Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds.`,
+		Example: `  rlstore status
+  rlstore status -o json`,
+		Annotations: cli.Needs(api.RoleRead),
+		Args:        cli.ArgsBetween(0, 0),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runStatus(ctx, a, c, verbose)
+		}),
+	}
+	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "also show each shard's replicas")
+	return cmd
+}
+
+func runStatus(ctx context.Context, a *cli.App, c *client.Client, verbose bool) error {
+	var cluster api.Cluster
+	var err error
+	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		if cluster, err = c.Cluster(ctx); err != nil {
+			return err
+		}
+		if discover.IsRedacted(&cluster) {
+			return errors.New("this needs a token with the read role and no namespaces; yours can only see the nodes' addresses")
+		}
+		discover.MarkStopped(&cluster)
+		// Give a leadership transfer or a new node a moment.
+		justJoined := func(n api.ClusterNode) bool { return !n.Reachable && describe.AwaitsVote(&cluster, n.ID) }
+		settled := len(describe.Leaderless(&cluster)) == 0 && !slices.ContainsFunc(cluster.Nodes, justJoined)
+		if settled || time.Since(began) > 2*time.Second {
+			break
+		}
+	}
+	h := describe.Assess(&cluster)
+	err = a.Print(h, func(w io.Writer) { writeStatus(w, h) })
+	if verbose && !a.WantsJSON() && err == nil {
+		// A separate table, so that it doesn't widen the columns of the first one.
+		fmt.Fprintf(a.Stdout, "\ncluster %s, slot map %d, seen by %s\n", h.ClusterID, h.SlotMap.Version, h.NodeID)
+		err = a.Print(nil, func(w io.Writer) { writeShards(w, &cluster) })
+	}
+	if err == nil && !h.Healthy {
+		return cli.ErrReported
+	}
+	return err
+}
+
+func writeStatus(w io.Writer, h *describe.Health) {
+	if h.Healthy {
+		fmt.Fprintln(w, "healthy:", h.Summary())
+	} else {
+		fmt.Fprintf(w, "%s: %s\n", h.Status, strings.Join(h.Problems, "\n"))
+	}
+	fmt.Fprintln(w)
+	cli.WriteRow(w, "NODE", "STATE", "SHARDS LED", "HTTP", "RAFT", "VERSION")
+	for _, n := range h.Nodes {
+		if n.Reachable || !describe.IsWaiting(&h.Cluster, n.ID) {
+			writeNode(w, &h.Cluster, &n)
+		}
+	}
+	for _, n := range h.Waiting {
+		state := "waiting for approval"
+		if hasNode(h.Nodes, n.ID) {
+			state = "empty, waiting to replace the old " + n.ID
+		}
+		cli.WriteRow(w, n.ID, state, "", n.HTTP, n.Raft)
+	}
+	writeAdvice(w, h)
+}
+
+func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
+	state := "unreachable"
+	if n.Reachable {
+		state = "reachable"
+	}
+	if n.Draining {
+		state += ", draining until restarted"
+	}
+	var leads []string
+	for _, s := range c.Shards {
+		if s.Leader != nil && *s.Leader == n.ID {
+			leads = append(leads, describe.ShardID(s.ID))
+		}
+	}
+	switch {
+	case describe.Repairing(c, n.ID):
+		state += ", repairing"
+	case describe.AwaitsVote(c, n.ID):
+		state += ", no vote yet"
+	}
+	cli.WriteRow(w, n.ID, state, strings.Join(leads, ", "), n.HTTP, n.Raft, n.Version)
+}
+
+// writeAdvice prints warnings, and the steps that are waiting for the operator.
+func writeAdvice(w io.Writer, h *describe.Health) {
+	for _, n := range h.Waiting {
+		switch {
+		case !hasNode(h.Nodes, n.ID):
+			fmt.Fprintf(w, "\nIf you recognize %s, let it join with 'rlstore cluster approve %[1]s'.\n", n.ID)
+		case describe.Reachable(&h.Cluster, n.ID):
+			fmt.Fprintf(w, "\nTwo nodes are named %s. Give the new one a different --node-id, "+
+				"or stop the old one and run 'rlstore cluster replace %[1]s'.\n", n.ID)
+		}
+	}
+	nodesByWarning := map[string][]string{}
+	for _, n := range h.Nodes {
+		for _, warning := range n.Warnings {
+			nodesByWarning[warning] = append(nodesByWarning[warning], n.ID)
+		}
+	}
+	for _, warning := range slices.Sorted(maps.Keys(nodesByWarning)) {
+		fmt.Fprintf(w, "\nwarning from %s: %s\n", describe.And(nodesByWarning[warning]), warning)
+	}
+	if h.Format.Newest > h.Format.Active {
+		fmt.Fprintln(w, "\nAll nodes are upgraded. Once you no longer need to roll back, run 'rlstore cluster finalize-upgrade'.")
+	}
+	if h.Enforcement == api.EnforcementShadow || h.Enforcement == api.EnforcementOff {
+		fmt.Fprintf(w, "\n%s\n", describe.EnforcementWarning(h.Enforcement))
+	}
+}
+
+func writeShards(w io.Writer, c *api.Cluster) {
+	slots := map[uint32][]string{}
+	for _, r := range c.SlotMap.Ranges {
+		slots[r.Shard] = append(slots[r.Shard], fmt.Sprintf("%d-%d", r.From, r.To))
+	}
+	cli.WriteRow(w, "SHARD", "SLOTS", "LEADER", "TERM", "REPLICA", "COMMIT", "APPLIED", "LAG")
+	for _, s := range c.Shards {
+		leader := "none"
+		if s.Leader != nil {
+			leader = *s.Leader
+		}
+		owned := cmp.Or(strings.Join(slots[s.ID], ","), "-")
+		for _, m := range s.Members {
+			replica := m.ID
+			switch {
+			case m.Repairing:
+				replica += " (no vote, repairing)"
+			case !m.Voter:
+				replica += " (no vote)"
+			}
+			if !describe.Reachable(c, m.ID) { // its state is unknown
+				cli.WriteRow(w, describe.ShardID(s.ID), owned, leader, s.Term, replica, "-", "-", "-")
+				continue
+			}
+			cli.WriteRow(w, describe.ShardID(s.ID), owned, leader, s.Term, replica, m.CommitIndex, m.AppliedIndex, m.Lag)
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package monitorcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+// NewDenials returns the denials command.
+func NewDenials(a *cli.App) *cobra.Command {
+	var q api.DenialQuery
+	var since, until string
+	cmd := &cobra.Command{
+		Use:   "denials",
+		Short: "Show which keys were denied, when and why",
+		Long: `Search the denial records on all nodes. Repeated denials of a key become one row, and the columns
+from LEFT onward describe the first of them. Times are in this machine's time zone.`,
+		SuggestFor: []string{"blocked", "denied"},
+		Example: `  rlstore denials --key user:42 --since 24h
+  rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
+		Annotations: cli.Needs(api.RoleRead),
+		Args:        cli.ArgsBetween(0, 0),
+		PreRunE: func(*cobra.Command, []string) error {
+			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {
+				return err
+			}
+			if until != "" && q.Until.Before(q.Since) {
+				return cli.Usagef("--until %s is earlier than --since %s", until, since)
+			}
+			if q.Limit < 1 || q.Limit > api.MaxDenials {
+				return cli.Usagef("invalid --limit %d; use 1 to %d", q.Limit, api.MaxDenials)
+			}
+			return nil
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runDenials(ctx, a, c, q)
+		}),
+	}
+	cmd.Flags().StringVar(&q.Key, "key", "", "only this `key`")
+	cmd.Flags().StringVar(&q.Policy, "policy", "", "only this `policy`")
+	cmd.Flags().StringVar(&since, "since", "24h", "earliest `time`, or an age such as 7d")
+	cmd.Flags().StringVar(&until, "until", "", "latest `time`, or an age such as 7d (default: now)")
+	cmd.Flags().IntVarP(&q.Limit, "limit", "n", 100, "`number` of rows")
+	return cmd
+}
+
+// parseTime parses the value of a flag into t. The value is a local time, or a duration before now. An empty
+// value leaves t unchanged.
+func parseTime(flag, text string, t *time.Time) (err error) {
+	if text == "" {
+		return nil
+	}
+	if ago, err := time.ParseDuration(cli.DaysToHours(text)); err == nil && ago >= 0 {
+		*t = time.Now().Add(-ago)
+		return nil
+	}
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+		if *t, err = time.ParseInLocation(layout, text, time.Local); err == nil {
+			return nil
+		}
+	}
+	return cli.Usagef("invalid --%s %q; use a duration such as 72h, or a time such as '2026-12-24 14:00'", flag, text)
+}
+
+func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQuery) error {
+	list, err := c.Denials(ctx, q)
+	if err != nil {
+		return err
+	}
+	return a.Print(list, func(w io.Writer) {
+		cli.WriteRow(w, "FIRST", "LAST", "COUNT", "POLICY", "KEY", "LIMIT", "LEFT", "COST", "SHARD", "ENTRY")
+		for _, d := range list.Denials {
+			if d.Shadowed {
+				d.Policy += " (shadow)"
+			}
+			cli.WriteRow(w, d.First.Local().Format(time.DateTime), d.Last.Local().Format(time.DateTime), d.Count, d.Policy, d.Key,
+				d.LimitName, fmt.Sprintf("%d of %d", d.Remaining, d.Limit), d.Cost, d.Commit.Shard, d.Commit.Index)
+		}
+		if len(list.Denials) == 0 && q.Key+q.Policy != "" {
+			fmt.Fprintln(w, "\nNothing was found. Keys and policies must match exactly.")
+		}
+		if len(list.Denials) == q.Limit {
+			fmt.Fprintln(w, "\nThere may be more. Raise --limit, or narrow the search.")
+		}
+		for _, gap := range describe.Gaps(list) {
+			fmt.Fprintf(w, "\n%s\n", gap)
+		}
+	})
+}

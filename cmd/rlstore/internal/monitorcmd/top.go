@@ -1,0 +1,176 @@
+// Package monitorcmd has the commands that observe and measure a cluster: top, denials, watch and bench.
+package monitorcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+type topOptions struct {
+	by    string
+	keys  int
+	every time.Duration
+}
+
+// NewTop returns the top command.
+func NewTop(a *cli.App) *cobra.Command {
+	var o topOptions
+	cmd := &cobra.Command{
+		Use:   "top",
+		Short: "Show the busiest keys and callers",
+		Long: `Show the keys with the most denied takes, or the most tokens taken, in the last one to two
+minutes. A second table shows callers by access token, or by address if they have none. Requests
+are rejected if their caller has too many in flight.
+
+On a terminal, the tables update until you press q. Otherwise, and with -o json, they are
+printed once.`,
+		Example: `  rlstore top
+  rlstore top --by taken -n 5`,
+		Annotations: cli.Needs(api.RoleRead),
+		Args:        cli.ArgsBetween(0, 0),
+		PreRunE: func(*cobra.Command, []string) error {
+			switch {
+			case o.by != api.TopDenied && o.by != api.TopTaken:
+				return cli.Usagef("invalid --by %q; use %s or %s", o.by, api.TopDenied, api.TopTaken)
+			case o.keys < 1 || o.keys > api.MaxTop:
+				return cli.Usagef("invalid --keys %d; use 1 to %d", o.keys, api.MaxTop)
+			case o.every < 100*time.Millisecond:
+				return cli.Usagef("invalid --every %v; use 100ms or more", o.every)
+			}
+			return nil
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runTop(ctx, a, c, &o)
+		}),
+	}
+	cmd.Flags().StringVar(&o.by, "by", api.TopDenied, "`column` to sort by: denied or taken")
+	cmd.Flags().IntVarP(&o.keys, "keys", "n", 20, "`number` of rows in each table")
+	cmd.Flags().DurationVar(&o.every, "every", 2*time.Second, "`duration` between updates on a terminal")
+	return cmd
+}
+
+func runTop(ctx context.Context, a *cli.App, c *client.Client, o *topOptions) error {
+	if out, ok := a.Stdout.(*os.File); ok && !a.WantsJSON() {
+		if restore, err := enableCbreak(out); err == nil {
+			defer restore()
+			return watchTop(ctx, a, out, c, o)
+		}
+	}
+	top, err := c.Top(ctx, o.by, o.keys)
+	if err != nil {
+		return err
+	}
+	return a.Print(top, func(w io.Writer) { writeTop(w, &top) })
+}
+
+// watchTop updates the tables until q or Ctrl-C is pressed, or ctx ends. It shows errors in place
+// of the table, and tries again.
+func watchTop(ctx context.Context, a *cli.App, out *os.File, c *client.Client, o *topOptions) error {
+	ctx, stop := cli.UntilSignal(ctx)
+	defer stop()
+	go func() { // ends with the process, because a read from a terminal can't be interrupted
+		key := make([]byte, 1)
+		for {
+			if _, err := a.Stdin.Read(key); err != nil {
+				return
+			}
+			if key[0] == 'q' {
+				stop()
+				return
+			}
+		}
+	}()
+	if _, err := io.WriteString(out, ansiHome+ansiClearBelow); err != nil {
+		return err
+	}
+	tick := time.NewTicker(o.every)
+	defer tick.Stop()
+	for {
+		n := o.keys
+		if _, height, err := term.GetSize(int(out.Fd())); err == nil {
+			n = max(1, min(n, (height-8)/2)) // 8 lines are for titles and a note
+		}
+		top, err := c.Top(ctx, o.by, n)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if errors.Is(err, client.ErrInvalidRequest) || errors.Is(err, client.ErrUnauthorized) {
+			return err
+		}
+		if err := drawTop(out, o, &top, err); err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+	}
+}
+
+// ANSI escape sequences.
+const (
+	ansiHome       = "\x1b[H" // moves the cursor to the top left
+	ansiClearLine  = "\x1b[K" // clears the rest of a line
+	ansiClearBelow = "\x1b[J" // clears the rest of the screen
+)
+
+// drawTop replaces the screen in one write, so that it doesn't flicker.
+func drawTop(w io.Writer, o *topOptions, top *api.Top, fetchErr error) error {
+	var text strings.Builder
+	if fetchErr != nil {
+		fmt.Fprintf(&text, "%s\n", cli.ErrorText(fetchErr))
+	} else {
+		fmt.Fprintf(&text, "Top keys and callers by %s in the last 1-2 minutes. Updates every %v; press q to quit.\n\n", o.by, o.every)
+		_ = cli.WriteTable(&text, func(w io.Writer) { writeTop(w, top) }) // a Builder can't fail
+	}
+	lines := strings.ReplaceAll(text.String(), "\n", ansiClearLine+"\n")
+	_, err := io.WriteString(w, ansiHome+lines+ansiClearBelow)
+	return err
+}
+
+func writeTop(w io.Writer, top *api.Top) {
+	switch {
+	case len(top.Keys) > 0:
+		cli.WriteRow(w, "POLICY", "KEY", "DENIED", "TAKEN")
+	case top.By == api.TopDenied:
+		fmt.Fprintln(w, "No takes were denied. To see which keys are taking tokens, use --by taken.")
+	default:
+		fmt.Fprintln(w, "No recent takes.")
+	}
+	var errorBound uint64
+	for _, k := range top.Keys {
+		cli.WriteRow(w, k.Policy, k.Key, k.Denied, describe.Amounts(k.Unit, int64(k.Taken)))
+		errorBound = max(errorBound, k.ErrorBound)
+	}
+	if len(top.Callers) > 0 {
+		fmt.Fprintln(w)
+		cli.WriteRow(w, "TOKEN", "ADDRESS", "TAKES/S", "DENIED", "REJECTED")
+	}
+	for _, c := range top.Callers {
+		cli.WriteRow(w, cmp.Or(c.Token, "-"), cmp.Or(c.Address, "-"), c.TakesPerSecond, c.Denied, c.Rejected)
+	}
+	if top.OneIn > 1 {
+		fmt.Fprintf(w, "\nThe counts per key are estimates: the cluster is busy, so it counts only 1 in %d batches.\n", top.OneIn)
+	}
+	if errorBound > 0 {
+		fmt.Fprintf(w, "\nWith this many keys, the counts can be off by up to %d.\n", errorBound)
+	}
+	if len(top.Missing) > 0 {
+		fmt.Fprintf(w, "\nIncomplete: %s did not respond.\n", describe.And(top.Missing))
+	}
+}

@@ -1,0 +1,170 @@
+package policycmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+type applyOptions struct {
+	files        policyFiles
+	edit         cli.EditOptions
+	confirmation cli.Confirmation
+}
+
+func newApply(a *cli.App) *cobra.Command {
+	var o applyOptions
+	cmd := &cobra.Command{
+		Use:   "apply -f FILE",
+		Short: "Create or replace policies from a file",
+		Long: `Create or replace the policies in YAML or JSON files. Separate several policies with "---".
+If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
+
+If you add or remove a policy's pool, its buckets start full again, so the command asks first.`,
+		Example: `  rlstore policy apply -f api.yaml
+  rlstore policy apply -f policies/
+  echo '{name: api, limits: [{rate: 100, per: 1s}]}' | rlstore policy apply -f -`,
+		SuggestFor:  []string{"add", "create", "edit", "put", "set", "update"},
+		Annotations: cli.Needs(api.RoleWrite),
+		Args:        cobra.ArbitraryArgs,
+		PreRunE:     o.files.parseArgs,
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runApply(cmd, a, &o) },
+	}
+	o.files.register(cmd)
+	o.edit.Register(cmd)
+	o.confirmation.Register(cmd)
+	return cmd
+}
+
+func runApply(cmd *cobra.Command, a *cli.App, o *applyOptions) error {
+	docs, ok := parseFiles(a, o.files.paths)
+	if !ok {
+		return errors.New("nothing was applied, because a file has errors")
+	}
+	c, err := a.Connect(cmd.Context())
+	if err != nil {
+		return err
+	}
+	before, resets := make([]api.Policy, len(docs)), []string{}
+	for i, d := range docs {
+		before[i], err = readBeforeEdit(cmd.Context(), c, d.Policy.Name)
+		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
+			return cli.PrefixError("policy "+d.Policy.Name, err)
+		}
+		warnAboutRenamedLimits(a.Stderr, "policy "+d.Policy.Name, before[i].Limits, d.Policy.Limits)
+		if resetsBuckets(&before[i], &d.Policy) {
+			resets = append(resets, d.Policy.Name)
+		}
+	}
+	if len(resets) > 0 {
+		what := "This adds or removes a pool, so all buckets in these policies will start full again: " + strings.Join(resets, ", ")
+		if err := a.Confirm(&o.confirmation, what); err != nil {
+			return err
+		}
+	}
+
+	var putErr error // the policies applied before it are still printed
+	applied, changes := []api.Policy{}, []string{}
+	for i, d := range docs {
+		p, err := c.PutPolicy(cmd.Context(), d.Policy, o.edit.Options()...)
+		if err != nil {
+			putErr = cli.PrefixError("policy "+d.Policy.Name, err)
+			break
+		}
+		change := "changed"
+		switch before[i].Revision {
+		case 0:
+			change = "created"
+		case p.Revision:
+			change = "unchanged"
+		}
+		applied, changes = append(applied, p), append(changes, change)
+	}
+	answer := map[string]any{"policies": applied}
+	return errors.Join(putErr, a.Print(answer, func(w io.Writer) {
+		for i, p := range applied {
+			cli.WriteRow(w, p.Name, changes[i], policySummary(&p))
+		}
+		if len(applied) > 0 {
+			warnAboutEnforcement(cmd.Context(), a, c)
+		}
+	}))
+}
+
+// resetsBuckets reports whether an edit adds or removes a pool. old has no limits if the policy is new.
+func resetsBuckets(old, new *api.Policy) bool {
+	if old == nil || new == nil || old.Limits == nil {
+		return false
+	}
+	return (old.Pool == nil) != (new.Pool == nil) || resetsBuckets(policy.Anonymous(old), policy.Anonymous(new))
+}
+
+func newRevert(a *cli.App) *cobra.Command {
+	var revision uint64
+	var o cli.EditOptions
+	cmd := &cobra.Command{
+		Use:   "revert NAME REVISION",
+		Short: "Restore an earlier revision of a policy",
+		Long: `Restore a policy as it was at an earlier revision, which 'policy history' lists. This creates a new
+revision and doesn't change overrides.`,
+		SuggestFor:  []string{"restore", "rollback", "undo"},
+		Example:     `  rlstore policy revert api 12`,
+		Annotations: cli.Needs(api.RoleWrite),
+		Args:        cli.ArgsBetween(2, 2),
+		PreRunE: func(_ *cobra.Command, args []string) (err error) {
+			revision, err = strconv.ParseUint(args[1], 10, 63)
+			if err != nil || revision == 0 {
+				return cli.Usagef("invalid REVISION %q; use a number from 'policy history'", args[1])
+			}
+			return nil
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			p, err := c.Revert(ctx, args[0], revision, o.Options()...)
+			if err != nil {
+				return err
+			}
+			return a.Print(p, func(w io.Writer) { writePolicies(w, []api.Policy{p}) })
+		}),
+	}
+	o.Register(cmd)
+	return cmd
+}
+
+// readBeforeEdit returns a policy that a command is about to change.
+func readBeforeEdit(ctx context.Context, c *client.Client, name string) (api.Policy, error) {
+	p, err := c.Policy(ctx, name)
+	if errors.Is(err, &api.Problem{Code: api.Forbidden}) { // the server only names the role for reading
+		err = fmt.Errorf("%s; to change the policy, you need the write role", cli.ErrorText(err))
+	}
+	return p, err
+}
+
+// warnAboutRenamedLimits warns if an edit drops one name and adds another. That happens by accident when an
+// unnamed limit gets a neighbor, and it refills every bucket.
+func warnAboutRenamedLimits(w io.Writer, subject string, old, new []api.Limit) {
+	if dropped, added := missingLimits(old, new), missingLimits(new, old); len(dropped) > 0 && len(added) > 0 {
+		fmt.Fprintf(w, "warning: %s: limit %q starts full, because counts are tied to a limit's name; to keep the counts, name it %q\n",
+			subject, added[0], dropped[0])
+	}
+}
+
+// missingLimits returns the names that are in a but not in b.
+func missingLimits(a, b []api.Limit) (names []string) {
+	for _, l := range a {
+		if !slices.ContainsFunc(b, func(other api.Limit) bool { return other.Name == l.Name }) {
+			names = append(names, l.Name)
+		}
+	}
+	return names
+}

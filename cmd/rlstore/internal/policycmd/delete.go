@@ -1,0 +1,73 @@
+package policycmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+)
+
+func newDelete(a *cli.App) *cobra.Command {
+	var o cli.Confirmation
+	cmd := &cobra.Command{
+		Use:         "delete NAME",
+		Short:       "Delete a policy; later takes that use it will fail",
+		Aliases:     []string{"remove", "rm"},
+		Example:     `  rlstore policy delete api`,
+		Annotations: cli.Needs(api.RoleWrite),
+		Args:        cli.ArgsBetween(1, 1),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runDelete(ctx, a, c, &o, args[0])
+		}),
+	}
+	o.Register(cmd)
+	return cmd
+}
+
+func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirmation, name string) error {
+	if !o.Yes {
+		if _, err := readBeforeEdit(ctx, c, name); err != nil {
+			return err
+		}
+		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.", name, recentUseText(ctx, c, name))
+		if err := a.Confirm(o, what); err != nil {
+			return err
+		}
+	}
+	if err := c.DeletePolicy(ctx, name); err != nil {
+		return err
+	}
+	return a.Print(map[string]any{"deleted": name}, func(w io.Writer) {
+		fmt.Fprintf(w, "deleted policy %s; later takes that use it will fail\n", name)
+	})
+}
+
+// recentUseText says which keys used a policy in the last minutes. Only the busiest keys are
+// known, so it never claims that nobody uses the policy.
+func recentUseText(ctx context.Context, c *client.Client, name string) string {
+	top, err := c.Top(ctx, api.TopTaken, api.MaxTop)
+	if err != nil {
+		return "Could not determine whether it is in use."
+	}
+	n, busiest := 0, ""
+	for _, k := range top.Keys {
+		if policy, _ := api.CutAnonymous(k.Policy); policy == name {
+			n++
+			if n == 1 {
+				busiest = k.Key
+			}
+		}
+	}
+	switch n {
+	case 0:
+		return "It is not among the most used policies of the last two minutes."
+	case 1:
+		return fmt.Sprintf("It is in use: %s took tokens in the last two minutes.", busiest)
+	}
+	return fmt.Sprintf("It is in use: at least %d keys, such as %s, took tokens in the last two minutes.", n, busiest)
+}

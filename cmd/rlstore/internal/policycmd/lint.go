@@ -1,0 +1,111 @@
+package policycmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+func newLint(a *cli.App) *cobra.Command {
+	var input policyFiles
+	cmd := &cobra.Command{
+		Use:        "lint FILE...",
+		Short:      "Check policy files without a server",
+		SuggestFor: []string{"check", "test", "validate", "verify"},
+		Example: `  rlstore policy lint api.yaml
+  rlstore policy lint policies/*.yaml`,
+		Annotations: cli.Offline,
+		PreRunE:     input.parseArgs,
+		RunE:        func(*cobra.Command, []string) error { return runLint(a, input.paths) },
+	}
+	input.register(cmd)
+	return cmd
+}
+
+func runLint(a *cli.App, files []string) error {
+	var results []lintResult
+	errorCount, fileOf := 0, map[string]string{}
+	for _, path := range files {
+		docs, errs := parseFile(a, path, fileOf)
+		l := lintResult{File: path, Policies: []string{}, Errors: []api.FieldError{}}
+		for _, d := range docs {
+			l.Policies = append(l.Policies, d.Policy.Name)
+			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
+		}
+		l.Errors = append(l.Errors, errs...)
+		errorCount += len(errs)
+		results = append(results, l)
+	}
+	err := a.Print(map[string]any{"files": results}, func(w io.Writer) {
+		for _, l := range results {
+			if len(l.Errors) == 0 {
+				cli.WriteRow(w, l.File, describe.Count(len(l.Policies), "valid policy", "valid policies"))
+				for i := range l.Notes {
+					fmt.Fprintln(w, &l.Notes[i])
+				}
+			}
+		}
+	})
+	if errorCount > 0 {
+		err = errors.Join(err, errors.New(describe.Count(errorCount, "error", "errors")))
+	}
+	return err
+}
+
+// lintResult is the result for one file.
+type lintResult struct {
+	File     string           `json:"file"`
+	Policies []string         `json:"policies"`
+	Notes    []lintNote       `json:"notes,omitempty"`
+	Errors   []api.FieldError `json:"errors"`
+}
+
+// lintNote describes the trade-off that a mode other than strict makes for one limit.
+type lintNote struct {
+	Policy string `json:"policy"`
+	Mode   string `json:"mode"`
+	Limit  string `json:"limit"`
+
+	// For soft: by how many tokens each process after the first can exceed the limit, over any
+	// interval.
+	ExceededBy int64 `json:"exceeded_by,omitempty"`
+	// For leased and auto: how many tokens can be unavailable after processes crash, and for how
+	// long.
+	Stranded      int64 `json:"stranded,omitempty"`
+	StrandedForMS int64 `json:"stranded_for_ms,omitempty"`
+}
+
+// lintNotes returns a note for each limit of a policy, or none if its mode is strict.
+func lintNotes(p *api.Policy) (notes []lintNote) {
+	for _, l := range policy.Resolve(p).Limits {
+		n := lintNote{Policy: p.Name, Mode: p.Mode, Limit: l.Name}
+		switch {
+		case p.SyncInterval > 0:
+			n.ExceededBy = policy.SoftBound(&l, time.Duration(p.SyncInterval), 2)
+		case p.LeaseTTL > 0:
+			n.Stranded, n.StrandedForMS = l.Burst, api.Millis(time.Duration(p.LeaseTTL))
+		default:
+			continue
+		}
+		notes = append(notes, n)
+	}
+	return notes
+}
+
+func (n *lintNote) String() string {
+	place := fmt.Sprintf("  %s (%s), limit %s: ", n.Policy, n.Mode, n.Limit)
+	if n.ExceededBy > 0 {
+		return place + fmt.Sprintf("takes can exceed it by up to %d per additional process: %d with 3 processes, %d with 10",
+			n.ExceededBy, 2*n.ExceededBy, 9*n.ExceededBy)
+	}
+	return place + fmt.Sprintf("exact, but if processes crash, up to %d tokens are unavailable for up to %s",
+		n.Stranded, describe.Millis(n.StrandedForMS))
+}

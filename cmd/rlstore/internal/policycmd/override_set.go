@@ -1,0 +1,164 @@
+package policycmd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+type overrideSetOptions struct {
+	cli.EditOptions
+	file   string
+	limits []string
+	ttl    string
+}
+
+func newOverrideSet(a *cli.App) *cobra.Command {
+	var o overrideSetOptions
+	cmd := &cobra.Command{
+		Use:   "set POLICY [KEY]",
+		Short: "Give a key or a pattern its own limits",
+		Long: `Give a key its own limits, which replace all of the policy's limits. KEY can be a pattern such
+as 'vip:*', with one '*' at the end. An exact key wins over patterns, and a longer pattern
+over a shorter one. A limit looks like this: --limit name=burst,rate=100,per=1s,burst=200
+
+With -f, the overrides come from a YAML file with the fields key, limits, reason and ttl.
+Separate several overrides with "---".`,
+		Example:     `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h`,
+		SuggestFor:  []string{"add", "apply", "create", "put"},
+		Annotations: cli.Needs(api.RoleWrite),
+		Args:        cli.ArgsBetween(1, 2),
+		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideSet(cmd, a, &o, args) },
+	}
+	o.Register(cmd)
+	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
+	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
+	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides; - is standard input")
+	return cmd
+}
+
+// overrides reads the overrides from the file or from the command line.
+func (o *overrideSetOptions) overrides(a *cli.App, args []string) ([]api.Override, error) {
+	if o.file == "" {
+		return o.fromFlags(args)
+	}
+	if len(args) > 1 || len(o.limits) > 0 || o.ttl != "" {
+		return nil, cli.Usagef("-f can't be combined with KEY, --limit or --ttl; put them in the file")
+	}
+	text, err := readFile(a, o.file)
+	if err != nil {
+		return nil, err
+	}
+	list, errs := policy.ParseOverrides(text)
+	if len(errs) > 0 {
+		printFieldErrors(a, o.file, errs)
+		return nil, errors.New("nothing was changed, because the file has errors")
+	}
+	return list, nil
+}
+
+// fromFlags builds a single override from KEY, --limit and --ttl.
+func (o *overrideSetOptions) fromFlags(args []string) ([]api.Override, error) {
+	switch {
+	case len(args) < 2:
+		return nil, cli.Usagef("missing KEY and --limit, or -f FILE")
+	case !utf8.ValidString(args[1]): // JSON would turn it into another key
+		return nil, cli.Usagef("KEY is not valid UTF-8")
+	case len(o.limits) == 0:
+		return nil, cli.Usagef("missing --limit, such as --limit rate=100,per=1s")
+	}
+	// Turn the flags into a document, so that the same rules and errors apply.
+	var limits []map[string]any
+	for _, text := range o.limits {
+		limit, err := parseLimitFlag(text)
+		if err != nil {
+			return nil, err
+		}
+		limits = append(limits, limit)
+	}
+	doc := map[string]any{"key": args[1], "limits": limits, "reason": o.Reason}
+	if o.ttl != "" {
+		doc["ttl"] = cli.DaysToHours(o.ttl)
+	}
+	encoded, _ := json.Marshal(doc) // only strings and numbers
+	override, errs := policy.ParseOverride(encoded)
+	if len(errs) > 0 {
+		var text []string
+		for _, e := range errs {
+			text = append(text, e.Path+": "+e.Message)
+		}
+		return nil, cli.Usagef("%s", strings.Join(text, "\n"))
+	}
+	return []api.Override{override}, nil
+}
+
+// parseLimitFlag returns the fields of a value such as "rate=100,per=1s".
+func parseLimitFlag(text string) (map[string]any, error) {
+	fields := map[string]any{}
+	for field := range strings.SplitSeq(text, ",") {
+		name, value, ok := strings.Cut(field, "=")
+		if !ok {
+			return nil, cli.Usagef("invalid --limit %q: %q is not name=value", text, field)
+		}
+		if fields[name] != nil {
+			return nil, cli.Usagef("invalid --limit %q: duplicate field %s", text, name)
+		}
+		fields[name] = value
+		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
+			fields[name] = n
+		}
+	}
+	return fields, nil
+}
+
+func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args []string) error {
+	list, err := o.overrides(a, args)
+	if err != nil {
+		return err
+	}
+	c, err := a.Connect(cmd.Context())
+	if err != nil {
+		return err
+	}
+	var putErr error // the overrides stored before it are still printed
+	stored := []api.Override{}
+	for _, override := range list {
+		s, err := c.PutOverride(cmd.Context(), args[0], override, o.Options()...)
+		if err != nil {
+			putErr = cli.PrefixError("override "+override.Key, err)
+			break
+		}
+		stored = append(stored, s)
+	}
+	if p, err := c.Policy(cmd.Context(), args[0]); err == nil {
+		warnAboutMissingLimits(a.Stderr, &p, stored)
+	}
+	return errors.Join(putErr, a.Print(map[string]any{"overrides": stored}, func(w io.Writer) {
+		if len(stored) > 0 {
+			writeOverrides(w, stored)
+		}
+	}))
+}
+
+// warnAboutMissingLimits warns about limits of the policy that an override drops.
+func warnAboutMissingLimits(w io.Writer, p *api.Policy, overrides []api.Override) {
+	for _, o := range overrides {
+		if missing := missingLimits(p.Limits, o.Limits); len(p.Limits) > 1 && len(missing) > 0 {
+			fmt.Fprintf(w, "warning: an override replaces all limits, so %s is no longer subject to the %s %s\n",
+				o.Key, describe.And(missing), describe.Plural(len(missing), "limit", "limits"))
+		} else {
+			warnAboutRenamedLimits(w, "override "+o.Key, p.Limits, o.Limits)
+		}
+	}
+}

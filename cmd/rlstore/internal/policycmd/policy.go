@@ -1,0 +1,15 @@
+// Package policycmd has the commands that show and change policies and their overrides.
+package policycmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+)
+
+// New returns the policy commands.
+func New(a *cli.App) *cobra.Command {
+	return cli.NewGroup("policy", "Show and change policies",
+		newList(a), newGet(a), newApply(a), newDiff(a), newDelete(a), newLint(a), newHistory(a), newRevert(a),
+		cli.NewGroup("override", "Give keys their own limits", newOverrideSet(a), newOverrideList(a), newOverrideRemove(a)))
+}

@@ -1,0 +1,171 @@
+package policycmd
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+func newList(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List all policies",
+		Aliases: []string{"ls"},
+		Example: `  rlstore policy list
+  rlstore policy list -o json`,
+		Annotations: cli.Needs(api.RoleRead),
+		Args:        cli.ArgsBetween(0, 0),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			list, err := c.Policies(ctx)
+			if err != nil {
+				return err
+			}
+			return a.Print(list, func(w io.Writer) {
+				writePolicies(w, list.Policies)
+				if len(list.Policies) == 0 {
+					fmt.Fprintln(a.Stderr, "There are no policies yet. To create one, see 'rlstore policy apply --help'.")
+				}
+				warnAboutEnforcement(ctx, a, c)
+			})
+		}),
+	}
+}
+
+func writePolicies(w io.Writer, policies []api.Policy) {
+	cli.WriteRow(w, "NAME", "REVISION", "MODE", "ENFORCEMENT", "LIMITS")
+	for _, p := range policies {
+		cli.WriteRow(w, p.Name, p.Revision, p.Mode, p.Enforcement, policyText(&p))
+	}
+}
+
+// warnAboutEnforcement prints a warning if enforcement is shadow or off for the whole cluster.
+func warnAboutEnforcement(ctx context.Context, a *cli.App, c *client.Client) {
+	if e, err := c.Enforcement(ctx); err == nil && e.Enforcement != api.EnforcementEnforce {
+		fmt.Fprintln(a.Stderr, describe.EnforcementWarning(e.Enforcement))
+	}
+}
+
+func newGet(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:         "get NAME",
+		Short:       "Print a policy as YAML, ready for 'policy apply'",
+		SuggestFor:  []string{"cat", "describe", "export", "show"},
+		Example:     `  rlstore policy get api > api.yaml`,
+		Annotations: cli.Needs(api.RoleRead),
+		Args:        cli.ArgsBetween(1, 1),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			p, err := c.Policy(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			if a.WantsJSON() {
+				return a.Print(p, nil)
+			}
+			doc, err := policyYAML(p)
+			if err != nil {
+				return err
+			}
+			_, err = a.Stdout.Write(doc)
+			return err
+		}),
+	}
+}
+
+// policyYAML writes a policy the way people do, with a line for each field and each limit. The
+// fields have the same order as in JSON.
+func policyYAML(p api.Policy) ([]byte, error) {
+	p.ZoneRules = nil // the server adds them
+	text, err := json.Marshal(p)
+	if err != nil {
+		return nil, err
+	}
+	var doc yaml.Node
+	if err := yaml.Unmarshal(text, &doc); err != nil { // JSON is YAML
+		return nil, err
+	}
+	setYAMLStyle(doc.Content[0], 0)
+	return yaml.Marshal(&doc)
+}
+
+// setYAMLStyle sets the style of a node and its children: block style, except that deeply nested mappings such as
+// limits take a single line.
+func setYAMLStyle(n *yaml.Node, depth int) {
+	n.Style = 0
+	if n.Kind == yaml.MappingNode && depth > 1 {
+		n.Style = yaml.FlowStyle
+	}
+	for _, c := range n.Content {
+		setYAMLStyle(c, depth+1)
+	}
+}
+
+func newHistory(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:         "history NAME",
+		Short:       "Show recent changes to a policy and its overrides",
+		Example:     `  rlstore policy history api`,
+		Annotations: cli.Needs(api.RoleRead),
+		Args:        cli.ArgsBetween(1, 1),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			list, err := c.Revisions(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return a.Print(list, func(w io.Writer) {
+				cli.WriteRow(w, "REVISION", "AT", "AUTHOR", "CHANGE", "REASON")
+				for _, r := range list.Revisions {
+					cli.WriteRow(w, r.Revision, r.At, r.Author, changeText(&r), r.Reason)
+				}
+			})
+		}),
+	}
+}
+
+func changeText(r *api.PolicyRevision) string {
+	switch {
+	case r.RevertedTo > 0:
+		return fmt.Sprintf("%s to %d: %s", r.Change, r.RevertedTo, policySummary(r.Document))
+	case r.Document != nil:
+		return fmt.Sprintf("%s: %s", r.Change, policySummary(r.Document))
+	case r.Expired > 0:
+		return fmt.Sprintf("%s: %d", r.Change, r.Expired)
+	}
+	return fmt.Sprintf("%s: %s", r.Change, r.Override)
+}
+
+// policyText describes all limits of a policy in one line.
+func policyText(p *api.Policy) string {
+	text := describe.Limits(slices.Concat(p.Limits, p.Pool))
+	if p.MaxKeys > 0 {
+		text += fmt.Sprint("; max_keys ", p.MaxKeys)
+	}
+	if a := p.Anonymous; a != nil {
+		text += "; anonymous: " + describe.Limits(slices.Concat(a.Limits, a.Pool))
+	}
+	return text
+}
+
+// policySummary is like policyText, but adds the settings that differ from their defaults.
+func policySummary(p *api.Policy) string {
+	text := policyText(p)
+	if p.Mode != "strict" {
+		text += "; mode " + p.Mode
+	}
+	if p.Enforcement != api.EnforcementEnforce {
+		text += "; enforcement " + p.Enforcement
+	}
+	if p.OnUnavailable != "closed" {
+		text += "; on_unavailable " + p.OnUnavailable
+	}
+	return text
+}

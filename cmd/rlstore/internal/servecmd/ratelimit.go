@@ -1,0 +1,105 @@
+package servecmd
+
+import (
+	"context"
+	"errors"
+	"runtime/debug"
+	"strconv"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
+	"github.com/rlstore/rlstore/internal/server"
+	"github.com/rlstore/rlstore/internal/tracing"
+	"github.com/rlstore/rlstore/rlsapi"
+)
+
+// NewRatelimit returns the ratelimit command.
+func NewRatelimit(a *cli.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "ratelimit",
+		Short: "Run Envoy's rate-limit service, without Redis",
+		Long: `Run a replacement for envoyproxy/ratelimit. It uses the same environment variables, files and
+ports; see docs/envoy.md.
+
+With RLSTORE_ENDPOINTS, it keeps its counts in that cluster, and you can run any number of replicas.
+Otherwise, it runs its own node, with the flags of 'rlstore serve'. That node picks free loopback
+ports unless you choose addresses. Without --join or --bootstrap-expect, its counts aren't shared.`,
+		Example: `  # Reads the files in ./config
+  RUNTIME_ROOT=. RLSTORE_ENDPOINTS=127.0.0.1:8101 rlstore ratelimit`,
+		SuggestFor: []string{"envoy", "rls"},
+		Args:       cli.ArgsBetween(0, 0),
+		RunE:       func(cmd *cobra.Command, _ []string) error { return runRatelimit(cmd, a) },
+	}
+	registerSettings(cmd.Flags())
+	return cmd
+}
+
+func runRatelimit(cmd *cobra.Command, a *cli.App) error {
+	timerslack.Raise() // first, because it may restart the program
+	s, err := rlsapi.ReadSettings(a.Getenv, a.Stderr)
+	if err != nil {
+		return cli.InvalidUsage(err)
+	}
+	ctx, stop := cli.UntilSignal(cmd.Context(), syscall.SIGHUP)
+	defer stop()
+	if a.Getenv("RLSTORE_ENDPOINTS") == "" && !cmd.Flags().Changed("endpoints") {
+		return ratelimitWithNode(ctx, a, cmd, s)
+	}
+	if a.Getenv("GOGC") == "" {
+		debug.SetGCPercent(800) // the heap is tiny, so the default would collect many times a second
+	}
+	c, err := a.NewClient(a.Endpoints, client.WithLogger(s.Log), client.WithTracer(tracing.Client))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return rlsapi.Run(ctx, s, c)
+}
+
+// ratelimitWithNode runs the service on a node in this process.
+func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *rlsapi.Settings) error {
+	cfg, err := loadConfig(a, cmd.Flags())
+	if err != nil {
+		return err
+	}
+	if !cfg.IsSet("log-level") && !cfg.IsSet("log-format") {
+		cfg.Logger = s.Log
+	}
+	if !cfg.IsSet("http-addr") && !cfg.IsSet("http-advertise") {
+		cfg.HTTPAddr, cfg.HTTPAdvertise = "127.0.0.1:0", ""
+	}
+	if !cfg.IsSet("raft-addr") && !cfg.IsSet("raft-advertise") {
+		cfg.RaftAddr, cfg.RaftAdvertise = "127.0.0.1:0", ""
+	}
+	alone := !cfg.IsSet("join") && !cfg.IsSet("bootstrap-expect")
+	if alone {
+		cfg.BootstrapExpect = 1
+		if !cfg.IsSet("shards") {
+			cfg.Shards = 1 // more would only add writes to the same disk
+		}
+		if intended, _ := strconv.ParseBool(a.Getenv("RLSTORE_STANDALONE")); !intended && a.Getenv("KUBERNETES_SERVICE_HOST") != "" {
+			return errors.New("each replica would count separately; " +
+				"set RLSTORE_ENDPOINTS to a cluster, or RLSTORE_STANDALONE=true if there is only one replica")
+		}
+	}
+	node, err := server.New(cfg)
+	if alone && !cfg.IsSet("data-dir") && server.CannotWrite(err) {
+		s.Log.Warn("keeping counts in memory, so a restart loses them; set RLSTORE_ENDPOINTS or RLSTORE_DATA_DIR", "reason", err)
+		store, err := server.InMemory()
+		if err != nil {
+			return err
+		}
+		return rlsapi.Run(ctx, s, store)
+	}
+	if err != nil {
+		return err
+	}
+	if alone {
+		s.Log.Warn("this process keeps its own counts; to share them, set RLSTORE_ENDPOINTS", "data", cfg.DataDir, "api", node.HTTPURL())
+	}
+	return node.RunWith(ctx, func(ctx context.Context) error { return rlsapi.Run(ctx, s, node.Store()) })
+}

@@ -1,0 +1,106 @@
+// Package servecmd has the commands that run servers or show their settings: serve, dev, ratelimit and config.
+package servecmd
+
+import (
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
+	"github.com/rlstore/rlstore/internal/server"
+)
+
+// registerSettings registers a flag for each setting of a node.
+func registerSettings(flags *pflag.FlagSet) {
+	flags.String("config", "", "YAML `file` containing these settings, with flag names as keys")
+	for _, s := range server.Settings {
+		if s.IsBool() {
+			flags.Bool(s.Name, false, s.About)
+			continue
+		}
+		flags.String(s.Name, s.Default(), s.About)
+	}
+}
+
+// loadConfig reads a node's settings. Flags take precedence over the environment, and the environment over
+// the file.
+func loadConfig(a *cli.App, flags *pflag.FlagSet) (server.Config, error) {
+	set := map[string]string{}
+	flags.Visit(func(f *pflag.Flag) { set[f.Name] = f.Value.String() })
+	file, ok := set["config"]
+	if !ok {
+		file = a.Getenv("RLSTORE_CONFIG")
+	}
+	cfg, err := server.Load(server.Sources{File: file, Env: a.LookupEnv, Flags: set})
+	if err != nil {
+		return cfg, cli.InvalidUsage(err)
+	}
+	return cfg, nil
+}
+
+// NewServe returns the serve command.
+func NewServe(a *cli.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "serve",
+		Short: "Run a node",
+		Long: `Run one node. On SIGTERM or SIGINT, the node hands over the shards that it leads, finishes
+its requests and stops. A second signal stops it immediately.
+
+Each setting can be a flag (--node-id), an environment variable (RLSTORE_NODE_ID) or a key in
+the --config file (node-id: n1). Flags override variables, and variables override the file.
+To see the result, run 'rlstore config print' with the same flags.`,
+		Example: `  # A single-node cluster
+  rlstore serve --data-dir data --bootstrap-expect 1
+
+  # The first of three nodes. Start the others the same way, with their own ids, certificates and addresses.
+  rlstore serve --node-id n1 --data-dir /var/lib/rlstore --bootstrap-expect 3 \
+    --certs-dir certs/n1 --root-token-file root.token \
+    --http-addr 10.0.0.1:8101 --raft-addr 10.0.0.1:9101 --join 10.0.0.1:9101,10.0.0.2:9101`,
+		SuggestFor:  []string{"agent", "run", "server", "start"},
+		Annotations: cli.Offline,
+		Args:        cli.ArgsBetween(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			timerslack.Raise() // first, because it may restart the program
+			cfg, err := loadConfig(a, cmd.Flags())
+			if err != nil {
+				return err
+			}
+			ctx, stop := cli.UntilSignal(cmd.Context())
+			defer stop()
+			s, err := server.New(cfg)
+			if err != nil {
+				return err
+			}
+			return s.Run(ctx)
+		},
+	}
+	registerSettings(cmd.Flags())
+	return cmd
+}
+
+// NewConfig returns the config commands.
+func NewConfig(a *cli.App) *cobra.Command {
+	return cli.NewGroup("config", "Show a node's configuration", newConfigPrint(a))
+}
+
+func newConfigPrint(a *cli.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:         "print",
+		Short:       "Show the settings that 'serve' would use and where each comes from",
+		Example:     `  rlstore config print --config node.yaml`,
+		Annotations: cli.Offline,
+		Args:        cli.ArgsBetween(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			cfg, err := loadConfig(a, cmd.Flags())
+			if err != nil {
+				return err
+			}
+			if a.WantsJSON() {
+				return a.Print(map[string]any{"settings": cfg.Effective()}, nil)
+			}
+			return cfg.WriteYAML(a.Stdout)
+		},
+	}
+	registerSettings(cmd.Flags())
+	return cmd
+}
