@@ -126,21 +126,25 @@ func (t *Table) remove(e *entry) {
 }
 
 // Drain returns every lease, and charges spent tokens that the store does not know about. From then on, the
-// table treats all policies as strict. Drain waits until the store has answered. If ctx ends first, the
-// remaining leases expire.
+// table treats all policies as strict. Their entries stay, because a new one would have a full local bucket.
+//
+// Drain waits until the store has answered. If ctx ends first, the remaining leases expire.
 func (t *Table) Drain(ctx context.Context) {
 	t.mu.Lock()
 	t.drained.Store(true)
+	closed := t.closed
 	t.mu.Unlock()
 	t.entries.each(func(e *entry) {
 		e.mu.Lock()
 		defer e.unlockAndSend()
-		e.end(t.now())
+		if closed || e.mode != wire.ModeStrict {
+			e.end(t.now())
+		}
 	})
 	t.AwaitRequests(ctx)
 }
 
-// Close is like Drain, but also stops the timer. The table stays empty.
+// Close is like Drain, but also stops the timer and removes all entries. The table stays empty.
 func (t *Table) Close(ctx context.Context) {
 	t.mu.Lock()
 	t.closed, t.checks = true, nil

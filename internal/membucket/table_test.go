@@ -91,3 +91,13 @@ func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
 		})
 	}
 }
+
+// A node drains again when it shuts down, and keeps answering in the meantime.
+func TestASecondDrainDoesNotRefillLocalBuckets(t *testing.T) {
+	table, set := newTestTable(), softSet(10, 10)
+	set.Unavailable = wire.FailLocal
+	for _, want := range []Verdict{Allowed, Denied} {
+		table.Drain(noWait())
+		testutil.Equal(t, "verdict", table.ApplyFailureRule("p", takeOp(10), &set, 0).Verdict, want)
+	}
+}
