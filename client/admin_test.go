@@ -5,12 +5,16 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // scriptedClient returns a client whose requests are answered by f. lastRequest returns the last request.
@@ -115,4 +119,16 @@ func TestTokensNamedWithDotsCanBeRevoked(t *testing.T) {
 			t.Errorf("revoking %q: %v", name, err)
 		}
 	}
+}
+
+func TestAListOfPoliciesMayBeLargerThanARequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		policy := api.Policy{Name: "p", HotKeys: slices.Repeat([]string{strings.Repeat("k", api.MaxKey)}, 64)}
+		c, _ := scriptedClient(t, func(*http.Request) (int, any) {
+			return 200, api.PolicyList{Policies: slices.Repeat([]api.Policy{policy}, 130)}
+		})
+		list, err := c.Policies(t.Context())
+		testutil.Must(t, err)
+		testutil.Equal(t, "policies", len(list.Policies), 130)
+	})
 }

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -117,7 +116,7 @@ func (s *stream) readResponses() {
 	in := bufio.NewReaderSize(s.conn, 64<<10)
 	for {
 		frame, err := wire.ReadFrame(in)
-		if err != nil || frame.Length > api.MaxBody || len(s.responses) > 0 { // nobody has asked for another response
+		if err != nil || frame.Length > maxResponse || len(s.responses) > 0 { // nobody has asked for another response
 			return
 		}
 		r := newResponse()

@@ -23,6 +23,8 @@ const (
 	maxIdleConns = 128
 	// idleTimeout is how long an idle connection may be reused. Nodes close it after two minutes.
 	idleTimeout = 90 * time.Second
+	// maxResponse limits the body of a response. The largest is the list of policies: 10,000 of up to 64 KiB.
+	maxResponse = 1 << 30
 )
 
 func newTransport(t *tls.Config) *http.Transport {
@@ -93,9 +95,9 @@ func readBody(buf *bytes.Buffer, resp *http.Response) error {
 	if n := resp.ContentLength; n > 0 && n <= api.MaxBody {
 		buf.Grow(int(n) + bytes.MinRead)
 	}
-	n, err := buf.ReadFrom(io.LimitReader(resp.Body, api.MaxBody+1))
-	if err == nil && n > api.MaxBody {
-		err = fmt.Errorf("the response is larger than %d bytes", api.MaxBody)
+	n, err := buf.ReadFrom(io.LimitReader(resp.Body, maxResponse+1))
+	if err == nil && n > maxResponse {
+		err = fmt.Errorf("the response is larger than %d bytes", maxResponse)
 	}
 	return err
 }
