@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -41,17 +42,6 @@ func TestErrorKindsMatchOutcomes(t *testing.T) {
 		if err := problemError(api.NewProblem(info.Code, "no")); errors.Is(err, ErrOutcomeUnknown) != (info.Outcome == api.Unknown) {
 			t.Errorf("%s with outcome %s became %v", info.Code, info.Outcome, err)
 		}
-	}
-}
-
-func TestInlineLimitsDoNotFillThePolicyCache(t *testing.T) {
-	cache := &offlineClient(t).policies
-	limits := make([]wire.LimitInfo, 1)
-	for i := range maxPolicies {
-		cache.learn([]wire.SetInfo{{Policy: fmt.Sprintf("inline:a=%d/1s/1", i), Limits: limits}})
-	}
-	if !cache.learn([]wire.SetInfo{{Policy: "api", Revision: 1, Limits: limits}}) {
-		t.Error("the cache has no room for a named policy")
 	}
 }
 
@@ -103,3 +93,17 @@ func offlineClient(t testing.TB) *Client {
 type transportFunc func(*http.Request) (*http.Response, error)
 
 func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func TestTheCacheAlwaysHasRoomForANamedPolicy(t *testing.T) {
+	cache := &offlineClient(t).policies
+	learn := func(name string) bool {
+		return cache.learn([]wire.SetInfo{{Policy: name, Revision: 1, Limits: make([]wire.LimitInfo, 1)}})
+	}
+	testutil.Equal(t, "it keeps inline limits", learn("inline:a=1/1s/1"), false)
+	for i := range maxPolicies {
+		learn(fmt.Sprint("deleted-", i))
+	}
+	learn("api")
+	testutil.Equal(t, "it knows the last policy", cache.get("api") != nil, true)
+	testutil.Equal(t, "size", len(cache.byName), maxPolicies)
+}

@@ -10,8 +10,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// maxPolicies is how many policies the client remembers.
-const maxPolicies = 4096
+// maxPolicies is how many policies the client remembers: a full catalog with all anonymous parts. The cache only
+// fills up if policies were deleted without the client noticing.
+const maxPolicies = 20_000
 
 // policyCache holds the newest known revision of each policy, for routing and failure rules.
 type policyCache struct {
@@ -36,6 +37,7 @@ func (c *policyCache) learn(sets []wire.SetInfo) (changed bool) {
 		}
 		c.mu.Lock()
 		if c.isNew(set) {
+			c.makeRoomFor(set.Policy)
 			set = set.Clone()
 			c.byName[set.Policy], changed = set, true
 			if set.Pool > 0 {
@@ -45,6 +47,17 @@ func (c *policyCache) learn(sets []wire.SetInfo) (changed bool) {
 		c.mu.Unlock()
 	}
 	return changed
+}
+
+// makeRoomFor evicts any policy if the cache is full. If that one is still in use, the next reply brings it
+// back. c.mu is held.
+func (c *policyCache) makeRoomFor(name string) {
+	for other := range c.byName {
+		if len(c.byName) < maxPolicies || c.byName[name] != nil {
+			return
+		}
+		delete(c.byName, other)
+	}
 }
 
 // forget removes a policy that no longer exists, along with its anonymous part.
@@ -69,7 +82,7 @@ func (c *policyCache) isNew(set *wire.SetInfo) bool {
 	case set.Policy == "" || strings.HasPrefix(set.Policy, wire.InlinePrefix):
 		return false
 	case known == nil:
-		return len(c.byName) < maxPolicies
+		return true
 	case set.Revision != known.Revision:
 		return set.Revision > known.Revision // a follower that lags may send an older one
 	case set.Unavailable == wire.FailClosed && set.Mode != wire.ModeSoft:
