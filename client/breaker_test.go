@@ -130,3 +130,17 @@ func TestAbandonedRequestsKeepTheirConnection(t *testing.T) {
 		time.Sleep(time.Second)
 	})
 }
+
+func TestBreakerFailsCallsWithExternalLimitsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newInMemoryFake(t, 3, 1)
+		c := f.client(t)
+		f.inject(func(int, *wire.Batch) *fault { return &fault{wait: make(chan struct{})} })
+		c.Take(t.Context(), "api", "k", 1) // opens the breaker
+		start := time.Now()
+		policy := wire.External(wire.EnvoyPolicy, wire.LimitInfo{Rate: 1, PerNS: int64(time.Second), Burst: 1})
+		answer := c.Decide(t.Context(), []wire.Call{{Policy: policy, Op: wire.Op{Key: "k", Cost: 1}}})[0]
+		testutil.Equal(t, "unavailable", errors.Is(answer.Err, client.ErrUnavailable), true)
+		testutil.Equal(t, "wait", time.Since(start), 0)
+	})
+}

@@ -60,8 +60,9 @@ func (c *Client) decideWithoutStore(ctx context.Context, it *item, err error) (d
 	if !isUnavailable(err) || it.inline || it.Kind != wire.Take && it.Kind != wire.Peek {
 		return d, err
 	}
-	if c.policies.get(it.policy) == nil && errors.Is(err, errBreakerOpen) && ctx.Err() == nil {
-		c.fetchPolicy(ctx, it.policy, it.Key) // after other errors, the nodes were asked already
+	// After other errors, the nodes were asked already. External limits are not in the catalog.
+	if errors.Is(err, errBreakerOpen) && c.policies.get(it.policy) == nil && !wire.IsExternal(it.policy) && ctx.Err() == nil {
+		c.fetchPolicy(ctx, it.policy, it.Key)
 	}
 	open := Decision{Allowed: true, Cost: it.Cost, State: State{Policy: it.policy, Key: it.Key, Source: api.SourceOpen}}
 	set := c.policies.get(it.policy)
