@@ -10,7 +10,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/cluster-test/send"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // history is what the callers of one test saw. It is safe for concurrent use.
@@ -27,7 +29,7 @@ type history struct {
 func newHistory(policies ...api.Policy) *history {
 	h := &history{start: time.Now()}
 	for _, p := range policies {
-		h.seen.Edits = append(h.seen.Edits, check.Edit{Name: p.Name, Policy: &p, Outcome: check.Done})
+		h.seen.Edits = append(h.seen.Edits, &check.Edit{Name: p.Name, Policy: &p, Outcome: check.Done})
 	}
 	return h
 }
@@ -35,10 +37,10 @@ func newHistory(policies ...api.Policy) *history {
 func (h *history) now() time.Duration { return time.Since(h.start) }
 
 // record calls request, which takes one token, and records the answer.
-func (h *history) record(policy, key string, request func(*check.Op) (*check.Answer, error)) error {
+func (h *history) record(policy, key string, request func(*check.Op) (*oracle.Answer, error)) error {
 	called := h.now()
-	op := check.Op{Kind: check.Take, Policy: policy, Key: key, Cost: 1, Call: int64(called)}
-	a, err := request(&op)
+	op := &check.Op{Kind: wire.Take, Policy: policy, Key: key, Cost: 1, Call: int64(called)}
+	a, err := request(op)
 	if err != nil {
 		return fmt.Errorf("take from %s failed after %v: %w", key, h.now()-called, err)
 	}
@@ -52,7 +54,7 @@ func (h *history) record(policy, key string, request func(*check.Op) (*check.Ans
 
 // takeOverHTTP takes one token through n, without the Go client, and records the answer.
 func (h *history) takeOverHTTP(n *node, policy, key string) error {
-	return h.record(policy, key, func(op *check.Op) (a *check.Answer, err error) {
+	return h.record(policy, key, func(op *check.Op) (a *oracle.Answer, err error) {
 		op.RequestID = unique("take")
 		err = retry(func() error { a, err = n.api().Send(op); return err })
 		return a, err
@@ -63,7 +65,7 @@ func (h *history) takeOverHTTP(n *node, policy, key string) error {
 // every take that was applied.
 func (h *history) take(cl *client.Client, policy, key string) error {
 	sender := send.Client{Client: cl}
-	return h.record(policy, key, func(op *check.Op) (*check.Answer, error) { return sender.Send(context.Background(), op) })
+	return h.record(policy, key, func(op *check.Op) (*oracle.Answer, error) { return sender.Send(context.Background(), op) })
 }
 
 // mustTake calls take repeatedly, and stops the test at the first error.

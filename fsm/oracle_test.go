@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// TestTheOracleAgrees compares each reply to random logs with the oracle of package check,
+// TestTheOracleAgrees compares each reply to random logs with package oracle,
 // which shares no code with this package. The machine is sometimes restarted.
 func TestTheOracleAgrees(t *testing.T) {
 	seed := testutil.Seed(t)
@@ -18,10 +18,10 @@ func TestTheOracleAgrees(t *testing.T) {
 		log.large = round%4 == 3
 		log.budgets = round%5 != 0
 		r := &rig{t: t, m: New(testShard)}
-		oracle := check.NewShard(testShard)
+		model := oracle.NewShard(testShard)
 		entry := ownAllSlots()
 		for range 1000 {
-			if err := oracle.Apply(r.index+1, entry, r.apply(entry)); err != nil {
+			if _, err := model.Apply(r.index+1, entry, r.apply(entry)); err != nil {
 				t.Fatalf("round %d: %v", round, err)
 			}
 			if log.IntN(50) == 0 {

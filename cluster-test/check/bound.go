@@ -1,9 +1,11 @@
 package check
 
 import (
+	"maps"
 	"math/big"
 	"slices"
 
+	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -15,221 +17,187 @@ import (
 //
 //	(s[j]*per - rate*t[j]) - (s[i-1]*per - rate*t[i]) <= burst*per
 //
-// So it is enough to check the i with the lowest second bracket. If a take waits, t[j] is the end of the wait.
+// So it is enough to check the i with the lowest second bracket. If a take waits, t[j] is the end of the wait. t is
+// cluster time; checkClusterTime compares that with real time.
 //
 // A window admits at most rate tokens, except what is returned. The answers don't contain the time of day, so
 // the log decides which window it is.
 type stretch struct {
-	set      *limitSet
-	admitted []int64 // by each limit
-	returned int64
-	cluster  []*big.Int         // the lowest bracket of each limit, by cluster time
-	real     []*big.Int         // the same by the recorder's clock; t[i] is the call, and t[j] the return
-	windows  []map[window]int64 // the tokens of each window of each limit
+	revision uint64
+	counts   []*count // one for each limit
+}
+
+// count is what a limit has admitted in a stretch.
+type count struct {
+	*oracle.Limit
+	tokens  int64                   // of a token bucket: admitted less returned
+	lowest  *big.Int                // its lowest bracket so far
+	windows map[oracle.Window]int64 // the tokens of each window
 }
 
 // checkBounds checks how much a shard admitted. It uses the answers. Only resets, edits, and tokens that were returned
 // without an answer come from the log.
 func (c *checker) checkBounds(places []*place) {
-	stretches := map[bucketName]*stretch{}
+	stretches := map[oracle.BucketName]*stretch{}
 	for _, p := range places {
-		name := p.name()
-		for _, r := range p.gaveBack() {
-			for _, name := range []bucketName{r.name, {r.name.policy, poolKey}} {
-				if s := stretches[name]; s != nil && r.tokens > 0 {
-					s.returned += r.tokens
-					s.giveBack(r.tokens)
+		for _, r := range p.returned() {
+			stretches[r.Bucket].giveBack(r.Tokens)
+			stretches[r.Bucket.Pool()].giveBack(r.Tokens)
+		}
+		if p.Verdict == oracle.WasReset {
+			delete(stretches, p.Bucket)
+		}
+		if !p.granted() && p.Verdict != oracle.Allowed && p.Verdict != oracle.Refunded {
+			continue
+		}
+		set := c.decidedBy(p)
+		if set == nil {
+			continue // reported by another check
+		}
+		keyLimits := len(set.Limits) - set.Pool
+		for name, limits := range map[oracle.BucketName][]oracle.Limit{
+			p.Bucket: set.Limits[:keyLimits], p.Bucket.Pool(): set.Limits[keyLimits:],
+		} {
+			if s := stretches[name]; s == nil || s.revision != set.Revision {
+				stretches[name] = newStretch(set.Revision, limits)
+			}
+			if p.Verdict == oracle.Refunded {
+				stretches[name].giveBack(p.refunded(set))
+			}
+			if !p.granted() || set.Off {
+				continue
+			}
+			for _, n := range stretches[name].counts {
+				if excess := n.admit(p); excess > 0 {
+					c.add(OverAdmitted, "with %s at %s, the limit %s of %s has admitted %d tokens too many",
+						p.owner, p.owner.position(), n.Name, set, excess)
 				}
 			}
 		}
-		if p.op.actsOnHold() || p.verdict == holdRetried { // counted when the hold was made
-			continue
-		}
-		var op *Op // nil if there was no answer
-		set, what := p.op.set, p.verdict
-		if p.owner >= 0 && c.h.Ops[p.owner].placed() {
-			op = &c.h.Ops[p.owner]
-			what = op.verdict()
-			if op.Answer.Revision != set.revision {
-				set = c.numbersOf(set.policy, p.op.key, op.Answer.Revision)
-			}
-		}
-		if what != allowed && what != refunded && what != wasReset {
-			continue
-		}
-		if set == nil { // reported by another check
-			delete(stretches, name)
-			delete(stretches, bucketName{name.policy, poolKey})
-			continue
-		}
-		if what == wasReset {
-			delete(stretches, name)
-			continue
-		}
-		key, pool := *set, *set
-		key.limits, pool.limits = set.limits[:set.keyLimits()], set.limits[set.keyLimits():]
-		c.bound(stretches, name, &key, p, op, what)
-		if set.pool > 0 { // all keys together
-			c.bound(stretches, bucketName{name.policy, poolKey}, &pool, p, op, what)
-		}
 	}
 }
 
-// bound adds a take or a refund to a bucket. op has the answer, or is nil.
-func (c *checker) bound(stretches map[bucketName]*stretch, name bucketName, set *limitSet, p *place, op *Op, what verdict) {
-	s := stretches[name]
-	if s == nil || s.set.revision != set.revision {
-		s = &stretch{
-			set: set, admitted: make([]int64, len(set.limits)), cluster: make([]*big.Int, len(set.limits)),
-			real: make([]*big.Int, len(set.limits)), windows: make([]map[window]int64, len(set.limits)),
-		}
-		stretches[name] = s
-	}
-	if what == refunded {
-		s.giveBack(p.op.cost)
-	}
-	switch {
-	case set.off || op != nil && op.Answer.Shadowed: // nothing is charged
-	case what == refunded && op != nil && len(p.op.set.limits) == 1:
-		s.returned += op.Answer.Refunded
-	case what == refunded: // the answer doesn't say how much each limit got
-		s.returned += p.op.cost
-	case op != nil:
-		s.admit(c, p, op)
-	}
+// granted reports whether a caller was told that it got tokens or a permit here, and these count.
+func (p *place) granted() bool {
+	return p.owner != nil && p.owner.Answer.Allowed && !p.owner.Answer.Shadowed && p.Verdict != oracle.HoldRetried
 }
 
-// gaveBack returns the tokens that holds returned at this place or just before it. It leaves out leases that
-// nodes and clients made for themselves, because bounds doesn't count them.
-func (p *place) gaveBack() []returned {
-	if p.back == 0 || p.isInternal() {
-		return p.expired
+// decidedBy returns the limits that decided at p. They can be newer than those of its operation.
+func (c *checker) decidedBy(p *place) *oracle.Set {
+	if p.Answer == nil {
+		return nil
 	}
-	return append(slices.Clip(p.expired), returned{p.of, p.back})
+	if p.Answer.Revision == p.Op.Set.Revision {
+		return p.Op.Set
+	}
+	return c.catalog.Set(p.Op.Set.Policy, p.Op.Key, p.Answer.Revision)
 }
 
-// verdict returns the verdict in an answer.
-func (op *Op) verdict() verdict {
-	switch {
-	case (op.Kind == Take || op.makesHold()) && op.Answer.Allowed:
-		return allowed
-	case op.Kind == Take || op.makesHold():
-		return denied
-	case op.Kind == Refund:
-		return refunded
+// returned returns the tokens that holds returned at this place or just before it. It leaves out leases that
+// nodes and clients made for themselves, because they have no owner, and so were not counted.
+func (p *place) returned() []oracle.Returned {
+	if p.Back == 0 || p.isInternal() {
+		return p.Expired
 	}
-	return peeked
+	return append(slices.Clip(p.Expired), oracle.Returned{Bucket: p.Bucket, Tokens: p.Back})
 }
 
-// admit adds a take and checks every interval that ends there.
-func (s *stretch) admit(c *checker, p *place, op *Op) {
-	c.report.Intervals++
-	t := int64(op.Answer.Commit.TimeNS)
-	wait := op.Answer.WaitMS * 1e6
-	for i := range s.set.limits {
-		l := &s.set.limits[i]
-		if cost, named := op.Costs[l.name]; named && cost == 0 { // "A limit whose cost is 0 is skipped."
-			continue
-		}
-		if l.algorithm != wire.TokenBucket {
-			s.window(c, p, op, i)
-			continue
-		}
-		before := s.admitted[i] - s.returned
-		s.admitted[i] += op.admits(l)
-		after := s.admitted[i] - s.returned
-		begin(l, &s.cluster[i], before, t)
-		if excess := over(l, s.cluster[i], after, t+wait); excess > 0 {
-			c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of cluster time",
-				op.describe(p.owner), p, l.name, s.set, excess)
-		}
-		if !op.Answer.Duplicate { // a duplicate may have been admitted before its call
-			begin(l, &s.real[i], before, op.Call)
-		}
-		if excess := over(l, s.real[i], after, op.Return+wait+int64(c.in.Slack)); excess > 0 {
-			c.report.add(OverAdmitted,
-				"with %s at %s the limit %s of %s has admitted %d tokens too many in an interval of the recorder's clock",
-				op.describe(p.owner), p, l.name, s.set, excess)
-		}
+// refunded returns the most tokens that a refund gave to any limit.
+func (p *place) refunded(set *oracle.Set) int64 {
+	if len(set.Limits) == 1 {
+		return p.Answer.Refunded
 	}
+	return p.Op.Cost // the answer doesn't say how much each limit got
 }
 
-// windowAt returns the window in which a take from p counts after its wait. ok is false if that is not clear, or
-// if the limit has no windows.
-func (l *limit) windowAt(p *place, waitMS int64) (w window, ok bool) {
-	var ends [2]window // for the shortest and the longest wait, because answers round up to milliseconds
-	for i, ns := range []int64{max(0, waitMS*1e6-999_999), waitMS * 1e6} {
-		switch l.algorithm {
-		case wire.FixedWindow:
-			ends[i] = window{l.windowOf(p.at.wall + ns), p.at.wall - int64(p.at.now)}
-		case wire.SlidingWindow:
-			ends[i].start = l.number(p.at.now + uint64(ns))
-		default:
-			return w, false
-		}
+func newStretch(revision uint64, limits []oracle.Limit) *stretch {
+	s := &stretch{revision: revision}
+	for i := range limits {
+		s.counts = append(s.counts, &count{Limit: &limits[i], windows: map[oracle.Window]int64{}})
 	}
-	return ends[0], ends[0] == ends[1]
+	return s
 }
 
-// window identifies a window. A fixed one may begin again after the clock was corrected, so it also has the clock's offset.
-type window struct{ start, offset int64 }
-
-// window adds a take to its window of limit i.
-func (s *stretch) window(c *checker, p *place, op *Op, i int) {
-	l := &s.set.limits[i]
-	at, ok := l.windowAt(p, op.Answer.WaitMS)
-	if !ok {
+// giveBack subtracts returned tokens from every limit and window, because any of them may have received them.
+// s can be nil.
+func (s *stretch) giveBack(tokens int64) {
+	if s == nil {
 		return
 	}
-	if s.windows[i] == nil {
-		s.windows[i] = map[window]int64{}
-	}
-	s.windows[i][at] += op.admits(l)
-	if excess := s.windows[i][at] - l.rate; excess > 0 {
-		c.report.add(OverAdmitted, "with %s at %s the limit %s of %s has admitted %d tokens too many in one window",
-			op.describe(p.owner), p, l.name, s.set, excess)
-	}
-}
-
-// giveBack subtracts returned tokens from every window, because any of them may have received them.
-func (s *stretch) giveBack(tokens int64) {
-	for _, windows := range s.windows {
-		for at := range windows {
-			windows[at] -= tokens
+	for _, n := range s.counts {
+		n.tokens -= tokens
+		for w := range n.windows {
+			n.windows[w] -= tokens
 		}
 	}
 }
 
-// admits returns the tokens that an operation got from l. All tokens of a lease or a reservation count at once.
-func (op *Op) admits(l *limit) int64 {
-	if op.Kind == Lease {
-		return op.Answer.Granted
+// admit adds what the owner of p got, and returns by how many tokens that exceeds the limit. All tokens of a
+// lease or a reservation count at once.
+func (n *count) admit(p *place) (excess int64) {
+	a, tokens := p.owner.Answer, p.Op.Price().Of(n.Limit)
+	if p.Op.Kind == wire.Lease {
+		tokens = a.Granted
 	}
-	return op.price().of(l)
+	if tokens == 0 { // "A limit whose cost is 0 is skipped."
+		return 0
+	}
+	if n.Algorithm != wire.TokenBucket {
+		w, ok := n.WindowAt(p.Place, a.WaitMS)
+		if !ok {
+			return 0
+		}
+		n.windows[w] += tokens
+		return n.windows[w] - n.Rate
+	}
+	now := int64(a.Commit.TimeNS)
+	if b := n.bracket(n.tokens, now); n.lowest == nil || b.Cmp(n.lowest) < 0 {
+		n.lowest = b
+	}
+	n.tokens += tokens
+	over := n.bracket(n.tokens-n.Burst, now+a.WaitMS*1e6)
+	if over.Sub(over, n.lowest).Sign() <= 0 {
+		return 0
+	}
+	return over.Div(over, big.NewInt(n.Per)).Int64() + 1
 }
 
 // bracket is tokens*per - rate*ns.
-func (l *limit) bracket(tokens, ns int64) *big.Int {
-	b := new(big.Int).Mul(big.NewInt(tokens), l.bigPer)
-	return b.Sub(b, new(big.Int).Mul(l.bigRate, big.NewInt(ns)))
+func (n *count) bracket(tokens, ns int64) *big.Int {
+	b := new(big.Int).Mul(big.NewInt(tokens), big.NewInt(n.Per))
+	return b.Sub(b, new(big.Int).Mul(big.NewInt(n.Rate), big.NewInt(ns)))
 }
 
-// begin adds an interval that starts at ns, when this many tokens had been admitted.
-func begin(l *limit, least **big.Int, tokens, ns int64) {
-	if b := l.bracket(tokens, ns); *least == nil || b.Cmp(*least) < 0 {
-		*least = b
+// checkPermits counts the current permits at each new one: "There are never more than max permits alive by cluster
+// time; after an edit that lowers max there are no new ones until enough have ended."
+func (c *checker) checkPermits(places []*place) {
+	alive := map[oracle.BucketName]map[[16]byte]uint64{} // expiry by id
+	for _, p := range places {
+		held, now := alive[p.Bucket], p.Commit.TimeNS
+		expires := now + uint64(p.Op.TTL)*1e6
+		switch {
+		case p.Verdict == oracle.WasReset:
+			delete(alive, p.Bucket)
+		case p.Op.Kind == wire.Release && p.Verdict != oracle.Failed:
+			delete(held, p.Op.Hold)
+		case p.Verdict == oracle.Renewed && held[p.Op.Hold] > now:
+			held[p.Op.Hold] = expires
+		case p.Op.Kind == wire.Acquire && p.granted():
+			set := c.decidedBy(p)
+			if set == nil || set.Off {
+				continue
+			}
+			if held == nil {
+				held = map[[16]byte]uint64{}
+				alive[p.Bucket] = held
+			}
+			maps.DeleteFunc(held, func(_ [16]byte, expires uint64) bool { return expires <= now })
+			held[p.Op.Hold] = expires
+			for _, l := range set.Limits {
+				if l.Algorithm == wire.Concurrency && int64(len(held)) > l.Burst {
+					c.add(OverAdmitted, "%s makes %d permits, but the limits are %s", p.owner, len(held), set)
+				}
+			}
+		}
 	}
-}
-
-// over returns by how many tokens the worst interval that ends at ns exceeds the limit.
-func over(l *limit, least *big.Int, tokens, ns int64) int64 {
-	if least == nil {
-		return 0
-	}
-	excess := l.bracket(tokens, ns)
-	excess.Sub(excess, least).Sub(excess, l.full)
-	if excess.Sign() <= 0 {
-		return 0
-	}
-	return excess.Div(excess, l.bigPer).Int64() + 1
 }

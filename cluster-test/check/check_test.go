@@ -1,138 +1,148 @@
-package check
+package check_test
 
 import (
-	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-func TestCorrectHistoriesPass(t *testing.T) {
-	covered := map[string]int{}
-	for seed := range uint64(80) {
-		world := defaultSetup(1 + int(seed%3))
-		if seed%4 == 0 {
-			world = hotKeysSetup()
+func TestACorrectHistoryPasses(t *testing.T) {
+	testutil.Must(t, check.Check(record(t).Input).Err())
+}
+
+// mistakes has at least one change of a correct recording for each kind of violation.
+var mistakes = map[check.Kind]map[string]func(r *recording){
+	check.ReplicasDiffer: {
+		"other data": func(r *recording) { r.Replicas[1].Entries[0].Data = nil },
+		"other term": func(r *recording) { r.Replicas[1].Entries[0].Term++ },
+	},
+	check.IndexesGoBack: {
+		"an index is applied twice": func(r *recording) { r.Replicas[0].Entries = append(r.log, r.log[3]) },
+	},
+	check.TermsGoBack: {
+		"the last entry has an old term": func(r *recording) { r.log[len(r.log)-1].Term-- },
+	},
+	check.OracleDisagrees: {
+		"an entry of the catalog is damaged": func(r *recording) { r.log[0].Data[20] ^= 1 },
+		"an entry of the shard is damaged":   func(r *recording) { r.log[1].Data[20] ^= 1 },
+	},
+	check.UnknownLimits: {
+		"the catalog lacks a revision": func(r *recording) { r.Replicas = []*check.Replica{{Entries: slices.Delete(r.log, 2, 3)}} },
+		"the catalog has other limits": func(r *recording) { r.log[2].Data, r.log[3].Data = r.log[3].Data, r.log[2].Data },
+	},
+	check.LostEdit: {
+		"a revision is in no log": func(r *recording) { r.History.Edits[0].Policy.Revision = 99 },
+		"a deletion is in no log": func(r *recording) { r.History.Edits[0].Deletion = true },
+	},
+	check.EditsInverted: {
+		"the older revision was written later": func(r *recording) { r.History.Edits[0].Call = r.now },
+	},
+	check.LostCharge: {
+		"a take is in no log":    func(r *recording) { r.ops["allowed"].Answer.Commit.Index = 99 },
+		"a release is in no log": func(r *recording) { r.ops["release"].Hold[15]++ },
+		"a lease is in no log":   func(r *recording) { r.ops["from lease"].Answer.Commit.Index = 99 },
+	},
+	check.LostReset: {
+		"it is in no log":                  func(r *recording) { r.ops["reset"].Key = "other" },
+		"it is in the log before its call": func(r *recording) { r.ops["reset"].Call, r.ops["reset"].Return = r.now, r.now },
+	},
+	check.OtherPlace: {
+		"the log has another key":         func(r *recording) { r.ops["allowed"].Key = "other" },
+		"the log has another TTL":         func(r *recording) { r.ops["permit"].TTLMS++ },
+		"a first commit is a duplicate":   func(r *recording) { r.ops["commit"].Answer.Duplicate = true },
+		"an atomic batch is split":        func(r *recording) { r.ops["atomic"].Atomic++ },
+		"a take uses another key's lease": func(r *recording) { r.ops["from lease"].Key = "other" },
+	},
+	check.OnePlaceTwice: {
+		"two takes have one answer": func(r *recording) { r.repeat("allowed") },
+	},
+	check.WrongAnswer: {
+		"retry_after_ms is too short":  func(r *recording) { r.ops["denied"].Answer.RetryAfterMS-- },
+		"a commit returns too much":    func(r *recording) { r.ops["commit"].Answer.Given++ },
+		"a stale peek misses a charge": func(r *recording) { r.ops["peek"].Answer.Remaining = 10 },
+	},
+	check.OrderInverted: {
+		"the last take returned first": func(r *recording) { r.ops["last"].Call, r.ops["last"].Return = 1, 2 },
+	},
+	check.TimeWentBack: {
+		"the last take has the earliest time": func(r *recording) { r.ops["last"].Answer.Commit.TimeNS = 1 },
+	},
+	check.TimeRanAhead: {
+		"by more than the slack": func(r *recording) { r.Slack, r.ops["last"].Answer.Commit.TimeNS = time.Second, 3e9 },
+	},
+	check.Unasked: {
+		"a take":                 func(r *recording) { r.forget("unanswered") },
+		"a reservation":          func(r *recording) { r.forget("reserve") },
+		"a take before its call": func(r *recording) { r.ops["unanswered"].Call = r.now },
+		"two takes for one request": func(r *recording) {
+			r.forget("allowed")
+			lose(r.ops["denied"], check.Unknown)
+			r.ops["denied"].Call = 0
+		},
+	},
+	check.NotAppliedWas: {
+		"a take":   func(r *recording) { lose(r.ops["allowed"], check.NotApplied) },
+		"a commit": func(r *recording) { lose(r.ops["commit"], check.NotApplied) },
+	},
+	check.DoubleCharge: {
+		"a request id is decided again": func(r *recording) {
+			a := r.ops["duplicate"].Answer
+			a.Duplicate = false
+			a.Commit.Index++
+		},
+	},
+	check.OverAdmitted: {
+		"by a token bucket":      func(r *recording) { r.ops["denied"].Answer.Allowed = true },
+		"by a window":            func(r *recording) { r.ops["full window"].Answer.Allowed = true },
+		"by a concurrency limit": func(r *recording) { r.ops["no permit"].Answer.Allowed = true },
+		"by leases":              func(r *recording) { r.ops["from lease"].Cost = 12 },
+		"by two soft buckets":    func(r *recording) { r.ops["soft"].Cost = 21 },
+	},
+	check.OverSpent: {
+		"tokens that were returned": func(r *recording) { r.ops["from lease"].Cost++ },
+		"after the lease expired":   func(r *recording) { r.ops["from lease"].Call, r.ops["from lease"].Return = r.now+1, r.now+1 },
+	},
+	check.WrongSource: {
+		"a closed policy fails open": func(r *recording) { r.ops["soft"].Answer.Source = api.SourceOpen },
+	},
+	check.Starved: {
+		"a caller is rejected, but not greedy": func(r *recording) { r.ops["unanswered"].Code = api.TooManyRequests },
+	},
+	check.MalformedHistory: {
+		"an answer has no commit": func(r *recording) { r.ops["allowed"].Answer.Commit = nil },
+	},
+}
+
+func TestEveryKindOfViolationIsFound(t *testing.T) {
+	for kind, changes := range mistakes {
+		for name, change := range changes {
+			t.Run(string(kind)+"/"+name, func(t *testing.T) {
+				r := record(t)
+				change(r)
+				mustFind(t, kind, check.Check(r.Input))
+			})
 		}
-		r := mustPass(t, seed, newWorld(t, seed, world).run(1200).input())
-		for name, n := range map[string]int{
-			"duplicates": r.Duplicates, "replays": r.Replayed, "failures": r.Failed, "clamped stamps": r.Clamped,
-			"restarts": r.Restarts, "stale peeks": r.Stale, "intervals": r.Intervals, "permits": r.Slots, "keys": r.Keys,
-		} {
-			covered[name] += n
-		}
-	}
-	if slices.Contains(slices.Collect(maps.Values(covered)), 0) {
-		t.Errorf("some cases never happened: %v", covered)
 	}
 }
 
-// Clocks jump, time zones change, and policies change their algorithms.
-func TestCorrectHistoriesWithWindowsPass(t *testing.T) {
-	var waited, shadowed, intervals int
-	for seed := range uint64(60) {
-		world := calendarSetup()
-		world.steady = seed%3 == 0
-		w := newWorld(t, 5000+seed, world).run(1200)
-		r := mustPass(t, seed, w.input())
-		intervals += r.Intervals
-		for _, op := range w.h.Ops {
-			if a := op.Answer; a != nil && a.WaitMS > 0 {
-				waited++
-			} else if a != nil && a.Shadowed {
-				shadowed++
-			}
-		}
-	}
-	if waited < 100 || shadowed < 100 || intervals == 0 {
-		t.Errorf("some cases were too rare: %d takes waited, %d were in shadow", waited, shadowed)
-	}
+func TestTakesAreCheckedWithoutLogs(t *testing.T) {
+	r := record(t)
+	r.History.Ops = []*check.Op{r.ops["allowed"], r.ops["denied"]}
+	testutil.Must(t, check.Takes(r.History, 0).Err())
+
+	r.ops["denied"].Answer.Commit.TimeNS += 1e9
+	mustFind(t, check.TimeRanAhead, check.Takes(r.History, 0))
+	r.forget("allowed") // now nothing explains the denial
+	mustFind(t, check.WrongAnswer, check.Takes(r.History, 0))
 }
 
-func TestCorrectHistoriesWithReservationsAndPermitsPass(t *testing.T) {
-	var told struct{ permits, again, late, charged, back, shadowed, renewed int }
-	for seed := range uint64(40) {
-		world := holdsSetup()
-		world.windows, world.steady = seed%2 == 0, seed%3 == 0
-		w := newWorld(t, 6000+seed, world).run(1200)
-		r := mustPass(t, seed, w.input())
-		told.permits += r.Slots
-		for _, op := range w.h.Ops {
-			a := op.Answer
-			switch {
-			case op.Code == api.AlreadySettled:
-				told.late++
-			case a == nil || !op.actsOnHold() && op.Kind != Reserve && op.Kind != Acquire:
-			case a.Duplicate:
-				told.again++
-			case a.Charged > 0:
-				told.charged++
-			case a.Given > 0:
-				told.back++
-			case a.Shadowed:
-				told.shadowed++
-			case op.Kind == Renew:
-				told.renewed++
-			}
-		}
-	}
-	if told.permits < 1000 || told.shadowed < 20 || min(told.again, told.late, told.charged, told.back, told.renewed) < 100 {
-		t.Errorf("some cases were too rare: %+v", told)
-	}
-}
-
-func TestCorrectHistoriesWithOverflowBucketsPass(t *testing.T) {
-	told := map[bool]int{}
-	for seed := range uint64(40) {
-		w := newWorld(t, 9000+seed, crowdedSetup()).run(1200)
-		mustPass(t, seed, w.input())
-		for i := range w.h.Ops {
-			told[w.h.Ops[i].overflowed()]++
-		}
-	}
-	if told[true] < 1000 || told[false] < 1000 {
-		t.Errorf("overflow buckets answered %d operations, and others %d", told[true], told[false])
-	}
-}
-
-func TestCorrectHistoriesPassWithoutLogs(t *testing.T) {
-	keys := 0
-	for seed := range uint64(20) {
-		in := newWorld(t, 3000+seed, hotKeysSetup()).run(800).input()
-		in.Replicas = nil
-		r := mustPass(t, seed, in)
-		keys += r.Keys
-	}
-	if keys < 20 {
-		t.Errorf("only %d keys were checked", keys)
-	}
-}
-
-// BenchmarkCheck checks 200,000 operations, which should take at most 20 s.
-func BenchmarkCheck(b *testing.B) {
-	world := defaultSetup(3)
-	world.tags = 200
-	w := newWorld(b, 1, world)
-	for len(w.h.Ops) < 200_000 {
-		w.run(10_000)
-	}
-	in := w.input()
-	for b.Loop() {
-		r := Check(in)
-		if err := r.Err(); err != nil {
-			b.Fatal(err)
-		}
-		b.ReportMetric(float64(r.Ops), "operations")
-		b.ReportMetric(float64(r.Entries), "entries")
-	}
-}
-
-func mustPass(t *testing.T, seed uint64, in Input) *Report {
+func mustFind(t *testing.T, want check.Kind, found check.Violations) {
 	t.Helper()
-	r := Check(in)
-	if err := r.Err(); err != nil {
-		t.Fatalf("seed %d: %v", seed, err)
+	if !slices.ContainsFunc(found, func(v check.Violation) bool { return v.Kind == want }) {
+		t.Errorf("got %v, want %s", found.Err(), want)
 	}
-	return r
 }

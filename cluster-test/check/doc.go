@@ -1,26 +1,16 @@
-// Package check finds out whether callers of rlstore got correct answers.
+// Package check finds out whether the callers of a cluster got correct answers.
 //
-// Its input is the callers' requests and answers ([History]), and what the nodes' state machines applied
-// ([Replica]). It has its own decoder of log entries and its own model of all limits, the oracle, so that it
-// doesn't repeat the mistakes of the store. [Check] reports a [Violation] if:
+// Its input is the callers' requests and answers ([History]), and what each process of a node applied ([Replica]).
+// [Check] reports a [Violation] unless all of this is true:
 //
-//  1. Replicas applied different entries at the same index, or in the wrong order.
-//  2. A log entry doesn't follow its documentation.
-//  3. An answer differs from the oracle's at the same place in the log.
-//  4. An answered operation is not in the log.
-//  5. An operation is in the log, but nobody asked for it, or its caller was told that nothing was applied.
-//  6. A request id was charged twice.
-//  7. An operation returned before another one was called, but comes after it in the log.
-//  8. Cluster time went back, or ran faster than real time.
-//  9. A limit admitted more than burst + rate*elapsed/per in some interval, or more than its rate in a window,
-//     or there were more permits than slots.
-//  10. A change of a policy is not in the catalog's log, or a shard used limits that the catalog never had.
-//  11. No order of the operations on a key explains their answers (linearizability). This doesn't use the logs.
-//  12. A take was decided from memory or by a failure rule, but its policy doesn't allow that; or more was spent
-//     from a lease or a soft bucket than docs/policies.md promises.
-//  13. A caller was rejected because of what greedy callers use.
-//
-// Quoted comments restate the documented rule that the code models.
+//  1. All replicas applied the same entries, in order (logs.go).
+//  2. The answers agree with the order of real time, and cluster time is never faster (order.go).
+//  3. Every change of a policy is in the catalog's log, and the shards used the catalog's limits (catalog.go).
+//  4. A replay of each shard's log gives the replies that package oracle expects, and callers got these
+//     (replay.go). Together with 2, that makes the history linearizable.
+//  5. A request explains each operation in the logs, and its caller was not told that nothing was applied (owner.go).
+//  6. No limit admitted more than it promises. This doesn't use the oracle's arithmetic (bound.go).
+//  7. Takes that were decided without the log stayed within the promise of their mode (offlog.go).
 //
 // The input must meet these conditions:
 //

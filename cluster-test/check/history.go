@@ -1,9 +1,14 @@
 package check
 
 import (
+	"cmp"
+	"fmt"
 	"math"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Outcome is what a caller knows about its request.
@@ -16,102 +21,133 @@ const (
 	Unknown    Outcome = "unknown"     // it may have been applied once, at any time after Call
 )
 
-// OpKind is what an operation does.
-type OpKind string
-
-// The kinds of operations.
-const (
-	Take    OpKind = "take"
-	Peek    OpKind = "peek"
-	Refund  OpKind = "refund"
-	Reset   OpKind = "reset"
-	Reserve OpKind = "reserve"
-	Commit  OpKind = "commit" // of a reservation or a lease
-	Cancel  OpKind = "cancel" // of a reservation or a lease
-	Acquire OpKind = "acquire"
-	Renew   OpKind = "renew" // of a permit
-	Release OpKind = "release"
-	Lease   OpKind = "lease"
-	Sync    OpKind = "sync"
-	Extend  OpKind = "extend" // renews a reservation
-)
-
 // Op is a request and its answer. If a caller or the Go client sends a request again with the same id, all
 // attempts are one Op.
 type Op struct {
-	Client int   `json:"client"` // who sent it; only for messages
-	Call   int64 `json:"call"`   // ns on the recorder's clock
-	Return int64 `json:"return"` // ns; Forever if there was no answer
+	Client int   // who sent it; only for messages
+	Call   int64 // ns on the recorder's clock
+	Return int64 // ns; Forever if there was no answer
 
-	Kind OpKind `json:"kind"`
-	// Policy and Key can be empty for operations on existing holds.
-	Policy    string `json:"policy"`
-	Key       string `json:"key"`
-	Cost      int64  `json:"cost,omitempty"` // for a lease, how many tokens the caller wants
-	RequestID string `json:"request_id,omitempty"`
-	MaxWaitMS int64  `json:"max_wait_ms,omitempty"` // of a take
-	Overdraw  bool   `json:"overdraw,omitempty"`
+	Kind      wire.Kind
+	Policy    string
+	Key       string
+	Cost      int64 // for a lease, how many tokens the caller wants
+	RequestID string
+	MaxWaitMS int64 // of a take
+	Overdraw  bool
 	// Costs overrides Cost for the named limits. Check supports it only for takes.
-	Costs map[string]int64 `json:"costs,omitempty"`
+	Costs map[string]int64
 	// Hold is the 16-byte id of the hold. It is nil if the store chose it; then the answer has it.
-	Hold           []byte `json:"hold,omitempty"`
-	Need           int64  `json:"need,omitempty"`             // of a lease: the minimum number of tokens
-	TTLMS          int64  `json:"ttl_ms,omitempty"`           // of a reserve, an acquire, a renew or an extend; 0 means 30 s
-	CancelOnExpiry bool   `json:"cancel_on_expiry,omitempty"` // of a reserve
+	Hold           []byte
+	Need           int64 // of a lease: the minimum number of tokens
+	TTLMS          int64 // of the hold that it makes or renews; 0 means 30 s
+	CancelOnExpiry bool  // of a reserve
 	// Atomic is the number of an atomic batch, above 0. Its takes are in the order of the batch, with the same
 	// Client, Call, Return and Outcome.
-	Atomic int64 `json:"atomic,omitempty"`
+	Atomic int64
 	// Greedy means that the caller takes as much as it can, so the store may reject it with too-many-requests.
-	Greedy bool `json:"greedy,omitempty"`
+	Greedy bool
 	// Stale means that a peek did not use the log.
-	Stale bool `json:"stale,omitempty"`
+	Stale bool
 
-	Outcome Outcome  `json:"outcome"`
-	Code    api.Code `json:"code,omitempty"` // of the problem, if the outcome is not Done
-	Answer  *Answer  `json:"answer,omitempty"`
+	Outcome Outcome
+	Code    api.Code // of the problem, if the outcome is not Done
+	Answer  *oracle.Answer
 }
 
 // Forever is the Return of a request without an answer.
 const Forever = math.MaxInt64
 
-// Answer is the store's answer. It has the fields of the HTTP API.
-type Answer struct {
-	Allowed      bool             `json:"allowed,omitempty"`
-	Limit        int64            `json:"limit"`
-	Remaining    int64            `json:"remaining"`
-	RetryAfterMS int64            `json:"retry_after_ms"`
-	ResetAfterMS int64            `json:"reset_after_ms"`
-	Limits       []api.LimitState `json:"limits,omitempty"`
-	WaitMS       int64            `json:"wait_ms,omitempty"`
-	Shadowed     bool             `json:"shadowed,omitempty"`
-	Refunded     int64            `json:"refunded,omitempty"` // of a refund
-	Granted      int64            `json:"granted,omitempty"`  // of a lease
-	Hold         []byte           `json:"hold,omitempty"`     // id of a new reservation or permit
-	Duplicate    bool             `json:"duplicate,omitempty"`
-	Revision     uint64           `json:"policy_revision"`
-	// Source says how a take was decided; "" means store. If it was spent from a lease, Commit is the place of
-	// the lease.
-	Source string `json:"source,omitempty"`
-	// Of a commit or a cancel: the final cost, what was returned, and what was charged in addition.
-	Committed int64 `json:"committed,omitempty"`
-	Given     int64 `json:"given,omitempty"`
-	Charged   int64 `json:"charged,omitempty"`
-	// Commit is nil for a reset, and can be nil for a renew, an extend or a release.
-	Commit *api.Commit `json:"commit,omitempty"`
-}
-
 // Edit is a change of a policy.
 type Edit struct {
-	Call     int64       `json:"call"`
-	Return   int64       `json:"return"`
-	Name     string      `json:"name"`
-	Policy   *api.Policy `json:"policy,omitempty"` // as stored; nil for a deletion, or without an answer
-	Outcome  Outcome     `json:"outcome"`
-	Deletion bool        `json:"deletion,omitempty"`
+	Call     int64
+	Return   int64
+	Name     string
+	Policy   *api.Policy // as stored; nil for a deletion, or without an answer
+	Outcome  Outcome
+	Deletion bool
 }
 
 // History is everything that callers saw in a run.
 type History struct {
-	Ops   []Op
-	Edits []Edit
+	Ops   []*Op
+	Edits []*Edit
+}
+
+// Counts returns how many operations have each outcome, and how many answers have each source.
+func (h *History) Counts() map[string]int {
+	counts := map[string]int{}
+	for _, op := range h.Ops {
+		counts[string(op.Outcome)]++
+		if op.Code == api.TooManyRequests {
+			counts["over quota"]++
+		}
+		if op.Outcome == Done && op.Answer.Source != "" {
+			counts["from "+op.Answer.Source]++
+		}
+	}
+	return counts
+}
+
+func (op *Op) String() string {
+	id, until := "", "the end"
+	if op.RequestID != "" {
+		id = fmt.Sprintf(", id %q", op.RequestID)
+	}
+	if op.Return != Forever {
+		until = time.Duration(op.Return).String()
+	}
+	return fmt.Sprintf("the %s of %d on %q under %s (client %d%s, %v to %s)",
+		op.Kind, op.cost(), op.Key, op.Policy, op.Client, id, time.Duration(op.Call), until)
+}
+
+// malformed returns why the record makes no sense, or "".
+func (op *Op) malformed() string {
+	switch {
+	case op.Outcome != Done && op.Outcome != NotApplied && op.Outcome != Unknown:
+		return "its outcome is invalid"
+	case op.Hold != nil && (len(op.Hold) != 16 || !op.Kind.MakesHold() && !op.Kind.ActsOnHold()),
+		op.Hold == nil && (op.Kind == wire.Lease || op.Kind.ActsOnHold()):
+		return "its hold is missing, unexpected, or not 16 bytes long"
+	case op.Outcome != Done:
+		return ""
+	case op.Answer == nil:
+		return "it is done, but has no answer"
+	case op.offLog() && (op.Kind != wire.Take || op.Atomic != 0):
+		return "only takes outside atomic batches can be decided without the log"
+	case op.Answer.Commit == nil && op.Kind != wire.Reset && !renews(op.Kind) && op.Kind != wire.Release:
+		return "it is done, but has no commit"
+	case op.Return < op.Call || op.Return == Forever:
+		return "it is done, but its return time is missing or too early"
+	}
+	return ""
+}
+
+// placed reports whether the answer names a place in a log.
+func (op *Op) placed() bool {
+	return op.Outcome == Done && op.Answer.Commit != nil && op.Kind != wire.Reset && !op.offLog()
+}
+
+// offLog reports whether the operation was decided without the log.
+func (op *Op) offLog() bool {
+	return op.Outcome == Done && op.Answer.Source != "" && op.Answer.Source != api.SourceStore && !op.Answer.Overflowed()
+}
+
+func renews(kind wire.Kind) bool { return kind == wire.Renew || kind == wire.Extend }
+
+// ttl is the lifetime of the hold in milliseconds: "30s if it is not given".
+func (op *Op) ttl() int64 { return cmp.Or(op.TTLMS, 30_000) }
+
+func (op *Op) cost() int64 {
+	switch op.Kind {
+	case wire.Take, wire.Refund, wire.Reserve, wire.Acquire:
+		return max(op.Cost, 1)
+	case wire.Lease, wire.Sync, wire.Settle:
+		return op.Cost
+	}
+	return 0
+}
+
+func (op *Op) price() oracle.Price {
+	return oracle.Price{Cost: op.cost(), Costs: string(wire.NewCosts(op.Costs))}
 }

@@ -43,7 +43,7 @@ func callersVerb(ctx context.Context, args []string) error {
 // workload returns the workload of one process. The runner is process 0.
 func (p plan) workload(journal io.Writer, process int, nodes []string) *workload.Workload {
 	return &workload.Workload{
-		Policies: workload.NewPolicies(rand.New(rand.NewPCG(p.Seed, 1)), false),
+		Policies: workload.NewPolicies(rand.New(rand.NewPCG(p.Seed, 1))),
 		Journal:  workload.NewJournal(journal, process, sinceBoot),
 		Nodes:    func() []string { return nodes },
 		Pace:     30 * time.Millisecond,
@@ -76,8 +76,6 @@ func runCallers(ctx context.Context, load *workload.Workload, seed uint64, proce
 			wg.Go(func() { c.RunEditor(ctx, time.Second) })
 		case i < 4:
 			wg.Go(func() { c.RunOffLog(ctx) })
-		case i < 6:
-			wg.Go(func() { c.RunPlain(ctx) })
 		default:
 			wg.Go(func() { c.Run(ctx) })
 		}

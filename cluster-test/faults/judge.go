@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
@@ -52,22 +53,13 @@ func judge(dir string, r *report) error {
 	if err != nil {
 		return err
 	}
-	var first, last int64
-	for i, op := range h.Ops {
-		if i == 0 || op.Call < first {
-			first = op.Call
-		}
-		last = max(last, op.Call)
+	if err := check.Check(check.Input{History: h, Replicas: replicas, Slack: slack, Instances: processes + starts}).Err(); err != nil {
+		r.Violations = append(r.Violations, err.Error())
 	}
-	found := check.Check(check.Input{
-		History: h, Replicas: replicas, Slack: slack,
-		// Callers and nodes can be cut off for the whole run.
-		Instances: processes + starts, Silence: time.Duration(last - first),
-	})
-	for _, v := range found.Violations {
-		r.Violations = append(r.Violations, v.String())
+	r.Checked, r.Starts = fmt.Sprint(h.Counts()), starts
+	for _, log := range check.Logs(replicas) {
+		r.Entries += len(log)
 	}
-	r.Checked, r.Entries, r.Starts = found.String(), found.Entries, starts
 	for _, op := range h.Ops {
 		r.Ops[string(op.Outcome)]++
 		if op.Code != "" {
@@ -79,7 +71,6 @@ func judge(dir string, r *report) error {
 	}
 	r.Elections = elections(replicas)
 	r.LongestGap = longestGap(h).Seconds()
-	r.Snapshots = installs(replicas)
 	return nil
 }
 
@@ -112,7 +103,6 @@ func readReplicas(dir string) (replicas []*check.Replica, starts int, err error)
 		return nil, 0, err
 	}
 	for _, control := range nodes {
-		rep := &check.Replica{Node: filepath.Base(filepath.Dir(control))}
 		for run := 1; ; run++ {
 			f, err := os.Open(filepath.Join(control, fmt.Sprintf("applied.%d.jsonl", run)))
 			if os.IsNotExist(err) {
@@ -120,18 +110,18 @@ func readReplicas(dir string) (replicas []*check.Replica, starts int, err error)
 			} else if err != nil {
 				return nil, 0, err
 			}
-			part, err := check.ReadReplica(rep.Node, f)
-			f.Close()
-			if err != nil {
-				return nil, 0, fmt.Errorf("process %d: %w", run, err)
-			}
-			for _, e := range part.Entries {
-				e.Run = run
+			rep := &check.Replica{Node: filepath.Base(filepath.Dir(control))}
+			for dec := json.NewDecoder(f); ; {
+				var e check.Entry
+				if dec.Decode(&e) != nil { // the last line of a killed process can be incomplete
+					break
+				}
 				rep.Entries = append(rep.Entries, e)
 			}
+			f.Close()
+			replicas = append(replicas, rep)
 			starts++
 		}
-		replicas = append(replicas, rep)
 	}
 	return replicas, starts, nil
 }
@@ -171,30 +161,4 @@ func longestGap(h *check.History) time.Duration {
 		}
 	}
 	return time.Duration(longest)
-}
-
-// installs counts how often a node skipped entries that others applied, because it got a snapshot.
-func installs(replicas []*check.Replica) (n int) {
-	exist := map[uint32]map[uint64]bool{}
-	for _, r := range replicas {
-		for _, e := range r.Entries {
-			if exist[e.Group] == nil {
-				exist[e.Group] = map[uint64]bool{}
-			}
-			exist[e.Group][e.Index] = true
-		}
-	}
-	for _, r := range replicas {
-		newest := map[uint32]uint64{}
-		for _, e := range r.Entries {
-			for i := newest[e.Group] + 1; i < e.Index; i++ {
-				if exist[e.Group][i] {
-					n++
-					break
-				}
-			}
-			newest[e.Group] = max(newest[e.Group], e.Index)
-		}
-	}
-	return n
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -18,7 +19,7 @@ type Client struct {
 
 // CanSend reports whether c can send op. The Go client can renew and release only the permits that it acquired.
 func (c *Client) CanSend(op *check.Op) bool {
-	if op.Kind != check.Renew && op.Kind != check.Release {
+	if op.Kind != wire.Renew && op.Kind != wire.Release {
 		return true
 	}
 	return c.permit(op) != nil
@@ -33,22 +34,22 @@ func (c *Client) permit(op *check.Op) *client.Permit {
 }
 
 // Send sends op, which must not be a lease or a sync. The answer is valid only if there is no error.
-func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) {
+func (c *Client) Send(ctx context.Context, op *check.Op) (*oracle.Answer, error) {
 	switch op.Kind {
-	case check.Take:
+	case wire.Take:
 		d, err := c.Take(ctx, op.Policy, op.Key, op.Cost, options(op)...)
 		return fromDecision(&d), err
-	case check.Refund:
+	case wire.Refund:
 		r, err := c.RefundN(ctx, op.Policy, op.Key, op.Cost, options(op)...)
 		a := fromState(&r.State)
 		a.Refunded, a.Duplicate = r.Refunded, r.Duplicate
 		return a, err
-	case check.Peek:
+	case wire.Peek:
 		s, err := c.Peek(ctx, op.Policy, op.Key)
 		return fromState(&s), err
-	case check.Reset:
-		return &check.Answer{}, c.Reset(ctx, op.Policy, op.Key)
-	case check.Reserve:
+	case wire.Reset:
+		return &oracle.Answer{}, c.Reset(ctx, op.Policy, op.Key)
+	case wire.Reserve:
 		r, err := c.Reserve(ctx, op.Policy, op.Key, op.Cost, options(op)...)
 		if err != nil {
 			return nil, err
@@ -56,9 +57,9 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) 
 		a := fromDecision(&r.Decision)
 		a.Hold = holdID(r.ID)
 		return a, nil
-	case check.Commit, check.Cancel, check.Extend:
+	case wire.Settle, wire.Cancel, wire.Extend:
 		return c.useReservation(ctx, op)
-	case check.Acquire:
+	case wire.Acquire:
 		p, err := c.Acquire(ctx, op.Policy, op.Key, options(op)...)
 		if err != nil {
 			return nil, err
@@ -68,35 +69,35 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*check.Answer, error) 
 			c.permits.Store(wire.HoldID(a.Hold), p)
 		}
 		return a, nil
-	case check.Renew:
-		return &check.Answer{}, c.permit(op).Renew(ctx, millis(op.TTLMS))
-	case check.Release:
-		return &check.Answer{}, c.permit(op).Release(ctx)
+	case wire.Renew:
+		return &oracle.Answer{}, c.permit(op).Renew(ctx, millis(op.TTLMS))
+	case wire.Release:
+		return &oracle.Answer{}, c.permit(op).Release(ctx)
 	}
-	panic("the Go client can't send a " + op.Kind)
+	panic("the Go client can't send a " + op.Kind.String())
 }
 
-func (c *Client) useReservation(ctx context.Context, op *check.Op) (*check.Answer, error) {
+func (c *Client) useReservation(ctx context.Context, op *check.Op) (*oracle.Answer, error) {
 	r, err := c.Reservation(wire.HoldID(op.Hold).Reservation())
 	if err != nil {
 		panic(err) // the id came from the store
 	}
-	if op.Kind == check.Extend {
-		return &check.Answer{}, r.Renew(ctx, millis(op.TTLMS))
+	if op.Kind == wire.Extend {
+		return &oracle.Answer{}, r.Renew(ctx, millis(op.TTLMS))
 	}
 	var s client.Settlement
-	if op.Kind == check.Cancel {
+	if op.Kind == wire.Cancel {
 		s, err = r.Cancel(ctx)
 	} else {
 		s, err = r.Commit(ctx, op.Cost)
 	}
-	return &check.Answer{
+	return &oracle.Answer{
 		Committed: s.Committed, Given: s.Refunded, Charged: s.Charged, Duplicate: s.Duplicate, Commit: &s.Commit,
 	}, err
 }
 
 // SendBatch sends takes with one call, and adds the results to them.
-func (c *Client) SendBatch(ctx context.Context, takes []check.Op) {
+func (c *Client) SendBatch(ctx context.Context, takes []*check.Op) {
 	var requests []client.Request
 	for _, op := range takes {
 		requests = append(requests, client.Request{
@@ -110,10 +111,10 @@ func (c *Client) SendBatch(ctx context.Context, takes []check.Op) {
 	results, err := c.TakeBatch(ctx, requests, opts...)
 	for i := range takes {
 		if err != nil {
-			Conclude(&takes[i], nil, err)
+			Conclude(takes[i], nil, err)
 			takes[i].Outcome = check.NotApplied // TakeBatch promises this for every error
 		} else {
-			Conclude(&takes[i], fromDecision(&results[i].Decision), results[i].Err)
+			Conclude(takes[i], fromDecision(&results[i].Decision), results[i].Err)
 		}
 	}
 }
@@ -133,7 +134,7 @@ func options(op *check.Op) []client.TakeOption {
 }
 
 // fromDecision converts the answer to a take.
-func fromDecision(d *client.Decision) *check.Answer {
+func fromDecision(d *client.Decision) *oracle.Answer {
 	a := fromState(&d.State)
 	a.Allowed, a.Duplicate = d.Allowed, d.Duplicate
 	a.WaitMS, a.Shadowed = api.Millis(d.Wait), d.Shadowed
@@ -141,8 +142,8 @@ func fromDecision(d *client.Decision) *check.Answer {
 }
 
 // fromState converts the state of a bucket.
-func fromState(s *client.State) *check.Answer {
-	a := &check.Answer{
+func fromState(s *client.State) *oracle.Answer {
+	a := &oracle.Answer{
 		Limit: s.Limit, Remaining: s.Remaining,
 		RetryAfterMS: api.Millis(s.RetryAfter), ResetAfterMS: api.Millis(s.ResetAfter),
 		Revision: s.PolicyRevision, Commit: new(s.Commit), Source: s.Source,

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -25,7 +26,7 @@ type HTTP struct {
 	Timeout time.Duration
 }
 
-// Call sends in and decodes the response into out. Both are JSON, except that in can be an *wire.Batch and out
+// Call sends in and decodes the response into out. Both are JSON, except that in can be a *wire.Batch and out
 // a *[]byte. Both can be nil. If the node responds with a problem, the error wraps an *api.Problem.
 func (h HTTP) Call(ctx context.Context, method, path string, in, out any) error {
 	err := h.call(ctx, method, path, in, out)
@@ -93,10 +94,10 @@ func markUnknown(err error) error {
 }
 
 // Send sends op as JSON. It must not be a lease or a sync. The answer is valid only if there is no error.
-func (h HTTP) Send(op *check.Op) (*check.Answer, error) {
+func (h HTTP) Send(op *check.Op) (*oracle.Answer, error) {
 	path, body := request(op)
-	if op.Kind == check.Reset {
-		return &check.Answer{}, h.Call(context.Background(), "POST", path, body, nil)
+	if op.Kind == wire.Reset {
+		return &oracle.Answer{}, h.Call(context.Background(), "POST", path, body, nil)
 	}
 	var r response
 	err := h.Call(context.Background(), "POST", path, body, &r)
@@ -104,15 +105,15 @@ func (h HTTP) Send(op *check.Op) (*check.Answer, error) {
 }
 
 // SendBatch sends takes as one JSON batch, and adds the results to them.
-func (h HTTP) SendBatch(takes []check.Op) {
+func (h HTTP) SendBatch(takes []*check.Op) {
 	batch := api.BatchRequest{Atomic: takes[0].Atomic != 0}
 	for _, op := range takes {
-		batch.Requests = append(batch.Requests, takeRequest(&op))
+		batch.Requests = append(batch.Requests, takeRequest(op))
 	}
 	var r struct{ Results []response }
 	err := h.Call(context.Background(), "POST", "/v1/take/batch", batch, &r)
 	for i := range takes {
-		switch op := &takes[i]; {
+		switch op := takes[i]; {
 		case err != nil:
 			Conclude(op, nil, err)
 		case r.Results[i].Error != nil:
@@ -124,7 +125,7 @@ func (h HTTP) SendBatch(takes []check.Op) {
 }
 
 // SendBinary sends a binary batch with one operation.
-func (h HTTP) SendBinary(b *wire.Batch) (*check.Answer, error) {
+func (h HTTP) SendBinary(b *wire.Batch) (*oracle.Answer, error) {
 	var encoded []byte
 	if err := h.Call(context.Background(), "POST", "/v1/take/batch", b, &encoded); err != nil {
 		return nil, err
@@ -140,42 +141,42 @@ func (h HTTP) SendBinary(b *wire.Batch) (*check.Answer, error) {
 	if res.Status == wire.StatusError {
 		return nil, markUnknown(api.NewProblem(res.Code, "%s", res.Detail))
 	}
-	return check.AnswerOf(&res, reply), nil
+	return oracle.AnswerOf(&res, reply), nil
 }
 
 func request(op *check.Op) (path string, body any) {
 	ttl := api.Duration(millis(op.TTLMS))
 	switch op.Kind {
-	case check.Take:
+	case wire.Take:
 		return "/v1/take", takeRequest(op)
-	case check.Refund:
+	case wire.Refund:
 		return "/v1/refund", api.RefundRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, RequestID: op.RequestID}
-	case check.Peek, check.Reset:
-		path = "/v1/" + string(op.Kind)
+	case wire.Peek, wire.Reset:
+		path = "/v1/" + op.Kind.String()
 		if op.Stale {
 			path += "?consistency=stale"
 		}
 		return path, api.KeyRequest{Policy: op.Policy, Key: op.Key}
-	case check.Reserve:
+	case wire.Reserve:
 		r := api.ReservationRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
 		if op.CancelOnExpiry {
 			r.OnExpiry = api.ExpiryCancels
 		}
 		return "/v1/reservations", r
-	case check.Commit:
+	case wire.Settle:
 		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/commit", api.SettleRequest{Cost: op.Cost}
-	case check.Cancel:
+	case wire.Cancel:
 		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/cancel", struct{}{}
-	case check.Extend:
+	case wire.Extend:
 		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/renew", api.RenewRequest{TTL: ttl}
-	case check.Acquire:
+	case wire.Acquire:
 		return "/v1/permits", api.PermitRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
-	case check.Renew:
+	case wire.Renew:
 		return "/v1/permits/" + wire.HoldID(op.Hold).Permit() + "/renew", api.RenewRequest{TTL: ttl}
-	case check.Release:
+	case wire.Release:
 		return "/v1/permits/" + wire.HoldID(op.Hold).Permit() + "/release", struct{}{}
 	}
-	panic("there is no route for a " + op.Kind)
+	panic("there is no route for a " + op.Kind.String())
 }
 
 func takeRequest(op *check.Op) api.TakeRequest {
@@ -195,11 +196,11 @@ type response struct {
 	Error         *api.Problem // of a take in a batch
 }
 
-func (r *response) answer(op *check.Op) *check.Answer {
-	if op.Kind == check.Commit || op.Kind == check.Cancel {
-		return &check.Answer{Committed: r.Committed, Given: r.Refunded, Charged: r.Charged, Duplicate: r.Duplicate, Commit: &r.Commit}
+func (r *response) answer(op *check.Op) *oracle.Answer {
+	if op.Kind == wire.Settle || op.Kind == wire.Cancel {
+		return &oracle.Answer{Committed: r.Committed, Given: r.Refunded, Charged: r.Charged, Duplicate: r.Duplicate, Commit: &r.Commit}
 	}
-	return &check.Answer{
+	return &oracle.Answer{
 		Allowed: r.Allowed, Limit: r.Limit, Remaining: r.Remaining, Limits: r.Limits,
 		RetryAfterMS: r.RetryAfterMS, ResetAfterMS: r.ResetAfterMS, WaitMS: r.WaitMS,
 		Shadowed: r.Shadowed, Duplicate: r.Duplicate, Refunded: r.Refunded, Hold: holdID(r.ReservationID + r.PermitID),

@@ -10,11 +10,12 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Conclude adds the result of a request to op.
-func Conclude(op *check.Op, a *check.Answer, err error) {
+func Conclude(op *check.Op, a *oracle.Answer, err error) {
 	op.Outcome = Outcome(err)
 	if err == nil {
 		op.Answer = a
@@ -36,7 +37,7 @@ func Outcome(err error) check.Outcome {
 
 // Retry calls try until it succeeds or fails permanently, at most attempts times. If it returns an error, that
 // error covers all attempts.
-func Retry(attempts int, try func(attempt int) (*check.Answer, error)) (*check.Answer, error) {
+func Retry(attempts int, try func(attempt int) (*oracle.Answer, error)) (*oracle.Answer, error) {
 	var failures error
 	for i := range attempts {
 		a, err := try(i)
@@ -63,3 +64,22 @@ func holdID(text string) []byte {
 }
 
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+
+// Batch returns a binary batch with these operations.
+func Batch(ops ...*check.Op) *wire.Batch {
+	b := &wire.Batch{Atomic: ops[0].Atomic != 0}
+	for _, op := range ops {
+		o := wire.Op{Kind: op.Kind, Cost: op.Cost, RequestID: op.RequestID}
+		if !op.Kind.ActsOnHold() {
+			o.Policy, o.Key = b.Ref(op.Policy), op.Key
+		}
+		if op.Hold != nil {
+			o.Hold = &wire.Hold{ID: wire.HoldID(op.Hold), TTLMS: op.TTLMS, Need: op.Need, CancelOnExpiry: op.CancelOnExpiry}
+		}
+		if op.Kind == wire.Sync {
+			o.Instance = uint64(op.Client)
+		}
+		b.Add(o)
+	}
+	return b
+}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -31,9 +32,6 @@ type node struct {
 	held    bool     // a fault keeps it down
 	gone    bool     // it was removed, or is being removed
 	removed bool     // the removal is complete
-
-	mu      sync.Mutex // guards applied
-	applied []check.Entry
 }
 
 func (n *node) http() string { return n.id + ":8101" }
@@ -47,6 +45,9 @@ type process struct {
 	stop  context.CancelFunc
 	ended chan struct{} // closed when Run returns
 	err   error         // of Run; read it after ended is closed
+
+	mu      sync.Mutex // guards applied
+	applied check.Replica
 }
 
 // running reports whether the node has a process.
@@ -64,8 +65,8 @@ func (n *node) running() bool {
 
 // start starts a new process.
 func (n *node) start() error {
-	n.w.starts++
-	p := &process{mount: n.disk.mount(), ended: make(chan struct{})}
+	p := &process{mount: n.disk.mount(), ended: make(chan struct{}), applied: check.Replica{Node: n.id}}
+	n.w.replicas = append(n.w.replicas, &p.applied)
 	p.alive.Store(true)
 	api, err := n.w.net.listen(n.http())
 	if err != nil {
@@ -87,7 +88,7 @@ func (n *node) start() error {
 		c.Dial = n.w.net.dialer(n.id, p.alive.Load)
 		c.OpenDisk = func() (disk.Disk, error) { return p.mount, nil }
 		c.SnapshotBytes, c.TrailingBytes = n.w.snapshotBytes, n.w.snapshotBytes/4
-		c.OnApply = func(group uint32, l *raft.Log) { n.record(p, group, l) }
+		c.OnApply = p.record
 	}))
 	if err != nil {
 		p.alive.Store(false)
@@ -111,13 +112,13 @@ func (n *node) start() error {
 
 // record records an applied entry. What a killed process applies doesn't count, because nobody can
 // see it.
-func (n *node) record(p *process, group uint32, l *raft.Log) {
+func (p *process) record(group uint32, l *raft.Log) {
 	if !p.alive.Load() {
 		return
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.applied = append(n.applied, check.Entry{Group: group, Index: l.Index, Term: l.Term, Data: append([]byte(nil), l.Data...)})
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.applied.Entries = append(p.applied.Entries, check.Entry{Group: group, Index: l.Index, Term: l.Term, Data: bytes.Clone(l.Data)})
 }
 
 var errKilled = errors.New("killed")

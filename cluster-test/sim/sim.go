@@ -12,10 +12,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/workload"
+	"github.com/rlstore/rlstore/fsm"
 )
+
+// recordBytes is how much memory a shard has for the records of callers. It is so small that greedy
+// callers can use up their share, and ten times what another caller needs.
+const recordBytes = 1 << 20
+
+func init() { fsm.MaxQuotaBytes = recordBytes }
 
 // Result is the result of one simulation.
 type Result struct {
@@ -44,30 +50,16 @@ func Run(t *testing.T, seed uint64) *Result {
 	if r.Violations, err = workload.ReadJournal(&w.recorded, r.History); err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range w.nodes {
-		r.Replicas = append(r.Replicas, &check.Replica{Node: n.id, Entries: n.applied})
-		r.Entries = max(r.Entries, len(n.applied))
-	}
-	r.Ops = map[string]int{}
-	for i := range r.History.Ops {
-		op := &r.History.Ops[i]
-		r.Ops[string(op.Outcome)]++
-		if op.Kind == check.Take && op.Outcome == check.Done && op.Answer.Source != "store" {
-			r.Ops["from "+op.Answer.Source]++
-		}
-		if op.Code == api.TooManyRequests {
-			r.Ops["over quota"]++
-		}
+	r.Replicas, r.Ops = w.replicas, r.History.Counts()
+	for _, log := range check.Logs(w.replicas) {
+		r.Entries += len(log)
 	}
 	r.Digest = r.digest()
-	virtual := time.Duration(r.VirtualMS) * time.Millisecond
-	overQuota, sources := w.findMemoryShortages(r.Replicas)
-	report := check.Check(check.Input{
-		History: r.History, Replicas: r.Replicas, Slack: w.slack(virtual),
-		// Callers and nodes can be cut off for the whole simulation.
-		Instances: w.callers + w.starts, Silence: virtual, OverQuota: overQuota, Sources: sources,
-	})
-	if err := report.Err(); err != nil {
+	err = check.Check(check.Input{
+		History: r.History, Replicas: r.Replicas, Slack: w.slack(time.Duration(r.VirtualMS) * time.Millisecond),
+		Instances: w.callers + len(w.replicas),
+	}).Err()
+	if err != nil {
 		r.Violations = append(r.Violations, err.Error())
 	}
 	r.Violations = append(r.Violations, w.checkSnapshots(r.Replicas)...)

@@ -2,10 +2,7 @@ package sim
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/fsm"
@@ -15,8 +12,7 @@ import (
 
 // checkSnapshots replays the log up to each snapshot on each disk. The bytes must be equal.
 func (w *world) checkSnapshots(replicas []*check.Replica) (wrong []string) {
-	for group := range uint32(w.shards + 1) {
-		log := entriesOf(replicas, group)
+	for group, log := range check.Logs(replicas) {
 		for _, n := range w.nodes {
 			for _, f := range n.disk.snapshots()[group] {
 				m := newMachine(group)
@@ -36,19 +32,6 @@ func (w *world) checkSnapshots(replicas []*check.Replica) (wrong []string) {
 		}
 	}
 	return wrong
-}
-
-// entriesOf returns the log of a group.
-func entriesOf(replicas []*check.Replica, group uint32) []check.Entry {
-	log := map[uint64]check.Entry{}
-	for _, r := range replicas {
-		for _, e := range r.Entries {
-			if e.Group == group {
-				log[e.Index] = e
-			}
-		}
-	}
-	return slices.SortedFunc(maps.Values(log), func(a, b check.Entry) int { return cmp.Compare(a.Index, b.Index) })
 }
 
 func newMachine(group uint32) fsm.AnyMachine {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/send"
 	"github.com/rlstore/rlstore/cluster-test/workload"
 )
@@ -38,9 +39,8 @@ type world struct {
 	greedy        int           // callers that take as much as they can
 	faults        time.Duration // how long faults happen
 
-	counts map[string]int // faults by kind
-	starts int            // of node processes; only for the main goroutine
-
+	counts   map[string]int   // faults by kind
+	replicas []*check.Replica // of all processes so far; only for the main goroutine
 }
 
 // source returns the random source for one purpose. A change to one purpose doesn't affect others.
@@ -67,7 +67,7 @@ func newWorld(seed uint64) *world {
 	w.net = newNetwork(w.source(ofNetwork))
 	w.journal = workload.NewJournal(&w.recorded, 0, func() int64 { return int64(time.Since(w.start)) })
 	w.load = &workload.Workload{
-		Policies: workload.NewPolicies(w.source(ofPolicies), true), Journal: w.journal, Nodes: w.known,
+		Policies: workload.NewPolicies(w.source(ofPolicies)), Journal: w.journal, Nodes: w.known,
 		Pace: time.Duration(5+w.rng.IntN(40)) * time.Millisecond,
 	}
 	w.shards = 1 + w.rng.IntN(2)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/cluster-test/send"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -48,11 +49,11 @@ func (c *Caller) Run(ctx context.Context) {
 		case k < 44:
 			c.batch(true)
 		case k < 50:
-			c.viaClient(c.newOp(check.Refund))
+			c.viaClient(c.newOp(wire.Refund))
 		case k < 56:
-			c.viaClient(c.newOp(check.Peek))
+			c.viaClient(c.newOp(wire.Peek))
 		case k < 58:
-			c.viaClient(c.newOp(check.Reset))
+			c.viaClient(c.newOp(wire.Reset))
 		case k < 68:
 			c.lease()
 		case k < 75:
@@ -79,7 +80,7 @@ func taggedKey(tag, n int) string { return fmt.Sprintf("{t%d}-%d", tag, n) }
 func (c *Caller) newRequestID() string { return fmt.Sprint("r-", c.w.Journal.unique()) }
 
 // newOp returns an operation on a random bucket.
-func (c *Caller) newOp(kind check.OpKind) *check.Op {
+func (c *Caller) newOp(kind wire.Kind) *check.Op {
 	op := &check.Op{Kind: kind, Policy: c.anyPolicy(), Key: taggedKey(c.rng.IntN(tags), c.rng.IntN(2))}
 	switch c.rng.IntN(40) {
 	case 0:
@@ -89,17 +90,17 @@ func (c *Caller) newOp(kind check.OpKind) *check.Op {
 	case 2, 3, 4:
 		op.Policy = anonymous
 	}
-	if kind == check.Peek || kind == check.Reset {
+	if kind == wire.Peek || kind == wire.Reset {
 		return op
 	}
 	op.Cost = 1 + c.rng.Int64N(3)
 	if c.rng.IntN(10) == 0 {
 		op.Cost = 1 + c.rng.Int64N(30)
 	}
-	if kind != check.Lease && c.rng.IntN(3) == 0 {
+	if kind != wire.Lease && c.rng.IntN(3) == 0 {
 		op.RequestID = c.newRequestID()
 	}
-	if kind == check.Take {
+	if kind == wire.Take {
 		op.MaxWaitMS = c.maxWaitMS()
 		if c.rng.IntN(8) == 0 { // an edit or an override may have removed this limit
 			p := pick(c.rng, c.w.Policies.general)
@@ -111,25 +112,15 @@ func (c *Caller) newOp(kind check.OpKind) *check.Op {
 
 func (c *Caller) anyPolicy() string { return pick(c.rng, c.w.Policies.general).Name }
 
-// RunPlain is like Run, but uses only the buckets that are checked for linearizability.
-func (c *Caller) RunPlain(ctx context.Context) {
-	for c.pause(ctx) {
-		c.plainOp()
-	}
-}
-
-// plainOp sends an operation to a bucket without holds, waits or edits. Only such buckets are checked for
-// linearizability.
+// plainOp sends an operation to a bucket without holds, waits or edits, so that its bound is checked over long
+// intervals.
 func (c *Caller) plainOp() {
-	kind := check.Take
+	kind := wire.Take
 	if c.rng.IntN(3) == 0 {
-		kind = pick(c.rng, []check.OpKind{check.Peek, check.Peek, check.Refund, check.Refund, check.Reset})
+		kind = pick(c.rng, []wire.Kind{wire.Peek, wire.Peek, wire.Refund, wire.Refund, wire.Reset})
 	}
 	op := c.newOp(kind)
 	op.Policy, op.MaxWaitMS, op.Costs = pick(c.rng, c.w.Policies.plain).Name, 0, nil
-	if c.rng.IntN(3) == 0 {
-		op.Key = fmt.Sprint("own-", c.id) // shared keys can get too many operations for that check
-	}
 	if op.RequestID == "" {
 		c.viaClient(op)
 	} else {
@@ -139,30 +130,28 @@ func (c *Caller) plainOp() {
 
 // peekStale peeks at a node's own copy.
 func (c *Caller) peekStale() {
-	op := c.newOp(check.Peek)
+	op := c.newOp(wire.Peek)
 	op.Stale = true
 	c.viaJSON(op, 1)
 }
 
 // record calls request, which sends op, and adds op with its result to the history.
-func (c *Caller) record(op *check.Op, request func() (*check.Answer, error)) {
-	ops := []check.Op{*op}
-	c.w.Journal.record(c.id, ops, func() {
+func (c *Caller) record(op *check.Op, request func() (*oracle.Answer, error)) {
+	c.w.Journal.record(c.id, []*check.Op{op}, func() {
 		a, err := request()
-		send.Conclude(&ops[0], a, err)
+		send.Conclude(op, a, err)
 	})
-	*op = ops[0]
 }
 
 // viaClient sends op with the Go client.
 func (c *Caller) viaClient(op *check.Op) {
 	ctx, cancel := c.requestContext()
 	defer cancel()
-	c.record(op, func() (*check.Answer, error) { return c.cl.Send(ctx, op) })
+	c.record(op, func() (*oracle.Answer, error) { return c.cl.Send(ctx, op) })
 }
 
 // viaBatch sends takes with one call of the Go client.
-func (c *Caller) viaBatch(takes []check.Op) {
+func (c *Caller) viaBatch(takes []*check.Op) {
 	ctx, cancel := c.requestContext()
 	defer cancel()
 	c.w.Journal.record(c.id, takes, func() { c.cl.SendBatch(ctx, takes) })
@@ -170,8 +159,8 @@ func (c *Caller) viaBatch(takes []check.Op) {
 
 // viaJSON sends op to random nodes until one answers, at most attempts times. It often gives up on a node early.
 func (c *Caller) viaJSON(op *check.Op, attempts int) {
-	c.record(op, func() (*check.Answer, error) {
-		return send.Retry(attempts, func(attempt int) (*check.Answer, error) {
+	c.record(op, func() (*oracle.Answer, error) {
+		return send.Retry(attempts, func(attempt int) (*oracle.Answer, error) {
 			if attempt > 0 {
 				time.Sleep(upTo(c.rng, 100*time.Millisecond))
 			}
@@ -183,9 +172,13 @@ func (c *Caller) viaJSON(op *check.Op, attempts int) {
 	})
 }
 
-// viaBinary sends b, which contains only op, to a random node.
-func (c *Caller) viaBinary(op *check.Op, b *wire.Batch) {
-	c.record(op, func() (*check.Answer, error) { return c.anyNode(requestTimeout).SendBinary(b) })
+// viaBinary sends op to a random node in a binary batch, once. The session can be zero.
+func (c *Caller) viaBinary(op *check.Op, session wire.Session) {
+	c.record(op, func() (*oracle.Answer, error) {
+		b := send.Batch(op)
+		b.Session = session
+		return c.anyNode(requestTimeout).SendBinary(b)
+	})
 }
 
 // requestTimeout is how long callers usually wait for an answer over HTTP.
@@ -209,7 +202,7 @@ func (c *Caller) maxWaitMS() int64 {
 }
 
 func (c *Caller) take() {
-	op := c.newOp(check.Take)
+	op := c.newOp(wire.Take)
 	if c.rng.IntN(16) == 0 {
 		op.MaxWaitMS, op.Overdraw = 0, true
 	}
@@ -218,10 +211,10 @@ func (c *Caller) take() {
 
 // batch takes from several buckets with one call. If atomic, they are in the same shard.
 func (c *Caller) batch(atomic bool) {
-	ops := make([]check.Op, 1+c.rng.IntN(4))
+	ops := make([]*check.Op, 1+c.rng.IntN(4))
 	tag, number := c.rng.IntN(tags), c.w.Journal.unique()
 	for i := range ops {
-		ops[i] = *c.newOp(check.Take)
+		ops[i] = c.newOp(wire.Take)
 		if !atomic {
 			continue
 		}
@@ -240,9 +233,9 @@ func (c *Caller) batch(atomic bool) {
 // post takes or refunds over HTTP. With a request id, it tries again if there is no answer, sometimes
 // with two nodes at the same time. Without one, the outcome stays unknown.
 func (c *Caller) post(withID bool) {
-	op := c.newOp(check.Take)
+	op := c.newOp(wire.Take)
 	if c.rng.IntN(5) == 0 {
-		op = c.newOp(check.Refund)
+		op = c.newOp(wire.Refund)
 	}
 	if !withID {
 		op.RequestID = ""
@@ -251,15 +244,15 @@ func (c *Caller) post(withID bool) {
 	}
 	op.RequestID = c.newRequestID()
 	if c.rng.IntN(8) == 0 {
-		c.record(op, func() (*check.Answer, error) { return c.postToTwoNodes(op) })
+		c.record(op, func() (*oracle.Answer, error) { return c.postToTwoNodes(op) })
 	} else {
 		c.viaJSON(op, 1+c.rng.IntN(5))
 	}
 }
 
 // postToTwoNodes sends the same request to two nodes at the same time. Both must return the same decision.
-func (c *Caller) postToTwoNodes(op *check.Op) (*check.Answer, error) {
-	var answers [2]*check.Answer
+func (c *Caller) postToTwoNodes(op *check.Op) (*oracle.Answer, error) {
+	var answers [2]*oracle.Answer
 	var errs [2]error
 	var wg sync.WaitGroup
 	for i := range answers {
@@ -301,7 +294,7 @@ func (c *Caller) PeekEverything(nodes []string) {
 	for _, addr := range nodes {
 		for _, p := range append(c.w.Policies.all(), api.Policy{Name: anonymous}) {
 			for tag := range tags {
-				op := &check.Op{Kind: check.Peek, Policy: p.Name, Key: taggedKey(tag, 0)}
+				op := &check.Op{Kind: wire.Peek, Policy: p.Name, Key: taggedKey(tag, 0)}
 				if err := c.sendUntil(deadline, addr, op); err != nil && op.Code != api.UnknownPolicy {
 					c.w.Journal.Report("there are no faults, but a peek of %s %s fails: %v", p.Name, op.Key, err)
 					return
@@ -313,7 +306,7 @@ func (c *Caller) PeekEverything(nodes []string) {
 
 // sendUntil sends op to a node, and retries temporary errors until the deadline.
 func (c *Caller) sendUntil(deadline time.Time, addr string, op *check.Op) (err error) {
-	c.record(op, func() (a *check.Answer, _ error) {
+	c.record(op, func() (a *oracle.Answer, _ error) {
 		for {
 			a, err = c.node(addr, 5*time.Second).Send(op)
 			p, isProblem := errors.AsType[*api.Problem](err)

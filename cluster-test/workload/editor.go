@@ -79,9 +79,7 @@ func (c *Caller) change(p api.Policy) api.Policy {
 	if c.rng.IntN(5) == 0 {
 		p.Enforcement = "shadow"
 	}
-	if c.w.Policies.overflow {
-		p.MaxKeys = max(0, c.rng.Int64N(20)-15)
-	}
+	p.MaxKeys = max(0, c.rng.Int64N(20)-15)
 	p.Limits = slices.Clone(p.Limits)
 	switch n := len(p.Limits); {
 	case p.Name == "jobs" && c.rng.IntN(4) > 0: // usually keep its slots

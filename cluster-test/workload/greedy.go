@@ -14,24 +14,19 @@ import (
 func (c *Caller) RunGreedy(ctx context.Context) {
 	for pause(ctx, upTo(c.rng, c.w.Pace)) {
 		op := &check.Op{
-			Greedy: true, Kind: check.Take, Cost: 1 + c.rng.Int64N(3),
+			Greedy: true, Kind: wire.Take, Cost: 1 + c.rng.Int64N(3),
 			Policy: c.anyPolicy(), Key: fmt.Sprintf("{t%d}-%0500d", c.rng.IntN(tags), c.rng.Uint64()),
 		}
-		b := &wire.Batch{}
-		take := wire.Op{Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost}
+		var session wire.Session
 		switch c.rng.IntN(4) {
 		case 0:
-			b.Session = wire.Session{ID: c.random(), Seq: 1}
+			session = wire.Session{ID: c.random(), Seq: 1}
 		case 1:
 			op.RequestID = fmt.Sprintf("%064d", c.rng.Uint64())
-			take.RequestID = op.RequestID
 		default:
-			op.Kind, op.TTLMS = check.Reserve, api.MaxTTL
-			take.Kind, take.Hold = wire.Reserve, &wire.Hold{ID: c.newHoldID(op.Key), TTLMS: op.TTLMS}
-			op.Hold = take.Hold.ID[:]
+			op.Kind, op.Hold, op.TTLMS = wire.Reserve, c.newHoldID(op.Key), api.MaxTTL
 		}
-		b.Add(take)
-		c.viaBinary(op, b)
+		c.viaBinary(op, session)
 	}
 }
 

@@ -7,9 +7,9 @@ import (
 
 // held is a reservation, a permit or a lease of a caller. It may have ended.
 type held struct {
-	kind        check.OpKind // reserve, acquire or lease
+	kind        wire.Kind // reserve, acquire or lease
 	policy, key string
-	id          wire.HoldID
+	id          []byte
 	cost        int64 // for a lease, the tokens granted
 }
 
@@ -24,10 +24,10 @@ func (c *Caller) hold() {
 		c.act(h)
 		return
 	}
-	op := c.newOp(check.Reserve)
+	op := c.newOp(wire.Reserve)
 	op.Cost, op.CancelOnExpiry = 1+c.rng.Int64N(5), c.rng.IntN(2) == 0
 	if c.rng.IntN(2) == 0 {
-		op.Kind, op.CancelOnExpiry = check.Acquire, false
+		op.Kind, op.CancelOnExpiry = wire.Acquire, false
 		if c.rng.IntN(6) > 0 {
 			op.Policy = "jobs"
 		}
@@ -44,7 +44,7 @@ func (c *Caller) hold() {
 	case way == 0:
 		c.holdByBatch(op)
 	case way == 1:
-		if op.Kind == check.Acquire {
+		if op.Kind == wire.Acquire {
 			op.Cost = 1 // the Go client's default
 		}
 		c.viaClient(op)
@@ -54,43 +54,36 @@ func (c *Caller) hold() {
 		c.viaJSON(op, 1+c.rng.IntN(4))
 	}
 	if a := op.Answer; a != nil && a.Hold != nil && c.rng.IntN(6) > 0 { // otherwise, it expires
-		c.holds = append(c.holds, held{op.Kind, op.Policy, op.Key, wire.HoldID(a.Hold), op.Cost})
+		c.holds = append(c.holds, held{op.Kind, op.Policy, op.Key, a.Hold, op.Cost})
 	}
 }
 
 // holdByBatch chooses the id itself, sometimes one that is already used.
 func (c *Caller) holdByBatch(op *check.Op) {
-	h := &wire.Hold{ID: c.newHoldID(op.Key), TTLMS: op.TTLMS, CancelOnExpiry: op.CancelOnExpiry}
+	op.Hold, op.RequestID = c.newHoldID(op.Key), ""
 	if n := len(c.holds); n > 0 && c.holds[n-1].key == op.Key && c.rng.IntN(2) == 0 {
-		h.ID = c.holds[n-1].id
+		op.Hold = c.holds[n-1].id
 	}
-	op.Hold, op.RequestID = h.ID[:], ""
-	b := &wire.Batch{}
-	kind := wire.Reserve
-	if op.Kind == check.Acquire {
-		kind = wire.Acquire
-	}
-	b.Add(wire.Op{Kind: kind, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Hold: h})
-	c.viaBinary(op, b)
+	c.viaBinary(op, wire.Session{})
 }
 
 // act settles or extends a reservation, or renews or releases a permit.
 func (c *Caller) act(h held) {
-	op := &check.Op{Policy: h.policy, Key: h.key, Hold: h.id[:], Kind: check.Commit, Cost: c.rng.Int64N(2*h.cost + 2)}
+	op := &check.Op{Policy: h.policy, Key: h.key, Hold: h.id, Kind: wire.Settle, Cost: c.rng.Int64N(2*h.cost + 2)}
 	k := c.rng.IntN(4)
 	switch {
-	case h.kind == check.Acquire && k < 2:
-		op.Kind, op.Cost, op.TTLMS = check.Renew, 0, 1+c.rng.Int64N(4000)
-	case h.kind == check.Acquire:
-		op.Kind, op.Cost = check.Release, 0
+	case h.kind == wire.Acquire && k < 2:
+		op.Kind, op.Cost, op.TTLMS = wire.Renew, 0, 1+c.rng.Int64N(4000)
+	case h.kind == wire.Acquire:
+		op.Kind, op.Cost = wire.Release, 0
 	case c.rng.IntN(4) == 0:
-		op.Kind, op.Cost, op.TTLMS = check.Extend, 0, 1+c.rng.Int64N(4000)
+		op.Kind, op.Cost, op.TTLMS = wire.Extend, 0, 1+c.rng.Int64N(4000)
 	case k == 0:
-		op.Kind, op.Cost = check.Cancel, 0
+		op.Kind, op.Cost = wire.Cancel, 0
 	case k == 1: // possibly more than the bucket may owe
 		op.Cost = c.rng.Int64N(200)
 	}
-	if op.Kind == check.Renew || op.Kind == check.Extend {
+	if op.Kind == wire.Renew || op.Kind == wire.Extend {
 		c.holds = append(c.holds, h)
 	}
 	if c.rng.IntN(2) == 0 && c.cl.CanSend(op) {
@@ -103,35 +96,29 @@ func (c *Caller) act(h held) {
 // lease gets a lease, ends one, or reports tokens that were spent without one. It sends a binary
 // batch without a session, once.
 func (c *Caller) lease() {
-	op := c.newOp(check.Lease)
-	b := &wire.Batch{}
+	op := c.newOp(wire.Lease)
 	switch k := c.rng.IntN(10); {
 	case k < 4 && len(c.leases) > 0:
 		l := c.leases[0]
 		c.leases = c.leases[1:]
-		op.Kind, op.Policy, op.Key, op.Cost, op.Hold = check.Commit, l.policy, l.key, c.rng.Int64N(l.cost+2), l.id[:]
+		op.Kind, op.Policy, op.Key, op.Cost, op.Hold = wire.Settle, l.policy, l.key, c.rng.Int64N(l.cost+2), l.id
 		if k == 0 {
-			op.Kind, op.Cost = check.Cancel, 0
-			b.Add(wire.Op{Kind: wire.Cancel, Hold: &wire.Hold{ID: l.id}})
-			break
+			op.Kind, op.Cost = wire.Cancel, 0
 		}
-		b.Add(wire.Op{Kind: wire.Settle, Cost: op.Cost, Hold: &wire.Hold{ID: l.id}})
 	case k < 9:
-		h := &wire.Hold{ID: c.newHoldID(op.Key), TTLMS: 1 + c.rng.Int64N(4000), Need: 1 + c.rng.Int64N(op.Cost)}
-		op.Hold, op.Need = h.ID[:], h.Need
-		b.Add(wire.Op{Kind: wire.Lease, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Hold: h})
+		op.Hold, op.TTLMS, op.Need = c.newHoldID(op.Key), 1+c.rng.Int64N(4000), 1+c.rng.Int64N(op.Cost)
 	default:
-		op.Kind = check.Sync
+		op.Kind = wire.Sync
 		op.Cost--
-		b.Add(wire.Op{Kind: wire.Sync, Policy: b.Ref(op.Policy), Key: op.Key, Cost: op.Cost, Instance: uint64(c.id)})
 	}
-	c.viaBinary(op, b)
+	c.viaBinary(op, wire.Session{})
 	if a := op.Answer; a != nil && a.Granted > 0 {
-		c.leases = append(c.leases, held{op.Kind, op.Policy, op.Key, wire.HoldID(op.Hold), a.Granted})
+		c.leases = append(c.leases, held{op.Kind, op.Policy, op.Key, op.Hold, a.Granted})
 	}
 }
 
-func (c *Caller) newHoldID(key string) wire.HoldID {
+func (c *Caller) newHoldID(key string) []byte {
 	random := c.random()
-	return wire.NewHoldID(key, [14]byte(random[:]))
+	id := wire.NewHoldID(key, [14]byte(random[:]))
+	return id[:]
 }

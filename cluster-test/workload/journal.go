@@ -29,7 +29,7 @@ type Journal struct {
 // line is a line of a journal. If two have the same number, the second one counts.
 type line struct {
 	N         int64       `json:"n"`
-	Ops       []check.Op  `json:"ops,omitempty"`
+	Ops       []*check.Op `json:"ops,omitempty"`
 	Edit      *check.Edit `json:"edit,omitempty"`
 	Violation string      `json:"violation,omitempty"`
 }
@@ -49,7 +49,7 @@ func (j *Journal) Report(format string, args ...any) {
 func (j *Journal) unique() int64 { return int64(j.process)<<32 + j.serial.Add(1) }
 
 // record calls request, which sends ops and adds the results to them, and records both.
-func (j *Journal) record(caller int, ops []check.Op, request func()) {
+func (j *Journal) record(caller int, ops []*check.Op, request func()) {
 	l := line{N: j.unique(), Ops: ops}
 	now := j.now()
 	for i := range ops {
@@ -108,7 +108,7 @@ func ReadJournal(r io.Reader, h *check.History) (violations []string, err error)
 		case l.Violation != "":
 			violations = append(violations, l.Violation)
 		case l.Edit != nil:
-			h.Edits = append(h.Edits, *l.Edit)
+			h.Edits = append(h.Edits, l.Edit)
 		default:
 			h.Ops = append(h.Ops, l.Ops...)
 		}

@@ -16,7 +16,6 @@ type Policies struct {
 	offLog  []api.Policy // their takes can be decided from leases or soft buckets, or by failure rules
 
 	editedOffLog []api.Policy // the others keep their revision, so that their bounds are checked over the whole run
-	overflow     bool
 }
 
 const (
@@ -25,15 +24,12 @@ const (
 	year       = 8760 * time.Hour // the period of buckets that don't refill during a run
 )
 
-// NewPolicies returns random policies. If overflow is set, some have max_keys, and the check needs [check.Input.Sources].
-func NewPolicies(rng *rand.Rand, overflow bool) Policies {
-	window := api.Policy{Name: "window", Limits: []api.Limit{
+// NewPolicies returns random policies.
+func NewPolicies(rng *rand.Rand) Policies {
+	window := api.Policy{Name: "window", MaxKeys: 10, Limits: []api.Limit{
 		{Name: "a", Algorithm: "fixed_window", Rate: 30, Per: api.Duration(2 * time.Second)},
 		{Name: "b", Algorithm: "sliding_window", Rate: 20, Per: api.Duration(time.Second)},
 	}}
-	if overflow {
-		window.MaxKeys = 10
-	}
 	ps := Policies{
 		general: []api.Policy{
 			{Name: "tight", Limits: oneBucket(7, 100*time.Millisecond, 5)},
@@ -51,8 +47,7 @@ func NewPolicies(rng *rand.Rand, overflow bool) Policies {
 			{Name: "budget", Limits: oneBucket(1, year, 2000)},
 			{Name: "two", Limits: []api.Limit{bucket("second", 1+rng.Int64N(9), time.Second, 8), bucket("minute", 100, time.Minute, 30)}},
 		},
-		offLog:   drawOffLog(rng),
-		overflow: overflow,
+		offLog: drawOffLog(rng),
 	}
 	for i, p := range ps.offLog {
 		if i == 0 || p.Name != softBudget && rng.IntN(2) == 0 {

@@ -26,6 +26,7 @@ var layers = []layer{
 			"internal/describe internal/policy api"},
 	{dir: "client/rltest",
 		level: 8, only: "internal/memnode httpapi internal/limiter fsm client internal/policy internal/access internal/auth internal/activity internal/describe api"},
+	{dir: "cluster-test/oracle", level: 8, only: "internal/wire api"}, // must not share code with fsm
 	{dir: "cluster-test/process", level: 8},
 	{dir: "internal/server", level: 7},
 	{dir: "internal/load", level: 7, only: "client api"},

@@ -1,4 +1,4 @@
-package check
+package oracle
 
 import (
 	"math"
@@ -22,7 +22,7 @@ func (b *bucket) leased() (sum int64) {
 }
 
 // counts reports whether a hold is a charged lease that has not expired.
-func (h *hold) counts(now uint64) bool { return h.kind == Lease && !h.uncharged && h.aliveAt(now) }
+func (h *hold) counts(now uint64) bool { return h.kind == wire.Lease && !h.uncharged && h.aliveAt(now) }
 
 // nextExpiry returns when the next lease expires. "When it expires nothing
 // comes back."
@@ -38,13 +38,13 @@ func (b *bucket) nextExpiry() uint64 {
 
 // clamp makes room for leased tokens: a token bucket holds at most burst-leased, and a window counts them as
 // used. It returns how many tokens the limit loses.
-func (l *limit) clamp(v *level, leased int64) int64 {
+func (l *Limit) clamp(v *level, leased int64) int64 {
 	if leased == 0 {
 		return 0
 	}
-	switch l.algorithm {
+	switch l.Algorithm {
 	case wire.TokenBucket:
-		most := new(big.Int).Mul(big.NewInt(l.burst-leased), l.bigPer)
+		most := new(big.Int).Mul(big.NewInt(l.Burst-leased), l.bigPer)
 		before := l.tokens(v.units)
 		if v.units.Cmp(most) > 0 {
 			v.units.Set(most)
@@ -60,8 +60,8 @@ func (l *limit) clamp(v *level, leased int64) int64 {
 }
 
 // running returns the index of the current window in level.spent.
-func (l *limit) running() int {
-	if l.algorithm == wire.SlidingWindow {
+func (l *Limit) running() int {
+	if l.Algorithm == wire.SlidingWindow {
 		return 1
 	}
 	return 0
@@ -69,19 +69,19 @@ func (l *limit) running() int {
 
 func (b *bucket) clamp() {
 	for i, v := range b.levels {
-		b.set.limits[i].clamp(v, b.leased())
+		b.set.Limits[i].clamp(v, b.leased())
 	}
 }
 
 // turnLeased begins n fixed windows: "A fixed window that begins has burst-leased
 // tokens, and that much pays for debt."
-func (l *limit) turnLeased(v *level, n, leased int64) {
-	brings := l.rate - leased
+func (l *Limit) turnLeased(v *level, n, leased int64) {
+	brings := l.Rate - leased
 	if brings <= 0 {
 		v.spent[0] = max(v.spent[0], leased)
 		return
 	}
-	for ; n > 0 && v.spent[0] > l.rate; n-- {
+	for ; n > 0 && v.spent[0] > l.Rate; n-- {
 		v.spent[0] -= brings
 	}
 	if n > 0 {
@@ -90,21 +90,21 @@ func (l *limit) turnLeased(v *level, n, leased int64) {
 }
 
 // untilIn returns the wait for a take if no lease ends, or never.
-func (l *limit) untilIn(v *level, at instant, cost, leased int64) uint64 {
+func (l *Limit) untilIn(v *level, at instant, cost, leased int64) uint64 {
 	const never = math.MaxUint64
-	brings := l.burst - leased
+	brings := l.Burst - leased
 	switch {
 	case l.left(v, at) >= cost:
 		return 0
 	case cost > brings:
 		return never
 	}
-	switch l.algorithm {
+	switch l.Algorithm {
 	case wire.TokenBucket:
 		return l.wait(v.units, cost)
 	case wire.FixedWindow:
 		n := int64(1)
-		if debt := v.spent[0] - l.rate; debt > 0 {
+		if debt := v.spent[0] - l.Rate; debt > 0 {
 			n = (debt + cost + brings - 1) / brings
 		}
 		start, ok := l.windowAfter(l.last(v, at.wall), n)
@@ -118,11 +118,11 @@ func (l *limit) untilIn(v *level, at instant, cost, leased int64) uint64 {
 
 // until returns how long one limit makes a take wait if nothing else happens except that leases expire.
 func (b *bucket) until(i int, cost int64) uint64 {
-	l := &b.set.limits[i]
+	l := &b.set.Limits[i]
 	switch {
 	case cost == 0:
 		return 0
-	case l.algorithm == wire.Concurrency:
+	case l.Algorithm == wire.Concurrency:
 		return b.untilSlot(l)
 	case b.leased() == 0:
 		return l.until(b.levels[i], b.at, cost)
@@ -144,14 +144,14 @@ func (b *bucket) until(i int, cost int64) uint64 {
 
 // untilFresh returns the time until the limit is full.
 func (b *bucket) untilFresh(i int) uint64 {
-	if b.set.limits[i].algorithm == wire.Concurrency {
+	if b.set.Limits[i].Algorithm == wire.Concurrency {
 		return b.untilSlots()
 	}
 	c := b.clone()
 	for c.leased() > 0 {
 		c.advance(c.at.to(c.nextExpiry()))
 	}
-	w := b.set.limits[i].untilFresh(c.levels[i], c.at)
+	w := b.set.Limits[i].untilFresh(c.levels[i], c.at)
 	if w == math.MaxUint64 {
 		return w
 	}
@@ -160,41 +160,41 @@ func (b *bucket) untilFresh(i int) uint64 {
 
 // lends reports whether a take may borrow future tokens. While there are leases, only token buckets lend, and
 // at most burst-leased.
-func (b *bucket) lends(cost price) bool {
+func (b *bucket) lends(cost Price) bool {
 	leased := b.leased()
-	return leased == 0 || !slices.ContainsFunc(b.set.limits, func(l limit) bool {
-		return l.algorithm != wire.TokenBucket || cost.of(&l) > l.burst-leased
+	return leased == 0 || !slices.ContainsFunc(b.set.Limits, func(l Limit) bool {
+		return l.Algorithm != wire.TokenBucket || cost.Of(&l) > l.Burst-leased
 	})
 }
 
 // decideLease applies a lease to a bucket.
-func decideLease(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
-	granted := func(v verdict, n int64) outcome {
+func decideLease(op *Op, b *bucket, e *ending) (out outcome, changed bool) {
+	granted := func(v Verdict, n int64) outcome {
 		a := b.describe(b.scarcest(), 0)
 		a.Allowed, a.Granted = true, n
 		return outcome{verdict: v, answer: a}
 	}
-	if h := b.find(op.hold); h != nil && h.kind == Lease && !h.aliveAt(b.at.now) {
-		b.drop(op.hold)
+	if h := b.find(op.Hold); h != nil && h.kind == wire.Lease && !h.aliveAt(b.at.now) {
+		b.drop(op.Hold)
 	}
 	switch known, code := isRetry(op, b, e); {
 	case code != "":
 		return fail(code), false
 	case known: // a retry for a live lease gets the original grant
-		if h := b.find(op.hold); h != nil {
-			return granted(holdRetried, h.cost), false
+		if h := b.find(op.Hold); h != nil {
+			return granted(HoldRetried, h.cost), false
 		}
-		return granted(holdRetried, e.of.cost), false
-	case b.set.permits && !b.set.off:
+		return granted(HoldRetried, e.of.cost), false
+	case b.set.permits && !b.set.Off:
 		return fail(api.PermitRequired), false
-	case b.set.pool > 0 && !b.set.off:
+	case b.set.Pool > 0 && !b.set.Off:
 		return fail(api.InvalidRequest), false
-	case op.need > b.set.minBurst && !b.set.off:
+	case op.Need > b.set.minBurst && !b.set.Off:
 		return fail(api.CostExceedsBurst), false
 	}
 	available, others := int64(maxNumber), int64(0)
 	for i := range b.levels {
-		if b.set.limits[i].algorithm != wire.Concurrency {
+		if b.set.Limits[i].Algorithm != wire.Concurrency {
 			available = min(available, b.left(i))
 		}
 	}
@@ -203,30 +203,30 @@ func decideLease(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 			others++
 		}
 	}
-	ttl := op.ttl
-	if b.set.leaseTTL > 0 {
-		ttl = min(ttl, b.set.leaseTTL)
+	ttl := op.TTL
+	if b.set.LeaseTTL > 0 {
+		ttl = min(ttl, b.set.LeaseTTL)
 	}
 	h := hold{
-		id: op.hold, kind: Lease, cost: op.cost, expires: b.at.now + uint64(ttl)*1e6, set: op.set, made: b.at.now, key: op.key,
+		id: op.Hold, kind: wire.Lease, cost: op.Cost, expires: b.at.now + uint64(ttl)*1e6, set: op.Set, made: b.at.now, key: op.Key,
 	}
 	switch {
-	case b.set.off:
+	case b.set.Off:
 		h.uncharged = true
-		out = granted(allowed, op.cost)
-	case op.need > available && !b.set.shadow:
-		_, binding := b.longestWait(flat(op.need))
-		return outcome{verdict: denied, answer: b.describe(binding, op.need)}, false
-	case op.need > available:
+		out = granted(Allowed, op.Cost)
+	case op.Need > available && !b.set.shadow:
+		_, binding := b.longestWait(flat(op.Need))
+		return outcome{verdict: Denied, answer: b.describe(binding, op.Need)}, false
+	case op.Need > available:
 		h.uncharged = true
-		_, binding := b.longestWait(flat(op.need))
-		out = outcome{verdict: allowed, answer: b.describe(binding, op.need)}
-		out.answer.Allowed, out.answer.Shadowed, out.answer.Granted = true, true, op.cost
+		_, binding := b.longestWait(flat(op.Need))
+		out = outcome{verdict: Allowed, answer: b.describe(binding, op.Need)}
+		out.answer.Allowed, out.answer.Shadowed, out.answer.Granted = true, true, op.Cost
 	default: // grant a fair share of the available tokens, but at least op.need
-		h.cost = max(op.need, min(op.cost, available/(others+2)))
+		h.cost = max(op.Need, min(op.Cost, available/(others+2)))
 		b.charge(flat(h.cost), 0)
 		b.holds = append(slices.Clone(b.holds), h)
-		out = granted(allowed, h.cost)
+		out = granted(Allowed, h.cost)
 		out.due = h.expires
 		return out, true
 	}
@@ -236,20 +236,20 @@ func decideLease(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 }
 
 // settleLease ends a lease. "It is settled by a commit of what was spent; the rest is given back."
-func settleLease(op *logOp, b *bucket) (out outcome, changed bool) {
-	h := b.drop(op.hold)
+func settleLease(op *Op, b *bucket) (out outcome, changed bool) {
+	h := b.drop(op.Hold)
 	a := &Answer{}
-	out = outcome{verdict: settled, answer: a, lease: &h}
+	out = outcome{verdict: Settled, answer: a, lease: h.set}
 	if h.uncharged {
 		return out, false
 	}
-	back, more := max(0, h.cost-op.cost), max(0, op.cost-h.cost)
+	back, more := max(0, h.cost-op.Cost), max(0, op.Cost-h.cost)
 	more = min(more, b.credit())
 	if more > 0 {
 		b.charge(flat(more), 0)
 	}
 	for i, v := range b.levels { // leased tokens count in the current window, so they return to it
-		switch n := &b.set.limits[i]; n.algorithm {
+		switch n := &b.set.Limits[i]; n.Algorithm {
 		case wire.TokenBucket:
 			n.give(v.units, back)
 		case wire.FixedWindow, wire.SlidingWindow:
@@ -263,27 +263,27 @@ func settleLease(op *logOp, b *bucket) (out outcome, changed bool) {
 }
 
 // decideSync charges tokens that were already spent from memory, into debt if necessary.
-func decideSync(op *logOp, b *bucket) (out outcome, changed bool) {
+func decideSync(op *Op, b *bucket) (out outcome, changed bool) {
 	switch {
-	case b.set.permits && !b.set.off:
+	case b.set.permits && !b.set.Off:
 		return fail(api.PermitRequired), false
-	case b.set.pool > 0 && !b.set.off:
+	case b.set.Pool > 0 && !b.set.Off:
 		return fail(api.InvalidRequest), false
 	}
-	changed = op.cost > 0 && !b.set.off
+	changed = op.Cost > 0 && !b.set.Off
 	if changed {
 		for i, v := range b.levels {
-			l := &b.set.limits[i]
-			if l.algorithm != wire.TokenBucket {
+			l := &b.set.Limits[i]
+			if l.Algorithm != wire.TokenBucket {
 				own := &v.spent[l.running()]
-				*own = min(*own+op.cost, maxNumber)
+				*own = min(*own+op.Cost, maxNumber)
 				continue
 			}
-			l.charge(v.units, op.cost)
-			if deep := l.burst - maxNumber - l.tokens(v.units); deep > 0 {
+			l.charge(v.units, op.Cost)
+			if deep := l.Burst - maxNumber - l.tokens(v.units); deep > 0 {
 				v.units.Add(v.units, new(big.Int).Mul(big.NewInt(deep), l.bigPer))
 			}
 		}
 	}
-	return outcome{verdict: synced, answer: b.describe(b.scarcest(), 1)}, changed
+	return outcome{verdict: Synced, answer: b.describe(b.scarcest(), 1)}, changed
 }

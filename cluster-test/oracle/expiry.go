@@ -1,10 +1,12 @@
-package check
+package oracle
 
 import (
 	"bytes"
 	"cmp"
 	"slices"
 	"sort"
+
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file models how a shard settles expired holds.
@@ -12,17 +14,12 @@ import (
 // dueHold is the time when a hold may expire.
 type dueHold struct {
 	expires uint64
-	name    bucketName
+	name    BucketName
 }
 
-func (o *oracle) schedule(h dueHold) {
-	o.due = insertSorted(o.due, h, func(h dueHold) uint64 { return h.expires })
-}
-
-// insertSorted adds v to a list that is sorted by key.
-func insertSorted[T any, K cmp.Ordered](list []T, v T, key func(T) K) []T {
-	i := sort.Search(len(list), func(i int) bool { return key(list[i]) > key(v) })
-	return slices.Insert(list, i, v)
+func (m *model) schedule(h dueHold) {
+	i := sort.Search(len(m.due), func(i int) bool { return m.due[i].expires > h.expires })
+	m.due = slices.Insert(m.due, i, h)
 }
 
 // overdueHold is an expired hold in at least one possible state of its bucket.
@@ -33,20 +30,20 @@ type overdueHold struct {
 }
 
 // overdue returns the expired holds, the oldest first, and removes them from the queue.
-func (o *oracle) overdue() (all []overdueHold) {
-	met := map[bucketName]bool{}
-	for len(o.due) > 0 && o.due[0].expires <= o.now {
-		name := o.due[0].name
-		o.due = o.due[1:]
+func (m *model) overdue() (all []overdueHold) {
+	met := map[BucketName]bool{}
+	for len(m.due) > 0 && m.due[0].expires <= m.now {
+		name := m.due[0].name
+		m.due = m.due[1:]
 		if met[name] {
 			continue
 		}
 		met[name] = true
-		states := o.stored(name)
+		states := m.stored(name)
 		seen := map[overdueHold]int{}
 		for _, b := range states {
 			for k := 0; b != nil && k < len(b.holds); k++ {
-				if h := &b.holds[k]; !h.aliveAt(o.now) {
+				if h := &b.holds[k]; !h.aliveAt(m.now) {
 					seen[overdueHold{dueHold{h.expires, name}, h.id, false}]++
 				}
 			}
@@ -63,15 +60,15 @@ func (o *oracle) overdue() (all []overdueHold) {
 }
 
 // expire settles expired holds, the oldest first. The store settles at most limit of them.
-func (o *oracle) expire(limit int) {
+func (m *model) expire(limit int) {
 	before, maybe := 0, 0 // how many earlier holds certainly exist, and how many might
-	for _, h := range o.overdue() {
+	for _, h := range m.overdue() {
 		surely := before+maybe < limit
 		if before < limit {
-			o.lapse(h.name, h.id, surely)
+			m.lapse(h.name, h.id, surely)
 		}
 		if !surely {
-			o.schedule(h.dueHold)
+			m.schedule(h.dueHold)
 		}
 		if h.sure {
 			before++
@@ -83,28 +80,28 @@ func (o *oracle) expire(limit int) {
 
 // lapse ends an expired hold in each possible state of its bucket. If the store may not have settled it, the old
 // states remain possible.
-func (o *oracle) lapse(name bucketName, id [16]byte, sure bool) {
+func (m *model) lapse(name BucketName, id [16]byte, sure bool) {
 	var after []*bucket
 	var ends []*ending
 	var back int64
-	for _, stored := range o.stored(name) {
+	for _, stored := range m.stored(name) {
 		h := stored.find(id)
-		if h != nil && h.aliveAt(o.now) { // renewed, unlike in another state
+		if h != nil && h.aliveAt(m.now) { // renewed, unlike in another state
 			h = nil
 		}
 		if h == nil || !sure {
 			after = addState(after, stored)
-			ends = append(ends, o.ends.recall(id, o.now)...)
+			ends = append(ends, m.ends.recall(id, m.now)...)
 		}
 		if h == nil {
 			continue
 		}
-		b := possible(stored, h.set, o.instant())[0]
+		b := possible(stored, h.set, m.instant())[0]
 		b.adopt(h.set)
-		for _, b := range o.join(b) {
+		for _, b := range m.join(b) {
 			e, changed := b.lapse(name, id)
 			if !changed {
-				b = stored.withHolds(b.holds, o.instant())
+				b = stored.withHolds(b.holds, m.instant())
 			}
 			after = addState(after, b)
 			if e != nil {
@@ -112,33 +109,33 @@ func (o *oracle) lapse(name bucketName, id [16]byte, sure bool) {
 			}
 		}
 	}
-	o.set(name, after[:min(len(after), maxPossible)])
+	m.set(name, after[:min(len(after), maxPossible)])
 	if slices.ContainsFunc(ends, func(e *ending) bool { return e != nil }) {
-		o.ends.add(id, ends)
+		m.ends.add(id, ends)
 	}
 	if back > 0 {
-		o.back = append(o.back, returned{name, back})
+		m.back = append(m.back, Returned{name, back})
 	}
 }
 
 // lapse ends an expired hold. "Then a reservation counts as committed as it was made, or as cancelled, whichever it
 // chose, and a permit as released." Leases are forgotten.
-func (b *bucket) lapse(name bucketName, id [16]byte) (e *ending, changed bool) {
+func (b *bucket) lapse(name BucketName, id [16]byte) (e *ending, changed bool) {
 	switch h := b.find(id); {
-	case h.kind == Lease:
+	case h.kind == wire.Lease:
 		b.drop(id)
 		return nil, false
-	case h.kind == Acquire:
-		return b.settle(name, id, Release, price{})
+	case h.kind == wire.Acquire:
+		return b.settle(name, id, wire.Release, Price{})
 	case h.cancels:
-		return b.settle(name, id, Cancel, price{})
+		return b.settle(name, id, wire.Cancel, Price{})
 	default:
-		return b.settle(name, id, Commit, h.price())
+		return b.settle(name, id, wire.Settle, h.price())
 	}
 }
 
-// returned records the tokens that an expired reservation returned.
-type returned struct {
-	name   bucketName
-	tokens int64
+// Returned records the tokens that a hold returned to its bucket.
+type Returned struct {
+	Bucket BucketName
+	Tokens int64
 }

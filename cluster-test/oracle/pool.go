@@ -1,4 +1,4 @@
-package check
+package oracle
 
 import (
 	"slices"
@@ -6,37 +6,40 @@ import (
 )
 
 // This file models pools. The rules are in fsm/pool.go. "An operation works on one bucket with all limits":
-// oracle.join adds the levels of the pool to the bucket of a key, and oracle.set separates them.
+// model.join adds the levels of the pool to the bucket of a key, and model.set separates them.
 
 const poolKey = "\x00pool"
 
 // keyLimits returns how many limits are for single keys.
-func (s *limitSet) keyLimits() int { return len(s.limits) - s.pool }
+func (s *Set) keyLimits() int { return len(s.Limits) - s.Pool }
 
 // bucket returns the name of a key's bucket. "With and without a pool, a policy has different buckets."
-func (s *limitSet) bucket(key string) bucketName {
-	if s.pool > 0 {
-		return bucketName{s.policy + " with a pool", key}
+func (s *Set) bucket(key string) BucketName {
+	if s.Pool > 0 {
+		return BucketName{s.Policy + " with a pool", key}
 	}
-	return bucketName{s.policy, key}
+	return BucketName{s.Policy, key}
 }
 
+// Pool returns the name of the bucket that all keys of the same policy share.
+func (n BucketName) Pool() BucketName { return BucketName{n.Policy, poolKey} }
+
 // slot returns the slot of a key. "All keys are in the shard of the policy's name."
-func (s *limitSet) slot(key string) int {
-	if s.pool > 0 {
-		return slotOf(strings.TrimSuffix(s.policy, anonymousSuffix))
+func (s *Set) slot(key string) int {
+	if s.Pool > 0 {
+		return slotOf(strings.TrimSuffix(s.Policy, anonymousSuffix))
 	}
 	return slotOf(key)
 }
 
 // join returns b with each possible state of its pool.
-func (o *oracle) join(b *bucket) (all []*bucket) {
-	if b.set.pool == 0 {
+func (m *model) join(b *bucket) (all []*bucket) {
+	if b.set.Pool == 0 {
 		return []*bucket{b}
 	}
-	for _, pool := range o.stored(b.set.bucket(poolKey)) {
+	for _, pool := range m.stored(b.set.bucket(poolKey)) {
 		all = append(all, b.withPool(pool))
-		if pool != nil && pool.set.revision > b.set.revision {
+		if pool != nil && pool.set.Revision > b.set.Revision {
 			pool = pool.clone()
 			pool.advance(b.at)
 			if pool.fullIn(pool.set.keyLimits(), len(pool.levels)) { // the store may have dropped it, see possible
@@ -73,7 +76,7 @@ func (b *bucket) only(from, to int) *bucket {
 	b.pool = nil
 	for i := range b.levels {
 		if i < from || i >= to {
-			b.levels[i] = b.set.limits[i].fresh(b.at)
+			b.levels[i] = b.set.Limits[i].fresh(b.at)
 		}
 	}
 	return b
@@ -85,14 +88,14 @@ func (b *bucket) keyPart() *bucket { return b.only(0, b.set.keyLimits()) }
 func (b *bucket) poolPart() *bucket {
 	pool := b.only(b.set.keyLimits(), len(b.levels))
 	pool.holds = nil
-	if b.pool.set.revision > b.set.revision { // "The newest limits of the pool stay with its bucket"
+	if b.pool.set.Revision > b.set.Revision { // "The newest limits of the pool stay with its bucket"
 		pool.convert(b.pool.set)
 	}
 	return pool
 }
 
 // split separates the pools of joined states, and stores them.
-func (o *oracle) split(states []*bucket) []*bucket {
+func (m *model) split(states []*bucket) []*bucket {
 	i := slices.IndexFunc(states, func(b *bucket) bool { return b != nil && b.pool != nil })
 	if i < 0 {
 		return states
@@ -102,7 +105,7 @@ func (o *oracle) split(states []*bucket) []*bucket {
 	for _, b := range states {
 		if b == nil || b.pool == nil { // the operation changed nothing
 			keys = addState(keys, b)
-			for _, pool := range o.stored(name) {
+			for _, pool := range m.stored(name) {
 				pools = addState(pools, pool)
 			}
 			continue
@@ -110,6 +113,6 @@ func (o *oracle) split(states []*bucket) []*bucket {
 		keys = addState(keys, b.keyPart())
 		pools = addState(pools, b.poolPart())
 	}
-	o.set(name, pools[:min(len(pools), maxPossible)])
+	m.set(name, pools[:min(len(pools), maxPossible)])
 	return keys
 }

@@ -1,4 +1,4 @@
-package check
+package oracle
 
 import (
 	"bytes"
@@ -15,13 +15,13 @@ import (
 // be returned. A permit takes one slot in each concurrency limit, and so does a reservation.
 type hold struct {
 	id        [16]byte
-	kind      OpKind // of the operation that made it
-	cost      int64  // what was charged to each limit that has tokens; for a lease, the tokens granted
-	costs     string // per limit; see [price]
-	expires   uint64 // "A hold lives while the stamp is below its expiry."
-	uncharged bool   // "it charges nothing and takes no slot, and its settlement comes to nothing"
-	cancels   bool   // the reservation is canceled on expiry
-	set       *limitSet
+	kind      wire.Kind // of the operation that made it
+	cost      int64     // what was charged to each limit that has tokens; for a lease, the tokens granted
+	costs     string    // per limit; see [Price]
+	expires   uint64    // "A hold lives while the stamp is below its expiry."
+	uncharged bool      // "it charges nothing and takes no slot, and its settlement comes to nothing"
+	cancels   bool      // the reservation is canceled on expiry
+	set       *Set
 	made      uint64
 	key       string // the key of the operation
 }
@@ -30,16 +30,16 @@ type hold struct {
 func (h *hold) aliveAt(now uint64) bool { return h.expires > now }
 
 // madeBy reports whether the operation may have made the hold.
-func (h *hold) madeBy(op *logOp) bool {
-	return h.kind == op.kind && (h.price() == op.price() || h.kind == Lease) && h.key == op.key && h.set.policy == op.set.policy
+func (h *hold) madeBy(op *Op) bool {
+	return h.kind == op.Kind && (h.price() == op.Price() || h.kind == wire.Lease) && h.key == op.Key && h.set.Policy == op.Set.Policy
 }
 
 // ending records how a reservation or a permit ended. Leases leave no record.
 type ending struct {
 	of   hold
-	name bucketName
-	by   OpKind // commit, cancel or release
-	cost price  // what a commit asked for
+	name BucketName
+	by   wire.Kind // commit, cancel or release
+	cost Price     // what a commit asked for
 	at   uint64
 
 	committed, given, charged int64
@@ -123,7 +123,7 @@ func (b *bucket) withHolds(holds []hold, at instant) *bucket {
 
 func chargedLeases(holds []hold) (n int) {
 	for i := range holds {
-		if holds[i].kind == Lease && !holds[i].uncharged {
+		if holds[i].kind == wire.Lease && !holds[i].uncharged {
 			n++
 		}
 	}
@@ -134,7 +134,7 @@ func chargedLeases(holds []hold) (n int) {
 // count."
 func (b *bucket) permits() (expiries []uint64) {
 	for i := range b.holds {
-		if h := &b.holds[i]; (h.kind == Acquire || h.kind == Reserve && h.set.permits) && !h.uncharged && h.aliveAt(b.at.now) {
+		if h := &b.holds[i]; (h.kind == wire.Acquire || h.kind == wire.Reserve && h.set.permits) && !h.uncharged && h.aliveAt(b.at.now) {
 			expiries = append(expiries, h.expires)
 		}
 	}
@@ -144,12 +144,12 @@ func (b *bucket) permits() (expiries []uint64) {
 
 // untilSlot is "the time until enough permits have expired if none is renewed or
 // released".
-func (b *bucket) untilSlot(l *limit) uint64 {
+func (b *bucket) untilSlot(l *Limit) uint64 {
 	p := b.permits()
-	if int64(len(p)) < l.burst {
+	if int64(len(p)) < l.Burst {
 		return 0
 	}
-	return p[int64(len(p))-l.burst] - b.at.now
+	return p[int64(len(p))-l.Burst] - b.at.now
 }
 
 // untilSlots returns the time until all permits have expired.
@@ -161,9 +161,9 @@ func (b *bucket) untilSlots() uint64 {
 }
 
 // admits reports whether each limit has enough slots or tokens.
-func (b *bucket) admits(cost price) bool {
-	for i := range b.set.limits {
-		if want := cost.of(&b.set.limits[i]); want > 0 && b.left(i) < want {
+func (b *bucket) admits(cost Price) bool {
+	for i := range b.set.Limits {
+		if want := cost.Of(&b.set.Limits[i]); want > 0 && b.left(i) < want {
 			return false
 		}
 	}
@@ -172,9 +172,9 @@ func (b *bucket) admits(cost price) bool {
 
 // isRetry reports whether an operation is a repetition, or uses the id of another hold. "The operation that made
 // it, sent again under the same id, makes no second one", even if the hold has ended.
-func isRetry(op *logOp, b *bucket, e *ending) (known bool, code api.Code) {
+func isRetry(op *Op, b *bucket, e *ending) (known bool, code api.Code) {
 	var made bool
-	switch h := b.find(op.hold); {
+	switch h := b.find(op.Hold); {
 	case h != nil:
 		made = h.madeBy(op)
 	case e != nil:
@@ -189,45 +189,45 @@ func isRetry(op *logOp, b *bucket, e *ending) (known bool, code api.Code) {
 }
 
 // decideHold applies a reserve or an acquire to a bucket.
-func decideHold(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
-	held := func(v verdict) outcome {
+func decideHold(op *Op, b *bucket, e *ending) (out outcome, changed bool) {
+	held := func(v Verdict) outcome {
 		a := b.describe(b.scarcest(), 0)
-		a.Allowed, a.Hold = true, op.hold[:]
+		a.Allowed, a.Hold = true, op.Hold[:]
 		return outcome{verdict: v, answer: a}
 	}
-	enforced := !b.set.off && !b.set.shadow
+	enforced := !b.set.Off && !b.set.shadow
 	known, code := isRetry(op, b, e)
 	switch {
 	case code != "":
 		return fail(code), false
 	case known: // "answered as a duplicate, with the bucket as it is now"
-		return held(holdRetried), false
-	case op.kind == Reserve && !op.slots && b.set.permits && !b.set.off:
+		return held(HoldRetried), false
+	case op.Kind == wire.Reserve && !op.slots && b.set.permits && !b.set.Off:
 		return fail(api.PermitRequired), false
-	case op.kind == Acquire && !b.set.permits: // "Under a policy without a concurrency limit"
+	case op.Kind == wire.Acquire && !b.set.permits: // "Under a policy without a concurrency limit"
 		return fail(api.InvalidRequest), false
-	case enforced && op.price().exceedsBurst(b.set):
+	case enforced && op.Price().exceedsBurst(b.set):
 		return fail(api.CostExceedsBurst), false
-	case enforced && !b.admits(op.price()):
-		return outcome{verdict: denied, answer: b.deny(op.price(), 0)}, false
+	case enforced && !b.admits(op.Price()):
+		return outcome{verdict: Denied, answer: b.deny(op.Price(), 0)}, false
 	}
 	h := hold{
-		id: op.hold, kind: op.kind, cost: op.cost, costs: op.costs, expires: b.at.now + uint64(op.ttl)*1e6,
-		uncharged: b.set.off || !b.admits(op.price()), cancels: op.rule == 1, set: b.set, made: b.at.now, key: op.key,
+		id: op.Hold, kind: op.Kind, cost: op.Cost, costs: op.costs, expires: b.at.now + uint64(op.TTL)*1e6,
+		uncharged: b.set.Off || !b.admits(op.Price()), cancels: op.CancelOnExpiry, set: b.set, made: b.at.now, key: op.Key,
 	}
 	if h.uncharged {
-		out = held(allowed)
+		out = held(Allowed)
 		if b.set.shadow {
-			if !op.price().exceedsBurst(b.set) {
-				out.answer = b.deny(op.price(), 0)
+			if !op.Price().exceedsBurst(b.set) {
+				out.answer = b.deny(op.Price(), 0)
 			}
-			out.answer.Allowed, out.answer.Shadowed, out.answer.Hold = true, true, op.hold[:]
+			out.answer.Allowed, out.answer.Shadowed, out.answer.Hold = true, true, op.Hold[:]
 		}
 		b.holds = append(slices.Clone(b.holds), h)
 	} else {
-		b.charge(op.price(), 0) // "It is charged now, to all limits or none."
+		b.charge(op.Price(), 0) // "It is charged now, to all limits or none."
 		b.holds = append(slices.Clone(b.holds), h)
-		out = held(allowed)
+		out = held(Allowed)
 	}
 	out.due = h.expires
 	return out, !h.uncharged
@@ -235,18 +235,18 @@ func decideHold(op *logOp, b *bucket, e *ending) (out outcome, changed bool) {
 
 // settle ends a reservation or a permit. It returns the ending, and whether the store writes the bucket. With
 // warn_at, it does so even if no level changed, which matters after an edit or a clock correction.
-func (b *bucket) settle(name bucketName, id [16]byte, by OpKind, cost price) (e *ending, changed bool) {
+func (b *bucket) settle(name BucketName, id [16]byte, by wire.Kind, cost Price) (e *ending, changed bool) {
 	h := b.drop(id)
 	e = &ending{of: h, name: name, by: by, cost: cost, at: b.at.now}
 	switch {
-	case h.kind == Acquire, h.uncharged:
+	case h.kind == wire.Acquire, h.uncharged:
 		return e, false
-	case h.costs != "" || cost.costs != "":
+	case h.costs != "" || cost.Costs != "":
 		return e, b.settlePerLimit(e) || h.set.warns
-	case cost.cost < h.cost:
-		e.given = b.undo(&h, h.cost-cost.cost)
-	case cost.cost > h.cost:
-		e.charged = min(cost.cost-h.cost, b.credit())
+	case cost.Cost < h.cost:
+		e.given = b.undo(&h, h.cost-cost.Cost)
+	case cost.Cost > h.cost:
+		e.charged = min(cost.Cost-h.cost, b.credit())
 		if e.charged > 0 {
 			b.charge(flat(e.charged), 0)
 		}
@@ -262,15 +262,15 @@ func (b *bucket) settle(name bucketName, id [16]byte, by OpKind, cost price) (e 
 func (b *bucket) settlePerLimit(e *ending) (changed bool) {
 	highest := int64(-1)
 	for i, v := range b.levels {
-		l := &b.set.limits[i]
-		estimate, _ := e.of.price().lookup(l.name)
-		final, named := e.cost.lookup(l.name)
-		if !named && e.cost.costs != "" {
+		l := &b.set.Limits[i]
+		estimate, _ := e.of.price().lookup(l.Name)
+		final, named := e.cost.lookup(l.Name)
+		if !named && e.cost.Costs != "" {
 			final = estimate
 		}
 		var given, charged int64
 		switch {
-		case l.algorithm == wire.Concurrency: // has no tokens, yet the response can describe it
+		case l.Algorithm == wire.Concurrency: // has no tokens, yet the response can describe it
 			charged = max(0, final-estimate)
 		case final < estimate:
 			given = b.undoLimit(&e.of, i, estimate-final)
@@ -289,8 +289,8 @@ func (b *bucket) settlePerLimit(e *ending) (changed bool) {
 // credit returns how much can be charged to all limits before one of them owes a whole burst.
 func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
-	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.algorithm != wire.Concurrency {
+	for i := range b.set.Limits {
+		if l := &b.set.Limits[i]; l.Algorithm != wire.Concurrency {
 			least = min(least, b.creditOf(i))
 		}
 	}
@@ -299,8 +299,8 @@ func (b *bucket) credit() int64 {
 
 // creditOf returns how much can be charged to limit i.
 func (b *bucket) creditOf(i int) int64 {
-	l := &b.set.limits[i]
-	return max(0, b.left(i)-max(-l.burst, l.burst-maxNumber))
+	l := &b.set.Limits[i]
+	return max(0, b.left(i)-max(-l.Burst, l.Burst-maxNumber))
 }
 
 // undo returns tokens of a hold to the bucket, and reports the most that any limit accepted. A token bucket
@@ -315,19 +315,19 @@ func (b *bucket) undo(h *hold, tokens int64) (most int64) {
 
 // undoLimit returns tokens of a hold to limit i, and reports how many it accepted.
 func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
-	l, v := &b.set.limits[i], b.levels[i]
-	j := slices.IndexFunc(h.set.limits, func(had limit) bool { return had.name == l.name })
+	l, v := &b.set.Limits[i], b.levels[i]
+	j := slices.IndexFunc(h.set.Limits, func(had Limit) bool { return had.Name == l.Name })
 	if j < 0 {
 		return 0
 	}
-	had := &h.set.limits[j]
-	switch same := l.per == had.per && slices.Equal(l.zone, had.zone); {
-	case l.algorithm != had.algorithm:
-	case l.algorithm == wire.TokenBucket:
+	had := &h.set.Limits[j]
+	switch same := l.Per == had.Per && slices.Equal(l.zone, had.zone); {
+	case l.Algorithm != had.Algorithm:
+	case l.Algorithm == wire.TokenBucket:
 		given = l.giveBack(v, b.at, tokens)
-	case l.algorithm == wire.FixedWindow && same && l.windowOf(b.at.to(h.made).wall) == l.last(v, b.at.wall):
+	case l.Algorithm == wire.FixedWindow && same && l.windowOf(b.at.to(h.made).wall) == l.last(v, b.at.wall):
 		given = l.giveBack(v, b.at, tokens)
-	case l.algorithm == wire.SlidingWindow && same:
+	case l.Algorithm == wire.SlidingWindow && same:
 		if ago := v.start - l.number(h.made); ago == 0 || ago == 1 {
 			given = min(tokens, v.spent[1-ago])
 			v.spent[1-ago] -= given
@@ -337,22 +337,22 @@ func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
 }
 
 // act tries an operation on a hold with each possible state of its bucket.
-func (o *oracle) act(op *logOp) []candidate {
-	switch slot := slotInID(op.hold); {
-	case slot >= slotCount, op.cost > api.MaxCost, op.cost != 0 && op.costs != "",
-		op.renews() && (op.ttl < 1 || op.ttl > api.MaxTTL):
+func (m *model) act(op *Op) []candidate {
+	switch slot := slotInID(op.Hold); {
+	case slot >= slotCount, op.Cost > api.MaxCost, op.Cost != 0 && op.costs != "",
+		op.renews() && (op.TTL < 1 || op.TTL > api.MaxTTL):
 		return []candidate{{outcomes: []outcome{fail(api.InvalidRequest)}}}
-	case !o.owned[slot]:
+	case !m.owned[slot]:
 		return []candidate{{outcomes: []outcome{fail(api.NotLeader)}}}
 	}
-	homes := o.bucketsWithHold(op.hold)
+	homes := m.bucketsWithHold(op.Hold)
 	if len(homes) == 0 {
-		return o.actOn(op, bucketName{}, nil, o.instant())
+		return m.actOn(op, BucketName{}, nil, m.instant())
 	}
 	var candidates []candidate
 	for _, name := range homes {
-		for _, stored := range o.stored(name) {
-			candidates = append(candidates, o.actOn(op, name, stored, o.instant())...)
+		for _, stored := range m.stored(name) {
+			candidates = append(candidates, m.actOn(op, name, stored, m.instant())...)
 		}
 	}
 	return candidates[:min(len(candidates), maxPossible)]
@@ -360,9 +360,9 @@ func (o *oracle) act(op *logOp) []candidate {
 
 // bucketsWithHold returns the buckets that may have a hold. There can be several if a request without an answer may have used an
 // overflow bucket.
-func (o *oracle) bucketsWithHold(id [16]byte) (names []bucketName) {
-	for _, name := range o.where[id] {
-		if slices.ContainsFunc(o.stored(name), func(b *bucket) bool { return b.find(id) != nil }) {
+func (m *model) bucketsWithHold(id [16]byte) (names []BucketName) {
+	for _, name := range m.where[id] {
+		if slices.ContainsFunc(m.stored(name), func(b *bucket) bool { return b.find(id) != nil }) {
 			names = append(names, name)
 		}
 	}
@@ -370,57 +370,57 @@ func (o *oracle) bucketsWithHold(id [16]byte) (names []bucketName) {
 }
 
 // actOn returns the possible outcomes of an operation on a hold for one state of its bucket.
-func (o *oracle) actOn(op *logOp, name bucketName, stored *bucket, at instant) (candidates []candidate) {
-	h := stored.find(op.hold)
+func (m *model) actOn(op *Op, name BucketName, stored *bucket, at instant) (candidates []candidate) {
+	h := stored.find(op.Hold)
 	if h == nil { // possibly a retry of the operation that ended it
-		for _, e := range o.ends.recall(op.hold, o.now) {
+		for _, e := range m.ends.recall(op.Hold, m.now) {
 			candidates = append(candidates, candidate{outcomes: []outcome{repeat(op, e)}})
 		}
 		return candidates
 	}
 	b := possible(stored, h.set, at)[0] // "A bucket with holds is not swept"
 	b.adopt(h.set)
-	for _, b := range o.join(b) {
-		candidates = append(candidates, o.actOnHold(op, name, stored, b))
+	for _, b := range m.join(b) {
+		candidates = append(candidates, m.actOnHold(op, name, stored, b))
 	}
 	return candidates
 }
 
 // actOnHold returns the outcome of an operation on a hold of b, which is a working copy of stored.
-func (o *oracle) actOnHold(op *logOp, name bucketName, stored, b *bucket) candidate {
-	h, at := b.find(op.hold), b.at
+func (m *model) actOnHold(op *Op, name BucketName, stored, b *bucket) candidate {
+	h, at := b.find(op.Hold), b.at
 	var out outcome
 	changed := false
-	switch ofPermit := op.kind == Renew || op.kind == Release; {
+	switch ofPermit := op.Kind == wire.Renew || op.Kind == wire.Release; {
 	case !h.aliveAt(at.now): // "one that is operated on is settled before"
 		var e *ending
-		e, changed = b.lapse(name, op.hold)
+		e, changed = b.lapse(name, op.Hold)
 		out = repeat(op, e)
 		out.ended = e
 		if e != nil {
 			out.back = e.given
 		}
-	case (h.kind == Acquire) != ofPermit, h.kind == Lease && (op.kind == Extend || op.costs != ""):
+	case (h.kind == wire.Acquire) != ofPermit, h.kind == wire.Lease && (op.Kind == wire.Extend || op.costs != ""):
 		out = fail(api.NotFound)
 	case op.renews():
 		b.holds = slices.Clone(b.holds)
-		out = outcome{verdict: renewed, answer: &Answer{}, due: at.now + uint64(op.ttl)*1e6}
-		b.find(op.hold).expires = out.due
-	case h.kind == Lease:
+		out = outcome{verdict: Renewed, answer: &Answer{}, due: at.now + uint64(op.TTL)*1e6}
+		b.find(op.Hold).expires = out.due
+	case h.kind == wire.Lease:
 		out, changed = settleLease(op, b)
-	case h.costs != "" && op.cost != 0, // "If the reservation has costs, commit it with costs."
-		op.price().misnames(h.set, h.price()):
+	case h.costs != "" && op.Cost != 0, // "If the reservation has costs, commit it with costs."
+		op.Price().misnames(h.set, h.price()):
 		out = fail(api.InvalidRequest)
 	default:
 		var e *ending
-		e, changed = b.settle(name, op.hold, op.kind, op.price())
-		out = outcome{verdict: settled, answer: e.answer(), ended: e, back: e.given}
+		e, changed = b.settle(name, op.Hold, op.Kind, op.Price())
+		out = outcome{verdict: Settled, answer: e.answer(), ended: e, back: e.given}
 	}
 	after := b
 	if !changed {
 		after = stored.withHolds(b.holds, at)
 	}
-	return candidate{outcomes: []outcome{out}, buckets: map[bucketName]*bucket{name: after}}
+	return candidate{outcomes: []outcome{out}, buckets: map[BucketName]*bucket{name: after}}
 }
 
 // answer returns the answer to the operation that ended the hold.
@@ -430,30 +430,30 @@ func (e *ending) answer() *Answer {
 
 // repeat returns the outcome of an operation on a hold that has ended. Repeating the operation that ended it
 // gets the same answer; any other fails with already-settled. Expiry counts as a commit, cancel or release.
-func repeat(op *logOp, e *ending) outcome {
+func repeat(op *Op, e *ending) outcome {
 	switch {
-	case e == nil || (e.of.kind == Acquire) != (op.kind == Renew || op.kind == Release):
+	case e == nil || (e.of.kind == wire.Acquire) != (op.Kind == wire.Renew || op.Kind == wire.Release):
 		return fail(api.NotFound)
-	case e.by != op.kind || e.cost != op.price():
+	case e.by != op.Kind || e.cost != op.Price():
 		return fail(api.AlreadySettled)
 	}
-	return outcome{verdict: holdRetried, answer: e.answer()}
+	return outcome{verdict: HoldRetried, answer: e.answer()}
 }
 
 // idUsedElsewhere reports whether another operation has made a hold with this id, but not in the bucket in, and whether that
 // is certain.
-func (o *oracle) idUsedElsewhere(op *logOp, in bucketName) (may, sure bool) {
-	if made, _ := o.holdInOtherBucket(op, in); made != nil {
+func (m *model) idUsedElsewhere(op *Op, in BucketName) (may, sure bool) {
+	if made, _ := m.holdInOtherBucket(op, in); made != nil {
 		return false, false
 	}
-	for _, name := range o.bucketsWithHold(op.hold) {
+	for _, name := range m.bucketsWithHold(op.Hold) {
 		if name == in {
 			continue
 		}
 		all := true
-		for _, b := range o.stored(name) {
-			h := b.find(op.hold)
-			has := h != nil && (h.kind != Lease || op.kind != Lease || h.aliveAt(o.now))
+		for _, b := range m.stored(name) {
+			h := b.find(op.Hold)
+			has := h != nil && (h.kind != wire.Lease || op.Kind != wire.Lease || h.aliveAt(m.now))
 			may, all = may || has, all && has
 		}
 		sure = sure || all

@@ -1,4 +1,4 @@
-package check
+package oracle
 
 import (
 	"maps"
@@ -7,7 +7,7 @@ import (
 )
 
 // These limits are documented in fsm/dedup.go and fsm/session.go. Times are in nanoseconds. The oracle has
-// no limit for the memory; see [Input.OverQuota].
+// no limit for the memory; see [Shard.TrustQuota].
 const (
 	idWindow      = 5 * 60 * 1_000_000_000
 	sessionWindow = 10 * 60 * 1_000_000_000
@@ -15,7 +15,7 @@ const (
 )
 
 // idMemory remembers the last operation with each request id, for idWindow.
-type idMemory map[callerID]*place
+type idMemory map[callerID]*Place
 
 type callerID struct {
 	caller uint64
@@ -23,19 +23,19 @@ type callerID struct {
 }
 
 // recall returns the place of the first operation with this id, or an error code if op is a different operation.
-func (m idMemory) recall(op *logOp, now uint64) (*place, api.Code) {
-	p := m[callerID{op.caller, op.requestID}]
-	if op.requestID == "" || p == nil || now-p.time >= idWindow {
+func (m idMemory) recall(op *Op, now uint64) (*Place, api.Code) {
+	p := m[callerID{op.caller, op.RequestID}]
+	if op.RequestID == "" || p == nil || now-p.Commit.TimeNS >= idWindow {
 		return nil, ""
 	}
 	// "A new revision of the policy is the same policy."
-	if f := p.op; f.kind != op.kind || f.set.policy != op.set.policy || f.key != op.key || f.price() != op.price() {
+	if f := p.Op; f.Kind != op.Kind || f.Set.Policy != op.Set.Policy || f.Key != op.Key || f.Price() != op.Price() {
 		return nil, api.RequestIDReused
 	}
 	return p, ""
 }
 
-func (m idMemory) add(p *place) { m[callerID{p.op.caller, p.op.requestID}] = p }
+func (m idMemory) add(p *Place) { m[callerID{p.Op.caller, p.Op.RequestID}] = p }
 
 // sessionMemory remembers the answers of sessions; see section 6.3 of Ongaro's dissertation about Raft.
 type sessionMemory map[[16]byte]*sessionState
@@ -43,21 +43,21 @@ type sessionMemory map[[16]byte]*sessionState
 type sessionState struct {
 	last  uint64 // cluster time of the last use
 	acked uint64
-	first map[uint64]*place // by number: the first operation of the answered group
+	first map[uint64]*Place // by number: the first operation of the answered group
 }
 
 // begin returns the place of the first answer, or an error code. If it returns neither, the group is new, and must
 // be remembered in s.
-func (m sessionMemory) begin(g *logGroup, now uint64) (s *sessionState, first *place, code api.Code) {
+func (m sessionMemory) begin(g *logGroup, now uint64) (s *sessionState, first *Place, code api.Code) {
 	s = m[g.session]
 	if s == nil || now-s.last >= sessionWindow { // "kept after its last use: 10 minutes of cluster time"
-		s = &sessionState{first: map[uint64]*place{}}
+		s = &sessionState{first: map[uint64]*Place{}}
 		m[g.session] = s
 	}
 	s.last = now
 	// "the state machine forgets those, and refuses to apply them ever again"
 	s.acked = max(s.acked, g.acked)
-	maps.DeleteFunc(s.first, func(seq uint64, _ *place) bool { return seq <= s.acked })
+	maps.DeleteFunc(s.first, func(seq uint64, _ *Place) bool { return seq <= s.acked })
 	switch first, known := s.first[g.seq]; {
 	case g.seq <= s.acked:
 		return nil, nil, api.SessionStale

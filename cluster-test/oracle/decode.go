@@ -1,4 +1,4 @@
-package check
+package oracle
 
 import (
 	"encoding/binary"
@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"slices"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -24,9 +23,6 @@ const (
 
 	entryCatalog = 64 // all changes of the catalog
 )
-
-// kinds lists the kinds of operations by their number in the log.
-var kinds = [...]OpKind{Take, Peek, Refund, Reset, Reserve, Commit, Cancel, Acquire, Renew, Release, Lease, Sync, Extend}
 
 const (
 	maxBatch  = 10_000 // operations of a group
@@ -51,39 +47,31 @@ type logGroup struct {
 	session    [16]byte
 	seq, acked uint64
 	caller     uint64
-	ops        []logOp
+	ops        []Op
 }
 
-type logOp struct {
-	kind      OpKind
-	set       *limitSet
-	cost      int64
-	costs     string // per limit; see [price]
-	maxWait   int64  // milliseconds that a take may wait
-	slots     bool   // the reservation may hold concurrency slots
-	overdraw  bool
-	key       string
-	requestID string
-	caller    uint64   // request ids are scoped by caller
-	hold      [16]byte // id of the hold that it creates or acts on, if any
-	ttl       int64    // lifetime of the hold, in milliseconds
-	need      int64    // of a lease
-	rule      byte     // 1 if a reservation is canceled on expiry
-	instance  uint64   // of a sync
-	source    string   // of the answer; "" if there is none
-}
+// Op is an operation in a log.
+type Op struct {
+	Kind           wire.Kind
+	Set            *Set // has no limits if the operation acts on a hold
+	Key            string
+	Cost           int64
+	RequestID      string
+	Hold           [16]byte // id of the hold that it creates or acts on, if any
+	TTL            int64    // lifetime of the hold, in milliseconds
+	Need           int64    // of a lease
+	CancelOnExpiry bool     // of a reservation
 
-// makesHold reports whether the operation makes a hold, and actsOnHold whether it changes an existing one.
-func (op *logOp) makesHold() bool {
-	return op.kind == Reserve || op.kind == Acquire || op.kind == Lease
-}
-
-func (op *logOp) actsOnHold() bool {
-	return op.kind == Commit || op.kind == Cancel || op.kind == Extend || op.kind == Renew || op.kind == Release
+	costs    string // per limit; see [Price]
+	maxWait  int64  // milliseconds that a take may wait
+	slots    bool   // the reservation may hold concurrency slots
+	overdraw bool
+	caller   uint64 // request ids are scoped by caller
+	source   string // of the reply; "" if it has none
 }
 
 // renews reports whether the operation gives an existing hold a new TTL.
-func (op *logOp) renews() bool { return op.kind == Renew || op.kind == Extend }
+func (op *Op) renews() bool { return op.Kind == wire.Renew || op.Kind == wire.Extend }
 
 type slotRange struct {
 	from, to uint16
@@ -145,7 +133,7 @@ var (
 )
 
 // decode reads an entry. sets caches the limits of earlier entries, by their encoding.
-func decode(data []byte, sets map[string]*limitSet) (*logEntry, error) {
+func decode(data []byte, sets map[string]*Set) (*logEntry, error) {
 	c := cursor{b: data}
 	version, kind := c.fixed(1), byte(c.fixed(1))
 	reserved, sum := c.fixed(2), uint32(c.fixed(4))
@@ -193,12 +181,12 @@ func decode(data []byte, sets map[string]*limitSet) (*logEntry, error) {
 	return e, nil
 }
 
-func decodeTakes(c *cursor, sets map[string]*limitSet) ([]logGroup, error) {
+func decodeTakes(c *cursor, sets map[string]*Set) ([]logGroup, error) {
 	count := c.uvarint()
 	if count > uint64(len(c.b)) {
 		return nil, errTruncated
 	}
-	table := make([]*limitSet, 0, count)
+	table := make([]*Set, 0, count)
 	for range count {
 		raw := c.bytes(c.uvarint())
 		set := sets[string(raw)]
@@ -225,7 +213,7 @@ func decodeTakes(c *cursor, sets map[string]*limitSet) ([]logGroup, error) {
 	return groups, nil
 }
 
-func decodeGroup(c *cursor, table []*limitSet) (g logGroup, err error) {
+func decodeGroup(c *cursor, table []*Set) (g logGroup, err error) {
 	flags := c.fixed(1)
 	g.atomic = flags&1 != 0
 	if flags > 7 {
@@ -245,7 +233,7 @@ func decodeGroup(c *cursor, table []*limitSet) (g logGroup, err error) {
 	if n > uint64(len(c.b)) {
 		return g, errTruncated
 	}
-	sets := make([]*limitSet, n)
+	sets := make([]*Set, n)
 	for i := range sets {
 		at := c.uvarint()
 		if at >= uint64(len(table)) {
@@ -272,29 +260,28 @@ func decodeGroup(c *cursor, table []*limitSet) (g logGroup, err error) {
 	return g, nil
 }
 
-func decodeOp(c *cursor, sets []*limitSet) (op logOp, err error) {
+func decodeOp(c *cursor, sets []*Set) (op Op, err error) {
 	head := c.fixed(1)
-	kind := head & 0x0f
-	if kind >= uint64(len(kinds)) || head&0xa0 != 0 && kinds[kind] != Take {
+	op.Kind = wire.Kind(head & 0x0f)
+	if op.Kind > wire.Extend || head&0xa0 != 0 && op.Kind != wire.Take {
 		return op, fmt.Errorf("its first byte is %#x", head)
 	}
-	op.kind = kinds[kind]
-	if head&0x40 != 0 && op.kind != Peek {
+	if head&0x40 != 0 && op.Kind != wire.Peek {
 		op.costs, head = c.text(), head&^0x40
-		if op.costs == "" || !slices.Contains([]OpKind{Take, Refund, Reserve, Commit, Acquire}, op.kind) {
-			return op, fmt.Errorf("it is a %s with the costs %q", op.kind, op.costs)
+		if op.costs == "" || !slices.Contains([]wire.Kind{wire.Take, wire.Refund, wire.Reserve, wire.Settle, wire.Acquire}, op.Kind) {
+			return op, fmt.Errorf("it is a %s with the costs %q", op.Kind, op.costs)
 		}
 	}
-	if op.actsOnHold() {
+	if op.Kind.ActsOnHold() {
 		return decodeHoldOp(c, head, op)
 	}
 	at := c.uvarint()
 	if at >= uint64(len(sets)) {
 		return op, fmt.Errorf("it names policy %d of %d", at, len(sets))
 	}
-	op.set, op.overdraw = sets[at], head&0x80 != 0
-	if op.kind != Peek && op.kind != Reset || head&0x40 != 0 {
-		op.cost = c.positive()
+	op.Set, op.overdraw = sets[at], head&0x80 != 0
+	if op.Kind != wire.Peek && op.Kind != wire.Reset || head&0x40 != 0 {
+		op.Cost = c.positive()
 	}
 	if head&0x20 != 0 {
 		op.maxWait = c.positive()
@@ -302,26 +289,26 @@ func decodeOp(c *cursor, sets []*limitSet) (op logOp, err error) {
 			return op, errTruncated
 		}
 	}
-	op.key = c.text()
+	op.Key = c.text()
 	if head&0x10 != 0 {
-		op.requestID = c.text()
-		if op.requestID == "" {
+		op.RequestID = c.text()
+		if op.RequestID == "" {
 			return op, errTruncated
 		}
 	}
-	if op.makesHold() {
-		copy(op.hold[:], c.bytes(16))
-		op.ttl = c.positive()
+	if op.Kind.MakesHold() {
+		copy(op.Hold[:], c.bytes(16))
+		op.TTL = c.positive()
 	}
-	switch op.kind {
-	case Reserve:
-		flags := byte(c.fixed(1))
-		op.rule, op.slots = flags&^2, flags&2 != 0
-		c.bad = c.bad || op.rule > 1
-	case Lease:
-		op.need = c.positive()
-	case Sync:
-		op.instance = c.fixed(8)
+	switch op.Kind {
+	case wire.Reserve:
+		flags := c.fixed(1)
+		op.CancelOnExpiry, op.slots = flags&1 != 0, flags&2 != 0
+		c.bad = c.bad || flags > 3
+	case wire.Lease:
+		op.Need = c.positive()
+	case wire.Sync:
+		c.fixed(8) // the process that spent the tokens
 	}
 	if c.bad {
 		return op, errTruncated
@@ -330,20 +317,20 @@ func decodeOp(c *cursor, sets []*limitSet) (op logOp, err error) {
 }
 
 // noLimits is the set of operations without limits.
-var noLimits = &limitSet{}
+var noLimits = &Set{}
 
 // decodeHoldOp reads an operation on an existing hold.
-func decodeHoldOp(c *cursor, head uint64, op logOp) (logOp, error) {
-	op.set = noLimits
+func decodeHoldOp(c *cursor, head uint64, op Op) (Op, error) {
+	op.Set = noLimits
 	if head&^0x0f != 0 {
 		return op, fmt.Errorf("its first byte is %#x", head)
 	}
-	if op.kind == Commit {
-		op.cost = c.positive()
+	if op.Kind == wire.Settle {
+		op.Cost = c.positive()
 	}
-	copy(op.hold[:], c.bytes(16))
+	copy(op.Hold[:], c.bytes(16))
 	if op.renews() {
-		op.ttl = c.positive()
+		op.TTL = c.positive()
 	}
 	if c.bad {
 		return op, errTruncated
@@ -362,95 +349,4 @@ func decodeOwn(c *cursor) (ranges []slotRange, err error) {
 		ranges = append(ranges, r)
 	}
 	return ranges, nil
-}
-
-// decodeSet reads a set of limits.
-func decodeSet(raw []byte) (*limitSet, error) {
-	c := cursor{b: raw}
-	s := &limitSet{policy: c.text(), revision: c.uvarint()}
-	n := c.uvarint()
-	flags := n >> 7
-	if n &= 0x7f; n > 64 || flags&^0xef != 0 || flags&3 == 3 {
-		return nil, fmt.Errorf("it has %d limits and the flags %#x", n, flags)
-	}
-	s.shadow, s.off = flags&1 != 0, flags&2 != 0
-	for range n {
-		l := limit{name: c.text(), algorithm: wire.Algorithm(c.fixed(1)), rate: c.positive(), per: c.positive(), burst: c.positive()}
-		s.limits = append(s.limits, l)
-	}
-	if flags&4 != 0 {
-		zone, err := decodeZone(&c)
-		if err != nil {
-			return nil, err
-		}
-		for i := range s.limits {
-			if l := &s.limits[i]; l.algorithm == wire.FixedWindow {
-				l.zone = zone
-			}
-		}
-	}
-	if flags&8 != 0 {
-		decodeModes(&c, s)
-	}
-	if flags&32 != 0 {
-		s.maxKeys = c.positive()
-		c.bad = c.bad || s.maxKeys == 0
-	}
-	if flags&64 != 0 {
-		s.pool = int(c.fixed(1))
-		c.bad = c.bad || s.pool == 0 || s.keyLimits() < 1
-	}
-	if flags&128 != 0 {
-		for i := range s.limits {
-			l := &s.limits[i]
-			l.unit, l.warnAt = c.text(), uint8(c.fixed(1))
-			s.warns = s.warns || l.warnAt > 0 && l.algorithm != wire.Concurrency
-		}
-	}
-	switch {
-	case c.bad:
-		return nil, errTruncated
-	case len(c.b) > 0:
-		return nil, errTrailing
-	}
-	s.complete()
-	return s, nil
-}
-
-// decodeModes reads the mode and failure rule, which don't matter for takes in the log.
-func decodeModes(c *cursor, s *limitSet) {
-	both := c.fixed(1)
-	mode, unavailable := both&0x0f, both>>4
-	if both == 0 || mode > 2 || unavailable > 2 {
-		c.bad = true
-	}
-	s.mode = wire.Mode(mode)
-	if mode > 0 {
-		ms := c.positive()
-		c.bad = c.bad || ms == 0
-		if mode == 1 {
-			s.leaseTTL = ms
-		}
-	}
-	if unavailable > 0 {
-		c.positive()
-	}
-}
-
-// decodeZone reads the clock changes of a time zone.
-func decodeZone(c *cursor) (zone []api.ZoneShift, err error) {
-	n, at := c.uvarint(), int64(0)
-	if n < 1 || n > wire.MaxZoneShifts {
-		return nil, fmt.Errorf("its time zone has %d shifts", n)
-	}
-	for range n {
-		at += int64(c.uvarint() & (1<<40 - 1))
-		offset, k := binary.Varint(c.b)
-		if k <= 0 {
-			return nil, errTruncated
-		}
-		c.bytes(uint64(k))
-		zone = append(zone, api.ZoneShift{at, offset})
-	}
-	return zone, wire.CheckZone(zone)
 }

@@ -1,4 +1,4 @@
-package check
+package oracle
 
 import (
 	"math/big"
@@ -42,8 +42,8 @@ func (v *level) equal(o *level) bool {
 }
 
 // fresh returns the level of an unused limit.
-func (l *limit) fresh(at instant) *level {
-	switch l.algorithm {
+func (l *Limit) fresh(at instant) *level {
+	switch l.Algorithm {
 	case wire.TokenBucket:
 		return &level{units: new(big.Int).Set(l.full)}
 	case wire.FixedWindow:
@@ -54,16 +54,16 @@ func (l *limit) fresh(at instant) *level {
 	return &level{} // what counts is the permits themselves
 }
 
-func (l *limit) isFresh(v *level) bool {
-	if l.algorithm == wire.TokenBucket {
+func (l *Limit) isFresh(v *level) bool {
+	if l.Algorithm == wire.TokenBucket {
 		return v.units.Cmp(l.full) >= 0
 	}
 	return v.spent == [3]int64{}
 }
 
 // advance changes the time from from to at while this many tokens are leased.
-func (l *limit) advance(v *level, from uint64, at instant, leased int64) {
-	switch l.algorithm {
+func (l *Limit) advance(v *level, from uint64, at instant, leased int64) {
+	switch l.Algorithm {
 	case wire.TokenBucket:
 		l.refill(v.units, at.now-from)
 	case wire.FixedWindow:
@@ -74,23 +74,23 @@ func (l *limit) advance(v *level, from uint64, at instant, leased int64) {
 }
 
 // left returns the remaining tokens, which are negative for a debt.
-func (l *limit) left(v *level, at instant) int64 {
-	switch l.algorithm {
+func (l *Limit) left(v *level, at instant) int64 {
+	switch l.Algorithm {
 	case wire.TokenBucket:
 		return l.tokens(v.units)
 	case wire.SlidingWindow:
-		left := l.burst - l.slidingUsed(v, at.now)
+		left := l.Burst - l.slidingUsed(v, at.now)
 		if v.spent[2] > 0 { // "while it does, its running window is closed"
 			left = min(left, 0)
 		}
 		return left
 	}
-	return l.burst - v.spent[0]
+	return l.Burst - v.spent[0]
 }
 
 // until returns the nanoseconds until a take is allowed.
-func (l *limit) until(v *level, at instant, cost int64) uint64 {
-	switch l.algorithm {
+func (l *Limit) until(v *level, at instant, cost int64) uint64 {
+	switch l.Algorithm {
 	case wire.TokenBucket:
 		return l.wait(v.units, cost)
 	case wire.FixedWindow:
@@ -102,25 +102,25 @@ func (l *limit) until(v *level, at instant, cost int64) uint64 {
 }
 
 // untilFresh returns "the time until nothing counts any more".
-func (l *limit) untilFresh(v *level, at instant) uint64 {
+func (l *Limit) untilFresh(v *level, at instant) uint64 {
 	switch {
-	case l.algorithm == wire.TokenBucket:
+	case l.Algorithm == wire.TokenBucket:
 		return l.untilFull(v.units)
 	case l.isFresh(v):
 		return 0
-	case l.algorithm == wire.FixedWindow:
-		return l.untilWindow(v, at.wall, l.burst)
-	case l.algorithm == wire.SlidingWindow:
+	case l.Algorithm == wire.FixedWindow:
+		return l.untilWindow(v, at.wall, l.Burst)
+	case l.Algorithm == wire.SlidingWindow:
 		last := slices.IndexFunc([]int64{v.spent[2], v.spent[1], v.spent[0]}, func(n int64) bool { return n > 0 })
-		return uint64(3-last)*uint64(l.per) - at.now%uint64(l.per)
+		return uint64(3-last)*uint64(l.Per) - at.now%uint64(l.Per)
 	}
 	return 0
 }
 
 // spend charges a take that waits. It returns false if the debt would be too high: "9007199254740991 tokens below
 // its burst".
-func (l *limit) spend(v *level, at instant, cost int64, wait uint64) bool {
-	switch l.algorithm {
+func (l *Limit) spend(v *level, at instant, cost int64, wait uint64) bool {
+	switch l.Algorithm {
 	case wire.TokenBucket:
 		l.charge(v.units, cost)
 	case wire.FixedWindow:
@@ -132,14 +132,14 @@ func (l *limit) spend(v *level, at instant, cost int64, wait uint64) bool {
 	default:
 		return true
 	}
-	return l.left(v, at) >= l.burst-maxNumber
+	return l.left(v, at) >= l.Burst-maxNumber
 }
 
 // giveBack returns tokens to the limit, as many as fit, and returns how many.
-func (l *limit) giveBack(v *level, at instant, tokens int64) (given int64) {
-	switch l.algorithm {
+func (l *Limit) giveBack(v *level, at instant, tokens int64) (given int64) {
+	switch l.Algorithm {
 	case wire.TokenBucket:
-		given = min(tokens, l.burst-l.left(v, at))
+		given = min(tokens, l.Burst-l.left(v, at))
 		l.give(v.units, tokens)
 		return given
 	case wire.FixedWindow, wire.SlidingWindow: // what was charged last goes back first
@@ -154,21 +154,21 @@ func (l *limit) giveBack(v *level, at instant, tokens int64) (given int64) {
 
 // carry converts an up-to-date level to a new limit. Used tokens stay used. A window continues at the new
 // rate if its algorithm, period and zone are unchanged.
-func (l *limit) carry(v *level, at instant, left int64, to *limit) *level {
-	same := l.algorithm == to.algorithm
+func (l *Limit) carry(v *level, at instant, left int64, to *Limit) *level {
+	same := l.Algorithm == to.Algorithm
 	switch {
-	case same && l.algorithm == wire.TokenBucket:
+	case same && l.Algorithm == wire.TokenBucket:
 		return &level{units: l.edit(v.units, to)}
-	case same && l.per == to.per && slices.Equal(l.zone, to.zone):
+	case same && l.Per == to.Per && slices.Equal(l.zone, to.zone):
 		return v.clone()
 	}
-	used := l.burst - left
-	if l.algorithm == wire.SlidingWindow {
+	used := l.Burst - left
+	if l.Algorithm == wire.SlidingWindow {
 		used = l.slidingUsed(v, at.now)
 	}
 	used = min(max(used, 0), maxNumber)
 	c := to.fresh(at)
-	switch to.algorithm {
+	switch to.Algorithm {
 	case wire.TokenBucket:
 		to.charge(c.units, used)
 	case wire.FixedWindow:

@@ -1,4 +1,4 @@
-package check
+package oracle
 
 import (
 	"math"
@@ -9,13 +9,13 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// bucketName identifies a bucket.
-type bucketName struct{ policy, key string }
+// BucketName identifies a bucket.
+type BucketName struct{ Policy, Key string }
 
 // bucket is the state of a bucket at a time. It is immutable after it is added to a shard; change a [bucket.clone] instead.
 // A bucket without a set has only holds that were not charged.
 type bucket struct {
-	set    *limitSet
+	set    *Set
 	at     instant
 	levels []*level // one for each limit
 	holds  []hold   // including expired ones that are not settled yet
@@ -23,10 +23,10 @@ type bucket struct {
 }
 
 // fresh returns a full bucket.
-func fresh(s *limitSet, at instant) *bucket {
+func fresh(s *Set, at instant) *bucket {
 	b := &bucket{set: s, at: at}
-	for i := range s.limits {
-		b.levels = append(b.levels, s.limits[i].fresh(at))
+	for i := range s.Limits {
+		b.levels = append(b.levels, s.Limits[i].fresh(at))
 	}
 	return b
 }
@@ -60,8 +60,8 @@ func (b *bucket) advance(at instant) {
 func (b *bucket) advanceTo(at instant) {
 	leased := b.leased()
 	for i, v := range b.levels {
-		b.set.limits[i].advance(v, b.at.now, at, leased)
-		b.set.limits[i].clamp(v, leased)
+		b.set.Limits[i].advance(v, b.at.now, at, leased)
+		b.set.Limits[i].clamp(v, leased)
 	}
 	b.at = at
 }
@@ -71,7 +71,7 @@ func (b *bucket) full() bool { return b.fullIn(0, b.set.keyLimits()) }
 // fullIn reports whether the limits from..to are full.
 func (b *bucket) fullIn(from, to int) bool {
 	for i := from; i < to; i++ {
-		if !b.set.limits[i].isFresh(b.levels[i]) {
+		if !b.set.Limits[i].isFresh(b.levels[i]) {
 			return false
 		}
 	}
@@ -81,23 +81,23 @@ func (b *bucket) fullIn(from, to int) bool {
 // adopt changes the bucket to the limits of an operation. "If the bucket's own set has the higher revision, it decides [...].
 // Else the operation's set decides. Limits are matched by name. [...] A limit
 // that is new starts full; one that is gone is forgotten."
-func (b *bucket) adopt(s *limitSet) {
-	if b.set.revision <= s.revision {
+func (b *bucket) adopt(s *Set) {
+	if b.set.Revision <= s.Revision {
 		b.convert(s)
 	}
 }
 
 // convert changes the bucket to the limits s, even if they are older.
-func (b *bucket) convert(s *limitSet) {
+func (b *bucket) convert(s *Set) {
 	if b.set == s {
 		return
 	}
-	levels := make([]*level, len(s.limits))
-	for i := range s.limits {
-		to := &s.limits[i]
+	levels := make([]*level, len(s.Limits))
+	for i := range s.Limits {
+		to := &s.Limits[i]
 		levels[i] = to.fresh(b.at)
-		for j := range b.set.limits {
-			if from := &b.set.limits[j]; from.name == to.name {
+		for j := range b.set.Limits {
+			if from := &b.set.Limits[j]; from.Name == to.Name {
 				levels[i] = from.carry(b.levels[j], b.at, b.left(j), to)
 			}
 		}
@@ -109,7 +109,7 @@ func (b *bucket) convert(s *limitSet) {
 // possible returns the possible states of a stored bucket, which can be nil, for an operation with the limits s. The store
 // drops full buckets at some time. That matters only if the operation has an older revision than the bucket. "A bucket with
 // holds is not swept, so that the newest numbers that it was decided by stay with it."
-func possible(stored *bucket, s *limitSet, at instant) []*bucket {
+func possible(stored *bucket, s *Set, at instant) []*bucket {
 	if stored == nil || stored.set == nil {
 		b := fresh(s, at)
 		if stored != nil {
@@ -119,7 +119,7 @@ func possible(stored *bucket, s *limitSet, at instant) []*bucket {
 	}
 	b := stored.clone()
 	b.advance(at)
-	if b.set.revision > s.revision && b.full() && len(b.holds) == 0 {
+	if b.set.Revision > s.Revision && b.full() && len(b.holds) == 0 {
 		return []*bucket{b, fresh(s, at)}
 	}
 	return []*bucket{b}
@@ -127,32 +127,32 @@ func possible(stored *bucket, s *limitSet, at instant) []*bucket {
 
 // left returns the remaining tokens or slots of a limit. It can be negative.
 func (b *bucket) left(i int) int64 {
-	l := &b.set.limits[i]
-	if l.algorithm == wire.Concurrency {
-		return l.burst - int64(len(b.permits()))
+	l := &b.set.Limits[i]
+	if l.Algorithm == wire.Concurrency {
+		return l.Burst - int64(len(b.permits()))
 	}
 	return l.left(b.levels[i], b.at)
 }
 
 // charge charges every limit for a take that waits. It returns false if one of them would owe too much.
-func (b *bucket) charge(cost price, wait uint64) bool {
+func (b *bucket) charge(cost Price, wait uint64) bool {
 	ok := true
 	for i, v := range b.levels {
-		if l := &b.set.limits[i]; cost.of(l) > 0 {
-			ok = l.spend(v, b.at, cost.of(l), wait) && ok
+		if l := &b.set.Limits[i]; cost.Of(l) > 0 {
+			ok = l.spend(v, b.at, cost.Of(l), wait) && ok
 		}
 	}
 	return ok
 }
 
 // untilAffords returns the nanoseconds until limit i allows cost, or until it is full if cost exceeds its burst.
-func (b *bucket) untilAffords(i int, cost price) uint64 {
-	l := &b.set.limits[i]
-	return b.until(i, min(cost.of(l), l.burst))
+func (b *bucket) untilAffords(i int, cost Price) uint64 {
+	l := &b.set.Limits[i]
+	return b.until(i, min(cost.Of(l), l.Burst))
 }
 
 // longestWait returns how long a take must wait, and the limit that causes it.
-func (b *bucket) longestWait(cost price) (wait uint64, limit int) {
+func (b *bucket) longestWait(cost Price) (wait uint64, limit int) {
 	for i := range b.levels {
 		if w := b.untilAffords(i, cost); w > wait {
 			wait, limit = w, i
@@ -164,7 +164,7 @@ func (b *bucket) longestWait(cost price) (wait uint64, limit int) {
 // scarcest returns the limit with the "fewest tokens left, relative to its burst".
 func (b *bucket) scarcest() (limit int) {
 	for i := range b.levels {
-		if big.NewRat(b.left(i), b.set.limits[i].burst).Cmp(big.NewRat(b.left(limit), b.set.limits[limit].burst)) < 0 {
+		if big.NewRat(b.left(i), b.set.Limits[i].Burst).Cmp(big.NewRat(b.left(limit), b.set.Limits[limit].Burst)) < 0 {
 			limit = i
 		}
 	}
@@ -174,11 +174,11 @@ func (b *bucket) scarcest() (limit int) {
 // describe returns an answer with the state of the bucket. binding is the limit in the top-level fields, and next the cost
 // for retry_after_ms.
 func (b *bucket) describe(binding int, next int64) *Answer {
-	a := &Answer{Revision: b.set.revision}
+	a := &Answer{Revision: b.set.Revision}
 	for i := range b.levels {
-		l := &b.set.limits[i]
+		l := &b.set.Limits[i]
 		a.Limits = append(a.Limits, api.LimitState{
-			Name: l.name, Limit: l.burst,
+			Name: l.Name, Limit: l.Burst,
 			Remaining:    max(0, b.left(i)),
 			RetryAfterMS: millis(b.until(i, next)),
 			ResetAfterMS: millis(b.untilFresh(i)),
@@ -190,7 +190,7 @@ func (b *bucket) describe(binding int, next int64) *Answer {
 
 // deny returns the answer to a denied take that may wait for up to most milliseconds. "The limit with the longest wait
 // binds"; the retry-after is "the smallest wait after which the same take passes".
-func (b *bucket) deny(cost price, most int64) *Answer {
+func (b *bucket) deny(cost Price, most int64) *Answer {
 	longest, binding := b.longestWait(cost)
 	a := b.describe(binding, 0)
 	for i := range a.Limits {
@@ -206,9 +206,8 @@ func (b *bucket) deny(cost price, most int64) *Answer {
 }
 
 // untilRetry returns after how many nanoseconds a take is allowed that may wait for up to most milliseconds.
-// wait is the time until
-// the bucket has enough tokens.
-func (b *bucket) untilRetry(wait uint64, cost price, most int64) uint64 {
+// wait is the time until the bucket has enough tokens.
+func (b *bucket) untilRetry(wait uint64, cost Price, most int64) uint64 {
 	if most == 0 || wait > maxWall || !b.lends(cost) {
 		return wait
 	}
@@ -217,11 +216,11 @@ func (b *bucket) untilRetry(wait uint64, cost price, most int64) uint64 {
 	}
 	var earliest uint64
 	tries := []uint64{wait - min(wait, uint64(most)*1e6)}
-	for i := range b.set.limits {
-		l := &b.set.limits[i]
-		if n := l.windowNumber(b.at.now + wait); n > 0 && (n-1)*uint64(l.per) > b.at.now {
-			tries = append(tries, (n-1)*uint64(l.per)-b.at.now)
-			if cost.of(l) == 0 { // the store waits for a sliding window to lend even if the take skips it
+	for i := range b.set.Limits {
+		l := &b.set.Limits[i]
+		if n := l.windowNumber(b.at.now + wait); n > 0 && (n-1)*uint64(l.Per) > b.at.now {
+			tries = append(tries, (n-1)*uint64(l.Per)-b.at.now)
+			if cost.Of(l) == 0 { // the store waits for a sliding window to lend even if the take skips it
 				earliest = max(earliest, tries[len(tries)-1])
 			}
 		}
@@ -238,8 +237,8 @@ func (b *bucket) untilRetry(wait uint64, cost price, most int64) uint64 {
 }
 
 // windowNumber returns the number of the sliding window, or 0 if the limit has none.
-func (l *limit) windowNumber(now uint64) uint64 {
-	if l.algorithm != wire.SlidingWindow {
+func (l *Limit) windowNumber(now uint64) uint64 {
+	if l.Algorithm != wire.SlidingWindow {
 		return 0
 	}
 	return uint64(l.number(now))
@@ -247,7 +246,7 @@ func (l *limit) windowNumber(now uint64) uint64 {
 
 // borrow charges a take that may wait for up to most milliseconds, or returns false and changes nothing. "The take may borrow
 // from the future up to that wait".
-func (b *bucket) borrow(cost price, most int64) (wait uint64, ok bool) {
+func (b *bucket) borrow(cost Price, most int64) (wait uint64, ok bool) {
 	wait, _ = b.longestWait(cost)
 	if wait > uint64(most)*1e6 || wait > 0 && !b.lends(cost) {
 		return wait, false
@@ -258,10 +257,4 @@ func (b *bucket) borrow(cost price, most int64) (wait uint64, ok bool) {
 		return wait, false
 	}
 	return wait, true
-}
-
-// bind copies the values of limit i to the top-level fields.
-func (a *Answer) bind(i int) {
-	l := &a.Limits[i]
-	a.Limit, a.Remaining, a.RetryAfterMS, a.ResetAfterMS = l.Limit, l.Remaining, l.RetryAfterMS, l.ResetAfterMS
 }

@@ -1,9 +1,11 @@
-package check
+package oracle
 
 import (
 	"math"
 	"math/big"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file models windows. The rules are in docs/policies.md.
@@ -14,7 +16,7 @@ const maxWall = 1 << 62
 // If a fixed window owes tokens, the following windows pay for them.
 
 // segment returns the number of the time zone's offset at t, the offset in nanoseconds, and when it ends.
-func (l *limit) segment(t int64) (i int, offset, end int64) {
+func (l *Limit) segment(t int64) (i int, offset, end int64) {
 	end = math.MaxInt64
 	for k, z := range l.zone {
 		if at := z.At() * 1e9; k > 0 && at > t {
@@ -30,29 +32,29 @@ func (l *limit) segment(t int64) (i int, offset, end int64) {
 var firstMonday = time.Date(1970, time.January, 5, 0, 0, 0, 0, time.UTC).UnixNano()
 
 // label returns the number of a window by local time, and labelStart its start.
-func (l *limit) label(local int64) int64 {
-	if l.per == 0 {
+func (l *Limit) label(local int64) int64 {
+	if l.Per == 0 {
 		t := time.Unix(0, local).UTC()
 		return int64(t.Year()-1970)*12 + int64(t.Month()) - 1
 	}
 	local -= firstMonday
-	n := local / l.per
-	if local%l.per < 0 {
+	n := local / l.Per
+	if local%l.Per < 0 {
 		n--
 	}
 	return n
 }
 
-func (l *limit) labelStart(label int64) int64 {
-	if l.per == 0 {
+func (l *Limit) labelStart(label int64) int64 {
+	if l.Per == 0 {
 		return time.Date(1970, time.January+time.Month(label), 1, 0, 0, 0, 0, time.UTC).UnixNano()
 	}
-	return firstMonday + label*l.per
+	return firstMonday + label*l.Per
 }
 
 // windowOf returns the start of the window at t. A clock change ends a window only if local time jumps out of
 // it. A repeated hour counts as two windows.
-func (l *limit) windowOf(t int64) int64 {
+func (l *Limit) windowOf(t int64) int64 {
 	for {
 		i, offset, _ := l.segment(t)
 		label := l.label(t + offset)
@@ -73,7 +75,7 @@ func (l *limit) windowOf(t int64) int64 {
 }
 
 // windowAfter returns the start of the n-th window after t, if there is one.
-func (l *limit) windowAfter(t, n int64) (start int64, ok bool) {
+func (l *Limit) windowAfter(t, n int64) (start int64, ok bool) {
 	for n > 0 {
 		_, offset, end := l.segment(t)
 		label := l.label(t + offset)
@@ -90,7 +92,7 @@ func (l *limit) windowAfter(t, n int64) (start int64, ok bool) {
 }
 
 // windowsUntil counts the windows that start after a, up to b.
-func (l *limit) windowsUntil(a, b int64) (n int64) {
+func (l *Limit) windowsUntil(a, b int64) (n int64) {
 	for a < b {
 		_, offset, end := l.segment(a)
 		if b < end {
@@ -107,7 +109,7 @@ func (l *limit) windowsUntil(a, b int64) (n int64) {
 
 // last returns the last window that doesn't add tokens any more. "If it is the next window, it doesn't add its tokens
 // again when it begins. If it is a later one, the next window adds tokens as usual."
-func (l *limit) last(v *level, wall int64) int64 {
+func (l *Limit) last(v *level, wall int64) int64 {
 	if next, _ := l.windowAfter(wall, 1); v.start <= next {
 		return v.start
 	}
@@ -115,27 +117,27 @@ func (l *limit) last(v *level, wall int64) int64 {
 }
 
 // turn starts the windows since from.
-func (l *limit) turn(v *level, from uint64, at instant, leased int64) {
+func (l *Limit) turn(v *level, from uint64, at instant, leased int64) {
 	last, start := l.last(v, at.to(from).wall), l.windowOf(at.wall)
 	if start <= last {
 		return
 	}
 	if n := l.windowsUntil(last, start); leased > 0 {
 		l.turnLeased(v, n, leased)
-	} else if n > v.spent[0]/l.rate {
+	} else if n > v.spent[0]/l.Rate {
 		v.spent[0] = 0
 	} else {
-		v.spent[0] = max(0, v.spent[0]-n*l.rate)
+		v.spent[0] = max(0, v.spent[0]-n*l.Rate)
 	}
 	v.start = start
 }
 
-func (l *limit) untilWindow(v *level, wall, cost int64) uint64 {
-	missing := v.spent[0] + cost - l.rate
+func (l *Limit) untilWindow(v *level, wall, cost int64) uint64 {
+	missing := v.spent[0] + cost - l.Rate
 	if missing <= 0 {
 		return 0
 	}
-	start, ok := l.windowAfter(l.last(v, wall), (missing+l.rate-1)/l.rate)
+	start, ok := l.windowAfter(l.last(v, wall), (missing+l.Rate-1)/l.Rate)
 	if !ok {
 		return math.MaxUint64
 	}
@@ -143,7 +145,7 @@ func (l *limit) untilWindow(v *level, wall, cost int64) uint64 {
 }
 
 // spendWindow charges the fixed window in which the wait ends. Tokens left in earlier windows are lost.
-func (l *limit) spendWindow(v *level, wall, cost int64, wait uint64) bool {
+func (l *Limit) spendWindow(v *level, wall, cost int64, wait uint64) bool {
 	if wait > uint64(maxWall-wall) {
 		return false
 	}
@@ -151,10 +153,10 @@ func (l *limit) spendWindow(v *level, wall, cost int64, wait uint64) bool {
 	if wait == 0 {
 		n = 0
 	}
-	if n-1 > maxNumber/l.rate { // it would owe too much
+	if n-1 > maxNumber/l.Rate { // it would owe too much
 		return false
 	}
-	v.spent[0] = max(v.spent[0], n*l.rate) + cost
+	v.spent[0] = max(v.spent[0], n*l.Rate) + cost
 	return true
 }
 
@@ -162,9 +164,9 @@ func (l *limit) spendWindow(v *level, wall, cost int64, wait uint64) bool {
 //
 //	previous*(per-e) + (current+cost)*per <= rate*per".
 
-func (l *limit) number(now uint64) int64 { return int64(now / uint64(l.per)) }
+func (l *Limit) number(now uint64) int64 { return int64(now / uint64(l.Per)) }
 
-func (l *limit) slide(v *level, now uint64, leased int64) {
+func (l *Limit) slide(v *level, now uint64, leased int64) {
 	for n := l.number(now); v.start < n; v.start++ {
 		if v.spent == [3]int64{0, leased, 0} {
 			v.start = n
@@ -177,15 +179,15 @@ func (l *limit) slide(v *level, now uint64, leased int64) {
 
 // slidingUsed returns the tokens charged to the current and next windows, plus the weighted share of the
 // previous one, rounded up.
-func (l *limit) slidingUsed(v *level, now uint64) int64 {
-	weight := big.NewInt(l.per - int64(now%uint64(l.per)))
-	weight.Mul(weight, big.NewInt(v.spent[0])).Add(weight, big.NewInt(l.per-1)).Div(weight, l.bigPer)
+func (l *Limit) slidingUsed(v *level, now uint64) int64 {
+	weight := big.NewInt(l.Per - int64(now%uint64(l.Per)))
+	weight.Mul(weight, big.NewInt(v.spent[0])).Add(weight, big.NewInt(l.Per-1)).Div(weight, l.bigPer)
 	return weight.Int64() + v.spent[1] + v.spent[2]
 }
 
 // opens returns the smallest e at which a take is allowed in a window, if there is one.
-func (l *limit) opens(previous, current, cost int64) (e int64, ok bool) {
-	free := l.rate - current - cost
+func (l *Limit) opens(previous, current, cost int64) (e int64, ok bool) {
+	free := l.Rate - current - cost
 	switch {
 	case free < 0:
 		return 0, false
@@ -193,13 +195,13 @@ func (l *limit) opens(previous, current, cost int64) (e int64, ok bool) {
 		return 0, true
 	}
 	most := new(big.Int).Mul(big.NewInt(free), l.bigPer) // of previous*(per-e)
-	e = l.per - most.Div(most, big.NewInt(previous)).Int64()
-	return e, e < l.per
+	e = l.Per - most.Div(most, big.NewInt(previous)).Int64()
+	return e, e < l.Per
 }
 
-func (l *limit) untilSliding(v *level, now uint64, cost, leased int64) uint64 {
-	e, spent := int64(now%uint64(l.per)), v.spent
-	for begins := -e; ; begins += l.per {
+func (l *Limit) untilSliding(v *level, now uint64, cost, leased int64) uint64 {
+	e, spent := int64(now%uint64(l.Per)), v.spent
+	for begins := -e; ; begins += l.Per {
 		if at, ok := l.opens(spent[0], spent[1], cost); ok && spent[2] == 0 {
 			return uint64(max(0, begins+at))
 		}
@@ -208,8 +210,8 @@ func (l *limit) untilSliding(v *level, now uint64, cost, leased int64) uint64 {
 }
 
 // spendSliding charges the sliding window in which the wait ends, which must be the current or the next one.
-func (l *limit) spendSliding(v *level, now uint64, cost int64, wait uint64) bool {
-	per := uint64(l.per)
+func (l *Limit) spendSliding(v *level, now uint64, cost int64, wait uint64) bool {
+	per := uint64(l.Per)
 	if wait >= 2*per {
 		return false
 	}
@@ -219,4 +221,24 @@ func (l *limit) spendSliding(v *level, now uint64, cost int64, wait uint64) bool
 	}
 	v.spent[1+ahead] += cost
 	return true
+}
+
+// Window identifies a window. A fixed one may begin again after the clock was corrected, so it also has the clock's offset.
+type Window struct{ start, offset int64 }
+
+// WindowAt returns the window in which a take at p counts after its wait. ok is false if that is not clear, or
+// if the limit has no windows.
+func (l *Limit) WindowAt(p *Place, waitMS int64) (w Window, ok bool) {
+	var ends [2]Window // for the shortest and the longest wait, because answers round up to milliseconds
+	for i, ns := range []int64{max(0, waitMS*1e6-999_999), waitMS * 1e6} {
+		switch l.Algorithm {
+		case wire.FixedWindow:
+			ends[i] = Window{l.windowOf(p.at.wall + ns), p.at.wall - int64(p.at.now)}
+		case wire.SlidingWindow:
+			ends[i].start = l.number(p.at.now + uint64(ns))
+		default:
+			return w, false
+		}
+	}
+	return ends[0], ends[0] == ends[1]
 }

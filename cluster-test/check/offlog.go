@@ -1,0 +1,191 @@
+package check
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// This file checks takes that were decided without the log: from a lease, a soft bucket, or by a failure rule.
+
+// mayHaveBeenSent reports whether a take that was decided elsewhere may also be in the log. Takes from a lease are never
+// sent.
+func (op *Op) mayHaveBeenSent() bool { return op.offLog() && op.Answer.Source != api.SourceLease }
+
+// isInternal reports whether a place belongs to an operation that nodes and clients do for themselves, such as getting a
+// lease.
+func (p *place) isInternal() bool {
+	if p.Op.Kind == wire.Lease || p.Op.Kind == wire.Sync {
+		return p.Op.Set.Mode != wire.ModeStrict
+	}
+	return p.Lease != nil && p.Lease.Mode != wire.ModeStrict
+}
+
+// checkOffLog checks that the policy allows the source, that no lease was overspent, and that no interval admitted more than
+// the mode promises.
+func (c *checker) checkOffLog(shards [][]*place) {
+	type bucket struct {
+		oracle.BucketName
+		revision uint64
+	}
+	leases := leasesIn(shards)
+	takes := map[bucket][]*Op{}
+	refundedOrReset := map[oracle.BucketName]bool{} // these may allow more than their limit
+	hasOffLogTake := map[oracle.BucketName]bool{}
+	for _, op := range c.History.Ops {
+		name := oracle.BucketName{Policy: op.Policy, Key: op.Key}
+		if op.Outcome != NotApplied && (op.Kind == wire.Refund || op.Kind == wire.Reset) {
+			refundedOrReset[name] = true
+		}
+		if op.Kind != wire.Take || op.Outcome != Done {
+			continue
+		}
+		a := op.Answer
+		if op.offLog() {
+			hasOffLogTake[name] = true
+			if !c.mayDecide(op) {
+				c.add(WrongSource, "%s was decided by the source %q, but its policy doesn't allow that", op, a.Source)
+				continue
+			}
+			// The commit of a denied take refers to a denial, or to a lease that was too small.
+			if a.Source == api.SourceLease && a.Allowed {
+				c.spend(leases[op.position()], op)
+			}
+		}
+		byRule := a.Source == api.SourceOpen || a.Source == api.SourceLocal
+		if a.Allowed && !a.Shadowed && !byRule && !a.Overflowed() {
+			b := bucket{name, a.Revision}
+			takes[b] = append(takes[b], op)
+		}
+	}
+	for b, ops := range takes {
+		if set := c.setOf(ops[0]); set != nil && hasOffLogTake[b.BucketName] && !refundedOrReset[b.BucketName] {
+			for _, l := range set.Limits {
+				c.checkIntervals(set.Mode, &l, ops)
+			}
+		}
+	}
+}
+
+// mayDecide reports whether the policy allows the source of an answer.
+func (c *checker) mayDecide(op *Op) bool {
+	doc := c.catalog.Policy(op.Policy, op.Answer.Revision)
+	if doc == nil {
+		return false
+	}
+	switch op.Answer.Source {
+	case api.SourceLease:
+		return doc.Mode == "leased" || doc.Mode == "auto"
+	case api.SourceSoft:
+		return doc.Mode == "soft"
+	case api.SourceOpen: // or any failure rule, if the policy is not enforced
+		return (doc.OnUnavailable == "open" || doc.OnUnavailable == "local" && doc.Enforcement != "enforce") && op.Answer.Allowed
+	case api.SourceLocal:
+		return doc.OnUnavailable == "local"
+	case api.SourceOff:
+		return op.Answer.Allowed
+	}
+	return false
+}
+
+// lease is a lease in a log.
+type lease struct {
+	*place
+	over     int64 // when it has certainly expired, in ns on the recorder's clock
+	returned int64 // tokens that its holder gave back
+	spent    int64 // by the takes so far
+}
+
+// leasesIn finds the leases in the logs.
+func leasesIn(shards [][]*place) map[position]*lease {
+	leases := map[position]*lease{}
+	for _, places := range shards {
+		byID := map[[16]byte][]*lease{} // a retried lease has several places
+		expires := map[[16]byte]uint64{}
+		for _, p := range places {
+			switch id := p.Op.Hold; {
+			case p.Op.Kind == wire.Lease && (p.Verdict == oracle.Allowed || p.Verdict == oracle.HoldRetried):
+				if p.Verdict == oracle.Allowed {
+					ttl := min(p.Op.TTL, cmp.Or(p.Op.Set.LeaseTTL, p.Op.TTL))
+					expires[id], byID[id] = p.Commit.TimeNS+uint64(ttl)*1e6, nil
+				}
+				l := &lease{place: p, over: reachedBy(places, expires[id])}
+				leases[positionOf(&p.Commit)], byID[id] = l, append(byID[id], l)
+			case p.Lease != nil:
+				for _, l := range byID[id] {
+					l.returned = p.Back
+				}
+			}
+		}
+	}
+	return leases
+}
+
+// reachedBy returns when a shard had certainly reached a cluster time, by the recorder's clock.
+func reachedBy(places []*place, ns uint64) int64 {
+	if i := sort.Search(len(places), func(i int) bool { return places[i].Commit.TimeNS >= ns }); i < len(places) {
+		return places[i].late
+	}
+	return Forever
+}
+
+// spend adds a take to the lease that its answer names. l is nil if there is none.
+func (c *checker) spend(l *lease, op *Op) {
+	switch {
+	case l == nil:
+		c.add(LostCharge, "%s was spent from the lease at %s, but no replica has one there", op, op.position())
+	case l.Op.Key != op.Key || l.Op.Set.Policy != op.Policy:
+		c.add(OtherPlace, "%s was spent from the lease of another bucket: %s", op, l)
+	case op.Call > l.over:
+		c.add(OverSpent, "%s was spent from the %s, which had expired", op, l)
+	default:
+		if l.spent += op.cost(); l.spent+l.returned > l.Answer.Granted {
+			c.add(OverSpent, "with %s, %d tokens were spent from the %s, which got %d and returned %d",
+				op, l.spent, l, l.Answer.Granted, l.returned)
+		}
+	}
+}
+
+// checkIntervals checks how much takes with the same revision got from a limit in every interval.
+func (c *checker) checkIntervals(mode wire.Mode, l *oracle.Limit, ops []*Op) {
+	if mode == wire.ModeStrict || l.Algorithm == wire.Concurrency || l.Per == 0 {
+		return
+	}
+	acts := func(op *Op) int64 { return op.Return + op.Answer.WaitMS*1e6 }
+	slices.SortFunc(ops, func(a, b *Op) int { return cmp.Compare(acts(a), acts(b)) })
+	for _, first := range ops {
+		sum := int64(0)
+		for _, op := range ops {
+			if op.Call < first.Call {
+				continue
+			}
+			sum += op.cost()
+			interval := time.Duration(acts(op)-first.Call) + c.Slack
+			if most := c.promised(mode, l, interval); float64(sum) > most {
+				c.add(OverAdmitted, "the limit %s may admit %.0f tokens in %v, but admitted %d from %s to %s",
+					l.Name, most, interval, sum, first, op)
+				return
+			}
+		}
+	}
+}
+
+// promised returns how many tokens a limit may admit in an interval.
+func (c *checker) promised(mode wire.Mode, l *oracle.Limit, interval time.Duration) float64 {
+	burst, refill := float64(l.Burst), float64(l.Rate)*float64(interval)/float64(l.Per)
+	instances := 1.0 // leases allow no overshoot
+	if mode == wire.ModeSoft {
+		instances = float64(c.Instances)
+	}
+	if l.Algorithm != wire.TokenBucket { // the worst interval starts at the end of a window
+		return instances * (2*float64(l.Rate) + math.Ceil(refill))
+	}
+	// The overshoot is (instances - 1) × (burst + 2 × rate × sync interval), and there may have been no sync.
+	return burst + math.Ceil(refill) + (instances-1)*(burst+math.Ceil(2*refill))
+}

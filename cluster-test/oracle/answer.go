@@ -1,0 +1,137 @@
+package oracle
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Answer is the store's answer. It has the fields of the HTTP API.
+type Answer struct {
+	Allowed      bool
+	Limit        int64
+	Remaining    int64
+	RetryAfterMS int64
+	ResetAfterMS int64
+	Limits       []api.LimitState
+	WaitMS       int64
+	Shadowed     bool
+	Refunded     int64  // of a refund
+	Granted      int64  // of a lease
+	Hold         []byte // id of a new reservation or permit
+	Duplicate    bool
+	Revision     uint64
+	// Source says how a take was decided; "" means store. If it was spent from a lease, Commit is the place of
+	// the lease.
+	Source string
+	// Of a commit or a cancel: the final cost, what was returned, and what was charged in addition.
+	Committed int64
+	Given     int64
+	Charged   int64
+	// Commit is nil for a reset, and can be nil for a renew, an extend or a release.
+	Commit *api.Commit
+}
+
+// Overflowed reports whether an overflow bucket has decided.
+func (a *Answer) Overflowed() bool { return a.Source == api.SourceOverflow }
+
+// bind copies the values of limit i to the top-level fields.
+func (a *Answer) bind(i int) {
+	l := &a.Limits[i]
+	a.Limit, a.Remaining, a.RetryAfterMS, a.ResetAfterMS = l.Limit, l.Remaining, l.RetryAfterMS, l.ResetAfterMS
+}
+
+// AnswerOf converts a result to an answer with all limits.
+func AnswerOf(res *wire.Result, reply *wire.Reply) *Answer {
+	a := &Answer{
+		Allowed:  res.Status == wire.StatusAllowed || res.Status == wire.StatusLeased || res.Status == wire.StatusHeld,
+		Refunded: res.Refunded, Duplicate: res.Duplicate, Shadowed: res.Shadowed, WaitMS: int64(res.WaitUS+999) / 1000,
+	}
+	if res.Status == wire.StatusReset {
+		return a
+	}
+	commit := res.Commit
+	a.Commit = &commit
+	switch res.Status {
+	case wire.StatusSettled:
+		a.Committed, a.Given, a.Charged = res.Hold.Committed, res.Hold.Refunded, res.Hold.Charged
+		return a
+	case wire.StatusReleased, wire.StatusRenewed:
+		return a
+	case wire.StatusHeld:
+		a.Hold = bytes.Clone(res.Hold.ID[:])
+	case wire.StatusLeased:
+		a.Granted = res.Hold.Granted
+	}
+	set := &reply.Sets[res.Set]
+	a.Revision = set.Revision
+	if set.Source == wire.FromOverflow {
+		a.Source = api.SourceOverflow
+	}
+	for i, v := range res.Limits {
+		a.Limits = append(a.Limits, api.LimitState{
+			Name: set.Limits[i].Name, Limit: set.Limits[i].Burst, Remaining: v.Remaining,
+			RetryAfterMS: int64(v.RetryAfterUS+999) / 1000, ResetAfterMS: int64(v.ResetAfterUS+999) / 1000,
+		})
+	}
+	a.bind(res.Binding)
+	return a
+}
+
+// Diff returns how a differs from want at this cluster time, or "". list means that a must list all limits, even if
+// there is only one.
+func (a *Answer) Diff(want *Answer, time uint64, list bool) string {
+	for _, f := range []struct {
+		name      string
+		got, want any
+	}{
+		{"source overflow", a.Overflowed(), want.Overflowed()},
+		{"allowed", a.Allowed, want.Allowed},
+		{"policy_revision", a.Revision, want.Revision},
+		{"limit", a.Limit, want.Limit},
+		{"remaining", a.Remaining, want.Remaining},
+		{"retry_after_ms", a.RetryAfterMS, expectedMillis(a.RetryAfterMS, want.RetryAfterMS)},
+		{"reset_after_ms", a.ResetAfterMS, expectedMillis(a.ResetAfterMS, want.ResetAfterMS)},
+		{"refunded", a.Refunded, want.Refunded},
+		{"granted", a.Granted, want.Granted},
+		{"committed", a.Committed, want.Committed},
+		{"given back", a.Given, want.Given},
+		{"charged", a.Charged, want.Charged},
+		{"wait_ms", a.WaitMS, want.WaitMS},
+		{"shadowed", a.Shadowed, want.Shadowed},
+		{"time_ns", a.Commit.TimeNS, time},
+	} {
+		if f.got != f.want {
+			return fmt.Sprintf("%s is %v, want %v", f.name, f.got, f.want)
+		}
+	}
+	if !bytes.Equal(a.Hold, want.Hold) {
+		return fmt.Sprintf("the id of the hold is %x, want %x", a.Hold, want.Hold)
+	}
+	// "limits lists every limit when the policy has more than one"
+	if len(a.Limits) == 0 && len(want.Limits) == 1 && !list {
+		return ""
+	}
+	if !slices.EqualFunc(a.Limits, want.Limits, func(x, y api.LimitState) bool {
+		y.RetryAfterMS, y.ResetAfterMS = expectedMillis(x.RetryAfterMS, y.RetryAfterMS), expectedMillis(x.ResetAfterMS, y.ResetAfterMS)
+		return x == y
+	}) {
+		return fmt.Sprintf("limits is %v, want %v", a.Limits, want.Limits)
+	}
+	return ""
+}
+
+// longestMS is the longest time.Duration, 292 years, in milliseconds.
+const longestMS = math.MaxInt64/1_000_000 + 1
+
+// expectedMillis returns the expected time for an answer of got. The Go client can't return times above longestMS.
+func expectedMillis(got, want int64) int64 {
+	if got == longestMS {
+		return min(want, longestMS)
+	}
+	return want
+}

@@ -1,0 +1,265 @@
+package oracle
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// setKey is a policy at a revision.
+type setKey struct {
+	policy   string
+	revision uint64
+}
+
+// Catalog is a model of group 0 that remembers every revision: "Every effective change raises the catalog's one
+// revision by 1, and a policy's revision is the catalog's as of its last change."
+//
+// It models only what the workload does. An entry with another command is an error.
+type Catalog struct {
+	now       uint64 // cluster time
+	revision  uint64
+	mapped    bool // there is a slot map
+	current   map[string]*api.Policy
+	overrides map[string]map[string]*override // by policy and key
+	removed   map[string]bool                 // members, by id
+
+	revisions map[setKey]*resolved
+	deletions map[string]int // by policy
+}
+
+// NewCatalog returns an empty catalog.
+func NewCatalog() *Catalog {
+	return &Catalog{
+		current: map[string]*api.Policy{}, overrides: map[string]map[string]*override{}, removed: map[string]bool{},
+		revisions: map[setKey]*resolved{}, deletions: map[string]int{},
+	}
+}
+
+// Policy returns a policy at a revision, or nil if it never had that revision.
+func (c *Catalog) Policy(name string, revision uint64) *api.Policy {
+	if r := c.revisions[setKey{name, revision}]; r != nil {
+		return r.doc
+	}
+	return nil
+}
+
+// Set returns the limits of a key at a revision of its policy, or nil if the policy never had that revision.
+func (c *Catalog) Set(policy, key string, revision uint64) *Set {
+	if r := c.revisions[setKey{policy, revision}]; r != nil {
+		return r.of(key)
+	}
+	return nil
+}
+
+// Deletions returns how often a policy was deleted.
+func (c *Catalog) Deletions(policy string) int { return c.deletions[policy] }
+
+// override is an override of a policy, with the cluster time at which it expires.
+type override struct {
+	api.Override
+	expires uint64 // 0 is never
+}
+
+// resolved holds the limits of a policy and its overrides at a revision.
+type resolved struct {
+	doc       *api.Policy
+	policy    *Set
+	overrides map[string]*Set // by key or pattern
+}
+
+// of returns the limits for a key: "key or a pattern with a trailing *; the longest
+// match wins", and an exact key wins over any pattern.
+func (r *resolved) of(key string) *Set {
+	if s := r.overrides[key]; s != nil && !strings.HasSuffix(key, "*") {
+		return s
+	}
+	best, decides := -1, r.policy
+	for pattern, s := range r.overrides {
+		prefix, ok := strings.CutSuffix(pattern, "*")
+		if ok && strings.HasPrefix(key, prefix) && len(prefix) > best {
+			best, decides = len(prefix), s
+		}
+	}
+	return decides
+}
+
+// catalogBody has the fields of all commands.
+type catalogBody struct {
+	Policy   api.Policy   `json:"policy"`
+	Name     string       `json:"name"` // of a policy
+	Override api.Override `json:"override"`
+	Key      string       `json:"key"` // of an override
+	ID       string       `json:"id"`  // of a removed member
+
+	IfMatch   *uint64 `json:"if_match"`
+	NoneMatch bool    `json:"none_match"`
+
+	// The model ignores these.
+	ClusterID string      `json:"cluster_id"`
+	SlotMap   api.SlotMap `json:"slot_map"`
+	Format    int         `json:"format"`
+	Memory    string      `json:"bucket_memory"`
+	Author    string      `json:"author"`
+	Reason    string      `json:"reason"`
+	At        string      `json:"at"`
+}
+
+// meets reports whether old, which can be nil, meets the conditions of a command.
+func (b *catalogBody) meets(old *api.Policy) bool {
+	if old == nil {
+		return b.IfMatch == nil
+	}
+	return (b.IfMatch == nil || *b.IfMatch == old.Revision) && !b.NoneMatch
+}
+
+// read reads an entry: an object whose only field has the name of the command, apart from who asked for it.
+func (b *catalogBody) read(entry []byte) (command string, err error) {
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(entry, &fields); err != nil {
+		return "", err
+	}
+	delete(fields, "by")
+	if len(fields) != 1 {
+		return "", fmt.Errorf("it has %d commands", len(fields))
+	}
+	for name, text := range fields {
+		dec := json.NewDecoder(bytes.NewReader(text))
+		dec.DisallowUnknownFields()
+		command, err = name, dec.Decode(b)
+	}
+	return command, err
+}
+
+// Apply applies an entry of the catalog's log.
+func (c *Catalog) Apply(entry []byte) error {
+	e, err := decode(entry, map[string]*Set{})
+	if err != nil {
+		return err
+	}
+	var body catalogBody
+	command, err := body.read(e.body)
+	if err != nil {
+		return err
+	}
+	c.now = max(c.now, e.stamp)
+	policy := c.current[cmp.Or(body.Name, body.Policy.Name)]
+	if !body.meets(policy) {
+		return nil
+	}
+	switch command {
+	case "init": // "It has an effect only while the catalog has no slot map"
+		if !c.mapped {
+			c.mapped = true
+			c.revision++
+		}
+	case "put_policy":
+		c.put(body.Policy)
+	case "delete_policy":
+		if policy != nil {
+			c.revision++
+			delete(c.current, body.Name)
+			delete(c.overrides, body.Name)
+			c.deletions[body.Name]++
+		}
+	case "put_override":
+		if policy != nil {
+			c.putOverride(policy, body.Override)
+		}
+	case "delete_override":
+		if c.overrides[body.Name][body.Key] != nil {
+			delete(c.overrides[body.Name], body.Key)
+			c.revision++
+			c.store(*policy)
+		}
+	case "expire":
+		c.expire()
+	case "remove_member":
+		if !c.removed[body.ID] {
+			c.revision++
+			c.removed[body.ID] = true
+		}
+	default:
+		return fmt.Errorf("the oracle has no model of the command %s", command)
+	}
+	return nil
+}
+
+func (c *Catalog) put(doc api.Policy) {
+	if old := c.current[doc.Name]; old != nil {
+		doc.Revision = old.Revision
+		if reflect.DeepEqual(&doc, old) {
+			return // nothing would change
+		}
+	}
+	c.revision++
+	c.store(doc)
+}
+
+// store gives a policy the catalog's revision, because it or its overrides have changed.
+func (c *Catalog) store(doc api.Policy) {
+	doc.Revision = c.revision
+	c.current[doc.Name] = &doc
+	c.AddRevision(&doc)
+}
+
+// anonymousSuffix ends the name of the part of a policy for anonymous takes.
+const anonymousSuffix = ":anonymous"
+
+// AddRevision records a revision of a policy. [Catalog.Apply] does that itself.
+func (c *Catalog) AddRevision(doc *api.Policy) {
+	if a := doc.Anonymous; a != nil { // "This part of the policy is called web:anonymous"
+		part := *doc
+		part.Name, part.Limits, part.Pool, part.MaxKeys, part.Anonymous = doc.Name+anonymousSuffix, a.Limits, a.Pool, a.MaxKeys, nil
+		c.AddRevision(&part)
+	}
+	r := &resolved{doc: doc, policy: resolve(doc), overrides: map[string]*Set{}}
+	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] { // "Overrides apply to both kinds"
+		under := *doc
+		under.Limits = o.Limits
+		r.overrides[pattern] = resolve(&under)
+	}
+	c.revisions[setKey{doc.Name, doc.Revision}] = r
+}
+
+func (c *Catalog) putOverride(doc *api.Policy, to api.Override) {
+	had := c.overrides[doc.Name][to.Key]
+	if had != nil && had.expires == 0 && to.TTL == 0 && had.Reason == to.Reason && reflect.DeepEqual(had.Limits, to.Limits) {
+		return // nothing would change
+	}
+	o := &override{Override: to}
+	if to.TTL != 0 {
+		o.expires = c.now + uint64(to.TTL)
+	}
+	if c.overrides[doc.Name] == nil {
+		c.overrides[doc.Name] = map[string]*override{}
+	}
+	c.overrides[doc.Name][to.Key] = o
+	c.revision++
+	c.store(*doc)
+}
+
+// expire removes expired overrides. "It is one change of the catalog, however many they
+// are."
+func (c *Catalog) expire() {
+	touched := map[string]bool{}
+	for name, all := range c.overrides {
+		for key, o := range all {
+			if o.expires != 0 && o.expires <= c.now {
+				delete(all, key)
+				touched[name] = true
+			}
+		}
+	}
+	if len(touched) > 0 {
+		c.revision++
+	}
+	for name := range touched {
+		c.store(*c.current[name])
+	}
+}

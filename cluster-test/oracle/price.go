@@ -1,0 +1,74 @@
+package oracle
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// This file models per-limit costs. The rules are in docs/policies.md.
+
+// Price is what an operation costs. "Each named limit gets its own cost, and the others get cost. A limit
+// whose cost is 0 is skipped."
+type Price struct {
+	Cost  int64
+	Costs string // encoded as in the log, which keeps prices comparable; see [wire.Costs]
+}
+
+// flat returns a price that is the same for all limits.
+func flat(cost int64) Price { return Price{Cost: cost} }
+
+// Price returns what the operation costs.
+func (op *Op) Price() Price { return Price{op.Cost, op.costs} }
+
+func (h *hold) price() Price { return Price{h.cost, h.costs} }
+
+// named iterates over the limit names and their costs.
+func (p Price) named() iter.Seq2[string, int64] {
+	return func(yield func(string, int64) bool) {
+		for c := (cursor{b: []byte(p.Costs)}); len(c.b) > 0; {
+			if !yield(c.text(), c.positive()) {
+				return
+			}
+		}
+	}
+}
+
+// lookup returns the cost for a limit, and whether p names that limit.
+func (p Price) lookup(limit string) (cost int64, named bool) {
+	for name, cost := range p.named() {
+		if name == limit {
+			return cost, true
+		}
+	}
+	return p.Cost, false
+}
+
+// Of returns how many tokens or slots l must have available.
+func (p Price) Of(l *Limit) int64 {
+	if l.Algorithm == wire.Concurrency {
+		return 1 // "one slot [...], whatever its cost"
+	}
+	cost, _ := p.lookup(l.Name)
+	return cost
+}
+
+// exceedsBurst reports whether a limit of s can never allow p.
+func (p Price) exceedsBurst(s *Set) bool {
+	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return p.Of(&l) > l.Burst })
+}
+
+// misnames reports whether p is invalid for s. "An unknown name is an error unless each of the key's limits
+// has its own cost." A commit may also repeat the names in its estimate.
+func (p Price) misnames(s *Set, estimate Price) bool {
+	unknown := false
+	for name := range p.named() {
+		_, estimated := estimate.lookup(name)
+		unknown = unknown || !estimated && !slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Name == name })
+	}
+	return unknown && slices.ContainsFunc(s.Limits, func(l Limit) bool {
+		_, named := p.lookup(l.Name)
+		return !named && l.Algorithm != wire.Concurrency
+	})
+}

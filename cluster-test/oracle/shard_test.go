@@ -1,0 +1,101 @@
+package oracle_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/oracle"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// TestTheOracleAgrees in package fsm shows that the oracle accepts right replies. These tests show that it rejects
+// wrong ones.
+
+// rig has a state machine and its oracle.
+type rig struct {
+	t       *testing.T
+	machine *fsm.Machine
+	model   *oracle.Shard
+	index   uint64
+}
+
+func newRig(t *testing.T) *rig {
+	r := &rig{t: t, machine: fsm.New(1), model: oracle.NewShard(1)}
+	slots := api.EvenSlotMap(1)
+	entry := fsm.EncodeOwn(0, slots.Version, slots.Ranges)
+	_, err := r.apply(entry, entry)
+	testutil.Must(t, err)
+	return r
+}
+
+// apply shows one entry to the oracle, together with the machine's replies to another one.
+func (r *rig) apply(logged, applied []byte) ([]*oracle.Place, error) {
+	r.index++
+	a, err := r.machine.Apply(r.index, applied)
+	testutil.Must(r.t, err)
+	return r.model.Apply(r.index, logged, a.Replies)
+}
+
+// takes is an entry with two takes from a bucket of 10 tokens that gets one per second.
+type takes struct {
+	stamp uint64
+	batch wire.Batch
+	op    wire.Op
+}
+
+func (e takes) encode() []byte {
+	e.batch.Add(e.op)
+	e.op.RequestID = ""
+	e.batch.Add(e.op)
+	set := policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1, Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 10}}})
+	var w fsm.EntryWriter
+	w.Add(&e.batch, []*policy.Set{set})
+	return w.Seal(e.stamp)
+}
+
+// The same entry is logged twice, but the machine gets a changed one the second time.
+func TestWrongRepliesAreRejected(t *testing.T) {
+	take := wire.Op{Kind: wire.Take, Key: "k", Cost: 3}
+	withID := wire.Op{Kind: wire.Take, Key: "k", Cost: 3, RequestID: "id"}
+	session := wire.Session{ID: [16]byte{1}, Seq: 1}
+	for _, test := range []struct {
+		bug    string
+		entry  takes
+		change func(*takes)
+	}{
+		{"charges too little", takes{op: take}, func(e *takes) { e.op.Cost-- }},
+		{"uses another bucket", takes{op: take}, func(e *takes) { e.op.Key = "other" }},
+		{"refills too early", takes{op: take}, func(e *takes) { e.stamp++ }},
+		{"fails", takes{op: take}, func(e *takes) { e.op.Cost = 11 }},
+		{"ignores request ids", takes{op: withID}, func(e *takes) { e.op = take }},
+		{"ignores sessions", takes{op: take, batch: wire.Batch{Session: session}}, func(e *takes) { e.batch = wire.Batch{} }},
+		{"charges part of an atomic batch", takes{op: take, batch: wire.Batch{Atomic: true}}, func(e *takes) { e.batch = wire.Batch{} }},
+	} {
+		t.Run(test.bug, func(t *testing.T) {
+			r, logged := newRig(t), test.entry.encode()
+			_, err := r.apply(logged, logged)
+			testutil.Must(t, err)
+			test.change(&test.entry)
+			if _, err := r.apply(logged, test.entry.encode()); err == nil {
+				t.Error("the oracle accepts the replies")
+			}
+		})
+	}
+}
+
+// Random logs don't reach this limit.
+func TestASessionKeepsALimitedNumberOfReplies(t *testing.T) {
+	r := newRig(t)
+	const most = 1024
+	for seq := uint64(1); seq <= most+1; seq++ {
+		session := wire.Session{ID: [16]byte{1}, Seq: seq}
+		entry := takes{batch: wire.Batch{Session: session}, op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}}.encode()
+		places, err := r.apply(entry, entry)
+		testutil.Must(t, err)
+		testutil.Equal(t, fmt.Sprint("batch ", seq, " is rejected"), places[0].Code == api.TooManyRequests, seq > most)
+	}
+}
