@@ -65,7 +65,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	}
 	node.reset()
 	logger := slog.New(slog.DiscardHandler)
-	l := limiter.New(limiter.Config{Catalog: node, Shards: node, Replicas: node, AllowInline: true, Logger: logger})
+	l := limiter.New(limiter.Config{Catalog: node, Shards: node, AllowInline: true, Logger: logger})
 	t.Cleanup(l.Close)
 	c := Config{
 		Limiter: l, Node: node, Guard: auth.NewGuard(node, new(access.Hash("rls_root"))),

@@ -85,7 +85,7 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		return nil, err
 	}
 	s.node = n
-	s.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, Replicas: n, AllowInline: true, Clock: s.clock})
+	s.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, AllowInline: true, Clock: s.clock})
 	s.handler = httpapi.New(httpapi.Config{
 		Limiter: s.limiter, Node: n, Now: s.Now, Members: unsupported{}, Snapshots: unsupported{}, Cluster: n.Cluster,
 		Guard: auth.NewGuard(n, nil),

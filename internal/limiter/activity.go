@@ -30,17 +30,15 @@ func (l *Limiter) CountRejected(c api.Caller) {
 // decisions iterates over the takes, reservations and permits of b, for [activity.Top].
 func decisions(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
 	return func(yield func(api.TopKey) bool) {
-		r := decodeUnlessReplayed(reply)
-		for op, res := range results(b, r) {
-			if !isNewDecision(res) {
+		for res := range results(b, reply) {
+			if !isNewDecision(&res.Result) {
 				continue
 			}
-			set := &r.Sets[res.Set]
-			d := api.TopKey{Policy: displayName(set.Policy), Key: op.Key}
+			d := api.TopKey{Policy: displayName(res.set.Policy), Key: res.op.Key}
 			if res.Status == wire.StatusDenied || res.Shadowed {
 				d.Denied = 1
 			} else {
-				d.Taken = uint64(op.Costs.Of(set.UsageLimit().Name, op.Cost))
+				d.Taken = uint64(res.op.Costs.Of(res.set.UsageLimit().Name, res.op.Cost))
 			}
 			if !yield(d) {
 				return
@@ -52,18 +50,16 @@ func decisions(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
 // denials iterates over the denied and shadowed operations of b. Each is only valid until the next one.
 func denials(b *wire.Batch, reply []byte) iter.Seq[*api.Denial] {
 	return func(yield func(*api.Denial) bool) {
-		r := decodeUnlessReplayed(reply)
 		var d api.Denial
-		for op, res := range results(b, r) {
+		for res := range results(b, reply) {
 			denied := res.Status == wire.StatusDenied || res.Shadowed && res.Status != wire.StatusLeased
 			if res.Duplicate || !denied {
 				continue
 			}
-			set := &r.Sets[res.Set]
-			d.Policy, d.Key, d.Shadowed, d.Commit = displayName(set.Policy), op.Key, res.Shadowed, res.Commit
-			limit := &set.Limits[res.Binding]
+			d.Policy, d.Key, d.Shadowed, d.Commit = displayName(res.set.Policy), res.op.Key, res.Shadowed, res.Commit
+			limit := &res.set.Limits[res.Binding]
 			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, res.Limits[res.Binding].Remaining
-			d.Cost = op.Costs.Of(d.LimitName, op.Cost)
+			d.Cost = res.op.Costs.Of(d.LimitName, res.op.Cost)
 			if !yield(&d) {
 				return
 			}

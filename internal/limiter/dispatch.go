@@ -9,9 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// runPlan sends the plan's parts to their shards and merges the answers. It frees the plan.
+// runPlan sends the plan's parts to their shards and merges the answers.
 func (l *Limiter) runPlan(ctx context.Context, pl *plan, o Options) ([]byte, error) {
-	defer pl.free()
 	defer l.forgetDenials(pl)
 	if len(pl.parts) > 1 {
 		l.dispatchAll(ctx, pl.parts, o)
@@ -72,16 +71,16 @@ func (l *Limiter) dispatch(ctx context.Context, part *batchPart, o Options) {
 // atomicError returns the error of an atomic batch that the shard refused. In that case all
 // results have the same error.
 func atomicError(reply []byte) error {
-	r, err := wire.DecodeReply(reply)
-	if err != nil {
-		return api.NewProblem(api.OutcomeUnknown, "%v", err)
-	}
 	var res wire.Result
-	if _, err := r.Next(&res); err != nil {
-		return api.NewProblem(api.OutcomeUnknown, "%v", err)
+	r, err := wire.DecodeReply(reply)
+	if err == nil {
+		_, err = r.Next(&res)
 	}
-	if res.Status != wire.StatusError {
-		return nil
+	switch {
+	case err != nil:
+		return malformed(err)
+	case res.Status == wire.StatusError:
+		return res.Problem()
 	}
-	return res.Problem()
+	return nil
 }

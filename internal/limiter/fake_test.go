@@ -20,7 +20,8 @@ import (
 // fakeCluster has the nodes n1 to n3 and three shards with real state machines, but without
 // Raft. Tests choose the leaders and script faults. It can't use package memnode, which imports this one.
 type fakeCluster struct {
-	nodes map[string]*fakeNode
+	nodes   map[string]*fakeNode
+	waiting int // the length of every shard's queue
 
 	mu       sync.Mutex
 	leader   map[uint32]string
@@ -32,7 +33,7 @@ type fakeCluster struct {
 	last     *Proposal
 }
 
-// fakeNode is one node. It implements the limiter's Log and Catalog.
+// fakeNode is one node. It implements the limiter's Shards and Catalog.
 type fakeNode struct {
 	*fakeCluster
 	*Limiter
@@ -285,10 +286,10 @@ func (c *fakeCluster) removeLeaders() {
 
 func repeat(f fault, n int) []fault { return slices.Repeat([]fault{f}, n) }
 
-// fakeReplicas records the limits of the last stale peek.
-type fakeReplicas struct{ set *policy.Set }
+func (n *fakeNode) Waiting(uint32) int { return n.waiting }
 
-func (r *fakeReplicas) StalePeek(_ uint32, _ wire.Op, s *policy.Set) ([]byte, time.Duration, error) {
-	r.set = s
-	return nil, 0, nil
+func (n *fakeNode) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.machines[shard].StalePeek(op, set), 0, nil
 }

@@ -110,11 +110,10 @@ func (h *hotKeys) count(now int64, part *batchPart) {
 
 // learn marks the keys that are hot according to the leader's reply.
 func (h *hotKeys) learn(now int64, part *batchPart, reply []byte) {
-	r := decodeUnlessReplayed(reply)
-	for op, res := range results(part.batch, r) {
-		if op.Kind == wire.Take && res.Status.HasLimits() && isAuto(part.sets[op.Policy]) && r.Sets[res.Set].Mode == wire.ModeLeased {
+	for res := range results(part.batch, reply) {
+		if res.op.Kind == wire.Take && res.set != nil && res.set.Mode == wire.ModeLeased && isAuto(part.sets[res.op.Policy]) {
 			h.mu.Lock()
-			h.mark(now, bucketID{part.sets[op.Policy].Policy, op.Key})
+			h.mark(now, bucketID{res.set.Policy, res.op.Key})
 			h.mu.Unlock()
 		}
 	}

@@ -8,15 +8,14 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// addAutoPolicy adds a policy in mode auto. waiting is the length of each shard's queue.
-func (c *fakeCluster) addAutoPolicy(t *testing.T, waiting *int) {
+// addAutoPolicy adds a policy in mode auto.
+func (c *fakeCluster) addAutoPolicy(t *testing.T) {
 	p, errs := policy.Parse([]byte("limits: [{rate: 1, per: 1h, burst: 1000000}]\nmode: auto\nlease_ttl: 1s\nhot_keys: [named]"), "auto")
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}
 	for _, n := range c.nodes {
 		n.sets["auto"] = policy.Resolve(&p)
-		n.waiting = func(uint32) int { return *waiting }
 	}
 }
 
@@ -37,20 +36,19 @@ func (n *fakeNode) takeRepeatedly(t *testing.T, key string, times int) map[wire.
 
 func TestHotKeysAreLeasedUntilTheyCoolDown(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		waiting := 0
-		c.addAutoPolicy(t, &waiting)
+		c.addAutoPolicy(t)
 		leader, other := c.nodes["n1"], c.nodes["n2"]
 		k := keyIn(1, 0)
 		if bySource := leader.takeRepeatedly(t, k, 2*hotTakes); bySource[wire.FromStore] != 2*hotTakes {
 			t.Errorf("with an empty queue: takes by source are %v, want all from the store", bySource)
 		}
-		waiting = busyQueue
+		c.waiting = busyQueue
 		leader.takeRepeatedly(t, k, hotTakes+10)
 		if bySource := leader.takeRepeatedly(t, k, 100); bySource[wire.FromLease] < 90 {
 			t.Errorf("a hot key on the leader: takes by source are %v, want at least 90 leased", bySource)
 		}
 		// Another node learns it from the leader's answers.
-		waiting = 0
+		c.waiting = 0
 		if bySource := other.takeRepeatedly(t, k, 100); bySource[wire.FromLease] < 90 {
 			t.Errorf("a hot key on a follower: takes by source are %v, want at least 90 leased", bySource)
 		}
@@ -79,8 +77,7 @@ func TestHotKeysAreLeasedUntilTheyCoolDown(t *testing.T) {
 
 func TestKeysNamedByPolicyAreHotAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		waiting := 0
-		c.addAutoPolicy(t, &waiting)
+		c.addAutoPolicy(t)
 		for id, n := range c.nodes {
 			if bySource := n.takeRepeatedly(t, "named", 100); bySource[wire.FromLease] < 90 {
 				t.Errorf("%s: takes by source are %v, want at least 90 leased", id, bySource)

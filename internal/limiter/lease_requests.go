@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -15,7 +16,7 @@ import (
 // empty.
 type leaseQueue struct {
 	limiter *Limiter
-	shard   uint32
+	breaker *breaker.Breaker // of the shard
 	session wire.Session
 
 	mu      sync.Mutex
@@ -42,14 +43,13 @@ func (l *Limiter) queueLeaseRequest(r *membucket.Request) {
 		r.End(err)
 		return
 	}
-	shard := l.catalog.Route(api.Slot(r.Key))
-	q, ok := l.leaseQueues.Load(shard)
-	if !ok {
-		var session wire.Session
-		rand.Read(session.ID[:]) // never fails
-		q, _ = l.leaseQueues.LoadOrStore(shard, &leaseQueue{limiter: l, shard: shard, session: session})
-	}
-	q.(*leaseQueue).push(r)
+	l.link(l.catalog.Route(api.Slot(r.Key))).leases.push(r)
+}
+
+func newLeaseQueue(l *Limiter, b *breaker.Breaker) *leaseQueue {
+	q := &leaseQueue{limiter: l, breaker: b}
+	rand.Read(q.session.ID[:]) // never fails
+	return q
 }
 
 func (q *leaseQueue) push(r *membucket.Request) {
@@ -100,22 +100,31 @@ func (q *leaseQueue) sendBatch(requests []*membucket.Request) error {
 			b.Add(op)
 		}
 	}
-	l := q.limiter
+	reply, err := q.sendUntilKnown(b)
+	if err != nil {
+		return err
+	}
+	return deliver(requests, reply)
+}
+
+// sendUntilKnown sends a batch. If it may have been applied, it keeps trying for much longer than [Limiter.send]
+// would, because the next batch would report the same tokens again.
+func (q *leaseQueue) sendUntilKnown(b *wire.Batch) ([]byte, error) {
 	maybeApplied := false
 	for began := time.Now(); ; {
-		reply, err := l.doInBackground(b, requestTimeout)
+		reply, err := q.limiter.doInBackground(b, requestTimeout)
 		if err == nil {
-			l.breaker(q.shard).RecordSuccess()
-			return deliver(requests, reply)
+			q.breaker.RecordSuccess()
+			return reply, nil
 		}
 		p := api.AsProblem(err)
 		if isUnavailable(p) {
-			l.breaker(q.shard).RecordFailure(began, p)
+			q.breaker.RecordFailure(began, p)
 		}
 		maybeApplied = maybeApplied || p.Outcome != api.NotApplied
 		retry := maybeApplied && p.Retryable && time.Since(began) <= requestRetryFor
-		if !retry || !pause(l.background, requestRetryWait) {
-			return err
+		if !retry || !pause(q.limiter.background, requestRetryWait) {
+			return nil, err
 		}
 	}
 }
@@ -124,13 +133,13 @@ func (q *leaseQueue) sendBatch(requests []*membucket.Request) error {
 func deliver(requests []*membucket.Request, encoded []byte) (last error) {
 	reply, err := wire.DecodeReply(encoded)
 	if err != nil {
-		return api.NewProblem(api.OutcomeUnknown, "%v", err)
+		return malformed(err)
 	}
 	for _, r := range requests {
 		for i := range r.Ops {
 			var res wire.Result
 			if _, err := reply.Next(&res); err != nil {
-				return api.NewProblem(api.OutcomeUnknown, "%v", err)
+				return malformed(err)
 			}
 			switch {
 			case res.Status.HasLimits():

@@ -55,43 +55,44 @@ type Shards interface {
 	// Forward sends an encoded batch to another node, which calls [Limiter.DoForwarded], and
 	// returns the answer. If ctx ends, the outcome is unknown.
 	Forward(ctx context.Context, nodeID string, shard uint32, batch []byte) (reply []byte, err error)
+	// Waiting returns how many batches are waiting for a shard's next log entry. In auto mode, keys become hot
+	// while that queue is long.
+	Waiting(shard uint32) int
+	// StalePeek answers one peek from this node's own replica. age is the time since this node last heard from
+	// the shard's leader. The answer may lack takes that are newer than that.
+	StalePeek(shard uint32, op wire.Op, set *policy.Set) (reply []byte, age time.Duration, err error)
 }
 
 // Config configures a [Limiter]. Catalog and Shards are required.
 type Config struct {
 	Catalog     Catalog
 	Shards      Shards
-	Replicas    Replicas              // if nil, stale peeks are refused
 	AllowInline bool                  // accept limits inside requests; must be the same on all nodes
 	Logger      *slog.Logger          // default: slog.Default()
 	Registerer  prometheus.Registerer // for metrics; can be nil
 	Clock       membucket.Clock       // default: membucket.MachineClock()
-
-	Denials *activity.Denials // if nil, none are recorded
-
-	// Waiting returns how many batches are waiting for a shard's next log entry. In auto mode,
-	// keys become hot while that queue is long. If nil, only the keys named by a policy are hot.
-	Waiting func(shard uint32) int
+	Denials     *activity.Denials     // if nil, none are recorded
 }
 
 // Limiter decides batches. It is safe for concurrent use.
 type Limiter struct {
-	catalog     Catalog
-	shards      Shards
-	replicas    Replicas
-	resolver    resolver
-	logger      *slog.Logger
-	metrics     *metrics
-	top         *activity.Top
-	traffic     activity.Traffic
-	denials     *activity.Denials
-	clock       membucket.Clock
-	breakers    sync.Map // shard id to *breaker.Breaker
-	soft        softMetrics
-	waiting     func(shard uint32) int
-	hot         hotKeys
-	memory      *membucket.Table // leases and buckets for callers without a session; the Go client has its own
-	leaseQueues sync.Map         // shard id to *leaseQueue
+	catalog  Catalog
+	shards   Shards
+	resolver resolver
+	clock    membucket.Clock
+
+	// For decisions without a shard.
+	memory *membucket.Table // leases and buckets for callers without a session; the Go client has its own
+	hot    hotKeys
+	links  sync.Map // shard id to *shardLink
+
+	// Records of what was decided.
+	logger  *slog.Logger
+	metrics *metrics
+	soft    softMetrics
+	top     *activity.Top
+	traffic activity.Traffic
+	denials *activity.Denials
 
 	background context.Context // for lease requests and probes; ends with Close
 	stop       context.CancelFunc
@@ -100,14 +101,9 @@ type Limiter struct {
 // New returns a limiter. Call [Limiter.Close] when you are done with it.
 func New(c Config) *Limiter {
 	l := &Limiter{
-		catalog: c.Catalog, shards: c.Shards, replicas: c.Replicas,
-		resolver: newResolver(c.Catalog, c.AllowInline),
-		logger:   cmp.Or(c.Logger, slog.Default()), metrics: newMetrics(c.Registerer),
-		top: activity.NewTop(), denials: c.Denials,
-		clock: c.Clock, waiting: c.Waiting,
-	}
-	if l.clock == nil {
-		l.clock = membucket.MachineClock()
+		catalog: c.Catalog, shards: c.Shards, resolver: newResolver(c.Catalog, c.AllowInline),
+		clock: cmp.Or(c.Clock, membucket.MachineClock()), logger: cmp.Or(c.Logger, slog.Default()),
+		metrics: newMetrics(c.Registerer), top: activity.NewTop(), denials: c.Denials,
 	}
 	l.background, l.stop = context.WithCancel(context.Background())
 	l.memory = membucket.NewTable(membucket.Config{Clock: l.clock, Send: l.queueLeaseRequest, Derive: encodeState})
@@ -144,13 +140,19 @@ type Options struct {
 	// Caller identifies the sender for [Limiter.Top]. If empty, no caller is counted.
 	Caller api.Caller
 
-	// direct skips leases, soft buckets and failure rules. It is for forwarded batches, and for this node's
-	// own.
-	direct bool
-	// rulesForAnyBatch lets failure rules decide the takes and peeks of any batch. Without it, they apply only if the
-	// batch has nothing but takes.
-	rulesForAnyBatch bool
+	origin origin
+	shard  uint32 // that a forwarded batch was sent to
 }
+
+// origin says where a batch comes from. That limits what this node may decide without a shard.
+type origin uint8
+
+const (
+	fromAPI     origin = iota // memory and failure rules decide, if the batch has nothing but takes
+	fromAdapter               // the same, but failure rules also decide the takes and peeks of a mixed batch
+	fromPeer                  // forwarded: the first node has already tried its memory, and applies failure rules
+	fromSelf                  // lease requests and probes, which need the shard's own answer
+)
 
 // Do decides b and returns the encoded reply (see [wire.DecodeReply]), with one
 // result for each operation, in order.
@@ -180,30 +182,6 @@ func (l *Limiter) Do(ctx context.Context, b *wire.Batch, o Options) ([]byte, err
 	return reply, nil
 }
 
-func (l *Limiter) do(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
-	ctx, cancel := withDefaultTimeout(ctx)
-	defer cancel()
-	if err := l.awaitCatalog(ctx, b, o); err != nil {
-		return nil, err
-	}
-	pl, err := l.planAndSpend(ctx, b, o)
-	if err != nil {
-		return nil, err
-	}
-	return l.runPlan(ctx, pl, o)
-}
-
-// doInBackground decides one of this node's own batches. No caller waits for it.
-func (l *Limiter) doInBackground(b *wire.Batch, timeout time.Duration) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(l.background, timeout)
-	defer cancel()
-	pl, err := l.planAndSpend(ctx, b, Options{direct: true})
-	if err != nil {
-		return nil, err
-	}
-	return l.runPlan(ctx, pl, Options{})
-}
-
 // DoForwarded decides a batch that another node forwarded because this one leads shard. It
 // checks the batch like any other, with this node's own catalog. If this node doesn't lead
 // shard, or a key belongs to another shard, it returns [api.NotLeader]. The caller must not
@@ -213,19 +191,36 @@ func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) (
 	if err != nil {
 		return nil, err
 	}
-	o := Options{NoForward: true, direct: true}
-	ctx, cancel := withDefaultTimeout(ctx)
+	return l.do(ctx, b, Options{NoForward: true, origin: fromPeer, shard: shard})
+}
+
+// doInBackground decides one of this node's own batches. No caller waits for it.
+func (l *Limiter) doInBackground(b *wire.Batch, timeout time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(l.background, timeout)
 	defer cancel()
-	if err := l.awaitCatalog(ctx, b, o); err != nil {
-		return nil, err
+	return l.do(ctx, b, Options{origin: fromSelf})
+}
+
+// do decides a batch of any origin.
+func (l *Limiter) do(ctx context.Context, b *wire.Batch, o Options) ([]byte, error) {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
+		defer cancel()
+	}
+	if o.origin != fromSelf { // even a removed node should report the tokens that it has spent
+		if err := l.awaitCatalog(ctx, b, o); err != nil {
+			return nil, err
+		}
 	}
 	pl, err := l.planAndSpend(ctx, b, o)
 	if err != nil {
 		return nil, err
 	}
-	otherShard := func(part *batchPart) bool { return part.shard != shard }
-	if !l.shards.Leader(shard).Local || slices.ContainsFunc(pl.parts, otherShard) {
-		return nil, l.notLeader(shard)
+	defer pl.free()
+	otherShard := func(part *batchPart) bool { return part.shard != o.shard }
+	if o.origin == fromPeer && (!l.shards.Leader(o.shard).Local || slices.ContainsFunc(pl.parts, otherShard)) {
+		return nil, l.notLeader(o.shard)
 	}
 	return l.runPlan(ctx, pl, o)
 }

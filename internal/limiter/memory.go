@@ -46,14 +46,14 @@ func (l *Limiter) awaitLeases(ctx context.Context, pl *plan, waiting []waiter) {
 	ctx, cancel := context.WithTimeout(ctx, ruleTimeoutWithin(ctx))
 	defer cancel()
 	for _, w := range waiting {
-		b := l.breaker(w.item.shard)
-		if b.IsOpen() {
+		breaker := l.link(w.item.shard).breaker
+		if breaker.IsOpen() {
 			continue
 		}
 		if d, err := l.memory.Await(ctx, w.decision, w.cost); d.Final() {
 			pl.setDecision(w.item, d)
 		} else if errors.Is(err, context.DeadlineExceeded) {
-			b.RecordFailure(start, err)
+			breaker.RecordFailure(start, err)
 		}
 	}
 }
@@ -66,11 +66,9 @@ func (pl *plan) setDecision(it *item, d membucket.Decision) {
 
 // learn updates this node's buckets from a shard's reply.
 func (l *Limiter) learn(b *wire.Batch, reply []byte) {
-	r := decodeUnlessReplayed(reply)
-	for op, res := range results(b, r) {
-		if res.Status.HasLimits() {
-			set := &r.Sets[res.Set]
-			l.memory.Learn(set.Policy, &op, set, res)
+	for res := range results(b, reply) {
+		if res.set != nil {
+			l.memory.Learn(res.set.Policy, &res.op, res.set, &res.Result)
 		}
 	}
 }

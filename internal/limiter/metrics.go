@@ -10,7 +10,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/activity"
-	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -74,12 +73,13 @@ func (l *Limiter) ForgetPolicy(policy string) {
 	l.traffic.Forget(policy)
 	for _, name := range []string{policy, api.Anonymous(policy)} {
 		l.metrics.decisions.DeletePartialMatch(prometheus.Labels{"policy": name})
+		l.soft.forget(name)
 	}
 }
 
 // record adds the results of a batch to the metrics and to the node's activity.
 func (l *Limiter) record(caller api.Caller, b *wire.Batch, reply []byte) {
-	var t activity.Tally
+	var tally activity.Tally
 	now := time.Now()
 	r := decodeUnlessReplayed(reply)
 	counts := make([][len(resultNames)]int, len(r.Sets))
@@ -89,7 +89,7 @@ func (l *Limiter) record(caller api.Caller, b *wire.Batch, reply []byte) {
 		case res.Status == wire.StatusError:
 			l.metrics.refused.WithLabelValues(string(res.Code)).Inc()
 			if res.Code == api.TooManyRequests {
-				t.Rejected = 1
+				tally.Rejected = 1
 			}
 		case !isNewDecision(&res):
 		case res.Status == wire.StatusDenied:
@@ -111,12 +111,12 @@ func (l *Limiter) record(caller api.Caller, b *wire.Batch, reply []byte) {
 				l.metrics.decisions.WithLabelValues(name, r.Sets[i].SourceName(), resultNames[result]).Add(float64(n))
 			}
 		}
-		t.Taken, t.Denied = t.Taken+sum.Takes, t.Denied+sum.Denied
+		tally.Taken, tally.Denied = tally.Taken+sum.Takes, tally.Denied+sum.Denied
 		l.traffic.Add(now, name, sum)
 	}
-	l.top.AddCaller(l.clock.Now(), caller, t)
-	if t.Denied > 0 && l.denials != nil {
-		l.denials.Add(now, b.N, t.Denied, denials(b, reply))
+	l.top.AddCaller(l.clock.Now(), caller, tally)
+	if tally.Denied > 0 && l.denials != nil {
+		l.denials.Add(now, b.N, tally.Denied, denials(b, reply))
 	}
 }
 
@@ -146,14 +146,14 @@ func (l *Limiter) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements [prometheus.Collector].
 func (l *Limiter) Collect(ch chan<- prometheus.Metric) {
-	s := l.memory.Stats()
-	ch <- prometheus.MustNewConstMetric(descKeys, prometheus.GaugeValue, float64(s.Entries))
-	for what, n := range map[string]int64{"granted": s.Granted, "spent": s.Spent, "returned": s.Returned} {
+	stats := l.memory.Stats()
+	ch <- prometheus.MustNewConstMetric(descKeys, prometheus.GaugeValue, float64(stats.Entries))
+	for what, n := range map[string]int64{"granted": stats.Granted, "spent": stats.Spent, "returned": stats.Returned} {
 		ch <- prometheus.MustNewConstMetric(descTokens, prometheus.CounterValue, float64(n), what)
 	}
-	l.breakers.Range(func(shard, b any) bool {
+	l.links.Range(func(shard, link any) bool {
 		open := 0.0
-		if b.(*breaker.Breaker).IsOpen() {
+		if link.(*shardLink).breaker.IsOpen() {
 			open = 1
 		}
 		ch <- prometheus.MustNewConstMetric(descBreaker, prometheus.GaugeValue, open, fmt.Sprint(shard))

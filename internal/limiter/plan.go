@@ -71,8 +71,8 @@ func (l *Limiter) planAndSpend(ctx context.Context, b *wire.Batch, o Options) (*
 	pl.allowUnenforced()
 	if slices.ContainsFunc(pl.sets, mayDecideLocally) {
 		l.leaseHotKeys(pl)
-		local := !o.direct && !pl.mustStayWhole()
-		if local && (pl.onlyTakes || o.rulesForAnyBatch) {
+		local := (o.origin == fromAPI || o.origin == fromAdapter) && !pl.mustStayWhole()
+		if local && (pl.onlyTakes || o.origin == fromAdapter) {
 			pl.markFailureRules()
 		}
 		if local && pl.onlyTakes { // a peek or a refund must see the takes before it
@@ -120,7 +120,8 @@ func (pl *plan) markFailureRules() {
 	}
 }
 
-// leaseHotKeys switches the operations on hot keys to leased mode.
+// leaseHotKeys switches the operations on hot keys to leased mode. It also switches every lease request, because
+// the sender may consider a key hot that this node doesn't.
 func (l *Limiter) leaseHotKeys(pl *plan) {
 	if !slices.ContainsFunc(pl.sets, isAuto) {
 		return

@@ -20,7 +20,7 @@ func merge(pl *plan) []byte {
 		}
 		r, err := wire.DecodeReply(part.reply)
 		if err != nil {
-			part.err = api.NewProblem(api.OutcomeUnknown, "shard %d: %v", part.shard, err)
+			part.err = malformed(err)
 			continue
 		}
 		replies[n] = r
@@ -118,7 +118,7 @@ func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *wire.Reply, r
 		return appendError(dst, part.err)
 	}
 	if _, err := r.Next(&rb.res); err != nil {
-		part.err = api.NewProblem(api.OutcomeUnknown, "shard %d: its response is malformed: %v", part.shard, err)
+		part.err = malformed(err)
 		return appendError(dst, part.err)
 	}
 	rb.res.OwnCommit = true

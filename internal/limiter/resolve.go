@@ -192,10 +192,8 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, o Options) er
 			return nil
 		}
 	}
-	p := api.NewProblem(api.NoLeader,
+	return tryLater(api.NoLeader,
 		"this node does not have all the policies, because it is starting or has lost contact with the catalog's leader")
-	p.RetryAfter = retryAfter
-	return p
 }
 
 func (l *Limiter) knowsPolicies(b *wire.Batch) bool {

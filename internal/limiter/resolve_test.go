@@ -120,8 +120,7 @@ func TestRemovedNodeRefusesEverything(t *testing.T) {
 	b := batchOf(take("api", keyIn(1, 0)))
 	_, asked := n.Do(t.Context(), b, Options{})
 	_, forwarded := n.DoForwarded(t.Context(), 1, wire.AppendBatch(nil, b))
-	n.replicas = &fakeReplicas{}
-	_, _, stale := n.StalePeek(batchOf(peek("api", keyIn(1, 0))))
+	_, _, stale := n.Limiter.StalePeek(batchOf(peek("api", keyIn(1, 0))))
 	for what, err := range map[string]error{"a caller": asked, "a peer": forwarded, "a stale peek": stale} {
 		if p := api.AsProblem(err); err == nil || p.Code != api.Draining || p.Outcome != api.NotApplied {
 			t.Errorf("%s: %v; want draining, not applied", what, err)
@@ -138,9 +137,8 @@ func TestOutdatedCatalogServesOnlyKnownPolicies(t *testing.T) {
 	_, err := n.Do(t.Context(), batchOf(take("new", keyIn(1, 0))), Options{NoForward: true})
 	wantProblem(t, err, api.NoLeader)
 
-	n.replicas = &fakeReplicas{}
 	stalePeek := func(policy string) error {
-		_, _, err := n.StalePeek(batchOf(peek(policy, keyIn(1, 0))))
+		_, _, err := n.Limiter.StalePeek(batchOf(peek(policy, keyIn(1, 0))))
 		return err
 	}
 	if err := stalePeek("api"); err != nil {
@@ -192,12 +190,11 @@ func TestStalePeekUsesOverrides(t *testing.T) {
 	c := newFakeCluster(t)
 	vip := keyIn(1, 0)
 	setOverrides(c, fakeOverrides{vip: testSet("small", 8, 1000)})
-	r := &fakeReplicas{}
-	l := New(Config{Catalog: c.nodes["n1"], Shards: c.nodes["n1"], Replicas: r})
 	for key, burst := range map[string]int64{vip: 1000, keyIn(1, 1): 3} {
-		if _, _, err := l.StalePeek(batchOf(peek("small", key))); err != nil || r.set.MinBurst != burst {
-			t.Errorf("%q: got burst %d, error %v; want %d", key, r.set.MinBurst, err, burst)
-		}
+		reply, _, err := c.nodes["n2"].Limiter.StalePeek(batchOf(peek("small", key)))
+		testutil.Must(t, err)
+		_, all := decodeReply(t, reply)
+		testutil.Equal(t, "the tokens of "+key, all[0].Limits[0].Remaining, burst)
 	}
 }
 

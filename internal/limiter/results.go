@@ -3,6 +3,7 @@ package limiter
 import (
 	"iter"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -16,13 +17,28 @@ func decodeUnlessReplayed(reply []byte) *wire.Reply {
 	return r
 }
 
-// results iterates over the operations of b and their results in r. It stops at a malformed
-// result. Each result is only valid until the next one.
-func results(b *wire.Batch, r *wire.Reply) iter.Seq2[wire.Op, *wire.Result] {
-	return func(yield func(wire.Op, *wire.Result) bool) {
-		var res wire.Result
-		for _, op := range b.All() {
-			if ok, err := r.Next(&res); err != nil || !ok || !yield(op, &res) {
+// opResult is an operation with its result.
+type opResult struct {
+	op wire.Op
+	wire.Result
+	set *wire.SetInfo // nil if the result has no limits
+}
+
+// results iterates over the operations of b and their results, unless the reply was replayed. It stops at a
+// malformed result. Each value is only valid until the next one.
+func results(b *wire.Batch, reply []byte) iter.Seq[*opResult] {
+	return func(yield func(*opResult) bool) {
+		r := decodeUnlessReplayed(reply)
+		var res opResult
+		for _, res.op = range b.All() {
+			if ok, _ := r.Next(&res.Result); !ok {
+				return
+			}
+			res.set = nil
+			if res.Status.HasLimits() {
+				res.set = &r.Sets[res.Set]
+			}
+			if !yield(&res) {
 				return
 			}
 		}
@@ -33,3 +49,6 @@ func results(b *wire.Batch, r *wire.Reply) iter.Seq2[wire.Op, *wire.Result] {
 func isNewDecision(res *wire.Result) bool {
 	return !res.Duplicate && (res.Status == wire.StatusDenied || res.Status == wire.StatusAllowed || res.Status == wire.StatusHeld)
 }
+
+// malformed returns the problem for a reply that can't be decoded. The shard may have applied its batch.
+func malformed(err error) *api.Problem { return api.NewProblem(api.OutcomeUnknown, "%v", err) }

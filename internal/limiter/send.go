@@ -36,33 +36,41 @@ func (l *Limiter) send(ctx context.Context, part *batchPart, o Options) ([]byte,
 	var unknown *api.Problem // the last attempt that may have been applied
 	for wait := minRetryWait; ; wait = min(2*wait, maxRetryWait) {
 		reply, p := l.attempt(ctx, part, o)
-		if p == nil {
-			if unknown != nil && refusesRetry(part.batch, reply) {
-				return nil, unknown
-			}
-			return reply, nil
-		}
-		if p.Code == api.OutcomeUnknown {
+		if p != nil && p.Code == api.OutcomeUnknown {
 			unknown = p
 		}
-		if l.shouldRetry(part, p, o) && pause(ctx, wait) {
-			l.metrics.retried.WithLabelValues(string(p.Code)).Inc()
-			continue
-		}
 		switch {
+		case p == nil && (unknown == nil || !refusesRetry(part.batch, reply)):
+			return reply, nil
+		case p != nil && l.shouldRetry(part, p, o) && pause(ctx, wait):
+			l.metrics.retried.WithLabelValues(string(p.Code)).Inc()
 		case unknown != nil:
 			return nil, unknown
-		case p.Code == api.NotLeader && o.NoForward:
-			return nil, l.notLeader(part.shard)
-		case p.Code == api.NotLeader:
-			p = api.NewProblem(api.NoLeader, "shard %d lost its leader, and did not get a new one in time", part.shard)
+		default:
+			return nil, l.finalProblem(part.shard, p, o)
 		}
-		if p.Code == api.NoLeader && p.RetryAfter == 0 {
-			p = new(*p) // all proposals of an entry share their error
-			p.RetryAfter = retryAfter
-		}
-		return nil, p
 	}
+}
+
+// finalProblem returns what to tell the caller after the last attempt has failed with p.
+func (l *Limiter) finalProblem(shard uint32, p *api.Problem, o Options) *api.Problem {
+	switch {
+	case p.Code == api.NotLeader && o.NoForward:
+		return l.notLeader(shard)
+	case p.Code == api.NotLeader:
+		return tryLater(api.NoLeader, "shard %d lost its leader, and did not get a new one in time", shard)
+	case p.Code == api.NoLeader && p.RetryAfter == 0:
+		p = new(*p) // all proposals of an entry share their error
+		p.RetryAfter = retryAfter
+	}
+	return p
+}
+
+// tryLater returns a problem that advises the caller to wait for retryAfter.
+func tryLater(code api.Code, format string, args ...any) *api.Problem {
+	p := api.NewProblem(code, format, args...)
+	p.RetryAfter = retryAfter
+	return p
 }
 
 // shouldRetry reports whether another attempt is safe and may succeed after one failed with p.
@@ -120,34 +128,32 @@ func endCommitSpans(spans tracing.Spans, part *batchPart, p *api.Problem) {
 
 // submit sends a part to this node's own log.
 func (l *Limiter) submit(ctx context.Context, part *batchPart) ([]byte, *api.Problem) {
-	p := newProposal(part.batch, part.sets)
-	l.shards.Submit(part.shard, p)
-	if l.waiting != nil && slices.ContainsFunc(part.sets, isAuto) && l.waiting(part.shard) >= busyQueue {
+	proposal := newProposal(part.batch, part.sets)
+	l.shards.Submit(part.shard, proposal)
+	if slices.ContainsFunc(part.sets, isAuto) && l.shards.Waiting(part.shard) >= busyQueue {
 		l.hot.count(l.now(), part)
 	}
 	select {
-	case <-p.signal:
+	case <-proposal.signal:
 	case <-ctx.Done():
-		if p.withdraw() {
-			late := api.NewProblem(api.Overloaded, "the deadline passed while the batch was waiting for shard %d", part.shard)
-			late.RetryAfter = retryAfter
-			return nil, late
+		if proposal.withdraw() {
+			return nil, tryLater(api.Overloaded, "the deadline passed while the batch was waiting for shard %d", part.shard)
 		}
 		select {
-		case <-p.signal: // the answer came at the last moment
+		case <-proposal.signal: // the answer came at the last moment
 		default:
 			return nil, api.NewProblem(api.OutcomeUnknown, "the deadline passed while shard %d was committing the batch", part.shard)
 		}
 	}
-	if p.err != nil {
-		return nil, problemFromLog(p.err)
+	if proposal.err != nil {
+		return nil, problemFromLog(proposal.err)
 	}
 	now := l.clock.Now()
-	l.top.AddKeys(now, part.batch.N, decisions(part.batch, p.reply))
+	l.top.AddKeys(now, part.batch.N, decisions(part.batch, proposal.reply))
 	if slices.ContainsFunc(part.sets, isSoft) {
-		l.soft.observe(now, part.batch, part.sets, p.reply)
+		l.soft.observe(now, part.batch, part.sets, proposal.reply)
 	}
-	return p.reply, nil
+	return proposal.reply, nil
 }
 
 // forward sends a part to the node that leads its shard.
@@ -200,8 +206,8 @@ func refusesRetry(b *wire.Batch, reply []byte) bool {
 	if b.Session.Seq != 0 {
 		return false
 	}
-	for op, res := range results(b, decodeUnlessReplayed(reply)) {
-		if res.Status == wire.StatusError && op.RequestID == "" && op.Hold != nil {
+	for res := range results(b, reply) {
+		if res.Status == wire.StatusError && res.op.RequestID == "" && res.op.Hold != nil {
 			return true
 		}
 	}
@@ -227,14 +233,6 @@ func (l *Limiter) notLeader(shard uint32) *api.Problem {
 	}
 	p.Shard, p.SlotMapVersion = &shard, l.catalog.SlotMapVersion()
 	return p
-}
-
-// withDefaultTimeout adds defaultTimeout if ctx has no deadline.
-func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, defaultTimeout)
 }
 
 // pause waits for d. It returns false if ctx leaves no time for another attempt.

@@ -38,12 +38,11 @@ const (
 func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.Set, reply []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := decodeUnlessReplayed(reply)
-	for op, res := range results(b, r) {
-		if op.Kind != wire.Sync || !res.Status.HasLimits() || !isSoft(sets[op.Policy]) {
+	for res := range results(b, reply) {
+		if res.op.Kind != wire.Sync || res.set == nil || !isSoft(sets[res.op.Policy]) {
 			continue
 		}
-		set := sets[op.Policy]
+		set := sets[res.op.Policy]
 		p := s.policies[set.Policy]
 		if p == nil {
 			if s.policies == nil {
@@ -53,11 +52,11 @@ func (s *softMetrics) observe(now time.Duration, b *wire.Batch, sets []*policy.S
 			s.policies[strings.Clone(set.Policy)] = p
 		}
 		p.set = set
-		if _, known := p.instances[op.Instance]; known || len(p.instances) < maxInstances {
-			p.instances[op.Instance] = now
+		if _, known := p.instances[res.op.Instance]; known || len(p.instances) < maxInstances {
+			p.instances[res.op.Instance] = now
 		}
 		for i, v := range res.Limits {
-			if d := debt(&r.Sets[res.Set].Limits[i], v); d >= p.overshoot || now-p.overshootAt > softRetention {
+			if d := debt(&res.set.Limits[i], v); d >= p.overshoot || now-p.overshootAt > softRetention {
 				p.overshoot, p.overshootAt = d, now
 			}
 		}
@@ -77,6 +76,13 @@ func debt(l *wire.LimitInfo, v wire.LimitValues) int64 {
 		periods = math.Floor(periods / float64(l.Window()))
 	}
 	return int64(min(periods*float64(l.Rate), api.MaxCost))
+}
+
+// forget removes a deleted policy.
+func (s *softMetrics) forget(policy string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.policies, policy)
 }
 
 type softValues struct{ instances, bound, overshoot int64 }

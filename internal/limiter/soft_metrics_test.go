@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -63,4 +64,17 @@ func TestDebtOfWindowsCountsWholeWindows(t *testing.T) {
 			t.Errorf("%d days of a monthly limit: got %d, want %d", days, got, want)
 		}
 	}
+}
+
+// Only a scrape forgets idle policies, and nobody may be scraping.
+func TestADeletedPolicyLeavesNoSoftMetrics(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.addPolicy("s", 100, soft)
+		n := c.nodes["n1"]
+		n.wantSource(t, take("s", keyIn(1, 0)), wire.FromSoft)
+		n.StopLeasing(t.Context()) // syncs
+		testutil.Equal(t, "policies after a sync", len(n.soft.policies), 1)
+		n.ForgetPolicy("s")
+		testutil.Equal(t, "policies after the deletion", len(n.soft.policies), 0)
+	})
 }

@@ -5,22 +5,11 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Replicas reads this node's own replicas of the shards. It is safe for concurrent use.
-type Replicas interface {
-	// StalePeek answers one peek. age is the time since this node last heard from the
-	// shard's leader. The answer may lack takes that are newer than that.
-	StalePeek(shard uint32, op wire.Op, set *policy.Set) (reply []byte, age time.Duration, err error)
-}
-
 // StalePeek answers a batch of one peek from this node's own replica. It needs no leader.
 func (l *Limiter) StalePeek(b *wire.Batch) (reply []byte, age time.Duration, err error) {
-	if l.replicas == nil {
-		return nil, 0, api.NewProblem(api.InvalidRequest, "stale peeks are not supported on this node")
-	}
 	op, _, err := wire.DecodeOp(b.Ops)
 	if err != nil || b.N != 1 || op.Kind != wire.Peek {
 		return nil, 0, api.NewProblem(api.InvalidRequest, "only a single peek can be stale")
@@ -34,5 +23,5 @@ func (l *Limiter) StalePeek(b *wire.Batch) (reply []byte, age time.Duration, err
 	if it.problem != nil {
 		return nil, 0, it.problem
 	}
-	return l.replicas.StalePeek(it.shard, op, it.set)
+	return l.shards.StalePeek(it.shard, op, it.set)
 }

@@ -22,7 +22,7 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []wire
 		c.Op.Policy = b.Ref(c.Policy)
 		b.Add(c.Op)
 	}
-	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, Chunked: true, Caller: caller, rulesForAnyBatch: true})
+	encoded, err := l.Do(ctx, &b, Options{ErrorsAsResults: true, Chunked: true, Caller: caller, origin: fromAdapter})
 	var reply *wire.Reply
 	if err == nil {
 		reply, err = wire.DecodeReply(encoded)
@@ -35,7 +35,7 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []wire
 	for i := range answers {
 		switch _, err := reply.Next(&res); {
 		case err != nil:
-			answers[i].Err = api.NewProblem(api.OutcomeUnknown, "%v", err)
+			answers[i].Err = malformed(err)
 		case res.Status == wire.StatusError:
 			answers[i].Err = res.Problem()
 		case res.Status.HasLimits():
@@ -46,10 +46,10 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []wire
 }
 
 func answerOf(res *wire.Result, set *wire.SetInfo) wire.Answer {
-	micros := func(n uint64) time.Duration { return time.Duration(min(n, math.MaxInt64/1000)) * time.Microsecond }
+	duration := func(us uint64) time.Duration { return time.Duration(min(us, math.MaxInt64/1000)) * time.Microsecond }
 	limit, v := &set.Limits[res.Binding], res.Limits[res.Binding]
 	return wire.Answer{
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
-		RetryAfter: micros(v.RetryAfterUS), ResetAfter: micros(v.ResetAfterUS), Window: limit.Window(), Wait: micros(res.WaitUS),
+		RetryAfter: duration(v.RetryAfterUS), ResetAfter: duration(v.ResetAfterUS), Window: limit.Window(), Wait: duration(res.WaitUS),
 	}
 }

@@ -31,15 +31,14 @@ func isUnavailable(err error) bool {
 // sendWithRule sends takes that have a failure rule. If the shard doesn't answer in
 // time, the rules decide.
 func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) ([]byte, error) {
-	b, timeout := l.breaker(part.shard), ruleTimeoutWithin(ctx)
+	breaker, timeout := l.link(part.shard).breaker, ruleTimeoutWithin(ctx)
 	if timeout <= 0 { // the caller is too late for any answer
 		return l.send(ctx, part, o)
 	}
-	if b.IsOpen() {
-		cause := api.NewProblem(api.NoLeader,
-			"shard %d has not responded for %v; this node will try it again soon", part.shard, b.Outage().Round(time.Millisecond))
-		cause.RetryAfter = retryAfter
-		return l.applyFailureRules(part, b.Outage(), cause)
+	if breaker.IsOpen() {
+		outage := breaker.Outage()
+		return l.applyFailureRules(part, outage, tryLater(api.NoLeader,
+			"shard %d has not responded for %v; this node will try it again soon", part.shard, outage.Round(time.Millisecond)))
 	}
 	start := time.Now()
 	sendCtx, cancel := context.WithTimeout(ctx, timeout)
@@ -47,13 +46,13 @@ func (l *Limiter) sendWithRule(ctx context.Context, part *batchPart, o Options) 
 	reply, err := l.send(sendCtx, part, o)
 	switch {
 	case err == nil:
-		b.RecordSuccess()
+		breaker.RecordSuccess()
 		if slices.ContainsFunc(part.sets, func(s *policy.Set) bool { return s.Unavailable == wire.FailLocal }) {
 			l.learn(part.batch, reply) // local buckets start from the last known state
 		}
 	case isUnavailable(err) && !errors.Is(ctx.Err(), context.Canceled):
-		b.RecordFailure(start, err)
-		return l.applyFailureRules(part, b.Outage(), api.AsProblem(err))
+		breaker.RecordFailure(start, err)
+		return l.applyFailureRules(part, breaker.Outage(), api.AsProblem(err))
 	}
 	return reply, err
 }
@@ -114,9 +113,7 @@ func (l *Limiter) AttachPolicies(b *wire.Batch, err error) error {
 		if !ok || ref.Inline != nil || ref.Denied != nil || len(encoded)+len(s.Encoded) > maxPolicyBytes {
 			continue
 		}
-		info := s.SetInfo
-		info.Zone, info.MaxKeys = nil, 0 // as in replies
-		encoded = wire.AppendSetInfo(encoded, &info)
+		encoded = append(encoded, encodeSet(&s.SetInfo, wire.FromStore)...)
 	}
 	if encoded == nil {
 		return err

@@ -211,7 +211,7 @@ func TestDeletingAPolicyDoesNotEndAnOutage(t *testing.T) {
 		n.wantSource(t, take("open", keyIn(1, 0)), wire.FromOpen)
 		delete(n.sets, "open")
 		time.Sleep(time.Minute)
-		testutil.Equal(t, "ongoing", n.breaker(1).IsOpen(), true)
+		testutil.Equal(t, "ongoing", n.link(1).breaker.IsOpen(), true)
 	})
 }
 
@@ -224,7 +224,7 @@ func TestEachShardHasItsOwnBreaker(t *testing.T) {
 			n.wantSource(t, take("open", keyIn(shard, 0)), want)
 		}
 		for id := uint32(1); id <= 3; id++ {
-			if open := n.breaker(id).IsOpen(); open != (id == 2) {
+			if open := n.link(id).breaker.IsOpen(); open != (id == 2) {
 				t.Errorf("the breaker of shard %d has open=%v, want only shard 2's open", id, open)
 			}
 		}

@@ -31,8 +31,7 @@ type Config struct {
 	Now          func() time.Time // must never go back
 }
 
-// Node implements [limiter.Catalog], [limiter.Shards], [limiter.Replicas] and httpapi.Node, which document its
-// methods.
+// Node implements [limiter.Catalog], [limiter.Shards] and httpapi.Node, which document its methods.
 type Node struct {
 	now     func() time.Time
 	start   time.Time
@@ -143,6 +142,8 @@ func (n *Node) Leader(uint32) limiter.Leader {
 func (n *Node) Forward(context.Context, string, uint32, []byte) ([]byte, error) {
 	return nil, errors.ErrUnsupported // this node leads all shards
 }
+
+func (n *Node) Waiting(uint32) int { return 0 }
 
 func (n *Node) StalePeek(shard uint32, op wire.Op, set *policy.Set) ([]byte, time.Duration, error) {
 	return n.shards[shard-1].StalePeek(op, set), 0, nil

@@ -27,7 +27,7 @@ func (m members) Drain(ctx context.Context) error {
 	return nil
 }
 
-// nodeShards implements limiter.Shards and limiter.Replicas.
+// nodeShards implements limiter.Shards.
 type nodeShards struct{ *raftnode.Shards }
 
 func (s nodeShards) Leader(shard uint32) limiter.Leader {

@@ -194,9 +194,8 @@ func (b *builder) addLimiter() {
 	if size, _ := b.cfg.denialsSize(); size > 0 {
 		b.denials = activity.NewDenials(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
 	}
-	shards := nodeShards{b.node.Shards}
 	b.limiter = limiter.New(limiter.Config{
-		Catalog: catalog{b.node}, Shards: shards, Replicas: shards, Waiting: shards.Waiting,
+		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Shards},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Denials: b.denials,
 	})
 	close(b.limiterReady)

@@ -9,13 +9,19 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// breaker returns a shard's circuit breaker. While it is open, failure rules decide at once.
-func (l *Limiter) breaker(shard uint32) *breaker.Breaker {
-	b, ok := l.breakers.Load(shard)
+// shardLink is what this node keeps for each shard that it sends to.
+type shardLink struct {
+	breaker *breaker.Breaker // while it is open, failure rules decide at once
+	leases  *leaseQueue
+}
+
+func (l *Limiter) link(shard uint32) *shardLink {
+	link, ok := l.links.Load(shard)
 	if !ok {
-		b, _ = l.breakers.LoadOrStore(shard, l.newBreaker(shard))
+		breaker := l.newBreaker(shard)
+		link, _ = l.links.LoadOrStore(shard, &shardLink{breaker, newLeaseQueue(l, breaker)})
 	}
-	return b.(*breaker.Breaker)
+	return link.(*shardLink)
 }
 
 func (l *Limiter) newBreaker(shard uint32) *breaker.Breaker {
