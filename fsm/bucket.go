@@ -119,12 +119,12 @@ func (b *bucket) charge(cost price, wait uint64) bool {
 	return ok
 }
 
-// borrow charges a take that may wait for up to maxWait milliseconds, into debt if necessary.
+// borrow charges a take that may wait for up to maxWaitMS milliseconds, into debt if necessary.
 // It returns how long the take must wait, in nanoseconds. If ok is false, the take is denied,
 // and b is unchanged.
-func (b *bucket) borrow(cost price, maxWait int64) (wait uint64, ok bool) {
+func (b *bucket) borrow(cost price, maxWaitMS int64) (wait uint64, ok bool) {
 	wait = b.wait(cost)
-	if wait > uint64(maxWait)*millisecond || wait > 0 && !b.canLend(cost) {
+	if wait > uint64(maxWaitMS)*millisecond || wait > 0 && !b.canLend(cost) {
 		return wait, false
 	}
 	before := b.levels
@@ -142,14 +142,14 @@ func (b *bucket) wait(cost price) (longest uint64) {
 	return longest
 }
 
-// retryAfter returns the nanoseconds until a denied take should be retried. That is wait minus maxWait (in
+// retryAfter returns the nanoseconds until a denied take should be retried. That is wait minus maxWaitMS (in
 // milliseconds), or later if a limit can't lend yet. wait is b.wait(cost).
-func (b *bucket) retryAfter(wait uint64, cost price, maxWait int64) uint64 {
+func (b *bucket) retryAfter(wait uint64, cost price, maxWaitMS int64) uint64 {
 	passesAt := b.at.Now + wait
-	if maxWait == 0 || wait > calendar.MaxTime || passesAt < wait || !b.canLend(cost) {
+	if maxWaitMS == 0 || wait > calendar.MaxTime || passesAt < wait || !b.canLend(cost) {
 		return wait
 	}
-	retry := wait - min(wait, uint64(maxWait)*millisecond)
+	retry := wait - min(wait, uint64(maxWaitMS)*millisecond)
 	for i := range b.set.limits {
 		if l := &b.set.limits[i]; l.Algorithm == wire.SlidingWindow && passesAt >= l.Per { // it lends one window ahead
 			begins := (passesAt/l.Per - 1) * l.Per
@@ -164,7 +164,7 @@ func (b *bucket) retryAfter(wait uint64, cost price, maxWait int64) uint64 {
 	}
 	later := *b
 	later.advance(b.at.ShiftTo(b.at.Now + retry))
-	if _, ok := later.borrow(cost, maxWait); !ok {
+	if _, ok := later.borrow(cost, maxWaitMS); !ok {
 		return wait
 	}
 	return retry

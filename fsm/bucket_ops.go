@@ -6,11 +6,12 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// take applies a take and describes the bucket in res. It reports whether b has changed.
-func (b *bucket) take(op *operation, res *result) (changed bool, e opError) {
+// take applies a take and describes the bucket in res. It reports whether b has changed. tooHigh is the error for
+// a cost that exceeds a burst. The caller checks that, because an atomic batch adds up its costs.
+func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, e opError) {
 	res.Status = wire.StatusAllowed
 	cost := priceOf(op)
-	switch tooHigh := cost.checkBurst(b.set); {
+	switch {
 	case b.set.off:
 		b.describe(res, 0)
 		return false, opError{}
@@ -24,9 +25,9 @@ func (b *bucket) take(op *operation, res *result) (changed bool, e opError) {
 		return true, opError{}
 	case tooHigh.failed() && !b.set.shadow:
 		return false, tooHigh
-	case tooHigh.failed(): // no wait would help, so report none
+	case tooHigh.failed():
 		res.Shadowed = true
-		b.describe(res, 0)
+		b.describeWaits(res, cost, op.MaxWaitMS)
 		return false, opError{}
 	}
 	wait, ok := uint64(0), b.passes(cost) && b.charge(cost, 0)
@@ -43,12 +44,12 @@ func (b *bucket) take(op *operation, res *result) (changed bool, e opError) {
 }
 
 // deny marks res as denied, or as shadowed in shadow mode.
-func (b *bucket) deny(res *result, cost price, maxWait int64) {
+func (b *bucket) deny(res *result, cost price, maxWaitMS int64) {
 	res.Shadowed = b.set.shadow
 	if !res.Shadowed {
 		res.Status = wire.StatusDenied
 	}
-	b.describeDenial(res, cost, maxWait)
+	b.describeDenial(res, cost, maxWaitMS)
 }
 
 // peek describes the bucket in res, for a take of op.Cost.
@@ -131,9 +132,19 @@ func (b *bucket) describe(res *result, nextCost int64) {
 	}
 }
 
-// describeDenial describes the bucket for a denied take of cost that may wait for up to maxWait
-// milliseconds. The binding limit is the one with the longest wait.
-func (b *bucket) describeDenial(res *result, cost price, maxWait int64) {
+// describeWaits is like describeDenial, but cost may exceed a burst, as it may if the limits are not enforced.
+// No wait would help then, so it reports none.
+func (b *bucket) describeWaits(res *result, cost price, maxWaitMS int64) {
+	if cost.checkBurst(b.set).failed() {
+		b.describe(res, 0)
+	} else {
+		b.describeDenial(res, cost, maxWaitMS)
+	}
+}
+
+// describeDenial describes the bucket for a denied take of cost that may wait for up to maxWaitMS.
+// The binding limit is the one with the longest wait.
+func (b *bucket) describeDenial(res *result, cost price, maxWaitMS int64) {
 	b.describe(res, 0)
 	var longest uint64
 	for i := range b.set.limits {
@@ -142,11 +153,11 @@ func (b *bucket) describeDenial(res *result, cost price, maxWait int64) {
 			longest, res.Binding = w, i
 		}
 		if w != algorithm.Never {
-			w -= min(w, uint64(maxWait)*millisecond)
+			w -= min(w, uint64(maxWaitMS)*millisecond)
 		}
 		res.Limits[i].RetryAfterUS = ceilMicros(w)
 	}
-	if maxWait != 0 {
-		res.Limits[res.Binding].RetryAfterUS = ceilMicros(b.retryAfter(longest, cost, maxWait))
+	if maxWaitMS != 0 {
+		res.Limits[res.Binding].RetryAfterUS = ceilMicros(b.retryAfter(longest, cost, maxWaitMS))
 	}
 }

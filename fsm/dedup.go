@@ -73,7 +73,7 @@ func fingerprint(kind wire.Kind, s *limitSet, keyHash uint64, cost price) uint64
 }
 
 func (op *operation) fingerprint() uint64 {
-	return fingerprint(op.Kind, op.set, op.keyHash, priceOf(op))
+	return fingerprint(op.Kind, op.set, op.keyHash, priceOf(&op.Op))
 }
 
 // find returns the record of op's request id, or nil if there is none or it has expired.

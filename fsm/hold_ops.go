@@ -14,7 +14,7 @@ import (
 // The caller chooses the hold's id, so the same operation with the same id is a retry, even if the hold
 // has ended. It is answered as a duplicate, with the current state of the bucket.
 func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
-	cost := priceOf(op)
+	cost := priceOf(&op.Op)
 	tooHigh := cost.checkBurst(b.set)
 	known, e := m.holds.isRetry(op, m.stamp)
 	switch {
@@ -48,8 +48,8 @@ func (m *Machine) makeHold(op *operation, b *bucket, res *result) opError {
 	}
 	res.Status = wire.StatusHeld
 	res.outcome.ID = op.Hold.ID
-	if res.Shadowed && !tooHigh.failed() {
-		b.describeDenial(res, cost, 0)
+	if res.Shadowed {
+		b.describeWaits(res, cost, 0)
 	} else {
 		b.describe(res, 0)
 	}
@@ -133,7 +133,7 @@ func (m *Machine) applyOnHold(op *operation, res *result) opError {
 		if e := live.set.checkNames(op.Costs, live.costs); e.failed() {
 			return e
 		}
-		res.reportSettled(m.settle(live, op.Kind, priceOf(op)))
+		res.reportSettled(m.settle(live, op.Kind, priceOf(&op.Op)))
 	}
 	return opError{}
 }
@@ -145,7 +145,7 @@ func (m *Machine) applyOnSettled(op *operation, res *result) opError {
 	switch {
 	case ended == nil || ended.permit != actsOnPermit(op.Kind):
 		return errUnknownHold(op)
-	case ended.by != op.Kind || op.Kind == wire.Settle && ended.cost != priceOf(op).id():
+	case ended.by != op.Kind || op.Kind == wire.Settle && ended.cost != priceOf(&op.Op).id():
 		return opError{api.AlreadySettled, ended.String()}
 	}
 	res.reportSettled(ended)

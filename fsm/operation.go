@@ -83,9 +83,7 @@ func (m *Machine) applyOp(op *operation, b *bucket, res *result) opError {
 		return opError{}
 	}
 	if !m.fits(b) {
-		key := op.set.overflowKey(op.keyHash)
-		m.loadBucket(b, op.set, key, op.set.hashOf(key))
-		m.countOverflow(op.set)
+		m.loadOverflow(b, op)
 		res.overflow = true
 	}
 	if !b.place.Found && op.Kind.Charges() && m.inlineIsFull(op.set) {
@@ -121,9 +119,9 @@ func (m *Machine) applyOnBucket(op *operation, b *bucket, res *result) (e opErro
 	changed := false
 	switch op.Kind {
 	case wire.Take:
-		changed, e = b.take(op, res)
+		changed, e = b.take(&op.Op, res, priceOf(&op.Op).checkBurst(b.set))
 	case wire.Refund:
-		changed = b.refund(res, priceOf(op))
+		changed = b.refund(res, priceOf(&op.Op))
 	case wire.Sync:
 		changed, e = b.sync(op, res)
 	case wire.Peek:

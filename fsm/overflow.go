@@ -9,13 +9,14 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// loadOverflow loads the bucket that op must use if there is no room for a new one.
+//
 // Two settings bound the memory for buckets: each policy's MaxKeys, and the cluster's bucket memory (see
 // [EncodeMemory]). A shard's share of both is proportional to the number of slots it owns.
 //
 //   - A policy stops growing once it uses as much memory as remains free, so there is always room for
 //     other policies.
-//   - An operation on a key without a bucket needs room for a new one. If there is none, it uses an
-//     overflow bucket instead, which many keys share. In that case, a reset changes nothing.
+//   - Many keys share an overflow bucket, so a reset never changes one.
 //   - A policy has 1,024 overflow buckets for each distinct list of limits, because an override
 //     must not change the limits of other keys. The hash of a key decides which one it uses.
 //   - If a policy has a pool, all its keys are in one shard, which gets the whole of MaxKeys.
@@ -24,10 +25,15 @@ import (
 //   - All inline limits count as one policy. Callers can invent any number of them, each with its own
 //     overflow buckets. So once they use three times the free memory, they don't even get overflow buckets.
 //   - Existing buckets stay, even if a limit is lowered.
-//
-// The counters are part of the state. They are derived from the buckets, so snapshots omit them.
+func (m *Machine) loadOverflow(b *bucket, op *operation) {
+	key := op.set.overflowKey(op.keyHash)
+	m.loadBucket(b, op.set, key, op.set.hashOf(key))
+	m.overflowed++
+	m.overflowPolicy = op.set.name
+	m.effects.newBuckets++ // so that the sweep makes room
+}
 
-// usage counts the buckets of a policy.
+// usage counts the buckets of a policy. It is part of the state, but follows from the buckets, so snapshots omit it.
 type usage struct {
 	sets  int // interned sets of the policy
 	keys  int // buckets, excluding overflow and pool buckets
@@ -61,13 +67,6 @@ func (o *ownership) share(limit int64) int {
 
 // fits reports whether a loaded bucket may be stored.
 func (m *Machine) fits(b *bucket) bool { return b.place.Found || m.hasRoom(b.set, b.key) }
-
-// countOverflow records that an operation had to use an overflow bucket.
-func (m *Machine) countOverflow(s *limitSet) {
-	m.overflowed++
-	m.overflowPolicy = s.name
-	m.effects.newBuckets++ // so that the sweep makes room
-}
 
 // hasRoom reports whether a key may get a new bucket.
 func (m *Machine) hasRoom(s *limitSet, key string) bool {

@@ -14,7 +14,7 @@ type price struct {
 	named       wire.Costs
 }
 
-func priceOf(op *operation) price { return price{op.Cost, op.Costs} }
+func priceOf(op *wire.Op) price { return price{op.Cost, op.Costs} }
 
 // flat returns the same cost for all limits.
 func flat(cost int64) price { return price{defaultCost: cost} }

@@ -1,0 +1,145 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// bucketCopies holds an atomic batch's working copies of buckets and pools.
+type bucketCopies struct {
+	list   []bucketCopy         // in the order of their first use
+	byName map[bucketName]int   // index into list
+	pools  map[string]*poolCopy // by limitSet.keyspace
+}
+
+func newBucketCopies() bucketCopies {
+	return bucketCopies{byName: map[bucketName]int{}, pools: map[string]*poolCopy{}}
+}
+
+// bucketCopy is a bucket with the charges of the batch so far.
+type bucketCopy struct {
+	bucket
+	before bucket    // without these charges
+	spent  int64     // their sum
+	pool   *poolCopy // nil if the policy has none
+
+	// A new bucket is counted under these limits while the batch runs, so that a single batch can't exceed the key
+	// and memory limits.
+	countedAs *limitSet
+}
+
+// poolCopy passes the levels of a pool from one take of the batch to the next.
+type poolCopy struct {
+	bucket
+	spent int64
+}
+
+// load returns the copy of op's bucket, or of its overflow bucket, and creates it on first use. The result is
+// valid until the next call.
+func (cs *bucketCopies) load(m *Machine, op *operation) *bucketCopy {
+	if c := cs.find(op.set, op.Key); c != nil {
+		return c
+	}
+	i := len(cs.list)
+	cs.list = append(cs.list, bucketCopy{})
+	c := &cs.list[i]
+	m.loadBucket(&c.bucket, op.set, op.Key, op.bucketHash)
+	if !m.fits(&c.bucket) {
+		m.loadOverflow(&c.bucket, op)
+		if shared := cs.find(op.set, c.key); shared != nil {
+			cs.list = slices.Delete(cs.list, i, i+1)
+			return shared
+		}
+	}
+	if !c.place.Found {
+		c.countedAs = op.set
+		m.countBucket(op.set, c.key, 1)
+	}
+	c.before = c.bucket
+	cs.byName[bucketName{op.set.keyspace, c.key}] = i
+	return c
+}
+
+// find returns the copy of a bucket, or nil if there is none yet. The copy adopts s if that is newer.
+func (cs *bucketCopies) find(s *limitSet, key string) *bucketCopy {
+	i, ok := cs.byName[bucketName{s.keyspace, key}]
+	if !ok {
+		return nil
+	}
+	c := &cs.list[i]
+	c.adopt(s)
+	c.before.adopt(s)
+	return c
+}
+
+// joinPool updates a copy with the current levels of its pool.
+func (cs *bucketCopies) joinPool(c *bucketCopy) {
+	if !c.set.pooled {
+		return
+	}
+	if cs.pools[c.set.keyspace] == nil {
+		cs.pools[c.set.keyspace] = &poolCopy{bucket: c.bucket}
+	}
+	c.pool = cs.pools[c.set.keyspace]
+	c.joinPool(&c.pool.bucket)
+}
+
+// store writes the charged copies back to the table.
+func (cs *bucketCopies) store(m *Machine) {
+	for i := range cs.list {
+		if c := &cs.list[i]; c.spent > 0 {
+			c.place = m.findRecord(c.set, c.key, c.place.Hash) // storing the others may have moved it
+			m.storeKey(&c.bucket)
+		}
+	}
+	for _, pool := range cs.pools { // order-free: they have different buckets
+		if pool.spent > 0 {
+			m.storePool(&pool.bucket)
+		}
+	}
+}
+
+// discard forgets all copies, whether or not they were stored.
+func (cs *bucketCopies) discard(m *Machine) {
+	for i := range cs.list {
+		if c := &cs.list[i]; c.countedAs != nil {
+			m.countBucket(c.countedAs, c.key, -1)
+		}
+	}
+	cs.list = slices.Delete(cs.list, 0, len(cs.list))
+	clear(cs.byName)
+	clear(cs.pools)
+}
+
+// checkTotal returns an error if cost and the batch's earlier charges together exceed a burst.
+func (c *bucketCopy) checkTotal(cost int64) opError {
+	if c.pool != nil && c.pool.spent+cost > c.set.poolBurst {
+		return errExceedsBurst(c.pool.spent+cost, c.set.poolBurst, c.set)
+	}
+	return flat(c.spent + cost).checkBurst(c.set)
+}
+
+// addSpent records that c was charged.
+func (c *bucketCopy) addSpent(cost int64) {
+	c.spent += cost
+	if c.pool != nil {
+		c.pool.bucket = c.bucket
+		c.pool.spent += cost
+	}
+}
+
+// describeUncharged writes op's result for a denied batch: the waits include the batch's earlier takes, but the
+// other values are from before the batch.
+func (c *bucketCopy) describeUncharged(res *result, op *operation) {
+	res.Status, res.set, res.overflow = wire.StatusDenied, c.set, isOverflowKey(c.key)
+	c.describeWaits(res, flat(op.Cost), op.MaxWaitMS)
+	b := &c.before
+	for i := range b.set.limits {
+		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Now))
+		res.Limits[i].ResetAfterUS = ceilMicros(b.untilFresh(i))
+	}
+	if b.set.concurrency {
+		b.describePermits(res)
+	}
+}
