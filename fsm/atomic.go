@@ -44,7 +44,7 @@ type atomicTake struct {
 // applyAtomic applies all operations of a batch, or none.
 func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
 	a := &m.buffers.atomic
-	a.begin(in.n)
+	a.begin(in.N)
 	defer a.end(m)
 	var firstErr, notOwned opError
 	retries := 0
@@ -64,13 +64,13 @@ func (m *Machine) applyAtomic(in *batch, reply *replyWriter) error {
 	}
 	switch {
 	case notOwned.failed():
-		reply.addErrors(notOwned, in.n)
+		reply.addErrors(notOwned, in.N)
 	case firstErr.failed():
 		for i := range a.takes {
 			reply.addErrors(cmp.Or(a.takes[i].err, firstErr), 1)
 		}
-	case 0 < retries && retries < in.n:
-		reply.addErrors(errPartialRetry, in.n)
+	case 0 < retries && retries < in.N:
+		reply.addErrors(errPartialRetry, in.N)
 	default:
 		a.answer(m, reply)
 		if !a.denied {

@@ -19,9 +19,7 @@ import (
 //	uvarint  number of distinct sets of limits; each
 //	           uvarint  length, and the bytes of wire.AppendSetInfo
 //	batches, at least 1, until the end of the entry; each
-//	  u8       flags: 1 atomic, 2 session, 4 caller; other bits are 0
-//	           if session: 16 bytes id, uvarint seq, uvarint acked
-//	           if caller: u64
+//	           flags, session and caller, see wire.Batch.AppendHeader
 //	  uvarint  number of policies; each
 //	             uvarint  index of its set in the table above
 //	  uvarint  number of operations, 1 to 10,000
@@ -58,12 +56,6 @@ const (
 	kindRestore = 7
 )
 
-const (
-	flagAtomic  = 1
-	flagSession = 2
-	flagCaller  = 4
-)
-
 // EntryWriter builds an entry of operations. Call Reset before you build another one. It is not
 // safe for concurrent use.
 type EntryWriter struct {
@@ -86,14 +78,7 @@ func (w *EntryWriter) Reset() {
 // check it: b must come from wire.DecodeBatch or have the same form. A malformed entry stops all
 // replicas of the shard.
 func (w *EntryWriter) Add(b *wire.Batch, sets []*policy.Set) {
-	flags := flagIf(b.Atomic, flagAtomic) | flagIf(b.Session.Seq != 0, flagSession) | flagIf(b.Caller != 0, flagCaller)
-	w.batches = append(w.batches, flags)
-	if b.Session.Seq != 0 {
-		w.batches = append(w.batches, b.Session.ID[:]...)
-		w.batches = binary.AppendUvarint(w.batches, b.Session.Seq)
-		w.batches = binary.AppendUvarint(w.batches, b.Session.Acked)
-	}
-	w.batches = appendCaller(w.batches, b.Caller)
+	w.batches = b.AppendHeader(w.batches)
 	w.batches = binary.AppendUvarint(w.batches, uint64(len(sets)))
 	for _, s := range sets {
 		w.batches = binary.AppendUvarint(w.batches, uint64(w.setIndex(s)))
@@ -182,12 +167,4 @@ func flagIf(on bool, flag byte) byte {
 		return flag
 	}
 	return 0
-}
-
-// appendCaller appends a caller, unless it is 0. All stored formats omit that one.
-func appendCaller(dst []byte, caller uint64) []byte {
-	if caller == 0 {
-		return dst
-	}
-	return binary.LittleEndian.AppendUint64(dst, caller)
 }

@@ -10,14 +10,10 @@ import (
 
 // batch is a decoded batch of an entry. Its operations are still encoded.
 type batch struct {
-	atomic  bool
-	session wire.Session
-	caller  uint64      // see wire.Batch
-	sets    []*limitSet // of its policies
-	n       int         // operations
-	decoded int         // how many of them decodeNext has returned
-	ops     []byte      // the others; aliases the entry
-	offset  uint32      // number of its first operation in the entry
+	wire.Batch             // without Policies; Ops aliases the entry, and has the operations that are not decoded yet
+	sets       []*limitSet // of its policies
+	decoded    int         // how many operations decodeNext has returned
+	offset     uint32      // number of its first operation in the entry
 }
 
 // opsEntry is a decoded entry of operations.
@@ -50,7 +46,7 @@ func (e *opsEntry) decode(body []byte, sets *setStore) error {
 			return fmt.Errorf("batch %d: %w", len(e.batches), err)
 		}
 		e.batches = append(e.batches, in)
-		e.ops += in.n
+		e.ops += in.N
 	}
 	if len(e.batches) == 0 {
 		return errors.New("there are no batches")
@@ -59,21 +55,11 @@ func (e *opsEntry) decode(body []byte, sets *setStore) error {
 }
 
 func (e *opsEntry) decodeBatch(r *wire.Reader) (in batch, err error) {
-	flags := r.Byte()
-	if flags&^(flagAtomic|flagSession|flagCaller) != 0 {
-		return in, fmt.Errorf("unknown flags %#02x", flags)
+	in.ReadHeader(r)
+	if r.Err() != nil {
+		return in, r.Err()
 	}
-	in.atomic, in.offset = flags&flagAtomic != 0, uint32(e.ops)
-	if flags&flagSession != 0 {
-		copy(in.session.ID[:], r.Bytes(16))
-		in.session.Seq, in.session.Acked = r.Uvarint(), r.Uvarint()
-		if in.session.Acked >= in.session.Seq {
-			return in, fmt.Errorf("session sequence %d with %d acknowledged", in.session.Seq, in.session.Acked)
-		}
-	}
-	if flags&flagCaller != 0 {
-		in.caller = r.Fixed(8)
-	}
+	in.offset = uint32(e.ops)
 	first := len(e.batchSets)
 	for n := r.Uvarint(); n > 0; n-- {
 		i := r.Uvarint()
@@ -87,8 +73,8 @@ func (e *opsEntry) decodeBatch(r *wire.Reader) (in batch, err error) {
 	if n == 0 || n > api.MaxBatch {
 		return in, fmt.Errorf("%d operations, not 1 to %d", n, api.MaxBatch)
 	}
-	in.n, in.ops = int(n), r.Bytes(r.Uvarint())
-	if r.Err() != nil || in.n > len(in.ops)/3 { // the shortest operation has 3 bytes
+	in.N, in.Ops = int(n), r.Bytes(r.Uvarint())
+	if r.Err() != nil || in.N > len(in.Ops)/3 { // the shortest operation has 3 bytes
 		return in, wire.ErrMalformed
 	}
 	return in, nil
@@ -96,10 +82,10 @@ func (e *opsEntry) decodeBatch(r *wire.Reader) (in batch, err error) {
 
 // decodeNext decodes the batch's next operation into op.
 func (in *batch) decodeNext(op *operation) (err error) {
-	if op.Op, in.ops, err = wire.DecodeOp(in.ops); err != nil {
+	if op.Op, in.Ops, err = wire.DecodeOp(in.Ops); err != nil {
 		return fmt.Errorf("operation %d: %w", in.decoded, err)
 	}
-	op.caller, op.offset = in.caller, in.offset+uint32(in.decoded)
+	op.caller, op.offset = in.Caller, in.offset+uint32(in.decoded)
 	if op.RequestID != "" {
 		op.idHash = hashID(op.RequestID, op.caller)
 	}
@@ -110,7 +96,7 @@ func (in *batch) decodeNext(op *operation) (err error) {
 		op.locate(in.sets[op.Policy])
 	}
 	in.decoded++
-	if in.decoded == in.n && len(in.ops) != 0 {
+	if in.decoded == in.N && len(in.Ops) != 0 {
 		return errors.New("there are bytes after its last operation")
 	}
 	return nil

@@ -212,25 +212,25 @@ func (m *Machine) applyBatches(batches []batch) ([][]byte, error) {
 // applyBatch appends a batch's reply to dst.
 func (m *Machine) applyBatch(dst []byte, in *batch) (_ []byte, err error) {
 	start := len(dst)
-	session, stored, rejection := m.sessions.begin(&in.session, in.caller, m.stamp)
+	session, stored, rejection := m.sessions.begin(&in.Session, in.Caller, m.stamp)
 	if stored != nil {
 		dst = append(dst, stored...)
 		wire.MarkReplayed(dst[start:])
 		return dst, nil
 	}
 	reply := &m.buffers.reply
-	reply.begin(dst, in.n, m.commit(in.offset))
+	reply.begin(dst, in.N, m.commit(in.offset))
 	switch {
 	case rejection.failed():
-		reply.addErrors(rejection, in.n)
-	case in.atomic:
+		reply.addErrors(rejection, in.N)
+	case in.Atomic:
 		err = m.applyAtomic(in, reply)
 	default:
 		err = m.applyEach(in, reply)
 	}
 	dst = reply.finish()
 	if session != nil && err == nil {
-		m.sessions.store(session, in.session.Seq, dst[start:])
+		m.sessions.store(session, in.Session.Seq, dst[start:])
 	}
 	return dst, err
 }

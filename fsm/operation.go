@@ -34,8 +34,8 @@ func (m *Machine) applyEach(in *batch, reply *replyWriter) error {
 	var b bucket
 	var hashes [table.MaxPrefetch]uint64
 	res := &m.buffers.result
-	for in.decoded < in.n {
-		ops := m.buffers.ops[:min(table.MaxPrefetch, in.n-in.decoded)]
+	for in.decoded < in.N {
+		ops := m.buffers.ops[:min(table.MaxPrefetch, in.N-in.decoded)]
 		for i := range ops {
 			if err := in.decodeNext(&ops[i]); err != nil {
 				return err

@@ -41,7 +41,7 @@ func estimateReplyBytes(batches []batch) (size int) {
 			size += len(s.inReply)
 			perOp = max(perOp, perResult+perLimit*len(s.limits))
 		}
-		size += perReply + batches[i].n*perOp
+		size += perReply + batches[i].N*perOp
 	}
 	return min(size, 1<<20)
 }

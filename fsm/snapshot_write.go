@@ -205,3 +205,12 @@ func (c *Capture) writeSessions(w *snapshot.Writer) {
 		}
 	}
 }
+
+// appendCaller appends a caller to a record. Caller 0, the nodes themselves, is left out: a flag or the length
+// of the record tells the reader whether there is one.
+func appendCaller(dst []byte, caller uint64) []byte {
+	if caller == 0 {
+		return dst
+	}
+	return binary.LittleEndian.AppendUint64(dst, caller)
+}

@@ -110,27 +110,48 @@ func (b *Batch) All() iter.Seq2[int, Op] {
 	}
 }
 
-// AppendBatch appends the whole batch to dst.
-func AppendBatch(dst []byte, b *Batch) []byte {
-	var flags byte
+// AppendHeader appends the flags, the session and the caller. Log entries store them in the same way.
+func (b *Batch) AppendHeader(dst []byte) []byte {
+	flags := len(dst)
+	dst = append(dst, 0)
 	if b.Atomic {
-		flags |= flagAtomic
+		dst[flags] |= flagAtomic
 	}
 	if b.Session.Seq != 0 {
-		flags |= flagSession
-	}
-	if b.Caller != 0 {
-		flags |= flagCaller
-	}
-	dst = append(dst, batchVersion, flags)
-	if b.Session.Seq != 0 {
+		dst[flags] |= flagSession
 		dst = append(dst, b.Session.ID[:]...)
 		dst = binary.AppendUvarint(dst, b.Session.Seq)
 		dst = binary.AppendUvarint(dst, b.Session.Acked)
 	}
 	if b.Caller != 0 {
+		dst[flags] |= flagCaller
 		dst = binary.LittleEndian.AppendUint64(dst, b.Caller)
 	}
+	return dst
+}
+
+// ReadHeader reads what [Batch.AppendHeader] wrote into an empty batch.
+func (b *Batch) ReadHeader(r *Reader) {
+	flags := r.Byte()
+	if flags&^(flagAtomic|flagSession|flagCaller) != 0 {
+		r.Fail(fmt.Errorf("unknown flags %#02x", flags))
+	}
+	b.Atomic = flags&flagAtomic != 0
+	if s := &b.Session; flags&flagSession != 0 {
+		copy(s.ID[:], r.Bytes(16))
+		s.Seq, s.Acked = r.Uvarint(), r.Uvarint()
+		if s.Acked >= s.Seq {
+			r.Fail(fmt.Errorf("session sequence number %d is already acknowledged (up to %d)", s.Seq, s.Acked))
+		}
+	}
+	if flags&flagCaller != 0 {
+		b.Caller = r.Fixed(8)
+	}
+}
+
+// AppendBatch appends the whole batch to dst.
+func AppendBatch(dst []byte, b *Batch) []byte {
+	dst = b.AppendHeader(append(dst, batchVersion))
 	dst = binary.AppendUvarint(dst, uint64(len(b.Policies)))
 	for _, p := range b.Policies {
 		if p.Inline != nil {
@@ -161,21 +182,8 @@ func decodeBatch(body []byte) (*Batch, error) {
 	if v := r.Byte(); v != batchVersion && r.Err() == nil {
 		return nil, fmt.Errorf("unsupported version %d; this node uses version %d", v, batchVersion)
 	}
-	flags := r.Byte()
-	if flags&^(flagAtomic|flagSession|flagCaller) != 0 {
-		return nil, fmt.Errorf("unknown flags %#02x", flags)
-	}
-	b := &Batch{Atomic: flags&flagAtomic != 0}
-	if s := &b.Session; flags&flagSession != 0 {
-		copy(s.ID[:], r.Bytes(16))
-		s.Seq, s.Acked = r.Uvarint(), r.Uvarint()
-		if s.Acked >= s.Seq && r.Err() == nil {
-			return nil, fmt.Errorf("session sequence number %d is already acknowledged (up to %d)", s.Seq, s.Acked)
-		}
-	}
-	if flags&flagCaller != 0 {
-		b.Caller = r.Fixed(8)
-	}
+	b := new(Batch)
+	b.ReadHeader(r)
 	n := r.Number(0, api.MaxBatch)
 	b.Policies = make([]PolicyRef, 0, min(n, 16))
 	for range n {
