@@ -10,25 +10,13 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
+// EncodePart returns an entry that carries one part of a restore; see [Machine.Split]. Part 0 is empty and begins
+// the restore. The entry has no effect if the shard has the part already, or lacks an earlier one; see
+// Stats.RestoreParts.
+//
 // Restoring a backup takes two steps. First, its parts are appended to each shard's log, where they have no
-// effect yet. Then one entry replaces all buckets. They resume from that entry's stamp, so they don't
-// refill during the upload.
-//
-// Restore ids increase. A newer restore discards the parts of an older one.
-//
-// Kind 6, part:
-//
-//	uvarint  id of the restore
-//	uvarint  number of the part; 0 begins the restore and is empty
-//	         a snapshot, see [Machine.Split]
-//
-// Kind 7, restore: ends the restore in progress, if it has this id.
-//
-//	uvarint  id of the restore
-//	u8       1 replaces all buckets, 0 discards the parts
-
-// EncodePart returns an entry that carries one part of a restore. The entry has no effect if the part is
-// already loaded, or if an earlier part is missing; see Stats.RestoreParts.
+// effect yet. Then one entry, made by [EncodeRestore], replaces all buckets. They resume from that entry's stamp, so
+// they don't refill during the upload. Restore ids increase, and a newer restore discards the parts of an older one.
 func EncodePart(stamp, id uint64, number int, part []byte) []byte {
 	e := header.Begin(make([]byte, 0, header.Size+16+len(part)), kindPart)
 	e = binary.AppendUvarint(e, id)
@@ -82,7 +70,7 @@ func (m *Machine) finishRestore(body []byte) error {
 	}
 	m.backup.restored = id
 	sr := snapshotReader{state: newState()}
-	sr.state.quota.Total, sr.state.stamp = m.quota.Total, m.stamp
+	sr.state.stamp = m.stamp
 	for _, part := range parts {
 		if err := sr.readPart(part, m.moment().Wall); err != nil {
 			return err

@@ -106,7 +106,7 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 		slot = api.Slot(poolWarningKey(policy)) // a key's warnings follow it to the pool's shard
 	}
 	b.place.Hash = b.set.bucketHash(keyHash)
-	m.advanceLeased(&b)
+	m.advanceThroughExpiries(&b)
 	for i := range b.set.limits {
 		if l, v := &b.set.limits[i], &b.levels[i]; l.Algorithm == wire.SlidingWindow {
 			l.MergeWindows(v, b.at.Now)

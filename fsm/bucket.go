@@ -37,7 +37,7 @@ type bucket struct {
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases Machine.holds.
 	permits []*holdNode
 
-	// The live leases, sorted by expiry. Usually there are none. See lease_math.go.
+	// The live leases, sorted by expiry. Usually there are none. See [bucket.clamp].
 	//
 	// Invariant between operations: clamp would change nothing.
 	leases       []*holdNode
@@ -119,7 +119,7 @@ func (b *bucket) charge(cost price, wait uint64) bool {
 	return ok
 }
 
-// borrow charges a take that may wait for up to maxWaitMS milliseconds, into debt if necessary.
+// borrow charges a take that may wait for up to maxWaitMS, into debt if necessary.
 // It returns how long the take must wait, in nanoseconds. If ok is false, the take is denied,
 // and b is unchanged.
 func (b *bucket) borrow(cost price, maxWaitMS int64) (wait uint64, ok bool) {
@@ -142,8 +142,12 @@ func (b *bucket) wait(cost price) (longest uint64) {
 	return longest
 }
 
-// retryAfter returns the nanoseconds until a denied take should be retried. That is wait minus maxWaitMS (in
-// milliseconds), or later if a limit can't lend yet. wait is b.wait(cost).
+// retryAfter returns the nanoseconds after which a denied take passes, possibly with a wait. wait is b.wait(cost).
+//
+// If the tokens arrive in 23s and the take may wait for 20s, it can retry in 3s. But that needs a loan, which a
+// limit may refuse. A sliding window lends only from the next window: if windows last 10s and it is 2s into the
+// first, the tokens belong to the third, so the take must retry in 8s, when the second begins. If no loan is
+// possible, the result is the whole wait.
 func (b *bucket) retryAfter(wait uint64, cost price, maxWaitMS int64) uint64 {
 	passesAt := b.at.Now + wait
 	if maxWaitMS == 0 || wait > calendar.MaxTime || passesAt < wait || !b.canLend(cost) {
@@ -151,9 +155,9 @@ func (b *bucket) retryAfter(wait uint64, cost price, maxWaitMS int64) uint64 {
 	}
 	retry := wait - min(wait, uint64(maxWaitMS)*millisecond)
 	for i := range b.set.limits {
-		if l := &b.set.limits[i]; l.Algorithm == wire.SlidingWindow && passesAt >= l.Per { // it lends one window ahead
-			begins := (passesAt/l.Per - 1) * l.Per
-			retry = max(retry, begins-min(begins, b.at.Now))
+		if l := &b.set.limits[i]; l.Algorithm == wire.SlidingWindow && passesAt >= l.Per {
+			lendsFrom := (passesAt/l.Per - 1) * l.Per // the start of the window before passesAt
+			retry = max(retry, lendsFrom-min(lendsFrom, b.at.Now))
 		}
 	}
 	switch {
@@ -162,7 +166,7 @@ func (b *bucket) retryAfter(wait uint64, cost price, maxWaitMS int64) uint64 {
 	case b.leasedTokens != 0: // canLend has shown that all limits are token buckets, which can lend at any time
 		return retry
 	}
-	later := *b
+	later := *b // try it, because the debt may still be too large
 	later.advance(b.at.ShiftTo(b.at.Now + retry))
 	if _, ok := later.borrow(cost, maxWaitMS); !ok {
 		return wait
@@ -182,6 +186,16 @@ func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 		given -= l.Clamp(&b.levels[i], b.leasedTokens)
 	}
 	return given
+}
+
+// chargeOnCredit charges limit i up to a debt of one burst, and returns how many tokens it charged. A
+// concurrency limit has no tokens, so it accepts any number.
+func (b *bucket) chargeOnCredit(i int, tokens int64) (charged int64) {
+	if l := &b.set.limits[i]; l.Algorithm != wire.Concurrency {
+		tokens = min(tokens, l.Credit(b.levels[i], b.at.Now))
+		l.Charge(&b.levels[i], b.at, tokens, 0)
+	}
+	return tokens
 }
 
 // credit returns how many tokens can be charged to every limit, including as debt. Concurrency limits

@@ -10,9 +10,9 @@ func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (r
 	switch {
 	case !b.place.Found || reason != Intact:
 		b.init(s, m.moment())
-		m.holds.attachLeases(b)
+		m.holds.refreshLeases(b)
 	case m.holds.allLeases > 0:
-		m.advanceLeased(b)
+		m.advanceThroughExpiries(b)
 	default:
 		b.advance(m.moment())
 	}
@@ -32,7 +32,7 @@ func (m *Machine) viewBucket(b *bucket, s *limitSet, key string, hash uint64) (r
 // loadBucket is like viewBucket, but for an operation that may change the bucket. It deletes a corrupt record.
 func (m *Machine) loadBucket(b *bucket, s *limitSet, key string, hash uint64) {
 	if reason := m.viewBucket(b, s, key, hash); reason != Intact {
-		m.corrupt[reason]++
+		m.counters.Corrupt[reason]++
 		m.deleteRecord(b)
 	}
 }

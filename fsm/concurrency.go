@@ -5,14 +5,12 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// The concurrency limit allows at most burst live permits. A permit takes one slot, whatever
-// its cost, until it is released or expires; see [hold]. A reservation counts as a permit.
-//
-// A stored level is always fresh, because the permits themselves are counted. In memory, the
-// tokens of a level are the free slots. If there are none, Extra is the stamp at which enough permits will
-// have expired to free a slot.
-
 // attachPermits sets b's live permits, and derives the levels of its concurrency limits from them.
+//
+// A concurrency limit allows at most burst live permits, whatever their cost. A reservation counts as a
+// permit; see [hold]. A stored level is always fresh, because the permits themselves are counted. In memory,
+// the tokens of a level are the permits that are still available. If there are none, Extra is the stamp at which
+// enough permits will have expired to allow a new one.
 func (hs *holdStore) attachPermits(b *bucket) {
 	if !b.set.concurrency {
 		return
@@ -41,7 +39,7 @@ func (b *bucket) clearPermits() {
 	}
 }
 
-// describePermits sets ResetAfter for the concurrency limits, whose slots are all free when the
+// describePermits sets ResetAfter for the concurrency limits, which are fresh when the
 // last permit has expired.
 func (b *bucket) describePermits(res *result) {
 	var last uint64

@@ -29,7 +29,7 @@
 //  1. Its time comes from the entries and never goes back. If a stamp is older than the last
 //     one, the machine uses the last one.
 //  2. An operation carries its limits, as a [policy.Set]. The machine doesn't store policies. A policy name
-//     and a key together identify a bucket. See bucket.go for what happens when the limits change.
+//     and a key together identify a bucket.
 //  3. A take is charged to all limits of its bucket, or to none. A denied take charges nothing,
 //     unless it sets Overdraw. A peek and a failed operation change nothing.
 //  4. An atomic batch is charged as a whole, or not at all.
@@ -38,16 +38,32 @@
 //     session is applied only once within [SessionWindow] of the session's last use. A retry gets the
 //     original answer.
 //  7. A hold is a reservation, a permit or a lease. It is created once under its id and settled
-//     once; see hold_store.go. A bucket never has more permits than its concurrency limit allows.
-//     Together, a bucket's takes and the tokens spent from its leases stay within the
-//     limits; see lease_math.go.
+//     once. A bucket never has more permits than its concurrency limit allows.
+//     Together, a bucket's takes and the tokens spent from its leases stay within the limits.
 //  8. All memory is bounded by constants, except for the buckets. A full bucket without holds
 //     is deleted, because it is equivalent to a new one. The work for an entry depends on its
 //     size, not on the size of the state. Only the entry that ends a restore rebuilds the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
 //     counts the replacements by kind of [Corruption].
 //
-// To follow a take through the code, read machine.go, operation.go, bucket.go and package
-// algorithm, in that order. Buckets are stored by bucket_store.go, record.go and package table.
-// The snapshot_* files handle Raft snapshots, and the backup_* files handle backups.
+// # Reading the code
+//
+// To follow a take, read machine.go, operation.go, bucket_ops.go, bucket.go and package algorithm, in that order.
+// The transcripts in testdata/scenarios show each feature at work. The rules are written at these declarations,
+// which "go doc -u" shows:
+//
+//	bucket                 what an edit of the policy does to a bucket
+//	atomicBatch            atomic batches
+//	hold                   reservations and permits
+//	Machine.makeLease      leases; bucket.clamp says why they stay within the limits
+//	poolKey                limits that all keys of a policy share
+//	warning                warn_at
+//	dedup, session         the answers that retries get
+//	MaxQuotaBytes          the memory for those answers and for holds
+//	Machine.loadOverflow   the memory for buckets, and what happens when it is full
+//	Machine.sweep          when buckets are deleted
+//	Machine.Split          what a backup keeps; EncodePart says how it is restored
+//
+// A snapshot is Raft's copy of one shard, and is loaded. A backup is an operator's copy of the whole cluster, and
+// is restored.
 package fsm

@@ -44,14 +44,22 @@ import (
 //
 //	uvarint  bytes; 0 means no limit
 //
-// Kinds 6 and 7, part and restore: see backup_restore.go.
+// Kind 6, part: a part of a backup that is being restored.
+//
+//	uvarint  id of the restore
+//	uvarint  number of the part
+//	         the part, in the format of a snapshot
+//
+// Kind 7, restore: ends the restore in progress, if it has this id.
+//
+//	uvarint  id of the restore
+//	u8       1 replaces all buckets, 0 discards the parts
 const (
-	kindOps    = 1
-	kindOwn    = 2
-	kindTick   = 3
-	kindClock  = 4
-	kindMemory = 5
-
+	kindOps     = 1
+	kindOwn     = 2
+	kindTick    = 3
+	kindClock   = 4
+	kindMemory  = 5
 	kindPart    = 6
 	kindRestore = 7
 )

@@ -66,9 +66,9 @@ func (m *Machine) newHold(op *operation, b *bucket) *hold {
 	}
 }
 
-// expiry returns the stamp ttl milliseconds from now.
-func (m *Machine) expiry(ttl int64) uint64 {
-	return m.stamp + min(uint64(ttl)*millisecond, math.MaxUint64-m.stamp)
+// expiry returns the stamp at which a hold that begins now expires.
+func (m *Machine) expiry(ttlMS int64) uint64 {
+	return m.stamp + min(uint64(ttlMS)*millisecond, math.MaxUint64-m.stamp)
 }
 
 func errPermitRequired(s *limitSet) opError {
@@ -103,8 +103,7 @@ func (hs *holdStore) isRetry(op *operation, now uint64) (bool, opError) {
 // applyOnHold applies an operation on an existing hold.
 func (m *Machine) applyOnHold(op *operation, res *result) opError {
 	if err := op.Check(); err != nil {
-		p := api.AsProblem(err)
-		return opError{p.Code, p.Detail}
+		return opErrorOf(err)
 	}
 	if slot := op.Hold.ID.Slot(); !m.owned.has(slot) {
 		return m.errNotOwned(slot)
@@ -182,12 +181,20 @@ func (m *Machine) settle(live *holdNode, by wire.Kind, cost price) *settledHold 
 	return m.holds.settled.add(ended)
 }
 
-// settleReservation changes the charge of h to final. It may put each limit up to one burst into debt. It
-// records the actual charge in ended. With per-limit costs, ended describes the limit with the highest estimate.
+// settleReservation changes the charge of h to final, and records the actual charge in ended. It may put each limit
+// up to one burst into debt.
+//
+// For example, a limit with a burst of 100 has 80 left after a reservation of 20. A final cost of 5 refunds 15. A
+// final cost of 500 charges only 180 more, which leaves a debt of 100, so 200 are committed.
+//
+// If all limits have the same cost, the one with the least credit caps the charge for all. With per-limit costs,
+// each is capped by itself, and ended describes the limit with the highest estimate, or in a tie the one that
+// changed most.
 func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 	ended.committed = h.cost
-	uniform := h.costs == "" && final.named == "" // all limits have the same cost
-	if uniform && final.defaultCost == h.cost && h.set.warnings == nil {
+	uniform := h.costs == "" && final.named == ""
+	mayWarn := h.set.warnings != nil // warnings have ignored the estimate so far; storing the bucket checks them
+	if uniform && final.defaultCost == h.cost && !mayWarn {
 		return
 	}
 	b := new(bucket)
@@ -196,17 +203,16 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 		final.defaultCost = min(final.defaultCost, h.cost+b.credit())
 	}
 	changed, highest := false, int64(-1)
-	for i := range b.set.limits {
-		l, estimate, cost := &b.set.limits[i], h.price().forLimit(b.set, i), final.defaultCost
+	for i, name := range b.set.names {
+		estimate, cost := h.price().forLimit(b.set, i), final.defaultCost
 		if final.named != "" {
-			cost = final.named.Of(b.set.names[i], estimate)
+			cost = final.named.Of(name, estimate)
 		}
 		var refunded, charged int64
 		if cost < estimate {
 			refunded = b.undoCharge(i, estimate-cost, h)
-		} else if charged = cost - estimate; l.Algorithm != wire.Concurrency {
-			charged = min(charged, l.Credit(b.levels[i], b.at.Now))
-			l.Charge(&b.levels[i], b.at, charged, 0)
+		} else {
+			charged = b.chargeOnCredit(i, cost-estimate)
 		}
 		changed = changed || refunded+charged > 0
 		if estimate > highest || estimate == highest && refunded+charged > ended.refunded+ended.charged {
@@ -214,7 +220,7 @@ func (m *Machine) settleReservation(h *hold, final price, ended *settledHold) {
 			ended.refunded, ended.charged, ended.committed = refunded, charged, estimate+charged-refunded
 		}
 	}
-	if changed || h.set.warnings != nil {
+	if changed || mayWarn {
 		m.store(b)
 	}
 }

@@ -15,12 +15,12 @@ import (
 const settledWindow = 5 * 60 * 1_000_000_000
 
 // A hold lasts until it is settled or expires. There are three kinds. A reservation has charged
-// tokens that may be given back. A permit takes one slot of every concurrency limit of its
-// bucket, and so does a reservation. For leases, see lease_ops.go.
+// tokens that may be given back. A permit counts once against every concurrency limit of its
+// bucket, and so does a reservation. For leases, see [Machine.makeLease].
 //
 //   - A hold is settled once, by an operation or when it expires. An expired reservation counts
 //     as committed or as cancelled, as its creator chose. An expired permit counts as released.
-//   - Permits are counted when a bucket is read, not stored in it. So no slot is lost if the
+//   - Permits are counted when a bucket is read, not stored in it. So none is lost if the
 //     policy is edited.
 //   - Expired permits never count. Expired reservations are settled by later entries, the
 //     oldest first: 4 for each entry and 2 for each operation in it, or 4096 for a tick. An
@@ -30,7 +30,7 @@ const settledWindow = 5 * 60 * 1_000_000_000
 //     settled it.
 //   - A reset of the bucket removes its holds. They are not remembered.
 //   - If the policy is off, or would deny the hold but is in shadow mode, the hold is uncharged: it costs
-//     nothing and takes no slot.
+//     nothing and is no permit.
 //   - A bucket with holds is not deleted, so that it keeps its newest limits.
 //
 // A hold is never changed, only replaced, because a capture shares it.

@@ -5,7 +5,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// How leases change the levels of their bucket.
+// clamp makes every limit leave room for b's leases.
 //
 // A lease is charged like a take. Its tokens may be spent at any moment until it ends, so they
 // also count against the burst until then. Together, the bucket and its lease holders never admit more than
@@ -17,6 +17,9 @@ import (
 //   - In a sliding window, leased tokens count as used in the current window. When the next one
 //     begins, they move there.
 //
+// For example, a bucket with a burst of 100 leases 30 tokens. However long it is idle, it then has at most 70,
+// because the holder may spend all 30 just as another caller takes the rest.
+//
 // When a lease is settled, unspent tokens go back to the current window, because they counted
 // there. When it expires, nothing comes back.
 //
@@ -25,8 +28,6 @@ import (
 //
 // If a bucket has leases, a take can't wait for a later window, because nobody knows yet how much will be
 // leased by then. A token bucket still lends, but at most burst-leasedTokens per take.
-
-// clamp applies [algorithm.Limit.Clamp] to every limit.
 func (b *bucket) clamp() {
 	for i := range b.set.limits {
 		b.set.limits[i].Clamp(&b.levels[i], b.leasedTokens)

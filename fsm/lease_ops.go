@@ -9,7 +9,9 @@ import (
 // because describing a bucket visits each of its leases.
 const maxLeases = 4096
 
-// A lease is a hold whose holder spends the tokens from its own memory. lease_math.go explains how
+// makeLease applies a lease operation.
+//
+// A lease is a hold whose holder spends the tokens from its own memory. [bucket.clamp] explains how
 // this stays within the limits. Leases differ from other holds (see [hold]):
 //
 //   - The caller says how many tokens it wants and how many it needs. It gets what it wants, but
@@ -20,8 +22,6 @@ const maxLeases = 4096
 //   - The policy may limit how long a lease lives.
 //   - A repeated request gets the same tokens again while the lease lives.
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
-
-// makeLease applies a lease operation.
 func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 	if live := m.holds.byID[op.Hold.ID]; live != nil && live.kind == wire.Lease && live.expires <= m.stamp {
 		m.expireLease(live)
@@ -55,14 +55,14 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 			share := available / int64(len(b.leases)+2)
 			h.cost = max(need, min(want, share))
 		}
-		if b.set.leaseTTL != 0 {
-			h.expires = min(h.expires, m.expiry(b.set.leaseTTL))
+		if b.set.leaseTTLMS != 0 {
+			h.expires = min(h.expires, m.expiry(b.set.leaseTTLMS))
 		}
 		m.holds.add(h)
 		res.outcome.Granted = h.cost
 		if !h.uncharged {
 			b.charge(flat(h.cost), 0)
-			m.holds.attachLeases(b)
+			m.holds.refreshLeases(b)
 			m.store(b)
 		} else if b.set.shadow {
 			res.Shadowed = true
@@ -88,7 +88,7 @@ func (m *Machine) settleLease(live *holdNode, spent int64) *settledHold {
 	b := new(bucket)
 	m.loadBucket(b, h.set, h.key, h.bucketHash())
 	m.holds.remove(live, &m.sets)
-	m.holds.attachLeases(b)
+	m.holds.refreshLeases(b)
 	if spent < h.cost {
 		ended.refunded = h.cost - spent
 		b.returnLeased(ended.refunded)
@@ -104,18 +104,18 @@ func (m *Machine) settleLease(live *holdNode, spent int64) *settledHold {
 // lease's effect on the refill can't be computed once it is gone.
 func (m *Machine) expireLease(live *holdNode) {
 	if h := live.hold; !h.uncharged {
-		m.expiredTokens += uint64(h.cost)
+		m.counters.ExpiredLeaseTokens += uint64(h.cost)
 		b := &bucket{key: h.key, place: m.findRecord(h.set, h.key, h.bucketHash())}
 		if b.place.Found && b.unpack(m.table.Get(b.place), &m.sets, m.stamp) == Intact {
-			m.advanceLeased(b)
+			m.advanceThroughExpiries(b)
 			m.store(b)
 		}
 	}
 	m.holds.remove(live, &m.sets)
 }
 
-// loadLeases sets b's leases to those that are live at b.at.
-func (hs *holdStore) loadLeases(b *bucket) {
+// attachLeases sets b's leases to those that are live at b.at.
+func (hs *holdStore) attachLeases(b *bucket) {
 	b.leases, b.leasedTokens = nil, 0
 	if hs.leaseCount[b.place.Hash] == 0 {
 		return
@@ -126,17 +126,17 @@ func (hs *holdStore) loadLeases(b *bucket) {
 	}
 }
 
-// attachLeases loads b's leases, and clamps its levels accordingly.
-func (hs *holdStore) attachLeases(b *bucket) {
-	if hs.loadLeases(b); b.leasedTokens != 0 {
+// refreshLeases attaches b's leases after they have changed, or after b was initialized, and clamps its levels.
+func (hs *holdStore) refreshLeases(b *bucket) {
+	if hs.attachLeases(b); b.leasedTokens != 0 {
 		b.clamp()
 	}
 }
 
-// advanceLeased advances a stored bucket to the last entry, stopping at each lease's expiry.
-func (m *Machine) advanceLeased(b *bucket) {
+// advanceThroughExpiries advances a stored bucket to the last entry, stopping at each lease's expiry.
+func (m *Machine) advanceThroughExpiries(b *bucket) {
 	now := m.moment()
-	m.holds.loadLeases(b)
+	m.holds.attachLeases(b)
 	for b.leasedTokens != 0 && b.leases[0].expires <= now.Now {
 		b.advance(now.ShiftTo(b.leases[0].expires))
 		b.dropExpiredLeases()

@@ -21,14 +21,8 @@ type Machine struct {
 
 	mu sync.RWMutex // held by Apply for a whole entry; guards everything below except stats
 	state
-	broken error // the first error from Apply; nothing is applied after it
-
-	// Counted since the process started; see [Stats].
-	dropped        uint64
-	expiredTokens  uint64
-	overflowed     uint64
-	overflowPolicy string
-	corrupt        [CorruptionKinds]uint64
+	broken   error // the first error from Apply; nothing is applied after it
+	counters Counters
 
 	stats atomic.Pointer[Stats] // may be read without mu
 
@@ -36,13 +30,14 @@ type Machine struct {
 	buffers buffers
 }
 
-// effects collects what storing buckets means for the entry being applied. Each entry starts with none.
+// effects collects the side effects of an entry's operations. Apply resets it, and reads it after the last one.
 type effects struct {
-	newBuckets int // including those that found no room; they set the pace of the sweep
-	events     []api.Event
+	newBuckets int         // including those that found no room; the sweep checks more buckets for each
+	events     []api.Event // warnings, for [Applied]
 }
 
-// buffers only saves allocations. Each field belongs to one function, which passes it to others as an argument.
+// buffers is memory that Apply reuses, to save allocations. Only the function next to a field reads it from
+// here; others get it as an argument.
 type buffers struct {
 	entry  opsEntry                     // applyOps
 	reply  replyWriter                  // applyBatch
@@ -60,7 +55,7 @@ type state struct {
 	dedup    dedup
 	sessions sessionStore
 	holds    holdStore
-	quota    *fair.Share // memory used by dedup, sessions and holds; see quota.go
+	quota    *fair.Share // memory used by dedup, sessions and holds; see [MaxQuotaBytes]
 
 	bucketMemory    int // of all buckets; see bucketBytes
 	overflowBuckets int

@@ -137,8 +137,9 @@ func (m *Machine) applyOnBucket(op *operation, b *bucket, res *result) (e opErro
 	return e
 }
 
-// checkOp returns an error for an operation that would fail regardless of its bucket's state. It
-// checks only what the machine relies on. The node that made the entry has checked the rest.
+// checkOp returns an error for an operation that would fail regardless of its bucket's state. The node that made
+// the entry has called [wire.Op.Check] already. That is too slow to repeat for every take, so checkOp looks only
+// at the bounds that the machine relies on, and calls Check to word the error.
 func (m *Machine) checkOp(op *operation) opError {
 	charges := op.Kind.Charges()
 	switch {
@@ -147,8 +148,7 @@ func (m *Machine) checkOp(op *operation) opError {
 		charges && (op.Cost < 1 && op.Kind != wire.Sync || op.Cost < 0 || op.Cost > api.MaxCost),
 		op.MaxWaitMS < 0 || op.MaxWaitMS > api.MaxWait,
 		len(op.RequestID) > api.MaxRequestID:
-		p := api.AsProblem(op.Check())
-		return opError{p.Code, p.Detail}
+		return opErrorOf(op.Check())
 	case op.Kind.MakesHold() && op.Hold.ID.Slot() != op.slot:
 		return opError{api.InvalidRequest, "the id of the hold has another slot than the key"}
 	case op.RequestID != "" && !charges:

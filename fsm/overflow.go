@@ -28,8 +28,8 @@ import (
 func (m *Machine) loadOverflow(b *bucket, op *operation) {
 	key := op.set.overflowKey(op.keyHash)
 	m.loadBucket(b, op.set, key, op.set.hashOf(key))
-	m.overflowed++
-	m.overflowPolicy = op.set.name
+	m.counters.Overflowed++
+	m.counters.OverflowPolicy = op.set.name
 	m.effects.newBuckets++ // so that the sweep makes room
 }
 

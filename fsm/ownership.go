@@ -15,13 +15,6 @@ type ownership struct {
 
 func (o *ownership) has(slot uint16) bool { return o.slots[slot/64]>>(slot%64)&1 != 0 }
 
-func (o *ownership) set(slot uint16) {
-	if !o.has(slot) {
-		o.slots[slot/64] |= 1 << (slot % 64)
-		o.n++
-	}
-}
-
 // ranges returns the owned slots as the fewest ranges, in order.
 func (o *ownership) ranges(shard uint32) (r []api.SlotRange) {
 	for s := range uint16(api.Slots) {
@@ -43,7 +36,10 @@ func (o *ownership) add(from, to uint64, own bool) error {
 		return fmt.Errorf("there are no slots %d to %d", from, to)
 	}
 	for s := from; own && s <= to; s++ {
-		o.set(uint16(s))
+		if !o.has(uint16(s)) {
+			o.slots[s/64] |= 1 << (s % 64)
+			o.n++
+		}
 	}
 	return nil
 }

@@ -2,23 +2,24 @@ package fsm
 
 import "github.com/rlstore/rlstore/api"
 
-// A policy can have a pool: limits that all its keys share. They come last in its set, so
+// poolKey is the key of a pool's bucket. No caller can use it, because it is a control character.
+//
+// A pool is a list of limits that all keys of a policy share. They come last in its set, so
 // an operation works on one bucket with all limits, and charges all or none.
 //
 //   - All keys live in the shard that the policy's name hashes to.
-//   - The pool's levels are stored separately, under poolKey. The key's record and the pool's record both
+//   - The pool's levels are stored separately. The key's record and the pool's record both
 //     have a level for every limit, but each leaves the other's levels fresh. viewBucket joins the levels, and
 //     store separates them.
 //   - The newest limits of the pool stay with its bucket. If an operation uses older ones, they apply only
 //     to that operation. This happens when a reservation from before an edit is settled.
 //   - A reset doesn't change the pool.
 //   - Adding or removing the pool gives all keys new buckets. Otherwise, the keys that happen to stay in
-//     the same shard would keep their state, while all others lose it.
+//     the same shard would keep their state, while all others lose it. See [poolMark].
+const poolKey = "\x01"
 
-const (
-	poolKey  = "\x01"         // callers can't use control characters
-	poolMark = " with a pool" // no name contains this
-)
+// poolMark is added to the name of a policy with a pool to make its keyspace. No name contains it.
+const poolMark = " with a pool"
 
 var poolKeyHash = api.Hash(poolKey)
 

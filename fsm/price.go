@@ -27,7 +27,7 @@ func (p price) forLimit(s *limitSet, i int) int64 {
 	return p.named.Of(s.names[i], p.defaultCost)
 }
 
-// needs is like forLimit, but a concurrency limit always needs one slot.
+// needs is like forLimit, but a concurrency limit always needs one permit.
 func (p price) needs(s *limitSet, i int) int64 {
 	if s.limits[i].Algorithm == wire.Concurrency {
 		return 1

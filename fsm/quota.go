@@ -2,16 +2,7 @@ package fsm
 
 import "github.com/rlstore/rlstore/api"
 
-// A shard keeps records for its callers: live holds, and three kinds of answers for retries.
-//
-//   - dedup.go has the result of one operation, by its request id.
-//   - hold_settled.go has how a hold ended, by its id. It may have ended without an operation.
-//   - session.go has the reply to a whole batch, until the client acknowledges it.
-//
-// Without its record, a retry could be charged twice, so no record is removed before it expires. Instead, the
-// shard rejects a caller's new records once that caller uses as much memory as remains free.
-//
-// Replicas must agree, so the memory is estimated from what a record contains.
+// Replicas must agree, so the memory of a record is estimated from what it contains.
 const (
 	sessionBytes   = 256 // without its answers
 	replyBytes     = 48  // without the reply
@@ -24,6 +15,15 @@ const (
 )
 
 // MaxQuotaBytes limits the memory for the records of a shard. Only simulations change it.
+//
+// A shard keeps records for its callers: live holds, and three kinds of answers for retries.
+//
+//   - dedup.go has the result of one operation, by its request id.
+//   - hold_settled.go has how a hold ended, by its id. It may have ended without an operation.
+//   - session.go has the reply to a whole batch, until the client acknowledges it.
+//
+// Without its record, a retry could be charged twice, so no record is removed before it expires. Instead, the
+// shard rejects a caller's new records once that caller uses as much memory as remains free.
 var MaxQuotaBytes = 256 << 20
 
 var errOverQuota = opError{api.TooManyRequests, "your sessions, reservations, " +

@@ -11,6 +11,12 @@ type opError struct {
 	detail string
 }
 
+// opErrorOf converts an [api.Problem].
+func opErrorOf(err error) opError {
+	p := api.AsProblem(err)
+	return opError{p.Code, p.Detail}
+}
+
 func (e opError) failed() bool { return e.code != "" }
 
 func (e opError) result() wire.Result {

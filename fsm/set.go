@@ -24,23 +24,23 @@ const maxLimits = 20
 // replica keeps running.
 type limitSet struct {
 	// These never change. A capture reads them while Apply runs.
-	id       uint32 // local to this replica; never appears in replies or snapshots
-	name     string // of the policy
-	keyspace string // name, plus poolMark if pooled; see pool.go
-	revision uint64
-	names    []string // parallel to limits
-	limits   []algorithm.Limit
-	warnings []warning
-	words    int // size of the levels in a record
-	encoded  []byte
-	inReply  []byte  // like encoded, but without the zone and MaxKeys
-	minBurst int64   // the largest cost that can pass
-	nameHash uint64  // of name; see bucketHash
-	err      opError // why the set is invalid, if it is
-	shadow   bool    // a take passes even if it would be denied
-	off      bool    // a take passes, and nothing is charged
-	maxKeys  int64   // across all shards; 0 means no limit
-	leaseTTL int64   // maximum lifetime of a lease in milliseconds; 0 means no limit
+	id         uint32 // local to this replica; never appears in replies or snapshots
+	name       string // of the policy
+	keyspace   string // name, plus [poolMark] if pooled
+	revision   uint64
+	names      []string // parallel to limits
+	limits     []algorithm.Limit
+	warnings   []warning
+	words      int // size of the levels in a record
+	encoded    []byte
+	inReply    []byte  // like encoded, but without the zone and MaxKeys
+	minBurst   int64   // the largest cost that can pass
+	nameHash   uint64  // of name; see bucketHash
+	err        opError // why the set is invalid, if it is
+	shadow     bool    // a take passes even if it would be denied
+	off        bool    // a take passes, and nothing is charged
+	maxKeys    int64   // across all shards; 0 means no limit
+	leaseTTLMS int64   // maximum lifetime of a lease; 0 means no limit
 
 	concurrency bool // it has a concurrency limit, so it must be used through permits
 
@@ -75,7 +75,7 @@ func newSet(encoded string) (*limitSet, error) {
 		name: info.Policy, keyspace: info.Policy, keyLimits: len(info.Limits) - info.Pool, revision: info.Revision,
 		encoded: own, inReply: own, err: checkSet(&info),
 		shadow: info.Enforcement == wire.Shadow, off: info.Enforcement == wire.Off,
-		leaseTTL: info.LeaseTTLMS, maxKeys: info.MaxKeys,
+		leaseTTLMS: info.LeaseTTLMS, maxKeys: info.MaxKeys,
 	}
 	s.warnings = warningsOf(&info)
 	z := calendar.NewZone(info.Zone)
@@ -111,35 +111,27 @@ func newSet(encoded string) (*limitSet, error) {
 
 // checkSet returns the error that every operation gets if the set is invalid.
 func checkSet(info *wire.SetInfo) opError {
-	if len(info.Limits) == 0 {
+	invalid := func(format string, args ...any) opError {
+		return opError{api.InvalidRequest, fmt.Sprintf(format, args...)}
+	}
+	switch n := len(info.Limits); {
+	case n == 0:
 		return opError{api.UnknownPolicy, fmt.Sprintf("there is no policy %.140q", info.Policy)}
-	}
-	if why := describeInvalidLimits(info); why != "" {
-		return opError{api.InvalidRequest, why}
-	}
-	return opError{}
-}
-
-// describeInvalidLimits says what is wrong with the limits, or returns "" if they are valid.
-func describeInvalidLimits(info *wire.SetInfo) string {
-	if len(info.Limits) > maxLimits {
-		return fmt.Sprintf("policy %q has %d limits, but may have only %d", info.Policy, len(info.Limits), maxLimits)
+	case n > maxLimits:
+		return invalid("policy %q has %d limits, but may have only %d", info.Policy, n, maxLimits)
 	}
 	for i, l := range info.Limits {
 		switch {
 		case l.Algorithm > wire.Concurrency:
-			return fmt.Sprintf("limit %q of policy %q has the unknown algorithm %d", l.Name, info.Policy, l.Algorithm)
+			return invalid("limit %q of policy %q has the unknown algorithm %d", l.Name, info.Policy, l.Algorithm)
 		case !algorithm.InBounds(l):
-			return fmt.Sprintf("limit %q of policy %q is out of bounds: rate %d per %d ns, burst %d",
+			return invalid("limit %q of policy %q is out of bounds: rate %d per %d ns, burst %d",
 				l.Name, info.Policy, l.Rate, l.PerNS, l.Burst)
-		}
-		for _, other := range info.Limits[:i] {
-			if other.Name == l.Name {
-				return fmt.Sprintf("policy %q has two limits named %q", info.Policy, l.Name)
-			}
+		case slices.ContainsFunc(info.Limits[:i], func(other wire.LimitInfo) bool { return other.Name == l.Name }):
+			return invalid("policy %q has two limits named %q", info.Policy, l.Name)
 		}
 	}
-	return ""
+	return opError{}
 }
 
 // enforced reports whether the limits can deny a take.

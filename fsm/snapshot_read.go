@@ -28,7 +28,6 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	}
 	sr := snapshotReader{state: newState()}
 	sr.state.format, sr.state.index, sr.state.stamp = uint8(h.Version), h.Index, h.TimeNS
-	sr.state.quota.Total = m.quota.Total // tests lower it
 	if err := sr.readAll(in); err != nil {
 		return err
 	}

@@ -44,7 +44,11 @@ type Stats struct {
 	SlotMapVersion uint64 // version of the slot map, or 0 if the shard owns no slots yet
 	WallOffset     int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
-	// Counted since this process started; not part of the state.
+	Counters
+}
+
+// Counters count since the process started. They are not part of the state.
+type Counters struct {
 	Dropped            uint64                  // full buckets that were deleted
 	ExpiredLeaseTokens uint64                  // tokens of expired leases
 	Overflowed         uint64                  // operations that used an overflow bucket
@@ -55,33 +59,29 @@ type Stats struct {
 // publish makes the state after an entry available to Stats.
 func (m *Machine) publish() {
 	m.stats.Store(&Stats{
-		Format:             m.format,
-		Index:              m.index,
-		Stamp:              m.stamp,
-		Buckets:            m.table.Len(),
-		Overflow:           m.overflowBuckets,
-		Bytes:              m.table.Bytes(),
-		Memory:             m.bucketMemory,
-		MaxMemory:          m.maxMemory,
-		MaxShare:           m.owned.share(m.maxMemory),
-		Sets:               len(m.sets.byBytes),
-		DedupIDs:           m.dedup.len(),
-		Sessions:           len(m.sessions.byID),
-		Holds:              len(m.holds.byID),
-		Settled:            m.holds.settled.len(),
-		QuotaBytes:         m.quota.Used(),
-		Leases:             m.holds.allLeases,
-		Leased:             m.holds.leasedTokens,
-		Restored:           m.backup.restored,
-		Restoring:          m.backup.id,
-		RestoreParts:       len(m.backup.parts),
-		SlotMapVersion:     m.owned.version,
-		WallOffset:         m.wallOffset,
-		Dropped:            m.dropped,
-		ExpiredLeaseTokens: m.expiredTokens,
-		Overflowed:         m.overflowed,
-		OverflowPolicy:     m.overflowPolicy,
-		Corrupt:            m.corrupt,
+		Format:         m.format,
+		Index:          m.index,
+		Stamp:          m.stamp,
+		Buckets:        m.table.Len(),
+		Overflow:       m.overflowBuckets,
+		Bytes:          m.table.Bytes(),
+		Memory:         m.bucketMemory,
+		MaxMemory:      m.maxMemory,
+		MaxShare:       m.owned.share(m.maxMemory),
+		Sets:           len(m.sets.byBytes),
+		DedupIDs:       m.dedup.len(),
+		Sessions:       len(m.sessions.byID),
+		Holds:          len(m.holds.byID),
+		Settled:        m.holds.settled.len(),
+		QuotaBytes:     m.quota.Used(),
+		Leases:         m.holds.allLeases,
+		Leased:         m.holds.leasedTokens,
+		Restored:       m.backup.restored,
+		Restoring:      m.backup.id,
+		RestoreParts:   len(m.backup.parts),
+		SlotMapVersion: m.owned.version,
+		WallOffset:     m.wallOffset,
+		Counters:       m.counters,
 	})
 }
 

@@ -2,14 +2,7 @@ package fsm
 
 import "github.com/rlstore/rlstore/fsm/internal/table"
 
-// The sweep deletes buckets that are full again and have no holds, because they are equivalent to new
-// ones. With each entry, it checks some buckets, in the order of their hashes. The position is
-// part of the state. How far it goes depends only on the entry and on the number of buckets, not
-// on the layout in memory. So all replicas delete the same buckets with the same entry.
-//
-// The sweep checks four buckets for each new one, so it completes a pass before the table has grown by a
-// third. Even if keys are never reused, only about a third of the buckets are waiting to be deleted.
-// Without new buckets there is little to delete, so it checks just one bucket per eight operations.
+// The pace of [Machine.sweep].
 const (
 	sweepAlways = 4    // buckets checked for an entry of operations
 	sweepPerNew = 4    // and for each new bucket
@@ -17,15 +10,22 @@ const (
 	sweepTick   = 4096 // buckets checked for a tick
 )
 
-// sweep checks about budget buckets.
+// sweep checks about budget buckets. It deletes those that are full again and have no holds, because they are
+// equivalent to new ones. It goes in the order of their hashes, and its position is
+// part of the state. How far it goes depends only on the entry and on the number of buckets, not
+// on the layout in memory. So all replicas delete the same buckets with the same entry.
+//
+// The sweep checks four buckets for each new one, so it completes a pass before the table has grown by a
+// third. Even if keys are never reused, only about a third of the buckets are waiting to be deleted.
+// Without new buckets there is little to delete, so it checks just one bucket per eight operations.
 func (m *Machine) sweep(budget int) {
 	var b bucket
 	m.sweepCursor = m.table.Sweep(m.sweepCursor, budget, func(r table.Record) (drop bool) {
 		switch reason := b.unpack(r, &m.sets, m.stamp); {
 		case reason != Intact:
-			m.corrupt[reason]++
+			m.counters.Corrupt[reason]++
 		case b.isFresh(m.moment()) && !m.holds.has(b.set.keyspace, r.Key()):
-			m.dropped++
+			m.counters.Dropped++
 		default:
 			return false
 		}

@@ -2,17 +2,6 @@ package algorithm
 
 import "github.com/rlstore/rlstore/fsm/calendar"
 
-// The fixed window admits at most burst tokens in each window of the calendar.
-//
-// Negative tokens are a debt: waiting takes have reserved tokens from later windows. Each new
-// window first pays the debt. A take that waits is charged to the window in which its wait
-// ends, and what is left of earlier windows is lost, so no later take overtakes it.
-//
-// A level records the start of the last window that refilled it. After the clock is set back, that window
-// may lie in the future. If it is the very next window, it doesn't refill the level a second time. If it is
-// further ahead, refills resume with the next window, because the key could otherwise go without tokens for
-// days.
-
 // windowStart returns the time of day at which the window of v started. It may be before 1970.
 func (v Level) windowStart() int64 { return int64(v.Extra) }
 
@@ -86,6 +75,9 @@ func (l *Limit) windowWait(v Level, wall, cost, leasedTokens int64) uint64 {
 }
 
 // chargeWindow charges cost to the window in which wait ends; see [Limit.Charge].
+//
+// For example, 3 of 10 tokens are left, and a take of 5 waits for the next window. The 3 are forfeited and the
+// level becomes -5, so the next window begins with 5.
 func (l *Limit) chargeWindow(v *Level, wall, cost int64, wait uint64) bool {
 	if wait > calendar.MaxTime-uint64(wall) {
 		return false

@@ -32,7 +32,7 @@ type Limit struct {
 //	token bucket     left                         fraction of a token, in units of 1/per
 //	fixed window     left in its window           start of that window, see windowStart
 //	sliding window   used in the current window   used in the previous window
-//	concurrency      free slots                   when a slot will be free, if none is now
+//	concurrency      permits available            when the next one will be, if none is now
 //
 // A negative number of tokens left is a debt, which never exceeds MaxBurst-burst.
 type Level struct {
@@ -134,7 +134,7 @@ func (l *Limit) Wait(v Level, at Moment, cost int64) uint64 {
 	case wire.SlidingWindow:
 		return l.slidingWait(v, at.Now, cost, 0)
 	}
-	if v.Tokens >= 1 { // a slot is free
+	if v.Tokens >= 1 { // a permit is available
 		return 0
 	}
 	return v.Extra - at.Now
@@ -229,7 +229,8 @@ func (l *Limit) compatible(other *Limit) bool {
 		(l.Algorithm == wire.TokenBucket || l.Per == other.Per && l.Zone.Equal(other.Zone))
 }
 
-// Convert translates a level of l into a level of another limit after a policy edit. Used tokens stay used.
+// Convert translates a level of l into a level of another limit after a policy edit. Used tokens stay used:
+// if 2 of 10 are left and the burst becomes 5, the level has a debt of 3.
 // v must already be advanced to the given moment.
 func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	switch {

@@ -2,20 +2,6 @@ package algorithm
 
 import "math/bits"
 
-// The sliding window uses two windows that are aligned to cluster time: the current one, number
-// now/per, and the previous one. The previous window is weighted by how much of it overlaps the last per
-// nanoseconds. If the current window began e nanoseconds ago, a take passes if and only if
-//
-//	previous*(per-e) + (current+cost)*per <= rate*per
-//
-// This is exact if tokens are used evenly. An aligned window never admits more than rate. Any
-// other interval of length per admits less than twice the rate. The worst case is when all tokens
-// of the previous window were used at its end.
-//
-// A take that waits is charged to the window in which its wait ends. That must be the current or the next
-// window. As long as something is charged to the next window, the current one admits nothing. So no later
-// take overtakes one that waits.
-
 // windows returns the tokens that are charged to each window. The current window contains the bucket's stamp.
 func (v Level) windows() (previous, current, next uint64) {
 	return v.Extra, uint64(v.Tokens), v.Next

@@ -30,7 +30,7 @@ type override struct {
 	expires uint64       // cluster time, nanoseconds; 0 is never
 
 	// cached holds the resolved limits. They are computed lazily, because each edit of the policy invalidates
-	// them for all its overrides. The second slot is for the policy's anonymous part.
+	// them for all its overrides. The second one is for the policy's anonymous part.
 	cached [2]atomic.Pointer[cachedSet]
 }
 

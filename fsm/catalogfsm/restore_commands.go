@@ -8,11 +8,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// A restore replaces the policies and all buckets. Its id is the revision of the catalog at which it began.
-// The catalog and the shards first stage the backup's data alongside their live state; see package fsm.
-// Then [FinishRestore] switches the cluster to it: each shard replaces its buckets when its leader sees the
-// new [View.Restored]. A restore that doesn't finish has no effect.
-
 // restoreTimeout is how long a restore may take: 1 hour of cluster time, in nanoseconds.
 const restoreTimeout = 3600 * 1_000_000_000
 
@@ -32,6 +27,11 @@ var ErrInUse = api.NewProblem(api.Conflict,
 	"the cluster already has policies or buckets, so nothing was changed; to replace all of them, use --force")
 
 // BeginRestore starts a restore and abandons any unfinished one. [Result.Revision] is the new restore's id.
+//
+// A restore replaces the policies and all buckets.
+// The catalog and the shards first stage the backup's data alongside their live state; see package fsm.
+// Then [FinishRestore] switches the cluster to it: each shard replaces its buckets when its leader sees the
+// new [View.Restored]. A restore that doesn't finish has no effect.
 type BeginRestore struct{}
 
 func (*BeginRestore) check() error { return nil }

@@ -5,14 +5,14 @@ package hashindex
 import "math/bits"
 
 // Index uses open addressing and linear probing. Several entries may have the same tag. The high bits of a
-// tag are its home slot, so the entries are nearly sorted by tag. The zero value is an empty index.
+// tag are its home cell, so the entries are nearly sorted by tag. The zero value is an empty index.
 type Index struct {
-	slots []Entry // 0 is empty
+	cells []Entry // 0 is empty
 	shift uint8   // home = tag >> shift
-	n     int     // slots in use, at most 80%
+	n     int     // cells in use, at most 80%
 }
 
-const minSlots = 8 // all sizes are powers of two
+const minCells = 8 // all sizes are powers of two
 
 func (x *Index) home(tag uint32) int { return int(tag >> x.shift) }
 
@@ -30,7 +30,7 @@ func (e Entry) Value() uint32 { return uint32(e) - 1 }
 // Find returns the first entry with this tag whose value matches, or 0.
 func (x *Index) Find(tag uint32, matches func(value uint32) bool) Entry {
 	for i := int(tag >> x.shift); x.n > 0; i++ {
-		e := x.slots[i&(len(x.slots)-1)]
+		e := x.cells[i&(len(x.cells)-1)]
 		if e == 0 || e.Tag() == tag && matches(e.Value()) {
 			return e
 		}
@@ -40,25 +40,25 @@ func (x *Index) Find(tag uint32, matches func(value uint32) bool) Entry {
 
 // Add adds an entry. value must be below 2^32-1.
 func (x *Index) Add(tag, value uint32) {
-	if (x.n+1)*5 > len(x.slots)*4 {
-		x.resize(max(minSlots, 2*len(x.slots)))
+	if (x.n+1)*5 > len(x.cells)*4 {
+		x.resize(max(minCells, 2*len(x.cells)))
 	}
 	x.place(makeEntry(tag, value))
 	x.n++
 }
 
 func (x *Index) place(e Entry) {
-	mask := len(x.slots) - 1
+	mask := len(x.cells) - 1
 	i := x.home(e.Tag())
-	for x.slots[i] != 0 {
+	for x.cells[i] != 0 {
 		i = (i + 1) & mask
 	}
-	x.slots[i] = e
+	x.cells[i] = e
 }
 
 func (x *Index) resize(size int) {
-	old := x.slots
-	x.slots = make([]Entry, size)
+	old := x.cells
+	x.cells = make([]Entry, size)
 	x.shift = uint8(32 - bits.TrailingZeros(uint(size)))
 	for _, e := range old {
 		if e != 0 {
@@ -69,32 +69,32 @@ func (x *Index) resize(size int) {
 
 // UpdateAll replaces each value with update(value).
 func (x *Index) UpdateAll(update func(value uint32) uint32) {
-	for i, e := range x.slots {
+	for i, e := range x.cells {
 		if e != 0 {
-			x.slots[i] = makeEntry(e.Tag(), update(e.Value()))
+			x.cells[i] = makeEntry(e.Tag(), update(e.Value()))
 		}
 	}
 }
 
 // Remove removes an entry, which must exist.
 func (x *Index) Remove(tag, value uint32) {
-	gap, mask := x.home(tag), len(x.slots)-1
-	for ; x.slots[gap] != makeEntry(tag, value); gap = (gap + 1) & mask {
-		if x.slots[gap] == 0 {
+	gap, mask := x.home(tag), len(x.cells)-1
+	for ; x.cells[gap] != makeEntry(tag, value); gap = (gap + 1) & mask {
+		if x.cells[gap] == 0 {
 			panic("hashindex: no such entry")
 		}
 	}
-	for i := (gap + 1) & mask; x.slots[i] != 0; i = (i + 1) & mask {
-		home := x.home(x.slots[i].Tag())
+	for i := (gap + 1) & mask; x.cells[i] != 0; i = (i + 1) & mask {
+		home := x.home(x.cells[i].Tag())
 		if (i-home)&mask >= (i-gap)&mask { // it may move to the gap
-			x.slots[gap] = x.slots[i]
+			x.cells[gap] = x.cells[i]
 			gap = i
 		}
 	}
-	x.slots[gap] = 0
+	x.cells[gap] = 0
 	x.n--
-	if len(x.slots) > minSlots && x.n*8 < len(x.slots) {
-		x.resize(len(x.slots) / 2)
+	if len(x.cells) > minCells && x.n*8 < len(x.cells) {
+		x.resize(len(x.cells) / 2)
 	}
 }
 
@@ -103,10 +103,10 @@ func (x *Index) AppendRange(dst []Entry, lo, hi uint32) []Entry {
 	if x.n == 0 {
 		return dst
 	}
-	mask, start := len(x.slots)-1, x.home(lo)
+	mask, start := len(x.cells)-1, x.home(lo)
 	last := x.home(hi) - start
 	for step := 0; step <= mask; step++ {
-		e := x.slots[(start+step)&mask]
+		e := x.cells[(start+step)&mask]
 		switch tag := e.Tag(); {
 		case e == 0:
 			if step >= last {
@@ -119,10 +119,10 @@ func (x *Index) AppendRange(dst []Entry, lo, hi uint32) []Entry {
 	return dst
 }
 
-// Touch reads the first slot that a lookup of tag would read, to bring it into the processor's cache.
+// Touch reads the first cell that a lookup of tag would read, to bring it into the processor's cache.
 func (x *Index) Touch(tag uint32) Entry {
 	if x.n == 0 {
 		return 0
 	}
-	return x.slots[x.home(tag)]
+	return x.cells[x.home(tag)]
 }

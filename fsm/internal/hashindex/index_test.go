@@ -54,8 +54,8 @@ func TestTheIndexBehavesLikeAMap(t *testing.T) {
 		if x.n != len(have) {
 			t.Fatalf("the index counts %d entries, want %d", x.n, len(have))
 		}
-		if len(x.slots) > 8*max(x.n, minSlots) {
-			t.Fatalf("got %d slots for %d entries, want at most 8 per entry", len(x.slots), x.n)
+		if len(x.cells) > 8*max(x.n, minCells) {
+			t.Fatalf("got %d cells for %d entries, want at most 8 per entry", len(x.cells), x.n)
 		}
 	}
 }
