@@ -3,7 +3,6 @@ package catalogfsm
 import (
 	"encoding/json"
 	"errors"
-	"maps"
 	"reflect"
 	"slices"
 
@@ -91,38 +90,13 @@ func (cmd *DeleteOverride) apply(v *View, now uint64) (*Result, error) {
 	if problem != nil {
 		return &Result{Err: problem}, nil
 	}
-	if old.overrides.get(cmd.Key) == nil {
+	o := old.overrides.get(cmd.Key)
+	if o == nil {
 		return rejected(api.NotFound, "the policy %s has no override of %.140q", cmd.Policy, cmd.Key), nil
 	}
-	v.storePolicy(old.Doc, old.overrides.without(cmd.Key), old.history.with(&api.PolicyRevision{
+	v.storePolicy(old.Doc, old.overrides.without(o), old.history.with(&api.PolicyRevision{
 		Revision: v.Revision, Change: api.OverrideRemoved, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		Override: cmd.Key,
 	}))
 	return &Result{PolicyRevision: v.Revision}, nil
-}
-
-// Expire removes all overrides, tokens and restores that have expired by the entry's stamp, in a single
-// revision.
-type Expire struct{}
-
-func (*Expire) check() error { return nil }
-
-func (*Expire) apply(v *View, now uint64) (*Result, error) {
-	if v.NextExpiry() > now {
-		return &Result{Unchanged: true}, nil
-	}
-	if v.restoring.id != 0 && v.restoring.expires <= now {
-		v.restoring = pendingRestore{}
-	}
-	v.tokens = maps.Clone(v.tokens)
-	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
-	v.Policies = maps.Clone(v.Policies)
-	for _, old := range v.Policies { // order-free: entries are independent, and none is added
-		if rest, n := old.overrides.expire(now); n > 0 {
-			v.storePolicyInPlace(old.Doc, rest, old.history.with(&api.PolicyRevision{
-				Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: n,
-			}))
-		}
-	}
-	return &Result{}, nil
 }

@@ -2,7 +2,6 @@ package catalogfsm
 
 import (
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -20,7 +19,8 @@ const (
 	// take needs a lookup for each length.
 	maxPrefixes = 64
 
-	// overrideParts is how many partitions a policy's overrides are hashed into. An edit copies only one.
+	// overrideParts is how many partitions a policy's overrides of keys are hashed into, and likewise its
+	// patterns. An edit copies only one.
 	overrideParts = 256
 )
 
@@ -42,19 +42,19 @@ type cachedSet struct {
 // overrideTable holds the overrides of one policy. It is immutable: an edit returns a new table that shares
 // the unchanged partitions.
 type overrideTable struct {
-	n       int
-	parts   [overrideParts]overridePart
-	lengths []prefixLength // of the patterns, the longest first
+	n          int
+	parts      [2 * overrideParts]overridePart // see partOf
+	lengths    []prefixLength                  // of the patterns, the longest first
+	nextExpiry uint64                          // when the first override expires; 0 if none does
 
 	sort   sync.Once
 	sorted []*override // by key, once sort has run
 }
 
-// overridePart is one partition of an overrideTable; see partOf.
+// overridePart is one partition of an overrideTable.
 type overridePart struct {
-	keys       map[string]*override
-	prefixes   map[string]*override // without the '*'
-	nextExpiry uint64               // when the first one expires; 0 if none does
+	byText     map[string]*override // by key, or by pattern without the '*'
+	nextExpiry uint64               // as in overrideTable
 }
 
 // prefixLength counts the patterns whose prefix has a given length.
@@ -62,28 +62,18 @@ type prefixLength struct{ bytes, patterns int }
 
 var noOverrides = new(overrideTable)
 
-// newOverrideTable builds a table from overrides with distinct keys.
-func newOverrideTable(list []*override) *overrideTable {
-	t := new(overrideTable)
-	for _, o := range list {
-		m, text := t.locate(o.doc.Key)
-		if *m == nil {
-			*m = map[string]*override{}
-		}
-		(*m)[text] = o
-		t.count(o.doc.Key, 1)
+// partOf returns the partition of a key, or of a pattern's prefix.
+func (t *overrideTable) partOf(text string, pattern bool) *overridePart {
+	i := api.Hash(text) % overrideParts
+	if pattern {
+		i += overrideParts
 	}
-	for i := range t.parts {
-		t.parts[i].updateNextExpiry()
-	}
-	return t
+	return &t.parts[i]
 }
-
-func partOf(text string) int { return int(api.Hash(text) % overrideParts) }
 
 // match returns the override that applies to key, or nil.
 func (t *overrideTable) match(key string) *override {
-	if o := t.parts[partOf(key)].keys[key]; o != nil {
+	if o := t.partOf(key, false).byText[key]; o != nil {
 		return o
 	}
 	for _, l := range t.lengths {
@@ -91,68 +81,66 @@ func (t *overrideTable) match(key string) *override {
 			continue
 		}
 		prefix := key[:l.bytes]
-		if o := t.parts[partOf(prefix)].prefixes[prefix]; o != nil {
+		if o := t.partOf(prefix, true).byText[prefix]; o != nil {
 			return o
 		}
 	}
 	return nil
 }
 
-// locate returns the map in which a key or pattern belongs, and its key in that map.
-func (t *overrideTable) locate(key string) (m *map[string]*override, text string) {
-	text, pattern := api.CutPattern(key)
-	if pattern {
-		return &t.parts[partOf(text)].prefixes, text
-	}
-	return &t.parts[partOf(text)].keys, text
-}
-
 // get returns the override with exactly this key or pattern, or nil.
 func (t *overrideTable) get(key string) *override {
-	m, text := t.locate(key)
-	return (*m)[text]
+	text, pattern := api.CutPattern(key)
+	return t.partOf(text, pattern).byText[text]
 }
 
-// with returns a copy of t with o added, replacing any override with the same key.
-func (t *overrideTable) with(o *override) *overrideTable {
-	next := t.edit(o.doc.Key, func(m map[string]*override, text string) { m[text] = o })
-	if t.get(o.doc.Key) == nil {
-		next.count(o.doc.Key, 1)
+// with returns a copy of t with these overrides, which replace any with the same keys.
+func (t *overrideTable) with(list ...*override) *overrideTable {
+	return t.edit(list, func(m map[string]*override, text string, o *override) { m[text] = o })
+}
+
+// without returns a copy of t without these overrides.
+func (t *overrideTable) without(list ...*override) *overrideTable {
+	return t.edit(list, func(m map[string]*override, text string, _ *override) { delete(m, text) })
+}
+
+// edit returns a copy of t, after calling change for each override with the map that it belongs in.
+func (t *overrideTable) edit(list []*override, change func(m map[string]*override, text string, o *override)) *overrideTable {
+	next := &overrideTable{n: t.n, parts: t.parts, lengths: slices.Clone(t.lengths)}
+	copied := map[*overridePart]bool{}
+	for _, o := range list {
+		text, pattern := api.CutPattern(o.doc.Key)
+		p := next.partOf(text, pattern)
+		if !copied[p] {
+			copied[p], p.byText = true, maps.Clone(p.byText)
+		}
+		if p.byText == nil {
+			p.byText = map[string]*override{}
+		}
+		before := len(p.byText)
+		change(p.byText, text, o)
+		next.n += len(p.byText) - before
+		if pattern {
+			next.countLength(len(text), len(p.byText)-before)
+		}
+	}
+	for p := range copied { // order-free: partitions are independent
+		p.nextExpiry = 0
+		for _, o := range p.byText { // order-free: a minimum
+			p.nextExpiry = earlier(p.nextExpiry, o.expires)
+		}
+	}
+	for i := range next.parts {
+		next.nextExpiry = earlier(next.nextExpiry, next.parts[i].nextExpiry)
 	}
 	return next
 }
 
-// without returns a copy of t without the override of key, which must exist.
-func (t *overrideTable) without(key string) *overrideTable {
-	next := t.edit(key, func(m map[string]*override, text string) { delete(m, text) })
-	next.count(key, -1)
-	return next
-}
-
-// edit returns a copy of t, after calling change with the map for key.
-func (t *overrideTable) edit(key string, change func(m map[string]*override, text string)) *overrideTable {
-	next := &overrideTable{n: t.n, parts: t.parts, lengths: t.lengths}
-	m, text := next.locate(key)
-	*m = maps.Clone(*m)
-	if *m == nil {
-		*m = map[string]*override{}
-	}
-	change(*m, text)
-	next.parts[partOf(text)].updateNextExpiry()
-	return next
-}
-
-// count updates t.n and t.lengths when the override for key is added (delta 1) or removed (delta -1).
-func (t *overrideTable) count(key string, delta int) {
-	t.n += delta
-	prefix, pattern := api.CutPattern(key)
-	if !pattern {
-		return
-	}
-	t.lengths = slices.Clone(t.lengths)
-	i, found := t.lengthAt(len(prefix))
+// countLength adds delta to the number of patterns whose prefix has this length.
+func (t *overrideTable) countLength(bytes, delta int) {
+	i, found := t.lengthAt(bytes)
 	if !found {
-		t.lengths = slices.Insert(t.lengths, i, prefixLength{bytes: len(prefix)})
+		t.lengths = slices.Insert(t.lengths, i, prefixLength{bytes: bytes})
 	}
 	t.lengths[i].patterns += delta
 	if t.lengths[i].patterns == 0 {
@@ -176,59 +164,24 @@ func (t *overrideTable) list() []*override {
 	t.sort.Do(func() {
 		t.sorted = make([]*override, 0, t.n)
 		for i := range t.parts {
-			t.sorted = slices.AppendSeq(t.sorted, maps.Values(t.parts[i].keys))     // order-free: sorted below
-			t.sorted = slices.AppendSeq(t.sorted, maps.Values(t.parts[i].prefixes)) // order-free: sorted below
+			t.sorted = slices.AppendSeq(t.sorted, maps.Values(t.parts[i].byText)) // order-free: sorted below
 		}
 		slices.SortFunc(t.sorted, func(a, b *override) int { return strings.Compare(a.doc.Key, b.doc.Key) })
 	})
 	return t.sorted
 }
 
-func (p *overridePart) updateNextExpiry() {
-	p.nextExpiry = 0
-	for _, m := range []map[string]*override{p.keys, p.prefixes} {
-		for _, o := range m { // order-free: a minimum
-			if o.expires != 0 && (p.nextExpiry == 0 || o.expires < p.nextExpiry) {
-				p.nextExpiry = o.expires
+// expired returns the overrides that have expired, in no particular order.
+func (t *overrideTable) expired(now uint64) (list []*override) {
+	for i := range t.parts {
+		if !hasExpired(t.parts[i].nextExpiry, now) {
+			continue
+		}
+		for _, o := range t.parts[i].byText { // order-free: they are removed together
+			if hasExpired(o.expires, now) {
+				list = append(list, o)
 			}
 		}
 	}
-}
-
-// nextExpiry returns when the first override expires, or [math.MaxUint64] if none does.
-func (t *overrideTable) nextExpiry() uint64 {
-	next := uint64(math.MaxUint64)
-	for i := range t.parts {
-		if at := t.parts[i].nextExpiry; at != 0 {
-			next = min(next, at)
-		}
-	}
-	return next
-}
-
-// expire returns t without the overrides that have expired, and how many it removed.
-func (t *overrideTable) expire(now uint64) (*overrideTable, int) {
-	if t.nextExpiry() > now {
-		return t, 0
-	}
-	next := &overrideTable{n: t.n, parts: t.parts, lengths: t.lengths}
-	for i := range next.parts {
-		if p := &next.parts[i]; p.nextExpiry != 0 && p.nextExpiry <= now {
-			p.keys, p.prefixes = next.unexpired(p.keys, now), next.unexpired(p.prefixes, now)
-			p.updateNextExpiry()
-		}
-	}
-	return next, t.n - next.n
-}
-
-// unexpired returns a copy of m without expired overrides, and subtracts them from t's count.
-func (t *overrideTable) unexpired(m map[string]*override, now uint64) map[string]*override {
-	m = maps.Clone(m)
-	for text, o := range m { // order-free: entries are independent
-		if o.expires != 0 && o.expires <= now {
-			delete(m, text)
-			t.count(o.doc.Key, -1)
-		}
-	}
-	return m
+	return list
 }

@@ -1,8 +1,10 @@
 package catalogfsm
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -42,26 +44,21 @@ func TestTheLongestMatchDecides(t *testing.T) {
 			}
 			all = all.with(list[key])
 		case list[key] != nil:
+			all = all.without(list[key])
 			delete(list, key)
-			all = all.without(key)
 		case rng.IntN(4) == 0:
 			now := rng.Uint64N(50)
-			had := len(list)
 			maps.DeleteFunc(list, func(_ string, o *override) bool { return o.expires != 0 && o.expires <= now })
-			var n int
-			all, n = all.expire(now)
-			if n != had-len(list) {
-				t.Fatalf("step %d: %d expired, want %d", step, n, had-len(list))
-			}
+			all = all.without(all.expired(now)...)
 		}
-		next := ^uint64(0)
+		next := uint64(math.MaxUint64)
 		for _, o := range list {
 			if o.expires != 0 {
 				next = min(next, o.expires)
 			}
 		}
-		if all.n != len(list) || len(all.list()) != len(list) || all.nextExpiry() != next {
-			t.Fatalf("step %d: got %d overrides, want %d; the next expiry is %d, want %d", step, all.n, len(list), all.nextExpiry(), next)
+		if all.n != len(list) || len(all.list()) != len(list) || cmp.Or(all.nextExpiry, math.MaxUint64) != next {
+			t.Fatalf("step %d: got %d overrides, want %d; the next expiry is %d, want %d", step, all.n, len(list), all.nextExpiry, next)
 		}
 		for range 20 {
 			key := randomText(rng)
@@ -77,7 +74,7 @@ func TestTheLongestMatchDecides(t *testing.T) {
 			}
 		}
 		if rng.IntN(50) == 0 { // as a snapshot does
-			all = newOverrideTable(all.list())
+			all = noOverrides.with(all.list()...)
 		}
 	}
 }
@@ -147,7 +144,7 @@ func manyOverrides(t testing.TB, n int) *Policy {
 		}
 	}
 	v := New().View()
-	return v.resolve(doc, newOverrideTable(list), history{})
+	return v.resolve(doc, noOverrides.with(list...), history{})
 }
 
 // BenchmarkOverride resolves keys of a policy with 100,000 overrides.

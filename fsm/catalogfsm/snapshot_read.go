@@ -190,5 +190,5 @@ func (v *View) addLoaded(p *loadedPolicy) {
 		return
 	}
 	v.overrideCount += len(p.overrides)
-	v.Policies[p.doc.Name] = v.resolve(p.doc, newOverrideTable(p.overrides), p.history)
+	v.Policies[p.doc.Name] = v.resolve(p.doc, noOverrides.with(p.overrides...), p.history)
 }

@@ -22,14 +22,12 @@ import (
 //	  of overrides, oldest first
 //	4 storedOverride, for each override, sorted by key
 const (
-	recHead   = 1
-	recPolicy = 2
-
+	recHead     = 1
+	recPolicy   = 2
 	recRevision = 3
 	recOverride = 4
-
-	recToken = 5
-	recPart  = 6
+	recToken    = 5
+	recPart     = 6
 )
 
 type storedHead struct {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
@@ -36,33 +35,13 @@ func (t *Token) check() error {
 }
 
 // Expired reports whether t is no longer valid. now is the catalog's cluster time.
-func (t *Token) Expired(now uint64) bool { return t.Expires != 0 && t.Expires <= now }
+func (t *Token) Expired(now uint64) bool { return hasExpired(t.Expires, now) }
 
 // toAPI returns t as the API shows it at cluster time now.
 func (t *Token) toAPI(now uint64) api.Token {
 	doc := t.Token
 	doc.ExpiresInMS = expiresIn(t.Expires, now)
 	return doc
-}
-
-// expiresAt returns the cluster time at which ttl runs out. If ttl is 0, it returns 0, which means never.
-func expiresAt(now uint64, ttl api.Duration) uint64 {
-	if ttl == 0 {
-		return 0
-	}
-	return now + min(uint64(ttl), math.MaxUint64-now)
-}
-
-// expiresIn returns the milliseconds until expires, rounded up, or 0 for never. It returns 1 if that time
-// has passed.
-func expiresIn(expires, now uint64) int64 {
-	switch {
-	case expires == 0:
-		return 0
-	case expires <= now:
-		return 1
-	}
-	return int64((expires - now + 999_999) / 1_000_000)
 }
 
 // Token returns the token with this SHA-256, or nil.

@@ -3,7 +3,6 @@ package catalogfsm
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -100,22 +99,4 @@ func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
 		p.overrides, p.Set.Overrides = o, p
 	}
 	return p
-}
-
-// NextExpiry returns the cluster time at which the first override, token or restore expires, or
-// [math.MaxUint64] if none does.
-func (v *View) NextExpiry() uint64 {
-	next := uint64(math.MaxUint64)
-	if v.restoring.id != 0 {
-		next = v.restoring.expires
-	}
-	for _, p := range v.Policies { // order-free: a minimum
-		next = min(next, p.overrides.nextExpiry())
-	}
-	for _, t := range v.tokens { // order-free: a minimum
-		if t.Expires != 0 {
-			next = min(next, t.Expires)
-		}
-	}
-	return next
 }

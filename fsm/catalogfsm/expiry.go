@@ -1,0 +1,79 @@
+package catalogfsm
+
+import (
+	"cmp"
+	"maps"
+	"math"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// expiresAt returns the cluster time at which ttl runs out. If ttl is 0, it returns 0, which means never.
+func expiresAt(now uint64, ttl api.Duration) uint64 {
+	if ttl == 0 {
+		return 0
+	}
+	return now + min(uint64(ttl), math.MaxUint64-now)
+}
+
+// expiresIn returns the milliseconds until expires, rounded up, or 0 for never. It returns 1 if that time
+// has passed.
+func expiresIn(expires, now uint64) int64 {
+	switch {
+	case expires == 0:
+		return 0
+	case expires <= now:
+		return 1
+	}
+	return int64((expires - now + 999_999) / 1_000_000)
+}
+
+// hasExpired reports whether a result of [expiresAt] has been reached.
+func hasExpired(expires, now uint64) bool { return expires != 0 && expires <= now }
+
+// earlier returns the earlier of two results of [expiresAt].
+func earlier(a, b uint64) uint64 {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}
+
+// NextExpiry returns the cluster time at which the first override, token or restore expires, or
+// [math.MaxUint64] if none does.
+func (v *View) NextExpiry() uint64 {
+	next := v.restoring.expires
+	for _, p := range v.Policies { // order-free: a minimum
+		next = earlier(next, p.overrides.nextExpiry)
+	}
+	for _, t := range v.tokens { // order-free: a minimum
+		next = earlier(next, t.Expires)
+	}
+	return cmp.Or(next, math.MaxUint64)
+}
+
+// Expire removes all overrides, tokens and restores that have expired by the entry's stamp, in a single
+// revision.
+type Expire struct{}
+
+func (*Expire) check() error { return nil }
+
+func (*Expire) apply(v *View, now uint64) (*Result, error) {
+	if v.NextExpiry() > now {
+		return &Result{Unchanged: true}, nil
+	}
+	if hasExpired(v.restoring.expires, now) {
+		v.restoring = pendingRestore{}
+	}
+	v.tokens = maps.Clone(v.tokens)
+	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
+	v.Policies = maps.Clone(v.Policies)
+	for _, old := range v.Policies { // order-free: entries are independent, and none is added
+		if expired := old.overrides.expired(now); len(expired) > 0 {
+			v.storePolicyInPlace(old.Doc, old.overrides.without(expired...), old.history.with(&api.PolicyRevision{
+				Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: len(expired),
+			}))
+		}
+	}
+	return &Result{}, nil
+}
