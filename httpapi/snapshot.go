@@ -12,12 +12,12 @@ import (
 
 // Snapshots saves and restores the data of the cluster.
 type Snapshots interface {
-	// SaveSnapshot writes the policies and buckets of the whole cluster to w. It returns a problem
+	// Save writes the policies and buckets of the whole cluster to w. It returns a problem
 	// or an error from w.
-	SaveSnapshot(ctx context.Context, w io.Writer) error
-	// RestoreSnapshot replaces all policies and buckets with the snapshot in r, or changes nothing.
+	Save(ctx context.Context, w io.Writer) error
+	// Restore replaces all policies and buckets with the snapshot in r, or changes nothing.
 	// finish holds the author, and whether existing data may be replaced. Errors are problems.
-	RestoreSnapshot(ctx context.Context, r io.Reader, by *catalogfsm.Caller, finish catalogfsm.FinishRestore) (api.Snapshot, error)
+	Restore(ctx context.Context, r io.Reader, by *catalogfsm.Caller, finish catalogfsm.FinishRestore) (api.Snapshot, error)
 }
 
 // stallTimeout is how long a read or a write of a snapshot may take. The snapshot as a whole may take as
@@ -35,7 +35,7 @@ func (s *Service) saveSnapshot(w http.ResponseWriter, r *request) error {
 	}
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the response
-	return s.Snapshots.SaveSnapshot(r.Context(), stallWriter{w, rc})
+	return s.Snapshots.Save(r.Context(), stallWriter{w, rc})
 }
 
 // stallWriter gives each write its own deadline.
@@ -68,7 +68,7 @@ func (s *Service) restoreSnapshot(w http.ResponseWriter, r *request) error {
 	rc := http.NewResponseController(w)
 	rc.SetWriteDeadline(time.Time{})
 	by, finish := &r.Credential, catalogfsm.FinishRestore{Replace: force, Note: note}
-	restored, err := s.Snapshots.RestoreSnapshot(r.Context(), stallReader{r.Body, rc}, by, finish)
+	restored, err := s.Snapshots.Restore(r.Context(), stallReader{r.Body, rc}, by, finish)
 	if err != nil {
 		return err
 	}

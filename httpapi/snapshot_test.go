@@ -17,14 +17,14 @@ type fakeSnapshots struct {
 	err  error
 }
 
-func (s fakeSnapshots) SaveSnapshot(_ context.Context, w io.Writer) error {
+func (s fakeSnapshots) Save(_ context.Context, w io.Writer) error {
 	if _, err := io.Copy(w, strings.NewReader(s.text)); err != nil { // doesn't write an empty text
 		return err
 	}
 	return s.err
 }
 
-func (fakeSnapshots) RestoreSnapshot(
+func (fakeSnapshots) Restore(
 	_ context.Context, r io.Reader, _ *catalogfsm.Caller, _ catalogfsm.FinishRestore,
 ) (api.Snapshot, error) {
 	_, err := io.Copy(io.Discard, r)

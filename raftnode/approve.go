@@ -10,21 +10,22 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// needsApproval reports whether an operator has to let a new node join. That is always the case if its name is
+// needsApproval reports whether an operator has to let a node join. That is always the case if its name is
 // taken: only the operator knows whether the old node has lost its disk or is just down.
-func (g *group) needsApproval(m Member) bool {
-	_, taken := g.memberNamed(m.ID.Name())
-	return !g.state.cfg.AutoApprove || taken
+func (n *Node) needsApproval(catalog *group.Catalog, m member.Member) bool {
+	_, taken := catalog.MemberNamed(m.ID.Name())
+	return !catalog.IsMember(m.ID) && (!n.cfg.AutoApprove || taken)
 }
 
 // approvalMessage tells the operator how to approve this node.
 func (n *Node) approvalMessage() string {
-	if slices.ContainsFunc(n.peers.Others(), func(m Member) bool { return m.ID.Name() == n.self.ID.Name() }) {
+	if slices.ContainsFunc(n.peers.Others(), func(m member.Member) bool { return m.ID.Name() == n.self.ID.Name() }) {
 		return fmt.Sprintf("there is already a node %s in this cluster, and this node's data directory was empty; "+
 			"if this node replaces it, run 'rlstore cluster replace %[1]s'", n.self.ID)
 	}
@@ -33,7 +34,8 @@ func (n *Node) approvalMessage() string {
 
 // awaitsApproval reports whether this node can't join its cluster until an operator approves it.
 func (n *Node) awaitsApproval() bool {
-	return n.unapproved.Load() && !n.groups().catalog.IsMember(n.self.ID)
+	catalog, err := n.groups.Catalog()
+	return err == nil && n.unapproved.Load() && !catalog.IsMember(n.self.ID)
 }
 
 // joinerTimeout is how long to wait for a node that may have just started.
@@ -43,14 +45,14 @@ const joinerTimeout = 3 * time.Second
 // groups. It must already be running, with --join pointing at this cluster. If it is waiting for approval,
 // the addresses may be empty. Errors are *api.Problem.
 func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) error {
-	if err := n.groups().checkFormed(); err != nil {
+	catalog, err := n.groups.Catalog()
+	if err != nil {
 		return err
 	}
-	m := Member{Raft: raftAddr, HTTP: httpURL}
-	if m == (Member{}) {
-		var err error
+	m := member.Member{Raft: raftAddr, HTTP: httpURL}
+	if m == (member.Member{}) {
 		if m, err = awaitJoinRequest(ctx, n.peers, name); err != nil {
-			if _, ok := n.groups().catalog.memberNamed(name); ok {
+			if _, ok := catalog.MemberNamed(name); ok {
 				return nil // it is a member already
 			}
 			return err
@@ -59,35 +61,32 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr, httpURL string) er
 	if m.Raft == n.self.Raft {
 		return checkMatches(n.self, name, m)
 	}
-	m, err := awaitJoiner(ctx, n.peers, n.identity.Get().ClusterID, name, m)
-	if err != nil {
+	if m, err = awaitJoiner(ctx, n.peers, n.identity.Get().ClusterID, name, m); err != nil {
 		return err
 	}
 	return n.addToAllGroups(ctx, m)
 }
 
 // addToAllGroups asks the leader of every group to add m.
-func (n *Node) addToAllGroups(ctx context.Context, m Member) error {
-	for _, g := range n.groups().all {
-		if _, err := onLeader(ctx, g, peers.MethodAddMember, m, g.addMember); err != nil {
-			if g.ID == catalogID { // the first group, so nothing else has changed
+func (n *Node) addToAllGroups(ctx context.Context, m member.Member) error {
+	for _, g := range n.groups.All() {
+		if err := g.AddMember(ctx, m); err != nil {
+			if g.ID == group.CatalogID { // the first group, so nothing else has changed
 				return err
 			}
 			return unfinishedProblem(m.ID, "added", err)
 		}
 	}
-	awaitApplied(ctx, func() bool { return n.groups().catalog.IsMember(m.ID) })
-	n.peers.Learn([]Member{m})
+	awaitApplied(ctx, func() bool { return n.groups.All()[group.CatalogID].IsMember(m.ID) })
+	n.peers.Learn([]member.Member{m})
 	return nil
 }
 
 // awaitJoinRequest waits until exactly one node with this name asks to join, and returns it.
-func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m Member, problem error) {
-	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
-	defer cancel()
-	_ = poll.Until(ctx, 50*time.Millisecond, func() bool {
+func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m member.Member, problem error) {
+	poll.Within(ctx, joinerTimeout, 50*time.Millisecond, func() bool {
 		waiting := book.NewNodes()
-		found := slices.DeleteFunc(slices.Clone(waiting), func(m Member) bool { return m.ID.Name() != name })
+		found := slices.DeleteFunc(slices.Clone(waiting), func(m member.Member) bool { return m.ID.Name() != name })
 		switch {
 		case len(waiting) == 0:
 			problem = api.NewProblem(api.Conflict, "no node %s is waiting to join; "+
@@ -111,11 +110,11 @@ func awaitJoinRequest(ctx context.Context, book *peers.Book, name string) (m Mem
 
 // awaitJoiner waits until the node answers at its address with the expected name, and has found
 // this cluster. It returns the node with its id.
-func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, m Member) (joiner Member, problem error) {
+func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, m member.Member) (joiner member.Member, problem error) {
 	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
 	defer cancel()
 	_ = poll.Until(ctx, 50*time.Millisecond, func() bool {
-		s, err := book.Ask(ctx, Member{Raft: m.Raft})
+		s, err := book.Ask(ctx, member.Member{Raft: m.Raft})
 		var refused *mesh.RefusedError
 		switch {
 		case ctx.Err() != nil && problem != nil: // keep the error from the last complete attempt
@@ -149,7 +148,7 @@ func awaitJoiner(ctx context.Context, book *peers.Book, clusterID, name string, 
 }
 
 // checkMatches returns an error if a node's name or addresses don't match the request.
-func checkMatches(actual Member, name string, asked Member) error {
+func checkMatches(actual member.Member, name string, asked member.Member) error {
 	switch {
 	case actual.ID.Name() != name:
 		return api.NewProblem(api.InvalidRequest, "the node at %s is %s, not %s", asked.Raft, actual.ID, name)
@@ -159,4 +158,15 @@ func checkMatches(actual Member, name string, asked Member) error {
 		return api.NewProblem(api.InvalidRequest, "the HTTP URL of %s is %s, not %s", name, actual.HTTP, asked.HTTP)
 	}
 	return nil
+}
+
+// awaitApplied gives this node up to a second to apply a change that a leader has confirmed.
+func awaitApplied(ctx context.Context, applied func() bool) {
+	poll.Within(ctx, time.Second, 10*time.Millisecond, applied)
+}
+
+// unfinishedProblem is the error for a membership change that failed after some of its steps were applied.
+func unfinishedProblem(id member.ID, change string, cause error) error {
+	return api.NewProblem(api.OutcomeUnknown, "node %s is only partly %s; repeat the request to finish. Last error: %s",
+		id, change, api.AsProblem(cause).Detail)
 }

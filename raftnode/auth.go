@@ -9,13 +9,15 @@ import (
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// AuthEnabled reports whether requests need a token. If this node's catalog may be stale, for example right
-// after a start, it also honors the setting saved in node.json.
+// AuthEnabled reports whether requests need a token.
 func (n *Node) AuthEnabled() bool {
-	if n.cfg.RootTokenFingerprint != "" || n.catalog.View().Auth {
-		return true
-	}
-	return n.identity.Get().Auth && !n.CatalogCurrent() || n.catalog.View().Auth // it may have just caught up
+	return n.cfg.RootTokenFingerprint != "" || n.catalog.View().Auth || needsTokens(n.identity.Get().Auth, n.CatalogCurrent, n.Catalog)
+}
+
+// needsTokens honors the setting saved in node.json while the catalog may be stale, for example right after a
+// start. It reads the catalog last, because the copy may catch up at any moment.
+func needsTokens(saved bool, isCurrent func() bool, catalog func() *catalogfsm.View) bool {
+	return saved && !isCurrent() || catalog().Auth
 }
 
 // requireAuth enables auth if this node has a root token. Otherwise, anyone could create an admin token at
@@ -43,12 +45,9 @@ func (n *Node) checkNoRootToken() error {
 }
 
 // saveAuth keeps node.json up to date for [Node.AuthEnabled].
-func (c *catalogGroup) saveAuth(context.Context) {
-	current, auth := c.state.groups().catalogCurrent(), c.state.catalog.View().Auth
-	if !current || c.state.identity.Get().Auth == auth {
-		return
-	}
-	if err := c.state.identity.Update(func(id *disk.Identity) error { id.Auth = auth; return nil }); err != nil {
-		c.Logger.Warn("could not record in node.json whether requests need a token; trying again", "error", err)
+func (n *Node) saveAuth(context.Context) {
+	current, auth := n.CatalogCurrent(), n.catalog.View().Auth
+	if current && n.identity.Get().Auth != auth {
+		n.remember("whether requests need a token", func(id *disk.Identity) { id.Auth = auth })
 	}
 }

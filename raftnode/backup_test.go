@@ -2,31 +2,162 @@ package raftnode
 
 import (
 	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 
-	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
-func TestASnapshotHasEveryConfirmedTake(t *testing.T) {
-	t.Parallel()
+func takeFrom(key int, cost int64) wire.Op {
+	return wire.Op{Kind: wire.Take, Key: fmt.Sprint("k", key), Cost: cost}
+}
+
+// save returns a backup made by node i.
+func (c *testCluster) save(i int) []byte {
+	c.t.Helper()
+	var file bytes.Buffer
+	mustSucceed(c.t, func() error { file.Reset(); return c.nodes[i].Backups.Save(c.t.Context(), &file) })
+	return file.Bytes()
+}
+
+// makeBackup returns a backup of a cluster with one shard. It has a policy, and a bucket with 7 of 10 tokens
+// for each key from k0 on.
+func makeBackup(t *testing.T, keys int) []byte {
+	c := startCluster(t, 1, func(cfg *Config) { cfg.Shards = 1 })
+	defer c.closeAll()
+	c.mustChange(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: testPolicy("restored")}})
+	var takes []wire.Op
+	for k := range keys {
+		takes = append(takes, takeFrom(k, 3))
+	}
+	for batch := range slices.Chunk(takes, api.MaxBatch) {
+		testutil.Must(t, <-submit(c.nodes[0], batch...))
+	}
+	return c.save(0)
+}
+
+// restore restores a backup through the first node.
+func (c *testCluster) restore(ctx context.Context, file []byte, replace bool) error {
+	_, err := c.nodes[0].Backups.Restore(ctx, bytes.NewReader(file), nil, catalogfsm.FinishRestore{Replace: replace})
+	return err
+}
+
+// checkTokens fails unless each key from k0 on has this many tokens on the first node.
+func (c *testCluster) checkTokens(keys int, tokens int64) {
+	c.t.Helper()
+	for k := range keys {
+		peek := wire.Op{Kind: wire.Peek, Key: fmt.Sprint("k", k)}
+		buckets := c.nodes[0].groups.Shard(c.nodes[0].Catalog().Route(api.Slot(peek.Key))).Buckets
+		var res wire.Result
+		testutil.Eventually(c.t, "the replica knows its slots", func() bool {
+			r, err := wire.DecodeReply(buckets.StalePeek(peek, testSet))
+			testutil.Must(c.t, err)
+			ok, err := r.Next(&res)
+			return ok && err == nil && res.Status == wire.StatusState
+		})
+		if got := res.Limits[0].Remaining; got != tokens {
+			c.t.Fatalf("%s has %d tokens left, want %d", peek.Key, got, tokens)
+		}
+	}
+}
+
+// This test and the next keep the processors busy, so they don't run in parallel with others.
+func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
+	const keys = 40_000 // several parts for each shard
+	file := makeBackup(t, keys)
 	c := startCluster(t, 3)
-	for want := int64(9); want >= 5; want-- {
-		c.mustTake(1)
-		c.mustTake(2)
-		for i, n := range c.nodes { // at least one is a follower of each shard
-			var file bytes.Buffer
-			mustSucceed(t, func() error { file.Reset(); return n.SaveSnapshot(t.Context(), &file) })
-			shard := uint32(0)
-			_, err := readBackup(&file, func(b *fsm.Machine) error {
-				shard++
-				if got := tokensLeft(t, b, keyOf(n, shard)); got != want {
-					t.Errorf("node %d saved shard %d with %d tokens left, want %d", i+1, shard, got, want)
-				}
-				return nil
-			})
-			if err != nil || shard != 2 {
-				t.Fatalf("got %d shards and error %v, want 2 shards", shard, err)
+	c.mustChange(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: testPolicy("old")}})
+	c.mustTake(1)
+	checkUnchanged := func(after string, err error) {
+		t.Helper()
+		if p := api.AsProblem(err); err == nil || p.Outcome != api.NotApplied {
+			t.Errorf("%s: %v, want an error that says that nothing was changed", after, err)
+		}
+		view := c.nodes[0].Catalog()
+		if len(view.Policies) != 1 || view.Policies["old"] == nil {
+			t.Errorf("%s: got the policies %v, want only the old one", after, view.List())
+		}
+		c.checkTokens(10, 10)
+	}
+	revision := c.nodes[0].Catalog().Revision
+	flipped := bytes.Clone(file)
+	flipped[len(file)/2] ^= 1
+	for name, bad := range map[string][]byte{
+		"a damaged file": flipped, "a file that is cut off": file[:len(file)-1],
+		"another kind of file": []byte("PK\x03\x04"), "no data": nil,
+	} {
+		checkUnchanged(name, c.restore(t.Context(), bad, true))
+	}
+	checkUnchanged("without force", c.restore(t.Context(), file, false))
+	if got := c.nodes[0].Catalog().Revision; got != revision {
+		t.Errorf("rejected files have changed the catalog's revision from %d to %d", revision, got)
+	}
+
+	buckets := c.nodes[0].groups.Shard(1).Buckets
+	// awaitPart waits until the first node has loaded a part of a restore with a higher id.
+	awaitPart := func(after uint64) {
+		testutil.Eventually(t, "a part is loaded", func() bool { s := buckets.Stats(); return s.Restoring > after && s.RestoreParts > 0 })
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() { awaitPart(0); cancel() })
+	checkUnchanged("a caller who left", c.restore(ctx, file, true))
+	wg.Wait()
+
+	// The next restore succeeds although a leader dies.
+	before := buckets.Stats().Restoring
+	wg.Go(func() {
+		awaitPart(before)
+		for shard := uint32(1); shard <= 2; shard++ {
+			if at, _ := c.leader(shard); at != 0 {
+				c.close(at)
+				return
 			}
 		}
+		c.close(1)
+	})
+	testutil.Must(t, c.restore(t.Context(), file, true))
+	wg.Wait()
+	view := c.nodes[0].Catalog()
+	if p := view.Policies["restored"]; len(view.Policies) != 1 || p == nil || p.Doc.Revision <= revision {
+		t.Errorf("got the policies %v, want only the restored one, with a new revision", view.List())
+	}
+	c.checkTokens(keys, 7)
+	if s := buckets.Stats(); s.Restoring != 0 || s.RestoreParts != 0 {
+		t.Errorf("%d parts are left, want none", s.RestoreParts)
+	}
+}
+
+// A caller takes from one key after the other. At least one of the nodes that save is a follower of each shard.
+func TestABackupUnderLoadHasEveryConfirmedTake(t *testing.T) {
+	c, other := startCluster(t, 3), startCluster(t, 1, func(cfg *Config) { cfg.Shards = 5 })
+	var charged atomic.Int64 // number of keys
+	var stop atomic.Bool
+	var caller sync.WaitGroup
+	defer caller.Wait()
+	defer stop.Store(true)
+	caller.Go(func() {
+		for ; !stop.Load(); charged.Add(1) {
+			take := takeFrom(int(charged.Load()), 1)
+			take.RequestID = take.Key
+			mustSucceed(t, func() error {
+				_, n := c.leader(c.nodes[0].Catalog().Route(api.Slot(take.Key)))
+				return <-submit(n, take)
+			})
+		}
+	})
+	for i := range c.nodes {
+		enough := charged.Load() + 50
+		testutil.Eventually(t, "the caller takes", func() bool { return charged.Load() >= enough })
+		confirmed := int(charged.Load())
+		testutil.Must(t, other.restore(t.Context(), c.save(i), i > 0))
+		other.checkTokens(confirmed, 9)
 	}
 }

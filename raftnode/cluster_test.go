@@ -1,28 +1,25 @@
 package raftnode
 
 import (
-	"cmp"
-	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
-	"github.com/rlstore/rlstore/raftnode/clustertime"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
 func TestMain(m *testing.M) {
@@ -35,111 +32,101 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.errorChan.func1"))
 }
 
-// testCluster runs nodes in this process, with real disks and connections.
+// testCluster runs nodes in this process, with real disks and connections. Its tests cover what needs a look
+// inside a node, or a fault at an exact moment. Tests with real processes are in cluster-test.
 type testCluster struct {
-	t     *testing.T
-	dir   string
-	addrs []string    // raft addresses, by node
-	nodes []*Node     // nil if stopped
-	ids   []member.ID // of the founding nodes, by node
-	takes int         // counts takes, for unique request ids
-	// electionTimeout is the nodes' election timeout; 0 is 500 ms.
-	electionTimeout time.Duration
-	log             io.Writer // of all nodes; nil discards it
-	needApproval    bool      // new nodes need approval
-	shards          int       // 0 is 2
-	// wall returns the wall clock of node i; nil is the machine's clock.
-	wall func(i int) clustertime.Clock
-	// dial connects to other nodes; nil is TCP.
-	dial func(ctx context.Context, addr string) (net.Conn, error)
-	// openDisk opens the disk of node i; nil is disk.Open.
-	openDisk func(i int) (disk.Disk, error)
+	t       *testing.T
+	dir     string
+	addrs   []string // raft addresses, by node
+	nodes   []*Node  // nil if stopped
+	options []option // for all nodes
+	takes   int      // counts takes, for unique request ids
 }
 
-// newCluster returns a cluster without nodes. Its nodes are closed when the test ends.
-func newCluster(t *testing.T) *testCluster {
-	c := &testCluster{t: t, dir: t.TempDir()}
+// option changes the configuration of a node.
+type option func(*Config)
+
+func joining(addrs ...string) option { return func(c *Config) { c.Join = addrs } }
+func founding(nodes int) option      { return func(c *Config) { c.BootstrapExpect = nodes } }
+func inDir(dir string) option        { return func(c *Config) { c.DataDir = dir } }
+func fatalTo(ch chan<- error) option {
+	return func(c *Config) { c.OnFatal = func(err error) { ch <- err } }
+}
+func needsApproval(c *Config) { c.AutoApprove = false }
+
+// slowTimeout is an election timeout that gives a test time to inspect the nodes before an election.
+const slowTimeout = 3 * time.Second
+
+func slowElections(c *Config) { c.ElectionTimeout = slowTimeout }
+
+// newCluster returns a cluster without nodes, and with room for five. They are closed when the test ends.
+func newCluster(t *testing.T, options ...option) *testCluster {
+	c := &testCluster{t: t, dir: t.TempDir(), options: options}
+	for range 5 {
+		c.addrs = append(c.addrs, reserveAddr(t))
+	}
 	t.Cleanup(c.closeAll)
 	return c
 }
 
-func (c *testCluster) config(i int) Config {
-	cfg := Config{
-		Name: fmt.Sprintf("n%d", i+1), DataDir: filepath.Join(c.dir, fmt.Sprint(i)),
-		RaftAdvertise: c.addrs[i], HTTPAdvertise: fmt.Sprintf("http://127.0.0.1:%d", 10+i),
-		AutoApprove: !c.needApproval, Shards: cmp.Or(c.shards, 2), Version: "test",
-		ElectionTimeout: cmp.Or(c.electionTimeout, 500*time.Millisecond),
-		OnFatal:         func(err error) { c.t.Errorf("node %d: fatal: %v", i+1, err) },
-		OnForward: func(context.Context, uint32, []byte) ([]byte, error) {
-			return nil, api.NewProblem(api.NotLeader, "not in this test")
-		},
-		OnQuery: func(context.Context, json.RawMessage) (any, error) { return i, nil },
-		Dial:    c.dial,
-		Logger:  slog.New(slog.NewTextHandler(cmp.Or(c.log, io.Discard), nil)),
-	}
-	if c.wall != nil {
-		cfg.WallClock = c.wall(i)
-	}
-	if c.openDisk != nil {
-		cfg.OpenDisk = func() (disk.Disk, error) { return c.openDisk(i) }
-	}
-	return cfg
-}
-
-// listen listens on node i's address. The first call chooses the address.
-func (c *testCluster) listen(i int) net.Listener {
-	c.t.Helper()
-	if i == len(c.addrs) {
-		c.addrs = append(c.addrs, reserveAddr(c.t))
-	}
-	l, err := net.Listen("tcp", c.addrs[i])
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return l
-}
-
-func (c *testCluster) open(cfg Config, l net.Listener) *Node {
-	c.t.Helper()
-	cfg.Listener = l
-	n, err := Open(cfg)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return n
-}
-
-// startCluster starts n nodes that bootstrap together.
-func startCluster(t *testing.T, n int) *testCluster {
+// startCluster starts n nodes with two shards, and waits until they are ready.
+func startCluster(t *testing.T, n int, options ...option) *testCluster {
 	t.Helper()
-	return startJoined(t, n, joinAll)
-}
-
-// joinAll gives each node the addresses of all nodes.
-func joinAll(_ int, addrs []string) []string { return addrs }
-
-// startJoined is startCluster with a choice of each node's --join.
-func startJoined(t *testing.T, n int, join func(i int, addrs []string) []string) *testCluster {
-	t.Helper()
-	c := newCluster(t)
-	c.start(n, join)
+	c := newCluster(t, options...)
+	for i := range n {
+		c.open(i, founding(n), joining(c.addrs[:n]...))
+	}
+	c.awaitReady()
 	return c
 }
 
-func (c *testCluster) start(n int, join func(i int, addrs []string) []string) {
+// reserveAddr returns a loopback address that stays free while its node is down. The port is below the
+// range that the kernel assigns, and holding the same UDP port makes other tests skip it.
+func reserveAddr(t *testing.T) string {
+	t.Helper()
+	for range 1000 {
+		addr := fmt.Sprintf("127.0.0.1:%d", 12_000+rand.IntN(20_000))
+		reservation, err := net.ListenPacket("udp", addr)
+		if err != nil {
+			continue
+		}
+		t.Cleanup(func() { reservation.Close() })
+		if l, err := net.Listen("tcp", addr); err == nil {
+			l.Close()
+			return addr
+		}
+	}
+	t.Fatal("there is no free port")
+	return ""
+}
+
+func (c *testCluster) dataDir(i int) string { return filepath.Join(c.dir, fmt.Sprint(i)) }
+
+// tryOpen starts node i, whose name is n1 for 0. i may be the index after the last node.
+func (c *testCluster) tryOpen(i int, options ...option) (err error) {
+	cfg := Config{
+		Name: fmt.Sprintf("n%d", i+1), DataDir: c.dataDir(i), RaftAdvertise: c.addrs[i], HTTPAdvertise: "http://127.0.0.1:1",
+		AutoApprove: true, Shards: 2, ElectionTimeout: 500 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
+		OnFatal: func(err error) { c.t.Errorf("node %d: fatal: %v", i+1, err) },
+	}
+	for _, change := range slices.Concat(c.options, options) {
+		change(&cfg)
+	}
+	if cfg.Listener == nil {
+		cfg.Listener, err = net.Listen("tcp", c.addrs[i])
+		testutil.Must(c.t, err)
+	}
+	if i == len(c.nodes) {
+		c.nodes = append(c.nodes, nil)
+	}
+	c.nodes[i], err = Open(cfg)
+	return err
+}
+
+func (c *testCluster) open(i int, options ...option) *Node {
 	c.t.Helper()
-	c.nodes = make([]*Node, n)
-	listeners := make([]net.Listener, n)
-	for i := range n {
-		listeners[i] = c.listen(i)
-	}
-	for i := range n {
-		cfg := c.config(i)
-		cfg.BootstrapExpect, cfg.Join = n, join(i, c.addrs)
-		c.nodes[i] = c.open(cfg, listeners[i])
-		c.ids = append(c.ids, c.nodes[i].self.ID)
-	}
-	c.awaitReady()
+	testutil.Must(c.t, c.tryOpen(i, options...))
+	return c.nodes[i]
 }
 
 func (c *testCluster) close(i int) {
@@ -158,134 +145,87 @@ func (c *testCluster) closeAll() {
 	}
 }
 
-// reopen starts node i again after close.
-func (c *testCluster) reopen(i int) {
-	c.t.Helper()
-	c.nodes[i] = c.open(c.config(i), c.listen(i))
-}
-
-// addNode starts a new node that joins through node via.
-func (c *testCluster) addNode(via int) {
-	c.t.Helper()
-	i := len(c.nodes)
-	l := c.listen(i)
-	cfg := c.config(i)
-	cfg.Join = []string{c.addrs[via]}
-	c.nodes = append(c.nodes, c.open(cfg, l))
-}
-
 // awaitReady waits until every running node passes its checks.
 func (c *testCluster) awaitReady() {
 	c.t.Helper()
+	fails := func(check describe.ReadinessCheck) bool { return !check.OK }
 	testutil.Eventually(c.t, "every node is ready", func() bool {
-		return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return n != nil && !isReady(n) })
+		return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return n != nil && slices.ContainsFunc(n.Ready(), fails) })
+	})
+}
+
+// awaitCheck waits until a readiness check of node i fails, and says this.
+func (c *testCluster) awaitCheck(i int, name, says string) {
+	c.t.Helper()
+	testutil.Eventually(c.t, "the check "+name+" says "+says, func() bool {
+		return slices.ContainsFunc(c.nodes[i].Ready(), func(check describe.ReadinessCheck) bool {
+			return check.Name == name && !check.OK && strings.Contains(check.Detail, says)
+		})
+	})
+}
+
+// awaitGroups waits until node i has opened its groups, and ok holds for each of them.
+func (c *testCluster) awaitGroups(i int, what string, ok func(*group.Group) bool) {
+	c.t.Helper()
+	testutil.Eventually(c.t, what, func() bool {
+		all := c.nodes[i].groups.All()
+		return len(all) > 0 && !slices.ContainsFunc(all, func(g *group.Group) bool { return !ok(g) })
 	})
 }
 
 // awaitVoters waits until node i sees exactly these voters, such as "n1, n2", in every group.
 func (c *testCluster) awaitVoters(i int, want string) {
 	c.t.Helper()
-	testutil.Eventually(c.t, "the voters of every group are "+want, func() bool {
-		return inAllGroups(c.nodes[i], func(g *group) bool { return member.Names(g.Voters()) == want })
-	})
+	c.awaitGroups(i, "the voters are "+want, func(g *group.Group) bool { return member.Names(g.Voters()) == want })
 }
 
 // leader returns the running node that leads and serves a shard.
-func (c *testCluster) leader(shard uint32) (int, *Node) {
+func (c *testCluster) leader(shard uint32) (at int, n *Node) {
 	c.t.Helper()
-	var at int
 	testutil.Eventually(c.t, fmt.Sprintf("shard %d has a leader", shard), func() bool {
-		for i, n := range c.nodes {
-			if n != nil {
-				if _, local, _ := n.Shards.Leader(shard); local {
-					at = i
-					return true
-				}
-			}
-		}
-		return false
+		at = slices.IndexFunc(c.nodes, func(n *Node) bool { return n != nil && n.groups.Shard(shard) != nil && n.groups.Shard(shard).Serving() })
+		return at >= 0
 	})
 	return at, c.nodes[at]
 }
 
-// mustTake sends a take to the shard's leader. It tries again if the leader changes.
-func (c *testCluster) mustTake(shard uint32) (res wire.Result) {
+// awaitPreferredLeader waits until all nodes follow the preferred leader of a shard, so that the leadership
+// stays put. While all nodes are up, the preferred one has the shard's id as its index.
+func (c *testCluster) awaitPreferredLeader(shard uint32) *Node {
+	c.t.Helper()
+	leader := c.nodes[shard]
+	testutil.Eventually(c.t, "the preferred node leads", func() bool {
+		return leader.groups.Shard(shard).Serving() && !slices.ContainsFunc(c.nodes, func(n *Node) bool {
+			return n != leader && (!leader.peers.CanLead(n.self.ID) || n.groups.Shard(shard).Leader() != leader.self.ID)
+		})
+	})
+	return leader
+}
+
+// mustTake takes a token at the shard's leader. It tries again if the leader changes.
+func (c *testCluster) mustTake(shard uint32) {
 	c.t.Helper()
 	c.takes++
-	id := fmt.Sprintf("take-%d", c.takes)
-	testutil.Eventually(c.t, "a take is decided", func() bool {
+	mustSucceed(c.t, func() error {
 		_, n := c.leader(shard)
-		var err error
-		res, err = take(c.t, n, shard, id)
-		if err != nil && !api.AsProblem(err).Retryable {
-			c.t.Fatal(err)
-		}
-		return err == nil
+		return <-submit(n, wire.Op{Kind: wire.Take, Cost: 1, Key: keyOf(n, shard), RequestID: fmt.Sprint(c.takes)})
 	})
-	return res
 }
 
-// mustSnapshot makes node i write a snapshot of a group and truncate its log. It tries again,
-// because the library refuses during a transfer, or if the last committed entry is not a
-// command.
-func (c *testCluster) mustSnapshot(i int, group uint32) {
+// mustChange changes the catalog through the first node.
+func (c *testCluster) mustChange(cmd catalogfsm.Command) {
 	c.t.Helper()
-	testutil.Eventually(c.t, "a snapshot is written", func() bool {
-		return c.nodes[i].groups().all[group].Snapshot(c.t.Context(), 0) == nil
-	})
+	mustSucceed(c.t, func() error { _, err := c.nodes[0].ChangeCatalog(c.t.Context(), cmd, false); return err })
 }
 
-// awaitPreferredLeader waits until all nodes follow the leader that balance prefers for a shard, so that the
-// leadership stays put. It returns the index of that node.
-func (c *testCluster) awaitPreferredLeader(shard uint32) (at int) {
+// mustTransfer makes a node the leader of a shard.
+func (c *testCluster) mustTransfer(shard uint32, to string) {
 	c.t.Helper()
-	testutil.Eventually(c.t, "the preferred node leads", func() bool {
-		var leader *Node
-		at, leader = c.leader(shard)
-		for _, n := range c.nodes {
-			inTouch := n == leader || leader.peers.CanLead(n.self.ID)
-			if !inTouch || n.groups().all[shard].Leader() != leader.self.ID {
-				return false
-			}
-		}
-		return leader.groups().all[shard].preferred() == leader.self.ID
-	})
-	return at
+	mustSucceed(c.t, func() error { _, err := c.nodes[0].Transfer(c.t.Context(), shard, to, false); return err })
 }
 
-// interceptTransfers runs hook whenever a leader asks another node to take over. If hook returns an
-// error, the request fails. Call it before start.
-func (c *testCluster) interceptTransfers(hook func() error) {
-	c.dial = func(ctx context.Context, addr string) (net.Conn, error) {
-		conn, err := mesh.DialTCP(ctx, addr)
-		return transferHookConn{conn, hook}, err
-	}
-}
-
-type transferHookConn struct {
-	net.Conn
-	hook func() error
-}
-
-func (c transferHookConn) Write(b []byte) (int, error) {
-	const rpcTimeoutNow = 3 // the first byte of the Raft library's request
-	if b[0] == rpcTimeoutNow {
-		if err := c.hook(); err != nil {
-			return 0, err
-		}
-	}
-	return c.Conn.Write(b)
-}
-
-// slowTimeout is an election timeout that gives a test time to inspect the nodes before an election.
-const slowTimeout = 3 * time.Second
-
-// startWithSlowElections starts a cluster with that timeout, and returns the index of shard 1's leader.
-func startWithSlowElections(t *testing.T) (c *testCluster, at int) {
-	t.Helper()
-	c = newCluster(t)
-	c.electionTimeout = slowTimeout
-	c.log = countLines("the leader's process has ended")
-	c.start(3, joinAll)
-	return c, c.awaitPreferredLeader(1)
+// mustRemove removes a node through node i.
+func (c *testCluster) mustRemove(i int, name string) {
+	c.t.Helper()
+	mustSucceed(c.t, func() error { return c.nodes[i].RemoveMember(c.t.Context(), name) })
 }

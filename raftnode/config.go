@@ -53,12 +53,8 @@ type Config struct {
 	OnForward func(ctx context.Context, shard uint32, batch []byte) ([]byte, error)
 	// OnQuery answers another node's [Node.AskPeers] call. The answer is sent as JSON.
 	OnQuery func(ctx context.Context, query json.RawMessage) (any, error)
-	// CertificateExpiry, if set, returns when the first of this node's certificates expires.
-	CertificateExpiry func() time.Time
-	// Warnings, if set, returns what operators should see in the status of the cluster.
-	Warnings func() []string
-	// Problem, if set, returns what is wrong with this node, or "".
-	Problem func() string
+	// Health, if set, returns what the rest of the process adds to this node's status.
+	Health func() Health
 	// OnFatal, if set, is called once, with an error after which the process must end.
 	OnFatal func(error)
 	Logger  *slog.Logger
@@ -72,6 +68,13 @@ type Config struct {
 	// TrailingBytes is how much log a group keeps behind a snapshot, for followers that were briefly
 	// unreachable. The default is 16 MiB.
 	TrailingBytes uint64
+}
+
+// Health is what operators should know about a node, apart from its groups and its disk.
+type Health struct {
+	Problem           string    // what is wrong with the node, or ""
+	Warnings          []string  // what needs attention soon
+	CertificateExpiry time.Time // when its first certificate expires; zero without TLS
 }
 
 func (c *Config) setDefaults() {
@@ -88,17 +91,8 @@ func (c *Config) setDefaults() {
 	if c.Dial == nil {
 		c.Dial = mesh.DialTCP
 	}
-	if c.Warnings == nil {
-		c.Warnings = func() []string { return nil }
-	}
-	if c.Problem == nil {
-		c.Problem = func() string { return "" }
-	}
-	if c.CertificateExpiry == nil {
-		c.CertificateExpiry = func() time.Time { return time.Time{} }
-	}
-	if c.OnApply == nil {
-		c.OnApply = func(uint32, *raft.Log) {}
+	if c.Health == nil {
+		c.Health = func() Health { return Health{} }
 	}
 	if c.OpenDisk == nil {
 		c.OpenDisk = func() (disk.Disk, error) { return disk.Open(c.DataDir) }

@@ -1,20 +1,21 @@
-// Package raftnode runs the Raft groups of one node: the catalog, which is group 0, and the
-// shards, which are groups 1 to N. Call [Open], wait for [Node.Formed], and stop with
+// Package raftnode runs one node of a cluster. Call [Open], poll [Node.Ready], and stop with
 // [Node.HandOver] and [Node.Close].
 //
-// Package replica runs a single group, and package bootstrap finds the cluster of a new node. This
-// package handles everything that involves several groups or nodes. The files by topic:
+// The subpackages do most of the work. From the top down:
 //
-//   - node.go, open.go, config.go: starting and stopping a node.
-//   - group.go, groups.go, shard.go, catalog.go, catalogexpiry.go: what a group adds to its replica.
-//   - takes.go: takes, which go to the leader of their shard.
-//   - callleader.go, balance.go, transfer.go, drain.go, failover.go: which node leads a group.
-//   - members.go, join.go, approve.go, remove.go, repair.go: which nodes belong to a group and may vote.
-//   - timeofday.go: the time of day of a shard, for calendar windows.
-//   - backup.go, restore.go: backups of the whole cluster.
-//   - format.go, space.go, auth.go: upgrades, full disks, and whether requests need a token.
-//   - calls.go: how this node answers the others.
-//   - status.go, health.go, metrics.go: what operators see.
+//   - backup saves and restores the whole cluster.
+//   - group runs the catalog and the shards: their leaders, members and repairs. It also routes takes.
+//   - replica runs one Raft group with the Raft library.
+//   - bootstrap finds or starts the cluster of a new node.
+//   - peers knows the other nodes, and mesh connects to them.
+//   - disk holds the node's files, and clustertime its clock.
+//
+// This package connects them (node.go), and handles what concerns the node as a whole:
+//
+//   - join.go, approve.go, remove.go: how a node joins and leaves all groups.
+//   - drain.go, failover.go, space.go: giving up the leadership, and replacing a dead leader.
+//   - catalog.go, auth.go, format.go: its copy of the catalog, tokens, and upgrades.
+//   - status.go, metrics.go, query.go: what operators see.
 //
 // The package promises:
 //

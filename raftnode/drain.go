@@ -2,16 +2,21 @@ package raftnode
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/poll"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
+
+// Transfer moves the leadership of a shard; shard 0 is the catalog. See [group.Group.Transfer].
+func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward bool) (leader string, err error) {
+	g, err := n.groups.Find(shard)
+	if err != nil {
+		return "", err
+	}
+	return g.Transfer(ctx, to, noForward)
+}
 
 // HandOver transfers leadership of all groups away from a node that is about to stop. The node will not
 // lead again, and forwards new takes to the new leaders. HandOver returns when this node has handed over
@@ -21,7 +26,7 @@ func (n *Node) HandOver(ctx context.Context) error {
 	n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
 	var led, stuck int
 	err := poll.Until(ctx, 20*time.Millisecond, func() bool {
-		led, stuck = n.groups().giveUpLeaderships(ctx)
+		led, stuck = n.groups.GiveUpLeaderships(ctx)
 		return led == stuck
 	})
 	switch {
@@ -38,11 +43,11 @@ func (n *Node) HandOver(ctx context.Context) error {
 // again as soon as one of them can lead. If no other node can lead, Drain fails and changes
 // nothing. Its errors are *api.Problem.
 func (n *Node) Drain(ctx context.Context) error {
-	if err := n.groups().checkFormed(); err != nil {
+	if _, err := n.groups.Catalog(); err != nil {
 		return err
 	}
-	for _, g := range n.groups().all {
-		if len(g.successors()) == 0 {
+	for _, g := range n.groups.All() {
+		if len(g.Successors()) == 0 {
 			return api.NewProblem(api.Conflict, "node %s must keep leading %s: no other healthy node can become leader", n.self.ID, g)
 		}
 	}
@@ -54,30 +59,5 @@ func (n *Node) Drain(ctx context.Context) error {
 	return nil
 }
 
-// giveUpLeaderships tries once to hand over each group that this node leads, unless it is the only voter. led
-// counts these groups, and stuck counts the ones that no peer can take over soon.
-func (gs *groups) giveUpLeaderships(ctx context.Context) (led, stuck int) {
-	for _, g := range gs.all {
-		if g.Raft.State() != raft.Leader || len(g.Voters()) == 1 {
-			continue
-		}
-		led++
-		canLeadSoon := false
-		for _, id := range g.successors() {
-			if !g.state.peers.IsCaughtUp(id, g.ID) {
-				canLeadSoon = true
-				continue
-			}
-			err := g.TransferTo(ctx, id)
-			canLeadSoon = canLeadSoon || !errors.Is(err, replica.ErrCantLead)
-			if err == nil {
-				break
-			}
-			g.Logger.Debug("could not hand over leadership", "to", id, "error", err)
-		}
-		if !canLeadSoon {
-			stuck++
-		}
-	}
-	return led, stuck
-}
+// mustNotLead reports whether this node should lead nothing.
+func (n *Node) mustNotLead() bool { return n.draining.Load() > 0 || n.DiskLow() }

@@ -28,12 +28,7 @@ func (n *Node) onDisconnect(ctx context.Context, id member.ID) {
 		return
 	}
 	n.peers.MarkDown(id)
-	for _, g := range n.groups().all {
-		// Read the term before the leader. Otherwise it could belong to a later leader.
-		term := g.Raft.CurrentTerm()
-		if g.Leader() == id && g.deadLeaderTerm.Swap(term) != term {
-			g.Logger.Info("the leader's process has exited", "leader", id)
-			n.tasks.Go(func() { g.ElectSooner(ctx, term) })
-		}
+	for _, g := range n.groups.All() {
+		n.tasks.Go(func() { g.ElectSooner(ctx, id) })
 	}
 }

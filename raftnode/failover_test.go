@@ -1,86 +1,52 @@
 package raftnode
 
 import (
-	"context"
+	"fmt"
+	"log/slog"
 	"net"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/raftnode/group"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
-
-// hasTimeouts reports whether both election timeouts are d.
-func (g *group) hasTimeouts(d time.Duration) bool {
-	rc := g.Raft.ReloadableConfig()
-	return rc.HeartbeatTimeout == d && rc.ElectionTimeout == d
-}
 
 func TestFollowersElectSoonerIfTheLeadersProcessHasEnded(t *testing.T) {
 	t.Parallel()
-	c, at := startWithSlowElections(t)
-	gone := c.nodes[at].self.ID
-	followers := []*Node{c.nodes[(at+1)%3], c.nodes[(at+2)%3]}
-	// Like a kill, this closes the port and all connections at once.
-	if err := c.nodes[at].port.Close(); err != nil {
-		t.Fatal(err)
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	testutil.Must(t, err)
+	defer log.Close()
+	c := startCluster(t, 3, slowElections, func(cfg *Config) { cfg.Logger = slog.New(slog.NewTextHandler(log, nil)) })
+	gone := c.awaitPreferredLeader(1).self.ID
+	testutil.Must(t, c.nodes[1].port.Close()) // like a kill, this closes the port and all connections at once
+	followers := []int{0, 2}
+	for _, i := range followers {
+		testutil.Eventually(t, "a follower halves its timeouts", func() bool { return hasTimeouts(c.nodes[i].groups.All()[1], slowTimeout/2) })
+		c.nodes[i].onDisconnect(t.Context(), gone) // another connection
 	}
-	for _, n := range followers {
-		testutil.Eventually(t, "a follower halves its timeouts", func() bool { return n.groups().all[1].hasTimeouts(slowTimeout / 2) })
-		n.onDisconnect(t.Context(), gone)
-	}
-	c.close(at)
+	c.close(1)
 	c.mustTake(1)
-	for _, n := range followers {
-		for _, g := range n.groups().all {
-			testutil.Eventually(t, "the normal timeouts are back", func() bool {
-				return g.Leader() != "" && g.Leader() != gone && g.hasTimeouts(slowTimeout)
-			})
-		}
-	}
-	for rest, times := range c.log.(*lineCount).counts() {
-		if times != 1 {
-			t.Errorf("logged %d times:%s", times, rest)
-		}
+	for _, i := range followers {
+		c.awaitGroups(i, "the normal timeouts are back", func(g *group.Group) bool {
+			return g.Leader() != "" && g.Leader() != gone && hasTimeouts(g, slowTimeout)
+		})
+		line := fmt.Sprintf(`process has exited" node=n%d shard=1`, i+1)
+		testutil.Equal(t, "how often the log says "+line, strings.Count(testutil.ReadFile(t, log.Name()), line), 1)
 	}
 }
 
-func TestFollowersKeepTheirTimeoutsWhileTheLeadersPortIsOpen(t *testing.T) {
-	t.Parallel()
-	c, at := startWithSlowElections(t)
-	n := c.nodes[(at+1)%3]
-	g := n.groups().all[1]
-	n.onDisconnect(t.Context(), c.nodes[at].self.ID)
-	if !g.hasTimeouts(slowTimeout) {
-		t.Error("the leader is alive, but its follower has other timeouts")
-	}
-}
-
-func TestAFailoverDoesNotLetARemovedNodeStandForElection(t *testing.T) {
-	t.Parallel()
-	c, at := startWithSlowElections(t)
-	g := c.nodes[(at+1)%3].groups().all[1]
-	g.StopElections()
-	ended, end := context.WithCancel(t.Context())
-	end()
-	g.ElectSooner(ended, g.Raft.CurrentTerm())
-	if !g.hasTimeouts(replica.Never) {
-		t.Error("a removed node has election timeouts again")
-	}
-}
-
-func TestNobodyWaitsForAPeerWhoseProcessHasEnded(t *testing.T) {
+func TestAPeerCountsAsDeadOnlyIfItsPortIsClosed(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", reserveAddr(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := &Node{nodeState: &nodeState{cfg: Config{Name: "a", Dial: mesh.DialTCP}, peers: peers.New(peers.Config{
-		Port: mesh.New(mesh.Config{}), Members: []Member{{ID: "b", Raft: l.Addr().String()}},
-	})}}
-	n.opened.Store(&groups{})
+	testutil.Must(t, err)
+	book := peers.New(peers.Config{Port: mesh.New(mesh.Config{}), Members: []member.Member{{ID: "b", Raft: l.Addr().String()}}})
+	n := &Node{cfg: Config{Dial: mesh.DialTCP}, peers: book, groups: group.NewSet(group.Config{Peers: book})}
 	n.onDisconnect(t.Context(), "b")
 	if n.peers.IsSilent("b") {
 		t.Error("a peer with an open port counts as silent")
@@ -94,18 +60,18 @@ func TestNobodyWaitsForAPeerWhoseProcessHasEnded(t *testing.T) {
 
 func TestFollowersSendNoTakesToASilentLeader(t *testing.T) {
 	t.Parallel()
-	c, at := startWithSlowElections(t)
-	silent, n := c.nodes[at], c.nodes[(at+1)%3]
-	g := n.groups().all[1]
+	c := startCluster(t, 3, slowElections)
+	silent, n := c.awaitPreferredLeader(1), c.nodes[0]
+	g := n.groups.All()[1]
 	testutil.Eventually(t, "the follower hears from its leader", func() bool {
-		leader, _, _ := n.Shards.Leader(1)
+		leader, _, _ := n.Takes.Leader(1)
 		return leader.ID == silent.self.ID
 	})
-	testutil.Must(t, silent.groups().all[1].Raft.Shutdown().Error()) // its port stays open
+	testutil.Must(t, silent.groups.All()[1].Raft.Shutdown().Error()) // its port stays open
 	testutil.Eventually(t, "the follower misses its leader", func() bool {
 		return time.Since(g.Raft.LastContact()) > slowTimeout || g.Leader() != silent.self.ID
 	})
-	if leader, _, _ := n.Shards.Leader(1); leader.ID == silent.self.ID {
+	if leader, _, _ := n.Takes.Leader(1); leader.ID == silent.self.ID {
 		t.Errorf("takes still go to %s", silent.Name())
 	}
 }

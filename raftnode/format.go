@@ -5,24 +5,24 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // FinalizeUpgrade switches the cluster to the newest format that all members know. A single catalog entry
 // decides this, and the shards follow automatically. Its errors are *api.Problem.
 func (n *Node) FinalizeUpgrade(ctx context.Context) error {
-	catalog, err := n.groups().find(catalogID)
+	catalog, err := n.groups.Catalog()
 	if err != nil {
 		return err
 	}
-	if err := catalog.catchUp(ctx); err != nil { // to get the current list of members
+	if err := catalog.CatchUp(ctx); err != nil { // to get the current list of members
 		return err
 	}
 	newest := header.Newest
-	for _, m := range catalog.members() {
+	for _, m := range catalog.Members() {
 		if m.ID == n.self.ID {
 			continue
 		}
@@ -39,38 +39,28 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 
 // activeFormat returns the format that the cluster has agreed on. At startup, node.json is ahead of the
 // catalog.
-func (s *nodeState) activeFormat() uint8 {
-	return max(s.catalog.View().Format, s.identity.Get().ClusterFormat)
+func (n *Node) activeFormat() uint8 {
+	return max(n.catalog.View().Format, n.identity.Get().ClusterFormat)
 }
 
 // newestFormat returns the newest format that all members are known to support.
-func (s *nodeState) newestFormat(members []Member) uint8 {
+func (n *Node) newestFormat(members []member.Member) uint8 {
 	newest := header.Newest
 	for _, m := range members {
-		if status, ok := s.peers.Status(m.ID); ok {
+		if status, ok := n.peers.Status(m.ID); ok {
 			newest = min(newest, status.NewestFormat)
-		} else if m.ID != s.self.ID {
+		} else if m.ID != n.self.ID {
 			newest = 0
 		}
 	}
-	return max(newest, s.activeFormat())
-}
-
-// raiseFormat switches an idle shard to the cluster's format. Every entry carries the format, so a tick is enough.
-func (s *shard) raiseFormat() {
-	if s.buckets.Stats().Format < s.state.activeFormat() {
-		s.Propose(fsm.EncodeTick(s.Time.Now()))
-	}
+	return max(newest, n.activeFormat())
 }
 
 // saveFormat writes the cluster's format to node.json, where older versions find it before they open
 // anything else.
 func (n *Node) saveFormat() {
-	if n.activeFormat() <= max(1, n.identity.Get().ClusterFormat) {
-		return
-	}
-	if err := n.identity.Update(func(id *disk.Identity) error { id.ClusterFormat = n.activeFormat(); return nil }); err != nil {
-		n.logger.Warn("could not save the cluster's format in node.json; trying again", "error", err)
+	if n.activeFormat() > max(1, n.identity.Get().ClusterFormat) {
+		n.remember("the cluster's format", func(id *disk.Identity) { id.ClusterFormat = n.activeFormat() })
 	}
 }
 

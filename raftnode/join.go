@@ -4,12 +4,11 @@ import (
 	"context"
 	"slices"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/raftnode/bootstrap"
+	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // How a node joins a running cluster:
@@ -18,18 +17,34 @@ import (
 //  2. With Config.AutoApprove, the catalog's leader adds it as a nonvoter. Otherwise, the node gets no
 //     data until an operator approves it (approve.go).
 //  3. Once it is in the catalog's group, the leaders of the shards add it as a nonvoter, too.
-//  4. When it has caught up with all groups, each leader promotes it to a voter.
+//  4. When it has caught up with all groups, each leader promotes it to a voter ([group.Set.Promote]).
+
+// handleJoin describes the cluster to a node that wants to join it.
+func (n *Node) handleJoin(_ context.Context, m member.Member) (any, error) {
+	catalog, err := n.groups.Catalog()
+	if err != nil {
+		return nil, api.NewProblem(api.NoLeader, "node %s is still starting", n.self.ID)
+	}
+	members := catalog.Members()
+	if len(members) == 0 {
+		return nil, api.NewProblem(api.NoLeader, "node %s has just joined and does not know the members yet", n.self.ID)
+	}
+	return bootstrap.JoinReply{
+		ClusterID: n.identity.Get().ClusterID, Shards: len(n.groups.Shards()), Members: members,
+		Removed: n.peers.IsRemoved(m.ID),
+	}, nil
+}
 
 // joinGroups asks the other members to add this node to their groups. It returns true if there is
 // nothing to ask for: the node is a voter in all groups, or was removed.
 func (n *Node) joinGroups(ctx context.Context) bool {
-	lacksVote := func(g *group) bool { return !g.IsVoter(n.self.ID) }
-	if n.Removed() || !slices.ContainsFunc(n.groups().all, lacksVote) {
+	lacksVote := func(g *group.Group) bool { return !g.IsVoter(n.self.ID) }
+	if n.Removed() || !slices.ContainsFunc(n.groups.All(), lacksVote) {
 		return true
 	}
 	for _, m := range n.peers.Others() {
 		callCtx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
-		var members []Member
+		var members []member.Member
 		if err := n.peers.Call(callCtx, m, peers.MethodAdmit, n.self, &members); err != nil {
 			n.logger.Debug("could not ask to be added", "peer", m.ID, "error", err)
 		}
@@ -42,77 +57,41 @@ func (n *Node) joinGroups(ctx context.Context) bool {
 	return false
 }
 
-// admit adds m as a nonvoter to the groups that this node leads. If m needs approval first, admit returns the
+// handleAdmit adds m as a nonvoter to the groups that this node leads. If m needs approval first, it returns the
 // members instead, so that m can make itself known to all of them.
-func (gs *groups) admit(ctx context.Context, m *Member) (members []Member, err error) {
-	catalog, err := gs.find(catalogID)
-	if err != nil {
+func (n *Node) handleAdmit(ctx context.Context, m member.Member) (any, error) {
+	catalog, err := n.groups.Catalog()
+	switch {
+	case err != nil:
 		return nil, err
+	case n.peers.IsRemoved(m.ID):
+		return nil, group.RemovedProblem(m.ID)
+	case n.needsApproval(catalog, m):
+		return catalog.Members(), nil
 	}
-	if catalog.state.isRemoved(m.ID) {
-		return nil, removedProblem(m.ID)
-	}
-	if !catalog.IsMember(m.ID) && catalog.needsApproval(*m) {
-		return catalog.members(), nil
-	}
-	for _, g := range gs.all {
-		if !g.serving.Load() || g.IsMember(m.ID) {
+	for _, g := range n.groups.All() {
+		if !g.Serving() || g.IsMember(m.ID) {
 			continue
 		}
-		g.state.peers.Learn([]Member{*m})
-		if _, err := g.addMember(ctx, *m); err != nil {
+		n.peers.Learn([]member.Member{m})
+		if err := g.AddMember(ctx, m); err != nil {
 			return nil, err
 		}
 	}
-	return nil, nil
+	return []member.Member(nil), nil // the caller expects JSON
 }
 
-// addMember runs on the leader, and adds a node as a nonvoter.
-func (g *group) addMember(ctx context.Context, m Member) (none struct{}, err error) {
-	unlock, err := g.lockMembers(ctx)
-	if err != nil {
-		return none, err
-	}
-	defer unlock()
-	if g.IsMember(m.ID) {
-		return none, nil
-	}
-	if g.state.isRemoved(m.ID) {
-		return none, removedProblem(m.ID)
-	}
-	if _, ok := g.memberNamed(m.ID.Name()); ok {
-		return none, api.NewProblem(api.Conflict,
-			"there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'", m.ID)
-	}
-	g.Logger.Info("a new node is joining", "peer", m.ID, "raft", m.Raft)
-	return none, g.awaitCommit(ctx, g.Raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.Raft), 0, replica.EnqueueTimeout))
-}
-
-// promote gives a vote to the nodes that have caught up with every group, in the groups that this
-// node leads.
-func (gs *groups) promote(ctx context.Context) {
-	for _, g := range gs.all {
-		if !g.serving.Load() || !g.membersLock.TryAcquire(1) {
-			continue
+// joinedMembers returns the members of all groups, with the addresses at which they joined. It returns nil
+// while the members of any group are unknown.
+func (n *Node) joinedMembers() (list []member.Member) {
+	for _, g := range n.groups.All() {
+		servers := g.Servers()
+		if len(servers) == 0 {
+			return nil
 		}
-		for _, s := range g.Servers() {
-			id := member.ID(s.ID)
-			if s.Suffrage != raft.Nonvoter || !gs.isCaughtUp(id) || g.state.isRemoved(id) {
-				continue
-			}
-			// Ask again, because a voter that is down makes every majority harder to reach.
-			m, ok := g.state.peers.Member(id)
-			if !ok {
-				continue
-			}
-			if _, err := g.state.peers.Ask(ctx, m); err != nil || !gs.isCaughtUp(id) {
-				continue
-			}
-			g.Logger.Info("a new node has caught up and is becoming a voter", "peer", id)
-			if err := replica.Await(ctx, g.Raft.AddVoter(s.ID, s.Address, 0, replica.EnqueueTimeout)); err != nil {
-				g.Logger.Warn("could not make a node a voter; trying again", "peer", id, "error", err)
-			}
+		for _, s := range servers {
+			list = append(list, member.Member{ID: member.ID(s.ID), Raft: string(s.Address)})
 		}
-		g.membersLock.Release(1)
 	}
+	return list
 }

@@ -1,27 +1,10 @@
 package raftnode
 
 import (
-	"strconv"
-	"strings"
-
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/rlstore/rlstore/fsm"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// Metrics collects the metrics of a node's groups for Prometheus. In the "shard" label, 0 is the
-// catalog. The Raft library's own metrics don't say which group they are about.
-type Metrics struct {
-	node     *Node
-	replicas *replica.Metrics
-	repairs  *prometheus.CounterVec
-}
-
 var (
-	descResets = prometheus.NewDesc("rlstore_bucket_resets_total",
-		"Buckets reset because their state was impossible, by reason. Any such reset means a bug or bad memory.",
-		[]string{"shard", "reason"}, nil)
 	descReachable = prometheus.NewDesc("rlstore_peer_reachable",
 		"1 if the peer answered within the last 3 s. Investigate if it stays at 0 for a minute.", []string{"peer"}, nil)
 	descDiskFree = prometheus.NewDesc("rlstore_disk_free_bytes",
@@ -31,120 +14,35 @@ var (
 		"Clock jumps on this machine that were ignored. If it keeps rising, check the clock.", nil, nil)
 )
 
-func newMetrics(n *Node) *Metrics {
-	return &Metrics{
-		node: n, replicas: replica.NewMetrics(),
-		repairs: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_shard_repairs_total",
-			Help: "Repairs of a replica whose files were damaged, since startup. If there are any, check the disk."}, []string{"shard"}),
-	}
+// Collectors returns this node's metrics.
+func (n *Node) Collectors() []prometheus.Collector {
+	return append(n.groups.Collectors(), collector{n})
 }
 
-// Metrics returns this node's metrics.
-func (n *Node) Metrics() *Metrics { return n.metrics }
+// collector reads the state of the node at each scrape.
+type collector struct{ node *Node }
 
-// Describe implements prometheus.Collector.
-func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, c := range append(m.replicas.Collectors(), m.repairs) {
-		c.Describe(ch)
-	}
+func (collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descReachable, descDiskFree, descDiskSize, descJumps} {
 		ch <- d
 	}
 }
 
-// Collect implements prometheus.Collector.
-func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
-	for _, c := range append(m.replicas.Collectors(), m.repairs) {
-		c.Collect(ch)
-	}
-	ch <- prometheus.MustNewConstMetric(descJumps, prometheus.CounterValue, float64(m.node.steady.Jumps()))
-	if free, size, err := m.node.disk.Space(); err == nil {
+func (c collector) Collect(ch chan<- prometheus.Metric) {
+	ch <- prometheus.MustNewConstMetric(descJumps, prometheus.CounterValue, float64(c.node.steady.Jumps()))
+	if free, size, err := c.node.disk.Space(); err == nil {
 		ch <- prometheus.MustNewConstMetric(descDiskFree, prometheus.GaugeValue, float64(free))
 		ch <- prometheus.MustNewConstMetric(descDiskSize, prometheus.GaugeValue, float64(size))
 	}
-	reachable := map[string]bool{} // by name, which a replaced node briefly shares with its successor
-	for _, p := range m.node.peers.Others() {
-		_, ok := m.node.peers.Status(p.ID)
-		reachable[p.ID.Name()] = reachable[p.ID.Name()] || ok
-	}
-	for name, ok := range reachable {
-		ch <- prometheus.MustNewConstMetric(descReachable, prometheus.GaugeValue, oneIf(ok), name)
-	}
-}
-
-// GroupMetrics returns the metrics that are read from the groups at each scrape.
-func (n *Node) GroupMetrics() prometheus.Collector { return groupMetrics{n} }
-
-type groupMetrics struct{ node *Node }
-
-// Describe sends nothing, which allows Collect to send any metric.
-func (groupMetrics) Describe(chan<- *prometheus.Desc) {}
-
-func (m groupMetrics) Collect(ch chan<- prometheus.Metric) {
-	for _, g := range m.node.groups().all {
-		g.collect(ch)
-	}
-}
-
-// collect sends the metrics of one group.
-func (g *group) collect(ch chan<- prometheus.Metric) {
-	shard := strconv.Itoa(int(g.ID))
-	report := func(name string, value float64, help string) {
-		kind := prometheus.GaugeValue
-		if strings.HasSuffix(name, "_total") {
-			kind = prometheus.CounterValue
+	reachable := map[string]float64{} // by name, which a replaced node briefly shares with its successor
+	for _, p := range c.node.peers.Others() {
+		value := reachable[p.ID.Name()]
+		if _, ok := c.node.peers.Status(p.ID); ok {
+			value = 1
 		}
-		desc := prometheus.NewDesc("rlstore_shard_"+name, help, []string{"shard"}, nil)
-		ch <- prometheus.MustNewConstMetric(desc, kind, value, shard)
+		reachable[p.ID.Name()] = value
 	}
-	r := g.status()
-	report("leader", oneIf(g.serving.Load()),
-		"1 if this node leads the shard and is serving, otherwise 0. The sum over all nodes should be 1.")
-	report("term", float64(r.Term), "Raft term.")
-	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
-	report("applied_index", float64(r.Applied), "Index of the last applied entry.")
-	report("applied_lag_entries", float64(r.Commit-r.Applied),
-		"Committed entries not applied yet. Investigate if it stays above 16 for minutes.")
-	report("log_appended_bytes_total", float64(g.Log.AppendedBytes()), "Bytes appended to the log since startup.")
-	report("repairing", oneIf(g.repair.inProgress()),
-		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")
-	report("damaged_snapshots_total", float64(g.Snapshots.DamagedCount()),
-		"Damaged snapshots that this node was able to do without, counted since startup. If there are any, check the disk.")
-	s := g.state.groups().shard(g.ID)
-	if s == nil {
-		return // the catalog
+	for name, value := range reachable {
+		ch <- prometheus.MustNewConstMetric(descReachable, prometheus.GaugeValue, value, name)
 	}
-	proposals, bytes := s.Depth()
-	report("queue_proposals", float64(proposals), "Callers' batches waiting to be written to the log.")
-	report("queue_bytes", float64(bytes),
-		"Bytes of operations waiting to be written to the log. Above 8 MiB, the shard is overloaded.")
-	st := s.buckets.Stats()
-	report("buckets", float64(st.Buckets), "Live buckets.")
-	report("bucket_bytes", float64(st.Bytes), "Memory used by the bucket tables, in bytes.")
-	report("bucket_memory_bytes", float64(st.Memory),
-		"Bucket memory that counts toward bucket-memory. One policy can use half of the limit.")
-	report("bucket_memory_limit_bytes", float64(st.MaxShare), "The shard's share of bucket-memory; 0 if there is no limit.")
-	report("overflow_operations_total", float64(st.Overflowed),
-		"Operations that used an overflow bucket. Any increase means too many keys.")
-	report("dedup_ids", float64(st.DedupIDs), "Request ids in the de-duplication window.")
-	report("sessions", float64(st.Sessions), "Client sessions.")
-	report("holds", float64(st.Holds), "Open reservations, permits and leases.")
-	report("settled_holds", float64(st.Settled), "Finished reservations and permits that are still remembered.")
-	report("record_bytes", float64(st.QuotaBytes),
-		"Estimated memory for sessions, holds and request ids. At 128 MiB or more, callers may be rejected.")
-	report("leases", float64(st.Leases), "Open leases.")
-	report("leased_tokens", float64(st.Leased), "Tokens in open leases.")
-	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens),
-		"Tokens lost in leases that expired. An increase means that clients are crashing or losing their connections.")
-	report("buckets_dropped_total", float64(st.Dropped), "Buckets deleted because they were full again.")
-	for reason := fsm.Intact + 1; reason < fsm.CorruptionKinds; reason++ {
-		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Corrupt[reason]), shard, reason.String())
-	}
-}
-
-func oneIf(b bool) float64 {
-	if b {
-		return 1
-	}
-	return 0
 }

@@ -3,49 +3,58 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/backup"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/replica"
 )
-
-// Member is the id and addresses of a node.
-type Member = member.Member
 
 // Node is the running node of this process: its Raft groups, raft port and background tasks.
 type Node struct {
-	*nodeState
-	Shards  *Shards
-	logger  *slog.Logger
-	disk    disk.Disk
-	port    *mesh.Port
-	metrics *Metrics
+	Takes   *group.Router
+	Backups *backup.Service
 
+	cfg       Config
+	self      member.Member
+	logger    *slog.Logger
+	disk      disk.Disk
+	identity  *disk.IdentityFile
+	steady    *clustertime.Steady
+	catalog   *catalogfsm.Machine // this node's copy
+	port      *mesh.Port
+	peers     *peers.Book
+	groups    *group.Set
 	bootstrap *bootstrap.Bootstrap
-	formed    chan struct{} // closed when the groups are open
 
-	// unapproved is set once the members say that an operator has to approve this node; see awaitsApproval.
-	unapproved atomic.Bool
+	unapproved atomic.Bool               // set once the members say that an operator has to approve this node
+	draining   atomic.Int32              // how many calls of HandOver and Drain keep the node from leading
+	space      atomic.Pointer[diskSpace] // never nil
 
-	draining atomic.Int32 // how many calls of HandOver and Drain keep the node from leading
-	space    diskSpace
 	failOnce sync.Once
 	stop     context.CancelFunc
-	tasks    sync.WaitGroup // goroutines that Close waits for
+	starting sync.WaitGroup // runs start
+	tasks    sync.WaitGroup // all other goroutines that Close waits for
 }
 
 // Open locks the data directory and starts the node. It returns before the node is in a
-// cluster: wait for Formed. If it returns an error, it has closed cfg.Listener.
+// cluster: poll [Node.Ready]. If it returns an error, it has closed cfg.Listener.
 func Open(cfg Config) (_ *Node, err error) {
 	cfg.setDefaults()
 	defer func() {
@@ -63,7 +72,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		}
 	}()
 	boot := bootstrap.Config{
-		Name: cfg.Name, Self: Member{Raft: cfg.RaftAdvertise, HTTP: cfg.HTTPAdvertise}, DataDir: cfg.DataDir,
+		Name: cfg.Name, Self: member.Member{Raft: cfg.RaftAdvertise, HTTP: cfg.HTTPAdvertise}, DataDir: cfg.DataDir,
 		Expect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, Memory: cfg.Memory,
 	}
 	id, err := bootstrap.Load(data, boot)
@@ -79,54 +88,71 @@ func Open(cfg Config) (_ *Node, err error) {
 	ctx, stop := context.WithCancel(context.Background())
 	n.stop = stop
 	n.tasks.Go(func() { n.steady.Run(ctx) })
-	if id.Get().ClusterID != "" { // now rather than in run, so that Open returns the error
-		if err := n.openGroups(); err != nil {
+	if id.Get().ClusterID != "" { // now rather than in start, so that Open returns the error
+		if err := n.groups.Open(); err != nil {
 			stop()
 			n.port.Close()
 			return nil, err
 		}
 	}
 	n.port.Start()
-	n.tasks.Go(func() { n.run(ctx) })
+	n.starting.Go(func() { n.start(ctx) })
 	return n, nil
 }
 
 // newNode wires up the parts of a node without starting them.
 func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.IdentityFile) *Node {
 	n := &Node{
-		nodeState: &nodeState{
-			cfg: cfg, self: boot.Self, identity: id, steady: clustertime.NewSteady(cfg.Clock), catalog: catalogfsm.New(),
-		},
-		logger: cfg.Logger.With("node", boot.Self.ID), disk: data, formed: make(chan struct{}),
+		cfg: cfg, self: boot.Self, logger: cfg.Logger.With("node", boot.Self.ID), disk: data, identity: id,
+		steady: clustertime.NewSteady(cfg.Clock), catalog: catalogfsm.New(),
 	}
-	n.opened.Store(&groups{})
-	n.metrics = newMetrics(n)
+	n.space.Store(&diskSpace{})
 	n.port = mesh.New(mesh.Config{
 		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Self: n.hello,
 		Dial: cfg.Dial, OnDisconnect: func(ctx context.Context, id string) { n.onDisconnect(ctx, member.ID(id)) }, Logger: n.logger,
 	})
-	n.Shards = &Shards{n.nodeState, n.port}
 	n.peers = peers.New(peers.Config{
-		Self: n.self, Members: id.Get().Members, Port: n.port, Clock: n.steady, Status: n.status,
-		Joined:    func() []Member { return n.groups().joinedMembers() },
-		IsRemoved: n.isRemoved,
-		Save: func(members []Member) error {
+		Self: n.self, Members: id.Get().Members, Port: n.port, Clock: n.steady, Status: n.status, Joined: n.joinedMembers,
+		IsRemoved: func(id member.ID) bool { return n.catalog.View().IsRemoved(string(id)) },
+		Save: func(members []member.Member) error {
 			return id.Update(func(id *disk.Identity) error { id.Members = members; return nil })
 		},
 		OnFatal: n.fail, Logger: n.logger,
 	})
+	n.groups = group.NewSet(group.Config{
+		Replica: replica.Config{
+			NodeID: n.self.ID, Disk: data, Port: n.port, Addresses: n.peers, ElectionTimeout: cfg.ElectionTimeout,
+			DiskFull: func() bool { return n.space.Load().isFull() },
+			OnApply:  n.onApply, OnEvents: cfg.OnEvents, Logger: n.logger,
+			OnFatal: func(err error) { n.fail(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
+		},
+		DataDir: cfg.DataDir, Identity: id, Peers: n.peers, Catalog: n.catalog, Steady: n.steady, WallClock: cfg.WallClock,
+		ActiveFormat: n.activeFormat, NewestFormat: n.newestFormat,
+	})
+	n.Takes = group.NewRouter(n.groups, n.self, cfg.OnForward)
+	n.Backups = &backup.Service{
+		Groups: n.groups, Catalog: n.catalog, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
+		ActiveFormat: n.activeFormat, WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
+	}
 	n.bootstrap = bootstrap.New(boot, id, n.peers, n.logger)
-	n.registerHandlers()
+	n.port.Handle(peers.MethodQuery, n.handleQuery)
+	peers.Handle(n.peers, peers.MethodJoin, n.handleJoin)
+	peers.Handle(n.peers, peers.MethodAdmit, n.handleAdmit)
 	return n
 }
 
-// run finds or starts a cluster if the node is not in one, then runs all background tasks until
-// ctx ends.
-func (n *Node) run(ctx context.Context) {
-	if !n.groups().formed() {
+// hello describes this node in handshakes.
+func (n *Node) hello() mesh.Node {
+	id := n.identity.Get()
+	return mesh.Node{NodeID: string(id.NodeID), ClusterID: id.ClusterID, Format: n.activeFormat(), NewestFormat: header.Newest}
+}
+
+// start finds or starts a cluster if the node is not in one, and then starts the background tasks.
+func (n *Node) start(ctx context.Context) {
+	if len(n.groups.All()) == 0 {
 		err := n.bootstrap.Run(ctx)
 		if err == nil {
-			err = n.openGroups()
+			err = n.groups.Open()
 		}
 		if err != nil {
 			if ctx.Err() == nil {
@@ -136,14 +162,16 @@ func (n *Node) run(ctx context.Context) {
 		}
 	}
 	n.startTasks(ctx)
-	_ = poll.Until(ctx, time.Second, func() bool { return n.joinGroups(ctx) })
 }
+
+// balanceEvery is how often a node moves a leadership, and promotes the nodes that have caught up.
+const balanceEvery = 2 * time.Second
 
 // startTasks starts the background tasks of a node that is in a cluster. They run until ctx ends.
 func (n *Node) startTasks(ctx context.Context) {
-	groups := n.groups()
+	catalog, _ := n.groups.Catalog()
 	// This node can't serve until it has compared its catalog with the leader's, so it polls faster until then.
-	catalogIsStale := func() bool { return groups.catalog.age() > time.Second }
+	catalogIsStale := func() bool { return catalog.Age() > time.Second }
 	n.tasks.Go(func() { n.peers.Run(ctx, catalogIsStale) })
 
 	every := func(interval time.Duration, f func(context.Context)) {
@@ -155,38 +183,51 @@ func (n *Node) startTasks(ctx context.Context) {
 	every(leaderlessAfter, n.warnIfLeaderless)
 	every(time.Second, n.requireAuth)
 	every(time.Second, func(context.Context) { n.saveFormat() }) // installing a snapshot can change it, too
-	every(time.Second, groups.catalog.saveAuth)
+	every(time.Second, n.saveAuth)
 	every(balanceEvery, func(ctx context.Context) {
 		if n.mustNotLead() {
-			groups.giveUpLeaderships(ctx)
+			n.groups.GiveUpLeaderships(ctx)
 		} else {
-			groups.balance(ctx)
+			n.groups.Balance(ctx)
 		}
 	})
-	every(balanceEvery, groups.promote)
+	every(balanceEvery, n.groups.Promote)
 
 	n.tasks.Go(func() { n.bootstrap.CheckJoin(ctx) })
-	for _, g := range groups.all {
-		if g.repair != nil {
-			n.tasks.Go(func() { g.repair.run(ctx) })
-		}
+	n.tasks.Go(func() { _ = poll.Until(ctx, time.Second, func() bool { return n.joinGroups(ctx) }) })
+	for _, g := range n.groups.All() {
+		n.tasks.Go(func() { g.Repair(ctx) })
 	}
 }
 
 // takeDueSnapshots handles one group at a time, to limit the load on memory and disk.
 func (n *Node) takeDueSnapshots(ctx context.Context) {
-	for _, g := range n.groups().all {
-		if !n.space.full.Load() {
+	for _, g := range n.groups.All() {
+		if !g.DiskFull() {
 			g.SnapshotIfDue(ctx, n.cfg.SnapshotBytes, n.cfg.TrailingBytes)
 		}
 	}
 }
 
+// onApply runs after a group has applied a command.
+func (n *Node) onApply(id uint32, l *raft.Log) {
+	if id == group.CatalogID {
+		n.saveFormat()
+	}
+	if n.cfg.OnApply != nil {
+		n.cfg.OnApply(id, l)
+	}
+}
+
+// remember changes node.json for a background task, which tries again if that fails.
+func (n *Node) remember(what string, change func(*disk.Identity)) {
+	if err := n.identity.Update(func(id *disk.Identity) error { change(id); return nil }); err != nil {
+		n.logger.Warn("could not record in node.json "+what+"; trying again", "error", err)
+	}
+}
+
 // Name returns this node's name.
 func (n *Node) Name() string { return n.self.ID.Name() }
-
-// Formed is closed once the node is in a cluster and its groups are open.
-func (n *Node) Formed() <-chan struct{} { return n.formed }
 
 // fail reports an error after which the process must end.
 func (n *Node) fail(err error) {
@@ -205,15 +246,11 @@ func (n *Node) fail(err error) {
 func (n *Node) Close() error {
 	n.draining.Add(1)
 	n.stop()
-	open := n.groups()
-	errs := []error{open.close()}
+	n.starting.Wait() // it may be opening the groups
+	errs := []error{n.groups.Close()}
 	if err := n.port.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		errs = append(errs, err)
 	}
 	n.tasks.Wait()
-	if !open.formed() { // run may have opened them meanwhile
-		errs = append(errs, n.groups().close())
-	}
-	errs = append(errs, n.disk.Close())
-	return errors.Join(errs...)
+	return errors.Join(append(errs, n.disk.Close())...)
 }

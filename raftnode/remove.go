@@ -5,14 +5,10 @@ import (
 	"context"
 	"slices"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/peers"
-	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
 // How a node is removed permanently. The node that gets the request coordinates:
@@ -33,13 +29,13 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 
 // remove implements RemoveMember. If expected is set and the name now belongs to another id, it does nothing.
 func (n *Node) remove(ctx context.Context, name string, expected member.ID) error {
-	catalog, err := n.groups().find(catalogID)
+	catalog, err := n.groups.Catalog()
 	if err != nil {
 		return err
 	}
 	var id member.ID
-	for _, g := range n.groups().all {
-		found, err := onLeader(ctx, g, peers.MethodCheckRemoval, name, g.checkRemoval)
+	for _, g := range n.groups.All() {
+		found, err := g.CheckRemoval(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -54,13 +50,13 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 	if expected != "" && id != expected {
 		return nil
 	}
-	if !n.isRemoved(id) {
+	if !n.peers.IsRemoved(id) {
 		if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}}, false); err != nil {
 			return err
 		}
 	}
-	for _, g := range append(slices.Clone(n.groups().all[1:]), catalog) {
-		if _, err := onLeader(ctx, g, peers.MethodRemove, id, g.removeMember); err != nil {
+	for _, g := range append(slices.Clone(n.groups.All()[1:]), catalog.Group) {
+		if err := g.RemoveMember(ctx, id); err != nil {
 			return unfinishedProblem(id, "removed", err)
 		}
 	}
@@ -69,73 +65,14 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 	return nil
 }
 
-// checkRemoval runs on the leader. It fails unless a majority of the remaining voters responds. It
-// returns the node's id, or "" if the node is not a member.
-func (g *group) checkRemoval(ctx context.Context, name string) (id member.ID, err error) {
-	if !g.serving.Load() {
-		return "", replica.NotLeader(g.ID)
-	}
-	m, _ := g.memberNamed(name)
-	id = m.ID
-	voters := g.Voters()
-	if !slices.Contains(voters, id) {
-		return id, nil
-	}
-	remaining := slices.DeleteFunc(voters, func(v member.ID) bool { return v == id })
-	responds := func(voter member.ID) bool {
-		if voter == g.NodeID {
-			return true
-		}
-		m, known := g.state.peers.Member(voter)
-		if !known || g.state.peers.IsSilent(voter) {
-			return false
-		}
-		s, err := g.state.peers.Ask(ctx, m) // its last status may be 3 s old
-		r, ok := s.Replica(g.ID)
-		return err == nil && ok && !r.Lost
-	}
-	down := slices.DeleteFunc(slices.Clone(remaining), responds)
-	switch {
-	case len(remaining) == 0:
-		return id, api.NewProblem(api.Conflict, "node %s is the only voter in %s", id, g)
-	case len(remaining)-len(down) <= len(remaining)/2:
-		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: "+
-			"of the other %d voters, these are not responding: %s; start or remove them first",
-			id, g, len(remaining), member.Names(down))
-	}
-	return id, nil
-}
-
-// removeMember runs on the leader, and removes a node from the group.
-func (g *group) removeMember(ctx context.Context, id member.ID) (none struct{}, err error) {
-	unlock, err := g.lockMembers(ctx)
-	if err != nil {
-		return none, err
-	}
-	defer unlock()
-	if found, err := g.checkRemoval(ctx, id.Name()); err != nil || found != id {
-		return none, err
-	}
-	if id == g.NodeID {
-		if _, err := g.transfer(ctx, ""); err != nil {
-			return none, err
-		}
-		return none, replica.NotLeader(g.ID) // so that the caller asks the next leader
-	}
-	if err := g.awaitCommit(ctx, g.Raft.RemoveServer(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
-		return none, err
-	}
-	g.Logger.Info("removed a node", "removed", id)
-	return none, nil
-}
-
 // ReplaceMember removes a node that has lost its disk, and adds the node that has started with the
 // same name and an empty data directory. Its errors are *api.Problem.
 func (n *Node) ReplaceMember(ctx context.Context, name string) error {
-	if err := n.groups().checkFormed(); err != nil {
+	catalog, err := n.groups.Catalog()
+	if err != nil {
 		return err
 	}
-	old, isMember := n.groups().catalog.memberNamed(name)
+	old, isMember := catalog.MemberNamed(name)
 	if isMember {
 		if _, err := n.peers.Ask(ctx, old); err == nil {
 			return api.NewProblem(api.Conflict, "node %s is a member and is responding at %s; to replace it, stop it first", name, old.Raft)
@@ -157,33 +94,27 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 	return err
 }
 
-// removedProblem is the error for a change that would bring a removed node back.
-func removedProblem(id member.ID) error {
-	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id, member.ReuseHint)
-}
-
 // removedMessage is what a removed node logs, and reports in its readiness check.
 const removedMessage = "this node was removed from the cluster; " + member.ReuseHint
 
 // recordOwnRemoval records that the cluster has removed this node, if the catalog or a peer says so.
 // The node keeps running, so that it can say so and redirect clients.
 func (n *Node) recordOwnRemoval(context.Context) {
-	saysRemoved := func(m Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
-	if !n.Removed() && (n.RemovalStarted() || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
+	saysRemoved := func(m member.Member) bool { s, _ := n.peers.Status(m.ID); return s.YouAreRemoved }
+	if !n.Removed() && (n.leaving() || slices.ContainsFunc(n.peers.Members(), saysRemoved)) {
 		n.logger.Error(removedMessage)
-		if err := n.identity.Update(func(id *disk.Identity) error { id.Removed = true; return nil }); err != nil {
-			n.logger.Warn("could not record that this node was removed; trying again", "error", err)
-		}
+		n.remember("that this node was removed", func(id *disk.Identity) { id.Removed = true })
 	}
 	if n.Removed() {
-		for _, g := range n.groups().all {
+		for _, g := range n.groups.All() {
 			g.StopElections()
 		}
 	}
 }
 
-// Removed reports whether the cluster has removed this node.
-func (n *Node) Removed() bool { return n.identity.Get().Removed }
+// leaving reports whether the removal of this node has begun. From then on, catalog changes may not reach it.
+func (n *Node) leaving() bool { return n.Removed() || n.peers.IsRemoved(n.self.ID) }
 
-// RemovalStarted reports whether the cluster has removed this node or is removing it.
-func (n *Node) RemovalStarted() bool { return n.Removed() || n.isRemoved(n.self.ID) }
+// Removed reports whether this node has recorded its removal in node.json, which it does within a second
+// after the removal has begun. Until then it still decides takes, so that few fail while it hands over.
+func (n *Node) Removed() bool { return n.identity.Get().Removed }

@@ -1,72 +1,50 @@
 package raftnode
 
 import (
-	"fmt"
-	"path/filepath"
 	"sync/atomic"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/raftnode/group"
 )
 
-// filledDisk is a disk of 10 GiB whose free space the test sets.
-type filledDisk struct {
-	disk.Disk
-	free *atomic.Uint64
-}
-
-func (d filledDisk) Space() (free, total uint64, err error) { return d.free.Load(), 10 << 30, nil }
-
-// Amounts of free space on a filledDisk.
+// Amounts of free space on a hookedDisk.
 const enough, low, full = 5 << 30, 400 << 20, 100 << 20
-
-// useFilledDisks gives node i a filledDisk with free(i) bytes left when it next starts.
-func (c *testCluster) useFilledDisks(free func(i int) *atomic.Uint64) {
-	c.openDisk = func(i int) (disk.Disk, error) {
-		d, err := disk.Open(filepath.Join(c.dir, fmt.Sprint(i)))
-		return filledDisk{d, free(i)}, err
-	}
-}
 
 // awaitDiskFull waits until shard 1 rejects takes for lack of space.
 func (c *testCluster) awaitDiskFull() {
 	c.t.Helper()
 	testutil.Eventually(c.t, "takes are rejected", func() bool {
 		_, n := c.leader(1)
-		_, err := take(c.t, n, 1, "rejected")
-		return err != nil && api.AsProblem(err).Code == api.DiskFull
+		return api.AsProblem(<-submit(n, wire.Op{Kind: wire.Take, Cost: 1, Key: keyOf(n, 1)})).Code == api.DiskFull
 	})
 }
 
 func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 	t.Parallel()
-	var free [3]atomic.Uint64
-	c := newCluster(t)
-	c.useFilledDisks(func(i int) *atomic.Uint64 { return &free[i] })
+	free := map[string]*atomic.Uint64{"n1": {}, "n2": {}, "n3": {}}
 	set := func(space uint64) {
-		for i := range free {
-			free[i].Store(space)
+		for _, f := range free {
+			f.Store(space)
 		}
 	}
 	set(enough)
-	c.start(3, joinAll)
-	c.mustTake(1)
+	c := startCluster(t, 3, func(cfg *Config) { hookedDisk{free: free[cfg.Name].Load}.use(cfg) })
 
-	first, n := c.leader(1)
-	free[first].Store(full)
-	testutil.Eventually(t, "the node leads nothing", func() bool {
-		return inAllGroups(n, func(g *group) bool { return g.Leader() != n.self.ID && g.Leader() != "" })
-	})
+	at, n := c.leader(1)
+	free[n.Name()].Store(full)
+	c.awaitCheck(at, "disk", "its disk has only 100 MiB left")
+	c.awaitGroups(at, "the node leads nothing", func(g *group.Group) bool { return g.Leader() != n.self.ID && g.Leader() != "" })
 	for _, check := range n.Ready() {
 		if check.OK == (check.Name == "disk") {
 			t.Errorf("check %s has OK = %v (%s), want only the disk check to fail", check.Name, check.OK, check.Detail)
 		}
 	}
-	stuck := n.groups().all[1].Log.AppendedBytes()
+	stuck := n.groups.All()[1].Log.AppendedBytes()
 	c.mustTake(1)
-	if now := n.groups().all[1].Log.AppendedBytes(); now != stuck {
+	if now := n.groups.All()[1].Log.AppendedBytes(); now != stuck {
 		t.Errorf("the full disk got %d bytes of log", now-stuck)
 	}
 
@@ -80,22 +58,16 @@ func TestANodeWithAFullDiskLetsOthersLead(t *testing.T) {
 
 func TestAStuckHandoverDoesNotLetTakesFillTheDisk(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 2)
-	c.closeAll()
 	var free atomic.Uint64
 	free.Store(enough)
-	c.useFilledDisks(func(int) *atomic.Uint64 { return &free })
-	for i := range c.nodes {
-		cfg := c.config(i)
-		cfg.Warnings = func() []string { // blocks the status exchange that precedes a handover
+	c := startCluster(t, 2, hookedDisk{free: free.Load}.use, func(cfg *Config) {
+		cfg.Health = func() Health { // blocks the status exchange that precedes a handover
 			if free.Load() == low {
 				<-t.Context().Done()
 			}
-			return nil
+			return Health{}
 		}
-		c.nodes[i] = c.open(cfg, c.listen(i))
-	}
-	c.mustTake(1)
+	})
 	free.Store(low)
 	c.awaitDiskFull()
 }

@@ -2,20 +2,26 @@ package raftnode
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
-
-	"github.com/hashicorp/raft"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 // status returns what this node tells the others about itself.
 func (n *Node) status() peers.Status {
+	health, space := n.cfg.Health(), n.space.Load()
+	var replicas []peers.Replica
+	for _, g := range n.groups.All() {
+		replicas = append(replicas, g.Status())
+	}
 	return peers.Status{
 		ClusterID:            n.identity.Get().ClusterID,
 		Version:              n.cfg.Version,
@@ -24,16 +30,12 @@ func (n *Node) status() peers.Status {
 		Expect:               n.cfg.BootstrapExpect,
 		Shards:               n.cfg.Shards,
 		Memory:               n.cfg.Memory,
-		Replicas:             n.groups().status(),
-		Warnings:             append(n.cfg.Warnings(), n.groups().warnings()...),
-		Problem:              cmp.Or(n.cfg.Problem(), n.space.warning()),
+		Replicas:             replicas,
+		Warnings:             append(health.Warnings, n.groups.Warnings()...),
+		Problem:              cmp.Or(health.Problem, space.warning()),
 		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
 		NewestFormat:         header.Newest,
-		Machine: api.Machine{
-			DiskFree:          n.space.free.Load(),
-			DiskSize:          n.space.size.Load(),
-			CertificateExpiry: n.cfg.CertificateExpiry(),
-		},
+		Machine:              api.Machine{DiskFree: space.free, DiskSize: space.size, CertificateExpiry: health.CertificateExpiry},
 	}
 }
 
@@ -52,7 +54,7 @@ func (n *Node) Cluster() api.Cluster {
 	cluster := api.Cluster{
 		ClusterID: n.identity.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
-		Enforcement: view.Enforcement.Enforcement, Removed: n.RemovalStarted(),
+		Enforcement: view.Enforcement.Enforcement, Removed: n.leaving(),
 	}
 	if cluster.SlotMap.Ranges == nil {
 		cluster.SlotMap.Ranges = []api.SlotRange{}
@@ -60,17 +62,16 @@ func (n *Node) Cluster() api.Cluster {
 	if cluster.ClusterID == "" {
 		cluster.NoCluster = n.bootstrap.Reason()
 	}
-	groups, members := n.groups(), []Member{n.self}
-	if groups.formed() {
-		members = groups.catalog.members()
-	}
-	switch {
+	var members []member.Member
+	switch catalog, err := n.groups.Catalog(); {
+	case err != nil:
+		members = []member.Member{n.self}
 	case n.awaitsApproval():
-		cluster.Waiting = []api.MemberRequest{n.self.Request()}
-		members = n.peers.Others()
-	case groups.formed():
+		members, cluster.Waiting = n.peers.Others(), []api.MemberRequest{n.self.Request()}
+	default:
+		members = catalog.Members()
 		for _, m := range n.peers.NewNodes() {
-			if !groups.catalog.IsMember(m.ID) && groups.catalog.needsApproval(m) {
+			if n.needsApproval(catalog, m) {
 				cluster.Waiting = append(cluster.Waiting, m.Request())
 			}
 		}
@@ -79,14 +80,14 @@ func (n *Node) Cluster() api.Cluster {
 	for _, m := range members {
 		cluster.Nodes = append(cluster.Nodes, n.describeMember(m))
 	}
-	for _, g := range groups.all {
-		cluster.Shards = append(cluster.Shards, g.describe())
+	for _, g := range n.groups.All() {
+		cluster.Shards = append(cluster.Shards, g.Describe())
 	}
 	return cluster
 }
 
 // describeMember returns the last known state of a node.
-func (n *Node) describeMember(m Member) api.ClusterNode {
+func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	s, ok := n.statusOf(m.ID)
 	if ok && s.RootTokenFingerprint != n.cfg.RootTokenFingerprint {
 		s.Warnings = append(slices.Clone(s.Warnings),
@@ -98,51 +99,47 @@ func (n *Node) describeMember(m Member) api.ClusterNode {
 	}
 }
 
-// describe returns the last known state of the group and of all its replicas.
-func (g *group) describe() api.ShardStatus {
-	s := api.ShardStatus{ID: g.ID, Term: g.Raft.CurrentTerm(), Members: []api.MemberStatus{}}
-	if leader := g.findLeader(); leader != "" {
-		s.Leader = new(leader.Name())
+// Ready returns the readiness checks. The node can serve if all of them are OK.
+func (n *Node) Ready() []describe.ReadinessCheck {
+	notMember := ""
+	if n.Removed() {
+		notMember = removedMessage
+	} else if n.awaitsApproval() {
+		notMember = n.approvalMessage()
 	}
-	own := g.status()
-	var commit uint64
-	for _, server := range g.Servers() {
-		id := member.ID(server.ID)
-		replica, ok := own, true
-		if id != g.NodeID {
-			peer, _ := g.state.peers.Status(id)
-			replica, ok = peer.Replica(g.ID)
+	groups, lowSpace := n.groups.All(), n.space.Load().warning()
+	checks := []describe.ReadinessCheck{
+		{Name: "cluster", OK: len(groups) > 0, Detail: group.ErrNoCluster.Detail},
+		{Name: "member", OK: notMember == "", Detail: notMember},
+		{Name: "draining", OK: n.draining.Load() == 0, Detail: "this node is drained or shutting down"},
+		{Name: "disk", OK: lowSpace == "", Detail: lowSpace},
+	}
+	for _, g := range groups {
+		name := "catalog"
+		if g.ID != group.CatalogID {
+			name = fmt.Sprintf("shard-%d", g.ID)
 		}
-		m := api.MemberStatus{ID: id.Name(), Voter: server.Suffrage == raft.Voter}
-		if ok {
-			m.CommitIndex, m.AppliedIndex, m.Repairing = replica.Commit, replica.Applied, replica.Repairing
-			commit = max(commit, replica.Commit)
+		detail := g.WhyNotReady()
+		if detail == "" && g.ID == group.CatalogID && !n.CatalogCurrent() {
+			detail = "this node has not caught up yet"
 		}
-		s.Members = append(s.Members, m)
+		checks = append(checks, describe.ReadinessCheck{Name: name, OK: detail == "", Detail: detail})
 	}
-	for i := range s.Members {
-		s.Members[i].Lag = commit - min(commit, s.Members[i].AppliedIndex)
-	}
-	return s
+	return checks
 }
 
-// warnings describes the memory limits that shards led by this node have reached.
-func (gs *groups) warnings() (list []string) {
-	const largeRecord = 1 << 10
-	for _, s := range gs.shards {
-		if !s.serving.Load() {
-			continue
-		}
-		stats := s.buckets.Stats()
-		// If a caller has reached its quota, all callers together use at least half of the memory.
-		if stats.QuotaBytes > fsm.MaxQuotaBytes/2-largeRecord {
-			list = append(list, fmt.Sprintf("shard %d is rejecting new sessions, "+
-				"reservations and request ids from a caller that has too many; see \"Greedy callers\" in docs/production.md", s.ID))
-		}
-		if stats.Overflow > 0 {
-			list = append(list, fmt.Sprintf("shard %d does not have room for all the keys in %s, so new ones share overflow buckets; "+
-				"see \"Memory\" in docs/production.md", s.ID, cmp.Or(stats.OverflowPolicy, "a policy")))
+// leaderlessAfter is how long a group may lack a leader before the node warns. It allows for a few elections.
+const leaderlessAfter = 5 * time.Second
+
+// warnIfLeaderless logs which groups can't elect a leader.
+func (n *Node) warnIfLeaderless(context.Context) {
+	var lost []string
+	for _, g := range n.groups.All() {
+		if g.IsMember(n.self.ID) && g.Leaderless() > leaderlessAfter {
+			lost = append(lost, group.Label(g.ID))
 		}
 	}
-	return list
+	if lost != nil && !n.leaving() {
+		n.logger.Warn("shards have no leader, so their requests are failing; 'rlstore status' says why", "shards", lost)
+	}
 }

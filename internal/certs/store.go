@@ -20,7 +20,7 @@ const (
 	warnBefore = 14 * 24 * time.Hour
 )
 
-// Store holds a node's current certificates. A nil Store stands for a node without TLS.
+// Store holds a node's current certificates.
 type Store struct {
 	files   Files
 	logger  *slog.Logger
@@ -117,9 +117,6 @@ func (s *Store) wrongHostError(c *bundle) error {
 
 // Problem says why other nodes and clients reject the certificates, or returns "".
 func (s *Store) Problem() string {
-	if s == nil {
-		return ""
-	}
 	current := s.current.Load()
 	for _, c := range []*certificate{current.node, current.api} {
 		if c != nil && time.Now().After(c.expires) {
@@ -129,11 +126,8 @@ func (s *Store) Problem() string {
 	return ""
 }
 
-// Warnings says what an operator should do soon. Without certificates, there are none.
+// Warnings says what an operator should do soon.
 func (s *Store) Warnings() (list []string) {
-	if s == nil {
-		return nil
-	}
 	s.mu.Lock()
 	broken := s.broken
 	s.mu.Unlock()
@@ -194,11 +188,8 @@ func (s *Store) Node() *tls.Config {
 	}
 }
 
-// Expiry returns when the first certificate or CA expires, or the zero time if s is nil.
+// Expiry returns when the first certificate or CA expires.
 func (s *Store) Expiry() time.Time {
-	if s == nil {
-		return time.Time{}
-	}
 	c := s.current.Load()
 	if c.node != nil && c.node.expires.Before(c.api.expires) {
 		return c.node.expires

@@ -73,7 +73,7 @@ func describedMetrics(t *testing.T) []string {
 	descs := make(chan *prometheus.Desc)
 	go func() {
 		defer close(descs)
-		for _, c := range append(r.collectors, node.Metrics(), new(certs.Store)) {
+		for _, c := range append(append(r.collectors, node.Collectors()...), new(certs.Store)) {
 			c.Describe(descs)
 		}
 	}()

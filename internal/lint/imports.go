@@ -17,29 +17,33 @@ type layer struct {
 
 // layers lists every directory. All of them may import level 0, unless std is set.
 var layers = []layer{
-	{dir: "cluster-test", level: 9},
-	{dir: "bench", level: 9},
-	{dir: "deploy", level: 9},
-	{dir: "examples", level: 9},
-	{dir: "cmd", level: 8,
-		only: "internal/server raftnode raftnode/rescue snapshot rlsapi internal/tracing internal/load internal/certs client " +
+	{dir: "cluster-test", level: 11},
+	{dir: "bench", level: 11},
+	{dir: "deploy", level: 11},
+	{dir: "examples", level: 11},
+	{dir: "cmd", level: 10,
+		only: "internal/server raftnode/backup raftnode/rescue snapshot rlsapi internal/tracing internal/load internal/certs client " +
 			"internal/describe internal/policy api"},
 	{dir: "client/rltest",
-		level: 8, only: "internal/memnode httpapi internal/limiter fsm client internal/policy internal/access internal/auth internal/activity internal/describe api"},
-	{dir: "cluster-test/oracle", level: 8, only: "internal/wire api"}, // must not share code with fsm
-	{dir: "cluster-test/process", level: 8},
-	{dir: "internal/server", level: 7},
+		level: 10, only: "internal/memnode httpapi internal/limiter fsm client internal/policy internal/access internal/auth internal/activity internal/describe api"},
+	{dir: "cluster-test/oracle", level: 10, only: "internal/wire api"}, // must not share code with fsm
+	{dir: "cluster-test/process", level: 10},
+	{dir: "internal/server", level: 9},
+	{dir: "httpapi", level: 8,
+		only: "internal/limiter fsm internal/policy internal/access internal/auth internal/describe internal/tracing internal/fair internal/wire api"},
+	{dir: "raftnode", level: 8,
+		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh raftnode/peers raftnode/replica raftnode/bootstrap " +
+			"raftnode/group raftnode/backup fsm internal/describe api"},
+	{dir: "raftnode/backup", level: 7, only: "raftnode/group raftnode/clustertime fsm snapshot api"},
 	{dir: "internal/load", level: 7, only: "client api"},
 	{dir: "raftnode/rescue", level: 6, only: "raftnode/disk raftnode/member fsm snapshot api"},
 	{dir: "internal/memnode", level: 6, only: "internal/limiter fsm internal/policy internal/wire api"},
 	{dir: "rlsapi", level: 6, only: "internal/policy internal/tracing internal/wire api"},
 	{dir: "respapi", level: 6, only: "internal/auth internal/wire api"},
 	{dir: "internal/dashboard", level: 6, only: "internal/describe internal/access internal/auth api"},
-	{dir: "httpapi", level: 6,
-		only: "internal/limiter fsm internal/policy internal/access internal/auth internal/describe internal/tracing internal/fair internal/wire api"},
-	{dir: "raftnode", level: 6,
-		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh raftnode/peers raftnode/replica raftnode/bootstrap " +
-			"fsm internal/policy internal/describe snapshot internal/wire api"},
+	{dir: "raftnode/group", level: 6,
+		only: "raftnode/replica raftnode/peers raftnode/mesh raftnode/disk raftnode/member raftnode/clustertime " +
+			"fsm internal/policy internal/wire api"},
 	{dir: "raftnode/replica", level: 5,
 		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh fsm internal/policy snapshot internal/fair internal/wire api"},
 	{dir: "raftnode/bootstrap",

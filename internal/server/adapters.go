@@ -6,6 +6,7 @@ import (
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/raftnode"
+	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
@@ -28,10 +29,10 @@ func (m members) Drain(ctx context.Context) error {
 }
 
 // nodeShards implements limiter.Shards.
-type nodeShards struct{ *raftnode.Shards }
+type nodeShards struct{ *group.Router }
 
 func (s nodeShards) Leader(shard uint32) limiter.Leader {
-	m, local, known := s.Shards.Leader(shard)
+	m, local, known := s.Router.Leader(shard)
 	l := limiter.Leader{ID: string(m.ID), HTTP: m.HTTP, Local: local, Known: known}
 	if !known {
 		l.LeaderlessFor = s.Leaderless(shard)
@@ -40,10 +41,10 @@ func (s nodeShards) Leader(shard uint32) limiter.Leader {
 }
 
 func (s nodeShards) Forward(ctx context.Context, id string, shard uint32, batch []byte) ([]byte, error) {
-	return s.Shards.Forward(ctx, member.ID(id), shard, withTraceParents(ctx, batch))
+	return s.Router.Forward(ctx, member.ID(id), shard, withTraceParents(ctx, batch))
 }
 
-func (s nodeShards) Submit(shard uint32, p *limiter.Proposal) { s.Shards.Submit(shard, p) }
+func (s nodeShards) Submit(shard uint32, p *limiter.Proposal) { s.Router.Submit(shard, p) }
 
 // catalog implements limiter.Catalog.
 type catalog struct{ *raftnode.Node }

@@ -136,14 +136,12 @@ func (b *builder) openNode() (err error) {
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards,
 		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
-		OnForward:         b.decideForwarded,
-		OnQuery:           b.answerPeer,
-		OnApply:           b.onApply,
-		OnEvents:          b.reportIfReady,
-		OnFatal:           b.Abort,
-		Warnings:          b.warnings,
-		Problem:           b.certs.Problem,
-		CertificateExpiry: b.certs.Expiry,
+		OnForward: b.decideForwarded,
+		OnQuery:   b.answerPeer,
+		OnApply:   b.onApply,
+		OnEvents:  b.reportIfReady,
+		OnFatal:   b.Abort,
+		Health:    b.health,
 	}
 	if conf := b.certs.Node(); conf != nil {
 		nc.Listener = certs.Listen(b.raftListener, conf, cfg.TLSMigrate)
@@ -195,7 +193,7 @@ func (b *builder) addLimiter() {
 		b.denials = activity.NewDenials(filepath.Join(b.cfg.DataDir, "denials"), int64(size))
 	}
 	b.limiter = limiter.New(limiter.Config{
-		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Shards},
+		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Takes},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Denials: b.denials,
 	})
 	close(b.limiterReady)
@@ -203,11 +201,11 @@ func (b *builder) addLimiter() {
 
 // addAPI sets up the ports for HTTP and Redis clients.
 func (b *builder) addAPI() {
-	b.registry.MustRegister(b.node.Metrics(), b.node.GroupMetrics(), buildInfo(),
-		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	b.registry.MustRegister(b.node.Collectors()...)
+	b.registry.MustRegister(buildInfo(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	guard := auth.NewGuard(b.node, b.rootToken)
 	handler := httpapi.New(httpapi.Config{
-		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Snapshots: b.node,
+		Limiter: b.limiter, Node: b.node, Members: members{b.node, b.limiter}, Snapshots: b.node.Backups,
 		Cluster: b.node.Cluster, Ready: b.node.Ready, Events: b.feed, Version: Version(),
 		Top: b.top, Traffic: b.clusterTraffic, Denials: b.clusterDenials,
 		Guard: guard, Audit: b.audit,

@@ -70,14 +70,17 @@ type Server struct {
 	stopTracer func()
 }
 
-// warnings returns the issues that need an operator's attention.
-func (s *Server) warnings() []string {
-	list := s.certs.Warnings()
+// health returns the issues that need an operator's attention.
+func (s *Server) health() raftnode.Health {
+	if s.certs == nil {
+		return raftnode.Health{}
+	}
+	h := raftnode.Health{Problem: s.certs.Problem(), Warnings: s.certs.Warnings(), CertificateExpiry: s.certs.Expiry()}
 	if s.cfg.TLSMigrate {
-		list = append(list, "--tls-migrate lets anyone who can reach the raft port read and change everything; "+
+		h.Warnings = append(h.Warnings, "--tls-migrate lets anyone who can reach the raft port read and change everything; "+
 			"when all nodes and clients use TLS, restart without it")
 	}
-	return list
+	return h
 }
 
 // Ready returns a channel that is closed when the node is ready: all shards have a leader.

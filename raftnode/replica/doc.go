@@ -1,5 +1,5 @@
 // Package replica runs one Raft group on this node, with the Raft library. It knows nothing about other
-// groups or the health of other nodes: package raftnode decides who is a member and who leads.
+// groups or the health of other nodes: package group decides who is a member and who leads.
 //
 // Call [Open], then [Replica.Start] with the group's [Service], and [Replica.Close] at the end.
 //

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // Never is an election timeout that is too long to ever expire.
@@ -16,8 +17,14 @@ const Never = 10_000 * time.Hour
 // normal timeouts, even if it still has no leader.
 const electSoonerFor = 10
 
-// ElectSooner halves the election timeouts until the group has a leader in another term.
-func (r *Replica) ElectSooner(ctx context.Context, term uint64) {
+// ElectSooner halves the election timeouts until the group has a leader in another term. It does nothing
+// unless dead, a node whose process has exited, is the leader.
+func (r *Replica) ElectSooner(ctx context.Context, dead member.ID) {
+	term := r.Raft.CurrentTerm() // before the leader, so that it can't be the term of a later one
+	if r.Leader() != dead || r.deadLeaderTerm.Swap(term) == term {
+		return
+	}
+	r.Logger.Info("the leader's process has exited", "leader", dead)
 	timeout := r.ElectionTimeout
 	r.swapTimeouts(timeout, timeout/2)
 	defer r.swapTimeouts(timeout/2, timeout)

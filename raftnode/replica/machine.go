@@ -44,7 +44,7 @@ func (m *machine) Apply(l *raft.Log) any {
 		m.replica.OnFatal(m.broken)
 		return m.broken
 	}
-	m.replica.OnApply(l)
+	m.replica.OnApply(m.replica.ID, l)
 	if a, ok := res.(*fsm.Applied); ok && len(a.Events) > 0 && m.replica.OnEvents != nil {
 		m.replica.OnEvents(a.Events)
 	}

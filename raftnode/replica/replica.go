@@ -33,7 +33,7 @@ type Config struct {
 	// DiskFull reports whether the replica must not write more entries.
 	DiskFull func() bool
 	// OnApply gets every command after the replica has applied it.
-	OnApply func(*raft.Log)
+	OnApply func(group uint32, l *raft.Log)
 	// OnEvents, if set, gets the events that a command has caused.
 	OnEvents func([]api.Event)
 	// OnFatal gets an error after which the process must end.
@@ -57,6 +57,7 @@ type Replica struct {
 	started         atomic.Pointer[raft.Raft] // Raft, for goroutines that start before it is set
 	stop            func()                    // ends watchLeadership
 	leaderlessSince atomic.Pointer[time.Time] // when the leader was lost; nil while there is one
+	deadLeaderTerm  atomic.Uint64             // the last term in which the leader's process exited
 	reloading       sync.Mutex                // see reload
 	atLastSnapshot  snapshotCounters
 
@@ -129,12 +130,16 @@ func (r *Replica) IsMember(id member.ID) bool {
 // IsVoter reports whether a node is a voting member of the group.
 func (r *Replica) IsVoter(id member.ID) bool { return slices.Contains(r.Voters(), id) }
 
-// Close stops the replica.
+// Close stops the replica, which need not have been started.
 func (r *Replica) Close() error {
-	r.stop()
+	if r.service != nil {
+		r.stop()
+	}
 	stopped := r.Raft.Shutdown()
 	err := r.transport.Close() // aborts any calls to peers that Raft is waiting on
 	err = errors.Join(err, stopped.Error())
-	r.service.Finish()
+	if r.service != nil {
+		r.service.Finish()
+	}
 	return errors.Join(err, r.Log.Close())
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/raftnode"
+	"github.com/rlstore/rlstore/raftnode/backup"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -71,7 +71,7 @@ func saveSnapshot(ctx context.Context, c *client.Client, file string) (s api.Sna
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return s, err
 	}
-	if s, err = raftnode.InspectSnapshot(f); err != nil {
+	if s, err = backup.Inspect(f); err != nil {
 		return s, fmt.Errorf("the snapshot failed its check and was deleted; "+
 			"try again with a CLI version as recent as the cluster's: %w", err)
 	}
@@ -109,7 +109,7 @@ func newInspect(a *cli.App) *cobra.Command {
 
 // inspectSnapshot checks the snapshot in a file, and describes it.
 func inspectSnapshot(f *os.File) (api.Snapshot, error) {
-	s, err := raftnode.InspectSnapshot(f)
+	s, err := backup.Inspect(f)
 	var damage *snapshot.CorruptError
 	switch {
 	case err == nil:

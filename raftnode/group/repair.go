@@ -1,8 +1,7 @@
-package raftnode
+package group
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -30,58 +29,40 @@ import (
 //     still doesn't vote: a candidate with an outdated list of members might win with its vote.
 //  5. When the replica has applied all entries up to that index, it has everything that it ever
 //     confirmed. Now it is like the replica of a new node: it gets its vote when it has caught
-//     up (join.go).
+//     up ([Set.Promote]).
 //
 // After a crash, the node resumes from the step recorded in node.json. If too few healthy replicas remain
 // to form a majority, there is no leader, and the replica waits.
 
-// repair is the progress of a group's repair. It is nil if the group's files were intact when
-// the node started.
-type repair struct {
-	group    *group
-	start    time.Time
-	complete atomic.Bool // the replica has its vote again
-}
-
-// loss returns what node.json says about the loss, or nil once the replica has its data again.
-func (r *repair) loss() *disk.Loss {
-	if r == nil {
-		return nil
-	}
-	return r.group.state.identity.Loss(r.group.ID)
-}
-
-// isLost reports whether the leader has yet to take the vote away.
-func (r *repair) isLost() bool { return r.loss().AwaitsDemotion() }
-
-// inProgress reports whether the replica has yet to get its vote again.
-func (r *repair) inProgress() bool { return r != nil && !r.complete.Load() }
-
-// progress describes the state of the repair. It returns "" if the replica has all its data.
-func (r *repair) progress(leader member.ID) string {
-	switch l := r.loss(); {
+// repairProgress describes the state of the repair. It returns "" if the replica has all its data.
+func (g *Group) repairProgress() string {
+	switch l := g.Loss(); {
 	case l == nil:
 		return ""
 	case l.Index > 0:
 		return "its files on this node were damaged; the leader is sending the data again"
-	case leader == "":
+	case g.findLeader() == "":
 		return "its files on this node were damaged, and there is no leader to send the data again"
 	}
 	return "its files on this node were damaged; asking the leader to send the data again"
 }
 
-// run repairs the empty replica. It returns when this node has its vote again, or when ctx ends.
-func (r *repair) run(ctx context.Context) {
-	g, tries := r.group, 0
+// Repair repairs the replica if its files were damaged. It returns when this node has its vote again, or when
+// ctx ends.
+func (g *Group) Repair(ctx context.Context) {
+	if !g.repairing.Load() {
+		return
+	}
+	start, tries := time.Now(), 0
 	_ = poll.Until(ctx, time.Second, func() bool {
-		switch loss := r.loss(); {
+		switch loss := g.Loss(); {
 		case loss == nil && g.IsVoter(g.NodeID):
-			r.complete.Store(true)
-			g.Logger.Info("the shard is repaired and this node can vote again", "took", time.Since(r.start).Round(time.Millisecond))
+			g.repairing.Store(false)
+			g.Logger.Info("the shard is repaired and this node can vote again", "took", time.Since(start).Round(time.Millisecond))
 			return true
 		case loss == nil: // wait for the leader to promote this node
 		case loss.AwaitsDemotion():
-			err := r.requestDemotion(ctx)
+			err := g.requestDemotion(ctx)
 			switch {
 			case err == nil:
 				g.Logger.Info("the leader has accepted this node as a non-voter and is sending the data again")
@@ -93,7 +74,7 @@ func (r *repair) run(ctx context.Context) {
 				g.Logger.Debug("the leader has not accepted this node yet", "error", err)
 			}
 		case g.Raft.AppliedIndex() >= loss.Index:
-			if err := g.state.identity.SetLoss(g.ID, nil); err != nil {
+			if err := g.identity.SetLoss(g.ID, nil); err != nil {
 				g.Logger.Warn("could not record that the shard is repaired; trying again", "error", err)
 			} else {
 				g.AllowElections()
@@ -105,28 +86,27 @@ func (r *repair) run(ctx context.Context) {
 }
 
 // requestDemotion asks the leader to take this node's vote away, after which the replica accepts entries.
-func (r *repair) requestDemotion(ctx context.Context) error {
-	g := r.group
+func (g *Group) requestDemotion(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
 	defer cancel()
 	l, err := onLeader(ctx, g, peers.MethodDemote, g.NodeID, g.demote)
 	if err != nil {
 		return err
 	}
-	return g.state.identity.SetLoss(g.ID, &l)
+	return g.identity.SetLoss(g.ID, &l)
 }
 
 // demote runs on the leader. It takes the vote away from a node that has lost its replica
 // of g. It returns the current term, and an index that covers everything that the node ever confirmed.
-func (g *group) demote(ctx context.Context, id member.ID) (l disk.Loss, err error) {
+func (g *Group) demote(ctx context.Context, id member.ID) (l disk.Loss, err error) {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {
 		return l, err
 	}
 	defer unlock()
 	switch {
-	case g.state.isRemoved(id):
-		return l, removedProblem(id)
+	case g.peers.IsRemoved(id):
+		return l, RemovedProblem(id)
 	case id == g.NodeID:
 		return l, api.NewProblem(api.InvalidRequest, "node %s is the leader of %s, so it has not lost its data", id, g)
 	}

@@ -1,4 +1,4 @@
-package raftnode
+package group
 
 import (
 	"context"
@@ -12,22 +12,17 @@ import (
 )
 
 const (
-	// pinTime is how long balance leaves a group alone after an operator has chosen its leader.
+	// pinTime is how long Balance leaves a group alone after an operator has chosen its leader.
 	pinTime = 10 * time.Minute
-	// newLeaderPinTime is how long balance leaves any new leader alone, which gives Transfer time to pin
+	// newLeaderPinTime is how long Balance leaves any new leader alone, which gives Transfer time to pin
 	// it.
 	newLeaderPinTime = time.Second
 )
 
-// Transfer makes the named node the leader of a shard; shard 0 is the catalog. If to is "", it picks the
-// least loaded voter that can lead. It returns once the new leader is serving. That node keeps the leadership
-// for pinTime, unless it fails. With noForward, a follower returns an error that names the leader instead.
-// Errors are *api.Problem.
-func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward bool) (leader string, err error) {
-	g, err := n.groups().find(shard)
-	if err != nil {
-		return "", err
-	}
+// Transfer makes the named node the leader. If to is "", it picks the least loaded voter that can lead. It
+// returns once the new leader is serving. That node keeps the leadership for pinTime, unless it fails. With
+// noForward, a follower returns an error that names the leader instead.
+func (g *Group) Transfer(ctx context.Context, to string, noForward bool) (leader string, err error) {
 	id, err := onLeaderOrRedirect(ctx, g, noForward, peers.MethodTransfer, to, g.transfer)
 	if err != nil {
 		return "", err
@@ -39,13 +34,13 @@ func (n *Node) Transfer(ctx context.Context, shard uint32, to string, noForward 
 }
 
 // transfer is Transfer on the leader. It does not wait until the new leader is serving.
-func (g *group) transfer(ctx context.Context, to string) (leader member.ID, err error) {
+func (g *Group) transfer(ctx context.Context, to string) (leader member.ID, err error) {
 	if !g.serving.Load() {
 		return "", replica.NotLeader(g.ID)
 	}
-	candidates := g.successors()
+	candidates := g.Successors()
 	if to != "" {
-		m, ok := g.memberNamed(to)
+		m, ok := g.MemberNamed(to)
 		if !ok {
 			return "", api.NewProblem(api.InvalidRequest, "node %.64s is not in %s; its voters are %s", to, g, member.Names(g.Voters()))
 		}
@@ -81,30 +76,30 @@ func (g *group) transfer(ctx context.Context, to string) (leader member.ID, err 
 }
 
 // checkSuccessor returns an error if a node can't become leader of g, which this node leads.
-func (g *group) checkSuccessor(ctx context.Context, id member.ID) error {
-	s, ok := g.state.peers.Status(id)
+func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
+	s, ok := g.peers.Status(id)
 	switch {
 	case !g.IsVoter(id):
 		return api.NewProblem(api.Conflict,
 			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id, g)
-	case g.state.isRemoved(id):
+	case g.peers.IsRemoved(id):
 		return api.NewProblem(api.Conflict, "node %s is being removed from the cluster, so it can't lead %s", id, g)
 	case !ok:
 		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id, g)
 	case s.Draining:
 		return api.NewProblem(api.Conflict, "node %s is draining, so it can't lead %s", id, g)
 	}
-	if !g.state.peers.IsCaughtUp(id, g.ID) {
-		_, _ = g.state.peers.Ask(ctx, s.Member) // it may have caught up since its last status
+	if !g.peers.IsCaughtUp(id, g.ID) {
+		_, _ = g.peers.Ask(ctx, s.Member) // it may have caught up since its last status
 	}
-	if !g.state.peers.IsCaughtUp(id, g.ID) {
+	if !g.peers.IsCaughtUp(id, g.ID) {
 		return api.NewProblem(api.Conflict, "node %s has not caught up with %s yet; try again when its lag is small", id, g)
 	}
 	return nil
 }
 
 // pinLeader keeps the leadership of g on this node for pinTime, if this node is the new leader and is serving.
-func (g *group) pinLeader(_ context.Context, leader member.ID) (struct{}, error) {
+func (g *Group) pinLeader(_ context.Context, leader member.ID) (struct{}, error) {
 	if leader != g.NodeID || !g.serving.Load() {
 		return struct{}{}, replica.NotLeader(g.ID)
 	}
@@ -112,12 +107,12 @@ func (g *group) pinLeader(_ context.Context, leader member.ID) (struct{}, error)
 	return struct{}{}, nil
 }
 
-// pin keeps balance from moving the leadership of g.
-func (g *group) pin(d time.Duration) {
+// pin keeps Balance from moving the leadership of g.
+func (g *Group) pin(d time.Duration) {
 	g.pinnedUntil.Store(new(time.Now().Add(d)))
 }
 
-func (g *group) isPinned() bool {
+func (g *Group) isPinned() bool {
 	until := g.pinnedUntil.Load()
 	return until != nil && time.Now().Before(*until)
 }

@@ -1,0 +1,72 @@
+package backup
+
+import (
+	"errors"
+	"io"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/raftnode/group"
+	"github.com/rlstore/rlstore/snapshot"
+)
+
+// contents summarizes a backup.
+type contents struct {
+	written int64 // time of day in nanoseconds since 1970
+	catalog *catalogfsm.Machine
+	keys    map[string]int // number of buckets by policy
+	shards  int
+}
+
+// read checks a whole backup, and passes every shard's state to the callback.
+func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error) {
+	saved.keys = map[string]int{}
+	saved.written, err = snapshot.ReadArchive(r, func(id uint32, file io.Reader) error {
+		if id == group.CatalogID {
+			saved.catalog = catalogfsm.New()
+			return saved.catalog.LoadSnapshot(file)
+		}
+		saved.shards++
+		b := fsm.New(id)
+		if err := b.LoadSnapshot(file); err != nil {
+			return err
+		}
+		for policy, n := range b.CountKeys() {
+			saved.keys[policy] += n
+		}
+		return each(b)
+	})
+	if err == nil && saved.catalog == nil {
+		err = errors.New("the snapshot has no catalog")
+	}
+	return saved, err
+}
+
+// describe returns the summary that operators see.
+func (c *contents) describe() api.Snapshot {
+	view := c.catalog.View()
+	s := api.Snapshot{
+		ClusterID: view.ClusterID, SavedAt: time.Unix(0, c.written).UTC().Truncate(time.Second),
+		Shards: c.shards, Policies: []api.SnapshotPolicy{},
+	}
+	for _, p := range view.List() {
+		s.Policies = append(s.Policies, api.SnapshotPolicy{Name: p.Name, Buckets: c.keys[p.Name]})
+	}
+	for name, n := range c.keys {
+		if view.Policies[name] == nil {
+			s.OtherBuckets += n
+		}
+	}
+	return s
+}
+
+// Inspect checks a whole backup written by [Service.Save], and describes it.
+func Inspect(r io.Reader) (api.Snapshot, error) {
+	saved, err := read(r, func(*fsm.Machine) error { return nil })
+	if err != nil {
+		return api.Snapshot{}, err
+	}
+	return saved.describe(), nil
+}

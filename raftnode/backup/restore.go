@@ -1,0 +1,198 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/group"
+)
+
+// How a backup is restored. The node that receives it coordinates:
+//
+//  1. It stores the backup in a temporary file, and checks all of it.
+//  2. It begins a restore in the catalog, which gives it an id.
+//  3. It divides the buckets among the shards, and loads them into the logs, in parts. They have no
+//     effect yet. Then it does the same with the policies in the catalog's log.
+//  4. A single catalog entry switches to the new data. Before this entry, nothing has changed, and
+//     after it, the restore can't fail any more.
+//  5. The leader of each shard learns the id from the catalog, and replaces the buckets of its shard.
+//
+// If the coordinator dies before step 4, the parts stay until the next restore, or for an hour.
+
+const (
+	// catalogPartBytes is how many bytes of the catalog's snapshot are in one entry.
+	catalogPartBytes = 256 << 10
+	// restoreTimeout is how long a restore keeps trying to reach the leader of a group, and how long it
+	// waits until all shards have replaced their buckets.
+	restoreTimeout = time.Minute
+)
+
+// Restore replaces all policies and buckets with those in a backup, or changes nothing. by is the
+// requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
+// are *api.Problem.
+func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Caller,
+	finish catalogfsm.FinishRestore) (none api.Snapshot, err error) {
+	if _, err := s.Groups.Catalog(); err != nil {
+		return none, err
+	}
+	file, err := s.spoolToFile(r)
+	if err != nil {
+		return none, err
+	}
+	defer file.Close()
+	saved, err := read(file, func(*fsm.Machine) error { return nil })
+	if err != nil {
+		return none, api.NewProblem(api.InvalidRequest, "this snapshot can't be restored, so nothing was changed: %v", err)
+	}
+	if format := saved.catalog.View().Format; format > s.ActiveFormat() {
+		return none, api.NewProblem(api.Conflict, "the snapshot has format %d, but this cluster still uses %d, so nothing was changed; "+
+			"upgrade all nodes and run 'rlstore cluster finalize-upgrade' first", format, s.ActiveFormat())
+	}
+	if !finish.Replace {
+		if err := s.checkEmpty(ctx); err != nil {
+			return none, err
+		}
+	}
+	begun, err := s.ChangeCatalog(ctx, catalogfsm.Command{By: by, BeginRestore: &catalogfsm.BeginRestore{}}, false)
+	if err != nil {
+		return none, err
+	}
+	id := begun.Revision
+	if err := s.load(ctx, id, file, saved.catalog, by); err != nil {
+		return none, notRestored(err)
+	}
+	finish.ID = id
+	if err := s.retryChange(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}); err != nil {
+		return none, err
+	}
+	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.written).UTC())
+	isBehind := func(shard *group.Shard) bool { return shard.Buckets.Stats().Restored < id }
+	if !poll.Within(ctx, restoreTimeout, 10*time.Millisecond, func() bool { return !slices.ContainsFunc(s.Groups.Shards(), isBehind) }) {
+		return none, api.NewProblem(api.OutcomeUnknown,
+			"the policies are restored, but not all shards have replaced their buckets yet; they will do so as soon as they have a leader")
+	}
+	return saved.describe(), nil
+}
+
+// spoolToFile returns a temporary file with the contents of r. The file has no name, so it vanishes with the process.
+func (s *Service) spoolToFile(r io.Reader) (*os.File, error) {
+	file, err := os.CreateTemp(s.TempDir, "restore-*")
+	if err == nil {
+		err = os.Remove(file.Name())
+	}
+	for err == nil && !s.DiskLow() {
+		_, err = io.CopyN(file, r, 1<<20)
+	}
+	if err == io.EOF {
+		_, err = file.Seek(0, io.SeekStart)
+		if err == nil {
+			return file, nil
+		}
+	}
+	file.Close()
+	if err == nil {
+		return nil, api.NewProblem(api.DiskFull, "this node does not have enough disk space for the snapshot, so nothing was changed")
+	}
+	if !errors.As(err, new(*os.PathError)) { // the error is from r, not from the file
+		return nil, api.NewProblem(api.InvalidRequest, "the snapshot upload failed, so nothing was changed: %v", err)
+	}
+	return nil, api.NewProblem(api.Overloaded, "this node could not store the snapshot, so nothing was changed: %v", err)
+}
+
+// checkEmpty returns an error if the cluster has policies or buckets.
+func (s *Service) checkEmpty(ctx context.Context) error {
+	for _, g := range s.Groups.All() {
+		if err := g.CatchUp(ctx); err != nil {
+			return err
+		}
+		shard := s.Groups.Shard(g.ID)
+		hasBuckets := shard != nil && shard.Buckets.Stats().Buckets > 0
+		if hasBuckets || len(s.Catalog.View().Policies) > 0 {
+			return catalogfsm.ErrInUse
+		}
+	}
+	return nil
+}
+
+// load writes the backup in file to the logs of all groups.
+func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *catalogfsm.Machine, by *catalogfsm.Caller) error {
+	table, err := s.Catalog.View().SlotMap.Table()
+	if err != nil {
+		return err
+	}
+	next := map[uint32]int{} // number of the next part, by shard
+	send := func(shard uint32, data []byte) error {
+		number := next[shard]
+		next[shard]++
+		return retryStep(ctx, func() error { return s.Groups.Shard(shard).LoadPart(ctx, id, number, data) })
+	}
+	for _, shard := range s.Groups.Shards() { // part 0 is empty, and starts the restore
+		if err := send(shard.ID, nil); err != nil {
+			return err
+		}
+	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	if _, err := read(file, func(b *fsm.Machine) error { return b.Split(table, send) }); err != nil {
+		return err
+	}
+	var policies bytes.Buffer
+	if _, err := catalog.Capture().WriteTo(&policies); err != nil {
+		return err
+	}
+	for number := 0; policies.Len() > 0; number++ {
+		cmd := &catalogfsm.LoadRestore{ID: id, Number: number, Data: policies.Next(catalogPartBytes)}
+		if err := s.retryChange(ctx, catalogfsm.Command{By: by, LoadRestore: cmd}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// retryChange changes the catalog, with the retries of retryStep.
+func (s *Service) retryChange(ctx context.Context, cmd catalogfsm.Command) error {
+	return retryStep(ctx, func() error {
+		_, err := s.ChangeCatalog(ctx, cmd, false)
+		return err
+	})
+}
+
+// retryStep retries a step that is safe to repeat even if its outcome is unknown. It gives up after
+// restoreTimeout. A failure has an unknown outcome if any attempt did.
+func retryStep(ctx context.Context, step func() error) (err error) {
+	var unknown error
+	poll.Within(ctx, restoreTimeout, 100*time.Millisecond, func() bool {
+		if err = step(); err == nil {
+			return true
+		}
+		p := api.AsProblem(err)
+		if p.Outcome == api.Unknown {
+			unknown = err
+			return false
+		}
+		return !p.Retryable
+	})
+	if err != nil && unknown != nil {
+		return unknown
+	}
+	return err
+}
+
+// notRestored is the error for a restore that failed before it changed anything.
+func notRestored(err error) error {
+	p := api.AsProblem(err)
+	if p.Outcome == api.Unknown {
+		return api.NewProblem(api.NoLeader, "the restore failed, so nothing was changed: %s", p.Detail)
+	}
+	return p
+}

@@ -1,0 +1,74 @@
+// Package backup saves the policies and buckets of a whole cluster to one file, and restores them. Users call
+// such a file a snapshot; in the code, a snapshot is the state of one Raft group.
+package backup
+
+import (
+	"context"
+	"io"
+	"log/slog"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/raftnode/clustertime"
+	"github.com/rlstore/rlstore/raftnode/group"
+	"github.com/rlstore/rlstore/snapshot"
+)
+
+// Service saves and restores the data of a cluster through one of its nodes.
+type Service struct {
+	Groups  *group.Set
+	Catalog *catalogfsm.Machine // this node's copy
+	// ChangeCatalog and DiskLow are the node's methods of the same names.
+	ChangeCatalog func(ctx context.Context, cmd catalogfsm.Command, noForward bool) (catalogfsm.Result, error)
+	DiskLow       func() bool
+	ActiveFormat  func() uint8
+	WallClock     clustertime.Clock
+	TempDir       string // holds a backup while it is restored
+	Logger        *slog.Logger
+}
+
+var errRestoring = api.NewProblem(api.NoLeader, "a restore interrupted the save; save again")
+
+// Save writes a backup of the whole cluster to w. The backup contains every change that was
+// confirmed before the call. It is made from this node's own replicas, so it adds no load to the leaders.
+// Errors either come from w or are *api.Problem.
+func (s *Service) Save(ctx context.Context, w io.Writer) error {
+	catalog, err := s.Groups.Catalog()
+	if err != nil {
+		return err
+	}
+	// Catch up with all groups before writing anything, so that the caller can still use another node.
+	if err := catalog.CatchUp(ctx); err != nil {
+		return err
+	}
+	restored := s.Catalog.View().Restored
+	for _, shard := range s.Groups.Shards() {
+		if err := shard.CatchUp(ctx); err != nil {
+			return err
+		}
+		if restored != 0 && shard.Buckets.Stats().Restoring == restored {
+			return errRestoring
+		}
+	}
+	a := snapshot.NewArchiveWriter(w, s.WallClock())
+	for _, shard := range s.Groups.Shards() {
+		c := shard.Buckets.Capture().ForBackup()
+		err := a.Add(shard.ID, c)
+		c.Release()
+		if err != nil {
+			return err
+		}
+	}
+	// The catalog comes last, so that no bucket refers to a newer revision.
+	if err := catalog.CatchUp(ctx); err != nil {
+		return err
+	}
+	policies := s.Catalog.Capture().ForBackup()
+	if s.Catalog.View().Restored != restored { // some shards may be from before the restore
+		return errRestoring
+	}
+	if err := a.Add(group.CatalogID, policies); err != nil {
+		return err
+	}
+	return a.Close()
+}

@@ -1,0 +1,103 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// Balance spreads the leaders evenly over the nodes. Each call hands over at most one group.
+func (s *Set) Balance(ctx context.Context) {
+	for _, g := range s.All() {
+		target := g.preferred()
+		if !g.serving.Load() || g.isPinned() || target == "" || target == g.NodeID || !g.peers.IsCaughtUp(target, g.ID) {
+			continue
+		}
+		err := g.TransferTo(ctx, target)
+		if errors.Is(err, replica.ErrCantLead) {
+			continue // nothing was attempted; other groups may still move
+		}
+		if err != nil {
+			g.Logger.Warn("could not transfer leadership", "to", target, "error", err)
+		} else {
+			g.Logger.Info("transferred leadership to spread the load", "to", target)
+		}
+		return
+	}
+}
+
+// preferred returns the node that should lead g: the first voter that is able to. Each group tries the voters
+// in a different order, so the groups of a failed node spread over the other nodes.
+func (g *Group) preferred() member.ID {
+	voters := g.Voters()
+	k := len(voters)
+	if k == 0 {
+		return ""
+	}
+	// Groups that start at the same voter walk the list in alternating directions.
+	start, step := int(g.ID)%k, 1
+	if int(g.ID)/k%2 == 1 {
+		step = k - 1
+	}
+	for i := range k {
+		id := voters[(start+i*step)%k]
+		if id == g.NodeID && !g.identity.Get().Removed || g.peers.CanLead(id) {
+			return id
+		}
+	}
+	return ""
+}
+
+// Successors returns the peers that can take over the leadership of g, least loaded first.
+func (g *Group) Successors() (ids []member.ID) {
+	for _, id := range g.Voters() {
+		if g.peers.CanLead(id) {
+			ids = append(ids, id)
+		}
+	}
+	slices.SortStableFunc(ids, func(a, b member.ID) int { return g.ledBy(a) - g.ledBy(b) })
+	return ids
+}
+
+// ledBy returns how many groups a node leads.
+func (s *Set) ledBy(id member.ID) (n int) {
+	for _, g := range s.All() {
+		if g.Leader() == id {
+			n++
+		}
+	}
+	return n
+}
+
+// GiveUpLeaderships tries once to hand over each group that this node leads, unless it is the only voter. led
+// counts these groups, and stuck counts the ones that no peer can take over soon.
+func (s *Set) GiveUpLeaderships(ctx context.Context) (led, stuck int) {
+	for _, g := range s.All() {
+		if g.Raft.State() != raft.Leader || len(g.Voters()) == 1 {
+			continue
+		}
+		led++
+		canLeadSoon := false
+		for _, id := range g.Successors() {
+			if !g.peers.IsCaughtUp(id, g.ID) {
+				canLeadSoon = true
+				continue
+			}
+			err := g.TransferTo(ctx, id)
+			canLeadSoon = canLeadSoon || !errors.Is(err, replica.ErrCantLead)
+			if err == nil {
+				break
+			}
+			g.Logger.Debug("could not hand over leadership", "to", id, "error", err)
+		}
+		if !canLeadSoon {
+			stuck++
+		}
+	}
+	return led, stuck
+}

@@ -1,0 +1,209 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"math"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// peerApplyTimeout is how long a catalog change waits for peers to apply it. Slower peers count as
+// unreachable.
+const peerApplyTimeout = 2 * time.Second
+
+// maxChanges is how many catalog changes may be in progress at once.
+const maxChanges = 1 << 16
+
+const (
+	// expireEvery is how often the leader looks for expired overrides and tokens.
+	expireEvery = time.Second
+	// catalogTick is how often, in nanoseconds, the leader writes cluster time to the catalog's log while
+	// anything in the catalog has an expiry time. A restart may lose at most that much time.
+	catalogTick = uint64(time.Minute)
+)
+
+// Catalog is group 0, which replicates the catalog.
+type Catalog struct {
+	*Group
+	machine      *catalogfsm.Machine
+	newestFormat func([]member.Member) uint8 // see Config.NewestFormat
+	changes      *semaphore.Weighted         // each change in progress holds one unit; Pause takes them all
+	currentAt    atomic.Pointer[time.Time]   // when this node's copy was last known to be up to date
+}
+
+func startCatalog(g *Group, cfg Config) *Catalog {
+	c := &Catalog{Group: g, machine: cfg.Catalog, newestFormat: cfg.NewestFormat, changes: semaphore.NewWeighted(maxChanges)}
+	g.Start(c)
+	return c
+}
+
+// FirstEntry implements [replica.Service]. The entry sets the cluster's id, slot map and format.
+func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
+	if c.view().SlotMapVersion() > 0 {
+		return nil, nil
+	}
+	id := c.identity.Get()
+	init := &catalogfsm.Init{
+		ClusterID: id.ClusterID, SlotMap: api.EvenSlotMap(uint32(id.Shards)), Format: c.newestFormat(c.Members()),
+	}
+	if id.Bootstrap != nil {
+		init.BucketMemory = id.Bootstrap.BucketMemory
+	}
+	return catalogfsm.Encode(stamp, catalogfsm.Command{Init: init})
+}
+
+// Serve implements [replica.Service].
+func (c *Catalog) Serve(ctx context.Context) {
+	defer c.beginServing()()
+	poll.Every(ctx, expireEvery, c.expire)
+}
+
+// Pause implements [replica.Service].
+func (c *Catalog) Pause(ctx context.Context) (resume func(), err error) {
+	if err := c.changes.Acquire(ctx, maxChanges); err != nil {
+		return nil, err
+	}
+	return func() { c.changes.Release(maxChanges) }, nil
+}
+
+// Finish implements [replica.Service]. It has nothing to do, because each change waits for its own entry.
+func (c *Catalog) Finish() {}
+
+// expire removes expired overrides, tokens and restores. It runs on the catalog's leader.
+func (c *Catalog) expire(ctx context.Context) {
+	next := c.view().NextExpiry()
+	if next == math.MaxUint64 {
+		return
+	}
+	now := c.Time.Now()
+	if stamp, _ := c.machine.Last(); now < next && now < stamp+catalogTick {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, peers.CallTimeout)
+	defer cancel()
+	if _, err := c.change(ctx, catalogfsm.Command{Expire: &catalogfsm.Expire{}}); err != nil {
+		c.Logger.Debug("could not remove expired overrides and tokens; trying again", "error", err)
+	}
+}
+
+// Change applies a command, and returns when every reachable node has applied it. With noForward, a follower
+// returns an error that names the leader instead.
+func (c *Catalog) Change(ctx context.Context, cmd catalogfsm.Command, noForward bool) (catalogfsm.Result, error) {
+	answer, err := onLeaderOrRedirect(ctx, c.Group, noForward, peers.MethodCatalog, cmd, c.change)
+	switch {
+	case err != nil:
+		return catalogfsm.Result{}, err
+	case answer.Result.Err != nil:
+		return answer.Result, answer.Result.Err
+	}
+	c.awaitApplied(ctx, c.Members(), answer.Index)
+	return answer.Result, nil
+}
+
+// catalogAnswer is the leader's answer to a command.
+type catalogAnswer struct {
+	Index  uint64            `json:"index"`
+	Result catalogfsm.Result `json:"result"`
+}
+
+// change is Change on the leader. It does not wait for other nodes.
+func (c *Catalog) change(ctx context.Context, cmd catalogfsm.Command) (catalogAnswer, error) {
+	if err := c.changes.Acquire(ctx, 1); err != nil {
+		return catalogAnswer{}, api.NewProblem(api.NoLeader, "leadership of the catalog is being handed over; try again")
+	}
+	defer c.changes.Release(1)
+	if !c.serving.Load() {
+		return catalogAnswer{}, replica.NotLeader(CatalogID)
+	}
+	entry, err := catalogfsm.Encode(c.Time.Now(), cmd)
+	if err != nil {
+		if p := (*api.Problem)(nil); errors.As(err, &p) {
+			return catalogAnswer{}, p
+		}
+		return catalogAnswer{}, api.NewProblem(api.InvalidRequest, "%v", err)
+	}
+	f := c.Propose(entry)
+	if err := c.awaitCommit(ctx, f); err != nil {
+		return catalogAnswer{}, err
+	}
+	// Followers learn of a commit with the next entry, or after up to 400 ms. Append an empty entry now,
+	// so that awaitApplied doesn't have to wait that long.
+	c.Raft.Barrier(replica.EnqueueTimeout)
+	return catalogAnswer{f.Index(), *f.Response().(*catalogfsm.Result)}, nil
+}
+
+// awaitApplied waits until the reachable members have applied the catalog up to index.
+func (c *Catalog) awaitApplied(ctx context.Context, members []member.Member, index uint64) {
+	ctx, cancel := context.WithTimeout(ctx, peerApplyTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, m := range members {
+		if m.ID != c.NodeID && c.peers.IsSilent(m.ID) {
+			continue
+		}
+		wg.Go(func() {
+			if m.ID == c.NodeID {
+				_ = awaitIndex(ctx, c.machine.Last, index)
+				return
+			}
+			if err := c.awaitPeer(ctx, m, index); err != nil {
+				c.Logger.Warn("a peer has not applied a catalog change yet", "peer", m.ID, "error", err)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// awaitPeer waits until a peer has applied the catalog up to index. It retries failed calls, because the peer
+// may still trust its copy (see Current), unless the peer's process has ended or it has gone silent.
+func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) (err error) {
+	_ = poll.Until(ctx, 20*time.Millisecond, func() bool {
+		err = c.peers.Call(ctx, m, peers.MethodApplied, index, nil)
+		return err == nil || errors.Is(err, syscall.ECONNREFUSED) || c.peers.IsSilent(m.ID)
+	})
+	return err
+}
+
+// Current reports whether this node's copy of the catalog is up to date.
+//
+// A copy stays current for peerApplyTimeout after it was last verified. This is safe because every
+// change waits that long for this node, unless the node has been silent for even longer.
+func (c *Catalog) Current() bool { return c.Age() < peerApplyTimeout }
+
+// Age returns how long ago this node's copy of the catalog was last known to be up to date.
+func (c *Catalog) Age() time.Duration {
+	if c.identity.Get().Removed || c.view().SlotMapVersion() == 0 {
+		return replica.Never
+	}
+	if c.serving.Load() {
+		c.currentAt.Store(new(time.Now()))
+		return 0
+	}
+	s, _ := c.peers.Status(c.Leader())
+	if _, applied := c.machine.Last(); provesCurrent(&s, applied) {
+		c.currentAt.Store(&s.Asked)
+	}
+	if at := c.currentAt.Load(); at != nil {
+		return time.Since(*at)
+	}
+	return replica.Never
+}
+
+// provesCurrent reports whether a copy that has applied its log up to an index was current when this node asked
+// for the leader's status. Only a serving leader has applied every change that was confirmed before.
+func provesCurrent(leader *peers.Status, applied uint64) bool {
+	r, ok := leader.Replica(CatalogID)
+	return ok && r.Serving && applied >= r.Command
+}

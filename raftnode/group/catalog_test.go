@@ -1,0 +1,78 @@
+package group
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// testCatalog returns a catalog of node n1 that has applied nothing. Calls to other nodes fail with dialErr.
+func testCatalog(t *testing.T, dialErr error) *Catalog {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	testutil.Must(t, err)
+	port := mesh.New(mesh.Config{
+		Listener: l, Self: func() mesh.Node { return mesh.Node{} },
+		Dial: func(context.Context, string) (net.Conn, error) { return nil, dialErr },
+	})
+	t.Cleanup(func() { port.Close() })
+	g := &Group{
+		Replica: &replica.Replica{Config: replica.Config{NodeID: "n1", Logger: slog.New(slog.DiscardHandler)}},
+		peers:   peers.New(peers.Config{Self: member.Member{ID: "n1"}, Members: []member.Member{{ID: "n2"}}, Port: port}),
+	}
+	return &Catalog{Group: g, machine: catalogfsm.New(), changes: semaphore.NewWeighted(maxChanges)}
+}
+
+func TestAChangeWaitsForEveryNodeThatMayTrustItsCopy(t *testing.T) {
+	for name, tt := range map[string]struct {
+		dialErr error
+		index   uint64
+		want    time.Duration
+	}{
+		"a peer whose calls fail":        {syscall.ECONNRESET, 0, peerApplyTimeout},
+		"a peer whose process has ended": {syscall.ECONNREFUSED, 0, 0},
+		"the node's own copy":            {syscall.ECONNREFUSED, 1, peerApplyTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, start := testCatalog(t, tt.dialErr), time.Now()
+			c.peers.MarkDown("n1") // a node never hears from itself, so it looks silent after 3 s
+			c.awaitApplied(t.Context(), c.peers.Members(), tt.index)
+			testutil.Equal(t, name, time.Since(start), tt.want)
+		})
+	}
+}
+
+// A new leader may not have applied its predecessor's policies yet.
+func TestOnlyALeaderThatServesMakesTheCatalogCurrent(t *testing.T) {
+	for leader, want := range map[peers.Replica]bool{
+		{Serving: true, Command: 7}:           true,
+		{Serving: false, Command: 7}:          false,
+		{Serving: true, Command: 8}:           false,
+		{Serving: true, Command: 7, Group: 1}: false,
+	} {
+		testutil.Equal(t, fmt.Sprintf("%+v", leader), provesCurrent(&peers.Status{Replicas: []peers.Replica{leader}}, 7), want)
+	}
+}
+
+func TestPauseWaitsForChangesInProgress(t *testing.T) {
+	c := testCatalog(t, nil)
+	testutil.Must(t, c.changes.Acquire(t.Context(), 1))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	if resume, err := c.Pause(ctx); err == nil || resume != nil {
+		t.Errorf("got error %v and resume != nil is %v; want an error and no resume", err, resume != nil)
+	}
+}

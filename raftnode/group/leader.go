@@ -1,0 +1,174 @@
+package group
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/poll"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// findLeaderTimeout is how long to look for a leader that accepts a change. That is enough for an
+// election, and a caller who waits for 5 s still learns that nothing was applied.
+const findLeaderTimeout = 3 * time.Second
+
+// findLeader returns the id of the group's leader as far as this node or its peers know, or "".
+func (g *Group) findLeader() member.ID {
+	id := g.Leader()
+	if !g.getsHeartbeats() && id != g.NodeID {
+		return cmp.Or(g.peers.LeaderOf(g.ID), id)
+	}
+	return id
+}
+
+// getsHeartbeats is false for a replica that was removed or has lost its data.
+func (g *Group) getsHeartbeats() bool { return !g.identity.Get().Removed && !g.Loss().AwaitsDemotion() }
+
+// groupCall is a request about one group.
+type groupCall[T any] struct {
+	Group   uint32 `json:"group"`
+	Request T      `json:"request"`
+}
+
+// registerHandlers answers the calls of onLeader on other nodes.
+func (s *Set) registerHandlers() {
+	book := s.cfg.Peers
+	handle(book, peers.MethodTransfer, s.Find, (*Group).transfer)
+	handle(book, peers.MethodPin, s.Find, (*Group).pinLeader)
+	handle(book, peers.MethodAddMember, s.Find, (*Group).addMember)
+	handle(book, peers.MethodCheckRemoval, s.Find, (*Group).checkRemoval)
+	handle(book, peers.MethodRemove, s.Find, (*Group).removeMember)
+	handle(book, peers.MethodDemote, s.Find, (*Group).demote)
+	handle(book, peers.MethodLastCommand, s.Find, (*Group).lastCommand)
+	handle(book, peers.MethodCatalog, func(uint32) (*Catalog, error) { return s.Catalog() }, (*Catalog).change)
+	handle(book, peers.MethodLoad, func(id uint32) (*Shard, error) {
+		if shard := s.Shard(id); shard != nil {
+			return shard, nil
+		}
+		return nil, replica.NotLeader(id)
+	}, (*Shard).loadPart)
+	peers.Handle(book, peers.MethodApplied, func(ctx context.Context, index uint64) (any, error) {
+		return nil, awaitIndex(ctx, s.cfg.Catalog.Last, index)
+	})
+}
+
+// handle answers a method by running f on the group that the call is about.
+func handle[G, Req, Resp any](book *peers.Book, method uint8, find func(uint32) (G, error),
+	f func(G, context.Context, Req) (Resp, error)) {
+	peers.Handle(book, method, func(ctx context.Context, c groupCall[Req]) (any, error) {
+		g, err := find(c.Group)
+		if err != nil {
+			return nil, err
+		}
+		return f(g, ctx, c.Request)
+	})
+}
+
+// onLeader runs f on the leader of g: directly if this node is the leader, and otherwise by calling method.
+// It retries only if nothing was applied and a retry may help. Errors are *api.Problem.
+func onLeader[Req, Resp any](ctx context.Context, g *Group, method uint8, req Req,
+	f func(context.Context, Req) (Resp, error)) (Resp, error) {
+	return onLeaderOrRedirect(ctx, g, false, method, req, f)
+}
+
+// onLeaderOrRedirect is like onLeader, but with noForward, a follower returns an error that names the leader.
+func onLeaderOrRedirect[Req, Resp any](ctx context.Context, g *Group, noForward bool, method uint8,
+	req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
+	timeout := findLeaderTimeout
+	if d, ok := ctx.Deadline(); ok { // leave time to tell the caller that nothing was applied
+		timeout = min(timeout, time.Until(d)*3/4)
+	}
+	final := poll.Within(ctx, timeout, 20*time.Millisecond, func() bool {
+		if noForward && !g.serving.Load() {
+			err = g.redirectToLeader()
+			return true
+		}
+		leader := g.findLeader()
+		switch m, known := g.peers.Member(leader); {
+		case leader == g.NodeID:
+			resp, err = f(ctx, req)
+		case known:
+			err = callProblem(g.ID, leader, g.peers.Call(ctx, m, method, groupCall[Req]{g.ID, req}, &resp))
+		default:
+			err = api.NewProblem(api.NoLeader, "%s has no leader at the moment", g)
+		}
+		return err == nil || api.AsProblem(err).Outcome == api.Unknown || !api.AsProblem(err).Retryable
+	})
+	if err == nil {
+		return resp, nil
+	}
+	p := api.AsProblem(err)
+	if !final {
+		if p.Code != api.DiskFull && p.Code != api.Overloaded { // these come from a leader that responds
+			p = api.NewProblem(api.NoLeader, "%s has no responsive leader; last error: %s", g, p.Detail)
+		}
+		p.RetryAfter = time.Second
+	}
+	return resp, p
+}
+
+// redirectToLeader returns an error that names the leader of g.
+func (g *Group) redirectToLeader() error {
+	p := replica.NotLeader(g.ID)
+	p.SlotMapVersion = g.view().SlotMapVersion()
+	if m, ok := g.peers.Member(g.findLeader()); ok {
+		p.Leader = m.HTTP
+	}
+	return p
+}
+
+// callProblem turns the error of a call to a leader into a problem that says whether the call may have been
+// applied.
+func callProblem(group uint32, leader member.ID, err error) error {
+	var p *api.Problem
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, &p):
+		return p
+	case errors.Is(err, mesh.ErrNotSent):
+		return api.NewProblem(api.NoLeader, "node %s, the leader of %s, is not responding: %v", leader, replica.Name(group), err)
+	}
+	return api.NewProblem(api.OutcomeUnknown, "node %s, the leader of %s, may have applied the request but did not respond: %v",
+		leader, replica.Name(group), err)
+}
+
+// catchUpTimeout is how long CatchUp waits for this node's replica.
+const catchUpTimeout = 10 * time.Second
+
+// CatchUp waits until this node's replica has applied every command that was confirmed before the call.
+func (g *Group) CatchUp(ctx context.Context) error {
+	index, err := onLeader(ctx, g, peers.MethodLastCommand, struct{}{}, g.lastCommand)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	if awaitIndex(ctx, g.Machine.Last, index) != nil {
+		return api.NewProblem(api.NoLeader, "this node has not caught up with %s yet; use another node", g)
+	}
+	return nil
+}
+
+// lastCommand runs on the leader, and returns the index of the last command that it has applied.
+func (g *Group) lastCommand(ctx context.Context, _ struct{}) (index uint64, err error) {
+	if !g.serving.Load() {
+		return 0, replica.NotLeader(g.ID)
+	}
+	_, index = g.Machine.Last()
+	if replica.Await(ctx, g.Raft.VerifyLeader()) != nil { // another leader may have confirmed more
+		return 0, replica.NotLeader(g.ID)
+	}
+	return index, nil
+}
+
+// awaitIndex waits until a state machine has applied its log up to index. last is the machine's Last.
+func awaitIndex(ctx context.Context, last func() (stamp, index uint64), index uint64) error {
+	return poll.Until(ctx, time.Millisecond, func() bool { _, applied := last(); return applied >= index })
+}

@@ -1,0 +1,185 @@
+package group
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// Members returns the group's members with their current addresses, sorted by id. If those are unknown, it
+// falls back to the address at which the member joined.
+func (g *Group) Members() []member.Member {
+	var list []member.Member
+	for _, s := range g.Servers() {
+		m, ok := g.peers.Member(member.ID(s.ID))
+		if !ok {
+			m = member.Member{ID: member.ID(s.ID), Raft: string(s.Address)}
+		}
+		list = append(list, m)
+	}
+	slices.SortFunc(list, func(a, b member.Member) int { return cmp.Compare(a.ID, b.ID) })
+	return list
+}
+
+// MemberNamed returns the member with this name.
+func (g *Group) MemberNamed(name string) (m member.Member, ok bool) {
+	for _, m := range g.Members() {
+		if m.ID.Name() == name {
+			return m, true
+		}
+	}
+	return m, false
+}
+
+// lockMembers lets the leader of g change its members, one change at a time.
+func (g *Group) lockMembers(ctx context.Context) (unlock func(), err error) {
+	if err := g.membersLock.Acquire(ctx, 1); err != nil {
+		return nil, api.NewProblem(api.Overloaded, "the members of %s are already being changed; try again", g)
+	}
+	if !g.serving.Load() {
+		g.membersLock.Release(1)
+		return nil, replica.NotLeader(g.ID)
+	}
+	return func() { g.membersLock.Release(1) }, nil
+}
+
+// AddMember adds a node as a nonvoter, unless it is a member already.
+func (g *Group) AddMember(ctx context.Context, m member.Member) error {
+	_, err := onLeader(ctx, g, peers.MethodAddMember, m, g.addMember)
+	return err
+}
+
+func (g *Group) addMember(ctx context.Context, m member.Member) (none struct{}, err error) {
+	unlock, err := g.lockMembers(ctx)
+	if err != nil {
+		return none, err
+	}
+	defer unlock()
+	if g.IsMember(m.ID) {
+		return none, nil
+	}
+	if g.peers.IsRemoved(m.ID) {
+		return none, RemovedProblem(m.ID)
+	}
+	if _, ok := g.MemberNamed(m.ID.Name()); ok {
+		return none, api.NewProblem(api.Conflict,
+			"there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'", m.ID)
+	}
+	g.Logger.Info("a new node is joining", "peer", m.ID, "raft", m.Raft)
+	return none, g.awaitCommit(ctx, g.Raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.Raft), 0, replica.EnqueueTimeout))
+}
+
+// Promote gives a vote to the nodes that have caught up with every group, in the groups that this
+// node leads.
+func (s *Set) Promote(ctx context.Context) {
+	for _, g := range s.All() {
+		if !g.serving.Load() || !g.membersLock.TryAcquire(1) {
+			continue
+		}
+		for _, server := range g.Servers() {
+			id := member.ID(server.ID)
+			if server.Suffrage != raft.Nonvoter || !s.isCaughtUp(id) || g.peers.IsRemoved(id) {
+				continue
+			}
+			// Ask again, because a voter that is down makes every majority harder to reach.
+			m, ok := g.peers.Member(id)
+			if !ok {
+				continue
+			}
+			if _, err := g.peers.Ask(ctx, m); err != nil || !s.isCaughtUp(id) {
+				continue
+			}
+			g.Logger.Info("a new node has caught up and is becoming a voter", "peer", id)
+			if err := replica.Await(ctx, g.Raft.AddVoter(server.ID, server.Address, 0, replica.EnqueueTimeout)); err != nil {
+				g.Logger.Warn("could not make a node a voter; trying again", "peer", id, "error", err)
+			}
+		}
+		g.membersLock.Release(1)
+	}
+}
+
+// isCaughtUp reports whether a peer is close behind this node in every group.
+func (s *Set) isCaughtUp(id member.ID) bool {
+	return !slices.ContainsFunc(s.All(), func(g *Group) bool { return !g.peers.IsCaughtUp(id, g.ID) })
+}
+
+// CheckRemoval fails unless a majority of the voters would respond without the named node. It returns the
+// node's id, or "" if the node is not a member.
+func (g *Group) CheckRemoval(ctx context.Context, name string) (member.ID, error) {
+	return onLeader(ctx, g, peers.MethodCheckRemoval, name, g.checkRemoval)
+}
+
+func (g *Group) checkRemoval(ctx context.Context, name string) (id member.ID, err error) {
+	if !g.serving.Load() {
+		return "", replica.NotLeader(g.ID)
+	}
+	m, _ := g.MemberNamed(name)
+	id = m.ID
+	voters := g.Voters()
+	if !slices.Contains(voters, id) {
+		return id, nil
+	}
+	remaining := slices.DeleteFunc(voters, func(v member.ID) bool { return v == id })
+	responds := func(voter member.ID) bool {
+		if voter == g.NodeID {
+			return true
+		}
+		m, known := g.peers.Member(voter)
+		if !known || g.peers.IsSilent(voter) {
+			return false
+		}
+		s, err := g.peers.Ask(ctx, m) // its last status may be 3 s old
+		r, ok := s.Replica(g.ID)
+		return err == nil && ok && !r.Lost
+	}
+	down := slices.DeleteFunc(slices.Clone(remaining), responds)
+	switch {
+	case len(remaining) == 0:
+		return id, api.NewProblem(api.Conflict, "node %s is the only voter in %s", id, g)
+	case len(remaining)-len(down) <= len(remaining)/2:
+		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: "+
+			"of the other %d voters, these are not responding: %s; start or remove them first",
+			id, g, len(remaining), member.Names(down))
+	}
+	return id, nil
+}
+
+// RemoveMember removes a node from the group. If that node is the leader, it hands over first.
+func (g *Group) RemoveMember(ctx context.Context, id member.ID) error {
+	_, err := onLeader(ctx, g, peers.MethodRemove, id, g.removeMember)
+	return err
+}
+
+func (g *Group) removeMember(ctx context.Context, id member.ID) (none struct{}, err error) {
+	unlock, err := g.lockMembers(ctx)
+	if err != nil {
+		return none, err
+	}
+	defer unlock()
+	if found, err := g.checkRemoval(ctx, id.Name()); err != nil || found != id {
+		return none, err
+	}
+	if id == g.NodeID {
+		if _, err := g.transfer(ctx, ""); err != nil {
+			return none, err
+		}
+		return none, replica.NotLeader(g.ID) // so that the caller asks the next leader
+	}
+	if err := g.awaitCommit(ctx, g.Raft.RemoveServer(raft.ServerID(id), 0, replica.EnqueueTimeout)); err != nil {
+		return none, err
+	}
+	g.Logger.Info("removed a node", "removed", id)
+	return none, nil
+}
+
+// RemovedProblem is the error for a change that would bring a removed node back.
+func RemovedProblem(id member.ID) error {
+	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id, member.ReuseHint)
+}

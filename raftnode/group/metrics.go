@@ -1,0 +1,104 @@
+package group
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rlstore/rlstore/fsm"
+)
+
+var (
+	repairsOpts = prometheus.CounterOpts{Name: "rlstore_shard_repairs_total",
+		Help: "Repairs of a replica whose files were damaged, since startup. If there are any, check the disk."}
+	descResets = prometheus.NewDesc("rlstore_bucket_resets_total",
+		"Buckets reset because their state was impossible, by reason. Any such reset means a bug or bad memory.",
+		[]string{"shard", "reason"}, nil)
+)
+
+// Collectors returns the metrics of the groups. In the "shard" label, 0 is the catalog. The Raft library's own
+// metrics don't say which group they are about.
+func (s *Set) Collectors() []prometheus.Collector {
+	return append(s.cfg.Replica.Metrics.Collectors(), s.repairs, collector{s})
+}
+
+// collector reads the state of the groups at each scrape.
+type collector struct{ groups *Set }
+
+// Describe sends nothing, which allows Collect to send any metric.
+func (collector) Describe(chan<- *prometheus.Desc) {}
+
+func (c collector) Collect(ch chan<- prometheus.Metric) {
+	for _, g := range c.groups.All() {
+		g.collect(reporter(ch, g.ID))
+	}
+	for _, s := range c.groups.Shards() {
+		s.collect(ch)
+	}
+}
+
+// reporter returns a function that sends a metric of a group.
+func reporter(ch chan<- prometheus.Metric, group uint32) func(name string, value float64, help string) {
+	return func(name string, value float64, help string) {
+		kind := prometheus.GaugeValue
+		if strings.HasSuffix(name, "_total") {
+			kind = prometheus.CounterValue
+		}
+		desc := prometheus.NewDesc("rlstore_shard_"+name, help, []string{"shard"}, nil)
+		ch <- prometheus.MustNewConstMetric(desc, kind, value, strconv.Itoa(int(group)))
+	}
+}
+
+func (g *Group) collect(report func(name string, value float64, help string)) {
+	r := g.Status()
+	report("leader", oneIf(g.serving.Load()),
+		"1 if this node leads the shard and is serving, otherwise 0. The sum over all nodes should be 1.")
+	report("term", float64(r.Term), "Raft term.")
+	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
+	report("applied_index", float64(r.Applied), "Index of the last applied entry.")
+	report("applied_lag_entries", float64(r.Commit-r.Applied),
+		"Committed entries not applied yet. Investigate if it stays above 16 for minutes.")
+	report("log_appended_bytes_total", float64(g.Log.AppendedBytes()), "Bytes appended to the log since startup.")
+	report("repairing", oneIf(g.repairing.Load()),
+		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")
+	report("damaged_snapshots_total", float64(g.Snapshots.DamagedCount()),
+		"Damaged snapshots that this node was able to do without, counted since startup. If there are any, check the disk.")
+}
+
+func (s *Shard) collect(ch chan<- prometheus.Metric) {
+	report, shard := reporter(ch, s.ID), strconv.Itoa(int(s.ID))
+	proposals, bytes := s.Depth()
+	report("queue_proposals", float64(proposals), "Callers' batches waiting to be written to the log.")
+	report("queue_bytes", float64(bytes),
+		"Bytes of operations waiting to be written to the log. Above 8 MiB, the shard is overloaded.")
+	st := s.Buckets.Stats()
+	report("buckets", float64(st.Buckets), "Live buckets.")
+	report("bucket_bytes", float64(st.Bytes), "Memory used by the bucket tables, in bytes.")
+	report("bucket_memory_bytes", float64(st.Memory),
+		"Bucket memory that counts toward bucket-memory. One policy can use half of the limit.")
+	report("bucket_memory_limit_bytes", float64(st.MaxShare), "The shard's share of bucket-memory; 0 if there is no limit.")
+	report("overflow_operations_total", float64(st.Overflowed),
+		"Operations that used an overflow bucket. Any increase means too many keys.")
+	report("dedup_ids", float64(st.DedupIDs), "Request ids in the de-duplication window.")
+	report("sessions", float64(st.Sessions), "Client sessions.")
+	report("holds", float64(st.Holds), "Open reservations, permits and leases.")
+	report("settled_holds", float64(st.Settled), "Finished reservations and permits that are still remembered.")
+	report("record_bytes", float64(st.QuotaBytes),
+		"Estimated memory for sessions, holds and request ids. At 128 MiB or more, callers may be rejected.")
+	report("leases", float64(st.Leases), "Open leases.")
+	report("leased_tokens", float64(st.Leased), "Tokens in open leases.")
+	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens),
+		"Tokens lost in leases that expired. An increase means that clients are crashing or losing their connections.")
+	report("buckets_dropped_total", float64(st.Dropped), "Buckets deleted because they were full again.")
+	for reason := fsm.Intact + 1; reason < fsm.CorruptionKinds; reason++ {
+		ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(st.Corrupt[reason]), shard, reason.String())
+	}
+}
+
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,116 @@
+package group
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/raftnode/clustertime"
+	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// Config is what the groups need from their node.
+type Config struct {
+	// Replica is what all replicas share. The set fills in ID, Machine, Time, Loss and Metrics.
+	Replica  replica.Config
+	DataDir  string // for errors
+	Identity *disk.IdentityFile
+	Peers    *peers.Book
+	Catalog  *catalogfsm.Machine
+
+	Steady    *clustertime.Steady
+	WallClock clustertime.Clock
+	// ActiveFormat returns the format that the cluster has agreed on.
+	ActiveFormat func() uint8
+	// NewestFormat returns the newest format that all these nodes are known to support.
+	NewestFormat func([]member.Member) uint8
+}
+
+// Set holds the groups of a node. It is empty until the node is in a cluster and has called [Set.Open].
+type Set struct {
+	cfg     Config
+	repairs *prometheus.CounterVec
+	open    atomic.Pointer[openGroups] // never nil; replaced once, by Open
+}
+
+type openGroups struct {
+	catalog *Catalog
+	shards  []*Shard // shard 1 is at index 0
+	all     []*Group // indexed by id
+}
+
+// NewSet returns an empty set. Start the node's port after that, because NewSet sets handlers.
+func NewSet(cfg Config) *Set {
+	cfg.Replica.Metrics = replica.NewMetrics()
+	s := &Set{cfg: cfg, repairs: prometheus.NewCounterVec(repairsOpts, []string{"shard"})}
+	s.open.Store(&openGroups{})
+	s.registerHandlers()
+	return s
+}
+
+// ErrNoCluster is the error of a set that is not open yet.
+var ErrNoCluster = api.NewProblem(api.NoLeader, "this node is not in a cluster yet; 'rlstore status' says why")
+
+// All returns all groups, indexed by id.
+func (s *Set) All() []*Group { return s.open.Load().all }
+
+// Shards returns the shards. Shard 1 is at index 0.
+func (s *Set) Shards() []*Shard { return s.open.Load().shards }
+
+// Catalog returns the catalog's group, or [ErrNoCluster].
+func (s *Set) Catalog() (*Catalog, error) {
+	if c := s.open.Load().catalog; c != nil {
+		return c, nil
+	}
+	return nil, ErrNoCluster
+}
+
+// Shard returns a shard, or nil if this node has no such shard.
+func (s *Set) Shard(id uint32) *Shard {
+	shards := s.Shards()
+	if id == CatalogID || int64(id) > int64(len(shards)) {
+		return nil
+	}
+	return shards[id-1]
+}
+
+// Find returns a group, or an error for the caller if it doesn't exist.
+func (s *Set) Find(id uint32) (*Group, error) {
+	switch all := s.All(); {
+	case len(all) == 0:
+		return nil, ErrNoCluster
+	case int64(id) >= int64(len(all)):
+		return nil, api.NewProblem(api.NotFound, "there is no shard %d; shards are numbered 1 to %d, and 0 is the catalog", id, len(all)-1)
+	default:
+		return all[id], nil
+	}
+}
+
+// Close closes all groups.
+func (s *Set) Close() error { return closeAll(s.All()) }
+
+// closeAll closes groups concurrently, because each may wait for its disk and peers. It skips nil ones.
+func closeAll(groups []*Group) error {
+	errs := make([]error, len(groups))
+	var wg sync.WaitGroup
+	for i, g := range groups {
+		if g == nil {
+			continue
+		}
+		wg.Go(func() {
+			if err := g.Close(); err != nil {
+				errs[i] = fmt.Errorf("close %s: %w", g, err)
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}

@@ -1,0 +1,173 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/raftnode/clustertime"
+	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/replica"
+)
+
+// Shard is one of the groups 1 to N, which replicate buckets.
+type Shard struct {
+	*Group
+	*replica.Coalescer
+	Buckets *fsm.Machine
+
+	catalogCurrent func() bool // see [Catalog.Current]
+	steady         *clustertime.Steady
+	wallClock      clustertime.Clock
+}
+
+func startShard(g *Group, buckets *fsm.Machine, catalog *Catalog, cfg Config) *Shard {
+	s := &Shard{
+		Group: g, Coalescer: replica.NewCoalescer(g.ID, g, g.Time, buckets.Stats, g.Metrics), Buckets: buckets,
+		catalogCurrent: catalog.Current, steady: cfg.Steady, wallClock: cfg.WallClock,
+	}
+	g.Start(s)
+	return s
+}
+
+const (
+	// settingsEvery is how often the leader of a shard checks for changes to the cluster's settings.
+	settingsEvery = time.Second
+	// timeOfDayEvery is how often the leader of a shard compares the shard's time of day
+	// with the members' clocks. It also does so when it starts to lead.
+	timeOfDayEvery = 10 * time.Second
+	// clockTolerance is how far off the time of day may be. The measurement of a peer's clock can itself
+	// be off by half a second.
+	clockTolerance = time.Second
+)
+
+// FirstEntry implements [replica.Service]. The entry assigns the shard its slots.
+func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
+	if s.Buckets.Stats().SlotMapVersion > 0 {
+		return nil, nil
+	}
+	view := s.view()
+	if view.SlotMapVersion() == 0 {
+		return nil, errors.New("the catalog has no slot map yet")
+	}
+	others := func(r api.SlotRange) bool { return r.Shard != s.ID }
+	owned := slices.DeleteFunc(slices.Clone(view.SlotMap.Ranges), others)
+	return fsm.EncodeOwn(stamp, view.SlotMapVersion(), owned), nil
+}
+
+// Serve implements [replica.Service]. It accepts takes, and keeps the shard's settings in step with the
+// catalog.
+func (s *Shard) Serve(ctx context.Context) {
+	defer s.beginServing()()
+	s.correctTimeOfDay() // before the first take
+	s.syncMemoryLimit()
+	s.finishRestore()
+	s.SetLeading(true)
+	defer s.SetLeading(false)
+	timeOfDay, settings := time.Tick(timeOfDayEvery), time.Tick(settingsEvery)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timeOfDay:
+			s.correctTimeOfDay()
+		case <-settings:
+			s.syncMemoryLimit()
+			s.finishRestore()
+			s.raiseFormat()
+		}
+	}
+}
+
+// syncMemoryLimit proposes the cluster's bucket memory limit if the shard's limit differs.
+func (s *Shard) syncMemoryLimit() {
+	current, limit := s.catalogCurrent(), int64(s.view().Settings.BucketMemory)
+	if current && limit != s.Buckets.Stats().MaxMemory {
+		s.Propose(fsm.EncodeMemory(s.Time.Now(), limit))
+	}
+}
+
+// raiseFormat switches an idle shard to the cluster's format. Every entry carries the format, so a tick is enough.
+func (s *Shard) raiseFormat() {
+	if s.Buckets.Stats().Format < s.format() {
+		s.Propose(fsm.EncodeTick(s.Time.Now()))
+	}
+}
+
+// correctTimeOfDay proposes an entry that sets a shard's time of day, unless the members'
+// clocks agree with it. There is no need to wait for the entry, because later takes come after
+// it in the log.
+func (s *Shard) correctTimeOfDay() {
+	now := s.steady.Now()
+	var clocks []int64
+	voters := s.Voters()
+	members := len(voters)
+	for _, id := range voters {
+		if id == s.NodeID {
+			clocks = append(clocks, s.wallClock())
+		} else if peer, ok := s.peers.Status(id); ok {
+			clocks = append(clocks, now+peer.ClockAhead)
+		}
+	}
+	offset, stamp := s.Buckets.Stats().WallOffset, s.Time.Now()
+	if offset == 0 { // never set, so any clock is better than none
+		members = len(clocks)
+	}
+	current := int64(stamp) + offset
+	agreed := clustertime.Agree(current, clocks, members)
+	if time.Duration(agreed-current).Abs() > clockTolerance {
+		s.Logger.Info("setting the shard's time of day", "to", time.Unix(0, agreed).UTC())
+		s.Propose(fsm.EncodeClock(stamp, agreed))
+	}
+}
+
+// finishRestore proposes an entry that activates or discards the loaded parts, once the catalog has finished
+// or abandoned the restore.
+func (s *Shard) finishRestore() {
+	view, id := s.view(), s.Buckets.Stats().Restoring
+	catalogIsBehind := id > view.Revision
+	if id == 0 || catalogIsBehind || id == view.Restoring() {
+		return
+	}
+	s.Propose(fsm.EncodeRestore(s.Time.Now(), id, id == view.Restored))
+}
+
+// restorePart is one log entry's worth of restored buckets. See [fsm.EncodePart].
+type restorePart struct {
+	ID     uint64 `json:"id"`
+	Number int    `json:"number"`
+	Data   []byte `json:"data"`
+}
+
+// LoadPart appends a part of a backup to the log. It has no effect until the catalog has finished the restore.
+func (s *Shard) LoadPart(ctx context.Context, restoreID uint64, number int, data []byte) error {
+	_, err := onLeader(ctx, s.Group, peers.MethodLoad, restorePart{restoreID, number, data}, s.loadPart)
+	return err
+}
+
+func (s *Shard) loadPart(ctx context.Context, p restorePart) (none struct{}, err error) {
+	if !s.serving.Load() {
+		return none, replica.NotLeader(s.ID)
+	}
+	view := s.view()
+	catalogIsBehind := view.Revision < p.ID
+	finishingLastRestore := view.Restored != 0 && s.Buckets.Stats().Restoring == view.Restored
+	if catalogIsBehind || finishingLastRestore {
+		return none, api.NewProblem(api.NoLeader, "%s is not ready for a restore yet", s)
+	}
+	if s.DiskFull() {
+		return none, api.NewProblem(api.DiskFull, "node %s does not have enough disk space for the snapshot", s.NodeID)
+	}
+	entry := fsm.EncodePart(s.Time.Now(), p.ID, p.Number, p.Data)
+	if err := s.awaitCommit(ctx, s.Propose(entry)); err != nil {
+		return none, err
+	}
+	if stats := s.Buckets.Stats(); stats.Restoring != p.ID || stats.RestoreParts < p.Number {
+		return none, catalogfsm.ErrRestoreEnded
+	}
+	return none, nil
+}

@@ -1,0 +1,94 @@
+package group
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
+)
+
+// Status returns the state of this node's replica.
+func (g *Group) Status() peers.Replica {
+	serving := g.serving.Load() // first, so that command includes the entries of earlier leaders
+	_, command := g.Machine.Last()
+	commit := g.Committed()
+	return peers.Replica{
+		Group: g.ID, Term: g.Raft.CurrentTerm(), Leader: g.Leader(),
+		Commit: commit, Applied: min(g.Raft.AppliedIndex(), commit),
+		Command: command, Serving: serving,
+		Lost: g.Loss().AwaitsDemotion(), Repairing: g.repairing.Load(),
+	}
+}
+
+// Describe returns the last known state of the group and of all its replicas.
+func (g *Group) Describe() api.ShardStatus {
+	s := api.ShardStatus{ID: g.ID, Term: g.Raft.CurrentTerm(), Members: []api.MemberStatus{}}
+	if leader := g.findLeader(); leader != "" {
+		s.Leader = new(leader.Name())
+	}
+	own := g.Status()
+	var commit uint64
+	for _, server := range g.Servers() {
+		id := member.ID(server.ID)
+		replica, ok := own, true
+		if id != g.NodeID {
+			peer, _ := g.peers.Status(id)
+			replica, ok = peer.Replica(g.ID)
+		}
+		m := api.MemberStatus{ID: id.Name(), Voter: server.Suffrage == raft.Voter}
+		if ok {
+			m.CommitIndex, m.AppliedIndex, m.Repairing = replica.Commit, replica.Applied, replica.Repairing
+			commit = max(commit, replica.Commit)
+		}
+		s.Members = append(s.Members, m)
+	}
+	for i := range s.Members {
+		s.Members[i].Lag = commit - min(commit, s.Members[i].AppliedIndex)
+	}
+	return s
+}
+
+// WhyNotReady returns why this node can't serve the group, or "" if it can.
+func (g *Group) WhyNotReady() string {
+	if detail := g.repairProgress(); detail != "" {
+		return detail
+	}
+	applied, committed := g.Raft.AppliedIndex(), g.Committed()
+	switch leader := g.Leader(); {
+	case leader == "":
+		return "no leader is known"
+	case leader == g.NodeID && !g.serving.Load():
+		return "this node is the new leader and is not serving yet"
+	case applied+peers.MaxLag < committed:
+		return fmt.Sprintf("this node is %d entries behind", committed-applied)
+	case !g.IsVoter(g.NodeID): // a rolling restart must wait for the vote
+		return "this node has no vote yet"
+	}
+	return ""
+}
+
+// Warnings describes the memory limits that shards led by this node have reached.
+func (s *Set) Warnings() (list []string) {
+	const largeRecord = 1 << 10
+	for _, shard := range s.Shards() {
+		if !shard.serving.Load() {
+			continue
+		}
+		stats := shard.Buckets.Stats()
+		// If a caller has reached its quota, all callers together use at least half of the memory.
+		if stats.QuotaBytes > fsm.MaxQuotaBytes/2-largeRecord {
+			list = append(list, fmt.Sprintf("shard %d is rejecting new sessions, "+
+				"reservations and request ids from a caller that has too many; see \"Greedy callers\" in docs/production.md", shard.ID))
+		}
+		if stats.Overflow > 0 {
+			list = append(list, fmt.Sprintf("shard %d does not have room for all the keys in %s, so new ones share overflow buckets; "+
+				"see \"Memory\" in docs/production.md", shard.ID, cmp.Or(stats.OverflowPolicy, "a policy")))
+		}
+	}
+	return list
+}

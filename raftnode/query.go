@@ -1,0 +1,49 @@
+package raftnode
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/mesh"
+	"github.com/rlstore/rlstore/raftnode/peers"
+)
+
+// AskPeers sends a query to Config.OnQuery on every other member. It returns the answers by node name, and
+// the sorted names of the nodes that did not answer before ctx ended.
+func (n *Node) AskPeers(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string) {
+	answers = map[string]json.RawMessage{}
+	var mu sync.Mutex // guards answers and missing
+	var wg sync.WaitGroup
+	for _, m := range n.peers.Others() {
+		wg.Go(func() {
+			var answer json.RawMessage
+			err := n.peers.Call(ctx, m, peers.MethodQuery, query, &answer)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				missing = append(missing, m.ID.Name())
+				return
+			}
+			answers[m.ID.Name()] = answer
+		})
+	}
+	wg.Wait()
+	slices.Sort(missing)
+	return answers, missing
+}
+
+// handleQuery is the receiving side of [Node.AskPeers].
+func (n *Node) handleQuery(ctx context.Context, from mesh.Node, req []byte) ([]byte, error) {
+	if _, ok := n.peers.Member(member.ID(from.NodeID)); !ok {
+		return nil, api.NewProblem(api.Conflict, "node %s is not a member of this cluster", from.NodeID)
+	}
+	answer, err := n.cfg.OnQuery(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(answer)
+}
