@@ -19,10 +19,7 @@ import (
 func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uint64, wall int64) []*rig {
 	t.Helper()
 	slots := api.EvenSlotMap(uint32(shards))
-	table, err := slots.Table()
-	if err != nil {
-		t.Fatal(err)
-	}
+	table := must(slots.Table())
 	const id = 7
 	rigs := make([]*rig, shards+1)
 	for i := 1; i <= shards; i++ {
@@ -32,7 +29,7 @@ func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uin
 		rigs[i].apply(EncodePart(stamp, id, 0, nil))
 	}
 	parts := make([]int, shards+1)
-	err = m.Split(table, func(shard uint32, part []byte) error {
+	err := m.Split(table, func(shard uint32, part []byte) error {
 		parts[shard]++
 		for range 1 + r.IntN(2) {
 			stamp += r.Uint64N(100 * second)
@@ -43,9 +40,7 @@ func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uin
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	for i, r := range rigs[1:] {
 		if got := r.m.Stats().RestoreParts; got != parts[i+1] {
 			t.Fatalf("shard %d has %d of %d parts", i+1, got, parts[i+1])
@@ -67,13 +62,6 @@ func keyIn(table *[api.Slots]uint32, shard int) string {
 			return k
 		}
 	}
-}
-
-// stalePeek returns the state of a bucket.
-func stalePeek(t testing.TB, m *Machine, s *policy.Set, key string) wire.Result {
-	t.Helper()
-	res, _ := decodeReply(t, m.StalePeek(peek(key), s))
-	return res[0]
 }
 
 // TestARestoredBucketDecidesLikeTheOriginal makes a random state, and restores it into clusters with
@@ -112,10 +100,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 
 // compareBucket checks that a key has the same state in both machines. It returns false if it skipped the key.
 func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key string) bool {
-	decoded, err := newSet(string(s.Encoded))
-	if err != nil {
-		t.Fatal(err)
-	}
+	decoded := must(newSet(string(s.Encoded)))
 	hash := decoded.bucketHash(api.Hash(key))
 	where := original.findRecord(decoded, key, hash)
 	var b bucket
@@ -127,7 +112,7 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key
 	if edited && leased {
 		return false // after a restore, limits added since the lease don't count its tokens
 	}
-	got, want := stalePeek(t, restored, s, key), stalePeek(t, original, s, key)
+	got, want := stalePeek(restored, s, key), stalePeek(original, s, key)
 	if len(got.Limits) != len(want.Limits) || got.Status != want.Status {
 		t.Fatalf("policy %s, key %s: got %+v, want %+v", s.Policy, key, got, want)
 	}
@@ -146,14 +131,12 @@ func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key
 // Time passes between saving a backup and restoring it.
 func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	daily := policy.NewSet(wire.SetInfo{Policy: "daily", Revision: 1, Limits: []wire.LimitInfo{
-		{Name: "a", Algorithm: wire.FixedWindow, Rate: 10, PerNS: day, Burst: 10}}})
+	daily := setOf(wire.LimitInfo{Name: "a", Algorithm: wire.FixedWindow, Rate: 10, PerNS: day, Burst: 10})
 	old := newRig(t)
 	noon := int64(20_000*day + day/2)
 	old.apply(EncodeClock(5*second, noon))
 	old.applyOp(5*second, daily, take("k", 4))
-	id := wire.NewHoldID("k", [14]byte{1})
-	old.applyOp(5*second, daily, wire.Op{Kind: wire.Reserve, Key: "k", Cost: 3, Hold: &wire.Hold{ID: id, TTLMS: 60_000}})
+	old.applyOp(5*second, daily, holdOp(wire.Reserve, "k", 1, 3))
 
 	for _, tc := range []struct {
 		name              string
@@ -164,38 +147,27 @@ func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 		{"the next day", noon + day, 10, 8},
 	} {
 		m := restoreBackup(t, r, cloneMachine(t, old.m), 1, second, tc.wall)[1]
-		if got := stalePeek(t, m.m, daily, "k").Limits[0].Remaining; got != tc.left {
+		if got := stalePeek(m.m, daily, "k").Limits[0].Remaining; got != tc.left {
 			t.Errorf("%s: %d tokens are left, want %d", tc.name, got, tc.left)
 		}
 		now, _ := m.m.Last()
 		if tc.left == 10 {
 			m.applyOp(now, daily, take("k", 2))
 		}
-		if res := m.applyOp(now, daily, wire.Op{Kind: wire.Cancel, Hold: &wire.Hold{ID: id}}); res.Status != wire.StatusSettled {
+		if res := m.applyOp(now, daily, holdOp(wire.Cancel, "k", 1, 0)); res.Status != wire.StatusSettled {
 			t.Fatalf("%s: the reservation is lost: %+v", tc.name, res)
 		}
-		if got := stalePeek(t, m.m, daily, "k").Limits[0].Remaining; got != tc.afterCancel {
+		if got := stalePeek(m.m, daily, "k").Limits[0].Remaining; got != tc.afterCancel {
 			t.Errorf("%s: %d tokens are left after the reservation was cancelled, want %d", tc.name, got, tc.afterCancel)
 		}
 	}
 }
 
-func TestCountKeysIgnoresWarningBuckets(t *testing.T) {
+func TestCountKeysIncludesAnonymousKeysButNoWarnings(t *testing.T) {
 	r := newRig(t)
 	r.applyOp(0, setOf(wire.LimitInfo{Name: "a", Rate: 10, PerNS: day, Burst: 10, WarnAt: 50}), take("k", 9))
-	if got := r.m.Stats().Buckets; got != 2 {
-		t.Fatalf("got %d buckets, want one for the key and one for its warning", got)
-	}
-	if got, want := r.m.CountKeys(), map[string]int{"p": 1}; !maps.Equal(got, want) {
-		t.Errorf("CountKeys() = %v, want %v", got, want)
-	}
-}
-
-func TestCountKeysCountsAnonymousKeysUnderTheirPolicy(t *testing.T) {
-	r := newRig(t)
-	for _, name := range []string{"p", api.Anonymous("p")} {
-		r.applyOp(0, testSet(name, 1, 1, day, 5), take("k", 1))
-	}
+	r.applyOp(0, testSet(api.Anonymous("p"), 1, 1, day, 5), take("k", 1))
+	testutil.Equal(t, "buckets, including one for the warning", r.m.Stats().Buckets, 3)
 	if got, want := r.m.CountKeys(), map[string]int{"p": 2}; !maps.Equal(got, want) {
 		t.Errorf("CountKeys() = %v, want %v", got, want)
 	}
@@ -211,7 +183,9 @@ func TestAPooledKeyDoesNotWarnAgainAfterARestore(t *testing.T) {
 		old := newRig(t)
 		old.applyOp(0, s, take(key, 8))
 		r := restoreBackup(t, rand.New(rand.NewPCG(1, 2)), old.m, 2, 0, 0)[routes[s.Slot(key)]]
-		checkResult(t, key, r.applyOp(0, s, take(key, 1)), wire.StatusAllowed, 1, 1)
+		for _, l := range r.applyOp(0, s, take(key, 1)).Limits {
+			testutil.Equal(t, "tokens left for "+key, l.Remaining, 1)
+		}
 		if before, after := len(old.last.Events), len(r.last.Events); before != 2 || after != 0 {
 			t.Errorf("%s: got %d warnings before the restore and %d after, want 2 and 0", key, before, after)
 		}

@@ -1,14 +1,12 @@
 package fsm
 
 import (
-	"bytes"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -19,33 +17,22 @@ type workload struct {
 	entries [][]byte
 }
 
+func userKey(i int) string { return fmt.Sprintf("user:%08d", i) }
+
 func newWorkload(t testing.TB, keys, ops, entries int) *workload {
 	w := &workload{rig: newRig(t)}
-	set := []*policy.Set{testSet("api", 1, 100, second, 1_000_000)}
-	name := func(i int) string { return fmt.Sprintf("user:%08d", i) }
-	for i := 0; i < keys; {
-		var b wire.Batch
-		for range min(api.MaxBatch, keys-i) {
-			b.Add(take(name(i), 1000))
-			i++
-		}
-		w.w.Reset()
-		w.w.Add(&b, set)
-		w.apply(w.w.Seal(0))
+	set := testSet("api", 1, 100, second, 1_000_000)
+	for first := 0; first < keys; first += api.MaxBatch {
+		w.apply(entryOf(0, takesOf(min(api.MaxBatch, keys-first), 1000, func(i int) string { return userKey(first + i) }), set))
 	}
-	seed := uint64(1)
+	rnd := rand.New(rand.NewPCG(1, 2))
 	for range entries {
-		w.w.Reset()
+		var entry EntryWriter
 		const perCaller = 100
 		for left := ops; left > 0; left -= perCaller {
-			var b wire.Batch
-			for range min(left, perCaller) {
-				seed = seed*6364136223846793005 + 1442695040888963407
-				b.Add(take(name(int(seed>>33)%keys), 1))
-			}
-			w.w.Add(&b, set)
+			entry.Add(takesOf(min(left, perCaller), 1, func(int) string { return userKey(rnd.IntN(keys)) }), []*policy.Set{set})
 		}
-		w.entries = append(w.entries, w.w.Seal(1))
+		w.entries = append(w.entries, entry.Seal(1))
 	}
 	return w
 }
@@ -66,128 +53,49 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// BenchmarkApplyKinds compares algorithms, waits and holds with a plain take. Each entry has 1,000
-// operations on as many keys. A pair is a hold that is made and ended, in two entries.
+// BenchmarkApplyKinds compares algorithms and holds with a plain take. Each round has an entry for each
+// kind of operation, with 1,000 keys.
 func BenchmarkApplyKinds(b *testing.B) {
-	const ops, hour = 1000, 3600 * int64(second)
-	limit := func(algorithm wire.Algorithm) wire.LimitInfo {
-		return wire.LimitInfo{Name: fmt.Sprintf("l%d", algorithm), Algorithm: algorithm, Rate: 1e9, PerNS: hour, Burst: 1e9}
+	const keys = 1000
+	limit := func(a wire.Algorithm) wire.LimitInfo {
+		return wire.LimitInfo{Name: fmt.Sprint(a), Algorithm: a, Rate: 1e9, PerNS: 3600 * second, Burst: 1e9}
 	}
 	token, fixed, sliding := limit(wire.TokenBucket), limit(wire.FixedWindow), limit(wire.SlidingWindow)
-	plain := setOf(token)
-	leased := plain.SetInfo
-	leased.Mode, leased.LeaseTTLMS = wire.ModeLeased, 5000
-	key := func(i int) string { return fmt.Sprintf("user:%08d", i) }
-	id := func(n, i int) wire.HoldID {
-		return wire.NewHoldID(key(i), [14]byte{byte(n), byte(n >> 8), byte(n >> 16), byte(i), byte(i >> 8)})
-	}
-	type opMaker func(round, i int) wire.Op
-	takes := func(_, i int) wire.Op { return take(key(i), 1) }
-	hold := func(kind wire.Kind) opMaker {
-		return func(n, i int) wire.Op {
-			return wire.Op{Kind: kind, Key: key(i), Cost: 1, Hold: &wire.Hold{ID: id(n, i), TTLMS: 5000}}
-		}
-	}
-	end := func(kind wire.Kind) opMaker {
-		return func(n, i int) wire.Op { return wire.Op{Kind: kind, Cost: 1, Hold: &wire.Hold{ID: id(n, i)}} }
-	}
-	for _, kind := range []struct {
-		name string
-		set  *policy.Set
-		ops  []opMaker // one for each entry of a round
+	for _, bench := range []struct {
+		name  string
+		set   *policy.Set
+		kinds []wire.Kind
 	}{
-		{"take of a token bucket", plain, []opMaker{takes}},
-		{"take of a fixed window", setOf(fixed), []opMaker{takes}},
-		{"take of a sliding window", setOf(sliding), []opMaker{takes}},
-		{"take of all three", setOf(token, fixed, sliding), []opMaker{takes}},
-		{"take that may wait", plain, []opMaker{func(_, i int) wire.Op {
-			op := take(key(i), 1)
-			op.MaxWaitMS = 1000
-			return op
-		}}},
-		{"pair of a reservation", plain, []opMaker{hold(wire.Reserve), end(wire.Settle)}},
-		{"pair of a permit", setOf(wire.LimitInfo{Name: "c", Algorithm: wire.Concurrency, Burst: 10}),
-			[]opMaker{hold(wire.Acquire), end(wire.Release)}},
-		{"pair of a lease", policy.NewSet(leased), []opMaker{func(n, i int) wire.Op {
-			op := hold(wire.Lease)(n, i)
-			op.Hold.Need = 1
-			return op
-		}, end(wire.Settle)}},
-		{"sync of a soft bucket", plain, []opMaker{func(_, i int) wire.Op {
-			return wire.Op{Kind: wire.Sync, Key: key(i), Cost: 1, Instance: 1}
-		}}},
+		{"token bucket", setOf(token), []wire.Kind{wire.Take}},
+		{"fixed window", setOf(fixed), []wire.Kind{wire.Take}},
+		{"sliding window", setOf(sliding), []wire.Kind{wire.Take}},
+		{"all three", setOf(token, fixed, sliding), []wire.Kind{wire.Take}},
+		{"sync", setOf(token), []wire.Kind{wire.Sync}},
+		{"reservation", setOf(token), []wire.Kind{wire.Reserve, wire.Settle}},
+		{"lease", setOf(token), []wire.Kind{wire.Lease, wire.Settle}},
+		{"permit", setOf(limit(wire.Concurrency)), []wire.Kind{wire.Acquire, wire.Release}},
 	} {
-		b.Run(kind.name, func(b *testing.B) {
+		b.Run(bench.name, func(b *testing.B) {
 			r := newRig(b)
-			round := func(n int, apply func(entry []byte) [][]byte) (replies [][]byte) {
-				for _, op := range kind.ops {
-					var batch wire.Batch
-					for i := range ops {
-						batch.Add(op(n, i))
-					}
-					r.w.Reset()
-					r.w.Add(&batch, []*policy.Set{kind.set})
-					replies = append(replies, apply(r.w.Seal(1))...)
-				}
-				return replies
-			}
-			for _, reply := range round(0, r.apply) {
-				results, _ := decodeReply(b, reply)
-				for i := range results {
-					if s := results[i].Status; s == wire.StatusDenied || s == wire.StatusError {
-						b.Fatalf("operation %d is %v: %v", i, s, results[i].Code)
-					}
-				}
-			}
 			b.ReportAllocs()
-			b.ResetTimer()
-			for n := range b.N {
+			for n := range b.N * len(bench.kinds) {
 				b.StopTimer()
-				round(1+n, func(entry []byte) [][]byte {
-					b.StartTimer()
-					defer b.StopTimer()
-					return r.apply(entry)
-				})
+				var batch wire.Batch
+				round := n / len(bench.kinds)
+				for i := range keys {
+					batch.Add(holdOp(bench.kinds[n%len(bench.kinds)], userKey(i), round*keys+i, 1))
+				}
+				entry := entryOf(uint64(round)*second, &batch, bench.set) // time passes, so that settled holds are forgotten
+				b.StartTimer()
+				reply := r.apply(entry)[0]
+				b.StopTimer()
+				if results, _ := decodeReply(reply); results[0].Status == wire.StatusDenied || results[0].Status == wire.StatusError {
+					b.Fatalf("got %+v", results[0])
+				}
 			}
-			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*ops), "ns/op-or-pair")
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*keys), "ns/key")
 		})
 	}
-}
-
-func BenchmarkTokenBucketTake(b *testing.B) {
-	s, err := newSet(string(testSet("p", 1, 100, second, 200).Encoded))
-	if err != nil {
-		b.Fatal(err)
-	}
-	var u bucket
-	u.init(s, algorithm.Moment{})
-	var res result
-	for i := range b.N {
-		u.advance(algorithm.Moment{Now: uint64(i) * 10_000_000})
-		if !u.passes(flat(1)) {
-			b.Fatal("denied")
-		}
-		u.charge(flat(1), 0)
-		u.describe(&res, 0)
-	}
-}
-
-func BenchmarkEntryWriter(b *testing.B) {
-	set := []*policy.Set{testSet("api", 1, 100, second, 200)}
-	var batch wire.Batch
-	for i := range 100 {
-		batch.Add(take(fmt.Sprintf("user:%08d", i), 1))
-	}
-	var w EntryWriter
-	b.ReportAllocs()
-	for range b.N {
-		w.Reset()
-		for range 10 {
-			w.Add(&batch, set)
-		}
-		w.Seal(1)
-	}
-	b.ReportMetric(float64(b.N)*1000/b.Elapsed().Seconds(), "takes/s")
 }
 
 func BenchmarkSnapshot(b *testing.B) {
@@ -204,44 +112,26 @@ func benchmarkSnapshot(b *testing.B, keys int) {
 			w.m.Capture().Release()
 		}
 	})
-	// The first entries after a capture copy the pages they change.
-	for _, capture := range []bool{false, true} {
-		b.Run(fmt.Sprintf("apply/captured=%v", capture), func(b *testing.B) {
-			var spent, worst time.Duration
-			for i := range b.N {
-				var c *Capture
-				if capture {
-					c = w.m.Capture()
-				}
-				start := time.Now()
-				w.apply(w.entries[i%len(w.entries)])
-				took := time.Since(start)
-				spent, worst = spent+took, max(worst, took)
-				if c != nil {
-					c.Release()
-				}
-			}
-			b.ReportMetric(float64(spent.Microseconds())/float64(b.N), "µs/entry")
-			b.ReportMetric(float64(worst.Microseconds()), "µs/worst")
-		})
-	}
+	b.Run("capture and apply", func(b *testing.B) { // the entry copies the pages that it changes
+		for i := range b.N {
+			c := w.m.Capture()
+			w.apply(w.entries[i%len(w.entries)])
+			c.Release()
+		}
+	})
 	b.Run("write", func(b *testing.B) {
 		for range b.N {
 			c := w.m.Capture()
-			if _, err := c.WriteTo(io.Discard); err != nil {
-				b.Fatal(err)
-			}
+			must(c.WriteTo(io.Discard))
 			c.Release()
 		}
 		b.ReportMetric(float64(b.N)*float64(keys)/b.Elapsed().Seconds(), "buckets/s")
 	})
-	b.Run("restore", func(b *testing.B) {
+	b.Run("load", func(b *testing.B) {
 		file := takeSnapshot(b, w.m)
 		b.ResetTimer()
 		for range b.N {
-			if err := New(testShard).LoadSnapshot(bytes.NewReader(file)); err != nil {
-				b.Fatal(err)
-			}
+			loadSnapshot(b, testShard, file)
 		}
 		b.ReportMetric(float64(b.N)*float64(keys)/b.Elapsed().Seconds(), "buckets/s")
 	})

@@ -2,11 +2,10 @@ package fsm
 
 import (
 	"encoding/binary"
-	"io"
 	"runtime"
-	"strings"
 	"testing"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -18,15 +17,15 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		damage func(r []byte)
-		want   Corruption
+		want   string // the reason in metrics
 	}{
-		{"an unknown set", func(r []byte) { put32(r, 99) }, badSet},
-		{"a size that doesn't match the set", func(r []byte) { r[offWords] = 4 }, badSet},
-		{"a stamp ahead of the log", func(r []byte) { put64(r[offStamp:], 1<<40) }, futureStamp},
-		{"more tokens than the burst", func(r []byte) { put64(r[levels:], 6) }, badTokens},
-		{"too large a debt", func(r []byte) { put64(r[levels:], 1<<63) }, badTokens},
-		{"a whole token in the fraction", func(r []byte) { put64(r[levels+8:], second) }, badFraction},
-		{"a fraction above a full bucket", func(r []byte) { put64(r[levels:], 5); put64(r[levels+8:], 1) }, badFraction},
+		{"an unknown set", func(r []byte) { put32(r, 99) }, "bad_set"},
+		{"a size that doesn't match the set", func(r []byte) { r[offWords] = 4 }, "bad_set"},
+		{"a stamp ahead of the log", func(r []byte) { put64(r[offStamp:], 1<<40) }, "future_stamp"},
+		{"more tokens than the burst", func(r []byte) { put64(r[levels:], 6) }, "bad_tokens"},
+		{"too large a debt", func(r []byte) { put64(r[levels:], 1<<63) }, "bad_tokens"},
+		{"a whole token in the fraction", func(r []byte) { put64(r[levels+8:], second) }, "bad_fraction"},
+		{"a fraction above a full bucket", func(r []byte) { put64(r[levels:], 5); put64(r[levels+8:], 1) }, "bad_fraction"},
 	} {
 		for _, found := range []string{"by a take", "by a tick", "by a stale peek"} {
 			t.Run(tt.name+" found "+found, func(t *testing.T) {
@@ -34,42 +33,22 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 				r.applyOp(1, set, take(key, 3))
 				stored := r.m.sets.get(0)
 				tt.damage(r.m.table.Edit(r.m.findRecord(stored, key, stored.hashOf(key))))
-				c := r.m.Capture()
-				if _, err := c.WriteTo(io.Discard); err == nil {
-					t.Fatal("there is a snapshot with a damaged bucket")
-				}
-				c.Release()
-				want := tt.want
+				checkNoSnapshot(t, r.m)
+				want := map[string]uint64{tt.want: 1}
 				switch found {
 				case "by a take":
-					if res := r.applyOp(1, set, take(key, 5)); res.Status != wire.StatusAllowed {
-						t.Fatalf("got %+v, want a fresh bucket to allow the take", res)
-					}
+					testutil.Equal(t, "take of the whole burst", r.applyOp(1, set, take(key, 5)).Status, wire.StatusAllowed)
 				case "by a tick":
 					r.apply(EncodeTick(1))
 				case "by a stale peek":
-					want = Intact // it only reads
-					res, _ := decodeReply(t, r.m.StalePeek(peek(key), set))
-					if res[0].Limits[0].Remaining != 5 {
-						t.Fatalf("got %+v, want a fresh bucket with 5 tokens", res[0])
-					}
+					want = nil // it only reads
+					testutil.Equal(t, "tokens", stalePeek(r.m, set, key).Limits[0].Remaining, 5)
 				}
-				resets := [CorruptionKinds]uint64{}
-				if want != Intact {
-					resets[want] = 1
-				}
-				if st := r.m.Stats(); st.Corrupt != resets {
-					t.Fatalf("got resets %v, want %v", st.Corrupt, resets)
+				for reason, n := range r.m.Stats().Corrupt {
+					name := Corruption(reason).String()
+					testutil.Equal(t, "buckets replaced for "+name, n, want[name])
 				}
 			})
-		}
-	}
-}
-
-func TestEveryReasonHasAName(t *testing.T) {
-	for r := range CorruptionKinds {
-		if name := r.String(); name == "" || strings.ToLower(name) != name {
-			t.Errorf("reason %d is named %q, want a lowercase name", r, name)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"encoding/binary"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -39,22 +40,29 @@ func take(key string, cost int64) wire.Op { return wire.Op{Kind: wire.Take, Key:
 
 func peek(key string) wire.Op { return wire.Op{Kind: wire.Peek, Key: key} }
 
-func holdID(key string, n byte) wire.HoldID { return wire.NewHoldID(key, [14]byte{n}) }
-
-func reserve(key string, n byte, cost, ttlMS int64) wire.Op {
-	return wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: &wire.Hold{ID: holdID(key, n), TTLMS: ttlMS}}
+// holdID returns the id of a key's nth hold.
+func holdID(key string, n int) wire.HoldID {
+	return wire.NewHoldID(key, [14]byte(binary.LittleEndian.AppendUint64(make([]byte, 6), uint64(n))))
 }
 
-func acquire(key string, n byte, ttlMS int64) wire.Op {
-	return wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: &wire.Hold{ID: holdID(key, n), TTLMS: ttlMS}}
+// holdOp returns an operation that makes a key's nth hold for a second, or acts on it.
+func holdOp(kind wire.Kind, key string, n int, cost int64) wire.Op {
+	return wire.Op{Kind: kind, Key: key, Cost: cost, Hold: &wire.Hold{ID: holdID(key, n), TTLMS: 1000, Need: 1}}
 }
 
-func settle(key string, n byte, cost int64) wire.Op {
-	return wire.Op{Kind: wire.Settle, Cost: cost, Hold: &wire.Hold{ID: holdID(key, n)}}
+// takesOf returns a batch of n takes. key returns the key of each.
+func takesOf(n int, cost int64, key func(i int) string) *wire.Batch {
+	b := new(wire.Batch)
+	for i := range n {
+		b.Add(take(key(i), cost))
+	}
+	return b
 }
 
-func lease(key string, n byte, want, need, ttlMS int64) wire.Op {
-	return wire.Op{Kind: wire.Lease, Key: key, Cost: want, Hold: &wire.Hold{ID: holdID(key, n), TTLMS: ttlMS, Need: need}}
+func entryOf(stamp uint64, b *wire.Batch, sets ...*policy.Set) []byte {
+	var w EntryWriter
+	w.Add(b, sets)
+	return w.Seal(stamp)
 }
 
 // ownAllSlots returns an entry that assigns every slot to the test shard.

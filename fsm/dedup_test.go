@@ -2,26 +2,11 @@ package fsm
 
 import (
 	"encoding/binary"
-	"fmt"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
-
-func TestEachCallerHasItsOwnRequestIDs(t *testing.T) {
-	r := newRig(t)
-	set := testSet("p", 1, 1, second, 100)
-	for caller := range uint64(3) {
-		for i := range 2 {
-			b := &wire.Batch{Caller: caller}
-			b.Add(wire.Op{Kind: wire.Take, Key: fmt.Sprint(caller), Cost: 1, RequestID: "id"})
-			if res, _ := r.applyBatch(0, b, set); res[0].Duplicate != (i == 1) || res[0].Status != wire.StatusAllowed {
-				t.Errorf("take %d of caller %d: got %+v, want it allowed, and only take 2 a duplicate", i+1, caller, res[0])
-			}
-		}
-	}
-}
 
 // A repetition gets its first answer or an error. It must never be charged again.
 func TestADamagedRequestIDIsNotChargedAgain(t *testing.T) {

@@ -13,27 +13,21 @@ import (
 
 // bodyEntry returns an entry with a valid header and this body.
 func bodyEntry(kind uint8, body []byte) []byte {
-	e := append(header.Begin(nil, kind), body...)
-	header.Seal(e, 7)
-	return e
+	return header.Seal(append(header.Begin(nil, kind), body...), 7)
 }
 
 func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 	set := testSet("p", 1, 1, second, 5)
 	batch := func(change func(b *wire.Batch)) []byte {
-		var b wire.Batch
-		b.Add(take("k", 1))
-		change(&b)
-		var w EntryWriter
-		w.Add(&b, []*policy.Set{set})
-		return w.Seal(7)
+		b := batchOf(take("k", 1))
+		change(b)
+		return entryOf(7, b, set)
 	}
 	good := batch(func(*wire.Batch) {})
 	withByte := func(i int, v byte) []byte {
 		e := bytes.Clone(good)
 		e[i] = v
-		header.Seal(e, 7)
-		return e
+		return header.Seal(e, 7)
 	}
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)-1] ^= 1
@@ -73,11 +67,7 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 			if _, err := r.m.Apply(3, good); err == nil {
 				t.Fatal("the machine applied another entry after the error")
 			}
-			c := r.m.Capture()
-			defer c.Release()
-			if _, err := c.WriteTo(&bytes.Buffer{}); err == nil {
-				t.Fatal("the machine wrote a snapshot after the error")
-			}
+			checkNoSnapshot(t, r.m)
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -23,11 +24,11 @@ const (
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
 // snapshots.
 func TestFormat1NeverChanges(t *testing.T) {
-	for name, budgets := range map[string]bool{"format1.bin": false, "format1_budgets.bin": true} {
+	for _, name := range []string{"format1.bin", "format1_budgets.bin"} {
 		t.Run(name, func(t *testing.T) {
 			path := "testdata/" + name
 			if _, err := os.Stat(path); *recordFormat && errors.Is(err, os.ErrNotExist) {
-				recordLog(t, path, budgets)
+				recordLog(t, path)
 			}
 			replayLog(t, path)
 		})
@@ -35,14 +36,7 @@ func TestFormat1NeverChanges(t *testing.T) {
 }
 
 func replayLog(t *testing.T, path string) {
-	file, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	in, err := snapshot.NewReader(bytes.NewReader(file))
-	if err != nil {
-		t.Fatal(err)
-	}
+	in := must(snapshot.NewReader(bytes.NewReader(must(os.ReadFile(path)))))
 	r := newRig(t)
 	var replies []byte
 	for {
@@ -60,23 +54,17 @@ func replayLog(t *testing.T, path string) {
 			if !bytes.Equal(takeSnapshot(t, r.m), recorded) {
 				t.Fatalf("the snapshot after entry %d has changed", r.index)
 			}
-			if err := r.m.LoadSnapshot(bytes.NewReader(recorded)); err != nil {
-				t.Fatal(err)
-			}
+			testutil.Must(t, r.m.LoadSnapshot(bytes.NewReader(recorded)))
 		}
 	}
 }
 
-func recordLog(t *testing.T, path string, budgets bool) {
+func recordLog(t *testing.T, path string) {
 	var file bytes.Buffer
 	out := snapshot.NewWriter(&file, snapshot.Header{})
 	r, l := newRig(t), newLogMaker(1, 8)
-	if budgets {
-		l = newLogMaker(53, 8) // a seed that overdraws buckets, extends reservations and triggers warnings
-		l.budgets = true
-		for range 10 { // only edited policies have warnings
-			l.editPolicy()
-		}
+	for range 10 { // only edited policies have warnings
+		l.editPolicy()
 	}
 	for i := range 400 {
 		entry := l.entry()
@@ -86,7 +74,5 @@ func recordLog(t *testing.T, path string, budgets bool) {
 			out.Record(recordedSnapshot, takeSnapshot(t, r.m))
 		}
 	}
-	if err := errors.Join(out.Close(), os.WriteFile(path, file.Bytes(), 0o644)); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, errors.Join(out.Close(), os.WriteFile(path, file.Bytes(), 0o644)))
 }

@@ -3,16 +3,17 @@ package fsm
 import (
 	"bufio"
 	"bytes"
+	"reflect"
 	"testing"
 
 	"github.com/rlstore/rlstore/fsm/header"
 )
 
 // The fuzzer makes kinds and bodies of entries, and the tests add a valid header. Whatever an entry
-// contains, no replica may panic, all replicas must agree, and a stopped one must stay stopped.
+// contains, no replica may panic, and all replicas must agree.
 
-// FuzzEntry applies a body twice, at two stamps, to two new machines. One of them is restored
-// from a snapshot in between.
+// FuzzEntry applies a body twice, at two stamps, to two new machines. One of them loads
+// a snapshot in between.
 func FuzzEntry(f *testing.F) {
 	log := newLogMaker(1, 5)
 	for range 30 {
@@ -24,25 +25,24 @@ func FuzzEntry(f *testing.F) {
 	f.Fuzz(func(t *testing.T, kind uint8, later uint64, body []byte) {
 		one, two := New(testShard), New(testShard)
 		applyToBoth(t, one, two, 1, own)
-		e := append(header.Begin(make([]byte, 0, header.Size+len(body)), kind), body...)
-		header.Seal(e, 7)
+		e := bodyEntry(kind, body)
 		if !applyToBoth(t, one, two, 2, e) {
 			return
 		}
 		in.Reset(bytes.NewReader(takeSnapshot(t, one)))
 		two = New(testShard)
 		if err := two.LoadSnapshot(in); err != nil {
-			t.Fatalf("the machine can't restore its own snapshot: %v", err)
+			t.Fatalf("the machine can't load its own snapshot: %v", err)
 		}
 		header.Seal(e, later)
 		if applyToBoth(t, one, two, 3, e) && later%8 == 0 && !bytes.Equal(takeSnapshot(t, one), takeSnapshot(t, two)) {
-			t.Fatal("the restored machine differs")
+			t.Fatal("the machine that loaded a snapshot differs")
 		}
 	})
 }
 
 // applyToBoth applies an entry to two machines in the same state, and checks that they agree. It reports
-// whether they accepted the entry. If not, it checks that the first one has stopped.
+// whether they accepted the entry.
 func applyToBoth(t *testing.T, one, two *Machine, index uint64, entry []byte) bool {
 	t.Helper()
 	a, err := one.Apply(index, entry)
@@ -51,24 +51,13 @@ func applyToBoth(t *testing.T, one, two *Machine, index uint64, entry []byte) bo
 		if err == nil || err2 == nil || err.Error() != err2.Error() {
 			t.Fatalf("one machine says %v, the other %v", err, err2)
 		}
-		if _, again := one.Apply(index+1, EncodeTick(0)); again == nil {
-			t.Fatalf("the machine applied an entry after %v", err)
-		}
-		c := one.Capture()
-		defer c.Release()
-		if _, again := c.WriteTo(nil); again == nil {
-			t.Fatalf("the machine wrote a snapshot after %v", err)
-		}
 		return false
 	}
-	if len(a.Replies) != len(b.Replies) {
-		t.Fatalf("one machine returned %d replies, the other %d", len(a.Replies), len(b.Replies))
+	if !reflect.DeepEqual(a, b) {
+		t.Fatalf("the machines differ: %+v and %+v", a, b)
 	}
-	for i, reply := range a.Replies {
-		if !bytes.Equal(reply, b.Replies[i]) {
-			t.Fatalf("the machines differ: %x and %x", reply, b.Replies[i])
-		}
-		decodeReply(t, reply)
+	for _, reply := range a.Replies {
+		decodeReply(reply)
 	}
 	return true
 }

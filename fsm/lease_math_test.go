@@ -20,7 +20,7 @@ type holders struct {
 	rand *rand.Rand
 	s    *policy.Set
 	now  uint64
-	next uint64 // serial number of the next lease
+	next int // serial number of the next lease
 
 	live []*holderLease
 
@@ -57,7 +57,7 @@ func (h *holders) spend(l *holderLease, most int64) {
 
 func (h *holders) requestLease(want, need, ttlMS int64) {
 	h.next++
-	l := &holderLease{id: wire.NewHoldID("k", [14]byte{1, byte(h.next), byte(h.next >> 8), byte(h.next >> 16)})}
+	l := &holderLease{id: holdID("k", h.next)}
 	res := h.r.applyOp(h.now, h.s, wire.Op{Kind: wire.Lease, Key: "k", Cost: want, Hold: &wire.Hold{ID: l.id, TTLMS: ttlMS, Need: need}})
 	if res.Status == wire.StatusLeased {
 		l.granted, l.expires = res.Hold.Granted, h.now+uint64(ttlMS)*millisecond
@@ -176,10 +176,9 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 					h.drain(l.Burst / 100)
 				}
 			}
-			switch l.Algorithm {
-			case wire.TokenBucket:
+			if l.Algorithm == wire.TokenBucket {
 				h.checkBucket(l)
-			default:
+			} else {
 				h.checkWindows(l)
 			}
 			t.Logf("%d leases, up to %d at a time; %d times tokens passed; charged %d, spent %d, returned %d, expired %d",

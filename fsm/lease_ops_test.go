@@ -11,12 +11,12 @@ import (
 func TestALeaseIsNotARetryOfAReservation(t *testing.T) {
 	r := newRig(t)
 	s := testSet("p", 1, 1, maxPer, 10)
-	r.applyOp(0, s, reserve("k", 1, 1, 60_000))
-	r.applyOp(0, s, settle("k", 1, 1))
+	r.applyOp(0, s, holdOp(wire.Reserve, "k", 1, 1))
+	r.applyOp(0, s, holdOp(wire.Settle, "k", 1, 1))
 	for _, set := range r.m.sets.byBytes {
 		r.m.holds.settled.get(0).fingerprint = fingerprint(wire.Lease, set, api.Hash("k"), price{})
 	}
-	if res := r.applyOp(0, s, lease("k", 1, 1, 1, 60_000)); res.Code != api.RequestIDReused {
+	if res := r.applyOp(0, s, holdOp(wire.Lease, "k", 1, 1)); res.Code != api.RequestIDReused {
 		t.Errorf("lease: got %+v, want request-id-reused", res)
 	}
 }
@@ -26,18 +26,13 @@ func TestLeasesOfOneBucketAreBounded(t *testing.T) {
 	s := testSet("p", 1, 1, maxPer, maxBurst)
 	var b wire.Batch
 	for i := range maxLeases {
-		b.Add(wire.Op{
-			Kind: wire.Lease,
-			Key:  "k",
-			Cost: 1,
-			Hold: &wire.Hold{ID: wire.NewHoldID("k", [14]byte{1: byte(i), 2: byte(i >> 8)}), TTLMS: 1000, Need: 1},
-		})
+		b.Add(holdOp(wire.Lease, "k", 2+i, 1))
 	}
 	r.applyBatch(0, &b, s)
-	if res := r.applyOp(0, s, lease("k", 1, 1, 1, 1000)); res.Code != api.Overloaded {
+	if res := r.applyOp(0, s, holdOp(wire.Lease, "k", 1, 1)); res.Code != api.Overloaded {
 		t.Errorf("one lease too many: got %+v, want %s", res, api.Overloaded)
 	}
-	if res := r.applyOp(second, s, lease("k", 1, 1, 1, 1000)); res.Status != wire.StatusLeased {
+	if res := r.applyOp(second, s, holdOp(wire.Lease, "k", 1, 1)); res.Status != wire.StatusLeased {
 		t.Errorf("after the leases expired: got %+v, want a lease", res)
 	}
 	r.restart()

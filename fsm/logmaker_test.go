@@ -19,7 +19,6 @@ type logMaker struct {
 	sets     []*policy.Set
 	keys     int
 	large    bool // numbers near their bounds
-	budgets  bool // also costs per limit, warnings, overdrawing and extended reservations
 	seqs     [4]uint64
 	w        EntryWriter
 }
@@ -36,7 +35,7 @@ func newLogMaker(seed uint64, keys int) *logMaker {
 		l.sets = append(l.sets, testSet(fmt.Sprint("p", i), 1, 10, second, 5, 100, 60*second, 20))
 	}
 	l.sets[pooledSet] = withPool(l.sets[pooledSet], 15, second, 25)
-	l.sets[permitSet] = withSlots(l.sets[permitSet], 3)
+	l.sets[permitSet] = withConcurrency(l.sets[permitSet], 3)
 	return l
 }
 
@@ -97,16 +96,14 @@ func (l *logMaker) editPolicy() {
 		if n.Algorithm != wire.TokenBucket && n.Burst <= maxBurst {
 			n.Burst = n.Rate
 		}
-		if l.budgets {
-			n.WarnAt = uint8(l.IntN(3) * 25)
-		}
+		n.WarnAt = uint8(l.IntN(3) * 25)
 		if n.Algorithm == wire.FixedWindow && l.IntN(3) == 0 {
 			n.PerNS, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
 		}
 	}
 	l.sets[i] = policy.NewSet(info)
 	if (l.IntN(4) == 0) != (i == permitSet) {
-		l.sets[i] = withSlots(l.sets[i], 1+l.Int64N(5))
+		l.sets[i] = withConcurrency(l.sets[i], 1+l.Int64N(5))
 	}
 	if i == pooledSet {
 		l.sets[i] = withPool(l.sets[i], l.limit()...)
@@ -141,12 +138,12 @@ func (l *logMaker) cost() int64 {
 	return 1 + l.Int64N(4)
 }
 
-// withSlots adds a concurrency limit to a set. At another revision, the same name may belong to a different
+// withConcurrency adds a concurrency limit to a set. At another revision, the same name may belong to a different
 // kind of limit.
-func withSlots(s *policy.Set, slots int64) *policy.Set {
+func withConcurrency(s *policy.Set, permits int64) *policy.Set {
 	info := s.SetInfo
-	name := []string{"", "b", "slots"}[min(len(info.Limits), 2)]
-	info.Limits = append(slices.Clip(info.Limits), wire.LimitInfo{Name: name, Algorithm: wire.Concurrency, Burst: slots})
+	name := []string{"", "b", "permits"}[min(len(info.Limits), 2)]
+	info.Limits = append(slices.Clip(info.Limits), wire.LimitInfo{Name: name, Algorithm: wire.Concurrency, Burst: permits})
 	return policy.NewSet(info)
 }
 
@@ -210,13 +207,14 @@ func (l *logMaker) op(atomic bool) wire.Op {
 			op.RequestID = fmt.Sprint("id", l.IntN(300))
 		}
 	}
-	if l.budgets && !atomic && l.IntN(2) == 0 {
-		l.addBudgetOptions(&op)
+	if !atomic && l.IntN(2) == 0 {
+		l.addOptions(&op)
 	}
 	return op
 }
 
-func (l *logMaker) addBudgetOptions(op *wire.Op) {
+// addOptions adds costs per limit or overdrawing, or turns a renewal into an extension.
+func (l *logMaker) addOptions(op *wire.Op) {
 	switch op.Kind {
 	case wire.Renew:
 		op.Kind = wire.Extend

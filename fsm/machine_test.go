@@ -17,7 +17,6 @@ func TestReplicasAgree(t *testing.T) {
 	seed := testutil.Seed(t)
 	for round := range uint64(6) {
 		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])
-		log.budgets = true
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) { compareReplicas(t, log) })
 	}
 }
@@ -44,7 +43,7 @@ func compareReplicas(t *testing.T, log *logMaker) {
 			t.Fatalf("entry %d: got %+v, want %+v", steady.index, got, want)
 		}
 		for _, reply := range steady.last.Replies {
-			decodeReply(t, reply)
+			decodeReply(reply)
 		}
 		seen.observe(steady.m.Stats(), steady.last.Events)
 

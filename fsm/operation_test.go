@@ -1,21 +1,20 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A replica must keep running if it can decode an entry.
 func TestInvalidLimitsFailOnlyTheOperation(t *testing.T) {
 	r := newRig(t)
-	many := make([]int64, 0, 3*(maxLimits+1))
-	for range maxLimits + 1 {
-		many = append(many, 1, second, 1)
-	}
+	many := slices.Repeat([]int64{1, second, 1}, maxLimits+1)
 	unknown := testSet("p", 1, 1, second, 1).SetInfo
 	unknown.Limits[0].Algorithm = 9
 	twice := testSet("p", 1, 1, second, 1, 1, second, 1).SetInfo
@@ -36,9 +35,7 @@ func TestInvalidLimitsFailOnlyTheOperation(t *testing.T) {
 			t.Errorf("%s: got %+v, want %s", name, res, api.InvalidRequest)
 		}
 	}
-	if n := r.m.Stats().Buckets; n != 0 {
-		t.Fatalf("got %d buckets, want none", n)
-	}
+	testutil.Equal(t, "buckets", r.m.Stats().Buckets, 0)
 }
 
 func TestAnInvalidOperationFailsWithoutEffect(t *testing.T) {
@@ -56,9 +53,8 @@ func TestAnInvalidOperationFailsWithoutEffect(t *testing.T) {
 			t.Errorf("%s: got %+v, want %s", name, res, api.InvalidRequest)
 		}
 	}
-	if n := r.m.Stats().Buckets; n != 0 {
-		t.Fatalf("got %d buckets, want none", n)
-	}
+	testutil.Equal(t, "stale peek without a key", stalePeek(r.m, good, "").Code, api.InvalidRequest)
+	testutil.Equal(t, "buckets", r.m.Stats().Buckets, 0)
 }
 
 // TestATakeAllocatesNothing checks that large entries allocate as little as small ones.

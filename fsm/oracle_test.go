@@ -16,7 +16,6 @@ func TestTheOracleAgrees(t *testing.T) {
 	for round := range uint64(40) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
-		log.budgets = round%5 != 0
 		r := &rig{t: t, m: New(testShard)}
 		model := oracle.NewShard(testShard)
 		entry := ownAllSlots()

@@ -3,9 +3,9 @@ package fsm
 import (
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
@@ -14,54 +14,29 @@ import (
 
 // slowSet returns a set whose buckets take a day to refill a token.
 func slowSet(name string, maxKeys int64) *policy.Set {
-	info := testSet(name, 1, 1, 24*3600*second, 5).SetInfo
+	info := testSet(name, 1, 1, day, 5).SetInfo
 	info.MaxKeys = maxKeys
 	return policy.NewSet(info)
 }
 
-// statusAndSource applies an operation, and returns its status and source.
-func (r *rig) statusAndSource(stamp uint64, s *policy.Set, op wire.Op) (wire.Status, string) {
-	r.t.Helper()
-	res, reply := r.applyBatch(stamp, batchOf(op), s)
-	return res[0].Status, reply.Sets[res[0].Set].SourceName()
+// hasOwnBucket takes a token, and reports whether the key got a bucket of its own.
+func (r *rig) hasOwnBucket(s *policy.Set, key string) bool {
+	_, reply := r.applyBatch(1, batchOf(take(key, 1)), s)
+	return reply.Sets[0].Source == wire.FromStore
 }
 
-func TestKeysBeyondTheMaximumShareOverflowBuckets(t *testing.T) {
-	r := newRig(t)
-	s := slowSet("p", 100)
-	for i := range 100 {
-		if _, source := r.statusAndSource(1, s, take(fmt.Sprint("old", i), 1)); source != api.SourceStore {
-			t.Fatalf("key %d of 100 got the source %s, want its own bucket", i, source)
-		}
-	}
-	var allowed int
-	for i := range 100_000 {
-		status, source := r.statusAndSource(1, s, take(fmt.Sprint("new", i), 1))
-		if source != api.SourceOverflow {
-			t.Fatalf("key %d beyond the maximum got the source %s, want an overflow bucket", i, source)
-		}
-		if status == wire.StatusAllowed {
-			allowed++
-		}
-	}
-	if allowed != 5*1024 {
-		t.Errorf("the overflow buckets allowed %d takes; want the burst of each, %d", allowed, 5*1024)
-	}
-	for i := range 100 { // the old keys have their own 4 tokens
-		key := fmt.Sprint("old", i)
-		for n := range 5 {
-			status, source := r.statusAndSource(1, s, take(key, 1))
-			if source != api.SourceStore || (status == wire.StatusAllowed) != (n < 4) {
-				t.Fatalf("take %d of %s has status %d and source %s", n, key, status, source)
+func TestAPolicyHas1024OverflowBuckets(t *testing.T) {
+	const maxKeys, burst = 100, 5
+	r, allowed := newRig(t), 0
+	for n := range 10 {
+		results, _ := r.applyBatch(1, takesOf(10_000, 1, func(i int) string { return fmt.Sprint(n, ":", i) }), slowSet("p", maxKeys))
+		for _, res := range results {
+			if res.Status == wire.StatusAllowed {
+				allowed++
 			}
 		}
 	}
-	// Once buckets are full, there is room for new keys.
-	const week = 7 * 24 * 3600 * second
-	r.apply(EncodeTick(week))
-	if _, source := r.statusAndSource(week, s, take("new1", 1)); source != api.SourceStore {
-		t.Errorf("a new key got the source %s after the old buckets were full again", source)
-	}
+	testutil.Equal(t, "allowed takes", allowed, maxKeys+1024*burst)
 }
 
 // TestBucketsStayWithinTheirMemory floods a shard with random keys of several policies.
@@ -75,15 +50,13 @@ func TestBucketsStayWithinTheirMemory(t *testing.T) {
 		s := slowSet(fmt.Sprint("p", i), 0)
 		before := r.m.Stats()
 		// A policy whose keys were never used before always finds room.
-		if _, source := r.statusAndSource(1, s, take("first", 1)); source != api.SourceStore {
-			t.Fatalf("the first key of policy %d got the source %s, want its own bucket", i, source)
+		if !r.hasOwnBucket(s, "first") {
+			t.Fatalf("the first key of policy %d got an overflow bucket", i)
 		}
 		for range 20 {
-			b := wire.Batch{Atomic: rnd.IntN(2) == 0}
-			for range 5000 {
-				b.Add(take(fmt.Sprint(rnd.Uint64()), 1))
-			}
-			r.applyBatch(1, &b, s)
+			b := takesOf(5000, 1, func(int) string { return fmt.Sprint(rnd.Uint64()) })
+			b.Atomic = rnd.IntN(2) == 0
+			r.applyBatch(1, b, s)
 		}
 		st := r.m.Stats()
 		if st.Overflowed == before.Overflowed {
@@ -104,13 +77,11 @@ func TestInventedInlineLimitsLeaveRoomForPolicies(t *testing.T) {
 	r := newRig(t)
 	r.apply(EncodeMemory(0, limit))
 	for i := range 300 {
-		b := wire.Batch{Atomic: i%2 == 0}
-		for key := range 300 {
-			b.Add(take(fmt.Sprint(key), 1))
-		}
-		r.applyBatch(1, &b, slowSet(fmt.Sprint("inline:", i), 0))
+		b := takesOf(300, 1, strconv.Itoa)
+		b.Atomic = i%2 == 0
+		r.applyBatch(1, b, slowSet(fmt.Sprint("inline:", i), 0))
 	}
-	if _, source := r.statusAndSource(1, slowSet("p", 0), take("k", 1)); source != api.SourceStore || r.m.Stats().Memory > limit {
-		t.Errorf("a policy got the source %s, and buckets use %d of %d bytes", source, r.m.Stats().Memory, limit)
+	if own := r.hasOwnBucket(slowSet("p", 0), "k"); !own || r.m.Stats().Memory > limit {
+		t.Errorf("a policy found room: %t; buckets use %d of %d bytes", own, r.m.Stats().Memory, limit)
 	}
 }

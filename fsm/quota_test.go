@@ -22,12 +22,9 @@ var quotaFillers = map[string]func(i int) *wire.Batch{
 		}
 		return b
 	},
-	"reservations": func(i int) *wire.Batch {
-		return batchOf(nthReservation(i))
-	},
+	"reservations": func(i int) *wire.Batch { return batchOf(holdOp(wire.Reserve, "k", i, 1)) },
 	"settled reservations": func(i int) *wire.Batch {
-		op := nthReservation(i)
-		return batchOf(op, wire.Op{Kind: wire.Cancel, Hold: &wire.Hold{ID: op.Hold.ID}})
+		return batchOf(holdOp(wire.Reserve, "k", i, 1), holdOp(wire.Cancel, "k", i, 0))
 	},
 	"request ids": func(i int) *wire.Batch {
 		return batchOf(wire.Op{Kind: wire.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint(i)})
@@ -38,11 +35,6 @@ var quotaFillers = map[string]func(i int) *wire.Batch{
 		b.Add(wire.Op{Kind: wire.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint("b", i)})
 		return b
 	},
-}
-
-func nthReservation(i int) wire.Op {
-	id := wire.NewHoldID("k", [14]byte{byte(i), byte(i >> 8)})
-	return wire.Op{Kind: wire.Reserve, Key: "k", Cost: 1, Hold: &wire.Hold{ID: id, TTLMS: 1000}}
 }
 
 func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
@@ -57,10 +49,8 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 				res, _ := r.applyBatch(stamp, b, set)
 				return res[0]
 			}
-			first := func() *wire.Batch {
-				return batchOf(wire.Op{Kind: wire.Take, Key: "k", Cost: 1, RequestID: "0"})
-			}
-			send(2, 0, first())
+			first := quotaFillers["request ids"](0)
+			send(2, 0, first)
 			n := 0
 			for ; send(1, 0, batch(n)).Status != wire.StatusError; n++ {
 				if n > total {
@@ -73,7 +63,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 			if used := r.m.quota.Used(); used < total*2/5 || used > total*3/5 {
 				t.Errorf("one caller made the shard use %d of %d bytes, want about half", used, total)
 			}
-			if res := send(2, 0, first()); !res.Duplicate {
+			if res := send(2, 0, first); !res.Duplicate {
 				t.Errorf("the retry of another caller is not recognized: %+v", res)
 			}
 			for other, batch := range quotaFillers {

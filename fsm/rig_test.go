@@ -2,10 +2,11 @@ package fsm
 
 import (
 	"bytes"
-	"slices"
+	"io"
 	"testing"
 
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -15,7 +16,6 @@ type rig struct {
 	m     *Machine
 	index uint64
 	last  *Applied // result of the last entry
-	w     EntryWriter
 }
 
 const testShard = 1
@@ -28,58 +28,51 @@ func newRig(t testing.TB) *rig {
 }
 
 func (r *rig) apply(entry []byte) [][]byte {
-	r.t.Helper()
 	r.index++
-	a, err := r.m.Apply(r.index, entry)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	r.last = a
-	return a.Replies
+	r.last = must(r.m.Apply(r.index, entry))
+	return r.last.Replies
 }
 
 // applyBatch applies an entry with one batch and decodes its reply.
 func (r *rig) applyBatch(stamp uint64, b *wire.Batch, sets ...*policy.Set) ([]wire.Result, *wire.Reply) {
-	r.t.Helper()
-	r.w.Reset()
-	r.w.Add(b, sets)
-	return decodeReply(r.t, r.apply(r.w.Seal(stamp))[0])
+	return decodeReply(r.apply(entryOf(stamp, b, sets...))[0])
 }
 
-func decodeReply(t testing.TB, b []byte) ([]wire.Result, *wire.Reply) {
-	t.Helper()
-	reply, err := wire.DecodeReply(b)
+func decodeReply(b []byte) (results []wire.Result, reply *wire.Reply) {
+	reply = must(wire.DecodeReply(b))
+	for res := (wire.Result{}); must(reply.Next(&res)); res = (wire.Result{}) {
+		results = append(results, res)
+	}
+	return results, reply
+}
+
+// must panics if err is not nil.
+func must[T any](v T, err error) T {
 	if err != nil {
-		t.Fatal(err)
+		panic(err)
 	}
-	var out []wire.Result
-	for {
-		var res wire.Result
-		more, err := reply.Next(&res)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !more {
-			return out, reply
-		}
-		out = append(out, res)
-	}
+	return v
 }
 
 // applyOp applies an entry with one operation and returns its result.
 func (r *rig) applyOp(stamp uint64, s *policy.Set, op wire.Op) wire.Result {
-	r.t.Helper()
 	res, _ := r.applyBatch(stamp, batchOf(op), s)
 	return res[0]
 }
 
-// restart replaces the machine with one restored from its snapshot, and checks that nothing was lost.
+// stalePeek returns the state of a bucket.
+func stalePeek(m *Machine, s *policy.Set, key string) wire.Result {
+	res, _ := decodeReply(m.StalePeek(peek(key), s))
+	return res[0]
+}
+
+// restart replaces the machine with one that has loaded its snapshot, and checks that nothing was lost.
 func (r *rig) restart() {
 	r.t.Helper()
 	file := takeSnapshot(r.t, r.m)
 	r.m = loadSnapshot(r.t, r.m.shard, file)
 	if !bytes.Equal(takeSnapshot(r.t, r.m), file) {
-		r.t.Fatal("the restored machine's snapshot differs from the original")
+		r.t.Fatal("the restarted machine's snapshot differs from the original")
 	}
 }
 
@@ -92,9 +85,7 @@ func cloneMachine(t testing.TB, m *Machine) *Machine {
 func loadSnapshot(t testing.TB, shard uint32, file []byte) *Machine {
 	t.Helper()
 	m := New(shard)
-	if err := m.LoadSnapshot(bytes.NewReader(file)); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, m.LoadSnapshot(bytes.NewReader(file)))
 	return m
 }
 
@@ -103,27 +94,18 @@ func takeSnapshot(t testing.TB, m *Machine) []byte {
 	c := m.Capture()
 	defer c.Release()
 	var file bytes.Buffer
-	n, err := c.WriteTo(&file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n != int64(file.Len()) {
+	if n := must(c.WriteTo(&file)); n != int64(file.Len()) {
 		t.Fatalf("WriteTo counts %d of %d bytes", n, file.Len())
 	}
 	return file.Bytes()
 }
 
-var statusNames = map[wire.Status]string{
-	wire.StatusAllowed: "allowed", wire.StatusDenied: "denied", wire.StatusState: "state",
-	wire.StatusRefunded: "refunded", wire.StatusReset: "reset", wire.StatusHeld: "held", wire.StatusLeased: "leased",
-	wire.StatusSettled: "settled", wire.StatusReleased: "released", wire.StatusRenewed: "renewed",
-}
-
-// checkResult checks a result's status and the tokens left in each limit.
-func checkResult(t *testing.T, what string, r wire.Result, status wire.Status, left ...int64) {
+// checkNoSnapshot checks that a damaged or stopped machine refuses to write a snapshot.
+func checkNoSnapshot(t *testing.T, m *Machine) {
 	t.Helper()
-	sameTokens := slices.EqualFunc(r.Limits, left, func(v wire.LimitValues, n int64) bool { return v.Remaining == n })
-	if r.Status != status || r.Duplicate || !sameTokens {
-		t.Errorf("%s: got %+v, want %s with %v left", what, r, statusNames[status], left)
+	c := m.Capture()
+	defer c.Release()
+	if _, err := c.WriteTo(io.Discard); err == nil {
+		t.Error("the machine wrote a snapshot")
 	}
 }

@@ -15,50 +15,39 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// TestScenarios runs the transcripts in testdata/scenarios. Commands:
+// TestScenarios runs the transcripts in testdata/scenarios. Each runs twice, the second time with a restart from
+// a snapshot after every command. -rewrite updates the results. Commands:
 //
-//	new                                  a new machine with all slots, at time 0
-//	policy NAME REVISION                 lines: LIMIT RATE PER BURST [fixed|sliding|slots] [warn=PERCENT]
-//	                                     REVISION may go back. The last limit may be named pool
-//	advance DURATION                     of cluster time; may be negative
-//	take|peek|refund|reset POLICY KEY [COST] [id=ID]
-//	reserve|acquire|lease POLICY KEY [COST] [hold=N]   the hold lasts a minute
-//	settle|cancel|release POLICY KEY [COST] [hold=N]
-//	batch [atomic] [session=ID:SEQ:ACKED]   lines: operations as above
-//	peek-stale POLICY KEY
-//	own VERSION FROM-TO...
-//	tick [N]
-//	restart                              snapshot, and restore into a new machine
-//	stats
-//	holds                                statistics of holds
+//	policy NAME REVISION [shadow|off] [max_keys=N] [lease_ttl=DURATION] [zone=NAME]
+//	    Lines: LIMIT RATE PER BURST [fixed|sliding|concurrency] [warn=PERCENT]. The last limit may be named pool.
+//	    PER is 0s for a month. A policy without lines is unknown.
+//	KIND POLICY KEY [COST] [LIMIT:COST]... [id=ID] [wait=DURATION] [overdraw]
+//	    [hold=N] [ttl=DURATION] [need=N] [cancel-on-expiry]
+//	    An operation, such as take or commit; see [wire.Kind.String]. The default ttl is a minute.
+//	batch [atomic] [caller=N] [session=ID:SEQ:ACKED]   lines: operations
+//	stale OPERATION          without the log
+//	advance DURATION         cluster time; may be negative
+//	clock DATE TIME          sets the time of day, in UTC
+//	own VERSION FROM-TO...   slots
+//	tick                     an entry without operations
+//	stats                    the counts that are not 0
+//	new                      a new machine with all slots, at time 0
 //
 // A result shows the status, policy@revision, and for each limit tokens/burst, the wait before a
 // retry and the wait until it is full. The binding limit has a *. Warnings follow the results.
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
-		s := &scenario{rig: newRig(t), sets: map[string]*policy.Set{}}
-		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			s.t = t
-			return s.run(d)
-		})
+		for _, restart := range []bool{false, true} {
+			s := &scenario{rig: newRig(t), sets: map[string]*policy.Set{}}
+			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+				s.t = t
+				if restart {
+					defer s.restart()
+				}
+				return s.run(strings.Fields(d.FullCmd()), d.Input)
+			})
+		}
 	})
-}
-
-var algorithmsByName = map[string]wire.Algorithm{"fixed": wire.FixedWindow, "sliding": wire.SlidingWindow, "slots": wire.Concurrency}
-
-// defaultOps contains the operation for each command, before its arguments are applied.
-var defaultOps = map[string]wire.Op{
-	"take":       {Kind: wire.Take, Cost: 1},
-	"peek":       {Kind: wire.Peek},
-	"peek-stale": {Kind: wire.Peek},
-	"refund":     {Kind: wire.Refund, Cost: 1},
-	"reset":      {Kind: wire.Reset},
-	"reserve":    {Kind: wire.Reserve, Cost: 1},
-	"acquire":    {Kind: wire.Acquire, Cost: 1},
-	"lease":      {Kind: wire.Lease, Cost: 1},
-	"settle":     {Kind: wire.Settle},
-	"cancel":     {Kind: wire.Cancel},
-	"release":    {Kind: wire.Release},
 }
 
 type scenario struct {
@@ -67,81 +56,64 @@ type scenario struct {
 	sets map[string]*policy.Set
 }
 
-func (s *scenario) run(d *datadriven.TestData) string {
-	switch d.Cmd {
+func (s *scenario) run(words []string, input string) string {
+	switch args := words[1:]; words[0] {
 	case "new":
-		s.rig, s.now = newRig(s.t), 0
+		*s.rig, s.now = *newRig(s.t), 0
 	case "policy":
-		return s.policy(d)
-	case "advance":
-		by, err := time.ParseDuration(d.CmdArgs[0].Key)
-		if err != nil {
-			d.Fatalf(s.t, "%v", err)
-		}
-		s.now += by
-		return fmt.Sprintf("now %v\n", s.now)
+		s.sets[args[0]] = parseSet(args, input)
 	case "batch":
-		return s.batch(d, d.Input, d.HasArg("atomic"))
-	case "peek-stale":
-		op, set := s.op(d, d.FullCmd())
-		res, reply := decodeReply(s.t, s.m.StalePeek(op, set))
-		return formatResult(&res[0], reply)
+		return s.batch(args, input)
+	case "stale":
+		return formatReply(decodeReply(s.m.StalePeek(s.parseOp(args))))
+	case "advance":
+		s.now += duration(args[0])
+		return fmt.Sprintf("now %v\n", s.now)
+	case "clock":
+		s.apply(EncodeClock(uint64(s.now), must(time.Parse(time.DateTime, args[0]+" "+args[1])).UnixNano()))
 	case "own":
-		version, _ := strconv.ParseUint(d.CmdArgs[0].Key, 10, 64)
 		var ranges []api.SlotRange
-		for _, a := range d.CmdArgs[1:] {
-			r := api.SlotRange{Shard: testShard}
-			if _, err := fmt.Sscanf(a.Key, "%d-%d", &r.From, &r.To); err != nil {
-				d.Fatalf(s.t, "%v", err)
-			}
-			ranges = append(ranges, r)
+		for _, arg := range args[1:] {
+			from, to, _ := strings.Cut(arg, "-")
+			ranges = append(ranges, api.SlotRange{From: uint16(number(from)), To: uint16(number(to)), Shard: testShard})
 		}
-		s.apply(EncodeOwn(uint64(s.now), version, ranges))
+		s.apply(EncodeOwn(uint64(s.now), uint64(number(args[0])), ranges))
 	case "tick":
-		n := 1
-		if len(d.CmdArgs) > 0 {
-			n, _ = strconv.Atoi(d.CmdArgs[0].Key)
-		}
-		for range n {
-			s.apply(EncodeTick(uint64(s.now)))
-		}
-	case "restart":
-		s.restart()
+		s.apply(EncodeTick(uint64(s.now)))
 	case "stats":
-		st := s.m.Stats()
-		return fmt.Sprintf("buckets %d, sets %d, ids %d, sessions %d, dropped %d, time %v\n",
-			st.Buckets, st.Sets, st.DedupIDs, st.Sessions, st.Dropped, time.Duration(st.Stamp))
-	case "holds":
-		st := s.m.Stats()
-		return fmt.Sprintf("live %d, settled %d, leases %d, leased tokens %d\n", st.Holds, st.Settled, st.Leases, st.Leased)
+		return formatStats(s.m.Stats())
 	default:
-		return s.batch(d, d.FullCmd(), false)
+		return s.batch(nil, strings.Join(words, " "))
 	}
 	return ""
 }
 
-func (s *scenario) policy(d *datadriven.TestData) string {
-	revision, err := strconv.ParseUint(d.CmdArgs[1].Key, 10, 64)
-	if err != nil {
-		d.Fatalf(s.t, "%v", err)
+func number(s string) int64           { return must(strconv.ParseInt(s, 10, 64)) }
+func duration(s string) time.Duration { return must(time.ParseDuration(s)) }
+
+func parseSet(args []string, limits string) *policy.Set {
+	info := wire.SetInfo{Policy: args[0], Revision: uint64(number(args[1]))}
+	for _, option := range args[2:] {
+		switch name, value, _ := strings.Cut(option, "="); name {
+		case "max_keys":
+			info.MaxKeys = number(value)
+		case "lease_ttl":
+			info.Mode, info.LeaseTTLMS = wire.ModeLeased, duration(value).Milliseconds()
+		case "zone":
+			info.Zone = must(policy.ZoneRules(value, zoneRulesFrom))
+		default:
+			info.Enforcement = map[string]wire.Enforcement{"shadow": wire.Shadow, "off": wire.Off}[name]
+		}
 	}
-	info := wire.SetInfo{Policy: d.CmdArgs[0].Key, Revision: revision}
-	for line := range strings.Lines(d.Input) { // none: the policy is unknown
-		var l wire.LimitInfo
-		var per string
-		if _, err := fmt.Sscan(line, &l.Name, &l.Rate, &per, &l.Burst); err != nil {
-			d.Fatalf(s.t, "%q: %v", line, err)
-		}
-		p, err := time.ParseDuration(per)
-		if err != nil {
-			d.Fatalf(s.t, "%v", err)
-		}
-		l.PerNS = int64(p)
-		for _, option := range strings.Fields(line)[4:] {
-			if algorithm, ok := algorithmsByName[option]; ok {
-				l.Algorithm = algorithm
-			} else if _, err := fmt.Sscanf(option, "warn=%d", &l.WarnAt); err != nil {
-				d.Fatalf(s.t, "%q: %v", option, err)
+	algorithms := map[string]wire.Algorithm{"fixed": wire.FixedWindow, "sliding": wire.SlidingWindow, "concurrency": wire.Concurrency}
+	for line := range strings.Lines(limits) {
+		f := strings.Fields(line)
+		l := wire.LimitInfo{Name: f[0], Rate: number(f[1]), PerNS: int64(duration(f[2])), Burst: number(f[3])}
+		for _, option := range f[4:] {
+			if percent, ok := strings.CutPrefix(option, "warn="); ok {
+				l.WarnAt = uint8(number(percent))
+			} else {
+				l.Algorithm = algorithms[option]
 			}
 		}
 		info.Limits = append(info.Limits, l)
@@ -149,115 +121,139 @@ func (s *scenario) policy(d *datadriven.TestData) string {
 			info.Pool = 1
 		}
 	}
-	s.sets[info.Policy] = policy.NewSet(info)
-	return ""
+	return policy.NewSet(info)
 }
 
-func (s *scenario) op(d *datadriven.TestData, line string) (wire.Op, *policy.Set) {
-	f := strings.Fields(line)
-	op, ok := defaultOps[f[0]]
-	if !ok {
-		d.Fatalf(s.t, "unknown command %s", f[0])
-	}
-	set := s.sets[f[1]]
-	if set == nil {
-		d.Fatalf(s.t, "no policy %s", f[1])
-	}
-	op.Key = f[2]
-	var holdNumber byte
-	for _, a := range f[3:] {
-		if id, ok := strings.CutPrefix(a, "id="); ok {
-			op.RequestID = id
-		} else if cost, err := strconv.ParseInt(a, 10, 64); err == nil {
-			op.Cost = cost
-		} else if _, err := fmt.Sscanf(a, "hold=%d", &holdNumber); err != nil {
-			d.Fatalf(s.t, "%q: %v", a, err)
+func (s *scenario) parseOp(words []string) (wire.Op, *policy.Set) {
+	op, set := wire.Op{Key: words[2]}, s.sets[words[1]]
+	for ; op.Kind.String() != words[0]; op.Kind++ {
+		if op.Kind > wire.Extend {
+			s.t.Fatalf("unknown command %s", words[0])
 		}
 	}
-	switch id := holdID(op.Key, holdNumber).WithSlot(set.Slot(op.Key)); {
-	case op.Kind == wire.Lease:
-		op.Hold = &wire.Hold{ID: id, TTLMS: 60_000, Need: 1}
-	case op.Kind.MakesHold():
-		op.Hold = &wire.Hold{ID: id, TTLMS: 60_000}
-	case op.Kind.ActsOnHold():
-		op.Hold, op.Key = &wire.Hold{ID: id}, ""
+	if op.Kind.Charges() {
+		op.Cost = 1
 	}
+	hold, holdNumber, costs := &wire.Hold{TTLMS: 60_000, Need: 1}, 0, map[string]int64{}
+	for _, option := range words[3:] {
+		switch name, value, _ := strings.Cut(option, "="); name {
+		case "id":
+			op.RequestID = value
+		case "wait":
+			op.MaxWaitMS = duration(value).Milliseconds()
+		case "overdraw":
+			op.Overdraw = true
+		case "hold":
+			holdNumber = int(number(value))
+		case "ttl":
+			hold.TTLMS = duration(value).Milliseconds()
+		case "need":
+			hold.Need = number(value)
+		case "cancel-on-expiry":
+			hold.CancelOnExpiry = true
+		default:
+			if limit, cost, ok := strings.Cut(option, ":"); ok {
+				costs[limit] = number(cost)
+			} else {
+				op.Cost = number(option)
+			}
+		}
+	}
+	// The encoding leaves out the fields that the kind doesn't have.
+	hold.ID = holdID(op.Key, holdNumber).WithSlot(set.Slot(op.Key))
+	op.Hold, op.Costs = hold, wire.NewCosts(costs)
 	return op, set
 }
 
-func (s *scenario) batch(d *datadriven.TestData, lines string, atomic bool) string {
-	b := &wire.Batch{Atomic: atomic}
+func (s *scenario) batch(options []string, lines string) string {
+	b := new(wire.Batch)
+	for _, option := range options {
+		switch name, value, _ := strings.Cut(option, "="); name {
+		case "atomic":
+			b.Atomic = true
+		case "caller":
+			b.Caller = uint64(number(value))
+		case "session":
+			f := strings.Split(value, ":")
+			b.Session = wire.Session{ID: [16]byte{f[0][0]}, Seq: uint64(number(f[1])), Acked: uint64(number(f[2]))}
+		}
+	}
 	var sets []*policy.Set
-	for _, line := range strings.Split(strings.TrimSpace(lines), "\n") {
-		op, set := s.op(d, line)
-		op.Policy = len(sets)
-		sets = append(sets, set)
+	for line := range strings.Lines(lines) {
+		op, set := s.parseOp(strings.Fields(line))
+		op.Policy, sets = len(sets), append(sets, set)
 		b.Add(op)
 	}
-	if d.HasArg("session") {
-		var v string
-		d.ScanArgs(s.t, "session", &v)
-		f := strings.Split(v, ":")
-		copy(b.Session.ID[:], f[0])
-		b.Session.Seq, _ = strconv.ParseUint(f[1], 10, 64)
-		b.Session.Acked, _ = strconv.ParseUint(f[2], 10, 64)
-	}
-	results, reply := s.applyBatch(uint64(s.now), b, sets...)
-	var out strings.Builder
-	if reply.Replayed {
-		out.WriteString("replayed\n")
-	}
-	for i := range results {
-		out.WriteString(formatResult(&results[i], reply))
-	}
+	out := formatReply(s.applyBatch(uint64(s.now), b, sets...))
 	for _, e := range s.last.Events {
-		fmt.Fprintf(&out, "warning: key %q, limit %s, used %d of %d\n", e.Key, e.LimitName, e.Used, e.Limit)
+		out += fmt.Sprintf("warning: key %q, limit %s, used %d of %d\n", e.Key, e.LimitName, e.Used, e.Limit)
 	}
-	return out.String()
+	return out
 }
 
-func formatResult(r *wire.Result, reply *wire.Reply) string {
-	var out strings.Builder
+func formatReply(results []wire.Result, reply *wire.Reply) (out string) {
+	out = textIf(reply.Replayed, "replayed\n")
+	for _, r := range results {
+		out += formatStatus(&r)
+		if r.Status.HasLimits() {
+			out += formatLimits(&r, &reply.Sets[r.Set])
+		}
+		out += textIf(r.WaitUS > 0, "  after "+formatMicros(r.WaitUS)) + textIf(r.Shadowed, "  shadowed")
+		out += textIf(r.Duplicate, "  duplicate")
+		out += textIf(r.OwnCommit, fmt.Sprintf(" of %d.%d at %v", r.Commit.Index, r.Commit.Offset, time.Duration(r.Commit.TimeNS)))
+		out += "\n"
+	}
+	return out
+}
+
+func formatStatus(r *wire.Result) string {
 	switch r.Status {
 	case wire.StatusError:
-		return fmt.Sprintf("%s: %s\n", r.Code, r.Detail)
-	case wire.StatusReset, wire.StatusReleased:
-		return statusNames[r.Status] + "\n"
+		return fmt.Sprintf("%s: %s", r.Code, r.Detail)
 	case wire.StatusSettled:
-		return fmt.Sprintf("committed %d, refunded %d, charged %d\n", r.Hold.Committed, r.Hold.Refunded, r.Hold.Charged)
+		return fmt.Sprintf("committed %d, refunded %d, charged %d", r.Hold.Committed, r.Hold.Refunded, r.Hold.Charged)
 	case wire.StatusLeased:
-		fmt.Fprintf(&out, "leased %d", r.Hold.Granted)
+		return fmt.Sprint("leased ", r.Hold.Granted)
 	case wire.StatusRefunded:
-		fmt.Fprintf(&out, "refunded %d", r.Refunded)
-	default:
-		out.WriteString(statusNames[r.Status])
+		return fmt.Sprint("refunded ", r.Refunded)
 	}
-	set := reply.Sets[r.Set]
-	fmt.Fprintf(&out, " %s@%d", set.Policy, set.Revision)
-	for i, v := range r.Limits {
-		mark := ""
-		if i == r.Binding && len(r.Limits) > 1 {
-			mark = "*"
-		}
-		fmt.Fprintf(&out, "  %s%s %d/%d", set.Limits[i].Name, mark, v.Remaining, set.Limits[i].Burst)
-		if v.RetryAfterUS > 0 {
-			fmt.Fprintf(&out, " retry %s", formatMicros(v.RetryAfterUS))
-		}
-		if v.ResetAfterUS > 0 {
-			fmt.Fprintf(&out, " full %s", formatMicros(v.ResetAfterUS))
-		}
-	}
-	if r.Duplicate {
-		fmt.Fprintf(&out, "  duplicate of %d.%d at %v", r.Commit.Index, r.Commit.Offset, time.Duration(r.Commit.TimeNS))
-	}
-	out.WriteString("\n")
-	return out.String()
+	return map[wire.Status]string{
+		wire.StatusAllowed: "allowed", wire.StatusDenied: "denied", wire.StatusState: "state", wire.StatusReset: "reset",
+		wire.StatusHeld: "held", wire.StatusReleased: "released", wire.StatusRenewed: "renewed",
+	}[r.Status]
 }
 
-// formatMicros formats microseconds as a duration.
+func formatLimits(r *wire.Result, set *wire.SetInfo) string {
+	out := fmt.Sprintf(" %s@%d", set.Policy, set.Revision)
+	for i, v := range r.Limits {
+		mark := textIf(i == r.Binding && len(r.Limits) > 1, "*")
+		out += fmt.Sprintf("  %s%s %d/%d", set.Limits[i].Name, mark, v.Remaining, set.Limits[i].Burst)
+		out += textIf(v.RetryAfterUS > 0, " retry "+formatMicros(v.RetryAfterUS))
+		out += textIf(v.ResetAfterUS > 0, " full "+formatMicros(v.ResetAfterUS))
+	}
+	out += textIf(set.Source == wire.FromOverflow, "  overflow")
+	return out + textIf(set.Zone != nil || set.MaxKeys != 0, "  with a zone or max_keys, which no reply should have")
+}
+
+func formatStats(st Stats) string {
+	out := fmt.Sprint("time ", time.Duration(st.Stamp))
+	names := []string{"buckets", "sets", "ids", "sessions", "holds", "settled", "leases", "leased tokens"}
+	for i, n := range []int{st.Buckets, st.Sets, st.DedupIDs, st.Sessions, st.Holds, st.Settled, st.Leases, int(st.Leased)} {
+		out += textIf(n != 0, fmt.Sprintf(", %s %d", names[i], n))
+	}
+	return out
+}
+
 func formatMicros(us uint64) string {
 	if us > math.MaxInt64/1000 {
 		return "centuries"
 	}
 	return (time.Duration(us) * time.Microsecond).String()
+}
+
+func textIf(cond bool, text string) string {
+	if cond {
+		return text
+	}
+	return ""
 }

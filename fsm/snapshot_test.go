@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -49,9 +50,7 @@ func craftSnapshot(t testing.TB, set []byte, typ uint8, payload []byte) io.Reade
 	t.Helper()
 	var file bytes.Buffer
 	w := snapshot.NewWriter(&file, snapshot.Header{Kind: snapshot.KindBuckets, Version: 1, Shard: testShard, TimeNS: day})
-	if err := errors.Join(w.Record(recSet, set), w.Record(typ, payload), w.Close()); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, errors.Join(w.Record(recSet, set), w.Record(typ, payload), w.Close()))
 	return &file
 }
 

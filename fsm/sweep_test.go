@@ -3,8 +3,6 @@ package fsm
 import (
 	"fmt"
 	"testing"
-
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Each take has a new key. Buckets are full again after a second.
@@ -13,14 +11,9 @@ func TestUnusedBucketsAreDeleted(t *testing.T) {
 		r := newRig(t)
 		set := testSet("p", 1, 1, second, 5)
 		const perSecond = 5000
-		next := 0
-		for next < 8*perSecond {
-			var b wire.Batch
-			for range ops {
-				b.Add(take(fmt.Sprint("key", next), 1))
-				next++
-			}
-			r.applyBatch(uint64(next)*second/perSecond, &b, set)
+		for next := 0; next < 8*perSecond; next += ops {
+			b := takesOf(ops, 1, func(i int) string { return fmt.Sprint("key", next+i) })
+			r.applyBatch(uint64(next+ops)*second/perSecond, b, set)
 		}
 		if n := r.m.Stats().Buckets; n < perSecond || n > perSecond*3/2 {
 			t.Errorf("in entries of %d: %d buckets, but only %d are in use", ops, n, perSecond)
@@ -33,11 +26,7 @@ func TestTicksDeleteAllBucketsOfAnIdleShard(t *testing.T) {
 	set := testSet("p", 1, 1, second, 5)
 	const keys = 50_000
 	for i := 0; i < keys; i += 10_000 {
-		var b wire.Batch
-		for k := range 10_000 {
-			b.Add(take(fmt.Sprint("key", i+k), 1))
-		}
-		r.applyBatch(0, &b, set)
+		r.applyBatch(0, takesOf(10_000, 1, func(k int) string { return fmt.Sprint("key", i+k) }), set)
 	}
 	ticks := 0
 	for ; r.m.Stats().Buckets > 0; ticks++ {

@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // testPolicy returns a normalized policy with one limit.
@@ -55,9 +56,7 @@ func takeSnapshot(t testing.TB, m *Machine) []byte {
 func loadSnapshot(t testing.TB, file []byte) *Machine {
 	t.Helper()
 	m := New()
-	if err := m.LoadSnapshot(bytes.NewReader(file)); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, m.LoadSnapshot(bytes.NewReader(file)))
 	return m
 }
 

@@ -190,9 +190,7 @@ func TestResetClusterKeepsThePolicies(t *testing.T) {
 	m, _ := sampleCatalog(t)
 	before := m.View()
 	removed := before.Removed[0]
-	if err := m.ResetCluster(NewCluster{ID: "new", Revision: before.Revision + 100, Node: removed}); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, m.ResetCluster(NewCluster{ID: "new", Revision: before.Revision + 100, Node: removed}))
 	v := loadSnapshot(t, takeSnapshot(t, m)).View()
 	testutil.Equal(t, "cluster id", v.ClusterID, "new")
 	testutil.Equal(t, "revision", v.Revision, before.Revision+100)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -31,9 +32,7 @@ func TestABadCatalogSnapshotChangesNothing(t *testing.T) {
 		for _, r := range recs {
 			_ = w.Record(r.typ, []byte(r.body)) // Close returns the error
 		}
-		if err := w.Close(); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, w.Close())
 		return b.Bytes()
 	}
 	h := snapshot.Header{Kind: snapshot.KindCatalog, Version: 1, Index: 9}
