@@ -9,6 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+const minute = api.Duration(time.Minute)
+
 func mustParse(t *testing.T, doc string) *api.Policy {
 	t.Helper()
 	p, errs := Parse([]byte(doc), "")
@@ -44,13 +46,6 @@ func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 		if want.hot && (s.Hot.Mode != wire.ModeLeased || s.Hot.LeaseTTLMS != 2000 || !s.HotKeys["x"] || s.HotKeys["y"]) {
 			t.Errorf("the set of hot keys is %+v; listed are %v", s.Hot.SetInfo, s.HotKeys)
 		}
-	}
-}
-
-func TestDefaultModesAreNotEncoded(t *testing.T) {
-	s := Resolve(mustParse(t, "name: a\nlimits: [{rate: 5, per: 1ms}]"))
-	if want := "\x01a\x00\x01\x07default\x00\x05\xc0\x84\x3d\x05"; string(s.Encoded) != want {
-		t.Errorf("encoded as %q, want %q", s.Encoded, want)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -14,9 +15,7 @@ func TestZoneRulesMatchTheTimeZoneDatabase(t *testing.T) {
 		"Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Lord_Howe", "Africa/Casablanca", "Pacific/Apia",
 	} {
 		loc, err := time.LoadLocation(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		rules, err := ZoneRules(name, now)
 		if err != nil || wire.CheckZone(rules) != nil || len(rules) == 0 {
 			t.Fatalf("%s: got %v, %v; want valid rules", name, rules, err)
