@@ -48,13 +48,9 @@ func TestWindowsMatchPackageTime(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	for _, name := range zones {
 		loc, err := time.LoadLocation(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		rules, err := policy.ZoneRules(name, zoneRulesFrom)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		local := func(ns int64) time.Time { return time.Unix(0, ns).In(loc) }
 		for _, per := range []int64{60 * second, 3600 * second, 7 * 3600 * second, 24 * 3600 * second, 0} {
 			c := Calendar{per, NewZone(rules)}
@@ -106,9 +102,7 @@ func TestWindowsAroundClockChanges(t *testing.T) {
 		{"UTC", "2028-02-10T00:00:00Z", 0, "2028-02-01T00:00:00Z", 29 * Day},
 	} {
 		rules, err := policy.ZoneRules(tt.zone, zoneRulesFrom)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		at, _ := time.Parse(time.RFC3339, tt.at)
 		c := Calendar{tt.per, NewZone(rules)}
 		start := c.Start(at.UnixNano())

@@ -23,21 +23,12 @@ func FuzzEntry(f *testing.F) {
 			t.Fatalf("one machine says %v, the other %v", err, err2)
 		}
 		switch {
-		case err != nil:
-			if _, err := m.Apply(index+2, log[1]); err == nil {
-				t.Fatal("the machine applied another entry after an error")
-			}
-		case res.Err != nil || res.Unchanged:
+		case err != nil || res.Err != nil || res.Unchanged:
 		case m.View().Index != index+1:
 			t.Fatalf("after %+v, the last change has index %d, want %d", res, m.View().Index, index+1)
 		default:
-			after := takeSnapshot(t, m)
-			if !bytes.Equal(takeSnapshot(t, two), after) {
+			if !bytes.Equal(takeSnapshot(t, two), takeSnapshot(t, restart(t, m))) {
 				t.Fatal("the machines differ")
-			}
-			again := New()
-			if err := again.LoadSnapshot(bytes.NewReader(after)); err != nil || !bytes.Equal(takeSnapshot(t, again), after) {
-				t.Fatalf("the restored state differs: %v", err)
 			}
 			return
 		}

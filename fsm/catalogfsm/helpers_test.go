@@ -26,9 +26,7 @@ func testPolicy(t testing.TB, name string, rate int) api.Policy {
 func encode(t testing.TB, stamp uint64, cmd Command) []byte {
 	t.Helper()
 	e, err := Encode(stamp, cmd)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	return e
 }
 
@@ -36,9 +34,7 @@ func encode(t testing.TB, stamp uint64, cmd Command) []byte {
 func applyNext(t testing.TB, m *Machine, stamp uint64, cmd Command) *Result {
 	t.Helper()
 	res, err := m.Apply(m.index+1, encode(t, stamp, cmd))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	return res
 }
 
@@ -60,6 +56,17 @@ func loadSnapshot(t testing.TB, file []byte) *Machine {
 	return m
 }
 
+// restart returns a machine that has loaded m's snapshot, and checks that nothing was lost.
+func restart(t testing.TB, m *Machine) *Machine {
+	t.Helper()
+	file := takeSnapshot(t, m)
+	m = loadSnapshot(t, file)
+	if !bytes.Equal(takeSnapshot(t, m), file) {
+		t.Fatal("the restarted machine's snapshot differs from the original")
+	}
+	return m
+}
+
 func testToken(name string, role api.Role, secret string) Token {
 	hash := sha256.Sum256([]byte(secret))
 	return Token{Token: api.Token{Name: name, Role: role}, Hash: hash[:]}
@@ -67,34 +74,29 @@ func testToken(name string, role api.Role, secret string) Token {
 
 // sampleCatalog returns a populated catalog and the entries that built it.
 func sampleCatalog(t testing.TB) (*Machine, [][]byte) {
-	revision := uint64(3)
-	entries := [][]byte{
-		encode(t, 5, Command{Init: &Init{ClusterID: "c", SlotMap: api.EvenSlotMap(3)}}),
-		encode(t, 6, Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "b", 1), NoneMatch: true}}),
-		encode(t, 7, Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "ns/a", 2)}}),
-		encode(t, 8, Command{DeletePolicy: &DeletePolicy{Name: "ns/a", IfMatch: &revision}}),
-		encode(t, 9, Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "a", 3)}}),
-		encode(t, 9, Command{RemoveMember: &RemoveMember{ID: "n3"}}),
-		encode(t, 9, Command{PutOverride: &PutOverride{Policy: "a", Override: api.Override{
-			Key: "vip:*", Limits: testPolicy(t, "a", 30).Limits, Reason: "they pay", TTL: api.Duration(time.Second),
-		}, Note: Note{Author: "ann", At: "2026-11-24T23:00:00Z"}}}),
-		encode(t, 9,
-			Command{PutOverride: &PutOverride{Policy: "a", Override: api.Override{Key: "k", Limits: testPolicy(t, "a", 31).Limits}}}),
-		encode(t, 10, Command{DeleteOverride: &DeleteOverride{Policy: "a", Key: "k"}}),
-		encode(t, 11, Command{SetEnforcement: &SetEnforcement{Enforcement: "shadow", Note: Note{Reason: "a trial"}}}),
-		encode(t, 12, Command{Expire: &Expire{}}),
-		encode(t, 13, Command{PutToken: &PutToken{Token: testToken("ci", api.RoleWrite, "1"), TTL: api.Duration(time.Second)}}),
-		encode(t, 13, Command{PutToken: &PutToken{Token: testToken("gone", api.RoleTake, "2")}}),
-		encode(t, 14, Command{RevokeToken: &RevokeToken{Name: "gone"}}),
-		encode(t, 15, Command{SetAuth: &SetAuth{Enabled: true}}),
-	}
+	limits := testPolicy(t, "a", 30).Limits
+	vip := api.Override{Key: "vip:*", Limits: limits, Reason: "they pay", TTL: api.Duration(time.Second)}
 	m := New()
-	for i, e := range entries {
-		res, err := m.Apply(uint64(i+1), e)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if res.Err != nil {
+	var entries [][]byte
+	for i, cmd := range []Command{
+		{Init: &Init{ClusterID: "c", SlotMap: api.EvenSlotMap(3)}},
+		{PutPolicy: &PutPolicy{Policy: testPolicy(t, "b", 1), NoneMatch: true}},
+		{PutPolicy: &PutPolicy{Policy: testPolicy(t, "ns/a", 2)}},
+		{DeletePolicy: &DeletePolicy{Name: "ns/a", IfMatch: new(uint64(3))}},
+		{PutPolicy: &PutPolicy{Policy: testPolicy(t, "a", 3)}},
+		{RemoveMember: &RemoveMember{ID: "n3"}},
+		{PutOverride: &PutOverride{Policy: "a", Override: api.Override{Key: "k", Limits: limits}}},
+		{DeleteOverride: &DeleteOverride{Policy: "a", Key: "k"}},
+		{PutOverride: &PutOverride{Policy: "a", Override: vip, Note: Note{Author: "ann", At: "2026-11-24T23:00:00Z"}}},
+		{SetEnforcement: &SetEnforcement{Enforcement: "shadow", Note: Note{Reason: "a trial"}}},
+		{Expire: &Expire{}},
+		{PutToken: &PutToken{Token: testToken("ci", api.RoleWrite, "1"), TTL: api.Duration(time.Second)}},
+		{PutToken: &PutToken{Token: testToken("gone", api.RoleTake, "2")}},
+		{RevokeToken: &RevokeToken{Name: "gone"}},
+		{SetAuth: &SetAuth{Enabled: true}},
+	} {
+		entries = append(entries, encode(t, uint64(i), cmd))
+		if res := applyNext(t, m, uint64(i), cmd); res.Err != nil {
 			t.Fatal(res.Err)
 		}
 	}
@@ -105,6 +107,5 @@ func sampleCatalog(t testing.TB) (*Machine, [][]byte) {
 func rawEntry(version, kind uint8, body string) []byte {
 	e := append(header.Begin(nil, kind), body...)
 	e[0] = version
-	header.Seal(e, 0)
-	return e
+	return header.Seal(e, 0)
 }

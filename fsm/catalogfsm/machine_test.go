@@ -2,7 +2,6 @@ package catalogfsm
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -118,11 +117,10 @@ func TestAnUnknownEntryStopsTheMachine(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := New()
 			good := encode(t, 1, Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "a", 1)}})
-			if _, err := m.Apply(1, good); err != nil {
-				t.Fatal(err)
-			}
+			_, err := m.Apply(1, good)
+			testutil.Must(t, err)
 			before := m.View()
-			_, err := m.Apply(2, c.entry)
+			_, err = m.Apply(2, c.entry)
 			if err == nil || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), "log index 2") {
 				t.Errorf("got error %v, want it to mention %q and the index", err, c.says)
 			}
@@ -154,23 +152,15 @@ func TestTheCatalogIsBounded(t *testing.T) {
 	}
 	m := New()
 	m.view.Store(full)
-	for i, step := range []struct {
-		cmd Command
-		err error
-	}{
-		{Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "one-more", 1)}}, api.NewProblem(api.InvalidRequest, "")},
-		{Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "p7", 2)}}, nil},
-		{Command{DeletePolicy: &DeletePolicy{Name: "p7"}}, nil},
-		{Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "one-more", 1)}}, nil},
-	} {
-		res := applyNext(t, m, 1, step.cmd)
-		switch {
-		case step.err == nil && res.Err != nil:
-			t.Errorf("step %d: %v", i, res.Err)
-		case step.err != nil && (!errors.Is(res.Err, step.err) || !strings.Contains(res.Err.Detail, strconv.Itoa(maxPolicies))):
-			t.Errorf("step %d: %v, want %v that names the bound", i, res.Err, step.err)
-		}
+	put := func(name string) *api.Problem {
+		return applyNext(t, m, 1, Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, name, 2)}}).Err
 	}
+	if p := put("one-more"); p == nil || p.Code != api.InvalidRequest || !strings.Contains(p.Detail, strconv.Itoa(maxPolicies)) {
+		t.Errorf("one policy too many: got %v, want an invalid request that names the bound", p)
+	}
+	testutil.Equal(t, "an edit", put("p7"), nil)
+	applyNext(t, m, 1, Command{DeletePolicy: &DeletePolicy{Name: "p7"}})
+	testutil.Equal(t, "a new policy after a deletion", put("one-more"), nil)
 }
 
 func TestOldRemovedNodesAreForgotten(t *testing.T) {
@@ -178,7 +168,7 @@ func TestOldRemovedNodesAreForgotten(t *testing.T) {
 	for i := range maxRemoved + 2 {
 		applyNext(t, m, 1, Command{RemoveMember: &RemoveMember{ID: fmt.Sprintf("n%d", i)}})
 	}
-	v := loadSnapshot(t, takeSnapshot(t, m)).View()
+	v := restart(t, m).View()
 	testutil.Equal(t, "removed nodes", len(v.Removed), maxRemoved)
 	testutil.Equal(t, "n1 is removed", v.IsRemoved("n1"), false)
 	testutil.Equal(t, "n2 is removed", v.IsRemoved("n2"), true)
@@ -191,7 +181,7 @@ func TestResetClusterKeepsThePolicies(t *testing.T) {
 	before := m.View()
 	removed := before.Removed[0]
 	testutil.Must(t, m.ResetCluster(NewCluster{ID: "new", Revision: before.Revision + 100, Node: removed}))
-	v := loadSnapshot(t, takeSnapshot(t, m)).View()
+	v := restart(t, m).View()
 	testutil.Equal(t, "cluster id", v.ClusterID, "new")
 	testutil.Equal(t, "revision", v.Revision, before.Revision+100)
 	testutil.Equal(t, "the node is still removed", v.IsRemoved(removed), false)

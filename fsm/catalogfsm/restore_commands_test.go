@@ -1,7 +1,6 @@
 package catalogfsm
 
 import (
-	"bytes"
 	"slices"
 	"testing"
 	"time"
@@ -19,11 +18,7 @@ type restartingCatalog struct {
 func (r *restartingCatalog) apply(stamp uint64, cmd Command) *Result {
 	r.t.Helper()
 	res := applyNext(r.t, r.m, stamp, cmd)
-	file := takeSnapshot(r.t, r.m)
-	r.m = loadSnapshot(r.t, file)
-	if !bytes.Equal(takeSnapshot(r.t, r.m), file) {
-		r.t.Fatal("the snapshot of the restored catalog differs")
-	}
+	r.m = restart(r.t, r.m)
 	return res
 }
 

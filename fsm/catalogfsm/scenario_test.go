@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // TestScenarios runs the transcripts in testdata/scenarios. Commands:
@@ -35,22 +36,28 @@ import (
 //	at POLICY REVISION           the document as of this revision
 //	route SLOT...
 //	list
-//	restart                      snapshot, and restore into a new machine
+//
+// Each transcript runs twice, the second time with a restart from a snapshot after every command.
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenarios", func(t *testing.T, path string) {
-		s := &scenario{m: New()}
-		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			s.t = t
-			return s.run(d)
-		})
+		for _, restarts := range []bool{false, true} {
+			s := &scenario{m: New()}
+			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+				s.t = t
+				if restarts {
+					s.m = restart(t, s.m)
+				}
+				return s.run(d)
+			})
+		}
 	})
 }
 
 type scenario struct {
-	t            *testing.T
-	m            *Machine
-	stamp, index uint64
-	by           *Caller
+	t     *testing.T
+	m     *Machine
+	stamp uint64
+	by    *Caller
 }
 
 func (s *scenario) run(d *datadriven.TestData) string {
@@ -67,9 +74,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 	switch d.Cmd {
 	case "stamp":
 		by, err := time.ParseDuration(arg(0))
-		if err != nil {
-			d.Fatalf(s.t, "%v", err)
-		}
+		testutil.Must(s.t, err)
 		s.stamp = uint64(by)
 		return ""
 	case "init":
@@ -116,9 +121,6 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		return s.apply(Command{Expire: &Expire{}})
 	case "enforce":
 		return s.apply(Command{SetEnforcement: &SetEnforcement{Enforcement: arg(0), Note: note}})
-	case "restart":
-		s.m = loadSnapshot(s.t, takeSnapshot(s.t, s.m))
-		return ""
 	}
 	return s.query(d)
 }
@@ -156,19 +158,13 @@ func (s *scenario) query(d *datadriven.TestData) string {
 
 func (s *scenario) number(text string) uint64 {
 	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	testutil.Must(s.t, err)
 	return n
 }
 
 func (s *scenario) apply(cmd Command) string {
-	s.index++
 	cmd.By = s.by
-	res, err := s.m.Apply(s.index, encode(s.t, s.stamp, cmd))
-	if err != nil {
-		return fmt.Sprintf("halt: %v\n", err)
-	}
+	res := applyNext(s.t, s.m, s.stamp, cmd)
 	if res.Err != nil {
 		return fmt.Sprintf("%d %v\ncatalog at revision %d\n", res.Err.Status, res.Err, res.Revision)
 	}
