@@ -21,9 +21,3 @@ func TestHashIsXXHash64(t *testing.T) {
 		}
 	}
 }
-
-func BenchmarkHash(b *testing.B) {
-	for b.Loop() {
-		Hash("bench:key:000012345")
-	}
-}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestTheTagIsInsideTheFirstBraces(t *testing.T) {
@@ -43,9 +45,7 @@ func TestSlotsAreFixed(t *testing.T) {
 func TestANewSlotMapIsBalanced(t *testing.T) {
 	for shards := uint32(1); shards <= 64; shards++ {
 		table, err := EvenSlotMap(shards).Table()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		count := make([]int, shards+1)
 		for _, s := range table {
 			count[s]++

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // listFiles returns the group and size of each file in an archive. It stops reading a file that begins with
@@ -31,13 +33,9 @@ func TestAnArchiveHasAllItsFilesOrIsCorrupt(t *testing.T) {
 	var buf bytes.Buffer
 	w := NewArchiveWriter(&buf, 1)
 	for group, text := range []string{"first", "", "skipped", strings.Repeat("x", bufferSize+1)} {
-		if err := w.Add(uint32(group), strings.NewReader(text)); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, w.Add(uint32(group), strings.NewReader(text)))
 	}
-	if err := w.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, w.Close())
 	got, err := listFiles(buf.Bytes())
 	if want := []string{"0 5", "1 0", "2 skip", fmt.Sprint("3 ", bufferSize+1)}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)

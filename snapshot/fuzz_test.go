@@ -9,22 +9,17 @@ import (
 	"testing"
 )
 
+// FuzzReader also tries each input with correct checksums, because the reader rejects nearly all others at once.
 func FuzzReader(f *testing.F) {
 	f.Add(smallFile(f))
 	f.Add(encode(f, Header{Kind: KindCatalog}))
+	f.Add(append(smallFile(f), 0))
 	f.Add([]byte(magic))
 	buf := bufio.NewReaderSize(nil, bufferSize)
-	f.Fuzz(func(t *testing.T, file []byte) { checkRoundTrip(t, buf, file) })
-}
-
-// FuzzSealedReader corrects the checksums of each input, so that the reader doesn't reject
-// nearly all of them at once.
-func FuzzSealedReader(f *testing.F) {
-	f.Add(smallFile(f))
-	f.Add(encode(f, Header{Kind: KindCatalog}))
-	f.Add(append(smallFile(f), 0))
-	buf := bufio.NewReaderSize(nil, bufferSize)
-	f.Fuzz(func(t *testing.T, file []byte) { checkRoundTrip(t, buf, seal(bytes.Clone(file))) })
+	f.Fuzz(func(t *testing.T, file []byte) {
+		checkRoundTrip(t, buf, file)
+		checkRoundTrip(t, buf, seal(bytes.Clone(file)))
+	})
 }
 
 // checkRoundTrip checks that the reader either rejects file, or returns records that encode to the same

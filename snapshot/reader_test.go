@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestEveryBitFlipIsDetected(t *testing.T) {
@@ -88,9 +90,7 @@ func TestWrongLengthDoesNotAllocate(t *testing.T) {
 	file := encode(t, testHeader)[:headerSize]
 	file = append(file, 1, 0xff, 0xff, 0xff, 0, 0, 0, 0)
 	r, err := NewReader(bytes.NewReader(file))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	if _, _, err := r.Next(); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("error %v, want ErrCorrupt", err)
 	}

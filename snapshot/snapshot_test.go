@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 type record struct {
@@ -22,13 +24,9 @@ func encode(t testing.TB, h Header, records ...record) []byte {
 	var buf bytes.Buffer
 	w := NewWriter(&buf, h)
 	for _, r := range records {
-		if err := w.Record(r.typ, []byte(r.payload)); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, w.Record(r.typ, []byte(r.payload)))
 	}
-	if err := w.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, w.Close())
 	if w.Size() != int64(buf.Len()) {
 		t.Fatalf("Size() = %d, want %d", w.Size(), buf.Len())
 	}
@@ -71,9 +69,7 @@ func TestRecordsSurviveARoundTrip(t *testing.T) {
 				bytes.NewReader(file), iotest.HalfReader(bytes.NewReader(file)), iotest.DataErrReader(bytes.NewReader(file)),
 			} {
 				h, got, err := decode(r)
-				if err != nil {
-					t.Fatal(err)
-				}
+				testutil.Must(t, err)
 				if h != testHeader {
 					t.Errorf("header %+v, want %+v", h, testHeader)
 				}

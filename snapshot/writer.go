@@ -43,10 +43,8 @@ func NewWriter(w io.Writer, h Header) *Writer {
 // Record writes one record. typ is 1 to 255, and payload has at most [maxRecord] bytes. Record
 // doesn't keep payload.
 func (w *Writer) Record(typ uint8, payload []byte) error {
-	if w.err != nil {
-		return w.err
-	}
 	switch {
+	case w.err != nil:
 	case typ == footerType:
 		w.err = errors.New("snapshot: record type 0 is reserved for the footer")
 	case len(payload) > maxRecord:

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestWriterRejectsInvalidRecords(t *testing.T) {
@@ -25,9 +27,7 @@ func TestWriterRejectsInvalidRecords(t *testing.T) {
 
 func TestRecordFailsAfterClose(t *testing.T) {
 	w := NewWriter(io.Discard, testHeader)
-	if err := w.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, w.Close())
 	if w.Record(1, nil) == nil || w.Close() == nil {
 		t.Error("a closed writer accepts a record")
 	}
@@ -55,17 +55,6 @@ func TestWriteErrorsReachClose(t *testing.T) {
 		}
 		if err := w.Close(); !errors.Is(err, errDisk) {
 			t.Fatalf("disk full after %d bytes: Close returned %v, want errDisk", n, err)
-		}
-	}
-}
-
-func BenchmarkWriter(b *testing.B) {
-	payload := make([]byte, 128)
-	w := NewWriter(io.Discard, testHeader)
-	b.SetBytes(int64(len(payload)))
-	for b.Loop() {
-		if err := w.Record(1, payload); err != nil {
-			b.Fatal(err)
 		}
 	}
 }

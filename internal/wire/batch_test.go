@@ -69,9 +69,7 @@ func TestBatchRoundTrip(t *testing.T) {
 		want, ops := randomBatch(r)
 		body := AppendBatch(nil, want)
 		got, err := DecodeBatch(body)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("got %+v\nwant %+v", got, want)
 		}

@@ -5,51 +5,60 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-func TestReplyRoundTrip(t *testing.T) {
-	set := SetInfo{Policy: "api", Revision: 7, Limits: []LimitInfo{
-		{Name: "burst", Rate: 100, PerNS: 1e9, Burst: 200}, {Name: "daily", Rate: 100000, PerNS: 864e11, Burst: 100000},
-	}}
-	own := api.Commit{Shard: 9, Index: 1 << 40, Offset: 77, TimeNS: 1 << 50}
-	at := api.Commit{Shard: 3, Index: 884213, Offset: 17, TimeNS: 93200000000}
-	two := []LimitValues{{199, 0, 10_000}, {5, 1 << 33, 1 << 40}}
-	results := []Result{
-		{Status: StatusAllowed, Binding: 1, Limits: two},
-		{Status: StatusDenied, Duplicate: true, OwnCommit: true, Commit: own, Limits: two},
-		{Status: StatusState, Limits: two},
-		{Status: StatusRefunded, Limits: two, Refunded: 12},
+var (
+	sampleSets = []SetInfo{
+		{Policy: "one", Limits: []LimitInfo{{Name: "a", Rate: 1, PerNS: 1, Burst: 1}}},
+		{Policy: "two", Revision: 7, Limits: []LimitInfo{{Name: "a", Rate: 100, PerNS: 1e9, Burst: 200}, {Name: "b"}}},
+	}
+	sampleCommit = api.Commit{Shard: 3, Index: 884213, Offset: 17, TimeNS: 93200000000}
+	ownCommit    = api.Commit{Shard: 9, Index: 1 << 40, Offset: 77, TimeNS: 1 << 50}
+	oneLimit     = []LimitValues{{199, 0, 10_000}}
+
+	sampleResults = []Result{
+		{Status: StatusAllowed, Set: 1, Binding: 1, Limits: []LimitValues{{199, 0, 10_000}, {5, 1 << 33, 1 << 40}}},
+		{Status: StatusDenied, Duplicate: true, OwnCommit: true, Commit: ownCommit, Limits: oneLimit},
+		{Status: StatusRefunded, Limits: oneLimit, Refunded: 12},
 		{Status: StatusReset},
 		{Status: StatusError, Code: api.CostExceedsBurst, Detail: "too much"},
-		{Status: StatusAllowed, Limits: two, WaitUS: 1 << 40},
-		{Status: StatusAllowed, Limits: two, Shadowed: true, OwnCommit: true, Commit: own},
-		{Status: StatusLeased, Limits: two, Hold: &HoldOutcome{ID: HoldID{1, 15: 2}, Granted: 300}},
-		{Status: StatusState, Limits: two},
+		{Status: StatusAllowed, Limits: oneLimit, WaitUS: 1 << 40},
+		{Status: StatusAllowed, Limits: oneLimit, Shadowed: true, OwnCommit: true, Commit: ownCommit},
+		{Status: StatusHeld, Limits: oneLimit, Hold: &HoldOutcome{ID: HoldID{1, 2}}, Shadowed: true},
+		{Status: StatusSettled, Hold: &HoldOutcome{Committed: 70, Refunded: 30}},
+		{Status: StatusReleased, Duplicate: true},
+		{Status: StatusRenewed},
+		{Status: StatusLeased, Limits: oneLimit, Hold: &HoldOutcome{ID: HoldID{1, 15: 2}, Granted: 300}},
+		{Status: StatusState, Limits: oneLimit},
 	}
-	b := BeginReply([]byte("before"), len(results), at)
-	for i := range results {
-		b = AppendResult(b, &results[i])
+)
+
+// sampleReply appends a reply with sampleResults to dst.
+func sampleReply(dst []byte) []byte {
+	b := BeginReply(dst, len(sampleResults), sampleCommit)
+	for i := range sampleResults {
+		b = AppendResult(b, &sampleResults[i])
 	}
-	b = FinishReply(b, len("before"), [][]byte{AppendSetInfo(nil, &set)})
-	b = b[len("before"):]
+	return FinishReply(b, len(dst), [][]byte{AppendSetInfo(nil, &sampleSets[0]), AppendSetInfo(nil, &sampleSets[1])})
+}
+
+func TestReplyRoundTrip(t *testing.T) {
+	b := sampleReply([]byte("before"))[len("before"):]
 	MarkReplayed(b)
-	if n := ReplyLen(b); n != len(results) {
-		t.Errorf("ReplyLen = %d, want %d", n, len(results))
-	}
+	testutil.Equal(t, "ReplyLen", ReplyLen(b), len(sampleResults))
 	r, err := DecodeReply(b)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !r.Replayed || r.N != len(results) || r.Commit != at || !reflect.DeepEqual(r.Sets, []SetInfo{set}) {
-		t.Fatalf("got %+v, want a replayed reply with %d results, commit %+v and set %+v", r, len(results), at, set)
+	testutil.Must(t, err)
+	if !r.Replayed || r.N != len(sampleResults) || r.Commit != sampleCommit || !reflect.DeepEqual(r.Sets, sampleSets) {
+		t.Fatalf("got %+v, want the sample, replayed", r)
 	}
 	var got Result
-	for i, want := range results {
+	for i, want := range sampleResults {
 		if ok, err := r.Next(&got); !ok || err != nil {
 			t.Fatalf("result %d: %v, %v", i, ok, err)
 		}
 		if !want.OwnCommit {
-			want.Commit = at
+			want.Commit = sampleCommit
 			want.Commit.Offset += uint32(i)
 		}
 		if len(want.Limits) == 0 {
@@ -63,16 +72,8 @@ func TestReplyRoundTrip(t *testing.T) {
 		t.Errorf("after the last result: %v, %v", ok, err)
 	}
 	for cut := range len(b) {
-		if r, err := DecodeReply(b[:cut]); err == nil {
-			for {
-				ok, err := r.Next(&got)
-				if err != nil {
-					break
-				}
-				if !ok {
-					t.Fatalf("a reply of %d bytes cut to %d was accepted", len(b), cut)
-				}
-			}
+		if _, err := DecodeReply(b[:cut]); err == nil {
+			t.Fatalf("a reply of %d bytes cut to %d was accepted", len(b), cut)
 		}
 	}
 }
@@ -90,17 +91,11 @@ func BenchmarkDecodeReply(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		r, err := DecodeReply(reply)
+		for more := true; more && err == nil; {
+			more, err = r.Next(&res)
+		}
 		if err != nil {
 			b.Fatal(err)
-		}
-		for {
-			ok, err := r.Next(&res)
-			if err != nil {
-				b.Fatal(err)
-			}
-			if !ok {
-				break
-			}
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/result")
