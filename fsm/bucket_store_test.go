@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -51,6 +53,25 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 			})
 		}
 	}
+}
+
+// An edit that adds a limit makes each record larger. The old ones die, so the table is compacted on the way.
+func TestBucketsKeepTheirTokensWhenTheyGrow(t *testing.T) {
+	const batches, keys = 3, api.MaxBatch
+	r := newRig(t)
+	for taken, set := range []*policy.Set{
+		testSet("p", 1, 1, day, 9), testSet("p", 2, 1, day, 9, 1, day, 9), testSet("p", 3, 1, day, 9),
+	} {
+		for n := range batches {
+			results, _ := r.applyBatch(0, takesOf(keys, 1, func(i int) string { return userKey(n*keys + i) }), set)
+			for i, res := range results {
+				if got, want := res.Limits[0].Remaining, int64(8-taken); got != want {
+					t.Fatalf("revision %d: key %d has %d tokens left, want %d", set.Revision, n*keys+i, got, want)
+				}
+			}
+		}
+	}
+	testutil.Equal(t, "buckets", r.m.Stats().Buckets, batches*keys)
 }
 
 func TestABucketTakesLittleMemory(t *testing.T) {
