@@ -174,7 +174,7 @@ func (b *bucket) retryAfter(wait uint64, cost price, maxWaitMS int64) uint64 {
 	return retry
 }
 
-// undoCharge undoes part of h's charge to limit i, and returns how many tokens it restored; see
+// undoCharge undoes part of h's charge to limit i, and returns how many tokens it gave back; see
 // [algorithm.Limit.UndoCharge].
 func (b *bucket) undoCharge(i int, tokens int64, h *hold) (given int64) {
 	l, j := &b.set.limits[i], h.set.indexOf(b.set.names[i])

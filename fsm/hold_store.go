@@ -30,7 +30,7 @@ const settledWindow = 5 * 60 * 1_000_000_000
 //     settled it.
 //   - A reset of the bucket removes its holds. They are not remembered.
 //   - If the policy is off, or would deny the hold but is in shadow mode, the hold is uncharged: it costs
-//     nothing and is no permit.
+//     nothing and does not count as a permit.
 //   - A bucket with holds is not deleted, so that it keeps its newest limits.
 //
 // A hold is never changed, only replaced, because a capture shares it.

@@ -198,10 +198,10 @@ func (l *Limit) Refund(v *Level, tokens int64) int64 {
 }
 
 // UndoCharge undoes part of a charge that was made under oldLimit at cluster time chargedAt. It returns how
-// many tokens it restored.
+// many tokens it gave back.
 //
 // A token bucket accepts as many tokens as it has room for. A window accepts only tokens that were charged to
-// it, so nothing is restored if that window has ended or an edit has moved its boundaries.
+// it, so nothing comes back if that window has ended or an edit has moved its boundaries.
 func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, chargedAt uint64) int64 {
 	if !l.compatible(oldLimit) {
 		return 0

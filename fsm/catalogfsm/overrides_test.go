@@ -58,7 +58,8 @@ func TestTheLongestMatchDecides(t *testing.T) {
 			}
 		}
 		if all.n != len(list) || len(all.list()) != len(list) || cmp.Or(all.nextExpiry, math.MaxUint64) != next {
-			t.Fatalf("step %d: got %d overrides, want %d; the next expiry is %d, want %d", step, all.n, len(list), all.nextExpiry, next)
+			t.Fatalf("step %d: got %d overrides, want %d; the next expiry is %d, want %d",
+				step, all.n, len(list), all.nextExpiry, next)
 		}
 		for range 20 {
 			key := randomText(rng)

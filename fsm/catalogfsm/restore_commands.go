@@ -28,10 +28,9 @@ var ErrInUse = api.NewProblem(api.Conflict,
 
 // BeginRestore starts a restore and abandons any unfinished one. [Result.Revision] is the new restore's id.
 //
-// A restore replaces the policies and all buckets.
-// The catalog and the shards first stage the backup's data alongside their live state; see package fsm.
-// Then [FinishRestore] switches the cluster to it: each shard replaces its buckets when its leader sees the
-// new [View.Restored]. A restore that doesn't finish has no effect.
+// A restore replaces the policies and all buckets. The catalog and the shards first stage the backup's data
+// alongside their live state; see package fsm. Then [FinishRestore] switches the cluster to it: each shard
+// replaces its buckets when its leader sees the new [View.Restored]. A restore that doesn't finish has no effect.
 type BeginRestore struct{}
 
 func (*BeginRestore) check() error { return nil }

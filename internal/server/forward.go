@@ -32,12 +32,13 @@ func (s *Server) decideForwarded(ctx context.Context, shard uint32, batch []byte
 	if !traced {
 		return s.limiter.DoForwarded(ctx, shard, batch)
 	}
-	parents, batch, err := wire.CutString(batch)
-	if err != nil {
+	r := wire.NewReader(batch)
+	parents := r.Text()
+	if r.Err() != nil {
 		return nil, api.NewProblem(api.InvalidRequest, "the traces of a forwarded batch are malformed")
 	}
 	ctx, spans := tracing.Serve(ctx, s.tracer, "leader", parents)
-	reply, err := s.limiter.DoForwarded(ctx, shard, batch)
+	reply, err := s.limiter.DoForwarded(ctx, shard, r.Rest())
 	spans.End(err)
 	return reply, err
 }

@@ -3,10 +3,10 @@
 //
 //   - batch.go, op.go, costs.go, hold.go: a batch and its operations.
 //   - reply.go: their results.
-//   - setinfo.go, setinfo_encoding.go: the limits that an operation was decided with.
+//   - setinfo.go, setinfo_encoding.go, zone.go: the limits that an operation was decided with.
 //   - frame.go: how the Go client's streams carry batches and replies.
 //   - call.go: the simpler form that the adapters for Envoy and Redis use.
-//   - reader.go, encoding.go: the fields of all these, and of log entries and snapshots.
+//   - field.go: the fields of all these, and of log entries and snapshots.
 //
 // A change to a released layout needs a new version number. The package depends only on the standard library,
 // because the client imports it.

@@ -15,7 +15,8 @@ var setLayouts = []struct {
 	set  SetInfo
 	want []byte
 }{
-	{SetInfo{Policy: "p", Revision: 300, Limits: append(limitA, LimitInfo{Name: "b", Algorithm: SlidingWindow, Rate: 4, PerNS: 5, Burst: 4})},
+	{SetInfo{Policy: "p", Revision: 300,
+		Limits: append(limitA, LimitInfo{Name: "b", Algorithm: SlidingWindow, Rate: 4, PerNS: 5, Burst: 4})},
 		[]byte{1, 'p', 0xac, 2, 2, 1, 'a', 0, 1, 2, 3, 1, 'b', 2, 4, 5, 4}},
 	{SetInfo{Policy: "p", Enforcement: Shadow, Limits: []LimitInfo{{Name: "a", Algorithm: Concurrency, Burst: 9}}},
 		[]byte{1, 'p', 0, 0x81, 1, 1, 'a', 3, 0, 0, 9}},

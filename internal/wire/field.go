@@ -7,6 +7,9 @@ import (
 	"unsafe"
 )
 
+// maxNumber is the largest number that is decoded into an int64.
+const maxNumber = 1 << 62
+
 // ErrMalformed is the error for a field that can't be decoded.
 var ErrMalformed = errors.New("unexpected end, or a number is out of range")
 
@@ -66,7 +69,7 @@ func (r *Reader) Bytes(n uint64) []byte {
 	return r.b[start:r.off]
 }
 
-// Text reads a uvarint length, and a string of that length.
+// Text reads what [AppendString] or [AppendBytes] wrote.
 func (r *Reader) Text() string {
 	b := r.Bytes(r.Uvarint())
 	return unsafe.String(unsafe.SliceData(b), len(b))
@@ -119,4 +122,16 @@ func uvarintInWord(x uint64) (v uint64, size int) {
 	x = x&0x00003fff00003fff | x&0x3fff00003fff0000>>2
 	x = x&0x000000000fffffff | x&0x0fffffff00000000>>4
 	return x, bits.TrailingZeros64(stop)/8 + 1
+}
+
+// AppendString appends the length of s as a uvarint, then s.
+func AppendString(dst []byte, s string) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(s)))
+	return append(dst, s...)
+}
+
+// AppendBytes appends the length of s as a uvarint, then s.
+func AppendBytes(dst, s []byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(s)))
+	return append(dst, s...)
 }
