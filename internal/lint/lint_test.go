@@ -90,7 +90,7 @@ func TestWrongImportsAreFound(t *testing.T) {
 	for _, tt := range []struct{ dir, imports, want string }{
 		{"internal/limiter", ours + "internal/policy", ""},
 		{"internal/limiter", ours + "api", ""},
-		{"internal/limiter", ours + "internal/slogbridge", ""},
+		{"internal/limiter", ours + "internal/poll", ""},
 		{"internal/limiter", "github.com/hashicorp/raft", ""},
 		{"internal/limiter", ours + "raftnode", "internal/limiter/x.go:3: internal/limiter imports " + ours + "raftnode: imports must point down"},
 		{"internal/limiter", ours + "fsm", "connect the two in a higher package"},
@@ -110,7 +110,7 @@ func TestWrongImportsAreFound(t *testing.T) {
 		{"client/rlhttp", ours + "client/rltest", "imports must point down"},
 		{"client/rltest", ours + "internal/memnode", ""},
 		{"client/rltest", ours + "raftnode", "it may only import"},
-		{"client", ours + "internal/slogbridge", "it may only import api, internal/breaker"},
+		{"client", ours + "internal/poll", "it may only import api, internal/breaker"},
 		{"api", "net/http", ""},
 		{"api", "github.com/cespare/xxhash/v2", "every importer would get this dependency"},
 		{"internal/fault", ours + "api", "imports must point down"},

@@ -54,7 +54,6 @@ type Coalescer struct {
 	log         proposer
 	clusterTime *clustertime.Timekeeper
 	stats       func() fsm.Stats // returns the shard's statistics
-	overlap     int              // overlapBytes, except in tests
 	metrics     *groupMetrics
 
 	mu        sync.Mutex // guards the fields in this block
@@ -87,7 +86,7 @@ type proposedEntry struct {
 // NewCoalescer returns the coalescer of a shard. It rejects proposals until SetLeading.
 func NewCoalescer(group uint32, log proposer, t *clustertime.Timekeeper, stats func() fsm.Stats, m *Metrics) *Coalescer {
 	c := &Coalescer{
-		group: group, log: log, clusterTime: t, stats: stats, overlap: overlapBytes, metrics: m.forGroup(group),
+		group: group, log: log, clusterTime: t, stats: stats, metrics: m.forGroup(group),
 		sets: map[*policy.Set]bool{}, queue: newQueue(),
 		wake:     make(chan struct{}, 1),
 		proposed: make(chan proposedEntry, maxInFlight),
@@ -218,15 +217,14 @@ func (c *Coalescer) proposeLoop() {
 		case <-c.wake:
 			for c.proposeNext(&w) {
 			}
-			tick.Reset(tickAfter)
 		case <-tick.C:
 			s := c.stats()
 			hasExpiringState := s.Buckets > 0 || s.DedupIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.Settled > 0
 			if hasExpiringState {
 				c.proposeTick()
 			}
-			tick.Reset(tickAfter)
 		}
+		tick.Reset(tickAfter)
 	}
 }
 
@@ -235,7 +233,7 @@ func (c *Coalescer) proposeLoop() {
 func (c *Coalescer) dequeue() []Proposal {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	tooSmallToOverlap := c.inFlight > 0 && c.queue.bytes < c.overlap
+	tooSmallToOverlap := c.inFlight > 0 && c.queue.bytes < overlapBytes
 	if !c.accepting || len(c.queue.waiting) == 0 || c.inFlight == maxInFlight || tooSmallToOverlap {
 		return nil
 	}

@@ -3,9 +3,9 @@ package replica
 import (
 	"context"
 	"crypto/rand"
-	"errors"
-	"sync/atomic"
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,348 +18,201 @@ import (
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 )
 
+// These tests run on a fake clock, and synctest.Wait lets the coalescer do all that it can.
+
 // fakeLog is a log whose entries the test commits.
 type fakeLog chan *fakeFuture
 
-type fakeFuture struct {
-	entry []byte
-	done  chan struct{}
-	err   error
-	reply *fsm.Applied
-}
-
-func (f *fakeFuture) Error() error  { <-f.done; return f.err }
-func (f *fakeFuture) Response() any { return f.reply }
-func (f *fakeFuture) Index() uint64 { return 0 }
-
 // Propose implements proposer.
 func (l fakeLog) Propose(entry []byte) raft.ApplyFuture {
-	f := &fakeFuture{entry: entry, done: make(chan struct{})}
+	f := &fakeFuture{entry: entry, err: make(chan error, 1)}
 	l <- f
 	return f
 }
 
-// wait returns the next proposed entry.
-func (l fakeLog) wait(t *testing.T) *fakeFuture {
-	t.Helper()
-	return receive(t, l, "the next entry")
+type fakeFuture struct {
+	entry    []byte
+	err      chan error // receives the outcome
+	response any
 }
 
-func (f *fakeFuture) commit(replies ...string) {
-	f.reply = &fsm.Applied{}
-	for _, r := range replies {
-		f.reply.Replies = append(f.reply.Replies, []byte(r))
+func (f *fakeFuture) Error() error  { return <-f.err }
+func (f *fakeFuture) Response() any { return f.response }
+func (f *fakeFuture) Index() uint64 { return 0 }
+
+// commit answers each proposal of an entry with its position.
+func (f *fakeFuture) commit() {
+	applied := &fsm.Applied{}
+	for i := range 100 {
+		applied.Replies = append(applied.Replies, fmt.Append(nil, i))
 	}
-	close(f.done)
+	f.response = applied
+	f.fail(nil)
 }
 
-func (f *fakeFuture) fail(err error) { f.err = err; close(f.done) }
+func (f *fakeFuture) fail(err error) {
+	f.err <- err
+	synctest.Wait()
+}
 
-// fakeProposal counts what happens to it.
 type fakeProposal struct {
-	batch     *wire.Batch
+	batch     wire.Batch
 	sets      []*policy.Set
-	withdrawn atomic.Bool
-	done      chan struct{}
-	calls     atomic.Int32
-	reply     string
-	err       error
+	withdrawn bool
+	results   []string // of each call of Done: the reply, or the problem's code
 }
 
-var testSet = policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1,
-	Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: int64(8760 * time.Hour), Burst: 10}}}) // too slow to refill during a test
-
-func newProposal(key string) *fakeProposal {
-	b := &wire.Batch{}
-	b.Add(wire.Op{Kind: wire.Take, Policy: b.Ref("p"), Cost: 1, Key: key})
-	return &fakeProposal{batch: b, sets: []*policy.Set{testSet}, done: make(chan struct{})}
-}
-
-func (p *fakeProposal) Batch() *wire.Batch  { return p.batch }
+func (p *fakeProposal) Batch() *wire.Batch  { return &p.batch }
 func (p *fakeProposal) Sets() []*policy.Set { return p.sets }
-func (p *fakeProposal) Claim() bool         { return !p.withdrawn.Load() }
+func (p *fakeProposal) Claim() bool         { return !p.withdrawn }
 func (p *fakeProposal) Done(reply []byte, err error) {
-	if p.calls.Add(1) == 1 {
-		p.reply, p.err = string(reply), err
-		close(p.done)
+	if err != nil {
+		reply = []byte(api.AsProblem(err).Code)
 	}
+	p.results = append(p.results, string(reply))
 }
 
-func (p *fakeProposal) wait(t *testing.T) {
-	t.Helper()
-	receive(t, p.done, "the result of a proposal")
-	if n := p.calls.Load(); n != 1 {
-		t.Fatalf("Done was called %d times", n)
-	}
+// proposalOfSize returns a proposal with the given number of bytes of operations.
+func proposalOfSize(caller uint64, bytes int) *fakeProposal {
+	return &fakeProposal{batch: wire.Batch{Caller: caller, Ops: make([]byte, bytes)}}
 }
 
-func newTestCoalescer() (*Coalescer, fakeLog) {
-	log := make(fakeLog, 1000)
-	clock := clustertime.NewTimekeeper(clustertime.NewSteady(clustertime.MonotonicClock))
-	return NewCoalescer(1, log, clock, func() fsm.Stats { return fsm.Stats{} }, NewMetrics()), log
+type testCoalescer struct {
+	*Coalescer
+	t   *testing.T
+	log fakeLog
 }
 
-func startCoalescer(t *testing.T) (*Coalescer, fakeLog) {
-	c, log := newTestCoalescer()
-	c.overlap = 0 // two small entries may be in flight
-	t.Cleanup(c.Finish)
-	return c, log
+// withCoalescer runs f with the coalescer of a leader. Its first entry is in progress, so small proposals wait.
+func withCoalescer(t *testing.T, f func(c testCoalescer, first *fakeFuture)) {
+	synctest.Test(t, func(t *testing.T) {
+		log, clock := make(fakeLog, 100), clustertime.NewTimekeeper(clustertime.NewSteady(clustertime.WallClock))
+		c := testCoalescer{NewCoalescer(1, log, clock, func() fsm.Stats { return fsm.Stats{} }, NewMetrics()), t, log}
+		defer c.Finish()
+		c.check("before the node leads", c.submit(1), api.NotLeader)
+		c.SetLeading(true)
+		c.submit(1)
+		f(c, <-log)
+	})
+}
+
+func (c testCoalescer) submit(bytes int) *fakeProposal {
+	p := proposalOfSize(0, bytes)
+	c.Submit(p)
+	synctest.Wait()
+	return p
+}
+
+// check fails the test unless Done was called with exactly these results.
+func (c testCoalescer) check(what string, p *fakeProposal, want ...any) {
+	c.t.Helper()
+	testutil.Equal(c.t, what, fmt.Sprintf("%v", p.results), fmt.Sprintf("%v", want))
 }
 
 func TestWaitingProposalsShareAnEntryAndGetTheirOwnReplies(t *testing.T) {
-	c, log := startCoalescer(t)
-	c.SetLeading(true)
-	first := newProposal("a")
-	c.Submit(first)
-	one := log.wait(t)
-	second := newProposal("b")
-	c.Submit(second)
-	two := log.wait(t)
-	// Two entries are in progress, so the rest waits.
-	var rest []*fakeProposal
-	for range 100 {
-		p := newProposal("c")
-		rest = append(rest, p)
-		c.Submit(p)
-	}
-	if n, _ := c.Depth(); n != 100 {
-		t.Fatalf("%d proposals wait, want 100", n)
-	}
-	one.commit("first")
-	first.wait(t)
-	three := log.wait(t)
-	two.commit("second")
-	second.wait(t)
-	replies := make([]string, 100)
-	for i := range replies {
-		replies[i] = string(rune('A' + i))
-	}
-	three.commit(replies...)
-	for i, p := range rest {
-		p.wait(t)
-		if p.err != nil || p.reply != replies[i] {
-			t.Fatalf("proposal %d got %q, %v; want %q", i, p.reply, p.err, replies[i])
-		}
-	}
-	if first.reply != "first" || second.reply != "second" {
-		t.Fatalf("got replies %q and %q, want first and second", first.reply, second.reply)
-	}
-}
-
-func TestTheSizeOfAnEntryIncludesItsLimits(t *testing.T) {
-	c, log := startCoalescer(t)
-	c.SetLeading(true)
-	c.Submit(newProposal("first"))
-	one := log.wait(t)
-	c.Submit(newProposal("second"))
-	two := log.wait(t)
-	for range 20 { // each is small but for its limits
-		p := newProposal("k")
-		for range 1000 {
-			set := *testSet
-			set.Encoded = wire.AppendSetInfo(nil, &wire.SetInfo{Policy: rand.Text(), Limits: testSet.Limits})
-			p.sets = append(p.sets, &set)
-		}
-		c.Submit(p)
-	}
-	last := newProposal("last")
-	c.Submit(last)
-	one.commit("")
-	two.commit("")
-	for {
-		select {
-		case <-last.done:
-			return
-		case e := <-log:
-			if len(e.entry) > wire.MaxEntry {
-				t.Errorf("an entry of %d bytes, want %d at most", len(e.entry), wire.MaxEntry)
-			}
-			e.commit(make([]string, 21)...)
-		}
-	}
+	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
+		a, gone, b := c.submit(1), c.submit(1), c.submit(1)
+		gone.withdrawn = true
+		first.commit()
+		(<-c.log).commit()
+		c.check("the first one", a, 0)
+		c.check("one that was withdrawn", gone)
+		c.check("the second one", b, 1)
+	})
 }
 
 func TestOnlyALargeSecondEntryStartsBeforeTheFirstIsDone(t *testing.T) {
-	c, log := startCoalescer(t)
-	c.mu.Lock()
-	c.overlap = 100
-	c.mu.Unlock()
-	c.SetLeading(true)
-	first := newProposal("a")
-	c.Submit(first)
-	one := log.wait(t)
-	var rest []*fakeProposal
-	for bytes := 0; bytes < 100; {
-		if n, _ := c.Depth(); n != len(rest) {
-			t.Fatalf("%d proposals of %d bytes wait, want all %d", n, bytes, len(rest))
+	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
+		for _, step := range []struct{ bytes, entries int }{{overlapBytes - 1, 0}, {1, 1}, {overlapBytes, 1}} {
+			c.submit(step.bytes)
+			testutil.Equal(c.t, "further entries in progress", len(c.log), step.entries)
 		}
-		p := newProposal("b")
-		rest = append(rest, p)
-		bytes += len(p.batch.Ops)
-		c.Submit(p)
-	}
-	two := log.wait(t) // while the first is still in progress
-	one.commit("first")
-	first.wait(t)
-	replies := make([]string, len(rest))
-	two.commit(replies...)
-	for _, p := range rest {
-		p.wait(t)
-	}
+		first.commit()
+		(<-c.log).commit()
+		(<-c.log).commit()
+	})
 }
 
-func TestAWithdrawnProposalIsDropped(t *testing.T) {
-	c, log := startCoalescer(t)
-	c.SetLeading(true)
-	blocker, blocker2 := newProposal("x"), newProposal("y")
-	c.Submit(blocker)
-	one := log.wait(t)
-	c.Submit(blocker2)
-	two := log.wait(t)
-	gone, stays := newProposal("gone"), newProposal("stays")
-	c.Submit(gone)
-	c.Submit(stays)
-	gone.withdrawn.Store(true)
-	one.commit("x")
-	three := log.wait(t)
-	two.commit("y")
-	three.commit("kept")
-	stays.wait(t)
-	if stays.reply != "kept" {
-		t.Fatalf("the caller that stayed got %q, want kept", stays.reply)
-	}
-	if gone.calls.Load() != 0 {
-		t.Fatal("Done was called for a caller that had gone")
-	}
+func TestTheSizeOfAnEntryIncludesItsLimits(t *testing.T) {
+	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
+		limits := []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}}
+		for range 20 { // each is small but for its limits
+			p := proposalOfSize(0, 1)
+			for range 1000 {
+				p.sets = append(p.sets, policy.NewSet(wire.SetInfo{Policy: rand.Text(), Limits: limits}))
+			}
+			c.Submit(p)
+		}
+		for first.commit(); len(c.log) > 0; {
+			e := <-c.log
+			if len(e.entry) > wire.MaxEntry {
+				c.t.Errorf("an entry of %d bytes, want %d at most", len(e.entry), wire.MaxEntry)
+			}
+			e.commit()
+		}
+	})
 }
 
 func TestTheCallerOfAFailedEntryGetsItsOutcome(t *testing.T) {
-	c, log := startCoalescer(t)
-	c.SetLeading(true)
-	p := newProposal("a")
-	c.Submit(p)
-	log.wait(t).fail(raft.ErrLeadershipLost)
-	p.wait(t)
-	if got := api.AsProblem(p.err); got.Outcome != api.Unknown {
-		t.Fatalf("outcome %s, want unknown", got.Outcome)
-	}
+	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
+		p := c.submit(1)
+		first.commit()
+		(<-c.log).fail(raft.ErrLeadershipLost)
+		c.check("the result", p, api.OutcomeUnknown)
+	})
 }
 
 func TestFinishDoesNotWaitForAnEntryThatRaftNeverAnswers(t *testing.T) {
-	c, log := newTestCoalescer()
-	c.SetLeading(true)
-	p := newProposal("a")
-	c.Submit(p)
-	entry := log.wait(t)
-	defer entry.fail(raft.ErrRaftShutdown) // releases errorChan's goroutine
-	closed := make(chan struct{})
-	go func() { defer close(closed); c.Finish() }()
-	receive(t, closed, "Finish to return")
-	p.wait(t)
-	if got := api.AsProblem(p.err); got.Outcome != api.Unknown {
-		t.Fatalf("outcome %s, want unknown", got.Outcome)
-	}
-}
-
-func TestProposalsAreRejectedUntilTheNodeLeads(t *testing.T) {
-	c, _ := startCoalescer(t)
-	early := newProposal("early")
-	c.Submit(early)
-	early.wait(t)
-	if !errors.Is(early.err, &api.Problem{Code: api.NotLeader}) {
-		t.Fatalf("got %v, want not-leader", early.err)
-	}
+	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
+		first.commit()
+		p := c.submit(1)
+		entry := <-c.log
+		c.t.Cleanup(func() { // after Finish
+			c.check("the result", p, api.OutcomeUnknown)
+			entry.err <- raft.ErrRaftShutdown // releases errorChan's goroutine
+		})
+	})
 }
 
 func TestPauseWaitsForEntriesInProgress(t *testing.T) {
-	c, log := startCoalescer(t)
-	c.SetLeading(true)
-	inFlight := newProposal("inFlight")
-	c.Submit(inFlight)
-	entry := log.wait(t)
-	var resume func()
-	paused := make(chan error, 1)
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	go func() {
-		var err error
-		resume, err = c.Pause(ctx)
-		paused <- err
-	}()
-	testutil.Eventually(t, "the pause begins", func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return !c.accepting
-	})
-	late := newProposal("late")
-	c.Submit(late)
-	late.wait(t)
-	if api.AsProblem(late.err).Outcome != api.NotApplied {
-		t.Fatalf("during the pause: got %v, want not applied", late.err)
-	}
-	select {
-	case err := <-paused:
-		t.Fatalf("Pause returned %v with an entry in progress", err)
-	default:
-	}
-	entry.commit("done")
-	if err := <-paused; err != nil {
-		t.Fatal(err)
-	}
-	inFlight.wait(t)
+	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
+		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
+		defer cancel()
+		if resume, err := c.Pause(ctx); err == nil || resume != nil {
+			c.t.Errorf("got error %v and resume != nil is %v; want an error and no resume", err, resume != nil)
+		}
+		queued := c.submit(1)
+		c.check("after a failed pause", queued)
 
-	resume()
-	next := newProposal("next")
-	c.Submit(next)
-	log.wait(t).commit("done")
-	next.wait(t)
-	c.SetLeading(false)
-	resume()
-	lost := newProposal("lost")
-	c.Submit(lost)
-	lost.wait(t)
-	if !errors.Is(lost.err, &api.Problem{Code: api.NotLeader}) {
-		t.Fatalf("after the node has lost the leadership: got %v, want not-leader", lost.err)
-	}
+		paused := make(chan func(), 1)
+		go func() { resume, _ := c.Pause(c.t.Context()); paused <- resume }()
+		synctest.Wait()
+		c.check("queued before the pause", queued, api.NotLeader)
+		c.check("during the pause", c.submit(1), api.NotLeader)
+		testutil.Equal(c.t, "Pause has returned with an entry in progress", len(paused) > 0, false)
+		first.commit()
+		resume := <-paused
+
+		resume()
+		next := c.submit(1)
+		(<-c.log).commit()
+		c.check("after the pause", next, 0)
+		c.SetLeading(false)
+		resume()
+		c.check("after the node has lost the leadership", c.submit(1), api.NotLeader)
+	})
 }
 
 func TestACallerCantFillTheQueue(t *testing.T) {
-	c, log := startCoalescer(t)
-	c.SetLeading(true)
-	c.Submit(newProposal("1"))
-	one := log.wait(t)
-	c.Submit(newProposal("2"))
-	two := log.wait(t)
-	for range maxQueueBytes / proposalBytes / 2 {
-		c.Submit(newProposal("waits"))
-	}
-	over := newProposal("over")
-	c.Submit(over)
-	over.wait(t)
-	if p := api.AsProblem(over.err); p.Code != api.TooManyRequests || p.Outcome != api.NotApplied {
-		t.Fatalf("over the limit: got %v, want too-many-requests", over.err)
-	}
-	other := newProposal("other")
-	other.batch.Caller = 1
-	before, _ := c.Depth()
-	c.Submit(other)
-	if n, _ := c.Depth(); n != before+1 {
-		t.Fatalf("another caller got %v, want its proposal queued", other.err)
-	}
-	c.SetLeading(false)
-	one.fail(raft.ErrNotLeader)
-	two.fail(raft.ErrNotLeader)
-}
-
-func TestAFailedPauseCannotBeResumed(t *testing.T) {
-	c, log := startCoalescer(t)
-	c.SetLeading(true)
-	c.Submit(newProposal("in progress"))
-	entry := log.wait(t)
-	defer entry.commit("done")
-	ended, end := context.WithCancel(t.Context())
-	end()
-	if resume, err := c.Pause(ended); err == nil || resume != nil {
-		t.Errorf("got error %v and resume != nil is %v; want an error and no resume", err, resume != nil)
-	}
+	withCoalescer(t, func(c testCoalescer, first *fakeFuture) {
+		c.submit(overlapBytes) // the second entry
+		c.check("half of the queue", c.submit(maxQueueBytes/2-proposalBytes))
+		c.check("over the limit", c.submit(1), api.TooManyRequests)
+		other := proposalOfSize(1, 1)
+		c.Submit(other)
+		c.check("another caller", other)
+		c.SetLeading(false)
+		first.commit()
+		(<-c.log).commit()
+	})
 }

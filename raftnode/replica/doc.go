@@ -10,6 +10,6 @@
 //   - coalescer.go, queue.go, outcome.go: takes, on their way into the log and back.
 //   - spare.go: sends entries less often to followers that the majority doesn't need.
 //   - throttle.go: limits the rate of snapshots for new nodes.
-//   - machine.go: applies entries to the state machine.
+//   - machine.go, logger.go: connect the state machine and the log output to the library.
 //   - transport.go, incoming.go, await.go: workarounds for the Raft library (docs/raft.md).
 package replica

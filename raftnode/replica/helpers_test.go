@@ -1,51 +1,26 @@
 package replica
 
 import (
+	"errors"
 	"log/slog"
 	"net"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
-	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
-	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
 func TestMain(m *testing.M) {
 	// Raft may never answer a call that it gets while it shuts down; see errorChan.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/rlstore/rlstore/raftnode/replica.errorChan.func1"))
 }
-
-// memoryDisk is a log in memory.
-type memoryDisk struct{ *raft.InmemStore }
-
-func (memoryDisk) Close() error { return nil }
-
-// openLog returns a store on top of l.
-func openLog(t *testing.T, l disk.Log, o disk.LogStoreOptions) *disk.LogStore {
-	t.Helper()
-	if o.OnFatal == nil {
-		o.OnFatal = func(err error) { t.Error(err) }
-	}
-	s, err := disk.NewLogStore("of a test", l, o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { s.Close() })
-	return s
-}
-
-// emptyLog returns a follower's in-memory log.
-func emptyLog(t *testing.T) *disk.LogStore {
-	return openLog(t, memoryDisk{raft.NewInmemStore()}, disk.LogStoreOptions{})
-}
-
-func leads() bool { return true }
 
 func commands(first, last uint64) (logs []*raft.Log) {
 	for i := first; i <= last; i++ {
@@ -54,114 +29,99 @@ func commands(first, last uint64) (logs []*raft.Log) {
 	return logs
 }
 
-// receive returns the next value from c, or fails the test after a minute.
-func receive[T any](t *testing.T, c <-chan T, what string) (v T) {
-	t.Helper()
-	select {
-	case v = <-c:
-	case <-time.After(time.Minute):
-		t.Fatalf("timed out waiting for %s", what)
-	}
-	return v
+// memoryLog is a log in memory. If it has channels, each write of entries waits for the test.
+type memoryLog struct {
+	*raft.InmemStore
+	begun  chan bool  // gets a value when a write begins
+	result chan error // ends the write
 }
 
-// testTransport is a transport, and the port of its node.
+func (l memoryLog) Close() error { return nil }
+
+func (l memoryLog) StoreLogs(logs []*raft.Log) error {
+	if l.begun != nil {
+		l.begun <- true
+		if err := <-l.result; err != nil {
+			return err
+		}
+	}
+	return l.InmemStore.StoreLogs(logs)
+}
+
+// emptyLog returns the log of a follower.
+func emptyLog(t *testing.T) *disk.LogStore {
+	s, err := disk.NewLogStore("of a test", memoryLog{InmemStore: raft.NewInmemStore()}, disk.LogStoreOptions{OnFatal: func(err error) { t.Error(err) }})
+	testutil.Must(t, err)
+	return s
+}
+
+// heldLog returns the log of a leader, and its disk, whose writes wait for the test.
+func heldLog(t *testing.T) (*disk.LogStore, memoryLog) {
+	l := memoryLog{raft.NewInmemStore(), make(chan bool), make(chan error)}
+	s, err := disk.NewLogStore("of a test", l, disk.LogStoreOptions{Leads: func() bool { return true }, OnFatal: func(error) {}})
+	testutil.Must(t, err)
+	return s, l
+}
+
+// testTransport is the transport of group 1 on a node of its own. It receives no calls until serve.
 type testTransport struct {
 	*transport
-	port  *mesh.Port
-	peers *peers.Book
-	ln    *testListener
+	addr     raft.ServerAddress
+	lastConn atomic.Pointer[net.Conn] // the last one that it has accepted
 }
 
-// open opens another group on the same node. It does not receive calls yet.
-func (t testTransport) open(group uint32, log storedLog) *transport {
-	return newIdleTransport(t.port, t.peers, group, log)
+func openTransport(t *testing.T, id string, log storedLog) *testTransport {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	testutil.Must(t, err)
+	tr := &testTransport{addr: raft.ServerAddress(l.Addr().String())}
+	port := mesh.New(mesh.Config{
+		Listener: l, Dial: mesh.DialTCP, Logger: slog.New(slog.DiscardHandler), Advertise: string(tr.addr),
+		Self: func() mesh.Node { return mesh.Node{ClusterID: "c1", NodeID: id} },
+	})
+	cfg := transportConfig{store: log, refuse: func(any) error { return nil }, isNonvoter: func(raft.ServerID) bool { return false }}
+	tr.transport = newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: spiedStream{port.Group(1), tr}, MaxPool: 1, Timeout: time.Minute, Logger: hclog.NewNullLogger(),
+	}))
+	port.Start()
+	t.Cleanup(func() { testutil.Must(t, errors.Join(tr.Close(), port.Close())) })
+	return tr
 }
 
-// testListener remembers the connections that it has accepted.
-type testListener struct {
-	net.Listener
-	mu    sync.Mutex
-	conns []net.Conn
+type spiedStream struct {
+	raft.StreamLayer
+	tr *testTransport
 }
 
-func (l *testListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err == nil {
-		l.mu.Lock()
-		l.conns = append(l.conns, c)
-		l.mu.Unlock()
-	}
+func (s spiedStream) Accept() (net.Conn, error) {
+	c, err := s.StreamLayer.Accept()
+	s.tr.lastConn.Store(&c)
 	return c, err
 }
 
-// endConns closes the connections that other nodes have opened.
-func (l *testListener) endConns() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, c := range l.conns {
-		c.Close()
-	}
-}
-
-// openTransports opens group 1 on nodes that know each other.
-func openTransports(t *testing.T, ids ...string) (list []testTransport) {
-	t.Helper()
-	var members []member.Member
-	for _, id := range ids {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		ln := &testListener{Listener: l}
-		members = append(members, member.Member{ID: member.ID(id), Raft: ln.Addr().String()})
-		m := mesh.New(mesh.Config{
-			Listener: ln, Dial: mesh.DialTCP, Advertise: ln.Addr().String(), Logger: slog.New(slog.DiscardHandler),
-			Self: func() mesh.Node { return mesh.Node{ClusterID: "c1", NodeID: id} },
-		})
-		p := peers.New(peers.Config{Port: m})
-		tr := newIdleTransport(m, p, 1, emptyLog(t))
-		tr.serve(noServers)
-		m.Start()
-		t.Cleanup(func() {
-			if err := tr.Close(); err != nil {
-				t.Error(err)
+// answer makes the transport answer all calls in place of Raft. It returns their requests.
+func (t *testTransport) answer() <-chan any {
+	requests := make(chan any, 100)
+	t.serve(func() []raft.Server { return nil })
+	t.incoming.Go(func() {
+		for {
+			select {
+			case rpc := <-t.Consumer():
+				requests <- rpc.Command
+				rpc.Respond(struct{}{}, nil)
+			case <-t.ctx.Done():
+				return
 			}
-			m.Close()
-		})
-		list = append(list, testTransport{tr, m, p, ln})
-	}
-	for _, tr := range list {
-		tr.peers.Learn(members)
-	}
-	return list
+		}
+	})
+	return requests
 }
 
-func noServers() []raft.Server { return nil }
-
-// newIdleTransport returns a transport that does not receive calls yet.
-func newIdleTransport(m *mesh.Port, p *peers.Book, group uint32, log storedLog) *transport {
-	cfg := transportConfig{store: log, refuse: func(any) error { return nil }, isNonvoter: func(raft.ServerID) bool { return false }}
-	return newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: m.Group(group), MaxPool: 1, Timeout: time.Minute, ServerAddressProvider: p,
-	}))
+func headerOf(id string) raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte("the address of " + id)}
 }
 
-// appendTo makes a call to the node b. Its error comes through the channel. Read resp after that.
-func (t *transport) appendTo(args raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) <-chan error {
-	args.RPCHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("a"), Addr: []byte("the address of a")}
-	ended := make(chan error, 1)
-	go func() { ended <- t.AppendEntries("b", "nowhere", &args, resp) }()
-	return ended
-}
-
-// nextAppend returns the next call that the group's Raft receives, which must be AppendEntries.
-func nextAppend(t *testing.T, tr raft.Transport) (raft.RPC, *raft.AppendEntriesRequest) {
-	t.Helper()
-	rpc := receive(t, tr.Consumer(), "a call")
-	args, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok {
-		t.Fatalf("got %T, want AppendEntries", rpc.Command)
-	}
-	return rpc, args
+// appendTo calls AppendEntries on node b.
+func (t *testTransport) appendTo(b *testTransport, args raft.AppendEntriesRequest) error {
+	args.RPCHeader = headerOf("a")
+	return t.AppendEntries("b", b.addr, &args, &raft.AppendEntriesResponse{})
 }

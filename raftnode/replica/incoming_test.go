@@ -15,11 +15,12 @@ import (
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
-// follower is a real Raft of group 2 on the node b that never stands for election, and
+// follower is a real Raft on the node b that never stands for election, and
 // the node a that makes calls to it.
 type follower struct {
 	t       *testing.T
-	caller  *transport
+	caller  *testTransport
+	addr    raft.ServerAddress
 	log     *disk.LogStore
 	machine *countingMachine
 }
@@ -27,10 +28,9 @@ type follower struct {
 // startFollower starts a follower. Its group is b, c, and d, which has no vote.
 func startFollower(t *testing.T) *follower {
 	t.Helper()
-	nodes := openTransports(t, "a", "b")
-	f := &follower{t: t, caller: nodes[0].open(2, emptyLog(t)), log: emptyLog(t), machine: &countingMachine{}}
-	t.Cleanup(func() { f.caller.Close() })
-	b := nodes[1].open(2, f.log)
+	f := &follower{t: t, caller: openTransport(t, "a", emptyLog(t)), log: emptyLog(t), machine: &countingMachine{}}
+	b := openTransport(t, "b", f.log)
+	f.addr = b.addr
 	c := raft.DefaultConfig()
 	c.LocalID = "b"
 	c.HeartbeatTimeout, c.ElectionTimeout = time.Hour, time.Hour
@@ -39,25 +39,12 @@ func startFollower(t *testing.T) *follower {
 	err := raft.BootstrapCluster(c, f.log, f.log, snaps, b, raft.Configuration{Servers: []raft.Server{
 		{ID: "b", Address: "b"}, {ID: "c", Address: "c"}, {ID: "d", Address: "d", Suffrage: raft.Nonvoter},
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	r, err := raft.NewRaft(c, f.machine, f.log, f.log, snaps, b)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	b.serve(func() []raft.Server { return r.GetConfiguration().Configuration().Servers })
-	t.Cleanup(func() {
-		if err := r.Shutdown().Error(); err != nil {
-			t.Error(err)
-		}
-		b.Close()
-	})
+	t.Cleanup(func() { testutil.Must(t, r.Shutdown().Error()) })
 	return f
-}
-
-func headerOf(id string) raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte("the address of " + id)}
 }
 
 // append sends the entries from first to last, all of term 2. Those up to commit are committed.
@@ -74,7 +61,7 @@ func (f *follower) append(first, last, commit uint64) {
 		args.Entries = append(args.Entries, &raft.Log{Index: i, Term: 2, Type: raft.LogCommand, Data: []byte("an entry")})
 	}
 	var resp raft.AppendEntriesResponse
-	if err := f.caller.AppendEntries("b", "", args, &resp); err != nil || !resp.Success {
+	if err := f.caller.AppendEntries("b", f.addr, args, &resp); err != nil || !resp.Success {
 		f.t.Fatalf("append entries %d to %d: %+v, error %v", first, last, resp, err)
 	}
 }
@@ -98,18 +85,14 @@ func (f *follower) offer(leaderTerm, index, term uint64) (resp raft.InstallSnaps
 			Servers: []raft.Server{{ID: "b", Address: "b"}, {ID: "c", Address: "c"}},
 		}),
 	}
-	if err := f.caller.InstallSnapshot("b", "", args, &resp, strings.NewReader(state)); err != nil {
-		f.t.Fatal(err)
-	}
+	testutil.Must(f.t, f.caller.InstallSnapshot("b", f.addr, args, &resp, strings.NewReader(state)))
 	return resp
 }
 
 func (f *follower) firstIndex() uint64 {
 	f.t.Helper()
 	i, err := f.log.FirstIndex()
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	testutil.Must(f.t, err)
 	return i
 }
 
@@ -137,9 +120,7 @@ func TestASnapshotWithoutNewEntriesIsNotInstalled(t *testing.T) {
 		t.Error("the snapshot was restored")
 	}
 	// A snapshot that ends before the start of the log is skipped, too.
-	if err := f.log.DeleteRange(1, 15); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, f.log.DeleteRange(1, 15))
 	f.install(12, 2)
 	f.append(23, 23, 23)
 	testutil.Eventually(t, "the next one is applied", func() bool { return f.machine.applied.Load() == 22 })
@@ -185,17 +166,17 @@ func TestAnUnknownCandidateGetsAVoteIfItsLogIsNewer(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			f := startFollower(t)
 			f.append(2, 6, 3)
-			// The header claims to be from the leader, because the follower rejects others
-			// while it has one.
+			head := headerOf(c.id)
+			head.Addr = headerOf("c").Addr // while it has a leader, the library rejects candidates with other addresses
 			var pre raft.RequestPreVoteResponse
-			err := f.caller.RequestPreVote("b", "",
-				&raft.RequestPreVoteRequest{RPCHeader: asLeader(c.id), Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &pre)
+			err := f.caller.RequestPreVote("b", f.addr,
+				&raft.RequestPreVoteRequest{RPCHeader: head, Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &pre)
 			if err != nil || pre.Granted != c.want {
 				t.Errorf("pre-vote: %+v, error %v; want granted = %v", pre, err, c.want)
 			}
 			var vote raft.RequestVoteResponse
-			err = f.caller.RequestVote("b", "",
-				&raft.RequestVoteRequest{RPCHeader: asLeader(c.id), Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &vote)
+			err = f.caller.RequestVote("b", f.addr,
+				&raft.RequestVoteRequest{RPCHeader: head, Term: 4, LastLogIndex: c.index, LastLogTerm: c.term}, &vote)
 			if err != nil || vote.Granted != c.want {
 				t.Errorf("vote: %+v, error %v; want granted = %v", vote, err, c.want)
 			}
@@ -207,18 +188,13 @@ func TestAVoteIsForANodeAndNotForItsAddress(t *testing.T) {
 	f := startFollower(t)
 	vote := func(id, addr string) bool {
 		t.Helper()
+		head := headerOf(id)
+		head.Addr = f.caller.EncodePeer(raft.ServerID(id), raft.ServerAddress(addr))
 		var resp raft.RequestVoteResponse
-		err := f.caller.RequestVote("b", "", &raft.RequestVoteRequest{
-			RPCHeader: raft.RPCHeader{
-				ProtocolVersion: raft.ProtocolVersionMax,
-				ID:              []byte(id),
-				Addr:            f.caller.EncodePeer(raft.ServerID(id), raft.ServerAddress(addr)),
-			},
-			Term: 4, LastLogIndex: 9, LastLogTerm: 3,
+		err := f.caller.RequestVote("b", f.addr, &raft.RequestVoteRequest{
+			RPCHeader: head, Term: 4, LastLogIndex: 9, LastLogTerm: 3,
 		}, &resp)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		return resp.Granted
 	}
 	if !vote("c", "10.0.0.3:1") {
@@ -230,14 +206,6 @@ func TestAVoteIsForANodeAndNotForItsAddress(t *testing.T) {
 	if !vote("c", "10.0.0.4:1") {
 		t.Error("no vote for the first candidate after it moved")
 	}
-}
-
-// asLeader returns the header of a node with the leader's address. The library rejects requests
-// for votes from other addresses while it has a leader.
-func asLeader(id string) raft.RPCHeader {
-	h := headerOf(id)
-	h.Addr = headerOf("c").Addr
-	return h
 }
 
 func TestAReplicaUnderRepairRejectsOldLeadersAndCandidates(t *testing.T) {

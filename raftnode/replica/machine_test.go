@@ -10,9 +10,6 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// appliedFuture is the future of an entry that was committed, with the state machine's result.
-type appliedFuture struct{ result any }
-
 // The failed entry and all later ones return the error, and no snapshot is taken.
 func TestNothingIsAppliedAfterAWriteThatFailed(t *testing.T) {
 	full := errors.New("the disk is full")
@@ -31,8 +28,9 @@ func TestNothingIsAppliedAfterAWriteThatFailed(t *testing.T) {
 		replica: &Replica{Config: Config{ID: 1, OnApply: func(uint32, *raft.Log) {}}, metrics: NewMetrics().forGroup(1)},
 	}
 	for i, want := range []error{nil, full, full} {
-		result := m.Apply(&raft.Log{Index: uint64(i + 1)})
-		if err := Await(t.Context(), appliedFuture{result}); err != want {
+		committed := &fakeFuture{err: make(chan error), response: m.Apply(&raft.Log{Index: uint64(i + 1)})}
+		close(committed.err)
+		if err := Await(t.Context(), committed); err != want {
 			t.Fatalf("entry %d: got %v, want %v", i+1, err, want)
 		}
 	}

@@ -31,7 +31,8 @@ func NewMetrics() *Metrics {
 		entryOps:   histogram("entry_operations", "Operations in proposed entries.", prometheus.ExponentialBuckets(1, 4, 8)),
 		leaderships: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_leadership_changes_total",
 			Help: "Times this node gained or lost leadership. Investigate if there are several per minute."}, shard),
-		failures: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_entries_failed_total", Help: "Entries that this node proposed without learning that they were committed. It should rise only when a leader fails."}, shard),
+		failures: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "rlstore_entries_failed_total",
+			Help: "Entries that this node proposed without learning that they were committed. It should rise only when a leader fails."}, shard),
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
 	"slices"
 	"sync"
@@ -14,7 +13,6 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/rlstore/rlstore/internal/slogbridge"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
@@ -28,7 +26,7 @@ func Open(cfg Config, founders *raft.Configuration, complete bool) (_ *Replica, 
 		Config: cfg, metrics: cfg.Metrics.forGroup(cfg.ID), transferring: semaphore.NewWeighted(1),
 		failedTransfers: map[member.ID]time.Time{},
 	}
-	hlog := slogbridge.New(slog.New(libraryLogger{r.Logger.Handler()}))
+	hlog := libraryLogger(r.Logger)
 	if err := r.openFiles(!complete || r.Loss().AwaitsDemotion(), hlog); err != nil {
 		return nil, err
 	}
@@ -105,11 +103,8 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 
 // startRaft writes the initial members of a new group, and starts the group's Raft.
 func (r *Replica) startRaft(founders *raft.Configuration, hlog hclog.Logger) error {
-	if err := repairSnapshots(r.Log, r.Snapshots); err != nil {
+	if err := reconcile(r.Log, r.Snapshots); err != nil {
 		return fmt.Errorf("read the snapshots: %w", err)
-	}
-	if err := dropOldLog(r.Log, r.Snapshots); err != nil {
-		return fmt.Errorf("read the log: %w", err)
 	}
 	if founders != nil {
 		if err := undoPartialBootstrap(r.Log, r.Snapshots); err != nil {
@@ -145,29 +140,22 @@ func undoPartialBootstrap(store *disk.LogStore, snaps disk.Snapshots) error {
 	return store.SetUint64(disk.KeyTerm, 0)
 }
 
-// repairSnapshots checks the newest snapshot. If that is damaged, it falls back to an older one. It
-// fails if the log does not continue from there, because the library would panic.
-func repairSnapshots(store *disk.LogStore, snaps disk.Snapshots) error {
-	first, err := store.FirstIndex()
-	if err != nil {
+// reconcile makes the log and the snapshots fit together, as the library expects.
+//
+// If the newest snapshot is damaged, it falls back to an older one. It fails if the log does not continue from
+// there, because the library would panic. It empties a log that ends before the snapshot, because later entries
+// would leave a gap. A crash after the node has stored a leader's snapshot can cause that.
+func reconcile(store *disk.LogStore, snaps disk.Snapshots) error {
+	first, errFirst := store.FirstIndex()
+	last, errLast := store.LastIndex()
+	if err := errors.Join(errFirst, errLast); err != nil {
 		return err
 	}
-	last, err := store.LastIndex()
-	if err != nil {
+	if err := snaps.Repair(first, last); err != nil {
 		return err
 	}
-	return snaps.Repair(first, last)
-}
-
-// dropOldLog empties a log that ends before the newest snapshot, because later entries would
-// leave a gap. A crash after the node has stored a leader's snapshot can cause that.
-func dropOldLog(store *disk.LogStore, snaps raft.SnapshotStore) error {
 	list, err := snaps.List()
-	if err != nil || len(list) == 0 {
-		return err
-	}
-	last, err := store.LastIndex()
-	if err != nil || last == 0 || last >= list[0].Index {
+	if err != nil || len(list) == 0 || last == 0 || last >= list[0].Index {
 		return err
 	}
 	return store.DeleteRange(1, last)

@@ -3,7 +3,11 @@ package replica
 import (
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
 func TestALogThatEndsBeforeTheSnapshotIsDropped(t *testing.T) {
@@ -19,23 +23,21 @@ func TestALogThatEndsBeforeTheSnapshotIsDropped(t *testing.T) {
 		{"no log", 100, 0, 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			store := emptyLog(t)
-			for i := uint64(1); i <= tc.last; i++ {
-				if err := store.StoreLogs([]*raft.Log{{Index: i, Term: 1, Data: []byte("x")}}); err != nil {
-					t.Fatal(err)
-				}
-			}
-			snaps := raft.NewInmemSnapshotStore()
+			dir, err := disk.Open(t.TempDir())
+			testutil.Must(t, err)
+			defer dir.Close()
+			snaps, err := dir.OpenSnapshots(1, hclog.NewNullLogger())
+			testutil.Must(t, err)
 			if tc.snapshot > 0 {
 				sink, err := snaps.Create(1, tc.snapshot, 1, raft.Configuration{}, 1, nil)
-				if err != nil {
-					t.Fatal(err)
-				}
-				sink.Close()
+				testutil.Must(t, err)
+				testutil.Must(t, sink.Close())
 			}
-			if err := dropOldLog(store, snaps); err != nil {
-				t.Fatal(err)
+			store := emptyLog(t)
+			if tc.last > 0 {
+				testutil.Must(t, store.StoreLogs(commands(1, tc.last)))
 			}
+			testutil.Must(t, reconcile(store, snaps))
 			if last, err := store.LastIndex(); err != nil || last != tc.kept {
 				t.Fatalf("last index %d, %v; want %d", last, err, tc.kept)
 			}

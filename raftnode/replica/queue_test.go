@@ -5,13 +5,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/internal/wire"
 )
-
-// proposalOfSize returns a proposal with the given number of bytes of operations.
-func proposalOfSize(caller uint64, bytes int) *fakeProposal {
-	return &fakeProposal{batch: &wire.Batch{Caller: caller, Ops: make([]byte, bytes)}}
-}
 
 func TestCallersTakeTurns(t *testing.T) {
 	seed := testutil.Seed(t)

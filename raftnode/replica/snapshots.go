@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// TrailingMin and trailingMax bound how many entries a group keeps behind a snapshot,
+	// trailingMin and trailingMax bound how many entries a group keeps behind a snapshot,
 	// whatever their size: enough for a follower that was briefly unreachable, but few enough to
 	// read in a second.
-	TrailingMin = 64
+	trailingMin = 64
 	trailingMax = 10_240
 )
 
@@ -47,7 +47,7 @@ func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
 // Snapshot writes the group's state to disk, and truncates its log to the given number of bytes.
 func (r *Replica) Snapshot(ctx context.Context, trailing uint64) error {
 	err := r.reload(func(rc *raft.ReloadableConfig) {
-		rc.TrailingLogs = r.Log.TrailingFor(trailing, TrailingMin, trailingMax)
+		rc.TrailingLogs = r.Log.TrailingFor(trailing, trailingMin, trailingMax)
 	})
 	if err != nil {
 		return err

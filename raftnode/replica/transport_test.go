@@ -1,67 +1,45 @@
 package replica
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
-func TestRaftsMainGoroutineProcessesHeartbeats(t *testing.T) {
-	nodes := openTransports(t, "a", "b")
-	nodes[1].SetHeartbeatHandler(func(raft.RPC) { t.Error("a heartbeat went to the handler") })
-	var resp raft.AppendEntriesResponse
-	ended := nodes[0].appendTo(raft.AppendEntriesRequest{Term: 7}, &resp)
-	rpc, args := nextAppend(t, nodes[1])
-	if args.Term != 7 {
-		t.Errorf("got %+v, want term 7", args)
-	}
-	rpc.Respond(&raft.AppendEntriesResponse{Term: 8}, nil)
-	if err := <-ended; err != nil || resp.Term != 8 {
-		t.Errorf("got %+v and error %v, want term 8", resp, err)
+// retriedCalls returns the calls that are repeated over a closed connection, each from a to a node.
+func retriedCalls(a *testTransport, id raft.ServerID, at raft.ServerAddress) map[string]func() error {
+	head := headerOf("a")
+	return map[string]func() error{
+		"RequestVote": func() error {
+			return a.RequestVote(id, at, &raft.RequestVoteRequest{RPCHeader: head}, &raft.RequestVoteResponse{})
+		},
+		"RequestPreVote": func() error {
+			return a.RequestPreVote(id, at, &raft.RequestPreVoteRequest{RPCHeader: head}, &raft.RequestPreVoteResponse{})
+		},
+		"TimeoutNow": func() error {
+			return a.TimeoutNow(id, at, &raft.TimeoutNowRequest{RPCHeader: head}, &raft.TimeoutNowResponse{})
+		},
 	}
 }
 
 func TestANodeRefusesCallsForAnUnknownNodeAtItsAddress(t *testing.T) {
-	nodes := openTransports(t, "a", "b")
-	m, ok := nodes[0].peers.Member("b")
-	if !ok {
-		t.Fatal("b is unknown")
+	a, b := openTransport(t, "a", emptyLog(t)), openTransport(t, "b", emptyLog(t))
+	b.answer()
+	calls := retriedCalls(a, "gone", b.addr)
+	calls["AppendEntries"] = func() error {
+		return a.AppendEntries("gone", b.addr, &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{})
 	}
-	at := raft.ServerAddress(m.Raft)
-	head := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("a")}
-	go func() {
-		for {
-			select {
-			case rpc := <-nodes[1].Consumer():
-				t.Errorf("b got %T", rpc.Command)
-				rpc.Respond(nil, errors.New("not for me"))
-			case <-nodes[1].ctx.Done():
-				return
-			}
-		}
-	}()
-	for name, call := range map[string]func() error{
-		"AppendEntries": func() error {
-			return nodes[0].AppendEntries("gone", at,
-				&raft.AppendEntriesRequest{RPCHeader: head, Term: 7, PrevLogEntry: 3}, &raft.AppendEntriesResponse{})
-		},
-		"InstallSnapshot": func() error {
-			return nodes[0].InstallSnapshot("gone", at, &raft.InstallSnapshotRequest{RPCHeader: head, Term: 7, Size: 1},
-				&raft.InstallSnapshotResponse{}, strings.NewReader("s"))
-		},
-		"RequestVote": func() error {
-			return nodes[0].RequestVote("gone", at, &raft.RequestVoteRequest{RPCHeader: head, Term: 7}, &raft.RequestVoteResponse{})
-		},
-		"RequestPreVote": func() error {
-			return nodes[0].RequestPreVote("gone", at,
-				&raft.RequestPreVoteRequest{RPCHeader: head, Term: 7}, &raft.RequestPreVoteResponse{})
-		},
-		"TimeoutNow": func() error {
-			return nodes[0].TimeoutNow("gone", at, &raft.TimeoutNowRequest{RPCHeader: head}, &raft.TimeoutNowResponse{})
-		},
-	} {
+	calls["InstallSnapshot"] = func() error {
+		return a.InstallSnapshot("gone", b.addr, &raft.InstallSnapshotRequest{}, &raft.InstallSnapshotResponse{}, strings.NewReader(""))
+	}
+	for name, call := range calls {
 		if err := call(); err == nil || !strings.Contains(err.Error(), "is b, not gone") {
 			t.Errorf("%s: got %v, want a refusal by b", name, err)
 		}
@@ -69,54 +47,75 @@ func TestANodeRefusesCallsForAnUnknownNodeAtItsAddress(t *testing.T) {
 }
 
 func TestVotesAndHandOversAreRepeatedOverClosedConnections(t *testing.T) {
-	nodes := openTransports(t, "a", "b")
-	a, b := nodes[0], nodes[1]
-	head := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("a"), Addr: []byte("the address of a")}
-	go func() {
-		for {
-			select {
-			case rpc := <-b.Consumer():
-				switch rpc.Command.(type) {
-				case *raft.AppendEntriesRequest:
-					rpc.Respond(&raft.AppendEntriesResponse{Term: 7, Success: true}, nil)
-				case *raft.RequestVoteRequest:
-					rpc.Respond(&raft.RequestVoteResponse{Term: 7, Granted: true}, nil)
-				case *raft.RequestPreVoteRequest:
-					rpc.Respond(&raft.RequestPreVoteResponse{Term: 7, Granted: true}, nil)
-				default:
-					rpc.Respond(&raft.TimeoutNowResponse{RPCHeader: head}, nil)
-				}
-			case <-b.ctx.Done():
-				return
-			}
-		}
-	}()
-	for _, call := range []struct {
-		name string
-		make func() error
-	}{
-		{"RequestVote", func() error {
-			return a.RequestVote("b", "nowhere", &raft.RequestVoteRequest{RPCHeader: head, Term: 7}, &raft.RequestVoteResponse{})
-		}},
-		{"RequestPreVote", func() error {
-			return a.RequestPreVote("b", "nowhere", &raft.RequestPreVoteRequest{RPCHeader: head, Term: 7}, &raft.RequestPreVoteResponse{})
-		}},
-		{"TimeoutNow", func() error {
-			return a.TimeoutNow("b", "nowhere", &raft.TimeoutNowRequest{RPCHeader: head}, &raft.TimeoutNowResponse{})
-		}},
-	} {
-		var resp raft.AppendEntriesResponse
-		if err := <-a.appendTo(raft.AppendEntriesRequest{Term: 7, Entries: []*raft.Log{{Index: 1, Term: 7}}}, &resp); err != nil {
-			t.Fatal(err)
-		}
-		b.ln.endConns()
-		if err := call.make(); err != nil {
-			t.Errorf("%s over a closed connection: %v", call.name, err)
+	a, b := openTransport(t, "a", emptyLog(t)), openTransport(t, "b", emptyLog(t))
+	b.answer()
+	for name, call := range retriedCalls(a, "b", b.addr) {
+		testutil.Must(t, call()) // leaves a connection in the pool
+		(*b.lastConn.Load()).Close()
+		if err := call(); err != nil {
+			t.Errorf("%s over a closed connection: %v", name, err)
 		}
 	}
-	b.ln.endConns()
-	b.port.Close()
-	if err := a.TimeoutNow("b", "nowhere", &raft.TimeoutNowRequest{RPCHeader: head}, &raft.TimeoutNowResponse{}); err == nil {
+	testutil.Must(t, b.Close())
+	if err := retriedCalls(a, "b", b.addr)["TimeoutNow"](); err == nil {
 		t.Error("a call to a stopped node succeeded")
+	}
+}
+
+func TestRaftsMainGoroutineProcessesHeartbeats(t *testing.T) {
+	a, b := openTransport(t, "a", emptyLog(t)), openTransport(t, "b", emptyLog(t))
+	b.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(nil, errors.New("a heartbeat went to the handler")) })
+	b.answer()
+	testutil.Must(t, a.appendTo(b, raft.AppendEntriesRequest{Term: 7}))
+}
+
+func TestFollowersLearnOnlyOfCommitsThatAreOnTheLeadersDisk(t *testing.T) {
+	store, drive := heldLog(t)
+	a, b := openTransport(t, "a", store), openTransport(t, "b", emptyLog(t))
+	requests := b.answer()
+	checkCommitSent := func(prev, want uint64) {
+		t.Helper()
+		testutil.Must(t, a.appendTo(b, raft.AppendEntriesRequest{Term: 1, PrevLogEntry: prev, PrevLogTerm: 1, LeaderCommitIndex: 3}))
+		testutil.Equal(t, "the commit index", (<-requests).(*raft.AppendEntriesRequest).LeaderCommitIndex, want)
+	}
+	testutil.Must(t, store.StoreLogs(commands(1, 2)))
+	<-drive.begun
+	testutil.Must(t, store.StoreLogs(commands(3, 3)))
+	checkCommitSent(3, 0)
+	drive.result <- nil
+	<-drive.begun
+	checkCommitSent(3, 2)
+	drive.result <- nil
+	testutil.Must(t, store.WaitFor(3))
+	checkCommitSent(3, 3)
+	checkCommitSent(2, 2) // the follower's later entries may come from another leader
+}
+
+// flushSpy signals each call of Flush.
+type flushSpy struct {
+	*disk.LogStore
+	flushing chan bool
+}
+
+func (l flushSpy) Flush(ctx context.Context) error {
+	l.flushing <- true
+	return l.LogStore.Flush(ctx)
+}
+
+// An answer may confirm entries that this node wrote as the leader. So a call reaches Raft only after they
+// are on disk, and never if the write fails.
+func TestCallsWaitForWhatALeaderWrote(t *testing.T) {
+	store, drive := heldLog(t)
+	flushing, ended := make(chan bool), make(chan error)
+	a, b := openTransport(t, "a", emptyLog(t)), openTransport(t, "b", flushSpy{store, flushing})
+	requests := b.answer()
+	for i, tt := range []struct{ write, want error }{{nil, nil}, {errors.New("the disk is full"), errUnwritten}} {
+		testutil.Must(t, store.StoreLogs(commands(uint64(i+1), uint64(i+1))))
+		<-drive.begun
+		go func() { ended <- a.appendTo(b, raft.AppendEntriesRequest{Term: 2}) }()
+		<-flushing
+		testutil.Equal(t, "calls that reached Raft during the write", len(requests), i)
+		drive.result <- tt.write
+		testutil.Equal(t, "the answer", fmt.Sprint(<-ended), fmt.Sprint(tt.want))
 	}
 }
