@@ -110,12 +110,10 @@ func appendUntilKilled(dir string) error {
 	}
 }
 
-// The log rotates its files all the time here, and raft-wal alone survives about 40 kills.
-func TestAThousandKillsLoseNoEntry(t *testing.T) {
-	kills := 1000
-	if testing.Short() {
-		kills = 50
-	}
+// The log starts a new file all the time here. raft-wal alone survives about 40 kills, so it would pass less
+// than once in a hundred runs.
+func TestKillsLoseNoEntry(t *testing.T) {
+	const kills = 200
 	rng, dir := newRand(t), filepath.Join(t.TempDir(), "wal")
 	testutil.Must(t, createEntries(dir))
 	confirmed := uint64(0)

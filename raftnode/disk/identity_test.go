@@ -11,6 +11,14 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
+// encode returns v as JSON, with its checksum.
+func encode(t testing.TB, v Identity) []byte {
+	v.Sum = v.sum()
+	b, err := json.MarshalIndent(v, "", "  ")
+	testutil.Must(t, err)
+	return b
+}
+
 func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 	rng := newRand(t)
 	v := Identity{
@@ -18,8 +26,7 @@ func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
 		Members: []member.Member{{ID: "n1", Raft: "127.0.0.1:9101", HTTP: "http://127.0.0.1:8101"}},
 	}
 	v.Sum = v.sum()
-	content, err := json.MarshalIndent(v, "", "  ")
-	testutil.Must(t, err)
+	content := encode(t, v)
 	for range 500 {
 		damaged, at := flipBit(rng, content)
 		// Some flips are harmless, because JSON ignores white space and the case of field names.
@@ -39,37 +46,17 @@ func FuzzIdentity(f *testing.F) {
 			Bootstrap: &member.Plan{ClusterID: id, Shards: 3, Members: m}, Complete: true},
 		{Format: format + 1, NodeID: "n1"},
 	} {
-		b, err := json.Marshal(v)
-		testutil.Must(f, err)
-		f.Add(b)
+		f.Add(encode(f, v))
 	}
 	f.Add([]byte(`{"format":1,"node_id":"n1","bootstrap":{}}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// Fix the checksum, so that the input reaches the other checks.
-		if v := (Identity{}); json.Unmarshal(b, &v) == nil {
-			v.Sum = v.sum()
-			b, _ = json.Marshal(v)
-			if len(b) == 0 {
-				t.Fatalf("%+v can't be written", v)
-			}
+		var v Identity
+		if json.Unmarshal(b, &v) != nil {
+			return
 		}
-		if v, err := decodeIdentity(b); err == nil {
-			checkRoundTrip(t, v)
+		once := encode(t, v) // with the right checksum, so that the input reaches the other checks
+		if read, err := decodeIdentity(once); err == nil && !bytes.Equal(encode(t, read), once) {
+			t.Fatalf("%s came back as %+v", once, read)
 		}
 	})
-}
-
-// checkRoundTrip checks that encoding and decoding don't change an identity.
-func checkRoundTrip(t *testing.T, v Identity) {
-	t.Helper()
-	v.Sum = v.sum()
-	once, err := json.Marshal(v)
-	testutil.Must(t, err)
-	again, err := decodeIdentity(once)
-	if err != nil {
-		t.Fatalf("%s can't be read: %v", once, err)
-	}
-	if twice, err := json.Marshal(again); err != nil || !bytes.Equal(once, twice) {
-		t.Fatalf("%s came back as %s, %v", once, twice, err)
-	}
 }

@@ -52,7 +52,7 @@ var (
 // NewLogStore returns a store over l, which it owns. It reads all entries, so that damage
 // is found now. The name appears in errors.
 func NewLogStore(name string, l Log, o LogStoreOptions) (*LogStore, error) {
-	s := &LogStore{Log: &cachedLog{Log: l}, watchdog: watchdog{name: name, onFatal: o.OnFatal, tick: stuckTick}, opts: o}
+	s := &LogStore{Log: &cachedLog{Log: l}, watchdog: watchdog{name: name, onFatal: o.OnFatal}, opts: o}
 	s.queue = queue{write: s.append, failed: s.Err, written: make(chan struct{})}
 	first, err1 := l.FirstIndex()
 	last, err2 := l.LastIndex()

@@ -1,11 +1,14 @@
 package disk
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,31 +22,13 @@ type fakeLog struct {
 	write func() error
 }
 
-func (f *fakeLog) Close() error { return nil }
-func (f *fakeLog) StoreLogs(logs []*raft.Log) error {
-	if err := f.write(); err != nil {
-		return err
-	}
-	return f.InmemStore.StoreLogs(logs)
-}
+func (f *fakeLog) Close() error                  { return nil }
+func (f *fakeLog) StoreLogs(l []*raft.Log) error { return cmp.Or(f.write(), f.InmemStore.StoreLogs(l)) }
 func (f *fakeLog) DeleteRange(a, b uint64) error {
-	if err := f.write(); err != nil {
-		return err
-	}
-	return f.InmemStore.DeleteRange(a, b)
+	return cmp.Or(f.write(), f.InmemStore.DeleteRange(a, b))
 }
-func (f *fakeLog) Set(k, v []byte) error {
-	if err := f.write(); err != nil {
-		return err
-	}
-	return f.InmemStore.Set(k, v)
-}
-func (f *fakeLog) SetUint64(k []byte, v uint64) error {
-	if err := f.write(); err != nil {
-		return err
-	}
-	return f.InmemStore.SetUint64(k, v)
-}
+func (f *fakeLog) Set([]byte, []byte) error       { return f.write() }
+func (f *fakeLog) SetUint64([]byte, uint64) error { return f.write() }
 
 // newTestStore returns a store with entries 1 to 3.
 func newTestStore(t *testing.T, o LogStoreOptions) (*LogStore, *fakeLog) {
@@ -105,20 +90,13 @@ func TestAFailedWriteIsFatalAndStopsRaft(t *testing.T) {
 }
 
 func TestAStuckWriteIsFatal(t *testing.T) {
-	fatal := make(chan error, 1)
-	s, f := newTestStore(t, LogStoreOptions{OnFatal: func(err error) { fatal <- err }})
-	begun, end := f.hold()
-	s.watchdog.tick = time.Millisecond
-	written := make(chan error, 1)
-	go func() { written <- s.StoreLogs(commands(4, 1, 8)) }()
-	<-begun
-	if err := <-fatal; !strings.Contains(err.Error(), "stuck") || !strings.Contains(err.Error(), "/data/wal") {
-		t.Errorf("OnFatal got %v, want an error that names the stuck log", err)
-	}
-	end <- nil
-	if err := <-written; err != nil {
-		t.Errorf("the write, once it was done: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fatal := make(chan error, 1)
+		s, f := newTestStore(t, LogStoreOptions{OnFatal: func(err error) { fatal <- err }})
+		f.write = func() error { time.Sleep(11 * time.Second); return nil }
+		testutil.Must(t, s.StoreLogs(commands(4, 1, 8)))
+		testutil.Equal(t, "the error", fmt.Sprint(<-fatal), "append to the log /data/wal: stuck for 10s")
+	})
 }
 
 // A leader's commands are readable at once, but WaitFor and Flush block until they are on disk.

@@ -2,10 +2,13 @@ package disk
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -103,6 +106,8 @@ func TestADamagedSnapshotStaysUntilItIsReplaced(t *testing.T) {
 	if err := openSnapshots(t, dir).Repair(0, 0); !errors.Is(err, ErrDamaged) {
 		t.Errorf("a restart does not notice that the data is lost: %v", err)
 	}
+	// The name of a snapshot is its term, its index and the time in milliseconds.
+	testutil.Eventually(t, "the next one gets another name", func() bool { return !strings.HasSuffix(id, fmt.Sprint(time.Now().UnixMilli())) })
 	takeSnapshot(t, s, 100)
 	if err := openSnapshots(t, dir).Repair(0, 0); err != nil {
 		t.Errorf("a restart with the new snapshot: %v", err)

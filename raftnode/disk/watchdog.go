@@ -17,7 +17,6 @@ const (
 type watchdog struct {
 	name    string // of the log, in errors
 	onFatal func(error)
-	tick    time.Duration         // stuckTick, except in tests
 	failure atomic.Pointer[error] // the first failure, as passed to onFatal
 }
 
@@ -27,7 +26,7 @@ func (w *watchdog) write(verb string, f func() error) error {
 		return err
 	}
 	done := make(chan struct{})
-	slow := time.AfterFunc(w.tick, func() { w.watch(verb, done) }) // most writes need no goroutine
+	slow := time.AfterFunc(stuckTick, func() { w.watch(verb, done) }) // most writes need no goroutine
 	err := f()
 	slow.Stop()
 	close(done)
@@ -39,7 +38,7 @@ func (w *watchdog) write(verb string, f func() error) error {
 
 // watch waits for a write that has already taken one tick.
 func (w *watchdog) watch(verb string, done <-chan struct{}) {
-	ticker := time.NewTicker(w.tick)
+	ticker := time.NewTicker(stuckTick)
 	defer ticker.Stop()
 	for range stuckTicks - 1 {
 		select {
@@ -48,7 +47,7 @@ func (w *watchdog) watch(verb string, done <-chan struct{}) {
 		case <-ticker.C:
 		}
 	}
-	w.fail(verb, fmt.Errorf("stuck for %v", stuckTicks*w.tick))
+	w.fail(verb, fmt.Errorf("stuck for %v", stuckTicks*stuckTick))
 }
 
 // fail returns err with a description, and reports it if it is the first.
