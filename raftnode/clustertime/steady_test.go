@@ -89,12 +89,3 @@ func TestSteadyLosesNoTimeWhileRunReadsTheClock(t *testing.T) {
 		}
 	})
 }
-
-func BenchmarkSteadyNow(b *testing.B) {
-	s := NewSteady(MonotonicClock)
-	b.RunParallel(func(pb *testing.PB) {
-		for pb.Next() {
-			s.Now()
-		}
-	})
-}

@@ -98,7 +98,7 @@ func TestHandlersGetTheCallersIdentity(t *testing.T) {
 	a := newTestPort(t, 0, nil)
 	for _, id := range []Node{{NodeID: "n9"}, {NodeID: "n9", ClusterID: "c1"}} {
 		// The second time, the node has joined its cluster.
-		a.setSelf(id)
+		a.id.Store(&id)
 		if _, err := a.Call(t.Context(), b.addr, 1, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -114,7 +114,7 @@ func TestAConnectionEndsWhenTheNodeJoinsAnotherCluster(t *testing.T) {
 	if _, err := a.Call(t.Context(), b.addr, 1, nil); err != nil {
 		t.Fatal(err)
 	}
-	b.setSelf(Node{ClusterID: "c2", NodeID: "b"})
+	b.id.Store(&Node{ClusterID: "c2", NodeID: "b"})
 	if _, err := a.Call(t.Context(), b.addr, 1, nil); !errors.Is(err, ErrNoReply) {
 		t.Errorf("on the old connection: got %v, want ErrNoReply", err)
 	}
@@ -300,13 +300,4 @@ func BenchmarkCall(b *testing.B) {
 			}
 		})
 	})
-}
-
-// Without an outcome, a problem doesn't say whether the call had an effect.
-func TestAProblemWithoutAnOutcomeIsUnreadable(t *testing.T) {
-	for _, payload := range []string{`null`, `{}`, `{"code":"no-leader"}`, `{"code":"no-leader","outcome":"maybe"}`, `[`} {
-		if _, err := (frame{status: replyProblem, payload: []byte(payload)}).result(); !errors.Is(err, errUnreadable) {
-			t.Errorf("%s: got %v, want errUnreadable", payload, err)
-		}
-	}
 }

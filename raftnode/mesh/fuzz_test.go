@@ -57,15 +57,18 @@ func FuzzHello(f *testing.F) {
 	})
 }
 
-// FuzzProblem reads the errors of calls.
+// FuzzProblem reads the errors of calls. Without an outcome, a problem wouldn't say whether the call had an effect.
 func FuzzProblem(f *testing.F) {
 	b, err := json.Marshal(problemFrame{api.NewProblem(api.Overloaded, "full"), 1e9})
 	testutil.Must(f, err)
-	f.Add(b)
+	for _, seed := range []string{string(b), `null`, `{}`, `{"code":"no-leader"}`, `{"code":"no-leader","outcome":"maybe"}`, `[`} {
+		f.Add([]byte(seed))
+	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		_, err := frame{status: replyProblem, payload: body}.result()
 		var p *api.Problem
-		if err == nil || errors.As(err, &p) && p.Outcome != api.NotApplied && p.Outcome != api.Unknown {
+		hasOutcome := errors.As(err, &p) && (p.Outcome == api.NotApplied || p.Outcome == api.Unknown)
+		if !hasOutcome && err != errUnreadable {
 			t.Fatalf("%q is %v", body, err)
 		}
 	})

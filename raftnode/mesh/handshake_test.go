@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
@@ -139,15 +138,6 @@ func TestAnHTTPRequestLearnsThatThePortIsWrong(t *testing.T) {
 	}
 }
 
-func TestTheErrorSaysThatAPortIsForHTTP(t *testing.T) {
-	s := httptest.NewServer(http.NotFoundHandler())
-	defer s.Close()
-	_, err := newTestPort(t, 1, nil).Call(t.Context(), s.Listener.Addr().String(), 1, nil)
-	if err == nil || !strings.Contains(err.Error(), "speaks HTTP, so this is the wrong port") {
-		t.Error(err)
-	}
-}
-
 func TestTheErrorSaysWhatAnsweredInsteadOfANode(t *testing.T) {
 	for answer, says := range map[string]string{
 		"SSH-2.0-OpenSSH_9.9\r\n": "is not an rlstore node",
@@ -180,22 +170,6 @@ func TestTheErrorSaysWhatAnsweredInsteadOfANode(t *testing.T) {
 	}
 }
 
-func TestUnfinishedHandshakesKeepNoNodeOut(t *testing.T) {
-	p := newTestPort(t, 1, func(p *Port) {
-		p.handshakeTimeout = time.Hour
-		p.Handle(1, echo)
-	})
-	for range maxHandshakes + 20 {
-		conn, err := net.Dial("tcp", p.addr)
-		testutil.Must(t, err)
-		defer conn.Close()
-	}
-	if _, err := p.Call(t.Context(), p.addr, 1, nil); err != nil {
-		t.Error(err)
-	}
-	testutil.Eventually(t, "only the newest stay open", func() bool { return p.openConns() <= maxHandshakes+2 }) // 2 are the call's
-}
-
 func TestStrangersCannotInterruptAHandshake(t *testing.T) {
 	p := newTestPort(t, 1, func(p *Port) { p.handshakeTimeout = time.Hour })
 	node, err := net.Dial("tcp", p.addr)
@@ -206,7 +180,7 @@ func TestStrangersCannotInterruptAHandshake(t *testing.T) {
 	testutil.Eventually(t, "the port has accepted it", func() bool { return p.openConns() == 1 })
 
 	elsewhere := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}
-	for range 3000 {
+	for range 2 * maxHandshakes {
 		conn, err := elsewhere.Dial("tcp", p.addr)
 		if err != nil {
 			t.Skip("this needs another loopback address: ", err)

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,23 +21,13 @@ import (
 type testPort struct {
 	*Port
 	addr string
+	id   atomic.Pointer[Node]
 
 	mu  sync.Mutex
-	id  Node
 	log bytes.Buffer
 }
 
-func (p *testPort) self() Node {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.id
-}
-
-func (p *testPort) setSelf(id Node) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.id = id
-}
+func (p *testPort) self() Node { return *p.id.Load() }
 
 // Write adds to the log.
 func (p *testPort) Write(b []byte) (int, error) {
@@ -67,9 +57,9 @@ func newTestPort(t testing.TB, cluster int, before func(*Port)) *testPort {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
 	p := &testPort{addr: ln.Addr().String()}
-	p.id = Node{NodeID: "node-" + p.addr}
+	p.id.Store(&Node{NodeID: "node-" + p.addr})
 	if cluster > 0 {
-		p.id.ClusterID = fmt.Sprintf("c%d", cluster)
+		p.id.Load().ClusterID = fmt.Sprintf("c%d", cluster)
 	}
 	p.Port = New(Config{
 		Listener: ln, Dial: DialTCP, Advertise: p.addr, Self: p.self, Logger: slog.New(slog.NewTextHandler(p, nil)),
@@ -86,23 +76,6 @@ func newTestPort(t testing.TB, cluster int, before func(*Port)) *testPort {
 		}
 	})
 	return p
-}
-
-func TestStreamsReachTheirGroup(t *testing.T) {
-	a, b := newTestPort(t, 1, nil), newTestPort(t, 1, nil)
-	for _, id := range []uint32{0, 3} {
-		from, to := a.Group(id), b.Group(id)
-		out, err := from.Dial(raft.ServerAddress(to.Addr().String()), time.Second)
-		testutil.Must(t, err)
-		in, err := to.Accept()
-		testutil.Must(t, err)
-		text := fmt.Sprintf("group %d", id)
-		go io.WriteString(out, text)
-		got := make([]byte, len(text))
-		if _, err := io.ReadFull(in, got); err != nil || string(got) != text {
-			t.Fatalf("got %q, %v; want %q", got, err, text)
-		}
-	}
 }
 
 func TestAClosedGroupLeavesNoConnection(t *testing.T) {

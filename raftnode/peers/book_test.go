@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
@@ -21,9 +22,7 @@ import (
 func listen(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	t.Cleanup(func() { l.Close() })
 	return l
 }
@@ -56,6 +55,7 @@ func TestANodeCanMoveWhateverUsesItsOldAddress(t *testing.T) {
 		"nobody":                    func(l net.Listener) { l.Close() },
 		"a machine that hangs":      func(net.Listener) {}, // the kernel accepts
 		"another server":            func(l net.Listener) { go http.Serve(l, nil) },
+		"another member":            func(l net.Listener) { startBook(t, "c", "c1", l, Config{}) },
 		"a node of another cluster": func(l net.Listener) { startBook(t, "b", "c2", l, Config{}) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -120,9 +120,7 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 	}
 	for range 2 {
 		answer, err := a.Ask(t.Context(), b.cfg.Self)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		if s, ok := a.Status("b"); !ok || !s.Asked.Before(answered) {
 			t.Errorf("b is reachable: %v; the status of %v is dated %v", ok, answered, s.Asked)
 		}
