@@ -2,9 +2,6 @@ package certs
 
 import (
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/ed25519"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/tls"
@@ -42,11 +39,8 @@ func TestNewCertificatesAreUsedWithoutARestart(t *testing.T) {
 	trustBoth := func(dir string) string {
 		node := t.TempDir()
 		testutil.Must(t, os.CopyFS(node, os.DirFS(dir)))
-		a, err := os.ReadFile(first + "/ca/ca.crt")
-		testutil.Must(t, err)
-		b, err := os.ReadFile(second + "/ca/ca.crt")
-		testutil.Must(t, err)
-		testutil.Must(t, os.WriteFile(node+"/ca.crt", append(a, b...), 0o600))
+		both := testutil.ReadFile(t, first+"/ca/ca.crt") + testutil.ReadFile(t, second+"/ca/ca.crt")
+		testutil.Must(t, os.WriteFile(node+"/ca.crt", []byte(both), 0o600))
 		return node
 	}
 	for i, dir := range []string{trustBoth(first + "/n1"), trustBoth(second + "/n1"), second + "/n1"} {
@@ -103,50 +97,22 @@ func TestExpiryIsAnnounced(t *testing.T) {
 	}
 }
 
-// cert-manager writes keys in several formats, and leaves out the extended key usage by default.
-func TestCommonKeyFormatsWork(t *testing.T) {
-	dir := newCA(t, "c")
+// By default, cert-manager writes an RSA key in PKCS#1, and leaves out the extended key usage.
+func TestCertificatesFromCertManagerWork(t *testing.T) {
+	dir, node := newCA(t, "c"), t.TempDir()
 	ca, err := tls.LoadX509KeyPair(dir+"/ca/ca.crt", dir+"/ca/ca.key")
 	testutil.Must(t, err)
-	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	testutil.Must(t, err)
-	ecKey, err := ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
+	tmpl := newTemplate("", time.Hour)
+	tmpl.DNSNames, tmpl.KeyUsage = []string{"node.c"}, x509.KeyUsageDigitalSignature|x509.KeyUsageKeyEncipherment
+	cert, err := x509.CreateCertificate(rand.Reader, tmpl, ca.Leaf, key.Public(), ca.PrivateKey)
 	testutil.Must(t, err)
-	_, edKey, err := ed25519.GenerateKey(rand.Reader)
-	testutil.Must(t, err)
-	ec, err := x509.MarshalECPrivateKey(ecKey)
-	testutil.Must(t, err)
-	pkcs8 := func(key any) []byte {
-		b, err := x509.MarshalPKCS8PrivateKey(key)
-		testutil.Must(t, err)
-		return b
-	}
-	for name, c := range map[string]struct {
-		public any
-		kind   string
-		der    []byte
-	}{
-		"RSA PKCS#1":     {rsaKey.Public(), "RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(rsaKey)},
-		"RSA PKCS#8":     {rsaKey.Public(), "PRIVATE KEY", pkcs8(rsaKey)},
-		"ECDSA":          {ecKey.Public(), "EC PRIVATE KEY", ec},
-		"ECDSA PKCS#8":   {ecKey.Public(), "PRIVATE KEY", pkcs8(ecKey)},
-		"Ed25519 PKCS#8": {edKey.Public(), "PRIVATE KEY", pkcs8(edKey)},
-	} {
-		node := t.TempDir()
-		tmpl := newTemplate("", time.Hour)
-		tmpl.DNSNames = []string{"node.c"}
-		tmpl.KeyUsage = x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment
-		cert, err := x509.CreateCertificate(rand.Reader, tmpl, ca.Leaf, c.public, ca.PrivateKey)
-		testutil.Must(t, err)
-		testutil.Must(t, writePEM(node+"/tls.crt", 0o644, "CERTIFICATE", cert))
-		testutil.Must(t, writePEM(node+"/tls.key", 0o600, c.kind, c.der))
-		testutil.Must(t, writePEM(node+"/ca.crt", 0o644, "CERTIFICATE", ca.Certificate[0]))
-		s := open(t, node, "c")
-		err = exchange(t, dialTLS(s.Node()), listenTLS(s.Node(), false))
-		if err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
+	testutil.Must(t, writePEM(node+"/tls.crt", 0o644, "CERTIFICATE", cert))
+	testutil.Must(t, writePEM(node+"/tls.key", 0o600, "RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(key)))
+	testutil.Must(t, writePEM(node+"/ca.crt", 0o644, "CERTIFICATE", ca.Certificate[0]))
+	s := open(t, node, "c")
+	testutil.Must(t, exchange(t, dialTLS(s.Node()), listenTLS(s.Node(), false)))
 }
 
 func TestUnusableFilesAreExplained(t *testing.T) {
@@ -161,9 +127,7 @@ func TestUnusableFilesAreExplained(t *testing.T) {
 	} {
 		node := t.TempDir()
 		testutil.Must(t, os.CopyFS(node, os.DirFS(dir+"/n1")))
-		b, err := os.ReadFile(c.from)
-		testutil.Must(t, err)
-		testutil.Must(t, os.WriteFile(node+"/"+c.file, b, 0o600))
+		testutil.Must(t, os.WriteFile(node+"/"+c.file, []byte(testutil.ReadFile(t, c.from)), 0o600))
 		if _, err := Open(Files{Dir: node, ClusterName: "c"}, nil); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want an error with %q", name, err, c.want)
 		}

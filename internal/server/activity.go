@@ -47,7 +47,7 @@ func (s *Server) answerPeer(ctx context.Context, request json.RawMessage) (any, 
 	case <-s.limiterReady:
 		return s.answer(ctx, q)
 	default:
-		return nil, api.NewProblem(api.NoLeader, "the node is still starting")
+		return nil, errStarting
 	}
 }
 

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"encoding/json"
 	"io/fs"
 	"log/slog"
@@ -9,24 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
-
-// syncBuffer is a log that several goroutines write to.
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *syncBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
 
 // A token is in the response that creates it, and nowhere else: not in another response, a metric,
 // the log, the audit log or the data directory.
@@ -34,18 +21,18 @@ func TestATokenIsShownOnlyOnce(t *testing.T) {
 	const root = "rls_theRootTokenOfATest"
 	dir := t.TempDir()
 	rootFile := filepath.Join(dir, "root")
-	if err := os.WriteFile(rootFile, []byte(root+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	var log syncBuffer
+	testutil.Must(t, os.WriteFile(rootFile, []byte(root+"\n"), 0o600))
+	log, err := os.Create(filepath.Join(dir, "log"))
+	testutil.Must(t, err)
+	defer log.Close()
 	s, stop := start(t, Config{
 		NodeID: "n1", DataDir: filepath.Join(dir, "data"), BootstrapExpect: 1,
 		RootTokenFile: rootFile, AuditLog: filepath.Join(dir, "audit.log"),
-		Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	status, body := send(t, s, "POST", "/v1/tokens", root, `{"name":"ci","role":"admin"}`)
 	var created api.CreatedToken
-	err := json.Unmarshal([]byte(body), &created)
+	err = json.Unmarshal([]byte(body), &created)
 	if err != nil || status != http.StatusCreated || !strings.HasPrefix(created.Secret, api.TokenPrefix) {
 		t.Fatalf("got %d %s, want 201 and a secret", status, body)
 	}
@@ -69,10 +56,7 @@ func TestATokenIsShownOnlyOnce(t *testing.T) {
 			wantNoSecret(r.Name, body)
 		}
 	}
-	if err := stop(); err != nil {
-		t.Fatal(err)
-	}
-	wantNoSecret("the log", log.b.String())
+	testutil.Must(t, stop())
 	files := 0
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || path == rootFile {
@@ -83,8 +67,8 @@ func TestATokenIsShownOnlyOnce(t *testing.T) {
 		files++
 		return err
 	})
-	if err != nil || files < 5 {
-		t.Errorf("read %d files, error %v; want at least 5", files, err)
+	if err != nil || files < 6 {
+		t.Errorf("read %d files, error %v; want at least 6", files, err)
 	}
 	if audit, err := os.ReadFile(filepath.Join(dir, "audit.log")); err != nil || !strings.Contains(string(audit), `"by":"root token"`) {
 		t.Errorf("the audit log contains %s, error %v; want a line by the root token", audit, err)

@@ -7,18 +7,14 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-)
 
-func fakeEnv(kv map[string]string) func(string) (string, bool) {
-	return func(k string) (string, bool) { v, ok := kv[k]; return v, ok }
-}
+	"github.com/rlstore/rlstore/internal/testutil"
+)
 
 func writeConfig(t *testing.T, text string) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "c.yaml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := filepath.Join(t.TempDir(), "50%done.yaml") // errors must not mistake the name for a format
+	testutil.Must(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
@@ -27,13 +23,9 @@ func TestPrintedConfigurationCanBeLoaded(t *testing.T) {
 		"node-id": "1", "data-dir": "true: #x", "join": "h1:1, h2:2", "shards": "16",
 		"http-addr": "[::]:80", "http-advertise": "[fe80::1]:80", "allow-inline-limits": "true", "insecure": "true",
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	var out bytes.Buffer
-	if err := c.WriteYAML(&out); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, c.WriteYAML(&out))
 	again, err := Load(Sources{File: writeConfig(t, out.String())})
 	if err != nil {
 		t.Fatalf("%v, in:\n%s", err, out.String())
@@ -83,18 +75,8 @@ func TestFileMayBeEmptyButMustExist(t *testing.T) {
 }
 
 func TestErrorsInTheEnvironmentNameTheVariable(t *testing.T) {
-	_, err := Load(Sources{Env: fakeEnv(map[string]string{"RLSTORE_SHARDS": "99"})})
+	_, err := Load(Sources{Env: func(name string) (string, bool) { return map[string]string{"RLSTORE_SHARDS": "99"}[name], true }})
 	if err == nil || !strings.HasPrefix(err.Error(), "RLSTORE_SHARDS: ") {
 		t.Errorf("error %v does not name the variable", err)
-	}
-}
-
-func TestErrorsKeepPercentSignsInFileNames(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "50%done.yaml")
-	if err := os.WriteFile(path, []byte("shards: 999\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Load(Sources{File: path}); err == nil || !strings.HasPrefix(err.Error(), path+":1: shards: ") {
-		t.Errorf("got the error %q, want it to start with the path", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/poll"
 )
 
 // eventPollInterval is how often a node looks for new leaders and members. If a shard changes its leader
@@ -23,19 +24,13 @@ func (s *Server) watchEvents(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	tick := time.Tick(eventPollInterval)
 	cluster := s.baseline
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick:
-		}
+	poll.Every(ctx, eventPollInterval, func(context.Context) {
 		next := s.node.Cluster()
 		s.report(clusterEvents(cluster, next))
 		cluster = next
 		s.reportCatalog() // a snapshot may have replaced the catalog without a call to onApply
-	}
+	})
 }
 
 // reportIfReady reports events only once the node is ready. Before that, they come from replaying old log

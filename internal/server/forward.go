@@ -26,7 +26,7 @@ func (s *Server) decideForwarded(ctx context.Context, shard uint32, batch []byte
 	select {
 	case <-s.limiterReady:
 	case <-ctx.Done():
-		return nil, api.NewProblem(api.NoLeader, "the node is still starting")
+		return nil, errStarting
 	}
 	batch, traced := bytes.CutPrefix(batch, []byte{tracedMark})
 	if !traced {

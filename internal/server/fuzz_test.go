@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // FuzzConfigFile checks that each error in a configuration file names the file, and that a valid
@@ -36,9 +38,7 @@ func FuzzConfigFile(f *testing.F) {
 			return
 		}
 		var out bytes.Buffer
-		if err := c.WriteYAML(&out); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, c.WriteYAML(&out))
 		again, errs := read(out.Bytes())
 		again = again.derive()
 		if err := errors.Join(append(errs, again.Validate())...); err != nil {

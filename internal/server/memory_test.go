@@ -4,14 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestInMemoryEnforcesExternalLimits(t *testing.T) {
 	store, err := InMemory()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	hourly := wire.LimitInfo{Algorithm: wire.TokenBucket, Rate: 1, PerNS: int64(time.Hour), Burst: 1}
 	take := wire.Call{Policy: wire.External(wire.EnvoyPolicy, hourly), Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}}
 	for i, want := range []bool{true, false} {

@@ -44,6 +44,9 @@ const (
 	readyPollInterval = 20 * time.Millisecond
 )
 
+// errStarting answers the nodes that call before the limiter exists.
+var errStarting = api.NewProblem(api.NoLeader, "the node is still starting")
+
 // Server is one node.
 type Server struct {
 	cfg      Config
