@@ -21,7 +21,7 @@ const findLeaderTimeout = 3 * time.Second
 // findLeader returns the id of the group's leader as far as this node or its peers know, or "".
 func (g *Group) findLeader() member.ID {
 	id := g.Leader()
-	if !g.getsHeartbeats() && id != g.NodeID {
+	if id != g.NodeID && !g.getsHeartbeats() {
 		return cmp.Or(g.peers.LeaderOf(g.ID), id)
 	}
 	return id
