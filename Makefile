@@ -72,7 +72,7 @@ sim: ## simulate clusters with random faults; SIM_SEEDS=1-1000 sets how many
 
 .PHONY: faults
 faults: ## run real clusters with random faults; set FAULTS_RUNS, FAULTS_LENGTH or FAULTS_SEED
-	$(GO) run ./cluster-test/faults run -length $(FAULTS_LENGTH) -runs $(FAULTS_RUNS) $(if $(FAULTS_SEED),-seed $(FAULTS_SEED))
+	TEST_SEED=$(FAULTS_SEED) $(GO) test -count 1 -timeout 0 -v ./cluster-test/faults -length $(FAULTS_LENGTH) -runs $(FAULTS_RUNS)
 
 .PHONY: bench
 bench: ## run benchmarks; BENCH=REGEXP selects some

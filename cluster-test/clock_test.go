@@ -1,11 +1,11 @@
 package clustertest
 
 import (
-	"path/filepath"
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/cluster-test/testnode"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // The monotonic clocks of all nodes jump by hours or flicker by milliseconds, and leaders change.
@@ -13,13 +13,16 @@ import (
 func TestJumpingClocksChangeNoDecision(t *testing.T) {
 	t.Parallel()
 	rng := newRand(t)
-	clocks := map[*node]*movableClock{}
 	const flicker = 10 * time.Millisecond
-	c := newCluster(t, func(n *node) { useTestBinary(n) })
-	for _, n := range c.nodes {
-		clocks[n] = newClock(t, c, n)
+	shifts := map[*node]time.Duration{}
+	moveClock := func(n *node, d time.Duration) {
+		shifts[n] += d
+		testutil.Must(t, testnode.SetClock(n.Dir+".clock", shifts[n]))
 	}
-	c.startForTest(t)
+	c := startCluster(t, func(n *node) {
+		testnode.Use(&n.Node, testnode.Options{ClockFile: n.Dir + ".clock"})
+		moveClock(n, 0)
+	})
 
 	hourly := c.nodes[0].putBucketPolicy(t, unique("hourly"), 100, time.Hour, 100)
 	fast := c.nodes[0].putBucketPolicy(t, unique("fast"), 50, time.Second, 20)
@@ -32,7 +35,7 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 	jump := func(n *node, d time.Duration) {
 		t.Helper()
 		t.Logf("%v: the clock of %s jumps by %v", h.now().Round(time.Millisecond), n.ID, d)
-		clocks[n].jump(t, d)
+		moveClock(n, d)
 		fastLoad.waitForAnswers(t, 20)
 	}
 	for round := range rounds {
@@ -56,11 +59,11 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 		tick := time.NewTicker(time.Millisecond)
 		for range 100 {
 			for _, n := range c.nodes {
-				clocks[n].jump(t, flicker)
+				moveClock(n, flicker)
 			}
 			<-tick.C
 			for _, n := range c.nodes {
-				clocks[n].jump(t, -flicker)
+				moveClock(n, -flicker)
 			}
 			<-tick.C
 		}
@@ -83,27 +86,5 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 	elapsed := h.now()
 	if got, most := h.allowed(hourly.Name, "k"), 100+int64(elapsed*100/time.Hour)+1; got < 100 || got > most {
 		t.Errorf("%d tokens of %s were taken in %v, want 100 to %d", got, hourly.Name, elapsed, most)
-	}
-}
-
-// movableClock is a node's clock that a test can move.
-type movableClock struct {
-	file  string
-	shift time.Duration
-}
-
-func newClock(t testing.TB, c *cluster, n *node) *movableClock {
-	t.Helper()
-	m := &movableClock{file: filepath.Join(c.root, n.ID+".clock")}
-	m.jump(t, 0)
-	n.Env = append(n.Env, clockEnv+"="+m.file)
-	return m
-}
-
-func (m *movableClock) jump(t testing.TB, d time.Duration) {
-	t.Helper()
-	m.shift += d
-	if err := process.SetClock(m.file, m.shift); err != nil {
-		t.Fatal(err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/cluster-test/testnode"
 )
 
 // node adds methods that fail the test to a process.Node.
@@ -132,3 +133,8 @@ func mustRename(t testing.TB, from, to string) {
 }
 
 func port(addr string) string { _, p, _ := net.SplitHostPort(addr); return p }
+
+// snapshotOften makes n write a snapshot after every 64 KiB of log.
+func snapshotOften(n *node) {
+	testnode.Use(&n.Node, testnode.Options{SnapshotBytes: 64 << 10, TrailingBytes: 16 << 10})
+}

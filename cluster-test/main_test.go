@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/cluster-test/testnode"
 )
 
 // scratchDir is the directory of this run. It holds the binary and the nodes' files.
@@ -23,13 +24,7 @@ var scratchDir string
 var rlstoreBinary string
 
 func TestMain(m *testing.M) {
-	if os.Getenv(nodeEnv) != "" {
-		if err := serve(os.Args[1:]); err != nil {
-			fmt.Fprintln(os.Stderr, "Error:", err)
-			os.Exit(1)
-		}
-		os.Exit(0)
-	}
+	testnode.Main()
 	os.Exit(run(m))
 }
 

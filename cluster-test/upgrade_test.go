@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/testnode"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/snapshot"
 )
@@ -19,7 +20,9 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 	t.Parallel()
 	old, next := header.Newest, header.Newest+1
 	oldBuild := func(n *node) { n.Bin, n.Env = rlstoreBinary, nil }
-	newBuild := func(n *node) { useTestBinary(n, formatEnv+"=1", snapshotsEnv+"=4096,65536") }
+	newBuild := func(n *node) {
+		testnode.Use(&n.Node, testnode.Options{NextFormat: true, SnapshotBytes: 4 << 10, TrailingBytes: 64 << 10})
+	}
 	c := startCluster(t, nil)
 	p := c.nodes[0].putBucketPolicy(t, unique("upgrade"), 1, year, 100_000_000)
 	h, cl := newHistory(p), c.client(t)

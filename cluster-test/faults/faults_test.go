@@ -1,62 +1,115 @@
-package main
+package faults
 
 import (
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"reflect"
+	"sync"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
 
+	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/cluster-test/testnode"
+	"github.com/rlstore/rlstore/cluster-test/workload"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// TestMain makes the test binary work as a node or as callers.
+var (
+	length = flag.Duration("length", 25*time.Second, "`duration` of the faults in a run")
+	runs   = flag.Int("runs", 1, "`number` of runs; each uses the next seed")
+)
+
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && (os.Args[1] == "node" || os.Args[1] == "callers") {
-		os.Exit(run(os.Args[1:]))
-	}
+	testnode.Main()
+	enterSandbox()
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(process.Spawner))
 }
 
-// A short run with random faults. TEST_SEED sets the seed.
 func TestEveryAnswerFollowsFromTheLog(t *testing.T) {
-	seed := testutil.Seed(t)
-	dir := t.TempDir()
-	r, err := oneRun(t.Context(), newPlan(seed, 25*time.Second), options{dir: filepath.Join(dir, "run"), log: t.Output()})
-	if err != nil {
-		t.Fatal(err)
+	if !sandboxed {
+		t.Log("there are no network faults and no full disks, because this machine doesn't allow namespaces")
 	}
-	t.Logf("%s", &r)
-	for _, v := range r.Violations {
-		t.Error(v)
-	}
-	if len(r.Faults) == 0 {
-		t.Error("there were no faults")
+	first := testutil.Seed(t)
+	for seed := first; seed < first+uint64(*runs); seed++ {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { run(t, seed) })
 	}
 }
 
-func TestTheSameSeedGivesTheSamePlan(t *testing.T) {
-	seed := testutil.Seed(t)
-	a, b := newPlan(seed, 2*time.Minute), newPlan(seed, 2*time.Minute)
-	if !reflect.DeepEqual(a, b) {
-		t.Errorf("the same seed gives two plans:\n%+v\n%+v", a, b)
+// slack is how far cluster time may run ahead of the callers' clock, because the two are not read at the
+// same moment.
+const slack = 20 * time.Millisecond
+
+// There are this many Go clients, and callersPerClient share each.
+const (
+	clients          = 2
+	callersPerClient = 16
+)
+
+// run starts a cluster, sends it requests while faults happen, and checks the answers.
+func run(t *testing.T, seed uint64) {
+	random := func(purpose int) *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(purpose))) }
+	c := startCluster(t, random(-1))
+	load := &workload.Workload{
+		Policies: workload.NewPolicies(random(-2)), Journal: workload.NewJournal(), Errorf: t.Errorf,
+		Nodes: c.addrs, Pace: 30 * time.Millisecond,
 	}
-	if c := newPlan(seed+1, 2*time.Minute); reflect.DeepEqual(a.Steps, c.Steps) {
-		t.Error("another seed gives the same faults")
-	}
-	seen := map[string]bool{}
-	for _, s := range a.Steps {
-		seen[s.Kind] = true
-		if s.At+s.Lasts > a.Length+a.Length/6 || s.Lasts < 0 {
-			t.Errorf("%s starts at %v and lasts %v, but the run lasts %v", s.Kind, s.At, s.Lasts, a.Length)
+	operator := load.NewCaller(0, random(0), c.client(20*time.Second), process.HTTPClient)
+	testutil.Must(t, operator.CreatePolicies())
+
+	calling, stopCallers := context.WithCancel(t.Context())
+	var callers, faults sync.WaitGroup
+	callers.Go(func() { operator.RunEditor(calling, time.Second) })
+	for i := range clients {
+		cl := c.client(3 * time.Second)
+		for k := range callersPerClient {
+			id := 1 + i*callersPerClient + k
+			caller := load.NewCaller(id, random(id), cl, process.HTTPClient)
+			if k < callersPerClient/4 {
+				callers.Go(func() { caller.RunOffLog(calling) })
+			} else {
+				callers.Go(func() { caller.Run(calling) })
+			}
 		}
 	}
-	for _, f := range kinds {
-		if !seen[f.kind] {
-			t.Errorf("a plan of two minutes has no %s", f.kind)
-		}
+
+	end := time.Now().Add(*length)
+	faults.Go(func() { (&nemesis{c, random(-3)}).disturbNodes(end) })
+	if sandboxed {
+		faults.Go(func() { (&nemesis{c, random(-4)}).disturbNetwork(end) })
+	}
+	faults.Wait()
+	recovered := c.waitReady()
+	time.Sleep(2 * time.Second) // for some requests without faults
+	stopCallers()
+	callers.Wait()
+	if recovered {
+		operator.PeekEverything(c.addrs())
+	}
+	for _, n := range c.nodes {
+		c.terminate(n)
+	}
+	c.checkHistory(load.Journal.History())
+}
+
+// checkHistory compares what callers saw with what the nodes applied.
+func (c *cluster) checkHistory(h *check.History) {
+	replicas, err := testnode.ReadApplied(c.dir)
+	testutil.Must(c.t, err)
+	counts := h.Counts()
+	c.logf("%d starts of nodes; operations: %v", len(replicas), counts)
+	if counts[string(check.Done)] == 0 {
+		c.t.Error("no request was answered")
+	}
+	c.report(check.Check(check.Input{History: h, Replicas: replicas, Slack: slack, Instances: clients + len(replicas)}).Err())
+	if c.t.Failed() {
+		text, _ := json.MarshalIndent(h, "", " ")
+		c.report(os.WriteFile(filepath.Join(c.dir, "history.json"), text, 0o600))
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -134,8 +135,13 @@ func (c Cluster) Start(ctx context.Context) error {
 	return nil
 }
 
-// Kill kills the nodes that are running.
+// Kill kills the nodes that are running, all at the same time.
 func (c Cluster) Kill() {
+	for _, n := range c {
+		if n.Proc.Running() {
+			_ = n.Proc.Signal(syscall.SIGKILL)
+		}
+	}
 	for _, n := range c {
 		n.Proc.Kill()
 	}

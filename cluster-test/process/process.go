@@ -1,5 +1,4 @@
 // Package process starts child processes for tests and benchmarks. On Linux, they die with their parent.
-// It also provides a clock that a test can move while a child reads it.
 package process
 
 import (

@@ -1,7 +1,6 @@
 package process_test
 
 import (
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/raftnode/clustertime"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(process.Spawner)) }
@@ -59,35 +57,5 @@ func TestErrSaysHowAProcessEnded(t *testing.T) {
 func TestStartFailsIfTheProgramIsMissing(t *testing.T) {
 	if _, err := process.Start(exec.Command(filepath.Join(t.TempDir(), "nothing")), filepath.Join(t.TempDir(), "log")); err == nil {
 		t.Error("a missing program was started")
-	}
-}
-
-func TestAClockCanMoveWhileItIsRead(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "clock")
-	if _, err := process.OpenClock(file); err == nil {
-		t.Error("a clock without a file was opened")
-	}
-	if err := process.SetClock(file, 0); err != nil {
-		t.Fatal(err)
-	}
-	c, err := process.OpenClock(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, by := range []time.Duration{0, time.Hour, -time.Hour} {
-		if err := process.SetClock(file, by); err != nil {
-			t.Fatal(err)
-		}
-		before, now, after := clustertime.MonotonicClock(), c()-int64(by), clustertime.MonotonicClock()
-		if now < before || now > after {
-			t.Errorf("moved by %v, the clock is at %d, want %d to %d", by, now, before, after)
-		}
-	}
-}
-
-func TestFlagsKeepsTheLastValueOfEachFlag(t *testing.T) {
-	want := map[string]string{"node-id": "n1", "join": "a=b,c", "bare": ""}
-	if got := process.Flags([]string{"--node-id=x", "--join=a=b,c", "--bare", "--node-id=n1"}); !maps.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -155,7 +155,7 @@ func (n *nemesis) begin(node *node) {
 	}
 	n.w.logf("%s does not start: %v", node.id, err)
 	if !errors.Is(err, errIO) && !errors.Is(err, errDiskFull) && !strings.Contains(err.Error(), "stuck for") {
-		n.w.journal.Report("node %s did not start again: %v", node.id, err)
+		n.w.t.Errorf("node %s did not start again: %v", node.id, err)
 	}
 }
 
@@ -502,7 +502,7 @@ func (n *nemesis) finishRemovals() {
 			n.remove(node)
 		}
 		if node.gone && !node.removed {
-			n.w.journal.Report("%s was not removed in time", node.id)
+			n.w.t.Errorf("%s was not removed in time", node.id)
 		}
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/cluster-test/check"
-	"github.com/rlstore/rlstore/cluster-test/workload"
 	"github.com/rlstore/rlstore/fsm"
 )
 
@@ -23,47 +22,38 @@ const recordBytes = 1 << 20
 
 func init() { fsm.MaxQuotaBytes = recordBytes }
 
-// Result is the result of one simulation.
-type Result struct {
-	Summary
-	History  *check.History
-	Replicas []*check.Replica
-	Log      string // the logs of all nodes and faults
+// Summary describes a simulation.
+type Summary struct {
+	Faults  map[string]int
+	Ops     map[string]int // see [check.History.Counts]
+	Virtual time.Duration
+	Digest  string // hash of the history and the applied entries; equal for identical runs
 }
 
-// Run runs the simulation of a seed.
-func Run(t *testing.T, seed uint64) *Result {
+// Run runs the simulation of a seed, and fails the test if anything goes wrong. log has the output of all nodes
+// and faults.
+func Run(t *testing.T, seed uint64) (s Summary, log []byte) {
 	// Cluster ids and client sessions come from crypto/rand.
 	cryptotest.SetGlobalRandom(t, seed)
-	r := &Result{}
 	var w *world
 	func() {
 		defer ignoreRaftLeaks()
-		synctest.Test(t, func(t *testing.T) {
-			w = newWorld(seed)
+		synctest.Test(t, func(*testing.T) {
+			w = newWorld(t, seed) // the outer t, so that the checks below run after a failure, too
 			w.run()
-			r.VirtualMS = time.Since(w.start).Milliseconds()
+			s.Virtual = time.Since(w.start)
 		})
 	}()
-	r.Seed, r.Faults, r.History, r.Log = seed, w.counts, &check.History{}, w.log.buf.String()
-	var err error
-	if r.Violations, err = workload.ReadJournal(&w.recorded, r.History); err != nil {
-		t.Fatal(err)
+	in := check.Input{
+		History: w.load.Journal.History(), Replicas: w.replicas, Instances: w.callers + len(w.replicas),
+		Slack: s.Virtual * maxDrift / 1_000_000, // the lead of the fastest clock
 	}
-	r.Replicas, r.Ops = w.replicas, r.History.Counts()
-	for _, log := range check.Logs(w.replicas) {
-		r.Entries += len(log)
+	if err := check.Check(in).Err(); err != nil {
+		t.Error(err)
 	}
-	r.Digest = r.digest()
-	err = check.Check(check.Input{
-		History: r.History, Replicas: r.Replicas, Slack: w.slack(time.Duration(r.VirtualMS) * time.Millisecond),
-		Instances: w.callers + len(w.replicas),
-	}).Err()
-	if err != nil {
-		r.Violations = append(r.Violations, err.Error())
-	}
-	r.Violations = append(r.Violations, w.checkSnapshots(r.Replicas)...)
-	return r
+	w.checkSnapshots()
+	s.Faults, s.Ops, s.Digest = w.counts, in.History.Counts(), digest(in)
+	return s, w.log.buf.Bytes()
 }
 
 // ignoreRaftLeaks recovers from synctest's panic about goroutines that are still running, if
@@ -87,15 +77,9 @@ func ignoreRaftLeaks() {
 	}
 }
 
-// slack is how far cluster time may run ahead of real time, because of the fastest clock.
-func (w *world) slack(virtual time.Duration) time.Duration {
-	return virtual * maxDrift / 1_000_000
-}
-
-// digest returns a hash of the history and of everything that the nodes applied.
-func (r *Result) digest() string {
+func digest(in check.Input) string {
 	h := sha256.New()
-	if err := json.NewEncoder(h).Encode([]any{r.History, r.Replicas}); err != nil {
+	if err := json.NewEncoder(h).Encode(in); err != nil {
 		panic(err)
 	}
 	return hex.EncodeToString(h.Sum(nil))[:16]

@@ -1,90 +1,105 @@
 package sim
 
 import (
+	"bytes"
+	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
+	"runtime"
 	"strconv"
-	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// TestSeed runs one simulation in this process. RLSTORE_SIM_SEED is its seed, and RLSTORE_SIM_LOG a
+// seedEnv is the environment variable with the seed of TestSeed. The overlay reads it, too.
+const seedEnv = "RLSTORE_SIM_SEED"
+
+// TestSeed runs one simulation in this process, and prints its summary as a line of JSON. RLSTORE_SIM_LOG is a
 // file for the logs of all nodes.
 func TestSeed(t *testing.T) {
-	seed := uint64(1)
-	child := os.Getenv(seedEnv)
-	if child != "" {
-		var err error
-		if seed, err = strconv.ParseUint(child, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	r := Run(t, seed)
-	if child != "" {
-		_ = json.NewEncoder(os.Stdout).Encode(r.Summary) // for RunSeeds
-	}
+	seed, err := strconv.ParseUint(cmp.Or(os.Getenv(seedEnv), "1"), 10, 64)
+	testutil.Must(t, err)
+	summary, log := Run(t, seed)
+	testutil.Must(t, json.NewEncoder(os.Stdout).Encode(summary))
 	if file := os.Getenv("RLSTORE_SIM_LOG"); file != "" {
-		if err := os.WriteFile(file, []byte(r.Log), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, v := range r.Violations {
-		t.Error(v)
+		testutil.Must(t, os.WriteFile(file, log, 0o600))
 	}
 }
 
 // TestSeeds simulates the seeds in RLSTORE_SIM_SEEDS, such as "1-1000", each in its own process.
 func TestSeeds(t *testing.T) {
-	first, last := seeds(t)
-	faults, ops := map[string]int{}, map[string]int{}
-	var runs, failed, entries int
-	var virtual time.Duration
-	start := time.Now()
-	RunSeeds(t.Context(), first, last, func(s Summary) {
-		runs++
-		for k, n := range s.Faults {
-			faults[k] += n
-		}
-		for k, n := range s.Ops {
-			ops[k] += n
-		}
-		entries += s.Entries
-		virtual += time.Duration(s.VirtualMS) * time.Millisecond
-		if len(s.Violations) > 0 {
-			failed++
-			t.Errorf("seed %d, digest %s:\n%s\nto run this seed repeatably: make sim SIM_SEEDS=%[1]d-%[1]d",
-				s.Seed, s.Digest, strings.Join(s.Violations, "\n"))
-		}
-		if runs%1000 == 0 {
-			fmt.Printf("%d seeds, %d failed, %v\n", runs, failed, time.Since(start).Round(time.Second))
-		}
-	})
-	t.Logf("seeds %d to %d: simulated %d clusters for %v in %v, %d failed; operations %v, %d entries; faults %v",
-		first, last, runs, virtual.Round(time.Second), time.Since(start).Round(time.Second), failed, ops, entries, faults)
-	if uint64(runs) != last-first+1 {
-		t.Errorf("ran only %d simulations", runs)
+	var first, last uint64
+	seeds := cmp.Or(os.Getenv("RLSTORE_SIM_SEEDS"), "1-40")
+	if _, err := fmt.Sscanf(seeds, "%d-%d", &first, &last); err != nil || last < first {
+		t.Fatalf("RLSTORE_SIM_SEEDS is %q; use a range, such as 1-1000", seeds)
 	}
-	if runs < 30 {
+	var mu sync.Mutex // guards total
+	total := Summary{Faults: map[string]int{}, Ops: map[string]int{}}
+	var runs errgroup.Group
+	runs.SetLimit(runtime.GOMAXPROCS(0))
+	for seed := first; seed <= last; seed++ {
+		if seed%1000 == 0 {
+			t.Logf("starting seed %d", seed)
+		}
+		runs.Go(func() error {
+			s, err := runInChild(t.Context(), seed)
+			if err != nil {
+				t.Errorf("seed %d: %v\nto run this seed repeatably: make sim SIM_SEEDS=%[1]d-%[1]d", seed, err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for kind, n := range s.Faults {
+				total.Faults[kind] += n
+			}
+			for kind, n := range s.Ops {
+				total.Ops[kind] += n
+			}
+			total.Virtual += s.Virtual
+			return nil
+		})
+	}
+	_ = runs.Wait()
+	t.Logf("seeds %s: simulated %v; operations %v; faults %v", seeds, total.Virtual.Round(time.Second), total.Ops, total.Faults)
+	if last-first+1 < 30 {
 		return // too few seeds to cover every fault
 	}
 	for _, f := range kinds {
-		if faults[f.name] == 0 {
+		if total.Faults[f.name] == 0 {
 			t.Errorf("the fault %s never happened", f.name)
 		}
 	}
 }
 
-// seeds returns the range in RLSTORE_SIM_SEEDS, or the default of `make test`.
-func seeds(t *testing.T) (first, last uint64) {
-	t.Helper()
-	s := os.Getenv("RLSTORE_SIM_SEEDS")
-	if s == "" {
-		s = "1-40"
+// hangTimeout is the real time after which a simulation is stopped. One takes about a second, so
+// even on a slow machine, it must have a deadlock.
+const hangTimeout = 10 * time.Minute
+
+// runInChild runs TestSeed in a new process.
+func runInChild(ctx context.Context, seed uint64) (s Summary, err error) {
+	ctx, cancel := context.WithTimeout(ctx, hangTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSeed$")
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints all goroutines
+	cmd.WaitDelay = 10 * time.Second
+	// A second processor or garbage collection would make the run unrepeatable; see the overlay.
+	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", seedEnv, seed), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=1500MiB")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return s, fmt.Errorf("%w:\n%.20000s", err, out)
 	}
-	if _, err := fmt.Sscanf(s, "%d-%d", &first, &last); err != nil || last < first {
-		t.Fatalf("RLSTORE_SIM_SEEDS is %q; use a range, such as 1-1000", s)
+	for line := range bytes.Lines(out) {
+		if json.Unmarshal(line, &s) == nil {
+			return s, nil
+		}
 	}
-	return first, last
+	return s, fmt.Errorf("there is no summary in the output:\n%s", out)
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // checkSnapshots replays the log up to each snapshot on each disk. The bytes must be equal.
-func (w *world) checkSnapshots(replicas []*check.Replica) (wrong []string) {
-	for group, log := range check.Logs(replicas) {
+func (w *world) checkSnapshots() {
+	for group, log := range check.Logs(w.replicas) {
 		for _, n := range w.nodes {
 			for _, f := range n.disk.snapshots()[group] {
 				m := newMachine(group)
@@ -21,17 +21,15 @@ func (w *world) checkSnapshots(replicas []*check.Replica) (wrong []string) {
 						break
 					}
 					if _, err := m.Apply(e.Index, e.Data); err != nil {
-						return append(wrong, fmt.Sprintf("group %d: replaying the log failed: %v", group, err))
+						return // package check reports that
 					}
 				}
 				if !bytes.Equal(encodeSnapshot(m.Capture()), f.data) {
-					wrong = append(wrong, fmt.Sprintf("group %d: the snapshot of %s at index %d differs from a replay of the log",
-						group, n.id, f.meta.Index))
+					w.t.Errorf("group %d: the snapshot of %s at index %d differs from a replay of the log", group, n.id, f.meta.Index)
 				}
 			}
 		}
 	}
-	return wrong
 }
 
 func newMachine(group uint32) fsm.AnyMachine {

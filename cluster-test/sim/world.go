@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/client"
@@ -17,15 +18,14 @@ import (
 
 // world is one simulation.
 type world struct {
+	t     *testing.T
 	seed  uint64
 	rng   *rand.Rand // only for the main goroutine
 	start time.Time
 	net   *network
 	log   *logBuffer
 
-	load     *workload.Workload
-	journal  *workload.Journal
-	recorded bytes.Buffer // what journal has written
+	load *workload.Workload
 
 	nodes []*node // only for the main goroutine
 
@@ -61,14 +61,13 @@ const (
 	ofCallers = 1000
 )
 
-func newWorld(seed uint64) *world {
-	w := &world{seed: seed, start: time.Now(), log: &logBuffer{}, counts: map[string]int{}}
+func newWorld(t *testing.T, seed uint64) *world {
+	w := &world{t: t, seed: seed, start: time.Now(), log: &logBuffer{}, counts: map[string]int{}}
 	w.rng = w.source(ofPlan)
 	w.net = newNetwork(w.source(ofNetwork))
-	w.journal = workload.NewJournal(&w.recorded, 0, func() int64 { return int64(time.Since(w.start)) })
 	w.load = &workload.Workload{
-		Policies: workload.NewPolicies(w.source(ofPolicies)), Journal: w.journal, Nodes: w.known,
-		Pace: time.Duration(5+w.rng.IntN(40)) * time.Millisecond,
+		Policies: workload.NewPolicies(w.source(ofPolicies)), Journal: workload.NewJournal(), Errorf: t.Errorf,
+		Nodes: w.known, Pace: time.Duration(5+w.rng.IntN(40)) * time.Millisecond,
 	}
 	w.shards = 1 + w.rng.IntN(2)
 	w.snapshotBytes = 4096 << w.rng.IntN(5)
@@ -126,37 +125,37 @@ func (w *world) logf(format string, args ...any) {
 	fmt.Fprintf(w.log, "time=%s SIMULATION "+format+"\n", append([]any{time.Now().Format("15:04:05.000")}, args...)...)
 }
 
-// run runs the simulation and reports to w.journal what went wrong.
+// run runs the simulation and reports to w.t what went wrong.
 func (w *world) run() {
 	defer w.stop()
 	for _, n := range w.nodes {
 		if err := n.start(); err != nil {
-			w.journal.Report("node %s did not start on an empty disk: %v", n.id, err)
+			w.t.Errorf("node %s did not start on an empty disk: %v", n.id, err)
 			return
 		}
 	}
-	nemesis := &nemesis{w: w, rng: w.rng, op: w.caller(w.callers + 3)}
-	defer nemesis.op.close()
+	operator, editor := w.caller(w.callers), w.caller(w.callers+1)
+	defer operator.close()
+	defer editor.close()
+	nemesis := &nemesis{w: w, rng: w.rng, op: operator}
 	if err := w.waitReady(nemesis); err != nil {
-		w.journal.Report("the cluster did not form: %v", err)
+		w.t.Errorf("the cluster did not form: %v", err)
 		return
 	}
-	ed := w.caller(w.callers)
-	defer ed.close()
-	if err := ed.CreatePolicies(); err != nil {
-		w.journal.Report("%v", err)
+	if err := editor.CreatePolicies(); err != nil {
+		w.t.Error(err)
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	wg.Go(func() { ed.RunEditor(ctx, 3*time.Second) })
+	wg.Go(func() { editor.RunEditor(ctx, 3*time.Second) })
 	for i := range w.callers {
 		c := w.caller(i)
 		defer c.close()
 		wg.Go(func() { c.Run(ctx) })
 	}
 	for i := range w.greedy {
-		c := w.caller(w.callers + 4 + i)
+		c := w.caller(w.callers + 2 + i)
 		defer c.close()
 		wg.Go(func() { c.RunGreedy(ctx) })
 	}
@@ -166,19 +165,21 @@ func (w *world) run() {
 	cancel()
 	wg.Wait()
 	if err != nil {
-		w.journal.Report("the cluster was not ready a minute after the last fault ended: %v", err)
+		w.t.Errorf("the cluster was not ready a minute after the last fault ended: %v", err)
 		return
 	}
-	w.peekEverything()
+	var addrs []string
+	for _, n := range w.members() {
+		addrs = append(addrs, n.http())
+	}
+	operator.PeekEverything(addrs)
 }
 
 // waitReady waits until every node is ready. It restarts nodes that end because their disk failed.
 func (w *world) waitReady(n *nemesis) error {
-	c := w.caller(w.callers + 1)
-	defer c.close()
 	deadline := time.Now().Add(time.Minute)
 	for {
-		err := w.ready(c)
+		err := w.ready(n.op)
 		if err == nil || time.Now().After(deadline) {
 			return err
 		}
@@ -205,6 +206,14 @@ func (w *world) ready(c *caller) error {
 
 // callerHost returns the host of a caller. It is an IP address, because nodes tell callers apart by that.
 func callerHost(i int) string { return fmt.Sprintf("192.0.2.%d", 1+i) }
+
+// callerHosts returns the hosts of the callers that are not greedy.
+func (w *world) callerHosts() (hosts []string) {
+	for i := range w.callers {
+		hosts = append(hosts, callerHost(i))
+	}
+	return append(hosts, callerHost(w.callers+1)) // the editor
+}
 
 // caller has its own host and connections.
 type caller struct {
@@ -235,23 +244,13 @@ func (c *caller) close() {
 	c.http.CloseIdleConnections()
 }
 
-func (w *world) peekEverything() {
-	c := w.caller(w.callers + 2)
-	defer c.close()
-	var addrs []string
-	for _, n := range w.members() {
-		addrs = append(addrs, n.http())
-	}
-	c.PeekEverything(addrs)
-}
-
 // stop ends every node with SIGTERM.
 func (w *world) stop() {
 	var wg sync.WaitGroup
 	for _, n := range w.nodes {
 		wg.Go(func() {
 			if err := n.terminate(); err != nil {
-				w.journal.Report("node %s did not stop cleanly: %v", n.id, err)
+				w.t.Errorf("node %s did not stop cleanly: %v", n.id, err)
 			}
 		})
 	}

@@ -269,10 +269,10 @@ func (c *Caller) postToTwoNodes(op *check.Op) (*oracle.Answer, error) {
 	case errs[1] != nil:
 		return a, nil
 	case *a.Commit != *b.Commit || a.Allowed != b.Allowed || a.Refunded != b.Refunded:
-		c.w.Journal.Report("request %s was sent twice and got different answers: %+v at %+v and %+v at %+v",
+		c.w.Errorf("request %s was sent twice and got different answers: %+v at %+v and %+v at %+v",
 			op.RequestID, a, a.Commit, b, b.Commit)
 	case !a.Duplicate && !b.Duplicate: // both can be duplicates, because nodes also send requests again
-		c.w.Journal.Report("request %s was sent twice, but neither answer is a duplicate", op.RequestID)
+		c.w.Errorf("request %s was sent twice, but neither answer is a duplicate", op.RequestID)
 	case a.Duplicate:
 		return b, nil
 	}
@@ -296,7 +296,7 @@ func (c *Caller) PeekEverything(nodes []string) {
 			for tag := range tags {
 				op := &check.Op{Kind: wire.Peek, Policy: p.Name, Key: taggedKey(tag, 0)}
 				if err := c.sendUntil(deadline, addr, op); err != nil && op.Code != api.UnknownPolicy {
-					c.w.Journal.Report("there are no faults, but a peek of %s %s fails: %v", p.Name, op.Key, err)
+					c.w.Errorf("there are no faults, but a peek of %s %s fails: %v", p.Name, op.Key, err)
 					return
 				}
 			}

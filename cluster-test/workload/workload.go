@@ -11,15 +11,16 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
-// Workload is what the callers of one process share.
+// Workload is what all callers share.
 type Workload struct {
 	Policies Policies
 	Journal  *Journal
-	Nodes    func() []string // returns the host:port of each node's API
-	Pace     time.Duration   // average pause of a caller
+	Nodes    func() []string                  // returns the host:port of each node's API
+	Pace     time.Duration                    // average pause of a caller
+	Errorf   func(format string, args ...any) // reports a violation that package check can't see
 }
 
-// NewCaller returns a caller. id must be above 0 and unique in the run. Callers can share both clients.
+// NewCaller returns a caller. id must be unique in the run. Callers can share both clients.
 func (w *Workload) NewCaller(id int, rng *rand.Rand, cl *send.Client, hc *http.Client) *Caller {
 	return &Caller{w: w, id: id, rng: rng, cl: cl, http: hc}
 }
