@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -19,7 +20,7 @@ type conn struct {
 
 	// n.mu guards these.
 	shut                        bool
-	readDeadline, writeDeadline deadline
+	readDeadline, writeDeadline time.Time
 }
 
 // half is one direction of a connection. n.mu guards it.
@@ -142,41 +143,24 @@ func (h *half) fail(err error) {
 	h.signal()
 }
 
-type deadline struct {
-	at      time.Time
-	changed chan struct{} // closed and replaced when at is set
-}
-
-func (d *deadline) set(t time.Time) {
-	d.at = t
-	if d.changed != nil {
-		close(d.changed)
-		d.changed = nil
-	}
-}
-
 // wait waits for a change of h or for the deadline. It unlocks n.mu while it waits.
-func (c *conn) wait(h *half, d *deadline) {
-	if d.changed == nil {
-		d.changed = make(chan struct{})
-	}
-	changed, moved := h.changed, d.changed
+func (h *half) wait(deadline time.Time) {
+	changed := h.changed
 	var expired <-chan time.Time
-	if !d.at.IsZero() {
-		t := time.NewTimer(time.Until(d.at))
+	if !deadline.IsZero() {
+		t := time.NewTimer(time.Until(deadline))
 		defer t.Stop()
 		expired = t.C
 	}
-	c.n.mu.Unlock()
+	h.n.mu.Unlock()
 	select {
 	case <-changed:
-	case <-moved:
 	case <-expired:
 	}
-	c.n.mu.Lock()
+	h.n.mu.Lock()
 }
 
-func (d *deadline) over() bool { return !d.at.IsZero() && !time.Now().Before(d.at) }
+func hasPassed(deadline time.Time) bool { return !deadline.IsZero() && !time.Now().Before(deadline) }
 
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) {
@@ -186,7 +170,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		switch {
 		case c.shut:
 			return 0, net.ErrClosed
-		case c.readDeadline.over():
+		case hasPassed(c.readDeadline):
 			return 0, os.ErrDeadlineExceeded
 		case len(c.in.arrived) > 0:
 			n := copy(b, c.in.arrived)
@@ -201,7 +185,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		case len(b) == 0:
 			return 0, nil
 		}
-		c.wait(c.in, &c.readDeadline)
+		c.in.wait(c.readDeadline)
 	}
 }
 
@@ -215,7 +199,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			return n, net.ErrClosed
 		case c.out.err != nil:
 			return n, &net.OpError{Op: "write", Net: "tcp", Err: c.out.err}
-		case c.writeDeadline.over():
+		case hasPassed(c.writeDeadline):
 			return n, os.ErrDeadlineExceeded
 		case n == len(b):
 			return n, nil
@@ -225,7 +209,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			n += k
 			continue
 		}
-		c.wait(c.out, &c.writeDeadline)
+		c.out.wait(c.writeDeadline)
 	}
 }
 
@@ -276,18 +260,15 @@ func (c *conn) RemoteAddr() net.Addr { return address(c.remoteAddr) }
 
 // SetDeadline implements net.Conn.
 func (c *conn) SetDeadline(t time.Time) error {
-	c.n.mu.Lock()
-	defer c.n.mu.Unlock()
-	c.readDeadline.set(t)
-	c.writeDeadline.set(t)
-	return nil
+	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
 // SetReadDeadline implements net.Conn.
 func (c *conn) SetReadDeadline(t time.Time) error {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
-	c.readDeadline.set(t)
+	c.readDeadline = t
+	c.in.signal()
 	return nil
 }
 
@@ -295,6 +276,7 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 func (c *conn) SetWriteDeadline(t time.Time) error {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
-	c.writeDeadline.set(t)
+	c.writeDeadline = t
+	c.out.signal()
 	return nil
 }

@@ -27,7 +27,7 @@ type drive struct {
 
 	mu       sync.Mutex
 	identity []byte
-	logs     map[uint32]*logFile
+	logs     map[uint32]*raft.InmemStore
 	snaps    map[uint32][]*snapshotFile // oldest first
 	full     bool                       // all writes fail
 	failing  int                        // how many of the next writes fail; they can still be on disk
@@ -35,13 +35,6 @@ type drive struct {
 	stuck    time.Time                  // no write ends before this
 	// flipped are the groups whose files are damaged: nobody can read them again
 	flipped map[uint32]bool
-}
-
-// logFile is a log on disk.
-type logFile struct {
-	first, last uint64 // 0 if it is empty
-	entries     map[uint64]raft.Log
-	values      map[string][]byte
 }
 
 // snapshotFile is one finished snapshot.
@@ -63,7 +56,7 @@ var (
 )
 
 func newDisk(rng *rand.Rand) *drive {
-	return &drive{rng: rng, logs: map[uint32]*logFile{}, snaps: map[uint32][]*snapshotFile{}, flipped: map[uint32]bool{}}
+	return &drive{rng: rng, logs: map[uint32]*raft.InmemStore{}, snaps: map[uint32][]*snapshotFile{}, flipped: map[uint32]bool{}}
 }
 
 // change sets the disk's faults.
@@ -104,10 +97,8 @@ func (m *mount) crash() {
 	}
 	m.dead = true
 	for i := range m.last + 1 { // in order
-		if apply := m.pending[i]; apply != nil {
-			if m.rng.IntN(2) == 0 {
-				apply()
-			}
+		if apply := m.pending[i]; apply != nil && m.rng.IntN(2) == 0 {
+			apply()
 		}
 	}
 	clear(m.pending)
@@ -158,9 +149,9 @@ func (m *mount) ReadIdentity() ([]byte, error) {
 	return bytes.Clone(m.identity), nil
 }
 
-// WriteIdentity implements disk.Disk. It takes no time, because a node holds a lock meanwhile, and
-// virtual time doesn't pass while a goroutine waits for a lock.
-func (m *mount) WriteIdentity(b []byte) error {
+// writeAtOnce is like write, but takes no time. A node holds a lock during such a change, and virtual time doesn't
+// pass while a goroutine waits for a lock.
+func (m *mount) writeAtOnce(apply func()) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
@@ -169,8 +160,13 @@ func (m *mount) WriteIdentity(b []byte) error {
 	case m.full:
 		return errDiskFull
 	}
-	m.identity = bytes.Clone(b)
+	apply()
 	return nil
+}
+
+// WriteIdentity implements disk.Disk.
+func (m *mount) WriteIdentity(b []byte) error {
+	return m.writeAtOnce(func() { m.identity = bytes.Clone(b) })
 }
 
 // Space implements disk.Disk. A disk is either full or has plenty of space.
@@ -181,18 +177,11 @@ func (d *drive) flip(group uint32) { d.change(func(d *drive) { d.flipped[group] 
 
 // SetAside implements disk.Disk.
 func (m *mount) SetAside(group uint32) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	switch {
-	case m.dead:
-		return errCrashed
-	case m.full:
-		return errDiskFull
-	}
-	delete(m.logs, group)
-	delete(m.snaps, group)
-	delete(m.flipped, group)
-	return nil
+	return m.writeAtOnce(func() {
+		delete(m.logs, group)
+		delete(m.snaps, group)
+		delete(m.flipped, group)
+	})
 }
 
 // OpenLog implements disk.Disk.
@@ -203,51 +192,32 @@ func (m *mount) OpenLog(group uint32, create bool) (disk.Log, error) {
 		return nil, disk.ErrDamaged
 	}
 	if m.logs[group] == nil {
-		m.logs[group] = &logFile{entries: map[uint64]raft.Log{}, values: map[string][]byte{}}
+		m.logs[group] = raft.NewInmemStore()
 	}
-	return &openLog{m, m.logs[group]}, nil
+	return &openLog{m.logs[group], m}, nil
 }
 
 // Close implements disk.Disk.
 func (m *mount) Close() error { return nil }
 
-// openLog is a log that a process has opened.
+// openLog is a log that a process has opened. It reads at once, but its writes take time and can fail.
 type openLog struct {
+	*raft.InmemStore
 	m *mount
-	f *logFile
-}
-
-// FirstIndex implements raft.LogStore.
-func (l *openLog) FirstIndex() (uint64, error) {
-	l.m.mu.Lock()
-	defer l.m.mu.Unlock()
-	return l.f.first, nil
-}
-
-// LastIndex implements raft.LogStore.
-func (l *openLog) LastIndex() (uint64, error) {
-	l.m.mu.Lock()
-	defer l.m.mu.Unlock()
-	return l.f.last, nil
 }
 
 // GetLog implements raft.LogStore.
 func (l *openLog) GetLog(index uint64, log *raft.Log) error {
-	l.m.mu.Lock()
-	defer l.m.mu.Unlock()
-	e, ok := l.f.entries[index]
-	if !ok {
-		return raft.ErrLogNotFound
-	}
-	*log = copyLog(&e)
-	return nil
+	err := l.InmemStore.GetLog(index, log)
+	*log = *copyLog(log)
+	return err
 }
 
 // copyLog returns a deep copy.
-func copyLog(l *raft.Log) raft.Log {
+func copyLog(l *raft.Log) *raft.Log {
 	c := *l
 	c.Data, c.Extensions = bytes.Clone(l.Data), bytes.Clone(l.Extensions)
-	return c
+	return &c
 }
 
 // StoreLog implements raft.LogStore.
@@ -255,71 +225,33 @@ func (l *openLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log
 
 // StoreLogs implements raft.LogStore.
 func (l *openLog) StoreLogs(logs []*raft.Log) error {
-	copies := make([]raft.Log, len(logs))
+	copies := make([]*raft.Log, len(logs))
 	for i := range logs {
 		copies[i] = copyLog(logs[i])
 	}
-	return l.m.write(func() {
-		for _, e := range copies {
-			l.f.entries[e.Index] = e
-			if l.f.first == 0 || e.Index < l.f.first {
-				l.f.first = e.Index
-			}
-			l.f.last = max(l.f.last, e.Index)
-		}
-	})
+	return l.m.write(func() { _ = l.InmemStore.StoreLogs(copies) })
 }
 
 // DeleteRange implements raft.LogStore.
 func (l *openLog) DeleteRange(from, to uint64) error {
 	return l.m.write(func() {
-		f := l.f
-		from, to := max(from, f.first), min(to, f.last)
-		if f.last == 0 || from > to {
-			return
-		}
-		for i := from; i <= to; i++ {
-			delete(f.entries, i)
-		}
-		switch {
-		case from == f.first && to == f.last:
-			f.first, f.last = 0, 0
-		case from == f.first:
-			f.first = to + 1
-		case to == f.last:
-			f.last = from - 1
+		first, _ := l.FirstIndex()
+		last, _ := l.LastIndex()
+		if from, to := max(from, first), min(to, last); last > 0 && from <= to {
+			_ = l.InmemStore.DeleteRange(from, to)
 		}
 	})
 }
 
 // Set implements raft.StableStore.
 func (l *openLog) Set(key, val []byte) error {
-	k, v := string(key), bytes.Clone(val)
-	return l.m.write(func() { l.f.values[k] = v })
-}
-
-// Get implements raft.StableStore. The Raft library compares the text of this error.
-func (l *openLog) Get(key []byte) ([]byte, error) {
-	l.m.mu.Lock()
-	defer l.m.mu.Unlock()
-	v, ok := l.f.values[string(key)]
-	if !ok {
-		return nil, errors.New("not found")
-	}
-	return bytes.Clone(v), nil
+	val = bytes.Clone(val)
+	return l.m.write(func() { _ = l.InmemStore.Set(key, val) })
 }
 
 // SetUint64 implements raft.StableStore.
-func (l *openLog) SetUint64(key []byte, val uint64) error { return l.Set(key, fmt.Append(nil, val)) }
-
-// GetUint64 implements raft.StableStore.
-func (l *openLog) GetUint64(key []byte) (v uint64, err error) {
-	b, err := l.Get(key)
-	if err != nil {
-		return 0, err
-	}
-	_, err = fmt.Sscan(string(b), &v)
-	return v, err
+func (l *openLog) SetUint64(key []byte, val uint64) error {
+	return l.m.write(func() { _ = l.InmemStore.SetUint64(key, val) })
 }
 
 // Close implements disk.Log.

@@ -8,6 +8,6 @@
 //   - the clocks that nodes read (clock.go);
 //   - all other time, by testing/synctest.
 //
-// nemesis.go has the faults, and package workload the callers. At the end, package check compares what
+// nemesis.go lists the faults, and package workload the callers. At the end, package check compares what
 // callers saw with what the nodes applied, and snapshots.go compares each snapshot with a replay of the log.
 package sim

@@ -104,10 +104,15 @@ func (n *network) silence(from, to string) {
 		return
 	}
 	for _, c := range n.between(from, to) {
-		c.in.fail(errTimeout)
-		c.out.fail(errTimeout)
-		delete(n.conns, c)
+		n.fail(c, errTimeout)
 	}
+}
+
+// fail breaks a connection, and loses what has not arrived. c is the dialer's end. The caller holds n.mu.
+func (n *network) fail(c *conn, err error) {
+	c.in.fail(err)
+	c.out.fail(err)
+	delete(n.conns, c)
 }
 
 // between returns the connections between two hosts, oldest first. The caller holds n.mu.
@@ -151,11 +156,7 @@ func (n *network) breakAll(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.between(a, b) {
-		for _, h := range []*half{c.in, c.out} {
-			h.lose(n.rng)
-			h.fail(errReset)
-		}
-		delete(n.conns, c)
+		n.fail(c, errReset)
 	}
 }
 
@@ -324,9 +325,7 @@ func (l *listener) close() {
 	for {
 		select {
 		case c := <-l.queue:
-			c.in.fail(errReset)
-			c.out.fail(errReset)
-			delete(l.n.conns, c.other)
+			l.n.fail(c.other, errReset)
 		default:
 			return
 		}

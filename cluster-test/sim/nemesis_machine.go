@@ -1,0 +1,153 @@
+package sim
+
+import (
+	"sync"
+	"time"
+)
+
+// This file has the faults of processes, disks and clocks.
+
+// down kills a node until the fault ends.
+func (n *nemesis) down(node *node, silent bool) func() {
+	n.w.logf("kill %s, silent %v", node.id, silent)
+	node.held = true
+	node.kill(silent)
+	return func() { n.begin(node) }
+}
+
+func (n *nemesis) killAll() func() {
+	n.w.logf("kill all")
+	var wg sync.WaitGroup
+	nodes := n.w.members()
+	for _, node := range nodes {
+		node.held = true
+		wg.Go(func() { node.kill(true) })
+	}
+	wg.Wait()
+	return func() {
+		for _, node := range nodes {
+			n.begin(node)
+		}
+	}
+}
+
+// restart stops a node cleanly and starts it again at once.
+func (n *nemesis) restart() func() {
+	node := n.anyNode()
+	n.w.logf("restart %s", node.id)
+	_ = node.terminate() // can fail because of a disk
+	n.begin(node)
+	return nil
+}
+
+func (n *nemesis) slowDisk() func() {
+	node := n.anyNode()
+	d := time.Duration(1+n.rng.IntN(400)) * time.Millisecond
+	n.w.logf("the disk of %s is slow by %v", node.id, d)
+	node.disk.change(func(disk *drive) { disk.slow = d })
+	return func() { node.disk.change(func(d *drive) { d.slow = 0 }) }
+}
+
+// stuckDisk blocks a node's writes. After ten seconds, the node must end.
+func (n *nemesis) stuckDisk() func() {
+	node := n.anyNode()
+	d := upTo(n.rng, 14*time.Second)
+	n.w.logf("the disk of %s is stuck for %v", node.id, d)
+	node.disk.change(func(f *drive) { f.stuck = time.Now().Add(d) })
+	return nil
+}
+
+func (n *nemesis) failingDisk() func() {
+	node := n.anyNode()
+	n.w.logf("the next write of %s fails", node.id)
+	node.disk.change(func(d *drive) { d.failing = 1 })
+	return nil
+}
+
+func (n *nemesis) fullDisk() func() {
+	node := n.anyNode()
+	n.w.logf("the disk of %s is full", node.id)
+	node.disk.change(func(d *drive) { d.full = true })
+	return func() { node.disk.change(func(d *drive) { d.full = false }) }
+}
+
+// bitFlip damages the files of one group, or of all, on a stopped node. Only one node may be damaged
+// at a time, because it needs the data of the others.
+func (n *nemesis) bitFlip() func() {
+	node := n.anyNode()
+	if n.flipped != nil && !n.flipped.removed && !n.flipped.isHealthy(0) || !node.isHealthy(3) {
+		return nil
+	}
+	n.flipped = node
+	groups := []uint32{uint32(n.rng.IntN(n.w.shards + 1))}
+	if n.rng.IntN(2) == 0 {
+		groups = groups[:0]
+		for g := range n.w.shards + 1 {
+			groups = append(groups, uint32(g))
+		}
+	}
+	n.w.logf("bits flip on the disk of %s, in the files of groups %d", node.id, groups)
+	mend := n.down(node, n.rng.IntN(2) == 0)
+	for _, g := range groups {
+		node.disk.flip(g)
+	}
+	return mend
+}
+
+// isHealthy reports whether a node says that it is a voter of every group, that no repair is in
+// progress, and that each group has at least this many voters that will stay.
+func (n *node) isHealthy(voters int) bool {
+	if !n.running() {
+		return false
+	}
+	shards := n.proc.srv.Cluster().Shards
+	for _, s := range shards {
+		votes, own := 0, false
+		for _, m := range s.Members {
+			for _, node := range n.w.members() {
+				if m.ID == node.id && m.Voter {
+					votes++
+				}
+			}
+			own = own || m.ID == n.id && m.Voter && !m.Repairing
+		}
+		if votes < voters || !own {
+			return false
+		}
+	}
+	return len(shards) > 0
+}
+
+// maxDrift is how fast or slow a clock can run, in parts per million.
+const maxDrift = 500
+
+// clockJump moves a monotonic clock back, or forward by more than a second. Nodes don't ignore
+// smaller steps forward, because they look like a slow machine.
+func (n *nemesis) clockJump() func() {
+	node := n.anyNode()
+	d := 1100*time.Millisecond + time.Duration(n.rng.ExpFloat64()*float64(time.Minute))
+	if n.rng.IntN(2) == 0 {
+		d = -time.Duration(n.rng.ExpFloat64() * float64(time.Minute))
+	}
+	n.w.logf("the clock of %s jumps by %v", node.id, d)
+	node.clock.jump(d)
+	return nil
+}
+
+func (n *nemesis) clockDrift() func() {
+	node := n.anyNode()
+	ppm := n.rng.Int64N(2*maxDrift+1) - maxDrift
+	n.w.logf("the clock of %s drifts by %d ppm", node.id, ppm)
+	node.clock.drift(ppm)
+	return nil
+}
+
+// wallJump changes a node's time of day by seconds to years.
+func (n *nemesis) wallJump() func() {
+	node := n.anyNode()
+	unit := []time.Duration{time.Second, time.Hour, 10_000 * time.Hour}[n.rng.IntN(3)]
+	d := time.Duration((2*n.rng.Float64() - 1) * n.rng.ExpFloat64() * float64(unit))
+	n.w.logf("the time of day of %s jumps by %v", node.id, d)
+	node.wall.jump(d)
+	return nil
+}

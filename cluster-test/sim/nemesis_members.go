@@ -1,0 +1,83 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// maxNodes limits new-node.
+const maxNodes = 6
+
+// newNode adds a node, up to maxNodes.
+func (n *nemesis) newNode() func() {
+	if len(n.w.nodes) >= maxNodes {
+		return nil
+	}
+	var join []string
+	for _, node := range n.w.members() {
+		join = append(join, node.raft())
+	}
+	node := n.w.addNode(0, join)
+	n.w.logf("%s joins", node.id)
+	n.begin(node)
+	return nil
+}
+
+// removeNode removes a node if there are enough others. Its process continues for a while.
+func (n *nemesis) removeNode() func() {
+	members := n.w.members()
+	if len(members) < 4 || slices.ContainsFunc(n.w.nodes, func(node *node) bool { return node.gone && !node.removed }) {
+		return nil
+	}
+	node := n.anyNode()
+	node.gone = true
+	n.remove(node)
+	return func() {
+		if node.removed {
+			node.held = true
+			_ = node.terminate()
+		}
+	}
+}
+
+// remove requests a removal once.
+func (n *nemesis) remove(node *node) {
+	through := n.anyNode()
+	err := n.op.node(through.http(), 20*time.Second).Call(context.Background(), "DELETE", "/v1/cluster/members/"+node.id, nil, nil)
+	n.w.logf("remove %s through %s: %v", node.id, through.id, err)
+	node.removed = err == nil || api.AsProblem(err).Code == api.NotFound
+}
+
+// finishRemovals repeats removals that other faults have interrupted. Until then, the cluster may
+// still need the node's vote.
+func (n *nemesis) finishRemovals() {
+	for _, node := range n.w.nodes {
+		for range 60 {
+			if !node.gone || node.removed {
+				break
+			}
+			n.begin(node)
+			time.Sleep(time.Second)
+			n.revive()
+			n.remove(node)
+		}
+		if node.gone && !node.removed {
+			n.w.t.Errorf("%s was not removed in time", node.id)
+		}
+	}
+}
+
+// transfers moves leaders as fast as possible.
+func (n *nemesis) transfers() func() {
+	for range 3 + n.rng.IntN(6) {
+		to, through, shard := n.anyNode(), n.anyNode(), n.rng.IntN(n.w.shards+1)
+		path := fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard)
+		err := n.op.node(through.http(), 2*time.Second).Call(context.Background(), "POST", path, api.TransferRequest{To: to.id}, nil)
+		n.w.logf("transfer shard %d to %s through %s: %v", shard, to.id, through.id, err)
+	}
+	return nil
+}
