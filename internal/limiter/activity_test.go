@@ -1,8 +1,7 @@
 package limiter
 
 import (
-	"context"
-	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -10,63 +9,45 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// top merges the counts of all nodes.
+func (c *fakeCluster) top(by string, n int) api.Top {
+	return activity.MergeTop(by, n, map[string]activity.TopPart{"n1": c.n1.Top(by), "n2": c.n2.Top(by)})
+}
+
+func wantList[T comparable](t *testing.T, what string, got []T, want ...T) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Errorf("%s: got %+v, want %+v", what, got, want)
+	}
+}
+
 func TestTopCountsTakesOnTheLeader(t *testing.T) {
 	c := newFakeCluster(t)
-	n1, n2 := c.nodes["n1"], c.nodes["n2"]
-	heavy, light := keyIn(1, 0), keyIn(1, 1)
-	do := func(n *fakeNode, ops ...namedOp) {
-		t.Helper()
-		n.mustDo(t, batchOf(ops...))
-	}
-	do(n2, take("small", heavy).cost(2), take("small", heavy).cost(2), take("small", heavy).cost(3), take("api", light))
-	do(n1, take("api", light).id("a"), take("api", light).id("a"), take("small", light).cost(4),
-		peek("api", light), take("api", light).as(wire.Refund))
-	top := func(by string, n int) api.Top {
-		return activity.MergeTop(by, n, map[string]activity.TopPart{"n1": n1.Top(by), "n2": n2.Top(by)})
-	}
-	want := fmt.Sprint([]api.TopKey{{Policy: "small", Key: heavy, Taken: 2, Denied: 2}})
-	if got := top(api.TopDenied, 20); fmt.Sprint(got.Keys) != want || got.OneIn != 1 || fmt.Sprint(got.Nodes) != "[n1 n2]" {
-		t.Errorf("most denied are %+v, want %s", got, want)
-	}
-	want = fmt.Sprint([]api.TopKey{{Policy: "api", Key: light, Taken: 2}, {Policy: "small", Key: heavy, Taken: 2, Denied: 2}})
-	if got := top(api.TopTaken, 20); fmt.Sprint(got.Keys) != want {
-		t.Errorf("heaviest are %v, want %s", got.Keys, want)
-	}
-	if got := top(api.TopTaken, 1); len(got.Keys) != 1 || got.Keys[0].Key != light {
-		t.Errorf("with n=1: got %v, want only %s", got.Keys, light)
-	}
-	if got := n2.Top(api.TopTaken); len(got.Keys) != 0 {
-		t.Errorf("a node counted what another one decided: %v", got.Keys)
-	}
+	other := keyIn(1, 1)
+	c.n2.run(take("small", k1).cost(2), take("small", k1).cost(2), take("small", k1).cost(3), take("api", other))
+	c.n1.run(take("api", other).id("a"), take("api", other).id("a"), take("small", other).cost(4),
+		peek("api", other), take("api", other).as(wire.Refund))
+	denied, allowed := api.TopKey{Policy: "small", Key: k1, Taken: 2, Denied: 2}, api.TopKey{Policy: "api", Key: other, Taken: 2}
+	wantList(t, "most denied", c.top(api.TopDenied, 20).Keys, denied)
+	wantList(t, "most taken", c.top(api.TopTaken, 20).Keys, allowed, denied)
+	wantList(t, "the first of those", c.top(api.TopTaken, 1).Keys, allowed)
+	wantList(t, "nodes", c.top(api.TopTaken, 1).Nodes, "n1", "n2")
+	wantList(t, "counted by the node that forwarded", c.n2.Top(api.TopTaken).Keys)
 }
 
 // Each request is counted once, by the node that got it.
 func TestTopCountsCallersOnTheReceivingNode(t *testing.T) {
-	c := newFakeCluster(t)
-	n1, n2 := c.nodes["n1"], c.nodes["n2"]
-	a, b := api.Caller{Token: "a"}, api.Caller{Address: "192.0.2.1"}
-	do := func(n *fakeNode, from api.Caller, ops ...namedOp) {
-		t.Helper()
-		if _, err := n.Do(context.Background(), batchOf(ops...), Options{Caller: from}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	key := keyIn(1, 0)
-	retry := take("api", key).id("id")
-	do(n1, a, take("small", key), take("small", key), take("small", key), peek("small", key))
-	do(n2, a, retry, retry, take("small", key), take("small", key)) // small has 3 tokens
-	do(n2, b, take("api", key), take("api", keyIn(2, 0)))
-	n1.CountRejected(b)
-	n2.CountRejected(b)
-	n2.CountRejected(b)
-	top := func(by string) string {
-		return fmt.Sprint(activity.MergeTop(by, 20, map[string]activity.TopPart{"n1": n1.Top(by), "n2": n2.Top(by)}).Callers)
-	}
-	ofA, ofB := api.TopCaller{Caller: a, TakesPerSecond: 0.1, Denied: 2}, api.TopCaller{Caller: b, TakesPerSecond: 0.03, Rejected: 3}
-	if got, want := top(api.TopTaken), fmt.Sprint([]api.TopCaller{ofA, ofB}); got != want {
-		t.Errorf("by takes, the callers are %s, want %s", got, want)
-	}
-	if got, want := top(api.TopDenied), fmt.Sprint([]api.TopCaller{ofB, ofA}); got != want {
-		t.Errorf("by denials, the callers are %s, want %s", got, want)
-	}
+	inBubble(t, func(t *testing.T, c *fakeCluster) { // the rates depend on the time
+		a, b := api.Caller{Token: "a"}, api.Caller{Address: "192.0.2.1"}
+		small, retry := take("small", k1), take("api", k1).id("id")
+		c.n1.askWith(t.Context(), batchOf(small, small, small, peek("small", k1)), Options{Caller: a})
+		c.n2.askWith(t.Context(), batchOf(retry, retry, small, small), Options{Caller: a}) // small has 3 tokens
+		c.n2.askWith(t.Context(), batchOf(take("api", k1), take("api", k2)), Options{Caller: b})
+		c.n1.CountRejected(b)
+		c.n2.CountRejected(b)
+		c.n2.CountRejected(b)
+		ofA, ofB := api.TopCaller{Caller: a, TakesPerSecond: 0.1, Denied: 2}, api.TopCaller{Caller: b, TakesPerSecond: 0.03, Rejected: 3}
+		wantList(t, "callers by takes", c.top(api.TopTaken, 20).Callers, ofA, ofB)
+		wantList(t, "callers by denials", c.top(api.TopDenied, 20).Callers, ofB, ofA)
+	})
 }

@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/rlstore/rlstore/internal/wire"
@@ -11,13 +12,11 @@ import (
 // key in ten has an override.
 func BenchmarkPlan(b *testing.B) {
 	c := newFakeCluster(b)
-	keys := fakeOverrides{}
-	for i := range 1000 {
-		if key := fmt.Sprintf("user{1}:%d", i); i%10 == 0 {
-			keys[key] = c.nodes["n1"].sets["api"]
-		}
+	var overridden []string
+	for i := range 100 {
+		overridden = append(overridden, fmt.Sprintf("user{1}:%d", 10*i))
 	}
-	setOverrides(c, keys)
+	c.override(overridden...)
 	for _, policy := range []string{"api", "small"} {
 		b.Run(policy, func(b *testing.B) {
 			var batch wire.Batch
@@ -27,7 +26,7 @@ func BenchmarkPlan(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				pl, err := c.nodes["n1"].planAndSpend(b.Context(), &batch, Options{})
+				pl, err := c.n1.planAndSpend(b.Context(), &batch, Options{})
 				if err != nil || !pl.whole {
 					b.Fatal(pl, err)
 				}
@@ -41,25 +40,16 @@ func BenchmarkPlan(b *testing.B) {
 // BenchmarkDecideFromMemory compares takes that are decided from memory with strict ones. The fake log answers at once.
 func BenchmarkDecideFromMemory(b *testing.B) {
 	c := newFakeCluster(b)
-	defer c.giveBack()
-	big := func(change func(*wire.SetInfo)) func(*wire.SetInfo) {
-		return func(s *wire.SetInfo) { change(s); s.Limits[0].PerNS = 1e9 }
+	for _, mode := range []string{"strict", "leased", "soft"} {
+		c.putPolicy(mode, "{limits: [{rate: 2147483647, per: 1s}], mode: "+mode+"}")
 	}
-	c.addPolicy("strict", 1<<31-1, big(func(*wire.SetInfo) {}))
-	c.addPolicy("leased", 1<<31-1, big(leased))
-	c.addPolicy("soft", 1<<31-1, big(soft))
-	n, key := c.nodes["n1"], keyIn(1, 0)
 	for _, name := range []string{"strict", "leased", "soft"} {
 		for _, size := range []int{1, 1000} {
 			b.Run(fmt.Sprintf("%s/%d", name, size), func(b *testing.B) {
-				var ops []namedOp
-				for range size {
-					ops = append(ops, take(name, key))
-				}
-				batch := batchOf(ops...)
+				batch := batchOf(slices.Repeat([]namedOp{take(name, k1)}, size)...)
 				b.ReportAllocs()
 				for b.Loop() {
-					if _, err := n.Do(b.Context(), batch, Options{}); err != nil {
+					if _, err := c.n1.Do(b.Context(), batch, Options{}); err != nil {
 						b.Fatal(err)
 					}
 				}

@@ -20,8 +20,11 @@ import (
 // fakeCluster has the nodes n1 to n3 and three shards with real state machines, but without
 // Raft. Tests choose the leaders and script faults. It can't use package memnode, which imports this one.
 type fakeCluster struct {
-	nodes   map[string]*fakeNode
-	waiting int // the length of every shard's queue
+	t          testing.TB
+	n1, n2, n3 *fakeNode // at first, each leads the shard with its number
+	nodes      map[string]*fakeNode
+	sets       map[string]*policy.Set // the catalog
+	waiting    int                    // the length of every shard's queue
 
 	mu       sync.Mutex
 	leader   map[uint32]string
@@ -42,9 +45,7 @@ type fakeNode struct {
 	removed  atomic.Bool
 	outdated atomic.Bool // its copy of the catalog
 
-	routes      func(slot uint16) uint32
 	wrongLeader map[uint32]string // by shard; Leader returns each only once
-	sets        map[string]*policy.Set
 }
 
 // fault is what happens to one proposal.
@@ -68,73 +69,67 @@ const (
 	slowCommit fault = "slow commit" // succeeds after 2 ms
 )
 
+var testPolicies = map[string]string{
+	"api":    "limits: [{rate: 100, per: 1s}]",
+	"small":  "limits: [{rate: 3, per: 1s}]",
+	"two":    "limits: [{name: a, rate: 50, per: 1s}, {name: b, rate: 20, per: 1s}]",
+	"open":   "{limits: [{rate: 3, per: 1s}], on_unavailable: open}",
+	"local":  "{limits: [{rate: 3, per: 1h}], on_unavailable: local}",
+	"soft":   "{limits: [{rate: 100, per: 1h}], mode: soft, sync_interval: 1s}",
+	"leased": "{limits: [{rate: 100, per: 1h}], mode: leased, lease_ttl: 5s}",
+}
+
+var shardOf, _ = api.EvenSlotMap(3).Table()
+
 func newFakeCluster(t testing.TB) *fakeCluster {
 	c := &fakeCluster{
-		nodes: map[string]*fakeNode{}, leader: map[uint32]string{}, changed: map[uint32]time.Time{},
-		machines: map[uint32]*machine{}, faults: map[uint32][]fault{},
+		t: t, nodes: map[string]*fakeNode{}, sets: map[string]*policy.Set{}, leader: map[uint32]string{},
+		changed: map[uint32]time.Time{}, machines: map[uint32]*machine{}, faults: map[uint32][]fault{},
 	}
-	for _, id := range []string{"n1", "n2", "n3"} {
-		n := &fakeNode{fakeCluster: c, id: id, wrongLeader: map[uint32]string{}, sets: map[string]*policy.Set{
-			"api":   testSet("api", 7, 100),
-			"small": testSet("small", 8, 3),
-			"two":   testSet("two", 9, 50, 20),
-		}}
-		table, err := api.EvenSlotMap(3).Table()
-		if err != nil {
-			t.Fatal(err)
-		}
-		n.routes = func(slot uint16) uint32 { return table[slot] }
+	for name, doc := range testPolicies {
+		c.putPolicy(name, doc)
+	}
+	for shard := uint32(1); shard <= 3; shard++ {
+		n := &fakeNode{fakeCluster: c, id: fmt.Sprint("n", shard), wrongLeader: map[uint32]string{}}
 		n.Limiter = New(Config{Catalog: n, Shards: n, AllowInline: true})
-		c.nodes[id] = n
+		t.Cleanup(n.Close)
+		c.nodes[n.id], c.leader[shard], c.machines[shard] = n, n.id, newMachine(shard)
 	}
-	for s := range uint32(3) {
-		c.leader[s+1] = fmt.Sprintf("n%d", s+1)
-		c.machines[s+1] = newMachine(s + 1)
-	}
+	c.n1, c.n2, c.n3 = c.nodes["n1"], c.nodes["n2"], c.nodes["n3"]
 	return c
 }
 
 // inBubble runs a test with a new cluster and the fake clock of [synctest].
 func inBubble(t *testing.T, test func(*testing.T, *fakeCluster)) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newFakeCluster(t)
-		for _, n := range c.nodes {
-			defer n.Close()
-		}
-		test(t, c)
-	})
+	synctest.Test(t, func(t *testing.T) { test(t, newFakeCluster(t)) })
 }
 
-// testSet returns a policy with a limit for each burst. Each limit refills in a second.
-func testSet(name string, revision uint64, bursts ...int64) *policy.Set {
-	info := wire.SetInfo{Policy: name, Revision: revision}
-	for i, b := range bursts {
-		info.Limits = append(info.Limits, wire.LimitInfo{Name: fmt.Sprintf("l%d", i), Rate: b, PerNS: 1e9, Burst: b})
+// runInBubble is like inBubble, for a subtest.
+func runInBubble(t *testing.T, name string, test func(*testing.T, *fakeCluster)) {
+	t.Run(name, func(t *testing.T) { inBubble(t, test) })
+}
+
+func (c *fakeCluster) putPolicy(name, doc string) {
+	p, errs := policy.Parse([]byte(doc), name)
+	if errs != nil {
+		c.t.Fatal(errs)
 	}
-	return policy.NewSet(info)
-}
-
-// addPolicy adds a policy with one limit to every node. change can modify it.
-func (c *fakeCluster) addPolicy(name string, burst int64, change func(*wire.SetInfo)) {
-	info := testSet(name, 10, burst).SetInfo
-	change(&info)
-	for _, n := range c.nodes {
-		n.sets[name] = policy.NewSet(info)
+	p.Revision = 1
+	if old := c.sets[name]; old != nil {
+		p.Revision = old.Revision + 1
 	}
+	c.sets[name] = policy.Resolve(&p)
 }
 
-func (n *fakeNode) Policy(name string) (*policy.Set, bool) {
-	s, ok := n.sets[name]
+func (c *fakeCluster) Policy(name string) (*policy.Set, bool) {
+	s, ok := c.sets[name]
 	return s, ok
 }
 
-func (n *fakeNode) Route(slot uint16) uint32 {
-	return n.routes(slot)
-}
-
-func (n *fakeNode) SlotMapVersion() uint64 { return 42 }
-func (n *fakeNode) CatalogCurrent() bool   { return !n.outdated.Load() }
-func (n *fakeNode) Removed() bool          { return n.removed.Load() }
+func (n *fakeNode) Route(slot uint16) uint32 { return shardOf[slot] }
+func (n *fakeNode) SlotMapVersion() uint64   { return 42 }
+func (n *fakeNode) CatalogCurrent() bool     { return !n.outdated.Load() }
+func (n *fakeNode) Removed() bool            { return n.removed.Load() }
 
 func (c *fakeCluster) setLeader(shard uint32, id string) {
 	c.mu.Lock()
@@ -257,10 +252,14 @@ func (c *fakeCluster) injectFaults(shard uint32, f ...fault) {
 	c.faults[shard] = f
 }
 
-func (c *fakeCluster) counts() (submits, forwards int) {
+// wantCounts checks the number of proposals, and of hops between nodes.
+func (c *fakeCluster) wantCounts(submits, forwards int) {
+	c.t.Helper()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.submits, c.forwards
+	if c.submits != submits || c.forwards != forwards {
+		c.t.Errorf("got %d proposals and %d hops, want %d and %d", c.submits, c.forwards, submits, forwards)
+	}
 }
 
 func (c *fakeCluster) applied(shard uint32) int {
@@ -269,12 +268,9 @@ func (c *fakeCluster) applied(shard uint32) int {
 	return c.machines[shard].applied
 }
 
-// giveBack stops the goroutines of all nodes.
-func (c *fakeCluster) giveBack() {
+func (c *fakeCluster) stopLeasing() {
 	for _, n := range c.nodes {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		n.StopLeasing(ctx)
-		cancel()
+		n.StopLeasing(within(c.t, time.Second))
 	}
 }
 

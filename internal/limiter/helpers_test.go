@@ -1,22 +1,26 @@
 package limiter
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// Keys in the shards 1, 2 and 3.
+var k1, k2, k3 = keyIn(1, 0), keyIn(2, 0), keyIn(3, 0)
+
 // keyIn returns the n-th key of a shard.
 func keyIn(shard uint32, n int) string {
-	table, _ := api.EvenSlotMap(3).Table()
 	for i := 0; ; i++ {
 		key := fmt.Sprintf("key%d", i)
-		if table[api.Slot(key)] != shard {
+		if shardOf[api.Slot(key)] != shard {
 			continue
 		}
 		if n == 0 {
@@ -62,79 +66,113 @@ func inSession(b *wire.Batch, seq uint64) *wire.Batch {
 	return b
 }
 
-// shortDeadline returns a context for tests that wait for its deadline.
-func shortDeadline(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 150*time.Millisecond)
+// within returns a context with a timeout.
+func within(t testing.TB, timeout time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// mustDo sends a batch that must not fail as a whole, and decodes the reply.
-func (n *fakeNode) mustDo(t testing.TB, b *wire.Batch) (*wire.Reply, []wire.Result) {
-	t.Helper()
-	reply, err := n.Do(t.Context(), b, Options{})
-	if err != nil {
-		t.Fatalf("the batch failed on %s: %v", n.id, err)
-	}
-	return decodeReply(t, reply)
+// answer is the decoded reply to a batch, or its error.
+type answer struct {
+	t testing.TB
+	wire.Reply
+	results []wire.Result
+	err     *api.Problem
 }
 
-// wantSource sends a single operation and checks who decided it.
-func (n *fakeNode) wantSource(t *testing.T, op namedOp, want wire.Source) {
-	t.Helper()
-	res, source, err := n.doOne(t, op)
-	if err != nil || res.Status == wire.StatusError || source != want {
-		t.Fatalf("got %+v from source %d, error %v; want a decision from source %d", res, source, err, want)
-	}
+func (n *fakeNode) ask(b *wire.Batch) answer { return n.askWith(n.t.Context(), b, Options{}) }
+
+func (n *fakeNode) askWith(ctx context.Context, b *wire.Batch, o Options) answer {
+	return n.decode(n.Do(ctx, b, o))
 }
 
-// decodeReply returns all results of a reply.
-func decodeReply(t testing.TB, reply []byte) (*wire.Reply, []wire.Result) {
-	t.Helper()
-	r, err := wire.DecodeReply(reply)
+// run sends operations in one batch.
+func (n *fakeNode) run(ops ...namedOp) answer { return n.ask(batchOf(ops...)) }
+
+func (n *fakeNode) stalePeek(policy, key string) answer {
+	reply, _, err := n.Limiter.StalePeek(batchOf(peek(policy, key)))
+	return n.decode(reply, err)
+}
+
+func (c *fakeCluster) decode(encoded []byte, err error) answer {
+	a := answer{t: c.t}
 	if err != nil {
-		t.Fatal(err)
+		a.err = err.(*api.Problem)
+		testutil.Equal(c.t, "the outcome of "+a.err.Error(), a.err.Outcome, a.err.Code.Info().Outcome)
+		return a
 	}
-	var all []wire.Result
-	for {
-		var res wire.Result
-		ok, err := r.Next(&res)
-		if err != nil {
-			t.Fatal(err)
+	reply, err := wire.DecodeReply(encoded)
+	testutil.Must(c.t, err)
+	a.Reply, a.results = *reply, make([]wire.Result, reply.N)
+	for i := range a.results {
+		_, err := reply.Next(&a.results[i])
+		testutil.Must(c.t, err)
+	}
+	return a
+}
+
+var statusNames = map[wire.Status]string{
+	wire.StatusAllowed: "allowed", wire.StatusDenied: "denied", wire.StatusState: "state", wire.StatusRefunded: "refunded",
+	wire.StatusReset: "reset",
+}
+
+// source returns who decided an operation.
+func (a answer) source(i int) string { return a.Sets[a.results[i].Set].SourceName() }
+
+// String describes each result by its problem code, or by its status and the tokens left. The source follows, unless
+// it is the store. For example: "allowed 99, unknown-policy, denied 0 by local". If the whole batch has failed, it
+// returns a text such as "failed: no-leader".
+func (a answer) String() string {
+	if a.err != nil {
+		return "failed: " + string(a.err.Code)
+	}
+	var list []string
+	for i, res := range a.results {
+		text := cmp.Or(string(res.Code), statusNames[res.Status])
+		if res.Status.HasLimits() {
+			text += fmt.Sprint(" ", res.Limits[res.Binding].Remaining)
+			if source := a.source(i); source != api.SourceStore {
+				text += " by " + source
+			}
 		}
-		if !ok {
-			return r, all
+		if res.Duplicate || a.Replayed {
+			text += " again"
 		}
-		all = append(all, res)
+		list = append(list, text)
+	}
+	return strings.Join(list, ", ")
+}
+
+// want ends the test unless [answer.String] returns text.
+func (a answer) want(text string) answer {
+	a.t.Helper()
+	if got := a.String(); got != text {
+		a.t.Fatalf("got %q (error: %v), want %q", got, a.err, text)
+	}
+	return a
+}
+
+func wantDetail(t *testing.T, detail string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(detail, part) {
+			t.Errorf("the detail %q doesn't say %q", detail, part)
+		}
 	}
 }
 
-// wantProblem checks the code and the outcome of an error.
-func wantProblem(t testing.TB, err error, code api.Code) *api.Problem {
-	t.Helper()
-	var p *api.Problem
-	if !errors.As(err, &p) {
-		t.Fatalf("got the error %v; want the problem %s", err, code)
+// sources sends a take many times, with pauses in between. It counts the allowed ones by who decided.
+func (n *fakeNode) sources(op namedOp, times int, pause time.Duration) map[string]int {
+	n.t.Helper()
+	allowed := map[string]int{}
+	for range times {
+		if a := n.run(op); a.err != nil || a.results[0].Status == wire.StatusError {
+			n.t.Errorf("got %q, want a decision", a)
+		} else if a.results[0].Status == wire.StatusAllowed {
+			allowed[a.source(0)]++
+		}
+		time.Sleep(pause)
 	}
-	if p.Code != code || p.Outcome != code.Info().Outcome {
-		t.Fatalf("got the problem %v with outcome %s; want %s", p, p.Outcome, code)
-	}
-	return p
-}
-
-// doOne sends a single operation. It returns the result and who decided.
-func (n *fakeNode) doOne(t *testing.T, op namedOp) (wire.Result, wire.Source, error) {
-	t.Helper()
-	reply, err := n.Do(t.Context(), batchOf(op), Options{})
-	if err != nil {
-		return wire.Result{}, 0, err
-	}
-	r, all := decodeReply(t, reply)
-	if len(all) != 1 {
-		t.Fatalf("got %d results, want 1", len(all))
-	}
-	if all[0].Status == wire.StatusError {
-		return all[0], 0, nil
-	}
-	return all[0], r.Sets[all[0].Set].Source, nil
+	return allowed
 }

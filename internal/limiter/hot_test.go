@@ -4,90 +4,58 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// addAutoPolicy adds a policy in mode auto.
-func (c *fakeCluster) addAutoPolicy(t *testing.T) {
-	p, errs := policy.Parse([]byte("limits: [{rate: 1, per: 1h, burst: 1000000}]\nmode: auto\nlease_ttl: 1s\nhot_keys: [named]"), "auto")
-	if len(errs) > 0 {
-		t.Fatal(errs)
-	}
-	for _, n := range c.nodes {
-		n.sets["auto"] = policy.Resolve(&p)
-	}
-}
+const autoPolicy = "{limits: [{rate: 1, per: 1h, burst: 1000000}], mode: auto, lease_ttl: 1s, hot_keys: [named]}"
 
-// takeRepeatedly sends takes of a key, a millisecond apart, and counts them by who decided.
-func (n *fakeNode) takeRepeatedly(t *testing.T, key string, times int) map[wire.Source]int {
-	t.Helper()
-	bySource := map[wire.Source]int{}
-	for range times {
-		res, source, err := n.doOne(t, take("auto", key))
-		if err != nil || res.Status != wire.StatusAllowed {
-			t.Fatalf("got %+v, error %v; want the take allowed", res, err)
-		}
-		bySource[source]++
-		time.Sleep(time.Millisecond)
+// wantFrom sends takes of a key, a millisecond apart. All must be allowed, and at least want of them by source.
+func (n *fakeNode) wantFrom(source, key string, want, takes int) {
+	n.t.Helper()
+	got := n.sources(take("auto", key), takes, time.Millisecond)
+	if got[source] < want || got["lease"]+got["store"] != takes {
+		n.t.Errorf("%s allowed %v, want %d takes, at least %d of them by %s", n.id, got, takes, want, source)
 	}
-	return bySource
 }
 
 func TestHotKeysAreLeasedUntilTheyCoolDown(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.addAutoPolicy(t)
-		leader, other := c.nodes["n1"], c.nodes["n2"]
-		k := keyIn(1, 0)
-		if bySource := leader.takeRepeatedly(t, k, 2*hotTakes); bySource[wire.FromStore] != 2*hotTakes {
-			t.Errorf("with an empty queue: takes by source are %v, want all from the store", bySource)
-		}
+		c.putPolicy("auto", autoPolicy)
+		leader, follower := c.n1, c.n2
+		leader.wantFrom("store", k1, 2*hotTakes, 2*hotTakes) // the queue is empty
 		c.waiting = busyQueue
-		leader.takeRepeatedly(t, k, hotTakes+10)
-		if bySource := leader.takeRepeatedly(t, k, 100); bySource[wire.FromLease] < 90 {
-			t.Errorf("a hot key on the leader: takes by source are %v, want at least 90 leased", bySource)
-		}
+		leader.sources(take("auto", k1), hotTakes+10, time.Millisecond)
+		leader.wantFrom("lease", k1, 90, 100)
+
 		// Another node learns it from the leader's answers.
 		c.waiting = 0
-		if bySource := other.takeRepeatedly(t, k, 100); bySource[wire.FromLease] < 90 {
-			t.Errorf("a hot key on a follower: takes by source are %v, want at least 90 leased", bySource)
-		}
-		if bySource := other.takeRepeatedly(t, keyIn(1, 1), 100); bySource[wire.FromStore] != 100 {
-			t.Errorf("a cold key: takes by source are %v, want all from the store", bySource)
-		}
+		follower.wantFrom("lease", k1, 90, 100)
+		follower.wantFrom("store", keyIn(1, 1), 100, 100)
+
 		// The key stays hot while it is busy, and cools down when it is idle.
 		for range 3 {
-			bySource := leader.takeRepeatedly(t, k, int(hotFor/time.Millisecond))
-			if bySource[wire.FromLease] < int(hotFor/time.Millisecond)-10 {
-				t.Errorf("a key that stays hot: takes by source are %v, want nearly all leased", bySource)
-			}
+			takes := int(hotFor / time.Millisecond)
+			leader.wantFrom("lease", k1, takes-10, takes)
 		}
 		time.Sleep(2 * hotFor)
-		for _, n := range []*fakeNode{leader, other} {
-			n.takeRepeatedly(t, k, 1)
-			if bySource := n.takeRepeatedly(t, k, 50); bySource[wire.FromStore] != 50 {
-				t.Errorf("a key that has cooled down: takes by source are %v, want all from the store", bySource)
-			}
-		}
-		if n := len(leader.hot.keys) + len(other.hot.keys); n != 0 {
-			t.Errorf("%d keys are still hot", n)
+		for _, n := range []*fakeNode{leader, follower} {
+			n.run(take("auto", k1))
+			n.wantFrom("store", k1, 50, 50)
+			testutil.Equal(t, "hot keys", len(n.hot.keys), 0)
 		}
 	})
 }
 
 func TestKeysNamedByPolicyAreHotAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.addAutoPolicy(t)
-		for id, n := range c.nodes {
-			if bySource := n.takeRepeatedly(t, "named", 100); bySource[wire.FromLease] < 90 {
-				t.Errorf("%s: takes by source are %v, want at least 90 leased", id, bySource)
-			}
+		c.putPolicy("auto", autoPolicy)
+		for _, n := range c.nodes {
+			n.wantFrom("lease", "named", 90, 100)
 		}
-		// A session learns that the key is leased.
-		r, _ := c.nodes["n1"].mustDo(t, inSession(batchOf(take("auto", "named")), 1))
-		if r.Sets[0].Mode != wire.ModeLeased || r.Sets[0].Source != wire.FromStore {
-			t.Errorf("a session got %+v, want mode leased and the source store", r.Sets[0])
-		}
+		a := c.n1.ask(inSession(batchOf(take("auto", "named")), 1))
+		testutil.Equal(t, "the mode that a session learns", a.Sets[0].Mode, wire.ModeLeased)
+		testutil.Equal(t, "its source", a.source(0), "store")
 	})
 }
 

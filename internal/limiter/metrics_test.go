@@ -13,20 +13,15 @@ import (
 func TestMetricsCountDecisionsByPolicy(t *testing.T) {
 	c := newFakeCluster(t)
 	reg := prometheus.NewRegistry()
-	n := c.nodes["n1"]
-	n.metrics = newMetrics(reg)
-	k := keyIn(2, 0)
-	b := batchOf(take("small", k), take("small", k).cost(2), take("small", k), take("api", k), take("nope", k), take("api", keyIn(1, 0)))
+	c.n1.metrics = newMetrics(reg)
+	b := batchOf(take("small", k2), take("small", k2).cost(2), take("small", k2), take("api", k2), take("nope", k2), take("api", k1))
 	b.Policies = append(b.Policies, wire.PolicyRef{Inline: []byte(`[{"name":"x","rate":5,"per":"1s"}]`)})
-	b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: k, Policy: len(b.Policies) - 1})
-	n.mustDo(t, b)
-	for range 2 { // the second is a duplicate
-		n.mustDo(t, batchOf(take("api", k).id("x")))
-	}
+	b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: k2, Policy: len(b.Policies) - 1})
+	c.n1.ask(b)
+	c.n1.run(take("api", k2).id("x"))
+	c.n1.run(take("api", k2).id("x")).want("allowed 98 again")
 	c.injectFaults(1, refusedOverloaded)
-	if _, err := n.Do(t.Context(), batchOf(take("api", keyIn(1, 0)), take("api", keyIn(1, 0))), Options{}); err == nil {
-		t.Fatal("a batch for an overloaded shard succeeded")
-	}
+	c.n1.run(take("api", k1), take("api", k1)).want("failed: overloaded")
 	const want = `
 # HELP rlstore_decisions_total Takes, reservations and permits requested by this node's callers, by policy, decision source and result.
 # TYPE rlstore_decisions_total counter

@@ -1,204 +1,111 @@
 package limiter
 
 import (
-	"strings"
+	"fmt"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestInvalidOperationFailsAlone(t *testing.T) {
-	good := take("api", keyIn(1, 0))
 	for _, bad := range []struct {
-		name string
-		op   namedOp
-		code api.Code
-		says string
+		name       string
+		op         namedOp
+		code, says string
 	}{
-		{"no such policy", take("nope", "k"), api.UnknownPolicy, `"nope"`},
-		{"cost over the smallest burst", take("two", "k").cost(21), api.CostExceedsBurst, "20"},
-		{"peek with a request id", take("api", "k").as(wire.Peek).id("x"), api.InvalidRequest, "can't have a request_id"},
+		{"no such policy", take("nope", "k"), "unknown-policy", `"nope"`},
+		{"cost over the smallest burst", take("two", "k").cost(21), "cost-exceeds-burst", "20"},
+		{"peek with a request id", take("api", "k").as(wire.Peek).id("x"), "invalid-request", "can't have a request_id"},
 	} {
-		t.Run(bad.name, func(t *testing.T) {
-			c := newFakeCluster(t)
-			n := c.nodes["n3"]
-			_, all := n.mustDo(t, batchOf(good, bad.op, take("two", keyIn(2, 0)), bad.op, good))
-			for i, res := range all {
-				switch {
-				case i == 1 || i == 3:
-					if res.Status != wire.StatusError || res.Code != bad.code || !strings.Contains(res.Detail, bad.says) {
-						t.Errorf("result %d: got %s %q, want %s with %q", i, res.Code, res.Detail, bad.code, bad.says)
-					}
-				case res.Status != wire.StatusAllowed:
-					t.Errorf("result %d: got %+v, want it allowed", i, res)
-				}
-			}
-			// A batch without valid operations reaches no log.
-			submits, _ := c.counts()
-			_, all = n.mustDo(t, batchOf(bad.op))
-			if len(all) != 1 || all[0].Code != bad.code {
-				t.Errorf("on its own: got %+v, want %s", all, bad.code)
-			}
-			if now, _ := c.counts(); now != submits {
-				t.Error("the invalid operation reached a log")
-			}
-			// An atomic batch is refused as a whole.
-			_, err := n.Do(t.Context(), atomically(batchOf(good, bad.op)), Options{})
-			if p := wantProblem(t, err, bad.code); !strings.Contains(p.Detail, "request 1: ") {
-				t.Errorf("the detail does not name the operation: %q", p.Detail)
-			}
-			if now, _ := c.counts(); now != submits {
-				t.Error("the atomic batch reached a log")
-			}
+		runInBubble(t, bad.name, func(t *testing.T, c *fakeCluster) {
+			wantDetail(t, c.n3.run(bad.op).want(bad.code).results[0].Detail, bad.says)
+			wantDetail(t, c.n3.ask(atomically(batchOf(take("api", k1), bad.op))).want("failed: "+bad.code).err.Detail, "request 1: ")
+			c.wantCounts(0, 0)
+			c.n3.run(take("api", k1), bad.op, take("two", k2), bad.op, take("api", k1)).
+				want(fmt.Sprintf("allowed 99, %s, allowed 19, %[1]s, allowed 98", bad.code))
 		})
 	}
 }
 
-func TestRefundMayExceedBurst(t *testing.T) {
-	// The take may have been under an older revision with a larger burst.
-	c := newFakeCluster(t)
-	_, all := c.nodes["n1"].mustDo(t, batchOf(take("small", "k").as(wire.Refund).cost(50)))
-	if all[0].Status != wire.StatusRefunded {
-		t.Errorf("got %+v, want a refund", all[0])
-	}
+func TestAtomicBatchAcceptsOnlyTakes(t *testing.T) {
+	newFakeCluster(t).n1.ask(atomically(batchOf(take("api", k1), peek("api", k1)))).want("failed: invalid-request")
 }
 
-// A retry gets its first answer, even if the policy was changed or deleted since. New takes
-// are refused.
-func TestRetryGetsItsFirstAnswerAfterPolicyChange(t *testing.T) {
-	for _, edit := range []struct {
-		name string
-		do   func(n *fakeNode)
-		code api.Code // of a new take of the same cost
-	}{
-		{"edited", func(n *fakeNode) {
-			n.sets["api"] = policy.NewSet(wire.SetInfo{
-				Policy:   "api",
-				Revision: 9,
-				Limits:   []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 3}},
-			})
-		}, api.CostExceedsBurst},
-		{"deleted", func(n *fakeNode) { delete(n.sets, "api") }, api.UnknownPolicy},
-	} {
-		t.Run(edit.name, func(t *testing.T) {
-			c := newFakeCluster(t)
-			n := c.nodes["n1"]
-			single := func() *wire.Batch { return batchOf(take("api", keyIn(1, 0)).cost(5).id("r")) }
-			whole := func() *wire.Batch {
-				return inSession(batchOf(take("api", keyIn(1, 1)).cost(5), take("api", keyIn(1, 2))), 1)
-			}
-			for _, b := range []*wire.Batch{single(), whole()} {
-				n.mustDo(t, b)
-			}
-			edit.do(n)
+// The take may have been under an older revision with a larger burst.
+func TestRefundMayExceedBurst(t *testing.T) {
+	newFakeCluster(t).n1.run(take("small", k1).as(wire.Refund).cost(50)).want("refunded 3")
+}
 
-			_, all := n.mustDo(t, single())
-			if all[0].Status != wire.StatusAllowed || !all[0].Duplicate {
-				t.Errorf("the same request id: got %+v, want an allowed duplicate", all[0])
-			}
-			if r, all := n.mustDo(t, whole()); !r.Replayed || all[0].Status != wire.StatusAllowed || all[1].Status != wire.StatusAllowed {
-				t.Errorf("the same session number: got %+v, replayed %v; want a replay with both allowed", all, r.Replayed)
-			}
-			for name, op := range map[string]namedOp{
-				"without an id": take("api", keyIn(1, 0)).cost(5), "with a new id": take("api", keyIn(1, 0)).cost(5).id("new"),
-			} {
-				if _, all := n.mustDo(t, batchOf(op)); all[0].Code != edit.code {
-					t.Errorf("%s: %+v; want %s", name, all[0], edit.code)
-				}
-			}
+func TestOnlyARetryGetsItsFirstAnswerAfterAPolicyChange(t *testing.T) {
+	for code, change := range map[string]func(*fakeCluster){
+		"cost-exceeds-burst": func(c *fakeCluster) { c.putPolicy("api", "limits: [{rate: 3, per: 1s}]") },
+		"unknown-policy":     func(c *fakeCluster) { delete(c.sets, "api") },
+	} {
+		runInBubble(t, code, func(t *testing.T, c *fakeCluster) {
+			five := take("api", k1).cost(5)
+			session := inSession(batchOf(five, take("api", k1)), 1)
+			c.n1.run(five.id("r")).want("allowed 95")
+			c.n1.ask(session).want("allowed 90, allowed 89")
+			change(c)
+			c.n1.run(five.id("r")).want("allowed 95 again")
+			c.n1.ask(session).want("allowed 90 again, allowed 89 again")
+			c.n1.run(five).want(code)
+			c.n1.run(five.id("new")).want(code)
 		})
 	}
 }
 
 // The policies of a removed node are out of date.
 func TestRemovedNodeRefusesEverything(t *testing.T) {
-	n := newFakeCluster(t).nodes["n1"]
-	n.removed.Store(true)
-	b := batchOf(take("api", keyIn(1, 0)))
-	_, asked := n.Do(t.Context(), b, Options{})
-	_, forwarded := n.DoForwarded(t.Context(), 1, wire.AppendBatch(nil, b))
-	_, _, stale := n.Limiter.StalePeek(batchOf(peek("api", keyIn(1, 0))))
-	for what, err := range map[string]error{"a caller": asked, "a peer": forwarded, "a stale peek": stale} {
-		if p := api.AsProblem(err); err == nil || p.Code != api.Draining || p.Outcome != api.NotApplied {
-			t.Errorf("%s: %v; want draining, not applied", what, err)
-		}
-	}
+	c := newFakeCluster(t)
+	c.n1.removed.Store(true)
+	c.n1.run(take("api", k1)).want("failed: draining")
+	c.decode(c.n1.DoForwarded(t.Context(), 1, wire.AppendBatch(nil, batchOf(take("api", k1))))).want("failed: draining")
+	c.n1.stalePeek("api", k1).want("failed: draining")
 }
 
 func TestOutdatedCatalogServesOnlyKnownPolicies(t *testing.T) {
-	n := newFakeCluster(t).nodes["n1"]
+	n := newFakeCluster(t).n1
 	n.outdated.Store(true)
-	if _, err := n.Do(t.Context(), batchOf(take("api", keyIn(1, 0))), Options{NoForward: true}); err != nil {
-		t.Error(err)
-	}
-	_, err := n.Do(t.Context(), batchOf(take("new", keyIn(1, 0))), Options{NoForward: true})
-	wantProblem(t, err, api.NoLeader)
-
-	stalePeek := func(policy string) error {
-		_, _, err := n.Limiter.StalePeek(batchOf(peek(policy, keyIn(1, 0))))
-		return err
-	}
-	if err := stalePeek("api"); err != nil {
-		t.Error(err)
-	}
-	wantProblem(t, stalePeek("new"), api.NoLeader)
+	n.askWith(t.Context(), batchOf(take("api", k1)), Options{NoForward: true}).want("allowed 99")
+	n.askWith(t.Context(), batchOf(take("new", k1)), Options{NoForward: true}).want("failed: no-leader")
+	n.stalePeek("api", k1).want("state 99")
+	n.stalePeek("new", k1).want("failed: no-leader")
 }
 
 // fakeOverrides implements policy.Overrides with a map.
 type fakeOverrides map[string]*policy.Set
 
-func (e fakeOverrides) Override(key string) *policy.Set { return e[key] }
+func (o fakeOverrides) Override(key string) *policy.Set { return o[key] }
 
-// setOverrides adds overrides to the policy "small", whose burst is 3.
-func setOverrides(c *fakeCluster, keys fakeOverrides) {
-	for _, n := range c.nodes {
-		base := *n.sets["small"]
-		base.Overrides = keys
-		n.sets["small"] = &base
+// override gives keys a burst of 1,000 in the policy "small".
+func (c *fakeCluster) override(keys ...string) {
+	c.putPolicy("small", "limits: [{rate: 1000, per: 1s}]")
+	overrides := fakeOverrides{}
+	for _, key := range keys {
+		overrides[key] = c.sets["small"]
 	}
+	c.putPolicy("small", testPolicies["small"])
+	c.sets["small"].Overrides = overrides
 }
 
-func TestBatchWithOverridesIsNotSplit(t *testing.T) {
+func TestOverridesApplyWithoutSplittingTheBatch(t *testing.T) {
 	c := newFakeCluster(t)
-	vip := keyIn(1, 0)
-	setOverrides(c, fakeOverrides{vip: testSet("small", 8, 1000)})
-	n := c.nodes["n1"]
-	b := atomically(batchOf(take("small", keyIn(1, 1)), take("small", vip).cost(900), take("small", keyIn(1, 1))))
-	pl, err := n.planAndSpend(t.Context(), b, Options{})
-	testutil.Must(t, err)
-	testutil.Equal(t, "whole", pl.whole, true)
-	testutil.Equal(t, "sets", len(pl.parts[0].sets), 2)
-	testutil.Equal(t, "atomic", pl.parts[0].batch.Atomic, true)
-	r, all := n.mustDo(t, b)
-	if r.Commit.Index != 2 || all[1].OwnCommit || all[1].Limits[0].Remaining != 100 {
-		t.Errorf("got %+v, want a single commit that leaves the override 100 tokens", all)
-	}
-	plain, err := n.planAndSpend(t.Context(), batchOf(take("small", keyIn(1, 1)), take("small", keyIn(1, 2))), Options{})
-	if err != nil || !plain.whole || plain.parts[0].batch != plain.batch {
-		t.Errorf("without overridden keys: got the plan %+v, error %v; want the original batch", plain, err)
-	}
-	_, err = n.Do(t.Context(), atomically(batchOf(take("small", vip).cost(1001))), Options{})
-	if p := wantProblem(t, err, api.CostExceedsBurst); !strings.Contains(p.Detail, "the smallest burst of the key's override is 1000") {
-		t.Errorf("got the detail %q, want it to name the override's burst", p.Detail)
-	}
-}
+	vip := keyIn(1, 1)
+	c.override(vip)
+	c.n2.stalePeek("small", vip).want("state 1000")
+	c.n2.stalePeek("small", k1).want("state 3")
 
-func TestStalePeekUsesOverrides(t *testing.T) {
-	c := newFakeCluster(t)
-	vip := keyIn(1, 0)
-	setOverrides(c, fakeOverrides{vip: testSet("small", 8, 1000)})
-	for key, burst := range map[string]int64{vip: 1000, keyIn(1, 1): 3} {
-		reply, _, err := c.nodes["n2"].Limiter.StalePeek(batchOf(peek("small", key)))
-		testutil.Must(t, err)
-		_, all := decodeReply(t, reply)
-		testutil.Equal(t, "the tokens of "+key, all[0].Limits[0].Remaining, burst)
-	}
-}
+	a := c.n1.run(take("small", k1), take("small", vip).cost(900), take("small", k1)).want("allowed 2, allowed 100, allowed 1")
+	testutil.Equal(t, "a result has its own commit", a.results[1].OwnCommit, false)
+	c.n1.ask(atomically(batchOf(take("small", vip), take("small", k1))))
+	testutil.Equal(t, "the rewritten batch is atomic", c.last.Batch().Atomic, true)
+	plain := batchOf(take("small", k1), take("small", k1))
+	c.n1.ask(plain)
+	testutil.Equal(t, "the batch without overridden keys", c.last.Batch(), plain)
 
-func TestAtomicBatchAcceptsOnlyTakes(t *testing.T) {
-	_, err := newFakeCluster(t).nodes["n1"].Do(t.Context(), atomically(batchOf(take("api", "k"), peek("api", "k"))), Options{})
-	wantProblem(t, err, api.InvalidRequest)
+	a = c.n1.run(take("small", vip).cost(1001)).want("cost-exceeds-burst")
+	wantDetail(t, a.results[0].Detail, "the smallest burst of the key's override is 1000")
 }

@@ -12,9 +12,9 @@ import (
 )
 
 func TestSoftMetricsCoverTheLastMinute(t *testing.T) {
-	info := testSet("s", 1, 100).SetInfo // 100 a second, burst 100
-	info.Mode, info.SyncIntervalMS = wire.ModeSoft, 500
-	sets := []*policy.Set{policy.NewSet(info)}
+	c := newFakeCluster(t)
+	c.putPolicy("s", "{limits: [{rate: 100, per: 1s}], mode: soft, sync_interval: 500ms}")
+	sets := []*policy.Set{c.sets["s"]}
 	var s softMetrics
 	sync := func(now time.Duration, instance uint64, retry time.Duration) {
 		var b wire.Batch
@@ -69,12 +69,10 @@ func TestDebtOfWindowsCountsWholeWindows(t *testing.T) {
 // Only a scrape forgets idle policies, and nobody may be scraping.
 func TestADeletedPolicyLeavesNoSoftMetrics(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.addPolicy("s", 100, soft)
-		n := c.nodes["n1"]
-		n.wantSource(t, take("s", keyIn(1, 0)), wire.FromSoft)
-		n.StopLeasing(t.Context()) // syncs
-		testutil.Equal(t, "policies after a sync", len(n.soft.policies), 1)
-		n.ForgetPolicy("s")
-		testutil.Equal(t, "policies after the deletion", len(n.soft.policies), 0)
+		c.n1.run(take("soft", k1)).want("allowed 99 by soft")
+		c.stopLeasing() // syncs
+		testutil.Equal(t, "policies after a sync", len(c.n1.soft.policies), 1)
+		c.n1.ForgetPolicy("soft")
+		testutil.Equal(t, "policies after the deletion", len(c.n1.soft.policies), 0)
 	})
 }
