@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestTopRanksKeysAndCallers(t *testing.T) {
@@ -15,10 +16,10 @@ func TestTopRanksKeysAndCallers(t *testing.T) {
 		node.post("/v1/take", `{"policy":"two","key":"k","cost":6}`)
 	}
 	node.post("/v1/take", `{"policy":"two","key":"l","cost":7}`)
-	wantJSON(t, node.do("GET", "/v1/top", "").body, `{"by":"denied","window_ms":120000,"one_in":1,
+	wantJSON(t, node.get("/v1/top").body, `{"by":"denied","window_ms":120000,"one_in":1,
 		"keys":[{"policy":"two","key":"k","taken":6,"denied":1,"error_bound":0}],
 		"callers":[{"address":"127.0.0.1","takes_per_second":0.05,"denied":1,"rejected":0}],"nodes":["n1"],"missing":["n2"]}`)
-	wantJSON(t, node.do("GET", "/v1/top?by=taken&n=1&node=local", "").body, `{"by":"taken","window_ms":120000,"one_in":1,
+	wantJSON(t, node.get("/v1/top?by=taken&n=1&node=local").body, `{"by":"taken","window_ms":120000,"one_in":1,
 		"keys":[{"policy":"two","key":"l","taken":7,"denied":0,"error_bound":0}],
 		"callers":[{"address":"127.0.0.1","takes_per_second":0.05,"denied":1,"rejected":0}],"nodes":["n1"],"missing":[]}`)
 }
@@ -30,7 +31,7 @@ func TestATenantSeesNoOtherCallers(t *testing.T) {
 		node.post("/v1/take", `{"policy":"team/api","key":"k"}`, token)
 	}
 	for token, want := range map[string]int{rootAuth: 2, tenant: 1} {
-		top := decodeInto[api.Top](t, node.do("GET", "/v1/top", "", token))
+		top := decodeInto[api.Top](t, node.get("/v1/top", token))
 		if len(top.Callers) != want || !slices.ContainsFunc(top.Callers, func(c api.TopCaller) bool { return c.Token == "tenant" }) {
 			t.Errorf("the callers are %+v, want %d", top.Callers, want)
 		}
@@ -57,7 +58,7 @@ func TestInvalidActivityQueriesAreRejected(t *testing.T) {
 		"denials?limit=0":           "limit must be 1 to",
 		"denials?limit=1000000":     "limit must be 1 to",
 	} {
-		t.Run(target, func(t *testing.T) { wantProblem(t, node.do("GET", "/v1/"+target, ""), api.InvalidRequest, detail) })
+		t.Run(target, func(t *testing.T) { wantProblem(t, node.get("/v1/"+target), api.InvalidRequest, detail) })
 	}
 }
 
@@ -69,10 +70,8 @@ func TestDenialQueriesAcceptDurationsAndTimes(t *testing.T) {
 			return api.DenialList{}
 		}
 	})
-	wantResponse(t, node.do("GET", "/v1/denials?policy=api&key=k&since=2h&until=2026-01-02T02:04:05Z", ""), 200)
+	wantResponse(t, node.get("/v1/denials?policy=api&key=k&since=2h&until=2026-01-02T02:04:05Z"), 200)
 	now := node.service.Now()
 	want := api.DenialQuery{Policy: "api", Key: "k", Since: now.Add(-2 * time.Hour), Until: now.Add(-time.Hour), Limit: defaultDenials}
-	if got := <-queries; got != want {
-		t.Errorf("got the query %+v, want %+v", got, want)
-	}
+	testutil.Equal(t, "the query", <-queries, want)
 }

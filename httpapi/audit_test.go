@@ -9,6 +9,7 @@ import (
 	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func newAuditedNode(t *testing.T) (*testNode, *bytes.Buffer) {
@@ -67,10 +68,8 @@ func TestTakesReadsAndMalformedRequestsAreNotAudited(t *testing.T) {
 	node, log := newAuditedNode(t)
 	node.post("/v1/cluster/finalize-upgrade", "{", rootAuth)
 	node.post("/v1/take", `{"policy":"api","key":"k"}`, rootAuth)
-	node.do("GET", "/v1/policies", "", rootAuth)
-	if log.Len() > 0 {
-		t.Errorf("nothing has changed, but the log has %s", log)
-	}
+	node.get("/v1/policies", rootAuth)
+	testutil.Equal(t, "the log", log.String(), "")
 }
 
 func TestTheAuditLogSaysIfAnOutcomeIsUnknown(t *testing.T) {
@@ -89,7 +88,5 @@ func (fullDisk) Write([]byte) (int, error) { return 0, errors.New("no space left
 func TestAFailureOfTheAuditLogIsVisible(t *testing.T) {
 	node := newTestNode(t, func(c *Config) { c.Audit = NewAuditLog(fullDisk{}, c.Registerer, c.Logger) })
 	node.do("DELETE", "/v1/policies/api", "")
-	if n := promtest.ToFloat64(node.service.Audit.errors); n != 1 {
-		t.Errorf("rlstore_audit_errors_total is %v, want 1", n)
-	}
+	testutil.Equal(t, "rlstore_audit_errors_total", promtest.ToFloat64(node.service.Audit.errors), 1)
 }

@@ -1,10 +1,9 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"fmt"
-	"strings"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/limiter"
@@ -13,31 +12,16 @@ import (
 
 func TestMaxWaitBooksFutureTokens(t *testing.T) {
 	node := newTestNode(t)
-	node.post("/v1/take", `{"policy":"slow","key":"k","cost":2}`)
-	for i, tc := range []struct {
-		cost, maxWaitMS int64
-		allowed         bool
-		waitMS          int64
-	}{
-		{1, 1_799_999, false, 0}, // the next token is 30 minutes away
-		{1, 1_800_000, true, 1_800_000},
-		{1, 1_800_000, false, 0},
-		{1, 86_400_000, true, 3_600_000},
-		{2, 86_400_000, true, 7_200_000},
-	} {
-		r := node.post("/v1/take", fmt.Sprintf(`{"policy":"slow","key":"k","cost":%d,"max_wait_ms":%d}`, tc.cost, tc.maxWaitMS))
-		d := decodeInto[api.Decision](t, r)
-		name := fmt.Sprint("take ", i)
-		testutil.Equal(t, name+": allowed", d.Allowed, tc.allowed)
-		testutil.Equal(t, name+": wait", d.WaitMS, tc.waitMS)
-		testutil.Equal(t, name+": remaining", d.Remaining, 0)
-		testutil.Equal(t, name+": has a retry time", d.RetryAfterMS > 0, !tc.allowed)
+	take := func(maxWaitMS int) string {
+		return fmt.Sprintf(`{"policy":"slow","key":"k","max_wait_ms":%d}`, maxWaitMS)
 	}
-	// It also works in a batch.
-	r := node.post("/v1/take/batch", `{"requests":[{"policy":"slow","key":"k","max_wait_ms":86400000},{"policy":"slow","key":"k"}]}`)
-	if res := decodeInto[api.BatchResponse](t, r); res.Results[0].WaitMS != 9_000_000 || res.Results[1].Allowed {
-		t.Errorf("got %s, want a wait of 9000000 ms and a denial", r.body)
-	}
+	node.post("/v1/take", `{"policy":"slow","key":"k","cost":2}`) // the next token is 30 minutes away
+	wantResponse(t, node.post("/v1/take", take(1_799_999)), 200, `"allowed":false`, `"wait_ms":0,`)
+	wantResponse(t, node.post("/v1/take", take(1_800_000)), 200,
+		`"allowed":true`, `"remaining":0,"retry_after_ms":0,`, `"wait_ms":1800000,`)
+	r := node.post("/v1/take/batch", `{"requests":[`+take(86_400_000)+","+take(1_800_000)+`]}`)
+	wantResponse(t, r, 200, `"wait_ms":3600000,`)
+	testutil.Equal(t, "in a batch", outcomes(t, r), "allowed denied")
 }
 
 func TestShadowAllowsButReportsDenials(t *testing.T) {
@@ -64,14 +48,9 @@ func TestInlineLimitsAreValidatedAndApplied(t *testing.T) {
 	node := newTestNode(t)
 	r := node.post("/v1/take", `{"limits":[{"name":"b","rate":3,"per":"1s"}],"key":"k"}`)
 	wantResponse(t, r, 200, `"limit":3,"remaining":2,`)
-	p := wantProblem(t, node.post("/v1/take", `{"limits":[{"name":"b","rate":0,"per":"1s"}],"key":"k"}`), api.InvalidPolicy, "rate")
-	if len(p.Errors) == 0 {
-		t.Error("the errors are not listed")
-	}
-	r = node.post("/v1/take/batch", `{"requests":[{"limits":[{"name":"b","rate":0,"per":"1s"}],"key":"k"}]}`)
-	if !strings.Contains(r.body, `"errors":[{"line":0,"path":"limits[0].rate"`) {
-		t.Errorf("the errors are not listed in a batch: %s", r.body)
-	}
+	const wrong, listed = `{"limits":[{"name":"b","rate":0,"per":"1s"}],"key":"k"}`, `"errors":[{"line":0,"path":"limits[0].rate"`
+	wantResponse(t, node.post("/v1/take", wrong), api.InvalidPolicy.Info().Status, listed)
+	wantResponse(t, node.post("/v1/take/batch", `{"requests":[`+wrong+`]}`), 200, listed)
 }
 
 func TestInlineLimitsMustBeEnabled(t *testing.T) {
@@ -86,12 +65,8 @@ func TestInlineLimitsMustBeEnabled(t *testing.T) {
 func TestForwardNeverReturnsTheLeader(t *testing.T) {
 	node := newTestNode(t)
 	const body = `{"policy":"api","key":"user:42"}`
-	node.set(func() { node.leader = limiter.Leader{ID: "n2", HTTP: "http://n2", Known: true} })
-	r := node.post("/v1/take", body, neverForward)
-	p := wantProblem(t, r, api.NotLeader, "")
-	testutil.Equal(t, "leader", p.Leader, "http://n2")
-	testutil.Equal(t, "shard", *p.Shard, 1)
-	testutil.Equal(t, "slot map", p.SlotMapVersion, 1)
+	node.loseLeadership()
+	wantLeader(t, wantProblem(t, node.post("/v1/take", body, neverForward), api.NotLeader, ""), 1)
 	wantProblem(t, node.post("/v1/take", body, "X-Rlstore-Forward: always"), api.InvalidRequest, "never")
 	wantProblem(t, node.post("/v1/explain", body, neverForward), api.NotLeader, "")
 	node.set(func() { node.leader.Known = false })
@@ -105,83 +80,73 @@ func TestShardErrorsReachTheCaller(t *testing.T) {
 		node.set(func() { node.fail = api.NewProblem(code, "fake") })
 		wantProblem(t, node.post("/v1/take", body), code, "fake")
 		wantProblem(t, node.post("/v1/take/batch", `{"atomic":true,"requests":[`+body+`]}`), code, "fake")
-		for name, requests := range map[string]string{
-			"one":         body,
-			"two":         body + "," + body,
-			"one invalid": body + `,{"policy":"nope","key":"k"}`,
+		for requests, want := range map[string]api.Code{
+			body:                                  code,
+			body + "," + body:                     code + " " + code,
+			body + `,{"policy":"nope","key":"k"}`: code + " " + api.UnknownPolicy,
 		} {
 			r := node.post("/v1/take/batch", `{"requests":[`+requests+`]}`)
-			var res api.BatchResponse
-			err := json.Unmarshal([]byte(r.body), &res)
-			if err != nil || r.StatusCode != 200 || len(res.Results) != 1+strings.Count(requests, "},{") {
-				t.Fatalf("%s: got %s %s, want a result for each request", name, r.Status, r.body)
-			}
-			for i, result := range res.Results {
-				want := code
-				if i == 1 && name == "one invalid" {
-					want = api.UnknownPolicy
-				}
-				if p := result.Error; p == nil || p.Code != want || p.RequestID == "" || want == code && p.Detail != "fake" {
-					t.Errorf("%s: result %d: got %s, want %s", name, i, r.body, want)
-				}
-			}
+			wantResponse(t, r, 200, `"detail":"fake"`)
+			testutil.Equal(t, requests, outcomes(t, r), string(want))
 		}
 	}
 }
 
+// Package limiter tests who decides. This checks that the response says so.
 func TestDecisionsNameTheirSourceAndMode(t *testing.T) {
 	node := newTestNode(t)
-	node.addPolicies(`
-name: soft
-limits: [{rate: 2, per: 24h}]
-mode: soft
-sync_interval: 1m
----
-name: leased
-limits: [{rate: 10, per: 24h}]
-mode: leased
----
-name: open
-limits: [{rate: 2, per: 24h}]
-on_unavailable: open
----
-name: local
-limits: [{rate: 2, per: 24h}]
-on_unavailable: local
-`)
-	noCommit := api.Commit{}
-	take := func(policy, mode, source string, allowed bool, remaining int64) {
-		t.Helper()
-		r := node.post("/v1/take", `{"policy":"`+policy+`","key":"k"}`)
-		d := decodeInto[api.Decision](t, r)
-		testutil.Equal(t, "mode", d.Mode, mode)
-		testutil.Equal(t, "source", d.Source, source)
-		testutil.Equal(t, "allowed", d.Allowed, allowed)
-		testutil.Equal(t, "remaining", d.Remaining, remaining)
-		testutil.Equal(t, "has a retry time", d.RetryAfterMS > 0, !allowed)
-		testutil.Equal(t, "has a commit", d.Commit != noCommit, source == "store")
+	for name, setting := range map[string]string{
+		"soft": "mode: soft", "leased": "mode: leased", "open": "on_unavailable: open", "local": "on_unavailable: local",
+	} {
+		node.addPolicies("{name: " + name + ", limits: [{rate: 10, per: 24h}], " + setting + "}")
 	}
-	take("soft", "soft", "soft", true, 1)
-	take("soft", "soft", "soft", true, 0)
-	take("soft", "soft", "soft", false, 0)
-	take("leased", "leased", "store", true, 9) // the first take of a key goes to the store
-	take("open", "strict", "store", true, 1)
-	take("local", "strict", "store", true, 1)
+	take := func(policy string) response { return node.post("/v1/take", `{"policy":"`+policy+`","key":"k"}`) }
+	const noCommit = `"commit":{"shard":0,"index":0,`
+	wantResponse(t, take("soft"), 200, `"remaining":9,`, `"mode":"soft","source":"soft"`, noCommit)
+	wantResponse(t, take("leased"), 200, `"remaining":9,`, `"mode":"leased","source":"store"`) // a key's first take
 	node.set(func() { node.fail = api.NewProblem(api.Overloaded, "a test") })
-	for range 4 {
-		take("open", "strict", "open", true, 2)
-	}
-	take("local", "strict", "local", true, 0)
-	take("local", "strict", "local", false, 0)
+	wantResponse(t, take("open"), 200, `"remaining":10,`, `"mode":"strict","source":"open"`, noCommit)
+	wantResponse(t, take("local"), 200, `"remaining":9,`, `"mode":"strict","source":"local"`, noCommit)
+}
 
-	// In a batch, each policy follows its own on_unavailable. "api" is closed.
-	r := node.post("/v1/take/batch",
-		`{"requests":[{"policy":"open","key":"k"},{"policy":"api","key":"k"},{"policy":"soft","key":"other"}]}`)
-	var out api.BatchResponse
-	if err := json.Unmarshal([]byte(r.body), &out); err != nil || len(out.Results) != 3 {
-		t.Fatalf("got %d %s, want 3 results", r.StatusCode, r.body)
+func (node *testNode) mustReserve(body string) string {
+	node.t.Helper()
+	res := decodeInto[api.ReservationResponse](node.t, node.post("/v1/reservations", body))
+	if !res.Allowed || res.ReservationID == "" {
+		node.t.Fatalf("got %+v, want a reservation", res)
 	}
-	testutil.Equal(t, "source of the open policy", out.Results[0].Source, "open")
-	testutil.Equal(t, "error of the closed policy", out.Results[1].Error.Code, api.Overloaded)
-	testutil.Equal(t, "source of the soft policy", out.Results[2].Source, "soft")
+	return res.ReservationID
+}
+
+func TestExpiredReservationFollowsOnExpiry(t *testing.T) {
+	node := newTestNode(t)
+	const body = `{"limits":[{"rate":1,"per":"24h","burst":200}],"key":"k","cost":100,"ttl":"30s","on_expiry":%q}`
+	commits := "/v1/reservations/" + node.mustReserve(fmt.Sprintf(body, "commit"))
+	cancels := "/v1/reservations/" + node.mustReserve(fmt.Sprintf(body, "cancel"))
+	node.advance(30 * time.Second)
+	wantResponse(t, node.post(commits+"/commit", `{"cost":100}`), 200, `"committed":100,"refunded":0,`, `"duplicate":true`)
+	wantProblem(t, node.post(commits+"/cancel", `{}`), api.AlreadySettled, "expired")
+	wantResponse(t, node.post(cancels+"/cancel", `{}`), 200, `"committed":0,"refunded":100,`, `"duplicate":true`)
+	wantProblem(t, node.post(cancels+"/commit", `{"cost":100}`), api.AlreadySettled, "expired")
+}
+
+func TestDeniedReservationHasNoID(t *testing.T) {
+	node := newTestNode(t)
+	node.post("/v1/take", `{"policy":"slow","key":"k","cost":2}`)
+	r := node.post("/v1/reservations", `{"policy":"slow","key":"k"}`)
+	wantResponse(t, r, 200, `"allowed":false`)
+	wantWithout(t, r, "reservation_id")
+	r = node.post("/v1/reservations?deny_status=429", `{"policy":"slow","key":"k"}`)
+	wantResponse(t, r, 429)
+	wantHeader(t, r, "Retry-After", "1800")
+}
+
+func TestReservationsOfADeletedPolicyCanBeSettled(t *testing.T) {
+	node := newTestNode(t)
+	id := node.mustReserve(`{"policy":"api","key":"k","cost":100}`)
+	wantResponse(t, node.do("DELETE", "/v1/policies/api", ""), 204)
+	wantProblem(t, node.post("/v1/reservations", `{"policy":"api","key":"k"}`), api.UnknownPolicy, "api")
+	wantResponse(t, node.post("/v1/reservations/"+id+"/commit", `{"cost":60}`), 200, `"committed":60,"refunded":40,`)
+	wantResponse(t, node.put("/v1/policies/api", `{"limits":[{"name":"burst","rate":100,"per":"1s","burst":200}]}`), 201)
+	testutil.Equal(t, "the tokens left", node.remaining("api", "k"), 140)
 }

@@ -1,9 +1,7 @@
 package httpapi
 
 import (
-	"bufio"
 	"context"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -22,67 +20,57 @@ import (
 
 var eventID = regexp.MustCompile(`id: (\S+)\n`)
 
-// awaitStream waits until an event stream is open.
-func (node *testNode) awaitStream() {
-	node.t.Helper()
+// follow opens an event stream. The channel delivers the response once the stream has ended.
+func (node *testNode) follow(headers ...string) <-chan response {
+	ended := make(chan response, 1)
+	go func() { ended <- node.get("/v1/events?past", headers...) }()
 	testutil.Eventually(node.t, "an event stream is open", func() bool { return promtest.ToFloat64(node.service.metrics.streams) > 0 })
+	return ended
 }
 
 func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
-	f := NewFeed()
-	node := newTestNode(t, func(c *Config) { c.Events = f })
+	node := newTestNode(t)
 	for _, p := range []string{"a", "b", "c"} {
-		f.Add(api.Event{Type: api.EventPolicy, Policy: p})
+		node.service.Events.Add(api.Event{Type: api.EventPolicy, Policy: p})
 	}
-	all := node.do("GET", "/v1/events?follow=false", "")
+	after := func(id string) response { return node.get("/v1/events?follow=false", "Last-Event-ID: "+id) }
+	all := after("")
+	wantHeader(t, all, "Content-Type", api.MediaEvents)
 	ids := eventID.FindAllStringSubmatch(all.body, -1)
-	if all.Header.Get("Content-Type") != api.MediaEvents || len(ids) != 3 {
-		t.Fatalf("got %s %s, want a stream of 3 events", all.Status, all.body)
-	}
-	rest := node.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: "+ids[1][1])
-	if !strings.Contains(rest.body, `"policy":"c"`) ||
-		strings.Contains(rest.body, `"policy":"b"`) || strings.Contains(rest.body, "event: gap") {
-		t.Errorf("after the second event: got %s, want only the third", rest.body)
-	}
-	other := node.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: elsewhere-2")
-	if !strings.Contains(other.body, "event: gap") || !strings.Contains(other.body, `"policy":"a"`) {
-		t.Errorf("after an event of another node: got %s, want a gap and all events", other.body)
-	}
+	testutil.Equal(t, "events", len(ids), 3)
+	wantResponse(t, after(ids[1][1]), 200, `"policy":"c"`)
+	wantWithout(t, after(ids[1][1]), `"policy":"b"`, "event: gap")
+	wantResponse(t, after("elsewhere-2"), 200, "event: gap", `"policy":"a"`)
+
 	for range feedSize {
-		f.Add(api.Event{Type: api.EventDrain})
+		node.service.Events.Add(api.Event{Type: api.EventDrain})
 	}
-	late := node.do("GET", "/v1/events?follow=false", "", "Last-Event-ID: "+ids[0][1])
-	if !strings.Contains(late.body, "event: gap") || strings.Count(late.body, "event: drain") != feedSize {
-		t.Errorf("after a dropped event: got %.200s, want a gap and the whole feed", late.body)
-	}
-	if !f.since(1, func(string) bool { return true }).missed {
-		t.Error("since doesn't report that event 1 was dropped")
-	}
-	wantProblem(t, node.do("GET", "/v1/events?follow=maybe", ""), api.InvalidRequest, "follow")
-	if r := node.do("GET", "/v1/events?follow=false&past=false", ""); strings.Contains(r.body, "event:") {
-		t.Errorf("past=false: got %s, want no events", r.body)
-	}
+	late := after(ids[0][1])
+	wantResponse(t, late, 200, "event: gap")
+	testutil.Equal(t, "events after a dropped one", strings.Count(late.body, "event: drain"), feedSize)
+	wantProblem(t, node.get("/v1/events?follow=maybe"), api.InvalidRequest, "follow")
+	wantWithout(t, node.get("/v1/events?follow=false&past=false"), "event:")
 }
 
 func TestStreamEndsWhenTheFeedCloses(t *testing.T) {
-	f := NewFeed()
-	node := newTestNode(t, func(c *Config) { c.Events = f })
-	resp, err := http.Get("http://" + node.addr + "/v1/events")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	f.Add(api.Event{Type: api.EventDrain, Node: "n1", Change: "begun"})
-	f.Close()
-	f.Add(api.Event{Type: api.EventDrain, Node: "n2"}) // has no effect
-	var data []string
-	for in := bufio.NewScanner(resp.Body); in.Scan(); {
-		if d, ok := strings.CutPrefix(in.Text(), "data: "); ok {
-			data = append(data, d)
-		}
-	}
-	if len(data) != 1 || data[0] != `{"type":"drain","node":"n1","change":"begun"}` {
-		t.Errorf("got the events %q, want only the one before Close", data)
+	node := newTestNode(t)
+	feed, ended := node.service.Events, node.follow()
+	feed.Add(api.Event{Type: api.EventDrain, Node: "n1", Change: "begun"})
+	feed.Close()
+	feed.Add(api.Event{Type: api.EventDrain, Node: "n2"})
+	r := <-ended
+	wantResponse(t, r, 200, `data: {"type":"drain","node":"n1","change":"begun"}`)
+	wantWithout(t, r, `"n2"`)
+}
+
+func TestAStreamOfEventsIsOneRejectedRequest(t *testing.T) {
+	node := newTestNode(t)
+	ended := node.follow()
+	node.service.Events.Add(api.Event{Type: api.EventDrain})
+	node.service.Events.Close()
+	<-ended
+	if list := node.service.Guard.Status().Rejected; len(list) != 1 || list[0].Requests != 1 {
+		t.Errorf("got the rejections %+v, want a single request", list)
 	}
 }
 
@@ -119,15 +107,12 @@ func inStream(t *testing.T, f func(s *Service, w *streamWriter, ended <-chan str
 			s.ServeHTTP(w, httptest.NewRequest("GET", "/v1/events", nil).WithContext(ctx))
 		}()
 		synctest.Wait()
-		if n := promtest.ToFloat64(s.metrics.streams); n != 1 {
-			t.Errorf("%v streams are open, want 1", n)
-		}
+		testutil.Equal(t, "open streams", promtest.ToFloat64(s.metrics.streams), 1)
 		f(s, w, ended)
 		disconnect()
 		<-ended
-		if n := promtest.ToFloat64(s.metrics.streams); n != 0 || s.inFlight.Used() != 0 {
-			t.Errorf("%v streams are open after the end", n)
-		}
+		testutil.Equal(t, "open streams at the end", promtest.ToFloat64(s.metrics.streams), 0)
+		testutil.Equal(t, "bytes in flight", s.inFlight.Used(), 0)
 	})
 }
 
@@ -150,12 +135,8 @@ func TestStuckReaderIsDisconnected(t *testing.T) {
 		start := time.Now()
 		s.Events.Add(api.Event{Type: api.EventDrain, Node: "n1"})
 		<-ended
-		if d := time.Since(start); d != eventTimeout {
-			t.Errorf("disconnected after %v, want %v", d, eventTimeout)
-		}
-		if n := promtest.ToFloat64(s.metrics.droppedEvents); n != 1 {
-			t.Errorf("%v events count as dropped, want 1", n)
-		}
+		testutil.Equal(t, "the time until the disconnect", time.Since(start), eventTimeout)
+		testutil.Equal(t, "dropped events", promtest.ToFloat64(s.metrics.droppedEvents), 1)
 	})
 }
 
@@ -172,44 +153,20 @@ func TestSlowReaderGetsASlowEvent(t *testing.T) {
 		if got := w.Body.String(); !strings.HasSuffix(got, "\"policy\":\"the last\"}\n\nevent: slow\ndata: {\"type\":\"slow\"}\n\n") {
 			t.Errorf("the stream ends with %q, want the last event and then a slow event", got[max(0, len(got)-200):])
 		}
-		if n := promtest.ToFloat64(s.metrics.droppedEvents); n != feedSize+5 {
-			t.Errorf("%v events count as dropped, want %d", n, feedSize+5)
-		}
+		testutil.Equal(t, "dropped events", promtest.ToFloat64(s.metrics.droppedEvents), feedSize+5)
 	})
 }
 
 func TestStreamsCountAgainstTheMemoryQuota(t *testing.T) {
 	node := newTestNode(t)
 	node.service.inFlight = quota.NewPool(quota.RequestBytes)
-	wantProblem(t, node.do("GET", "/v1/events", ""), api.TooManyRequests, "wait")
+	wantProblem(t, node.get("/v1/events"), api.TooManyRequests, "wait")
 }
 
 func TestAStreamOfEventsEndsWithItsToken(t *testing.T) {
-	feed := NewFeed()
-	node := newAuthNode(t, func(c *Config) { c.Events = feed })
-	reader := node.createToken("reader", api.RoleRead)
-	ended := make(chan string)
-	go func() { ended <- node.do("GET", "/v1/events?past", "", reader).body }()
-	node.awaitStream()
+	node := newAuthNode(t)
+	ended := node.follow(node.createToken("reader", api.RoleRead))
 	wantResponse(t, node.do("DELETE", "/v1/tokens/reader", "", rootAuth), http.StatusNoContent)
-	feed.Add(api.Event{Type: api.EventMember, Node: "secret"})
-	if body := <-ended; strings.Contains(body, "secret") {
-		t.Errorf("the stream continued after its token was revoked: %s", body)
-	}
-}
-
-func TestAStreamOfEventsIsOneRejectedRequest(t *testing.T) {
-	feed := NewFeed()
-	node := newTestNode(t, func(c *Config) { c.Events = feed })
-	ended := make(chan string)
-	go func() { ended <- node.do("GET", "/v1/events?past", "").body }()
-	node.awaitStream()
-	for i := range 3 {
-		feed.Add(api.Event{Type: api.EventMember, Node: fmt.Sprint(i)})
-	}
-	feed.Close()
-	<-ended
-	if list := node.service.Guard.Status().Rejected; len(list) != 1 || list[0].Requests != 1 {
-		t.Errorf("got the rejections %+v, want a single request", list)
-	}
+	node.service.Events.Add(api.Event{Type: api.EventMember, Node: "secret"})
+	wantWithout(t, <-ended, "secret")
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -11,32 +10,20 @@ import (
 func TestExplainAcceptsAnyCostWithoutEnforcement(t *testing.T) {
 	for _, enforcement := range []string{"shadow", "off"} {
 		node := newTestNode(t)
-		node.do("PUT", "/v1/cluster/enforcement", `{"enforcement":"`+enforcement+`"}`, jsonType)
-		if got := node.post("/v1/take", `{"policy":"two","key":"k","cost":11}`); !strings.Contains(got.body, `"allowed":true`) {
-			t.Errorf("%s: the take returned %s, want it allowed", enforcement, got.body)
-		}
-		got := node.post("/v1/explain", `{"policy":"two","key":"k","cost":11}`).body
-		for _, part := range []string{
-			`"passes":false,"cost":11,`,
-			`"limit":10,"remaining":10,"retry_after_ms":0,`,
-			`"binding":"second"`,
-			`"enforcement":"` + enforcement + `"`,
-		} {
-			if !strings.Contains(got, part) {
-				t.Errorf("%s: no %s in %s", enforcement, part, got)
-			}
-		}
+		node.put("/v1/cluster/enforcement", `{"enforcement":"`+enforcement+`"}`)
+		const body = `{"policy":"two","key":"k","cost":11}`
+		wantResponse(t, node.post("/v1/take", body), 200, `"allowed":true`)
+		wantResponse(t, node.post("/v1/explain", body), 200, `"passes":false,"cost":11,`, `"limit":10,"remaining":10,"retry_after_ms":0,`,
+			`"binding":"second"`, `"enforcement":"`+enforcement+`"`)
 	}
 }
 
 // The cost does not matter for concurrency limits, so it can be above max.
 func TestExplainIgnoresTheCostForPermits(t *testing.T) {
 	node := newTestNode(t)
-	node.do("PUT", "/v1/policies/jobs",
-		`{"limits":[{"name":"jobs","algorithm":"concurrency","max":2},{"name":"starts","rate":10,"per":"1h"}]}`, jsonType)
-	if got := node.post("/v1/explain", `{"policy":"jobs","key":"k","cost":5}`).body; !strings.Contains(got, `"passes":true`) {
-		t.Errorf("got %s, want passes to be true", got)
-	}
+	node.put("/v1/policies/jobs",
+		`{"limits":[{"name":"jobs","algorithm":"concurrency","max":2},{"name":"starts","rate":10,"per":"1h"}]}`)
+	wantResponse(t, node.post("/v1/explain", `{"policy":"jobs","key":"k","cost":5}`), 200, `"passes":true`)
 }
 
 func TestInvalidExplainRequestsAreRejected(t *testing.T) {

@@ -27,19 +27,20 @@ var jsonSeeds = []string{
 
 func FuzzJSONBodies(f *testing.F) {
 	node := newTestNode(f)
-	urls := parseURLs(f, "/v1/take", "/v1/take/batch", "/v1/peek",
-		"/v1/peek?consistency=stale", "/v1/refund", "/v1/reset", "/v1/take?deny_status=429")
+	targets := []string{
+		"/v1/take", "/v1/take/batch", "/v1/peek", "/v1/peek?consistency=stale", "/v1/refund", "/v1/reset", "/v1/take?deny_status=429",
+	}
 	for i, s := range jsonSeeds {
 		f.Add(uint8(i), []byte(s))
 	}
 	f.Fuzz(func(t *testing.T, path uint8, body []byte) {
-		node.checkResponse(t, "POST", urls[int(path)%len(urls)], http.Header{"Content-Type": {api.MediaJSON}}, body)
+		node.checkResponse(t, "POST", targets[int(path)%len(targets)], body, jsonType)
 	})
 }
 
 func FuzzBinaryBodies(f *testing.F) {
 	node := newTestNode(f)
-	urls := parseURLs(f, "/v1/take", "/v1/take/batch", "/v1/peek", "/v1/refund", "/v1/reset")
+	targets := []string{"/v1/take", "/v1/take/batch", "/v1/peek", "/v1/refund", "/v1/reset"}
 	b := &wire.Batch{Atomic: true, Session: wire.Session{ID: [16]byte{1}, Seq: 2, Acked: 1}}
 	b.Policies = append(b.Policies, wire.PolicyRef{Inline: []byte(`[{"name":"b","rate":1,"per":"1s"}]`)})
 	for _, k := range []wire.Kind{wire.Take, wire.Peek, wire.Refund, wire.Reset} {
@@ -55,7 +56,7 @@ func FuzzBinaryBodies(f *testing.F) {
 	b.Atomic = false
 	f.Add(uint8(1), wire.AppendBatch(nil, b))
 	f.Fuzz(func(t *testing.T, path uint8, body []byte) {
-		node.checkResponse(t, "POST", urls[int(path)%len(urls)], http.Header{"Content-Type": {api.MediaBatch}}, body)
+		node.checkResponse(t, "POST", targets[int(path)%len(targets)], body, binaryType)
 	})
 }
 
@@ -73,102 +74,42 @@ func FuzzTargets(f *testing.F) {
 	f.Add(uint8(2), "/v1/policies/api/revert", "")
 	f.Add(uint8(0), "//v1/../policies//", "")
 	f.Fuzz(func(t *testing.T, method uint8, target, tag string) {
-		u, err := url.ParseRequestURI(target)
-		if err != nil {
-			return // net/http rejects this
-		}
-		h := http.Header{"Content-Type": {api.MediaJSON}}
+		headers := []string{jsonType}
 		if tag != "" {
-			h["If-None-Match"] = []string{tag}
+			headers = append(headers, "If-None-Match: "+tag)
 		}
-		node.checkResponse(t, methods[int(method)%len(methods)], u, h, []byte(`{"limits":[{"rate":1,"per":"1s"}]}`))
+		node.checkResponse(t, methods[int(method)%len(methods)], target, []byte(`{"limits":[{"rate":1,"per":"1s"}]}`), headers...)
 	})
 }
 
 // checkResponse sends a request and checks what must be true of every response.
-func (node *testNode) checkResponse(t *testing.T, method string, u *url.URL, h http.Header, body []byte) {
+func (node *testNode) checkResponse(t *testing.T, method, target string, body []byte, headers ...string) {
+	u, err := url.ParseRequestURI(target)
+	if err != nil {
+		return // net/http rejects this
+	}
 	node.t = t
 	node.reset() // so that a single input reproduces a failure
-	rec := &fastRecorder{header: http.Header{}}
-	node.service.ServeHTTP(rec, (&http.Request{
-		Method: method, URL: u, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Host: "x", RequestURI: u.RequestURI(),
-		Header: h, Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
-	}).WithContext(t.Context()))
-	got := rec.body.Bytes()
-	if rec.header.Get(api.HeaderRequestID) == "" {
-		t.Errorf("%s %s: no request id", method, u)
-	}
-	switch media := rec.header.Get("Content-Type"); {
+	r := node.serve(&http.Request{
+		Method: method, URL: u, Header: http.Header{}, Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
+	}, headers...)
+	testutil.Equal(t, "has a request id", r.Header.Get(api.HeaderRequestID) != "", true)
+	switch media := r.Header.Get("Content-Type"); {
+	case r.StatusCode >= 500, r.StatusCode >= 300 && r.StatusCode != http.StatusNotModified && media != api.MediaProblem:
+		t.Errorf("got %s %s, want a result or a problem with the request", r.Status, r.body)
 	case media == api.MediaProblem:
 		var p api.Problem
-		if err := json.Unmarshal(got, &p); err != nil {
-			t.Fatalf("%s %s %q: %d %q: %v", method, u, body, rec.status, got, err)
+		testutil.Must(t, json.Unmarshal([]byte(r.body), &p))
+		if p.Code != api.QuotaExceeded { // a denied take has the status that the caller asked for
+			testutil.Equal(t, "has a detail", wantProblem(t, r, p.Code, "").Detail != "", true)
 		}
-		i := p.Code.Info()
-		if p.Code == api.QuotaExceeded { // a denied take, with the status that the caller asked for
-			break
-		}
-		testutil.Equal(t, "HTTP status", rec.status, i.Status)
-		testutil.Equal(t, "status", p.Status, i.Status)
-		testutil.Equal(t, "outcome", p.Outcome, i.Outcome)
-		testutil.Equal(t, "type", p.Type, api.ProblemType+string(p.Code))
-		testutil.Equal(t, "has a detail", p.Detail != "", true)
-		if rec.status >= 500 {
-			t.Errorf("%s %s %q: got %d %s, want a status below 500", method, u, body, rec.status, got)
-		}
-	case rec.status >= 300 && rec.status != http.StatusNotModified:
-		t.Errorf("%s %s %q: %d without a problem: %q", method, u, body, rec.status, got)
 	case media == api.MediaBatch:
-		wantWellFormed(t, got)
-	case media == api.MediaJSON && !json.Valid(got):
-		t.Errorf("%s %s %q: %q is not JSON", method, u, body, got)
+		binaryResults(t, r)
+	case media == api.MediaJSON && !json.Valid([]byte(r.body)):
+		t.Errorf("%q is not JSON", r.body)
 	}
 	// The node stops if a shard has rejected an entry.
-	if next := node.postFrom("192.0.2.1:1", "/v1/peek", api.MediaJSON, `{"policy":"api","key":"k"}`); next.Code >= 500 {
-		t.Errorf("%s %s %q: the next request failed: %s", method, u, body, next.Body)
+	if next := node.postFrom("192.0.2.1:1", "/v1/peek", `{"policy":"api","key":"k"}`, jsonType); next.StatusCode >= 500 {
+		t.Errorf("the next request failed: %s", next.body)
 	}
-}
-
-func wantWellFormed(t *testing.T, reply []byte) {
-	r, err := wire.DecodeReply(reply)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var res wire.Result
-	for more := true; more; {
-		if more, err = r.Next(&res); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-// fastRecorder is a faster [httptest.ResponseRecorder].
-type fastRecorder struct {
-	header http.Header
-	status int
-	body   bytes.Buffer
-}
-
-func (r *fastRecorder) Header() http.Header { return r.header }
-
-func (r *fastRecorder) WriteHeader(status int) {
-	if r.status == 0 {
-		r.status = status
-	}
-}
-
-func (r *fastRecorder) Write(b []byte) (int, error) {
-	r.WriteHeader(http.StatusOK)
-	return r.body.Write(b)
-}
-
-func parseURLs(t testing.TB, targets ...string) (urls []*url.URL) {
-	for _, s := range targets {
-		u, err := url.ParseRequestURI(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		urls = append(urls, u)
-	}
-	return urls
 }

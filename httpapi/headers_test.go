@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,14 +48,9 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 		res.setRateLimit(h)
 		for name, list := range map[string]httpsfv.List{"RateLimit-Policy": policies, "RateLimit": states} {
 			want, err := httpsfv.Marshal(list)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if len(h[name]) != 1 || h[name][0] != want {
-				t.Fatalf("%s: %q, want %q", name, h[name], want)
-			}
-			if _, err := httpsfv.UnmarshalList(h[name]); err != nil {
-				t.Fatalf("%s: %q: %v", name, h[name], err)
+			testutil.Must(t, err)
+			if !slices.Equal(h[name], []string{want}) {
+				t.Fatalf("%s: got %q, want %q", name, h[name], want)
 			}
 		}
 	}
@@ -63,19 +59,15 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 func TestXRateLimitHeadersAreOptIn(t *testing.T) {
 	node := newTestNode(t)
 	doc := `{"limits":[{"rate":2,"per":"1m"}],"headers":["x-ratelimit"]}`
-	wantResponse(t, node.do("PUT", "/v1/policies/old", doc, jsonType), http.StatusCreated)
-	triple := func(policy, query string) []string {
-		r := node.post("/v1/take"+query, `{"policy":"`+policy+`","key":"k"}`)
-		return slices.Concat(r.Header["X-Ratelimit-Limit"], r.Header["X-Ratelimit-Remaining"], r.Header["X-Ratelimit-Reset"])
+	wantResponse(t, node.put("/v1/policies/old", doc), http.StatusCreated)
+	take := func(policy string) string {
+		h := node.post("/v1/take?deny_status=429", `{"policy":"`+policy+`","key":"k"}`).Header
+		return strings.Join(slices.Concat(h["X-Ratelimit-Limit"], h["X-Ratelimit-Remaining"], h["X-Ratelimit-Reset"]), " ")
 	}
-	for _, want := range [][]string{{"2", "1", "30"}, {"2", "0", "60"}, {"2", "0", "30"}} {
-		if got := triple("old", "?deny_status=429"); !slices.Equal(got, want) {
-			t.Errorf("%q, want %q", got, want)
-		}
+	for _, want := range []string{"2 1 30", "2 0 60", "2 0 30"} {
+		testutil.Equal(t, "limit, remaining and reset", take("old"), want)
 	}
-	if got := triple("api", ""); got != nil {
-		t.Errorf("a policy without headers has %q", got)
-	}
+	testutil.Equal(t, "a policy without them", take("api"), "")
 }
 
 func TestRateLimitHeadersOfEachAlgorithm(t *testing.T) {
@@ -88,13 +80,9 @@ limits:
 - {name: month, algorithm: fixed_window, rate: 1000, per: month}
 - {name: hour, algorithm: fixed_window, rate: 100, per: 1h}`)
 	r := node.post("/v1/take", `{"policy":"mixed","key":"k","cost":10}`)
-	if got, want := r.Header.Get("RateLimit-Policy"), `"sliding";q=10;w=60, "month";q=1000;w=2678400, "hour";q=100;w=3600`; got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
+	wantHeader(t, r, "RateLimit-Policy", `"sliding";q=10;w=60, "month";q=1000;w=2678400, "hour";q=100;w=3600`)
 	// Cluster time in the tests is 93.2 s.
-	if got, want := r.Header.Get("RateLimit"), `"sliding";r=0;t=87, "month";r=990;t=2678307, "hour";r=90;t=3507`; got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
+	wantHeader(t, r, "RateLimit", `"sliding";r=0;t=87, "month";r=990;t=2678307, "hour";r=90;t=3507`)
 }
 
 func TestTimesAreRoundedUp(t *testing.T) {
@@ -110,13 +98,9 @@ func TestTimesAreRoundedUp(t *testing.T) {
 		{0, 1, 1, 9_223_372_037},
 	} {
 		info := wire.LimitInfo{Rate: tc.rate, PerNS: tc.per, Burst: tc.burst}
-		if got := ceilDiv(uint64(info.Window()), 1e9); got != tc.want {
-			t.Errorf("%+v: got a window of %d s, want %d", info, got, tc.want)
-		}
+		testutil.Equal(t, fmt.Sprintf("the window of %+v", info), ceilDiv(uint64(info.Window()), 1e9), tc.want)
 	}
 	for v, want := range map[uint64]int64{0: 0, 1: 1, 999: 1, 1000: 1, 1001: 2, 1<<64 - 1: 18446744073709552} {
-		if got := ceilDiv(v, 1000); got != want {
-			t.Errorf("%d: %d, want %d", v, got, want)
-		}
+		testutil.Equal(t, fmt.Sprint(v), ceilDiv(v, 1000), want)
 	}
 }

@@ -12,12 +12,15 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Request headers, for [testNode.do].
 const (
 	jsonType     = "Content-Type: application/json"
 	yamlType     = "Content-Type: application/yaml"
+	binaryType   = "Content-Type: " + api.MediaBatch
 	neverForward = "X-Rlstore-Forward: never"
 )
 
@@ -27,33 +30,113 @@ type response struct {
 	body string
 }
 
+func addHeaders(r *http.Request, headers []string) *http.Request {
+	for _, h := range headers {
+		name, value, _ := strings.Cut(h, ": ")
+		r.Header.Add(name, value)
+	}
+	return r
+}
+
 // do sends a request. Headers look like "Name: value".
 func (node *testNode) do(method, path, body string, headers ...string) response {
 	node.t.Helper()
 	req, err := http.NewRequest(method, "http://"+node.addr+path, strings.NewReader(body))
-	if err != nil {
-		node.t.Fatal(err)
-	}
-	for _, h := range headers {
-		name, value, _ := strings.Cut(h, ": ")
-		req.Header.Add(name, value)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		node.t.Fatal(err)
-	}
+	testutil.Must(node.t, err)
+	resp, err := http.DefaultClient.Do(addHeaders(req, headers))
+	testutil.Must(node.t, err)
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		node.t.Fatal(err)
-	}
+	testutil.Must(node.t, err)
 	return response{resp, string(b)}
+}
+
+func (node *testNode) get(path string, headers ...string) response {
+	node.t.Helper()
+	return node.do("GET", path, "", headers...)
 }
 
 // post sends JSON.
 func (node *testNode) post(path, body string, headers ...string) response {
 	node.t.Helper()
 	return node.do("POST", path, body, append(headers, jsonType)...)
+}
+
+// put sends JSON.
+func (node *testNode) put(path, body string, headers ...string) response {
+	node.t.Helper()
+	return node.do("PUT", path, body, append(headers, jsonType)...)
+}
+
+// serve passes a request to the service without a connection.
+func (node *testNode) serve(r *http.Request, headers ...string) response {
+	rec := httptest.NewRecorder()
+	node.service.ServeHTTP(rec, addHeaders(r, headers))
+	return response{rec.Result(), rec.Body.String()}
+}
+
+// postFrom sends a request from an address.
+func (node *testNode) postFrom(address, path, body string, headers ...string) response {
+	r := httptest.NewRequest("POST", path, strings.NewReader(body))
+	r.RemoteAddr = address
+	return node.serve(r, headers...)
+}
+
+func (node *testNode) remaining(policy, key string) int64 {
+	node.t.Helper()
+	r := node.post("/v1/peek", fmt.Sprintf(`{"policy":%q,"key":%q}`, policy, key))
+	return decodeInto[api.PeekResponse](node.t, r).Remaining
+}
+
+// binaryBatch encodes operations. Those that need a policy use "api".
+func binaryBatch(ops ...wire.Op) string {
+	b := &wire.Batch{Policies: []wire.PolicyRef{{Name: "api"}}}
+	for _, op := range ops {
+		b.Add(op)
+	}
+	return string(wire.AppendBatch(nil, b))
+}
+
+// binaryResults decodes a binary reply.
+func binaryResults(t *testing.T, r response) (results []wire.Result) {
+	t.Helper()
+	wantResponse(t, r, http.StatusOK)
+	reply, err := wire.DecodeReply([]byte(r.body))
+	testutil.Must(t, err)
+	for {
+		var res wire.Result
+		more, err := reply.Next(&res)
+		testutil.Must(t, err)
+		if !more {
+			return results
+		}
+		results = append(results, res)
+	}
+}
+
+// outcomes describes each result of a JSON batch as allowed, denied, or by its problem code.
+func outcomes(t *testing.T, r response) string {
+	t.Helper()
+	var list []string
+	for _, res := range decodeInto[api.BatchResponse](t, r).Results {
+		switch p := res.Error; {
+		case p == nil && res.Allowed:
+			list = append(list, "allowed")
+		case p == nil:
+			list = append(list, "denied")
+		case res.Decision != nil || p.Status == 0 || p.Outcome != p.Code.Info().Outcome || p.Detail == "" ||
+			p.Instance != "/v1/take/batch" || p.RequestID != r.Header.Get(api.HeaderRequestID):
+			t.Errorf("got %+v, want a complete problem and no decision", *p)
+		default:
+			list = append(list, string(p.Code))
+		}
+	}
+	return strings.Join(list, " ")
+}
+
+func wantHeader(t *testing.T, r response, name, want string) {
+	t.Helper()
+	testutil.Equal(t, name, r.Header.Get(name), want)
 }
 
 // wantJSON compares JSON. It ignores indentation and line breaks in want.
@@ -69,7 +152,7 @@ func wantJSON(t *testing.T, got, want string) {
 }
 
 // wantResponse checks that r has a status, and that its body contains all parts.
-func wantResponse(t *testing.T, r response, status int, parts ...string) {
+func wantResponse(t testing.TB, r response, status int, parts ...string) {
 	t.Helper()
 	if r.StatusCode != status {
 		t.Fatalf("got %s %.300s, want status %d", r.Status, r.body, status)
@@ -77,6 +160,16 @@ func wantResponse(t *testing.T, r response, status int, parts ...string) {
 	for _, part := range parts {
 		if !strings.Contains(r.body, part) {
 			t.Errorf("got %s, want it to contain %s", r.body, part)
+		}
+	}
+}
+
+// wantWithout checks that the body of r contains none of the parts.
+func wantWithout(t *testing.T, r response, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if strings.Contains(r.body, part) {
+			t.Errorf("got %.300s, want it without %s", r.body, part)
 		}
 	}
 }
@@ -108,38 +201,11 @@ func wantProblem(t *testing.T, r response, code api.Code, detail string) *api.Pr
 	return &p
 }
 
-// keyInShard returns a key that belongs to a shard.
-func keyInShard(shard uint32) string {
-	for i := 0; ; i++ {
-		if key := fmt.Sprint(i); uint32(api.Slot(key))/(api.Slots/2)+1 == shard {
-			return key
-		}
-	}
-}
-
-// postFrom sends a request from an address.
-func (node *testNode) postFrom(address, path, media, body string, headers ...string) *httptest.ResponseRecorder {
-	r := httptest.NewRequest("POST", path, strings.NewReader(body))
-	r.RemoteAddr = address
-	r.Header.Set("Content-Type", media)
-	for _, h := range headers {
-		name, value, _ := strings.Cut(h, ": ")
-		r.Header.Set(name, value)
-	}
-	rec := httptest.NewRecorder()
-	node.service.ServeHTTP(rec, r)
-	return rec
-}
-
 // decodeInto decodes a successful response.
 func decodeInto[T any](t testing.TB, r response) (v T) {
 	t.Helper()
-	if r.StatusCode != http.StatusOK {
-		t.Fatalf("got %s %s, want status 200", r.Status, r.body)
-	}
-	if err := json.Unmarshal([]byte(r.body), &v); err != nil {
-		t.Fatalf("%v in %s", err, r.body)
-	}
+	wantResponse(t, r, http.StatusOK)
+	testutil.Must(t, json.Unmarshal([]byte(r.body), &v))
 	return v
 }
 
@@ -147,9 +213,7 @@ func decodeInto[T any](t testing.TB, r response) (v T) {
 func dial(t *testing.T, addr string) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(time.Minute))
 	return conn

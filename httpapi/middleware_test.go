@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	promtest "github.com/prometheus/client_golang/prometheus/testutil"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/httpapi/quota"
 	"github.com/rlstore/rlstore/internal/limiter"
@@ -41,15 +39,14 @@ func TestBugsAre500sAndDoNotBlockOtherRequests(t *testing.T) {
 		"no result":              garbageLimiter{reply: empty},
 		"another kind of result": garbageLimiter{reply: reset},
 	} {
+		t.Log(name)
 		node := newTestNode(t, func(c *Config) { c.Limiter = l })
 		node.service.inFlight = quota.NewPool(2 * quota.RequestBytes)
 		for range 2 {
 			wantProblem(t, node.post("/v1/take", `{"policy":"api","key":"k"}`), api.Internal, "")
 			wantProblem(t, node.post("/v1/take/batch", `{"requests":[{"policy":"api","key":"k"}]}`), api.Internal, "")
 		}
-		if r := node.do("GET", "/livez", ""); r.StatusCode != 200 {
-			t.Errorf("%s: /livez returns %s, want 200", name, r.Status)
-		}
+		wantResponse(t, node.get("/livez"), 200)
 	}
 }
 
@@ -58,27 +55,10 @@ func TestRequestsAreCountedByRouteAndStatus(t *testing.T) {
 	node.post("/v1/take", `{"policy":"api","key":"secret-key"}`)
 	node.post("/v1/take", `{"policy":"api","key":"secret-key"}`)
 	node.post("/v1/take", `{}`)
-	node.do("GET", "/secret-path", "")
-	for _, tc := range []struct {
-		route, status string
-		want          float64
-	}{{"take", "200", 2}, {"take", "400", 1}, {"none", "404", 1}} {
-		if got := promtest.ToFloat64(node.service.metrics.requests.WithLabelValues(tc.route, tc.status)); got != tc.want {
-			t.Errorf("%s %s: %v, want %v", tc.route, tc.status, got, tc.want)
-		}
-	}
-	families, err := node.registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(families) != 6 {
-		t.Errorf("%d metrics are registered, want 6", len(families))
-	}
-	for _, f := range families {
-		if strings.Contains(f.String(), "secret") {
-			t.Errorf("a label contains text from a request: %s", f)
-		}
-	}
+	node.get("/secret-path")
+	r := node.get("/metrics")
+	wantResponse(t, r, 200, `{route="take",status="200"} 2`, `{route="take",status="400"} 1`, `{route="none",status="404"} 1`)
+	wantWithout(t, r, "secret")
 }
 
 func TestCallersCanShortenTheTimeout(t *testing.T) {
@@ -104,4 +84,19 @@ func TestTimeoutEndsBeforeTheCallersAndWithinTheNodes(t *testing.T) {
 			t.Errorf("%q: %v, %v; want %v", header, got, err, want)
 		}
 	}
+}
+
+func TestEveryResponseCarriesARequestID(t *testing.T) {
+	node := newTestNode(t)
+	seen := map[string]bool{}
+	for _, given := range []string{"", "has space", strings.Repeat("x", 65), "schön"} {
+		for _, path := range []string{"/livez", "/nowhere", "/v1/policies/api"} {
+			id := node.get(path, "X-Request-Id: "+given).Header.Get("X-Request-Id")
+			if len(id) != 32 || seen[id] || id == given {
+				t.Errorf("%s: the request id is %q, want a new one of 32 characters", path, id)
+			}
+			seen[id] = true
+		}
+	}
+	wantHeader(t, node.get("/livez", "X-Request-Id: abc/1.2_3"), "X-Request-Id", "abc/1.2_3")
 }

@@ -28,12 +28,11 @@ import (
 // only changes if a test changes it.
 type testNode struct {
 	*memnode.Node
-	t        testing.TB
-	service  *Service
-	server   *Server
-	addr     string // of server
-	registry *prometheus.Registry
-	elapsed  atomic.Int64 // nanoseconds; see advance
+	t       testing.TB
+	service *Service
+	server  *Server
+	addr    string       // of server
+	elapsed atomic.Int64 // nanoseconds; see advance
 
 	mu        sync.Mutex
 	leader    limiter.Leader // of shard 1 and the catalog; shard 2 is always local
@@ -58,13 +57,12 @@ limits: [{name: hourly, rate: 2, per: 1h}]
 // newTestNode returns a node with testPolicies, which have the revisions 2, 3 and 4.
 func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	node := &testNode{
-		t:        t,
-		leader:   limiter.Leader{ID: "n1", HTTP: "http://n1", Local: true, Known: true},
-		registry: prometheus.NewRegistry(),
-		checks:   []describe.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
+		t:      t,
+		leader: limiter.Leader{ID: "n1", HTTP: "http://n1", Local: true, Known: true},
+		checks: []describe.ReadinessCheck{{Name: "catalog", OK: true}, {Name: "shards", OK: true}},
 	}
 	node.reset()
-	logger := slog.New(slog.DiscardHandler)
+	logger, registry := slog.New(slog.DiscardHandler), prometheus.NewRegistry()
 	l := limiter.New(limiter.Config{Catalog: node, Shards: node, AllowInline: true, Logger: logger})
 	t.Cleanup(l.Close)
 	c := Config{
@@ -81,7 +79,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 			return top
 		},
 		Version: api.Version{Version: "v0.0.1", GoVersion: "go1"},
-		Logger:  logger, Registerer: node.registry, Metrics: node.registry,
+		Logger:  logger, Registerer: registry, Metrics: registry,
 	}
 	for _, f := range change {
 		f(&c)
@@ -161,6 +159,11 @@ func (node *testNode) set(f func()) {
 	node.mu.Lock()
 	defer node.mu.Unlock()
 	f()
+}
+
+// loseLeadership makes n2 the leader of shard 1 and the catalog.
+func (node *testNode) loseLeadership() {
+	node.set(func() { node.leader = limiter.Leader{ID: "n2", HTTP: "http://n2", Known: true} })
 }
 
 // ChangeCatalog implements [Node].

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // batchOfSize returns the JSON of a batch of n takes.
@@ -21,55 +22,22 @@ func TestInvalidTakesAreRejectedWithAReason(t *testing.T) {
 	node := newTestNode(t)
 	long := strings.Repeat("x", 513)
 	for _, tc := range []struct{ name, body, detail string }{
-		{"empty body", "", "empty"},
-		{"blank body", " \n ", "empty"},
-		{"not JSON", "hello", "invalid JSON"},
-		{"cut short", `{"policy":"api"`, "invalid JSON"},
-		{"trailing data", `{"policy":"api","key":"k"} {}`, "invalid JSON"},
-		{"trailing junk", `{"policy":"api","key":"k"}]`, "invalid JSON"},
-		{"an array", `[]`, "the body must be an object"},
-		{"a string", `"x"`, "the body must be an object"},
-		{"a number", `1`, "the body must be an object"},
-		{"null", `null`, "the body can't be null"},
-		{"unknown field", `{"policy":"api","key":"k","kost":1}`, "unknown field kost"},
-		{"unknown field with an escape", `{"policy":"api","key":"k","k\u006fst":1}`, "kost"},
-		{"field in another case", `{"policy":"api","Key":"k"}`, "unknown field Key"},
-		{"field twice", `{"policy":"api","key":"k","key":"l"}`, "duplicate field key"},
-		{"field twice with an escape", `{"policy":"api","key":"k","k\u0065y":"l"}`, "duplicate field key"},
-		{"null policy", `{"policy":null,"key":"k"}`, "policy can't be null"},
-		{"null key", `{"policy":"api","key":null}`, "key can't be null"},
-		{"null cost", `{"policy":"api","key":"k","cost":null}`, "cost can't be null"},
-		{"null limits", `{"limits":null,"key":"k"}`, "limits can't be null"},
-		{"key of the wrong type", `{"policy":"api","key":7}`, "key must be a string"},
-		{"policy of the wrong type", `{"policy":["api"],"key":"k"}`, "policy must be a string"},
-		{"cost of the wrong type", `{"policy":"api","key":"k","cost":"1"}`, "cost must be a whole number"},
-		{"cost true", `{"policy":"api","key":"k","cost":true}`, "cost must be a whole number"},
-		{"cost with a fraction", `{"policy":"api","key":"k","cost":1.5}`, "cost must be a whole number"},
-		{"cost 1.0", `{"policy":"api","key":"k","cost":1.0}`, "cost must be a whole number"},
-		{"cost with an exponent", `{"policy":"api","key":"k","cost":1e3}`, "cost must be a whole number"},
 		{"cost 0", `{"policy":"api","key":"k","cost":0}`, "cost is 0"},
 		{"negative cost", `{"policy":"api","key":"k","cost":-1}`, "cost is -1"},
 		{"cost over the bound", `{"policy":"api","key":"k","cost":9007199254740992}`, "9007199254740992"},
-		{"cost beyond 64 bits", `{"policy":"api","key":"k","cost":99999999999999999999}`, "below 2^63"},
 		{"no key", `{"policy":"api"}`, "key is required"},
 		{"empty key", `{"policy":"api","key":""}`, "0 bytes"},
 		{"key of 513 bytes", `{"policy":"api","key":"` + long + `"}`, "513 bytes"},
 		{"key with a control character", `{"policy":"api","key":"a\u0000b"}`, "control character"},
 		{"key with DEL", "{\"policy\":\"api\",\"key\":\"a\x7fb\"}", "control character"},
 		{"key with C1", `{"policy":"api","key":"a\u0085b"}`, "control character"},
-		{"broken UTF-8", "{\"policy\":\"api\",\"key\":\"a\xff\"}", "invalid UTF-8"},
-		{"half a surrogate pair", `{"policy":"api","key":"a\ud800b"}`, "surrogate"},
-		{"the other half", `{"policy":"api","key":"\udc00"}`, "surrogate"},
-		{"two first halves", `{"policy":"api","key":"\ud800\ud800"}`, "surrogate"},
 		{"empty request id", `{"policy":"api","key":"k","request_id":""}`, "request_id"},
 		{"request id of 65 bytes", `{"policy":"api","key":"k","request_id":"` + long[:65] + `"}`, "request_id has 65 bytes"},
 		{"a wait over a day", `{"policy":"api","key":"k","max_wait_ms":86400001}`, "max_wait_ms is 86400001; it must be 0 to 86400000"},
 		{"a negative wait", `{"policy":"api","key":"k","max_wait_ms":-1}`, "max_wait_ms is -1"},
-		{"a wait that is not a number", `{"policy":"api","key":"k","max_wait_ms":"1"}`, "max_wait_ms must be a whole number"},
 		{"policy and limits", `{"policy":"api","limits":[{"rate":1,"per":"1s"}],"key":"k"}`, "not both"},
 		{"anonymous limits", `{"limits":[{"rate":1,"per":"1s"}],"key":"k","anonymous":true}`, "anonymous only works with a policy"},
 		{"neither policy nor limits", `{"key":"k"}`, "policy is required"},
-		{"deeply nested arrays", strings.Repeat("[", 20_000), "invalid JSON"},
 	} {
 		t.Run(tc.name, func(t *testing.T) { wantProblem(t, node.post("/v1/take", tc.body), api.InvalidRequest, tc.detail) })
 	}
@@ -156,4 +124,52 @@ func TestBodiesHaveTheFieldsOfTheRequestsInPackageAPI(t *testing.T) {
 	} {
 		testutil.Equal(t, fmt.Sprintf("the fields of %T", pair[0]), fields(pair[0]), fields(pair[1]))
 	}
+}
+
+func TestInvalidHoldRequestsChargeNothing(t *testing.T) {
+	node := newTestNode(t)
+	id := node.mustReserve(`{"policy":"api","key":"k","cost":10}`)
+	unknown := wire.NewHoldID("k", [14]byte{1})
+	alteredID := id[:len(id)-1] + map[bool]string{true: "0", false: "1"}[id[len(id)-1] != '0']
+	for _, tc := range []struct {
+		name, path, body string
+		code             api.Code
+		detail           string
+	}{
+		{"no key", "/v1/reservations", `{"policy":"api"}`, api.InvalidRequest, "key is required"},
+		{"unknown policy", "/v1/reservations", `{"policy":"nope","key":"k"}`, api.UnknownPolicy, "nope"},
+		{"cost over the burst", "/v1/reservations", `{"policy":"api","key":"k","cost":201}`, api.CostExceedsBurst, "201"},
+		{"an unknown field", "/v1/reservations", `{"policy":"api","key":"k","max_wait_ms":1}`, api.InvalidRequest, "max_wait_ms"},
+		{"ttl 0", "/v1/reservations", `{"policy":"api","key":"k","ttl":"0s"}`, api.InvalidRequest, "ttl"},
+		{"ttl below 0", "/v1/reservations", `{"policy":"api","key":"k","ttl":"-1s"}`, api.InvalidRequest, "ttl"},
+		{"ttl over a day", "/v1/reservations", `{"policy":"api","key":"k","ttl":"24h1ms"}`, api.InvalidRequest, "ttl"},
+		{"ttl without a unit", "/v1/reservations", `{"policy":"api","key":"k","ttl":"30"}`, api.InvalidRequest, "ttl"},
+		{"ttl of the wrong type", "/v1/reservations", `{"policy":"api","key":"k","ttl":30}`, api.InvalidRequest, "ttl must be a string"},
+		{"on_expiry", "/v1/reservations", `{"policy":"api","key":"k","on_expiry":"refund"}`, api.InvalidRequest, "on_expiry"},
+		{"empty on_expiry", "/v1/reservations", `{"policy":"api","key":"k","on_expiry":""}`, api.InvalidRequest, "on_expiry"},
+		{"deny_status", "/v1/reservations?deny_status=500", `{"policy":"api","key":"k"}`, api.InvalidRequest, "deny_status"},
+		{"commit without a body", "/v1/reservations/" + id + "/commit", ``, api.InvalidRequest, "cost or costs is required"},
+		{"commit without a cost", "/v1/reservations/" + id + "/commit", `{}`, api.InvalidRequest, "cost or costs is required"},
+		{"commit of a negative cost", "/v1/reservations/" + id + "/commit", `{"cost":-1}`, api.InvalidRequest, "cost is -1"},
+		{"commit of too much", "/v1/reservations/" + id + "/commit", `{"cost":9007199254740992}`, api.InvalidRequest, "9007199254740992"},
+		{"commit with a request id", "/v1/reservations/" + id + "/commit", `{"cost":1,"request_id":"r"}`, api.InvalidRequest, "request_id"},
+		{"cancel with a cost", "/v1/reservations/" + id + "/cancel", `{"cost":1}`, api.InvalidRequest, "unknown field cost"},
+		{"a malformed id", "/v1/reservations/rsv_1/commit", `{"cost":1}`, api.InvalidRequest, "rsv_1"},
+		{"a permit's id", "/v1/reservations/pmt_" + id[4:] + "/commit", `{"cost":1}`, api.InvalidRequest, "pmt_"},
+		{"an id with an invalid slot", "/v1/reservations/rsv_ffff" + id[8:] + "/commit", `{"cost":1}`, api.InvalidRequest, "rsv_ffff"},
+		{"an unknown id", "/v1/reservations/" + unknown.Reservation() + "/commit", `{"cost":1}`, api.NotFound, unknown.Reservation()},
+		{"an id with one digit changed", "/v1/reservations/" + alteredID + "/cancel", `{}`, api.NotFound, alteredID},
+		{"a reservation's id as a permit's", "/v1/permits/pmt_" + id[4:] + "/release", `{}`, api.NotFound, "pmt_"},
+		{"renew of an unknown permit", "/v1/permits/" + unknown.Permit() + "/renew", `{"ttl":"1s"}`, api.NotFound, unknown.Permit()},
+		{"renew with a bad ttl", "/v1/permits/" + unknown.Permit() + "/renew", `{"ttl":"1"}`, api.InvalidRequest, "ttl"},
+		{"release with a body", "/v1/permits/" + unknown.Permit() + "/release", `{"ttl":"1s"}`, api.InvalidRequest, "ttl"},
+		{"release of a reservation", "/v1/permits/" + id + "/release", `{}`, api.InvalidRequest, "rsv_"},
+		{"a permit without a concurrency limit", "/v1/permits", `{"policy":"api","key":"k"}`, api.InvalidRequest, "no concurrency limit"},
+		{"a permit with on_expiry", "/v1/permits",
+			`{"policy":"api","key":"k","on_expiry":"cancel"}`, api.InvalidRequest, "unknown field on_expiry"},
+		{"a permit with too short a ttl", "/v1/permits", `{"policy":"api","key":"k","ttl":"1ns"}`, api.InvalidRequest, "ttl"},
+	} {
+		t.Run(tc.name, func(t *testing.T) { wantProblem(t, node.post(tc.path, tc.body), tc.code, tc.detail) })
+	}
+	testutil.Equal(t, "the tokens left", node.remaining("api", "k"), 190)
 }

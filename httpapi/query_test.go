@@ -20,19 +20,15 @@ func TestParameterWithoutValueIsTrue(t *testing.T) {
 }
 
 func TestUnknownQueryParametersAreRejected(t *testing.T) {
-	node := newTestNode(t, func(c *Config) { c.Events = NewFeed() })
+	node := newTestNode(t)
 	for _, r := range Routes {
 		path := strings.NewReplacer(PolicyName, "api", "{id}", "1").Replace(r.Path)
 		detail := "this route has none"
 		if known := Queries[r.Name]; known != nil {
 			detail = "use " + describe.Or(known)
 		}
-		got := node.do(r.Method, path+"?deny_staus=429", "")
-		wantProblem(t, got, api.InvalidRequest, detail)
-		if !strings.Contains(got.body, "deny_staus") {
-			t.Errorf("%s: got %s, want it to name the parameter", path, got.body)
-		}
+		wantProblem(t, node.do(r.Method, path+"?deny_staus=429", ""), api.InvalidRequest, `"deny_staus"; `+detail)
 	}
-	wantProblem(t, node.do("GET", "/readyz?%zz", ""), api.InvalidRequest, "invalid query")
-	wantResponse(t, node.do("GET", "/livez?verbose", ""), http.StatusOK)
+	wantProblem(t, node.get("/readyz?%zz"), api.InvalidRequest, "invalid query")
+	wantResponse(t, node.get("/livez?verbose"), http.StatusOK)
 }

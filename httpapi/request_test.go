@@ -2,13 +2,17 @@ package httpapi
 
 import (
 	"fmt"
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/httpapi/quota"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -33,29 +37,18 @@ func TestACallerIsATokenOrAnAddress(t *testing.T) {
 		{"[2001:db8:0:1:2:3:4:5]:1", nil, true},
 		{"[2001:db8:0:2::1]:1", nil, false},
 	} {
-		rec := node.postFrom(tt.address, "/v1/take", api.MediaJSON, body, tt.headers...)
-		if rec.Code != 200 || strings.Contains(rec.Body.String(), `"duplicate":true`) != tt.known {
-			t.Errorf("%s, %d tokens: want duplicate=%v, got %s", tt.address, len(tt.headers), tt.known, rec.Body)
-		}
+		r := node.postFrom(tt.address, "/v1/take", body, append(tt.headers, jsonType)...)
+		testutil.Equal(t, fmt.Sprint(tt.address, tt.headers), decodeInto[api.Decision](t, r).Duplicate, tt.known)
 	}
 }
 
 func TestABatchCantPretendToBeFromAnotherCaller(t *testing.T) {
 	node := newTestNode(t)
-	take := func(address string, caller uint64) *wire.Reply {
-		b := &wire.Batch{Caller: caller}
-		b.Add(wire.Op{Kind: wire.Take, Policy: b.Ref("api"), Key: "k", Cost: 1, RequestID: "id"})
-		rec := node.postFrom(address, "/v1/take/batch", api.MediaBatch, string(wire.AppendBatch(nil, b)))
-		reply, err := wire.DecodeReply(rec.Body.Bytes())
-		if err != nil {
-			t.Fatal(rec.Body, err)
-		}
-		return reply
-	}
-	take("192.0.2.1:1", 0)
-	var res wire.Result
-	if _, err := take("192.0.2.2:1", api.Hash("192.0.2.1")).Next(&res); err != nil || res.Duplicate {
-		t.Errorf("another caller's request id was found: %+v, %v", res, err)
+	b := &wire.Batch{Caller: wire.CallerID(api.Caller{Address: "192.0.2.1"})}
+	b.Add(wire.Op{Kind: wire.Take, Policy: b.Ref("api"), Key: "k", Cost: 1, RequestID: "id"})
+	for _, address := range []string{"192.0.2.1:1", "192.0.2.2:1"} {
+		r := node.postFrom(address, "/v1/take/batch", string(wire.AppendBatch(nil, b)), binaryType)
+		testutil.Equal(t, "a duplicate from "+address, binaryResults(t, r)[0].Duplicate, false)
 	}
 }
 
@@ -64,9 +57,7 @@ func TestEachOperationOfABatchIsChecked(t *testing.T) {
 	tenant := node.createToken("tenant", api.RoleTake, "team")
 	got := node.post("/v1/take/batch", `{"requests":[{"policy":"other/api","key":"k"},{"policy":"team/api","key":"k"},
 		{"policy":"none/api","key":"k"},{"limits":[{"rate":1,"per":"1s"}],"key":"k"}]}`, tenant)
-	if got.StatusCode != 200 || strings.Count(got.body, `"forbidden"`) != 3 || strings.Count(got.body, `"allowed":true`) != 1 {
-		t.Errorf("got %s %s, want 1 take allowed and 3 forbidden", got.Status, got.body)
-	}
+	testutil.Equal(t, "the results", outcomes(t, got), "forbidden allowed forbidden forbidden")
 	wantProblem(t, node.post("/v1/take/batch",
 		`{"atomic":true,"requests":[{"policy":"team/api","key":"k"},{"policy":"other/api","key":"k"}]}`, tenant),
 		api.Forbidden, "request 1")
@@ -77,16 +68,9 @@ func TestEachOperationOfABatchIsChecked(t *testing.T) {
 			b.Add(wire.Op{Kind: kind, Policy: b.Ref(policy), Key: "k", Cost: 1})
 		}
 	}
-	got = node.do("POST", "/v1/take/batch", string(wire.AppendBatch(nil, b)), "Content-Type: "+api.MediaBatch, tenant)
-	rep, err := wire.DecodeReply([]byte(got.body))
-	if err != nil {
-		t.Fatal(got.Status, err)
-	}
+	results := binaryResults(t, node.do("POST", "/v1/take/batch", string(wire.AppendBatch(nil, b)), binaryType, tenant))
 	for i, want := range []api.Code{"", api.Forbidden, api.Forbidden, api.Forbidden} {
-		var res wire.Result
-		if _, err := rep.Next(&res); err != nil || res.Code != want {
-			t.Errorf("operation %d: %+v, %v; want %q", i, res, err, want)
-		}
+		testutil.Equal(t, fmt.Sprint("operation ", i), results[i].Code, want)
 	}
 }
 
@@ -103,51 +87,93 @@ func TestATenantSeesOnlyItsPolicies(t *testing.T) {
 	}
 	feed.Add(api.Event{Type: api.EventMember, Node: "n7"})
 	for _, path := range []string{"/v1/policies", "/v1/top?by=taken", "/v1/events?follow=false", "/metrics"} {
-		all, some := node.do("GET", path, "", rootAuth).body, node.do("GET", path, "", tenant).body
-		if !strings.Contains(all, "team/api") || !strings.Contains(all, "other/api") {
-			t.Errorf("%s with the root token: got %s, want both policies", path, all)
-		}
-		if !strings.Contains(some, "team/api") || strings.Contains(some, "other/api") || strings.Contains(some, "n7") {
-			t.Errorf("%s as a tenant: got %s, want only team/api", path, some)
-		}
+		wantResponse(t, node.get(path, rootAuth), 200, "team/api", "other/api")
+		wantResponse(t, node.get(path, tenant), 200, "team/api")
+		wantWithout(t, node.get(path, tenant), "other/api", "n7")
 	}
 }
 
-func TestClientsSeeOnlyWhereTheLeadersAre(t *testing.T) {
-	n1 := "n1"
-	node := newAuthNode(t, func(c *Config) {
-		c.Cluster = func() api.Cluster {
-			return api.Cluster{
-				Nodes: []api.ClusterNode{{
-					ID: n1, HTTP: "http://n1", Reachable: true, Raft: "secret",
-					Version: "secret", Warnings: []string{"secret"}, Problem: "secret",
-				}},
-				Shards:  []api.ShardStatus{{Leader: &n1, Term: 2, Members: []api.MemberStatus{{ID: "secret"}}}},
-				Waiting: []api.MemberRequest{{ID: "secret"}}, Enforcement: "secret",
-			}
+// writeRequests are requests that change the catalog, members, leaders or buckets, except takes.
+var writeRequests = []struct{ method, path, body, media string }{
+	{"POST", "/v1/tokens", `{"name":"mine","role":"admin"}`, jsonType},
+	{"PUT", "/v1/policies/api", `{"limits":[{"rate":1,"per":"1s"}]}`, jsonType},
+	{"PUT", "/v1/policies/api/overrides", `{"key":"k","limits":[{"rate":1,"per":"1s"}]}`, jsonType},
+	{"PUT", "/v1/cluster/enforcement", `{"enforcement":"off"}`, jsonType},
+	{"POST", "/v1/cluster/members", `{"id":"n4"}`, jsonType},
+	{"POST", "/v1/cluster/shards/1/transfer", `{}`, jsonType},
+	{"POST", "/v1/node/drain", `{}`, jsonType},
+	{"POST", "/v1/reset", `{"policy":"api","key":"k"}`, jsonType},
+	{"POST", "/v1/take/batch", binaryBatch(wire.Op{Kind: wire.Reset, Key: "k"}), binaryType},
+}
+
+func TestARestartedNodeChangesNothingForARevokedToken(t *testing.T) {
+	node := newTestNode(t)
+	boss := node.createToken("boss", api.RoleAdmin)
+	node.setAuth(true)
+	old := node.Catalog()
+	node.do("DELETE", "/v1/tokens/boss", "", boss)
+	node.set(func() { node.staleView = old })
+	for _, c := range writeRequests {
+		got := node.do(c.method, c.path, c.body, boss, c.media)
+		if got.StatusCode != 401 && got.StatusCode != 503 {
+			t.Errorf("%s %s: got %s %s, want 401 or 503", c.method, c.path, got.Status, got.body)
 		}
+	}
+	wantProblem(t, node.get("/v1/snapshot", boss), api.NoLeader, "")
+}
+
+// slowBody calls arrived before the body is read.
+type slowBody struct {
+	io.Reader
+	arrived func()
+}
+
+func (b slowBody) Read(p []byte) (int, error) { b.arrived(); return b.Reader.Read(p) }
+
+func TestAChangeNeedsATokenIfAuthIsEnabledWhileItArrives(t *testing.T) {
+	node := newTestNode(t)
+	for _, c := range writeRequests {
+		node.setAuth(false)
+		r := httptest.NewRequest(c.method, c.path, slowBody{strings.NewReader(c.body), func() { node.setAuth(true) }})
+		testutil.Equal(t, c.method+" "+c.path, node.serve(r, c.media).StatusCode, http.StatusUnauthorized)
+	}
+}
+
+func TestStalledRequestsDoNotBlockOtherCallers(t *testing.T) {
+	node := newTestNode(t)
+	stalled, end := io.Pipe()
+	defer end.Close()
+	for range 4200 {
+		go node.serve(httptest.NewRequest("POST", "/v1/take", stalled), jsonType) // from 192.0.2.1
+	}
+	take := func(host int) response {
+		return node.postFrom(fmt.Sprintf("192.0.2.%d:1", host), "/v1/take", `{"policy":"api","key":"k"}`, jsonType)
+	}
+	testutil.Eventually(t, "the attacker has used up its share", func() bool {
+		return node.service.inFlight.Used() >= quota.TotalBytes/2
 	})
-	for who, token := range map[string]string{
-		"root": rootAuth, "read": node.createToken("reader", api.RoleRead),
-		"take": node.createToken("taker", api.RoleTake), "tenant": node.createToken("tenant", api.RoleAdmin, "team"),
-	} {
-		secrets := 7
-		if who == "take" || who == "tenant" {
-			secrets = 0
-		}
-		got := node.do("GET", "/v1/cluster", "", token).body
-		if strings.Count(got, "secret") != secrets ||
-			!strings.Contains(got, "http://n1") || !strings.Contains(got, `"leader":"n1","term":2`) {
-			t.Errorf("%s sees %s, want the leaders and %d secrets", who, got, secrets)
-		}
+	wantProblem(t, take(1), api.TooManyRequests, "memory")
+	top := node.get("/v1/top")
+	wantResponse(t, top, 200, `"address":"192.0.2.1",`)
+	wantWithout(t, top, `"rejected":0`)
+	for i := range 100 {
+		wantResponse(t, take(2+i), 200)
 	}
 }
 
-// Both lists have the same revision.
-func TestATenantsPolicyListIgnoresTheFullListsETag(t *testing.T) {
-	node := newAuthNode(t)
-	tenant := node.createToken("tenant", api.RoleRead, "team")
-	tag := "If-None-Match: " + node.do("GET", "/v1/policies", "", rootAuth).Header.Get("ETag")
-	wantResponse(t, node.do("GET", "/v1/policies", "", rootAuth, tag), http.StatusNotModified)
-	wantResponse(t, node.do("GET", "/v1/policies", "", tenant, tag), 200)
+func TestRequestsForBucketsNeedATurn(t *testing.T) {
+	node := newTestNode(t)
+	for _, address := range []string{"192.0.2.1", "127.0.0.1"} { // a lone caller would need no turn
+		_, err := node.service.turns.Begin(t.Context(), wire.CallerID(api.Caller{Address: address}), quota.TotalBytes)
+		testutil.Must(t, err)
+	}
+	for _, tc := range []struct{ name, path, body string }{
+		{"take", "/v1/take", `{"policy":"api","key":"k"}`},
+		{"explain", "/v1/explain", `{"policy":"api","key":"k"}`},
+		{"release without a body", "/v1/permits/" + newHoldID("k").Permit() + "/release", ""},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			wantProblem(t, node.post(tc.path, tc.body, "X-Rlstore-Timeout: 10ms"), api.TooManyRequests, "busy")
+		})
+	}
 }

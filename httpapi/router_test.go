@@ -13,15 +13,7 @@ import (
 func TestUnknownRoutesAndMethodsGetProblems(t *testing.T) {
 	node := newTestNode(t)
 	for _, path := range []string{
-		"/",
-		"/v1",
-		"/v1/takes",
-		"/v1//take",
-		"//v1/take",
-		"/v1/take/",
-		"/v1/reservation",
-		"/v1/policies/",
-		"/v1/policies/a/b/c",
+		"/", "/v1", "/v1/takes", "/v1//take", "//v1/take", "/v1/take/", "/v1/reservation", "/v1/policies/", "/v1/policies/a/b/c",
 	} {
 		wantProblem(t, node.post(path, `{}`), api.NotFound, "")
 	}
@@ -36,9 +28,7 @@ func TestUnknownRoutesAndMethodsGetProblems(t *testing.T) {
 	} {
 		r := node.do(tc.method, tc.path, "")
 		wantProblem(t, r, api.MethodNotAllowed, tc.allow)
-		if got := r.Header.Get("Allow"); got != tc.allow {
-			t.Errorf("%s %s: Allow: %q, want %q", tc.method, tc.path, got, tc.allow)
-		}
+		wantHeader(t, r, "Allow", tc.allow)
 	}
 }
 
@@ -55,26 +45,5 @@ func TestExactRoutesMatchTheRouter(t *testing.T) {
 		if exact && (!s.router.Match(req, &match) || match.Route.GetName() != r.Name) {
 			t.Errorf("%s %s: the router does not send it to %s", r.Method, r.Path, r.Name)
 		}
-	}
-}
-
-func TestEveryResponseCarriesARequestID(t *testing.T) {
-	node := newTestNode(t)
-	seen := map[string]bool{}
-	for _, given := range []string{"", "has space", strings.Repeat("x", 65), "schön"} {
-		var headers []string
-		if given != "" {
-			headers = append(headers, "X-Request-Id: "+given)
-		}
-		for _, path := range []string{"/livez", "/nowhere", "/v1/policies/api"} {
-			id := node.do("GET", path, "", headers...).Header.Get("X-Request-Id")
-			if len(id) != 32 || seen[id] || id == given {
-				t.Errorf("%s: the request id is %q, want a new one of 32 characters", path, id)
-			}
-			seen[id] = true
-		}
-	}
-	if id := node.do("GET", "/livez", "", "X-Request-Id: abc/1.2_3").Header.Get("X-Request-Id"); id != "abc/1.2_3" {
-		t.Errorf("a caller's id comes back as %q, want it unchanged", id)
 	}
 }

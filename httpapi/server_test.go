@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestHalfOpenConnectionsAreClosed(t *testing.T) {
@@ -68,9 +69,7 @@ func TestOnlyMalformedRequestsAreAnsweredByNetHTTP(t *testing.T) {
 			conn := dial(t, node.addr)
 			io.WriteString(conn, tc.sent)
 			r, err := http.ReadResponse(bufio.NewReader(conn), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testutil.Must(t, err)
 			defer r.Body.Close()
 			isProblem := r.Header.Get("X-Request-Id") != "" && r.Header.Get("Content-Type") == api.MediaProblem
 			if r.StatusCode != tc.status || isProblem != tc.isProblem {

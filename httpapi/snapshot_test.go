@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // fakeSnapshots writes the text, then fails if err is set.
@@ -34,13 +35,11 @@ func (fakeSnapshots) Restore(
 func TestTruncatedSnapshotIsAnError(t *testing.T) {
 	lost := api.NewProblem(api.NoLeader, "shard 2 has no leader")
 	early := newTestNode(t, func(c *Config) { c.Snapshots = fakeSnapshots{err: lost} })
-	wantProblem(t, early.do("GET", "/v1/snapshot", ""), api.NoLeader, "shard 2")
+	wantProblem(t, early.get("/v1/snapshot"), api.NoLeader, "shard 2")
 
 	late := newTestNode(t, func(c *Config) { c.Snapshots = fakeSnapshots{strings.Repeat("x", 1<<20), lost} })
 	resp, err := http.Get("http://" + late.addr + "/v1/snapshot")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	defer resp.Body.Close()
 	if n, err := io.Copy(io.Discard, resp.Body); err == nil {
 		t.Errorf("reading %d bytes succeeded, want an error", n)

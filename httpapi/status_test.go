@@ -1,11 +1,13 @@
 package httpapi
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestFailedCheckAffectsReadinessButNotLiveness(t *testing.T) {
@@ -26,21 +28,44 @@ func TestFailedCheckAffectsReadinessButNotLiveness(t *testing.T) {
 		node.set(func() {
 			node.checks[1] = describe.ReadinessCheck{Name: "shards", OK: tc.ready, Detail: "shard 3 has no leader"}
 		})
-		r := node.do("GET", tc.path, "")
-		if r.StatusCode != tc.status || r.body != tc.body {
-			t.Errorf("%s, ready %v: got %s %q, want %d %q", tc.path, tc.ready, r.Status, r.body, tc.status, tc.body)
-		}
-		if (r.StatusCode == 503) != (r.Header.Get("Retry-After") != "") {
-			t.Errorf("%s: %s with Retry-After %q, want one only with 503", tc.path, r.Status, r.Header.Get("Retry-After"))
-		}
-		if h := node.do("HEAD", tc.path, ""); h.StatusCode != tc.status || h.body != "" {
-			t.Errorf("HEAD %s: got %s %q, want %d without a body", tc.path, h.Status, h.body, tc.status)
-		}
+		r := node.get(tc.path)
+		wantResponse(t, r, tc.status)
+		testutil.Equal(t, tc.path, r.body, tc.body)
+		testutil.Equal(t, tc.path+" has Retry-After", r.Header.Get("Retry-After") != "", tc.status == 503)
+		wantResponse(t, node.do("HEAD", tc.path, ""), tc.status)
 	}
 }
 
 func TestANodeWithoutAClusterSaysSo(t *testing.T) {
 	node := newTestNode(t, func(c *Config) { c.Cluster = func() api.Cluster { return api.Cluster{NodeID: "n1"} } })
 	node.set(func() { node.staleView = catalogfsm.New().View() })
-	wantProblem(t, node.do("GET", "/v1/policies", ""), api.NoLeader, "n1 is not in a cluster yet; 'rlstore status' says why")
+	wantProblem(t, node.get("/v1/policies"), api.NoLeader, "n1 is not in a cluster yet; 'rlstore status' says why")
+}
+
+func TestClientsSeeOnlyWhereTheLeadersAre(t *testing.T) {
+	n1 := "n1"
+	node := newAuthNode(t, func(c *Config) {
+		c.Cluster = func() api.Cluster {
+			return api.Cluster{
+				Nodes: []api.ClusterNode{{
+					ID: n1, HTTP: "http://n1", Reachable: true, Raft: "secret",
+					Version: "secret", Warnings: []string{"secret"}, Problem: "secret",
+				}},
+				Shards:  []api.ShardStatus{{Leader: &n1, Term: 2, Members: []api.MemberStatus{{ID: "secret"}}}},
+				Waiting: []api.MemberRequest{{ID: "secret"}}, Enforcement: "secret",
+			}
+		}
+	})
+	for who, token := range map[string]string{
+		"root": rootAuth, "read": node.createToken("reader", api.RoleRead),
+		"take": node.createToken("taker", api.RoleTake), "tenant": node.createToken("tenant", api.RoleAdmin, "team"),
+	} {
+		secrets := 7
+		if who == "take" || who == "tenant" {
+			secrets = 0
+		}
+		r := node.get("/v1/cluster", token)
+		wantResponse(t, r, 200, "http://n1", `"leader":"n1","term":2`)
+		testutil.Equal(t, "secrets shown to "+who, strings.Count(r.body, "secret"), secrets)
+	}
 }

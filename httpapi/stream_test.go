@@ -71,11 +71,7 @@ func (s testStream) wantClosed() {
 	}
 }
 
-var takeBatch = func() []byte {
-	b := &wire.Batch{}
-	b.Add(wire.Op{Kind: wire.Take, Policy: b.Ref("api"), Key: "k", Cost: 1})
-	return wire.AppendBatch(nil, b)
-}()
+var takeBatch = []byte(binaryBatch(wire.Op{Kind: wire.Take, Key: "k", Cost: 1}))
 
 func TestAStreamChecksTheTokenOfEveryBatch(t *testing.T) {
 	node := newAuthNode(t)

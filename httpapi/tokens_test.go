@@ -1,25 +1,43 @@
 package httpapi
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestOnlyAnAdminEnablesAuthAndItOutlastsAllTokens(t *testing.T) {
 	node := newTestNode(t)
 	taker, admin := node.createToken("taker", api.RoleTake), node.createToken("boss", api.RoleAdmin)
-	wantProblem(t, node.do("PUT", "/v1/auth", `{"enabled":true}`, jsonType), api.Unauthorized, "token create")
-	wantProblem(t, node.do("PUT", "/v1/auth", `{"enabled":true}`, jsonType, taker), api.Forbidden, "admin")
-	wantResponse(t, node.do("PUT", "/v1/auth", `{"enabled":true}`, jsonType, admin), 200)
-	wantProblem(t, node.do("GET", "/v1/policies", ""), api.Unauthorized, "read role")
+	wantProblem(t, node.put("/v1/auth", `{"enabled":true}`), api.Unauthorized, "token create")
+	wantProblem(t, node.put("/v1/auth", `{"enabled":true}`, taker), api.Forbidden, "admin")
+	wantResponse(t, node.put("/v1/auth", `{"enabled":true}`, admin), 200, `"enabled":true`)
+	wantProblem(t, node.get("/v1/policies"), api.Unauthorized, "read role")
 	for _, name := range []string{"taker", "boss"} {
 		node.do("DELETE", "/v1/tokens/"+name, "", admin)
 	}
-	wantProblem(t, node.do("GET", "/v1/policies", ""), api.Unauthorized, "") // even without any token left
+	wantProblem(t, node.get("/v1/policies"), api.Unauthorized, "") // even without any token left
 }
 
-func TestAuthStatusReportsARootToken(t *testing.T) {
-	node := newAuthNode(t)
-	wantResponse(t, node.do("GET", "/v1/auth", "", rootAuth), 200, `"enabled":true,"root_token":true`)
+func TestRejectionsAreCountedWhileAuthIsOff(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(teamPolicies)
+	taker := node.createToken("taker", api.RoleTake)
+	tenant := node.createToken("tenant", api.RoleTake, "team")
+	admin := node.createToken("boss", api.RoleAdmin)
+	for _, h := range []string{"X-A: b", taker, tenant, admin, "Authorization: Bearer rls_wrong"} {
+		for range 2 {
+			wantResponse(t, node.post("/v1/take", `{"policy":"other/api","key":"k"}`, h), 200)
+		}
+	}
+	node.get("/v1/policies", taker)
+	r := node.get("/v1/auth", admin)
+	wantResponse(t, r, 200, `"enabled":false,"root_token":true`,
+		`{"address":"127.0.0.1","needs":"take","reason":"no token","requests":2,`,
+		`{"address":"127.0.0.1","needs":"take","reason":"unknown token","requests":2,`,
+		`{"token":"tenant","address":"127.0.0.1","needs":"take","reason":"outside its namespaces","requests":2,`,
+		`{"token":"taker","address":"127.0.0.1","needs":"read","reason":"role take","requests":1,`)
+	testutil.Equal(t, "callers", strings.Count(r.body, `"needs"`), 4)
 }
