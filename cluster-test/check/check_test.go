@@ -50,7 +50,7 @@ var mistakes = map[check.Kind]map[string]func(r *recording){
 		"it is in no log":                  func(r *recording) { r.ops["reset"].Key = "other" },
 		"it is in the log before its call": func(r *recording) { r.ops["reset"].Call, r.ops["reset"].Return = r.now, r.now },
 	},
-	check.OtherPlace: {
+	check.WrongPlace: {
 		"the log has another key":         func(r *recording) { r.ops["allowed"].Key = "other" },
 		"the log has another TTL":         func(r *recording) { r.ops["permit"].TTLMS++ },
 		"a first commit is a duplicate":   func(r *recording) { r.ops["commit"].Answer.Duplicate = true },
@@ -74,7 +74,7 @@ var mistakes = map[check.Kind]map[string]func(r *recording){
 	check.TimeRanAhead: {
 		"by more than the slack": func(r *recording) { r.Slack, r.ops["last"].Answer.Commit.TimeNS = time.Second, 3e9 },
 	},
-	check.Unasked: {
+	check.Unrequested: {
 		"a take":                 func(r *recording) { r.forget("unanswered") },
 		"a reservation":          func(r *recording) { r.forget("reserve") },
 		"a take before its call": func(r *recording) { r.ops["unanswered"].Call = r.now },
@@ -84,7 +84,7 @@ var mistakes = map[check.Kind]map[string]func(r *recording){
 			r.ops["denied"].Call = 0
 		},
 	},
-	check.NotAppliedWas: {
+	check.AppliedAnyway: {
 		"a take":   func(r *recording) { lose(r.ops["allowed"], check.NotApplied) },
 		"a commit": func(r *recording) { lose(r.ops["commit"], check.NotApplied) },
 	},

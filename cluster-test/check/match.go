@@ -49,7 +49,7 @@ func sign(op *oracle.Op, policy string, price oracle.Price, atomic bool) string 
 type matching struct {
 	places   []*place
 	requests []*request
-	refused  []*request // certainly not applied; only to report NotAppliedWas instead of Unasked
+	refused  []*request // certainly not applied; only to report AppliedAnyway instead of Unrequested
 }
 
 // match matches as many places as possible. It gives each place, in order, the possible request that returned first.
@@ -62,9 +62,9 @@ func (c *checker) match(m *matching) {
 		if i := slices.IndexFunc(open, func(q *request) bool { return q.call <= p.late && q.ret >= p.early }); i >= 0 {
 			open = slices.Delete(open, i, i+1)
 		} else if i := slices.IndexFunc(m.refused, func(q *request) bool { return q.call <= p.late }); i >= 0 {
-			c.add(NotAppliedWas, "%s was told that nothing was applied, but the log has a %s", m.refused[i].ops[0], p)
+			c.add(AppliedAnyway, "%s was told that nothing was applied, but the log has a %s", m.refused[i].ops[0], p)
 		} else {
-			c.add(Unasked, "nobody asked for the %s; %d similar requests have no answer", p, len(m.requests))
+			c.add(Unrequested, "nobody asked for the %s; %d similar requests have no answer", p, len(m.requests))
 		}
 	}
 	for _, q := range open {

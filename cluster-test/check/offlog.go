@@ -141,7 +141,7 @@ func (c *checker) spend(l *lease, op *Op) {
 	case l == nil:
 		c.add(LostCharge, "%s was spent from the lease at %s, but no replica has one there", op, op.position())
 	case l.Op.Key != op.Key || l.Op.Set.Policy != op.Policy:
-		c.add(OtherPlace, "%s was spent from the lease of another bucket: %s", op, l)
+		c.add(WrongPlace, "%s was spent from the lease of another bucket: %s", op, l)
 	case op.Call > l.over:
 		c.add(OverSpent, "%s was spent from the %s, which had expired", op, l)
 	default:

@@ -168,7 +168,7 @@ func (c *checker) checkAtomics(requests []*request) {
 				continue // reported by another check, or decided in another group
 			}
 			if len(first.group) != len(q.ops) || first.group[i] != p {
-				c.add(OtherPlace, "%s is number %d in an atomic batch of %d, but it is at %s, and the first one at %s",
+				c.add(WrongPlace, "%s is number %d in an atomic batch of %d, but it is at %s, and the first one at %s",
 					op, i, len(q.ops), op.position(), q.ops[0].position())
 			}
 		}

@@ -86,7 +86,7 @@ func newPlaces(decided []*oracle.Place) []*place {
 func (c *checker) checkAnswer(op *Op, p *place) {
 	c.placeOf[op], p.late = p, min(p.late, op.Return)
 	if !op.is(p.Op) {
-		c.add(OtherPlace, "%s was told the place of another operation, a %s", op, p)
+		c.add(WrongPlace, "%s was told the place of another operation, a %s", op, p)
 		return
 	}
 	if p.owner == nil || p.owner.Answer.Duplicate {
@@ -98,7 +98,7 @@ func (c *checker) checkAnswer(op *Op, p *place) {
 	case p.Answer == nil,
 		p.Verdict == oracle.HoldRetried && !duplicate,
 		p.Verdict != oracle.HoldRetried && duplicate && op.RequestID == "":
-		c.add(OtherPlace, "%s was told %s, but there it was %s %s", op, op.position(), p.Verdict, p.Code)
+		c.add(WrongPlace, "%s was told %s, but there it was %s %s", op, op.position(), p.Verdict, p.Code)
 	default:
 		if diff := op.Answer.Diff(p.Answer, p.Commit.TimeNS, op.Kind == wire.Peek); diff != "" {
 			c.add(WrongAnswer, "%s at %s: %s", op, op.position(), diff)
@@ -118,7 +118,8 @@ func (op *Op) is(l *oracle.Op) bool {
 			return false
 		}
 	}
-	return op.Kind == l.Kind && op.Policy == l.Set.Policy && op.Key == l.Key && op.price() == l.Price() && op.RequestID == l.RequestID
+	return op.Kind == l.Kind && op.Policy == l.Set.Policy && op.Key == l.Key &&
+		op.price() == l.Price() && op.RequestID == l.RequestID
 }
 
 // checkStalePeek checks a peek that names the entry which the model has just applied.

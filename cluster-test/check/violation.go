@@ -18,14 +18,14 @@ const (
 	LostCharge       Kind = "lost-charge"       // an answer names a place that is in no log
 	LostReset        Kind = "lost-reset"        // an answered reset is in no log
 	LostEdit         Kind = "lost-edit"         // an answered edit is not in the catalog's log
-	OtherPlace       Kind = "other-place"       // an answer names the place of another operation
+	WrongPlace       Kind = "wrong-place"       // an answer names the place of another operation
 	OnePlaceTwice    Kind = "one-place-twice"   // two requests were told the same place
 	WrongAnswer      Kind = "wrong-answer"      // the log gives another answer at that place
 	OrderInverted    Kind = "order-inverted"    // an operation comes after a later one in the log
 	TimeWentBack     Kind = "time-went-back"    // cluster time went back
 	TimeRanAhead     Kind = "time-ran-ahead"    // cluster time ran faster than real time
-	Unasked          Kind = "unasked"           // no request explains an applied operation
-	NotAppliedWas    Kind = "not-applied-was"   // the caller was told that nothing was applied, but it was
+	Unrequested      Kind = "unrequested"       // no request explains an applied operation
+	AppliedAnyway    Kind = "applied-anyway"    // the caller was told that nothing was applied, but it was
 	DoubleCharge     Kind = "double-charge"     // a request was charged twice
 	OverAdmitted     Kind = "over-admitted"     // a limit admitted too much
 	OverSpent        Kind = "over-spent"        // more was spent from a lease than it had, or after its end

@@ -27,7 +27,9 @@ type fault struct {
 
 var nodeFaults = []fault{
 	{"kill", 5 * time.Second, func(n *nemesis, nodes []*process.Node, d time.Duration) { n.kill(nodes[:1], d) }},
-	{"kill-majority", 2 * time.Second, func(n *nemesis, nodes []*process.Node, d time.Duration) { n.kill(nodes[:len(nodes)/2+1], d) }},
+	{"kill-majority", 2 * time.Second, func(n *nemesis, nodes []*process.Node, d time.Duration) {
+		n.kill(nodes[:len(nodes)/2+1], d)
+	}},
 	{"kill-all", 2 * time.Second, (*nemesis).kill},
 	{"rolling-restart", time.Second, (*nemesis).restartAll},
 	{"short-freeze", 600 * time.Millisecond, (*nemesis).freeze}, // too short for an election

@@ -11,7 +11,8 @@ import (
 )
 
 // This decoder follows the documentation of the header in package fsm/header, of entries in fsm/entry.go, of
-// operations in internal/wire/op.go, and of limits in internal/wire/setinfo_encoding.go. It shares no code with the decoders of the store.
+// operations in internal/wire/op.go, and of limits in internal/wire/setinfo_encoding.go.
+// It shares no code with the decoders of the store.
 
 // The kinds of entries.
 const (

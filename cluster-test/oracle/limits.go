@@ -112,9 +112,9 @@ func (s *Set) String() string {
 	return text
 }
 
-// resolve returns the numbers of a policy document.
+// resolve returns the numbers of a policy document. It leaves out enforcement, because the cluster can override it.
 func resolve(p *api.Policy) *Set {
-	s := &Set{Policy: p.Name, Revision: p.Revision, Pool: len(p.Pool)} // enforcement is left out, because the cluster can override it
+	s := &Set{Policy: p.Name, Revision: p.Revision, Pool: len(p.Pool)}
 	switch p.Mode {
 	case "leased", "auto":
 		s.Mode = wire.ModeLeased

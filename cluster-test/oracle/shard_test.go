@@ -51,7 +51,8 @@ func (e takes) encode() []byte {
 	e.batch.Add(e.op)
 	e.op.RequestID = ""
 	e.batch.Add(e.op)
-	set := policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1, Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 10}}})
+	limit := wire.LimitInfo{Name: "l", Rate: 1, PerNS: 1e9, Burst: 10}
+	set := policy.NewSet(wire.SetInfo{Policy: "p", Revision: 1, Limits: []wire.LimitInfo{limit}})
 	var w fsm.EntryWriter
 	w.Add(&e.batch, []*policy.Set{set})
 	return w.Seal(e.stamp)
@@ -73,7 +74,7 @@ func TestWrongRepliesAreRejected(t *testing.T) {
 		{"fails", takes{op: take}, func(e *takes) { e.op.Cost = 11 }},
 		{"ignores request ids", takes{op: withID}, func(e *takes) { e.op = take }},
 		{"ignores sessions", takes{op: take, batch: wire.Batch{Session: session}}, func(e *takes) { e.batch = wire.Batch{} }},
-		{"charges part of an atomic batch", takes{op: take, batch: wire.Batch{Atomic: true}}, func(e *takes) { e.batch = wire.Batch{} }},
+		{"splits an atomic batch", takes{op: take, batch: wire.Batch{Atomic: true}}, func(e *takes) { e.batch = wire.Batch{} }},
 	} {
 		t.Run(test.bug, func(t *testing.T) {
 			r, logged := newRig(t), test.entry.encode()
