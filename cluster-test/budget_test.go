@@ -34,7 +34,6 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 	t.Cleanup(provider.Close)
 	gateway := startGateway(t, fmt.Sprintf("endpoints: [%s]\nopenai: %s\n"+
 		"customers: {key: {name: acme, policy: %s}}\nmodels: {m: {input: 1, output: 1}}",
-
 		c.nodes[0].URL(), provider.URL, p.Name))
 	ask := func(int) error {
 		req, _ := http.NewRequest(http.MethodPost, gateway.URL()+"/v1/chat/completions", strings.NewReader(`{"model":"m","max_tokens":93}`))
@@ -54,7 +53,7 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 	leader := c.leaderOf(t, "acme")
 	waitForEarly := startCallers(t, 35, ask)
 	waitForDecisions(20)
-	leader.kill(t)
+	leader.kill()
 	waitForLate := startCallers(t, 65, ask)
 	leader.start(t)
 	waitForDecisions(100)
@@ -84,14 +83,13 @@ func TestAnLLMBudgetHoldsWhileTheLeaderIsKilled(t *testing.T) {
 
 func startGateway(t *testing.T, config string) *node {
 	dir := t.TempDir()
-	n := newNode(dir, "gateway")
+	n := newNode(t, dir, "gateway")
 	n.Bin, n.Args = dir+"/llm-gateway", []string{"-config", dir + "/config"}
 	out, err := exec.Command("go", "build", "-o", n.Bin, "../examples/llm-gateway").CombinedOutput()
 	if err := errors.Join(err, os.WriteFile(dir+"/config", []byte(config+"\nlisten: "+n.HTTP), 0o600)); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	n.start(t)
-	t.Cleanup(n.killIfRunning)
 	eventually(t, "the gateway listens", func() error { _, err := http.Head(n.URL()); return err })
 	return n
 }

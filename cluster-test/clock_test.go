@@ -72,12 +72,11 @@ func TestJumpingClocksChangeNoDecision(t *testing.T) {
 		if round%2 == 0 {
 			leader.terminate(t)
 		} else {
-			leader.kill(t)
+			leader.kill()
 		}
 		jump(followers[0], time.Hour)
 		jump(followers[1], -time.Hour)
-		leader.start(t)
-		leader.waitReady(t)
+		leader.startAndWait(t)
 	}
 	hourlyLoad.finish(t)
 	fastLoad.finish(t)

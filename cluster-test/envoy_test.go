@@ -11,15 +11,14 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // useRatelimit makes a node run Envoy's service with a limit of 100 per user, and returns its HTTP address.
 func useRatelimit(t *testing.T, n *node) string {
 	dir, addr := t.TempDir(), process.FreeAddr()
 	const config = "{domain: shop, descriptors: [{key: user, rate_limit: {unit: year, requests_per_unit: 100}}]}"
-	if err := os.WriteFile(dir+"/shop.yaml", []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, os.WriteFile(dir+"/shop.yaml", []byte(config), 0o600))
 	n.Args[0] = "ratelimit"
 	n.Env = append(n.Env, "RUNTIME_ROOT="+dir, "RUNTIME_APPDIRECTORY=.", "PORT="+port(addr), "GRPC_PORT=0", "DEBUG_PORT=0")
 	return addr
@@ -27,11 +26,10 @@ func useRatelimit(t *testing.T, n *node) string {
 
 // startRatelimit runs the service without any flags.
 func startRatelimit(t *testing.T, env ...string) (*node, string) {
-	n := newNode(t.TempDir(), "ratelimit")
+	n := newNode(t, t.TempDir(), "ratelimit")
 	n.Args, n.Env = n.Args[:1], append([]string{"KUBERNETES_SERVICE_HOST="}, env...)
 	addr := useRatelimit(t, n)
 	n.start(t)
-	t.Cleanup(n.killIfRunning)
 	return n, addr
 }
 

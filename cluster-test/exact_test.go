@@ -2,17 +2,17 @@ package clustertest
 
 import (
 	"context"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestAThousandTakesOnThreeNodesAdmitExactlyAHundred(t *testing.T) {
 	c := sharedCluster(t)
 	t.Run("plain HTTP", func(t *testing.T) {
-		p := c.putHundredTokens(t, "thousand-http")
+		p := c.putTokens(t, 100)
 		h := newHistory(p)
 		startCallers(t, 1000, func(i int) error {
 			return h.takeOverHTTP(c.nodes[i%3], p.Name, "k")
@@ -20,7 +20,7 @@ func TestAThousandTakesOnThreeNodesAdmitExactlyAHundred(t *testing.T) {
 		c.checkSpent(t, h, p, "k", 100)
 	})
 	t.Run("Go client", func(t *testing.T) {
-		p := c.putHundredTokens(t, "thousand-client")
+		p := c.putTokens(t, 100)
 		h, cl := newHistory(p), c.client(t)
 		startCallers(t, 1000, func(int) error { return h.take(cl, p.Name, "k") })()
 		c.checkSpent(t, h, p, "k", 100)
@@ -30,7 +30,7 @@ func TestAThousandTakesOnThreeNodesAdmitExactlyAHundred(t *testing.T) {
 // Callers of the Go client see no error.
 func TestAThousandTakesAdmitExactlyAHundredWhileTheLeaderIsKilled(t *testing.T) {
 	c := sharedCluster(t)
-	p := c.putHundredTokens(t, "thousand-killed")
+	p := c.putTokens(t, 100)
 	h, cl := newHistory(p), c.client(t)
 	c.whileTheLeaderIsKilled(t, "k", 50, 40, func(_ int, progress func()) error {
 		for range 20 {
@@ -44,9 +44,11 @@ func TestAThousandTakesAdmitExactlyAHundredWhileTheLeaderIsKilled(t *testing.T) 
 	c.checkSpent(t, h, p, "k", 100)
 }
 
+// Afterwards, the leaders are spread evenly again.
 func TestARollingRestartUnderLoadFailsNoTake(t *testing.T) {
 	c := sharedCluster(t)
-	p := c.nodes[0].putBucketPolicy(t, unique("rolling"), 1, year, 1_000_000)
+	c.waitBalanced(t)
+	p := c.putTokens(t, 1_000_000)
 	h, cl := newHistory(p), c.client(t)
 	keys := keyPerShard("rolling")
 	l := startLoad(t, cl, h, p.Name, keys, 12)
@@ -54,19 +56,19 @@ func TestARollingRestartUnderLoadFailsNoTake(t *testing.T) {
 		l.waitForAnswers(t, 200)
 		n.terminate(t)
 		l.waitForAnswers(t, 200)
-		n.start(t)
-		n.waitReady(t)
+		n.startAndWait(t)
 	}
 	l.waitForAnswers(t, 200)
 	l.finish(t)
 	c.checkCharges(t, h, p, keys...)
+	c.waitBalanced(t)
 }
 
 // After kill -9 of all nodes, every charge and request id is still there, and the outage refills no
 // bucket.
 func TestKillingAllNodesLosesAndRefillsNothing(t *testing.T) {
 	c := sharedCluster(t)
-	slow := c.nodes[0].putBucketPolicy(t, unique("killed-slow"), 1, year, 1_000_000)
+	slow := c.putTokens(t, 1_000_000)
 	fast := c.nodes[0].putBucketPolicy(t, unique("killed-fast"), 10, time.Second, 100)
 	h, cl := newHistory(slow), c.client(t)
 
@@ -74,20 +76,13 @@ func TestKillingAllNodesLosesAndRefillsNothing(t *testing.T) {
 	first := c.nodes[0].mustTake(t, request)
 	called := h.now()
 	drained, err := cl.Take(context.Background(), fast.Name, "k", 100)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	if !drained.Allowed || drained.Remaining != 0 {
 		t.Fatalf("a take of the whole burst returned %+v", drained)
 	}
 	l := startLoad(t, cl, h, slow.Name, []string{"a", "b", "c"}, 12)
 	l.waitForAnswers(t, 200)
-	for _, n := range c.nodes {
-		n.signal(t, syscall.SIGKILL)
-	}
-	for _, n := range c.nodes {
-		<-n.Proc.Ended()
-	}
+	c.killAll()
 	killed := h.now()
 	outage(2 * time.Second) // would refill 20 tokens
 	restarted := h.now()
@@ -100,9 +95,7 @@ func TestKillingAllNodesLosesAndRefillsNothing(t *testing.T) {
 	if !again.Duplicate || again.Commit != first.Commit || !again.Allowed {
 		t.Errorf("repeating the take after the restart returned %+v, want a duplicate of %+v", again, first)
 	}
-	if s := c.nodes[2].mustPeek(t, slow.Name, "id"); s.Remaining != slow.Limits[0].Burst-7 {
-		t.Errorf("%d tokens left after a take of 7 was sent twice, want %d", s.Remaining, slow.Limits[0].Burst-7)
-	}
+	c.nodes[2].checkLeft(t, slow.Name, "id", slow.Limits[0].Burst-7)
 	s := c.nodes[2].mustPeek(t, fast.Name, "k")
 	uptime := h.now() - restarted + killed - called
 	passed := time.Duration(s.Commit.TimeNS - drained.Commit.TimeNS)
@@ -117,12 +110,12 @@ func TestKillingAllNodesLosesAndRefillsNothing(t *testing.T) {
 // The second answer is the first decision, and says that it is a duplicate.
 func TestATakeRepeatedAfterALeaderChangeIsChargedOnce(t *testing.T) {
 	c := sharedCluster(t)
-	p := c.putHundredTokens(t, "repeated")
+	p := c.putTokens(t, 100)
 	leader := c.leaderOf(t, "k")
 	others := c.others(leader)
 	request := api.TakeRequest{Policy: p.Name, Key: "k", Cost: new(int64(30)), RequestID: unique("once")}
 	first := others[0].mustTake(t, request)
-	leader.kill(t)
+	leader.kill()
 	var again api.Decision
 	eventually(t, "the new leader answers", func() (err error) {
 		again, err = others[1].take(request)
@@ -131,9 +124,7 @@ func TestATakeRepeatedAfterALeaderChangeIsChargedOnce(t *testing.T) {
 	if first.Duplicate || !again.Duplicate || again.Commit != first.Commit || !again.Allowed || again.Remaining != 70 {
 		t.Errorf("first answer %+v\nsecond answer %+v, want a duplicate of the first", first, again)
 	}
-	if s := others[0].mustPeek(t, p.Name, "k"); s.Remaining != 70 {
-		t.Errorf("%d of 100 tokens left, want 70", s.Remaining)
-	}
+	others[0].checkLeft(t, p.Name, "k", 70)
 	// A different request must not use the same id.
 	request.Cost = new(int64(31))
 	if _, err := others[0].take(request); api.AsProblem(err).Code != api.RequestIDReused {
@@ -144,7 +135,7 @@ func TestATakeRepeatedAfterALeaderChangeIsChargedOnce(t *testing.T) {
 // The leader wakes up after another node has taken over.
 func TestAFrozenLeaderChargesNothingTwice(t *testing.T) {
 	c := sharedCluster(t)
-	p := c.nodes[0].putBucketPolicy(t, unique("frozen"), 1, year, 1_000_000)
+	p := c.putTokens(t, 1_000_000)
 	h, cl := newHistory(p), c.client(t)
 	leader := c.leaderOf(t, "k")
 	l := startLoad(t, cl, h, p.Name, []string{"k"}, 12)

@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -39,9 +38,7 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 	p := n.putBucketPolicy(t, unique("greedy"), 1, year, 1_000_000_000)
 	token := func(name string) string {
 		var created api.CreatedToken
-		if err := n.call("POST", "/v1/tokens", api.NewToken{Name: name, Role: api.RoleTake}, &created); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, n.call("POST", "/v1/tokens", api.NewToken{Name: name, Role: api.RoleTake}, &created))
 		return created.Secret
 	}
 	greedy, other := token("greedy"), token("other")
@@ -55,9 +52,7 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 			b.Add(wire.Op{Kind: wire.Reserve, Policy: b.Ref(p.Name), Key: "k", Cost: 1, Hold: &wire.Hold{ID: id, TTLMS: api.MaxTTL}})
 		}
 		body, err := n.sendAs(secret, b)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		reply, err := wire.DecodeReply(body)
 		if err != nil {
 			t.Fatalf("%.300s: %v", body, err)
@@ -76,13 +71,7 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 	if res := reserve(greedy, 1); res.Code != api.TooManyRequests {
 		t.Errorf("after %d reservations, the caller gets %+v, want %s", made, res, api.TooManyRequests)
 	}
-	eventually(t, "the status warns about the caller", func() error {
-		s, err := n.status()
-		if err == nil && !slices.ContainsFunc(s.Nodes, func(n api.ClusterNode) bool { return len(n.Warnings) > 0 }) {
-			return errNotYet
-		}
-		return err
-	})
+	n.waitForWarning(t, "")
 	if res := reserve(other, api.MaxBatch); res.Status != wire.StatusHeld {
 		t.Errorf("another caller gets %+v, want a reservation", res)
 	}
@@ -98,14 +87,10 @@ func TestInventedKeysDoNotExhaustMemory(t *testing.T) {
 		t.Fatalf("a new cluster has %s of bucket memory (%v), want at least %v", settings.BucketMemory, err, api.MinBucketMemory)
 	}
 	settings.BucketMemory = 1 << 20
-	if err := retry(func() error { return n.call("PUT", "/v1/cluster/settings", settings, nil) }); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, retry(func() error { return n.call("PUT", "/v1/cluster/settings", settings, nil) }))
 	metric := func(n *node, name string, shard int) float64 {
 		v, err := n.metric(fmt.Sprintf(`rlstore_shard_%s{shard="%d"}`, name, shard))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		return v
 	}
 	eventually(t, "all shards have the new limit", func() error {
@@ -131,9 +116,7 @@ func TestInventedKeysDoNotExhaustMemory(t *testing.T) {
 			invented = append(invented, client.Request{Policy: p.Name, Key: fmt.Sprintf("invented-%d-%d", i, k), Cost: 1})
 		}
 		results, err := cl.TakeBatch(context.Background(), invented)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		for _, r := range results {
 			if r.Err != nil {
 				t.Fatal(r.Err)
@@ -146,15 +129,7 @@ func TestInventedKeysDoNotExhaustMemory(t *testing.T) {
 	if overflow < 10_000 {
 		t.Errorf("only %d of 20,000 new keys were charged to overflow buckets", overflow)
 	}
-	eventually(t, "the status warns about overflow buckets", func() error {
-		s, err := n.status()
-		if err == nil && !slices.ContainsFunc(s.Nodes, func(n api.ClusterNode) bool {
-			return strings.Contains(strings.Join(n.Warnings, " "), "overflow buckets")
-		}) {
-			return errNotYet
-		}
-		return err
-	})
+	n.waitForWarning(t, "overflow buckets")
 	if d := take(p.Name, "customer"); d.Source != api.SourceStore || d.Remaining != first.Remaining-1 {
 		t.Errorf("an existing bucket had %d tokens left, then %d with the source %s", first.Remaining, d.Remaining, d.Source)
 	}

@@ -43,9 +43,7 @@ func newCluster(t testing.TB, configure func(*node)) *cluster {
 func newDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp(scratchDir, strings.ReplaceAll(t.Name(), "/", "_")+"-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	return dir
 }
 
@@ -103,7 +101,7 @@ func killShared() {
 func (c *cluster) startAll(t testing.TB) {
 	t.Helper()
 	for _, n := range c.nodes {
-		if !n.running() {
+		if !n.Proc.Running() {
 			n.start(t)
 		}
 	}
@@ -112,10 +110,13 @@ func (c *cluster) startAll(t testing.TB) {
 	}
 }
 
+// killAll kills all nodes at the same time.
 func (c *cluster) killAll() {
+	var all process.Cluster
 	for _, n := range c.nodes {
-		n.killIfRunning()
+		all = append(all, &n.Node)
 	}
+	all.Kill()
 }
 
 // dumpLogsOnFailure prints what the nodes logged during this test if it fails.
@@ -154,9 +155,7 @@ func (c *cluster) client(t testing.TB) *client.Client {
 		urls = append(urls, n.URL())
 	}
 	cl, err := client.New(urls, client.WithTimeout(waitTimeout))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	t.Cleanup(func() { cl.Close() })
 	return cl
 }
@@ -243,10 +242,8 @@ func (c *cluster) waitBalanced(t testing.TB) {
 				}
 				led[*shard.Leader]++
 			}
-			for _, o := range c.nodes {
-				if led[o.ID] < (len(s.Shards)-1)/len(c.nodes) {
-					return fmt.Errorf("%s counts these shards per leader: %v", n.ID, led)
-				}
+			if slices.ContainsFunc(c.nodes, func(o *node) bool { return led[o.ID] < shards/len(c.nodes) }) {
+				return fmt.Errorf("%s counts these shards per leader: %v", n.ID, led)
 			}
 		}
 		return nil
@@ -259,7 +256,8 @@ func newRand(t testing.TB) *rand.Rand {
 	return rand.New(rand.NewPCG(testutil.Seed(t), 0))
 }
 
-// allVote returns an error unless all nodes say that every node is a voter of every shard.
+// allVote returns an error unless all nodes say that every node is a voter of every shard, and is not being
+// repaired.
 func (c *cluster) allVote() error {
 	for _, n := range c.nodes {
 		s, err := n.status()
@@ -272,7 +270,7 @@ func (c *cluster) allVote() error {
 		for _, shard := range s.Shards {
 			voters := 0
 			for _, m := range shard.Members {
-				if m.Voter {
+				if m.Voter && !m.Repairing {
 					voters++
 				}
 			}

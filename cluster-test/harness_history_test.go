@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/cluster-test/send"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -72,9 +73,7 @@ func (h *history) take(cl *client.Client, policy, key string) error {
 func (h *history) mustTake(t testing.TB, cl *client.Client, policy, key string, times int) {
 	t.Helper()
 	for range times {
-		if err := h.take(cl, policy, key); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, h.take(cl, policy, key))
 	}
 }
 
@@ -109,9 +108,7 @@ func (c *cluster) checkSpent(t testing.TB, h *history, p api.Policy, key string,
 		t.Errorf("%d tokens of %s %s were taken, want exactly %d", got, p.Name, key, want)
 	}
 	for _, n := range c.nodes {
-		if s := n.mustPeek(t, p.Name, key); s.Remaining != p.Limits[0].Burst-want {
-			t.Errorf("%s says that %d tokens of %s %s are left, want %d", n.ID, s.Remaining, p.Name, key, p.Limits[0].Burst-want)
-		}
+		n.checkLeft(t, p.Name, key, p.Limits[0].Burst-want)
 	}
 }
 

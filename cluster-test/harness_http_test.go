@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -71,10 +72,22 @@ func (n *node) mustPeek(t testing.TB, policy, key string) (s api.PeekResponse) {
 	return s
 }
 
+// checkLeft fails the test unless n says that a bucket has this many tokens.
+func (n *node) checkLeft(t testing.TB, policy, key string, want int64) {
+	t.Helper()
+	if s := n.mustPeek(t, policy, key); s.Remaining != want {
+		t.Errorf("%s says that %d tokens of %s %s are left, want %d", n.ID, s.Remaining, policy, key, want)
+	}
+}
+
 // putBucketPolicy stores a policy with one token bucket.
 func (n *node) putBucketPolicy(t testing.TB, name string, rate int64, per time.Duration, burst int64) api.Policy {
 	t.Helper()
-	return n.putPolicy(t, api.Policy{Name: name, Limits: []api.Limit{{Name: "only", Rate: rate, Per: api.Duration(per), Burst: burst}}})
+	return n.putPolicy(t, api.Policy{Name: name, Limits: oneBucket(rate, per, burst)})
+}
+
+func oneBucket(rate int64, per time.Duration, burst int64) []api.Limit {
+	return []api.Limit{{Name: "only", Rate: rate, Per: api.Duration(per), Burst: burst}}
 }
 
 func (n *node) putPolicy(t testing.TB, p api.Policy) (stored api.Policy) {
@@ -94,10 +107,10 @@ var uniqueCounter atomic.Int64
 // year is the period of buckets that must not refill during a test.
 const year = 8760 * time.Hour
 
-// putHundredTokens stores a policy with a burst of 100 that doesn't refill during a test.
-func (c *cluster) putHundredTokens(t testing.TB, name string) api.Policy {
+// putTokens stores a new policy with a bucket that doesn't refill during a test.
+func (c *cluster) putTokens(t testing.TB, burst int64) api.Policy {
 	t.Helper()
-	return c.nodes[0].putBucketPolicy(t, unique(name), 1, year, 100)
+	return c.nodes[0].putBucketPolicy(t, unique("tokens"), 1, year, burst)
 }
 
 // metric returns the value of a metric. name includes its labels.
@@ -118,6 +131,48 @@ func (n *node) metric(name string) (float64, error) {
 func (n *node) status() (s api.Cluster, err error) {
 	err = n.call("GET", "/v1/cluster", nil, &s)
 	return s, err
+}
+
+// waitForStatus waits until n's view of its cluster meets a condition.
+func (n *node) waitForStatus(t testing.TB, what string, done func(api.Cluster) bool) {
+	t.Helper()
+	eventually(t, what, func() error {
+		s, err := n.status()
+		if err == nil && !done(s) {
+			text, _ := json.Marshal(s)
+			return fmt.Errorf("%s says %s", n.ID, text)
+		}
+		return err
+	})
+}
+
+// waitForWarning waits until n's status has a warning that contains text.
+func (n *node) waitForWarning(t testing.TB, text string) {
+	t.Helper()
+	n.waitForStatus(t, "the status has a warning", func(s api.Cluster) bool {
+		return slices.ContainsFunc(s.Nodes, func(m api.ClusterNode) bool {
+			return slices.ContainsFunc(m.Warnings, func(w string) bool { return strings.Contains(w, text) })
+		})
+	})
+}
+
+// isListedIn reports whether a status has n as a reachable member at its current addresses.
+func (n *node) isListedIn(s api.Cluster) bool {
+	return slices.ContainsFunc(s.Nodes, func(m api.ClusterNode) bool {
+		return m.ID == n.ID && m.HTTP == n.URL() && m.Raft == n.Raft && m.Reachable
+	})
+}
+
+// waitForOwnCopy waits until n's own copy of a bucket has this many tokens.
+func (n *node) waitForOwnCopy(t testing.TB, policy, key string, want int64) {
+	t.Helper()
+	eventually(t, "the copy of "+n.ID+" is up to date", func() error {
+		s, err := n.peek(policy, key, "?consistency=stale")
+		if err == nil && s.Remaining != want {
+			return fmt.Errorf("%s has %d tokens left, want %d", key, s.Remaining, want)
+		}
+		return err
+	})
 }
 
 // approve lets a waiting node join through n.

@@ -84,7 +84,7 @@ func (c *cluster) whileTheLeaderIsKilled(t *testing.T, key string, n, killAfter 
 	var done atomic.Int64
 	wait := startCallers(t, n, func(i int) error { return f(i, func() { done.Add(1) }) })
 	waitUntil(t, "the callers make progress", func() bool { return done.Load() >= int64(killAfter) })
-	leader.kill(t)
+	leader.kill()
 	leader.start(t)
 	wait()
 	leader.waitReady(t)

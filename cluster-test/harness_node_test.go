@@ -3,32 +3,37 @@ package clustertest
 import (
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cluster-test/testnode"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // node adds methods that fail the test to a process.Node.
 type node struct{ process.Node }
 
-func newNode(root, id string, flags ...string) *node {
-	return &node{*process.NewNode(rlstoreBinary, root, id, flags...)}
+// newNode returns a node that is not started, with its files in root. It is killed when the test ends.
+func newNode(t testing.TB, root, id string, flags ...string) *node {
+	n := &node{*process.NewNode(rlstoreBinary, root, id, flags...)}
+	t.Cleanup(n.kill)
+	return n
 }
 
 // start starts the node, but doesn't wait until it is ready.
 func (n *node) start(t testing.TB) {
 	t.Helper()
-	if err := n.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, n.Start())
 }
 
-// running reports whether the node has a process. A frozen one counts.
-func (n *node) running() bool { return n.Proc.Running() }
+// startAndWait starts the node and waits until it can serve.
+func (n *node) startAndWait(t testing.TB) {
+	t.Helper()
+	n.start(t)
+	n.waitReady(t)
+}
 
 func (n *node) signal(t testing.TB, s syscall.Signal) {
 	t.Helper()
@@ -37,12 +42,8 @@ func (n *node) signal(t testing.TB, s syscall.Signal) {
 	}
 }
 
-// kill sends SIGKILL and waits until the process has ended.
-func (n *node) kill(t testing.TB) {
-	t.Helper()
-	n.signal(t, syscall.SIGKILL)
-	<-n.Proc.Ended()
-}
+// kill sends SIGKILL if the node is running, and waits until it has ended.
+func (n *node) kill() { n.Proc.Kill() }
 
 // terminate sends SIGTERM and expects exit code 0.
 func (n *node) terminate(t testing.TB) {
@@ -63,9 +64,6 @@ func (n *node) freeze(t testing.TB) {
 
 func (n *node) thaw(t testing.TB) { t.Helper(); n.signal(t, syscall.SIGCONT) }
 
-// killIfRunning kills the node if it is running.
-func (n *node) killIfRunning() { n.Proc.Kill() }
-
 // waitExit waits until the node has ended and returns its exit code.
 func (n *node) waitExit(t testing.TB) int {
 	t.Helper()
@@ -78,9 +76,7 @@ func (n *node) waitExit(t testing.TB) int {
 // waitReady waits until the node can serve.
 func (n *node) waitReady(t testing.TB) {
 	t.Helper()
-	if err := n.WaitReady(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, n.WaitReady(t.Context()))
 }
 
 // tailLines is how many lines of a log a failed test prints.
@@ -122,13 +118,6 @@ func checkOneLineError(t testing.TB, output string, want ...string) {
 		if !strings.Contains(lines[0], w) {
 			t.Errorf("%q is missing from the error: %s", w, lines[0])
 		}
-	}
-}
-
-func mustRename(t testing.TB, from, to string) {
-	t.Helper()
-	if err := os.Rename(from, to); err != nil {
-		t.Fatal(err)
 	}
 }
 

@@ -11,24 +11,21 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // Callers commit reservations with a higher or lower cost, cancel them, or leave them open. The
 // bucket loses exactly what was committed or is still reserved.
 func TestReservationsAreExactWhileTheLeaderIsKilled(t *testing.T) {
-	rng := newRand(t)
+	seed := testutil.Seed(t)
 	c := sharedCluster(t)
 	const burst = 1_000_000
-	p := c.nodes[0].putBucketPolicy(t, unique("reservations"), 1, year, burst)
+	p := c.putTokens(t, burst)
 	cl := c.client(t)
 	const callers, rounds = 20, 20
 	var committed, outstanding atomic.Int64
-	seeds := make([]uint64, callers)
-	for i := range seeds {
-		seeds[i] = rng.Uint64()
-	}
 	c.whileTheLeaderIsKilled(t, "k", callers, callers*rounds/2, func(i int, progress func()) error {
-		r := rand.New(rand.NewPCG(seeds[i], 0))
+		r := rand.New(rand.NewPCG(seed, uint64(i)))
 		ctx := context.Background()
 		for range rounds {
 			h, err := cl.Reserve(ctx, p.Name, "k", 10+r.Int64N(50), client.TTL(24*time.Hour))
@@ -67,12 +64,8 @@ func TestReservationsAreExactWhileTheLeaderIsKilled(t *testing.T) {
 		}
 		return nil
 	})
-	want := burst - committed.Load() - outstanding.Load()
 	for _, n := range c.nodes {
-		if s := n.mustPeek(t, p.Name, "k"); s.Remaining != want {
-			t.Errorf("%s has %d tokens left; %d are committed and %d reserved, so want %d",
-				n.ID, s.Remaining, committed.Load(), outstanding.Load(), want)
-		}
+		n.checkLeft(t, p.Name, "k", burst-committed.Load()-outstanding.Load())
 	}
 }
 
@@ -118,9 +111,7 @@ func TestPermitsNeverExceedSlotsWhileTheLeaderIsKilled(t *testing.T) {
 	if given.Load() != 200 || denied.Load() == 0 {
 		t.Errorf("%d permits were given, want 200; %d were denied, want some", given.Load(), denied.Load())
 	}
-	if s := c.nodes[0].mustPeek(t, name, "k"); s.Remaining != slots {
-		t.Errorf("%d slots are free after all releases, want %d", s.Remaining, slots)
-	}
+	c.nodes[0].checkLeft(t, name, "k", slots) // all were released
 }
 
 // KeepAlive renews a permit. When the holder is gone, the permit expires.
@@ -141,9 +132,7 @@ func TestAPermitLivesAsLongAsItsHolder(t *testing.T) {
 		defer stop()
 		for lived := time.Duration(0); lived < ttl*5/4; {
 			p, err := cl.Acquire(ctx, name, key)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testutil.Must(t, err)
 			if p.Allowed {
 				return nil, false
 			}
@@ -160,15 +149,9 @@ func TestAPermitLivesAsLongAsItsHolder(t *testing.T) {
 		}
 		first, ok = keptAlive(ttl.String(), ttl)
 	}
-	eventually(t, "the permit expires", func() error {
+	waitUntil(t, "the permit expires", func() bool {
 		p, err := cl.Acquire(ctx, name, ttl.String())
-		if err != nil {
-			return err
-		}
-		if !p.Allowed {
-			return errNotYet
-		}
-		return nil
+		return err == nil && p.Allowed
 	})
 	if err := first.Renew(ctx, ttl); !errors.Is(err, client.ErrAlreadySettled) {
 		t.Errorf("renew of an expired permit: %v, want %v", err, client.ErrAlreadySettled)

@@ -9,22 +9,11 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-func TestLeadersAreSpreadEvenlyAfterARollingRestart(t *testing.T) {
-	c := sharedCluster(t)
-	c.waitBalanced(t)
-	for _, n := range c.nodes {
-		n.terminate(t)
-		n.start(t)
-		n.waitReady(t)
-	}
-	c.waitBalanced(t)
-}
-
 func TestMovingLeadersFailsNoTake(t *testing.T) {
 	t.Parallel()
 	rng := newRand(t)
 	c := startCluster(t, nil) // a shared cluster would stop balancing its leaders for a while
-	p := c.nodes[0].putBucketPolicy(t, unique("moving"), 1, year, 1_000_000)
+	p := c.putTokens(t, 1_000_000)
 	h, cl := newHistory(p), c.client(t)
 	keys := []string{keyIn(1, "moving"), keyIn(2, "moving")}
 	l := startLoad(t, cl, h, p.Name, keys, 8)

@@ -3,25 +3,24 @@ package clustertest
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestAFourthNodeJoinsAndVotesInEveryShard(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
-	p := c.putHundredTokens(t, "joined")
+	p := c.putTokens(t, 100)
 	h, cl := newHistory(p), c.client(t)
 	l := startLoad(t, cl, h, p.Name, []string{"k"}, 4)
 	l.waitForAnswers(t, 20)
 
-	fourth := newNode(c.root, "n4", "--join="+c.nodes[0].Raft+","+c.nodes[1].Raft)
-	t.Cleanup(fourth.killIfRunning)
+	fourth := newNode(t, c.root, "n4", "--join="+c.nodes[0].Raft+","+c.nodes[1].Raft)
 	old := c.nodes
 	c.nodes = append(c.nodes, fourth)
 	fourth.start(t)
@@ -39,11 +38,10 @@ func TestAFourthNodeJoinsAndVotesInEveryShard(t *testing.T) {
 	if leader == fourth {
 		leader = old[0]
 	}
-	leader.kill(t)
+	leader.kill()
 	hq := newHistory(q)
 	hq.mustTake(t, cl, q.Name, "late", 120)
-	leader.start(t)
-	leader.waitReady(t)
+	leader.startAndWait(t)
 	c.checkSpent(t, hq, q, "late", 100)
 }
 
@@ -51,7 +49,7 @@ func TestAFourthNodeJoinsAndVotesInEveryShard(t *testing.T) {
 func TestANodeIsReplacedUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
-	p := c.nodes[0].putBucketPolicy(t, unique("replaced"), 1, year, 1_000_000)
+	p := c.putTokens(t, 1_000_000)
 	h, cl := newHistory(p), c.client(t)
 	keys := keyPerShard("replaced")
 	l := startLoad(t, cl, h, p.Name, keys, 6)
@@ -74,18 +72,12 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 		if err := gone.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "[-]member failed: this node was removed") {
 			return fmt.Errorf("ready: %v", err)
 		}
-		if !strings.Contains(gone.Log.Since(from), "this node was removed from the cluster") {
-			return errNotYet
-		}
 		return nil
 	})
+	gone.waitForLog(t, from, "this node was removed from the cluster")
 	for _, n := range rest {
-		eventually(t, "the other nodes forget it", func() error {
-			s, err := n.status()
-			if err != nil || len(s.Nodes) != 2 || n.remembers(t, gone.ID) {
-				return fmt.Errorf("%s still knows %+v: %w", n.ID, s.Nodes, err)
-			}
-			return nil
+		n.waitForStatus(t, "the other nodes forget it", func(s api.Cluster) bool {
+			return len(s.Nodes) == 2 && !n.remembers(t, gone.ID)
 		})
 	}
 	checkRemovedNode(t, gone, p, keys[0])
@@ -98,8 +90,7 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 	}
 	checkOneLineError(t, gone.Log.Since(from), "node "+gone.ID+" was removed from its cluster", "empty data directory")
 
-	fresh := newNode(c.root, "n4", "--join="+rest[0].Raft)
-	t.Cleanup(fresh.killIfRunning)
+	fresh := newNode(t, c.root, "n4", "--join="+rest[0].Raft)
 	c.nodes = append(rest, fresh)
 	fresh.start(t)
 	m := api.MemberRequest{ID: fresh.ID, Raft: fresh.Raft, HTTP: fresh.URL()}
@@ -114,22 +105,15 @@ func TestANodeIsReplacedUnderLoad(t *testing.T) {
 	c.checkCharges(t, h, p, keys...)
 
 	// With another node down, a removal would cost the majority.
-	rest[0].kill(t)
-	eventually(t, "the others notice that a node is down", func() error {
-		for _, n := range []*node{rest[1], fresh} {
-			s, err := n.status()
-			if err != nil || slices.ContainsFunc(s.Nodes, func(m api.ClusterNode) bool { return m.ID == rest[0].ID && m.Reachable }) {
-				return fmt.Errorf("%s knows %+v: %w", n.ID, s.Nodes, err)
-			}
-		}
-		return nil
-	})
+	rest[0].kill()
+	for _, n := range []*node{rest[1], fresh} {
+		n.waitForStatus(t, "the others notice that a node is down", func(s api.Cluster) bool { return !rest[0].isListedIn(s) })
+	}
 	err := retry(func() error { return rest[1].call("DELETE", "/v1/cluster/members/"+fresh.ID, nil, nil) })
 	if p := api.AsProblem(err); p.Code != api.Conflict || !strings.Contains(p.Detail, rest[0].ID) {
 		t.Errorf("a removal that would cost the majority: %v, want a conflict that names %s", err, rest[0].ID)
 	}
-	rest[0].start(t)
-	rest[0].waitReady(t)
+	rest[0].startAndWait(t)
 	c.waitBalanced(t)
 }
 
@@ -147,27 +131,15 @@ func checkRemovedNode(t *testing.T, gone *node, p api.Policy, key string) {
 			t.Errorf("the removed node answered PUT %s with %v, want %s", path, err, api.Draining)
 		}
 	}
-	eventually(t, "the removed node knows who leads", func() error {
-		s, err := gone.status()
-		if err != nil || len(s.Nodes) != 2 || s.Shards[1].Leader == nil || *s.Shards[1].Leader == gone.ID {
-			return fmt.Errorf("it says %+v: %w", s, err)
-		}
-		return nil
+	gone.waitForStatus(t, "the removed node knows who leads", func(s api.Cluster) bool {
+		return len(s.Nodes) == 2 && s.Shards[1].Leader != nil && *s.Shards[1].Leader != gone.ID
 	})
 }
 
 // remembers reports whether the node has stored the address of another one.
 func (n *node) remembers(t testing.TB, id string) bool {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join(n.Dir, "node.json"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var file struct {
-		Members []struct{ ID string }
-	}
-	if err := json.Unmarshal(b, &file); err != nil {
-		t.Fatal(err)
-	}
+	var file struct{ Members []struct{ ID string } }
+	testutil.Must(t, json.Unmarshal([]byte(testutil.ReadFile(t, filepath.Join(n.Dir, "node.json"))), &file))
 	return slices.ContainsFunc(file.Members, func(m struct{ ID string }) bool { return m.ID == id })
 }

@@ -68,8 +68,9 @@ func TestLeasesOfThreeNodesAdmitExactlyTheBurst(t *testing.T) {
 	c := sharedCluster(t)
 	const burst = 4000
 	name := unique("leased")
-	c.nodes[0].putPolicy(t, api.Policy{Name: name, Mode: "leased", LeaseTTL: api.Duration(time.Second),
-		Limits: []api.Limit{{Name: "only", Rate: 1, Per: api.Duration(year), Burst: burst}}})
+	c.nodes[0].putPolicy(t, api.Policy{
+		Name: name, Mode: "leased", LeaseTTL: api.Duration(time.Second), Limits: oneBucket(1, year, burst),
+	})
 	var sum tally
 	unknown := c.takeThroughAll(t, name, "k", burst*3/2, &sum)
 	t.Logf("allowed by source: %v; denied %d, unknown %d", sum.bySource, sum.denied, unknown)
@@ -101,8 +102,9 @@ func TestLeasesOfADeadNodeExpire(t *testing.T) {
 	c := sharedCluster(t)
 	const burst, ttl = 1000, 2 * time.Second // the bucket refills within a second
 	name := unique("dead")
-	c.nodes[0].putPolicy(t, api.Policy{Name: name, Mode: "leased", LeaseTTL: api.Duration(ttl),
-		Limits: []api.Limit{{Name: "only", Rate: burst, Per: api.Duration(time.Second), Burst: burst}}})
+	c.nodes[0].putPolicy(t, api.Policy{
+		Name: name, Mode: "leased", LeaseTTL: api.Duration(ttl), Limits: oneBucket(burst, time.Second, burst),
+	})
 	leader := c.leaderOf(t, "k")
 	holder, other := c.others(leader)[0], c.others(leader)[1]
 	eventually(t, "a node holds a lease", func() error {
@@ -117,7 +119,7 @@ func TestLeasesOfADeadNodeExpire(t *testing.T) {
 		}
 		return errNotYet
 	})
-	holder.kill(t)
+	holder.kill()
 	first := other.mustPeek(t, name, "k")
 	refilledAt := first.Commit.TimeNS + uint64((ttl + time.Second).Nanoseconds())
 	eventually(t, "the dead node's leases expire", func() error {
@@ -131,8 +133,7 @@ func TestLeasesOfADeadNodeExpire(t *testing.T) {
 		}
 		return nil
 	})
-	holder.start(t)
-	holder.waitReady(t)
+	holder.startAndWait(t)
 }
 
 // Other nodes get the unspent tokens at once, not when the leases expire an hour later.
@@ -140,8 +141,9 @@ func TestAStoppingNodeReturnsItsLeases(t *testing.T) {
 	c := sharedCluster(t)
 	const burst = 10_000
 	name := unique("stops")
-	c.nodes[0].putPolicy(t, api.Policy{Name: name, Mode: "leased", LeaseTTL: api.Duration(time.Hour),
-		Limits: []api.Limit{{Name: "only", Rate: 1, Per: api.Duration(year), Burst: burst}}})
+	c.nodes[0].putPolicy(t, api.Policy{
+		Name: name, Mode: "leased", LeaseTTL: api.Duration(time.Hour), Limits: oneBucket(1, year, burst),
+	})
 	holder := c.nodes[2]
 	var sum tally
 	unknown := int64(0)
@@ -163,8 +165,7 @@ func TestAStoppingNodeReturnsItsLeases(t *testing.T) {
 	if after, want := c.nodes[0].mustPeek(t, name, "k").Remaining, burst-sum.allowed(); after > want || after < want-unknown {
 		t.Errorf("%d tokens are left, want %d", after, want)
 	}
-	holder.start(t)
-	holder.waitReady(t)
+	holder.startAndWait(t)
 }
 
 // In mode auto, nodes lease a key when its takes have to queue.
@@ -172,8 +173,7 @@ func TestABusyKeyIsLeasedAutomatically(t *testing.T) {
 	c := sharedCluster(t)
 	const burst = 10_000_000
 	name := unique("auto")
-	c.nodes[0].putPolicy(t, api.Policy{Name: name, Mode: "auto",
-		Limits: []api.Limit{{Name: "only", Rate: 1, Per: api.Duration(year), Burst: burst}}})
+	c.nodes[0].putPolicy(t, api.Policy{Name: name, Mode: "auto", Limits: oneBucket(1, year, burst)})
 	if d := c.nodes[0].mustTake(t, api.TakeRequest{Policy: name, Key: "k"}); d.Mode != "strict" || d.Source != "store" {
 		t.Fatalf("a quiet key: got %+v, want a strict decision from the store", d)
 	}
@@ -202,8 +202,9 @@ func TestSoftBucketsOfThreeNodesStayWithinTheirBound(t *testing.T) {
 	c := sharedCluster(t)
 	const burst = 500
 	name := unique("soft")
-	c.nodes[0].putPolicy(t, api.Policy{Name: name, Mode: "soft", SyncInterval: api.Duration(300 * time.Millisecond),
-		Limits: []api.Limit{{Name: "only", Rate: 1, Per: api.Duration(24 * time.Hour), Burst: burst}}})
+	c.nodes[0].putPolicy(t, api.Policy{
+		Name: name, Mode: "soft", SyncInterval: api.Duration(300 * time.Millisecond), Limits: oneBucket(1, 24*time.Hour, burst),
+	})
 	var sum tally
 	if unknown := c.takeThroughAll(t, name, "k", 4*burst, &sum); unknown > 0 {
 		t.Fatalf("%d takes have an unknown outcome, but nodes decide them from memory", unknown)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // This also holds while a node is down.
@@ -57,21 +58,18 @@ func TestAPolicyChangeAppliesEverywhereWhenItReturns(t *testing.T) {
 	}
 	down := c.leader(t, 0)
 	up := c.others(down)
-	down.kill(t)
+	down.kill()
 	c.leader(t, 0, up...)
 	var last api.Policy
 	for i := range 11 {
 		last = editAndCheck(up, 100+i)
 	}
-	down.start(t)
-	down.waitReady(t)
+	down.startAndWait(t)
 	eventually(t, "the node that was down sees the last edit", func() error { return usesPolicy(down, last, "back") })
 
 	var lists [3]api.PolicyList
 	for i, n := range c.nodes {
-		if err := n.call("GET", "/v1/policies", nil, &lists[i]); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, n.call("GET", "/v1/policies", nil, &lists[i]))
 		if fmt.Sprint(lists[i]) != fmt.Sprint(lists[0]) {
 			t.Errorf("%s lists %v\n%s lists %v", n.ID, lists[i], c.nodes[0].ID, lists[0])
 		}
@@ -84,7 +82,7 @@ func TestAStartingNodeKnowsAllPolicies(t *testing.T) {
 	c := sharedCluster(t)
 	for round := range 4 {
 		n := c.nodes[round%3]
-		n.kill(t)
+		n.kill()
 		up := c.others(n)
 		c.leader(t, 0, up...)
 		var name string

@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // recoveryReport is the JSON output of rlstore recover.
@@ -36,8 +36,8 @@ func (n *node) runRecover(t *testing.T) (report recoveryReport) {
 	if err := json.Unmarshal(out, &report); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	mustRename(t, n.Dir, n.Dir+".old")
-	mustRename(t, report.NewDataDir, n.Dir)
+	testutil.Must(t, os.Rename(n.Dir, n.Dir+".old"))
+	testutil.Must(t, os.Rename(report.NewDataDir, n.Dir))
 	return report
 }
 
@@ -47,7 +47,7 @@ func (n *node) runRecover(t *testing.T) (report recoveryReport) {
 func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
-	p := c.putHundredTokens(t, "recovered")
+	p := c.putTokens(t, 100)
 	survivor, lost := c.nodes[0], uint32(shards)
 	left := map[string]int64{}
 	for shard := uint32(1); shard <= shards; shard++ {
@@ -58,20 +58,11 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	once := api.TakeRequest{Policy: p.Name, Key: keyIn(1, "recovered"), Cost: new(int64(5)), RequestID: "once"}
 	survivor.mustTake(t, once)
 	left[once.Key] -= 5
-	eventually(t, "the survivor has everything", func() error {
-		for key, want := range left {
-			if s, err := survivor.peek(p.Name, key, "?consistency=stale"); err != nil || s.Remaining != want {
-				return fmt.Errorf("%s has %d left, want %d: %v", key, s.Remaining, want, err)
-			}
-		}
-		return nil
-	})
-	for _, n := range c.nodes {
-		n.kill(t)
+	for key, want := range left {
+		survivor.waitForOwnCopy(t, p.Name, key, want)
 	}
-	if err := os.RemoveAll(filepath.Join(survivor.Dir, "groups", fmt.Sprintf("%03d", lost))); err != nil {
-		t.Fatal(err)
-	}
+	c.killAll()
+	testutil.Must(t, os.RemoveAll(filepath.Join(survivor.Dir, "groups", fmt.Sprintf("%03d", lost))))
 	left[keyIn(lost, "recovered")] = 100
 
 	report := survivor.runRecover(t)
@@ -80,40 +71,28 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 			t.Errorf("shard %d: got %+v, want only shard %d lost and nothing cut off", shard, g, lost)
 		}
 	}
-	survivor.start(t)
-	survivor.waitReady(t)
+	survivor.startAndWait(t)
 	if s, err := survivor.status(); err != nil || s.ClusterID != report.NewClusterID {
 		t.Errorf("its cluster is %s, want %s; %v", s.ClusterID, report.NewClusterID, err)
 	}
 
 	old, from := c.nodes[1], survivor.Log.Size()
 	old.start(t)
-	eventually(t, "a node with old data is refused", func() error {
-		if log := survivor.Log.Since(from) + old.Log.Since(0); !strings.Contains(log, "belongs to another cluster") {
-			return errors.New("neither log says so")
-		}
-		return nil
+	waitUntil(t, "a log says that the node with old data is refused", func() bool {
+		return strings.Contains(survivor.Log.Since(from)+old.Log.Since(0), "belongs to another cluster")
 	})
-	old.kill(t)
+	old.kill()
 
 	for _, n := range c.nodes[1:] {
-		mustRename(t, n.Dir, n.Dir+".old")
+		testutil.Must(t, os.Rename(n.Dir, n.Dir+".old"))
 		n.start(t)
 		survivor.approve(t, n.ID)
 	}
 	c.startAll(t)
-	eventually(t, "all three vote", func() error {
-		s, err := survivor.status()
-		if err == nil && len(s.Nodes) != len(c.nodes) {
-			err = fmt.Errorf("%d nodes", len(s.Nodes))
-		}
-		return errors.Join(err, c.allRepaired())
-	})
-	survivor.kill(t) // the others are a majority
+	eventually(t, "all three vote", c.allVote)
+	survivor.kill() // the others are a majority
 	for key, want := range left {
-		if s := c.nodes[2].mustPeek(t, p.Name, key); s.Remaining != want {
-			t.Errorf("%s has %d left, want %d", key, s.Remaining, want)
-		}
+		c.nodes[2].checkLeft(t, p.Name, key, want)
 	}
 	if d := c.nodes[1].mustTake(t, once); !d.Duplicate {
 		t.Errorf("a take that was sent again was charged again: %+v", d)

@@ -1,12 +1,13 @@
 package clustertest
 
 import (
-	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 )
 
@@ -16,7 +17,7 @@ func TestANodeCatchesUpFromASnapshot(t *testing.T) {
 	c := startCluster(t, snapshotOften)
 	c.waitBalanced(t)
 	away := c.nodes[2]
-	p := c.nodes[0].putBucketPolicy(t, unique("away"), 1, year, 1_000_000)
+	p := c.putTokens(t, 1_000_000)
 	h, cl := newHistory(p), c.client(t)
 	keys := keyPerShard("away")
 	take := func() {
@@ -26,64 +27,19 @@ func TestANodeCatchesUpFromASnapshot(t *testing.T) {
 		}
 	}
 	take()
-	away.kill(t)
-	others := map[*node]int{}
-	for _, n := range c.others(away) {
-		others[n] = n.Log.Size()
-	}
-
-	var filler []client.Request
-	for _, key := range keys {
-		for i := range 5 {
-			filler = append(filler, client.Request{Policy: p.Name, Key: fmt.Sprintf("%s{%s}%d",
-				strings.Repeat("x", 200), key, i), Cost: 1})
-		}
-	}
-	eventually(t, "the other nodes have truncated every log twice", func() error {
-		for range 50 {
-			results, err := cl.TakeBatch(context.Background(), filler)
-			if err != nil {
-				return err
-			}
-			for _, r := range results {
-				if r.Err != nil {
-					return r.Err
-				}
-			}
-		}
-		for n, from := range others {
-			log := n.Log.Since(from)
-			for shard := range shards {
-				taken := regexp.MustCompile(fmt.Sprintf(`(?m)msg="snapshot taken".* shard=%d `, shard+1)).FindAllString(log, -1)
-				if len(taken) < 2 {
-					return fmt.Errorf("%s has written %d snapshots of shard %d", n.ID, len(taken), shard+1)
-				}
-			}
-		}
-		return nil
-	})
+	away.kill()
+	waitForTwoSnapshots(t, cl, p, keys, c.others(away)...)
 	take()
 
 	back := away.Log.Size()
 	away.Args = append(away.Args, "--log-level=debug") // shows the messages of the Raft library
-	away.start(t)
-	away.waitReady(t)
-	eventually(t, "all replicas have applied the same entries", func() error {
-		s, err := c.nodes[0].status()
-		if err != nil {
-			return err
-		}
-		for _, shard := range s.Shards {
-			if len(shard.Members) != 3 {
-				return fmt.Errorf("shard %d has %d members", shard.ID, len(shard.Members))
-			}
-			for _, m := range shard.Members {
-				if m.AppliedIndex == 0 || m.AppliedIndex != shard.Members[0].AppliedIndex {
-					return fmt.Errorf("shard %d: %+v", shard.ID, shard.Members)
-				}
-			}
-		}
-		return nil
+	away.startAndWait(t)
+	c.nodes[0].waitForStatus(t, "all replicas have applied the same entries", func(s api.Cluster) bool {
+		return !slices.ContainsFunc(s.Shards, func(shard api.ShardStatus) bool {
+			m := shard.Members
+			return len(m) != 3 || m[0].AppliedIndex == 0 ||
+				m[1].AppliedIndex != m[0].AppliedIndex || m[2].AppliedIndex != m[0].AppliedIndex
+		})
 	})
 	log := away.Log.Since(back)
 	for shard := range shards {
@@ -102,4 +58,35 @@ func TestANodeCatchesUpFromASnapshot(t *testing.T) {
 	for _, key := range keys {
 		c.checkSpent(t, h, p, key, 60)
 	}
+}
+
+// waitForTwoSnapshots fills the logs of the keys' shards until the nodes have truncated each of them twice. It
+// takes from other keys.
+func waitForTwoSnapshots(t *testing.T, cl *client.Client, p api.Policy, keys []string, nodes ...*node) {
+	t.Helper()
+	// The entries are small, so that the log behind a damaged snapshot isn't enough to replace it.
+	var filler []client.Request
+	for _, key := range keys {
+		filler = append(filler, client.Request{Policy: p.Name, Key: fmt.Sprintf("%s{%s}", strings.Repeat("x", 200), key), Cost: 1})
+	}
+	from := map[*node]int{}
+	for _, n := range nodes {
+		from[n] = n.Log.Size()
+	}
+	eventually(t, "the logs are truncated twice", func() error {
+		for range 50 {
+			if _, err := cl.TakeBatch(t.Context(), filler); err != nil {
+				return err
+			}
+		}
+		for _, key := range keys {
+			snapshot := regexp.MustCompile(fmt.Sprintf(`msg="snapshot taken".* shard=%d `, shardOf(key)))
+			for _, n := range nodes {
+				if taken := len(snapshot.FindAllString(n.Log.Since(from[n]), -1)); taken < 2 {
+					return fmt.Errorf("%s has written %d snapshots of shard %d", n.ID, taken, shardOf(key))
+				}
+			}
+		}
+		return nil
+	})
 }

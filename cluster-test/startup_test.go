@@ -8,28 +8,23 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // A node that can't start exits at once and says what to do. A running cluster is not affected.
 func TestAFailedStartSaysWhyInOneSentence(t *testing.T) {
 	c := sharedCluster(t)
-	p := c.putHundredTokens(t, "start-errors")
+	p := c.putTokens(t, 100)
 	c.nodes[0].mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k"})
 
 	root := newDir(t)
-	used := newNode(root, "used", "--bootstrap-expect=1")
-	t.Cleanup(used.killIfRunning)
-	used.start(t)
-	used.waitReady(t)
+	used := newNode(t, root, "used", "--bootstrap-expect=1")
+	used.startAndWait(t)
 	used.terminate(t)
 	newer := filepath.Join(root, "newer")
-	if err := os.CopyFS(newer, os.DirFS(used.Dir)); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, os.CopyFS(newer, os.DirFS(used.Dir)))
 	identity, err := os.ReadFile(filepath.Join(newer, "node.json"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	// The checksum is wrong now, but the error must still name the format.
 	later := strings.Replace(string(identity), `"format": `, `"format": 99`, 1)
 	if later == string(identity) {
@@ -44,12 +39,8 @@ func TestAFailedStartSaysWhyInOneSentence(t *testing.T) {
 		config:                            "# a node\nnode-id: n9\nraft_address: 127.0.0.1:1\n",
 		plainFile:                         "",
 	} {
-		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		testutil.Must(t, os.WriteFile(path, []byte(content), 0o600))
 	}
 
 	for _, test := range []struct {
@@ -78,9 +69,8 @@ func TestAFailedStartSaysWhyInOneSentence(t *testing.T) {
 		{"id of a running node", "n1", []string{"--bootstrap-expect=3", "--join=" + c.nodes[0].Raft}, 1, []string{"n1", "--node-id"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			n := newNode(root, test.id, test.flags...)
+			n := newNode(t, root, test.id, test.flags...)
 			n.Log = process.Log(filepath.Join(root, strings.ReplaceAll(test.name, " ", "-")+".log"))
-			t.Cleanup(n.killIfRunning)
 			n.start(t)
 			if code := n.waitExit(t); code != test.code {
 				t.Errorf("exit code %d, want %d", code, test.code)
@@ -91,8 +81,6 @@ func TestAFailedStartSaysWhyInOneSentence(t *testing.T) {
 
 	for _, n := range c.nodes {
 		n.waitReady(t) // a shard is briefly unavailable while leaders are rebalanced
-		if s := n.mustPeek(t, p.Name, "k"); s.Remaining != 99 {
-			t.Errorf("%s says that %d tokens are left, want 99", n.ID, s.Remaining)
-		}
+		n.checkLeft(t, p.Name, "k", 99)
 	}
 }

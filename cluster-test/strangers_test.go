@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // Strangers hold 3,000 silent connections to a node's Raft port, and reconnect when they lose one. The node
@@ -61,26 +62,19 @@ func TestSilentConnectionsDoNotKeepANodeFromBecomingReady(t *testing.T) {
 
 func TestStrangersGetNoDataAndNoVote(t *testing.T) {
 	c := startCluster(t, nil)
-	p := c.putHundredTokens(t, "private")
+	p := c.putTokens(t, 100)
 	if _, err := c.nodes[0].take(api.TakeRequest{Policy: p.Name, Key: "secret"}); err != nil {
 		t.Fatal(err)
 	}
 	// More than half of all nodes would be strangers.
 	var strangers []*node
 	for i := range 4 {
-		s := newNode(c.root, fmt.Sprintf("s%d", i), "--bootstrap-expect=3", "--join="+c.nodes[0].Raft)
-		t.Cleanup(s.killIfRunning)
+		s := newNode(t, c.root, fmt.Sprintf("s%d", i), "--bootstrap-expect=3", "--join="+c.nodes[0].Raft)
 		s.start(t)
 		strangers = append(strangers, s)
 	}
 	for _, n := range c.nodes {
-		eventually(t, "every member lists the strangers", func() error {
-			s, err := n.status()
-			if err != nil || len(s.Waiting) != len(strangers) {
-				return fmt.Errorf("waiting: %+v, %w", s.Waiting, err)
-			}
-			return nil
-		})
+		n.waitForStatus(t, "every member lists the strangers", func(s api.Cluster) bool { return len(s.Waiting) == len(strangers) })
 	}
 	for _, s := range strangers {
 		eventually(t, "a stranger says what to do", func() error {
@@ -103,7 +97,7 @@ func TestStrangersGetNoDataAndNoVote(t *testing.T) {
 		t.Error("a stranger has approved itself")
 	}
 	for _, s := range strangers {
-		s.kill(t)
+		s.kill()
 	}
 	if err := c.allVote(); err != nil {
 		t.Error(err)
@@ -116,17 +110,13 @@ func TestStrangersGetNoDataAndNoVote(t *testing.T) {
 // A member of another cluster restarts with --join pointing at this one. Both clusters keep working.
 func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 	c := sharedCluster(t)
-	p := c.putHundredTokens(t, "strangers")
+	p := c.putTokens(t, 100)
 	before, err := c.nodes[0].status()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 
 	root := newDir(t)
-	stranger := newNode(root, "stranger", "--bootstrap-expect=1")
-	t.Cleanup(stranger.killIfRunning)
-	stranger.start(t)
-	stranger.waitReady(t)
+	stranger := newNode(t, root, "stranger", "--bootstrap-expect=1")
+	stranger.startAndWait(t)
 	other := stranger.putBucketPolicy(t, unique("strangers"), 1, year, 50)
 	stranger.mustTake(t, api.TakeRequest{Policy: other.Name, Key: "k", Cost: new(int64(20))})
 	stranger.terminate(t)
@@ -134,17 +124,10 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 	from := c.nodes[0].Log.Size()
 	strangerFrom := stranger.Log.Size()
 	stranger.Args = append(stranger.Args, "--join="+c.nodes[0].Raft)
-	stranger.start(t)
-	stranger.waitReady(t)
-	eventually(t, "both sides log the mistake", func() error {
-		if log := c.nodes[0].Log.Since(from); !strings.Contains(log, "another cluster") || !strings.Contains(log, "stranger") {
-			return errors.New("n1 has not logged it")
-		}
-		if log := stranger.Log.Since(strangerFrom); !strings.Contains(log, "another cluster") {
-			return errors.New("the other node has not logged it")
-		}
-		return nil
-	})
+	stranger.startAndWait(t)
+	c.nodes[0].waitForLog(t, from, "another cluster")
+	c.nodes[0].waitForLog(t, from, "stranger")
+	stranger.waitForLog(t, strangerFrom, "another cluster")
 
 	if d := c.nodes[1].mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k"}); d.Remaining != 99 {
 		t.Errorf("%d tokens left in this cluster, want 99", d.Remaining)
@@ -153,9 +136,7 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 		t.Errorf("%d tokens left in the other cluster, want 29", d.Remaining)
 	}
 	after, err := c.nodes[0].status()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	if len(after.Nodes) != 3 || after.ClusterID != before.ClusterID {
 		t.Errorf("the cluster is now %+v, was %+v", after.Nodes, before.Nodes)
 	}
@@ -166,7 +147,7 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 func TestGarbageOnThePortsDoesNoHarm(t *testing.T) {
 	rng := newRand(t)
 	c := sharedCluster(t)
-	p := c.putHundredTokens(t, "garbage")
+	p := c.putTokens(t, 100)
 	noise := func(n int) []byte {
 		b := make([]byte, n)
 		for i := 0; i+8 <= n; i += 8 {

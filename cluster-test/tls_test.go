@@ -3,28 +3,21 @@ package clustertest
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
-	"os"
-	"strings"
 	"testing"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // createCerts creates a certificate for each node, and returns the flag that makes the node use it.
 func (c *cluster) createCerts(t testing.TB) (flags map[*node]string) {
 	t.Helper()
 	dir := c.root + "/certs"
-	if err := certs.CreateCA(dir); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, certs.CreateCA(dir))
 	flags = map[*node]string{}
 	for _, n := range c.nodes {
-		if err := certs.CreateNode(dir, n.ID, "rlstore", nil); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, certs.CreateNode(dir, n.ID, "rlstore", nil))
 		flags[n] = "--certs-dir=" + dir + "/" + n.ID
 	}
 	return flags
@@ -33,20 +26,14 @@ func (c *cluster) createCerts(t testing.TB) (flags map[*node]string) {
 // secureClient returns a client that only uses HTTPS.
 func (c *cluster) secureClient(t testing.TB) *client.Client {
 	t.Helper()
-	pem, err := os.ReadFile(c.root + "/certs/ca/ca.crt")
-	if err != nil {
-		t.Fatal(err)
-	}
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(pem)
+	roots.AppendCertsFromPEM([]byte(testutil.ReadFile(t, c.root+"/certs/ca/ca.crt")))
 	var urls []string
 	for _, n := range c.nodes {
 		urls = append(urls, "https://"+n.HTTP)
 	}
 	cl, err := client.New(urls, client.WithTimeout(waitTimeout), client.WithTLS(&tls.Config{RootCAs: roots}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	t.Cleanup(func() { cl.Close() })
 	return cl
 }
@@ -55,7 +42,7 @@ func (c *cluster) secureClient(t testing.TB) *client.Client {
 func TestMovingToTLSFailsNoTake(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
-	p := c.nodes[0].putBucketPolicy(t, unique("tls"), 1, year, 1_000_000)
+	p := c.putTokens(t, 1_000_000)
 	h := newHistory(p)
 	keys := keyPerShard("tls")
 	restart := func(change func(*node)) {
@@ -63,8 +50,7 @@ func TestMovingToTLSFailsNoTake(t *testing.T) {
 		for _, n := range c.nodes {
 			n.terminate(t)
 			change(n)
-			n.start(t)
-			n.waitReady(t)
+			n.startAndWait(t)
 		}
 	}
 
@@ -72,11 +58,7 @@ func TestMovingToTLSFailsNoTake(t *testing.T) {
 	l := startLoad(t, c.client(t), h, p.Name, keys, 4)
 	l.waitForAnswers(t, 20)
 	restart(func(n *node) { n.Args = append(n.Args, flags[n], "--tls-migrate") })
-	var cluster api.Cluster
-	err := c.nodes[0].call("GET", "/v1/cluster", nil, &cluster)
-	if err != nil || !strings.Contains(fmt.Sprint(cluster.Nodes), "--tls-migrate") {
-		t.Errorf("nothing warns about --tls-migrate: %+v, %v", cluster.Nodes, err)
-	}
+	c.nodes[0].waitForWarning(t, "--tls-migrate")
 	l.waitForAnswers(t, 20)
 	l.finish(t)
 

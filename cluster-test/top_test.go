@@ -15,10 +15,8 @@ func TestTopCoversAllNodesAndNamesMissingOnes(t *testing.T) {
 	c.waitBalanced(t) // each node leads one shard
 	asked := c.nodes[0]
 	p := asked.putBucketPolicy(t, "top", 1, year, 5)
-	var keys []string
-	for shard := range uint32(shards) {
-		key := keyIn(shard+1, "key")
-		keys = append(keys, key)
+	keys := keyPerShard("key")
+	for _, key := range keys {
 		for range 2 {
 			asked.mustTake(t, api.TakeRequest{Policy: p.Name, Key: key, Cost: new(int64(4))})
 		}

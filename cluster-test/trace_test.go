@@ -21,6 +21,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlotel"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // collector receives spans over OTLP.
@@ -82,9 +83,7 @@ func TestEachTakeIsOneTrace(t *testing.T) {
 	recorded := tracetest.NewSpanRecorder()
 	cl, err := client.New([]string{c.nodes[0].URL()}, client.WithTimeout(waitTimeout),
 		client.WithTracer(rlotel.New(sdk.NewTracerProvider(sdk.WithSpanProcessor(recorded)))))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	defer cl.Close()
 	startCallers(t, 20, func(int) error { _, err := cl.Take(t.Context(), p.Name, "k", 1); return err })()
 	for i := range 20 {
@@ -96,9 +95,7 @@ func TestEachTakeIsOneTrace(t *testing.T) {
 		req.Header.Set("Content-Type", api.MediaJSON)
 		req.Header.Set("traceparent", "00-"+someTrace+"-"+someSpan+"-01")
 		resp, err := process.HTTPClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		defer resp.Body.Close()
 		json.NewDecoder(resp.Body).Decode(&problem)
 		return problem

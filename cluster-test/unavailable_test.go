@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // When a second node is back, the store decides again.
@@ -16,8 +17,7 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 	c := startCluster(t, nil)
 	survivor := c.nodes[0]
 	for _, rule := range []string{"closed", "open", "local"} {
-		survivor.putPolicy(t, api.Policy{Name: rule, OnUnavailable: rule,
-			Limits: []api.Limit{{Name: "only", Rate: 1, Per: api.Duration(year), Burst: 5}}})
+		survivor.putPolicy(t, api.Policy{Name: rule, OnUnavailable: rule, Limits: oneBucket(1, year, 5)})
 		if d := survivor.mustTake(t, api.TakeRequest{Policy: rule, Key: "k"}); d.Source != "store" || d.Remaining != 4 {
 			t.Fatalf("%s: got %+v, want 4 tokens left in the store", rule, d)
 		}
@@ -30,7 +30,7 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range c.others(survivor) {
-		n.kill(t)
+		n.kill()
 	}
 	take := func(policy string) (d api.Decision) {
 		t.Helper()
@@ -59,9 +59,7 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 		t.Errorf("%d takes were allowed, want 2, because 3 of 5 tokens were taken before", allowed)
 	}
 	fresh, err := client.New([]string{survivor.URL()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	defer fresh.Close()
 	// From the second take on, the client doesn't wait for the shard. It must still learn the rules.
 	if d, err := fresh.Take(t.Context(), "closed", "k", 1); !errors.Is(err, client.ErrUnavailable) {

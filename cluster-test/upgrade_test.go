@@ -24,7 +24,7 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 		testnode.Use(&n.Node, testnode.Options{NextFormat: true, SnapshotBytes: 4 << 10, TrailingBytes: 64 << 10})
 	}
 	c := startCluster(t, nil)
-	p := c.nodes[0].putBucketPolicy(t, unique("upgrade"), 1, year, 100_000_000)
+	p := c.putTokens(t, 100_000_000)
 	h, cl := newHistory(p), c.client(t)
 	keys := keyPerShard("k")
 	l := startLoad(t, cl, h, p.Name, keys, 6)
@@ -33,8 +33,7 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 		for _, n := range nodes {
 			n.terminate(t)
 			build(n)
-			n.start(t)
-			n.waitReady(t)
+			n.startAndWait(t)
 			l.waitForAnswers(t, 200)
 		}
 	}
@@ -71,9 +70,8 @@ func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 	newBuild(n3)
 	c.startAll(t)
 
-	n4 := newNode(c.root, "n4", "--join="+n3.Raft)
+	n4 := newNode(t, c.root, "n4", "--join="+n3.Raft)
 	n4.start(t)
-	defer n4.killIfRunning()
 	n4.waitForLog(t, 0, "needs a newer version")
 
 	l.finish(t)

@@ -19,9 +19,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(
 func TestAProcessRunsUntilItIsKilled(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "log")
 	p, err := process.Start(exec.Command("sh", "-c", "echo here; exec sleep 1000"), log)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	if !p.Running() || p.EndsWithin(time.Millisecond) {
 		t.Error("the process has ended")
 	}
@@ -45,9 +43,7 @@ func TestAProcessRunsUntilItIsKilled(t *testing.T) {
 func TestErrSaysHowAProcessEnded(t *testing.T) {
 	for script, ok := range map[string]bool{"exit 0": true, "exit 3": false} {
 		p, err := process.Start(exec.Command("sh", "-c", script), filepath.Join(t.TempDir(), "log"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		if (p.Err() == nil) != ok {
 			t.Errorf("%s: got error %v, want success: %v", script, p.Err(), ok)
 		}
