@@ -34,62 +34,38 @@ func makeKeys(n int) keySet {
 // at returns the i-th key.
 func (k keySet) at(i int) string { return string(k[i*keyBytes : (i+1)*keyBytes]) }
 
-// distribution is a distribution of n keys.
-type distribution struct {
-	kind string
-	n    int
-	zipf zipf
-}
+// distribution picks the index of a random key.
+type distribution func(*rand.Rand) int
 
-func newDistribution(kind string, n int) distribution {
-	s := distribution{kind: kind, n: n}
-	if kind == Zipf {
-		s.zipf = newZipf(n)
-	}
-	return s
-}
-
-// picker returns a function that picks the index of a random key. The same seed and stream give the same
-// sequence.
-func (s *distribution) picker(seed, stream uint64) func() int {
-	r := rand.New(rand.NewPCG(seed, stream))
-	switch s.kind {
+func newDistribution(kind string, keys int) distribution {
+	switch kind {
 	case One:
-		return func() int { return 0 }
+		return func(*rand.Rand) int { return 0 }
 	case Zipf:
-		return func() int { return s.zipf.rank(r.Float64()) }
+		return newZipf(keys)
 	}
-	return func() int { return r.IntN(s.n) }
+	return func(r *rand.Rand) int { return r.IntN(keys) }
 }
 
 // theta is YCSB's Zipf exponent. With 100,000 keys, one take in thirteen uses the first key.
 const theta = 0.99
 
-// zipf converts uniform random numbers to keys in constant time. See Gray et al., "Quickly generating
+// newZipf picks keys in constant time; key 0 is the most likely. See Gray et al., "Quickly generating
 // billion-record synthetic databases", 1994.
-type zipf struct {
-	n                 float64
-	zetaN, alpha, eta float64
-}
-
-func newZipf(n int) zipf {
-	zeta := 0.0
-	for i := range n {
-		zeta += math.Pow(float64(i+1), -theta)
+func newZipf(keys int) distribution {
+	n, zetaN, zeta2 := float64(keys), 0.0, 1+math.Pow(0.5, theta)
+	for i := range keys {
+		zetaN += math.Pow(float64(i+1), -theta)
 	}
-	z := zipf{n: float64(n), zetaN: zeta, alpha: 1 / (1 - theta)}
-	z.eta = (1 - math.Pow(2/z.n, 1-theta)) / (1 - (1+math.Pow(0.5, theta))/zeta)
-	return z
-}
-
-// rank returns the index of the key for u, where 0 <= u < 1. Key 0 is the most likely.
-func (z *zipf) rank(u float64) int {
-	uz := u * z.zetaN
-	switch {
-	case uz < 1:
-		return 0
-	case uz < 1+math.Pow(0.5, theta):
-		return 1
+	eta := (1 - math.Pow(2/n, 1-theta)) / (1 - zeta2/zetaN)
+	return func(r *rand.Rand) int {
+		u := r.Float64()
+		switch {
+		case u*zetaN < 1:
+			return 0
+		case u*zetaN < zeta2:
+			return 1
+		}
+		return min(int(n*math.Pow(eta*u-eta+1, 1/(1-theta))), keys-1)
 	}
-	return min(int(z.n*math.Pow(z.eta*u-z.eta+1, z.alpha)), int(z.n)-1)
 }

@@ -1,7 +1,9 @@
 package load
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -66,24 +68,25 @@ func Run(ctx context.Context, s Store, c Config, progress func(Progress)) (*Resu
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
-	names := makeKeys(c.Keys)
-	dist := newDistribution(c.Distribution, c.Keys)
+	names, pick := makeKeys(c.Keys), newDistribution(c.Distribution, c.Keys)
+	newPhase := func(length time.Duration) *phase {
+		return &phase{Config: c, store: s, names: names, pick: pick, length: length, recorder: newRecorder()}
+	}
 	if c.Warmup > 0 {
-		p := &phase{Config: c, store: s, length: c.Warmup, recorder: newRecorder()}
-		if _, err := p.run(ctx, names, dist, 0); err != nil {
+		if _, err := newPhase(c.Warmup).run(ctx, 0); err != nil {
 			return nil, err
 		}
 	}
-	p := &phase{Config: c, store: s, length: c.Duration, recorder: newRecorder()}
+	p := newPhase(c.Duration)
 	stop := p.recorder.watch(progress)
-	elapsed, err := p.run(ctx, names, dist, 1)
+	elapsed, err := p.run(ctx, 1)
 	stop()
 	if err != nil {
 		return nil, err
 	}
 	r := p.recorder.result(c, elapsed)
 	if r.Takes == 0 {
-		return nil, p.recorder.lastError()
+		return nil, cmp.Or(r.LastError, errors.New("interrupted before the first take"))
 	}
 	r.Interrupted = ctx.Err() != nil
 	if !r.Interrupted {

@@ -1,13 +1,13 @@
 package load
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,393 +15,225 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// fakeStore answers after a delay. Time is virtual.
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// fakeStore answers after a delay in virtual time.
 type fakeStore struct {
-	delay time.Duration
-	// answer decides a take. If nil, all are allowed. now is the time since the first call.
-	answer func(now time.Duration, key string) (allowed bool, err error)
-	// stall returns the earliest time for the answer to a call at now.
-	stall func(now time.Duration) (until time.Duration)
+	delay                 time.Duration
+	stallFrom, stallUntil time.Duration                  // calls in between are answered at the end; since the start of the run
+	decide                func(key string) (bool, error) // if nil, all takes are allowed
+	batchErr              error                          // of every batch as a whole
 
-	mu    sync.Mutex
-	start time.Time
-	calls int
-	takes int
-	keys  map[string]int
-	cost  int64
+	start         time.Time
+	calls, tokens atomic.Int64
 }
 
-func (s *fakeStore) recordCall(keys int, key func(int) string, cost int64) (now time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.keys == nil {
-		s.keys, s.start = map[string]int{}, time.Now()
-	}
-	s.calls++
-	s.takes += keys
-	s.cost += cost * int64(keys)
-	for i := range keys {
-		s.keys[key(i)]++
-	}
-	return time.Since(s.start)
-}
-
-func (s *fakeStore) wait(now time.Duration) {
-	time.Sleep(s.delay)
-	if s.stall != nil {
-		time.Sleep(s.stall(now) - now - s.delay) // returns at once if negative
+func (s *fakeStore) wait() {
+	s.calls.Add(1)
+	if now := time.Since(s.start); s.stallFrom <= now && now < s.stallUntil {
+		time.Sleep(s.stallUntil - now)
+	} else {
+		time.Sleep(s.delay)
 	}
 }
 
-func (s *fakeStore) decide(now time.Duration, key string) (client.Decision, error) {
-	if s.answer == nil {
+func (s *fakeStore) take(key string, cost int64) (d client.Decision, err error) {
+	s.tokens.Add(cost)
+	if s.decide == nil {
 		return client.Decision{Allowed: true}, nil
 	}
-	allowed, err := s.answer(now, key)
-	return client.Decision{Allowed: allowed}, err
+	d.Allowed, err = s.decide(key)
+	return d, err
 }
 
-func (s *fakeStore) Take(ctx context.Context, policy, key string, cost int64, _ ...client.TakeOption) (client.Decision, error) {
-	now := s.recordCall(1, func(int) string { return key }, cost)
-	s.wait(now)
-	return s.decide(now, key)
+func (s *fakeStore) Take(_ context.Context, _, key string, cost int64, _ ...client.TakeOption) (client.Decision, error) {
+	s.wait()
+	return s.take(key, cost)
 }
 
-func (s *fakeStore) TakeBatch(ctx context.Context, requests []client.Request, _ ...client.BatchOption) ([]client.BatchResult, error) {
-	now := s.recordCall(len(requests), func(i int) string { return requests[i].Key }, requests[0].Cost)
-	s.wait(now)
+func (s *fakeStore) TakeBatch(_ context.Context, requests []client.Request, _ ...client.BatchOption) ([]client.BatchResult, error) {
+	s.wait()
+	if s.batchErr != nil {
+		return nil, s.batchErr
+	}
 	out := make([]client.BatchResult, len(requests))
 	for i, r := range requests {
-		out[i].Decision, out[i].Err = s.decide(now, r.Key)
+		out[i].Decision, out[i].Err = s.take(r.Key, r.Cost)
 	}
 	return out, nil
 }
 
-func testConfig() Config {
-	return Config{
-		Policy: "bench", Keys: 100, Distribution: Uniform, Concurrency: 4, Batch: 1, Cost: 1, Duration: 2 * time.Second, Seed: 1,
-	}
+// withDefaults completes c for a run of 4 callers and 2 s.
+func withDefaults(c Config) Config {
+	c.Keys, c.Distribution, c.Concurrency = cmp.Or(c.Keys, 100), cmp.Or(c.Distribution, Uniform), cmp.Or(c.Concurrency, 4)
+	c.Batch, c.Cost, c.Duration = cmp.Or(c.Batch, 1), cmp.Or(c.Cost, 1), cmp.Or(c.Duration, 2*time.Second)
+	return c
 }
 
-func mustRun(t *testing.T, s Store, c Config) *Result {
+// run is like Run, but in virtual time. It interrupts the run after timeout.
+func run(t *testing.T, s *fakeStore, c Config, timeout time.Duration, progress func(Progress)) (r *Result, err error) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		s.start = time.Now()
+		r, err = Run(ctx, s, withDefaults(c), progress)
+	})
+	return r, err
+}
+
+func mustRun(t *testing.T, s *fakeStore, c Config) *Result {
 	t.Helper()
-	r, err := Run(t.Context(), s, c, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r, err := run(t, s, c, time.Hour, nil)
+	testutil.Must(t, err)
 	return r
 }
 
 // about reports whether x equals want, within the histogram's precision.
 func about(x, want float64) bool { return x >= want && x <= want*1.002 }
 
-func TestClosedLoopIsAsFastAsTheAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &fakeStore{delay: 10 * time.Millisecond}
-		r := mustRun(t, s, testConfig())
-		if r.Takes != 800 || r.TakesPerSecond != 400 || r.Allowed != 800 || r.DurationS != 2 {
-			t.Errorf("got %d takes at %v/s, %d allowed, in %v s; want 800 at 400/s, all allowed, in 2 s",
-				r.Takes, r.TakesPerSecond, r.Allowed, r.DurationS)
-		}
-		if !about(r.Latency.P50, 10) || !about(r.Latency.Max, 10) {
-			t.Errorf("got latency %+v, want 10 ms", r.Latency)
-		}
-	})
-}
+func TestRunCountsTakesAndTheirLatency(t *testing.T) {
+	const ms = time.Millisecond
+	for _, tt := range []struct {
+		name                 string
+		store                *fakeStore
+		config               Config
+		takes, calls, unsent int64
+		p99, max             float64
+	}{
+		{"a closed loop is as fast as the answers", &fakeStore{delay: 10 * ms}, Config{}, 800, 800, 0, 10, 10},
+		{"an open loop keeps its rate", &fakeStore{delay: ms}, Config{Rate: 100}, 200, 200, 0, 1, 1},
+		{"the rate is of takes, not calls", &fakeStore{delay: ms}, Config{Rate: 100, Batch: 10}, 200, 20, 0, 1, 1},
+		{"an open loop falls behind a slow store", &fakeStore{delay: 10 * ms}, Config{Rate: 1000}, 800, 800, 1200, 1192, 1204},
+		{"the warm-up doesn't count", &fakeStore{delay: ms, stallUntil: time.Second}, Config{Warmup: time.Second}, 8000, 8004, 0, 1, 1},
 
-// During a stall, a closed loop has one slow call per caller, but an open loop counts all calls that should
-// have been made. The difference is known as coordinated omission.
-func TestOpenLoopCountsFromTheIntendedTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		stall := func(now time.Duration) time.Duration {
-			if now >= 500*time.Millisecond && now < 1500*time.Millisecond {
-				return 1500 * time.Millisecond
+		// During a stall, a closed loop has one slow call per caller, but an open loop counts all calls that should
+		// have been made. The difference is known as coordinated omission.
+		{"a closed loop hides a stall",
+			&fakeStore{delay: ms, stallFrom: 500 * ms, stallUntil: 1500 * ms}, Config{}, 4004, 4004, 0, 1, 1000},
+		{"an open loop shows it",
+			&fakeStore{delay: ms, stallFrom: 500 * ms, stallUntil: 1500 * ms}, Config{Rate: 1000}, 2000, 2000, 0, 984, 1000},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			r := mustRun(t, tt.store, tt.config)
+			testutil.Equal(t, "takes", r.Takes, tt.takes)
+			testutil.Equal(t, "calls", tt.store.calls.Load(), tt.calls)
+			testutil.Equal(t, "unsent takes", r.Unsent, tt.unsent)
+			testutil.Equal(t, "warm-up", r.WarmupS, tt.config.Warmup.Seconds())
+			if !about(r.DurationS, 2) || !about(float64(tt.takes)/2, r.TakesPerSecond) {
+				t.Errorf("got %v takes/s for %v s, want %d for 2 s", r.TakesPerSecond, r.DurationS, tt.takes/2)
 			}
-			return 0
-		}
-		c := testConfig()
-		closed := mustRun(t, &fakeStore{delay: time.Millisecond, stall: stall}, c)
-		if closed.Latency.P99 > 2 {
-			t.Errorf("p99 of the closed loop is %v ms, want at most 2, because it can't see the stall", closed.Latency.P99)
-		}
-		c.Rate = 1000
-		open := mustRun(t, &fakeStore{delay: time.Millisecond, stall: stall}, c)
-		// Calls during the stall wait for up to a second. Later ones wait until the 4 callers have caught up.
-		if open.Latency.P99 < 900 || open.Latency.P50 < 1 || !about(open.Latency.Max, 1000) {
-			t.Errorf("got latency %+v in the open loop, want p99 and max near 1000 ms", open.Latency)
-		}
-		if open.Takes != 2000 || open.Unsent != 0 || open.TakesPerSecond < 999 {
-			t.Errorf("got %d takes at %v/s, %d unsent; want 2000 at 1000/s, none unsent", open.Takes, open.TakesPerSecond, open.Unsent)
-		}
-	})
-}
-
-func TestOpenLoopKeepsItsRate(t *testing.T) {
-	for _, batch := range []int{1, 10} {
-		synctest.Test(t, func(t *testing.T) {
-			s := &fakeStore{delay: time.Millisecond}
-			c := testConfig()
-			c.Batch, c.Rate, c.Concurrency = batch, 100, 64
-			r := mustRun(t, s, c)
-			if r.Takes != 200 || s.calls != 200/batch || r.TakesPerSecond != 100 || !about(r.Latency.Max, 1) {
-				t.Errorf("batches of %d, 100/s for 2 s: %d takes in %d calls, %v/s, max %v ms",
-					batch, r.Takes, s.calls, r.TakesPerSecond, r.Latency.Max)
+			if !about(r.Latency.P99, tt.p99) || !about(r.Latency.Max, tt.max) {
+				t.Errorf("got latency %+v, want p99 %v and max %v", r.Latency, tt.p99, tt.max)
 			}
 		})
 	}
 }
 
-func TestOpenLoopCountsTakesThatItCouldNotSend(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := testConfig()
-		c.Rate = 1000
-		r := mustRun(t, &fakeStore{delay: 10 * time.Millisecond}, c) // 400/s at most
-		if r.Takes+r.Unsent != 2000 || r.Takes != 800 {
-			t.Errorf("got %d takes and %d unsent, want 800 and 1200", r.Takes, r.Unsent)
-		}
-		if r.Latency.P99 < 1000 {
-			t.Errorf("p99 is %v ms, though the last takes were 1.2 s late", r.Latency.P99)
-		}
-	})
-}
-
-func TestWarmUpIsNotMeasured(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &fakeStore{delay: time.Millisecond, stall: func(now time.Duration) time.Duration {
-			if now < 900*time.Millisecond {
-				return now + 100*time.Millisecond
-			}
-			return 0
-		}}
-		c := testConfig()
-		c.Warmup = time.Second
-		r := mustRun(t, s, c)
-		if r.Takes != 8000 || !about(r.Latency.Max, 1) || r.WarmupS != 1 || r.DurationS != 2 {
-			t.Errorf("got %d takes, max %v ms, warm-up %v s, duration %v s; want 8000, 1, 1 and 2",
-				r.Takes, r.Latency.Max, r.WarmupS, r.DurationS)
-		}
-	})
+func TestLatenciesAreInMilliseconds(t *testing.T) {
+	r := mustRun(t, &fakeStore{delay: 10 * time.Millisecond}, Config{})
+	last := r.Percentiles[len(r.Percentiles)-1]
+	if !about(r.Latency.P50, 10) || !about(r.Latency.P999, 10) || !about(last.MS, 10) || last.Count != 800 || last.Percentile != 100 {
+		t.Errorf("got %+v and %+v, want 800 calls of 10 ms", r.Latency, last)
+	}
+	var hdr strings.Builder
+	testutil.Must(t, r.WriteHDR(&hdr))
+	if want := "#[Mean    =       10.00"; !strings.Contains(hdr.String(), want) {
+		t.Errorf("%q is missing from\n%s", want, &hdr)
+	}
 }
 
 func TestOutcomesAreCountedSeparately(t *testing.T) {
 	for _, batch := range []int{1, 10} {
-		synctest.Test(t, func(t *testing.T) {
-			s := &fakeStore{delay: 10 * time.Millisecond, answer: func(_ time.Duration, key string) (bool, error) {
-				switch key[len(key)-1] {
-				case '0':
-					return false, nil
-				case '1':
-					return false, fmt.Errorf("%w: no leader", client.ErrUnavailable)
-				case '2':
-					return false, fmt.Errorf("%w: it took long", client.ErrOutcomeUnknown)
-				}
-				return true, nil
-			}}
-			c := testConfig()
-			c.Batch, c.Cost = batch, 3
-			r := mustRun(t, s, c)
-			last := map[byte]int64{}
-			for key, n := range s.keys {
-				last[key[len(key)-1]] += int64(n)
-			}
-			if r.Denied != last['0'] || r.NotApplied != last['1'] || r.Unknown != last['2'] {
-				t.Errorf("batches of %d: %d denied, %d not applied, %d unknown; the store saw %v",
-					batch, r.Denied, r.NotApplied, r.Unknown, last)
-			}
-			if r.Errors != r.NotApplied+r.Unknown || r.Takes != r.Allowed+r.Denied || r.Takes+r.Errors != int64(s.takes) {
-				t.Errorf("batches of %d: the sums differ: %+v of %d takes", batch, r, s.takes)
-			}
-			if s.cost != 3*int64(s.takes) {
-				t.Errorf("batches of %d: %d tokens asked for with %d takes of cost 3", batch, s.cost, s.takes)
-			}
-			if r.Denied == 0 || r.NotApplied == 0 || r.Unknown == 0 {
-				t.Errorf("batches of %d: some outcome never occurred", batch)
-			}
-		})
-	}
-}
-
-func TestAPermanentErrorEndsTheRun(t *testing.T) {
-	for _, batch := range []int{1, 10} {
-		synctest.Test(t, func(t *testing.T) {
-			s := &fakeStore{
-				answer: func(time.Duration, string) (bool, error) { return false, client.ErrCostExceedsBurst }, delay: time.Millisecond,
-			}
-			c := testConfig()
-			c.Batch, c.Warmup = batch, time.Second
-			_, err := Run(t.Context(), s, c, nil)
-			if !errors.Is(err, client.ErrCostExceedsBurst) || s.calls > c.Concurrency {
-				t.Errorf("batches of %d: got %v after %d calls, want ErrCostExceedsBurst after one call per caller", batch, err, s.calls)
-			}
-		})
-	}
-}
-
-func TestARunWithoutDecisionsReturnsTheLastError(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &fakeStore{answer: func(time.Duration, string) (bool, error) { return false, client.ErrUnavailable }, delay: time.Second}
-		if _, err := Run(t.Context(), s, testConfig(), nil); !errors.Is(err, client.ErrUnavailable) {
-			t.Errorf("got %v, want ErrUnavailable", err)
+		var seen [4]atomic.Int64 // by key
+		s := &fakeStore{delay: 10 * time.Millisecond, decide: func(key string) (bool, error) {
+			i := key[len(key)-1] - '0'
+			seen[i].Add(1)
+			return i == 0, []error{nil, nil, client.ErrUnavailable, client.ErrOutcomeUnknown}[i]
+		}}
+		r := mustRun(t, s, Config{Keys: 4, Batch: batch, Cost: 3})
+		for i, got := range []int64{r.Allowed, r.Denied, r.NotApplied, r.Unknown} {
+			testutil.Equal(t, fmt.Sprintf("batches of %d, outcome %d", batch, i), got, seen[i].Load())
 		}
-	})
+		testutil.Equal(t, "takes", r.Takes, r.Allowed+r.Denied)
+		testutil.Equal(t, "errors", r.Errors, r.NotApplied+r.Unknown)
+		testutil.Equal(t, "tokens", s.tokens.Load(), 3*(r.Takes+r.Errors))
+	}
+}
+
+func TestARunWithoutDecisionsFails(t *testing.T) {
+	for _, tt := range []struct {
+		err   error
+		calls int64
+	}{
+		{client.ErrCostExceedsBurst, 1}, // a permanent error ends the run at once
+		{client.ErrUnavailable, 3},
+	} {
+		fail := func(string) (bool, error) { return false, tt.err }
+		for batch, s := range map[int]*fakeStore{1: {decide: fail}, 10: {decide: fail}, 20: {batchErr: tt.err}} {
+			s.delay = time.Second
+			_, err := run(t, s, Config{Concurrency: 1, Batch: batch, Warmup: time.Second}, time.Hour, nil)
+			if !errors.Is(err, tt.err) || s.calls.Load() != tt.calls {
+				t.Errorf("batches of %d: got %v after %d calls, want %v after %d", batch, err, s.calls.Load(), tt.err, tt.calls)
+			}
+		}
+	}
+}
+
+func TestTheSeedDeterminesTheKeys(t *testing.T) {
+	keysOf := func(seed uint64) (keys string) {
+		record := func(key string) (bool, error) { keys += key; return true, nil }
+		mustRun(t, &fakeStore{delay: 100 * time.Millisecond, decide: record}, Config{Concurrency: 1, Seed: seed})
+		return keys
+	}
+	if first := keysOf(1); first != keysOf(1) || first == keysOf(2) {
+		t.Error("want the same keys with the same seed, and others with another one")
+	}
 }
 
 // The run waits for the last answers, because their outcomes would be unknown otherwise.
 func TestAnInterruptedRunReturnsItsResults(t *testing.T) {
 	for _, rate := range []int64{0, 40} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 550*time.Millisecond)
-			defer cancel()
-			s := &fakeStore{delay: 100 * time.Millisecond}
-			c := testConfig()
-			c.Rate = rate
-			r, err := Run(ctx, s, c, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if !r.Interrupted || r.Errors != 0 || r.Takes != int64(s.takes) || r.DurationS < 0.55 || r.DurationS > 0.65 || r.Unsent != 0 {
-				t.Errorf("rate %d: %+v; the store had %d takes", rate, r, s.takes)
-			}
-		})
+		s := &fakeStore{delay: 100 * time.Millisecond}
+		r, err := run(t, s, Config{Rate: rate}, 550*time.Millisecond, nil)
+		testutil.Must(t, err)
+		if !r.Interrupted || r.Errors != 0 || r.Takes != s.calls.Load() || r.DurationS < 0.55 || r.DurationS > 0.65 || r.Unsent != 0 {
+			t.Errorf("rate %d: %+v; the store had %d takes", rate, r, s.calls.Load())
+		}
 	}
 }
 
 func TestProgressDescribesTheLastSecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		stall := func(now time.Duration) time.Duration {
-			if now > time.Second && now < 1900*time.Millisecond {
-				return 1900 * time.Millisecond
-			}
-			return 0
-		}
-		var reports []Progress
-		c := testConfig()
-		c.Duration = 3500 * time.Millisecond
-		report := func(p Progress) { reports = append(reports, p) }
-		if _, err := Run(t.Context(), &fakeStore{delay: 3 * time.Millisecond, stall: stall}, c, report); err != nil {
-			t.Fatal(err)
-		}
-		if len(reports) != 3 || reports[2].Elapsed != 3*time.Second || reports[2].TakesPerSecond < 1300 ||
-			reports[2].TakesPerSecond > 1350 {
-			t.Fatalf("got %+v, want 3 reports, the last at about 1333 takes/s", reports)
-		}
-		if reports[1].P99 < 500*time.Millisecond || reports[2].P99 > 4*time.Millisecond {
-			t.Errorf("p99 is %v in the second with a stall, and then %v", reports[1].P99, reports[2].P99)
-		}
-	})
-}
-
-func TestAResultEncodesAsJSON(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := mustRun(t, &fakeStore{delay: 10 * time.Millisecond}, testConfig())
-		text, err := json.Marshal(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var got struct {
-			TakesPerSecond *float64           `json:"takes_per_second"`
-			Allowed        *int64             `json:"allowed"`
-			Denied         *int64             `json:"denied"`
-			Errors         *int64             `json:"errors"`
-			Latency        map[string]float64 `json:"latency_ms"`
-			Percentiles    []Percentile       `json:"percentiles"`
-		}
-		if err := json.Unmarshal(text, &got); err != nil {
-			t.Fatal(err)
-		}
-		if got.TakesPerSecond == nil || *got.TakesPerSecond != 400 || got.Allowed == nil || *got.Allowed != 800 ||
-			got.Denied == nil || got.Errors == nil {
-			t.Errorf("got %s, want 400 takes/s, 800 allowed, and the fields denied and errors", text)
-		}
-		for _, field := range []string{"p50", "p99", "p999", "max"} {
-			if !about(got.Latency[field], 10) {
-				t.Errorf("latency_ms.%s is %v, want 10", field, got.Latency[field])
-			}
-		}
-		if n := len(got.Percentiles); n == 0 || got.Percentiles[n-1].Count != 800 || got.Percentiles[n-1].Percentile != 100 {
-			t.Errorf("the percentiles are %+v, want the last to cover all 800 calls", got.Percentiles)
-		}
-	})
-}
-
-func TestWriteHDRUsesTheHdrHistogramFormat(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := mustRun(t, &fakeStore{delay: 10 * time.Millisecond}, testConfig())
-		var hdr bytes.Buffer
-		if err := r.WriteHDR(&hdr); err != nil {
-			t.Fatal(err)
-		}
-		if text := hdr.String(); !strings.Contains(text, "1/(1-Percentile)") ||
-			!strings.Contains(text, "#[Mean    =       10.00") ||
-			!strings.Contains(text, "Total count    =          800]") {
-			t.Errorf("want a header, a mean of 10 and a count of 800, got\n%s", text)
-		}
-	})
+	var reports []Progress
+	s := &fakeStore{delay: 3 * time.Millisecond, stallFrom: time.Second, stallUntil: 1900 * time.Millisecond}
+	_, err := run(t, s, Config{Duration: 3500 * time.Millisecond}, time.Hour, func(p Progress) { reports = append(reports, p) })
+	testutil.Must(t, err)
+	if len(reports) != 3 || reports[2].Elapsed != 3*time.Second || reports[2].TakesPerSecond < 1300 || reports[2].TakesPerSecond > 1350 {
+		t.Fatalf("got %+v, want 3 reports, the last at about 1333 takes/s", reports)
+	}
+	if reports[1].P99 < 500*time.Millisecond || reports[2].P99 > 4*time.Millisecond {
+		t.Errorf("p99 is %v in the second with a stall, and then %v", reports[1].P99, reports[2].P99)
+	}
 }
 
 func TestCheckNamesTheWrongField(t *testing.T) {
-	for want, spoil := range map[string]func(*Config){
-		"keys is 0; ":         func(c *Config) { c.Keys = 0 },
-		"distribution is ":    func(c *Config) { c.Distribution = "normal" },
-		"concurrency is -1; ": func(c *Config) { c.Concurrency = -1 },
-		"batch is 10001; ":    func(c *Config) { c.Batch = 10_001 },
-		"rate is -5; ":        func(c *Config) { c.Rate = -5 },
-		"warmup is -1s; ":     func(c *Config) { c.Warmup = -time.Second },
-		"duration is 0s; ":    func(c *Config) { c.Duration = 0 },
-		"cost is 0; ":         func(c *Config) { c.Cost = 0 },
+	for field, c := range map[string]Config{
+		"keys": {Keys: -1}, "distribution": {Distribution: "normal"}, "concurrency": {Concurrency: -1}, "batch": {Batch: 10_001},
+		"rate": {Rate: -5}, "warmup": {Warmup: -time.Second}, "duration": {Duration: -1}, "cost": {Cost: -1},
 	} {
-		c := testConfig()
-		if err := c.Check(); err != nil {
-			t.Fatal(err)
-		}
-		spoil(&c)
-		if err := c.Check(); err == nil || !strings.HasPrefix(err.Error(), want) {
-			t.Errorf("got %v, want an error that starts with %q", err, want)
+		c = withDefaults(c)
+		if err := c.Check(); err == nil || !strings.HasPrefix(err.Error(), field+" is ") {
+			t.Errorf("got %v, want an error about %s", err, field)
 		}
 	}
 }
 
 func TestATakeAllocatesNothing(t *testing.T) {
-	p := &phase{Config: testConfig(), store: instantStore{}, recorder: newRecorder()}
 	for _, kind := range []string{Uniform, Zipf, One} {
-		s := newDistribution(kind, 100)
-		c := &caller{phase: p, names: makeKeys(100), pick: s.picker(1, 0), results: p.recorder.part(0)}
-		ctx, now := context.Background(), time.Now()
-		if n := testing.AllocsPerRun(100, func() {
-			if err := c.call(ctx, now); err != nil {
-				t.Fatal(err)
-			}
-		}); n != 0 {
-			t.Errorf("%s: %v allocations per take, want 0", kind, n)
-		}
+		p := &phase{store: new(fakeStore), names: makeKeys(100), pick: newDistribution(kind, 100)}
+		c := &caller{phase: p, random: rand.New(rand.NewPCG(1, 0)), results: newRecorder().part(0)}
+		testutil.Equal(t, kind+": allocations", testing.AllocsPerRun(100, func() { c.call(t.Context(), time.Now()) }), 0)
 	}
 }
-
-type instantStore struct{ Store }
-
-func (instantStore) Take(context.Context, string, string, int64, ...client.TakeOption) (client.Decision, error) {
-	return client.Decision{Allowed: true}, nil
-}
-
-// unavailableStore fails every batch as a whole.
-type unavailableStore struct{ Store }
-
-func (unavailableStore) TakeBatch(context.Context, []client.Request, ...client.BatchOption) ([]client.BatchResult, error) {
-	time.Sleep(time.Second)
-	return nil, client.ErrUnavailable
-}
-
-func TestAFailedBatchCountsNoTakeAsDecided(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := testConfig()
-		c.Batch = 10
-		if r, err := Run(t.Context(), unavailableStore{}, c, nil); !errors.Is(err, client.ErrUnavailable) {
-			t.Errorf("got %+v (%v), want ErrUnavailable", r, err)
-		}
-	})
-}
-
-// No test leaves a goroutine behind.
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

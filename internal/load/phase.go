@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,8 @@ import (
 type phase struct {
 	Config
 	store    Store
+	names    keySet
+	pick     distribution
 	length   time.Duration
 	recorder *recorder
 
@@ -24,12 +27,12 @@ type phase struct {
 
 // run runs all callers and returns the time until the last answer, or the first permanent error. Phases with
 // different ids pick different sequences of keys.
-func (p *phase) run(ctx context.Context, names keySet, dist distribution, id uint64) (time.Duration, error) {
+func (p *phase) run(ctx context.Context, id uint64) (time.Duration, error) {
 	p.start = time.Now()
 	callers, callersCtx := errgroup.WithContext(ctx)
 	for i := range p.Concurrency {
 		callers.Go(func() error {
-			c := &caller{phase: p, names: names, pick: dist.picker(p.Seed, id<<32|uint64(i)), results: p.recorder.part(i)}
+			c := &caller{phase: p, random: rand.New(rand.NewPCG(p.Seed, id<<32|uint64(i))), results: p.recorder.part(i)}
 			if p.Batch > 1 {
 				c.requests = make([]client.Request, p.Batch)
 				for j := range c.requests {
@@ -62,8 +65,7 @@ func (p *phase) unsent() int64 {
 // caller makes one call at a time.
 type caller struct {
 	*phase
-	names    keySet
-	pick     func() int
+	random   *rand.Rand
 	results  *part
 	requests []client.Request // reused for each batch; nil if Batch is 1
 	touched  byte             // keeps the compiler from removing the loads in takeBatch
@@ -115,7 +117,7 @@ func (c *caller) waitForTurn(ctx context.Context, wake *time.Timer) (intended ti
 func (c *caller) call(ctx context.Context, intended time.Time) (err error) {
 	var n tally
 	if c.requests == nil {
-		d, takeErr := c.store.Take(ctx, c.Policy, c.names.at(c.pick()), c.Cost)
+		d, takeErr := c.store.Take(ctx, c.Policy, c.names.at(c.pick(c.random)), c.Cost)
 		err = n.count(d.Allowed, takeErr)
 	} else {
 		err = c.takeBatch(ctx, &n)
@@ -127,7 +129,7 @@ func (c *caller) call(ctx context.Context, intended time.Time) (err error) {
 // takeBatch sends a batch and counts its outcomes in n. It returns the first permanent error.
 func (c *caller) takeBatch(ctx context.Context, n *tally) (permanent error) {
 	for i := range c.requests {
-		c.requests[i].Key = c.names.at(c.pick())
+		c.requests[i].Key = c.names.at(c.pick(c.random))
 	}
 	// Load the keys into the CPU cache. A real caller would have them there, having just read them.
 	for i := range c.requests {

@@ -110,16 +110,6 @@ func (r *recorder) sum() (n tally, latency *hdrhistogram.Histogram) {
 	return n, latency
 }
 
-var errNoTakes = errors.New("interrupted before the first take")
-
-// lastError returns the error of the last failed take.
-func (r *recorder) lastError() error {
-	if n, _ := r.sum(); n.lastErr != nil {
-		return n.lastErr
-	}
-	return errNoTakes
-}
-
 // Progress describes the last second of a measurement.
 type Progress struct {
 	Elapsed        time.Duration // since the start
