@@ -3,12 +3,14 @@ package bench
 import (
 	"fmt"
 	"io"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 )
@@ -16,11 +18,18 @@ import (
 // BenchmarkEngine measures the Raft library alone, with the same log store, transport and fsync as a shard. No take can
 // be faster.
 func BenchmarkEngine(b *testing.B) {
+	// Allow as many threads as three nodes and a client would have, because goroutines that wait for the disk block
+	// their processor for a while.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4 * runtime.NumCPU()))
 	leader := startEngine(b)
-	entry := make([]byte, 100) // similar to a take
-	drive(b, 1, 1, func(int) error {
-		return leader.Apply(append([]byte(nil), entry...), time.Second).Error()
-	})
+	var latencies []time.Duration
+	for b.Loop() {
+		start := time.Now()
+		testutil.Must(b, leader.Apply(make([]byte, 100), time.Second).Error()) // about as large as a take
+		latencies = append(latencies, time.Since(start))
+	}
+	slices.Sort(latencies)
+	b.ReportMetric(float64(latencies[len(latencies)/2].Microseconds()), "p50-µs")
 }
 
 // startEngine starts three Raft nodes and returns the leader.
@@ -33,40 +42,29 @@ func startEngine(b *testing.B) *raft.Raft {
 		t, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{
 			MaxPool: 2, MaxRPCsInFlight: 1, Timeout: 3 * time.Second, Logger: hclog.NewNullLogger(),
 		})
-		if err != nil {
-			b.Fatal(err)
-		}
+		testutil.Must(b, err)
 		trans[i] = t
 		first.Servers = append(first.Servers, raft.Server{ID: raft.ServerID(fmt.Sprint(i)), Address: t.LocalAddr()})
 	}
 	var rafts [nodes]*raft.Raft
 	for i := range nodes {
 		dir, err := disk.Open(b.TempDir())
-		if err != nil {
-			b.Fatal(err)
-		}
+		testutil.Must(b, err)
 		log, err := dir.OpenLog(0, true)
-		if err != nil {
-			b.Fatal(err)
-		}
+		testutil.Must(b, err)
 		store, err := disk.NewLogStore("engine", log, disk.LogStoreOptions{
 			OnFatal: func(err error) { b.Error(err) },
 		})
-		if err != nil {
-			b.Fatal(err)
-		}
+		testutil.Must(b, err)
 		c := raft.DefaultConfig()
 		c.LocalID = first.Servers[i].ID
 		c.Logger = hclog.NewNullLogger()
 		c.CommitTimeout = 200 * time.Millisecond
 		c.NoLegacyTelemetry = true
 		snaps := raft.NewInmemSnapshotStore()
-		if err := raft.BootstrapCluster(c, store, store, snaps, trans[i], first); err != nil {
-			b.Fatal(err)
-		}
-		if rafts[i], err = raft.NewRaft(c, discard{}, store, store, snaps, trans[i]); err != nil {
-			b.Fatal(err)
-		}
+		testutil.Must(b, raft.BootstrapCluster(c, store, store, snaps, trans[i], first))
+		rafts[i], err = raft.NewRaft(c, discard{}, store, store, snaps, trans[i])
+		testutil.Must(b, err)
 		b.Cleanup(func() {
 			if err := rafts[i].Shutdown().Error(); err != nil {
 				b.Error(err)

@@ -12,26 +12,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
 )
-
-// single is a store without batches.
-type single func(ctx context.Context, key string) (allowed bool, err error)
-
-func (s single) Take(ctx context.Context, _, key string, _ int64, _ ...client.TakeOption) (d client.Decision, err error) {
-	d.Allowed, err = s(ctx, key)
-	return d, err
-}
-
-func (single) TakeBatch(context.Context, []client.Request, ...client.BatchOption) ([]client.BatchResult, error) {
-	return nil, errors.ErrUnsupported
-}
 
 // envoy measures rlstore ratelimit in front of three nodes, and then the original if it is installed.
 func (r *run) envoy(ctx context.Context) error {
 	for name, shards := range map[string]string{"rlstore envoy": "3", "one shard envoy": "1"} {
-		urls, err := r.cluster(ctx, 3, "--shards", shards)
+		urls, err := r.cluster(ctx, "--shards", shards)
 		if err != nil {
 			return err
 		}
@@ -53,7 +40,7 @@ func (r *run) envoy(ctx context.Context) error {
 
 func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) error {
 	addr := process.FreeAddr()
-	dir, err := r.folder("envoy")
+	dir, err := r.newDir("envoy")
 	if err != nil {
 		return err
 	}

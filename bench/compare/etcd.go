@@ -8,13 +8,60 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
+
+// etcd measures the leader of three members.
+func (r *run) etcd(ctx context.Context) error {
+	const members = 3
+	var addrs [2 * members]string
+	for i := range addrs {
+		addrs[i] = process.FreeAddr()
+	}
+	var peers []string
+	for i := range members {
+		peers = append(peers, fmt.Sprintf("m%d=http://%s", i, addrs[members+i]))
+	}
+	for i := range members {
+		dir, err := r.newDir("etcd")
+		if err != nil {
+			return err
+		}
+		client, peer := "http://"+addrs[i], "http://"+addrs[members+i]
+		if err := r.start("etcd", "--name", fmt.Sprintf("m%d", i), "--data-dir", dir,
+			"--listen-client-urls", client, "--advertise-client-urls", client,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+			"--initial-cluster", strings.Join(peers, ",")); err != nil {
+			return err
+		}
+	}
+	var leader *etcdStore
+	if err := eventually(ctx, "etcd", func() bool {
+		for _, addr := range addrs[:members] {
+			s := newEtcd("http://" + addr)
+			if s.leads(ctx) {
+				leader = s
+				return true
+			}
+			s.Close()
+		}
+		return false
+	}); err != nil {
+		return err
+	}
+	defer leader.Close()
+	if err := r.drive(ctx, "etcd 1", leader, r.load(1, 1)); err != nil {
+		return err
+	}
+	return r.drive(ctx, "etcd 64", leader, r.load(callers, 1))
+}
 
 // etcdStore makes takes with etcd. Each take is a transaction that replaces the bucket if nobody else has changed it. To
 // be as fast as possible, it remembers what it wrote, so it rarely has to read first.

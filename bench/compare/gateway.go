@@ -23,9 +23,9 @@ func (r *run) gateway(ctx context.Context) error {
 		io.WriteString(w, `{"usage":{"prompt_tokens":10,"completion_tokens":50}}`)
 	}))
 	defer provider.Close()
-	urls, errCluster := r.cluster(ctx, 3)
+	urls, errCluster := r.cluster(ctx)
 	addr := process.FreeAddr()
-	dir, err := r.folder("gateway")
+	dir, err := r.newDir("gateway")
 	if err := errors.Join(errCluster, err); err != nil {
 		return err
 	}

@@ -121,7 +121,7 @@ func (r *run) measureGreedy(ctx context.Context, out io.Writer) error {
 		if r.greedy != "all" && r.greedy != a.name {
 			continue
 		}
-		urls, err := r.cluster(ctx, 3)
+		urls, err := r.cluster(ctx)
 		if err != nil {
 			return err
 		}

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -107,4 +109,26 @@ func (r *run) measureSyncs(n int) error {
 	r.figures.add(fmt.Sprint(n, " syncs"), float64(n*len(times)))
 	r.figures.add(fmt.Sprint(n, " syncs p50"), ms(times[len(times)/2]))
 	return nil
+}
+
+var engineP50 = regexp.MustCompile(`(?m)^BenchmarkEngine\S*\s.*?([0-9.]+) p50-µs`)
+
+// engine runs BenchmarkEngine from the test binary of package bench.
+func (r *run) engine(ctx context.Context, program string) error {
+	dir, err := r.newDir("engine")
+	if err != nil {
+		return err
+	}
+	out, err := output(ctx, "env", "TMPDIR="+dir, program,
+		"-test.run", "^$", "-test.bench", "^BenchmarkEngine$", "-test.benchtime", r.duration.String())
+	if err != nil {
+		return err
+	}
+	m := engineP50.FindStringSubmatch(out)
+	if m == nil {
+		return fmt.Errorf("no p50 in %s", out)
+	}
+	p50, err := strconv.ParseFloat(m[1], 64)
+	r.figures.add("engine p50", p50/1000)
+	return err
 }

@@ -6,9 +6,8 @@
 //	make compare
 //
 // which installs what is missing. It prints tables in Markdown, with ratios, because
-// figures of different runs can't be compared. With -growth, it measures only rlstore: how
-// cost grows with keys, batches, callers, shards and nodes, and what fsync costs. With -greedy all, it
-// measures how much one caller can slow down another.
+// figures of different runs can't be compared. With -greedy all, it measures how much one caller can
+// slow down another. Nodes get their settings from the environment, such as RLSTORE_SHARDS=1.
 //
 // Servers listen on free ports of the loopback interface. Their files are in a temporary
 // directory, which is removed at the end.
@@ -27,6 +26,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/load"
 )
 
@@ -39,8 +39,6 @@ func main() {
 	flag.IntVar(&r.keys, "keys", 100_000, "`number` of keys")
 	flag.DurationVar(&r.duration, "duration", 5*time.Second,
 		"`duration` of each measurement; there is also a warm-up of a fifth of it")
-	flag.BoolVar(&r.growth, "growth", false,
-		"instead, measure how rlstore's cost grows with keys, batches, callers, shards, nodes, and fsync")
 	rounds := flag.Int("rounds", 1, "`number` of rounds; the tables have the medians")
 	dir := flag.String("dir", os.TempDir(), "`directory` for the servers' files; its disk affects the results")
 	bare := flag.String("serve-bare", "", "run only the bare HTTP handler at this `address`")
@@ -65,12 +63,22 @@ func main() {
 	}
 }
 
+const (
+	callers      = 64   // of single takes, and connections of HTTP
+	batch        = 1000 // takes, or commands in a pipeline
+	batchCallers = 64   // of batches: more add nothing but waiting
+	hotCallers   = 16   // of batches on one key, which are one shard's
+	redisCallers = 4    // of pipelines: Redis has one thread, and more only make its commands wait
+	manyCallers  = 4000 // goroutines of single takes
+
+	defaultPolicy = "bench" // of rlstore bench
+)
+
 // run is one run of everything.
 type run struct {
 	rlstore   string
 	keys      int
 	duration  time.Duration
-	growth    bool
 	greedy    string
 	ratelimit string
 	only      string
@@ -92,9 +100,6 @@ func (r *run) all(dir string, rounds int) (err error) {
 		return err
 	}
 	defer r.stop()
-	if r.growth {
-		return r.measureGrowth(ctx, os.Stdout)
-	}
 	if r.greedy != "" {
 		return r.measureGreedy(ctx, os.Stdout)
 	}
@@ -144,6 +149,18 @@ func (r *run) load(callers, batch int) load.Config {
 		Policy: defaultPolicy, Keys: r.keys, Distribution: load.Uniform, Concurrency: callers, Batch: batch, Cost: 1,
 		Warmup: r.duration / 5, Duration: r.duration, Seed: 1,
 	}
+}
+
+// single is a store without batches.
+type single func(ctx context.Context, key string) (allowed bool, err error)
+
+func (s single) Take(ctx context.Context, _, key string, _ int64, _ ...client.TakeOption) (d client.Decision, err error) {
+	d.Allowed, err = s(ctx, key)
+	return d, err
+}
+
+func (single) TakeBatch(context.Context, []client.Request, ...client.BatchOption) ([]client.BatchResult, error) {
+	return nil, errors.ErrUnsupported
 }
 
 // drive measures a store and keeps the result as name.

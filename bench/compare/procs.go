@@ -18,15 +18,11 @@ import (
 type lab struct {
 	dir   string
 	procs []*process.Process
-	n     int // names files
+	n     int // numbers the logs
 }
 
-// folder creates a directory.
-func (l *lab) folder(name string) (string, error) {
-	l.n++
-	dir := filepath.Join(l.dir, fmt.Sprintf("%02d-%s", l.n, name))
-	return dir, os.Mkdir(dir, 0o755)
-}
+// newDir creates a directory for a server.
+func (l *lab) newDir(name string) (string, error) { return os.MkdirTemp(l.dir, name+"-") }
 
 // start starts a server and writes its output to a file.
 func (l *lab) start(name string, args ...string) error {

@@ -11,7 +11,38 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
+
+// redis measures a Redis server with these flags.
+func (r *run) redis(ctx context.Context, name string, args ...string) error {
+	s, err := r.startRedis(ctx, args...)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	if err := r.drive(ctx, name+" 1", s, r.load(1, 1)); err != nil {
+		return err
+	}
+	if err := r.drive(ctx, name+" 64", s, r.load(callers, 1)); err != nil {
+		return err
+	}
+	return r.drive(ctx, name+" pipelined", s, r.load(redisCallers, batch))
+}
+
+func (r *run) startRedis(ctx context.Context, args ...string) (s *redisStore, err error) {
+	addr := process.FreeAddr()
+	dir, err := r.newDir("redis")
+	if err != nil {
+		return nil, err
+	}
+	_, port, _ := net.SplitHostPort(addr)
+	if err := r.start("redis-server", append(args, "--port", port, "--bind", "127.0.0.1", "--dir", dir, "--save", "")...); err != nil {
+		return nil, err
+	}
+	err = eventually(ctx, "redis", func() bool { s, err = dialRedis(addr); return err == nil })
+	return s, err
+}
 
 // bucketScript is a typical token bucket for Redis. ARGV is tokens per millisecond, burst, and cost.
 const bucketScript = `

@@ -28,7 +28,7 @@ func (r *run) redisRate(ctx context.Context) error {
 		return err
 	}
 	r.stop()
-	if _, err := r.cluster(ctx, 3); err != nil {
+	if _, err := r.cluster(ctx); err != nil {
 		return err
 	}
 	return drive("rlstore redis_rate", r.redisAddr)

@@ -1,122 +1,156 @@
-// Command scale measures a cluster with millions of buckets, and an idle one with many shards. It prints how much
-// memory and processor time they use, how long takes wait during snapshots, and how long a restart takes.
+// Command scale measures a cluster with millions of buckets: how much memory its nodes use, how long takes wait
+// while they write snapshots, and how long a restart takes.
 //
 //	make scale
-//	go run ./bench/scale -buckets 10000000 -idle 0
-//	go run ./bench/scale -buckets 0 -idle-shards 16
+//	make scale SCALE="-buckets 2000000 -load 30s"
 //
 // It starts three nodes with default settings on this machine. They share it with the load generator, so separate
 // machines are faster.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"os/signal"
-	"path/filepath"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/load"
 )
 
-type options struct {
-	bin        string
-	dir        string
-	buckets    int
-	shards     int
-	load       time.Duration
-	idleShards int
-	idle       time.Duration
-}
+var (
+	bin      = flag.String("bin", "bin/rlstore", "the rlstore `program`")
+	parent   = flag.String("dir", os.TempDir(), "`directory` for the nodes' temporary data")
+	buckets  = flag.Int("buckets", 10_000_000, "`number` of buckets")
+	shards   = flag.Int("shards", 3, "`number` of shards")
+	duration = flag.Duration("load", 90*time.Second, "`duration` of the load")
+)
+
+// policy's buckets don't refill during the run, so nodes don't drop them.
+var policy = api.Policy{Name: "scale", Limits: []api.Limit{{Rate: 1, Per: api.Duration(24 * time.Hour), Burst: 1_000_000}}}
+
+const callers, batch = 8, 5000
 
 func main() {
-	var o options
-	flag.StringVar(&o.bin, "bin", "bin/rlstore", "the rlstore `program`")
-	flag.StringVar(&o.dir, "dir", "", "`directory` for the nodes' data; the default is a temporary one")
-	flag.IntVar(&o.buckets, "buckets", 10_000_000, "`number` of buckets; 0 skips the full cluster")
-	flag.IntVar(&o.shards, "shards", 3, "`number` of shards of the full cluster")
-	flag.DurationVar(&o.load, "load", 90*time.Second,
-		"maximum `duration` of the load; it ends earlier if all shards have written a snapshot")
-	flag.IntVar(&o.idleShards, "idle-shards", 16, "`number` of shards of the idle cluster")
-	flag.DurationVar(&o.idle, "idle", time.Minute, "`duration` of the idle measurement; 0 skips it")
+	log.SetFlags(0)
 	flag.Parse()
-
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, o); err != nil {
-		fmt.Fprintln(os.Stderr, "scale:", err)
-		os.Exit(1)
+	if err := run(ctx); err != nil {
+		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, o options) (err error) {
-	if o.dir == "" {
-		if o.dir, err = os.MkdirTemp("", "rlstore-scale-"); err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, os.RemoveAll(o.dir)) }()
+func run(ctx context.Context) error {
+	dir, err := os.MkdirTemp(*parent, "rlstore-scale-")
+	if err != nil {
+		return err
 	}
-	if o.buckets > 0 {
-		if err := measureFull(ctx, o); err != nil {
-			return err
-		}
+	defer os.RemoveAll(dir)
+	nodes := process.NewCluster(*bin, dir, 3, fmt.Sprint("--shards=", *shards))
+	if err := nodes.Start(ctx); err != nil {
+		return err
 	}
-	if o.idle > 0 {
-		return measureIdle(ctx, o)
+	defer nodes.Kill()
+	c, err := client.New(nodes.URLs(), client.WithTimeout(time.Minute))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	for _, step := range []struct {
+		name string
+		run  func() error
+	}{
+		{"fill", func() error { return fill(ctx, c) }},
+		{"load", func() error { return measureLoad(ctx, c) }},
+		{"restart one node", func() error { return restart(ctx, nodes[0]) }},
+		{"kill and start all nodes", func() error { nodes.Kill(); return nodes.Start(ctx) }},
+	} {
+		fmt.Println(step.name)
+		start := time.Now()
+		if err := cmp.Or(step.run(), ctx.Err()); err != nil {
+			return fmt.Errorf("%s: %w", step.name, err)
+		}
+		fmt.Printf("  took %v\n", time.Since(start).Round(10*time.Millisecond))
+		for _, n := range nodes {
+			if err := printUsage(n); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }
 
-type cluster struct{ nodes process.Cluster }
-
-// startCluster starts three new nodes in dir and waits until they are ready.
-func startCluster(ctx context.Context, bin, dir string, shards int) (*cluster, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
+// fill creates the policy and the buckets, by taking one token from each.
+func fill(ctx context.Context, c *client.Client) error {
+	if _, err := c.PutPolicy(ctx, policy); err != nil {
+		return err
 	}
-	nodes := process.NewCluster(bin, dir, 3, fmt.Sprint("--shards=", shards))
-	return &cluster{nodes}, nodes.Start(ctx)
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(callers)
+	for from := 0; from < *buckets && ctx.Err() == nil; from += batch {
+		g.Go(func() error {
+			requests := make([]client.Request, min(batch, *buckets-from))
+			for i := range requests {
+				requests[i] = client.Request{Policy: policy.Name, Key: load.Key(from + i), Cost: 1}
+			}
+			results, err := c.TakeBatch(ctx, requests)
+			for _, r := range results {
+				err = cmp.Or(err, r.Err)
+			}
+			return err
+		})
+	}
+	return g.Wait()
 }
 
-// measureIdle measures the processor time of an idle cluster.
-func measureIdle(ctx context.Context, o options) error {
-	c, err := startCluster(ctx, o.bin, filepath.Join(o.dir, "idle"), o.idleShards)
+// measureLoad takes from random buckets as fast as it can, which makes the nodes write snapshots.
+func measureLoad(ctx context.Context, c *client.Client) error {
+	r, err := load.Run(ctx, c, load.Config{
+		Policy: policy.Name, Keys: *buckets, Distribution: load.Uniform, Concurrency: callers, Batch: batch, Cost: 1, Duration: *duration,
+	}, nil)
 	if err != nil {
 		return err
 	}
-	defer c.nodes.Kill()
-	// Each node moves at most one leader every two seconds until they are balanced.
-	settle := 10*time.Second + time.Duration(o.idleShards)*time.Second/2
-	fmt.Printf("idle      %d shards on three nodes; waiting %v until the leaders are balanced\n", o.idleShards, settle)
-	if err := pause(ctx, settle); err != nil {
-		return err
-	}
-	before, err := c.cpuTime()
-	if err != nil {
-		return err
-	}
-	start := time.Now()
-	if err := pause(ctx, o.idle); err != nil {
-		return err
-	}
-	after, err := c.cpuTime()
-	if err != nil {
-		return err
-	}
-	share := float64(after-before) / float64(time.Since(start))
-	fmt.Printf("idle      all three nodes together used %.2f %% of one core over %v\n", 100*share, o.idle)
-	return c.printMemory("idle")
+	fmt.Printf("  %.0f takes/s; batches of %d: p50 %g ms, p99 %g ms, max %g ms\n",
+		r.TakesPerSecond, batch, r.Latency.P50, r.Latency.P99, r.Latency.Max)
+	return r.LastError
 }
 
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
+func restart(ctx context.Context, n *process.Node) error {
+	if err := errors.Join(n.Proc.Signal(syscall.SIGTERM), n.Proc.Err(), n.Start()); err != nil {
+		return err
 	}
+	return n.WaitReady(ctx)
+}
+
+// printUsage prints a node's resident memory, and how many snapshots it has written so far.
+func printUsage(n *process.Node) error {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Proc.PID()))
+	if err != nil {
+		return err
+	}
+	mib := map[string]int{}
+	for line := range strings.Lines(string(status)) {
+		if f := strings.Fields(line); len(f) == 3 {
+			kib, _ := strconv.Atoi(f[1])
+			mib[f[0]] = kib >> 10
+		}
+	}
+	fmt.Printf("  %s uses %d MiB (heap %d, mapped files %d, maximum %d); snapshots so far: %d\n", n.ID,
+		mib["VmRSS:"], mib["RssAnon:"], mib["RssFile:"], mib["VmHWM:"], strings.Count(n.Log.Since(0), `msg="snapshot taken"`))
+	return nil
 }

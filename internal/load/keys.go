@@ -19,6 +19,9 @@ const (
 	maxKeys  = 100_000_000 // 2 GB
 )
 
+// Key returns the i-th key of a run.
+func Key(i int) string { return fmt.Sprintf("bench:key:%010d", i) }
+
 // keySet holds all keys in one string, so that takes don't allocate.
 type keySet string
 
@@ -26,7 +29,7 @@ func makeKeys(n int) keySet {
 	var b strings.Builder
 	b.Grow(n * keyBytes)
 	for i := range n {
-		fmt.Fprintf(&b, "bench:key:%010d", i)
+		b.WriteString(Key(i))
 	}
 	return keySet(b.String())
 }
