@@ -39,12 +39,8 @@ var orderFree = regexp.MustCompile(`order-free:\s*\S+`)
 
 // findNondeterminism finds code that can make replicas with the same log differ.
 func findNondeterminism(t *tree, p *pkg) ([]string, error) {
-	imp, err := newImporter(t, p.dir)
-	if err != nil {
-		return nil, err
-	}
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
-	conf := types.Config{Importer: imp}
+	conf := types.Config{Importer: importer.ForCompiler(t.fset, "gc", openExportData)}
 	if _, err := conf.Check(module+"/"+p.dir, t.fset, p.files, info); err != nil {
 		return nil, err
 	}
@@ -155,21 +151,13 @@ func isFloat(t types.Type) bool {
 	return ok && b.Info()&(types.IsFloat|types.IsComplex) != 0
 }
 
-// newImporter returns an importer for the packages that dir imports.
-func newImporter(t *tree, dir string) (types.Importer, error) {
-	cmd := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}", "./"+dir)
-	cmd.Dir = t.root
+// openExportData compiles a package if needed, and opens the description of its types.
+func openExportData(path string) (io.ReadCloser, error) {
+	cmd := exec.Command("go", "list", "-export", "-f", "{{.Export}}", path)
 	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
+	file, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", cmd, err)
 	}
-	files := map[string]string{}
-	for line := range strings.Lines(string(out)) {
-		path, file, _ := strings.Cut(strings.TrimSpace(line), "\t")
-		files[path] = file
-	}
-	return importer.ForCompiler(t.fset, "gc", func(path string) (io.ReadCloser, error) {
-		return os.Open(files[path])
-	}), nil
+	return os.Open(strings.TrimSpace(string(file)))
 }

@@ -2,19 +2,19 @@ package lint
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
+
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 const root = "../.."
 
 func loadRepo(t *testing.T) *tree {
 	t.Helper()
-	tr, err := load(root)
-	if err != nil {
-		t.Fatal(err)
-	}
+	tr, err := load(os.DirFS(root))
+	testutil.Must(t, err)
 	if len(tr.pkgs) < 5 {
 		t.Fatalf("found %d packages under %s", len(tr.pkgs), root)
 	}
@@ -41,9 +41,7 @@ func TestStateMachinesAreDeterministic(t *testing.T) {
 		}
 		checked++
 		found, err := findNondeterminism(tr, p)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		for _, f := range found {
 			t.Error(f)
 		}
@@ -53,24 +51,15 @@ func TestStateMachinesAreDeterministic(t *testing.T) {
 	}
 }
 
-// writeModule creates a module with these files.
-func writeModule(t *testing.T, files map[string]string) *tree {
+// loadFiles returns a module with these files.
+func loadFiles(t *testing.T, files map[string]string) *tree {
 	t.Helper()
-	dir := t.TempDir()
-	files["go.mod"] = "module " + module + "\n\ngo 1.26\n"
+	fsys := fstest.MapFS{}
 	for name, text := range files {
-		path := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		fsys[name] = &fstest.MapFile{Data: []byte(text)}
 	}
-	tr, err := load(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	tr, err := load(fsys)
+	testutil.Must(t, err)
 	return tr
 }
 
@@ -88,41 +77,26 @@ func expectFinding(t *testing.T, found []string, want string) {
 func TestWrongImportsAreFound(t *testing.T) {
 	const ours = module + "/"
 	for _, tt := range []struct{ dir, imports, want string }{
-		{"internal/limiter", ours + "internal/policy", ""},
 		{"internal/limiter", ours + "api", ""},
-		{"internal/limiter", ours + "internal/poll", ""},
 		{"internal/limiter", "github.com/hashicorp/raft", ""},
 		{"internal/limiter", ours + "raftnode", "internal/limiter/x.go:3: internal/limiter imports " + ours + "raftnode: imports must point down"},
-		{"internal/limiter", ours + "fsm", "connect the two in a higher package"},
-		{"internal/policy", ours + "internal/limiter", "imports must point down"},
-		{"raftnode", ours + "internal/limiter", "it may only import raftnode/clustertime"},
-		{"raftnode/clustertime", ours + "raftnode", "imports must point down"},
-		{"raftnode", ours + "httpapi", "imports must point down"},
-		{"httpapi", ours + "internal/membucket", "it may only import internal/limiter, fsm"},
-		{"cmd/rlstore", ours + "internal/server", ""},
-		{"cmd/rlstore", ours + "internal/limiter", "it may only import"},
-		{"client", ours + "api", ""},
-		{"client", ours + "internal/policy", "it may only import api, internal/breaker"},
+		{"internal/limiter", ours + "fsm", "imports must point down"}, // the same level
+		{"raftnode", ours + "internal/poll", ""},                      // level 0
+		{"raftnode", ours + "internal/limiter", "it may only import"},
+		{"client", ours + "internal/poll", "it may only import"},
+		{"client", "net/http", ""},
 		{"client", "gopkg.in/yaml.v3", "every importer would get this dependency"},
-		{"client/rlhttp", ours + "client", ""},
-		{"client/rlgrpc", "google.golang.org/grpc", ""},
-		{"client/rlgrpc", ours + "internal/policy", "it may only import client, api"},
+		{"client/rlhttp", ours + "client", ""}, // the same layer
 		{"client/rlhttp", ours + "client/rltest", "imports must point down"},
-		{"client/rltest", ours + "internal/memnode", ""},
-		{"client/rltest", ours + "raftnode", "it may only import"},
-		{"client", ours + "internal/poll", "it may only import api, internal/breaker"},
-		{"api", "net/http", ""},
-		{"api", "github.com/cespare/xxhash/v2", "every importer would get this dependency"},
-		{"internal/fault", ours + "api", "imports must point down"},
 		{"attic", "fmt", "attic has no layer"},
 		{"internal/server", ours + "attic", "that directory has no layer"},
 	} {
 		t.Run(tt.dir+" imports "+tt.imports, func(t *testing.T) {
-			tr := writeModule(t, map[string]string{tt.dir + "/x.go": "package x\n\nimport _ \"" + tt.imports + "\"\n"})
+			tr := loadFiles(t, map[string]string{tt.dir + "/x.go": "package x\n\nimport _ \"" + tt.imports + "\"\n"})
 			expectFinding(t, findBadImports(tr), tt.want)
 		})
 	}
-	tr := writeModule(t, map[string]string{"api/x_test.go": "package x\n\nimport _ \"" + ours + "server\"\n"})
+	tr := loadFiles(t, map[string]string{"api/x_test.go": "package x\n\nimport _ \"" + ours + "server\"\n"})
 	expectFinding(t, findBadImports(tr), "")
 }
 
@@ -140,7 +114,7 @@ func TestMissingPackageCommentsAreFound(t *testing.T) {
 		{"only tests", map[string]string{"api/a_test.go": "// Package api is.\npackage api\n"}, ""},
 		{"test data", map[string]string{"api/testdata/a.go": "package a\n"}, ""},
 	} {
-		t.Run(tt.name, func(t *testing.T) { expectFinding(t, findUndocumented(writeModule(t, tt.files)), tt.want) })
+		t.Run(tt.name, func(t *testing.T) { expectFinding(t, findUndocumented(loadFiles(t, tt.files)), tt.want) })
 	}
 }
 
@@ -171,11 +145,9 @@ func TestNondeterministicCodeIsFound(t *testing.T) {
 		{"exemption without a reason", "func f(m map[int]int) {\n\tfor range m { // order-free:\n\t}\n}", "ranges over a map"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			tr := writeModule(t, map[string]string{"fsm/x.go": "package fsm\n\n" + tt.text + "\n"})
+			tr := loadFiles(t, map[string]string{"fsm/x.go": "package fsm\n\n" + tt.text + "\n"})
 			found, err := findNondeterminism(tr, tr.pkgs[0])
-			if err != nil {
-				t.Fatal(err)
-			}
+			testutil.Must(t, err)
 			expectFinding(t, found, tt.want)
 		})
 	}

@@ -6,7 +6,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"path/filepath"
+	"path"
 	"slices"
 	"strings"
 )
@@ -23,60 +23,60 @@ type pkg struct {
 // tree holds all Go files of a module.
 type tree struct {
 	fset *token.FileSet
-	root string
-	pkgs []*pkg // sorted by dir
+	pkgs []*pkg
 }
 
-// load parses the module at root, except directories that the go command ignores.
-func load(root string) (*tree, error) {
-	t := &tree{fset: token.NewFileSet(), root: root}
-	byDir := map[string]*pkg{}
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
+// listFiles returns the files whose names end with suffix, except those that the go command ignores.
+func listFiles(fsys fs.FS, suffix string) (files []string, err error) {
+	err = fs.WalkDir(fsys, ".", func(file string, d fs.DirEntry, err error) error {
+		if err != nil || file == "." {
 			return err
 		}
-		name := d.Name()
-		if path != root && (name == "testdata" || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "_")) {
-			if d.IsDir() {
-				return filepath.SkipDir
-			}
-			return nil
+		ignored := d.Name() == "testdata" || d.Name()[0] == '.' || d.Name()[0] == '_'
+		if ignored && d.IsDir() {
+			return fs.SkipDir
 		}
-		if d.IsDir() || !strings.HasSuffix(name, ".go") {
-			return nil
+		if !ignored && strings.HasSuffix(file, suffix) {
+			files = append(files, file)
 		}
-		f, err := parser.ParseFile(t.fset, path, nil, parser.ParseComments|parser.SkipObjectResolution)
+		return nil
+	})
+	return files, err
+}
+
+// load parses a module.
+func load(fsys fs.FS) (*tree, error) {
+	files, err := listFiles(fsys, ".go")
+	if err != nil {
+		return nil, err
+	}
+	t, byDir := &tree{fset: token.NewFileSet()}, map[string]*pkg{}
+	for _, file := range files {
+		text, err := fs.ReadFile(fsys, file)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		rel, err := filepath.Rel(root, filepath.Dir(path))
+		f, err := parser.ParseFile(t.fset, file, text, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		dir := filepath.ToSlash(rel)
-		p := byDir[dir]
-		if p == nil {
-			p = &pkg{dir: dir}
-			byDir[dir] = p
-			t.pkgs = append(t.pkgs, p)
+		dir := path.Dir(file)
+		if byDir[dir] == nil {
+			byDir[dir] = &pkg{dir: dir}
+			t.pkgs = append(t.pkgs, byDir[dir])
 		}
-		if strings.HasSuffix(name, "_test.go") {
+		if p := byDir[dir]; strings.HasSuffix(file, "_test.go") {
 			p.tests = append(p.tests, f)
 		} else {
 			p.files = append(p.files, f)
 		}
-		return nil
-	})
-	slices.SortFunc(t.pkgs, func(a, b *pkg) int { return strings.Compare(a.dir, b.dir) })
-	return t, err
+	}
+	return t, nil
 }
 
 // finding returns a message that starts with the file and line.
 func (t *tree) finding(pos token.Pos, format string, args ...any) string {
 	p := t.fset.Position(pos)
-	if rel, err := filepath.Rel(t.root, p.Filename); err == nil {
-		p.Filename = filepath.ToSlash(rel)
-	}
 	return fmt.Sprintf("%s:%d: %s", p.Filename, p.Line, fmt.Sprintf(format, args...))
 }
 
