@@ -9,8 +9,9 @@ BENCH       ?= .
 SCALE       ?=
 VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' internal/server/version.go)
 
-# These packages use many goroutines, so their tests run with the race detector. The slowest one starts first.
-RACE    = ./raftnode/... ./internal/activity ./internal/breaker ./internal/certs ./internal/load ./client/... ./httpapi/... ./internal/membucket/... ./internal/limiter/... ./respapi/... ./rlsapi/... ./internal/server/...
+# Tests run with the race detector, except for these packages. Their tests are slow, and either have a single
+# goroutine or spend their time in other processes.
+NO_RACE = ./fsm/... ./internal/wire ./cmd/rlstore ./internal/doctest ./internal/lint
 CLUSTER = ./cluster-test/...
 
 .DEFAULT_GOAL := help
@@ -48,12 +49,14 @@ lint: ## check the formatting, and run go vet and staticcheck
 
 .PHONY: unit
 unit: ## test the packages that need no race detector
-	$(GO) test $$($(GO) list ./... | grep -vxFf <($(GO) list $(RACE) $(CLUSTER)))
+	$(GO) test $(NO_RACE)
 
 .PHONY: race
 race: ## test the other packages with the race detector
 	@# bbolt is built without checkptr, which would end the process when a test damages its file.
-	$(GO) test -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' $(RACE)
+	@# raftnode starts first, because it is the slowest.
+	$(GO) test -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' \
+		$$($(GO) list ./raftnode ./... | grep -vxFf <($(GO) list $(NO_RACE) $(CLUSTER)))
 	@# Of the state machine's tests, only these write snapshots or peek while entries are applied.
 	$(GO) test -race -run 'TestReplicasAgree|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
@@ -83,7 +86,7 @@ compare: ## compare rlstore with Redis and etcd; COMPARE sets flags, such as "-r
 	bench/compare/compare.sh $(COMPARE)
 
 .PHONY: scale
-scale: build ## measure ten million buckets and many idle shards; SCALE sets flags
+scale: build ## measure a cluster with ten million buckets; SCALE sets flags
 	$(GO) run ./bench/scale $(SCALE)
 
 # This is twice as fast as go test -fuzz, because it measures the coverage of our own code only.
