@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -40,11 +39,7 @@ func Assess(c *api.Cluster) *Health {
 // Problems lists what is wrong with the cluster, the worst first.
 func Problems(c *api.Cluster) []string {
 	if len(c.Shards) == 0 { // it may know its cluster already, and be about to join
-		why := c.NoCluster
-		if !strings.HasPrefix(why, "waiting for ") {
-			why = "not in a cluster yet: " + cmp.Or(why, "it has just started")
-		}
-		return []string{fmt.Sprintf("%s is %s.", c.NodeID, why)}
+		return []string{fmt.Sprintf("%s is not in a cluster yet: %s.", c.NodeID, cmp.Or(c.NoCluster, "it has just started"))}
 	}
 	list := append([]string{}, outages(c)...) // never null in JSON
 	for _, n := range c.Nodes {
