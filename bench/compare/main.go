@@ -7,7 +7,7 @@
 //
 // which installs what is missing. It prints tables in Markdown, with ratios, because
 // figures of different runs can't be compared. With -greedy all, it measures how much one caller can
-// slow down another. Nodes get their settings from the environment, such as RLSTORE_SHARDS=1.
+// slow down another. Nodes inherit settings from the environment, such as RLSTORE_SHARDS=1.
 //
 // Servers listen on free ports of the loopback interface. Their files are in a temporary
 // directory, which is removed at the end.

@@ -51,9 +51,7 @@ var (
 )
 
 func testPage(t *testing.T, file string) {
-	if _, err := exec.LookPath("bash"); err != nil {
-		t.Skip("the commands in the docs need bash")
-	}
+	testutil.NeedProgram(t, "bash")
 	// The pages use ports 8101 and up, 9101 and up, 8080 and 8090.
 	http, raft := fmt.Sprint(freePorts(t)/10), fmt.Sprint(freePorts(t)/10)
 	script := fmt.Sprintf(`
@@ -99,9 +97,7 @@ start_dev() {
 		}
 	}
 	if *doctest.Rewrite {
-		if err := os.WriteFile(file, []byte(page), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, os.WriteFile(file, []byte(page), 0o644))
 	}
 }
 
@@ -152,9 +148,7 @@ func pageScript(t *testing.T, page string) (script string, commands []pageComman
 func runScript(t *testing.T, script, env string) string {
 	dir := t.TempDir()
 	out, err := os.Create(filepath.Join(t.TempDir(), "out")) // no pipe: background processes would keep it open
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	defer out.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -162,18 +156,14 @@ func runScript(t *testing.T, script, env string) string {
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, out, out
 	cmd.Env = append(os.Environ(), env, "HOME="+dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, cmd.Start())
 	err = cmd.Wait()
 	syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	if err != nil {
 		t.Logf("bash: %v", err)
 	}
 	text, err := os.ReadFile(out.Name())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	return killedNotice.ReplaceAllString(string(text), "")
 }
 

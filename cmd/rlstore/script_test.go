@@ -2,7 +2,9 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +15,8 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/rlstore/rlstore/internal/poll"
 )
 
 // The transcripts under testdata/script run this program as rlstore. They can also use:
@@ -20,9 +24,8 @@ import (
 //	exits CODE rlstore ARGS…   the command ends with this exit code
 //	ports                      finds free ports: three starting at $HTTP, and three at $RAFT
 //	listening                  waits until a node listens on $HTTP
-//	dev [ARGS…]                starts rlstore dev on free ports and waits for its
-//	                           first line; sets $RLSTORE_ENDPOINTS, $HTTP3 to the port of n3,
-//	                           and $CURL to that line
+//	dev [ARGS…]                starts rlstore dev on free ports and waits until it is ready;
+//	                           sets $RLSTORE_ENDPOINTS, and $HTTP3 to the port of n3
 //	stopdev                    stops it with SIGTERM, and expects exit code 0
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
@@ -36,7 +39,7 @@ func TestTranscripts(t *testing.T) {
 			"stopdev":   stopDev,
 		},
 		Setup: func(e *testscript.Env) error {
-			e.Values[devKey{}] = new(devProcess)
+			e.Values[devKey{}] = new(exec.Cmd)
 			e.Setenv("XDG_CACHE_HOME", filepath.Join(e.WorkDir, "cache"))
 			e.Setenv("RLSTORE_TIMEOUT", "2m") // so that no script fails on a slow machine
 			return nil
@@ -55,116 +58,65 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	got := 0
 	err = ts.Exec(args[1], args[2:]...)
-	var exit *exec.ExitError
-	switch {
-	case errors.As(err, &exit):
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		got = exit.ExitCode()
-	case err != nil:
-		ts.Fatalf("%v", err)
+	} else {
+		ts.Check(err)
 	}
 	if got != want {
 		ts.Fatalf("exit code %d, want %d", got, want)
 	}
 }
 
-func ports(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 0 {
-		ts.Fatalf("usage: ports")
-	}
+func ports(ts *testscript.TestScript, _ bool, _ []string) {
 	ts.Setenv("HTTP", strconv.Itoa(freePorts(ts)))
 	ts.Setenv("RAFT", strconv.Itoa(freePorts(ts)))
 }
 
-func listening(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 0 {
-		ts.Fatalf("usage: listening")
-	}
-	for began := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+func listening(ts *testscript.TestScript, _ bool, _ []string) {
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	defer cancel()
+	ts.Check(poll.Until(ctx, 20*time.Millisecond, func() bool {
 		conn, err := net.Dial("tcp", "127.0.0.1:"+ts.Getenv("HTTP"))
-		if err == nil {
-			conn.Close()
-			return
-		}
-		if time.Since(began) > startTimeout {
-			ts.Fatalf("no node listens after %s: %v", startTimeout, err)
-		}
-	}
+		return err == nil && conn.Close() == nil
+	}))
 }
 
+// devKey is the key for a script's rlstore dev process.
 type devKey struct{}
 
-// devProcess is the cluster of one script.
-type devProcess struct {
-	cmd    *exec.Cmd
-	stderr strings.Builder
-}
-
-func startDev(ts *testscript.TestScript, neg bool, args []string) {
-	if neg {
-		ts.Fatalf("unsupported: ! dev")
-	}
-	p := ts.Value(devKey{}).(*devProcess)
-	args = append([]string{"dev"}, args...)
+func startDev(ts *testscript.TestScript, _ bool, args []string) {
 	if ts.Getenv("RAFT") == "" { // if a script starts dev again, it keeps the ports
 		ports(ts, false, nil)
 	}
-	http, err := strconv.Atoi(ts.Getenv("HTTP"))
+	cmd := ts.Value(devKey{}).(*exec.Cmd)
+	*cmd = *exec.Command("rlstore", append([]string{"dev", "--http-port", ts.Getenv("HTTP"), "--raft-port", ts.Getenv("RAFT")}, args...)...)
+	cmd.Dir, cmd.Stderr = ts.MkAbs("."), new(strings.Builder)
+	stdout, err := cmd.StdoutPipe()
 	ts.Check(err)
-	args = append(args, "--http-port", ts.Getenv("HTTP"), "--raft-port", ts.Getenv("RAFT"))
-	path, err := exec.LookPath("rlstore")
-	ts.Check(err)
-	p.cmd = exec.Command(path, args...)
-	p.cmd.Dir = ts.MkAbs(".")
-	p.cmd.Stderr = &p.stderr
-	stdout, err := p.cmd.StdoutPipe()
-	ts.Check(err)
-	ts.Check(p.cmd.Start())
-	cmd := p.cmd
+	ts.Check(cmd.Start())
 	ts.Defer(func() { cmd.Process.Kill(); cmd.Wait() })
 
-	line := make(chan string, 2)
-	go func() {
-		s := bufio.NewScanner(stdout)
-		for s.Scan() {
-			select {
-			case line <- s.Text():
-			default:
-			}
-		}
-		close(line)
-	}()
-	select {
-	case curl, ok := <-line:
-		if !ok {
-			cmd.Wait()
-			ts.Fatalf("dev ended before it was ready:\n%s", p.stderr.String())
-		}
-		ts.Setenv("CURL", curl)
-	case <-time.After(startTimeout):
-		ts.Fatalf("dev was not ready in %s", startTimeout)
+	defer killIfStuck(cmd).Stop()
+	if _, err := bufio.NewReader(stdout).ReadString('\n'); err != nil { // the first line means that it is ready
+		ts.Fatalf("dev ended with %v before it was ready:\n%s", cmd.Wait(), cmd.Stderr)
 	}
-	var urls []string
-	for i := range 3 {
-		urls = append(urls, "http://127.0.0.1:"+strconv.Itoa(http+i))
-	}
-	ts.Setenv("RLSTORE_ENDPOINTS", strings.Join(urls, ","))
-	ts.Setenv("HTTP3", strconv.Itoa(http+2))
+	port, err := strconv.Atoi(ts.Getenv("HTTP"))
+	ts.Check(err)
+	ts.Setenv("RLSTORE_ENDPOINTS", fmt.Sprintf("http://127.0.0.1:%d,http://127.0.0.1:%d,http://127.0.0.1:%d", port, port+1, port+2))
+	ts.Setenv("HTTP3", strconv.Itoa(port+2))
 }
 
-func stopDev(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 0 {
-		ts.Fatalf("usage: stopdev")
+func stopDev(ts *testscript.TestScript, _ bool, _ []string) {
+	cmd := ts.Value(devKey{}).(*exec.Cmd)
+	ts.Check(cmd.Process.Signal(syscall.SIGTERM))
+	defer killIfStuck(cmd).Stop()
+	if err := cmd.Wait(); err != nil {
+		ts.Fatalf("dev ended with %v:\n%s", err, cmd.Stderr)
 	}
-	p := ts.Value(devKey{}).(*devProcess)
-	ts.Check(p.cmd.Process.Signal(syscall.SIGTERM))
-	ended := make(chan error, 1)
-	go func() { ended <- p.cmd.Wait() }()
-	select {
-	case err := <-ended:
-		if err != nil {
-			ts.Fatalf("dev ended with %v:\n%s", err, p.stderr.String())
-		}
-	case <-time.After(startTimeout):
-		ts.Fatalf("dev did not end in %s", startTimeout)
-	}
+}
+
+// killIfStuck kills cmd unless the timer is stopped in time.
+func killIfStuck(cmd *exec.Cmd) *time.Timer {
+	return time.AfterFunc(startTimeout, func() { cmd.Process.Kill() })
 }

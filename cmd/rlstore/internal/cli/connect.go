@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
+// runE is the type of a command's RunE.
 type runE = func(*cobra.Command, []string) error
 
 // WithClient returns a RunE that connects and then calls run. Check arguments in PreRunE, so that mistakes

@@ -53,7 +53,8 @@ exit.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, port := range []int{o.httpPort, o.raftPort} {
 				if port < 1 || port > 1<<16-devNodes {
-					return cli.Usagef("invalid port %d; use 1 to %d, because the nodes also need the next %d ports", port, 1<<16-devNodes, devNodes-1)
+					return cli.Usagef("invalid port %d; use 1 to %d, because the nodes also need the next %d ports",
+						port, 1<<16-devNodes, devNodes-1)
 				}
 			}
 			return runDev(cmd.Context(), a, &o)
