@@ -66,9 +66,7 @@ func TestDashboardQueriesAreValid(t *testing.T) {
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
-	if err := json.Unmarshal([]byte(testutil.ReadFile(t, grafanaDashboard)), &dashboard); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, json.Unmarshal([]byte(testutil.ReadFile(t, grafanaDashboard)), &dashboard))
 	rules := "groups:\n- name: dashboard\n  rules:\n"
 	for i, p := range dashboard.Panels {
 		for j, target := range p.Targets {
@@ -76,8 +74,6 @@ func TestDashboardQueriesAreValid(t *testing.T) {
 		}
 	}
 	file := filepath.Join(t.TempDir(), "rules.yaml")
-	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, os.WriteFile(file, []byte(rules), 0o600))
 	promtool(t, "", "check", "rules", file)
 }

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -120,9 +122,7 @@ func TestHTTPExamplesMatchTheServer(t *testing.T) {
 		}
 	}
 	if *Rewrite {
-		if err := os.WriteFile(httpPage, []byte(page), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, os.WriteFile(httpPage, []byte(page), 0o644))
 	}
 }
 
@@ -152,19 +152,13 @@ func parseHeaders(lines []string) http.Header {
 
 func (x *exchange) send(t *testing.T, base string) (*http.Response, []byte) {
 	req, err := http.NewRequestWithContext(t.Context(), x.method, base+x.target, strings.NewReader(x.body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	maps.Copy(req.Header, x.header)
 	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	if res.Header.Get("Content-Type") == api.MediaSnapshot {
 		return res, body
 	}
@@ -226,46 +220,29 @@ func (x *exchange) checkResponse(res *http.Response, body []byte) error {
 		return nil
 	}
 	var want, got any
-	if err := json.Unmarshal([]byte(x.wantBody), &want); err != nil {
+	if err := errors.Join(json.Unmarshal([]byte(x.wantBody), &want), json.Unmarshal(body, &got)); err != nil {
 		return err
 	}
-	if err := json.Unmarshal(body, &got); err != nil {
-		return err
+	if !reflect.DeepEqual(withoutVolatile(got), withoutVolatile(want)) {
+		return fmt.Errorf("the body is\n%v\nwant\n%v", got, want)
 	}
-	return compareJSON(want, got, "")
+	return nil
 }
 
-// compareJSON returns an error if two JSON values differ. It compares only the types of volatile fields.
-func compareJSON(want, got any, at string) error {
-	field := at[strings.LastIndexByte(at, '.')+1:]
-	if slices.Contains(volatileFields, field) && fmt.Sprintf("%T", want) == fmt.Sprintf("%T", got) {
-		return nil
-	}
-	switch w := want.(type) {
+// withoutVolatile returns a JSON value in which each volatile field is replaced by its type.
+func withoutVolatile(v any) any {
+	switch v := v.(type) {
 	case map[string]any:
-		g, _ := got.(map[string]any)
-		if a, b := slices.Sorted(maps.Keys(w)), slices.Sorted(maps.Keys(g)); !slices.Equal(a, b) {
-			return fmt.Errorf("%s has the fields %v, want %v", at, b, a)
-		}
-		for k := range w {
-			if err := compareJSON(w[k], g[k], at+"."+k); err != nil {
-				return err
+		for name, field := range v {
+			v[name] = withoutVolatile(field)
+			if slices.Contains(volatileFields, name) {
+				v[name] = fmt.Sprintf("%T", field)
 			}
 		}
 	case []any:
-		g, _ := got.([]any)
-		if len(g) != len(w) {
-			return fmt.Errorf("%s has %d elements, want %d", at, len(g), len(w))
-		}
-		for i := range w {
-			if err := compareJSON(w[i], g[i], at); err != nil {
-				return err
-			}
-		}
-	default:
-		if want != got {
-			return fmt.Errorf("%s is %v, want %v", at, got, want)
+		for _, element := range v {
+			withoutVolatile(element)
 		}
 	}
-	return nil
+	return v
 }

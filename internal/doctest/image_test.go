@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
@@ -54,9 +55,7 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 		t.Fatal("the Dockerfile's last stage is not FROM scratch")
 	}
 	file := filepath.Join(dir, "Dockerfile")
-	if err := os.WriteFile(file, []byte("FROM scratch"+last), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, os.WriteFile(file, []byte("FROM scratch"+last), 0o600))
 	must(buildah("build", "--format=docker", "--build-context=build="+stage, "--tag=rlstore", "--file="+file, stage))
 	must(buildah("build", "--build-context=build="+stage, "--target=rlstore-ratelimit", "--tag=ratelimit", "--file="+file, stage))
 	must(buildah("from", "--name=service", "ratelimit"))
@@ -72,9 +71,7 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 			}
 		}
 	}
-	if err := json.Unmarshal(must(buildah("inspect", "node")), &image); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, json.Unmarshal(must(buildah("inspect", "node")), &image))
 	config := image.Docker.Config
 
 	// The container shares this machine's network, where the default ports may be in use.
@@ -85,27 +82,17 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	var log bytes.Buffer
 	node.Stdout, node.Stderr = &log, &log
 	node.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := node.Start(); err != nil {
-		t.Fatal(err)
-	}
-	stop := func() {
-		syscall.Kill(-node.Process.Pid, syscall.SIGKILL)
-		node.Wait()
-	}
-
+	testutil.Must(t, node.Start())
 	health := append([]string{"run", "--env=RLSTORE_ENDPOINTS=http://" + http, "node", "--"}, config.Healthcheck.Test[1:]...)
-	deadline := time.Now().Add(2 * time.Minute)
-	for {
-		out, err := buildah(health...).CombinedOutput()
-		if err == nil {
-			stop()
-			return
-		}
-		if time.Now().After(deadline) {
-			stop()
-			t.Fatalf("the node is not healthy: %v: %s\n%s", err, out, log.Bytes())
-		}
-		time.Sleep(200 * time.Millisecond)
+	var out []byte
+	healthy := poll.Within(t.Context(), 2*time.Minute, 200*time.Millisecond, func() bool {
+		out, err = buildah(health...).CombinedOutput()
+		return err == nil
+	})
+	syscall.Kill(-node.Process.Pid, syscall.SIGKILL)
+	node.Wait()
+	if !healthy {
+		t.Fatalf("the node is not healthy: %v: %s\n%s", err, out, log.Bytes())
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/limiter"
+	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/raftnode"
 )
 
@@ -59,16 +60,12 @@ func describedMetrics(t *testing.T) []string {
 	var r recordingRegisterer
 	limiter.New(limiter.Config{Registerer: &r})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	node, err := raftnode.Open(raftnode.Config{
 		Name: "n1", DataDir: t.TempDir(), RaftAdvertise: l.Addr().String(), HTTPAdvertise: "http://127.0.0.1:1",
 		Shards: 1, BootstrapExpect: 1, Listener: l, Logger: slog.New(slog.DiscardHandler),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	defer node.Close()
 	descs := make(chan *prometheus.Desc)
 	go func() {

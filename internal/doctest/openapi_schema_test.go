@@ -2,17 +2,17 @@ package doctest
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
+	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // openAPI is openapi.yaml, decoded into maps and slices.
@@ -23,9 +23,7 @@ type openAPI struct {
 
 func readOpenAPI(t testing.TB) *openAPI {
 	o := &openAPI{t: t}
-	if err := yaml.Unmarshal(rlstore.OpenAPI, &o.doc); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, yaml.Unmarshal(rlstore.OpenAPI, &o.doc))
 	return o
 }
 
@@ -108,118 +106,12 @@ func (o *openAPI) checkBody(spec map[string]any, media string, body []byte) erro
 	if !strings.HasSuffix(media, "json") {
 		return nil
 	}
-	dec := json.NewDecoder(bytes.NewReader(body))
-	dec.UseNumber()
-	var v any
-	if err := dec.Decode(&v); err != nil {
+	value, err := jsonschema.UnmarshalJSON(bytes.NewReader(body))
+	if err != nil {
 		return err
 	}
-	return o.validate(c["schema"].(map[string]any), v, "")
-}
-
-// validate returns an error if v doesn't match a schema.
-func (o *openAPI) validate(s map[string]any, v any, at string) error {
-	s = o.follow(s)
-	o.checkSchema(s)
-	if alternatives, ok := s["anyOf"].([]any); ok {
-		var errs []string
-		for _, one := range alternatives {
-			err := o.validate(one.(map[string]any), v, at)
-			if err == nil {
-				return nil
-			}
-			errs = append(errs, err.Error())
-		}
-		return fmt.Errorf("%s: no alternative matches: %s", at, strings.Join(errs, "; "))
-	}
-	if enum, ok := s["enum"].([]any); ok && !slices.Contains(enum, v) {
-		return fmt.Errorf("%s: %v is not one of %v", at, v, enum)
-	}
-	if !hasType(s["type"], v) {
-		return fmt.Errorf("%s: %v is not of the type %v", at, v, s["type"])
-	}
-	between := func(n int, low, high string) error {
-		if l, ok := s[low].(int); ok && n < l {
-			return fmt.Errorf("%s: %v is below %s %d", at, v, low, l)
-		}
-		if h, ok := s[high].(int); ok && n > h {
-			return fmt.Errorf("%s: %v is above %s %d", at, v, high, h)
-		}
-		return nil
-	}
-	switch v := v.(type) {
-	case string:
-		if p, ok := s["pattern"].(string); ok && !regexp.MustCompile(p).MatchString(v) {
-			return fmt.Errorf("%s: %q does not match %s", at, v, p)
-		}
-		return between(len(v), "minLength", "maxLength")
-	case json.Number:
-		n, _ := v.Int64()
-		return between(int(n), "minimum", "maximum")
-	case []any:
-		for i, e := range v {
-			if err := o.validate(s["items"].(map[string]any), e, fmt.Sprintf("%s[%d]", at, i)); err != nil {
-				return err
-			}
-		}
-		return between(len(v), "minItems", "maxItems")
-	case map[string]any:
-		properties, _ := s["properties"].(map[string]any)
-		for name, e := range v {
-			p, ok := properties[name].(map[string]any)
-			if !ok {
-				return fmt.Errorf("%s: there is no field %q", at, name)
-			}
-			if err := o.validate(p, e, at+"."+name); err != nil {
-				return err
-			}
-		}
-		required, _ := s["required"].([]any)
-		for _, name := range required {
-			if _, ok := v[name.(string)]; !ok {
-				return fmt.Errorf("%s: the field %q is missing", at, name)
-			}
-		}
-	}
-	return nil
-}
-
-// hasType reports whether v has one of the schema's types.
-func hasType(want any, v any) bool {
-	kind := "null"
-	switch v := v.(type) {
-	case string:
-		kind = "string"
-	case bool:
-		kind = "boolean"
-	case []any:
-		kind = "array"
-	case map[string]any:
-		kind = "object"
-	case json.Number:
-		if _, err := v.Int64(); err == nil {
-			kind = "integer"
-		} else {
-			kind = "number"
-		}
-	}
-	switch want := want.(type) {
-	case nil: // only an enum
-		return true
-	case []any:
-		return slices.Contains(want, any(kind))
-	default:
-		return want == kind
-	}
-}
-
-// checkSchema fails if a schema uses a keyword that validate ignores.
-func (o *openAPI) checkSchema(s map[string]any) {
-	known := []string{"$ref", "description", "default", "format", "type", "properties", "required", "additionalProperties",
-		"items", "enum", "anyOf", "pattern", "minimum", "maximum", "minItems", "maxItems", "minLength", "maxLength"}
-	for k := range s {
-		if !slices.Contains(known, k) {
-			o.t.Errorf("openapi.yaml: the keyword %q in %v is not checked", k, s)
-		}
-	}
+	root := map[string]any{"components": o.doc["components"], "allOf": []any{c["schema"]}}
+	compiler := jsonschema.NewCompiler()
+	testutil.Must(o.t, compiler.AddResource("body.json", root))
+	return compiler.MustCompile("body.json").Validate(value)
 }

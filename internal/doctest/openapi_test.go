@@ -54,7 +54,6 @@ func (o *openAPI) checkOperation(path string, op map[string]any) (query []string
 		if p["in"] == "query" {
 			query = append(query, p["name"].(string))
 		}
-		o.checkSchema(p["schema"].(map[string]any))
 	}
 	for _, name := range pathParameter.FindAllString(path, -1) {
 		if !in[name] {
@@ -70,10 +69,7 @@ func (o *openAPI) checkOperation(path string, op map[string]any) (query []string
 		o.t.Errorf("%s: the default response for errors is missing", path)
 	}
 	for _, r := range responses {
-		content, _ := o.follow(r.(map[string]any))["content"].(map[string]any)
-		for _, c := range content {
-			o.checkSchema(c.(map[string]any)["schema"].(map[string]any))
-		}
+		o.follow(r.(map[string]any)) // fails if the reference is broken
 	}
 	return query
 }
