@@ -3,7 +3,6 @@ package lint
 import (
 	"fmt"
 	"go/ast"
-	"go/importer"
 	"go/token"
 	"go/types"
 	"io"
@@ -40,7 +39,7 @@ var orderFree = regexp.MustCompile(`order-free:\s*\S+`)
 // findNondeterminism finds code that can make replicas with the same log differ.
 func findNondeterminism(t *tree, p *pkg) ([]string, error) {
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
-	conf := types.Config{Importer: importer.ForCompiler(t.fset, "gc", openExportData)}
+	conf := types.Config{Importer: t.importer}
 	if _, err := conf.Check(module+"/"+p.dir, t.fset, p.files, info); err != nil {
 		return nil, err
 	}

@@ -3,8 +3,10 @@ package lint
 import (
 	"fmt"
 	"go/ast"
+	"go/importer"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"path"
 	"slices"
@@ -22,8 +24,9 @@ type pkg struct {
 
 // tree holds all Go files of a module.
 type tree struct {
-	fset *token.FileSet
-	pkgs []*pkg
+	fset     *token.FileSet
+	pkgs     []*pkg
+	importer types.Importer // remembers the packages that it has loaded
 }
 
 // listFiles returns the files whose names end with suffix, except those that the go command ignores.
@@ -51,6 +54,7 @@ func load(fsys fs.FS) (*tree, error) {
 		return nil, err
 	}
 	t, byDir := &tree{fset: token.NewFileSet()}, map[string]*pkg{}
+	t.importer = importer.ForCompiler(t.fset, "gc", openExportData)
 	for _, file := range files {
 		text, err := fs.ReadFile(fsys, file)
 		if err != nil {
