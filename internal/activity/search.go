@@ -52,7 +52,7 @@ func (ds *Denials) Search(ctx context.Context, q api.DenialQuery, match func(pol
 		if ctx.Err() != nil {
 			break
 		}
-		out = MergeDenials(q.Limit+1, slices.Values([]api.DenialList{out}))
+		out.Denials = newestRuns(out.Denials, q.Limit+1)
 		if len(out.Denials) > q.Limit {
 			if extraFiles == maxExtraFiles || !slices.ContainsFunc(out.Denials, mayBeginEarlier) {
 				break
@@ -72,7 +72,8 @@ func (ds *Denials) Search(ctx context.Context, q api.DenialQuery, match func(pol
 			out.DeletedBefore = oldest
 		}
 	}
-	return MergeDenials(q.Limit, slices.Values([]api.DenialList{out})), ctx.Err()
+	out.Denials = newestRuns(out.Denials, q.Limit)
+	return out, ctx.Err()
 }
 
 // scan yields the records in a file that may match q, and skips damaged lines. It returns the time of the
@@ -99,8 +100,8 @@ func scan(text []byte, q api.DenialQuery, consider func(*api.Denial)) (oldest ti
 	return oldest
 }
 
-// mergeRepeats merges records with the same subject if they are at most maxRunGap apart.
-func mergeRepeats(records []api.Denial) []api.Denial {
+// newestRuns merges records with the same subject if they are at most maxRunGap apart, and returns the newest n.
+func newestRuns(records []api.Denial, n int) []api.Denial {
 	slices.SortFunc(records, func(a, b api.Denial) int { return a.First.Compare(b.First) })
 	joined := []api.Denial{}
 	latest := map[subject]int{} // index in joined
@@ -116,7 +117,8 @@ func mergeRepeats(records []api.Denial) []api.Denial {
 			joined[i].Last = d.Last
 		}
 	}
-	return joined
+	slices.SortStableFunc(joined, func(a, b api.Denial) int { return b.Last.Compare(a.Last) })
+	return joined[:min(n, len(joined))]
 }
 
 // MergeDenials returns the newest records from several nodes.
@@ -128,8 +130,6 @@ func MergeDenials(limit int, parts iter.Seq[api.DenialList]) (out api.DenialList
 			out.DeletedBefore = part.DeletedBefore
 		}
 	}
-	out.Denials = mergeRepeats(out.Denials)
-	slices.SortStableFunc(out.Denials, func(a, b api.Denial) int { return b.Last.Compare(a.Last) })
-	out.Denials = out.Denials[:min(limit, len(out.Denials))]
+	out.Denials = newestRuns(out.Denials, limit)
 	return out
 }
