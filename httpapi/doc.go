@@ -18,5 +18,5 @@
 // A request passes through router.go and middleware.go. Package auth admits it, and package quota limits what
 // it may use. Its handler parses it with query.go, body.go and json.go, and replies with respond.go. Takes and
 // other operations are parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go.
-// Other handlers are grouped by resource.
+// Other handlers are grouped by resource; routes.go lists them all. server.go and stream.go manage connections.
 package httpapi

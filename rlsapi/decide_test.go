@@ -3,7 +3,6 @@ package rlsapi
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -13,9 +12,7 @@ import (
 )
 
 func TestDecisionsMatchTheTranscript(t *testing.T) {
-	text, err := os.ReadFile("testdata/decisions.txt")
-	testutil.Must(t, err)
-	for _, scenario := range strings.Split(string(text), "\n== ")[1:] {
+	for _, scenario := range strings.Split(testutil.ReadFile(t, "testdata/decisions.txt"), "\n== ")[1:] {
 		name, body, _ := strings.Cut(strings.TrimSpace(scenario), "\n")
 		var rules, steps []string
 		env := vars{}

@@ -1,5 +1,5 @@
 // Package rlsapi is Envoy's rate-limit service (RLS), with the settings, ports and responses of
-// envoyproxy/ratelimit. It keeps its counts in an [wire.Store]. Start reading in decide.go.
+// envoyproxy/ratelimit. It keeps its counts in a [wire.Store]. Start reading in decide.go.
 package rlsapi
 
 import (
