@@ -7,4 +7,7 @@ import (
 )
 
 // TestMain checks that tests don't leak goroutines.
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// After some errors, net/http sleeps before it closes the connection, for longer than goleak waits.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
+}
