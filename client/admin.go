@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/transport"
 )
 
 // Cluster returns the nodes, shards, leaders and slot map of the cluster, as seen by one node.
@@ -27,8 +28,8 @@ func (c *Client) Version(ctx context.Context) (api.Version, error) {
 // [api.TopTaken].
 func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
 	req := newJSONRequest(http.MethodGet, "/v1/top")
-	req.query.Set("by", by)
-	req.query.Set("n", strconv.Itoa(n))
+	req.Query.Set("by", by)
+	req.Query.Set("n", strconv.Itoa(n))
 	return fetchJSON[api.Top](ctx, c, req)
 }
 
@@ -36,12 +37,12 @@ func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
 func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList, error) {
 	req := newJSONRequest(http.MethodGet, "/v1/denials")
 	req.timeout = slowAttemptTimeout
-	req.query = url.Values{
+	req.Query = url.Values{
 		"key": {q.Key}, "policy": {q.Policy},
 		"since": {q.Since.Format(time.RFC3339Nano)}, "until": {q.Until.Format(time.RFC3339Nano)},
 	}
 	if q.Limit != 0 {
-		req.query.Set("limit", strconv.Itoa(q.Limit))
+		req.Query.Set("limit", strconv.Itoa(q.Limit))
 	}
 	return fetchJSON[api.DenialList](ctx, c, req)
 }
@@ -54,7 +55,7 @@ const slowAttemptTimeout = 6 * time.Second
 // Shard 0 is the catalog. It returns the new leader once it is ready.
 func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
 	req := newJSONRequest(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard))
-	req.body, req.timeout = api.TransferRequest{To: to}, slowAttemptTimeout
+	req.JSON, req.timeout = api.TransferRequest{To: to}, slowAttemptTimeout
 	answer, err := fetchJSON[api.TransferResponse](ctx, c, req)
 	return answer.Leader, err
 }
@@ -70,19 +71,17 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	if at < 0 {
 		return before, problemError(api.NewProblem(api.NotFound, "there is no node %.64q in this cluster", id))
 	}
-	c.dir.mu.Lock()
-	to, err := c.dir.advertisedNode(before.Nodes[at].HTTP)
-	c.dir.mu.Unlock()
-	if err != nil {
-		return before, err
+	node, err := c.dir.Member(before.Nodes[at].HTTP)
+	if err == nil {
+		err = node.TokenErr
 	}
-	if to.tokenErr != nil {
-		return before, newError(ErrInvalidRequest, to.tokenErr, nil)
+	if err != nil {
+		return before, newError(ErrInvalidRequest, err, nil)
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var after api.Cluster
-	err = (&jsonRequest{method: http.MethodPost, path: "/v1/node/drain", result: &after}).send(ctx, c, to)
+	err = requestError(node.Do(ctx, &transport.Request{Method: http.MethodPost, Path: "/v1/node/drain", Result: &after}))
 	return after, err
 }
 
@@ -90,7 +89,7 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 // gets a vote once it has caught up.
 func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/members")
-	req.body, req.timeout, req.err = m, slowAttemptTimeout, validationError(m.Check())
+	req.JSON, req.timeout, req.err = m, slowAttemptTimeout, validationError(m.Check())
 	return fetchJSON[api.Cluster](ctx, c, req)
 }
 
@@ -127,7 +126,7 @@ func (c *Client) Tokens(ctx context.Context) ([]api.Token, error) {
 // token before you create it again.
 func (c *Client) CreateToken(ctx context.Context, t api.NewToken) (created api.CreatedToken, err error) {
 	req := newJSONRequest(http.MethodPost, "/v1/tokens")
-	req.body, req.result, req.err = t, &created, validationError(t.Check())
+	req.JSON, req.Result, req.err = t, &created, validationError(t.Check())
 	maybeApplied, err := c.doJSON(ctx, req)
 	return created, orUnknown(maybeApplied, err, ErrConflict)
 }
@@ -148,7 +147,7 @@ func (c *Client) Auth(ctx context.Context) (api.Auth, error) {
 // SetAuth sets whether requests need a token.
 func (c *Client) SetAuth(ctx context.Context, enabled bool) (api.Auth, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/auth")
-	req.body = map[string]bool{"enabled": enabled}
+	req.JSON = map[string]bool{"enabled": enabled}
 	return fetchJSON[api.Auth](ctx, c, req)
 }
 
@@ -162,7 +161,8 @@ func (c *Client) Enforcement(ctx context.Context) (api.Enforcement, error) {
 // policy as written. It ignores [IfMatch].
 func (c *Client) SetEnforcement(ctx context.Context, value string, opts ...PolicyOption) (api.Enforcement, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/enforcement", opts...)
-	req.body, req.ifMatch = api.Enforcement{Enforcement: value}, 0
+	req.JSON = api.Enforcement{Enforcement: value}
+	req.setCondition(0, false)
 	return fetchJSON[api.Enforcement](ctx, c, req)
 }
 
@@ -174,7 +174,7 @@ func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
 // SetSettings changes the settings of the cluster. Nodes apply them within seconds.
 func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/settings")
-	req.body, req.err = s, validationError(s.Check())
+	req.JSON, req.err = s, validationError(s.Check())
 	return fetchJSON[api.Settings](ctx, c, req)
 }
 

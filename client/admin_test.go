@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -17,33 +16,8 @@ import (
 	"github.com/rlstore/rlstore/internal/testutil"
 )
 
-// scriptedClient returns a client whose requests are answered by f. lastRequest returns the last request.
-func scriptedClient(t *testing.T, f func(r *http.Request) (status int, answer any)) (c *client.Client, lastRequest func() string) {
-	var last string
-	store := &fake{local: map[string]http.Handler{"store": http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, err := io.ReadAll(r.Body)
-		if err != nil {
-			t.Error(err)
-		}
-		last = fmt.Sprintf("%s %s %s%s %s", r.Method, r.URL.RequestURI(), r.Header.Get(api.HeaderAuthor), r.Header.Get("If-Match"), body)
-		status, answer := f(r)
-		if p, ok := answer.(*api.Problem); ok {
-			writeProblem(w, p)
-			return
-		}
-		w.WriteHeader(status)
-		if answer != nil {
-			if err := json.NewEncoder(w).Encode(answer); err != nil {
-				t.Error(err)
-			}
-		}
-	})}}
-	c = newClient(t, []string{"http://store"}, withTransport(store))
-	return c, func() string { return last }
-}
-
 func TestOverridesReadsAllPages(t *testing.T) {
-	c, _ := scriptedClient(t, func(r *http.Request) (int, any) {
+	c := scriptedClient(t, func(r *http.Request) any {
 		page := api.OverrideList{Policy: "p", Total: 5}
 		first := map[string]int{"": 0, "k1*": 2, "k3*": 4}[r.URL.Query().Get("after")]
 		for i := first; i < min(first+2, 5); i++ {
@@ -52,7 +26,7 @@ func TestOverridesReadsAllPages(t *testing.T) {
 		if first < 4 {
 			page.After = page.Overrides[1].Key
 		}
-		return 200, page
+		return page
 	})
 	list, err := c.Overrides(t.Context(), "p")
 	if err != nil || len(list) != 5 || list[4].Key != "k4*" {
@@ -61,52 +35,31 @@ func TestOverridesReadsAllPages(t *testing.T) {
 }
 
 func TestAdminCallsSendTheRightRequests(t *testing.T) {
-	c, lastRequest := scriptedClient(t, func(r *http.Request) (int, any) {
-		if r.Method == "DELETE" {
-			return 204, nil
-		}
-		return 200, map[string]any{}
+	var last string
+	c := scriptedClient(t, func(r *http.Request) any {
+		body, _ := io.ReadAll(r.Body)
+		last = fmt.Sprintf("%s %s %s%s %s", r.Method, r.URL.RequestURI(), r.Header.Get(api.HeaderAuthor), r.Header.Get("If-Match"), body)
+		return struct{}{}
 	})
-	who, why := client.Author("ann"), client.Reason("a trial")
-	for want, call := range map[string]func() error{
-		`PUT /v1/policies/ns/p/overrides ann"7" {"key":"vip:*","limits":null,"reason":"a trial","ttl":"1h"}`: func() error {
-			_, err := c.PutOverride(t.Context(), "ns/p", api.Override{
-				Key: "vip:*", TTL: api.Duration(time.Hour), ExpiresInMS: 7,
-			}, who, why, client.IfMatch(7))
-			return err
-		},
-		`DELETE /v1/policies/p/overrides?key=vip%3A%2A&reason=a+trial ann `: func() error {
-			return c.DeleteOverride(t.Context(), "p", "vip:*", who, why)
-		},
-		`POST /v1/policies/p/revert?reason=a+trial ann {"revision":3}`: func() error {
-			_, err := c.Revert(t.Context(), "p", 3, who, why)
-			return err
-		},
-		`PUT /v1/cluster/enforcement?reason=a+trial ann {"enforcement":"shadow"}`: func() error {
-			_, err := c.SetEnforcement(t.Context(), api.EnforcementShadow, who, why)
-			return err
-		},
-		`GET /v1/policies/p/revisions  `: func() error {
-			_, err := c.Revisions(t.Context(), "p")
-			return err
-		},
-		`GET /v1/cluster/enforcement  `: func() error {
-			_, err := c.Enforcement(t.Context())
-			return err
-		},
-		`GET /v1/top?by=taken&n=3  `: func() error {
-			_, err := c.Top(t.Context(), api.TopTaken, 3)
-			return err
-		},
-		`POST /v1/explain  {"policy":"p","key":"k","cost":2}`: func() error {
-			_, err := c.Explain(t.Context(), "p", "k", 2)
-			return err
-		},
-	} {
-		if err := call(); err != nil || lastRequest() != want {
-			t.Errorf("sent %s, want %s: %v", lastRequest(), want, err)
+	sends := func(want string) func(any, error) {
+		return func(_ any, err error) {
+			t.Helper()
+			testutil.Must(t, err)
+			testutil.Equal(t, "request", last, want)
 		}
 	}
+	ctx, who, why := t.Context(), client.Author("ann"), client.Reason("a trial")
+	override := api.Override{Key: "vip:*", TTL: api.Duration(time.Hour), ExpiresInMS: 7}
+	sends(`PUT /v1/policies/ns/p/overrides ann"7" {"key":"vip:*","limits":null,"reason":"a trial","ttl":"1h"}`)(
+		c.PutOverride(ctx, "ns/p", override, who, why, client.IfMatch(7)))
+	sends(`DELETE /v1/policies/p/overrides?key=vip%3A%2A&reason=a+trial ann `)(nil, c.DeleteOverride(ctx, "p", "vip:*", who, why))
+	sends(`POST /v1/policies/p/revert?reason=a+trial ann {"revision":3}`)(c.Revert(ctx, "p", 3, who, why))
+	sends(`PUT /v1/cluster/enforcement?reason=a+trial ann {"enforcement":"shadow"}`)(
+		c.SetEnforcement(ctx, api.EnforcementShadow, who, why, client.IfMatch(7)))
+	sends(`GET /v1/policies/p/revisions  `)(c.Revisions(ctx, "p"))
+	sends(`GET /v1/cluster/enforcement  `)(c.Enforcement(ctx))
+	sends(`GET /v1/top?by=taken&n=3  `)(c.Top(ctx, api.TopTaken, 3))
+	sends(`POST /v1/explain  {"policy":"p","key":"k","cost":2}`)(c.Explain(ctx, "p", "k", 2))
 }
 
 func TestTokensNamedWithDotsCanBeRevoked(t *testing.T) {
@@ -124,8 +77,8 @@ func TestTokensNamedWithDotsCanBeRevoked(t *testing.T) {
 func TestAListOfPoliciesMayBeLargerThanARequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		policy := api.Policy{Name: "p", HotKeys: slices.Repeat([]string{strings.Repeat("k", api.MaxKey)}, 64)}
-		c, _ := scriptedClient(t, func(*http.Request) (int, any) {
-			return 200, api.PolicyList{Policies: slices.Repeat([]api.Policy{policy}, 130)}
+		c := scriptedClient(t, func(*http.Request) any {
+			return api.PolicyList{Policies: slices.Repeat([]api.Policy{policy}, 130)}
 		})
 		list, err := c.Policies(t.Context())
 		testutil.Must(t, err)

@@ -42,9 +42,7 @@ func TestAnonymousTakesHaveTheirOwnLimits(t *testing.T) {
 		for range 4 {
 			spend(true)
 		}
-		if err := c.Refund(t.Context(), spend(true)); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, c.Refund(t.Context(), spend(true)))
 		spend(true)
 		spend(false)
 	}
@@ -77,9 +75,7 @@ func TestOverridesApplyToAnonymousTakes(t *testing.T) {
 		Key:    "192.0.2.*",
 		Limits: []api.Limit{{Name: "default", Rate: 50, Per: api.Duration(time.Second)}},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	for _, opts := range [][]client.TakeOption{nil, {client.Anonymous()}, nil} {
 		if d, err := c.Take(t.Context(), "api", "192.0.2.7", 10, opts...); err != nil || d.Limit != 50 || opts != nil && d.Remaining != 40 {
 			t.Errorf("got %+v %v, want the override's limit of 50, and a separate anonymous bucket", d, err)

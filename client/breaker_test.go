@@ -2,14 +2,15 @@ package client_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"log/slog"
 	"net/http"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/testutil"
@@ -19,8 +20,7 @@ import (
 // In an outage, the first call waits for its timeout, and the others fail at once. After the outage, the
 // client finds the store by itself.
 func TestBreakerFailsCallsAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, rules, rltest.Running())
+	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
 		c := store.Client(client.WithTimeout(2 * time.Second))
 		mustTake(t, c, "closed", "k")
 		store.SetOutage(rltest.NoLeader)
@@ -45,41 +45,64 @@ func TestBreakerFailsCallsAtOnce(t *testing.T) {
 
 // The client can't learn a new policy if no node answers. It must not keep trying in each call.
 func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 3, 1)
-		const timeout = 5 * time.Second
-		c := f.client(t, client.WithTimeout(timeout))
-		defer c.Close()
-		mustTake(t, c, "api", "k")
-		f.inject(func(int, *wire.Batch) *fault { return &fault{wait: make(chan struct{})} })
-		began := time.Now()
-		for i := range 1000 {
-			_, err := c.Take(t.Context(), "new", "k", 1)
-			if !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrOutcomeUnknown) {
-				t.Fatalf("take %d: got %v, want ErrUnavailable or ErrOutcomeUnknown", i, err)
+	withFake(t, func(t *testing.T, f *fake) {
+		c := f.client()
+		f.always(silence)
+		c.Take(t.Context(), "api", "k", 1) // opens the breaker
+		external := wire.External(wire.EnvoyPolicy, wire.LimitInfo{Rate: 1, PerNS: int64(time.Second), Burst: 1})
+		for policy, wait := range map[string]time.Duration{"new": 2 * time.Second, external: 0} { // no node would send the latter
+			start := time.Now()
+			for range 100 {
+				answer := c.Decide(t.Context(), []wire.Call{{Policy: policy, Op: wire.Op{Key: "k", Cost: 1}}})[0]
+				expectError(t, policy, answer.Err, client.ErrUnavailable)
 			}
-		}
-		if d := time.Since(began); d > 2*timeout {
-			t.Errorf("a thousand calls took %v, want at most %v", d, 2*timeout)
+			testutil.Equal(t, policy+": wait", time.Since(start), wait)
 		}
 	})
 }
 
-func TestImpatientCallersDoNotOpenTheBreaker(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 1, 1)
-		var logged bytes.Buffer
-		c := f.client(t, client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+// A node needs no shard to reject a policy that the token may not use. That says nothing about the shard.
+func TestARejectedPolicyDoesNotCloseTheBreaker(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		c := f.client(client.WithTimeout(time.Second))
 		expectAllowed(t, c, "k")
-		f.inject(func(int, *wire.Batch) *fault {
-			committed := make(chan struct{})
-			time.AfterFunc(20*time.Millisecond, func() { close(committed) })
-			return &fault{wait: committed}
+		f.always(silence)
+		c.Take(t.Context(), "forbidden", "k", 1) // opens the breaker
+		f.inject(func(_ int, b *wire.Batch) fault {
+			if b.Policies[0].Name == "forbidden" {
+				return refusal(api.Forbidden, 0)
+			}
+			return silence
 		})
+		time.Sleep(time.Second)
+		expectError(t, "take", takeWithin(time.Second, c, "k"), client.ErrUnavailable)
+	})
+}
+
+// The first take of a pooled policy goes to the shard of its key. So do the probes, until a node names the pool.
+func TestAnotherShardsOutageDoesNotKeepTheBreakerOpen(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		c, key := f.client(), keyIn(shardOf("pooled")%3+1)
+		f.always(silence)
+		c.Take(t.Context(), "pooled", key, 1) // opens the breaker
+		poolIsDown := refusal(api.NoLeader, 0)
+		poolIsDown.problem.Policies = wire.AppendSetInfo(nil, &wire.SetInfo{
+			Policy: "pooled", Revision: 1, Pool: 1, Limits: slices.Repeat([]wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}}, 2),
+		})
+		f.inject(func(_ int, b *wire.Batch) fault { return map[string]fault{"pooled": poolIsDown}[b.Policies[0].Name] })
+		time.Sleep(10 * time.Second)
+		expectAllowed(t, c, key)
+	})
+}
+
+func TestImpatientCallersDoNotOpenTheBreaker(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		var logged bytes.Buffer
+		c := f.client(client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+		expectAllowed(t, c, "k")
+		f.always(fault{delay: 20 * time.Millisecond})
 		for range 500 {
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-			defer cancel()
-			go c.Take(ctx, "api", "k", 1)
+			go takeWithin(10*time.Millisecond, c, "k")
 			time.Sleep(3 * time.Millisecond)
 		}
 		c.Close()
@@ -89,8 +112,7 @@ func TestImpatientCallersDoNotOpenTheBreaker(t *testing.T) {
 }
 
 func TestBreakerStaysOpenIfOnlyReservationsHaveFailed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, apiPolicy, rltest.Running())
+	withStore(t, apiPolicy, func(t *testing.T, store *rltest.Store) {
 		r, err := store.Client().Reserve(t.Context(), "api", "k", 1)
 		testutil.Must(t, err)
 		store.SetOutage(rltest.NoLeader)
@@ -104,21 +126,19 @@ func TestBreakerStaysOpenIfOnlyReservationsHaveFailed(t *testing.T) {
 }
 
 func TestProbesBackOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 3, 1)
-		f.setLeader(1, -1)
-		takeWithin(time.Millisecond, f.client(t), "k")
+	withFake(t, func(t *testing.T, f *fake) {
+		f.setLeader(-1)
+		takeWithin(time.Millisecond, f.client(), "k")
 		time.Sleep(10 * time.Second)
-		if n := f.batchCount(); n < 20 || n > 100 {
+		if n := len(f.batches()); n < 20 || n > 100 {
 			t.Errorf("got %d probes in 10s, want 20 to 100", n)
 		}
 	})
 }
 
 func TestAbandonedRequestsKeepTheirConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 1, 1)
-		c := f.client(t, withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+	withFake(t, func(t *testing.T, f *fake) {
+		c := f.client(withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
 			resp, err := f.RoundTrip(r)
 			if time.Sleep(20 * time.Millisecond); r.Context().Err() != nil {
 				t.Error("the request was canceled")
@@ -128,19 +148,5 @@ func TestAbandonedRequestsKeepTheirConnection(t *testing.T) {
 		expectAllowed(t, c, "k")
 		takeWithin(10*time.Millisecond, c, "k")
 		time.Sleep(time.Second)
-	})
-}
-
-func TestBreakerFailsCallsWithExternalLimitsAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 3, 1)
-		c := f.client(t)
-		f.inject(func(int, *wire.Batch) *fault { return &fault{wait: make(chan struct{})} })
-		c.Take(t.Context(), "api", "k", 1) // opens the breaker
-		start := time.Now()
-		policy := wire.External(wire.EnvoyPolicy, wire.LimitInfo{Rate: 1, PerNS: int64(time.Second), Burst: 1})
-		answer := c.Decide(t.Context(), []wire.Call{{Policy: policy, Op: wire.Op{Key: "k", Cost: 1}}})[0]
-		testutil.Equal(t, "unavailable", errors.Is(answer.Err, client.ErrUnavailable), true)
-		testutil.Equal(t, "wait", time.Since(start), 0)
 	})
 }

@@ -5,113 +5,225 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/sender"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// call is a caller that waits for the results of its items.
+// An operation takes this path to its shard:
 //
-// Calls are reused, so that a take allocates almost nothing. A failed call is not reused, because a
-// batch in flight may still refer to it.
+//	call.submit     finds its shard, and fails it if that is down    internal/directory
+//	Sender.Submit   adds it to a batch                               internal/sender
+//	Node.Send       makes one attempt to send the batch              internal/transport
+//	call.Receive    turns the result into a Decision                 result.go
+//	call.takeBack   fails it or submits it again, if there is none
+
+// call gets results from the store for one caller. It lends its items to the senders of their shards, and
+// submits them again if they come back unapplied. Package sender explains when that happens.
+//
+// Only the caller's goroutine uses a call, except that senders call Receive.
 type call struct {
-	c           *Client
-	done        chan struct{}      // signaled once every item has a result
-	traceparent string             // "" without a tracer
-	request     *membucket.Request // if not nil, it receives the results
-
-	mu      sync.Mutex
+	c       *Client
 	start   time.Time
-	timeout time.Duration // counted from start; 0 if only the caller's context applies
-	timer   *time.Timer
-	timing  bool          // timer has been started
-	failed  bool          // the call was aborted, and accepts no more results
-	missing int           // items without a result
-	results []BatchResult // belongs to the caller after done
-	states  []itemState   // one per item
-	refusal error         // why the store last refused an item that is being retried
+	timeout time.Duration // counted from start; see timeoutApplies
+	atomic  bool
+	trace   string             // a traceparent, or ""
+	lease   *membucket.Request // if not nil, it gets the results, and results only has the errors
+	results []BatchResult      // by Item.Index
 	extra   extraResults
+	lent    int // number of parts that senders hold
 
-	oneResult [1]BatchResult // backing arrays, so that a call with one item doesn't allocate
-	oneState  [1]itemState
-	oneItem   [1]item
+	callMemory
 }
 
-// extraResults are results of single operations that are not part of a [Decision].
-type extraResults struct {
-	refunded int64
-	hold     wire.HoldOutcome
-}
-
-// itemState tracks one item of a call.
-type itemState struct {
-	answered bool   // it has a result
-	batch    *batch // nil while the item is in no batch; in that case, it has not been applied
-}
-
-// newCall returns a call with n items.
-func (c *Client) newCall(n int, timeout time.Duration) *call {
-	cl, _ := c.calls.Get().(*call)
-	if cl == nil || c.closed.Load() { // Close may abort a recycled call
-		cl = &call{c: c, done: make(chan struct{}, 1)}
+// sendOne sends one item to the store and waits for the answer.
+func (c *Client) sendOne(ctx context.Context, it item, opts []TakeOption) (Decision, extraResults, error) {
+	if len(opts) > 0 {
+		it = applyOptions(it, opts)
 	}
-	cl.mu.Lock() // Close may have seen cl before it was reused
-	defer cl.mu.Unlock()
-	cl.missing, cl.start, cl.timeout = n, time.Now(), timeout
-	if n == 1 {
-		cl.results, cl.states = cl.oneResult[:], cl.oneState[:]
-	} else {
-		cl.results, cl.states = make([]BatchResult, n), make([]itemState, n)
+	if err := it.check(); err != nil {
+		return Decision{}, extraResults{}, err
 	}
-	return cl
+	cl := c.newCall(1, nil)
+	defer cl.free()
+	cl.results, cl.oneResult[0] = cl.oneResult[:], BatchResult{}
+	if !it.waitingSince.IsZero() {
+		cl.start = it.waitingSince
+	}
+	cl.add(&it.Item, 0)
+	cl.run(ctx, it.Kind.String())
+	return cl.results[0].Decision, cl.extra, cl.results[0].Err
 }
 
-// recycle returns a call to the pool. Its results must not be used afterwards.
-func (cl *call) recycle() {
-	if cl.failed || cl.timing { // see stopTimer
-		return
+// run gets a result or an error for each item. It returns false if it could not start, for example because no
+// node has ever responded. operation is for the tracer.
+func (cl *call) run(ctx context.Context, operation string) (started bool) {
+	if tracer := cl.c.tracer; tracer != nil {
+		var end func(error)
+		cl.trace, end = tracer(ctx, operation, cl.items[0].Policy)
+		defer func() { end(cl.firstError()) }()
 	}
-	cl.oneResult[0], cl.oneState[0], cl.oneItem[0] = BatchResult{}, itemState{}, item{}
-	cl.results, cl.states, cl.refusal, cl.traceparent = nil, nil, nil, ""
-	cl.extra, cl.request = extraResults{}, nil
-	cl.c.calls.Put(cl)
+	if err := cl.connect(ctx); err != nil {
+		cl.fail(cl.items, err)
+		return false
+	}
+	cl.submit(cl.items, true)
+	cl.wait(ctx)
+	return true
 }
 
-// startTimer makes the call fail at cl.start plus timeout. It does nothing if timeout is 0 or the timer is
-// already running. cl.mu is held.
-func (cl *call) startTimer(timeout time.Duration) {
-	if timeout == 0 || cl.timing || cl.failed {
-		return
+var (
+	errNoNode      = errors.New("no node is responding; calls fail immediately until one does")
+	errBreakerOpen = errors.New("the shard is not responding; calls fail immediately until it is back")
+)
+
+// connect waits until the client knows the cluster.
+func (cl *call) connect(ctx context.Context) error {
+	c := cl.c
+	if err := c.checkOpen(ctx); err != nil || c.dir.Connected() {
+		return err
 	}
-	cl.timing = true
-	timeout -= time.Since(cl.start)
-	if cl.timer != nil {
-		cl.timer.Reset(timeout)
-		return
+	if c.dir.Breaker.IsOpen() {
+		return newError(ErrUnavailable, c.dir.RefreshError(), errNoNode)
 	}
-	cl.timer = time.AfterFunc(timeout, func() {
-		cl.abort(fmt.Errorf("no response within the client's timeout of %v: %w", cl.c.timeout, context.DeadlineExceeded))
-	})
+	ctx, cancel := c.untilClosed(c.withTimeoutSince(ctx, cl.start, cl.hasFailureRule()))
+	defer cancel()
+	if err := c.dir.Connect(ctx); ctx.Err() == nil {
+		return requestError(false, err)
+	}
+	c.dir.Breaker.RecordFailure(cl.start, c.dir.RefreshError())
+	return newError(ErrUnavailable, c.dir.RefreshError(), c.stopReason(ctx))
 }
 
-// stopTimer undoes startTimer. If the timer has just fired, timing stays set, so that the timer can't abort the
-// call's next user. cl.mu is held.
-func (cl *call) stopTimer() { cl.timing = cl.timing && !cl.timer.Stop() }
+// submit lends items to the senders of their shards. With failFast, it fails those whose breaker is open. An
+// atomic batch goes to the shard of its first item, which checks that it owns the others.
+func (cl *call) submit(items []*sender.Item, failFast bool) {
+	if cl.lent == 0 {
+		cl.parts = cl.parts[:0]
+	}
+	first, shards := len(cl.parts), make([]uint32, 0, 8)
+	for _, it := range items {
+		shard := cl.c.dir.Shard(it.Policy, &it.Op)
+		if cl.atomic && len(shards) > 0 {
+			shard = shards[0]
+		}
+		n := slices.Index(shards, shard)
+		if n < 0 {
+			n, shards = len(shards), append(shards, shard)
+			cl.addPart()
+		}
+		p := cl.parts[first+n]
+		p.Items = append(p.Items, it)
+	}
+	for n, p := range cl.parts[first:] {
+		s := cl.c.senders.Shard(shards[n])
+		if failFast && s.Breaker.IsOpen() {
+			cl.fail(p.Items, cl.c.outageError(ErrUnavailable, s.LastError(), errBreakerOpen))
+			continue
+		}
+		cl.lent++
+		s.Submit(p)
+	}
+}
 
-// wait waits until every item has a result. If ctx ends first, the remaining items fail.
+func (c *Client) senderOf(it *sender.Item) *sender.Sender {
+	return c.senders.Shard(c.dir.Shard(it.Policy, &it.Op))
+}
+
+// recheckInterval is how often a call that has outlasted the client's timeout checks whether it applies now.
+const recheckInterval = 100 * time.Millisecond
+
+// wait waits until all parts are back. If ctx ends or the timeout passes, it withdraws them.
 func (cl *call) wait(ctx context.Context) {
-	select {
-	case <-cl.done:
-	case <-ctx.Done():
-		cl.abort(ctx.Err())
-		<-cl.done
+	deadline, hasDeadline := ctx.Deadline()
+	if !hasDeadline || deadline.Sub(cl.start) > cl.timeout && slices.ContainsFunc(cl.items, cl.c.mayHaveRule) {
+		cl.setTimer(cl.timeout - time.Since(cl.start))
+		defer cl.stopTimer()
+	}
+	var stop error // why the parts were withdrawn
+	for done := ctx.Done(); cl.lent > 0; {
+		select {
+		case <-done:
+			stop, done = cmp.Or(stop, ctx.Err()), nil
+			cl.withdraw(stop)
+		case p := <-cl.returned:
+			if p != nil {
+				cl.takeBack(p, stop)
+				continue
+			}
+			cl.setTimer(recheckInterval) // a node may yet send a failure rule
+			if stop == nil && timeoutApplies(ctx, cl.hasFailureRule()) {
+				stop = fmt.Errorf("no response within the client's timeout of %v: %w", cl.timeout, context.DeadlineExceeded)
+				cl.withdraw(stop)
+			}
+		}
 	}
 }
 
-// firstError returns the first error among the results, or nil. The call is done.
+// setTimer makes cl.returned yield nil after d. That is cheaper than waiting for another channel.
+func (cl *call) setTimer(d time.Duration) {
+	if cl.timer == nil {
+		cl.timer = time.AfterFunc(d, func() { cl.returned <- nil })
+	} else {
+		cl.timer.Reset(d)
+	}
+}
+
+// stopTimer undoes setTimer, once all parts are back.
+func (cl *call) stopTimer() {
+	if !cl.timer.Stop() {
+		<-cl.returned
+	}
+}
+
+func (cl *call) hasFailureRule() bool {
+	return !cl.atomic && slices.ContainsFunc(cl.items, cl.c.hasFailureRule)
+}
+
+// withdraw makes the senders return all parts at once.
+func (cl *call) withdraw(cause error) {
+	for _, p := range cl.parts {
+		p.Withdraw(cl.start, cause)
+	}
+}
+
+// takeBack handles a part that a sender has returned. Items without an answer fail, or are submitted again.
+// stop is nil unless the call is over.
+func (cl *call) takeBack(p *sender.Part, stop error) {
+	cl.lent--
+	var open []*sender.Item
+	for _, it := range p.Items {
+		if !it.Answered {
+			open = append(open, it)
+		}
+	}
+	if len(open) == 0 {
+		return
+	}
+	if cl.c.tasks.Context().Err() != nil {
+		stop = ErrClosed
+	}
+	switch {
+	case p.MaybeApplied:
+		cl.fail(open, cl.c.outageError(ErrOutcomeUnknown, p.LastErr, cmp.Or(stop, p.Reason)))
+	case p.Rejection != nil:
+		cl.fail(open, problemError(p.Rejection))
+	case stop != nil:
+		cl.fail(open, cl.c.outageError(ErrUnavailable, p.LastErr, stop))
+	default:
+		cl.submit(open, false)
+	}
+}
+
+func (cl *call) fail(items []*sender.Item, err error) {
+	for _, it := range items {
+		cl.results[it.Index].Err = err
+	}
+}
+
+// firstError returns the first error among the results, or nil.
 func (cl *call) firstError() error {
 	for i := range cl.results {
 		if err := cl.results[i].Err; err != nil {
@@ -119,100 +231,4 @@ func (cl *call) firstError() error {
 		}
 	}
 	return nil
-}
-
-// answerEarly records that item i needs no answer from the store. No item of the call is queued yet.
-func (cl *call) answerEarly(i int, err error) {
-	cl.results[i].Err, cl.states[i].answered = err, true
-	cl.missing--
-}
-
-// markAnswered records that item i has its result in cl.results. cl.mu is held. The caller may reuse cl after the
-// last result, so do nothing with it afterwards except unlock it.
-func (cl *call) markAnswered(i int) {
-	cl.states[i].answered = true
-	cl.missing--
-	if cl.missing == 0 {
-		cl.stopTimer()
-		cl.finish()
-	}
-}
-
-// finish passes the results to whoever is waiting for them.
-func (cl *call) finish() {
-	if cl.request != nil {
-		go cl.endLeaseRequest()
-		return
-	}
-	cl.done <- struct{}{}
-}
-
-// detach records that item i has left its batch without being applied. refusal may be nil.
-func (cl *call) detach(i int, refusal *api.Problem) {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	if cl.failed {
-		return
-	}
-	cl.states[i].batch = nil
-	if refusal != nil {
-		cl.refusal = refusal
-	}
-}
-
-// abort ends the call: items without a result get an error that says whether they may have been applied.
-func (cl *call) abort(cause error) {
-	cl.mu.Lock()
-	if cl.failed || cl.missing == 0 {
-		cl.mu.Unlock()
-		return
-	}
-	cl.stopTimer()
-	cl.failed = true // from now on, nobody else changes results and states
-	cl.mu.Unlock()
-
-	errs := map[*batch]error{}
-	for i, p := range cl.states {
-		if p.answered {
-			continue
-		}
-		b := p.batch
-		if errs[b] == nil {
-			errs[b] = cl.leave(b, cause)
-		}
-		cl.results[i].Err = errs[b]
-	}
-	cl.finish()
-}
-
-// leave removes the call's items from a batch, and returns their error. If b is nil, they are in no
-// batch and were not applied.
-func (cl *call) leave(b *batch, cause error) error {
-	if b == nil {
-		return newError(ErrUnavailable, cl.refusal, cause)
-	}
-	maybeApplied, lastErr := b.leave(cl)
-	if !errors.Is(cause, ErrClosed) {
-		b.sender.breaker.RecordFailure(cl.start, cmp.Or(lastErr, cause))
-	}
-	if maybeApplied {
-		return b.sender.c.dir.outageError(ErrOutcomeUnknown, lastErr, cause)
-	}
-	return b.sender.c.dir.outageError(ErrUnavailable, lastErr, cause)
-}
-
-// failAll gives all items without an answer the same error.
-func failAll(items []item, err error) {
-	for i := range items {
-		cl := items[i].call
-		if cl == nil {
-			continue
-		}
-		cl.mu.Lock()
-		if !cl.failed {
-			cl.results[items[i].index].Err = err
-			cl.markAnswered(items[i].index)
-		}
-		cl.mu.Unlock()
-	}
 }

@@ -48,8 +48,8 @@ func Inline(limits ...api.Limit) TakeOption {
 // anonymous part, that part's limits apply. Either way, [State.Policy] is "api:anonymous" instead of "api".
 func Anonymous() TakeOption {
 	return func(it *item) {
-		it.hasPolicyAndLimits = it.hasPolicyAndLimits || it.inline
-		it.policy = api.Anonymous(it.policy)
+		it.hasPolicyAndLimits = it.hasPolicyAndLimits || it.Inline
+		it.Policy = api.Anonymous(it.Policy)
 	}
 }
 

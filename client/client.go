@@ -4,71 +4,67 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/rlstore/rlstore/client/internal/background"
+	"github.com/rlstore/rlstore/client/internal/directory"
+	"github.com/rlstore/rlstore/client/internal/sender"
+	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Client is a client of a cluster. It is safe for concurrent use; create one per process.
 type Client struct {
 	config
-	ownHTTP       bool                     // the client created its HTTP transport, so Close closes it
-	authorization atomic.Pointer[[]string] // value of the header; nil without a token
-	dir           *directory
-	calls         sync.Pool        // of *call
-	memory        *membucket.Table // leases, soft buckets and local buckets
-	policies      policyCache
-	policyFetches sync.Map // name to policyFetch
-
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	closed  atomic.Bool
-	running sync.WaitGroup // goroutines that Close waits for
+	tasks   *background.Group // its context ends with Close
+	conns   *transport.Transport
+	dir     *directory.Directory
+	senders *sender.Set
+	memory  *membucket.Table // leases, soft buckets and local buckets
+	calls   sync.Pool        // of *call
+	closed  atomic.Bool      // Close has begun, so no more calls may start
 }
 
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such
 // as http://127.0.0.1:8101 or just 127.0.0.1:8101; the client finds the others. New does not use the network.
 func New(endpoints []string, opts ...Option) (*Client, error) {
-	cfg := config{timeout: defaultTimeout, maxInFlight: defaultInFlight}
+	c := &Client{config: config{timeout: defaultTimeout, maxInFlight: defaultInFlight}, tasks: background.NewGroup()}
 	for _, o := range opts {
-		o(&cfg)
+		o(&c.config)
 	}
+	if err := c.init(endpoints); err != nil {
+		return nil, newError(ErrInvalidRequest, err, nil)
+	}
+	return c, nil
+}
+
+// init checks the configuration, and creates the parts of the client.
+func (c *Client) init(endpoints []string) (err error) {
 	switch {
-	case cfg.timeout <= 0:
-		return nil, newError(ErrInvalidRequest, errors.New("the timeout must be positive"), nil)
-	case cfg.maxInFlight < 1:
-		return nil, newError(ErrInvalidRequest, errors.New("WithMaxInFlight must be at least 1"), nil)
-	case cfg.http != nil && cfg.tls != nil:
-		return nil, newError(ErrInvalidRequest, errors.New("WithTLS and WithHTTPClient can't be combined"), nil)
+	case c.timeout <= 0:
+		return errors.New("the timeout must be positive")
+	case c.maxInFlight < 1:
+		return errors.New("WithMaxInFlight must be at least 1")
 	}
-	c := &Client{config: cfg}
-	c.policies.byName = map[string]*wire.SetInfo{}
 	if c.clock == nil {
 		c.clock = membucket.MachineClock()
 	}
-	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.sendLeaseRequest, Derive: limitsOf})
 	if c.logger == nil {
 		c.logger = slog.New(slog.DiscardHandler)
 	}
-	if c.http == nil {
-		c.http, c.ownHTTP = &http.Client{Transport: newTransport(cfg.tls)}, true
+	c.transport.Logger = c.logger
+	if c.conns, err = transport.New(c.transport, c.tasks); err != nil {
+		return err
 	}
-	// Nodes don't redirect, and following a redirect could leak the token to another server.
-	c.http = new(*c.http)
-	c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	err := c.loadToken()
-	if err != nil {
-		return nil, newError(ErrInvalidRequest, err, nil)
+	cfg := directory.Config{Transport: c.conns, Tasks: c.tasks, Logger: c.logger, Timeout: c.timeout, Now: c.clock.Now}
+	if c.dir, err = directory.New(cfg, endpoints); err != nil {
+		return err
 	}
-	c.ctx, c.cancel = context.WithCancel(context.Background())
-	if c.dir, err = newDirectory(c, endpoints); err != nil {
-		return nil, err
-	}
-	return c, nil
+	c.senders = &sender.Set{Directory: c.dir, Tasks: c.tasks, Logger: c.logger, MaxInFlight: c.maxInFlight}
+	c.memory = membucket.NewTable(membucket.Config{Clock: c.clock, Send: c.sendLeaseRequest, Derive: limitsOf})
+	return nil
 }
 
 // returnTimeout is how long Close waits for leases to be returned.
@@ -85,42 +81,47 @@ func (c *Client) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), min(returnTimeout, c.timeout))
 	c.memory.Close(ctx)
 	cancel()
-	var waiting []*call
-	for _, s := range c.dir.close() {
-		waiting = append(waiting, s.close()...)
+	c.tasks.Close()
+	c.memory.AwaitRequests(context.Background()) // they fail at once now
+	c.conns.Close()
+	return nil
+}
+
+// checkOpen returns an error if it is too late to start a call.
+func (c *Client) checkOpen(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return newError(ErrUnavailable, nil, err)
 	}
-	for _, cl := range waiting {
-		cl.abort(ErrClosed)
-	}
-	c.cancel()
-	c.running.Wait()
-	c.memory.AwaitRequests(context.Background()) // they have all failed by now
-	if c.ownHTTP {
-		c.http.CloseIdleConnections()
+	if c.closed.Load() {
+		return errClientClosed
 	}
 	return nil
 }
 
-// timeoutFor returns the client's timeout, or 0 if ctx has its own deadline.
-func (c *Client) timeoutFor(ctx context.Context) time.Duration {
-	if _, ok := ctx.Deadline(); ok {
-		return 0
+// timeoutApplies reports whether the client's timeout limits a call. It does if ctx has no deadline, or if a
+// failure rule may decide the call.
+func timeoutApplies(ctx context.Context, hasRule bool) bool {
+	_, hasDeadline := ctx.Deadline()
+	return !hasDeadline || hasRule
+}
+
+// withTimeoutSince returns a context that ends with ctx, or with the client's timeout if that applies.
+func (c *Client) withTimeoutSince(ctx context.Context, start time.Time, hasRule bool) (context.Context, context.CancelFunc) {
+	if timeoutApplies(ctx, hasRule) {
+		return context.WithDeadline(ctx, start.Add(c.timeout))
 	}
-	return c.timeout
+	return context.WithCancel(ctx)
 }
 
 // withTimeout returns a context that ends with ctx or with the client. If ctx has no deadline, the
 // client's timeout applies.
 func (c *Client) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return c.untilClosed(context.WithCancel(ctx))
-	}
-	return c.untilClosed(context.WithTimeout(ctx, c.timeout))
+	return c.untilClosed(c.withTimeoutSince(ctx, time.Now(), false))
 }
 
 // untilClosed makes [Client.Close] cancel ctx.
 func (c *Client) untilClosed(ctx context.Context, cancel context.CancelFunc) (context.Context, context.CancelFunc) {
-	stop := context.AfterFunc(c.ctx, cancel)
+	stop := context.AfterFunc(c.tasks.Context(), cancel)
 	return ctx, func() { stop(); cancel() }
 }
 

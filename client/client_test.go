@@ -4,20 +4,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 
 	"github.com/rlstore/rlstore/client"
 )
-
-func TestEndpointsNeedNoScheme(t *testing.T) {
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(`{"version":"v1"}`)) }))
-	defer s.Close()
-	c := newClient(t, []string{s.Listener.Addr().String()})
-	if v, err := c.Version(t.Context()); err != nil || v.Version != "v1" {
-		t.Errorf("got %+v, %v; want version v1", v, err)
-	}
-}
 
 func TestNewChecksItsArguments(t *testing.T) {
 	for _, endpoints := range [][]string{nil, {""}, {"ftp://x"}, {"http://"}, {"http://x?y"}, {"http://ok", "::"}} {

@@ -2,17 +2,21 @@ package client_test
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestTokenNeedsTLSOrLoopback(t *testing.T) {
@@ -36,60 +40,6 @@ func TestTokenNeedsTLSOrLoopback(t *testing.T) {
 		} else {
 			c.Close()
 		}
-	}
-}
-
-// hostCounter counts requests by host, and sends them all to the same server.
-type hostCounter struct {
-	seen map[string]*atomic.Int32
-	to   string
-}
-
-func (h hostCounter) RoundTrip(r *http.Request) (*http.Response, error) {
-	if n := h.seen[r.URL.Host]; n != nil {
-		n.Add(1)
-	}
-	r = r.Clone(r.Context())
-	r.URL.Host = h.to
-	return http.DefaultTransport.RoundTrip(r)
-}
-
-// A node can advertise an address in plaintext. Then the others forward takes to it.
-func TestTokenIsNotSentToPlaintextAddressOfAnotherNode(t *testing.T) {
-	f := newFake(t, 2, 2)
-	f.advertised = map[int]string{0: "http://n1.test", 1: "http://n2.test"}
-	h := hostCounter{map[string]*atomic.Int32{"n1.test": {}, "n2.test": {}}, strings.TrimPrefix(f.nodes[0].URL, "http://")}
-	c := newClient(t, []string{f.nodes[0].URL}, client.WithToken("rls_secret"), withTransport(h))
-	for shard := range uint32(2) {
-		expectAllowed(t, c, f.keyIn(shard+1, 0))
-	}
-	if _, err := c.Drain(t.Context(), "n2"); err == nil || !strings.Contains(err.Error(), "http://n2.test") {
-		t.Errorf("drain: got %v, want an error that names the address", err)
-	}
-	for host, n := range h.seen {
-		if n.Load() > 0 {
-			t.Errorf("%s got %d requests with the token", host, n.Load())
-		}
-	}
-}
-
-// While a cluster moves to TLS, its nodes still advertise http.
-func TestHTTPSEndpointsMakeAllAddressesHTTPS(t *testing.T) {
-	f := newFakeWithoutNodes(t, 2, 2)
-	f.advertised = map[int]string{}
-	for n := range 2 {
-		s := httptest.NewTLSServer(f.handler(n))
-		t.Cleanup(s.Close)
-		f.nodes = append(f.nodes, s)
-		f.advertised[n] = strings.Replace(s.URL, "https:", "http:", 1)
-	}
-	trust := f.nodes[0].Client().Transport.(*http.Transport).TLSClientConfig
-	c := newClient(t, []string{f.nodes[0].URL}, client.WithToken("rls_secret"), client.WithTLS(trust))
-	for shard := range uint32(2) {
-		expectAllowed(t, c, f.keyIn(shard+1, 0))
-	}
-	if f.direct != f.batches {
-		t.Errorf("only %d of %d batches went to the leader", f.direct, f.batches)
 	}
 }
 
@@ -118,105 +68,65 @@ func TestRedirectsDoNotTakeTheTokenElsewhere(t *testing.T) {
 	}
 }
 
-// tokenGuard is a fake that accepts only one token.
-type tokenGuard struct {
-	http.Handler
-	token  atomic.Value
-	denied atomic.Int32
-}
-
-func (g *tokenGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Header.Get("Authorization") != "Bearer "+g.token.Load().(string) {
-		g.denied.Add(1)
-		writeProblem(w, api.NewProblem(api.Unauthorized, "the token is unknown or has expired"))
-		return
+// A node can advertise an address in plaintext. Then the others forward takes to it.
+func TestTokenIsNotSentToPlaintextAddressOfAnotherNode(t *testing.T) {
+	f := newFake(t)
+	f.urls[1] = "http://localhost"
+	c := newClient(t, f.urls[1:2], client.WithToken(f.store.Token(api.RoleAdmin)),
+		withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+			testutil.Equal(t, "host", r.URL.Host, "localhost")
+			return f.RoundTrip(r)
+		})))
+	expectAllowed(t, c, "k")
+	if _, err := c.Drain(t.Context(), "2"); err == nil || !strings.Contains(err.Error(), "http://n2") {
+		t.Errorf("drain: got %v, want an error that names the address", err)
 	}
-	g.Handler.ServeHTTP(w, r)
-}
-
-func newGuardedFake(t *testing.T, token string) (f *fake, g *tokenGuard, url string) {
-	f = newFake(t, 1, 1)
-	g = &tokenGuard{Handler: f.handler(0)}
-	g.token.Store(token)
-	s := httptest.NewServer(g)
-	t.Cleanup(s.Close)
-	f.advertised = map[int]string{0: s.URL}
-	return f, g, s.URL
 }
 
 func TestTokenFileCanBeReplacedWithoutRestart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
-	write := func(token string) {
-		if err := os.WriteFile(file, []byte(token+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := client.New([]string{"http://127.0.0.1:1"}, client.WithTokenFile(file)); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a missing file: got %v, want ErrNotExist", err)
-	}
+	write := func(token string) { testutil.Must(t, os.WriteFile(file, []byte(token+"\n"), 0o600)) }
+	_, err := client.New([]string{"localhost"}, client.WithTokenFile(file))
+	expectError(t, "a missing file", err, os.ErrNotExist)
 	write("two words")
-	if _, err := client.New([]string{"http://127.0.0.1:1"}, client.WithTokenFile(file)); !errors.Is(err, client.ErrInvalidRequest) {
-		t.Errorf("two words: got %v, want ErrInvalidRequest", err)
-	}
-	write("first")
-	f, g, url := newGuardedFake(t, "first")
-	c := newClient(t, []string{url}, client.WithTokenFile(file))
+	_, err = client.New([]string{"localhost"}, client.WithTokenFile(file))
+	expectError(t, "two words", err, client.ErrInvalidRequest)
+
+	store := rltest.New(t, apiPolicy)
+	write("rls_revoked")
+	c := store.Client(client.WithTokenFile(file))
+	write(store.Token(api.RoleTake))
 	expectAllowed(t, c, "k")
-	g.token.Store("second")
-	write("second")
-	expectAllowed(t, c, "k")
-	_, err := c.PutPolicy(t.Context(), api.Policy{Name: "p", Limits: []api.Limit{{Rate: 1, Per: api.Duration(time.Second)}}})
-	if err != nil {
-		t.Error(err)
-	}
-	if n := f.spent("k"); n != 2 {
-		t.Errorf("charged %d tokens, want 2", n)
-	}
+	testutil.Equal(t, "remaining", remaining(t, c, "api", "k"), 999)
 }
 
 func TestRejectedTokenIsReportedAtOnce(t *testing.T) {
-	_, g, url := newGuardedFake(t, "right")
-	down := httptest.NewServer(nil)
-	down.Close()
-	// The failure rule must not hide the mistake, even if another node is down.
-	c := newClient(t, []string{url, down.URL}, client.WithToken("wrong"),
-		client.WithUnavailable(client.Open), client.WithTimeout(time.Minute))
-	for i := range int32(10) {
-		_, err := c.Take(t.Context(), "api", "k", 1)
-		if !errors.Is(err, client.ErrUnauthorized) || err.Error() != "rlstore: the token is unknown or has expired" {
-			t.Errorf("got %v, want ErrUnauthorized with the node's explanation", err)
+	withStore(t, apiPolicy, func(t *testing.T, store *rltest.Store) {
+		store.Token(api.RoleTake)
+		up := &requestCounter{next: store}
+		nodes := roundTripper(func(r *http.Request) (*http.Response, error) {
+			if r.URL.Host == "down" {
+				return nil, syscall.ECONNREFUSED
+			}
+			return up.RoundTrip(r)
+		})
+		// The failure rule must not hide the mistake, even if another node is down.
+		c := newClient(t, []string{"https://up", "https://down"}, withTransport(nodes),
+			client.WithToken("rls_wrong"), client.WithUnavailable(client.Open))
+		for i := range int64(10) {
+			expectError(t, "take", takeWithin(time.Minute, c, "k"), client.ErrUnauthorized)
+			testutil.Equal(t, "requests", up.n.Load(), i+1)
 		}
-		if n := g.denied.Load(); n != i+1 {
-			t.Errorf("%d requests for %d takes, want one each", n, i+1)
-		}
-	}
-	for _, err := range c.Events(t.Context()) {
-		if !errors.Is(err, client.ErrUnauthorized) {
-			t.Errorf("got %v, want ErrUnauthorized", err)
-		}
-	}
+	})
 }
 
 func TestTokenIsSentOverTLS(t *testing.T) {
 	s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Authorization") != "Bearer secret" {
-			writeProblem(w, api.NewProblem(api.Unauthorized, "no"))
-			return
-		}
-		w.Write([]byte(`{"version":"v1","added_later":true}`))
+		fmt.Fprintf(w, `{"version":%q,"added_later":true}`, r.Header.Get("Authorization"))
 	}))
 	defer s.Close()
 	trust := s.Client().Transport.(*http.Transport).TLSClientConfig
-	for token, want := range map[string]error{"secret": nil, "": client.ErrUnauthorized} {
-		c := newClient(t, []string{s.URL}, client.WithTLS(trust), client.WithToken(token))
-		if v, err := c.Version(t.Context()); !errors.Is(err, want) || err == nil && v.Version != "v1" {
-			t.Errorf("got %+v, %v; want version v1 or the error %v", v, err, want)
-		}
-		if want != nil {
-			if _, err := c.Take(t.Context(), "api", "k", 1); !errors.Is(err, want) {
-				t.Errorf("got %v, want %v", err, want)
-			}
-		}
-		c.Close()
-	}
+	v, err := newClient(t, []string{s.URL}, client.WithTLS(trust), client.WithToken("secret")).Version(longDeadline(t))
+	testutil.Must(t, err)
+	testutil.Equal(t, "the header that the node got", v.Version, "Bearer secret")
 }

@@ -19,7 +19,8 @@
 //     breaks, the client finds the new leader. If it can't reach the leader directly, it goes
 //     through another node.
 //  3. It retries, and each take is charged only once. Batches are numbered, so the store
-//     recognizes a repeated one and returns the first response again.
+//     recognizes a repeated one and returns the first response again. There is one exception: a
+//     soft bucket may decide a take that has timed out, although the store has charged it.
 //  4. Errors say whether anything was charged. After [ErrOutcomeUnknown], the store may have
 //     applied the call. After any other error, it has not.
 //

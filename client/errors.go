@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/transport"
 )
 
 // Test for these errors with errors.Is. errors.As with an [*api.Problem] returns
@@ -66,7 +67,7 @@ func (e *clientError) Error() string { return "rlstore: " + e.explain() }
 // explain prefers the store's explanation, and omits what would repeat it.
 func (e *clientError) explain() string {
 	text, cause := e.kind.Error(), e.cause
-	var noResponse *noResponseError
+	var noResponse *transport.NoResponseError
 	switch {
 	case e.problem != nil:
 		detail := cmp.Or(e.problem.Detail, e.problem.Title)
@@ -122,6 +123,37 @@ func newError(kind, lastErr, stopErr error) *clientError {
 	return e
 }
 
+// outageError is like newError for a shard, but also names the nodes that don't respond.
+func (c *Client) outageError(kind, lastErr, stopErr error) error {
+	if leader, ok := errors.AsType[*transport.NoResponseError](lastErr); ok {
+		refreshErr := c.dir.RefreshError()
+		if all, ok := errors.AsType[*transport.NoResponseError](refreshErr); ok {
+			return newError(kind, all, stopErr)
+		}
+		if refreshErr == nil { // other nodes respond
+			lastErr = fmt.Errorf("the leader at %s is not responding, and no other node has taken over yet", leader.Nodes[0])
+		}
+	}
+	e := newError(kind, lastErr, stopErr)
+	e.unreachable = c.dir.Unreachable()
+	return e
+}
+
+// requestError converts the results of [transport.Node.Do]. It returns nil if err is nil.
+func requestError(maybeApplied bool, err error) error {
+	switch p, isProblem := errors.AsType[*api.Problem](err); {
+	case err == nil:
+		return nil
+	case isProblem:
+		return problemError(p)
+	case maybeApplied:
+		return newError(ErrOutcomeUnknown, err, nil)
+	case errors.As(err, new(*transport.NotANodeError)): // the endpoint is wrong
+		return newError(ErrInvalidRequest, err, nil)
+	}
+	return newError(ErrUnavailable, err, nil)
+}
+
 // problemError returns the error for a problem.
 func problemError(p *api.Problem) error {
 	kind := errorsByCode[p.Code]
@@ -168,8 +200,7 @@ var errorsByCode = map[api.Code]error{
 	api.PermitRequired:       ErrPermitRequired,
 }
 
-// underlyingError returns the problem or cause inside err, so that the caller can give it a different kind. For
-// example, a read without a response is [ErrUnavailable], not [ErrOutcomeUnknown].
+// underlyingError returns the problem or cause inside err, so that the caller can give it a different kind.
 func underlyingError(err error) error {
 	var e *clientError
 	if !errors.As(err, &e) {

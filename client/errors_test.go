@@ -19,11 +19,22 @@ import (
 	"github.com/rlstore/rlstore/client"
 )
 
+func TestErrorKindsMatchOutcomes(t *testing.T) {
+	for _, info := range api.Codes {
+		c := scriptedClient(t, func(*http.Request) any { return api.NewProblem(info.Code, "no") })
+		if err := c.SaveSnapshot(t.Context(), io.Discard); errors.Is(err, client.ErrOutcomeUnknown) != (info.Outcome == api.Unknown) {
+			t.Errorf("%s with outcome %s became %v", info.Code, info.Outcome, err)
+		}
+	}
+}
+
+// dead dials a node that is down.
+func dead(context.Context, string, string) (net.Conn, error) {
+	return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+}
+
 // Errors after a timeout have one line, and don't repeat themselves.
 func TestTimeoutErrorsAreConcise(t *testing.T) {
-	dead := func(context.Context, string, string) (net.Conn, error) {
-		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
-	}
 	silent := func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		go io.Copy(io.Discard, far) // until near is closed
@@ -63,9 +74,6 @@ func TestTimeoutErrorsAreConcise(t *testing.T) {
 
 func TestErrorsNameAllNodesThatAreDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dead := func(context.Context, string, string) (net.Conn, error) {
-			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
-		}
 		c := newClient(t, []string{"n1:8101", "n2:8101", "n3:8101"},
 			withTransport(&http.Transport{DialContext: dead}))
 		check := func(want string) {
@@ -94,16 +102,13 @@ func TestErrorsSayWhatTheStoreExplains(t *testing.T) {
 			if r.URL.Host == "down" {
 				return nil, syscall.ECONNREFUSED
 			}
-			w := httptest.NewRecorder()
 			switch r.URL.Path {
 			case "/v1/cluster":
-				io.WriteString(w, `{"node_id":"n1"}`)
+				return respond(api.Cluster{NodeID: "n1"})
 			case "/v1/policies/nope":
-				writeProblem(w, api.NewProblem(api.UnknownPolicy, "there is no policy nope"))
-			default:
-				writeProblem(w, api.NewProblem(api.NoLeader, "the catalog has no leader"))
+				return respond(api.NewProblem(api.UnknownPolicy, "there is no policy nope"))
 			}
-			return w.Result(), nil
+			return respond(api.NewProblem(api.NoLeader, "the catalog has no leader"))
 		})
 		c := newClient(t, []string{"http://up", "http://down"}, withTransport(nodes), client.WithTimeout(300*time.Millisecond))
 		_, take := c.Take(t.Context(), "api", "k", 1)
@@ -125,9 +130,12 @@ func TestErrorsSayWhatTheStoreExplains(t *testing.T) {
 }
 
 func TestWrongBaseURLFailsAtOnce(t *testing.T) {
-	f := newFake(t, 1, 1)
+	f := newFake(t)
+	f.listen()
 	page := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html>welcome") }))
 	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
+	missing := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(missing.Close)
 	t.Cleanup(page.Close)
 	t.Cleanup(other.Close)
 	for _, tc := range []struct {
@@ -135,7 +143,7 @@ func TestWrongBaseURLFailsAtOnce(t *testing.T) {
 		want           error
 		says           string
 	}{
-		{"a path that is not there", f.nodes[0].URL + "/rlstore", client.ErrNotFound, "404"},
+		{"a path that is not there", missing.URL, client.ErrNotFound, "404"},
 		{"a page", page.URL, client.ErrInvalidRequest, "base URL"},
 		{"another API", other.URL, client.ErrInvalidRequest, "base URL"},
 	} {
@@ -150,7 +158,7 @@ func TestWrongBaseURLFailsAtOnce(t *testing.T) {
 				t.Errorf("cluster: got %v, want %q with %q", err, tc.want, tc.says)
 			}
 			// With another endpoint that works, it does no harm.
-			c = newClient(t, []string{tc.endpoint, f.nodes[0].URL})
+			c = newClient(t, []string{tc.endpoint, f.advertised[0]})
 			expectAllowed(t, c, "k")
 		})
 	}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/backoff"
+	"github.com/rlstore/rlstore/client/internal/transport"
 )
 
 const (
@@ -65,10 +67,10 @@ type eventStream struct {
 	past     bool
 	onStream func(endpoint string)
 
-	wait    backoff   // before the next stream
-	node    *endpoint // the node of the last stream; nil before the first
-	lastID  string    // id of the last event from that node; "" if there was none
-	stopped bool      // the caller has left the loop
+	wait    backoff.Backoff // before the next stream
+	node    *transport.Node // the node of the last stream; nil before the first
+	lastID  string          // id of the last event from that node; "" if there was none
+	stopped bool            // the caller has left the loop
 }
 
 // run opens streams, one after the other, and yields their events.
@@ -77,9 +79,9 @@ func (s *eventStream) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		allPermanent := true // every node failed in a way that a retry won't fix
 		var err error
-		for _, e := range s.nodes() {
+		for _, node := range s.nodes() {
 			var opened bool
-			opened, err = s.follow(ctx, e)
+			opened, err = s.follow(ctx, node)
 			if s.stopped || ctx.Err() != nil {
 				return
 			}
@@ -91,8 +93,8 @@ func (s *eventStream) run(ctx context.Context) {
 				s.yield(api.Event{}, err)
 				return
 			}
-			s.c.logger.Debug("rlstore: no event stream", "node", e.String(), "error", err)
-			allPermanent = allPermanent && isPermanent(err) && !errors.Is(err, ErrUnavailable)
+			s.c.logger.Debug("rlstore: no event stream", "node", node.String(), "error", err)
+			allPermanent = allPermanent && transport.IsPermanent(err) && !errors.Is(err, ErrUnavailable)
 		}
 		switch {
 		case allPermanent:
@@ -104,45 +106,45 @@ func (s *eventStream) run(ctx context.Context) {
 				return
 			}
 		}
-		if sleep(ctx, s.wait.next(0)) != nil {
+		if backoff.Sleep(ctx, s.wait.Next(0)) != nil {
 			return
 		}
 	}
 }
 
 // nodes returns the nodes to try, starting with the one that served the last stream.
-func (s *eventStream) nodes() []*endpoint {
-	all := s.c.dir.all()
+func (s *eventStream) nodes() []*transport.Node {
+	all := s.c.dir.Nodes()
 	if s.node == nil {
 		return all
 	}
-	return append([]*endpoint{s.node}, slices.DeleteFunc(all, func(e *endpoint) bool { return e == s.node })...)
+	return append([]*transport.Node{s.node}, slices.DeleteFunc(all, func(node *transport.Node) bool { return node == s.node })...)
 }
 
 // follow yields the events of one node until its stream breaks. If no stream could be opened, opened is
 // false, and err says why.
-func (s *eventStream) follow(ctx context.Context, e *endpoint) (opened bool, err error) {
+func (s *eventStream) follow(ctx context.Context, node *transport.Node) (opened bool, err error) {
 	streamCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watchdog := time.AfterFunc(attemptTimeout, cancel)
+	watchdog := time.AfterFunc(transport.AttemptTimeout, cancel)
 	defer watchdog.Stop()
-	body, err := s.open(streamCtx, e)
+	body, err := s.open(streamCtx, node)
 	if err != nil {
 		if _, responded := errors.AsType[*api.Problem](err); !responded && ctx.Err() == nil {
-			s.c.dir.markUnhealthy(e, err)
+			node.MarkUnhealthy(err)
 		}
-		return false, err
+		return false, requestError(false, err)
 	}
 	defer body.Close()
 	watchdog.Reset(streamIdleTimeout)
-	if s.c.dir.routes.Load() == nil {
-		s.c.dir.startRefresh() // to learn about the other nodes
+	if !s.c.dir.Connected() {
+		s.c.dir.RefreshSoon() // to learn about the other nodes
 	}
 	if s.onStream != nil {
-		s.onStream(e.String())
+		s.onStream(node.String())
 	}
-	moved := s.node != nil && s.node != e
-	s.node = e
+	moved := s.node != nil && s.node != node
+	s.node = node
 	if moved {
 		s.lastID = ""
 		if !s.emit(api.Event{Type: api.EventGap}) {
@@ -150,7 +152,7 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (opened bool, err
 		}
 	}
 	alive := func() {
-		s.wait = backoff{} // not earlier: a proxy may end each stream at once
+		s.wait = backoff.Backoff{} // not earlier: a proxy may end each stream at once
 		watchdog.Reset(streamIdleTimeout)
 	}
 	err = readEvents(body, alive, func(id string, ev api.Event) bool {
@@ -159,7 +161,7 @@ func (s *eventStream) follow(ctx context.Context, e *endpoint) (opened bool, err
 		defer watchdog.Reset(streamIdleTimeout)
 		return s.emit(ev)
 	})
-	s.c.logger.Debug("rlstore: an event stream has ended", "node", e.String(), "error", err)
+	s.c.logger.Debug("rlstore: an event stream has ended", "node", node.String(), "error", err)
 	return true, nil
 }
 
@@ -169,16 +171,15 @@ func (s *eventStream) emit(e api.Event) bool {
 	return !s.stopped
 }
 
-func (s *eventStream) open(ctx context.Context, e *endpoint) (io.ReadCloser, error) {
-	u := e.base.JoinPath("/v1/events")
+func (s *eventStream) open(ctx context.Context, node *transport.Node) (io.ReadCloser, error) {
+	req := newJSONRequest(http.MethodGet, "/v1/events")
 	if s.past && s.node == nil {
-		u.RawQuery = "past=true"
+		req.Query.Set("past", "true")
 	}
-	header := http.Header{"Accept": {api.MediaEvents}}
-	if s.node == e && s.lastID != "" {
-		header.Set("Last-Event-ID", s.lastID)
+	if s.node == node && s.lastID != "" {
+		req.Header.Set("Last-Event-ID", s.lastID)
 	}
-	return s.c.openStream(ctx, u, api.MediaEvents, header)
+	return node.Open(ctx, &req.Request, api.MediaEvents)
 }
 
 // readEvents reads server-sent events until the stream ends or yield returns false. It calls

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync"
 	"syscall"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // eventSource stands in for the nodes. Tests write the events that it streams.
@@ -41,9 +42,7 @@ func (src *eventSource) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, syscall.ECONNREFUSED
 	}
 	if src.refuse != nil {
-		w := httptest.NewRecorder()
-		writeProblem(w, src.refuse)
-		return w.Result(), nil
+		return respond(src.refuse)
 	}
 	body, stream := io.Pipe()
 	context.AfterFunc(r.Context(), func() { stream.CloseWithError(r.Context().Err()) })
@@ -248,4 +247,14 @@ func TestEventsEndWithLoopAndClient(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestCanceledEventStreamLeavesTheNodeHealthy(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var logged strings.Builder
+	c := newClient(t, []string{"n1"}, client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))),
+		withTransport(roundTripper(func(*http.Request) (*http.Response, error) { cancel(); return nil, ctx.Err() })))
+	for range c.Events(ctx) {
+	}
+	testutil.Equal(t, "log", logged.String(), "")
 }

@@ -2,16 +2,14 @@ package client_test
 
 import (
 	"bytes"
-	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -20,132 +18,61 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// fake is a cluster for tests of routing and retries. Unlike rltest, it has several nodes, leaders and slots
-// that move, and faults for single batches. It has no limits: it allows every take, and counts the tokens.
-// All other requests go to an rltest store.
+// fake is a cluster for tests of routing and retries. It puts three nodes, a leader and faults in front of an
+// rltest store with apiPolicy. It is an [http.RoundTripper].
 type fake struct {
+	t     *testing.T
 	store *rltest.Store
-	nodes []*httptest.Server
-	local map[string]http.Handler // by host; see newInMemoryFake
+	urls  [3]string // of the nodes
 
-	mu      sync.Mutex
-	slots   api.SlotMap
-	shards  map[uint32]*fakeShard
-	charged map[string]int64 // tokens by key
-	full    bool             // the shards refuse each operation as overloaded
-
-	batches   int // number of batches received
-	direct    int // batches that must not be forwarded
-	refreshes int // number of GET /v1/cluster
-	fault     func(node int, b *wire.Batch) *fault
-
-	advertised map[int]string // addresses of nodes, if not their own
-
-	// handleBatch may be set to answer batches. It reports whether it has done so.
-	handleBatch func(w http.ResponseWriter, b *wire.Batch) bool
-}
-
-type fakeShard struct {
-	leader   int // index of the node; -1 is none
-	term     uint64
-	index    uint64
-	sessions map[[16]byte]*fakeSession
-}
-
-type fakeSession struct {
-	acked   uint64
-	replies map[uint64][]byte
+	mu         sync.Mutex
+	advertised [3]string   // the addresses that the cluster reports
+	slots      api.SlotMap // the slot map that it reports
+	leader     int         // of all shards; -1 is none
+	term       uint64
+	fault      func(node int, b *wire.Batch) fault
+	received   []*wire.Batch
+	forwarded  int // batches that a node was allowed to forward
+	refreshes  int
 }
 
 // fault says how to disturb a batch. The steps happen in this order.
 type fault struct {
-	wait        <-chan struct{} // wait until this is closed or the client leaves
-	problem     *api.Problem    // answer this, apply nothing
-	loseRequest bool            // break the connection, apply nothing
-	then        func()          // called after applying
-	loseReply   bool            // apply, then break the connection
+	delay       time.Duration // wait this long, or until the client leaves
+	problem     *api.Problem  // answer this, apply nothing
+	refuseItems api.Code      // answer each operation with this error, apply nothing
+	replayed    bool          // that answer is the stored reply to an earlier attempt
+	loseRequest bool          // break the connection, apply nothing
+	loseReply   bool          // apply, then break the connection
 }
 
-// newFake starts a cluster whose nodes are HTTP servers.
-func newFake(t testing.TB, nodes int, shards uint32) *fake {
-	f := newFakeWithoutNodes(t, nodes, shards)
-	for n := range nodes {
-		s := httptest.NewServer(f.handler(n))
-		f.nodes = append(f.nodes, s)
-		t.Cleanup(func() {
-			s.CloseClientConnections()
-			s.Close()
-		})
-	}
-	return f
+var silence = fault{delay: time.Hour}
+
+// refusal returns a fault that refuses the whole batch.
+func refusal(code api.Code, retryAfter time.Duration) fault {
+	p := api.NewProblem(code, "not now")
+	p.RetryAfter = retryAfter
+	return fault{problem: p}
 }
 
-// newInMemoryFake is like newFake, but without a network, for tests with testing/synctest.
-func newInMemoryFake(t testing.TB, nodes int, shards uint32) *fake {
-	f := newFakeWithoutNodes(t, nodes, shards)
-	f.local = map[string]http.Handler{}
-	for n := range nodes {
-		f.nodes = append(f.nodes, &httptest.Server{URL: "http://" + nodeID(n)})
-		f.local[nodeID(n)] = f.handler(n)
-	}
-	return f
+var (
+	storeSlots = api.EvenSlotMap(3)
+	oldSlots   = api.SlotMap{Version: 1, Ranges: []api.SlotRange{{To: api.Slots - 1, Shard: 4}}} // wrong for every key
+)
+
+func newFake(t *testing.T) *fake {
+	urls := [3]string{"http://n0", "http://n1", "http://n2"}
+	return &fake{t: t, store: rltest.New(t, apiPolicy), urls: urls, advertised: urls, slots: storeSlots}
 }
 
-func newFakeWithoutNodes(t testing.TB, nodes int, shards uint32) *fake {
-	f := &fake{
-		slots:   api.EvenSlotMap(shards),
-		shards:  map[uint32]*fakeShard{},
-		charged: map[string]int64{},
-		store:   rltest.New(t, apiPolicy),
-	}
-	for s := uint32(0); s <= shards; s++ {
-		f.shards[s] = &fakeShard{leader: int(s) % nodes, term: 1, sessions: map[[16]byte]*fakeSession{}}
-	}
-	return f
+// withFake runs test in virtual time.
+func withFake(t *testing.T, test func(*testing.T, *fake)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newFake(t)) })
 }
 
-// RoundTrip implements [http.RoundTripper], for the nodes of newInMemoryFake.
-func (f *fake) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Body != nil {
-		body, err := io.ReadAll(r.Body)
-		if err != nil {
-			return nil, err
-		}
-		r = r.Clone(r.Context())
-		r.Body = io.NopCloser(bytes.NewReader(body))
-	}
-	w, done := httptest.NewRecorder(), make(chan error, 1)
-	go func() {
-		defer func() {
-			if recover() != nil {
-				done <- io.ErrUnexpectedEOF
-			}
-		}()
-		f.local[r.URL.Host].ServeHTTP(w, r)
-		done <- nil
-	}()
-	select {
-	case err := <-done:
-		if err != nil {
-			return nil, err
-		}
-		return w.Result(), nil
-	case <-r.Context().Done():
-		return nil, r.Context().Err()
-	}
-}
-
-// client returns a client of all nodes, closed at the end of the test.
-func (f *fake) client(t testing.TB, opts ...client.Option) *client.Client {
-	t.Helper()
-	var urls []string
-	for _, s := range f.nodes {
-		urls = append(urls, s.URL)
-	}
-	if f.local != nil {
-		opts = slices.Insert(opts, 0, withTransport(f))
-	}
-	return newClient(t, urls, opts...)
+// client returns a client of all nodes.
+func (f *fake) client(opts ...client.Option) *client.Client {
+	return newClient(f.t, f.urls[:], slices.Insert(opts, 0, withTransport(f))...)
 }
 
 // locked calls change with the lock held.
@@ -155,206 +82,141 @@ func (f *fake) locked(change func()) {
 	change()
 }
 
-// setLeader makes node the leader of shard. -1 means no leader.
-func (f *fake) setLeader(shard uint32, node int) {
-	f.locked(func() {
-		f.shards[shard].leader = node
-		f.shards[shard].term++
+func (f *fake) setLeader(node int) { f.locked(func() { f.leader, f.term = node, f.term+1 }) }
+
+// inject sets a function that chooses a fault for each batch. It is called with the lock held.
+func (f *fake) inject(choose func(node int, b *wire.Batch) fault) {
+	f.locked(func() { f.fault = choose })
+}
+
+// always disturbs all batches in the same way.
+func (f *fake) always(ft fault) { f.inject(func(int, *wire.Batch) fault { return ft }) }
+
+// next disturbs the next batches, one with each fault.
+func (f *fake) next(faults ...fault) {
+	f.inject(func(int, *wire.Batch) (ft fault) {
+		if len(faults) > 0 {
+			ft, faults = faults[0], faults[1:]
+		}
+		return ft
 	})
 }
 
-// inject sets a function that chooses a fault for each batch.
-func (f *fake) inject(fault func(node int, b *wire.Batch) *fault) {
-	f.locked(func() { f.fault = fault })
+// batches returns the batches that have arrived.
+func (f *fake) batches() (list []*wire.Batch) {
+	f.locked(func() { list = f.received })
+	return list
 }
 
 // spent returns how many tokens were charged to key.
-func (f *fake) spent(key string) (n int64) {
-	f.locked(func() { n = f.charged[key] })
-	return n
-}
-
-// batchCount returns how many batches arrived.
-func (f *fake) batchCount() (n int) {
-	f.locked(func() { n = f.batches })
-	return n
-}
-
-func (f *fake) shardOf(key string) uint32 {
-	slot := api.Slot(key)
-	i := slices.IndexFunc(f.slots.Ranges, func(r api.SlotRange) bool { return slot <= r.To })
-	return f.slots.Ranges[i].Shard
-}
-
-// keyIn returns a key of a shard. Each n gives a different key.
-func (f *fake) keyIn(shard uint32, n int) string {
-	for i := 0; ; i++ {
-		key := fmt.Sprintf("user:%d:%d", n, i)
-		if f.shardOf(key) == shard {
-			return key
-		}
+func (f *fake) spent(key string) int64 {
+	s, err := f.store.Client().Peek(longDeadline(f.t), "api", key)
+	if err != nil {
+		f.t.Error(err)
 	}
+	return s.Limit - s.Remaining
 }
 
-func (f *fake) handler(node int) http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST /v1/take/batch", func(w http.ResponseWriter, r *http.Request) { f.serveBatch(node, w, r) })
-	mux.HandleFunc("GET /v1/cluster", func(w http.ResponseWriter, r *http.Request) { f.serveCluster(node, w) })
-	mux.Handle("/v1/", f.store)
-	return mux
+func shardOf(key string) uint32 {
+	i := slices.IndexFunc(storeSlots.Ranges, func(r api.SlotRange) bool { return api.Slot(key) <= r.To })
+	return storeSlots.Ranges[i].Shard
 }
 
-func (f *fake) serveCluster(node int, w http.ResponseWriter) {
+// keyIn returns a key of a shard.
+func keyIn(shard uint32) string {
+	key := "k"
+	for shardOf(key) != shard {
+		key += "k"
+	}
+	return key
+}
+
+func (f *fake) RoundTrip(r *http.Request) (*http.Response, error) {
+	switch node := slices.Index(f.urls[:], "http://"+r.URL.Host); {
+	case node < 0:
+		return nil, syscall.ECONNREFUSED
+	case r.URL.Path == "/v1/cluster":
+		return respond(f.cluster(node))
+	case r.URL.Path == "/v1/take/batch":
+		return f.serveBatch(node, r)
+	}
+	return f.store.RoundTrip(r)
+}
+
+func (f *fake) cluster(node int) api.Cluster {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refreshes++
-	c := api.Cluster{ClusterID: "fake", NodeID: nodeID(node), SlotMap: f.slots}
-	for n := range f.nodes {
-		c.Nodes = append(c.Nodes, api.ClusterNode{ID: nodeID(n), HTTP: f.address(n), Reachable: true})
+	c := api.Cluster{NodeID: strconv.Itoa(node), SlotMap: f.slots}
+	for n, address := range f.advertised {
+		c.Nodes = append(c.Nodes, api.ClusterNode{ID: strconv.Itoa(n), HTTP: address, Reachable: true})
 	}
-	for n, s := range f.shards {
-		st := api.ShardStatus{ID: n, Term: s.term}
-		if s.leader >= 0 {
-			leader := nodeID(s.leader)
-			st.Leader = &leader
-		}
-		c.Shards = append(c.Shards, st)
+	for _, r := range f.slots.Ranges {
+		c.Shards = append(c.Shards, api.ShardStatus{ID: r.Shard, Term: f.term, Leader: new(strconv.Itoa(f.leader))})
 	}
-	json.NewEncoder(w).Encode(c)
+	return c
 }
 
-// address returns the base URL that the cluster reports for a node.
-func (f *fake) address(node int) string {
-	if a, ok := f.advertised[node]; ok {
-		return a
-	}
-	return f.nodes[node].URL
-}
-
-func nodeID(node int) string { return "n" + strconv.Itoa(node+1) }
-
-func (f *fake) serveBatch(node int, w http.ResponseWriter, r *http.Request) {
+func (f *fake) serveBatch(node int, r *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return
-	}
-	if r.Header.Get("Content-Type") != api.MediaBatch {
-		writeProblem(w, api.NewProblem(api.UnsupportedMediaType, "not a batch"))
-		return
+		return nil, err
 	}
 	b, err := wire.DecodeBatch(body)
 	if err != nil {
-		writeProblem(w, api.AsProblem(err))
-		return
+		return respond(api.AsProblem(err))
 	}
-	direct := r.Header.Get(api.HeaderForward) == "never"
-	f.mu.Lock()
-	f.batches++
-	if direct {
-		f.direct++
+	ft := f.receive(node, b, r.Header.Get(api.HeaderForward) != "never")
+	select {
+	case <-time.After(ft.delay):
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
 	}
-	inject := f.fault
-	f.mu.Unlock()
-	var ft fault
-	if inject != nil {
-		if x := inject(node, b); x != nil {
-			ft = *x
-		}
-	}
-	if ft.wait != nil {
-		select {
-		case <-ft.wait:
-		case <-r.Context().Done():
-			return
-		}
-	}
-	if f.handleBatch != nil && f.handleBatch(w, b) {
-		return
-	}
-	if ft.loseRequest {
-		panic(http.ErrAbortHandler)
-	}
-	p := ft.problem
-	var reply []byte
-	if p == nil {
-		f.mu.Lock()
-		reply, p = f.decide(node, b, direct)
-		f.mu.Unlock()
-	}
-	if ft.then != nil {
-		ft.then()
-	}
-	if ft.loseReply {
-		panic(http.ErrAbortHandler)
-	}
-	if p != nil {
-		writeProblem(w, p)
-		return
-	}
-	w.Header().Set("Content-Type", api.MediaBatch)
-	w.Write(reply)
-}
-
-// decide checks that a batch has reached the right node, and applies it unless it is a duplicate. f.mu is held.
-func (f *fake) decide(node int, b *wire.Batch, direct bool) ([]byte, *api.Problem) {
-	var shard uint32
-	for _, op := range b.All() {
-		s := f.shardOf(op.Key)
-		if shard != 0 && s != shard {
-			return nil, api.NewProblem(api.CrossShard, "shards %d and %d", shard, s)
-		}
-		shard = s
-	}
-	sh := f.shards[shard]
 	switch {
-	case sh.leader < 0:
-		p := api.NewProblem(api.NoLeader, "shard %d", shard)
-		p.RetryAfter = time.Second
-		return nil, p
-	case direct && sh.leader != node:
-		p := api.NewProblem(api.NotLeader, "shard %d", shard)
-		p.Leader, p.Shard, p.SlotMapVersion = f.address(sh.leader), &shard, f.slots.Version
-		return nil, p
-	case b.Session.Seq == 0:
-		return f.apply(shard, b), nil
-	}
-
-	session := sh.sessions[b.Session.ID]
-	if session == nil {
-		session = &fakeSession{replies: map[uint64][]byte{}}
-		sh.sessions[b.Session.ID] = session
-	}
-	if b.Session.Seq <= session.acked {
-		reply := wire.BeginReply(nil, b.N, api.Commit{Shard: shard})
-		for range b.N {
-			reply = wire.AppendResult(reply, &wire.Result{Status: wire.StatusError, Code: api.SessionStale})
+	case ft.problem != nil:
+		return respond(ft.problem)
+	case ft.refuseItems != "":
+		refused := wire.Result{Status: wire.StatusError, Code: ft.refuseItems}
+		reply := encodeReply(nil, slices.Repeat([]wire.Result{refused}, b.N)...)
+		if ft.replayed {
+			wire.MarkReplayed(reply)
 		}
-		return wire.FinishReply(reply, 0, nil), nil
+		return respond(reply)
+	case ft.loseRequest:
+		return nil, io.ErrUnexpectedEOF
 	}
-	session.acked = max(session.acked, b.Session.Acked)
-	if reply := slices.Clone(session.replies[b.Session.Seq]); reply != nil {
-		wire.MarkReplayed(reply)
-		return reply, nil
+	r = r.Clone(r.Context())
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	if resp, err := f.store.RoundTrip(r); !ft.loseReply {
+		return resp, err
 	}
-	reply := f.apply(shard, b)
-	session.replies[b.Session.Seq] = reply
-	return reply, nil
+	return nil, io.ErrUnexpectedEOF
 }
 
-// apply charges the takes of a batch, and returns the reply. f.mu is held.
-func (f *fake) apply(shard uint32, b *wire.Batch) []byte {
-	f.shards[shard].index++
-	reply := wire.BeginReply(nil, b.N, api.Commit{Shard: shard, Index: f.shards[shard].index})
-	for _, op := range b.All() {
-		res := wire.Result{Status: wire.StatusState, Limits: make([]wire.LimitValues, 1)}
-		if f.full {
-			res = wire.Result{Status: wire.StatusError, Code: api.Overloaded, Detail: "full"}
-		} else if op.Kind == wire.Take {
-			res.Status = wire.StatusAllowed
-			f.charged[strings.Clone(op.Key)] += op.Cost
-		}
-		reply = wire.AppendResult(reply, &res)
+// receive records a batch, and returns its fault. A node that can't reach the leader refuses the batch.
+func (f *fake) receive(node int, b *wire.Batch, mayForward bool) (ft fault) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.received = append(f.received, b)
+	if mayForward {
+		f.forwarded++
 	}
-	set := wire.SetInfo{Policy: "api", Revision: 1, Limits: []wire.LimitInfo{{Name: "burst", Rate: 1, PerNS: 1, Burst: 1}}}
-	return wire.FinishReply(reply, 0, [][]byte{wire.AppendSetInfo(nil, &set)})
+	if f.fault != nil {
+		ft = f.fault(node, b)
+	}
+	if f.leader < 0 {
+		ft.problem = refusal(api.NoLeader, time.Second).problem
+	} else if node != f.leader && !mayForward {
+		ft.problem = api.NewProblem(api.NotLeader, "ask the leader")
+		ft.problem.Leader = f.advertised[f.leader]
+	}
+	return ft
+}
+
+func encodeReply(sets [][]byte, results ...wire.Result) []byte {
+	reply := wire.BeginReply(nil, len(results), api.Commit{Shard: 1, Index: 1})
+	for i := range results {
+		reply = wire.AppendResult(reply, &results[i])
+	}
+	return wire.FinishReply(reply, 0, sets)
 }

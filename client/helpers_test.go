@@ -3,16 +3,22 @@ package client_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -32,13 +38,40 @@ func (c *requestCounter) RoundTrip(r *http.Request) (*http.Response, error) {
 	return c.next.RoundTrip(r)
 }
 
-func writeProblem(w http.ResponseWriter, p *api.Problem) {
-	w.Header().Set("Content-Type", api.MediaProblem)
-	if p.RetryAfter > 0 {
-		w.Header().Set("Retry-After", strconv.Itoa(int((p.RetryAfter+time.Second-1)/time.Second)))
+// slow adds a delay to each request, and to its response.
+func slow(next http.RoundTripper, delay time.Duration) http.RoundTripper {
+	return roundTripper(func(r *http.Request) (*http.Response, error) {
+		time.Sleep(delay)
+		defer time.Sleep(delay)
+		return next.RoundTrip(r)
+	})
+}
+
+// respond returns a node's response. body is a problem, bytes, or something to send as JSON.
+func respond(body any) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	switch body := body.(type) {
+	case []byte:
+		w.Write(body)
+		return w.Result(), nil
+	case *api.Problem:
+		w.Header().Set("Content-Type", api.MediaProblem)
+		w.Header().Set("Retry-After", strconv.Itoa(int(body.RetryAfter/time.Second)))
+		w.WriteHeader(body.Status)
 	}
-	w.WriteHeader(p.Status)
-	json.NewEncoder(w).Encode(p)
+	err := json.NewEncoder(w).Encode(body)
+	return w.Result(), err
+}
+
+// scriptedClient returns a client of one node, which responds with the results of answer.
+func scriptedClient(t *testing.T, answer func(*http.Request) any, opts ...client.Option) *client.Client {
+	node := roundTripper(func(r *http.Request) (*http.Response, error) { return respond(answer(r)) })
+	return newClient(t, []string{"n0"}, append(opts, withTransport(node))...)
+}
+
+// withStore runs test in virtual time, with a store whose time runs.
+func withStore(t *testing.T, policies string, test func(*testing.T, *rltest.Store)) {
+	synctest.Test(t, func(t *testing.T) { test(t, rltest.New(t, policies, rltest.Running())) })
 }
 
 // apiPolicy refills one token per millisecond.
@@ -51,9 +84,7 @@ const apiRevision = 2
 func newClient(t testing.TB, endpoints []string, opts ...client.Option) *client.Client {
 	t.Helper()
 	c, err := client.New(endpoints, opts...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -78,10 +109,31 @@ func expectAllowed(t *testing.T, c *client.Client, key string) {
 }
 
 // mustTake takes a token, and ends the test on an error. The take may be denied.
-func mustTake(t *testing.T, c *client.Client, policy, key string) {
+func mustTake(t testing.TB, c *client.Client, policy, key string) client.Decision {
 	t.Helper()
-	if _, err := c.Take(t.Context(), policy, key, 1); err != nil {
-		t.Fatal(err)
+	d, err := c.Take(t.Context(), policy, key, 1)
+	testutil.Must(t, err)
+	return d
+}
+
+// remaining returns the tokens that the store has left.
+func remaining(t *testing.T, c *client.Client, policy, key string) int64 {
+	t.Helper()
+	s, err := c.Peek(longDeadline(t), policy, key)
+	testutil.Must(t, err)
+	return s.Remaining
+}
+
+// expectError checks that err wraps all of want, or that it is nil if there are none. It must not also claim
+// the opposite outcome, or another end of its context. Any goroutine may call it.
+func expectError(t *testing.T, what string, err error, want ...error) {
+	t.Helper()
+	ok := (err == nil) == (len(want) == 0)
+	for _, kind := range append(want, client.ErrUnavailable, client.ErrOutcomeUnknown, context.Canceled, context.DeadlineExceeded) {
+		ok = ok && errors.Is(err, kind) == slices.Contains(want, kind)
+	}
+	if !ok {
+		t.Errorf("%s: got %v, want %q", what, err, want)
 	}
 }
 

@@ -2,25 +2,23 @@ package client
 
 import (
 	"encoding/json"
-	"sync"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/sender"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// item is one operation, and the place for its result.
+// item is an operation while the caller's options are applied and checked.
 type item struct {
-	call  *call // once the item has a result, this is nil (see keepOnly) or may be a recycled call
-	index int   // index in call.results
-
-	policy             string // a name, or a JSON array of limits
-	inline             bool   // policy is JSON
-	hasPolicyAndLimits bool   // the caller gave limits and a policy, which is an error
-	hasStrayTTL        bool   // the caller gave TTL or CancelOnExpiry for another kind of call, which is an error
-	atomic             bool   // it belongs to an atomic batch
-	wire.Op                   // without its Policy
+	sender.Item
+	hasPolicyAndLimits bool      // the caller gave limits and a policy, which is an error
+	hasStrayTTL        bool      // the caller gave TTL or CancelOnExpiry for another kind of call, which is an error
+	waitingSince       time.Time // not zero if the take has waited for a lease
 }
+
+func newItem(policy string, op wire.Op) item { return item{Item: sender.Item{Op: op, Policy: policy}} }
 
 // maxPolicyName is the longest valid policy name: 64 bytes each for namespace and name, a slash, and the
 // suffix that [api.Anonymous] adds.
@@ -41,11 +39,11 @@ func (it *item) check() error {
 	if it.Kind.ActsOnHold() {
 		return nil
 	}
-	if it.policy == "" || it.hasPolicyAndLimits {
+	if it.Policy == "" || it.hasPolicyAndLimits {
 		return invalidRequest("a request needs either a policy or limits")
 	}
-	if len(it.policy) > maxPolicyName && !it.inline {
-		return problemError(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", it.policy))
+	if len(it.Policy) > maxPolicyName && !it.Inline {
+		return problemError(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", it.Policy))
 	}
 	return nil
 }
@@ -63,45 +61,7 @@ func checkOp(op *wire.Op) error {
 
 // isPlainTake reports whether it is a take with no options except [MaxWait] and [Anonymous].
 func (it *item) isPlainTake() bool {
-	return it.Kind == wire.Take && it.Cost > 0 && membucket.CanDecide(&it.Op) && !it.inline && !it.hasStrayTTL
-}
-
-// Estimated sizes in a batch.
-const (
-	opBytes    = 16 // an operation without its strings
-	holdBytes  = 32
-	limitBytes = 64 // an inline limit, or the cost of one limit
-)
-
-// size returns an upper bound on the item's size in a batch, without the name of its policy.
-func (it *item) size() int {
-	n := len(it.Key) + len(it.RequestID) + len(it.Costs) + opBytes
-	if it.Hold != nil {
-		n += holdBytes
-	}
-	if it.inline {
-		n += len(it.policy)
-	}
-	return n
-}
-
-// totalSize returns the sum of the items' sizes.
-func totalSize(items []item) (n int) {
-	for i := range items {
-		n += items[i].size()
-	}
-	return n
-}
-
-// needsOwnBatch reports whether items must not share a batch with other callers. Atomic items and inline
-// limits can make the store refuse the whole batch.
-func needsOwnBatch(items []item) bool {
-	for i := range items {
-		if items[i].atomic || items[i].inline {
-			return true
-		}
-	}
-	return false
+	return it.Kind == wire.Take && it.Cost > 0 && membucket.CanDecide(&it.Op) && !it.Inline && !it.hasStrayTTL
 }
 
 // setInline sets inline limits instead of a policy.
@@ -113,22 +73,8 @@ func (it *item) setInline(limits []api.Limit) {
 	if err != nil { // limits are numbers and strings
 		panic(err)
 	}
-	if it.policy != "" {
+	if it.Policy != "" {
 		it.hasPolicyAndLimits = true
 	}
-	it.policy, it.inline = string(doc), true
-}
-
-// itemSlices recycles the item slices of batches, which can be large.
-var itemSlices = sync.Pool{New: func() any { s := make([]item, 0, 64); return &s }}
-
-func newItems() []item { return *itemSlices.Get().(*[]item) }
-
-// freeItems returns items to the pool. They must not be used afterwards.
-func freeItems(items []item) {
-	if cap(items) <= 2*api.MaxBatch {
-		clear(items)
-		items = items[:0]
-		itemSlices.Put(&items)
-	}
+	it.Policy, it.Inline = string(doc), true
 }

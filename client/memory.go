@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/sender"
+	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -14,31 +16,40 @@ import (
 
 // takeFromMemory sets d from a lease or a soft bucket. It may wait for a lease. If ok is false, the store must decide.
 func (c *Client) takeFromMemory(ctx context.Context, it *item, d *Decision) (ok bool, err error) {
-	local := c.memory.Take(it.policy, it.Key, it.Cost)
+	local := c.memory.Take(it.Policy, it.Key, it.Cost)
 	if local.Verdict == membucket.Wait {
-		start := time.Now()
-		if local, err = c.memory.Await(ctx, local, it.Cost); err != nil && err == ctx.Err() {
-			c.dir.routes.Load().sender(it).breaker.RecordFailure(start, err)
-			return true, newError(ErrUnavailable, nil, err)
+		if local, err = c.awaitLease(ctx, it, local); err != nil {
+			return true, err
 		}
 	}
+	return d.setFromMemory(&it.Item, &local), nil
+}
+
+// awaitLease finishes a take whose verdict was Wait.
+func (c *Client) awaitLease(ctx context.Context, it *item, local membucket.Decision) (membucket.Decision, error) {
+	it.waitingSince = time.Now()
+	ctx, cancel := c.withTimeoutSince(ctx, it.waitingSince, c.hasFailureRule(&it.Item))
+	defer cancel()
+	local, err := c.memory.Await(ctx, local, it.Cost)
 	switch {
-	case err == nil:
-		return d.setFromMemory(it, &local), nil
+	case err != nil && err == ctx.Err():
+		s := c.senderOf(&it.Item)
+		s.Breaker.RecordFailure(it.waitingSince, err)
+		return local, c.outageError(ErrUnavailable, s.LastError(), err)
 	case isUnavailable(err): // even if the lease was granted, the take was not applied
-		return true, newError(ErrUnavailable, underlyingError(err), nil)
+		return local, newError(ErrUnavailable, underlyingError(err), nil)
 	}
-	return true, err
+	return local, err
 }
 
 // setFromMemory sets d to a bucket's decision. It returns false if there is none.
-func (d *Decision) setFromMemory(it *item, local *membucket.Decision) bool {
+func (d *Decision) setFromMemory(it *sender.Item, local *membucket.Decision) bool {
 	if !local.Final() {
 		return false
 	}
 	set, limits := local.State.Set, local.State.Derived.([]LimitState)
 	tightest := &limits[local.Binding]
-	d.Allowed, d.Policy, d.Key, d.Cost = local.Verdict == membucket.Allowed, it.policy, it.Key, it.Cost
+	d.Allowed, d.Policy, d.Key, d.Cost = local.Verdict == membucket.Allowed, it.Policy, it.Key, it.Cost
 	d.LimitName, d.Limit, d.Window, d.Remaining = tightest.Name, tightest.Limit, tightest.Window, local.Remaining
 	d.RetryAfter, d.ResetAfter = time.Duration(local.RetryAfter), time.Duration(local.ResetAfter)
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
@@ -67,31 +78,29 @@ func limitsOf(state *membucket.StoreState) any {
 
 // sendLeaseRequest implements [membucket.Config.Send].
 func (c *Client) sendLeaseRequest(req *membucket.Request) {
-	timeout := c.timeout
+	cl := c.newCall(len(req.Ops), make([]BatchResult, len(req.Ops)))
+	cl.lease = req
+	for i, op := range req.Ops {
+		cl.add(&sender.Item{Op: op, Policy: req.Policy}, i)
+	}
 	if req.Ops[len(req.Ops)-1].Kind == wire.Sync {
 		// After a timeout, the next sync would charge the same tokens again. So wait for as
 		// long as the batch is retried.
-		timeout = maxRetryTime
+		cl.timeout = sender.MaxRetryTime
 	}
-	cl := c.newCall(len(req.Ops), timeout)
-	cl.request = req
-	items := make([]item, len(req.Ops))
-	for i, op := range req.Ops {
-		items[i] = item{call: cl, index: i, policy: req.Policy, Op: op}
-	}
-	c.dir.routes.Load().bySlot[api.Slot(req.Key)].submit(items) // the store has answered before, so there are routes
-}
-
-// endLeaseRequest ends the request of a call that is done. This may send more requests, so no lock may be held.
-func (cl *call) endLeaseRequest() {
-	var lastErr error
-	for i := range cl.results {
-		err := cl.results[i].Err
-		if isAuthError(err) { // so that later takes ask the store, and get the same error
-			cl.request.Result(i, nil, &wire.Result{Status: wire.StatusError})
+	// Submitting before the goroutine starts keeps requests in order.
+	// The client is connected, because the store has answered before.
+	cl.submit(cl.items, true)
+	c.tasks.Go(func() {
+		defer cl.free()
+		cl.wait(context.Background())
+		var lastErr error
+		for i, r := range cl.results {
+			if transport.IsAuthError(r.Err) { // so that later takes ask the store, and get the same error
+				req.Result(i, nil, &wire.Result{Status: wire.StatusError})
+			}
+			lastErr = cmp.Or(r.Err, lastErr)
 		}
-		lastErr = cmp.Or(err, lastErr)
-	}
-	cl.request.End(lastErr)
-	cl.recycle()
+		req.End(lastErr)
+	})
 }

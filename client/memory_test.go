@@ -51,11 +51,7 @@ func plainClient(tb testing.TB) *client.Client {
 // warm takes tokens until the client decides from memory.
 func warm(tb testing.TB, c *client.Client, policy string) {
 	for range 100_000 {
-		d, err := c.Take(context.Background(), policy, "k", 1)
-		if err != nil {
-			tb.Fatal(err)
-		}
-		if d.Source != "store" {
+		if mustTake(tb, c, policy, "k").Source != "store" {
 			return
 		}
 	}
@@ -146,10 +142,7 @@ func TestCloseReturnsLeases(t *testing.T) {
 		}
 		c.Close()
 		for _, policy := range []string{"leased-100", "soft-100"} {
-			s, err := other.Peek(t.Context(), policy, "k")
-			if err != nil || s.Remaining != 90 {
-				t.Errorf("the store has %d left of policy %s, %v; want 90", s.Remaining, policy, err)
-			}
+			testutil.Equal(t, policy+": left in the store", remaining(t, other, policy, "k"), 90)
 			if _, err := c.Take(t.Context(), policy, "k", 1); !errors.Is(err, client.ErrClosed) {
 				t.Errorf("a closed client: got %v, want ErrClosed", err)
 			}
@@ -158,8 +151,7 @@ func TestCloseReturnsLeases(t *testing.T) {
 }
 
 func TestCloseWithoutStoreTakesASecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, modes, rltest.Running())
+	withStore(t, modes, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		warm(t, c, "leased-100")
 		store.SetOutage(rltest.NoLeader)
@@ -173,8 +165,7 @@ func TestCloseWithoutStoreTakesASecond(t *testing.T) {
 
 // An idle client returns its leases, and then sends nothing more.
 func TestIdleClientSendsNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, modes, rltest.Running())
+	withStore(t, modes, func(t *testing.T, store *rltest.Store) {
 		counting := &requestCounter{next: store}
 		c := newClient(t, []string{"http://store"}, withTransport(counting))
 		warm(t, c, "leased-100")
@@ -193,8 +184,7 @@ func TestIdleClientSendsNothing(t *testing.T) {
 
 // The number of requests for a busy key depends on the time, not on the number of takes.
 func TestLeasesNeedFewRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, modes, rltest.Running())
+	withStore(t, modes, func(t *testing.T, store *rltest.Store) {
 		counting := &requestCounter{next: store}
 		c := newClient(t, []string{"http://store"}, withTransport(counting))
 		warm(t, c, "leased-single")
@@ -222,18 +212,14 @@ func TestBatchUsesLeasesUnlessAtomic(t *testing.T) {
 		{Policy: "none", Key: "k"}, {Policy: "leased-single", Key: "k", RequestID: "r"},
 	}
 	results, err := c.TakeBatch(t.Context(), requests)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	for i, want := range []string{"lease", "store", "lease", "", "store"} {
 		if results[i].Source != want || (results[i].Err != nil) != (i == 3) {
 			t.Errorf("request %d: source %q, %v; want source %q", i, results[i].Source, results[i].Err, want)
 		}
 	}
 	results, err = c.TakeBatch(t.Context(), requests[:3], client.Atomic())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	for _, r := range results {
 		if r.Source != "store" {
 			t.Errorf("an atomic batch was decided from memory: %+v", r)
@@ -248,34 +234,24 @@ func TestLeasedTakesCanBeRefunded(t *testing.T) {
 	warm(t, c, "leased-100")
 	var last client.Decision
 	for {
-		d, err := c.Take(t.Context(), "leased-100", "k", 1)
-		if err != nil {
-			t.Fatal(err)
-		}
+		d := mustTake(t, c, "leased-100", "k")
 		if !d.Allowed {
 			break
 		}
 		last = d
 	}
-	if err := c.Refund(t.Context(), last); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, c.Refund(t.Context(), last))
 	if d, err := c.Take(t.Context(), "leased-100", "k", 1); err != nil || !d.Allowed {
 		t.Errorf("after the refund: got %+v, %v; want it allowed", d, err)
 	}
 	// The other client has no lease.
-	if err := other.Refund(t.Context(), last); err != nil {
-		t.Fatal(err)
-	}
-	if s, err := other.Peek(t.Context(), "leased-100", "k"); err != nil || s.Remaining != 1 {
-		t.Errorf("the store has %d, %v; want 1", s.Remaining, err)
-	}
+	testutil.Must(t, other.Refund(t.Context(), last))
+	testutil.Equal(t, "left in the store", remaining(t, other, "leased-100", "k"), 1)
 }
 
 // If a policy becomes strict, the client notices this when its lease ends, or sooner.
 func TestPolicyEditEndsLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, modes, rltest.Running())
+	withStore(t, modes, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		warm(t, c, "leased-100")
 		if _, err := c.PutPolicy(t.Context(), api.Policy{
@@ -284,10 +260,7 @@ func TestPolicyEditEndsLease(t *testing.T) {
 			t.Fatal(err)
 		}
 		for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-			d, err := c.Take(t.Context(), "leased-100", "k", 1)
-			if err != nil {
-				t.Fatal(err)
-			}
+			d := mustTake(t, c, "leased-100", "k")
 			if d.Source == "store" && d.Mode == "strict" {
 				break
 			}
@@ -305,13 +278,10 @@ func TestPolicyEditEndsLease(t *testing.T) {
 
 // A lease can still be spent after its policy was deleted.
 func TestDeletedPolicyFailsAfterLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, modes, rltest.Running())
+	withStore(t, modes, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		warm(t, c, "leased-100")
-		if err := c.DeletePolicy(t.Context(), "leased-100"); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, c.DeletePolicy(t.Context(), "leased-100"))
 		for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 			d, err := c.Take(t.Context(), "leased-100", "k", 1)
 			switch {
@@ -326,13 +296,22 @@ func TestDeletedPolicyFailsAfterLease(t *testing.T) {
 	})
 }
 
-// slowTransport adds network latency to a store.
-type slowTransport struct{ store *rltest.Store }
-
-func (s slowTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	time.Sleep(20 * time.Millisecond)
-	defer time.Sleep(20 * time.Millisecond)
-	return s.store.RoundTrip(r)
+// A take may wait for three leases that other callers spend, and then go to the store.
+func TestTheTimeoutIncludesWaitingForLeases(t *testing.T) {
+	for _, roundTrip := range []time.Duration{300 * time.Millisecond, 600 * time.Millisecond} {
+		withStore(t, modes, func(t *testing.T, store *rltest.Store) {
+			c := newClient(t, []string{"http://store"}, withTransport(slow(store, roundTrip/2)), client.WithTimeout(time.Second))
+			_, err := c.Take(longDeadline(t), "leased-100", "k", 1)
+			testutil.Must(t, err)
+			start := time.Now()
+			var wg sync.WaitGroup
+			for range 500 {
+				wg.Go(func() { c.Take(t.Context(), "leased-100", "k", 1) })
+			}
+			wg.Wait()
+			testutil.Equal(t, "longest wait", time.Since(start), time.Second)
+		})
+	}
 }
 
 // Without faults, every leased token is either spent or returned, even with short leases and irregular
@@ -347,8 +326,7 @@ limits: [{rate: 1, per: 24h, burst: 100000}]
 mode: leased
 lease_ttl: 1s
 `, rltest.Running())
-		defer store.Close()
-		c := newClient(t, []string{"http://store"}, withTransport(slowTransport{store}))
+		c := newClient(t, []string{"http://store"}, withTransport(slow(store, 20*time.Millisecond)))
 		viaClient := func(key string) (allowed bool, source string) {
 			d, err := c.Take(t.Context(), "short", key, 1)
 			if err != nil {
@@ -393,11 +371,7 @@ lease_ttl: 1s
 			time.Sleep(5 * time.Second)
 			left := int64(0)
 			for i := range keys {
-				s, err := c.Peek(t.Context(), "short", fmt.Sprint(holder, i))
-				if err != nil {
-					t.Fatal(err)
-				}
-				left += s.Remaining
+				left += remaining(t, c, "short", fmt.Sprint(holder, i))
 			}
 			if lost := keys*burst - taken.Load() - left; lost != 0 {
 				t.Errorf("%s: %d tokens were taken, and %d more are gone", holder, taken.Load(), lost)

@@ -1,11 +1,13 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"log/slog"
 	"net/http"
 	"time"
 
+	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/membucket"
 )
 
@@ -19,11 +21,7 @@ const (
 // config is set by options.
 type config struct {
 	timeout     time.Duration
-	http        *http.Client
-	tls         *tls.Config
-	token       string
-	tokenFile   string
-	plainToken  bool
+	transport   transport.Config
 	logger      *slog.Logger
 	maxInFlight int
 	clock       Clock
@@ -41,10 +39,22 @@ func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = 
 // WithHTTPClient sets the HTTP client for all requests. Its transport should keep a few idle
 // connections per node. [Client.Close] does not close them. Redirects are never followed. Every
 // batch is then an HTTP request, which is a little slower. It can't be combined with [WithTLS].
-func WithHTTPClient(h *http.Client) Option { return func(c *config) { c.http = h } }
+func WithHTTPClient(h *http.Client) Option { return func(c *config) { c.transport.HTTP = h } }
 
 // WithTLS sets the TLS configuration for https endpoints.
-func WithTLS(t *tls.Config) Option { return func(c *config) { c.tls = t } }
+func WithTLS(t *tls.Config) Option { return func(c *config) { c.transport.TLS = t } }
+
+// WithToken sends a token with every request, to the endpoints of [New] and to the other nodes
+// of the cluster. It is only sent over TLS or to this machine; see [WithPlainToken].
+func WithToken(token string) Option { return func(c *config) { c.transport.Token = token } }
+
+// WithTokenFile is like [WithToken], but reads the token from a file. If a node rejects the token, the
+// client reads the file again, so you can replace the token without a restart.
+func WithTokenFile(path string) Option { return func(c *config) { c.transport.TokenFile = path } }
+
+// WithPlainToken also sends the token without TLS. Use it only if something else encrypts the
+// connections, such as a service mesh. Otherwise, anyone on the network can read the token.
+func WithPlainToken() Option { return func(c *config) { c.transport.PlainToken = true } }
 
 // WithLogger sets the logger for problems with the cluster. By default, nothing is logged.
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.logger = l } }
@@ -61,3 +71,10 @@ type Clock = membucket.Clock
 
 // WithClock sets the clock for leases and local buckets. Timeouts always use the machine's clock.
 func WithClock(clock Clock) Option { return func(c *config) { c.clock = clock } }
+
+// Tracer starts a span for a call that goes to the store. operation is a name such as "take". Tracer returns
+// the span as a W3C traceparent, and a function that ends it. Package rlotel has one for OpenTelemetry.
+type Tracer func(ctx context.Context, operation, policy string) (traceparent string, end func(error))
+
+// WithTracer makes calls part of their caller's trace.
+func WithTracer(t Tracer) Option { return func(c *config) { c.tracer = t } }

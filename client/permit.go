@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -38,7 +39,7 @@ type Permit struct {
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
 	hold := newHold(key)
 	began := time.Now()
-	d, extra, err := c.sendOne(ctx, item{policy: policy, Op: wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}}, opts)
+	d, extra, err := c.sendOne(ctx, newItem(policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold}), opts)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +62,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	it := item{Op: wire.Op{Kind: wire.Renew, Hold: &wire.Hold{ID: p.id, TTLMS: api.Millis(ttl)}}}
+	it := newItem("", wire.Op{Kind: wire.Renew, Hold: &wire.Hold{ID: p.id, TTLMS: api.Millis(ttl)}})
 	if err := it.check(); err != nil {
 		return err
 	}
@@ -103,7 +104,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	_, _, err := p.c.sendOne(ctx, item{Op: wire.Op{Kind: wire.Release, Hold: &wire.Hold{ID: p.id}}}, nil)
+	_, _, err := p.c.sendOne(ctx, newItem("", wire.Op{Kind: wire.Release, Hold: &wire.Hold{ID: p.id}}), nil)
 	return err
 }
 
@@ -118,13 +119,16 @@ func (p *Permit) KeepAlive(ctx context.Context) (held context.Context, stop cont
 	held, cancel := context.WithCancelCause(ctx)
 	lose := func(why error) { cancel(fmt.Errorf("%w: %w", ErrPermitLost, why)) }
 	renew := func() {
-		defer context.AfterFunc(p.c.ctx, func() { lose(ErrClosed) })()
+		defer context.AfterFunc(p.c.tasks.Context(), func() { lose(ErrClosed) })()
 		lose(p.renewLoop(held))
 	}
-	if !p.Allowed {
+	switch {
+	case !p.Allowed:
 		lose(deniedPermitError())
-	} else if !p.c.dir.spawn(renew) {
+	case p.c.closed.Load():
 		lose(ErrClosed)
+	default:
+		p.c.tasks.Go(renew)
 	}
 	return held, func() { cancel(context.Canceled) }
 }
@@ -138,7 +142,7 @@ func (p *Permit) renewLoop(ctx context.Context) (why error) {
 		p.wakeups = append(p.wakeups, cancel)
 		p.mu.Unlock()
 		// Retry more often as the permit gets closer to expiring.
-		if sleep(round, min(p.ttl/3, max(left/2, time.Millisecond))) == nil {
+		if backoff.Sleep(round, min(p.ttl/3, max(left/2, time.Millisecond))) == nil {
 			why = p.Renew(round, p.ttl)
 		}
 		cancel()

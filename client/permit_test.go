@@ -40,9 +40,7 @@ func TestRepeatedAcquireRenewsThePermit(t *testing.T) {
 func keepPermit(t *testing.T, c *client.Client) (_ *client.Permit, held context.Context) {
 	t.Helper()
 	p, err := c.Acquire(t.Context(), "workers", "k", client.TTL(time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	held, stop := p.KeepAlive(t.Context())
 	t.Cleanup(stop)
 	synctest.Wait()
@@ -50,8 +48,7 @@ func keepPermit(t *testing.T, c *client.Client) (_ *client.Permit, held context.
 }
 
 func TestCloseEndsKeepAlive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, workers, rltest.Running())
+	withStore(t, workers, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		_, held := keepPermit(t, c)
 		c.Close()
@@ -62,13 +59,10 @@ func TestCloseEndsKeepAlive(t *testing.T) {
 }
 
 func TestKeepAliveNoticesAShorterTTL(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, workers, rltest.Running())
+	withStore(t, workers, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		p, held := keepPermit(t, c)
-		if err := p.Renew(t.Context(), time.Second); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, p.Renew(t.Context(), time.Second))
 		time.Sleep(2 * time.Second)
 		if other, err := c.Acquire(t.Context(), "workers", "k"); err != nil || other.Allowed || held.Err() != nil {
 			t.Errorf("got %+v, %v; want a denial while the first permit is held (%v)", other, err, context.Cause(held))
@@ -77,8 +71,7 @@ func TestKeepAliveNoticesAShorterTTL(t *testing.T) {
 }
 
 func TestKeepAliveAssumesThatAnUnansweredRenewalShortenedTheTTL(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, workers, rltest.Running())
+	withStore(t, workers, func(t *testing.T, store *rltest.Store) {
 		p, held := keepPermit(t, store.Client(client.WithTimeout(2*time.Second)))
 		store.SetOutage(rltest.NoAnswer)
 		if err := p.Renew(t.Context(), time.Second); !errors.Is(err, client.ErrOutcomeUnknown) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/backoff"
 )
 
 // Policies returns all policies, sorted by name.
@@ -28,7 +29,7 @@ func (c *Client) Policy(ctx context.Context, name string) (api.Policy, error) {
 func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOption) (api.Policy, error) {
 	p.Revision = 0 // set by the server
 	req := policyRequest(http.MethodPut, p.Name, "", opts...)
-	req.body = p
+	req.JSON = p
 	return c.editPolicy(ctx, req, true)
 }
 
@@ -36,7 +37,7 @@ func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOpti
 // [api.Problem.Errors] lists the mistakes with their line numbers.
 func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opts ...PolicyOption) (api.Policy, error) {
 	req := policyRequest(http.MethodPut, name, "", opts...)
-	req.yaml = append([]byte{}, doc...) // not nil
+	req.YAML = append([]byte{}, doc...) // not nil
 	return c.editPolicy(ctx, req, true)
 }
 
@@ -54,13 +55,13 @@ func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, 
 // Overrides don't change.
 func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts ...PolicyOption) (api.Policy, error) {
 	req := policyRequest(http.MethodPost, name, "/revert", opts...)
-	req.body = api.RevertRequest{Revision: revision}
+	req.JSON = api.RevertRequest{Revision: revision}
 	return c.editPolicy(ctx, req, false)
 }
 
 // editPolicy is like edit, for a request whose answer is the policy.
 func (c *Client) editPolicy(ctx context.Context, req *jsonRequest, creates bool) (stored api.Policy, err error) {
-	req.result = &stored
+	req.Result = &stored
 	err = c.edit(ctx, req, creates, ErrRevisionConflict)
 	return stored, err
 }
@@ -75,24 +76,24 @@ func (c *Client) editPolicy(ctx context.Context, req *jsonRequest, creates bool)
 // creates says whether the change may create the policy. ambiguous lists the errors that an earlier attempt
 // of the same change may have caused.
 func (c *Client) edit(ctx context.Context, req *jsonRequest, creates bool, ambiguous ...error) error {
-	if req.ifMatch != 0 || req.err != nil {
+	if req.Header.Get("If-Match") != "" || req.err != nil {
 		maybeApplied, err := c.doJSON(ctx, req)
 		return orUnknown(maybeApplied, err, ambiguous...)
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	var wait backoff
+	var wait backoff.Backoff
 	for maybeApplied := false; ; {
 		current, err := getJSON[api.Policy](ctx, c, req.policyPath)
 		switch {
 		case err == nil:
-			req.ifMatch, req.ifNew = current.Revision, false
+			req.setCondition(current.Revision, false)
 		case errors.Is(err, ErrUnknownPolicy):
-			req.ifMatch, req.ifNew = 0, creates
+			req.setCondition(0, creates)
 		case errors.Is(err, ErrUnauthorized):
 			// Send the change anyway, because its error names the role that it needs. No policy has
 			// this revision.
-			req.ifMatch, req.ifNew = math.MaxUint64, false
+			req.setCondition(math.MaxUint64, false)
 		default:
 			return orUnknown(maybeApplied, err)
 		}
@@ -101,9 +102,21 @@ func (c *Client) edit(ctx context.Context, req *jsonRequest, creates bool, ambig
 		switch {
 		case !errors.Is(err, ErrRevisionConflict):
 			return orUnknown(maybeApplied, err, ambiguous...)
-		case sleep(ctx, wait.next(0)) != nil:
+		case backoff.Sleep(ctx, wait.Next(0)) != nil:
 			return orUnknown(maybeApplied, newError(ErrUnavailable, underlyingError(err), c.stopReason(ctx)))
 		}
+	}
+}
+
+// setCondition makes a change apply only to a revision, unless that is 0, or only if the policy doesn't exist.
+func (req *jsonRequest) setCondition(revision uint64, mustBeNew bool) {
+	req.Header.Del("If-Match")
+	req.Header.Del("If-None-Match")
+	if revision != 0 {
+		req.Header.Set("If-Match", fmt.Sprintf(`"%d"`, revision))
+	}
+	if mustBeNew {
+		req.Header.Set("If-None-Match", "*")
 	}
 }
 
@@ -119,7 +132,7 @@ func policyRequest(method, name, part string, opts ...PolicyOption) *jsonRequest
 		parts[i] = url.PathEscape(p)
 	}
 	req.policyPath = "/v1/policies/" + strings.Join(parts, "/")
-	req.path = req.policyPath + part
+	req.Path = req.policyPath + part
 	return req
 }
 
@@ -136,7 +149,7 @@ func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, 
 		if page.After == "" {
 			return all, nil
 		}
-		req.query.Set("after", page.After)
+		req.Query.Set("after", page.After)
 	}
 }
 
@@ -145,9 +158,9 @@ func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, 
 func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override, opts ...PolicyOption) (api.Override, error) {
 	var stored api.Override
 	req := policyRequest(http.MethodPut, policy, "/overrides", opts...)
-	o.ExpiresInMS, o.Reason = 0, cmp.Or(req.query.Get("reason"), o.Reason)
-	req.query.Del("reason")
-	req.body, req.result = o, &stored
+	o.ExpiresInMS, o.Reason = 0, cmp.Or(req.Query.Get("reason"), o.Reason)
+	req.Query.Del("reason")
+	req.JSON, req.Result = o, &stored
 	err := c.edit(ctx, req, false, ErrRevisionConflict)
 	return stored, err
 }
@@ -156,7 +169,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 // fails with [ErrNotFound].
 func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
 	req := policyRequest(http.MethodDelete, policy, "/overrides", opts...)
-	req.query.Set("key", key)
+	req.Query.Set("key", key)
 	return c.edit(ctx, req, false, ErrUnknownPolicy, ErrNotFound, ErrRevisionConflict)
 }
 
@@ -164,16 +177,20 @@ func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ..
 type PolicyOption func(*jsonRequest)
 
 // IfMatch makes a change fail with [ErrRevisionConflict] unless the policy is at this revision.
-func IfMatch(revision uint64) PolicyOption { return func(req *jsonRequest) { req.ifMatch = revision } }
+func IfMatch(revision uint64) PolicyOption {
+	return func(req *jsonRequest) { req.setCondition(revision, false) }
+}
 
 // Author records in the policy's history who makes the change.
-func Author(name string) PolicyOption { return func(req *jsonRequest) { req.author = name } }
+func Author(name string) PolicyOption {
+	return func(req *jsonRequest) { req.Header.Set(api.HeaderAuthor, name) }
+}
 
 // Reason records in the policy's history why the change is made.
 func Reason(text string) PolicyOption {
 	return func(req *jsonRequest) {
 		if text != "" {
-			req.query.Set("reason", text)
+			req.Query.Set("reason", text)
 		}
 	}
 }

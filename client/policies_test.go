@@ -1,14 +1,11 @@
 package client_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestPoliciesCanBeCreatedEditedAndDeleted(t *testing.T) {
@@ -74,132 +72,80 @@ func TestInvalidPolicyNamesAreRejected(t *testing.T) {
 	}
 }
 
-// A node that was removed still knows the others.
-func TestRemovedEndpointLeadsToOtherNodes(t *testing.T) {
-	f := newFake(t, 1, 1)
-	removed := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/v1/cluster" {
-			f.serveCluster(0, w)
-			return
-		}
-		writeProblem(w, api.NewProblem(api.Draining, "this node was removed"))
-	}))
-	defer removed.Close()
-	c := newClient(t, []string{removed.URL})
-	if list, err := c.Policies(longDeadline(t)); err != nil || len(list.Policies) == 0 {
-		t.Errorf("got %+v, %v; want the policies", list, err)
-	}
-}
-
 // If the first attempt of an edit may have been applied, it may be the reason why the next one fails.
 // Then the outcome is unknown.
 func TestRetriedEditReportsAmbiguousErrorsAsUnknown(t *testing.T) {
-	var script atomic.Pointer[[]api.Code] // answers to come; then 200
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rest := *script.Load()
-		if len(rest) == 0 || r.Method == http.MethodGet {
-			w.Write([]byte(`{"name":"p","revision":9}`))
-			return
+	put := func(opts ...client.PolicyOption) func(*client.Client) error {
+		return func(c *client.Client) error {
+			_, err := c.PutPolicy(context.Background(), api.Policy{Name: "p"}, opts...)
+			return err
 		}
-		next := rest[1:]
-		script.Store(&next)
-		writeProblem(w, api.NewProblem(rest[0], "scripted"))
-	}))
-	defer s.Close()
-	c := newClient(t, []string{s.URL})
-	put := func(ctx context.Context) error {
-		_, err := c.PutPolicy(ctx, api.Policy{Name: "p"}, client.IfMatch(8))
-		return err
 	}
-	del := func(ctx context.Context) error { return c.DeletePolicy(ctx, "p") }
+	putIf := put(client.IfMatch(8))
+	del := func(c *client.Client) error { return c.DeletePolicy(context.Background(), "p") }
+	const success = api.Code("")
 	for _, tc := range []struct {
-		answers []api.Code
-		call    func(context.Context) error
+		answers []api.Code // to the attempts; the last one repeats
+		call    func(*client.Client) error
 		want    error
 	}{
-		{nil, put, nil},
-		{[]api.Code{api.NoLeader, api.Overloaded}, put, nil},
-		{[]api.Code{api.OutcomeUnknown}, put, nil},
-		{[]api.Code{api.RevisionConflict}, put, client.ErrRevisionConflict},
-		{[]api.Code{api.NoLeader, api.RevisionConflict}, put, client.ErrRevisionConflict},
-		{[]api.Code{api.OutcomeUnknown, api.RevisionConflict}, put, client.ErrOutcomeUnknown},
-		{[]api.Code{api.OutcomeUnknown, api.InvalidPolicy}, put, client.ErrInvalidPolicy},
+		{[]api.Code{api.NoLeader, api.Overloaded, success}, putIf, nil},
+		{[]api.Code{api.OutcomeUnknown, success}, putIf, nil},
+		{[]api.Code{api.NoLeader, api.RevisionConflict}, putIf, client.ErrRevisionConflict},
+		{[]api.Code{api.OutcomeUnknown, api.RevisionConflict}, putIf, client.ErrOutcomeUnknown},
+		{[]api.Code{api.OutcomeUnknown, api.InvalidPolicy}, putIf, client.ErrInvalidPolicy},
+		{[]api.Code{api.OutcomeUnknown, api.RevisionConflict, api.NoLeader}, put(), client.ErrOutcomeUnknown},
 		{[]api.Code{api.UnknownPolicy}, del, client.ErrUnknownPolicy},
 		{[]api.Code{api.OutcomeUnknown, api.UnknownPolicy}, del, client.ErrOutcomeUnknown},
 	} {
-		script.Store(&tc.answers)
-		if err := tc.call(longDeadline(t)); !errors.Is(err, tc.want) || tc.want == nil && err != nil {
-			t.Errorf("%v: %v, want %v", tc.answers, err, tc.want)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			attempts := 0
+			err := tc.call(scriptedClient(t, func(r *http.Request) any {
+				code := tc.answers[min(attempts, len(tc.answers)-1)]
+				if r.Method == http.MethodGet || code == success {
+					return api.Policy{Revision: 9}
+				}
+				attempts++
+				return api.NewProblem(code, "scripted")
+			}))
+			if !errors.Is(err, tc.want) {
+				t.Errorf("%v: got %v, want %v", tc.answers, err, tc.want)
+			}
+		})
 	}
 }
 
 // A frozen node may apply edits long after the client has sent them to another node. They must not undo
 // later edits.
 func TestLateEditIsIgnored(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 2, 1)
-		awake := f.local["n1"]
-		var mu sync.Mutex // guards late
+	withStore(t, "", func(t *testing.T, store *rltest.Store) {
 		var late []*http.Request
-		f.local["n1"] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodGet {
-				awake.ServeHTTP(w, r)
-				return
+		freeze := false
+		c := newClient(t, []string{"n0"}, withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+			if r.Method != http.MethodGet {
+				if freeze = !freeze; freeze { // the first attempt of each edit
+					late = append(late, r.WithContext(t.Context()))
+					return nil, io.ErrUnexpectedEOF
+				}
 			}
-			body, err := io.ReadAll(r.Body)
-			if err != nil {
-				t.Error(err)
-			}
-			kept := r.Clone(context.Background())
-			kept.Body = io.NopCloser(bytes.NewReader(body))
-			mu.Lock()
-			late = append(late, kept)
-			mu.Unlock()
-			<-r.Context().Done()
-		})
-		c := f.client(t, client.WithTimeout(time.Minute))
-		put := func(rate int64) {
-			t.Helper()
-			p := api.Policy{Name: "team/web", Limits: []api.Limit{{Name: "l", Rate: rate, Per: api.Duration(time.Second), Burst: 5}}}
-			if _, err := c.PutPolicy(t.Context(), p); err != nil {
-				t.Fatal(err)
-			}
+			return store.RoundTrip(r)
+		})))
+		put := func(rate int64) api.Policy {
+			p, err := c.PutPolicy(t.Context(), api.Policy{Name: "p", Limits: []api.Limit{{Rate: rate, Per: api.Duration(time.Second)}}})
+			testutil.Must(t, err)
+			return p
 		}
-		for range 4 {
-			// Each request starts with the next node, and an edit needs two requests. This third
-			// one makes edits start with the frozen node in every other round.
-			if _, err := c.Policies(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			put(1)
-			put(2)
-			if err := c.DeletePolicy(t.Context(), "team/web"); err != nil {
-				t.Fatal(err)
-			}
-			put(3)
-			time.Sleep(time.Minute) // until the client tries the frozen node again
-		}
-		synctest.Wait()
-		mu.Lock()
-		defer mu.Unlock()
-		if len(late) < 2 {
-			t.Fatalf("%d edits wait for the frozen node, want at least 2", len(late))
-		}
-		revision := func() uint64 {
-			p, err := c.Policy(t.Context(), "team/web")
-			if err != nil {
-				t.Fatal(err)
-			}
-			return p.Revision
-		}
-		before := revision()
+		put(1)
+		put(2)
+		testutil.Must(t, c.DeletePolicy(t.Context(), "p"))
+		last := put(3)
+		testutil.Equal(t, "late edits", len(late), 4)
 		for _, r := range late {
-			awake.ServeHTTP(httptest.NewRecorder(), r)
+			store.ServeHTTP(httptest.NewRecorder(), r)
 		}
-		if after := revision(); after != before {
-			t.Errorf("%d late edits changed the revision from %d to %d", len(late), before, after)
-		}
+		p, err := c.Policy(t.Context(), "p")
+		testutil.Must(t, err)
+		testutil.Equal(t, "revision", p.Revision, last.Revision)
 	})
 }
 
@@ -209,53 +155,19 @@ func TestEditWithoutLeaderIsNotApplied(t *testing.T) {
 	for _, timeout := range []time.Duration{200 * time.Millisecond, time.Second, 5 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			attempts := 0
-			searching := roundTripper(func(r *http.Request) (*http.Response, error) {
+			c := scriptedClient(t, func(r *http.Request) any {
 				attempts++
 				waits, err := time.ParseDuration(r.Header.Get(api.HeaderTimeout))
-				if err != nil || waits > timeout {
-					t.Errorf("the node is told %v, %v; want a timeout of at most %v", waits, err, timeout)
+				if time.Sleep(waits * 3 / 4); err != nil || waits > timeout || r.Context().Err() != nil {
+					t.Errorf("the node is told %v, %v; want the time that is left of %v", waits, err, timeout)
 				}
-				select {
-				case <-time.After(waits * 3 / 4):
-				case <-r.Context().Done():
-					return nil, r.Context().Err()
-				}
-				w := httptest.NewRecorder()
-				writeProblem(w, api.NewProblem(api.NoLeader, "the catalog has no leader"))
-				resp := w.Result()
-				resp.Request = r
-				return resp, nil
-			})
-			c := newClient(t, []string{"http://n1"}, withTransport(searching), client.WithTimeout(timeout))
+				return api.NewProblem(api.NoLeader, "the catalog has no leader")
+			}, client.WithTimeout(timeout))
 			_, err := c.PutPolicy(t.Context(), api.Policy{Name: "p"}, client.IfMatch(1))
-			if !errors.Is(err, client.ErrUnavailable) ||
-				errors.Is(err, client.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("within %v: got %v, want ErrUnavailable and DeadlineExceeded, not ErrOutcomeUnknown", timeout, err)
-			}
+			expectError(t, timeout.String(), err, client.ErrUnavailable, context.DeadlineExceeded)
 			if timeout == 5*time.Second && attempts < 3 {
 				t.Errorf("%d attempts within %v, want at least 3", attempts, timeout)
 			}
 		})
 	}
-}
-
-func TestEditStaysUnknownIfItsSecondRoundFindsNoLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		codes := []api.Code{api.OutcomeUnknown, api.RevisionConflict, api.NoLeader}
-		puts := 0
-		node := roundTripper(func(r *http.Request) (*http.Response, error) {
-			w := httptest.NewRecorder()
-			if r.Method == http.MethodGet {
-				w.WriteString(`{"revision":1}`)
-			} else {
-				writeProblem(w, api.NewProblem(codes[min(puts, len(codes)-1)], "failed"))
-				puts++
-			}
-			return w.Result(), nil
-		})
-		c := newClient(t, []string{"http://n1"}, withTransport(node))
-		if _, err := c.PutPolicy(t.Context(), api.Policy{Name: "p"}); !errors.Is(err, client.ErrOutcomeUnknown) {
-			t.Errorf("got %v, but the first attempt may have been applied", err)
-		}
-	})
 }

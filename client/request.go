@@ -24,13 +24,13 @@ type Request struct {
 }
 
 // item returns the operation for a request.
-func (r *Request) item(cl *call, index int) item {
-	it := item{call: cl, index: index, policy: r.Policy, Op: wire.Op{
+func (r *Request) item() item {
+	it := newItem(r.Policy, wire.Op{
 		Kind: r.kind, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw,
-	}}
+	})
 	if r.Anonymous {
-		it.policy = api.Anonymous(r.Policy)
+		it.Policy = api.Anonymous(r.Policy)
 	}
 	if r.Limits != nil {
 		it.setInline(r.Limits)

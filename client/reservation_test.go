@@ -6,18 +6,15 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestAnotherClientCanSettleAReservation(t *testing.T) {
 	store := rltest.New(t, apiPolicy)
 	original, err := store.Client().Reserve(t.Context(), "api", "k", 100)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	r, err := store.Client().Reservation(original.ID)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	if s, err := r.Commit(t.Context(), 30); err != nil || s.Committed != 30 || s.Refunded != 70 {
 		t.Errorf("got %+v, %v; want 30 committed and 70 refunded", s, err)
 	}

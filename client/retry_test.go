@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -17,218 +19,174 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// The client gets the stored reply to its first attempt, which says that nothing was applied. So it must
-// send the take again as a new one.
-func TestStoredRefusalIsRetried(t *testing.T) {
-	f := newFake(t, 3, 1)
-	f.full = true
-	f.inject(func(int, *wire.Batch) *fault {
-		return &fault{loseReply: f.batchCount() == 1, then: func() { f.locked(func() { f.full = false }) }}
-	})
-	expectAllowed(t, f.client(t), "k")
-	if n := f.spent("k"); n != 1 {
-		t.Errorf("charged %d, want 1", n)
-	}
-}
-
 func TestRetriedTakeIsChargedOnce(t *testing.T) {
-	faults := map[string]fault{"lost reply": {loseReply: true}, "lost request": {loseRequest: true}}
+	faults := map[string]fault{
+		"lost reply": {loseReply: true}, "lost request": {loseRequest: true},
+		"moved item": {refuseItems: api.NotLeader}, "item with unknown outcome": {refuseItems: api.OutcomeUnknown},
+	}
 	for _, code := range []api.Code{
 		api.OutcomeUnknown, api.Internal, api.Overloaded, api.Draining, api.NoLeader, api.NotLeader, api.TooManyRequests,
 	} {
-		faults[string(code)] = fault{problem: api.NewProblem(code, "not now")}
+		faults[string(code)] = refusal(code, 0)
 	}
 	for name, ft := range faults {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				f := newInMemoryFake(t, 1, 1)
-				f.inject(func(int, *wire.Batch) *fault {
-					if f.batchCount() <= 3 {
-						return &ft
-					}
-					return nil
-				})
-				expectAllowed(t, f.client(t), "k")
-				testutil.Equal(t, "attempts", f.batchCount(), 4)
-				testutil.Equal(t, "charged", f.spent("k"), 1)
-			})
+		withFake(t, func(t *testing.T, f *fake) {
+			f.next(ft, ft, ft)
+			expectAllowed(t, f.client(), "k")
+			testutil.Equal(t, name+": attempts", len(f.batches()), 4)
+			testutil.Equal(t, name+": charged", f.spent("k"), 1)
 		})
 	}
 }
 
-func TestRetryAfterIsObeyed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 2, 1)
-		c := f.client(t)
-		var attempts atomic.Int32
-		f.inject(func(int, *wire.Batch) *fault {
-			if attempts.Add(1) > 1 {
-				return nil
-			}
-			p := api.NewProblem(api.Overloaded, "not now")
-			p.RetryAfter = time.Second
-			return &fault{problem: p}
+// After a lost reply, only the stored reply can say that nothing was applied. Then the take needs a new
+// sequence number, or it would get the same refusal again.
+func TestARefusalAfterALostReplyCountsOnlyIfItIsReplayed(t *testing.T) {
+	for replayed, wantSeq := range map[bool]uint64{false: 1, true: 2} {
+		withFake(t, func(t *testing.T, f *fake) {
+			f.next(fault{loseRequest: true}, fault{refuseItems: api.Overloaded, replayed: replayed})
+			expectAllowed(t, f.client(), "k")
+			testutil.Equal(t, "sequence number of the third attempt", f.batches()[2].Session.Seq, wantSeq)
+			testutil.Equal(t, "charged", f.spent("k"), 1)
 		})
+	}
+}
+
+func TestStaleSessionIsReplacedUnlessAReplyWasLost(t *testing.T) {
+	for _, stale := range []fault{refusal(api.SessionStale, 0), {refuseItems: api.SessionStale}} {
+		withFake(t, func(t *testing.T, f *fake) {
+			c := f.client()
+			f.next(stale)
+			expectAllowed(t, c, "k")
+			testutil.Equal(t, "same session", f.batches()[0].Session.ID == f.batches()[1].Session.ID, false)
+
+			f.next(fault{loseReply: true}, stale)
+			expectError(t, "after a lost reply", takeWithin(time.Hour, c, "k"), client.ErrOutcomeUnknown)
+			testutil.Equal(t, "charged", f.spent("k"), 2)
+		})
+	}
+}
+
+func TestRetriesEndAfterAMinuteOnlyIfTheOutcomeIsUnknown(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		f.always(fault{loseReply: true})
 		start := time.Now()
+		expectError(t, "lost replies", takeWithin(time.Hour, f.client(), "k"), client.ErrOutcomeUnknown)
+		testutil.Equal(t, "wait", time.Since(start), time.Minute)
+		f.next(refusal(api.Overloaded, 2*time.Minute))
+		expectError(t, "refused for a long time", takeWithin(time.Hour, f.client(), "k"))
+	})
+}
+
+// The other take must not acknowledge the first batch, or the store would forget its reply.
+func TestRetryAfterIsObeyedAndDoesNotBlockOtherTakes(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		c, start := f.client(), time.Now()
+		f.next(fault{loseReply: true}, refusal(api.Overloaded, time.Second))
+		var wg sync.WaitGroup
+		wg.Go(func() { expectAllowed(t, c, "k") })
+		time.Sleep(100 * time.Millisecond)
 		expectAllowed(t, c, "k")
-		if d := time.Since(start); d < time.Second {
-			t.Errorf("tried again after %v, the store asked for 1s", d)
+		testutil.Equal(t, "end of another take", time.Since(start), 100*time.Millisecond)
+		if wg.Wait(); time.Since(start) < time.Second {
+			t.Errorf("tried again after %v, the store asked for 1s", time.Since(start))
 		}
 	})
 }
 
-func TestFailingBatchDoesNotBlockOthers(t *testing.T) {
-	f := newFake(t, 1, 1)
-	c := f.client(t)
-	expectAllowed(t, c, "k")
-	var refused atomic.Int32
-	f.inject(func(_ int, b *wire.Batch) *fault {
-		if op, _, _ := wire.DecodeOp(b.Ops); op.Key != "stuck" {
-			return nil
+// The shard responds, so this is no outage, however short the timeout is.
+func TestRefusedOperationsBackOffAndKeepTheirReason(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		c := f.client(client.WithTimeout(time.Millisecond))
+		f.always(fault{refuseItems: api.Overloaded})
+		err := takeWithin(time.Second, c, "k")
+		expectError(t, "take", err, client.ErrUnavailable, context.DeadlineExceeded)
+		testutil.Equal(t, "problem", api.AsProblem(err).Code, api.Overloaded)
+		if n := len(f.batches()); n > 15 || f.refreshes != 1 {
+			t.Errorf("got %d batches and %d refreshes in 1s, want at most 15 and 1", n, f.refreshes)
 		}
-		refused.Add(1)
-		p := api.NewProblem(api.Overloaded, "not now")
-		p.RetryAfter = 30 * time.Second
-		return &fault{problem: p}
-	})
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		if _, err := c.Take(ctx, "api", "stuck", 1); !errors.Is(err, client.ErrUnavailable) {
-			t.Errorf("got %v, want ErrUnavailable", err)
-		}
-	})
-	testutil.Eventually(t, "the refusal", func() bool { return refused.Load() == 1 && !client.Sending(c) })
-	for range 10 {
+		f.next()
 		expectAllowed(t, c, "k")
+	})
+}
+
+// listen serves the nodes over real connections, and returns a client of them.
+func (f *fake) listen(opts ...client.Option) *client.Client {
+	for n, address := range f.urls {
+		s := httptest.NewServer(&httputil.ReverseProxy{
+			Transport:    f,
+			Rewrite:      func(r *httputil.ProxyRequest) { r.Out.URL.Host = strings.TrimPrefix(address, "http://") },
+			ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
+		})
+		f.t.Cleanup(s.Close)
+		f.advertised[n] = s.URL
 	}
-	cancel()
-	wg.Wait()
+	return newClient(f.t, f.advertised[:], opts...)
 }
 
 // Under many kinds of faults, each allowed take is charged once. Of the failed ones, only those with
 // an unknown outcome may be charged.
 func TestChargesAddUpUnderFaults(t *testing.T) {
-	seed := testutil.Seed(t)
-	f := newFake(t, 3, 4)
-	c := f.client(t, client.WithTimeout(2*time.Second))
-	var mu sync.Mutex
-	rnd := rand.New(rand.NewPCG(seed, 1))
-	randN := func(n int) int {
-		mu.Lock()
-		defer mu.Unlock()
-		return rnd.IntN(n)
+	seed, f := testutil.Seed(t), newFake(t)
+	c := f.listen(client.WithTimeout(2 * time.Second))
+	faults := []fault{
+		{loseReply: true}, {loseRequest: true}, {refuseItems: api.Overloaded},
+		refusal(api.OutcomeUnknown, 0), refusal(api.NoLeader, 0), refusal(api.Overloaded, 0),
 	}
-	f.inject(func(_ int, b *wire.Batch) *fault {
-		switch randN(16) {
-		case 0:
-			return &fault{loseReply: true}
-		case 1:
-			return &fault{loseRequest: true}
-		case 2:
-			return &fault{problem: api.NewProblem(api.OutcomeUnknown, "lost")}
-		case 3:
-			return &fault{problem: api.NewProblem(api.NoLeader, "lost")}
-		case 4:
-			return &fault{problem: api.NewProblem(api.Overloaded, "busy")}
-		case 5:
-			wait := make(chan struct{})
-			time.AfterFunc(time.Duration(randN(20))*time.Millisecond, func() { close(wait) })
-			return &fault{wait: wait, loseReply: randN(2) == 0}
-		case 6:
-			f.setLeader(uint32(1+randN(4)), randN(3))
+	rng := rand.New(rand.NewPCG(seed, 0))
+	f.inject(func(int, *wire.Batch) fault {
+		switch n := rng.IntN(18); {
+		case n < len(faults):
+			return faults[n]
+		case n == len(faults):
+			return fault{delay: time.Duration(rng.IntN(20)) * time.Millisecond, loseReply: rng.IntN(2) == 0}
+		case n == len(faults)+1:
+			f.leader, f.term = rng.IntN(3), f.term+1
 		}
-		return nil
+		return fault{}
 	})
-	const callers, takes = 24, 40
 	var wg sync.WaitGroup
-	for g := range callers {
+	for caller := range uint64(24) {
 		wg.Go(func() {
-			key := fmt.Sprintf("caller:%d", g)
-			var allowed, unknown int64
-			count := func(d client.Decision, err error) {
-				switch {
-				case err == nil && d.Allowed:
-					allowed++
-				case errors.Is(err, client.ErrOutcomeUnknown):
-					unknown++
-				case !errors.Is(err, client.ErrUnavailable):
-					t.Errorf("got %+v, %v; want success, ErrUnavailable or ErrOutcomeUnknown", d, err)
-				}
-			}
-			for i := range takes {
-				ctx, cancel := context.Background(), context.CancelFunc(func() {})
-				if randN(3) == 0 {
-					ctx, cancel = context.WithTimeout(ctx, time.Duration(randN(15))*time.Millisecond)
-				}
-				if i%4 == 0 {
-					rs, err := c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: key}, {Policy: "api", Key: key}})
-					if err != nil {
-						count(client.Decision{}, err)
-					}
-					for _, r := range rs {
-						count(r.Decision, r.Err)
-					}
-				} else {
-					count(c.Take(ctx, "api", key, 1))
-				}
-				cancel()
-			}
+			key := fmt.Sprint("caller:", caller)
+			allowed, unknown := takeImpatiently(t, c, key, rand.New(rand.NewPCG(seed, 1+caller)))
 			if n := f.spent(key); n < allowed || n > allowed+unknown {
 				t.Errorf("%s: charged %d; %d were allowed and %d are unknown", key, n, allowed, unknown)
 			}
 		})
 	}
 	wg.Wait()
-	testutil.Eventually(t, "the last batches", func() bool { return client.Waiting(c) == 0 })
 }
 
-func TestStaleSessionIsReplaced(t *testing.T) {
-	f := newFake(t, 1, 1)
-	c := f.client(t)
-	expectAllowed(t, c, "k")
-	f.locked(func() {
-		for _, s := range f.shards[1].sessions {
-			s.acked = 1000
+// takeImpatiently makes takes and batches, some with a short deadline, and counts their outcomes.
+func takeImpatiently(t *testing.T, c *client.Client, key string, rng *rand.Rand) (allowed, unknown int64) {
+	count := func(d client.Decision, err error) {
+		switch {
+		case err == nil && d.Allowed:
+			allowed++
+		case errors.Is(err, client.ErrOutcomeUnknown):
+			unknown++
+		case !errors.Is(err, client.ErrUnavailable):
+			t.Errorf("got %+v, %v; want success, ErrUnavailable or ErrOutcomeUnknown", d, err)
 		}
-	})
-	expectAllowed(t, c, "k")
-	expectAllowed(t, c, "k")
-	f.locked(func() {
-		if n := len(f.shards[1].sessions); n != 2 {
-			t.Errorf("%d sessions, want a second one", n)
-		}
-	})
-}
-
-func TestStaleSessionAfterALostReplyLeavesTheOutcomeUnknown(t *testing.T) {
-	f := newFake(t, 1, 1)
-	c := f.client(t)
-	var attempts atomic.Int32
-	f.inject(func(int, *wire.Batch) *fault {
-		if attempts.Add(1) == 1 {
-			return &fault{loseReply: true}
-		}
-		return &fault{problem: api.NewProblem(api.SessionStale, "the session has acknowledged it")}
-	})
-	_, err := c.Take(longDeadline(t), "api", "k", 1)
-	if !errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, client.ErrRequestIDReused) {
-		t.Errorf("got %v, want ErrOutcomeUnknown, not ErrRequestIDReused", err)
 	}
-}
-
-func TestRefusedOperationsBackOffAndKeepTheirReason(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 1, 1)
-		f.full = true
-		_, err := f.client(t, client.WithTimeout(time.Second)).Take(t.Context(), "api", "k", 1)
-		if !errors.Is(err, client.ErrUnavailable) || api.AsProblem(err).Code != api.Overloaded {
-			t.Errorf("got %v, want ErrUnavailable with the problem overloaded", err)
+	for i := range 40 {
+		ctx, cancel := context.Background(), func() {}
+		if rng.IntN(3) == 0 {
+			ctx, cancel = context.WithTimeout(ctx, time.Duration(rng.IntN(15))*time.Millisecond)
 		}
-		f.locked(func() {
-			if f.batches > 15 || f.refreshes != 1 {
-				t.Errorf("got %d batches and %d refreshes in 1s, want at most 15 and 1", f.batches, f.refreshes)
+		if i%4 == 0 {
+			rs, err := c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: key}, {Policy: "api", Key: key}})
+			if err != nil {
+				count(client.Decision{}, err)
 			}
-		})
-	})
+			for _, r := range rs {
+				count(r.Decision, r.Err)
+			}
+		} else {
+			count(c.Take(ctx, "api", key, 1))
+		}
+		cancel()
+	}
+	return allowed, unknown
 }

@@ -1,15 +1,9 @@
 package client_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"net"
 	"net/http"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -18,176 +12,108 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-func TestSendsToTheLeader(t *testing.T) {
-	f := newFake(t, 3, 1)
-	c := f.client(t)
-	expectAllowed(t, c, "k")
-	f.locked(func() {
-		if f.batches != 1 || f.direct != 1 || f.refreshes != 1 {
-			t.Errorf("first take: %d batches, %d direct, %d refreshes; want 1 each", f.batches, f.direct, f.refreshes)
-		}
-	})
-	f.setLeader(1, 0) // it was node 1
-	expectAllowed(t, c, "k")
-	expectAllowed(t, c, "k")
-	f.locked(func() {
-		if f.batches != 4 || f.direct != 4 || f.refreshes != 1 {
-			t.Errorf("after the leader moved: %d batches, %d direct, %d refreshes; want one detour", f.batches, f.direct, f.refreshes)
-		}
-	})
-}
+func TestTakesGoStraightToTheLeader(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		c := f.client()
+		expectAllowed(t, c, "k")
+		testutil.Equal(t, "batches", len(f.batches()), 1)
+		f.setLeader(1)
+		expectAllowed(t, c, "k")
+		expectAllowed(t, c, "k")
+		testutil.Equal(t, "batches after one detour", len(f.batches()), 4)
+		testutil.Equal(t, "refreshes", f.refreshes, 1)
 
-func TestWithoutLeaderNothingIsForwarded(t *testing.T) {
-	f := newFake(t, 3, 1)
-	f.setLeader(1, -1)
-	c := f.client(t)
-	done := make(chan client.Decision, 1)
-	go func() {
-		d, _ := c.Take(context.Background(), "api", "k", 1)
-		done <- d
-	}()
-	testutil.Eventually(t, "some attempts", func() bool { return f.batchCount() >= 3 })
-	f.locked(func() {
-		if f.direct != f.batches {
-			t.Errorf("%d of %d attempts left it to a node to wait for a leader", f.batches-f.direct, f.batches)
-		}
+		// Without a leader, a node that may forward would wait for one.
+		f.setLeader(-1)
+		time.AfterFunc(time.Second, func() { f.setLeader(2) })
+		expectAllowed(t, c, "k")
+		testutil.Equal(t, "forwarded", f.forwarded, 0)
 	})
-	f.setLeader(1, 2)
-	if d := <-done; !d.Allowed {
-		t.Errorf("got %+v, want it allowed", d)
-	}
 }
 
 func TestReachesLeaderThroughOtherNodes(t *testing.T) {
-	f := newFake(t, 3, 1)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.Close()
-	f.locked(func() { f.advertised = map[int]string{1: "http://" + l.Addr().String()} })
-	c := f.client(t)
-	for range 20 {
-		expectAllowed(t, c, "k")
-	}
-	f.locked(func() {
-		if f.charged["k"] != 20 || f.batches == f.direct {
-			t.Errorf("charged %d in %d batches (%d direct); want 20, and some forwarded", f.charged["k"], f.batches, f.direct)
+	withFake(t, func(t *testing.T, f *fake) {
+		f.advertised[0] = "http://unreachable"
+		c := f.client()
+		for range 20 {
+			expectAllowed(t, c, "k")
 		}
+		testutil.Equal(t, "forwarded", f.forwarded, 20)
+		testutil.Equal(t, "charged", f.spent("k"), 20)
 	})
 }
 
-func TestDeadLeaderIsReplaced(t *testing.T) {
-	f := newFake(t, 3, 1)
-	c := f.client(t)
-	expectAllowed(t, c, "k") // on node 1
-	f.nodes[1].CloseClientConnections()
-	f.nodes[1].Close()
-	f.setLeader(1, 2)
-	expectAllowed(t, c, "k")
-	if n := f.spent("k"); n != 2 {
-		t.Errorf("charged %d, want 2", n)
-	}
+// frozen returns faults for a node that accepts batches, but doesn't answer.
+func frozen(node int) func(int, *wire.Batch) fault {
+	return func(to int, _ *wire.Batch) fault { return map[int]fault{node: silence}[to] }
+}
+
+func TestFrozenLeaderIsReplaced(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		patient, impatient := f.client(), f.client(client.WithTimeout(100*time.Millisecond))
+		expectAllowed(t, patient, "k")
+		expectAllowed(t, impatient, "other")
+		f.inject(frozen(0))
+		f.setLeader(2)
+		expectAllowed(t, patient, "k")
+		testutil.Equal(t, "charged", f.spent("k"), 2)
+		for began := time.Now(); time.Since(began) < 3*time.Second; time.Sleep(50 * time.Millisecond) {
+			impatient.Take(t.Context(), "api", "other", 1)
+		}
+		mustTake(t, impatient, "api", "other")
+	})
 }
 
 // A cluster that was restored from a backup can have other shards. Its slot map has version 1 again.
 func TestTakesFollowSlotMapChanges(t *testing.T) {
-	f := newFake(t, 2, 2)
-	c := f.client(t)
-	a, b := f.keyIn(1, 1), f.keyIn(2, 1)
-	expectAllowed(t, c, a)
-	expectAllowed(t, c, b)
-	// All keys move to shard 2.
-	f.locked(func() {
-		f.slots = api.SlotMap{Version: 1, Ranges: []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: 2}}}
-	})
-	var wg sync.WaitGroup
-	for range 20 {
-		wg.Go(func() { expectAllowed(t, c, a) })
-		wg.Go(func() { expectAllowed(t, c, b) })
-	}
-	wg.Wait()
-	if f.spent(a) != 21 || f.spent(b) != 21 {
-		t.Errorf("charged %d and %d, want 21 each", f.spent(a), f.spent(b))
-	}
-	// The keys are spread over three shards.
-	f.locked(func() {
-		f.slots = api.EvenSlotMap(3)
-		f.shards[3] = &fakeShard{leader: 0, term: 1, sessions: map[[16]byte]*fakeSession{}}
-	})
-	reqs := make([]client.Request, 300)
-	for i := range reqs {
-		reqs[i] = client.Request{Policy: "api", Key: fmt.Sprintf("u:%d", i)}
-	}
-	rs, err := c.TakeBatch(longDeadline(t), reqs)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, r := range rs {
-		if r.Err != nil || f.spent(r.Key) != 1 || r.Commit.Shard != f.shardOf(r.Key) {
-			t.Errorf("result %d: %+v; charged %d, want 1, by the key's new shard", i, r, f.spent(r.Key))
+	withFake(t, func(t *testing.T, f *fake) {
+		f.slots = oldSlots
+		c := f.client()
+		expectAllowed(t, c, "k")
+		f.locked(func() { f.slots = storeSlots })
+		reqs := make([]client.Request, 30)
+		for i := range reqs {
+			reqs[i] = client.Request{Policy: "api", Key: fmt.Sprint("user:", i)}
 		}
-	}
-}
-
-func TestMovedItemsAreSentAgain(t *testing.T) {
-	f := newFake(t, 1, 1)
-	var replies atomic.Int32
-	f.handleBatch = func(w http.ResponseWriter, b *wire.Batch) bool {
-		if replies.Add(1) > 1 {
-			return false
-		}
-		reply := wire.BeginReply(nil, b.N, api.Commit{Shard: 1, Index: 1})
-		for range b.N {
-			reply = wire.AppendResult(reply, &wire.Result{Status: wire.StatusError, Code: api.NotLeader, Detail: "the slot has moved"})
-		}
-		w.Write(wire.FinishReply(reply, 0, nil))
-		return true
-	}
-	c := f.client(t)
-	expectAllowed(t, c, "k")
-	if replies.Load() != 2 || f.spent("k") != 1 {
-		t.Errorf("%d attempts, charged %d; want 2 and 1", replies.Load(), f.spent("k"))
-	}
-}
-
-func TestMovedBatchWithUnknownOutcomeFails(t *testing.T) {
-	f := newFake(t, 1, 2)
-	c := f.client(t)
-	k := f.keyIn(1, 1)
-	expectAllowed(t, c, k)
-	f.inject(func(int, *wire.Batch) *fault {
-		return &fault{loseReply: true, then: func() {
-			f.locked(func() {
-				f.slots = api.SlotMap{Version: 1, Ranges: []api.SlotRange{{From: 0, To: api.Slots - 1, Shard: 2}}}
-				f.fault = nil
-			})
-		}}
-	})
-	_, err := c.Take(longDeadline(t), "api", k, 1)
-	if !errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v, want ErrOutcomeUnknown, not DeadlineExceeded", err)
-	}
-	if n := f.spent(k); n != 2 {
-		t.Errorf("charged %d, want 2", n)
-	}
-}
-
-func TestImpatientClientLeavesAFrozenLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newInMemoryFake(t, 3, 1)
-		c := f.client(t, client.WithTimeout(100*time.Millisecond))
-		mustTake(t, c, "api", "k") // on node 1
-		f.inject(func(node int, _ *wire.Batch) *fault {
-			if node == 1 {
-				return &fault{wait: make(chan struct{})}
+		rs, err := c.TakeBatch(t.Context(), reqs)
+		testutil.Must(t, err)
+		for i, r := range rs {
+			if r.Err != nil || f.spent(r.Key) != 1 || r.Commit.Shard != shardOf(r.Key) {
+				t.Errorf("result %d: got %+v, want it charged once by the key's new shard", i, r)
 			}
-			return nil
-		})
-		f.setLeader(1, 2)
-		for began := time.Now(); time.Since(began) < 3*time.Second; time.Sleep(50 * time.Millisecond) {
-			c.Take(t.Context(), "api", "k", 1)
 		}
-		mustTake(t, c, "api", "k")
+		testutil.Equal(t, "refreshes", f.refreshes, 2)
+	})
+}
+
+func TestMovedBatchIsSentAgainUnlessItsOutcomeIsUnknown(t *testing.T) {
+	for first, want := range map[fault][]error{refusal(api.NotLeader, 0): nil, {loseReply: true}: {client.ErrOutcomeUnknown}} {
+		withFake(t, func(t *testing.T, f *fake) {
+			f.slots = oldSlots
+			f.inject(func(int, *wire.Batch) fault {
+				f.slots, f.fault = storeSlots, nil
+				return first
+			})
+			expectError(t, "take", takeWithin(time.Minute, f.client(), "k"), want...)
+			testutil.Equal(t, "charged", f.spent("k"), 1)
+		})
+	}
+}
+
+// A node that was removed still knows the others.
+func TestRemovedEndpointLeadsToOtherNodes(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		c := newClient(t, []string{"removed"}, withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+			switch {
+			case r.URL.Host != "removed":
+				return f.RoundTrip(r)
+			case r.URL.Path == "/v1/cluster":
+				return respond(f.cluster(0))
+			}
+			return respond(api.NewProblem(api.Draining, "this node was removed"))
+		})))
+		if list, err := c.Policies(t.Context()); err != nil || len(list.Policies) == 0 {
+			t.Errorf("got %+v, %v; want the policies", list, err)
+		}
 	})
 }

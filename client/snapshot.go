@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/transport"
 )
 
 // snapshotIdleTimeout is how long a snapshot download may stall.
@@ -23,9 +24,9 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	ctx, cancel := c.untilClosed(context.WithCancel(ctx))
 	defer cancel()
 	var err error
-	for _, e := range c.dir.all() {
+	for _, node := range c.dir.Nodes() {
 		var begun bool
-		if begun, err = c.saveSnapshot(ctx, e, w); begun || !errors.Is(err, ErrUnavailable) {
+		if begun, err = c.saveSnapshot(ctx, node, w); begun || !errors.Is(err, ErrUnavailable) {
 			return err
 		}
 	}
@@ -33,14 +34,14 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 }
 
 // saveSnapshot gets a snapshot from one node. begun reports whether anything may have been written to w.
-func (c *Client) saveSnapshot(ctx context.Context, from *endpoint, w io.Writer) (begun bool, err error) {
+func (c *Client) saveSnapshot(ctx context.Context, from *transport.Node, w io.Writer) (begun bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watchdog := time.AfterFunc(snapshotIdleTimeout, cancel)
 	defer watchdog.Stop()
-	stream, err := c.openStream(ctx, from.base.JoinPath("/v1/snapshot"), api.MediaSnapshot, nil)
+	stream, err := from.Open(ctx, &transport.Request{Method: http.MethodGet, Path: "/v1/snapshot"}, api.MediaSnapshot)
 	if err != nil {
-		return false, err
+		return false, requestError(false, err)
 	}
 	defer stream.Close()
 	body := &watchedReader{r: stream, watchdog: watchdog}
@@ -78,12 +79,12 @@ func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt,
 	ctx, cancel := c.untilClosed(context.WithCancel(ctx))
 	defer cancel()
 	req := newJSONRequest(http.MethodPut, "/v1/snapshot")
-	req.result, req.snapshot, req.size = &restored, snapshot, size
+	req.Result, req.Snapshot = &restored, io.NewSectionReader(snapshot, 0, size)
 	if force {
-		req.query.Set("force", "true")
+		req.Query.Set("force", "true")
 	}
-	for _, e := range c.dir.all() {
-		if err = req.send(ctx, c, e); !errors.Is(err, ErrUnavailable) {
+	for _, node := range c.dir.Nodes() {
+		if err = requestError(node.Do(ctx, &req.Request)); !errors.Is(err, ErrUnavailable) {
 			return restored, err
 		}
 	}

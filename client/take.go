@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -17,7 +18,7 @@ import (
 // takes are decided from memory. If the store does not respond, the policy's on_unavailable decides; see
 // [WithUnavailable]. [State.Source] says who decided.
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
-	it := item{policy: policy, Op: wire.Op{Kind: wire.Take, Key: key, Cost: cost}}
+	it := item{Item: sender.Item{Policy: policy, Op: wire.Op{Kind: wire.Take, Key: key, Cost: cost}}} // newItem would copy it
 	if len(opts) > 0 {
 		it = applyOptions(it, opts)
 	}
@@ -32,7 +33,7 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 		d, _, err = c.sendOne(ctx, it, nil)
 	}
 	if err != nil {
-		return c.decideWithoutStore(ctx, &it, err)
+		return c.decideWithoutStore(ctx, &it.Item, err)
 	}
 	return d, nil
 }
@@ -40,7 +41,7 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 // Peek returns the state of a bucket without changing it. It includes every take that was
 // decided before the call.
 func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOption) (State, error) {
-	d, _, err := c.sendOne(ctx, item{policy: policy, Op: wire.Op{Kind: wire.Peek, Key: key}}, opts)
+	d, _, err := c.sendOne(ctx, newItem(policy, wire.Op{Kind: wire.Peek, Key: key}), opts)
 	return d.State, err
 }
 
@@ -48,8 +49,8 @@ func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOptio
 // [Anonymous].
 func (c *Client) Explain(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (api.Explanation, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
-	name, anonymous := api.CutAnonymous(applyOptions(item{policy: policy}, opts).policy)
-	req.body, req.readOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
+	name, anonymous := api.CutAnonymous(applyOptions(newItem(policy, wire.Op{}), opts).Policy)
+	req.JSON, req.ReadOnly = api.ExplainRequest{Policy: name, Key: key, Cost: &cost, Anonymous: anonymous}, true
 	req.err = checkOp(&wire.Op{Kind: wire.Take, Key: key, Cost: cost})
 	return fetchJSON[api.Explanation](ctx, c, req)
 }
@@ -69,9 +70,9 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 	if d.Source == api.SourceLease || d.Source == api.SourceSoft {
 		id = "" // many takes share this commit
 	}
-	it := item{policy: d.Policy, Op: wire.Op{Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.costs, RequestID: id}}
+	it := newItem(d.Policy, wire.Op{Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.costs, RequestID: id})
 	if d.inline != "" {
-		it.policy, it.inline = d.inline, true
+		it.Policy, it.Inline = d.inline, true
 	}
 	_, _, err := c.sendOne(ctx, it, nil)
 	return err
@@ -79,13 +80,13 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 
 // RefundN returns cost tokens to key. Two calls refund twice, unless they share a [RequestID].
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (RefundResult, error) {
-	it := item{policy: policy, Op: wire.Op{Kind: wire.Refund, Key: key, Cost: cost}}
+	it := newItem(policy, wire.Op{Kind: wire.Refund, Key: key, Cost: cost})
 	d, extra, err := c.sendOne(ctx, it, opts)
 	return RefundResult{State: d.State, Refunded: extra.refunded, Duplicate: d.Duplicate}, err
 }
 
 // Reset makes a bucket full again.
 func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOption) error {
-	_, _, err := c.sendOne(ctx, item{policy: policy, Op: wire.Op{Kind: wire.Reset, Key: key}}, opts)
+	_, _, err := c.sendOne(ctx, newItem(policy, wire.Op{Kind: wire.Reset, Key: key}), opts)
 	return err
 }

@@ -7,6 +7,14 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/sender"
+)
+
+const (
+	// maxAtomicBytes limits the size of an atomic batch. Even with its policies, it stays below api.MaxBody.
+	maxAtomicBytes = 2 << 20
+	// limitBytes is the estimated size of an inline limit, or of the cost of one limit.
+	limitBytes = 64
 )
 
 // TakeBatch decides many takes and returns their results in order. Requests for the same shard
@@ -29,7 +37,7 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	case cfg.atomic:
 		return c.takeAtomically(ctx, requests)
 	case countFitting(requests) == len(requests):
-		return c.takeBatch(ctx, requests)
+		return c.takeEach(ctx, requests)
 	}
 	// All parts share one timeout.
 	ctx, cancel := c.withTimeout(ctx)
@@ -38,7 +46,7 @@ func (c *Client) TakeBatch(ctx context.Context, requests []Request, opts ...Batc
 	for len(requests) > 0 {
 		part := requests[:countFitting(requests)]
 		requests = requests[len(part):]
-		rs, err := c.takeBatch(ctx, part)
+		rs, err := c.takeEach(ctx, part)
 		if err != nil && len(results) == 0 {
 			return nil, err
 		}
@@ -55,57 +63,58 @@ func countFitting(requests []Request) int {
 	size := 0
 	for i := range requests {
 		r := &requests[i]
-		size += len(r.Key) + len(r.RequestID) + opBytes + limitBytes*(len(r.Limits)+len(r.Costs))
-		if i == api.MaxBatch || i > 0 && size > maxBatchBytes {
+		size += len(r.Key) + len(r.RequestID) + sender.OpBytes + limitBytes*(len(r.Limits)+len(r.Costs))
+		if i == api.MaxBatch || i > 0 && size > sender.MaxBatchBytes {
 			return i
 		}
 	}
 	return len(requests)
 }
 
-// takeBatch is like TakeBatch, for requests that fit in one batch.
-func (c *Client) takeBatch(ctx context.Context, requests []Request) ([]BatchResult, error) {
-	cl := c.newCall(len(requests), c.timeoutFor(ctx))
-	items := c.itemsForStore(cl, requests)
-	defer freeItems(items)
-	if len(items) == 0 {
-		return cl.results, nil
+// takeEach is like TakeBatch, for requests that fit in one batch and are not atomic.
+func (c *Client) takeEach(ctx context.Context, requests []Request) ([]BatchResult, error) {
+	results := make([]BatchResult, len(requests))
+	cl := c.callForStore(requests, results)
+	if cl == nil {
+		return results, nil
 	}
-	started := c.send(ctx, "batch", items)
+	defer cl.free()
+	started := cl.run(ctx, "batch")
 	if cl.firstError() == nil {
-		return cl.results, nil
+		return results, nil
 	}
 	ctx, cancel := context.WithDeadline(ctx, cl.start.Add(c.timeout))
 	defer cancel()
-	for i := range items {
-		if r := &cl.results[items[i].index]; r.Err != nil {
-			r.Decision, r.Err = c.decideWithoutStore(ctx, &items[i], r.Err)
+	for _, it := range cl.items {
+		if r := &results[it.Index]; r.Err != nil {
+			r.Decision, r.Err = c.decideWithoutStore(ctx, it, r.Err)
 		}
 	}
-	if !started && !slices.ContainsFunc(cl.results, func(r BatchResult) bool { return r.Err == nil }) {
-		return nil, cl.results[items[0].index].Err
+	if !started && !slices.ContainsFunc(results, func(r BatchResult) bool { return r.Err == nil }) {
+		return nil, results[cl.items[0].Index].Err
 	}
-	return cl.results, nil
+	return results, nil
 }
 
-// itemsForStore answers the requests that are invalid or can be decided from memory, and returns the others.
-func (c *Client) itemsForStore(cl *call, requests []Request) []item {
-	items := newItems()
+// callForStore answers the requests that are invalid or can be decided from memory. It returns a call with
+// the others, or nil if there are none.
+func (c *Client) callForStore(requests []Request, results []BatchResult) (cl *call) {
 	for i := range requests {
-		it := requests[i].item(cl, i)
+		it := requests[i].item()
 		if it.isPlainTake() && it.MaxWaitMS == 0 {
-			if local := c.memory.Take(it.policy, it.Key, it.Cost); cl.results[i].setFromMemory(&it, &local) {
-				cl.answerEarly(i, nil)
+			if local := c.memory.Take(it.Policy, it.Key, it.Cost); results[i].setFromMemory(&it.Item, &local) {
 				continue
 			}
 		}
-		if err := it.check(); err != nil {
-			cl.answerEarly(i, err)
+		if results[i].Err = it.check(); results[i].Err != nil {
 			continue
 		}
-		items = append(items, it)
+		if cl == nil {
+			cl = c.newCall(len(requests)-i, results)
+		}
+		cl.add(&it.Item, i)
 	}
-	return items
+	return cl
 }
 
 // takeAtomically is TakeBatch with [Atomic].
@@ -113,20 +122,21 @@ func (c *Client) takeAtomically(ctx context.Context, requests []Request) ([]Batc
 	if len(requests) > api.MaxBatch {
 		return nil, invalidRequest("an atomic batch can have at most %d requests", api.MaxBatch)
 	}
-	cl := c.newCall(len(requests), c.timeoutFor(ctx))
-	items := make([]item, len(requests))
+	cl := c.newCall(len(requests), make([]BatchResult, len(requests)))
+	defer cl.free()
+	cl.atomic = true
 	for i := range requests {
-		items[i] = requests[i].item(cl, i)
-		items[i].atomic = true
-		if err := items[i].check(); err != nil {
+		it := requests[i].item()
+		if err := it.check(); err != nil {
 			return nil, fmt.Errorf("request %d: %w", i, err)
 		}
+		cl.add(&it.Item, i)
 	}
-	if size := totalSize(items); size > maxAtomicBytes {
+	if size := sender.Size(cl.items); size > maxAtomicBytes {
 		return nil, problemError(api.NewProblem(api.PayloadTooLarge,
 			"the atomic batch is too large: %d bytes; the limit is %d", size, maxAtomicBytes))
 	}
-	started := c.send(ctx, "batch", items)
+	started := cl.run(ctx, "batch")
 	if err := cl.results[0].Err; !started || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
 		return nil, err
 	}

@@ -4,12 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -60,62 +55,40 @@ func TestLargeTakeBatchKeepsOrder(t *testing.T) {
 	}
 }
 
-func TestAtomicBatchNeedsOneShard(t *testing.T) {
-	f := newFake(t, 2, 4)
-	c := f.client(t)
-	ctx := longDeadline(t)
-	var atomics atomic.Int32
-	f.inject(func(_ int, b *wire.Batch) *fault {
-		if b.Atomic {
-			atomics.Add(1)
-		}
-		return nil
-	})
-	takeBoth := func(a, b string) ([]client.BatchResult, error) {
-		return c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: a}, {Policy: "api", Key: b}}, client.Atomic())
-	}
-	_, err := takeBoth(f.keyIn(1, 1), f.keyIn(2, 1))
-	if !errors.Is(err, client.ErrCrossShard) || !strings.Contains(err.Error(), "shards 1 and 2") {
-		t.Errorf("got %v, want ErrCrossShard that names both shards", err)
-	}
-	if _, err := takeBoth("{u}a", ""); !errors.Is(err, client.ErrInvalidRequest) {
-		t.Errorf("got %v, want ErrInvalidRequest", err)
-	}
-	if _, err := c.TakeBatch(ctx, make([]client.Request, api.MaxBatch+1), client.Atomic()); !errors.Is(err, client.ErrInvalidRequest) {
-		t.Errorf("got %v, want ErrInvalidRequest", err)
-	}
-	rs, err := takeBoth("{u}a", "{u}b")
-	testutil.Must(t, err)
-	testutil.Equal(t, "both are allowed", rs[0].Allowed && rs[1].Allowed, true)
-	testutil.Equal(t, "atomic batches sent", atomics.Load(), 2)
+func takeBoth(ctx context.Context, c *client.Client, a, b string) ([]client.BatchResult, error) {
+	return c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: a}, {Policy: "api", Key: b}}, client.Atomic())
 }
 
-// Keys in other shards must not count as moved, or the client would requeue the batch in a busy loop.
-func TestCrossShardAtomicBatchBacksOffWhileConnectionsAreRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+func TestAtomicBatchNeedsOneShard(t *testing.T) {
+	f := newFake(t)
+	c, ctx := f.client(), longDeadline(t)
+	_, err := takeBoth(ctx, c, keyIn(1), keyIn(2))
+	expectError(t, "two shards", err, client.ErrCrossShard)
+	_, err = takeBoth(ctx, c, "{u}a", "")
+	expectError(t, "an invalid request", err, client.ErrInvalidRequest)
+	_, err = c.TakeBatch(ctx, make([]client.Request, api.MaxBatch+1), client.Atomic())
+	expectError(t, "too many requests", err, client.ErrInvalidRequest)
+	rs, err := takeBoth(ctx, c, "{u}a", "{u}b")
+	testutil.Must(t, err)
+	testutil.Equal(t, "both are allowed", rs[0].Allowed && rs[1].Allowed, true)
+	testutil.Equal(t, "two atomic batches were sent", len(f.batches()) == 2 && f.batches()[1].Atomic, true)
+}
+
+// Keys in other shards must not count as moved, or the client would submit the batch again in a busy loop.
+func TestCrossShardAtomicBatchBacksOffWithoutALeader(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
 		const maxAttempts = 20 // in one second
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		f := newInMemoryFake(t, 1, 2)
-		var attempts atomic.Int32
-		refuseBatches := roundTripper(func(r *http.Request) (*http.Response, error) {
-			if r.Method == http.MethodGet {
-				return f.RoundTrip(r)
-			}
-			if attempts.Add(1) > maxAttempts {
+		f.setLeader(-1)
+		f.inject(func(int, *wire.Batch) fault {
+			if len(f.received) > maxAttempts {
 				cancel() // a busy loop would keep the bubble's time from advancing
 			}
-			return nil, syscall.ECONNREFUSED
+			return fault{}
 		})
-		c := newClient(t, []string{f.nodes[0].URL}, withTransport(refuseBatches))
-
-		requests := []client.Request{{Policy: "api", Key: f.keyIn(1, 0)}, {Policy: "api", Key: f.keyIn(2, 0)}}
-		results, err := c.TakeBatch(ctx, requests, client.Atomic())
-		if err != nil || !errors.Is(results[0].Err, client.ErrUnavailable) {
-			t.Errorf("got %+v, %v; want results with ErrUnavailable", results, err)
-		}
-		if n := attempts.Load(); n < 2 || n > maxAttempts {
-			t.Errorf("got %d attempts, want 2 to %d", n, maxAttempts)
-		}
+		rs, err := takeBoth(ctx, f.client(), keyIn(1), keyIn(2))
+		testutil.Must(t, err)
+		expectError(t, "first result", rs[0].Err, client.ErrUnavailable, context.DeadlineExceeded)
 	})
 }

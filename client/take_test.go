@@ -2,9 +2,9 @@ package client_test
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -12,7 +12,6 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestTakePeekAndResetReportTheBucketState(t *testing.T) {
@@ -20,9 +19,7 @@ func TestTakePeekAndResetReportTheBucketState(t *testing.T) {
 	ctx := longDeadline(t)
 
 	d, err := c.Take(ctx, "api", "user:42", 10)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	want := client.Decision{Allowed: true, Cost: 10, State: client.State{
 		Policy: "api", Key: "user:42",
 		LimitName: "burst", Limit: 1000, Remaining: 990, ResetAfter: 10 * time.Millisecond, Window: time.Second,
@@ -31,12 +28,7 @@ func TestTakePeekAndResetReportTheBucketState(t *testing.T) {
 	if !reflect.DeepEqual(d, want) {
 		t.Errorf("got  %+v\nwant %+v", d, want)
 	}
-	slots := api.EvenSlotMap(3)
-	shards, err := slots.Table()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if want := shards[api.Slot("user:42")]; d.Commit.Index == 0 || d.Commit.Shard != want {
+	if want := shardOf("user:42"); d.Commit.Index == 0 || d.Commit.Shard != want {
 		t.Errorf("got commit %+v, want an entry of shard %d", d.Commit, want)
 	}
 
@@ -77,42 +69,25 @@ func TestInvalidTakeFailsWithOneKindOfError(t *testing.T) {
 		{"", "user:1", 1, client.ErrInvalidRequest},
 	} {
 		_, err := c.Take(ctx, tc.policy, tc.key, tc.cost)
-		var p *api.Problem
-		if !errors.Is(err, tc.want) || !errors.As(err, &p) {
-			t.Errorf("%+v: got %v, want %q with a problem", tc, err, tc.want)
-		}
-		if errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown) {
-			t.Errorf("%+v: %v has two kinds", tc, err)
-		}
+		expectError(t, fmt.Sprint(tc), err, tc.want)
+		testutil.Equal(t, fmt.Sprint(tc, " has a problem"), errors.As(err, new(*api.Problem)), true)
 	}
+	_, err := c.Take(ctx, "api", "k", 1, client.TTL(time.Second))
+	expectError(t, "a take with a TTL", err, client.ErrInvalidRequest)
 }
 
 func TestRefundIsAppliedOnce(t *testing.T) {
 	c := rltest.New(t, apiPolicy).Client()
 	ctx := longDeadline(t)
-	remaining := func() int64 {
-		t.Helper()
-		s, err := c.Peek(ctx, "api", "k")
-		if err != nil {
-			t.Fatal(err)
-		}
-		return s.Remaining
-	}
 	d, err := c.Take(ctx, "api", "k", 100)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	if _, err = c.Take(ctx, "api", "k", 50); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
-		if err := c.Refund(ctx, d); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, c.Refund(ctx, d))
 	}
-	if n := remaining(); n != 950 {
-		t.Errorf("%d remain after refunding one decision three times, want 950", n)
-	}
+	testutil.Equal(t, "left after refunding one decision three times", remaining(t, c, "api", "k"), 950)
 	r, err := c.RefundN(ctx, "api", "k", 70)
 	if err != nil || r.Refunded != 50 || r.Remaining != 1000 {
 		t.Errorf("got %+v, %v; want 50 refunded and 1000 left", r, err)
@@ -146,49 +121,6 @@ func TestRefundWorksWithInlineLimits(t *testing.T) {
 	s, err := c.Peek(ctx, "", "k2", client.Inline(api.Limit{Name: "x", Rate: 5, Per: api.Duration(time.Second), Burst: 5}))
 	if err != nil || s.Remaining != 5 {
 		t.Errorf("got %+v, %v; want 5 left", s, err)
-	}
-}
-
-func TestConcurrentTakesShareABatch(t *testing.T) {
-	f := newFake(t, 1, 1)
-	c := f.client(t)
-	expectAllowed(t, c, "k")
-	// The first batch stays in flight until all other takes are queued.
-	gate := make(chan struct{})
-	arrived := make(chan int, 1000)
-	f.inject(func(_ int, b *wire.Batch) *fault {
-		arrived <- b.N
-		return &fault{wait: gate}
-	})
-	var wg sync.WaitGroup
-	take := func() { expectAllowed(t, c, "k") }
-	wg.Go(take)
-	seen := <-arrived
-	for range 500 {
-		wg.Go(take)
-	}
-	testutil.Eventually(t, "500 takes to queue", func() bool { return client.Waiting(c) == 500+1 })
-	close(gate)
-	wg.Wait()
-	f.inject(nil)
-	close(arrived)
-	batches := 0
-	for n := range arrived {
-		seen += n
-		batches++
-	}
-	if seen != 501 || batches != 1 {
-		t.Errorf("%d takes in one batch and %d more, want 501 and 1", seen, batches)
-	}
-	if n := f.spent("k"); n != 502 {
-		t.Errorf("spent %d, want 502", n)
-	}
-}
-
-func TestTakeRejectsTTL(t *testing.T) {
-	store := rltest.New(t, "name: api\nlimits: [{rate: 10, per: 1s}]")
-	if _, err := store.Client().Take(t.Context(), "api", "k", 1, client.TTL(time.Second)); !errors.Is(err, client.ErrInvalidRequest) {
-		t.Errorf("got %v, want ErrInvalidRequest", err)
 	}
 }
 

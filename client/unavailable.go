@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/sender"
+	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -30,42 +32,43 @@ const (
 // Local is the same as Closed here, because the client does not know the limits.
 func WithUnavailable(r Rule) Option { return func(c *config) { c.defaultRule = r } }
 
-// isUnavailable reports whether err means that the store did not answer or could not decide. It
-// is false if the caller has canceled the call, or if the store has rejected the token.
+// isUnavailable reports whether err means that the store did not answer or could not decide. It is false if
+// the caller has canceled the call, or if the store has rejected the token. Failure rules must not hide that.
 func isUnavailable(err error) bool {
 	return (errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown)) &&
-		!errors.Is(err, context.Canceled) && !errors.Is(err, ErrClosed) && !isAuthError(err)
+		!errors.Is(err, context.Canceled) && !errors.Is(err, ErrClosed) && !transport.IsAuthError(err)
 }
 
-// isAuthError reports whether the store has rejected the token. Failure rules must not hide this.
-func isAuthError(err error) bool {
-	var p *api.Problem
-	return errors.As(err, &p) && (p.Code == api.Unauthorized || p.Code == api.Forbidden)
-}
-
-// hasFailureRule reports whether a failure rule may decide a take. Then the client's timeout applies even if the
-// context has a later deadline.
-func (c *Client) hasFailureRule(it *item) bool {
-	if it.Kind != wire.Take || it.inline || it.atomic {
+// hasFailureRule reports whether a failure rule may decide a take.
+func (c *Client) hasFailureRule(it *sender.Item) bool {
+	if it.Kind != wire.Take || it.Inline {
 		return false
 	}
-	if set := c.policies.get(it.policy); set != nil {
+	if set := c.dir.Policies.Get(it.Policy); set != nil {
 		return set.Unavailable != wire.FailClosed
 	}
 	return c.defaultRule == Open
 }
 
+// mayHaveRule is like hasFailureRule, but also true if the client doesn't know the policy yet.
+func (c *Client) mayHaveRule(it *sender.Item) bool {
+	set := c.dir.Policies.Get(it.Policy)
+	return it.Kind == wire.Take && (set == nil || set.Unavailable != wire.FailClosed)
+}
+
 // decideWithoutStore decides a take or peek that failed with err. If it can't, it returns err.
-func (c *Client) decideWithoutStore(ctx context.Context, it *item, err error) (d Decision, _ error) {
-	if !isUnavailable(err) || it.inline || it.Kind != wire.Take && it.Kind != wire.Peek {
+func (c *Client) decideWithoutStore(ctx context.Context, it *sender.Item, err error) (d Decision, _ error) {
+	if !isUnavailable(err) || it.Inline || it.Kind != wire.Take && it.Kind != wire.Peek {
 		return d, err
 	}
 	// After other errors, the nodes were asked already. External limits are not in the catalog.
-	if errors.Is(err, errBreakerOpen) && c.policies.get(it.policy) == nil && !wire.IsExternal(it.policy) && ctx.Err() == nil {
-		c.fetchPolicy(ctx, it.policy, it.Key)
+	if errors.Is(err, errBreakerOpen) && c.dir.Policies.Get(it.Policy) == nil && !wire.IsExternal(it.Policy) && ctx.Err() == nil {
+		ctx, cancel := c.withTimeout(ctx)
+		defer cancel()
+		c.dir.FetchPolicy(ctx, it.Policy, it.Key)
 	}
-	open := Decision{Allowed: true, Cost: it.Cost, State: State{Policy: it.policy, Key: it.Key, Source: api.SourceOpen}}
-	set := c.policies.get(it.policy)
+	open := Decision{Allowed: true, Cost: it.Cost, State: State{Policy: it.Policy, Key: it.Key, Source: api.SourceOpen}}
+	set := c.dir.Policies.Get(it.Policy)
 	if set == nil && c.defaultRule == Open {
 		return open, nil
 	} else if set == nil {
@@ -73,11 +76,11 @@ func (c *Client) decideWithoutStore(ctx context.Context, it *item, err error) (d
 	}
 	var local membucket.Decision
 	if set.Mode == wire.ModeSoft {
-		local = c.memory.Decide(it.policy, &it.Op, set)
+		local = c.memory.Decide(it.Policy, &it.Op, set)
 	}
 	if !local.Final() {
-		outage := c.dir.routes.Load().sender(it).breaker.Outage() // there are routes, because a node has sent set
-		local = c.memory.ApplyFailureRule(it.policy, &it.Op, set, outage)
+		outage := c.senderOf(it).Breaker.Outage() // there are routes, because a node has sent set
+		local = c.memory.ApplyFailureRule(it.Policy, &it.Op, set, outage)
 	}
 	switch {
 	case local.Source == wire.FromOpen:

@@ -41,8 +41,7 @@ mode: soft
 `
 
 func TestFailureRuleIgnoresCanceledTakes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, rules, rltest.Running())
+	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		mustTake(t, c, "open", "k")
 		store.SetOutage(rltest.NoLeader)
@@ -61,8 +60,7 @@ func TestFailureRuleIgnoresCanceledTakes(t *testing.T) {
 
 // duringOutage runs test with a client that used the key "seen" before the store lost its leader.
 func duringOutage(t *testing.T, test func(*testing.T, *client.Client)) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, rules, rltest.Running())
+	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
 		c := store.Client(client.WithTimeout(time.Second))
 		for _, p := range []string{"open", "local", "leased", "soft"} {
 			for range 4 {
@@ -100,9 +98,7 @@ func TestFailureRulesDecideEachRequestOfABatch(t *testing.T) {
 		results, err := c.TakeBatch(t.Context(), []client.Request{
 			{Policy: "open", Key: "a"}, {Policy: "closed", Key: "b"}, {Policy: "local", Key: "new"}, {Policy: "soft", Key: "c"},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		for i, want := range []string{"open", "", "local", "soft"} {
 			if results[i].Source != want || (results[i].Err == nil) != (want != "") {
 				t.Errorf("request %d: got %+v, want source %q", i, results[i], want)
@@ -137,7 +133,7 @@ func TestFailureRulesIgnoreResetsAndAtomicBatches(t *testing.T) {
 // A node without a leader still sends the failure rules of policies. So they work in a client that
 // starts during an outage.
 func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
 		set := func(policy string, revision uint64, rule wire.FailureRule) wire.SetInfo {
 			return wire.SetInfo{Policy: policy, Revision: revision, Unavailable: rule,
 				Limits: []wire.LimitInfo{{Name: "only", Rate: 1, PerNS: int64(time.Hour), Burst: 2}}}
@@ -148,17 +144,13 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 			set("local", 6, wire.FailOpen),
 			set("closed", 5, wire.FailOpen),
 		}
-		f := newInMemoryFake(t, 3, 1)
-		f.inject(func(int, *wire.Batch) *fault {
-			p := api.NewProblem(api.NoLeader, "nobody leads")
-			for i := range told { // the older revisions come from a node that lags
-				p.Policies = wire.AppendSetInfo(p.Policies, &told[i])
-			}
-			p.Policies = append(p.Policies, "trailing bytes that are no policy"...)
-			return &fault{problem: p}
-		})
-		c := f.client(t, client.WithTimeout(time.Second), client.WithUnavailable(client.Open))
-		defer c.Close()
+		p := api.NewProblem(api.NoLeader, "nobody leads")
+		for i := range told { // the older revisions come from a node that lags
+			p.Policies = wire.AppendSetInfo(p.Policies, &told[i])
+		}
+		p.Policies = append(p.Policies, "trailing bytes that are no policy"...)
+		f.always(fault{problem: p})
+		c := f.client(client.WithTimeout(time.Second), client.WithUnavailable(client.Open))
 		long, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		began := time.Now()
@@ -181,10 +173,24 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 	})
 }
 
+func TestAFailureRuleThatArrivesAfterTheTimeoutEndsTheWait(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		withRule := refusal(api.NoLeader, 0)
+		withRule.problem.Policies = wire.AppendSetInfo(nil, &wire.SetInfo{
+			Policy: "api", Unavailable: wire.FailOpen, Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}},
+		})
+		f.next(silence, withRule, silence) // the first attempt ends after 2s
+		start := time.Now()
+		expectAllowed(t, f.client(client.WithTimeout(time.Second)), "k")
+		if d := time.Since(start); d > 2500*time.Millisecond {
+			t.Errorf("the take took %v, want about 2s", d)
+		}
+	})
+}
+
 // Without any answer from a node, the client does not know the policy's rule.
 func TestDefaultRuleAppliesToUnknownPolicies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, rules, rltest.Running())
+	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
 		store.SetOutage(rltest.NoLeader)
 		for rule, want := range map[client.Rule]string{client.Closed: "", client.Open: "open", client.Local: ""} {
 			c := store.Client(client.WithTimeout(time.Second), client.WithUnavailable(rule))
@@ -203,8 +209,8 @@ func TestDefaultRuleAppliesToUnknownPolicies(t *testing.T) {
 }
 
 func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, "{name: local, limits: [{rate: 10, per: 24h}], on_unavailable: local}", rltest.Running())
+	const policy = "{name: local, limits: [{rate: 10, per: 24h}], on_unavailable: local}"
+	withStore(t, policy, func(t *testing.T, store *rltest.Store) {
 		c, ctx := store.Client(), t.Context()
 		// The client's first reply has neither the policy's limits nor its enforcement.
 		_, err1 := c.PutOverride(ctx, "local", api.Override{Key: "vip", Limits: []api.Limit{{Rate: 1000, Per: api.Duration(time.Second)}}})
@@ -212,9 +218,7 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 		_, err3 := c.Take(ctx, "local", "vip", 1)
 		_, err4 := c.SetEnforcement(ctx, api.EnforcementEnforce)
 		_, err5 := c.Take(ctx, "local", "ordinary", 1)
-		if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, errors.Join(err1, err2, err3, err4, err5))
 
 		store.SetOutage(rltest.NoLeader)
 		if a := c.Decide(ctx, []wire.Call{{Policy: "local", Op: wire.Op{Kind: wire.Peek, Key: "peeked"}}})[0]; !a.Allowed {
@@ -229,9 +233,8 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 }
 
 func TestSoftBucketDoesNotDecideTakesWithOptions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, "{name: api, mode: soft, on_unavailable: closed, limits: [{name: tokens, rate: 100, per: 1s}]}",
-			rltest.Running())
+	const policy = "{name: api, mode: soft, on_unavailable: closed, limits: [{name: tokens, rate: 100, per: 1s}]}"
+	withStore(t, policy, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		expectAllowed(t, c, "k")
 		store.SetOutage(rltest.NoLeader)
@@ -266,8 +269,7 @@ func TestNewClientFailsOpenAfterItsTimeout(t *testing.T) {
 
 func TestIdleTimeDoesNotCountAsOutage(t *testing.T) {
 	const policy = "{name: api, limits: [{rate: 10, per: 1s}], on_unavailable: open, on_unavailable_for: 10m}"
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, policy, rltest.Running())
+	withStore(t, policy, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		for range 2 {
 			expectAllowed(t, c, "k")
@@ -285,8 +287,8 @@ func TestIdleTimeDoesNotCountAsOutage(t *testing.T) {
 }
 
 func TestLocalPeekSaysWhetherATakeWouldBeAllowed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, "{name: api, limits: [{rate: 3, per: 24h}], on_unavailable: local}", rltest.Running())
+	const policy = "{name: api, limits: [{rate: 3, per: 24h}], on_unavailable: local}"
+	withStore(t, policy, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		mustTake(t, c, "api", "k")
 		store.SetOutage(rltest.NoLeader)
@@ -313,8 +315,7 @@ func TestFailureRuleDoesNotApplyIfTheContextHadAlreadyEnded(t *testing.T) {
 func TestFailureRuleExpiresForImpatientCallers(t *testing.T) {
 	const policy = "{name: api, limits: [{rate: 1000, per: 1s}], mode: %s, on_unavailable: open, on_unavailable_for: 1s}"
 	for _, mode := range []string{"strict", "leased"} {
-		synctest.Test(t, func(t *testing.T) {
-			store := rltest.New(t, fmt.Sprintf(policy, mode), rltest.Running())
+		withStore(t, fmt.Sprintf(policy, mode), func(t *testing.T, store *rltest.Store) {
 			c := store.Client()
 			mustTake(t, c, "api", "k")
 			store.SetOutage(rltest.NoLeader)
@@ -328,9 +329,8 @@ func TestFailureRuleExpiresForImpatientCallers(t *testing.T) {
 }
 
 func TestHotKeyKeepsItsLevelInAnOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := rltest.New(t, "{name: api, limits: [{rate: 10, per: 1h}], mode: auto, hot_keys: [hot], on_unavailable: local}",
-			rltest.Running())
+	const policy = "{name: api, limits: [{rate: 10, per: 1h}], mode: auto, hot_keys: [hot], on_unavailable: local}"
+	withStore(t, policy, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		mustTake(t, c, "api", "cold")
 		for range 12 {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // upstream responds with a cost of 30 after a delay.
@@ -49,9 +50,7 @@ func newTransport(t *testing.T, base http.RoundTripper) (_ *Transport, left func
 	return transport, func() budget {
 		transport.Wait()
 		s, err := c.Peek(t.Context(), "p", "k")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		return budget{s.Limits[0].Remaining, s.Limits[1].Remaining}
 	}
 }
@@ -127,9 +126,7 @@ func TestAPanicInRelayChargesTheEstimate(t *testing.T) {
 		return Charge{"p", "k", Costs{"tokens": 600}, func(io.Writer, *http.Response) (Costs, error) { panic("a bug") }}, nil
 	}
 	resp, err := transport.RoundTrip(httptest.NewRequest("GET", "/", nil))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	defer resp.Body.Close()
 	if _, err := io.ReadAll(resp.Body); err == nil || left() != (budget{400, 1}) {
 		t.Errorf("got %v, %+v left; want an error and the estimate charged", err, left())

@@ -71,9 +71,7 @@ func TestDeniedRequestGets429WithAProblem(t *testing.T) {
 		Status                int
 		Violated              []string `json:"violated-policies"`
 	}
-	if err := json.NewDecoder(r.Body).Decode(&p); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, json.NewDecoder(r.Body).Decode(&p))
 	testutil.Equal(t, "type", p.Type, "https://iana.org/assignments/http-problem-types#quota-exceeded")
 	testutil.Equal(t, "status", p.Status, 429)
 	testutil.Equal(t, "instance", p.Instance, "/things")
@@ -192,9 +190,7 @@ func TestOutageGets503UnlessFailOpen(t *testing.T) {
 
 func TestDeletedPolicyGets500UnlessFailOpen(t *testing.T) {
 	c := rltest.New(t, policies).Client()
-	if err := c.DeletePolicy(t.Context(), "api"); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, c.DeletePolicy(t.Context(), "api"))
 	var reported error
 	onError := rlhttp.OnError(func(_ *http.Request, err error) { reported = err })
 	expectStatus(t, get(rlhttp.New(c, "api")(hello)), 500)

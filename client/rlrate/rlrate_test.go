@@ -126,9 +126,7 @@ func TestWaitRefundsWhenContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, tenPerSecond, rltest.Running())
 		l := rlrate.New(store.Client(), "api", "k")
-		if err := l.WaitN(t.Context(), 10); err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, l.WaitN(t.Context(), 10))
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- l.WaitN(ctx, 10) }()
@@ -199,9 +197,7 @@ mode: soft
 			}
 			began := time.Now()
 			for range 30 {
-				if err := l.Wait(t.Context()); err != nil {
-					t.Fatal(err)
-				}
+				testutil.Must(t, l.Wait(t.Context()))
 			}
 			if d := time.Since(began); d < 250*time.Millisecond || d > 4*time.Second {
 				t.Errorf("policy %s: 30 waits took %v, want 250ms to 4s", policy, d)

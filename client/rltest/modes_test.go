@@ -29,9 +29,7 @@ mode: soft
 func left(t *testing.T, c *client.Client, policy string) int64 {
 	t.Helper()
 	s, err := c.Peek(t.Context(), policy, "k")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	return s.Remaining
 }
 
@@ -42,9 +40,7 @@ func TestLeasesUseTheStoresTime(t *testing.T) {
 	allowed := 0
 	for range 300 {
 		d, err := c.Take(t.Context(), "leased", "k", 1)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		sources[d.Source]++
 		if d.Allowed {
 			allowed++

@@ -13,7 +13,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/client/rlrate"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/testutil"
 )
@@ -32,9 +31,7 @@ limits: [{name: daily, algorithm: fixed_window, rate: 2, per: 24h}]
 func take(t *testing.T, c *client.Client, policy, key string, cost int64) client.Decision {
 	t.Helper()
 	d, err := c.Take(t.Context(), policy, key, cost)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	return d
 }
 
@@ -74,23 +71,6 @@ func TestCalendarWindowsFollowTheStoresTime(t *testing.T) {
 	if want := time.Date(2026, 7, 1, 22, 0, 0, 0, time.UTC); !s.Now().Equal(want) {
 		t.Errorf("it is %v, want %v", s.Now(), want)
 	}
-}
-
-func TestRunningStoreFollowsTheClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := rltest.New(t, policies, rltest.Running())
-		l := rlrate.New(s.Client(), "api", "k")
-		start := time.Now()
-		for range 30 {
-			if err := l.Wait(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		// Ten at once, then ten a second.
-		if took := time.Since(start); took < 2*time.Second || took > 2500*time.Millisecond {
-			t.Errorf("30 tokens took %v, want 2s to 2.5s", took)
-		}
-	})
 }
 
 func TestOnlyNoAnswerOutageAppliesTakes(t *testing.T) {
@@ -140,21 +120,11 @@ func TestOverridesExpireByTheStoresTime(t *testing.T) {
 	}
 }
 
-func TestInlineLimitsAreAllowed(t *testing.T) {
-	c := rltest.New(t, "").Client()
-	d, err := c.Take(t.Context(), "", "k", 1, client.Inline(api.Limit{Rate: 3, Per: api.Duration(time.Second)}))
-	if err != nil || d.Limit != 3 {
-		t.Errorf("got %+v, %v; want limit 3", d, err)
-	}
-}
-
 func TestStoreWorksAsAnHTTPTransport(t *testing.T) {
 	s := rltest.New(t, policies)
 	h := &http.Client{Transport: s}
 	resp, err := h.Post("http://any/v1/take", api.MediaJSON, strings.NewReader(`{"policy":"api","key":"k"}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || !strings.HasPrefix(string(body), `{"allowed":true,`) {

@@ -52,14 +52,10 @@ func TestRevokedTokenEndsDecisionsFromMemory(t *testing.T) {
 			store := rltest.New(t, "name: p\nlimits: [{rate: 100, per: 1s}]\non_unavailable: open\nmode: "+mode)
 			admin := store.Client(client.WithToken(store.Token(api.RoleAdmin)))
 			created, err := admin.CreateToken(t.Context(), api.NewToken{Name: "app", Role: api.RoleTake})
-			if err != nil {
-				t.Fatal(err)
-			}
+			testutil.Must(t, err)
 			c := store.Client(client.WithToken(created.Secret))
 			testutil.Eventually(t, "a decision from memory", func() bool { return take(t, c, "p", "k", 1).Source != api.SourceStore })
-			if err := admin.RevokeToken(t.Context(), "app"); err != nil {
-				t.Fatal(err)
-			}
+			testutil.Must(t, admin.RevokeToken(t.Context(), "app"))
 			testutil.Eventually(t, "an error", func() bool {
 				store.Advance(10 * time.Millisecond)
 				_, err := c.Take(t.Context(), "p", "k", 1)

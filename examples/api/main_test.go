@@ -8,27 +8,22 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestEachPlanHasItsLimit(t *testing.T) {
 	policies, err := os.ReadFile("policies.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	store := rltest.New(t, string(policies))
 	server := httptest.NewServer(newAPI(store.Client()))
 	defer server.Close()
 	call := func(key string, status int) http.Header {
 		t.Helper()
 		r, err := http.NewRequest("GET", server.URL+"/hello", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		r.Header.Set("X-Api-Key", key)
 		resp, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testutil.Must(t, err)
 		defer resp.Body.Close()
 		if resp.StatusCode != status {
 			t.Fatalf("%s got %s, want %d", key, resp.Status, status)

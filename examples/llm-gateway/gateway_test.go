@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/client/rlcost"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 // gateway starts a gateway whose provider always sends reply. call returns the response, and the tokens
@@ -30,9 +31,7 @@ func gateway(t *testing.T, reply string) (call func(path, body string) (*httptes
 	}))
 	t.Cleanup(provider.Close)
 	cfg, err := readConfig("gateway.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	cfg.OpenAI, cfg.Anthropic = provider.URL, provider.URL
 	store := rltest.New(t,
 		`{name: llm-pro, limits: [{name: tokens, rate: 6000, per: 1m}, `+

@@ -12,13 +12,12 @@ import (
 
 	"github.com/rlstore/rlstore/client/rlrate"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/testutil"
 )
 
 func TestWorkersKeepTheLimitTogether(t *testing.T) {
 	policy, err := os.ReadFile("policy.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testutil.Must(t, err)
 	store := rltest.New(t, string(policy), rltest.Running())
 	var calls atomic.Int32
 	thirdParty := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { calls.Add(1) }))

@@ -1,4 +1,4 @@
-package client
+package transport
 
 import (
 	"bufio"
@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rlstore/rlstore/client/internal/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -20,7 +21,7 @@ const streamRetryTime = time.Minute
 // That needs fewer goroutines and system calls than an HTTP request. See docs/decisions/0023.
 type stream struct {
 	conn      io.ReadWriteCloser
-	responses chan *response // capacity 1; closed when the connection has ended
+	responses chan *Response // capacity 1; closed when the connection has ended
 	idleSince time.Time
 }
 
@@ -66,38 +67,38 @@ func (s *stream) usable() bool {
 	}
 }
 
-// addStream opens a stream to a node in the background, and reads its responses until it closes.
-func (c *Client) addStream(node *endpoint) {
-	if node.streams.opening.Swap(true) {
+// addStream opens a stream in the background, and reads its responses until it closes.
+func (n *Node) addStream() {
+	if n.streams.opening.Swap(true) {
 		return
 	}
-	c.dir.spawn(func() {
-		conn, err := c.upgrade(node)
+	n.t.tasks.Go(func() {
+		conn, err := n.upgrade()
 		if err != nil {
-			c.logger.Debug("rlstore: a node has not opened a stream", "node", node.String(), "error", err)
-			sleep(c.ctx, streamRetryTime)
-			node.streams.opening.Store(false)
+			n.t.cfg.Logger.Debug("rlstore: a node has not opened a stream", "node", n.String(), "error", err)
+			backoff.Sleep(n.t.tasks.Context(), streamRetryTime)
+			n.streams.opening.Store(false)
 			return
 		}
-		s := &stream{conn: conn, responses: make(chan *response, 1)}
-		node.streams.put(s)
-		node.streams.opening.Store(false)
-		defer context.AfterFunc(c.ctx, func() { conn.Close() })()
+		s := &stream{conn: conn, responses: make(chan *Response, 1)}
+		n.streams.put(s)
+		n.streams.opening.Store(false)
+		defer context.AfterFunc(n.t.tasks.Context(), func() { conn.Close() })()
 		s.readResponses()
 	})
 }
 
-// upgrade asks a node for a stream.
-func (c *Client) upgrade(node *endpoint) (io.ReadWriteCloser, error) {
-	ctx, cancel := context.WithTimeout(c.ctx, attemptTimeout)
+// upgrade asks the node for a stream.
+func (n *Node) upgrade() (io.ReadWriteCloser, error) {
+	ctx, cancel := context.WithTimeout(n.t.tasks.Context(), AttemptTimeout)
 	defer cancel()
-	req, err := newBatchRequest(ctx, target{node: node}, nil)
+	req, err := n.newBatchRequest(ctx, false)
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", wire.StreamProtocol)
-	resp, err := c.roundTrip(req)
+	resp, err := n.t.roundTrip(req)
 	if err != nil {
 		return nil, err
 	}
@@ -126,9 +127,9 @@ func (s *stream) readResponses() {
 			return
 		}
 		if frame.Status == http.StatusOK {
-			r.reply, r.err = wire.DecodeReply(body)
-		} else if r.problem = decodeProblem(body); r.problem != nil {
-			r.problem.RetryAfter = time.Duration(frame.RetryAfter) * time.Second
+			r.Reply, r.Err = wire.DecodeReply(body)
+		} else if r.Problem = decodeProblem(body); r.Problem != nil {
+			r.Problem.RetryAfter = time.Duration(frame.RetryAfter) * time.Second
 		} else {
 			return
 		}
@@ -136,8 +137,8 @@ func (s *stream) readResponses() {
 	}
 }
 
-// exchange sends a batch and waits for the response. It returns the stream to node's pool, or closes it.
-func (s *stream) exchange(ctx context.Context, node *endpoint, batch []byte) *response {
+// exchange sends a batch and waits for the response. It returns the stream to the pool, or closes it.
+func (n *Node) exchange(ctx context.Context, s *stream, batch []byte) *Response {
 	stop := context.AfterFunc(ctx, func() { s.conn.Close() })
 	frame := wire.Frame{Length: uint32(len(batch))}.Begin()
 	if _, err := s.conn.Write(append(frame, batch...)); err != nil {
@@ -145,10 +146,10 @@ func (s *stream) exchange(ctx context.Context, node *endpoint, batch []byte) *re
 	}
 	r, ok := <-s.responses
 	if !ok {
-		r = &response{err: connectionError(node.base, cmp.Or(ctx.Err(), io.ErrUnexpectedEOF))}
+		r = &Response{Err: connectionError(n.base, cmp.Or(ctx.Err(), io.ErrUnexpectedEOF))}
 	}
-	if stop() && r.err == nil && !r.tokenRejected() {
-		node.streams.put(s)
+	if stop() && r.Err == nil && !r.tokenRejected() {
+		n.streams.put(s)
 	} else {
 		s.conn.Close()
 	}

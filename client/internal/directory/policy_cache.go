@@ -1,4 +1,4 @@
-package client
+package directory
 
 import (
 	"slices"
@@ -14,15 +14,16 @@ import (
 // fills up if policies were deleted without the client noticing.
 const maxPolicies = 20_000
 
-// policyCache holds the newest known revision of each policy, for routing and failure rules.
-type policyCache struct {
+// PolicyCache holds the newest known revision of each policy, for routing and failure rules. It is safe
+// for concurrent use.
+type PolicyCache struct {
 	mu       sync.RWMutex
 	byName   map[string]*wire.SetInfo
 	hasPools atomic.Bool // some policy has had a pool
 }
 
-// learn remembers the policies in a response, and reports whether any was new.
-func (c *policyCache) learn(sets []wire.SetInfo) (changed bool) {
+// Learn remembers the policies in a response, and reports whether any was new.
+func (c *PolicyCache) Learn(sets []wire.SetInfo) (changed bool) {
 	for i := range sets {
 		set := &sets[i]
 		if len(set.Limits) == 0 {
@@ -51,7 +52,7 @@ func (c *policyCache) learn(sets []wire.SetInfo) (changed bool) {
 
 // makeRoomFor evicts any policy if the cache is full. If that one is still in use, the next reply brings it
 // back. c.mu is held.
-func (c *policyCache) makeRoomFor(name string) {
+func (c *PolicyCache) makeRoomFor(name string) {
 	for other := range c.byName {
 		if len(c.byName) < maxPolicies || c.byName[name] != nil {
 			return
@@ -61,7 +62,7 @@ func (c *policyCache) makeRoomFor(name string) {
 }
 
 // forget removes a policy that no longer exists, along with its anonymous part.
-func (c *policyCache) forget(name string) {
+func (c *PolicyCache) forget(name string) {
 	name, _ = api.CutAnonymous(name)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,14 +70,14 @@ func (c *policyCache) forget(name string) {
 	delete(c.byName, api.Anonymous(name))
 }
 
-func (c *policyCache) clear() {
+func (c *PolicyCache) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.byName)
 }
 
 // isNew reports whether set should replace what the client knows about its policy. c.mu is held.
-func (c *policyCache) isNew(set *wire.SetInfo) bool {
+func (c *PolicyCache) isNew(set *wire.SetInfo) bool {
 	known := c.byName[set.Policy]
 	switch {
 	case set.Policy == "" || strings.HasPrefix(set.Policy, wire.InlinePrefix):
@@ -93,9 +94,9 @@ func (c *policyCache) isNew(set *wire.SetInfo) bool {
 	return set.Enforcement != known.Enforcement || !slices.Equal(set.Limits, known.Limits)
 }
 
-// get returns the newest known revision of a policy, or nil. For an anonymous name, it falls back to
+// Get returns the newest known revision of a policy, or nil. For an anonymous name, it falls back to
 // the main policy, which may not have an anonymous part.
-func (c *policyCache) get(name string) *wire.SetInfo {
+func (c *PolicyCache) Get(name string) *wire.SetInfo {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	known := c.byName[name]
@@ -105,18 +106,4 @@ func (c *policyCache) get(name string) *wire.SetInfo {
 		}
 	}
 	return known
-}
-
-// slot returns the slot of an item. If the client does not know yet that the item's policy has a pool, the slot
-// may be wrong. Then the node refuses the batch, and sends the policy with its error.
-func (c *policyCache) slot(it *item) uint16 {
-	if it.Kind.ActsOnHold() {
-		return it.Hold.ID.Slot()
-	}
-	if c.hasPools.Load() && !it.inline {
-		if set := c.get(it.policy); set != nil {
-			return set.Slot(it.Key)
-		}
-	}
-	return api.Slot(it.Key)
 }

@@ -1,0 +1,46 @@
+// Package background keeps track of a client's goroutines.
+package background
+
+import (
+	"context"
+	"sync"
+)
+
+// Group is a set of goroutines that end together. It is safe for concurrent use.
+type Group struct {
+	ctx context.Context
+
+	mu      sync.Mutex // so that nothing is added to running once ctx has ended
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+}
+
+// NewGroup returns an empty group.
+func NewGroup() *Group {
+	g := new(Group)
+	g.ctx, g.cancel = context.WithCancel(context.Background())
+	return g
+}
+
+// Context returns a context that ends with [Group.Close].
+func (g *Group) Context() context.Context { return g.ctx }
+
+// Go runs f in a goroutine. f must return soon after the context has ended. It runs even if that has
+// happened already, so callers need no special case for a closed client.
+func (g *Group) Go(f func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.ctx.Err() != nil {
+		go f()
+		return
+	}
+	g.running.Go(f)
+}
+
+// Close ends the context, and waits for the goroutines that were started until then.
+func (g *Group) Close() {
+	g.mu.Lock()
+	g.cancel()
+	g.mu.Unlock()
+	g.running.Wait()
+}

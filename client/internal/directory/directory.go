@@ -1,0 +1,133 @@
+// Package directory knows the cluster: its nodes, the shard of each key, the leader of each shard, and the
+// policies. It learns from responses that others pass on, and asks the nodes when told to.
+package directory
+
+import (
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rlstore/rlstore/client/internal/background"
+	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Config configures a directory. All fields are required.
+type Config struct {
+	Transport *transport.Transport
+	Tasks     *background.Group
+	Logger    *slog.Logger
+	Timeout   time.Duration        // the client's
+	Now       func() time.Duration // measures outages
+}
+
+// Directory is what a client knows about its cluster. It is safe for concurrent use.
+type Directory struct {
+	// Breaker is for the time before a node has responded. After that, each shard has its own.
+	Breaker  *breaker.Breaker
+	Policies PolicyCache
+
+	cfg     Config
+	seeds   []*transport.Node      // as given to New
+	secure  bool                   // use https for all advertised addresses
+	routes  atomic.Pointer[routes] // nil until a node has answered; replaced with mu held
+	first   atomic.Uint32          // selects the node to try first, to spread the load
+	fetches sync.Map               // policy name to policyFetch
+
+	mu         sync.Mutex
+	nodes      []*transport.Node // the seeds and the members of the cluster; replaced, never changed
+	lastErr    error             // of the last refresh
+	refreshing *refresh          // nil if none is running
+}
+
+// New returns a directory that knows the nodes with the given base URLs. It does not use the network.
+func New(cfg Config, seeds []string) (*Directory, error) {
+	if len(seeds) == 0 {
+		return nil, errors.New("no endpoints")
+	}
+	d := &Directory{cfg: cfg, Policies: PolicyCache{byName: map[string]*wire.SetInfo{}}}
+	d.Breaker = d.NewBreaker("the cluster", cfg.Logger, d.probe)
+	for _, s := range seeds {
+		n, err := d.node(s)
+		if err != nil {
+			return nil, err
+		}
+		if n.TokenErr != nil {
+			return nil, n.TokenErr
+		}
+		d.secure = d.secure || n.UsesTLS()
+	}
+	d.seeds = d.nodes
+	d.first.Store(rand.Uint32()) // so that not all processes start with the same node
+	return d, nil
+}
+
+// NewBreaker returns a circuit breaker whose log messages are about subject.
+func (d *Directory) NewBreaker(subject string, logger *slog.Logger, probe func() error) *breaker.Breaker {
+	return breaker.New(d.cfg.Tasks.Context(), breaker.Config{
+		Delay: min(time.Second, d.cfg.Timeout/2),
+		Now:   d.cfg.Now,
+		Probe: probe,
+		Go:    d.cfg.Tasks.Go,
+		OnOpen: func(cause error) {
+			logger.Warn("rlstore: "+subject+" is not responding; its calls fail immediately until it is back", "error", cause)
+		},
+		OnClose: func() {
+			d.fetches.Clear()
+			logger.Info("rlstore: " + subject + " is responding again")
+		},
+	})
+}
+
+// node returns the node with a base URL, and adds it if it is new. d.mu is held, or d is not shared yet.
+func (d *Directory) node(address string) (*transport.Node, error) {
+	n, err := d.cfg.Transport.NewNode(address)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(d.nodes, n.SameAs); i >= 0 {
+		return d.nodes[i], nil
+	}
+	d.nodes = append(slices.Clip(d.nodes), n)
+	return n, nil
+}
+
+// Member returns the node with an address that the cluster advertises.
+func (d *Directory) Member(address string) (*transport.Node, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.member(address)
+}
+
+// member implements Member. While a running cluster moves to TLS, an address may say http although the
+// node already speaks TLS. d.mu is held.
+func (d *Directory) member(address string) (*transport.Node, error) {
+	if rest, plain := strings.CutPrefix(address, "http://"); plain && d.secure {
+		address = "https://" + rest
+	}
+	return d.node(address)
+}
+
+// Nodes returns all nodes that may get requests, the healthy ones first. Each call starts with a different node.
+func (d *Directory) Nodes() []*transport.Node {
+	d.mu.Lock()
+	nodes := d.nodes
+	d.mu.Unlock()
+	first := int(d.first.Add(1) % uint32(len(nodes)))
+	healthy, unhealthy := make([]*transport.Node, 0, len(nodes)), []*transport.Node(nil)
+	for i := range nodes {
+		switch n := nodes[(first+i)%len(nodes)]; {
+		case n.Healthy():
+			healthy = append(healthy, n)
+		case n.TokenErr == nil:
+			unhealthy = append(unhealthy, n)
+		}
+	}
+	return append(healthy, unhealthy...)
+}

@@ -1,0 +1,96 @@
+package directory
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"slices"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/background"
+	"github.com/rlstore/rlstore/client/internal/transport"
+	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+func newDirectory(t *testing.T, seed string) *Directory {
+	cfg := Config{Tasks: background.NewGroup(), Logger: slog.New(slog.DiscardHandler)}
+	var err error
+	cfg.Transport, err = transport.New(transport.Config{}, cfg.Tasks)
+	testutil.Must(t, err)
+	d, err := New(cfg, []string{seed})
+	testutil.Must(t, err)
+	return d
+}
+
+// cluster returns a cluster with one shard and the nodes n1 and n2.
+func cluster(id, leader string, term uint64) *api.Cluster {
+	return &api.Cluster{
+		ClusterID: id, NodeID: "n1", SlotMap: api.EvenSlotMap(1),
+		Nodes:  []api.ClusterNode{{ID: "n1", HTTP: "http://n1"}, {ID: "n2", HTTP: "http://n2", Reachable: true}},
+		Shards: []api.ShardStatus{{ID: 1, Leader: &leader, Term: term}},
+	}
+}
+
+func learn(d *Directory, policy string) bool {
+	return d.Policies.Learn([]wire.SetInfo{{Policy: policy, Revision: 1, Limits: make([]wire.LimitInfo, 1)}})
+}
+
+func TestOnlyARestoredClusterMayGoBackInTime(t *testing.T) {
+	d := newDirectory(t, "n1")
+	testutil.Must(t, d.update(cluster("a", "n1", 5), "n1"))
+	learn(d, "api")
+	testutil.Must(t, d.update(cluster("a", "n2", 1), "n1"))
+	testutil.Equal(t, "leader after a report from a lagging node", d.Target(1).Node.String(), "http://n1")
+	testutil.Must(t, d.update(cluster("b", "n2", 1), "n1"))
+	testutil.Equal(t, "leader of the restored cluster", d.Target(1).Node.String(), "http://n2")
+	testutil.Equal(t, "policy of the old cluster", d.Policies.Get("api"), nil)
+}
+
+// While a cluster moves to TLS, its nodes still advertise http.
+func TestHTTPSEndpointsMakeAllAddressesHTTPS(t *testing.T) {
+	d := newDirectory(t, "https://n1")
+	testutil.Must(t, d.update(cluster("a", "n2", 1), "n1"))
+	testutil.Equal(t, "leader", d.Target(1).Node.String(), "https://n2")
+}
+
+func TestTheCacheAlwaysHasRoomForANamedPolicy(t *testing.T) {
+	d := newDirectory(t, "n1")
+	testutil.Equal(t, "it keeps inline limits", learn(d, "inline:a=1/1s/1"), false)
+	for i := range maxPolicies {
+		learn(d, fmt.Sprint("deleted-", i))
+	}
+	learn(d, "api")
+	testutil.Equal(t, "it knows the last policy", d.Policies.Get("api") != nil, true)
+	testutil.Equal(t, "size", len(d.Policies.byName), maxPolicies)
+}
+
+// FuzzCluster checks that for any state of the cluster, the directory keeps its seeds, and either
+// finds a shard for every key or returns an error.
+func FuzzCluster(f *testing.F) {
+	good, err := json.Marshal(cluster("a", "n2", 5))
+	testutil.Must(f, err)
+	f.Add(good)
+	f.Add([]byte(`{"node_id":"n1","slot_map":{"version":1,"ranges":[{"from":0,"to":65535,"shard":1}]}}`))
+	f.Add([]byte(`{"node_id":"n1","nodes":[{"id":"n1","http":"http://[::1"}],"slot_map":{"version":1,"ranges":[{"from":0,` +
+		`"to":4095,"shard":4294967295}]},"shards":[{"id":4294967295,"leader":"n1","term":18446744073709551615}]}`))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		var cluster api.Cluster
+		if json.Unmarshal(body, &cluster) != nil {
+			return
+		}
+		d := newDirectory(t, "n1")
+		if err := d.update(&cluster, "n1"); err != nil {
+			testutil.Equal(t, "connected after a failed update", d.Connected(), false)
+			return
+		}
+		for _, key := range []string{"k", "{tag}k", ""} {
+			if shard := d.Shard("p", &wire.Op{Key: key}); shard == 0 || d.Target(shard).Node == nil {
+				t.Fatalf("key %q has no shard", key)
+			}
+		}
+		testutil.Equal(t, "it has its seed", slices.Contains(d.Nodes(), d.seeds[0]), true)
+		testutil.Must(t, d.update(&cluster, "n1"))
+	})
+}

@@ -1,0 +1,178 @@
+package directory
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/backoff"
+	"github.com/rlstore/rlstore/client/internal/transport"
+)
+
+// RefreshTimeout is how long a refresh waits for one node before it asks the next.
+const RefreshTimeout = time.Second
+
+// refresh is a request for the state of the cluster. Everyone who needs it waits for the same one.
+type refresh struct {
+	done chan struct{}
+	err  error // valid after done
+}
+
+// Refresh gets the state of the cluster from a node.
+func (d *Directory) Refresh(ctx context.Context) error {
+	r := d.startRefresh()
+	select {
+	case <-r.done:
+		return r.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// RefreshSoon is like [Directory.Refresh], but doesn't wait.
+func (d *Directory) RefreshSoon() { d.startRefresh() }
+
+// startRefresh returns the running refresh, or starts one.
+func (d *Directory) startRefresh() *refresh {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.refreshing != nil {
+		return d.refreshing
+	}
+	r := &refresh{done: make(chan struct{})}
+	d.refreshing = r
+	d.cfg.Tasks.Go(func() {
+		r.err = d.askNodes(d.cfg.Tasks.Context())
+		d.mu.Lock()
+		d.refreshing, d.lastErr = nil, r.err
+		d.mu.Unlock()
+		close(r.done)
+	})
+	return r
+}
+
+// askNodes asks the nodes in turn for the state of the cluster, until one answers.
+func (d *Directory) askNodes(ctx context.Context) error {
+	var last error
+	var noResponse *transport.NoResponseError
+	var unreachable []string
+	for _, node := range d.Nodes() {
+		var cluster api.Cluster
+		attempt, cancel := context.WithTimeout(ctx, RefreshTimeout)
+		_, err := node.Do(attempt, &transport.Request{Method: http.MethodGet, Path: "/v1/cluster", Result: &cluster})
+		cancel()
+		if err == nil {
+			err = d.update(&cluster, node.String())
+		}
+		if err == nil || transport.IsAuthError(err) {
+			return err
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if errors.As(err, &noResponse) {
+			unreachable = append(unreachable, node.String())
+		}
+		// Keep the most useful error. A node's explanation beats a connection error, and a permanent
+		// error concerns only this node.
+		p, isProblem := errors.AsType[*api.Problem](last)
+		explained := isProblem && p.Retryable
+		if last == nil || !explained && !transport.IsPermanent(err) {
+			last = err
+		}
+	}
+	if errors.As(last, &noResponse) {
+		noResponse.Nodes = unreachable
+	}
+	return last
+}
+
+// update applies the state of the cluster as one node sees it. It ignores older terms, because that node may
+// lag behind.
+func (d *Directory) update(cluster *api.Cluster, from string) error {
+	if cluster.NodeID == "" {
+		return &transport.NotANodeError{Endpoint: from, Err: errors.New("the response has no node id")}
+	}
+	if cluster.SlotMap.Version == 0 {
+		return api.NewProblem(api.NoLeader, "%s is not in a cluster yet; 'rlstore status' says why", cluster.NodeID)
+	}
+	table, err := cluster.SlotMap.Table()
+	if err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	reachable, unreachable := d.updateNodes(cluster)
+	r := &routes{clusterID: cluster.ClusterID, shards: table, leaders: map[uint32]leader{}, unreachable: unreachable}
+	if old := d.routes.Load(); old != nil && old.clusterID == r.clusterID {
+		maps.Copy(r.leaders, old.leaders)
+	} else {
+		d.Policies.clear() // a restored cluster may have lower terms and revisions
+	}
+	for _, s := range cluster.Shards {
+		old := r.leaders[s.ID]
+		if s.Term < old.term {
+			continue
+		}
+		l := leader{term: s.Term}
+		if s.Leader != nil {
+			l.node = reachable[*s.Leader]
+		}
+		if l.node != old.node {
+			d.cfg.Logger.Debug("rlstore: a shard has a new leader", "shard", s.ID, "term", s.Term, "known", l.node != nil)
+		}
+		r.leaders[s.ID] = l
+	}
+	d.routes.Store(r)
+	return nil
+}
+
+// updateNodes replaces the known nodes with the seeds and the cluster's members. It returns the reachable
+// members by id, and the base URLs of the others. d.mu is held.
+func (d *Directory) updateNodes(cluster *api.Cluster) (reachable map[string]*transport.Node, unreachable []string) {
+	nodes, reachable := slices.Clone(d.seeds), map[string]*transport.Node{}
+	for _, n := range cluster.Nodes {
+		node, err := d.member(n.HTTP)
+		if err != nil {
+			continue
+		}
+		if !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
+		}
+		if n.Reachable || n.ID == cluster.NodeID {
+			reachable[n.ID] = node
+		} else {
+			unreachable = append(unreachable, node.String())
+		}
+	}
+	d.nodes = nodes
+	return reachable, unreachable
+}
+
+// Connect refreshes until the routes are known, a retry can't help at any node, or ctx ends.
+func (d *Directory) Connect(ctx context.Context) error {
+	var wait backoff.Backoff
+	for {
+		err := d.Refresh(ctx)
+		if err == nil || transport.IsPermanent(err) || backoff.Sleep(ctx, wait.Next(0)) != nil {
+			return err
+		}
+	}
+}
+
+// probe waits until a node answers, even with an error.
+func (d *Directory) probe() error {
+	d.Connect(d.cfg.Tasks.Context())
+	return d.cfg.Tasks.Context().Err()
+}
+
+// RefreshError returns the error of the last refresh.
+func (d *Directory) RefreshError() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.lastErr
+}

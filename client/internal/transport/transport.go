@@ -1,0 +1,125 @@
+// Package transport sends requests to single nodes: binary batches, JSON requests and downloads. It adds the
+// token, and explains connection errors. It doesn't choose a node, and doesn't retry.
+//
+// If a node explains why a request has failed, the error is an [*api.Problem].
+package transport
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/background"
+)
+
+const (
+	// AttemptTimeout limits one request. By then, another node may be the leader. If the node was merely slow,
+	// the store recognizes the retry as a duplicate.
+	AttemptTimeout = 2 * time.Second
+	// maxIdleConns is enough for the batches of all shards, even if one node leads them all.
+	maxIdleConns = 128
+	// idleTimeout is how long an idle connection may be reused. Nodes close it after two minutes.
+	idleTimeout = 90 * time.Second
+	// maxResponse limits the body of a response. The largest is the list of policies: 10,000 of up to 64 KiB.
+	maxResponse = 1 << 30
+)
+
+// Config has the values of the client's options.
+type Config struct {
+	HTTP       *http.Client // if nil, the transport creates its own
+	TLS        *tls.Config
+	Token      string
+	TokenFile  string
+	PlainToken bool
+	Logger     *slog.Logger
+}
+
+// Transport is what the nodes of a client share. It is safe for concurrent use.
+type Transport struct {
+	cfg           Config
+	tasks         *background.Group
+	http          *http.Client
+	authorization atomic.Pointer[[]string] // value of the header; nil without a token
+}
+
+// New returns a transport. Its streams end with tasks.
+func New(cfg Config, tasks *background.Group) (*Transport, error) {
+	if cfg.HTTP != nil && cfg.TLS != nil {
+		return nil, errors.New("WithTLS and WithHTTPClient can't be combined")
+	}
+	t := &Transport{cfg: cfg, tasks: tasks, http: new(http.Client)}
+	if t.ownsHTTP() {
+		t.http.Transport = newHTTPTransport(cfg.TLS)
+	} else {
+		*t.http = *cfg.HTTP
+	}
+	// Nodes don't redirect, and following a redirect could leak the token to another server.
+	t.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return t, t.loadToken()
+}
+
+func (t *Transport) ownsHTTP() bool { return t.cfg.HTTP == nil }
+
+// Close closes idle connections, unless they belong to the application.
+func (t *Transport) Close() {
+	if t.ownsHTTP() {
+		t.http.CloseIdleConnections()
+	}
+}
+
+func newHTTPTransport(t *tls.Config) *http.Transport {
+	d := &net.Dialer{Timeout: AttemptTimeout, KeepAlive: 15 * time.Second}
+	return &http.Transport{
+		Proxy:               http.ProxyFromEnvironment,
+		DialContext:         d.DialContext,
+		TLSClientConfig:     t,
+		TLSHandshakeTimeout: AttemptTimeout,
+		MaxIdleConnsPerHost: maxIdleConns,
+		IdleConnTimeout:     idleTimeout,
+		DisableCompression:  true,
+		WriteBufferSize:     64 << 10,
+		ReadBufferSize:      64 << 10,
+	}
+}
+
+// roundTrip sends a request to a node, with the token. All requests go through it.
+func (t *Transport) roundTrip(req *http.Request) (*http.Response, error) {
+	token := t.authorization.Load()
+	if token != nil {
+		req.Header["Authorization"] = *token
+	}
+	resp, err := t.http.Do(req)
+	if err != nil {
+		return nil, connectionError(req.URL, err)
+	}
+	if resp.StatusCode != http.StatusUnauthorized || !t.tokenChanged(token) {
+		return resp, nil
+	}
+	resp.Body.Close()
+	if req.GetBody != nil {
+		if req.Body, err = req.GetBody(); err != nil {
+			return nil, err
+		}
+	}
+	return t.roundTrip(req)
+}
+
+// readBody reads the body of a response.
+func readBody(buf *bytes.Buffer, resp *http.Response) error {
+	if n := resp.ContentLength; n > 0 && n <= api.MaxBody {
+		buf.Grow(int(n) + bytes.MinRead)
+	}
+	n, err := buf.ReadFrom(io.LimitReader(resp.Body, maxResponse+1))
+	if err == nil && n > maxResponse {
+		err = fmt.Errorf("the response is larger than %d bytes", maxResponse)
+	}
+	return err
+}
