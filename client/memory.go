@@ -16,7 +16,7 @@ import (
 
 // takeFromMemory sets d from a lease or a soft bucket. It may wait for a lease. If ok is false, the store must decide.
 func (c *Client) takeFromMemory(ctx context.Context, it *item, d *Decision) (ok bool, err error) {
-	local := c.memory.Take(it.Policy, it.Key, it.Cost)
+	local := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost)
 	if local.Verdict == membucket.Wait {
 		if local, err = c.awaitLease(ctx, it, local); err != nil {
 			return true, err
@@ -51,7 +51,7 @@ func (d *Decision) setFromMemory(it *sender.Item, local *membucket.Decision) boo
 	tightest := &limits[local.Binding]
 	d.Allowed, d.Policy, d.Key, d.Cost = local.Verdict == membucket.Allowed, it.Policy, it.Key, it.Cost
 	d.LimitName, d.Limit, d.Window, d.Remaining = tightest.Name, tightest.Limit, tightest.Window, local.Remaining
-	d.RetryAfter, d.ResetAfter = time.Duration(local.RetryAfter), time.Duration(local.ResetAfter)
+	d.RetryAfter, d.ResetAfter = local.RetryAfter, local.ResetAfter
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 	switch local.Source {
 	case wire.FromLease:

@@ -102,7 +102,7 @@ func (c *Client) callForStore(requests []Request, results []BatchResult) (cl *ca
 	for i := range requests {
 		it := requests[i].item()
 		if it.isPlainTake() && it.MaxWaitMS == 0 {
-			if local := c.memory.Take(it.Policy, it.Key, it.Cost); results[i].setFromMemory(&it.Item, &local) {
+			if local := c.memory.TakeIfKnown(it.Policy, it.Key, it.Cost); results[i].setFromMemory(&it.Item, &local) {
 				continue
 			}
 		}

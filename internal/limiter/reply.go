@@ -1,6 +1,8 @@
 package limiter
 
 import (
+	"time"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -149,4 +151,4 @@ func encodeState(s *membucket.StoreState) any {
 	return encodeSet(s.Set, source)
 }
 
-func ceilMicros(ns int64) uint64 { return (uint64(max(0, ns)) + 999) / 1000 }
+func ceilMicros(d time.Duration) uint64 { return (uint64(max(0, d)) + 999) / 1000 }

@@ -32,7 +32,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 			denied++
 			// The same take succeeds after RetryAfter.
 			if rng.IntN(10) == 0 {
-				now += d.RetryAfter
+				now += int64(d.RetryAfter)
 				d = b.take(now, cost)
 				if d.Verdict != Allowed {
 					t.Fatalf("rate %d per %d, burst %d: denied again after RetryAfter: %+v", rate, per, burst, d)

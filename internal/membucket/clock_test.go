@@ -52,17 +52,17 @@ func TestBootTimeCountsSuspension(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux counts that time")
 	}
-	if d, err := exec.Command("unshare", "--user", "--time", "--boottime", "86400", "true").CombinedOutput(); err != nil {
-		t.Skipf("cannot create a time namespace: %v: %s", err, d)
+	if out, err := exec.Command("unshare", "--user", "--time", "--boottime", "86400", "true").CombinedOutput(); err != nil {
+		t.Skipf("cannot create a time namespace: %v: %s", err, out)
 	}
 	cmd := exec.Command("unshare", "--user", "--time", "--boottime", "86400", os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), env+"=1")
-	d, err := cmd.CombinedOutput()
-	_, line, _ := strings.Cut(string(d), "\nboot time ")
+	out, err := cmd.CombinedOutput()
+	_, line, _ := strings.Cut(string(out), "\nboot time ")
 	line, _, _ = strings.Cut(line, "\n")
 	there, bad := strconv.ParseInt(line, 10, 64)
 	if err != nil || bad != nil {
-		t.Fatalf("cannot read the boot time from the child process (%v, %v): %s", err, bad, d)
+		t.Fatalf("cannot read the boot time from the child process (%v, %v): %s", err, bad, out)
 	}
 	if ahead := there - bootTime(); ahead > day || ahead < day-3600*second {
 		t.Errorf("the clock is ahead by %v instead of a day", time.Duration(ahead))

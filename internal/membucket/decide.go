@@ -11,9 +11,9 @@ import (
 // CanDecide reports whether a lease or a soft bucket can decide op. Only the store handles these options.
 func CanDecide(op *wire.Op) bool { return op.RequestID == "" && !op.Overdraw && op.Costs == "" }
 
-// Take decides a take from a lease or a soft bucket, if [Table.Learn] has seen the key. Tokens are spent only
-// if the verdict is Allowed.
-func (t *Table) Take(policy, key string, cost int64) Decision {
+// TakeIfKnown decides a take from a lease or a soft bucket, if [Table.Learn] has seen the key. Tokens are
+// spent only if the verdict is Allowed.
+func (t *Table) TakeIfKnown(policy, key string, cost int64) Decision {
 	e := t.entries.get(policy, key)
 	if e == nil {
 		return Decision{Verdict: Undecided}
@@ -21,7 +21,7 @@ func (t *Table) Take(policy, key string, cost int64) Decision {
 	return e.take(t.now(), cost)
 }
 
-// Decide is like Take, but adds an unknown key with the given limits. A soft bucket also answers peeks.
+// Decide is like TakeIfKnown, but adds an unknown key with the given limits. A soft bucket also answers peeks.
 func (t *Table) Decide(policy string, op *wire.Op, set *wire.SetInfo) Decision {
 	if mode, ok := t.modeOf(set); !ok || mode == wire.ModeStrict || !CanDecide(op) {
 		return Decision{Verdict: Undecided}

@@ -51,7 +51,7 @@ func TestLocalBucketLimitsTakesAndAcceptsRefunds(t *testing.T) {
 	testutil.Equal(t, "the burst", take(10), Allowed)
 	testutil.Equal(t, "one more", take(1), Denied)
 	table.Refund("p", "k", api.SourceLocal, 2)
-	testutil.Equal(t, "without an outage", table.Take("p", "k", 1).Verdict, Undecided)
+	testutil.Equal(t, "without an outage", table.TakeIfKnown("p", "k", 1).Verdict, Undecided)
 	testutil.Equal(t, "the refunded tokens", take(2), Allowed)
 }
 
@@ -71,7 +71,7 @@ func TestStoreAnswerReplacesTheLocalLevel(t *testing.T) {
 	table, set := newTestTable(), localSet()
 	table.ApplyFailureRule("p", takeOp(10), set, 0)
 	table.Learn("p", takeOp(1), set, &wire.Result{Limits: []wire.LimitValues{{Remaining: 3, ResetAfterUS: 700_000}}})
-	if d := table.ApplyFailureRule("p", takeOp(4), set, 0); d.Verdict != Denied || d.Remaining != 3 || d.RetryAfter != second/10 {
+	if d := table.ApplyFailureRule("p", takeOp(4), set, 0); d.Verdict != Denied || d.Remaining != 3 || d.RetryAfter != 100*time.Millisecond {
 		t.Errorf("got %+v, want a denial for 100ms with 3 left", d)
 	}
 }

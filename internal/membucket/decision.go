@@ -2,6 +2,7 @@ package membucket
 
 import (
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -22,12 +23,12 @@ const (
 type Decision struct {
 	Verdict Verdict
 
-	// For Allowed and Denied. Times are nanoseconds from now.
-	Source     wire.Source // with wire.FromOpen, the fields below are empty
-	Binding    int         // index in State.Set.Limits of the tightest limit
-	Remaining  int64       // whole tokens left in the bucket, as far as this process knows
-	RetryAfter int64       // 0 if allowed
-	ResetAfter int64
+	// For Allowed and Denied.
+	Source     wire.Source   // with wire.FromOpen, the fields below are empty
+	Binding    int           // index in State.Set.Limits of the tightest limit
+	Remaining  int64         // whole tokens left in the bucket, as far as this process knows
+	RetryAfter time.Duration // 0 if allowed
+	ResetAfter time.Duration
 	State      *StoreState
 
 	request *Request // for Wait

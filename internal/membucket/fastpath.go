@@ -2,6 +2,7 @@ package membucket
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -101,7 +102,7 @@ func (p *pot) close() (spent int64) { return p.granted - p.tokens.Swap(potClosed
 func (p *pot) allowed(now, left int64) Decision {
 	return Decision{
 		Verdict: Allowed, Source: p.source, Binding: p.binding, State: p.state, Remaining: left + p.extra,
-		ResetAfter: max(0, p.resetAt-now) + (p.granted-left)*p.perToken,
+		ResetAfter: time.Duration(max(0, p.resetAt-now) + (p.granted-left)*p.perToken),
 	}
 }
 
@@ -122,6 +123,7 @@ type denial struct {
 func (d *denial) decision(now, cost int64) Decision {
 	return Decision{
 		Verdict: Denied, Source: d.source, Binding: d.binding, State: d.state, Remaining: d.left,
-		RetryAfter: max(1, d.retryAt-now) + (cost-d.minCost)*d.perToken, ResetAfter: max(1, d.resetAt-now),
+		RetryAfter: time.Duration(max(1, d.retryAt-now) + (cost-d.minCost)*d.perToken),
+		ResetAfter: time.Duration(max(1, d.resetAt-now)),
 	}
 }
