@@ -131,7 +131,7 @@ func (n *nemesis) revive() {
 	}
 }
 
-// begin starts a node. It may fail only if the disk does.
+// begin starts a node. It may fail only if the disk does, or if a removal without an answer has reached the node.
 func (n *nemesis) begin(node *node) {
 	if node.running() || node.removed {
 		return
@@ -143,7 +143,9 @@ func (n *nemesis) begin(node *node) {
 		return
 	}
 	n.w.logf("%s does not start: %v", node.id, err)
-	if !errors.Is(err, errIO) && !errors.Is(err, errDiskFull) && !strings.Contains(err.Error(), "stuck for") {
+	diskFailed := errors.Is(err, errIO) || errors.Is(err, errDiskFull) || strings.Contains(err.Error(), "stuck for")
+	removed := node.gone && strings.Contains(err.Error(), "was removed from its cluster")
+	if !diskFailed && !removed {
 		n.w.t.Errorf("node %s did not start again: %v", node.id, err)
 	}
 }
