@@ -39,7 +39,11 @@ type count struct {
 // without an answer come from the log.
 func (c *checker) checkBounds(places []*place) {
 	stretches := map[oracle.BucketName]*stretch{}
+	newest := map[string]uint64{} // revision by policy
 	for _, p := range places {
+		if p.Answer != nil {
+			newest[p.Bucket.Policy] = max(newest[p.Bucket.Policy], p.Answer.Revision)
+		}
 		for _, r := range p.returned() {
 			stretches[r.Bucket].giveBack(r.Tokens)
 			stretches[r.Bucket.Pool()].giveBack(r.Tokens)
@@ -55,9 +59,13 @@ func (c *checker) checkBounds(places []*place) {
 			continue // reported by another check
 		}
 		keyLimits := len(set.Limits) - set.Pool
-		for name, limits := range map[oracle.BucketName][]oracle.Limit{
-			p.Bucket: set.Limits[:keyLimits], p.Bucket.Pool(): set.Limits[keyLimits:],
-		} {
+		parts := map[oracle.BucketName][]oracle.Limit{p.Bucket: set.Limits[:keyLimits]}
+		if set.Revision == newest[p.Bucket.Policy] {
+			parts[p.Bucket.Pool()] = set.Limits[keyLimits:]
+		} else { // "The newest limits of the pool stay with its bucket", so older ones promise nothing
+			delete(stretches, p.Bucket.Pool())
+		}
+		for name, limits := range parts {
 			if s := stretches[name]; s == nil || s.revision != set.Revision {
 				stretches[name] = newStretch(set.Revision, limits)
 			}

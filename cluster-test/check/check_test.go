@@ -8,10 +8,29 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/internal/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 func TestACorrectHistoryPasses(t *testing.T) {
 	testutil.Must(t, check.Check(record(t).Input).Err())
+}
+
+// A node that is behind sends old limits. The pool still refills at the rate of its newest ones.
+func TestAPoolIsNotHeldToOldLimits(t *testing.T) {
+	r := record(t)
+	limit := func(name string, per time.Duration) api.Limit {
+		return api.Limit{Name: name, Algorithm: "token_bucket", Rate: 1, Per: api.Duration(per), Burst: 1}
+	}
+	r.put("pooled", "strict", limit("only", time.Hour), limit("pool", time.Hour))
+	old := r.view
+	r.put("pooled", "strict", limit("only", time.Hour), limit("pool", time.Second))
+	for _, key := range []string{"new", "old", "old again"} {
+		r.send(key, &check.Op{Kind: wire.Take, Policy: "pooled", Key: key, Cost: 1})
+		testutil.Equal(t, key+" is allowed", r.ops[key].Answer.Allowed, true)
+		r.view, r.now = old, r.now+1e9
+	}
+	r.Replicas = []*check.Replica{{Entries: r.log}}
+	testutil.Must(t, check.Check(r.Input).Err())
 }
 
 // mistakes has at least one change of a correct recording for each kind of violation.

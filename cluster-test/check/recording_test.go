@@ -22,6 +22,7 @@ type recording struct {
 	t       *testing.T
 	now     int64 // ns; cluster time is the same
 	catalog *catalogfsm.Machine
+	view    *catalogfsm.View // the policies that the node knows
 	shard   *fsm.Machine
 	log     []check.Entry
 	ops     map[string]*check.Op // by the names that the tests use
@@ -107,9 +108,9 @@ func (r *recording) command(c catalogfsm.Command) *catalogfsm.Result {
 	return result
 }
 
-func (r *recording) put(name, mode string, l api.Limit) {
+func (r *recording) put(name, mode string, l api.Limit, pool ...api.Limit) {
 	l.Name = "only"
-	p := api.Policy{Name: name, Mode: mode, Limits: []api.Limit{l}, OnUnavailable: "closed", Enforcement: "enforce"}
+	p := api.Policy{Name: name, Mode: mode, Limits: []api.Limit{l}, Pool: pool, OnUnavailable: "closed", Enforcement: "enforce"}
 	switch mode {
 	case "leased":
 		p.LeaseTTL = api.Duration(time.Second)
@@ -118,7 +119,7 @@ func (r *recording) put(name, mode string, l api.Limit) {
 	}
 	e := &check.Edit{Name: name, Call: int64(r.tick()), Outcome: check.Done}
 	e.Policy = r.command(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: p}}).Policy
-	e.Return = r.now
+	e.Return, r.view = r.now, r.catalog.View()
 	r.History.Edits = append(r.History.Edits, e)
 }
 
@@ -133,7 +134,7 @@ func (r *recording) decide(ops ...*check.Op) {
 	call, batch := r.now, send.Batch(ops...)
 	var sets []*policy.Set
 	for _, ref := range batch.Policies {
-		set, _ := r.catalog.View().Policy(ref.Name)
+		set, _ := r.view.Policy(ref.Name)
 		sets = append(sets, set)
 	}
 	var entry fsm.EntryWriter
@@ -157,7 +158,7 @@ func (r *recording) send(name string, ops ...*check.Op) {
 
 // fromMemory adds a take to the history that was allowed without the log.
 func (r *recording) fromMemory(name string, op *check.Op, source string, commit *api.Commit) {
-	set, _ := r.catalog.View().Policy(op.Policy)
+	set, _ := r.view.Policy(op.Policy)
 	op.Call, op.Return, op.Outcome = r.now, r.now, check.Done
 	op.Answer = &oracle.Answer{Allowed: true, Source: source, Revision: set.Revision, Commit: commit}
 	r.ops[name], r.History.Ops = op, append(r.History.Ops, op)
