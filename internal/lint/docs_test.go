@@ -3,6 +3,7 @@ package lint
 import (
 	"os"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -70,6 +71,25 @@ func TestLinksBetweenPagesWork(t *testing.T) {
 				t.Errorf("%s links to %s: %v", page, link, err)
 			} else if anchor != "" && !slices.ContainsFunc(findAll(`(?m)^#+ (.+)$`, pages[target]), hasAnchor) {
 				t.Errorf("%s links to %s, which has no such heading", page, link)
+			}
+		}
+	}
+}
+
+// The map names only paths that exist, and leaves out no package that a newcomer would see.
+func TestTheCodeMapMatchesTheTree(t *testing.T) {
+	page := testutil.ReadFile(t, filepath.Join(root, "docs", "ARCHITECTURE.md"))
+	for _, m := range regexp.MustCompile("`([a-z-]+/[a-z_/.-]+)`").FindAllStringSubmatch(page, -1) {
+		if _, err := os.Stat(filepath.Join(root, m[1])); err != nil && !strings.HasPrefix(m[1], "hashicorp/") {
+			t.Errorf("ARCHITECTURE.md names %s: %v", m[1], err)
+		}
+	}
+	for _, parent := range []string{"client", "fsm", "internal", "raftnode"} {
+		files, err := filepath.Glob(filepath.Join(root, parent, "*", "*.go"))
+		testutil.Must(t, err)
+		for _, file := range files {
+			if dir := parent + "/" + filepath.Base(filepath.Dir(file)); !strings.Contains(page, "`"+dir+"`") {
+				t.Fatalf("ARCHITECTURE.md doesn't mention %s", dir)
 			}
 		}
 	}

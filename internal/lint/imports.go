@@ -25,12 +25,14 @@ var layers = []layer{
 		only: "internal/server raftnode/backup raftnode/rescue snapshot rlsapi internal/tracing internal/load internal/certs client " +
 			"internal/describe internal/policy api"},
 	{dir: "client/rltest",
-		level: 10, only: "internal/memnode httpapi internal/limiter fsm client internal/policy internal/access internal/auth internal/activity internal/describe api"},
+		level: 10, only: "internal/memnode httpapi internal/limiter fsm client internal/policy " +
+			"internal/access internal/auth internal/activity internal/describe api"},
 	{dir: "cluster-test/oracle", level: 10, only: "internal/wire api"}, // must not share code with fsm
 	{dir: "cluster-test/process", level: 10},
 	{dir: "internal/server", level: 9},
 	{dir: "httpapi", level: 8,
-		only: "internal/limiter fsm internal/policy internal/access internal/auth internal/describe internal/tracing internal/fair internal/wire api"},
+		only: "internal/limiter fsm internal/policy internal/access internal/auth " +
+			"internal/describe internal/tracing internal/fair internal/wire api"},
 	{dir: "raftnode", level: 8,
 		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh raftnode/peers raftnode/replica raftnode/bootstrap " +
 			"raftnode/group raftnode/backup fsm internal/describe api"},
@@ -45,7 +47,8 @@ var layers = []layer{
 		only: "raftnode/replica raftnode/peers raftnode/mesh raftnode/disk raftnode/member raftnode/clustertime " +
 			"fsm internal/policy internal/wire api"},
 	{dir: "raftnode/replica", level: 5,
-		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh fsm internal/policy snapshot internal/fair internal/wire api"},
+		only: "raftnode/clustertime raftnode/disk raftnode/member raftnode/mesh " +
+			"fsm internal/policy snapshot internal/fair internal/wire api"},
 	{dir: "raftnode/bootstrap",
 		level: 5, only: "raftnode/disk raftnode/member raftnode/mesh raftnode/peers api"},
 	{dir: "internal/auth", level: 5, only: "fsm internal/access api"},
