@@ -41,7 +41,7 @@ func connectionError(u *url.URL, err error) error {
 	)
 	switch {
 	case errors.Is(err, http.ErrSchemeMismatch):
-		text = "speaks http, not https. Correct the.Endpoint, or give the node a certificate"
+		text = "speaks http, not https. Correct the endpoint, or give the node a certificate"
 	case errors.As(err, &unknown):
 		text = "has a certificate from a CA that is not trusted here. Pass the cluster's ca.crt with --tls-ca (in Go: client.WithTLS)"
 	case errors.As(err, &name):
@@ -73,7 +73,7 @@ func namesOf(c *x509.Certificate) string {
 	return strings.Join(names, ", ")
 }
 
-// NotANodeError means that the.Endpoint is not the base URL of a node.
+// NotANodeError means that the endpoint is not the base URL of a node.
 type NotANodeError struct {
 	Endpoint string
 	Err      error

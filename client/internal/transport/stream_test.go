@@ -1,12 +1,15 @@
 package transport_test
 
 import (
+	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -14,19 +17,49 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/background"
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/server"
-	"github.com/rlstore/rlstore/internal/server/servertest"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// startServer starts a real node. Its policy "api" has 100 tokens per key.
-func startServer(t *testing.T) (*server.Server, *client.Client) {
-	s := servertest.Start(t, 1, server.Config{Shards: 1})[0]
-	c := servertest.Client(t, s)
-	_, err := c.PutPolicyYAML(t.Context(), "api", []byte("limits: [{rate: 1, per: 1h, burst: 100}]"))
+// testServer is a node's HTTP server in front of a store in memory. Its policy "api" has 100 tokens per key.
+type testServer struct {
+	*httpapi.Server
+	*rltest.Store
+	addr    string
+	writing sync.RWMutex // lock it to hold back all responses
+}
+
+func startServer(t *testing.T) *testServer {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
-	return s, c
+	s := &testServer{Store: rltest.New(t, "{name: api, limits: [{rate: 1, per: 1h, burst: 100}]}"), addr: l.Addr().String()}
+	s.Server = httpapi.NewServer(s.Store, slog.New(slog.DiscardHandler))
+	go s.Serve(gatedListener{l, &s.writing})
+	t.Cleanup(s.Server.Close)
+	return s
+}
+
+type gatedListener struct {
+	net.Listener
+	gate *sync.RWMutex
+}
+
+func (l gatedListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return gatedConn{c, l.gate}, err
+}
+
+type gatedConn struct {
+	net.Conn
+	gate *sync.RWMutex
+}
+
+func (c gatedConn) Write(b []byte) (int, error) {
+	c.gate.RLock()
+	defer c.gate.RUnlock()
+	return c.Conn.Write(b)
 }
 
 func newNode(t *testing.T, address string, cfg transport.Config) *transport.Node {
@@ -41,12 +74,16 @@ func newNode(t *testing.T, address string, cfg transport.Config) *transport.Node
 	return n
 }
 
-// take sends a batch with one take. begin is the result of [transport.Batch.Begin].
-func take(t *testing.T, n *transport.Node, begin bool) (_ *transport.Response, begun bool) {
+func takeBatch() []byte {
 	var b wire.Batch
 	b.Add(wire.Op{Policy: b.Ref("api"), Key: "k", Cost: 1})
+	return wire.AppendBatch(nil, &b)
+}
+
+// take sends a batch with one take. begin is the result of [transport.Batch.Begin].
+func take(t *testing.T, n *transport.Node, begin bool) (_ *transport.Response, begun bool) {
 	var asked atomic.Bool
-	r := n.Send(t.Context(), transport.Batch{Body: wire.AppendBatch(nil, &b), Begin: func() bool { asked.Store(true); return begin }})
+	r := n.Send(t.Context(), transport.Batch{Body: takeBatch(), Begin: func() bool { asked.Store(true); return begin }})
 	return r, asked.Load()
 }
 
@@ -67,8 +104,8 @@ func expectRemaining(t *testing.T, c *client.Client, want int64) {
 }
 
 func TestBatchesReuseAStreamAndAreSentOnlyIfTheyMayBegin(t *testing.T) {
-	s, c := startServer(t)
-	n := newNode(t, s.HTTPURL(), transport.Config{})
+	s := startServer(t)
+	n := newNode(t, s.addr, transport.Config{})
 	for range 5 { // first as a request, then on the stream
 		if r, _ := take(t, n, false); !errors.Is(r.Err, transport.ErrStopped) {
 			t.Errorf("got %+v, want ErrStopped", r)
@@ -76,9 +113,9 @@ func TestBatchesReuseAStreamAndAreSentOnlyIfTheyMayBegin(t *testing.T) {
 		mustTake(t, n)
 	}
 	testutil.Equal(t, "streams", n.IdleStreams(), 1)
-	expectRemaining(t, c, 95)
+	expectRemaining(t, s.Client(), 95)
 
-	s.Abort(nil)
+	s.Server.Close()
 	testutil.Eventually(t, "the stream has closed", func() bool { return n.IdleStreams() == 0 })
 	testutil.Eventually(t, "a batch fails before it begins", func() bool {
 		r, begun := take(t, n, true)
@@ -86,22 +123,48 @@ func TestBatchesReuseAStreamAndAreSentOnlyIfTheyMayBegin(t *testing.T) {
 	})
 }
 
+// Frames have no ids, so a stream that was interrupted must not be used again.
+func TestALateReplyDoesNotReachTheNextBatch(t *testing.T) {
+	s := startServer(t)
+	n := newNode(t, s.addr, transport.Config{})
+	mustTake(t, n)
+	s.writing.Lock()
+	ctx, cancel := context.WithCancel(t.Context())
+	late := make(chan *transport.Response)
+	go func() { late <- n.Send(ctx, transport.Batch{Body: takeBatch(), Begin: func() bool { return true }}) }()
+	c := s.Client()
+	testutil.Eventually(t, "the second take is charged", func() bool {
+		state, _ := c.Peek(t.Context(), "api", "k")
+		return state.Remaining == 98
+	})
+	cancel()
+	if r := <-late; r.Err == nil {
+		t.Errorf("got %+v, want an error", r)
+	}
+	s.writing.Unlock()
+
+	r, _ := take(t, n, true)
+	testutil.Must(t, r.Err)
+	var res wire.Result
+	_, err := r.Reply.Next(&res)
+	testutil.Must(t, err)
+	testutil.Equal(t, "tokens left after the third take", res.Limits[0].Remaining, 97)
+}
+
 func TestAStreamFollowsTokenChanges(t *testing.T) {
-	s, admin := startServer(t)
-	createToken := func(name string, role api.Role) string {
-		created, err := admin.CreateToken(t.Context(), api.NewToken{Name: name, Role: role})
+	s := startServer(t)
+	admin := s.Client(client.WithToken(s.Token(api.RoleAdmin)))
+	createToken := func(name string) string {
+		created, err := admin.CreateToken(t.Context(), api.NewToken{Name: name, Role: api.RoleTake})
 		testutil.Must(t, err)
 		return created.Secret
 	}
-	admin = servertest.Client(t, s, client.WithToken(createToken("admin", api.RoleAdmin)))
-	_, err := admin.SetAuth(t.Context(), true)
-	testutil.Must(t, err)
 	file := filepath.Join(t.TempDir(), "token")
-	testutil.Must(t, os.WriteFile(file, []byte(createToken("first", api.RoleTake)), 0o600))
-	n := newNode(t, s.HTTPURL(), transport.Config{TokenFile: file})
+	testutil.Must(t, os.WriteFile(file, []byte(createToken("first")), 0o600))
+	n := newNode(t, s.addr, transport.Config{TokenFile: file})
 	mustTake(t, n)
 
-	testutil.Must(t, os.WriteFile(file, []byte(createToken("second", api.RoleTake)), 0o600))
+	testutil.Must(t, os.WriteFile(file, []byte(createToken("second")), 0o600))
 	testutil.Must(t, admin.RevokeToken(t.Context(), "first"))
 	mustTake(t, n)
 	testutil.Must(t, admin.RevokeToken(t.Context(), "second"))
