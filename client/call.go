@@ -135,10 +135,12 @@ func (c *Client) senderOf(it *sender.Item) *sender.Sender {
 // recheckInterval is how often a call that has outlasted the client's timeout checks whether it applies now.
 const recheckInterval = 100 * time.Millisecond
 
-// wait waits until all parts are back. If ctx ends or the timeout passes, it withdraws them.
+// wait waits until all parts are back. It withdraws them when ctx ends, or when the client's timeout has passed
+// and applies. If ctx has a later deadline, the timeout applies only to takes with a failure rule. The client may
+// learn of such a rule from any response, so it keeps checking.
 func (cl *call) wait(ctx context.Context) {
 	deadline, hasDeadline := ctx.Deadline()
-	if !hasDeadline || deadline.Sub(cl.start) > cl.timeout && slices.ContainsFunc(cl.items, cl.c.mayHaveRule) {
+	if !hasDeadline || deadline.Sub(cl.start) > cl.timeout {
 		cl.setTimer(cl.timeout - time.Since(cl.start))
 		defer cl.stopTimer()
 	}
@@ -153,7 +155,7 @@ func (cl *call) wait(ctx context.Context) {
 				cl.takeBack(p, stop)
 				continue
 			}
-			cl.setTimer(recheckInterval) // a node may yet send a failure rule
+			cl.setTimer(recheckInterval)
 			if stop == nil && timeoutApplies(ctx, cl.hasFailureRule()) {
 				stop = fmt.Errorf("no response within the client's timeout of %v: %w", cl.timeout, context.DeadlineExceeded)
 				cl.withdraw(stop)

@@ -52,6 +52,15 @@ func TestARefusalAfterALostReplyCountsOnlyIfItIsReplayed(t *testing.T) {
 	}
 }
 
+// A node can reject a retry without asking the shard, for example because the token has changed.
+func TestARejectedRetryDoesNotSayThatNothingWasCharged(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		f.next(fault{loseReply: true}, fault{refuseItems: api.Forbidden})
+		expectError(t, "after a lost reply", takeWithin(time.Hour, f.client(), "k"), client.ErrOutcomeUnknown)
+		testutil.Equal(t, "charged", f.spent("k"), 1)
+	})
+}
+
 func TestStaleSessionIsReplacedUnlessAReplyWasLost(t *testing.T) {
 	for _, stale := range []fault{refusal(api.SessionStale, 0), {refuseItems: api.SessionStale}} {
 		withFake(t, func(t *testing.T, f *fake) {

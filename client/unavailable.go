@@ -50,15 +50,16 @@ func (c *Client) hasFailureRule(it *sender.Item) bool {
 	return c.defaultRule == Open
 }
 
-// mayHaveRule is like hasFailureRule, but also true if the client doesn't know the policy yet.
-func (c *Client) mayHaveRule(it *sender.Item) bool {
-	set := c.dir.Policies.Get(it.Policy)
-	return it.Kind == wire.Take && (set == nil || set.Unavailable != wire.FailClosed)
+// isOverQuota reports whether the store has turned this caller away for using too much. Failure rules don't apply
+// then, as in a node. Otherwise, a flood of takes would lift the limit that it runs into.
+func isOverQuota(err error) bool {
+	p, ok := errors.AsType[*api.Problem](err)
+	return ok && p.Code == api.TooManyRequests
 }
 
 // decideWithoutStore decides a take or peek that failed with err. If it can't, it returns err.
 func (c *Client) decideWithoutStore(ctx context.Context, it *sender.Item, err error) (d Decision, _ error) {
-	if !isUnavailable(err) || it.Inline || it.Kind != wire.Take && it.Kind != wire.Peek {
+	if !isUnavailable(err) || isOverQuota(err) || it.Inline || it.Kind != wire.Take && it.Kind != wire.Peek {
 		return d, err
 	}
 	// After other errors, the nodes were asked already. External limits are not in the catalog.

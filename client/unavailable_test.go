@@ -177,15 +177,32 @@ func TestAFailureRuleThatArrivesAfterTheTimeoutEndsTheWait(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		withRule := refusal(api.NoLeader, 0)
 		withRule.problem.Policies = wire.AppendSetInfo(nil, &wire.SetInfo{
-			Policy: "api", Unavailable: wire.FailOpen, Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}},
+			Policy: "api", Revision: 9, Unavailable: wire.FailOpen, Limits: []wire.LimitInfo{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}},
 		})
+		c := f.client(client.WithTimeout(time.Second))
+		expectAllowed(t, c, "k")           // the policy has no rule yet
 		f.next(silence, withRule, silence) // the first attempt ends after 2s
 		start := time.Now()
-		expectAllowed(t, f.client(client.WithTimeout(time.Second)), "k")
+		expectAllowed(t, c, "k")
 		if d := time.Since(start); d > 2500*time.Millisecond {
 			t.Errorf("the take took %v, want about 2s", d)
 		}
 	})
+}
+
+func TestFailureRulesDoNotApplyToACallerOverItsQuota(t *testing.T) {
+	for _, overQuota := range []fault{refusal(api.TooManyRequests, time.Second), {refuseItems: api.TooManyRequests}} {
+		withFake(t, func(t *testing.T, f *fake) {
+			c := f.client(client.WithUnavailable(client.Open))
+			f.always(overQuota)
+			for range 10 { // long enough for the breaker to open
+				if err := takeWithin(time.Hour, c, "k"); !errors.Is(err, client.ErrUnavailable) {
+					t.Fatalf("got %v, want ErrUnavailable", err)
+				}
+				time.Sleep(time.Second)
+			}
+		})
+	}
 }
 
 // Without any answer from a node, the client does not know the policy's rule.

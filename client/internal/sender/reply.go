@@ -30,8 +30,8 @@ func (s *Sender) handleReply(ctx context.Context, b *batch, r *wire.Reply) step 
 	}
 	switch {
 	case rest.err == nil:
-	case rest.stale != nil:
-		s.releaseRefused(ctx, b, rest.stale)
+	case rest.deadEnd != nil:
+		s.releaseRefused(ctx, b, rest.deadEnd)
 	case rest.maybeApplied: // the store must see the same sequence number again
 		return stepFindLeader
 	default:
@@ -50,16 +50,17 @@ func isFromShard(r *wire.Reply) bool {
 type unanswered struct {
 	err          error // of the last one; nil if there are none
 	maybeApplied bool
-	stale        *api.Problem // not nil if the session is stale
+	deadEnd      *api.Problem // if not nil, sending the same batch again won't help
 }
 
-// add records an item's problem, unless it is final. It reports whether it has done so.
-func (u *unanswered) add(p *api.Problem) bool {
+// add records an item's problem, unless it is final. It reports whether it has done so. inDoubt means that an
+// earlier attempt may have been applied, and that the problem comes from a node, which can't know.
+func (u *unanswered) add(p *api.Problem, inDoubt bool) bool {
 	switch {
-	case p.Code == api.SessionStale:
-		u.stale = p
 	case p.Outcome != api.NotApplied:
 		u.maybeApplied = true
+	case p.Code == api.SessionStale, !p.Retryable && inDoubt:
+		u.deadEnd = p
 	case !p.Retryable:
 		return false
 	}
@@ -108,7 +109,7 @@ func (s *Sender) deliverPart(p *Part, rest *unanswered) (finished bool) {
 			rest.err, rest.maybeApplied = err, true
 			return false
 		}
-		if res.Status == wire.StatusError && rest.add(res.Problem()) {
+		if res.Status == wire.StatusError && rest.add(res.Problem(), p.batch.progress == unknown && !isFromShard(s.results.reply)) {
 			finished = false
 			continue
 		}
