@@ -79,6 +79,9 @@ var mistakes = map[check.Kind]map[string]func(r *recording){
 	check.OnePlaceTwice: {
 		"two takes have one answer": func(r *recording) { r.repeat("allowed") },
 	},
+	check.SplitKey: {
+		"a take is in another shard": func(r *recording) { r.ops["denied"].Answer.Commit.Shard++ },
+	},
 	check.WrongAnswer: {
 		"retry_after_ms is too short":  func(r *recording) { r.ops["denied"].Answer.RetryAfterMS-- },
 		"a commit returns too much":    func(r *recording) { r.ops["commit"].Answer.Given++ },

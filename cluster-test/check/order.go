@@ -24,10 +24,26 @@ func (c *checker) inLogOrder() map[uint32][]*Op {
 
 // checkOrder checks the places in the answers, without the logs.
 func (c *checker) checkOrder() {
+	c.checkOneShardPerKey()
 	for _, ops := range c.inLogOrder() {
 		c.checkDistinct(ops)
 		c.checkRealTime(ops)
 		c.checkClusterTime(ops)
+	}
+}
+
+// checkOneShardPerKey finds keys that two shards have decided. Each shard's log could be correct on its own.
+func (c *checker) checkOneShardPerKey() {
+	first := map[[2]string]*Op{}
+	for _, op := range c.History.Ops {
+		if !op.placed() || op.Key == "" {
+			continue
+		}
+		bucket := [2]string{op.Policy, op.Key}
+		first[bucket] = cmp.Or(first[bucket], op)
+		if other := first[bucket]; other.position().shard != op.position().shard {
+			c.add(SplitKey, "%s was decided at %s, but %s at %s", other, other.position(), op, op.position())
+		}
 	}
 }
 

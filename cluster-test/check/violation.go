@@ -20,6 +20,7 @@ const (
 	LostEdit         Kind = "lost-edit"         // an answered edit is not in the catalog's log
 	WrongPlace       Kind = "wrong-place"       // an answer names the place of another operation
 	OnePlaceTwice    Kind = "one-place-twice"   // two requests were told the same place
+	SplitKey         Kind = "split-key"         // two shards have decided the same key
 	WrongAnswer      Kind = "wrong-answer"      // the log gives another answer at that place
 	OrderInverted    Kind = "order-inverted"    // an operation comes after a later one in the log
 	TimeWentBack     Kind = "time-went-back"    // cluster time went back
