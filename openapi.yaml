@@ -988,7 +988,7 @@ components:
     ReservationID: {name: id, in: path, required: true, description: The reservation's ID, schema: {$ref: "#/components/schemas/ReservationID"}}
     PermitID: {name: id, in: path, required: true, description: The permit's ID, schema: {$ref: "#/components/schemas/PermitID"}}
     DenyStatus: {name: deny_status, in: query, description: Status for denied takes; 200 by default, schema: {enum: ["429", "403"]}}
-    Consistency: {name: consistency, in: query, description: "with stale, the node may answer from its own replica; age_ms says how old the answer can be", schema: {enum: [linearizable, stale]}}
+    Consistency: {name: consistency, in: query, description: "with stale, the node may answer from its own replica; age_ms says how long ago it last heard from the leader", schema: {enum: [linearizable, stale]}}
     Limit: {name: limit, in: query, description: Maximum number of overrides in the response, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
     After: {name: after, in: query, description: Start with the first key after this one, schema: {type: string}}
     OverrideKey: {name: key, in: query, required: true, description: The override's key or pattern, schema: {type: string}}

@@ -22,8 +22,8 @@ type Limiter interface {
 	Do(ctx context.Context, b *wire.Batch, o limiter.Options) (reply []byte, err error)
 	// AttachPolicies adds a batch's policies to its error, if the client needs them for routing or failure rules.
 	AttachPolicies(b *wire.Batch, err error) error
-	// StalePeek answers a batch with one peek from this node's own replica. age is an upper bound on how
-	// stale the answer is.
+	// StalePeek answers a batch with one peek from this node's own replica. age is how long ago the
+	// replica last heard from its leader.
 	StalePeek(b *wire.Batch) (reply []byte, age time.Duration, err error)
 	// NotLeaderForKey returns a problem that names the leader of a key's shard.
 	NotLeaderForKey(policy, key string) *api.Problem

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -35,6 +36,7 @@ func addHeaders(r *http.Request, headers []string) *http.Request {
 		name, value, _ := strings.Cut(h, ": ")
 		r.Header.Add(name, value)
 	}
+	r.Host = cmp.Or(r.Header.Get("Host"), r.Host) // net/http ignores the header
 	return r
 }
 

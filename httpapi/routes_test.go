@@ -111,6 +111,12 @@ var perRequest = regexp.MustCompile(`"(instance|request_id)":"[^"]*"`)
 // stripRequestFields removes the fields of a problem that differ between requests.
 func stripRequestFields(body string) string { return perRequest.ReplaceAllString(body, "") }
 
+func TestDNSRebindingDoesNotReachALoopbackAddress(t *testing.T) {
+	node := newTestNode(t)
+	wantProblem(t, node.get("/v1/policies", "Host: evil.example"), api.Forbidden, "localhost")
+	wantResponse(t, node.get("/v1/policies", "Host: localhost"), 200)
+}
+
 func TestOtherWebsitesCannotChangeAnything(t *testing.T) {
 	node := newTestNode(t)
 	for _, r := range Routes {

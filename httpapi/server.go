@@ -61,8 +61,9 @@ func NewServer(handler http.Handler, logger *slog.Logger) *Server {
 // Serve is like [http.Server.Serve].
 func (s *Server) Serve(l net.Listener) error { return s.http.Serve(l) }
 
-// Shutdown answers the requests and batches that have arrived, and closes all connections. If ctx ends first, it
-// returns an error, and the caller should call Close.
+// Shutdown answers the requests and batches in progress, and closes all connections. A batch that arrives on a
+// stream at that moment gets no answer, so its client retries it elsewhere. If ctx ends first, Shutdown returns an
+// error, and the caller should call Close.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.beginStop()
 	if err := s.http.Shutdown(ctx); err != nil {

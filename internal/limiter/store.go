@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Decide implements [wire.Store], for at most [api.MaxBatch] calls.
+// Decide implements [wire.Store], for 1 to [api.MaxBatch] calls.
 func (l *Limiter) Decide(ctx context.Context, calls []wire.Call) []wire.Answer {
 	return l.DecideFor(ctx, api.Caller{}, calls)
 }
