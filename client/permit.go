@@ -62,7 +62,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	it := newItem("", wire.Op{Kind: wire.Renew, Hold: &wire.Hold{ID: p.id, TTLMS: api.Millis(ttl)}})
+	it := newItem("", wire.Op{Kind: wire.RenewPermit, Hold: &wire.Hold{ID: p.id, TTLMS: api.Millis(ttl)}})
 	if err := it.check(); err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()
 	}
-	_, _, err := p.c.sendOne(ctx, newItem("", wire.Op{Kind: wire.Release, Hold: &wire.Hold{ID: p.id}}), nil)
+	_, _, err := p.c.sendOne(ctx, newItem("", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.Hold{ID: p.id}}), nil)
 	return err
 }
 

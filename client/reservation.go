@@ -59,7 +59,7 @@ func (c *Client) Reservation(id string) (*Reservation, error) {
 // repeat. It fails with [ErrAlreadySettled] if the reservation was settled at another cost,
 // and with [ErrNotFound] if the store has no record of it.
 func (r *Reservation) Commit(ctx context.Context, cost int64) (Settlement, error) {
-	return r.settle(ctx, wire.Op{Kind: wire.Settle, Cost: cost})
+	return r.settle(ctx, wire.Op{Kind: wire.CommitReservation, Cost: cost})
 }
 
 // CommitCosts is like [Reservation.Commit], with a cost per limit. Limits that it doesn't name keep their
@@ -68,7 +68,7 @@ func (r *Reservation) CommitCosts(ctx context.Context, costs map[string]int64) (
 	if len(costs) == 0 {
 		return Settlement{}, invalidRequest("costs must name at least one limit")
 	}
-	return r.settle(ctx, wire.Op{Kind: wire.Settle, Costs: wire.NewCosts(costs)})
+	return r.settle(ctx, wire.Op{Kind: wire.CommitReservation, Costs: wire.NewCosts(costs)})
 }
 
 // Renew extends the reservation to ttl from now. It fails like [Permit.Renew].
@@ -76,13 +76,13 @@ func (r *Reservation) Renew(ctx context.Context, ttl time.Duration) error {
 	if !r.Allowed {
 		return invalidRequest("the reservation was denied, so there is nothing to renew")
 	}
-	_, _, err := r.c.sendOne(ctx, newItem("", wire.Op{Kind: wire.Extend, Hold: &wire.Hold{ID: r.id, TTLMS: api.Millis(ttl)}}), nil)
+	_, _, err := r.c.sendOne(ctx, newItem("", wire.Op{Kind: wire.RenewReservation, Hold: &wire.Hold{ID: r.id, TTLMS: api.Millis(ttl)}}), nil)
 	return err
 }
 
 // Cancel returns all tokens of the reservation. It fails like [Reservation.Commit].
 func (r *Reservation) Cancel(ctx context.Context) (Settlement, error) {
-	return r.settle(ctx, wire.Op{Kind: wire.Cancel})
+	return r.settle(ctx, wire.Op{Kind: wire.CancelReservation})
 }
 
 func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error) {

@@ -10,22 +10,22 @@ import (
 	"github.com/rlstore/rlstore/snapshot"
 )
 
-// EncodePart returns an entry that carries one part of a restore; see [Machine.Split]. Part 0 is empty and begins
-// the restore. The entry has no effect if the shard has the part already, or lacks an earlier one; see
-// Stats.RestoreParts.
+// EncodeChunk returns an entry that carries one chunk of a restore; see [Machine.Split]. Chunk 0 is empty and begins
+// the restore. The entry has no effect if the shard has the chunk already, or lacks an earlier one; see
+// Stats.RestoreChunks.
 //
-// Restoring a backup takes two steps. First, its parts are appended to each shard's log, where they have no
+// Restoring a backup takes two steps. First, its chunks are appended to each shard's log, where they have no
 // effect yet. Then one entry, made by [EncodeRestore], replaces all buckets. They resume from that entry's stamp, so
-// they don't refill during the upload. Restore ids increase, and a newer restore discards the parts of an older one.
-func EncodePart(stamp, id uint64, number int, part []byte) []byte {
-	e := header.Begin(make([]byte, 0, header.Size+16+len(part)), kindPart)
+// they don't refill during the upload. Restore ids increase, and a newer restore discards the chunks of an older one.
+func EncodeChunk(stamp, id uint64, number int, chunk []byte) []byte {
+	e := header.Begin(make([]byte, 0, header.Size+16+len(chunk)), kindChunk)
 	e = binary.AppendUvarint(e, id)
 	e = binary.AppendUvarint(e, uint64(number))
-	e = append(e, part...)
+	e = append(e, chunk...)
 	return header.Seal(e, stamp)
 }
 
-// EncodeRestore returns an entry that ends a restore. If replace is true, its parts become the state of the
+// EncodeRestore returns an entry that ends a restore. If replace is true, its chunks become the state of the
 // shard.
 func EncodeRestore(stamp, id uint64, replace bool) []byte {
 	e := header.Begin(nil, kindRestore)
@@ -38,20 +38,20 @@ func EncodeRestore(stamp, id uint64, replace bool) []byte {
 type backupRestore struct {
 	restored uint64 // id of the last restore that replaced the buckets
 	id       uint64 // of the restore in progress, or 0
-	parts    [][]byte
+	chunks   [][]byte
 }
 
-// addPart applies an entry made by [EncodePart].
-func (br *backupRestore) addPart(body []byte) error {
+// addChunk applies an entry made by [EncodeChunk].
+func (br *backupRestore) addChunk(body []byte) error {
 	r := wire.NewReader(body)
 	id, number := r.Uvarint(), r.Uvarint()
 	switch {
 	case r.Err() != nil:
 		return wire.ErrMalformed
 	case number == 0 && id > max(br.id, br.restored):
-		br.id, br.parts = id, nil
-	case number == uint64(len(br.parts))+1 && id == br.id:
-		br.parts = append(br.parts, bytes.Clone(r.Rest()))
+		br.id, br.chunks = id, nil
+	case number == uint64(len(br.chunks))+1 && id == br.id:
+		br.chunks = append(br.chunks, bytes.Clone(r.Rest()))
 	}
 	return nil
 }
@@ -63,16 +63,16 @@ func (m *Machine) finishRestore(body []byte) error {
 	if err := r.End(); err != nil || id != m.backup.id || id == 0 {
 		return err
 	}
-	parts := m.backup.parts
-	m.backup.id, m.backup.parts = 0, nil
+	chunks := m.backup.chunks
+	m.backup.id, m.backup.chunks = 0, nil
 	if !replace {
 		return nil
 	}
 	m.backup.restored = id
 	sr := snapshotReader{state: newState()}
 	sr.state.stamp = m.stamp
-	for _, part := range parts {
-		if err := sr.readPart(part, m.moment().Wall); err != nil {
+	for _, chunk := range chunks {
+		if err := sr.readChunk(chunk, m.moment().Wall); err != nil {
 			return err
 		}
 	}
@@ -82,9 +82,9 @@ func (m *Machine) finishRestore(body []byte) error {
 	return nil
 }
 
-// readPart adds one part of a backup to the new state. wall is the current time of day.
-func (sr *snapshotReader) readPart(part []byte, wall int64) error {
-	in, err := snapshot.NewReader(bytes.NewReader(part))
+// readChunk adds one chunk of a backup to the new state. wall is the current time of day.
+func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
+	in, err := snapshot.NewReader(bytes.NewReader(chunk))
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (sr *snapshotReader) readPart(part []byte, wall int64) error {
 	}
 	typ, meta, err := in.Next()
 	if err != nil || typ != recMeta {
-		return errors.Join(err, errors.New("a part doesn't begin with its time"))
+		return errors.Join(err, errors.New("a chunk doesn't begin with its time"))
 	}
 	if err := sr.readRecord(typ, meta); err != nil {
 		return err
@@ -105,7 +105,7 @@ func (sr *snapshotReader) readPart(part []byte, wall int64) error {
 	return sr.readAll(in)
 }
 
-// mergeOverflow prepares b to replace the same overflow bucket from an earlier part, if there is one. b keeps
+// mergeOverflow prepares b to replace the same overflow bucket from an earlier chunk, if there is one. b keeps
 // the lower level of each limit.
 func (st *state) mergeOverflow(b *bucket) {
 	b.place = st.findRecord(b.set, b.key, b.place.Hash)
@@ -126,7 +126,7 @@ func (c *Capture) writeBackupRestore(w *snapshot.Writer) {
 		return
 	}
 	w.Record(recRestore, binary.AppendUvarint(binary.AppendUvarint(nil, br.restored), br.id))
-	for _, part := range br.parts {
-		w.Record(recPart, part)
+	for _, chunk := range br.chunks {
+		w.Record(recChunk, chunk)
 	}
 }

@@ -31,12 +31,12 @@ func (m *Machine) CountKeys() map[string]int {
 	return keys
 }
 
-// partBytes is the size at which a part is sent; its last item may exceed it. Each part becomes one log
+// chunkBytes is the size at which a chunk is sent; its last item may exceed it. Each chunk becomes one log
 // entry.
-const partBytes = 256 << 10
+const chunkBytes = 256 << 10
 
 // Split distributes the buckets and holds of a backed-up shard among the shards of another cluster. It
-// passes them to send in parts for [EncodePart]. routes maps each slot to its new shard.
+// passes them to send in chunks for [EncodeChunk]. routes maps each slot to its new shard.
 //
 // The shards of the other cluster have their own cluster times. So Split advances every bucket to the last
 // entry, and the restore resumes from there:
@@ -48,13 +48,13 @@ const partBytes = 256 << 10
 //   - A reservation keeps its age. If that puts it in an earlier sliding window, it refunds nothing.
 //   - Leased tokens count as spent.
 //   - Keys without a bucket of their own may now be in any shard, so every shard gets all overflow buckets.
-func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, part []byte) error) error {
+func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk []byte) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := splitter{from: m, send: send}
 	for _, shard := range routes {
-		for int(shard) >= len(s.parts) {
-			s.parts = append(s.parts, s.newPart())
+		for int(shard) >= len(s.chunks) {
+			s.chunks = append(s.chunks, s.newChunk())
 		}
 	}
 	buckets := m.table.Capture()
@@ -73,7 +73,7 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, part 
 			}
 		}
 	}
-	for shard := range s.parts {
+	for shard := range s.chunks {
 		if err := s.flush(uint32(shard)); err != nil {
 			return err
 		}
@@ -83,19 +83,19 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, part 
 
 // splitter holds the state of one call to [Machine.Split].
 type splitter struct {
-	from  *Machine
-	parts []*Machine // by shard; the first is unused
-	send  func(shard uint32, part []byte) error
+	from   *Machine
+	chunks []*Machine // by shard; the first is unused
+	send   func(shard uint32, chunk []byte) error
 }
 
-// newPart returns an empty machine with the same format and time as the source.
-func (s *splitter) newPart() *Machine {
+// newChunk returns an empty machine with the same format and time as the source.
+func (s *splitter) newChunk() *Machine {
 	p := New(0)
 	p.format, p.stamp, p.wallOffset = s.from.format, s.from.stamp, s.from.wallOffset
 	return p
 }
 
-// addBucket copies a bucket to the part for its new shard.
+// addBucket copies a bucket to the chunk for its new shard.
 func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error {
 	m, b := s.from, bucket{key: rec.Key()}
 	if b.unpack(rec, &m.sets, m.stamp) != Intact {
@@ -115,7 +115,7 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 	if !isOverflowKey(b.key) || b.set.pooled {
 		return s.put(routes[slot], b)
 	}
-	for shard := range s.parts[1:] {
+	for shard := range s.chunks[1:] {
 		if err := s.put(uint32(shard+1), b); err != nil {
 			return err
 		}
@@ -124,7 +124,7 @@ func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record) error 
 }
 
 func (s *splitter) put(shard uint32, b bucket) (err error) {
-	p := s.parts[shard]
+	p := s.chunks[shard]
 	if b.set, err = p.sets.intern(string(b.set.encoded)); err != nil {
 		return err
 	}
@@ -132,9 +132,9 @@ func (s *splitter) put(shard uint32, b bucket) (err error) {
 	return s.flushIfFull(shard)
 }
 
-// addHold copies a reservation or permit to the part for a shard.
+// addHold copies a reservation or permit to the chunk for a shard.
 func (s *splitter) addHold(shard uint32, old *hold) (err error) {
-	p, h := s.parts[shard], *old
+	p, h := s.chunks[shard], *old
 	if h.set, err = p.sets.intern(string(old.set.encoded)); err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (s *splitter) addHold(shard uint32, old *hold) (err error) {
 }
 
 func (s *splitter) flushIfFull(shard uint32) error {
-	if p := s.parts[shard]; p.table.Bytes()+p.quota.Used() < partBytes {
+	if p := s.chunks[shard]; p.table.Bytes()+p.quota.Used() < chunkBytes {
 		return nil
 	}
 	return s.flush(shard)
@@ -161,11 +161,11 @@ func (s *splitter) flushIfFull(shard uint32) error {
 
 // flush sends what has been collected for a shard.
 func (s *splitter) flush(shard uint32) error {
-	p := s.parts[shard]
+	p := s.chunks[shard]
 	if p.table.Len() == 0 && len(p.holds.byExpiry) == 0 {
 		return nil
 	}
-	s.parts[shard] = s.newPart()
+	s.chunks[shard] = s.newChunk()
 	var file bytes.Buffer
 	c := p.Capture()
 	defer c.Release()

@@ -15,7 +15,7 @@ import (
 
 // restoreBackup restores m into a new cluster, and returns a rig for each shard, indexed by shard number. The
 // cluster's time starts at stamp, and its time of day is wall. To simulate failures, it randomly repeats
-// parts and restarts replicas.
+// chunks and restarts replicas.
 func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uint64, wall int64) []*rig {
 	t.Helper()
 	slots := api.EvenSlotMap(uint32(shards))
@@ -26,14 +26,14 @@ func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uin
 		rigs[i] = &rig{t: t, m: New(uint32(i))}
 		rigs[i].apply(EncodeOwn(stamp, 1, slots.Ranges))
 		rigs[i].applyOp(stamp, testSet("old", 1, 1, maxPer, 5), take(keyIn(table, i), 1)) // to be replaced
-		rigs[i].apply(EncodePart(stamp, id, 0, nil))
+		rigs[i].apply(EncodeChunk(stamp, id, 0, nil))
 	}
-	parts := make([]int, shards+1)
-	err := m.Split(table, func(shard uint32, part []byte) error {
-		parts[shard]++
+	chunks := make([]int, shards+1)
+	err := m.Split(table, func(shard uint32, chunk []byte) error {
+		chunks[shard]++
 		for range 1 + r.IntN(2) {
 			stamp += r.Uint64N(100 * second)
-			rigs[shard].apply(EncodePart(stamp, id, parts[shard], part))
+			rigs[shard].apply(EncodeChunk(stamp, id, chunks[shard], chunk))
 		}
 		if r.IntN(2) == 0 {
 			rigs[shard].m = cloneMachine(t, rigs[shard].m)
@@ -42,8 +42,8 @@ func restoreBackup(t testing.TB, r *rand.Rand, m *Machine, shards int, stamp uin
 	})
 	testutil.Must(t, err)
 	for i, r := range rigs[1:] {
-		if got := r.m.Stats().RestoreParts; got != parts[i+1] {
-			t.Fatalf("shard %d has %d of %d parts", i+1, got, parts[i+1])
+		if got := r.m.Stats().RestoreChunks; got != chunks[i+1] {
+			t.Fatalf("shard %d has %d of %d chunks", i+1, got, chunks[i+1])
 		}
 		for _, entry := range [][]byte{EncodeClock(stamp, wall), EncodeRestore(stamp, id, true)} {
 			r.apply(entry)
@@ -154,7 +154,7 @@ func TestARestoreGrantsNoWindowTwice(t *testing.T) {
 		if tc.left == 10 {
 			m.applyOp(now, daily, take("k", 2))
 		}
-		if res := m.applyOp(now, daily, holdOp(wire.Cancel, "k", 1, 0)); res.Status != wire.StatusSettled {
+		if res := m.applyOp(now, daily, holdOp(wire.CancelReservation, "k", 1, 0)); res.Status != wire.StatusSettled {
 			t.Fatalf("%s: the reservation is lost: %+v", tc.name, res)
 		}
 		if got := stalePeek(m.m, daily, "k").Limits[0].Remaining; got != tc.afterCancel {

@@ -71,9 +71,9 @@ func BenchmarkApplyKinds(b *testing.B) {
 		{"sliding window", setOf(sliding), []wire.Kind{wire.Take}},
 		{"all three", setOf(token, fixed, sliding), []wire.Kind{wire.Take}},
 		{"sync", setOf(token), []wire.Kind{wire.Sync}},
-		{"reservation", setOf(token), []wire.Kind{wire.Reserve, wire.Settle}},
-		{"lease", setOf(token), []wire.Kind{wire.Lease, wire.Settle}},
-		{"permit", setOf(limit(wire.Concurrency)), []wire.Kind{wire.Acquire, wire.Release}},
+		{"reservation", setOf(token), []wire.Kind{wire.Reserve, wire.CommitReservation}},
+		{"lease", setOf(token), []wire.Kind{wire.Lease, wire.CommitReservation}},
+		{"permit", setOf(limit(wire.Concurrency)), []wire.Kind{wire.Acquire, wire.ReleasePermit}},
 	} {
 		b.Run(bench.name, func(b *testing.B) {
 			r := newRig(b)

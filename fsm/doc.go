@@ -62,7 +62,7 @@
 //	MaxQuotaBytes          the memory for those answers and for holds
 //	Machine.loadOverflow   the memory for buckets, and what happens when it is full
 //	Machine.sweep          when buckets are deleted
-//	Machine.Split          what a backup keeps; EncodePart says how it is restored
+//	Machine.Split          what a backup keeps; EncodeChunk says how it is restored
 //
 // A snapshot is Raft's copy of one shard, and is loaded. A backup is an operator's copy of the whole cluster, and
 // is restored.

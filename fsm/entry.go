@@ -44,23 +44,23 @@ import (
 //
 //	uvarint  bytes; 0 means no limit
 //
-// Kind 6, part: a part of a backup that is being restored.
+// Kind 6, chunk: a chunk of a backup that is being restored.
 //
 //	uvarint  id of the restore
-//	uvarint  number of the part
-//	         the part, in the format of a snapshot
+//	uvarint  number of the chunk
+//	         the chunk, in the format of a snapshot
 //
 // Kind 7, restore: ends the restore in progress, if it has this id.
 //
 //	uvarint  id of the restore
-//	u8       1 replaces all buckets, 0 discards the parts
+//	u8       1 replaces all buckets, 0 discards the chunks
 const (
 	kindOps     = 1
 	kindOwn     = 2
 	kindTick    = 3
 	kindClock   = 4
 	kindMemory  = 5
-	kindPart    = 6
+	kindChunk   = 6
 	kindRestore = 7
 )
 

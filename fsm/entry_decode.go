@@ -85,7 +85,7 @@ func (in *batch) decodeNext(op *operation) (err error) {
 	if op.Op, in.Ops, err = wire.DecodeOp(in.Ops); err != nil {
 		return fmt.Errorf("operation %d: %w", in.decoded, err)
 	}
-	op.caller, op.offset = in.Caller, in.offset+uint32(in.decoded)
+	op.caller, op.offset = in.CallerID, in.offset+uint32(in.decoded)
 	if op.RequestID != "" {
 		op.idHash = hashID(op.RequestID, op.caller)
 	}

@@ -117,11 +117,11 @@ func (m *Machine) applyOnHold(op *operation, res *result) opError {
 		return m.applyOnSettled(op, res)
 	}
 	wrongKind := (live.kind == wire.Acquire) != actsOnPermit(op.Kind)
-	needsReservation := op.Kind == wire.Extend || op.Costs != ""
+	needsReservation := op.Kind == wire.RenewReservation || op.Costs != ""
 	switch {
 	case wrongKind, live.kind == wire.Lease && needsReservation:
 		return errUnknownHold(op)
-	case op.Kind == wire.Renew, op.Kind == wire.Extend:
+	case op.Kind == wire.RenewPermit, op.Kind == wire.RenewReservation:
 		m.holds.renew(live, m.expiry(op.Hold.TTLMS))
 		res.Status = wire.StatusRenewed
 	case live.kind == wire.Lease:
@@ -144,7 +144,7 @@ func (m *Machine) applyOnSettled(op *operation, res *result) opError {
 	switch {
 	case ended == nil || ended.permit != actsOnPermit(op.Kind):
 		return errUnknownHold(op)
-	case ended.by != op.Kind || op.Kind == wire.Settle && ended.cost != priceOf(&op.Op).id():
+	case ended.by != op.Kind || op.Kind == wire.CommitReservation && ended.cost != priceOf(&op.Op).id():
 		return opError{api.AlreadySettled, ended.String()}
 	}
 	res.reportSettled(ended)
@@ -152,7 +152,7 @@ func (m *Machine) applyOnSettled(op *operation, res *result) opError {
 	return opError{}
 }
 
-func actsOnPermit(k wire.Kind) bool { return k == wire.Renew || k == wire.Release }
+func actsOnPermit(k wire.Kind) bool { return k == wire.RenewPermit || k == wire.ReleasePermit }
 
 func errUnknownHold(op *operation) opError {
 	return opError{api.NotFound, op.Subject() + " is unknown: it never existed, it ended long ago, or its bucket was reset"}
@@ -168,7 +168,7 @@ func (res *result) reportSettled(ended *settledHold) {
 	res.outcome = wire.HoldOutcome{Committed: ended.committed, Refunded: ended.refunded, Charged: ended.charged}
 }
 
-// settle ends a hold and returns its record. cost is the final cost if by is wire.Settle.
+// settle ends a hold and returns its record. cost is the final cost if by is wire.CommitReservation.
 func (m *Machine) settle(live *holdNode, by wire.Kind, cost price) *settledHold {
 	ended := settledHold{
 		id: live.id, by: by, permit: live.kind == wire.Acquire,
@@ -231,13 +231,13 @@ func (m *Machine) expireHold(live *holdNode) {
 		m.expireLease(live)
 		return
 	}
-	by, cost := wire.Release, price{}
+	by, cost := wire.ReleasePermit, price{}
 	switch {
 	case live.kind == wire.Acquire:
 	case live.cancelOnExpiry:
-		by = wire.Cancel
+		by = wire.CancelReservation
 	default:
-		by, cost = wire.Settle, live.price()
+		by, cost = wire.CommitReservation, live.price()
 	}
 	m.settle(live, by, cost).expired = true
 }

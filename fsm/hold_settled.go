@@ -10,7 +10,7 @@ import (
 // settledHold records how a hold ended, so that a retry gets the same result.
 type settledHold struct {
 	id          wire.HoldID
-	by          wire.Kind // Settle, Cancel or Release, even if it expired
+	by          wire.Kind // a commit, cancel or release, even if it expired
 	permit      bool
 	expired     bool
 	fingerprint uint64 // fingerprint of the operation that made it
@@ -63,9 +63,9 @@ func (h *settledHold) String() string {
 		return "the permit has expired"
 	case h.permit:
 		return "the permit was released"
-	case h.by == wire.Cancel && h.expired:
+	case h.by == wire.CancelReservation && h.expired:
 		return "the reservation has expired and was cancelled"
-	case h.by == wire.Cancel:
+	case h.by == wire.CancelReservation:
 		return "the reservation was cancelled"
 	case h.cost < 0 && h.expired:
 		return "the reservation has expired and was committed with its costs"

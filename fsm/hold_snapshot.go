@@ -132,7 +132,7 @@ func (sr *snapshotReader) readSettledHold(r *wire.Reader) {
 	copy(h.id[:], r.Bytes(16))
 	how := r.Byte()
 	h.by, h.expired = wire.Kind(how&^(settledByExpiry|settledHasCaller)), how&settledByExpiry != 0
-	h.permit, h.fingerprint = h.by == wire.Release, r.Fixed(8)
+	h.permit, h.fingerprint = h.by == wire.ReleasePermit, r.Fixed(8)
 	h.at = sr.state.stamp - r.Uvarint()
 	h.cost, h.committed, h.refunded, h.charged = int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
 	if how&settledHasCaller != 0 {

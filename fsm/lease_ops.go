@@ -80,7 +80,7 @@ func (m *Machine) makeLease(op *operation, b *bucket, res *result) opError {
 
 // settleLease ends a lease that is not expired. spent is how many of its tokens were spent.
 func (m *Machine) settleLease(live *holdNode, spent int64) *settledHold {
-	h, ended := live.hold, &settledHold{by: wire.Settle}
+	h, ended := live.hold, &settledHold{by: wire.CommitReservation}
 	if h.uncharged {
 		m.holds.remove(live, &m.sets)
 		return ended

@@ -156,7 +156,7 @@ func withPool(s *policy.Set, numbers ...int64) *policy.Set {
 }
 
 func (l *logMaker) batch() (*wire.Batch, []*policy.Set) {
-	b := &wire.Batch{Atomic: l.IntN(5) == 0, Caller: l.Uint64N(4)}
+	b := &wire.Batch{Atomic: l.IntN(5) == 0, CallerID: l.Uint64N(4)}
 	if l.IntN(4) == 0 {
 		i := l.IntN(len(l.seqs))
 		if l.IntN(3) > 0 {
@@ -176,7 +176,7 @@ func (l *logMaker) op(atomic bool) wire.Op {
 	op := wire.Op{Kind: wire.Take, Policy: l.IntN(len(l.sets)), Key: fmt.Sprint("key", l.IntN(l.keys))}
 	if !atomic {
 		op.Kind = []wire.Kind{wire.Take, wire.Take, wire.Take, wire.Peek, wire.Refund, wire.Reset,
-			wire.Reserve, wire.Settle, wire.Cancel, wire.Acquire, wire.Renew, wire.Release, wire.Lease, wire.Lease, wire.Sync}[l.IntN(15)]
+			wire.Reserve, wire.CommitReservation, wire.CancelReservation, wire.Acquire, wire.RenewPermit, wire.ReleasePermit, wire.Lease, wire.Lease, wire.Sync}[l.IntN(15)]
 	}
 	if op.Kind >= wire.Reserve && op.Kind != wire.Sync {
 		op.Hold = &wire.Hold{
@@ -184,14 +184,14 @@ func (l *logMaker) op(atomic bool) wire.Op {
 			CancelOnExpiry: op.Kind == wire.Reserve && l.IntN(2) == 0,
 			NoPermit:       op.Kind == wire.Reserve && l.IntN(10) == 0,
 		}
-		if op.Kind.MakesHold() || op.Kind == wire.Renew {
+		if op.Kind.MakesHold() || op.Kind == wire.RenewPermit {
 			op.Hold.TTLMS = 1 + l.Int64N(3000)
 		}
 	}
 	if op.Kind.ActsOnHold() {
 		op.Policy, op.Key = 0, ""
 	}
-	if op.Kind == wire.Settle {
+	if op.Kind == wire.CommitReservation {
 		op.Cost = l.cost() * l.Int64N(3)
 	}
 	if op.Kind.Charges() {
@@ -216,9 +216,9 @@ func (l *logMaker) op(atomic bool) wire.Op {
 // addOptions adds costs per limit or overdrawing, or turns a renewal into an extension.
 func (l *logMaker) addOptions(op *wire.Op) {
 	switch op.Kind {
-	case wire.Renew:
-		op.Kind = wire.Extend
-	case wire.Take, wire.Refund, wire.Reserve, wire.Acquire, wire.Settle:
+	case wire.RenewPermit:
+		op.Kind = wire.RenewReservation
+	case wire.Take, wire.Refund, wire.Reserve, wire.Acquire, wire.CommitReservation:
 		costs := map[string]int64{}
 		for _, limit := range l.sets[op.Policy].Limits {
 			if l.IntN(3) > 0 {
@@ -226,7 +226,7 @@ func (l *logMaker) addOptions(op *wire.Op) {
 			}
 		}
 		op.Costs = wire.NewCosts(costs)
-		if op.Kind == wire.Settle && l.IntN(10) > 0 { // a commit with both is invalid
+		if op.Kind == wire.CommitReservation && l.IntN(10) > 0 { // a commit with both is invalid
 			op.Cost = 0
 		}
 		op.Overdraw = op.Kind == wire.Take && op.MaxWaitMS == 0 && l.IntN(2) == 0

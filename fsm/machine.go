@@ -141,8 +141,8 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		m.wallOffset, err = decodeClock(body)
 	case kindMemory:
 		m.maxMemory, err = decodeMemory(body)
-	case kindPart:
-		err = m.backup.addPart(body)
+	case kindChunk:
+		err = m.backup.addChunk(body)
 	case kindRestore:
 		err = m.finishRestore(body)
 	default:
@@ -207,7 +207,7 @@ func (m *Machine) applyBatches(batches []batch) ([][]byte, error) {
 // applyBatch appends a batch's reply to dst.
 func (m *Machine) applyBatch(dst []byte, in *batch) (_ []byte, err error) {
 	start := len(dst)
-	session, stored, rejection := m.sessions.begin(&in.Session, in.Caller, m.stamp)
+	session, stored, rejection := m.sessions.begin(&in.Session, in.CallerID, m.stamp)
 	if stored != nil {
 		dst = append(dst, stored...)
 		wire.MarkReplayed(dst[start:])

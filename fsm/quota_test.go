@@ -24,7 +24,7 @@ var quotaFillers = map[string]func(i int) *wire.Batch{
 	},
 	"reservations": func(i int) *wire.Batch { return batchOf(holdOp(wire.Reserve, "k", i, 1)) },
 	"settled reservations": func(i int) *wire.Batch {
-		return batchOf(holdOp(wire.Reserve, "k", i, 1), holdOp(wire.Cancel, "k", i, 0))
+		return batchOf(holdOp(wire.Reserve, "k", i, 1), holdOp(wire.CancelReservation, "k", i, 0))
 	},
 	"request ids": func(i int) *wire.Batch {
 		return batchOf(wire.Op{Kind: wire.Take, Key: "k", Cost: 1, RequestID: fmt.Sprint(i)})
@@ -45,7 +45,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 			r := newRig(t)
 			r.m.quota.Total = total
 			send := func(caller uint64, stamp uint64, b *wire.Batch) wire.Result {
-				b.Caller = caller
+				b.CallerID = caller
 				res, _ := r.applyBatch(stamp, b, set)
 				return res[0]
 			}

@@ -127,7 +127,7 @@ func parseSet(args []string, limits string) *policy.Set {
 func (s *scenario) parseOp(words []string) (wire.Op, *policy.Set) {
 	op, set := wire.Op{Key: words[2]}, s.sets[words[1]]
 	for ; op.Kind.String() != words[0]; op.Kind++ {
-		if op.Kind > wire.Extend {
+		if op.Kind > wire.RenewReservation {
 			s.t.Fatalf("unknown command %s", words[0])
 		}
 	}
@@ -172,7 +172,7 @@ func (s *scenario) batch(options []string, lines string) string {
 		case "atomic":
 			b.Atomic = true
 		case "caller":
-			b.Caller = uint64(number(value))
+			b.CallerID = uint64(number(value))
 		case "session":
 			f := strings.Split(value, ":")
 			b.Session = wire.Session{ID: [16]byte{f[0][0]}, Seq: uint64(number(f[1])), Acked: uint64(number(f[2]))}

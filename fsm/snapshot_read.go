@@ -92,8 +92,8 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recRestore:
 		sr.state.backup.restored, sr.state.backup.id = r.Uvarint(), r.Uvarint()
 		return r.End()
-	case recPart:
-		sr.state.backup.parts = append(sr.state.backup.parts, bytes.Clone(payload))
+	case recChunk:
+		sr.state.backup.chunks = append(sr.state.backup.chunks, bytes.Clone(payload))
 		return nil
 	case recBuckets:
 		item = sr.readBucket

@@ -107,7 +107,7 @@ func FuzzRestore(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, set []byte, typ uint8, payload []byte) {
 		m := New(testShard)
-		if typ < recMeta || typ > recPart || m.LoadSnapshot(craftSnapshot(t, set, typ, payload)) != nil {
+		if typ < recMeta || typ > recChunk || m.LoadSnapshot(craftSnapshot(t, set, typ, payload)) != nil {
 			return
 		}
 		r := restoreBackup(t, rand.New(rand.NewPCG(1, 2)), m, 1, second, day)[1]

@@ -39,7 +39,7 @@ import (
 //	8 settled holds, many per record, oldest first: see hold_snapshot.go
 //	9 restores, at most once: uvarint id of the last one that replaced the buckets;
 //	    uvarint id of the one in progress, or 0
-//	10 a part of the restore in progress
+//	10 a chunk of the restore in progress
 const (
 	recMeta    = 1
 	recSet     = 2
@@ -50,7 +50,7 @@ const (
 	recHolds   = 7
 	recSettled = 8
 	recRestore = 9
-	recPart    = 10
+	recChunk   = 10
 
 	recordFill = 32 << 10 // size at which a multi-item record is flushed
 )

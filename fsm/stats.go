@@ -40,7 +40,7 @@ type Stats struct {
 	Leased         uint64 // tokens of the live leases
 	Restored       uint64 // id of the last completed restore from a backup
 	Restoring      uint64 // id of the restore in progress, or 0
-	RestoreParts   int    // parts of that restore received so far
+	RestoreChunks  int    // chunks of that restore received so far
 	SlotMapVersion uint64 // version of the slot map, or 0 if the shard owns no slots yet
 	WallOffset     int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
@@ -78,7 +78,7 @@ func (m *Machine) publish() {
 		Leased:         m.holds.leasedTokens,
 		Restored:       m.backup.restored,
 		Restoring:      m.backup.id,
-		RestoreParts:   len(m.backup.parts),
+		RestoreChunks:  len(m.backup.chunks),
 		SlotMapVersion: m.owned.version,
 		WallOffset:     m.wallOffset,
 		Counters:       m.counters,

@@ -121,7 +121,7 @@ func (s *Service) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte
 		}
 	}
 	r.restrict(b)
-	b.Caller, o.Caller, o.NoForward = wire.CallerID(r.Caller()), r.Caller(), r.noForward
+	b.CallerID, o.Caller, o.NoForward = wire.CallerID(r.Caller()), r.Caller(), r.noForward
 	o.Chunked = b.N > limiter.ChunkOps && s.turns.Shared()
 	return s.Limiter.Do(r.Context(), b, o)
 }

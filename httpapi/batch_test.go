@@ -93,7 +93,7 @@ func TestBinaryBatchesMustMatchTheirRoute(t *testing.T) {
 
 	id, other := newHoldID("k"), newHoldID("user:3")
 	reserve := wire.Op{Kind: wire.Reserve, Key: "k", Cost: 100, Hold: &wire.Hold{ID: id, TTLMS: 1000}}
-	settle := wire.Op{Kind: wire.Settle, Cost: 40, Hold: &wire.Hold{ID: id}}
+	settle := wire.Op{Kind: wire.CommitReservation, Cost: 40, Hold: &wire.Hold{ID: id}}
 	want(send("/v1/reservations", reserve), wire.StatusHeld)
 	wantProblem(t, send("/v1/reservations/"+other.Reservation()+"/commit", settle), api.InvalidRequest, "a different id")
 	wantProblem(t, send("/v1/reservations/"+id.Reservation()+"/cancel", settle), api.InvalidRequest, "only accepts cancel")
@@ -103,6 +103,6 @@ func TestBinaryBatchesMustMatchTheirRoute(t *testing.T) {
 	// The batch route accepts all kinds, in several shards.
 	reserve.Key, reserve.Hold.ID = "user:3", other
 	take.Key = "user:42"
-	want(send("/v1/take/batch", reserve, settle, take, peek, refund, reset, wire.Op{Kind: wire.Cancel, Hold: &wire.Hold{ID: other}}),
+	want(send("/v1/take/batch", reserve, settle, take, peek, refund, reset, wire.Op{Kind: wire.CancelReservation, Hold: &wire.Hold{ID: other}}),
 		wire.StatusHeld, wire.StatusSettled, wire.StatusAllowed, wire.StatusState, wire.StatusRefunded, wire.StatusReset, wire.StatusSettled)
 }

@@ -57,7 +57,7 @@ func holdInPath(r *request, kind wire.Kind) (*wire.Hold, error) {
 		return nil, nil
 	}
 	parse := wire.ParseReservation
-	if kind == wire.Renew || kind == wire.Release {
+	if kind == wire.RenewPermit || kind == wire.ReleasePermit {
 		parse = wire.ParsePermit
 	}
 	id, err := parse(mux.Vars(r.Request)["id"])

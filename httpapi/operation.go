@@ -43,9 +43,9 @@ func newOpBody(kind wire.Kind) opBody {
 		return new(permitBody)
 	case wire.Reserve:
 		return new(reservationBody)
-	case wire.Settle:
+	case wire.CommitReservation:
 		return new(settleBody)
-	case wire.Renew, wire.Extend:
+	case wire.RenewPermit, wire.RenewReservation:
 		return new(renewBody)
 	}
 	return new(emptyBody)

@@ -44,7 +44,7 @@ func TestACallerIsATokenOrAnAddress(t *testing.T) {
 
 func TestABatchCantPretendToBeFromAnotherCaller(t *testing.T) {
 	node := newTestNode(t)
-	b := &wire.Batch{Caller: wire.CallerID(api.Caller{Address: "192.0.2.1"})}
+	b := &wire.Batch{CallerID: wire.CallerID(api.Caller{Address: "192.0.2.1"})}
 	b.Add(wire.Op{Kind: wire.Take, Policy: b.Ref("api"), Key: "k", Cost: 1, RequestID: "id"})
 	for _, address := range []string{"192.0.2.1:1", "192.0.2.2:1"} {
 		r := node.postFrom(address, "/v1/take/batch", string(wire.AppendBatch(nil, b)), binaryType)

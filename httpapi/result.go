@@ -54,14 +54,14 @@ func (res *result) response() any {
 		if res.Hold != nil {
 			return api.PermitResponse{Decision: res.decision(), PermitID: res.Hold.ID.Permit()}
 		}
-	case wire.Settle, wire.Cancel:
+	case wire.CommitReservation, wire.CancelReservation:
 		return api.SettleResponse{
 			Committed: res.Hold.Committed, Refunded: res.Hold.Refunded, Charged: res.Hold.Charged,
 			Duplicate: res.Duplicate, Commit: res.Commit,
 		}
-	case wire.Renew, wire.Extend:
+	case wire.RenewPermit, wire.RenewReservation:
 		return api.RenewResponse{Renewed: true, TTLMS: res.op.Hold.TTLMS, Commit: res.Commit}
-	case wire.Release:
+	case wire.ReleasePermit:
 		return api.ReleaseResponse{Released: true, Duplicate: res.Duplicate, Commit: res.Commit}
 	}
 	return res.decision() // a take or a denial

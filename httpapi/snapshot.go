@@ -17,7 +17,7 @@ type Snapshots interface {
 	Save(ctx context.Context, w io.Writer) error
 	// Restore replaces all policies and buckets with the snapshot in r, or changes nothing.
 	// finish holds the author, and whether existing data may be replaced. Errors are problems.
-	Restore(ctx context.Context, r io.Reader, by *catalogfsm.Caller, finish catalogfsm.FinishRestore) (api.Snapshot, error)
+	Restore(ctx context.Context, r io.Reader, by *catalogfsm.Credential, finish catalogfsm.FinishRestore) (api.Snapshot, error)
 }
 
 // stallTimeout is how long a read or a write of a snapshot may take. The snapshot as a whole may take as

@@ -26,7 +26,7 @@ func (s fakeSnapshots) Save(_ context.Context, w io.Writer) error {
 }
 
 func (fakeSnapshots) Restore(
-	_ context.Context, r io.Reader, _ *catalogfsm.Caller, _ catalogfsm.FinishRestore,
+	_ context.Context, r io.Reader, _ *catalogfsm.Credential, _ catalogfsm.FinishRestore,
 ) (api.Snapshot, error) {
 	_, err := io.Copy(io.Discard, r)
 	return api.Snapshot{}, err

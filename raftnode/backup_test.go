@@ -70,7 +70,7 @@ func (c *testCluster) checkTokens(keys int, tokens int64) {
 
 // This test and the next keep the processors busy, so they don't run in parallel with others.
 func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
-	const keys = 40_000 // several parts for each shard
+	const keys = 40_000 // several chunks for each shard
 	file := makeBackup(t, keys)
 	c := startCluster(t, 3)
 	c.mustChange(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: testPolicy("old")}})
@@ -101,20 +101,20 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	}
 
 	buckets := c.nodes[0].groups.Shard(1).Buckets
-	// awaitPart waits until the first node has loaded a part of a restore with a higher id.
-	awaitPart := func(after uint64) {
-		testutil.Eventually(t, "a part is loaded", func() bool { s := buckets.Stats(); return s.Restoring > after && s.RestoreParts > 0 })
+	// awaitChunk waits until the first node has loaded a chunk of a restore with a higher id.
+	awaitChunk := func(after uint64) {
+		testutil.Eventually(t, "a chunk is loaded", func() bool { s := buckets.Stats(); return s.Restoring > after && s.RestoreChunks > 0 })
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
-	wg.Go(func() { awaitPart(0); cancel() })
+	wg.Go(func() { awaitChunk(0); cancel() })
 	checkUnchanged("a caller who left", c.restore(ctx, file, true))
 	wg.Wait()
 
 	// The next restore succeeds although a leader dies.
 	before := buckets.Stats().Restoring
 	wg.Go(func() {
-		awaitPart(before)
+		awaitChunk(before)
 		for shard := uint32(1); shard <= 2; shard++ {
 			if at, _ := c.leader(shard); at != 0 {
 				c.close(at)
@@ -130,8 +130,8 @@ func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 		t.Errorf("got the policies %v, want only the restored one, with a new revision", view.List())
 	}
 	c.checkTokens(keys, 7)
-	if s := buckets.Stats(); s.Restoring != 0 || s.RestoreParts != 0 {
-		t.Errorf("%d parts are left, want none", s.RestoreParts)
+	if s := buckets.Stats(); s.Restoring != 0 || s.RestoreChunks != 0 {
+		t.Errorf("%d chunks are left, want none", s.RestoreChunks)
 	}
 }
 

@@ -26,6 +26,6 @@ func (unsupported) FinalizeUpgrade(context.Context) error                   { re
 func (unsupported) ReplaceMember(context.Context, string) error             { return errSingleNode }
 func (unsupported) Drain(context.Context) error                             { return errSingleNode }
 func (unsupported) Save(context.Context, io.Writer) error                   { return errNoSnapshots }
-func (unsupported) Restore(context.Context, io.Reader, *catalogfsm.Caller, catalogfsm.FinishRestore) (api.Snapshot, error) {
+func (unsupported) Restore(context.Context, io.Reader, *catalogfsm.Credential, catalogfsm.FinishRestore) (api.Snapshot, error) {
 	return api.Snapshot{}, errNoSnapshots
 }

@@ -186,7 +186,7 @@ func (c *checker) checkPermits(places []*place) {
 		switch {
 		case p.Verdict == oracle.WasReset:
 			delete(alive, p.Bucket)
-		case p.Op.Kind == wire.Release && p.Verdict != oracle.Failed:
+		case p.Op.Kind == wire.ReleasePermit && p.Verdict != oracle.Failed:
 			delete(held, p.Op.Hold)
 		case p.Verdict == oracle.Renewed && held[p.Op.Hold] > now:
 			held[p.Op.Hold] = expires

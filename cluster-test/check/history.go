@@ -115,7 +115,7 @@ func (op *Op) malformed() string {
 		return "it is done, but has no answer"
 	case op.offLog() && (op.Kind != wire.Take || op.Atomic != 0):
 		return "only takes outside atomic batches can be decided without the log"
-	case op.Answer.Commit == nil && op.Kind != wire.Reset && !renews(op.Kind) && op.Kind != wire.Release:
+	case op.Answer.Commit == nil && op.Kind != wire.Reset && !renews(op.Kind) && op.Kind != wire.ReleasePermit:
 		return "it is done, but has no commit"
 	case op.Return < op.Call || op.Return == Forever:
 		return "it is done, but its return time is missing or too early"
@@ -133,7 +133,7 @@ func (op *Op) offLog() bool {
 	return op.Outcome == Done && op.Answer.Source != "" && op.Answer.Source != api.SourceStore && !op.Answer.Overflowed()
 }
 
-func renews(kind wire.Kind) bool { return kind == wire.Renew || kind == wire.Extend }
+func renews(kind wire.Kind) bool { return kind == wire.RenewPermit || kind == wire.RenewReservation }
 
 // ttl is the lifetime of the hold in milliseconds: "30s if it is not given".
 func (op *Op) ttl() int64 { return cmp.Or(op.TTLMS, 30_000) }
@@ -142,7 +142,7 @@ func (op *Op) cost() int64 {
 	switch op.Kind {
 	case wire.Take, wire.Refund, wire.Reserve, wire.Acquire:
 		return max(op.Cost, 1)
-	case wire.Lease, wire.Sync, wire.Settle:
+	case wire.Lease, wire.Sync, wire.CommitReservation:
 		return op.Cost
 	}
 	return 0

@@ -72,7 +72,7 @@ type Op struct {
 }
 
 // renews reports whether the operation gives an existing hold a new TTL.
-func (op *Op) renews() bool { return op.Kind == wire.Renew || op.Kind == wire.Extend }
+func (op *Op) renews() bool { return op.Kind == wire.RenewPermit || op.Kind == wire.RenewReservation }
 
 type slotRange struct {
 	from, to uint16
@@ -264,12 +264,12 @@ func decodeGroup(c *cursor, table []*Set) (g logGroup, err error) {
 func decodeOp(c *cursor, sets []*Set) (op Op, err error) {
 	head := c.fixed(1)
 	op.Kind = wire.Kind(head & 0x0f)
-	if op.Kind > wire.Extend || head&0xa0 != 0 && op.Kind != wire.Take {
+	if op.Kind > wire.RenewReservation || head&0xa0 != 0 && op.Kind != wire.Take {
 		return op, fmt.Errorf("its first byte is %#x", head)
 	}
 	if head&0x40 != 0 && op.Kind != wire.Peek {
 		op.costs, head = c.text(), head&^0x40
-		if op.costs == "" || !slices.Contains([]wire.Kind{wire.Take, wire.Refund, wire.Reserve, wire.Settle, wire.Acquire}, op.Kind) {
+		if op.costs == "" || !slices.Contains([]wire.Kind{wire.Take, wire.Refund, wire.Reserve, wire.CommitReservation, wire.Acquire}, op.Kind) {
 			return op, fmt.Errorf("it is a %s with the costs %q", op.Kind, op.costs)
 		}
 	}
@@ -326,7 +326,7 @@ func decodeHoldOp(c *cursor, head uint64, op Op) (Op, error) {
 	if head&^0x0f != 0 {
 		return op, fmt.Errorf("its first byte is %#x", head)
 	}
-	if op.Kind == wire.Settle {
+	if op.Kind == wire.CommitReservation {
 		op.Cost = c.positive()
 	}
 	copy(op.Hold[:], c.bytes(16))

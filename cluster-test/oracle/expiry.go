@@ -126,11 +126,11 @@ func (b *bucket) lapse(name BucketName, id [16]byte) (e *ending, changed bool) {
 		b.drop(id)
 		return nil, false
 	case h.kind == wire.Acquire:
-		return b.settle(name, id, wire.Release, Price{})
+		return b.settle(name, id, wire.ReleasePermit, Price{})
 	case h.cancels:
-		return b.settle(name, id, wire.Cancel, Price{})
+		return b.settle(name, id, wire.CancelReservation, Price{})
 	default:
-		return b.settle(name, id, wire.Settle, h.price())
+		return b.settle(name, id, wire.CommitReservation, h.price())
 	}
 }
 

@@ -391,7 +391,7 @@ func (m *model) actOnHold(op *Op, name BucketName, stored, b *bucket) candidate 
 	h, at := b.find(op.Hold), b.at
 	var out outcome
 	changed := false
-	switch ofPermit := op.Kind == wire.Renew || op.Kind == wire.Release; {
+	switch ofPermit := op.Kind == wire.RenewPermit || op.Kind == wire.ReleasePermit; {
 	case !h.aliveAt(at.now): // "one that is operated on is settled before"
 		var e *ending
 		e, changed = b.lapse(name, op.Hold)
@@ -400,7 +400,7 @@ func (m *model) actOnHold(op *Op, name BucketName, stored, b *bucket) candidate 
 		if e != nil {
 			out.back = e.given
 		}
-	case (h.kind == wire.Acquire) != ofPermit, h.kind == wire.Lease && (op.Kind == wire.Extend || op.costs != ""):
+	case (h.kind == wire.Acquire) != ofPermit, h.kind == wire.Lease && (op.Kind == wire.RenewReservation || op.costs != ""):
 		out = fail(api.NotFound)
 	case op.renews():
 		b.holds = slices.Clone(b.holds)
@@ -432,7 +432,7 @@ func (e *ending) answer() *Answer {
 // gets the same answer; any other fails with already-settled. Expiry counts as a commit, cancel or release.
 func repeat(op *Op, e *ending) outcome {
 	switch {
-	case e == nil || (e.of.kind == wire.Acquire) != (op.Kind == wire.Renew || op.Kind == wire.Release):
+	case e == nil || (e.of.kind == wire.Acquire) != (op.Kind == wire.RenewPermit || op.Kind == wire.ReleasePermit):
 		return fail(api.NotFound)
 	case e.by != op.Kind || e.cost != op.Price():
 		return fail(api.AlreadySettled)

@@ -19,7 +19,7 @@ type Client struct {
 
 // CanSend reports whether c can send op. The Go client can renew and release only the permits that it acquired.
 func (c *Client) CanSend(op *check.Op) bool {
-	if op.Kind != wire.Renew && op.Kind != wire.Release {
+	if op.Kind != wire.RenewPermit && op.Kind != wire.ReleasePermit {
 		return true
 	}
 	return c.permit(op) != nil
@@ -57,7 +57,7 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*oracle.Answer, error)
 		a := fromDecision(&r.Decision)
 		a.Hold = holdID(r.ID)
 		return a, nil
-	case wire.Settle, wire.Cancel, wire.Extend:
+	case wire.CommitReservation, wire.CancelReservation, wire.RenewReservation:
 		return c.useReservation(ctx, op)
 	case wire.Acquire:
 		p, err := c.Acquire(ctx, op.Policy, op.Key, options(op)...)
@@ -69,9 +69,9 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*oracle.Answer, error)
 			c.permits.Store(wire.HoldID(a.Hold), p)
 		}
 		return a, nil
-	case wire.Renew:
+	case wire.RenewPermit:
 		return &oracle.Answer{}, c.permit(op).Renew(ctx, millis(op.TTLMS))
-	case wire.Release:
+	case wire.ReleasePermit:
 		return &oracle.Answer{}, c.permit(op).Release(ctx)
 	}
 	panic("the Go client can't send a " + op.Kind.String())
@@ -82,11 +82,11 @@ func (c *Client) useReservation(ctx context.Context, op *check.Op) (*oracle.Answ
 	if err != nil {
 		panic(err) // the id came from the store
 	}
-	if op.Kind == wire.Extend {
+	if op.Kind == wire.RenewReservation {
 		return &oracle.Answer{}, r.Renew(ctx, millis(op.TTLMS))
 	}
 	var s client.Settlement
-	if op.Kind == wire.Cancel {
+	if op.Kind == wire.CancelReservation {
 		s, err = r.Cancel(ctx)
 	} else {
 		s, err = r.Commit(ctx, op.Cost)

@@ -163,17 +163,17 @@ func request(op *check.Op) (path string, body any) {
 			r.OnExpiry = api.ExpiryCancels
 		}
 		return "/v1/reservations", r
-	case wire.Settle:
+	case wire.CommitReservation:
 		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/commit", api.SettleRequest{Cost: op.Cost}
-	case wire.Cancel:
+	case wire.CancelReservation:
 		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/cancel", struct{}{}
-	case wire.Extend:
+	case wire.RenewReservation:
 		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/renew", api.RenewRequest{TTL: ttl}
 	case wire.Acquire:
 		return "/v1/permits", api.PermitRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
-	case wire.Renew:
+	case wire.RenewPermit:
 		return "/v1/permits/" + wire.HoldID(op.Hold).Permit() + "/renew", api.RenewRequest{TTL: ttl}
-	case wire.Release:
+	case wire.ReleasePermit:
 		return "/v1/permits/" + wire.HoldID(op.Hold).Permit() + "/release", struct{}{}
 	}
 	panic("there is no route for a " + op.Kind.String())
@@ -197,7 +197,7 @@ type response struct {
 }
 
 func (r *response) answer(op *check.Op) *oracle.Answer {
-	if op.Kind == wire.Settle || op.Kind == wire.Cancel {
+	if op.Kind == wire.CommitReservation || op.Kind == wire.CancelReservation {
 		return &oracle.Answer{Committed: r.Committed, Given: r.Refunded, Charged: r.Charged, Duplicate: r.Duplicate, Commit: &r.Commit}
 	}
 	return &oracle.Answer{

@@ -69,21 +69,21 @@ func (c *Caller) holdByBatch(op *check.Op) {
 
 // act settles or extends a reservation, or renews or releases a permit.
 func (c *Caller) act(h held) {
-	op := &check.Op{Policy: h.policy, Key: h.key, Hold: h.id, Kind: wire.Settle, Cost: c.rng.Int64N(2*h.cost + 2)}
+	op := &check.Op{Policy: h.policy, Key: h.key, Hold: h.id, Kind: wire.CommitReservation, Cost: c.rng.Int64N(2*h.cost + 2)}
 	k := c.rng.IntN(4)
 	switch {
 	case h.kind == wire.Acquire && k < 2:
-		op.Kind, op.Cost, op.TTLMS = wire.Renew, 0, 1+c.rng.Int64N(4000)
+		op.Kind, op.Cost, op.TTLMS = wire.RenewPermit, 0, 1+c.rng.Int64N(4000)
 	case h.kind == wire.Acquire:
-		op.Kind, op.Cost = wire.Release, 0
+		op.Kind, op.Cost = wire.ReleasePermit, 0
 	case c.rng.IntN(4) == 0:
-		op.Kind, op.Cost, op.TTLMS = wire.Extend, 0, 1+c.rng.Int64N(4000)
+		op.Kind, op.Cost, op.TTLMS = wire.RenewReservation, 0, 1+c.rng.Int64N(4000)
 	case k == 0:
-		op.Kind, op.Cost = wire.Cancel, 0
+		op.Kind, op.Cost = wire.CancelReservation, 0
 	case k == 1: // possibly more than the bucket may owe
 		op.Cost = c.rng.Int64N(200)
 	}
-	if op.Kind == wire.Renew || op.Kind == wire.Extend {
+	if op.Kind == wire.RenewPermit || op.Kind == wire.RenewReservation {
 		c.holds = append(c.holds, h)
 	}
 	if c.rng.IntN(2) == 0 && c.cl.CanSend(op) {
@@ -101,9 +101,9 @@ func (c *Caller) lease() {
 	case k < 4 && len(c.leases) > 0:
 		l := c.leases[0]
 		c.leases = c.leases[1:]
-		op.Kind, op.Policy, op.Key, op.Cost, op.Hold = wire.Settle, l.policy, l.key, c.rng.Int64N(l.cost+2), l.id
+		op.Kind, op.Policy, op.Key, op.Cost, op.Hold = wire.CommitReservation, l.policy, l.key, c.rng.Int64N(l.cost+2), l.id
 		if k == 0 {
-			op.Kind, op.Cost = wire.Cancel, 0
+			op.Kind, op.Cost = wire.CancelReservation, 0
 		}
 	case k < 9:
 		op.Hold, op.TTLMS, op.Need = c.newHoldID(op.Key), 1+c.rng.Int64N(4000), 1+c.rng.Int64N(op.Cost)

@@ -5,8 +5,8 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 )
 
-// Caller identifies who requested a command through the API.
-type Caller struct {
+// Credential is what the sender of a command presented to the API.
+type Credential struct {
 	Root  bool   `json:"root,omitempty"`  // has the root token of a node
 	Token []byte `json:"token,omitempty"` // SHA-256 of the caller's token, valid or not; empty if there is none
 }

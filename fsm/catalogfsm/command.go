@@ -17,7 +17,7 @@ import (
 // A log entry consists of a header (see package header) and the Command as JSON.
 type Command struct {
 	// By identifies who requested the command through the API. It is nil if a node issued the command itself.
-	By *Caller `json:"by,omitempty"`
+	By *Credential `json:"by,omitempty"`
 
 	Init           *Init           `json:"init,omitempty"`
 	PutPolicy      *PutPolicy      `json:"put_policy,omitempty"`

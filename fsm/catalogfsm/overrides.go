@@ -19,9 +19,9 @@ const (
 	// take needs a lookup for each length.
 	maxPrefixes = 64
 
-	// overrideParts is how many partitions a policy's overrides of keys are hashed into, and likewise its
+	// overridePartitions is how many partitions a policy's overrides of keys are hashed into, and likewise its
 	// patterns. An edit copies only one.
-	overrideParts = 256
+	overridePartitions = 256
 )
 
 // override is one override of a policy. It is immutable except for its cache.
@@ -43,16 +43,16 @@ type cachedSet struct {
 // the unchanged partitions.
 type overrideTable struct {
 	n          int
-	parts      [2 * overrideParts]overridePart // see partOf
-	lengths    []prefixLength                  // of the patterns, the longest first
-	nextExpiry uint64                          // when the first override expires; 0 if none does
+	partitions [2 * overridePartitions]overridePartition // see partitionOf
+	lengths    []prefixLength                            // of the patterns, the longest first
+	nextExpiry uint64                                    // when the first override expires; 0 if none does
 
 	sort   sync.Once
 	sorted []*override // by key, once sort has run
 }
 
-// overridePart is one partition of an overrideTable.
-type overridePart struct {
+// overridePartition is one partition of an overrideTable.
+type overridePartition struct {
 	byText     map[string]*override // by key, or by pattern without the '*'
 	nextExpiry uint64               // as in overrideTable
 }
@@ -62,18 +62,18 @@ type prefixLength struct{ bytes, patterns int }
 
 var noOverrides = new(overrideTable)
 
-// partOf returns the partition of a key, or of a pattern's prefix.
-func (t *overrideTable) partOf(text string, pattern bool) *overridePart {
-	i := api.Hash(text) % overrideParts
+// partitionOf returns the partition of a key, or of a pattern's prefix.
+func (t *overrideTable) partitionOf(text string, pattern bool) *overridePartition {
+	i := api.Hash(text) % overridePartitions
 	if pattern {
-		i += overrideParts
+		i += overridePartitions
 	}
-	return &t.parts[i]
+	return &t.partitions[i]
 }
 
 // match returns the override that applies to key, or nil.
 func (t *overrideTable) match(key string) *override {
-	if o := t.partOf(key, false).byText[key]; o != nil {
+	if o := t.partitionOf(key, false).byText[key]; o != nil {
 		return o
 	}
 	for _, l := range t.lengths {
@@ -81,7 +81,7 @@ func (t *overrideTable) match(key string) *override {
 			continue
 		}
 		prefix := key[:l.bytes]
-		if o := t.partOf(prefix, true).byText[prefix]; o != nil {
+		if o := t.partitionOf(prefix, true).byText[prefix]; o != nil {
 			return o
 		}
 	}
@@ -91,7 +91,7 @@ func (t *overrideTable) match(key string) *override {
 // get returns the override with exactly this key or pattern, or nil.
 func (t *overrideTable) get(key string) *override {
 	text, pattern := api.CutPattern(key)
-	return t.partOf(text, pattern).byText[text]
+	return t.partitionOf(text, pattern).byText[text]
 }
 
 // with returns a copy of t with these overrides, which replace any with the same keys.
@@ -106,11 +106,11 @@ func (t *overrideTable) without(list ...*override) *overrideTable {
 
 // edit returns a copy of t, after calling change for each override with the map that it belongs in.
 func (t *overrideTable) edit(list []*override, change func(m map[string]*override, text string, o *override)) *overrideTable {
-	next := &overrideTable{n: t.n, parts: t.parts, lengths: slices.Clone(t.lengths)}
-	copied := map[*overridePart]bool{}
+	next := &overrideTable{n: t.n, partitions: t.partitions, lengths: slices.Clone(t.lengths)}
+	copied := map[*overridePartition]bool{}
 	for _, o := range list {
 		text, pattern := api.CutPattern(o.doc.Key)
-		p := next.partOf(text, pattern)
+		p := next.partitionOf(text, pattern)
 		if !copied[p] {
 			copied[p], p.byText = true, maps.Clone(p.byText)
 		}
@@ -130,8 +130,8 @@ func (t *overrideTable) edit(list []*override, change func(m map[string]*overrid
 			p.nextExpiry = earlier(p.nextExpiry, o.expires)
 		}
 	}
-	for i := range next.parts {
-		next.nextExpiry = earlier(next.nextExpiry, next.parts[i].nextExpiry)
+	for i := range next.partitions {
+		next.nextExpiry = earlier(next.nextExpiry, next.partitions[i].nextExpiry)
 	}
 	return next
 }
@@ -163,8 +163,8 @@ func (t *overrideTable) hasRoom(key string) bool {
 func (t *overrideTable) list() []*override {
 	t.sort.Do(func() {
 		t.sorted = make([]*override, 0, t.n)
-		for i := range t.parts {
-			t.sorted = slices.AppendSeq(t.sorted, maps.Values(t.parts[i].byText)) // order-free: sorted below
+		for i := range t.partitions {
+			t.sorted = slices.AppendSeq(t.sorted, maps.Values(t.partitions[i].byText)) // order-free: sorted below
 		}
 		slices.SortFunc(t.sorted, func(a, b *override) int { return strings.Compare(a.doc.Key, b.doc.Key) })
 	})
@@ -173,11 +173,11 @@ func (t *overrideTable) list() []*override {
 
 // expired returns the overrides that have expired, in no particular order.
 func (t *overrideTable) expired(now uint64) (list []*override) {
-	for i := range t.parts {
-		if !hasExpired(t.parts[i].nextExpiry, now) {
+	for i := range t.partitions {
+		if !hasExpired(t.partitions[i].nextExpiry, now) {
 			continue
 		}
-		for _, o := range t.parts[i].byText { // order-free: they are removed together
+		for _, o := range t.partitions[i].byText { // order-free: they are removed together
 			if hasExpired(o.expires, now) {
 				list = append(list, o)
 			}

@@ -15,7 +15,7 @@ const restoreTimeout = 3600 * 1_000_000_000
 type pendingRestore struct {
 	id      uint64 // 0 if there is none
 	expires uint64 // cluster time
-	parts   [][]byte
+	chunks  [][]byte
 }
 
 // ErrRestoreEnded is the error for a restore that is no longer in progress.
@@ -40,7 +40,7 @@ func (*BeginRestore) apply(v *View, now uint64) (*Result, error) {
 	return &Result{}, nil
 }
 
-// LoadRestore stages one part of the backup's catalog snapshot. Sending a part twice is harmless.
+// LoadRestore stages one chunk of the backup's catalog snapshot. Sending a chunk twice is harmless.
 type LoadRestore struct {
 	ID     uint64 `json:"id"`
 	Number int    `json:"number"` // from 0
@@ -50,13 +50,13 @@ type LoadRestore struct {
 func (*LoadRestore) check() error { return nil }
 
 func (cmd *LoadRestore) apply(v *View, _ uint64) (*Result, error) {
-	switch n := len(v.restoring.parts); {
+	switch n := len(v.restoring.chunks); {
 	case cmd.ID != v.restoring.id || cmd.Number > n:
 		return &Result{Err: ErrRestoreEnded}, nil
 	case cmd.Number < n:
 		return &Result{Unchanged: true}, nil
 	}
-	v.restoring.parts = append(slices.Clip(v.restoring.parts), cmd.Data)
+	v.restoring.chunks = append(slices.Clip(v.restoring.chunks), cmd.Data)
 	return &Result{}, nil
 }
 
@@ -80,11 +80,11 @@ func (cmd *FinishRestore) apply(v *View, now uint64) (*Result, error) {
 	case len(v.Policies) > 0 && !cmd.Replace:
 		return &Result{Err: ErrInUse}, nil
 	}
-	var parts []io.Reader
-	for _, p := range v.restoring.parts {
-		parts = append(parts, bytes.NewReader(p))
+	var chunks []io.Reader
+	for _, p := range v.restoring.chunks {
+		chunks = append(chunks, bytes.NewReader(p))
 	}
-	h, saved, err := readSnapshot(io.MultiReader(parts...))
+	h, saved, err := readSnapshot(io.MultiReader(chunks...))
 	if err != nil {
 		return rejected(api.InvalidRequest, "the catalog of the snapshot is damaged; nothing was changed: %v", err), nil
 	}

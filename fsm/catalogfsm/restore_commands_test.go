@@ -39,9 +39,9 @@ func TestARestoreReplacesPoliciesAndNothingElse(t *testing.T) {
 		t.Error("an abandoned restore continues")
 	}
 	number := 0
-	for part := range slices.Chunk(file, 1000) {
-		for range 2 { // each part twice
-			if res := r.apply(1, Command{LoadRestore: &LoadRestore{ID: id, Number: number, Data: part}}); res.Err != nil {
+	for chunk := range slices.Chunk(file, 1000) {
+		for range 2 { // each chunk twice
+			if res := r.apply(1, Command{LoadRestore: &LoadRestore{ID: id, Number: number, Data: chunk}}); res.Err != nil {
 				t.Fatal(res.Err)
 			}
 		}
@@ -93,7 +93,7 @@ func TestAnUnfinishedRestoreExpires(t *testing.T) {
 		t.Error("the restore has expired early")
 	}
 	r.apply(restoreTimeout+1, Command{Expire: &Expire{}})
-	if v := r.m.View(); v.Restoring() != 0 || v.restoring.parts != nil {
+	if v := r.m.View(); v.Restoring() != 0 || v.restoring.chunks != nil {
 		t.Error("the restore has not expired")
 	}
 	if res := r.apply(restoreTimeout+1, Command{FinishRestore: &FinishRestore{ID: id, Replace: true}}); res.Err == nil {

@@ -57,7 +57,7 @@ type scenario struct {
 	t     *testing.T
 	m     *Machine
 	stamp uint64
-	by    *Caller
+	by    *Credential
 }
 
 func (s *scenario) run(d *datadriven.TestData) string {
@@ -106,11 +106,11 @@ func (s *scenario) run(d *datadriven.TestData) string {
 		case "node":
 			s.by = nil
 		case "root":
-			s.by = &Caller{Root: true}
+			s.by = &Credential{Root: true}
 		case "nobody":
-			s.by = &Caller{}
+			s.by = &Credential{}
 		default:
-			s.by = &Caller{Token: testToken("", "", arg(0)).Hash}
+			s.by = &Credential{Token: testToken("", "", arg(0)).Hash}
 		}
 		return ""
 	case "revoke":

@@ -53,8 +53,8 @@ func readSnapshot(r io.Reader) (h snapshot.Header, v *View, err error) {
 			v, err = readHead(payload, h.Index)
 		case typ == recToken && v != nil && p.doc.Name == "":
 			token, err = v.readToken(payload, token.Name)
-		case typ == recPart && v != nil && p.doc.Name == "":
-			v.restoring.parts = append(v.restoring.parts, bytes.Clone(payload))
+		case typ == recChunk && v != nil && p.doc.Name == "":
+			v.restoring.chunks = append(v.restoring.chunks, bytes.Clone(payload))
 		case typ == recPolicy && v != nil:
 			v.addLoaded(&p)
 			p, err = v.readPolicy(payload, p.doc.Name)

@@ -16,7 +16,7 @@ import (
 //
 //	1 storedHead, once
 //	5 Token, for each token, sorted by name
-//	6 for each part of the restore in progress: its bytes
+//	6 for each chunk of the restore in progress: its bytes
 //	2 api.Policy, for each policy, sorted by name; each is followed by
 //	3 api.PolicyRevision, for its history: first the documents, then the changes
 //	  of overrides, oldest first
@@ -27,7 +27,7 @@ const (
 	recRevision = 3
 	recOverride = 4
 	recToken    = 5
-	recPart     = 6
+	recChunk    = 6
 )
 
 type storedHead struct {
@@ -103,8 +103,8 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 	for _, t := range v.tokenList() {
 		record(recToken, t)
 	}
-	for _, part := range v.restoring.parts {
-		_ = w.Record(recPart, part)
+	for _, chunk := range v.restoring.chunks {
+		_ = w.Record(recChunk, chunk)
 	}
 	for _, name := range slices.Sorted(maps.Keys(v.Policies)) {
 		p := v.Policies[name]

@@ -11,9 +11,9 @@ import (
 
 // Sender is who has sent a request. Ask what they may do only if the guard has admitted them.
 type Sender struct {
-	Address    string            // IP address
-	Token      *api.Token        // nil if there is no valid token
-	Credential catalogfsm.Caller // the token for the catalog's log, valid or not
+	Address    string                // IP address
+	Token      *api.Token            // nil if there is no valid token
+	Credential catalogfsm.Credential // the token for the catalog's log, valid or not
 
 	network     string     // see [clientip.Key]
 	permissions *api.Token // Token, or rootToken while auth is off

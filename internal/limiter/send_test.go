@@ -104,7 +104,7 @@ func TestRefusedRetryOfAHoldIsUnknown(t *testing.T) {
 	}{
 		"a reservation":                   {batchOf(held(take("api", k1).as(wire.Reserve))), unknown},
 		"a permit":                        {batchOf(held(take("api", k1).as(wire.Acquire))), unknown},
-		"a renewal":                       {&wire.Batch{N: 1, Ops: wire.AppendOp(nil, wire.Op{Kind: wire.Renew, Hold: hold})}, unknown},
+		"a renewal":                       {&wire.Batch{N: 1, Ops: wire.AppendOp(nil, wire.Op{Kind: wire.RenewPermit, Hold: hold})}, unknown},
 		"a reservation with a request id": {batchOf(held(take("api", k1).as(wire.Reserve).id("x"))), refused},
 		"a reservation in a session":      {inSession(batchOf(held(take("api", k1).as(wire.Reserve))), 1), refused},
 		"a take with a request id":        {batchOf(take("api", k1).id("y")), refused},

@@ -72,7 +72,7 @@ func (pl *plan) partFor(it *item) int {
 	}
 	b, n := pl.batch, len(pl.parts)
 	pl.parts = append(pl.parts, &batchPart{shard: it.shard, hasFailureRule: it.hasFailureRule, batch: &wire.Batch{
-		Atomic: b.Atomic, Session: b.Session, Caller: b.Caller, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
+		Atomic: b.Atomic, Session: b.Session, CallerID: b.CallerID, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 	}})
 	return n
 }

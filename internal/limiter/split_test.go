@@ -73,7 +73,7 @@ func TestShardsKnowTheCallerOfASplitAndForwardedBatch(t *testing.T) {
 	c := newFakeCluster(t)
 	from := func(caller uint64) *wire.Batch {
 		b := batchOf(take("api", k1).id("id"), take("api", k2).id("id"))
-		b.Caller = caller
+		b.CallerID = caller
 		return b
 	}
 	c.n1.ask(from(1)).want("allowed 99, allowed 99")

@@ -17,7 +17,7 @@ func (l *Limiter) Decide(ctx context.Context, calls []wire.Call) []wire.Answer {
 
 // DecideFor is like Decide, but counts against a caller's quotas.
 func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []wire.Call) []wire.Answer {
-	b := wire.Batch{Caller: wire.CallerID(caller)}
+	b := wire.Batch{CallerID: wire.CallerID(caller)}
 	for _, c := range calls {
 		c.Op.Policy = b.Ref(c.Policy)
 		b.Add(c.Op)

@@ -123,7 +123,7 @@ func TestALateLeaseIsNotSpent(t *testing.T) {
 		if got := e.take(at, 1).Verdict == Allowed; got == late {
 			t.Errorf("late=%v, allowed=%v; want only a timely lease to be spent", late, got)
 		}
-		if late && (len(table.sent) < 2 || table.sent[1].Ops[0].Kind != wire.Settle || table.sent[1].Ops[0].Cost != 0) {
+		if late && (len(table.sent) < 2 || table.sent[1].Ops[0].Kind != wire.CommitReservation || table.sent[1].Ops[0].Cost != 0) {
 			t.Error("the late lease was not returned")
 		}
 	}

@@ -101,7 +101,7 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 			res.Status, res.Hold = wire.StatusLeased, &wire.HoldOutcome{ID: op.Hold.ID, Granted: granted}
 			cost = 0
 		}
-	case wire.Settle:
+	case wire.CommitReservation:
 		l := s.leases[op.Hold.ID]
 		if l == nil {
 			res.Status, res.Code = wire.StatusError, api.NotFound

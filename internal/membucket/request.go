@@ -36,7 +36,7 @@ func (e *entry) newRequest(now int64, ended []endedLease) *Request {
 	e.table.countRequests(1)
 	r := &Request{Policy: e.policy, Key: e.key, entry: e, createdAt: now, leaseOrSync: -1, ended: ended, done: make(chan struct{})}
 	for _, l := range ended {
-		r.Ops = append(r.Ops, wire.Op{Kind: wire.Settle, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
+		r.Ops = append(r.Ops, wire.Op{Kind: wire.CommitReservation, Cost: l.spent, Hold: &wire.Hold{ID: l.id}})
 	}
 	return r
 }
@@ -55,7 +55,7 @@ func (e *entry) queuePending(r *Request) {
 func (r *Request) Result(i int, set *wire.SetInfo, res *wire.Result) {
 	r.answered[i] = true
 	switch {
-	case r.Ops[i].Kind == wire.Settle:
+	case r.Ops[i].Kind == wire.CommitReservation:
 		if res.Hold != nil {
 			r.entry.table.stats.returned.add(res.Hold.Refunded)
 		}

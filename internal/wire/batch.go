@@ -60,8 +60,8 @@ type Batch struct {
 	N        int    // number of operations
 	Ops      []byte // encoded by [AppendOp]
 
-	// Caller identifies who sent the batch to the cluster: see [CallerID]. It is 0 for the nodes themselves.
-	Caller uint64
+	// CallerID identifies who sent the batch to the cluster: see [CallerID]. It is 0 for the nodes themselves.
+	CallerID uint64
 
 	NoReset bool // the caller must not reset buckets; set by package httpapi, not encoded
 
@@ -123,9 +123,9 @@ func (b *Batch) AppendHeader(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, b.Session.Seq)
 		dst = binary.AppendUvarint(dst, b.Session.Acked)
 	}
-	if b.Caller != 0 {
+	if b.CallerID != 0 {
 		dst[flags] |= flagCaller
-		dst = binary.LittleEndian.AppendUint64(dst, b.Caller)
+		dst = binary.LittleEndian.AppendUint64(dst, b.CallerID)
 	}
 	return dst
 }
@@ -145,7 +145,7 @@ func (b *Batch) ReadHeader(r *Reader) {
 		}
 	}
 	if flags&flagCaller != 0 {
-		b.Caller = r.Fixed(8)
+		b.CallerID = r.Fixed(8)
 	}
 }
 

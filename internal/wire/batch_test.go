@@ -11,7 +11,7 @@ import (
 )
 
 func randomBatch(r *rand.Rand) (*Batch, []Op) {
-	b := &Batch{Atomic: r.IntN(2) == 0, Caller: r.Uint64N(3)}
+	b := &Batch{Atomic: r.IntN(2) == 0, CallerID: r.Uint64N(3)}
 	if r.IntN(2) == 0 {
 		b.Session.Seq = 1 + r.Uint64N(1000)
 		b.Session.Acked = r.Uint64N(b.Session.Seq)

@@ -64,7 +64,7 @@ func parseHoldID(what, prefix, s string) (id HoldID, err error) {
 // Hold contains the arguments of an operation that creates or changes a hold.
 type Hold struct {
 	ID             HoldID
-	TTLMS          int64 // for Reserve, Acquire, Lease, Renew and Extend: from now, 1 to [api.MaxTTL]
+	TTLMS          int64 // for a new or renewed hold: from now, 1 to [api.MaxTTL]
 	CancelOnExpiry bool  // for a Reserve: if it expires, return its tokens instead of keeping the charge
 	Need           int64 // for a Lease: fewest tokens that are useful, 1 to the cost
 
@@ -146,7 +146,7 @@ func (op *Op) checkOnHold() error {
 		return api.NewProblem(api.InvalidRequest, "a %s can't have a key or a request_id", op.Kind)
 	case op.Costs != "" && op.Cost != 0:
 		return api.NewProblem(api.InvalidRequest, "a commit has either cost or costs, not both")
-	case op.Kind == Settle && (op.Cost < 0 || op.Cost > api.MaxCost):
+	case op.Kind == CommitReservation && (op.Cost < 0 || op.Cost > api.MaxCost):
 		return api.NewProblem(api.InvalidRequest, "cost is %d; it must be 0 to %d", op.Cost, api.MaxCost)
 	}
 	return op.checkHold()

@@ -18,19 +18,19 @@ const (
 	Refund Kind = 2
 	Reset  Kind = 3
 
-	// Reservations charge an estimate first. Settle commits the actual cost.
-	Reserve Kind = 4
-	Settle  Kind = 5
-	Cancel  Kind = 6
-	Extend  Kind = 12
+	// Reservations charge an estimate first, and commit the actual cost later.
+	Reserve           Kind = 4
+	CommitReservation Kind = 5
+	CancelReservation Kind = 6
+	RenewReservation  Kind = 12
 
 	// Permits count towards each concurrency limit for a limited time.
-	Acquire Kind = 7
-	Renew   Kind = 8
-	Release Kind = 9
+	Acquire       Kind = 7
+	RenewPermit   Kind = 8
+	ReleasePermit Kind = 9
 
 	// Clients and nodes that spend tokens from memory use these, only in binary batches.
-	// A Lease charges tokens before they are spent; Settle returns the rest. A Sync charges
+	// A Lease charges tokens before they are spent; CommitReservation returns the rest. A Sync charges
 	// tokens that were spent already, even if the bucket goes into debt.
 	Lease Kind = 10
 	Sync  Kind = 11
@@ -50,7 +50,7 @@ func (k Kind) String() string {
 
 // hasCost reports whether operations of this kind always have a cost.
 func (k Kind) hasCost() bool {
-	return k == Settle || k.Charges()
+	return k == CommitReservation || k.Charges()
 }
 
 // Charges reports whether operations of this kind take tokens from a key's bucket or return
@@ -64,14 +64,14 @@ func (k Kind) MakesHold() bool { return k == Reserve || k == Acquire || k == Lea
 // ActsOnHold reports whether operations of this kind act on an existing hold. They have its id instead
 // of a policy and a key.
 func (k Kind) ActsOnHold() bool {
-	return k == Settle || k == Cancel || k == Extend || k == Renew || k == Release
+	return k == CommitReservation || k == CancelReservation || k == RenewReservation || k == RenewPermit || k == ReleasePermit
 }
 
-func (k Kind) setsTTL() bool { return k.MakesHold() || k == Renew || k == Extend }
+func (k Kind) setsTTL() bool { return k.MakesHold() || k == RenewPermit || k == RenewReservation }
 
 // allowsCosts reports whether operations of this kind can have [Costs].
 func (k Kind) allowsCosts() bool {
-	return k == Take || k == Refund || k == Reserve || k == Acquire || k == Settle
+	return k == Take || k == Refund || k == Reserve || k == Acquire || k == CommitReservation
 }
 
 // Op is one operation of a batch.
@@ -79,8 +79,8 @@ type Op struct {
 	Kind      Kind
 	Overdraw  bool   // for a Take: charge it even if it is denied
 	Policy    int    // index into Batch.Policies; 0 if ActsOnHold
-	Cost      int64  // 1 to MaxCost; may be 0 for Settle and Sync, and for a Peek, where 0 means 1
-	Costs     Costs  // overrides Cost for the named limits; a Settle keeps the estimate for the rest
+	Cost      int64  // 1 to MaxCost; may be 0 for a commit, a sync, and a peek, where 0 means 1
+	Costs     Costs  // overrides Cost for the named limits; a commit keeps the estimate for the rest
 	Key       string // "" if ActsOnHold
 	RequestID string // "" if there is none
 	MaxWaitMS int64  // for a Take: longest wait, 0 to [api.MaxWait]
@@ -181,7 +181,7 @@ func DecodeOp(b []byte) (op Op, rest []byte, err error) {
 		}
 	}
 	onlyForTake, onlyForPeek := head&(opMaxWait|opOverdraw) != 0, head&opCost != 0
-	if op.Kind > Extend || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
+	if op.Kind > RenewReservation || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
 	onHold := op.Kind.ActsOnHold()
@@ -267,9 +267,9 @@ func (op *Op) Slot() uint16 {
 // Subject identifies op in messages: it returns op's key, or the id of the hold that op acts on.
 func (op *Op) Subject() string {
 	switch op.Kind {
-	case Settle, Cancel, Extend:
+	case CommitReservation, CancelReservation, RenewReservation:
 		return op.Hold.ID.Reservation()
-	case Renew, Release:
+	case RenewPermit, ReleasePermit:
 		return op.Hold.ID.Permit()
 	}
 	return op.Key

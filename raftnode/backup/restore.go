@@ -20,17 +20,17 @@ import (
 //
 //  1. It stores the backup in a temporary file, and checks all of it.
 //  2. It begins a restore in the catalog, which gives it an id.
-//  3. It divides the buckets among the shards, and loads them into the logs, in parts. They have no
+//  3. It divides the buckets among the shards, and loads them into the logs, in chunks. They have no
 //     effect yet. Then it does the same with the policies in the catalog's log.
 //  4. A single catalog entry switches to the new data. Before this entry, nothing has changed, and
 //     after it, the restore can't fail any more.
 //  5. The leader of each shard learns the id from the catalog, and replaces the buckets of its shard.
 //
-// If the coordinator dies before step 4, the parts stay until the next restore, or for an hour.
+// If the coordinator dies before step 4, the chunks stay until the next restore, or for an hour.
 
 const (
-	// catalogPartBytes is how many bytes of the catalog's snapshot are in one entry.
-	catalogPartBytes = 256 << 10
+	// catalogChunkBytes is how many bytes of the catalog's snapshot are in one entry.
+	catalogChunkBytes = 256 << 10
 	// restoreTimeout is how long a restore keeps trying to reach the leader of a group, and how long it
 	// waits until all shards have replaced their buckets.
 	restoreTimeout = time.Minute
@@ -39,7 +39,7 @@ const (
 // Restore replaces all policies and buckets with those in a backup, or changes nothing. by is the
 // requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
 // are *api.Problem.
-func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Caller,
+func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Credential,
 	finish catalogfsm.FinishRestore) (none api.Snapshot, err error) {
 	if _, err := s.Groups.Catalog(); err != nil {
 		return none, err
@@ -124,18 +124,18 @@ func (s *Service) checkEmpty(ctx context.Context) error {
 }
 
 // load writes the backup in file to the logs of all groups.
-func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *catalogfsm.Machine, by *catalogfsm.Caller) error {
+func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *catalogfsm.Machine, by *catalogfsm.Credential) error {
 	table, err := s.Catalog.View().SlotMap.Table()
 	if err != nil {
 		return err
 	}
-	next := map[uint32]int{} // number of the next part, by shard
+	next := map[uint32]int{} // number of the next chunk, by shard
 	send := func(shard uint32, data []byte) error {
 		number := next[shard]
 		next[shard]++
-		return retryStep(ctx, func() error { return s.Groups.Shard(shard).LoadPart(ctx, id, number, data) })
+		return retryStep(ctx, func() error { return s.Groups.Shard(shard).LoadChunk(ctx, id, number, data) })
 	}
-	for _, shard := range s.Groups.Shards() { // part 0 is empty, and starts the restore
+	for _, shard := range s.Groups.Shards() { // chunk 0 is empty, and starts the restore
 		if err := send(shard.ID, nil); err != nil {
 			return err
 		}
@@ -151,7 +151,7 @@ func (s *Service) load(ctx context.Context, id uint64, file *os.File, catalog *c
 		return err
 	}
 	for number := 0; policies.Len() > 0; number++ {
-		cmd := &catalogfsm.LoadRestore{ID: id, Number: number, Data: policies.Next(catalogPartBytes)}
+		cmd := &catalogfsm.LoadRestore{ID: id, Number: number, Data: policies.Next(catalogChunkBytes)}
 		if err := s.retryChange(ctx, catalogfsm.Command{By: by, LoadRestore: cmd}); err != nil {
 			return err
 		}

@@ -52,7 +52,7 @@ func (s *Set) registerHandlers() {
 			return shard, nil
 		}
 		return nil, replica.NotLeader(id)
-	}, (*Shard).loadPart)
+	}, (*Shard).loadChunk)
 	peers.Handle(book, peers.MethodApplied, func(ctx context.Context, index uint64) (any, error) {
 		return nil, awaitIndex(ctx, s.cfg.Catalog.Last, index)
 	})

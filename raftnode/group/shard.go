@@ -125,7 +125,7 @@ func (s *Shard) correctTimeOfDay() {
 	}
 }
 
-// finishRestore proposes an entry that activates or discards the loaded parts, once the catalog has finished
+// finishRestore proposes an entry that activates or discards the loaded chunks, once the catalog has finished
 // or abandoned the restore.
 func (s *Shard) finishRestore() {
 	view, id := s.view(), s.Buckets.Stats().Restoring
@@ -136,20 +136,20 @@ func (s *Shard) finishRestore() {
 	s.Propose(fsm.EncodeRestore(s.Time.Now(), id, id == view.Restored))
 }
 
-// restorePart is one log entry's worth of restored buckets. See [fsm.EncodePart].
-type restorePart struct {
+// restoreChunk is one log entry's worth of restored buckets. See [fsm.EncodeChunk].
+type restoreChunk struct {
 	ID     uint64 `json:"id"`
 	Number int    `json:"number"`
 	Data   []byte `json:"data"`
 }
 
-// LoadPart appends a part of a backup to the log. It has no effect until the catalog has finished the restore.
-func (s *Shard) LoadPart(ctx context.Context, restoreID uint64, number int, data []byte) error {
-	_, err := onLeader(ctx, s.Group, peers.MethodLoad, restorePart{restoreID, number, data}, s.loadPart)
+// LoadChunk appends a chunk of a backup to the log. It has no effect until the catalog has finished the restore.
+func (s *Shard) LoadChunk(ctx context.Context, restoreID uint64, number int, data []byte) error {
+	_, err := onLeader(ctx, s.Group, peers.MethodLoad, restoreChunk{restoreID, number, data}, s.loadChunk)
 	return err
 }
 
-func (s *Shard) loadPart(ctx context.Context, p restorePart) (none struct{}, err error) {
+func (s *Shard) loadChunk(ctx context.Context, p restoreChunk) (none struct{}, err error) {
 	if !s.serving.Load() {
 		return none, replica.NotLeader(s.ID)
 	}
@@ -162,11 +162,11 @@ func (s *Shard) loadPart(ctx context.Context, p restorePart) (none struct{}, err
 	if s.DiskFull() {
 		return none, api.NewProblem(api.DiskFull, "node %s does not have enough disk space for the snapshot", s.NodeID)
 	}
-	entry := fsm.EncodePart(s.Time.Now(), p.ID, p.Number, p.Data)
+	entry := fsm.EncodeChunk(s.Time.Now(), p.ID, p.Number, p.Data)
 	if err := s.awaitCommit(ctx, s.Propose(entry)); err != nil {
 		return none, err
 	}
-	if stats := s.Buckets.Stats(); stats.Restoring != p.ID || stats.RestoreParts < p.Number {
+	if stats := s.Buckets.Stats(); stats.Restoring != p.ID || stats.RestoreChunks < p.Number {
 		return none, catalogfsm.ErrRestoreEnded
 	}
 	return none, nil

@@ -30,7 +30,7 @@ const (
 	MethodRemove       uint8 = 14 // node id -> nothing
 	MethodDemote       uint8 = 15 // node id -> disk.Loss
 	MethodLastCommand  uint8 = 16 // nothing -> index of the last applied command
-	MethodLoad         uint8 = 17 // a part of a backup -> nothing
+	MethodLoad         uint8 = 17 // a chunk of a backup -> nothing
 )
 
 // CallTimeout bounds the calls that background tasks make.

@@ -74,7 +74,7 @@ func (p *fakeProposal) Done(reply []byte, err error) {
 
 // proposalOfSize returns a proposal with the given number of bytes of operations.
 func proposalOfSize(caller uint64, bytes int) *fakeProposal {
-	return &fakeProposal{batch: wire.Batch{Caller: caller, Ops: make([]byte, bytes)}}
+	return &fakeProposal{batch: wire.Batch{CallerID: caller, Ops: make([]byte, bytes)}}
 }
 
 type testCoalescer struct {

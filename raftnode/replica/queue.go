@@ -39,12 +39,12 @@ func newQueue() queue {
 func (q *queue) push(p Proposal) bool {
 	b := p.Batch()
 	size := proposalBytes + len(b.Ops)
-	if !q.room.Take(b.Caller, size) {
+	if !q.room.Take(b.CallerID, size) {
 		return false
 	}
 	q.bytes += len(b.Ops)
-	turn := max(q.turn, q.lastTurn[b.Caller]) + size
-	q.lastTurn[b.Caller] = turn
+	turn := max(q.turn, q.lastTurn[b.CallerID]) + size
+	q.lastTurn[b.CallerID] = turn
 	i, _ := slices.BinarySearchFunc(q.waiting, turn+1, func(w queued, turn int) int { return w.turn - turn })
 	q.waiting = slices.Insert(q.waiting, i, queued{p, turn})
 	return true
@@ -58,8 +58,8 @@ func (q *queue) pop() {
 	b := first.Batch()
 	q.turn = first.turn
 	q.bytes -= len(b.Ops)
-	q.room.Add(b.Caller, -proposalBytes-len(b.Ops))
-	if q.lastTurn[b.Caller] == first.turn {
-		delete(q.lastTurn, b.Caller)
+	q.room.Add(b.CallerID, -proposalBytes-len(b.Ops))
+	if q.lastTurn[b.CallerID] == first.turn {
+		delete(q.lastTurn, b.CallerID)
 	}
 }

@@ -32,7 +32,7 @@ func TestCallersTakeTurns(t *testing.T) {
 		}
 		p := q.waiting[0].Proposal
 		q.pop()
-		caller := p.Batch().Caller
+		caller := p.Batch().CallerID
 		if waiting[caller][0] != p {
 			t.Fatalf("proposals of caller %d are out of order", caller)
 		}
