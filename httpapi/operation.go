@@ -44,7 +44,7 @@ func newOpBody(kind wire.Kind) opBody {
 	case wire.Reserve:
 		return new(reservationBody)
 	case wire.CommitReservation:
-		return new(settleBody)
+		return new(commitBody)
 	case wire.RenewPermit, wire.RenewReservation:
 		return new(renewBody)
 	}
@@ -134,12 +134,12 @@ func (b *reservationBody) fill(op *operation) error {
 	return nil
 }
 
-type settleBody struct {
+type commitBody struct {
 	Cost  *int64           `json:"cost"`
 	Costs map[string]int64 `json:"costs"`
 }
 
-func (b *settleBody) fill(op *operation) error {
+func (b *commitBody) fill(op *operation) error {
 	if b.Cost == nil && len(b.Costs) == 0 {
 		return api.NewProblem(api.InvalidRequest, "cost or costs is required")
 	}

@@ -119,7 +119,7 @@ func TestBodiesHaveTheFieldsOfTheRequestsInPackageAPI(t *testing.T) {
 	for _, pair := range [][2]any{
 		{takeBody{}, api.TakeRequest{}}, {batchBody{}, api.BatchRequest{}}, {keyBody{}, api.KeyRequest{}},
 		{costBody{}, api.RefundRequest{}}, {permitBody{}, api.PermitRequest{}}, {reservationBody{}, api.ReservationRequest{}},
-		{settleBody{}, api.SettleRequest{}}, {renewBody{}, api.RenewRequest{}}, {explainBody{}, api.ExplainRequest{}},
+		{commitBody{}, api.SettleRequest{}}, {renewBody{}, api.RenewRequest{}}, {explainBody{}, api.ExplainRequest{}},
 		{tokenBody{}, api.NewToken{}}, {transferBody{}, api.TransferRequest{}},
 	} {
 		testutil.Equal(t, fmt.Sprintf("the fields of %T", pair[0]), fields(pair[0]), fields(pair[1]))
