@@ -69,7 +69,7 @@ func (m *Machine) finishRestore(body []byte) error {
 		return nil
 	}
 	m.backup.restored = id
-	sr := snapshotReader{state: newState()}
+	sr := snapshotReader{state: m.newState()}
 	sr.state.stamp = m.stamp
 	for _, chunk := range chunks {
 		if err := sr.readChunk(chunk, m.moment().Wall); err != nil {

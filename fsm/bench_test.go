@@ -131,7 +131,7 @@ func benchmarkSnapshot(b *testing.B, keys int) {
 		file := takeSnapshot(b, w.m)
 		b.ResetTimer()
 		for range b.N {
-			loadSnapshot(b, testShard, file)
+			loadSnapshot(b, w.m, file)
 		}
 		b.ReportMetric(float64(b.N)*float64(keys)/b.Elapsed().Seconds(), "buckets/s")
 	})

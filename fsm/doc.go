@@ -59,7 +59,7 @@
 //	poolKey                limits that all keys of a policy share
 //	warning                warn_at
 //	dedup, session         the answers that retries get
-//	MaxQuotaBytes          the memory for those answers and for holds
+//	quotaBytes             the memory for those answers and for holds
 //	Machine.loadOverflow   the memory for buckets, and what happens when it is full
 //	Machine.sweep          when buckets are deleted
 //	Machine.Split          what a backup keeps; EncodeChunk says how it is restored

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"container/list"
 	"errors"
 	"fmt"
@@ -17,7 +18,8 @@ import (
 
 // Machine is the state machine of one shard. The package comment describes its contract.
 type Machine struct {
-	shard uint32
+	shard   uint32
+	options Options
 
 	mu sync.RWMutex // held by Apply for a whole entry; guards everything below except stats
 	state
@@ -55,7 +57,7 @@ type state struct {
 	dedup    dedup
 	sessions sessionStore
 	holds    holdStore
-	quota    *fair.Share // memory used by dedup, sessions and holds; see [MaxQuotaBytes]
+	quota    *fair.Share // memory used by dedup, sessions and holds; see [quotaBytes]
 
 	bucketMemory    int // of all buckets; see bucketBytes
 	overflowBuckets int
@@ -73,8 +75,8 @@ type metadata struct {
 	backup      backupRestore
 }
 
-func newState() state {
-	quota := &fair.Share{Total: MaxQuotaBytes}
+func (m *Machine) newState() state {
+	quota := &fair.Share{Total: cmp.Or(m.options.QuotaBytes, quotaBytes)}
 	return state{
 		metadata: metadata{format: 1},
 		sets:     setStore{byBytes: map[string]*limitSet{}, usage: map[string]*usage{}},
@@ -96,8 +98,18 @@ type Applied struct {
 
 // New returns the machine of a new shard. It owns no slots until it applies an entry made by
 // [EncodeOwn].
-func New(shard uint32) *Machine {
-	m := &Machine{shard: shard, state: newState()}
+func New(shard uint32) *Machine { return NewWithOptions(shard, Options{}) }
+
+// Options are for tests. The zero value is right for production.
+type Options struct {
+	// QuotaBytes, if not 0, replaces [quotaBytes]. It must be the same on all replicas.
+	QuotaBytes int
+}
+
+// NewWithOptions is like [New].
+func NewWithOptions(shard uint32, o Options) *Machine {
+	m := &Machine{shard: shard, options: o}
+	m.state = m.newState()
 	m.publish()
 	return m
 }

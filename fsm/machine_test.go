@@ -23,9 +23,8 @@ func TestReplicasAgree(t *testing.T) {
 
 func compareReplicas(t *testing.T, log *logMaker) {
 	const minEntries, maxEntries = 1500, 100_000
-	const quota = 30_000 // low enough for the log to exhaust it
-	steady, restarting := newRig(t), newRig(t)
-	steady.m.quota.Total, restarting.m.quota.Total = quota, quota
+	options := Options{QuotaBytes: 30_000} // low enough for the log to exhaust it
+	steady, restarting := newRigWithOptions(t, options), newRigWithOptions(t, options)
 	var writers sync.WaitGroup
 	defer writers.Wait()
 
@@ -50,7 +49,6 @@ func compareReplicas(t *testing.T, log *logMaker) {
 		switch log.IntN(60) {
 		case 0:
 			restarting.m = cloneMachine(t, restarting.m)
-			restarting.m.quota.Total = quota
 		case 1:
 			c, want := restarting.m.Capture(), takeSnapshot(t, steady.m)
 			writers.Go(func() {

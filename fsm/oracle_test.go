@@ -51,7 +51,7 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			r.applyOp(now, set, wire.Op{Kind: wire.Sync, Key: op.Key, Cost: 1}) // a denied take does not store an edit
 			file := takeSnapshot(t, r.m)
 			at := func(now uint64) wire.Result {
-				c := &rig{t: t, m: loadSnapshot(t, testShard, file), index: r.index}
+				c := &rig{t: t, m: loadSnapshot(t, r.m, file), index: r.index}
 				return c.applyOp(now, set, op)
 			}
 			denied := at(now)

@@ -14,7 +14,7 @@ const (
 	forgetAlways = 1024
 )
 
-// MaxQuotaBytes limits the memory for the records of a shard. Only simulations change it.
+// quotaBytes limits the memory for the records of a shard.
 //
 // A shard keeps records for its callers: live holds, and three kinds of answers for retries.
 //
@@ -24,7 +24,7 @@ const (
 //
 // Without its record, a retry could be charged twice, so no record is removed before it expires. Instead, the
 // shard rejects a caller's new records once that caller uses as much memory as remains free.
-var MaxQuotaBytes = 256 << 20
+const quotaBytes = 256 << 20
 
 var errOverQuota = opError{api.TooManyRequests, "your sessions, reservations, " +
 	"permits and request ids have used up your share of this shard's memory; wait until some have expired"}

@@ -42,8 +42,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 	const total = 100_000
 	for name, batch := range quotaFillers {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
-			r.m.quota.Total = total
+			r := newRigWithOptions(t, Options{QuotaBytes: total})
 			send := func(caller uint64, stamp uint64, b *wire.Batch) wire.Result {
 				b.CallerID = caller
 				res, _ := r.applyBatch(stamp, b, set)

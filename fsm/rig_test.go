@@ -21,8 +21,10 @@ type rig struct {
 const testShard = 1
 
 // newRig returns a rig whose machine owns every slot.
-func newRig(t testing.TB) *rig {
-	r := &rig{t: t, m: New(testShard)}
+func newRig(t testing.TB) *rig { return newRigWithOptions(t, Options{}) }
+
+func newRigWithOptions(t testing.TB, o Options) *rig {
+	r := &rig{t: t, m: NewWithOptions(testShard, o)}
 	r.apply(ownAllSlots())
 	return r
 }
@@ -70,7 +72,7 @@ func stalePeek(m *Machine, s *policy.Set, key string) wire.Result {
 func (r *rig) restart() {
 	r.t.Helper()
 	file := takeSnapshot(r.t, r.m)
-	r.m = loadSnapshot(r.t, r.m.shard, file)
+	r.m = loadSnapshot(r.t, r.m, file)
 	if !bytes.Equal(takeSnapshot(r.t, r.m), file) {
 		r.t.Fatal("the restarted machine's snapshot differs from the original")
 	}
@@ -79,12 +81,13 @@ func (r *rig) restart() {
 // cloneMachine copies a machine by way of a snapshot.
 func cloneMachine(t testing.TB, m *Machine) *Machine {
 	t.Helper()
-	return loadSnapshot(t, m.shard, takeSnapshot(t, m))
+	return loadSnapshot(t, m, takeSnapshot(t, m))
 }
 
-func loadSnapshot(t testing.TB, shard uint32, file []byte) *Machine {
+// loadSnapshot loads a file into a new machine with the same shard and options as like.
+func loadSnapshot(t testing.TB, like *Machine, file []byte) *Machine {
 	t.Helper()
-	m := New(shard)
+	m := NewWithOptions(like.shard, like.options)
 	testutil.Must(t, m.LoadSnapshot(bytes.NewReader(file)))
 	return m
 }

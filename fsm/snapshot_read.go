@@ -26,7 +26,7 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	if err := h.Check(snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(header.Newest), Shard: m.shard}); err != nil {
 		return err
 	}
-	sr := snapshotReader{state: newState()}
+	sr := snapshotReader{state: m.newState()}
 	sr.state.format, sr.state.index, sr.state.stamp = uint8(h.Version), h.Index, h.TimeNS
 	if err := sr.readAll(in); err != nil {
 		return err

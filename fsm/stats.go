@@ -36,6 +36,7 @@ type Stats struct {
 	Holds          int    // live reservations, permits and leases
 	Settled        int    // remembered reservations and permits that have ended
 	QuotaBytes     int    // for sessions, holds and request ids; may exceed MaxQuotaBytes by one answer
+	MaxQuotaBytes  int    // the limit for QuotaBytes
 	Leases         int    // how many of Holds are leases
 	Leased         uint64 // tokens of the live leases
 	Restored       uint64 // id of the last completed restore from a backup
@@ -74,6 +75,7 @@ func (m *Machine) publish() {
 		Holds:          len(m.holds.byID),
 		Settled:        m.holds.settled.len(),
 		QuotaBytes:     m.quota.Used(),
+		MaxQuotaBytes:  m.quota.Total,
 		Leases:         m.holds.allLeases,
 		Leased:         m.holds.leasedTokens,
 		Restored:       m.backup.restored,

@@ -68,6 +68,9 @@ type Config struct {
 	// TrailingBytes is how much log a group keeps behind a snapshot, for followers that were briefly
 	// unreachable. The default is 16 MiB.
 	TrailingBytes uint64
+	// QuotaBytes is a shard's memory for sessions, holds and request ids. It must be the same on all nodes, so
+	// only simulations set it.
+	QuotaBytes int
 }
 
 // Health is what operators should know about a node, apart from its groups and its disk.

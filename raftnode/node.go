@@ -127,7 +127,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, id *disk.Identit
 			OnFatal: func(err error) { n.fail(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 		},
 		DataDir: cfg.DataDir, Identity: id, Peers: n.peers, Catalog: n.catalog, Steady: n.steady, WallClock: cfg.WallClock,
-		ActiveFormat: n.activeFormat, NewestFormat: n.newestFormat,
+		ActiveFormat: n.activeFormat, NewestFormat: n.newestFormat, QuotaBytes: cfg.QuotaBytes,
 	})
 	n.Takes = group.NewRouter(n.groups, n.self, cfg.OnForward)
 	n.Backups = &backup.Service{

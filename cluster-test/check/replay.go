@@ -43,7 +43,7 @@ func (c *checker) replayAll() (shards [][]*place, ok bool) {
 // replay applies a log to a new state machine, so that there are replies for all operations, even if they never
 // reached a caller. The oracle checks these replies, and the callers' answers must be equal to them.
 func (c *checker) replay(shard uint32, log []Entry) (places []*place, err error) {
-	machine, model := fsm.New(shard), oracle.NewShard(shard)
+	machine, model := fsm.NewWithOptions(shard, fsm.Options{QuotaBytes: c.QuotaBytes}), oracle.NewShard(shard)
 	model.TrustQuota = true
 	for _, e := range log {
 		var decided []*oracle.Place

@@ -36,7 +36,7 @@ func newMachine(group uint32) fsm.AnyMachine {
 	if group == 0 {
 		return fsm.Adapt(catalogfsm.New())
 	}
-	return fsm.Adapt(fsm.New(group))
+	return fsm.Adapt(fsm.NewWithOptions(group, fsm.Options{QuotaBytes: quotaBytes}))
 }
 
 // encodeSnapshot returns the snapshot, or the error as text.

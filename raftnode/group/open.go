@@ -72,7 +72,7 @@ func (s *Set) openGroup(id uint32, founders *raft.Configuration, complete bool) 
 	if id == CatalogID {
 		cfg.Machine = fsm.Adapt(s.cfg.Catalog)
 	} else {
-		buckets = fsm.New(id)
+		buckets = fsm.NewWithOptions(id, fsm.Options{QuotaBytes: s.cfg.QuotaBytes})
 		cfg.Machine = fsm.Adapt(buckets)
 	}
 	r, err := replica.Open(cfg, founders, complete)

@@ -32,6 +32,7 @@ type Config struct {
 	ActiveFormat func() uint8
 	// NewestFormat returns the newest format that all these nodes are known to support.
 	NewestFormat func([]member.Member) uint8
+	QuotaBytes   int // see [fsm.Options]
 }
 
 // Set holds the groups of a node. It is empty until the node is in a cluster and has called [Set.Open].

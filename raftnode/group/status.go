@@ -7,7 +7,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
@@ -81,7 +80,7 @@ func (s *Set) Warnings() (list []string) {
 		}
 		stats := shard.Buckets.Stats()
 		// If a caller has reached its quota, all callers together use at least half of the memory.
-		if stats.QuotaBytes > fsm.MaxQuotaBytes/2-largeRecord {
+		if stats.QuotaBytes > stats.MaxQuotaBytes/2-largeRecord {
 			list = append(list, fmt.Sprintf("shard %d is rejecting new sessions, "+
 				"reservations and request ids from a caller that has too many; see \"Greedy callers\" in docs/production.md", shard.ID))
 		}
