@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -53,7 +54,7 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 		for policy, wait := range map[string]time.Duration{"new": 2 * time.Second, external: 0} { // no node would send the latter
 			start := time.Now()
 			for range 100 {
-				answer := c.Decide(t.Context(), []wire.Call{{Policy: policy, Op: wire.Op{Key: "k", Cost: 1}}})[0]
+				answer := c.Decide(t.Context(), []adapter.Call{{Policy: policy, Op: wire.Op{Key: "k", Cost: 1}}})[0]
 				expectError(t, policy, answer.Err, client.ErrUnavailable)
 			}
 			testutil.Equal(t, policy+": wait", time.Since(start), wait)

@@ -11,15 +11,16 @@ import (
 	"testing/synctest"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // FuzzReply passes any bytes as the reply to a batch with several kinds of operations. The client must not
 // panic, and must not report a result unless the reply has it.
 func FuzzReply(f *testing.F) {
-	var calls []wire.Call
+	var calls []adapter.Call
 	for _, kind := range []wire.Kind{wire.Take, wire.Take, wire.Peek, wire.Refund, wire.Reset} {
-		calls = append(calls, wire.Call{Policy: "no-reply-has-a-failure-rule-for-this", Op: wire.Op{Kind: kind, Key: "k", Cost: 1}})
+		calls = append(calls, adapter.Call{Policy: "no-reply-has-a-failure-rule-for-this", Op: wire.Op{Kind: kind, Key: "k", Cost: 1}})
 	}
 	sets := [][]byte{wire.AppendSetInfo(nil, &wire.SetInfo{Policy: "p", Revision: 3, Limits: []wire.LimitInfo{
 		{Name: "a", Rate: 1, PerNS: 1e9, Burst: 10}, {Name: "b", Rate: 1, PerNS: 1e9, Burst: 20},

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/adapter"
 )
 
-// Decide implements [wire.Store], for adapters such as rlstore ratelimit. Applications use [Client.TakeBatch].
-func (c *Client) Decide(ctx context.Context, calls []wire.Call) []wire.Answer {
+// Decide implements [adapter.Store], for adapters such as rlstore ratelimit. Applications use [Client.TakeBatch].
+func (c *Client) Decide(ctx context.Context, calls []adapter.Call) []adapter.Answer {
 	requests := make([]Request, len(calls))
 	for i, call := range calls {
 		requests[i] = Request{
@@ -22,9 +22,9 @@ func (c *Client) Decide(ctx context.Context, calls []wire.Call) []wire.Answer {
 		}
 	}
 	results, err := c.TakeBatch(ctx, requests)
-	answers := slices.Repeat([]wire.Answer{{Err: err}}, len(calls))
+	answers := slices.Repeat([]adapter.Answer{{Err: err}}, len(calls))
 	for i, r := range results {
-		answers[i] = wire.Answer{
+		answers[i] = adapter.Answer{
 			Allowed: r.Allowed, Shadowed: r.Shadowed, Limit: r.Limit, Remaining: r.Remaining,
 			RetryAfter: r.RetryAfter, ResetAfter: r.ResetAfter, Window: r.Window, Wait: r.Wait, Err: r.Err,
 		}

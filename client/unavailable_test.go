@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -238,7 +239,7 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 		testutil.Must(t, errors.Join(err1, err2, err3, err4, err5))
 
 		store.SetOutage(rltest.NoLeader)
-		if a := c.Decide(ctx, []wire.Call{{Policy: "local", Op: wire.Op{Kind: wire.Peek, Key: "peeked"}}})[0]; !a.Allowed {
+		if a := c.Decide(ctx, []adapter.Call{{Policy: "local", Op: wire.Op{Kind: wire.Peek, Key: "peeked"}}})[0]; !a.Allowed {
 			t.Errorf("a peek: got %+v, want it allowed", a)
 		}
 		for key, opts := range map[string][]client.TakeOption{"new": nil, "peeked": nil, "anonymous": {client.Anonymous()}} {
@@ -310,8 +311,8 @@ func TestLocalPeekSaysWhetherATakeWouldBeAllowed(t *testing.T) {
 		mustTake(t, c, "api", "k")
 		store.SetOutage(rltest.NoLeader)
 		for cost, want := range map[int64]bool{2: true, 3: false} {
-			peek := wire.Call{Policy: "api", Op: wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}}
-			if a := c.Decide(t.Context(), []wire.Call{peek})[0]; a.Err != nil || a.Allowed != want {
+			peek := adapter.Call{Policy: "api", Op: wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}}
+			if a := c.Decide(t.Context(), []adapter.Call{peek})[0]; a.Err != nil || a.Allowed != want {
 				t.Errorf("cost %d: got %+v, want allowed=%v", cost, a, want)
 			}
 		}

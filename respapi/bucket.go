@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -28,23 +29,23 @@ func newBucket(key string, burst int64, rate, period float64) bucket {
 	limit := wire.LimitInfo{Rate: int64(rate), PerNS: int64(math.Round(period * 1e9)), Burst: max(1, burst)}
 	return bucket{
 		policy:   wire.External(wire.RedisPolicy, limit),
-		key:      wire.FitKey(key),
+		key:      adapter.FitKey(key),
 		burst:    burst,
 		interval: time.Duration(limit.PerNS).Seconds() / rate,
 	}
 }
 
 // call returns a take, or a peek if the cost is 0 or can never be allowed.
-func (b bucket) call(cost int64) wire.Call {
+func (b bucket) call(cost int64) adapter.Call {
 	if cost == 0 || cost > b.burst {
-		return wire.Call{Policy: b.policy, Op: wire.Op{Kind: wire.Peek, Key: b.key}}
+		return adapter.Call{Policy: b.policy, Op: wire.Op{Kind: wire.Peek, Key: b.key}}
 	}
-	return wire.Call{Policy: b.policy, Op: wire.Op{Kind: wire.Take, Key: b.key, Cost: cost}}
+	return adapter.Call{Policy: b.policy, Op: wire.Op{Kind: wire.Take, Key: b.key, Cost: cost}}
 }
 
 // result interprets the answer to b.call(cost). wait is the number of seconds until the cost would fit,
 // even if it exceeds the burst.
-func (b bucket) result(cost int64, a wire.Answer) (allowed bool, left int64, wait float64) {
+func (b bucket) result(cost int64, a adapter.Answer) (allowed bool, left int64, wait float64) {
 	if cost > b.burst {
 		return false, min(a.Remaining, b.burst), a.ResetAfter.Seconds() + float64(cost-b.burst)*b.interval
 	}

@@ -7,8 +7,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/auth"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // conn is a client's connection. Commands that arrive together are decided in one batch.
@@ -26,12 +26,12 @@ type conn struct {
 	// The current batch.
 	sender   *auth.Sender // nil until authorize has checked the secret
 	deadline time.Time
-	calls    []wire.Call
+	calls    []adapter.Call
 	replies  []any // in command order, with one pendingReply per call
 }
 
 // pendingReply makes a reply from the answer to a call.
-type pendingReply func(wire.Answer) any
+type pendingReply func(adapter.Answer) any
 
 func (c *conn) serve() {
 	defer c.flush()
@@ -77,7 +77,7 @@ func (c *conn) flush() error {
 }
 
 // queue adds a call to the batch. The command must return queue's result as its reply.
-func (c *conn) queue(call wire.Call, reply pendingReply) any {
+func (c *conn) queue(call adapter.Call, reply pendingReply) any {
 	if err := call.Check(); err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (c *conn) queue(call wire.Call, reply pendingReply) any {
 
 // finishBatch decides the batch and encodes all replies so far.
 func (c *conn) finishBatch() {
-	var answers []wire.Answer
+	var answers []adapter.Answer
 	if len(c.calls) > 0 {
 		answers = c.decide(c.calls...)
 	}
@@ -104,7 +104,7 @@ func (c *conn) finishBatch() {
 	c.calls, c.replies = nil, nil
 }
 
-func (c *conn) decide(calls ...wire.Call) []wire.Answer {
+func (c *conn) decide(calls ...adapter.Call) []adapter.Answer {
 	ctx, cancel := context.WithDeadline(context.Background(), c.deadline)
 	defer cancel()
 	return c.Decide(ctx, c.sender.Caller(), calls)

@@ -13,10 +13,10 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/auth"
 	"github.com/rlstore/rlstore/internal/memnode"
 	"github.com/rlstore/rlstore/internal/testutil"
-	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/respapi"
 )
 
@@ -31,7 +31,7 @@ func startServer(t *testing.T) (*rltest.Store, string) {
 	go (&respapi.Server{
 		Listener: l,
 		Guard:    auth.NewGuard(authOff, nil),
-		Decide: func(_ context.Context, _ api.Caller, calls []wire.Call) []wire.Answer {
+		Decide: func(_ context.Context, _ api.Caller, calls []adapter.Call) []adapter.Answer {
 			return c.Decide(t.Context(), calls)
 		},
 	}).Serve(t.Context())

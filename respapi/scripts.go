@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -88,7 +89,7 @@ func parseRedisRate(key string, args []string) (b bucket, cost int64, err error)
 
 // redisRateReply returns the tokens granted, the tokens left, and the seconds until a retry and until a
 // reset.
-func redisRateReply(b bucket, cost int64, a wire.Answer) any {
+func redisRateReply(b bucket, cost int64, a adapter.Answer) any {
 	allowed, left, wait := b.result(cost, a)
 	if !allowed {
 		return array{0, 0, formatFloat(wait), formatFloat(a.ResetAfter.Seconds())}
@@ -102,7 +103,7 @@ func (c *conn) allowN(key string, args []string) any {
 	if err != nil {
 		return err
 	}
-	return c.queue(b.call(cost), func(a wire.Answer) any { return redisRateReply(b, cost, a) })
+	return c.queue(b.call(cost), func(a adapter.Answer) any { return redisRateReply(b, cost, a) })
 }
 
 // allowAtMost imitates redis_rate's AllowAtMost. After a denial, which charges nothing, it retries with the
@@ -137,7 +138,7 @@ func (c *conn) spring(key string, args []string) any {
 	if p.err != nil {
 		return p.err
 	}
-	return c.queue(b.call(cost), func(a wire.Answer) any {
+	return c.queue(b.call(cost), func(a adapter.Answer) any {
 		allowed, left, _ := b.result(cost, a)
 		return array{allowed, left}
 	})
@@ -160,7 +161,7 @@ func (c *conn) traefik(key string, args []string) any {
 	if call.Kind == wire.Take {
 		call.MaxWaitMS = min(maxWait/1000, api.MaxWait)
 	}
-	return c.queue(call, func(a wire.Answer) any {
+	return c.queue(call, func(a adapter.Answer) any {
 		wait := float64(a.Wait.Microseconds())
 		if allowed, _, retry := b.result(1, a); !allowed {
 			// Traefik denies only if the wait exceeds maxWait, which we rounded down to milliseconds.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/auth"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const (
@@ -24,8 +24,8 @@ const (
 type Server struct {
 	Listener net.Listener
 	Guard    *auth.Guard
-	// Decide is [wire.Store.Decide] on behalf of a caller.
-	Decide func(context.Context, api.Caller, []wire.Call) []wire.Answer
+	// Decide is [adapter.Store.Decide] on behalf of a caller.
+	Decide func(context.Context, api.Caller, []adapter.Call) []adapter.Answer
 }
 
 // Serve runs until ctx ends. It answers all commands that it has started, so that clients don't repeat them.

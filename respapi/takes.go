@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -13,7 +14,7 @@ func (c *conn) take(args []string) any {
 		return err
 	}
 	var p argParser
-	call := wire.Call{Policy: args[0], Op: wire.Op{Kind: wire.Take, Key: args[1], Cost: 1}}
+	call := adapter.Call{Policy: args[0], Op: wire.Op{Kind: wire.Take, Key: args[1], Cost: 1}}
 	if len(args) > 2 {
 		call.Cost = p.whole("cost", args[2])
 		if p.err != nil {
@@ -23,7 +24,7 @@ func (c *conn) take(args []string) any {
 	if len(args) > 3 {
 		call.RequestID = args[3]
 	}
-	return c.queue(call, func(a wire.Answer) any {
+	return c.queue(call, func(a adapter.Answer) any {
 		if a.Allowed {
 			a.RetryAfter = 0 // a shadowed denial is allowed, but still carries a wait
 		}
@@ -43,7 +44,7 @@ func (c *conn) throttle(args []string) any {
 	if p.err != nil {
 		return p.err
 	}
-	return c.queue(b.call(cost), func(a wire.Answer) any {
+	return c.queue(b.call(cost), func(a adapter.Answer) any {
 		allowed, left, wait := b.result(cost, a)
 		if allowed || cost > b.burst {
 			wait = -1 // there is nothing to wait for
@@ -57,7 +58,7 @@ func (c *conn) del(keys []string) any {
 	if _, err := c.Guard.AdmitToken(c.secret, c.addr, api.RoleWrite); err != nil {
 		return err
 	}
-	var calls []wire.Call
+	var calls []adapter.Call
 	for _, key := range keys {
 		peek := newBucket(key, 1, 1, 1).call(0) // any limit finds the key's bucket
 		reset := peek

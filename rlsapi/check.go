@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/rlsapi/rules"
 )
@@ -21,15 +22,15 @@ func (d *descriptor) isOver() bool { return d.tightest != nil && !d.tightest.All
 
 // check is one limit that applies to a descriptor, with the store's answer.
 type check struct {
-	descriptor  *descriptor
-	limit       *rules.Limit // nil for a policy
-	call        wire.Call    // always a peek; askStore turns a copy into a take
-	wire.Answer              // Remaining is negative if a counter is over its limit
-	charged     bool         // the store has taken the hits
+	descriptor     *descriptor
+	limit          *rules.Limit // nil for a policy
+	call           adapter.Call // always a peek; askStore turns a copy into a take
+	adapter.Answer              // Remaining is negative if a counter is over its limit
+	charged        bool         // the store has taken the hits
 }
 
 // record translates the store's answer into Envoy's terms, and updates the descriptor's tightest check.
-func (c *check) record(kind wire.Kind, a wire.Answer) error {
+func (c *check) record(kind wire.Kind, a adapter.Answer) error {
 	if a.Err != nil && api.AsProblem(a.Err).Code != api.CostExceedsBurst { // which counts as a denial
 		return a.Err
 	}

@@ -11,6 +11,7 @@ import (
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/rlsapi/rules"
 )
@@ -86,7 +87,7 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 // planChecks returns one check for each limit that applies.
 func (s *service) planChecks(descriptors []descriptor) (checks []check) {
 	add := func(d *descriptor, l *rules.Limit, policy, key string) {
-		call := wire.Call{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: wire.FitKey(key), Cost: d.hits}}
+		call := adapter.Call{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: adapter.FitKey(key), Cost: d.hits}}
 		checks = append(checks, check{descriptor: d, limit: l, call: call})
 	}
 	replaced := replacedNames(descriptors)
@@ -131,7 +132,7 @@ func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []check) 
 	if len(checks) == 0 {
 		return nil
 	}
-	calls := make([]wire.Call, len(checks))
+	calls := make([]adapter.Call, len(checks))
 	for i, c := range checks {
 		c.descriptor.tightest = nil // record picks it again
 		calls[i] = c.call
@@ -175,7 +176,7 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 	if err == nil && !s.denies(descriptors) {
 		return nil
 	}
-	var refunds []wire.Call
+	var refunds []adapter.Call
 	for _, c := range checks {
 		isBucket := c.limit != nil && !c.limit.IsCounter()
 		inSameWindow := c.ResetAfter-time.Since(began) > refundTimeout

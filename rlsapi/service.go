@@ -1,5 +1,5 @@
 // Package rlsapi is Envoy's rate-limit service (RLS), with the settings, ports and responses of
-// envoyproxy/ratelimit. It keeps its counts in a [wire.Store]. Start reading in decide.go.
+// envoyproxy/ratelimit. It keeps its counts in a [adapter.Store]. Start reading in decide.go.
 package rlsapi
 
 import (
@@ -18,6 +18,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/poll"
 	"github.com/rlstore/rlstore/internal/tracing"
 	"github.com/rlstore/rlstore/internal/tracing/otlp"
@@ -28,7 +29,7 @@ import (
 
 type service struct {
 	*Settings
-	store       wire.Store
+	store       adapter.Store
 	config      atomic.Pointer[rules.Config] // nil until a valid configuration is loaded
 	stats       *stats.Stats
 	health      *health.Server
@@ -37,7 +38,7 @@ type service struct {
 }
 
 // Run serves until ctx ends and the calls in progress have finished.
-func Run(ctx context.Context, settings *Settings, store wire.Store) error {
+func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	tracer, stopTracer, err := otlp.Open(settings.traceProtocol, settings.traceService, settings.Log,
 		sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(settings.traceRate))))
 	if err != nil {
@@ -82,7 +83,7 @@ func Run(ctx context.Context, settings *Settings, store wire.Store) error {
 func (s *service) awaitStore(ctx context.Context) {
 	policy := wire.External(wire.EnvoyPolicy, wire.LimitInfo{Rate: 1, PerNS: int64(time.Second), Burst: 1})
 	_ = poll.Until(ctx, time.Second, func() bool {
-		err := s.store.Decide(ctx, []wire.Call{{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: "probe"}}})[0].Err
+		err := s.store.Decide(ctx, []adapter.Call{{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: "probe"}}})[0].Err
 		if err != nil && ctx.Err() == nil {
 			s.logThrottle.Do(func() {
 				s.Log.Error("the ports stay closed until the cluster is available; "+

@@ -7,16 +7,17 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Decide implements [wire.Store], for 1 to [api.MaxBatch] calls.
-func (l *Limiter) Decide(ctx context.Context, calls []wire.Call) []wire.Answer {
+// Decide implements [adapter.Store], for 1 to [api.MaxBatch] calls.
+func (l *Limiter) Decide(ctx context.Context, calls []adapter.Call) []adapter.Answer {
 	return l.DecideFor(ctx, api.Caller{}, calls)
 }
 
 // DecideFor is like Decide, but counts against a caller's quotas.
-func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []wire.Call) []wire.Answer {
+func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []adapter.Call) []adapter.Answer {
 	b := wire.Batch{CallerID: wire.CallerID(caller)}
 	for _, c := range calls {
 		c.Op.Policy = b.Ref(c.Policy)
@@ -28,9 +29,9 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []wire
 		reply, err = wire.DecodeReply(encoded)
 	}
 	if err != nil {
-		return slices.Repeat([]wire.Answer{{Err: err}}, len(calls))
+		return slices.Repeat([]adapter.Answer{{Err: err}}, len(calls))
 	}
-	answers := make([]wire.Answer, len(calls))
+	answers := make([]adapter.Answer, len(calls))
 	var res wire.Result
 	for i := range answers {
 		switch _, err := reply.Next(&res); {
@@ -45,10 +46,10 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []wire
 	return answers
 }
 
-func answerOf(res *wire.Result, set *wire.SetInfo) wire.Answer {
+func answerOf(res *wire.Result, set *wire.SetInfo) adapter.Answer {
 	duration := func(us uint64) time.Duration { return time.Duration(min(us, math.MaxInt64/1000)) * time.Microsecond }
 	limit, v := &set.Limits[res.Binding], res.Limits[res.Binding]
-	return wire.Answer{
+	return adapter.Answer{
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
 		RetryAfter: duration(v.RetryAfterUS), ResetAfter: duration(v.ResetAfterUS), Window: limit.Window(), Wait: duration(res.WaitUS),
 	}

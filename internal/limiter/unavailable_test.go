@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -101,9 +102,9 @@ func TestFailureRulesApplyToPeeksAndTakesOfAdapters(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.removeLeaders()
 		for policy, want := range map[string][]bool{"open": {true, true, true, true}, "local": {true, true, false, false}} {
-			var calls []wire.Call
+			var calls []adapter.Call
 			for _, kind := range []wire.Kind{wire.Peek, wire.Take, wire.Peek, wire.Take, wire.Refund} {
-				calls = append(calls, wire.Call{Policy: policy, Op: wire.Op{Kind: kind, Key: "k", Cost: 3}})
+				calls = append(calls, adapter.Call{Policy: policy, Op: wire.Op{Kind: kind, Key: "k", Cost: 3}})
 			}
 			answers := c.n1.Decide(t.Context(), calls)
 			for i, allowed := range want {

@@ -18,11 +18,11 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/activity"
+	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/poll"
-	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/respapi"
 )
@@ -90,7 +90,7 @@ func (s *Server) health() raftnode.Health {
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
 // Store returns direct access to the buckets, bypassing authorization.
-func (s *Server) Store() wire.Store { return s.limiter }
+func (s *Server) Store() adapter.Store { return s.limiter }
 
 // HTTPURL returns the URL of the node's API.
 func (s *Server) HTTPURL() string { return s.cfg.HTTPAdvertise }

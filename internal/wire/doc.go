@@ -5,9 +5,9 @@
 //   - reply.go: their results.
 //   - setinfo.go, setinfo_encoding.go, zone.go: the limits that an operation was decided with.
 //   - frame.go: how the Go client's streams carry batches and replies.
-//   - call.go: the simpler form that the adapters for Envoy and Redis use.
+//   - external.go: policy names that contain their own limit.
 //   - field.go: the fields of all these, and of log entries and snapshots.
 //
-// A change to a released layout needs a new version number. The package depends only on the standard library,
-// because the client imports it.
+// A change to a released layout needs a new version number. The client imports this package, so it must
+// not depend on other modules.
 package wire

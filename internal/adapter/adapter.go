@@ -1,0 +1,44 @@
+// Package adapter defines what the adapters for Envoy and Redis clients need from the store. It spares them
+// batches and their encoding.
+package adapter
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Store decides the calls of an adapter. Both a node's limiter and the Go client implement it.
+type Store interface {
+	// Decide returns one answer per call. Calls with the same key are applied in order.
+	Decide(ctx context.Context, calls []Call) []Answer
+}
+
+// Call is a take, peek, refund or reset.
+type Call struct {
+	Policy  string // a name, or the result of [wire.External]
+	wire.Op        // Op.Policy is ignored
+}
+
+// Answer describes the tightest limit after a [Call]. If Err is not nil, ignore the rest.
+type Answer struct {
+	Allowed          bool // for a peek: whether a take would be allowed
+	Shadowed         bool // allowed only because the limit is not enforced
+	Limit, Remaining int64
+
+	RetryAfter, ResetAfter, Window, Wait time.Duration
+
+	Err error
+}
+
+// FitKey turns any text into a valid key. It hashes the text only if it has to.
+func FitKey(text string) string {
+	if api.CheckKey(text) == nil {
+		return text
+	}
+	return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(text)))
+}
