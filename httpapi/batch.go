@@ -104,7 +104,7 @@ func (s *Service) serveBinary(w http.ResponseWriter, r *request, b *wire.Batch) 
 	w.Header().Set(api.HeaderSlotMap, strconv.FormatUint(s.Node.Catalog().SlotMapVersion(), 10))
 	reply, err := s.runBatch(r, b, limiter.Options{})
 	if err != nil {
-		return s.Limiter.AttachPolicies(b, err)
+		return s.Limiter.AttachPolicies(b, r.forbiddenIn(b), err)
 	}
 	offerStream(w, r.Request)
 	respondBytes(w, http.StatusOK, api.MediaBatch, reply)
@@ -120,7 +120,7 @@ func (s *Service) runBatch(r *request, b *wire.Batch, o limiter.Options) ([]byte
 			return nil, err
 		}
 	}
-	r.restrict(b)
+	o.Forbidden = r.forbiddenIn(b)
 	b.CallerID, o.Caller, o.NoForward = wire.CallerID(r.Caller()), r.Caller(), r.noForward
 	o.Chunked = b.N > limiter.ChunkOps && s.turns.Shared()
 	return s.Limiter.Do(r.Context(), b, o)

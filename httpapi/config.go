@@ -21,10 +21,10 @@ type Limiter interface {
 	// Do runs a batch.
 	Do(ctx context.Context, b *wire.Batch, o limiter.Options) (reply []byte, err error)
 	// AttachPolicies adds a batch's policies to its error, if the client needs them for routing or failure rules.
-	AttachPolicies(b *wire.Batch, err error) error
+	AttachPolicies(b *wire.Batch, forbidden limiter.Forbidden, err error) error
 	// StalePeek answers a batch with one peek from this node's own replica. age is how long ago the
 	// replica last heard from its leader.
-	StalePeek(b *wire.Batch) (reply []byte, age time.Duration, err error)
+	StalePeek(b *wire.Batch, forbidden limiter.Forbidden) (reply []byte, age time.Duration, err error)
 	// NotLeaderForKey returns a problem that names the leader of a key's shard.
 	NotLeaderForKey(policy, key string) *api.Problem
 	// CountRejected counts a request that never reached Do, because its caller is over quota.

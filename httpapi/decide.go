@@ -93,9 +93,8 @@ func (s *Service) runOne(r *request, op wire.Op, body opBody, stale bool) (*resu
 
 	var encoded []byte
 	if stale {
-		r.restrict(&b)
 		var age time.Duration
-		encoded, age, err = s.Limiter.StalePeek(&b)
+		encoded, age, err = s.Limiter.StalePeek(&b, r.forbiddenIn(&b))
 		res.ageMS = new(api.Millis(max(age, 0)))
 	} else {
 		encoded, err = s.runBatch(r, &b, limiter.Options{})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/auth"
+	"github.com/rlstore/rlstore/internal/limiter"
 	"github.com/rlstore/rlstore/internal/tracing"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -65,14 +66,18 @@ func (r *request) release() {
 	r.service.inFlight.Return(wire.CallerID(r.Caller()), r.reservedBytes)
 }
 
-// restrict marks the forbidden operations of a batch, so that only those fail.
-func (r *request) restrict(b *wire.Batch) {
-	b.NoReset = !r.Has(api.RoleWrite)
-	for i := range b.Policies {
-		if err := r.CheckPolicy(b.Policies[i].Name); err != nil {
-			b.Policies[i].Denied = api.AsProblem(err)
+// forbiddenIn returns what the sender must not do in a batch.
+func (r *request) forbiddenIn(b *wire.Batch) limiter.Forbidden {
+	f := limiter.Forbidden{Resets: !r.Has(api.RoleWrite)}
+	for _, p := range b.Policies {
+		if err := r.CheckPolicy(p.Name); err != nil {
+			if f.Policies == nil {
+				f.Policies = map[string]*api.Problem{}
+			}
+			f.Policies[p.Name] = api.AsProblem(err)
 		}
 	}
+	return f
 }
 
 // stamp adds the request's path and ids to a problem.

@@ -91,7 +91,7 @@ func (n *fakeNode) askWith(ctx context.Context, b *wire.Batch, o Options) answer
 func (n *fakeNode) run(ops ...namedOp) answer { return n.ask(batchOf(ops...)) }
 
 func (n *fakeNode) stalePeek(policy, key string) answer {
-	reply, _, err := n.Limiter.StalePeek(batchOf(peek(policy, key)))
+	reply, _, err := n.Limiter.StalePeek(batchOf(peek(policy, key)), Forbidden{})
 	return n.decode(reply, err)
 }
 

@@ -139,9 +139,18 @@ type Options struct {
 	Chunked bool
 	// Caller identifies the sender for [Limiter.Top]. If empty, no caller is counted.
 	Caller api.Caller
+	// Forbidden is what the caller must not do.
+	Forbidden Forbidden
 
 	origin origin
 	shard  uint32 // that a forwarded batch was sent to
+}
+
+// Forbidden describes the operations that fail for lack of permission. The rest of their batch proceeds. The zero
+// value forbids nothing.
+type Forbidden struct {
+	Policies map[string]*api.Problem // by name, with the reason; "" stands for inline limits
+	Resets   bool
 }
 
 // origin says where a batch comes from. That limits what this node may decide without a shard.

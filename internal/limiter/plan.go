@@ -15,9 +15,10 @@ import (
 
 // plan records who decides each operation of a batch.
 type plan struct {
-	batch *wire.Batch
-	sets  []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
-	items []item        // one for each operation
+	batch     *wire.Batch
+	forbidden Forbidden
+	sets      []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
+	items     []item        // one for each operation
 
 	parts           []*batchPart // for the shards
 	whole           bool         // parts[0] is the entire batch, in order
@@ -63,7 +64,7 @@ func (it *item) forShard() bool { return it.problem == nil && !it.off && !it.fro
 // nothing was charged.
 func (l *Limiter) planAndSpend(ctx context.Context, b *wire.Batch, o Options) (*plan, error) {
 	pl := newPlan(b)
-	pl.chunked = o.Chunked && !pl.mustStayWhole()
+	pl.forbidden, pl.chunked = o.Forbidden, o.Chunked && !pl.mustStayWhole()
 	l.resolver.resolveItems(pl)
 	if err := pl.checkAtomic(); err != nil {
 		return nil, err

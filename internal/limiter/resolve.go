@@ -35,7 +35,7 @@ func newResolver(catalog Catalog, allowInline bool) resolver {
 func (r *resolver) resolveItems(pl *plan) {
 	b := pl.batch
 	var unresolved []*api.Problem
-	pl.sets, unresolved = r.resolve(b.Policies)
+	pl.sets, unresolved = r.resolve(b.Policies, pl.forbidden)
 	for i, op := range b.All() {
 		it := &pl.items[i]
 		it.kind = op.Kind
@@ -49,7 +49,7 @@ func (r *resolver) resolveItems(pl *plan) {
 				policyErr = unresolved[op.Policy]
 			}
 		}
-		it.problem = checkOp(&op, b, it.set, it.set != set, policyErr)
+		it.problem = pl.problemOf(&op, it.set, it.set != set, policyErr)
 		if it.problem == nil {
 			slot := slotOf(&op, it.set)
 			it.shard = r.catalog.Route(slot)
@@ -78,12 +78,14 @@ func limitsOf(s *policy.Set, key string) *policy.Set {
 }
 
 // resolve returns each policy's limits and problem. problems is nil if there are none. An unknown policy gets
-// both a problem and an empty set; [checkOp] explains why.
-func (r *resolver) resolve(refs []wire.PolicyRef) (sets []*policy.Set, problems []*api.Problem) {
+// both a problem and an empty set; [plan.problemOf] explains why.
+func (r *resolver) resolve(refs []wire.PolicyRef, forbidden Forbidden) (sets []*policy.Set, problems []*api.Problem) {
 	sets = make([]*policy.Set, len(refs))
 	for i := range refs {
-		var p *api.Problem
-		sets[i], p = r.resolveOne(&refs[i])
+		p := forbidden.Policies[refs[i].Name]
+		if p == nil {
+			sets[i], p = r.resolveOne(&refs[i])
+		}
 		if p != nil {
 			if problems == nil {
 				problems = make([]*api.Problem, len(refs))
@@ -95,9 +97,6 @@ func (r *resolver) resolve(refs []wire.PolicyRef) (sets []*policy.Set, problems 
 }
 
 func (r *resolver) resolveOne(ref *wire.PolicyRef) (*policy.Set, *api.Problem) {
-	if ref.Denied != nil {
-		return nil, ref.Denied
-	}
 	if wire.IsExternal(ref.Name) {
 		return parseCached(r.external, ref.Name, policy.ParseExternal)
 	}
@@ -134,13 +133,14 @@ func parseCached[T string | []byte](cache *lru.Cache[string, *policy.Set], text 
 	return s, nil
 }
 
-// checkOp returns a problem if an operation must not reach a log. policyErr is the problem with its policy,
+// problemOf returns why an operation must not reach a log, or nil. policyErr is the problem with its policy,
 // if any. override means that set comes from an override.
 //
 // An operation with a request id or a session may be a retry. It must get its original result, even if the
 // policy has since been changed or deleted. Only the shard knows that result, so the shard checks the policy
 // of such operations.
-func checkOp(op *wire.Op, b *wire.Batch, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
+func (pl *plan) problemOf(op *wire.Op, set *policy.Set, override bool, policyErr *api.Problem) *api.Problem {
+	b := pl.batch
 	maybeRetry := op.RequestID != "" || b.Session.Seq != 0
 	err := op.Check()
 	switch {
@@ -154,7 +154,7 @@ func checkOp(op *wire.Op, b *wire.Batch, set *policy.Set, override bool, policyE
 		return api.NewProblem(api.InvalidRequest, "an atomic batch charges all takes or none, so they can't overdraw")
 	case b.Atomic && op.Costs != "":
 		return api.NewProblem(api.InvalidRequest, "takes in an atomic batch can't have costs; use cost")
-	case b.NoReset && op.Kind == wire.Reset:
+	case pl.forbidden.Resets && op.Kind == wire.Reset:
 		return api.NewProblem(api.Forbidden, "a reset needs the %s role", api.RoleWrite)
 	case op.Kind.ActsOnHold():
 		return nil
@@ -184,7 +184,7 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, o Options) er
 	if l.catalog.Removed() {
 		return api.NewProblem(api.Draining, "this node was removed from the cluster; use another node")
 	}
-	if l.knowsPolicies(b) || l.catalog.CatalogCurrent() {
+	if l.knowsPolicies(b, o.Forbidden) || l.catalog.CatalogCurrent() {
 		return nil
 	}
 	for !o.NoForward && pause(ctx, minRetryWait) {
@@ -196,9 +196,9 @@ func (l *Limiter) awaitCatalog(ctx context.Context, b *wire.Batch, o Options) er
 		"this node does not have all the policies, because it is starting or has lost contact with the catalog's leader")
 }
 
-func (l *Limiter) knowsPolicies(b *wire.Batch) bool {
+func (l *Limiter) knowsPolicies(b *wire.Batch, forbidden Forbidden) bool {
 	for i := range b.Policies {
-		if p := &b.Policies[i]; p.Inline == nil && p.Denied == nil && !wire.IsExternal(p.Name) {
+		if p := &b.Policies[i]; p.Inline == nil && forbidden.Policies[p.Name] == nil && !wire.IsExternal(p.Name) {
 			if _, ok := l.catalog.Policy(p.Name); !ok {
 				return false
 			}

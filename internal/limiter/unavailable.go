@@ -96,7 +96,7 @@ const maxPolicyBytes = 16 << 10
 
 // AttachPolicies attaches a batch's policies to its error if the shard is unavailable or the batch was
 // misrouted. Clients need them to apply failure rules, and to route the keys of pools.
-func (l *Limiter) AttachPolicies(b *wire.Batch, err error) error {
+func (l *Limiter) AttachPolicies(b *wire.Batch, forbidden Forbidden, err error) error {
 	p := api.AsProblem(err)
 	misrouted := p.Code == api.NotLeader || p.Code == api.CrossShard
 	if !isUnavailable(p) && !misrouted {
@@ -110,7 +110,7 @@ func (l *Limiter) AttachPolicies(b *wire.Batch, err error) error {
 		if !ok && misrouted && !wire.IsExternal(ref.Name) { // the client may still route by the pool of a deleted policy
 			s, ok = policy.Unknown(ref.Name), true
 		}
-		if !ok || ref.Inline != nil || ref.Denied != nil || len(encoded)+len(s.Encoded) > maxPolicyBytes {
+		if !ok || ref.Inline != nil || forbidden.Policies[ref.Name] != nil || len(encoded)+len(s.Encoded) > maxPolicyBytes {
 			continue
 		}
 		encoded = append(encoded, encodeSet(&s.SetInfo, wire.FromStore)...)

@@ -123,7 +123,7 @@ func TestClientsGetPoliciesWithTheError(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.removeLeaders()
 		b := inSession(batchOf(take("small", k1), take("open", k1), take("soft", k1), take("nowhere", k1)), 1)
-		err := c.n1.AttachPolicies(b, c.n1.ask(b).want("failed: no-leader").err)
+		err := c.n1.AttachPolicies(b, Forbidden{}, c.n1.ask(b).want("failed: no-leader").err)
 		var got []string
 		for _, s := range wire.SetsOf(api.AsProblem(err)) {
 			got = append(got, fmt.Sprint(s.Policy, " ", s.ModeName(), " ", s.Unavailable == wire.FailOpen, s.Limits[0].Burst))

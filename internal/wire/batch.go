@@ -46,10 +46,6 @@ type Session struct {
 type PolicyRef struct {
 	Name   string
 	Inline []byte // JSON array of limits; nil if there is a name
-
-	// Denied, if not nil, says why the caller may not use the policy. Package httpapi sets it. It is not
-	// encoded.
-	Denied *api.Problem
 }
 
 // Batch is a batch whose operations are still encoded. [Batch.All] decodes them.
@@ -62,8 +58,6 @@ type Batch struct {
 
 	// CallerID identifies who sent the batch to the cluster: see [CallerID]. It is 0 for the nodes themselves.
 	CallerID uint64
-
-	NoReset bool // the caller must not reset buckets; set by package httpapi, not encoded
 
 	kinds uint16 // a bit for each kind of operation
 }
