@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"crypto/rand"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -102,7 +101,5 @@ func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error
 
 // newHold returns a hold with a random id and the default TTL.
 func newHold(key string) *wire.Hold {
-	var random [14]byte
-	rand.Read(random[:]) // never fails
-	return &wire.Hold{ID: wire.NewHoldID(key, random), TTLMS: api.DefaultTTL}
+	return &wire.Hold{ID: wire.RandomHoldID(key), TTLMS: api.DefaultTTL}
 }

@@ -1,8 +1,6 @@
 package client
 
 import (
-	"time"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/sender"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -50,7 +48,7 @@ func (cl *call) setDecision(it *sender.Item, set *wire.SetInfo, r *wire.Result) 
 	}
 	cl.c.memory.Learn(it.Policy, &it.Op, set, r)
 	d.Allowed = r.Allowed(set) && (r.Status != wire.StatusState || it.Kind == wire.Peek)
-	d.Wait, d.Shadowed = fromMicros(r.WaitUS), r.Shadowed
+	d.Wait, d.Shadowed = wire.FromMicros(r.WaitUS), r.Shadowed
 	d.State.fill(set, r, it.Kind == wire.Peek)
 	if it.Kind == wire.Take {
 		d.Source = set.SourceName()
@@ -79,11 +77,6 @@ func (s *State) fill(set *wire.SetInfo, r *wire.Result, peek bool) {
 func limitState(l *wire.LimitInfo, v wire.LimitValues) LimitState {
 	return LimitState{
 		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining,
-		RetryAfter: fromMicros(v.RetryAfterUS), ResetAfter: fromMicros(v.ResetAfterUS), Window: l.Window(),
+		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS), Window: l.Window(),
 	}
-}
-
-func fromMicros(us uint64) time.Duration {
-	const longest = uint64(1<<63-1) / uint64(time.Microsecond)
-	return time.Duration(min(us, longest)) * time.Microsecond
 }

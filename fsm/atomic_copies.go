@@ -137,7 +137,7 @@ func (c *bucketCopy) describeUncharged(res *result, op *operation) {
 	b := &c.before
 	for i := range b.set.limits {
 		res.Limits[i].Remaining = max(0, b.set.limits[i].Left(b.levels[i], b.at.Now))
-		res.Limits[i].ResetAfterUS = ceilMicros(b.untilFresh(i))
+		res.Limits[i].ResetAfterUS = wire.CeilMicros(b.untilFresh(i))
 	}
 	if b.set.concurrency {
 		b.describePermits(res)

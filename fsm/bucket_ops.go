@@ -35,7 +35,7 @@ func (b *bucket) take(op *wire.Op, res *result, tooHigh opError) (changed bool, 
 		wait, ok = b.borrow(cost, op.MaxWaitMS)
 	}
 	if ok {
-		res.WaitUS = ceilMicros(wait)
+		res.WaitUS = wire.CeilMicros(wait)
 		b.describe(res, 0)
 		return true, opError{}
 	}
@@ -120,8 +120,8 @@ func (b *bucket) describe(res *result, nextCost int64) {
 		}
 		res.Limits = append(res.Limits, wire.LimitValues{
 			Remaining:    max(0, left),
-			RetryAfterUS: ceilMicros(retry),
-			ResetAfterUS: ceilMicros(reset),
+			RetryAfterUS: wire.CeilMicros(retry),
+			ResetAfterUS: wire.CeilMicros(reset),
 		})
 		if i == 0 || tokenmath.Tighter(left, l.Burst, least, b.set.limits[res.Binding].Burst) {
 			res.Binding, least = i, left
@@ -155,9 +155,9 @@ func (b *bucket) describeDenial(res *result, cost price, maxWaitMS int64) {
 		if w != algorithm.Never {
 			w -= min(w, uint64(maxWaitMS)*millisecond)
 		}
-		res.Limits[i].RetryAfterUS = ceilMicros(w)
+		res.Limits[i].RetryAfterUS = wire.CeilMicros(w)
 	}
 	if maxWaitMS != 0 {
-		res.Limits[res.Binding].RetryAfterUS = ceilMicros(b.retryAfter(longest, cost, maxWaitMS))
+		res.Limits[res.Binding].RetryAfterUS = wire.CeilMicros(b.retryAfter(longest, cost, maxWaitMS))
 	}
 }

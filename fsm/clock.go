@@ -16,13 +16,4 @@ func momentAt(stamp uint64, wallOffset int64) algorithm.Moment {
 	return algorithm.Moment{Now: stamp, Wall: algorithm.ClampWall(int64(min(stamp, calendar.MaxTime)) + wallOffset)}
 }
 
-// ceilMicros rounds nanoseconds up to microseconds.
-func ceilMicros(ns uint64) uint64 {
-	us := ns / 1000
-	if ns%1000 != 0 {
-		us++
-	}
-	return us
-}
-
 func expired(stamp, now, window uint64) bool { return now-stamp >= window }

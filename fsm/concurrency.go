@@ -48,7 +48,7 @@ func (b *bucket) describePermits(res *result) {
 	}
 	for i := range b.set.limits {
 		if b.set.limits[i].Algorithm == wire.Concurrency {
-			res.Limits[i].ResetAfterUS = ceilMicros(last)
+			res.Limits[i].ResetAfterUS = wire.CeilMicros(last)
 		}
 	}
 }

@@ -91,7 +91,7 @@ func TestBinaryBatchesMustMatchTheirRoute(t *testing.T) {
 	wantProblem(t, node.do("POST", "/v1/take", "junk", binaryType), api.InvalidRequest, "binary batch")
 	wantProblem(t, node.do("POST", "/v1/take", "", binaryType), api.InvalidRequest, "binary batch")
 
-	id, other := newHoldID("k"), newHoldID("user:3")
+	id, other := wire.RandomHoldID("k"), wire.RandomHoldID("user:3")
 	reserve := wire.Op{Kind: wire.Reserve, Key: "k", Cost: 100, Hold: &wire.Hold{ID: id, TTLMS: 1000}}
 	settle := wire.Op{Kind: wire.CommitReservation, Cost: 40, Hold: &wire.Hold{ID: id}}
 	want(send("/v1/reservations", reserve), wire.StatusHeld)

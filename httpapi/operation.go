@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"time"
 
@@ -113,7 +112,7 @@ func (b *permitBody) fill(op *operation) error {
 	if err := b.costBody.fill(op); err != nil {
 		return err
 	}
-	op.Hold = &wire.Hold{ID: newHoldID(op.Key)}
+	op.Hold = &wire.Hold{ID: wire.RandomHoldID(op.Key)}
 	return b.renewBody.fill(op)
 }
 
@@ -174,11 +173,4 @@ func valueOr[T any](field *T, fallback T) T {
 		return fallback
 	}
 	return *field
-}
-
-// newHoldID returns an id that can't be guessed: anyone who knows it can settle the hold.
-func newHoldID(key string) wire.HoldID {
-	var random [14]byte
-	rand.Read(random[:]) // never fails
-	return wire.NewHoldID(key, random)
 }

@@ -170,7 +170,7 @@ func TestRequestsForBucketsNeedATurn(t *testing.T) {
 	for _, tc := range []struct{ name, path, body string }{
 		{"take", "/v1/take", `{"policy":"api","key":"k"}`},
 		{"explain", "/v1/explain", `{"policy":"api","key":"k"}`},
-		{"release without a body", "/v1/permits/" + newHoldID("k").Permit() + "/release", ""},
+		{"release without a body", "/v1/permits/" + wire.RandomHoldID("k").Permit() + "/release", ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			wantProblem(t, node.post(tc.path, tc.body, "X-Rlstore-Timeout: 10ms"), api.TooManyRequests, "busy")

@@ -1,8 +1,6 @@
 package limiter
 
 import (
-	"time"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -108,7 +106,9 @@ func (rb *replyBuilder) fromMemory(set *policy.Set, d *membucket.Decision) *wire
 		rb.res.Limits[i].RetryAfterUS = 0
 	}
 	rb.res.Limits[d.Binding] = wire.LimitValues{
-		Remaining: max(0, d.Remaining), RetryAfterUS: ceilMicros(d.RetryAfter), ResetAfterUS: ceilMicros(d.ResetAfter),
+		Remaining:    max(0, d.Remaining),
+		RetryAfterUS: wire.CeilMicros(uint64(max(0, d.RetryAfter))),
+		ResetAfterUS: wire.CeilMicros(uint64(max(0, d.ResetAfter))),
 	}
 	return &rb.res
 }
@@ -150,5 +150,3 @@ func encodeState(s *membucket.StoreState) any {
 	}
 	return encodeSet(s.Set, source)
 }
-
-func ceilMicros(d time.Duration) uint64 { return (uint64(max(0, d)) + 999) / 1000 }

@@ -2,9 +2,7 @@ package limiter
 
 import (
 	"context"
-	"math"
 	"slices"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
@@ -47,10 +45,10 @@ func (l *Limiter) DecideFor(ctx context.Context, caller api.Caller, calls []adap
 }
 
 func answerOf(res *wire.Result, set *wire.SetInfo) adapter.Answer {
-	duration := func(us uint64) time.Duration { return time.Duration(min(us, math.MaxInt64/1000)) * time.Microsecond }
 	limit, v := &set.Limits[res.Binding], res.Limits[res.Binding]
 	return adapter.Answer{
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
-		RetryAfter: duration(v.RetryAfterUS), ResetAfter: duration(v.ResetAfterUS), Window: limit.Window(), Wait: duration(res.WaitUS),
+		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS),
+		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS),
 	}
 }

@@ -30,8 +30,8 @@ func FuzzDecodeBatch(f *testing.F) {
 			}
 			if err := op.Check(); err != nil && api.AsProblem(err).Code != api.InvalidRequest {
 				t.Fatalf("%v is not an invalid request", err)
-			} else if err == nil && op.Slot() >= api.Slots {
-				t.Fatalf("%q has slot %d", op.Subject(), op.Slot())
+			} else if err == nil && op.Hold != nil && op.Hold.ID.Slot() >= api.Slots {
+				t.Fatalf("%q has slot %d", op.Subject(), op.Hold.ID.Slot())
 			}
 		}
 		once := AppendBatch(nil, b)

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"crypto/rand"
 	"encoding/binary"
 	"encoding/hex"
 	"strings"
@@ -21,6 +22,13 @@ func NewHoldID(key string, random [14]byte) (id HoldID) {
 	binary.BigEndian.PutUint16(id[:], api.Slot(key))
 	copy(id[2:], random[:])
 	return id
+}
+
+// RandomHoldID returns an id that can't be guessed: anyone who knows it can end the hold.
+func RandomHoldID(key string) HoldID {
+	var random [14]byte
+	rand.Read(random[:]) // never fails
+	return NewHoldID(key, random)
 }
 
 // WithSlot returns a copy of the id with the given slot.

@@ -256,14 +256,6 @@ func (op *Op) Check() error {
 	return nil
 }
 
-// Slot returns the slot of op's key.
-func (op *Op) Slot() uint16 {
-	if op.Kind.ActsOnHold() {
-		return op.Hold.ID.Slot()
-	}
-	return api.Slot(op.Key)
-}
-
 // Subject identifies op in messages: it returns op's key, or the id of the hold that op acts on.
 func (op *Op) Subject() string {
 	switch op.Kind {

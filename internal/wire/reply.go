@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -81,6 +83,20 @@ type LimitValues struct {
 	Remaining    int64  // whole tokens
 	RetryAfterUS uint64 // rounded up
 	ResetAfterUS uint64 // rounded up
+}
+
+// CeilMicros converts nanoseconds to the microseconds of a result.
+func CeilMicros(ns uint64) uint64 {
+	us := ns / 1000
+	if ns%1000 != 0 {
+		us++
+	}
+	return us
+}
+
+// FromMicros converts the microseconds of a result to a duration, which is capped at about 292 years.
+func FromMicros(us uint64) time.Duration {
+	return time.Duration(min(us, math.MaxInt64/1000)) * time.Microsecond
 }
 
 // Result is the result of one operation.
